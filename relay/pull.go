@@ -15,6 +15,9 @@ type PullQuery struct {
 	Limit int           // 0: as many as a page holds
 	Epoch string        // "": any
 	Wait  time.Duration // how long to wait for a first item
+
+	// MaxBytes, if positive, lowers Limits.MaxPullBytes for this page.
+	MaxBytes int64
 }
 
 // Page is one page of a queue.
@@ -88,6 +91,10 @@ func (r *Relay) page(ctx context.Context, who Caller, q PullQuery) (p Page, err 
 	if q.Limit > 0 && q.Limit < limit {
 		limit = q.Limit
 	}
+	maxBytes := r.limits.MaxPullBytes
+	if q.MaxBytes > 0 {
+		maxBytes = min(maxBytes, q.MaxBytes)
+	}
 	err = r.store.View(ctx, func(v store.Reader) error {
 		if err := r.stillWelcome(v, who.Key); err != nil {
 			return err
@@ -106,7 +113,7 @@ func (r *Relay) page(ctx context.Context, who Caller, q PullQuery) (p Page, err 
 		bytes := int64(0)
 		return v.Page(who.Key, q.After, limit+1, func(it store.Item) bool {
 			bytes += it.Size
-			if len(p.Items) == limit || len(p.Items) > 0 && bytes > r.limits.MaxPullBytes {
+			if len(p.Items) == limit || len(p.Items) > 0 && bytes > maxBytes {
 				p.More = true
 				return false
 			}

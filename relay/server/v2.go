@@ -79,7 +79,7 @@ func (c *call) pull() error {
 }
 
 func (c *call) pullQuery() (q relay.PullQuery, err error) {
-	got, err := c.parameters("after", "limit", "epoch", "wait")
+	got, err := c.parameters("after", "limit", "max_bytes", "epoch", "wait")
 	if err != nil {
 		return q, err
 	}
@@ -87,7 +87,7 @@ func (c *call) pullQuery() (q relay.PullQuery, err error) {
 	for _, p := range []struct {
 		name string
 		to   *int64
-	}{{"after", &q.After}, {"limit", &limit}, {"wait", &wait}} {
+	}{{"after", &q.After}, {"limit", &limit}, {"max_bytes", &q.MaxBytes}, {"wait", &wait}} {
 		if *p.to, err = integer(got, p.name); err != nil {
 			return q, err
 		}

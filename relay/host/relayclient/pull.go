@@ -28,33 +28,50 @@ func pageBound(limit int) int64 {
 	return smallAnswer + min(int64(limit)*itemAnswer, pageAnswer+int64(limit)*itemAround)
 }
 
-// Pull reads one page of the caller's queue: up to limit items after a sequence
-// number. With a wait, in whole seconds and at most 25, the relay holds an empty
-// answer that long; with an epoch it refuses unless that is the current one.
+// PageQuery selects one page of a queue.
+type PageQuery struct {
+	After int64 // return items with a larger sequence number
+	Limit int   // maximum number of items; values below 1 mean 1
+	// MaxBytes, if positive, limits the wire bytes in the page. The first item
+	// is returned whatever its size. Older relays ignore the limit.
+	MaxBytes int64
+	Epoch    string        // if set, the relay refuses unless this is its current epoch
+	Wait     time.Duration // how long to wait for a first item: whole seconds, at most 25
+}
+
+// Pull is PullPage without a byte limit.
+func (c *Client) Pull(ctx context.Context, caller Caller, after int64, limit int, epoch string, wait time.Duration) (Page, error) {
+	return c.PullPage(ctx, caller, PageQuery{After: after, Limit: limit, Epoch: epoch, Wait: wait})
+}
+
+// PullPage reads one page of the caller's queue.
 //
 // The items are in the order in which they came. One whose wire bytes are no
 // base64 is among them with WireOK false, so that it does not hold up the rest;
 // any other fault of the page is ErrBadAnswer.
-func (c *Client) Pull(ctx context.Context, caller Caller, after int64, limit int, epoch string, wait time.Duration) (Page, error) {
-	limit = max(1, min(limit, maxPull))
-	seconds := int(max(0, min(wait, maxWait)) / time.Second)
-	target := "/v2/relay/items?after=" + strconv.FormatInt(after, 10) + "&limit=" + strconv.Itoa(limit)
-	if epoch != "" {
-		target += "&epoch=" + url.QueryEscape(epoch)
+func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page, error) {
+	limit := max(1, min(q.Limit, maxPull))
+	seconds := int(max(0, min(q.Wait, maxWait)) / time.Second)
+	target := "/v2/relay/items?after=" + strconv.FormatInt(q.After, 10) + "&limit=" + strconv.Itoa(limit)
+	if q.MaxBytes > 0 {
+		target += "&max_bytes=" + strconv.FormatInt(min(q.MaxBytes, pageAnswer), 10)
+	}
+	if q.Epoch != "" {
+		target += "&epoch=" + url.QueryEscape(q.Epoch)
 	}
 	if seconds > 0 {
 		target += "&wait=" + strconv.Itoa(seconds)
 	}
-	q := call{
+	pull := call{
 		what: "pull", method: "GET", target: target, caller: &caller, wait: time.Duration(seconds) * time.Second,
 		bound: pageBound(limit),
 	}
-	body, err := c.do(ctx, q)
+	body, err := c.do(ctx, pull)
 	if err != nil {
 		return Page{}, err
 	}
 	p, err := parsePage(body, limit)
-	return p, q.named(err)
+	return p, pull.named(err)
 }
 
 func parsePage(body []byte, limit int) (Page, error) {
