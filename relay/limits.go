@@ -1,7 +1,6 @@
 package relay
 
 const (
-	kib = 1 << 10
 	mib = 1 << 20
 	gib = 1 << 30
 
@@ -53,7 +52,7 @@ func LimitFields(l *Limits) []LimitField {
 	const served, unserved = true, false
 	const many = 10_000_000
 	return []LimitField{
-		{"max_item_bytes", &l.MaxItemBytes, 1, 4 * mib, 512 * kib, served, "wire bytes of one item"},
+		{"max_item_bytes", &l.MaxItemBytes, 1, 4 * mib, 1 * mib, served, "wire bytes of one item"},
 		{"max_batch", &l.MaxBatch, 1, 10_000, 200, served, "items in one push"},
 		{"max_pull", &l.MaxPull, 1, 10_000, 500, served, "items in one page of a pull"},
 		{"max_pull_bytes", &l.MaxPullBytes, 1, 64 * mib, 8 * mib, served, "wire bytes in one page of a pull"},

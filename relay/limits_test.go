@@ -9,7 +9,7 @@ import (
 func TestDefaultLimits(t *testing.T) {
 	l := DefaultLimits()
 	want := Limits{
-		MaxItemBytes: 524_288, MaxBatch: 200, MaxPull: 500, MaxPullBytes: 8_388_608, MaxTargets: 64, RetentionDays: 14,
+		MaxItemBytes: 1_048_576, MaxBatch: 200, MaxPull: 500, MaxPullBytes: 8_388_608, MaxTargets: 64, RetentionDays: 14,
 		MaxQueueItems: 10_000, MaxQueueBytes: 52_428_800, MaxSenderItems: 2_000, MaxSenderBytes: 20_971_520,
 		MaxOwnerItems: 10_000, MaxOwnerBytes: 52_428_800, PushesPerMinute: 120, EnrolPerMinute: 30,
 		OpenChallenges: 10_000, Enrolments: 100_000, PerName: 16, RateKeys: 50_000,

@@ -23,7 +23,7 @@ func TestInfo(t *testing.T) {
 	same(t, "version", in.Version, "test")
 	same(t, "you of nobody", in.You, nil)
 	same(t, "limits", in.Limits, relayclient.Limits{
-		MaxItemBytes: 512 << 10, MaxBatch: 200, MaxPull: 500, MaxPullBytes: 8 << 20, MaxTargets: 64, RetentionDays: 14, MaxWaitS: 25,
+		MaxItemBytes: 1 << 20, MaxBatch: 200, MaxPull: 500, MaxPullBytes: 8 << 20, MaxTargets: 64, RetentionDays: 14, MaxWaitS: 25,
 	})
 
 	stranger := caller(wiretest.NewHost("stranger"))
@@ -57,7 +57,7 @@ func TestInfoBoundsLimits(t *testing.T) {
 		l.MaxWaitS, l.MaxPullBytes, l.RetentionDays, l.MaxBatch = 120, 64<<20, 3650, 10_000
 	})
 	l := must(r.client.Info(t.Context(), nil)).Limits
-	same(t, "limits", fmt.Sprint(l.MaxWaitS, l.RetentionDays, l.MaxBatch, l.MaxPullBytes, l.MaxPull), "25 3650 10000 67108864 24")
+	same(t, "limits", fmt.Sprint(l.MaxWaitS, l.RetentionDays, l.MaxBatch, l.MaxPullBytes, l.MaxPull), "25 3650 10000 67108864 12")
 }
 
 func TestEnrolRefusals(t *testing.T) {
