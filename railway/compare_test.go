@@ -221,7 +221,7 @@ func TestTake(t *testing.T) {
 	if err != nil || got != want {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
-	for _, url := range []string{"", "relay.example", "ftp://relay.example", "https://u:s3cret@relay.example", "https://relay.example/x", "https://relay.example?x"} {
+	for _, url := range []string{"", "relay.example", "ftp://relay.example", "https://u:s3cret@relay.example", "https://relay.example/../x", "https://relay.example?x"} {
 		if err := railway.CheckURL(url); err == nil || strings.Contains(err.Error(), "s3cret") {
 			t.Errorf("%q: got %v; want an error without it", url, err)
 		}

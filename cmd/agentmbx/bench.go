@@ -112,6 +112,9 @@ func benchServe(e *load.NoRelayError) string {
 	line := strings.Join(e.Settings, " ") + " agentmbx relay serve --store-dir ./bench-store"
 	if u, err := url.Parse(e.URL); err == nil && e.URL != load.DefaultURL {
 		line += " --port " + cmp.Or(u.Port(), "80")
+		if u.Path != "" {
+			line += " --public-url " + e.URL
+		}
 	}
 	return line
 }

@@ -110,7 +110,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "logout", want: "this host is not signed in: agentmbx login --base-url URL", code: 4},
 		{args: "relay|set|relay.example", want: "not a relay URL: want https://HOST or http://HOST, with :PORT if needed"},
 		{args: "relay|set|https://me:hunter2@relay.example", want: "not a relay URL: it must not hold a user name or password"},
-		{args: "relay|set|https://relay.example/mail", want: "not a relay URL: it must not have a path"},
+		{args: "relay|set|https://relay.example/../mail", want: "not a relay URL: its path must be a prefix"},
 		{args: "relay|set|https://relay.example|--key|", want: "--key is empty"},
 		{args: "relay|set|https://relay.example|--key|0123", want: "not a relay key"},
 		{args: "relay|quarantine|--limit|0", want: "--limit is 0"},

@@ -63,7 +63,8 @@ func runServe(ctx context.Context, e env, s Settings) error {
 	if err != nil {
 		return err
 	}
-	front := server.NewFront(server.FrontOptions{Trust: server.TrustMode(s.TrustProxy), Log: log})
+	warnPublicURL(log, s.PublicURL)
+	front := server.NewFront(server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log})
 	st := &starter{env: e, s: s, secret: takeSecret("MBX_RELAY_KEY"), alerts: alerts, log: log, door: door, front: front, watching: newWatching(s, log)}
 	door.metrics(st.watching.onDesk())
 	l, err := listenEarly(s)

@@ -232,7 +232,8 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	}
 	x.noteStart(ctx)
 	x.front.Open(server.New(server.Options{Relay: x.relay, Trust: server.TrustMode(x.s.TrustProxy), Log: x.log, Problems: x.desk.Problems,
-		Metrics: x.watching.onPort(), Answered: x.watching.answered()}))
+		PathPrefix: pathPrefix(x.s.PublicURL),
+		Metrics:    x.watching.onPort(), Answered: x.watching.answered()}))
 	x.watching.attach(x.desk, x.relay)
 	if err := announce(ctx, x.env, x.s, x.relay, l.Addr(), x.door.place(), x.key, x.log); err != nil {
 		return errors.Join(err, l.Close(), x.door.close(), x.sock.Close())

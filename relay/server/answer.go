@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -112,30 +111,10 @@ func (c *call) header(status, length int) {
 	c.w.WriteHeader(status)
 }
 
-// chunk is how much of an answer a client must take in Times.Write.
-const chunk = 64 << 10
-
 // answer sends a whole answer.
 func (c *call) answer(status int, b []byte) {
-	until := time.Now().Add(c.times.Answer)
-	c.mayWrite(until)
+	out := c.bodies.share.slow.Response(c.w, c.times.Write, c.times.Answer, c.bodyMemory())
+	defer out.Release()
 	c.header(status, len(b))
-	for len(b) > 0 {
-		n := min(len(b), chunk)
-		if _, err := c.w.Write(b[:n]); err != nil {
-			return
-		}
-		if b = b[n:]; len(b) > 0 {
-			c.mayWrite(until)
-		}
-	}
-}
-
-// mayWrite gives the client time for the next piece, within that for the whole.
-func (c *call) mayWrite(until time.Time) {
-	next := time.Now().Add(c.times.Write)
-	if next.After(until) {
-		next = until
-	}
-	_ = c.rc.SetWriteDeadline(next) // a test's recorder has none
+	_, _ = out.Write(b) // the client detects a short body by its Content-Length
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/agentmbx/agentmbx/relay/internal/progress"
 )
 
 // Caps of request bodies (protocol.md §3).
@@ -25,10 +27,11 @@ type share struct {
 	*semaphore.Weighted
 	total int64
 	wait  time.Duration
+	slow  *progress.Pool // the part that slow transfers may hold
 }
 
 func newShare(total int64, wait time.Duration) *share {
-	return &share{semaphore.NewWeighted(total), total, wait}
+	return &share{semaphore.NewWeighted(total), total, wait, progress.NewPool(total)}
 }
 
 // take gets n bytes of the share, or errBusy after a wait. More than there is
@@ -48,7 +51,7 @@ func (s *share) take(ctx context.Context, n int64) (int64, error) {
 
 // sizes of body buffers. A body moves to a larger one as its bytes arrive, so
 // that announcing much costs nothing.
-var sizes = [...]int{4 << 10, 64 << 10, 512 << 10, 4 << 20, maxBody}
+var sizes = [...]int{4 << 10, 64 << 10, 512 << 10, 1 << 20, 4 << 20, maxBody}
 
 // firstSize is the most that is given before anything arrived.
 const firstSize = 64 << 10
@@ -114,9 +117,8 @@ func (c *call) readBody(most int) (err error) {
 	if length > int64(most) {
 		return errTooLarge
 	}
-	// Set whether or not there is more to come: the deadline also bounds what
-	// net/http reads after us.
-	_ = c.rc.SetReadDeadline(time.Now().Add(c.times.Body))
+	body := c.bodies.share.slow.Body(c.rc, c.r.Body, c.times.Body, c.bodyMemory)
+	defer body.Release()
 	expect := most + 1 // the byte too many is how a body without length shows
 	if length >= 0 {
 		expect = int(length)
@@ -125,7 +127,7 @@ func (c *call) readBody(most int) (err error) {
 		return err
 	}
 	for {
-		n, err := c.readSome(expect)
+		n, err := c.readSome(body, expect)
 		if err == errBusy {
 			return err
 		}
@@ -135,9 +137,6 @@ func (c *call) readBody(most int) (err error) {
 		switch {
 		case err == io.EOF:
 			c.body, c.unread = c.buf.b, false
-			// Cleared, or it would end the request while it is worked on: net/http
-			// watches the connection for a client that goes away.
-			_ = c.rc.SetReadDeadline(time.Time{})
 			return nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return errSlow
@@ -148,12 +147,12 @@ func (c *call) readBody(most int) (err error) {
 }
 
 // readSome reads once and answers how many bytes there are by now.
-func (c *call) readSome(expect int) (n int, err error) {
+func (c *call) readSome(body io.Reader, expect int) (n int, err error) {
 	b := c.buf
 	if len(b.b) == cap(b.b) {
 		if len(b.b) >= min(expect, maxBody) { // only the end is missing
 			var one [1]byte
-			n, err := c.r.Body.Read(one[:])
+			n, err := body.Read(one[:])
 			return len(b.b) + n, err
 		}
 		larger, err := c.bodies.grow(c.ctx, b, min(expect, 8*cap(b.b), maxBody))
@@ -162,9 +161,17 @@ func (c *call) readSome(expect int) (n int, err error) {
 		}
 		c.buf, b = larger, larger
 	}
-	n, err = c.r.Body.Read(b.b[len(b.b):cap(b.b)])
+	n, err = body.Read(b.b[len(b.b):cap(b.b)])
 	b.b = b.b[:len(b.b)+n]
 	return len(b.b), err
+}
+
+// bodyMemory returns the bytes that the request holds of the budget for bodies.
+func (c *call) bodyMemory() int64 {
+	if c.buf == nil {
+		return 0
+	}
+	return c.buf.held
 }
 
 // releaseBody gives the body's memory to the next request.

@@ -25,7 +25,7 @@ type call struct {
 	rc  *http.ResponseController
 
 	id     string
-	target string // path and query, exactly as sent
+	target string // path and query, as sent, without the path prefix
 	path   string // of target
 	query  string // of target
 
@@ -47,7 +47,7 @@ type call struct {
 // one answer, one log line, and nothing left behind.
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Server: s, w: w, r: r, ctx: r.Context(), rc: http.NewResponseController(w), id: s.ids.next()}
-	c.target = requestTarget(r)
+	c.target = requestTarget(r, s.prefix)
 	c.path, c.query, _ = strings.Cut(c.target, "?")
 	c.unread = r.Body != nil && r.Body != http.NoBody && r.ContentLength != 0
 	began := s.now()
@@ -70,15 +70,6 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if c.unread {
 		c.drain()
 	}
-}
-
-// requestTarget is the path and query that the client sent, escapes as they
-// were: what it signed, and what endpoints are found by.
-func requestTarget(r *http.Request) string {
-	if strings.HasPrefix(r.RequestURI, "/") {
-		return r.RequestURI
-	}
-	return r.URL.RequestURI() // absolute form, as sent to a proxy
 }
 
 // panicked answers for a bug.

@@ -19,6 +19,8 @@ type FrontOptions struct {
 	Trust TrustMode
 	Log   *slog.Logger
 	Times Times
+
+	PathPrefix string
 }
 
 // Front holds the relay's port from the start of its process to the end. Until a
@@ -29,6 +31,7 @@ type FrontOptions struct {
 type Front struct {
 	log    *slog.Logger
 	times  Times
+	prefix string
 	server atomic.Pointer[Server]
 	reason atomic.Pointer[string]
 }
@@ -38,7 +41,7 @@ func NewFront(o FrontOptions) *Front {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	f := &Front{log: o.Log, times: o.Times.withDefaults(o.Trust)}
+	f := &Front{log: o.Log, prefix: o.PathPrefix, times: o.Times.withDefaults(o.Trust)}
 	f.Say("the relay is starting")
 	return f
 }
@@ -67,7 +70,7 @@ func (f *Front) hold(w http.ResponseWriter, r *http.Request) {
 	_ = rc.SetWriteDeadline(time.Now().Add(f.times.Write)) // the system's time, as deadlines are
 	why := *f.reason.Load()
 	status, b := http.StatusServiceUnavailable, []byte(`{"error":`)
-	switch r.Method + " " + requestTarget(r) {
+	switch r.Method + " " + requestTarget(r, f.prefix) {
 	case "GET /healthz", "HEAD /healthz":
 		status = http.StatusOK
 		b = append(wire.AppendString([]byte(`{"ok":true,"problems":[`), why), `]}`...)

@@ -5,7 +5,9 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
-	"time"
+
+	"github.com/agentmbx/agentmbx/relay/internal/progress"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 func appendInt(b []byte, n int64) []byte { return strconv.AppendInt(b, n, 10) }
@@ -14,21 +16,25 @@ func appendInt(b []byte, n int64) []byte { return strconv.AppendInt(b, n, 10) }
 // size, which is sent each time it is full. A page that fits is sent whole,
 // with its length.
 type page struct {
-	c     *call
-	b     []byte // at most chunk is kept unsent; its capacity is pageBuffer
-	until time.Time
-	err   error // of the first write that failed; nothing is sent after it
+	c   *call
+	b   []byte // at most chunk is kept unsent; its capacity is pageBuffer
+	out *progress.Response
+	err error // of the first write that failed; nothing is sent after it
 }
+
+// chunk is how much of a page is encoded before it is sent.
+const chunk = 64 << 10
 
 // pageBuffer leaves room to append what is small without looking.
 const pageBuffer = chunk + 8<<10
 
 var pageBuffers = sync.Pool{New: func() any { b := make([]byte, 0, pageBuffer); return &b }}
 
-// sendPage sends what encode appends.
-func (c *call) sendPage(encode func(p *page)) {
+// sendPage sends what encode appends. items are in memory until it returns.
+func (c *call) sendPage(items []store.Item, encode func(p *page)) {
 	buf := pageBuffers.Get().(*[]byte)
-	p := &page{c: c, b: (*buf)[:0], until: time.Now().Add(c.times.Answer)}
+	p := &page{c: c, b: (*buf)[:0], out: c.pages.share.slow.Response(c.w, c.times.Write, c.times.Answer, wireBytes(items))}
+	defer p.out.Release()
 	encode(p)
 	if c.status == 0 {
 		c.answer(http.StatusOK, p.b)
@@ -40,6 +46,13 @@ func (c *call) sendPage(encode func(p *page)) {
 	pageBuffers.Put(buf)
 }
 
+func wireBytes(items []store.Item) (n int64) {
+	for i := range items {
+		n += items[i].Size
+	}
+	return n
+}
+
 // full sends the buffer once a chunk is in it.
 func (p *page) full() {
 	if len(p.b) >= chunk {
@@ -49,11 +62,10 @@ func (p *page) full() {
 
 func (p *page) send() {
 	if p.err == nil {
-		p.c.mayWrite(p.until)
 		if p.c.status == 0 {
 			p.c.header(http.StatusOK, -1)
 		}
-		_, p.err = p.c.w.Write(p.b)
+		_, p.err = p.out.Write(p.b)
 	}
 	p.b = p.b[:0]
 }

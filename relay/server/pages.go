@@ -80,10 +80,7 @@ func (h *heldPage) release() {
 // fit gives back what the page did not need, and answers how to give back the
 // rest once it was sent.
 func (h *heldPage) fit(p relay.Page) (done func()) {
-	need := int64(0)
-	for i := range p.Items {
-		need += p.Items[i].Size
-	}
+	need := wireBytes(p.Items)
 	if 0 < need && need < h.bytes {
 		h.from.share.Release(h.bytes - need)
 		h.bytes = need

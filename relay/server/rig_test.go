@@ -73,6 +73,12 @@ func newRig(t testing.TB, change ...func(*setup)) *rig {
 	if t, is := t.(*testing.T); is {
 		t.Parallel()
 	}
+	return startRig(t, change...)
+}
+
+// startRig is newRig without t.Parallel, which synctest does not allow.
+func startRig(t testing.TB, change ...func(*setup)) *rig {
+	t.Helper()
 	r := &rig{t: t, logs: &logLines{}, served: make(chan error, 1)}
 	r.now.Store(t0.UnixMilli())
 	s := setup{Limits: relay.DefaultLimits(), Authority: authority.HostKey{}}

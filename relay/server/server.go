@@ -31,16 +31,19 @@ type Options struct {
 	Answered func(Answer)
 	Now      func() time.Time // measures requests for the log and for Answered; nil means time.Now
 	Times    Times            // zero fields mean the protocol's
+	// PathPrefix is the escaped path of the relay's public URL, such as "/mbx".
+	// Every route is served both with and without it.
+	PathPrefix string
 }
 
 // Times bounds how long a client may take. They are measured by the system's
-// clock, never by Options.Now.
+// clock, never by Options.Now. Every 8 KiB transferred adds a second to a grace period.
 type Times struct {
 	Header time.Duration // to send a header; 10 s
-	Body   time.Duration // to send a body; 30 s
+	Body   time.Duration // grace period and longest pause while sending a body; 30 s
 	Idle   time.Duration // between requests; 5 s, or 75 s when a proxy is trusted
-	Write  time.Duration // to take each 64 KiB of an answer; 30 s
-	Answer time.Duration // to take all of an answer; 10 min
+	Write  time.Duration // grace period for reading a response; 30 s
+	Answer time.Duration // to take all of an answer; 30 min
 	Drain  time.Duration // to go on sending a body that was refused; 2 s
 	Share  time.Duration // to wait for a share of the memory for bodies or pages; 3 s
 	Stop   time.Duration // for requests to end when the server stops; 5 s
@@ -61,7 +64,7 @@ func (t Times) withDefaults(trust TrustMode) Times {
 		zero time.Duration
 	}{
 		{&t.Header, 10 * time.Second}, {&t.Body, 30 * time.Second}, {&t.Idle, idle}, {&t.Write, 30 * time.Second},
-		{&t.Answer, 10 * time.Minute}, {&t.Drain, 2 * time.Second}, {&t.Share, 3 * time.Second}, {&t.Stop, 5 * time.Second},
+		{&t.Answer, 30 * time.Minute}, {&t.Drain, 2 * time.Second}, {&t.Share, 3 * time.Second}, {&t.Stop, 5 * time.Second},
 	} {
 		if *d.v == 0 {
 			*d.v = d.zero
@@ -75,6 +78,7 @@ type Server struct {
 	relay    *relay.Relay
 	limits   relay.Limits
 	trust    TrustMode
+	prefix   string
 	log      *slog.Logger
 	problems func(ctx context.Context) []string
 	metrics  http.Handler
@@ -100,6 +104,7 @@ func New(o Options) *Server {
 	times := o.Times.withDefaults(o.Trust)
 	return &Server{
 		relay: o.Relay, limits: l, trust: o.Trust, log: o.Log, problems: o.Problems, metrics: o.Metrics, answered: o.Answered, now: o.Now, times: times,
+		prefix: o.PathPrefix,
 		ids:    newRequestIDs(),
 		bodies: newBodies(newShare(l.BodyBytesInFlight, times.Share)),
 		pages:  newPages(newShare(l.BodyBytesInFlight, times.Share), l.MaxPullBytes),

@@ -54,7 +54,8 @@ func (c *call) pullV1() error {
 	if err != nil {
 		return err
 	}
-	c.sendPage(func(out *page) { out.envelopes(p) })
+	held.fit(relay.Page{Items: p.Items})
+	c.sendPage(p.Items, func(out *page) { out.envelopes(p) })
 	return nil
 }
 

@@ -74,7 +74,7 @@ func (c *call) pull() error {
 		}
 		return err
 	}
-	c.sendPage(func(out *page) { out.items(p) })
+	c.sendPage(p.Items, func(out *page) { out.items(p) })
 	return nil
 }
 

@@ -49,7 +49,7 @@ func (c *call) tell(took time.Duration) {
 
 // scrape has the handler of the metrics answer.
 func (c *call) scrape() error {
-	c.mayWrite(time.Now().Add(c.times.Answer))
+	_ = c.rc.SetWriteDeadline(time.Now().Add(min(c.times.Write, c.times.Answer)))
 	c.w.Header()["X-Request-Id"] = []string{c.id}
 	if c.unread {
 		c.w.Header()["Connection"] = closing

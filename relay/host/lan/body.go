@@ -1,7 +1,9 @@
 package lan
 
 import (
+	"errors"
 	"io"
+	"os"
 	"sync"
 	"time"
 )
@@ -62,7 +64,8 @@ func (c *call) readBody() error {
 	if c.r.ContentLength > MaxBody {
 		return errLarge
 	}
-	_ = c.rc.SetReadDeadline(time.Now().Add(bodyTime))
+	body := c.slow.Body(c.rc, c.r.Body, bodyTime, func() int64 { return int64(c.held) })
+	defer body.Release()
 	var b []byte
 	for {
 		if len(b) == cap(b) {
@@ -74,7 +77,7 @@ func (c *call) readBody() error {
 			c.held += size - cap(b)
 			b = append(make([]byte, 0, size), b...)
 		}
-		n, err := c.r.Body.Read(b[len(b):cap(b)])
+		n, err := body.Read(b[len(b):cap(b)])
 		b = b[:len(b)+n]
 		switch {
 		case len(b) > MaxBody:
@@ -82,6 +85,8 @@ func (c *call) readBody() error {
 		case err == io.EOF:
 			c.body, c.unread = b, false
 			return nil
+		case errors.Is(err, os.ErrDeadlineExceeded):
+			return errSlow
 		case err != nil:
 			return errBody
 		}

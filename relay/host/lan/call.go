@@ -65,6 +65,7 @@ var (
 	errLarge   = &refusal{http.StatusRequestEntityTooLarge, "the body is too large"}
 	errTooMany = &refusal{http.StatusTooManyRequests, "too many requests; try again later"}
 	errBusy    = &refusal{http.StatusServiceUnavailable, "the host is busy; try again"}
+	errSlow    = &refusal{http.StatusBadRequest, "the body took too long"}
 	errBody    = &refusal{http.StatusBadRequest, "the body could not be read"}
 )
 
@@ -148,7 +149,8 @@ func (c *call) answer(status int, v any) {
 	if err != nil {
 		panic("lan: answer: " + err.Error()) // not of the types that are answered with
 	}
-	_ = c.rc.SetWriteDeadline(time.Now().Add(writeTime)) // a test's recorder has none
+	out := c.slow.Response(c.w, writeTime, responseTime, int64(c.held))
+	defer out.Release()
 	h := c.w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(b)))
@@ -161,7 +163,7 @@ func (c *call) answer(status int, v any) {
 	}
 	c.done = true
 	c.w.WriteHeader(status)
-	_, _ = c.w.Write(b) // a client that went away
+	_, _ = out.Write(b) // a client that went away
 }
 
 // drain reads on for a while after a refusal that left the body unread, so that

@@ -16,12 +16,13 @@ import (
 	"unicode"
 	"unicode/utf16"
 
+	"github.com/agentmbx/agentmbx/relay/internal/progress"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 const (
 	dialTime = 3 * time.Second
-	callTime = 15 * time.Second // for all of a call
+	callTime = 15 * time.Second // without progress
 
 	// Less than hosts keep an idle connection (0.5.x: 5 s): a call on one that is
 	// just being closed would fail for nothing.
@@ -31,7 +32,7 @@ const (
 	maxErrorBytes = 64 << 10
 )
 
-// Client calls other hosts. Each call takes 15 seconds at most, asks no proxy
+// Client calls other hosts. A call times out on lack of progress, uses no proxy
 // and follows no redirect. Safe for concurrent use.
 //
 // The errors of a call match ErrUnreachable when no connection was made, are a
@@ -99,8 +100,8 @@ func (c *Client) do(ctx context.Context, who *Caller, method, addr, path string,
 		return err
 	}
 	what := method + " " + path + " of " + addr
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
+	ctx, watchdog := progress.Watch(ctx, c.timeout, 0)
+	defer watchdog.Stop()
 	connected := false
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
 	req, err := c.request(ctx, who, method, addr, path, body)
@@ -108,7 +109,7 @@ func (c *Client) do(ctx context.Context, who *Caller, method, addr, path string,
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	// The transport itself: it follows nothing and keeps no cookies.
-	res, err := c.transport.RoundTrip(req)
+	res, err := watchdog.RoundTrip(c.transport, req)
 	if err != nil {
 		if !connected && !errors.Is(err, ErrUnreachable) { // the context ended while it was dialling
 			err = fmt.Errorf("%w: %w", ErrUnreachable, err)

@@ -50,17 +50,20 @@ func (c *call) hop() (Peer, error) {
 	if !ok {
 		return Peer{}, errHop
 	}
-	p, err := c.node.Peer(c.ctx, hp.host)
-	if errors.Is(err, ErrRefused) {
-		return Peer{}, errHop
-	} else if err != nil {
-		return Peer{}, fmt.Errorf("find peer: %w", err)
+	p, err := c.peer(hp.host)
+	if err != nil {
+		return Peer{}, err
 	}
 	if wire.CheckLANHopTime(hp.ts, c.now()) != nil {
 		return Peer{}, errHop
 	}
 	if err := c.readBody(); err != nil {
 		return Peer{}, err
+	}
+	if len(c.body) > 0 { // the peer may have been removed or replaced during a slow upload
+		if p, err = c.peer(hp.host); err != nil {
+			return Peer{}, err
+		}
 	}
 	if !wire.VerifyLANHop(p.Key, hp.sig, c.r.Method, c.path, hp.ts, c.body) {
 		return Peer{}, errHop
@@ -70,6 +73,16 @@ func (c *call) hop() (Peer, error) {
 	}
 	at, _ := wire.ParseTime(hp.ts) // it was checked
 	c.node.Seen(c.ctx, p, listensAt(c.r.RemoteAddr, hp.port), at)
+	return p, nil
+}
+
+func (c *call) peer(name string) (Peer, error) {
+	p, err := c.node.Peer(c.ctx, name)
+	if errors.Is(err, ErrRefused) {
+		return Peer{}, errHop
+	} else if err != nil {
+		return Peer{}, fmt.Errorf("find peer: %w", err)
+	}
 	return p, nil
 }
 

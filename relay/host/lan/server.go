@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/progress"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -22,12 +23,13 @@ const (
 
 // How long a client may take, by the system's clock, never by Options.Now.
 const (
-	headerTime = 10 * time.Second
-	bodyTime   = 30 * time.Second
-	writeTime  = 30 * time.Second // for an answer, counted from when there is one
-	idleTime   = 60 * time.Second
-	drainTime  = 2 * time.Second
-	stopTime   = 5 * time.Second
+	headerTime   = 10 * time.Second
+	bodyTime     = 30 * time.Second // grace period for a body; progress extends it
+	writeTime    = 30 * time.Second // the same for a response
+	responseTime = 10 * time.Minute // for a whole response
+	idleTime     = 60 * time.Second
+	drainTime    = 2 * time.Second
+	stopTime     = 5 * time.Second
 
 	maxHeaderBytes = 16 << 10
 )
@@ -46,6 +48,7 @@ type Server struct {
 
 	nonces *nonces
 	bodies *budget
+	slow   *progress.Pool
 	peers  *ratelimit.Limiter
 	// Each has a table of its own: who greets often can still join.
 	hellos, joins, rotations *ratelimit.Limiter
@@ -65,6 +68,7 @@ func NewServer(o Options) *Server {
 		node: o.Node, version: o.Version, log: o.Log, now: o.Now, started: o.Now(),
 		nonces:    newNonces(),
 		bodies:    newBudget(maxBodies, maxBodiesOfOne),
+		slow:      progress.NewPool(maxBodies),
 		peers:     ratelimit.New(peerCalls, rateKeys),
 		hellos:    ratelimit.New(strangerCalls, rateKeys),
 		joins:     ratelimit.New(strangerCalls, rateKeys),

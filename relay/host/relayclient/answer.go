@@ -176,6 +176,9 @@ func integer(v jsontext.Value) (int64, bool) {
 // unreachable is the error of a call without an answer.
 func (q *call) unreachable(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil {
+		if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) {
+			ended = cause
+		}
 		return fmt.Errorf("%s: %w: %w", q.what, ErrUnreachable, ended)
 	}
 	// Not wrapped: its text may quote what came back, at any length.

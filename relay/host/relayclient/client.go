@@ -6,25 +6,25 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/progress"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Options are what a client is made of. The zero value is usable.
 type Options struct {
 	Now       func() time.Time  // the time that hops are signed for; nil means time.Now
-	Timeout   time.Duration     // of one call, from dialling to the end of its answer; 0 means 15 s. A long poll adds its wait
+	Timeout   time.Duration     // how long a call may make no progress; 0 means 15 s. Long polls and bytes in transit add to it
 	Transport http.RoundTripper // nil means one of its own, which Close ends
 }
 
 // Client calls one relay. Safe for concurrent use.
 type Client struct {
-	base      string // without a path
+	base      string // without a trailing slash
 	now       func() time.Time
 	timeout   time.Duration
 	transport http.RoundTripper
@@ -65,7 +65,7 @@ func NewTransport() *http.Transport {
 	http1.SetHTTP1(true)
 	return &http.Transport{
 		Proxy:               quietly(http.ProxyFromEnvironment),
-		DialContext:         (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
+		DialContext:         dial,
 		TLSHandshakeTimeout: 10 * time.Second,
 		TLSClientConfig:     &tls.Config{MinVersion: tls.VersionTLS12},
 		Protocols:           &http1,
@@ -134,14 +134,14 @@ func (c *Client) do(ctx context.Context, q call) ([]byte, error) {
 
 // exchange makes a call and reads its answer, whatever its status.
 func (c *Client) exchange(caller context.Context, q call) (a answer, err error) {
-	ctx, cancel := context.WithTimeout(caller, c.timeout+q.wait)
-	defer cancel()
+	ctx, watchdog := progress.Watch(caller, c.timeout, q.wait)
+	defer watchdog.Stop()
 	r, err := c.request(ctx, q)
 	if err != nil {
 		return a, q.named(err)
 	}
 	// Not an http.Client: it would look at redirects and add what it knows of the URL.
-	res, err := c.transport.RoundTrip(r)
+	res, err := watchdog.RoundTrip(c.transport, r)
 	if err != nil {
 		return a, q.unreachable(ctx, err)
 	}
@@ -186,7 +186,7 @@ func (c *Client) request(ctx context.Context, q call) (*http.Request, error) {
 	return r, c.sign(r, q)
 }
 
-// sign adds the hop. What is signed as the path must be what is sent.
+// sign adds the hop. The signed path excludes the relay URL's path prefix.
 func (c *Client) sign(r *http.Request, q call) error {
 	if q.caller.Key.IsZero() || !wire.ValidHostName(q.caller.Host) {
 		return errCaller

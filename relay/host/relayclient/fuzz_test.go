@@ -197,7 +197,7 @@ func FuzzRefused(f *testing.F) {
 }
 
 func FuzzParseURL(f *testing.F) {
-	for _, s := range []string{"https://relay.example.com/", "http://[::1]:7374", "http://a:b@c", "http://[fe80::1%25en0]"} {
+	for _, s := range []string{"https://relay.example.com/", "http://[::1]:7374", "http://a:b@c", "http://a/b%20c/d/", "http://[fe80::1%25en0]"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {

@@ -13,11 +13,11 @@ var (
 	errURL     = errors.New("not a relay URL: want https://HOST or http://HOST, with :PORT if needed")
 	errURLUser = errors.New("not a relay URL: it must not hold a user name or password")
 	errURLTail = errors.New("not a relay URL: it must not have a query or a fragment")
-	errURLPath = errors.New("not a relay URL: it must not have a path, a relay is at the root of its host")
+	errURLPath = errors.New("not a relay URL: its path must be a prefix such as /mbx, without empty or dot segments or unescaped special characters")
 )
 
-// ParseURL checks a relay's URL and returns it as scheme, host and port: a
-// trailing slash is dropped, any other path is refused. Its errors say what is
+// ParseURL checks a relay's URL and returns it as scheme, host, port and
+// optional path prefix, without a trailing slash. Its errors say what is
 // wrong and repeat nothing of s.
 func ParseURL(s string) (string, error) {
 	u, err := url.Parse(s)
@@ -31,10 +31,20 @@ func ParseURL(s string) (string, error) {
 		return "", errURLTail
 	case !validHost(u.Hostname()) || !validPort(u):
 		return "", errURL
-	case u.Path != "" && u.Path != "/" || u.RawPath != "":
+	case !validPrefix(u) || !strings.HasSuffix(s, u.EscapedPath()):
 		return "", errURLPath
 	}
-	return u.Scheme + "://" + (&url.URL{Host: u.Host}).String()[len("//"):], nil
+	return u.Scheme + "://" + (&url.URL{Host: u.Host}).String()[len("//"):] + strings.TrimSuffix(u.EscapedPath(), "/"), nil
+}
+
+// validPrefix refuses paths that a proxy would normalize to a different one.
+func validPrefix(u *url.URL) bool {
+	for _, segment := range strings.Split(strings.TrimSuffix(u.Path, "/"), "/")[1:] {
+		if segment == "" || segment == "." || segment == ".." {
+			return false
+		}
+	}
+	return !strings.Contains(strings.ToLower(u.EscapedPath()), "%2f")
 }
 
 func validPort(u *url.URL) bool {
