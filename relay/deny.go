@@ -200,19 +200,16 @@ func (c *change) withSuccessors(fp string) (list []string, err error) {
 		return nil, err
 	}
 	for _, e := range hosts {
-		to, err := c.RotatedTo(e.Key, maxRotations)
+		current, err := c.currentKey(e.Key)
 		if err != nil {
 			return nil, err
 		}
-		if len(to) > 0 {
-			list = append(list, to[len(to)-1].Fingerprint())
+		if current != e.Key {
+			list = append(list, current.Fingerprint())
 		}
 	}
 	return list, nil
 }
-
-// maxRotations is how many rotations a denial follows.
-const maxRotations = 1000
 
 // tellDenied tells the observers, and then the long polls, of the hosts that a new
 // denial is about. One that is about very many is told as one about all.

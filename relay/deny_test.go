@@ -292,7 +292,7 @@ func TestDenialOfManyHosts(t *testing.T) {
 func TestDenialOfManyKeys(t *testing.T) {
 	t.Parallel()
 	bubble(t, "rotated often", func(t *testing.T) {
-		r := newRig(t, hosted)
+		r := newRig(t, hosted, limits(func(l *relay.Limits) { l.RotationsPerDay = 1000 }))
 		h := r.enrol("beta", quarter.proof())
 		for range 110 {
 			h = r.rotated(h)

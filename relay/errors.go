@@ -2,6 +2,7 @@ package relay
 
 import (
 	"errors"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -30,6 +31,8 @@ type Error struct {
 	Reason string
 	// At is set where the caller must learn where the store stands.
 	At *Position
+	// RetryAfter is how long the refusal will last, or zero if that is unknown.
+	RetryAfter time.Duration
 }
 
 // Position is where a target's queue stands in an epoch.

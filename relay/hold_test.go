@@ -119,7 +119,7 @@ func TestDiscardTellsTheSender(t *testing.T) {
 	}{
 		{"told", nil, nil, relay.NoticeQueued, ""},
 		{"revoked", nil, func(r *rig, alpha, _ *wiretest.Host) { r.revoke(alpha) }, relay.NoticeNotEnrolled, ""},
-		{"rotated away", nil, func(r *rig, alpha, _ *wiretest.Host) { r.rotated(alpha) }, relay.NoticeNotEnrolled, ""},
+		{"rotated, then revoked", nil, func(r *rig, alpha, _ *wiretest.Host) { r.revoke(r.rotated(alpha)) }, relay.NoticeNotEnrolled, ""},
 		{"item cap", func(l *relay.Limits) { l.MaxQueueItems = 2 }, fillTwo, "", relay.ProblemSenderFull},
 		{"owner items", func(l *relay.Limits) { l.MaxOwnerItems = 2 }, fillTwo, "", relay.ProblemSenderFull},
 		{"target revoked", nil, func(r *rig, _, beta *wiretest.Host) { r.revoke(beta) }, relay.NoticeQueued, ""},

@@ -12,11 +12,18 @@ import (
 
 // Info is what the relay tells anyone of itself, and a caller of itself.
 type Info struct {
-	Key     wire.PublicKey
-	Epoch   string
-	Version string
-	Limits  Limits
-	You     *You
+	Key      wire.PublicKey
+	Epoch    string
+	Version  string
+	Limits   Limits
+	You      *You
+	Features Features
+}
+
+// Features are the optional parts of the protocol that the relay's store supports.
+type Features struct {
+	Rotations bool // lookup and publication of rotation chains
+	Redeliver bool // the redeliver member of a push item
 }
 
 // You is where a caller stands.
@@ -44,6 +51,8 @@ func (r *Relay) Info(ctx context.Context, who *Caller) (in Info, err error) {
 			return err
 		}
 		in.Epoch = si.Epoch
+		_, in.Features.Rotations = v.(store.RotationReader)
+		_, in.Features.Redeliver = v.(store.RedeliveryReader)
 		if who == nil {
 			return nil
 		}

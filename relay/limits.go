@@ -23,7 +23,7 @@ type Limits struct {
 	MaxSenderBytes    int64 // of those, bytes from one sender
 	MaxOwnerItems     int64 // items waiting for all hosts of one owner
 	MaxOwnerBytes     int64 // bytes waiting for all hosts of one owner
-	PushesPerMinute   int64 // push requests of one sender key
+	PushesPerMinute   int64 // push requests of one host
 	EnrolPerMinute    int64 // challenge, enrol and rotate calls of one client address
 	OpenChallenges    int64 // challenges waiting for their enrolment
 	Enrolments        int64 // live enrolments
@@ -33,6 +33,7 @@ type Limits struct {
 	PollsPerKey       int64 // long polls waiting for one key
 	Polls             int64 // long polls waiting in all
 	MaxWaitS          int64 // longest wait of one long poll, in seconds; 0 answers at once
+	RotationsPerDay   int64 // key rotations of one host in any 24 hours; 0 means the default
 }
 
 // A LimitField describes one limit. Settings, the relay's info answer and the
@@ -64,7 +65,7 @@ func LimitFields(l *Limits) []LimitField {
 		{"max_sender_bytes", &l.MaxSenderBytes, 1, 1024 * gib, 20 * mib, served, "bytes from one sender waiting for one target"},
 		{"max_owner_items", &l.MaxOwnerItems, 1, many, 10_000, served, "items waiting for all hosts of one owner"},
 		{"max_owner_bytes", &l.MaxOwnerBytes, 1, 1024 * gib, 50 * mib, served, "bytes waiting for all hosts of one owner"},
-		{"pushes_per_minute", &l.PushesPerMinute, 1, 1_000_000, 120, unserved, "push requests a minute of one sender key"},
+		{"pushes_per_minute", &l.PushesPerMinute, 1, 1_000_000, 120, unserved, "push requests a minute of one host"},
 		{"enrol_per_minute", &l.EnrolPerMinute, 1, 1_000_000, 30, unserved, "challenge, enrol and rotate calls a minute of one client address"},
 		{"open_challenges", &l.OpenChallenges, 1, 1_000_000, 10_000, unserved, "open enrolment challenges"},
 		{"enrolments", &l.Enrolments, 1, many, 100_000, unserved, "live enrolments"},
@@ -74,6 +75,7 @@ func LimitFields(l *Limits) []LimitField {
 		{"polls_per_key", &l.PollsPerKey, 1, 1_000, 4, unserved, "long polls of one key"},
 		{"polls", &l.Polls, 1, 1_000_000, 20_000, unserved, "long polls in all"},
 		{"max_wait_s", &l.MaxWaitS, 0, 120, 25, served, "seconds a long poll may wait (0: none)"},
+		{"rotations_per_day", &l.RotationsPerDay, 1, 10_000, 24, served, "key rotations of one host in any 24 hours"},
 	}
 }
 

@@ -30,11 +30,12 @@ type PushResult struct {
 
 // prepared is an item with all that can be said of it without the store.
 type prepared struct {
-	id, kind string
-	refusal  string // of the item as a whole
-	misfit   bool   // the refusal is one for the sample
-	targets  []preparedTarget
-	v1       bool // dedup by id alone, no expiry
+	id, kind  string
+	refusal   string // of the item as a whole
+	misfit    bool   // the refusal is one for the sample
+	targets   []preparedTarget
+	v1        bool // dedup by id alone, no expiry
+	redeliver bool // store a copy again if its target has acked it
 }
 
 type preparedTarget struct {
@@ -92,7 +93,7 @@ func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([
 // prepare does the checks of one item that need no transaction. The order in
 // which refusals count is the protocol's; it is put together again in push.
 func (r *Relay) prepare(ctx context.Context, sender wire.PublicKey, it wire.PushItem) (prepared, error) {
-	p := prepared{id: it.ID, kind: it.Kind}
+	p := prepared{id: it.ID, kind: it.Kind, redeliver: it.Redeliver}
 	switch {
 	case !it.IDOK || !wire.ValidItemID(it.ID):
 		p.refusal = "bad item id"
@@ -189,7 +190,8 @@ type batch struct {
 
 type target struct {
 	store.Enrolment
-	refusal string
+	refusal     string
+	formerShare *store.Usage // of the sender's former keys; nil until read
 }
 
 func (c *change) newBatch(from Caller) (*batch, error) {
@@ -272,7 +274,7 @@ func (b *batch) push(p *prepared) (outcome, error) {
 	known := make([]store.Dedup, len(p.targets)) // Seq 0: not known
 	fresh := 0
 	for i, pt := range p.targets {
-		d, err := b.Dedup(b.from.Key, p.id, pt.key)
+		d, err := b.earlierCopy(p, pt.key)
 		if errors.Is(err, store.ErrNotFound) {
 			fresh++
 			continue
@@ -281,7 +283,8 @@ func (b *batch) push(p *prepared) (outcome, error) {
 			return outcome{}, err
 		}
 		if d.Hash != pt.hash && !p.v1 {
-			return misfit("conflict"), nil
+			// A restored sender seals its mail again, so a redelivery may differ.
+			return outcome{status: rejected + "conflict", misfit: !p.redeliver}, nil
 		}
 		known[i] = d
 	}
@@ -292,6 +295,31 @@ func (b *batch) push(p *prepared) (outcome, error) {
 		}
 	}
 	return b.store(p, known, fresh)
+}
+
+// earlierCopy returns the dedup row that keeps an item from being stored for a
+// target, or store.ErrNotFound.
+func (b *batch) earlierCopy(p *prepared, target wire.PublicKey) (store.Dedup, error) {
+	d, err := b.Dedup(b.from.Key, p.id, target)
+	tx, ok := b.Tx.(store.RedeliveryTx)
+	if err != nil || !p.redeliver || !ok {
+		return d, err
+	}
+	acked, err := tx.WasAcked(store.DedupKey{Sender: b.from.Key, ItemID: p.id, Target: target})
+	if err == nil && acked {
+		return store.Dedup{}, store.ErrNotFound
+	}
+	return d, err
+}
+
+// insert queues one copy. A redelivery replaces the dedup row of the acked copy.
+func (b *batch) insert(it store.Item, redeliver bool) (seq int64, err error) {
+	if tx, ok := b.Tx.(store.RedeliveryTx); ok && redeliver {
+		if err := tx.ForgetAcked(store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}); err != nil {
+			return 0, err
+		}
+	}
+	return b.Insert(it)
 }
 
 func repeats(before []preparedTarget, key wire.PublicKey) bool {
@@ -319,7 +347,7 @@ func (b *batch) store(p *prepared, known []store.Dedup, fresh int) (outcome, err
 			if !p.v1 { // a v1 sender dropped its row on our 200: its mail never expires
 				it.ExpiresAt = b.now.Add(b.r.retention())
 			}
-			seq, err := b.Insert(it)
+			seq, err := b.insert(it, p.redeliver)
 			if err != nil {
 				return outcome{}, err
 			}

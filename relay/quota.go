@@ -20,7 +20,7 @@ func (b *batch) quota(targets []preparedTarget, known []store.Dedup) (string, er
 		if err != nil {
 			return "", err
 		}
-		share, err := b.ShareUsage(pt.key, b.from.Key)
+		share, err := b.share(t)
 		if err != nil {
 			return "", err
 		}
@@ -52,4 +52,21 @@ func (b *batch) quota(targets []preparedTarget, known []store.Dedup) (string, er
 		}
 	}
 	return "", nil
+}
+
+// share returns what the sender has in a target's queue under all its keys.
+func (b *batch) share(t *target) (store.Usage, error) {
+	u, err := b.ShareUsage(t.Key, b.from.Key)
+	lineages, ok := b.Tx.(store.LineageReader)
+	if err != nil || !ok {
+		return u, err
+	}
+	if t.formerShare == nil {
+		former, err := lineages.FormerShareUsage(t.Key, b.from.Key)
+		if err != nil {
+			return u, err
+		}
+		t.formerShare = &former
+	}
+	return store.Usage{Items: u.Items + t.formerShare.Items, Bytes: u.Bytes + t.formerShare.Bytes}, nil
 }

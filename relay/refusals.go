@@ -84,6 +84,19 @@ func (s *refusals) note(from Caller, itemID, reason string, now time.Time) {
 	s.sample.List = append(list, n)
 }
 
+// move lists a host's refusals under its new key, so that a rotation does not
+// give it more of the sample.
+func (s *refusals) move(from, to wire.PublicKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range s.sample.List {
+		if r := &s.sample.List[i]; r.Sender == from {
+			r.Sender = to
+			s.version++
+		}
+	}
+}
+
 // now copies the sample, and names its version; changed tells that the store has
 // another one.
 func (s *refusals) now() (copied sample, version int64, changed bool) {

@@ -102,6 +102,9 @@ func Detached(o Options) *Relay {
 	if o.ChallengeLife == 0 {
 		o.ChallengeLife = 5 * time.Minute
 	}
+	if o.Limits.RotationsPerDay <= 0 {
+		o.Limits.RotationsPerDay = DefaultLimits().RotationsPerDay
+	}
 	var pub wire.PublicKey
 	if (o.Key != wire.PrivateKey{}) {
 		pub = o.Key.Public()

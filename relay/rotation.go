@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -27,6 +30,9 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		if err := r.mayRotate(c, old, rot); err != nil {
 			return err
 		}
+		if err := r.checkRotationLimit(c, rot); err != nil {
+			return err
+		}
 		moved, err = c.Rotate(store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: old.Name, Record: rot.Doc, At: r.now()})
 		if errors.Is(err, store.ErrNameTaken) {
 			return refuse(BadRequest, "NAME_TAKEN", "another host of the new key's account has that name")
@@ -36,6 +42,10 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		}
 		return c.did(Effect{Kind: Rotated, Host: rot.OldPub, Other: rot.NewPub, Count: moved})
 	})
+	if err == nil {
+		r.pushes.Move(string(rot.OldPub[:]), string(rot.NewPub[:]), r.now())
+		r.refusals.move(rot.OldPub, rot.NewPub)
+	}
 	return moved, err
 }
 
@@ -56,4 +66,53 @@ func (r *Relay) mayRotate(v store.Reader, old store.Enrolment, rot wire.Rotation
 		return err
 	}
 	return r.denied(v, rot.NewPub, next.ClientID, BadRequest)
+}
+
+// checkRotationLimit refuses a host that has used up its rotations of the last
+// 24 hours. If the new key is already enrolled, its rotations count too.
+func (r *Relay) checkRotationLimit(v store.Reader, rot wire.Rotation) error {
+	const window = 24 * time.Hour
+	limit, now := int(r.limits.RotationsPerDay), r.now()
+	var recent []time.Time
+	for _, key := range []wire.PublicKey{rot.OldPub, rot.NewPub} {
+		former, err := v.RotatedFrom(key, limit)
+		if err != nil {
+			return err
+		}
+		for _, k := range former {
+			e, err := v.Enrolment(k)
+			if err := present(err); err != nil {
+				return err
+			}
+			// A rotation revokes its old key. Ignore a time far in the future,
+			// or a clock error would lock the host out until then.
+			if now.Sub(e.RevokedAt).Abs() < window {
+				recent = append(recent, e.RevokedAt)
+			}
+		}
+	}
+	if len(recent) < limit {
+		return nil
+	}
+	slices.SortFunc(recent, time.Time.Compare)
+	next := recent[len(recent)-limit].Add(window)
+	return &Error{
+		Kind: TooMany, Code: "ROTATION_LIMIT", RetryAfter: next.Sub(now),
+		Text: fmt.Sprintf("this host has reached the limit of %d key rotations in 24 hours; try again at %s", limit, wire.FormatTime(next)),
+	}
+}
+
+// maxRotations is how far currentKey follows a host in a store without lineages.
+const maxRotations = 1000
+
+// currentKey returns the last key that key was rotated to, or key itself.
+func (c *change) currentKey(key wire.PublicKey) (wire.PublicKey, error) {
+	if lineages, ok := c.Tx.(store.LineageReader); ok {
+		return lineages.CurrentKey(key)
+	}
+	later, err := c.RotatedTo(key, maxRotations)
+	if len(later) > 0 {
+		key = later[len(later)-1]
+	}
+	return key, err
 }

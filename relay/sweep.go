@@ -172,7 +172,11 @@ func (c *change) notice(it store.Item, now, end time.Time) (n store.Item, fate s
 	if it.Kind != store.KindEnvelope {
 		return n, NoticeNone, nil
 	}
-	sender, err := c.Enrolment(it.Sender)
+	key, err := c.currentKey(it.Sender)
+	if err != nil {
+		return n, "", err
+	}
+	sender, err := c.Enrolment(key)
 	if errors.Is(err, store.ErrNotFound) || err == nil && !sender.Live() {
 		return n, NoticeNotEnrolled, nil
 	}
@@ -180,7 +184,7 @@ func (c *change) notice(it store.Item, now, end time.Time) (n store.Item, fate s
 		return n, "", err
 	}
 	id, body := wire.MakeExpiryNotice(c.r.key, it.ID, it.Target, it.AcceptedAt, end)
-	if _, err := c.Dedup(c.r.pub, id, it.Sender); err == nil {
+	if _, err := c.Dedup(c.r.pub, id, key); err == nil {
 		return n, NoticeBefore, nil
 	} else if !errors.Is(err, store.ErrNotFound) {
 		return n, "", err
@@ -193,7 +197,7 @@ func (c *change) notice(it store.Item, now, end time.Time) (n store.Item, fate s
 		return n, noticeOverCap, nil
 	}
 	return store.Item{
-		Target: it.Sender, Kind: store.KindExpired, ID: id, Sender: c.r.pub, SenderHost: "",
+		Target: key, Kind: store.KindExpired, ID: id, Sender: c.r.pub, SenderHost: "",
 		Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: now, ExpiresAt: now.Add(c.r.retention()), Wire: body,
 	}, NoticeQueued, nil
 }

@@ -185,7 +185,7 @@ func TestNoticeSkipped(t *testing.T) {
 		want relay.SkippedNotices
 	}{
 		{"revoked", nil, func(r *rig, alpha, _ *wiretest.Host) { r.revoke(alpha) }, relay.SkippedNotices{NotEnrolled: 1}},
-		{"rotated away", nil, func(r *rig, alpha, _ *wiretest.Host) { r.rotated(alpha) }, relay.SkippedNotices{NotEnrolled: 1}},
+		{"rotated, then revoked", nil, func(r *rig, alpha, _ *wiretest.Host) { r.revoke(r.rotated(alpha)) }, relay.SkippedNotices{NotEnrolled: 1}},
 		{"item cap", func(l *relay.Limits) { l.MaxQueueItems = 1 }, fill, relay.SkippedNotices{OverCap: 1}},
 		{"byte cap", func(l *relay.Limits) { l.MaxQueueBytes = size("alpha", "beta") }, fill, relay.SkippedNotices{OverCap: 1}},
 		{"owner items", func(l *relay.Limits) { l.MaxOwnerItems = 1 }, fill, relay.SkippedNotices{OverCap: 1}},

@@ -13,7 +13,7 @@ import (
 var compared = []string{
 	sqlite.PartItems, sqlite.PartHeld, sqlite.PartDedup, sqlite.PartEnrolments, sqlite.PartDenials, sqlite.PartDenyLists, sqlite.PartSenderLists,
 	sqlite.PartEncKeys, sqlite.PartEncAds, sqlite.PartRotations, sqlite.PartAcks, sqlite.PartHeads, sqlite.PartDeliveries,
-	sqlite.PartEvidence, sqlite.PartNewEvidence,
+	sqlite.PartEvidence, sqlite.PartNewEvidence, sqlite.PartPublishedRotations,
 }
 
 // integrity has the restored store compare itself with itself.

@@ -27,7 +27,8 @@ import (
 var afterVerify = []string{
 	"restore", "age", "new epoch", "serve", "integrity",
 	"same items", "same held", "same dedup", "same enrolments", "same denials", "same deny lists", "same sender lists", "same v1 sealing keys",
-	"same v2 sealing keys", "same rotations", "same acks", "same heads", "same deliveries", "same evidence", "same new evidence", "revoked stay revoked", "wire bytes",
+	"same v2 sealing keys", "same rotations", "same acks", "same heads", "same deliveries", "same evidence", "same new evidence", "same published rotations",
+	"revoked stay revoked", "wire bytes",
 	"enrol", "push", "sender list", "push again", "pull", "pull again", "ack", "push after ack", "not again", "stale epoch", "sequence", "untouched",
 }
 

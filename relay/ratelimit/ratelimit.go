@@ -34,9 +34,7 @@ func New(most, keys int) *Limiter {
 func (l *Limiter) Allow(key string, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for len(l.order) > 0 && l.order[0].over(now) {
-		l.dropOldest()
-	}
+	l.dropEnded(now)
 	w, ok := l.windows[key]
 	if !ok {
 		if len(l.order) >= l.keys {
@@ -57,6 +55,29 @@ func (l *Limiter) Spent(key string, now time.Time) bool {
 	defer l.mu.Unlock()
 	w, ok := l.windows[key]
 	return ok && !w.over(now) && w.calls >= l.most
+}
+
+// Move transfers the calls counted for one key to another.
+func (l *Limiter) Move(from, to string, now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.dropEnded(now)
+	w, ok := l.windows[from]
+	if !ok || from == to {
+		return
+	}
+	if other, ok := l.windows[to]; ok {
+		other.calls, w.calls = other.calls+w.calls, 0
+		return
+	}
+	delete(l.windows, from)
+	w.key, l.windows[to] = to, w
+}
+
+func (l *Limiter) dropEnded(now time.Time) {
+	for len(l.order) > 0 && l.order[0].over(now) {
+		l.dropOldest()
+	}
 }
 
 func (l *Limiter) dropOldest() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -52,6 +53,10 @@ func (c *call) fail(err error) {
 	case errors.As(err, &ours):
 		c.answerError(ours.status, ours.code, "", ours.text, nil)
 	case errors.As(err, &refusal):
+		if refusal.RetryAfter > 0 {
+			seconds := (refusal.RetryAfter + time.Second - 1) / time.Second
+			c.w.Header().Set("Retry-After", strconv.FormatInt(int64(seconds), 10))
+		}
 		c.answerError(statuses[refusal.Kind], refusal.Code, refusal.Reason, refusal.Text, refusal.At)
 	case errors.Is(err, context.Canceled) && c.ctx.Err() != nil:
 		// Seen by nobody, save for a client that closed only its sending half.

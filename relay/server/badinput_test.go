@@ -31,6 +31,7 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 	ad, adSig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), r.clock(), r.clock().Add(time.Hour))
 	v1Sig := beta.Key.Sign(wire.EncKeyV1Payload("beta", beta.Enc.Public()))
 	rotation := wire.MakeRotation(alpha.Key, next.Key, "alpha", next.Enc.Public(), r.clock())
+	link := wire.MakeRotation(wiretest.NewHost("beta").Key, beta.Key, "beta", beta.Enc.Public(), r.clock())
 	tree := func(doc []byte) (v m) { must(0, json.Unmarshal(doc, &v)); return v }
 	epoch := r.epoch()
 	return r, []*wiretest.Host{alpha, beta, next, newcomer}, []endpoint{
@@ -61,6 +62,10 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 			[]string{"BAD_BATCH"}, ""},
 		{"v1 ack", "/v1/relay/ack", beta, func() m { return m{"cursor": 1.0} },
 			[]string{"BAD_ACK"}, "cursor"},
+		{"rotation lookup", "/v2/relay/rotations/lookup", beta, func() m { return m{"keys": []any{alpha.Pub().String()}} },
+			[]string{"BAD_BATCH", "BAD_KEY"}, "keys"},
+		{"rotation chain", "/v2/relay/rotations", beta, func() m { return m{"rotations": []any{tree(link)}} },
+			[]string{"BAD_BATCH", "BAD_ROTATION"}, ""},
 	}
 }
 

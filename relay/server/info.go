@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"net/http"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -50,11 +51,22 @@ func appendInfo(b []byte, in relay.Info) []byte {
 			b, sep = appendInt(b, *f.Value), ','
 		}
 	}
-	b = append(b, '}')
+	b = appendFeatures(append(b, `},"features":`...), in.Features)
 	if in.You != nil {
 		b = appendYou(append(b, `,"you":`...), in.You)
 	}
 	return append(b, '}')
+}
+
+func appendFeatures(b []byte, f relay.Features) []byte {
+	var names []string
+	if f.Rotations {
+		names = append(names, `"rotations"`)
+	}
+	if f.Redeliver {
+		names = append(names, `"redeliver"`)
+	}
+	return append(b, "["+strings.Join(names, ",")+"]"...)
 }
 
 func appendYou(b []byte, y *relay.You) []byte {

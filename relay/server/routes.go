@@ -26,6 +26,9 @@ var routes = map[string]func(*call) error{
 	"POST /v1/relay/messages": signed((*call).pushV1),
 	"GET /v1/relay/messages":  signed((*call).pullV1),
 	"POST /v1/relay/ack":      signed((*call).ackV1),
+
+	"POST /v2/relay/rotations":        signed((*call).publishRotations),
+	"POST /v2/relay/rotations/lookup": signed((*call).lookUpRotations),
 }
 
 var anyOther = signed(func(*call) error { return errPath })

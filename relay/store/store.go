@@ -347,7 +347,7 @@ type Reader interface {
 	EncAd(host wire.PublicKey) (EncAd, error)
 
 	// Dedup finds an item by the keys given, or by those they were rotated
-	// from, some rotations back; what stands under the keys given comes first.
+	// from, at least 16 rotations back; a row under the keys given comes first.
 	Dedup(sender wire.PublicKey, itemID string, target wire.PublicKey) (Dedup, error)
 	// Head is the last seq allocated for target, Acked the last one it
 	// acknowledged; both are 0 before the first.

@@ -21,6 +21,7 @@ type PushItem struct {
 	Kind      string // empty when it is not a string
 	Targets   []PushTarget
 	TargetsOK bool // an array of 1 to maxTargets elements
+	Redeliver bool // "redeliver" is true: store the item again if the target has acked it
 }
 
 // PushTarget is where one copy of an item is to go.
@@ -129,6 +130,8 @@ func (p *pushParser) item(it *PushItem) error {
 				it.Kind = kindString(s)
 				return err
 			}
+		case "redeliver":
+			it.Redeliver = c.peek() == 't' // skip checks the rest of the literal
 		case "targets":
 			if c.peek() == '[' {
 				return p.targets(it)

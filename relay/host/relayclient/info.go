@@ -3,6 +3,7 @@ package relayclient
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -33,12 +34,13 @@ type youAnswer struct {
 
 func parseInfo(body []byte, caller *Caller) (Info, error) {
 	var a struct {
-		V       *int64                    `json:"v"`
-		Pubkey  *string                   `json:"relay_pubkey"`
-		Epoch   *string                   `json:"epoch"`
-		Version *string                   `json:"version"`
-		Limits  map[string]jsontext.Value `json:"limits"`
-		You     *youAnswer                `json:"you"`
+		V        *int64                    `json:"v"`
+		Pubkey   *string                   `json:"relay_pubkey"`
+		Epoch    *string                   `json:"epoch"`
+		Version  *string                   `json:"version"`
+		Limits   map[string]jsontext.Value `json:"limits"`
+		You      *youAnswer                `json:"you"`
+		Features any                       `json:"features"`
 	}
 	if err := decode(body, &a); err != nil {
 		return Info{}, err
@@ -51,6 +53,8 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		return Info{}, bad("relay_pubkey is not a key")
 	}
 	in := Info{RelayKey: key, Epoch: *a.Epoch, Version: printable(*a.Version), Limits: parseLimits(a.Limits), Served: map[string]int64{}}
+	features, _ := a.Features.([]any) // any other value advertises nothing
+	in.Features = Features{Rotations: slices.Contains(features, "rotations"), Redeliver: slices.Contains(features, "redeliver")}
 	for name, v := range a.Limits {
 		if n, ok := integer(v); ok {
 			in.Served[name] = n

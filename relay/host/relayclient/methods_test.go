@@ -7,6 +7,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -45,6 +46,13 @@ func methods() []method {
 		{"Rotate", `{"moved":0}`, func(ctx context.Context, c *relayclient.Client) error {
 			_, err := c.Rotate(ctx, []byte(`{}`))
 			return err
+		}},
+		{"Rotations", `{"rotations":[{}],"more":false}`, func(ctx context.Context, c *relayclient.Client) error {
+			_, _, err := c.Rotations(ctx, who, []wire.PublicKey{us.Pub()})
+			return err
+		}},
+		{"PublishRotations", `{"ok":true}`, func(ctx context.Context, c *relayclient.Client) error {
+			return c.PublishRotations(ctx, who, [][]byte{[]byte(`{}`)})
 		}},
 		{"Push", `{"results":[{"item_id":"` + id + `","status":"rejected:rate","targets":[]}]}`, func(ctx context.Context, c *relayclient.Client) error {
 			_, err := c.Push(ctx, who, []relayclient.Item{{Kind: "envelope", ID: id, Wire: []byte("x")}})

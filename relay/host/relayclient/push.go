@@ -46,6 +46,9 @@ func pushBody(items []Item) []byte {
 		}
 		b = wire.AppendString(append(b, `{"kind":`...), it.Kind)
 		b = wire.AppendString(append(b, `,"item_id":`...), it.ID)
+		if it.Redeliver {
+			b = append(b, `,"redeliver":true`...)
+		}
 		b = append(b, `,"targets":[{"host_pubkey":"`...)
 		b = base64.StdEncoding.AppendEncode(b, it.Target[:])
 		b = append(b, `","wire_b64":"`...)

@@ -30,6 +30,13 @@ type Info struct {
 	Limits   Limits
 	Served   map[string]int64 // every limit it serves, as served; what is no integer is not there
 	You      *You             // nil when the relay does not know the caller
+	Features Features
+}
+
+// Features are the optional parts of the protocol that a relay advertises.
+type Features struct {
+	Rotations bool // Client.Rotations and Client.PublishRotations
+	Redeliver bool // Item.Redeliver
 }
 
 // Limits are the served limits that a host acts on. A missing or absurd one
@@ -67,6 +74,9 @@ type Item struct {
 	ID     string
 	Target wire.PublicKey
 	Wire   []byte
+	// Redeliver asks the relay to store the item again if the target has acked it.
+	// A relay without [Features.Redeliver] ignores it.
+	Redeliver bool
 }
 
 // PushResult is what the relay says of one item. Accept is the statement as

@@ -151,6 +151,7 @@ var carriers = []struct {
 	{"sequence floors", 1, (*carry).floors},
 	{"revocations", 1, (*carry).revocations},
 	{"rotations", 1, (*carry).rotations},
+	{"published rotations", 7, (*carry).publishedRotations},
 	{"denials", 1, (*carry).denials},
 	{"deny lists", 4, (*carry).denyLists},
 	{"sender lists", 1, (*carry).senderLists},
@@ -295,13 +296,12 @@ func (c *carry) floors() error {
 // know: it comes back from its senders. The relay's own notices do not count.
 func (c *carry) newerMail() error {
 	return c.from.c.query(func(r row) error {
-		_, err := c.t.Dedup(r.key(0), r.text(1), r.key(2))
-		if errors.Is(err, store.ErrNotFound) {
+		d, acked, err := c.t.findAcked(store.DedupKey{Sender: r.key(0), ItemID: r.text(1), Target: r.key(2)}, c.t.recentKeys)
+		if redelivered := acked && r.time(3).After(d.AcceptedAt); err == nil && (d.Seq == 0 || redelivered) {
 			c.done.NewerMail++
-			return nil
 		}
 		return err
-	}, "SELECT sender_pubkey, item_id, target_pubkey FROM items WHERE kind <> ?", store.KindExpired)
+	}, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
 }
 
 // attempt undoes what fn did when it fails.

@@ -3,6 +3,7 @@ package sqlite
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -42,7 +43,7 @@ func (c *carry) discarded() error {
 	if !c.descends { // nobody can tell what came first
 		return nil
 	}
-	keys, queue := c.t.everyKeyOnce(), c.standingOnce()
+	keys, queue := c.t.everyKeyOnce(math.MaxInt), c.standingOnce()
 	list, err := c.discards(keys)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package sqlite
 
 import (
 	"errors"
+	"math"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -19,7 +20,7 @@ type standing struct {
 // has queued is taken out of its queue again, one that it does not know is
 // brought along. What the backup holds stays held, whatever became of it since.
 func (c *carry) held() error {
-	keys, queue := c.t.everyKeyOnce(), c.standingOnce()
+	keys, queue := c.t.everyKeyOnce(math.MaxInt), c.standingOnce()
 	c.still = map[store.ItemMark]bool{}
 	before, err := c.heldBefore()
 	if err != nil {
@@ -131,6 +132,13 @@ func (c *carry) insertHeld(h store.HeldItem) (seq int64, err error) {
 	}
 	if _, err := c.t.c.exec("INSERT INTO quarantine ("+itemColumns+", held_at, actor, reason, wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
 		h.Target, h.Seq, h.Kind, h.ID, h.Sender, h.SenderHost, h.Hash, h.Size, h.AcceptedAt, h.ExpiresAt, h.HeldAt, h.Actor, h.Reason, h.Wire); err != nil {
+		return 0, err
+	}
+	// The held item may be a redelivery of one that the backup knows as acked.
+	if err := c.t.ForgetAcked(store.DedupKey{Sender: h.Sender, ItemID: h.ID, Target: h.Target}); err != nil {
+		return 0, err
+	}
+	if _, err := c.t.c.exec("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
 		return 0, err
 	}
 	// A row that the backup has of an item long gone from its queue now names

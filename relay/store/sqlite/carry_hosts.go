@@ -54,10 +54,10 @@ func (c *carry) rotations() error {
 	if err := c.from.c.query(func(r row) error {
 		known, err := c.rotatedAway(r.key(0))
 		if err == nil && !known {
-			todo = append(todo, store.Rotation{Old: r.key(0), New: r.key(1), Name: r.text(2), Record: r.bytes(3), At: r.time(4)})
+			todo = append(todo, rotationRow(r))
 		}
 		return err
-	}, "SELECT old_pubkey, new_pubkey, host_name, record, at FROM rotations ORDER BY at, old_pubkey"); err != nil {
+	}, "SELECT "+rotationColumns+" FROM rotations ORDER BY at, old_pubkey"); err != nil {
 		return err
 	}
 	leading := map[wire.PublicKey]int{} // how many of them still lead to a key
@@ -97,11 +97,11 @@ func (c *carry) rotate(r store.Rotation) error {
 		if err := c.t.moveLists(r.Old, r.New); err != nil { // others may have named it
 			return err
 		}
-		return c.recordRotation(r)
+		return c.t.recordRotation(r)
 	case err != nil:
 		return err
 	case !was.Live(): // it ended in another way
-		return c.recordRotation(r)
+		return c.t.recordRotation(r)
 	}
 	err = c.attempt(func() error { _, err := c.t.Rotate(r); return err })
 	if errors.Is(err, store.ErrNameTaken) {
@@ -132,19 +132,14 @@ func (c *carry) followUnenrolled(r store.Rotation, was store.Enrolment) error {
 	if err := c.t.moveLists(r.Old, r.New); err != nil {
 		return err
 	}
-	return c.recordRotation(r)
+	return c.t.recordRotation(r)
 }
 
-func (c *carry) recordRotation(r store.Rotation) error {
-	clear(c.t.formerly)
-	for _, q := range []string{"DELETE FROM enc_ads WHERE host_pubkey = ?", "DELETE FROM enc_ad_records WHERE host_pubkey = ?"} {
-		if _, err := c.t.c.exec(q, r.Old); err != nil {
-			return err
-		}
-	}
-	_, err := c.t.c.exec("INSERT INTO rotations (old_pubkey, new_pubkey, host_name, record, at) VALUES (?, ?, ?, ?, ?)",
-		r.Old, r.New, r.Name, r.Record, r.At)
-	return err
+// publishedRotations merges the links that hosts published after the backup.
+func (c *carry) publishedRotations() error {
+	return c.from.c.query(func(r row) error {
+		return c.t.PublishRotations(r.key(5), []store.Rotation{rotationRow(r)})
+	}, "SELECT "+rotationColumns+", publisher FROM published_rotations ORDER BY rowid")
 }
 
 // senderLists takes over what targets said since of who may push to them.

@@ -92,6 +92,9 @@ var comparisons = []struct {
 	{"an event is in no state, or has not the times of its own", `
 		SELECT id, state FROM evidence_outbox WHERE state NOT IN ('pending', 'in_flight', 'delivered', 'failed', 'poison')
 			OR claimed_at IS NULL AND state = 'in_flight' OR (delivered_at IS NULL) = (state = 'delivered')`, 6},
+	{"a rotated key belongs to no lineage", `
+		SELECT hex(old_pubkey) FROM rotations LEFT JOIN former_keys f ON f.host_pubkey = old_pubkey
+		LEFT JOIN lineages l ON l.id = f.lineage WHERE l.id IS NULL`, 7},
 }
 
 // inSum compares the sum of a table of counters with what is counted.

@@ -55,6 +55,8 @@ const (
 	PartDeliveries  = "deliveries" // left out where there are none
 	PartEvidence    = "evidence"   // likewise
 	PartNewEvidence = "new evidence"
+
+	PartPublishedRotations = "published rotations" // left out where there are none
 )
 
 // A Look says how Contents looks.
@@ -90,7 +92,8 @@ var parts = []struct {
 	{PartEncAds, "host_pubkey, record, sig, at", "enc_ad_records", "host_pubkey", []int{0}, []int{3}, 1, false, 0},
 	{PartHeads, "target_pubkey, next_seq", "seqs", "target_pubkey", []int{0}, nil, 1, false, 0},
 	{PartAcks, "target_pubkey, acked_through", "acked", "target_pubkey", []int{0}, nil, 1, false, 0},
-	{PartRotations, "old_pubkey, new_pubkey, host_name, record, at", "rotations", "old_pubkey", []int{0, 1}, []int{4}, 1, false, 0},
+	{PartRotations, rotationColumns, "rotations", "old_pubkey", []int{0, 1}, []int{4}, 1, false, 0},
+	{PartPublishedRotations, rotationColumns + ", publisher", "published_rotations", "old_pubkey", []int{0, 1, 5}, []int{4}, 7, false, 0},
 	{PartDeliveries, deliveryColumns, "deliveries", "id", nil, []int{7, 8, 9, 10}, 5, false, 0},
 	{PartEvidence, evidenceColumns, "evidence_outbox", "id", nil, []int{10, 14, 15, 16}, 6, false, 0},
 	{PartNewEvidence, "id, event_id, org_id, aggregate_id, event_type, resource_id, occurred_at, payload_sha256, payload", "evidence_new", "id", nil, []int{6}, 6, false, 0},

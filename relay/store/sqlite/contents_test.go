@@ -33,7 +33,7 @@ func fullStore(t *testing.T) *Store {
 		errs = append(errs, err, tx.Hold(key("b"), 3, at, "test", "why"),
 			tx.PutDenyList(store.DenyList{ID: "jti", Source: "s", IAT: at, Expires: at}), tx.AddAlert(store.Alert{At: at, Kind: "k", Text: "not told yet"}),
 			tx.PutDelivery(store.Delivery{ID: "01", Channel: "ops", Kind: "k", Text: "in doubt", Alerts: 1, State: store.DeliveryReview, CreatedAt: at, StartedAt: at, EndedAt: at}),
-			tx.AddEvidence(event("new", at)), tx.AddEvidence(eventOf("1", at)))
+			tx.AddEvidence(event("new", at)), tx.AddEvidence(eventOf("1", at)), published("a", "former", 1)(tx))
 		_, err = tx.Revoke(key("gone"), at)
 		errs = append(errs, err, tx.AddDenial(store.Denial{HostFP: "x", Reason: "r", Source: "s", AddedAt: at}),
 			tx.PutSenderList(store.SenderList{Target: key("a"), Senders: []wire.PublicKey{key("b")}, IAT: at, Record: []byte("{}"), Sig: "s"}),

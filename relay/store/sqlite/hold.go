@@ -60,25 +60,25 @@ func (t *tx) Release(target wire.PublicKey, seq int64) (int64, error) {
 	if _, err := t.c.exec("DELETE FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq); err != nil {
 		return 0, err
 	}
-	if err := t.dedupFollows(it.Item, newSeq); err != nil {
+	if err := t.updateDedup(it.Item, newSeq, false); err != nil {
 		return 0, err
 	}
 	return newSeq, t.counters.release(target, it.Size, it.AcceptedAt)
 }
 
-// dedupFollows gives the dedup row of an item its new number. An item need not
+// updateDedup sets seq and dropped in the dedup row of an item. An item need not
 // have one: of two with the same id that a rotation brought together the other
 // one's stands. And the row may be of another key of the sender than the item.
-func (t *tx) dedupFollows(it store.Item, seq int64) error {
+func (t *tx) updateDedup(it store.Item, seq int64, dropped bool) error {
 	follow := func(sender wire.PublicKey) (bool, error) {
-		n, err := t.c.exec("UPDATE dedup SET seq = ? WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ? AND seq = ?",
-			seq, sender, it.ID, it.Target, it.Seq)
+		n, err := t.c.exec("UPDATE dedup SET seq = ?, dropped = ?"+byDedupKey+" AND seq = ?",
+			seq, dropped, sender, it.ID, it.Target, it.Seq)
 		return n > 0, err
 	}
 	if done, err := follow(it.Sender); done || err != nil {
 		return err
 	}
-	others, err := t.everyKey(it.Sender)
+	others, err := t.everyKey(it.Sender, formerKeys)
 	if err != nil {
 		return err
 	}

@@ -167,6 +167,14 @@ func step(c *conn, sql string, version int, o Options) (err error) {
 			return err
 		}
 	}
+	if version == 7 {
+		if err := t.buildLineages(); err != nil {
+			return err
+		}
+		if err := t.markLoggedDiscards(); err != nil {
+			return err
+		}
+	}
 	if err := t.setMeta("schema_version", version); err != nil {
 		return err
 	}

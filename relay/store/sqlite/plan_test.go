@@ -177,6 +177,16 @@ func TestPlans(t *testing.T) {
 		{"prune evidence", func(tx store.Tx) error { _, err := tx.PruneEvidence(at, 9); return err },
 			[]string{"INDEX evidence_delivered (delivered_at<?)", "INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"rotated to", func(tx store.Tx) error { _, err := tx.RotatedTo(a, 9); return err }, []string{"PRIMARY KEY (old_pubkey=?)"}, false},
+		{"dedup by lineage", func(tx store.Tx) error { _, err := own(tx).dedupByLineage(store.DedupKey{}); return gone(err) },
+			[]string{"former_keys_lineage (lineage=? AND sent=?)", "dedup USING PRIMARY KEY (sender_pubkey=? AND item_id=?)"}, true}, // scans its bounded subqueries
+		{"share of former keys", func(tx store.Tx) error { _, err := own(tx).reader.FormerShareUsage(a, sender); return err },
+			[]string{"former_keys_lineage (lineage=? AND sent=?)", "shares USING PRIMARY KEY (target_pubkey=? AND sender_pubkey=?)"}, true}, // likewise
+		{"was acked", func(tx store.Tx) error {
+			_, err := own(tx).WasAcked(store.DedupKey{Sender: sender, ItemID: "1", Target: a})
+			return err
+		},
+			[]string{"acked USING PRIMARY KEY (target_pubkey=?)"}, false},
+		{"publish rotations", published("a", "old", 1), []string{"published_rotations_publisher (publisher=?)"}, false},
 		{"undeny", func(tx store.Tx) error { return gone(tx.RemoveDenial(1)) }, []string{"INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"sender lists", func(tx store.Tx) error {
 			return tx.SenderLists(wire.PublicKey{}, func(store.SenderList) bool { return true })

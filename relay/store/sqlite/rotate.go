@@ -42,15 +42,7 @@ func (t *tx) Rotate(r store.Rotation) (moved int64, err error) {
 	if err := t.moveLists(r.Old, r.New); err != nil {
 		return 0, fmt.Errorf("move the sender lists: %w", err)
 	}
-	for _, q := range []string{"DELETE FROM enc_ads WHERE host_pubkey = ?", "DELETE FROM enc_ad_records WHERE host_pubkey = ?"} {
-		if _, err := t.c.exec(q, r.Old); err != nil {
-			return 0, err
-		}
-	}
-	clear(t.formerly)
-	_, err = t.c.exec("INSERT OR REPLACE INTO rotations (old_pubkey, new_pubkey, host_name, record, at) VALUES (?, ?, ?, ?, ?)",
-		r.Old, r.New, r.Name, r.Record, r.At)
-	return moved, err
+	return moved, t.recordRotation(r)
 }
 
 // moveQueue appends the old key's items to the new key's queue, in order; held
@@ -68,7 +60,7 @@ func (t *tx) moveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 		", 1 FROM quarantine WHERE target_pubkey = ?1 ORDER BY seq", from); err != nil {
 		return 0, err
 	}
-	senders := t.everyKeyOnce()
+	senders := t.everyKeyOnce(formerKeys)
 	for _, it := range queue {
 		if err := t.counters.leave(from, it.Sender, fromAccount, store.Usage{Items: 1, Bytes: it.Size}, it.Held); err != nil {
 			return 0, err
@@ -140,13 +132,13 @@ func (t *tx) holdLike(it store.Item, key wire.PublicKey, seq int64) error {
 }
 
 // everyKeyOnce is everyKey that asks once about each key.
-func (t *tx) everyKeyOnce() func(wire.PublicKey) ([]wire.PublicKey, error) {
+func (t *tx) everyKeyOnce(limit int) func(wire.PublicKey) ([]wire.PublicKey, error) {
 	known := map[wire.PublicKey][]wire.PublicKey{}
 	return func(k wire.PublicKey) (keys []wire.PublicKey, err error) {
 		if keys, ok := known[k]; ok {
 			return keys, nil
 		}
-		if keys, err = t.everyKey(k); err == nil {
+		if keys, err = t.everyKey(k, limit); err == nil {
 			known[k] = keys
 		}
 		return keys, err

@@ -36,13 +36,18 @@ const everyFormerKey = 1000
 
 // Signed calls each for every signed record, and ends with each's first error.
 func (f *File) Signed(ctx context.Context, each func(Signed) error) error {
+	const selectRotations = "SELECT old_pubkey, record, '', host_name, at, new_pubkey FROM "
+	rotations := selectRotations + "rotations"
+	if f.info.Schema >= 7 {
+		rotations += " UNION ALL " + selectRotations + "published_rotations"
+	}
 	f.c.failed = nil
 	err := f.c.during(ctx, func() error {
 		for _, kind := range []struct{ what, query string }{
 			{SignedSenders, "SELECT target_pubkey, record, sig, '', iat, NULL FROM sender_lists"},
 			{SignedEncKey, "SELECT host_pubkey, CAST(enc_pub AS BLOB), sig, host_name, at, NULL FROM enc_ads"},
 			{SignedEncAd, "SELECT host_pubkey, record, sig, '', at, NULL FROM enc_ad_records"},
-			{SignedRotation, "SELECT old_pubkey, record, '', host_name, at, new_pubkey FROM rotations"},
+			{SignedRotation, rotations},
 		} {
 			if err := f.c.query(func(r row) error {
 				s := Signed{What: kind.what, Host: r.key(0), Record: r.bytes(1), Sig: r.text(2), Name: r.text(3), At: r.time(4), New: r.key(5)}

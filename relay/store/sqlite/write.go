@@ -65,19 +65,6 @@ func (t *tx) back() {
 	t.info = nil
 }
 
-func (t *tx) Dedup(sender wire.PublicKey, itemID string, target wire.PublicKey) (store.Dedup, error) {
-	return dedup(t.reader, sender, itemID, target, func(k wire.PublicKey) ([]wire.PublicKey, error) {
-		if keys, ok := t.formerly[k]; ok {
-			return keys, nil
-		}
-		keys, err := t.RotatedFrom(k, formerKeys)
-		if err == nil {
-			t.formerly[k] = keys
-		}
-		return keys, err
-	})
-}
-
 func (t *tx) Info() (store.Info, error) {
 	if t.info == nil {
 		in, err := t.reader.Info()
@@ -341,10 +328,13 @@ func (t *tx) AckThrough(target wire.PublicKey, seq int64) (deleted int64, err er
 func (t *tx) Drop(it store.Item) error {
 	var u store.Usage
 	err := t.c.query(func(r row) error {
-		it.Sender, u = r.key(0), store.Usage{Items: 1, Bytes: r.int(1)}
+		it.Sender, it.ID, u = r.key(0), r.text(2), store.Usage{Items: 1, Bytes: r.int(1)}
 		return nil
-	}, "DELETE FROM "+table(it.Held)+" WHERE target_pubkey = ? AND seq = ? RETURNING sender_pubkey, bytes", it.Target, it.Seq)
+	}, "DELETE FROM "+table(it.Held)+" WHERE target_pubkey = ? AND seq = ? RETURNING sender_pubkey, bytes, item_id", it.Target, it.Seq)
 	if err := found(u.Items != 0, err); err != nil {
+		return err
+	}
+	if err := t.updateDedup(it, it.Seq, true); err != nil {
 		return err
 	}
 	account, err := t.accountOf(it.Target)

@@ -1,0 +1,159 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// MaxRotationKeys is how many keys one call of [Relay.Rotations] may name.
+const MaxRotationKeys = 100
+
+const (
+	rotationPage       = 50   // records in one lookup response
+	maxPublishedRecord = 1024 // bytes; a record without unknown members has about 500
+)
+
+var errNoChains = refuse(NotFound, "NOT_FOUND", "this relay does not serve rotation chains")
+
+// chainCursor is the progress of a lookup from one key.
+type chainCursor struct {
+	keys    []wire.PublicKey // visited, oldest first
+	records [][]byte
+}
+
+// Rotations returns the signed rotation records that lead on from each key,
+// grouped by key and oldest first. If more is true, the caller asks again from
+// the keys it has reached.
+func (r *Relay) Rotations(ctx context.Context, keys []wire.PublicKey) (records [][]byte, more bool, err error) {
+	if len(keys) > MaxRotationKeys {
+		return nil, false, refuse(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys", MaxRotationKeys))
+	}
+	var chains []*chainCursor
+	for i, key := range keys {
+		if !slices.Contains(keys[:i], key) {
+			chains = append(chains, &chainCursor{keys: []wire.PublicKey{key}})
+		}
+	}
+	if err := r.store.View(ctx, func(v store.Reader) (err error) { more, err = r.followChains(v, chains); return err }); err != nil {
+		return nil, false, storeError(err)
+	}
+	for _, c := range chains {
+		records = append(records, c.records...)
+	}
+	return records, more, nil
+}
+
+// followChains fills a page. The chains take turns, so that a long one which
+// the caller rejects cannot keep the others out of every page.
+func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, err error) {
+	found := 0
+	for queue := slices.Clone(chains); len(queue) > 0; queue = queue[1:] {
+		c := queue[0]
+		link, err := r.nextLink(v, c.keys[len(c.keys)-1])
+		switch {
+		case errors.Is(err, store.ErrNotFound):
+		case err != nil:
+			return false, err
+		case slices.Contains(c.keys, link.New): // a cycle
+		case found == rotationPage:
+			return true, nil
+		default:
+			c.keys, c.records = append(c.keys, link.New), append(c.records, link.Record)
+			queue = append(queue, c)
+			found++
+		}
+	}
+	return false, nil
+}
+
+// nextLink returns the rotation to serve for a key, or store.ErrNotFound.
+func (r *Relay) nextLink(v store.Reader, key wire.PublicKey) (store.Rotation, error) {
+	links, ok := v.(store.RotationReader)
+	if !ok {
+		return store.Rotation{}, errNoChains
+	}
+	link, err := links.RecordedRotation(key)
+	if !errors.Is(err, store.ErrNotFound) {
+		return link, err
+	}
+	if link, err = links.PublishedRotation(key); err != nil {
+		return link, err
+	}
+	// The key may have been enrolled or denied since the link was published.
+	known, err := r.knowsKey(v, key)
+	if known {
+		return store.Rotation{}, store.ErrNotFound
+	}
+	return link, err
+}
+
+// knowsKey reports whether a key is enrolled, revoked or denied. Only Rotate
+// may give such a key a successor.
+func (r *Relay) knowsKey(v store.Reader, key wire.PublicKey) (bool, error) {
+	_, err := v.Enrolment(key)
+	if errors.Is(err, store.ErrNotFound) {
+		_, err = v.Denied(key.Fingerprint(), "", r.now())
+	}
+	return err == nil, present(err)
+}
+
+// PublishRotations verifies the caller's rotation chain, oldest first, and keeps
+// the links from keys that this relay does not know. They are served by
+// [Relay.Rotations] and grant nothing. A call counts against the push rate.
+func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]byte) error {
+	if len(records) == 0 || len(records) > store.MaxPublishedRotations {
+		return refuse(BadRequest, "BAD_BATCH", fmt.Sprintf("a chain has 1 to %d rotations", store.MaxPublishedRotations))
+	}
+	if !r.pushes.Allow(string(from.Key[:]), r.now()) {
+		return refuse(TooMany, "RATE", "too many requests from this host; try again in a minute")
+	}
+	chain, err := parseChain(records, from.Key)
+	if err != nil {
+		return refuse(BadRequest, "BAD_ROTATION", err.Error())
+	}
+	return r.update(ctx, func(c *change) error {
+		tx, ok := c.Tx.(store.RotationTx)
+		if !ok {
+			return errNoChains
+		}
+		if err := r.stillWelcome(c, from.Key); err != nil {
+			return err
+		}
+		var links []store.Rotation
+		for _, rot := range chain {
+			known, err := r.knowsKey(c, rot.OldPub)
+			if err != nil {
+				return err
+			}
+			if !known && len(rot.Doc) <= maxPublishedRecord {
+				links = append(links, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: rot.Host, Record: rot.Doc, At: r.now()})
+			}
+		}
+		return tx.PublishRotations(from.Key, links)
+	})
+}
+
+// parseChain verifies that records lead to key without a gap or a repeated key.
+func parseChain(records [][]byte, key wire.PublicKey) ([]wire.Rotation, error) {
+	chain := make([]wire.Rotation, len(records))
+	seen := map[wire.PublicKey]bool{}
+	for i, record := range slices.Backward(records) {
+		seen[key] = true
+		rot, err := wire.ParseRotation(record)
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("rotation %d: %w", i+1, err)
+		case rot.NewPub != key:
+			return nil, fmt.Errorf("rotation %d does not lead to the caller's key", i+1)
+		case seen[rot.OldPub]:
+			return nil, fmt.Errorf("rotation %d starts a cycle", i+1)
+		}
+		chain[i], key = rot, rot.OldPub
+	}
+	return chain, nil
+}

@@ -1,0 +1,142 @@
+package relay_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// chain signs a rotation from each key to the next.
+func chain(keys ...*wiretest.Host) (records [][]byte) {
+	for i, next := range keys[1:] {
+		records = append(records, wire.MakeRotation(keys[i].Key, next.Key, next.Name, next.Enc.Public(), t0))
+	}
+	return records
+}
+
+func (r *rig) publishChain(keys ...*wiretest.Host) {
+	r.t.Helper()
+	ok(r.t, "publish", r.relay.PublishRotations(r.t.Context(), r.caller(keys[len(keys)-1]), chain(keys...)))
+}
+
+// wantChain checks that a lookup from the first key leads through exactly the others.
+func (r *rig) wantChain(keys ...*wiretest.Host) {
+	r.t.Helper()
+	got, more, err := r.relay.Rotations(r.t.Context(), []wire.PublicKey{keys[0].Pub(), keys[0].Pub()})
+	if want := chain(keys...); err != nil || more || !slices.EqualFunc(got, want, bytes.Equal) {
+		r.t.Errorf("lookup: got %s, %v, %v; want %s", got, more, err, want)
+	}
+}
+
+func TestPublishedChain(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	a, b, c := wiretest.NewHost("alpha"), wiretest.NewHost("alpha"), r.enrol("alpha")
+	r.wantChain(a)
+	r.publishChain(a, b, c)
+	d := r.rotated(c)
+	r.publishChain(a, b, c, d)
+	r.publishChain(a, r.enrol("alpha")) // the first link wins
+	r.restart()
+	r.wantChain(a, b, c, d)
+
+	_, err := r.rotate(a, b)
+	refused(t, "rotate a published key", err, relay.NotFound, "NOT_ENROLLED")
+	r.pushed(d, receipt(b, d, mail(d, d).ID, 1), "rejected:receipt is not signed by the sending host")
+
+	ok(t, "enrol a published key", r.tryEnrol(b, ""))
+	r.wantChain(a, b)
+	r.wantChain(a, b, r.rotated(b))
+}
+
+func TestPublishedLinksFromKnownKeysAreSkipped(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	live, revoked, blocked, thief := r.enrol("alpha"), r.enrol("alpha"), wiretest.NewHost("alpha"), r.enrol("alpha")
+	r.revoke(revoked)
+	must(r.relay.Block(t.Context(), blocked.Pub(), t0.Add(time.Minute), operator))
+	r.publishChain(live, revoked, blocked, thief)
+	r.clock.Add(time.Hour)
+	for _, h := range []*wiretest.Host{live, revoked, blocked} {
+		r.wantChain(h)
+	}
+}
+
+func TestOversizedLinkIsSkipped(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	a, b := wiretest.NewHost("alpha"), r.enrol("alpha")
+	rec := must(wire.ParseRotation(chain(a, b)[0])).Rec
+	rec = fmt.Appendf(rec[:len(rec)-1], `,"x":%q}`, strings.Repeat("x", 1024))
+	doc := fmt.Appendf(nil, `{"rec":%s,"old_sig":%q,"new_sig":%q}`, rec, a.Key.Sign(rec), b.Key.Sign(rec))
+	ok(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(b), [][]byte{doc}))
+	r.wantChain(a)
+}
+
+func TestBadChainsAreRefused(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 4 }))
+	a, b, c := wiretest.NewHost("alpha"), wiretest.NewHost("alpha"), r.enrol("alpha")
+	for name, records := range map[string][][]byte{
+		"another host's": chain(a, b),
+		"gap":            append(chain(a, c), chain(b, c)...),
+		"cycle":          chain(a, b, a, c),
+		"forged":         {bytes.Replace(chain(a, c)[0], []byte("alpha"), []byte("omega"), 1)},
+	} {
+		refused(t, name, r.relay.PublishRotations(t.Context(), r.caller(c), records), relay.BadRequest, "BAD_ROTATION")
+	}
+	refused(t, "fifth call", r.relay.PublishRotations(t.Context(), r.caller(c), chain(a, c)), relay.TooMany, "RATE")
+	r.wantChain(a)
+	r.wantChain(b)
+}
+
+func TestLookupStopsAtACycle(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	a, b := wiretest.NewHost("alpha"), wiretest.NewHost("alpha")
+	ok(t, "store a cycle", r.store.Update(t.Context(), func(tx store.Tx) error {
+		return tx.(store.RotationTx).PublishRotations(a.Pub(), []store.Rotation{
+			{Old: a.Pub(), New: b.Pub(), Record: chain(a, b)[0], At: t0},
+			{Old: b.Pub(), New: a.Pub(), Record: chain(b, a)[0], At: t0},
+		})
+	}))
+	r.wantChain(a, b)
+}
+
+// basicStore hides the optional interfaces of a store.
+type basicStore struct{ store.Store }
+
+func (s basicStore) View(ctx context.Context, fn func(store.Reader) error) error {
+	return s.Store.View(ctx, func(v store.Reader) error { return fn(struct{ store.Reader }{v}) })
+}
+
+func (s basicStore) Update(ctx context.Context, fn func(store.Tx) error) error {
+	return s.Store.Update(ctx, func(tx store.Tx) error { return fn(struct{ store.Tx }{tx}) })
+}
+
+func TestStoreWithoutOptionalInterfaces(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(s *setup) {
+		s.Wrap = func(st store.Store) store.Store { return basicStore{st} }
+		s.Limits.RotationsPerDay = 0
+	})
+	same(t, "features", must(r.relay.Info(t.Context(), nil)).Features, relay.Features{})
+	a := r.enrol("alpha")
+	b := r.rotated(a)
+	_, _, err := r.relay.Rotations(t.Context(), []wire.PublicKey{a.Pub()})
+	refused(t, "lookup", err, relay.NotFound, "NOT_FOUND")
+	refused(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(b), chain(a, b)), relay.NotFound, "NOT_FOUND")
+	it := flagged(mail(b, b))
+	r.pushed(b, it, "accepted")
+	r.ack(b, 1)
+	r.pushed(b, it, "duplicate")
+}

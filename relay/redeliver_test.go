@@ -1,0 +1,79 @@
+package relay_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func flagged(it wire.PushItem) wire.PushItem {
+	it.Redeliver = true
+	return it
+}
+
+func TestRedelivery(t *testing.T) {
+	t.Parallel()
+	for _, n := range [][2]int{{0, 0}, {2, 2}, {20, 0}, {0, 20}, {20, 20}} {
+		t.Run(fmt.Sprint("rotations ", n), func(t *testing.T) {
+			r := newRig(t)
+			alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
+			drafts := map[string]wire.Envelope{}
+			pushed := map[string]wire.PushItem{}
+			for _, fate := range []string{"expired", "held", "discarded", "acked", "queued"} {
+				drafts[fate] = alpha.Draft(beta, "hello", fate)
+				pushed[fate] = sealed(alpha, drafts[fate], beta)
+				r.pushed(alpha, flagged(pushed[fate]), "accepted")
+				if fate == "expired" {
+					r.clock.Add(15 * day)
+					same(t, "expired", r.sweep().Expired.Envelopes, 1)
+				}
+			}
+			r.done(r.relay.Hold, ref(beta, 2, pushed["held"]), ref(beta, 3, pushed["discarded"]))
+			r.done(r.relay.Discard, ref(beta, 3, pushed["discarded"]))
+			r.ack(beta, 4)
+			alpha, beta = r.rotatedTimes(alpha, n[0]), r.rotatedTimes(beta, n[1])
+			r.clock.Add(time.Minute)
+
+			for fate, it := range pushed {
+				retry := item(it.Kind, it.ID, to(beta, wireOf(it)))
+				r.pushed(alpha, retry, "duplicate")
+				if fate != "acked" {
+					r.pushed(alpha, flagged(retry), "duplicate")
+					r.pushed(alpha, flagged(sealed(alpha, drafts[fate], beta)), "rejected:conflict")
+				}
+			}
+			same(t, "sampled refusals", len(must(r.relay.Refusals(t.Context()))), 0)
+			again := sealed(alpha, drafts["acked"], beta)
+			r.pushed(alpha, again, "rejected:conflict")
+			a := r.accept(alpha, again, r.pushed(alpha, flagged(again), "accepted"))
+			same(t, "accepted at", a.At, wire.FormatTime(r.clock.Now()))
+			r.pushed(alpha, flagged(again), "duplicate")
+			queue := r.queue(beta)
+			if len(queue) != 2 || queue[1].Hash != wire.Hash(wireOf(again)) || queue[1].Seq != a.Targets[0].Seq {
+				t.Errorf("queue: got %s; want the queued item and the redelivered one", seqs(queue))
+			}
+
+			// The same ID between other hosts is another item.
+			r.pushed(alpha, item(again.Kind, again.ID, to(gamma, wireOf(again))), "accepted")
+			r.pushed(gamma, again, "accepted")
+		})
+	}
+}
+
+func TestRedeliveryOverQuotaChangesNothing(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, limits(func(l *relay.Limits) { l.MaxSenderItems = 1 }))
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	it := mail(alpha, beta)
+	r.pushed(alpha, it, "accepted")
+	r.ack(beta, 1)
+	r.pushed(alpha, mail(alpha, beta), "accepted")
+	r.pushed(alpha, flagged(it), overShare)
+	r.pushed(alpha, it, "duplicate")
+	r.ack(beta, 2)
+	r.push(alpha, flagged(it), flagged(it))
+	same(t, "queue", r.queued(beta), "3:"+it.ID)
+}

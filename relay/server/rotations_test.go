@@ -1,0 +1,32 @@
+package server_test
+
+import (
+	"encoding/json"
+	"slices"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+func TestRotationRoutes(t *testing.T) {
+	r := newRig(t, limits(func(l *relay.Limits) { l.RotationsPerDay = 1 }))
+	a, b, c := r.enrol("alpha"), wiretest.NewHost("alpha"), wiretest.NewHost("alpha")
+	link := func(from, to *wiretest.Host) json.RawMessage {
+		return wire.MakeRotation(from.Key, to.Key, "alpha", to.Enc.Public(), r.clock())
+	}
+	first := link(a, b)
+	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": first}).is(200)
+	r.now.Add(1500)
+	res := r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": link(b, c)}).is(429, "ROTATION_LIMIT")
+	same(t, "Retry-After", res.header.Get("Retry-After"), "86399")
+
+	const lookup, publish = "/v2/relay/rotations/lookup", "/v2/relay/rotations"
+	keys := slices.Repeat([]string{a.Pub().String()}, 101)
+	r.call(b, "POST", lookup, m{"keys": keys[:100]}).is(200).says(`{"rotations":[%s],"more":false}`, first)
+	r.call(b, "POST", lookup, m{"keys": keys}).is(400, "BAD_BATCH")
+	r.call(nil, "POST", lookup, m{"keys": keys[:1]}).is(401)
+	r.call(b, "POST", publish, m{"rotations": make([]int, 1001)}).is(400, "BAD_BATCH")
+	r.call(c, "POST", publish, m{"rotations": []any{link(b, c)}}).is(401)
+}

@@ -1,0 +1,51 @@
+package store
+
+import "github.com/agentmbx/agentmbx/relay/wire"
+
+// The interfaces in this file are optional. A backend implements a Reader
+// interface on both its Reader and its Tx, and the matching Tx interface with
+// it. The relay advertises only the features that its backend supports.
+
+// MaxPublishedRotations is how many published rotations a store keeps per host.
+const MaxPublishedRotations = 1000
+
+// RotationReader finds rotations by their old key. Both methods return
+// ErrNotFound if there is none.
+type RotationReader interface {
+	// RecordedRotation returns the rotation that Tx.Rotate recorded.
+	RecordedRotation(old wire.PublicKey) (Rotation, error)
+	// PublishedRotation returns the rotation that PublishRotations stored.
+	PublishedRotation(old wire.PublicKey) (Rotation, error)
+}
+
+// RotationTx stores rotations that the relay did not carry out itself.
+type RotationTx interface {
+	// PublishRotations stores links for PublishedRotation and changes nothing
+	// else. It skips a link whose old key already has one, and the first links
+	// of the list if the host would exceed MaxPublishedRotations under all its
+	// keys. It returns ErrFull if the disk is full.
+	PublishRotations(host wire.PublicKey, links []Rotation) error
+}
+
+// RedeliveryReader reports why an item left its queue.
+type RedeliveryReader interface {
+	// WasAcked reports whether the target acked the item that Reader.Dedup
+	// finds. It is false for an unknown, queued, held or dropped item.
+	WasAcked(DedupKey) (bool, error)
+}
+
+// RedeliveryTx allows an acked item to be inserted again.
+type RedeliveryTx interface {
+	RedeliveryReader
+	// ForgetAcked removes the item's dedup row if WasAcked is true.
+	ForgetAcked(DedupKey) error
+}
+
+// LineageReader follows a host across its recorded rotations at bounded cost.
+type LineageReader interface {
+	// CurrentKey returns the last key that key was rotated to, or key itself.
+	CurrentKey(key wire.PublicKey) (wire.PublicKey, error)
+	// FormerShareUsage sums ShareUsage over the keys that led to sender, which
+	// is a current key.
+	FormerShareUsage(target, sender wire.PublicKey) (Usage, error)
+}

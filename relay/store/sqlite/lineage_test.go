@@ -1,0 +1,144 @@
+package sqlite
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
+)
+
+// rotatedTimes rotates a host to the keys name1, name2 and so on.
+func rotatedTimes(name string, n int) story {
+	steps := []story{rotated(name, name+"1", late)}
+	for i := 1; i < n; i++ {
+		steps = append(steps, rotated(fmt.Sprint(name, i), fmt.Sprint(name, i+1), late))
+	}
+	return all(steps...)
+}
+
+// published publishes links from the keys prefix0, prefix1 and so on.
+func published(host, prefix string, n int) story {
+	var links []store.Rotation
+	for i := range n {
+		links = append(links, store.Rotation{Old: key(fmt.Sprint(prefix, i)), New: key(host), Record: []byte("{}"), At: early})
+	}
+	return func(tx store.Tx) error { return tx.(store.RotationTx).PublishRotations(key(host), links) }
+}
+
+func ackedAll(target string) story {
+	return func(tx store.Tx) error {
+		head, err := tx.Head(key(target))
+		_, err2 := tx.AckThrough(key(target), head)
+		return errors.Join(err, err2)
+	}
+}
+
+func wantCount(t *testing.T, s *Store, from string, want int64) {
+	t.Helper()
+	looks(t, s, func(r store.Reader) error {
+		return r.(reader).c.query(func(r row) error {
+			if r.int(0) != want {
+				return fmt.Errorf("%s: got %d rows; want %d", from, r.int(0), want)
+			}
+			return nil
+		}, "SELECT count(*) FROM "+from)
+	})
+}
+
+func wantAcked(t *testing.T, r store.Reader, target, sender, id string, want bool) {
+	t.Helper()
+	got, err := r.(store.RedeliveryReader).WasAcked(store.DedupKey{Sender: key(sender), ItemID: id, Target: key(target)})
+	if err != nil || got != want {
+		t.Errorf("WasAcked(%s): got %v, %v; want %v", id, got, err, want)
+	}
+}
+
+func TestPublishedRotationsAreBoundedPerHost(t *testing.T) {
+	t.Parallel()
+	s := mustOpen(t, testOptions(t.TempDir()))
+	tell(t, s, hosts, published("alpha", "a", 600), published("alpha", "a", 600))
+	wantCount(t, s, "published_rotations", 600)
+	tell(t, s, rotatedTimes("alpha", 2), published("alpha2", "b", 600), published("beta", "c", 10))
+	wantCount(t, s, "published_rotations", 1010)
+	tell(t, s, rotated("beta", "alpha2", late))
+	wantCount(t, s, "published_rotations", 1000)
+	wantCount(t, s, "former_keys WHERE sent", 0)
+}
+
+func TestSchema6GainsLineagesAndDiscards(t *testing.T) {
+	t.Parallel()
+	o := testOptions(t.TempDir())
+	s := mustOpen(t, o)
+	tell(t, s, hosts, pushed("beta", "alpha", "discarded"), pushed("beta", "alpha", "acked"), discard("beta", "alpha", "discarded"),
+		ackedAll("beta"), pushed("beta", "alpha", "queued"), rotatedTimes("alpha", 300), rotatedTimes("beta", 40),
+		func(tx store.Tx) error {
+			return tx.(*txOfTest).sql(`DROP TABLE lineages; DROP TABLE former_keys; DROP TABLE published_rotations;
+				ALTER TABLE dedup DROP COLUMN dropped; UPDATE meta SET v = 6 WHERE k = 'schema_version'`)
+		})
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	s = mustOpen(t, o)
+	wantCount(t, s, "lineages", 2)
+	wantCount(t, s, "former_keys WHERE sent", 1)
+	looks(t, s, func(r store.Reader) error {
+		for _, id := range []string{"discarded", "acked", "queued"} {
+			wantAcked(t, r, "beta40", "alpha300", id, id == "acked")
+		}
+		current, err := r.(store.LineageReader).CurrentKey(key("alpha"))
+		u, err2 := r.(store.LineageReader).FormerShareUsage(key("beta40"), current)
+		if current != key("alpha300") || u != (store.Usage{Items: 1, Bytes: 300}) {
+			t.Errorf("got key %v with share %+v; want the last key with the queued item", current, u)
+		}
+		return errors.Join(err, err2)
+	})
+}
+
+func TestRestoreKeepsRotationRecords(t *testing.T) {
+	t.Parallel()
+	copied, current := replaced(t, all(hosts, published("alpha", "before", 2), pushed("alpha", "beta", "m")),
+		all(discard("alpha", "beta", "m"), rotatedTimes("alpha", 20), enrol("newcomer"), rotatedTimes("newcomer", 20),
+			published("newcomer20", "after", 3), revoke("newcomer20", late)))
+	s, _ := renewed(t, copied, current, Renewal{})
+	wantCount(t, s, "published_rotations", 5)
+	looks(t, s, func(r store.Reader) error {
+		wantQueue(t, r, "alpha20")
+		for _, name := range []string{"alpha", "newcomer"} {
+			for i, old := 1, name; i <= 20; i++ {
+				next := fmt.Sprint(name, i)
+				if got, err := r.(store.RotationReader).RecordedRotation(key(old)); err != nil || string(got.Record) != "rotation "+old+next {
+					t.Errorf("rotation of %s: got %q, %v; want the one to %s", old, got.Record, err, next)
+				}
+				wantLive(t, r, old, false)
+				old = next
+			}
+		}
+		return nil
+	})
+}
+
+func TestRestoreAfterRedelivery(t *testing.T) {
+	t.Parallel()
+	redelivered := func(id string) story {
+		return func(tx store.Tx) error {
+			it := storetest.Mail(key("beta"), key("alpha"), id, 200)
+			it.AcceptedAt = late
+			err := tx.(store.RedeliveryTx).ForgetAcked(store.DedupKey{Sender: it.Sender, ItemID: id, Target: it.Target})
+			return errors.Join(err, push(tx, it))
+		}
+	}
+	copied, current := replaced(t, all(hosts, pushed("beta", "alpha", "held"), pushed("beta", "alpha", "lost"), ackedAll("beta")),
+		all(redelivered("held"), redelivered("lost"), heldNow("beta", "held", late, "ops")))
+	s, done := renewed(t, copied, current, Renewal{})
+	if done.NewerMail != 1 {
+		t.Errorf("newer mail: got %d; want 1", done.NewerMail)
+	}
+	looks(t, s, func(r store.Reader) error {
+		wantHeld(t, r, "held beta ops")
+		wantAcked(t, r, "beta", "alpha", "held", false)
+		wantAcked(t, r, "beta", "alpha", "lost", true)
+		return nil
+	})
+}
