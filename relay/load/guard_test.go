@@ -53,7 +53,7 @@ func TestGuard(t *testing.T) {
 		{"http://anna:hush@127.0.0.1:1", nil, asked},
 		{"http://127.0.0.1:1?token=hush", nil, asked},
 		{"http://127.0.0.1:1/#hush", nil, asked},
-		{"http://127.0.0.1:1/hush", nil, asked},
+		{"http://127.0.0.1:1/../hush", nil, asked},
 		{"http://127.0.0.1:hush", nil, asked},
 		{"http://ha ha/hush", nil, asked},
 		{"http://127.0.0.1\r\nhush", nil, asked},
