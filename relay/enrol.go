@@ -23,6 +23,7 @@ type EnrolRequest struct {
 var (
 	errBadName = refuse(BadRequest, "BAD_HOST", "bad host name")
 	errBadKey  = refuse(BadRequest, "BAD_KEY", "bad public key")
+	errNoSig   = refuse(BadRequest, "BAD_SIGNATURE", "the signature is missing")
 	errRate    = refuse(TooMany, "RATE", "too many calls from this address; try again in a minute")
 	errRevoked = refuse(Forbidden, "REVOKED", "this host key is revoked here")
 	errFull    = refuse(Unavailable, "FULL", "the relay takes no new hosts now")
@@ -69,6 +70,9 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	}
 	if !wire.ValidOwnerFP(q.OwnerFP) {
 		return refuse(BadRequest, "BAD_OWNER", "bad owner fingerprint")
+	}
+	if q.Sig == "" {
+		return errNoSig
 	}
 	ch, open := r.challenges.find(key, r.now())
 	if !open || !key.Verify(wire.EnrolPayload(ch.text, q.Host, key, q.OwnerFP), q.Sig) || !r.challenges.use(key, ch.text) {

@@ -14,6 +14,8 @@ import (
 func (r *Relay) PutSenders(ctx context.Context, who Caller, list json.RawMessage, sig string) error {
 	l, err := wire.ParseSenderList(list, sig, who.Key, r.now())
 	switch {
+	case errors.Is(err, wire.ErrBadSignature) && sig == "":
+		return errNoSig
 	case errors.Is(err, wire.ErrBadSignature):
 		return refuse(Unauthorized, "BAD_SIGNATURE", "the list is not signed by the host it is for")
 	case err != nil:
@@ -59,6 +61,9 @@ func (r *Relay) PutEncKey(ctx context.Context, who Caller, encPub, sig string) e
 	k, err := wire.ParseEncPublicKey(encPub)
 	if err != nil {
 		return refuse(BadRequest, "BAD_KEY", "bad encryption key")
+	}
+	if sig == "" {
+		return errNoSig
 	}
 	if !who.Key.Verify(wire.EncKeyV1Payload(who.Name, k), sig) {
 		return refuse(Unauthorized, "BAD_SIGNATURE", "the key is not signed by the host it is for")
