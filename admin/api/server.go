@@ -145,7 +145,7 @@ func decodeBody(w http.ResponseWriter, r *http.Request, most int64, to any) erro
 		return fmt.Errorf("%w: the body did not come whole", admin.ErrBadRequest)
 	}
 	b = bytes.TrimSpace(b)
-	if len(b) == 0 || b[0] != '{' || wire.CheckJSON(b) != nil {
+	if len(b) == 0 || b[0] != '{' || wire.CheckJSON(b) != nil || wire.HasLoneSurrogate(b) {
 		return fmt.Errorf("%w: want one JSON object", admin.ErrBadRequest)
 	}
 	if err := exact.Unmarshal(b, to, exact.RejectUnknownMembers(true)); err != nil {

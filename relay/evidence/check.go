@@ -155,7 +155,7 @@ func digestOf(payload json.RawMessage) (canonical json.RawMessage, digest string
 		return nil, "", refuse(CodeBadPayload, "payload: %d bytes; want %d at most", len(payload), MaxPayload)
 	}
 	canonical, err = wire.Canonical(payload)
-	if err != nil || canonical[0] != '{' {
+	if err != nil || canonical[0] != '{' || wire.HasLoneSurrogate(canonical) { // the digest is of RFC 8785 JSON
 		return nil, "", refuse(CodeBadPayload, "payload: want one JSON object, each member once, valid UTF-8")
 	}
 	if len(canonical) > MaxPayload { // 1e20 has 21 digits there

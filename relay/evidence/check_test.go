@@ -43,6 +43,7 @@ func TestCheckRefuses(t *testing.T) {
 		{"two payloads", payload(`{} {}`), evidence.CodeBadPayload},
 		{"a payload that is a list", payload(`[1]`), evidence.CodeBadPayload},
 		{"a payload that is null", payload(`null`), evidence.CodeBadPayload},
+		{"a lone surrogate", payload(`{"n":"\ud83d"}`), evidence.CodeBadPayload},
 		{"a member twice", payload(`{"n":1,"n":2}`), evidence.CodeBadPayload},
 		{"a payload that is no text", payload("{\"n\":\"\xff\"}"), evidence.CodeBadPayload},
 		{"a payload that is too large", payload(`{"n":"` + strings.Repeat("a", evidence.MaxPayload) + `"}`), evidence.CodeBadPayload},

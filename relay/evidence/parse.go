@@ -21,7 +21,7 @@ func Parse(line []byte) (Event, error) {
 	if len(line) > MaxLine {
 		return e, refuse(CodeBadEvent, "%d bytes; want %d at most", len(line), MaxLine)
 	}
-	if err := wire.CheckJSON(line); err != nil {
+	if wire.CheckJSON(line) != nil || wire.HasLoneSurrogate(line) {
 		return e, refuse(CodeBadEvent, "want one JSON object a line, each member once, valid UTF-8")
 	}
 	err := json.Unmarshal(line, &e, json.RejectUnknownMembers(true))

@@ -223,7 +223,6 @@ func TestBadDocuments(t *testing.T) {
 			"duplicated member": `{` + first + `:1,` + good[1:],
 			"escaped duplicate": `{"\u00` + fmt.Sprintf("%02x", first[1]) + first[2:] + `:1,` + good[1:],
 			"inner duplicate":   `{"x":{"a":1,"a":1},` + good[1:],
-			"lone surrogate":    `{"x":"\ud800",` + good[1:],
 			"not UTF-8":         "{\"x\":\"\xff\"," + good[1:],
 			"surrogate bytes":   "{\"x\":\"\xed\xa0\x80\"," + good[1:],
 			"control character": "{\"x\":\"\x01\"," + good[1:],
@@ -253,7 +252,7 @@ func TestBadDocuments(t *testing.T) {
 	// Members of another case are other members, and other members do no harm.
 	for _, e := range endpoints {
 		body := e.good()
-		body["HOST"], body["Sig"], body["ITEMS"], body["x"] = 1, 2, 3, m{"y": nil}
+		body["HOST"], body["Sig"], body["ITEMS"], body["x"] = 1, 2, 3, m{"y": nil, "z": json.RawMessage(`"\ud800"`)}
 		if e.from != hosts[0] { // who was rotated away on the way
 			r.call(e.from, "POST", e.target, body).is(200)
 		}

@@ -15,17 +15,15 @@ func CheckJSON(doc []byte) error {
 }
 
 // Canonical returns doc in the canonical form of RFC 8785: the bytes that are
-// signed. doc itself is not changed. A document that is not strict JSON is
-// refused with an error that matches ErrNotJSON.
+// signed. A lone surrogate, which the RFC forbids, is written as a lower-case
+// escape, as JSON.stringify does. doc itself is not changed. A document that is
+// not strict JSON is refused with an error that matches ErrNotJSON.
 func Canonical(doc []byte) ([]byte, error) {
-	if err := CheckJSON(doc); err != nil {
+	w := canonicalWriter{cursor: newCursor(doc), out: make([]byte, 0, len(doc))}
+	if err := w.document(w.writeValue); err != nil {
 		return nil, err
 	}
-	v := jsontext.Value(doc).Clone()
-	if err := v.Canonicalize(); err != nil {
-		return nil, ErrNotJSON // not reached: the cursor is at least as strict
-	}
-	return v, nil
+	return w.out, nil
 }
 
 // Marshal encodes a Go value canonically. Members tagged omitzero or omitempty
@@ -38,14 +36,19 @@ func Marshal(v any) ([]byte, error) {
 	return Canonical(b)
 }
 
+// alreadyChecked turns off the checks that CheckJSON makes. The library's own
+// would refuse lone surrogates, and names that differ only in them.
+var alreadyChecked = json.JoinOptions(jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true))
+
 // Decode reads a strict document into v. Member names match by case and unknown
 // members are ignored. A document that is not strict JSON gives an error that
-// matches ErrNotJSON; one that does not fit v, another error.
+// matches ErrNotJSON; one that does not fit v, another error. A lone surrogate
+// becomes U+FFFD in a string and is preserved in a raw value.
 func Decode(doc []byte, v any) error {
 	if err := CheckJSON(doc); err != nil {
 		return err
 	}
-	if err := json.Unmarshal(doc, v); err != nil {
+	if err := json.Unmarshal(doc, v, alreadyChecked); err != nil {
 		return fmt.Errorf("decode: %w", errType) // the library's text may quote the document
 	}
 	return nil

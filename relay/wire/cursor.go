@@ -12,7 +12,7 @@ const (
 )
 
 // ErrNotJSON is returned, possibly wrapped, for a document that is not strict
-// JSON: bad syntax, a duplicated member, a lone surrogate, invalid UTF-8,
+// JSON: bad syntax, a duplicated member, invalid UTF-8,
 // nesting beyond MaxDepth, more than MaxMembers in an object, a number beyond
 // float64, or trailing data.
 var ErrNotJSON = errors.New("not JSON")
@@ -32,7 +32,8 @@ var errType = errors.New("value of another type")
 // cursor walks one JSON document strictly and in place: what it hands out are
 // slices of the document, copied only where an escape has to be undone. It
 // exists because the push path parses thousands of items a second; fuzzing
-// holds it against jsontext, which must accept and refuse the same documents.
+// holds it against jsontext, which must accept and refuse the same documents,
+// except that the cursor accepts lone surrogates.
 type cursor struct {
 	buf   []byte
 	pos   int
@@ -121,7 +122,7 @@ func (c *cursor) literal(word string) error {
 }
 
 // object reads an object. member is called with the position on each value,
-// which it has to read; nil skips them. The name is valid until member returns.
+// which it has to read; nil skips them. The name is WTF-8.
 func (c *cursor) object(member func(name []byte) error) error {
 	if c.peek() != '{' {
 		return c.wrongType()
@@ -144,9 +145,12 @@ func (c *cursor) object(member func(name []byte) error) error {
 		if c.peek() != '"' {
 			return ErrNotJSON
 		}
-		name, err := c.text()
+		name, escaped, err := c.rawText()
 		if err != nil {
 			return err
+		}
+		if escaped {
+			name = unescape(name, appendWTF8)
 		}
 		if seen == nil {
 			for _, n := range c.names[base:] {

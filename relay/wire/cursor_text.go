@@ -8,17 +8,18 @@ import (
 	"unicode/utf8"
 )
 
-// text reads a string. The result is part of the document unless it held an escape.
+// text reads a string, with U+FFFD for each lone surrogate. The result is part
+// of the document unless it held an escape.
 func (c *cursor) text() ([]byte, error) {
 	raw, escaped, err := c.rawText()
 	if err != nil || !escaped {
 		return raw, err
 	}
-	return unescape(raw), nil
+	return unescape(raw, utf8.AppendRune), nil
 }
 
 // rawText reads a string and returns what stands between its quotes, which is
-// valid UTF-8 with valid escapes and no lone surrogate.
+// valid UTF-8 with valid escapes. After errText the cursor is past the string.
 func (c *cursor) rawText() (raw []byte, escaped bool, err error) {
 	if c.peek() != '"' {
 		return nil, false, c.wrongType()
@@ -34,20 +35,23 @@ func (c *cursor) rawText() (raw []byte, escaped bool, err error) {
 		switch ch := b[i]; {
 		case ch == '"':
 			c.pos = i + 1
+			if err != nil {
+				return nil, false, err
+			}
 			return b[start:i:i], escaped, nil
 		case ch < 0x20:
 			return nil, false, ErrNotJSON
 		case ch == '\\':
 			escaped = true
-			n, err := escapeLen(b[i:])
-			if err != nil {
-				return nil, false, err
+			_, n := decodeEscape(b[i:])
+			if n == 0 {
+				return nil, false, ErrNotJSON
 			}
 			i += n
 		default:
 			r, n := utf8.DecodeRune(b[i:])
 			if r == utf8.RuneError && n <= 1 {
-				return nil, false, errText
+				err = errText
 			}
 			i += n
 		}
@@ -76,36 +80,37 @@ func plainPrefix(b []byte) int {
 	return i
 }
 
-// escapeLen is the length of the escape at the start of b: two bytes, six, or
-// twelve for a surrogate pair.
-func escapeLen(b []byte) (int, error) {
+// decodeEscape decodes the escape at the start of b. size is 12 for a surrogate
+// pair and 0 for an invalid escape. A lone surrogate is returned as itself.
+func decodeEscape(b []byte) (r rune, size int) {
 	if len(b) < 2 {
-		return 0, ErrNotJSON
+		return 0, 0
 	}
 	switch b[1] {
-	case '"', '\\', '/', 'b', 'f', 'n', 'r', 't':
-		return 2, nil
-	case 'u':
-		r, ok := hex4(b[2:])
-		if !ok {
-			return 0, ErrNotJSON
-		}
-		if !utf16.IsSurrogate(r) {
-			return 6, nil
-		}
-		if len(b) < 12 || b[6] != '\\' || b[7] != 'u' {
-			return 0, errText
-		}
-		low, ok := hex4(b[8:])
-		if !ok {
-			return 0, ErrNotJSON
-		}
-		if utf16.DecodeRune(r, low) == utf8.RuneError {
-			return 0, errText
-		}
-		return 12, nil
+	case '"', '\\', '/':
+		return rune(b[1]), 2
+	case 'b':
+		return '\b', 2
+	case 'f':
+		return '\f', 2
+	case 'n':
+		return '\n', 2
+	case 'r':
+		return '\r', 2
+	case 't':
+		return '\t', 2
 	}
-	return 0, ErrNotJSON
+	r, ok := hex4(b[2:])
+	if b[1] != 'u' || !ok {
+		return 0, 0
+	}
+	if utf16.IsSurrogate(r) && len(b) >= 12 && b[6] == '\\' && b[7] == 'u' {
+		low, _ := hex4(b[8:])
+		if pair := utf16.DecodeRune(r, low); pair != utf8.RuneError {
+			return pair, 12
+		}
+	}
+	return r, 6
 }
 
 func hex4(b []byte) (r rune, ok bool) {
@@ -128,8 +133,9 @@ func hex4(b []byte) (r rune, ok bool) {
 	return r, true
 }
 
-// unescape undoes the escapes of what rawText has checked.
-func unescape(raw []byte) []byte {
+// unescape undoes the escapes of what rawText has checked. appendRune decides
+// what a lone surrogate becomes.
+func unescape(raw []byte, appendRune func([]byte, rune) []byte) []byte {
 	out := make([]byte, 0, len(raw))
 	for i := 0; i < len(raw); {
 		ch := raw[i]
@@ -138,30 +144,9 @@ func unescape(raw []byte) []byte {
 			i++
 			continue
 		}
-		switch ch = raw[i+1]; ch {
-		case 'b':
-			ch = '\b'
-		case 'f':
-			ch = '\f'
-		case 'n':
-			ch = '\n'
-		case 'r':
-			ch = '\r'
-		case 't':
-			ch = '\t'
-		case 'u':
-			r, _ := hex4(raw[i+2:])
-			i += 6
-			if utf16.IsSurrogate(r) {
-				low, _ := hex4(raw[i+2:])
-				r = utf16.DecodeRune(r, low)
-				i += 6
-			}
-			out = utf8.AppendRune(out, r)
-			continue
-		}
-		out = append(out, ch)
-		i += 2
+		r, size := decodeEscape(raw[i:])
+		out = appendRune(out, r)
+		i += size
 	}
 	return out
 }

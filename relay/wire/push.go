@@ -39,70 +39,19 @@ type PushTarget struct {
 func ParsePush(body []byte, maxBatch, maxTargets int) ([]PushItem, error) {
 	c := newCursor(body)
 	p := pushParser{c: &c, maxTargets: maxTargets}
-	found := false
-	err := c.batch("items", func() error {
-		found = true
-		return c.array(func() error {
-			if len(p.items) == maxBatch {
-				return ErrOverBatch
-			}
-			p.items = append(p.items, PushItem{})
-			return p.item(&p.items[len(p.items)-1])
-		})
-	})
+	err := c.batch("items", maxBatch, func() error {
+		p.items = append(p.items, PushItem{})
+		return p.item(&p.items[len(p.items)-1])
+	}, nil)
 	if err != nil {
 		return nil, err
-	}
-	if !found {
-		return nil, ErrBadBatch
 	}
 	return p.items, nil
 }
 
-// ParseV1Push reads the body of a v1 push and returns each envelope as its raw
-// bytes, which are part of body. Its errors are those of ParsePush.
+// ParseV1Push returns the envelopes of a v1 push. See ParseBatch.
 func ParseV1Push(body []byte, maxBatch int) ([][]byte, error) {
-	var wires [][]byte
-	found := false
-	c := newCursor(body)
-	err := c.batch("envelopes", func() error {
-		found = true
-		return c.array(func() error {
-			if len(wires) == maxBatch {
-				return ErrOverBatch
-			}
-			w, err := c.raw()
-			wires = append(wires, w)
-			return err
-		})
-	})
-	if err != nil {
-		return nil, err
-	}
-	if !found {
-		return nil, ErrBadBatch
-	}
-	return wires, nil
-}
-
-// batch reads a document and calls read for the member of this name if it is
-// an array. It brings errors to the two that push parsers return.
-func (c *cursor) batch(member string, read func() error) error {
-	err := c.document(func() error {
-		if c.peek() != '{' {
-			return c.skip()
-		}
-		return c.object(func(name []byte) error {
-			if string(name) == member && c.peek() == '[' {
-				return read()
-			}
-			return c.skip()
-		})
-	})
-	if err != nil && !errors.Is(err, ErrBadBatch) {
-		return ErrBadJSON
-	}
-	return err
+	return ParseBatch(body, "envelopes", maxBatch)
 }
 
 type pushParser struct {
@@ -120,8 +69,10 @@ func (p *pushParser) item(it *PushItem) error {
 		switch string(name) {
 		case "item_id":
 			if c.peek() == '"' {
+				start := c.pos
 				s, err := c.text()
-				it.ID, it.IDOK = string(s), true
+				// IDs that differ only in a lone surrogate would share a dedup row.
+				it.ID, it.IDOK = string(s), !HasLoneSurrogate(c.buf[start:c.pos])
 				return err
 			}
 		case "kind":

@@ -32,7 +32,7 @@ func TestParsePush(t *testing.T) {
 	}{
 		{"empty", ``, wire.ErrBadJSON, 0}, {"cut", `{"items":[`, wire.ErrBadJSON, 0}, {"trailing", `{"items":[]}x`, wire.ErrBadJSON, 0},
 		{"duplicate items", `{"items":[],"items":[]}`, wire.ErrBadJSON, 0}, {"duplicate in an item", `{"items":[{"a":1,"a":1}]}`, wire.ErrBadJSON, 0},
-		{"lone surrogate", `{"items":[{"item_id":"\ud800"}]}`, wire.ErrBadJSON, 0}, {"invalid UTF-8", "{\"items\":[\"\xff\"]}", wire.ErrBadJSON, 0},
+		{"lone surrogate", `{"items":[{"item_id":"\ud800"}]}`, nil, 1}, {"invalid UTF-8", "{\"items\":[\"\xff\"]}", wire.ErrBadJSON, 0},
 		{"too deep", `{"items":[` + strings.Repeat("[", 64) + strings.Repeat("]", 64) + `]}`, wire.ErrBadJSON, 0},
 		{"null", `null`, wire.ErrBadBatch, 0}, {"array", `[]`, wire.ErrBadBatch, 0}, {"no items", `{}`, wire.ErrBadBatch, 0},
 		{"items null", `{"items":null}`, wire.ErrBadBatch, 0}, {"items an object", `{"items":{}}`, wire.ErrBadBatch, 0},
@@ -94,7 +94,7 @@ func TestParseV1Push(t *testing.T) {
 	}
 	for body, want := range map[string]error{
 		`{"envelopes":[1,2,3]}`: wire.ErrBadBatch, `{"envelopes":{}}`: wire.ErrBadBatch, `{}`: wire.ErrBadBatch, `7`: wire.ErrBadBatch,
-		`{"envelopes":[`: wire.ErrBadJSON, `{"envelopes":[{"a":1,"a":1}]}`: wire.ErrBadJSON, ``: wire.ErrBadJSON,
+		`{"envelopes":[`: wire.ErrBadJSON, `{"envelopes":[],"a":1,"a":1}`: wire.ErrBadJSON, ``: wire.ErrBadJSON,
 	} {
 		if wires, err := wire.ParseV1Push([]byte(body), 2); !errors.Is(err, want) || wires != nil {
 			t.Errorf("%q: got %s, %v; want %v", body, wires, err, want)

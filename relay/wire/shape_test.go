@@ -228,7 +228,6 @@ func TestEnvelopeNotJSON(t *testing.T) {
 		{"duplicate", strings.Replace(bad, `"v":2`, `"v":2,"v":3`, 1)},
 		{"duplicate by escape", strings.Replace(bad, `"v":2`, `"v":2,"\u0076":3`, 1)},
 		{"duplicate in an unknown member", strings.Replace(bad, `"v":2`, `"v":2,"x":[{"a":1,"a":1}]`, 1)},
-		{"lone surrogate", strings.Replace(bad, "Build", `\ud800`, 1)},
 		{"invalid UTF-8", strings.Replace(bad, "Build", "\xff", 1)},
 		{"encoded surrogate", strings.Replace(bad, "Build", "\xed\xa0\x80", 1)},
 		{"too deep", strings.Replace(bad, `"v":2`, `"v":2,"x":`+deep, 1)},

@@ -78,9 +78,7 @@ func signedEnvelope(wire []byte) (signed []byte, sig EnvelopeSig, err error) {
 		case "enc":
 			encRaw = value
 		}
-		members = append(members, '"')
-		members = appendEscaped(members, name)
-		members = append(members, '"', ':')
+		members = append(appendExact(members, name), ':')
 		members = append(members, value...)
 		members = append(members, ',')
 		return nil

@@ -79,7 +79,7 @@ func (k publicKey) same(other publicKey) bool {
 // (RFC 7517 §5); a set that cannot be told apart from a broken or dangerous one is
 // refused whole. Its errors are troubles.
 func readKeySet(doc []byte) (map[string]publicKey, error) {
-	if wire.CheckJSON(doc) != nil {
+	if wire.CheckJSON(doc) != nil || wire.HasLoneSurrogate(doc) {
 		return nil, notJSON
 	}
 	var set struct {

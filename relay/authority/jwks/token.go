@@ -112,7 +112,7 @@ func readClaims(doc []byte) (claims, bool) {
 // decodeObject decodes a strict JSON object: no duplicate members, no lone
 // surrogates, names compared by case. null is no object.
 func decodeObject(doc jsontext.Value, into any) bool {
-	return len(doc) > 0 && wire.Decode(doc, into) == nil && doc.Kind() == '{'
+	return len(doc) > 0 && !wire.HasLoneSurrogate(doc) && wire.Decode(doc, into) == nil && doc.Kind() == '{'
 }
 
 // decodeURL decodes base64url in its one spelling: no padding, no line breaks, no

@@ -195,10 +195,7 @@ func text(v jsontext.Value) string {
 	if v.Kind() != '"' {
 		return ""
 	}
-	b, err := jsontext.AppendUnquote(nil, v)
-	if err != nil {
-		return ""
-	}
+	b, _ := jsontext.AppendUnquote(nil, v) // fails only for a lone surrogate, which becomes U+FFFD
 	return string(b)
 }
 

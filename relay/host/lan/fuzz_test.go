@@ -2,6 +2,7 @@ package lan
 
 import (
 	"bytes"
+	"encoding/json"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -16,12 +17,13 @@ func FuzzBodies(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
+		body = body[:min(len(body), 10_000)] // within the depth limit of encoding/json
 		if list, err := parseList(body, "envelopes", 8); err == nil {
-			if wire.CheckJSON(body) != nil || len(list) > 8 {
+			if !json.Valid(body) || len(list) > 8 {
 				t.Fatalf("accepted %q: %d elements", body, len(list))
 			}
 			for _, doc := range list {
-				if wire.CheckJSON(doc) != nil || !bytes.Equal(doc, bytes.TrimSpace(doc)) || !bytes.Contains(body, doc) {
+				if !json.Valid(doc) || !bytes.Equal(doc, bytes.TrimSpace(doc)) || !bytes.Contains(body, doc) {
 					t.Fatalf("%q: got element %q", body, doc)
 				}
 			}

@@ -1,10 +1,8 @@
 package lan
 
 import (
-	"bytes"
+	"errors"
 	"net/http"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -18,52 +16,16 @@ const (
 
 func badShape(text string) error { return &refusal{http.StatusBadRequest, text} }
 
-// parseList reads the list that is a member of the body: its elements as they
-// stand there, byte for byte. They are slices of body. The whole body must be
-// strict JSON; other members are ignored.
+// parseList is wire.ParseBatch with errors that become a 400 response.
 func parseList(body []byte, member string, most int) ([][]byte, error) {
-	if wire.CheckJSON(body) != nil {
+	list, err := wire.ParseBatch(body, member, most)
+	switch {
+	case errors.Is(err, wire.ErrOverBatch):
+		return nil, badShape("too many " + member)
+	case errors.Is(err, wire.ErrBadBatch):
+		return nil, badShape(member + " is missing or is not a list")
+	case err != nil:
 		return nil, badShape("bad json")
-	}
-	// The checks were made; from here on every read succeeds.
-	dec := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true))
-	if t, err := dec.ReadToken(); err != nil || t.Kind() != '{' {
-		return nil, badShape("the body is not an object")
-	}
-	for dec.PeekKind() == '"' {
-		name, err := dec.ReadToken()
-		if err != nil {
-			return nil, badShape("bad json")
-		}
-		if name.String() == member {
-			return readList(dec, body, member, most)
-		}
-		if err := dec.SkipValue(); err != nil {
-			return nil, badShape("bad json")
-		}
-	}
-	return nil, badShape("no " + member)
-}
-
-// readList reads one list. It stops at the first element too many: what a list
-// costs is bounded by what may be in it.
-func readList(dec *jsontext.Decoder, body []byte, member string, most int) ([][]byte, error) {
-	if t, err := dec.ReadToken(); err != nil || t.Kind() != '[' {
-		return nil, badShape(member + " is not a list")
-	}
-	var list [][]byte
-	for dec.PeekKind() != ']' {
-		if len(list) == most {
-			return nil, badShape("too many " + member)
-		}
-		v, err := dec.ReadValue()
-		if err != nil {
-			return nil, badShape("bad json")
-		}
-		// v lives until the next read only. The capacity ends with the element, or
-		// whoever appends to it would write into its neighbour.
-		end := int(dec.InputOffset())
-		list = append(list, body[end-len(v):end:end])
 	}
 	return list, nil
 }
@@ -84,7 +46,7 @@ type joinBody struct {
 // means DefaultPort.
 func parseJoin(body []byte) (JoinRequest, error) {
 	var b joinBody
-	if wire.Decode(body, &b) != nil {
+	if wire.Decode(body, &b) != nil || wire.HasLoneSurrogate(body) { // the transcript is built from the decoded strings
 		return JoinRequest{}, badShape("bad json")
 	}
 	j := JoinRequest{Host: b.Host, Nonce: b.Nonce, Addr: b.Addr, NonceA: b.NonceA, MAC: b.MAC}

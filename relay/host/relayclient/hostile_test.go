@@ -70,7 +70,6 @@ func TestEveryCallAgainstHostileAnswers(t *testing.T) {
 		{"a member twice", body(func(g string) string { return strings.TrimSuffix(g, "}") + "," + strings.TrimPrefix(g, "{") }), bad, 0},
 		{"a member in capitals", body(func(g string) string { return strings.ToUpper(g[:3]) + g[3:] }), bad, 0},
 		{"invalid utf-8", body(func(g string) string { return strings.Replace(g, "{", "{\"x\":\"\xff\",", 1) }), bad, 0},
-		{"a lone surrogate", body(func(g string) string { return strings.Replace(g, "{", `{"x":"\ud800",`, 1) }), bad, 0},
 		{"deep nesting", fixed(strings.Repeat("[", 30_000)), bad, 0},
 		{"deep objects", fixed(strings.Repeat(`{"items":`, 5_000) + "1" + strings.Repeat("}", 5_000)), bad, 0},
 		{"5 MB", always(megabytes(5, false)), bad, 0},

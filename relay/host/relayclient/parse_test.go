@@ -145,6 +145,7 @@ func TestParsePage(t *testing.T) {
 		{`"\/\/\/\/"`, "\xff\xff\xff", ""},
 		{`""`, "", ""},
 		{`"eA="`, "", "eA="},
+		{`"eA\ud83d"`, "", "eA\ufffd"},
 		{`"eA"`, "", "eA"},
 		{`"eB=="`, "", "eB=="},
 		{`"eA==\n"`, "", "eA==\n"},
@@ -204,7 +205,7 @@ func TestParsePage(t *testing.T) {
 
 // One bad envelope must not hold up the rest of a queue.
 func TestV1PageWithABadEnvelope(t *testing.T) {
-	for _, env := range []string{`{"x":1,"x":2}`, `"\ud800"`, `null`, `7`, "{\"x\":\"\xff\"}", strings.Repeat("[", 500) + strings.Repeat("]", 500), `{ "a" : 1e999 }`} {
+	for _, env := range []string{`{"x":1,"x":2}`, `"\ud800"`, `null`, `7`, "{\"x\":\"\xff\"}", strings.Repeat("[", 20_000) + strings.Repeat("]", 20_000), `{ "a" : 1e999 }`} {
 		items, cursor, err := parseV1Page([]byte(`{"items":[{"seq":1,"envelope":` + env + `,"from":"a"},{"from":"b","envelope":{},"seq":2}],"cursor":2}`))
 		if err != nil || cursor != 2 || len(items) != 2 || string(items[0].Envelope) != env || string(items[1].Envelope) != "{}" {
 			t.Errorf("%.40s: got %v %d, %v; want it as it is, and the next", env, items, cursor, err)
@@ -219,7 +220,7 @@ func TestV1PageWithABadEnvelope(t *testing.T) {
 		"no cursor":              `{"items":[]}`,
 		"no items":               `{"cursor":1}`,
 		"null items":             `{"items":null,"cursor":1}`,
-		"bad text":               `{"items":[{"seq":1,"envelope":{},"from":"\ud800"}],"cursor":2}`,
+		"bad text":               `{"items":[{"seq":1,"envelope":{},"from":"` + "\xff" + `"}],"cursor":2}`,
 		"an unfinished envelope": `{"items":[{"seq":1,"envelope":{,"from":"a"}],"cursor":2}`,
 		"a cut":                  `{"items":[{"seq":1,"envelope":{}`,
 		"trailing":               `{"items":[],"cursor":2}{}`,
@@ -304,5 +305,13 @@ func TestPageBound(t *testing.T) {
 		if got := pageBound(limit); got != want {
 			t.Errorf("limit %d: got %d; want %d", limit, got, want)
 		}
+	}
+}
+
+func TestRefusalWithALoneSurrogate(t *testing.T) {
+	var e *StatusError
+	err := new(call).refused(answer{status: 403, body: []byte(`{"error":"no \ud83d","code":"DENIED"}`)})
+	if !errors.As(err, &e) || e.Code != "DENIED" || e.Reason != "no \ufffd" {
+		t.Errorf("got %v; want DENIED with U+FFFD in the reason", err)
 	}
 }

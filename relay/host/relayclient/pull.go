@@ -153,9 +153,7 @@ func (w *wireText) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
 	w.given = true
 	text := quoted[1 : len(quoted)-1]
 	if bytes.IndexByte(text, '\\') >= 0 {
-		if text, err = jsontext.AppendUnquote(nil, quoted); err != nil {
-			return err
-		}
+		text, _ = jsontext.AppendUnquote(nil, quoted) // fails only for a lone surrogate, which becomes U+FFFD
 	}
 	if b, err := wire.DecodeBase64(string(text)); err == nil && len(b) > 0 {
 		w.wire = b

@@ -8,8 +8,7 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // V1EncKey asks a v1 relay for the sealing key of the host with this name.
@@ -77,62 +76,14 @@ func (c *Client) V1Pull(ctx context.Context, caller Caller, after int64) (items 
 }
 
 func parseV1Page(body []byte) ([]V1Item, int64, error) {
-	var a struct {
-		Items  v1Items `json:"items"`
-		Cursor *int64  `json:"cursor"`
-	}
-	// Not decode: an envelope may be nested as deep as a document, and then
-	// the page around it is deeper than one may be.
-	switch err := json.Unmarshal(body, &a); {
-	case a.Items.over:
-		return nil, 0, bad("more items than a page has")
-	case err != nil:
-		return nil, 0, fmt.Errorf("%w: not JSON, or of another type", ErrBadAnswer)
-	case !a.Items.given || !counts(a.Cursor):
-		return nil, 0, errMembers
-	}
-	return a.Items.list, *a.Cursor, nil
-}
-
-// v1Items reads the items of a v1 page.
-type v1Items struct {
-	given bool
-	over  bool
-	list  []V1Item
-}
-
-func (p *v1Items) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
-	p.given = true
-	return elements(dec, func() error {
-		if len(p.list) == maxPull {
-			p.over = true
-			return errMembers
-		}
-		var a struct {
-			Seq      *int64   `json:"seq"`
-			Envelope envelope `json:"envelope"`
-			From     *string  `json:"from"`
-		}
-		if err := json.UnmarshalDecode(dec, &a); err != nil {
-			return err
-		}
-		if !counts(a.Seq) || a.Envelope == nil || a.From == nil {
-			return errMembers
-		}
-		p.list = append(p.list, V1Item{Seq: *a.Seq, Envelope: a.Envelope, From: *a.From})
-		return nil
+	var items []V1Item
+	cursor, err := wire.ParseV1Page(body, maxPull, func(seq int64, from string, envelope []byte) {
+		items = append(items, V1Item{Seq: seq, Envelope: envelope, From: from})
 	})
-}
-
-// envelope is the raw JSON of one. What is wrong inside it is that envelope's
-// fault, not the page's.
-type envelope []byte
-
-func (e *envelope) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
-	var v jsontext.Value
-	err := json.UnmarshalDecode(dec, &v, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
-	*e = envelope(v)
-	return err
+	if err != nil {
+		return nil, 0, fmt.Errorf("%w: %w", ErrBadAnswer, err)
+	}
+	return items, cursor, nil
 }
 
 // V1Ack tells a v1 relay to drop what it holds through a cursor.

@@ -1,0 +1,155 @@
+package wire
+
+import "errors"
+
+// ParseBatch returns the elements of the array in the named member of body, as
+// slices of body. Elements need only have JSON syntax, so that a malformed one
+// does not fail the others: the caller must check each. The rest of body must
+// be strict JSON. The errors are those of ParsePush.
+func ParseBatch(body []byte, member string, maxBatch int) ([][]byte, error) {
+	var docs [][]byte
+	c := newCursor(body)
+	err := c.batch(member, maxBatch, func() error {
+		doc, err := c.embedded()
+		docs = append(docs, doc)
+		return err
+	}, nil)
+	if err != nil {
+		return nil, err
+	}
+	return docs, nil
+}
+
+// ParseV1Page reads the response to a v1 pull, calls item for each entry and
+// returns the page's cursor. Envelopes and errors are as in ParseBatch. After
+// an error the caller must discard the entries.
+func ParseV1Page(body []byte, maxItems int, item func(seq int64, from string, envelope []byte)) (int64, error) {
+	c := newCursor(body)
+	next := int64(-1)
+	err := c.batch("items", maxItems, func() error { return c.v1Item(item) }, func(name []byte) (err error) {
+		if string(name) != "cursor" {
+			return c.skip()
+		}
+		next, err = c.integer()
+		return err
+	})
+	if err == nil && next < 0 {
+		err = ErrBadBatch
+	}
+	return next, err
+}
+
+func (c *cursor) v1Item(item func(seq int64, from string, envelope []byte)) error {
+	seq := int64(-1)
+	var from, envelope []byte
+	err := c.object(func(name []byte) (err error) {
+		switch string(name) {
+		case "seq":
+			seq, err = c.integer()
+		case "from":
+			from, err = c.text()
+		case "envelope":
+			envelope, err = c.embedded()
+		default:
+			err = c.skip()
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if seq < 0 || from == nil || envelope == nil {
+		return ErrBadBatch
+	}
+	item(seq, string(from), envelope)
+	return nil
+}
+
+// batch reads a document whose named member is an array of at most limit
+// values. element reads each of them; other, unless nil, reads the remaining
+// members. The errors are those of ParsePush.
+func (c *cursor) batch(member string, limit int, element func() error, other func(name []byte) error) error {
+	found := false
+	err := c.document(func() error {
+		if c.peek() != '{' {
+			return c.skip()
+		}
+		return c.object(func(name []byte) error {
+			switch {
+			case string(name) == member && c.peek() == '[':
+				found = true
+				return c.array(func() error {
+					if limit == 0 {
+						return ErrOverBatch
+					}
+					limit--
+					return element()
+				})
+			case other != nil:
+				return other(name)
+			}
+			return c.skip()
+		})
+	})
+	switch {
+	case err != nil && !errors.Is(err, ErrBadBatch):
+		return ErrBadJSON
+	case err == nil && !found:
+		return ErrBadBatch
+	}
+	return err
+}
+
+// embedded reads a value that is a document of its own and returns its bytes.
+// It checks syntax only: duplicate members, invalid UTF-8 and any depth, member
+// count or number pass. It does not recurse, because depth is unbounded.
+func (c *cursor) embedded() ([]byte, error) {
+	c.space()
+	start := c.pos
+	closers := make([]byte, 0, MaxDepth) // of the open arrays and objects
+	for {
+		if n := len(closers); n > 0 && closers[n-1] == '}' {
+			if c.peek() != '"' || !c.skipScalar() || !c.take(':') {
+				return nil, ErrNotJSON
+			}
+		}
+		switch {
+		case c.take('{'):
+			if !c.take('}') {
+				closers = append(closers, '}')
+				continue
+			}
+		case c.take('['):
+			if !c.take(']') {
+				closers = append(closers, ']')
+				continue
+			}
+		case !c.skipScalar():
+			return nil, ErrNotJSON
+		}
+		for len(closers) > 0 && c.take(closers[len(closers)-1]) {
+			closers = closers[:len(closers)-1]
+		}
+		if len(closers) == 0 {
+			return c.buf[start:c.pos:c.pos], nil
+		}
+		if !c.take(',') {
+			return nil, ErrNotJSON
+		}
+	}
+}
+
+// skipScalar reads a string, number or literal and reports whether its syntax is valid.
+func (c *cursor) skipScalar() bool {
+	err := c.skip()
+	return err == nil || errors.Is(err, errText) || errors.Is(err, errNumber) // both leave the cursor after the value
+}
+
+// take consumes the delimiter if it comes next.
+func (c *cursor) take(delimiter byte) bool {
+	if c.peek() != delimiter {
+		return false
+	}
+	c.pos++
+	return true
+}
