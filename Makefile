@@ -16,7 +16,7 @@ TORTURE_TIMEOUT ?= 30m
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test race fuzz bench bench-host bench-backup bench-desk bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
+.PHONY: help run build test compat race fuzz bench bench-host bench-backup bench-desk bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -31,6 +31,9 @@ run: build ## build, then serve a relay on the store ./data (STORE=DIR)
 # -skip takes no test away when TEST_SKIP is empty.
 test: ## run every test, but for those that TEST_SKIP matches; needs nothing but Go
 	$(GO) test -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) ./...
+
+compat: ## check that the API, commands, protocol and stored data of the release still work (needs git history)
+	$(GO) -C .ci/compat test -count=1 -timeout 15m .
 
 # The detector watches our own packages, the standard library and what we import,
 # but for these: SQLite's C code turned into Go with the C library and memory under
@@ -138,8 +141,10 @@ alerts: ## check docs/alerts.yaml with promtool, pinned in .ci/promtool, and run
 	$(PROMTOOL) test rules docs/alerts_test.yaml
 
 torture: export MBX_TORTURE_ROUNDS ?= 20
-torture: ## kill relays, hosts, backups and restores at every step, MBX_TORTURE_ROUNDS times (default 20)
+torture: export MBX_SIM_SEEDS ?= 1000
+torture: ## kill relays, hosts, backups and restores at every step, MBX_TORTURE_ROUNDS times (default 20); simulate MBX_SIM_SEEDS networks (default 1000)
 	$(GO) test -count=1 -run 'Torture|Crash' -timeout $(TORTURE_TIMEOUT) ./admin/... ./backup/... ./cmd/... ./relay/... ./tui/...
+	$(GO) test -count=1 -run '^TestSimulation$$' -timeout 90m ./relay/host
 
 docs: docs-tui ## make what of docs is made from the program: commands, settings, screens
 	rm -f docs/cli/*.md

@@ -11,7 +11,7 @@ import (
 )
 
 // TestCILimits: each step of .ci/run has a limit that timeout(1) can read, and
-// whatever they add up to, the last one ends inside 30 minutes.
+// whatever they add up to, the last one ends inside 85 minutes.
 func TestCILimits(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile("../../.ci/run")
@@ -20,8 +20,8 @@ func TestCILimits(t *testing.T) {
 	}
 	text := string(b)
 	total, err := strconv.Atoi(regexp.MustCompile(`(?m)^total=(.*)$`).FindStringSubmatch(text)[1])
-	if err != nil || total > 30*60 {
-		t.Fatalf("got a total of %d s, %v; want at most %d s", total, err, 30*60)
+	if err != nil || total > 85*60 {
+		t.Fatalf("got a total of %d s, %v; want at most %d s", total, err, 85*60)
 	}
 	call := regexp.MustCompile(`^\s*step ("[^"]*"|\S+) (\S+) \S`)
 	steps := 0

@@ -1,0 +1,117 @@
+package compat
+
+import (
+	"cmp"
+	"go/ast"
+	"go/constant"
+	"go/types"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/go/packages"
+)
+
+// jsonFields returns the tagged JSON fields of a struct and of the structs it embeds.
+// A field that is never omitted has a second entry, so adding omitempty is a change.
+func jsonFields(typ types.Type) set {
+	if p, ok := typ.(*types.Pointer); ok {
+		typ = p.Elem()
+	}
+	fields := set{}
+	s, ok := typ.Underlying().(*types.Struct)
+	if !ok {
+		return fields
+	}
+	for i := range s.NumFields() {
+		tag := reflect.StructTag(s.Tag(i)).Get("json")
+		name, options, _ := strings.Cut(tag, ",")
+		if name == "" && s.Field(i).Embedded() {
+			maps.Copy(fields, jsonFields(s.Field(i).Type()))
+		} else if tag != "" && tag != "-" {
+			name = cmp.Or(name, s.Field(i).Name())
+			fields[name] = true
+			if !strings.Contains(options, "omit") {
+				fields[name+" (always present)"] = true
+			}
+		}
+	}
+	return fields
+}
+
+// TestExportedJSONFields compares struct tags, which apidiff ignores.
+func TestExportedJSONFields(t *testing.T) {
+	requireKept(t, 1000, func(b build) set {
+		found := set{}
+		for _, p := range load(t, b) {
+			for _, name := range p.Types.Scope().Names() {
+				if obj, ok := p.Types.Scope().Lookup(name).(*types.TypeName); ok && obj.Exported() && importable(p) {
+					for field := range jsonFields(obj.Type()) {
+						found[p.PkgPath+"."+name+": JSON field "+field] = true
+					}
+				}
+			}
+		}
+		return found
+	})
+}
+
+// jsonObjects returns the fields of each tagged struct and map[string]any literal in p.
+func jsonObjects(p *packages.Package) map[ast.Expr]set {
+	objects := map[ast.Expr]set{}
+	for expr, tv := range p.TypesInfo.Types {
+		fields := set{}
+		if _, ok := expr.(*ast.StructType); ok {
+			fields = jsonFields(tv.Type)
+		} else if lit, ok := expr.(*ast.CompositeLit); ok && tv.Type.String() == "map[string]any" {
+			for _, element := range lit.Elts {
+				if key := p.TypesInfo.Types[element.(*ast.KeyValueExpr).Key].Value; key != nil {
+					fields[constant.StringVal(key)] = true
+				}
+			}
+		}
+		if len(fields) > 0 {
+			objects[expr] = fields
+		}
+	}
+	return objects
+}
+
+// The private structs of these packages are test support or protocol parsers, which may
+// be rewritten freely. TestResponses and TestInterop check the protocol.
+var parsersAndTools = regexp.MustCompile(`/(wire|server|relayclient|lan|load|bench|\w+test)$`)
+
+// TestPrivateJSONFields covers types that may be renamed or moved, such as those behind
+// --json. Each needs a successor with all its fields, in the same package or a new one.
+func TestPrivateJSONFields(t *testing.T) {
+	released := set{}
+	for _, p := range load(t, release) {
+		released[p.PkgPath] = true
+	}
+	for _, old := range load(t, release) {
+		if parsersAndTools.MatchString(old.PkgPath) {
+			continue
+		}
+		var successors []set
+		for _, p := range load(t, current) {
+			if p.PkgPath == old.PkgPath || !released[p.PkgPath] {
+				successors = slices.AppendSeq(successors, maps.Values(jsonObjects(p)))
+			}
+		}
+		for expr, fields := range jsonObjects(old) {
+			missing := fields.without(nil)
+			for _, successor := range successors {
+				if m := fields.without(successor); len(m) < len(missing) {
+					missing = m
+				}
+			}
+			if len(missing) > 0 {
+				where := strings.TrimPrefix(old.Fset.Position(expr.Pos()).String(), release.source+"/")
+				t.Errorf("removed or changed: JSON fields %q, released in %s", missing, where)
+			}
+		}
+	}
+}

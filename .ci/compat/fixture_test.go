@@ -1,0 +1,180 @@
+package compat
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+const fixtureDir = "testdata/release-74d8a63"
+
+// A fixture is a sandbox with a copy of the data that the release wrote.
+type fixture struct {
+	*sandbox
+	expected any
+	keys     map[string]clientKey
+}
+
+func digest(data string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(data))) }
+
+func newFixture(t *testing.T, b build) *fixture {
+	f := &fixture{sandbox: newSandbox(t, b), expected: decode(t, readFile(t, fixtureDir, "expected.json"))}
+	f.expect("archive_sha256", digest(readFile(t, fixtureDir, "data.tar.gz")))
+	check(t, tool(fixtureDir, "tar", "-xzf", "data.tar.gz", "-C", f.dir))
+	check(t, json.Unmarshal([]byte(readFile(t, f.dir, "client-keys.json")), &f.keys))
+	// The stored settings send alerts to a fixed port, which the test does not own.
+	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(webhook.Close)
+	f.env = append(f.env, fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, webhook.URL))
+	return f
+}
+
+func (f *fixture) expect(path string, got any) {
+	f.t.Helper()
+	if want := textAt(f.expected, path); fmt.Sprint(got) != want {
+		f.t.Errorf("%s: got %v; want %s", path, got, want)
+	}
+}
+
+// expectRows compares rows with a section of expected.json, in any order.
+func (f *fixture) expectRows(section string, rows []any) {
+	f.t.Helper()
+	want := listAt(f.expected, section)
+	if len(rows) != len(want) {
+		f.t.Errorf("%s: got %d rows; want %d", section, len(rows), len(want))
+	}
+	for _, w := range want {
+		if !slices.ContainsFunc(rows, func(row any) bool { return matches(row, w) }) {
+			f.t.Errorf("%s: got %v; want a row with %v", section, rows, w)
+		}
+	}
+}
+
+// matches reports whether row has the value that want gives for each path.
+func matches(row, want any) bool {
+	for path, value := range want.(map[string]any) {
+		got := at(row, path)
+		switch path {
+		case "revoked":
+			got = at(row, "revoked_at") != nil
+		case "file":
+			got = filepath.Base(textAt(row, path))
+		}
+		if got != value {
+			return false
+		}
+	}
+	return true
+}
+
+// pull returns the hashes of a host's queued items, or the status if it is refused.
+func (f *fixture) pull(relay server, host string) any {
+	status, body := relay.as(f.keys[host]).call("GET /v2/relay/items", "")
+	if status != http.StatusOK {
+		return status
+	}
+	var hashes []string
+	for _, item := range listAt(decode(f.t, body), "items") {
+		wire, err := base64.StdEncoding.DecodeString(textAt(item, "wire_b64"))
+		check(f.t, err)
+		hashes = append(hashes, digest(string(wire)))
+	}
+	return hashes
+}
+
+// inbox lists a mailbox, then reads each message to add the hash of its body.
+func (f *fixture) inbox(home, mailbox string) []any {
+	messages := listAt(f.json("inbox --all", mailbox, "--home", home), "messages")
+	for _, m := range messages {
+		read := f.json("read", textAt(m, "id"), "--mailbox", mailbox, "--home", home)
+		m.(map[string]any)["body_sha256"] = digest(textAt(read, "body"))
+	}
+	return messages
+}
+
+func (f *fixture) checkLists() {
+	for section, command := range map[string]string{
+		"enrolments":   "enrolments list",
+		"items":        "items list",
+		"held":         "quarantine list --kind held",
+		"sender_lists": "senders list",
+		"denials":      "deny list",
+		"needs_review": "deliveries list --state needs-review",
+	} {
+		f.expectRows(section, listAt(f.json("relay admin "+command), "items"))
+	}
+}
+
+// checkServed serves the store and collects the mail in it.
+func (f *fixture) checkServed() {
+	relay := f.startRelay()
+	if info, want := relay.get("/v2/relay/info"), at(f.expected, "relay"); !matches(info, want) {
+		f.t.Errorf("relay info: got %v; want %v", info, want)
+	}
+	f.checkLists()
+	for host := range f.keys {
+		f.expect("pulls."+host, f.pull(relay, host))
+	}
+	for _, held := range listAt(f.expected, "held") {
+		f.run("relay admin items release --yes --reason test beta", fmt.Sprint(held.(map[string]any)["item.seq"]))
+	}
+	f.expect("beta_after_release", f.pull(relay, "beta"))
+
+	f.run("relay set --home studio", relay.url())
+	f.run("daemon --once --no-lan --home studio")
+	f.expectRows("studio_from_relay", slices.DeleteFunc(f.inbox("studio", "reviewer"), func(m any) bool {
+		return slices.ContainsFunc(listAt(f.expected, "studio_inbox_reviewer"), func(old any) bool { return matches(m, old) })
+	}))
+}
+
+func TestStoredRelay(t *testing.T) {
+	f := newFixture(t, current)
+	f.expectRows("evidence", listAt(f.json("evidence query --all --file relay/evidence.db"), "items"))
+	f.checkLists()
+	// Use a new copy, so that the server is also tested as the first to open the store.
+	newFixture(t, current).checkServed()
+}
+
+func TestStoredBackups(t *testing.T) {
+	f := newFixture(t, current)
+	var manifests []any
+	for _, backup := range f.json("relay backups").([]any) {
+		manifests = append(manifests, at(backup, "receipt"))
+	}
+	f.expectRows("backups", manifests)
+
+	for _, backup := range listAt(f.expected, "backups") {
+		name := textAt(backup, "file")
+		for _, store := range []string{"kept", "lost"} {
+			t.Run(name+"/store "+store, func(t *testing.T) {
+				f := newFixture(t, current)
+				args := []string{"relay/backups/" + name, "--identity", "age-identity.txt"}
+				f.run("relay verify", args...)
+				if store == "lost" {
+					check(t, os.Remove(filepath.Join(f.dir, "relay/relay.db")))
+				}
+				f.run("relay restore", args...)
+				f.checkServed()
+			})
+		}
+	}
+}
+
+// TestStoredHosts runs no daemon, which would act on the age of the mail in the outbox.
+func TestStoredHosts(t *testing.T) {
+	f := newFixture(t, current)
+	for home, mailboxes := range map[string][]string{"laptop": {"owner"}, "studio": {"owner", "reviewer"}} {
+		f.expectRows(home+"_peers", listAt(f.json("peers --home", home), "peers"))
+		f.expectRows(home+"_sent", listAt(f.json("sent --home", home), "messages"))
+		for _, mailbox := range mailboxes {
+			f.expectRows(home+"_inbox_"+mailbox, f.inbox(home, mailbox))
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package compat
+
+import (
+	"context"
+	"crypto/ed25519"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A server is an HTTP listener of a running build.
+type server struct {
+	t      *testing.T
+	addr   string
+	stop   func()
+	socket string     // if set, requests go to this Unix socket
+	signer *clientKey // if set, requests are signed
+}
+
+type clientKey struct {
+	Name, Pubkey string
+	Seed         []byte
+}
+
+func (s server) url() string { return "http://" + s.addr }
+
+func (s server) as(key clientKey) server {
+	s.signer = &key
+	return s
+}
+
+// call sends a request such as "GET /healthz" and returns the status and body.
+func (s server) call(route, body string) (int, string) {
+	s.t.Helper()
+	method, target, _ := strings.Cut(route, " ")
+	req, err := http.NewRequest(method, s.url()+target, strings.NewReader(body))
+	check(s.t, err)
+	req.Header.Set("Content-Type", "application/json")
+	if s.signer != nil {
+		s.signer.sign(req, body)
+	}
+	transport := &http.Transport{DisableKeepAlives: true}
+	if s.socket != "" {
+		transport.DialContext = func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", s.socket) }
+	}
+	resp, err := (&http.Client{Transport: transport, Timeout: time.Minute}).Do(req)
+	check(s.t, err)
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	check(s.t, err)
+	return resp.StatusCode, string(b)
+}
+
+func (s server) get(target string) any {
+	s.t.Helper()
+	status, body := s.call("GET "+target, "")
+	if status != http.StatusOK {
+		s.t.Fatalf("GET %s: %d %s", target, status, body)
+	}
+	return decode(s.t, body)
+}
+
+// sign signs a request as the released protocol specifies, independently of the code
+// under test. The body must be printable ASCII, for which %q is canonical JSON.
+func (k clientKey) sign(req *http.Request, body string) {
+	path, ts := req.URL.RequestURI(), fmt.Sprint(time.Now().UnixMilli())
+	if strings.HasPrefix(path, "/v1/") {
+		path = req.URL.Path
+	}
+	payload := fmt.Appendf(nil, `{"body":%q,"method":%q,"path":%q,"ts":%q}`, req.Method+":"+path+":"+ts+":"+body, req.Method, path, ts)
+	req.Header.Set("X-Mbx-Host", k.Name)
+	req.Header.Set("X-Mbx-Key", k.Pubkey)
+	req.Header.Set("X-Mbx-Ts", ts)
+	req.Header.Set("X-Mbx-Sig", base64.StdEncoding.EncodeToString(ed25519.Sign(ed25519.NewKeyFromSeed(k.Seed), payload)))
+}

@@ -1,0 +1,101 @@
+package compat
+
+import (
+	"fmt"
+	"testing"
+)
+
+// TestInterop exchanges mail and receipts between released and current processes.
+func TestInterop(t *testing.T) {
+	for _, tt := range []struct {
+		name        string
+		alpha, beta build
+		relay       *build // nil for the LAN
+	}{
+		{"old hosts, new relay", release, release, &current},
+		{"new hosts, old relay", current, current, &release},
+		{"mixed hosts, new relay", release, current, &current},
+		{"mixed hosts, old relay", current, release, &release},
+		{"LAN, new host joins", release, current, nil},
+		{"LAN, old host joins", current, release, nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			alpha, beta := newHost(t, tt.alpha, "alpha"), newHost(t, tt.beta, "beta")
+			daemons := []server{alpha.startDaemon(), beta.startDaemon()}
+			beta.run("join", daemons[0].addr, textAt(alpha.json("pair"), "token"), "--addr", daemons[1].addr)
+			sync := func() {}
+			if tt.relay != nil {
+				relay := newSandbox(t, *tt.relay).startRelay()
+				for i, h := range []host{alpha, beta} {
+					daemons[i].stop()
+					h.run("relay set", relay.url())
+				}
+				sync = func() {
+					alpha.run("daemon --once --no-lan")
+					beta.run("daemon --once --no-lan")
+				}
+				sync()
+			}
+			exchange(t, alpha, beta, sync)
+			exchange(t, beta, alpha, sync)
+		})
+	}
+}
+
+// A host has one mailbox whose name no other host uses.
+type host struct {
+	*sandbox
+	name, mailbox string
+}
+
+func newHost(t *testing.T, b build, name string) host {
+	h := host{newSandbox(t, b), name, name + "-agent"}
+	h.run("init --name", name)
+	h.run("mailbox add", h.mailbox)
+	return h
+}
+
+// exchange sends one message to a full address and one to a bare name, and follows both
+// until the sender knows they are acked. sync moves mail when no daemon is running.
+func exchange(t *testing.T, from, to host, sync func()) {
+	const subject, body = "Grüße ✓ 🚀", "first line\n\"second\" <line>"
+	address := to.mailbox + "@" + to.name
+	var ids []string
+	for _, recipient := range []string{address, to.mailbox} {
+		ids = append(ids, textAt(from.json("send", recipient, "--subject", subject, "--body", body), "id"))
+	}
+	awaitReceipts := func(state string, did any) {
+		want := map[string]any{"confirmations.0.recipient": address, "confirmations.0.state": state, "confirmations.0.did": did}
+		// Over the LAN, the release can still show handed-over after the first receipt.
+		if state == "acked" {
+			want["routes.0.state"] = "confirmed"
+		}
+		eventually(t, func() error {
+			sync()
+			for _, id := range ids {
+				if got := from.json("sent", id); !matches(got, want) {
+					return fmt.Errorf("sent at %s: got %v; want %v", from.name, got, want)
+				}
+			}
+			return nil
+		})
+	}
+	awaitReceipts("delivered", nil)
+	for _, id := range ids {
+		want := map[string]any{"from": "owner@" + from.name, "subject": subject, "body": body}
+		if got := to.json("read", id); !matches(got, want) {
+			t.Errorf("read at %s: got %v; want %v", to.name, got, want)
+		}
+		to.run("ack --did merged", id)
+	}
+	awaitReceipts("acked", "merged")
+	if got := listAt(to.json("inbox --all", to.mailbox), "messages"); len(got) != len(ids) {
+		t.Errorf("inbox at %s: got %v; want %v", to.name, got, ids)
+	}
+	for _, h := range []host{from, to} {
+		if got := listAt(h.json("inbox --all owner"), "messages"); len(got) > 0 {
+			t.Errorf("alerts at %s: got %v; want none", h.name, got)
+		}
+	}
+}
