@@ -65,9 +65,14 @@ func (s *sandbox) start(line string, args ...string) server {
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = 10 * time.Second
 	check(s.t, cmd.Start())
+	exited := make(chan struct{})
+	go func() {
+		_ = cmd.Wait() // the log has the reason
+		close(exited)
+	}()
 	srv := server{t: s.t, stop: func() {
-		_ = cmd.Cancel() // both fail if the server was already stopped
-		_ = cmd.Wait()
+		_ = cmd.Cancel() // fails if the server has already exited
+		<-exited
 	}}
 	s.t.Cleanup(func() {
 		srv.stop()
@@ -81,6 +86,11 @@ func (s *sandbox) start(line string, args ...string) server {
 				srv.addr = addr
 				return nil
 			}
+		}
+		select {
+		case <-exited:
+			s.t.Fatalf("%s: %s", cmd, cmd.ProcessState)
+		default:
 		}
 		return fmt.Errorf("%s printed no address", cmd)
 	})
