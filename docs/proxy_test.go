@@ -28,6 +28,8 @@ func TestProxies(t *testing.T) {
 		{"nginx", "nginx", nginx, ""},
 		{"nginx strips the prefix", "nginx", nginxPrefix, "/mbx"},
 		{"nginx keeps the prefix", "nginx", strings.Replace(nginxPrefix, "7374/;", "7374;", 1), "/mbx"},
+		{"default nginx", "nginx", "location / { proxy_pass http://127.0.0.1:7374; }", ""},
+		{"nginx with a small body limit", "nginx", "location / { proxy_pass http://127.0.0.1:7374; client_max_body_size 256k; }", ""},
 		{"Caddy", "caddy", caddy[0], ""},
 		{"Caddy strips the prefix", "caddy", caddy[1], "/mbx"},
 		{"Caddy keeps the prefix", "caddy", strings.Replace(caddy[1], "handle_path", "handle", 1), "/mbx"},

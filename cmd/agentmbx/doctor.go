@@ -12,12 +12,13 @@ import (
 func newDoctor(e env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Say how this host is, and what to do about it",
-		Long: `Say how this host is, and what to do about it: a line a check, ok, info, warn
-or fail, with the fix below it. It works on a home that nothing else can open,
-reads only what is stored there, calls nobody and changes nothing.
+		Short: "Check this host and suggest fixes",
+		Long: `Check this host and suggest fixes. Each check prints ok, info, warn or fail.
+doctor only reads what is stored in the home, even a damaged one: it changes
+nothing and makes no network requests.
 
-The exit code is 5 when a check failed.`,
+The exit code is 5 when a check fails, for example when mail keeps failing for a
+cause on this host or its relay. A peer that is only offline is not a failure.`,
 		Example: `  agentmbx doctor
   agentmbx doctor --json`,
 	}
@@ -36,7 +37,7 @@ The exit code is 5 when a check failed.`,
 		if err != nil || d.Healthy {
 			return err
 		}
-		return unhealthy(errors.New("this host is not well: see the lines that say fail"))
+		return unhealthy(errors.New("this host is unhealthy: see the checks marked fail"))
 	}
 	return cmd
 }

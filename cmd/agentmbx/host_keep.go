@@ -15,9 +15,9 @@ func newRotateKey(e env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rotate-key",
 		Short: "Give this host new keys",
-		Long: `Give this host new keys. The old ones keep opening mail that is on its way; the
-daemon tells the relay, and each paired host as soon as the LAN reaches it. Keep
-a copy of keys.json afterwards.`,
+		Long: `Give this host new keys. Mail sealed for the old keys can still be opened. Paired
+hosts learn the new key from the relay or over the LAN; older versions learn it
+only over the LAN. Back up keys.json afterwards: earlier copies stop working.`,
 		Example: `  agentmbx rotate-key`,
 	}
 	at := bindHome(cmd)
@@ -27,6 +27,9 @@ a copy of keys.json afterwards.`,
 			r, err := here.RotateKey(cmd.Context())
 			if err != nil {
 				return err
+			}
+			if r.Warning != "" {
+				fmt.Fprintln(e.errw, "warning:", r.Warning)
 			}
 			if *asJSON {
 				return printJSON(e.out, r)
@@ -44,9 +47,10 @@ a copy of keys.json afterwards.`,
 func newPrune(e env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune",
-		Short: "Remove old mail that nobody needs any more",
-		Long: `Remove messages older than an age that everybody here has acked and that are not
-on their way. Mail that a relay holds and nobody has confirmed is never removed.`,
+		Short: "Remove old, acked mail and free its disk space",
+		Long: `Remove old messages that are acked in every mailbox here, and free their disk
+space. Mail that is queued or waiting for confirmation is kept. The first run
+rewrites host.db and requires free space of up to twice the remaining mail.`,
 		Example: `  agentmbx prune --older-than 30d`,
 	}
 	at := bindHome(cmd)

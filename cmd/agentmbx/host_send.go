@@ -22,12 +22,13 @@ func newSend(e env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "send TO... --subject TEXT",
 		Short: "Send mail to mailboxes here and at paired hosts",
-		Long: `Send mail. TO is name@host, a bare name (the mailbox of that name here, else
-whichever paired hosts have one), role:NAME or * for everyone. The body is --body,
-or --body-file, or else standard input.
+		Long: `Send mail. TO is name@host, a bare name, role:NAME, or * for everyone. A bare
+name means the mailbox on this host or, if there is none, on any paired host.
+The body comes from --body, --body-file or standard input.
 
-When the command exits 0 the mail is stored, and the daemon brings it to its
-hosts: over the LAN, or over the relay when that fails. See agentmbx sent.`,
+Exit code 0 means that the mail is stored. The daemon then delivers it over the
+LAN or the relay; agentmbx sent shows its progress. If delivery fails, or no host
+has the name, the sending mailbox gets an alert.`,
 		Example: `  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
   git diff | agentmbx send role:reviewer --subject "Have a look" --kind request --needs-reply`,
 		Args: nArgs(1, -1, "a recipient"),
@@ -61,6 +62,9 @@ hosts: over the LAN, or over the relay when that fails. See agentmbx sent.`,
 			s, err := here.Send(cmd.Context(), d)
 			if err != nil {
 				return sendError(d, err)
+			}
+			for _, w := range s.Warnings {
+				fmt.Fprintln(e.errw, "warning:", printable(w))
 			}
 			if *asJSON {
 				return printJSON(e.out, s)

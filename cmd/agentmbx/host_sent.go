@@ -21,11 +21,13 @@ func newSent(e env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sent [ID]",
 		Short: "Show where the mail sent from here is",
-		Long: `Show the newest mail that went to other hosts and where it is, or all that is
-known of one message. A message to a host is queued, then handed-over (the host
-took it over the LAN) or relay-accepted (a relay holds it), then confirmed by
-what its recipients did; or it ends undelivered, or unconfirmed when nobody
-said in time that it arrived.`,
+		Long: `List the newest mail sent to other hosts, or show one message in full. Mail that
+is waiting or has failed is shown with the cause.
+
+A message starts as queued. It becomes handed-over when the host takes it over
+the LAN, or relay-accepted when the relay stores it, and confirmed when the host's
+receipt arrives. It ends as undelivered if delivery failed, or as unconfirmed if
+no receipt arrived in time.`,
 		Example: `  agentmbx sent
   agentmbx sent 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --json`,
 		Args: nArgs(0, 1, ""),
@@ -88,6 +90,9 @@ func whereNow(r host.Route, cs []host.Confirmation) (where []string) {
 	}
 	if len(where) == 0 {
 		where = append(where, r.Host+" "+r.State)
+	}
+	if r.Error != "" {
+		where[len(where)-1] += " (" + r.Error + ")"
 	}
 	return where
 }

@@ -190,7 +190,7 @@ func BenchmarkHostRow(b *testing.B) {
 					if err != nil {
 						return err
 					}
-					return postpone(t, rows[0], "the bench says so")
+					return postpone(t, rows[0], errLANOff)
 				})
 				if err != nil {
 					b.Fatal(err)

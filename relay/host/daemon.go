@@ -78,15 +78,20 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 	}
 	defer lock.Unlock()
 	h.waitForTokens()
+	idle := 0
 	for range 1000 {
 		r, err := h.Tick(ctx)
 		if err != nil {
 			return total, err
 		}
 		total = total.plus(r)
-		// What was received is confirmed at once: nobody comes back for it soon.
-		if r.Relay.Received == 0 && (!r.More || !r.news()) {
-			return total, nil
+		if r.Relay.Received > 0 || r.More && r.news() {
+			continue
+		}
+		// The tick may have queued mail or receipts again, and the next run may be hours away.
+		due, err := h.anyDue(ctx)
+		if idle++; err != nil || !due || idle > 2 {
+			return total, err
 		}
 	}
 	return total, nil

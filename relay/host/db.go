@@ -22,7 +22,7 @@ var schemaFiles embed.FS
 
 const (
 	applicationID = 0x4d425831 // "MBX1": another program's database is not ours
-	schemaVersion = 2
+	schemaVersion = 3
 	dbFile        = "host.db"
 )
 
@@ -143,7 +143,7 @@ func schemaOf(t *tx) (version int64, err error) {
 }
 
 // schemas are the scripts that lead from each version to the next.
-var schemas = [schemaVersion]string{"001_host.sql", "002_sessions.sql"}
+var schemas = [schemaVersion]string{"001_host.sql", "002_sessions.sql", "003_recovery.sql"}
 
 // migrate checks whose database this is and brings its schema up to date, in
 // one transaction. An empty one is filled only when it was to be made: in a
@@ -336,6 +336,37 @@ func (t *tx) each(query string, args []any, fn func(scan func(dest ...any) error
 		}
 	}
 	return nil
+}
+
+// exists reports whether a query returns a row.
+func (t *tx) exists(query string, args ...any) (found bool, err error) {
+	_, err = t.get("SELECT EXISTS ("+query+")", args, &found)
+	return found, err
+}
+
+// column returns the values of a query with one column.
+func column[T any](t *tx, query string, args ...any) (values []T, err error) {
+	err = t.each(query, args, func(scan func(...any) error) error {
+		var v T
+		err := scan(&v)
+		values = append(values, v)
+		return err
+	})
+	return values, err
+}
+
+// writeIf runs fn as write does, but only if needed reports work for it. An idle
+// host then takes no write lock.
+func (d *db) writeIf(ctx context.Context, needed func(t *tx) (bool, error), fn func(t *tx) error) error {
+	work := false
+	err := d.read(ctx, func(t *tx) (err error) {
+		work, err = needed(t)
+		return err
+	})
+	if err != nil || !work {
+		return err
+	}
+	return d.write(ctx, fn)
 }
 
 // fail remembers the first error.

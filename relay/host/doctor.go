@@ -91,7 +91,7 @@ func (e *examiner) examine(ctx context.Context) Diagnosis {
 func (e *examiner) checkContents(t *tx) error {
 	for _, check := range []func(*tx) error{
 		e.checkClock, e.checkDaemon, e.checkRelay, e.checkSession, e.checkHeld, e.checkQuarantine,
-		e.checkRotations, e.checkPeers, e.checkTokens, e.checkOutbox, e.checkReceipts,
+		e.checkRotations, e.checkPeers, e.checkTokens, e.checkOutbox, e.checkReceipts, e.checkStuck,
 	} {
 		if err := check(t); err != nil {
 			return err

@@ -114,17 +114,3 @@ func signedIn(m *member, relay string) {
 	noError(m.w.t, homefile.Write(filepath.Join(m.opts.Home, account.File), []byte(`{"v":1,"base":"https://accounts.example","host_id":"host-1",
 		"client_id":"client-1","token_endpoint":"https://accounts.example/token","jwks_uri":"","resources":{"api":"","relay":"`+relay+`"}}`)))
 }
-
-// A database from before sessions is brought up to date with all that is in it.
-func TestDatabaseFromBeforeSessions(t *testing.T) {
-	w := newHosted(t)
-	alpha := w.member("alpha")
-	alpha.tick()
-	alpha.sql("DROP TABLE sessions")
-	alpha.sql("PRAGMA user_version = 1")
-	alpha.reopen()
-	same(t, "pinned", alpha.relayRow().key, w.relay.key.Public())
-	same(t, "ends", alpha.sessionRow().ends, 0)
-	same(t, "state", alpha.tick().Relay.State, relayOK)
-	same(t, "ends", alpha.sessionRow().ends, t0.Add(10*time.Minute).UnixMilli())
-}

@@ -225,8 +225,8 @@ func (e *examiner) checkRotations(t *tx) error {
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	text := "not told yet to " + few(names) + ", rotated " + e.ago(oldest)
-	fix := "each is told once it is reached over the LAN; one that never is must be paired again"
+	text := "the new key is not confirmed yet by " + few(names) + ", rotated " + e.ago(oldest)
+	fix := "peers learn it from the relay or over the LAN (older versions only over the LAN); send each a message to check"
 	if e.now.Sub(e.at(oldest)) > 24*time.Hour {
 		e.warn("rotation", text, fix)
 	} else {

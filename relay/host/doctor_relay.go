@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
@@ -141,6 +142,8 @@ func (e *examiner) refused(r *relayRow, row sessionRow, waiting int64) {
 	switch {
 	case r.state == relaySkew:
 		fix = "set the clock that is wrong: this host's says " + wire.FormatTime(e.now)
+	case strings.Contains(r.detail, "REVOKED"):
+		fix = "if this home was restored from before a rotate-key, put back the newest keys.json; otherwise " + fix
 	case r.state == relayDenied:
 		fix = "ask the relay's operator, or whoever manages the account, to let this host" + own + " in again; mail over the LAN goes on"
 	case r.state == relayNoToken || r.state == relayKeyless || row.reason != "" && r.state == relayEnrolFailed:
@@ -174,6 +177,8 @@ func (e *examiner) outOfUse(r *relayRow) {
 		e.warn("relay", text, "look at the network and at the URL; mail waits, or goes over the LAN")
 	case relayBadAnswer:
 		e.warn("relay", text, "look whether the URL is a relay's: agentmbx relay set URL; if it is, tell its operator")
+	case relayRotationLimit:
+		e.fail("relay", text, "wait up to 24 hours, or ask the relay's operator to raise MBX_RELAY_ROTATIONS_PER_DAY")
 	case relayOver:
 		e.info("relay", text, e.nextPass())
 	default:
@@ -213,7 +218,7 @@ func (e *examiner) checkHeld(t *tx) error {
 		e.info("relay-mail", fmt.Sprintf("%s taken by the relay and not confirmed yet, the oldest %s", plural(c.n, "message"), e.ago(c.oldest)), "")
 	}
 	if c := byState["repush"]; c.n > 0 {
-		e.info("relay-mail", plural(c.n, "re-push")+": the relay went back in time and may have lost what it held", "")
+		e.info("relay-mail", plural(c.n, "re-push")+": unconfirmed mail is being sent again", "")
 	}
 	const days = " in the last 30 days"
 	if c := byState["expired"]; c.n > 0 {

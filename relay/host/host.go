@@ -65,6 +65,8 @@ type Host struct {
 	session     *session             // with the relay, as it was opened last
 	hops        map[string]time.Time // the newest hop of each peer, by fold
 	republished time.Time            // when the relay was last found without our sealing key
+	lookedUp    time.Time            // when the relay was last asked for peers' rotations
+	drained     time.Time            // when the relay's queue was last read to its end
 
 	ticking   sync.Mutex // one tick at a time
 	receiving sync.Mutex // one reader of the relay's queue at a time

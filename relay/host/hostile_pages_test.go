@@ -40,7 +40,7 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 		"a head below its items":    func(p *servedPage) { p.Head = 1 },
 		"a head below nought":       func(p *servedPage) { p.Head = -1 },
 		"empty with more":           func(p *servedPage) { p.Items, p.Last, p.More = []servedItem{}, 0, true },
-		"beyond exact numbers":      func(p *servedPage) { p.Items[2].Seq, p.Last, p.Head = 1<<60, 1<<60, 1<<60 },
+		"beyond exact numbers":      func(p *servedPage) { p.Items[len(p.Items)-1].Seq, p.Last, p.Head = 1<<60, 1<<60, 1<<60 },
 		"no epoch":                  func(p *servedPage) { p.Epoch = "" },
 		"items of null":             func(p *servedPage) { p.Items = nil },
 		"more than was asked for": func(p *servedPage) {
@@ -271,14 +271,14 @@ func TestQuarantineFlood(t *testing.T) {
 		case callInfo:
 			c.change(func(m map[string]any) {
 				if you, is := m["you"].(map[string]any); is {
-					you["head_seq"] = 1_000_000
+					you["head_seq"], you["acked_through"] = 1_000_000, beta.relayRow().acked
 				}
 			})
 		case callPull:
 			c.page(func(p *servedPage) {
 				p.Items = nil
 				for i := range int64(500) {
-					p.Items = append(p.Items, foreign(after(c)+i+1, "flood", "junk", beta.Key(), []byte("junk")))
+					p.Items = append(p.Items, foreign(after(c)+i+1, "flood", fmt.Sprint("junk", after(c)+i), beta.Key(), []byte("junk")))
 				}
 				fix(p)
 				p.Head, p.More = 1_000_000, true

@@ -22,7 +22,7 @@ type LANReport struct {
 
 const (
 	maxLANCalls = 8                // hosts called at once
-	maxLANBatch = 3 << 20          // bytes of envelopes in one call: the peer takes 4 MiB
+	maxLANBatch = 1 << 20          // bytes of envelopes in one call: half a minute at 256 kbit/s
 	maxOffer    = 15 * time.Second // before a host with more to take leaves it for the next tick
 	probeAfter  = time.Minute
 )
@@ -120,7 +120,7 @@ func (h *Host) offer(ctx context.Context, fold string, rows []row) (sent, failed
 	if err == nil && len(unreadable) > 0 {
 		err = h.db.write(ctx, func(t *tx) error {
 			for _, r := range unreadable {
-				if err := postpone(t, r, errUnreadable.Error()); err != nil {
+				if err := postpone(t, r, errUnreadable); err != nil {
 					return err
 				}
 			}
@@ -163,7 +163,7 @@ func (h *Host) offer(ctx context.Context, fold string, rows []row) (sent, failed
 	}
 	err = h.db.write(ctx, func(t *tx) error {
 		for _, l := range letters {
-			if err := postpone(t, l.row, lanReason(cause)); err != nil {
+			if err := postpone(t, l.row, cause); err != nil {
 				return err
 			}
 		}
@@ -179,7 +179,7 @@ func (h *Host) sealBatch(ctx context.Context, letters []letter, enc wire.EncPubl
 	for i, l := range letters {
 		wired, err := wire.Seal(l.env, enc, h.keyring().key, h.Name())
 		if err != nil {
-			if err := h.db.write(ctx, func(t *tx) error { return postpone(t, l.row, sealReason(err)) }); err != nil {
+			if err := h.db.write(ctx, func(t *tx) error { return postpone(t, l.row, sealError(err)) }); err != nil {
 				return nil, nil, nil, err
 			}
 			continue
@@ -193,7 +193,9 @@ func (h *Host) sealBatch(ctx context.Context, letters []letter, enc wire.EncPubl
 	return batch, sealed, nil, nil
 }
 
-func sealReason(err error) string { return "it can't be sealed: " + err.Error() }
+var errSeal = errors.New("it can't be sealed")
+
+func sealError(err error) error { return fmt.Errorf("%w: %w", errSeal, err) }
 
 // takeResults ends the rows that the host has decided about. A result that is
 // missing, or is none that the protocol knows, is a refusal: the sender hears.
@@ -201,13 +203,22 @@ func (h *Host) takeResults(ctx context.Context, p *peer, letters []letter, resul
 	err = h.db.write(ctx, func(t *tx) error {
 		sent, rejected = 0, 0
 		for i, l := range letters {
+			// A receipt may have overtaken this response.
+			waiting, err := t.exists("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", l.msg, l.fold)
+			if err != nil {
+				return err
+			}
+			if !waiting {
+				sent++
+				continue
+			}
 			result := ""
 			if i < len(results) {
 				result = results[i].Result
 			}
 			if result == resultAccepted || result == resultDuplicate {
 				sent++
-				if err := end(t, l.msg, l.fold, "settled", "handed-over"); err != nil {
+				if err := handedOver(t, l.msg, l.fold); err != nil {
 					return err
 				}
 				continue
@@ -321,6 +332,12 @@ func (h *Host) reached(ctx context.Context, p *peer) error {
 func noteLANFailure(t *tx, p *peer, cause error) error {
 	if errors.Is(cause, errLANOff) {
 		return nil
+	}
+	if status, ok := errors.AsType[*lan.StatusError](cause); ok && status.Status == http.StatusUnauthorized {
+		// The peer may have lost rotations that it once took, as after a restore.
+		if err := announceAgain(t, "fold = ?2", p.fold); err != nil {
+			return err
+		}
 	}
 	down := 0
 	if errors.Is(cause, lan.ErrUnreachable) {

@@ -8,27 +8,27 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// How the outbox tries (host.md §1).
+// Retry schedule of queued messages and receipts.
 const (
 	firstBackoff = 5 * time.Second
 	maxBackoff   = time.Hour
 	outboxLife   = 72 * time.Hour // of a row that no relay holds
-	relayAfter   = 2              // attempts over the LAN before the relay takes a row
+	lastHourAge  = outboxLife - time.Hour
+	relayAfter   = 2 // attempts over the LAN before the relay takes a row
 )
 
 // row is a row of the outbox: one message for one host.
 type row struct {
 	msg, fold string
-	repush    bool // a relay has held it; its deadline stands in relay_sent
-	attempts  int
-	relayWord string // why the relay has not taken it in this tick
+	repush    bool // a relay has held it; its deadline is in relay_sent
+	attempt
 }
 
 // due are the rows of this tick.
 func due(t *tx) (rows []row, more bool, err error) {
 	more, err = mailQueue.due(t, func(fold string, scan func(...any) error) error {
 		r := row{fold: fold}
-		err := scan(&r.msg, &r.repush, &r.attempts)
+		err := scan(&r.msg, &r.repush, &r.attempts, &r.lastHour)
 		rows = append(rows, r)
 		return err
 	})
@@ -43,20 +43,17 @@ func backoff(attempts int) time.Duration {
 	return min(firstBackoff<<attempts, maxBackoff)
 }
 
-// postpone notes a failed attempt, and why the relay has not helped.
-func postpone(t *tx, r row, reason string) error {
-	if r.relayWord != "" {
-		reason += "; " + r.relayWord
-	}
-	_, err := t.exec("UPDATE outbox SET attempts = attempts + 1, next_at = ?, error = ? WHERE msg = ? AND fold = ?",
-		t.now+backoff(r.attempts).Milliseconds(), printable(reason), r.msg, r.fold)
+// postpone records that neither the relay nor the LAN took a row.
+func postpone(t *tx, r row, cause error) error {
+	f, reason := r.failure(cause)
+	_, err := t.exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",
+		t.now+backoff(r.attempts).Milliseconds(), printable(reason), string(f), r.msg, r.fold)
 	return err
 }
 
-// setError notes why the relay has not taken a row. The row remembers it: the
-// LAN pass of the same tick writes its own reason beside it.
-func setError(t *tx, r *row, reason string) error {
-	r.relayWord = reason
+// setError records why the relay did not take a row.
+func setError(t *tx, r *row, f fault, reason string) error {
+	r.fail(f, reason)
 	_, err := t.exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", printable(reason), r.msg, r.fold)
 	return err
 }
@@ -67,9 +64,15 @@ func leave(t *tx, msg, fold string) error {
 	return err
 }
 
-// setRoute notes how a message's way to a host stands.
+// setRoute sets a route's state and clears the cause of the previous one.
 func setRoute(t *tx, msg, fold, state string) error {
-	_, err := t.exec("UPDATE routes SET state = ?, at = ? WHERE msg = ? AND fold = ?", state, t.now, msg, fold)
+	_, err := t.exec("UPDATE routes SET state = ?, at = ?, error = '' WHERE msg = ? AND fold = ?", state, t.now, msg, fold)
+	return err
+}
+
+// setCause stores what agentmbx sent shows beside a route's state.
+func setCause(t *tx, msg, fold, cause string) error {
+	_, err := t.exec("UPDATE routes SET error = ? WHERE msg = ? AND fold = ?", printable(cause), msg, fold)
 	return err
 }
 
@@ -92,19 +95,30 @@ func end(t *tx, msg, fold, sent, route string) error {
 
 // undelivered ends a row for good and tells the local sender.
 func (h *Host) undelivered(t *tx, msg string, p *peer, reason string) error {
+	if kept, err := keepHandedOver(t, msg, p.fold); err != nil || kept {
+		return err
+	}
 	if err := end(t, msg, p.fold, "rejected", "undelivered"); err != nil {
 		return err
 	}
 	return h.tellSender(t, msg, p.name, "Undelivered", reason)
 }
 
-// tellSender leaves an alert in the mailbox that a message was sent from.
+// tellSender stores why a route failed and alerts the sending mailbox.
 func (h *Host) tellSender(t *tx, msg, host, what, reason string) error {
+	if err := setCause(t, msg, wire.FoldName(host), reason); err != nil {
+		return err
+	}
+	return h.alertSender(t, msg, host, what, reason)
+}
+
+// alertSender leaves an alert in the mailbox that a message was sent from.
+func (h *Host) alertSender(t *tx, msg, to, what, reason string) error {
 	var sender, subject string
 	if _, err := t.get("SELECT sender, subject FROM messages WHERE id = ?", []any{msg}, &sender, &subject); err != nil {
 		return err
 	}
-	return h.alert(t, senderBox(sender), fmt.Sprintf("%s to %s: %s", what, host, subject), fmt.Sprintf("Message %s to %s: %s.\n", msg, host, reason))
+	return h.alert(t, senderBox(sender), fmt.Sprintf("%s to %s: %s", what, to, subject), fmt.Sprintf("Message %s to %s: %s.\n", msg, to, reason))
 }
 
 // senderBox is the mailbox that a message of this host was sent from.
@@ -116,28 +130,31 @@ func senderBox(sender string) string {
 	return box
 }
 
-// giveUp ends the rows that have been tried for outboxLife. A row that a relay
-// has held is not one of them: it has a deadline of its own.
-func (h *Host) giveUp(t *tx) (n int, err error) {
-	var rows []row
-	err = t.each("SELECT msg, fold FROM outbox WHERE state = 'queued' AND queued_at < ? ORDER BY queued_at LIMIT ?",
-		[]any{t.now - outboxLife.Milliseconds(), maxDue}, func(scan func(...any) error) error {
-			var r row
-			err := scan(&r.msg, &r.fold)
+// giveUp ends the rows that were older than outboxLife when the tick started and
+// have failed their last attempt. Mail that a relay has held has its own deadline.
+func (h *Host) giveUp(t *tx, started int64) (n int, err error) {
+	type failed struct{ msg, fold, reason string }
+	var rows []failed
+	err = t.each("SELECT msg, fold, error FROM outbox WHERE state = 'queued' AND "+exhausted+" ORDER BY queued_at LIMIT ?2",
+		[]any{started, maxDue}, func(scan func(...any) error) error {
+			var r failed
+			err := scan(&r.msg, &r.fold, &r.reason)
 			rows = append(rows, r)
 			return err
 		})
-	for _, r := range rows {
-		if err != nil {
-			return n, err
-		}
-		var p *peer
-		if p, err = peerOrGone(t, r.fold); err == nil {
-			err = h.undelivered(t, r.msg, p, "it could not be delivered for 72 hours")
-		}
-		n++
+	if err != nil {
+		return 0, err
 	}
-	return n, err
+	for _, r := range rows {
+		p, err := peerOrGone(t, r.fold)
+		if err == nil {
+			err = h.undelivered(t, r.msg, p, "it could not be delivered for 72 hours: "+r.reason)
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	return len(rows), nil
 }
 
 // peerOrGone stands in for a peer that was removed.

@@ -202,8 +202,15 @@ func matchToken(t *tx, j lan.Join) (id int64, key [32]byte, err error) {
 }
 
 // EncKey is part of lan.Node.
-func (h *Host) EncKey(context.Context) (wire.EncPublicKey, string, error) {
+func (h *Host) EncKey(ctx context.Context) (wire.EncPublicKey, string, error) {
 	k := h.keyring()
+	// A rotation carries the sealing key, so a caller that asks for it may have
+	// lost one, and then cannot verify this response. Seen has just noted the caller.
+	if len(k.rotations) > 0 {
+		if err := h.db.write(ctx, func(t *tx) error { return announceAgain(t, "seen_at >= ?1 - 60000") }); err != nil {
+			return wire.EncPublicKey{}, "", err
+		}
+	}
 	return k.enc.Public(), k.key.Sign(wire.EncKeyV1Payload(h.Name(), k.enc.Public())), nil
 }
 

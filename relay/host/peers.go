@@ -83,7 +83,7 @@ func allPeers(t *tx) (peers []*peer, err error) {
 // it has rotated away from.
 func keysOf(t *tx, p *peer) (keys []wire.PublicKey, err error) {
 	keys = append(keys, p.key)
-	err = t.each("SELECT key FROM retired_keys WHERE fold = ? ORDER BY retired_at DESC LIMIT 16", []any{p.fold}, func(scan func(...any) error) error {
+	err = t.each("SELECT key FROM retired_keys WHERE fold = ? ORDER BY retired_at DESC", []any{p.fold}, func(scan func(...any) error) error {
 		var b []byte
 		err := scan(&b)
 		var k wire.PublicKey
@@ -194,6 +194,15 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 // dropPeer forgets a peer. Mail on its way to it ends, and its senders are told;
 // receipts for it have nowhere to go.
 func (h *Host) dropPeer(t *tx, p *peer, event string) (undelivered int, err error) {
+	resent, err := column[string](t, "SELECT msg FROM routes WHERE fold = ? AND resend_at IS NOT NULL AND state IN ('queued', 'relay-accepted', 'handed-over')", p.fold)
+	for _, msg := range resent {
+		if err == nil {
+			err = handedOver(t, msg, p.fold)
+		}
+	}
+	if err != nil {
+		return 0, err
+	}
 	few, err := firstWaiting(t, p.fold)
 	if err != nil {
 		return 0, err
@@ -211,13 +220,14 @@ func (h *Host) dropPeer(t *tx, p *peer, event string) (undelivered int, err erro
 		query string
 		args  []any
 	}{
-		{"UPDATE routes SET state = 'undelivered', at = ?2 WHERE fold = ?1 AND state = 'queued'", []any{p.fold, t.now}},
-		{"UPDATE routes SET state = 'unconfirmed', at = ?2 WHERE fold = ?1 AND state = 'relay-accepted'", []any{p.fold, t.now}},
+		{"UPDATE routes SET state = 'undelivered', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'queued'", []any{p.fold, t.now}},
+		{"UPDATE routes SET state = 'unconfirmed', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'relay-accepted'", []any{p.fold, t.now}},
 		{"UPDATE relay_sent SET state = 'rejected', state_at = ?2 WHERE fold = ?1 AND state = 'repush'", []any{p.fold, t.now}},
 		{"UPDATE relay_sent SET state = 'unconfirmed', state_at = ?2 WHERE fold = ?1 AND state = 'relay-accepted'", []any{p.fold, t.now}},
 		{"DELETE FROM outbox WHERE fold = ?", []any{p.fold}},
 		{"DELETE FROM wires WHERE fold = ?", []any{p.fold}},
 		{"DELETE FROM receipts_out WHERE fold = ?", []any{p.fold}},
+		{"DELETE FROM receipts_sent WHERE fold = ?", []any{p.fold}},
 		{"DELETE FROM rotation_peers WHERE fold = ?", []any{p.fold}},
 		{"DELETE FROM retired_keys WHERE fold = ?", []any{p.fold}},
 		{"DELETE FROM peers WHERE fold = ?", []any{p.fold}},

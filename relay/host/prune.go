@@ -2,12 +2,13 @@ package host
 
 import (
 	"context"
+	"fmt"
+	"math"
+	"strings"
 	"time"
-)
 
-// prunedLife is how long the id of a pruned message is remembered (host.md §2):
-// a week longer than a relay keeps mail unless it was told otherwise.
-const prunedLife = 21 * 24 * time.Hour
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
 
 // Pruned is what Prune did.
 type Pruned struct {
@@ -18,9 +19,9 @@ type Pruned struct {
 	} `json:"kept"`
 }
 
-// Prune removes messages older than age that nobody here still has to ack and
-// that are not on their way. Ids of received ones are remembered, since a
-// restored relay may deliver them once more.
+// Prune removes messages older than age that are acked in every mailbox here and
+// are not on their way, and returns their space to the file system. Their IDs are
+// kept for good: a sender or a relay can be restored from a copy of any age.
 func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err error) {
 	const (
 		waiting = `EXISTS (SELECT 1 FROM outbox o WHERE o.msg = m.id)
@@ -59,11 +60,16 @@ func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err er
 			return nil
 		})
 	}
-	return out, err
+	if err != nil {
+		return out, err
+	}
+	return out, h.db.shrink(ctx)
 }
 
 func pruneOne(t *tx, id, origin string) error {
-	if _, err := t.exec("INSERT INTO pruned_ids (id, origin, at) VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET at = excluded.at", wireID(id), origin, t.now); err != nil {
+	_, err := t.exec("INSERT OR REPLACE INTO pruned_ids (id, origin, at, mailboxes) SELECT ?, ?, ?, group_concat(mailbox, ' ') FROM deliveries WHERE msg = ?",
+		wireID(id), origin, t.now, id)
+	if err != nil {
 		return err
 	}
 	for _, q := range []string{"DELETE FROM relay_sent WHERE msg = ?", "DELETE FROM wires WHERE msg = ?", "DELETE FROM messages WHERE id = ?"} {
@@ -74,8 +80,48 @@ func pruneOne(t *tx, id, origin string) error {
 	return nil
 }
 
-// forgetPruned drops the ids that are old enough.
-func forgetPruned(t *tx) error {
-	_, err := t.exec("DELETE FROM pruned_ids WHERE (id, origin) IN (SELECT id, origin FROM pruned_ids WHERE at < ? LIMIT 1000)", t.now-prunedLife.Milliseconds())
-	return err
+// prunedMailboxes returns the mailboxes that a pruned message was delivered to.
+func (h *Host) prunedMailboxes(t *tx, e wire.Envelope, origin string) ([]string, error) {
+	var boxes *string
+	if _, err := t.get("SELECT mailboxes FROM pruned_ids WHERE id = ? AND origin = ?", []any{e.ID, origin}, &boxes); err != nil {
+		return nil, err
+	}
+	if boxes == nil { // pruned under schema 2
+		return h.localRecipients(t, e)
+	}
+	return strings.Fields(*boxes), nil
+}
+
+// shrink returns free pages to the file system. The first call rewrites the file
+// to switch on incremental vacuum. Later calls work in short steps, so that a
+// running daemon can write in between.
+func (d *db) shrink(ctx context.Context) error {
+	run := func(script string) error {
+		d.writing.Lock()
+		defer d.writing.Unlock()
+		if _, err := d.writer.c.ExecContext(ctx, script); err != nil {
+			return fmt.Errorf("the messages were removed, but host.db was not compacted: %w", dbError(err))
+		}
+		return nil
+	}
+	for last := math.MaxInt; ; {
+		var free, mode int
+		err := d.write(ctx, func(t *tx) error {
+			_, err := t.get("SELECT * FROM pragma_freelist_count, pragma_auto_vacuum", nil, &free, &mode)
+			if err != nil || mode == 0 {
+				return err
+			}
+			return t.each("PRAGMA incremental_vacuum(2048)", nil, func(func(...any) error) error { return nil })
+		})
+		if err == nil && free > 0 && mode == 0 {
+			err = run("PRAGMA auto_vacuum = incremental; PRAGMA temp_store = file; VACUUM; PRAGMA temp_store = memory")
+		}
+		if err != nil {
+			return err
+		}
+		if free == 0 || free >= last {
+			return run("PRAGMA wal_checkpoint(TRUNCATE)")
+		}
+		last = free
+	}
 }

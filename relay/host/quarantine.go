@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
@@ -37,9 +38,7 @@ type Quarantined struct {
 	Wire   []byte    `json:"wire,omitempty"` // only when one item is asked for
 }
 
-// quarantine keeps an item that was refused, once for its place in the queue.
-// A place may be another item's later, after a rotation of this host or when
-// the relay went back in time: that one is kept, too.
+// quarantine stores a refused item, once however often its sender pushes it.
 func (h *Host) quarantine(t *tx, s *session, it relayclient.PulledItem, reason string) error {
 	raw := it.Wire
 	if !it.WireOK {
@@ -50,7 +49,7 @@ func (h *Host) quarantine(t *tx, s *session, it relayclient.PulledItem, reason s
 	}
 	_, err := t.exec(`INSERT INTO quarantine (relay, epoch, seq, kind, item_id, sender, claims, reason, wire, at)
 		SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10
-		WHERE NOT EXISTS (SELECT 1 FROM quarantine WHERE relay = ?1 AND epoch = ?2 AND seq = ?3 AND kind = ?4 AND item_id = ?5 AND wire = ?9)`,
+		WHERE NOT EXISTS (SELECT 1 FROM quarantine WHERE item_id = ?5 AND sender = ?6 AND kind = ?4 AND wire = ?9)`,
 		s.url, s.epoch, it.Seq, cut(it.Kind, 20), cut(it.ID, 3*wire.MaxItemID), cut(it.Sender, 64), claimedHost(it.Kind, raw), cut(reason, 200), raw, t.now)
 	return err
 }
@@ -193,10 +192,9 @@ func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
 	})
 }
 
-// retryQuarantine tries again what was refused because its host was not paired:
-// once that host is paired, under the name the item claims and with exactly the
-// key that pushed it. The same goes, once, for a signature that did not verify:
-// a relay may bring mail under a peer's new key before the peer's record comes.
+// retryQuarantine releases mail whose sender has become known: the host it names
+// is now paired, and the key that pushed it is or was that host's. A bad signature
+// is checked again once after each rotation of the host.
 func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
 	var ids []int64
 	err = h.db.read(ctx, func(t *tx) error {
@@ -209,20 +207,21 @@ func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
 			return err
 		}
 		for _, p := range peers {
-			err := t.each(`SELECT id FROM quarantine WHERE sender = ? AND claims = ?
-				AND (reason = 'rejected:host not paired' OR reason = 'rejected:bad signature' AND retried_at = 0) ORDER BY id LIMIT ?`,
-				[]any{p.key.String(), p.fold, maxRetries - len(ids)}, func(scan func(...any) error) error {
-					var id int64
-					err := scan(&id)
-					ids = append(ids, id)
-					return err
-				})
-			if err != nil || len(ids) == maxRetries {
+			keys, err := keysOf(t, p)
+			if err != nil {
 				return err
+			}
+			for _, key := range keys {
+				found, err := column[int64](t, `SELECT id FROM quarantine WHERE sender = ? AND claims = ?
+					AND (reason = ? OR reason = ? AND retried_at = 0) ORDER BY id LIMIT ?`, key.String(), p.fold, notPaired, badSignature, maxRetries-len(ids))
+				if ids = append(ids, found...); err != nil || len(ids) == maxRetries {
+					return err
+				}
 			}
 		}
 		return nil
 	})
+	slices.Sort(ids)
 	for _, id := range ids {
 		if err != nil {
 			return accepted, err

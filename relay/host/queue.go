@@ -7,6 +7,8 @@ const maxDue = 200
 
 // queue is a table of rows that wait for a host, each until its next_at.
 type queue struct {
+	table    string
+	expiring string   // condition for the rows that end after outboxLife
 	nextHost string   // the first host after one
 	hasDue   string   // whether a host has a row that is due
 	rows     []string // a host's rows that are due, most urgent first
@@ -20,15 +22,20 @@ var (
 )
 
 var (
-	mailQueue    = newQueue("outbox", "msg, state = 'repush', attempts")
-	receiptQueue = newQueue("receipts_out", "msg, recipient, seq, wire, attempts, relay")
+	mailQueue    = newQueue("outbox", "msg, state = 'repush'", "state = 'queued'")
+	receiptQueue = newQueue("receipts_out", "msg, recipient, seq, wire, relay", "true")
+	queues       = []queue{mailQueue, receiptQueue}
 )
 
-func newQueue(table, columns string) queue {
+// newQueue describes a table. Its rows queries return columns, then those of an attempt.
+func newQueue(table, columns, expiring string) queue {
+	columns += fmt.Sprintf(", attempts, queued_at <= ?2 - %d", lastHourAge.Milliseconds())
 	rows := func(when string) string {
 		return "SELECT " + columns + " FROM " + table + " WHERE " + when + " ORDER BY next_at, msg LIMIT ?3"
 	}
 	return queue{
+		table:    table,
+		expiring: expiring,
 		nextHost: "SELECT min(fold) FROM " + table + " WHERE fold > ?",
 		hasDue:   "SELECT 1 FROM " + table + " WHERE " + timeHasCome + " UNION ALL SELECT 1 FROM " + table + " WHERE " + tooFarAhead + " LIMIT 1",
 		rows:     []string{rows(timeHasCome), rows(tooFarAhead)},

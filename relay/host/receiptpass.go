@@ -20,15 +20,15 @@ type owed struct {
 	seq            int64
 	fold           string
 	wire           []byte
-	attempts       int
 	overRelay      bool // it may go over the relay at once
+	attempt
 }
 
 // dueReceipts are the receipts of this tick.
 func dueReceipts(t *tx) (all []owed, more bool, err error) {
 	more, err = receiptQueue.due(t, func(fold string, scan func(...any) error) error {
 		o := owed{fold: fold}
-		err := scan(&o.msg, &o.recipient, &o.seq, &o.wire, &o.attempts, &o.overRelay)
+		err := scan(&o.msg, &o.recipient, &o.seq, &o.wire, &o.overRelay, &o.attempts, &o.lastHour)
 		all = append(all, o)
 		return err
 	})
@@ -45,13 +45,14 @@ const receiptsUnknown = "an older peer: it takes no receipts"
 
 // postpone notes a failed attempt; a peer that knows no receipts is left alone for an hour.
 func (o owed) postpone(t *tx, cause error) error {
-	wait, reason := backoff(o.attempts), lanReason(cause)
+	wait := backoff(o.attempts)
+	f, reason := o.failure(cause)
 	var status *lan.StatusError
 	if errors.As(cause, &status) && tooOld(status.Status) {
 		wait, reason = receiptHold, receiptsUnknown
 	}
-	_, err := t.exec("UPDATE receipts_out SET attempts = attempts + 1, next_at = ?, error = ? WHERE msg = ? AND recipient = ? AND seq = ?",
-		t.now+wait.Milliseconds(), printable(reason), o.msg, o.recipient, o.seq)
+	_, err := t.exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
+		t.now+wait.Milliseconds(), printable(reason), string(f), o.msg, o.recipient, o.seq)
 	return err
 }
 

@@ -2,18 +2,17 @@ package host
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// receiptLife is how long a receipt is tried, as for the outbox; receiptHold is
-// the wait after a peer that knows no receipts.
 const (
-	receiptLife = 72 * time.Hour
-	receiptHold = time.Hour
+	receiptHold = time.Hour // the wait after a peer that takes no receipts
 
 	maxConfirmations = 1000 // of one message
 )
@@ -31,12 +30,8 @@ func (h *Host) oweReceipt(t *tx, id, origin string, r wire.Receipt, mailbox stri
 	if _, err := t.exec("UPDATE deliveries SET receipt = ?, seq = ? WHERE msg = ? AND mailbox = ?", signed, seq, id, mailbox); err != nil {
 		return err
 	}
-	return queueReceipt(t, r.Msg, r.Recipient, seq, origin, signed, overRelay)
-}
-
-func queueReceipt(t *tx, msg, recipient string, seq int64, origin string, signed []byte, overRelay bool) error {
-	_, err := t.exec(`INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?6, ?7)
-		ON CONFLICT DO UPDATE SET relay = max(relay, ?7), next_at = ?6`, msg, recipient, seq, origin, signed, t.now, overRelay)
+	_, err = t.exec("INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?6, ?7)",
+		r.Msg, r.Recipient, seq, origin, signed, t.now, overRelay)
 	return err
 }
 
@@ -44,27 +39,37 @@ func queueReceipt(t *tx, msg, recipient string, seq int64, origin string, signed
 // the pushing host: one that lost its store has lost this host's rotations, too.
 const signedByAnother = "receipt is not signed by the sending host"
 
-// signAgain replaces an owed receipt by the same one under this host's key of now.
-func (h *Host) signAgain(t *tx, o owed) error {
+// receiptRefused signs a receipt again if the relay refused it for its old key,
+// and otherwise records the reason.
+func (h *Host) receiptRefused(t *tx, o owed, refusal string) error {
 	r, err := wire.CheckReceipt(o.wire)
-	if err != nil || r.SignedBy(h.Key()) {
-		_, err := t.exec("UPDATE receipts_out SET error = ? WHERE msg = ? AND recipient = ? AND seq = ?", "the relay refused it: "+signedByAnother, o.msg, o.recipient, o.seq)
+	if err != nil || !strings.HasPrefix(refusal, signedByAnother) || r.SignedBy(h.Key()) {
+		_, err := t.exec("UPDATE receipts_out SET error = ? WHERE msg = ? AND recipient = ? AND seq = ?", o.relayError, o.msg, o.recipient, o.seq)
+		return err
+	}
+	if err := o.drop(t); err != nil {
 		return err
 	}
 	box, _, _ := wire.SplitAddress(o.recipient)
-	id, known, err := placeFor(t, o.msg, o.fold)
+	id, _, err := placeFor(t, o.msg, o.fold)
 	if err != nil {
 		return err
 	}
-	if err := o.drop(t); err != nil || !known {
-		return err
-	}
-	var seq int64
-	current, err := t.get("SELECT seq FROM deliveries WHERE msg = ? AND mailbox = ?", []any{id, box}, &seq)
-	if err != nil || !current || seq != o.seq { // a newer one is owed
+	if newer, err := t.exists("SELECT 1 FROM deliveries WHERE msg = ? AND mailbox = ? AND seq > ?", id, box, o.seq); err != nil || newer {
 		return err
 	}
 	return h.oweReceipt(t, id, o.fold, r, box, true)
+}
+
+// relayed moves a receipt that the relay accepted to receipts_sent. If the relay
+// loses a "delivered" receipt unnoticed, the sender's resend brings it back.
+// Nothing asks for later states, so those are sent a second time.
+func (o owed) relayed(t *tx, keep time.Duration) error {
+	r, err := wire.CheckReceipt(o.wire)
+	_, err = t.exec(`INSERT INTO receipts_sent (msg, recipient, fold, seq, wire, expires_at, resend_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, iif(?7, ?8, NULL))
+		ON CONFLICT DO UPDATE SET seq = ?4, wire = ?5, expires_at = ?6, resend_at = excluded.resend_at WHERE seq < ?4`,
+		o.msg, o.recipient, o.fold, o.seq, o.wire, t.now+keep.Milliseconds(), err == nil && r.State != StateDelivered, t.now+firstResend.Milliseconds())
+	return errors.Join(err, o.drop(t))
 }
 
 // nextReceiptSeq never goes back, whatever the clock does, and stays ahead of
@@ -79,28 +84,45 @@ func nextReceiptSeq(t *tx) (seq int64, err error) {
 	return seq, err
 }
 
-// oweAgain queues the current receipts of a message once more: the same bytes,
-// so that one which did arrive is a duplicate.
-func (h *Host) oweAgain(t *tx, msg string, overRelay bool) error {
-	type owed struct {
-		mailbox, origin string
-		seq             int64
-		receipt         []byte
-	}
-	var all []owed
-	err := t.each(`SELECT d.mailbox, m.origin, d.seq, d.receipt FROM deliveries d JOIN messages m ON m.id = d.msg
-		WHERE d.msg = ? AND d.receipt IS NOT NULL`, []any{msg}, func(scan func(...any) error) error {
-		var o owed
-		err := scan(&o.mailbox, &o.origin, &o.seq, &o.receipt)
-		all = append(all, o)
+// confirmAgain queues new receipts for a message that arrived twice: its sender
+// has evidently not got the first ones. The same bytes would not pass the relay's
+// dedup.
+func (h *Host) confirmAgain(t *tx, id string, e wire.Envelope, origin string, overRelay bool) error {
+	var receipts []wire.Receipt
+	var boxes []string
+	err := t.each("SELECT mailbox, state, at, note, did FROM deliveries WHERE msg = ?", []any{id}, func(scan func(...any) error) error {
+		var r wire.Receipt
+		var box string
+		var at int64
+		err := scan(&box, &r.State, &at, &r.Note, &r.Did)
+		r.At = time.UnixMilli(at)
+		boxes, receipts = append(boxes, box), append(receipts, r)
 		return err
 	})
-	for _, o := range all {
-		if err == nil {
-			err = queueReceipt(t, wireID(msg), o.mailbox+"@"+h.Name(), o.seq, o.origin, o.receipt, overRelay)
+	if err == nil && len(boxes) == 0 {
+		boxes, err = h.prunedMailboxes(t, e, origin)
+		receipts = slices.Repeat([]wire.Receipt{{State: StateDelivered, At: time.UnixMilli(t.now)}}, len(boxes))
+	}
+	if err != nil {
+		return err
+	}
+	for i, r := range receipts {
+		if err := h.confirm(t, id, origin, r, boxes[i], overRelay); err != nil {
+			return err
 		}
 	}
-	return err
+	return h.reportUnknown(t, id, e, origin, boxes, overRelay)
+}
+
+// confirm queues a receipt from a mailbox. If one is queued already, that one is
+// made due instead: repeats must not grow the queue.
+func (h *Host) confirm(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
+	r.Msg, r.Recipient = wireID(id), mailbox+"@"+h.Name()
+	n, err := t.exec("UPDATE receipts_out SET next_at = ?, relay = max(relay, ?) WHERE msg = ? AND recipient = ? AND +fold = ?", t.now, overRelay, r.Msg, r.Recipient, origin)
+	if err != nil || n > 0 {
+		return err
+	}
+	return h.oweReceipt(t, id, origin, r, mailbox, overRelay)
 }
 
 // Receipts takes delivery receipts that a peer brought over the LAN. It is part of lan.Node.
@@ -141,7 +163,7 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 		return "", err
 	}
 	if !slices.ContainsFunc(keys, r.SignedBy) {
-		return "rejected:bad signature", nil
+		return badSignature, nil
 	}
 	var routed string
 	found, err := t.get("SELECT state FROM routes WHERE msg = ? AND fold = ?", []any{r.Msg, p.fold}, &routed)
@@ -154,6 +176,9 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 			return resultStale, err // mail of this host that it keeps no longer
 		}
 		return "rejected:unknown message", nil
+	}
+	if isUnknownReport(r) {
+		return h.takeUnknown(t, r, p)
 	}
 	var state string
 	var seq int64
@@ -189,8 +214,19 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 
 // confirmed ends a message's way to a host: it is there.
 func confirmed(t *tx, msg string, p *peer) error {
-	if err := end(t, msg, p.fold, "settled", "confirmed"); err != nil {
+	if err := errors.Join(resendEarlier(t, msg, p.fold), end(t, msg, p.fold, "settled", "confirmed")); err != nil {
 		return err
+	}
+	for _, q := range []string{
+		// A late receipt corrects an earlier verdict.
+		"UPDATE relay_sent SET state = 'settled' WHERE msg = ?1 AND fold = ?2 AND state <> 'settled'",
+		// The peer verified the message, so it knows the keys that this host had by then.
+		`DELETE FROM rotation_peers WHERE fold = ?2 AND
+			(SELECT at FROM rotations r WHERE r.new_key = rotation_peers.new_key) < (SELECT at FROM messages WHERE id = ?1)`,
+	} {
+		if _, err := t.exec(q, msg, p.fold); err != nil {
+			return err
+		}
 	}
 	if p.confirms {
 		return nil
@@ -199,11 +235,13 @@ func confirmed(t *tx, msg string, p *peer) error {
 	return err
 }
 
-// expireReceipts drops receipts that could not be given to their host: they
-// are advisory.
-func expireReceipts(t *tx) error {
-	n, err := t.exec("DELETE FROM receipts_out WHERE (msg, recipient, seq) IN (SELECT msg, recipient, seq FROM receipts_out WHERE queued_at < ? LIMIT 1000)",
-		t.now-receiptLife.Milliseconds())
+// expireReceipts drops the receipts that could not be delivered, and the copies of
+// those that the relay no longer keeps.
+func expireReceipts(t *tx, started int64) error {
+	if _, err := t.exec("DELETE FROM receipts_sent WHERE (msg, recipient, fold) IN (SELECT msg, recipient, fold FROM receipts_sent WHERE expires_at < ? LIMIT 1000)", t.now); err != nil {
+		return err
+	}
+	n, err := t.exec("DELETE FROM receipts_out WHERE (msg, recipient, seq) IN (SELECT msg, recipient, seq FROM receipts_out WHERE "+exhausted+" LIMIT 1000)", started)
 	if err != nil || n == 0 {
 		return err
 	}

@@ -206,7 +206,8 @@ func TestH3_APeerWithoutReceipts(t *testing.T) {
 	r = beta.tick().Receipts
 	same(t, "after 60 s: sent", r.Sent, 0)
 	same(t, "after 60 s: deferred", r.Deferred, 0)
-	w.pass(73 * time.Hour)
+	beta.Host.opts.RelayURL = "" // a relay would take the receipt
+	beta.awake(73 * time.Hour)
 	beta.tick()
 	sameList(t, "after 73 h", beta.owed())
 	same(t, "audited", beta.audited("receipt.expired"), 1)
@@ -272,8 +273,7 @@ func TestReceiptsOutOfOrder(t *testing.T) {
 	sameList(t, "beta owes", beta.owed())
 }
 
-// A sender that asks again gets the same bytes again, whatever the receiver's
-// key is by then: what did arrive is a duplicate, and a relay has it already.
+// A duplicate message gets a new receipt, whose bytes then stay the same.
 func TestAReceiptKeepsItsBytes(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -291,6 +291,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	first := bytesOwed()
 	same(t, "sent", beta.relayOnly().ReceiptsSent, 1)
 
+	var second []byte
 	again := func(what string) {
 		t.Helper()
 		env := ask[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)
@@ -299,8 +300,13 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 			same(t, what, result, "duplicate")
 			return err
 		}))
-		if got := bytesOwed(); !bytes.Equal(got, first) {
-			t.Errorf("%s: got %s; want %s", what, got, first)
+		if second == nil {
+			second = bytesOwed()
+			a, b := must(wire.CheckReceipt(first)), must(wire.CheckReceipt(second))
+			same(t, "the same fact under a higher number", b.Seq > a.Seq && b.At.Equal(a.At) && b.State == a.State, true)
+		}
+		if got := bytesOwed(); !bytes.Equal(got, second) {
+			t.Errorf("%s: got %s; want %s", what, got, second)
 		}
 	}
 	w.pass(time.Hour)
@@ -310,7 +316,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	again("after its own rotation")
 	same(t, "the relay takes it", beta.relayOnly().ReceiptsSent, 1)
 	r := alpha.relayOnly()
-	same(t, "applied", r.Receipts, 1)
+	same(t, "applied", r.Receipts, 2)
 	same(t, "in quarantine", r.Quarantined, 0)
 	same(t, "settled", alpha.sentState(msg), "settled")
 
@@ -318,9 +324,10 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	noError(t, rotateAt(alpha, beta))
 	alpha.sql("UPDATE peers SET lan_failures = 0, addr = ?", beta.addr)
 	beta.sql("UPDATE peers SET lan_failures = 0, addr = ?", alpha.addr)
-	noError(t, beta.db.write(ctx, func(tx *tx) error { return beta.oweAgain(tx, msg, false) }))
-	if got := bytesOwed(); !bytes.Equal(got, first) {
-		t.Errorf("for the LAN: got %s; want %s", got, first)
+	noError(t, beta.db.write(ctx, func(tx *tx) error { return requeueReceipts(tx, "true") }))
+	beta.sql("UPDATE receipts_out SET relay = 0")
+	if got := bytesOwed(); !bytes.Equal(got, second) {
+		t.Errorf("for the LAN: got %s; want %s", got, second)
 	}
 	same(t, "sent over the LAN", beta.tick().Receipts.Sent, 1)
 	same(t, "refused", beta.audited("receipt.rejected"), 0)

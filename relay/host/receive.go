@@ -16,6 +16,7 @@ const (
 	resultDuplicate = "duplicate"
 	resultStale     = "stale"
 	notPaired       = "rejected:host not paired"
+	badSignature    = "rejected:bad signature"
 )
 
 // Envelopes takes mail that a peer handed over on the LAN. It makes Host a lan.Node.
@@ -68,8 +69,8 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 	if err != nil {
 		return e.ID, "", err
 	}
-	if !slices.ContainsFunc(keys, func(k wire.PublicKey) bool { return wire.VerifyEnvelope(raw, k) == nil }) {
-		return e.ID, "rejected:bad signature", nil
+	if !slices.ContainsFunc(keys, func(k wire.PublicKey) bool { return k.Fingerprint() == e.Sig.Key && wire.VerifyEnvelope(raw, k) == nil }) {
+		return e.ID, badSignature, nil
 	}
 	body, err := h.open(raw)
 	if errors.Is(err, wire.ErrNotSealed) {
@@ -113,12 +114,7 @@ func (h *Host) takeIn(t *tx, e wire.Envelope, raw, body []byte, p *peer, overRel
 		return "", err
 	}
 	if known {
-		// A sender that pushes again may have missed our receipts. Over the LAN
-		// they are tried until they arrive.
-		if overRelay {
-			err = h.oweAgain(t, id, overRelay)
-		}
-		return resultDuplicate, err
+		return resultDuplicate, h.confirmAgain(t, id, e, p.fold, overRelay)
 	}
 	boxes, err := h.localRecipients(t, e)
 	if err != nil {
@@ -127,8 +123,11 @@ func (h *Host) takeIn(t *tx, e wire.Envelope, raw, body []byte, p *peer, overRel
 	if len(boxes) == 0 && slices.ContainsFunc(e.To, h.isHere) {
 		return "rejected:no such mailbox", nil // nothing that can be one
 	}
+	if err := h.reportUnknown(t, id, e, p.fold, boxes, overRelay); err != nil {
+		return "", err
+	}
 	if len(boxes) == 0 { // a name that nobody here has: known from now on, and not kept
-		_, err := t.exec("INSERT INTO pruned_ids (id, origin, at) VALUES (?, ?, ?)", e.ID, p.fold, t.now)
+		_, err := t.exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.fold, t.now)
 		return resultAccepted, err
 	}
 	opened, err := wire.OpenedForm(raw, body)
@@ -146,16 +145,14 @@ func placeFor(t *tx, id, origin string) (place string, known bool, err error) {
 	if known || err != nil {
 		return place, known, err
 	}
-	var one int
-	known, err = t.get("SELECT 1 FROM pruned_ids WHERE id = ? AND origin = ?", []any{id, origin}, &one)
-	if known || err != nil {
-		return id, known, err
+	if known, err = t.exists("SELECT 1 FROM pruned_ids WHERE id = ? AND origin = ?", id, origin); err != nil {
+		return "", false, err
 	}
-	taken, err := t.get("SELECT 1 FROM messages WHERE id = ?", []any{id}, &one)
+	taken, err := t.exists("SELECT 1 FROM messages WHERE id = ?", id)
 	if taken {
-		return id + "@" + origin, false, err
+		id += "@" + origin
 	}
-	return id, false, err
+	return id, known, err
 }
 
 // isHere reports whether an address names this host.
@@ -180,7 +177,7 @@ func (h *Host) localRecipients(t *tx, e wire.Envelope) (boxes []string, err erro
 		case to == "*":
 			err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND name <> ? ORDER BY name", "")
 		case strings.HasPrefix(to, "role:"):
-			err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND instr(roles, ?) ORDER BY name", " "+strings.TrimPrefix(to, "role:")+" ")
+			err = p.addRole(t, strings.TrimPrefix(to, "role:"))
 		case !slices.Contains(e.Meta.LocalNames, to):
 			err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND name = ?", to)
 		}

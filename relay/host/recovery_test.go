@@ -196,7 +196,7 @@ func TestE7_PrunedMailComesOnceMore(t *testing.T) {
 	}{
 		{"20 days", 20 * day, 1},
 		{"21 days", 21 * day, 1},
-		{"22 days", 22 * day, 0},
+		{"22 days", 22 * day, 1},
 	} {
 		w.now.Store(pruned.Add(c.age).UnixMilli())
 		beta.tick()

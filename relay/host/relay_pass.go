@@ -41,9 +41,16 @@ func (h *Host) relayPass(ctx context.Context, rows []row, receipts []owed, pull 
 		return report, false, nil
 	}
 	s, err := h.openSession(ctx, url)
+	kind := faultSession
 	if err == nil {
+		kind = faultPush
 		h.setSession(s)
 		more, err = h.useSession(ctx, s, rows, receipts, pull, &report)
+	}
+	if err != nil {
+		if err := h.blame(ctx, rows, receipts, kind, err); err != nil {
+			return report, false, err
+		}
 	}
 	var tr *trouble
 	switch {
@@ -54,6 +61,11 @@ func (h *Host) relayPass(ctx context.Context, rows []row, receipts []owed, pull 
 	case errors.As(err, &tr):
 		h.setSession(nil)
 		report.State, report.Detail = tr.state, tr.detail
+		if kind == faultSession || s.v1 {
+			if err := h.noteBehind(ctx, url, true, ""); err != nil {
+				return report, false, err
+			}
+		}
 		if tr.held {
 			return report, false, nil
 		}
@@ -64,13 +76,31 @@ func (h *Host) relayPass(ctx context.Context, rows []row, receipts []owed, pull 
 	return report, more, h.noteState(ctx, url, report.State, tr)
 }
 
+// blame makes a failed pass the cause for everything that was meant for the relay
+// and has no cause of its own.
+func (h *Host) blame(ctx context.Context, rows []row, receipts []owed, kind fault, cause error) error {
+	parcels, err := h.pickParcels(ctx, rows, receipts)
+	for _, p := range parcels {
+		if p.relayError == "" {
+			p.fail(kind, "relay "+cause.Error())
+		}
+	}
+	return err
+}
+
 func (h *Host) useSession(ctx context.Context, s *session, rows []row, receipts []owed, pull bool, report *RelayReport) (more bool, err error) {
 	if s.v1 {
-		return false, h.useV1(ctx, s, rows, report)
+		for i := range receipts {
+			receipts[i].fail(noFault, "a v1 relay does not carry receipts")
+		}
+		if err := h.useV1(ctx, s, rows, report); err != nil {
+			return false, err
+		}
+		return false, h.noteDrained(ctx, s.url, s.opened)
 	}
 	pushErr := h.push(ctx, s, rows, receipts, report)
 	var tr *trouble
-	if pushErr != nil && (!errors.As(pushErr, &tr) || tr.state != relayUnavailable) || !pull {
+	if pushErr != nil && (!errors.As(pushErr, &tr) || tr.state != relayUnavailable && !tr.pushOnly) || !pull {
 		return false, pushErr
 	}
 	// A relay that takes nothing now (its disk is full) may still give: what is

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,8 @@ const (
 // errMoved is a page that no longer fits: the position changed while it was on its way.
 var errMoved = errors.New("the receive position moved meanwhile")
 
+var errRestarted = errors.New("receiving starts over in the next pass")
+
 // receive reads the relay's queue from the stored position, a page at a time:
 // every item is processed, in order, and the position stored; only then is the
 // relay told. With wait an empty queue is waited on. It reports whether there
@@ -34,6 +37,24 @@ func (h *Host) receive(ctx context.Context, s *session, wait time.Duration, repo
 	}
 	defer h.receiving.Unlock()
 	started := h.now()
+	more, err = h.readQueue(ctx, s, wait, report)
+	switch {
+	case ctx.Err() != nil:
+		return false, cmp.Or(err, ctx.Err())
+	case errors.Is(err, errRestarted):
+		return false, h.noteBehind(ctx, s.url, false, "")
+	case err != nil:
+		return false, cmp.Or(h.noteBehind(ctx, s.url, true, err.Error()), err)
+	case more:
+		return true, h.noteBehind(ctx, s.url, false, "")
+	}
+	return false, h.noteDrained(ctx, s.url, started)
+}
+
+// readQueue does the work of receive. It returns errRestarted if the relay's
+// store was replaced meanwhile.
+func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, report *RelayReport) (more bool, err error) {
+	started := h.now()
 	rewound := false
 	for range maxPages {
 		if h.now().Sub(started) > wait+maxPass {
@@ -44,12 +65,12 @@ func (h *Host) receive(ctx context.Context, s *session, wait time.Duration, repo
 			return false, err
 		}
 		if r.epoch != s.epoch {
-			return false, nil // this session is over
+			return false, errRestarted
 		}
 		if r.acked < r.position { // an ack that was lost
 			back, err := h.ack(ctx, s, r.position)
 			if err != nil || back && rewound { // once a pass: it could go on for ever
-				return false, err
+				return false, cmp.Or(err, errRestarted)
 			}
 			if back {
 				rewound = true
@@ -59,18 +80,18 @@ func (h *Host) receive(ctx context.Context, s *session, wait time.Duration, repo
 		if err := h.roomInQuarantine(ctx); err != nil {
 			return false, err
 		}
-		page, err := s.client.Pull(ctx, h.relayCaller(), r.position, s.limits.MaxPull, s.epoch, wait)
+		page, err := h.pullPage(ctx, s, r.position, wait)
 		if err != nil {
-			return false, h.pullFailed(ctx, s, err)
+			return false, cmp.Or(h.pullFailed(ctx, s, err), errRestarted)
 		}
 		wait = 0
 		if page.Epoch != s.epoch {
-			return false, h.timeTravel(ctx, s.url, page.Epoch, "")
+			return false, cmp.Or(h.timeTravel(ctx, s.url, page.Epoch, ""), errRestarted)
 		}
 		if page.HeadSeq < r.position {
 			err := h.timeTravel(ctx, s.url, s.epoch, fmt.Sprintf("its head %d is below %d, received before", page.HeadSeq, r.position))
 			if err != nil || rewound {
-				return false, err
+				return false, cmp.Or(err, errRestarted)
 			}
 			rewound = true
 			continue
@@ -90,13 +111,40 @@ func (h *Host) receive(ctx context.Context, s *session, wait time.Duration, repo
 		}
 		h.at("receive:checkpointed")
 		if back, err := h.ack(ctx, s, page.LastSeq); back || err != nil {
-			return false, err
+			return false, cmp.Or(err, errRestarted)
 		}
 		if !page.More {
 			return false, nil
 		}
 	}
 	return true, nil
+}
+
+// pullPage requests one page. While that fails and the relay still responds, it
+// asks again without the long poll, which some proxies cut, and then for ever
+// smaller pages, down to one item.
+func (h *Host) pullPage(ctx context.Context, s *session, after int64, wait time.Duration) (relayclient.Page, error) {
+	l, err := h.readLink(ctx, s.url)
+	if err != nil {
+		return relayclient.Page{}, err
+	}
+	q := relayclient.PageQuery{After: after, Limit: s.limits.MaxPull, MaxBytes: l.pull.current(h.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
+	for first := q.MaxBytes; ; {
+		if q.MaxBytes < maxPageBytes { // older relays ignore MaxBytes
+			q.Limit = min(q.Limit, int(q.MaxBytes/smallRequest))
+		}
+		page, err := s.client.PullPage(ctx, h.relayCaller(), q)
+		switch {
+		case err == nil && q.MaxBytes < first && page.More:
+			return page, h.updateLink(ctx, s.url, func(l *link) { l.pull = sizeLimit{q.MaxBytes, h.now().UnixMilli()} })
+		case err == nil, q.Wait == 0 && q.Limit == 1, !s.smallerMayWork(ctx, err):
+			return page, err
+		case q.Wait > 0:
+			q.Wait = 0
+		default:
+			q.MaxBytes = max(q.MaxBytes/4, smallRequest)
+		}
+	}
 }
 
 // checkPage refuses a page that contradicts itself. Nothing of it is
@@ -186,6 +234,9 @@ func (h *Host) takeItem(t *tx, s *session, it relayclient.PulledItem, report *Re
 	case result == resultDuplicate || result == resultStale:
 		report.Duplicates++
 	default:
+		if result == badSignature {
+			h.lookUpSoon()
+		}
 		report.Quarantined++
 		return h.quarantine(t, s, it, result)
 	}

@@ -7,33 +7,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// repush puts what a relay accepted, and nobody confirmed, back into the
-// outbox, due now. With all it is everything this relay holds, else what it
-// accepted in another epoch.
-func repush(t *tx, url, epoch string, all bool) (int64, error) {
-	const which = "relay = ?1 AND state = 'relay-accepted' AND (?2 OR epoch <> ?3)"
-	_, err := t.exec(`INSERT INTO outbox (msg, fold, state, queued_at, attempts, next_at)
-		SELECT msg, fold, 'repush', ?4, 0, ?4 FROM relay_sent WHERE `+which+` AND fold IN (SELECT fold FROM peers) ON CONFLICT DO NOTHING`, url, all, epoch, t.now)
-	if err != nil {
-		return 0, err
-	}
-	_, err = t.exec(`UPDATE routes SET state = 'queued', at = ?4 WHERE (msg, fold) IN (SELECT msg, fold FROM relay_sent WHERE `+which+`)`, url, all, epoch, t.now)
-	if err != nil {
-		return 0, err
-	}
-	return t.exec(`UPDATE relay_sent SET state = 'repush', state_at = ?4 WHERE `+which, url, all, epoch, t.now)
-}
-
-// sweepDeadlines ends what a relay accepted and nobody confirmed in time. The
-// sender is told here, whatever the relay does: one that lost the mail can't say so.
-func (h *Host) sweepDeadlines(t *tx) (n int, err error) {
+// sweepDeadlines ends mail that a relay accepted and that was not confirmed by its
+// deadline. It does not rely on the relay, which cannot report mail it has lost.
+// Mail that was just queued again gets that attempt first.
+func (h *Host) sweepDeadlines(t *tx, through int64) (n int, err error) {
 	type late struct {
 		row
 		recipients []byte
 	}
 	var rows []late
 	err = t.each(`SELECT s.msg, s.fold, r.recipients FROM relay_sent s JOIN routes r ON r.msg = s.msg AND r.fold = s.fold
-		WHERE s.state IN ('relay-accepted', 'repush') AND s.deadline < ? ORDER BY s.deadline LIMIT ?`, []any{t.now, maxDue}, func(scan func(...any) error) error {
+		WHERE s.state IN ('relay-accepted', 'repush') AND s.deadline < ? AND NOT EXISTS (
+			SELECT 1 FROM outbox o JOIN wires w USING (msg, fold) WHERE o.msg = s.msg AND o.fold = s.fold AND o.attempts = 0 AND w.sealed_at > ?)
+		ORDER BY s.deadline LIMIT ?`, []any{through, t.now - maxWireLife.Milliseconds(), maxDue}, func(scan func(...any) error) error {
 		var l late
 		err := scan(&l.msg, &l.fold, &l.recipients)
 		rows = append(rows, l)
@@ -52,6 +38,9 @@ func (h *Host) sweepDeadlines(t *tx) (n int, err error) {
 }
 
 func (h *Host) unconfirmed(t *tx, r row, recipients []byte) error {
+	if kept, err := keepHandedOver(t, r.msg, r.fold); err != nil || kept {
+		return err
+	}
 	if err := end(t, r.msg, r.fold, "unconfirmed", "unconfirmed"); err != nil {
 		return err
 	}
@@ -122,14 +111,21 @@ func openRowsForKey(t *tx, msg string, key wire.PublicKey) (rows []row, err erro
 }
 
 func (h *Host) expired(t *tx, r row) error {
-	if err := end(t, r.msg, r.fold, "expired", "undelivered"); err != nil {
-		return err
-	}
 	p, err := peerOrGone(t, r.fold)
 	if err != nil {
 		return err
 	}
-	return h.tellSender(t, r.msg, p.name, "Undelivered", "the host did not come for it while the relay kept it")
+	fetched, err := t.exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND fetched > 0", r.msg, r.fold)
+	if err != nil || fetched { // an earlier copy may have arrived: the deadline decides
+		return err
+	}
+	if kept, err := keepHandedOver(t, r.msg, r.fold); err != nil || kept {
+		return err
+	}
+	if err := end(t, r.msg, r.fold, "expired", "undelivered"); err != nil {
+		return err
+	}
+	return h.tellSender(t, r.msg, p.name, "Undelivered", "it expired at the relay before the host fetched it")
 }
 
 // plural counts things.

@@ -23,6 +23,7 @@ type trouble struct {
 	wait          time.Duration // left alone for so long, however often
 	reason        string        // the relay's code of a refused token
 	held          bool          // still left alone for what went wrong before
+	pushOnly      bool          // the relay responds, and only pushes fail
 }
 
 func (e *trouble) Error() string { return e.state + ": " + e.detail }
@@ -35,12 +36,11 @@ type session struct {
 	own      wire.PublicKey // this host's, when it was opened
 	epoch    string
 	limits   relayclient.Limits
+	features relayclient.Features
 	v1       bool
 	opened   time.Time
 	enrolled bool      // in this pass
 	renewAt  time.Time // when to look for the next token, zero without one
-
-	pushUntil time.Time // when this pass leaves the rest for the next one
 }
 
 // How long a relay may take to say who it is, at first and after it has been silent.
@@ -87,8 +87,8 @@ func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
 	if err := h.checkRelayKey(ctx, r, info.RelayKey); err != nil {
 		return nil, err
 	}
-	s.key, s.epoch, s.limits = info.RelayKey, info.Epoch, info.Limits
-	if err := h.noteEpoch(ctx, s, info); err != nil {
+	s.key, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
+	if err := h.noteEpoch(ctx, s, r, info); err != nil {
 		return nil, err
 	}
 	rotated, err := h.tellRotations(ctx, s)
@@ -106,7 +106,21 @@ func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
 	if err := h.ensureAd(ctx, s, info.You); err != nil {
 		return nil, err
 	}
-	return s, h.ensureSenders(ctx, s)
+	if err := h.lookUpRotations(ctx, s, r.epoch != s.epoch || s.enrolled); err != nil {
+		return nil, err
+	}
+	if err := h.ensureSenders(ctx, s); err != nil {
+		return nil, err
+	}
+	if !worked(r.state) && r.state != "" {
+		if err := h.db.write(ctx, func(t *tx) error { return retryNow(t, "fault = ?2", string(faultSession)) }); err != nil {
+			return nil, err
+		}
+	}
+	return s, h.updateLink(ctx, url, func(l *link) {
+		l.setLimits(info)
+		l.enrolled = true
+	})
 }
 
 func (h *Host) readRelay(ctx context.Context, url string) (r *relayRow, err error) {
@@ -199,52 +213,6 @@ func (h *Host) checkRelayKey(ctx context.Context, r *relayRow, served wire.Publi
 	return err
 }
 
-// noteEpoch notices a relay that went back in time: another epoch, or the same
-// one with a head below what was received.
-func (h *Host) noteEpoch(ctx context.Context, s *session, info relayclient.Info) error {
-	r, err := h.readRelay(ctx, s.url)
-	if err != nil {
-		return err
-	}
-	switch {
-	case r.epoch != info.Epoch:
-		return h.timeTravel(ctx, s.url, info.Epoch, "")
-	case info.You != nil && info.You.Key == h.Key() && info.You.HeadSeq < r.position:
-		return h.timeTravel(ctx, s.url, info.Epoch, fmt.Sprintf("its head %d is below %d, received before", info.You.HeadSeq, r.position))
-	}
-	return nil
-}
-
-// timeTravel starts over with a relay whose store is not the one it was: the
-// receive position goes back to 0, and whatever it accepted and nobody
-// confirmed goes back to the outbox. Dedup makes what is repeated harmless.
-func (h *Host) timeTravel(ctx context.Context, url, epoch, rewind string) error {
-	return h.db.write(ctx, func(t *tx) error {
-		r, err := loadRelay(t, url)
-		if err != nil {
-			return err
-		}
-		if _, err := t.exec("UPDATE relays SET epoch = ?, position = 0, acked = 0 WHERE url = ?", epoch, url); err != nil {
-			return err
-		}
-		if r.epoch == "" {
-			return nil // the first time
-		}
-		// It may not know of rotations any more, and would serve the old keys again.
-		if _, err := t.exec("UPDATE rotations SET relay = '' WHERE relay = ?", url); err != nil {
-			return err
-		}
-		n, err := repush(t, url, epoch, rewind != "")
-		if err != nil {
-			return err
-		}
-		if rewind != "" {
-			return audit(t, "relay.rewind", fmt.Sprintf("%s: %s; %s again", url, rewind, plural(n, "message")))
-		}
-		return audit(t, "relay.epoch_changed", fmt.Sprintf("%s: %s, then %s; %s again", url, r.epoch, epoch, plural(n, "message")))
-	})
-}
-
 // enrolmentFor names what an enrolment holds for.
 func (h *Host) enrolmentFor(s *session) string {
 	return s.key.String() + " " + s.epoch + " " + h.Key().String()
@@ -274,6 +242,13 @@ func (h *Host) ensureEnrolled(ctx context.Context, s *session, you *relayclient.
 		return err
 	}
 	s.enrolled = true
+	l, err := h.readLink(ctx, s.url)
+	if err == nil && l.enrolled && !over && you == nil {
+		err = h.timeTravel(ctx, s.url, s.epoch, "it no longer knew this host")
+	}
+	if err != nil {
+		return err
+	}
 	return h.db.write(ctx, func(t *tx) error {
 		row := granted(with, h.now())
 		if err := row.store(t, s.url); err != nil {
@@ -301,7 +276,8 @@ const (
 )
 
 // ensureAd publishes this host's sealing key when the relay does not have it,
-// when it ends soon, and once a day.
+// when it ends soon, and once a day. The rotation chain and the sender list go
+// with it, because info does not show whether the relay still has them.
 func (h *Host) ensureAd(ctx context.Context, s *session, you *relayclient.You) error {
 	r, err := h.readRelay(ctx, s.url)
 	if err != nil {
@@ -330,6 +306,9 @@ func (h *Host) ensureAd(ctx context.Context, s *session, you *relayclient.You) e
 	if err := s.client.PublishEncAd(ctx, caller, ad, sig); err != nil {
 		return h.failed(err, s)
 	}
+	if err := h.publishRotations(ctx, s); err != nil {
+		return err
+	}
 	// For older senders; a relay that does not take it still has the record.
 	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
 		h.log.Info("the relay did not take the v1 sealing key", "relay", s.url, "err", err)
@@ -340,7 +319,7 @@ func (h *Host) ensureAd(ctx context.Context, s *session, you *relayclient.You) e
 				return err
 			}
 		}
-		_, err := t.exec("UPDATE relays SET ad_at = ?, ad_for = ? WHERE url = ?", iat.UnixMilli(), want, s.url)
+		_, err := t.exec("UPDATE relays SET ad_at = ?, ad_for = ?, senders_for = '' WHERE url = ?", iat.UnixMilli(), want, s.url)
 		return err
 	})
 }

@@ -84,6 +84,12 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 		if want == "" && !r.key.IsZero() && r.key != info.RelayKey {
 			return &KeyMismatchError{URL: url, Served: served, Want: r.key.Fingerprint()}
 		}
+		if err := changeLink(t, url, func(l *link) { l.setLimits(info) }); err != nil {
+			return err
+		}
+		if err := retryNow(t, "fault <> ?2", string(noFault)); err != nil {
+			return err
+		}
 		out.Pinned, out.Fingerprint = true, served
 		out.Source, err = pinRelay(t, r, info.RelayKey, want != "")
 		return err

@@ -48,9 +48,12 @@ func (h *Host) useV1(ctx context.Context, s *session, rows []row, report *RelayR
 		return err
 	}
 	var pushErr error
-	s.pushUntil = h.now().Add(maxPass)
-	for _, p := range parcels { // what is left stays due
-		if pushErr = h.pushV1(ctx, s, p, report); pushErr != nil || !h.now().Before(s.pushUntil) {
+	until := h.now().Add(maxPass)
+	for i, p := range parcels {
+		if pushErr = h.pushV1(ctx, s, p, report); pushErr != nil || !h.now().Before(until) {
+			if pushErr == nil {
+				h.leaveDue(parcels[i+1:])
+			}
 			break
 		}
 	}
@@ -63,9 +66,9 @@ func (h *Host) useV1(ctx context.Context, s *session, rows []row, report *RelayR
 
 // pushV1 ends a row on the relay's unsigned word: it is all that v1 has.
 func (h *Host) pushV1(ctx context.Context, s *session, p parcel, report *RelayReport) error {
-	held := func(reason string) error {
+	held := func(f fault, reason string) error {
 		report.Failed++
-		return h.db.write(ctx, func(t *tx) error { return setError(t, p.mail, reason) })
+		return h.db.write(ctx, func(t *tx) error { return setError(t, p.mail, f, reason) })
 	}
 	enc := p.peer.enc
 	if enc.IsZero() {
@@ -73,13 +76,13 @@ func (h *Host) pushV1(ctx context.Context, s *session, p parcel, report *RelayRe
 		var status *relayclient.StatusError
 		switch {
 		case errors.As(err, &status) && status.Status == http.StatusNotFound:
-			return held("no sealing key: the relay has none of it")
+			return held(faultTarget, "no sealing key: the relay has none of it")
 		case err != nil:
 			return h.failed(err, s)
 		}
 		enc, err = wire.ParseEncPublicKey(got.EncPub)
 		if err != nil || !p.peer.key.Verify(wire.EncKeyV1Payload(p.peer.name, enc), got.Sig) {
-			return held("no sealing key: the relay's is not signed by the paired host")
+			return held(faultTarget, "no sealing key: the relay's is not signed by the paired host")
 		}
 	}
 	var env wire.Envelope
@@ -92,26 +95,29 @@ func (h *Host) pushV1(ctx context.Context, s *session, p parcel, report *RelayRe
 		return err
 	})
 	if errors.Is(err, errUnreadable) {
-		return held(err.Error())
+		return held(faultMessage, err.Error())
 	}
 	if err != nil {
 		return err
 	}
 	env.To = onlyFor(env.To, p.peer.name)          // v1 routes by the recipients' hosts
 	if len(env.To) == 0 || !allNamed(recipients) { // the others would be left out without a word
-		return held("a v1 relay takes mail for named recipients only")
+		return held(faultPush, "a v1 relay takes mail for named recipients only")
 	}
 	wired, err := wire.Seal(env, enc, h.keyring().key, h.Name())
 	if err != nil {
-		return held(sealReason(err))
+		return held(faultMessage, sealError(err).Error())
 	}
 	stored, reason, err := s.client.V1Push(ctx, h.relayCaller(), [][]byte{wired})
+	if statusOf(err) == http.StatusRequestEntityTooLarge {
+		return held(faultProxySize, err.Error())
+	}
 	if err != nil {
 		report.Failed++
 		return h.failed(err, s)
 	}
 	if stored < 1 {
-		return held("the relay refused it: " + reason)
+		return held(faultPush, "the relay refused it: "+reason)
 	}
 	report.Accepted++
 	return h.db.write(ctx, func(t *tx) error {

@@ -226,7 +226,7 @@ func TestD9_DeadlineWithoutAnyNotice(t *testing.T) {
 	}
 
 	w.now.Store(deadline.UnixMilli() - 1)
-	same(t, "1 ms before: unconfirmed", alpha.tick().Unconfirmed, 0)
+	same(t, "1 ms before: unconfirmed", must(alpha.Once(t.Context())).Unconfirmed, 0)
 	same(t, "1 ms before: alerts", len(alpha.alerts("builder")), 0)
 	same(t, "1 ms before: state", alpha.sentState(msg), "relay-accepted")
 
@@ -258,7 +258,7 @@ func TestD9_DeadlineOfAHostThatConfirms(t *testing.T) {
 	alpha.sendByRelay(beta, "never fetched")
 
 	w.pass(15*24*time.Hour + time.Millisecond)
-	same(t, "unconfirmed", alpha.tick().Unconfirmed, 1)
+	same(t, "unconfirmed", must(alpha.Once(t.Context())).Unconfirmed, 1)
 	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: never fetched")
 	hasPart(t, "alert", alpha.alertText("builder"), "may be lost")
 	if text := alpha.alertText("builder"); strings.Contains(text, "0.5.3") {

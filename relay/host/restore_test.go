@@ -250,7 +250,7 @@ func TestE1_RestoreDrill(t *testing.T) {
 	for _, m := range []string{m3, m4, m5} {
 		same(t, "(h) row", alpha.sentState(m), "settled")
 	}
-	same(t, "(h) m2", alpha.sentState(m2), "relay-accepted")
+	same(t, "(h) m2", alpha.sentState(m2), "settled")
 
 	// (i)
 	same(t, "(i) log", strings.Join(w.relay.log()[:2], " "), "restore backup")
@@ -265,7 +265,7 @@ func TestE1_RestoreDrill(t *testing.T) {
 	alpha.relayOnly()
 	alpha.send(beta, "m6")
 	alpha.lanFailedTwice()
-	same(t, "(j) m6 and m2 accepted", alpha.relayOnly().Accepted, 2)
+	same(t, "(j) m6 accepted", alpha.relayOnly().Accepted, 1)
 	beta.relayOnly()
 	beta.once(t, "(j)", "m1", "m2", "m3", "m4", "m5", "m6")
 	same(t, "(j) gamma", w.relay.live(gamma.Key()), false)

@@ -79,6 +79,8 @@ type testRelay struct {
 	relay  *relay.Relay
 	url    string
 
+	seqFromClock bool // number items as in production, not 1, 2, 3
+
 	// authority, when set, is made anew for each start; otherwise a host key will do.
 	authority func() relay.EnrolmentAuthority
 
@@ -122,8 +124,12 @@ func smallDisk(string) (free, size int64, err error) { return 40 << 20, 40 << 20
 
 func (r *testRelay) start() {
 	r.w.t.Helper()
+	seqNow := func() int64 { return 0 }
+	if r.seqFromClock {
+		seqNow = r.w.now.Load
+	}
 	r.store = must(sqlite.Open(context.Background(), sqlite.Options{
-		Dir: r.dir, Key: r.key.Public(), Now: r.w.clock, SeqNow: func() int64 { return 0 }, Free: smallDisk,
+		Dir: r.dir, Key: r.key.Public(), Now: r.w.clock, SeqNow: seqNow, Free: smallDisk,
 	}))
 	who := relay.EnrolmentAuthority(authority.HostKey{})
 	if r.authority != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,7 +21,10 @@ import (
 type Rotated struct {
 	Fingerprint string `json:"fingerprint"`
 	Resumed     bool   `json:"resumed"` // a rotation that was begun before is complete now
-	Peers       int    `json:"peers"`   // that will be told over the LAN
+	Peers       int    `json:"peers"`   // that have yet to learn the new key
+
+	// Warning is set when the host has reached the relay's daily limit of rotations.
+	Warning string `json:"warning,omitempty"`
 }
 
 // RotateKey gives this host new keys. The old ones keep opening mail that was
@@ -48,10 +52,25 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 	err = h.db.read(ctx, func(t *tx) error {
 		pub := k.key.Public()
 		_, err := t.get("SELECT count(*) FROM rotation_peers WHERE new_key = ?", []any{pub[:]}, &out.Peers)
+		if err == nil {
+			out.Warning, err = rotationWarning(t, h.relayURL())
+		}
 		return err
 	})
 	h.wake()
 	return out, err
+}
+
+func rotationWarning(t *tx, url string) (string, error) {
+	l, err := loadLink(t, url)
+	if err != nil || l.rotationsPerDay <= 0 {
+		return "", err
+	}
+	var n int64
+	if _, err := t.get("SELECT count(*) FROM rotations WHERE at > ?", []any{t.now - (24 * time.Hour).Milliseconds()}, &n); err != nil || n < l.rotationsPerDay {
+		return "", err
+	}
+	return fmt.Sprintf("this is rotation %d in 24 hours, and the relay allows %d: past the limit, mail over the relay waits until it accepts the new key", n, l.rotationsPerDay), nil
 }
 
 // noteRotations queues the rotations that keys.json has and the database has
@@ -113,6 +132,9 @@ func (h *Host) tellRotations(ctx context.Context, s *session) (rotated bool, err
 		_, callErr := s.client.Rotate(ctx, p.record)
 		var status *relayclient.StatusError
 		gone := errors.As(callErr, &status) && status.Status == http.StatusNotFound
+		if status != nil && status.Code == "ROTATION_LIMIT" {
+			return rotated, &trouble{state: relayRotationLimit, detail: status.Error(), wait: time.Minute}
+		}
 		if callErr != nil && !gone {
 			if status == nil || status.Status != http.StatusConflict && status.Status != http.StatusBadRequest {
 				return rotated, h.failed(callErr, s)
@@ -140,6 +162,32 @@ func (h *Host) tellRotations(ctx context.Context, s *session) (rotated bool, err
 		})
 	}
 	return rotated, err
+}
+
+// publishRotations lets peers fetch this host's chain from a relay that never
+// knew its earlier keys.
+func (h *Host) publishRotations(ctx context.Context, s *session) error {
+	records := h.keyring().rotations
+	for s.features.Rotations && len(records) > 0 {
+		err := s.client.PublishRotations(ctx, h.relayCaller(), records)
+		switch status := statusOf(err); {
+		case err == nil:
+			return nil
+		case status != http.StatusRequestEntityTooLarge && status != http.StatusBadRequest:
+			return h.failed(err, s)
+		}
+		h.log.Warn("the relay refused this host's key rotations", "relay", s.url, "records", len(records), "err", err)
+		records = records[(len(records)+1)/2:] // most peers need only the newest
+	}
+	return nil
+}
+
+// announceAgain queues all of this host's rotations for the peers that match
+// where. ?1 is the current time, and args start at ?2.
+func announceAgain(t *tx, where string, args ...any) error {
+	_, err := t.exec("INSERT OR IGNORE INTO rotation_peers (fold, new_key, next_at) SELECT fold, new_key, ?1 FROM peers, rotations WHERE "+where,
+		append([]any{t.now}, args...)...)
+	return err
 }
 
 // announceRotations tells peers over the LAN.
@@ -171,7 +219,7 @@ func (h *Host) announceTo(ctx context.Context, fold string) error {
 			return err
 		}
 		return t.each(`SELECT r.new_key, r.record, q.attempts FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key
-			WHERE q.fold = ? ORDER BY r.at, r.new_key LIMIT ?`, []any{fold, lan.MaxRotations}, func(scan func(...any) error) error {
+			WHERE q.fold = ? ORDER BY r.at, r.new_key`, []any{fold}, func(scan func(...any) error) error {
 			var k, r []byte
 			err := scan(&k, &r, &attempts)
 			keys, records = append(keys, k), append(records, r)
@@ -182,9 +230,14 @@ func (h *Host) announceTo(ctx context.Context, fold string) error {
 		return err
 	}
 	var results []string
-	cause := error(lan.ErrUnreachable)
-	if p.addr != "" {
-		results, cause = h.lan.Rotate(ctx, p.addr, records)
+	for chunk := range slices.Chunk(records, lan.MaxRotations) {
+		if p.addr == "" {
+			break
+		}
+		got, err := h.lan.Rotate(ctx, p.addr, chunk)
+		if results = append(results, got...); err != nil || len(got) != len(chunk) {
+			break
+		}
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -192,8 +245,11 @@ func (h *Host) announceTo(ctx context.Context, fold string) error {
 	return h.db.write(ctx, func(t *tx) error {
 		for i, k := range keys {
 			result := ""
-			if cause == nil && i < len(results) {
+			if i < len(results) {
 				result = results[i]
+			}
+			if i < len(results) && slices.Contains(results[i:], "rotated") {
+				result = "rotated" // a peer that has a later key needs no earlier one
 			}
 			after, refused := strings.CutPrefix(result, "rejected:")
 			if result != "rotated" && !refused {
@@ -223,66 +279,4 @@ func (h *Host) announceTo(ctx context.Context, fold string) error {
 		}
 		return nil
 	})
-}
-
-// Rotate takes peers' signed rotations. It is part of lan.Node.
-func (h *Host) Rotate(ctx context.Context, records [][]byte) (results []string, err error) {
-	err = h.db.write(ctx, func(t *tx) error {
-		for _, record := range records {
-			result, err := h.rotatePeer(t, record)
-			if err != nil {
-				return err
-			}
-			results = append(results, result)
-		}
-		return nil
-	})
-	if err == nil {
-		_, err = h.retryQuarantine(ctx) // what came ahead of the record
-	}
-	h.wake()
-	return results, err
-}
-
-// rotatePeer pins a peer's new keys on its old key's word. The old key keeps
-// verifying what it signed.
-func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
-	r, err := wire.ParseRotation(record)
-	if errors.Is(err, wire.ErrBadSignature) {
-		return "rejected:bad signature", nil
-	}
-	if err != nil {
-		return "rejected:malformed", nil
-	}
-	p, err := findPeer(t, wire.FoldName(r.Host))
-	switch {
-	case err != nil:
-		return "", err
-	case p == nil:
-		return notPaired, nil
-	case p.key == r.NewPub:
-		return "rotated", nil
-	case p.key != r.OldPub:
-		return "rejected:not the paired key", nil
-	}
-	var taken string
-	if _, err := t.get("SELECT fold FROM peers WHERE key = ?1 UNION ALL SELECT fold FROM retired_keys WHERE key = ?1", []any{r.NewPub[:]}, &taken); err != nil {
-		return "", err
-	}
-	if taken != "" || r.NewPub == h.Key() {
-		return "rejected:the new key is known already", nil
-	}
-	if _, err := t.exec("INSERT INTO retired_keys (key, fold, retired_at) VALUES (?, ?, ?)", p.key[:], p.fold, t.now); err != nil {
-		return "", err
-	}
-	_, err = t.exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.fold)
-	if err != nil {
-		return "", err
-	}
-	// What waited for the new key may go now, and what a relay brought ahead of
-	// this record may come in.
-	if _, err := t.exec("UPDATE outbox SET next_at = min(next_at, ?) WHERE fold = ?", t.now, p.fold); err != nil {
-		return "", err
-	}
-	return "rotated", audit(t, "peer.rotated", fmt.Sprintf("%s: %s to %s", p.name, p.key.Fingerprint(), r.NewPub.Fingerprint()))
 }

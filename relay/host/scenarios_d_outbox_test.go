@@ -17,13 +17,7 @@ func TestOutboxGivesUpAfter72Hours(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false) // beta is nowhere: not on the LAN, not at the relay
 	msg := alpha.send(beta, "hello")
-	queued := w.clock()
-	for range 10 {
-		alpha.tick()
-		w.pass(maxBackoff)
-	}
-
-	w.now.Store(queued.Add(72 * time.Hour).UnixMilli())
+	alpha.awake(72 * time.Hour)
 	same(t, "at 72 h: given up", alpha.tick().GivenUp, 0)
 	same(t, "at 72 h: outbox", alpha.outbox(), 1)
 	w.pass(time.Millisecond)
@@ -165,8 +159,7 @@ func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 	same(t, "a second time", alpha.prune(day).Removed, 0)
 }
 
-// The ids of received mail outlive it by 21 days: until then it is a duplicate.
-func TestPrunedIDsAreKept21Days(t *testing.T) {
+func TestPrunedIDsDoNotExpire(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -193,9 +186,9 @@ func TestPrunedIDsAreKept21Days(t *testing.T) {
 	same(t, "at 21 days", again(), resultDuplicate)
 	w.pass(time.Millisecond)
 	beta.tick()
-	same(t, "after 21 days: tombstones", beta.count("pruned_ids"), 0)
-	same(t, "after 21 days", again(), resultAccepted)
-	same(t, "inbox after 21 days", beta.inbox(), 1)
+	same(t, "after 21 days: tombstones", beta.count("pruned_ids"), 1)
+	same(t, "after 21 days", again(), resultDuplicate)
+	same(t, "inbox after 21 days", beta.inbox(), 0)
 }
 
 // Bytes are made once: a retry pushes those of before, even when the peer's
@@ -271,8 +264,8 @@ func TestUnreadableMessageStopsNothingElse(t *testing.T) {
 	list, err := alpha.SentMails(context.Background(), 10)
 	noError(t, err)
 	same(t, "listed", len(list), 4)
-	w.pass(outboxLife + time.Second)
-	alpha.tick()
+	alpha.awake(outboxLife + time.Second)
+	must(alpha.Once(t.Context()))
 	same(t, "outbox in the end", alpha.outbox(), 0)
 	same(t, "alerts", len(alpha.alerts("builder")), 2)
 }

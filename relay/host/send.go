@@ -33,6 +33,9 @@ type Sent struct {
 	ID    string   `json:"id"`
 	Local []string `json:"local"` // mailboxes of this host, already delivered
 	Hosts []string `json:"hosts"` // paired hosts it waits for
+
+	// Warnings name what is known to delay the message. It is queued all the same.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Send stores mail and queues it for every host it is for. When it returns nil
@@ -101,7 +104,24 @@ func (h *Host) send(t *tx, d Draft) (Sent, error) {
 		}
 		s.Hosts = append(s.Hosts, p.name)
 	}
-	return s, nil
+	for _, name := range plan.sought {
+		if len(plan.hosts) == 0 {
+			s.Warnings = append(s.Warnings, "no mailbox here matches "+name+", and no host is paired")
+		} else if _, err := t.exec("INSERT OR IGNORE INTO name_checks (msg, name, next_at) VALUES (?, ?, ?)", e.ID, name, t.now+nameWait.Milliseconds()); err != nil {
+			return Sent{}, err
+		}
+	}
+	l, err := loadLink(t, h.relayURL())
+	// Sealing stores the body twice in base64: skip it for mail far below the limit.
+	if err != nil || len(plan.hosts) == 0 || l.maxItemBytes == 0 || int64(3*len(opened)+512) <= l.maxItemBytes {
+		return s, err
+	}
+	k := h.keyring()
+	sealed, err := wire.Seal(e, k.enc.Public(), k.key, h.Name())
+	if int64(len(sealed)) > l.maxItemBytes {
+		s.Warnings = append(s.Warnings, overLimit(len(sealed), l.maxItemBytes))
+	}
+	return s, err
 }
 
 func (h *Host) compose(t *tx, d Draft, plan plan) wire.Envelope {
@@ -127,7 +147,7 @@ func (h *Host) compose(t *tx, d Draft, plan plan) wire.Envelope {
 		}
 		e.ReplyTo = &id
 	}
-	e.Meta.LocalNames = plan.localNames
+	e.Meta.LocalNames, e.Meta.ReportUnknown = plan.localNames, plan.toEveryPeer
 	return e
 }
 
@@ -148,10 +168,12 @@ func threadOf(t *tx, replyTo, id string) (string, error) {
 // plan is where a message goes: the mailboxes here, and the hosts with the
 // recipients that led to each. Several recipients on one host are one target.
 type plan struct {
-	local      []string
-	localNames []string // bare names that were meant for this host
-	hosts      []*peer
-	recipients map[string][]string
+	local       []string
+	localNames  []string // bare names that were meant for this host
+	sought      []string // bare names and roles that match nothing here
+	toEveryPeer bool
+	hosts       []*peer
+	recipients  map[string][]string
 }
 
 // route resolves every recipient to mailboxes here and to concrete hosts: a
@@ -160,6 +182,7 @@ func (h *Host) route(t *tx, d Draft) (plan, error) {
 	p := plan{local: []string{}, recipients: map[string][]string{}}
 	var peers []*peer
 	everyPeer := func(to string) error {
+		p.toEveryPeer = true
 		if peers == nil {
 			var err error
 			if peers, err = allPeers(t); err != nil {
@@ -184,7 +207,7 @@ func (h *Host) route(t *tx, d Draft) (plan, error) {
 			}
 		case isRole && wire.ValidAgentName(role):
 			if err = everyPeer(to); err == nil {
-				err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND instr(roles, ?) ORDER BY name", " "+role+" ")
+				err = p.addRole(t, role)
 			}
 		case wire.ValidAgentName(to):
 			before := len(p.local)
@@ -196,6 +219,7 @@ func (h *Host) route(t *tx, d Draft) (plan, error) {
 					p.localNames = append(p.localNames, to)
 				}
 			} else {
+				p.sought = append(p.sought, to)
 				err = everyPeer(to)
 			}
 		default:
@@ -238,6 +262,16 @@ func (p *plan) add(peer *peer, to string) {
 		p.hosts = append(p.hosts, peer)
 	}
 	p.recipients[peer.fold] = append(p.recipients[peer.fold], to)
+}
+
+func (p *plan) addRole(t *tx, role string) error {
+	const query = "SELECT name FROM mailboxes WHERE made AND instr(roles, ?) ORDER BY name"
+	found, err := t.exists(query, " "+role+" ")
+	if err != nil || !found {
+		p.sought = append(p.sought, "role:"+role)
+		return err
+	}
+	return p.addLocal(t, query, " "+role+" ")
 }
 
 func (p *plan) addLocal(t *tx, query, arg string) error {

@@ -27,7 +27,7 @@ type Route struct {
 	At       time.Time `json:"at"`
 	Relay    string    `json:"relay_state,omitempty"` // of the relay's copy
 	Attempts int       `json:"attempts,omitempty"`
-	Error    string    `json:"error,omitempty"` // of the last attempt
+	Error    string    `json:"error,omitempty"` // why it is waiting, or why it failed
 }
 
 // Confirmation is what a recipient's host said became of it.
@@ -98,7 +98,8 @@ func (h *Host) SentMails(ctx context.Context, limit int) (ms []SentMessage, err 
 
 func routesOf(t *tx, id string) (routes []Route, err error) {
 	routes = []Route{}
-	err = t.each(`SELECT coalesce(p.name, r.fold), r.recipients, r.state, r.at, coalesce(s.state, ''), coalesce(o.attempts, 0), coalesce(o.error, '')
+	err = t.each(`SELECT coalesce(p.name, r.fold), r.recipients, r.state, r.at, coalesce(s.state, ''), coalesce(o.attempts, 0),
+		coalesce(nullif(o.error, ''), nullif(r.error, ''), iif(r.unknown = '', '', 'the host has no mailbox for ' || r.unknown))
 		FROM routes r LEFT JOIN peers p ON p.fold = r.fold LEFT JOIN relay_sent s ON s.msg = r.msg AND s.fold = r.fold
 		LEFT JOIN outbox o ON o.msg = r.msg AND o.fold = r.fold WHERE r.msg = ? ORDER BY r.fold`, []any{id}, func(scan func(...any) error) error {
 		var r Route

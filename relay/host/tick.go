@@ -3,8 +3,7 @@ package host
 import (
 	"context"
 	"errors"
-
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"slices"
 )
 
 // Report is what one tick did.
@@ -31,6 +30,10 @@ func (h *Host) tick(ctx context.Context, polled bool) (report Report, err error)
 	if err := h.reload(ctx); err != nil {
 		return report, err
 	}
+	started := h.now().UnixMilli()
+	if err := errors.Join(h.followRelay(ctx), h.extendOverdue(ctx)); err != nil {
+		return report, err
+	}
 	var rows []row
 	var receipts []owed
 	var moreRows, moreReceipts, moreItems bool
@@ -51,6 +54,10 @@ func (h *Host) tick(ctx context.Context, polled bool) (report Report, err error)
 		report.Relay, moreItems, err = h.relayPass(ctx, rows, receipts, !polled)
 		try(err)
 	}
+	picked := len(rows) + len(receipts)
+	rows = slices.DeleteFunc(rows, func(r row) bool { return r.untried })
+	receipts = slices.DeleteFunc(receipts, func(o owed) bool { return o.untried })
+	moreRows = moreRows || len(rows)+len(receipts) < picked
 	try(h.announceRotations(ctx))
 	report.LAN, err = h.lanPass(ctx, rows)
 	try(err)
@@ -60,7 +67,7 @@ func (h *Host) tick(ctx context.Context, polled bool) (report Report, err error)
 	try(err)
 	report.Retried, err = h.retryQuarantine(ctx)
 	try(err)
-	try(h.deadlines(ctx, &report))
+	try(h.deadlines(ctx, started, &report))
 	progress := report.LAN.Sent+report.LAN.Rejected+report.Relay.Accepted+report.Receipts.Sent+report.Relay.ReceiptsSent > 0
 	report.More = moreItems || (moreRows || moreReceipts) && progress
 	return report, errors.Join(errs...)
@@ -87,75 +94,16 @@ func (h *Host) stillOwed(ctx context.Context, receipts []owed) (left []owed, err
 	return left, err
 }
 
-// deadlines ends what is over. Most ticks find nothing and write nothing.
-func (h *Host) deadlines(ctx context.Context, report *Report) error {
-	due := false
-	err := h.db.read(ctx, func(t *tx) (err error) {
-		due, err = anythingOver(t)
-		return err
+// anyDue reports whether a message or a receipt is due.
+func (h *Host) anyDue(ctx context.Context) (due bool, err error) {
+	err = h.db.read(ctx, func(t *tx) error {
+		for _, q := range queues {
+			folds, err := q.hosts(t)
+			if due = len(folds) > 0; due || err != nil {
+				return err
+			}
+		}
+		return nil
 	})
-	if err != nil || !due {
-		return err
-	}
-	return h.db.write(ctx, func(t *tx) (err error) {
-		if err := backToNow(t); err != nil {
-			return err
-		}
-		if report.Unconfirmed, err = h.sweepDeadlines(t); err != nil {
-			return err
-		}
-		if report.GivenUp, err = h.giveUp(t); err != nil {
-			return err
-		}
-		return errors.Join(expireReceipts(t), forgetPruned(t), dropTokens(t))
-	})
-}
-
-// maxDeadline is the longest time that a relay's copy can have left.
-const maxDeadline = maxRetention + deadlineGrace + wire.MaxAhead
-
-// backToNow gives what was written while the clock was ahead the time that it
-// would have now: it would be kept, or tried, for as long again as the clock
-// was wrong.
-func backToNow(t *tx) error {
-	ahead := t.now + wire.MaxAhead.Milliseconds()
-	for _, q := range []struct {
-		query string
-		args  []any
-	}{
-		{"UPDATE outbox SET queued_at = ?1 WHERE state = 'queued' AND queued_at > ?2", []any{t.now, ahead}},
-		{"UPDATE receipts_out SET queued_at = ?1 WHERE queued_at > ?2", []any{t.now, ahead}},
-		{"UPDATE pruned_ids SET at = ?1 WHERE at > ?2", []any{t.now, ahead}},
-		{"UPDATE relay_sent SET deadline = ?1 + min(deadline - accepted_at, ?2) WHERE state IN ('relay-accepted', 'repush') AND deadline > ?1 + ?2",
-			[]any{t.now, maxDeadline.Milliseconds()}},
-	} {
-		if _, err := t.exec(q.query, q.args...); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func anythingOver(t *tx) (bool, error) {
-	var one int
-	ahead := t.now + wire.MaxAhead.Milliseconds()
-	for _, q := range []struct {
-		query string
-		at    int64
-	}{
-		{"SELECT 1 FROM relay_sent WHERE state IN ('relay-accepted', 'repush') AND deadline < ? LIMIT 1", t.now},
-		{"SELECT 1 FROM outbox WHERE state = 'queued' AND queued_at < ? LIMIT 1", t.now - outboxLife.Milliseconds()},
-		{"SELECT 1 FROM receipts_out WHERE queued_at < ? LIMIT 1", t.now - receiptLife.Milliseconds()},
-		{"SELECT 1 FROM pruned_ids WHERE at < ? LIMIT 1", t.now - prunedLife.Milliseconds()},
-		{"SELECT 1 FROM pair_tokens WHERE expires_at <= ? LIMIT 1", t.now},
-		{"SELECT 1 FROM outbox WHERE state = 'queued' AND queued_at > ? LIMIT 1", ahead},
-		{"SELECT 1 FROM receipts_out WHERE queued_at > ? LIMIT 1", ahead},
-		{"SELECT 1 FROM pruned_ids WHERE at > ? LIMIT 1", ahead},
-		{"SELECT 1 FROM relay_sent WHERE state IN ('relay-accepted', 'repush') AND deadline > ? LIMIT 1", t.now + maxDeadline.Milliseconds()},
-	} {
-		if found, err := t.get(q.query, []any{q.at}, &one); err != nil || found {
-			return found, err
-		}
-	}
-	return false, nil
+	return due, err
 }

@@ -55,6 +55,10 @@ type Meta struct {
 	ProjectKey         string   `json:"project_key,omitzero"`
 	SenderVerification string   `json:"sender_verification,omitzero"`
 	LocalNames         []string `json:"local_names,omitzero"`
+
+	// ReportUnknown asks the receiving host to report the bare names and roles
+	// in To that match none of its mailboxes.
+	ReportUnknown bool `json:"report_unknown,omitzero"`
 }
 
 // SealedBody is the enc member of an envelope.

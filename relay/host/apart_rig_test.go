@@ -1,0 +1,98 @@
+package host
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// apart returns two enrolled hosts that have only the relay between them and
+// have exchanged a first message.
+func apart(w *world) (alpha, beta *testHost) {
+	w.t.Helper()
+	alpha, beta = w.host("alpha"), w.host("beta")
+	pair(alpha, beta, false)
+	alpha.SwitchLANOff()
+	beta.SwitchLANOff()
+	beta.tick()
+	first := alpha.send(beta, "first")
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, first)
+	return alpha, beta
+}
+
+// rounds runs daemon --once on each host four times, 20 seconds apart.
+func rounds(hosts ...*testHost) {
+	for range 4 {
+		hosts[0].w.pass(20 * time.Second)
+		for _, h := range hosts {
+			must(h.Once(h.w.t.Context()))
+		}
+	}
+}
+
+// awake lets time pass with a tick every hour, but none at the end.
+func (h *testHost) awake(d time.Duration) {
+	for ; d > time.Hour; d -= time.Hour {
+		h.w.pass(time.Hour)
+		h.tick()
+	}
+	h.w.pass(d)
+}
+
+func confirmedOnce(from, to *testHost, msgs ...string) {
+	from.w.t.Helper()
+	for _, msg := range msgs {
+		if r := from.firstRoute(msg); r.State != "confirmed" || to.arrived(msg) != 1 {
+			from.w.t.Errorf("got %d copies and the route %+v; want 1, confirmed", to.arrived(msg), r)
+		}
+	}
+}
+
+func (h *testHost) firstRoute(msg string) Route {
+	return must(h.SentMail(h.w.t.Context(), msg)).Routes[0]
+}
+
+func (h *testHost) sendBytes(n int, to ...string) Sent {
+	h.w.pass(time.Millisecond)
+	return must(h.Send(h.w.t.Context(), Draft{From: "builder", To: to, Subject: "s", Body: strings.Repeat("x", n)}))
+}
+
+func (h *testHost) wantHealthy() {
+	h.w.t.Helper()
+	if d := h.doctor(); !d.Healthy {
+		h.w.t.Errorf("got %s; want healthy", d)
+	}
+}
+
+// snapshot copies host.db and returns a function that puts the copy back.
+func (h *testHost) snapshot() (restore func()) {
+	path := filepath.Join(h.opts.Home, dbFile)
+	whileStopped := func(fn func()) {
+		port, off := h.lanPort, h.lanOff
+		noError(h.w.t, h.Close())
+		fn()
+		h.Host = must(Open(h.w.t.Context(), h.opts))
+		h.lanPort, h.lanOff = port, off
+	}
+	var saved []byte
+	whileStopped(func() { saved = must(os.ReadFile(path)) })
+	return func() { whileStopped(func() { noError(h.w.t, os.WriteFile(path, saved, 0o600)) }) }
+}
+
+// snapshot copies the store's file and returns a function that starts the relay
+// on the copy, with its epoch unchanged.
+func (r *testRelay) snapshot() (restore func()) {
+	r.stop()
+	saved := must(os.ReadFile(filepath.Join(r.dir, sqlite.FileName)))
+	r.start()
+	return func() {
+		r.stop()
+		r.dir = r.w.t.TempDir()
+		noError(r.w.t, os.WriteFile(filepath.Join(r.dir, sqlite.FileName), saved, 0o600))
+		r.start()
+	}
+}

@@ -1,0 +1,76 @@
+package host
+
+import (
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+func TestDoctorFailsWhileMailIsStuck(t *testing.T) {
+	for _, c := range []struct {
+		cause, fix string
+		start      func(w *world, alpha, beta *testHost)
+	}{
+		{"unreachable", "network", func(w *world, _, _ *testHost) { w.relay.intercept(requestLost) }},
+		{"STORE_FULL", "relay status", func(w *world, _, _ *testHost) {
+			w.relay.on("POST", "/v2/relay/items", refusing(503, `{"error":"full","code":"STORE_FULL"}`))
+		}},
+		{"sender share", "quota", func(_ *world, alpha, beta *testHost) { alpha.sendByRelay(beta, "fills it") }},
+		{"REVOKED", "relay line", func(w *world, alpha, _ *testHost) { w.relay.revoke(alpha) }},
+		{"no sealing key", "enrolled", func(w *world, _, beta *testHost) { w.relay.revoke(beta) }},
+		{"sender not accepted", "paired", func(w *world, _, beta *testHost) {
+			must(beta.RemovePeer(w.t.Context(), "alpha"))
+			beta.tick()
+		}},
+		{"no relay is set", "--no-lan", func(_ *world, alpha, _ *testHost) { alpha.Host.opts.RelayURL = "" }},
+	} {
+		t.Run(c.cause, func(t *testing.T) {
+			w := newWorld(t, func(l *relay.Limits) { l.MaxSenderItems = 1 })
+			alpha, beta := apart(w)
+			c.start(w, alpha, beta)
+			msg := alpha.send(beta, "hello")
+			alpha.tick()
+			hasPart(t, "cause", alpha.firstRoute(msg).Error, c.cause)
+			noCheck(t, alpha.doctor(), LevelFail, "sending")
+			rounds(alpha)
+			hasCheck(t, alpha.doctor(), LevelFail, "sending", c.cause, c.fix)
+		})
+	}
+}
+
+func TestDoctorFailsWhenAPeerFetchesWithoutConfirming(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	msg := alpha.sendByRelay(beta, "hello")
+	for range repeated {
+		alpha.wantHealthy()
+		beta.receiveSilently()
+		w.pass(2 * firstResend)
+		rounds(alpha)
+	}
+	same(t, "cause", alpha.firstRoute(msg).Error, notConfirmed)
+	hasCheck(t, alpha.doctor(), LevelFail, "sending", "quarantine")
+}
+
+func TestPeerThatNeverEnrolledMayBeOffline(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.host("alpha"), w.host("beta")
+	pair(alpha, beta, false)
+	alpha.send(beta, "hello")
+	rounds(alpha)
+	alpha.wantHealthy()
+	hasCheck(t, alpha.doctor(), LevelWarn, "sending", "enrolled")
+}
+
+func TestBackoffEndsWithTheOutage(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	w.relay.intercept(requestLost)
+	msg := alpha.send(beta, "hello")
+	alpha.awake(12*time.Hour + time.Second)
+	w.relay.intercept(nil)
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, msg)
+	alpha.wantHealthy()
+}

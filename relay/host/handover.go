@@ -1,0 +1,44 @@
+package host
+
+import "fmt"
+
+// handedOver records that a host took a message over the LAN. Its receipt can
+// still be lost, so the message is sent again until it is confirmed.
+func handedOver(t *tx, msg, fold string) error {
+	if err := end(t, msg, fold, "settled", "handed-over"); err != nil {
+		return err
+	}
+	return scheduleHandover(t, "msg = ?2 AND fold = ?3", msg, fold)
+}
+
+// scheduleHandover sets the next resend of the routes that match where. The wait
+// is the message's age, so it doubles. ?1 is the current time, and args start at ?2.
+func scheduleHandover(t *tx, where string, args ...any) error {
+	_, err := t.exec(fmt.Sprintf("UPDATE routes SET resend_at = (SELECT iif(?1 - m.at < %d, ?1 + min(max(?1 - m.at, %d), %d), 0) FROM messages m WHERE m.id = msg) WHERE %s",
+		redeliverFor.Milliseconds(), firstResend.Milliseconds(), maxResend.Milliseconds(), where), append([]any{t.now}, args...)...)
+	return err
+}
+
+const handoverDue = "state = 'handed-over' AND resend_at > 0 AND resend_at <= "
+
+// resendHandedOver queues handed-over mail whose receipt is overdue. Only mail
+// for name@host, to a host that sends receipts, is sure to get one.
+func resendHandedOver(t *tx, through int64) error {
+	_, err := t.exec(`INSERT OR IGNORE INTO outbox (msg, fold, queued_at, next_at) SELECT msg, fold, ?1, ?1 FROM routes WHERE `+handoverDue+`?2
+		AND instr(recipients, '@') AND +fold IN (SELECT fold FROM peers WHERE confirms) AND (SELECT at FROM messages WHERE id = msg) > ?1 - ?3`,
+		t.now, through, redeliverFor.Milliseconds())
+	if err != nil {
+		return err
+	}
+	return scheduleHandover(t, handoverDue+"?2", through)
+}
+
+// keepHandedOver ends a failed resend of a message that the host took earlier,
+// and reports whether this is one. Such a message is not undelivered.
+func keepHandedOver(t *tx, msg, fold string) (bool, error) {
+	was, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND resend_at IS NOT NULL", msg, fold)
+	if err != nil || !was {
+		return false, err
+	}
+	return true, handedOver(t, msg, fold)
+}

@@ -1,0 +1,225 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// pushBatch pushes parcels and stores the results. cause is the request's error,
+// and err is this host's own.
+func (h *Host) pushBatch(ctx context.Context, s *session, batch []parcel, report *RelayReport) (cause, err error) {
+	items := make([]relayclient.Item, len(batch))
+	for i := range batch {
+		items[i] = batch[i].item
+	}
+	own := h.Key()
+	h.at("push:stored")
+	results, err := s.client.Push(ctx, h.relayCaller(), items)
+	if err != nil {
+		return err, nil
+	}
+	h.at("push:answered")
+	var done RelayReport
+	newEpoch := ""
+	err = h.db.write(ctx, func(t *tx) error {
+		done, newEpoch = RelayReport{}, ""
+		for i, p := range batch {
+			r := relayclient.PushResult{}
+			if i < len(results) {
+				r = results[i]
+			}
+			epoch, err := h.takeResult(t, s, p, r, own, &done)
+			if err != nil {
+				return err
+			}
+			if epoch != "" && epoch != s.epoch {
+				newEpoch = epoch
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	report.Accepted += done.Accepted
+	report.Rejected += done.Rejected
+	report.Failed += done.Failed
+	report.ReceiptsSent += done.ReceiptsSent
+	if newEpoch != "" {
+		return nil, h.timeTravel(ctx, s.url, newEpoch, "")
+	}
+	return nil, nil
+}
+
+// takeResult acts on what the relay says of one parcel. Only its signed word
+// about exactly these bytes, for this target, from this host, counts.
+func (h *Host) takeResult(t *tx, s *session, p parcel, r relayclient.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
+	if refusal, rejected := strings.CutPrefix(r.Status, "rejected:"); rejected {
+		if p.mail != nil {
+			report.Rejected++
+		}
+		return "", h.refusedByRelay(t, s, p, refusal)
+	}
+	if r.Status != resultAccepted && r.Status != resultDuplicate {
+		report.Failed++
+		return "", h.noAccept(t, p, "the relay gave no result for it")
+	}
+	a, target, err := checkAccept(r, s.key, own, p)
+	if err != nil {
+		report.Failed++
+		return "", h.noAccept(t, p, "the relay's accept does not hold: "+err.Error())
+	}
+	if p.receipt != nil {
+		report.ReceiptsSent++
+		return a.Epoch, p.receipt.relayed(t, retention(s.limits.RetentionDays))
+	}
+	report.Accepted++
+	return a.Epoch, h.relayTook(t, s, p, a, target, r)
+}
+
+// checkAccept verifies an accept and that it is about this parcel.
+func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p parcel) (wire.Accept, wire.AcceptTarget, error) {
+	a, err := wire.VerifyAccept(r.Accept, r.Sig, relay)
+	if err != nil {
+		return a, wire.AcceptTarget{}, err
+	}
+	if a.SenderPubkey != own || a.ItemID != p.item.ID {
+		return a, wire.AcceptTarget{}, errors.New("it is about another item")
+	}
+	for _, target := range a.Targets {
+		if target.HostPubkey == p.item.Target {
+			if target.WireHash != p.hash {
+				return a, target, errors.New("it is about other bytes")
+			}
+			return a, target, nil
+		}
+	}
+	return a, wire.AcceptTarget{}, errors.New("it is about another target")
+}
+
+// noAccept leaves a parcel where it is and notes why.
+func (h *Host) noAccept(t *tx, p parcel, reason string) error {
+	p.fail(faultPush, reason)
+	if err := audit(t, "relay.bad_accept", p.item.ID+" for "+p.peer.name+": "+reason); err != nil || p.mail == nil {
+		return err
+	}
+	return setError(t, p.mail, faultPush, reason)
+}
+
+// refusedByRelay records a rejection. The parcel stays queued for both transports.
+func (h *Host) refusedByRelay(t *tx, s *session, p parcel, refusal string) error {
+	p.fail(refusalFault(refusal), "the relay refused it: "+printable(refusal))
+	if p.fault == faultTarget {
+		h.lookUpSoon()
+	}
+	if p.receipt != nil {
+		return h.receiptRefused(t, *p.receipt, refusal)
+	}
+	if err := audit(t, "relay.push_rejected", p.item.ID+" for "+p.peer.name+": "+refusal); err != nil {
+		return err
+	}
+	if refusal == "conflict" {
+		return conflict(t, s, p)
+	}
+	return setError(t, p.mail, p.fault, p.relayError)
+}
+
+// conflict handles a relay that accepted this message earlier with other bytes:
+// those sealed for the peer's former key, or by this host before a restore. The
+// message may well have arrived, so it gets the deadline of relayed mail and can
+// end as unconfirmed, but not as undelivered. It stays in the outbox, since a
+// rejection is not signed.
+func conflict(t *tx, s *session, p parcel) error {
+	msg, fold := p.mail.msg, p.mail.fold
+	n, err := t.exec("UPDATE outbox SET state = 'repush' WHERE msg = ? AND fold = ?", msg, fold)
+	if err != nil || n == 0 {
+		return err
+	}
+	_, err = t.exec(`INSERT INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
+		VALUES (?1, ?2, ?3, ?4, '', 0, ?5, x'', '', ?6, ?6 + ?7, 'repush', ?6) ON CONFLICT DO NOTHING`,
+		msg, fold, s.url, p.item.Target[:], s.epoch, t.now, (retention(s.limits.RetentionDays) + deadlineGrace).Milliseconds())
+	if err != nil {
+		return err
+	}
+	var former []byte
+	if _, err := t.get("SELECT former FROM wires WHERE msg = ? AND fold = ?", []any{msg, fold}, &former); err != nil {
+		return err
+	}
+	if len(former) > 0 {
+		if _, err := t.exec("UPDATE wires SET wire = ?, hash = ?, former = NULL WHERE msg = ? AND fold = ?", former, wire.HashHex(former), msg, fold); err != nil {
+			return err
+		}
+	}
+	return setError(t, p.mail, noFault, "the relay accepted an earlier copy (conflict); waiting for the host to confirm it")
+}
+
+const notConfirmed = "it left the relay without being confirmed, and was sent again"
+
+// relayTook moves a row from the outbox to relay_sent. Its bytes are kept until
+// the recipient confirms it.
+func (h *Host) relayTook(t *tx, s *session, p parcel, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
+	msg, fold := p.mail.msg, p.mail.fold
+	waiting, err := t.exists("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", msg, fold)
+	if err != nil || !waiting { // a receipt overtook the response
+		return err
+	}
+	at, deadline := clampAccept(a, s.limits.RetentionDays, p.sealed, t.now)
+	// A routine resend to the same store keeps the first copy's times.
+	var resends, fetched int
+	resent, err := t.get("SELECT accepted_at, deadline, resends, fetched FROM relay_sent WHERE msg = ? AND fold = ? AND epoch = ? AND resends > 0",
+		[]any{msg, fold, a.Epoch}, &at, &deadline, &resends, &fetched)
+	if err != nil {
+		return err
+	}
+	if resent && r.Status == resultAccepted {
+		fetched++
+		if deadline < t.now && p.peer.confirms { // this host slept through it
+			deadline = t.now + deadlineGrace.Milliseconds()
+		}
+	}
+	_, err = t.exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
+		state, state_at, resend_after, resends, fetched) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'relay-accepted', ?, ?, ?, ?)`,
+		msg, fold, s.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
+		t.now, min(firstResend<<min(resends, 10), maxResend).Milliseconds(), resends, fetched)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(leave(t, msg, fold), setRoute(t, msg, fold, "relay-accepted")); err != nil || fetched == 0 {
+		return err
+	}
+	return setCause(t, msg, fold, notConfirmed)
+}
+
+// Bounds of what a relay says about times: it supplies them.
+const (
+	maxRetention = 60 * 24 * time.Hour
+
+	defaultRetention = 14 // days
+	deadlineGrace    = 24 * time.Hour
+	maxWireLife      = outboxLife + maxRetention + deadlineGrace
+)
+
+// clampAccept is when a relay took an item and until when its delivery must be
+// confirmed, both kept within reason. However often a relay starts over, the
+// sender hears of an end: no bytes are waited for longer than a queued row and
+// then a relay's copy can live.
+func clampAccept(a wire.Accept, retentionDays int, sealed, now int64) (at, deadline int64) {
+	if parsed, err := wire.ParseTime(a.At); err == nil {
+		at = parsed.UnixMilli()
+	}
+	at = min(max(at, sealed), now+wire.MaxAhead.Milliseconds()) // sealed may be of a clock that was ahead
+	return at, min(at+(retention(retentionDays)+deadlineGrace).Milliseconds(), sealed+maxWireLife.Milliseconds())
+}
+
+// retention clamps the retention that a relay advertises.
+func retention(days int) time.Duration {
+	if days <= 0 {
+		days = defaultRetention
+	}
+	return min(time.Duration(min(days, 1000))*24*time.Hour, maxRetention)
+}

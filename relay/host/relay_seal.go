@@ -1,0 +1,136 @@
+package host
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// wireFor fills in a parcel's bytes: those of before, or new ones when there are
+// none or when the peer has another host key now. Then it returns the old ones.
+// A parcel that cannot be sealed is marked as failed.
+func (h *Host) wireFor(ctx context.Context, s *session, p *parcel, ads map[string]adAnswer) (old []byte, err error) {
+	var target, wired []byte
+	var env wire.Envelope
+	err = h.db.read(ctx, func(t *tx) (err error) {
+		if _, err = t.get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.fold},
+			&target, &wired, &p.hash, &p.sealed); err != nil {
+			return err
+		}
+		env, err = loadEnvelope(t, p.mail.msg)
+		return err
+	})
+	if errors.Is(err, errUnreadable) {
+		p.fail(faultMessage, err.Error())
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	p.item = relayclient.Item{Kind: wire.KindEnvelope, ID: p.mail.msg, Target: p.peer.key, Wire: wired}
+	if sent, err := wire.ParseTime(env.TS); err == nil && p.mail.repush && s.features.Redeliver {
+		p.item.Redeliver = h.now().Sub(sent) < redeliverFor
+	}
+	if bytes.Equal(target, p.peer.key[:]) {
+		return nil, nil
+	}
+	p.sealed = 0
+	enc := p.peer.enc
+	if enc.IsZero() {
+		answer, asked := ads[p.peer.fold]
+		if !asked {
+			if answer, err = h.lookUpAd(ctx, s, p.peer); err != nil {
+				return nil, err
+			}
+			ads[p.peer.fold] = answer
+		}
+		if answer.refused != "" {
+			h.lookUpSoon()
+			p.fail(faultTarget, "no sealing key: "+answer.refused)
+			return nil, nil
+		}
+		enc = answer.enc
+	}
+	if p.item.Wire, err = wire.Seal(env, enc, h.keyring().key, h.Name()); err != nil {
+		p.fail(faultMessage, sealError(err).Error())
+		return nil, nil
+	}
+	p.hash = wire.HashHex(p.item.Wire)
+	return wired, nil
+}
+
+// adAnswer is a peer's sealing key from the relay, or why there is none.
+type adAnswer struct {
+	enc     wire.EncPublicKey
+	refused string
+}
+
+const adReplay = "replay of an old key"
+
+// lookUpAd asks the relay for a peer's sealing key. Only a record that the
+// pinned host key signed counts, and one with another key must be newer than
+// the newest taken.
+func (h *Host) lookUpAd(ctx context.Context, s *session, p *peer) (adAnswer, error) {
+	got, err := s.client.EncKey(ctx, h.relayCaller(), p.key)
+	var status *relayclient.StatusError
+	if errors.As(err, &status) && status.Status == http.StatusNotFound {
+		return adAnswer{refused: "the relay has none of it"}, nil
+	}
+	if err != nil && ownTrouble(err) {
+		return adAnswer{refused: "the relay's answer about it can't be used: " + err.Error()}, nil
+	}
+	if err != nil {
+		return adAnswer{}, h.failed(err, s)
+	}
+	ad, refused := checkAd(got, p, h.now())
+	if refused == p.adRefused && (refused != "" || ad.EncPub == p.adKey && ad.IAT.UnixMilli() <= p.adIAT) {
+		return adAnswer{ad.EncPub, refused}, nil // nothing new
+	}
+	return adAnswer{ad.EncPub, refused}, h.db.write(ctx, func(t *tx) error {
+		if refused != "" {
+			if err := audit(t, "enc_ad.refused", p.name+": "+refused); err != nil {
+				return err
+			}
+			_, err := t.exec("UPDATE peers SET ad_refused = ? WHERE fold = ? AND key = ?", refused, p.fold, p.key[:])
+			return err
+		}
+		_, err := t.exec("UPDATE peers SET ad_refused = '', ad_key = ?, ad_iat = max(ad_iat, ?) WHERE fold = ? AND key = ?",
+			ad.EncPub[:], ad.IAT.UnixMilli(), p.fold, p.key[:])
+		return err
+	})
+}
+
+// ownTrouble reports an answer that says something about this one peer, and not
+// about the relay or this host.
+func ownTrouble(err error) bool {
+	var status *relayclient.StatusError
+	if !errors.As(err, &status) {
+		return errors.Is(err, relayclient.ErrBadAnswer)
+	}
+	switch status.Status {
+	case http.StatusUnauthorized, http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		return false
+	}
+	return true
+}
+
+// checkAd checks a relay's answer about a peer's sealing key and says why it
+// is refused, "" for not.
+func checkAd(got relayclient.EncKey, p *peer, now time.Time) (ad wire.EncAd, refused string) {
+	ad, err := wire.ParseEncAd(got.Ad, got.AdSig, p.name, p.key, now)
+	var bad *wire.AdError
+	switch {
+	case errors.As(err, &bad) && bad.Reason == wire.AdUnsigned && got.EncPub != "" && len(got.Ad) == 0:
+		return ad, wire.AdUnsigned + ": a v1 key only"
+	case errors.As(err, &bad):
+		return ad, bad.Reason
+	case p.adIAT > 0 && ad.EncPub != p.adKey && ad.IAT.UnixMilli() <= p.adIAT:
+		return ad, adReplay
+	}
+	return ad, ""
+}

@@ -1,0 +1,156 @@
+package host
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+)
+
+func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
+	for name, sign := range map[string]func(w *world, alpha, beta *testHost){
+		"an hour passes":                      func(w *world, _, _ *testHost) { w.pass(firstResend) },
+		"later mail is confirmed":             func(_ *world, alpha, beta *testHost) { alpha.send(beta, "later") },
+		"the sender sleeps past the deadline": func(w *world, _, _ *testHost) { w.pass(16 * 24 * time.Hour) },
+		"the relay moves": func(w *world, alpha, beta *testHost) {
+			moved := httptest.NewServer(w.relay.handler)
+			w.t.Cleanup(moved.Close)
+			alpha.Host.opts.RelayURL, beta.Host.opts.RelayURL = moved.URL, moved.URL
+		},
+		"the relay is unset, and the hosts share a LAN": func(_ *world, alpha, beta *testHost) {
+			pair(alpha, beta, true)
+			alpha.Host.opts.RelayURL, alpha.lanOff, beta.lanOff = "", false, false
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := apart(w)
+			restore := w.relay.snapshot()
+			msg := alpha.sendByRelay(beta, "lost")
+			restore()
+			rounds(alpha, beta)
+			same(t, "copies before the sign", beta.arrived(msg), 0)
+			sign(w, alpha, beta)
+			rounds(alpha, beta)
+			confirmedOnce(alpha, beta, msg)
+			sameList(t, "alerts", alpha.alerts("builder"))
+		})
+	}
+}
+
+func TestOfflinePeerIsHealthyAndCostsFewResends(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	pushes := w.relay.pushes()
+	msg := alpha.sendByRelay(beta, "hello")
+	alpha.awake(4 * 24 * time.Hour)
+	same(t, "pushes, after waits of 1, 2, 4, 8, 16, 24 and 24 hours", len(pushes()[msg]), 8)
+	same(t, "copies at the relay", w.relay.queued(beta), 1)
+	alpha.wantHealthy()
+}
+
+func TestReceiptsLostAtTheRelayAreSentAgain(t *testing.T) {
+	for name, sign := range map[string]func(w *world){
+		"a new epoch":    func(w *world) { w.relay.newEpoch() },
+		"an hour passes": func(w *world) { w.pass(firstResend) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := apart(w)
+			msg := alpha.send(beta, "task")
+			rounds(alpha, beta)
+			restore := w.relay.snapshot()
+			must(beta.Ack(t.Context(), "reviewer", msg, "", "merged"))
+			beta.tick()
+			same(t, "pruned", must(beta.Prune(t.Context(), 0)).Removed, 1)
+			restore()
+			sign(w)
+			rounds(alpha, beta)
+			same(t, "did", alpha.confirmation(msg, "reviewer@beta").Did, "merged")
+		})
+	}
+}
+
+func TestRestoredSenderGetsItsConfirmation(t *testing.T) {
+	for _, state := range []string{"queued", "relay-accepted"} {
+		t.Run(state, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := apart(w)
+			msg := alpha.send(beta, "once")
+			if state != "queued" {
+				alpha.tick()
+			}
+			restore := alpha.snapshot()
+			rounds(alpha, beta)
+			restore()
+			same(t, "restored state", alpha.routed(msg), state)
+			rounds(alpha, beta)
+			confirmedOnce(alpha, beta, msg)
+		})
+	}
+}
+
+func TestConflictIsNotUndelivered(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	msg := alpha.send(beta, "once")
+	restore := alpha.snapshot()
+	alpha.tick()
+	restore()
+	alpha.awake(80 * time.Hour)
+	hasPart(t, "cause", alpha.firstRoute(msg).Error, "earlier copy")
+	alpha.wantHealthy()
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, msg)
+	sameList(t, "alerts", alpha.alerts("builder"))
+}
+
+func TestRestoredReceiverGetsUnconfirmedMailAgain(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	restore := beta.snapshot()
+	msg := alpha.sendByRelay(beta, "hello")
+	same(t, "received", beta.tick().Relay.Received, 1)
+	restore()
+	w.pass(firstResend)
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, msg)
+}
+
+func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
+	w := newWorld(t)
+	w.relay = nil
+	alpha, beta := w.host("alpha"), w.host("beta")
+	pair(alpha, beta, true)
+	alpha.send(beta, "first")
+	rounds(alpha, beta)
+	restore := beta.snapshot()
+	msg := alpha.send(beta, "hello")
+	alpha.tick()
+	restore()
+	beta.lanUp.Store(false)
+	alpha.awake(80 * time.Hour)
+	same(t, "state while the peer is away", alpha.routed(msg), "handed-over")
+	sameList(t, "alerts", alpha.alerts("builder"))
+	beta.lanUp.Store(true)
+	w.pass(maxResend)
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, msg)
+}
+
+func TestReceiptThatOvertakesTheLANResponse(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.host("alpha"), w.host("beta")
+	pair(alpha, beta, true)
+	slow := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
+		response := httptest.NewRecorder()
+		beta.lanSrv.Config.Handler.ServeHTTP(response, in)
+		beta.tick()
+		_, _ = response.Body.WriteTo(out)
+	}))
+	defer slow.Close()
+	alpha.sql("UPDATE peers SET addr = ?", slow.Listener.Addr().String())
+	msg := alpha.send(beta, "hello")
+	alpha.tick()
+	confirmedOnce(alpha, beta, msg)
+}

@@ -1,0 +1,135 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	lookUpEvery = time.Minute
+	maxLookUps  = 20 // requests for one group of peers in one pass
+)
+
+// lookUpRotations asks the relay whether any peer has rotated away from its
+// pinned key: once a minute, after lookUpSoon, or with force. The relay only
+// carries the records; rotatePeer verifies each against the pinned key.
+func (h *Host) lookUpRotations(ctx context.Context, s *session, force bool) error {
+	h.mu.Lock()
+	due := s.features.Rotations && (force || h.now().Sub(h.lookedUp).Abs() >= lookUpEvery)
+	if due {
+		h.lookedUp = h.now()
+	}
+	h.mu.Unlock()
+	if !due {
+		return nil
+	}
+	for offset, tries := 0, 0; ; {
+		var keys []wire.PublicKey
+		err := h.db.read(ctx, func(t *tx) error {
+			raw, err := column[[]byte](t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", relayclient.MaxRotationKeys, offset)
+			for _, k := range raw {
+				keys = append(keys, wire.PublicKey(k))
+			}
+			return err
+		})
+		if err != nil || len(keys) == 0 {
+			return err
+		}
+		records, more, err := s.client.Rotations(ctx, h.relayCaller(), keys)
+		if err != nil { // mail for other peers does not depend on it
+			h.log.Warn("cannot look up key rotations", "relay", s.url, "err", err)
+			return ctx.Err()
+		}
+		if len(records) > 0 {
+			if _, err := h.applyRotations(ctx, records); err != nil {
+				return err
+			}
+		}
+		if tries++; !more || tries == maxLookUps {
+			offset, tries = offset+len(keys), 0
+		}
+	}
+}
+
+// lookUpSoon makes the next tick ask for rotations: a peer seems to have a new key.
+func (h *Host) lookUpSoon() {
+	h.mu.Lock()
+	h.lookedUp = time.Time{}
+	h.mu.Unlock()
+	h.staleSession()
+}
+
+// Rotate takes peers' signed rotations. It is part of lan.Node.
+func (h *Host) Rotate(ctx context.Context, records [][]byte) (results []string, err error) {
+	results, err = h.applyRotations(ctx, records)
+	if err == nil {
+		_, err = h.retryQuarantine(ctx) // mail that arrived ahead of the record
+	}
+	h.wake()
+	return results, err
+}
+
+func (h *Host) applyRotations(ctx context.Context, records [][]byte) (results []string, err error) {
+	err = h.db.write(ctx, func(t *tx) error {
+		for _, record := range records {
+			result, err := h.rotatePeer(t, record)
+			if err != nil {
+				return err
+			}
+			results = append(results, result)
+		}
+		return nil
+	})
+	return results, err
+}
+
+// rotatePeer pins a peer's new keys on its old key's word. The old key keeps
+// verifying what it signed.
+func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
+	r, err := wire.ParseRotation(record)
+	if errors.Is(err, wire.ErrBadSignature) {
+		return "rejected:bad signature", nil
+	}
+	if err != nil {
+		return "rejected:malformed", nil
+	}
+	p, err := findPeer(t, wire.FoldName(r.Host))
+	switch {
+	case err != nil:
+		return "", err
+	case p == nil:
+		return notPaired, nil
+	case p.key == r.NewPub:
+		return "rotated", nil
+	case p.key != r.OldPub:
+		return "rejected:not the paired key", nil
+	}
+	var taken string
+	if _, err := t.get("SELECT fold FROM peers WHERE key = ?1 UNION ALL SELECT fold FROM retired_keys WHERE key = ?1", []any{r.NewPub[:]}, &taken); err != nil {
+		return "", err
+	}
+	if taken != "" || r.NewPub == h.Key() {
+		return "rejected:the new key is known already", nil
+	}
+	if _, err := t.exec("INSERT INTO retired_keys (key, fold, retired_at) VALUES (?, ?, ?)", p.key[:], p.fold, t.now); err != nil {
+		return "", err
+	}
+	_, err = t.exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.fold)
+	if err != nil {
+		return "", err
+	}
+	// What waited for the new key may go now, and what a relay brought ahead of
+	// this record may come in.
+	if err := retryNow(t, "fold = ?2", p.fold); err != nil {
+		return "", err
+	}
+	if _, err := t.exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.fold); err != nil {
+		return "", err
+	}
+	return "rotated", audit(t, "peer.rotated", fmt.Sprintf("%s: %s to %s", p.name, p.key.Fingerprint(), r.NewPub.Fingerprint()))
+}

@@ -1,0 +1,129 @@
+package host
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func TestRotationOverTheRelayAlone(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		rotations int
+		wipe      bool
+	}{{"once", 1, false}, {"60 times", 60, false}, {"the relay has lost the records", 3, true}} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := apart(w)
+			var fromBeta []string
+			for range c.rotations {
+				w.pass(2 * time.Hour)
+				must(beta.RotateKey(t.Context()))
+				if len(fromBeta) < 3 { // signed by keys that alpha never pins
+					fromBeta = append(fromBeta, beta.send(alpha, "back"))
+				}
+				beta.tick()
+			}
+			must(alpha.RotateKey(t.Context()))
+			if c.wipe {
+				w.relay.wipe()
+			}
+			there := alpha.send(beta, "there")
+			rounds(alpha, beta)
+			rounds(alpha, beta)
+			confirmedOnce(alpha, beta, there)
+			confirmedOnce(beta, alpha, fromBeta...)
+			same(t, "in quarantine", alpha.count("quarantine")+beta.count("quarantine"), 0)
+			alpha.wantHealthy()
+			beta.wantHealthy()
+		})
+	}
+}
+
+func TestQuarantineIsReleasedWhenTheChainArrives(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	var msgs []string
+	for range 2 {
+		must(beta.RotateKey(t.Context()))
+		w.pass(time.Second)
+		msgs = append(msgs, beta.sendByRelay(alpha, "hello"))
+	}
+	alpha.lookedUp = w.clock()
+	same(t, "quarantined", alpha.tick().Relay.Quarantined, 2)
+	same(t, "released by the next tick", alpha.tick().Retried, 2)
+	rounds(alpha, beta)
+	confirmedOnce(beta, alpha, msgs...)
+	noCheck(t, beta.doctor(), LevelInfo, "rotation")
+}
+
+func TestRelayCannotForgeARotation(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	old, next := must(newKeyring()), must(newKeyring())
+	other := wire.MakeRotation(old.key, next.key, "beta", next.enc.Public(), w.clock())
+	forged := bytes.ReplaceAll(other, []byte(old.key.Public().String()), []byte(beta.Key().String()))
+	var asked atomic.Int64
+	w.relay.listen(func(out http.ResponseWriter, in *http.Request) bool {
+		if !strings.Contains(in.URL.Path, "rotations") {
+			return false
+		}
+		asked.Add(1)
+		fmt.Fprintf(out, `{"rotations":[%s,%s],"more":true}`, other, forged)
+		return true
+	})
+	w.pass(lookUpEvery)
+	alpha.tick()
+	same(t, "requests", asked.Load(), maxLookUps)
+	same(t, "pinned key", must(alpha.Peers(t.Context()))[0].Key, beta.Key())
+}
+
+func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
+	for _, known := range []int{0, 2} {
+		t.Run(fmt.Sprint(known, " rotations known"), func(t *testing.T) {
+			w := newWorld(t)
+			w.relay = nil
+			alpha, beta := w.host("alpha"), w.host("beta")
+			pair(alpha, beta, true)
+			for range known {
+				must(beta.RotateKey(t.Context()))
+			}
+			beta.tick()
+			restore := alpha.snapshot()
+			for range lan.MaxRotations + 5 {
+				must(beta.RotateKey(t.Context()))
+			}
+			beta.tick()
+			restore()
+			there := alpha.send(beta, "there") // beta has nothing of its own to send
+			rounds(alpha, beta)
+			confirmedOnce(alpha, beta, there)
+			same(t, "rotations pending", beta.count("rotation_peers"), 0)
+		})
+	}
+}
+
+func TestRotationLimitIsReportedAndPasses(t *testing.T) {
+	w := newWorld(t, func(l *relay.Limits) { l.RotationsPerDay = 2 })
+	alpha, beta := apart(w)
+	same(t, "first warning", must(alpha.RotateKey(t.Context())).Warning, "")
+	for range 2 {
+		hasPart(t, "warning", must(alpha.RotateKey(t.Context())).Warning, "the relay allows 2")
+	}
+	msg := alpha.send(beta, "hello")
+	rounds(alpha, beta)
+	hasPart(t, "cause", alpha.firstRoute(msg).Error, "ROTATION_LIMIT")
+	hasCheck(t, alpha.doctor(), LevelFail, "relay", "MBX_RELAY_ROTATIONS_PER_DAY")
+	w.pass(24 * time.Hour)
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, msg)
+	alpha.wantHealthy()
+}

@@ -1,0 +1,146 @@
+package host
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+type middleware = func(http.ResponseWriter, *http.Request, http.Handler)
+
+// capRequests is a proxy that hands requests over limit bytes to refuse.
+func capRequests(limit int64, refuse middleware) middleware {
+	return func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
+		if in.ContentLength > limit {
+			_, _ = io.Copy(io.Discard, in.Body)
+			refuse(out, in, relay)
+			return
+		}
+		relay.ServeHTTP(out, in)
+	}
+}
+
+// capResponses is a proxy that drops responses over limit bytes.
+func capResponses(limit int) middleware {
+	return func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
+		got := httptest.NewRecorder()
+		if relay.ServeHTTP(got, in); got.Body.Len() > limit {
+			hangUp(out)
+			return
+		}
+		out.WriteHeader(got.Code)
+		_, _ = got.Body.WriteTo(out)
+	}
+}
+
+func TestOversizedMessageDoesNotBlockOthers(t *testing.T) {
+	for cause, refuse := range map[string]middleware{"413": refusing(413, "<html>"), "403": refusing(403, ""), "502": refusing(502, ""), "unreachable": requestLost} {
+		t.Run(cause, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := apart(w)
+			w.relay.intercept(capRequests(50_000, refuse))
+			big := alpha.sendBytes(30_000, "reviewer@beta").ID
+			var others []string
+			for _, n := range []int{9000, 9000, 9000, 9000, 10} {
+				others = append(others, alpha.sendBytes(n, "reviewer@beta").ID)
+			}
+			same(t, "accepted in the first tick", alpha.tick().Relay.Accepted, len(others))
+			rounds(alpha, beta)
+			confirmedOnce(alpha, beta, others...)
+			hasPart(t, "cause", alpha.firstRoute(big).Error, cause)
+			hasCheck(t, alpha.doctor(), LevelFail, "sending", "1 message for beta", cause, "proxy")
+
+			w.relay.intercept(nil)
+			rounds(alpha, beta)
+			confirmedOnce(alpha, beta, big)
+			alpha.wantHealthy()
+		})
+	}
+}
+
+func TestLargestBodiesFitADefaultProxy(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	w.relay.intercept(capRequests(1<<20, func(_ http.ResponseWriter, in *http.Request, _ http.Handler) {
+		t.Errorf("got a request of %d bytes; want at most 1 MiB", in.ContentLength)
+	}))
+	a, b := alpha.sendBytes(wire.MaxPlainBody, "reviewer@beta"), alpha.sendBytes(wire.MaxPlainBody, "reviewer@beta")
+	same(t, "warnings", len(a.Warnings), 0)
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, a.ID, b.ID)
+}
+
+func TestPagesShrinkUntilTheyArrive(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	w.relay.intercept(capResponses(50_000))
+	for range 6 {
+		alpha.sendBytes(9000, "reviewer@beta")
+	}
+	alpha.tick()
+	same(t, "received in the first tick", beta.tick().Relay.Received, 6)
+
+	big := alpha.sendBytes(30_000, "reviewer@beta").ID
+	rounds(alpha, beta)
+	hasCheck(t, beta.doctor(), LevelFail, "receiving", "pull", "proxy")
+	w.relay.intercept(nil)
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, big)
+	beta.wantHealthy()
+	same(t, "page size an hour later", must(beta.readLink(t.Context(), w.relay.url)).pull.current(w.clock().Add(time.Hour), maxPageBytes), maxPageBytes)
+}
+
+func TestProxyThatCutsLongPolls(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	w.relay.listen(func(out http.ResponseWriter, in *http.Request) bool {
+		if in.URL.Query().Has("wait") {
+			out.WriteHeader(http.StatusGatewayTimeout)
+		}
+		return in.URL.Query().Has("wait")
+	})
+	alpha.sendByRelay(beta, "hello")
+	var r RelayReport
+	must(beta.receive(t.Context(), beta.sessionNow(), maxPollGap, &r))
+	same(t, "received", r.Received, 1)
+}
+
+func TestSlowPassLeavesTheRestDue(t *testing.T) {
+	w := newWorld(t, func(l *relay.Limits) { l.MaxBatch = 1 })
+	alpha, _ := apart(w)
+	gamma := w.host("gamma")
+	pair(alpha, gamma, false)
+	gamma.tick()
+	w.relay.on("POST", "/v2/relay/items", func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
+		w.pass(maxPass / 2)
+		relay.ServeHTTP(out, in)
+	})
+	alpha.sendBytes(10, "reviewer@beta")
+	last := alpha.sendBytes(10, "reviewer@beta").ID
+	other := alpha.sendBytes(10, "reviewer@gamma").ID
+	same(t, "more to do", alpha.tick().More, true)
+	same(t, "mail for another peer", alpha.routed(other), "relay-accepted")
+	same(t, "failed attempts", alpha.firstRoute(last).Attempts, 0)
+	same(t, "accepted in the next tick", alpha.tick().Relay.Accepted, 1)
+}
+
+func TestSendWarnsAboutTheRelaysSizeLimit(t *testing.T) {
+	w := newWorld(t, func(l *relay.Limits) { l.MaxItemBytes = 20_000 })
+	alpha, beta := apart(w)
+	warned := map[string]bool{}
+	for n := 7000; n < 7500; n += 25 { // on both sides of the limit
+		s := alpha.sendBytes(n, "reviewer@beta")
+		warned[s.ID] = len(s.Warnings) == 1
+	}
+	rounds(alpha, beta)
+	for msg, warning := range warned {
+		same(t, "warned", warning, beta.arrived(msg) == 0)
+	}
+	same(t, "some arrived", beta.inbox() > 1, true)
+	hasCheck(t, alpha.doctor(), LevelFail, "sending", "limit of 20000 bytes", "MBX_RELAY_MAX_ITEM_BYTES")
+}

@@ -1,0 +1,146 @@
+package host
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Mail for a bare name or a role goes to every peer, and most have no such
+// mailbox. To notice a name that nobody has, the sender sets meta.report_unknown.
+// A receiver then responds with a receipt from unknownMailbox whose note lists the
+// positions in "to" that matched nothing. Older senders never ask, and older
+// receivers stay silent, which counts as a report after nameWait.
+const (
+	unknownMailbox = "unknown-recipients"
+	unknownNote    = "unknown:"
+	nameWait       = 10 * time.Minute
+)
+
+// reportUnknown queues the report for a message that was delivered to boxes.
+func (h *Host) reportUnknown(t *tx, id string, e wire.Envelope, origin string, boxes []string, overRelay bool) error {
+	if !e.Meta.ReportUnknown {
+		return nil
+	}
+	note := unknownNote
+	for i, to := range e.To {
+		if hasHost(to) || slices.Contains(e.Meta.LocalNames, to) {
+			continue
+		}
+		matches, err := h.localRecipients(t, wire.Envelope{To: []string{to}})
+		if err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(matches, func(box string) bool { return slices.Contains(boxes, box) }) {
+			note += " " + strconv.Itoa(i)
+		}
+	}
+	if note == unknownNote {
+		return nil
+	}
+	return h.confirm(t, id, origin, wire.Receipt{State: StateDelivered, At: time.UnixMilli(t.now), Note: note}, unknownMailbox, overRelay)
+}
+
+func isUnknownReport(r wire.Receipt) bool {
+	return r.State == StateDelivered && strings.HasPrefix(r.Recipient, unknownMailbox+"@") && strings.HasPrefix(r.Note, unknownNote)
+}
+
+// takeUnknown applies a peer's verified report.
+func (h *Host) takeUnknown(t *tx, r wire.Receipt, p *peer) (result string, err error) {
+	e, err := loadEnvelope(t, r.Msg)
+	if errors.Is(err, errUnreadable) {
+		return resultStale, nil
+	}
+	if err != nil {
+		return "", err
+	}
+	var names []string
+	positions := strings.Fields(r.Note)
+	for i, to := range e.To {
+		if !hasHost(to) && slices.Contains(positions, strconv.Itoa(i)) {
+			names = append(names, to)
+		}
+	}
+	n, err := t.exec("UPDATE routes SET unknown = ? WHERE msg = ? AND fold = ? AND unknown = ''", strings.Join(names, " "), r.Msg, p.fold)
+	if err != nil || n == 0 {
+		return resultDuplicate, err
+	}
+	// If no recipient is left at that host, no other receipt will come.
+	all, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state <> 'confirmed' AND json_array_length(recipients) = ?", r.Msg, p.fold, len(names))
+	if err == nil && all {
+		err = errors.Join(end(t, r.Msg, p.fold, "settled", "handed-over"), setCause(t, r.Msg, p.fold, "the host has no mailbox for "+few(names)))
+	}
+	if err != nil {
+		return "", err
+	}
+	return resultAccepted, h.checkNames(t, r.Msg, 0)
+}
+
+func (h *Host) checkNamesDue(t *tx, through int64) error {
+	msgs, err := column[string](t, "SELECT msg FROM name_checks WHERE next_at <= ? LIMIT ?", through, maxDue)
+	for _, msg := range slices.Compact(msgs) {
+		if err == nil {
+			err = h.checkNames(t, msg, through)
+		}
+	}
+	return err
+}
+
+// checkNames decides the open names of a message where it can, and schedules
+// another check for the rest. through is the result of receiptsThrough.
+func (h *Host) checkNames(t *tx, msg string, through int64) error {
+	names, err := column[string](t, "SELECT name FROM name_checks WHERE msg = ?", msg)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		decided, err := h.checkName(t, msg, name, through)
+		if err == nil && decided {
+			_, err = t.exec("DELETE FROM name_checks WHERE msg = ? AND name = ?", msg, name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, err = t.exec("UPDATE name_checks SET next_at = ? WHERE msg = ?", t.now+nameWait.Milliseconds(), msg)
+	return err
+}
+
+// checkName alerts the sender if every host has seen the message and none has
+// delivered it to name.
+func (h *Host) checkName(t *tx, msg, name string, through int64) (decided bool, err error) {
+	// A receipt does not say which role it is for, so any receipt counts for a
+	// role unless its host reports that role as unknown.
+	outcomes, err := column[string](t, `SELECT CASE
+			WHEN instr(' ' || r.unknown || ' ', ' ' || ?2 || ' ') THEN 'unknown'
+			WHEN r.unknown <> '' THEN 'found'
+			WHEN r.state IN ('undelivered', 'unconfirmed') THEN 'failed'
+			WHEN r.at > ?3 OR r.state IN ('queued', 'relay-accepted') AND coalesce(s.fetched, 0) < ?4 THEN 'pending'
+			WHEN EXISTS (SELECT 1 FROM confirmations c WHERE c.msg = r.msg AND c.fold = r.fold
+				AND (?2 GLOB 'role:*' OR instr(c.recipient, ?2 || '@') = 1)) THEN 'found'
+			ELSE 'silent' END
+		FROM routes r LEFT JOIN relay_sent s USING (msg, fold) WHERE r.msg = ?1`, msg, name, through-nameWait.Milliseconds(), repeated)
+	has := func(outcome string) bool { return slices.Contains(outcomes, outcome) }
+	state, what, reason := "undelivered", "Undelivered", "no paired host has a mailbox for "+name
+	switch {
+	case err != nil || has("found"):
+		return true, err
+	case has("pending"):
+		return false, nil
+	case !has("unknown") && !has("silent"): // every route has had its own alert
+		return true, nil
+	case has("silent") || has("failed"):
+		state, what, reason = "unconfirmed", "Undelivered/unconfirmed", "no paired host has confirmed a mailbox for "+name
+	}
+	reason += "; check the spelling"
+	_, err = t.exec(`UPDATE routes SET state = ?2, at = ?3, error = ?4 WHERE msg = ?1 AND state = 'handed-over'
+		AND (unknown <> '' AND error <> '' OR json_array_length(recipients) = 1)`, msg, state, t.now, reason)
+	if err != nil {
+		return false, err
+	}
+	return true, h.alertSender(t, msg, name, what, reason)
+}

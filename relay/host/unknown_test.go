@@ -1,0 +1,63 @@
+package host
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestUnknownNamesAreReported(t *testing.T) {
+	for _, c := range []struct{ to, states, alert string }{
+		{"reveiwer", "undelivered undelivered", "Undelivered to reveiwer: s"},
+		{"role:qs", "undelivered undelivered", "Undelivered to role:qs: s"},
+		{"owner@beta reveiwer", "confirmed undelivered", "Undelivered to reveiwer: s"},
+		{"reviewer", "confirmed handed-over", ""},
+		{"role:qa", "confirmed handed-over", ""},
+		{"role:local", "handed-over handed-over", ""},
+		{"*", "confirmed confirmed", ""},
+	} {
+		for _, overLAN := range []bool{true, false} {
+			t.Run(fmt.Sprint(c.to, " LAN=", overLAN), func(t *testing.T) {
+				w := newWorld(t)
+				alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
+				pair(alpha, beta, overLAN)
+				pair(alpha, gamma, overLAN)
+				noError(t, beta.AddMailbox(t.Context(), "reviewer", []string{"qa"}))
+				noError(t, alpha.AddMailbox(t.Context(), "helper", []string{"local"}))
+				msg := alpha.sendBytes(1, strings.Fields(c.to)...).ID
+				for range 2 { // at once, and nothing changes later
+					rounds(alpha, beta, gamma)
+					r := must(alpha.SentMail(t.Context(), msg)).Routes
+					same(t, "states", r[0].State+" "+r[1].State, c.states)
+					same(t, "alerts", strings.Join(alpha.alerts("builder"), "|"), c.alert)
+					w.pass(16 * 24 * time.Hour)
+				}
+				same(t, "open checks", alpha.count("name_checks"), 0)
+			})
+		}
+	}
+}
+
+func TestUnknownNameAtAHostThatSendsNoReport(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.host("alpha"), w.host("beta")
+	pair(alpha, beta, true)
+	msg := alpha.sendBytes(1, "reveiwer").ID
+	rounds(alpha)
+	sameList(t, "early alerts", alpha.alerts("builder"))
+	w.pass(2 * nameWait)
+	alpha.tick()
+	same(t, "state", alpha.routed(msg), "unconfirmed")
+	sameList(t, "alerts", alpha.alerts("builder"), "Undelivered/unconfirmed to reveiwer: s")
+}
+
+func TestOlderSenderGetsNoReport(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.host("alpha"), w.host("beta")
+	pair(alpha, beta, true)
+	alpha.sendBytes(1, "reveiwer")
+	alpha.sql(`UPDATE messages SET envelope = CAST(json_remove(CAST(envelope AS TEXT), '$.meta.report_unknown') AS BLOB)`)
+	same(t, "handed over", alpha.tick().LAN.Sent, 1)
+	same(t, "receipts", beta.count("receipts_out"), 0)
+}
