@@ -120,27 +120,13 @@ func (d *demo) reaches(ctx context.Context, from *site, id, state string) error 
 }
 
 func (d *demo) rotateKeys(ctx context.Context) error {
-	if err := d.daemons(ctx, true); err != nil {
-		return err
-	}
 	r, err := d.home.host.RotateKey(ctx)
 	if err != nil {
 		return err
 	}
 	d.facts.Rotations++
-	d.show("waiting for work to take the new key")
-	err = d.until(ctx, quick, "work had home's new key", func() (bool, error) {
-		peers, err := d.work.host.Peers(ctx)
-		return err == nil && len(peers) == 1 && peers[0].Fingerprint == r.Fingerprint, err
-	})
-	if err != nil {
-		return err
-	}
-	d.note("Both are on the LAN for a moment. home: agentmbx rotate-key")
-	d.note("A record signed with the old key and the new one tells work, and the relay. Mail that\nis sealed for the old key can still be opened. home is %s now.", r.Fingerprint)
-	if err := d.daemons(ctx, false); err != nil {
-		return err
-	}
+	d.note("The LAN is still off. home: agentmbx rotate-key")
+	d.note("home gives the relay a record signed by its old and new keys. work fetches it and\nverifies it against the key it has pinned. home is %s now.", r.Fingerprint)
 	for _, s := range []struct {
 		from, to *site
 		subject  string
@@ -160,7 +146,7 @@ func (d *demo) rotateKeys(ctx context.Context) error {
 			return fmt.Errorf("%s did not go over the relay", s.subject)
 		}
 	}
-	d.note("The LAN is off again; a message each way over the relay is confirmed under the new key.")
+	d.note("A message each way over the relay is confirmed under the new key.")
 	return nil
 }
 
