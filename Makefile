@@ -144,7 +144,7 @@ torture: export MBX_TORTURE_ROUNDS ?= 20
 torture: export MBX_SIM_SEEDS ?= 1000
 torture: ## kill relays, hosts, backups and restores at every step, MBX_TORTURE_ROUNDS times (default 20); simulate MBX_SIM_SEEDS networks (default 1000)
 	$(GO) test -count=1 -run 'Torture|Crash' -timeout $(TORTURE_TIMEOUT) ./admin/... ./backup/... ./cmd/... ./relay/... ./tui/...
-	$(GO) test -count=1 -run '^TestSimulation$$' -timeout 90m ./relay/host
+	GOGC=400 $(GO) test -count=1 -run '^TestSimulation$$' -timeout 90m ./relay/host
 
 docs: docs-tui ## make what of docs is made from the program: commands, settings, screens
 	rm -f docs/cli/*.md

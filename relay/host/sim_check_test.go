@@ -1,0 +1,114 @@
+package host
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+)
+
+// simMail is what the simulation knows about a message.
+type simMail struct {
+	id, body string
+	from, to *simHost
+	at       time.Time
+	state    string // of its route, as last seen
+
+	senderRestored time.Time
+	forgotten      bool // the sender was restored from before it was sent
+	erased         bool // the receiver was restored from before it arrived
+}
+
+func (m *simMail) String() string {
+	return fmt.Sprintf("%s from %s to %s (%d bytes)", m.id, m.from.Name(), m.to.Name(), len(m.body))
+}
+
+// checkArrivals fails when a host stores a message that it has had before.
+func (s *sim) checkArrivals() {
+	for _, h := range s.hosts {
+		noError(s.t, h.db.read(s.t.Context(), func(t *tx) error {
+			return t.each("SELECT msg, n FROM deliveries WHERE mailbox = 'reviewer'", nil, func(scan func(...any) error) error {
+				var id string
+				var n int64
+				err := scan(&id, &n)
+				if first := h.received[wireID(id)]; first != 0 && first != n {
+					s.t.Errorf("step %d: %s received %s twice", s.steps, h.Name(), id)
+				}
+				h.received[wireID(id)] = n
+				return err
+			})
+		}))
+	}
+}
+
+// checkVerdicts checks each change of state in a host's sent mail.
+func (s *sim) checkVerdicts(h *simHost) {
+	if n := ask[int](h.testHost, "SELECT count(*) FROM outbox WHERE attempts > 0 AND error = ''"); n > 0 {
+		s.t.Errorf("step %d: %s shows no cause for %d waiting messages", s.steps, h.Name(), n)
+	}
+	var states map[string]string
+	noError(s.t, json.Unmarshal(ask[[]byte](h.testHost, "SELECT json_group_object(msg, state) FROM routes"), &states))
+	for _, m := range s.mail {
+		state := states[m.id]
+		if state == "" || state == m.state {
+			continue
+		}
+		m.state = state
+		route := must(h.SentMail(s.t.Context(), m.id)).Routes[0]
+		s.logf("    %s is %s %s", m.id, state, route.Error)
+		switch state {
+		case "confirmed", "handed-over":
+			if m.to.received[m.id] == 0 && !m.erased {
+				s.t.Errorf("step %d: %s is %s, but has not arrived", s.steps, m, state)
+			}
+		case "undelivered", "unconfirmed":
+			alerted := ask[bool](h.testHost, "SELECT count(*) > 0 FROM messages WHERE kind = 'alert' AND instr(CAST(envelope AS TEXT), ?)", m.id)
+			if route.At.After(m.senderRestored) && !s.mayFail(m, state) || route.Error == "" || !alerted {
+				s.t.Errorf("step %d: %s is %s (cause %q, alert %t)", s.steps, m, state, route.Error, alerted)
+			}
+		}
+	}
+}
+
+// mayFail reports whether a sender is right to give a message up now. That takes
+// the relay's whole retention, or 72 hours with a fault that is still in the way.
+// The sender's own sleep is not such a fault.
+func (s *sim) mayFail(m *simMail, state string) bool {
+	faultEnds := max(m.from.offline, m.from.lossy, m.from.capped, m.to.offline, m.to.lossy, m.to.capped, m.to.asleep)
+	age := s.clock().Sub(m.at)
+	if age >= time.Duration(s.relay.limits.RetentionDays)*simDay {
+		// A sleeping sender learns of an expiry when it wakes.
+		return s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
+	}
+	return state == "undelivered" && age >= outboxLife && s.steps <= faultEnds
+}
+
+// outcome checks a message in the healed world. It returns "confirmed" or the
+// exception that applies.
+func (s *sim) outcome(m *simMail) string {
+	arrived := m.to.received[m.id] != 0
+	switch {
+	case m.state == "confirmed" && arrived:
+		return "confirmed"
+	case m.forgotten:
+		return "sender-restored-from-before"
+	case m.erased && m.state == "confirmed":
+		return "receiver-restored-after-confirming"
+	case m.state == "handed-over" && m.from.routed(m.id) == "":
+		return "pruned-after-handover"
+	case m.state == "undelivered", m.state == "unconfirmed": // checkVerdicts allowed it
+		return "reported-" + m.state
+	case (m.erased || arrived && (!m.senderRestored.IsZero() || m.state == "handed-over")) && s.clock().Sub(m.at) > redeliverFor:
+		return "too-old-for-redelivery"
+	}
+	s.t.Errorf("%s is still %s (arrived: %t): %+v", m, m.state, arrived, must(m.from.SentMail(s.t.Context(), m.id)).Routes)
+	return "stuck"
+}
+
+func (s *sim) checkHosts() {
+	for _, h := range s.hosts {
+		if d := Doctor(s.t.Context(), h.opts); !d.Healthy {
+			s.t.Errorf("%s is unhealthy on a healed network:\n%s", h.Name(), d)
+		}
+		same(s.t, h.Name()+"'s mail in quarantine", ask[int](h.testHost, "SELECT count(*) FROM quarantine WHERE kind = 'envelope'"), 0)
+	}
+}

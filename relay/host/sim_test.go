@@ -1,0 +1,298 @@
+package host
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+// TestSimulation runs a real relay and three real hosts through random weeks of
+// faults, then heals the network. Every message must have arrived exactly once
+// and be confirmed, apart from the exceptions in sim_check_test.go.
+//
+// MBX_SIM_SEEDS sets the number of seeds, and MBX_SIM_SEED runs a single one.
+func TestSimulation(t *testing.T) {
+	first, last := 1, must(strconv.Atoi(cmp.Or(os.Getenv("MBX_SIM_SEEDS"), "8")))
+	if one := os.Getenv("MBX_SIM_SEED"); one != "" {
+		first = must(strconv.Atoi(one))
+		last = first
+	}
+	var mu sync.Mutex
+	sent, outcomes := 0, map[string]int{}
+	t.Cleanup(func() {
+		t.Logf("%d messages: %v", sent, outcomes)
+		if sent > 500 && outcomes["confirmed"] < sent*2/3 {
+			t.Error("too many messages fall under an exception for the simulation to show anything")
+		}
+	})
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			s := newSim(t, uint64(seed))
+			defer func() {
+				if t.Failed() {
+					t.Logf("repeat with MBX_SIM_SEED=%d; events:\n%s", seed, strings.Join(s.events, "\n"))
+				}
+			}()
+			for range 40 {
+				s.step()
+			}
+			s.heal()
+			s.checkHosts()
+			mu.Lock()
+			defer mu.Unlock()
+			for _, m := range s.mail {
+				sent++
+				outcomes[s.outcome(m)]++
+			}
+		})
+	}
+}
+
+const simDay = 24 * time.Hour
+
+type sim struct {
+	*world
+	rand   *rand.Rand
+	hosts  []*simHost
+	mail   []*simMail
+	events []string
+	steps  int
+
+	url      string // where the relay is now
+	backup   string // the relay's last backup
+	copyBack func() // starts the relay on a plain copy from the same time
+}
+
+type simHost struct {
+	*testHost
+	s *sim
+
+	// Each fault lasts until the step that it names.
+	asleep, offline, lossy, capped int
+	maxBody                        int
+	losses                         *rand.Rand
+
+	received map[string]int64 // message ID to its row number in host.db
+	saved    *simCopy
+}
+
+// simCopy is a copy of host.db, with what the host had received and sent by then.
+type simCopy struct {
+	restore  func()
+	received map[string]int64
+	mail     int
+}
+
+func newSim(t *testing.T, seed uint64) *sim {
+	s := &sim{rand: rand.New(rand.NewPCG(seed, 0)), url: "http://relay.test"}
+	s.world = newWorld(t, func(l *relay.Limits) { l.RetentionDays = pick(s, int64(14), 60) })
+	s.relay.stop()
+	s.relay.seqFromClock = true
+	s.relay.start()
+	for i, name := range []string{"ann", "bob", "cat"} {
+		h := &simHost{testHost: s.host(name), s: s, losses: rand.New(rand.NewPCG(seed, uint64(i+1))), received: map[string]int64{}}
+		h.opts.RelayURL, h.opts.Transport = "", h
+		h.reopen()
+		h.lanUp.Store(false)
+		for _, other := range s.hosts {
+			pair(h.testHost, other.testHost, true)
+		}
+		s.hosts = append(s.hosts, h)
+	}
+	return s
+}
+
+func pick[T any](s *sim, from ...T) T { return from[s.rand.IntN(len(from))] }
+
+func (s *sim) logf(format string, args ...any) {
+	s.events = append(s.events, fmt.Sprintf("%2d %11s ", s.steps, s.clock().Sub(t0).Round(time.Second))+fmt.Sprintf(format, args...))
+}
+
+// RoundTrip is the network between a host and the relay.
+func (h *simHost) RoundTrip(in *http.Request) (*http.Response, error) {
+	s, out := h.s, httptest.NewRecorder()
+	lost := func() bool { return s.steps < h.lossy && h.losses.IntN(6) == 0 }
+	over := func(n int) bool { return s.steps < h.capped && n > h.maxBody }
+	switch {
+	case s.steps < h.offline, "http://"+in.URL.Host != s.url, lost():
+		return nil, errors.New("no route to host")
+	case over(int(in.ContentLength)):
+		out.WriteHeader(http.StatusRequestEntityTooLarge)
+	default:
+		served := httptest.NewRequest(in.Method, in.URL.RequestURI(), in.Body)
+		served.Header, served.ContentLength = in.Header, in.ContentLength
+		s.relay.handler.ServeHTTP(out, served)
+		if lost() || over(out.Body.Len()) {
+			return nil, errors.New("connection reset")
+		}
+	}
+	return out.Result(), nil
+}
+
+// step is a few events with ticks between them, and then a while of quiet.
+func (s *sim) step() {
+	s.steps++
+	for range 4 {
+		s.event(pick(s, s.hosts...))
+		s.tick(pick(s, s.hosts...))
+	}
+	s.pass(pick(s, time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour, simDay))
+	if s.rand.IntN(50) == 0 {
+		s.logf("all hosts sleep for 23 days")
+		s.pass(23 * simDay)
+		for _, h := range s.hosts {
+			h.asleep = max(h.asleep, s.steps+1)
+		}
+	}
+	s.round()
+}
+
+func (s *sim) round() {
+	must(s.relay.relay.Sweep(s.t.Context()))
+	for _, i := range s.rand.Perm(len(s.hosts)) {
+		s.tick(s.hosts[i])
+	}
+}
+
+func (s *sim) tick(h *simHost) {
+	if s.steps < h.asleep {
+		return
+	}
+	s.pass(3 * time.Second)
+	if h.RelayURL() != s.url {
+		must(h.SetRelay(s.t.Context(), s.url, ""))
+	}
+	r := must(h.Once(s.t.Context()))
+	if r != (Report{Relay: RelayReport{State: relayOK}}) {
+		s.logf("  %s ticks: %v", h.Name(), r)
+	}
+	s.checkArrivals()
+	s.checkVerdicts(h)
+}
+
+func (s *sim) event(h *simHost) {
+	ctx := s.t.Context()
+	until := s.steps + 1 + s.rand.IntN(pick(s, 2, 4, 14))
+	events := []struct {
+		weight int
+		name   string
+		do     func()
+	}{
+		{36, "sends", func() { s.send(h) }},
+		{8, "acks and prunes", func() { s.ackAndPrune(h) }},
+		{4, fmt.Sprint("sleeps until step ", until), func() { h.asleep = max(h.asleep, until); h.lanUp.Store(false) }},
+		{3, fmt.Sprint("is offline until step ", until), func() { h.offline = until }},
+		{3, fmt.Sprint("loses requests and responses until step ", until), func() { h.lossy = until }},
+		{3, fmt.Sprint("has a size cap until step ", until), func() { h.capped, h.maxBody = until, pick(s, 12_000, 40_000) }},
+		{1, "joins the LAN", func() { h.lanUp.Store(s.steps >= h.asleep) }},
+		{3, "leaves the LAN", func() { h.lanUp.Store(false) }},
+		{4, "rotates its key", func() { must(h.RotateKey(ctx)) }},
+		{4, "copies host.db", h.save},
+		{1, "restores host.db", h.restore},
+		{3, "backs the relay up", s.saveRelay},
+		{3, "replaces the relay's store", s.replaceRelay},
+	}
+	var lots []int
+	for i, e := range events {
+		lots = append(lots, slices.Repeat([]int{i}, e.weight)...)
+	}
+	e := events[pick(s, lots...)]
+	s.logf("%s %s", h.Name(), e.name)
+	e.do()
+}
+
+func (s *sim) send(from *simHost) {
+	to := s.hosts[(slices.Index(s.hosts, from)+1+s.rand.IntN(2))%3]
+	for range pick(s, 1, 1, 1, 3) {
+		s.pass(time.Millisecond) // IDs then sort the same way in every run
+		m := &simMail{from: from, to: to, at: s.clock(), body: strings.Repeat("x", pick(s, 10, 10, 2000, 8000))}
+		m.id = must(from.Send(s.t.Context(), Draft{From: "builder", To: []string{"reviewer@" + to.Name()}, Subject: "s", Body: m.body})).ID
+		s.mail = append(s.mail, m)
+		s.logf("  %s", m)
+	}
+}
+
+func (s *sim) ackAndPrune(h *simHost) {
+	ctx := s.t.Context()
+	for _, m := range must(h.Inbox(ctx, "reviewer", "", false, 1000)) {
+		must(h.Ack(ctx, "reviewer", m.ID, "", ""))
+	}
+	s.pass(time.Second)
+	s.checkVerdicts(h)
+	must(h.Prune(ctx, 0))
+}
+
+func (h *simHost) save() { h.saved = &simCopy{h.snapshot(), maps.Clone(h.received), len(h.s.mail)} }
+
+// restore keeps keys.json: a host that loses its newest key has to pair again.
+func (h *simHost) restore() {
+	if h.saved == nil {
+		return
+	}
+	h.saved.restore()
+	for i, m := range h.s.mail {
+		if m.from == h {
+			m.senderRestored, m.forgotten = h.s.clock(), m.forgotten || i >= h.saved.mail
+		}
+		m.erased = m.erased || m.to == h && h.received[m.id] != 0 && h.saved.received[m.id] == 0
+	}
+	h.received = maps.Clone(h.saved.received)
+}
+
+func (s *sim) saveRelay() {
+	s.backup, s.copyBack = filepath.Join(s.t.TempDir(), "backup.db"), s.relay.snapshot()
+	s.relay.backup(s.backup)
+}
+
+func (s *sim) replaceRelay() {
+	r, how := s.relay, "empty"
+	if s.backup != "" {
+		how = pick(s, "restored in place", "restored on a new volume", "copied back with its epoch", "empty")
+	}
+	switch how {
+	case "empty":
+		r.wipe()
+	case "copied back with its epoch":
+		s.copyBack()
+	default:
+		if r.stop(); how == "restored on a new volume" {
+			r.dir = s.t.TempDir()
+		}
+		r.restoreFile(s.backup)
+		r.start()
+	}
+	s.url = pick(s, s.url, s.url, "http://relay.test", "http://second.test", "http://third.test")
+	s.logf("  %s, at %s", how, s.url)
+}
+
+// heal ends every fault and leaves the hosts only the relay, for three days.
+func (s *sim) heal() {
+	s.logf("the network heals")
+	s.steps++
+	for _, h := range s.hosts {
+		for _, until := range []*int{&h.asleep, &h.offline, &h.lossy, &h.capped} {
+			*until = min(*until, s.steps)
+		}
+		h.lanUp.Store(false)
+	}
+	for _, d := range []time.Duration{0, time.Minute, time.Hour, simDay, simDay, simDay, time.Hour} {
+		s.pass(d)
+		s.round()
+		s.round()
+		s.steps++
+	}
+}
