@@ -14,7 +14,7 @@ import (
 
 // development is the version of a build that knows no other: the next release, or
 // the one that was just made. docs/CHANGELOG.md begins with it.
-const development = "0.6.0"
+const development = "0.7.0"
 
 // version is the version of this program, as hosts read it in a relay's info. The
 // linker sets it in a release: -ldflags "-X main.version=1.2.3".
