@@ -72,10 +72,14 @@ func printSentList(e env, ms []host.SentMessage) error {
 	fmt.Fprintln(w, "ID\tWHERE\tSUBJECT")
 	for _, m := range ms {
 		var where []string
+		cause := ""
 		for _, r := range m.Routes {
 			where = append(where, whereNow(r, m.Confirmations)...)
+			if r.Error != "" {
+				cause += " (" + r.Host + ": " + r.Error + ")"
+			}
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", m.ID, printable(strings.Join(where, ", ")), printable(m.Subject))
+		fmt.Fprintf(w, "%s\t%s\t%s\n", m.ID, printable(strings.Join(where, ", ")), printable(m.Subject+cause))
 	}
 	return w.Flush()
 }
@@ -90,9 +94,6 @@ func whereNow(r host.Route, cs []host.Confirmation) (where []string) {
 	}
 	if len(where) == 0 {
 		where = append(where, r.Host+" "+r.State)
-	}
-	if r.Error != "" {
-		where[len(where)-1] += " (" + r.Error + ")"
 	}
 	return where
 }

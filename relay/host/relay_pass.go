@@ -79,10 +79,14 @@ func (h *Host) relayPass(ctx context.Context, rows []row, receipts []owed, pull 
 // blame makes a failed pass the cause for everything that was meant for the relay
 // and has no cause of its own.
 func (h *Host) blame(ctx context.Context, rows []row, receipts []owed, kind fault, cause error) error {
+	reason := "relay " + cause.Error()
+	if tr, ok := errors.AsType[*trouble](cause); ok && tr.state == relayDown {
+		reason = tr.detail // it names the state already
+	}
 	parcels, err := h.pickParcels(ctx, rows, receipts)
 	for _, p := range parcels {
 		if p.relayError == "" {
-			p.fail(kind, "relay "+cause.Error())
+			p.fail(kind, reason)
 		}
 	}
 	return err
