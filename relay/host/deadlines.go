@@ -47,7 +47,7 @@ func (h *Host) extendOverdue(ctx context.Context) error {
 func (h *Host) receiptsThrough(t *tx) (int64, error) {
 	url := h.relayURL()
 	l, err := loadLink(t, url)
-	if url == "" || l.behindSince > 0 && t.now-l.behindSince >= time.Hour.Milliseconds() {
+	if url == "" || l.behindSteps == maxBehindSteps {
 		return t.now, err
 	}
 	h.mu.Lock()

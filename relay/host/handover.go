@@ -22,11 +22,12 @@ func scheduleHandover(t *tx, where string, args ...any) error {
 const handoverDue = "state = 'handed-over' AND resend_at > 0 AND resend_at <= "
 
 // resendHandedOver queues handed-over mail whose receipt is overdue. Only mail
-// for name@host, to a host that sends receipts, is sure to get one.
+// for name@host is sure to get one. A peer that has never sent a receipt may be
+// too old for them, so it is tried for a shorter time.
 func resendHandedOver(t *tx, through int64) error {
 	_, err := t.exec(`INSERT OR IGNORE INTO outbox (msg, fold, queued_at, next_at) SELECT msg, fold, ?1, ?1 FROM routes WHERE `+handoverDue+`?2
-		AND instr(recipients, '@') AND +fold IN (SELECT fold FROM peers WHERE confirms) AND (SELECT at FROM messages WHERE id = msg) > ?1 - ?3`,
-		t.now, through, redeliverFor.Milliseconds())
+		AND instr(recipients, '@') AND (SELECT at FROM messages WHERE id = msg) > ?1 - (SELECT iif(confirms, ?3, ?4) FROM peers p WHERE p.fold = routes.fold)`,
+		t.now, through, redeliverFor.Milliseconds(), outboxLife.Milliseconds())
 	if err != nil {
 		return err
 	}

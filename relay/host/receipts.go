@@ -17,7 +17,7 @@ const (
 	maxConfirmations = 1000 // of one message
 )
 
-// oweReceipt signs a receipt for a delivery of the message id, keeps it with the delivery and
+// oweReceipt signs a receipt for a delivery of the message id and
 // queues it for the host that sent the message. What came over a relay may be
 // confirmed over it at once.
 func (h *Host) oweReceipt(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
@@ -27,7 +27,7 @@ func (h *Host) oweReceipt(t *tx, id, origin string, r wire.Receipt, mailbox stri
 	}
 	r.Seq = seq
 	signed := wire.MakeReceipt(h.keyring().key, r)
-	if _, err := t.exec("UPDATE deliveries SET receipt = ?, seq = ? WHERE msg = ? AND mailbox = ?", signed, seq, id, mailbox); err != nil {
+	if _, err := t.exec("UPDATE deliveries SET receipt = NULL, seq = ? WHERE msg = ? AND mailbox = ?", seq, id, mailbox); err != nil {
 		return err
 	}
 	_, err = t.exec("INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?6, ?7)",

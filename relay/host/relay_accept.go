@@ -141,7 +141,8 @@ func conflict(t *tx, s *session, p parcel) error {
 		return err
 	}
 	_, err = t.exec(`INSERT INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
-		VALUES (?1, ?2, ?3, ?4, '', 0, ?5, x'', '', ?6, ?6 + ?7, 'repush', ?6) ON CONFLICT DO NOTHING`,
+		VALUES (?1, ?2, ?3, ?4, '', 0, ?5, x'', '', ?6, ?6 + ?7, 'repush', ?6)
+		ON CONFLICT DO UPDATE SET state = 'repush', state_at = ?6, deadline = ?6 + ?7 WHERE state <> 'repush'`,
 		msg, fold, s.url, p.item.Target[:], s.epoch, t.now, (retention(s.limits.RetentionDays) + deadlineGrace).Milliseconds())
 	if err != nil {
 		return err
@@ -182,10 +183,14 @@ func (h *Host) relayTook(t *tx, s *session, p parcel, a wire.Accept, target wire
 			deadline = t.now + deadlineGrace.Milliseconds()
 		}
 	}
+	uncertain, err := t.exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND (uncertain OR epoch <> ? OR ?)", msg, fold, a.Epoch, r.Status == resultAccepted)
+	if err != nil {
+		return err
+	}
 	_, err = t.exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
-		state, state_at, resend_after, resends, fetched) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'relay-accepted', ?, ?, ?, ?)`,
+		state, state_at, resend_after, resends, fetched, uncertain) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'relay-accepted', ?, ?, ?, ?, ?)`,
 		msg, fold, s.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
-		t.now, min(firstResend<<min(resends, 10), maxResend).Milliseconds(), resends, fetched)
+		t.now, min(firstResend<<min(resends, 10), maxResend).Milliseconds(), resends, fetched, uncertain)
 	if err != nil {
 		return err
 	}

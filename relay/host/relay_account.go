@@ -53,6 +53,11 @@ type sessionRow struct {
 	reason  string // the relay's code of why it did not take one
 }
 
+// over reports whether the token has expired, by this clock or by the relay's state.
+func (r sessionRow) over(now int64, state string) bool {
+	return r.ends > 0 && (r.ends <= now || state == relayOver)
+}
+
 func loadSession(t *tx, url string) (r sessionRow, err error) {
 	_, err = t.get("SELECT source, ends, renew_at, trouble, reason FROM sessions WHERE url = ?", []any{url},
 		&r.source, &r.ends, &r.renewAt, &r.trouble, &r.reason)
@@ -160,7 +165,7 @@ func (h *Host) enrolAnew(ctx context.Context, s *session) (over bool, with *cred
 		return false, nil, err
 	}
 	now := h.now()
-	over = was.ends > 0 && (was.ends <= now.UnixMilli() || state == relayOver)
+	over = was.over(now.UnixMilli(), state)
 	with, err = h.credential(ctx, s.url)
 	if err != nil && ctx.Err() != nil {
 		return over, nil, ctx.Err()

@@ -18,6 +18,13 @@ const (
 	regrowEvery  = 10 * time.Minute
 )
 
+// The hour that a host waits for an unreadable queue is counted in steps, so that
+// a sleep of any length is only one of them.
+const (
+	behindStep     = 10 * time.Minute
+	maxBehindSteps = 6
+)
+
 // link is what the host has learned about its connection to a relay. It is
 // stored because send, doctor and daemon --once run in processes of their own.
 type link struct {
@@ -26,6 +33,8 @@ type link struct {
 	push, pull      sizeLimit
 	enrolled        bool   // the relay's current store has known this host
 	behindSince     int64  // first pass that did not read the queue to its end; 0 if the last one did
+	behindAt        int64  // the last pass that counted as a step
+	behindSteps     int    // such passes at least behindStep apart, up to maxBehindSteps
 	failures        int    // passes in a row that could not read the queue, up to repeated
 	pullError       string // set if the session opened and the pull or ack failed
 }
@@ -43,10 +52,11 @@ func (l *link) setLimits(info relayclient.Info) {
 	l.maxItemBytes, l.rotationsPerDay = info.Limits.MaxItemBytes, info.Served["rotations_per_day"]
 }
 
-const linkColumns = "max_item_bytes, rotations_per_day, push_bytes, push_at, pull_bytes, pull_at, enrolled, behind_since, failures, pull_error"
+const linkColumns = "max_item_bytes, rotations_per_day, push_bytes, push_at, pull_bytes, pull_at, enrolled, behind_since, behind_at, behind_steps, failures, pull_error"
 
 func (l *link) columns() []any {
-	return []any{&l.maxItemBytes, &l.rotationsPerDay, &l.push.bytes, &l.push.at, &l.pull.bytes, &l.pull.at, &l.enrolled, &l.behindSince, &l.failures, &l.pullError}
+	return []any{&l.maxItemBytes, &l.rotationsPerDay, &l.push.bytes, &l.push.at, &l.pull.bytes, &l.pull.at, &l.enrolled,
+		&l.behindSince, &l.behindAt, &l.behindSteps, &l.failures, &l.pullError}
 }
 
 func loadLink(t *tx, url string) (l link, err error) {
@@ -60,7 +70,7 @@ func changeLink(t *tx, url string, change func(*link)) error {
 		return err
 	}
 	change(&l)
-	_, err = t.exec("INSERT OR REPLACE INTO links ("+linkColumns+", url) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", append(l.columns(), url)...)
+	_, err = t.exec("INSERT OR REPLACE INTO links ("+linkColumns+", url) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", append(l.columns(), url)...)
 	return err
 }
 
@@ -86,8 +96,11 @@ func (h *Host) updateLink(ctx context.Context, url string, change func(*link)) e
 func (h *Host) noteBehind(ctx context.Context, url string, failed bool, pullError string) error {
 	now := h.now().UnixMilli()
 	return h.updateLink(ctx, url, func(l *link) {
-		if l.behindSince == 0 || l.behindSince > now {
-			l.behindSince = now
+		if l.behindSince == 0 || l.behindAt > now {
+			l.behindSince, l.behindAt = now, now
+		}
+		if l.behindSteps < maxBehindSteps && now-l.behindAt >= behindStep.Milliseconds() {
+			l.behindAt, l.behindSteps = now, l.behindSteps+1
 		}
 		l.failures, l.pullError = min(l.failures+1, repeated), printable(pullError)
 		if !failed {
@@ -101,7 +114,7 @@ func (h *Host) noteDrained(ctx context.Context, url string, at time.Time) error 
 	h.mu.Lock()
 	h.drained = at
 	h.mu.Unlock()
-	return h.updateLink(ctx, url, func(l *link) { l.behindSince, l.failures, l.pullError = 0, 0, "" })
+	return h.updateLink(ctx, url, func(l *link) { l.behindSince, l.behindSteps, l.failures, l.pullError = 0, 0, 0, "" })
 }
 
 // smallerMayWork reports whether a failed request is worth repeating in smaller

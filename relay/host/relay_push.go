@@ -75,9 +75,12 @@ func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed
 		case err != nil:
 			return err
 		case cause == nil:
-		case statusOf(cause) == 0 && size <= smallRequest, !s.smallerMayWork(ctx, cause):
+		case !s.smallerMayWork(ctx, cause):
 			report.Failed += len(batch)
 			return h.failed(cause, s)
+		case statusOf(cause) == 0 && size <= smallRequest:
+			report.Failed += len(batch)
+			return h.pushFailed(cause, s)
 		case len(batch) > 1:
 			parcels, p.limit = append(batch, rest...), size/2
 			if err := h.updateLink(ctx, s.url, func(l *link) { l.push = sizeLimit{p.limit, h.now().UnixMilli()} }); err != nil {
@@ -92,7 +95,12 @@ func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed
 	if len(failures) == 0 {
 		return nil
 	}
-	err = h.failed(failures[0], s)
+	return h.pushFailed(failures[0], s)
+}
+
+// pushFailed is failed for a relay that still responds, so the pass goes on to pull.
+func (h *Host) pushFailed(cause error, s *session) error {
+	err := h.failed(cause, s)
 	if tr, ok := errors.AsType[*trouble](err); ok {
 		tr.pushOnly = true
 	}

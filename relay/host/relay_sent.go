@@ -115,8 +115,8 @@ func (h *Host) expired(t *tx, r row) error {
 	if err != nil {
 		return err
 	}
-	fetched, err := t.exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND fetched > 0", r.msg, r.fold)
-	if err != nil || fetched { // an earlier copy may have arrived: the deadline decides
+	uncertain, err := t.exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND uncertain", r.msg, r.fold)
+	if err != nil || uncertain { // an earlier copy may have arrived: the deadline decides
 		return err
 	}
 	if kept, err := keepHandedOver(t, r.msg, r.fold); err != nil || kept {

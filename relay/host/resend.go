@@ -20,6 +20,10 @@ const (
 	// redeliverFor is how long older hosts remember a pruned ID. Mail older than
 	// that is not forced past the relay's dedup.
 	redeliverFor = 21 * 24 * time.Hour
+
+	// maxReplayed is how many receipts a peer gets again after a restore: half a
+	// default sender share, which leaves space for mail while the peer is offline.
+	maxReplayed = 1000
 )
 
 // requeue puts the relay-accepted mail that matches where back into the outbox,
@@ -111,7 +115,9 @@ func startOver(t *tx, url string) error {
 			return err
 		}
 	}
-	return errors.Join(requeueReceipts(t, "true"), retryNow(t, "fault <> ?2", string(noFault)))
+	const newest = `(msg, recipient, fold) IN (SELECT msg, recipient, fold FROM (
+		SELECT msg, recipient, fold, row_number() OVER (PARTITION BY fold ORDER BY seq DESC) AS n FROM receipts_sent) WHERE n <= ?2)`
+	return errors.Join(requeueReceipts(t, newest, maxReplayed), retryNow(t, "fault <> ?2", string(noFault)))
 }
 
 // noteEpoch compares a relay's info with what this host has stored, to find out

@@ -122,12 +122,18 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 	w.relay = nil
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, true)
-	alpha.send(beta, "first")
+	lose := func() string {
+		defer beta.snapshot()()
+		msg := alpha.send(beta, "hello")
+		same(t, "handed over", alpha.tick().LAN.Sent, 1)
+		return msg
+	}
+	msg := lose() // beta has never sent a receipt
+	w.pass(firstResend)
 	rounds(alpha, beta)
-	restore := beta.snapshot()
-	msg := alpha.send(beta, "hello")
-	alpha.tick()
-	restore()
+	confirmedOnce(alpha, beta, msg)
+
+	msg = lose()
 	beta.lanUp.Store(false)
 	alpha.awake(80 * time.Hour)
 	same(t, "state while the peer is away", alpha.routed(msg), "handed-over")
@@ -153,4 +159,42 @@ func TestReceiptThatOvertakesTheLANResponse(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.tick()
 	confirmedOnce(alpha, beta, msg)
+}
+
+func TestExpiryOfASecondCopyIsNotUndelivered(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	msg := alpha.sendByRelay(beta, "once")
+	restore := alpha.snapshot()
+	rounds(alpha, beta)
+	restore()
+	rounds(alpha)
+	w.pass(16 * 24 * time.Hour)
+	same(t, "notices", must(w.relay.relay.Sweep(t.Context())).Notices, 1)
+	rounds(alpha)
+	same(t, "state", alpha.routed(msg), "unconfirmed")
+}
+
+func TestOnlyTheNewestReceiptsAreReplayed(t *testing.T) {
+	w := newWorld(t)
+	alpha := w.host("alpha")
+	alpha.sql(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
+		INSERT INTO receipts_sent SELECT i, 'owner@alpha', iif(i = 1, 'gamma', 'beta'), i, x'00', 0, NULL FROM n`, maxReplayed+10)
+	noError(t, alpha.db.write(t.Context(), func(t *tx) error { return startOver(t, w.relay.url) }))
+	same(t, "queued", alpha.count("receipts_out"), maxReplayed+1)
+	same(t, "oldest for beta", ask[int](alpha, "SELECT min(seq) FROM receipts_out WHERE fold = 'beta'"), 11)
+}
+
+func TestConflictAfterAHandoverHasADeadline(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	msg := alpha.sendByRelay(beta, "hello")
+	noError(t, alpha.db.write(t.Context(), func(t *tx) error { return handedOver(t, msg, "beta") }))
+	w.pass(firstResend)
+	rounds(alpha)
+	hasPart(t, "cause", alpha.firstRoute(msg).Error, "conflict")
+	w.pass(22 * 24 * time.Hour)
+	rounds(alpha)
+	same(t, "outbox", alpha.outbox(), 0)
+	same(t, "state", alpha.routed(msg), "handed-over")
 }

@@ -127,3 +127,22 @@ func TestRotationLimitIsReportedAndPasses(t *testing.T) {
 	confirmedOnce(alpha, beta, msg)
 	alpha.wantHealthy()
 }
+
+func TestRelayCopiedBackFromBeforeARotation(t *testing.T) {
+	for name, away := range map[string]time.Duration{"valid token": 0, "expired token": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			w := newHosted(t)
+			alpha := w.member("alpha")
+			alpha.tick()
+			old, restore := alpha.Key(), w.relay.snapshot()
+			must(alpha.RotateKey(t.Context()))
+			alpha.tick()
+			restore()
+			w.pass(away)
+			alpha.give(nil)
+			rounds(alpha.testHost)
+			same(t, "state", alpha.tick().Relay.State, relayOK)
+			same(t, "the old key is live", w.relay.live(old), false)
+		})
+	}
+}

@@ -72,9 +72,14 @@ type sim struct {
 	events []string
 	steps  int
 
-	url      string // where the relay is now
-	backup   string // the relay's last backup
-	copyBack func() // starts the relay on a plain copy from the same time
+	url     string // where the relay is now
+	backups []simBackup
+}
+
+// simBackup is a backup of the relay, and a plain copy from the same time.
+type simBackup struct {
+	file     string
+	copyBack func()
 }
 
 type simHost struct {
@@ -254,25 +259,26 @@ func (h *simHost) restore() {
 }
 
 func (s *sim) saveRelay() {
-	s.backup, s.copyBack = filepath.Join(s.t.TempDir(), "backup.db"), s.relay.snapshot()
-	s.relay.backup(s.backup)
+	b := simBackup{filepath.Join(s.t.TempDir(), "backup.db"), s.relay.snapshot()}
+	s.relay.backup(b.file)
+	s.backups = append(s.backups, b)
 }
 
 func (s *sim) replaceRelay() {
 	r, how := s.relay, "empty"
-	if s.backup != "" {
+	if len(s.backups) > 0 {
 		how = pick(s, "restored in place", "restored on a new volume", "copied back with its epoch", "empty")
 	}
 	switch how {
 	case "empty":
 		r.wipe()
 	case "copied back with its epoch":
-		s.copyBack()
+		pick(s, s.backups...).copyBack()
 	default:
 		if r.stop(); how == "restored on a new volume" {
 			r.dir = s.t.TempDir()
 		}
-		r.restoreFile(s.backup)
+		r.restoreFile(pick(s, s.backups...).file)
 		r.start()
 	}
 	s.url = pick(s, s.url, s.url, "http://relay.test", "http://second.test", "http://third.test")

@@ -144,3 +144,12 @@ func TestSendWarnsAboutTheRelaysSizeLimit(t *testing.T) {
 	same(t, "some arrived", beta.inbox() > 1, true)
 	hasCheck(t, alpha.doctor(), LevelFail, "sending", "limit of 20000 bytes", "MBX_RELAY_MAX_ITEM_BYTES")
 }
+
+func TestFailingPushDoesNotStopReceiving(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	beta.sendByRelay(alpha, "for alpha")
+	alpha.send(beta, "for beta")
+	w.relay.on("POST", itemsPath, requestLost)
+	same(t, "received", alpha.tick().Relay.Received, 1)
+}

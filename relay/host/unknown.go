@@ -70,7 +70,7 @@ func (h *Host) takeUnknown(t *tx, r wire.Receipt, p *peer) (result string, err e
 		return resultDuplicate, err
 	}
 	// If no recipient is left at that host, no other receipt will come.
-	all, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state <> 'confirmed' AND json_array_length(recipients) = ?", r.Msg, p.fold, len(names))
+	all, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state IN ('queued', 'relay-accepted', 'handed-over') AND json_array_length(recipients) = ?", r.Msg, p.fold, len(names))
 	if err == nil && all {
 		err = errors.Join(end(t, r.Msg, p.fold, "settled", "handed-over"), setCause(t, r.Msg, p.fold, "the host has no mailbox for "+few(names)))
 	}

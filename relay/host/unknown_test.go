@@ -49,6 +49,8 @@ func TestUnknownNameAtAHostThatSendsNoReport(t *testing.T) {
 	w.pass(2 * nameWait)
 	alpha.tick()
 	same(t, "state", alpha.routed(msg), "unconfirmed")
+	beta.tick()
+	same(t, "state after a late report", alpha.routed(msg), "unconfirmed")
 	sameList(t, "alerts", alpha.alerts("builder"), "Undelivered/unconfirmed to reveiwer: s")
 }
 

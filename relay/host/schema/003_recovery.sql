@@ -29,11 +29,13 @@ CREATE INDEX name_checks_due ON name_checks (next_at);
 
 -- Unconfirmed mail is pushed again resend_after milliseconds after state_at.
 -- fetched counts the resends that found the earlier copy gone from the relay.
+-- uncertain is set once an earlier copy may have been delivered.
+ALTER TABLE relay_sent ADD COLUMN uncertain INTEGER NOT NULL DEFAULT 0;
 ALTER TABLE relay_sent ADD COLUMN resend_after INTEGER NOT NULL DEFAULT 3600000;
 ALTER TABLE relay_sent ADD COLUMN resends INTEGER NOT NULL DEFAULT 0;
 ALTER TABLE relay_sent ADD COLUMN fetched INTEGER NOT NULL DEFAULT 0;
 CREATE INDEX relay_sent_resend ON relay_sent (state_at + resend_after) WHERE state = 'relay-accepted';
-CREATE INDEX relay_sent_waiting ON relay_sent (fold, state_at) WHERE state = 'relay-accepted' AND resend_after >= 3600000;
+CREATE INDEX relay_sent_waiting ON relay_sent (fold, state_at) WHERE state = 'relay-accepted' AND resend_after >= 3600000 AND resends < 6;
 
 -- The newest receipt that a relay accepted for each delivery, kept in case the
 -- relay loses it.
@@ -66,6 +68,8 @@ CREATE TABLE links (
   pull_at           INTEGER NOT NULL,
   enrolled          INTEGER NOT NULL CHECK (enrolled IN (0, 1)),
   behind_since      INTEGER NOT NULL,
+  behind_at         INTEGER NOT NULL,
+  behind_steps      INTEGER NOT NULL,
   failures          INTEGER NOT NULL,
   pull_error        TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;

@@ -1,0 +1,145 @@
+package host
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	adDaily = 24 * time.Hour
+	adSpare = 7 * 24 * time.Hour // an advertisement with less left is renewed
+)
+
+// ensureAd publishes this host's sealing key when the relay does not have it,
+// when it ends soon, and once a day. The rotation chain and the sender list go
+// with it, because info does not show whether the relay still has them.
+func (h *Host) ensureAd(ctx context.Context, s *session, you *relayclient.You) error {
+	r, err := h.readRelay(ctx, s.url)
+	if err != nil {
+		return err
+	}
+	k := h.keyring()
+	enc := k.enc.Public()
+	now := h.now()
+	want := h.enrolmentFor(s) + " " + enc.String()
+	there := !s.enrolled && you != nil && you.Ad != nil && you.Ad.EncPub == enc.String() && you.Ad.Exp.Sub(now) > adSpare &&
+		(you.Ad.V1 == "" || you.Ad.V1 == enc.String()) // an older sender would seal for another key; none is harmless
+	age := now.UnixMilli() - r.adAt
+	if there && r.adFor == want && -wire.MaxAhead.Milliseconds() < age && age < adDaily.Milliseconds() {
+		return nil
+	}
+	drift := !there && r.adFor == want
+	if drift && !h.mayRepublish(now) {
+		return nil // it has just been put right: a relay that denies it again may wait
+	}
+	iat := now
+	if last := time.UnixMilli(r.adAt); last.After(now) && last.Before(now.Add(wire.MaxAhead)) {
+		iat = last.Add(time.Millisecond) // the clock went back a little: peers take only newer ones
+	}
+	caller := h.relayCaller()
+	ad, sig := wire.MakeEncAd(k.key, caller.Host, enc, iat, iat.Add(wire.EncAdLifetime))
+	if err := s.client.PublishEncAd(ctx, caller, ad, sig); err != nil {
+		return h.failed(err, s)
+	}
+	if err := h.publishRotations(ctx, s); err != nil {
+		return err
+	}
+	// For older senders; a relay that does not take it still has the record.
+	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
+		h.log.Info("the relay did not take the v1 sealing key", "relay", s.url, "err", err)
+	}
+	return h.db.write(ctx, func(t *tx) error {
+		if drift {
+			if err := audit(t, "relay.enc_ad_missing", s.url); err != nil {
+				return err
+			}
+		}
+		_, err := t.exec("UPDATE relays SET ad_at = ?, ad_for = ?, senders_for = '' WHERE url = ?", iat.UnixMilli(), want, s.url)
+		return err
+	})
+}
+
+// mayRepublish allows one republication a minute to a relay that says it has no
+// sealing key of ours.
+func (h *Host) mayRepublish(now time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if since := now.Sub(h.republished); 0 <= since && since < time.Minute {
+		return false
+	}
+	h.republished = now
+	return true
+}
+
+// sendersAhead is how far ahead of the clock a sender list may be dated: relays
+// refuse more than wire.MaxAhead.
+const sendersAhead = 4 * time.Minute
+
+// ensureSenders publishes whom this host takes mail from: its peers. A host
+// that never had one publishes nothing.
+func (h *Host) ensureSenders(ctx context.Context, s *session) error {
+	r, err := h.readRelay(ctx, s.url)
+	if err != nil {
+		return err
+	}
+	var keys []wire.PublicKey
+	err = h.db.read(ctx, func(t *tx) error {
+		peers, err := allPeers(t)
+		for _, p := range peers {
+			keys = append(keys, p.key)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(keys, func(a, b wire.PublicKey) int { return strings.Compare(a.String(), b.String()) })
+	sum := sha256.New()
+	for _, k := range keys {
+		sum.Write(k[:])
+	}
+	want := h.enrolmentFor(s) + " " + hex.EncodeToString(sum.Sum(nil))
+	if r.sendersFor == want || len(keys) == 0 && r.sendersIAT == 0 {
+		return nil
+	}
+	if len(keys) > wire.MaxSenders {
+		h.log.Warn("too many peers for a sender list: the relay takes mail for this host from everyone enrolled", "peers", len(keys))
+		return nil
+	}
+	// Past the last one, also when the clock was set back, but never so far ahead
+	// that a relay which lies about what it holds makes honest ones refuse it.
+	now := h.now().UnixMilli()
+	iat := min(max(now, r.sendersIAT+1), now+sendersAhead.Milliseconds())
+	list, sig := wire.MakeSenderList(h.keyring().key, keys, time.UnixMilli(iat))
+	err = s.client.PublishSenders(ctx, h.relayCaller(), list, sig)
+	var status *relayclient.StatusError
+	if errors.As(err, &status) && (status.Status == http.StatusConflict || status.Status == http.StatusBadRequest) {
+		// A list of ours is newer than our clock or our memory: go past it. One
+		// that is too new for the relay's clock starts over. Mail does not wait.
+		next := iat + 10_000
+		if status.Status == http.StatusBadRequest {
+			next = 1
+		}
+		h.log.Warn("the relay did not take the sender list", "relay", s.url, "err", err)
+		return h.db.write(ctx, func(t *tx) error {
+			_, err := t.exec("UPDATE relays SET senders_iat = ? WHERE url = ?", next, s.url)
+			return err
+		})
+	}
+	if err != nil {
+		return h.failed(err, s)
+	}
+	return h.db.write(ctx, func(t *tx) error {
+		_, err := t.exec("UPDATE relays SET senders_for = ?, senders_iat = ? WHERE url = ?", want, iat, s.url)
+		return err
+	})
+}
