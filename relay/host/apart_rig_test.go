@@ -96,3 +96,22 @@ func (r *testRelay) snapshot() (restore func()) {
 		r.start()
 	}
 }
+
+// outage runs a host for a while without the relay.
+func outage(h *testHost) {
+	h.w.relay.intercept(requestLost)
+	rounds(h)
+	h.w.relay.intercept(nil)
+}
+
+// hideFeatures makes the relay's info look like that of version 0.6.0.
+func (w *world) hideFeatures() *liar {
+	l := w.lies()
+	l.says(nil, lieOn(callInfo, func(c *passing) {
+		c.change(func(m map[string]any) {
+			delete(m, "features")
+			delete(m["limits"].(map[string]any), "rotations_per_day")
+		})
+	}))
+	return l
+}

@@ -90,3 +90,15 @@ func retryNow(t *tx, where, arg string) error {
 	}
 	return nil
 }
+
+// peerIsBack ends the backoff of what the relay refused because of a peer, now
+// that it has accepted an item for that peer.
+func peerIsBack(t *tx, folds map[string]bool) error {
+	for fold := range folds {
+		err := retryNow(t, "fault IN ('target', 'sender') AND fold = ?2", fold)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -27,16 +27,11 @@ func TestDeadlineWaitsForTheRelaysQueue(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := apart(w)
 	msg := alpha.sendByRelay(beta, "hello")
-	offline := func() {
-		w.relay.intercept(requestLost)
-		rounds(alpha)
-		w.relay.intercept(nil)
-	}
-	offline()
+	outage(alpha)
 	w.pass(13 * 24 * time.Hour)
 	rounds(beta)
 	w.pass(10 * 24 * time.Hour)
-	offline()
+	outage(alpha)
 	must(alpha.Host.tick(t.Context(), true)) // the long poll has not run yet
 	rounds(alpha)
 	confirmedOnce(alpha, beta, msg)

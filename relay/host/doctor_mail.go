@@ -187,7 +187,8 @@ func (e *examiner) checkRotations(t *tx) error {
 	if url := relayURL(e.o, e.config); url != "" {
 		var n int64
 		var refused string
-		_, err := t.get("SELECT count(*), coalesce(max(refused), '') FROM rotations WHERE relay <> ?", []any{url}, &n, &refused)
+		_, err := t.get("SELECT count(*), coalesce(max(refused), '') FROM rotations WHERE relay <> ?1 AND NOT EXISTS (SELECT 1 FROM relays WHERE url = ?1 AND state = ?2)",
+			[]any{url, relayRotationLimit}, &n, &refused)
 		switch {
 		case err != nil:
 			return err

@@ -178,7 +178,7 @@ func (e *examiner) outOfUse(r *relayRow) {
 	case relayBadAnswer:
 		e.warn("relay", text, "look whether the URL is a relay's: agentmbx relay set URL; if it is, tell its operator")
 	case relayRotationLimit:
-		e.fail("relay", text, "wait up to 24 hours, or ask the relay's operator to raise MBX_RELAY_ROTATIONS_PER_DAY")
+		e.fail("relay", text, "wait up to 24 hours, or ask the relay's operator to raise MBX_RELAY_LIMIT_ROTATIONS_PER_DAY")
 	case relayOver:
 		e.info("relay", text, e.nextPass())
 	default:

@@ -13,12 +13,12 @@ import (
 const outageGrace = 10 * time.Minute
 
 var faultFixes = map[fault]string{
-	faultSession:   "check this host's network and the relay line above; if the relay has moved, run agentmbx relay set URL",
+	faultSession:   "apply the fix under the relay line above",
 	faultPush:      "ask the relay's operator to check agentmbx relay status, and the logs and limits of any proxy in front of it",
 	faultProxySize: "ask the relay's operator to raise the proxy's request size limit to 8 MiB (nginx: client_max_body_size 8m)",
-	faultItemSize:  "ask the relay's operator to raise MBX_RELAY_MAX_ITEM_BYTES, or bring both hosts onto one LAN",
+	faultItemSize:  "ask the relay's operator to raise MBX_RELAY_LIMIT_MAX_ITEM_BYTES, or bring both hosts onto one LAN",
 	faultQuota:     "start the peer's daemon so that it fetches its mail, or ask the relay's operator to raise the quota",
-	faultRate:      "wait a minute; if it continues, ask the relay's operator to raise MBX_RELAY_PUSHES_PER_MINUTE",
+	faultRate:      "wait a minute; if it continues, ask the relay's operator to raise MBX_RELAY_LIMIT_PUSHES_PER_MINUTE",
 	faultTarget:    "run agentmbx doctor on the peer: it must be enrolled at this relay; after its rotate-key, an older relay requires one LAN contact",
 	faultSender:    "run agentmbx doctor and agentmbx peers on the peer: it must be paired with this host's current key",
 	faultMessage:   "send the message again; if that fails too, pair the hosts again",
@@ -32,7 +32,7 @@ func (e *examiner) checkStuck(t *tx) error {
 		return err
 	}
 	return errors.Join(e.checkFaults(t, mailQueue, "message"), e.checkFaults(t, receiptQueue, "receipt"),
-		e.checkReceiving(t), e.checkFetched(t), e.checkUndelivered(t))
+		e.checkReceiving(t), e.checkFetched(t), e.checkUnknownKeys(t), e.checkUndelivered(t))
 }
 
 func (e *examiner) checkFaults(t *tx, q queue, noun string) error {
@@ -78,6 +78,31 @@ func (e *examiner) checkFetched(t *tx) error {
 	if n := int64(len(hosts)); n > 0 {
 		e.fail("sending", fmt.Sprintf("%s for %s left the relay repeatedly without being confirmed", plural(n, "message"), few(slices.Compact(hosts))),
 			"run agentmbx doctor and agentmbx relay quarantine on the peer; an older version learns a rotated key only over the LAN")
+	}
+	return err
+}
+
+// checkUnknownKeys reports mail, in either direction, that waits for a rotation
+// which the relay does not pass on.
+func (e *examiner) checkUnknownKeys(t *tx) error {
+	const fix = "run both daemons on one LAN once, or upgrade the relay and both hosts"
+	from, err := column[string](t, `SELECT DISTINCT p.name FROM quarantine q JOIN peers p ON p.fold = q.claims
+		WHERE q.kind = 'envelope' AND q.reason = ? AND q.retried_at = 0 AND q.at <= ? ORDER BY 1`, badSignature, t.now-sessionLife.Milliseconds())
+	if err != nil {
+		return err
+	}
+	if len(from) > 0 {
+		e.fail("receiving", "mail from "+few(from)+" is in quarantine because it is signed by an unknown key",
+			"if the peer ran rotate-key, "+fix+"; otherwise run agentmbx relay quarantine discard ID")
+	}
+	l, err := loadLink(t, relayURL(e.o, e.config))
+	if err != nil || !l.older() {
+		return err
+	}
+	to, err := column[string](t, `SELECT DISTINCT s.fold FROM relay_sent s JOIN wires w USING (msg, fold) JOIN rotation_peers USING (fold) JOIN rotations r USING (new_key)
+		WHERE s.state IN ('relay-accepted', 'repush') AND w.sealed_at >= r.at ORDER BY 1`)
+	if len(to) > 0 {
+		e.fail("sending", few(to)+" cannot verify this host's mail: the relay is too old to pass on the new key", fix)
 	}
 	return err
 }

@@ -1,6 +1,10 @@
 package host
 
 import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,7 +16,7 @@ func TestDoctorFailsWhileMailIsStuck(t *testing.T) {
 		cause, fix string
 		start      func(w *world, alpha, beta *testHost)
 	}{
-		{"unreachable", "network", func(w *world, _, _ *testHost) { w.relay.intercept(requestLost) }},
+		{"unreachable", "relay line", func(w *world, _, _ *testHost) { w.relay.intercept(requestLost) }},
 		{"STORE_FULL", "relay status", func(w *world, _, _ *testHost) {
 			w.relay.on("POST", "/v2/relay/items", refusing(503, `{"error":"full","code":"STORE_FULL"}`))
 		}},
@@ -57,10 +61,13 @@ func TestPeerThatNeverEnrolledMayBeOffline(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
-	alpha.send(beta, "hello")
-	rounds(alpha)
+	msg := alpha.send(beta, "hello")
+	alpha.awake(12*time.Hour + time.Second)
 	alpha.wantHealthy()
 	hasCheck(t, alpha.doctor(), LevelWarn, "sending", "enrolled")
+	beta.send(alpha, "here now") // ends the hour of backoff
+	rounds(beta, alpha)
+	confirmedOnce(alpha, beta, msg)
 }
 
 func TestBackoffEndsWithTheOutage(t *testing.T) {
@@ -73,4 +80,15 @@ func TestBackoffEndsWithTheOutage(t *testing.T) {
 	rounds(alpha, beta)
 	confirmedOnce(alpha, beta, msg)
 	alpha.wantHealthy()
+}
+
+func TestDoctorNamesOnlyDocumentedSettings(t *testing.T) {
+	docs := string(must(os.ReadFile("../../docs/settings.md"))) + string(must(os.ReadFile("../../docs/hosts.md")))
+	for _, file := range must(filepath.Glob("doctor*.go")) {
+		for _, name := range regexp.MustCompile(`MBX_[A-Z_]+`).FindAll(must(os.ReadFile(file)), -1) {
+			if !strings.Contains(docs, "`"+string(name)+"`") {
+				t.Errorf("%s names %s; want a documented setting", file, name)
+			}
+		}
+	}
 }

@@ -19,8 +19,10 @@ const (
 
 // row is a row of the outbox: one message for one host.
 type row struct {
-	msg, fold string
-	repush    bool // a relay has held it; its deadline is in relay_sent
+	msg, fold  string
+	repush     bool  // a relay has held it; its deadline is in relay_sent
+	pushFailed bool  // the last attempt ended with faultPush
+	size       int64 // of the message before sealing
 	attempt
 }
 
@@ -28,7 +30,7 @@ type row struct {
 func due(t *tx) (rows []row, more bool, err error) {
 	more, err = mailQueue.due(t, func(fold string, scan func(...any) error) error {
 		r := row{fold: fold}
-		err := scan(&r.msg, &r.repush, &r.attempts, &r.lastHour)
+		err := scan(&r.msg, &r.repush, &r.pushFailed, &r.size, &r.attempts, &r.lastHour)
 		rows = append(rows, r)
 		return err
 	})

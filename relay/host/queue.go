@@ -22,7 +22,7 @@ var (
 )
 
 var (
-	mailQueue    = newQueue("outbox", "msg, state = 'repush'", "state = 'queued'")
+	mailQueue    = newQueue("outbox", "msg, state = 'repush', fault = 'push', (SELECT length(envelope) FROM messages WHERE id = msg)", "state = 'queued'")
 	receiptQueue = newQueue("receipts_out", "msg, recipient, seq, wire, relay", "true")
 	queues       = []queue{mailQueue, receiptQueue}
 )

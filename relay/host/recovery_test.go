@@ -128,7 +128,7 @@ func TestE5_LocalRules(t *testing.T) {
 	if most := w.clock().Add(14*day + 24*time.Hour + time.Minute).UnixMilli(); deadline > most {
 		t.Errorf("(c) deadline: got %d; want at most %d", deadline, most)
 	}
-	w.now.Store(deadline - 1)
+	alpha.awake(time.Duration(deadline-1-w.now.Load()) * time.Millisecond)
 	r = alpha.tick()
 	same(t, "(c) before: unconfirmed", r.Unconfirmed, 0)
 	same(t, "(c) before: outbox", alpha.outbox(), 1)

@@ -28,6 +28,7 @@ func (h *Host) pushBatch(ctx context.Context, s *session, batch []parcel, report
 	newEpoch := ""
 	err = h.db.write(ctx, func(t *tx) error {
 		done, newEpoch = RelayReport{}, ""
+		reached := map[string]bool{}
 		for i, p := range batch {
 			r := relayclient.PushResult{}
 			if i < len(results) {
@@ -40,8 +41,11 @@ func (h *Host) pushBatch(ctx context.Context, s *session, batch []parcel, report
 			if epoch != "" && epoch != s.epoch {
 				newEpoch = epoch
 			}
+			if epoch != "" {
+				reached[p.peer.fold] = true
+			}
 		}
-		return nil
+		return peerIsBack(t, reached)
 	})
 	if err != nil {
 		return nil, err

@@ -52,6 +52,10 @@ func (l *link) setLimits(info relayclient.Info) {
 	l.maxItemBytes, l.rotationsPerDay = info.Limits.MaxItemBytes, info.Served["rotations_per_day"]
 }
 
+// older reports whether the relay is known to predate 0.7.0, which added rotation
+// lookups, the rotation limit and max_bytes together.
+func (l link) older() bool { return l.maxItemBytes > 0 && l.rotationsPerDay == 0 }
+
 const linkColumns = "max_item_bytes, rotations_per_day, push_bytes, push_at, pull_bytes, pull_at, enrolled, behind_since, behind_at, behind_steps, failures, pull_error"
 
 func (l *link) columns() []any {

@@ -85,7 +85,7 @@ func (h *Host) blame(ctx context.Context, rows []row, receipts []owed, kind faul
 	}
 	parcels, err := h.pickParcels(ctx, rows, receipts)
 	for _, p := range parcels {
-		if p.relayError == "" {
+		if p.relayError == "" && !p.untried {
 			p.fail(kind, reason)
 		}
 	}

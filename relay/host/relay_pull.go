@@ -56,6 +56,7 @@ func (h *Host) receive(ctx context.Context, s *session, wait time.Duration, repo
 func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, report *RelayReport) (more bool, err error) {
 	started := h.now()
 	rewound := false
+	var page relayclient.Page
 	for range maxPages {
 		if h.now().Sub(started) > wait+maxPass {
 			return true, nil
@@ -80,7 +81,7 @@ func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, re
 		if err := h.roomInQuarantine(ctx); err != nil {
 			return false, err
 		}
-		page, err := h.pullPage(ctx, s, r.position, wait)
+		page, err = h.pullPage(ctx, s, r.position, wait, page.Items)
 		if err != nil {
 			return false, cmp.Or(h.pullFailed(ctx, s, err), errRestarted)
 		}
@@ -123,14 +124,21 @@ func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, re
 // pullPage requests one page. While that fails and the relay still responds, it
 // asks again without the long poll, which some proxies cut, and then for ever
 // smaller pages, down to one item.
-func (h *Host) pullPage(ctx context.Context, s *session, after int64, wait time.Duration) (relayclient.Page, error) {
+func (h *Host) pullPage(ctx context.Context, s *session, after int64, wait time.Duration, previous []relayclient.PulledItem) (relayclient.Page, error) {
 	l, err := h.readLink(ctx, s.url)
 	if err != nil {
 		return relayclient.Page{}, err
 	}
 	q := relayclient.PageQuery{After: after, Limit: s.limits.MaxPull, MaxBytes: l.pull.current(h.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
+	if l.older() { // it ignores MaxBytes: start small, then go by the previous page
+		largest := 1
+		for _, it := range previous {
+			largest = max(largest, len(it.Wire))
+		}
+		q.Limit = min(q.Limit, max(2, 4*len(previous)), max(1, int(q.MaxBytes)/largest))
+	}
 	for first := q.MaxBytes; ; {
-		if q.MaxBytes < maxPageBytes { // older relays ignore MaxBytes
+		if q.MaxBytes < maxPageBytes {
 			q.Limit = min(q.Limit, int(q.MaxBytes/smallRequest))
 		}
 		page, err := s.client.PullPage(ctx, h.relayCaller(), q)

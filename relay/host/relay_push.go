@@ -1,11 +1,11 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"slices"
 	"time"
@@ -41,9 +41,6 @@ type pusher struct {
 	ads    map[string]adAnswer // each peer is looked up once
 	until  time.Time
 	limit  int64 // bytes in one request
-
-	tooLarge      int64 // size of the smallest item that did not get through alone
-	tooLargeCause attempt
 }
 
 // push sends the relay its share of this tick's messages and receipts. A batch
@@ -59,7 +56,7 @@ func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed
 		return err
 	}
 	p := &pusher{Host: h, s: s, report: report, ads: map[string]adAnswer{}, until: h.now().Add(maxPass),
-		limit: l.push.current(h.now(), maxPushBytes), tooLarge: math.MaxInt64}
+		limit: l.push.current(h.now(), maxPushBytes)}
 	takeTurns(parcels)
 	var failures []error
 	for len(parcels) > 0 && h.now().Before(p.until) && len(failures) < maxItemFailures {
@@ -83,11 +80,16 @@ func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed
 			return h.pushFailed(cause, s)
 		case len(batch) > 1:
 			parcels, p.limit = append(batch, rest...), size/2
+			if !h.now().Before(p.until) { // it hung: count that as an attempt
+				for _, item := range batch {
+					item.fail(faultPush, cause.Error())
+				}
+			}
 			if err := h.updateLink(ctx, s.url, func(l *link) { l.push = sizeLimit{p.limit, h.now().UnixMilli()} }); err != nil {
 				return err
 			}
 		default:
-			p.failedAlone(batch[0], cause)
+			p.failedAlone(batch[0], rest, cause)
 			failures = append(failures, cause)
 		}
 	}
@@ -109,7 +111,7 @@ func (h *Host) pushFailed(cause error, s *session) error {
 
 // failedAlone records an item that failed in a request of its own. If its size is
 // the likely cause, larger items are not tried in this pass.
-func (h *pusher) failedAlone(p parcel, cause error) {
+func (h *pusher) failedAlone(p parcel, rest []parcel, cause error) {
 	h.report.Failed++
 	p.fail(faultPush, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", p.size(), cause))
 	switch statusOf(cause) {
@@ -117,14 +119,18 @@ func (h *pusher) failedAlone(p parcel, cause error) {
 		p.fail(faultProxySize, fmt.Sprintf("a proxy in front of the relay refuses requests of %d bytes as too large (HTTP 413)", p.size()))
 		fallthrough
 	case 0:
-		h.tooLarge, h.tooLargeCause = p.size(), *p.attempt
+		for _, other := range rest {
+			if p.mail != nil && other.mail != nil && other.mail.size >= p.mail.size {
+				other.fail(p.fault, p.relayError)
+			}
+		}
 	}
 }
 
 // leaveDue keeps the parcels that a pass did not get to from counting as failed.
 func (h *Host) leaveDue(parcels []parcel) {
 	for _, p := range parcels {
-		p.untried = h.lanIsOff() || p.peer.lanDown()
+		p.untried = p.relayError == "" && (h.lanIsOff() || p.peer.lanDown())
 	}
 }
 
@@ -176,16 +182,21 @@ func (h *Host) pickParcels(ctx context.Context, rows []row, receipts []owed) (pa
 }
 
 // takeTurns orders parcels so that no backlog delays the rest on a slow link:
-// receipts first, then one message for each peer in turn.
+// receipts first, then one message for each peer in turn. Large messages that
+// have failed before go last, smallest first, since each may hang for minutes.
 func takeTurns(parcels []parcel) {
-	turn, next := map[*row]int{}, map[*peer]int{}
+	turn, next := map[*row]int64{}, map[*peer]int64{}
 	for _, p := range parcels {
-		if p.mail != nil {
+		switch {
+		case p.mail == nil:
+		case p.mail.pushFailed && p.mail.size > smallRequest:
+			turn[p.mail] = maxDue + p.mail.size
+		default:
 			next[p.peer]++
 			turn[p.mail] = next[p.peer]
 		}
 	}
-	slices.SortStableFunc(parcels, func(a, b parcel) int { return turn[a.mail] - turn[b.mail] })
+	slices.SortStableFunc(parcels, func(a, b parcel) int { return cmp.Compare(turn[a.mail], turn[b.mail]) })
 }
 
 // pack takes the next batch from parcels, and stores newly sealed bytes before
@@ -196,7 +207,7 @@ func (h *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, si
 	former := map[*row][]byte{}
 	for rest = parcels; len(rest) > 0 && len(batch) < h.s.limits.MaxBatch && h.now().Before(h.until); rest = rest[1:] {
 		p := rest[0]
-		if p.mail != nil {
+		if p.mail != nil && p.relayError == "" {
 			old, err := h.wireFor(ctx, h.s, &p, h.ads)
 			if err != nil {
 				return nil, 0, nil, err
@@ -211,8 +222,6 @@ func (h *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, si
 		case p.relayError != "":
 		case int64(n) > h.s.limits.MaxItemBytes:
 			p.fail(faultItemSize, overLimit(n, h.s.limits.MaxItemBytes))
-		case p.size() >= h.tooLarge:
-			p.fail(h.tooLargeCause.fault, h.tooLargeCause.relayError)
 		}
 		if p.relayError != "" {
 			h.report.Failed++

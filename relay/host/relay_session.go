@@ -103,7 +103,7 @@ func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
 		return nil, err
 	}
 	if !worked(r.state) && r.state != "" {
-		if err := h.db.write(ctx, func(t *tx) error { return retryNow(t, "fault = ?2", string(faultSession)) }); err != nil {
+		if err := h.db.write(ctx, func(t *tx) error { return afterOutage(t, url) }); err != nil {
 			return nil, err
 		}
 	}

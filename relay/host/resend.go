@@ -77,6 +77,25 @@ func resendEarlier(t *tx, msg, fold string) error {
 	return err
 }
 
+// unnoticedRestore is the age up to which a relay that starts on an older copy of
+// its store cannot tell, and keeps its epoch.
+const unnoticedRestore = 10 * time.Minute
+
+// afterOutage retries what waited for the relay. The outage may have been a
+// restore, so what the relay accepted just before it is sent again, too.
+func afterOutage(t *tx, url string) error {
+	if err := retryNow(t, "fault = ?2", string(faultSession)); err != nil {
+		return err
+	}
+	l, err := loadLink(t, url)
+	if err != nil || l.failures == 0 || l.failures == repeated && l.pullError != "" { // only pushes or only pulls fail
+		return err
+	}
+	from, to := l.behindSince+(firstResend-unnoticedRestore).Milliseconds(), l.behindSince+firstResend.Milliseconds()
+	_, err = t.exec("UPDATE relay_sent SET resend_after = 0 WHERE state = 'relay-accepted' AND resends = 0 AND state_at + resend_after BETWEEN ? AND ?", from, to)
+	return errors.Join(err, requeueReceipts(t, "resend_at BETWEEN ?2 AND ?3", from, to))
+}
+
 // followRelay notices that the relay was changed or unset, and queues again what
 // the previous one accepted.
 func (h *Host) followRelay(ctx context.Context) error {

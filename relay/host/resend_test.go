@@ -12,6 +12,7 @@ func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 		"an hour passes":                      func(w *world, _, _ *testHost) { w.pass(firstResend) },
 		"later mail is confirmed":             func(_ *world, alpha, beta *testHost) { alpha.send(beta, "later") },
 		"the sender sleeps past the deadline": func(w *world, _, _ *testHost) { w.pass(16 * 24 * time.Hour) },
+		"an outage ends":                      func(w *world, alpha, _ *testHost) { outage(alpha) },
 		"the relay moves": func(w *world, alpha, beta *testHost) {
 			moved := httptest.NewServer(w.relay.handler)
 			w.t.Cleanup(moved.Close)
@@ -50,9 +51,10 @@ func TestOfflinePeerIsHealthyAndCostsFewResends(t *testing.T) {
 }
 
 func TestReceiptsLostAtTheRelayAreSentAgain(t *testing.T) {
-	for name, sign := range map[string]func(w *world){
-		"a new epoch":    func(w *world) { w.relay.newEpoch() },
-		"an hour passes": func(w *world) { w.pass(firstResend) },
+	for name, sign := range map[string]func(w *world, beta *testHost){
+		"an outage ends": func(_ *world, beta *testHost) { outage(beta) },
+		"a new epoch":    func(w *world, _ *testHost) { w.relay.newEpoch() },
+		"an hour passes": func(w *world, _ *testHost) { w.pass(firstResend) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -64,7 +66,7 @@ func TestReceiptsLostAtTheRelayAreSentAgain(t *testing.T) {
 			beta.tick()
 			same(t, "pruned", must(beta.Prune(t.Context(), 0)).Removed, 1)
 			restore()
-			sign(w)
+			sign(w, beta)
 			rounds(alpha, beta)
 			same(t, "did", alpha.confirmation(msg, "reviewer@beta").Did, "merged")
 		})

@@ -23,7 +23,7 @@ type Rotated struct {
 	Resumed     bool   `json:"resumed"` // a rotation that was begun before is complete now
 	Peers       int    `json:"peers"`   // that have yet to learn the new key
 
-	// Warning is set when the host has reached the relay's daily limit of rotations.
+	// Warning is set when the relay may not pass the new key on at once.
 	Warning string `json:"warning,omitempty"`
 }
 
@@ -63,6 +63,9 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 
 func rotationWarning(t *tx, url string) (string, error) {
 	l, err := loadLink(t, url)
+	if l.older() {
+		return "the relay is too old to pass on the new key: mail with each peer waits until you share a LAN once or the relay is upgraded", err
+	}
 	if err != nil || l.rotationsPerDay <= 0 {
 		return "", err
 	}

@@ -121,7 +121,7 @@ func TestRotationLimitIsReportedAndPasses(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	rounds(alpha, beta)
 	hasPart(t, "cause", alpha.firstRoute(msg).Error, "ROTATION_LIMIT")
-	hasCheck(t, alpha.doctor(), LevelFail, "relay", "MBX_RELAY_ROTATIONS_PER_DAY")
+	hasCheck(t, alpha.doctor(), LevelFail, "relay", "MBX_RELAY_LIMIT_ROTATIONS_PER_DAY")
 	w.pass(24 * time.Hour)
 	rounds(alpha, beta)
 	confirmedOnce(alpha, beta, msg)
@@ -145,4 +145,20 @@ func TestRelayCopiedBackFromBeforeARotation(t *testing.T) {
 			same(t, "the old key is live", w.relay.live(old), false)
 		})
 	}
+}
+
+func TestRotationAtAnOlderRelayIsReported(t *testing.T) {
+	w := newWorld(t)
+	older := w.hideFeatures()
+	alpha, beta := apart(w)
+	hasPart(t, "warning", must(alpha.RotateKey(t.Context())).Warning, "too old")
+	msg := alpha.send(beta, "hello")
+	rounds(alpha, beta)
+	hasCheck(t, alpha.doctor(), LevelFail, "sending", "one LAN")
+	hasCheck(t, beta.doctor(), LevelFail, "receiving", "one LAN")
+	older.honest()
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, msg)
+	alpha.wantHealthy()
+	beta.wantHealthy()
 }

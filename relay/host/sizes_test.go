@@ -142,7 +142,7 @@ func TestSendWarnsAboutTheRelaysSizeLimit(t *testing.T) {
 		same(t, "warned", warning, beta.arrived(msg) == 0)
 	}
 	same(t, "some arrived", beta.inbox() > 1, true)
-	hasCheck(t, alpha.doctor(), LevelFail, "sending", "limit of 20000 bytes", "MBX_RELAY_MAX_ITEM_BYTES")
+	hasCheck(t, alpha.doctor(), LevelFail, "sending", "limit of 20000 bytes", "MBX_RELAY_LIMIT_MAX_ITEM_BYTES")
 }
 
 func TestFailingPushDoesNotStopReceiving(t *testing.T) {
@@ -152,4 +152,36 @@ func TestFailingPushDoesNotStopReceiving(t *testing.T) {
 	alpha.send(beta, "for beta")
 	w.relay.on("POST", itemsPath, requestLost)
 	same(t, "received", alpha.tick().Relay.Received, 1)
+}
+
+func TestSmallMailPassesUploadsThatHang(t *testing.T) {
+	w := newWorld(t)
+	alpha, _ := apart(w)
+	w.relay.intercept(capRequests(100_000, func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		w.pass(2 * time.Minute)
+		hangUp(out)
+	}))
+	for range 3 {
+		alpha.sendBytes(150_000, "reviewer@beta")
+	}
+	small := alpha.sendBytes(3, "reviewer@beta").ID
+	alpha.tick()
+	alpha.tick()
+	same(t, "state", alpha.routed(small), "relay-accepted")
+	w.pass(time.Minute)
+	alpha.tick()
+	hasCheck(t, alpha.doctor(), LevelFail, "sending", "3 messages")
+}
+
+func TestPagesFromAnOlderRelayStartSmall(t *testing.T) {
+	w := newWorld(t)
+	older := w.hideFeatures()
+	alpha, beta := apart(w)
+	for range 12 {
+		alpha.send(beta, "hello")
+	}
+	alpha.tick()
+	before := older.count(callPull)
+	same(t, "received", beta.tick().Relay.Received, 12)
+	same(t, "pages of 2, 8 and 2", older.count(callPull)-before, 3)
 }

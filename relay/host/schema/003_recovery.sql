@@ -76,3 +76,5 @@ CREATE TABLE links (
 
 DROP INDEX quarantine_place;
 CREATE INDEX quarantine_item ON quarantine (item_id, sender);
+CREATE INDEX outbox_refused ON outbox (fold, next_at) WHERE fault IN ('target', 'sender');
+CREATE INDEX receipts_out_refused ON receipts_out (fold, next_at) WHERE fault IN ('target', 'sender');
