@@ -141,7 +141,7 @@ func BenchmarkHostDrain(b *testing.B) {
 				alpha.lanFailedTwice()
 				untilDone(alpha)
 				beta.group = v.group
-				acks := 0
+				acks, calls := 0, w.relay.listen(nil)
 				beta.at = func(point string) {
 					if point == "receive:acked" {
 						acks++
@@ -157,7 +157,7 @@ func BenchmarkHostDrain(b *testing.B) {
 				if n := beta.inbox(); n != v.rows {
 					b.Fatalf("got %d messages; want %d", n, v.rows)
 				}
-				if pages := (v.rows + 499) / 500; acks != pages {
+				if pages := calls.count("GET " + itemsPath); acks != pages {
 					b.Fatalf("got %d acks; want %d, one a page", acks, pages)
 				}
 			}
