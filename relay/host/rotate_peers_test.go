@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -161,4 +162,25 @@ func TestRotationAtAnOlderRelayIsReported(t *testing.T) {
 	confirmedOnce(alpha, beta, msg)
 	alpha.wantHealthy()
 	beta.wantHealthy()
+}
+
+func TestRotationsWhileTheRelayRanEmpty(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	file, first := filepath.Join(t.TempDir(), "backup.db"), beta.Key()
+	w.relay.backup(file)
+	w.relay.wipe()
+	must(beta.RotateKey(t.Context()))
+	for range 2 { // two rotations are only published, and the third is recorded
+		must(beta.RotateKey(t.Context()))
+		beta.tick()
+	}
+	w.relay.stop()
+	w.relay.restoreFile(file)
+	w.relay.start()
+	same(t, "the first key is live", w.relay.live(first), false)
+	there, back := alpha.send(beta, "there"), beta.send(alpha, "back")
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, there)
+	confirmedOnce(beta, alpha, back)
 }

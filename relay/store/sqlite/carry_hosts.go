@@ -60,6 +60,11 @@ func (c *carry) rotations() error {
 	}, "SELECT "+rotationColumns+" FROM rotations ORDER BY at, old_pubkey"); err != nil {
 		return err
 	}
+	published, err := c.publishedFromLiveKeys()
+	if err != nil {
+		return err
+	}
+	todo = append(todo, published...)
 	leading := map[wire.PublicKey]int{} // how many of them still lead to a key
 	for _, r := range todo {
 		leading[r.New]++
@@ -133,13 +138,6 @@ func (c *carry) followUnenrolled(r store.Rotation, was store.Enrolment) error {
 		return err
 	}
 	return c.t.recordRotation(r)
-}
-
-// publishedRotations merges the links that hosts published after the backup.
-func (c *carry) publishedRotations() error {
-	return c.from.c.query(func(r row) error {
-		return c.t.PublishRotations(r.key(5), []store.Rotation{rotationRow(r)})
-	}, "SELECT "+rotationColumns+", publisher FROM published_rotations ORDER BY rowid")
 }
 
 // senderLists takes over what targets said since of who may push to them.
