@@ -184,3 +184,23 @@ func TestRotationsWhileTheRelayRanEmpty(t *testing.T) {
 	confirmedOnce(alpha, beta, there)
 	confirmedOnce(beta, alpha, back)
 }
+
+func TestRestoreMergesAChainWithAPublishedMiddle(t *testing.T) {
+	w := newWorld(t)
+	empty, enrolled := filepath.Join(t.TempDir(), "empty.db"), filepath.Join(t.TempDir(), "enrolled.db")
+	w.relay.backup(empty)
+	alpha, beta := apart(w)
+	w.relay.backup(enrolled)
+	for i, file := range []string{empty, enrolled} { // recorded; then published and recorded
+		for range i + 1 {
+			must(beta.RotateKey(t.Context()))
+			beta.tick()
+		}
+		w.relay.stop()
+		w.relay.restoreFile(file)
+		w.relay.start()
+	}
+	msg := alpha.send(beta, "hello")
+	rounds(alpha, beta)
+	confirmedOnce(alpha, beta, msg)
+}

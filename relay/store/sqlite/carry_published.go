@@ -14,15 +14,15 @@ func (c *carry) publishedRotations() error {
 	}, "SELECT "+rotationColumns+", publisher FROM published_rotations ORDER BY rowid")
 }
 
-// publishedFromLiveKeys returns the published links that lead on from keys which
-// are live in the backup and unknown to the replaced store, as when a relay ran
-// empty before its restore. They must be applied like recorded rotations: the host
+// publishedFromLiveKeys returns the published links in the chains of keys that are
+// live in the backup. The replaced store has such links if it did not know the host,
+// as when it started empty. They must be applied like recorded rotations: the host
 // cannot repeat a rotation once the merge has revoked the key it leads to.
 func (c *carry) publishedFromLiveKeys() (links []store.Rotation, err error) {
 	if c.schema < 7 {
 		return nil, nil
 	}
-	next := map[wire.PublicKey]store.Rotation{}
+	next, published := map[wire.PublicKey]store.Rotation{}, map[wire.PublicKey]bool{}
 	var live []wire.PublicKey
 	err = c.from.c.query(func(r row) error {
 		e, err := c.t.Enrolment(r.key(0))
@@ -33,26 +33,17 @@ func (c *carry) publishedFromLiveKeys() (links []store.Rotation, err error) {
 		default:
 			live = append(live, e.Key)
 		}
-		next[r.key(0)] = rotationRow(r)
+		next[r.key(0)], published[r.key(0)] = rotationRow(r), r.int(5) == 1
 		return nil
-	}, "SELECT "+rotationColumns+" FROM published_rotations WHERE old_pubkey NOT IN (SELECT host_pubkey FROM enrolments) ORDER BY rowid")
-	if err != nil {
-		return nil, err
-	}
-	seen := map[wire.PublicKey]bool{}
+	}, "SELECT "+rotationColumns+", 1 FROM published_rotations WHERE old_pubkey NOT IN (SELECT host_pubkey FROM enrolments)"+
+		" UNION ALL SELECT "+rotationColumns+", 0 FROM rotations")
 	for _, key := range live {
-		for !seen[key] {
-			seen[key] = true
-			link, ok := next[key]
-			if ok {
+		for link, ok := next[key]; ok; link, ok = next[link.New] {
+			delete(next, link.Old)
+			if published[link.Old] {
 				links = append(links, link)
-			} else if link, err = c.from.RecordedRotation(key); errors.Is(err, store.ErrNotFound) {
-				break
-			} else if err != nil {
-				return nil, err
 			}
-			key = link.New
 		}
 	}
-	return links, nil
+	return links, err
 }
