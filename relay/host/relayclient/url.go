@@ -34,7 +34,12 @@ func ParseURL(s string) (string, error) {
 	case !validPrefix(u) || !strings.HasSuffix(s, u.EscapedPath()):
 		return "", errURLPath
 	}
-	return u.Scheme + "://" + (&url.URL{Host: u.Host}).String()[len("//"):] + strings.TrimSuffix(u.EscapedPath(), "/"), nil
+	// net/url accepts IPv6 zones that it cannot parse again once it has escaped them.
+	origin := (&url.URL{Scheme: u.Scheme, Host: u.Host}).String()
+	if again, err := url.Parse(origin); err != nil || again.Host != u.Host {
+		return "", errURL
+	}
+	return origin + strings.TrimSuffix(u.EscapedPath(), "/"), nil
 }
 
 // validPrefix refuses paths that a proxy would normalize to a different one.

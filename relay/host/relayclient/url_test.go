@@ -1,6 +1,7 @@
 package relayclient_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -14,6 +15,7 @@ func TestParseURL(t *testing.T) {
 		{"HTTP://127.0.0.1:7374/", "http://127.0.0.1:7374", ""},
 		{"http://[::1]:7374", "http://[::1]:7374", ""},
 		{"http://[fe80::1%25en0]:80/", "http://[fe80::1%25en0]:80", ""},
+		{"http://[fe80::1%25Ethernet%202]", "http://[fe80::1%25Ethernet%202]", ""},
 		{"http://my_relay:1", "http://my_relay:1", ""},
 		{"", "", "want https"},
 		{"relay.example.com", "", "want https"},
@@ -30,6 +32,8 @@ func TestParseURL(t *testing.T) {
 		{"http://re lay", "", "want https"},
 		{"http://re\"lay", "", "want https"},
 		{"http://r\u00e9lay", "", "want https"},
+		{"http://[::%25\xf6]", "", "want https"},
+		{"http://[fe80::1%25\u00e9th0]", "", "want https"},
 		{"http://[::1", "", "want https"},
 		{" http://relay", "", "want https"},
 		{"http://relay\n", "", "want https"},
@@ -65,6 +69,27 @@ func TestParseURL(t *testing.T) {
 			t.Errorf("%q: got %q, %v, %v; want an error with %q", tc.in, got, err, errNew, tc.err)
 		case strings.Contains(err.Error(), "hunter2"):
 			t.Errorf("%q: the error repeats it: %v", tc.in, err)
+		}
+	}
+}
+
+// A host stores the result of ParseURL and parses it at every start. This
+// inserts every byte, raw and escaped, at every position.
+func TestParseURLAcceptsItsOwnResult(t *testing.T) {
+	for _, base := range []string{"http://[fe80::1%25en0]:80/a/b/", "https://relay.example/a"} {
+		for i := range len(base) + 1 {
+			for b := range 256 {
+				for _, insert := range []string{string([]byte{byte(b)}), fmt.Sprintf("%%%02x", b)} {
+					in := base[:i] + insert + base[i:]
+					first, err := relayclient.ParseURL(in)
+					if err != nil {
+						continue
+					}
+					if got, err := relayclient.ParseURL(first); got != first {
+						t.Errorf("%q parsed twice: got %q, %v; want %q", in, got, err, first)
+					}
+				}
+			}
 		}
 	}
 }
