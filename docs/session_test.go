@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -148,15 +149,23 @@ __ready() {
 trap '__code=$?; [ $__code -eq 0 ] || echo "at $__where: exit code $__code" >&2' EXIT
 `
 
+var portsTried atomic.Int32
+
+// freePorts returns ports that no other test of this process gets. They are below
+// the ephemeral range, so no connection takes one before a server binds it.
 func freePorts(t *testing.T, n int) (ports []string) {
 	t.Helper()
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
+	const first, count = 10000, 10000
+	for len(ports) < n {
+		tried := int(portsTried.Add(1))
+		if tried > count {
+			t.Fatal("no free port")
 		}
-		defer l.Close() // together, so that no two are one
-		ports = append(ports, strconv.Itoa(l.Addr().(*net.TCPAddr).Port))
+		port := strconv.Itoa(first + (os.Getpid()*101+tried)%count)
+		if l, err := net.Listen("tcp", "127.0.0.1:"+port); err == nil {
+			l.Close()
+			ports = append(ports, port)
+		}
 	}
 	return ports
 }
