@@ -86,8 +86,7 @@ func (e *examiner) checkFetched(t *tx) error {
 // which the relay does not pass on.
 func (e *examiner) checkUnknownKeys(t *tx) error {
 	const fix = "run both daemons on one LAN once, or upgrade the relay and both hosts"
-	from, err := column[string](t, `SELECT DISTINCT p.name FROM quarantine q JOIN peers p ON p.fold = q.claims
-		WHERE q.kind = 'envelope' AND q.reason = ? AND q.retried_at = 0 AND q.at <= ? ORDER BY 1`, badSignature, t.now-sessionLife.Milliseconds())
+	from, err := peersWithUnknownKeys(t)
 	if err != nil {
 		return err
 	}
@@ -105,6 +104,33 @@ func (e *examiner) checkUnknownKeys(t *tx) error {
 		e.fail("sending", few(to)+" cannot verify this host's mail: the relay is too old to pass on the new key", fix)
 	}
 	return err
+}
+
+// peersWithUnknownKeys returns the peers in whose name quarantined mail was pushed
+// by a key that a rotation lookup has had time to explain, and has not.
+func peersWithUnknownKeys(t *tx) (names []string, err error) {
+	peers, err := allPeers(t)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range peers {
+		senders, err := column[string](t, "SELECT DISTINCT sender FROM quarantine WHERE claims = ? AND kind = 'envelope' AND reason = ? AND at <= ?",
+			p.fold, badSignature, t.now-sessionLife.Milliseconds())
+		if err != nil {
+			return nil, err
+		}
+		keys, err := keysOf(t, p)
+		if err != nil {
+			return nil, err
+		}
+		for _, key := range keys {
+			senders = slices.DeleteFunc(senders, func(s string) bool { return s == key.String() })
+		}
+		if len(senders) > 0 {
+			names = append(names, p.name)
+		}
+	}
+	return names, nil
 }
 
 // checkUndelivered reports the failed mail that checkHeld does not cover.

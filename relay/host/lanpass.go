@@ -327,8 +327,8 @@ func (h *Host) reached(ctx context.Context, p *peer) error {
 	})
 }
 
-// noteLANFailure counts calls in a row that reached nobody, and lets another
-// address have its turn.
+// noteLANFailure counts calls in a row that reached nobody or timed out, and lets
+// another address have its turn.
 func noteLANFailure(t *tx, p *peer, cause error) error {
 	if errors.Is(cause, errLANOff) {
 		return nil
@@ -340,7 +340,7 @@ func noteLANFailure(t *tx, p *peer, cause error) error {
 		}
 	}
 	down := 0
-	if errors.Is(cause, lan.ErrUnreachable) {
+	if errors.Is(cause, lan.ErrUnreachable) || errors.Is(cause, context.DeadlineExceeded) {
 		down = 1
 	}
 	if _, err := t.exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.fold); err != nil {

@@ -22,7 +22,7 @@ type row struct {
 	msg, fold  string
 	repush     bool  // a relay has held it; its deadline is in relay_sent
 	pushFailed bool  // the last attempt ended with faultPush
-	size       int64 // of the message before sealing
+	size       int64 // of the sealed message, or of the stored one until it is sealed
 	attempt
 }
 

@@ -133,3 +133,15 @@ func TestQuarantineByHand(t *testing.T) {
 		t.Errorf("discard again: got %v; want ErrNotQuarantined", err)
 	}
 }
+
+func TestFailedRetryKeepsDoctorUnhealthy(t *testing.T) {
+	w := newWorld(t)
+	w.hideFeatures()
+	alpha, beta := apart(w)
+	must(alpha.RotateKey(t.Context()))
+	alpha.send(beta, "signed by the new key")
+	rounds(alpha, beta)
+	held := must(beta.Quarantine(t.Context(), 0, 10))
+	same(t, "retry", must(beta.RetryQuarantined(t.Context(), held[0].ID)), badSignature)
+	hasCheck(t, beta.doctor(), LevelFail, "receiving", "unknown key")
+}

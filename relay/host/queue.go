@@ -22,7 +22,9 @@ var (
 )
 
 var (
-	mailQueue    = newQueue("outbox", "msg, state = 'repush', fault = 'push', (SELECT length(envelope) FROM messages WHERE id = msg)", "state = 'queued'")
+	mailQueue = newQueue("outbox", `msg, state = 'repush', fault = 'push', coalesce(
+		(SELECT length(wire) FROM wires w WHERE w.msg = outbox.msg AND w.fold = outbox.fold),
+		(SELECT length(envelope) FROM messages WHERE id = msg))`, "state = 'queued'")
 	receiptQueue = newQueue("receipts_out", "msg, recipient, seq, wire, relay", "true")
 	queues       = []queue{mailQueue, receiptQueue}
 )

@@ -89,7 +89,9 @@ func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed
 				return err
 			}
 		default:
-			p.failedAlone(batch[0], rest, cause)
+			if err := p.failedAlone(ctx, batch[0], rest, cause); err != nil {
+				return err
+			}
 			failures = append(failures, cause)
 		}
 	}
@@ -111,7 +113,7 @@ func (h *Host) pushFailed(cause error, s *session) error {
 
 // failedAlone records an item that failed in a request of its own. If its size is
 // the likely cause, larger items are not tried in this pass.
-func (h *pusher) failedAlone(p parcel, rest []parcel, cause error) {
+func (h *pusher) failedAlone(ctx context.Context, p parcel, rest []parcel, cause error) error {
 	h.report.Failed++
 	p.fail(faultPush, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", p.size(), cause))
 	switch statusOf(cause) {
@@ -120,11 +122,19 @@ func (h *pusher) failedAlone(p parcel, rest []parcel, cause error) {
 		fallthrough
 	case 0:
 		for _, other := range rest {
-			if p.mail != nil && other.mail != nil && other.mail.size >= p.mail.size {
+			if p.mail == nil || other.mail == nil || other.relayError != "" {
+				continue
+			}
+			// Compare sealed sizes: JSON escapes inflate a stored body, but not a sealed one.
+			if _, err := h.wireFor(ctx, h.s, &other, h.ads); err != nil {
+				return err
+			}
+			if other.relayError == "" && other.size() >= p.size() {
 				other.fail(p.fault, p.relayError)
 			}
 		}
 	}
+	return nil
 }
 
 // leaveDue keeps the parcels that a pass did not get to from counting as failed.

@@ -1,9 +1,11 @@
 package host
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -184,4 +186,39 @@ func TestPagesFromAnOlderRelayStartSmall(t *testing.T) {
 	before := older.count(callPull)
 	same(t, "received", beta.tick().Relay.Received, 12)
 	same(t, "pages of 2, 8 and 2", older.count(callPull)-before, 3)
+}
+
+// The second body is the larger one as JSON, and the smaller one when sealed.
+func TestEscapedBodyIsJudgedByItsSealedSize(t *testing.T) {
+	for name, hang := range map[string]bool{"refused": false, "hanging": true} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := apart(w)
+			w.relay.intercept(capRequests(100_000, func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
+				if hang {
+					w.pass(2 * time.Minute)
+					hangUp(out)
+					return
+				}
+				out.WriteHeader(http.StatusRequestEntityTooLarge)
+			}))
+			tooLarge := alpha.sendBytes(29_000, "reviewer@beta").ID
+			w.pass(time.Millisecond)
+			fits := must(alpha.Send(t.Context(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "s", Body: strings.Repeat("\"a\":\"bc\",\n", 2200)})).ID
+			rounds(alpha, beta)
+			same(t, "the message over the limit", beta.arrived(tooLarge), 0)
+			same(t, "the message under the limit", beta.arrived(fits), 1)
+		})
+	}
+}
+
+// A peer that accepts connections and never responds must not stall every batch.
+func TestRelayTakesOverAfterALANTimeout(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.host("alpha"), w.host("beta")
+	pair(alpha, beta, true)
+	noError(t, alpha.db.write(t.Context(), func(tx *tx) error {
+		return noteLANFailure(tx, must(findPeer(tx, "beta")), context.DeadlineExceeded)
+	}))
+	same(t, "new messages offered to the relay", len(must(alpha.pickParcels(t.Context(), []row{{fold: "beta"}}, nil))), 1)
 }
