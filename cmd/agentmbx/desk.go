@@ -59,7 +59,7 @@ func desk(ctx context.Context, e env, s Settings) (svc admin.Service, running bo
 	// The store's lock is ours: an alert that is on its way there was left by a relay that
 	// died, and a person decides. What the store does not take now, the next start does.
 	_, _ = delivery.New(delivery.Options{Store: st, Log: log}).Recover(ctx)
-	r := relay.Detached(relay.Options{Store: st, Key: key, Version: version, Limits: s.Limits, Observers: s.observers(), Log: log})
+	r := relay.Detached(relay.Options{Store: st, Key: key, Version: version, Limits: s.Limits, Observers: observers(s), Log: log})
 	local, err := newLocal(s, st, r, in.RelayKey, key, serving{}, log)
 	if err != nil {
 		return nil, false, nil, err

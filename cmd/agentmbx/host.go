@@ -35,7 +35,7 @@ func bindHome(cmd *cobra.Command) *home {
 // options says how to open the home, from flag and environment. Every error is
 // a usage error that names where the bad value came from.
 func (h *home) options() (host.Options, error) {
-	if err := checkEnvironment(new(Settings).table(), os.Environ()); err != nil {
+	if err := checkVariables(); err != nil {
 		return host.Options{}, usage(err)
 	}
 	o := host.Options{Version: version}
@@ -102,10 +102,9 @@ func (h *home) withLog(ctx context.Context, log *slog.Logger, fn func(here *host
 
 // hostError gives a host's error its exit code.
 func hostError(err error) error {
-	var coded *exitError
 	var key *host.KeyMismatchError
 	switch {
-	case err == nil || errors.As(err, &coded):
+	case err == nil || exitCode(err) != codeFailed:
 		return err
 	case errors.As(err, &key):
 		return refused(err)

@@ -17,10 +17,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// importOptions are the argument and flags of `relay import`.
+// importOptions configures runImport.
 type importOptions struct {
-	file, keyFile       string
-	force, dryRun, json bool
+	file, keyFile string
+	force, dryRun bool
 }
 
 func newImport(e env) *cobra.Command {
@@ -48,7 +48,7 @@ over is refused with the name of its table and row, and leaves nothing.`,
 	cmd.Flags().StringVar(&o.keyFile, "key", "", "`file` with that relay's private key")
 	cmd.Flags().BoolVar(&o.force, "force", false, "go on though that relay gave a sign of life in the last 90 seconds")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "say what would come over, change nothing")
-	cmd.Flags().BoolVar(&o.json, "json", false, "print JSON")
+	asJSON := jsonFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := r.read()
 		if err != nil {
@@ -57,7 +57,14 @@ over is refused with the name of its table and row, and leaves nothing.`,
 		if o.file, err = filepath.Abs(args[0]); err != nil {
 			return err
 		}
-		return runImport(cmd.Context(), e, s, o)
+		f, err := runImport(cmd.Context(), e, s, o)
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return printJSON(e.out, f)
+		}
+		return printImport(e, f)
 	}
 	return cmd
 }
@@ -70,17 +77,18 @@ type importFacts struct {
 	KeySource string `json:"key_source"`
 }
 
-func runImport(ctx context.Context, e env, s Settings, o importOptions) error {
+// runImport creates a store from the database of a TypeScript relay.
+func runImport(ctx context.Context, e env, s Settings, o importOptions) (f importFacts, err error) {
 	secret := takeSecret("MBX_RELAY_KEY")
 	if _, err := os.Stat(o.file); err != nil {
 		if isMissing(err) {
-			return notFound(fmt.Errorf("there is no %s: want the relay.db of a TypeScript relay", o.file))
+			return f, notFound(fmt.Errorf("there is no %s: want the relay.db of a TypeScript relay", o.file))
 		}
-		return err
+		return f, err
 	}
 	key, source, err := importKey(s.StoreDir, secret, o)
 	if err != nil {
-		return err
+		return f, err
 	}
 	show, finish := progressBar(e, "import")
 	defer finish()
@@ -88,7 +96,7 @@ func runImport(ctx context.Context, e env, s Settings, o importOptions) error {
 	if source != "MBX_RELAY_KEY" {
 		in.Before = func() error { return relay.PutKey(s.StoreDir, key) }
 	}
-	f := importFacts{DryRun: o.dryRun, Dir: s.StoreDir, KeySource: source}
+	f = importFacts{DryRun: o.dryRun, Dir: s.StoreDir, KeySource: source}
 	if o.dryRun {
 		f.Imported, err = sqlite.PreviewImport(ctx, in)
 	} else {
@@ -96,12 +104,9 @@ func runImport(ctx context.Context, e env, s Settings, o importOptions) error {
 	}
 	finish()
 	if err != nil {
-		return importError(err)
+		return f, importError(err)
 	}
-	if o.json {
-		return printJSON(e.out, f)
-	}
-	return printImport(e, f)
+	return f, nil
 }
 
 // importUnderLock imports under the store's lock. A folder that it made, and that

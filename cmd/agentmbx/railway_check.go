@@ -50,7 +50,7 @@ without having run the command. The exit code is 5 when something failed.`,
 		s, faults := r.readAll()
 		for _, f := range faults {
 			if f.flag { // of this command, not of the service
-				return usage(f.error)
+				return usage(f)
 			}
 		}
 		return runRailwayCheck(cmd.Context(), e, s, faults, *asJSON)
@@ -86,7 +86,7 @@ func refusals(s Settings, faults []settingFault) (list []string) {
 	if len(faults) > 0 {
 		return list
 	}
-	_, door := s.door(slog.New(slog.DiscardHandler))
+	_, door := adminListener(s, slog.New(slog.DiscardHandler))
 	for _, err := range []error{s.checkAccounts(), door} {
 		if err != nil {
 			list = append(list, err.Error())

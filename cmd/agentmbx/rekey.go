@@ -21,12 +21,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// rekeyOptions are the flags of `relay rekey`.
+// rekeyOptions configures runRekey.
 type rekeyOptions struct {
-	keyFile string // "" for a key of MBX_RELAY_KEY, or a new one
-	confirm string // the present fingerprint, "" to ask for it
+	keyFile string                         // "" for a key of MBX_RELAY_KEY, or a new one
+	confirm func(fingerprint string) error // approves replacing the current key
 	reason  string
-	json    bool
 	step    func(name string) // for tests: what was just done; nil outside them
 }
 
@@ -51,16 +50,21 @@ store: the next serve takes a new one.`,
 	}
 	r := bindSettings(cmd.Flags(), "store-dir")
 	cmd.Flags().StringVar(&o.keyFile, "key", "", "`file` with the new key")
-	cmd.Flags().StringVar(&o.confirm, "confirm", "", "the store's present `fingerprint`, instead of typing it")
+	confirm := cmd.Flags().String("confirm", "", "the store's present `fingerprint`, instead of typing it")
 	cmd.Flags().StringVar(&o.reason, "reason", "", "why, for the relay log")
 	cmd.PreRunE = func(*cobra.Command, []string) error { return isText(admin.Action{Actor: actor(), Reason: o.reason}) }
-	cmd.Flags().BoolVar(&o.json, "json", false, "print JSON")
+	o.confirm = func(present string) error { return confirmRekey(e, *confirm, present) }
+	asJSON := jsonFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := r.read()
 		if err != nil {
 			return err
 		}
-		return runRekey(cmd.Context(), e, s, o)
+		f, err := runRekey(cmd.Context(), e, s, o)
+		if f.Confirm == "" {
+			return err
+		}
+		return errors.Join(err, printRekey(e, s, f, *asJSON))
 	}
 	return cmd
 }
@@ -74,66 +78,67 @@ type rekeyFacts struct {
 	Recovered bool   `json:"recovered,omitempty"` // an earlier rekey was finished first
 }
 
-func runRekey(ctx context.Context, e env, s Settings, o rekeyOptions) (err error) {
+// runRekey binds a stopped relay's store to a new key. The result's Confirm is set
+// once that is complete, even if closing the store then fails.
+func runRekey(ctx context.Context, e env, s Settings, o rekeyOptions) (f rekeyFacts, err error) {
 	secret := takeSecret("MBX_RELAY_KEY")
 	if o.step == nil {
 		o.step = func(string) {}
 	}
 	if len(o.reason) > 1000 {
-		return usage(errors.New("--reason is too long: want at most 1000 bytes"))
+		return f, usage(errors.New("--reason is too long: want at most 1000 bytes"))
 	}
 	if _, err := api.Dial(ctx, s.StoreDir); err == nil {
-		return refused(fmt.Errorf("a relay runs on %s: stop it first", s.StoreDir))
+		return f, refused(fmt.Errorf("a relay runs on %s: stop it first", s.StoreDir))
 	}
 	st, err := openExisting(ctx, s.StoreDir)
 	if err != nil {
-		return err
+		return f, err
 	}
 	defer func() { err = errors.Join(err, st.Close()) }()
 	present, err := boundTo(ctx, st)
 	if err != nil {
-		return err
+		return f, err
 	}
-	var f rekeyFacts
 	if f.Recovered, _, err = relay.FinishRekey(s.StoreDir, present); err != nil {
-		return err
+		return f, err
 	}
 	if f.Recovered {
 		fmt.Fprintf(e.errw, "an earlier rekey was cut off and is finished now: the store's key is %s\n", present.Fingerprint())
 	}
 	next, source, err := nextKey(s.StoreDir, secret, o.keyFile, present)
 	if err != nil {
-		return err
+		return f, err
 	}
-	if err := confirmRekey(e, o.confirm, present.Fingerprint()); err != nil {
-		return err
+	if err := o.confirm(present.Fingerprint()); err != nil {
+		return f, err
 	}
 	f.KeySource = source
 	inFile := source != "MBX_RELAY_KEY"
 	if inFile {
 		if err := relay.StageKey(s.StoreDir, next); err != nil {
-			return err
+			return f, err
 		}
 		o.step("staged")
 	}
 	if f.Rekeyed, err = st.Rekey(ctx, present, next, time.Now(), actor(), o.reason); err != nil {
-		return errors.Join(err, afterFailedRekey(st, s.StoreDir))
+		return f, errors.Join(err, afterFailedRekey(st, s.StoreDir))
 	}
 	o.step("bound")
 	if f.OldKey, err = relay.KeepOldKey(s.StoreDir, next.Public()); err != nil {
-		return fmt.Errorf("the store has its new key, %s, but the old file could not be kept: %w; run agentmbx relay serve once that is put right",
+		return f, fmt.Errorf("the store has its new key, %s, but the old file could not be kept: %w; run agentmbx relay serve once that is put right",
 			f.To, err)
 	}
 	o.step("kept")
 	if inFile {
 		if _, _, err := relay.FinishRekey(s.StoreDir, next.Public()); err != nil {
-			return err
+			return f, err
 		}
 		o.step("finished")
 	} else if f.OldKey != "" {
 		// Left in place it would be taken for the key once MBX_RELAY_KEY is gone.
 		if err := relay.DropKey(s.StoreDir); err != nil {
-			return err
+			return f, err
 		}
 	}
 	url := s.PublicURL
@@ -141,7 +146,7 @@ func runRekey(ctx context.Context, e env, s Settings, o rekeyOptions) (err error
 		url = "URL"
 	}
 	f.Confirm = fmt.Sprintf("agentmbx relay set %s --key %s", url, f.To)
-	return printRekey(e, s, f, o.json)
+	return f, nil
 }
 
 func boundTo(ctx context.Context, st *sqlite.Store) (key wire.PublicKey, err error) {

@@ -250,7 +250,7 @@ func TestRekeyChild(t *testing.T) {
 		t.Skip("a child of TestCrashRekey")
 	}
 	e := env{in: strings.NewReader(""), out: io.Discard, errw: io.Discard}
-	err := runRekey(context.Background(), e, Settings{StoreDir: f[0]}, rekeyOptions{confirm: f[1], step: func(name string) {
+	_, err := runRekey(context.Background(), e, Settings{StoreDir: f[0]}, rekeyOptions{confirm: func(present string) error { return confirmRekey(e, f[1], present) }, step: func(name string) {
 		if name == f[2] {
 			fmt.Println("at the step")
 			time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process

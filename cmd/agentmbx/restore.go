@@ -22,9 +22,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
+// restoreFlags configures runRestore.
 type restoreFlags struct {
-	dryRun, force, json bool
-	identity            string
+	dryRun, force bool
+	identity      string // file of age identities; "" uses the configured one
 }
 
 func newRestore(e env) *cobra.Command {
@@ -56,7 +57,7 @@ store that is only out of reach (its owner, its device) is never given up.`,
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "say what would happen, change nothing")
 	cmd.Flags().BoolVar(&o.force, "force", false, "go on though the current store is damaged or may be in use")
 	cmd.Flags().StringVar(&o.identity, "identity", "", "`file` of age identities that opens an encrypted backup")
-	cmd.Flags().BoolVar(&o.json, "json", false, "print JSON")
+	asJSON := jsonFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := r.read()
 		if err != nil {
@@ -69,17 +70,24 @@ store that is only out of reach (its owner, its device) is never given up.`,
 		if err != nil {
 			return err
 		}
-		return runRestore(cmd.Context(), e, s, file, o)
+		return runRestore(cmd.Context(), e, s, file, o, func(receipt backup.RestoreReceipt) error {
+			if *asJSON {
+				return printJSON(e.out, receipt)
+			}
+			return printRestore(e, s, receipt, o.dryRun)
+		})
 	}
 	return cmd
 }
 
-func runRestore(ctx context.Context, e env, s Settings, file string, o restoreFlags) (err error) {
+// runRestore replaces a stopped relay's store with a backup and passes the result to
+// report. If report fails, the error says that the restore took place.
+func runRestore(ctx context.Context, e env, s Settings, file string, o restoreFlags, report func(backup.RestoreReceipt) error) (err error) {
 	key, err := restoreKey(s.StoreDir, takeSecret("MBX_RELAY_KEY"))
 	if err != nil {
 		return err
 	}
-	ro := backup.RestoreOptions{File: file, StoreDir: s.StoreDir, Key: key, Force: o.force, Actor: actor(), Version: version, Evidence: s.restored()}
+	ro := backup.RestoreOptions{File: file, StoreDir: s.StoreDir, Key: key, Force: o.force, Actor: actor(), Version: version, Evidence: restoreEvent(s)}
 	if o.identity == "" {
 		o.identity = s.AgeIdentityFile
 	}
@@ -109,12 +117,12 @@ func runRestore(ctx context.Context, e env, s Settings, file string, o restoreFl
 		if err = errors.Join(restoreError(err, "--identity FILE"), giveBack(lock, err), made()); err != nil {
 			return err
 		}
-		return showRestore(e, s, receipt, o)
+		return report(receipt)
 	}
 	// A reader that went away must not end the process before it said what it did.
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
-	if err := errors.Join(lock.Release(), showRestore(e, s, receipt, o)); err != nil {
+	if err := errors.Join(lock.Release(), report(receipt)); err != nil {
 		return didRestore(receipt, err)
 	}
 	return nil
@@ -128,13 +136,6 @@ func giveBack(lock *sqlite.Lock, err error) error {
 		return lock.Release()
 	}
 	return lock.Undo()
-}
-
-func showRestore(e env, s Settings, receipt backup.RestoreReceipt, o restoreFlags) error {
-	if o.json {
-		return printJSON(e.out, receipt)
-	}
-	return printRestore(e, s, receipt, o.dryRun)
 }
 
 // didRestore says in an error of what came after a restore that it is done.
@@ -296,7 +297,7 @@ func restoreFrom(ctx context.Context, e env, s Settings, key wire.PublicKey, loc
 		return protective(fmt.Errorf("MBX_RELAY_RESTORE_FROM: whether it was restored before is not known: %w", err))
 	}
 	o := backup.RestoreOptions{File: file, StoreDir: s.StoreDir, Key: key, Lock: lock, HadLock: !lock.Made(), Consume: true,
-		Actor: "MBX_RELAY_RESTORE_FROM", Version: version, Log: log, Evidence: s.restored()}
+		Actor: "MBX_RELAY_RESTORE_FROM", Version: version, Log: log, Evidence: restoreEvent(s)}
 	if s.AgeIdentityFile != "" {
 		if o.Identities, err = backup.ReadIdentities(s.AgeIdentityFile); err != nil {
 			return usage(fmt.Errorf("%w: %w", errIdentity, err))

@@ -28,7 +28,7 @@ func newDeskDoor(s Settings, log *slog.Logger) (*deskDoor, error) {
 	if names := s.Admin.idle(); s.Admin.Listen == "" && len(names) > 0 {
 		log.Warn("settings of the desk over TCP have no effect until MBX_ADMIN_LISTEN is set", "settings", strings.Join(names, " "))
 	}
-	door, err := s.door(log)
+	door, err := adminListener(s, log)
 	if err != nil || door == nil {
 		return &deskDoor{}, err
 	}
@@ -36,8 +36,8 @@ func newDeskDoor(s Settings, log *slog.Logger) (*deskDoor, error) {
 	return d, d.try(s.StoreDir)
 }
 
-// door is the desk over TCP as the settings have it; nil where it is off.
-func (s Settings) door(log *slog.Logger) (*api.Door, error) {
+// adminListener is the desk over TCP as the settings have it; nil where it is off.
+func adminListener(s Settings, log *slog.Logger) (*api.Door, error) {
 	a := s.Admin
 	if a.Listen == "" {
 		return nil, nil

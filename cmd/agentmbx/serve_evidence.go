@@ -66,8 +66,8 @@ func setKeep(to *time.Duration) func(string) error {
 	}
 }
 
-// open opens the sink in the store's folder, or elsewhere.
-func (o OwnEvidence) open(dir string) func(ctx context.Context) (evidence.Sink, error) {
+// openOwnSink opens the sink in the store's folder, or elsewhere.
+func openOwnSink(o OwnEvidence, dir string) func(ctx context.Context) (evidence.Sink, error) {
 	return func(ctx context.Context) (evidence.Sink, error) {
 		switch o.Sink {
 		case toClickHouse:
@@ -81,7 +81,7 @@ func (o OwnEvidence) open(dir string) func(ctx context.Context) (evidence.Sink, 
 
 // observers see what happens in a store, whether a relay serves it or a command works
 // on it.
-func (s Settings) observers() []relay.Observer {
+func observers(s Settings) []relay.Observer {
 	list := []relay.Observer{admin.Alarm{}}
 	if s.Evidence.on() {
 		list = append(list, embedded.Producer{})
@@ -89,18 +89,18 @@ func (s Settings) observers() []relay.Observer {
 	return list
 }
 
-// projector projects what stands in a store that a relay serves, nil where nothing is
+// newProjector projects what stands in a store that a relay serves, nil where nothing is
 // written.
-func (s Settings) projector(st *sqlite.Store, log *slog.Logger) *embedded.Projector {
+func newProjector(s Settings, st *sqlite.Store, log *slog.Logger) *embedded.Projector {
 	if !s.Evidence.on() {
 		return nil
 	}
 	o := s.Evidence
-	return embedded.NewProjector(embedded.Options{Store: st, Open: o.open(s.StoreDir), Inside: o.Sink != toClickHouse, Keep: o.Keep, Log: log})
+	return embedded.NewProjector(embedded.Options{Store: st, Open: openOwnSink(o, s.StoreDir), Inside: o.Sink != toClickHouse, Keep: o.Keep, Log: log})
 }
 
-// restored makes the event of a restore, nil where none is written.
-func (s Settings) restored() func(wire.PublicKey, backup.RestoreReceipt) (store.Evidence, error) {
+// restoreEvent makes the event of a restore, nil where none is written.
+func restoreEvent(s Settings) func(wire.PublicKey, backup.RestoreReceipt) (store.Evidence, error) {
 	if !s.Evidence.on() {
 		return nil
 	}

@@ -196,13 +196,13 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	if err != nil {
 		return nil, err
 	}
-	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: version, Limits: b.s.Limits, Authority: who, Observers: b.s.observers(), Log: log})
+	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: version, Limits: b.s.Limits, Authority: who, Observers: observers(b.s), Log: log})
 	if err != nil {
 		return nil, err
 	}
 	courier := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: relayName(b.s.PublicURL, key.Public()), Log: log})
 	with := serving{issuer: issuer, courier: courier, ended: b.watching.ended()}
-	projector := b.s.projector(st, log)
+	projector := newProjector(b.s, st, log)
 	if projector != nil {
 		with.project = projector
 	}

@@ -386,3 +386,6 @@ func readBounded(path string, limit int64) ([]byte, error) {
 	}
 	return b, err
 }
+
+// checkVariables refuses unknown relay variables in the environment.
+func checkVariables() error { return checkEnvironment(new(Settings).table(), os.Environ()) }
