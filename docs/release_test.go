@@ -102,7 +102,7 @@ func TestOneVersion(t *testing.T) {
 		}
 		return string(m[1])
 	}
-	want := get("cmd/agentmbx/version.go", `const development = "([^"]+)"`)
+	want := get("cmd/agentmbx/internal/cmdutil/version.go", `const Development = "([^"]+)"`)
 	for name, form := range map[string]string{
 		"docs/CHANGELOG.md": `(?m)^## \[([0-9.]+)\] - (?:Unreleased|[0-9]{4}-[0-9]{2}-[0-9]{2})$`,
 		"docs/protocol.md":  `It describes version ([0-9.]+[0-9]),`,

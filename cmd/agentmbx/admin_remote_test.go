@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
 // newToken makes a token as an operator does.
@@ -22,9 +24,9 @@ func newToken(t *testing.T) (file, hash string) {
 	file = filepath.Join(t.TempDir(), "token")
 	code, out, errw := command(t, nil, "relay", "admin", "token", file)
 	hash = strings.TrimSpace(out)
-	for _, st := range new(Settings).table() { // every setting that takes such a hash is named
-		if strings.HasSuffix(st.key, "token_sha256") && !strings.Contains(errw, st.env[0]+"="+hash) {
-			t.Errorf("got %q; want %s in it", errw, st.env[0])
+	for _, st := range new(config.Settings).Table() { // every setting that takes such a hash is named
+		if strings.HasSuffix(st.Key, "token_sha256") && !strings.Contains(errw, st.Env[0]+"="+hash) {
+			t.Errorf("got %q; want %s in it", errw, st.Env[0])
 		}
 	}
 	if code != 0 || len(hash) != 64 {
@@ -272,37 +274,6 @@ func TestDeskWithoutAnAddress(t *testing.T) {
 	code, _, errw = command(t, nil, "relay", "serve", "--store-dir", dir, "--bind", "192.0.2.1", "--port", "0")
 	if code != 1 || !strings.Contains(errw, "this machine has no such address") || strings.Contains(errw, "stop what") {
 		t.Errorf("a relay at no address of ours: got code %d, %q; want 1 and what is wrong", code, errw)
-	}
-}
-
-// Other ports and other addresses of one machine are no clash.
-func TestDeskBesideTheRelay(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct {
-		bind string
-		port int
-		desk string
-		want bool
-	}{
-		{"127.0.0.1", 7374, "127.0.0.1:7374", true},
-		{"127.0.0.1", 7374, "127.0.0.1:7375", false},
-		{"127.0.0.1", 7374, "127.0.0.2:7374", false},
-		{"127.0.0.1", 7374, "[::1]:7374", false},
-		{"127.0.0.1", 0, "127.0.0.1:0", false},
-		{"0.0.0.0", 7374, "127.0.0.1:7374", true},
-		{"0.0.0.0", 7374, "[::1]:7374", false},
-		{"0.0.0.0", 7374, "[::]:7374", true},
-		{"::", 7374, "[::1]:7374", true},
-		{"::", 7374, "127.0.0.1:7374", true},
-		{"::1", 7374, "[::]:7374", true},
-		{"::1", 7374, "0.0.0.0:7374", false},
-		{"::ffff:127.0.0.1", 7374, "127.0.0.1:7374", true},
-		{"no.such.host.invalid", 7374, "127.0.0.1:7374", false},
-	} {
-		s := Settings{Bind: tt.bind, Port: tt.port, Admin: AdminSettings{Listen: tt.desk}}
-		if got := clashes(s); got != tt.want {
-			t.Errorf("the relay on %s and port %d, the desk on %s: got %v; want %v", tt.bind, tt.port, tt.desk, got, tt.want)
-		}
 	}
 }
 

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
 // Every screen as text, from a relay that runs and from a store without one.
@@ -32,8 +34,8 @@ func TestAdminOnce(t *testing.T) {
 		t.Errorf("no store: got code %d, %q; want an error in one line", code, errw)
 	}
 	for _, bad := range []string{"0", "1ms", "-1s", "2h", "soon"} {
-		if _, errw, code := desktop(t, dir, "relay", "admin", "--refresh="+bad); code != codeUsage || strings.Count(errw, "\n") != 1 {
-			t.Errorf("--refresh %s: got code %d, %q; want %d and one line", bad, code, errw, codeUsage)
+		if _, errw, code := desktop(t, dir, "relay", "admin", "--refresh="+bad); code != cmdutil.CodeUsage || strings.Count(errw, "\n") != 1 {
+			t.Errorf("--refresh %s: got code %d, %q; want %d and one line", bad, code, errw, cmdutil.CodeUsage)
 		}
 	}
 }

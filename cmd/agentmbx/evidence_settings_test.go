@@ -4,22 +4,24 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
 // evidenceRun runs a command line with these variables, and none else of its own.
 func evidenceRun(t *testing.T, env map[string]string, args ...string) (code int, out, errw string) {
 	t.Helper()
-	for _, st := range new(evidenceSettings).table() {
-		t.Setenv(st.env[0], env[st.env[0]])
+	for _, st := range new(config.EvidenceSettings).Table() {
+		t.Setenv(st.Env[0], env[st.Env[0]])
 	}
 	for name, value := range env {
 		t.Setenv(name, value)
 	}
 	var outw, errs bytes.Buffer
-	code = Main(append([]string{"evidence"}, args...), strings.NewReader(""), &outw, &errs)
+	code = cli.Main(append([]string{"evidence"}, args...), strings.NewReader(""), &outw, &errs)
 	return code, outw.String(), errs.String()
 }
 
@@ -71,9 +73,9 @@ func TestEvidenceSettings(t *testing.T) {
 			}
 		})
 	}
-	for i, st := range new(evidenceSettings).table() {
-		if i >= len(names) || names[i] != st.env[0] {
-			t.Fatalf("%s is not tested in its place", st.env[0])
+	for i, st := range new(config.EvidenceSettings).Table() {
+		if i >= len(names) || names[i] != st.Env[0] {
+			t.Fatalf("%s is not tested in its place", st.Env[0])
 		}
 	}
 }
@@ -128,31 +130,5 @@ func TestEvidenceRelayStarts(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// The table of docs/evidence.md is that of the program.
-func TestEvidenceSettingsPage(t *testing.T) {
-	page, err := os.ReadFile("../../docs/evidence.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	table := new(evidenceSettings).table()
-	for _, st := range table {
-		def := "none"
-		if st.def != "" {
-			def = "`" + st.def + "`"
-		}
-		doc := st.doc
-		if st.secret {
-			doc += " (*secret*)"
-		}
-		if row := "| `" + st.env[0] + "` | " + def + " | " + st.want + " | " + doc + " |\n"; !strings.Contains(string(page), row) {
-			t.Errorf("docs/evidence.md lacks the line\n%s", row)
-		}
-	}
-	_, settings, _ := strings.Cut(string(page), "\n## Settings\n")
-	if n := len(regexp.MustCompile("(?m)^\\| `(IBEX|MBX)_[A-Z_]+` \\|").FindAllString(settings, -1)); n != len(table) {
-		t.Errorf("got %d variables in the table; want %d", n, len(table))
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -19,7 +21,7 @@ func TestHostUsage(t *testing.T) {
 	home := filepath.Join(dir, "home")
 	run := func(in string, args ...string) (code int, stdout, stderr string) {
 		var out, errw bytes.Buffer
-		code = Main(args, strings.NewReader(in), &out, &errw)
+		code = cli.Main(args, strings.NewReader(in), &out, &errw)
 		return code, out.String(), errw.String()
 	}
 	if code, _, errw := run("", "init", "--name", "alpha", "--home", home); code != 0 {
@@ -134,7 +136,7 @@ func TestHostUsage(t *testing.T) {
 			code, out, errw := run(tt.in, args...)
 			want := tt.code
 			if want == 0 {
-				want = codeUsage
+				want = cmdutil.CodeUsage
 			}
 			if code != want || out != "" || !strings.Contains(errw, tt.want) || strings.Count(errw, "\n") != 1 || !strings.HasPrefix(errw, "agentmbx: ") {
 				t.Errorf("got code %d, stdout %q, stderr %q; want %d and one line with %q", code, out, errw, want, tt.want)
@@ -168,8 +170,8 @@ func TestHostVariables(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, tt.value)
 			var out, errw bytes.Buffer
-			code := Main([]string{"daemon", "--once", "--home", home}, strings.NewReader(""), &out, &errw)
-			if code != codeUsage || out.Len() > 0 || !strings.HasPrefix(errw.String(), "agentmbx: "+tt.want) {
+			code := cli.Main([]string{"daemon", "--once", "--home", home}, strings.NewReader(""), &out, &errw)
+			if code != cmdutil.CodeUsage || out.Len() > 0 || !strings.HasPrefix(errw.String(), "agentmbx: "+tt.want) {
 				t.Errorf("got code %d, %q, %q; want 2 and %q", code, out.String(), errw.String(), tt.want)
 			}
 		})

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"os/exec"
 	"slices"
 	"strings"
@@ -12,7 +13,7 @@ const module = "github.com/agentmbx/agentmbx/"
 // mayImport is the map of docs/architecture.md: what of ours each package may
 // import, tests not counted. A package that is not here may not exist.
 var mayImport = map[string][]string{
-	"cmd/agentmbx":                         {"admin", "admin/api", "admin/jobs", "admin/metrics", "backup", "backup/drill", "cmd/agentmbx/clidoc", "railway", "relay", "relay/authority", "relay/authority/devissuer", "relay/authority/jwks", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/evidence/file", "relay/evidence/postgres", "relay/evidence/sink", "relay/evidence/watch", "relay/host", "relay/host/account", "relay/host/lan", "relay/load", "relay/server", "relay/store", "relay/store/sqlite", "relay/wire", "tui"},
+	"cmd/agentmbx":                         {"cmd/agentmbx/internal/cli"},
 	"cmd/agentmbx/clidoc":                  {},
 	"admin":                                {"admin/jobs", "backup", "backup/drill", "relay", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
 	"admin/api":                            {"admin", "admin/jobs", "backup", "relay", "relay/evidence", "relay/ratelimit", "relay/wire"},
@@ -58,10 +59,30 @@ var mayImport = map[string][]string{
 	"relay/bench":                          {"relay", "relay/authority", "relay/load", "relay/server", "relay/store", "relay/store/sqlite", "relay/wire", "relay/wire/wiretest"},
 }
 
+// layers orders the packages under cmd/agentmbx/internal. Each may import the
+// libraries and the packages of earlier layers.
+var layers = [][]string{
+	{"cmdutil", "clitest"},
+	{"config", "demo"},
+	{"storage", "cli/hostcmd", "cli/accountcmd", "cli/evidencecmd"},
+	{"daemon"},
+	{"cli/connect", "cli/railwaycmd"},
+	{"cli/relaycmd", "cli/backupcmd"},
+	{"cli/admincmd"},
+	{"cli"},
+}
+
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
+	}
+	mayImport := maps.Clone(mayImport)
+	for _, layer := range layers {
+		earlier := slices.Sorted(maps.Keys(mayImport))
+		for _, pkg := range layer {
+			mayImport["cmd/agentmbx/internal/"+pkg] = earlier
+		}
 	}
 	seen := 0
 	for line := range strings.Lines(string(out)) {

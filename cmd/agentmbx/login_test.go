@@ -11,6 +11,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
 // smallIssuer approves every sign-in at the second look, and names a relay.
@@ -54,7 +57,7 @@ func TestLogin(t *testing.T) {
 	run := func(want int, args ...string) (stdout, stderr string) {
 		t.Helper()
 		var out, errw bytes.Buffer
-		if code := Main(append(args, "--home", home), strings.NewReader(""), &out, &errw); code != want {
+		if code := cli.Main(append(args, "--home", home), strings.NewReader(""), &out, &errw); code != want {
 			t.Fatalf("%v: got code %d, %s%s; want %d", args, code, &out, &errw, want)
 		}
 		if all := out.String() + errw.String(); strings.Contains(all, "secret-bearer") || strings.Contains(all, "\x1b") {
@@ -93,7 +96,7 @@ func TestLogin(t *testing.T) {
 	if out != "removed  account.json\nkept     cloud.key\n" {
 		t.Errorf("logout: got %s", out)
 	}
-	run(codeNotFound, "logout")
+	run(cmdutil.CodeNotFound, "logout")
 }
 
 // A mistyped variable of the tokens is an error, and so is one in a command that
@@ -101,8 +104,8 @@ func TestLogin(t *testing.T) {
 func TestTokenVariables(t *testing.T) {
 	t.Setenv("MBX_ACCOUNT_TOKEN_COMMAND", "secret-command")
 	var out, errw bytes.Buffer
-	code := Main([]string{"inbox", "--home", t.TempDir()}, strings.NewReader(""), &out, &errw)
-	if want := `"MBX_ACCOUNT_TOKEN_COMMAND" is no setting of this version: want MBX_ACCOUNT_TOKEN_CMD or MBX_ACCOUNT_TOKEN_FILE`; code != codeUsage || !strings.Contains(errw.String(), want) || strings.Contains(errw.String(), "secret") {
+	code := cli.Main([]string{"inbox", "--home", t.TempDir()}, strings.NewReader(""), &out, &errw)
+	if want := `"MBX_ACCOUNT_TOKEN_COMMAND" is no setting of this version: want MBX_ACCOUNT_TOKEN_CMD or MBX_ACCOUNT_TOKEN_FILE`; code != cmdutil.CodeUsage || !strings.Contains(errw.String(), want) || strings.Contains(errw.String(), "secret") {
 		t.Errorf("got code %d, %s; want 2 and %s", code, &errw, want)
 	}
 }

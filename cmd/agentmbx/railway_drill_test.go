@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -111,13 +112,13 @@ func TestHostedRestoreDrill(t *testing.T) {
 	// An empty volume is not begun on by itself, and nothing is left on it.
 	cmd, env, _ := s.container("dep-0")
 	out, _ := cmd.CombinedOutput()
-	if code := cmd.ProcessState.ExitCode(); code != codeRefused || !strings.Contains(string(out), "MBX_RELAY_INIT=1") || !strings.Contains(string(out), s.volume) {
+	if code := cmd.ProcessState.ExitCode(); code != cmdutil.CodeRefused || !strings.Contains(string(out), "MBX_RELAY_INIT=1") || !strings.Contains(string(out), s.volume) {
 		t.Fatalf("on an empty volume: got code %d, %s; want 3, the path and what to set", code, out)
 	}
 	if left, err := os.ReadDir(s.volume); err != nil || len(left) != 1 || left[0].Name() != "lost+found" {
 		t.Fatalf("got %v, %v on the volume; want it as it was", left, err)
 	}
-	if code, said, _ := command(t, env, "railway", "check"); code != codeUnhealthy || !strings.Contains(said, "which is empty") {
+	if code, said, _ := command(t, env, "railway", "check"); code != cmdutil.CodeUnhealthy || !strings.Contains(said, "which is empty") {
 		t.Fatalf("check: got code %d, %s; want 5 for the empty volume", code, said)
 	}
 
@@ -167,7 +168,7 @@ func TestHostedRestoreDrill(t *testing.T) {
 	if code, body := ready(t, second.url); code != http.StatusServiceUnavailable || !strings.Contains(body, "another process has the store") {
 		t.Errorf("readyz of the waiting one: got %d, %s; want 503 and why", code, body)
 	}
-	if said := second.ssh(codeUnhealthy, "railway", "check"); !strings.Contains(said, "another deployment has the store") || !strings.Contains(said, "deployment dep-1") {
+	if said := second.ssh(cmdutil.CodeUnhealthy, "railway", "check"); !strings.Contains(said, "another deployment has the store") || !strings.Contains(said, "deployment dep-1") {
 		t.Errorf("check beside the old one: got %s; want that dep-1 has the store", said)
 	}
 	first.remove()
@@ -197,7 +198,7 @@ func TestHostedRestoreDrill(t *testing.T) {
 	second.remove()
 	atRest(t, s, second)
 	third := s.deploy("dep-3", serving, restoring...)
-	if code, _, errw := command(t, nil, "railway", "compare", before, third.url, "--wait", "0"); code != codeUnhealthy || !strings.Contains(errw, "nothing was restored") {
+	if code, _, errw := command(t, nil, "railway", "compare", before, third.url, "--wait", "0"); code != cmdutil.CodeUnhealthy || !strings.Contains(errw, "nothing was restored") {
 		t.Errorf("compare after a redeploy: got code %d, %s; want 5, the same epoch", code, errw)
 	}
 	if p, _, err := b.pull(third.url, 0, ""); err != nil || len(p.Items) != 0 {
@@ -255,7 +256,7 @@ func compareOtherKey(t *testing.T, url, snapshot string) {
 	began := time.Now()
 	code, out, errw := command(t, nil, "railway", "compare", file, url, "--json")
 	var c railway.Comparison
-	if err := json.Unmarshal([]byte(out), &c); err != nil || code != codeUnhealthy || c.Verdict != railway.OtherKey || c.Tries != 1 {
+	if err := json.Unmarshal([]byte(out), &c); err != nil || code != cmdutil.CodeUnhealthy || c.Verdict != railway.OtherKey || c.Tries != 1 {
 		t.Errorf("another key: got code %d, %s%s after %s; want 5 at the first try", code, out, errw, time.Since(began))
 	}
 }

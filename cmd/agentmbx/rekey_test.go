@@ -15,6 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -79,7 +82,7 @@ func TestRekeyEndToEnd(t *testing.T) {
 	runProgram(t, nil, append(rekey, "--confirm", "0000-0000-0000-0000")...).want(t, 3, "the store's present key is "+old)
 	did := runProgram(t, nil, append(rekey, "--confirm", old)...)
 	did.want(t, 0, `"confirm_on_hosts": "agentmbx relay set URL --key `)
-	var facts rekeyFacts
+	var facts storage.RekeyResult
 	if err := json.Unmarshal([]byte(did.out), &facts); err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +138,7 @@ func agree(t *testing.T, dir string) wire.PublicKey {
 		t.Fatal(err)
 	}
 	defer st.Close()
-	bound, err := boundTo(t.Context(), st)
+	bound, err := storage.BoundTo(t.Context(), st)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,17 +244,17 @@ func TestRekeyKeys(t *testing.T) {
 	})
 }
 
-const rekeyChild = "MBX_REKEY_CHILD" // folder|fingerprint|step to be killed at
+const rekeyChild = "MBX_REKEY_CHILD" // folder|step to be killed at
 
 // TestRekeyChild is no test: it rekeys a store and waits at a step to be killed.
 func TestRekeyChild(t *testing.T) {
 	f := strings.Split(os.Getenv(rekeyChild), "|")
-	if len(f) != 3 {
+	if len(f) != 2 {
 		t.Skip("a child of TestCrashRekey")
 	}
-	e := env{in: strings.NewReader(""), out: io.Discard, errw: io.Discard}
-	_, err := runRekey(context.Background(), e, Settings{StoreDir: f[0]}, rekeyOptions{confirm: func(present string) error { return confirmRekey(e, f[1], present) }, step: func(name string) {
-		if name == f[2] {
+	e := cmdutil.Streams{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard}
+	_, err := storage.Rekey(context.Background(), e, config.Settings{StoreDir: f[0]}, storage.RekeyOptions{Confirm: func(string) error { return nil }, Step: func(name string) {
+		if name == f[1] {
 			fmt.Println("at the step")
 			time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
 		}
@@ -268,7 +271,7 @@ func TestCrashRekey(t *testing.T) {
 			for _, next := range []string{"serve", "rekey"} {
 				dir, old := keyedStore(t)
 				cmd := exec.Command(os.Args[0], "-test.run", "^TestRekeyChild$")
-				cmd.Env = append(os.Environ(), rekeyChild+"="+dir+"|"+old.Fingerprint()+"|"+step)
+				cmd.Env = append(os.Environ(), rekeyChild+"="+dir+"|"+step)
 				out, err := cmd.StdoutPipe()
 				if err != nil {
 					t.Fatal(err)

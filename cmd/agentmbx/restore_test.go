@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
 // backedUp is a relay that runs, with a backup that holds one of the two messages
@@ -59,7 +60,7 @@ func TestE1_RestoreCommand(t *testing.T) {
 		return command(t, env, append([]string{"relay", "restore", "--store-dir", dir}, args...)...)
 	}
 	code, _, stderr := restore(nil, file)
-	if code != codeRefused || !strings.Contains(stderr, "RELAY_RUNNING") || !strings.Contains(stderr, "pid") {
+	if code != cmdutil.CodeRefused || !strings.Contains(stderr, "RELAY_RUNNING") || !strings.Contains(stderr, "pid") {
 		t.Errorf("while running: got %d, %q; want 3 and who runs", code, stderr)
 	}
 	p.stop(t)
@@ -75,7 +76,7 @@ func TestE1_RestoreCommand(t *testing.T) {
 	if err := os.WriteFile(sealed, []byte("age-encryption.org/v1\n-> X25519 sealed to somebody\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, _, stderr := command(t, []string{"MBX_RELAY_KEY=verysecretjunk"}, "relay", "verify", "--store-dir", dir, file); code != codeUsage || strings.Contains(stderr, "verysecretjunk") {
+	if code, _, stderr := command(t, []string{"MBX_RELAY_KEY=verysecretjunk"}, "relay", "verify", "--store-dir", dir, file); code != cmdutil.CodeUsage || strings.Contains(stderr, "verysecretjunk") {
 		t.Errorf("verify with a key that is none: got %d, %q; want 2 and nothing of it", code, stderr)
 	}
 	_, otherKey, _ := command(t, nil, "relay", "keygen")
@@ -86,17 +87,17 @@ func TestE1_RestoreCommand(t *testing.T) {
 		code int
 		text string
 	}{
-		{"missing", nil, []string{filepath.Join(dir, "none.db")}, codeNotFound, "no backup at"},
-		{"a folder", nil, []string{dir}, codeUnhealthy, "it is a folder"},
-		{"junk", nil, []string{junk}, codeUnhealthy, "not a good backup"},
-		{"no argument", nil, nil, codeUsage, "the backup to restore is missing: see agentmbx relay restore -h"},
-		{"an empty argument", nil, []string{""}, codeUsage, "FILE is empty"},
-		{"a key that is none", []string{"MBX_RELAY_KEY=verysecretjunk"}, []string{file}, codeUsage, "MBX_RELAY_KEY: not a relay key"},
-		{"encrypted, no identity", nil, []string{sealed}, codeUsage, "with --identity FILE"},
-		{"an identity that is not there", nil, []string{sealed, "--identity", junk + ".none"}, codeUsage, "age identities"},
-		{"the store itself", nil, []string{db}, codeRefused, "the store itself"},
-		{"another key", []string{"MBX_RELAY_KEY=" + strings.TrimSpace(otherKey)}, []string{file}, codeRefused, "another relay key"},
-		{"no identities", nil, []string{file, "--identity", junk}, codeUsage, "age identities"},
+		{"missing", nil, []string{filepath.Join(dir, "none.db")}, cmdutil.CodeNotFound, "no backup at"},
+		{"a folder", nil, []string{dir}, cmdutil.CodeUnhealthy, "it is a folder"},
+		{"junk", nil, []string{junk}, cmdutil.CodeUnhealthy, "not a good backup"},
+		{"no argument", nil, nil, cmdutil.CodeUsage, "the backup to restore is missing: see agentmbx relay restore -h"},
+		{"an empty argument", nil, []string{""}, cmdutil.CodeUsage, "FILE is empty"},
+		{"a key that is none", []string{"MBX_RELAY_KEY=verysecretjunk"}, []string{file}, cmdutil.CodeUsage, "MBX_RELAY_KEY: not a relay key"},
+		{"encrypted, no identity", nil, []string{sealed}, cmdutil.CodeUsage, "with --identity FILE"},
+		{"an identity that is not there", nil, []string{sealed, "--identity", junk + ".none"}, cmdutil.CodeUsage, "age identities"},
+		{"the store itself", nil, []string{db}, cmdutil.CodeRefused, "the store itself"},
+		{"another key", []string{"MBX_RELAY_KEY=" + strings.TrimSpace(otherKey)}, []string{file}, cmdutil.CodeRefused, "another relay key"},
+		{"no identities", nil, []string{file, "--identity", junk}, cmdutil.CodeUsage, "age identities"},
 	} {
 		code, stdout, stderr := restore(c.env, c.args...)
 		if code != c.code || !strings.Contains(stderr, c.text) || stdout != "" || strings.Count(stderr, "\n") != 1 || strings.Contains(stderr, "verysecretjunk") {
@@ -142,7 +143,7 @@ func TestRestoreOnANewBox(t *testing.T) {
 	fresh := filepath.Join(t.TempDir(), "new", "data")
 	for _, args := range [][]string{{file}, {"--dry-run", file}} {
 		code, _, stderr := command(t, nil, append([]string{"relay", "restore", "--store-dir", fresh}, args...)...)
-		if code != codeRefused || !strings.Contains(stderr, fingerprint) {
+		if code != cmdutil.CodeRefused || !strings.Contains(stderr, fingerprint) {
 			t.Errorf("without the key: got %d, %q; want 3 and the fingerprint to look for", code, stderr)
 		}
 		if _, err := os.Lstat(filepath.Dir(fresh)); !os.IsNotExist(err) {
@@ -180,7 +181,7 @@ func TestRestoreOverAFreshHeartbeat(t *testing.T) {
 	}
 	for _, args := range [][]string{{file}, {"--dry-run", file}, {file}} {
 		code, _, stderr := command(t, nil, append([]string{"relay", "restore", "--store-dir", dir}, args...)...)
-		if code != codeRefused || !strings.Contains(stderr, "never had a lock file") {
+		if code != cmdutil.CodeRefused || !strings.Contains(stderr, "never had a lock file") {
 			t.Errorf("got %d, %q; want 3", code, stderr)
 		}
 		if _, err := os.Lstat(lock); !os.IsNotExist(err) {
@@ -199,7 +200,7 @@ func TestRestoreFromIsConsumed(t *testing.T) {
 	p.kill() // its log stays beside the store
 	bad, stdout := start(t, dir, "MBX_RELAY_RESTORE_FROM="+file+".none")
 	bad.drain(stdout)
-	if code := bad.wait(); code != codeNotFound || !strings.Contains(bad.stderr.String(), "MBX_RELAY_RESTORE_FROM: no backup at") {
+	if code := bad.wait(); code != cmdutil.CodeNotFound || !strings.Contains(bad.stderr.String(), "MBX_RELAY_RESTORE_FROM: no backup at") {
 		t.Errorf("missing file: got %d, %q; want 4", code, bad.stderr)
 	}
 	first := serve(t, dir, "MBX_RELAY_RESTORE_FROM="+file)
@@ -233,12 +234,12 @@ func TestRestoreBesideOthersFiles(t *testing.T) {
 		if err := make(); err != nil {
 			t.Fatal(err)
 		}
-		if code, _, stderr := command(t, nil, "relay", "restore", "--store-dir", dir, file); code != codeRefused || !strings.Contains(stderr, "move it away") {
+		if code, _, stderr := command(t, nil, "relay", "restore", "--store-dir", dir, file); code != cmdutil.CodeRefused || !strings.Contains(stderr, "move it away") {
 			t.Errorf("%s: got %d, %q; want 3", name, code, stderr)
 		}
 		serves, stdout := start(t, dir)
 		serves.drain(stdout)
-		if code := serves.wait(); code != codeRefused {
+		if code := serves.wait(); code != cmdutil.CodeRefused {
 			t.Errorf("%s: serve: got %d, %q; want 3", name, code, serves.stderr)
 		}
 		if err := os.Remove(work); err != nil {
@@ -270,7 +271,7 @@ func TestRestoreWhoseOutputFails(t *testing.T) {
 			cmd := exec.Command(binary(t), append([]string{"relay", "restore", "--store-dir", dir, file}, more...)...)
 			var stderr bytes.Buffer
 			cmd.Stdout, cmd.Stderr = out, &stderr
-			if err := cmd.Run(); cmd.ProcessState.ExitCode() != codeFailed {
+			if err := cmd.Run(); cmd.ProcessState.ExitCode() != cmdutil.CodeFailed {
 				t.Errorf("%s: got %v; want 1", name, err)
 			}
 			if said := stderr.String(); !strings.Contains(said, "is restored") || !strings.Contains(said, "to go back: agentmbx relay restore") {
@@ -300,10 +301,10 @@ func TestRestoreFromTellsWhatIsMissing(t *testing.T) {
 		code      int
 		texts     []string
 	}{
-		{"no key on a new box", t.TempDir(), []string{"MBX_RELAY_RESTORE_FROM=" + file}, codeRefused, []string{relayFingerprint(t, file), "MBX_RELAY_KEY"}},
-		{"no identity", dir, []string{"MBX_RELAY_RESTORE_FROM=" + sealed}, codeUsage, []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}},
-		{"no file of identities", dir, []string{"MBX_RELAY_RESTORE_FROM=" + sealed, "MBX_BACKUP_AGE_IDENTITY_FILE=" + identities}, codeUsage, []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}},
-		{"a damaged store", damaged, []string{"MBX_RELAY_RESTORE_FROM=" + file}, codeRefused, []string{"unset MBX_RELAY_RESTORE_FROM", "agentmbx relay restore", "--force"}},
+		{"no key on a new box", t.TempDir(), []string{"MBX_RELAY_RESTORE_FROM=" + file}, cmdutil.CodeRefused, []string{relayFingerprint(t, file), "MBX_RELAY_KEY"}},
+		{"no identity", dir, []string{"MBX_RELAY_RESTORE_FROM=" + sealed}, cmdutil.CodeUsage, []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}},
+		{"no file of identities", dir, []string{"MBX_RELAY_RESTORE_FROM=" + sealed, "MBX_BACKUP_AGE_IDENTITY_FILE=" + identities}, cmdutil.CodeUsage, []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}},
+		{"a damaged store", damaged, []string{"MBX_RELAY_RESTORE_FROM=" + file}, cmdutil.CodeRefused, []string{"unset MBX_RELAY_RESTORE_FROM", "agentmbx relay restore", "--force"}},
 	} {
 		p, stdout := start(t, c.dir, c.env...)
 		p.drain(stdout)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -24,7 +25,7 @@ func (x *torture) backup(file string) {
 	}
 	await(x.t, "a backup", func() bool {
 		code, _, stderr := command(x.t, nil, args...)
-		if code != 0 && !(code == codeRefused && strings.Contains(stderr, "is running")) {
+		if code != 0 && !(code == cmdutil.CodeRefused && strings.Contains(stderr, "is running")) {
 			x.t.Fatalf("round %d: backup: exit %d: %s", x.round, code, stderr)
 		}
 		return code == 0
@@ -153,7 +154,7 @@ func (x *torture) serveAfterCut() {
 	if _, err := os.Lstat(work); err == nil && !exists {
 		p, stdout := start(x.t, x.dir)
 		go p.drain(stdout)
-		if code := p.wait(); code != codeRefused || !strings.Contains(p.stderr.String(), "it was cut off") {
+		if code := p.wait(); code != cmdutil.CodeRefused || !strings.Contains(p.stderr.String(), "it was cut off") {
 			x.t.Errorf("round %d: serve: got %d, %q; want 3", x.round, code, p.stderr)
 		}
 		x.did["refused to serve"]++

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -138,7 +139,7 @@ func newTorture(t *testing.T, rnd *rand.Rand) *torture {
 func newTortured(t *testing.T, name string) *tortured {
 	h := &tortured{homeDir: newHome(t, name), sent: map[string]letterOut{}}
 	var err error
-	if h.host, err = host.Open(t.Context(), host.Options{Home: h.dir, Version: version}); err != nil {
+	if h.host, err = host.Open(t.Context(), host.Options{Home: h.dir, Version: cmdutil.Version}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { h.host.Close() })

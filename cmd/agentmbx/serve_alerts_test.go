@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -77,7 +78,7 @@ func TestAlertsOfStarts(t *testing.T) {
 			t.Errorf("%s tells where alerts go", name)
 		}
 	}
-	if got := relayName("https://relay.example.org", other.Public()); got != "https://relay.example.org" {
+	if got := daemon.RelayName("https://relay.example.org", other.Public()); got != "https://relay.example.org" {
 		t.Errorf("got %q; want the URL of a relay that has one", got)
 	}
 }

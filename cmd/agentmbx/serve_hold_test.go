@@ -1,12 +1,7 @@
 package main
 
 import (
-	"bytes"
-	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -14,62 +9,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/server"
-	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-func TestHolds(t *testing.T) {
-	tests := []struct {
-		err            error
-		box, platform  bool
-		why            string
-		neverToAnyones string
-	}{
-		{fmt.Errorf("/srv/relay.db: %w", store.ErrFull), true, true, "disk is full", "/srv"},
-		{&os.PathError{Op: "write", Path: "/srv/relay.key", Err: syscall.ENOSPC}, true, true, "disk is full", "/srv"},
-		{&os.PathError{Op: "mkdir", Path: "/srv", Err: syscall.EDQUOT}, true, true, "disk is full", "/srv"},
-		{fmt.Errorf("MBX_RELAY_KEY: %w", relay.ErrKeyFile), false, true, "is not a key", "MBX"},
-		{refused(fmt.Errorf("%w: put it back", relay.ErrKeyLost)), false, true, "key is missing", ""},
-		{refused(sqlite.ErrOtherKey), false, true, "another relay key", ""},
-		{refused(sqlite.ErrNewerSchema), false, true, "newer version", ""},
-		{refused(sqlite.ErrNotAStore), false, true, "no store", ""},
-		{fmt.Errorf("/srv/relay.db: %w", sqlite.ErrDamaged), false, true, "damaged", "/srv"},
-		{refused(&sqlite.LockedError{}), false, false, "", ""},
-		{restoreFailed{error: notFound(fmt.Errorf("no backup at /srv/b.db: %w", os.ErrNotExist))}, false, true, "is not there", "/srv"},
-		{restoreFailed{error: fmt.Errorf("/srv/b.db: %w", backup.ErrBad)}, false, true, "is not a good one", "/srv"},
-		{restoreFailed{error: usage(backup.ErrEncrypted)}, false, true, "is encrypted", ""},
-		{restoreFailed{error: usage(fmt.Errorf("%w: %w", errIdentity, os.ErrNotExist))}, false, true, "identity", ""},
-		{refused(restoreFailed{error: refused(backup.ErrNoKey)}), false, true, "key is missing", ""},
-		{restoreFailed{error: refused(sqlite.ErrOtherKey)}, false, true, "another relay key", ""},
-		{restoreFailed{error: backup.ErrNoRoom}, false, true, "not enough room", ""},
-		{restoreFailed{error: refused(sqlite.ErrDamaged)}, false, true, "is damaged", ""},
-		{restoreFailed{error: errors.New("anything else in /srv")}, false, true, "cannot be restored", "/srv"},
-		{restoreFailed{error: syscall.ENOSPC}, true, true, "disk is full", ""},
-		{usage(errors.New("a setting")), false, false, "", ""},
-		{errors.New("anything else"), false, false, "", ""},
-	}
-	for _, tt := range tests {
-		t.Run(tt.err.Error(), func(t *testing.T) {
-			if _, got := holds(tt.err, false); got != tt.box {
-				t.Errorf("on a box: got %v; want %v", got, tt.box)
-			}
-			why, got := holds(tt.err, true)
-			if got != tt.platform || !strings.Contains(why, tt.why) {
-				t.Errorf("on a platform: got %v, %q; want %v and %q", got, why, tt.platform, tt.why)
-			}
-			if tt.neverToAnyones != "" && strings.Contains(why, tt.neverToAnyones) {
-				t.Errorf("anyone hears %q", why)
-			}
-		})
-	}
-}
 
 // readiness is what the health checks of a relay say.
 func readiness(t *testing.T, base string) (status int, problems []string) {
@@ -100,7 +43,7 @@ func (p *process) awaitHold() (base string) {
 // hands out what it has; one that starts there answers health checks with the
 // reason; and both go on by themselves when there is room.
 func TestFullVolume(t *testing.T) {
-	dir := smallVolume(t, 16)
+	dir := clitest.SmallVolume(t, 16)
 	stuffing := filepath.Join(dir, "stuffing")
 	p := serve(t, dir)
 	key := relayKey(t, p.url)
@@ -117,7 +60,7 @@ func TestFullVolume(t *testing.T) {
 	if got, err := push(p.url); err != nil || got.Status != "accepted" {
 		t.Fatalf("push: got %+v, %v; want it accepted", got, err)
 	}
-	stuff(t, stuffing)
+	clitest.FillVolume(t, stuffing)
 	var refusal struct{ Code string }
 	await(t, "new mail is refused", func() bool {
 		code, err := from.call(p.url, "POST", "/v2/relay/items", map[string]any{"items": []pushItem{from.item(to)}}, &refusal)
@@ -149,7 +92,7 @@ func TestFullVolume(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "reserve")); err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
-	stuff(t, stuffing)
+	clitest.FillVolume(t, stuffing)
 	again, stdout := start(t, dir)
 	base := again.awaitHold()
 	status, problems = readiness(t, base)
@@ -217,43 +160,6 @@ func TestBadKeyOnPlatform(t *testing.T) {
 	}
 }
 
-// smallVolume is a file system of its own.
-func smallVolume(t *testing.T, mib int) string {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a small file system")
-	}
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%dm", mib)); err != nil {
-		t.Skipf("no small file system: mount: %v", err)
-	}
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
-			t.Errorf("unmount: %v", err)
-		}
-	})
-	return dir
-}
-
-// stuff writes a file until not one byte more goes in.
-func stuff(t *testing.T, path string) {
-	t.Helper()
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	for size := 1 << 20; size > 0; {
-		_, err := f.Write(make([]byte, size))
-		switch {
-		case errors.Is(err, syscall.ENOSPC):
-			size /= 2
-		case err != nil:
-			t.Fatal(err)
-		}
-	}
-}
-
 // A restore that was asked for and cannot be does not use up the platform's tries: the
 // process stays, says why to whoever looks, and goes on once the backup is right.
 func TestBadRestoreOnPlatform(t *testing.T) {
@@ -306,52 +212,4 @@ func TestBadRestoreOnPlatform(t *testing.T) {
 	if now, err := os.ReadFile(filepath.Join(dir, "relay.key")); err != nil || string(now) != string(key) {
 		t.Errorf("relay.key: got %v; want it untouched", err)
 	}
-}
-
-// A first start without room says so once, however often it tries: what it would have
-// written has another name each time.
-func TestFirstStartOnAFullVolume(t *testing.T) {
-	dir := smallVolume(t, 2)
-	stuff(t, filepath.Join(dir, "stuffing"))
-	synctest.Test(t, func(t *testing.T) {
-		var out bytes.Buffer
-		log := slog.New(slog.NewTextHandler(&out, nil))
-		front := server.NewFront(server.FrontOptions{Log: log})
-		b := &starter{s: Settings{StoreDir: dir}, log: log, door: &deskDoor{}, front: front}
-		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
-		defer stop()
-		if up, err := b.untilServing(ctx); up != nil || err != nil {
-			t.Fatalf("got %v, %v; want it to hold until it is stopped", up, err)
-		}
-		if n := strings.Count(out.String(), "cannot start"); n != 1 || !strings.Contains(out.String(), "relay.key") {
-			t.Errorf("got %d lines in an hour; want one\n%s", n, out.String())
-		}
-	})
-}
-
-// A start with another key is told to the store once, however often it is tried: each
-// time the store would be opened for writing.
-func TestOtherKeyIsToldOnce(t *testing.T) {
-	dir := t.TempDir()
-	serve(t, dir).kill()
-	other, err := wire.GenerateKey()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, value := range map[string]string{"ENVIRONMENT_NAME": "production", "SERVICE_NAME": "relay", "VOLUME_NAME": "data", "VOLUME_MOUNT_PATH": dir} {
-		t.Setenv("RAILWAY_"+name, value)
-	}
-	synctest.Test(t, func(t *testing.T) {
-		var out bytes.Buffer
-		log := slog.New(slog.NewTextHandler(&out, nil))
-		b := &starter{s: Settings{StoreDir: dir}, secret: other.Seed(), log: log, door: &deskDoor{}, front: server.NewFront(server.FrontOptions{Log: log})}
-		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
-		defer stop()
-		if up, err := b.untilServing(ctx); up != nil || err != nil {
-			t.Fatalf("got %v, %v; want it to hold until it is stopped", up, err)
-		}
-		if n := strings.Count(out.String(), "will be told of this start"); n != 1 {
-			t.Errorf("got it told %d times in a minute; want once\n%s", n, out.String())
-		}
-	})
 }

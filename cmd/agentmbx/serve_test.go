@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -187,7 +188,7 @@ func TestDeskCommands(t *testing.T) {
 	}
 	p := serve(t, dir)
 	code, out, errw := command(t, nil, "relay", "status", "--json", "--store-dir", dir)
-	var facts statusFacts
+	var facts relaycmd.StatusFacts
 	if err := json.Unmarshal([]byte(out), &facts); err != nil || code != 0 || !facts.Running || !facts.Healthy || facts.Relay.Epoch != p.epoch {
 		t.Errorf("status: got code %d, %q, %q, %v; want 0 and the epoch %s", code, out, errw, err, p.epoch)
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
 // openTerminal makes a terminal: what is at its other end, and the terminal.
@@ -108,8 +110,8 @@ func TestClosedTerminalEndsTheScreens(t *testing.T) {
 			case <-time.After(2 * time.Second):
 				t.Fatal("two seconds after the terminal went away: the program is still there")
 			}
-			if code := cmd.ProcessState.ExitCode(); code != codeFailed {
-				t.Errorf("got exit code %d; want %d", code, codeFailed)
+			if code := cmd.ProcessState.ExitCode(); code != cmdutil.CodeFailed {
+				t.Errorf("got exit code %d; want %d", code, cmdutil.CodeFailed)
 			}
 			if used := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(); used > 2*time.Second {
 				t.Errorf("got %s of CPU used; want no spin", used)
@@ -173,8 +175,8 @@ func TestNoTerminalForTheScreens(t *testing.T) {
 	t.Parallel()
 	refused := func(what string, out []byte, cmd *exec.Cmd) {
 		t.Helper()
-		if code := cmd.ProcessState.ExitCode(); code != codeUsage || !bytes.Contains(out, []byte("agentmbx relay admin overview")) || !bytes.Contains(out, []byte("--once")) || bytes.Count(out, []byte("\n")) != 1 {
-			t.Errorf("%s: got code %d, %q; want %d and one line that names commands", what, code, out, codeUsage)
+		if code := cmd.ProcessState.ExitCode(); code != cmdutil.CodeUsage || !bytes.Contains(out, []byte("agentmbx relay admin overview")) || !bytes.Contains(out, []byte("--once")) || bytes.Count(out, []byte("\n")) != 1 {
+			t.Errorf("%s: got code %d, %q; want %d and one line that names commands", what, code, out, cmdutil.CodeUsage)
 		}
 	}
 	cmd := exec.Command(binary(t), "relay", "admin", "--store-dir", t.TempDir())

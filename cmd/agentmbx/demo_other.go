@@ -1,8 +1,0 @@
-//go:build !linux
-
-package main
-
-import "os/exec"
-
-// tie would make a child end when this process does; here it has to be told.
-func tie(*exec.Cmd) {}

@@ -1,0 +1,92 @@
+// Package admincmd implements "agentmbx relay admin".
+package admincmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/tui"
+)
+
+// adminCommands are what the desk's screens can do, for scripts.
+func adminCommands(e cmdutil.Streams) []*cobra.Command {
+	return []*cobra.Command{
+		newAdminOverview(e), newAdminQueues(e), newAdminItems(e), newAdminEnrolments(e), newAdminSenders(e), newAdminQuarantine(e),
+		newAdminDeny(e), newAdminDeliveries(e), newAdminEvidence(e), newAdminJobs(e), newAdminBackups(e), newAdminDrills(e), newAdminLog(e),
+		newAdminToken(e), newAdminProfile(e),
+	}
+}
+
+// listCommand makes cmd a list of the desk. What can be said of its flags without
+// the desk is checked before it is reached, by check.
+func listCommand[T any](e cmdutil.Streams, cmd *cobra.Command, cursor string, check func() error, of func(ctx context.Context, svc admin.Service) (cmdutil.List[T], error)) {
+	at := connect.Bind(cmd)
+	f := cmdutil.BindListing(cmd, cursor)
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if err := f.Check(); err != nil || check == nil {
+			return err
+		}
+		return check()
+	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+			l, err := of(cmd.Context(), svc)
+			if err != nil {
+				return err
+			}
+			return cmdutil.PrintList(e, f, l)
+		})
+	}
+}
+
+func New(e cmdutil.Streams) *cobra.Command {
+	var o tuiOptions
+	cmd := cmdutil.NewGroup(&cobra.Command{
+		Use:   "admin",
+		Short: "Look after a relay: on a terminal, or step by step",
+		Long: `Look after a relay. Alone it opens the terminal screens: overview, queues,
+enrolments, quarantine, backups and drills, jobs, and the log. Its commands do the
+same step by step, for scripts.
+
+The screens are those of a running relay: without one they wait for it. --once and
+the commands open the store themselves then, under its lock. Keys are shown with ?,
+and nothing is changed without being asked first.`,
+		Example: `  agentmbx relay admin --store-dir ./data
+  agentmbx relay admin --read-only --refresh 5s
+  agentmbx relay admin --once > snapshot.txt
+  agentmbx relay admin queues --sort oldest --json`,
+	}, adminCommands(e)...)
+	cmd.PersistentPreRunE = noEmptyFlags
+	at := connect.Bind(cmd)
+	cmd.Flags().BoolVar(&o.readOnly, "read-only", false, "change nothing")
+	cmd.Flags().BoolVar(&o.once, "once", false, "print every screen once as text, and end")
+	cmd.Flags().DurationVar(&o.refresh, "refresh", tui.DefaultRefresh, "how often the screens ask anew")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if o.refresh < tui.MinRefresh || o.refresh > tui.MaxRefresh {
+			return cmdutil.Usage(fmt.Errorf("--refresh is %s: want %s to %s", o.refresh, tui.MinRefresh, tui.MaxRefresh))
+		}
+		if o.once {
+			return o.snapshot(cmd.Context(), e, at)
+		}
+		return o.screens(cmd.Context(), e, at)
+	}
+	return cmd
+}
+
+// noEmptyFlags refuses a flag that was given without a value: a script whose variable
+// is not set must not list, hold or block more than was meant.
+func noEmptyFlags(cmd *cobra.Command, _ []string) (err error) {
+	cmd.Flags().Visit(func(f *pflag.Flag) { // those that were given
+		if err == nil && strings.TrimSpace(f.Value.String()) == "" {
+			err = cmdutil.Usage(fmt.Errorf("--%s is empty: want a value; see %s -h", f.Name, cmd.CommandPath()))
+		}
+	})
+	return err
+}

@@ -1,0 +1,290 @@
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var Verdicts = []string{string(delivery.AsDelivered), string(delivery.AsResend), string(delivery.AsDiscard)}
+
+func newAdminDeliveries(e cmdutil.Streams) *cobra.Command {
+	cmd := cmdutil.NewGroup(&cobra.Command{
+		Use:   "deliveries",
+		Short: "List alerts and what became of them, decide about some, test a channel",
+		Long: `List alerts on their way to the operator's channels, the last one first. What
+provably was not sent is tried again for a day and then failed. What may have arrived
+needs a review: it is never sent again by itself, and stands here until somebody has
+looked and says so with resolve.`,
+		Example: `  agentmbx relay admin deliveries --store-dir ./data
+  agentmbx relay admin deliveries --state needs-review
+  agentmbx relay admin deliveries resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --yes
+  agentmbx relay admin deliveries test ops`,
+	}, newAdminDeliveriesList(e), newAdminDeliveriesShow(e), newAdminDeliveriesResolve(e), newAdminDeliveriesTest(e))
+	listDeliveries(e, cmd)
+	return cmd
+}
+
+func newAdminDeliveriesList(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List alerts and what became of them, the last one first",
+		Example: `  agentmbx relay admin deliveries list --state failed --json
+  agentmbx relay admin deliveries list --channel ops --all --json-lines`,
+	}
+	listDeliveries(e, cmd)
+	return cmd
+}
+
+// listDeliveries makes cmd list them.
+func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) {
+	var f admin.DeliveryFilter
+	cmd.Flags().StringVar(&f.State, "state", "", "only those in this `state`: "+strings.Join(store.DeliveryStates, ", "))
+	cmd.Flags().StringVar(&f.Channel, "channel", "", "only those to this channel, by its whole `name`")
+	check := func() error {
+		if f.State != "" && !slices.Contains(store.DeliveryStates, f.State) {
+			return cmdutil.Usage(fmt.Errorf("--state is %s: want one of %s", cmdutil.QuoteValue(f.State), strings.Join(store.DeliveryStates, ", ")))
+		}
+		return nil
+	}
+	listCommand(e, cmd, "after", check, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Delivery], error) {
+		return cmdutil.List[admin.Delivery]{
+			One: "delivery", Many: "deliveries",
+			Heading: "ID\tSTATE\tCHANNEL\tKIND\tPARTS\tTRIED\tTO\tERROR\tTEXT",
+			Cells: func(d admin.Delivery) []string {
+				return []string{d.ID, d.State, d.Channel, d.Kind, partsText(d), cmdutil.TimeOr(d.StartedAt), wire.Cut(d.To, 30), cmp.Or(wire.Cut(d.Error, 60), "-"), d.Text}
+			},
+			Page: func(p admin.Paging) (admin.Page[admin.Delivery], error) {
+				f.Paging = p
+				return svc.Deliveries(ctx, f)
+			},
+		}, nil
+	})
+}
+
+// partsText is how many parts the platform confirmed.
+func partsText(d admin.Delivery) string {
+	if d.Parts == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%d of %d", len(d.Confirmed), d.Parts)
+}
+
+func newAdminDeliveriesShow(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "show ID",
+		Short: "Show one alert, whom it was for and what became of it",
+		Long: `Show one alert, whom it was for and what became of it. Of one that needs a review it
+says where to look: at what its recipient got about when it was tried.`,
+		Example: `  agentmbx relay admin deliveries show 01JH0K3V5M8Q2R7T9W4X6Y1Z0A
+  agentmbx relay admin deliveries show 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --json`,
+		Args: cmdutil.NArgs(1, 1, "the ID of a delivery"),
+	}
+	at := connect.Bind(cmd)
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+			d, err := svc.Delivery(cmd.Context(), args[0])
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			if *asJSON {
+				return cmdutil.PrintJSON(e.Out, d)
+			}
+			return printDelivery(e, d)
+		})
+	}
+	return cmd
+}
+
+func printDelivery(e cmdutil.Streams, d admin.Delivery) error {
+	state := d.State
+	if !d.EndedAt.IsZero() {
+		state += fmt.Sprintf(" since %s (%s)", cmdutil.TimeOr(d.EndedAt), cmdutil.AgeText(time.Since(d.EndedAt)))
+	}
+	lines := [][2]string{
+		{"id", d.ID}, {"state", state}, {"channel", d.Channel}, {"to", d.To}, {"kind", strings.TrimSpace(d.Kind + " " + d.Subject)},
+		{"alerts", fmt.Sprint(d.Alerts)}, {"made", cmdutil.TimeOr(d.CreatedAt)}, {"tried", fmt.Sprintf("%s, %s", cmdutil.TimeOr(d.StartedAt), cmdutil.Counted(d.Attempts, "attempt", "attempts"))},
+		{"next", cmdutil.TimeOr(d.NextAt)}, {"confirmed", partsText(d)}, {"error", cmp.Or(d.Error, "-")},
+	}
+	for line := range strings.Lines(d.Text) {
+		lines = append(lines, [2]string{"text", strings.TrimRight(line, "\n")})
+	}
+	if err := cmdutil.Facts(e.Out, lines...); err != nil {
+		return err
+	}
+	if d.State != store.DeliveryReview && d.State != store.DeliveryFailed {
+		return nil
+	}
+	look := "it did not arrive"
+	switch {
+	case d.State == store.DeliveryReview:
+		look = fmt.Sprintf("look at what %s got at about %s", cmdutil.Printable(d.To), cmdutil.TimeOr(d.StartedAt))
+	case len(d.Confirmed) > 0:
+		look = partsText(d) + " parts arrived, and the rest was given up"
+	}
+	_, err := fmt.Fprintf(e.Err, "%s, then: agentmbx relay admin deliveries resolve %s --as %s\n", look, cmdutil.Printable(d.ID), strings.Join(Verdicts, "|"))
+	return err
+}
+
+// resolved is what `relay admin deliveries resolve --json` prints.
+type resolved struct {
+	Deliveries []admin.Delivery `json:"deliveries"`
+	DryRun     bool             `json:"dry_run,omitempty"`
+}
+
+func newAdminDeliveriesResolve(e cmdutil.Streams) *cobra.Command {
+	var as string
+	cmd := &cobra.Command{
+		Use:   "resolve ID...",
+		Short: "Say what is to become of alerts that wait for a person",
+		Long: `Say what is to become of alerts that need a review or have failed:
+
+  delivered   they arrived
+  resend      send them again, now: the parts that were not confirmed
+  discard     nobody needs them any more
+
+Each is one step with a line in the relay log. The first that cannot be done ends the
+command; those before it are done.`,
+		Example: `  agentmbx relay admin deliveries resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --reason "it is in the channel" --yes
+  agentmbx relay admin deliveries resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as resend --dry-run`,
+		Args: cmdutil.NArgs(1, -1, "the ID of a delivery"),
+	}
+	at := connect.Bind(cmd)
+	f := cmdutil.BindAction(cmd, false)
+	cmd.Flags().StringVar(&as, "as", "", "what is to become of them, a `word`: "+strings.Join(Verdicts, ", "))
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !slices.Contains(Verdicts, as) {
+			return cmdutil.Usage(fmt.Errorf("--as is %s: want delivered (it arrived), resend or discard", cmdutil.QuoteValue(as)))
+		}
+		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+			return resolveDeliveries(cmd.Context(), e, svc, f, args, as)
+		})
+	}
+	return cmd
+}
+
+func resolveDeliveries(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, ids []string, as string) error {
+	fmt.Fprintf(e.Err, "resolve %s as %s%s\n", cmdutil.Counted(len(ids), "delivery", "deliveries"), as, f.Because())
+	if err := f.Agreed(e); err != nil {
+		return err
+	}
+	done := resolved{Deliveries: []admin.Delivery{}, DryRun: f.DryRun}
+	var failed error
+	for _, id := range ids {
+		r, err := svc.ResolveDelivery(ctx, admin.DeliveryAction{Action: f.Action(), ID: id, As: as, DryRun: f.DryRun})
+		if failed = cmdutil.AdminError(err); failed != nil {
+			break
+		}
+		done.Deliveries = append(done.Deliveries, r.Delivery)
+	}
+	if failed != nil && len(done.Deliveries) == 0 {
+		return failed
+	}
+	if f.JSON {
+		return errors.Join(failed, cmdutil.PrintJSON(e.Out, done))
+	}
+	for _, d := range done.Deliveries {
+		if _, err := fmt.Fprintf(e.Out, "%s %s, %s\n", f.Would("resolved", "resolve"), cmdutil.Printable(d.ID), d.State); err != nil {
+			return err
+		}
+	}
+	return failed
+}
+
+// testWait is how long a test waits for what becomes of it: a look of the scheduler,
+// and an attempt.
+const testWait = 30 * time.Second
+
+func newAdminDeliveriesTest(e cmdutil.Streams) *cobra.Command {
+	var f cmdutil.ActionFlags
+	cmd := &cobra.Command{
+		Use:   "test CHANNEL",
+		Short: "Send a test to a channel and say what became of it",
+		Long: `Send a test to a channel of the relay's settings and say what became of it. It is a
+delivery like any other, but that no rule holds it. Only a running relay sends.
+
+The exit code is 5 unless the channel took it, for all whom it is for.`,
+		Example: `  agentmbx relay admin deliveries test ops --store-dir ./data
+  agentmbx relay admin deliveries test mail --json`,
+		Args: cmdutil.NArgs(1, 1, "the name of a channel"),
+	}
+	at := connect.Bind(cmd)
+	cmd.Flags().StringVar(&f.Reason, "reason", "", "why, for the relay log")
+	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "only say whether there is such a channel")
+	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
+	cmd.PreRunE = func(*cobra.Command, []string) error { return cmdutil.CheckAction(f.Action()) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+			r, err := svc.TestChannel(cmd.Context(), admin.ChannelAction{Action: f.Action(), Channel: args[0], DryRun: f.DryRun})
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			if !f.DryRun {
+				if r.Delivery, err = followDelivery(cmd.Context(), svc, r.Delivery); err != nil {
+					return err
+				}
+			}
+			return tellTest(e, r, f.JSON)
+		})
+	}
+	return cmd
+}
+
+// followDelivery waits until a delivery was tried.
+func followDelivery(ctx context.Context, svc admin.Service, d admin.Delivery) (admin.Delivery, error) {
+	patience := time.NewTimer(testWait)
+	defer patience.Stop()
+	tick := time.NewTicker(connect.FollowEvery)
+	defer tick.Stop()
+	for d.State == store.DeliverySending || d.State == store.DeliveryPending && d.Attempts == 0 {
+		select {
+		case <-ctx.Done():
+			return d, fmt.Errorf("interrupted: the test goes on; see: agentmbx relay admin deliveries show %s", d.ID)
+		case <-patience.C:
+			return d, nil
+		case <-tick.C:
+		}
+		next, err := svc.Delivery(ctx, d.ID)
+		if err != nil {
+			return d, cmdutil.AdminError(err)
+		}
+		d = next
+	}
+	return d, nil
+}
+
+func tellTest(e cmdutil.Streams, r admin.DeliveryResult, asJSON bool) error {
+	d := r.Delivery
+	whole := d.State == store.DeliveryDelivered && d.Error == "" // else not all have it
+	var err error
+	switch {
+	case asJSON:
+		err = cmdutil.PrintJSON(e.Out, r)
+	case r.DryRun:
+		_, err = fmt.Fprintf(e.Out, "would send a test to %s, %s\n", cmdutil.Printable(d.Channel), cmdutil.Printable(d.To))
+	case whole:
+		_, err = fmt.Fprintf(e.Out, "%s took the test, for %s\n", cmdutil.Printable(d.Channel), cmdutil.Printable(d.To))
+	}
+	if err != nil || r.DryRun || whole {
+		return err
+	}
+	state := d.State
+	if state == store.DeliveryDelivered {
+		state += ", but not to all"
+	}
+	return cmdutil.Unhealthy(fmt.Errorf("the test is %s: %s; see: agentmbx relay admin deliveries show %s", state, cmp.Or(cmdutil.Printable(d.Error), "nothing is known yet"), d.ID))
+}

@@ -1,0 +1,46 @@
+package admincmd
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// What is said of a delivery is no more than what is known.
+func TestWhatIsSaidOfADelivery(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name string
+		d    admin.Delivery
+		show string // what it says beside the facts
+		test string // what a test says that came to this
+		code int
+	}{
+		{"delivered", admin.Delivery{State: store.DeliveryDelivered, Parts: 1, Confirmed: []int{1}}, "", "ops took the test, for ann, bob\n", 0},
+		{"not for all", admin.Delivery{State: store.DeliveryDelivered, Parts: 1, Confirmed: []int{1}, Error: "not taken for bob"}, "", "the test is delivered, but not to all: not taken for bob; see", 5},
+		{"in doubt", admin.Delivery{State: store.DeliveryReview, Parts: 1, Error: "no answer"}, "look at what ann, bob got at about ", "the test is needs-review: no answer; see", 5},
+		{"failed", admin.Delivery{State: store.DeliveryFailed, Parts: 1, Error: "gone"}, "it did not arrive, then", "the test is failed: gone; see", 5},
+		{"failed after a part", admin.Delivery{State: store.DeliveryFailed, Parts: 2, Confirmed: []int{1}, Error: "gone"}, "1 of 2 parts arrived, and the rest was given up, then", "the test is failed: gone; see", 5},
+	} {
+		tt.d.ID, tt.d.Channel, tt.d.To = "a", "ops", "ann, bob"
+		var out, errw bytes.Buffer
+		e := cmdutil.Streams{Out: &out, Err: &errw}
+		if err := printDelivery(e, tt.d); err != nil || !strings.HasPrefix(errw.String(), tt.show) || tt.show == "" && errw.Len() > 0 {
+			t.Errorf("%s: show says %q, %v; want %q", tt.name, errw.String(), err, tt.show)
+		}
+		out.Reset()
+		err := tellTest(e, admin.DeliveryResult{Delivery: tt.d}, false)
+		said := out.String()
+		if err != nil {
+			said += fmt.Sprint(err)
+		}
+		if code := cmdutil.ExitCode(err); code != tt.code || !strings.HasPrefix(said, tt.test) {
+			t.Errorf("%s: a test says %q with code %d; want %q with %d", tt.name, said, code, tt.test, tt.code)
+		}
+	}
+}

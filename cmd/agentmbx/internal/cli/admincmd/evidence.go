@@ -1,0 +1,152 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+)
+
+func newAdminEvidence(e cmdutil.Streams) *cobra.Command {
+	cmd := cmdutil.NewGroup(&cobra.Command{
+		Use:   "evidence",
+		Short: "List events of the relay that can't be projected, try them again, remove them",
+		Long: `List events of the relay's evidence that can't be projected: what they are about was
+deleted, the sink refuses them, or every attempt failed. They wait until somebody
+has them tried again or removes them.`,
+		Example: `  agentmbx relay admin evidence --store-dir ./data
+  agentmbx relay admin evidence requeue 1790942400000 --yes
+  agentmbx relay admin evidence discard 1790942400000 --reason "the host is gone" --yes`,
+	}, newAdminEvidenceList(e),
+		newEvidenceDeed(e, admin.EvidenceRequeue, "Have events tried again, with all their attempts"),
+		newEvidenceDeed(e, admin.EvidenceDiscard, "Remove events that nobody needs"))
+	listAdminEvidence(e, cmd)
+	return cmd
+}
+
+func newAdminEvidenceList(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List events that can't be projected, the last one first",
+		Example: `  agentmbx relay admin evidence list --all --json-lines`,
+	}
+	listAdminEvidence(e, cmd)
+	return cmd
+}
+
+// listAdminEvidence makes cmd list them.
+func listAdminEvidence(e cmdutil.Streams, cmd *cobra.Command) {
+	listCommand(e, cmd, "after", func() error { return nil }, func(ctx context.Context, svc admin.Service) (cmdutil.List[evidence.Row], error) {
+		return cmdutil.List[evidence.Row]{
+			One: "event", Many: "events",
+			Heading: "ID\tTYPE\tABOUT\tAT\tATTEMPTS\tREASON",
+			Cells: func(r evidence.Row) []string {
+				return []string{fmt.Sprint(r.ID), r.Event.Type, r.Event.Aggregate, cmdutil.TimeOr(r.Event.At), fmt.Sprint(r.Attempts), r.Reason}
+			},
+			Page: func(p admin.Paging) (admin.Page[evidence.Row], error) { return svc.Evidence(ctx, p) },
+		}, nil
+	})
+}
+
+// settledEvidence is what `relay admin evidence requeue|discard --json` prints.
+type settledEvidence struct {
+	Events []evidence.Row `json:"events"` // as they were
+	DryRun bool           `json:"dry_run,omitempty"`
+}
+
+func newEvidenceDeed(e cmdutil.Streams, as, short string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   as + " {ID... | --all}",
+		Short: short,
+		Long: short + `, by the numbers that the list has them under, or all
+of them. Each is one step with a line in the relay log. The first that cannot be
+done ends the command; those before it are done.`,
+		Example: fmt.Sprintf("  agentmbx relay admin evidence %[1]s 1790942400000 --reason \"looked at\" --yes\n  agentmbx relay admin evidence %[1]s --all --reason \"the sink is back\" --dry-run", as),
+		Args: func(_ *cobra.Command, args []string) error {
+			_, err := eventIDs(args)
+			return err
+		},
+	}
+	at := connect.Bind(cmd)
+	f := cmdutil.BindAction(cmd, as == admin.EvidenceDiscard)
+	all := cmd.Flags().Bool("all", false, "all of them")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *all == (len(args) > 0) {
+			return cmdutil.Usage(errors.New("say which: the numbers of events, or --all"))
+		}
+		ids, err := eventIDs(args)
+		if err != nil {
+			return err
+		}
+		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) (err error) {
+			if *all {
+				if ids, err = allEvents(cmd.Context(), svc); err != nil {
+					return err
+				}
+			}
+			return settleEvidence(cmd.Context(), e, svc, f, ids, as)
+		})
+	}
+	return cmd
+}
+
+func eventIDs(args []string) (ids []int64, err error) {
+	for _, a := range args {
+		id, err := cmdutil.ParseID(a, "an event: see agentmbx relay admin evidence list")
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
+}
+
+// allEvents are those that wait for a person now.
+func allEvents(ctx context.Context, svc admin.Service) (ids []int64, err error) {
+	for p := (admin.Paging{Limit: admin.MaxPage}); ; {
+		page, err := svc.Evidence(ctx, p)
+		if err != nil {
+			return nil, cmdutil.AdminError(err)
+		}
+		for _, r := range page.Items {
+			ids = append(ids, r.ID)
+		}
+		if p.After = page.Next; p.After == "" {
+			return ids, nil
+		}
+	}
+}
+
+func settleEvidence(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, ids []int64, as string) error {
+	fmt.Fprintf(e.Err, "%s %s%s\n", as, cmdutil.Counted(len(ids), "event", "events"), f.Because())
+	if err := f.Agreed(e); err != nil {
+		return err
+	}
+	done := settledEvidence{Events: []evidence.Row{}, DryRun: f.DryRun}
+	var failed error
+	for _, id := range ids {
+		r, err := svc.ResolveEvidence(ctx, admin.EvidenceAction{Action: f.Action(), ID: id, As: as, DryRun: f.DryRun})
+		if failed = cmdutil.AdminError(err); failed != nil {
+			break
+		}
+		done.Events = append(done.Events, r.Event)
+	}
+	if failed != nil && len(done.Events) == 0 {
+		return failed
+	}
+	if f.JSON {
+		return errors.Join(failed, cmdutil.PrintJSON(e.Out, done))
+	}
+	past := map[string]string{admin.EvidenceRequeue: "requeued", admin.EvidenceDiscard: "discarded"}[as]
+	_, err := fmt.Fprintf(e.Out, "%s %s\n", f.Would(past, as), cmdutil.Counted(len(done.Events), "event", "events"))
+	return errors.Join(failed, err)
+}

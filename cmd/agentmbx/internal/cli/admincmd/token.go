@@ -1,0 +1,70 @@
+package admincmd
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+)
+
+// tokenUses are the settings that take the hash of a token.
+var tokenUses = []string{"MBX_ADMIN_TOKEN_SHA256", "MBX_ADMIN_READONLY_TOKEN_SHA256", "MBX_METRICS_TOKEN_SHA256"}
+
+func newAdminToken(e cmdutil.Streams) *cobra.Command {
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "token FILE",
+		Short: "Make a token for the desk over TCP, or for scrapes of the metrics",
+		Long: `Make a token for the desk over TCP, or for scrapes of the metrics: the token goes into
+FILE (0600), its SHA-256 is printed. The relay is told the hash, and whoever uses the
+desk, or Prometheus, has the file. A file that exists is never written over.`,
+		Example: `  agentmbx relay admin token ~/desk.token
+  agentmbx relay admin queues --url https://relay.example:7375 --token-file ~/desk.token`,
+		Args: cmdutil.NArgs(1, 1, "a file for the token"),
+	}
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		hash, err := makeToken(args[0])
+		if err != nil {
+			return err
+		}
+		if asJSON {
+			return cmdutil.PrintJSON(e.Out, map[string]string{"file": args[0], "sha256": hash})
+		}
+		fmt.Fprintf(e.Err, "the token is in %s; tell the relay its hash, by what it is to open:\n", args[0])
+		for _, use := range tokenUses {
+			fmt.Fprintf(e.Err, "  %s=%s\n", use, hash)
+		}
+		_, err = fmt.Fprintln(e.Out, hash)
+		return err
+	}
+	return cmd
+}
+
+// makeToken writes a new token to a new file and answers its hash.
+func makeToken(file string) (hash string, err error) {
+	secret := make([]byte, 32)
+	_, _ = rand.Read(secret) // never fails
+	token := api.TokenPrefix + hex.EncodeToString(secret)
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		return "", cmdutil.Refused(fmt.Errorf("%s exists: name a new file", file))
+	}
+	if err != nil {
+		return "", err
+	}
+	_, err = f.WriteString(token + "\n")
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return "", errors.Join(err, os.Remove(file))
+	}
+	sum := sha256.Sum256([]byte(token))
+	return hex.EncodeToString(sum[:]), nil
+}

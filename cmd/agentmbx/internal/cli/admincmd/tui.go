@@ -1,0 +1,82 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/tui"
+)
+
+// onceWidth is how wide a snapshot is drawn.
+const onceWidth = 120
+
+// tuiOptions are how the screens are shown.
+type tuiOptions struct {
+	readOnly, once bool
+	refresh        time.Duration
+}
+
+// options are those of the screens, over a desk.
+func (o tuiOptions) options(svc admin.Service) tui.Options {
+	if o.readOnly {
+		svc = admin.ReadOnly(svc)
+	}
+	return tui.Options{Service: svc, Actor: "tui:" + strings.TrimPrefix(cmdutil.Actor(), "cli:"), ReadOnly: o.readOnly, Refresh: o.refresh,
+		Gone: func(err error) bool { return errors.Is(err, api.ErrNotRunning) }, Unsent: api.Unsent}
+}
+
+// snapshot prints every screen once.
+func (o tuiOptions) snapshot(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
+	d, err := at.Service() // only for its place
+	if err != nil {
+		return err
+	}
+	return at.With(ctx, e, func(svc admin.Service, _ bool) error {
+		t := o.options(svc)
+		t.Where = d.Where
+		_, t.ASCII = tui.Terminal(os.Getenv)
+		text, err := tui.Once(ctx, t, onceWidth)
+		if err != nil {
+			return cmdutil.AdminError(err)
+		}
+		_, err = io.WriteString(e.Out, text)
+		return err
+	})
+}
+
+// screens opens the terminal screens.
+func (o tuiOptions) screens(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
+	if why := noScreens(e); why != "" {
+		return cmdutil.Usage(fmt.Errorf("the screens need a terminal, and %s: agentmbx relay admin overview says how the relay does, and agentmbx relay admin --once prints every screen as text", why))
+	}
+	d, err := at.Service()
+	if err != nil {
+		return err
+	}
+	t := o.options(d.Service)
+	t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, e.In, e.Out
+	t.Colour, t.ASCII = tui.Terminal(os.Getenv)
+	return tui.Run(ctx, t)
+}
+
+// noScreens says why there is no terminal to draw screens on, "" when there is one.
+func noScreens(e cmdutil.Streams) string {
+	switch {
+	case os.Getenv("TERM") == "dumb":
+		return "TERM is dumb"
+	case !tui.IsTerminal(e.In):
+		return "stdin is none"
+	case !tui.IsTerminal(e.Out):
+		return "stdout is none"
+	}
+	return ""
+}

@@ -1,0 +1,120 @@
+// Package backupcmd implements the backup, verify, restore and drill commands.
+package backupcmd
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"path/filepath"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func NewBackup(e cmdutil.Streams) *cobra.Command {
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "backup [FILE]",
+		Short: "Take a backup now and verify it",
+		Long: `Take a backup now and verify it. Without FILE it goes into the backup folder
+and takes its place among those that are kept; with FILE it goes there and is
+never pruned. Mail flows on meanwhile.
+
+The backup is one file with a receipt beside it, FILE.json. It does not hold the
+relay's key: keep that elsewhere, a restore needs it.
+
+The store remembers that its relay encrypts backups. A command that does not know to
+whom, as its settings are not those of the relay's service, is refused (exit 3).
+
+It holds the texts of alerts that wait for a person. --redact leaves them out, for a
+backup that is shown to somebody else.`,
+		Example: `  agentmbx relay backup --store-dir ./data
+  agentmbx relay backup /tmp/for-support.db --redact
+  agentmbx relay backup /mnt/usb/relay.db --json`,
+		Args: cmdutil.NArgs(0, 1, ""),
+	}
+	r := config.Bind(cmd.Flags(), "store-dir", "backup-dir")
+	var a admin.BackupArgs
+	cmd.Flags().BoolVar(&a.Redact, "redact", false, "leave out all alerts and what became of them")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the receipt")
+	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt it, whatever is set")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		s, err := r.Read()
+		if err != nil {
+			return err
+		}
+		if len(args) == 1 {
+			if args[0] == "" {
+				return cmdutil.Usage(fmt.Errorf("FILE is empty"))
+			}
+			if a.File, err = filepath.Abs(args[0]); err != nil {
+				return err
+			}
+		}
+		return runBackup(cmd.Context(), e, s, r.Given("backup.dir", "backup.age_recipient"), a, asJSON)
+	}
+	return cmd
+}
+
+func runBackup(ctx context.Context, e cmdutil.Streams, s config.Settings, given []string, a admin.BackupArgs, asJSON bool) error {
+	return daemon.WithService(ctx, e, s, func(svc admin.Service, running bool) error {
+		OwnSettings(e, running, given)
+		q := jobs.Request{Job: admin.JobBackup}
+		if a.File != "" {
+			q.Job = admin.JobBackupFile
+		}
+		if a != (admin.BackupArgs{}) {
+			asked, err := json.Marshal(a)
+			if err != nil {
+				return err
+			}
+			q.Args = asked
+		}
+		return BackupNow(ctx, e, svc, q, asJSON)
+	})
+}
+
+// BackupNow has a backup taken and prints its receipt.
+func BackupNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs.Request, asJSON bool) error {
+	run, err := connect.FollowJob(ctx, e, svc, q)
+	if err != nil {
+		return err
+	}
+	var r backup.Receipt
+	if err := json.Unmarshal(run.Result, &r); err != nil {
+		return fmt.Errorf("the backup was taken, but its receipt cannot be read here: %s", run.Detail)
+	}
+	if asJSON {
+		return cmdutil.PrintJSON(e.Out, r)
+	}
+	return printReceipt(e.Out, r)
+}
+
+func printReceipt(out io.Writer, r backup.Receipt) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	fmt.Fprintf(w, "backup\t%s\n", cmdutil.Printable(r.File))
+	fmt.Fprintf(w, "size\t%d bytes\n", r.Bytes)
+	fmt.Fprintf(w, "sha256\t%s\n", cmdutil.Printable(r.SHA256))
+	fmt.Fprintf(w, "holds\t%d items (%d bytes), %d hosts\n", r.Items, r.ItemBytes, r.Enrolments)
+	fmt.Fprintf(w, "epoch\t%s\n", cmdutil.Printable(r.Epoch))
+	fmt.Fprintf(w, "relay key\t%s (not in the backup: keep it elsewhere)\n", cmdutil.Printable(r.Fingerprint))
+	fmt.Fprintf(w, "taken\t%s, verified\n", wire.FormatTime(r.At))
+	if r.Encrypted {
+		fmt.Fprintf(w, "encrypted\tyes, with age\n")
+	}
+	if r.Redacted {
+		fmt.Fprintf(w, "redacted\tyes: no alert is in it\n")
+	}
+	fmt.Fprintf(w, "restore with\t%s\n", cmdutil.Printable(r.Restore))
+	return w.Flush()
+}

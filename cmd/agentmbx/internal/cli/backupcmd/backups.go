@@ -1,0 +1,160 @@
+package backupcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func NewBackups(e cmdutil.Streams) *cobra.Command {
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "backups",
+		Short: "List the backups that are kept",
+		Long: `List the backups in the backup folder, newest first. The number decides which is
+newer: clocks lie. A running relay answers, otherwise the store is opened.`,
+		Example: `  agentmbx relay backups --store-dir ./data
+  agentmbx relay backups prune --dry-run`,
+	}
+	r := config.Bind(cmd.Flags(), "store-dir", "backup-dir")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := r.Read()
+		if err != nil {
+			return err
+		}
+		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, running bool) error {
+			OwnSettings(e, running, r.Given("backup.dir"))
+			return ShowBackups(cmd.Context(), e, svc, asJSON)
+		})
+	}
+	cmd.AddCommand(newPruneBackups(e))
+	return cmd
+}
+
+func ShowBackups(ctx context.Context, e cmdutil.Streams, svc admin.Service, asJSON bool) error {
+	list, err := svc.Backups(ctx)
+	if err != nil {
+		return cmdutil.AdminError(err)
+	}
+	switch {
+	case asJSON:
+		return cmdutil.PrintJSON(e.Out, append([]backup.Entry{}, list...))
+	case len(list) == 0:
+		_, err = fmt.Fprintln(e.Out, "no backups yet; take one with: agentmbx relay backup")
+		return err
+	}
+	return printBackups(e.Out, list)
+}
+
+// OwnSettings says that a relay which does the work has settings of its own.
+func OwnSettings(e cmdutil.Streams, running bool, given []string) {
+	if running && len(given) > 0 {
+		fmt.Fprintf(e.Err, "agentmbx: a relay runs on this store: its own settings apply, not the %s given here\n", strings.Join(given, " and "))
+	}
+}
+
+func printBackups(out io.Writer, list []backup.Entry) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(w, "N\tTAKEN\tAGE\tBYTES\tITEMS\tVERIFIED\tENCRYPTED\tFILE\tPROBLEM")
+	for _, b := range list {
+		n, taken, age := "-", "-", "-"
+		if b.Receipt.N > 0 {
+			n = fmt.Sprint(b.Receipt.N)
+		}
+		if !b.Receipt.At.IsZero() {
+			taken, age = wire.FormatTime(b.Receipt.At), cmdutil.AgeText(b.Age)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", n, taken, age, b.Receipt.Bytes, b.Receipt.Items,
+			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), cmdutil.Printable(filepath.Base(b.Path)), cmdutil.Printable(b.Problem))
+	}
+	return w.Flush()
+}
+
+// pruned is what `relay backups prune --json` prints.
+type pruned struct {
+	DryRun    bool              `json:"dry_run"`
+	Kept      int               `json:"kept"`
+	Removed   int               `json:"removed"`
+	Decisions []backup.Decision `json:"decisions"`
+}
+
+func newPruneBackups(e cmdutil.Streams) *cobra.Command {
+	var asJSON, dryRun bool
+	var reason string
+	cmd := &cobra.Command{
+		Use:   "prune",
+		Short: "Remove backups beyond those that are kept",
+		Long: `Remove the backups beyond the number that is kept (MBX_BACKUP_KEEP), as every
+backup does by itself, and say of each why it stays or goes. Only files that this
+relay made go, by their receipts; the newest verified one never does.`,
+		Example: `  agentmbx relay backups prune --dry-run
+  agentmbx relay backups prune --store-dir ./data --json`,
+	}
+	r := config.Bind(cmd.Flags(), "store-dir", "backup-dir")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")
+	cmd.Flags().StringVar(&reason, "reason", "", "why, for the relay log")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: reason})
+	}
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := r.Read()
+		if err != nil {
+			return err
+		}
+		return runPruneBackups(cmd.Context(), e, s, r.Given("backup.dir", "backup.keep"), pruned{DryRun: dryRun}, reason, asJSON)
+	}
+	return cmd
+}
+
+func runPruneBackups(ctx context.Context, e cmdutil.Streams, s config.Settings, given []string, p pruned, reason string, asJSON bool) error {
+	return daemon.WithService(ctx, e, s, func(svc admin.Service, running bool) error {
+		OwnSettings(e, running, given)
+		list, err := svc.PruneBackups(ctx, p.DryRun, admin.Action{Actor: cmdutil.Actor(), Reason: reason})
+		if err != nil {
+			return cmdutil.AdminError(err)
+		}
+		p.Decisions = append([]backup.Decision{}, list...)
+		for _, d := range list {
+			if d.Remove {
+				p.Removed++
+			} else {
+				p.Kept++
+			}
+		}
+		if asJSON {
+			return cmdutil.PrintJSON(e.Out, p)
+		}
+		return printPruned(e.Out, p)
+	})
+}
+
+func printPruned(out io.Writer, p pruned) error {
+	verb, sum := "removed", "%d removed, %d kept\n"
+	if p.DryRun {
+		verb, sum = "remove", "%d would be removed, %d kept\n"
+	}
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	for _, d := range p.Decisions {
+		what := "keep"
+		if d.Remove {
+			what = verb
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\n", what, cmdutil.Printable(filepath.Base(d.Path)), cmdutil.Printable(d.Why))
+	}
+	fmt.Fprintf(w, sum, p.Removed, p.Kept)
+	return w.Flush()
+}

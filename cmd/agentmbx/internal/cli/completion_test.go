@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/clidoc"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
+)
+
+// What a shell is offered: words, and :4 for nothing else, :0 for files, :16 for folders.
+func TestComplete(t *testing.T) {
+	t.Setenv("MBX_RELAY_NONSENSE", "1") // no command would run with it
+	t.Setenv("HOME", filepath.Join(t.TempDir(), "none"))
+	tests := []struct{ line, want string }{
+		{"relay admin jobs run ", strings.Join(jobNames, " ") + " :4"},
+		{"relay admin jobs run backup ", ":4"},
+		{"relay admin jobs runs ", strings.Join(jobNames, " ") + " :4"},
+		{"relay log --op ", strings.Join(logKinds, " ") + " :4"},
+		{"relay admin log --op ", strings.Join(logKinds, " ") + " :4"},
+		{"relay admin enrolments list --state ", "all live revoked blocked :4"},
+		{"relay admin enrolments --state ", "all live revoked blocked :4"},
+		{"relay admin items --kind ", "envelope receipt expired :4"},
+		{"relay admin quarantine list --kind ", "held refused :4"},
+		{"relay admin queues --sort ", "depth oldest bytes :4"},
+		{"relay serve --trust-proxy=", "xff cloudflare real-ip :4"},
+		{"relay serve --store-dir ", ":16"},
+		{"relay serve --config ", ":0"},
+		{"relay serve ", ":4"},
+		{"relay verify ", ":0"},
+		{"relay verify x.db ", ":4"},
+		{"accounts dev --alg ", "EdDSA ES256 :4"},
+		{"send ", "--subject :4"}, // which it cannot do without
+		{"send --kind ", strings.Join(hostcmd.MailKinds, " ") + " :4"},
+		{"send --body-file ", ":0"},
+		{"read ", ":4"},
+		{"help relay quarantine ", "discard list retry show :4"},
+		{"completion ", "bash fish powershell zsh :4"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.line, func(t *testing.T) {
+			var out, errw bytes.Buffer
+			args := append([]string{cobra.ShellCompNoDescRequestCmd}, strings.Split(tt.line, " ")...)
+			if code := Main(args, strings.NewReader(""), &out, &errw); code != 0 {
+				t.Fatalf("got code %d, stderr %q; want 0", code, errw.String())
+			}
+			var words []string
+			for line := range strings.Lines(out.String()) {
+				word, _, _ := strings.Cut(strings.TrimSpace(line), "\t")
+				words = append(words, word)
+			}
+			if got := strings.Join(words, " "); got != tt.want {
+				t.Errorf("got %q; want %q", got, tt.want)
+			}
+		})
+	}
+}
+
+// A command or an option that was renamed takes its words along.
+func TestChoicesAreOfCommandsThatAre(t *testing.T) {
+	root := plainRoot()
+	for path, words := range choices {
+		cmd, rest, err := root.Find(strings.Fields(path)[min(1, len(strings.Fields(path))):])
+		if err != nil || len(rest) > 0 {
+			t.Errorf("choices of %q: there is no such command", path)
+			continue
+		}
+		for name := range words {
+			has := name == "" || cmd.Flags().Lookup(name) != nil
+			if path == "" {
+				has = slices.ContainsFunc(clidoc.Commands(root), func(c *cobra.Command) bool { return c.Flags().Lookup(name) != nil })
+			}
+			if !has {
+				t.Errorf("choices of %q: there is no --%s", path, name)
+			}
+		}
+	}
+	addCompletions(root)
+	for _, cmd := range clidoc.Commands(root) {
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if _, ok := cmd.GetFlagCompletionFunc(f.Name); !ok && f.Value.Type() != "bool" {
+				t.Errorf("%s --%s: the shell would offer files", cmd.CommandPath(), f.Name)
+			}
+		})
+	}
+}
+
+// The scripts are taken by the shells that are here, and bash completes with its own.
+func TestCompletionScripts(t *testing.T) {
+	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
+		t.Run(shell, func(t *testing.T) {
+			var out, errw bytes.Buffer
+			if code := Main([]string{"completion", shell}, strings.NewReader(""), &out, &errw); code != 0 || errw.Len() > 0 || !strings.Contains(out.String(), "__complete") {
+				t.Fatalf("got code %d, stderr %q, %d bytes; want a script", code, errw.String(), out.Len())
+			}
+			path, err := exec.LookPath(shell)
+			if err != nil || shell == "powershell" {
+				if shell == "bash" {
+					t.Fatalf("bash: %v", err)
+				}
+				return
+			}
+			dir := t.TempDir()
+			script := filepath.Join(dir, "script")
+			if err := os.WriteFile(script, out.Bytes(), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := exec.Command(path, "-n", script).CombinedOutput(); err != nil {
+				t.Fatalf("%s -n: %v\n%s", shell, err, got)
+			}
+			if shell != "bash" {
+				return
+			}
+			// A program that answers as `agentmbx __complete` does, and complains as well.
+			if err := os.WriteFile(filepath.Join(dir, "agentmbx"), []byte("#!/bin/sh\necho noise >&2\nprintf 'serve\\tRun the relay\\nset\\tUse one\\n:4\\n'\n"), 0o700); err != nil {
+				t.Fatal(err)
+			}
+			cmd := exec.Command(path, "--norc", "-c", `source "$1"; COMP_WORDS=(agentmbx relay ser); COMP_CWORD=2; COMP_LINE="agentmbx relay ser"; COMP_POINT=${#COMP_LINE}
+compopt() { :; }
+_get_comp_words_by_ref() { words=("${COMP_WORDS[@]}"); cword=$COMP_CWORD; cur=ser; prev=relay; }
+__start_agentmbx; echo "${COMPREPLY[@]}"`, "bash", script)
+			cmd.Env = append(os.Environ(), "PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"))
+			var talk bytes.Buffer
+			cmd.Stderr = &talk
+			got, err := cmd.Output()
+			if err != nil || strings.TrimSpace(string(got)) != "serve" || talk.Len() > 0 {
+				t.Errorf("got %q, stderr %q, %v; want serve alone", got, talk.String(), err)
+			}
+		})
+	}
+}

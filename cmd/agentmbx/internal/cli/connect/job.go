@@ -1,0 +1,52 @@
+package connect
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+)
+
+// FollowEvery is how often a run is looked at.
+const FollowEvery = 100 * time.Millisecond
+
+// FollowJob has a job run and waits for its end, with a bar that shows how far it
+// is. A run that failed is an error with the exit code of its kind. When ctx ends
+// the run goes on where it is, unless that is in this process.
+func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs.Request) (jobs.Run, error) {
+	q.By = cmdutil.Actor()
+	run, err := svc.StartJob(ctx, q)
+	if err != nil {
+		return run, cmdutil.AdminError(err)
+	}
+	show, finish := cmdutil.ProgressBar(e, strings.TrimSuffix(q.Job, "-file"))
+	defer finish()
+	tick := time.NewTicker(FollowEvery)
+	defer tick.Stop()
+	for run.Outcome == "" {
+		if p := run.Progress; p != nil {
+			show(p.Stage, p.Done, p.Total)
+		}
+		select {
+		case <-ctx.Done():
+			if _, far := svc.(*api.Client); far {
+				return run, fmt.Errorf("interrupted: the %s goes on in the relay; see: agentmbx relay admin jobs", q.Job)
+			}
+			return run, fmt.Errorf("interrupted: the %s is ended and leaves nothing behind", q.Job)
+		case <-tick.C:
+		}
+		if run, err = svc.Run(ctx, run.ID); err != nil {
+			return run, cmdutil.AdminError(err)
+		}
+	}
+	finish()
+	if run.Outcome != "ok" {
+		return run, cmdutil.AdminError(admin.OfKind(run.Code, run.Detail))
+	}
+	return run, nil
+}

@@ -1,0 +1,134 @@
+// Package evidencecmd implements "agentmbx evidence".
+package evidencecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/file"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
+)
+
+func New(e cmdutil.Streams) *cobra.Command {
+	return cmdutil.NewGroup(&cobra.Command{
+		Use:   "evidence",
+		Short: "Hand over what happened, durably: an outbox, and a relay to where it is read",
+		Long: `Hand over what happened, durably. Producers write events into an outbox, in PostgreSQL
+or in a SQLite file; a relay projects them from there into ClickHouse, a file of JSON
+lines or a SQLite file. The environment says where they are: IBEX_RELAY_SOURCE,
+IBEX_RELAY_SINK and what these need (docs/evidence.md).`,
+		Example: `  agentmbx evidence put --file evidence.db < events.jsonl
+  IBEX_ENV=dev IBEX_RELAY_ENABLED=true agentmbx evidence relay
+  agentmbx evidence status --file evidence.db`,
+	}, newEvidenceRelay(e), newEvidencePut(e), newEvidenceSession(e), newEvidenceStatus(e), newEvidenceQuery(e), newEvidencePoison(e), newEvidenceReplay(e), newEvidencePrune(e), newEvidenceMigrate(e))
+}
+
+// outboxAt is an outbox as the environment or --file names it.
+type outboxAt struct{ file string }
+
+func bindOutbox(cmd *cobra.Command) *outboxAt {
+	at := &outboxAt{}
+	cmd.Flags().StringVar(&at.file, "file", "", "SQLite `file` of the outbox, whatever IBEX_RELAY_SOURCE says")
+	return at
+}
+
+// settings are those of the environment, with the file that was named.
+func (at *outboxAt) settings() (config.EvidenceSettings, error) {
+	s, err := config.ReadEvidence()
+	if err == nil && at.file != "" {
+		s.Source = config.InSQLite
+		err = config.SetDir(&s.SQLitePath)(at.file)
+	}
+	return s, err
+}
+
+// outbox is what a relay works on and people look after.
+type outbox interface {
+	evidence.Outbox
+	evidence.Keeper
+	evidence.Replayer
+}
+
+// openOutbox opens the outbox that the settings name.
+func openOutbox(ctx context.Context, s config.EvidenceSettings) (outbox, error) {
+	switch {
+	case s.Source == config.InSQLite && s.SQLitePath == "":
+		return nil, cmdutil.Usage(errors.New("no outbox is named: set IBEX_RELAY_SQLITE_PATH, or --file"))
+	case s.Source == config.InSQLite:
+		return file.Open(ctx, s.SQLitePath)
+	case s.PostgresDSN == "":
+		return nil, cmdutil.Usage(errors.New("no outbox is named: set IBEX_RELAY_POSTGRES_DSN, or --file for one in SQLite"))
+	}
+	return postgres.Open(ctx, s.PostgresDSN)
+}
+
+// withOutbox calls fn with the outbox, as those have it who look after it: they make
+// none.
+func (at *outboxAt) withOutbox(ctx context.Context, fn func(config.EvidenceSettings, outbox) error) error {
+	s, err := at.settings()
+	if err != nil {
+		return err
+	}
+	if s.Source == config.InSQLite && s.SQLitePath != "" {
+		if _, err := os.Stat(s.SQLitePath); errors.Is(err, fs.ErrNotExist) {
+			return cmdutil.NotFound(fmt.Errorf("%s: there is no outbox yet: agentmbx evidence put makes it", s.SQLitePath))
+		}
+	}
+	o, err := openOutbox(ctx, s)
+	if err != nil {
+		return outboxError(err)
+	}
+	return outboxError(errors.Join(fn(s, o), o.Close()))
+}
+
+// withProducer calls fn with the outbox, as producers have it.
+func (at *outboxAt) withProducer(ctx context.Context, fn func(evidence.Producer) error) error {
+	s, err := at.settings()
+	if err != nil {
+		return err
+	}
+	var p interface {
+		evidence.Producer
+		io.Closer
+	}
+	switch {
+	case s.Source == config.InSQLite && s.SQLitePath == "":
+		return cmdutil.Usage(errors.New("no outbox is named: set IBEX_RELAY_SQLITE_PATH, or --file"))
+	case s.Source == config.InSQLite:
+		p, err = file.Open(ctx, s.SQLitePath)
+	case s.AppDSN == "":
+		return cmdutil.Usage(errors.New("no outbox is named: set IBEX_APP_POSTGRES_DSN, or --file for one in SQLite"))
+	default:
+		p, err = postgres.OpenProducer(ctx, s.AppDSN)
+	}
+	if err != nil {
+		return outboxError(err)
+	}
+	return outboxError(errors.Join(fn(p), p.Close()))
+}
+
+// outboxError gives an error of an outbox its exit code.
+func outboxError(err error) error {
+	var refusal *evidence.RefusedError
+	var known *cmdutil.ExitError
+	switch {
+	case errors.As(err, &known):
+		return err
+	case errors.Is(err, file.ErrForeign), errors.Is(err, file.ErrNewer):
+		return cmdutil.Refused(err)
+	case errors.Is(err, evidence.ErrNoEvent):
+		return cmdutil.NotFound(err)
+	case errors.As(err, &refusal):
+		return cmdutil.Usage(fmt.Errorf("%s: %w", refusal.Code, err))
+	}
+	return err
+}

@@ -1,0 +1,195 @@
+package evidencecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+)
+
+func newEvidencePoison(e cmdutil.Streams) *cobra.Command {
+	cmd := cmdutil.NewGroup(&cobra.Command{
+		Use:   "poison",
+		Short: "List events that were given up, try them again, or remove them",
+		Long: `List events that were given up, try them again, or remove them. An event is poison
+when it can never be projected, or was tried as often as it may be. It stays in the
+outbox until a person decides.`,
+		Example: `  agentmbx evidence poison list --file evidence.db
+  agentmbx evidence poison requeue 17 18 --yes
+  agentmbx evidence poison discard --all --yes`,
+	}, newPoisonList(e), newPoisonDeed(e, poisonRequeue), newPoisonDeed(e, poisonDiscard))
+	return cmd
+}
+
+// poisoned is an event as `evidence poison list` shows it: without its payload, which may
+// hold what is not to be shown.
+type poisoned struct {
+	ID       int64          `json:"id"`
+	EventID  uuid.UUID      `json:"event_id"`
+	OrgID    uuid.UUID      `json:"org_id"`
+	Type     string         `json:"event_type"`
+	At       time.Time      `json:"occurred_at"`
+	About    string         `json:"aggregate_id"`
+	Class    evidence.Class `json:"redaction_class"`
+	Fence    evidence.Fence `json:"tombstone_fence"`
+	Attempts int            `json:"attempts"`
+	Reason   string         `json:"reason"`
+}
+
+func newPoisonList(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List events that were given up, the last written first",
+		Example: `  agentmbx evidence poison list --file evidence.db
+  agentmbx evidence poison list --all --json-lines`,
+	}
+	at := bindOutbox(cmd)
+	l := cmdutil.BindListing(cmd, "before")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := l.Check(); err != nil {
+			return err
+		}
+		return at.withOutbox(cmd.Context(), func(_ config.EvidenceSettings, o outbox) error {
+			return cmdutil.PrintList(e, l, cmdutil.List[poisoned]{
+				One: "event", Many: "events", Heading: "ID\tHAPPENED\tTYPE\tAGGREGATE\tSESSION\tATTEMPTS\tREASON",
+				Cells: func(p poisoned) []string {
+					return []string{fmt.Sprint(p.ID), cmdutil.TimeOr(p.At), p.Type, p.About, p.Fence.ID, fmt.Sprint(p.Attempts), p.Reason}
+				},
+				Page: func(p admin.Paging) (admin.Page[poisoned], error) {
+					return cmdutil.Backwards(p, func(p poisoned) int64 { return p.ID }, func(before int64, limit int) (found []poisoned, more bool, err error) {
+						rows, err := o.Poisoned(cmd.Context(), before, limit)
+						for _, r := range rows {
+							found = append(found, poisoned{r.ID, r.Event.ID, r.Event.OrgID, r.Event.Type, r.Event.At, r.Event.Aggregate, r.Event.Class, r.Event.Fence, r.Attempts, r.Reason})
+						}
+						return found, len(rows) == limit, err
+					})
+				},
+			})
+		})
+	}
+	return cmd
+}
+
+// poisonDeed is what a person may do with poisoned events.
+type poisonDeed struct {
+	verb, past, short, long string
+
+	do func(ctx context.Context, o outbox, id int64) error
+}
+
+var (
+	poisonRequeue = poisonDeed{"requeue", "requeued", "Try events again that were given up", `Try events again, as if for the first time. Mend before what made them poison: a class
+that is not projected, or a session that was deleted, does it once more.`,
+		func(ctx context.Context, o outbox, id int64) error { return o.Requeue(ctx, id, time.Now()) }}
+	poisonDiscard = poisonDeed{"discard", "discarded", "Remove events for good that were given up", `Remove events from the outbox for good. They were never projected, or are hidden where
+they were.`, func(ctx context.Context, o outbox, id int64) error { return o.Discard(ctx, id) }}
+)
+
+func newPoisonDeed(e cmdutil.Streams, d poisonDeed) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   d.verb + " {ID... | --all}",
+		Short: d.short,
+		Long:  d.long,
+		Example: fmt.Sprintf(`  agentmbx evidence poison %[1]s 17 18 --yes
+  agentmbx evidence poison %[1]s --all --file evidence.db`, d.verb),
+		Args: func(_ *cobra.Command, args []string) error {
+			_, err := poisonIDs(args)
+			return err
+		},
+	}
+	at := bindOutbox(cmd)
+	f := &cmdutil.ActionFlags{}
+	all := cmd.Flags().Bool("all", false, "all of them")
+	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do it, without asking")
+	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "only say how many there are")
+	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
+	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *all == (len(args) > 0) {
+			return cmdutil.Usage(errors.New("say which: the numbers of events, or --all"))
+		}
+		return at.withOutbox(cmd.Context(), func(_ config.EvidenceSettings, o outbox) error {
+			return runPoisonDeed(cmd.Context(), e, o, d, f, args)
+		})
+	}
+	return cmd
+}
+
+func runPoisonDeed(ctx context.Context, e cmdutil.Streams, o outbox, d poisonDeed, f *cmdutil.ActionFlags, args []string) error {
+	ids, err := poisonIDs(args)
+	if err == nil {
+		ids, err = thosePoisoned(ctx, o, ids)
+	}
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(e.Err, "%s %s\n", d.verb, cmdutil.Counted(len(ids), "event", "events"))
+	if err := f.Agreed(e); err != nil {
+		return err
+	}
+	n := 0
+	for _, id := range ids {
+		var err error
+		if !f.DryRun {
+			err = d.do(ctx, o, id)
+		}
+		switch {
+		case err == nil:
+			n++
+		case !errors.Is(err, evidence.ErrNoEvent): // else somebody was faster
+			return errors.Join(err, fmt.Errorf("%d of %d were %s before", n, len(ids), d.past))
+		}
+	}
+	if f.JSON {
+		err = cmdutil.PrintJSON(e.Out, map[string]any{d.past: n, "dry_run": f.DryRun})
+	} else {
+		_, err = fmt.Fprintf(e.Out, "%s %s\n", f.Would(d.past, d.verb), cmdutil.Counted(n, "event", "events"))
+	}
+	if gone := len(args) - n; err == nil && gone > 0 {
+		err = cmdutil.NotFound(fmt.Errorf("%d of %d are not poison: see agentmbx evidence poison list", gone, len(args)))
+	}
+	return err
+}
+
+func poisonIDs(args []string) (ids []int64, err error) {
+	for _, a := range args {
+		id, err := cmdutil.ParseID(a, "an event: see agentmbx evidence poison list")
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, id)
+	}
+	return ids, nil
+}
+
+// thosePoisoned are those of ids that are poison; without any, all that are.
+func thosePoisoned(ctx context.Context, o outbox, ids []int64) (found []int64, err error) {
+	for _, id := range ids {
+		rows, err := o.Poisoned(ctx, id+1, 1)
+		if err != nil {
+			return nil, err
+		}
+		if len(rows) == 1 && rows[0].ID == id {
+			found = append(found, id)
+		}
+	}
+	for before := int64(0); len(ids) == 0; {
+		rows, err := o.Poisoned(ctx, before, admin.MaxPage)
+		if err != nil || len(rows) == 0 {
+			return found, err
+		}
+		for _, r := range rows {
+			found = append(found, r.ID)
+		}
+		before = found[len(found)-1]
+	}
+	return found, nil
+}

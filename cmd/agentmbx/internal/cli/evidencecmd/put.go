@@ -1,0 +1,249 @@
+package evidencecmd
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+)
+
+// putAtOnce is how many events are written in one transaction.
+const putAtOnce = 500
+
+func newEvidencePut(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "put",
+		Short: "Write events into the outbox, one JSON object a line on stdin",
+		Long: `Write events into the outbox, one JSON object a line on stdin. A line that is refused
+is told of on stderr, with its number and a code, and the others are written; the exit
+code is then 1. An event that is there already, by its event_id, is left as it is: the
+same lines may be put again. One without an event_id gets a new one each time.`,
+		Example: `  agentmbx evidence put --file evidence.db < events.jsonl
+  agentmbx evidence put --dry-run < events.jsonl`,
+	}
+	at := bindOutbox(cmd)
+	dryRun := cmd.Flags().Bool("dry-run", false, "check the lines, and open and write nothing")
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		p := putting{errw: e.Err, DryRun: *dryRun}
+		var err error
+		if *dryRun {
+			err = p.read(cmd.Context(), e.In, nil)
+		} else {
+			err = at.withProducer(cmd.Context(), func(to evidence.Producer) error { return p.read(cmd.Context(), e.In, to) })
+		}
+		if err != nil {
+			return errors.Join(err, p.sofar())
+		}
+		return p.report(e, *asJSON)
+	}
+	return cmd
+}
+
+// putting counts what became of lines. It is what `evidence put --json` prints.
+type putting struct {
+	Lines   int  `json:"lines"`
+	Written int  `json:"written"`
+	Known   int  `json:"known"` // there already
+	Refused int  `json:"refused"`
+	DryRun  bool `json:"dry_run,omitempty"`
+
+	errw    io.Writer
+	waiting []evidence.Event
+	numbers []int // of their lines
+}
+
+// read takes lines until there are no more. What has come is written before it waits
+// for what comes next.
+func (p *putting) read(ctx context.Context, in io.Reader, to evidence.Producer) error {
+	lines := bufio.NewReaderSize(in, evidence.MaxLine+2)
+	for number := 1; ; number++ {
+		line, long, err := nextLine(lines)
+		switch {
+		case long:
+			p.Lines++
+			p.refuse(number, &evidence.RefusedError{Code: evidence.CodeBadEvent, Text: fmt.Sprintf("it is too long; want %d bytes at most", evidence.MaxLine)})
+		case len(bytes.TrimSpace(line)) > 0:
+			p.Lines++
+			event, refusal := evidence.Parse(line)
+			if refusal == nil {
+				event, refusal = evidence.Check(event, time.Now())
+			}
+			if refusal != nil {
+				p.refuse(number, refusal)
+			} else {
+				p.waiting, p.numbers = append(p.waiting, event), append(p.numbers, number)
+			}
+		}
+		if err != nil || len(p.waiting) == putAtOnce || lines.Buffered() == 0 {
+			if err := p.write(ctx, to); err != nil {
+				return err
+			}
+		}
+		switch {
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return err
+		}
+	}
+}
+
+// nextLine reads a line. One that is too long is passed over, and nothing of it answered.
+func nextLine(r *bufio.Reader) (line []byte, long bool, err error) {
+	line, err = r.ReadSlice('\n')
+	for err == bufio.ErrBufferFull {
+		long, line = true, nil
+		_, err = r.ReadSlice('\n')
+	}
+	return line, long, err
+}
+
+// write writes what waits, all at once. Where one of them is refused by what is in the
+// outbox, each is tried alone.
+func (p *putting) write(ctx context.Context, to evidence.Producer) error {
+	events, numbers := p.waiting, p.numbers
+	p.waiting, p.numbers = nil, nil
+	if to == nil || len(events) == 0 {
+		return nil
+	}
+	written, err := to.Put(ctx, events)
+	if refusal := (*evidence.RefusedError)(nil); !errors.As(err, &refusal) {
+		if err == nil {
+			p.Written, p.Known = p.Written+written, p.Known+len(events)-written
+		}
+		return err
+	}
+	for i, event := range events {
+		written, err := to.Put(ctx, []evidence.Event{event})
+		refusal := (*evidence.RefusedError)(nil)
+		switch {
+		case errors.As(err, &refusal):
+			p.refuse(numbers[i], refusal)
+		case err != nil:
+			return err
+		default:
+			p.Written, p.Known = p.Written+written, p.Known+1-written
+		}
+	}
+	return nil
+}
+
+func (p *putting) refuse(line int, err error) {
+	p.Refused++
+	code := "-"
+	if refusal := (*evidence.RefusedError)(nil); errors.As(err, &refusal) {
+		code = refusal.Code
+	}
+	fmt.Fprintf(p.errw, "line %d: %s: %s\n", line, code, cmdutil.Printable(err.Error()))
+}
+
+// sofar says what was written before an error ended it.
+func (p *putting) sofar() error {
+	if p.Written == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s before that: put the same lines again", cmdutil.Counted(p.Written, "event was written", "events were written"))
+}
+
+func (p *putting) report(e cmdutil.Streams, asJSON bool) error {
+	var err error
+	switch {
+	case asJSON:
+		err = cmdutil.PrintJSON(e.Out, p)
+	case p.DryRun:
+		_, err = fmt.Fprintf(e.Out, "would write %s\n", cmdutil.Counted(p.Lines-p.Refused, "event", "events"))
+	default:
+		_, err = fmt.Fprintf(e.Out, "wrote %s; %d there already\n", cmdutil.Counted(p.Written, "event", "events"), p.Known)
+	}
+	if err == nil && p.Refused > 0 {
+		err = fmt.Errorf("%d of %s refused", p.Refused, cmdutil.Counted(p.Lines, "line was", "lines were"))
+	}
+	return err
+}
+
+func newEvidenceSession(e cmdutil.Streams) *cobra.Command {
+	return cmdutil.NewGroup(&cobra.Command{
+		Use:   "session",
+		Short: "Say which sessions are alive and which were deleted",
+		Long: `Say which sessions are alive and which were deleted. Events are projected only while
+the session is alive that they are fenced by, in the version that they name.`,
+		Example: `  agentmbx evidence session touch s-1 --org 0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001
+  agentmbx evidence session delete s-1 --org 0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001 --yes`,
+	}, newEvidenceTouch(), newEvidenceTombstone(e))
+}
+
+func newEvidenceTouch() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "touch SESSION",
+		Short: "Say that a session is alive",
+		Long: `Say that a session is alive, in a version. An older version than is known changes
+nothing, and a session that was deleted stays so.`,
+		Example: `  agentmbx evidence session touch s-1 --org 0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001 --version 2`,
+		Args:    cmdutil.NArgs(1, 1, "the id of a session"),
+	}
+	at, org := bindOutbox(cmd), bindOrg(cmd)
+	version := cmd.Flags().Int64("version", 1, "its `number`, from 1")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		id, err := org()
+		if err != nil {
+			return err
+		}
+		return at.withProducer(cmd.Context(), func(p evidence.Producer) error {
+			return p.Touch(cmd.Context(), id, args[0], *version)
+		})
+	}
+	return cmd
+}
+
+func newEvidenceTombstone(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "delete SESSION",
+		Short: "Say that a session was deleted, for good",
+		Long: `Say that a session was deleted, for good: events about it are not projected any more,
+and the sink hides those that it has with the next one that comes.`,
+		Example: `  agentmbx evidence session delete s-1 --org 0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001 --yes`,
+		Args:    cmdutil.NArgs(1, 1, "the id of a session"),
+	}
+	at, org := bindOutbox(cmd), bindOrg(cmd)
+	f := &cmdutil.ActionFlags{Untried: true}
+	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do it, without asking")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		id, err := org()
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(e.Err, "delete the session %s of %s\n", cmdutil.Printable(args[0]), id)
+		if err := f.Agreed(e, args[0]); err != nil {
+			return err
+		}
+		return at.withProducer(cmd.Context(), func(p evidence.Producer) error {
+			return p.Tombstone(cmd.Context(), id, args[0])
+		})
+	}
+	return cmd
+}
+
+// bindOrg gives a command --org, which it wants.
+func bindOrg(cmd *cobra.Command) func() (uuid.UUID, error) {
+	text := cmd.Flags().String("org", "", "`UUID` of the organization")
+	_ = cmd.MarkFlagRequired("org") // fails only for a flag that is not there
+	return func() (uuid.UUID, error) { return parseOrg(*text) }
+}
+
+func parseOrg(text string) (uuid.UUID, error) {
+	id, err := uuid.Parse(text)
+	if err != nil || id == uuid.Nil {
+		return id, cmdutil.Usage(fmt.Errorf("--org is %s: want the UUID of an organization", cmdutil.QuoteValue(text)))
+	}
+	return id, nil
+}

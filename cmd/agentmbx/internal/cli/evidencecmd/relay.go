@@ -1,0 +1,171 @@
+package evidencecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/file"
+	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/evidence/watch"
+)
+
+func newEvidenceRelay(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "relay",
+		Short: "Project events from the outbox into the sink",
+		Long: `Project events from the outbox into the sink until it is told to stop. Several may
+work on one outbox.
+
+All settings are variables (docs/evidence.md). Without IBEX_RELAY_ENABLED=true it checks
+them, says so and exits 0; without IBEX_ENV it exits 1, as it does when something that
+it needs is not set or can't be reached. SIGTERM or an interrupt lets the batch at hand
+end, for IBEX_SHUTDOWN_TIMEOUT at most.`,
+		Example: `  IBEX_ENV=dev IBEX_RELAY_ENABLED=true IBEX_RELAY_SOURCE=sqlite IBEX_RELAY_SINK=sqlite \
+    IBEX_RELAY_SQLITE_PATH=evidence.db agentmbx evidence relay`,
+	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := config.ReadEvidence()
+		if s.Env == "" {
+			return errors.New("IBEX_ENV is missing: set it to the name of this environment, such as production")
+		}
+		if err != nil {
+			return err
+		}
+		log := cmdutil.NewLog(s.LogFormat, e.Out, e.Err)
+		if !s.Enabled {
+			log.Info("the evidence relay is disabled: IBEX_RELAY_ENABLED is not true; the settings are well", "env", s.Env)
+			return nil
+		}
+		if err := s.Missing(); err != nil {
+			return err
+		}
+		err = runEvidenceRelay(cmd.Context(), e, s, log)
+		if errors.Is(err, context.Canceled) && cmd.Context().Err() != nil {
+			log.Info("stopped before it began")
+			return nil
+		}
+		return err
+	}
+	return cmd
+}
+
+// runEvidenceRelay has port, outbox and sink before it begins: what is not to be had at
+// the start ends it.
+func runEvidenceRelay(ctx context.Context, e cmdutil.Streams, s config.EvidenceSettings, log *slog.Logger) (err error) {
+	var l net.Listener // nil: nobody may ask
+	if s.Listen != "" {
+		if l, err = net.Listen("tcp", s.Listen); err != nil {
+			return cmdutil.AddressError(err, "IBEX_RELAY_LISTEN")
+		}
+		defer l.Close() // again, when it has served
+	}
+	p, err := openProjection(ctx, s)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, p.close()) }()
+	if longest := s.Relay.OperationTimeout + evidence.AfterTimeout; s.Relay.RecoverAfter < longest {
+		log.Warn("IBEX_RELAY_RECOVER_AFTER is shorter than a batch may take: another relay may do its work once more", "recover_after", cmdutil.Brief(s.Relay.RecoverAfter), "batch", cmdutil.Brief(longest))
+	}
+	surface := watch.New(watch.Options{Ready: p.ready, Counts: p.from.Counts, RecoverAfter: s.Relay.RecoverAfter, Log: log})
+	o := s.Relay
+	o.Outbox, o.Sink, o.Watch, o.Log = p.from, p.to, surface, log
+	o.ShutdownTimeout = max(o.ShutdownTimeout-closing, o.ShutdownTimeout/2)
+	if err := announceEvidence(e, s, l, log); err != nil {
+		return err
+	}
+	// The port answers until the last batch has ended.
+	open, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		defer end()
+		return evidence.New(o).Run(ctx)
+	})
+	if l != nil {
+		g.Go(func() error { return surface.Serve(open, l) })
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	log.Info("stopped")
+	return nil
+}
+
+// projection is an outbox with the sink that its events go to.
+type projection struct {
+	from outbox
+	to   evidence.Sink
+}
+
+// openProjection opens both and sees to it that they can be worked with.
+func openProjection(ctx context.Context, s config.EvidenceSettings) (p *projection, err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.Relay.OperationTimeout)
+	defer cancel()
+	p = &projection{}
+	if p.from, err = openOutbox(ctx, s); err != nil {
+		return nil, fmt.Errorf("the outbox: %w", outboxError(err))
+	}
+	if p.to, err = openSink(ctx, s); err != nil {
+		return nil, errors.Join(fmt.Errorf("the sink: %w", err), p.from.Close())
+	}
+	if err := p.ready(ctx); err != nil {
+		return nil, errors.Join(err, p.close())
+	}
+	return p, nil
+}
+
+func (p *projection) ready(ctx context.Context) error {
+	if err := p.from.Ready(ctx); err != nil {
+		return fmt.Errorf("the outbox: %w", err)
+	}
+	if err := p.to.Ready(ctx); err != nil {
+		return fmt.Errorf("the sink: %w", err)
+	}
+	return nil
+}
+
+func (p *projection) close() error { return errors.Join(p.to.Close(), p.from.Close()) }
+
+// announceEvidence says what works on what, and where it can be asked.
+func announceEvidence(e cmdutil.Streams, s config.EvidenceSettings, l net.Listener, log *slog.Logger) error {
+	at := "nowhere"
+	if l != nil {
+		at = "http://" + l.Addr().String()
+	}
+	if s.LogFormat == "json" {
+		log.Info("serving", "address", at, "env", s.Env, "source", s.Source, "sink", s.Sink, "version", cmdutil.Version)
+		return nil
+	}
+	_, err := fmt.Fprintf(e.Out, "agentmbx evidence relay %s\nlistening on %s\nenvironment  %s\noutbox       %s\nsink         %s\n", cmdutil.Version, at, s.Env, s.Source, s.Sink)
+	return err
+}
+
+// closing is what a stop keeps of its time for the port and the connections.
+const closing = 2 * time.Second
+
+// openSink opens the sink that the settings name. One in the outbox's own file looks at
+// fences itself.
+func openSink(ctx context.Context, s config.EvidenceSettings) (evidence.Sink, error) {
+	switch s.Sink {
+	case config.ToClickHouse:
+		return sink.NewClickHouse(s.ClickHouse)
+	case config.ToJSONL:
+		return sink.OpenJSONL(s.JSONLPath, int64(s.JSONLMiB)<<20)
+	}
+	to, err := sink.OpenSQLite(ctx, s.SQLitePath)
+	if err != nil || s.Source != config.InSQLite {
+		return to, err
+	}
+	return to.Fenced(file.FenceIn), nil
+}

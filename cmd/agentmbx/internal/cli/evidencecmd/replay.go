@@ -1,0 +1,70 @@
+package evidencecmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+)
+
+func newEvidenceReplay(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "replay",
+		Short: "Project events again that were delivered, to make a lost sink anew",
+		Long: `Project events again that were delivered, to make anew a sink that was lost or is an old
+copy: all that agentmbx evidence prune has left in the outbox. They become pending, and a
+relay projects them before what is written from now on. An event that the sink has is
+shown there once. One whose session was deleted meanwhile, or has a new version, becomes
+poison instead.`,
+		Example: `  agentmbx evidence replay --file evidence.db
+  agentmbx evidence replay --since 2026-12-01T09:30:00Z --yes`,
+	}
+	at := bindOutbox(cmd)
+	f := &cmdutil.ActionFlags{Untried: true}
+	since := cmd.Flags().String("since", "", "only those that were delivered since this `time`, or within an age such as 24h or 7d")
+	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do it, without asking")
+	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		from, err := timeOrAge(*since, "--since")
+		if err != nil {
+			return err
+		}
+		return at.withOutbox(cmd.Context(), func(_ config.EvidenceSettings, o outbox) error {
+			return runEvidenceReplay(cmd.Context(), e, o, f, from)
+		})
+	}
+	return cmd
+}
+
+func runEvidenceReplay(ctx context.Context, e cmdutil.Streams, o outbox, f *cmdutil.ActionFlags, since time.Time) error {
+	c, err := o.Counts(ctx)
+	if err != nil {
+		return err
+	}
+	which := cmdutil.Counted(c.ByState[evidence.Delivered], "delivered event", "delivered events")
+	if !since.IsZero() {
+		which = fmt.Sprintf("those of %s that were delivered since %s", which, cmdutil.TimeOr(since))
+	}
+	fmt.Fprintf(e.Err, "replay %s\n", which)
+	if err := f.Agreed(e); err != nil {
+		return err
+	}
+	const atOnce = 1000            // a transaction that others wait for
+	now, replayed := time.Now(), 0 // one time for all: what a relay delivers meanwhile stays
+	for n := atOnce; n == atOnce; {
+		if n, err = o.Replay(ctx, since, now, atOnce); err != nil {
+			return fmt.Errorf("after %s: %w", cmdutil.Counted(replayed, "event", "events"), err)
+		}
+		replayed += n
+	}
+	if f.JSON {
+		return cmdutil.PrintJSON(e.Out, map[string]int{"replayed": replayed})
+	}
+	_, err = fmt.Fprintf(e.Out, "replayed %s\n", cmdutil.Counted(replayed, "event", "events"))
+	return err
+}

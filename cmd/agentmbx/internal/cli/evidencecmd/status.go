@@ -1,0 +1,176 @@
+package evidencecmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+)
+
+func newEvidenceStatus(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show how the outbox is, and whether a relay works on it",
+		Long: `Show how many events stand where in the outbox, since when the first one waits, and
+what the relay at IBEX_RELAY_LISTEN says. The exit code is 5 when something is wrong:
+the outbox can't be reached, events are poison, a claim is stale, or events wait and no
+relay is ready. Where the relay runs elsewhere, set IBEX_RELAY_LISTEN to its address, or
+to off.`,
+		Example: `  agentmbx evidence status --file evidence.db
+  agentmbx evidence status --json`,
+	}
+	at := bindOutbox(cmd)
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		ctx, cancel := context.WithTimeoutCause(cmd.Context(), statusTime, errors.New("the outbox does not answer"))
+		defer cancel()
+		err := at.withOutbox(ctx, func(s config.EvidenceSettings, o outbox) error {
+			return runEvidenceStatus(ctx, e, s, o, *asJSON)
+		})
+		if err != nil && ctx.Err() != nil {
+			err = context.Cause(ctx)
+		}
+		if known := (*cmdutil.ExitError)(nil); errors.As(err, &known) {
+			return err
+		}
+		return cmdutil.Unhealthy(err) // it can't be reached
+	}
+	return cmd
+}
+
+// statusTime is how long `evidence status` waits for an outbox, and for the relay.
+const statusTime = 15 * time.Second
+
+// evidenceStatus is what `evidence status --json` prints.
+type evidenceStatus struct {
+	OK bool `json:"ok"`
+	evidence.Counts
+	Relay    string   `json:"relay"` // ready, not ready, no answer, not asked
+	Problems []string `json:"problems"`
+}
+
+func runEvidenceStatus(ctx context.Context, e cmdutil.Streams, s config.EvidenceSettings, o outbox, asJSON bool) error {
+	st := evidenceStatus{Problems: []string{}}
+	problem := func(format string, args ...any) { st.Problems = append(st.Problems, fmt.Sprintf(format, args...)) }
+	err := o.Ready(ctx)
+	if err == nil {
+		st.Counts, err = o.Counts(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	st.Relay = "not asked"
+	if s.Listen != "" {
+		var said []string
+		st.Relay, said = evidenceReady(ctx, s.Listen)
+		for _, p := range said {
+			problem("the relay says: %s", p)
+		}
+	}
+	waiting := st.ByState[evidence.Pending] + st.ByState[evidence.Failed] + st.ByState[evidence.InFlight]
+	if st.Relay == noAnswer && waiting > 0 {
+		problem("%s, and no relay answers at %s", cmdutil.Counted(waiting, "event waits", "events wait"), s.Listen)
+	}
+	if n := st.ByState[evidence.Poison]; n > 0 {
+		problem("%s poison: see agentmbx evidence poison list", cmdutil.Counted(n, "event is", "events are"))
+	}
+	if c := st.Claimed; !c.IsZero() && time.Since(c) > 3*s.Relay.RecoverAfter {
+		problem("a claim of %s was never taken back: no relay works on this outbox", cmdutil.TimeOr(c))
+	}
+	st.OK = len(st.Problems) == 0
+	if asJSON {
+		err = cmdutil.PrintJSON(e.Out, st)
+	} else {
+		err = printEvidenceStatus(e, st)
+	}
+	if err == nil && !st.OK {
+		err = cmdutil.Unhealthy(errors.New(strings.Join(st.Problems, "; ")))
+	}
+	return err
+}
+
+func printEvidenceStatus(e cmdutil.Streams, st evidenceStatus) error {
+	lines := [][2]string{}
+	for _, state := range []evidence.State{evidence.Pending, evidence.Failed, evidence.InFlight, evidence.Delivered, evidence.Poison} {
+		lines = append(lines, [2]string{string(state), fmt.Sprint(st.ByState[state])})
+	}
+	return cmdutil.Facts(e.Out, append(lines, [2]string{"waits since", cmdutil.TimeOr(st.Oldest)}, [2]string{"relay", st.Relay})...)
+}
+
+const noAnswer = "no answer"
+
+// evidenceReady asks the relay that serves here whether it can work.
+func evidenceReady(ctx context.Context, address string) (state string, problems []string) {
+	ctx, cancel := context.WithTimeout(ctx, 6*time.Second) // it asks outbox and sink
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/ready", nil)
+	if err != nil {
+		return noAnswer, nil
+	}
+	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(req)
+	if err != nil {
+		return noAnswer, nil
+	}
+	defer resp.Body.Close()
+	var said struct {
+		OK       bool
+		Problems []string
+	}
+	if json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&said) != nil {
+		return noAnswer, nil // somebody else
+	}
+	if !said.OK {
+		return "not ready", said.Problems
+	}
+	return "ready", nil
+}
+
+func newEvidencePrune(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "prune",
+		Short: "Remove events from the outbox that were delivered long ago",
+		Long: `Remove events from the outbox that were delivered long ago. Nothing else does: as long
+as they are there, agentmbx evidence replay can make a sink anew from them.`,
+		Example: `  agentmbx evidence prune --older-than 7d`,
+	}
+	at := bindOutbox(cmd)
+	older := cmd.Flags().String("older-than", "", "`age` of their delivery, such as 30d or 12h")
+	asJSON := cmdutil.JSONFlag(cmd)
+	_ = cmd.MarkFlagRequired("older-than") // fails only for a flag that is not there
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		age, err := cmdutil.ParseAge(*older)
+		if err != nil {
+			return cmdutil.Usage(fmt.Errorf("--older-than is %s: %w", cmdutil.QuoteValue(*older), err))
+		}
+		return at.withOutbox(cmd.Context(), func(_ config.EvidenceSettings, o outbox) error {
+			const atOnce = 1000 // a transaction that others wait for
+			before, removed := time.Now().Add(-age), 0
+			for {
+				n, err := o.Prune(cmd.Context(), before, atOnce)
+				removed += n
+				if err != nil {
+					return err
+				}
+				if n < atOnce {
+					break
+				}
+			}
+			if *asJSON {
+				return cmdutil.PrintJSON(e.Out, map[string]int{"removed": removed})
+			}
+			_, err := fmt.Fprintf(e.Out, "removed %s\n", cmdutil.Counted(removed, "event", "events"))
+			return err
+		})
+	}
+	return cmd
+}

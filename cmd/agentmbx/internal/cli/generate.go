@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"bytes"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/clidoc"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+)
+
+// manDate is the date on the man pages of this version: a build of another day
+// makes the same bytes.
+const manDate = "December 2026"
+
+// newGenerate builds what make and packagers use: pages from the tree of commands
+// and from the table of settings.
+func newGenerate(e cmdutil.Streams) *cobra.Command {
+	cmd := cmdutil.NewGroup(&cobra.Command{
+		Use:    "generate",
+		Short:  "Write pages about this program",
+		Hidden: true,
+		Example: `  agentmbx generate man ./man1
+  agentmbx generate cli docs/cli`,
+	})
+	cmd.AddCommand(
+		&cobra.Command{
+			Use:     "cli FOLDER",
+			Short:   "Write a Markdown page for each command",
+			Example: `  agentmbx generate cli docs/cli`,
+			Args:    cobra.ExactArgs(1),
+			RunE: func(cmd *cobra.Command, args []string) error {
+				return clidoc.Write(args[0], cliPages())
+			},
+		},
+		&cobra.Command{
+			Use:     "man FOLDER",
+			Short:   "Write a man page of section 1 for each command",
+			Example: `  agentmbx generate man ./man1`,
+			Args:    cobra.ExactArgs(1),
+			RunE: func(cmd *cobra.Command, args []string) error {
+				return clidoc.Write(args[0], manPages())
+			},
+		},
+		&cobra.Command{
+			Use:     "settings FILE",
+			Short:   "Write the page of a relay's settings",
+			Example: `  agentmbx generate settings docs/settings.md`,
+			Args:    cobra.ExactArgs(1),
+			RunE: func(cmd *cobra.Command, args []string) error {
+				return os.WriteFile(args[0], config.Page(), 0o644)
+			},
+		},
+	)
+	return cmd
+}
+
+// plainRoot is the tree of commands, to be read and not run.
+func plainRoot() *cobra.Command {
+	var in bytes.Buffer
+	return newRoot(cmdutil.Streams{In: &in, Out: &in, Err: &in})
+}
+
+func cliPages() []clidoc.Page { return clidoc.Markdown(plainRoot(), config.GeneratedMark) }
+
+func manPages() []clidoc.Page {
+	return clidoc.Man(plainRoot(), clidoc.About{
+		Source: "agentmbx " + cmdutil.Version, Manual: "agentmbx manual", Date: manDate, Exit: cmdutil.ExitCodes,
+	})
+}

@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+)
+
+// The pages of docs are those of this program, whoever makes them and wherever.
+func TestGeneratedDocsAreFresh(t *testing.T) {
+	for name, value := range map[string]string{ // what no page may show
+		"HOME": "/home/reader", "USER": "reader", "MBX_HOME": "/srv/host", "MBX_RELAY_DIR": "/srv/relay",
+		"RAILWAY_SERVICE_NAME": "relay", "RAILWAY_VOLUME_MOUNT_PATH": "/data", "RAILWAY_PUBLIC_DOMAIN": "mail.example",
+	} {
+		t.Setenv(name, value)
+	}
+	const docs = "../../../../docs"
+	want := map[string][]byte{"settings.md": config.Page()}
+	for _, p := range cliPages() {
+		want[filepath.Join("cli", p.Name)] = p.Text
+	}
+	for name, text := range want {
+		got, err := os.ReadFile(filepath.Join(docs, name))
+		if err != nil || !bytes.Equal(got, text) {
+			t.Errorf("docs/%s is not what the program makes now (%v): run make docs", name, err)
+		}
+		if bytes.Contains(text, []byte("/home/reader")) || bytes.Contains(text, []byte("/srv/")) && !bytes.Contains(got, []byte("/srv/")) {
+			t.Errorf("docs/%s shows a path of the machine that makes it", name)
+		}
+	}
+	there, err := filepath.Glob(filepath.Join(docs, "cli", "*"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range there {
+		if _, ok := want[filepath.Join("cli", filepath.Base(path))]; !ok {
+			t.Errorf("%s is of no command: run make docs", path)
+		}
+	}
+}
+
+func TestEveryFlagSaysWhatItIsFor(t *testing.T) {
+	eachCommand(t, func(t *testing.T, cmd *cobra.Command) {
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if strings.TrimSpace(f.Usage) == "" {
+				t.Errorf("--%s: got no usage text", f.Name)
+			}
+		})
+	})
+}
+
+// The man pages are those of the same commands.
+func TestManPages(t *testing.T) {
+	var man, cli []string
+	for _, p := range manPages() {
+		man = append(man, strings.TrimSuffix(p.Name, ".1"))
+		if !bytes.Contains(p.Text, []byte(manDate)) || !bytes.Contains(p.Text, []byte("\n.SH EXAMPLES\n")) {
+			t.Errorf("%s lacks its date or its examples", p.Name)
+		}
+	}
+	for _, p := range cliPages() {
+		if p.Name != "README.md" {
+			cli = append(cli, strings.TrimSuffix(p.Name, ".md"))
+		}
+	}
+	if got, want := strings.Join(man, " "), strings.Join(cli, " "); got != want {
+		t.Errorf("got pages %s; want %s", got, want)
+	}
+}

@@ -1,0 +1,44 @@
+package hostcmd
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/host"
+)
+
+func NewDoctor(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "doctor",
+		Short: "Check this host and suggest fixes",
+		Long: `Check this host and suggest fixes. Each check prints ok, info, warn or fail.
+doctor only reads what is stored in the home, even a damaged one: it changes
+nothing and makes no network requests.
+
+The exit code is 5 when a check fails, for example when mail keeps failing for a
+cause on this host or its relay. A peer that is only offline is not a failure.`,
+		Example: `  agentmbx doctor
+  agentmbx doctor --json`,
+	}
+	h, asJSON := bindHome(cmd), cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		o, err := h.options()
+		if err != nil {
+			return err
+		}
+		d := host.Doctor(cmd.Context(), o)
+		if *asJSON {
+			err = cmdutil.PrintJSON(e.Out, d)
+		} else {
+			_, err = fmt.Fprint(e.Out, cmdutil.PrintableBody(d.String()))
+		}
+		if err != nil || d.Healthy {
+			return err
+		}
+		return cmdutil.Unhealthy(errors.New("this host is unhealthy: see the checks marked fail"))
+	}
+	return cmd
+}

@@ -1,0 +1,130 @@
+// Package hostcmd implements the commands of a host.
+package hostcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/host/account"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// home is the folder a host's command works on.
+type home struct {
+	dir string
+	cmd *cobra.Command
+}
+
+// bindHome gives a command the flag --home.
+func bindHome(cmd *cobra.Command) *home {
+	h := &home{cmd: cmd}
+	cmd.Flags().StringVar(&h.dir, "home", "", "`folder` of the host (default MBX_HOME, else ~/.agentmbx)")
+	return h
+}
+
+// options says how to open the home, from flag and environment. Every error is
+// a usage error that names where the bad value came from.
+func (h *home) options() (host.Options, error) {
+	if err := config.CheckVariables(); err != nil {
+		return host.Options{}, cmdutil.Usage(err)
+	}
+	o := host.Options{Version: cmdutil.Version}
+	dir := h.dir
+	if h.cmd.Flags().Changed("home") {
+		if dir == "" {
+			return o, cmdutil.Usage(errors.New("--home is empty: want a folder"))
+		}
+	} else if dir = os.Getenv("MBX_HOME"); dir == "" {
+		user, err := os.UserHomeDir()
+		if err != nil {
+			return o, cmdutil.Usage(errors.New("no folder for the host: set --home or MBX_HOME"))
+		}
+		dir = filepath.Join(user, ".agentmbx")
+	}
+	var err error
+	if o.Home, err = filepath.Abs(dir); err != nil {
+		return o, err
+	}
+	if url := os.Getenv("MBX_RELAY_URL"); url != "" {
+		if o.RelayURL, err = host.ParseRelayURL(url); err != nil {
+			return o, cmdutil.Usage(fmt.Errorf("MBX_RELAY_URL is %w", err)) // the value may hold a password
+		}
+	}
+	o.TokenCommand, o.TokenFile = os.Getenv(config.EnvTokenCommand), os.Getenv(config.EnvTokenFile)
+	return o, checkTokenVariables(os.Environ())
+}
+
+// checkTokenVariables refuses a mistyped one: the host would be without a token.
+func checkTokenVariables(environ []string) error {
+	for _, v := range environ {
+		name, value, _ := strings.Cut(v, "=")
+		if strings.HasPrefix(name, "MBX_ACCOUNT_") && value != "" && name != config.EnvTokenCommand && name != config.EnvTokenFile {
+			return cmdutil.Usage(fmt.Errorf("%.100q is no setting of this version: want %s or %s", name, config.EnvTokenCommand, config.EnvTokenFile))
+		}
+	}
+	return nil
+}
+
+// with runs fn with the open host.
+func (h *home) with(ctx context.Context, fn func(*host.Host) error) error {
+	return h.withLog(ctx, nil, func(here *host.Host, _ string) error { return fn(here) })
+}
+
+// withLog runs fn with the open host, which logs to log, and the name of its folder.
+func (h *home) withLog(ctx context.Context, log *slog.Logger, fn func(here *host.Host, dir string) error) error {
+	o, err := h.options()
+	if err != nil {
+		return err
+	}
+	o.Log = log
+	here, err := host.Open(ctx, o)
+	if err != nil {
+		return hostError(fmt.Errorf("%s: %w", o.Home, err))
+	}
+	return hostError(errors.Join(fn(here, o.Home), here.Close()))
+}
+
+// hostError gives a host's error its exit code.
+func hostError(err error) error {
+	var key *host.KeyMismatchError
+	switch {
+	case err == nil || cmdutil.ExitCode(err) != cmdutil.CodeFailed:
+		return err
+	case errors.As(err, &key):
+		return cmdutil.Refused(err)
+	}
+	for target, hint := range map[error]string{
+		host.ErrNotQuarantined: "see agentmbx relay quarantine",
+		host.ErrPairRefused:    "run agentmbx pair there again",
+	} {
+		if errors.Is(err, target) {
+			err = fmt.Errorf("%w: %s", err, hint)
+		}
+	}
+	for _, c := range []struct {
+		code    int
+		targets []error
+	}{
+		{cmdutil.CodeNotFound, []error{host.ErrNoHome, account.ErrNoRecord, host.ErrNoPeer, host.ErrNoMessage, host.ErrNotQuarantined}},
+		{cmdutil.CodeUsage, []error{host.ErrBadMail, host.ErrBadName, host.ErrBadRelayKey, host.ErrBadTokenLife, wire.ErrBadToken}},
+		{cmdutil.CodeRefused, []error{host.ErrUnsafe, host.ErrExists, host.ErrDaemonRuns, host.ErrTaken, host.ErrPairRefused, host.ErrUnproven,
+			host.ErrTooManyOpen, host.ErrForeignDB, host.ErrNewerDB}},
+	} {
+		for _, target := range c.targets {
+			if errors.Is(err, target) {
+				return cmdutil.WithCode(c.code, err)
+			}
+		}
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+package hostcmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func NewSend(e cmdutil.Streams) *cobra.Command {
+	var d host.Draft
+	var body, bodyFile string
+	cmd := &cobra.Command{
+		Use:   "send TO... --subject TEXT",
+		Short: "Send mail to mailboxes here and at paired hosts",
+		Long: `Send mail. TO is name@host, a bare name, role:NAME, or * for everyone. A bare
+name means the mailbox on this host or, if there is none, on any paired host.
+The body comes from --body, --body-file or standard input.
+
+Exit code 0 means that the mail is stored. The daemon then delivers it over the
+LAN or the relay; agentmbx sent shows its progress. If delivery fails, or no host
+has the name, the sending mailbox gets an alert.`,
+		Example: `  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
+  git diff | agentmbx send role:reviewer --subject "Have a look" --kind request --needs-reply`,
+		Args: cmdutil.NArgs(1, -1, "a recipient"),
+	}
+	at := bindHome(cmd)
+	f := cmd.Flags()
+	f.StringVar(&d.Subject, "subject", "", "subject, up to 200 characters")
+	f.StringVar(&d.From, "from", "owner", "`mailbox` here that sends")
+	f.StringVar(&body, "body", "", "the body")
+	f.StringVar(&bodyFile, "body-file", "", "`file` with the body, - for standard input")
+	f.StringVar(&d.Kind, "kind", "message", "one of "+strings.Join(MailKinds, ", "))
+	f.StringVar(&d.Thread, "thread", "", "`id` of the thread (default that of --reply-to, else a new one)")
+	f.StringVar(&d.ReplyTo, "reply-to", "", "`id` of the message that this one answers")
+	f.BoolVar(&d.NeedsReply, "needs-reply", false, "ask for an answer")
+	f.StringArrayVar(&d.Refs, "ref", nil, "something that it is about, such as a URL; may be repeated")
+	f.StringArrayVar(&d.Tags, "tag", nil, "a tag; may be repeated")
+	asJSON := cmdutil.JSONFlag(cmd)
+	_ = cmd.MarkFlagRequired("subject") // fails only for a flag that is not there
+	cmd.MarkFlagsMutuallyExclusive("body", "body-file")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		d.To = args
+		return at.with(cmd.Context(), func(here *host.Host) (err error) {
+			if d.Body = body; !f.Changed("body") {
+				if d.Body, err = readBody(e, bodyFile); err != nil {
+					return err
+				}
+			}
+			if !utf8.ValidString(d.Subject) || !utf8.ValidString(d.Body) {
+				return cmdutil.Usage(errors.New("subject and body have to be UTF-8 text: send anything else another way, and mention it with --ref"))
+			}
+			s, err := here.Send(cmd.Context(), d)
+			if err != nil {
+				return sendError(d, err)
+			}
+			for _, w := range s.Warnings {
+				fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(w))
+			}
+			if *asJSON {
+				return cmdutil.PrintJSON(e.Out, s)
+			}
+			_, err = fmt.Fprintf(e.Out, "%s  %s\n", s.ID, whereTo(s))
+			return err
+		})
+	}
+	return cmd
+}
+
+var MailKinds = []string{"message", "request", "reply", "status", "decision", "alert", "task"}
+
+// sendError says of mail that the host did not take which flag is to blame, for
+// the two that people get wrong.
+func sendError(d host.Draft, err error) error {
+	switch {
+	case !errors.Is(err, host.ErrBadMail):
+		return err
+	case d.Kind != "" && !slices.Contains(MailKinds, d.Kind):
+		return cmdutil.Usage(fmt.Errorf("--kind is %s: want one of %s", cmdutil.QuoteValue(d.Kind), strings.Join(MailKinds, ", ")))
+	case wire.UTF16Len(d.Subject) > maxSubject || strings.ContainsFunc(d.Subject, unicode.IsControl):
+		return cmdutil.Usage(fmt.Errorf("--subject is over %d characters or has a control character: put the rest in the body", maxSubject))
+	}
+	return err
+}
+
+const maxSubject = 200
+
+// whereTo says where mail goes.
+func whereTo(s host.Sent) string {
+	var parts []string
+	if len(s.Hosts) > 0 {
+		parts = append(parts, "queued for "+strings.Join(s.Hosts, ", "))
+	}
+	if len(s.Local) > 0 {
+		parts = append(parts, "delivered here to "+strings.Join(s.Local, ", "))
+	}
+	return cmdutil.Printable(strings.Join(parts, "; "))
+}
+
+// readBody reads a body from a file, or from standard input for "" and "-".
+func readBody(e cmdutil.Streams, path string) (string, error) {
+	in := e.In
+	if path != "" && path != "-" {
+		f, err := os.Open(path)
+		if errors.Is(err, os.ErrNotExist) {
+			return "", cmdutil.NotFound(fmt.Errorf("--body-file: %w", err))
+		}
+		if err != nil {
+			return "", fmt.Errorf("--body-file: %w", err)
+		}
+		defer func() { _ = f.Close() }()
+		in = f
+	} else if cmdutil.Interactive(in) {
+		fmt.Fprintln(e.Err, "the body, then Ctrl-D:")
+	}
+	b, err := io.ReadAll(io.LimitReader(in, wire.MaxPlainBody+1))
+	if err == nil && len(b) > wire.MaxPlainBody {
+		err = cmdutil.Usage(fmt.Errorf("the body is over %d bytes: send it another way, and mention it with --ref", wire.MaxPlainBody))
+	}
+	return string(b), err
+}

@@ -1,0 +1,278 @@
+package railwaycmd
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func newRailwayCheck(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "check",
+		Short: "Say whether this Railway service is set up right, and what to do about it",
+		Long: `Say whether this Railway service is set up right: a line a finding, ok, warn or
+fail, with the fix below it. It runs in the service, beside a relay that serves or
+without one. What a relay has it asks the relay for; a store that nobody has it opens
+under its lock, which folds the log of a relay that was killed, as any start does. No
+key is shown.
+
+The last line names the result by another id each time: railway ssh has answered 0
+without having run the command. The exit code is 5 when something failed.`,
+		Example: `  railway ssh -- agentmbx railway check
+  agentmbx railway check --json`,
+	}
+	r := config.Bind(cmd.Flags(), "store-dir", "backup-dir")
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, faults := r.ReadAll()
+		for _, f := range faults {
+			if f.Flag { // of this command, not of the service
+				return cmdutil.Usage(f)
+			}
+		}
+		return runRailwayCheck(cmd.Context(), e, s, faults, *asJSON)
+	}
+	return cmd
+}
+
+func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, faults []config.Fault, asJSON bool) error {
+	var id [4]byte
+	_, _ = rand.Read(id[:]) // never fails
+	now := time.Now()
+	facts := gatherFacts(ctx, s, now)
+	facts.Settings.Faults = refusals(s, faults)
+	report := railway.NewReport(hex.EncodeToString(id[:]), now, railway.Check(facts))
+	var err error
+	if asJSON {
+		err = cmdutil.PrintJSON(e.Out, report)
+	} else {
+		_, err = fmt.Fprint(e.Out, cmdutil.PrintableBody(report.String()))
+	}
+	if err != nil || report.Healthy {
+		return err
+	}
+	return cmdutil.Unhealthy(errors.New("this service is not set up right: see the lines that say fail"))
+}
+
+// refusals are what a start says of its settings before it ends. What only together
+// makes sense is looked at when each for itself does.
+func refusals(s config.Settings, faults []config.Fault) (list []string) {
+	for _, f := range faults {
+		list = append(list, f.Error())
+	}
+	if len(faults) > 0 {
+		return list
+	}
+	_, door := daemon.AdminListener(s, slog.New(slog.DiscardHandler))
+	for _, err := range []error{s.CheckAccounts(), door} {
+		if err != nil {
+			list = append(list, err.Error())
+		}
+	}
+	return list
+}
+
+// gatherFacts looks at what there is. What a relay has it is asked for; a store that
+// nobody has is read under its lock. /readyz is asked in any case: a start that cannot
+// go on answers there, and lets the lock go between its tries.
+func gatherFacts(ctx context.Context, s config.Settings, now time.Time) railway.Facts {
+	f := railway.Facts{Now: now, Settings: railway.SettingsFacts{
+		StoreDir: s.StoreDir, BackupDir: s.BackupDir, Bind: s.Bind, Port: s.Port, TrustProxy: s.TrustProxy, PublicURL: s.PublicURL,
+		LogFormat: s.LogFormat, Hosted: s.Accounts.Hosted(), Init: s.Platform.Init, RestoreFrom: s.RestoreFrom,
+	}}
+	f.Platform, f.On = config.Platform()
+	secret := config.TakeSecret("MBX_RELAY_KEY")
+	f.Key = keyFacts(s, secret)
+	if !f.On {
+		return f
+	}
+	f.Ready = askReady(ctx, s)
+	if f.Platform.Volume == "" {
+		return f
+	}
+	f.Volume = railway.LookAt(f.Platform.Volume)
+	f.Store = storeFacts(s, f.Platform.Volume, secret)
+	f.Backup.Off, f.Drill.Off = s.BackupSchedule == "off", s.DrillSchedule == "off"
+	h, held, err := sqlite.ReadHolder(s.StoreDir)
+	if errors.Is(err, fs.ErrNotExist) { // no folder, so no lock
+		err = nil
+	}
+	f.Lock.Err = err
+	if held {
+		f.Lock = heldBy(h)
+	}
+	switch c, err := api.Dial(ctx, s.StoreDir); {
+	case err == nil:
+		askRelay(ctx, c, s, &f)
+	case held && !errors.Is(err, api.ErrNotRunning):
+		f.Relay.Err = err
+	case f.Store.Exists && len(f.Store.Closed) == 0:
+		readAtRest(ctx, s, &f)
+	}
+	return f
+}
+
+func heldBy(h sqlite.Holder) railway.LockFacts {
+	return railway.LockFacts{Held: true, Holder: h.String(), Deployment: h.DeploymentID}
+}
+
+// storeFacts looks at the store from outside.
+func storeFacts(s config.Settings, volume, secret string) (f railway.StoreFacts) {
+	f.Inside, f.InsideErr = railway.Inside(s.StoreDir, volume)
+	f.Backups, f.BackupsErr = railway.Inside(s.BackupDir, volume)
+	f.Folder = railway.LookAt(railway.Nearest(s.StoreDir))
+	f.Exists, f.ExistsErr = sqlite.Exists(s.StoreDir)
+	f.CutOff = !f.Exists && storage.CutOff(s.StoreDir)
+	uid := f.Folder.Uid
+	if uid == 0 && f.Folder.Owner > 0 { // railway ssh is root, the relay is not
+		uid = int(f.Folder.Owner)
+	}
+	f.Closed = railway.LookAtFiles(uid, storage.Files(s.StoreDir, secret))
+	f.BackupsClosed = railway.LookAtFiles(uid, []railway.File{{Path: s.BackupDir, Write: true}})
+	return f
+}
+
+// keyFacts looks at the keys that there are. It shows fingerprints only.
+func keyFacts(s config.Settings, secret string) (k railway.KeyFacts) {
+	if secret != "" {
+		key, err := wire.ParseKeyFile([]byte(secret))
+		if err != nil {
+			k.EnvBad = true
+			return k
+		}
+		k.Env = key.Public().Fingerprint()
+		return k
+	}
+	b, err := config.ReadBounded(filepath.Join(s.StoreDir, relay.KeyFile), 4096)
+	if errors.Is(err, fs.ErrNotExist) {
+		return k
+	}
+	if err == nil {
+		var key wire.PrivateKey
+		if key, err = wire.ParseKeyFile(b); err == nil {
+			k.File = key.Public().Fingerprint()
+			return k
+		}
+		err = relay.ErrKeyFile // its own text may hold some of the key
+	}
+	k.FileBad = err
+	return k
+}
+
+// askRelay takes the facts from the relay that runs.
+func askRelay(ctx context.Context, c *api.Client, s config.Settings, f *railway.Facts) {
+	st, err := c.Status(ctx)
+	if err != nil {
+		f.Relay.Err = err
+		return
+	}
+	f.Relay = railway.RelayFacts{Running: true, Version: st.Version, Problems: st.Problems}
+	if st.Edge != nil {
+		f.Relay.Calls, f.Relay.Cloudflare = st.Edge.Calls, st.Edge.Cloudflare
+	}
+	f.Key.Store = st.Fingerprint
+	for job, age := range map[string]*railway.AgeFacts{admin.JobBackup: &f.Backup, admin.JobDrill: &f.Drill} {
+		j := st.Job(job)
+		if j == nil {
+			continue
+		}
+		age.Known, age.Off = true, j.Schedule == ""
+		if j.LastOK != nil {
+			age.Last = j.LastOK.StartedAt
+		}
+		if j.Last != nil && j.Last.Outcome != "" && j.Last.Outcome != store.OutcomeOK {
+			age.Failed = j.Last.Detail
+		}
+	}
+}
+
+// readAtRest takes the facts from a store that nobody has, and holds its lock for
+// that moment. A relay that starts meanwhile waits for it. Who has the lock for longer
+// than a moment has the store: then that is the fact.
+func readAtRest(ctx context.Context, s config.Settings, f *railway.Facts) {
+	lock, err := sqlite.AcquireLock(ctx, s.StoreDir, time.Second, nil)
+	var locked *sqlite.LockedError
+	if errors.As(err, &locked) {
+		f.Lock = heldBy(locked.Holder)
+		return
+	}
+	f.Lock = railway.LockFacts{Err: f.Lock.Err}
+	if err != nil {
+		f.Store.Fault = err
+		return
+	}
+	in, err := sqlite.LookAtRest(s.StoreDir)
+	if err = errors.Join(err, lock.Undo()); err != nil {
+		f.Store.Fault = err
+		return
+	}
+	f.Key.Store = in.RelayKey.Fingerprint()
+	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: in.RelayKey, Now: time.Now}
+	list, err := folder.List(ctx)
+	if err != nil {
+		return // the backups' folder has a finding of its own
+	}
+	f.Backup.Known = true
+	for _, b := range list {
+		if b.Verified {
+			f.Backup.Last = b.Receipt.At
+			break
+		}
+	}
+}
+
+// askReady asks the relay on this machine whether it is ready, as the platform does.
+func askReady(ctx context.Context, s config.Settings) (r railway.ReadyFacts) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	host := s.Bind
+	if a, err := netip.ParseAddr(host); err == nil && a.IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	req, err := http.NewRequestWithContext(ctx, "GET", "http://"+net.JoinHostPort(host, strconv.Itoa(s.Port))+"/readyz", nil)
+	if err != nil {
+		return railway.ReadyFacts{Err: err}
+	}
+	t := &http.Transport{Proxy: nil, DisableKeepAlives: true} // our own machine: no proxy of the environment
+	resp, err := t.RoundTrip(req)
+	if err != nil {
+		return railway.ReadyFacts{Err: err}
+	}
+	defer resp.Body.Close()
+	r.Status = resp.StatusCode
+	b, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	var answer struct {
+		Problems []string `json:"problems"`
+	}
+	if err == nil && json.Unmarshal(b, &answer) == nil {
+		r.Problems = answer.Problems
+	}
+	return r
+}

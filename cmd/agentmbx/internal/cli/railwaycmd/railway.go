@@ -1,0 +1,204 @@
+// Package railwaycmd implements "agentmbx railway".
+package railwaycmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+// New builds the commands for a relay on Railway. The operator's machine
+// runs vars, snapshot and compare; the service itself runs check.
+func New(e cmdutil.Streams) *cobra.Command {
+	return cmdutil.NewGroup(&cobra.Command{
+		Use:   "railway",
+		Short: "Look after a relay on Railway",
+		Long: `Look after a relay on Railway: what to set, whether a deploy will come up, and
+whether a hosted restore did what it should. docs/railway.md goes step by step.`,
+		Example: `  agentmbx railway vars
+  railway ssh -- agentmbx railway check
+  agentmbx railway snapshot https://relay.example > before.json
+  agentmbx railway compare before.json https://relay.example`,
+	}, newRailwayCheck(e), newRailwaySnapshot(e), newRailwayCompare(e), newRailwayVars(e))
+}
+
+func newRailwaySnapshot(e cmdutil.Streams) *cobra.Command {
+	return &cobra.Command{
+		Use:   "snapshot URL",
+		Short: "Print who a relay is, to compare after a restore",
+		Long: `Print who the relay at URL is now, as JSON: its key, its epoch, its version. Keep
+it in a file before a restore; agentmbx railway compare reads it afterwards.`,
+		Example: `  agentmbx railway snapshot https://relay.example > before.json`,
+		Args:    cmdutil.NArgs(1, 1, "the relay's URL"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := relayURL(args[0]); err != nil {
+				return err
+			}
+			s, err := railway.Take(cmd.Context(), args[0], time.Now())
+			if err != nil {
+				return err
+			}
+			return cmdutil.PrintJSON(e.Out, s)
+		},
+	}
+}
+
+func newRailwayCompare(e cmdutil.Streams) *cobra.Command {
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use:   "compare FILE URL",
+		Short: "Say whether a relay was restored: the same key, a new epoch",
+		Long: `Ask the relay at URL until it answers with the key of the snapshot in FILE and
+under another epoch: then a restore has happened, and it serves. The exit code is 5
+when the time is up before that, and at once when the key is another one.`,
+		Example: `  agentmbx railway compare before.json https://relay.example
+  agentmbx railway compare before.json https://relay.example --wait 0 --json`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 2 {
+				return fmt.Errorf("got arguments %q: want the file of agentmbx railway snapshot and the relay's URL: see %s -h", args, cmd.CommandPath())
+			}
+			return nil
+		},
+	}
+	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "how long to ask; 0 asks once")
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if wait < 0 || wait > 24*time.Hour {
+			return cmdutil.Usage(fmt.Errorf("--wait is %s: want 0 to 24h", wait))
+		}
+		if err := relayURL(args[1]); err != nil {
+			return err
+		}
+		before, err := readSnapshot(args[0])
+		if err != nil {
+			return err
+		}
+		return runCompare(cmd.Context(), e, before, args[1], wait, *asJSON)
+	}
+	return cmd
+}
+
+// relayURL refuses what is no relay's URL, without repeating it.
+func relayURL(url string) error { return cmdutil.Usage(railway.CheckURL(url)) }
+
+func readSnapshot(file string) (railway.Snapshot, error) {
+	b, err := config.ReadBounded(file, railway.MaxSnapshot)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return railway.Snapshot{}, cmdutil.NotFound(err)
+	case err != nil:
+		return railway.Snapshot{}, err
+	}
+	s, err := railway.ParseSnapshot(b)
+	if err != nil {
+		return s, cmdutil.Usage(fmt.Errorf("%s: %w", file, err))
+	}
+	return s, nil
+}
+
+func runCompare(ctx context.Context, e cmdutil.Streams, before railway.Snapshot, url string, wait time.Duration, asJSON bool) error {
+	var progress func(string)
+	if cmdutil.IsTerminal(e.Err) {
+		progress = func(text string) {
+			fmt.Fprintf(e.Err, "%s %s\n", time.Now().Format(time.TimeOnly), cmdutil.Printable(text))
+		}
+	}
+	ask := func(ctx context.Context) (railway.Snapshot, error) { return railway.Take(ctx, url, time.Now()) }
+	c, err := railway.Compare(ctx, before, wait, ask, progress)
+	if err != nil {
+		return errors.New("interrupted before there was an answer to compare")
+	}
+	if asJSON {
+		if err := cmdutil.PrintJSON(e.Out, c); err != nil {
+			return err
+		}
+	}
+	if c.Verdict != railway.Restored {
+		return cmdutil.Unhealthy(errors.New(c.Text()))
+	}
+	if asJSON {
+		return nil
+	}
+	_, err = fmt.Fprintln(e.Out, cmdutil.Printable(c.Text()))
+	return err
+}
+
+func newRailwayVars(e cmdutil.Streams) *cobra.Command {
+	var o railway.VarOptions
+	var shell bool
+	cmd := &cobra.Command{
+		Use:   "vars",
+		Short: "Print the variables to set on a Railway service, and why",
+		Long: `Print the variables to set on a Railway service, and why. All that matters is
+among them, so that nothing rests on railway.toml, which Railway stops reading.
+
+--shell prints the one command that sets them with Railway's own tool, run in the
+folder that is linked to the project. It takes the relay's key from a file that
+agentmbx relay keygen wrote, relay.key unless --key says another; without a key there
+it prints nothing (exit 4).`,
+		Example: `  agentmbx railway vars
+  (umask 077; agentmbx relay keygen > relay.key)
+  agentmbx railway vars --public-url https://relay.example --cloudflare --shell | sh`,
+	}
+	cmd.Flags().StringVar(&o.PublicURL, "public-url", "", "`URL` of a domain of your own, where hosts reach the relay")
+	cmd.Flags().BoolVar(&o.Cloudflare, "cloudflare", false, "Cloudflare is in front of that domain")
+	cmd.Flags().StringVar(&o.KeyFile, "key", relay.KeyFile, "`file` with the relay's private key, for --shell")
+	cmd.Flags().BoolVar(&shell, "shell", false, "print the command that sets them, for sh")
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.MarkFlagsMutuallyExclusive("shell", "json")
+	cmd.RunE = func(*cobra.Command, []string) error {
+		if o.PublicURL != "" {
+			var url string
+			if config.SetURL(&url)(o.PublicURL) != nil {
+				return cmdutil.Usage(fmt.Errorf("--public-url is %s: want an http or https URL without user, query and fragment", cmdutil.QuoteValue(o.PublicURL)))
+			}
+			o.PublicURL = url
+		}
+		list := railway.Vars(o)
+		switch {
+		case shell:
+			if _, err := relay.ReadKey(o.KeyFile); err != nil {
+				return noKey(o.KeyFile, err)
+			}
+			_, err := fmt.Fprint(e.Out, railway.Shell(list))
+			return err
+		case *asJSON:
+			return cmdutil.PrintJSON(e.Out, list)
+		}
+		return printVars(e, list)
+	}
+	return cmd
+}
+
+// noKey says that no key is where the service's is to come from: what an empty one
+// would replace may be the only copy.
+func noKey(file string, err error) error {
+	why := "holds no relay key"
+	var at *fs.PathError
+	if errors.As(err, &at) {
+		why = "cannot be read: " + at.Err.Error()
+	}
+	return cmdutil.NotFound(fmt.Errorf("%s %s: put the relay's own there, name it with --key, or make the first one: (umask 077; agentmbx relay keygen > %s)", file, why, file))
+}
+
+func printVars(e cmdutil.Streams, list []railway.Var) error {
+	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	for _, v := range list {
+		value := v.Value
+		if v.File != "" {
+			value = "the content of " + v.File
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\n", v.Name, cmdutil.Printable(value), v.Why)
+	}
+	return w.Flush()
+}

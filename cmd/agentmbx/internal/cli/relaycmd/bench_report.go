@@ -1,0 +1,155 @@
+package relaycmd
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/load"
+)
+
+// benchLine tells how far a load is: a line that is written over on a terminal,
+// and lines, fewer of them, elsewhere.
+type benchLine struct {
+	w     io.Writer
+	over  bool
+	every time.Duration
+
+	mu    sync.Mutex
+	width int // of the line that stands there
+}
+
+func newBenchLine(w io.Writer) *benchLine {
+	l := &benchLine{w: w, over: cmdutil.IsTerminal(w), every: 5 * time.Second}
+	if l.over {
+		l.every = time.Second
+	}
+	return l
+}
+
+// say prints a line that stays.
+func (l *benchLine) say(text string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.clear()
+	fmt.Fprintln(l.w, cmdutil.Printable(text))
+}
+
+func (l *benchLine) show(p load.Progress) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	text := benchProgress(p)
+	switch {
+	case l.over:
+		fmt.Fprintf(l.w, "\r%-*s", l.width, text)
+		l.width = len(text)
+	case p.Phase != "enrol" || p.Hosts == p.Of: // not a line for each host
+		fmt.Fprintln(l.w, text)
+	}
+}
+
+func (l *benchLine) clear() {
+	if l.width > 0 {
+		fmt.Fprintf(l.w, "\r%*s\r", l.width, "")
+		l.width = 0
+	}
+}
+
+func (l *benchLine) end() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.clear()
+}
+
+func benchProgress(p load.Progress) string {
+	if p.Phase == "enrol" {
+		return fmt.Sprintf("enrolled %d of %d hosts", p.Hosts, p.Of)
+	}
+	text := fmt.Sprintf("%-7s %5ds  %8.0f items/s  push p99 %s  %d accepted, %d under way", p.Phase, int(p.Elapsed.Seconds()), p.Rate, short(p.P99), p.Items, p.UnderWay)
+	if p.Refused > 0 {
+		text += fmt.Sprintf(", %d refused", p.Refused)
+	}
+	if p.Faults > 0 {
+		text += fmt.Sprintf(", %d FAULTS", p.Faults)
+	}
+	if p.Outage {
+		text += ", no answer"
+	}
+	return text
+}
+
+// short is a latency in three figures.
+func short(d time.Duration) string {
+	return fmt.Sprintf("%.3g ms", float64(d)/float64(time.Millisecond))
+}
+
+// printBench prints a report for people.
+func printBench(out io.Writer, p load.Report) error {
+	var b strings.Builder
+	l, m, t := p.Load, p.Measured, p.Totals
+	fmt.Fprintf(&b, "%s\n\n", p.Headline)
+	fmt.Fprintf(&b, "relay     %s, key %s\n", p.Relay.URL, p.Relay.Fingerprint)
+	fmt.Fprintf(&b, "load      %d senders, %d targets, bodies of %d bytes (items of %d), %d in a push, %s\n",
+		l.Senders, l.Targets, l.Size, l.WireSize, l.Batch, benchLoop(l))
+	fmt.Fprintf(&b, "measured  %.1f s: %.1f items/s, %.2f MB/s, %.1f requests/s, %.1f pulled/s\n\n", m.Seconds, m.ItemsPerS, m.MBPerS, m.RequestsPerS, m.PulledPerS)
+
+	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', tabwriter.AlignRight)
+	fmt.Fprintln(w, "ms\tp50\tp95\tp99\tmax\tcount\t")
+	for _, row := range []struct {
+		name string
+		q    load.Quantiles
+	}{{"push", p.Latency.Push}, {"pull", p.Latency.Pull}, {"delivery", p.Latency.Delivery}, {"end to end", p.Latency.EndToEnd}} {
+		if row.q.Count > 0 {
+			fmt.Fprintf(w, "%s\t%.2f\t%.2f\t%.2f\t%.2f\t%d\t\n", row.name, row.q.P50, row.q.P95, row.q.P99, row.q.Max, row.q.Count)
+		}
+	}
+	_ = w.Flush() // into memory
+
+	fmt.Fprintf(&b, "\nitems     %d pushed, %d accepted, %d duplicates answered, %d pulled, %d acked\n", t.Pushed, t.Accepted, t.Duplicates, t.Pulled, t.Acked)
+	fmt.Fprintf(&b, "wrong     %d lost, %d duplicated, %d unanswered\n", t.Lost, t.Duplicated, t.Unanswered)
+	for _, f := range p.Faults {
+		fmt.Fprintf(&b, "fault     %s: %d %s (%s)\n", f.Name, f.Count, f.Text, strings.Join(f.Examples, ", "))
+	}
+	for _, n := range slices.Sorted(maps.Keys(p.RefusedItems)) {
+		fmt.Fprintf(&b, "refused   %d items: %s\n", p.RefusedItems[n], n)
+	}
+	for _, n := range slices.Sorted(maps.Keys(p.RefusedCalls)) {
+		fmt.Fprintf(&b, "refused   %d requests: %s\n", p.RefusedCalls[n], n)
+	}
+	for _, x := range p.Limited {
+		fmt.Fprintf(&b, "limited   %s refused %d", x.Limit, x.Count)
+		switch {
+		case x.Want > 0:
+			fmt.Fprintf(&b, ": start the relay with %s=%d", x.Variable, x.Want)
+		case x.Variable != "":
+			fmt.Fprintf(&b, ": start the relay with a higher %s", x.Variable)
+		}
+		b.WriteByte('\n')
+	}
+	if m.Behind > 0 {
+		fmt.Fprintf(&b, "behind    %d items were due by --rate and never pushed: it is more than the relay, or this machine, can take\n", m.Behind)
+	}
+	if o := p.Outages; o.CallsLost > 0 {
+		fmt.Fprintf(&b, "outages   %d, %.1f s in all, the longest %.1f s; %d calls without an answer, %d made again\n", o.Count, o.Seconds, o.LongestS, o.CallsLost, t.Retries)
+	}
+	empty := "their queues are empty"
+	if !p.Left.Empty {
+		empty = "their queues may hold mail"
+	}
+	fmt.Fprintf(&b, "left      %d enrolments, %s; see: agentmbx relay admin enrolments list --text %s\n", p.Left.Hosts, empty, p.Left.Prefix)
+	_, err := io.WriteString(out, cmdutil.PrintableBody(b.String()))
+	return err
+}
+
+func benchLoop(l load.Load) string {
+	if l.Rate > 0 {
+		return fmt.Sprintf("%g items/s due (open loop)", l.Rate)
+	}
+	return "each push after the one before (closed loop)"
+}

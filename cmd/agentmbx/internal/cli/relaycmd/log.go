@@ -1,0 +1,78 @@
+package relaycmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func NewLog(e cmdutil.Streams) *cobra.Command {
+	var asJSON bool
+	f := admin.LogFilter{}
+	cmd := &cobra.Command{
+		Use:   "log",
+		Short: "Show the relay log: backups, restores, drills, epochs, sweeps",
+		Example: `  agentmbx relay log --store-dir ./data --limit 20
+  agentmbx relay log --op rotate-epoch --json`,
+	}
+	r := config.Bind(cmd.Flags(), "store-dir")
+	cmd.Flags().StringVar(&f.Op, "op", "", "only entries of this `kind`")
+	cmd.Flags().IntVar(&f.Limit, "limit", 50, "how many, newest first")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := r.Read()
+		if err != nil {
+			return err
+		}
+		if f.Limit < 1 || f.Limit > admin.MaxLog {
+			return cmdutil.Usage(fmt.Errorf("--limit is %d: want 1 to %d", f.Limit, admin.MaxLog))
+		}
+		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, _ bool) error {
+			return printLog(cmd.Context(), e.Out, svc, f, asJSON)
+		})
+	}
+	return cmd
+}
+
+// printLog prints lines of the log as they come, an answer of the desk at a time: a
+// log of long receipts is more than anybody wants in memory.
+func printLog(ctx context.Context, out io.Writer, svc admin.Service, f admin.LogFilter, asJSON bool) error {
+	doc := cmdutil.Rows[admin.LogEntry]{Bare: true, JSON: asJSON}
+	for more := true; more && f.Limit > 0; {
+		var list []admin.LogEntry
+		var err error
+		if list, more, err = admin.LogPage(ctx, svc, f); err != nil {
+			return cmdutil.AdminError(err)
+		}
+		if n := len(list); n > 0 {
+			f.Before, f.Limit = list[n-1].ID, f.Limit-n
+		}
+		if asJSON {
+			if err := doc.Add(list); err != nil {
+				return err
+			}
+			if err := doc.Flush(out); err != nil {
+				return err
+			}
+			continue
+		}
+		w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+		for _, l := range list {
+			fmt.Fprintf(w, "%s\t%s\t%s\n", wire.FormatTime(l.At), cmdutil.Printable(l.Op), cmdutil.EscapeJSON(l.Receipt))
+		}
+		if err := w.Flush(); err != nil {
+			return err
+		}
+	}
+	doc.End("")
+	return doc.Flush(out)
+}

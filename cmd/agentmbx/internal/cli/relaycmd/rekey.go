@@ -1,0 +1,113 @@
+package relaycmd
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func NewRekey(e cmdutil.Streams) *cobra.Command {
+	var o storage.RekeyOptions
+	cmd := &cobra.Command{
+		Use:   "rekey",
+		Short: "Give the store a new relay key, when the old one is lost or stolen",
+		Long: `Give the store a new relay key and a new epoch. Every host stops using the relay
+until its owner confirms the new key; mail waits and nothing is lost. The old key
+is not needed: this is the way on when it is lost.
+
+The new key is the one of MBX_RELAY_KEY when that is another than the store's, or
+of --key, else a new relay.key is made. A relay.key that stood there is kept as
+relay.key.FINGERPRINT.old. The relay has to be stopped. You are asked to type the
+store's present fingerprint, or give it with --confirm.
+
+Backups of before belong to the old key and can no longer be restored into this
+store: the next serve takes a new one.`,
+		Example: `  agentmbx relay rekey --store-dir ./data
+  agentmbx relay rekey --store-dir ./data --confirm 1f3a-09bc-77d0-e214 --reason "relay.key was lost"`,
+	}
+	r := config.Bind(cmd.Flags(), "store-dir")
+	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with the new key")
+	confirm := cmd.Flags().String("confirm", "", "the store's present `fingerprint`, instead of typing it")
+	cmd.Flags().StringVar(&o.Reason, "reason", "", "why, for the relay log")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: o.Reason})
+	}
+	o.Confirm = func(present string) error { return confirmRekey(e, *confirm, present) }
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := r.Read()
+		if err != nil {
+			return err
+		}
+		f, err := storage.Rekey(cmd.Context(), e, s, o)
+		if f.Confirm == "" {
+			return err
+		}
+		return errors.Join(err, printRekey(e, s, f, *asJSON))
+	}
+	return cmd
+}
+
+// confirmRekey has the operator name the key that goes.
+func confirmRekey(e cmdutil.Streams, given, present string) error {
+	where := "--confirm"
+	if given == "" {
+		where = "what you typed"
+		if !cmdutil.Interactive(e.In) {
+			return cmdutil.Usage(fmt.Errorf("a rekey has to be confirmed: type the store's present fingerprint at a terminal, or say --confirm %s", present))
+		}
+		fmt.Fprintf(e.Err, "Every host stops using this relay until its owner confirms the new key.\nThe store's present key is %s. Type it to go on: ", present)
+		line, err := bufio.NewReader(io.LimitReader(e.In, 200)).ReadString('\n')
+		if given = strings.TrimSpace(line); given == "" {
+			fmt.Fprintln(e.Err)
+			return cmdutil.Usage(errors.Join(errors.New("nothing was typed, nothing was changed; in a script say --confirm FINGERPRINT"), ignoreEOF(err)))
+		}
+	}
+	fp, err := wire.ParseFingerprint(given)
+	if err != nil {
+		return cmdutil.Usage(fmt.Errorf("%s: %w; nothing was changed", where, err))
+	}
+	if fp != present {
+		return cmdutil.Refused(fmt.Errorf("%s is %s, the store's present key is %s: nothing was changed", where, fp, present))
+	}
+	return nil
+}
+
+func ignoreEOF(err error) error {
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+func printRekey(e cmdutil.Streams, s config.Settings, f storage.RekeyResult, asJSON bool) error {
+	if asJSON {
+		return cmdutil.PrintJSON(e.Out, f)
+	}
+	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	fmt.Fprintf(w, "relay key\t%s (from %s), was %s\n", f.To, f.KeySource, f.From)
+	if f.OldKey != "" {
+		fmt.Fprintf(w, "old key\tkept as %s\n", f.OldKey)
+	}
+	fmt.Fprintf(w, "epoch\t%s\n", f.Epoch)
+	if f.Notices > 0 {
+		fmt.Fprintf(w, "notices\t%d signed again\n", f.Notices)
+	}
+	if f.NoticesLeft > 0 {
+		fmt.Fprintf(w, "notices\t%d could not be read and stay as they are: hosts put them into quarantine\n", f.NoticesLeft)
+	}
+	fmt.Fprintf(w, "next\tagentmbx relay serve --store-dir %s\n", s.StoreDir)
+	fmt.Fprintf(w, "on each host\t%s\n", f.Confirm)
+	return w.Flush()
+}

@@ -1,0 +1,36 @@
+// Package relaycmd implements the commands that run and maintain a relay.
+package relaycmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+)
+
+func NewServe(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "serve",
+		Short: "Run the relay",
+		Long: `Run the relay on one store until it is told to stop.
+
+The relay's key comes from MBX_RELAY_KEY, else from relay.key in the store's
+folder; the first start makes one. SIGTERM or an interrupt ends long polls,
+answers what is at hand and exits 0; a second one exits at once.`,
+		Example: `  agentmbx relay serve --store-dir ./data
+  agentmbx relay serve --bind 0.0.0.0 --port 7374 --trust-proxy=xff`,
+	}
+	r := config.Bind(cmd.Flags(), "store-dir", "port", "bind", "trust-proxy", "public-url", "backup-dir", "init")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := r.Read()
+		if err != nil {
+			return err
+		}
+		if err := s.CheckAccounts(); err != nil {
+			return err
+		}
+		return daemon.Run(cmd.Context(), e, s)
+	}
+	return cmd
+}

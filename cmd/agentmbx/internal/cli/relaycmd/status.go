@@ -1,0 +1,157 @@
+package relaycmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func NewStatus(e cmdutil.Streams) *cobra.Command {
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Say whether the relay is up, and how it is",
+		Long: `Say whether a relay runs on the store, and how it is. The exit code is 5 when
+none runs or it is not well.`,
+		Example: `  agentmbx relay status --store-dir ./data
+  agentmbx relay status --json`,
+	}
+	r := config.Bind(cmd.Flags(), "store-dir")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := r.Read()
+		if err != nil {
+			return err
+		}
+		return runStatus(cmd.Context(), e, s, asJSON)
+	}
+	return cmd
+}
+
+// StatusFacts is what `relay status --json` prints.
+type StatusFacts struct {
+	Running bool          `json:"running"`
+	Healthy bool          `json:"healthy"`
+	Dir     string        `json:"store_dir"`
+	Relay   *admin.Status `json:"relay"`
+}
+
+func runStatus(ctx context.Context, e cmdutil.Streams, s config.Settings, asJSON bool) error {
+	f := StatusFacts{Dir: s.StoreDir}
+	c, err := api.Dial(ctx, s.StoreDir)
+	if err == nil {
+		var st admin.Status
+		if st, err = c.Status(ctx); err != nil {
+			return cmdutil.Unhealthy(fmt.Errorf("the relay does not answer: %w", err))
+		}
+		f.Running, f.Relay, f.Healthy = true, &st, len(st.Problems) == 0
+	} else if !errors.Is(err, api.ErrNotRunning) {
+		return err
+	}
+	if asJSON {
+		err = cmdutil.PrintJSON(e.Out, f)
+	} else if f.Running {
+		err = printStatus(e.Out, f)
+	} else {
+		err = nil
+	}
+	switch {
+	case err != nil:
+		return err
+	case !f.Running:
+		if h, held, err := sqlite.ReadHolder(s.StoreDir); err == nil && held {
+			return cmdutil.Unhealthy(fmt.Errorf("a process has the store but does not answer on its socket: %s; it may be starting, or its admin.sock was removed", h))
+		}
+		return cmdutil.Unhealthy(fmt.Errorf("%w: %s; start one with: agentmbx relay serve --store-dir %s", api.ErrNotRunning, s.StoreDir, s.StoreDir))
+	case !f.Healthy:
+		return cmdutil.Unhealthy(errors.New(f.Relay.Problems[0]))
+	}
+	return nil
+}
+
+func printStatus(out io.Writer, f StatusFacts) error {
+	st := f.Relay
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	fmt.Fprintf(w, "relay\t%s, up %s\n", st.Version, time.Since(st.StartedAt).Round(time.Second))
+	fmt.Fprintf(w, "store\t%s (schema %d)\n", f.Dir, st.Schema)
+	fmt.Fprintf(w, "epoch\t%s\n", st.Epoch)
+	fmt.Fprintf(w, "relay key\t%s\n", st.Fingerprint)
+	fmt.Fprintf(w, "heartbeat\t%s\n", wire.FormatTime(st.Heartbeat))
+	fmt.Fprintf(w, "hosts\t%d enrolled, %d long polls\n", st.Totals.Enrolments, st.LongPolls)
+	fmt.Fprintf(w, "queued\t%d items, %d bytes\n", st.Totals.Items, st.Totals.Bytes)
+	fmt.Fprintf(w, "disk\t%d bytes of data, %d of log, %d free\n", st.Store.Data, st.Store.Log, st.Store.Free)
+	if st.Edge != nil {
+		fmt.Fprintf(w, "cloudflare\t%d of %d calls of hosts came with its header\n", st.Edge.Cloudflare, st.Edge.Calls)
+	}
+	PrintIssuer(w, st.Issuer)
+	PrintWork(w, st)
+	printAlerts(w, st.Deliveries)
+	for _, p := range st.Problems {
+		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
+	}
+	return w.Flush()
+}
+
+// PrintIssuer tells how the keys of the accounts issuer stand, where there is one.
+func PrintIssuer(w io.Writer, st *relay.IssuerState) {
+	if st == nil {
+		return
+	}
+	keys := "no keys yet"
+	if !st.FetchedAt.IsZero() {
+		keys = fmt.Sprintf("%s, fetched %s ago", cmdutil.Counted(len(st.Keys), "key", "keys"), time.Since(st.FetchedAt).Round(time.Second))
+	}
+	if !st.Usable {
+		keys += "; new hosts are refused"
+	}
+	if st.Trouble != "" {
+		keys += "; the last answer was bad: " + st.Trouble
+	}
+	fmt.Fprintf(w, "issuer\t%s, %s\n", cmdutil.Printable(st.Issuer), cmdutil.Printable(keys))
+}
+
+// PrintWork tells of the last backup and drill and of the next ones.
+func PrintWork(w io.Writer, st *admin.Status) {
+	for _, name := range []string{admin.JobBackup, admin.JobDrill} {
+		j := st.Job(name)
+		if j == nil {
+			continue
+		}
+		last, next := "none yet", "on request only"
+		if j.LastOK != nil {
+			last = fmt.Sprintf("%s ago, %s", time.Since(j.LastOK.StartedAt).Round(time.Second), j.LastOK.Detail)
+		}
+		if !j.Next.IsZero() {
+			next = "next " + wire.FormatTime(j.Next)
+		}
+		fmt.Fprintf(w, "%s\t%s; %s\n", name, cmdutil.Printable(last), next)
+	}
+}
+
+// printAlerts tells what became of the alerts, once there were any.
+func printAlerts(w io.Writer, counts map[string]int64) {
+	var list []string
+	for _, state := range store.DeliveryStates {
+		if n := counts[state]; n > 0 {
+			list = append(list, fmt.Sprintf("%d %s", n, state))
+		}
+	}
+	if len(list) > 0 {
+		fmt.Fprintf(w, "alerts\t%s\n", strings.Join(list, ", "))
+	}
+}

@@ -1,0 +1,121 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/accountcmd"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/admincmd"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/evidencecmd"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/railwaycmd"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/demo"
+)
+
+// newRoot builds the whole tree of commands.
+func newRoot(e cmdutil.Streams) *cobra.Command {
+	root := cmdutil.NewGroup(&cobra.Command{
+		Use:   "agentmbx",
+		Short: "Mail between agents on different machines, and a relay for it",
+		Long: "agentmbx carries mail between agents on different machines: over the LAN, or over\na relay that sees sealed bodies only. It is a host, and the relay.\n\n" +
+			cmdutil.ExitCodes,
+		Example: `  agentmbx init
+  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
+  agentmbx relay serve --store-dir ./data`,
+	})
+	cmdutil.AddGroup(root, "mail", "Mail:", hostcmd.NewSend(e), hostcmd.NewInbox(e), hostcmd.NewRead(e), hostcmd.NewAck(e), hostcmd.NewSent(e), hostcmd.NewMailbox(e))
+	cmdutil.AddGroup(root, "host", "This host:", hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e), hostcmd.NewLogin(e), hostcmd.NewLogout(e), hostcmd.NewDoctor(e), hostcmd.NewRotateKey(e), hostcmd.NewLog(e), hostcmd.NewPrune(e))
+	cmdutil.AddGroup(root, "relay", "Relay:", newRelay(e), relaycmd.NewBench(e))
+	cmdutil.AddGroup(root, "evidence", "Evidence:", evidencecmd.New(e))
+	cmdutil.AddGroup(root, "accounts", "Accounts of a hosted relay:", accountcmd.New(e))
+	cmdutil.AddGroup(root, "platform", "Platform:", railwaycmd.New(e))
+	root.AddCommand(demo.New(e), newCompletion(e), newGenerate(e), newVersion(e))
+	root.SetHelpCommand(newHelp())
+	root.CompletionOptions.DisableDefaultCmd = true
+	root.SilenceErrors = true // Main prints them
+	root.SilenceUsage = true
+	root.SetIn(e.In)
+	root.SetOut(e.Out)
+	root.SetErr(e.Err)
+	finish(root)
+	return root
+}
+
+// newRelay builds the commands of a host that uses a relay, and those of a
+// relay's operator.
+func newRelay(e cmdutil.Streams) *cobra.Command {
+	cmd := cmdutil.NewGroup(&cobra.Command{
+		Use:   "relay",
+		Short: "Use a relay, or run one",
+		Long: `Use a relay, or run one. Using one is a matter of the host in --home; running one
+of the store in --store-dir. A machine may do both, one or neither.`,
+		Example: `  agentmbx relay set https://relay.example --key 1f3a-09bc-77d0-e214
+  agentmbx relay serve --store-dir ./data
+  agentmbx relay status --store-dir ./data`,
+	})
+	cmdutil.AddGroup(cmd, "use", "Use a relay, as a host:", hostcmd.NewRelaySet(e), hostcmd.NewRelayUnset(e), hostcmd.NewQuarantine(e))
+	cmdutil.AddGroup(cmd, "run", "Run a relay, as its operator:", relaycmd.NewServe(e), relaycmd.NewStatus(e), relaycmd.NewLog(e), relaycmd.NewRotateEpoch(e), relaycmd.NewKeygen(e), backupcmd.NewBackup(e), backupcmd.NewBackups(e), backupcmd.NewVerify(e), backupcmd.NewRestore(e), relaycmd.NewRekey(e), relaycmd.NewImport(e), backupcmd.NewDrill(e), admincmd.New(e))
+	return cmd
+}
+
+// newHelp replaces cobra's help command, which answers 0 to a topic that is none.
+func newHelp() *cobra.Command {
+	return &cobra.Command{
+		Use:   "help [COMMAND]",
+		Short: "Show what a command does",
+		Example: `  agentmbx help relay keygen
+  agentmbx relay keygen -h`,
+		Args: cobra.ArbitraryArgs,
+		ValidArgsFunction: func(cmd *cobra.Command, args []string, _ string) (words []string, _ cobra.ShellCompDirective) {
+			if topic, rest, err := cmd.Root().Find(args); err == nil && len(rest) == 0 {
+				for _, c := range topic.Commands() {
+					if c.IsAvailableCommand() {
+						words = append(words, c.Name()+"\t"+c.Short)
+					}
+				}
+			}
+			return words, cobra.ShellCompDirectiveNoFileComp
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			topic, rest, err := cmd.Root().Find(args)
+			if err != nil || len(rest) > 0 {
+				return cmdutil.Usage(fmt.Errorf("no command %q: see agentmbx -h", strings.Join(args, " ")))
+			}
+			topic.InitDefaultHelpFlag()
+			return topic.Help()
+		},
+	}
+}
+
+// finish makes every error that cobra itself finds, in arguments, flags and
+// required flags alike, a usage error. A command that sets no Args takes none.
+func finish(cmd *cobra.Command) {
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return cmdutil.Usage(fmt.Errorf("%w: see %s -h", err, cmd.CommandPath()))
+	})
+	args := cmd.Args
+	if args == nil {
+		args = cmdutil.NoArgs
+	}
+	cmd.Args = func(cmd *cobra.Command, a []string) error { return cmdutil.Usage(args(cmd, a)) }
+	pre := cmd.PreRunE // cobra checks required flags after it, with an error like any other
+	cmd.PreRunE = func(cmd *cobra.Command, a []string) error {
+		err := errors.Join(cmd.ValidateRequiredFlags(), cmd.ValidateFlagGroups())
+		if err == nil && pre != nil {
+			return pre(cmd, a)
+		}
+		if err != nil {
+			err = fmt.Errorf("%w: see %s -h", err, cmd.CommandPath())
+		}
+		return cmdutil.Usage(err)
+	}
+	for _, c := range cmd.Commands() {
+		finish(c)
+	}
+}

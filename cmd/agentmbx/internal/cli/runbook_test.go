@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+)
+
+// A command in a document: in a block that is fenced or indented, or between
+// backticks, where it may be the mere name of one.
+var (
+	documentedLine   = regexp.MustCompile(`(?m)^(?: *|.*\$\(| *(?:\w+)?\$ |.*\| | *sudo (?:-u \w+ )?| *railway ssh -- )(?:bin/)?agentmbx ([a-z]+(?: [^0-9\n].*)?)$`)
+	documentedInline = regexp.MustCompile("`(?:bin/)?agentmbx ([a-z][^`]*)`")
+	documentedBlock  = regexp.MustCompile("(?ms)^ *```.*?^ *```$")
+	quotedText       = regexp.MustCompile(`"[^"]*"|'[^']*'|\$\([^)]*\)`)
+	shellEnd         = regexp.MustCompile(`(^|\s)(\|\|?|&|#|[<>]|>>|;|2>)(\s.*)?$|\s#.*$|[;)].*$`)
+)
+
+// TestDocumentedCommands: every command that README.md or a document names exists
+// and takes the flags it is given. What a block runs has the arguments that it
+// takes, too.
+func TestDocumentedCommands(t *testing.T) {
+	docs := []string{"README.md"}
+	err := fs.WalkDir(os.DirFS("../../../.."), "docs", func(path string, d fs.DirEntry, err error) error {
+		made := path == "docs/tui.md" || strings.HasPrefix(path, "docs/cli/") // from the program itself
+		if err == nil && strings.HasSuffix(path, ".md") && !made {
+			docs = append(docs, path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	found := 0
+	for _, name := range docs {
+		b, err := os.ReadFile("../../../../" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		prose := documentedBlock.ReplaceAllStringFunc(string(b), func(block string) string {
+			for _, m := range documentedLine.FindAllStringSubmatch(block, -1) {
+				found++
+				if err := documented(m[1], true); err != nil {
+					t.Errorf("%s: agentmbx %s: %v", name, m[1], err)
+				}
+			}
+			return ""
+		})
+		for _, m := range documentedInline.FindAllStringSubmatch(prose, -1) {
+			found++
+			if err := documented(m[1], false); err != nil {
+				t.Errorf("%s: `agentmbx %s`: %v", name, m[1], err)
+			}
+		}
+	}
+	if found < 100 {
+		t.Errorf("got %d commands in the documents; want all of them", found)
+	}
+}
+
+// documented looks a command line up in the tree.
+func documented(line string, whole bool) error {
+	line = quotedText.ReplaceAllString(strings.NewReplacer(`\|`, "|", "\n", " ", "…", "", " N", " 17").Replace(line), "17")
+	line = shellEnd.ReplaceAllString(line, "")
+	var args []string
+	for _, w := range strings.Fields(line) {
+		w = strings.Trim(w, "[]{}\\,")
+		w, _, _ = strings.Cut(w, "|") // one of two
+		if w != "" {
+			args = append(args, w)
+		}
+	}
+	root := newRoot(cmdutil.Streams{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard})
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	cmd, rest, err := root.Find(args)
+	if err != nil {
+		return err
+	}
+	if err := cmd.ParseFlags(rest); err != nil && !strings.Contains(err.Error(), "help requested") {
+		return err
+	}
+	left := cmd.Flags().Args()
+	if cmd.HasSubCommands() && len(left) > 0 && strings.ToLower(left[0]) == left[0] {
+		return fmt.Errorf("%s has no command %s", cmd.CommandPath(), left[0])
+	}
+	if whole && cmd.Args != nil && !cmd.HasSubCommands() {
+		return cmd.Args(cmd, left)
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+package cmdutil
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
+
+// ActionFlags are the flags of whatever changes something.
+type ActionFlags struct {
+	Reason string
+	Yes    bool
+	DryRun bool
+	JSON   bool
+
+	Untried bool // the command has no --dry-run
+}
+
+// BindAction gives a command the flags of a deed.
+func BindAction(cmd *cobra.Command, wantsReason bool) *ActionFlags {
+	f := &ActionFlags{}
+	cmd.Flags().StringVar(&f.Reason, "reason", "", "why, for the relay log")
+	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do it, without asking")
+	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "go all the way, undo it, and say what would have come of it")
+	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
+	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
+	if wantsReason {
+		_ = cmd.MarkFlagRequired("reason") // fails only for a flag that is not there
+	}
+	cmd.PreRunE = func(*cobra.Command, []string) error { return CheckAction(f.Action()) }
+	return f
+}
+
+// CheckAction refuses what JSON would carry in other letters than were given.
+func CheckAction(a admin.Action) error {
+	switch {
+	case !utf8.ValidString(a.Reason):
+		return Usage(errors.New("--reason is no text: want UTF-8"))
+	case !utf8.ValidString(a.Actor):
+		return Usage(fmt.Errorf("the name of this user is no text, and the relay log could not tell it: %s", QuoteValue(a.Actor)))
+	}
+	return nil
+}
+
+func (f *ActionFlags) Action() admin.Action { return admin.Action{Actor: Actor(), Reason: f.Reason} }
+
+// Because is the reason in a plan.
+func (f *ActionFlags) Because() string {
+	if f.Reason == "" {
+		return ""
+	}
+	return ", because: " + Printable(f.Reason)
+}
+
+// Agreed returns nil when what a plan said is to be done: with --yes, and with
+// --dry-run, which does nothing. Else a person at a terminal is asked, and types
+// one of words, or y when there are none.
+func (f *ActionFlags) Agreed(e Streams, words ...string) error {
+	if f.Yes || f.DryRun {
+		return nil
+	}
+	if !Interactive(e.In) && f.Untried {
+		return Usage(errors.New("nothing was done: add --yes to do it"))
+	}
+	if !Interactive(e.In) {
+		return Usage(errors.New("nothing was done: add --yes to do it, or --dry-run to see what would come of it"))
+	}
+	if len(words) == 0 {
+		fmt.Fprint(e.Err, "Do it? [y/N] ")
+		words = []string{"y", "Y", "yes"}
+	} else {
+		fmt.Fprintf(e.Err, "This cannot be undone. Type %s to go on: ", Printable(words[0]))
+	}
+	line, err := bufio.NewReader(io.LimitReader(e.In, 1000)).ReadString('\n')
+	if err != nil {
+		fmt.Fprintln(e.Err)
+	}
+	if !slices.Contains(words, strings.TrimSpace(line)) {
+		return Refused(errors.New("not confirmed: nothing was done"))
+	}
+	return nil
+}
+
+// Would is how a deed is told: done, or only tried.
+func (f *ActionFlags) Would(past, verb string) string {
+	if f.DryRun {
+		return "would " + verb
+	}
+	return past
+}

@@ -1,0 +1,113 @@
+package cmdutil
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// ParseID reads the number of a row that an argument names.
+func ParseID(text, of string) (int64, error) {
+	id, err := RowID(text, "it")
+	if err != nil || id == 0 {
+		return 0, Usage(fmt.Errorf("%s is not the number of %s", QuoteValue(text), of))
+	}
+	return id, nil
+}
+
+// RowID reads the number of a row; "" is 0.
+func RowID(text, what string) (int64, error) {
+	if text == "" {
+		return 0, nil
+	}
+	id, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || id < 1 {
+		return 0, Usage(fmt.Errorf("%s is %s: want a whole number from 1", what, QuoteValue(text)))
+	}
+	return id, nil
+}
+
+// LimitFlag checks a --limit.
+func LimitFlag(n int) error {
+	if n < 1 || n > maxLimit {
+		return Usage(fmt.Errorf("--limit is %d: want 1 to %d", n, maxLimit))
+	}
+	return nil
+}
+
+const maxLimit = 1000
+
+// JSONFlag gives a command the flag --json.
+func JSONFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("json", false, "print JSON")
+}
+
+// ParseAge reads days, such as 30d, or a duration of Go's.
+func ParseAge(s string) (time.Duration, error) {
+	const maxDays = 36_500
+	if days, ok := strings.CutSuffix(s, "d"); ok {
+		n, err := strconv.ParseUint(days, 10, 32)
+		if err != nil || n > maxDays {
+			return 0, fmt.Errorf("want whole days up to %dd, or a duration such as 12h", maxDays)
+		}
+		return time.Duration(n) * 24 * time.Hour, nil
+	}
+	d, err := time.ParseDuration(s)
+	if err != nil || d < 0 || d > maxDays*24*time.Hour {
+		return 0, fmt.Errorf("want whole days up to %dd, or a duration such as 12h", maxDays)
+	}
+	return d, nil
+}
+
+// NArgs takes between least and most arguments; what names what is missing.
+func NArgs(least, most int, what string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		switch {
+		case len(args) < least:
+			return fmt.Errorf("%s is missing: see %s -h", what, cmd.CommandPath())
+		case most >= 0 && len(args) > most:
+			return fmt.Errorf("unexpected argument %q: see %s -h", args[most], cmd.CommandPath())
+		}
+		return nil
+	}
+}
+
+// AddGroup gives cmd children under a title of their own in its help.
+func AddGroup(cmd *cobra.Command, id, title string, children ...*cobra.Command) {
+	cmd.AddGroup(&cobra.Group{ID: id, Title: title})
+	for _, c := range children {
+		c.GroupID = id
+	}
+	cmd.AddCommand(children...)
+}
+
+// NewGroup makes cmd a command that only holds others: alone it shows its
+// help, and a word that is none of its commands is an error.
+func NewGroup(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
+	cmd.AddCommand(children...)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return nil
+		}
+		hint := fmt.Sprintf("see %s -h", cmd.CommandPath())
+		if s := cmd.SuggestionsFor(args[0]); len(s) > 0 {
+			hint = "did you mean " + strings.Join(s, " or ") + "?"
+		}
+		return fmt.Errorf("unknown command %q for %q: %s", args[0], cmd.CommandPath(), hint)
+	}
+	cmd.SuggestionsMinimumDistance = 2 // cobra sets it only for the root, and late
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	return cmd
+}
+
+// NoArgs is cobra.NoArgs in better words: cobra calls an argument too many an
+// unknown command.
+func NoArgs(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return fmt.Errorf("unexpected argument %q: see %s -h", args[0], cmd.CommandPath())
+	}
+	return nil
+}

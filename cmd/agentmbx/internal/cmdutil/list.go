@@ -1,0 +1,263 @@
+package cmdutil
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Listing is which part of a list is wanted, and in which form.
+type Listing struct {
+	Limit     int
+	All       bool
+	Cursor    string // how the flag is called that says where to begin: after or before
+	from      string
+	JSON      bool
+	JSONLines bool
+}
+
+// BindListing gives a command the flags of a list of the desk.
+func BindListing(cmd *cobra.Command, cursor string) *Listing {
+	f := &Listing{Cursor: cursor}
+	cmd.Flags().IntVar(&f.Limit, "limit", 50, "how many at most")
+	cmd.Flags().BoolVar(&f.All, "all", false, "list to the end")
+	cmd.Flags().StringVar(&f.from, cursor, "", "go on where a list ended: the `place` it named")
+	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&f.JSONLines, "json-lines", false, "print one JSON object a line")
+	cmd.MarkFlagsMutuallyExclusive("json", "json-lines")
+	cmd.MarkFlagsMutuallyExclusive("limit", "all")
+	return f
+}
+
+func (f *Listing) Check() error {
+	if f.Limit < 1 || f.Limit > admin.MaxPage {
+		return Usage(fmt.Errorf("--limit is %d: want 1 to %d, or --all", f.Limit, admin.MaxPage))
+	}
+	return nil
+}
+
+// List is how rows of one kind are fetched and shown.
+type List[T any] struct {
+	One, Many string // what a row is called
+	Heading   string // columns, with tabs between them
+	Cells     func(T) []string
+	Page      func(p admin.Paging) (admin.Page[T], error)
+}
+
+// PrintList prints rows as they come, a page of the Service at a time, until there
+// are as many as were asked for. A page may have few rows, or none, and go on.
+func PrintList[T any](e Streams, f *Listing, l List[T]) error {
+	out := Rows[T]{List: l, JSON: f.JSON, lines: f.JSONLines}
+	from := f.from
+	for {
+		p := admin.Paging{After: from, Limit: admin.MaxPage}
+		if !f.All {
+			p.Limit = f.Limit - out.n
+		}
+		page, err := l.Page(p)
+		if err == nil && page.Next != "" && page.Next == from {
+			err = errors.New("the desk answers the same page again and again")
+		}
+		if err != nil {
+			return AdminError(err)
+		}
+		from = page.Next
+		if err := out.Add(page.Items); err != nil {
+			return err
+		}
+		out.looked += page.Looked
+		over := from == "" || !f.All && out.n >= f.Limit
+		if over {
+			out.End(from)
+		}
+		if err := out.Flush(e.Out); err != nil {
+			return err
+		}
+		if over {
+			return out.tell(e.Err, f.Cursor, from)
+		}
+	}
+}
+
+// Rows prints rows in one of three forms, piece by piece.
+type Rows[T any] struct {
+	List[T]
+	JSON, lines bool
+	Bare        bool // the document is the list alone
+	n           int
+	looked      int64
+	buf         bytes.Buffer
+}
+
+func (r *Rows[T]) Add(items []T) error {
+	if !r.JSON && !r.lines {
+		r.addTable(items)
+		return nil
+	}
+	for _, it := range items {
+		if r.JSON {
+			r.buf.WriteString(r.before())
+		}
+		enc := json.NewEncoder(&r.buf)
+		enc.SetEscapeHTML(false)
+		if r.JSON {
+			enc.SetIndent(r.indent(), "  ")
+		}
+		if err := enc.Encode(it); err != nil {
+			return err
+		}
+		if r.JSON {
+			r.buf.Truncate(r.buf.Len() - 1) // the newline: a comma may follow
+		}
+		r.n++
+	}
+	return nil
+}
+
+// before is what stands before the next element of the document.
+func (r *Rows[T]) before() string {
+	switch {
+	case r.n > 0:
+		return ",\n" + r.indent()
+	case r.Bare:
+		return "[\n" + r.indent()
+	}
+	return "{\n  \"items\": [\n" + r.indent()
+}
+
+func (r *Rows[T]) indent() string {
+	if r.Bare {
+		return "  "
+	}
+	return "    "
+}
+
+func (r *Rows[T]) addTable(items []T) {
+	if len(items) == 0 {
+		return
+	}
+	w := tabwriter.NewWriter(&r.buf, 0, 8, 2, ' ', 0)
+	if r.n == 0 {
+		fmt.Fprintln(w, r.Heading)
+	}
+	for _, it := range items {
+		fmt.Fprintln(w, Tabbed(r.Cells(it)...))
+	}
+	_ = w.Flush() // into memory
+	r.n += len(items)
+}
+
+// Tabbed makes a line of a table. Whatever a cell holds, it stays in its place.
+func Tabbed(cells ...string) string {
+	for i, c := range cells {
+		cells[i] = Printable(c)
+	}
+	return strings.Join(cells, "\t")
+}
+
+// End finishes a document.
+func (r *Rows[T]) End(next string) {
+	switch {
+	case !r.JSON:
+		return
+	case r.Bare && r.n == 0:
+		r.buf.WriteString("[]\n")
+		return
+	case r.Bare:
+		r.buf.WriteString("\n]\n")
+		return
+	}
+	if r.n == 0 {
+		r.buf.WriteString("{\n  \"items\": []")
+	} else {
+		r.buf.WriteString("\n  ]")
+	}
+	if next != "" {
+		at, _ := json.Marshal(next) // a string
+		fmt.Fprintf(&r.buf, ",\n  \"next\": %s", at)
+	}
+	fmt.Fprintf(&r.buf, ",\n  \"looked\": %d\n}\n", r.looked)
+}
+
+func (r *Rows[T]) Flush(out io.Writer) error {
+	b := r.buf.Bytes()
+	if r.JSON || r.lines {
+		b = EscapeJSON(b)
+	}
+	_, err := out.Write(b)
+	r.buf.Reset()
+	return err
+}
+
+// tell says how many there were, and how to go on. A document says so itself.
+func (r *Rows[T]) tell(errw io.Writer, cursor, next string) error {
+	if r.JSON {
+		return nil
+	}
+	text := r.count()
+	if next != "" {
+		text += fmt.Sprintf("; more with --%s %s", cursor, Printable(next))
+	}
+	_, err := fmt.Fprintln(errw, text)
+	return err
+}
+
+func (r *Rows[T]) count() string {
+	if r.n == 0 {
+		return "no " + r.Many
+	}
+	return Counted(r.n, r.One, r.Many)
+}
+
+func Counted[N int | int64](n N, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+// TimeOr is a time for people, "-" when there is none.
+func TimeOr(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return wire.FormatTime(t)
+}
+
+// Backwards makes pages of a list that is told by the ids of its rows, the newest
+// first: a place in it is the last id that was seen. fetch tells whether there are
+// more rows than it found.
+func Backwards[T any](p admin.Paging, id func(T) int64, fetch func(before int64, limit int) (found []T, more bool, err error)) (page admin.Page[T], err error) {
+	before, err := RowID(p.After, "--before")
+	if err != nil {
+		return page, err
+	}
+	found, more, err := fetch(before, p.Limit)
+	if err != nil {
+		return page, err
+	}
+	page.Items, page.Looked = found, int64(len(found))
+	if more {
+		page.Next = fmt.Sprint(id(found[len(found)-1]))
+	}
+	return page, nil
+}
+
+// Facts prints names and values, a line each.
+func Facts(out io.Writer, lines ...[2]string) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	for _, l := range lines {
+		fmt.Fprintf(w, "%s\t%s\n", l[0], Printable(l[1]))
+	}
+	return w.Flush()
+}

@@ -1,0 +1,64 @@
+package cmdutil
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"sync/atomic"
+)
+
+// NewLog makes the logger of a serving process. As text it is talk and goes to
+// errw; as JSON it is for a machine that reads out, and that wants the text
+// under "message" (stderr lines count as errors there).
+func NewLog(format string, out, errw io.Writer) *slog.Logger {
+	if format == "json" {
+		return slog.New(slog.NewJSONHandler(out, &slog.HandlerOptions{ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
+			if len(groups) > 0 {
+				return a
+			}
+			switch a.Key {
+			case slog.MessageKey:
+				a.Key = "message"
+			case slog.LevelKey:
+				if l, ok := a.Value.Any().(slog.Level); ok {
+					a.Value = slog.StringValue(lower(l))
+				}
+			}
+			return a
+		}}))
+	}
+	return slog.New(slog.NewTextHandler(errw, nil))
+}
+
+func lower(l slog.Level) string {
+	switch {
+	case l >= slog.LevelError:
+		return "error"
+	case l >= slog.LevelWarn:
+		return "warn"
+	case l >= slog.LevelInfo:
+		return "info"
+	}
+	return "debug"
+}
+
+// muter is a handler that can be silenced: who tries the same thing over and over
+// says the first time why it fails.
+type muter struct {
+	slog.Handler
+	off *atomic.Bool
+}
+
+func NewMuter(log *slog.Logger) (quiet *slog.Logger, off *atomic.Bool) {
+	off = new(atomic.Bool)
+	return slog.New(muter{log.Handler(), off}), off
+}
+
+func (m muter) Enabled(ctx context.Context, l slog.Level) bool {
+	return !m.off.Load() && m.Handler.Enabled(ctx, l)
+}
+
+func (m muter) WithAttrs(list []slog.Attr) slog.Handler {
+	return muter{m.Handler.WithAttrs(list), m.off}
+}
+func (m muter) WithGroup(name string) slog.Handler { return muter{m.Handler.WithGroup(name), m.off} }

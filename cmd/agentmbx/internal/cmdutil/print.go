@@ -1,0 +1,135 @@
+package cmdutil
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/agentmbx/agentmbx/admin/api"
+)
+
+// Span reads a time span: 90m, 24h, or days as 7d.
+func Span(text, what string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if days, is := strings.CutSuffix(text, "d"); err != nil && is {
+		var n uint64
+		if n, err = strconv.ParseUint(days, 10, 16); err == nil {
+			d = time.Duration(n) * 24 * time.Hour
+		}
+	}
+	if err != nil || d <= 0 {
+		return 0, Usage(fmt.Errorf("%s is %s: want a span such as 90m, 24h or 7d", what, QuoteValue(text)))
+	}
+	return d, nil
+}
+
+// AgeText is how long ago something was, in its largest units.
+func AgeText(d time.Duration) string {
+	switch {
+	case d < 0:
+		return "in the future"
+	case d >= 48*time.Hour:
+		return fmt.Sprintf("%d days", int(d.Hours()/24))
+	}
+	return d.Round(time.Second).String()
+}
+
+func YesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}
+
+func PrintJSON(out io.Writer, v any) error {
+	var doc bytes.Buffer
+	enc := json.NewEncoder(&doc)
+	enc.SetIndent("", "  ")
+	enc.SetEscapeHTML(false)
+	if err := enc.Encode(v); err != nil {
+		return err
+	}
+	_, err := out.Write(EscapeJSON(doc.Bytes()))
+	return err
+}
+
+// Brief is a time as people write it: 5m, not 5m0s.
+func Brief(d time.Duration) string {
+	s := d.String()
+	if strings.HasSuffix(s, "m0s") {
+		s = strings.TrimSuffix(s, "0s")
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = strings.TrimSuffix(s, "0m")
+	}
+	return s
+}
+
+// Printable makes one line of a text from elsewhere that a terminal takes for
+// nothing but text.
+func Printable(s string) string {
+	return strings.Map(func(r rune) rune {
+		if unprintable(r) {
+			return '?'
+		}
+		return r
+	}, s)
+}
+
+// PrintableBody is printable for text of several lines: newlines and tabs stay.
+func PrintableBody(s string) string {
+	return strings.Map(func(r rune) rune {
+		if r != '\n' && r != '\t' && unprintable(r) {
+			return '?'
+		}
+		return r
+	}, strings.ReplaceAll(s, "\r\n", "\n"))
+}
+
+// unprintable finds what a terminal could take for a command or show in another
+// order: control characters, separators of lines, embeddings and overrides of
+// direction, and bytes that are no text.
+func unprintable(r rune) bool {
+	return r == utf8.RuneError || unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp) ||
+		0x202a <= r && r <= 0x202e || 0x2066 <= r && r <= 0x2069
+}
+
+// EscapeJSON writes such characters in a JSON document as its escapes: the
+// document says the same, and a terminal that shows it is safe.
+func EscapeJSON(doc []byte) []byte {
+	var out []byte
+	done := 0 // bytes of doc that are in out
+	for i, r := range string(doc) {
+		if r < 0x7f || r == utf8.RuneError || !unprintable(r) {
+			continue
+		}
+		out = append(out, doc[done:i]...)
+		out = fmt.Appendf(out, `\u%04x`, r) // none of them is beyond 0xffff
+		done = i + utf8.RuneLen(r)
+	}
+	return append(out, doc[done:]...)
+}
+
+// QuoteValue shows a value that was refused. A URL or anything else with an @
+// may hold a password, and what calls itself a secret may be one: neither is shown; nothing is shown at length.
+func QuoteValue(v string) string {
+	switch {
+	case v == "":
+		return "empty"
+	case strings.Contains(v, "@") && !strings.HasPrefix(v, "@"): // @daily is no secret
+		return "refused (not shown, it may hold a password)"
+	case strings.Contains(v, api.TokenPrefix):
+		return "refused (not shown, it may be a token)"
+	case strings.Contains(strings.ToUpper(v), "SECRET"): // an age identity in the place of a recipient
+		return "refused (not shown, it may be a secret key)"
+	case len(v) > 100:
+		return strconv.Quote(v[:100]) + "…"
+	}
+	return strconv.Quote(v)
+}

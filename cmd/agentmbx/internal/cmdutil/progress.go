@@ -1,0 +1,43 @@
+package cmdutil
+
+import (
+	"time"
+
+	"github.com/schollz/progressbar/v3"
+)
+
+// barAfter is how long work goes on before it shows a bar: what is done at once
+// needs none.
+const barAfter = time.Second
+
+// ProgressBar shows how far a piece of work is, on a terminal; elsewhere it shows
+// nothing. finish takes the bar away and may be called twice.
+func ProgressBar(e Streams, title string) (show func(stage string, done, total int64), finish func()) {
+	if !IsTerminal(e.Err) {
+		return func(string, int64, int64) {}, func() {}
+	}
+	var bar *progressbar.ProgressBar
+	began := time.Now()
+	show = func(stage string, done, total int64) {
+		if bar == nil {
+			if time.Since(began) < barAfter {
+				return
+			}
+			bar = progressbar.NewOptions64(total, progressbar.OptionSetWriter(e.Err), progressbar.OptionSetWidth(30),
+				progressbar.OptionSetPredictTime(false), progressbar.OptionClearOnFinish())
+		}
+		bar.Describe(title + ": " + stage)
+		if total != bar.GetMax64() {
+			bar.ChangeMax64(max(total, 1))
+		}
+		_ = bar.Set64(min(done, max(total, 1)-1)) // full is said by finish; what it cannot write nobody sees
+	}
+	finish = func() {
+		if bar != nil {
+			_ = bar.Clear()
+			bar = nil
+			began = time.Now().Add(time.Hour)
+		}
+	}
+	return show, finish
+}

@@ -1,0 +1,91 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const (
+	hook     = "{type: webhook, url: \"http://127.0.0.1:9/\"}"
+	hookJSON = `{"channels":{"ops":{"type":"webhook","url":"http://127.0.0.1:9/"}}}`
+)
+
+// Channels come from the file or, in its place, from the variable, which is gone then.
+func TestAlertSettings(t *testing.T) {
+	file := "port: 1\nalerts:\n  channels:\n    Ops.Night: " + hook + "\n    ops: " + hook + "\n  rules:\n  - kinds: [backup-failed]\n    quiet: 22:00-07:00\n  best_effort: true\n"
+	for _, tt := range []struct {
+		settingsCase
+		want string // names of channels
+	}{
+		{settingsCase{name: "none"}, ""},
+		{settingsCase{name: "the file's, as they are written", file: file}, "Ops.Night ops"},
+		{settingsCase{name: "the variable's instead", file: file, env: map[string]string{"MBX_ALERTS": hookJSON}}, "ops"},
+		{settingsCase{name: "of --config", args: []string{"--config", "$HOME/my.yaml"}, file: file, config: "alerts: {channels: {a: " + hook + "}}"}, "a"},
+		{settingsCase{name: "switched off", file: file, env: map[string]string{"MBX_ALERTS": "{}"}}, ""},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			s, _, err := tt.read(t)
+			if err != nil {
+				t.Fatal(err)
+			}
+			d, err := s.Alerts.Delivery()
+			var names []string
+			for _, c := range d.Channels {
+				names = append(names, c.Name())
+			}
+			if got := strings.Join(names, " "); err != nil || got != tt.want {
+				t.Errorf("got %q, %v; want %q", got, err, tt.want)
+			}
+			if v := os.Getenv("MBX_ALERTS"); v != "" {
+				t.Errorf("MBX_ALERTS is still %q", v)
+			}
+		})
+	}
+}
+
+// What is wrong is named, with where it stands, and never its value. Only who serves
+// a relay looks at what is inside.
+func TestAlertSettingsRefused(t *testing.T) {
+	for _, tt := range []struct {
+		settingsCase
+		want string
+		late bool // by the one who serves
+	}{
+		{settingsCase{name: "a text", file: "alerts: hunter2"}, "agentmbx.yaml:1: alerts wants settings as key: value below it", false},
+		{settingsCase{name: "nothing", file: "alerts:"}, "alerts wants settings", false},
+		{settingsCase{name: "a key twice", file: "alerts: {channels: {a: hunter2, a: hunter2}}"}, "agentmbx.yaml:1: alerts wants each key once", false},
+		{settingsCase{name: "a key that is no text", file: "alerts: {channels: {[1]: hunter2}}"}, "agentmbx.yaml:1: alerts wants", false},
+		{settingsCase{name: "no JSON", env: map[string]string{"MBX_ALERTS": "channels: hunter2"}}, "MBX_ALERTS is refused (not shown, it may be a token): want settings", false},
+		{settingsCase{name: "a list", env: map[string]string{"MBX_ALERTS": `["hunter2"]`}}, "MBX_ALERTS is refused", false},
+		{settingsCase{name: "a mistyped variable", env: map[string]string{"MBX_ALERTS_FILE": "hunter2"}}, `"MBX_ALERTS_FILE" is no setting`, false},
+		{settingsCase{name: "an unknown key", file: "alerts: {chanels: {a: hunter2}}"}, `alerts in $STORE/agentmbx.yaml: unknown key "chanels"`, true},
+		{settingsCase{name: "an unknown key of a channel", env: map[string]string{"MBX_ALERTS": `{"channels":{"ops":{"type":"slack","hunter":"hunter2"}}}`}},
+			`MBX_ALERTS: channel ops: unknown key "hunter"`, true},
+		{settingsCase{name: "an unknown channel", file: "alerts: {channels: {a: " + hook + "}, rules: [{channels: [hunter2]}]}"}, "rule 1: channels wants names", true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			s, expand, err := tt.read(t)
+			if tt.late && err == nil {
+				_, err = s.Alerts.Delivery()
+			} else if tt.late {
+				t.Errorf("got %v from whoever reads the settings; want nil", err)
+			}
+			wantUsage(t, err, expand(tt.want))
+			if strings.Contains(err.Error(), "hunter2") {
+				t.Errorf("got %q; want no value in it", err)
+			}
+		})
+	}
+}
+
+// A command that does not serve need not read the secrets.
+func TestAlertSecretsAreForTheRelay(t *testing.T) {
+	s, _, err := settingsCase{file: "alerts: {channels: {ops: {type: slack, url_file: " + filepath.Join(t.TempDir(), "none") + "}}}"}.read(t)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = s.Alerts.Delivery()
+	wantUsage(t, err, "channel ops: url_file wants a file")
+}

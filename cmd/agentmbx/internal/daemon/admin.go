@@ -1,0 +1,139 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// adminServer is the desk over TCP; nothing of it happens where it is off.
+type adminServer struct {
+	door *api.Door // nil: off
+	l    net.Listener
+}
+
+// newAdminServer checks the settings, and whether the address can be had, before
+// anything is taken.
+func newAdminServer(s config.Settings, log *slog.Logger) (*adminServer, error) {
+	if names := s.Admin.Idle(); s.Admin.Listen == "" && len(names) > 0 {
+		log.Warn("settings of the desk over TCP have no effect until MBX_ADMIN_LISTEN is set", "settings", strings.Join(names, " "))
+	}
+	door, err := AdminListener(s, log)
+	if err != nil || door == nil {
+		return &adminServer{}, err
+	}
+	d := &adminServer{door: door}
+	return d, d.try(s.StoreDir)
+}
+
+// AdminListener is the desk over TCP as the settings have it; nil where it is off.
+func AdminListener(s config.Settings, log *slog.Logger) (*api.Door, error) {
+	a := s.Admin
+	if a.Listen == "" {
+		return nil, nil
+	}
+	door := &api.Door{Address: a.Listen, Token: a.Token, ReadOnlyToken: a.ReadOnlyToken, CertFile: a.TLSCert, KeyFile: a.TLSKey, Log: log}
+	if err := door.Check(); err != nil {
+		return nil, cmdutil.Usage(fmt.Errorf("MBX_ADMIN_LISTEN is %s: %w", a.Listen, err))
+	}
+	if clashes(s) {
+		return nil, cmdutil.Usage(fmt.Errorf("MBX_ADMIN_LISTEN is %s: the relay itself listens there (--bind %s, --port %d): choose another port for one of the two", a.Listen, s.Bind, s.Port))
+	}
+	return door, nil
+}
+
+// clashes reports whether the desk is to listen where the relay does. A name that
+// cannot be resolved is for whoever listens on it to refuse.
+func clashes(s config.Settings) bool {
+	relay, err := net.ResolveTCPAddr("tcp", net.JoinHostPort(s.Bind, strconv.Itoa(s.Port)))
+	if err != nil {
+		return false
+	}
+	desk, err := net.ResolveTCPAddr("tcp", s.Admin.Listen)
+	if err != nil || desk.Port != relay.Port || desk.Port == 0 {
+		return false
+	}
+	covers := func(a, b net.IP) bool { // :: is every address of both kinds
+		return a == nil || a.Equal(net.IPv6unspecified) || a.Equal(net.IPv4zero) && b.To4() != nil
+	}
+	return desk.IP.Equal(relay.IP) || covers(desk.IP, relay.IP) || covers(relay.IP, desk.IP)
+}
+
+// try takes the address for a moment, so that one that cannot be had stops the
+// start before a store is made. On a store that is there the port may be that of
+// the relay whose end this one is about to wait for.
+func (d *adminServer) try(storeDir string) error {
+	l, err := d.door.Listen()
+	if err == nil {
+		return l.Close()
+	}
+	if errors.Is(err, syscall.EADDRINUSE) {
+		if exists, failed := sqlite.Exists(storeDir); exists || failed != nil {
+			return nil
+		}
+	}
+	return cmdutil.AddressError(err, "MBX_ADMIN_LISTEN")
+}
+
+// metrics has the desk answer scrapes with h, unless that is nil.
+func (d *adminServer) metrics(h http.Handler) {
+	if d.door != nil {
+		d.door.Metrics = h
+	}
+}
+
+func (d *adminServer) listen(svc admin.Service) (err error) {
+	if d.door == nil {
+		return nil
+	}
+	d.door.Service = svc
+	if d.l, err = d.door.Listen(); err != nil {
+		return cmdutil.AddressError(err, "MBX_ADMIN_LISTEN")
+	}
+	return nil
+}
+
+func (d *adminServer) serve(ctx context.Context) error {
+	if d.l == nil {
+		return nil
+	}
+	return d.door.Serve(ctx, d.l)
+}
+
+func (d *adminServer) close() error {
+	if d.l == nil {
+		return nil
+	}
+	return d.l.Close()
+}
+
+// place says where the desk is and which tokens there are; "" where it is off.
+func (d *adminServer) place() string {
+	if d.l == nil {
+		return ""
+	}
+	scheme, tokens := "http", "full token only"
+	if d.door.CertFile != "" {
+		scheme = "https"
+	}
+	switch (api.TokenHash{}) {
+	case d.door.Token:
+		tokens = "read-only token only"
+	case d.door.ReadOnlyToken:
+	default:
+		tokens = "full and read-only token"
+	}
+	return fmt.Sprintf("%s://%s (%s)", scheme, d.l.Addr(), tokens)
+}

@@ -1,0 +1,99 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// noteWait is how long a start, or a stop, waits for the store to take its note.
+const noteWait = 10 * time.Second
+
+// RelayName says in alerts which relay speaks: its URL, else the name of its machine and
+// the fingerprint of its key. A container has another name each time, and its key stays.
+func RelayName(url string, key wire.PublicKey) string {
+	if url != "" {
+		return url
+	}
+	name := "agentmbx"
+	if machine, err := os.Hostname(); err == nil {
+		name += " on " + machine
+	}
+	return fmt.Sprintf("%s (%s)", name, key.Fingerprint())
+}
+
+// noteStart notes in the store that the relay serves, and finds the alerts that the
+// process before this one had on their way. A store that does not take it keeps nobody
+// from being served.
+func (x *liveRelay) noteStart(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, noteWait)
+	defer cancel()
+	if err := x.desk.Started(ctx); err != nil {
+		x.log.Error("the start could not be noted in the store: an end that nobody asked for will not be told", "err", err)
+	}
+	if _, err := x.courier.Recover(ctx); err != nil {
+		x.log.Error("alerts that were on their way could not be looked at; the first pass does it", "err", err)
+	}
+	var told []string
+	for _, c := range x.alerts.Channels {
+		told = append(told, fmt.Sprintf("%s (%s)", c.Name(), c.To()))
+	}
+	if len(told) > 0 {
+		x.log.Info("alerts are sent", "channels", strings.Join(told, ", "))
+	}
+}
+
+// noteStop notes that the relay ended as it was told to. Without that the next start
+// takes it for a crash.
+func (x *liveRelay) noteStop() {
+	ctx, cancel := context.WithTimeout(context.Background(), noteWait)
+	defer cancel()
+	if err := x.desk.Stopped(ctx); err != nil {
+		x.log.Error("the stop could not be noted in the store: the next start will tell of a crash", "err", err)
+	}
+}
+
+// tellOtherKey leaves word of a start with another key than the store's in that store,
+// for whoever runs the relay that it belongs to.
+func (b *starter) tellOtherKey(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, noteWait)
+	defer cancel()
+	if err := b.leaveWord(ctx); err != nil {
+		b.log.Warn("the relay that the store belongs to will not be told of this start", "err", err)
+		return
+	}
+	b.log.Info("the relay that the store belongs to will be told of this start")
+}
+
+func (b *starter) leaveWord(ctx context.Context) error {
+	key, _, err := relay.LoadKey(b.s.StoreDir, b.secret, true)
+	if err != nil {
+		return err
+	}
+	lock, err := sqlite.AcquireLock(ctx, b.s.StoreDir, 0, nil)
+	if err != nil {
+		return err
+	}
+	// One that is opened is migrated, and the program that it belongs to may be older.
+	newest, err := sqlite.NewestSchema()
+	if err != nil {
+		return errors.Join(err, lock.Release())
+	}
+	in, err := sqlite.InfoAtRest(b.s.StoreDir)
+	if err != nil || in.Schema != newest || in.RelayKey == key.Public() {
+		return errors.Join(err, lock.Release())
+	}
+	st, err := sqlite.Open(ctx, sqlite.Options{Dir: b.s.StoreDir, Lock: lock})
+	if err != nil {
+		return err
+	}
+	return errors.Join(admin.TellOtherKey(ctx, st, key.Public(), in.RelayKey, time.Now()), st.Close())
+}

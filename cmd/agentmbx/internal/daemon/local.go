@@ -1,0 +1,104 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// openService finds the operator's Service of a store: that of the relay which runs
+// on it, else one of our own under the store's lock. close gives it back.
+func openService(ctx context.Context, e cmdutil.Streams, s config.Settings) (svc admin.Service, running bool, close func() error, err error) {
+	c, err := api.Dial(ctx, s.StoreDir)
+	if err == nil {
+		return c, true, func() error { return nil }, nil
+	}
+	if !errors.Is(err, api.ErrNotRunning) {
+		return nil, false, nil, cmdutil.AdminError(err)
+	}
+	st, err := storage.OpenExisting(ctx, s.StoreDir)
+	if err != nil {
+		return nil, false, nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, st.Close())
+		}
+	}()
+	var in store.Info
+	if err := st.View(ctx, func(r store.Reader) (err error) { in, err = r.Info(); return err }); err != nil {
+		return nil, false, nil, err
+	}
+	// A drill and a discard sign; whatever else the desk does goes without the key.
+	key, _, err := relay.LoadKey(s.StoreDir, config.TakeSecret("MBX_RELAY_KEY"), true)
+	if err != nil || key.Public() != in.RelayKey {
+		key = wire.PrivateKey{}
+	}
+	log := cmdutil.NewLog(s.LogFormat, io.Discard, io.Discard)
+	// The store's lock is ours: an alert that is on its way there was left by a relay that
+	// died, and a person decides. What the store does not take now, the next start does.
+	_, _ = delivery.New(delivery.Options{Store: st, Log: log}).Recover(ctx)
+	r := relay.Detached(relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: s.Limits, Observers: observers(s), Log: log})
+	local, err := newLocal(s, st, r, in.RelayKey, key, serving{}, log)
+	if err != nil {
+		return nil, false, nil, err
+	}
+	local.Begin()
+	return local, false, func() error { return errors.Join(local.Close(), st.Close()) }, nil
+}
+
+// serving is what a desk has only in the process that serves the relay. See
+// admin.Options.
+type serving struct {
+	issuer  admin.Issuer // nil without accounts
+	courier admin.Courier
+	project admin.Projector // nil without evidence
+	ended   func(jobs.Run)
+}
+
+// newLocal makes the desk of a store that this process has.
+func newLocal(s config.Settings, st *sqlite.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, with serving, log *slog.Logger) (*admin.Local, error) {
+	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, Version: cmdutil.Version, Log: log, Now: time.Now}
+	var err error
+	if s.AgeRecipient != "" {
+		if folder.Recipients, err = backup.ParseRecipients(s.AgeRecipient); err != nil {
+			return nil, cmdutil.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
+		}
+	}
+	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: with.issuer, Courier: with.courier, Evidence: s.Evidence.On(), Projector: with.project,
+		BackupSchedule: schedule(s.BackupSchedule), DrillSchedule: schedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: with.ended}
+	return admin.NewLocal(o)
+}
+
+// schedule is a schedule as the desk takes it: "" is none.
+func schedule(s string) string {
+	if s == "off" {
+		return ""
+	}
+	return s
+}
+
+// WithService runs fn with the Service of the store in the settings.
+func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(svc admin.Service, running bool) error) error {
+	svc, running, done, err := openService(ctx, e, s)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fn(svc, running), done())
+}

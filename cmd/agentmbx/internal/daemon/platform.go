@@ -1,0 +1,64 @@
+package daemon
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// onPlatform reports whether this process runs on Railway.
+func onPlatform() bool {
+	_, on := config.Platform()
+	return on
+}
+
+// checkPlatform refuses a start that would lose data on the platform, before
+// anything is made, and warns of what will be missed one day. It is called before
+// MBX_RELAY_KEY is taken out of the environment.
+func checkPlatform(s config.Settings, log *slog.Logger) error {
+	p, on := config.Platform()
+	if !on {
+		return nil
+	}
+	exists, err := sqlite.Exists(s.StoreDir)
+	if err != nil {
+		exists = false // out of reach, which Refuse has words for
+	}
+	start := railway.Start{
+		StoreDir: s.StoreDir, Exists: exists, CutOff: !exists && storage.CutOff(s.StoreDir),
+		Init: s.Platform.Init, Restore: s.RestoreFrom != "", Files: storage.Files(s.StoreDir, os.Getenv("MBX_RELAY_KEY")),
+	}
+	if err := p.Refuse(start); err != nil {
+		return cmdutil.Refused(err)
+	}
+	if err != nil {
+		return err
+	}
+	warnPlatform(s, p, exists, log)
+	return nil
+}
+
+func warnPlatform(s config.Settings, p railway.Platform, exists bool, log *slog.Logger) {
+	for _, f := range p.Faults {
+		log.Warn("a variable of the platform is not used", "variable", f.Name, "want", f.Want)
+	}
+	if !railway.LookAt(p.Volume).Mount {
+		log.Warn("nothing is mounted where the volume should be; is one attached to this service? without it the store is gone after the next deploy", "path", p.Volume)
+	}
+	if inside, err := railway.Inside(s.BackupDir, p.Volume); err != nil || !inside {
+		log.Warn("the backups are not on the volume: they are gone after the next deploy; set MBX_BACKUP_DIR to a folder in it, or unset it", "backups", s.BackupDir, "volume", p.Volume)
+	}
+	if exists || s.RestoreFrom != "" || os.Getenv("MBX_RELAY_KEY") != "" { // a restore makes no key
+		return
+	}
+	if _, err := os.Lstat(filepath.Join(s.StoreDir, relay.KeyFile)); err != nil {
+		log.Warn("MBX_RELAY_KEY is not set: a relay key is made on the volume, and is lost with it; keep a copy elsewhere", "file", filepath.Join(s.StoreDir, relay.KeyFile))
+	}
+}

@@ -1,0 +1,139 @@
+// Package daemon wires a relay together, and starts, reloads and stops it.
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os/signal"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// Run takes the port first and answers there until a relay does: why there is
+// none yet, or why there can be none.
+func Run(ctx context.Context, e cmdutil.Streams, s config.Settings) error {
+	// Who reads the log may go away: mail does not depend on it.
+	signal.Ignore(syscall.SIGPIPE)
+	defer signal.Reset(syscall.SIGPIPE)
+	log := cmdutil.NewLog(s.LogFormat, e.Out, e.Err)
+	if err := checkPlatform(s, log); err != nil {
+		return err
+	}
+	door, err := newAdminServer(s, log)
+	if err != nil {
+		return err
+	}
+	alerts, err := s.Alerts.Delivery()
+	if err != nil {
+		return err
+	}
+	warnPublicURL(log, s.PublicURL)
+	front := server.NewFront(server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log})
+	st := &starter{env: e, s: s, secret: config.TakeSecret("MBX_RELAY_KEY"), alerts: alerts, log: log, door: door, front: front, watching: newWatching(s, log)}
+	door.metrics(st.watching.onDesk())
+	l, err := listenEarly(s)
+	if err != nil {
+		return err
+	}
+	if l != nil {
+		st.address = l.Addr().String()
+	}
+	var up *liveRelay // nil until it serves
+	g, ctx := errgroup.WithContext(ctx)
+	if l != nil {
+		g.Go(func() error { return front.Serve(ctx, l) })
+	}
+	g.Go(func() (err error) {
+		if up, err = st.untilServing(ctx); err != nil || up == nil {
+			return err
+		}
+		return up.run(ctx, l)
+	})
+	err = g.Wait()
+	if up != nil { // after the last request was answered
+		if err == nil {
+			up.noteStop()
+		}
+		err = errors.Join(err, up.projector.Close(), up.store.Close())
+	}
+	if err == nil {
+		log.Info("stopped")
+	}
+	return err
+}
+
+// listenEarly takes the port before the store is there. One that is taken may be
+// that of the relay on the same store whose end this start is about to wait for:
+// then there is no listener yet.
+func listenEarly(s config.Settings) (net.Listener, error) {
+	l, err := listen(s)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		if exists, failed := sqlite.Exists(s.StoreDir); exists || failed != nil {
+			return nil, nil
+		}
+	}
+	return l, err
+}
+
+// listen takes the port. An IPv4 address means IPv4: as "tcp" 0.0.0.0 would be
+// every address of both.
+//
+// And :: means whatever addresses this machine has: in many a container there is
+// no IPv6.
+func listen(s config.Settings) (net.Listener, error) {
+	network, host := "tcp", s.Bind
+	if a, err := netip.ParseAddr(s.Bind); err == nil && a.Is4() {
+		network = "tcp4"
+	} else if err == nil && a == netip.IPv6Unspecified() {
+		host = ""
+	}
+	l, err := net.Listen(network, net.JoinHostPort(host, strconv.Itoa(s.Port)))
+	if err != nil {
+		return nil, cmdutil.AddressError(err, "--port or --bind")
+	}
+	return l, nil
+}
+
+// announce says where the relay and its desk are, and what it runs on. That nobody can
+// read it, as where stdout goes to a full disk, is no reason not to serve.
+func announce(ctx context.Context, e cmdutil.Streams, s config.Settings, r *relay.Relay, addr net.Addr, desk, source string, log *slog.Logger) error {
+	in, err := r.Info(ctx, nil)
+	if err != nil {
+		return err
+	}
+	if s.LogFormat == "json" {
+		log.Info("serving", "address", addr.String(), "store", s.StoreDir, "epoch", in.Epoch,
+			"fingerprint", in.Key.Fingerprint(), "key_source", source, "version", cmdutil.Version)
+		if s.Accounts.Hosted() {
+			log.Info("accounts let hosts in", "issuer", s.Accounts.Issuer, "audience", s.PublicURL)
+		}
+		if desk != "" {
+			log.Info("desk over TCP", "address", desk)
+		}
+		return nil
+	}
+	if desk != "" {
+		desk = "desk         " + desk + "\n"
+	}
+	accounts := ""
+	if s.Accounts.Hosted() {
+		accounts = fmt.Sprintf("accounts     of %s, for %s\n", s.Accounts.Issuer, s.PublicURL)
+	}
+	if _, err := fmt.Fprintf(e.Out, "agentmbx relay %s\nlistening on http://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
+		cmdutil.Version, addr, desk, s.StoreDir, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
+		log.Warn("the relay serves, and could not say so on stdout", "address", addr.String(), "err", err)
+	}
+	return nil
+}

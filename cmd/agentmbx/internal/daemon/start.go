@@ -1,0 +1,240 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
+	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+const (
+	// holdPause is how long a start that cannot go on waits before it looks again, and
+	// mostPause at most after a restore, which has read all of a large backup.
+	holdPause = 2 * time.Second
+	mostPause = 5 * time.Minute
+)
+
+// starter brings a relay up behind a front that has the port already.
+type starter struct {
+	env    cmdutil.Streams
+	s      config.Settings
+	secret string // MBX_RELAY_KEY
+	alerts delivery.Settings
+	log    *slog.Logger
+	door   *adminServer
+	front  *server.Front
+
+	watching watching
+
+	address string // where the front answers; "" when its port was not to be had yet
+}
+
+// liveRelay is a relay with its desk, ready to serve.
+type liveRelay struct {
+	*starter
+	store   *sqlite.Store
+	relay   *relay.Relay
+	desk    *admin.Local
+	courier *delivery.Courier
+	sock    net.Listener
+
+	projector *embedded.Projector // nil without evidence
+
+	key string // where the relay's key is from
+}
+
+// untilServing brings the relay up, and tries again for as long as the start holds:
+// the store's lock is free meanwhile, so that an operator's commands can mend what
+// stands in the way. It answers nil when ctx ended first.
+func (b *starter) untilServing(ctx context.Context) (*liveRelay, error) {
+	said := ""
+	log, off := cmdutil.NewMuter(b.log) // of what is tried: the first time tells all
+	for {
+		up, err := b.bringUp(ctx, log)
+		if err == nil {
+			off.Store(false)
+			if said != "" {
+				log.Info("what kept the relay from starting is gone")
+			}
+			return up, nil
+		}
+		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+			b.log.Info("stopped before the relay served")
+			return nil, nil
+		}
+		text := cmdutil.OneLine(err)
+		news := butForNumbers(text) != said
+		if news && errors.Is(err, sqlite.ErrOtherKey) {
+			b.tellOtherKey(ctx)
+		}
+		why, hold := holds(err, onPlatform())
+		if !hold {
+			return nil, err
+		}
+		b.front.Say(why)
+		off.Store(true)
+		pause := holdPause
+		if r := (storage.RestoreError{}); errors.As(err, &r) {
+			pause = min(max(holdPause, 4*r.Took), mostPause)
+		}
+		if news {
+			said = butForNumbers(text)
+			b.log.Error("the relay cannot start; health checks are answered, and it is tried again", "err", text, "every", pause.Round(time.Second).String(), "address", b.address)
+		}
+		select {
+		case <-ctx.Done():
+			b.log.Info("stopped before the relay served")
+			return nil, nil
+		case <-time.After(pause):
+		}
+	}
+}
+
+// butForNumbers is a text without its numbers: how much room there is, or the name of
+// a file that was tried, is another one each time, and no news.
+func butForNumbers(text string) string {
+	return strings.Map(func(r rune) rune {
+		if '0' <= r && r <= '9' {
+			return -1
+		}
+		return r
+	}, text)
+}
+
+// holds reports whether a start waits for what err tells of to be mended, and what
+// anyone may hear of it. A full disk is waited for everywhere: room comes back. What
+// only a person can mend is waited for on a platform, which gives up a service after
+// a few ends of it, and shows its health; elsewhere the command ends and says it.
+//
+// So with a restore that was asked for and cannot be: to serve the store of before
+// instead would take mail that the restore, once it can be, leaves behind.
+func holds(err error, platform bool) (why string, hold bool) {
+	if errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return "the disk is full: the store cannot be opened until there is room", true
+	}
+	type known struct {
+		kind error
+		why  string
+	}
+	if errors.As(err, new(storage.RestoreError)) {
+		for _, k := range []known{
+			{storage.ErrIdentity, "the age identity that opens backups cannot be read"},
+			{backup.ErrNoKey, "the relay key is missing, and a backup is restored beside its key only"},
+			{sqlite.ErrOtherKey, "the backup that is to be restored belongs to another relay key"},
+			{backup.ErrEncrypted, "the backup that is to be restored is encrypted, and nothing here opens it"},
+			{backup.ErrNoRoom, "there is not enough room to restore the backup"},
+			{backup.ErrBad, "the backup that is to be restored is not a good one"},
+			{sqlite.ErrDamaged, "the store that a backup is to replace is damaged"},
+			{fs.ErrNotExist, "the backup that is to be restored is not there"},
+		} {
+			if errors.Is(err, k.kind) {
+				return k.why, platform
+			}
+		}
+		return "the backup cannot be restored", platform
+	}
+	for _, k := range []known{
+		{relay.ErrKeyFile, "the relay key that is set is not a key"},
+		{relay.ErrKeyLost, "the relay key is missing"},
+		{sqlite.ErrOtherKey, "the store belongs to another relay key"},
+		{sqlite.ErrNewerSchema, "the store was written by a newer version"},
+		{sqlite.ErrNotAStore, "what stands in the store's place is no store"},
+		{sqlite.ErrDamaged, "the store is damaged"},
+	} {
+		if errors.Is(err, k.kind) {
+			return k.why, platform
+		}
+	}
+	return "", false
+}
+
+// bringUp opens the store and makes all that serves it. What it began is undone
+// when it fails.
+func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, err error) {
+	st, key, source, err := storage.Open(ctx, b.env, b.s, b.secret, b.front.Say, b.watching.committed(), log)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, st.Close())
+		}
+	}()
+	if _, err := api.Dial(ctx, b.s.StoreDir); err == nil {
+		return nil, cmdutil.Refused(fmt.Errorf("a relay still runs on %s, though its lock file is gone: stop it first", b.s.StoreDir))
+	}
+	who, issuer, err := newAuthority(ctx, b.s, st, log)
+	if err != nil {
+		return nil, err
+	}
+	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: b.s.Limits, Authority: who, Observers: observers(b.s), Log: log})
+	if err != nil {
+		return nil, err
+	}
+	courier := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
+	with := serving{issuer: issuer, courier: courier, ended: b.watching.ended()}
+	projector := newProjector(b.s, st, log)
+	if projector != nil {
+		with.project = projector
+	}
+	desk, err := newLocal(b.s, st, r, key.Public(), key, with, log)
+	if err != nil {
+		return nil, err
+	}
+	desk.Begin()
+	if err := b.door.listen(desk); err != nil {
+		return nil, err
+	}
+	sock, err := api.Listen(b.s.StoreDir)
+	if err != nil {
+		return nil, errors.Join(err, b.door.close())
+	}
+	return &liveRelay{starter: b, store: st, relay: r, desk: desk, courier: courier, projector: projector, sock: sock, key: source}, nil
+}
+
+// run serves until ctx ends, and leaves the store to be closed. l is the front's listener, nil when its port was not
+// to be had before.
+func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
+	late := l == nil
+	if late {
+		if l, err = listen(x.s); err != nil {
+			return errors.Join(err, x.door.close(), x.sock.Close())
+		}
+	}
+	x.noteStart(ctx)
+	x.front.Open(server.New(server.Options{Relay: x.relay, Trust: server.TrustMode(x.s.TrustProxy), Log: x.log, Problems: x.desk.Problems,
+		PathPrefix: pathPrefix(x.s.PublicURL),
+		Metrics:    x.watching.onPort(), Answered: x.watching.answered()}))
+	x.watching.attach(x.desk, x.relay)
+	if err := announce(ctx, x.env, x.s, x.relay, l.Addr(), x.door.place(), x.key, x.log); err != nil {
+		return errors.Join(err, l.Close(), x.door.close(), x.sock.Close())
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	if late {
+		g.Go(func() error { return x.front.Serve(ctx, l) })
+	}
+	g.Go(func() error { return api.Serve(ctx, x.sock, x.desk, x.watching.onDesk(), x.log) })
+	g.Go(func() error { return x.door.serve(ctx) })
+	g.Go(func() error { return x.desk.RunJobs(ctx) })
+	return g.Wait()
+}

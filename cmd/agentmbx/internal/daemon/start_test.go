@@ -1,0 +1,127 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func TestHolds(t *testing.T) {
+	tests := []struct {
+		err            error
+		box, platform  bool
+		why            string
+		neverToAnyones string
+	}{
+		{fmt.Errorf("/srv/relay.db: %w", store.ErrFull), true, true, "disk is full", "/srv"},
+		{&os.PathError{Op: "write", Path: "/srv/relay.key", Err: syscall.ENOSPC}, true, true, "disk is full", "/srv"},
+		{&os.PathError{Op: "mkdir", Path: "/srv", Err: syscall.EDQUOT}, true, true, "disk is full", "/srv"},
+		{fmt.Errorf("MBX_RELAY_KEY: %w", relay.ErrKeyFile), false, true, "is not a key", "MBX"},
+		{cmdutil.Refused(fmt.Errorf("%w: put it back", relay.ErrKeyLost)), false, true, "key is missing", ""},
+		{cmdutil.Refused(sqlite.ErrOtherKey), false, true, "another relay key", ""},
+		{cmdutil.Refused(sqlite.ErrNewerSchema), false, true, "newer version", ""},
+		{cmdutil.Refused(sqlite.ErrNotAStore), false, true, "no store", ""},
+		{fmt.Errorf("/srv/relay.db: %w", sqlite.ErrDamaged), false, true, "damaged", "/srv"},
+		{cmdutil.Refused(&sqlite.LockedError{}), false, false, "", ""},
+		{storage.RestoreError{Err: cmdutil.NotFound(fmt.Errorf("no backup at /srv/b.db: %w", os.ErrNotExist))}, false, true, "is not there", "/srv"},
+		{storage.RestoreError{Err: fmt.Errorf("/srv/b.db: %w", backup.ErrBad)}, false, true, "is not a good one", "/srv"},
+		{storage.RestoreError{Err: cmdutil.Usage(backup.ErrEncrypted)}, false, true, "is encrypted", ""},
+		{storage.RestoreError{Err: cmdutil.Usage(fmt.Errorf("%w: %w", storage.ErrIdentity, os.ErrNotExist))}, false, true, "identity", ""},
+		{cmdutil.Refused(storage.RestoreError{Err: cmdutil.Refused(backup.ErrNoKey)}), false, true, "key is missing", ""},
+		{storage.RestoreError{Err: cmdutil.Refused(sqlite.ErrOtherKey)}, false, true, "another relay key", ""},
+		{storage.RestoreError{Err: backup.ErrNoRoom}, false, true, "not enough room", ""},
+		{storage.RestoreError{Err: cmdutil.Refused(sqlite.ErrDamaged)}, false, true, "is damaged", ""},
+		{storage.RestoreError{Err: errors.New("anything else in /srv")}, false, true, "cannot be restored", "/srv"},
+		{storage.RestoreError{Err: syscall.ENOSPC}, true, true, "disk is full", ""},
+		{cmdutil.Usage(errors.New("a setting")), false, false, "", ""},
+		{errors.New("anything else"), false, false, "", ""},
+	}
+	for _, tt := range tests {
+		t.Run(tt.err.Error(), func(t *testing.T) {
+			if _, got := holds(tt.err, false); got != tt.box {
+				t.Errorf("on a box: got %v; want %v", got, tt.box)
+			}
+			why, got := holds(tt.err, true)
+			if got != tt.platform || !strings.Contains(why, tt.why) {
+				t.Errorf("on a platform: got %v, %q; want %v and %q", got, why, tt.platform, tt.why)
+			}
+			if tt.neverToAnyones != "" && strings.Contains(why, tt.neverToAnyones) {
+				t.Errorf("anyone hears %q", why)
+			}
+		})
+	}
+}
+
+// A first start without room says so once, however often it tries: what it would have
+// written has another name each time.
+func TestFirstStartOnAFullVolume(t *testing.T) {
+	dir := clitest.SmallVolume(t, 2)
+	clitest.FillVolume(t, filepath.Join(dir, "stuffing"))
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		log := slog.New(slog.NewTextHandler(&out, nil))
+		front := server.NewFront(server.FrontOptions{Log: log})
+		b := &starter{s: config.Settings{StoreDir: dir}, log: log, door: &adminServer{}, front: front}
+		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
+		defer stop()
+		if up, err := b.untilServing(ctx); up != nil || err != nil {
+			t.Fatalf("got %v, %v; want it to hold until it is stopped", up, err)
+		}
+		if n := strings.Count(out.String(), "cannot start"); n != 1 || !strings.Contains(out.String(), "relay.key") {
+			t.Errorf("got %d lines in an hour; want one\n%s", n, out.String())
+		}
+	})
+}
+
+// A start with another key is told to the store once, however often it is tried: each
+// time the store would be opened for writing.
+func TestOtherKeyIsToldOnce(t *testing.T) {
+	dir := t.TempDir()
+	created, _, _, err := storage.Open(t.Context(), cmdutil.Streams{}, config.Settings{StoreDir: dir}, "", func(string) {}, nil, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := created.Close(); err != nil {
+		t.Fatal(err)
+	}
+	other, err := wire.GenerateKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, value := range map[string]string{"ENVIRONMENT_NAME": "production", "SERVICE_NAME": "relay", "VOLUME_NAME": "data", "VOLUME_MOUNT_PATH": dir} {
+		t.Setenv("RAILWAY_"+name, value)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		log := slog.New(slog.NewTextHandler(&out, nil))
+		b := &starter{s: config.Settings{StoreDir: dir}, secret: other.Seed(), log: log, door: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		if up, err := b.untilServing(ctx); up != nil || err != nil {
+			t.Fatalf("got %v, %v; want it to hold until it is stopped", up, err)
+		}
+		if n := strings.Count(out.String(), "will be told of this start"); n != 1 {
+			t.Errorf("got it told %d times in a minute; want once\n%s", n, out.String())
+		}
+	})
+}

@@ -1,0 +1,166 @@
+package demo
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/host"
+)
+
+// Where no folder can be made, or none that is large enough, the demo says so
+// before it starts anything.
+func TestDemoFolder(t *testing.T) {
+	t.Parallel()
+	tmp := t.TempDir()
+	free := func(n int64) func(string) (int64, error) {
+		return func(string) (int64, error) { return n, nil }
+	}
+	for _, tt := range []struct {
+		name, tmp string
+		free      int64
+		want      string
+	}{
+		{"missing", filepath.Join(tmp, "none"), 1 << 40, "no such file or directory): set TMPDIR to a folder"},
+		{"small", tmp, demoRoom - 1, "has 199 MB free, the demo wants 200: make room, or set TMPDIR"},
+	} {
+		if dir, err := makeDemoDir(tt.tmp, free(tt.free)); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s: got %q, %v; want %q", tt.name, dir, err, tt.want)
+		}
+	}
+	clitest.WantEmptyDir(t, tmp)
+	dir, err := makeDemoDir(tmp, free(demoRoom))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if fi, err := os.Stat(dir); err != nil || fi.Mode().Perm() != 0o700 {
+		t.Errorf("got %v, %v; want a folder for its user only", fi, err)
+	}
+}
+
+// Who waits in vain reads how the relay stands at each host.
+func TestDemoSaysWhy(t *testing.T) {
+	t.Parallel()
+	d := &demo{dir: t.TempDir(), relay: &demoRelay{}}
+	for name, to := range map[string]**site{"home": &d.home, "work": &d.work} {
+		s, err := d.newSite(t.Context(), name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.close()
+		*to = s
+	}
+	err := d.until(t.Context(), time.Millisecond, "it was so", func() (bool, error) { return false, nil })
+	if !errors.Is(err, errSlow) || !strings.Contains(err.Error(), "until it was so: home: relay none is set") || !strings.Contains(err.Error(), "work: relay none is set") {
+		t.Errorf("got %v; want that it was too slow, and each host's word of the relay", err)
+	}
+}
+
+// A progress word is cleared before the count, and a dumb terminal gets none.
+func TestDemoProgress(t *testing.T) {
+	var both bytes.Buffer
+	d := &demo{Streams: cmdutil.Streams{Out: &both, Err: &both}, showing: true}
+	if err := d.verdict(); err != nil {
+		t.Fatal(err)
+	}
+	if got := both.String(); !strings.HasPrefix(got, "\r"+strings.Repeat(" ", 63)+"\r   sent ") {
+		t.Errorf("got %q; want a cleared line, then the count", got)
+	}
+	f, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0) // a character device, as terminals are
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for term, want := range map[string]bool{"xterm": true, "dumb": false} {
+		t.Setenv("TERM", term)
+		d := &demo{Streams: cmdutil.Streams{Out: f, Err: f}}
+		if d.show("word"); d.showing != want {
+			t.Errorf("TERM=%s: got shown %v; want %v", term, d.showing, want)
+		}
+		d = &demo{Streams: cmdutil.Streams{Out: &both, Err: f}}
+		if d.show("word"); d.showing {
+			t.Errorf("TERM=%s: shown beside a story that goes elsewhere", term)
+		}
+	}
+}
+
+// here is what two hosts hold when everything went well.
+func here() ([]letter, ledgers) {
+	letters := []letter{
+		{"id1", "one", "home", "work"},
+		{"id2", "two", "work", "home"},
+		{"id3", "three", "home", "work"},
+	}
+	l := ledgers{map[string][]host.Message{}, map[string][]host.SentMessage{}}
+	for _, w := range letters {
+		m := host.Message{ID: w.id, Subject: w.subject}
+		l.inbox[w.to] = append(l.inbox[w.to], m)
+		l.sent[w.from] = append(l.sent[w.from], host.SentMessage{Message: m,
+			Routes:        []host.Route{{Host: w.to, State: "confirmed"}},
+			Confirmations: []host.Confirmation{{Recipient: "owner@" + w.to, State: host.StateDelivered}}})
+	}
+	return letters, l
+}
+
+// What is lost, doubled or unconfirmed is counted, said and exit code 5.
+func TestDemoCounts(t *testing.T) {
+	t.Parallel()
+	tests := []struct {
+		name   string
+		change func(l ledgers)
+		want   Counts
+		says   string
+	}{
+		{"all well", func(ledgers) {}, Counts{3, 3, 0, 0, 3}, ""},
+		{"other mail does not count", func(l ledgers) {
+			l.inbox["work"] = append(l.inbox["work"], host.Message{ID: "id9", Subject: "Undelivered to home: x"})
+		}, Counts{3, 3, 0, 0, 3}, ""},
+		{"lost", func(l ledgers) { l.inbox["work"] = l.inbox["work"][1:] }, Counts{3, 2, 1, 0, 3}, "1 were lost"},
+		{"at the wrong host", func(l ledgers) {
+			l.inbox["home"] = append(l.inbox["home"], l.inbox["work"][0])
+			l.inbox["work"] = l.inbox["work"][1:]
+		}, Counts{3, 2, 1, 0, 3}, "1 were lost"},
+		{"twice", func(l ledgers) { l.inbox["work"] = append(l.inbox["work"], l.inbox["work"][0]) }, Counts{3, 3, 0, 1, 3}, "1 duplicated"},
+		{"three times", func(l ledgers) { l.inbox["home"] = append(l.inbox["home"], l.inbox["home"][0], l.inbox["home"][0]) }, Counts{3, 3, 0, 2, 3}, "2 duplicated"},
+		{"twice, under another id", func(l ledgers) {
+			l.inbox["work"] = append(l.inbox["work"], host.Message{ID: "id8", Subject: "one"})
+		}, Counts{3, 3, 0, 1, 3}, "1 duplicated"},
+		{"one lost, one twice", func(l ledgers) { l.inbox["work"][0] = l.inbox["work"][1] }, Counts{3, 2, 1, 1, 3}, "1 were lost, 1 duplicated"},
+		{"no receipt", func(l ledgers) { l.sent["home"][0].Confirmations = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
+		{"still on its way", func(l ledgers) { l.sent["home"][0].Routes[0].State = "relay-accepted" }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
+		{"its sender does not know of it", func(l ledgers) { l.sent["work"] = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
+		{"nothing there", func(l ledgers) { clear(l.inbox); clear(l.sent) }, Counts{3, 0, 3, 0, 0}, "3 were lost"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			letters, l := here()
+			tt.change(l)
+			c := tally(letters, l)
+			if c != tt.want {
+				t.Errorf("got %+v; want %+v", c, tt.want)
+			}
+			var out bytes.Buffer
+			d := &demo{Streams: cmdutil.Streams{Out: &out}, facts: Result{Counts: c}}
+			err := d.verdict()
+			want := 0
+			if tt.says != "" {
+				want = 5
+			}
+			if code := cmdutil.ExitCode(err); code != want {
+				t.Errorf("got exit code %d (%v); want %d", code, err, want)
+			}
+			if err != nil && !strings.Contains(err.Error(), tt.says) {
+				t.Errorf("got %q; want %q in it", err, tt.says)
+			}
+			if !strings.Contains(out.String(), "lost") {
+				t.Errorf("got %q; want the counts, also when they are bad", out.String())
+			}
+		})
+	}
+}

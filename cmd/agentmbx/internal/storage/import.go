@@ -1,0 +1,140 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// ImportOptions configures Import.
+type ImportOptions struct {
+	File, KeyFile string
+	Force, DryRun bool
+}
+
+// ImportResult is what `relay import --json` prints.
+type ImportResult struct {
+	sqlite.Imported
+	DryRun    bool   `json:"dry_run"`
+	Dir       string `json:"store_dir"`
+	KeySource string `json:"key_source"`
+}
+
+// Import creates a store from the database of a TypeScript relay.
+func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportOptions) (f ImportResult, err error) {
+	secret := config.TakeSecret("MBX_RELAY_KEY")
+	if _, err := os.Stat(o.File); err != nil {
+		if isMissing(err) {
+			return f, cmdutil.NotFound(fmt.Errorf("there is no %s: want the relay.db of a TypeScript relay", o.File))
+		}
+		return f, err
+	}
+	key, source, err := importKey(s.StoreDir, secret, o)
+	if err != nil {
+		return f, err
+	}
+	show, finish := cmdutil.ProgressBar(e, "import")
+	defer finish()
+	in := sqlite.ImportOptions{File: o.File, Dir: s.StoreDir, Key: key.Public(), Force: o.Force, Actor: cmdutil.Actor(), Progress: show}
+	if source != "MBX_RELAY_KEY" {
+		in.Before = func() error { return relay.PutKey(s.StoreDir, key) }
+	}
+	f = ImportResult{DryRun: o.DryRun, Dir: s.StoreDir, KeySource: source}
+	if o.DryRun {
+		f.Imported, err = sqlite.PreviewImport(ctx, in)
+	} else {
+		f.Imported, err = importUnderLock(ctx, in)
+	}
+	finish()
+	if err != nil {
+		return f, importError(err)
+	}
+	return f, nil
+}
+
+// importUnderLock imports under the store's lock. A folder that it made, and that
+// has no store after all, goes again.
+func importUnderLock(ctx context.Context, o sqlite.ImportOptions) (did sqlite.Imported, err error) {
+	_, err = os.Lstat(o.Dir)
+	made := errors.Is(err, fs.ErrNotExist)
+	if err := sqlite.MakeFolder(o.Dir); err != nil {
+		return did, err
+	}
+	if o.Lock, err = sqlite.AcquireLock(ctx, o.Dir, time.Second, nil); err != nil {
+		return did, err
+	}
+	if did, err = sqlite.Import(ctx, o); err == nil || errors.Is(err, sqlite.ErrDoubt) {
+		return did, errors.Join(err, o.Lock.Release())
+	}
+	err = errors.Join(err, o.Lock.Undo())
+	if made {
+		_ = os.Remove(o.Dir) // only when nothing else is in it
+	}
+	return did, err
+}
+
+// importKey finds the relay's key, and says where.
+func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source string, err error) {
+	here := filepath.Join(dir, relay.KeyFile)
+	if o.KeyFile != "" {
+		if key, err = readKeyFlag(o.KeyFile); err != nil {
+			return key, "", err
+		}
+		source = o.KeyFile
+	}
+	if secret != "" {
+		inEnv, err := wire.ParseKeyFile([]byte(secret))
+		switch {
+		case err != nil:
+			return key, "", cmdutil.Usage(fmt.Errorf("MBX_RELAY_KEY: %w", err))
+		case source == "":
+			return inEnv, "MBX_RELAY_KEY", nil
+		case inEnv.Public() != key.Public():
+			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY holds another key than --key, and a relay takes that of MBX_RELAY_KEY: unset one of them"))
+		}
+	}
+	for _, path := range []string{here, filepath.Join(filepath.Dir(o.File), relay.KeyFile)} {
+		there, err := relay.ReadKey(path)
+		if isMissing(err) {
+			continue
+		}
+		switch {
+		case source != "" && path != here:
+			return key, source, nil
+		case err != nil:
+			return key, "", cmdutil.Refused(fmt.Errorf("%w; move it away, or give the relay's key with --key", err))
+		case source == "":
+			return there, path, nil
+		case there.Public() != key.Public():
+			return key, "", cmdutil.Refused(fmt.Errorf("%s: %w: it is %s, not %s; move it away", here, relay.ErrKeyThere,
+				there.Public().Fingerprint(), key.Public().Fingerprint()))
+		}
+	}
+	if source == "" {
+		return key, "", cmdutil.Refused(errors.New("the relay's key is needed: give its file with --key, or set MBX_RELAY_KEY; without the key every host would stop"))
+	}
+	return key, source, nil
+}
+
+func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) }
+
+// importError gives an import's error its exit code.
+func importError(err error) error {
+	switch {
+	case errors.Is(err, sqlite.ErrForeign), errors.Is(err, sqlite.ErrNewerSchema):
+		return cmdutil.Unhealthy(err)
+	case errors.Is(err, sqlite.ErrStoreThere), errors.Is(err, sqlite.ErrInUse), errors.Is(err, relay.ErrKeyThere):
+		return cmdutil.Refused(err)
+	}
+	return WithExitCode(err)
+}

@@ -1,0 +1,190 @@
+// Package storage locks, recovers, restores, rekeys, imports and opens a store directory.
+package storage
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// lockWait is how long a start waits for the process that has the store: an
+// old container may outlive its replacement's start.
+const lockWait = time.Minute
+
+// Open takes the store's lock, restores what MBX_RELAY_RESTORE_FROM names,
+// and opens the store with the relay's key. A new relay gets its key and its store
+// here. secret is MBX_RELAY_KEY; say hears what a start waits for,
+// committed of each commit; it may be nil.
+func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret string, say func(string), committed func(sqlite.Commit), log *slog.Logger) (st *sqlite.Store, key wire.PrivateKey, source string, err error) {
+	if err := sqlite.MakeFolder(s.StoreDir); err != nil {
+		return nil, key, "", err
+	}
+	o := sqlite.Options{Dir: s.StoreDir, LockWait: lockWait, Log: log, Waiting: func(h sqlite.Holder) {
+		say("another process has the store; waiting for it to end")
+		waiting(log, s.StoreDir, h)
+	}}
+	if o.Lock, err = lockStore(ctx, o, s.RestoreFrom == ""); err != nil {
+		return nil, key, "", WithExitCode(err)
+	}
+	defer func() {
+		if st == nil && o.Lock != nil {
+			err = errors.Join(err, giveBack(o.Lock, err))
+		}
+	}()
+	say("the store is being opened")
+	if err := settleKey(s.StoreDir, log); err != nil {
+		return nil, key, "", err
+	}
+	exists, err := sqlite.Exists(s.StoreDir)
+	if err != nil {
+		return nil, key, "", err
+	}
+	restore := func(key wire.PublicKey) error {
+		began := time.Now()
+		if err := restoreFrom(ctx, e, s, key, o.Lock, log); err != nil {
+			return RestoreError{Err: err, Took: time.Since(began)}
+		}
+		return nil
+	}
+	key, source, err = relay.LoadKey(s.StoreDir, secret, exists || s.RestoreFrom != "")
+	if errors.Is(err, relay.ErrKeyLost) && !exists { // the restore says which key is wanted
+		if e := restore(wire.PublicKey{}); e != nil {
+			err = e
+		}
+	}
+	if err != nil {
+		return nil, key, "", WithExitCode(err)
+	}
+	if s.RestoreFrom != "" {
+		say("a backup is being restored")
+		if err := restore(key.Public()); err != nil {
+			return nil, key, "", err
+		}
+	}
+	with := o
+	with.Key, with.Committed = key.Public(), committed
+	with.Migrating = func(from, to int) {
+		say("the store is being migrated")
+		log.Info("migrating the store", "from_schema", from, "to_schema", to)
+	}
+	o.Lock = nil // it is the store's
+	if st, err = sqlite.Open(ctx, with); err != nil {
+		return nil, key, "", WithExitCode(err)
+	}
+	if !exists && s.RestoreFrom == "" && !strings.HasSuffix(source, relay.NewKey) {
+		log.Warn("there was no store; a new, empty one was made for this key", "store", s.StoreDir)
+	}
+	return st, key, source, nil
+}
+
+// OpenExisting opens the store in a folder whatever its key is, for a command that
+// does not wait long for it.
+func OpenExisting(ctx context.Context, dir string) (*sqlite.Store, error) {
+	o := sqlite.Options{Dir: dir, LockWait: time.Second}
+	exists, err := sqlite.Exists(dir)
+	if err == nil && exists { // else Open says what is missing, and makes no lock file there
+		o.Lock, err = lockStore(ctx, o, true)
+	}
+	if err != nil {
+		return nil, WithExitCode(err)
+	}
+	st, err := sqlite.Open(ctx, o)
+	return st, WithExitCode(err)
+}
+
+// lockStore takes the lock of the store in o.Dir, and ends what a crash left of a
+// restore, before anybody opens the store. Where there is no store yet and a
+// restore or an import of one was cut off, that is to be done again: an empty store
+// in its place would serve hosts who know another. idle says that no restore is
+// about to be.
+func lockStore(ctx context.Context, o sqlite.Options, idle bool) (_ *sqlite.Lock, err error) {
+	lock, err := sqlite.AcquireLock(ctx, o.Dir, o.LockWait, o.Waiting)
+	if err != nil {
+		return nil, err
+	}
+	err = sqlite.CutImport(o.Dir)
+	if err == nil && idle {
+		err = backup.CutRestore(o.Dir)
+	}
+	if err == nil {
+		err = backup.SweepRestore(o.Dir)
+	}
+	if err != nil {
+		return nil, errors.Join(err, lock.Release())
+	}
+	return lock, nil
+}
+
+// settleKey finishes a rekey that a crash cut off. The caller has the store's
+// lock, and loads the key after it.
+func settleKey(dir string, log *slog.Logger) error {
+	if !relay.KeyStaged(dir) {
+		return nil
+	}
+	exists, err := sqlite.Exists(dir)
+	if err != nil || !exists {
+		return err
+	}
+	in, err := sqlite.InfoAtRest(dir)
+	if err != nil {
+		return err
+	}
+	finished, kept, err := relay.FinishRekey(dir, in.RelayKey)
+	if finished {
+		log.Warn("a rekey that was cut off is finished", "fingerprint", in.RelayKey.Fingerprint(), "old_key", kept)
+	} else if kept != "" {
+		log.Warn("a key that this store is not bound to was set aside; keep it if a newer store may be", "file", kept)
+	}
+	return err
+}
+
+func waiting(log *slog.Logger, dir string, h sqlite.Holder) {
+	log.Warn("another process has the store; waiting for it to end", "store", dir,
+		"pid", h.PID, "host", h.Host, "deployment", h.DeploymentID, "wait", lockWait.String())
+}
+
+// WithExitCode gives an error the exit code of a refusal that protects something.
+func WithExitCode(err error) error {
+	var locked *sqlite.LockedError
+	for _, target := range []error{sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrCutOff, relay.ErrKeyLost, backup.ErrRefused} {
+		if errors.Is(err, target) {
+			return cmdutil.Refused(err)
+		}
+	}
+	if errors.As(err, &locked) {
+		return cmdutil.Refused(err)
+	}
+	if errors.Is(err, sqlite.ErrNoStore) {
+		return cmdutil.NotFound(err)
+	}
+	return err
+}
+
+// Files are what a relay opens of its store. relay.key it reads when no secret
+// takes its place.
+func Files(dir, secret string) (list []railway.File) {
+	for _, path := range sqlite.Files(dir) {
+		list = append(list, railway.File{Path: path, Write: true})
+	}
+	if secret == "" {
+		list = append(list, railway.File{Path: filepath.Join(dir, relay.KeyFile)})
+	}
+	return list
+}
+
+// CutOff reports whether an import or a restore of a store was cut off: opening the
+// store says what is to be done.
+func CutOff(dir string) bool {
+	return errors.Is(errors.Join(sqlite.CutImport(dir), backup.CutRestore(dir)), sqlite.ErrCutOff)
+}

@@ -1,0 +1,176 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// RekeyOptions configures Rekey.
+type RekeyOptions struct {
+	KeyFile string                         // "" for a key of MBX_RELAY_KEY, or a new one
+	Confirm func(fingerprint string) error // approves replacing the current key
+	Reason  string
+	Step    func(name string) // for tests: what was just done; nil outside them
+}
+
+// RekeyResult is what `relay rekey --json` prints.
+type RekeyResult struct {
+	sqlite.Rekeyed
+	KeySource string `json:"key_source"`          // where the new key is
+	OldKey    string `json:"old_key,omitempty"`   // where the old one is kept
+	Confirm   string `json:"confirm_on_hosts"`    // the command for each host's owner
+	Recovered bool   `json:"recovered,omitempty"` // an earlier rekey was finished first
+}
+
+// Rekey binds a stopped relay's store to a new key. The result's Confirm is set
+// once that is complete, even if closing the store then fails.
+func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOptions) (f RekeyResult, err error) {
+	secret := config.TakeSecret("MBX_RELAY_KEY")
+	if o.Step == nil {
+		o.Step = func(string) {}
+	}
+	if len(o.Reason) > 1000 {
+		return f, cmdutil.Usage(errors.New("--reason is too long: want at most 1000 bytes"))
+	}
+	if _, err := api.Dial(ctx, s.StoreDir); err == nil {
+		return f, cmdutil.Refused(fmt.Errorf("a relay runs on %s: stop it first", s.StoreDir))
+	}
+	st, err := OpenExisting(ctx, s.StoreDir)
+	if err != nil {
+		return f, err
+	}
+	defer func() { err = errors.Join(err, st.Close()) }()
+	present, err := BoundTo(ctx, st)
+	if err != nil {
+		return f, err
+	}
+	if f.Recovered, _, err = relay.FinishRekey(s.StoreDir, present); err != nil {
+		return f, err
+	}
+	if f.Recovered {
+		fmt.Fprintf(e.Err, "an earlier rekey was cut off and is finished now: the store's key is %s\n", present.Fingerprint())
+	}
+	next, source, err := nextKey(s.StoreDir, secret, o.KeyFile, present)
+	if err != nil {
+		return f, err
+	}
+	if err := o.Confirm(present.Fingerprint()); err != nil {
+		return f, err
+	}
+	f.KeySource = source
+	inFile := source != "MBX_RELAY_KEY"
+	if inFile {
+		if err := relay.StageKey(s.StoreDir, next); err != nil {
+			return f, err
+		}
+		o.Step("staged")
+	}
+	if f.Rekeyed, err = st.Rekey(ctx, present, next, time.Now(), cmdutil.Actor(), o.Reason); err != nil {
+		return f, errors.Join(err, afterFailedRekey(st, s.StoreDir))
+	}
+	o.Step("bound")
+	if f.OldKey, err = relay.KeepOldKey(s.StoreDir, next.Public()); err != nil {
+		return f, fmt.Errorf("the store has its new key, %s, but the old file could not be kept: %w; run agentmbx relay serve once that is put right",
+			f.To, err)
+	}
+	o.Step("kept")
+	if inFile {
+		if _, _, err := relay.FinishRekey(s.StoreDir, next.Public()); err != nil {
+			return f, err
+		}
+		o.Step("finished")
+	} else if f.OldKey != "" {
+		// Left in place it would be taken for the key once MBX_RELAY_KEY is gone.
+		if err := relay.DropKey(s.StoreDir); err != nil {
+			return f, err
+		}
+	}
+	url := s.PublicURL
+	if url == "" {
+		url = "URL"
+	}
+	f.Confirm = fmt.Sprintf("agentmbx relay set %s --key %s", url, f.To)
+	return f, nil
+}
+
+func BoundTo(ctx context.Context, st *sqlite.Store) (key wire.PublicKey, err error) {
+	err = st.View(ctx, func(r store.Reader) error {
+		in, err := r.Info()
+		key = in.RelayKey
+		return err
+	})
+	return key, err
+}
+
+// afterFailedRekey takes back what was staged, unless the store took it after all.
+func afterFailedRekey(st *sqlite.Store, dir string) error {
+	bound, err := BoundTo(context.Background(), st)
+	if err != nil {
+		return err
+	}
+	_, _, err = relay.FinishRekey(dir, bound)
+	return err
+}
+
+// nextKey finds the key to change to, and says where it is.
+func nextKey(dir, secret, file string, present wire.PublicKey) (key wire.PrivateKey, source string, err error) {
+	var inEnv wire.PrivateKey
+	if secret != "" {
+		if inEnv, err = wire.ParseKeyFile([]byte(secret)); err != nil {
+			return key, "", cmdutil.Usage(fmt.Errorf("MBX_RELAY_KEY: %w", err))
+		}
+	}
+	path := filepath.Join(dir, relay.KeyFile)
+	switch {
+	case file != "":
+		if key, err = readKeyFlag(file); err != nil {
+			return key, "", err
+		}
+		source = path
+		if secret != "" && inEnv.Public() != key.Public() {
+			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY holds another key than --key, and a relay takes that of MBX_RELAY_KEY: unset one of them"))
+		}
+		if secret != "" {
+			source = "MBX_RELAY_KEY"
+		}
+	case secret != "":
+		key, source = inEnv, "MBX_RELAY_KEY"
+		if key.Public() == present {
+			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY holds the store's present key, and a relay would go on taking that: set it to the new key (agentmbx relay keygen), or unset it to have a relay.key made"))
+		}
+	default:
+		if key, err = wire.GenerateKey(); err != nil {
+			return key, "", err
+		}
+		return key, path, nil
+	}
+	if key.Public() == present {
+		return key, "", cmdutil.Refused(fmt.Errorf("the key given is the store's present one, %s: nothing was changed", present.Fingerprint()))
+	}
+	return key, source, nil
+}
+
+// readKeyFlag reads the file of a --key.
+func readKeyFlag(file string) (key wire.PrivateKey, err error) {
+	key, err = relay.ReadKey(file)
+	switch {
+	case err == nil:
+		return key, nil
+	case isMissing(err):
+		return key, cmdutil.NotFound(fmt.Errorf("--key: %w", err))
+	case errors.Is(err, relay.ErrKeyFile):
+		return key, cmdutil.Usage(fmt.Errorf("--key: %w", err))
+	}
+	return key, err
+}
