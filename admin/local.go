@@ -31,7 +31,7 @@ type Options struct {
 	Key wire.PrivateKey
 	// IdentityFile opens encrypted backups for the drill that nobody asked for.
 	IdentityFile string
-	// BackupSchedule and DrillSchedule are in cron's five fields, UTC; "" for none.
+	// BackupSchedule and DrillSchedule are as in jobs.CheckSchedule; "" for none.
 	BackupSchedule, DrillSchedule string
 	// Hosted says that sessions of hosts end: accounts let them in. Issuer is those
 	// accounts' in the process that serves the relay, else nil.

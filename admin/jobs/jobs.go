@@ -1,4 +1,4 @@
-// Package jobs runs a relay's periodic work: by a schedule in UTC, or when
+// Package jobs runs a relay's periodic work: by a schedule, or when
 // somebody asks. Every run is a row in the store, and the row of a run that has
 // not finished is its job's lease, so that no two of one job run at once, whoever
 // asks for them, and a crash is seen by whoever comes next.
@@ -25,7 +25,7 @@ var (
 // Job is a kind of work.
 type Job struct {
 	Name string
-	// Cron is its schedule in five fields, UTC. It is due by its last success in
+	// Cron is its schedule; see CheckSchedule. It is due by its last success in
 	// the store, so that a run that was missed while nothing ran is caught up at
 	// the next start, and one that fails is tried again before its next day.
 	Cron string
@@ -94,7 +94,7 @@ type Run struct {
 // State is how a job stands.
 type State struct {
 	Name     string    `json:"name"`
-	Schedule string    `json:"schedule"` // in UTC, or an interval, or AsNeeded; "" only on request
+	Schedule string    `json:"schedule"` // as in Job.Cron, or an interval, or AsNeeded; "" only on request
 	Next     time.Time `json:"next,omitzero"`
 	Running  *Run      `json:"running,omitempty"`
 	Last     *Run      `json:"last,omitempty"`    // the last that finished

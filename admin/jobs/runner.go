@@ -56,7 +56,7 @@ type Runner struct {
 // job is a job with what is known of its runs, guarded by Runner.mu.
 type job struct {
 	Job
-	cron *cron.SpecSchedule
+	cron cron.Schedule
 
 	running *live
 	oks     []time.Time   // when its successes began, the newest run first

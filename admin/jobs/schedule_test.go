@@ -5,14 +5,13 @@ import (
 	"strings"
 	"testing"
 	"time"
-	_ "time/tzdata" // the zones of the tests, wherever they run
 )
 
 func TestBadSchedulesAreRefusedInOneLine(t *testing.T) {
 	t.Parallel()
 	for _, spec := range []string{
 		" ", "17 3 * *", "17 3 * * * *", "60 3 * * *", "17 24 * * *", "17 3 0 * *", "17 3 * 13 *", "17 3 * * 8", "*/0 * * * *", "5-1 * * * *",
-		"@every 1h", "@daily", "TZ=Europe/Berlin 17 3 * * *", "CRON_TZ=UTC 17 3 * * *", "TZ=UTC", "0 0 30 2 *", "x 3 * * *",
+		"@every", "@reboot", "TZ=Berlin 17 3 * * *", "17 3 * * * CRON_TZ=UTC", "TZ=UTC", "0 0 30 2 *", "x 3 * * *",
 		strings.Repeat("9", 10_000), "\x00\n", "99999999999999999999 * * * *",
 	} {
 		_, err := New(Options{Jobs: []Job{{Name: "backup", Cron: spec, Do: (&worker{}).do}}})
@@ -48,7 +47,7 @@ func TestBadJobsAreRefused(t *testing.T) {
 }
 
 func FuzzSchedule(f *testing.F) {
-	for _, s := range []string{"17 3 * * *", "43 4 * * 0", "*/5 0-6 1,15 jan mon", "0 0 29 2 *", "0 0 30 2 *", "@every 1s", "TZ=", "? ? ? ? ?"} {
+	for _, s := range []string{"17 3 * * *", "43 4 * * 0", "*/5 0-6 1,15 jan mon", "0 0 29 2 *", "0 0 30 2 *", "@every 1s", "TZ=", "TZ=Pacific/Apia @daily", "CRON_TZ=Europe/Berlin 30 * * * 1-7/2", "? ? ? ? ?"} {
 		f.Add(s, int64(1_700_000_000), int64(1_700_000_000))
 	}
 	f.Fuzz(func(t *testing.T, spec string, at, was int64) {
