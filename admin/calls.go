@@ -14,7 +14,7 @@ const (
 // none.
 func AccessOf(call string) Access { return calls[call] }
 
-// calls has every method of Service.
+// calls has every method of Service and Reloader.
 var calls = map[string]Access{
 	"Status":          Reads,
 	"Overview":        Reads,
@@ -51,4 +51,5 @@ var calls = map[string]Access{
 	"Run":             Reads,
 	"Backups":         Reads,
 	"PruneBackups":    Writes,
+	"Reload":          Writes,
 }

@@ -48,8 +48,11 @@ type Options struct {
 	// Ended is told of each run of a job that has ended; may be nil. It must not wait
 	// for anything.
 	Ended func(jobs.Run)
-	Now   func() time.Time // nil means time.Now
-	Since func() time.Duration
+	// Reload applies the current configuration, or nothing on error, and returns the keys
+	// of changed settings. It may be called concurrently. Nil unless the relay is serving.
+	Reload func() (applied, needRestart []string, err error)
+	Now    func() time.Time // nil means time.Now
+	Since  func() time.Duration
 }
 
 // Local is the Service in the process that has the store.
@@ -57,6 +60,7 @@ type Local struct {
 	o       Options
 	started time.Time
 	jobs    *jobs.Runner
+	policy  atomic.Pointer[backupPolicy]
 	serves  atomic.Bool   // a relay has this desk, and not a command beside a stopped one
 	told    told          // whether the store knows how that relay takes backups
 	folder  chan struct{} // holds a token while somebody adds to the folder of the backups or takes from it
@@ -132,7 +136,7 @@ func (l *Local) Backups(ctx context.Context) ([]backup.Entry, error) {
 // PruneBackups removes the backups that are not to be kept, or only says which.
 func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
 	if dryRun {
-		return l.o.Backups.Plan(ctx)
+		return l.backupFolder().Plan(ctx)
 	}
 	if err := a.check(); err != nil {
 		return nil, err
@@ -143,7 +147,7 @@ func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]back
 		return nil, fmt.Errorf("%w: a backup is being taken, and older ones are pruned after it", ErrRefused)
 	}
 	defer l.leave()
-	done, err := l.o.Backups.Prune(ctx)
+	done, err := l.backupFolder().Prune(ctx)
 	return done, errors.Join(err, l.logPrune(ctx, done, a))
 }
 

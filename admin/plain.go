@@ -72,7 +72,7 @@ func (l *Local) setEncrypted(ctx context.Context, is bool) error {
 // folderFor is the folder of the backups as one of them is taken: without recipients
 // where plain asks for that. ErrRefused for one that would be plain and was not to be.
 func (l *Local) folderFor(ctx context.Context, plain bool) (*backup.Folder, error) {
-	f := *l.o.Backups
+	f := *l.backupFolder()
 	switch {
 	case plain:
 		f.Recipients = nil

@@ -69,3 +69,7 @@ func (readOnly) StartJob(context.Context, jobs.Request) (jobs.Run, error) {
 func (readOnly) PruneBackups(context.Context, bool, Action) ([]backup.Decision, error) {
 	return nil, refuseWrite("prune backups")
 }
+
+func (readOnly) Reload(context.Context, Action) (ReloadResult, error) {
+	return ReloadResult{}, refuseWrite("reload the configuration")
+}

@@ -10,7 +10,10 @@ import (
 
 // Every call of the Service is tagged, and there is no tag for one that is none.
 func TestEachCallIsTagged(t *testing.T) {
-	service := reflect.TypeFor[Service]()
+	service := reflect.TypeFor[interface {
+		Service
+		Reloader
+	}]()
 	for i := range service.NumMethod() {
 		if a := AccessOf(service.Method(i).Name); a != Reads && a != Writes {
 			t.Errorf("%s is tagged %q; want %s or %s", service.Method(i).Name, a, Reads, Writes)

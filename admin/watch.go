@@ -119,14 +119,14 @@ func (l *Local) remember(ctx context.Context, find func(store.Reader) (alerts []
 // now is the time as the store keeps it.
 func (l *Local) now() time.Time { return l.o.Now().UTC().Truncate(time.Millisecond) }
 
-// settling is how long a relay runs before it says that a job is overdue: one that was
-// missed while it was away has begun by then.
+// settling is how long a schedule is in force before an overdue job raises an alert. A
+// run that was missed before the start or reload has begun by then.
 const settling = 30 * time.Minute
 
 // settled reports whether it is known if a job is overdue. It is at once where the last
 // run did not go well: a relay that starts again and again would never tell.
-func (l *Local) settled(r store.Reader, job string, now time.Time) (bool, error) {
-	if now.Sub(l.started) >= settling {
+func (l *Local) settled(r store.Reader, job string, s schedule, now time.Time) (bool, error) {
+	if s.spec == "" || now.Sub(s.since) >= settling {
 		return true, nil
 	}
 	runs, err := r.Runs(job, 0, 1)
@@ -145,16 +145,20 @@ func (l *Local) watch(r store.Reader, now time.Time) (alerts []store.Alert, next
 		return nil, a, false, err
 	}
 	var list []trouble
-	for _, j := range []struct{ kind, job, schedule string }{
-		{alertBackupOverdue, JobBackup, l.o.BackupSchedule}, {alertDrillOverdue, JobDrill, l.o.DrillSchedule},
+	policy := l.policy.Load()
+	for _, j := range []struct {
+		kind, job string
+		schedule  schedule
+	}{
+		{alertBackupOverdue, JobBackup, policy.backup}, {alertDrillOverdue, JobDrill, policy.drill},
 	} {
-		if known, err := l.settled(r, j.job, now); err != nil {
+		if known, err := l.settled(r, j.job, j.schedule, now); err != nil {
 			return nil, a, false, err
 		} else if !known { // what was told of it stays told
 			continue
 		}
 		t := trouble{kind: j.kind, subject: j.job}
-		if t.text, err = l.overdueText(r, j.job, j.schedule, in.CreatedAt, now); err != nil {
+		if t.text, err = l.overdueText(r, j.job, j.schedule.spec, in.CreatedAt, now); err != nil {
 			return nil, a, false, err
 		}
 		list = append(list, t)

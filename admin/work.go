@@ -43,6 +43,7 @@ func NewLocal(o Options) (*Local, error) {
 		o.Now = time.Now
 	}
 	l := &Local{o: o, started: o.Now(), folder: make(chan struct{}, 1)}
+	l.policy.Store(&backupPolicy{schedule{o.BackupSchedule, l.started}, schedule{o.DrillSchedule, l.started}, o.Backups.Keep})
 	var err error
 	l.jobs, err = jobs.New(jobs.Options{
 		Store: o.Store, Code: Kind, Asked: logAsked, Recorded: l.recorded, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Backups.Log,
@@ -211,7 +212,7 @@ func (l *Local) backup(ctx context.Context, t *jobs.Task) (string, error) {
 		return "", err
 	}
 	detail = fmt.Sprintf("%s: %s", filepath.Base(r.File), detail)
-	done, err := l.o.Backups.PruneAfter(ctx, r)
+	done, err := l.backupFolder().PruneAfter(ctx, r)
 	if err = errors.Join(err, l.logPrune(ctx, done, Action{Actor: t.AskedBy, Reason: "after a backup"})); err != nil {
 		detail += troubled + "older ones could not be removed: " + err.Error()
 	}

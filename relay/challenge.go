@@ -33,6 +33,12 @@ func newChallenges(most int, life time.Duration) *challenges {
 	return &challenges{most: most, life: life, open: map[wire.PublicKey]challenge{}}
 }
 
+func (c *challenges) setLimit(most int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.most = most
+}
+
 // issue opens a challenge for a key in place of its older one. ok is false
 // when too many others are open.
 func (c *challenges) issue(key wire.PublicKey, now time.Time) (text string, ok bool) {

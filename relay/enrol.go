@@ -168,7 +168,7 @@ func (c *change) enrol(q EnrolRequest, key wire.PublicKey, g Grant) error {
 		if err != nil {
 			return err
 		}
-		if totals.Enrolments >= c.r.limits.Enrolments {
+		if totals.Enrolments >= c.r.limits.Load().Enrolments {
 			return errFull
 		}
 		if !c.Room() {

@@ -79,8 +79,9 @@ func (r *Relay) named(v store.Reader, h Hop) ([]store.Enrolment, error) {
 	if !wire.ValidHostName(h.Host) {
 		return nil, errHop
 	}
-	hosts, err := v.LiveByName(h.Host, int(r.limits.PerName)+1)
-	if err == nil && (len(hosts) == 0 || len(hosts) > int(r.limits.PerName)) { // nobody, or a crowded name
+	perName := int(r.limits.Load().PerName)
+	hosts, err := v.LiveByName(h.Host, perName+1)
+	if err == nil && (len(hosts) == 0 || len(hosts) > perName) { // nobody, or a crowded name
 		err = errHop
 	}
 	return hosts, err

@@ -44,7 +44,7 @@ type AdInfo struct {
 
 // Info answers about the relay, and about who when it is not nil.
 func (r *Relay) Info(ctx context.Context, who *Caller) (in Info, err error) {
-	in = Info{Key: r.pub, Version: r.version, Limits: r.limits}
+	in = Info{Key: r.pub, Version: r.version, Limits: r.Limits()}
 	err = r.store.View(ctx, func(v store.Reader) error {
 		si, err := v.Info()
 		if err != nil {

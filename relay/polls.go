@@ -21,6 +21,12 @@ func newPolls(perKey, most int) *polls {
 	return &polls{perKey: perKey, most: most, waiting: map[wire.PublicKey][]chan struct{}{}}
 }
 
+func (p *polls) setLimits(perKey, most int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.perKey, p.most = perKey, most
+}
+
 // wait registers a waiter, whose channel is closed when there may be something
 // for it. ok is false when too many wait already: then nobody waits. done must
 // be called once.

@@ -164,7 +164,8 @@ func (r *Relay) byName(v store.Reader, who Caller, name string, none, ambiguous 
 	if !wire.ValidHostName(name) {
 		return store.Enrolment{}, none
 	}
-	list, err := v.LiveByName(name, int(r.limits.PerName)+1)
+	perName := int(r.limits.Load().PerName)
+	list, err := v.LiveByName(name, perName+1)
 	if err != nil {
 		return store.Enrolment{}, err
 	}
@@ -173,7 +174,7 @@ func (r *Relay) byName(v store.Reader, who Caller, name string, none, ambiguous 
 		return store.Enrolment{}, none
 	case n == 1:
 		return list[0], nil
-	case n > int(r.limits.PerName), who.Account == "":
+	case n > perName, who.Account == "":
 		return store.Enrolment{}, ambiguous
 	}
 	e, err := v.LiveInAccount(who.Account, name)

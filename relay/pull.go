@@ -87,11 +87,11 @@ func (r *Relay) Waiting(ctx context.Context, who Caller) (bytes int64, err error
 // page reads one page. The caller is looked at again: it may have been revoked,
 // denied or rotated away while it waited.
 func (r *Relay) page(ctx context.Context, who Caller, q PullQuery) (p Page, err error) {
-	limit := int(r.limits.MaxPull)
+	limit := int(r.limits.Load().MaxPull)
 	if q.Limit > 0 && q.Limit < limit {
 		limit = q.Limit
 	}
-	maxBytes := r.limits.MaxPullBytes
+	maxBytes := r.limits.Load().MaxPullBytes
 	if q.MaxBytes > 0 {
 		maxBytes = min(maxBytes, q.MaxBytes)
 	}

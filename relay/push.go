@@ -112,7 +112,7 @@ func (r *Relay) prepare(ctx context.Context, sender wire.PublicKey, it wire.Push
 		switch {
 		case !t.WireOK:
 			pt.refusal = "bad wire"
-		case int64(len(t.Wire)) > r.limits.MaxItemBytes:
+		case int64(len(t.Wire)) > r.limits.Load().MaxItemBytes:
 			pt.refusal = "item over size limit"
 		default:
 			var receipt *wire.Receipt

@@ -8,7 +8,7 @@ import (
 // limit it breaks. Quotas charge what the relay can prove (seed 000 §7): the
 // target's key, the sender's share of its queue, the target's proven account.
 func (b *batch) quota(targets []preparedTarget, known []store.Dedup) (string, error) {
-	l := &b.r.limits
+	l := b.r.limits.Load()
 	pending := map[string]store.Usage{} // by account: copies of this very item
 	for i, pt := range targets {
 		if known[i].Seq != 0 {

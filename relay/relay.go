@@ -40,7 +40,7 @@ type Relay struct {
 	pub       wire.PublicKey
 	runs      bool // it is a running relay, and no Detached one
 	version   string
-	limits    Limits
+	limits    atomic.Pointer[Limits]
 	authority EnrolmentAuthority
 	issuer    Issuer // the authority, on a hosted relay; else nil
 	observers []Observer
@@ -102,16 +102,13 @@ func Detached(o Options) *Relay {
 	if o.ChallengeLife == 0 {
 		o.ChallengeLife = 5 * time.Minute
 	}
-	if o.Limits.RotationsPerDay <= 0 {
-		o.Limits.RotationsPerDay = DefaultLimits().RotationsPerDay
-	}
 	var pub wire.PublicKey
 	if (o.Key != wire.PrivateKey{}) {
 		pub = o.Key.Public()
 	}
 	issuer, _ := o.Authority.(Issuer)
-	return &Relay{
-		key: o.Key, pub: pub, store: o.Store, version: o.Version, limits: o.Limits,
+	r := &Relay{
+		key: o.Key, pub: pub, store: o.Store, version: o.Version,
 		authority: o.Authority, issuer: issuer, observers: o.Observers, log: o.Log, clock: o.Now,
 		challenges: newChallenges(int(o.Limits.OpenChallenges), o.ChallengeLife),
 		pushes:     ratelimit.New(int(o.Limits.PushesPerMinute), int(o.Limits.RateKeys)),
@@ -120,6 +117,8 @@ func Detached(o Options) *Relay {
 		seen:       newSeen(int(o.Limits.Enrolments)),
 		started:    o.Now(),
 	}
+	r.SetLimits(o.Limits)
+	return r
 }
 
 func (r *Relay) detached() bool { return !r.runs }
@@ -131,11 +130,25 @@ func (r *Relay) keyless() bool { return r.pub == wire.PublicKey{} }
 func (r *Relay) now() time.Time { return r.clock().UTC().Truncate(time.Millisecond) }
 
 func (r *Relay) retention() time.Duration {
-	return time.Duration(r.limits.RetentionDays) * 24 * time.Hour
+	return time.Duration(r.limits.Load().RetentionDays) * 24 * time.Hour
 }
 
 // Limits are the limits in force.
-func (r *Relay) Limits() Limits { return r.limits }
+func (r *Relay) Limits() Limits { return *r.limits.Load() }
+
+// SetLimits replaces the limits of a running relay. Queued items and their expiry
+// times, waiting polls, open challenges and rate counts are kept. Calls must not overlap.
+func (r *Relay) SetLimits(l Limits) {
+	if l.RotationsPerDay <= 0 {
+		l.RotationsPerDay = DefaultLimits().RotationsPerDay
+	}
+	r.challenges.setLimit(int(l.OpenChallenges))
+	r.pushes.SetLimits(int(l.PushesPerMinute), int(l.RateKeys))
+	r.enrols.SetLimits(int(l.EnrolPerMinute), int(l.RateKeys))
+	r.polls.setLimits(int(l.PollsPerKey), int(l.Polls))
+	r.seen.setLimit(int(l.Enrolments))
+	r.limits.Store(&l)
+}
 
 // Key is the relay's public key.
 func (r *Relay) Key() wire.PublicKey { return r.pub }

@@ -72,7 +72,7 @@ func (r *Relay) mayRotate(v store.Reader, old store.Enrolment, rot wire.Rotation
 // 24 hours. If the new key is already enrolled, its rotations count too.
 func (r *Relay) checkRotationLimit(v store.Reader, rot wire.Rotation) error {
 	const window = 24 * time.Hour
-	limit, now := int(r.limits.RotationsPerDay), r.now()
+	limit, now := int(r.limits.Load().RotationsPerDay), r.now()
 	var recent []time.Time
 	for _, key := range []wire.PublicKey{rot.OldPub, rot.NewPub} {
 		former, err := v.RotatedFrom(key, limit)

@@ -32,6 +32,12 @@ type sighting struct {
 
 func newSeen(most int) *seen { return &seen{most: most, at: map[wire.PublicKey]sighting{}} }
 
+func (s *seen) setLimit(most int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.most = most
+}
+
 func (s *seen) note(key wire.PublicKey, now time.Time) {
 	ms := now.UnixMilli()
 	s.mu.Lock()

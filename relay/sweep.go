@@ -216,7 +216,7 @@ func (c *change) drop(it, notice store.Item, fate string) (err error) {
 // overCap reports whether a host's queue, or its account, has no room for one
 // more item of a size once an item has left.
 func (c *change) overCap(e store.Enrolment, size int64, leaving store.Item) (bool, error) {
-	l := &c.r.limits
+	l := c.r.limits.Load()
 	u, err := c.QueueUsage(e.Key)
 	if err != nil {
 		return true, err

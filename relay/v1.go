@@ -20,12 +20,12 @@ type V1Result struct {
 
 // OverBatchV1 is the answer to a push of more than MaxBatch envelopes.
 func (r *Relay) OverBatchV1() V1Result {
-	return V1Result{Error: fmt.Sprintf("more than %d envelopes in a batch", r.limits.MaxBatch)}
+	return V1Result{Error: fmt.Sprintf("more than %d envelopes in a batch", r.limits.Load().MaxBatch)}
 }
 
 // PushV1 stores envelopes in order and stops at the first that is refused.
 func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Result, error) {
-	if len(wires) > int(r.limits.MaxBatch) {
+	if len(wires) > int(r.limits.Load().MaxBatch) {
 		return r.OverBatchV1(), nil
 	}
 	if !r.pushes.Allow(string(from.Key[:]), r.now()) {
@@ -64,7 +64,7 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 // item per host, all hosts or none.
 func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p prepared, err error) {
 	p = prepared{kind: wire.KindEnvelope, v1: true, misfit: true}
-	if int64(len(w)) > r.limits.MaxItemBytes {
+	if int64(len(w)) > r.limits.Load().MaxItemBytes {
 		p.refusal = "item over size limit"
 		return p, nil
 	}
@@ -98,7 +98,7 @@ func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p prepare
 		p.refusal, p.misfit = e.Text, false
 		return p, nil
 	}
-	if len(p.targets) > int(r.limits.MaxTargets) {
+	if len(p.targets) > int(r.limits.Load().MaxTargets) {
 		p.refusal = "too many recipient hosts"
 	}
 	return p, storeError(err)

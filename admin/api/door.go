@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -32,6 +33,22 @@ type Door struct {
 
 	times    times
 	failures *ratelimit.Limiter // of tries to come in, by address
+	replaced atomic.Value       // the tokens from SetTokens
+}
+
+type tokens struct{ full, readOnly TokenHash }
+
+// SetTokens overrides Token and ReadOnlyToken from the next request on, also on open
+// connections. A zero hash matches no token. It is safe to call during Serve.
+func (d *Door) SetTokens(token, readOnlyToken TokenHash) {
+	d.replaced.Store(tokens{token, readOnlyToken})
+}
+
+func (d *Door) tokens() tokens {
+	if t, ok := d.replaced.Load().(tokens); ok {
+		return t
+	}
+	return tokens{d.Token, d.ReadOnlyToken}
 }
 
 func (d *Door) now() time.Time {
@@ -122,7 +139,7 @@ func (d *Door) Serve(ctx context.Context, l net.Listener) error {
 		t = usualTimes
 	}
 	g := &guard{
-		token: d.Token, readOnlyToken: d.ReadOnlyToken, log: d.Log, now: d.now,
+		tokens: d.tokens, log: d.Log, now: d.now,
 		failures: d.failures, lines: ratelimit.New(maxLines, 1),
 	}
 	for _, h := range []struct {

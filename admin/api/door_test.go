@@ -114,7 +114,7 @@ func newGuard(f *fake, now *time.Time) *guard {
 	quiet := slog.New(slog.DiscardHandler)
 	return &guard{
 		full: newHandler(f, quiet, usualTimes), reading: newHandler(admin.ReadOnly(f), quiet, usualTimes),
-		token: hashOf(fullToken), readOnlyToken: hashOf(readingToken), log: quiet, now: func() time.Time { return *now },
+		tokens: func() tokens { return tokens{hashOf(fullToken), hashOf(readingToken)} }, log: quiet, now: func() time.Time { return *now },
 		failures: ratelimit.New(maxFailures, maxAddresses), lines: ratelimit.New(maxLines, 1),
 	}
 }

@@ -230,3 +230,7 @@ func filled(t reflect.Type) reflect.Value {
 	}
 	return v
 }
+
+func (f *fake) Reload(ctx context.Context, a admin.Action) (admin.ReloadResult, error) {
+	return said[admin.ReloadResult](ctx, f, "Reload", a)
+}

@@ -23,11 +23,11 @@ const (
 // guard lets a request through to the desk that its token opens. It looks at
 // nothing else of a request before that.
 type guard struct {
-	full, reading        *handler
-	token, readOnlyToken TokenHash
-	log                  *slog.Logger
-	now                  func() time.Time
-	failures, lines      *ratelimit.Limiter
+	full, reading   *handler
+	tokens          func() tokens
+	log             *slog.Logger
+	now             func() time.Time
+	failures, lines *ratelimit.Limiter
 }
 
 func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -66,9 +66,9 @@ func (g *guard) open(lines []string) *handler {
 	if !strings.EqualFold(scheme, "Bearer") || !validToken(token) {
 		return nil
 	}
-	sum := sha256.Sum256([]byte(token))
-	full := subtle.ConstantTimeCompare(sum[:], g.token[:])
-	reading := subtle.ConstantTimeCompare(sum[:], g.readOnlyToken[:])
+	sum, valid := sha256.Sum256([]byte(token)), g.tokens()
+	full := subtle.ConstantTimeCompare(sum[:], valid.full[:])
+	reading := subtle.ConstantTimeCompare(sum[:], valid.readOnly[:])
 	switch {
 	case full == 1:
 		return g.full

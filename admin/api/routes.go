@@ -143,11 +143,11 @@ var (
 	}()
 )
 
-// routes is every call of the Service.
+// routes is every call of the Service and of admin.Reloader.
 var routes = []endpoint{
 	status, overview, log, queues, shares, items, item, enrolments, enrolment, resolve, senderLists, senderList, denials,
 	quarantine, deliveries, deliveryByID, poison, jobStates, runs, run, backups,
-	hold, release, discard, dismiss, revoke, block, deny, unblock, resolveDelivery, testChannel, resolveEvidence, startJob, rotateEpoch, pruneBackups,
+	hold, release, discard, dismiss, revoke, block, deny, unblock, resolveDelivery, testChannel, resolveEvidence, startJob, rotateEpoch, pruneBackups, reload,
 }
 
 func (rt route[Q, A]) name() string { return rt.call }

@@ -31,10 +31,15 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
+type fullService interface {
+	admin.Service
+	admin.Reloader
+}
+
 // eachCall makes every call of the Service with all its arguments set.
 func eachCall(t *testing.T, s admin.Service, check func(call string, args []any, answer any, err error)) {
 	t.Helper()
-	service := reflect.TypeFor[admin.Service]()
+	service := reflect.TypeFor[fullService]()
 	for i := range service.NumMethod() {
 		name := service.Method(i).Name
 		m := reflect.ValueOf(s).MethodByName(name)
@@ -94,7 +99,7 @@ func TestRoutesAgreeWithTheService(t *testing.T) {
 		}
 		seen[rt.name()], paths[method+path] = true, true
 	}
-	if service := reflect.TypeFor[admin.Service](); len(seen) != service.NumMethod() {
+	if service := reflect.TypeFor[fullService](); len(seen) != service.NumMethod() {
 		t.Errorf("got %d routes; want the %d calls of the Service", len(seen), service.NumMethod())
 	}
 }

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -65,4 +66,29 @@ func retryAfter(n int) time.Duration {
 		return 15 * time.Minute
 	}
 	return time.Hour
+}
+
+// SetSchedules replaces Job.Cron of the named jobs; "" turns a schedule off. Runs in
+// progress continue. On error it changes nothing.
+func (r *Runner) SetSchedules(specs map[string]string) (err error) {
+	parsed := map[string]cron.Schedule{}
+	for name, spec := range specs {
+		switch j := r.job(name); {
+		case j == nil:
+			return fmt.Errorf("%w: %.80q", ErrNoJob, name)
+		case j.Every != 0 || j.Due != nil:
+			return fmt.Errorf("job %s does not run on a cron schedule", name)
+		case spec != "":
+			if parsed[name], err = parseSchedule(spec); err != nil {
+				return fmt.Errorf("job %s: %w", name, err)
+			}
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, spec := range specs {
+		j := r.job(name)
+		j.Cron, j.cron = spec, parsed[name]
+	}
+	return nil
 }

@@ -274,3 +274,19 @@ func TestAFailingJobBacksOff(t *testing.T) {
 	r.sit(2*day, time.Minute)
 	same(t, "well again", w.times(), "28T08:42 29T03:17 30T03:17")
 }
+
+func TestSetSchedules(t *testing.T) {
+	t.Parallel()
+	r, w := daily(t)
+	for _, step := range []struct{ spec, runs string }{
+		{"0 5 * * *", "28T05:00"},
+		{"", ""},
+		{"@daily", "29T13:00 30T00:00"}, // the missed run comes first
+	} {
+		ok(t, step.spec, r.SetSchedules(map[string]string{"backup": step.spec}))
+		is(t, "an unknown job", r.SetSchedules(map[string]string{"backup": "@hourly", "other": ""}), ErrNoJob)
+		r.sit(day, time.Hour)
+		same(t, "runs of "+step.spec, w.times(), step.runs)
+		same(t, "schedule", r.stateOf("backup").Schedule, step.spec)
+	}
+}

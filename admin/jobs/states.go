@@ -175,7 +175,7 @@ func (r *Runner) shownIf(row store.Run) *Run {
 }
 
 func (r *Runner) state(j *job, found rows, wall time.Time, mono time.Duration) State {
-	s := State{Name: j.Name, Schedule: j.Cron, Wanted: found.want.Why}
+	s := State{Name: j.Name, Wanted: found.want.Why}
 	if j.Every > 0 {
 		s.Schedule = "every " + shortDuration(j.Every)
 	}
@@ -185,6 +185,9 @@ func (r *Runner) state(j *job, found rows, wall time.Time, mono time.Duration) S
 	s.Last, s.LastOK = r.shownIf(found.last), r.shownIf(found.ok)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if j.cron != nil {
+		s.Schedule = j.Cron
+	}
 	if j.running != nil {
 		run := j.running.show()
 		s.Running = &run

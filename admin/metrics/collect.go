@@ -85,7 +85,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	st, err := c.m.status(a)
 	out := gauges{ch}
 	out.flag(descUp, err == nil)
-	out.is(descRetention, c.m.o.Retention.Seconds())
+	out.is(descRetention, time.Duration(c.m.retention.Load()).Seconds())
 	if a != nil {
 		out.counts(a.counts())
 	}

@@ -50,6 +50,8 @@ type Metrics struct {
 	sampling sampling
 	page     page
 
+	retention atomic.Int64 // a time.Duration
+
 	requests  *prometheus.CounterVec
 	durations *prometheus.HistogramVec
 	waits     prometheus.Histogram
@@ -98,6 +100,7 @@ func New(o Options) *Metrics {
 		groupErrors: prometheus.NewCounter(prometheus.CounterOpts{Name: "agentmbx_commit_errors_total",
 			Help: "Groups of writes of which nothing is known to be stored: a full disk, above all."}),
 	}
+	m.SetRetention(o.Retention)
 	m.registry.MustRegister(
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), buildInfo(o.Version),
 		m.requests, m.durations, m.waits, m.refusals, m.runs, m.groupCalls, m.groupTime, m.syncTime, m.groupErrors, &collector{m},
@@ -137,6 +140,9 @@ func buildInfo(version string) prometheus.Collector {
 
 // Attach has scrapes ask a relay that serves.
 func (m *Metrics) Attach(s Source, counts func() relay.Counts) { m.source.Store(&attached{s, counts}) }
+
+// SetRetention replaces Options.Retention.
+func (m *Metrics) SetRetention(d time.Duration) { m.retention.Store(int64(d)) }
 
 // Answered counts a request. It is server.Options.Answered.
 func (m *Metrics) Answered(a server.Answer) {

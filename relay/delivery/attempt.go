@@ -24,7 +24,7 @@ import (
 // else has it, or it waits for the end of a quiet time. err is the store's.
 func (c *Courier) attempt(ctx context.Context, over func() bool, ch Channel, d store.Delivery) (state string, fault, err error) {
 	now := c.now()
-	if at := c.o.Settings.loud(d, now); at.After(now) {
+	if at := c.settings.Load().loud(d, now); at.After(now) {
 		put := d
 		put.NextAt = at
 		return "", nil, notMoved(c.replace(ctx, outcome{d, put}))
@@ -94,7 +94,7 @@ func (c *Courier) sendParts(ctx context.Context, over func() bool, ch Channel, m
 		}
 		e := c.send(ctx, ch, m, i, text)
 		if fault = worse(fault, e); !took(e) {
-			if !c.o.Settings.BestEffort {
+			if !c.settings.Load().BestEffort {
 				return fault, nil
 			}
 			continue
@@ -166,7 +166,7 @@ func (c *Courier) after(d store.Delivery, fault error, now time.Time) store.Deli
 		d.State = store.DeliveryFailed
 	default:
 		next := now.Add(max(patience(d.Attempts), retryAfterOf(fault)))
-		d.State, d.EndedAt, d.NextAt = store.DeliveryPending, time.Time{}, c.o.Settings.loud(d, next)
+		d.State, d.EndedAt, d.NextAt = store.DeliveryPending, time.Time{}, c.settings.Load().loud(d, next)
 	}
 	return d
 }

@@ -63,7 +63,7 @@ func (c *Courier) doubtPage(tx store.Tx, at time.Time) (n int, err error) {
 	if alerts = slices.DeleteFunc(alerts, func(a store.Alert) bool { return !a.At.Before(at) }); len(alerts) > 0 {
 		return 0, c.takeUp(tx, alerts, at)
 	}
-	for _, ch := range c.o.Settings.Channels {
+	for _, ch := range c.settings.Load().Channels {
 		due, err := tx.DueDeliveries(ch.Name(), at, tidyPage)
 		for _, d := range due {
 			if d.StartedAt.IsZero() {

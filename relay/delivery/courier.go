@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -40,14 +41,16 @@ type Options struct {
 // forgotten that were delivered or discarded. Nothing is sent again for it, and
 // nothing is given up that had no hour for its attempts (see tired and amended).
 type Courier struct {
-	o       Options
-	log     *slog.Logger
-	passing chan struct{} // held by the pass that runs
+	o        Options
+	log      *slog.Logger
+	settings atomic.Pointer[Settings] // replaces o.Settings
+	passing  chan struct{}            // held by the pass that runs
 
 	mu      sync.Mutex
 	owed    []outcome         // what the store did not take yet: one for each channel at most
 	health  map[string]health // by channel
 	looked  time.Time         // when the last look at everything was
+	tidied  *Settings         // the settings at that time
 	unfound bool              // Recover has not done its work
 }
 
@@ -59,7 +62,27 @@ func New(o Options) *Courier {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	return &Courier{o: o, log: o.Log, passing: make(chan struct{}, 1), health: map[string]health{}}
+	c := &Courier{o: o, log: o.Log, passing: make(chan struct{}, 1), health: map[string]health{}}
+	c.settings.Store(&o.Settings)
+	return c
+}
+
+// SetSettings replaces the channels and rules. An attempt in progress finishes on its
+// old channel. Pending deliveries go to the new channel of the same name; if there is
+// none, the next pass marks them failed, and the operator can resend them.
+func (c *Courier) SetSettings(s Settings) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	old := c.settings.Swap(&s)
+	for name, h := range c.health {
+		if was, is := old.channel(name), s.channel(name); was == nil || is == nil || was.Mark() != is.Mark() {
+			delete(c.health, name)
+			continue
+		}
+		// Keep the backoff, but do not give up on the queue: credentials may be fixed.
+		h.since = c.o.Now()
+		c.health[name] = h
+	}
 }
 
 // now is a time as the store keeps it.
@@ -80,7 +103,7 @@ func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
 	if next, err := r.NextDelivery(); err != nil || next.IsZero() || next.After(at) {
 		return false, err
 	}
-	for _, ch := range c.o.Settings.Channels {
+	for _, ch := range c.settings.Load().Channels {
 		if due, err := c.next(r, ch.Name(), at); err != nil || len(due) > 0 {
 			return err == nil, err
 		}
@@ -100,10 +123,11 @@ func (c *Courier) Test(ctx context.Context, channel, actor string) (d store.Deli
 
 // AddTest does the same in a transaction of the caller's.
 func (c *Courier) AddTest(tx store.Tx, channel, actor string) (store.Delivery, error) {
-	if err := c.Knows(channel); err != nil {
+	ch, err := c.channel(channel)
+	if err != nil {
 		return store.Delivery{}, err
 	}
-	ch, now := c.o.Settings.channel(channel), c.now()
+	now := c.now()
 	d := store.Delivery{
 		ID: newID(), Channel: ch.Name(), To: ch.To(), Kind: KindTest, Alerts: 1,
 		Text:  fmt.Sprintf("This is a test, asked for by %s. Alerts of the relay arrive here.", oneLine(actor)),
@@ -114,8 +138,13 @@ func (c *Courier) AddTest(tx store.Tx, channel, actor string) (store.Delivery, e
 
 // Knows answers ErrNoChannel for a channel that the settings do not have.
 func (c *Courier) Knows(channel string) error {
-	if c.o.Settings.channel(channel) == nil {
-		return fmt.Errorf("%.100q: %w", channel, ErrNoChannel)
+	_, err := c.channel(channel)
+	return err
+}
+
+func (c *Courier) channel(name string) (Channel, error) {
+	if ch := c.settings.Load().channel(name); ch != nil {
+		return ch, nil
 	}
-	return nil
+	return nil, fmt.Errorf("%.100q: %w", name, ErrNoChannel)
 }

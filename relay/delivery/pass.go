@@ -57,16 +57,17 @@ func (c *Courier) Pass(ctx context.Context) (detail string, err error) {
 // left in which state.
 func (c *Courier) serve(ctx context.Context, over func() bool) (alerts int, states map[string]int, err error) {
 	states, left := map[string]int{}, map[string]int{} // left: what a channel may yet get
-	for _, ch := range c.o.Settings.Channels {
-		left[ch.Name()] = maxSends
-	}
 	ended, running := make(chan turn), 0
 	begin := func() {
-		for _, ch := range c.o.Settings.Channels {
-			if n := left[ch.Name()]; n > 0 {
+		for _, ch := range c.settings.Load().Channels {
+			n, known := left[ch.Name()]
+			if !known {
+				n = maxSends
+			}
+			if n > 0 {
 				left[ch.Name()] = 0 // until it has ended
 				running++
-				go func() { ended <- c.drain(ctx, over, ch, n) }()
+				go func() { ended <- c.drain(ctx, over, ch.Name(), n) }()
 			}
 		}
 	}
@@ -153,19 +154,20 @@ type turn struct {
 
 // drain sends up to left deliveries that are due at a channel, one after the other.
 // Only one is in memory at a time.
-func (c *Courier) drain(ctx context.Context, over func() bool, ch Channel, left int) turn {
-	t := turn{channel: ch.Name(), states: map[string]int{}, left: left}
+func (c *Courier) drain(ctx context.Context, over func() bool, name string, left int) turn {
+	t := turn{channel: name, states: map[string]int{}, left: left}
 	for ; t.left > 0 && !over(); t.left-- {
 		var due []store.Delivery
 		err := c.o.Store.View(ctx, func(r store.Reader) (err error) {
-			due, err = c.next(r, ch.Name(), c.now())
+			due, err = c.next(r, name, c.now())
 			return err
 		})
 		if err != nil {
-			t.left, t.err = 0, fmt.Errorf("read what is due at %s: %w", ch.Name(), err)
+			t.left, t.err = 0, fmt.Errorf("read what is due at %s: %w", name, err)
 			return t
 		}
-		if len(due) == 0 {
+		ch := c.settings.Load().channel(name) // a reload may have replaced or removed it
+		if ch == nil || len(due) == 0 {
 			return t
 		}
 		begun := c.o.Now()

@@ -57,9 +57,10 @@ func (c *Courier) takeUp(tx store.Tx, alerts []store.Alert, now time.Time) error
 	for i, a := range alerts {
 		ids[i] = a.ID
 	}
+	s := c.settings.Load()
 	for _, alike := range grouped(alerts) {
-		for _, ch := range c.o.Settings.Channels {
-			if err := c.assign(tx, ch, alike, now); err != nil {
+		for _, ch := range s.Channels {
+			if err := s.assign(tx, ch, alike, now); err != nil {
 				return err
 			}
 		}
@@ -84,9 +85,9 @@ func grouped(alerts []store.Alert) (groups [][]store.Alert) {
 
 // assign has a channel told of alerts of one kind and subject, if a rule wants it:
 // with the delivery that waits already, else with a new one.
-func (c *Courier) assign(tx store.Tx, ch Channel, alerts []store.Alert, now time.Time) error {
+func (s Settings) assign(tx store.Tx, ch Channel, alerts []store.Alert, now time.Time) error {
 	kind, subject := alerts[0].Kind, alerts[0].Subject
-	rule, ok := c.o.Settings.ruleFor(kind, ch.Name())
+	rule, ok := s.ruleFor(kind, ch.Name())
 	if !ok {
 		return nil
 	}

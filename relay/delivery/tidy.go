@@ -24,10 +24,10 @@ const (
 func (c *Courier) untidy() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.looked.IsZero() || c.o.Now().Sub(c.looked).Abs() >= tidyEvery
+	return c.tidied != c.settings.Load() || c.o.Now().Sub(c.looked).Abs() >= tidyEvery
 }
 
-// tidy looks at everything that waits, at a start and once an hour, and removes what
+// tidy looks at everything that waits, at a start or reload and hourly, and removes what
 // has been done for long. Here a channel is missed that left the settings, what no rule
 // sends any more is discarded, the queue of a channel that has been away for a day is
 // given up, and a clock is noticed that was set back.
@@ -35,7 +35,7 @@ func (c *Courier) tidy(ctx context.Context, over func() bool) error {
 	if !c.untidy() {
 		return nil
 	}
-	now := c.now()
+	now, settings := c.now(), c.settings.Load()
 	for n := int64(tidyPage); n == tidyPage; {
 		if over() {
 			return nil // the next pass goes on
@@ -59,7 +59,7 @@ func (c *Courier) tidy(ctx context.Context, over func() bool) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.looked = c.o.Now()
+	c.looked, c.tidied = c.o.Now(), settings
 	return nil
 }
 
@@ -105,10 +105,11 @@ func (c *Courier) amendPage(ctx context.Context, now time.Time) (int, error) {
 
 // amended is what a waiting delivery has to become, if it can't stay as it is.
 func (c *Courier) amended(d store.Delivery, now time.Time) (store.Delivery, bool) {
-	rule, wanted := c.o.Settings.ruleFor(d.Kind, d.Channel)
+	s := c.settings.Load()
+	rule, wanted := s.ruleFor(d.Kind, d.Channel)
 	why := ""
 	switch {
-	case c.o.Settings.channel(d.Channel) == nil:
+	case s.channel(d.Channel) == nil:
 		why = "the settings have no such channel any more"
 	case !wanted && !d.Asked:
 		d.State, d.NextAt, d.EndedAt, d.Error = store.DeliveryDiscarded, time.Time{}, now, "no rule sends it to this channel any more"
@@ -123,9 +124,9 @@ func (c *Courier) amended(d store.Delivery, now time.Time) (store.Delivery, bool
 	if untold(d) {
 		longest = rule.Repeat
 	}
-	if !d.NextAt.After(c.o.Settings.loud(d, now.Add(longest))) {
+	if !d.NextAt.After(s.loud(d, now.Add(longest))) {
 		return d, false
 	}
-	d.NextAt = c.o.Settings.loud(d, now) // the clock was set back, or the rules were changed
+	d.NextAt = s.loud(d, now) // the clock was set back, or the rules were changed
 	return d, true
 }

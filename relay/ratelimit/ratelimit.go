@@ -30,6 +30,14 @@ func New(most, keys int) *Limiter {
 	return &Limiter{most: most, keys: keys, windows: map[string]*window{}}
 }
 
+// SetLimits replaces the arguments of New. Calls already counted still count, and keys
+// beyond the new bound are kept until their windows end.
+func (l *Limiter) SetLimits(most, keys int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.most, l.keys = most, keys
+}
+
 // Allow counts a call and reports whether it is within the rate.
 func (l *Limiter) Allow(key string, now time.Time) bool {
 	l.mu.Lock()

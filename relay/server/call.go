@@ -19,6 +19,7 @@ import (
 // call is one request on its way to its answer.
 type call struct {
 	*Server
+	*budget
 	w   http.ResponseWriter
 	r   *http.Request
 	ctx context.Context
@@ -46,7 +47,7 @@ type call struct {
 // serveHTTP runs a request through its endpoint, and sees to it that there is
 // one answer, one log line, and nothing left behind.
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{Server: s, w: w, r: r, ctx: r.Context(), rc: http.NewResponseController(w), id: s.ids.next()}
+	c := &call{Server: s, budget: s.currentBudget(), w: w, r: r, ctx: r.Context(), rc: http.NewResponseController(w), id: s.ids.next()}
 	c.target = requestTarget(r, s.prefix)
 	c.path, c.query, _ = strings.Cut(c.target, "?")
 	c.unread = r.Body != nil && r.Body != http.NoBody && r.ContentLength != 0

@@ -33,7 +33,7 @@ var pageBuffers = sync.Pool{New: func() any { b := make([]byte, 0, pageBuffer); 
 // sendPage sends what encode appends. items are in memory until it returns.
 func (c *call) sendPage(items []store.Item, encode func(p *page)) {
 	buf := pageBuffers.Get().(*[]byte)
-	p := &page{c: c, b: (*buf)[:0], out: c.pages.share.slow.Response(c.w, c.times.Write, c.times.Answer, wireBytes(items))}
+	p := &page{c: c, b: (*buf)[:0], out: c.pageShare.slow.Response(c.w, c.times.Write, c.times.Answer, wireBytes(items))}
 	defer p.out.Release()
 	encode(p)
 	if c.status == 0 {

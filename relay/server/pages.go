@@ -11,21 +11,20 @@ import (
 // queue holds, at most a full page, and nothing for an empty queue; one host has
 // pagesPerKey at once, so that one which never reads takes nobody else's.
 type pages struct {
-	share *share
-	most  int64 // of one page
-	mu    sync.Mutex
-	held  map[wire.PublicKey]int
+	mu   sync.Mutex
+	held map[wire.PublicKey]int
 }
 
 const pagesPerKey = 4
 
-func newPages(s *share, most int64) *pages {
-	return &pages{share: s, most: most, held: map[wire.PublicKey]int{}}
+func newPages() *pages {
+	return &pages{held: map[wire.PublicKey]int{}}
 }
 
 // heldPage is the share of one page.
 type heldPage struct {
 	from  *pages
+	share *share
 	key   wire.PublicKey
 	bytes int64
 }
@@ -36,14 +35,14 @@ func (c *call) holdPage() (*heldPage, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &heldPage{from: c.pages, key: c.who.Key}
+	h := &heldPage{from: c.pages, share: c.pageShare, key: c.who.Key}
 	if waiting == 0 {
 		return h, nil
 	}
 	if !c.pages.enter(h.key) {
 		return nil, errBusy
 	}
-	if h.bytes, err = c.pages.share.take(c.ctx, min(waiting, c.pages.most)); err != nil {
+	if h.bytes, err = c.pageShare.take(c.ctx, min(waiting, c.relay.Limits().MaxPullBytes)); err != nil {
 		c.pages.leave(h.key)
 		return nil, err
 	}
@@ -71,7 +70,7 @@ func (p *pages) leave(key wire.PublicKey) {
 // release gives all of it back.
 func (h *heldPage) release() {
 	if h.bytes > 0 {
-		h.from.share.Release(h.bytes)
+		h.share.Release(h.bytes)
 		h.from.leave(h.key)
 		h.bytes = 0
 	}
@@ -82,7 +81,7 @@ func (h *heldPage) release() {
 func (h *heldPage) fit(p relay.Page) (done func()) {
 	need := wireBytes(p.Items)
 	if 0 < need && need < h.bytes {
-		h.from.share.Release(h.bytes - need)
+		h.share.Release(h.bytes - need)
 		h.bytes = need
 	}
 	return h.release

@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -76,7 +77,6 @@ func (t Times) withDefaults(trust TrustMode) Times {
 // Server answers hosts over HTTP. Safe for concurrent use.
 type Server struct {
 	relay    *relay.Relay
-	limits   relay.Limits
 	trust    TrustMode
 	prefix   string
 	log      *slog.Logger
@@ -86,10 +86,10 @@ type Server struct {
 	now      func() time.Time
 	times    Times
 	ids      requestIDs
-	bodies   *bodies
 	pages    *pages
 
-	payloads *share // of hops being verified
+	lastBudget atomic.Pointer[budget]
+	payloads   *share // of hops being verified
 }
 
 // New makes a server.
@@ -100,14 +100,12 @@ func New(o Options) *Server {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	l := o.Relay.Limits()
 	times := o.Times.withDefaults(o.Trust)
 	return &Server{
-		relay: o.Relay, limits: l, trust: o.Trust, log: o.Log, problems: o.Problems, metrics: o.Metrics, answered: o.Answered, now: o.Now, times: times,
+		relay: o.Relay, trust: o.Trust, log: o.Log, problems: o.Problems, metrics: o.Metrics, answered: o.Answered, now: o.Now, times: times,
 		prefix: o.PathPrefix,
 		ids:    newRequestIDs(),
-		bodies: newBodies(newShare(l.BodyBytesInFlight, times.Share)),
-		pages:  newPages(newShare(l.BodyBytesInFlight, times.Share), l.MaxPullBytes),
+		pages:  newPages(),
 
 		payloads: newShare(maxPayloads, times.Share),
 	}

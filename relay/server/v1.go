@@ -9,7 +9,7 @@ import (
 )
 
 func (c *call) pushV1() error {
-	wires, err := wire.ParseV1Push(c.body, int(c.limits.MaxBatch))
+	wires, err := wire.ParseV1Push(c.body, int(c.relay.Limits().MaxBatch))
 	var res relay.V1Result
 	switch {
 	case errors.Is(err, wire.ErrOverBatch): // answered like any push that stored nothing

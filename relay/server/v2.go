@@ -10,7 +10,8 @@ import (
 )
 
 func (c *call) push() error {
-	items, err := wire.ParsePush(c.body, int(c.limits.MaxBatch), int(c.limits.MaxTargets))
+	limits := c.relay.Limits()
+	items, err := wire.ParsePush(c.body, int(limits.MaxBatch), int(limits.MaxTargets))
 	switch {
 	case errors.Is(err, wire.ErrBadBatch):
 		return errBatch
@@ -92,8 +93,9 @@ func (c *call) pullQuery() (q relay.PullQuery, err error) {
 			return q, err
 		}
 	}
-	q.Limit = int(min(limit, c.limits.MaxPull))
-	q.Wait = time.Duration(min(wait, c.limits.MaxWaitS)) * time.Second
+	limits := c.relay.Limits()
+	q.Limit = int(min(limit, limits.MaxPull))
+	q.Wait = time.Duration(min(wait, limits.MaxWaitS)) * time.Second
 	q.Epoch = got["epoch"]
 	return q, nil
 }

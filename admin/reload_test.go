@@ -1,0 +1,81 @@
+package admin_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, watched)
+	for _, step := range []struct {
+		name, backup, drill string
+		wait                time.Duration
+		alerts              []string
+	}{
+		{"off", "", "", 30 * 24 * time.Hour, nil},
+		{"just turned on", "@daily", "", 20 * time.Minute, nil},
+		{"reloaded unchanged", "@daily", "", 20 * time.Minute, []string{"backup-overdue"}},
+		{"drills only", "", "@weekly", 48 * time.Hour, []string{"drill-overdue"}},
+	} {
+		if err := r.SetBackupPolicy(step.backup, step.drill, 2); err != nil {
+			t.Fatal(err)
+		}
+		r.later(step.wait)
+		r.run(admin.JobAlerts, nil)
+		r.heard(t, step.name, step.alerts...)
+	}
+}
+
+func TestPruneFollowsBackupPolicy(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	if err := r.SetBackupPolicy("", "", 1); err != nil {
+		t.Fatal(err)
+	}
+	if r.SetBackupPolicy("@daily", "never", 5) == nil {
+		t.Error("an invalid schedule: got no error")
+	}
+	for range 2 {
+		r.later(time.Minute)
+		r.run(admin.JobBackup, nil)
+	}
+	if list, err := r.Backups(t.Context()); err != nil || len(list) != 1 {
+		t.Errorf("got %d backups, %v; want 1", len(list), err)
+	}
+}
+
+type fullDisk struct{ admin.Store }
+
+func (fullDisk) Update(context.Context, func(store.Tx) error) error { return store.ErrFull }
+
+func TestReloadOnFullDisk(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(o *admin.Options) {
+		o.Store = fullDisk{o.Store}
+		o.Reload = func() (_, _ []string, _ error) { return []string{"alerts"}, nil, nil }
+	})
+	if res, err := r.Reload(t.Context(), admin.Action{Actor: "ann"}); err != nil || len(res.Applied) != 1 || res.Warning == "" {
+		t.Errorf("got %+v, %v; want it applied with a warning", res, err)
+	}
+}
+
+func TestFailedReloadIsLoggedWithoutItsError(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(o *admin.Options) {
+		o.Reload = func() (_, _ []string, _ error) { return nil, nil, errors.New("port is hunter2") }
+	})
+	if _, err := r.Reload(t.Context(), admin.Action{Actor: "ann"}); !errors.Is(err, admin.ErrBadRequest) {
+		t.Errorf("got %v; want ErrBadRequest", err)
+	}
+	line := string(r.logged("config-reload")[0].Receipt)
+	if !strings.Contains(line, `"actor":"ann"`) || !strings.Contains(line, `"ok":false`) || strings.Contains(line, "hunter2") {
+		t.Errorf("got %s; want only the actor and the outcome", line)
+	}
+}
