@@ -44,6 +44,7 @@ var mayImport = map[string][]string{
 	"relay/host/relayclient":               {"relay/internal/progress", "relay/wire"},
 	"relay/internal/progress":              {},
 	"relay/internal/slowlink":              {}, // for tests
+	"relay/input":                          {},
 	"relay/load":                           {"relay", "relay/host/relayclient", "relay/wire"},
 	"relay/ratelimit":                      {},
 	"relay/server":                         {"relay", "relay/internal/progress", "relay/store", "relay/wire"},

@@ -1,0 +1,118 @@
+package input
+
+import (
+	"errors"
+	"math/big"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+)
+
+const maxNumberLength = 100
+
+var (
+	// term matches a decimal number and its unit. A comma or space may only separate
+	// groups of three digits, so that "1,5" is not read as 15.
+	term = regexp.MustCompile(`^((?:(?:[1-9]\d{0,2}(?:[, ]\d{3})+|\d+(?:_\d+)*)(?:\.\d*)?|\.\d+)(?:[eE]\+?\d\d?)?) ?(\pL*) ?`)
+
+	// dotGroup matches a number such as 10.000, which is ten thousand in many countries.
+	dotGroup   = regexp.MustCompile(`^[1-9]\d{0,2}\.\d{3}$`)
+	separators = strings.NewReplacer(",", "", " ", "", "_", "")
+)
+
+// sum adds up at most maxTerms numbers, each multiplied by the scale of its unit.
+// A scale of 0 means that the unit is unknown. A number without a unit must be the
+// only one, and whole.
+func sum(s string, maxTerms int, scale func(unit string) int64) (n int64, ok bool) {
+	if len(s) > maxNumberLength {
+		return 0, false
+	}
+	s, negative := strings.CutPrefix(strings.Join(strings.Fields(Trim(s)), " "), "-")
+	if !negative {
+		s = strings.TrimPrefix(s, "+")
+	}
+	total := new(big.Rat)
+	for i := 0; i == 0 || s != ""; i++ {
+		m := term.FindStringSubmatch(s)
+		if m == nil || i == maxTerms {
+			return 0, false
+		}
+		s = s[len(m[0]):]
+		number, ok := new(big.Rat).SetString(separators.Replace(m[1]))
+		factor := scale(m[2])
+		if !ok || factor == 0 || m[2] == "" && (i > 0 || s != "" || !number.IsInt() || dotGroup.MatchString(m[1])) {
+			return 0, false
+		}
+		total.Add(total, number.Mul(number, big.NewRat(factor, 1)))
+	}
+	if negative {
+		total.Neg(total)
+	}
+	whole := new(big.Int).Quo(total.Num(), total.Denom())
+	return whole.Int64(), whole.IsInt64()
+}
+
+// Int parses a whole decimal number such as 10000, 10,000, 10_000 or 1e4.
+func Int(s string) (int64, error) {
+	if n, ok := sum(s, 1, func(unit string) int64 { return map[string]int64{"": 1}[unit] }); ok {
+		return n, nil
+	}
+	return 0, errors.New("want a whole number such as 1500")
+}
+
+// Bytes parses a size. MB and M are 1,000,000 bytes; MiB and Mi are 1,048,576.
+// A number without a unit is multiplied by bare.
+func Bytes(s string, bare int64) (int64, error) {
+	n, ok := sum(s, 1, func(unit string) int64 {
+		switch strings.ToLower(unit) {
+		case "":
+			return bare
+		case "byte", "bytes":
+			return 1
+		}
+		n, _ := humanize.ParseBytes("1" + unit) // 0 for an unknown unit
+		return int64(n)
+	})
+	if !ok {
+		return 0, errors.New("want a size such as 50MB or 1.5GiB")
+	}
+	return n, nil
+}
+
+// Duration parses what [time.ParseDuration] does, and also days, weeks and words:
+// "14d", "2 weeks", "1d 12h". A number without a unit is multiplied by bare; if bare
+// is 0, only "0" may omit the unit.
+func Duration(s string, bare time.Duration) (time.Duration, error) {
+	n, ok := sum(s, maxNumberLength, func(unit string) int64 {
+		switch {
+		case unit == "":
+			return int64(bare)
+		case unit == "M" && !strings.ContainsAny(s, "hHsS"): // minutes or months
+			return 0
+		}
+		return int64(timeUnit(strings.ToLower(unit)))
+	})
+	if !ok && Trim(s) != "0" {
+		return 0, errors.New("want a duration such as 90m, 12h or 14d")
+	}
+	return time.Duration(n), nil
+}
+
+func timeUnit(name string) time.Duration {
+	switch name {
+	case "sec", "secs", "second", "seconds":
+		return time.Second
+	case "min", "mins", "minute", "minutes":
+		return time.Minute
+	case "hr", "hrs", "hour", "hours":
+		return time.Hour
+	case "d", "day", "days":
+		return 24 * time.Hour
+	case "w", "week", "weeks":
+		return 7 * 24 * time.Hour
+	}
+	d, _ := time.ParseDuration("1" + name) // 0 for an unknown unit
+	return d
+}

@@ -1,0 +1,75 @@
+package input
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+// pathMistakes are texts that would be valid paths, but are rarely meant as one.
+var pathMistakes = []struct {
+	pattern *regexp.Regexp
+	err     string
+}{
+	{regexp.MustCompile(`^$`), "want a path"},
+	{regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]*://`), "want a local path, not a URL"},
+	{regexp.MustCompile(`^[~$]|^%\w+%|\$[{(]`), "want the full path: only ~/ and $HOME/ are expanded"},
+	{regexp.MustCompile(`^["'“‘]|["”]$`), "want a path without an unmatched quote"},
+	{regexp.MustCompile(`\s#(\D|$)`), "want a path without a comment after it"},
+	{regexp.MustCompile(`\p{Cc}`), "want a path without control characters"},
+}
+
+// Path applies [Trim] to a path and expands a leading ~ or $HOME. If s literally
+// names a file or a directory that is not empty, Path returns it unchanged, so data
+// stored under a mistyped name stays reachable.
+func Path(s string) (string, error) {
+	clean := Trim(s)
+	if clean != s && inUse(s) {
+		return s, nil
+	}
+	if first, rest, _ := strings.Cut(clean, "/"); first == "~" || first == "$HOME" || first == "${HOME}" {
+		if inUse(clean) {
+			return clean, nil
+		}
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return "", errors.New("want the full path: HOME is not set")
+		}
+		clean = filepath.Clean(home) + "/" + rest
+	}
+	for _, m := range pathMistakes {
+		if !m.pattern.MatchString(clean) {
+			continue
+		}
+		if _, err := os.Lstat(clean); err != nil && m.pattern.MatchString(missingPart(clean)) {
+			return "", errors.New(m.err)
+		}
+	}
+	return clean, nil
+}
+
+// missingPart returns the last element of an absolute path whose parent exists, and
+// otherwise the whole path. An existing parent is no mistake, whatever its name.
+func missingPart(path string) string {
+	if _, err := os.Stat(filepath.Dir(path)); err == nil && filepath.IsAbs(path) {
+		return "/" + filepath.Base(path)
+	}
+	return path
+}
+
+func inUse(path string) bool {
+	info, err := os.Stat(path)
+	if err != nil || !info.IsDir() {
+		return err == nil
+	}
+	dir, err := os.Open(path)
+	if err != nil {
+		return true
+	}
+	defer dir.Close()
+	_, err = dir.Readdirnames(1)
+	return err != io.EOF
+}
