@@ -13,7 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // The variables that are read: those that Railway documents as given at run time,
@@ -166,7 +167,7 @@ func (r *reader) text(name string) string {
 }
 
 func line(v string) bool {
-	return len(v) <= maxValue && !strings.ContainsFunc(v, func(c rune) bool { return !unicode.IsPrint(c) })
+	return len(v) <= maxValue && display.Printable(v)
 }
 
 // mount is a folder that a volume can be mounted on. A volume on / would be the

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 	"unicode"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -169,12 +171,7 @@ const MaxClientID = 200
 // ValidClientID reports whether a text can be the id of an account's credential:
 // 1 to MaxClientID printable characters, counted as those of a token are.
 func ValidClientID(s string) bool {
-	for _, r := range s {
-		if !unicode.IsPrint(r) || r == unicode.ReplacementChar {
-			return false
-		}
-	}
-	return s != "" && wire.UTF16Len(s) <= MaxClientID
+	return s != "" && wire.UTF16Len(s) <= MaxClientID && display.Printable(s) && !strings.ContainsRune(s, unicode.ReplacementChar)
 }
 
 // operatorBlocks are the operator's denials in force that name what want does.

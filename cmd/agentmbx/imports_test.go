@@ -46,6 +46,7 @@ var mayImport = map[string][]string{
 	"relay/internal/slowlink":              {}, // for tests
 	"relay/input":                          {},
 	"relay/load":                           {"relay", "relay/host/relayclient", "relay/wire"},
+	"relay/display":                        {"relay/wire"},
 	"relay/ratelimit":                      {},
 	"relay/server":                         {"relay", "relay/internal/progress", "relay/store", "relay/wire"},
 	"relay/store":                          {"relay/wire"},
@@ -73,6 +74,9 @@ var layers = [][]string{
 	{"cli"},
 }
 
+// utilities are the packages that any other may import.
+var utilities = []string{"relay/display"}
+
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()
 	if err != nil {
@@ -96,7 +100,7 @@ func TestImportsPointOneWay(t *testing.T) {
 		seen++
 		for _, imp := range fields[1:] {
 			ours, is := strings.CutPrefix(imp, module)
-			if is && !slices.Contains(allowed, ours) {
+			if is && !slices.Contains(allowed, ours) && !slices.Contains(utilities, ours) {
 				t.Errorf("%s imports %s; the map allows %v", pkg, ours, allowed)
 			}
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rivo/uniseg"
 
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // headRoom is what a platform's bound leaves for the line above a part. It does not
@@ -110,15 +110,8 @@ func head(m Message, part int, size func(string) int) string {
 // shown is how long a line for people is at most, in UTF-16 units.
 const shown = 200
 
-// oneLine is s as it can stand in a line: cut, and without control characters or such.
-func oneLine(s string) string {
-	return strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
-			return ' '
-		}
-		return r
-	}, wire.Cut(strings.ToValidUTF8(s, "\uFFFD"), shown))
-}
+// oneLine makes s one short, printable line.
+func oneLine(s string) string { return display.Label(strings.ToValidUTF8(s, "\uFFFD"), shown, ' ') }
 
 // thousands writes a count with a comma between each three digits.
 func thousands(n int) string {

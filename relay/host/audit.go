@@ -3,6 +3,8 @@ package host
 import (
 	"context"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // maxAudit is how many entries are kept.
@@ -21,7 +23,7 @@ func audit(t *tx, event, detail string) error {
 	if len(detail) > 500 {
 		detail = detail[:500]
 	}
-	if _, err := t.exec("INSERT INTO audit (at, event, detail) VALUES (?, ?, ?)", t.now, event, printable(detail)); err != nil {
+	if _, err := t.exec("INSERT INTO audit (at, event, detail) VALUES (?, ?, ?)", t.now, event, display.Line(detail)); err != nil {
 		return err
 	}
 	_, err := t.exec("DELETE FROM audit WHERE id <= (SELECT max(id) FROM audit) - ?", maxAudit)
@@ -43,15 +45,4 @@ func (h *Host) Audit(ctx context.Context, event string, limit int) (events []Eve
 			})
 	})
 	return events, err
-}
-
-// printable replaces what a terminal could take for a command.
-func printable(s string) string {
-	out := []rune(s)
-	for i, r := range out {
-		if r < 0x20 || 0x7f <= r && r < 0xa0 || r == 0x2028 || r == 0x2029 || r == 0xfffd {
-			out[i] = '?'
-		}
-	}
-	return string(out)
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Level is how much a check matters.
@@ -106,7 +108,7 @@ func (e *examiner) warn(name, text, fix string) { e.add(LevelWarn, name, text, f
 func (e *examiner) fail(name, text, fix string) { e.add(LevelFail, name, text, fix) }
 
 func (e *examiner) add(level Level, name, text, fix string) {
-	e.checks = append(e.checks, Check{level, name, printable(text), printable(fix)})
+	e.checks = append(e.checks, Check{level, name, display.Line(text), display.Line(fix)})
 }
 
 // failed adds the check of an error. Ours say what is wrong, then what to do.

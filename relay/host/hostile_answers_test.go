@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // everyCall are the calls that a host makes of a relay.
@@ -70,7 +72,7 @@ func TestAnswersThatAreNone(t *testing.T) {
 				for _, h := range []*testHost{alpha, beta} {
 					r := h.tick()
 					oneState(t, call, r.Relay.State)
-					if d := r.Relay.Detail; d != printable(d) || len(d) > 600 {
+					if d := r.Relay.Detail; d != display.Line(d) || len(d) > 600 {
 						t.Errorf("%s: got the detail %q; want it short and printable", call, d)
 					}
 				}

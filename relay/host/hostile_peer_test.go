@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -228,10 +229,10 @@ func TestAnswersOfPeers(t *testing.T) {
 			same(t, "alerts", len(alerts), c.want.alert)
 			for _, a := range alerts {
 				hasPart(t, "alert", a, "Undelivered to aaa-mallory")
-				same(t, "printable", printable(a), a)
+				same(t, "printable", display.Line(a), a)
 			}
 			if c.want.row == 1 {
-				if text := alpha.rowError(sent.ID); text == "" || text != printable(text) || len(text) > 1000 {
+				if text := alpha.rowError(sent.ID); text == "" || text != display.Line(text) || len(text) > 1000 {
 					t.Errorf("got %q as the row's error; want a short printable reason", text)
 				}
 				due := ask[int64](alpha, "SELECT next_at FROM outbox WHERE msg = ?", sent.ID) - w.now.Load()

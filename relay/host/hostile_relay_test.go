@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -75,7 +76,7 @@ func TestAcceptsThatDoNotHold(t *testing.T) {
 			}
 			same(t, "outbox", alpha.outbox(), 1)
 			same(t, "held by the relay, as far as alpha knows", alpha.count("relay_sent"), 0)
-			if text := alpha.rowError(msgs[0]); text == "" || text != printable(text) {
+			if text := alpha.rowError(msgs[0]); text == "" || text != display.Line(text) {
 				t.Errorf("got %q as the row's error; want a printable reason", text)
 			}
 			kept(alpha, beta, msgs...)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -226,7 +227,7 @@ func (h *Host) takeResults(ctx context.Context, p *peer, letters []letter, resul
 			rejected++
 			reason := "the host gave no result for it"
 			if after, ok := strings.CutPrefix(result, "rejected:"); ok {
-				reason = "the host refused it: " + printable(after)
+				reason = "the host refused it: " + display.Line(after)
 			}
 			if err := h.undelivered(t, l.msg, p, reason); err != nil {
 				return err

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -114,7 +115,7 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 		if after != "" {
 			found, err := t.get("SELECT n FROM messages WHERE id = ?", []any{after}, &from)
 			if err == nil && !found {
-				err = fmt.Errorf("%s: %w", printable(after), ErrNoMessage)
+				err = fmt.Errorf("%s: %w", display.Line(after), ErrNoMessage)
 			}
 			if err != nil {
 				return err
@@ -222,7 +223,7 @@ func (h *Host) advance(t *tx, mailbox, id, state, note, did string) (Message, er
 		return Message{}, err
 	}
 	if !found {
-		return Message{}, fmt.Errorf("%s in the mailbox %s: %w", printable(id), mailbox, ErrNoMessage)
+		return Message{}, fmt.Errorf("%s in the mailbox %s: %w", display.Line(id), mailbox, ErrNoMessage)
 	}
 	m.StoredAt = time.UnixMilli(at).UTC()
 	if err := m.fill(env); err != nil {
@@ -297,7 +298,7 @@ func emptyMeta() wire.Meta {
 
 // cutSubject makes a subject of at most 200 UTF-16 units without control characters.
 func cutSubject(s string) string {
-	s = printable(s)
+	s = display.Line(s)
 	for wire.UTF16Len(s) > 200 {
 		r := []rune(s)
 		s = string(r[:len(r)-1])

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -49,14 +50,14 @@ func backoff(attempts int) time.Duration {
 func postpone(t *tx, r row, cause error) error {
 	f, reason := r.failure(cause)
 	_, err := t.exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",
-		t.now+backoff(r.attempts).Milliseconds(), printable(reason), string(f), r.msg, r.fold)
+		t.now+backoff(r.attempts).Milliseconds(), display.Line(reason), string(f), r.msg, r.fold)
 	return err
 }
 
 // setError records why the relay did not take a row.
 func setError(t *tx, r *row, f fault, reason string) error {
 	r.fail(f, reason)
-	_, err := t.exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", printable(reason), r.msg, r.fold)
+	_, err := t.exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", display.Line(reason), r.msg, r.fold)
 	return err
 }
 
@@ -74,7 +75,7 @@ func setRoute(t *tx, msg, fold, state string) error {
 
 // setCause stores what agentmbx sent shows beside a route's state.
 func setCause(t *tx, msg, fold, cause string) error {
-	_, err := t.exec("UPDATE routes SET error = ? WHERE msg = ? AND fold = ?", printable(cause), msg, fold)
+	_, err := t.exec("UPDATE routes SET error = ? WHERE msg = ? AND fold = ?", display.Line(cause), msg, fold)
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
 
@@ -52,7 +53,7 @@ func (o owed) postpone(t *tx, cause error) error {
 		wait, reason = receiptHold, receiptsUnknown
 	}
 	_, err := t.exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
-		t.now+wait.Milliseconds(), printable(reason), string(f), o.msg, o.recipient, o.seq)
+		t.now+wait.Milliseconds(), display.Line(reason), string(f), o.msg, o.recipient, o.seq)
 	return err
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -117,7 +118,7 @@ func (h *Host) noAccept(t *tx, p parcel, reason string) error {
 
 // refusedByRelay records a rejection. The parcel stays queued for both transports.
 func (h *Host) refusedByRelay(t *tx, s *session, p parcel, refusal string) error {
-	p.fail(refusalFault(refusal), "the relay refused it: "+printable(refusal))
+	p.fail(refusalFault(refusal), "the relay refused it: "+display.Line(refusal))
 	if p.fault == faultTarget {
 		h.lookUpSoon()
 	}

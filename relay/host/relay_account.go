@@ -9,6 +9,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -67,7 +68,7 @@ func loadSession(t *tx, url string) (r sessionRow, err error) {
 func (r sessionRow) store(t *tx, url string) error {
 	_, err := t.exec(`INSERT INTO sessions (url, source, ends, renew_at, trouble, reason) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
 		ON CONFLICT (url) DO UPDATE SET source = ?2, ends = ?3, renew_at = ?4, trouble = ?5, reason = ?6`,
-		url, string(r.source), r.ends, r.renewAt, printable(r.trouble), printable(r.reason))
+		url, string(r.source), r.ends, r.renewAt, display.Line(r.trouble), display.Line(r.reason))
 	return err
 }
 

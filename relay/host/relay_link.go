@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
@@ -106,7 +107,7 @@ func (h *Host) noteBehind(ctx context.Context, url string, failed bool, pullErro
 		if l.behindSteps < maxBehindSteps && now-l.behindAt >= behindStep.Milliseconds() {
 			l.behindAt, l.behindSteps = now, l.behindSteps+1
 		}
-		l.failures, l.pullError = min(l.failures+1, repeated), printable(pullError)
+		l.failures, l.pullError = min(l.failures+1, repeated), display.Line(pullError)
 		if !failed {
 			l.failures = 0
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -154,7 +155,7 @@ func (h *Host) noteState(ctx context.Context, url, state string, tr *trouble) er
 			until = t.now + holdFor(holds).Milliseconds()
 		}
 		_, err = t.exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
-			state, printable(detail), stateAt, okAt, until, holds, url)
+			state, display.Line(detail), stateAt, okAt, until, holds, url)
 		return err
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -223,14 +224,14 @@ func (h *Host) route(t *tx, d Draft) (plan, error) {
 				err = everyPeer(to)
 			}
 		default:
-			err = fmt.Errorf("%w: %q is not a recipient: want name@host, a name, role:NAME or *", ErrBadMail, printable(to))
+			err = fmt.Errorf("%w: %q is not a recipient: want name@host, a name, role:NAME or *", ErrBadMail, display.Line(to))
 		}
 		if err != nil {
 			return plan{}, err
 		}
 	}
 	if len(p.local) == 0 && len(p.hosts) == 0 {
-		return plan{}, fmt.Errorf("%w: nobody here or at a paired host can be meant by %s", ErrNoPeer, printable(strings.Join(d.To, ", ")))
+		return plan{}, fmt.Errorf("%w: nobody here or at a paired host can be meant by %s", ErrNoPeer, display.Line(strings.Join(d.To, ", ")))
 	}
 	return p, nil
 }
@@ -238,7 +239,7 @@ func (h *Host) route(t *tx, d Draft) (plan, error) {
 // routeTo resolves name@host.
 func (h *Host) routeTo(t *tx, p *plan, to, name, host string) error {
 	if !wire.ValidAgentName(name) || !wire.ValidHostName(host) {
-		return fmt.Errorf("%w: %q is not an address: want name@host", ErrBadMail, printable(to))
+		return fmt.Errorf("%w: %q is not an address: want name@host", ErrBadMail, display.Line(to))
 	}
 	if wire.FoldName(host) == h.fold() {
 		if !slices.Contains(p.local, name) {

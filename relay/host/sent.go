@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -49,7 +50,7 @@ func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err erro
 			return err
 		}
 		if !found {
-			return fmt.Errorf("%s: %w was sent from here", printable(id), ErrNoMessage)
+			return fmt.Errorf("%s: %w was sent from here", display.Line(id), ErrNoMessage)
 		}
 		m.StoredAt = time.UnixMilli(at).UTC()
 		if err := m.fill(env); err != nil {

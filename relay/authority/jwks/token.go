@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -185,15 +185,7 @@ const longestText = 200
 // plain reports whether a text may be kept: there, not too long, and nothing in it
 // that a terminal would not print. Whatever is kept can so be named in a denial.
 func (t text) plain() bool {
-	if !t.is || t.s == "" || wire.UTF16Len(t.s) > longestText {
-		return false
-	}
-	for _, r := range t.s {
-		if !unicode.IsPrint(r) {
-			return false
-		}
-	}
-	return true
+	return t.is && t.s != "" && wire.UTF16Len(t.s) <= longestText && display.Printable(t.s)
 }
 
 // quote makes a text of anybody's fit for a log: ASCII, escaped, short.

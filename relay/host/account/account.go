@@ -11,11 +11,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
-	"unicode"
-	"unicode/utf16"
-	"unicode/utf8"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -160,20 +157,5 @@ func cloudKey(home string) (wire.PrivateKey, error) {
 	return k, nil
 }
 
-// clean is a text from elsewhere as it can be shown: what a terminal could take
-// for a command is a question mark, and it is cut to 200 characters.
-func clean(s string) string {
-	n := 0
-	for i, r := range s {
-		if n += utf16.RuneLen(r); n > 200 {
-			s = s[:i]
-			break
-		}
-	}
-	return strings.Map(func(r rune) rune {
-		if r == utf8.RuneError || !unicode.IsPrint(r) {
-			return '?'
-		}
-		return r
-	}, s)
-}
+// clean makes text from the issuer short and safe to print.
+func clean(s string) string { return display.Line(display.Label(s, 200, '?')) }

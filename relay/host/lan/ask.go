@@ -27,7 +27,7 @@ func (c *Client) Status(ctx context.Context, addr string) (Status, error) {
 	case s.HostPubkey.IsZero():
 		return Status{}, unreadable("bad host_pubkey")
 	}
-	s.Version, s.StartedAt = printable(s.Version, maxText), printable(s.StartedAt, maxText)
+	s.Version, s.StartedAt = printable(s.Version), printable(s.StartedAt)
 	return s, nil
 }
 
@@ -100,7 +100,7 @@ func (c *Client) Envelopes(ctx context.Context, who Caller, addr string, envelop
 		if wire.Decode(envelopes[i], &sent) != nil || got[i].ID != sent.ID {
 			got[i] = Result{}
 		}
-		got[i].Result = printable(got[i].Result, maxText)
+		got[i].Result = printable(got[i].Result)
 	}
 	return got, nil
 }
@@ -163,7 +163,7 @@ func askList[T any](ctx context.Context, c *Client, who *Caller, addr, path, mem
 	got = got[:min(len(got), len(list))]
 	if texts, ok := any(got).([]string); ok {
 		for i := range texts {
-			texts[i] = printable(texts[i], maxText)
+			texts[i] = printable(texts[i])
 		}
 	}
 	return got, nil

@@ -135,7 +135,7 @@ func (c *call) fail(err error) {
 	}
 }
 
-func (c *call) logPath() string { return printable(c.path, maxText) }
+func (c *call) logPath() string { return printable(c.path) }
 
 func (c *call) answerError(status int, text string) {
 	c.answer(status, struct {

@@ -11,11 +11,9 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
-	"unicode"
-	"unicode/utf16"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/progress"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -88,7 +86,7 @@ type callError struct {
 	err  error
 }
 
-func (e *callError) Error() string { return e.what + ": " + printable(e.err.Error(), maxText) }
+func (e *callError) Error() string { return e.what + ": " + printable(e.err.Error()) }
 
 func (e *callError) Unwrap() error { return e.err }
 
@@ -180,22 +178,8 @@ func reason(res *http.Response) string {
 	if wire.Decode(b, &a) != nil {
 		return ""
 	}
-	return printable(a.Error, maxText)
+	return printable(a.Error)
 }
 
-// printable is s without what could do anything to a terminal or a log, cut to
-// most characters.
-func printable(s string, most int) string {
-	var b strings.Builder
-	n := 0
-	for _, r := range s {
-		if n += utf16.RuneLen(r); n > most {
-			break
-		}
-		if !unicode.IsPrint(r) {
-			r = '?'
-		}
-		b.WriteRune(r)
-	}
-	return b.String()
-}
+// printable makes text from a peer short and safe to print.
+func printable(s string) string { return display.Label(s, maxText, '?') }

@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 	"unicode"
-	"unicode/utf16"
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -196,19 +195,5 @@ func (q *call) quiet(s string) string {
 // shown is how many characters of an answer a person is shown.
 const shown = 200
 
-// printable is s as it can be shown: no control characters or such, and cut.
-func printable(s string) string {
-	n := 0
-	for i, r := range s {
-		if n += utf16.RuneLen(r); n > shown {
-			s = s[:i]
-			break
-		}
-	}
-	return strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return unicode.ReplacementChar
-	}, s)
-}
+// printable makes text from the relay short and safe to print.
+func printable(s string) string { return display.Label(s, shown, unicode.ReplacementChar) }

@@ -11,11 +11,11 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/gofrs/flock"
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
 
@@ -259,5 +259,5 @@ func readHolder(path string) Holder {
 
 // shown reports whether s can be printed on a line: no control codes, not long.
 func shown(s string) bool {
-	return len(s) <= 256 && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
+	return len(s) <= 256 && display.Printable(s)
 }
