@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"strings"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Level is how much a finding matters.
@@ -220,18 +222,11 @@ func (r Report) String() string {
 	}
 	sum := "healthy"
 	if n := count[LevelFail]; n > 0 {
-		sum = counted(n, "failure")
+		sum = display.Plural(n, "failure")
 	}
 	if n := count[LevelWarn]; n > 0 {
-		sum += ", " + counted(n, "warning")
+		sum += ", " + display.Plural(n, "warning")
 	}
 	fmt.Fprintf(&b, "\nrailway check: %s (result %s)\n", sum, r.Result)
 	return b.String()
-}
-
-func counted(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -158,7 +159,10 @@ func (c *checker) age(what string, a AgeFacts, late time.Duration, command, sche
 	text := "none yet"
 	age := c.Now.Sub(a.Last)
 	if !a.Last.IsZero() {
-		text = fmt.Sprintf("the last good one was %s ago", span(age))
+		text = "the last good one was less than a minute ago"
+		if age >= time.Minute {
+			text = fmt.Sprintf("the last good one was %s ago", display.Approx(age))
+		}
 	}
 	switch {
 	case a.Failed != "":
@@ -176,19 +180,6 @@ func (c *checker) age(what string, a AgeFacts, late time.Duration, command, sche
 	default:
 		c.ok(what, text)
 	}
-}
-
-// span is a time in words, as exact as anybody needs.
-func span(d time.Duration) string {
-	switch {
-	case d < time.Minute:
-		return "less than a minute"
-	case d < 2*time.Hour:
-		return counted(int(d/time.Minute), "minute")
-	case d < 48*time.Hour:
-		return counted(int(d/time.Hour), "hour")
-	}
-	return counted(int(d/(24*time.Hour)), "day")
 }
 
 // refused adds the finding of what a start is refused for.

@@ -2,9 +2,10 @@ package tui
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // size is a number of bytes for people.
@@ -19,18 +20,7 @@ func size(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", f, "KMGTPE"[unit])
 }
 
-// count is a number with its thousands apart.
-func count(n int64) string {
-	s := strconv.FormatInt(n, 10)
-	from := 0
-	if n < 0 {
-		from = 1
-	}
-	for i := len(s) - 3; i > from; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
+func count(n int64) string { return display.Count(n) }
 
 // counted is a number of things: "1 item", "2 items", "2 pushes".
 func counted(n int64, one string) string {

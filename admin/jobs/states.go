@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -177,7 +178,7 @@ func (r *Runner) shownIf(row store.Run) *Run {
 func (r *Runner) state(j *job, found rows, wall time.Time, mono time.Duration) State {
 	s := State{Name: j.Name, Wanted: found.want.Why}
 	if j.Every > 0 {
-		s.Schedule = "every " + shortDuration(j.Every)
+		s.Schedule = "every " + display.Duration(j.Every)
 	}
 	if j.Due != nil {
 		s.Schedule = AsNeeded
@@ -223,16 +224,4 @@ func (r *Runner) next(j *job, w wanted, wall time.Time, mono time.Duration) time
 		return time.Time{}
 	}
 	return slices.MinFunc(at, time.Time.Compare).Truncate(time.Millisecond)
-}
-
-// shortDuration is a duration without the units that are zero: 10m, not 10m0s.
-func shortDuration(d time.Duration) string {
-	s := d.String()
-	if d%time.Minute == 0 && d >= time.Minute {
-		s = s[:len(s)-len("0s")]
-	}
-	if d%time.Hour == 0 && d >= time.Hour {
-		s = s[:len(s)-len("0m")]
-	}
-	return s
 }

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"os"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func isTimeout(err error) bool {
@@ -78,6 +80,6 @@ func (b *bench) takeProfile(ctx context.Context) error {
 		return err
 	}
 	fmt.Fprintf(b.out, "%.0f items/s, relay %.1f µs of processor an item, p50 %s, p99 %s\n", got.rate(), float64(got.cpu.Microseconds())/float64(got.items),
-		show(percentile(got.latency, 50)), show(percentile(got.latency, 99)))
+		display.Millis(percentile(got.latency, 50)), display.Millis(percentile(got.latency, 99)))
 	return <-done
 }

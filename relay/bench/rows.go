@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/load"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
@@ -119,7 +120,7 @@ func (b *bench) runContest(ctx context.Context, c *contest) error {
 			}
 			c.samples[n] = append(c.samples[n], got)
 			fmt.Fprintf(b.talk, "  round %d %-7s %7.0f items/s, relay %5.1f µs of processor an item, p50 %s p99 %s\n", round+1, s.name,
-				got.rate(), float64(got.cpu.Microseconds())/float64(got.items), show(percentile(got.latency, 50)), show(percentile(got.latency, 99)))
+				got.rate(), float64(got.cpu.Microseconds())/float64(got.items), display.Millis(percentile(got.latency, 50)), display.Millis(percentile(got.latency, 99)))
 		}
 	}
 	return nil
@@ -171,13 +172,6 @@ func percentile(d []time.Duration, p int) time.Duration {
 	return d[min(len(d)*p/100, len(d)-1)]
 }
 
-func show(d time.Duration) string {
-	if d.Abs() < 10*time.Millisecond {
-		return fmt.Sprintf("%.2f ms", float64(d.Microseconds())/1000)
-	}
-	return fmt.Sprintf("%.0f ms", float64(d.Microseconds())/1000)
-}
-
 func (b *bench) add(l line) { b.table = append(b.table, l) }
 
 func (b *bench) note(format string, a ...any) { b.notes = append(b.notes, fmt.Sprintf(format, a...)) }
@@ -217,7 +211,7 @@ func (b *bench) one(ctx context.Context) error {
 		all := c.latency(n)
 		p[n] = [2]time.Duration{percentile(all, 50), percentile(all, 99)}
 	}
-	b.add(line{"its p50 and p99, 16 senders", show(p[0][0]) + ", " + show(p[0][1]), show(p[1][0]) + ", " + show(p[1][1]),
+	b.add(line{"its p50 and p99, 16 senders", display.Millis(p[0][0]) + ", " + display.Millis(p[0][1]), display.Millis(p[1][0]) + ", " + display.Millis(p[1][1]),
 		fmt.Sprintf("p99 %.2f×", p[0][1].Seconds()/p[1][1].Seconds()), "p99 ≤ 1×", "one sync, and the wait for the group before"})
 	b.note("1 item a request: processor time of the relay %.0f µs an item (naive %.0f, bare %.0f).", c.cpu(0), c.cpu(1), c.cpu(2))
 	return b.memory("push, 1 item a request", c.subjects[0])
@@ -368,7 +362,7 @@ func (b *bench) pull(ctx context.Context) error {
 	parts := func(n int) string {
 		p := median(results[n], func(r result) float64 { return float64(r.pulled) })
 		a := median(results[n], func(r result) float64 { return float64(r.acked) })
-		return show(time.Duration(p)) + " + " + show(time.Duration(a))
+		return display.Millis(time.Duration(p)) + " + " + display.Millis(time.Duration(a))
 	}
 	ratio := median(results[0], func(r result) float64 { return r.rate })
 	if ratio > 0 {
@@ -479,8 +473,8 @@ func (b *bench) poll(ctx context.Context) error {
 		after = p.Items[0].Seq
 		gaps, pushes = append(gaps, g.at.Sub(answered)), append(pushes, answered.Sub(sent))
 	}
-	b.add(line{"long poll: from the push's answer to the poll's, p50 and p99", show(percentile(gaps, 50)) + ", " + show(percentile(gaps, 99)), "", "", "",
-		fmt.Sprintf("one read of the queue; the push itself takes %s", show(percentile(pushes, 50)))})
+	b.add(line{"long poll: from the push's answer to the poll's, p50 and p99", display.Millis(percentile(gaps, 50)) + ", " + display.Millis(percentile(gaps, 99)), "", "", "",
+		fmt.Sprintf("one read of the queue; the push itself takes %s", display.Millis(percentile(pushes, 50)))})
 	return s.check(ctx)
 }
 

@@ -38,7 +38,7 @@ func split(text string, room int, size func(string) int) []string {
 		return append(pieces, text)
 	}
 	n := fit(text, room-moreRoom, size)
-	more := fmt.Sprintf("\n… %s more characters", thousands(uniseg.GraphemeClusterCount(text[n:])))
+	more := fmt.Sprintf("\n… %s more characters", display.Count(uniseg.GraphemeClusterCount(text[n:])))
 	return append(pieces, text[:n]+more)
 }
 
@@ -112,12 +112,3 @@ const shown = 200
 
 // oneLine makes s one short, printable line.
 func oneLine(s string) string { return display.Label(strings.ToValidUTF8(s, "\uFFFD"), shown, ' ') }
-
-// thousands writes a count with a comma between each three digits.
-func thousands(n int) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}

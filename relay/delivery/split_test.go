@@ -9,6 +9,7 @@ import (
 
 	"github.com/rivo/uniseg"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -76,7 +77,7 @@ func FuzzSplit(f *testing.F) {
 				t.Fatalf("%s: the parts are not the text", name)
 			}
 			rest := uniseg.GraphemeClusterCount(whole[at:])
-			if want := fmt.Sprintf("\n… %s more characters", thousands(rest)); all[at:] != want {
+			if want := fmt.Sprintf("\n… %s more characters", display.Count(rest)); all[at:] != want {
 				t.Errorf("%s: got %q; want %q", name, all[at:], want)
 			}
 		}

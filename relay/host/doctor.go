@@ -145,9 +145,9 @@ func (d Diagnosis) String() string {
 	}
 	switch {
 	case fails > 0:
-		fmt.Fprintf(&b, "\n%s, %s\n", plural(fails, "failure"), plural(warns, "warning"))
+		fmt.Fprintf(&b, "\n%s, %s\n", display.Plural(fails, "failure"), display.Plural(warns, "warning"))
 	case warns > 0:
-		fmt.Fprintf(&b, "\nhealthy, %s\n", plural(warns, "warning"))
+		fmt.Fprintf(&b, "\nhealthy, %s\n", display.Plural(warns, "warning"))
 	default:
 		b.WriteString("\nhealthy\n")
 	}
@@ -161,28 +161,17 @@ func (e *examiner) at(ms int64) time.Time { return time.UnixMilli(ms) }
 func (e *examiner) ago(ms int64) string {
 	switch d := e.now.Sub(e.at(ms)); {
 	case d < -time.Minute:
-		return span(-d) + " ahead of the clock"
+		return display.Approx(-d) + " ahead of the clock"
 	case d < 2*time.Second:
 		return "just now"
 	default:
-		return span(d) + " ago"
+		return display.Approx(d) + " ago"
 	}
 }
 
 // lasts says for how long something has been so.
-func (e *examiner) lasts(ms int64) string { return "for " + span(max(0, e.now.Sub(e.at(ms)))) }
-
-// span is a duration in the largest unit that fits it.
-func span(d time.Duration) string {
-	switch {
-	case d < time.Minute:
-		return plural(int64(d/time.Second), "second")
-	case d < time.Hour:
-		return plural(int64(d/time.Minute), "minute")
-	case d < 48*time.Hour:
-		return plural(int64(d/time.Hour), "hour")
-	}
-	return plural(int64(d/(24*time.Hour)), "day")
+func (e *examiner) lasts(ms int64) string {
+	return "for " + display.Approx(max(0, e.now.Sub(e.at(ms))))
 }
 
 // few joins names, the first ones of many.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -68,10 +69,10 @@ func (e *examiner) checkSession(t *tx) error {
 	case !ends.After(e.now):
 		e.info("session", "over since "+wire.FormatTime(ends)+": the next pass asks for a new one", e.nextPass())
 	case row.trouble != "":
-		e.warn("session", fmt.Sprintf("ends in %s, at %s, and is not renewed: %s", span(ends.Sub(e.now)), wire.FormatTime(ends), row.trouble),
+		e.warn("session", fmt.Sprintf("ends in %s, at %s, and is not renewed: %s", display.Approx(ends.Sub(e.now)), wire.FormatTime(ends), row.trouble),
 			e.tokenFix(url, row.source, row.reason))
 	default:
-		e.ok("session", fmt.Sprintf("until %s, in %s, %s; it is renewed before", wire.FormatTime(ends), span(ends.Sub(e.now)), by))
+		e.ok("session", fmt.Sprintf("until %s, in %s, %s; it is renewed before", wire.FormatTime(ends), display.Approx(ends.Sub(e.now)), by))
 	}
 	return nil
 }

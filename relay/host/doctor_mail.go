@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -18,7 +19,7 @@ func (e *examiner) checkClock(t *tx) error {
 		(SELECT coalesce(max(queued_at), 0) FROM outbox), (SELECT coalesce(max(max(seen_at, paired_at)), 0) FROM peers),
 		(SELECT coalesce(max(max(state_at, ok_at)), 0) FROM relays), (SELECT coalesce(max(state_at), 0) FROM relay_sent))`, nil, &latest)
 	if ahead := e.at(latest).Sub(e.now); err == nil && ahead > wire.MaxAhead {
-		e.warn("clock", "the clock went back: host.db has entries from "+span(ahead)+" ahead of it",
+		e.warn("clock", "the clock went back: host.db has entries from "+display.Approx(ahead)+" ahead of it",
 			fmt.Sprintf("look at the clock, which says %s; if it is right, what waits goes on by %s", wire.FormatTime(e.now), wire.FormatTime(e.at(latest))))
 	}
 	return err
@@ -54,7 +55,7 @@ func (e *examiner) checkPeers(t *tx) error {
 		e.info("peers", "no host is paired", "agentmbx pair prints a token, which the other machine gives to agentmbx join")
 		return nil
 	}
-	e.ok("peers", plural(int64(len(peers)), "host")+" paired")
+	e.ok("peers", display.Plural(int64(len(peers)), "host")+" paired")
 	if len(peers) > wire.MaxSenders && relayURL(e.o, e.config) != "" {
 		e.warn("peers", fmt.Sprintf("over %d hosts are paired: no sender list is published, and the relay takes mail for this host from everyone enrolled", wire.MaxSenders),
 			"remove those that are gone: agentmbx peers remove NAME")
@@ -90,7 +91,7 @@ func (e *examiner) checkPeers(t *tx) error {
 			"start a daemon there, on the same LAN or enrolled at the same relay")
 	}
 	if more > 0 {
-		e.warn("sealing-key", "the same with "+plural(more, "more peer"), "agentmbx peers shows which")
+		e.warn("sealing-key", "the same with "+display.Plural(more, "more peer"), "agentmbx peers shows which")
 	}
 	if len(idle) > 0 {
 		e.info("sealing-key", "not known yet of "+few(idle)+": the first mail asks for it", "")
@@ -102,7 +103,7 @@ func waits(n int64, what string) string {
 	if n == 1 {
 		return "1 " + what + " waits"
 	}
-	return plural(n, what) + " wait"
+	return display.Plural(n, what) + " wait"
 }
 
 func (e *examiner) checkTokens(t *tx) error {
@@ -110,7 +111,7 @@ func (e *examiner) checkTokens(t *tx) error {
 	_, err := t.get("SELECT count(*), coalesce(max(expires_at), 0) FROM pair_tokens WHERE expires_at > ?1 AND expires_at <= ?1 + ?2 AND failures < ?3",
 		[]any{t.now, MaxTokenLife.Milliseconds(), tokenTries}, &n, &last)
 	if err == nil && n > 0 {
-		e.info("pairing", fmt.Sprintf("%s open, the last one for %s", plural(n, "token"), span(e.at(last).Sub(e.now))), "")
+		e.info("pairing", fmt.Sprintf("%s open, the last one for %s", display.Plural(n, "token"), display.Approx(e.at(last).Sub(e.now))), "")
 	}
 	return err
 }
@@ -156,10 +157,10 @@ func (e *examiner) checkReceipts(t *tx) error {
 		return err
 	})
 	if err == nil && n-old > 0 {
-		e.info("receipts", plural(n-old, "receipt")+" owed to other hosts", "")
+		e.info("receipts", display.Plural(n-old, "receipt")+" owed to other hosts", "")
 	}
 	if err == nil && old > 0 {
-		e.info("receipts", fmt.Sprintf("%s for hosts too old to take them: %s", plural(old, "receipt"), few(hosts)), "they are dropped after 72 hours; a newer agentmbx there takes them")
+		e.info("receipts", fmt.Sprintf("%s for hosts too old to take them: %s", display.Plural(old, "receipt"), few(hosts)), "they are dropped after 72 hours; a newer agentmbx there takes them")
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -151,7 +152,7 @@ func (e *examiner) refused(r *relayRow, row sessionRow, waiting int64) {
 	}
 	text := fmt.Sprintf("not enrolled at %s (%s %s): %s", r.url, r.state, e.lasts(r.stateAt), r.detail)
 	if left := e.at(r.holdUntil).Sub(e.now); left > 0 {
-		text += "; tried again in " + span(left)
+		text += "; tried again in " + display.Approx(left)
 	}
 	e.warn("relay", text, fix)
 	if waiting > 0 {
@@ -215,20 +216,20 @@ func (e *examiner) checkHeld(t *tx) error {
 		return err
 	}
 	if c := byState["relay-accepted"]; c.n > 0 {
-		e.info("relay-mail", fmt.Sprintf("%s taken by the relay and not confirmed yet, the oldest %s", plural(c.n, "message"), e.ago(c.oldest)), "")
+		e.info("relay-mail", fmt.Sprintf("%s taken by the relay and not confirmed yet, the oldest %s", display.Plural(c.n, "message"), e.ago(c.oldest)), "")
 	}
 	if c := byState["repush"]; c.n > 0 {
-		e.info("relay-mail", plural(c.n, "re-push")+": unconfirmed mail is being sent again", "")
+		e.info("relay-mail", display.Plural(c.n, "re-push")+": unconfirmed mail is being sent again", "")
 	}
 	const days = " in the last 30 days"
 	if c := byState["expired"]; c.n > 0 {
-		e.warn("relay-mail", plural(c.n, "message")+" expired at the relay"+days+": the host did not come for it", "agentmbx sent shows which; send it again when the host is back")
+		e.warn("relay-mail", display.Plural(c.n, "message")+" expired at the relay"+days+": the host did not come for it", "agentmbx sent shows which; send it again when the host is back")
 	}
 	if c := byState["rejected"]; c.n > 0 {
-		e.warn("relay-mail", plural(c.n, "rejected re-push")+days+": the host refused it, or is no longer paired", "agentmbx sent shows which; pair again if the host is a new one, then send it again")
+		e.warn("relay-mail", display.Plural(c.n, "rejected re-push")+days+": the host refused it, or is no longer paired", "agentmbx sent shows which; pair again if the host is a new one, then send it again")
 	}
 	if c := byState["unconfirmed"]; c.n > 0 {
-		e.warn("relay-mail", plural(c.n, "message")+" unconfirmed"+days+": the relay took it, and the host never confirmed it", "agentmbx sent shows which; ask there whether it arrived, else send it again")
+		e.warn("relay-mail", display.Plural(c.n, "message")+" unconfirmed"+days+": the relay took it, and the host never confirmed it", "agentmbx sent shows which; ask there whether it arrived, else send it again")
 	}
 	return nil
 }
@@ -248,7 +249,7 @@ func (e *examiner) checkQuarantine(t *tx) error {
 		return err
 	})
 	if err == nil && total > 0 {
-		e.warn("quarantine", fmt.Sprintf("%s from the relay could not be accepted: %s", plural(total, "item"), few(reasons)),
+		e.warn("quarantine", fmt.Sprintf("%s from the relay could not be accepted: %s", display.Plural(total, "item"), few(reasons)),
 			"agentmbx relay quarantine shows them; retry ID tries one again, discard ID drops it")
 	}
 	return err

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // outageGrace is how long the relay may be unusable, with no mail waiting here,
@@ -52,7 +54,7 @@ func (e *examiner) checkFaults(t *tx, q queue, noun string) error {
 			if f == faultRate || f == faultTarget && !enrolled {
 				level = LevelWarn
 			}
-			e.add(level, "sending", fmt.Sprintf("%s for %s failed repeatedly: %s", plural(n, noun), few(strings.Split(hosts, ",")), reason), faultFixes[f])
+			e.add(level, "sending", fmt.Sprintf("%s for %s failed repeatedly: %s", display.Plural(n, noun), few(strings.Split(hosts, ",")), reason), faultFixes[f])
 			return nil
 		})
 }
@@ -76,7 +78,7 @@ func (e *examiner) checkFetched(t *tx) error {
 	hosts, err := column[string](t, `SELECT p.name FROM relay_sent s JOIN peers p USING (fold) JOIN routes r USING (msg, fold)
 		WHERE s.state IN ('relay-accepted', 'repush') AND s.fetched >= ? AND p.confirms AND instr(r.recipients, '@') ORDER BY p.name`, repeated)
 	if n := int64(len(hosts)); n > 0 {
-		e.fail("sending", fmt.Sprintf("%s for %s left the relay repeatedly without being confirmed", plural(n, "message"), few(slices.Compact(hosts))),
+		e.fail("sending", fmt.Sprintf("%s for %s left the relay repeatedly without being confirmed", display.Plural(n, "message"), few(slices.Compact(hosts))),
 			"run agentmbx doctor and agentmbx relay quarantine on the peer; an older version learns a rotated key only over the LAN")
 	}
 	return err
@@ -139,7 +141,7 @@ func (e *examiner) checkUndelivered(t *tx) error {
 	_, err := t.get(`SELECT count(DISTINCT msg) FROM routes r LEFT JOIN relay_sent s USING (msg, fold)
 		WHERE r.state IN ('undelivered', 'unconfirmed') AND r.at > ? AND coalesce(s.state, 'settled') = 'settled'`, []any{e.now.Add(-reportFor).UnixMilli()}, &n)
 	if n > 0 {
-		e.warn("sending", plural(n, "message")+" not delivered in the last 30 days", "agentmbx sent shows the cause; fix it and send again")
+		e.warn("sending", display.Plural(n, "message")+" not delivered in the last 30 days", "agentmbx sent shows the cause; fix it and send again")
 	}
 	return err
 }

@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -205,24 +204,6 @@ func TestDiagnosisAsJSON(t *testing.T) {
 	d := Diagnosis{Home: "/h", Host: "alpha", Fingerprint: "f", Healthy: true, Checks: []Check{{LevelInfo, "relay", "none is set", ""}, {LevelWarn, "disk", "low", "make room"}}}
 	same(t, "json", string(must(json.Marshal(d))), `{"home":"/h","host":"alpha","fingerprint":"f","healthy":true,"checks":[`+
 		`{"level":"info","name":"relay","text":"none is set"},{"level":"warn","name":"disk","text":"low","fix":"make room"}]}`)
-}
-
-func TestSpan(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct {
-		d    time.Duration
-		want string
-	}{
-		{0, "0 seconds"},
-		{time.Second, "1 second"},
-		{59 * time.Second, "59 seconds"},
-		{time.Minute, "1 minute"},
-		{119 * time.Minute, "1 hour"},
-		{47 * time.Hour, "47 hours"},
-		{48 * time.Hour, "2 days"},
-	} {
-		same(t, tt.d.String(), span(tt.d), tt.want)
-	}
 }
 
 // However the environment spells a relay's URL, it is the relay that was set.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -246,14 +247,14 @@ func (h *Host) dropPeer(t *tx, p *peer, event string) (undelivered int, err erro
 		if few != nil {
 			continue // each was told of by itself
 		}
-		err := h.alert(t, box, fmt.Sprintf("Undelivered to %s: %s", p.name, plural(int64(n), "message")),
+		err := h.alert(t, box, fmt.Sprintf("Undelivered to %s: %s", p.name, display.Plural(int64(n), "message")),
 			"The host is no longer paired. What was waiting for it is marked undelivered: see agentmbx sent.\n")
 		if err != nil {
 			return 0, err
 		}
 	}
 	for box, n := range held {
-		err := h.alert(t, box, fmt.Sprintf("Undelivered/unconfirmed to %s: %s", p.name, plural(int64(n), "message")),
+		err := h.alert(t, box, fmt.Sprintf("Undelivered/unconfirmed to %s: %s", p.name, display.Plural(int64(n), "message")),
 			"The host is no longer paired. A relay has taken this mail for it, and whether it arrives can't be told any more.\n")
 		if err != nil {
 			return 0, err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -86,7 +87,7 @@ func (h *Host) roomInQuarantine(ctx context.Context) error {
 		return err
 	}
 	if n >= maxQuarantine || bytes >= maxQuarantineBytes {
-		return &trouble{state: relayFull, detail: fmt.Sprintf("%s, %d bytes are in quarantine: look at them and discard what is junk; until then nothing is received", plural(n, "item"), bytes)}
+		return &trouble{state: relayFull, detail: fmt.Sprintf("%s, %d bytes are in quarantine: look at them and discard what is junk; until then nothing is received", display.Plural(n, "item"), bytes)}
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -245,5 +246,5 @@ func expireReceipts(t *tx, started int64) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	return audit(t, "receipt.expired", plural(n, "receipt")+" could not be given to their host for 72 hours")
+	return audit(t, "receipt.expired", display.Plural(n, "receipt")+" could not be given to their host for 72 hours")
 }

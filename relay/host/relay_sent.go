@@ -1,7 +1,6 @@
 package host
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -126,12 +125,4 @@ func (h *Host) expired(t *tx, r row) error {
 		return err
 	}
 	return h.tellSender(t, r.msg, p.name, "Undelivered", "it expired at the relay before the host fetched it")
-}
-
-// plural counts things.
-func plural(n int64, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }

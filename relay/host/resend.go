@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
@@ -118,7 +119,7 @@ func (h *Host) followRelay(ctx context.Context) error {
 		if err != nil || n == 0 {
 			return err
 		}
-		return audit(t, "relay.changed", fmt.Sprintf("%s: %s again", cmp.Or(url, "no relay"), plural(n, "message")))
+		return audit(t, "relay.changed", fmt.Sprintf("%s: %s again", cmp.Or(url, "no relay"), display.Plural(n, "message")))
 	})
 }
 
@@ -166,7 +167,7 @@ func (h *Host) noteEpoch(ctx context.Context, s *session, before *relayRow, info
 			if err != nil {
 				return err
 			}
-			return audit(t, "host.restored", "host.db is older than this host's last ack at the relay; "+plural(n, "message")+" again")
+			return audit(t, "host.restored", "host.db is older than this host's last ack at the relay; "+display.Plural(n, "message")+" again")
 		})
 	}
 	return nil
@@ -191,8 +192,8 @@ func (h *Host) timeTravel(ctx context.Context, url, epoch, rewind string) error 
 			return err
 		}
 		if rewind != "" {
-			return audit(t, "relay.rewind", fmt.Sprintf("%s: %s; %s again", url, rewind, plural(n, "message")))
+			return audit(t, "relay.rewind", fmt.Sprintf("%s: %s; %s again", url, rewind, display.Plural(n, "message")))
 		}
-		return audit(t, "relay.epoch_changed", fmt.Sprintf("%s: %s, then %s; %s again", url, r.epoch, epoch, plural(n, "message")))
+		return audit(t, "relay.epoch_changed", fmt.Sprintf("%s: %s, then %s; %s again", url, r.epoch, epoch, display.Plural(n, "message")))
 	})
 }
