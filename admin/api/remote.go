@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
 // Remote is the client of a relay elsewhere, at an https URL or, on this machine,
@@ -26,7 +27,7 @@ func Remote(at, token string) (*Client, error) {
 	if u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.Opaque != "" {
 		return nil, errors.New("the URL is none of a relay's desk: want https://HOST:PORT")
 	}
-	if u.Scheme == "http" && !loopbackName(u.Hostname()) {
+	if u.Scheme == "http" && !loopback.Is(u.Hostname()) {
 		return nil, errors.New("plain http to another machine would show the token on the way: want https, or a tunnel to a port of this machine")
 	}
 	if !validToken(token) {
@@ -50,12 +51,6 @@ func Remote(at, token string) (*Client, error) {
 			},
 		},
 	}}, nil
-}
-
-// loopbackName reports whether a host's name is this machine's own.
-func loopbackName(host string) bool {
-	a, err := netip.ParseAddr(host)
-	return err == nil && a.IsLoopback() || strings.EqualFold(host, "localhost")
 }
 
 const (

@@ -47,6 +47,7 @@ var mayImport = map[string][]string{
 	"relay/input":                          {},
 	"relay/load":                           {"relay", "relay/host/relayclient", "relay/wire"},
 	"relay/display":                        {"relay/wire"},
+	"relay/loopback":                       {},
 	"relay/ratelimit":                      {},
 	"relay/server":                         {"relay", "relay/internal/progress", "relay/store", "relay/wire"},
 	"relay/store":                          {"relay/wire"},
@@ -75,7 +76,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"relay/display"}
+var utilities = []string{"relay/display", "relay/loopback"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()

@@ -10,7 +10,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -22,6 +21,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/agentmbx/agentmbx/relay/loopback"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -210,13 +210,8 @@ func addressOf(key, value, file string, insecure bool) (*url.URL, error) {
 	if err != nil || u.Hostname() == "" || u.User != nil || u.Fragment != "" || u.Scheme != "https" && u.Scheme != "http" {
 		return nil, fmt.Errorf("%s wants a URL, https://HOST/…, without user and fragment", key)
 	}
-	if u.Scheme == "http" && !insecure && !loopback(u.Hostname()) {
+	if u.Scheme == "http" && !insecure && !loopback.Is(u.Hostname()) {
 		return nil, fmt.Errorf("%s wants https:// (http:// on loopback only)", key)
 	}
 	return u, nil
-}
-
-func loopback(host string) bool {
-	ip := net.ParseIP(host)
-	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
 // smtpSettings are those of a mail server and the people who get mail through it.
@@ -44,7 +46,7 @@ func (s *smtpSettings) channel(name string, o ChannelOptions) (Channel, error) {
 	switch {
 	case s.Host == "" || strings.ContainsAny(s.Host, "/:@ ") && net.ParseIP(s.Host) == nil:
 		return nil, errors.New("host wants the name or address of a mail server, without a port")
-	case port == 0 || s.Encryption == "none" && !loopback(s.Host):
+	case port == 0 || s.Encryption == "none" && !loopback.Is(s.Host):
 		return nil, errors.New("encryption wants starttls or tls (none on loopback only)")
 	case s.Port < 0 || s.Port > 65535:
 		return nil, errors.New("port wants 1 to 65535")

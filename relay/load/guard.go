@@ -7,10 +7,11 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
 // guard keeps the load on this machine, unless told that the relay is the
@@ -40,7 +41,7 @@ func newGuard(ctx context.Context, c Config) (*guard, error) {
 	}
 	g.dialer = &net.Dialer{Timeout: 10 * time.Second, Control: g.control}
 	if g.remote {
-		if u.Scheme == "http" && !isLoopback(g.host) {
+		if u.Scheme == "http" && !loopback.Is(g.host) {
 			c.Say(fmt.Sprintf("%s is not encrypted: keys stay here, but whoever is on the way sees names and sizes and may change answers", c.URL))
 		}
 		return g, nil
@@ -55,11 +56,6 @@ func newGuard(ctx context.Context, c Config) (*guard, error) {
 		}
 	}
 	return g, nil
-}
-
-func isLoopback(host string) bool {
-	a, err := netip.ParseAddr(host)
-	return err == nil && a.Unmap().IsLoopback() || strings.EqualFold(host, "localhost")
 }
 
 // resolve returns the addresses of a host, at least one.

@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"strings"
 	"sync"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"github.com/agentmbx/agentmbx/relay/loopback"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 )
 
@@ -154,8 +154,5 @@ func Reachable(base string) bool {
 	return err == nil && (u.Scheme == "https" || Loopback(u.Hostname()))
 }
 
-// Loopback reports whether a host of an address is this machine alone.
-func Loopback(host string) bool {
-	a, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && a.Unmap().IsLoopback()
-}
+// Loopback reports whether host is "localhost" or a loopback address.
+func Loopback(host string) bool { return loopback.Is(host) }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
 const (
@@ -48,15 +50,10 @@ func checkURL(what, address string) error {
 	if u.User != nil || u.Fragment != "" {
 		return fmt.Errorf("the URL of the %s must have no user and no fragment", what)
 	}
-	if u.Scheme != "https" && (u.Scheme != "http" || !loopback(u.Hostname())) {
+	if u.Scheme != "https" && (u.Scheme != "http" || !loopback.Is(u.Hostname())) {
 		return fmt.Errorf("the URL of the %s must begin with https:// (http:// only on loopback)", what)
 	}
 	return nil
-}
-
-func loopback(host string) bool {
-	ip := net.ParseIP(host)
-	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
 // web fetches what the issuer publishes: bounded in size and time, and from the

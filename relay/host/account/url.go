@@ -2,9 +2,10 @@ package account
 
 import (
 	"errors"
-	"net/netip"
 	"net/url"
 	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
 var errBase = errors.New("not an issuer's URL: want https://HOST, without a user name, query or fragment; http:// only on this machine")
@@ -14,7 +15,7 @@ var errBase = errors.New("not an issuer's URL: want https://HOST, without a user
 // error repeats nothing of s.
 func ParseBase(s string) (string, error) {
 	s = strings.TrimRight(s, "/")
-	if u, ok := parseURL(s); !ok || strings.Contains(s, "?") || u.Scheme != "https" && !loopback(u) {
+	if u, ok := parseURL(s); !ok || strings.Contains(s, "?") || u.Scheme != "https" && !loopback.Is(u.Hostname()) {
 		return "", errBase
 	}
 	return s, nil
@@ -25,7 +26,7 @@ func ParseBase(s string) (string, error) {
 func endpoint(s, base string) bool {
 	u, ok := parseURL(s)
 	b, _ := parseURL(base)
-	return ok && (u.Scheme == "https" || loopback(u) && b != nil && loopback(b))
+	return ok && (u.Scheme == "https" || loopback.Is(u.Hostname()) && b != nil && loopback.Is(b.Hostname()))
 }
 
 // page reports whether s is a page that a person can be sent to.
@@ -43,17 +44,9 @@ func parseURL(s string) (u *url.URL, ok bool) {
 	return u, true
 }
 
-func loopback(u *url.URL) bool {
-	if u.Hostname() == "localhost" {
-		return true
-	}
-	ip, err := netip.ParseAddr(u.Hostname())
-	return err == nil && ip.IsLoopback()
-}
-
 // Private reports whether a token may be sent to a relay at this URL: nobody on
 // the way reads it.
 func Private(relay string) bool {
 	u, ok := parseURL(relay)
-	return ok && (u.Scheme == "https" || loopback(u))
+	return ok && (u.Scheme == "https" || loopback.Is(u.Hostname()))
 }
