@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/robfig/cron/v3"
+
+	"github.com/agentmbx/agentmbx/relay/backoff"
 )
 
 // CheckSchedule reports what is wrong with a schedule. A schedule is five cron fields
@@ -57,15 +59,7 @@ func (j *job) patience(n int) time.Duration {
 
 // retryAfter is how long a job with a schedule does.
 func retryAfter(n int) time.Duration {
-	switch {
-	case n <= 0:
-		return 0
-	case n == 1:
-		return 5 * time.Minute
-	case n == 2:
-		return 15 * time.Minute
-	}
-	return time.Hour
+	return backoff.Step(n, 0, 5*time.Minute, 15*time.Minute, time.Hour)
 }
 
 // SetSchedules replaces Job.Cron of the named jobs; "" turns a schedule off. Runs in

@@ -48,6 +48,7 @@ var mayImport = map[string][]string{
 	"relay/load":                           {"relay", "relay/host/relayclient", "relay/wire"},
 	"relay/display":                        {"relay/wire"},
 	"relay/loopback":                       {},
+	"relay/backoff":                        {},
 	"relay/ratelimit":                      {},
 	"relay/server":                         {"relay", "relay/internal/progress", "relay/store", "relay/wire"},
 	"relay/store":                          {"relay/wire"},
@@ -76,7 +77,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"relay/display", "relay/loopback"}
+var utilities = []string{"relay/backoff", "relay/display", "relay/loopback"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()

@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -175,8 +176,7 @@ const maxPatience = 10 * time.Minute
 
 // patience is how long to wait after the nth attempt.
 func patience(n int) time.Duration {
-	waits := []time.Duration{5 * time.Second, 25 * time.Second, 2 * time.Minute, maxPatience}
-	return waits[min(max(n, 1), len(waits))-1]
+	return backoff.Step(n-1, 5*time.Second, 25*time.Second, 2*time.Minute, maxPatience)
 }
 
 // tired reports whether a delivery that can't be sent is given up: when it is a day

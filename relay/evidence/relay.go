@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/backoff"
 )
 
 // Bound is what a setting of a relay may be, and what it is when nobody says.
@@ -121,10 +123,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		default:
 			pause = r.o.ErrorBackoff
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
+		_ = backoff.Sleep(ctx, wait) // the loop checks ctx
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
 
@@ -215,7 +216,7 @@ func (h *Host) polls() bool {
 func (h *Host) pollLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if !h.polls() {
-			pause(ctx, lookEvery)
+			_ = backoff.Sleep(ctx, lookEvery)
 			continue
 		}
 		s := h.sessionNow()
@@ -240,12 +241,12 @@ func (h *Host) pollLoop(ctx context.Context) error {
 			if err := h.noteState(ctx, s.url, tr.state, tr); err != nil && ctx.Err() == nil {
 				h.log.Error("the relay's state was not stored", "err", err)
 			}
-			pause(ctx, pollPause)
+			_ = backoff.Sleep(ctx, pollPause)
 		case err != nil:
 			h.log.Error("receiving failed", "err", err)
-			pause(ctx, pollPause)
+			_ = backoff.Sleep(ctx, pollPause)
 		case h.now().Sub(started) < lookEvery && report.Received == 0:
-			pause(ctx, lookEvery) // a relay that answers an empty queue at once
+			_ = backoff.Sleep(ctx, lookEvery) // a relay that answers an empty queue at once
 		}
 	}
 	return nil
@@ -262,7 +263,7 @@ func (h *Host) dropSession(s *session) {
 
 func (h *Host) probeLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
-		pause(ctx, probeAfter)
+		_ = backoff.Sleep(ctx, probeAfter)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -271,15 +272,6 @@ func (h *Host) probeLoop(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }
 
 // noteLANAddr remembers where this home's daemon serves the LAN, for the

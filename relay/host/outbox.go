@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -38,19 +39,16 @@ func due(t *tx) (rows []row, more bool, err error) {
 	return rows, more, err
 }
 
-// backoff is the wait after so many attempts.
-func backoff(attempts int) time.Duration {
-	if attempts > 10 {
-		return maxBackoff
-	}
-	return min(firstBackoff<<attempts, maxBackoff)
+// retryDelay is the wait after so many attempts.
+func retryDelay(attempts int) time.Duration {
+	return backoff.Double(firstBackoff, maxBackoff, attempts)
 }
 
 // postpone records that neither the relay nor the LAN took a row.
 func postpone(t *tx, r row, cause error) error {
 	f, reason := r.failure(cause)
 	_, err := t.exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",
-		t.now+backoff(r.attempts).Milliseconds(), display.Line(reason), string(f), r.msg, r.fold)
+		t.now+retryDelay(r.attempts).Milliseconds(), display.Line(reason), string(f), r.msg, r.fold)
 	return err
 }
 

@@ -46,7 +46,7 @@ const receiptsUnknown = "an older peer: it takes no receipts"
 
 // postpone notes a failed attempt; a peer that knows no receipts is left alone for an hour.
 func (o owed) postpone(t *tx, cause error) error {
-	wait := backoff(o.attempts)
+	wait := retryDelay(o.attempts)
 	f, reason := o.failure(cause)
 	var status *lan.StatusError
 	if errors.As(cause, &status) && tooOld(status.Status) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -195,7 +196,7 @@ func (h *Host) relayTook(t *tx, s *session, p parcel, a wire.Accept, target wire
 	_, err = t.exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
 		state, state_at, resend_after, resends, fetched, uncertain) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'relay-accepted', ?, ?, ?, ?, ?)`,
 		msg, fold, s.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
-		t.now, min(firstResend<<min(resends, 10), maxResend).Milliseconds(), resends, fetched, uncertain)
+		t.now, backoff.Double(firstResend, maxResend, resends).Milliseconds(), resends, fetched, uncertain)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -163,10 +164,7 @@ func (h *Host) noteState(ctx context.Context, url, state string, tr *trouble) er
 // holdFor is the wait after a relay has refused this host so many times: 60 s,
 // doubling to an hour.
 func holdFor(times int64) time.Duration {
-	if times > 6 {
-		return time.Hour
-	}
-	return min(time.Minute<<(times-1), time.Hour)
+	return backoff.Double(time.Minute, time.Hour, times-1)
 }
 
 // ParseRelayURL checks a relay's URL and returns it in its one spelling. Its

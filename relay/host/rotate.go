@@ -257,7 +257,7 @@ func (h *Host) announceTo(ctx context.Context, fold string) error {
 			after, refused := strings.CutPrefix(result, "rejected:")
 			if result != "rotated" && !refused {
 				_, err := t.exec("UPDATE rotation_peers SET attempts = attempts + 1, next_at = ? WHERE fold = ? AND new_key = ?",
-					t.now+backoff(attempts).Milliseconds(), fold, k)
+					t.now+retryDelay(attempts).Milliseconds(), fold, k)
 				if err != nil {
 					return err
 				}

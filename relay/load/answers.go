@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
@@ -80,7 +81,7 @@ func (r *run) again(a *attempt, err error) bool {
 	if r.tooMany() {
 		return false
 	}
-	wait := min(firstPause<<min(a.tries-1, 10), lastPause)
+	wait := backoff.Double(firstPause, lastPause, a.tries-1)
 	if r.Pause(r.calls, wait) != nil {
 		return false
 	}

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -100,18 +101,7 @@ func (c Config) checked() (Config, error) {
 		c.Say = func(string) {}
 	}
 	if c.Pause == nil {
-		c.Pause = pause
+		c.Pause = backoff.Sleep
 	}
 	return c, nil
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -200,7 +201,7 @@ func (r *run) drive(ctx context.Context) Report {
 	var warm tally // what was counted when the warm-up ended
 	if r.Warmup > 0 {
 		watch.Go(func() {
-			_ = pause(r.sending, r.Warmup)
+			_ = backoff.Sleep(r.sending, r.Warmup)
 			warm = r.snapshot()
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -208,7 +209,7 @@ func (p *pace) wait() (due time.Time, ok bool) {
 		return due, true
 	}
 	due = p.first.Add(time.Duration(p.begun) * p.every)
-	if d := time.Until(due); d > 0 && pause(p.r.sending, d) != nil {
+	if d := time.Until(due); d > 0 && backoff.Sleep(p.r.sending, d) != nil {
 		return due, false
 	}
 	return due, true

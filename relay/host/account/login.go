@@ -10,6 +10,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -64,7 +65,7 @@ func Login(ctx context.Context, o LoginOptions) (Record, error) {
 		defer c.close()
 	}
 	if o.Wait == nil {
-		o.Wait = pause
+		o.Wait = backoff.Sleep
 	}
 	// First of all: nobody should type a code in for a home that can't store a key.
 	cloud, err := cloudKey(o.Home)
@@ -87,17 +88,6 @@ func Login(ctx context.Context, o LoginOptions) (Record, error) {
 		return Record{}, err
 	}
 	return r, r.write(o.Home)
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-t.C:
-		return nil
-	}
 }
 
 // Bounds of what an issuer says about the device flow.
