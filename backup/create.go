@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
@@ -187,7 +188,7 @@ func (m *making) copy(ctx context.Context, plain string) error {
 		return err
 	}
 	m.made = append(m.made, plain)
-	return syncDir(filepath.Dir(plain))
+	return safefile.Sync(filepath.Dir(plain))
 }
 
 func (m *making) encrypt(ctx context.Context, plain string) error {
@@ -224,7 +225,7 @@ func (m *making) name() error {
 	}
 	m.made = append(m.made, receipt+suffix)
 	dir := filepath.Dir(m.path)
-	if err := syncDir(dir); err != nil {
+	if err := safefile.Sync(dir); err != nil {
 		return err
 	}
 	m.at("name file")
@@ -232,7 +233,7 @@ func (m *making) name() error {
 		return err
 	}
 	m.at("sync file")
-	if err := syncDir(dir); err != nil {
+	if err := safefile.Sync(dir); err != nil {
 		return err
 	}
 	m.at("name receipt")
@@ -240,7 +241,7 @@ func (m *making) name() error {
 		return err
 	}
 	m.at("sync receipt")
-	if err := syncDir(dir); err != nil {
+	if err := safefile.Sync(dir); err != nil {
 		return err
 	}
 	m.at("remove note")
@@ -278,11 +279,7 @@ func writeNew(path string, b []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(b)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		err = errors.Join(err, os.Remove(path))
-	}
-	return err
+	return safefile.Fill(f, b)
 }
 
 // rename gives a file its name unless something has it by now. A link cannot

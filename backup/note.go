@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
 
@@ -41,7 +42,7 @@ func (m *making) note() {
 	if err == nil {
 		if err = writeNew(path, []byte(m.path+m.suffix()+"\n")); err == nil {
 			m.noted = true
-			err = syncDir(m.Dir)
+			err = safefile.Sync(m.Dir)
 		}
 	}
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -59,7 +60,7 @@ func (f *Folder) SweepPartials() error {
 			}
 		}
 	}
-	return errors.Join(append(errs, syncDir(f.Dir))...)
+	return errors.Join(append(errs, safefile.Sync(f.Dir))...)
 }
 
 // sweepOne settles what a crash left of the backup to path. Where the backup has

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // Decision is what becomes of a backup, and why.
@@ -170,7 +172,7 @@ func (f *Folder) remove(e Entry) error {
 		return err
 	}
 	f.at("sync receipt aside")
-	if err := syncDir(f.Dir); err != nil {
+	if err := safefile.Sync(f.Dir); err != nil {
 		return err
 	}
 	f.at("remove file")
@@ -178,7 +180,7 @@ func (f *Folder) remove(e Entry) error {
 		return errors.Join(err, os.Rename(aside, receipt))
 	}
 	f.at("sync removal")
-	if err := syncDir(f.Dir); err != nil {
+	if err := safefile.Sync(f.Dir); err != nil {
 		return err
 	}
 	f.at("remove receipt")

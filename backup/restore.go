@@ -15,6 +15,7 @@ import (
 	"filippo.io/age"
 	"github.com/google/uuid"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -229,7 +230,7 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 	if err := w.do("renew", func() error { return w.renew(ctx) }); err != nil {
 		return err
 	}
-	return errors.Join(syncFile(w.new), syncDir(w.work))
+	return errors.Join(safefile.Sync(w.new), safefile.Sync(w.work))
 }
 
 // renew makes the copy the successor of the current store. What a damaged one no
@@ -345,7 +346,7 @@ func (w *restoring) replace(ctx context.Context) error {
 		return fmt.Errorf("put the restored store in place: %w", err)
 	}
 	w.swapped = true
-	if err := errors.Join(err, syncDir(w.StoreDir)); err != nil {
+	if err := errors.Join(err, safefile.Sync(w.StoreDir)); err != nil {
 		doubt = fmt.Errorf("%w, but the device said of it: %w; look at the device before you start the relay", ErrRestored, err)
 	}
 	w.Log.Info("store restored", "from", w.File, "epoch", w.r.To, "rollback", w.r.Rollback)

@@ -139,11 +139,3 @@ func sqliteRest(path string) error {
 	}
 	return err
 }
-
-func syncFile(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
-}

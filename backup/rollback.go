@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
@@ -114,7 +115,7 @@ func (w *restoring) keepOld(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.Join(syncDir(dir), syncDir(w.work))
+	return errors.Join(safefile.Sync(dir), safefile.Sync(w.work))
 }
 
 // writeReceipt writes the receipt of the replaced store: it can be restored like
@@ -137,12 +138,7 @@ func (w *restoring) writeReceipt(path string) error {
 	if err != nil {
 		return err
 	}
-	f, err := owner.OpenFile(path+receiptSuffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	return errors.Join(err, f.Sync(), f.Close())
+	return writeNew(path+receiptSuffix, b)
 }
 
 // foldedCopy reports whether a copy of the replaced store stands for it.
@@ -163,7 +159,7 @@ func (w *restoring) moveSidecars() error {
 			return err
 		}
 		_ = w.link(w.db, filepath.Join(dir, name)) // for oldStands, where there are links
-		if err := syncDir(w.work); err != nil {
+		if err := safefile.Sync(w.work); err != nil {
 			return err
 		}
 	}
@@ -173,7 +169,7 @@ func (w *restoring) moveSidecars() error {
 			return err
 		}
 	}
-	return errors.Join(syncDir(dir), syncDir(w.StoreDir))
+	return errors.Join(safefile.Sync(dir), safefile.Sync(w.StoreDir))
 }
 
 // SweepRestore ends what a crash left of a restore in the folder of a store: one
@@ -231,7 +227,7 @@ func (w *restoring) discard() error {
 	if err := os.RemoveAll(w.work); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(w.db))
+	return safefile.Sync(filepath.Dir(w.db))
 }
 
 // putBack takes a folder away after what stood beside the store is there again.
@@ -250,7 +246,7 @@ func (w *restoring) putBack(dir string) error {
 			}
 		}
 	}
-	return errors.Join(syncDir(filepath.Dir(w.db)), os.RemoveAll(dir), syncDir(w.work))
+	return errors.Join(safefile.Sync(filepath.Dir(w.db)), os.RemoveAll(dir), safefile.Sync(w.work))
 }
 
 // finishRestore gives the replaced store its place and takes the work folder away.
@@ -265,7 +261,7 @@ func finishRestore(storeDir string) error {
 		if err := owner.Mkdir(to, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		if err := syncDir(storeDir); err != nil { // before what moves there is gone from where it was
+		if err := safefile.Sync(storeDir); err != nil { // before what moves there is gone from where it was
 			return err
 		}
 		for _, e := range entries {
@@ -273,14 +269,14 @@ func finishRestore(storeDir string) error {
 				return err
 			}
 		}
-		if err := errors.Join(syncDir(to), syncDir(from)); err != nil {
+		if err := errors.Join(safefile.Sync(to), safefile.Sync(from)); err != nil {
 			return err
 		}
 	}
 	if err := os.RemoveAll(work); err != nil {
 		return err
 	}
-	return syncDir(storeDir)
+	return safefile.Sync(storeDir)
 }
 
 // rollbacks lists the replaced stores of a folder that we know by their receipts,
@@ -326,5 +322,5 @@ func (w *restoring) pruneRollbacks() error {
 			return err
 		}
 	}
-	return syncDir(filepath.Join(w.StoreDir, rollbackFolder))
+	return safefile.Sync(filepath.Join(w.StoreDir, rollbackFolder))
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
@@ -168,7 +169,7 @@ func (f *Folder) prepare() error {
 		if err := owner.MkdirAll(f.Dir, 0o700); err != nil {
 			return fmt.Errorf("make the backup folder: %w", err)
 		}
-		if err := syncDir(filepath.Dir(f.Dir)); err != nil {
+		if err := safefile.Sync(filepath.Dir(f.Dir)); err != nil {
 			return err
 		}
 		st, err = os.Lstat(f.Dir)
@@ -214,13 +215,4 @@ func (f *Folder) onlyOurs() (bool, error) {
 		}
 	}
 	return true, nil
-}
-
-// syncDir makes what was renamed in a folder durable.
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -6,9 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -100,19 +100,6 @@ func writeKey(path string, key wire.PrivateKey) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(wire.FormatKeyFile(key))
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	// A link fails where a rename would replace: two first starts at once must
-	// not end with one's key and the other's store.
-	err = os.Link(f.Name(), path)
-	if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.ENOTSUP) { // a file system without links
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return err
-	}
-	return syncFolder(dir)
+	// Never replace: two first starts at once must not end with one's key and the other's store.
+	return safefile.WriteVia(f, path, wire.FormatKeyFile(key), false)
 }

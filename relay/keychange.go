@@ -7,8 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -96,7 +96,7 @@ func FinishRekey(dir string, bound wire.PublicKey) (finished bool, kept string, 
 		if err := os.Remove(next); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, kept, err
 		}
-		return false, kept, syncFolder(dir)
+		return false, kept, safefile.Sync(dir)
 	}
 	if kept, err = KeepOldKey(dir, bound); err != nil {
 		return false, "", err
@@ -104,7 +104,7 @@ func FinishRekey(dir string, bound wire.PublicKey) (finished bool, kept string, 
 	if err := os.Rename(next, path); err != nil {
 		return false, kept, err
 	}
-	return true, kept, syncFolder(dir)
+	return true, kept, safefile.Sync(dir)
 }
 
 // KeepOldKey keeps the file relay.key under a name of its own, unless it is the
@@ -140,23 +140,17 @@ func keepAs(path, name, suffix string, data []byte) (kept string, err error) {
 		if n > 1 {
 			kept = fmt.Sprintf("%s.%d.%s", name, n, suffix)
 		}
-		err := os.Link(path, kept)
+		err := safefile.Link(path, kept)
 		if errors.Is(err, fs.ErrExist) {
 			if there, err := readSmall(kept, true); err == nil && bytes.Equal(there, data) {
-				return kept, syncFolder(dir)
+				return kept, safefile.Sync(dir)
 			}
 			continue
-		}
-		if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.ENOTSUP) { // a file system without links
-			if _, err := os.Lstat(kept); err == nil {
-				continue
-			}
-			err = os.Rename(path, kept)
 		}
 		if err != nil {
 			return "", err
 		}
-		return kept, syncFolder(dir)
+		return kept, safefile.Sync(dir)
 	}
 }
 
@@ -166,14 +160,5 @@ func DropKey(dir string) error {
 	if err := os.Remove(filepath.Join(dir, KeyFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return syncFolder(dir)
-}
-
-// syncFolder makes what was renamed in a folder durable.
-func syncFolder(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return safefile.Sync(dir)
 }

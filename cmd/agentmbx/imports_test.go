@@ -49,6 +49,7 @@ var mayImport = map[string][]string{
 	"relay/display":                        {"relay/wire"},
 	"relay/loopback":                       {},
 	"relay/backoff":                        {},
+	"relay/safefile":                       {},
 	"relay/ratelimit":                      {},
 	"relay/server":                         {"relay", "relay/internal/progress", "relay/store", "relay/wire"},
 	"relay/store":                          {"relay/wire"},
@@ -77,7 +78,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"relay/backoff", "relay/display", "relay/loopback"}
+var utilities = []string{"relay/backoff", "relay/display", "relay/loopback", "relay/safefile"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()

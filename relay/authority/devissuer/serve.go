@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // How long a client may take.
@@ -37,7 +39,7 @@ func (i *Issuer) Serve(ctx context.Context, l net.Listener, ready func() error) 
 		return errors.Join(err, own.Close(), l.Close())
 	}
 	path := filepath.Join(i.o.Dir, doorFile)
-	if err := writeWhole(path, doc); err != nil {
+	if err := safefile.Write(path, doc, true); err != nil {
 		return errors.Join(err, own.Close(), l.Close())
 	}
 	defer os.Remove(path) // a command says the same of one that leads nowhere

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -78,7 +79,7 @@ func (i *Issuer) change(f func(*state) error) error {
 	if err != nil {
 		return err
 	}
-	if err := writeWhole(filepath.Join(i.o.Dir, stateFile), append(doc, '\n')); err != nil {
+	if err := safefile.Write(filepath.Join(i.o.Dir, stateFile), append(doc, '\n'), true); err != nil {
 		return fmt.Errorf("store the issuer's state: %w", err)
 	}
 	i.state = next
@@ -149,30 +150,4 @@ func readPrivate(path string) ([]byte, error) {
 		return nil, fmt.Errorf("%s is over %d bytes", path, maxStateFile)
 	}
 	return os.ReadFile(path)
-}
-
-// writeWhole puts a file in place in one step: a crash leaves the old one or the
-// new one.
-func writeWhole(path string, doc []byte) error {
-	dir := filepath.Dir(path)
-	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*") // 0600
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name()) // after the rename there is nothing under it
-	_, err = f.Write(doc)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err := errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // lineFile is a file of lines of which each is there whole or not at all.
@@ -52,7 +54,7 @@ func (l *lineFile) open() error {
 			return l.open()
 		}
 	default:
-		err = syncDir(filepath.Dir(l.path))
+		err = safefile.Sync(filepath.Dir(l.path))
 	}
 	if err != nil { // the old file, if there is one, stays open: the next call comes here again
 		return errors.Join(err, f.Close())
@@ -213,13 +215,4 @@ func (l *lineFile) close() error {
 	err := l.f.Close()
 	l.f = nil
 	return err
-}
-
-// syncDir has the names in a folder on the disk.
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

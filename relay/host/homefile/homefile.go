@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // MaxSize is how large a file may be that is read whole.
@@ -71,36 +73,11 @@ func Read(path string) ([]byte, error) {
 
 // Write puts data under its final name in one step: a crash leaves the old file
 // or the new one.
-func Write(path string, data []byte) error { return put(path, data, os.Rename) }
+func Write(path string, data []byte) error { return safefile.Write(path, data, true) }
 
 // Make is Write for a name that is free. Of two that make it at once one wins;
 // the error of the other matches os.ErrExist.
-func Make(path string, data []byte) error { return put(path, data, os.Link) }
-
-func put(path string, data []byte, name func(from, to string) error) error {
-	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // 0600
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp.Name()) // after a rename there is nothing under it
-	_, err = tmp.Write(data)
-	if err == nil {
-		err = tmp.Sync()
-	}
-	if err := errors.Join(err, tmp.Close()); err != nil {
-		return err
-	}
-	if err := name(tmp.Name(), path); err != nil {
-		return err
-	}
-	return SyncDir(filepath.Dir(path))
-}
+func Make(path string, data []byte) error { return safefile.Write(path, data, false) }
 
 // SyncDir makes what was renamed in a folder durable.
-func SyncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
+func SyncDir(dir string) error { return safefile.Sync(dir) }

@@ -9,9 +9,11 @@ import (
 	"syscall"
 	"time"
 
+	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
-	sqlite3 "modernc.org/sqlite/lib"
 )
 
 // Fold makes the database at path, which no process has open, one finished file:
@@ -159,7 +161,7 @@ func MakeFolder(dir string) error {
 	if err := owner.MkdirAll(dir, 0o700); err != nil { // it has the words for what is no folder
 		return err
 	}
-	if err := syncDir(parent); !errors.Is(err, fs.ErrPermission) { // one that only lets us write
+	if err := safefile.Sync(parent); !errors.Is(err, fs.ErrPermission) { // one that only lets us write
 		return err
 	}
 	return nil

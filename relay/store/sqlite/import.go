@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -139,7 +140,7 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 		return did, err
 	}
 	o.step("renamed")
-	if err := syncDir(o.Dir); err != nil {
+	if err := safefile.Sync(o.Dir); err != nil {
 		return did, fmt.Errorf("%w: the device said of %s: %w; look at it before you start the relay, and do not import again", ErrDoubt, o.Dir, err)
 	}
 	return did, nil
@@ -329,13 +330,4 @@ func (o *ImportOptions) fill(ctx context.Context, f *foreign, c *conn) (did Impo
 	}
 	_, err = c.exec("COMMIT")
 	return did, err
-}
-
-// syncDir makes a rename in a folder durable.
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -1,0 +1,68 @@
+// Package safefile writes files durably, reads them within a size limit and checks
+// that they are private.
+package safefile
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// Sync flushes a file, or the entries of a directory, to disk.
+func Sync(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// Fill writes data to the new file f, syncs it and closes it. On error it removes f.
+func Fill(f *os.File, data []byte) error {
+	_, err := f.Write(data)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return nil
+}
+
+// Write stores data at path with mode 0600. A crash leaves the old file or the new one.
+// If path exists and replace is false, the error matches fs.ErrExist.
+func Write(path string, data []byte, replace bool) error {
+	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	if err != nil {
+		return err
+	}
+	return WriteVia(tmp, path, data, replace)
+}
+
+// WriteVia is Write with the caller's temporary file, which it closes and removes.
+func WriteVia(tmp *os.File, path string, data []byte, replace bool) error {
+	if err := Fill(tmp, data); err != nil {
+		return err
+	}
+	defer os.Remove(tmp.Name())
+	publish := Link
+	if replace {
+		publish = os.Rename
+	}
+	if err := publish(tmp.Name(), path); err != nil {
+		return err
+	}
+	return Sync(filepath.Dir(path))
+}
+
+// Link is os.Link, except that it renames on a file system without hard links.
+// Either way the error matches fs.ErrExist if to exists.
+func Link(from, to string) error {
+	err := os.Link(from, to)
+	if !errors.Is(err, syscall.EPERM) && !errors.Is(err, syscall.ENOTSUP) {
+		return err
+	}
+	if _, err := os.Lstat(to); err == nil {
+		return &fs.PathError{Op: "create", Path: to, Err: fs.ErrExist}
+	}
+	return os.Rename(from, to)
+}
