@@ -15,6 +15,7 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -180,7 +181,7 @@ func decrypt(ctx context.Context, path, dir, prefix string, ids []age.Identity, 
 	if err != nil {
 		return nil, &decryptError{err}
 	}
-	if free, _, err := statfs(dir); err == nil && free < st.Size()+leftFree {
+	if free, _, err := safefile.Space(dir); err == nil && free < st.Size()+leftFree {
 		return nil, noRoom(dir, st.Size()+leftFree, free, "to decrypt the backup")
 	}
 	f, err := owner.CreateTemp(dir, prefix+"*.partial") // 0600, and new

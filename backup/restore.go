@@ -163,7 +163,7 @@ func (w *restoring) defaults() {
 		w.Progress = func(string, int64, int64) {}
 	}
 	if w.Free == nil {
-		w.Free = func(dir string) (int64, error) { free, _, err := statfs(dir); return free, err }
+		w.Free = safefile.Free
 	}
 	if w.link == nil {
 		w.link = os.Link

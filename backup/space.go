@@ -28,21 +28,13 @@ func margin(size int64) int64 {
 	return mostLeft
 }
 
-func statfs(dir string) (free, size int64, err error) {
-	var st syscall.Statfs_t
-	if err := syscall.Statfs(dir, &st); err != nil {
-		return 0, 0, err
-	}
-	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil
-}
-
 // free tells the room in dir, and the size of its device where that is known.
 func (f *Folder) free(dir string) (free, size int64, err error) {
 	if f.Free != nil {
 		free, err = f.Free(dir)
 		return free, 0, err
 	}
-	return statfs(dir)
+	return safefile.Space(dir)
 }
 
 func noRoom(dir string, need, free int64, what string) error {

@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // lostFound is what mkfs leaves at the root of a volume: it is nobody's data.
@@ -56,7 +58,7 @@ func LookAt(path string) Folder {
 		f.Owner = int64(sys.Uid)
 	}
 	f.Write = mayMake(path)
-	if free, size, err := space(path); err == nil {
+	if free, size, err := safefile.Space(path); err == nil {
 		f.Free, f.Size = free, size
 	}
 	f.Mount = mounted(f.Real)
@@ -66,14 +68,6 @@ func LookAt(path string) Folder {
 
 // mayMake asks whether files can be made in a folder, without making one.
 func mayMake(path string) error { return unix.Access(path, unix.W_OK|unix.X_OK) }
-
-func space(path string) (free, size int64, err error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(path, &st); err != nil {
-		return 0, 0, err
-	}
-	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil
-}
 
 // names lists what stands in a folder but lost+found, sorted, at most maxNames of
 // it. A folder of many files is not read to its end.

@@ -25,6 +25,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -181,7 +182,7 @@ func (o Options) withDefaults() Options {
 		o.Progress = func(string, int64, int64) {}
 	}
 	if o.Free == nil {
-		o.Free = free
+		o.Free = safefile.Free
 	}
 	if o.step == nil {
 		o.step = func(string) error { return nil }
@@ -267,12 +268,6 @@ func (d *drill) prepare() error {
 	}
 	d.dir, err = owner.MkdirTemp(d.Scratch, backup.DrillPrefix(d.Key.Public())) // mode 0700
 	return err
-}
-
-func free(dir string) (int64, error) {
-	var st syscall.Statfs_t
-	err := syscall.Statfs(dir, &st)
-	return int64(st.Bavail) * int64(st.Bsize), err
 }
 
 // end stops what runs and removes what was made.

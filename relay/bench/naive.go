@@ -6,13 +6,14 @@ import (
 	"errors"
 	"net/url"
 	"path/filepath"
-	"syscall"
 	"time"
 
+	driverpkg "modernc.org/sqlite"
+
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
-	driverpkg "modernc.org/sqlite"
 )
 
 // naive is the store a first version would have: database/sql on one
@@ -251,9 +252,8 @@ func (t *naiveTx) Acked(target wire.PublicKey) (through int64, err error) {
 }
 
 func (t *naiveTx) Room() bool {
-	var st syscall.Statfs_t
-	err := syscall.Statfs(t.s.dir, &st)
-	return err != nil || int64(st.Bavail)*int64(st.Bsize) > 32<<20
+	free, err := safefile.Free(t.s.dir)
+	return err != nil || free > 32<<20
 }
 
 func (t *naiveTx) Insert(it store.Item) (seq int64, err error) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // Level is how much a check matters.
@@ -67,7 +68,7 @@ func newExaminer(o Options) *examiner {
 	if o.Now != nil {
 		now = o.Now
 	}
-	return &examiner{o: o, now: now(), free: freeBytes, writable: mayWrite}
+	return &examiner{o: o, now: now(), free: safefile.Free, writable: mayWrite}
 }
 
 func (e *examiner) examine(ctx context.Context) Diagnosis {

@@ -23,14 +23,6 @@ const (
 	diskLow  = 128 << 20
 )
 
-func freeBytes(dir string) (int64, error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
-		return 0, err
-	}
-	return int64(st.Bavail) * int64(st.Bsize), nil
-}
-
 // mayWrite asks without opening: to close a file drops this process's locks on
 // it, SQLite's among them.
 func mayWrite(path string) error { return unix.Access(path, unix.W_OK) }

@@ -179,7 +179,7 @@ func (o *ImportOptions) defaults() {
 		o.Now = time.Now
 	}
 	if o.Free == nil {
-		o.Free = statfs
+		o.Free = safefile.Space
 	}
 	if o.step == nil {
 		o.step = func(string) {}

@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
-	"syscall"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
@@ -42,17 +42,9 @@ func (s *space) logPages() int64 {
 
 func newSpace(dir string, measure func(string) (int64, int64, error), log *slog.Logger) *space {
 	if measure == nil {
-		measure = statfs
+		measure = safefile.Space
 	}
 	return &space{reserve: filepath.Join(dir, reserveName), dir: dir, measure: measure, log: log}
-}
-
-func statfs(dir string) (free, size int64, err error) {
-	var st syscall.Statfs_t
-	if err := syscall.Statfs(dir, &st); err != nil {
-		return 0, 0, err
-	}
-	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil
 }
 
 // headroom is how much new mail one group may take, 0 when it is refused: no

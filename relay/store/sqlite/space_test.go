@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
@@ -253,7 +254,7 @@ func fill(path string) error {
 
 func freeBytes(t *testing.T, dir string) int64 {
 	t.Helper()
-	free, _, err := statfs(dir)
+	free, _, err := safefile.Space(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
