@@ -7,12 +7,10 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"net/http"
 	"net/url"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -22,6 +20,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/loopback"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -173,28 +172,20 @@ func secretOf(key, value, file string) (string, error) {
 	return b, nil
 }
 
+// readSecret reads a file of one line. Its errors omit the path, which may be a misplaced secret.
 func readSecret(file string) (string, error) {
-	var path *fs.PathError
-	st, err := os.Stat(file)
-	if errors.As(err, &path) {
-		return "", path.Err
-	} else if !st.Mode().IsRegular() { // opening a pipe would wait for its other end
-		return "", errors.New("it is no file")
-	}
-	f, err := os.Open(file)
-	if errors.As(err, &path) {
-		return "", path.Err
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxSecretFile+1))
+	b, err := safefile.Read(file, maxSecretFile)
 	s := strings.TrimSpace(string(b))
+	var path *fs.PathError
 	switch {
-	case err != nil:
-		return "", errors.New("it cannot be read")
+	case errors.As(err, &path):
+		return "", path.Err
+	case errors.Is(err, safefile.ErrNotRegular):
+		return "", errors.New("it is no file")
+	case err != nil || strings.ContainsAny(s, "\r\n"):
+		return "", errors.New("it is longer")
 	case s == "":
 		return "", errors.New("it is empty")
-	case len(b) > maxSecretFile || strings.ContainsAny(s, "\r\n"):
-		return "", errors.New("it is longer")
 	}
 	return s, nil
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -49,7 +50,7 @@ func checkHome(dir string) error {
 	if !fi.IsDir() {
 		return fmt.Errorf("%s is not a folder", dir)
 	}
-	if fi.Mode().Perm()&0o077 != 0 {
+	if !safefile.Private(fi) {
 		return homefile.Unsafe("%s can be entered by others (mode %04o): run chmod 700 %s", dir, fi.Mode().Perm(), dir)
 	}
 	return nil

@@ -139,15 +139,11 @@ func takeFolder(dir string) (*flock.Flock, error) {
 // readPrivate reads a file that nobody else may read.
 func readPrivate(path string) ([]byte, error) {
 	fi, err := os.Lstat(path)
-	switch {
-	case err != nil:
-		return nil, err
-	case !fi.Mode().IsRegular():
-		return nil, fmt.Errorf("%s is not a regular file", path)
-	case fi.Mode().Perm()&0o077 != 0:
-		return nil, fmt.Errorf("%s can be read by others (mode %04o): run chmod 600 on it", path, fi.Mode().Perm())
-	case fi.Size() > maxStateFile:
-		return nil, fmt.Errorf("%s is over %d bytes", path, maxStateFile)
+	if err == nil {
+		err = safefile.Check(fi, path, path)
 	}
-	return os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return safefile.Read(path, maxStateFile)
 }

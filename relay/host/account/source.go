@@ -5,14 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
 	"os/exec"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -186,7 +185,9 @@ func (s *Source) fetch(relay string, kind Kind, cloud wire.PrivateKey) (Token, e
 	case ByCommand:
 		text, err = run(s.ctx, s.o.Command)
 	case ByFile:
-		text, err = readFile(s.o.File)
+		if text, err = safefile.Read(s.o.File, maxOutput); errors.Is(err, safefile.ErrTooLarge) {
+			err = errOutput
+		}
 	default:
 		r, err := ReadRecord(s.o.Home)
 		if err != nil {
@@ -248,25 +249,4 @@ func (w *bounded) Write(p []byte) (int, error) {
 	}
 	w.left -= len(p)
 	return w.b.Write(p)
-}
-
-// readFile reads a token's file. Other programs put it there, also as a link.
-func readFile(path string) ([]byte, error) {
-	fi, err := os.Stat(path)
-	if err != nil {
-		return nil, err
-	}
-	if !fi.Mode().IsRegular() { // one that is none may never end
-		return nil, fmt.Errorf("%s is not a regular file", path)
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxOutput+1))
-	if err == nil && len(text) > maxOutput {
-		err = errOutput
-	}
-	return text, err
 }

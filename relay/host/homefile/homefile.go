@@ -36,13 +36,11 @@ func Check(path string) error {
 		return err
 	}
 	name := filepath.Base(path)
-	switch {
-	case fi.Mode()&fs.ModeSymlink != 0:
+	if fi.Mode()&fs.ModeSymlink != 0 {
 		return Unsafe("%s is a symbolic link: put the file itself into the home", name)
-	case !fi.Mode().IsRegular():
-		return Unsafe("%s is not a regular file", name)
-	case fi.Mode().Perm()&0o077 != 0:
-		return Unsafe("%s can be read by others (mode %04o): run chmod 600 %s", name, fi.Mode().Perm(), path)
+	}
+	if err := safefile.Check(fi, path, name); err != nil {
+		return Unsafe("%v", err)
 	}
 	return nil
 }
@@ -52,23 +50,7 @@ func Read(path string) ([]byte, error) {
 	if err := Check(path); err != nil {
 		return nil, err
 	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	fi, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
-	if fi.Size() > MaxSize {
-		return nil, fmt.Errorf("%s is over %d bytes", filepath.Base(path), MaxSize)
-	}
-	data := make([]byte, fi.Size())
-	if _, err := f.ReadAt(data, 0); err != nil {
-		return nil, err
-	}
-	return data, nil
+	return safefile.Read(path, MaxSize)
 }
 
 // Write puts data under its final name in one step: a crash leaves the old file
