@@ -50,6 +50,8 @@ var mayImport = map[string][]string{
 	"relay/loopback":                       {},
 	"relay/backoff":                        {},
 	"relay/safefile":                       {},
+	"relay/internal/migration":             {},
+	"relay/internal/sqlitefile":            {},
 	"relay/ratelimit":                      {},
 	"relay/server":                         {"relay", "relay/internal/progress", "relay/store", "relay/wire"},
 	"relay/store":                          {"relay/wire"},
@@ -78,7 +80,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"relay/backoff", "relay/display", "relay/loopback", "relay/safefile"}
+var utilities = []string{"relay/backoff", "relay/display", "relay/internal/migration", "relay/internal/sqlitefile", "relay/loopback", "relay/safefile"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()

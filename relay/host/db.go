@@ -6,15 +6,17 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
-	"modernc.org/sqlite"
+	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
 //go:embed schema/*.sql
@@ -60,16 +62,10 @@ func openDB(ctx context.Context, home string, create bool, now func() time.Time)
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return nil, err
 	}
-	if create {
-		f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
-		if err != nil {
-			return nil, err
-		}
-		if err := f.Close(); err != nil {
-			return nil, err
-		}
+	if _, err := sqlitefile.Create(path); err != nil {
+		return nil, err
 	}
-	pool, err := sql.Open("sqlite", dsn(path))
+	pool, err := sqlitefile.Open(path, "rw", "cache_size(-8192)")
 	if err != nil {
 		return nil, err
 	}
@@ -80,27 +76,13 @@ func openDB(ctx context.Context, home string, create bool, now func() time.Time)
 	return d, nil
 }
 
-// dsn carries every pragma of a connection: one sent later would reach one
-// connection only. The journal's mode is the file's: see start.
-func dsn(path string) string {
-	q := url.Values{"_pragma": {
-		"busy_timeout(10000)", "synchronous(full)", "foreign_keys(on)",
-		"trusted_schema(off)", "temp_store(memory)", "cache_size(-8192)", "journal_size_limit(16777216)",
-	}}
-	return (&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode()}).String()
-}
-
 func (d *db) start(ctx context.Context, create bool) error {
-	var err error
+	err := d.migrate(ctx, create)
+	if err != nil {
+		return dbError(err)
+	}
 	if d.writer, err = d.connect(ctx); err != nil {
 		return err
-	}
-	if err := d.migrate(ctx, create); err != nil {
-		return err
-	}
-	// Only now: it writes to the file, which may have been another program's.
-	if _, err := d.writer.c.ExecContext(ctx, "PRAGMA journal_mode = wal"); err != nil {
-		return dbError(err)
 	}
 	for range cap(d.readers) {
 		c, err := d.connect(ctx)
@@ -122,52 +104,34 @@ func (d *db) connect(ctx context.Context) (*conn, error) {
 
 // schemaOf is the version of the database's schema, 0 for an empty one. It
 // returns ErrForeignDB or ErrNewerDB for one that is not for us.
-func schemaOf(t *tx) (version int64, err error) {
-	var app, tables int64
-	if _, err := t.get("SELECT count(*) FROM sqlite_schema", nil, &tables); err != nil {
-		return 0, err
+func schemaOf(t *tx) (int, error) {
+	version, err := hostSchema.Version(context.Background(), t.c.c.QueryRowContext)
+	if err == nil && version > schemaVersion {
+		err = ErrNewerDB
 	}
-	if _, err := t.get("PRAGMA application_id", nil, &app); err != nil {
-		return 0, err
-	}
-	if _, err := t.get("PRAGMA user_version", nil, &version); err != nil {
-		return 0, err
-	}
-	switch {
-	case app != applicationID && (app != 0 || tables > 0 || version > 0):
-		return 0, ErrForeignDB
-	case version > schemaVersion:
-		return 0, ErrNewerDB
-	}
-	return version, nil
+	return version, err
 }
 
-// schemas are the scripts that lead from each version to the next.
-var schemas = [schemaVersion]string{"001_host.sql", "002_sessions.sql", "003_recovery.sql"}
+var hostSchema = sqlitefile.Schema{ID: applicationID, Foreign: ErrForeignDB}
 
 // migrate checks whose database this is and brings its schema up to date, in
 // one transaction. An empty one is filled only when it was to be made: in a
 // home that has a host it is all that is left of its mail.
 func (d *db) migrate(ctx context.Context, create bool) error {
-	return d.write(ctx, func(t *tx) error {
-		version, err := schemaOf(t)
+	return hostSchema.Migrate(ctx, d.pool, func(version int) (string, error) {
 		switch {
-		case err != nil || version == schemaVersion:
-			return err
+		case version == schemaVersion:
+			return "", nil
+		case version > schemaVersion:
+			return "", ErrNewerDB
 		case version == 0 && !create:
-			return ErrDamagedDB
+			return "", ErrDamagedDB
 		}
-		for _, name := range schemas[version:] {
-			script, err := schemaFiles.ReadFile("schema/" + name)
-			if err != nil {
-				return err
-			}
-			if _, err := t.c.c.ExecContext(ctx, string(script)); err != nil {
-				return err
-			}
+		steps, err := migration.Load(schemaFiles)
+		if err != nil {
+			return "", err
 		}
-		_, err = t.c.c.ExecContext(ctx, fmt.Sprintf("PRAGMA application_id = %d; PRAGMA user_version = %d", applicationID, schemaVersion))
-		return err
+		return strings.Join(steps[version:], "\n") + hostSchema.Stamp(schemaVersion), nil
 	})
 }
 
@@ -413,43 +377,16 @@ func (d *db) check(ctx context.Context) error {
 	})
 }
 
-// Primary result codes of SQLite that people can do something about.
-const (
-	codeBusy       = 5
-	codeReadOnly   = 8
-	codeIO         = 10
-	codeCorrupt    = 11
-	codeFull       = 13
-	codeCantOpen   = 14
-	codeConstraint = 19
-	codeNotADB     = 26
-)
-
 // dbError puts what SQLite says into plain words.
 func dbError(err error) error {
-	var e *sqlite.Error
-	if !errors.As(err, &e) {
-		return err
-	}
-	switch e.Code() & 0xff {
-	case codeBusy:
-		return fmt.Errorf("host.db is busy: another agentmbx has been writing for ten seconds: %w", err)
-	case codeReadOnly, codeCantOpen:
-		return fmt.Errorf("host.db can't be opened for writing by uid %d: check the owner of its folder: %w", os.Getuid(), err)
-	case codeCorrupt:
+	switch sqlitefile.Code(err) {
+	case sqlite3.SQLITE_CORRUPT:
 		return fmt.Errorf("%w: %w", ErrDamagedDB, err)
-	case codeNotADB:
+	case sqlite3.SQLITE_NOTADB:
 		return fmt.Errorf("%w: %w", ErrForeignDB, err)
-	case codeFull:
-		return fmt.Errorf("the disk is full: nothing was stored: %w", err)
-	case codeIO:
-		return fmt.Errorf("the disk failed under host.db: %w", err)
 	}
-	return err
+	return sqlitefile.Explain(dbFile, err)
 }
 
 // isConstraint reports an error that the data itself caused.
-func isConstraint(err error) bool {
-	var e *sqlite.Error
-	return errors.As(err, &e) && e.Code()&0xff == codeConstraint
-}
+func isConstraint(err error) bool { return sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT }

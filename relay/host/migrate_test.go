@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
 )
 
 // downgrade rebuilds host.db from the first version scripts, with the rows it has.
@@ -17,8 +19,8 @@ func (h *testHost) downgrade(version int) {
 	noError(t, os.WriteFile(path, nil, 0o600))
 	old := must(sql.Open("sqlite", path))
 	old.SetMaxOpenConns(1)
-	for _, name := range schemas[:version] {
-		must(old.Exec(string(must(schemaFiles.ReadFile("schema/" + name)))))
+	for _, script := range must(migration.Load(schemaFiles))[:version] {
+		must(old.Exec(script))
 	}
 	var copyRows string
 	noError(t, old.QueryRow(`SELECT group_concat(format('INSERT INTO main.%s (%s) SELECT %s FROM new.%s', name, cols, cols, name), ';') FROM (

@@ -10,23 +10,17 @@ import (
 	"database/sql"
 	_ "embed"
 	"errors"
-	"fmt"
-	"io/fs"
-	"net/url"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
 //go:embed schema/001_outbox.sql
 var schema string
 
-const (
-	applicationID = 0x4d425845 // "MBXE": another program's database is not ours
-	schemaVersion = 1
-)
+const schemaVersion = 1
 
 // Outbox is an open file. Safe for concurrent use.
 type Outbox struct {
@@ -51,10 +45,10 @@ func Open(ctx context.Context, path string) (*Outbox, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := private(path); err != nil {
+	if _, err := sqlitefile.Create(path); err != nil {
 		return nil, err
 	}
-	db, err := sql.Open("sqlite", dsn(path))
+	db, err := sqlitefile.Open(path, "rw", "cache_size(-8192)", "secure_delete(on)")
 	if err != nil {
 		return nil, err
 	}
@@ -67,71 +61,19 @@ func Open(ctx context.Context, path string) (*Outbox, error) {
 	return o, nil
 }
 
-// private makes a file that nobody else can read, or refuses one that others can.
-func private(path string) error {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
-	if err == nil {
-		return f.Close()
-	}
-	if !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	st, err := os.Stat(path)
-	switch {
-	case err != nil:
-		return err
-	case !st.Mode().IsRegular():
-		return fmt.Errorf("%s is not a regular file", path)
-	case st.Mode().Perm()&0o077 != 0:
-		return fmt.Errorf("%s can be read by others (mode %04o): run chmod 600 %s", path, st.Mode().Perm(), path)
-	}
-	return nil
-}
-
-// dsn carries every pragma of a connection: one sent later would reach one
-// connection only. The journal's mode is the file's: see migrate.
-func dsn(path string) string {
-	q := url.Values{"_txlock": {"immediate"}, "_pragma": {
-		"busy_timeout(10000)", "synchronous(full)", "foreign_keys(on)",
-		"trusted_schema(off)", "temp_store(memory)", "cache_size(-8192)", "journal_size_limit(16777216)", "secure_delete(on)",
-	}}
-	return (&url.URL{Scheme: "file", Path: filepath.ToSlash(path), RawQuery: q.Encode()}).String()
-}
-
 // migrate looks whose database this is, and fills an empty one. Of several processes
 // that come at once, one does.
 func (o *Outbox) migrate(ctx context.Context) error {
-	if err := o.write(ctx, func(t *sql.Tx) error {
-		var app, version, tables int
-		// A sink may have made its own tables in the file before.
-		for query, v := range map[string]*int{
-			"PRAGMA application_id": &app, "PRAGMA user_version": &version,
-			"SELECT count(*) FROM sqlite_schema WHERE tbl_name NOT IN ('projected', 'buried') AND name NOT LIKE 'sqlite_%'": &tables,
-		} {
-			if err := t.QueryRowContext(ctx, query).Scan(v); err != nil {
-				return err
-			}
+	kind := sqlitefile.Evidence(ErrForeign)
+	return o.plain(kind.Migrate(ctx, o.db, func(version int) (string, error) {
+		switch version {
+		case 0:
+			return schema + kind.Stamp(schemaVersion), nil
+		case schemaVersion:
+			return "", nil
 		}
-		switch {
-		case app == applicationID && version == schemaVersion:
-			return nil
-		case app == applicationID && version > schemaVersion:
-			return ErrNewer
-		case app != 0 || version != 0 || tables != 0:
-			return ErrForeign
-		}
-		_, err := t.ExecContext(ctx, schema+fmt.Sprintf("PRAGMA application_id = %d; PRAGMA user_version = %d", applicationID, schemaVersion))
-		return err
-	}); err != nil {
-		return err
-	}
-	// Only now: it writes to the file, which may have been another program's. SQLite waits
-	// for nobody who uses the file meanwhile. It is right without, if slower, and whoever
-	// opens it next does it.
-	if _, err := o.db.ExecContext(ctx, "PRAGMA journal_mode = wal"); !isBusy(err) {
-		return o.plain(err)
-	}
-	return nil
+		return "", ErrNewer
+	}))
 }
 
 // write runs fn in a transaction of its own and returns after its commit. When it
@@ -143,15 +85,7 @@ func (o *Outbox) write(ctx context.Context, fn func(t *sql.Tx) error) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	t, err := o.db.BeginTx(ctx, nil)
-	if err != nil {
-		return o.plain(err)
-	}
-	if err := fn(t); err != nil {
-		_ = t.Rollback() // SQLite may have done it
-		return o.plain(err)
-	}
-	return o.plain(t.Commit())
+	return o.plain(sqlitefile.Write(ctx, o.db, fn))
 }
 
 func (o *Outbox) now() time.Time {

@@ -5,11 +5,11 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"io/fs"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
 )
 
 // The schema is a row of numbered files, each a step from the one before it.
@@ -19,26 +19,6 @@ var schemaFiles embed.FS
 
 //go:embed roles.sql
 var roles string
-
-// migrations lists the schema's steps in order; their number is the version.
-func migrations() (steps []string, err error) {
-	entries, err := fs.ReadDir(schemaFiles, "schema") // sorted by name
-	if err != nil {
-		return nil, err
-	}
-	for i, e := range entries {
-		var n int
-		if _, err := fmt.Sscanf(e.Name(), "%03d_", &n); err != nil || n != i+1 {
-			return nil, fmt.Errorf("schema file %s is out of order: want number %03d", e.Name(), i+1)
-		}
-		b, err := fs.ReadFile(schemaFiles, "schema/"+e.Name())
-		if err != nil {
-			return nil, err
-		}
-		steps = append(steps, string(b))
-	}
-	return steps, nil
-}
 
 // lock is the advisory lock that migrations take turns by: "MBXE".
 const lock = 0x4d425845
@@ -52,7 +32,7 @@ func Migrate(ctx context.Context, dsn string) (version int, err error) {
 	if err != nil {
 		return 0, errDSN
 	}
-	steps, err := migrations()
+	steps, err := migration.Load(schemaFiles)
 	if err != nil {
 		return 0, err
 	}

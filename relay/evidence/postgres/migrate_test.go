@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
 )
 
 // On a server that knows none of the roles yet, several migrate two databases at once, as
@@ -28,7 +29,7 @@ func TestMigrateAtOnce(t *testing.T) {
 	if _, err := Open(t.Context(), databases[0].admin); err == nil || !strings.Contains(err.Error(), "run agentmbx evidence migrate") {
 		t.Errorf("open before that: got %v; want what to run", err)
 	}
-	steps, err := migrations()
+	steps, err := migration.Load(schemaFiles)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
 )
 
 // Roles that login roles act as. None of them can log in.
@@ -104,7 +105,7 @@ func ready(ctx context.Context, pool *pgxpool.Pool, role string) error {
 	if err := pool.QueryRow(ctx, "SELECT evidence.migrated()").Scan(&version); err != nil {
 		return plain(err)
 	}
-	if steps, err := migrations(); err != nil || version < len(steps) {
+	if steps, err := migration.Load(schemaFiles); err != nil || version < len(steps) {
 		return errors.Join(err, fmt.Errorf("the outbox has schema %d, this program wants %d: run agentmbx evidence migrate", version, len(steps)))
 	}
 	return nil

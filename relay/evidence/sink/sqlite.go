@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
 // SQLite is a sink in a SQLite file, to be looked at on this machine. When a write
@@ -59,7 +60,7 @@ func (s *SQLite) insert(ctx context.Context, t *sql.Tx, events []evidence.Event)
 
 // write runs fn in a transaction. When it returns an error, nothing of fn is stored.
 func (s *SQLite) write(ctx context.Context, fn func(t *sql.Tx) error) error {
-	return s.on(ctx, func(db *sql.DB) error { return within(ctx, db, fn) })
+	return s.on(ctx, func(db *sql.DB) error { return sqlitefile.Write(ctx, db, fn) })
 }
 
 // Bury hides resources from Query, remembers them, and deletes what is there of them. When

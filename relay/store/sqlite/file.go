@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -78,7 +79,7 @@ func OpenFile(path string) (_ *File, err error) {
 	if f.info, err = (reader{c}).Info(); err != nil {
 		return nil, err
 	}
-	steps, err := migrations()
+	steps, err := migration.Load(schemaFiles)
 	if err != nil {
 		return nil, err
 	}

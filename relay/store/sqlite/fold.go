@@ -11,6 +11,7 @@ import (
 
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -124,7 +125,7 @@ func LookAtRest(dir string) (store.Info, error) {
 	if err != nil {
 		return in, err
 	}
-	steps, err := migrations()
+	steps, err := migration.Load(schemaFiles)
 	if err != nil {
 		return in, err
 	}

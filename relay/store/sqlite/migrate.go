@@ -6,13 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 
+	"github.com/google/uuid"
+
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
-	"github.com/google/uuid"
 )
 
 // The schema is a row of numbered files, each a step from the one before it.
@@ -50,30 +51,9 @@ func refuseForeign(path string) error {
 	return nil
 }
 
-// migrations lists the schema's steps in order; their number is the version.
-func migrations() ([]string, error) {
-	entries, err := fs.ReadDir(schemaFiles, "schema") // sorted by name
-	if err != nil {
-		return nil, err
-	}
-	var steps []string
-	for i, e := range entries {
-		var n int
-		if _, err := fmt.Sscanf(e.Name(), "%03d_", &n); err != nil || n != i+1 {
-			return nil, fmt.Errorf("schema file %s is out of order: want number %03d", e.Name(), i+1)
-		}
-		b, err := fs.ReadFile(schemaFiles, "schema/"+e.Name())
-		if err != nil {
-			return nil, err
-		}
-		steps = append(steps, string(b))
-	}
-	return steps, nil
-}
-
 // NewestSchema is the schema that a store has once this version opened it.
 func NewestSchema() (int, error) {
-	steps, err := migrations()
+	steps, err := migration.Load(schemaFiles)
 	return len(steps), err
 }
 
@@ -106,7 +86,7 @@ func migrate(c *conn, isNew bool, o Options) error {
 			return fmt.Errorf("%w: it belongs to %s, the key given is %s", ErrOtherKey, in.RelayKey.Fingerprint(), o.Key.Fingerprint())
 		}
 	}
-	steps, err := migrations()
+	steps, err := migration.Load(schemaFiles)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
@@ -18,7 +19,7 @@ import (
 func releasedSchemas(t *testing.T) []string {
 	t.Helper()
 	dumps, err := filepath.Glob("testdata/schema_*.sql")
-	steps, err2 := migrations()
+	steps, err2 := migration.Load(schemaFiles)
 	if err != nil || err2 != nil || len(dumps) != len(steps)-1 {
 		t.Fatalf("got dumps %v of %d schemas, %v; want one of each but the newest", dumps, len(steps), errors.Join(err, err2))
 	}
@@ -105,7 +106,7 @@ func sameRows(t *testing.T, when string, before, after map[string]rowsOf) {
 // goes on as one that was made with it.
 func TestReleasedSchemasAreMigrated(t *testing.T) {
 	t.Parallel()
-	steps, err := migrations()
+	steps, err := migration.Load(schemaFiles)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -409,7 +410,7 @@ func TestStoreInItsLogAloneIsOurs(t *testing.T) {
 
 func TestSchemaFilesAreInOrder(t *testing.T) {
 	t.Parallel()
-	steps, err := migrations()
+	steps, err := migration.Load(schemaFiles)
 	if err != nil || len(steps) < 1 {
 		t.Fatalf("got %d steps, %v; want the schema", len(steps), err)
 	}

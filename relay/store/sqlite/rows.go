@@ -7,8 +7,10 @@ import (
 	"maps"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/wire"
 	driverpkg "modernc.org/sqlite"
+
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Signed is a signed record in a store at rest.
@@ -92,7 +94,7 @@ func (f *File) formerOf(list []byte) []wire.PublicKey {
 // the migrations make. A view or a trigger of somebody else's making would run
 // whenever the file is read.
 func checkTables(c *conn, version int) error {
-	steps, err := migrations()
+	steps, err := migration.Load(schemaFiles)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,27 @@
+// Package migration loads numbered schema scripts.
+package migration
+
+import (
+	"fmt"
+	"io/fs"
+)
+
+// Load returns the scripts schema/001_*, schema/002_* and so on. Script n leads to version n.
+func Load(files fs.FS) (steps []string, err error) {
+	entries, err := fs.ReadDir(files, "schema") // sorted by name
+	if err != nil {
+		return nil, err
+	}
+	for i, e := range entries {
+		var n int
+		if _, err := fmt.Sscanf(e.Name(), "%03d_", &n); err != nil || n != i+1 {
+			return nil, fmt.Errorf("schema file %s is out of order: want number %03d", e.Name(), i+1)
+		}
+		b, err := fs.ReadFile(files, "schema/"+e.Name())
+		if err != nil {
+			return nil, err
+		}
+		steps = append(steps, string(b))
+	}
+	return steps, nil
+}

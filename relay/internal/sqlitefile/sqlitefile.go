@@ -1,0 +1,81 @@
+// Package sqlitefile opens and migrates the SQLite files that several processes
+// share: host.db, the evidence outbox and the evidence sink.
+package sqlitefile
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+
+	"modernc.org/sqlite"
+	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
+)
+
+// Create makes an empty private file, or checks that the existing one is private. It
+// does not open an existing file: closing it would drop this process's SQLite locks.
+func Create(path string) (fs.FileInfo, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err == nil {
+		err = f.Close()
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, err
+	}
+	fi, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	return fi, safefile.Check(fi, path, path)
+}
+
+// Open opens an existing file in mode "ro" or "rw". Pragmas apply to every connection.
+func Open(path, mode string, pragmas ...string) (*sql.DB, error) {
+	q := url.Values{"mode": {mode}, "_txlock": {"immediate"}, "_pragma": append([]string{
+		"busy_timeout(10000)", "synchronous(full)", "foreign_keys(on)", "trusted_schema(off)", "temp_store(memory)", "journal_size_limit(16777216)",
+	}, pragmas...)}
+	return sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode()}).String())
+}
+
+// Write runs fn in a transaction and commits it if fn returns nil.
+func Write(ctx context.Context, db *sql.DB, fn func(*sql.Tx) error) error {
+	t, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	if err := fn(t); err != nil {
+		_ = t.Rollback() // SQLite may have rolled back already
+		return err
+	}
+	return t.Commit()
+}
+
+// Code returns the primary SQLite result code in err, or 0 if it has none.
+func Code(err error) int {
+	if e, ok := errors.AsType[*sqlite.Error](err); ok {
+		return e.Code() & 0xff
+	}
+	return 0
+}
+
+// Explain adds the file's name and the likely cause to a SQLite error.
+func Explain(name string, err error) error {
+	switch Code(err) {
+	case 0:
+		return err
+	case sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED:
+		return fmt.Errorf("%s is busy: another process has been writing for ten seconds: %w", name, err)
+	case sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM:
+		return fmt.Errorf("%s can't be opened for writing by uid %d: check the owner of it and of its folder: %w", name, os.Getuid(), err)
+	case sqlite3.SQLITE_FULL:
+		return fmt.Errorf("%s: the disk is full, nothing was stored: %w", name, err)
+	case sqlite3.SQLITE_IOERR:
+		return fmt.Errorf("%s: the disk failed a read or a write: %w", name, err)
+	}
+	return fmt.Errorf("%s: %w", name, err)
+}
