@@ -17,6 +17,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/httpserve"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -57,23 +58,7 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger
 
 		DisableGeneralOptionsHandler: true, // OPTIONS * is a path like any other
 	}
-	stopped := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(stopped)
-		bounded, cancel := context.WithTimeout(context.Background(), t.stop)
-		defer cancel()
-		if srv.Shutdown(bounded) != nil {
-			_ = srv.Close() // what still hangs is cut
-		}
-	})
-	err := srv.Serve(newPatient(l, ctx.Done(), log))
-	if !stop() {
-		<-stopped
-	}
-	if errors.Is(err, http.ErrServerClosed) && ctx.Err() != nil {
-		return nil
-	}
-	return err
+	return httpserve.Run(ctx, srv, newPatient(l, ctx.Done(), log), t.stop, log)
 }
 
 // handler serves a Service.

@@ -2,8 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -11,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/httpserve"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -111,27 +110,10 @@ func (f *Front) Serve(ctx context.Context, l net.Listener) error {
 		DisableGeneralOptionsHandler: true, // OPTIONS * is a path like any other
 		ErrorLog:                     slog.NewLogLogger(f.log.Handler(), slog.LevelDebug),
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- hs.Serve(l) }()
-	select {
-	case err := <-ended:
-		return errors.Join(fmt.Errorf("serving ended unasked: %w", err), hs.Close())
-	case <-ctx.Done():
-	}
-	if s := f.server.Load(); s != nil {
-		s.relay.StopPolls() // first: each would hold the stop for its whole wait
-	}
-	// Not of ctx, which has ended.
-	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), f.times.Stop)
-	defer cancel()
-	err := hs.Shutdown(stop)
-	if errors.Is(err, context.DeadlineExceeded) {
-		f.log.Warn("requests cut off by the stop", "after", f.times.Stop)
-		err = hs.Close()
-	}
-	<-ended // http.ErrServerClosed, at once: the listener is closed
-	if err != nil {
-		f.log.Warn("server stopped with an error", "err", err)
-	}
-	return nil
+	hs.RegisterOnShutdown(func() {
+		if s := f.server.Load(); s != nil {
+			s.relay.StopPolls() // each would delay the stop for its whole wait
+		}
+	})
+	return httpserve.Run(ctx, hs, l, f.times.Stop, f.log)
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/agentmbx/agentmbx/relay/httpserve"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -61,21 +62,5 @@ func (i *Issuer) serve(ctx context.Context, l net.Listener, h http.Handler) erro
 		DisableGeneralOptionsHandler: true,
 		ErrorLog:                     slog.NewLogLogger(i.o.Log.Handler(), slog.LevelDebug),
 	}
-	stopped := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(stopped)
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTime)
-		defer cancel()
-		if srv.Shutdown(bounded) != nil {
-			_ = srv.Close() // what still hangs is cut
-		}
-	})
-	err := srv.Serve(l)
-	if !stop() {
-		<-stopped
-	}
-	if errors.Is(err, http.ErrServerClosed) && ctx.Err() != nil {
-		return nil
-	}
-	return err
+	return httpserve.Run(ctx, srv, l, stopTime, i.o.Log)
 }

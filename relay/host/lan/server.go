@@ -2,13 +2,12 @@ package lan
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/httpserve"
 	"github.com/agentmbx/agentmbx/relay/internal/progress"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -96,26 +95,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		DisableGeneralOptionsHandler: true, // OPTIONS * is a path like any other
 		ErrorLog:                     slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- hs.Serve(l) }()
-	select {
-	case err := <-ended:
-		return errors.Join(fmt.Errorf("serving ended unasked: %w", err), hs.Close())
-	case <-ctx.Done():
-	}
-	// Not of ctx, which has ended.
-	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.stop)
-	defer cancel()
-	err := hs.Shutdown(stop)
-	if errors.Is(err, context.DeadlineExceeded) {
-		s.log.Warn("requests cut off by the stop", "after", s.stop)
-		err = hs.Close()
-	}
-	<-ended // http.ErrServerClosed, at once: the listener is closed
-	if err != nil {
-		s.log.Warn("server stopped with an error", "err", err)
-	}
-	return nil
+	return httpserve.Run(ctx, hs, l, s.stop, s.log)
 }
 
 // status is GET /v1/status.

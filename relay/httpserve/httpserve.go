@@ -1,0 +1,36 @@
+// Package httpserve runs an HTTP server for the lifetime of a context.
+package httpserve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"time"
+)
+
+// Run serves l until ctx ends, gives active requests the grace period, then closes their
+// connections and returns nil. It returns an error only if serving ends before ctx.
+func Run(ctx context.Context, srv *http.Server, l net.Listener, grace time.Duration, log *slog.Logger) error {
+	stopped := make(chan struct{})
+	cancelStop := context.AfterFunc(ctx, func() {
+		defer close(stopped)
+		bounded, cancel := context.WithTimeout(context.Background(), grace)
+		defer cancel()
+		err := srv.Shutdown(bounded)
+		if errors.Is(err, context.DeadlineExceeded) {
+			log.Warn("requests cut off by the stop", "after", grace)
+			err = srv.Close()
+		}
+		if err != nil && !errors.Is(err, net.ErrClosed) {
+			log.Warn("server stopped with an error", "err", err)
+		}
+	})
+	if err := srv.Serve(l); ctx.Err() == nil && cancelStop() {
+		return errors.Join(fmt.Errorf("serving ended unasked: %w", err), srv.Close())
+	}
+	<-stopped
+	return nil
+}
