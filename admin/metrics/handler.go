@@ -4,13 +4,16 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"crypto/subtle"
+	"log/slog"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/prometheus/common/expfmt"
 )
 
@@ -81,22 +84,22 @@ func (m *Metrics) render(r *http.Request) (text []byte, ok bool) {
 	if text, ok = m.page.read(m.o.Now()); ok {
 		return text, true
 	}
-	families, err := m.registry.Gather()
-	if err != nil { // what could be gathered is in families
-		m.o.Log.Error("metrics are missing from a scrape", "err", err)
-	}
-	var b bytes.Buffer
-	enc := expfmt.NewEncoder(&b, expfmt.NewFormat(expfmt.TypeTextPlain))
-	for _, f := range families {
-		if err := enc.Encode(f); err != nil {
-			m.o.Log.Error("a metric is missing from a scrape", "metric", f.GetName(), "err", err)
-		}
-	}
+	// All clients share the page, so request the default: uncompressed text.
+	var b pageWriter
+	promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{
+		ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(m.o.Log.Handler(), slog.LevelError),
+	}).ServeHTTP(&b, &http.Request{URL: &url.URL{}})
 	m.page.mu.Lock()
 	defer m.page.mu.Unlock()
 	m.page.text, m.page.made = b.Bytes(), m.o.Now()
 	return m.page.text, true
 }
+
+// pageWriter is an http.ResponseWriter that keeps only the body.
+type pageWriter struct{ bytes.Buffer }
+
+func (*pageWriter) Header() http.Header { return http.Header{} }
+func (*pageWriter) WriteHeader(int)     {}
 
 // Guarded lets a scrape through that shows the token with this SHA-256.
 func Guarded(h http.Handler, token [sha256.Size]byte) http.Handler {

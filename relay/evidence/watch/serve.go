@@ -1,7 +1,6 @@
 package watch
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"log/slog"
@@ -10,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/agentmbx/agentmbx/relay/httpserve"
 )
@@ -69,7 +68,9 @@ func (s *Surface) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		answer(w, http.StatusOK)
 	case "/metrics":
-		s.metrics(w)
+		promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{
+			ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelError),
+		}).ServeHTTP(w, r)
 	default:
 		answer(w, http.StatusNotFound, "there are /health, /ready and /metrics")
 	}
@@ -87,22 +88,6 @@ func answer(w http.ResponseWriter, status int, problems ...string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_, _ = w.Write(body) // the client has gone: nobody is left to tell
-}
-
-func (s *Surface) metrics(w http.ResponseWriter) {
-	families, err := s.registry.Gather()
-	if err != nil { // what could be gathered is in families
-		s.log.Error("evidence: metrics are missing from a scrape", "err", err)
-	}
-	var page bytes.Buffer
-	enc := expfmt.NewEncoder(&page, expfmt.NewFormat(expfmt.TypeTextPlain))
-	for _, f := range families {
-		if err := enc.Encode(f); err != nil {
-			s.log.Error("evidence: a metric is missing from a scrape", "metric", f.GetName(), "err", err)
-		}
-	}
-	w.Header().Set("Content-Type", string(expfmt.NewFormat(expfmt.TypeTextPlain)))
-	_, _ = w.Write(page.Bytes())
 }
 
 // Serve answers what comes in on l until ctx ends, and closes it.
