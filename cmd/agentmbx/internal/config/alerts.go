@@ -1,10 +1,9 @@
 package config
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -13,67 +12,42 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 )
 
-// AlertSettings say who is told of what. They may hold secrets.
+// AlertSettings holds the alert channels and rules, which may contain secrets.
 type AlertSettings struct {
-	// JSON is what stands under alerts, an object; "" means that nobody is told.
-	// MBX_ALERTS, which is taken out of the environment; file alerts.
-	JSON string
-
-	from string // where it stands, for errors; filled by read
+	JSON string // "" for no alerts
+	from source
 }
 
-const (
-	alertsKey = "alerts"
-	alertsEnv = "MBX_ALERTS"
-)
-
-func alertSettings(a *AlertSettings) []setting {
-	return []setting{
-		{Key: alertsKey, Env: []string{alertsEnv}, kind: document, secret: true, want: "settings as key: value; in the variable one JSON object",
-			doc: "channels that the operator is told over, and rules of what they are told; the variable is taken out of the environment once read",
-			set: func(v string) error {
-				a.JSON = v
-				if !strings.HasPrefix(strings.TrimSpace(v), "{") || !json.Valid([]byte(v)) {
-					return errValue
-				}
-				return nil
-			}},
-	}
-}
-
-// Delivery makes the channels and rules, for whoever serves a relay: others need not
-// be able to read the files that secrets stand in.
+// Delivery builds the channels and rules. It is separate from Read because only the
+// relay needs access to their secret files.
 func (a AlertSettings) Delivery() (delivery.Settings, error) {
 	s, err := delivery.ParseSettings([]byte(a.JSON), delivery.ChannelOptions{})
-	if err != nil {
-		return s, cmdutil.Usage(fmt.Errorf("%s: %w", a.from, err))
+	if err == nil {
+		return s, nil
 	}
-	return s, nil
+	var errs []error
+	for problem := range strings.SplitSeq(err.Error(), "\n") {
+		errs = append(errs, fmt.Errorf("%s: %s", a.locate(problem), problem))
+	}
+	return s, cmdutil.Usage(errors.Join(errs...))
 }
 
-// toJSON turns a part of a settings file into JSON. Viper would fold the case of its
-// keys and split them at dots.
-func toJSON(n *yaml.Node) (string, error) {
-	var v any
-	if n.Decode(&v) != nil { // its text may quote the file
-		return "", errors.New("wants each key once")
+// locate returns the position of the channel or rule that problem starts with.
+func (a AlertSettings) locate(problem string) source {
+	var parts struct{ Channels, Rules yaml.Node }
+	at := a.from
+	if at.node == nil || at.node.Decode(&parts) != nil {
+		return at
 	}
-	b, err := json.Marshal(v)
-	if err != nil {
-		return "", errors.New("wants texts as keys")
-	}
-	return string(b), nil
-}
-
-// value is what a setting is set to, or its default.
-func (r *Reader) value(st setting) string {
-	if st.kind != document {
-		return r.v.GetString(st.Key)
-	}
-	for _, name := range st.Env {
-		if v := os.Getenv(name); v != "" {
-			return v
+	for pair := range slices.Chunk(parts.Channels.Content, 2) {
+		if strings.HasPrefix(problem, "channel "+pair[0].Value+":") {
+			at.key = pair[0]
 		}
 	}
-	return r.documents[st.Key]
+	for i, rule := range parts.Rules.Content {
+		if strings.HasPrefix(problem, fmt.Sprintf("rule %d:", i+1)) {
+			at.key = rule
+		}
+	}
+	return at
 }

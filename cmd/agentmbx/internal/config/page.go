@@ -1,10 +1,10 @@
 package config
 
 import (
+	"bytes"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/railway"
@@ -12,79 +12,59 @@ import (
 )
 
 // settingsHead is the page up to its tables.
-const settingsHead = `# A relay's settings
+const settingsHead = `# Settings
 
 <!-- ` + GeneratedMark + ` -->
 
-A flag wins over the environment, that over the settings file, that over the default.
-The file is ` + "`" + settingsFile + "`" + ` in the store's folder, or what ` + "`--config`" + ` names: YAML, in
-which the dots of a key are levels:
+Each row gives a setting's key in the file, its variables and its flag.
+[Configuration](configuration.md) explains precedence, value formats, *secret* and *reloadable*.
 
-` + "```yaml" + `
-port: 7374
-backup:
-  keep: 14
-limits:
-  max_batch: 100
-` + "```" + `
-
-Unknown keys, unknown variables that begin with
-%s,
-and values out of bounds stop the start and are named. A variable that is empty counts
-as not set. Relative paths start in the folder that the command runs in. What is marked
-*secret* is never shown, not even when it is refused.
-
-Commands read the same settings as the relay: what they find in their own environment
-and in the file, not what only the relay's service is given. So what they must know, too,
-` + "(`backup.*`, `drill.*`)" + ` belongs into the file.
+An unknown variable is an error if it starts with one of:
+%s.
 `
 
-// settingsGroups are the tables, each with the first parts of the keys in it. The
-// group without any takes the rest.
+// settingsGroups are the page's tables, with the first parts of their keys. The first
+// group has the remaining settings.
 var settingsGroups = []struct {
 	title, text string
 	keys        []string
 }{
 	{"The relay", "", nil},
-	{"Who may enrol", "More in [accounts.md](accounts.md).", []string{"authority", "issuer", "jwks_url", "deny_url"}},
-	{"Backups, drills, restore", "Schedules are in UTC.", []string{"backup", "drill", "restore_from"}},
-	{"The desk over TCP", "Commands on the same machine need none of it.", []string{"admin"}},
+	{"Who may enrol", "See [accounts.md](accounts.md).", []string{"authority", "issuer", "jwks_url", "deny_url"}},
+	{"Backups, drills, restore", "", []string{"backup", "drill", "restore_from"}},
+	{"Admin API over TCP", "Commands on the relay's machine do not need it.", []string{"admin"}},
 	{"Metrics", "", []string{"metrics"}},
-	{"Alerts", "What stands below the key is told in [alerts.md](alerts.md), with examples.", []string{alertsKey}},
-	{"Limits", "What each is for stands in [protocol.md](protocol.md#7-limits); a host reads those that are *served* from the relay.", []string{"limits"}},
+	{"Alerts", "See [alerts.md](alerts.md) for examples.", []string{"alerts"}},
+	{"The relay's evidence", "See [evidence.md](evidence.md).", []string{"evidence", "evidence_sink", "evidence_keep", "evidence_clickhouse_dsn"}},
+	{"Limits", "See [protocol.md](protocol.md#7-limits). Hosts read the *served* limits from the relay.", []string{"limits"}},
 }
 
-// Page is docs/settings.md.
+// Page returns docs/settings.md.
 func Page() []byte {
-	var b strings.Builder
-	last := len(checkedPrefixes) - 1
-	fmt.Fprintf(&b, settingsHead, "`"+strings.Join(checkedPrefixes[:last], "`, `")+"` or `"+checkedPrefixes[last]+"`")
-	platform := exampleDefaults()
-	served := servedLimits()
-	for _, g := range settingsGroups {
-		var rows []string
-		for _, st := range new(Settings).Table() {
-			if settingsGroup(st.Key) == g.title {
-				rows = append(rows, settingRow(st, platform[st.Key], served[st.Key]))
+	var b bytes.Buffer
+	fmt.Fprintf(&b, settingsHead, "`"+strings.Join(checkedPrefixes, "`, `")+"`")
+	platform, served := exampleDefaults(), servedLimits()
+	section := func(title, text string, table []Setting, include func(key string) bool) {
+		fmt.Fprintf(&b, "\n## %s\n\n| setting | default | values | meaning |\n|---|---|---|---|\n", strings.TrimSpace(title+"\n\n"+text))
+		for _, st := range table {
+			if include(st.Key) {
+				b.WriteString(settingRow(st, platform[st.Key], served[st.Key]))
 			}
 		}
-		if len(rows) == 0 {
-			continue
-		}
-		fmt.Fprintf(&b, "\n## %s\n\n", g.title)
-		if g.text != "" {
-			b.WriteString(g.text + "\n\n")
-		}
-		b.WriteString("| setting | default | takes | for |\n|---|---|---|---|\n" + strings.Join(rows, ""))
 	}
-	b.WriteString("\n## Other variables\n\n| variable | read by | for |\n|---|---|---|\n")
+	for _, g := range settingsGroups {
+		section(g.title, g.text, declared(), func(key string) bool { return settingsGroup(key) == g.title })
+	}
+	section("Evidence commands", "`agentmbx evidence` reads these and `MBX_LOG_FORMAT`. An unknown `IBEX_RELAY_` variable is an error.",
+		new(EvidenceSettings).Table(), func(key string) bool { return key == "" })
+	b.WriteString("\n## Other variables\n\n| variable | read by | meaning |\n|---|---|---|\n")
 	for _, v := range otherVariables {
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", v.name, v.of, tableText(v.doc))
 	}
-	return []byte(b.String())
+	return b.Bytes()
 }
 
-// settingsGroup is the title of the table that a key stands in.
+// settingsGroup is the title of the table that lists a key.
 func settingsGroup(key string) string {
 	first, _, _ := strings.Cut(key, ".")
 	for _, g := range settingsGroups {
@@ -101,9 +81,9 @@ func settingsGroup(key string) string {
 var madeLater = regexp.MustCompile(` \(default (.*)\)$`)
 
 // settingRow is a setting as a line: all its names, the defaults, what it takes.
-func settingRow(st setting, platform string, served bool) string {
-	names := []string{"`" + st.Key + "`"}
-	for _, v := range st.Env {
+func settingRow(st Setting, platform string, served bool) string {
+	var names []string
+	for _, v := range slices.Compact(append([]string{st.name()}, st.variables()...)) {
 		names = append(names, "`"+v+"`")
 	}
 	if st.flag != "" {
@@ -114,9 +94,7 @@ func settingRow(st setting, platform string, served bool) string {
 	case m != nil:
 		doc, def = strings.TrimSuffix(doc, m[0]), m[1]
 	case st.def != "":
-		def = "`" + underHome(st.def) + "`"
-	case st.kind == yesno:
-		def = "`0`"
+		def = "`" + st.def + "`"
 	}
 	if platform != "" {
 		def += "; on Railway " + platform
@@ -125,23 +103,16 @@ func settingRow(st setting, platform string, served bool) string {
 	if st.secret {
 		doc += " (*secret*)"
 	}
+	if st.reloadable {
+		doc += " (*reloadable*)"
+	}
 	if served {
 		doc += " (*served*)"
 	}
-	return fmt.Sprintf("| %s | %s | %s | %s |\n", strings.Join(names, "<br>"), tableText(def), tableText(st.want), doc)
+	return fmt.Sprintf("| %s | %s | %s | %s |\n", strings.Join(names, "<br>"), tableText(def), tableText(st.value.syntax().want), doc)
 }
 
 func tableText(s string) string { return strings.ReplaceAll(s, "|", `\|`) }
-
-// underHome is a path in the reader's home folder, whoever that is.
-func underHome(path string) string {
-	if home, err := os.UserHomeDir(); err == nil {
-		if rest, ok := strings.CutPrefix(path, home+string(filepath.Separator)); ok {
-			return "~/" + filepath.ToSlash(rest)
-		}
-	}
-	return path
-}
 
 // servedLimits are the keys of the limits that GET /v2/relay/info tells.
 func servedLimits() map[string]bool {

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"io"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -9,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/pflag"
+	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
@@ -52,14 +51,13 @@ func (c settingsCase) read(t *testing.T) (s Settings, expand func(string) string
 			t.Fatal(err)
 		}
 	}
-	flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
-	flags.SetOutput(io.Discard)
-	r := Bind(flags, "store-dir", "port", "bind", "trust-proxy", "public-url", "init")
+	cmd := &cobra.Command{}
+	r := Bind(cmd, "store-dir", "port", "bind", "trust-proxy", "public-url", "init")
 	var args []string
 	for _, a := range c.args {
 		args = append(args, expand(a))
 	}
-	if err := flags.Parse(args); err != nil {
+	if err := cmd.ParseFlags(args); err != nil {
 		t.Fatal(err)
 	}
 	s, err = r.Read()
@@ -79,7 +77,7 @@ func TestSettingsDefaults(t *testing.T) {
 		BackupSchedule: "17 3 * * *",
 		BackupKeep:     7,
 		DrillSchedule:  "43 4 * * 0",
-		Evidence:       OwnEvidence{Write: "off", Sink: "sqlite", Keep: 90 * 24 * time.Hour},
+		Evidence:       OwnEvidence{Sink: "sqlite", Keep: 90 * 24 * time.Hour},
 		Limits:         relay.DefaultLimits(),
 	}
 	if err != nil || s != want {

@@ -10,8 +10,7 @@ type variable struct {
 
 // otherVariables lists them; docs/settings.md is made from it, too.
 var otherVariables = []variable{
-	{"MBX_RELAY_KEY", "relay", "the private key, base64 or JSON, as agentmbx relay keygen prints it, instead of relay.key in the store; taken out of the environment once read"},
-	{EnvAdminURL, "relay admin", "the desk of a relay elsewhere, as --url"},
+	{EnvAdminURL, "relay admin", "admin API of a remote relay, as --url"},
 	{EnvAdminTokenFile, "relay admin", "file with the token for it, as --token-file"},
 	{"MBX_HOME", "host", "folder of the host, as --home (default ~/.agentmbx)"},
 	{"MBX_RELAY_URL", "host", "the relay to use, instead of the one of agentmbx relay set"},

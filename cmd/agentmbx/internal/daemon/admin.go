@@ -30,7 +30,7 @@ func newAdminServer(s config.Settings, log *slog.Logger) (*adminServer, error) {
 	if names := s.Admin.Idle(); s.Admin.Listen == "" && len(names) > 0 {
 		log.Warn("settings of the desk over TCP have no effect until MBX_ADMIN_LISTEN is set", "settings", strings.Join(names, " "))
 	}
-	door, err := AdminListener(s, log)
+	door, err := adminListener(s, log)
 	if err != nil || door == nil {
 		return &adminServer{}, err
 	}
@@ -38,8 +38,8 @@ func newAdminServer(s config.Settings, log *slog.Logger) (*adminServer, error) {
 	return d, d.try(s.StoreDir)
 }
 
-// AdminListener is the desk over TCP as the settings have it; nil where it is off.
-func AdminListener(s config.Settings, log *slog.Logger) (*api.Door, error) {
+// adminListener is the desk over TCP as the settings have it; nil where it is off.
+func adminListener(s config.Settings, log *slog.Logger) (*api.Door, error) {
 	a := s.Admin
 	if a.Listen == "" {
 		return nil, nil

@@ -31,7 +31,7 @@ func openOwnSink(o config.OwnEvidence, dir string) func(ctx context.Context) (ev
 // on it.
 func observers(s config.Settings) []relay.Observer {
 	list := []relay.Observer{admin.Alarm{}}
-	if s.Evidence.On() {
+	if s.Evidence.On {
 		list = append(list, embedded.Producer{})
 	}
 	return list
@@ -40,7 +40,7 @@ func observers(s config.Settings) []relay.Observer {
 // newProjector projects what stands in a store that a relay serves, nil where nothing is
 // written.
 func newProjector(s config.Settings, st *sqlite.Store, log *slog.Logger) *embedded.Projector {
-	if !s.Evidence.On() {
+	if !s.Evidence.On {
 		return nil
 	}
 	o := s.Evidence

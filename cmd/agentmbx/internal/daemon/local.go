@@ -46,7 +46,7 @@ func openService(ctx context.Context, e cmdutil.Streams, s config.Settings) (svc
 		return nil, false, nil, err
 	}
 	// A drill and a discard sign; whatever else the desk does goes without the key.
-	key, _, err := relay.LoadKey(s.StoreDir, config.TakeSecret("MBX_RELAY_KEY"), true)
+	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
 	if err != nil || key.Public() != in.RelayKey {
 		key = wire.PrivateKey{}
 	}
@@ -81,7 +81,7 @@ func newLocal(s config.Settings, st *sqlite.Store, r *relay.Relay, pub wire.Publ
 			return nil, cmdutil.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
 		}
 	}
-	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: with.issuer, Courier: with.courier, Evidence: s.Evidence.On(), Projector: with.project,
+	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: with.issuer, Courier: with.courier, Evidence: s.Evidence.On, Projector: with.project,
 		BackupSchedule: schedule(s.BackupSchedule), DrillSchedule: schedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: with.ended}
 	return admin.NewLocal(o)
 }

@@ -20,8 +20,7 @@ func onPlatform() bool {
 }
 
 // checkPlatform refuses a start that would lose data on the platform, before
-// anything is made, and warns of what will be missed one day. It is called before
-// MBX_RELAY_KEY is taken out of the environment.
+// anything is made, and warns of what will be missed one day.
 func checkPlatform(s config.Settings, log *slog.Logger) error {
 	p, on := config.Platform()
 	if !on {
@@ -33,7 +32,7 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 	}
 	start := railway.Start{
 		StoreDir: s.StoreDir, Exists: exists, CutOff: !exists && storage.CutOff(s.StoreDir),
-		Init: s.Platform.Init, Restore: s.RestoreFrom != "", Files: storage.Files(s.StoreDir, os.Getenv("MBX_RELAY_KEY")),
+		Init: s.Platform.Init, Restore: s.RestoreFrom != "", Files: storage.Files(s.StoreDir, s.Key),
 	}
 	if err := p.Refuse(start); err != nil {
 		return cmdutil.Refused(err)
@@ -55,7 +54,7 @@ func warnPlatform(s config.Settings, p railway.Platform, exists bool, log *slog.
 	if inside, err := railway.Inside(s.BackupDir, p.Volume); err != nil || !inside {
 		log.Warn("the backups are not on the volume: they are gone after the next deploy; set MBX_BACKUP_DIR to a folder in it, or unset it", "backups", s.BackupDir, "volume", p.Volume)
 	}
-	if exists || s.RestoreFrom != "" || os.Getenv("MBX_RELAY_KEY") != "" { // a restore makes no key
+	if exists || s.RestoreFrom != "" || s.Key != "" { // a restore makes no key
 		return
 	}
 	if _, err := os.Lstat(filepath.Join(s.StoreDir, relay.KeyFile)); err != nil {

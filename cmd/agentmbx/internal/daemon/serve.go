@@ -41,7 +41,7 @@ func Run(ctx context.Context, e cmdutil.Streams, s config.Settings) error {
 	}
 	warnPublicURL(log, s.PublicURL)
 	front := server.NewFront(server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log})
-	st := &starter{env: e, s: s, secret: config.TakeSecret("MBX_RELAY_KEY"), alerts: alerts, log: log, door: door, front: front, watching: newWatching(s, log)}
+	st := &starter{env: e, s: s, secret: s.Key, alerts: alerts, log: log, door: door, front: front, watching: newWatching(s, log)}
 	door.metrics(st.watching.onDesk())
 	l, err := listenEarly(s)
 	if err != nil {

@@ -32,7 +32,7 @@ type ImportResult struct {
 
 // Import creates a store from the database of a TypeScript relay.
 func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportOptions) (f ImportResult, err error) {
-	secret := config.TakeSecret("MBX_RELAY_KEY")
+	secret := s.Key
 	if _, err := os.Stat(o.File); err != nil {
 		if isMissing(err) {
 			return f, cmdutil.NotFound(fmt.Errorf("there is no %s: want the relay.db of a TypeScript relay", o.File))

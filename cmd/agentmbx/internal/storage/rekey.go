@@ -36,7 +36,7 @@ type RekeyResult struct {
 // Rekey binds a stopped relay's store to a new key. The result's Confirm is set
 // once that is complete, even if closing the store then fails.
 func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOptions) (f RekeyResult, err error) {
-	secret := config.TakeSecret("MBX_RELAY_KEY")
+	secret := s.Key
 	if o.Step == nil {
 		o.Step = func(string) {}
 	}

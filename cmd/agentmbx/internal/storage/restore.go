@@ -33,7 +33,7 @@ type RestoreOptions struct {
 // Restore replaces a stopped relay's store with a backup and passes the result to
 // report. If report fails, the error says that the restore took place.
 func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, file string, o RestoreOptions, report func(backup.RestoreReceipt) error) (err error) {
-	key, err := restoreKey(s.StoreDir, config.TakeSecret("MBX_RELAY_KEY"))
+	key, err := restoreKey(s.StoreDir, s.Key)
 	if err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func restoreFrom(ctx context.Context, e cmdutil.Streams, s config.Settings, key 
 
 // restoreEvent makes the event of a restore, nil where none is written.
 func restoreEvent(s config.Settings) func(wire.PublicKey, backup.RestoreReceipt) (store.Evidence, error) {
-	if !s.Evidence.On() {
+	if !s.Evidence.On {
 		return nil
 	}
 	return func(key wire.PublicKey, r backup.RestoreReceipt) (store.Evidence, error) {

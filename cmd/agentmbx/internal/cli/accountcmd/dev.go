@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -69,10 +68,9 @@ Keys, hosts and revocations are kept in the folder. For the relay:
 }
 
 // check refuses what can be seen before anything is taken.
-func (f *issuerFlags) check() error {
-	f.logFormat = "text"
-	if v := os.Getenv("MBX_LOG_FORMAT"); v != "" && config.SetOneOf(&f.logFormat, "text", "json")(v) != nil {
-		return fmt.Errorf("MBX_LOG_FORMAT is %s: want text or json", cmdutil.QuoteValue(v))
+func (f *issuerFlags) check() (err error) {
+	if f.logFormat, err = config.LogFormat(); err != nil {
+		return err
 	}
 	host, port, err := net.SplitHostPort(f.listen)
 	if err != nil || host == "" || port == "" {
@@ -86,10 +84,11 @@ func (f *issuerFlags) check() error {
 			return errors.New("--base-url is missing: beyond loopback an issuer needs the URL where relays and hosts reach it")
 		}
 	}
-	for name, v := range map[string]string{"--relay": f.options.Relay, "--base-url": f.base, "--api": f.options.API} {
-		var to string
-		if (v != "" || name == "--relay") && config.SetURL(&to)(v) != nil {
-			return fmt.Errorf("%s is %s: want an http or https URL without user, query and fragment", name, cmdutil.QuoteValue(v))
+	for name, v := range map[string]*string{"--relay": &f.options.Relay, "--base-url": &f.base, "--api": &f.options.API} {
+		if typed := *v; typed != "" || name == "--relay" {
+			if *v, err = config.ParseURL(typed); err != nil {
+				return fmt.Errorf("%s is %s: %w", name, cmdutil.QuoteValue(typed), err)
+			}
 		}
 	}
 	if d := f.options.TTL; d < time.Second || d > devissuer.LongestTTL {

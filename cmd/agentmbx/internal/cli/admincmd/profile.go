@@ -38,7 +38,7 @@ names of functions and no mail. A file that exists is never written over.`,
 			return cmdutil.NArgs(2, 2, "a kind of profile or a new file for it")(cmd, args)
 		},
 	}
-	r := config.Bind(cmd.Flags(), "store-dir")
+	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().IntVar(&seconds, "seconds", seconds, "how long cpu and trace watch the relay")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		kind, file := args[0], args[1]

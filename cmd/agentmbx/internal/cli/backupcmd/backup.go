@@ -43,7 +43,7 @@ backup that is shown to somebody else.`,
   agentmbx relay backup /mnt/usb/relay.db --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
-	r := config.Bind(cmd.Flags(), "store-dir", "backup-dir")
+	r := config.Bind(cmd, "store-dir", "backup-dir")
 	var a admin.BackupArgs
 	cmd.Flags().BoolVar(&a.Redact, "redact", false, "leave out all alerts and what became of them")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the receipt")

@@ -28,7 +28,7 @@ newer: clocks lie. A running relay answers, otherwise the store is opened.`,
 		Example: `  agentmbx relay backups --store-dir ./data
   agentmbx relay backups prune --dry-run`,
 	}
-	r := config.Bind(cmd.Flags(), "store-dir", "backup-dir")
+	r := config.Bind(cmd, "store-dir", "backup-dir")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := r.Read()
@@ -103,7 +103,7 @@ relay made go, by their receipts; the newest verified one never does.`,
 		Example: `  agentmbx relay backups prune --dry-run
   agentmbx relay backups prune --store-dir ./data --json`,
 	}
-	r := config.Bind(cmd.Flags(), "store-dir", "backup-dir")
+	r := config.Bind(cmd, "store-dir", "backup-dir")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")
 	cmd.Flags().StringVar(&reason, "reason", "", "why, for the relay log")
 	cmd.PreRunE = func(*cobra.Command, []string) error {

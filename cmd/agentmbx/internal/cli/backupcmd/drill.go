@@ -50,7 +50,7 @@ is kept. The exit code is 5 when a check fails.`,
   agentmbx relay drill FILE.db.age --identity ~/relay-backup.key`,
 		Args: cmdutil.NArgs(0, 1, "the backup to drill; see agentmbx relay backups"),
 	}
-	r := config.Bind(cmd.Flags(), "store-dir", "backup-dir")
+	r := config.Bind(cmd, "store-dir", "backup-dir")
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` that opens an encrypted backup")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -124,7 +124,7 @@ func DrillNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin
 // drillAlone drills a backup on a machine that has no store, as one that was kept
 // elsewhere. What it needs besides is the relay's key.
 func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
-	key, _, err := relay.LoadKey(s.StoreDir, config.TakeSecret("MBX_RELAY_KEY"), true)
+	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
 	if errors.Is(err, relay.ErrKeyLost) {
 		return cmdutil.Refused(errors.New("a drill needs the relay's key: set MBX_RELAY_KEY, or --store-dir to the folder of relay.key"))
 	}

@@ -41,7 +41,7 @@ store that is only out of reach (its owner, its device) is never given up.`,
   agentmbx relay restore ./data/backups/FILE.db --store-dir ./data`,
 		Args: cmdutil.NArgs(1, 1, "the backup to restore"),
 	}
-	r := config.Bind(cmd.Flags(), "store-dir")
+	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would happen, change nothing")
 	cmd.Flags().BoolVar(&o.Force, "force", false, "go on though the current store is damaged or may be in use")
 	cmd.Flags().StringVar(&o.Identity, "identity", "", "`file` of age identities that opens an encrypted backup")

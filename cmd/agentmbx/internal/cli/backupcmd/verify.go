@@ -38,7 +38,7 @@ without its identity.`,
   agentmbx relay verify backups/relay-20261130T031700Z-000017.db.age --identity key.txt`,
 		Args: cmdutil.NArgs(1, 1, "the backup to verify; see agentmbx relay backups"),
 	}
-	r := config.Bind(cmd.Flags(), "store-dir", "backup-dir")
+	r := config.Bind(cmd, "store-dir", "backup-dir")
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` of an encrypted backup")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -112,7 +112,7 @@ func scratch(s config.Settings) string {
 // expectedKey is the key of the store in the settings, zero where there is none.
 // When a store does not tell whose it is, a line says so.
 func expectedKey(ctx context.Context, e cmdutil.Streams, s config.Settings) (pub wire.PublicKey, err error) {
-	secret := config.TakeSecret("MBX_RELAY_KEY")
+	secret := s.Key
 	if _, err := os.Stat(filepath.Join(s.StoreDir, relay.KeyFile)); err == nil || secret != "" {
 		key, _, err := relay.LoadKey(s.StoreDir, secret, true)
 		if err != nil {

@@ -46,7 +46,7 @@ func (at *outboxAt) settings() (config.EvidenceSettings, error) {
 	s, err := config.ReadEvidence()
 	if err == nil && at.file != "" {
 		s.Source = config.InSQLite
-		err = config.SetDir(&s.SQLitePath)(at.file)
+		s.SQLitePath, err = config.ParsePath(at.file)
 	}
 	return s, err
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"strconv"
 	"text/tabwriter"
 
@@ -44,22 +43,20 @@ interrupt. One daemon runs on a home; other commands work beside it.
 		cmd.MarkFlagsMutuallyExclusive(pair[0], pair[1])
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var n int
-		var addr string
-		if config.SetPort(&n)(port) != nil {
-			return cmdutil.Usage(fmt.Errorf("--lan-port is %s: want 0 to 65535", cmdutil.QuoteValue(port)))
+		n, err := config.ParsePort(port)
+		if err != nil {
+			return cmdutil.Usage(fmt.Errorf("--lan-port is %s: %w", cmdutil.QuoteValue(port), err))
 		}
-		if config.SetBind(&addr)(bind) != nil {
-			return cmdutil.Usage(fmt.Errorf("--lan-bind is %s: want an IP address or a host name, without a port", cmdutil.QuoteValue(bind)))
+		addr, err := config.ParseHost(bind)
+		if err != nil {
+			return cmdutil.Usage(fmt.Errorf("--lan-bind is %s: %w", cmdutil.QuoteValue(bind), err))
 		}
 		if *asJSON && !once {
 			return cmdutil.Usage(fmt.Errorf("--json is for --once: see %s -h", cmd.CommandPath()))
 		}
-		format := "text"
-		if v := os.Getenv("MBX_LOG_FORMAT"); v != "" {
-			if config.SetOneOf(&format, "text", "json")(v) != nil {
-				return cmdutil.Usage(fmt.Errorf("MBX_LOG_FORMAT is %s: want text or json", cmdutil.QuoteValue(v)))
-			}
+		format, err := config.LogFormat()
+		if err != nil {
+			return err
 		}
 		listen := ""
 		if !noLAN {

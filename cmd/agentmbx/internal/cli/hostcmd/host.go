@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -35,7 +34,7 @@ func bindHome(cmd *cobra.Command) *home {
 // options says how to open the home, from flag and environment. Every error is
 // a usage error that names where the bad value came from.
 func (h *home) options() (host.Options, error) {
-	if err := config.CheckVariables(); err != nil {
+	if err := config.CheckHostVariables(); err != nil {
 		return host.Options{}, cmdutil.Usage(err)
 	}
 	o := host.Options{Version: cmdutil.Version}
@@ -61,18 +60,7 @@ func (h *home) options() (host.Options, error) {
 		}
 	}
 	o.TokenCommand, o.TokenFile = os.Getenv(config.EnvTokenCommand), os.Getenv(config.EnvTokenFile)
-	return o, checkTokenVariables(os.Environ())
-}
-
-// checkTokenVariables refuses a mistyped one: the host would be without a token.
-func checkTokenVariables(environ []string) error {
-	for _, v := range environ {
-		name, value, _ := strings.Cut(v, "=")
-		if strings.HasPrefix(name, "MBX_ACCOUNT_") && value != "" && name != config.EnvTokenCommand && name != config.EnvTokenFile {
-			return cmdutil.Usage(fmt.Errorf("%.100q is no setting of this version: want %s or %s", name, config.EnvTokenCommand, config.EnvTokenFile))
-		}
-	}
-	return nil
+	return o, nil
 }
 
 // with runs fn with the open host.

@@ -9,12 +9,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -48,7 +48,7 @@ without having run the command. The exit code is 5 when something failed.`,
 		Example: `  railway ssh -- agentmbx railway check
   agentmbx railway check --json`,
 	}
-	r := config.Bind(cmd.Flags(), "store-dir", "backup-dir")
+	r := config.Bind(cmd, "store-dir", "backup-dir")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, faults := r.ReadAll()
@@ -90,11 +90,8 @@ func refusals(s config.Settings, faults []config.Fault) (list []string) {
 	if len(faults) > 0 {
 		return list
 	}
-	_, door := daemon.AdminListener(s, slog.New(slog.DiscardHandler))
-	for _, err := range []error{s.CheckAccounts(), door} {
-		if err != nil {
-			list = append(list, err.Error())
-		}
+	if err := daemon.Check(s); err != nil {
+		list = strings.Split(err.Error(), "\n")
 	}
 	return list
 }
@@ -108,7 +105,7 @@ func gatherFacts(ctx context.Context, s config.Settings, now time.Time) railway.
 		LogFormat: s.LogFormat, Hosted: s.Accounts.Hosted(), Init: s.Platform.Init, RestoreFrom: s.RestoreFrom,
 	}}
 	f.Platform, f.On = config.Platform()
-	secret := config.TakeSecret("MBX_RELAY_KEY")
+	secret := s.Key
 	f.Key = keyFacts(s, secret)
 	if !f.On {
 		return f

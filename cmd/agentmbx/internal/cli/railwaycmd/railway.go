@@ -158,9 +158,9 @@ it prints nothing (exit 4).`,
 	cmd.MarkFlagsMutuallyExclusive("shell", "json")
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if o.PublicURL != "" {
-			var url string
-			if config.SetURL(&url)(o.PublicURL) != nil {
-				return cmdutil.Usage(fmt.Errorf("--public-url is %s: want an http or https URL without user, query and fragment", cmdutil.QuoteValue(o.PublicURL)))
+			url, err := config.ParseURL(o.PublicURL)
+			if err != nil {
+				return cmdutil.Usage(fmt.Errorf("--public-url is %s: %w", cmdutil.QuoteValue(o.PublicURL), err))
 			}
 			o.PublicURL = url
 		}

@@ -25,7 +25,7 @@ be sent wait for a person from then on, since they may have been sent after the 
 A running relay does it itself; otherwise the store is opened under its lock.`,
 		Example: `  agentmbx relay rotate-epoch --store-dir ./data --reason "restored the volume of 3 March"`,
 	}
-	r := config.Bind(cmd.Flags(), "store-dir")
+	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().StringVar(&reason, "reason", "", "why, for the relay log")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: reason})

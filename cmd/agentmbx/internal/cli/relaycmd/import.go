@@ -33,7 +33,7 @@ over is refused with the name of its table and row, and leaves nothing.`,
   agentmbx relay import /data/relay.db --key /data/relay.key --store-dir ./data`,
 		Args: cmdutil.NArgs(1, 1, "the relay.db to import"),
 	}
-	r := config.Bind(cmd.Flags(), "store-dir")
+	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with that relay's private key")
 	cmd.Flags().BoolVar(&o.Force, "force", false, "go on though that relay gave a sign of life in the last 90 seconds")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would come over, change nothing")

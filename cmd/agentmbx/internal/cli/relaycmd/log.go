@@ -24,7 +24,7 @@ func NewLog(e cmdutil.Streams) *cobra.Command {
 		Example: `  agentmbx relay log --store-dir ./data --limit 20
   agentmbx relay log --op rotate-epoch --json`,
 	}
-	r := config.Bind(cmd.Flags(), "store-dir")
+	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().StringVar(&f.Op, "op", "", "only entries of this `kind`")
 	cmd.Flags().IntVar(&f.Limit, "limit", 50, "how many, newest first")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")

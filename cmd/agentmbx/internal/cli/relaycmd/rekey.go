@@ -36,7 +36,7 @@ store: the next serve takes a new one.`,
 		Example: `  agentmbx relay rekey --store-dir ./data
   agentmbx relay rekey --store-dir ./data --confirm 1f3a-09bc-77d0-e214 --reason "relay.key was lost"`,
 	}
-	r := config.Bind(cmd.Flags(), "store-dir")
+	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with the new key")
 	confirm := cmd.Flags().String("confirm", "", "the store's present `fingerprint`, instead of typing it")
 	cmd.Flags().StringVar(&o.Reason, "reason", "", "why, for the relay log")

@@ -21,16 +21,20 @@ answers what is at hand and exits 0; a second one exits at once.`,
 		Example: `  agentmbx relay serve --store-dir ./data
   agentmbx relay serve --bind 0.0.0.0 --port 7374 --trust-proxy=xff`,
 	}
-	r := config.Bind(cmd.Flags(), "store-dir", "port", "bind", "trust-proxy", "public-url", "backup-dir", "init")
+	r := bindServeFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := r.Read()
 		if err != nil {
 			return err
 		}
-		if err := s.CheckAccounts(); err != nil {
+		if err := daemon.Check(s); err != nil {
 			return err
 		}
 		return daemon.Run(cmd.Context(), e, s)
 	}
 	return cmd
+}
+
+func bindServeFlags(cmd *cobra.Command) *config.Reader {
+	return config.Bind(cmd, "store-dir", "port", "bind", "trust-proxy", "public-url", "backup-dir", "init")
 }

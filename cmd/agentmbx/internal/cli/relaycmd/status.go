@@ -31,7 +31,7 @@ none runs or it is not well.`,
 		Example: `  agentmbx relay status --store-dir ./data
   agentmbx relay status --json`,
 	}
-	r := config.Bind(cmd.Flags(), "store-dir")
+	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := r.Read()

@@ -1,0 +1,89 @@
+package relaycmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/display"
+)
+
+// NewConfig returns "relay config".
+func NewConfig(e cmdutil.Streams) *cobra.Command {
+	return cmdutil.NewGroup(&cobra.Command{
+		Use:     "config",
+		Short:   "Show, check or reload the relay's settings",
+		Example: `  agentmbx relay config check --store-dir ./data`,
+	}, newConfigShow(e), newConfigCheck(e))
+}
+
+func newConfigShow(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "show",
+		Short: "Print each setting's value and source, with secrets masked",
+		Long: `Print the settings that "relay serve" would use with these flags, this environment
+and the settings file. A running relay may have been started with others.`,
+		Example: `  agentmbx relay config show --store-dir ./data
+  agentmbx relay config show --store-dir ./data --json`,
+	}
+	r, asJSON := bindServeFlags(cmd), cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := r.Read()
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return cmdutil.PrintJSON(e.Out, r.Describe(s))
+		}
+		w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+		fmt.Fprintln(w, "SETTING\tVALUE\tSOURCE")
+		for _, v := range r.Describe(s) {
+			fmt.Fprintf(w, "%s\t%s\t%s\n", v.Key, display.Line(cmp.Or(v.Value, "-")), display.Line(strings.TrimSpace(v.Source+" "+v.Origin)))
+		}
+		return w.Flush()
+	}
+	return cmd
+}
+
+// checkResult is the output of "relay config check --json".
+type checkResult struct {
+	OK     bool     `json:"ok"`
+	Errors []string `json:"errors"`
+}
+
+func newConfigCheck(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "check",
+		Short: "Validate the settings without starting the relay",
+		Long: `Validate the settings, alert channels, certificates, keys and paths, and print every
+error. The exit code is 2 if there is one. Run it as the relay's user, with the
+relay's flags and environment.
+
+It changes no file, sends no alert and does not test whether the ports are free, so
+it can run beside the relay.`,
+		Example: `  agentmbx relay config check --store-dir ./data
+  agentmbx relay config check --config new.yaml --json`,
+	}
+	r, asJSON := bindServeFlags(cmd), cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := r.Read()
+		result, text := checkResult{true, []string{}}, "the settings are valid"
+		if err = errors.Join(err, daemon.Check(s), daemon.CheckMachine(cmd.Context(), s)); err != nil {
+			text = err.Error()
+			result = checkResult{false, strings.Split(text, "\n")}
+			err = cmdutil.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))
+		}
+		if *asJSON {
+			return errors.Join(err, cmdutil.PrintJSON(e.Out, result))
+		}
+		_, printErr := fmt.Fprintln(e.Out, display.Lines(text))
+		return errors.Join(err, printErr)
+	}
+	return cmd
+}

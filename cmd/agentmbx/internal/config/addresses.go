@@ -1,0 +1,90 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"net/netip"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
+	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/loopback"
+)
+
+const (
+	wantHost = "an IP address or a host name, without a port"
+	wantURL  = "an http or https URL without user, query and fragment"
+)
+
+// hostName requires a letter: digits and dots alone are a mistyped IP address.
+var hostName = regexp.MustCompile(`^[A-Za-z0-9.-]*[A-Za-z][A-Za-z0-9.-]*$`)
+
+// ParseHost parses an address to listen on.
+func ParseHost(s string) (string, error) {
+	s = input.Trim(s)
+	if strings.HasPrefix(s, "[") && strings.HasSuffix(s, "]") {
+		s = s[1 : len(s)-1]
+	}
+	if _, err := netip.ParseAddr(s); err != nil && (len(s) > 254 || !hostName.MatchString(s)) {
+		return "", errors.New("want " + wantHost)
+	}
+	return s, nil
+}
+
+// ParsePort parses a TCP port, or 0.
+func ParsePort(s string) (port int, err error) {
+	err = integer(&port, 0, 65535).set(s)
+	return port, err
+}
+
+// ParseURL parses a base URL and removes trailing slashes.
+func ParseURL(s string) (string, error) {
+	s = input.Trim(s)
+	u, err := url.Parse(s)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(s, "?#") {
+		return "", errors.New("want " + wantURL)
+	}
+	return strings.TrimRight(s, "/"), nil
+}
+
+// trustedURL is a URL whose responses cannot be altered in transit.
+func trustedURL(to *string, query bool) value {
+	want := "an https URL without user, query and fragment, or http on loopback"
+	if query {
+		want = "an https URL without user and fragment, or http on loopback"
+	}
+	return checked(to, want, func(s string) error {
+		u, err := url.Parse(s)
+		return require(err == nil && u.Hostname() != "" && u.User == nil && !strings.Contains(s, "#") && (query || !strings.Contains(s, "?")) &&
+			(u.Scheme == "https" || u.Scheme == "http" && loopback.Is(u.Hostname())))
+	})
+}
+
+// listener stores "off" as "".
+func listener(to *string) value {
+	return text(to, "host:port, or off", func(s string) (string, error) {
+		if isOff(s) {
+			return "", nil
+		}
+		host, port, splitErr := net.SplitHostPort(s)
+		host, hostErr := ParseHost(host)
+		n, portErr := ParsePort(port)
+		return net.JoinHostPort(host, strconv.Itoa(n)), require(cmp.Or(splitErr, hostErr, portErr) == nil)
+	})
+}
+
+func postgresDSN(to *string) value {
+	return checked(to, "postgres://USER:PASSWORD@HOST:5432/DATABASE", postgres.CheckDSN)
+}
+
+func clickHouseDSN(to *string) value {
+	return checked(to, "http://USER:PASSWORD@HOST:8123/DATABASE", func(s string) error {
+		_, err := sink.NewClickHouse(s)
+		return err
+	})
+}

@@ -1,0 +1,239 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/viper"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+// Reader reads the settings of one command. It is not safe for concurrent use.
+type Reader struct {
+	cmd     *cobra.Command
+	secrets map[string]string // variables removed from the environment, kept for a reload
+
+	// Set by each read.
+	platform map[string]railway.Default
+	file     map[string]entry
+	sources  map[string]source
+}
+
+// entry is a setting's text before it is parsed.
+type entry struct {
+	text string
+	source
+}
+
+// source is where a value comes from.
+type source struct {
+	kind      string // "flag", "env", "file", "platform" or "default"
+	name      string // the flag, variable or key
+	file      string
+	key, node *yaml.Node // in file
+}
+
+func (s source) String() string {
+	if s.key != nil {
+		return fmt.Sprintf("%s in %s:%d", s.name, s.file, s.key.Line)
+	}
+	return s.name
+}
+
+// Fault is an error in one setting.
+type Fault struct {
+	error
+	Flag bool // the value was given on the command line
+}
+
+func joinFaults(faults []Fault) error {
+	var all []error
+	for _, f := range faults {
+		all = append(all, f.error)
+	}
+	return cmdutil.Usage(errors.Join(all...))
+}
+
+// Bind adds --config and the named settings' flags to a command.
+func Bind(cmd *cobra.Command, names ...string) *Reader {
+	flags := cmd.Flags()
+	flags.String("config", "", "settings `file`, instead of "+settingsFile+" in the store dir")
+	for _, st := range declared() {
+		if slices.Contains(names, st.flag) {
+			flags.String(st.flag, st.def, st.doc)
+			flags.Lookup(st.flag).NoOptDefVal = st.value.syntax().bare
+		}
+	}
+	return &Reader{cmd: cmd, secrets: map[string]string{}}
+}
+
+// declared is the relay's table, for callers that do not set values.
+var declared = sync.OnceValue(new(Settings).Table)
+
+// Read returns the settings, or a usage error that names the source of every invalid
+// one. Each call reads the files again.
+func (r *Reader) Read() (Settings, error) {
+	s, faults := r.ReadAll()
+	return s, joinFaults(faults)
+}
+
+// ReadAll is like Read, but returns the errors separately. Invalid settings have
+// their defaults.
+func (r *Reader) ReadAll() (s Settings, faults []Fault) {
+	table := s.Table()
+	faults = unknownVariables(table, checkedPrefixes)
+	r.platform, r.file = platformDefaults(), nil
+	r.fill(table[:1]) // store_dir locates the file; the second pass reports its errors
+	faults = append(faults, r.readFile(s.StoreDir)...)
+	faults = append(faults, r.fill(table)...)
+	if s.StoreDir == "" {
+		faults = append(faults, Fault{error: errors.New("no folder for the store: set --store-dir or MBX_RELAY_DIR")})
+	}
+	if s.Evidence.On && s.Evidence.Sink == ToClickHouse && s.Evidence.ClickHouse == "" {
+		faults = append(faults, Fault{error: errors.New("MBX_EVIDENCE_CLICKHOUSE_DSN is missing: MBX_EVIDENCE_SINK is clickhouse")})
+	}
+	s.BackupDir = cmp.Or(s.BackupDir, filepath.Join(s.StoreDir, "backups"))
+	if s.Alerts.JSON != "" {
+		s.Alerts.from = r.sources["alerts"]
+	}
+	return s, faults
+}
+
+// fill parses each setting's effective value into its field.
+func (r *Reader) fill(table []Setting) (faults []Fault) {
+	v := viper.New()
+	r.sources = map[string]source{}
+	for _, st := range table {
+		from, err := r.register(v, st)
+		if err != nil {
+			faults = append(faults, Fault{error: err})
+		}
+		r.sources[st.name()] = from
+		if def := r.defaultOf(st); def != "" {
+			_ = st.value.set(def) // only store_dir can fail, without a home directory
+		}
+		if from.kind == "default" || err != nil {
+			continue
+		}
+		text := v.GetString(st.name())
+		if err := st.value.set(text); err != nil {
+			shown := cmdutil.QuoteValue(text)
+			if st.secret {
+				shown = "refused (not shown, it may be a token or password)"
+			}
+			faults = append(faults, Fault{fmt.Errorf("%s is %s: %w", from, shown, err), from.kind == "flag"})
+		}
+	}
+	return faults
+}
+
+func (r *Reader) defaultOf(st Setting) string {
+	if rest, ok := strings.CutPrefix(st.def, "~/"); ok {
+		// Expanded here, so that a stray directory named "~" never replaces the default.
+		st.def = ""
+		if home, err := os.UserHomeDir(); err == nil {
+			st.def = filepath.Join(home, rest)
+		}
+	}
+	return cmp.Or(r.platform[st.Key].Value, st.def)
+}
+
+// register gives viper each source of a setting, and returns the one that takes precedence.
+func (r *Reader) register(v *viper.Viper, st Setting) (from source, err error) {
+	key := st.name()
+	from = source{kind: "default"}
+	if d, ok := r.platform[key]; ok {
+		from = source{kind: "platform", name: d.From}
+		v.SetDefault(key, d.Value)
+	}
+	if e, ok := r.file[key]; ok {
+		from = e.source
+		err = v.MergeConfigMap(map[string]any{key: e.text})
+	}
+	if st.secret {
+		e, secretErr := r.readSecret(st.Env[0])
+		if e.text != "" {
+			from = e.source
+			v.Set(key, e.text) // the variable is gone, and secrets have no flags
+		}
+		return from, errors.Join(err, secretErr)
+	}
+	for _, name := range st.Env {
+		if text := os.Getenv(name); !blank(st, text) && !serviceLink(name, text) {
+			from = source{kind: "env", name: name}
+			err = errors.Join(err, v.BindEnv(key, name))
+			break
+		}
+	}
+	if f := r.cmd.Flags().Lookup(st.flag); f != nil && f.Changed {
+		from = source{kind: "flag", name: "--" + st.flag}
+		err = errors.Join(err, v.BindPFlag(key, f))
+	}
+	return from, err
+}
+
+// blank reports whether text leaves a setting unset.
+func blank(st Setting, text string) bool {
+	if input.Trim(text) != "" {
+		return false
+	}
+	if st.value.syntax().path {
+		_, err := input.Path(text) // a directory may really have such a name
+		return err != nil
+	}
+	return true
+}
+
+// Given returns the flags and variables that set any of keys in the last read.
+func (r *Reader) Given(keys ...string) (names []string) {
+	for _, key := range keys {
+		if from := r.sources[key]; from.kind == "flag" || from.kind == "env" {
+			names = append(names, from.name)
+		}
+	}
+	return names
+}
+
+// Effective is a setting as "relay config show" prints it.
+type Effective struct {
+	Key        string `json:"key"`
+	Variable   string `json:"variable"`
+	Value      string `json:"value"`  // masked if it is a secret
+	Source     string `json:"source"` // flag, env, file, platform or default
+	Origin     string `json:"origin"` // the flag, the variable, or FILE:LINE
+	Secret     bool   `json:"secret"`
+	Reloadable bool   `json:"reloadable"`
+}
+
+// Describe lists s, which the last read returned.
+func (r *Reader) Describe(s Settings) (list []Effective) {
+	const mask = "********"
+	for _, st := range s.Table() {
+		from := r.sources[st.name()]
+		e := Effective{st.name(), st.Env[0], st.value.String(), from.kind, from.name, st.secret, st.reloadable}
+		if from.key != nil {
+			e.Origin = fmt.Sprintf("%s:%d", from.file, from.key.Line)
+		}
+		switch base, _, query := strings.Cut(e.Value, "?"); {
+		case st.secret && st.value.isZero():
+			e.Value = ""
+		case st.secret || strings.Contains(e.Value, "AGE-SECRET-KEY-") || strings.Contains(e.Value, "PRIVATE KEY-"):
+			e.Value = mask // also a key that was given in place of its file
+		case query && strings.Contains(base, "://"):
+			e.Value = base + "?" + mask
+		}
+		list = append(list, e)
+	}
+	return list
+}

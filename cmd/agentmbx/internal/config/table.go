@@ -1,0 +1,176 @@
+package config
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+)
+
+// Setting declares one setting.
+type Setting struct {
+	Key        string   // in the file, with dots between levels; "" if it is only a variable
+	Env        []string // the first one that is set is used
+	flag       string
+	value      value // type, bounds and destination
+	def        string
+	doc        string // help text; a word in backquotes names the flag's value
+	secret     bool   // never shown, removed from the environment, and has a _FILE form
+	reloadable bool
+}
+
+func (st Setting) name() string { return cmp.Or(st.Key, st.Env[0]) }
+
+// variables returns every variable of the setting, in order of precedence.
+func (st Setting) variables() []string {
+	if st.secret {
+		return []string{st.Env[0], st.Env[0] + "_FILE"}
+	}
+	return st.Env
+}
+
+// Table returns a relay's settings, pointing into s.
+func (s *Settings) Table() []Setting {
+	return append([]Setting{
+		{Key: "store_dir", Env: []string{"MBX_RELAY_DIR"}, flag: "store-dir", value: path(&s.StoreDir), def: "~/.local/share/agentmbx-relay",
+			doc: "`folder` of the store"},
+		{Env: []string{"MBX_RELAY_KEY"}, value: checked(&s.Key, "base64 or JSON, as agentmbx relay keygen prints it", nil), secret: true,
+			doc: "the relay's private key (default relay.key in the store's folder)"},
+		{Key: "port", Env: []string{"MBX_RELAY_PORT", "PORT"}, flag: "port", value: integer(&s.Port, 0, 65535), def: "7374",
+			doc: "TCP `port` to listen on, 0 for any free one"},
+		{Key: "bind", Env: []string{"MBX_RELAY_BIND"}, flag: "bind", value: text(&s.Bind, wantHost, ParseHost), def: "127.0.0.1",
+			doc: "`address` to listen on"},
+		{Key: "trust_proxy", Env: []string{"MBX_RELAY_TRUST_PROXY"}, flag: "trust-proxy", value: proxyMode(&s.TrustProxy),
+			doc: "proxy header with the client's address, by `mode`: xff (the last entry of X-Forwarded-For), cloudflare or real-ip"},
+		{Key: "public_url", Env: []string{"MBX_RELAY_PUBLIC_URL"}, flag: "public-url", value: text(&s.PublicURL, wantURL, ParseURL),
+			doc: "`URL` where hosts reach this relay"},
+		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
+			doc: "create a store on an empty Railway volume; no effect if there is one"},
+		logFormat(&s.LogFormat),
+
+		{Key: "backup.dir", Env: []string{"MBX_BACKUP_DIR"}, flag: "backup-dir", value: path(&s.BackupDir),
+			doc: "`folder` of the backups (default backups in the store's folder)"},
+		{Key: "backup.schedule", Env: []string{"MBX_BACKUP_SCHEDULE"}, value: schedule(&s.BackupSchedule), def: "17 3 * * *", reloadable: true,
+			doc: "when to take a backup"},
+		{Key: "backup.keep", Env: []string{"MBX_BACKUP_KEEP"}, value: integer(&s.BackupKeep, 1, 1000), def: "7", reloadable: true,
+			doc: "number of verified backups to keep"},
+		{Key: "backup.age_recipient", Env: []string{"MBX_BACKUP_AGE_RECIPIENT"}, value: recipients(&s.AgeRecipient),
+			doc: "encrypt backups to these recipients; keep the identity elsewhere"},
+		{Key: "backup.age_identity_file", Env: []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}, value: path(&s.AgeIdentityFile),
+			doc: "age identity that decrypts backups; without it, the scheduled drill uses a fresh copy"},
+		{Key: "drill.schedule", Env: []string{"MBX_DRILL_SCHEDULE"}, value: schedule(&s.DrillSchedule), def: "43 4 * * 0", reloadable: true,
+			doc: "when to rehearse a restore"},
+		{Key: "restore_from", Env: []string{"MBX_RELAY_RESTORE_FROM"}, value: path(&s.RestoreFrom),
+			doc: "backup to restore at the next start, once per path"},
+
+		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityJWKS), def: authorityHostKey,
+			doc: "host-key: any host that can reach the relay may enrol; jwks: a host needs an account token"},
+		{Key: "issuer", Env: []string{"MBX_RELAY_ISSUER"}, value: trustedURL(&s.Accounts.Issuer, false),
+			doc: "token issuer, spelled exactly as in its tokens"},
+		{Key: "jwks_url", Env: []string{"MBX_RELAY_JWKS_URL"}, value: trustedURL(&s.Accounts.JWKSURL, true),
+			doc: "the issuer's public keys (default /.well-known/jwks.json at the issuer)"},
+		{Key: "deny_url", Env: []string{"MBX_RELAY_DENY_URL"}, value: trustedURL(&s.Accounts.DenyURL, true),
+			doc: "the issuer's deny list, fetched every minute"},
+
+		{Key: "admin.listen", Env: []string{"MBX_ADMIN_LISTEN"}, value: listener(&s.Admin.Listen),
+			doc: "address of the admin API"},
+		{Key: "admin.token_sha256", Env: []string{"MBX_ADMIN_TOKEN_SHA256"}, value: tokenHash(&s.Admin.Token), secret: true, reloadable: true,
+			doc: "token with full access"},
+		{Key: "admin.readonly_token_sha256", Env: []string{"MBX_ADMIN_READONLY_TOKEN_SHA256"}, value: tokenHash(&s.Admin.ReadOnlyToken), secret: true, reloadable: true,
+			doc: "read-only token"},
+		{Key: "admin.tls_cert", Env: []string{"MBX_ADMIN_TLS_CERT"}, value: path(&s.Admin.TLSCert),
+			doc: "PEM certificate, read again when it changes; required beyond loopback"},
+		{Key: "admin.tls_key", Env: []string{"MBX_ADMIN_TLS_KEY"}, value: path(&s.Admin.TLSKey),
+			doc: "PEM key of the certificate"},
+
+		{Key: "metrics.serve", Env: []string{"MBX_METRICS"}, value: choice(&s.Metrics.Serve, MetricsOpen, metricsAdmin, MetricsOff), def: MetricsOpen,
+			doc: "open: serve GET /metrics on the relay's port and the admin API; admin: on the admin API only"},
+		{Key: "metrics.token_sha256", Env: []string{"MBX_METRICS_TOKEN_SHA256"}, value: tokenHash(&s.Metrics.Token), secret: true, reloadable: true,
+			doc: "bearer token required for metrics on the relay's port"},
+		{Key: "alerts", Env: []string{"MBX_ALERTS"}, value: document(&s.Alerts.JSON), secret: true, reloadable: true,
+			doc: "alert channels and rules"},
+
+		{Key: "evidence", Env: []string{"MBX_EVIDENCE"}, value: boolean(&s.Evidence.On), def: "off",
+			doc: "record what the relay does"},
+		{Key: "evidence_sink", Env: []string{"MBX_EVIDENCE_SINK"}, value: choice(&s.Evidence.Sink, InSQLite, ToJSONL, ToClickHouse), def: InSQLite,
+			doc: "where events go: evidence.db or evidence.jsonl in the store's folder, or ClickHouse"},
+		{Key: "evidence_keep", Env: []string{"MBX_EVIDENCE_KEEP"}, value: retention(&s.Evidence.Keep), def: "90d",
+			doc: "how long to keep events in the store's folder; off keeps them forever"},
+		{Key: "evidence_clickhouse_dsn", Env: []string{"MBX_EVIDENCE_CLICKHOUSE_DSN"}, value: clickHouseDSN(&s.Evidence.ClickHouse), secret: true,
+			doc: "HTTP interface of the ClickHouse server"},
+	}, limitRows(&s.Limits)...)
+}
+
+func logFormat(to *string) Setting {
+	return Setting{Key: "log_format", Env: []string{"MBX_LOG_FORMAT"}, value: choice(to, "text", "json"), def: "text",
+		doc: "text on stderr, or JSON on stdout"}
+}
+
+// limitRows returns a row for each limit. The limit's name gives its unit.
+func limitRows(l *relay.Limits) (rows []Setting) {
+	for _, f := range relay.LimitFields(l) {
+		st := Setting{Key: "limits." + f.Name, Env: []string{"MBX_RELAY_LIMIT_" + strings.ToUpper(f.Name)},
+			value: integer(f.Value, f.Min, f.Max), def: strconv.FormatInt(f.Default, 10), reloadable: true, doc: f.Doc}
+		switch {
+		case f.Name == "retention_days":
+			st.Env = append([]string{"MBX_RELAY_RETENTION_DAYS"}, st.Env...)
+			st.value = wholeUnits(f.Value, f.Min, f.Max, 24*time.Hour, "days")
+		case strings.HasSuffix(f.Name, "_s"):
+			st.value = wholeUnits(f.Value, f.Min, f.Max, time.Second, "seconds")
+		case strings.Contains(f.Name, "_bytes"):
+			st.value = size(f.Value, f.Min, f.Max, 1, "bytes")
+		}
+		rows = append(rows, st)
+	}
+	return rows
+}
+
+// Table returns the settings of "agentmbx evidence", pointing into s.
+func (s *EvidenceSettings) Table() []Setting {
+	r := &s.Relay
+	timed := func(name string, to *time.Duration, b evidence.Bound[time.Duration], doc string) Setting {
+		return Setting{Env: []string{name}, value: duration(to, b.Least, b.Most), def: display.Duration(b.Default), doc: doc}
+	}
+	counted := func(name string, to *int, b evidence.Bound[int], doc string) Setting {
+		return Setting{Env: []string{name}, value: integer(to, b.Least, b.Most), def: strconv.Itoa(b.Default), doc: doc}
+	}
+	return []Setting{
+		{Env: []string{"IBEX_ENV"}, value: word(&s.Env),
+			doc: "name of this environment; required by `evidence relay`"},
+		{Env: []string{"IBEX_RELAY_ENABLED"}, value: boolean(&s.Enabled), def: "false",
+			doc: "if false, `evidence relay` exits at once"},
+		{Env: []string{"IBEX_RELAY_SOURCE"}, value: choice(&s.Source, inPostgres, InSQLite), def: inPostgres,
+			doc: "where the outbox is"},
+		{Env: []string{"IBEX_RELAY_SINK"}, value: choice(&s.Sink, ToClickHouse, ToJSONL, InSQLite), def: ToClickHouse,
+			doc: "where events go"},
+		{Env: []string{"IBEX_RELAY_POSTGRES_DSN"}, value: postgresDSN(&s.PostgresDSN), secret: true,
+			doc: "PostgreSQL outbox, for relays and operators"},
+		{Env: []string{"IBEX_APP_POSTGRES_DSN"}, value: postgresDSN(&s.AppDSN), secret: true,
+			doc: "the same, for `evidence put` and `evidence session`"},
+		{Env: []string{"IBEX_ADMIN_POSTGRES_DSN"}, value: postgresDSN(&s.AdminDSN), secret: true,
+			doc: "the same, for `evidence migrate`"},
+		{Env: []string{"IBEX_RELAY_CLICKHOUSE_DSN"}, value: clickHouseDSN(&s.ClickHouse), secret: true,
+			doc: "HTTP interface of the ClickHouse sink"},
+		{Env: []string{"IBEX_RELAY_SQLITE_PATH"}, value: path(&s.SQLitePath),
+			doc: "SQLite file of the outbox, the sink, or both"},
+		{Env: []string{"IBEX_RELAY_JSONL_PATH"}, value: path(&s.JSONLPath),
+			doc: "file of the JSON lines sink"},
+		{Env: []string{"IBEX_RELAY_JSONL_MIB"}, value: size(&s.JSONLMiB, 1, 10240, 1<<20, "MiB"), def: strconv.Itoa(sink.JSONLSize >> 20),
+			doc: "size at which that file is rotated"},
+		timed("IBEX_RELAY_POLL_INTERVAL", &r.PollInterval, evidence.PollIntervals, "pause when the outbox is empty"),
+		counted("IBEX_RELAY_BATCH_SIZE", &r.BatchSize, evidence.BatchSizes, "events claimed at once"),
+		counted("IBEX_RELAY_MAX_ATTEMPTS", &r.MaxAttempts, evidence.MaxAttempts, "attempts after which an event is poison"),
+		timed("IBEX_RELAY_RECOVER_AFTER", &r.RecoverAfter, evidence.RecoverAfters, "age at which a claim counts as abandoned"),
+		timed("IBEX_RELAY_OPERATION_TIMEOUT", &r.OperationTimeout, evidence.OperationTimeouts, "time limit of one batch"),
+		timed("IBEX_RELAY_ERROR_BACKOFF", &r.ErrorBackoff, evidence.ErrorBackoffs, "pause after a failed batch; doubles, up to 1m"),
+		timed("IBEX_SHUTDOWN_TIMEOUT", &r.ShutdownTimeout, evidence.ShutdownTimeouts, "time to finish the current batch and close connections"),
+		{Env: []string{"IBEX_RELAY_LISTEN"}, value: listener(&s.Listen), def: "127.0.0.1:7385",
+			doc: "address of `/health`, `/ready` and `/metrics`"},
+		logFormat(&s.LogFormat),
+	}
+}

@@ -1,0 +1,211 @@
+package config
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+// value is a setting's type, bound to the field that it fills. The same parser reads
+// flags, variables and the file.
+type value interface {
+	fmt.Stringer
+	set(text string) error // leaves the field unchanged on error
+	syntax() form
+	isZero() bool
+	equal(other value) bool
+	assign(other value)
+}
+
+// form describes how a value is written.
+type form struct {
+	want    string // the accepted values, for errors and docs
+	bare    string // the value of a flag that is given without one
+	path    bool   // not trimmed before parsing: see input.Path
+	list    bool   // may be a YAML sequence
+	section bool   // a YAML mapping, or JSON in a variable
+}
+
+// errValue is a parse error that form.want explains. The text of any other parse error
+// is shown, so it must not repeat a secret.
+var errValue = errors.New("invalid value")
+
+type field[T comparable] struct {
+	to    *T
+	form  form
+	parse func(string) (T, error)
+}
+
+func (f field[T]) set(text string) error {
+	if !f.form.path {
+		text = input.Trim(text)
+	}
+	v, err := f.parse(text)
+	if errors.Is(err, errValue) {
+		return errors.New("want " + f.form.want)
+	}
+	if err == nil {
+		*f.to = v
+	}
+	return err
+}
+
+func (f field[T]) String() string         { return fmt.Sprint(*f.to) }
+func (f field[T]) syntax() form           { return f.form }
+func (f field[T]) isZero() bool           { return *f.to == *new(T) }
+func (f field[T]) equal(other value) bool { return *f.to == *other.(field[T]).to }
+func (f field[T]) assign(other value)     { *f.to = *other.(field[T]).to }
+
+func require(ok bool) error {
+	if !ok {
+		return errValue
+	}
+	return nil
+}
+
+func isOff(s string) bool {
+	on, err := input.Bool(s)
+	return err == nil && !on || strings.EqualFold(s, "never")
+}
+
+func text(to *string, want string, parse func(string) (string, error)) value {
+	return field[string]{to, form{want: want}, parse}
+}
+
+// checked is a text that check, unless it is nil, accepts. The error of check is not shown.
+func checked(to *string, want string, check func(string) error) value {
+	return text(to, want, func(s string) (string, error) { return s, require(check == nil || check(s) == nil) })
+}
+
+func word(to *string) value {
+	return checked(to, "a word of 64 characters at most", func(s string) error {
+		return require(len(s) <= 64 && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }))
+	})
+}
+
+func boolean(to *bool) value {
+	return field[bool]{to, form{want: "true or false", bare: "true"}, input.Bool}
+}
+
+// choice is one of some words. If "off" is among them, false means that, and true
+// means the first.
+func choice(to *string, words ...string) field[string] {
+	last := len(words) - 1
+	return field[string]{to, form{want: strings.Join(words[:last], ", ") + " or " + words[last]}, func(s string) (string, error) {
+		if on, _ := input.Bool(s); on && slices.Contains(words, "off") {
+			s = words[0]
+		} else if isOff(s) {
+			s = "off"
+		}
+		s, err := input.Choice(s, words...)
+		return s, require(err == nil)
+	}}
+}
+
+func proxyMode(to *string) value {
+	modes := choice(to, "xff", "cloudflare", "real-ip", "off")
+	return field[string]{to, form{want: modes.form.want, bare: "xff"}, func(s string) (string, error) {
+		if isOff(s) {
+			return "", nil
+		}
+		return modes.parse(s)
+	}}
+}
+
+func path(to *string) value { return field[string]{to, form{want: "a path", path: true}, ParsePath} }
+
+// ParsePath returns the absolute form of a path that a user typed.
+func ParsePath(s string) (string, error) {
+	s, err := input.Path(s)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Abs(s)
+}
+
+func bounded[T int | int64](to *T, low, high T, unit string, parse func(string) (int64, error)) value {
+	return field[T]{to, form{want: strings.TrimSpace(fmt.Sprintf("%d to %d %s", low, high, unit))}, func(s string) (T, error) {
+		n, err := parse(s)
+		return T(n), cmp.Or(err, require(int64(low) <= n && n <= int64(high)))
+	}}
+}
+
+func integer[T int | int64](to *T, low, high T) value { return bounded(to, low, high, "", input.Int) }
+
+// size is stored in units of so many bytes, rounded to the nearest.
+func size[T int | int64](to *T, low, high T, unit int64, name string) value {
+	return bounded(to, low, high, name, func(s string) (int64, error) {
+		n, err := input.Bytes(s, unit)
+		return (n + unit/2) / unit, err
+	})
+}
+
+// wholeUnits is a duration that is stored as a number of units.
+func wholeUnits(to *int64, low, high int64, unit time.Duration, name string) value {
+	return bounded(to, low, high, "whole "+name, func(s string) (int64, error) {
+		d, err := input.Duration(s, unit)
+		return int64(d / unit), require(err == nil && d%unit == 0)
+	})
+}
+
+func duration(to *time.Duration, low, high time.Duration) value {
+	return field[time.Duration]{to, form{want: display.Duration(low) + " to " + display.Duration(high)}, func(s string) (time.Duration, error) {
+		d, err := input.Duration(s, 0)
+		return d, require(err == nil && low <= d && d <= high)
+	}}
+}
+
+// retention stores "off" as 0. It refuses "0", which could mean no time or no limit.
+func retention(to *time.Duration) value {
+	return field[time.Duration]{to, form{want: "days such as 90d, a duration such as 12h, or off"}, func(s string) (time.Duration, error) {
+		if s != "0" && isOff(s) || strings.EqualFold(s, "forever") {
+			return 0, nil
+		}
+		d, err := input.Duration(s, 0)
+		return d, require(err == nil && 0 < d && d <= 36_500*24*time.Hour)
+	}}
+}
+
+func schedule(to *string) value {
+	const want = "five cron fields, a descriptor such as @daily, or off"
+	return text(to, want, func(s string) (string, error) {
+		if isOff(s) {
+			return "off", nil
+		}
+		if err := jobs.CheckSchedule(s); err != nil {
+			return "", fmt.Errorf("want %s: %w", want, err)
+		}
+		return strings.Join(strings.Fields(s), " "), nil
+	})
+}
+
+func recipients(to *string) value {
+	return field[string]{to, form{want: "age recipients (age1…), separated by commas", list: true}, func(s string) (string, error) {
+		_, err := backup.ParseRecipients(s)
+		return s, require(err == nil)
+	}}
+}
+
+func tokenHash(to *api.TokenHash) value {
+	return field[api.TokenHash]{to, form{want: "the SHA-256 of a token, 64 hexadecimal digits (see agentmbx relay admin token)"}, func(s string) (api.TokenHash, error) {
+		hash, err := api.ParseTokenHash(strings.TrimSuffix(s, "  -")) // as sha256sum prints it
+		return hash, require(err == nil)
+	}}
+}
+
+func document(to *string) value {
+	return field[string]{to, form{want: "settings as key: value; in the variable one JSON object", section: true}, func(s string) (string, error) {
+		return s, require(strings.HasPrefix(s, "{") && json.Valid([]byte(s)))
+	}}
+}

@@ -1,0 +1,189 @@
+package config
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+// parsedFile holds the settings of a YAML file with their positions. Viper's own reader
+// would lose the lines and ignore unknown keys. No error quotes a value, because one
+// under the wrong key may be a secret.
+type parsedFile struct {
+	path    string
+	entries map[string]entry
+	errs    []error
+}
+
+const maxFileErrors = 100
+
+func parseFile(path string, b []byte) *parsedFile {
+	f := &parsedFile{path: path, entries: map[string]entry{}}
+	b = input.Text(b)
+	switch docs, err := decodeYAML(b); {
+	case err != nil:
+		f.syntaxError(b, err)
+	case len(docs) > 1:
+		f.errorf(docs[1], "want one YAML document, not more")
+	case len(docs) == 1:
+		f.section(docs[0], "")
+	}
+	return f
+}
+
+func (f *parsedFile) errorf(at *yaml.Node, format string, args ...any) {
+	f.errs = append(f.errs, fmt.Errorf("%s:%d: %s", f.path, at.Line, fmt.Sprintf(format, args...)))
+}
+
+// decodeYAML returns the documents that are not empty.
+func decodeYAML(b []byte) (docs []*yaml.Node, err error) {
+	for dec := yaml.NewDecoder(bytes.NewReader(b)); ; {
+		var doc yaml.Node
+		if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
+			return docs, nil
+		} else if err != nil {
+			return nil, err
+		}
+		if !isNull(doc.Content[0]) {
+			docs = append(docs, doc.Content[0])
+		}
+	}
+}
+
+func isNull(n *yaml.Node) bool { return n.ShortTag() == "!!null" }
+
+var (
+	linePrefix  = regexp.MustCompile(`^yaml: (line \d+: )?`)
+	needsQuotes = regexp.MustCompile(`:\s+([*@%:]|.*:\s)`)
+)
+
+// syntaxError reports the first line with which the file fails in the same way. The
+// parser's own line number is often missing, or that of the enclosing section.
+func (f *parsedFile) syntaxError(b []byte, err error) {
+	lines := bytes.SplitAfter(b, []byte("\n"))
+	problem := linePrefix.ReplaceAllString(err.Error(), "")
+	i := sort.Search(len(lines)-1, func(i int) bool {
+		_, err := decodeYAML(bytes.Join(lines[:i+1], nil))
+		return err != nil && strings.HasSuffix(err.Error(), problem)
+	})
+	switch line := lines[i]; {
+	case !utf8.Valid(line):
+		problem = "save the file as UTF-8"
+	case bytes.HasPrefix(bytes.TrimLeft(line, " "), []byte("\t")):
+		problem = "indent with spaces, not tabs"
+	case needsQuotes.Match(line) || strings.HasPrefix(problem, "unknown anchor"): // that text quotes the file
+		problem = "put the value in quotes"
+	}
+	f.errorf(&yaml.Node{Line: i + 1}, "not YAML: %s", problem)
+}
+
+// section reads a mapping whose keys start with prefix.
+func (f *parsedFile) section(n *yaml.Node, prefix string) {
+	if n.Kind != yaml.MappingNode {
+		if !isNull(n) {
+			f.errorf(n, "want settings as %skey: value, with a space after the colon", prefix)
+		}
+		return
+	}
+	for pair := range slices.Chunk(n.Content, 2) {
+		if len(f.errs) >= maxFileErrors {
+			return
+		}
+		name, node := pair[0], pair[1]
+		key := prefix + strings.ReplaceAll(strings.ToLower(name.Value), "-", "_")
+		if st, ok := lookup(func(st Setting) bool { return st.Key == key }); ok {
+			f.setting(st, name, cmp.Or(node.Alias, node))
+		} else if _, ok := lookup(func(st Setting) bool { return strings.HasPrefix(st.Key, key+".") }); ok {
+			f.section(node, key+".")
+		} else {
+			f.unknown(name, prefix)
+		}
+	}
+}
+
+// lookup returns the first matching setting that a file may have.
+func lookup(match func(Setting) bool) (Setting, bool) {
+	for _, st := range declared() {
+		if st.Key != "" && match(st) {
+			return st, true
+		}
+	}
+	return Setting{}, false
+}
+
+// unknown reports a key, with a hint if it is in the wrong section or form.
+func (f *parsedFile) unknown(name *yaml.Node, prefix string) {
+	typed := name.Value
+	if i := strings.IndexAny(typed, ":="); i >= 0 {
+		typed = typed[:i+1] // a value follows
+	}
+	hint := "see docs/settings.md"
+	if st, ok := lookup(func(st Setting) bool {
+		return strings.HasSuffix("."+st.Key, "."+typed) || strings.ReplaceAll(st.Key, ".", "_") == typed || slices.Contains(st.Env, typed)
+	}); ok {
+		hint = "did you mean " + st.Key + "?"
+	} else if strings.HasPrefix(typed, "alerts.") {
+		hint = "nest it under alerts"
+	}
+	f.errorf(name, "unknown key %.100q: %s", prefix+typed, hint)
+}
+
+func (f *parsedFile) setting(st Setting, key, node *yaml.Node) {
+	text, err := nodeText(node, st.value.syntax())
+	switch first, twice := f.entries[st.Key]; {
+	case err != nil:
+		f.errorf(key, "%s: %v", st.Key, err)
+	case twice:
+		f.errorf(key, "%s is set twice, also on line %d", st.Key, first.key.Line)
+	case !blank(st, text):
+		f.entries[st.Key] = entry{text, source{"file", st.Key, f.path, key, node}}
+	}
+}
+
+// nodeText returns a value as it would be written in a variable.
+func nodeText(n *yaml.Node, form form) (string, error) {
+	var number int64
+	var list []string
+	switch {
+	case isNull(n) && n.Value == "~" && form.path:
+		return "", errors.New("~ means no value in YAML: write ~/ for the home directory, or remove the line")
+	case isNull(n):
+		return "", nil
+	case form.section && n.Kind == yaml.MappingNode:
+		return toJSON(n)
+	case form.list && n.Kind == yaml.SequenceNode && n.Decode(&list) == nil:
+		return strings.Join(list, ","), nil
+	case n.Kind != yaml.ScalarNode:
+		return "", errors.New("want " + form.want)
+	case !strings.HasPrefix(n.ShortTag(), "!!"):
+		return "", errors.New("YAML tags are not supported")
+	case !form.path && n.ShortTag() == "!!int" && strings.ContainsAny(n.Value, "xXoObB") && n.Decode(&number) == nil:
+		return strconv.FormatInt(number, 10), nil // 0x10; a leading zero alone is not octal
+	}
+	return n.Value, nil
+}
+
+func toJSON(n *yaml.Node) (string, error) {
+	var v any
+	if n.Decode(&v) != nil { // its text may quote the file
+		return "", errors.New("want each key once")
+	}
+	b, err := json.Marshal(v)
+	if err != nil {
+		return "", errors.New("want text as keys: put numbers in quotes")
+	}
+	return string(b), nil
+}

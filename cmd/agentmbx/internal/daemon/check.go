@@ -1,0 +1,72 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/railway"
+)
+
+// Check validates the settings that depend on each other or on secret files. It
+// returns every error, one per line.
+func Check(s config.Settings) error {
+	_, adminErr := adminListener(s, slog.New(slog.DiscardHandler))
+	_, alertsErr := s.Alerts.Delivery()
+	return errors.Join(s.CheckAccounts(), adminErr, alertsErr)
+}
+
+// CheckMachine reports the paths, keys and addresses that a relay could not use on
+// this machine. It changes nothing and takes no lock.
+func CheckMachine(ctx context.Context, s config.Settings) error {
+	if s.StoreDir == "" {
+		return nil // config reports that
+	}
+	errs := []error{checkPlatform(s, slog.New(slog.DiscardHandler)), storage.Check(ctx, s)}
+	check := func(setting string, err error) {
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", setting, err))
+		}
+	}
+	check("store_dir", checkWritable(s.StoreDir))
+	if s.BackupSchedule != "off" {
+		check("backup.dir", checkWritable(s.BackupDir))
+	}
+	if s.AgeIdentityFile != "" {
+		_, err := backup.ReadIdentities(s.AgeIdentityFile)
+		check("backup.age_identity_file", err)
+	}
+	check("bind", checkLocal(s.Bind))
+	if host, _, err := net.SplitHostPort(s.Admin.Listen); err == nil {
+		check("admin.listen", checkLocal(host))
+	}
+	return errors.Join(errs...)
+}
+
+// checkWritable reports whether dir can be written to, or created.
+func checkWritable(dir string) error {
+	dir = railway.Nearest(dir)
+	if err := unix.Access(dir+"/.", unix.W_OK|unix.X_OK); err != nil {
+		return fmt.Errorf("cannot write to %s: %w", dir, err)
+	}
+	return nil
+}
+
+// checkLocal reports whether host is an address of this machine.
+func checkLocal(host string) error {
+	if net.ParseIP(host).IsUnspecified() {
+		return nil
+	}
+	c, err := net.ListenPacket("udp", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return fmt.Errorf("cannot listen on %s: %w", host, errors.Unwrap(err))
+	}
+	return c.Close()
+}

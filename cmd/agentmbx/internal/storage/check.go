@@ -1,0 +1,76 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// Check reports why Open would refuse the key, the store or restore_from. It only
+// reads. The store of a relay that crashed cannot be read that way, and is not checked.
+func Check(ctx context.Context, s config.Settings) error {
+	exists, err := sqlite.Exists(s.StoreDir)
+	if err != nil {
+		return err
+	}
+	key, keyErr := peekKey(s, exists || s.RestoreFrom != "")
+	switch {
+	case exists:
+		var bound string
+		bound, err = peekFingerprint(ctx, s.StoreDir)
+		if relay.KeyStaged(s.StoreDir) {
+			keyErr = nil // the start finishes an interrupted rekey
+		} else if key != "" && bound != "" && key != bound {
+			keyErr = fmt.Errorf("the store belongs to the relay key %s, not %s: check MBX_RELAY_KEY and relay.key", bound, key)
+		}
+	case s.RestoreFrom != "":
+		if _, err = os.Stat(s.RestoreFrom); err != nil {
+			err = fmt.Errorf("restore_from: %w", err)
+		}
+	default:
+		err = errors.Join(sqlite.CutImport(s.StoreDir), backup.CutRestore(s.StoreDir))
+	}
+	return errors.Join(keyErr, err)
+}
+
+// peekKey returns the fingerprint of the relay's key, or "" if it has none yet.
+func peekKey(s config.Settings, required bool) (string, error) {
+	key, err := relay.ReadKey(filepath.Join(s.StoreDir, relay.KeyFile))
+	if s.Key != "" {
+		key, _, err = relay.LoadKey(s.StoreDir, s.Key, true)
+	}
+	switch {
+	case err == nil:
+		return key.Public().Fingerprint(), nil
+	case !errors.Is(err, fs.ErrNotExist):
+		return "", err
+	case required:
+		return "", fmt.Errorf("%w: put relay.key back into %s or set MBX_RELAY_KEY", relay.ErrKeyLost, s.StoreDir)
+	}
+	return "", nil
+}
+
+// peekFingerprint returns the key that a store is bound to, or "" if it is unknown.
+func peekFingerprint(ctx context.Context, dir string) (string, error) {
+	if c, err := api.Dial(ctx, dir); err == nil {
+		status, err := c.Status(ctx)
+		return status.Fingerprint, err
+	}
+	f, err := sqlite.OpenFile(filepath.Join(dir, sqlite.FileName))
+	if errors.Is(err, sqlite.ErrNotAtRest) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	return f.Info().RelayKey.Fingerprint(), f.Close()
+}
