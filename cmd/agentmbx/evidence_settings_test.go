@@ -34,8 +34,8 @@ func TestEvidenceSettings(t *testing.T) {
 		good, bad []string
 	}{
 		{"IBEX_ENV", []string{"production", strings.Repeat("e", 64)}, []string{"two words", strings.Repeat("e", 65)}},
-		{"IBEX_RELAY_ENABLED", []string{"false", "0"}, []string{"no", "2"}},
-		{"IBEX_RELAY_SOURCE", []string{"postgres", "sqlite"}, []string{"mysql", "Postgres"}},
+		{"IBEX_RELAY_ENABLED", []string{"false", "0", "No"}, []string{"maybe", "2"}},
+		{"IBEX_RELAY_SOURCE", []string{"postgres", "sqlite", "Postgres"}, []string{"mysql"}},
 		{"IBEX_RELAY_SINK", []string{"clickhouse", "jsonl", "sqlite"}, []string{"postgres"}},
 		{"IBEX_RELAY_POSTGRES_DSN", []string{postgres}, []string{"postgres://secret:%zz@h/db", "secret"}},
 		{"IBEX_APP_POSTGRES_DSN", []string{postgres}, []string{"postgres://secret:%zz@h/db"}},
@@ -43,7 +43,7 @@ func TestEvidenceSettings(t *testing.T) {
 		{"IBEX_RELAY_CLICKHOUSE_DSN", []string{clickhouse, "clickhouse://secret"}, []string{"secret", "tcp://secret:9000"}},
 		{"IBEX_RELAY_SQLITE_PATH", []string{"evidence.db"}, nil},
 		{"IBEX_RELAY_JSONL_PATH", []string{"evidence.jsonl"}, nil},
-		{"IBEX_RELAY_JSONL_MIB", []string{"1", "10240"}, []string{"0", "10241", "1MiB"}},
+		{"IBEX_RELAY_JSONL_MIB", []string{"1", "10240", "1GiB"}, []string{"0", "10241", "11GiB"}},
 		{"IBEX_RELAY_POLL_INTERVAL", []string{"500ms", "5m"}, []string{"499ms", "5m1ms", "2", "-1s"}},
 		{"IBEX_RELAY_BATCH_SIZE", []string{"1", "256"}, []string{"0", "257", "ten"}},
 		{"IBEX_RELAY_MAX_ATTEMPTS", []string{"1", "100"}, []string{"0", "101"}},
@@ -105,7 +105,7 @@ func TestEvidenceRelayStarts(t *testing.T) {
 	}{
 		{"no environment", map[string]string{}, 1, "IBEX_ENV is missing"},
 		{"no environment, and more that is wrong", map[string]string{"IBEX_RELAY_BATCH_SIZE": "0"}, 1, "IBEX_ENV is missing"},
-		{"a setting that is none", on("IBEX_RELAY_BATCHSIZE", "3"), 2, `"IBEX_RELAY_BATCHSIZE" is no setting of this version`},
+		{"a setting that is none", on("IBEX_RELAY_BATCHSIZE", "3"), 2, `"IBEX_RELAY_BATCHSIZE" is not a known setting`},
 		{"no DSN", on(), 1, "IBEX_RELAY_POSTGRES_DSN is missing: IBEX_RELAY_SOURCE is postgres; IBEX_RELAY_CLICKHOUSE_DSN is missing: IBEX_RELAY_SINK is clickhouse"},
 		{"one DSN", on("IBEX_RELAY_POSTGRES_DSN", postgres), 1, "IBEX_RELAY_CLICKHOUSE_DSN is missing"},
 		{"the other", on("IBEX_RELAY_CLICKHOUSE_DSN", clickhouse), 1, "IBEX_RELAY_POSTGRES_DSN is missing"},

@@ -165,7 +165,7 @@ func TestHostVariables(t *testing.T) {
 	for name, tt := range map[string]struct{ value, want string }{
 		"MBX_LOG_FORMAT": {"xml", `MBX_LOG_FORMAT is "xml": want text or json`},
 		"MBX_RELAY_URL":  {"relay.example", "MBX_RELAY_URL is not a relay URL: want https://HOST"},
-		"MBX_RELAY_ULR":  {"https://relay.example", `"MBX_RELAY_ULR" is no setting of this version`},
+		"MBX_RELAY_ULR":  {"https://relay.example", `"MBX_RELAY_ULR" is not a known setting`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, tt.value)

@@ -83,7 +83,7 @@ func TestCheckOfSettings(t *testing.T) {
 	dir := t.TempDir()
 	for variable, want := range map[string]string{
 		"PORT=banana":                     `PORT is "banana": want 0 to 65535`,
-		"MBX_RELAY_PUSHES=1":              `"MBX_RELAY_PUSHES" is no setting`,
+		"MBX_RELAY_PUSHES=1":              `"MBX_RELAY_PUSHES" is not a known setting`,
 		"MBX_RELAY_AUTHORITY=jwks":        "set MBX_RELAY_ISSUER",
 		"MBX_ADMIN_LISTEN=0.0.0.0:7375":   "MBX_ADMIN_LISTEN is 0.0.0.0:7375",
 		"MBX_BACKUP_AGE_RECIPIENT=s3cret": "MBX_BACKUP_AGE_RECIPIENT is",

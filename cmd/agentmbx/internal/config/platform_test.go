@@ -61,10 +61,10 @@ func TestSettingsPlatformDefaults(t *testing.T) {
 
 func TestSettingsInitRefused(t *testing.T) {
 	for _, tt := range []settingsCase{
-		{name: "MBX_RELAY_INIT is", env: map[string]string{"MBX_RELAY_INIT": "yes"}},
-		{name: "MBX_RELAY_INIT is", env: map[string]string{"MBX_RELAY_INIT": "TRUE"}},
-		{name: "--init is", args: []string{"--init=on"}},
-		{name: "init wants true or false", file: "init: yes please"},
+		{name: "MBX_RELAY_INIT is", env: map[string]string{"MBX_RELAY_INIT": "maybe"}},
+		{name: "MBX_RELAY_INIT is", env: map[string]string{"MBX_RELAY_INIT": "2"}},
+		{name: "--init is", args: []string{"--init=new"}},
+		{name: "is invalid: want true or false", file: "init: yes please"},
 		{name: "init in ", file: "init: 2"},
 	} {
 		_, _, err := tt.read(t)

@@ -128,14 +128,21 @@ func (r *Reader) fill(table []Setting) (faults []Fault) {
 		}
 		text := v.GetString(st.name())
 		if err := st.value.set(text); err != nil {
-			shown := cmdutil.QuoteValue(text)
-			if st.secret {
-				shown = "refused (not shown, it may be a token or password)"
-			}
-			faults = append(faults, Fault{fmt.Errorf("%s is %s: %w", from, shown, err), from.kind == "flag"})
+			faults = append(faults, Fault{fmt.Errorf("%s is %s: %w", from, quote(st, entry{text, from}), err), from.kind == "flag"})
 		}
 	}
 	return faults
+}
+
+// quote shows an invalid value, unless it may be a secret.
+func quote(st Setting, e entry) string {
+	if st.secret {
+		return "refused (not shown, it may be a token)"
+	}
+	if _, isText := st.value.(field[string]); !isText && e.node != nil && e.node.ShortTag() == "!!str" {
+		return "invalid" // it may be on the wrong line
+	}
+	return cmdutil.QuoteValue(e.text)
 }
 
 func (r *Reader) defaultOf(st Setting) string {

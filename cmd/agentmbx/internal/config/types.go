@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -134,18 +133,20 @@ func ParsePath(s string) (string, error) {
 	return filepath.Abs(s)
 }
 
-func bounded[T int | int64](to *T, low, high T, unit string, parse func(string) (int64, error)) value {
-	return field[T]{to, form{want: strings.TrimSpace(fmt.Sprintf("%d to %d %s", low, high, unit))}, func(s string) (T, error) {
+func bounded[T int | int64](to *T, low, high T, suffix string, parse func(string) (int64, error)) value {
+	return field[T]{to, form{want: fmt.Sprintf("%d to %d%s", low, high, suffix)}, func(s string) (T, error) {
 		n, err := parse(s)
-		return T(n), cmp.Or(err, require(int64(low) <= n && n <= int64(high)))
+		return T(n), require(err == nil && int64(low) <= n && n <= int64(high))
 	}}
 }
 
-func integer[T int | int64](to *T, low, high T) value { return bounded(to, low, high, "", input.Int) }
+func integer[T int | int64](to *T, low, high T) value {
+	return bounded(to, low, high, ", a whole number", input.Int)
+}
 
 // size is stored in units of so many bytes, rounded to the nearest.
 func size[T int | int64](to *T, low, high T, unit int64, name string) value {
-	return bounded(to, low, high, name, func(s string) (int64, error) {
+	return bounded(to, low, high, " "+name+", or a size such as 1.5MiB", func(s string) (int64, error) {
 		n, err := input.Bytes(s, unit)
 		return (n + unit/2) / unit, err
 	})
@@ -153,7 +154,7 @@ func size[T int | int64](to *T, low, high T, unit int64, name string) value {
 
 // wholeUnits is a duration that is stored as a number of units.
 func wholeUnits(to *int64, low, high int64, unit time.Duration, name string) value {
-	return bounded(to, low, high, "whole "+name, func(s string) (int64, error) {
+	return bounded(to, low, high, " whole "+name, func(s string) (int64, error) {
 		d, err := input.Duration(s, unit)
 		return int64(d / unit), require(err == nil && d%unit == 0)
 	})
@@ -184,7 +185,7 @@ func schedule(to *string) value {
 			return "off", nil
 		}
 		if err := jobs.CheckSchedule(s); err != nil {
-			return "", fmt.Errorf("want %s: %w", want, err)
+			return "", fmt.Errorf("want %s: %w", want, errors.Unwrap(err)) // without the quoted input
 		}
 		return strings.Join(strings.Fields(s), " "), nil
 	})
