@@ -36,6 +36,8 @@ import (
 //
 // A file without a receipt never counts, so none of these is taken for more than
 // it is. Prune goes the same way back.
+//
+// If file ends in a slash, the backup goes into that directory, named after its time.
 func (f *Folder) Create(ctx context.Context, src Source, file string, progress func(stage string, done, total int64)) (r Receipt, err error) {
 	if progress == nil {
 		progress = func(string, int64, int64) {}
@@ -109,6 +111,12 @@ func (m *making) inFolder(ctx context.Context) error {
 func (m *making) toFile(ctx context.Context, file string) error {
 	if !filepath.IsAbs(file) {
 		return fmt.Errorf("%w: %s is no absolute path", ErrRefused, file)
+	}
+	if strings.HasSuffix(file, "/") {
+		file += "relay-" + m.r.At.Format("20060102T150405.000Z") + ".db"
+		if m.r.Encrypted {
+			file += ".age"
+		}
 	}
 	m.path = filepath.Clean(file)
 	dir := filepath.Dir(m.path)

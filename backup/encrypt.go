@@ -15,6 +15,7 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -29,12 +30,16 @@ const maxIdentities = 64 << 10 // of a file of identities
 // whoever has the identity of one of them can open the backups. None is nil.
 func ParseRecipients(s string) ([]age.Recipient, error) {
 	var list []age.Recipient
-	for i, word := range strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' || r == '\t' || r == '\n' || r == '\r' }) {
+	words := recipientWords(s)
+	if len(words) == 0 && strings.Contains(s, "#") { // never turn encryption off silently
+		return nil, errors.New("the age recipients are only a comment: want age1…")
+	}
+	for i, word := range words {
 		// The words stay out of the error: one may be a secret key, by mistake.
 		if strings.HasPrefix(strings.ToUpper(word), "AGE-SECRET-KEY-") {
 			return nil, fmt.Errorf("age recipient %d is a secret key: give the public one, age1…", i+1)
 		}
-		r, err := age.ParseRecipients(strings.NewReader(word))
+		r, err := age.ParseRecipients(strings.NewReader(strings.ToLower(word)))
 		if err != nil {
 			return nil, fmt.Errorf("age recipient %d is none: want age1…", i+1)
 		}
@@ -46,6 +51,19 @@ func ParseRecipients(s string) ([]age.Recipient, error) {
 		}
 	}
 	return list, nil
+}
+
+// recipientWords splits a list of recipients and drops comment lines and quotes.
+func recipientWords(s string) (words []string) {
+	for line := range strings.Lines(string(input.Text([]byte(s)))) {
+		if strings.HasPrefix(input.Trim(line), "#") {
+			continue
+		}
+		for _, word := range strings.Fields(strings.ReplaceAll(line, ",", " ")) {
+			words = append(words, strings.Trim(input.Trim(word), `"'`))
+		}
+	}
+	return words
 }
 
 // ReadIdentities reads a file of age identities, one a line.
@@ -62,12 +80,23 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 	if len(b) > maxIdentities {
 		return nil, fmt.Errorf("%s is no file of age identities: it is over %d bytes", path, maxIdentities)
 	}
+	b = input.Text(b)
 	if bytes.HasPrefix(b, []byte(ageIntro)) || bytes.HasPrefix(b, []byte("-----BEGIN AGE")) {
 		return nil, fmt.Errorf("%s is encrypted itself: decrypt it with age -d into a private file and give that", path)
 	}
-	ids, err := age.ParseIdentities(bytes.NewReader(b))
-	if err != nil { // whose text is left out: it may quote the file
-		return nil, fmt.Errorf("%s is no file of age identities: want lines of AGE-SECRET-KEY-1…, as age-keygen writes them", path)
+	var ids []age.Identity
+	for i, line := range strings.Split(strings.ReplaceAll(string(b), "\r", "\n"), "\n") {
+		if line = input.Trim(line); line == "" || line[0] == '#' {
+			continue
+		}
+		id, err := age.ParseIdentities(strings.NewReader(strings.ToUpper(line)))
+		if err != nil { // its text may quote the secret
+			return nil, fmt.Errorf("%s: line %d is not an age identity: want AGE-SECRET-KEY-1…, as age-keygen writes it", path, i+1)
+		}
+		ids = append(ids, id...)
+	}
+	if len(ids) == 0 {
+		return nil, fmt.Errorf("%s contains no age identity: want AGE-SECRET-KEY-1…, as age-keygen writes it", path)
 	}
 	return ids, nil
 }

@@ -155,7 +155,7 @@ func TestParseRecipients(t *testing.T) {
 		{strings.ToLower(a.String()), 0, "is a secret key"},
 		{a.Recipient().String()[:30], 0, "recipient 1 is none"},
 		{a.Recipient().String() + " ssh-ed25519", 0, "recipient 2 is none"},
-		{"# comment", 0, "is none"},
+		{"# comment", 0, "only a comment"},
 	} {
 		got, err := ParseRecipients(c.text)
 		if len(got) != c.n && c.says == "" || (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {

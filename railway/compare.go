@@ -11,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -71,7 +72,7 @@ func Take(ctx context.Context, url string, now time.Time) (Snapshot, error) {
 
 // ParseSnapshot reads a file that snapshot wrote. No error repeats what is in it.
 func ParseSnapshot(b []byte) (s Snapshot, err error) {
-	err = json.Unmarshal(b, &s, json.RejectUnknownMembers(true), jsontext.AllowDuplicateNames(false))
+	err = json.Unmarshal(input.Text(b), &s, json.RejectUnknownMembers(true), jsontext.AllowDuplicateNames(false))
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("%w: not its JSON", ErrSnapshot)
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -41,7 +42,7 @@ func LoadKey(dir, secret string, storeExists bool) (key wire.PrivateKey, source 
 	sweepPartials(path)
 	switch data, err := readSmall(path, true); {
 	case err == nil:
-		if key, err = wire.ParseKeyFile(data); err != nil {
+		if key, err = parseKey(data); err != nil {
 			return key, "", fmt.Errorf("%s: %w: %w", path, ErrKeyFile, err)
 		}
 		return key, path, nil
@@ -102,4 +103,9 @@ func writeKey(path string, key wire.PrivateKey) error {
 	}
 	// Never replace: two first starts at once must not end with one's key and the other's store.
 	return safefile.WriteVia(f, path, wire.FormatKeyFile(key), false)
+}
+
+// parseKey parses a key file in any encoding that an editor or shell may have saved.
+func parseKey(file []byte) (wire.PrivateKey, error) {
+	return wire.ParseKeyFile([]byte(input.Value(file)))
 }

@@ -24,7 +24,7 @@ func ReadKey(path string) (key wire.PrivateKey, err error) {
 	if err != nil {
 		return key, err
 	}
-	if key, err = wire.ParseKeyFile(data); err != nil {
+	if key, err = parseKey(data); err != nil {
 		return key, fmt.Errorf("%s: %w: %w", path, ErrKeyFile, err)
 	}
 	return key, nil
@@ -85,7 +85,7 @@ func FinishRekey(dir string, bound wire.PublicKey) (finished bool, kept string, 
 	if err != nil {
 		return false, "", err
 	}
-	staged, err := wire.ParseKeyFile(data)
+	staged, err := parseKey(data)
 	if err != nil {
 		return false, "", fmt.Errorf("%s: %w; move it away", next, ErrKeyFile)
 	}
@@ -119,7 +119,7 @@ func KeepOldKey(dir string, now wire.PublicKey) (kept string, err error) {
 	}
 	name := "unreadable"
 	if err == nil {
-		if old, err := wire.ParseKeyFile(data); err == nil {
+		if old, err := parseKey(data); err == nil {
 			if old.Public() == now {
 				return "", nil
 			}

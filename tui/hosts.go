@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -81,11 +82,11 @@ func (d desk) blockDialog(h admin.Host) dialog {
 
 // readBlock reads for how long a host is blocked.
 func readBlock(s string) (time.Duration, error) {
-	if s == unblocked {
+	if strings.EqualFold(input.Trim(s), unblocked) {
 		return 0, nil
 	}
-	d, err := readSpan(s)
-	if err != nil {
+	d, err := input.Duration(s, 0)
+	if err != nil || d <= 0 {
 		return 0, fmt.Errorf("want 1h, 24h, 7d or %s", unblocked)
 	}
 	return d, nil

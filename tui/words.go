@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -19,17 +20,25 @@ type words struct {
 	before             time.Time
 }
 
+// filterChoices lists the values of the filters that accept a fixed set.
+var filterChoices = map[string][]string{
+	"kind":  {store.KindEnvelope, store.KindReceipt, store.KindExpired},
+	"state": {waitingAlert, waitingEvent, admin.QuarantineHeld, admin.QuarantineRefused},
+}
+
 // readWords reads a filter of words: NAME:VALUE, a kind of item by itself, or an
 // item's id by itself. may says which names a list knows.
 func readWords(text string, now time.Time, may ...string) (w words, err error) {
 	w.text = text
 	knows := func(name string) bool { return slices.Contains(may, name) }
 	for _, f := range strings.Fields(text) {
+		f = input.Trim(f)
 		name, value, named := strings.Cut(f, ":")
+		name, value = strings.ToLower(name), input.Trim(value)
 		switch {
-		case !named && knows("kind") && (f == store.KindEnvelope || f == store.KindReceipt || f == store.KindExpired),
-			!named && knows("state") && (f == waitingAlert || f == waitingEvent || f == admin.QuarantineHeld || f == admin.QuarantineRefused):
-			w.kind = f
+		case !named && knows("kind") && slices.Contains(filterChoices["kind"], name),
+			!named && knows("state") && slices.Contains(filterChoices["state"], name):
+			w.kind = name
 		case !named && knows("id"):
 			w.id = f
 		case named && value != "" && knows(name):
@@ -63,33 +72,20 @@ func (w *words) set(name, value string, now time.Time) error {
 		w.to = value
 	case "id":
 		w.id = value
-	case "kind":
-		w.kind = value
-	case "older":
-		d, err := readSpan(value)
+	case "kind", "state":
+		kind, err := input.Choice(value, filterChoices[name]...)
 		if err != nil {
-			return err
+			return fmt.Errorf("%w: %s: %w", admin.ErrBadRequest, name, err)
+		}
+		w.kind = kind
+	case "older":
+		d, err := input.Duration(value, 0)
+		if err != nil || d <= 0 {
+			return fmt.Errorf("not a duration: %.20q; try 90m, 24h or 7d", value)
 		}
 		w.before = now.Add(-d)
 	}
 	return nil
-}
-
-// readSpan reads a duration; days are units, too.
-func readSpan(s string) (time.Duration, error) {
-	bad := fmt.Errorf("not a duration: %.20q; want such as 90m, 24h or 7d", s)
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		d, err := time.ParseDuration(days + "h")
-		if err != nil || d <= 0 || d > 10_000*time.Hour {
-			return 0, bad
-		}
-		return 24 * d, nil
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d <= 0 {
-		return 0, bad
-	}
-	return d, nil
 }
 
 // theHost is the one host that a text means.

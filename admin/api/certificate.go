@@ -2,12 +2,14 @@ package api
 
 import (
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 // certificate is read from its files again when they change, so that a renewed
@@ -106,13 +108,27 @@ func (c *certificate) stat() (s stamps, err error) {
 // load reads the files as stat saw them just now. Its errors quote neither.
 func (c *certificate) load(files stamps) error {
 	c.reads++
-	pair, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
+	cert, err := os.ReadFile(c.certFile)
 	if err != nil {
-		if _, is := errors.AsType[*os.PathError](err); is {
-			return err
-		}
+		return err
+	}
+	key, err := os.ReadFile(c.keyFile)
+	if err != nil {
+		return err
+	}
+	pair, err := tls.X509KeyPair(pemText(cert), pemText(key))
+	if err != nil {
 		return fmt.Errorf("%s and %s are no certificate and its key: %w", c.certFile, c.keyFile, err)
 	}
 	c.pair, c.read = &pair, files
 	return nil
+}
+
+// pemText decodes a PEM file. Package pem silently skips a block that is indented or
+// follows a byte order mark, as in a chain concatenated from files saved on Windows.
+func pemText(file []byte) (text []byte) {
+	for line := range strings.Lines(string(input.Text(file))) {
+		text = append(text, input.Trim(line)+"\n"...)
+	}
+	return text
 }

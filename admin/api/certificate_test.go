@@ -222,3 +222,21 @@ func TestBadCertificateIsLoggedOnce(t *testing.T) {
 		t.Errorf("a second later: got %s; want them read again", c.said)
 	}
 }
+
+func TestCertificateSavedOnWindows(t *testing.T) {
+	f := newCertFiles(t)
+	for _, name := range []string{f.cert, f.key} {
+		b, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		saved := "\ufeff" + strings.ReplaceAll(string(b), "\n", " \r\n")
+		if err := os.WriteFile(name, []byte(saved+saved), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := certificate{certFile: f.cert, keyFile: f.key}
+	if err := c.load(stamps{}); err != nil || len(c.pair.Certificate) != 2 {
+		t.Fatalf("got %v; want a chain of two certificates", err)
+	}
+}

@@ -116,7 +116,7 @@ func (c *Client) call(ctx, caller context.Context, method, path string, body []b
 	}
 	if resp.StatusCode == http.StatusOK {
 		if json.Unmarshal(b, out) != nil {
-			return fmt.Errorf("what answers at %s is no desk of a relay, or one of another version", c.place)
+			return fmt.Errorf("%s is not a relay's admin API, or is another version of it", c.place)
 		}
 		return nil
 	}
@@ -127,7 +127,11 @@ func (c *Client) call(ctx, caller context.Context, method, path string, body []b
 func (c *Client) refusal(resp *http.Response, body []byte) error {
 	var p problem
 	if json.Unmarshal(body, &p) != nil || p.Error == "" {
-		return fmt.Errorf("what answers at %s is no desk of a relay: it says %d %s", c.place, resp.StatusCode, http.StatusText(resp.StatusCode))
+		return fmt.Errorf("%s is not a relay's admin API: it responded with %d %s", c.place, resp.StatusCode, http.StatusText(resp.StatusCode))
+	}
+	// This is the mail listener's response to an unknown path.
+	if p == (problem{"not found", "NOT_FOUND"}) && resp.Header.Get("X-Request-Id") != "" {
+		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN", c.place)
 	}
 	return admin.OfKind(p.Code, p.Error)
 }

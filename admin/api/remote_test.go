@@ -62,8 +62,8 @@ func TestRemoteIsNoDesk(t *testing.T) {
 	}{
 		{"sends elsewhere", func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, other.URL, http.StatusTemporaryRedirect)
-		}, "no desk of a relay: it says 307"},
-		{"is a web site", func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte("<html>")) }, "no desk of a relay"},
+		}, "not a relay's admin API: it responded with 307"},
+		{"is a web site", func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte("<html>")) }, "not a relay's admin API"},
 		{"fails", func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusBadGateway) }, "502 Bad Gateway"},
 		{"hangs up", func(w http.ResponseWriter, r *http.Request) { panic(http.ErrAbortHandler) }, "hung up"},
 		{"hangs up in the middle", func(w http.ResponseWriter, r *http.Request) {

@@ -19,6 +19,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/loopback"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -63,6 +64,16 @@ func settingsOf(kind string) channelSettings {
 // It reads the files that secrets stand in, and calls nobody. An error names the
 // channel, the key and what that wants, and repeats no value.
 func NewChannels(settings []byte, o ChannelOptions) ([]Channel, error) {
+	all, _, errs := parseChannels(settings, o)
+	if len(errs) > 0 {
+		return nil, errors.Join(errs...)
+	}
+	return all, nil
+}
+
+// parseChannels returns the valid channels, the names of all channels, and an error
+// for each invalid one.
+func parseChannels(settings []byte, o ChannelOptions) (all []Channel, names []string, errs []error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -71,36 +82,35 @@ func NewChannels(settings []byte, o ChannelOptions) ([]Channel, error) {
 	}
 	o.Timeout = cmp.Or(o.Timeout, 15*time.Second)
 	var named map[string]jsontext.Value
-	if err := json.Unmarshal(settings, &named); err != nil && len(settings) > 0 {
-		return nil, errors.New("channels want a name each, once, and its settings below it")
+	if err := json.Unmarshal(settings, &named); err != nil && !emptySection(settings) {
+		return nil, nil, []error{errors.New("channels must map unique names to their settings")}
 	}
-	var all []Channel
-	for _, name := range slices.Sorted(maps.Keys(named)) {
+	names = slices.Sorted(maps.Keys(named))
+	for _, name := range names {
 		if !wire.ValidHostName(name) {
-			return nil, fmt.Errorf("channel %.100q: a name wants letters, digits, dots, dashes and underscores, 63 at most", name)
+			errs = append(errs, fmt.Errorf("channel %.100q: a name must be at most 63 letters, digits, dots, dashes and underscores", name))
+		} else if c, err := newChannel(name, named[name], o); err != nil {
+			errs = append(errs, fmt.Errorf("channel %s: %w", name, err))
+		} else {
+			all = append(all, c)
 		}
-		c, err := newChannel(name, named[name], o)
-		if err != nil {
-			return nil, fmt.Errorf("channel %s: %w", name, err)
-		}
-		all = append(all, c)
 	}
-	return all, nil
+	return all, names, errs
 }
 
 func newChannel(name string, settings jsontext.Value, o ChannelOptions) (Channel, error) {
 	var typed struct {
 		Type string `json:"type"`
 	}
-	if err := json.Unmarshal(settings, &typed); err != nil {
+	if err := json.Unmarshal(settings, &typed, lenient); err != nil {
 		return nil, misfit(err)
 	}
-	s := settingsOf(typed.Type)
+	s := settingsOf(strings.ToLower(input.Trim(typed.Type)))
 	if s == nil {
 		return nil, errors.New("type wants webhook, slack, discord, telegram, ntfy or smtp")
 	}
-	if err := json.Unmarshal(settings, s, json.RejectUnknownMembers(true)); err != nil {
-		return nil, misfit(err)
+	if err := decode(settings, s); err != nil {
+		return nil, err
 	}
 	return s.channel(name, o)
 }
@@ -119,8 +129,11 @@ func misfit(err error) error {
 		return fmt.Errorf("unknown key %.100q", key)
 	}
 	what := "a text, in quotes if it looks like something else"
-	if e.GoType != nil {
-		switch e.GoType.Kind() {
+	if t := e.GoType; t != nil {
+		if t.Kind() == reflect.Pointer {
+			t = t.Elem()
+		}
+		switch t.Kind() {
 		case reflect.Int:
 			what = "a whole number"
 		case reflect.Bool:
@@ -174,8 +187,12 @@ func secretOf(key, value, file string) (string, error) {
 
 // readSecret reads a file of one line. Its errors omit the path, which may be a misplaced secret.
 func readSecret(file string) (string, error) {
+	file, err := input.Path(file)
+	if err != nil {
+		return "", err
+	}
 	b, err := safefile.Read(file, maxSecretFile)
-	s := strings.TrimSpace(string(b))
+	s := strings.TrimSpace(string(input.Text(b)))
 	var path *fs.PathError
 	switch {
 	case errors.As(err, &path):
@@ -197,7 +214,7 @@ func addressOf(key, value, file string, insecure bool) (*url.URL, error) {
 	if err != nil {
 		return nil, err
 	}
-	u, err := url.Parse(s)
+	u, err := url.Parse(input.Trim(s))
 	if err != nil || u.Hostname() == "" || u.User != nil || u.Fragment != "" || u.Scheme != "https" && u.Scheme != "http" {
 		return nil, fmt.Errorf("%s wants a URL, https://HOST/…, without user and fragment", key)
 	}

@@ -1,12 +1,14 @@
 package delivery
 
 import (
+	"cmp"
 	"errors"
 	"mime"
 	"net/http"
 	"strconv"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -33,6 +35,7 @@ func (s *ntfySettings) channel(name string, o ChannelOptions) (Channel, error) {
 	if err != nil {
 		return nil, err
 	}
+	token = cmp.Or(input.Trim(token), token) // a blank token is an error
 	switch {
 	case strings.Trim(u.Path, "/") == "":
 		return nil, errors.New("url wants the topic at its end, https://HOST/TOPIC")

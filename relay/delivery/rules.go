@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -69,18 +71,16 @@ func (q Quiet) over(t time.Time) time.Time {
 	return t
 }
 
-var errQuiet = errors.New("quiet wants a time of the day in UTC, as 22:00-07:00")
+var errQuiet = errors.New("quiet must be a range of 24-hour UTC times, such as 22:00-07:00")
 
 func parseQuiet(s string) (Quiet, error) {
 	if s == "" {
 		return Quiet{}, nil
 	}
 	const clock = "15:04"
-	if len(s) != len("22:00-07:00") || s[5] != '-' {
-		return Quiet{}, errQuiet
-	}
-	from, err := time.Parse(clock, s[:5])
-	to, err2 := time.Parse(clock, s[6:])
+	start, end, _ := strings.Cut(strings.ReplaceAll(strings.TrimSuffix(strings.ToUpper(input.Trim(s)), "UTC"), "–", "-"), "-")
+	from, err := time.Parse(clock, input.Trim(start))
+	to, err2 := time.Parse(clock, input.Trim(end))
 	if err != nil || err2 != nil || from.Equal(to) {
 		return Quiet{}, errQuiet
 	}

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
+	"strings"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 // Settings are what stands under alerts. With the zero value nobody is told anything.
@@ -19,65 +21,82 @@ type Settings struct {
 }
 
 // ParseSettings reads the settings, a JSON object, and makes the channels; nil is the
-// zero value. An error names the key and what it wants, and repeats no value: what
-// stands in a wrong place may be a secret.
+// zero value. It joins one error for each invalid channel and rule, which starts with
+// "channel NAME: " or "rule N: ". Errors name the key but never its value, which may
+// be a misplaced secret.
 func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
-	if len(b) == 0 {
+	if emptySection(b) {
 		return Settings{}, nil
 	}
-	var raw struct {
-		Channels   jsontext.Value   `json:"channels"`
-		Rules      []jsontext.Value `json:"rules"`
-		BestEffort bool             `json:"best_effort"`
-	}
-	if err := json.Unmarshal(b, &raw, json.RejectUnknownMembers(true)); err != nil {
+	var sections struct{ Channels, Rules jsontext.Value }
+	if err := json.Unmarshal(b, &sections, lenient); err != nil {
 		return Settings{}, misfit(err)
 	}
-	s := Settings{BestEffort: raw.BestEffort}
-	if len(raw.Channels) > 0 {
-		var err error
-		if s.Channels, err = NewChannels(raw.Channels, o); err != nil {
-			return Settings{}, err
-		}
+	// Check the other keys separately, so that an error in them hides none below.
+	var top struct {
+		Channels, Rules jsontext.Value
+		BestEffort      bool `json:"best_effort"`
 	}
-	for i, value := range raw.Rules {
-		r, err := s.parseRule(value)
+	errs := []error{decode(b, &top)}
+	channels, names, channelErrs := parseChannels(sections.Channels, o)
+	errs = append(errs, channelErrs...)
+	s := Settings{Channels: channels, BestEffort: top.BestEffort}
+
+	var rules []jsontext.Value
+	switch {
+	case emptySection(sections.Rules):
+	case sections.Rules.Kind() == '{':
+		rules = append(rules, sections.Rules)
+	case json.Unmarshal(sections.Rules, &rules) != nil:
+		errs = append(errs, errors.New("rules must be a list"))
+	}
+	for i, value := range rules {
+		r, err := parseRule(value, names)
 		if err != nil {
-			return Settings{}, fmt.Errorf("rule %d: %w", i+1, err)
+			errs = append(errs, fmt.Errorf("rule %d: %w", i+1, err))
 		}
 		s.Rules = append(s.Rules, r)
+	}
+	if err := errors.Join(errs...); err != nil {
+		return Settings{}, err
 	}
 	return s, nil
 }
 
-func (s Settings) parseRule(value jsontext.Value) (Rule, error) {
+func parseRule(value jsontext.Value, channels []string) (Rule, error) {
 	var raw struct {
 		Kinds    []string `json:"kinds"`
 		Channels []string `json:"channels"`
 		Quiet    string   `json:"quiet"`
 		Repeat   string   `json:"repeat"`
 	}
-	if err := json.Unmarshal(value, &raw, json.RejectUnknownMembers(true)); err != nil {
-		return Rule{}, misfit(err)
+	if err := decode(value, &raw); err != nil {
+		return Rule{}, err
 	}
 	r := Rule{Kinds: raw.Kinds, Channels: raw.Channels, Repeat: defaultRepeat}
 	for i, kind := range raw.Kinds {
-		if !ruled(kind) {
-			return Rule{}, fmt.Errorf("kinds wants kinds of alert (docs/alerts.md); entry %d is none", i+1)
+		r.Kinds[i] = strings.ReplaceAll(strings.ToLower(input.Trim(kind)), "_", "-")
+		if !ruled(r.Kinds[i]) {
+			return Rule{}, fmt.Errorf("kinds entry %d is not an alert kind (see docs/alerts.md)", i+1)
 		}
 	}
 	for i, name := range raw.Channels {
-		if s.channel(name) == nil {
-			return Rule{}, fmt.Errorf("channels wants names that stand under alerts.channels; entry %d is none", i+1)
+		if slices.Contains(channels, name) {
+			continue
 		}
+		matches := slices.DeleteFunc(slices.Clone(channels), func(c string) bool { return !strings.EqualFold(c, input.Trim(name)) })
+		if len(matches) != 1 {
+			return Rule{}, fmt.Errorf("channels entry %d is not a name in alerts.channels", i+1)
+		}
+		r.Channels[i] = matches[0]
 	}
 	var err error
 	if r.Quiet, err = parseQuiet(raw.Quiet); err != nil {
 		return Rule{}, err
 	}
 	if raw.Repeat != "" {
-		if r.Repeat, err = time.ParseDuration(raw.Repeat); err != nil || r.Repeat < minRepeat || r.Repeat > maxRepeat {
-			return Rule{}, errors.New("repeat wants 1m to 168h, as 90m")
+		if r.Repeat, err = input.Duration(raw.Repeat, 0); err != nil || r.Repeat < minRepeat || r.Repeat > maxRepeat {
+			return Rule{}, errors.New("repeat must be a duration from 1m to 7d")
 		}
 	}
 	return r, nil

@@ -21,7 +21,7 @@ func TestParseSettings(t *testing.T) {
 	same(t, "channels", s.Channels[0].Name()+" "+s.Channels[1].Name(), "mail ops")
 	same(t, "rules", s.Rules, []delivery.Rule{{Kinds: []string{"backup-failed", "drill-failed"}, Channels: []string{"ops"}, Quiet: night, Repeat: 90 * time.Minute}, {Repeat: time.Hour}})
 	same(t, "best effort", s.BestEffort, true)
-	for _, none := range []string{"", "{}", `{"channels":null,"rules":null}`} {
+	for _, none := range []string{"", "{}", `{"channels":null,"rules":null}`, `{"channels":[],"rules":{}}`} {
 		s, err := delivery.ParseSettings([]byte(none), delivery.ChannelOptions{})
 		same(t, none, fmt.Sprint(len(s.Channels), len(s.Rules), err), "0 0 <nil>")
 	}
@@ -37,25 +37,25 @@ func TestBadSettings(t *testing.T) {
 		{`{"channels":{},"channels":{}}`, "want settings as key: value, each key once"},
 		{`{"channels":{"ops":` + hook, "want settings as key: value, each key once"},
 		{`{"chanels":{}}`, `unknown key "chanels"`},
-		{`{"channels":["` + marker + `"]}`, "channels want a name each, once, and its settings below it"},
+		{`{"channels":["` + marker + `"]}`, "channels must map unique names to their settings"},
 		{`{"channels":{"ops":{"type":"` + marker + `"}}}`, "channel ops: type wants webhook, slack, discord, telegram, ntfy or smtp"},
 		{`{"best_effort":"` + marker + `"}`, "best_effort wants true or false"},
-		{`{"rules":{"kinds":"` + marker + `"}}`, "rules wants a list"},
+		{`{"rules":"` + marker + `"}`, "rules must be a list"},
 		{rule(`"` + marker + `"`), "rule 2: want settings as key: value, each key once"},
 		{rule(`{"kind":["` + marker + `"]}`), `rule 2: unknown key "kind"`},
-		{rule(`{"kinds":"` + marker + `"}`), "rule 2: kinds wants a list"},
-		{rule(`{"kinds":["summary","` + marker + `"]}`), "rule 2: kinds wants kinds of alert (docs/alerts.md); entry 2 is none"},
-		{rule(`{"kinds":["test"]}`), "rule 2: kinds wants kinds of alert (docs/alerts.md); entry 1 is none"},
-		{rule(`{"channels":["` + marker + `"]}`), "rule 2: channels wants names that stand under alerts.channels; entry 1 is none"},
-		{rule(`{"quiet":"` + marker + `"}`), "rule 2: quiet wants a time of the day in UTC, as 22:00-07:00"},
-		{rule(`{"quiet":"22:00-22:00"}`), "rule 2: quiet wants a time of the day in UTC, as 22:00-07:00"},
-		{rule(`{"quiet":"22:00-24:00"}`), "rule 2: quiet wants a time of the day in UTC, as 22:00-07:00"},
-		{rule(`{"quiet":"9:00-17:000"}`), "rule 2: quiet wants a time of the day in UTC, as 22:00-07:00"},
+		{rule(`{"kinds":{"a":"` + marker + `"}}`), "rule 2: kinds wants a list"},
+		{rule(`{"kinds":["summary","` + marker + `"]}`), "rule 2: kinds entry 2 is not an alert kind (see docs/alerts.md)"},
+		{rule(`{"kinds":["test"]}`), "rule 2: kinds entry 1 is not an alert kind (see docs/alerts.md)"},
+		{rule(`{"channels":["` + marker + `"]}`), "rule 2: channels entry 1 is not a name in alerts.channels"},
+		{rule(`{"quiet":"` + marker + `"}`), "rule 2: quiet must be a range of 24-hour UTC times, such as 22:00-07:00"},
+		{rule(`{"quiet":"22:00-22:00"}`), "rule 2: quiet must be a range of 24-hour UTC times, such as 22:00-07:00"},
+		{rule(`{"quiet":"22:00-24:00"}`), "rule 2: quiet must be a range of 24-hour UTC times, such as 22:00-07:00"},
+		{rule(`{"quiet":"9:00-17:000"}`), "rule 2: quiet must be a range of 24-hour UTC times, such as 22:00-07:00"},
 		{rule(`{"quiet":2200}`), "rule 2: quiet wants a text, in quotes if it looks like something else"},
-		{rule(`{"repeat":"` + marker + `"}`), "rule 2: repeat wants 1m to 168h, as 90m"},
-		{rule(`{"repeat":"59s"}`), "rule 2: repeat wants 1m to 168h, as 90m"},
-		{rule(`{"repeat":"169h"}`), "rule 2: repeat wants 1m to 168h, as 90m"},
-		{rule(`{"repeat":"-1h"}`), "rule 2: repeat wants 1m to 168h, as 90m"},
+		{rule(`{"repeat":"` + marker + `"}`), "rule 2: repeat must be a duration from 1m to 7d"},
+		{rule(`{"repeat":"59s"}`), "rule 2: repeat must be a duration from 1m to 7d"},
+		{rule(`{"repeat":"169h"}`), "rule 2: repeat must be a duration from 1m to 7d"},
+		{rule(`{"repeat":"-1h"}`), "rule 2: repeat must be a duration from 1m to 7d"},
 	} {
 		_, err := delivery.ParseSettings([]byte(tt.settings), delivery.ChannelOptions{})
 		if err == nil || err.Error() != tt.want {
@@ -81,8 +81,14 @@ func FuzzParseSettings(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := delivery.ParseSettings(b, delivery.ChannelOptions{})
 		if err != nil {
-			if text := err.Error(); text == "" || strings.ContainsAny(text, "\r\n") {
-				t.Errorf("error: got %q; want one line", text)
+			errs := []error{err}
+			if joined, ok := err.(interface{ Unwrap() []error }); ok {
+				errs = joined.Unwrap()
+			}
+			for _, err := range errs {
+				if text := err.Error(); text == "" || strings.ContainsAny(text, "\r\n") {
+					t.Errorf("error: got %q; want one line", text)
+				}
 			}
 			return
 		}
@@ -104,4 +110,29 @@ func FuzzParseSettings(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestSettingsInOrdinaryForms(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	must(t, os.WriteFile(filepath.Join(home, "url"), []byte("\ufeff\"https://hooks.example/x\" \r\n"), 0o600))
+	s, err := delivery.ParseSettings([]byte(`{"Best-Effort":"Yes","Channels":{"ops":{"Type":"Slack","URL_file":"~/url"},
+		"mail":{"type":"SMTP","host":"mail.example ","port":"587","encryption":"STARTTLS","from":"r@example.com","to":"a@example.com, b@example.com"}},
+		"rules":{"kinds":"Backup_Failed","channels":"OPS","quiet":"22:00 – 7:00 UTC","repeat":"2 days"}}`), delivery.ChannelOptions{})
+	must(t, err)
+	same(t, "destinations", s.Channels[0].To()+"; "+s.Channels[1].To(), "a@example.com, b@example.com; hooks.example")
+	same(t, "rules", s.Rules, []delivery.Rule{{Kinds: []string{"backup-failed"}, Channels: []string{"ops"}, Quiet: night, Repeat: 48 * time.Hour}})
+	same(t, "best effort", s.BestEffort, true)
+}
+
+func TestSettingsReportEveryError(t *testing.T) {
+	t.Parallel()
+	_, err := delivery.ParseSettings([]byte(`{"typo":1,"channels":{"ops":{},"Ops":{}},
+		"rules":[{"channels":"ops"},{"channels":"OPS"},{"kinds":""}]}`), delivery.ChannelOptions{})
+	var places []string
+	for _, err := range err.(interface{ Unwrap() []error }).Unwrap() {
+		place, _, _ := strings.Cut(err.Error(), ": ")
+		places = append(places, place)
+	}
+	same(t, "errors", places, []string{`unknown key "typo"`, "channel Ops", "channel ops", "rule 2", "rule 3"})
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
@@ -42,6 +43,7 @@ func (s *smtpSettings) channel(name string, o ChannelOptions) (Channel, error) {
 	if s.Password, err = secretOf("password", s.Password, s.PasswordFile); err != nil {
 		return nil, err
 	}
+	s.Host, s.From, s.Encryption = input.Trim(s.Host), input.Trim(s.From), strings.ToLower(input.Trim(s.Encryption))
 	port := map[string]int{"": 587, "starttls": 587, "tls": 465, "none": 25}[s.Encryption]
 	switch {
 	case s.Host == "" || strings.ContainsAny(s.Host, "/:@ ") && net.ParseIP(s.Host) == nil:

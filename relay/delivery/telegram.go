@@ -11,6 +11,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -40,7 +41,8 @@ func (s *telegramSettings) channel(name string, o ChannelOptions) (Channel, erro
 	if err != nil {
 		return nil, err
 	}
-	chat := strings.Trim(string(s.ChatID), `"`)
+	token = input.Trim(token)
+	chat := input.Trim(string(s.ChatID))
 	switch {
 	case !telegramToken.MatchString(token):
 		return nil, errors.New("token wants a bot's token, as @BotFather gives it")

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/go-json-experiment/json"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -39,6 +41,7 @@ func (s *webhookSettings) channel(name string, o ChannelOptions) (Channel, error
 	if err != nil {
 		return nil, err
 	}
+	secret = cmp.Or(input.Trim(secret), secret) // a blank secret must not turn signing off
 	key, err := signingKey(secret)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -65,7 +66,7 @@ func readConfig(home string) (Config, error) {
 		return Config{}, err
 	}
 	var c Config
-	if err := wire.Decode(data, &c); err != nil || c.V != 1 || !wire.ValidHostName(c.Host) {
+	if err := wire.Decode(input.Text(data), &c); err != nil || c.V != 1 || !wire.ValidHostName(c.Host) {
 		return Config{}, fmt.Errorf("%s is not a host's configuration: put back a copy of it", configFile)
 	}
 	return c, nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -53,7 +54,7 @@ func readKeys(path string) (*keyring, error) {
 		return nil, err
 	}
 	var d keysDoc
-	if err := wire.Decode(data, &d); err != nil || d.V != 1 {
+	if err := wire.Decode(input.Text(data), &d); err != nil || d.V != 1 {
 		return nil, errBadKeys
 	}
 	k := &keyring{}

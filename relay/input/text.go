@@ -1,5 +1,5 @@
 // Package input parses values that people type or save: words, numbers, sizes,
-// durations and paths. Ordinary variations give the same result as the clean form,
+// durations, times and paths. Ordinary variations give the same result as the clean form,
 // and ambiguous ones return an error. Errors never repeat the input, which may be a
 // misplaced secret. Signed protocol data does not go through this package.
 package input
@@ -27,6 +27,9 @@ func Text(file []byte) []byte {
 	text, _ := io.ReadAll(NewReader(bytes.NewReader(file))) // malformed UTF-16 becomes U+FFFD
 	return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
 }
+
+// Value returns the single value in a file, such as a key: [Text], then [Trim].
+func Value(file []byte) string { return Trim(string(Text(file))) }
 
 // Trim removes surrounding white space, invisible characters and matching quotes.
 func Trim(s string) string {

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -61,7 +62,7 @@ func ReadRecord(home string) (Record, error) {
 		return Record{}, err
 	}
 	var r Record
-	if err := wire.Decode(data, &r); err != nil || r.V != 1 || r.check() != nil {
+	if err := wire.Decode(input.Text(data), &r); err != nil || r.V != 1 || r.check() != nil {
 		return Record{}, ErrBadRecord
 	}
 	return r, nil
@@ -126,7 +127,7 @@ func ReadKey(home string) (wire.PrivateKey, error) {
 	if err != nil {
 		return wire.PrivateKey{}, err
 	}
-	k, err := wire.ParseKeyFile(data)
+	k, err := wire.ParseKeyFile(input.Text(data))
 	if err != nil {
 		return wire.PrivateKey{}, ErrBadKey
 	}

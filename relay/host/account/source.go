@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -198,7 +199,7 @@ func (s *Source) fetch(relay string, kind Kind, cloud wire.PrivateKey) (Token, e
 	if err != nil {
 		return Token{}, err
 	}
-	return readToken(string(bytes.TrimSpace(text)))
+	return readToken(input.Value(text))
 }
 
 var errOutput = fmt.Errorf("it gave more than %d bytes", maxOutput)
