@@ -54,6 +54,7 @@ type serving struct {
 // Started notes that the relay serves. When the one before it did not note its end, an
 // alert says so.
 func (l *Local) Started(ctx context.Context) error {
+	l.serves.Store(true) // a request may arrive before RunJobs begins
 	now := l.now()
 	mark, err := json.Marshal(serving{Since: now, Version: l.o.Version})
 	if err != nil {

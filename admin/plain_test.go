@@ -40,6 +40,9 @@ func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
 	serve := func(to ...age.Recipient) jobs.Run {
 		t.Helper()
 		r.Local = desk(to...)
+		if err := r.Started(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- r.RunJobs(ctx) }()
