@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
@@ -353,5 +355,9 @@ func (m jobList) says() string {
 	case !m.loaded:
 		return ""
 	}
-	return counted(int64(len(m.states)), "job") + "; schedules are in UTC"
+	text := counted(int64(len(m.states)), "job") + "; schedules are in UTC"
+	if slices.ContainsFunc(m.states, func(j jobs.State) bool { return strings.Contains(j.Schedule, "=") }) {
+		text += " unless they name a zone"
+	}
+	return text
 }

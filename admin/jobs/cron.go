@@ -10,6 +10,8 @@ import (
 	_ "time/tzdata" // the container image has no zoneinfo
 
 	"github.com/robfig/cron/v3"
+
+	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 // Only cron's parser and calendar are used. Its runner sleeps until the next wall
@@ -81,7 +83,7 @@ func cutZone(words []string) (zone *time.Location, rest []string, err error) {
 }
 
 func parseInterval(text string) (cron.Schedule, error) {
-	d, err := time.ParseDuration(strings.ToLower(text))
+	d, err := input.Duration(text, 0)
 	if err != nil || d < time.Minute {
 		return nil, errors.New("@every requires a duration of at least one minute, such as 6h")
 	}

@@ -17,7 +17,7 @@ var mayImport = map[string][]string{
 	"cmd/agentmbx/clidoc":                  {},
 	"admin":                                {"admin/jobs", "backup", "backup/drill", "relay", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
 	"admin/api":                            {"admin", "admin/jobs", "backup", "relay", "relay/evidence", "relay/ratelimit", "relay/wire"},
-	"admin/jobs":                           {"relay/store"},
+	"admin/jobs":                           {"relay/input", "relay/store"},
 	"admin/metrics":                        {"admin", "admin/jobs", "relay", "relay/evidence", "relay/server", "relay/store"},
 	"backup":                               {"relay/store", "relay/store/owner", "relay/store/sqlite", "relay/wire"},
 	"backup/drill":                         {"backup", "relay", "relay/authority", "relay/host/relayclient", "relay/server", "relay/store", "relay/store/owner", "relay/store/sqlite", "relay/wire"},

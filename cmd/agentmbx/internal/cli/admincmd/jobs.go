@@ -21,7 +21,7 @@ func newAdminJobs(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "jobs",
 		Short: "List the periodic jobs, when each runs next and how it went",
-		Long: `List the periodic jobs: their schedules (UTC), when each runs next, and how its
+		Long: `List the periodic jobs: their schedules, when each runs next, and how its
 last run went. Without a running relay nothing runs by itself.`,
 		Example: `  agentmbx relay admin jobs --store-dir ./data
   agentmbx relay admin jobs runs backup
