@@ -18,7 +18,7 @@ const unitFile = "docs/install/agentmbx-relay.service"
 // know, and goes on without the protection that a mistyped one was meant to be.
 var unitKeys = map[string][]string{
 	"Unit": {"After", "Description", "Documentation", "StartLimitBurst", "StartLimitIntervalSec", "Wants"},
-	"Service": {"AmbientCapabilities", "CapabilityBoundingSet", "Environment", "EnvironmentFile", "ExecStart", "Group", "KillMode",
+	"Service": {"AmbientCapabilities", "CapabilityBoundingSet", "Environment", "EnvironmentFile", "ExecReload", "ExecStart", "Group", "KillMode",
 		"LimitNOFILE", "LockPersonality", "MemoryDenyWriteExecute", "NoNewPrivileges", "PrivateDevices", "PrivateTmp", "ProtectClock",
 		"ProtectControlGroups", "ProtectHome", "ProtectHostname", "ProtectKernelLogs", "ProtectKernelModules", "ProtectKernelTunables",
 		"ProtectProc", "ProtectSystem", "RemoveIPC", "Restart", "RestartSec", "RestrictAddressFamilies", "RestrictNamespaces",
@@ -36,7 +36,8 @@ var unitWants = map[string]string{
 	"Service.ProtectSystem": "strict", "Service.ProtectProc": "invisible", "Service.CapabilityBoundingSet": "", "Service.AmbientCapabilities": "",
 	"Service.RestrictAddressFamilies": "AF_INET AF_INET6 AF_UNIX", "Service.SystemCallArchitectures": "native",
 	"Service.SystemCallFilter": "@system-service\n~@privileged", "Service.SystemCallErrorNumber": "EPERM",
-	"Install.WantedBy": "multi-user.target",
+	"Service.ExecReload": "/usr/local/bin/agentmbx relay config reload --store-dir ${MBX_RELAY_DIR}",
+	"Install.WantedBy":   "multi-user.target",
 }
 
 // unitYes are the protections that are on.
@@ -125,7 +126,7 @@ func TestSystemdTakesTheUnit(t *testing.T) {
 		t.Fatal(err)
 	}
 	path := filepath.Join(dir, filepath.Base(unitFile))
-	text := strings.Replace(string(b), "/usr/local/bin/agentmbx", program, 1)
+	text := strings.ReplaceAll(string(b), "/usr/local/bin/agentmbx", program)
 	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -53,7 +53,7 @@ to complete a word, so hosts and messages are not among them.`,
 var (
 	jobNames = []string{admin.JobHeartbeat, admin.JobSweep, admin.JobBackup, admin.JobDrill, admin.JobBackupFile, admin.JobDrillFile,
 		admin.JobVerify, admin.JobCheckpoint, admin.JobDisk, admin.JobJWKS, admin.JobDeny, admin.JobAlerts}
-	logKinds = []string{"backup", "backup-prune", "block", "clock-jump", "clock-settled", "deny", "discard", "dismiss-refused", "drill", "hold", "import",
+	logKinds = []string{"backup", "backup-prune", "block", "clock-jump", "clock-settled", "config-reload", "deny", "discard", "dismiss-refused", "drill", "hold", "import",
 		"rekey", "release", "resolve-delivery", "restore", "revoke", "rotate-epoch", "run-job", "sweep", "sweep-confirmed", "sweep-held", "test-channel", "unblock"}
 )
 

@@ -94,6 +94,12 @@ func (d *adminServer) metrics(h http.Handler) {
 	}
 }
 
+func (d *adminServer) setTokens(s config.AdminSettings) {
+	if d.door != nil {
+		d.door.SetTokens(s.Token, s.ReadOnlyToken)
+	}
+}
+
 func (d *adminServer) listen(svc admin.Service) (err error) {
 	if d.door == nil {
 		return nil

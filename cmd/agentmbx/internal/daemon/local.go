@@ -70,6 +70,7 @@ type serving struct {
 	courier admin.Courier
 	project admin.Projector // nil without evidence
 	ended   func(jobs.Run)
+	reload  func() (applied, needRestart []string, err error)
 }
 
 // newLocal makes the desk of a store that this process has.
@@ -82,7 +83,7 @@ func newLocal(s config.Settings, st *sqlite.Store, r *relay.Relay, pub wire.Publ
 		}
 	}
 	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: with.issuer, Courier: with.courier, Evidence: s.Evidence.On, Projector: with.project,
-		BackupSchedule: schedule(s.BackupSchedule), DrillSchedule: schedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: with.ended}
+		BackupSchedule: schedule(s.BackupSchedule), DrillSchedule: schedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: with.ended, Reload: with.reload}
 	return admin.NewLocal(o)
 }
 

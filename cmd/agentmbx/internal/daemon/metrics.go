@@ -3,6 +3,7 @@ package daemon
 import (
 	"log/slog"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -21,18 +22,38 @@ import (
 type watching struct {
 	m *metrics.Metrics // nil: off
 	s config.MetricsSettings
+
+	token *atomic.Pointer[api.TokenHash] // required on the relay's port; holds nil for none
 }
 
 func newWatching(s config.Settings, log *slog.Logger) watching {
-	w := watching{s: s.Metrics}
+	w := watching{s: s.Metrics, token: new(atomic.Pointer[api.TokenHash])}
 	if w.s.Serve != config.MetricsOpen && w.s.Token != (api.TokenHash{}) {
 		log.Warn("MBX_METRICS_TOKEN_SHA256 has no effect: the relay's own port serves no metrics", "MBX_METRICS", w.s.Serve)
 	}
 	if w.s.Serve != config.MetricsOff {
-		retention := time.Duration(s.Limits.RetentionDays) * 24 * time.Hour
-		w.m = metrics.New(metrics.Options{Version: cmdutil.Version, Retention: retention, Hosted: s.Accounts.Hosted(), Log: log})
+		w.m = metrics.New(metrics.Options{Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Log: log})
 	}
+	w.apply(s)
 	return w
+}
+
+// apply sets the reloadable settings.
+func (w watching) apply(s config.Settings) {
+	if w.m == nil {
+		return
+	}
+	w.m.SetRetention(time.Duration(s.Limits.RetentionDays) * 24 * time.Hour)
+	switch token := s.Metrics.Token; {
+	case token != api.TokenHash{}:
+		w.token.Store(&token)
+	case s.Metrics.Serve == config.MetricsOpen:
+		w.token.Store(nil)
+	case w.token.Load() != nil:
+		// The token was removed along with the endpoint, which stays until a restart.
+		// Refuse every scrape instead of making the metrics public.
+		w.token.Store(new(api.TokenHash))
+	}
 }
 
 // committed is for sqlite.Options.
@@ -68,13 +89,16 @@ func (w watching) attach(desk *admin.Local, r *relay.Relay) {
 
 // onPort answers scrapes on the relay's own port; nil for none.
 func (w watching) onPort() http.Handler {
-	switch {
-	case w.s.Serve != config.MetricsOpen:
+	if w.s.Serve != config.MetricsOpen {
 		return nil
-	case w.s.Token != api.TokenHash{}:
-		return metrics.Guarded(w.m, w.s.Token)
 	}
-	return w.m
+	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		var h http.Handler = w.m
+		if token := w.token.Load(); token != nil {
+			h = metrics.Guarded(h, *token)
+		}
+		h.ServeHTTP(rw, r)
+	})
 }
 
 // onDesk answers scrapes on the desk, where whoever may read may scrape; nil for none.

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"os/signal"
 	"strconv"
 	"syscall"
@@ -23,7 +24,17 @@ import (
 
 // Run takes the port first and answers there until a relay does: why there is
 // none yet, or why there can be none.
-func Run(ctx context.Context, e cmdutil.Streams, s config.Settings) error {
+func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
+	// Never unregistered: SIGHUP must not change the exit status of a relay that is stopping.
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	s, err := reader.Read()
+	if err != nil {
+		return err
+	}
+	if err := Check(s); err != nil {
+		return err
+	}
 	// Who reads the log may go away: mail does not depend on it.
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
@@ -41,7 +52,7 @@ func Run(ctx context.Context, e cmdutil.Streams, s config.Settings) error {
 	}
 	warnPublicURL(log, s.PublicURL)
 	front := server.NewFront(server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log})
-	st := &starter{env: e, s: s, secret: s.Key, alerts: alerts, log: log, door: door, front: front, watching: newWatching(s, log)}
+	st := &starter{env: e, s: s, reader: reader, hangups: hangups, secret: s.Key, alerts: alerts, log: log, door: door, front: front, watching: newWatching(s, log)}
 	door.metrics(st.watching.onDesk())
 	l, err := listenEarly(s)
 	if err != nil {
@@ -56,7 +67,10 @@ func Run(ctx context.Context, e cmdutil.Streams, s config.Settings) error {
 		g.Go(func() error { return front.Serve(ctx, l) })
 	}
 	g.Go(func() (err error) {
-		if up, err = st.untilServing(ctx); err != nil || up == nil {
+		stop := cmdutil.WarnOnHangup(log, "reload deferred until the store is open")
+		up, err = st.untilServing(ctx)
+		stop()
+		if err != nil || up == nil {
 			return err
 		}
 		return up.run(ctx, l)

@@ -7,7 +7,9 @@ import (
 	"io/fs"
 	"log/slog"
 	"net"
+	"os"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -46,6 +48,9 @@ type starter struct {
 
 	watching watching
 
+	reader  *config.Reader
+	hangups chan os.Signal // holds a SIGHUP until the relay can reload
+
 	address string // where the front answers; "" when its port was not to be had yet
 }
 
@@ -61,6 +66,9 @@ type liveRelay struct {
 	projector *embedded.Projector // nil without evidence
 
 	key string // where the relay's key is from
+
+	reloading sync.Mutex      // guards reader and current
+	current   config.Settings // s with the reloads applied
 }
 
 // untilServing brings the relay up, and tries again for as long as the start holds:
@@ -192,7 +200,8 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 		return nil, err
 	}
 	courier := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
-	with := serving{issuer: issuer, courier: courier, ended: b.watching.ended()}
+	x := &liveRelay{starter: b, store: st, relay: r, courier: courier, key: source, current: b.s}
+	with := serving{issuer: issuer, courier: courier, ended: b.watching.ended(), reload: x.reload}
 	projector := newProjector(b.s, st, log)
 	if projector != nil {
 		with.project = projector
@@ -209,7 +218,8 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	if err != nil {
 		return nil, errors.Join(err, b.door.close())
 	}
-	return &liveRelay{starter: b, store: st, relay: r, desk: desk, courier: courier, projector: projector, sock: sock, key: source}, nil
+	x.desk, x.projector, x.sock = desk, projector, sock
+	return x, nil
 }
 
 // run serves until ctx ends, and leaves the store to be closed. l is the front's listener, nil when its port was not
@@ -222,6 +232,11 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 		}
 	}
 	x.noteStart(ctx)
+	select {
+	case <-x.hangups: // before serving, so that a removed token is never accepted
+		x.handleHangup(ctx)
+	default:
+	}
 	x.front.Open(server.New(server.Options{Relay: x.relay, Trust: server.TrustMode(x.s.TrustProxy), Log: x.log, Problems: x.desk.Problems,
 		PathPrefix: pathPrefix(x.s.PublicURL),
 		Metrics:    x.watching.onPort(), Answered: x.watching.answered()}))
@@ -236,5 +251,6 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	g.Go(func() error { return api.Serve(ctx, x.sock, x.desk, x.watching.onDesk(), x.log) })
 	g.Go(func() error { return x.door.serve(ctx) })
 	g.Go(func() error { return x.desk.RunJobs(ctx) })
+	x.reloadOnHangup(ctx)
 	return g.Wait()
 }

@@ -105,6 +105,12 @@ func runDemo(ctx context.Context, e cmdutil.Streams, o demoOptions) (err error) 
 	// Who reads the story may go away (`| head`): that is an error of a write, and
 	// no reason to leave a folder with keys behind.
 	signal.Ignore(syscall.SIGPIPE)
+	// The children survive SIGHUP, so the demo stops them when its terminal closes.
+	if !signal.Ignored(syscall.SIGHUP) {
+		var stop func()
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+	}
 	dir, err := makeDemoDir(os.TempDir(), freeBytes)
 	if err != nil {
 		return err

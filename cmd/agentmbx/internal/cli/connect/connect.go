@@ -82,6 +82,16 @@ func (d *Target) Service() (Relay, error) {
 	return Relay{api.At(s.StoreDir), s.StoreDir, s.StoreDir}, nil
 }
 
+// Client returns the client of a running relay. Unlike Service, it works while the
+// settings file is invalid.
+func (d *Target) Client() (*api.Client, error) {
+	if c, err := d.remote(); c != nil || err != nil {
+		return c, err
+	}
+	dir, err := d.Settings.StoreDir()
+	return api.At(dir), err
+}
+
 // remote is the client of a relay elsewhere, nil when a store here is meant. A
 // flag that names a store wins over an environment that names a URL.
 func (d *Target) remote() (*api.Client, error) {

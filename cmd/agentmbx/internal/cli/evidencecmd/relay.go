@@ -49,6 +49,7 @@ end, for IBEX_SHUTDOWN_TIMEOUT at most.`,
 		if err := s.Missing(); err != nil {
 			return err
 		}
+		defer cmdutil.WarnOnHangup(log, "SIGHUP ignored: restart the evidence relay to change its settings")()
 		err = runEvidenceRelay(cmd.Context(), e, s, log)
 		if errors.Is(err, context.Canceled) && cmd.Context().Err() != nil {
 			log.Info("stopped before it began")

@@ -63,6 +63,9 @@ interrupt. One daemon runs on a home; other commands work beside it.
 			listen = net.JoinHostPort(addr, strconv.Itoa(n))
 		}
 		log := cmdutil.NewLog(format, e.Err, e.Err)
+		if !once {
+			defer cmdutil.WarnOnHangup(log, "SIGHUP ignored: stop the daemon with SIGTERM")()
+		}
 		return at.withLog(cmd.Context(), log, func(here *host.Host, dir string) error {
 			if once {
 				if noLAN {

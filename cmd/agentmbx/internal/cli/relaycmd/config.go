@@ -20,7 +20,7 @@ func NewConfig(e cmdutil.Streams) *cobra.Command {
 		Use:     "config",
 		Short:   "Show, check or reload the relay's settings",
 		Example: `  agentmbx relay config check --store-dir ./data`,
-	}, newConfigShow(e), newConfigCheck(e))
+	}, newConfigShow(e), newConfigCheck(e), newConfigReload(e))
 }
 
 func newConfigShow(e cmdutil.Streams) *cobra.Command {

@@ -17,20 +17,14 @@ func NewServe(e cmdutil.Streams) *cobra.Command {
 
 The relay's key comes from MBX_RELAY_KEY, else from relay.key in the store's
 folder; the first start makes one. SIGTERM or an interrupt ends long polls,
-answers what is at hand and exits 0; a second one exits at once.`,
+answers what is at hand and exits 0; a second one exits at once. SIGHUP reloads
+the settings: see "relay config reload".`,
 		Example: `  agentmbx relay serve --store-dir ./data
   agentmbx relay serve --bind 0.0.0.0 --port 7374 --trust-proxy=xff`,
 	}
 	r := bindServeFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
-		if err := daemon.Check(s); err != nil {
-			return err
-		}
-		return daemon.Run(cmd.Context(), e, s)
+		return daemon.Run(cmd.Context(), e, r)
 	}
 	return cmd
 }

@@ -1,0 +1,57 @@
+package relaycmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
+)
+
+func newConfigReload(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "reload",
+		Short: "Apply changed settings to the running relay",
+		Long: `Make the running relay read its settings file and secret files again, as SIGHUP
+does. It applies limits, schedules, backup.keep, alerts and token hashes without
+dropping a connection, and lists other changes as needing a restart.
+
+The relay keeps the flags, environment and file path it started with. The options of
+this command only locate the relay.
+
+If a setting is invalid, nothing changes and the exit code is 2.`,
+		Example: `  agentmbx relay config reload --store-dir ./data
+  agentmbx relay config reload --url https://relay.example:7375 --token-file admin.token --json`,
+	}
+	target, asJSON := connect.Bind(cmd), cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		client, err := target.Client()
+		if err != nil {
+			return err
+		}
+		res, err := client.Reload(cmd.Context(), admin.Action{Actor: cmdutil.Actor()})
+		if api.Unsent(err) {
+			return cmdutil.NotFound(errors.New("no relay is running on " + client.Place()))
+		}
+		if err != nil {
+			return cmdutil.AdminError(err)
+		}
+		if res.Warning != "" {
+			fmt.Fprintln(e.Err, "agentmbx: warning:", display.Line(res.Warning))
+		}
+		if *asJSON {
+			return cmdutil.PrintJSON(e.Out, res)
+		}
+		list := func(keys []string) string { return display.Line(cmp.Or(strings.Join(keys, ", "), "none")) }
+		_, err = fmt.Fprintf(e.Out, "applied: %s\nneeds a restart: %s\n", list(res.Applied), list(res.NeedRestart))
+		return err
+	}
+	return cmd
+}

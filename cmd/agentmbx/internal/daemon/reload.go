@@ -1,0 +1,52 @@
+package daemon
+
+import (
+	"context"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
+
+// reload implements admin.Options.Reload. Every step that can fail comes before the
+// first change.
+func (x *liveRelay) reload() (applied, needRestart []string, err error) {
+	x.reloading.Lock()
+	defer x.reloading.Unlock()
+	next, err := x.reader.Read()
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := Check(next); err != nil {
+		return nil, nil, err
+	}
+	s, applied, needRestart := x.current.Reload(next)
+	// Channels are always rebuilt, because the files with their secrets may have changed.
+	alerts, err := s.Alerts.Delivery()
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := x.desk.SetBackupPolicy(schedule(s.BackupSchedule), schedule(s.DrillSchedule), s.BackupKeep); err != nil {
+		return nil, nil, err
+	}
+	x.relay.SetLimits(s.Limits)
+	x.courier.SetSettings(alerts)
+	x.door.setTokens(s.Admin)
+	x.watching.apply(next)
+	x.current = s
+	return applied, needRestart, nil
+}
+
+// reloadOnHangup reloads the configuration after each SIGHUP until ctx ends.
+func (x *liveRelay) reloadOnHangup(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-x.hangups:
+			x.handleHangup(ctx)
+		}
+	}
+}
+
+func (x *liveRelay) handleHangup(ctx context.Context) {
+	_, _ = x.desk.Reload(ctx, admin.Action{Actor: "signal:SIGHUP"}) // Reload logs the outcome
+}
