@@ -112,7 +112,7 @@ func TestVariables(t *testing.T) {
 				t.Errorf("%s: nothing reads %s", p.name, name)
 			}
 			if relayVariable(name) && !strings.Contains(settings.text, name) {
-				t.Errorf("%s: %s is not a known setting in docs/settings.md", p.name, name)
+				t.Errorf("%s: %s is no setting in docs/settings.md", p.name, name)
 			}
 		}
 	}

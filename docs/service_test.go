@@ -70,7 +70,7 @@ func unit(t *testing.T) map[string]string {
 			t.Errorf("%s:%d: got %q; want KEY=VALUE", unitFile, i+1, line)
 		}
 		if !slices.Contains(unitKeys[section], key) {
-			t.Errorf("%s:%d: %q is not a known setting of [%s] that this test knows", unitFile, i+1, key, section)
+			t.Errorf("%s:%d: %q is no setting of [%s] that this test knows", unitFile, i+1, key, section)
 		}
 		name := section + "." + key
 		if old, twice := values[name]; twice {

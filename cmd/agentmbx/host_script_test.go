@@ -48,7 +48,7 @@ func startScript(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	p := &scripted{cmd: exec.Command(path, args[1:]...), out: &lockedBuffer{}, done: make(chan struct{})}
 	p.cmd.Dir = ts.MkAbs(".")
-	for _, name := range []string{"HOME", "PATH", "MBX_HOME", "MBX_RELAY_URL", "MBX_LOG_FORMAT", "GORACE", config.EnvTokenCommand, config.EnvTokenFile} {
+	for _, name := range []string{"HOME", "PATH", "MBX_HOME", "MBX_RELAY_URL", "MBX_RELAY_KEY_FILE", "MBX_LOG_FORMAT", "GORACE", config.EnvTokenCommand, config.EnvTokenFile} {
 		if v := ts.Getenv(name); v != "" {
 			p.cmd.Env = append(p.cmd.Env, name+"="+v)
 		}
