@@ -17,7 +17,6 @@ import (
 // nothing either way.
 func TestCheckPlatform(t *testing.T) {
 	volume := filepath.Join(t.TempDir(), "data")
-	key := func(t *testing.T) { t.Setenv("MBX_RELAY_KEY", "a key") }
 	tests := []struct {
 		name    string
 		prepare func(t *testing.T)
@@ -27,20 +26,19 @@ func TestCheckPlatform(t *testing.T) {
 	}{
 		{"elsewhere", func(t *testing.T) { t.Setenv("RAILWAY_SERVICE_NAME", ""); t.Setenv("RAILWAY_VOLUME_MOUNT_PATH", "") }, config.Settings{StoreDir: "/none"}, nil, ""},
 		{"no volume", func(t *testing.T) { t.Setenv("RAILWAY_VOLUME_MOUNT_PATH", "") }, config.Settings{StoreDir: volume}, nil, "has no volume"},
-		{"not asked for", key, config.Settings{StoreDir: volume}, nil, "MBX_RELAY_INIT=1"},
-		{"asked for", key, config.Settings{StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, nil, ""},
-		{"restore", key, config.Settings{StoreDir: volume, BackupDir: volume + "/backups", RestoreFrom: "/b.db"}, nil, ""},
+		{"not asked for", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume}, nil, "MBX_RELAY_INIT=1"},
+		{"asked for", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, nil, ""},
+		{"restore", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume, BackupDir: volume + "/backups", RestoreFrom: "/b.db"}, nil, ""},
 		{"key to be made", func(*testing.T) {}, config.Settings{StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, []string{"MBX_RELAY_KEY is not set"}, ""},
-		{"backups elsewhere", key, config.Settings{StoreDir: volume, BackupDir: "/tmp/backups", Platform: config.PlatformSettings{Init: true}}, []string{"the backups are not on the volume"}, ""},
-		{"a hostile variable", func(t *testing.T) { key(t); t.Setenv("RAILWAY_PUBLIC_DOMAIN", "evil\nlevel=error") },
-			config.Settings{StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, []string{"variable=RAILWAY_PUBLIC_DOMAIN"}, ""},
+		{"backups elsewhere", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume, BackupDir: "/tmp/backups", Platform: config.PlatformSettings{Init: true}}, []string{"the backups are not on the volume"}, ""},
+		{"a hostile variable", func(t *testing.T) { t.Setenv("RAILWAY_PUBLIC_DOMAIN", "evil\nlevel=error") },
+			config.Settings{Key: "a key", StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, []string{"variable=RAILWAY_PUBLIC_DOMAIN"}, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			clitest.NoPlatform(t)
 			t.Setenv("RAILWAY_SERVICE_NAME", "relay")
 			t.Setenv("RAILWAY_VOLUME_MOUNT_PATH", volume)
-			t.Setenv("MBX_RELAY_KEY", "")
 			if err := os.MkdirAll(filepath.Join(volume, "lost+found"), 0o700); err != nil {
 				t.Fatal(err)
 			}
