@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Span reads a time span: 90m, 24h, or days as 7d.
@@ -35,7 +35,7 @@ func AgeText(d time.Duration) string {
 	case d < 0:
 		return "in the future"
 	case d >= 48*time.Hour:
-		return fmt.Sprintf("%d days", int(d.Hours()/24))
+		return display.Approx(d)
 	}
 	return d.Round(time.Second).String()
 }
@@ -59,46 +59,11 @@ func PrintJSON(out io.Writer, v any) error {
 	return err
 }
 
-// Brief is a time as people write it: 5m, not 5m0s.
-func Brief(d time.Duration) string {
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
-}
+// Brief formats d without trailing zero units.
+func Brief(d time.Duration) string { return display.Duration(d) }
 
-// Printable makes one line of a text from elsewhere that a terminal takes for
-// nothing but text.
-func Printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if unprintable(r) {
-			return '?'
-		}
-		return r
-	}, s)
-}
-
-// PrintableBody is printable for text of several lines: newlines and tabs stay.
-func PrintableBody(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r != '\n' && r != '\t' && unprintable(r) {
-			return '?'
-		}
-		return r
-	}, strings.ReplaceAll(s, "\r\n", "\n"))
-}
-
-// unprintable finds what a terminal could take for a command or show in another
-// order: control characters, separators of lines, embeddings and overrides of
-// direction, and bytes that are no text.
-func unprintable(r rune) bool {
-	return r == utf8.RuneError || unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp) ||
-		0x202a <= r && r <= 0x202e || 0x2066 <= r && r <= 0x2069
-}
+// Printable makes untrusted text one line that is safe for a terminal.
+func Printable(s string) string { return display.Line(s) }
 
 // EscapeJSON writes such characters in a JSON document as its escapes: the
 // document says the same, and a terminal that shows it is safe.
@@ -106,7 +71,7 @@ func EscapeJSON(doc []byte) []byte {
 	var out []byte
 	done := 0 // bytes of doc that are in out
 	for i, r := range string(doc) {
-		if r < 0x7f || r == utf8.RuneError || !unprintable(r) {
+		if r < 0x7f || r == utf8.RuneError || !display.Unsafe(r) {
 			continue
 		}
 		out = append(out, doc[done:i]...)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func TestSpan(t *testing.T) {
@@ -36,7 +38,7 @@ func TestPrintable(t *testing.T) {
 			if got := Printable(tt.in); got != tt.line {
 				t.Errorf("line: got %q; want %q", got, tt.line)
 			}
-			if got := PrintableBody(tt.in); got != tt.body {
+			if got := display.Lines(tt.in); got != tt.body {
 				t.Errorf("body: got %q; want %q", got, tt.body)
 			}
 		})
@@ -52,7 +54,7 @@ func TestPrintJSONIsSafeAndExact(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range strings.ReplaceAll(out.String(), "\n", "") {
-		if unprintable(r) {
+		if display.Unsafe(r) {
 			t.Errorf("got %q in %q; want it escaped", r, out.String())
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
@@ -76,7 +77,7 @@ func runEvidenceRelay(ctx context.Context, e cmdutil.Streams, s config.EvidenceS
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
 	if longest := s.Relay.OperationTimeout + evidence.AfterTimeout; s.Relay.RecoverAfter < longest {
-		log.Warn("IBEX_RELAY_RECOVER_AFTER is shorter than a batch may take: another relay may do its work once more", "recover_after", cmdutil.Brief(s.Relay.RecoverAfter), "batch", cmdutil.Brief(longest))
+		log.Warn("IBEX_RELAY_RECOVER_AFTER is shorter than a batch may take: another relay may do its work once more", "recover_after", display.Duration(s.Relay.RecoverAfter), "batch", display.Duration(longest))
 	}
 	surface := watch.New(watch.Options{Ready: p.ready, Counts: p.from.Counts, RecoverAfter: s.Relay.RecoverAfter, Log: log})
 	o := s.Relay

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
@@ -33,7 +34,7 @@ cause on this host or its relay. A peer that is only offline is not a failure.`,
 		if *asJSON {
 			err = cmdutil.PrintJSON(e.Out, d)
 		} else {
-			_, err = fmt.Fprint(e.Out, cmdutil.PrintableBody(d.String()))
+			_, err = fmt.Fprint(e.Out, display.Lines(d.String()))
 		}
 		if err != nil || d.Healthy {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
@@ -238,6 +239,6 @@ func printMessage(out io.Writer, m host.Message) error {
 	if err := w.Flush(); err != nil || m.Body == "" {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "\n%s\n", strings.TrimRight(cmdutil.PrintableBody(m.Body), "\n"))
+	_, err := fmt.Fprintf(out, "\n%s\n", strings.TrimRight(display.Lines(m.Body), "\n"))
 	return err
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -73,7 +74,7 @@ func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	if asJSON {
 		err = cmdutil.PrintJSON(e.Out, report)
 	} else {
-		_, err = fmt.Fprint(e.Out, cmdutil.PrintableBody(report.String()))
+		_, err = fmt.Fprint(e.Out, display.Lines(report.String()))
 	}
 	if err != nil || report.Healthy {
 		return err

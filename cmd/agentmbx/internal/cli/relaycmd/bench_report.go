@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/load"
 )
 
@@ -71,7 +72,7 @@ func benchProgress(p load.Progress) string {
 	if p.Phase == "enrol" {
 		return fmt.Sprintf("enrolled %d of %d hosts", p.Hosts, p.Of)
 	}
-	text := fmt.Sprintf("%-7s %5ds  %8.0f items/s  push p99 %s  %d accepted, %d under way", p.Phase, int(p.Elapsed.Seconds()), p.Rate, short(p.P99), p.Items, p.UnderWay)
+	text := fmt.Sprintf("%-7s %5ds  %8.0f items/s  push p99 %s  %d accepted, %d under way", p.Phase, int(p.Elapsed.Seconds()), p.Rate, display.Millis(p.P99), p.Items, p.UnderWay)
 	if p.Refused > 0 {
 		text += fmt.Sprintf(", %d refused", p.Refused)
 	}
@@ -82,11 +83,6 @@ func benchProgress(p load.Progress) string {
 		text += ", no answer"
 	}
 	return text
-}
-
-// short is a latency in three figures.
-func short(d time.Duration) string {
-	return fmt.Sprintf("%.3g ms", float64(d)/float64(time.Millisecond))
 }
 
 // printBench prints a report for people.
@@ -143,7 +139,7 @@ func printBench(out io.Writer, p load.Report) error {
 		empty = "their queues may hold mail"
 	}
 	fmt.Fprintf(&b, "left      %d enrolments, %s; see: agentmbx relay admin enrolments list --text %s\n", p.Left.Hosts, empty, p.Left.Prefix)
-	_, err := io.WriteString(out, cmdutil.PrintableBody(b.String()))
+	_, err := io.WriteString(out, display.Lines(b.String()))
 	return err
 }
 

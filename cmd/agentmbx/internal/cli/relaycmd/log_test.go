@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // longLog is a desk with a log of long receipts, newest first.
@@ -136,7 +137,7 @@ func TestLogIsSafeToPrint(t *testing.T) {
 		if err := printLog(t.Context(), &out, l, admin.LogFilter{Limit: 9}, asJSON); err != nil {
 			t.Fatal(err)
 		}
-		if want := `"\u009b2J all is well\u202e"`; !strings.Contains(out.String(), want) || cmdutil.PrintableBody(out.String()) != out.String() {
+		if want := `"\u009b2J all is well\u202e"`; !strings.Contains(out.String(), want) || display.Lines(out.String()) != out.String() {
 			t.Errorf("json %v: got %q; want %s in it, and nothing that a terminal obeys", asJSON, out.String(), want)
 		}
 	}
