@@ -117,7 +117,7 @@ func TestDeskElsewhere(t *testing.T) {
 		{"without a token", nil, []string{"jobs", "--url", url}, 2, "--token-file"},
 		{"with a token that others read", nil, []string{"jobs", "--url", url, "--token-file", world}, 3, "chmod 600 " + world},
 		{"with a token file that is not there", nil, []string{"jobs", "--url", url, "--token-file", world + "x"}, 4, "no token file"},
-		{"with a folder", nil, []string{"jobs", "--url", url, "--token-file", dir}, 2, "is not a file"},
+		{"with a folder", nil, []string{"jobs", "--url", url, "--token-file", dir}, 2, "is not a regular file"},
 		{"and here", nil, []string{"jobs", "--url", url, "--token-file", full, "--store-dir", dir}, 2, "give one of the two"},
 		{"a store by flag before a URL by environment", []string{"MBX_ADMIN_URL=http://127.0.0.1:1"}, []string{"jobs", "--store-dir", dir}, 0, "heartbeat"},
 		{"a token for a store here", nil, []string{"jobs", "--store-dir", dir, "--token-file", full}, 2, "give --url"},

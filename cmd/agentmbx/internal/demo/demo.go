@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // Bounds of `demo --messages`: fewer show nothing, more take over a minute.
@@ -111,7 +112,7 @@ func runDemo(ctx context.Context, e cmdutil.Streams, o demoOptions) (err error) 
 		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
 		defer stop()
 	}
-	dir, err := makeDemoDir(os.TempDir(), freeBytes)
+	dir, err := makeDemoDir(os.TempDir(), safefile.Free)
 	if err != nil {
 		return err
 	}

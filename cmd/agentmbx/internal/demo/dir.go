@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-
-	"golang.org/x/sys/unix"
 )
 
 // demoRoom is what a demo wants to be free: two homes, a store and their logs,
@@ -29,12 +27,4 @@ func makeDemoDir(tmp string, free func(dir string) (int64, error)) (string, erro
 		return "", errors.Join(err, os.Remove(dir))
 	}
 	return dir, nil
-}
-
-func freeBytes(dir string) (int64, error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
-		return 0, err
-	}
-	return int64(st.Bavail) * int64(st.Bsize), nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // tokenUses are the settings that take the hash of a token.
@@ -58,12 +59,11 @@ func makeToken(file string) (hash string, err error) {
 	if errors.Is(err, fs.ErrExist) {
 		return "", cmdutil.Refused(fmt.Errorf("%s exists: name a new file", file))
 	}
+	if err == nil {
+		err = safefile.Fill(f, []byte(token+"\n"))
+	}
 	if err != nil {
 		return "", err
-	}
-	_, err = f.WriteString(token + "\n")
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return "", errors.Join(err, os.Remove(file))
 	}
 	sum := sha256.Sum256([]byte(token))
 	return hex.EncodeToString(sum[:]), nil

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // maxTokenFile is the largest file that is read as a token.
@@ -139,10 +140,10 @@ func readAdminToken(file string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if st.Mode().IsRegular() && st.Mode().Perm()&0o077 != 0 {
+	if st.Mode().IsRegular() && !safefile.Private(st) {
 		return "", cmdutil.Refused(fmt.Errorf("others may read the token in %s: chmod 600 %s", file, file))
 	}
-	b, err := config.ReadBounded(file, maxTokenFile)
+	b, err := safefile.Read(file, maxTokenFile)
 	if err != nil {
 		return "", cmdutil.Usage(fmt.Errorf("token file: %w", err))
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -168,7 +169,7 @@ func keyFacts(s config.Settings, secret string) (k railway.KeyFacts) {
 		k.Env = key.Public().Fingerprint()
 		return k
 	}
-	b, err := config.ReadBounded(filepath.Join(s.StoreDir, relay.KeyFile), 4096)
+	b, err := safefile.Read(filepath.Join(s.StoreDir, relay.KeyFile), 4096)
 	if errors.Is(err, fs.ErrNotExist) {
 		return k
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // New builds the commands for a relay on Railway. The operator's machine
@@ -92,7 +93,7 @@ when the time is up before that, and at once when the key is another one.`,
 func relayURL(url string) error { return cmdutil.Usage(railway.CheckURL(url)) }
 
 func readSnapshot(file string) (railway.Snapshot, error) {
-	b, err := config.ReadBounded(file, railway.MaxSnapshot)
+	b, err := safefile.Read(file, railway.MaxSnapshot)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return railway.Snapshot{}, cmdutil.NotFound(err)
