@@ -41,24 +41,28 @@ func (p pager) view(l *look, w, h int) string { return scrolled(l, p.wrapped(w),
 // scroll moves the first of n lines that are shown h at a time.
 func scroll(top int, msg tea.KeyMsg, n, h int) (moved int, handled bool) {
 	page := max(1, h-1)
-	last := max(0, n-page)
+	return navigate(top, msg, page, max(0, n-page))
+}
+
+// navigate applies a movement key to a position from 0 to last.
+func navigate(at int, msg tea.KeyMsg, page, last int) (moved int, handled bool) {
 	switch {
 	case key.Matches(msg, keys.Up):
-		top--
+		at--
 	case key.Matches(msg, keys.Down):
-		top++
+		at++
 	case key.Matches(msg, keys.PageUp):
-		top -= page
+		at -= page
 	case key.Matches(msg, keys.PageDown):
-		top += page
+		at += page
 	case key.Matches(msg, keys.Top):
-		top = 0
+		at = 0
 	case key.Matches(msg, keys.Bottom):
-		top = last
+		at = last
 	default:
-		return top, false
+		return at, false
 	}
-	return max(0, min(top, last)), true
+	return max(0, min(at, last)), true
 }
 
 // scrolled draws drawn lines from one on; the last line says which are seen,

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
 )
 
@@ -75,27 +74,11 @@ func tableRows(h int) int { return max(1, h-2) }
 // move handles the keys that move the selection: j k, arrows, g G, home end, page
 // keys. page is how many rows are shown. handled is false for any other.
 func (t table) move(msg tea.KeyMsg, page int) (moved table, handled bool) {
-	at, last, page := max(0, t.index()), len(t.rows)-1, max(1, page)
-	switch {
-	case key.Matches(msg, keys.Up):
-		at--
-	case key.Matches(msg, keys.Down):
-		at++
-	case key.Matches(msg, keys.PageUp):
-		at -= page
-	case key.Matches(msg, keys.PageDown):
-		at += page
-	case key.Matches(msg, keys.Top):
-		at = 0
-	case key.Matches(msg, keys.Bottom):
-		at = last
-	default:
-		return t, false
+	page = max(1, page)
+	at, handled := navigate(max(0, t.index()), msg, page, len(t.rows)-1)
+	if !handled || len(t.rows) == 0 {
+		return t, handled
 	}
-	if last < 0 {
-		return t, true
-	}
-	at = max(0, min(at, last))
 	t.selected = t.rows[at].id
 	t.top = window(t.top, at, len(t.rows), page)
 	return t, true
