@@ -183,7 +183,7 @@ func (f *Folder) prepare() error {
 	} else if mine && ours {
 		return os.Chmod(f.Dir, 0o700)
 	}
-	if st.Mode().Perm()&0o022 != 0 {
+	if st.Mode().Perm()&0o022 != 0 && !safefile.FSGroup(st) {
 		return fmt.Errorf("%w: others may write to the backup folder %s (mode %04o): run chmod 700 on it, or set MBX_BACKUP_DIR to a folder of its own",
 			ErrRefused, f.Dir, st.Mode().Perm())
 	}

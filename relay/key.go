@@ -83,7 +83,7 @@ func readSmall(path string, ours bool) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w", path, ErrKeyFile)
 	}
 	if ours && st.Mode().Perm()&0o077 != 0 {
-		if err := os.Chmod(path, 0o600); err != nil {
+		if err := os.Chmod(path, 0o600); err != nil && !safefile.Private(st) {
 			return nil, fmt.Errorf("others may read the relay's key, and its mode cannot be changed: %w; make it 0600", err)
 		}
 	}

@@ -55,7 +55,7 @@ var brokenHomes = []struct {
 	{"keys-missing", false, func(t *testing.T, e *examiner) { remove(t, e, keysFile) }},
 	{"keys-damaged", false, func(t *testing.T, e *examiner) { fill(t, e, keysFile, `{"v":1}`) }},
 	{"keys-readable-by-others", false, func(t *testing.T, e *examiner) {
-		noError(t, os.Chmod(filepath.Join(e.o.Home, keysFile), 0o640))
+		noError(t, os.Chmod(filepath.Join(e.o.Home, keysFile), 0o644))
 	}},
 	{"keys-symlink", false, func(t *testing.T, e *examiner) {
 		path := filepath.Join(e.o.Home, keysFile)

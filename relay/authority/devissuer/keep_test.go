@@ -75,7 +75,7 @@ func TestFolder(t *testing.T) {
 		}
 	}
 	noError(t, os.WriteFile(path, good, 0o600))
-	noError(t, os.Chmod(path, 0o640))
+	noError(t, os.Chmod(path, 0o644))
 	if _, err := New(r.o); err == nil || !strings.Contains(err.Error(), "chmod 600") {
 		t.Errorf("got %v; want to be told of the mode", err)
 	}

@@ -113,7 +113,7 @@ func TestFileIsPrivate(t *testing.T) {
 			t.Errorf("%s: got %v, %v; want mode 0600", name, st, err)
 		}
 	}
-	if err := os.Chmod(path, 0o640); err != nil {
+	if err := os.Chmod(path, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(t.Context(), path); err == nil || !strings.Contains(err.Error(), "chmod 600") {

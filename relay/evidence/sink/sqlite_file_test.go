@@ -93,7 +93,7 @@ func TestSQLiteForeign(t *testing.T) {
 			"%s is another program's database: name another file"},
 		{"a relay's store", func(t *testing.T, path string) { execute(t, path, "PRAGMA application_id = 0x4d425852") },
 			"%s is another program's database: name another file"},
-		{"one that others can read", func(t *testing.T, path string) { must(t, os.Chmod(path, 0o640)) }, "%[1]s can be read by others (mode 0640): run chmod 600 %[1]s"},
+		{"one that others can read", func(t *testing.T, path string) { must(t, os.Chmod(path, 0o644)) }, "%[1]s can be read by others (mode 0644): run chmod 600 %[1]s"},
 		{"a folder", func(t *testing.T, path string) {
 			must(t, os.Remove(path))
 			must(t, os.Mkdir(path, 0o700))
