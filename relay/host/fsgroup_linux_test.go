@@ -1,10 +1,12 @@
 package host
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 func TestHomeOnFSGroupVolume(t *testing.T) {
@@ -15,4 +17,23 @@ func TestHomeOnFSGroupVolume(t *testing.T) {
 		noError(t, os.Chmod(filepath.Join(o.Home, e.Name()), 0o660))
 	}
 	noError(t, must(Open(t.Context(), o)).Close())
+}
+
+func TestKeysMountedAsSecret(t *testing.T) {
+	o := Options{Home: filepath.Join(t.TempDir(), "home")}
+	noError(t, Init(t.Context(), o, "alpha"))
+	link, secret := filepath.Join(o.Home, keysFile), filepath.Join(t.TempDir(), "secret")
+	noError(t, errors.Join(os.Rename(link, secret), os.Symlink(secret, link), os.Chmod(secret, 0o444)))
+	_, err := Open(t.Context(), o)
+	same(t, "world-readable secret refused", errors.Is(err, ErrUnsafe), true)
+
+	noError(t, os.Chmod(secret, 0o440))
+	if os.Geteuid() == 0 {
+		noError(t, must(Open(t.Context(), o)).Close())
+		_, _, err = rotateKeys(o.Home, "alpha", time.Now(), func(string) {})
+		same(t, "rotation refused", errors.Is(err, ErrUnsafe), true)
+		noError(t, os.Chown(secret, 10001, -1))
+	}
+	_, err = Open(t.Context(), o)
+	same(t, "secret that root does not own refused", errors.Is(err, ErrUnsafe), true)
 }

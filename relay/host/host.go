@@ -191,7 +191,7 @@ func (h *Host) keyring() *keyring {
 // loadKeys reads keys.json when it is not the file that was read last.
 func (h *Host) loadKeys() error {
 	path := filepath.Join(h.opts.Home, keysFile)
-	fi, err := os.Lstat(path)
+	fi, err := os.Stat(path) // a mounted secret changes behind its link
 	if errors.Is(err, os.ErrNotExist) {
 		return errNoKeys
 	}

@@ -124,6 +124,10 @@ func rotateKeys(home, host string, now time.Time, at func(string)) (k *keyring, 
 	if err != nil {
 		return nil, false, err
 	}
+	// A mounted secret would bring the retired key back at the next start.
+	if err := homefile.Check(filepath.Join(home, keysFile)); err != nil {
+		return nil, false, err
+	}
 	staged := filepath.Join(home, nextKeys)
 	k, err = readKeys(staged)
 	switch {

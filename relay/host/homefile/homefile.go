@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
@@ -45,12 +46,18 @@ func Check(path string) error {
 	return nil
 }
 
-// Read reads a whole file that Check accepts.
+// Read reads a whole file that Check accepts, or a mounted secret behind a symbolic link.
 func Read(path string) ([]byte, error) {
-	if err := Check(path); err != nil {
+	if err := Check(path); err != nil && !mountedSecret(path) {
 		return nil, err
 	}
 	return safefile.Read(path, MaxSize)
+}
+
+// mountedSecret reports whether path leads to a file that root shares with our group.
+func mountedSecret(path string) bool {
+	fi, err := os.Stat(path)
+	return err == nil && fi.Mode().IsRegular() && safefile.FSGroup(fi) && fi.Sys().(*syscall.Stat_t).Uid == 0
 }
 
 // Write puts data under its final name in one step: a crash leaves the old file
