@@ -2,6 +2,7 @@ package host
 
 import (
 	"database/sql"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -60,4 +61,14 @@ func TestMigrationFromSchema2KeepsMailMoving(t *testing.T) {
 	confirmedOnce(alpha, beta, accepted, queued)
 	same(t, "copies of the pruned message", beta.arrived(pruned), 0)
 	same(t, "its state", alpha.routed(pruned), "confirmed")
+}
+
+func TestNegativeSchemaVersionIsRefused(t *testing.T) {
+	home := t.TempDir()
+	d := must(openDB(t.Context(), home, true, time.Now))
+	must(d.pool.Exec("PRAGMA user_version = -1"))
+	noError(t, d.close())
+	if _, err := openDB(t.Context(), home, false, time.Now); !errors.Is(err, ErrForeignDB) {
+		t.Errorf("got %v; want %v", err, ErrForeignDB)
+	}
 }
