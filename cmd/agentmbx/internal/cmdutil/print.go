@@ -59,9 +59,6 @@ func PrintJSON(out io.Writer, v any) error {
 	return err
 }
 
-// Brief formats d without trailing zero units.
-func Brief(d time.Duration) string { return display.Duration(d) }
-
 // Printable makes untrusted text one line that is safe for a terminal.
 func Printable(s string) string { return display.Line(s) }
 
