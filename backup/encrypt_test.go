@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -189,5 +190,25 @@ func TestReadIdentities(t *testing.T) {
 	}
 	if _, err := ReadIdentities(dir); err == nil {
 		t.Error("a folder: got nil; want an error")
+	}
+}
+
+func TestAgeKeysSavedOnWindows(t *testing.T) {
+	id := identity(t)
+	utf16 := func(key string) []byte {
+		b := []byte{0xff, 0xfe}
+		for _, c := range []byte("# comment\r\n\"" + key + "\" \r\n") {
+			b = append(b, c, 0)
+		}
+		return b
+	}
+	path := filepath.Join(t.TempDir(), "id.txt")
+	mustWrite(t, path, utf16(id.String()))
+	if got, err := ReadIdentities(path); err != nil || len(got) != 1 || fmt.Sprint(got[0]) != id.String() {
+		t.Errorf("got %v, %v; want the identity", got, err)
+	}
+	want := id.Recipient().String()
+	if got, err := ParseRecipients(string(utf16(want))); err != nil || len(got) != 1 || fmt.Sprint(got[0]) != want {
+		t.Errorf("got %v, %v; want %s", got, err, want)
 	}
 }

@@ -129,8 +129,8 @@ func (c *Client) refusal(resp *http.Response, body []byte) error {
 	if json.Unmarshal(body, &p) != nil || p.Error == "" {
 		return fmt.Errorf("%s is not a relay's admin API: it responded with %d %s", c.place, resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
-	// This is the mail listener's response to an unknown path.
-	if p == (problem{"not found", "NOT_FOUND"}) && resp.Header.Get("X-Request-Id") != "" {
+	// These are the mail listener's responses to an unsigned request and an unknown path.
+	if (p.Error == "bad relay hop" || p.Error == "not found") && resp.Header.Get("X-Request-Id") != "" {
 		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN", c.place)
 	}
 	return admin.OfKind(p.Code, p.Error)

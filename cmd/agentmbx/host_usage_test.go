@@ -99,7 +99,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "daemon|--json", want: "--json is for --once"},
 
 		{args: "prune", want: `"older-than" not set: see agentmbx prune -h`},
-		{args: "prune|--older-than|soon", want: `--older-than is "soon": want whole days up to 36500d, or a duration such as 12h`},
+		{args: "prune|--older-than|soon", want: `--older-than is "soon": want a duration such as 90m, 12h or 14d`},
 		{args: "prune|--older-than|-1h", want: "--older-than"},
 
 		{args: "relay|set", want: "the URL of a relay is missing, and no sign-in names one: see agentmbx relay set -h"},

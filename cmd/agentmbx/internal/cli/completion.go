@@ -7,7 +7,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/admincmd"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -49,24 +51,18 @@ to complete a word, so hosts and messages are not among them.`,
 	return cmd
 }
 
-// Words that some options and arguments are chosen from.
-var (
-	jobNames = []string{admin.JobHeartbeat, admin.JobSweep, admin.JobBackup, admin.JobDrill, admin.JobBackupFile, admin.JobDrillFile,
-		admin.JobVerify, admin.JobCheckpoint, admin.JobDisk, admin.JobJWKS, admin.JobDeny, admin.JobAlerts}
-	logKinds = []string{"backup", "backup-prune", "block", "clock-jump", "clock-settled", "config-reload", "deny", "discard", "dismiss-refused", "drill", "hold", "import",
-		"rekey", "release", "resolve-delivery", "restore", "revoke", "rotate-epoch", "run-job", "sweep", "sweep-confirmed", "sweep-held", "test-channel", "unblock"}
-)
+var jobNames = []string{admin.JobHeartbeat, admin.JobSweep, admin.JobBackup, admin.JobDrill, admin.JobBackupFile, admin.JobDrillFile,
+	admin.JobVerify, admin.JobCheckpoint, admin.JobDisk, admin.JobJWKS, admin.JobDeny, admin.JobAlerts, admin.JobEvidence}
 
-// choices are the words for an option, by the command it belongs to, and for
-// arguments, where the name is empty. A command that is not here has options of
-// the same name with the words that stand under "".
+// choices lists the values of flags, by command and flag name, for completion and for
+// normalizeFlags. The flag "" is the first argument; the command "" is any command.
 var choices = map[string]map[string][]string{
 	"": {
 		"trust-proxy": {"xff", "cloudflare", "real-ip"},
 	},
 	"agentmbx accounts dev":                   {"alg": {"EdDSA", "ES256"}},
-	"agentmbx relay log":                      {"op": logKinds},
-	"agentmbx relay admin log":                {"op": logKinds},
+	"agentmbx relay log":                      {"op": connect.LogOps},
+	"agentmbx relay admin log":                {"op": connect.LogOps},
 	"agentmbx relay admin jobs run":           {"": jobNames},
 	"agentmbx relay admin jobs runs":          {"": jobNames},
 	"agentmbx relay admin deliveries":         {"state": store.DeliveryStates},
@@ -74,23 +70,28 @@ var choices = map[string]map[string][]string{
 	"agentmbx relay admin enrolments":         {"state": {admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked}},
 	"agentmbx relay admin items":              {"kind": {"envelope", "receipt", "expired"}},
 	"agentmbx relay admin quarantine":         {"kind": {"held", "refused"}},
+	"agentmbx relay admin profile":            {"": api.ProfileKinds},
 	"agentmbx relay admin queues":             {"sort": {string(store.ByDepth), string(store.ByOldest), string(store.ByBytes)}},
 	"agentmbx send":                           {"kind": hostcmd.MailKinds},
+}
+
+// choicesOf returns the choices of cmd. A list subcommand has those of its parent.
+func choicesOf(cmd *cobra.Command) map[string][]string {
+	return choices[strings.TrimSuffix(cmd.CommandPath(), " list")]
 }
 
 // addCompletions says of every argument and option of cmd and below whether files,
 // folders or words are offered for it; nothing, where it is anything else. The shell
 // would offer files for everything.
 func addCompletions(cmd *cobra.Command) {
-	path := strings.TrimSuffix(cmd.CommandPath(), " list") // a list's options are those of its group
-	if cmd.ValidArgsFunction == nil && !cmd.HasSubCommands() {
-		cmd.ValidArgsFunction = completeArgs(cmd.Use, choices[path][""])
+	if cmd.ValidArgsFunction == nil && !cmd.HasAvailableSubCommands() {
+		cmd.ValidArgsFunction = completeArgs(cmd.Use, choicesOf(cmd)[""])
 	}
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Value.Type() == "bool" {
 			return
 		}
-		words := choices[path][f.Name]
+		words := choicesOf(cmd)[f.Name]
 		if words == nil {
 			words = choices[""][f.Name]
 		}

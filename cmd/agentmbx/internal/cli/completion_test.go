@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/clidoc"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
 )
 
@@ -24,8 +25,8 @@ func TestComplete(t *testing.T) {
 		{"relay admin jobs run ", strings.Join(jobNames, " ") + " :4"},
 		{"relay admin jobs run backup ", ":4"},
 		{"relay admin jobs runs ", strings.Join(jobNames, " ") + " :4"},
-		{"relay log --op ", strings.Join(logKinds, " ") + " :4"},
-		{"relay admin log --op ", strings.Join(logKinds, " ") + " :4"},
+		{"relay log --op ", strings.Join(connect.LogOps, " ") + " :4"},
+		{"relay admin log --op ", strings.Join(connect.LogOps, " ") + " :4"},
 		{"relay admin enrolments list --state ", "all live revoked blocked :4"},
 		{"relay admin enrolments --state ", "all live revoked blocked :4"},
 		{"relay admin items --kind ", "envelope receipt expired :4"},

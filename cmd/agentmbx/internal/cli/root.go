@@ -43,6 +43,7 @@ func newRoot(e cmdutil.Streams) *cobra.Command {
 	root.SetIn(e.In)
 	root.SetOut(e.Out)
 	root.SetErr(e.Err)
+	addVersionFlag(e, root)
 	finish(root)
 	return root
 }
@@ -95,7 +96,10 @@ func newHelp() *cobra.Command {
 
 // finish makes every error that cobra itself finds, in arguments, flags and
 // required flags alike, a usage error. A command that sets no Args takes none.
+// It also makes flags and arguments accept the forms that people ordinarily type.
 func finish(cmd *cobra.Command) {
+	addList(cmd)
+	cmd.Flags().VisitAll(wrapFlag)
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return cmdutil.Usage(fmt.Errorf("%w: see %s -h", err, cmd.CommandPath()))
 	})
@@ -103,9 +107,17 @@ func finish(cmd *cobra.Command) {
 	if args == nil {
 		args = cmdutil.NoArgs
 	}
-	cmd.Args = func(cmd *cobra.Command, a []string) error { return cmdutil.Usage(args(cmd, a)) }
+	cmd.Args = func(cmd *cobra.Command, a []string) error {
+		if err := normalizeArgs(cmd, a); err != nil {
+			return err
+		}
+		return cmdutil.Usage(args(cmd, a))
+	}
 	pre := cmd.PreRunE // cobra checks required flags after it, with an error like any other
 	cmd.PreRunE = func(cmd *cobra.Command, a []string) error {
+		if err := normalizeFlags(cmd); err != nil {
+			return err
+		}
 		err := errors.Join(cmd.ValidateRequiredFlags(), cmd.ValidateFlagGroups())
 		if err == nil && pre != nil {
 			return pre(cmd, a)

@@ -38,6 +38,8 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	root := newRoot(cmdutil.Streams{In: in, Out: out, Err: errw})
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) { // cobra keeps what is registered for good
 		addCompletions(root)
+	} else {
+		rejectDetachedBool(root, args)
 	}
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)

@@ -42,6 +42,17 @@ func newVersion(e cmdutil.Streams) *cobra.Command {
 	return cmd
 }
 
+// addVersionFlag makes "agentmbx --version" print what "agentmbx version" does.
+func addVersionFlag(e cmdutil.Streams, root *cobra.Command) {
+	show := root.Flags().BoolP("version", "v", false, "print the version")
+	root.RunE = func(*cobra.Command, []string) error {
+		if *show {
+			return runVersion(e.Out, false)
+		}
+		return root.Help()
+	}
+}
+
 func runVersion(out io.Writer, asJSON bool) error {
 	f := readVersion()
 	if asJSON {

@@ -75,7 +75,7 @@ func (f *ActionFlags) Agreed(e Streams, words ...string) error {
 	}
 	if len(words) == 0 {
 		fmt.Fprint(e.Err, "Do it? [y/N] ")
-		words = []string{"y", "Y", "yes"}
+		words = []string{"y", "Y", "yes", "Yes", "YES"}
 	} else {
 		fmt.Fprintf(e.Err, "This cannot be undone. Type %s to go on: ", Printable(words[0]))
 	}

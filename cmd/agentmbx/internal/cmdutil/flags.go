@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 )
@@ -18,7 +17,8 @@ func ParseID(text, of string) (int64, error) {
 	return id, nil
 }
 
-// RowID reads the number of a row; "" is 0.
+// RowID parses the number of a row; "" is 0. Unlike input.Int it rejects "101,102",
+// which is more likely two IDs than one.
 func RowID(text, what string) (int64, error) {
 	if text == "" {
 		return 0, nil
@@ -43,23 +43,6 @@ const maxLimit = 1000
 // JSONFlag gives a command the flag --json.
 func JSONFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("json", false, "print JSON")
-}
-
-// ParseAge reads days, such as 30d, or a duration of Go's.
-func ParseAge(s string) (time.Duration, error) {
-	const maxDays = 36_500
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		n, err := strconv.ParseUint(days, 10, 32)
-		if err != nil || n > maxDays {
-			return 0, fmt.Errorf("want whole days up to %dd, or a duration such as 12h", maxDays)
-		}
-		return time.Duration(n) * 24 * time.Hour, nil
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 || d > maxDays*24*time.Hour {
-		return 0, fmt.Errorf("want whole days up to %dd, or a duration such as 12h", maxDays)
-	}
-	return d, nil
 }
 
 // NArgs takes between least and most arguments; what names what is missing.

@@ -14,21 +14,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// Span reads a time span: 90m, 24h, or days as 7d.
-func Span(text, what string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
-	if days, is := strings.CutSuffix(text, "d"); err != nil && is {
-		var n uint64
-		if n, err = strconv.ParseUint(days, 10, 16); err == nil {
-			d = time.Duration(n) * 24 * time.Hour
-		}
-	}
-	if err != nil || d <= 0 {
-		return 0, Usage(fmt.Errorf("%s is %s: want a span such as 90m, 24h or 7d", what, QuoteValue(text)))
-	}
-	return d, nil
-}
-
 // AgeText is how long ago something was, in its largest units.
 func AgeText(d time.Duration) string {
 	switch {

@@ -6,19 +6,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
 )
-
-func TestSpan(t *testing.T) {
-	for text, want := range map[string]time.Duration{"90m": 90 * time.Minute, "7d": 7 * 24 * time.Hour, "0s": 0, "-1h": 0, "d": 0, "1.5d": 0, "70000d": 0, "": 0, "soon": 0} {
-		got, err := Span(text, "--for")
-		if got != want || (err == nil) != (want > 0) || err != nil && ExitCode(err) != CodeUsage {
-			t.Errorf("%q: got %v, %v; want %v", text, got, err, want)
-		}
-	}
-}
 
 func TestPrintable(t *testing.T) {
 	tests := []struct{ name, in, line, body string }{
@@ -61,21 +51,6 @@ func TestPrintJSONIsSafeAndExact(t *testing.T) {
 	got := map[string]string{}
 	if err := json.Unmarshal([]byte(out.String()), &got); err != nil || got["k\u0085"] != in["k\u0085"] {
 		t.Errorf("got %q, %v; want %q", got, err, in)
-	}
-}
-
-func TestParseAge(t *testing.T) {
-	for in, want := range map[string]time.Duration{
-		"30d": 720 * time.Hour, "0d": 0, "12h": 12 * time.Hour, "1h30m": 90 * time.Minute, "36500d": 36_500 * 24 * time.Hour,
-	} {
-		if got, err := ParseAge(in); err != nil || got != want {
-			t.Errorf("%s: got %s, %v; want %s", in, got, err, want)
-		}
-	}
-	for _, in := range []string{"", "d", "30", "-1d", "+1d", "-1h", "1.5d", "36501d", "999999999999d", "1d12h", "soon"} {
-		if got, err := ParseAge(in); err == nil {
-			t.Errorf("%q: got %s; want an error", in, got)
-		}
 	}
 }
 

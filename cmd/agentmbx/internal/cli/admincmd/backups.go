@@ -59,7 +59,7 @@ does.`,
 func newAdminBackupsVerify(e cmdutil.Streams) *cobra.Command {
 	var identity string
 	cmd := &cobra.Command{
-		Use:   "verify NAME",
+		Use:   "verify FILE",
 		Short: "Check a backup in full",
 		Long: `Check a backup in full: one of the backup folder by its name, any other by its
 absolute path, on the machine that has the store. The exit code is 5 for a bad file,
@@ -73,7 +73,7 @@ absolute path, on the machine that has the store. The exit code is 5 for a bad f
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if args[0] == "" {
-			return cmdutil.Usage(errors.New("NAME is empty"))
+			return cmdutil.Usage(errors.New("FILE is empty"))
 		}
 		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
 			return verifyNow(cmd.Context(), e, svc, admin.VerifyArgs{File: args[0], Identity: identity}, *asJSON)

@@ -8,13 +8,13 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -98,13 +98,13 @@ type refFields struct {
 // `quarantine list --json-lines` print, each item once. A line that names none is
 // an error that tells its number; none at all is one, too.
 func readRefs(in io.Reader) (refs []relay.ItemRef, err error) {
-	sc := bufio.NewScanner(in)
+	sc := bufio.NewScanner(input.NewReader(in))
 	sc.Buffer(make([]byte, 4096), maxRefLine)
 	seen := map[store.ItemMark]string{}
 	n := 0
 	for sc.Scan() {
 		n++
-		line := strings.TrimSpace(sc.Text())
+		line := input.Trim(sc.Text())
 		if line == "" {
 			continue
 		}

@@ -54,13 +54,7 @@ func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) {
 	var f admin.DeliveryFilter
 	cmd.Flags().StringVar(&f.State, "state", "", "only those in this `state`: "+strings.Join(store.DeliveryStates, ", "))
 	cmd.Flags().StringVar(&f.Channel, "channel", "", "only those to this channel, by its whole `name`")
-	check := func() error {
-		if f.State != "" && !slices.Contains(store.DeliveryStates, f.State) {
-			return cmdutil.Usage(fmt.Errorf("--state is %s: want one of %s", cmdutil.QuoteValue(f.State), strings.Join(store.DeliveryStates, ", ")))
-		}
-		return nil
-	}
-	listCommand(e, cmd, "after", check, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Delivery], error) {
+	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Delivery], error) {
 		return cmdutil.List[admin.Delivery]{
 			One: "delivery", Many: "deliveries",
 			Heading: "ID\tSTATE\tCHANNEL\tKIND\tPARTS\tTRIED\tTO\tERROR\tTEXT",

@@ -90,8 +90,8 @@ refused is told the reason.`,
 	cmd.Flags().Lookup("reason").Usage = "why, for the relay log and for who is refused, who is told"
 	cmd.Flags().StringVar(&host, "host", "", "refuse this `host`")
 	cmd.Flags().StringVar(&clientID, "client-id", "", "refuse whoever comes with this account's credential, by its whole `id`")
-	cmd.Flags().StringVar(&forSpan, "for", "", "how long: a `span` such as 90m, 24h or 7d")
-	cmd.Flags().StringVar(&until, "until", "", "until this `time`, such as 2027-01-01T00:00:00Z")
+	cmd.Flags().StringVar(&forSpan, "for", "", "how long: a `duration` such as 90m, 24h or 7d")
+	cmd.Flags().StringVar(&until, "until", "", "until this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
 	cmd.MarkFlagsMutuallyExclusive("for", "until")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -43,17 +43,10 @@ func newAdminEnrolmentsList(e cmdutil.Streams) *cobra.Command {
 // listEnrolments makes cmd list them.
 func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) {
 	var f admin.EnrolmentFilter
-	states := []string{admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked}
 	cmd.Flags().StringVar(&f.Text, "text", "", "only those whose name, fingerprint, account, organization or client id has this `text`")
 	cmd.Flags().StringVar(&f.Account, "account", "", "only those of this `account`")
 	cmd.Flags().StringVar(&f.State, "state", admin.StateAll, "only those in this `state`: all, live, revoked or blocked")
-	check := func() error {
-		if !slices.Contains(states, f.State) {
-			return cmdutil.Usage(fmt.Errorf("--state is %s: want all, live, revoked or blocked", cmdutil.QuoteValue(f.State)))
-		}
-		return nil
-	}
-	listCommand(e, cmd, "after", check, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Enrolment], error) {
+	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Enrolment], error) {
 		return cmdutil.List[admin.Enrolment]{
 			One: "host", Many: "hosts",
 			Heading: "HOST\tFINGERPRINT\tSTATE\tACCOUNT\tENROLLED\tLAST SEEN\tSENDERS\tITEMS\tBYTES",
@@ -210,8 +203,8 @@ people.`,
 	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, true)
 	cmd.Flags().Lookup("reason").Usage = "why, for the relay log and for the host, which is told"
-	cmd.Flags().StringVar(&forSpan, "for", "", "how long: a `span` such as 90m, 24h or 7d")
-	cmd.Flags().StringVar(&until, "until", "", "until this `time`, such as 2027-01-01T00:00:00Z")
+	cmd.Flags().StringVar(&forSpan, "for", "", "how long: a `duration` such as 90m, 24h or 7d")
+	cmd.Flags().StringVar(&until, "until", "", "until this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
 	cmd.MarkFlagsMutuallyExclusive("for", "until")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx := cmd.Context()
@@ -257,14 +250,14 @@ func hostToBlock(ctx context.Context, svc admin.Service, text string) (admin.Enr
 func blockEnd(forSpan, until string, now time.Time) (end time.Time, err error) {
 	switch {
 	case forSpan != "":
-		d, err := cmdutil.Span(forSpan, "--for")
+		d, err := cmdutil.Duration("--for", forSpan, false)
 		return now.Add(d).UTC(), err
 	case until != "":
-		if end, err = time.Parse(time.RFC3339, until); err != nil {
-			return end, cmdutil.Usage(fmt.Errorf("--until is %s: want a time such as 2027-01-01T00:00:00Z", cmdutil.QuoteValue(until)))
+		if end, err = input.Time(until); err != nil {
+			return end, cmdutil.BadValue("--until", until, err)
 		}
 		if !end.After(now) {
-			return end, cmdutil.Usage(fmt.Errorf("--until is %s, which is over: want a time to come", cmdutil.QuoteValue(until)))
+			return end, cmdutil.BadValue("--until", until, errors.New("want a time in the future"))
 		}
 		return end.UTC(), nil
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func newAdminItems(e cmdutil.Streams) *cobra.Command {
@@ -55,7 +54,7 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.sender, "sender", "", "only those that this `host` pushed")
 	cmd.Flags().StringVar(&f.kind, "kind", "", "only those of this `kind`: envelope, receipt or expired")
 	cmd.Flags().StringVar(&f.id, "id", "", "only those with this item `id`")
-	cmd.Flags().StringVar(&f.olderThan, "older-than", "", "only those accepted longer ago than this `span`, such as 24h or 7d")
+	cmd.Flags().StringVar(&f.olderThan, "older-than", "", "only items older than this `duration`, such as 24h or 7d")
 	check := func() (err error) {
 		filter, err = f.filter(time.Now())
 		return err
@@ -85,13 +84,8 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) {
 // filter is what of the flags needs no desk.
 func (f itemFlags) filter(now time.Time) (admin.ItemFilter, error) {
 	filter := admin.ItemFilter{Kind: f.kind, ID: f.id}
-	switch f.kind {
-	case "", wire.KindEnvelope, wire.KindReceipt, wire.KindExpired:
-	default:
-		return filter, cmdutil.Usage(fmt.Errorf("--kind is %s: want envelope, receipt or expired", cmdutil.QuoteValue(f.kind)))
-	}
 	if f.olderThan != "" {
-		d, err := cmdutil.Span(f.olderThan, "--older-than")
+		d, err := cmdutil.Duration("--older-than", f.olderThan, false)
 		if err != nil {
 			return filter, err
 		}

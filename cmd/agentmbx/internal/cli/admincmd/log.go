@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
@@ -23,7 +24,10 @@ and what operators did, each with its receipt. --json has the receipts whole.`,
 	var f admin.LogFilter
 	cmd.Flags().StringVar(&f.Op, "op", "", "only lines of this `kind`, such as backup, hold or revoke")
 	cmd.Flags().StringVar(&f.Text, "text", "", "only lines whose kind or receipt has this `text`")
-	listCommand(e, cmd, "before", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.LogEntry], error) {
+	listCommand(e, cmd, "before", nil, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.LogEntry], err error) {
+		if f.Op, err = connect.LogOp(ctx, svc, f.Op); err != nil {
+			return l, err
+		}
 		return cmdutil.List[admin.LogEntry]{
 			One: "line", Many: "lines",
 			Heading: "ID\tAT\tOP\tRECEIPT",

@@ -42,6 +42,9 @@ names of functions and no mail. A file that exists is never written over.`,
 	cmd.Flags().IntVar(&seconds, "seconds", seconds, "how long cpu and trace watch the relay")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		kind, file := args[0], args[1]
+		if err := cmdutil.CheckOutputFile(file, "name a file for the profile"); err != nil {
+			return err
+		}
 		if most := int(api.MaxProfile / time.Second); seconds < 1 || seconds > most {
 			return cmdutil.Usage(fmt.Errorf("--seconds is %d: want 1 to %d", seconds, most))
 		}

@@ -48,13 +48,7 @@ func listAdminQuarantine(e cmdutil.Streams, cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.Kind, "kind", "", "only those of this `kind`: held or refused")
 	cmd.Flags().StringVar(&target, "target", "", "only held items for this `host`")
 	cmd.Flags().StringVar(&sender, "sender", "", "only what this `host` pushed")
-	check := func() error {
-		if !slices.Contains([]string{"", admin.QuarantineHeld, admin.QuarantineRefused}, f.Kind) {
-			return cmdutil.Usage(fmt.Errorf("--kind is %s: want held or refused", cmdutil.QuoteValue(f.Kind)))
-		}
-		return nil
-	}
-	listCommand(e, cmd, "after", check, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Quarantined], err error) {
+	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Quarantined], err error) {
 		if f.Target, err = findKey(ctx, svc, target); err != nil {
 			return l, err
 		}

@@ -42,16 +42,12 @@ func newAdminQueuesList(e cmdutil.Streams) *cobra.Command {
 // listQueues makes cmd list them.
 func listQueues(e cmdutil.Streams, cmd *cobra.Command) {
 	var f admin.QueueFilter
-	var sort, sender string
-	cmd.Flags().StringVar(&sort, "sort", string(store.ByDepth), "the `order`: depth, oldest, or bytes: the largest first, to the MiB, without those below 1 MiB")
+	var sender string
+	cmd.Flags().StringVar((*string)(&f.Sort), "sort", string(store.ByDepth), "the `order`: depth, oldest, or bytes: the largest first, to the MiB, without those below 1 MiB")
 	cmd.Flags().StringVar(&f.Text, "text", "", "only those whose host's name, fingerprint or account has this `text`")
 	cmd.Flags().StringVar(&sender, "sender", "", "only those that hold mail of this `host`, in the order of keys")
 	cmd.MarkFlagsMutuallyExclusive("sort", "sender")
-	check := func() (err error) {
-		f.Sort, err = queueOrder(sort)
-		return err
-	}
-	listCommand(e, cmd, "after", check, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Queue], err error) {
+	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Queue], err error) {
 		if f.Sender, err = findKey(ctx, svc, sender); err != nil {
 			return l, err
 		}
@@ -68,14 +64,6 @@ func listQueues(e cmdutil.Streams, cmd *cobra.Command) {
 			},
 		}, nil
 	})
-}
-
-func queueOrder(text string) (store.QueueOrder, error) {
-	switch o := store.QueueOrder(text); o {
-	case store.ByDepth, store.ByBytes, store.ByOldest:
-		return o, nil
-	}
-	return "", cmdutil.Usage(fmt.Errorf("--sort is %s: want depth, bytes or oldest", cmdutil.QuoteValue(text)))
 }
 
 func queueState(q admin.Queue) string {

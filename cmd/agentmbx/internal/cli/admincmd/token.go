@@ -33,6 +33,9 @@ desk, or Prometheus, has the file. A file that exists is never written over.`,
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		if err := cmdutil.CheckOutputFile(args[0], "name a file for the new token"); err != nil {
+			return err
+		}
 		hash, err := makeToken(args[0])
 		if err != nil {
 			return err

@@ -4,9 +4,12 @@ package backupcmd
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -26,18 +29,20 @@ func NewBackup(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup [FILE]",
 		Short: "Take a backup now and verify it",
-		Long: `Take a backup now and verify it. Without FILE it goes into the backup folder
-and takes its place among those that are kept; with FILE it goes there and is
-never pruned. Mail flows on meanwhile.
+		Long: `Take a backup now and verify it. The relay keeps delivering mail meanwhile.
 
-The backup is one file with a receipt beside it, FILE.json. It does not hold the
-relay's key: keep that elsewhere, a restore needs it.
+Without FILE, the backup goes into the backup folder, where old backups are pruned.
+With FILE, it is written there and never pruned. If FILE is a directory, the backup
+goes into it and is named after the current time.
 
-The store remembers that its relay encrypts backups. A command that does not know to
-whom, as its settings are not those of the relay's service, is refused (exit 3).
+A backup is one file and a manifest, FILE.json. It does not contain the relay's key.
+Keep the key elsewhere: a restore needs it.
 
-It holds the texts of alerts that wait for a person. --redact leaves them out, for a
-backup that is shown to somebody else.`,
+If the store requires encrypted backups and this command has no age recipient, it
+exits with code 3.
+
+A backup contains the text of unresolved alerts. Use --redact to omit them from a
+backup that you share.`,
 		Example: `  agentmbx relay backup --store-dir ./data
   agentmbx relay backup /tmp/for-support.db --redact
   agentmbx relay backup /mnt/usb/relay.db --json`,
@@ -54,16 +59,28 @@ backup that is shown to somebody else.`,
 			return err
 		}
 		if len(args) == 1 {
-			if args[0] == "" {
-				return cmdutil.Usage(fmt.Errorf("FILE is empty"))
-			}
-			if a.File, err = filepath.Abs(args[0]); err != nil {
+			if a.File, err = destination(args[0]); err != nil {
 				return err
 			}
 		}
 		return runBackup(cmd.Context(), e, s, r.Given("backup.dir", "backup.age_recipient"), a, asJSON)
 	}
 	return cmd
+}
+
+// destination returns FILE as an absolute path, which ends in a slash for a directory.
+func destination(file string) (string, error) {
+	if file == "" {
+		return "", cmdutil.Usage(errors.New("FILE is empty"))
+	}
+	if err := cmdutil.CheckOutputFile(file, "omit it to take a backup, run agentmbx relay backups to list them"); err != nil {
+		return "", err
+	}
+	path, err := filepath.Abs(file)
+	if info, statErr := os.Stat(path); statErr == nil && info.IsDir() || strings.HasSuffix(file, "/") {
+		path += "/"
+	}
+	return path, err
 }
 
 func runBackup(ctx context.Context, e cmdutil.Streams, s config.Settings, given []string, a admin.BackupArgs, asJSON bool) error {

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -105,7 +106,7 @@ func (d *Target) remote() (*api.Client, error) {
 	case url == "" && flags.Changed("url"):
 		return nil, cmdutil.Usage(errors.New("--url is empty: want http://HOST:PORT or https://HOST:PORT"))
 	case url == "" && !here:
-		url, from = os.Getenv(config.EnvAdminURL), config.EnvAdminURL
+		url, from = input.Trim(os.Getenv(config.EnvAdminURL)), config.EnvAdminURL
 	}
 	if url == "" {
 		if tokenFile != "" {
@@ -114,7 +115,10 @@ func (d *Target) remote() (*api.Client, error) {
 		return nil, nil
 	}
 	if tokenFile == "" {
-		tokenFile = os.Getenv(config.EnvAdminTokenFile)
+		var err error
+		if tokenFile, err = cmdutil.EnvPath(config.EnvAdminTokenFile); err != nil {
+			return nil, err
+		}
 	}
 	if tokenFile == "" {
 		return nil, cmdutil.Usage(fmt.Errorf("a relay elsewhere wants a token: give --token-file or set %s", config.EnvAdminTokenFile))
@@ -147,5 +151,8 @@ func readAdminToken(file string) (string, error) {
 	if err != nil {
 		return "", cmdutil.Usage(fmt.Errorf("token file: %w", err))
 	}
-	return strings.TrimSpace(string(b)), nil
+	if token := input.Value(b); strings.HasPrefix(token, api.TokenPrefix) {
+		return token, nil
+	}
+	return strings.TrimSpace(string(input.Text(b))), nil // quotes may be part of a token that the operator chose
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 // putAtOnce is how many events are written in one transaction.
@@ -65,7 +66,7 @@ type putting struct {
 // read takes lines until there are no more. What has come is written before it waits
 // for what comes next.
 func (p *putting) read(ctx context.Context, in io.Reader, to evidence.Producer) error {
-	lines := bufio.NewReaderSize(in, evidence.MaxLine+2)
+	lines := bufio.NewReaderSize(input.NewReader(in), evidence.MaxLine+2)
 	for number := 1; ; number++ {
 		line, long, err := nextLine(lines)
 		switch {
@@ -105,7 +106,7 @@ func nextLine(r *bufio.Reader) (line []byte, long bool, err error) {
 		long, line = true, nil
 		_, err = r.ReadSlice('\n')
 	}
-	return line, long, err
+	return bytes.TrimPrefix(line, []byte("\ufeff")), long, err // concatenated files each have a byte order mark
 }
 
 // write writes what waits, all at once. Where one of them is refused by what is in the

@@ -1,15 +1,17 @@
 package evidencecmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 )
 
@@ -30,8 +32,8 @@ JSON forms.`,
 	cmd.Flags().StringVar(&f.Type, "type", "", "only those of this `type`; one that ends in a dot is a family, such as relay.")
 	cmd.Flags().StringVar(&f.Aggregate, "aggregate", "", "only those about this aggregate, by its `id`")
 	cmd.Flags().StringVar(&f.Session, "session", "", "only those that are fenced by this session, by its `id`")
-	cmd.Flags().StringVar(&since, "since", "", "only those that happened since this `time`, or within an age such as 24h or 7d")
-	cmd.Flags().StringVar(&until, "until", "", "only those that happened before this `time`, or an age ago")
+	cmd.Flags().StringVar(&since, "since", "", "only events since this `time` (UTC unless it has an offset) or age, such as 7d")
+	cmd.Flags().StringVar(&until, "until", "", "only events before this `time` or age")
 	l := cmdutil.BindListing(cmd, "before")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if err := l.Check(); err != nil {
@@ -42,10 +44,10 @@ JSON forms.`,
 				return err
 			}
 		}
-		if f.Since, err = timeOrAge(since, "--since"); err != nil {
+		if f.Since, err = cmdutil.PastTime("--since", since, time.Now()); err != nil {
 			return err
 		}
-		if f.Until, err = timeOrAge(until, "--until"); err != nil {
+		if f.Until, err = cmdutil.PastTime("--until", until, time.Now()); err != nil {
 			return err
 		}
 		s, err := (&outboxAt{file}).settings()
@@ -61,6 +63,9 @@ JSON forms.`,
 		}
 		if err != nil {
 			return err
+		}
+		if f.Type, err = eventType(cmd.Context(), from, f.Type); err != nil {
+			return errors.Join(err, from.Close())
 		}
 		err = cmdutil.PrintList(e, l, cmdutil.List[sink.Projected]{
 			One: "event", Many: "events", Heading: "ID\tHAPPENED\tTYPE\tAGGREGATE\tSEQ\tSESSION\tEVENT",
@@ -80,19 +85,18 @@ JSON forms.`,
 	return cmd
 }
 
-// timeOrAge reads a time, or an age as the time it was then.
-func timeOrAge(text, flag string) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
-	}
-	for _, layout := range []string{time.RFC3339, time.DateOnly} {
-		if t, err := time.Parse(layout, strings.ToUpper(text)); err == nil {
-			return t, nil
+// eventType returns the type or family of types that the value of --type selects.
+func eventType(ctx context.Context, from *sink.SQLite, value string) (string, error) {
+	known := slices.Clone(evidence.Types)
+	for _, t := range evidence.Types {
+		for i, c := range t {
+			if c == '.' && !slices.Contains(known, t[:i+1]) {
+				known = append(known, t[:i+1])
+			}
 		}
 	}
-	age, err := cmdutil.ParseAge(text)
-	if err != nil {
-		return time.Time{}, cmdutil.Usage(fmt.Errorf("%s is %s: want a time such as 2026-12-01 or 2026-12-01T09:30:00Z, or an age such as 24h or 7d", flag, cmdutil.QuoteValue(text)))
-	}
-	return time.Now().Add(-age), nil
+	return cmdutil.Filter("--type", value, known, func() (bool, error) {
+		found, err := from.Query(ctx, sink.Filter{Type: value}, 1)
+		return len(found) > 0, err
+	})
 }

@@ -26,11 +26,11 @@ poison instead.`,
 	}
 	at := bindOutbox(cmd)
 	f := &cmdutil.ActionFlags{Untried: true}
-	since := cmd.Flags().String("since", "", "only those that were delivered since this `time`, or within an age such as 24h or 7d")
+	since := cmd.Flags().String("since", "", "only events delivered since this `time` (UTC unless it has an offset) or age, such as 7d")
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do it, without asking")
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		from, err := timeOrAge(*since, "--since")
+		from, err := cmdutil.PastTime("--since", *since, time.Now())
 		if err != nil {
 			return err
 		}

@@ -148,9 +148,9 @@ as they are there, agentmbx evidence replay can make a sink anew from them.`,
 	asJSON := cmdutil.JSONFlag(cmd)
 	_ = cmd.MarkFlagRequired("older-than") // fails only for a flag that is not there
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		age, err := cmdutil.ParseAge(*older)
+		age, err := cmdutil.Duration("--older-than", *older, true)
 		if err != nil {
-			return cmdutil.Usage(fmt.Errorf("--older-than is %s: %w", cmdutil.QuoteValue(*older), err))
+			return err
 		}
 		return at.withOutbox(cmd.Context(), func(_ config.EvidenceSettings, o outbox) error {
 			const atOnce = 1000 // a transaction that others wait for

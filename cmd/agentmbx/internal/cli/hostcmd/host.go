@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/account"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -39,27 +41,32 @@ func (h *home) options() (host.Options, error) {
 	}
 	o := host.Options{Version: cmdutil.Version}
 	dir := h.dir
+	var err error
 	if h.cmd.Flags().Changed("home") {
 		if dir == "" {
 			return o, cmdutil.Usage(errors.New("--home is empty: want a folder"))
 		}
-	} else if dir = os.Getenv("MBX_HOME"); dir == "" {
+	} else if dir, err = cmdutil.EnvPath("MBX_HOME"); err != nil {
+		return o, err
+	} else if dir == "" {
 		user, err := os.UserHomeDir()
 		if err != nil {
 			return o, cmdutil.Usage(errors.New("no folder for the host: set --home or MBX_HOME"))
 		}
 		dir = filepath.Join(user, ".agentmbx")
 	}
-	var err error
 	if o.Home, err = filepath.Abs(dir); err != nil {
 		return o, err
 	}
-	if url := os.Getenv("MBX_RELAY_URL"); url != "" {
+	if url := input.Trim(os.Getenv("MBX_RELAY_URL")); url != "" {
 		if o.RelayURL, err = host.ParseRelayURL(url); err != nil {
 			return o, cmdutil.Usage(fmt.Errorf("MBX_RELAY_URL is %w", err)) // the value may hold a password
 		}
 	}
-	o.TokenCommand, o.TokenFile = os.Getenv(config.EnvTokenCommand), os.Getenv(config.EnvTokenFile)
+	o.TokenCommand = strings.TrimRight(os.Getenv(config.EnvTokenCommand), "\r\n")
+	if o.TokenFile, err = cmdutil.EnvPath(config.EnvTokenFile); err != nil {
+		return o, err
+	}
 	return o, nil
 }
 

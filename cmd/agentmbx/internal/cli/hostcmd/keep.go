@@ -56,9 +56,9 @@ rewrites host.db and requires free space of up to twice the remaining mail.`,
 	asJSON := cmdutil.JSONFlag(cmd)
 	_ = cmd.MarkFlagRequired("older-than") // fails only for a flag that is not there
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		age, err := cmdutil.ParseAge(*older)
+		age, err := cmdutil.Duration("--older-than", *older, true)
 		if err != nil {
-			return cmdutil.Usage(fmt.Errorf("--older-than is %s: %w", cmdutil.QuoteValue(*older), err))
+			return err
 		}
 		return at.with(cmd.Context(), func(here *host.Host) error {
 			p, err := here.Prune(cmd.Context(), age)

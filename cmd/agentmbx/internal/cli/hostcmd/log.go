@@ -16,6 +16,16 @@ type eventList struct {
 	Events []host.Event `json:"events"`
 }
 
+// logEvents are the kinds of entry that a host logs.
+var logEvents = []string{
+	"account.login", "account.logout", "enc_ad.refused", "enc_key.pinned", "enc_key.rejected", "host.restored",
+	"keys.rotated", "peer.paired", "peer.removed", "peer.rotated", "peer.unpaired", "quarantine.discarded",
+	"quarantine.released", "receipt.expired", "receipt.rejected", "relay.bad_accept", "relay.changed",
+	"relay.enc_ad_missing", "relay.enrolled", "relay.enrolment_lost", "relay.epoch_changed", "relay.key_changed",
+	"relay.key_confirmed", "relay.pinned", "relay.push_rejected", "relay.rewind", "relay.rotated",
+	"relay.rotation_refused", "rotation.refused",
+}
+
 func NewLog(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
@@ -35,7 +45,14 @@ are kept.`,
 			return err
 		}
 		return at.with(cmd.Context(), func(here *host.Host) error {
-			events, err := here.Audit(cmd.Context(), *event, *limit)
+			kind, err := cmdutil.Filter("--event", *event, logEvents, func() (bool, error) {
+				found, err := here.Audit(cmd.Context(), *event, 1)
+				return len(found) > 0, err
+			})
+			if err != nil {
+				return err
+			}
+			events, err := here.Audit(cmd.Context(), kind, *limit)
 			if err != nil {
 				return err
 			}

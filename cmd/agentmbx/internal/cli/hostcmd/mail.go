@@ -51,6 +51,9 @@ without bodies. --notify marks what is listed as notified, which the sender hear
 			page.Mailbox = args[0]
 		}
 		return at.with(cmd.Context(), func(here *host.Host) error {
+			if (page.Mailbox == "list" || page.Mailbox == "ls") && cmdutil.ExitCode(mustHaveMailbox(cmd.Context(), here, page.Mailbox)) == cmdutil.CodeNotFound {
+				page.Mailbox = "owner" // "inbox list", unless a mailbox has that name
+			}
 			msgs, err := here.Inbox(cmd.Context(), page.Mailbox, after, all, limit+1)
 			if err != nil {
 				return err
@@ -191,7 +194,7 @@ done. A message is acked once: what was said first stands.`,
 }
 
 func mailboxFlag(cmd *cobra.Command) *string {
-	return cmd.Flags().String("mailbox", "", "`name` of the mailbox (default owner, else the only one that has the message)")
+	return cmd.Flags().String("mailbox", "", "the `mailbox` to use (default owner, else the only one that has the message)")
 }
 
 // whoseMail finds the mailbox whose copy of a message is meant.

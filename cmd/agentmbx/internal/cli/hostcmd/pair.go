@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -192,14 +193,16 @@ func joinError(addr string, err error) error {
 
 // readToken reads a token's line from the input.
 func readToken(e cmdutil.Streams) (string, error) {
+	in := input.NewReader(e.In)
 	if cmdutil.Interactive(e.In) {
+		in = e.In // detecting a byte order mark would wait for more after an empty line
 		fmt.Fprint(e.Err, "token: ")
 	}
-	line, err := bufio.NewReader(io.LimitReader(e.In, 1024)).ReadString('\n')
+	line, err := bufio.NewReader(io.LimitReader(in, 1024)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", err
 	}
-	if line = strings.TrimSpace(line); line == "" {
+	if line = input.Trim(line); line == "" {
 		return "", cmdutil.Usage(errors.New("no token: give it on standard input, or after the address"))
 	}
 	return line, nil

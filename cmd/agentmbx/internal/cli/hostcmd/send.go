@@ -1,11 +1,11 @@
 package hostcmd
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -79,14 +80,11 @@ has the name, the sending mailbox gets an alert.`,
 
 var MailKinds = []string{"message", "request", "reply", "status", "decision", "alert", "task"}
 
-// sendError says of mail that the host did not take which flag is to blame, for
-// the two that people get wrong.
+// sendError names --subject if that is why the host rejected the message.
 func sendError(d host.Draft, err error) error {
 	switch {
 	case !errors.Is(err, host.ErrBadMail):
 		return err
-	case d.Kind != "" && !slices.Contains(MailKinds, d.Kind):
-		return cmdutil.Usage(fmt.Errorf("--kind is %s: want one of %s", cmdutil.QuoteValue(d.Kind), strings.Join(MailKinds, ", ")))
 	case wire.UTF16Len(d.Subject) > maxSubject || strings.ContainsFunc(d.Subject, unicode.IsControl):
 		return cmdutil.Usage(fmt.Errorf("--subject is over %d characters or has a control character: put the rest in the body", maxSubject))
 	}
@@ -123,9 +121,23 @@ func readBody(e cmdutil.Streams, path string) (string, error) {
 	} else if cmdutil.Interactive(in) {
 		fmt.Fprintln(e.Err, "the body, then Ctrl-D:")
 	}
-	b, err := io.ReadAll(io.LimitReader(in, wire.MaxPlainBody+1))
+	b, err := io.ReadAll(io.LimitReader(in, 2*wire.MaxPlainBody+4)) // UTF-16 may be twice as long
+	b = fromUTF16(b)
 	if err == nil && len(b) > wire.MaxPlainBody {
 		err = cmdutil.Usage(fmt.Errorf("the body is over %d bytes: send it another way, and mention it with --ref", wire.MaxPlainBody))
 	}
 	return string(b), err
+}
+
+// fromUTF16 converts well-formed UTF-16 text with a byte order mark to UTF-8, keeping
+// its line endings. It returns anything else unchanged, including all valid UTF-8.
+func fromUTF16(b []byte) []byte {
+	if utf8.Valid(b) {
+		return b
+	}
+	text, err := io.ReadAll(input.NewReader(bytes.NewReader(b)))
+	if err != nil || bytes.ContainsAny(text, "\x00\ufffd") { // binary, UTF-32 or malformed
+		return b
+	}
+	return text
 }

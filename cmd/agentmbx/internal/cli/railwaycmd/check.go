@@ -29,6 +29,7 @@ import (
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -175,7 +176,7 @@ func keyFacts(s config.Settings, secret string) (k railway.KeyFacts) {
 	}
 	if err == nil {
 		var key wire.PrivateKey
-		if key, err = wire.ParseKeyFile(b); err == nil {
+		if key, err = wire.ParseKeyFile([]byte(input.Value(b))); err == nil {
 			k.File = key.Public().Fingerprint()
 			return k
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"text/tabwriter"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // New builds the commands for a relay on Railway. The operator's machine
@@ -171,7 +173,14 @@ it prints nothing (exit 4).`,
 			if _, err := relay.ReadKey(o.KeyFile); err != nil {
 				return noKey(o.KeyFile, err)
 			}
-			_, err := fmt.Fprint(e.Out, railway.Shell(list))
+			raw, err := os.ReadFile(o.KeyFile)
+			if err != nil {
+				return noKey(o.KeyFile, err)
+			}
+			if _, err := wire.ParseKeyFile(raw); err != nil { // the printed command uses the file as it is
+				return cmdutil.Usage(fmt.Errorf("%s: the shell cannot use this key file: save it as UTF-8 without a byte order mark or quotes", o.KeyFile))
+			}
+			_, err = fmt.Fprint(e.Out, railway.Shell(list))
 			return err
 		case *asJSON:
 			return cmdutil.PrintJSON(e.Out, list)

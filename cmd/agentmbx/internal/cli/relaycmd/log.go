@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
@@ -37,6 +38,9 @@ func NewLog(e cmdutil.Streams) *cobra.Command {
 			return cmdutil.Usage(fmt.Errorf("--limit is %d: want 1 to %d", f.Limit, admin.MaxLog))
 		}
 		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, _ bool) error {
+			if f.Op, err = connect.LogOp(cmd.Context(), svc, f.Op); err != nil {
+				return err
+			}
 			return printLog(cmd.Context(), e.Out, svc, f, asJSON)
 		})
 	}

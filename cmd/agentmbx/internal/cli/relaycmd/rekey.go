@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -69,7 +69,7 @@ func confirmRekey(e cmdutil.Streams, given, present string) error {
 		}
 		fmt.Fprintf(e.Err, "Every host stops using this relay until its owner confirms the new key.\nThe store's present key is %s. Type it to go on: ", present)
 		line, err := bufio.NewReader(io.LimitReader(e.In, 200)).ReadString('\n')
-		if given = strings.TrimSpace(line); given == "" {
+		if given = input.Trim(line); given == "" {
 			fmt.Fprintln(e.Err)
 			return cmdutil.Usage(errors.Join(errors.New("nothing was typed, nothing was changed; in a script say --confirm FINGERPRINT"), ignoreEOF(err)))
 		}

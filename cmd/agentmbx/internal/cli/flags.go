@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+// parsedValue is a flag value that package input parses before pflag does.
+type parsedValue[T any] struct {
+	pflag.Value
+	parse func(string) (T, error)
+}
+
+func (v parsedValue[T]) Set(s string) error {
+	parsed, err := v.parse(s)
+	if err == nil {
+		return v.Value.Set(fmt.Sprint(parsed))
+	}
+	if v.Value.Set(input.Trim(s)) == nil { // Go syntax, such as 0x10, or a fraction for a float
+		return nil
+	}
+	return err
+}
+
+// wrapFlag makes a boolean, number or duration flag accept the forms that settings do.
+func wrapFlag(f *pflag.Flag) {
+	switch f.Value.Type() {
+	case "bool":
+		f.Value = parsedValue[bool]{f.Value, input.Bool}
+	case "int", "int64", "float64":
+		parse := input.Int
+		if placeholder, _ := pflag.UnquoteUsage(f); placeholder == "bytes" {
+			parse = func(s string) (int64, error) { return input.Bytes(s, 1) }
+		}
+		f.Value = parsedValue[int64]{f.Value, parse}
+	case "duration":
+		f.Value = parsedValue[time.Duration]{f.Value, func(s string) (time.Duration, error) { return input.Duration(s, 0) }}
+		if f.DefValue == "0s" {
+			f.DefValue = "0" // so that help still omits it
+		}
+	}
+}
+
+// rejectDetachedBool makes "--flag false" on a command line a usage error. Otherwise
+// pflag turns the flag on and passes "false" as a file name or recipient.
+func rejectDetachedBool(root *cobra.Command, line []string) {
+	cmd, _, err := root.Find(line)
+	if err != nil {
+		return
+	}
+	words := []string{"true", "false", "yes", "no", "on", "off"}
+	if strings.HasSuffix(cmd.Use, "[FILE]") { // elsewhere a number may be an ID
+		words = append(words, "0", "1")
+	}
+	for i := 0; i+1 < len(line) && line[i] != "--"; i++ {
+		name, isFlag := strings.CutPrefix(line[i], "--")
+		word := strings.ToLower(input.Trim(line[i+1]))
+		switch f := cmd.Flags().Lookup(name); {
+		case !isFlag || f == nil:
+		case f.NoOptDefVal == "":
+			i++ // the flag's value
+		case f.Value.Type() == "bool" && slices.Contains(words, word):
+			cmd.Args = func(*cobra.Command, []string) error {
+				return cmdutil.Usage(fmt.Errorf("--%[1]s %[2]s is ambiguous: write --%[1]s=%[2]s, or put the argument before the flag", name, word))
+			}
+			return
+		}
+	}
+}

@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// listNouns are the commands that print a list and define no list subcommand.
+var listNouns = []string{"accounts hosts", "log", "mailbox", "peers", "sent", "relay backups", "relay log",
+	"relay admin backups", "relay admin jobs", "relay admin jobs runs", "relay admin log"}
+
+// addList makes "NOUN list" and "NOUN ls" work if cmd prints a list. The new subcommand
+// shares cmd's flags and hooks.
+func addList(cmd *cobra.Command) {
+	if cmd.Name() == "list" {
+		cmd.Aliases = []string{"ls"}
+	}
+	if !slices.Contains(listNouns, strings.TrimPrefix(cmd.CommandPath(), "agentmbx ")) {
+		return
+	}
+	list := &cobra.Command{
+		Use:     "list",
+		Short:   cmd.Short,
+		Example: "  " + cmd.CommandPath() + " list --json",
+		Hidden:  true, // it is only another spelling of cmd
+		PreRunE: cmd.PreRunE,
+		RunE:    cmd.RunE,
+	}
+	list.Flags().AddFlagSet(cmd.Flags())
+	cmd.AddCommand(list)
+}

@@ -1,0 +1,90 @@
+package cmdutil
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+// BadValue returns the usage error for a flag, argument or variable with a bad value.
+func BadValue(name, value string, err error) error {
+	return Usage(fmt.Errorf("%s is %s: %w", name, QuoteValue(value), err))
+}
+
+// Duration parses the value of a flag as a duration that is not negative.
+func Duration(flag, value string, allowZero bool) (time.Duration, error) {
+	d, err := input.Duration(value, 0)
+	if err == nil && (d < 0 || d == 0 && !allowZero) {
+		err = errors.New("want a positive duration")
+	}
+	if err != nil {
+		return 0, BadValue(flag, value, err)
+	}
+	return d, nil
+}
+
+// PastTime parses the value of a flag as a time, or as a duration before now. An empty
+// value is the zero time.
+func PastTime(flag, value string, now time.Time) (time.Time, error) {
+	if value == "" {
+		return time.Time{}, nil
+	}
+	if age, err := Duration(flag, strings.TrimSuffix(input.Trim(value), " ago"), true); err == nil {
+		return now.Add(-age), nil
+	}
+	t, err := input.Time(value)
+	if err != nil {
+		return t, BadValue(flag, value, fmt.Errorf("%w, or an age such as 24h or 7d", err))
+	}
+	return t, nil
+}
+
+// Filter returns the kind of record that a flag selects; "" selects all. A kind that is
+// not known is an error, unless stored finds a record of it, which another version or
+// program may have written.
+func Filter(flag, value string, known []string, stored func() (bool, error)) (string, error) {
+	kind, unknown := input.Choice(value, known...)
+	if value == "" || kind == value {
+		return value, nil
+	}
+	if found, err := stored(); found || err != nil {
+		return value, err
+	}
+	if unknown != nil {
+		return "", BadValue(flag, value, unknown)
+	}
+	return kind, nil
+}
+
+// EnvPath returns the path in an environment variable, or "" if it is not set.
+func EnvPath(name string) (string, error) {
+	value := os.Getenv(name)
+	if value == "" {
+		return "", nil
+	}
+	path, err := input.Path(value)
+	if err != nil {
+		return "", Usage(fmt.Errorf("%s: %w", name, err)) // the value may be a misplaced token
+	}
+	return path, nil
+}
+
+// commandWords are arguments that are more likely a guessed subcommand than a file name.
+var commandWords = strings.Fields("add check create delete drill generate help info list ls new now prune remove restore revoke rm rotate run show start status verify")
+
+// CheckOutputFile rejects a FILE argument that was probably not meant as a file to
+// create. The hint follows the error for a word that looks like a subcommand.
+func CheckOutputFile(file, hint string) error {
+	switch {
+	case file == "-":
+		return BadValue("FILE", file, errors.New("this command cannot write to standard output: name a file"))
+	case slices.Contains(commandWords, strings.ToLower(file)):
+		return Usage(fmt.Errorf("%q is not a subcommand: %s, or write ./%s for a file of that name", file, hint, file))
+	}
+	return nil
+}
