@@ -127,7 +127,7 @@ func (c *certificate) load(files stamps) error {
 // pemText decodes a PEM file. Package pem silently skips a block that is indented or
 // follows a byte order mark, as in a chain concatenated from files saved on Windows.
 func pemText(file []byte) (text []byte) {
-	for line := range strings.Lines(string(input.Text(file))) {
+	for line := range strings.Lines(strings.ReplaceAll(string(input.Text(file)), "\r", "\n")) {
 		text = append(text, input.Trim(line)+"\n"...)
 	}
 	return text

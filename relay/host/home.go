@@ -1,6 +1,7 @@
 package host
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -65,8 +66,13 @@ func readConfig(home string) (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
+	data = input.Text(data)
+	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(data, new(any))); ok {
+		line := 1 + bytes.Count(data[:max(syntax.Offset-1, 0)], []byte("\n"))
+		return Config{}, fmt.Errorf("%s has invalid JSON on line %d: correct it or put back a copy of it", configFile, line)
+	}
 	var c Config
-	if err := wire.Decode(input.Text(data), &c); err != nil || c.V != 1 || !wire.ValidHostName(c.Host) {
+	if err := wire.Decode(data, &c); err != nil || c.V != 1 || !wire.ValidHostName(c.Host) {
 		return Config{}, fmt.Errorf("%s is not a host's configuration: put back a copy of it", configFile)
 	}
 	return c, nil

@@ -151,7 +151,11 @@ func readAdminToken(file string) (string, error) {
 	if err != nil {
 		return "", cmdutil.Usage(fmt.Errorf("token file: %w", err))
 	}
-	if token := input.Value(b); strings.HasPrefix(token, api.TokenPrefix) {
+	token := input.Value(b)
+	if token == "" || strings.ContainsAny(token, " \t\r\n") {
+		return "", cmdutil.Usage(fmt.Errorf("%s must contain one token and nothing else", file))
+	}
+	if strings.HasPrefix(token, api.TokenPrefix) {
 		return token, nil
 	}
 	return strings.TrimSpace(string(input.Text(b))), nil // quotes may be part of a token that the operator chose
