@@ -45,7 +45,7 @@ func WithCode(code int, err error) error {
 	return &ExitError{code, err}
 }
 
-// AdminError gives what the desk answered the exit code of its kind.
+// AdminError adds the exit code that matches an error of the admin API.
 func AdminError(err error) error {
 	switch {
 	case errors.Is(err, admin.ErrBadRequest):
@@ -81,7 +81,7 @@ func ExitCode(err error) int {
 	return CodeFailed
 }
 
-// AddressError says what is to be done about an address that cannot be had.
+// AddressError adds the next step to an error from listening on an address.
 func AddressError(err error, setting string) error {
 	switch {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):

@@ -2,6 +2,7 @@ package cmdutil
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -15,6 +16,20 @@ func ParseID(text, of string) (int64, error) {
 		return 0, Usage(fmt.Errorf("%s is not the number of %s", QuoteValue(text), of))
 	}
 	return id, nil
+}
+
+// ParseIDs applies ParseID to each argument and drops repeats.
+func ParseIDs(args []string, of string) (ids []int64, err error) {
+	for _, a := range args {
+		id, err := ParseID(a, of)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
 }
 
 // RowID parses the number of a row; "" is 0. Unlike input.Int it rejects "101,102",

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -146,7 +145,7 @@ func (r *Rows[T]) addTable(items []T) {
 	if len(items) == 0 {
 		return
 	}
-	w := tabwriter.NewWriter(&r.buf, 0, 8, 2, ' ', 0)
+	w := NewTable(&r.buf)
 	if r.n == 0 {
 		fmt.Fprintln(w, r.Heading)
 	}
@@ -255,7 +254,7 @@ func Backwards[T any](p admin.Paging, id func(T) int64, fetch func(before int64,
 
 // Facts prints names and values, a line each.
 func Facts(out io.Writer, lines ...[2]string) error {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := NewTable(out)
 	for _, l := range lines {
 		fmt.Fprintf(w, "%s\t%s\n", l[0], Printable(l[1]))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 )
 
@@ -20,26 +21,12 @@ func NewLog(format string, out, errw io.Writer) *slog.Logger {
 			case slog.MessageKey:
 				a.Key = "message"
 			case slog.LevelKey:
-				if l, ok := a.Value.Any().(slog.Level); ok {
-					a.Value = slog.StringValue(lower(l))
-				}
+				a.Value = slog.StringValue(strings.ToLower(a.Value.String()))
 			}
 			return a
 		}}))
 	}
 	return slog.New(slog.NewTextHandler(errw, nil))
-}
-
-func lower(l slog.Level) string {
-	switch {
-	case l >= slog.LevelError:
-		return "error"
-	case l >= slog.LevelWarn:
-		return "warn"
-	case l >= slog.LevelInfo:
-		return "info"
-	}
-	return "debug"
 }
 
 // muter is a handler that can be silenced: who tries the same thing over and over

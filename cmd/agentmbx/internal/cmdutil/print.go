@@ -7,6 +7,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"text/tabwriter"
 	"time"
 	"unicode/utf8"
 
@@ -25,6 +26,7 @@ func AgeText(d time.Duration) string {
 	return d.Round(time.Second).String()
 }
 
+// YesNo formats a boolean for a table.
 func YesNo(b bool) string {
 	if b {
 		return "yes"
@@ -32,6 +34,7 @@ func YesNo(b bool) string {
 	return "no"
 }
 
+// PrintJSON writes v as indented JSON that is safe for a terminal.
 func PrintJSON(out io.Writer, v any) error {
 	var doc bytes.Buffer
 	enc := json.NewEncoder(&doc)
@@ -47,8 +50,7 @@ func PrintJSON(out io.Writer, v any) error {
 // Printable makes untrusted text one line that is safe for a terminal.
 func Printable(s string) string { return display.Line(s) }
 
-// EscapeJSON writes such characters in a JSON document as its escapes: the
-// document says the same, and a terminal that shows it is safe.
+// EscapeJSON escapes the characters of a JSON document that are unsafe for a terminal.
 func EscapeJSON(doc []byte) []byte {
 	var out []byte
 	done := 0 // bytes of doc that are in out
@@ -80,3 +82,6 @@ func QuoteValue(v string) string {
 	}
 	return strconv.Quote(v)
 }
+
+// NewTable returns a writer that aligns tab-separated columns when it is flushed.
+func NewTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 2, ' ', 0) }

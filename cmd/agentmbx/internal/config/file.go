@@ -70,5 +70,3 @@ func (r *Reader) findFile(dir string) (found string) {
 	}
 	return found
 }
-
-func ReadBounded(path string, limit int64) ([]byte, error) { return safefile.Read(path, limit) }

@@ -88,6 +88,17 @@ func (r *Reader) Read() (Settings, error) {
 	return s, joinFaults(faults)
 }
 
+// Run makes the command read the settings and then call run.
+func (r *Reader) Run(run func(s Settings, args []string) error) {
+	r.cmd.RunE = func(_ *cobra.Command, args []string) error {
+		s, err := r.Read()
+		if err != nil {
+			return err
+		}
+		return run(s, args)
+	}
+}
+
 // ReadAll is like Read, but returns the errors separately. Invalid settings have
 // their defaults.
 func (r *Reader) ReadAll() (s Settings, faults []Fault) {

@@ -65,9 +65,8 @@ func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportO
 // importUnderLock imports under the store's lock. A folder that it made, and that
 // has no store after all, goes again.
 func importUnderLock(ctx context.Context, o sqlite.ImportOptions) (did sqlite.Imported, err error) {
-	_, err = os.Lstat(o.Dir)
-	made := errors.Is(err, fs.ErrNotExist)
-	if err := sqlite.MakeFolder(o.Dir); err != nil {
+	undo, err := makeFolder(o.Dir)
+	if err != nil {
 		return did, err
 	}
 	if o.Lock, err = sqlite.AcquireLock(ctx, o.Dir, time.Second, nil); err != nil {
@@ -76,11 +75,7 @@ func importUnderLock(ctx context.Context, o sqlite.ImportOptions) (did sqlite.Im
 	if did, err = sqlite.Import(ctx, o); err == nil || errors.Is(err, sqlite.ErrDoubt) {
 		return did, errors.Join(err, o.Lock.Release())
 	}
-	err = errors.Join(err, o.Lock.Undo())
-	if made {
-		_ = os.Remove(o.Dir) // only when nothing else is in it
-	}
-	return did, err
+	return did, errors.Join(err, o.Lock.Undo(), undo())
 }
 
 // importKey finds the relay's key, and says where.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -114,7 +113,7 @@ func newAccountsHosts(e cmdutil.Streams) *cobra.Command {
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, map[string][]devissuer.Host{"hosts": append([]devissuer.Host{}, hosts...)})
 			}
-			w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+			w := cmdutil.NewTable(e.Out)
 			fmt.Fprintln(w, "HOST\tFINGERPRINT\tACCOUNT\tCLIENT\tENROLLED\tREVOKED\tREASON")
 			for _, h := range hosts {
 				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", cmdutil.Printable(h.Name), h.HostFP, h.Account, h.ClientID,

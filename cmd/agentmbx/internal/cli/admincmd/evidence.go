@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -70,7 +69,7 @@ of them. Each is one step with a line in the relay log. The first that cannot be
 done ends the command; those before it are done.`,
 		Example: fmt.Sprintf("  agentmbx relay admin evidence %[1]s 1790942400000 --reason \"looked at\" --yes\n  agentmbx relay admin evidence %[1]s --all --reason \"the sink is back\" --dry-run", as),
 		Args: func(_ *cobra.Command, args []string) error {
-			_, err := eventIDs(args)
+			_, err := cmdutil.ParseIDs(args, "an event: see agentmbx relay admin evidence list")
 			return err
 		},
 	}
@@ -81,7 +80,7 @@ done ends the command; those before it are done.`,
 		if *all == (len(args) > 0) {
 			return cmdutil.Usage(errors.New("say which: the numbers of events, or --all"))
 		}
-		ids, err := eventIDs(args)
+		ids, err := cmdutil.ParseIDs(args, "an event: see agentmbx relay admin evidence list")
 		if err != nil {
 			return err
 		}
@@ -95,19 +94,6 @@ done ends the command; those before it are done.`,
 		})
 	}
 	return cmd
-}
-
-func eventIDs(args []string) (ids []int64, err error) {
-	for _, a := range args {
-		id, err := cmdutil.ParseID(a, "an event: see agentmbx relay admin evidence list")
-		if err != nil {
-			return nil, err
-		}
-		if !slices.Contains(ids, id) {
-			ids = append(ids, id)
-		}
-	}
-	return ids, nil
 }
 
 // allEvents are those that wait for a person now.

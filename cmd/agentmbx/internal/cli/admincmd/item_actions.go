@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -154,7 +153,7 @@ func planItems(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, refs []rel
 		targets[r.Target] = true
 	}
 	fmt.Fprintf(e.Err, "%s %s of %s%s\n", d.verb, cmdutil.Counted(len(refs), "item", "items"), cmdutil.Counted(len(targets), "queue", "queues"), f.Because())
-	w := tabwriter.NewWriter(e.Err, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Err)
 	for _, r := range refs[:min(len(refs), shown)] {
 		fmt.Fprintln(w, "  "+cmdutil.Tabbed(r.Target.Fingerprint(), fmt.Sprint(r.Seq), r.ID))
 	}
@@ -220,7 +219,7 @@ func printItemResult(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, r it
 	if f.JSON {
 		return cmdutil.PrintJSON(e.Out, r)
 	}
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	for _, o := range r.Outcomes {
 		if !o.Done || total <= manyOutcomes {
 			fmt.Fprintln(w, cmdutil.Tabbed(o.Target.Fingerprint(), fmt.Sprint(o.Seq), o.ID, outcomeText(d, f, o)))

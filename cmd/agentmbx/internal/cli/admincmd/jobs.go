@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -45,7 +44,7 @@ last run went. Without a running relay nothing runs by itself.`,
 }
 
 func printJobs(out io.Writer, list []jobs.State, running bool) error {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(out)
 	fmt.Fprintln(w, "JOB\tSCHEDULE\tNEXT\tLAST\tENDED\tDETAIL")
 	for _, j := range list {
 		last, ended, detail := "-", "-", ""

@@ -3,7 +3,6 @@ package admincmd
 import (
 	"cmp"
 	"fmt"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,7 +42,7 @@ is wrong; agentmbx relay status tells that by its code.`,
 }
 
 func printOverview(e cmdutil.Streams, v admin.Overview, running bool) error {
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	for _, p := range v.Problems {
 		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -150,7 +149,7 @@ func printQueue(e cmdutil.Streams, f queueFacts) error {
 	if err != nil || len(f.Senders) == 0 {
 		return err
 	}
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintln(w, "\nSENDER\tFINGERPRINT\tITEMS\tBYTES")
 	for _, s := range f.Senders {
 		fmt.Fprintln(w, cmdutil.Tabbed(cmp.Or(s.Sender.Name, "-"), s.Sender.Fingerprint, fmt.Sprint(s.Items), fmt.Sprint(s.Bytes)))

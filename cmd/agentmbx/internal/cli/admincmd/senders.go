@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -86,7 +85,7 @@ func printSenders(e cmdutil.Streams, s admin.SenderList) error {
 	if len(s.Senders) == 0 {
 		return nil
 	}
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintln(w, "\nSENDER\tFINGERPRINT")
 	for _, h := range s.Senders {
 		fmt.Fprintln(w, cmdutil.Tabbed(cmp.Or(h.Name, "-"), h.Fingerprint))

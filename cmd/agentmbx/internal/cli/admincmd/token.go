@@ -20,7 +20,6 @@ import (
 var tokenUses = []string{"MBX_ADMIN_TOKEN_SHA256", "MBX_ADMIN_READONLY_TOKEN_SHA256", "MBX_METRICS_TOKEN_SHA256"}
 
 func newAdminToken(e cmdutil.Streams) *cobra.Command {
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "token FILE",
 		Short: "Make a token for the desk over TCP, or for scrapes of the metrics",
@@ -31,7 +30,7 @@ desk, or Prometheus, has the file. A file that exists is never written over.`,
   agentmbx relay admin queues --url https://relay.example:7375 --token-file ~/desk.token`,
 		Args: cmdutil.NArgs(1, 1, "a file for the token"),
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		if err := cmdutil.CheckOutputFile(args[0], "name a file for the new token"); err != nil {
 			return err
@@ -40,7 +39,7 @@ desk, or Prometheus, has the file. A file that exists is never written over.`,
 		if err != nil {
 			return err
 		}
-		if asJSON {
+		if *asJSON {
 			return cmdutil.PrintJSON(e.Out, map[string]string{"file": args[0], "sha256": hash})
 		}
 		fmt.Fprintf(e.Err, "the token is in %s; tell the relay its hash, by what it is to open:\n", args[0])

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -53,18 +52,14 @@ backup that you share.`,
 	cmd.Flags().BoolVar(&a.Redact, "redact", false, "leave out all alerts and what became of them")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the receipt")
 	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt it, whatever is set")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	r.Run(func(s config.Settings, args []string) (err error) {
 		if len(args) == 1 {
 			if a.File, err = destination(args[0]); err != nil {
 				return err
 			}
 		}
 		return runBackup(cmd.Context(), e, s, r.Given("backup.dir", "backup.age_recipient"), a, asJSON)
-	}
+	})
 	return cmd
 }
 
@@ -118,7 +113,7 @@ func BackupNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs
 }
 
 func printReceipt(out io.Writer, r backup.Receipt) error {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(out)
 	fmt.Fprintf(w, "backup\t%s\n", cmdutil.Printable(r.File))
 	fmt.Fprintf(w, "size\t%d bytes\n", r.Bytes)
 	fmt.Fprintf(w, "sha256\t%s\n", cmdutil.Printable(r.SHA256))

@@ -6,7 +6,6 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +18,6 @@ import (
 )
 
 func NewBackups(e cmdutil.Streams) *cobra.Command {
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "backups",
 		Short: "List the backups that are kept",
@@ -29,17 +27,13 @@ newer: clocks lie. A running relay answers, otherwise the store is opened.`,
   agentmbx relay backups prune --dry-run`,
 	}
 	r := config.Bind(cmd, "store-dir", "backup-dir")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	asJSON := cmdutil.JSONFlag(cmd)
+	r.Run(func(s config.Settings, _ []string) error {
 		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, running bool) error {
 			OwnSettings(e, running, r.Given("backup.dir"))
-			return ShowBackups(cmd.Context(), e, svc, asJSON)
+			return ShowBackups(cmd.Context(), e, svc, *asJSON)
 		})
-	}
+	})
 	cmd.AddCommand(newPruneBackups(e))
 	return cmd
 }
@@ -67,7 +61,7 @@ func OwnSettings(e cmdutil.Streams, running bool, given []string) {
 }
 
 func printBackups(out io.Writer, list []backup.Entry) error {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(out)
 	fmt.Fprintln(w, "N\tTAKEN\tAGE\tBYTES\tITEMS\tVERIFIED\tENCRYPTED\tFILE\tPROBLEM")
 	for _, b := range list {
 		n, taken, age := "-", "-", "-"
@@ -110,13 +104,9 @@ relay made go, by their receipts; the newest verified one never does.`,
 		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: reason})
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	r.Run(func(s config.Settings, _ []string) error {
 		return runPruneBackups(cmd.Context(), e, s, r.Given("backup.dir", "backup.keep"), pruned{DryRun: dryRun}, reason, asJSON)
-	}
+	})
 	return cmd
 }
 
@@ -147,7 +137,7 @@ func printPruned(out io.Writer, p pruned) error {
 	if p.DryRun {
 		verb, sum = "remove", "%d would be removed, %d kept\n"
 	}
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(out)
 	for _, d := range p.Decisions {
 		what := "keep"
 		if d.Remove {

@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"text/tabwriter"
 	"time"
 
 	"filippo.io/age"
@@ -29,7 +28,6 @@ import (
 )
 
 func NewDrill(e cmdutil.Streams) *cobra.Command {
-	var asJSON bool
 	var identity string
 	cmd := &cobra.Command{
 		Use:   "drill [FILE]",
@@ -52,12 +50,8 @@ is kept. The exit code is 5 when a check fails.`,
 	}
 	r := config.Bind(cmd, "store-dir", "backup-dir")
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` that opens an encrypted backup")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	asJSON := cmdutil.JSONFlag(cmd)
+	r.Run(func(s config.Settings, args []string) (err error) {
 		a := admin.DrillArgs{Identity: identity}
 		if len(args) > 0 {
 			a.File = args[0]
@@ -82,8 +76,8 @@ is kept. The exit code is 5 when a check fails.`,
 				return cmdutil.Usage(err)
 			}
 		}
-		return runDrill(cmd.Context(), e, s, a, asJSON)
-	}
+		return runDrill(cmd.Context(), e, s, a, *asJSON)
+	})
 	return cmd
 }
 
@@ -165,7 +159,7 @@ func printDrill(out io.Writer, r drill.Receipt, asJSON bool) error {
 		return cmdutil.PrintJSON(out, r)
 	}
 	fmt.Fprintf(out, "%s (%s)\n", cmdutil.Printable(r.File), cmdutil.Printable(r.Source))
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(out)
 	for _, c := range r.Checks {
 		mark := "ok"
 		if !c.OK {

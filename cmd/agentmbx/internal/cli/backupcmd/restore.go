@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -46,11 +45,7 @@ store that is only out of reach (its owner, its device) is never given up.`,
 	cmd.Flags().BoolVar(&o.Force, "force", false, "go on though the current store is damaged or may be in use")
 	cmd.Flags().StringVar(&o.Identity, "identity", "", "`file` of age identities that opens an encrypted backup")
 	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	r.Run(func(s config.Settings, args []string) error {
 		if args[0] == "" {
 			return cmdutil.Usage(errors.New("FILE is empty"))
 		}
@@ -64,12 +59,12 @@ store that is only out of reach (its owner, its device) is never given up.`,
 			}
 			return printRestore(e, s, receipt, o.DryRun)
 		})
-	}
+	})
 	return cmd
 }
 
 func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt, dry bool) error {
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	heading := "restored"
 	if dry {
 		heading = "would restore (nothing was changed)"

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -24,7 +23,6 @@ import (
 
 func NewVerify(e cmdutil.Streams) *cobra.Command {
 	var identity string
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "verify FILE",
 		Short: "Check a backup in full",
@@ -40,17 +38,13 @@ without its identity.`,
 	}
 	r := config.Bind(cmd, "store-dir", "backup-dir")
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` of an encrypted backup")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	asJSON := cmdutil.JSONFlag(cmd)
+	r.Run(func(s config.Settings, args []string) error {
 		if identity != "" {
 			s.AgeIdentityFile = identity
 		}
-		return runVerify(cmd.Context(), e, s, args[0], asJSON)
-	}
+		return runVerify(cmd.Context(), e, s, args[0], *asJSON)
+	})
 	return cmd
 }
 
@@ -158,7 +152,7 @@ func keyOfStore(ctx context.Context, dir string) (pub wire.PublicKey, err error)
 }
 
 func PrintReport(out io.Writer, r backup.Report) error {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(out)
 	for _, c := range r.Checks {
 		word := "ok"
 		if !c.OK {

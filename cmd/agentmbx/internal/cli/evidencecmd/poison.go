@@ -101,7 +101,7 @@ func newPoisonDeed(e cmdutil.Streams, d poisonDeed) *cobra.Command {
 		Example: fmt.Sprintf(`  agentmbx evidence poison %[1]s 17 18 --yes
   agentmbx evidence poison %[1]s --all --file evidence.db`, d.verb),
 		Args: func(_ *cobra.Command, args []string) error {
-			_, err := poisonIDs(args)
+			_, err := cmdutil.ParseIDs(args, "an event: see agentmbx evidence poison list")
 			return err
 		},
 	}
@@ -124,7 +124,7 @@ func newPoisonDeed(e cmdutil.Streams, d poisonDeed) *cobra.Command {
 }
 
 func runPoisonDeed(ctx context.Context, e cmdutil.Streams, o outbox, d poisonDeed, f *cmdutil.ActionFlags, args []string) error {
-	ids, err := poisonIDs(args)
+	ids, err := cmdutil.ParseIDs(args, "an event: see agentmbx evidence poison list")
 	if err == nil {
 		ids, err = thosePoisoned(ctx, o, ids)
 	}
@@ -157,17 +157,6 @@ func runPoisonDeed(ctx context.Context, e cmdutil.Streams, o outbox, d poisonDee
 		err = cmdutil.NotFound(fmt.Errorf("%d of %d are not poison: see agentmbx evidence poison list", gone, len(args)))
 	}
 	return err
-}
-
-func poisonIDs(args []string) (ids []int64, err error) {
-	for _, a := range args {
-		id, err := cmdutil.ParseID(a, "an event: see agentmbx evidence poison list")
-		if err != nil {
-			return nil, err
-		}
-		ids = append(ids, id)
-	}
-	return ids, nil
 }
 
 // thosePoisoned are those of ids that are poison; without any, all that are.

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"strconv"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -123,7 +122,7 @@ func orNull(s string) *string {
 }
 
 func printOnce(out io.Writer, f onceFacts) error {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(out)
 	if f.RelayURL == nil {
 		fmt.Fprintln(w, "relay\tnone")
 	} else {

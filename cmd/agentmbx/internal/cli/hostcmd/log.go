@@ -2,7 +2,6 @@ package hostcmd
 
 import (
 	"fmt"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -59,7 +58,7 @@ are kept.`,
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, eventList{events})
 			}
-			w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+			w := cmdutil.NewTable(e.Out)
 			for _, ev := range events {
 				fmt.Fprintf(w, "%s\t%s\t%s\n", wire.FormatTime(ev.At), ev.Event, cmdutil.Printable(ev.Detail))
 			}

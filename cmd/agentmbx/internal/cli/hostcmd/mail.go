@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -100,7 +99,7 @@ func printInbox(e cmdutil.Streams, page inboxPage) error {
 		_, err := fmt.Fprintf(e.Err, "nothing for %s\n", page.Mailbox)
 		return err
 	}
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintln(w, "ID\tSTATE\tKIND\tFROM\tSUBJECT")
 	for _, m := range page.Messages {
 		kind := m.Kind
@@ -217,7 +216,7 @@ func whoseMail(ctx context.Context, here *host.Host, id, mailbox string) (string
 }
 
 func printMessage(out io.Writer, m host.Message) error {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(out)
 	line := func(what, text string) {
 		if text != "" {
 			fmt.Fprintf(w, "%s\t%s\n", what, cmdutil.Printable(text))

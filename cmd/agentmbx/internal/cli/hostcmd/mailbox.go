@@ -3,7 +3,6 @@ package hostcmd
 import (
 	"fmt"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +33,7 @@ func NewMailbox(e cmdutil.Streams) *cobra.Command {
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, mailboxList{boxes})
 			}
-			w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+			w := cmdutil.NewTable(e.Out)
 			fmt.Fprintln(w, "NAME\tOPEN\tROLES")
 			for _, b := range boxes {
 				fmt.Fprintf(w, "%s\t%d\t%s\n", b.Name, b.Open, strings.Join(b.Roles, ", "))

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -235,7 +234,7 @@ func NewPeers(e cmdutil.Streams) *cobra.Command {
 				_, err := fmt.Fprintln(e.Err, "no host is paired: see agentmbx pair -h")
 				return err
 			}
-			w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+			w := cmdutil.NewTable(e.Out)
 			fmt.Fprintln(w, "NAME\tFINGERPRINT\tADDRESS\tLAN\tSEEN")
 			for _, p := range peers {
 				up, seen := "up", "never"

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
+
+const quarantinedItem = "an item in quarantine: see agentmbx relay quarantine"
 
 func NewQuarantine(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
@@ -74,7 +75,7 @@ func printQuarantine(e cmdutil.Streams, page quarantinePage) error {
 		_, err := fmt.Fprintln(e.Err, "nothing is in quarantine")
 		return err
 	}
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintln(w, "NUMBER\tSINCE\tKIND\tCLAIMS TO BE FROM\tREASON")
 	for _, q := range page.Items {
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", q.ID, wire.FormatTime(q.At), cmdutil.Printable(q.Kind), cmdutil.Printable(q.Claims), cmdutil.Printable(q.Reason))
@@ -99,7 +100,7 @@ func newQuarantineShow(e cmdutil.Streams) *cobra.Command {
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("raw", "json")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ids, err := quarantineIDs(args)
+		ids, err := cmdutil.ParseIDs(args, quarantinedItem)
 		if err != nil {
 			return err
 		}
@@ -115,7 +116,7 @@ func newQuarantineShow(e cmdutil.Streams) *cobra.Command {
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, q)
 			}
-			w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+			w := cmdutil.NewTable(e.Out)
 			for _, line := range [][2]string{
 				{"number", strconv.FormatInt(q.ID, 10)}, {"since", wire.FormatTime(q.At)}, {"reason", q.Reason},
 				{"kind", q.Kind}, {"item", q.ItemID}, {"claims from", q.Claims}, {"pushed by", q.Sender},
@@ -149,7 +150,7 @@ reason of now, and the exit code is 1.`,
 	at := bindHome(cmd)
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ids, err := quarantineIDs(args)
+		ids, err := cmdutil.ParseIDs(args, quarantinedItem)
 		if err != nil {
 			return err
 		}
@@ -188,7 +189,7 @@ func newQuarantineDiscard(e cmdutil.Streams) *cobra.Command {
 	at := bindHome(cmd)
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ids, err := quarantineIDs(args)
+		ids, err := cmdutil.ParseIDs(args, quarantinedItem)
 		if err != nil {
 			return err
 		}
@@ -211,20 +212,4 @@ func newQuarantineDiscard(e cmdutil.Streams) *cobra.Command {
 		})
 	}
 	return cmd
-}
-
-// quarantineIDs reads the numbers of items, each once.
-func quarantineIDs(args []string) (ids []int64, err error) {
-	seen := map[int64]bool{}
-	for _, a := range args {
-		id, err := strconv.ParseInt(a, 10, 64)
-		if err != nil || id < 1 {
-			return nil, cmdutil.Usage(fmt.Errorf("%s is not the number of an item in quarantine: see agentmbx relay quarantine", cmdutil.QuoteValue(a)))
-		}
-		if !seen[id] {
-			ids = append(ids, id)
-		}
-		seen[id] = true
-	}
-	return ids, nil
 }

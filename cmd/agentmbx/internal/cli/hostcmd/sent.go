@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -69,7 +68,7 @@ func printSentList(e cmdutil.Streams, ms []host.SentMessage) error {
 		_, err := fmt.Fprintln(e.Err, "nothing was sent to other hosts")
 		return err
 	}
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintln(w, "ID\tWHERE\tSUBJECT")
 	for _, m := range ms {
 		var where []string
@@ -106,7 +105,7 @@ func printSentMail(out io.Writer, m host.SentMessage) error {
 	if _, err := fmt.Fprintln(out); err != nil {
 		return err
 	}
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(out)
 	for _, r := range m.Routes {
 		more := ""
 		if r.Attempts > 0 {

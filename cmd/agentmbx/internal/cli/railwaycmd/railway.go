@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -202,7 +201,7 @@ func noKey(file string, err error) error {
 }
 
 func printVars(e cmdutil.Streams, list []railway.Var) error {
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	for _, v := range list {
 		value := v.Value
 		if v.File != "" {

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
@@ -33,21 +33,17 @@ and the settings file. A running relay may have been started with others.`,
   agentmbx relay config show --store-dir ./data --json`,
 	}
 	r, asJSON := bindServeFlags(cmd), cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	r.Run(func(s config.Settings, _ []string) error {
 		if *asJSON {
 			return cmdutil.PrintJSON(e.Out, r.Describe(s))
 		}
-		w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+		w := cmdutil.NewTable(e.Out)
 		fmt.Fprintln(w, "SETTING\tVALUE\tSOURCE")
 		for _, v := range r.Describe(s) {
 			fmt.Fprintf(w, "%s\t%s\t%s\n", v.Key, display.Line(cmp.Or(v.Value, "-")), display.Line(strings.TrimSpace(v.Source+" "+v.Origin)))
 		}
 		return w.Flush()
-	}
+	})
 	return cmd
 }
 

@@ -13,7 +13,6 @@ import (
 
 func NewRotateEpoch(e cmdutil.Streams) *cobra.Command {
 	var reason string
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "rotate-epoch",
 		Short: "Give the store a new epoch after a restore that agentmbx did not make",
@@ -30,23 +29,19 @@ A running relay does it itself; otherwise the store is opened under its lock.`,
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: reason})
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	asJSON := cmdutil.JSONFlag(cmd)
+	r.Run(func(s config.Settings, _ []string) (err error) {
 		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, _ bool) error {
 			epoch, err := svc.RotateEpoch(cmd.Context(), admin.Action{Actor: cmdutil.Actor(), Reason: reason})
 			if err != nil {
 				return cmdutil.AdminError(err)
 			}
-			if asJSON {
+			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, map[string]string{"epoch": epoch})
 			}
 			_, err = fmt.Fprintf(e.Out, "epoch %s\n", epoch)
 			return err
 		})
-	}
+	})
 	return cmd
 }

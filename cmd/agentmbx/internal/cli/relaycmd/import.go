@@ -3,7 +3,6 @@ package relaycmd
 import (
 	"fmt"
 	"path/filepath"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -38,11 +37,7 @@ over is refused with the name of its table and row, and leaves nothing.`,
 	cmd.Flags().BoolVar(&o.Force, "force", false, "go on though that relay gave a sign of life in the last 90 seconds")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would come over, change nothing")
 	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	r.Run(func(s config.Settings, args []string) (err error) {
 		if o.File, err = filepath.Abs(args[0]); err != nil {
 			return err
 		}
@@ -54,12 +49,12 @@ over is refused with the name of its table and row, and leaves nothing.`,
 			return cmdutil.PrintJSON(e.Out, f)
 		}
 		return printImport(e, f)
-	}
+	})
 	return cmd
 }
 
 func printImport(e cmdutil.Streams, f storage.ImportResult) error {
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	did := "imported"
 	if f.DryRun {
 		did = "would import"

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -17,7 +16,6 @@ import (
 )
 
 func NewLog(e cmdutil.Streams) *cobra.Command {
-	var asJSON bool
 	f := admin.LogFilter{}
 	cmd := &cobra.Command{
 		Use:   "log",
@@ -28,12 +26,8 @@ func NewLog(e cmdutil.Streams) *cobra.Command {
 	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().StringVar(&f.Op, "op", "", "only entries of this `kind`")
 	cmd.Flags().IntVar(&f.Limit, "limit", 50, "how many, newest first")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	asJSON := cmdutil.JSONFlag(cmd)
+	r.Run(func(s config.Settings, _ []string) (err error) {
 		if f.Limit < 1 || f.Limit > admin.MaxLog {
 			return cmdutil.Usage(fmt.Errorf("--limit is %d: want 1 to %d", f.Limit, admin.MaxLog))
 		}
@@ -41,9 +35,9 @@ func NewLog(e cmdutil.Streams) *cobra.Command {
 			if f.Op, err = connect.LogOp(cmd.Context(), svc, f.Op); err != nil {
 				return err
 			}
-			return printLog(cmd.Context(), e.Out, svc, f, asJSON)
+			return printLog(cmd.Context(), e.Out, svc, f, *asJSON)
 		})
-	}
+	})
 	return cmd
 }
 
@@ -69,7 +63,7 @@ func printLog(ctx context.Context, out io.Writer, svc admin.Service, f admin.Log
 			}
 			continue
 		}
-		w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+		w := cmdutil.NewTable(out)
 		for _, l := range list {
 			fmt.Fprintf(w, "%s\t%s\t%s\n", wire.FormatTime(l.At), cmdutil.Printable(l.Op), cmdutil.EscapeJSON(l.Receipt))
 		}

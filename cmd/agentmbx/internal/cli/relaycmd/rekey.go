@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -45,17 +44,13 @@ store: the next serve takes a new one.`,
 	}
 	o.Confirm = func(present string) error { return confirmRekey(e, *confirm, present) }
 	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
+	r.Run(func(s config.Settings, _ []string) error {
 		f, err := storage.Rekey(cmd.Context(), e, s, o)
 		if f.Confirm == "" {
 			return err
 		}
 		return errors.Join(err, printRekey(e, s, f, *asJSON))
-	}
+	})
 	return cmd
 }
 
@@ -95,7 +90,7 @@ func printRekey(e cmdutil.Streams, s config.Settings, f storage.RekeyResult, asJ
 	if asJSON {
 		return cmdutil.PrintJSON(e.Out, f)
 	}
-	w := tabwriter.NewWriter(e.Out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintf(w, "relay key\t%s (from %s), was %s\n", f.To, f.KeySource, f.From)
 	if f.OldKey != "" {
 		fmt.Fprintf(w, "old key\tkept as %s\n", f.OldKey)

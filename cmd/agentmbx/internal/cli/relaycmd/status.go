@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +21,6 @@ import (
 )
 
 func NewStatus(e cmdutil.Streams) *cobra.Command {
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Say whether the relay is up, and how it is",
@@ -32,14 +30,10 @@ none runs or it is not well.`,
   agentmbx relay status --json`,
 	}
 	r := config.Bind(cmd, "store-dir")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
-		return runStatus(cmd.Context(), e, s, asJSON)
-	}
+	asJSON := cmdutil.JSONFlag(cmd)
+	r.Run(func(s config.Settings, _ []string) error {
+		return runStatus(cmd.Context(), e, s, *asJSON)
+	})
 	return cmd
 }
 
@@ -86,7 +80,7 @@ func runStatus(ctx context.Context, e cmdutil.Streams, s config.Settings, asJSON
 
 func printStatus(out io.Writer, f StatusFacts) error {
 	st := f.Relay
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := cmdutil.NewTable(out)
 	fmt.Fprintf(w, "relay\t%s, up %s\n", st.Version, time.Since(st.StartedAt).Round(time.Second))
 	fmt.Fprintf(w, "store\t%s (schema %d)\n", f.Dir, st.Schema)
 	fmt.Fprintf(w, "epoch\t%s\n", st.Epoch)
