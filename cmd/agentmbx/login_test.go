@@ -105,7 +105,7 @@ func TestTokenVariables(t *testing.T) {
 	t.Setenv("MBX_ACCOUNT_TOKEN_COMMAND", "secret-command")
 	var out, errw bytes.Buffer
 	code := cli.Main([]string{"inbox", "--home", t.TempDir()}, strings.NewReader(""), &out, &errw)
-	if want := `"MBX_ACCOUNT_TOKEN_COMMAND" is not a known setting: want MBX_ACCOUNT_TOKEN_CMD or MBX_ACCOUNT_TOKEN_FILE`; code != cmdutil.CodeUsage || !strings.Contains(errw.String(), want) || strings.Contains(errw.String(), "secret") {
+	if want := `"MBX_ACCOUNT_TOKEN_COMMAND" is not a known setting: did you mean MBX_ACCOUNT_TOKEN_CMD?`; code != cmdutil.CodeUsage || !strings.Contains(errw.String(), want) || strings.Contains(errw.String(), "secret") {
 		t.Errorf("got code %d, %s; want 2 and %s", code, &errw, want)
 	}
 }

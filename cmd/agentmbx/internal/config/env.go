@@ -37,10 +37,25 @@ func unknownVariables(table []Setting, prefixes []string) (faults []Fault) {
 		// The first name in an environment file may start with a byte order mark.
 		ours := slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(input.Trim(name), p) })
 		if ours && input.Trim(text) != "" && !slices.Contains(known, name) && !serviceLink(name, text) {
-			faults = append(faults, Fault{error: fmt.Errorf("%.100q is not a known setting: unset it, or see docs/settings.md", name)})
+			faults = append(faults, Fault{error: fmt.Errorf("%.100q is not a known setting: did you mean %s? See docs/settings.md, or unset it", name, closest(input.Trim(name), known))})
 		}
 	}
 	return faults
+}
+
+// closest returns the known name that shares the longest prefix and suffix with name.
+func closest(name string, known []string) string {
+	shared := func(other string) int {
+		n, prefix, suffix := min(len(name), len(other)), 0, 0
+		for prefix < n && name[prefix] == other[prefix] {
+			prefix++
+		}
+		for prefix+suffix < n && name[len(name)-1-suffix] == other[len(other)-1-suffix] {
+			suffix++
+		}
+		return prefix + suffix
+	}
+	return slices.MaxFunc(known, func(a, b string) int { return shared(a) - shared(b) })
 }
 
 var serviceLinkForm = regexp.MustCompile(`^\w+_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)`)

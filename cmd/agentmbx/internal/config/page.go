@@ -17,7 +17,7 @@ const settingsHead = `# Settings
 <!-- ` + GeneratedMark + ` -->
 
 Each row gives a setting's key in the file, its variables and its flag.
-[Configuration](configuration.md) explains precedence, value formats, *secret* and *reloadable*.
+[Configuration](configuration.md) explains precedence, *secret* and *reloadable*.
 
 An unknown variable is an error if it starts with one of:
 %s.
