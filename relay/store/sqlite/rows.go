@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync"
 	"time"
 
 	driverpkg "modernc.org/sqlite"
@@ -94,22 +95,8 @@ func (f *File) formerOf(list []byte) []wire.PublicKey {
 // the migrations make. A view or a trigger of somebody else's making would run
 // whenever the file is read.
 func checkTables(c *conn, version int) error {
-	steps, err := migration.Load(schemaFiles)
+	want, err := expectedTables(version)
 	if err != nil {
-		return err
-	}
-	fresh, err := (&driverpkg.Driver{}).Open("file::memory:?mode=memory")
-	if err != nil {
-		return err
-	}
-	m := &conn{c: fresh, stmts: map[string]statement{}}
-	for _, sql := range steps[:version] {
-		if _, err := m.exec(sql); err != nil {
-			return errors.Join(err, m.close())
-		}
-	}
-	want, err := tablesOf(m)
-	if err := errors.Join(err, m.close()); err != nil {
 		return err
 	}
 	have, err := tablesOf(c)
@@ -120,6 +107,37 @@ func checkTables(c *conn, version int) error {
 		return fmt.Errorf("%w: its tables are not those of schema %d: it was damaged or changed", ErrNotAStore, version)
 	}
 	return nil
+}
+
+// tablesByVersion caches expectedTables: running the migrations costs far more than
+// opening a file.
+var tablesByVersion sync.Map
+
+// expectedTables returns tablesOf a new database. Callers must not change the map.
+func expectedTables(version int) (map[string]string, error) {
+	if tables, ok := tablesByVersion.Load(version); ok {
+		return tables.(map[string]string), nil
+	}
+	steps, err := migration.Load(schemaFiles)
+	if err != nil {
+		return nil, err
+	}
+	fresh, err := (&driverpkg.Driver{}).Open("file::memory:?mode=memory")
+	if err != nil {
+		return nil, err
+	}
+	m := &conn{c: fresh, stmts: map[string]statement{}}
+	for _, sql := range steps[:version] {
+		if _, err := m.exec(sql); err != nil {
+			return nil, errors.Join(err, m.close())
+		}
+	}
+	tables, err := tablesOf(m)
+	if err := errors.Join(err, m.close()); err != nil {
+		return nil, err
+	}
+	tablesByVersion.Store(version, tables)
+	return tables, nil
 }
 
 func tablesOf(c *conn) (map[string]string, error) {
