@@ -4,19 +4,23 @@
 GO         ?= go
 FUZZTIME   ?= 5s
 STORE      ?= ./data
-STATICCHECK = $(GO) tool -modfile=.ci/tools/go.mod staticcheck
+STATICCHECK = "$(CURDIR)/bin/staticcheck"
 # Without service discovery, which no rule needs, it is half as large to build; go tool
 # takes no tags.
 PROMTOOL   = $(GO) run -modfile=.ci/promtool/go.mod -tags=remove_all_sd github.com/prometheus/prometheus/cmd/promtool
+TEST       = GO=$(GO) .ci/test
+CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go)))
+KILL_RUNS  = Crash|Torture
 TEST_TIMEOUT    ?= 10m
 TEST_SKIP       ?=
+FULL_TIMEOUT    ?= 20m
 RACE_TIMEOUT    ?= 15m
 TORTURE_TIMEOUT ?= 30m
 
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test compat race fuzz bench bench-host bench-backup bench-desk bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
+.PHONY: help run build test test-full compat race fuzz bench bench-host bench-backup bench-desk bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -28,30 +32,37 @@ run: build ## build, then serve a relay on the store ./data (STORE=DIR)
 	mkdir -p $(STORE) && chmod 700 $(STORE)
 	bin/agentmbx relay serve --store-dir $(STORE)
 
-# -skip takes no test away when TEST_SKIP is empty.
-test: ## run every test, but for those that TEST_SKIP matches; needs nothing but Go
-	$(GO) test -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) ./...
+# cmd/agentmbx and docs start first, beside other packages, because they wait for real
+# processes. An empty TEST_SKIP skips nothing.
+PACKAGES = ./cmd/agentmbx ./docs ./relay/host ./...
+TEST_JOBS ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
+
+test: ## run the tests, with samples of the largest and no long kill runs; needs only Go
+	$(TEST) -short -p $(TEST_JOBS) -parallel $(TEST_JOBS) -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) $(PACKAGES)
+
+test-full: ## run the tests at full size and on disk; make torture has the kill runs
+	$(TEST) -p $(TEST_JOBS) -parallel $(TEST_JOBS) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)
 
 compat: ## check that the API, commands, protocol and stored data of the release still work (needs git history)
 	$(GO) -C .ci/compat test -count=1 -timeout 15m .
 
 # The detector watches our own packages, the standard library and what we import,
 # but for these: SQLite's C code turned into Go with the C library and memory under
-# it, scrypt, and the table that go-runewidth computes whenever a process starts.
+# it, and scrypt.
 # They took most of the time; a race on memory that only they touch is not found.
 # The driver modernc.org/sqlite has to stay: it holds copies of generic code of
 # the standard library (sync.Map, atomic.Pointer), of which the linker takes one for
 # all, so that without the detector in it there are races reported where none is.
 # Before a package joins the list, look at it with `go tool nm` for such copies: libc
 # has one, of os's pointer to a directory being read; the linker takes os's own.
-RACE_UNWATCHED = modernc.org/sqlite/lib modernc.org/libc modernc.org/memory golang.org/x/crypto/scrypt github.com/mattn/go-runewidth
+RACE_UNWATCHED = modernc.org/sqlite/lib modernc.org/libc modernc.org/memory golang.org/x/crypto/scrypt
 
 # Kill runs look at what a dead child left: they run without the detector, in
 # torture. A process that ends waits a tenth of a second for races, not the whole
 # one that is usual: scripts start hundreds.
 race: export GORACE ?= atexit_sleep_ms=100
 race: ## run the tests under the race detector, but for the kill runs (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race $(RACE_UNWATCHED:%=-gcflags=%=-race=false) -skip 'Crash|Torture' -timeout $(RACE_TIMEOUT) ./...
+	CGO_ENABLED=1 $(GO) test -race $(RACE_UNWATCHED:%=-gcflags=%=-race=false) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) ./...
 
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s)
 	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz
@@ -143,8 +154,8 @@ alerts: ## check docs/alerts.yaml with promtool, pinned in .ci/promtool, and run
 torture: export MBX_TORTURE_ROUNDS ?= 20
 torture: export MBX_SIM_SEEDS ?= 1000
 torture: ## kill relays, hosts, backups and restores at every step, MBX_TORTURE_ROUNDS times (default 20); simulate MBX_SIM_SEEDS networks (default 1000)
-	$(GO) test -count=1 -run 'Torture|Crash' -timeout $(TORTURE_TIMEOUT) ./admin/... ./backup/... ./cmd/... ./relay/... ./tui/...
-	GOGC=400 $(GO) test -count=1 -run '^TestSimulation$$' -timeout 90m ./relay/host
+	$(TEST) -run '$(KILL_RUNS)' -timeout $(TORTURE_TIMEOUT) ./...
+	$(TEST) -run '^TestSimulation$$' -timeout 90m ./relay/host
 
 docs: docs-tui ## make what of docs is made from the program: commands, settings, screens
 	rm -f docs/cli/*.md
@@ -158,15 +169,22 @@ dockerfile: ## check railway/Dockerfile with BuildKit's own linter; needs no eng
 	$(GO) -C .ci/dockerfile test ./...
 	$(GO) -C .ci/dockerfile run . ../../railway/Dockerfile
 
-vet: ## go vet
-	$(GO) vet ./...
+# Files with the race tag hold one constant each, so they are checked on their own.
+RACE_FILES = $(shell grep -rlx --include='*.go' '//go:build race' .)
+
+vet: ## go vet, also on race-only files and the modules under .ci
+	$(GO) vet -trimpath ./...
+	for file in $(RACE_FILES); do $(GO) vet -trimpath $$file || exit; done
+	for module in $(CI_MODULES); do $(GO) -C $$module vet ./... || exit; done
 
 fmt: ## fail when a file is not gofmt's
 	@out=$$(gofmt -l .); if [ -n "$$out" ]; then echo "run gofmt -w on:"; echo "$$out"; exit 1; fi
 
 staticcheck: ## staticcheck, at the version pinned in .ci/tools
-	$(STATICCHECK) ./...
+	$(GO) -C .ci/tools build -trimpath -o $(STATICCHECK) honnef.co/go/tools/cmd/staticcheck
+	for module in . $(CI_MODULES); do (cd $$module && $(STATICCHECK) ./...) || exit; done
+	for file in $(RACE_FILES); do $(STATICCHECK) -checks inherit,-U1000 $$file || exit; done
 
 lint: vet fmt staticcheck ## vet, gofmt and staticcheck
 
-check: test lint race ## what a change must pass
+check: test-full lint race ## what a change must pass

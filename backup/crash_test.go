@@ -123,6 +123,9 @@ func (c crashed) swept(t *testing.T) {
 // without the race detector: it sees nothing of a child, and makes it slow.
 func killsChildren(t *testing.T) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("long kill run: see make torture")
+	}
 	if raceDetector {
 		t.Skip("kills children of its own: it runs without the race detector")
 	}

@@ -34,7 +34,7 @@ var day0 = time.Date(2026, 11, 30, 3, 17, 0, 0, time.UTC)
 // openStore opens the store in dir, or makes one.
 func openStore(t testing.TB, dir string) *sqlite.Store {
 	t.Helper()
-	s, err := sqlite.Open(context.Background(), sqlite.Options{Dir: dir, Key: relayKey, LockWait: 10 * time.Second, Now: func() time.Time { return day0 }})
+	s, err := sqlite.Open(context.Background(), sqlite.Options{Dir: dir, Key: relayKey, LockWait: 10 * time.Second, Free: smallDisk, Now: func() time.Time { return day0 }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,3 +172,6 @@ func failures(r Report) string {
 	}
 	return strings.Join(list, ", ")
 }
+
+// smallDisk keeps the reserve file small.
+func smallDisk(string) (free, size int64, err error) { return 1 << 40, 40 << 20, nil }

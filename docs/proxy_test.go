@@ -35,6 +35,9 @@ func TestProxies(t *testing.T) {
 		{"Caddy keeps the prefix", "caddy", strings.Replace(caddy[1], "handle_path", "handle", 1), "/mbx"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
+			if testing.Short() && !strings.EqualFold(tc.name, tc.program) {
+				t.Skip("a variant of the documented configuration: see make test-full")
+			}
 			program := findProxy(t, tc.program)
 			r := proxyRig{t, t.TempDir(), binary(t)}
 			port := freePorts(t, 2)

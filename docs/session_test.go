@@ -46,6 +46,9 @@ var build struct {
 // binary is the program as a reader has it, built once for all tests.
 func binary(t *testing.T) string {
 	t.Helper()
+	if path := os.Getenv("MBX_TEST_BINARY"); path != "" { // built by make test
+		return path
+	}
 	build.once.Do(func() {
 		dir, err := os.MkdirTemp("", "agentmbx-docs-")
 		if err != nil {
@@ -53,7 +56,7 @@ func binary(t *testing.T) string {
 			return
 		}
 		build.path = filepath.Join(dir, "agentmbx")
-		cmd := exec.Command("go", "build", "-buildvcs=false", "-o", build.path, "./cmd/agentmbx")
+		cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", build.path, "./cmd/agentmbx")
 		cmd.Dir = root
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -125,7 +128,7 @@ func newSession(t *testing.T) *session {
 		"DOCS_BINARY=" + binary(t), "DOCS_ROOT=" + dir, "DOCS_TREE=" + tree, "DOCS_STUBS=" + stubs,
 		"DOCS_STATE=" + filepath.Join(dir, "state"), "DOCS_SQL=" + os.Args[0], "DOCS_PORT=" + port[0], "DOCS_HOSTED_PORT=" + port[2], "DOCS_LAN_PORT=" + port[3],
 	}
-	for _, name := range []string{"Makefile"} {
+	for _, name := range []string{"Makefile", ".ci"} {
 		if err := os.Symlink(filepath.Join(tree, name), filepath.Join(dir, "work", name)); err != nil {
 			t.Fatal(err)
 		}

@@ -18,7 +18,11 @@ func TestHundredThousandOfOneName(t *testing.T) {
 	if raceDetector {
 		t.Skip("100,000 rows from one goroutine: half a minute of nothing to detect")
 	}
-	r := newRig(t)
+	r := newRig(t, limits(func(l *relay.Limits) {
+		if testing.Short() {
+			l.Enrolments = 5000
+		}
+	}))
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	want := int(r.setup.Limits.Enrolments)
 	for n := 2; n < want; {

@@ -4,15 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/internal/testdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -56,22 +54,6 @@ func (r *rig) free(dir string) (free, size int64, err error) {
 	return smallDevice(dir)
 }
 
-// template is a fresh store, made once and copied for each rig: making it takes
-// longer than many a test.
-var template = sync.OnceValues(func() (wire.PrivateKey, []byte) {
-	dir, err := os.MkdirTemp("", "relay-test-")
-	if err != nil {
-		panic(err)
-	}
-	defer os.RemoveAll(dir)
-	key := must(wire.GenerateKey())
-	st := must(sqlite.Open(context.Background(), sqlite.Options{Dir: dir, Key: key.Public(), Now: func() time.Time { return t0 }, Free: smallDevice}))
-	if err := st.Close(); err != nil {
-		panic(err)
-	}
-	return key, must(os.ReadFile(filepath.Join(dir, sqlite.FileName)))
-})
-
 // smallDevice spares each store the writing of its reserve file.
 func smallDevice(string) (free, size int64, err error) { return 1 << 30, 1 << 20, nil }
 
@@ -84,7 +66,7 @@ type setup struct {
 
 func newRig(t testing.TB, change ...func(*setup)) *rig {
 	t.Helper()
-	key, fresh := template()
+	key := must(wire.GenerateKey())
 	r := &rig{t: t, dir: t.TempDir(), key: key, clock: &clock{}}
 	r.clock.Set(t0)
 	r.setup.Options = relay.Options{
@@ -92,9 +74,6 @@ func newRig(t testing.TB, change ...func(*setup)) *rig {
 	}
 	for _, f := range change {
 		f(&r.setup)
-	}
-	if r.setup.Birth.IsZero() {
-		ok(t, "copy a fresh store", os.WriteFile(filepath.Join(r.dir, sqlite.FileName), fresh, 0o600))
 	}
 	r.open()
 	t.Cleanup(r.close)
@@ -110,7 +89,7 @@ func (r *rig) open() {
 	if !r.setup.Birth.IsZero() {
 		now = func() time.Time { return r.setup.Birth }
 	}
-	st, err := sqlite.Open(r.t.Context(), sqlite.Options{
+	st, err := testdb.Open(r.t.Context(), sqlite.Options{
 		Dir: r.dir, Key: r.key.Public(), Now: now, SeqNow: func() int64 { return 0 }, Free: r.free,
 	})
 	if err != nil {

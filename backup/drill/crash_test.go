@@ -110,6 +110,9 @@ func child(t testing.TB, key wire.PrivateKey, file, stay, killAt string) (lines 
 // it: the live store is untouched, what is left is swept away, and the next drill
 // passes.
 func TestCrashDrill(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long kill run: see make torture")
+	}
 	if raceDetector {
 		t.Skip("kills find no race and take minutes under the race detector: they run without it")
 	}

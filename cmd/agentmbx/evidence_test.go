@@ -84,6 +84,9 @@ func (r *evidenceRelay) stop() {
 // delivered in the end, and shown once. Then one is told to stop while it works, and
 // leaves no claim behind.
 func TestCrashEvidenceRelay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long kill run: see make torture")
+	}
 	const each = 800
 	ctx, path := t.Context(), filepath.Join(t.TempDir(), "evidence.db")
 	box, err := file.Open(ctx, path)

@@ -27,6 +27,9 @@ import (
 // confirmed to its sender is in the other mailbox exactly once and settled, and
 // nothing is left on the way.
 func TestCrashOfHostsAndRelay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long kill run: see make torture")
+	}
 	t.Parallel()
 	rounds := envInt(t, "MBX_TORTURE_ROUNDS", 3)
 	seed := uint64(envInt(t, "MBX_TORTURE_SEED", int(time.Now().UnixNano()&0x7fffffff)))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"testing"
 
@@ -12,7 +13,18 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){"agentmbx": main})
+	testscript.Main(suite{m}, map[string]func(){"agentmbx": main})
+}
+
+// suite removes the program that the tests built, because testscript.Main never returns.
+type suite struct{ *testing.M }
+
+func (s suite) Run() int {
+	code := s.M.Run()
+	if build.path != "" {
+		_ = os.RemoveAll(filepath.Dir(build.path))
+	}
+	return code
 }
 
 // TestScripts runs the real Main in a process of its own, under the scripts of
@@ -32,6 +44,7 @@ func TestScripts(t *testing.T) {
 		// Scripts get an environment of their own, which may not say how the detector ends.
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("GORACE", os.Getenv("GORACE"))
+			env.Setenv("GOGC", os.Getenv("GOGC"))
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){

@@ -34,6 +34,9 @@ func binary(t *testing.T) string {
 	if raceDetector {
 		t.Skip("runs the real program, which the race detector does not see: it runs without")
 	}
+	if path := os.Getenv("MBX_TEST_BINARY"); path != "" { // built by make test
+		return path
+	}
 	build.once.Do(func() {
 		dir, err := os.MkdirTemp("", "agentmbx-test-")
 		if err != nil {
@@ -41,7 +44,7 @@ func binary(t *testing.T) string {
 			return
 		}
 		build.path = filepath.Join(dir, "agentmbx")
-		cmd := exec.Command("go", "build", "-buildvcs=false", "-o", build.path, ".")
+		cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", build.path, ".")
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			build.err = fmt.Errorf("go build: %w\n%s", err, out)

@@ -265,6 +265,9 @@ func TestRekeyChild(t *testing.T) {
 // TestCrashRekey kills a rekey at each of its steps. What comes next, a start or
 // another rekey, finds a store and a key that belong together, and the old key.
 func TestCrashRekey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long kill run: see make torture")
+	}
 	t.Parallel()
 	for range envInt(t, "MBX_TORTURE_ROUNDS", 2) {
 		for _, step := range []string{"staged", "bound", "kept", "finished"} {

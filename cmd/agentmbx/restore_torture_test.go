@@ -34,11 +34,14 @@ import (
 // stayed so, unless the store was lost and what replaced it did not know; every
 // backup that is left verifies, and nothing half done is left.
 func TestTortureRestores(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long kill run: see make torture")
+	}
 	t.Parallel()
-	rounds := envInt(t, "MBX_TORTURE_ROUNDS", 2)
 	seed := uint64(envInt(t, "MBX_TORTURE_SEED", int(time.Now().UnixNano()&0x7fffffff)))
-	t.Logf("MBX_TORTURE_SEED=%d MBX_TORTURE_ROUNDS=%d", seed, rounds)
 	x := newTorture(t, rand.New(rand.NewPCG(seed, 5)))
+	rounds := max(envInt(t, "MBX_TORTURE_ROUNDS", 1), len(x.deck())) // every scenario at least once
+	t.Logf("MBX_TORTURE_SEED=%d MBX_TORTURE_ROUNDS=%d", seed, rounds)
 
 	stop := make(chan struct{})
 	var senders sync.WaitGroup

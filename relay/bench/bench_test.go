@@ -33,6 +33,9 @@ func TestSmoke(t *testing.T) {
 	o := config{out: &out, talk: &talk, senders: 4, targets: 4, plain: 840, dir: t.TempDir()}
 	o.small()
 	o.quick, o.window, o.idle = true, 50*time.Millisecond, 100*time.Millisecond
+	if testing.Short() {
+		o.enrolments, o.items = 100, 400
+	}
 	if d, err := diskOf(o.dir); err == nil && d.memory {
 		o.dir = "" // the test's folder is in memory; the bench finds a disk
 	}

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/internal/testdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -60,7 +59,6 @@ func newOffice(t testing.TB, s delivery.Settings) *office {
 	t.Helper()
 	o := &office{t: t, dir: t.TempDir(), set: s}
 	o.clock.Store(noon.UnixMilli())
-	must(t, os.WriteFile(filepath.Join(o.dir, sqlite.FileName), newStore(), 0o600))
 	o.open()
 	t.Cleanup(func() { must(t, errors.Join(o.real.Check(context.Background()), o.real.Close())) })
 	o.start()
@@ -74,36 +72,13 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// newStore is the file of an empty store. Each test begins with a copy, which takes a
-// fraction of the time.
-var newStore = sync.OnceValue(func() []byte {
-	dir, err := os.MkdirTemp("", "delivery")
-	if err != nil {
-		panic(err)
-	}
-	defer os.RemoveAll(dir)
-	key, err := wire.GenerateKey()
-	if err != nil {
-		panic(err)
-	}
-	s, err := sqlite.Open(context.Background(), sqlite.Options{Dir: dir, Key: key.Public(), Free: smallDevice})
-	if err == nil {
-		err = s.Close()
-	}
-	b, err2 := os.ReadFile(filepath.Join(dir, sqlite.FileName))
-	if err := errors.Join(err, err2); err != nil {
-		panic(err)
-	}
-	return b
-})
-
 // smallDevice spares each store the writing of its reserve file.
 func smallDevice(string) (free, size int64, err error) { return 1 << 30, 1 << 20, nil }
 
 func (o *office) open() {
 	o.t.Helper()
 	var err error
-	o.real, err = sqlite.Open(context.Background(), sqlite.Options{Dir: o.dir, Free: smallDevice, LockWait: 5 * time.Second})
+	o.real, err = testdb.Open(context.Background(), sqlite.Options{Dir: o.dir, Key: wire.PublicKey{1}, LockWait: 5 * time.Second})
 	must(o.t, err)
 	o.store = o.real
 }

@@ -77,6 +77,8 @@ type Host struct {
 	at func(point string)
 	// group, in tests, is how many items are received in one transaction.
 	group int
+
+	pairingKey func(token string) [32]byte // wire.PairingKey; tests use a cheaper one
 }
 
 // Init makes a host of this name in a folder that has none.
@@ -132,6 +134,7 @@ func Open(ctx context.Context, o Options) (*Host, error) {
 	h := &Host{
 		opts: o, log: o.Log, now: o.Now, woken: make(chan struct{}, 1),
 		at: func(string) {}, group: 100, hops: map[string]time.Time{}, patience: tokenPatience,
+		pairingKey: wire.PairingKey,
 	}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)

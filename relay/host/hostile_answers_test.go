@@ -52,6 +52,7 @@ func TestAnswersThatAreNone(t *testing.T) {
 	}
 	for name, lie := range answers {
 		t.Run(name, func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			relay := w.lies()
 			alpha, beta := w.host("alpha"), w.host("beta")

@@ -20,6 +20,7 @@ func TestClocksApart(t *testing.T) {
 		for _, who := range []string{"alpha", "beta", "both hosts"} {
 			for _, overLAN := range []bool{false, true} {
 				t.Run(fmt.Sprint(skew, " ", who, " LAN ", overLAN), func(t *testing.T) {
+					sampleIfShort(t)
 					w := newWorld(t)
 					relay := w.lies() // for its Date only
 					alpha, beta := w.host("alpha"), w.host("beta")

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -197,7 +196,28 @@ func (c *passing) accept(key wire.PrivateKey, edit func(a *wire.Accept)) {
 	})
 }
 
-var base64Text = regexp.MustCompile(`[A-Za-z0-9+/]{24,}={0,2}`)
+// base64Runs returns the matches of [A-Za-z0-9+/]{24,}={0,2}. Package regexp is too
+// slow for megabytes of traffic.
+func base64Runs(b []byte) (runs [][]byte) {
+	isDigit := func(c byte) bool {
+		return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '+' || c == '/'
+	}
+	for i := 0; i < len(b); i++ {
+		start := i
+		for i < len(b) && isDigit(b[i]) {
+			i++
+		}
+		if i-start < 24 {
+			continue
+		}
+		end := i
+		for end < min(i+2, len(b)) && b[end] == '=' {
+			end++
+		}
+		runs = append(runs, b[start:end])
+	}
+	return runs
+}
 
 // plain reports whether a text stands in bytes as they are, or in what is
 // base64 among them.
@@ -205,7 +225,7 @@ func plain(b []byte, text string) bool {
 	if bytes.Contains(b, []byte(text)) {
 		return true
 	}
-	for _, s := range base64Text.FindAll(b, -1) {
+	for _, s := range base64Runs(b) {
 		if inner, err := base64.StdEncoding.DecodeString(string(s)); err == nil && plain(inner, text) {
 			return true
 		}

@@ -47,7 +47,7 @@ func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token stri
 	if err != nil {
 		return "", err
 	}
-	key := wire.PairingKey(plain)
+	key := h.pairingKey(plain)
 	return token, h.db.write(ctx, func(t *tx) error {
 		if err := dropTokens(t); err != nil {
 			return err
@@ -260,7 +260,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	}
 	me := wire.PairSide{Host: h.Name(), HostKey: h.Key(), Nonce: base64.RawURLEncoding.EncodeToString(nonce), Addr: own}
 	transcript := wire.Transcript(wire.PairSide{Host: hello.Host, HostKey: hello.HostKey, OwnerKey: hello.OwnerKey, Nonce: hello.Nonce}, me)
-	key := wire.PairingKey(plain)
+	key := h.pairingKey(plain)
 	host, mac, err := h.lan.Join(ctx, addr, lan.JoinRequest{
 		Host: me.Host, HostKey: me.HostKey, Nonce: me.Nonce, Addr: own, NonceA: hello.Nonce,
 		MAC: wire.PairingMAC(key, wire.PairJoin, transcript),

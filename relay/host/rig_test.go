@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"crypto/sha256"
 	"database/sql"
 	"encoding/hex"
 	"encoding/json"
@@ -10,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -20,6 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/internal/testdb"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -47,7 +50,7 @@ type world struct {
 func newWorld(t testing.TB, change ...func(l *relay.Limits)) *world {
 	t.Helper()
 	if t, is := t.(*testing.T); is {
-		if raceDetector && strings.Contains(t.Name(), "/") && crc32.ChecksumIEEE([]byte(t.Name()))%4 > 0 {
+		if raceDetector && strings.Contains(t.Name(), "/") && !inSample(t) {
 			t.Skip("a case of a table: every fourth runs under the race detector, all of them without")
 		}
 		t.Parallel()
@@ -120,7 +123,7 @@ func newTestRelay(w *world, l relay.Limits) *testRelay {
 }
 
 // smallDisk keeps a relay's reserve file small: hundreds of tests make one each.
-func smallDisk(string) (free, size int64, err error) { return 40 << 20, 40 << 20, nil }
+func smallDisk(string) (free, size int64, err error) { return 40 << 20, 1 << 20, nil }
 
 func (r *testRelay) start() {
 	r.w.t.Helper()
@@ -128,7 +131,7 @@ func (r *testRelay) start() {
 	if r.seqFromClock {
 		seqNow = r.w.now.Load
 	}
-	r.store = must(sqlite.Open(context.Background(), sqlite.Options{
+	r.store = must(testdb.Open(context.Background(), sqlite.Options{
 		Dir: r.dir, Key: r.key.Public(), Now: r.w.clock, SeqNow: seqNow, Free: smallDisk,
 	}))
 	who := relay.EnrolmentAuthority(authority.HostKey{})
@@ -193,6 +196,16 @@ type testHost struct {
 	lanSrv *httptest.Server
 }
 
+// migratedDB is an empty host.db. Copying it is much quicker than migrating a new one.
+var migratedDB = sync.OnceValue(func() []byte {
+	dir := must(os.MkdirTemp("", "agentmbx-template-"))
+	defer os.RemoveAll(dir)
+	if err := must(openDB(context.Background(), dir, true, time.Now)).close(); err != nil {
+		panic(err)
+	}
+	return must(os.ReadFile(filepath.Join(dir, dbFile)))
+})
+
 // host makes a host that uses the world's relay.
 func (w *world) host(name string) *testHost {
 	w.t.Helper()
@@ -203,8 +216,10 @@ func (w *world) host(name string) *testHost {
 	if w.relay != nil {
 		h.opts.RelayURL = w.relay.url
 	}
+	noError(w.t, os.MkdirAll(h.opts.Home, 0o700))
+	noError(w.t, os.WriteFile(filepath.Join(h.opts.Home, dbFile), migratedDB(), 0o600))
 	noError(w.t, Init(context.Background(), h.opts, name))
-	h.Host = must(Open(context.Background(), h.opts))
+	h.open()
 	h.lanUp.Store(true)
 	h.lanSrv = httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
 		if !h.lanUp.Load() {
@@ -231,12 +246,20 @@ func (h *testHost) setPort(port string) {
 	h.listensAt(l)
 }
 
+// open opens the home. With -short, pairing tokens are hashed without scrypt.
+func (h *testHost) open() {
+	h.Host = must(Open(context.Background(), h.opts))
+	if testing.Short() {
+		h.pairingKey = func(token string) [32]byte { return sha256.Sum256([]byte(token)) }
+	}
+}
+
 // reopen closes the home and opens it again, as a restart does.
 func (h *testHost) reopen() {
 	h.w.t.Helper()
 	port := h.lanPort
 	noError(h.w.t, h.Close())
-	h.Host = must(Open(context.Background(), h.opts))
+	h.open()
 	h.lanPort = port
 }
 
@@ -422,5 +445,16 @@ func muchWork(t *testing.T) {
 	t.Helper()
 	if raceDetector {
 		t.Skip("much work in few goroutines: it runs without the race detector")
+	}
+}
+
+// inSample is true for about a quarter of a table's cases, always the same ones.
+func inSample(t *testing.T) bool { return crc32.ChecksumIEEE([]byte(t.Name()))%4 == 0 }
+
+// sampleIfShort skips most cases of a large table under -short.
+func sampleIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() && !inSample(t) {
+		t.Skip("not in the sample: see make test-full")
 	}
 }

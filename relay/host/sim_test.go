@@ -26,7 +26,11 @@ import (
 //
 // MBX_SIM_SEEDS sets the number of seeds, and MBX_SIM_SEED runs a single one.
 func TestSimulation(t *testing.T) {
-	first, last := 1, must(strconv.Atoi(cmp.Or(os.Getenv("MBX_SIM_SEEDS"), "8")))
+	seeds := "8"
+	if testing.Short() {
+		seeds = "2"
+	}
+	first, last := 1, must(strconv.Atoi(cmp.Or(os.Getenv("MBX_SIM_SEEDS"), seeds)))
 	if one := os.Getenv("MBX_SIM_SEED"); one != "" {
 		first = must(strconv.Atoi(one))
 		last = first

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/internal/testdb"
 	"github.com/agentmbx/agentmbx/relay/load"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -42,7 +43,7 @@ func newRig(t *testing.T, change ...func(*relay.Options)) *rig {
 
 // start serves the store, again where it was served before.
 func (r *rig) start() {
-	store := must(sqlite.Open(context.Background(), sqlite.Options{Dir: r.dir, Key: r.options.Key.Public()}))
+	store := must(testdb.Open(context.Background(), sqlite.Options{Dir: r.dir, Key: r.options.Key.Public()}))
 	o := r.options
 	o.Store = store
 	listener := must(net.Listen("tcp", r.addr))

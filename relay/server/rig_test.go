@@ -20,6 +20,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/internal/testdb"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -108,7 +109,7 @@ func startRig(t testing.TB, change ...func(*setup)) *rig {
 }
 
 func (r *rig) reopen() {
-	r.store = must(sqlite.Open(context.Background(), sqlite.Options{
+	r.store = must(testdb.Open(context.Background(), sqlite.Options{
 		Dir: r.dir, Key: r.key.Public(), Now: r.clock, SeqNow: func() int64 { return 0 },
 	}))
 }

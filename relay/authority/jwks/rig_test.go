@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority/jwks"
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
+	"github.com/agentmbx/agentmbx/relay/internal/testdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -127,9 +128,8 @@ func newFreshRig(t testing.TB, change ...func(*rig)) *rig {
 
 func (r *rig) openStore() {
 	r.t.Helper()
-	st, err := sqlite.Open(context.Background(), sqlite.Options{
+	st, err := testdb.Open(context.Background(), sqlite.Options{
 		Dir: r.dir, Key: r.relay, Now: r.clock.Now,
-		Free: func(string) (free, size int64, err error) { return 1 << 30, 1 << 20, nil },
 	})
 	if err != nil {
 		r.t.Fatalf("open the store: %v", err)

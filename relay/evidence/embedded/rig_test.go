@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/internal/testdb"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -37,7 +38,7 @@ func newRig(t testing.TB, change ...func(o *relay.Options)) *rig {
 	if now == nil {
 		now = time.Now
 	}
-	if r.store, err = sqlite.Open(t.Context(), sqlite.Options{Dir: t.TempDir(), Key: key.Public(), Now: now, Free: plenty}); err != nil {
+	if r.store, err = testdb.Open(t.Context(), sqlite.Options{Dir: t.TempDir(), Key: key.Public(), Now: now, Free: plenty}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

@@ -102,6 +102,9 @@ func TestThreeRelaysShareTheWork(t *testing.T) {
 // The server is killed twice while producers and relays are at work. What a producer was
 // told is written reaches the sink; what was claimed at that moment is recovered.
 func TestCrashOfTheServer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long kill run: see make torture")
+	}
 	t.Parallel()
 	const n = 300
 	s := postgrestest.Start(t)

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/testdb"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -39,7 +40,7 @@ func newRig(t *testing.T, change ...func(l *relay.Limits)) *rig {
 		f(&l)
 	}
 	key := must(wire.GenerateKey())
-	store := must(sqlite.Open(t.Context(), sqlite.Options{
+	store := must(testdb.Open(t.Context(), sqlite.Options{
 		Dir: t.TempDir(), Key: key.Public(), Now: r.clock, SeqNow: func() int64 { return 0 },
 	}))
 	r.relay = must(relay.New(t.Context(), relay.Options{

@@ -1,7 +1,6 @@
 package sqlite
 
 import (
-	"context"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -12,7 +11,7 @@ func TestContract(t *testing.T) {
 	t.Parallel()
 	storetest.Run(t, func(t *testing.T, c storetest.Config) func() (store.Store, error) {
 		o := Options{Dir: t.TempDir(), Key: c.Key, Now: c.Now, SeqNow: c.SeqFloor, Free: plenty}
-		return func() (store.Store, error) { return Open(context.Background(), o) }
+		return func() (store.Store, error) { return openQuickly(t, o) }
 	})
 }
 

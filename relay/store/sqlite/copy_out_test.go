@@ -182,7 +182,7 @@ func TestNoTracesOfWhatIsGone(t *testing.T) {
 	seed := storetest.Seed(t)
 	c := &churn{rnd: rand.New(rand.NewPCG(seed, 1))}
 	rounds := 200
-	if storetest.RaceDetector {
+	if sampled() {
 		rounds = 40
 	}
 	for i := range rounds {

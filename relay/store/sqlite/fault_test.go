@@ -498,8 +498,8 @@ func (x *faultTable) run(all bool) {
 		if !all && !control(query) && savepoints != 2 {
 			continue
 		}
-		if storetest.RaceDetector && at%10 != x.offset && query != "COMMIT" {
-			continue // the table is about order; without the detector it is whole
+		if sampled() && at%10 != x.offset && query != "COMMIT" {
+			continue
 		}
 		for _, applied := range []bool{false, true} {
 			if applied && strings.HasPrefix(query, "SELECT") {
@@ -514,7 +514,7 @@ func (x *faultTable) run(all bool) {
 		}
 	}
 	x.t.Logf("%d statements, %d faults", len(list), failed)
-	if failed < 12 && !storetest.RaceDetector {
+	if failed < 12 && !sampled() {
 		x.t.Errorf("got %d faults; want a table of them", failed)
 	}
 }

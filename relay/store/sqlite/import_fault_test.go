@@ -26,7 +26,11 @@ func TestImportFaults(t *testing.T) {
 		}
 		return nil
 	}
-	for at = 1; ; at++ {
+	stride := 1
+	if testing.Short() {
+		stride = 5
+	}
+	for at = 1; ; at += stride {
 		for _, applied = range []bool{false, true} {
 			n = 0
 			_, err := Import(t.Context(), o)

@@ -154,6 +154,9 @@ func TestImportChild(t *testing.T) {
 // whole one, the source is untouched, and the next import takes away what is
 // left; a start waits for it.
 func TestCrashImport(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long kill run: see make torture")
+	}
 	t.Parallel()
 	for range rounds(t) {
 		file := tsStore(t)

@@ -289,8 +289,8 @@ func TestMigrationFailsWhole(t *testing.T) {
 				break // a step commits alone, and the next one is the next dump's
 			}
 			for _, applied := range []bool{false, true} {
-				if storetest.RaceDetector && at%4 != 0 && query != "COMMIT" {
-					continue // one goroutine: without the detector it is whole
+				if sampled() && at%4 != 0 && query != "COMMIT" {
+					continue
 				}
 				if applied && (strings.HasPrefix(query, "SELECT") || strings.HasPrefix(query, "PRAGMA")) {
 					continue // a read takes no place
@@ -329,7 +329,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 				}
 			}
 		}
-		if writes < 4 && !storetest.RaceDetector { // begin, the schema, its number, commit
+		if writes < 4 && !sampled() { // begin, the schema, its number, commit
 			t.Errorf("%s: got %d writes of a migration; want more", dump, writes)
 		}
 	}

@@ -31,7 +31,7 @@ func testOptions(dir string) Options {
 // mustOpen opens a store; the test's end checks and closes it.
 func mustOpen(t *testing.T, o Options) *Store {
 	t.Helper()
-	s, err := Open(context.Background(), o)
+	s, err := openQuickly(t, o)
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -59,7 +60,7 @@ func randomWrites(h *Harness) {
 	}
 	m := newModel(h.info(), h.floor.Load)
 	writes := 400
-	if RaceDetector {
+	if RaceDetector || testing.Short() {
 		writes = 100
 	}
 	for i := range writes {

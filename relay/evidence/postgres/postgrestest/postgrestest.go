@@ -43,6 +43,7 @@ const adminPassword = "admin-of-the-test"
 
 // Shared is the server that the tests of a binary share, each with databases of its
 // own. It skips the test where there is none, but not where that is required.
+// A server that is installed and does not start fails the test.
 func Shared(t testing.TB) *Server {
 	t.Helper()
 	s, err := shared()
@@ -67,6 +68,8 @@ func usable(t testing.TB, err error) {
 	t.Helper()
 	switch {
 	case err == nil:
+	case !errors.Is(err, errNone):
+		t.Fatal(err)
 	case os.Getenv(Required) == "required":
 		t.Fatalf("%s=required: %v", Required, err)
 	default:
