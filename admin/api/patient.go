@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 )
 
@@ -24,7 +25,7 @@ func newPatient(l net.Listener, done <-chan struct{}, log *slog.Logger) *patient
 }
 
 func (p *patient) Accept() (net.Conn, error) {
-	for wait := 5 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	for failures := 0; ; failures++ {
 		c, err := p.Listener.Accept()
 		if err == nil || errors.Is(err, net.ErrClosed) {
 			return c, err
@@ -35,7 +36,7 @@ func (p *patient) Accept() (net.Conn, error) {
 		select {
 		case <-p.done:
 			return nil, http.ErrServerClosed
-		case <-time.After(wait):
+		case <-time.After(backoff.Double(5*time.Millisecond, time.Second, failures)):
 		}
 	}
 }

@@ -116,7 +116,7 @@ func (r *Relay) Run(ctx context.Context) error {
 			r.o.Log.Warn("evidence: the batch at hand did not end in time; its events are recovered by the next relay", "events", b.Claimed)
 		case err != nil:
 			r.o.Log.Error("evidence: a batch failed; it is tried again", "err", err, "after", pause.String())
-			wait, pause = pause, min(2*pause, ErrorBackoffs.Most)
+			wait, pause = pause, backoff.Double(pause, ErrorBackoffs.Most, 1)
 		case b.Claimed == r.o.BatchSize: // there are more
 			pause = r.o.ErrorBackoff
 			continue
