@@ -107,7 +107,7 @@ func newChannel(name string, settings jsontext.Value, o ChannelOptions) (Channel
 	}
 	s := settingsOf(strings.ToLower(input.Trim(typed.Type)))
 	if s == nil {
-		return nil, errors.New("type wants webhook, slack, discord, telegram, ntfy or smtp")
+		return nil, errors.New("type requires webhook, slack, discord, telegram, ntfy or smtp")
 	}
 	if err := decode(settings, s); err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func misfit(err error) error {
 			what = "a list"
 		}
 	}
-	return fmt.Errorf("%s wants %s", key, what)
+	return fmt.Errorf("%s requires %s", key, what)
 }
 
 // place is what every channel has: a name, whom it reaches, and how much of a text
@@ -180,7 +180,7 @@ func secretOf(key, value, file string) (string, error) {
 	}
 	b, err := readSecret(file)
 	if err != nil {
-		return "", fmt.Errorf("%s_file wants a file of one line that can be read: %w", key, err)
+		return "", fmt.Errorf("%s_file requires a file of one line that can be read: %w", key, err)
 	}
 	return b, nil
 }
@@ -216,10 +216,10 @@ func addressOf(key, value, file string, insecure bool) (*url.URL, error) {
 	}
 	u, err := url.Parse(input.Trim(s))
 	if err != nil || u.Hostname() == "" || u.User != nil || u.Fragment != "" || u.Scheme != "https" && u.Scheme != "http" {
-		return nil, fmt.Errorf("%s wants a URL, https://HOST/…, without user and fragment", key)
+		return nil, fmt.Errorf("%s requires a URL, https://HOST/…, without user and fragment", key)
 	}
 	if u.Scheme == "http" && !insecure && !loopback.Is(u.Hostname()) {
-		return nil, fmt.Errorf("%s wants https:// (http:// on loopback only)", key)
+		return nil, fmt.Errorf("%s requires https:// (http:// on loopback only)", key)
 	}
 	return u, nil
 }

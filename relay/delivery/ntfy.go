@@ -38,11 +38,11 @@ func (s *ntfySettings) channel(name string, o ChannelOptions) (Channel, error) {
 	token = cmp.Or(input.Trim(token), token) // a blank token is an error
 	switch {
 	case strings.Trim(u.Path, "/") == "":
-		return nil, errors.New("url wants the topic at its end, https://HOST/TOPIC")
+		return nil, errors.New("url requires the topic at its end, https://HOST/TOPIC")
 	case strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return nil, errors.New("token wants an access token, tk_…")
+		return nil, errors.New("token requires an access token, tk_…")
 	case s.Priority < 0 || s.Priority > 5:
-		return nil, errors.New("priority wants 1 to 5")
+		return nil, errors.New("priority requires 1 to 5")
 	}
 	size := func(s string) int { return len(s) }
 	return &posting{

@@ -47,17 +47,17 @@ func (s *smtpSettings) channel(name string, o ChannelOptions) (Channel, error) {
 	port := map[string]int{"": 587, "starttls": 587, "tls": 465, "none": 25}[s.Encryption]
 	switch {
 	case s.Host == "" || strings.ContainsAny(s.Host, "/:@ ") && net.ParseIP(s.Host) == nil:
-		return nil, errors.New("host wants the name or address of a mail server, without a port")
+		return nil, errors.New("host requires the name or address of a mail server, without a port")
 	case port == 0 || s.Encryption == "none" && !loopback.Is(s.Host):
-		return nil, errors.New("encryption wants starttls or tls (none on loopback only)")
+		return nil, errors.New("encryption requires starttls or tls (none on loopback only)")
 	case s.Port < 0 || s.Port > 65535:
-		return nil, errors.New("port wants 1 to 65535")
+		return nil, errors.New("port requires 1 to 65535")
 	case (s.User == "") != (s.Password == ""):
 		return nil, errors.New("user and password want each other: set both or none")
 	case !mailAddress(s.From):
-		return nil, errors.New("from wants an address, relay@example.org")
+		return nil, errors.New("from requires an address, relay@example.org")
 	case len(s.To) == 0 || len(s.To) > maxRecipients || slices.ContainsFunc(s.To, func(a string) bool { return !mailAddress(a) }):
-		return nil, fmt.Errorf("to wants a list of 1 to %d addresses, ann@example.org", maxRecipients)
+		return nil, fmt.Errorf("to requires a list of 1 to %d addresses, ann@example.org", maxRecipients)
 	}
 	encode := base64.StdEncoding.EncodeToString
 	return &mailing{

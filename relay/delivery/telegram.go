@@ -45,9 +45,9 @@ func (s *telegramSettings) channel(name string, o ChannelOptions) (Channel, erro
 	chat := input.Trim(string(s.ChatID))
 	switch {
 	case !telegramToken.MatchString(token):
-		return nil, errors.New("token wants a bot's token, as @BotFather gives it")
+		return nil, errors.New("token requires a bot's token, as @BotFather gives it")
 	case !telegramChat.MatchString(chat):
-		return nil, errors.New("chat_id wants the number of a chat, or the @name of a channel")
+		return nil, errors.New("chat_id requires the number of a chat, or the @name of a channel")
 	}
 	return &posting{
 		place:   place{name: name, to: "chat " + chat, mark: markOf(chat), room: telegramText - headRoom - 1, size: wire.UTF16Len[string]},

@@ -54,9 +54,10 @@ func TestBytes(t *testing.T) {
 func TestDuration(t *testing.T) {
 	check(t, func(s string) (time.Duration, error) { return Duration(s, 0) }, map[time.Duration][]string{
 		336 * time.Hour:  {"14d", "14D", "14 days", "2w", "13d 24h", "336h"},
+		8760 * time.Hour: {"1y"},
 		90 * time.Minute: {"90m", "1.5h", "1H30M", "90 min"},
 		0:                {"0", "0s"},
-	}, "", "14", "1h30", "1M", "1 month", "1,5h", "d", "999999d")
+	}, "", "14", "1h30", "1M", "6M 2days", "1 month", "1,5h", "d", "999999d")
 	check(t, func(s string) (time.Duration, error) { return Duration(s, time.Hour) }, map[time.Duration][]string{2 * time.Hour: {"2", "120m"}}, "1h30", "1 1h")
 }
 
@@ -72,10 +73,11 @@ func TestPath(t *testing.T) {
 		"s":            {"s", "s ", "s\r", `"s"`, "'s'\r", "\u200bs\u00a0"},
 		"/home/op/s":   {"~/s", `"~/s"`, "$HOME/s", "${HOME}/s"},
 		"used ":        {"used "},
+		"b #a.db":      {"b #a.db"},
 		"~/old":        {"~/old"},
 		"a #b":         {"a #b"},
 		"it's disk #2": {"it's disk #2"},
-	}, "", `""`, `"s`, "~op/s", "$DATA/s", "/srv/${NAME}", "%APPDATA%/s", "s3://bucket", "/data # volume", "a\nb")
+	}, "", `""`, `"s`, "~op/s", "$DATA/s", "/srv/${NAME}", "%APPDATA%/s", "s3://bucket", "/data # volume", "./data #volume", `C:\data`, "me@nas:/b", "AGE-SECRET-KEY-1X", "a\nb")
 }
 
 // Whatever the standard library accepts keeps its meaning.

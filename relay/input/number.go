@@ -85,11 +85,12 @@ func Bytes(s string, bare int64) (int64, error) {
 // "14d", "2 weeks", "1d 12h". A number without a unit is multiplied by bare; if bare
 // is 0, only "0" may omit the unit.
 func Duration(s string, bare time.Duration) (time.Duration, error) {
+	_, notClock := time.ParseDuration(strings.ToLower(Trim(s)))
 	n, ok := sum(s, maxNumberLength, func(unit string) int64 {
 		switch {
 		case unit == "":
 			return int64(bare)
-		case unit == "M" && !strings.ContainsAny(s, "hHsS"): // minutes or months
+		case unit == "M" && (notClock != nil || !strings.ContainsAny(s, "hHsS")): // may mean months, except in 1H30M
 			return 0
 		}
 		return int64(timeUnit(strings.ToLower(unit)))
@@ -112,6 +113,8 @@ func timeUnit(name string) time.Duration {
 		return 24 * time.Hour
 	case "w", "week", "weeks":
 		return 7 * 24 * time.Hour
+	case "y", "year", "years":
+		return 365 * 24 * time.Hour
 	}
 	d, _ := time.ParseDuration("1" + name) // 0 for an unknown unit
 	return d

@@ -15,10 +15,12 @@ var pathMistakes = []struct {
 	err     string
 }{
 	{regexp.MustCompile(`^$`), "want a path"},
+	{regexp.MustCompile(`AGE-SECRET-KEY-|PRIVATE KEY-`), "want the path of a file, not the key itself"},
+	{regexp.MustCompile(`^[A-Za-z]:\\|^\\\\|^[\w.-]+@[\w.-]+:|^[\w.-]+:/[^/]`), "want a local path, not a Windows or remote one"},
 	{regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]*://`), "want a local path, not a URL"},
 	{regexp.MustCompile(`^[~$]|^%\w+%|\$[{(]`), "want the full path: only ~/ and $HOME/ are expanded"},
 	{regexp.MustCompile(`^["'“‘]|["”]$`), "want a path without an unmatched quote"},
-	{regexp.MustCompile(`\s#(\D|$)`), "want a path without a comment after it"},
+	{regexp.MustCompile(`\s#(\s|$|[^\d./][^./]*$)`), "want a path without a comment after it"},
 	{regexp.MustCompile(`\p{Cc}`), "want a path without control characters"},
 }
 

@@ -36,8 +36,15 @@ func Check(fi fs.FileInfo, path, name string) error {
 	switch {
 	case !fi.Mode().IsRegular():
 		return fmt.Errorf("%s %w", name, ErrNotRegular)
+	case !Private(fi) && os.Geteuid() != 0 && ownedByRoot(fi):
+		return fmt.Errorf("%s can be read by others (mode %04o): give %s mode 0440 and this user's group", name, fi.Mode().Perm(), path)
 	case !Private(fi):
 		return fmt.Errorf("%s can be read by others (mode %04o): run chmod 600 %s", name, fi.Mode().Perm(), path)
 	}
 	return nil
+}
+
+func ownedByRoot(fi fs.FileInfo) bool {
+	st, ok := fi.Sys().(*syscall.Stat_t)
+	return ok && st.Uid == 0
 }

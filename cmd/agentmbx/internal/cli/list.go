@@ -26,7 +26,10 @@ func addList(cmd *cobra.Command) {
 		Example: "  " + cmd.CommandPath() + " list --json",
 		Hidden:  true, // it is only another spelling of cmd
 		PreRunE: cmd.PreRunE,
-		RunE:    cmd.RunE,
+		RunE: func(list *cobra.Command, args []string) error {
+			cmd.SetContext(list.Context()) // RunE may have captured cmd
+			return cmd.RunE(list, args)
+		},
 	}
 	list.Flags().AddFlagSet(cmd.Flags())
 	cmd.AddCommand(list)

@@ -75,7 +75,7 @@ func QuoteValue(v string) string {
 		return "refused (not shown, it may hold a password)"
 	case strings.Contains(v, api.TokenPrefix):
 		return "refused (not shown, it may be a token)"
-	case strings.Contains(strings.ToUpper(v), "SECRET"): // an age identity in the place of a recipient
+	case strings.Contains(strings.ToUpper(v), "SECRET") || strings.Contains(v, "PRIVATE KEY"): // an age identity or a PEM key
 		return "refused (not shown, it may be a secret key)"
 	case len(v) > 100:
 		return strconv.Quote(v[:100]) + "…"

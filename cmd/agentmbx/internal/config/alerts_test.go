@@ -56,13 +56,13 @@ func TestAlertSettingsRefused(t *testing.T) {
 		{settingsCase{name: "a text", file: "alerts: hunter2"}, "agentmbx.yaml:1 is refused (not shown, it may be a token): want settings as key: value", false},
 		{settingsCase{name: "a key twice", file: "alerts: {channels: {a: hunter2, a: hunter2}}"}, "agentmbx.yaml:1: alerts: want each key once", false},
 		{settingsCase{name: "a key that is no text", file: "alerts: {channels: {[1]: hunter2}}"}, "agentmbx.yaml:1: alerts: want", false},
-		{settingsCase{name: "no JSON", env: map[string]string{"MBX_ALERTS": "channels: hunter2"}}, "MBX_ALERTS is refused (not shown, it may be a token): want settings", false},
+		{settingsCase{name: "no JSON", env: map[string]string{"MBX_ALERTS": "{channels: hunter2"}}, "MBX_ALERTS is refused (not shown, it may be a token): want settings", false},
 		{settingsCase{name: "a list", env: map[string]string{"MBX_ALERTS": `["hunter2"]`}}, "MBX_ALERTS is refused", false},
 		{settingsCase{name: "a mistyped variable", env: map[string]string{"MBX_ALERTS_PATH": "hunter2"}}, `"MBX_ALERTS_PATH" is not a known setting`, false},
 		{settingsCase{name: "an unknown key", file: "alerts: {chanels: {a: hunter2}}"}, `alerts in $STORE/agentmbx.yaml:1: unknown key "chanels"`, true},
 		{settingsCase{name: "an unknown key of a channel", env: map[string]string{"MBX_ALERTS": `{"channels":{"ops":{"type":"slack","hunter":"hunter2"}}}`}},
 			`MBX_ALERTS: channel ops: unknown key "hunter"`, true},
-		{settingsCase{name: "an unknown channel", file: "alerts: {channels: {a: " + hook + "}, rules: [{channels: [hunter2]}]}"}, "rule 1: channels wants names", true},
+		{settingsCase{name: "an unknown channel", file: "alerts: {channels: {a: " + hook + "}, rules: [{channels: [hunter2]}]}"}, "rule 1: channels entry 1 is not a name", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s, expand, err := tt.read(t)
@@ -86,5 +86,5 @@ func TestAlertSecretsAreForTheRelay(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = s.Alerts.Delivery()
-	wantUsage(t, err, "channel ops: url_file wants a file")
+	wantUsage(t, err, "channel ops: url_file requires a file")
 }

@@ -26,8 +26,12 @@ func (r *Reader) readFile(storeDir string) (faults []Fault) {
 	var err error
 	if given {
 		name, err = input.Path(r.cmd.Flag("config").Value.String())
-	} else if name = r.findFile(storeDir); name == "" {
-		return nil
+	} else {
+		// A file that has vanished is an error, or a reload would reset every setting.
+		r.found = cmp.Or(r.findFile(storeDir), r.found)
+		if name = r.found; name == "" {
+			return nil
+		}
 	}
 	var b []byte
 	if err == nil {
@@ -58,7 +62,7 @@ func (r *Reader) findFile(dir string) (found string) {
 	for _, name := range []string{settingsFileYML, settingsFile} {
 		name = filepath.Join(dir, name)
 		// On a platform, the start-up checks explain an inaccessible volume better.
-		if _, err := os.Stat(name); err == nil || !errors.Is(err, fs.ErrNotExist) && !outOfReach(err, r.platform) {
+		if _, err := os.Lstat(name); err == nil || !errors.Is(err, fs.ErrNotExist) && !outOfReach(err, r.platform) {
 			found = name
 		}
 	}

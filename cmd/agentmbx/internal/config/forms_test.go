@@ -45,6 +45,9 @@ func TestOrdinaryForms(t *testing.T) {
 		{"evidence_keep", "2 days", "48h0m0s"},
 		{"backup.schedule", "@daily", "@daily"},
 		{"backup.schedule", "CRON_TZ=Europe/Paris 0  3 * * 7", "CRON_TZ=Europe/Paris 0 3 * * 7"},
+		{"drill.schedule", "weekly", "@weekly"},
+		{"evidence_keep", "Forever", "off"},
+		{"alerts", "best_effort: true", `{"best_effort":true}`},
 		{"drill.schedule", "never", "off"},
 		{"backup.dir", "~/b", "$HOME/b"},
 	} {
@@ -67,7 +70,7 @@ var filesThatKeepTen = []string{
 	"backup.keep: 10", "Backup:\n  Keep: '10'", "backup:\n  keep: 010", "backup: {keep: 0xa}",
 	"\ufeffbackup:\r\n  keep: 10\r\n", "---\nbackup:\n  keep: 10 # ten\n---\n",
 	"limits:\n  # polls: 1\nalerts:\nport:\nbind: ''\nbackup:\n  keep: 10",
-	"port: &n 10\nbackup:\n  age-recipient: []\nbackup:\n  keep: *n",
+	"port: &n 10\nbackup:\n  age-identity-file: null\nbackup:\n  keep: *n",
 	"\xff\xfe" + strings.Join(strings.Split("backup.keep: 10", ""), "\x00") + "\x00",
 }
 
@@ -85,7 +88,12 @@ func TestFileErrorsNameTheLine(t *testing.T) {
 		"backup:\n  schedule: */30 * * * *\nport: 1":                    ":2: not YAML: put the value in quotes",
 		"backup.schedule: @daily\nport: 1":                              ":1: not YAML: put the value in quotes",
 		"port: 1\nbackup:\n  keep: 3\n dir: x\n":                        ":4: not YAML",
-		"port: 1\n# caf\xe9 bar\n":                                      ":2: not YAML: save the file as UTF-8",
+		"port: 1\n# caf\xe9\nbind: x":                                   ":2: not YAML: save the file as UTF-8",
+		"backup.age_recipient:":                                         ":1: backup.age_recipient is empty",
+		"backup.dir: off":                                               `:1 is "off": want a path`,
+		"evidence_keep: none":                                           ":1 is invalid",
+		"admin.tls_key: -----BEGIN PRIVATE KEY----- x":                  ":1 is refused (not shown",
+		"alerts: {channels: {a: {url:hunter2}}}":                        ":1: alerts: a key in { } has no value",
 		"backup:\nkeep: 3":                                              `:2: unknown key "keep": did you mean backup.keep?`,
 		"backup.keep: 3\nbackup:\n  keep: 4":                            ":3: backup.keep is set twice, also on line 1",
 		"backup:\n  dir: ~":                                             ":2: backup.dir: ~ means no value",

@@ -17,7 +17,7 @@ type PlatformSettings struct {
 // outOfReach reports whether, on a platform, the store's folder is inaccessible.
 func outOfReach(err error, platform map[string]railway.Default) bool {
 	var p *fs.PathError
-	return platform != nil && errors.As(err, &p) && p.Op == "stat" && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR))
+	return platform != nil && errors.As(err, &p) && p.Op == "lstat" && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR))
 }
 
 // Platform is what the platform says, and whether there is one.

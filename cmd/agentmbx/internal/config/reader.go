@@ -23,6 +23,7 @@ import (
 type Reader struct {
 	cmd     *cobra.Command
 	secrets map[string]string // variables removed from the environment, kept for a reload
+	found   string            // the settings file that was last found in the store
 
 	// Set by each read.
 	platform map[string]railway.Default
@@ -112,7 +113,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 		faults = append(faults, Fault{error: errors.New("no folder for the store: set --store-dir or MBX_RELAY_DIR")})
 	}
 	if s.Evidence.On && s.Evidence.Sink == ToClickHouse && s.Evidence.ClickHouse == "" {
-		faults = append(faults, Fault{error: errors.New("MBX_EVIDENCE_CLICKHOUSE_DSN is missing: MBX_EVIDENCE_SINK is clickhouse")})
+		faults = append(faults, Fault{error: fmt.Errorf("MBX_EVIDENCE_CLICKHOUSE_DSN is missing: %s is clickhouse", r.sources["evidence_sink"])})
 	}
 	s.BackupDir = cmp.Or(s.BackupDir, filepath.Join(s.StoreDir, "backups"))
 	if s.Alerts.JSON != "" {
@@ -213,45 +214,12 @@ func blank(st Setting, text string) bool {
 	return true
 }
 
-// Given returns the flags and variables that set any of keys in the last read.
-func (r *Reader) Given(keys ...string) (names []string) {
-	for _, key := range keys {
-		if from := r.sources[key]; from.kind == "flag" || from.kind == "env" {
-			names = append(names, from.name)
-		}
+// StoreDir returns the store directory, ignoring errors that cannot affect it.
+func (r *Reader) StoreDir() (string, error) {
+	s, faults := r.ReadAll()
+	kind := r.sources["store_dir"].kind
+	if s.StoreDir == "" || r.cmd.Flags().Changed("config") && (kind == "default" || kind == "platform") {
+		return s.StoreDir, joinFaults(faults) // the invalid file may name another store
 	}
-	return names
-}
-
-// Effective is a setting as "relay config show" prints it.
-type Effective struct {
-	Key        string `json:"key"`
-	Variable   string `json:"variable"`
-	Value      string `json:"value"`  // masked if it is a secret
-	Source     string `json:"source"` // flag, env, file, platform or default
-	Origin     string `json:"origin"` // the flag, the variable, or FILE:LINE
-	Secret     bool   `json:"secret"`
-	Reloadable bool   `json:"reloadable"`
-}
-
-// Describe lists s, which the last read returned.
-func (r *Reader) Describe(s Settings) (list []Effective) {
-	const mask = "********"
-	for _, st := range s.Table() {
-		from := r.sources[st.name()]
-		e := Effective{st.name(), st.Env[0], st.value.String(), from.kind, from.name, st.secret, st.reloadable}
-		if from.key != nil {
-			e.Origin = fmt.Sprintf("%s:%d", from.file, from.key.Line)
-		}
-		switch base, _, query := strings.Cut(e.Value, "?"); {
-		case st.secret && st.value.isZero():
-			e.Value = ""
-		case st.secret || strings.Contains(e.Value, "AGE-SECRET-KEY-") || strings.Contains(e.Value, "PRIVATE KEY-"):
-			e.Value = mask // also a key that was given in place of its file
-		case query && strings.Contains(base, "://"):
-			e.Value = base + "?" + mask
-		}
-		list = append(list, e)
-	}
-	return list
+	return s.StoreDir, joinFaults(r.fill(new(Settings).Table()[:1]))
 }

@@ -22,6 +22,7 @@ type Setting struct {
 	doc        string // help text; a word in backquotes names the flag's value
 	secret     bool   // never shown, removed from the environment, and has a _FILE form
 	reloadable bool
+	protects   bool // being unset removes a protection, so an empty key in the file is an error
 }
 
 func (st Setting) name() string { return cmp.Or(st.Key, st.Env[0]) }
@@ -53,22 +54,22 @@ func (s *Settings) Table() []Setting {
 			doc: "create a store on an empty Railway volume; no effect if there is one"},
 		logFormat(&s.LogFormat),
 
-		{Key: "backup.dir", Env: []string{"MBX_BACKUP_DIR"}, flag: "backup-dir", value: path(&s.BackupDir),
+		{Key: "backup.dir", Env: []string{"MBX_BACKUP_DIR"}, flag: "backup-dir", value: optionalPath(&s.BackupDir),
 			doc: "`folder` of the backups (default backups in the store's folder)"},
 		{Key: "backup.schedule", Env: []string{"MBX_BACKUP_SCHEDULE"}, value: schedule(&s.BackupSchedule), def: "17 3 * * *", reloadable: true,
 			doc: "when to take a backup"},
 		{Key: "backup.keep", Env: []string{"MBX_BACKUP_KEEP"}, value: integer(&s.BackupKeep, 1, 1000), def: "7", reloadable: true,
 			doc: "number of verified backups to keep"},
-		{Key: "backup.age_recipient", Env: []string{"MBX_BACKUP_AGE_RECIPIENT"}, value: recipients(&s.AgeRecipient),
+		{Key: "backup.age_recipient", Env: []string{"MBX_BACKUP_AGE_RECIPIENT"}, value: recipients(&s.AgeRecipient), protects: true,
 			doc: "encrypt backups to these recipients; keep the identity elsewhere"},
-		{Key: "backup.age_identity_file", Env: []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}, value: path(&s.AgeIdentityFile),
+		{Key: "backup.age_identity_file", Env: []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}, value: optionalPath(&s.AgeIdentityFile),
 			doc: "age identity that decrypts backups; without it, the scheduled drill uses a fresh copy"},
 		{Key: "drill.schedule", Env: []string{"MBX_DRILL_SCHEDULE"}, value: schedule(&s.DrillSchedule), def: "43 4 * * 0", reloadable: true,
 			doc: "when to rehearse a restore"},
-		{Key: "restore_from", Env: []string{"MBX_RELAY_RESTORE_FROM"}, value: path(&s.RestoreFrom),
+		{Key: "restore_from", Env: []string{"MBX_RELAY_RESTORE_FROM"}, value: optionalPath(&s.RestoreFrom),
 			doc: "backup to restore at the next start, once per path"},
 
-		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityJWKS), def: authorityHostKey,
+		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityJWKS), def: authorityHostKey, protects: true,
 			doc: "host-key: any host that can reach the relay may enrol; jwks: a host needs an account token"},
 		{Key: "issuer", Env: []string{"MBX_RELAY_ISSUER"}, value: trustedURL(&s.Accounts.Issuer, false),
 			doc: "token issuer, spelled exactly as in its tokens"},
@@ -83,14 +84,14 @@ func (s *Settings) Table() []Setting {
 			doc: "token with full access"},
 		{Key: "admin.readonly_token_sha256", Env: []string{"MBX_ADMIN_READONLY_TOKEN_SHA256"}, value: tokenHash(&s.Admin.ReadOnlyToken), secret: true, reloadable: true,
 			doc: "read-only token"},
-		{Key: "admin.tls_cert", Env: []string{"MBX_ADMIN_TLS_CERT"}, value: path(&s.Admin.TLSCert),
+		{Key: "admin.tls_cert", Env: []string{"MBX_ADMIN_TLS_CERT"}, value: optionalPath(&s.Admin.TLSCert),
 			doc: "PEM certificate, read again when it changes; required beyond loopback"},
-		{Key: "admin.tls_key", Env: []string{"MBX_ADMIN_TLS_KEY"}, value: path(&s.Admin.TLSKey),
+		{Key: "admin.tls_key", Env: []string{"MBX_ADMIN_TLS_KEY"}, value: optionalPath(&s.Admin.TLSKey),
 			doc: "PEM key of the certificate"},
 
 		{Key: "metrics.serve", Env: []string{"MBX_METRICS"}, value: choice(&s.Metrics.Serve, MetricsOpen, metricsAdmin, MetricsOff), def: MetricsOpen,
 			doc: "open: serve GET /metrics on the relay's port and the admin API; admin: on the admin API only"},
-		{Key: "metrics.token_sha256", Env: []string{"MBX_METRICS_TOKEN_SHA256"}, value: tokenHash(&s.Metrics.Token), secret: true, reloadable: true,
+		{Key: "metrics.token_sha256", Env: []string{"MBX_METRICS_TOKEN_SHA256"}, value: tokenHash(&s.Metrics.Token), protects: true, secret: true, reloadable: true,
 			doc: "bearer token required for metrics on the relay's port"},
 		{Key: "alerts", Env: []string{"MBX_ALERTS"}, value: document(&s.Alerts.JSON), secret: true, reloadable: true,
 			doc: "alert channels and rules"},

@@ -4,10 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -30,6 +33,7 @@ type value interface {
 // form describes how a value is written.
 type form struct {
 	want    string // the accepted values, for errors and docs
+	zero    string // how the zero value is shown
 	bare    string // the value of a flag that is given without one
 	path    bool   // not trimmed before parsing: see input.Path
 	list    bool   // may be a YAML sequence
@@ -60,7 +64,13 @@ func (f field[T]) set(text string) error {
 	return err
 }
 
-func (f field[T]) String() string         { return fmt.Sprint(*f.to) }
+func (f field[T]) String() string {
+	if f.isZero() && f.form.zero != "" {
+		return f.form.zero
+	}
+	return fmt.Sprint(*f.to)
+}
+
 func (f field[T]) syntax() form           { return f.form }
 func (f field[T]) isZero() bool           { return *f.to == *new(T) }
 func (f field[T]) equal(other value) bool { return *f.to == *other.(field[T]).to }
@@ -122,7 +132,21 @@ func proxyMode(to *string) value {
 	}}
 }
 
-func path(to *string) value { return field[string]{to, form{want: "a path", path: true}, ParsePath} }
+func path(to *string) value {
+	return field[string]{to, form{want: "a path", path: true}, ParsePath}
+}
+
+// optionalPath refuses words that look like an attempt to turn the setting off.
+func optionalPath(to *string) value {
+	return field[string]{to, form{want: "a path", path: true}, func(s string) (string, error) {
+		if word, err := input.Choice(s, "off", "none", "null", "false", "disabled"); err == nil {
+			if _, err := os.Lstat(s); err != nil {
+				return "", fmt.Errorf("want a path: unset it, or write ./%s", word)
+			}
+		}
+		return ParsePath(s)
+	}}
+}
 
 // ParsePath returns the absolute form of a path that a user typed.
 func ParsePath(s string) (string, error) {
@@ -167,10 +191,10 @@ func duration(to *time.Duration, low, high time.Duration) value {
 	}}
 }
 
-// retention stores "off" as 0. It refuses "0", which could mean no time or no limit.
+// retention stores "off" as 0. It refuses "0" and "none", which could mean no time or no limit.
 func retention(to *time.Duration) value {
-	return field[time.Duration]{to, form{want: "days such as 90d, a duration such as 12h, or off"}, func(s string) (time.Duration, error) {
-		if s != "0" && isOff(s) || strings.EqualFold(s, "forever") {
+	return field[time.Duration]{to, form{want: "days such as 90d, a duration such as 12h, or off", zero: "off"}, func(s string) (time.Duration, error) {
+		if _, err := input.Choice(s, "off", "false", "forever"); err == nil {
 			return 0, nil
 		}
 		d, err := input.Duration(s, 0)
@@ -183,6 +207,9 @@ func schedule(to *string) value {
 	return text(to, want, func(s string) (string, error) {
 		if isOff(s) {
 			return "off", nil
+		}
+		if jobs.CheckSchedule("@"+s) == nil {
+			s = "@" + s // daily
 		}
 		if err := jobs.CheckSchedule(s); err != nil {
 			return "", fmt.Errorf("want %s: %w", want, errors.Unwrap(err)) // without the quoted input
@@ -206,7 +233,13 @@ func tokenHash(to *api.TokenHash) value {
 }
 
 func document(to *string) value {
-	return field[string]{to, form{want: "settings as key: value; in the variable one JSON object", section: true}, func(s string) (string, error) {
-		return s, require(strings.HasPrefix(s, "{") && json.Valid([]byte(s)))
+	return field[string]{to, form{want: "settings as key: value, or one JSON object", section: true}, func(s string) (string, error) {
+		if strings.HasPrefix(s, "{") && json.Valid([]byte(s)) {
+			return s, nil
+		}
+		if docs, _ := decodeYAML([]byte(s)); len(docs) == 1 && docs[0].Kind == yaml.MappingNode {
+			return toJSON(docs[0])
+		}
+		return "", errValue
 	}}
 }

@@ -76,14 +76,19 @@ func (f *parsedFile) syntaxError(b []byte, err error) {
 	lines := bytes.SplitAfter(b, []byte("\n"))
 	problem := linePrefix.ReplaceAllString(err.Error(), "")
 	i := sort.Search(len(lines)-1, func(i int) bool {
-		_, err := decodeYAML(bytes.Join(lines[:i+1], nil))
-		return err != nil && strings.HasSuffix(err.Error(), problem)
+		head := bytes.Join(lines[:i+1], nil)
+		_, err := decodeYAML(head)
+		return !utf8.Valid(head) || err != nil && strings.HasSuffix(err.Error(), problem)
 	})
 	switch line := lines[i]; {
 	case !utf8.Valid(line):
 		problem = "save the file as UTF-8"
 	case bytes.HasPrefix(bytes.TrimLeft(line, " "), []byte("\t")):
 		problem = "indent with spaces, not tabs"
+	case bytes.ContainsRune(bytes.Join(lines[max(i-1, 0):i+1], nil), '\u00a0'):
+		problem = "replace the no-break space on or before this line"
+	case bytes.HasPrefix(line, []byte("```")):
+		problem = "remove the Markdown fence"
 	case needsQuotes.Match(line) || strings.HasPrefix(problem, "unknown anchor"): // that text quotes the file
 		problem = "put the value in quotes"
 	}
@@ -94,7 +99,8 @@ func (f *parsedFile) syntaxError(b []byte, err error) {
 func (f *parsedFile) section(n *yaml.Node, prefix string) {
 	if n.Kind != yaml.MappingNode {
 		if !isNull(n) {
-			f.errorf(n, "want settings as %skey: value, with a space after the colon", prefix)
+			example, _ := lookup(func(st Setting) bool { return strings.HasPrefix(st.Key, prefix) })
+			f.errorf(n, "want settings as key: value, such as %q", example.Key+": "+cmp.Or(example.def, "VALUE"))
 		}
 		return
 	}
@@ -150,6 +156,8 @@ func (f *parsedFile) setting(st Setting, key, node *yaml.Node) {
 		f.errorf(key, "%s is set twice, also on line %d", st.Key, first.key.Line)
 	case !blank(st, text):
 		f.entries[st.Key] = entry{text, source{"file", st.Key, f.path, key, node}}
+	case st.protects:
+		f.errorf(key, "%s is empty: set it, or remove the line", st.Key)
 	}
 }
 
@@ -177,6 +185,9 @@ func nodeText(n *yaml.Node, form form) (string, error) {
 }
 
 func toJSON(n *yaml.Node) (string, error) {
+	if hasBareKey(n) {
+		return "", errors.New("a key in { } has no value: put a space after each colon, and quote values that contain a comma")
+	}
 	var v any
 	if n.Decode(&v) != nil { // its text may quote the file
 		return "", errors.New("want each key once")
@@ -186,4 +197,12 @@ func toJSON(n *yaml.Node) (string, error) {
 		return "", errors.New("want text as keys: put numbers in quotes")
 	}
 	return string(b), nil
+}
+
+// hasBareKey finds the mistakes {url:SECRET} and {password: SEC,RET}. They turn a
+// secret into a key, which a later error would quote.
+func hasBareKey(n *yaml.Node) bool {
+	return slices.ContainsFunc(n.Content, func(child *yaml.Node) bool {
+		return n.Style&yaml.FlowStyle != 0 && isNull(child) && child.Value == "" || hasBareKey(child)
+	})
 }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
+	"os"
 
 	"golang.org/x/sys/unix"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 // Check validates the settings that depend on each other or on secret files. It
@@ -36,8 +39,19 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 		}
 	}
 	check("store_dir", checkWritable(s.StoreDir))
+	for _, file := range sqlite.Files(s.StoreDir) {
+		if err := unix.Access(file, unix.R_OK|unix.W_OK); errors.Is(err, fs.ErrPermission) {
+			check("store_dir", fmt.Errorf("cannot write to %s: %w", file, err))
+		}
+	}
+	if _, err := os.Stat(s.RestoreFrom); err != nil && s.RestoreFrom != "" {
+		check("restore_from", fmt.Errorf("%w: unset it if the restore is done", err))
+	}
 	if s.BackupSchedule != "off" {
 		check("backup.dir", checkWritable(s.BackupDir))
+		if target, err := os.Readlink(s.BackupDir); err == nil {
+			check("backup.dir", fmt.Errorf("%s is a symbolic link: name its target, %s", s.BackupDir, target))
+		}
 	}
 	if s.AgeIdentityFile != "" {
 		_, err := backup.ReadIdentities(s.AgeIdentityFile)

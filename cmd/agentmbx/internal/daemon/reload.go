@@ -16,7 +16,7 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 		return nil, nil, err
 	}
 	if err := Check(next); err != nil {
-		return nil, nil, err
+		return nil, nil, x.reader.Locate(err)
 	}
 	s, applied, needRestart := x.current.Reload(next)
 	// Channels are always rebuilt, because the files with their secrets may have changed.

@@ -33,7 +33,7 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 		return err
 	}
 	if err := Check(s); err != nil {
-		return err
+		return reader.Locate(err)
 	}
 	// Who reads the log may go away: mail does not depend on it.
 	signal.Ignore(syscall.SIGPIPE)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/admin/api"
@@ -15,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// Check reports why Open would refuse the key, the store or restore_from. It only
+// Check reports why Open would refuse the key or the store. It only
 // reads. The store of a relay that crashed cannot be read that way, and is not checked.
 func Check(ctx context.Context, s config.Settings) error {
 	exists, err := sqlite.Exists(s.StoreDir)
@@ -32,11 +31,7 @@ func Check(ctx context.Context, s config.Settings) error {
 		} else if key != "" && bound != "" && key != bound {
 			keyErr = fmt.Errorf("the store belongs to the relay key %s, not %s: check MBX_RELAY_KEY and relay.key", bound, key)
 		}
-	case s.RestoreFrom != "":
-		if _, err = os.Stat(s.RestoreFrom); err != nil {
-			err = fmt.Errorf("restore_from: %w", err)
-		}
-	default:
+	case s.RestoreFrom == "":
 		err = errors.Join(sqlite.CutImport(s.StoreDir), backup.CutRestore(s.StoreDir))
 	}
 	return errors.Join(keyErr, err)

@@ -49,6 +49,9 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 		if *asJSON {
 			return cmdutil.PrintJSON(e.Out, res)
 		}
+		if len(res.Applied)+len(res.NeedRestart) == 0 {
+			fmt.Fprintln(e.Err, "agentmbx: no setting changed; the relay reads the file it started with, and its flags and variables override that file")
+		}
 		list := func(keys []string) string { return display.Line(cmp.Or(strings.Join(keys, ", "), "none")) }
 		_, err = fmt.Fprintf(e.Out, "applied: %s\nneeds a restart: %s\n", list(res.Applied), list(res.NeedRestart))
 		return err

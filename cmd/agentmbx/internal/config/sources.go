@@ -1,0 +1,75 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+)
+
+// Given returns the flags and variables that set any of keys in the last read.
+func (r *Reader) Given(keys ...string) (names []string) {
+	for _, key := range keys {
+		if from := r.sources[key]; from.kind == "flag" || from.kind == "env" {
+			names = append(names, from.name)
+		}
+	}
+	return names
+}
+
+// Effective is a setting as "relay config show" prints it.
+type Effective struct {
+	Key        string `json:"key"`
+	Variable   string `json:"variable"`
+	Value      string `json:"value"`  // masked if it is a secret
+	Source     string `json:"source"` // flag, env, file, platform or default
+	Origin     string `json:"origin"` // the flag, the variable, or FILE:LINE
+	Secret     bool   `json:"secret"`
+	Reloadable bool   `json:"reloadable"`
+}
+
+// Describe lists s, which the last read returned.
+func (r *Reader) Describe(s Settings) (list []Effective) {
+	const mask = "********"
+	for _, st := range s.Table() {
+		from := r.sources[st.name()]
+		e := Effective{st.name(), st.Env[0], st.value.String(), from.kind, from.name, st.secret, st.reloadable}
+		if from.key != nil {
+			e.Origin = fmt.Sprintf("%s:%d", from.file, from.key.Line)
+		}
+		switch base, _, query := strings.Cut(e.Value, "?"); {
+		case st.secret && st.value.isZero():
+			e.Value = ""
+		case st.secret:
+			e.Value = mask
+		case query && strings.Contains(base, "://"):
+			e.Value = base + "?" + mask
+		}
+		list = append(list, e)
+	}
+	return list
+}
+
+var variableName = regexp.MustCompile(`\bMBX_\w+`)
+
+// Locate adds to each line of err where its settings come from, if that is a file.
+// A line names a setting by its variable, or by starting with its key.
+func (r *Reader) Locate(err error) error {
+	if err == nil {
+		return nil
+	}
+	lines := strings.Split(err.Error(), "\n")
+	for i, line := range lines {
+		named := variableName.FindAllString(line, -1)
+		for _, st := range declared() {
+			from := r.sources[st.name()]
+			if (slices.Contains(named, st.Env[0]) || strings.HasPrefix(line, st.Key+": ")) && (from.kind == "file" || from.name == st.Env[0]+"_FILE") {
+				lines[i] += fmt.Sprintf(" (see %s)", from)
+			}
+		}
+	}
+	return cmdutil.WithCode(cmdutil.ExitCode(err), errors.New(strings.Join(lines, "\n")))
+}
