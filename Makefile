@@ -35,13 +35,16 @@ run: build ## build, then serve a relay on the store ./data (STORE=DIR)
 # cmd/agentmbx and docs start first, beside other packages, because they wait for real
 # processes. An empty TEST_SKIP skips nothing.
 PACKAGES = ./cmd/agentmbx ./docs ./relay/host ./...
-TEST_JOBS ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
+CPUS    ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
+PARALLEL = -p $$(($(CPUS) + 2)) -parallel $$(($(CPUS) + 4))
 
+# Compilers and short-lived commands cost less on one thread; -cpu gives the tests all
+# processors. Without inlining, our packages compile in two thirds of the time.
 test: ## run the tests, with samples of the largest and no long kill runs; needs only Go
-	$(TEST) -short -p $(TEST_JOBS) -parallel $(TEST_JOBS) -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) $(PACKAGES)
+	GOMAXPROCS=1 $(TEST) -short -cpu $(CPUS) -gcflags='-l -dwarf=false' $(PARALLEL) -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) $(PACKAGES)
 
 test-full: ## run the tests at full size and on disk; make torture has the kill runs
-	$(TEST) -p $(TEST_JOBS) -parallel $(TEST_JOBS) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)
+	$(TEST) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)
 
 compat: ## check that the API, commands, protocol and stored data of the release still work (needs git history)
 	$(GO) -C .ci/compat test -count=1 -timeout 15m .

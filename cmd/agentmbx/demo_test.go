@@ -137,6 +137,9 @@ func TestDemoEndsItsChildren(t *testing.T) {
 // With the fewest messages, too, all that is killed is killed with mail on its
 // way; and what is no terminal gets lines, and nothing written over.
 func TestDemoKillsInFlight(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long kill run: see make test-full")
+	}
 	t.Parallel()
 	d := startDemo(t, "--messages", "14")
 	out, err := io.ReadAll(d.out)

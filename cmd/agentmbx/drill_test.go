@@ -14,6 +14,7 @@ import (
 // `relay drill` on a real backup prints its checks and exits 0, on a tampered one
 // 5; with a relay running and without, it leaves its receipt in the log.
 func TestDrillCommand(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	p := serve(t, dir)
 	a, b := newClient("alpha"), newClient("beta")

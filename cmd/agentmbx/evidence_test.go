@@ -147,6 +147,7 @@ func TestCrashEvidenceRelay(t *testing.T) {
 // The relay as it is unless told otherwise: from PostgreSQL, in which each party has its
 // own role, to ClickHouse, with the commands alone.
 func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
+	t.Parallel()
 	binary(t)
 	pg, ch := postgrestest.Shared(t), clickhousetest.Start(t)
 	database, admin := pg.Database(t)

@@ -118,6 +118,9 @@ func (h *hosted) sessionEnds(name string) (at time.Time) {
 // in the end revocation: the host's long poll ends and it is refused from then on,
 // also after a restore from before.
 func TestHostedRelay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for real timers: see make test-full")
+	}
 	t.Parallel()
 	h := newHosted(t)
 	home, work := newHome(t, "home"), newHome(t, "work")

@@ -33,6 +33,7 @@ func (s suite) Run() int {
 // detector is at work. Scripts that prove a situation of the scenarios
 // begin with its letter and number.
 func TestScripts(t *testing.T) {
+	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script",
 		Condition: func(cond string) (bool, error) {
@@ -41,10 +42,11 @@ func TestScripts(t *testing.T) {
 			}
 			return raceDetector, nil
 		},
-		// Scripts get an environment of their own, which may not say how the detector ends.
+		// Scripts get an environment of their own, without the Go runtime's settings.
 		Setup: func(env *testscript.Env) error {
-			env.Setenv("GORACE", os.Getenv("GORACE"))
-			env.Setenv("GOGC", os.Getenv("GOGC"))
+			for _, name := range []string{"GORACE", "GOGC", "GOMAXPROCS"} {
+				env.Setenv(name, os.Getenv(name))
+			}
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){

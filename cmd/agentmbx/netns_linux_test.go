@@ -34,6 +34,9 @@ const (
 // It needs root and network namespaces, and is skipped without; with
 // MBX_TEST_NETNS=required it fails instead.
 func TestTwoNetworks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for real timers: see make test-full")
+	}
 	t.Parallel()
 	n := newNetworks(t)
 	home, work := newHome(t, "home"), newHome(t, "work")

@@ -106,6 +106,7 @@ func ready(t *testing.T, url string) (int, string) {
 // that restores, and the comparison. An old container that still has the volume is
 // waited for.
 func TestHostedRestoreDrill(t *testing.T) {
+	t.Parallel()
 	s := newRailwayService(t)
 	const serving = `"message":"serving"`
 

@@ -435,7 +435,7 @@ func TestKeyFileIsMadePrivate(t *testing.T) {
 // The hop of a body of control characters takes six times its size to verify;
 // many at once must not take many times that.
 func TestHopsOfHostileBodies(t *testing.T) {
-	p := serve(t, t.TempDir())
+	p := serve(t, t.TempDir(), "GOGC=", "GOMAXPROCS=") // measure with the runtime's defaults
 	host := newClient("host")
 	host.enrol(t, p.url)
 	body := bytes.Repeat([]byte{1}, 8<<20)

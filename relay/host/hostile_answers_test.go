@@ -144,6 +144,7 @@ func TestCallsThatHang(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "one", "two")
 			for _, h := range []*testHost{alpha, beta} {

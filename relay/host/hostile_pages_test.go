@@ -53,6 +53,7 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
 			relay := w.lies()
@@ -101,6 +102,7 @@ func TestPagesOfHalfTruths(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
 			relay := w.lies()
@@ -173,6 +175,7 @@ func TestHeadsThatGoUpAndDown(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
 			back := beta.send(alpha, "back")

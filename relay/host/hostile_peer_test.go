@@ -212,6 +212,7 @@ func TestAnswersOfPeers(t *testing.T) {
 		"no answer":          {func(*rogue) http.HandlerFunc { return func(out http.ResponseWriter, _ *http.Request) { hangUp(out) } }, waits},
 	} {
 		t.Run(name, func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta := w.host("alpha"), w.host("beta")
 			pair(alpha, beta, true)

@@ -60,6 +60,7 @@ func TestAcceptsThatDoNotHold(t *testing.T) {
 		}, bad: true},
 	} {
 		t.Run(l.name, func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "hello")
 			relay := w.lies()
@@ -319,6 +320,7 @@ func TestAbsurdLimits(t *testing.T) {
 	}
 	for name, edit := range edits {
 		t.Run(name, func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "one", "two", "three")
 			relay := w.lies()

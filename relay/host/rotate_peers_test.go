@@ -90,6 +90,7 @@ func TestRelayCannotForgeARotation(t *testing.T) {
 func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
 	for _, known := range []int{0, 2} {
 		t.Run(fmt.Sprint(known, " rotations known"), func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			w.relay = nil
 			alpha, beta := w.host("alpha"), w.host("beta")
