@@ -36,12 +36,12 @@ run: build ## build, then serve a relay on the store ./data (STORE=DIR)
 # processes. An empty TEST_SKIP skips nothing.
 PACKAGES = ./cmd/agentmbx ./docs ./relay/host ./...
 CPUS    ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
-PARALLEL = -p $$(($(CPUS) + 2)) -parallel $$(($(CPUS) + 4))
+PARALLEL = -p $$(($(CPUS) + 1)) -parallel $$(($(CPUS) + 2))
 
 # Compilers and short-lived commands cost less on one thread; -cpu gives the tests all
-# processors. Without inlining, our packages compile in two thirds of the time.
+# processors.
 test: ## run the tests, with samples of the largest and no long kill runs; needs only Go
-	GOMAXPROCS=1 $(TEST) -short -cpu $(CPUS) -gcflags='-l -dwarf=false' $(PARALLEL) -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) $(PACKAGES)
+	GOMAXPROCS=1 $(TEST) -short -cpu $(CPUS) $(PARALLEL) -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) $(PACKAGES)
 
 test-full: ## run the tests at full size and on disk; make torture has the kill runs
 	$(TEST) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)

@@ -71,6 +71,9 @@ func TestExpositionIsClean(t *testing.T) {
 
 // Whatever is thrown at a relay, there are no more series than before.
 func TestFloodMakesNoSeries(t *testing.T) {
+	if testing.Short() {
+		t.Skip("bulk test: see make test-full")
+	}
 	r := newRig(t)
 	r.furnish()
 	alpha := r.enrol("gamma")

@@ -30,7 +30,12 @@ type demoRun struct {
 
 func startDemo(t *testing.T, args ...string) *demoRun {
 	t.Helper()
-	d := &demoRun{cmd: exec.Command(binary(t), append([]string{"demo"}, args...)...), errw: &lockedBuffer{}, tmp: t.TempDir(), userDir: t.TempDir()}
+	tmp, err := os.MkdirTemp("", "demo") // t.TempDir can be too long for the relay's socket
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(tmp) })
+	d := &demoRun{cmd: exec.Command(binary(t), append([]string{"demo"}, args...)...), errw: &lockedBuffer{}, tmp: tmp, userDir: t.TempDir()}
 	d.cmd.Env = append(os.Environ(),
 		"TMPDIR="+d.tmp, "HOME="+d.userDir, "MBX_HOME="+filepath.Join(d.userDir, "other"), "MBX_RELAY_URL=http://127.0.0.1:1",
 		"MBX_RELAY_DIR="+filepath.Join(d.userDir, "store"), "MBX_RELAY_KEY=not a key", "MBX_RELAY_PORT=1", "MBX_RELAY_NO_SUCH=1", "MBX_LOG_FORMAT=json")

@@ -29,13 +29,13 @@ func TestMain(m *testing.M) {
 // TestSmoke runs every row with tiny numbers: what it proves is that no relay
 // loses, doubles or forges an item, not how fast it is.
 func TestSmoke(t *testing.T) {
+	if testing.Short() {
+		t.Skip("bulk test: see make test-full")
+	}
 	var out, talk bytes.Buffer
 	o := config{out: &out, talk: &talk, senders: 4, targets: 4, plain: 840, dir: t.TempDir()}
 	o.small()
 	o.quick, o.window, o.idle = true, 50*time.Millisecond, 100*time.Millisecond
-	if testing.Short() {
-		o.enrolments, o.items = 100, 400
-	}
 	if d, err := diskOf(o.dir); err == nil && d.memory {
 		o.dir = "" // the test's folder is in memory; the bench finds a disk
 	}

@@ -78,7 +78,7 @@ type process struct {
 // buildRelay builds the real binary.
 func (b *bench) buildRelay(ctx context.Context) error {
 	b.binary = filepath.Join(b.dir, "agentmbx")
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags=-w", "-o", b.binary, "github.com/agentmbx/agentmbx/cmd/agentmbx")
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", b.binary, "github.com/agentmbx/agentmbx/cmd/agentmbx")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the relay: %w\n%s", err, out)

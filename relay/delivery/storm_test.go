@@ -98,6 +98,9 @@ func TestStormOfOneSubject(t *testing.T) {
 // TestStormOfManySubjects: each has a delivery of its own until 10,000 wait. From then
 // on one tells of all others of its kind. No transaction takes more than a page.
 func TestStormOfManySubjects(t *testing.T) {
+	if testing.Short() {
+		t.Skip("bulk test: see make test-full")
+	}
 	t.Parallel()
 	later := &delivery.SendError{Class: delivery.NotSent, RetryAfter: time.Hour, Err: errors.New("too many requests")}
 	c := &chat{name: "ops", cues: []cue{{err: later}}}

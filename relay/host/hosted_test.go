@@ -79,6 +79,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 		"POST /v2/relay/items answered", "GET /v2/relay/items answered", "POST /v2/relay/ack answered",
 	} {
 		t.Run(call, func(t *testing.T) {
+			sampleIfShort(t)
 			w := newHosted(t)
 			alpha, beta := w.member("alpha"), w.member("beta")
 			pair(alpha.testHost, beta.testHost, false)

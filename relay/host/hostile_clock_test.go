@@ -139,6 +139,7 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 // kept for that year.
 func TestClockSetBack(t *testing.T) {
 	t.Run("what waits is due", func(t *testing.T) {
+		sampleIfShort(t)
 		w := newWorld(t)
 		alpha, beta := w.host("alpha"), w.host("beta")
 		pair(alpha, beta, true)

@@ -110,6 +110,7 @@ func TestTimesOfAccepts(t *testing.T) {
 		{"", 0.5, 15 * day, 15 * day},
 	} {
 		t.Run(fmt.Sprint(c.at, " ", c.retention), func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "hello")
 			relay := w.lies()

@@ -439,10 +439,13 @@ func openLimits() relay.Limits {
 // hexOf writes bytes as SQL's x'…' takes them.
 func hexOf(b []byte) string { return hex.EncodeToString(b) }
 
-// muchWork leaves a test that does much in few goroutines to the runs without
-// the race detector: with it such a test takes minutes and finds nothing.
+// muchWork skips a bulk test under -short, and under the race detector, where it
+// takes minutes and finds nothing.
 func muchWork(t *testing.T) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("bulk test: see make test-full")
+	}
 	if raceDetector {
 		t.Skip("much work in few goroutines: it runs without the race detector")
 	}

@@ -51,6 +51,7 @@ func TestAcceptMustBeAboutThisItem(t *testing.T) {
 		{"in a result of another item", func(_ *world, r *pushAnswered, _ wire.Accept) { r.ItemID = wire.NewID(t0) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			sampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta := w.host("alpha"), w.host("beta")
 			pair(alpha, beta, false)

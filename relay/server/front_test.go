@@ -117,11 +117,15 @@ func TestFrontOpens(t *testing.T) {
 // off; and a stop does not wait for it.
 func TestFrontIsBounded(t *testing.T) {
 	t.Parallel()
-	f := newFront(t, server.Times{Drain: 20 * time.Millisecond, Header: 20 * time.Millisecond})
 	for name, head := range map[string]string{
 		"body never comes": "POST /v2/relay/items HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n",
 		"head never ends":  "GET /readyz HTTP/1.1\r\nHost: x\r\n",
 	} {
+		times := server.Times{Drain: 20 * time.Millisecond, Header: time.Minute}
+		if name == "head never ends" {
+			times.Header = 500 * time.Millisecond // long enough for a busy machine to read what was sent
+		}
+		f := newFront(t, times)
 		c := must(net.Dial("tcp", f.addr))
 		must(0, c.SetDeadline(time.Now().Add(15*time.Second)))
 		must(io.WriteString(c, head))
