@@ -40,7 +40,7 @@ func Listen(dir string) (net.Listener, error) {
 		}
 		path = filepath.Join(private, socketName)
 		if err := os.WriteFile(addrFile, []byte(path+"\n"), 0o600); err != nil {
-			return nil, err
+			return nil, errors.Join(err, os.Remove(private))
 		}
 	}
 	l, err := net.Listen("unix", path)

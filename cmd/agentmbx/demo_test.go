@@ -30,7 +30,8 @@ type demoRun struct {
 
 func startDemo(t *testing.T, args ...string) *demoRun {
 	t.Helper()
-	tmp, err := os.MkdirTemp("", "demo") // t.TempDir can be too long for the relay's socket
+	// This length moves the relay's socket out of its store, where it is easily left behind.
+	tmp, err := os.MkdirTemp("", strings.Repeat("d", max(1, 58-len(os.TempDir()))))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
@@ -156,6 +157,10 @@ func (d *demo) end() (err error) {
 	d.unshow()
 	if d.relay != nil {
 		d.relay.proc.kill()
+		// If the store's path is long, its socket is outside d.dir. Listen removes a stale one.
+		if l, listenErr := api.Listen(d.relay.dir); listenErr == nil {
+			err = l.Close()
+		}
 	}
 	for _, s := range []*site{d.home, d.work} {
 		if s != nil {

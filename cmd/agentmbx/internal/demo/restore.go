@@ -49,9 +49,9 @@ func (d *demo) takeBackup(ctx context.Context) error {
 	}
 	d.relay.backup = r.File
 	d.facts.Backups++
-	d.note("agentmbx relay backup      while the relay serves: verified, one message in it\n%s", filepath.Base(r.File))
-	if r.Items != 1 {
-		return fmt.Errorf("the backup holds %d messages; want the one that waited", r.Items)
+	d.note("agentmbx relay backup      while the relay serves: verified, with a waiting message\n%s", filepath.Base(r.File))
+	if r.Items == 0 { // it may also hold receipts that hosts repeat after an outage
+		return errors.New("the backup does not hold the waiting message")
 	}
 	if err := d.daemon(ctx, d.work, false); err != nil {
 		return err
