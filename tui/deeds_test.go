@@ -202,7 +202,7 @@ func TestBlockForATime(t *testing.T) {
 			t.Errorf("%s: got an end at %v; want %v", tt.text, got, want)
 		}
 	}
-	for _, text := range []string{"", "x", "-1h", "0d", "1e9d", "99999999999999999999h", "NaNd", "1y"} {
+	for _, text := range []string{"", "x", "-1h", "0d", "1e9d", "99999999999999999999h", "NaNd", "1M"} {
 		s := newStage(t, full()).show(atEnrolments).press("b", "ctrl+u").types(text).press("enter").types("why").press("enter", "y").did()
 		if !s.screen().typing() {
 			t.Errorf("%q: got the dialog closed; want it to say what is wrong", text)

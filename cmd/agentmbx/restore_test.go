@@ -97,7 +97,7 @@ func TestE1_RestoreCommand(t *testing.T) {
 		{"an identity that is not there", nil, []string{sealed, "--identity", junk + ".none"}, cmdutil.CodeUsage, "age identities"},
 		{"the store itself", nil, []string{db}, cmdutil.CodeRefused, "the store itself"},
 		{"another key", []string{"MBX_RELAY_KEY=" + strings.TrimSpace(otherKey)}, []string{file}, cmdutil.CodeRefused, "another relay key"},
-		{"no identities", nil, []string{file, "--identity", junk}, cmdutil.CodeUsage, "age identities"},
+		{"no identities", nil, []string{file, "--identity", junk}, cmdutil.CodeUsage, "line 1 is not an age identity"},
 	} {
 		code, stdout, stderr := restore(c.env, c.args...)
 		if code != c.code || !strings.Contains(stderr, c.text) || stdout != "" || strings.Count(stderr, "\n") != 1 || strings.Contains(stderr, "verysecretjunk") {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/evidence/watch"
+	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 func newEvidenceRelay(e cmdutil.Streams) *cobra.Command {
@@ -36,7 +38,7 @@ end, for IBEX_SHUTDOWN_TIMEOUT at most.`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := config.ReadEvidence()
-		if s.Env == "" {
+		if input.Trim(os.Getenv("IBEX_ENV")) == "" { // exit code 1, whatever else is wrong
 			return errors.New("IBEX_ENV is missing: set it to the name of this environment, such as production")
 		}
 		if err != nil {
