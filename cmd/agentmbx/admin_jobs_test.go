@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -19,6 +21,22 @@ func desktop(t *testing.T, dir string, args ...string) (stdout, stderr string, c
 	cmd.Stdout, cmd.Stderr = &out, &errw
 	_ = cmd.Run() // its exit code says more
 	return out.String(), errw.String(), cmd.ProcessState.ExitCode()
+}
+
+// awaitSweep waits until a sweep that began after since has finished. A relay sweeps
+// once when it starts.
+func awaitSweep(t *testing.T, dir string, since time.Time) {
+	t.Helper()
+	await(t, "the first sweep", func() bool {
+		out, errw, _ := desktop(t, dir, "relay", "admin", "jobs", "--json")
+		var states []jobs.State
+		if err := json.Unmarshal([]byte(out), &states); err != nil {
+			t.Fatalf("list jobs: %v: %s", err, errw)
+		}
+		return slices.ContainsFunc(states, func(s jobs.State) bool {
+			return s.Name == admin.JobSweep && s.Running == nil && s.LastOK != nil && s.LastOK.StartedAt.After(since)
+		})
+	})
 }
 
 // Jobs are listed and run over the socket of the relay that runs, and under the

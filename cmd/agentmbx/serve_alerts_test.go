@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -41,7 +42,9 @@ func TestAlertsOfStarts(t *testing.T) {
 		}
 	}
 	p.stop(t)
+	restarted := time.Now()
 	p = serve(t, dir, alerts)
+	awaitSweep(t, dir, restarted) // an interrupted sweep raises its own alert
 	p.kill()
 
 	other, err := wire.GenerateKey()

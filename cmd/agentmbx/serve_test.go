@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
@@ -491,10 +492,11 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 	}
 	defer c.Close()
 	ts, sig := wire.SignHop(host.Key, "POST", "/v2/relay/ack", nil, time.Now())
-	fmt.Fprintf(c, "POST /v2/relay/ack HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n%s: %s\r\n%s: %s\r\n%s: %s\r\n\r\n",
+	fmt.Fprintf(c, "POST /v2/relay/ack HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 10\r\n%s: %s\r\n%s: %s\r\n%s: %s\r\n\r\n",
 		wire.HeaderKey, host.Pub(), wire.HeaderTS, ts, wire.HeaderSig, sig)
-	if code, err := host.call(p.url, "GET", "/healthz", nil, nil); err != nil || code != 200 {
-		t.Fatalf("healthz: got %d, %v; want 200", code, err)
+	// The relay sends 100 Continue once its handler is reading the body.
+	if line, err := bufio.NewReader(c).ReadString('\n'); !strings.Contains(line, "100 Continue") {
+		t.Fatalf("got %q, %v; want 100 Continue", line, err)
 	}
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
