@@ -43,9 +43,11 @@ type db struct {
 	pool    *sql.DB
 	writer  *conn
 	writing sync.Mutex
-	readers chan *conn
+	readers *sqlitefile.Pool[*conn]
 	now     func() time.Time
 }
+
+const readerConns = 2
 
 // conn is one connection. Statements are prepared once.
 type conn struct {
@@ -69,7 +71,7 @@ func openDB(ctx context.Context, home string, create bool, now func() time.Time)
 	if err != nil {
 		return nil, err
 	}
-	d := &db{pool: pool, readers: make(chan *conn, 2), now: now}
+	d := &db{pool: pool, readers: sqlitefile.NewPool[*conn](readerConns), now: now}
 	if err := d.start(ctx, create); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
@@ -84,12 +86,12 @@ func (d *db) start(ctx context.Context, create bool) error {
 	if d.writer, err = d.connect(ctx); err != nil {
 		return err
 	}
-	for range cap(d.readers) {
+	for range readerConns {
 		c, err := d.connect(ctx)
 		if err != nil {
 			return err
 		}
-		d.readers <- c
+		d.readers.Put(c)
 	}
 	return nil
 }
@@ -144,8 +146,8 @@ func (d *db) close() error {
 	}
 	for {
 		select {
-		case c := <-d.readers:
-			errs = append(errs, c.close())
+		case <-d.readers.Ready():
+			errs = append(errs, d.readers.Take().close())
 			continue
 		default:
 		}
@@ -168,8 +170,9 @@ func (d *db) write(ctx context.Context, fn func(t *tx) error) error {
 // read runs fn over one snapshot.
 func (d *db) read(ctx context.Context, fn func(t *tx) error) error {
 	select {
-	case c := <-d.readers:
-		defer func() { d.readers <- c }()
+	case <-d.readers.Ready():
+		c := d.readers.Take()
+		defer d.readers.Put(c)
 		return dbError(c.in("BEGIN", d.now(), fn))
 	case <-ctx.Done():
 		return ctx.Err()

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
 // Room on the home's device.
@@ -218,12 +219,12 @@ func openReading(ctx context.Context, path string, immutable bool, now time.Time
 	if err != nil {
 		return err
 	}
-	d := &db{pool: pool, readers: make(chan *conn, 1), now: func() time.Time { return now }}
+	d := &db{pool: pool, readers: sqlitefile.NewPool[*conn](1), now: func() time.Time { return now }}
 	defer func() { err = errors.Join(err, d.close()) }()
 	c, err := d.connect(ctx)
 	if err != nil {
 		return err
 	}
-	d.readers <- c
+	d.readers.Put(c)
 	return fn(d)
 }

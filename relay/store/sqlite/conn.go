@@ -10,8 +10,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/wire"
 	driverpkg "modernc.org/sqlite"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // conn is one SQLite connection with its prepared statements. It speaks to the
@@ -61,8 +62,10 @@ func writerPragmas(logPages int64) []string {
 	}
 }
 
+// readerPragmas reads schema_version to open the WAL at once. It leaves out cache_size,
+// which would parse the schema on connections that a short command never uses.
 func readerPragmas() []string {
-	return []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(memory)", "cache_size(-4096)"}
+	return []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(memory)", "schema_version"}
 }
 
 // address is the file URI of a database. Only a URI can be opened read-only:

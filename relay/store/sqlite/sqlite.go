@@ -16,10 +16,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	driverpkg "modernc.org/sqlite"
+
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
-	driverpkg "modernc.org/sqlite"
 )
 
 // Names of what stands in a store folder.
@@ -86,7 +88,7 @@ type Store struct {
 	folded bool          // the log was folded since room became scarce
 	unfold bool          // it is not to be folded by a commit
 
-	readers chan *viewer
+	readers *sqlitefile.Pool[*viewer]
 	opened  int // how many readers there are, in use or not
 }
 
@@ -128,7 +130,7 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 		space:  newSpace(o.Dir, o.Free, o.Log),
 		seqNow: o.SeqNow, fault: o.fault, committed: o.Committed,
 		pause: time.NewTimer(time.Hour), calls: make(chan *call), closing: make(chan struct{}), written: make(chan struct{}),
-		readers: make(chan *viewer, readerConns),
+		readers: sqlitefile.NewPool[*viewer](readerConns),
 	}
 	l = nil // it is s's
 	defer func() {
@@ -181,7 +183,7 @@ func (s *Store) open(o Options) error {
 		if err != nil {
 			return err
 		}
-		s.readers <- newViewer(r)
+		s.readers.Put(newViewer(r))
 		s.opened++
 	}
 	s.space.afterOpen()
@@ -356,8 +358,8 @@ func (s *Store) release() error {
 		s.w = nil
 	}
 	for ; s.opened > 0; s.opened-- {
-		v := <-s.readers // waits for a View that is still running
-		errs = append(errs, v.close())
+		<-s.readers.Ready() // waits for a View that is still running
+		errs = append(errs, s.readers.Take().close())
 	}
 	if s.w != nil {
 		errs = append(errs, s.w.close())

@@ -45,8 +45,9 @@ func (v *viewer) do(fn func() error) (err error) {
 // View runs fn over a snapshot on one of the read-only connections.
 func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 	select {
-	case v := <-s.readers:
-		defer func() { s.readers <- v }()
+	case <-s.readers.Ready():
+		v := s.readers.Take()
+		defer s.readers.Put(v)
 		return v.do(func() error { return s.snapshot(v.c, fn) })
 	case <-s.closing:
 		return store.ErrClosed
@@ -57,6 +58,11 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 
 func (s *Store) snapshot(c *conn, fn func(store.Reader) error) (err error) {
 	c.failed = nil
+	if len(c.stmts) == 0 { // first use; see readerPragmas
+		if _, err := c.exec("PRAGMA cache_size = -4096"); err != nil {
+			return plain(err, s.path)
+		}
+	}
 	if _, err := c.exec("BEGIN"); err != nil {
 		return plain(err, s.path)
 	}

@@ -1,0 +1,28 @@
+package sqlite
+
+import (
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+func TestViewsReuseTheLastReader(t *testing.T) {
+	s := mustOpen(t, testOptions(t.TempDir()))
+	used := map[*conn]bool{}
+	for range readerConns {
+		err := s.View(t.Context(), func(r store.Reader) error {
+			used[r.(reader).c] = true
+			size, err := r.(reader).pragma("cache_size")
+			if size != -4096 {
+				t.Errorf("cache_size = %d, want -4096", size)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(used) != 1 {
+		t.Errorf("consecutive views used %d connections, want 1", len(used))
+	}
+}
