@@ -32,9 +32,9 @@ run: build ## build, then serve a relay on the store ./data (STORE=DIR)
 	mkdir -p $(STORE) && chmod 700 $(STORE)
 	bin/agentmbx relay serve --store-dir $(STORE)
 
-# cmd/agentmbx and docs start first, beside other packages, because they wait for real
-# processes. An empty TEST_SKIP skips nothing.
-PACKAGES = ./cmd/agentmbx ./docs ./relay/host ./...
+# Slow packages start first, so that no processor is idle at the end.
+# An empty TEST_SKIP skips nothing.
+PACKAGES = ./cmd/agentmbx ./docs ./relay/host ./relay/store/sqlite ./tui ./relay/evidence/... ./relay/server ./...
 CPUS    ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 PARALLEL = -p $$(($(CPUS) + 1)) -parallel $$(($(CPUS) + 2))
 

@@ -22,6 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -46,7 +47,7 @@ func newRig(t *testing.T, change ...func(o *admin.Options)) *rig {
 		t.Fatal(err)
 	}
 	free := func(string) (int64, int64, error) { return 40 << 20, 40 << 20, nil }
-	if r.store, err = sqlite.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: key.Public(), Now: clock, Free: free}); err != nil {
+	if r.store, err = testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: key.Public(), Now: clock, Free: free}); err != nil {
 		t.Fatal(err)
 	}
 	rl, err := relay.New(t.Context(), relay.Options{Store: r.store, Key: key, Version: "test", Limits: relay.DefaultLimits(),

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -34,7 +35,7 @@ var day0 = time.Date(2026, 11, 30, 3, 17, 0, 0, time.UTC)
 // openStore opens the store in dir, or makes one.
 func openStore(t testing.TB, dir string) *sqlite.Store {
 	t.Helper()
-	s, err := sqlite.Open(context.Background(), sqlite.Options{Dir: dir, Key: relayKey, LockWait: 10 * time.Second, Free: smallDisk, Now: func() time.Time { return day0 }})
+	s, err := testdb.Open(context.Background(), sqlite.Options{Dir: dir, Key: relayKey, LockWait: 10 * time.Second, Free: smallDisk, Now: func() time.Time { return day0 }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -59,7 +60,7 @@ func (r *rig) now() time.Time { return time.UnixMilli(r.wall.Load()).In(r.zone) 
 
 func (r *rig) openStore() {
 	r.t.Helper()
-	st, err := sqlite.Open(context.Background(), sqlite.Options{Dir: r.dir, Key: r.key, Now: r.now, Free: smallDevice})
+	st, err := testdb.Open(context.Background(), sqlite.Options{Dir: r.dir, Key: r.key, Now: r.now, Free: smallDevice})
 	ok(r.t, "open the store", err)
 	r.store = st
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -76,7 +77,7 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 	r.metrics = metrics.New(metrics.Options{Version: "test", Retention: 14 * 24 * time.Hour, Hosted: true, Now: r.clock})
 	key := must(wire.GenerateKey())
 	dir := t.TempDir()
-	r.store = must(sqlite.Open(t.Context(), sqlite.Options{
+	r.store = must(testdb.Open(t.Context(), sqlite.Options{
 		Dir: dir, Key: key.Public(), Now: r.clock, SeqNow: func() int64 { return 0 },
 		Free: func(string) (int64, int64, error) { return r.free.Load(), device, nil },
 		Committed: func(c sqlite.Commit) {

@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -57,7 +58,7 @@ func newSite(t testing.TB) *site {
 		}
 		for i := range 240 {
 			from, to := s.hosts[i%len(s.hosts)], s.hosts[(i*7+1)%len(s.hosts)]
-			if err := s.mail(tx, from, to, strings.Repeat("the build is green ", 1+i)); err != nil {
+			if err := s.mail(tx, from, to, strings.Repeat("the build is green ", 240/(1+i))); err != nil {
 				return err
 			}
 		}
@@ -127,7 +128,7 @@ func (s *site) clock() time.Time { return s.now }
 
 func (s *site) open() {
 	s.t.Helper()
-	s.store = must(sqlite.Open(context.Background(), sqlite.Options{Dir: s.dir, Key: s.key.Public(), Now: s.clock, Free: smallDisk}))
+	s.store = must(testdb.Open(context.Background(), sqlite.Options{Dir: s.dir, Key: s.key.Public(), Now: s.clock, Free: smallDisk}))
 	s.write(func(tx store.Tx) error { return tx.SetHeartbeat(s.now) })
 }
 

@@ -18,8 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Open is sqlite.Open for an existing directory. The reserve file is small unless
-// o.Free is set.
+// Open is like sqlite.Open. The reserve file is small unless o.Free is set.
 func Open(ctx context.Context, o sqlite.Options) (*sqlite.Store, error) {
 	if o.Free == nil {
 		o.Free = smallDisk
@@ -43,6 +42,9 @@ func smallDisk(string) (free, size int64, err error) { return 1 << 30, 1 << 20, 
 func create(ctx context.Context, o sqlite.Options) error {
 	data, err := template()
 	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return err
 	}
 	path := filepath.Join(o.Dir, sqlite.FileName)
