@@ -80,6 +80,17 @@ func deskForEver(dir string) error {
 	}
 	d := &desk{Relay: r, beta: wiretest.NewHost(crashTarget)}
 	d.beta.Key = crashKey(dir, crashTarget)
+	// List these before the senders start, which release the items that they hold.
+	var left []relay.ItemRef
+	err = st.View(context.Background(), func(v store.Reader) error {
+		return v.Held(func(it store.HeldItem) bool {
+			left = append(left, relay.ItemRef{Target: it.Target, Seq: it.Seq, ID: it.ID})
+			return true
+		})
+	})
+	if err != nil {
+		return err
+	}
 	failed := make(chan error)
 	begin := func(fn func() error) { go func() { failed <- fn() }() }
 	for _, name := range crashSenders {
@@ -88,7 +99,7 @@ func deskForEver(dir string) error {
 		begin(func() error { return d.pushAndJudge(h) })
 	}
 	begin(d.pullAndAck)
-	begin(func() error { return d.judgeTheHeld(st) })
+	begin(func() error { return d.judgeTheHeld(left) })
 	for {
 		if err := <-failed; err != nil {
 			return err
@@ -153,14 +164,7 @@ func (d *desk) end(at relay.ItemRef, how int) error {
 }
 
 // judgeTheHeld ends two of three that the runs before left in quarantine.
-func (d *desk) judgeTheHeld(st store.Store) error {
-	var left []relay.ItemRef
-	err := st.View(context.Background(), func(v store.Reader) error {
-		return v.Held(func(it store.HeldItem) bool {
-			left = append(left, relay.ItemRef{Target: it.Target, Seq: it.Seq, ID: it.ID})
-			return true
-		})
-	})
+func (d *desk) judgeTheHeld(left []relay.ItemRef) (err error) {
 	for i, at := range left {
 		if err == nil {
 			err = d.end(at, 1+i%3)
