@@ -134,6 +134,9 @@ func writeReserve(path string, size int64) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(make([]byte, size))
+	const chunk = 256 << 10
+	for zeros := make([]byte, chunk); size > 0 && err == nil; size -= chunk {
+		_, err = f.Write(zeros[:min(size, chunk)])
+	}
 	return errors.Join(err, f.Close())
 }
