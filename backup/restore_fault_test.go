@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
 // restoreSteps are the steps of a restore, in order, and what a failure of each
@@ -40,6 +41,7 @@ func TestRestoreFaults(t *testing.T) {
 					continue
 				}
 				t.Run(fmt.Sprintf("%s done %v %v", s.name, done, fault), func(t *testing.T) {
+					storetest.SampleIfShort(t)
 					dir := copyDir(t, base)
 					r, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 						o.step = func(name string, d bool) error {

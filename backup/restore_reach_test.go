@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
 // notFolded fails the fold of a store where it stands, as a device or an owner does.
@@ -86,6 +87,7 @@ func TestRestoreOfAnUnfoldedStoreFaults(t *testing.T) {
 	for _, at := range unfoldedSteps {
 		for _, links := range []bool{true, false} {
 			t.Run(fmt.Sprint(at, " links ", links), func(t *testing.T) {
+				storetest.SampleIfShort(t)
 				t.Parallel()
 				dir := copyDir(t, base)
 				_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
 // holds fails the test when a view is larger than its room or carries a code that
@@ -38,6 +40,7 @@ func TestScreensKeepToTheirSize(t *testing.T) {
 	for at := range 7 {
 		for _, way := range ways {
 			t.Run(fmt.Sprintf("%d %s", at+1, strings.Join(way, " ")), func(t *testing.T) {
+				storetest.SampleIfShort(t)
 				t.Parallel()
 				s := newStage(t, full(hostile...), func(o *Options) { o.Colour, o.Where = true, hostile[0] })
 				s.show(at).press(way...)

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -136,6 +137,7 @@ func TestEveryCheckCanFail(t *testing.T) {
 		{"untouched", "untouched", "enrolments", []string{"UPDATE enrolments SET owner_fp = 'x' WHERE host_name = 'host-08'"}},
 	} {
 		t.Run(c.at+" "+c.fails+" "+c.text, func(t *testing.T) {
+			storetest.SampleIfShort(t)
 			o := s.options(file)
 			epoch := ""
 			if err := s.store.View(t.Context(), func(r store.Reader) error { in, err := r.Info(); epoch = in.Epoch; return err }); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -234,6 +235,7 @@ func TestDrillEndedAtEachStep(t *testing.T) {
 	file := s.backup()
 	for _, st := range steps {
 		t.Run(st.name, func(t *testing.T) {
+			storetest.SampleIfShort(t)
 			goroutines := runtime.NumGoroutine()
 			ctx, stop := context.WithCancelCause(t.Context())
 			why := errors.New("the relay stops")

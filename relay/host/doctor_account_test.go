@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -95,6 +96,7 @@ var accountStates = []struct {
 func TestDoctorOfAnAccount(t *testing.T) {
 	for _, tt := range accountStates {
 		t.Run(tt.name, func(t *testing.T) {
+			storetest.SampleIfShort(t)
 			w := newHosted(t)
 			alpha := w.member("alpha")
 			w.relay.listen(nil) // with the world's time

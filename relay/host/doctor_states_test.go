@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -257,6 +258,7 @@ var states = []struct {
 func TestDoctor(t *testing.T) {
 	for _, tt := range states {
 		t.Run(tt.name, func(t *testing.T) {
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha := w.host("alpha")
 			if !tt.relay {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -79,7 +80,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 		"POST /v2/relay/items answered", "GET /v2/relay/items answered", "POST /v2/relay/ack answered",
 	} {
 		t.Run(call, func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newHosted(t)
 			alpha, beta := w.member("alpha"), w.member("beta")
 			pair(alpha.testHost, beta.testHost, false)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
 // everyCall are the calls that a host makes of a relay.
@@ -52,7 +53,7 @@ func TestAnswersThatAreNone(t *testing.T) {
 	}
 	for name, lie := range answers {
 		t.Run(name, func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			relay := w.lies()
 			alpha, beta := w.host("alpha"), w.host("beta")
@@ -144,7 +145,7 @@ func TestCallsThatHang(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "one", "two")
 			for _, h := range []*testHost{alpha, beta} {

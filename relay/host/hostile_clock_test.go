@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
 const year = 365 * 24 * time.Hour
@@ -20,7 +22,7 @@ func TestClocksApart(t *testing.T) {
 		for _, who := range []string{"alpha", "beta", "both hosts"} {
 			for _, overLAN := range []bool{false, true} {
 				t.Run(fmt.Sprint(skew, " ", who, " LAN ", overLAN), func(t *testing.T) {
-					sampleIfShort(t)
+					storetest.SampleIfShort(t)
 					w := newWorld(t)
 					relay := w.lies() // for its Date only
 					alpha, beta := w.host("alpha"), w.host("beta")
@@ -139,7 +141,7 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 // kept for that year.
 func TestClockSetBack(t *testing.T) {
 	t.Run("what waits is due", func(t *testing.T) {
-		sampleIfShort(t)
+		storetest.SampleIfShort(t)
 		w := newWorld(t)
 		alpha, beta := w.host("alpha"), w.host("beta")
 		pair(alpha, beta, true)

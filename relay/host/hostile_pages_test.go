@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -53,7 +54,7 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
 			relay := w.lies()
@@ -102,7 +103,7 @@ func TestPagesOfHalfTruths(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
 			relay := w.lies()
@@ -175,7 +176,7 @@ func TestHeadsThatGoUpAndDown(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
 			back := beta.send(alpha, "back")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -212,7 +213,7 @@ func TestAnswersOfPeers(t *testing.T) {
 		"no answer":          {func(*rogue) http.HandlerFunc { return func(out http.ResponseWriter, _ *http.Request) { hangUp(out) } }, waits},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta := w.host("alpha"), w.host("beta")
 			pair(alpha, beta, true)

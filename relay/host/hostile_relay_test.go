@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -60,7 +61,7 @@ func TestAcceptsThatDoNotHold(t *testing.T) {
 		}, bad: true},
 	} {
 		t.Run(l.name, func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "hello")
 			relay := w.lies()
@@ -110,7 +111,7 @@ func TestTimesOfAccepts(t *testing.T) {
 		{"", 0.5, 15 * day, 15 * day},
 	} {
 		t.Run(fmt.Sprint(c.at, " ", c.retention), func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "hello")
 			relay := w.lies()
@@ -321,7 +322,7 @@ func TestAbsurdLimits(t *testing.T) {
 	}
 	for name, edit := range edits {
 		t.Run(name, func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "one", "two", "three")
 			relay := w.lies()

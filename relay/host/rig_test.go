@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"hash/crc32"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -25,6 +24,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -50,7 +50,7 @@ type world struct {
 func newWorld(t testing.TB, change ...func(l *relay.Limits)) *world {
 	t.Helper()
 	if t, is := t.(*testing.T); is {
-		if raceDetector && strings.Contains(t.Name(), "/") && !inSample(t) {
+		if raceDetector && strings.Contains(t.Name(), "/") && !storetest.InSample(t) {
 			t.Skip("a case of a table: every fourth runs under the race detector, all of them without")
 		}
 		t.Parallel()
@@ -448,16 +448,5 @@ func muchWork(t *testing.T) {
 	}
 	if raceDetector {
 		t.Skip("much work in few goroutines: it runs without the race detector")
-	}
-}
-
-// inSample is true for about a quarter of a table's cases, always the same ones.
-func inSample(t *testing.T) bool { return crc32.ChecksumIEEE([]byte(t.Name()))%4 == 0 }
-
-// sampleIfShort skips most cases of a large table under -short.
-func sampleIfShort(t *testing.T) {
-	t.Helper()
-	if testing.Short() && !inSample(t) {
-		t.Skip("not in the sample: see make test-full")
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -90,7 +91,7 @@ func TestRelayCannotForgeARotation(t *testing.T) {
 func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
 	for _, known := range []int{0, 2} {
 		t.Run(fmt.Sprint(known, " rotations known"), func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			w.relay = nil
 			alpha, beta := w.host("alpha"), w.host("beta")

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -51,7 +52,7 @@ func TestAcceptMustBeAboutThisItem(t *testing.T) {
 		{"in a result of another item", func(_ *world, r *pushAnswered, _ wire.Accept) { r.ItemID = wire.NewID(t0) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			sampleIfShort(t)
+			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta := w.host("alpha"), w.host("beta")
 			pair(alpha, beta, false)

@@ -28,7 +28,7 @@ import (
 func TestSimulation(t *testing.T) {
 	seeds := "8"
 	if testing.Short() {
-		seeds = "2"
+		seeds = "1"
 	}
 	first, last := 1, must(strconv.Atoi(cmp.Or(os.Getenv("MBX_SIM_SEEDS"), seeds)))
 	if one := os.Getenv("MBX_SIM_SEED"); one != "" {

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
 func TestUnknownNamesAreReported(t *testing.T) {
@@ -19,7 +21,7 @@ func TestUnknownNamesAreReported(t *testing.T) {
 	} {
 		for _, overLAN := range []bool{true, false} {
 			t.Run(fmt.Sprint(c.to, " LAN=", overLAN), func(t *testing.T) {
-				sampleIfShort(t)
+				storetest.SampleIfShort(t)
 				w := newWorld(t)
 				alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
 				pair(alpha, beta, overLAN)

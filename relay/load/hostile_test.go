@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/load"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -121,6 +122,7 @@ func TestLies(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
+			storetest.SampleIfShort(t)
 			t.Parallel()
 			c := small(newLiar(t, r, tt.lie), 12)
 			if tt.change != nil {

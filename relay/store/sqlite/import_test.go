@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -381,6 +382,7 @@ func TestImportRefuses(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
+			storetest.SampleIfShort(t)
 			t.Parallel()
 			file, dir := tsStore(t, tt.statements...), t.TempDir()
 			o := importOptions(t, file, dir)
