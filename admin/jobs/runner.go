@@ -144,6 +144,9 @@ func (r *Runner) look(ctx context.Context) {
 	wall, mono := r.watch(ctx)
 	r.settle(ctx)
 	found, err := r.read(ctx, wall, mono)
+	if ctx.Err() != nil { // shutting down
+		return
+	}
 	r.complain(err)
 	var due []*live
 	r.mu.Lock()

@@ -504,3 +504,16 @@ func (c *counting) LastRun(job, outcome string) (store.Run, error) {
 }
 
 func (c *counting) State(name string) ([]byte, error) { *c.n++; return c.Reader.State(name) }
+
+func TestShutdownDuringACheckLogsNothing(t *testing.T) {
+	var logged bytes.Buffer
+	r := newRigWith(t, Options{Log: slog.New(slog.NewTextHandler(&logged, nil))})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for range 32 { // View picks at random between a free reader and the cancellation
+		r.look(ctx)
+	}
+	if logged.Len() > 0 {
+		t.Errorf("got %q; want no log lines", &logged)
+	}
+}
