@@ -66,6 +66,7 @@ func TestAdminJobs(t *testing.T) {
 		return named
 	}
 	list(true)
+	awaitSweep(t, dir, time.Time{})
 	out, errw, code := desktop(t, dir, "relay", "admin", "jobs", "run", "sweep", "--confirm")
 	if code != 0 || !strings.HasPrefix(out, "sweep: run ") || errw != "" {
 		t.Errorf("run sweep: got code %d, %q, %q; want 0 and how it went", code, out, errw)

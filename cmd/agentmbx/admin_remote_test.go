@@ -84,6 +84,7 @@ func TestDeskElsewhere(t *testing.T) {
 	if m == nil || !strings.HasPrefix(m[1], "https://127.0.0.1:") || m[2] != "full and read-only token" || strings.Contains(p.says, fullHash) {
 		t.Fatalf("got %q; want where the desk is, and no hash", p.says)
 	}
+	awaitSweep(t, dir, time.Time{})
 	url := m[1]
 	trust := "SSL_CERT_FILE=" + cert
 	world := filepath.Join(t.TempDir(), "token")
