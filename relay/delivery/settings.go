@@ -34,8 +34,9 @@ func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
 	}
 	// Check the other keys separately, so that an error in them hides none below.
 	var top struct {
-		Channels, Rules jsontext.Value
-		BestEffort      bool `json:"best_effort"`
+		Channels   jsontext.Value `json:"channels"`
+		Rules      jsontext.Value `json:"rules"`
+		BestEffort bool           `json:"best_effort"`
 	}
 	errs := []error{decode(b, &top)}
 	channels, names, channelErrs := parseChannels(sections.Channels, o)
