@@ -203,6 +203,9 @@ func TestNoTracesOfWhatIsGone(t *testing.T) {
 	for i := 0; i < c.n; i += 5 {
 		tell(t, s, func(tx store.Tx) error { return tx.PutDelivery(c.delivery(i, true)) })
 	}
+	for i := 2; i < c.n; i += 10 { // the last round may have dropped every delivered row
+		tell(t, s, func(tx store.Tx) error { return tx.PutDelivery(c.delivery(i, true)) })
+	}
 	counts := deliveries(t, s)
 	if n := int64(rounds / 4); counts[store.DeliveryPending] < n || counts[store.DeliveryDelivered] < n {
 		t.Errorf("got %v to leave out; want many, or this shows little", counts)

@@ -468,7 +468,7 @@ func (x *faultTable) tries() int {
 	if storetest.RaceDetector {
 		return 3
 	}
-	return 30
+	return 300 // some map orders occur in only one run of eight
 }
 
 // statements are those of a group of all three callers. The order of some is
