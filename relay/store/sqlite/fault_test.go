@@ -40,7 +40,7 @@ func openStill(t *testing.T, o Options) *Store {
 	still := &Store{
 		dir: s.dir, path: s.path, lock: s.lock, log: s.log, space: s.space, seqNow: s.seqNow, fault: s.fault,
 		calls: make(chan *call, 64), closing: make(chan struct{}), written: make(chan struct{}),
-		w: s.w, tx: s.tx, readers: s.readers, opened: s.opened, file: s.file,
+		w: s.w, tx: s.tx, readers: s.readers, opened: s.opened, file: s.file, groupTime: time.Hour,
 	}
 	close(still.written)
 	t.Cleanup(func() { checkedClose(t, still) })
@@ -462,8 +462,8 @@ func (x *faultTable) clean(answered []bool) string {
 	return x.expected[k]
 }
 
-// tries is how often a run is repeated that did not come out as one group: a
-// slow machine splits groups by their time, and a map changes its order.
+// tries is how often a run is repeated until its statements, some of which follow the
+// order of a map, match the recorded ones.
 func (x *faultTable) tries() int {
 	if storetest.RaceDetector {
 		return 3
@@ -474,15 +474,13 @@ func (x *faultTable) tries() int {
 // statements are those of a group of all three callers. The order of some is
 // that of a map, so they are named again for each run.
 func (x *faultTable) statements() []string {
-	for range x.tries() {
-		_, callers := x.prepare()
-		x.f.arm(-1, false, "")
-		x.s.serveAll(callers...)
-		if count(x.f.record, "COMMIT") == 1 {
-			return x.f.record
-		}
+	_, callers := x.prepare()
+	x.f.arm(-1, false, "")
+	x.s.serveAll(callers...)
+	if n := count(x.f.record, "COMMIT"); n != 1 {
+		x.t.Fatalf("got %d commits; want one group", n)
 	}
-	return nil // each try was split
+	return x.f.record
 }
 
 // run fails each statement; of the callers before and after the operation only

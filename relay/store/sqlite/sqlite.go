@@ -80,13 +80,15 @@ type Store struct {
 	written chan struct{} // closed when the writer has ended
 
 	// The writer's own.
-	w      *conn
-	tx     *tx
-	crowd  int           // how many callers to expect in a group
-	pause  *time.Timer   // of nextCall
-	synced time.Duration // of the last COMMIT
-	folded bool          // the log was folded since room became scarce
-	unfold bool          // it is not to be folded by a commit
+	w     *conn
+	tx    *tx
+	crowd int // how many callers to expect in a group
+
+	groupTime time.Duration // a field so that tests can keep a group whole
+	pause     *time.Timer   // of nextCall
+	synced    time.Duration // of the last COMMIT
+	folded    bool          // the log was folded since room became scarce
+	unfold    bool          // it is not to be folded by a commit
 
 	readers *sqlitefile.Pool[*viewer]
 	opened  int // how many readers there are, in use or not
@@ -130,7 +132,7 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 		space:  newSpace(o.Dir, o.Free, o.Log),
 		seqNow: o.SeqNow, fault: o.fault, committed: o.Committed,
 		pause: time.NewTimer(time.Hour), calls: make(chan *call), closing: make(chan struct{}), written: make(chan struct{}),
-		readers: sqlitefile.NewPool[*viewer](readerConns),
+		readers: sqlitefile.NewPool[*viewer](readerConns), groupTime: groupTime,
 	}
 	l = nil // it is s's
 	defer func() {

@@ -8,8 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // call is one caller's wait for the writer.
@@ -172,7 +173,7 @@ func (s *Store) group(first *call, began time.Time) (group []*call, alone *call,
 		if err = s.savepoint(group[i]); err != nil {
 			return group, alone, err
 		}
-		if alone != nil || len(group) == groupCalls || time.Since(began) > groupTime {
+		if alone != nil || len(group) == groupCalls || time.Since(began) > s.groupTime {
 			continue
 		}
 		c := s.waitingCall()
