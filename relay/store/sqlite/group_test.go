@@ -22,20 +22,14 @@ func TestCallsThatWaitShareACommit(t *testing.T) {
 	for i := range 5 {
 		calls = append(calls, inserting("a", fmt.Sprint(i)))
 	}
-	for try := 0; ; try++ {
-		f.arm(-1, false, "")
-		for i, err := range s.serveAll(calls...) {
-			if err != nil {
-				t.Fatalf("call %d: %v", i, err)
-			}
+	f.arm(-1, false, "")
+	for i, err := range s.serveAll(calls...) {
+		if err != nil {
+			t.Fatalf("call %d: %v", i, err)
 		}
-		n := count(f.record, "COMMIT")
-		if n == 1 {
-			break
-		}
-		if try == 20 { // a slow machine may split some, by their time
-			t.Fatalf("got %d commits; want one for all %d calls", n, len(calls))
-		}
+	}
+	if n := count(f.record, "COMMIT"); n != 1 {
+		t.Fatalf("got %d commits; want one for all %d calls", n, len(calls))
 	}
 	if got := queued(t, s, "a"); len(got) != len(calls) {
 		t.Errorf("got %v; want each once", got)
