@@ -62,10 +62,8 @@ func writerPragmas(logPages int64) []string {
 	}
 }
 
-// readerPragmas reads schema_version to open the WAL at once. It leaves out cache_size,
-// which would parse the schema on connections that a short command never uses.
 func readerPragmas() []string {
-	return []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(memory)", "schema_version"}
+	return []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(memory)", "cache_size(-4096)"}
 }
 
 // address is the file URI of a database. Only a URI can be opened read-only:

@@ -58,11 +58,6 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 
 func (s *Store) snapshot(c *conn, fn func(store.Reader) error) (err error) {
 	c.failed = nil
-	if len(c.stmts) == 0 { // first use; see readerPragmas
-		if _, err := c.exec("PRAGMA cache_size = -4096"); err != nil {
-			return plain(err, s.path)
-		}
-	}
 	if _, err := c.exec("BEGIN"); err != nil {
 		return plain(err, s.path)
 	}
