@@ -63,6 +63,8 @@ type Size struct {
 	Free int64 `json:"free_bytes"` // left on the device
 	Disk int64 `json:"disk_bytes"` // the device holds
 	Low  bool  `json:"low"`        // new mail is refused for want of room
+	// Reusable is the part of Data+Log that is free pages.
+	Reusable int64 `json:"reusable_bytes"`
 }
 
 // LeastFree is the room, in bytes, that a device of a size has to have left for new

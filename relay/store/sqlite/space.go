@@ -24,6 +24,8 @@ type space struct {
 	measure func(dir string) (free, size int64, err error)
 	log     *slog.Logger
 	low     atomic.Bool
+
+	reusable atomic.Int64 // bytes of free pages as of the last commit
 }
 
 const mostReserve = 16 << 20 // the reserve file, or a twentieth of a small device

@@ -188,6 +188,7 @@ func (s *Store) open(o Options) error {
 		s.readers.Put(newViewer(r))
 		s.opened++
 	}
+	s.countFreePages()
 	s.space.afterOpen()
 	// Whoever opens a log does not know that it was folded, and would write behind
 	// what is in it: command after command would take what acks need.
@@ -322,7 +323,7 @@ func (s *Store) Size(context.Context) (z store.Size, err error) {
 		}
 	}
 	z.Free, z.Disk, err = s.space.free(s.dir)
-	z.Low = s.space.low.Load()
+	z.Low, z.Reusable = s.space.low.Load(), s.space.reusable.Load()
 	if s.gone() {
 		err = store.ErrGone
 	}

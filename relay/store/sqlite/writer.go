@@ -94,8 +94,10 @@ func (s *Store) serve(first *call) {
 		}
 	}
 	if first.direct != nil {
-		answer([]*call{first}, first.direct(s.w))
+		err := first.direct(s.w)
 		s.w.failed = nil
+		s.countFreePages()
+		answer([]*call{first}, err)
 		return
 	}
 	began := time.Now()
@@ -118,6 +120,7 @@ func (s *Store) serve(first *call) {
 	if s.committed != nil {
 		s.committed(Commit{Calls: len(group), Took: time.Since(began), Sync: s.synced, Err: err != nil})
 	}
+	s.countFreePages()
 	answer(group, nil)
 	s.foldWhenLow()
 	if alone != nil {
