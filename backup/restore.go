@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -26,9 +27,21 @@ import (
 type RestoreOptions struct {
 	File     string // the backup, absolute
 	StoreDir string
+	// Source names the backup in the receipt, errors and logs, and for Consume,
+	// when File is a temporary copy of it. "" means File.
+	Source string
 	// Key is the relay's own; a backup of another key is refused. The zero key
 	// stands for that of the current store, which must be readable then.
 	Key wire.PublicKey
+	// PrivateKey is the private half of Key. Only a backup from before a rekey
+	// requires it, to sign its expiry notices again.
+	PrivateKey wire.PrivateKey
+	// Access returns the access records to merge, oldest first. It is called once,
+	// after the backup is verified, and its error fails the restore. May be nil.
+	Access func(ctx context.Context, backup store.Info) ([]sqlite.Access, error)
+	// Warnings is called after Access. Its result is added to the receipt's
+	// warnings and to the alert. May be nil.
+	Warnings func() []string
 	// Lock is the store's lock, which the caller holds and keeps.
 	Lock       *sqlite.Lock
 	Identities []age.Identity
@@ -36,7 +49,7 @@ type RestoreOptions struct {
 	// heartbeat in a store that never had a lock file (HadLock false).
 	Force   bool
 	HadLock bool // relay.lock stood in the folder before the caller took it
-	// Consume records File as restored by MBX_RELAY_RESTORE_FROM.
+	// Consume records Source as restored by MBX_RELAY_RESTORE_FROM.
 	Consume  bool
 	Actor    string
 	Version  string
@@ -116,6 +129,8 @@ type restoring struct {
 	db, new string // the store's database, and what will replace it
 	report  Report // of the backup
 	current current
+	records []sqlite.Access
+	notes   []string // from RestoreOptions.Warnings
 	r       RestoreReceipt
 	at      time.Time
 	told    []string // warnings from before the new store's transaction
@@ -129,6 +144,11 @@ func restore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt,
 	}
 	w.new = filepath.Join(w.work, sqlite.FileName)
 	w.defaults()
+	defer func() {
+		if err != nil && w.Source != w.File {
+			err = &elsewhere{err, w.File, w.Source}
+		}
+	}()
 	if err := w.folders(); err != nil {
 		return RestoreReceipt{}, err
 	}
@@ -168,8 +188,9 @@ func (w *restoring) defaults() {
 	if w.link == nil {
 		w.link = os.Link
 	}
+	w.Source = cmp.Or(w.Source, w.File)
 	w.at = w.Now().UTC().Truncate(time.Millisecond)
-	w.r = RestoreReceipt{V: 1, Type: "relay-restore", At: w.at, Actor: w.Actor, Version: w.Version, Source: w.File, To: uuid.NewString()}
+	w.r = RestoreReceipt{V: 1, Type: "relay-restore", At: w.at, Actor: w.Actor, Version: w.Version, Source: w.Source, To: uuid.NewString()}
 }
 
 // do is one step, by the name that tests know.
@@ -208,6 +229,9 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 	if ahead := in.Heartbeat.Sub(w.at); ahead > wire.MaxAhead {
 		w.warn("the backup is dated in the future: its last sign of life is %s ahead of this clock; one of the two is or was wrong", ahead.Round(time.Second))
 	}
+	if err := w.loadAccess(ctx); err != nil {
+		return err
+	}
 	if err := w.room(); err != nil {
 		return err
 	}
@@ -233,16 +257,30 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 	return errors.Join(safefile.Sync(w.new), safefile.Sync(w.work))
 }
 
+// loadAccess asks the caller for access records and warnings.
+func (w *restoring) loadAccess(ctx context.Context) (err error) {
+	if w.Access != nil {
+		if w.records, err = w.Access(ctx, w.report.Info); err != nil {
+			return fmt.Errorf("read the access records: %w", err)
+		}
+	}
+	if w.Warnings != nil {
+		w.notes = w.Warnings()
+		w.r.Warnings = append(w.r.Warnings, w.notes...)
+	}
+	return nil
+}
+
 // renew makes the copy the successor of the current store. What a damaged one no
 // longer tells is given up only where the caller said so, and an error of the new
 // file is never taken for one of the current store.
 func (w *restoring) renew(ctx context.Context) error {
-	r := sqlite.Renewal{Epoch: w.r.To, At: w.at, Now: w.Now, Finish: w.finish, Alert: w.alert}
+	r := sqlite.Renewal{Epoch: w.r.To, At: w.at, Now: w.Now, Access: w.records, Finish: w.finish, Alert: w.alert}
 	if w.Evidence != nil {
 		r.Evidence = func(key wire.PublicKey, _ sqlite.Carried) (store.Evidence, error) { return w.Evidence(key, w.r) }
 	}
 	if w.Consume {
-		r.Consume = w.File
+		r.Consume = w.Source
 	}
 	c, err := sqlite.Renew(ctx, w.new, w.current.path, r)
 	if errors.Is(err, sqlite.ErrReplaced) {
@@ -267,6 +305,12 @@ func (w *restoring) finish(c sqlite.Carried) ([]byte, error) {
 	w.r.Warnings = slices.Clone(w.told) // it is asked again when a damaged store could not be carried from
 	w.r.Carried, w.r.After, w.r.NewerMail = c, c.After, c.NewerMail
 	switch {
+	case len(w.records) > 0 && w.current.path == "":
+		why := "there was no current store"
+		if w.current.fault != nil {
+			why = fmt.Sprintf("the current store cannot be read (%s)", firstLine(w.current.fault))
+		}
+		w.warn("%s: revocations, denials and rotations were merged from the access record; holds and sender lists are those of the backup", why)
 	case w.current.fault != nil && w.current.path == "":
 		w.warn("nothing could be carried from the store that is replaced (%s): hosts revoked and denied since the backup are let in again unless you revoke them again", firstLine(w.current.fault))
 	case w.current.fault != nil:
@@ -349,7 +393,7 @@ func (w *restoring) replace(ctx context.Context) error {
 	if err := errors.Join(err, safefile.Sync(w.StoreDir)); err != nil {
 		doubt = fmt.Errorf("%w, but the device said of it: %w; look at the device before you start the relay", ErrRestored, err)
 	}
-	w.Log.Info("store restored", "from", w.File, "epoch", w.r.To, "rollback", w.r.Rollback)
+	w.Log.Info("store restored", "from", w.Source, "epoch", w.r.To, "rollback", w.r.Rollback)
 	if err := errors.Join(w.do("keep", func() error { return finishRestore(w.StoreDir) }), w.do("prune", w.pruneRollbacks)); err != nil {
 		doubt = errors.Join(doubt, fmt.Errorf("%w, but not all is tidy: %w; the next start of the relay sees to it", ErrRestored, err))
 	}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -12,14 +13,21 @@ import (
 // alertRestored is the kind of alert that a restore causes.
 const alertRestored = "restored"
 
-// alert tells the operator, and whoever else hears of this relay, that its past is
-// another one now.
+// alert reports the restore to the operator.
 func (w *restoring) alert(c sqlite.Carried) store.Alert {
-	carried := "nothing was carried over"
-	if w.current.path != "" {
-		carried = fmt.Sprintf("carried from the store that it replaced: %d revocations, %d denials, %d held items, %d alerts and %d deliveries",
-			c.Revocations, c.Denials, c.Held, c.Alerts, c.Deliveries)
+	merged := "nothing was merged"
+	switch {
+	case w.current.path != "":
+		from := "the replaced store"
+		if len(w.records) > 0 {
+			from += " and the access record"
+		}
+		merged = fmt.Sprintf("merged from %s: %d revocations, %d denials, %d held items, %d alerts and %d deliveries",
+			from, c.Revocations, c.Denials, c.Held, c.Alerts, c.Deliveries)
+	case len(w.records) > 0:
+		merged = fmt.Sprintf("merged from the access record: %d revocations, %d denials and %d rotations", c.Revocations, c.Denials, c.Rotations)
 	}
-	return store.Alert{At: w.at, Kind: alertRestored, Text: fmt.Sprintf("restored from a backup of %s, %s old; the new epoch is %s; %s",
-		wire.FormatTime(w.r.TakenAt), max(time.Duration(w.r.AgeSeconds)*time.Second, 0), w.r.To, carried)}
+	text := fmt.Sprintf("restored from a backup of %s, %s old; the new epoch is %s; %s",
+		wire.FormatTime(w.r.TakenAt), max(time.Duration(w.r.AgeSeconds)*time.Second, 0), w.r.To, merged)
+	return store.Alert{At: w.at, Kind: alertRestored, Text: strings.Join(append([]string{text}, w.notes...), "; ")}
 }

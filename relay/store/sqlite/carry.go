@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -21,6 +22,9 @@ type Renewal struct {
 	// after finds it fresh however long the restore took. Nil stands for At.
 	Now     func() time.Time
 	Consume string // a path restored through MBX_RELAY_RESTORE_FROM, or ""
+	// Access are records to merge as well as the current store, oldest first. Each
+	// may be older or newer than the backup and the current store.
+	Access []Access
 	// Finish is asked, inside the transaction, for the receipt to log under
 	// "restore"; nil logs none.
 	Finish func(Carried) ([]byte, error)
@@ -76,6 +80,11 @@ const (
 // that seed 000 section 5 says. One transaction, checked in full before its
 // commit; afterwards path is a finished file again.
 func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, err error) {
+	for i, a := range r.Access {
+		if err := a.Validate(); err != nil {
+			return done, fmt.Errorf("access record %d of %d is malformed: %w; remove it or restore without it", i+1, len(r.Access), err)
+		}
+	}
 	var from *File
 	if current != "" {
 		if from, err = OpenFile(current); err != nil {
@@ -106,7 +115,7 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 	if _, err := c.exec("BEGIN IMMEDIATE"); err != nil {
 		return done, err
 	}
-	y := &carry{t: t, r: r, backup: backup.Schema}
+	y := &carry{t: t, r: r, backup: backup.Schema, records: r.Access, retired: map[wire.PublicKey]store.Enrolment{}}
 	if from != nil {
 		y.from, y.schema = reader{from.c}, from.info.Schema
 	}
@@ -135,25 +144,36 @@ type carry struct {
 	backup   int                     // schema of the backup, as it was taken
 	descends bool                    // the replaced store went on from what the backup holds
 	still    map[store.ItemMark]bool // of the restored store: what the replaced one holds too
+	current  *Access                 // of the replaced store, nil when there is none
+	records  []Access
+	retired  map[wire.PublicKey]store.Enrolment // keys that a rotation in a source revoked
 	r        Renewal
 	done     Carried
+}
+
+// sources are the access records and then that of the replaced store.
+func (c *carry) sources() []Access {
+	if c.current == nil {
+		return c.records
+	}
+	return append(slices.Clone(c.records), *c.current)
 }
 
 // carriers take over one subject each, in an order that matters: no number is
 // handed out before the floors stand; a name is free again once its revoked host
 // gave it up; and what is told by key needs the rotations. since is the schema
-// that the replaced store needs for it.
+// that the replaced store needs for it, or 0 for what is merged from every source.
 var carriers = []struct {
 	what  string
 	since int
 	carry func(*carry) error
 }{
 	{"sequence floors", 1, (*carry).floors},
-	{"revocations", 1, (*carry).revocations},
-	{"rotations", 1, (*carry).rotations},
-	{"published rotations", 7, (*carry).publishedRotations},
-	{"denials", 1, (*carry).denials},
-	{"deny lists", 4, (*carry).denyLists},
+	{"revocations", 0, (*carry).revocations},
+	{"rotations", 0, (*carry).rotations},
+	{"published rotations", 0, (*carry).publishedRotations},
+	{"denials", 0, (*carry).denials},
+	{"deny lists", 0, (*carry).denyLists},
 	{"sender lists", 1, (*carry).senderLists},
 	{"v1 enc keys", 1, (*carry).encKeys},
 	{"v2 enc ads", 1, (*carry).encAds},
@@ -181,6 +201,11 @@ func (c *carry) renew(ctx context.Context) (err error) {
 		if c.descends, err = c.continues(); err != nil {
 			return err
 		}
+		a, err := c.from.access()
+		if err != nil {
+			return err
+		}
+		c.current = &a
 	}
 	if err := c.stale(); err != nil {
 		return err
@@ -193,7 +218,7 @@ func (c *carry) renew(ctx context.Context) (err error) {
 			continue
 		}
 		if err := k.carry(c); err != nil {
-			return c.whose(fmt.Errorf("carry %s: %w", k.what, err))
+			return c.whose(fmt.Errorf("merge %s: %w", k.what, err))
 		}
 	}
 	for _, set := range []func() error{
@@ -223,7 +248,7 @@ func (c *carry) renew(ctx context.Context) (err error) {
 // not fit, or cannot be decoded. A statement that failed is the fault of its own
 // store otherwise, and Renew knows those of the replaced one.
 func (c *carry) whose(err error) error {
-	if c.from.c.failed != nil || errors.Is(err, errBackup) {
+	if c.schema == 0 || c.from.c.failed != nil || errors.Is(err, errBackup) {
 		return err
 	}
 	switch failed := c.t.c.failed; {

@@ -11,26 +11,44 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// revocations keeps every key revoked that was. The keys that were rotated away
-// are the rotations' own.
+// revocations keeps every revoked key revoked. A key that was revoked by its
+// rotation is left to rotations, which moves its mail. If one source revoked a key
+// outright and another rotated it, the revocation wins.
 func (c *carry) revocations() error {
-	return c.from.c.query(func(r row) error {
-		e := enrolment(r)
-		was, err := c.t.Enrolment(e.Key)
-		switch {
-		case errors.Is(err, store.ErrNotFound):
-			err = c.putRevoked(e)
-		case err != nil:
-			return err
-		case was.Live():
-			_, err = c.t.Revoke(e.Key, e.RevokedAt)
-		default:
-			return nil
+	rotatedAt := map[wire.PublicKey][]time.Time{}
+	for _, a := range c.sources() {
+		for _, r := range a.Rotations {
+			rotatedAt[r.Old] = append(rotatedAt[r.Old], r.At)
 		}
-		c.done.Revocations++
+	}
+	for _, a := range c.sources() {
+		for _, e := range a.Revoked {
+			if slices.ContainsFunc(rotatedAt[e.Key], e.RevokedAt.Equal) {
+				c.retired[e.Key] = store.Enrolment(e)
+				continue
+			}
+			if err := c.revoke(store.Enrolment(e)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *carry) revoke(e store.Enrolment) error {
+	was, err := c.t.Enrolment(e.Key)
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+		err = c.putRevoked(e)
+	case err != nil:
 		return err
-	}, c.from.c.enrolments("SELECT "+enrolmentColumns+` FROM enrolments
-		WHERE revoked_at IS NOT NULL AND host_pubkey NOT IN (SELECT old_pubkey FROM rotations)`))
+	case was.Live():
+		_, err = c.t.Revoke(e.Key, e.RevokedAt)
+	default:
+		return nil
+	}
+	c.done.Revocations++
+	return err
 }
 
 // putRevoked records a host that the backup does not know as what it is:
@@ -47,20 +65,23 @@ func (c *carry) putRevoked(e store.Enrolment) error {
 	return c.t.moveAccount("", e.Account, u)
 }
 
-// rotations applies again those that the backup does not know, a key's own only
-// after those that led to it.
+// rotations applies those that the backup does not know. The sources are taken
+// together, so that each chain is applied from its start whichever has its links.
 func (c *carry) rotations() error {
-	var todo []store.Rotation
-	if err := c.from.c.query(func(r row) error {
-		known, err := c.rotatedAway(r.key(0))
-		if err == nil && !known {
-			todo = append(todo, rotationRow(r))
+	var todo []AccessRotation
+	seen := map[wire.PublicKey]bool{}
+	for _, a := range slices.Backward(c.sources()) { // if two disagree, the newer one wins
+		for _, r := range a.Rotations {
+			known, err := c.rotatedAway(r.Old)
+			if err != nil {
+				return err
+			}
+			if !known && !seen[r.Old] {
+				todo, seen[r.Old] = append(todo, r), true
+			}
 		}
-		return err
-	}, "SELECT "+rotationColumns+" FROM rotations ORDER BY at, old_pubkey"); err != nil {
-		return err
 	}
-	published, err := c.publishedFromLiveKeys()
+	published, err := c.publishedFromLiveKeys(todo)
 	if err != nil {
 		return err
 	}
@@ -71,11 +92,11 @@ func (c *carry) rotations() error {
 	}
 	for len(todo) > 0 {
 		// A circle cannot be: a key that was rotated away is revoked.
-		i := max(slices.IndexFunc(todo, func(r store.Rotation) bool { return leading[r.Old] == 0 }), 0)
+		i := max(slices.IndexFunc(todo, func(r AccessRotation) bool { return leading[r.Old] == 0 }), 0)
 		r := todo[i]
 		todo = slices.Delete(todo, i, i+1)
 		leading[r.New]--
-		if err := c.rotate(r); err != nil {
+		if err := c.rotate(store.Rotation(r)); err != nil {
 			return err
 		}
 		c.done.Rotations++
@@ -87,17 +108,15 @@ func (c *carry) rotations() error {
 // host. The new key is enrolled only in place of an old key that was live: no
 // enrolment is carried.
 func (c *carry) rotate(r store.Rotation) error {
-	then, err := c.from.Enrolment(r.Old)
-	if err != nil && !errors.Is(err, store.ErrNotFound) {
-		return err
-	}
 	was, err := c.t.Enrolment(r.Old)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		if !then.RevokedAt.IsZero() {
-			if err := c.putRevoked(then); err != nil {
-				return err
-			}
+		then, ok := c.retired[r.Old]
+		if !ok {
+			then = store.Enrolment{Key: r.Old, Name: r.Name, EnrolledAt: r.At, RevokedAt: r.At}
+		}
+		if err := c.putRevoked(then); err != nil {
+			return err
 		}
 		if err := c.t.moveLists(r.Old, r.New); err != nil { // others may have named it
 			return err
@@ -114,11 +133,6 @@ func (c *carry) rotate(r store.Rotation) error {
 			r.Old.Fingerprint(), r.New.Fingerprint(), was.Name)
 		err = c.followUnenrolled(r, was)
 	}
-	if err != nil || then.RevokedAt.IsZero() {
-		return err
-	}
-	delete(c.t.hosts, r.Old)
-	_, err = c.t.c.exec("UPDATE enrolments SET revoked_at = ? WHERE host_pubkey = ?", then.RevokedAt, r.Old)
 	return err
 }
 

@@ -162,9 +162,9 @@ func TestCarryKeepsTheNumbersOfDenials(t *testing.T) {
 		tell(t, s, deny("new"))
 		var got []string
 		looks(t, s, func(r store.Reader) error {
-			list, err := r.(reader).denials()
-			for _, d := range list {
-				got = append(got, fmt.Sprint(d.id, d.who.hostFP))
+			a, err := r.(reader).access()
+			for _, d := range a.Denials {
+				got = append(got, fmt.Sprint(d.ID, d.HostFP))
 			}
 			return err
 		})
@@ -197,9 +197,9 @@ func TestCarryKeepsTheLaterEndOfADenial(t *testing.T) {
 	}
 	var got []time.Time
 	looks(t, s, func(r store.Reader) error {
-		list, err := r.(reader).denials()
-		for _, d := range list {
-			got = append(got, d.till)
+		a, err := r.(reader).access()
+		for _, d := range a.Denials {
+			got = append(got, d.Until)
 		}
 		return err
 	})

@@ -193,7 +193,7 @@ func (c *carry) state() error {
 	}
 	if err := c.from.c.query(func(r row) error {
 		return c.t.SetState(r.text(0), []byte(r.text(1)))
-	}, "SELECT name, value FROM state"); err != nil {
+	}, "SELECT name, value FROM state WHERE name <> ?", stateLifted); err != nil {
 		return err
 	}
 	if len(mine) == 0 {

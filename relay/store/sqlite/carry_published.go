@@ -2,6 +2,7 @@ package sqlite
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -9,41 +10,54 @@ import (
 
 // publishedRotations merges the links that hosts published after the backup.
 func (c *carry) publishedRotations() error {
-	return c.from.c.query(func(r row) error {
-		return c.t.PublishRotations(r.key(5), []store.Rotation{rotationRow(r)})
-	}, "SELECT "+rotationColumns+", publisher FROM published_rotations ORDER BY rowid")
-}
-
-// publishedFromLiveKeys returns the published links in the chains of keys that are
-// live in the backup. The replaced store has such links if it did not know the host,
-// as when it started empty. They must be applied like recorded rotations: the host
-// cannot repeat a rotation once the merge has revoked the key it leads to.
-func (c *carry) publishedFromLiveKeys() (links []store.Rotation, err error) {
-	if c.schema < 7 {
-		return nil, nil
-	}
-	next, published := map[wire.PublicKey]store.Rotation{}, map[wire.PublicKey]bool{}
-	var live []wire.PublicKey
-	err = c.from.c.query(func(r row) error {
-		e, err := c.t.Enrolment(r.key(0))
-		switch {
-		case errors.Is(err, store.ErrNotFound):
-		case err != nil || !e.Live():
-			return err
-		default:
-			live = append(live, e.Key)
-		}
-		next[r.key(0)], published[r.key(0)] = rotationRow(r), r.int(5) == 1
-		return nil
-	}, "SELECT "+rotationColumns+", 1 FROM published_rotations WHERE old_pubkey NOT IN (SELECT host_pubkey FROM enrolments)"+
-		" UNION ALL SELECT "+rotationColumns+", 0 FROM rotations")
-	for _, key := range live {
-		for link, ok := next[key]; ok; link, ok = next[link.New] {
-			delete(next, link.Old)
-			if published[link.Old] {
-				links = append(links, link)
+	for _, a := range c.sources() {
+		for _, p := range a.Published {
+			if err := c.t.PublishRotations(p.Publisher, []store.Rotation{store.Rotation(p.AccessRotation)}); err != nil {
+				return err
 			}
 		}
 	}
-	return links, err
+	return nil
+}
+
+// publishedFromLiveKeys returns the published links in the chains of keys that are
+// live in the backup. A source has such links if its store did not know the host,
+// as when it started empty. They must be applied like recorded rotations: the host
+// cannot repeat a rotation once the merge has revoked the key it leads to.
+func (c *carry) publishedFromLiveKeys(recorded []AccessRotation) (links []AccessRotation, err error) {
+	all := slices.Clone(recorded)
+	for _, a := range c.sources() {
+		for _, p := range a.Published {
+			if !p.OldEnrolled {
+				all = append(all, p.AccessRotation)
+			}
+		}
+	}
+	next := map[wire.PublicKey]int{} // index in all
+	var live []wire.PublicKey
+	for i, r := range all {
+		if _, ok := next[r.Old]; ok {
+			continue
+		}
+		e, err := c.t.Enrolment(r.Old)
+		switch {
+		case errors.Is(err, store.ErrNotFound):
+		case err != nil:
+			return nil, err
+		case !e.Live():
+			continue
+		default:
+			live = append(live, e.Key)
+		}
+		next[r.Old] = i
+	}
+	for _, key := range live {
+		for i, ok := next[key]; ok; i, ok = next[all[i].New] {
+			delete(next, all[i].Old)
+			if i >= len(recorded) {
+				links = append(links, all[i])
+			}
+		}
+	}
+	return links, nil
 }

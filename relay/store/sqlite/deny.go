@@ -46,11 +46,6 @@ func (r reader) DenialCount() (n int64, err error) {
 	return n, err
 }
 
-func (t *tx) RemoveDenial(id int64) error {
-	n, err := t.c.exec("DELETE FROM deny WHERE id = ?", id)
-	return found(n > 0, err)
-}
-
 func (r reader) DenialsNaming(hostFP, clientID string, each func(store.Denial) bool) error {
 	p := span{"SELECT " + denialColumns + " FROM deny INDEXED BY deny_names WHERE host_fp = ? AND client_id IS ? ORDER BY id DESC", []any{hostFP, optional(clientID)}}
 	if hostFP == "" {

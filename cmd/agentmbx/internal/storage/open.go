@@ -50,7 +50,7 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret stri
 	if err != nil {
 		return nil, key, "", err
 	}
-	restore := func(key wire.PublicKey) error {
+	restore := func(key wire.PrivateKey) error {
 		began := time.Now()
 		if err := restoreFrom(ctx, e, s, key, o.Lock, log); err != nil {
 			return RestoreError{Err: err, Took: time.Since(began)}
@@ -59,7 +59,7 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret stri
 	}
 	key, source, err = relay.LoadKey(s.StoreDir, secret, exists || s.RestoreFrom != "")
 	if errors.Is(err, relay.ErrKeyLost) && !exists { // the restore says which key is wanted
-		if e := restore(wire.PublicKey{}); e != nil {
+		if e := restore(wire.PrivateKey{}); e != nil {
 			err = e
 		}
 	}
@@ -68,7 +68,7 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret stri
 	}
 	if s.RestoreFrom != "" {
 		say("a backup is being restored")
-		if err := restore(key.Public()); err != nil {
+		if err := restore(key); err != nil {
 			return nil, key, "", err
 		}
 	}

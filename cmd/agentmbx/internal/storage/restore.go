@@ -37,7 +37,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, file str
 	if err != nil {
 		return err
 	}
-	ro := backup.RestoreOptions{File: file, StoreDir: s.StoreDir, Key: key, Force: o.Force, Actor: cmdutil.Actor(), Version: cmdutil.Version, Evidence: restoreEvent(s)}
+	ro := backup.RestoreOptions{File: file, StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Force: o.Force, Actor: cmdutil.Actor(), Version: cmdutil.Version, Evidence: restoreEvent(s)}
 	if o.Identity == "" {
 		o.Identity = s.AgeIdentityFile
 	}
@@ -99,12 +99,12 @@ func didRestore(r backup.RestoreReceipt, err error) error {
 
 // restoreKey is the relay's key; zero when it is nowhere, so that the current
 // store must say whose it is.
-func restoreKey(dir, secret string) (pub wire.PublicKey, err error) {
+func restoreKey(dir, secret string) (wire.PrivateKey, error) {
 	key, _, err := relay.LoadKey(dir, secret, true)
 	if errors.Is(err, relay.ErrKeyLost) {
-		return pub, nil
+		return wire.PrivateKey{}, nil
 	}
-	return key.Public(), BadSecret(secret, WithExitCode(err))
+	return key, BadSecret(secret, WithExitCode(err))
 }
 
 // BadSecret is the exit code of a setting for a key in the environment that is
@@ -176,7 +176,7 @@ var ErrIdentity = errors.New("MBX_BACKUP_AGE_IDENTITY_FILE")
 // restoreFrom restores what MBX_RELAY_RESTORE_FROM names, once for each path: a
 // service that restarts with the setting still in place must not lose what came
 // since. The caller has the lock, and opens the store after it.
-func restoreFrom(ctx context.Context, e cmdutil.Streams, s config.Settings, key wire.PublicKey, lock *sqlite.Lock, log *slog.Logger) error {
+func restoreFrom(ctx context.Context, e cmdutil.Streams, s config.Settings, key wire.PrivateKey, lock *sqlite.Lock, log *slog.Logger) error {
 	if err := backup.SweepRestore(s.StoreDir); err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ func restoreFrom(ctx context.Context, e cmdutil.Streams, s config.Settings, key 
 	if err != nil && !sqlite.Damaged(err) {
 		return WithExitCode(fmt.Errorf("MBX_RELAY_RESTORE_FROM: whether it was restored before is not known: %w", err))
 	}
-	o := backup.RestoreOptions{File: file, StoreDir: s.StoreDir, Key: key, Lock: lock, HadLock: !lock.Made(), Consume: true,
+	o := backup.RestoreOptions{File: file, StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Lock: lock, HadLock: !lock.Made(), Consume: true,
 		Actor: "MBX_RELAY_RESTORE_FROM", Version: cmdutil.Version, Log: log, Evidence: restoreEvent(s)}
 	if s.AgeIdentityFile != "" {
 		if o.Identities, err = backup.ReadIdentities(s.AgeIdentityFile); err != nil {

@@ -1,0 +1,95 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// restoredStore returns a stopped store's access record and the text of its last alert.
+func restoredStore(t *testing.T, dir string) (a sqlite.Access, alert string) {
+	t.Helper()
+	s, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	a, err = s.Access(t.Context())
+	if err := errors.Join(err, s.View(t.Context(), func(r store.Reader) error {
+		list, err := r.Alerts(100)
+		for _, a := range list {
+			alert = a.Text
+		}
+		return err
+	}), s.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return a, alert
+}
+
+func TestRestoreMergesAccessRecords(t *testing.T) {
+	t.Parallel()
+	const url, skipped = "s3://bucket/backup.db", "a newer backup is corrupt"
+	lost, file := lostMail(t)
+	record, _ := restoredStore(t, lost)
+	for _, junk := range []bool{false, true} {
+		dir, calls := t.TempDir(), 0
+		options := func(o *RestoreOptions) {
+			o.Source, o.Consume = url, true
+			o.Warnings = func() []string { return []string{skipped} }
+			o.Access = func(_ context.Context, in store.Info) ([]sqlite.Access, error) {
+				if calls++; !in.CreatedAt.Equal(record.StoreCreated) {
+					t.Errorf("got %+v; want the backup's info", in)
+				}
+				return []sqlite.Access{record}, nil
+			}
+		}
+		if junk {
+			mustWrite(t, filepath.Join(dir, sqlite.FileName), []byte(strings.Repeat("junk", 4000)))
+			if _, err := restoreInto(t, dir, file, options); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), url) {
+				t.Errorf("without --force: got %v; want a refusal that names the source", err)
+			}
+			calls = 0
+		}
+		r, err := restoreInto(t, dir, file, func(o *RestoreOptions) { options(o); o.Force = junk })
+		if err != nil || calls != 1 || r.Source != url || r.Carried.Revocations != 1 {
+			t.Fatalf("got %+v, %v after %d calls; want the revocation merged after one", r, err, calls)
+		}
+		if len(r.Warnings) != 2 || r.Warnings[0] != skipped || !strings.Contains(r.Warnings[1], "merged from the access record") {
+			t.Errorf("warnings: got %q", r.Warnings)
+		}
+		if paths, err := sqlite.RestoredPaths(dir); err != nil || paths[url].IsZero() {
+			t.Errorf("consumed: got %v, %v; want the source", paths, err)
+		}
+		if _, alert := restoredStore(t, dir); !strings.Contains(alert, "1 revocations") || !strings.HasSuffix(alert, skipped) {
+			t.Errorf("alert: got %q", alert)
+		}
+	}
+}
+
+func TestRestoreStopsWithoutItsAccessRecords(t *testing.T) {
+	t.Parallel()
+	dir, file := lostMail(t)
+	was, unreachable := whatStands(t, dir), errors.New("unreachable")
+	for _, fail := range []error{unreachable, nil} { // nil: a malformed record
+		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
+			o.Force = true
+			o.Access = func(context.Context, store.Info) ([]sqlite.Access, error) { return []sqlite.Access{{}}, fail }
+		})
+		if err == nil || fail != nil && !errors.Is(err, fail) || whatStands(t, dir) != was {
+			t.Errorf("got %v; want an error and an unchanged store", err)
+		}
+	}
+	if err := os.Truncate(file, 100); err != nil {
+		t.Fatal(err)
+	}
+	_, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Source = "s3://b/k" })
+	if !errors.Is(err, ErrBad) || !strings.HasPrefix(err.Error(), "s3://b/k: ") {
+		t.Errorf("got %v; want the bad backup named by its source", err)
+	}
+}

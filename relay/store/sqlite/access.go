@@ -1,0 +1,218 @@
+package sqlite
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// AccessVersion is the version of the Access format.
+const AccessVersion = 1
+
+// Access records which hosts a store refuses: what a restore must preserve when
+// the store itself is lost. It contains no mail. Its JSON is a stored format, and
+// equal state encodes to equal bytes.
+type Access struct {
+	V            int       `json:"v"` // AccessVersion
+	StoreCreated time.Time `json:"store_created"`
+	// FormerKeys are the fingerprints of the relay keys that rekeys replaced.
+	FormerKeys []string           `json:"former_keys,omitempty"`
+	Revoked    []RevokedEnrolment `json:"revoked,omitempty"` // including keys that were rotated
+	Rotations  []AccessRotation   `json:"rotations,omitempty"`
+	Published  []PublishedLink    `json:"published_rotations,omitempty"`
+	Denials    []AccessDenial     `json:"denials,omitempty"`
+	LastDenial int64              `json:"last_denial"` // the highest id ever assigned
+	Lifted     []LiftedDenial     `json:"lifted_denials,omitempty"`
+	DenyLists  []AccessDenyList   `json:"deny_lists,omitempty"`
+}
+
+// RevokedEnrolment is a store.Enrolment in an Access record.
+type RevokedEnrolment struct {
+	Key          wire.PublicKey `json:"host_pubkey"`
+	Name         string         `json:"host_name"`
+	OwnerFP      string         `json:"owner_fp,omitempty"`
+	Account      string         `json:"account,omitempty"`
+	Org          string         `json:"org,omitempty"`
+	AuthorizedBy string         `json:"authorized_by"`
+	ClientID     string         `json:"client_id,omitempty"`
+	EnrolledAt   time.Time      `json:"enrolled_at"`
+	RevokedAt    time.Time      `json:"revoked_at"`
+	SessionEnds  time.Time      `json:"session_ends,omitzero"`
+}
+
+// AccessRotation is a store.Rotation in an Access record.
+type AccessRotation struct {
+	Old    wire.PublicKey `json:"old_pubkey"`
+	New    wire.PublicKey `json:"new_pubkey"`
+	Name   string         `json:"host_name"`
+	Record []byte         `json:"record"`
+	At     time.Time      `json:"at"`
+}
+
+// PublishedLink is a rotation that a host published for a key the store did not know.
+type PublishedLink struct {
+	AccessRotation
+	Publisher wire.PublicKey `json:"publisher"`
+	// OldEnrolled is set if the old key has enrolled since, so the link does not retire it.
+	OldEnrolled bool `json:"old_enrolled,omitempty"`
+}
+
+// AccessDenial is a store.Denial in an Access record.
+type AccessDenial struct {
+	ID       int64     `json:"id"`
+	HostFP   string    `json:"host_fp,omitempty"`
+	ClientID string    `json:"client_id,omitempty"`
+	Reason   string    `json:"reason"`
+	Source   string    `json:"source"`
+	AddedAt  time.Time `json:"added_at"`
+	Until    time.Time `json:"until,omitzero"`
+}
+
+// AccessDenyList is a store.DenyList in an Access record.
+type AccessDenyList struct {
+	ID      string    `json:"jti"`
+	Source  string    `json:"source"`
+	IAT     time.Time `json:"iat"`
+	Expires time.Time `json:"expires"`
+}
+
+// Access returns the store's access record, read from one snapshot.
+func (s *Store) Access(ctx context.Context) (a Access, err error) {
+	err = s.View(ctx, func(r store.Reader) (err error) {
+		a, err = r.(reader).access()
+		return err
+	})
+	return a, err
+}
+
+// access reads the record of a store of any schema.
+func (r reader) access() (Access, error) {
+	in, err := r.Info()
+	if err != nil {
+		return Access{}, err
+	}
+	a := Access{V: AccessVersion, StoreCreated: in.CreatedAt}
+	for _, table := range []struct {
+		since int
+		query string
+		add   func(row)
+	}{
+		{1, r.c.enrolments("SELECT " + enrolmentColumns + " FROM enrolments WHERE revoked_at IS NOT NULL ORDER BY host_pubkey"),
+			func(row row) { a.Revoked = append(a.Revoked, RevokedEnrolment(enrolment(row))) }},
+		{1, "SELECT " + rotationColumns + " FROM rotations ORDER BY at, old_pubkey",
+			func(row row) { a.Rotations = append(a.Rotations, AccessRotation(rotationRow(row))) }},
+		{7, "SELECT " + rotationColumns + ", publisher, old_pubkey IN (SELECT host_pubkey FROM enrolments) FROM published_rotations ORDER BY at, rowid",
+			func(row row) {
+				a.Published = append(a.Published, PublishedLink{AccessRotation(rotationRow(row)), row.key(5), row.int(6) == 1})
+			}},
+		{1, "SELECT " + denialColumns + " FROM deny ORDER BY id",
+			func(row row) { a.Denials = append(a.Denials, AccessDenial(denialOf(row))) }},
+		{4, "SELECT " + denyListColumns + " FROM deny_lists ORDER BY jti",
+			func(row row) { a.DenyLists = append(a.DenyLists, AccessDenyList(denyListOf(row))) }},
+	} {
+		if in.Schema < table.since {
+			continue
+		}
+		if err := r.c.query(func(row row) error { table.add(row); return nil }, table.query); err != nil {
+			return Access{}, err
+		}
+	}
+	if in.Schema >= 2 {
+		if a.Lifted, err = r.liftedDenials(); err != nil {
+			return Access{}, err
+		}
+	}
+	if a.FormerKeys, err = r.formerRelayKeys(); err != nil {
+		return Access{}, err
+	}
+	a.LastDenial, err = r.lastDenial()
+	return a, err
+}
+
+// formerRelayKeys returns the fingerprints of the keys that the logged rekeys replaced.
+func (r reader) formerRelayKeys() (list []string, err error) {
+	err = r.c.query(func(row row) error {
+		var did Rekeyed
+		if json.Unmarshal([]byte(row.text(0)), &did) == nil && did.From != "" {
+			list = append(list, did.From)
+		}
+		return nil
+	}, "SELECT receipt FROM ops WHERE op = 'rekey'")
+	slices.Sort(list)
+	return slices.Compact(list), err
+}
+
+// Validate returns an error if no store could have produced the record.
+func (a Access) Validate() error {
+	if a.V != AccessVersion {
+		return fmt.Errorf("it has version %d and this binary reads version %d", a.V, AccessVersion)
+	}
+	for i, e := range a.Revoked {
+		if e.Key.IsZero() || !validTimes(e.EnrolledAt, e.RevokedAt) || !e.SessionEnds.IsZero() && !validTimes(e.SessionEnds) {
+			return fmt.Errorf("revocation %d has no key or an invalid time", i+1)
+		}
+	}
+	next := map[wire.PublicKey]wire.PublicKey{}
+	for i, r := range a.Rotations {
+		if _, twice := next[r.Old]; twice || !r.valid() {
+			return fmt.Errorf("rotation %d is incomplete or repeats a key", i+1)
+		}
+		next[r.Old] = r.New
+	}
+	if hasCycle(next) {
+		return errors.New("its rotations form a cycle")
+	}
+	for i, p := range a.Published {
+		if !p.valid() || p.Publisher.IsZero() {
+			return fmt.Errorf("published rotation %d is incomplete", i+1)
+		}
+	}
+	last := int64(0)
+	for _, d := range a.Denials {
+		if d.ID <= last || d.HostFP == "" && d.ClientID == "" || !validTimes(d.AddedAt) || !d.Until.IsZero() && !validTimes(d.Until) {
+			return fmt.Errorf("denial %d is incomplete or out of order", d.ID)
+		}
+		last = d.ID
+	}
+	if a.LastDenial < last || a.LastDenial > maxDenialID {
+		return fmt.Errorf("its last denial id, %d, is out of range", a.LastDenial)
+	}
+	for i, l := range a.DenyLists {
+		if l.ID == "" || !validTimes(l.IAT, l.Expires) {
+			return fmt.Errorf("deny list %d has no id or an invalid time", i+1)
+		}
+	}
+	return nil
+}
+
+// maxDenialID leaves ids for new denials: SQLite refuses inserts after the largest one.
+const maxDenialID = 1 << 53
+
+func (r AccessRotation) valid() bool {
+	return !r.Old.IsZero() && !r.New.IsZero() && r.Old != r.New && len(r.Record) > 0 && validTimes(r.At)
+}
+
+func validTimes(times ...time.Time) bool {
+	return !slices.ContainsFunc(times, func(t time.Time) bool { return !TimeInRange(t.UnixMilli()) })
+}
+
+func hasCycle(next map[wire.PublicKey]wire.PublicKey) bool {
+	reachedFrom := map[wire.PublicKey]wire.PublicKey{}
+	for start := range next {
+		for key, ok := start, true; ok; key, ok = next[key] {
+			if from, seen := reachedFrom[key]; seen && from == start {
+				return true
+			} else if seen {
+				break
+			}
+			reachedFrom[key] = start
+		}
+	}
+	return false
+}

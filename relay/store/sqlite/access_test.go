@@ -1,0 +1,191 @@
+package sqlite
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// accessOf returns a store's record after a round trip through its stored format.
+func accessOf(t *testing.T, s *Store) (a Access) {
+	t.Helper()
+	exported, err := s.Access(t.Context())
+	b, err2 := json.Marshal(exported)
+	if err := errors.Join(err, err2, json.Unmarshal(b, &a)); err != nil {
+		t.Fatal(err)
+	}
+	return a
+}
+
+// history applies the steps to one store. After each it takes a backup and a record.
+func history(t *testing.T, steps ...story) (backups []string, records []Access) {
+	t.Helper()
+	s := mustOpen(t, testOptions(t.TempDir()))
+	for _, step := range steps {
+		tell(t, s, step)
+		path := filepath.Join(t.TempDir(), "copy.db")
+		if err := s.Copy(t.Context(), path, CopyOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		backups, records = append(backups, path), append(records, accessOf(t, s))
+	}
+	return backups, records
+}
+
+func duplicate(t *testing.T, path string) string {
+	t.Helper()
+	to := filepath.Join(t.TempDir(), "copy.db")
+	writeFile(t, to, readFile(t, path))
+	return to
+}
+
+func block(fp string) story { return denial4(fp, "operator", "why") }
+
+func unblock(id int64) story { return func(tx store.Tx) error { return tx.RemoveDenial(id) } }
+
+func wantDenied(t *testing.T, r store.Reader, want ...string) {
+	t.Helper()
+	var got []string
+	err := r.Denials("", 0, func(d store.Denial) bool { got = append(got, d.HostFP+d.ClientID); return true })
+	if slices.Sort(got); err != nil || !slices.Equal(got, want) {
+		t.Errorf("denied: got %q, %v; want %q", got, err, want)
+	}
+}
+
+// The golden file is a stored format: add to it, never change it.
+func TestAccessFormat(t *testing.T) {
+	t.Parallel()
+	published := func(tx store.Tx) error {
+		return tx.(*txOfTest).PublishRotations(key("alpha"), []store.Rotation{{Old: key("old"), New: key("alpha"), Name: "alpha", Record: []byte("link"), At: early}})
+	}
+	_, records := history(t,
+		all(hosts, revoke("gamma", late), rotated("beta", "beta2", late), published, block("aa"), block("bb"), unblock(1), listTaken("one", early)),
+		all(pushed("beta2", "alpha", "m1"), enrol("delta"), logged("backup", "{}", late)))
+	want, err := os.ReadFile("testdata/access_v1.json")
+	for i, a := range records {
+		if got, _ := json.MarshalIndent(a, "", "  "); string(got)+"\n" != string(want) {
+			t.Errorf("record %d: got\n%s\nwant the golden file (%v)", i, got, err)
+		}
+	}
+}
+
+// Whichever of the backup, the records and the current store is newest decides.
+func TestAccessMergesInAnyOrder(t *testing.T) {
+	t.Parallel()
+	backups, records := history(t,
+		all(hosts, pushed("beta", "alpha", "m1"), block("lifted"), block("kept"), block("again")),
+		all(rotated("beta", "beta2", late), unblock(3), block("brief")),
+		all(rotated("beta2", "beta3", late), revoke("gamma", late), unblock(1), unblock(4), block("again"), listTaken("one", early)))
+	for _, tt := range []struct {
+		name            string
+		backup, current int // -1: no current store
+		records         []int
+		want            [4]int // revocations, rotations, denials, deny lists
+	}{
+		{"a newer record", 0, -1, []int{2}, [4]int{1, 2, 2, 1}},
+		{"every record", 0, -1, []int{0, 1, 2}, [4]int{1, 2, 2, 1}},
+		{"records misordered by a clock", 0, -1, []int{2, 1, 0}, [4]int{1, 2, 2, 1}},
+		{"records older than the backup", 2, -1, []int{0, 1}, [4]int{}},
+		{"records older than the current store", 0, 2, []int{0, 1}, [4]int{1, 2, 2, 1}},
+		{"a record newer than the current store", 0, 1, []int{2}, [4]int{1, 2, 2, 1}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			r, current := Renewal{}, ""
+			for _, i := range tt.records {
+				r.Access = append(r.Access, records[i])
+			}
+			if tt.current >= 0 {
+				current = backups[tt.current]
+			}
+			s, done := renewed(t, duplicate(t, backups[tt.backup]), current, r)
+			if got := [4]int{done.Revocations, done.Rotations, done.Denials, done.DenyLists}; got != tt.want {
+				t.Errorf("counts: got %v; want %v", got, tt.want)
+			}
+			looks(t, s, func(r store.Reader) error {
+				for label, live := range map[string]bool{"alpha": true, "beta": false, "beta2": false, "beta3": true, "gamma": false} {
+					wantLive(t, r, label, live)
+				}
+				wantQueue(t, r, "beta3", "m1")
+				wantDenied(t, r, "again", "client of one", "host of one", "kept")
+				wantListTaken(t, r, "one", early)
+				return nil
+			})
+			if got := accessOf(t, s); got.LastDenial < records[2].LastDenial || len(got.Lifted) != 3 {
+				t.Errorf("got last denial %d and tombstones %v; want those of the newest source", got.LastDenial, got.Lifted)
+			}
+		})
+	}
+}
+
+// Two stores restored from one backup reuse denial ids and may disagree about a key.
+func TestAccessOfDivergedStores(t *testing.T) {
+	t.Parallel()
+	backups, lost := history(t, all(hosts, pushed("beta", "alpha", "m1")), all(block("aa"), block("bb"), unblock(1), revoke("beta", early)))
+	s, _ := renewed(t, duplicate(t, backups[0]), "", Renewal{})
+	tell(t, s, block("cc"), rotated("beta", "thief", late))
+	records := []Access{lost[1], accessOf(t, s)}
+	for range 2 {
+		s, _ := renewed(t, duplicate(t, backups[0]), "", Renewal{Access: records})
+		again, _ := renewed(t, duplicate(t, backups[0]), "", Renewal{Access: []Access{accessOf(t, s)}})
+		for _, s := range []*Store{s, again} {
+			looks(t, s, func(r store.Reader) error {
+				wantDenied(t, r, "bb", "cc")
+				wantLive(t, r, "beta", false)
+				wantLive(t, r, "thief", false)
+				wantQueue(t, r, "thief")
+				return nil
+			})
+		}
+		slices.Reverse(records)
+	}
+}
+
+func TestAccessChainAcrossSources(t *testing.T) {
+	t.Parallel()
+	backups, first := history(t, all(hosts, pushed("beta", "alpha", "m1")), rotated("beta", "beta2", late))
+	_, second := history(t, all(enrol("beta2"), rotated("beta2", "beta3", early)))
+	s, _ := renewed(t, backups[0], "", Renewal{Access: []Access{second[0], first[1]}})
+	looks(t, s, func(r store.Reader) error {
+		wantLive(t, r, "beta3", true)
+		wantQueue(t, r, "beta3", "m1")
+		return nil
+	})
+}
+
+func TestMalformedAccessChangesNothing(t *testing.T) {
+	t.Parallel()
+	backups, records := history(t, hosts, all(revoke("gamma", late), rotated("beta", "beta2", late), listTaken("one", early)))
+	was := readFile(t, backups[0])
+	good, _ := json.Marshal(records[1])
+	for name, change := range map[string]func(*Access){
+		"empty":                 func(a *Access) { *a = Access{} },
+		"a later version":       func(a *Access) { a.V++ },
+		"no revocation time":    func(a *Access) { a.Revoked[0].RevokedAt = a.Revoked[0].SessionEnds },
+		"no rotation record":    func(a *Access) { a.Rotations[0].Record = nil },
+		"a key rotated twice":   func(a *Access) { a.Rotations = append(a.Rotations, a.Rotations[0]) },
+		"no publisher":          func(a *Access) { a.Published = []PublishedLink{{AccessRotation: a.Rotations[0]}} },
+		"a denial of nobody":    func(a *Access) { a.Denials[0].HostFP = "" },
+		"a repeated denial id":  func(a *Access) { a.Denials[1].ID = a.Denials[0].ID },
+		"a low last denial id":  func(a *Access) { a.LastDenial = 1 },
+		"a list without its id": func(a *Access) { a.DenyLists[0].ID = "" },
+		"a cycle": func(a *Access) {
+			a.Rotations = append(a.Rotations, AccessRotation{Old: key("beta2"), New: key("beta"), Record: []byte("x"), At: late})
+		},
+	} {
+		var a Access
+		if err := json.Unmarshal(good, &a); err != nil {
+			t.Fatal(err)
+		}
+		change(&a)
+		_, err := Renew(t.Context(), backups[0], backups[1], Renewal{Epoch: "e", At: restored, Access: []Access{records[1], a}})
+		if err == nil || !strings.Contains(err.Error(), "access record 2 of 2") || errors.Is(err, ErrReplaced) || !slices.Equal(was, readFile(t, backups[0])) {
+			t.Errorf("%s: got %v; want an error about the record and an unchanged file", name, err)
+		}
+	}
+}
