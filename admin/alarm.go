@@ -20,6 +20,8 @@ import (
 const (
 	alertBackupFailed  = "backup-failed"
 	alertBackupOverdue = "backup-overdue"
+	alertBackupFolder  = "backup-folder"
+	alertBackupSpace   = "backup-space"
 	alertDrillFailed   = "drill-failed"
 	alertDrillOverdue  = "drill-overdue"
 	alertSweepStopped  = "sweep-stopped"

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +32,9 @@ type Options struct {
 	Key wire.PrivateKey
 	// IdentityFile opens encrypted backups for the drill that nobody asked for.
 	IdentityFile string
+	// FolderTimeout is how long Status waits for the backup folder; zero means a second.
+	// Lists and jobs wait a multiple of it.
+	FolderTimeout time.Duration
 	// BackupSchedule and DrillSchedule are as in jobs.CheckSchedule; "" for none.
 	BackupSchedule, DrillSchedule string
 	// Hosted says that sessions of hosts end: accounts let them in. Issuer is those
@@ -64,28 +68,30 @@ type Local struct {
 	serves  atomic.Bool   // a relay has this desk, and not a command beside a stopped one
 	told    told          // whether the store knows how that relay takes backups
 	folder  chan struct{} // holds a token while somebody adds to the folder of the backups or takes from it
+	monitor folderMonitor
 }
 
 var _ Service = (*Local)(nil)
-
-// Begin sweeps away what an earlier process left of a backup or a drill. The
-// store's lock is ours and none of our own runs yet. What cannot be swept is in
-// nobody's way: it is only logged.
-func (l *Local) Begin() {
-	if err := l.o.Backups.SweepPartials(); err != nil {
-		l.o.Backups.Log.Warn("leftovers of an earlier backup or drill stay", "err", err)
-	}
-}
 
 // RunJobs does the store's periodic work until ctx ends.
 func (l *Local) RunJobs(ctx context.Context) error {
 	l.serves.Store(true)
 	l.tellStore(ctx)
+	ctx, stop := context.WithCancel(ctx)
+	var guard sync.WaitGroup
+	guard.Go(func() { l.guardSpace(ctx) })
+	guard.Go(func() { l.startWatching(ctx) })
+	defer guard.Wait()
+	defer stop()
 	return l.jobs.Run(ctx)
 }
 
 // Close ends the runs that are not finished.
-func (l *Local) Close() error { return l.jobs.Close() }
+func (l *Local) Close() error {
+	err := l.jobs.Close()
+	l.awaitBegin(context.Background(), l.o.FolderTimeout)
+	return err
+}
 
 func checkLimit(n int) error {
 	if n < 1 || n > MaxLog {
@@ -129,26 +135,32 @@ func (l *Local) Run(ctx context.Context, id int64) (jobs.Run, error) { return l.
 
 // Backups lists the backups in the folder, newest first.
 func (l *Local) Backups(ctx context.Context) ([]backup.Entry, error) {
-	list, _, err := l.backups(ctx)
-	return list, err
+	v := l.viewFolder(ctx, listTimeouts*l.o.FolderTimeout)
+	if v.err != nil {
+		return nil, v.err
+	}
+	return v.list, nil
 }
 
 // PruneBackups removes the backups that are not to be kept, or only says which.
 func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
-	if dryRun {
-		return l.backupFolder().Plan(ctx)
-	}
-	if err := a.check(); err != nil {
+	if err := a.check(); err != nil && !dryRun {
 		return nil, err
 	}
-	select {
-	case l.folder <- struct{}{}:
-	default:
-		return nil, fmt.Errorf("%w: a backup is being taken, and older ones are pruned after it", ErrRefused)
+	if err := l.folderReady(ctx); err != nil {
+		return nil, err
 	}
-	defer l.leave()
-	done, err := l.backupFolder().Prune(ctx)
-	return done, errors.Join(err, l.logPrune(ctx, done, a))
+	return abandonable(ctx, l, true, func(ctx context.Context) ([]backup.Decision, error) {
+		if dryRun {
+			return l.backupFolder().Plan(ctx)
+		}
+		if !l.tryEnter() {
+			return nil, fmt.Errorf("%w: a backup or a drill is running: try again when it has finished", ErrRefused)
+		}
+		defer l.leave()
+		done, err := l.backupFolder().Prune(ctx)
+		return done, errors.Join(err, l.logPrune(ctx, done, a))
+	})
 }
 
 // enter waits for the folder of the backups, which may lie on a device that hangs.
@@ -157,7 +169,16 @@ func (l *Local) enter(ctx context.Context) error {
 	case l.folder <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("another backup has been at work all the time: %w", ctx.Err())
+		return fmt.Errorf("wait for another backup or drill: %w", ctx.Err())
+	}
+}
+
+func (l *Local) tryEnter() bool {
+	select {
+	case l.folder <- struct{}{}:
+		return true
+	default:
+		return false
 	}
 }
 

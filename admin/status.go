@@ -63,11 +63,8 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	if s.Jobs, err = l.jobs.States(ctx); err != nil {
 		return s, err
 	}
-	list, bad, err := l.backups(ctx)
-	if err != nil {
-		bad = []string{err.Error()}
-	}
-	s.Backup, s.Problems = newest(list), append(s.Problems, bad...)
+	folder := l.viewFolder(ctx, l.o.FolderTimeout)
+	s.Backup, s.Problems = newest(folder.list), append(s.Problems, l.folderProblems(folder)...)
 	err = l.o.Store.View(ctx, func(r store.Reader) error {
 		in, err := r.Info()
 		if err != nil {
@@ -101,7 +98,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	s.Ready = l.o.Relay.Fresh()
 	s.Issuer = l.issuerState()
 	accounts, _ := l.issuerProblems(s)
-	s.Problems = slices.Concat(s.Problems, accounts, l.jobProblems(s, s.CreatedAt))
+	s.Problems = slices.Concat(s.Problems, accounts, l.jobProblems(s, folder.listed))
 	return s, nil
 }
 
@@ -115,8 +112,9 @@ func newest(list []backup.Entry) *backup.Entry {
 	return nil
 }
 
-// jobProblems says what of the periodic work needs a person.
-func (l *Local) jobProblems(s Status, created time.Time) (list []string) {
+// jobProblems says what of the periodic work needs a person. listed says
+// whether the backup folder could be read.
+func (l *Local) jobProblems(s Status, listed bool) (list []string) {
 	for _, j := range s.Jobs {
 		if failed(j) {
 			list = append(list, fmt.Sprintf("the last %s failed: %s", j.Name, j.Last.Detail))
@@ -125,12 +123,12 @@ func (l *Local) jobProblems(s Status, created time.Time) (list []string) {
 	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && strings.Contains(b.LastOK.Detail, troubled) {
 		list = append(list, "the last backup: "+b.LastOK.Detail)
 	}
-	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && s.Backup == nil {
+	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && s.Backup == nil && listed {
 		list = append(list, fmt.Sprintf("no verified backup stands in %s any more; run: agentmbx relay backup", l.o.Backups.Dir))
 	}
 	for _, name := range []string{JobBackup, JobDrill} {
 		if j := s.Job(name); j != nil {
-			if age, over := l.overdue(*j, created); over {
+			if age, over := l.overdue(*j, s.CreatedAt); over {
 				what := fmt.Sprintf("the last good %s was %s ago", name, age.Round(time.Hour))
 				if j.LastOK == nil {
 					what = fmt.Sprintf("there was no good %s yet, and the store is %s old", name, age.Round(time.Hour))
@@ -175,6 +173,9 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 				list = append(list, fmt.Sprintf("the last good %s is too long ago", name))
 			}
 		}
+	}
+	if v := l.monitor.latest(); v.err != nil || v.unwritable != nil {
+		list = append(list, "the backup folder cannot be used")
 	}
 	err = l.o.Store.View(ctx, func(r store.Reader) (err error) { s.Deliveries, err = r.DeliveryCounts(); return err })
 	if err == nil && s.Deliveries[store.DeliveryReview]+s.Deliveries[store.DeliveryFailed] > 0 {

@@ -39,13 +39,13 @@ func (l *Local) verify(ctx context.Context, t *jobs.Task) (string, error) {
 		return "", err
 	}
 	report, err := backup.Verify(ctx, path, backup.Want{
-		Key: l.o.Backups.Key, Identities: ids, Scratch: l.scratch(), Progress: t.Progress, Now: l.o.Now,
+		Key: l.o.Backups.Key, Identities: ids, Scratch: l.scratch(path), Progress: t.Progress, Now: l.o.Now,
 	})
 	if len(report.Checks) > 0 {
 		t.Result = report
 	}
-	if bad := l.judge(context.WithoutCancel(ctx), report); bad != nil && err == nil {
-		return "", fmt.Errorf("what was found could not be remembered: %w", bad)
+	if err := l.o.Backups.Record(report, err); err != nil {
+		l.o.Backups.Log.Warn("the result of a verification was not recorded", "err", err)
 	}
 	if err == nil || errors.Is(err, backup.ErrEncrypted) && report.Fault() != "" { // bad, whatever it holds
 		err = report.Err()
@@ -56,11 +56,11 @@ func (l *Local) verify(ctx context.Context, t *jobs.Task) (string, error) {
 	return fmt.Sprintf("%s: %s: %d checks passed", filepath.Base(path), report.Verdict(), len(report.Checks)), nil
 }
 
-// scratch is where an encrypted backup is opened: the folder of the backups is swept
-// after a crash, and has room.
-func (l *Local) scratch() string {
-	if st, err := os.Stat(l.o.Backups.Dir); err == nil && st.IsDir() {
-		return l.o.Backups.Dir
+// scratch returns the folder in which to decrypt or drill the backup at path.
+func (l *Local) scratch(path string) string {
+	var size int64
+	if st, err := os.Stat(path); err == nil {
+		size = st.Size()
 	}
-	return os.TempDir()
+	return l.o.Backups.Scratch(size)
 }

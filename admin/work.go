@@ -42,6 +42,7 @@ func NewLocal(o Options) (*Local, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
+	o.FolderTimeout = cmp.Or(o.FolderTimeout, time.Second)
 	l := &Local{o: o, started: o.Now(), folder: make(chan struct{}, 1)}
 	l.policy.Store(&backupPolicy{schedule{o.BackupSchedule, l.started}, schedule{o.DrillSchedule, l.started}, o.Backups.Keep})
 	var err error
@@ -61,11 +62,11 @@ func (l *Local) work() []jobs.Job {
 	list := []jobs.Job{
 		{Name: JobHeartbeat, Every: relay.BeatEvery, Timeout: time.Minute, Do: l.heartbeat},
 		{Name: JobSweep, Every: relay.SweepEvery, AtStart: true, Do: l.sweep},
-		{Name: JobBackup, Cron: l.o.BackupSchedule, Timeout: 6 * time.Hour, Do: l.backup},
-		{Name: JobDrill, Cron: l.o.DrillSchedule, Timeout: 6 * time.Hour, Do: l.drill},
-		{Name: JobBackupFile, Timeout: 6 * time.Hour, Do: l.backupFile},
-		{Name: JobDrillFile, Timeout: 6 * time.Hour, Do: l.drillFile},
-		{Name: JobVerify, Timeout: 6 * time.Hour, Do: l.verify},
+		{Name: JobBackup, Cron: l.o.BackupSchedule, Timeout: 6 * time.Hour, Do: l.inFolder(l.backup)},
+		{Name: JobDrill, Cron: l.o.DrillSchedule, Timeout: 6 * time.Hour, Do: l.inFolder(l.drill)},
+		{Name: JobBackupFile, Timeout: 6 * time.Hour, Do: l.onFile(l.backupFile)},
+		{Name: JobDrillFile, Timeout: 6 * time.Hour, Do: l.onFile(l.drillFile)},
+		{Name: JobVerify, Timeout: 6 * time.Hour, Do: l.onFile(l.verify)},
 		{Name: JobCheckpoint, Every: 5 * time.Minute, Timeout: 10 * time.Minute, Do: l.checkpoint},
 		{Name: JobDisk, Every: time.Minute, Timeout: time.Minute, Do: l.disk},
 		{Name: JobDeny, Every: time.Minute, Timeout: time.Minute, Do: l.deny},
@@ -147,11 +148,18 @@ func (l *Local) backupFile(ctx context.Context, t *jobs.Task) (string, error) {
 	if !filepath.IsAbs(a.File) {
 		return "", fmt.Errorf("%w: file: want an absolute path", ErrBadRequest)
 	}
-	if err := l.enter(ctx); err != nil {
+	folder, err := l.folderFor(ctx, a.Plain)
+	if err != nil {
 		return "", err
 	}
-	defer l.leave()
-	r, detail, err := l.create(ctx, a, t)
+	if l.folderReady(ctx) != nil { // perhaps the reason for this backup
+		folder = folder.InStore()
+	} else if err := l.enter(ctx); err != nil {
+		return "", err
+	} else {
+		defer l.leave()
+	}
+	r, detail, err := l.create(ctx, folder, a, t)
 	if err != nil {
 		return "", err
 	}
@@ -176,11 +184,7 @@ type (
 
 // create takes a backup and logs its receipt. From then on nothing that fails makes
 // it a failed one: it would be taken again and again.
-func (l *Local) create(ctx context.Context, a BackupArgs, t *jobs.Task) (r backup.Receipt, detail string, err error) {
-	folder, err := l.folderFor(ctx, a.Plain)
-	if err != nil {
-		return r, "", err
-	}
+func (l *Local) create(ctx context.Context, folder *backup.Folder, a BackupArgs, t *jobs.Task) (r backup.Receipt, detail string, err error) {
 	folder.Redact = a.Redact
 	if r, err = folder.Create(ctx, l.o.Store, a.File, t.Progress); err != nil {
 		return r, "", err
@@ -194,7 +198,7 @@ func (l *Local) create(ctx context.Context, a BackupArgs, t *jobs.Task) (r backu
 }
 
 // backup takes a backup of the folder's own and then removes what is not to be
-// kept any more.
+// kept any more. A confirmed run accepts a folder that has replaced the known one.
 func (l *Local) backup(ctx context.Context, t *jobs.Task) (string, error) {
 	var a BackupArgs
 	if err := args(t, &a); err != nil {
@@ -203,18 +207,31 @@ func (l *Local) backup(ctx context.Context, t *jobs.Task) (string, error) {
 	if a.File != "" {
 		return "", fmt.Errorf("%w: a backup to a file is taken by the job %s", ErrBadRequest, JobBackupFile)
 	}
-	if err := l.enter(ctx); err != nil {
-		return "", err
-	}
-	defer l.leave()
-	r, detail, err := l.create(ctx, a, t)
+	folder, err := l.folderFor(ctx, a.Plain)
 	if err != nil {
 		return "", err
 	}
+	if t.Confirm && errors.Is(folder.Check(), backup.ErrFolderGone) {
+		if err := folder.Forget(); err != nil {
+			return "", fmt.Errorf("accept the new backup folder: %w", err)
+		}
+		folder.Log.Warn("a new backup folder was accepted", "dir", folder.Dir, "asked_by", t.AskedBy)
+	}
+	r, detail, err := l.create(ctx, folder, a, t)
+	if err != nil {
+		return "", err
+	}
+	l.rememberFolder()
 	detail = fmt.Sprintf("%s: %s", filepath.Base(r.File), detail)
 	done, err := l.backupFolder().PruneAfter(ctx, r)
 	if err = errors.Join(err, l.logPrune(ctx, done, Action{Actor: t.AskedBy, Reason: "after a backup"})); err != nil {
 		detail += troubled + "older ones could not be removed: " + err.Error()
+	}
+	if list, err := folder.List(ctx); err == nil {
+		r.Warning = l.shortfallProblem(l.measure(list))
+	}
+	if t.Result = r; r.Warning != "" {
+		detail += "; " + r.Warning
 	}
 	return detail, nil
 }
@@ -234,6 +251,10 @@ func (l *Local) drill(ctx context.Context, t *jobs.Task) (string, error) {
 	if a.File != "" {
 		return "", fmt.Errorf("%w: a file is drilled by the job %s", ErrBadRequest, JobDrillFile)
 	}
+	if err := l.o.Backups.Check(); err != nil {
+		return "", err
+	}
+	l.evict(ctx, t.AskedBy, "before a drill", l.backupFolder().FreeForDrill)
 	return l.rehearse(ctx, t, a)
 }
 
@@ -271,8 +292,8 @@ func (l *Local) rehearse(ctx context.Context, t *jobs.Task, a DrillArgs) (string
 		taken = t.Started
 	}
 	r, err := drill.Run(ctx, drill.Options{
-		File: file, Source: source, TakenAt: taken, Scratch: l.o.Backups.Dir, Key: l.o.Key, Limits: l.o.Relay.Limits(), Identities: ids,
-		Version: l.o.Version, Log: l.o.Backups.Log, Now: l.o.Now, Progress: t.Progress,
+		File: file, Source: source, TakenAt: taken, Scratch: l.scratch(file), Key: l.o.Key, Limits: l.o.Relay.Limits(), Identities: ids,
+		Version: l.o.Version, Log: l.o.Backups.Log, Now: l.o.Now, Progress: t.Progress, Record: l.o.Backups.Record,
 	})
 	if err := errors.Join(err, done()); err != nil {
 		return "", err
@@ -304,7 +325,7 @@ func (l *Local) toDrill(ctx context.Context, file string, ids []age.Identity, t 
 	if file != "" {
 		return file, drill.FromFile, none, nil
 	}
-	list, _, err := l.backups(ctx)
+	list, err := l.o.Backups.List(ctx)
 	if err != nil {
 		return "", "", nil, err
 	}
@@ -336,7 +357,7 @@ func (l *Local) disk(ctx context.Context, _ *jobs.Task) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	untold := l.watchDisk(ctx, z)
+	untold := errors.Join(l.watchDisk(ctx, z), l.watchFolder(ctx))
 	detail := fmt.Sprintf("%d bytes free, %d of data, %d of log", z.Free, z.Data, z.Log)
 	if z.Low {
 		return "", errors.Join(fmt.Errorf("%w: the disk is nearly full: new mail is refused: %s", ErrUnhealthy, detail), untold)

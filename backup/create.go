@@ -204,6 +204,10 @@ func (m *making) encrypt(ctx context.Context, plain string) error {
 	m.r.PlainBytes, m.r.PlainSHA256 = m.r.Bytes, m.r.SHA256
 	m.dir = filepath.Dir(m.path)
 	to := m.path + m.suffix()
+	inPlace := m.r.N > 0
+	if inPlace {
+		to = plain
+	}
 	out, err := encrypt(ctx, to, plain, m.r.SHA256, m.Recipients, func(done, total int64) {
 		m.at("encrypting")
 		m.progress("encrypt", done, total)
@@ -211,9 +215,12 @@ func (m *making) encrypt(ctx context.Context, plain string) error {
 	if err != nil {
 		return err
 	}
-	m.made = append(m.made, to)
 	m.r.Bytes, m.r.SHA256 = out.n, out.hex()
 	m.at("remove plain copy")
+	if inPlace {
+		return m.rename(plain, m.path+m.suffix())
+	}
+	m.made = append(m.made, to)
 	return m.removeFile(plain)
 }
 

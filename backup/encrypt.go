@@ -142,15 +142,21 @@ func stream(ctx context.Context, w io.Writer, r io.Reader, told func(done int64)
 	}
 }
 
-// encrypt writes the file plain to path as an age file, durably, and answers what
-// of it lies on the disk. The plain bytes must be those that were verified.
+// encrypt writes the file plain to path as an age file, durably, and returns the digest
+// of what is on disk. The plain bytes must be those that were verified. If path is plain,
+// the file is encrypted in place and needs no space for a second copy. On error the file
+// at path is removed.
 func encrypt(ctx context.Context, path, plain, sum string, to []age.Recipient, told func(done, total int64)) (out *digest, err error) {
 	in, st, err := openRegular(plain)
 	if err != nil {
 		return nil, err
 	}
 	defer in.Close()
-	f, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	flags := os.O_RDWR | os.O_CREATE | os.O_EXCL
+	if path == plain {
+		flags = os.O_RDWR | unix.O_NOFOLLOW
+	}
+	f, err := owner.OpenFile(path, flags, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +166,8 @@ func encrypt(ctx context.Context, path, plain, sum string, to []age.Recipient, t
 		}
 	}()
 	read, written := newDigest(), newDigest()
-	w, err := age.Encrypt(io.MultiWriter(f, written), to...)
+	behind := &trailingWriter{w: f, limit: &read.n}
+	w, err := age.Encrypt(io.MultiWriter(behind, written), to...)
 	if err != nil {
 		return nil, err
 	}
@@ -168,7 +175,7 @@ func encrypt(ctx context.Context, path, plain, sum string, to []age.Recipient, t
 	if _, err := stream(ctx, w, io.TeeReader(in, read), func(n int64) { told(n, total) }); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(w.Close(), f.Sync()); err != nil {
+	if err := errors.Join(w.Close(), behind.flush(), f.Sync()); err != nil {
 		return nil, err
 	}
 	if read.hex() != sum {
@@ -186,6 +193,28 @@ func encrypt(ctx context.Context, path, plain, sum string, to []age.Recipient, t
 		return nil, fmt.Errorf("%s was not written whole: %d of %d bytes read back", path, back.n, written.n)
 	}
 	return back, nil
+}
+
+// trailingWriter holds back what would go beyond the first *limit bytes, so that it
+// never overwrites input that has not been read. It buffers only age's overhead, 256 KiB
+// per GiB.
+type trailingWriter struct {
+	w       io.Writer
+	limit   *int64
+	written int64
+	held    bytes.Buffer
+}
+
+func (t *trailingWriter) Write(p []byte) (int, error) {
+	t.held.Write(p)
+	n, err := t.w.Write(t.held.Next(int(min(*t.limit-t.written, int64(t.held.Len())))))
+	t.written += int64(n)
+	return len(p), err
+}
+
+func (t *trailingWriter) flush() error {
+	_, err := t.held.WriteTo(t.w)
+	return err
 }
 
 // decryptedPrefix begins the name of the private copy that an encrypted backup of
@@ -210,8 +239,8 @@ func decrypt(ctx context.Context, path, dir, prefix string, ids []age.Identity, 
 	if err != nil {
 		return nil, &decryptError{err}
 	}
-	if free, _, err := safefile.Space(dir); err == nil && free < st.Size()+leftFree {
-		return nil, noRoom(dir, st.Size()+leftFree, free, "to decrypt the backup")
+	if free, disk, err := safefile.Space(dir); err == nil && free < st.Size()+margin(disk)/2 {
+		return nil, noRoom(dir, st.Size()+margin(disk)/2, free, "to decrypt the backup")
 	}
 	f, err := owner.CreateTemp(dir, prefix+"*.partial") // 0600, and new
 	if err != nil {
@@ -231,9 +260,6 @@ func decrypt(ctx context.Context, path, dir, prefix string, ids []age.Identity, 
 
 // lockFile takes a file for as long as it is open, unless somebody has it.
 func lockFile(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
-
-// leftFree is what a decrypted copy leaves free.
-const leftFree = 16 << 20
 
 // decryptError says that an age file, or the identity for it, is at fault.
 type decryptError struct{ err error }

@@ -95,10 +95,17 @@ type Entry struct {
 	Receipt  Receipt       `json:"receipt"`
 	Path     string        `json:"path"`
 	Age      time.Duration `json:"age_ns"`
-	Verified bool          `json:"verified"` // by its receipt, and the file has the size it says
+	Verified bool          `json:"verified"` // by its manifest; it has that size and has not failed since
 	Ours     bool          `json:"ours"`     // made by this relay: others' are shown, and never counted or touched
 	Problem  string        `json:"problem,omitempty"`
+	// FailedAt is when it failed a verification or a drill; zero if it has not.
+	FailedAt time.Time `json:"failed_at,omitzero"`
+
+	size int64 // of the file
 }
+
+// failed reports whether it is one of the folder's own backups and has failed.
+func (e Entry) failed() bool { return e.Ours && e.Receipt.N > 0 && !e.FailedAt.IsZero() }
 
 // pruned reports whether retention may ever remove it.
 func (e Entry) pruned() bool { return e.Ours && e.Verified && e.Receipt.N > 0 }
@@ -182,6 +189,13 @@ func (f *Folder) entry(name string) (e Entry, ok bool) {
 		e.Ours, e.Problem = true, "not verified"
 	default:
 		e.Ours, e.Verified = true, true
+	}
+	if e.Ours && err == nil {
+		e.size = st.Size()
+		if failure, ok := f.failure(path, r.SHA256); ok {
+			e.Verified, e.FailedAt = false, failure.At
+			e.Problem = "found bad " + failure.At.Format(time.RFC3339) + ": " + failure.Fault
+		}
 	}
 	return e, true
 }

@@ -14,10 +14,18 @@ import (
 // every backup is encrypted to somebody else. done removes it; what a crash
 // leaves, SweepPartials removes.
 func (f *Folder) Fresh(ctx context.Context, src Source, progress func(stage string, done, total int64)) (path string, done func() error, err error) {
-	if err := f.prepare(); err != nil {
+	z, err := src.Size(ctx)
+	if err != nil {
 		return "", nil, err
 	}
-	dir, err := owner.MkdirTemp(f.Dir, DrillPrefix(f.Key))
+	// The copy must fit beside the drill's own.
+	size := z.Data + z.Log - z.Reusable
+	scratch := f.Scratch(2 * size)
+	free, disk, err := f.free(scratch)
+	if need := size + DrillSpace(size, disk); err == nil && free < need {
+		return "", nil, fmt.Errorf("%w; make room there, or set MBX_BACKUP_AGE_IDENTITY_FILE to drill a backup instead", noRoom(scratch, need, free, "to drill a fresh copy"))
+	}
+	dir, err := owner.MkdirTemp(scratch, DrillPrefix(f.Key))
 	if err != nil {
 		return "", nil, fmt.Errorf("take a copy to drill: %w", err)
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
 
 // A backup to a file of the operator's choosing is written where no sweep looks.
@@ -67,7 +66,7 @@ func (f *Folder) sweepNoted() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil || !st.Mode().IsRegular() || !owner.Ours(note, st) {
+	if err != nil || !st.Mode().IsRegular() || !f.ours(note, st) {
 		return err
 	}
 	b, err := readSmall(note, maxNote)

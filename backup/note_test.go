@@ -301,16 +301,11 @@ func TestRoomIsNotMadeOnTheWordOfAReceipt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	need := z.Data + z.Log + mostLeft
-	want := names(t, f.Dir)
-	f.Free = func(string) (int64, error) { return need - 2*last.Bytes, nil } // two would do
-	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrNoRoom) || !reflect.DeepEqual(names(t, f.Dir), want) {
-		t.Errorf("got %v, %v; want no room, and %v", err, names(t, f.Dir), want)
-	}
-	f.Free = func(string) (int64, error) { return need - last.Bytes, nil } // one will do
+	need := z.Data + z.Log - z.Reusable + mostLeft
+	f.Free = func(string) (int64, error) { return need - 2*last.Bytes, nil } // two must go
 	r := take(t, f, s)
 	list, err := f.List(t.Context())
-	if err != nil || len(list) != 3 || r.N != 4 || list[2].Receipt.N != 2 {
-		t.Errorf("got %+v, %v; want number 1 gone alone", list, err)
+	if err != nil || len(list) != 2 || r.N != 4 || list[1].Receipt.N != 2 {
+		t.Errorf("got %+v, %v; want the newest good one, number 2, kept", list, err)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -54,7 +53,7 @@ func (f *Folder) SweepPartials() error {
 		case scratch || partial.MatchString(e.Name()):
 			errs = append(errs, f.removeOurs(path))
 		case strings.HasPrefix(e.Name(), DrillPrefix(f.Key)):
-			if st, err := os.Lstat(path); err == nil && st.IsDir() && owner.Ours(path, st) {
+			if st, err := os.Lstat(path); err == nil && st.IsDir() && f.ours(path, st) {
 				f.log().Info("removing what a drill left", "folder", path)
 				errs = append(errs, os.RemoveAll(path)) // which follows no link
 			}
@@ -68,7 +67,7 @@ func (f *Folder) SweepPartials() error {
 func (f *Folder) sweepOne(path string) error {
 	receipt := path + receiptSuffix
 	aside := receipt + f.suffix()
-	if st, err := os.Lstat(aside); err == nil && st.Mode().IsRegular() && owner.Ours(aside, st) {
+	if st, err := os.Lstat(aside); err == nil && st.Mode().IsRegular() && f.ours(aside, st) {
 		b, err := readSmall(aside, maxReceipt)
 		if err != nil {
 			return err
@@ -95,7 +94,7 @@ func (f *Folder) removeOurs(path string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil || !st.Mode().IsRegular() || !owner.Ours(path, st) {
+	if err != nil || !st.Mode().IsRegular() || !f.ours(path, st) {
 		return err
 	}
 	f.log().Info("removing an unfinished file", "file", path, "bytes", st.Size())

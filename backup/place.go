@@ -14,7 +14,7 @@ import (
 // mayBeCalled refuses names under which a file would be taken for something else.
 func (m *making) mayBeCalled(dir, base string) error {
 	low := strings.ToLower(base)
-	for _, end := range []string{".partial", receiptSuffix, "-wal", "-shm", "-journal"} {
+	for _, end := range []string{".partial", receiptSuffix, failedSuffix, "-wal", "-shm", "-journal"} {
 		if strings.HasSuffix(low, end) {
 			return fmt.Errorf("%w: names with %s at their end are for unfinished files, receipts and what stands beside a database: choose another", ErrRefused, end)
 		}

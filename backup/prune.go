@@ -24,10 +24,11 @@ type Decision struct {
 
 // Plan says what Prune would do. It is an error, ErrRefused, when no verified
 // backup would be left.
-func (f *Folder) Plan(ctx context.Context) ([]Decision, error) { return f.planned(ctx, 0) }
+func (f *Folder) Plan(ctx context.Context) ([]Decision, error) { return f.planned(ctx, 0, false) }
 
 // planned is Plan where the backup with the number good is known to be good.
-func (f *Folder) planned(ctx context.Context, good int64) ([]Decision, error) {
+// With record, damage that it finds is recorded.
+func (f *Folder) planned(ctx context.Context, good int64, record bool) ([]Decision, error) {
 	list, err := f.List(ctx)
 	if err != nil {
 		return nil, err
@@ -37,7 +38,7 @@ func (f *Folder) planned(ctx context.Context, good int64) ([]Decision, error) {
 	if kept := verified(list); err != nil || !removes || kept[0].Receipt.N == good {
 		return plan, err
 	}
-	if list, err = f.proven(ctx, list); err != nil {
+	if list, err = f.proven(ctx, list, record); err != nil {
 		return nil, err
 	}
 	return f.plan(list)
@@ -46,7 +47,7 @@ func (f *Folder) planned(ctx context.Context, good int64) ([]Decision, error) {
 // proven reads the newest verified backups of list until one is what its receipt
 // says: those before it do not count any more. Older ones are removed for the sake
 // of the newest, and a receipt does not know what became of its file.
-func (f *Folder) proven(ctx context.Context, list []Entry) ([]Entry, error) {
+func (f *Folder) proven(ctx context.Context, list []Entry, record bool) ([]Entry, error) {
 	list = slices.Clone(list)
 	for i := range list {
 		e := &list[i]
@@ -61,6 +62,12 @@ func (f *Folder) proven(ctx context.Context, list []Entry) ([]Entry, error) {
 			e.Problem = "it cannot be read: " + err.Error()
 		case sum != e.Receipt.SHA256:
 			e.Problem = "its bytes are not those that were verified: its SHA-256 is not the receipt's"
+			e.FailedAt = f.now().UTC()
+			if record {
+				if err := f.RecordFailure(e.Path, Failure{e.Receipt.SHA256, e.FailedAt, CheckSHA256 + ": " + e.Problem}); err != nil {
+					f.log().Warn("a damaged backup was not marked", "err", err)
+				}
+			}
 		default:
 			return list, nil
 		}
@@ -93,6 +100,8 @@ func (f *Folder) plan(list []Entry) (plan []Decision, err error) {
 			d.Why = e.Problem + ": never pruned"
 		case e.Receipt.N == 0:
 			d.Why = "made to a file of your choosing: never pruned"
+		case e.failed() && rank >= f.Keep:
+			d.Remove, d.Why = true, fmt.Sprintf("failed, and older than the last %d verified", f.Keep)
 		case !e.Verified && e.Receipt.Verified:
 			d.Why = e.Problem + ": kept, look at it"
 			ours++
@@ -116,7 +125,32 @@ func (f *Folder) plan(list []Entry) (plan []Decision, err error) {
 	if ours > 0 && rank == 0 {
 		return plan, fmt.Errorf("%w: %s holds no verified backup, so nothing is pruned: take one with agentmbx relay backup", ErrRefused, f.Dir)
 	}
+	if rank > 0 {
+		f.planSpace(plan)
+	}
 	return plan, nil
+}
+
+// planSpace also removes those kept backups whose space is needed to drill or restore
+// the newest. The plan keeps at least one good backup.
+func (f *Folder) planSpace(plan []Decision) {
+	var kept []Entry
+	var freed int64
+	for _, d := range plan {
+		if d.Remove {
+			freed += d.entry.size
+		} else {
+			kept = append(kept, d.entry)
+		}
+	}
+	d, err := f.drillDeficit(verified(kept)[0].size)
+	if err != nil {
+		return
+	}
+	for _, e := range expendable(kept, deficit{d.need - freed, d.goal - freed}) {
+		i := slices.IndexFunc(plan, func(d Decision) bool { return d.Path == e.Path })
+		plan[i].Remove, plan[i].Why = true, whyDrill
+	}
 }
 
 // Prune removes what Plan says and answers what it did.
@@ -128,7 +162,7 @@ func (f *Folder) PruneAfter(ctx context.Context, r Receipt) (done []Decision, er
 }
 
 func (f *Folder) prune(ctx context.Context, good int64) (done []Decision, err error) {
-	plan, err := f.planned(ctx, good)
+	plan, err := f.planned(ctx, good, true)
 	if err != nil || len(plan) == 0 {
 		return plan, err
 	}
@@ -162,7 +196,7 @@ func (f *Folder) remove(e Entry) error {
 	// Once more: what stands there must be what was listed.
 	if st, err := os.Lstat(e.Path); err != nil {
 		return err
-	} else if !st.Mode().IsRegular() || st.Size() != e.Receipt.Bytes || filepath.Dir(e.Path) != f.Dir {
+	} else if !st.Mode().IsRegular() || st.Size() != e.size || filepath.Dir(e.Path) != f.Dir {
 		return fmt.Errorf("%w: it is not what it was", ErrRefused)
 	}
 	receipt := e.Path + receiptSuffix
@@ -184,5 +218,5 @@ func (f *Folder) remove(e Entry) error {
 		return err
 	}
 	f.at("remove receipt")
-	return os.Remove(aside)
+	return errors.Join(os.Remove(aside), f.clearFailure(e.Path))
 }

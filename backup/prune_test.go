@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -163,7 +164,8 @@ func TestPlan(t *testing.T) {
 			if _, err := f.Prune(t.Context()); !errors.Is(err, c.err) {
 				t.Errorf("prune: got %v; want %v", err, c.err)
 			}
-			if now := names(t, f.Dir); !reflect.DeepEqual(now, want) {
+			now := slices.DeleteFunc(names(t, f.Dir), func(name string) bool { return strings.HasSuffix(name, failedSuffix) })
+			if !reflect.DeepEqual(now, want) {
 				t.Errorf("after the prune: got %v; want %v", now, want)
 			}
 		})

@@ -49,6 +49,9 @@ type Receipt struct {
 	Removed     []string      `json:"removed_for_room,omitempty"` // older backups that had to go first
 	// Restore is the command that restores it.
 	Restore string `json:"restore_command"`
+	// Warning reports a retention shortfall. It is set in the result of a backup job and
+	// on the newest good backup of a list, and is not written to the manifest file.
+	Warning string `json:"warning,omitempty"`
 
 	key wire.PublicKey
 }

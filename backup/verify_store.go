@@ -94,7 +94,7 @@ func (v *verification) broken(ctx context.Context, check string, err error) erro
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if errors.Is(err, errFailed) {
+	if errors.Is(err, errFailed) || filledUp(err) { // no space for temporary files says nothing about the backup
 		return err
 	}
 	return v.fail(check, "%s", firstLine(err))

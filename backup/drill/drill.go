@@ -47,6 +47,9 @@ type Options struct {
 	Progress   func(stage string, done, total int64)
 	// Free tells the bytes left on a device; nil asks the system.
 	Free func(dir string) (int64, error)
+	// Record receives what the drill learned about the file: its verification, failed
+	// if the restored store was inconsistent. It may be nil. See backup.Folder.Record.
+	Record func(r backup.Report, err error) error
 
 	step func(name string) error // for tests: asked as each step begins
 }
@@ -158,6 +161,7 @@ func Run(ctx context.Context, o Options) (Receipt, error) {
 	done := false
 	if err == nil {
 		done, err = d.runAll(ctx)
+		d.record(err)
 		err = errors.Join(err, d.end())
 	}
 	d.r.Took = time.Since(d.began).Seconds()
@@ -202,17 +206,31 @@ func (d *drill) runAll(ctx context.Context) (done bool, err error) {
 		case err == nil:
 			continue
 		case errors.Is(err, errStop):
-			return false, nil
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
 		case errors.Is(err, backup.ErrNoRoom), errors.Is(err, backup.ErrEncrypted), errors.Is(err, syscall.ENOSPC), errors.Is(err, store.ErrFull):
 			return false, err // says nothing about the backup
+		default:
+			d.failed(s.name, "%v", err)
 		}
-		d.failed(s.name, "%v", err)
+		if s.name == "integrity" || s.name == "compare" { // the other steps also fail for reasons of this machine
+			d.report.Good = false
+			d.report.Checks = append(d.report.Checks, backup.Check{Name: "drill", Text: d.r.FirstFault()})
+		}
 		return false, nil
 	}
 	d.Progress("done", int64(len(steps)), int64(len(steps)))
 	return true, nil
+}
+
+// record passes the verdict on the file to Record.
+func (d *drill) record(err error) {
+	if d.Record == nil {
+		return
+	}
+	if err := d.Record(d.report, err); err != nil {
+		d.Log.Warn("the result of a drill was not recorded", "err", err)
+	}
 }
 
 // guarded runs a step. A panic in it is a failed check like any other, and what
@@ -243,10 +261,6 @@ func (d *drill) failed(name, format string, args ...any) error {
 	return errStop
 }
 
-// margin is the room that a drill needs besides its copies: the scratch store's
-// log and reserve, and what a relay keeps free.
-const margin = 128 << 20
-
 // prepare makes the scratch folder, if there is room for what will stand in it.
 func (d *drill) prepare() error {
 	st, err := os.Stat(d.File)
@@ -256,15 +270,13 @@ func (d *drill) prepare() error {
 	if err := owner.MkdirAll(d.Scratch, 0o700); err != nil {
 		return err
 	}
-	need := st.Size() + margin
-	if len(d.Identities) > 0 {
-		need += st.Size() // a decrypted one beside the restored one
-	}
+	_, disk, _ := safefile.Space(d.Scratch) // 0 if unknown; Free reports the error
+	need := backup.DrillSpace(st.Size(), disk)
 	if left, err := d.Free(d.Scratch); err != nil {
-		return fmt.Errorf("look for room in %s: %w", d.Scratch, err)
+		return fmt.Errorf("check the free space in %s: %w", d.Scratch, err)
 	} else if left < need {
 		return fmt.Errorf("%w: %s has %d MiB free, a drill of this backup needs %d MiB; make room there and drill again",
-			backup.ErrNoRoom, d.Scratch, left>>20, need>>20)
+			backup.ErrNoRoom, d.Scratch, left>>20, (need+1<<20-1)>>20)
 	}
 	d.dir, err = owner.MkdirTemp(d.Scratch, backup.DrillPrefix(d.Key.Public())) // mode 0700
 	return err

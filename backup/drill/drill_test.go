@@ -192,9 +192,9 @@ func TestDrillThatCannotBeDone(t *testing.T) {
 	})
 	t.Run("no room", func(t *testing.T) {
 		o := s.options(file)
-		o.Free = func(string) (int64, error) { return 100 << 20, nil }
+		o.Free = func(string) (int64, error) { return 3 << 20, nil }
 		r, err := s.drill(t.Context(), o)
-		if !errors.Is(err, backup.ErrNoRoom) || !strings.Contains(err.Error(), "100 MiB free") || r.Passed || len(r.Checks) > 0 {
+		if !errors.Is(err, backup.ErrNoRoom) || !strings.Contains(err.Error(), "3 MiB free") || r.Passed || len(r.Checks) > 0 {
 			t.Errorf("got %v, %+v", err, r)
 		}
 	})

@@ -10,13 +10,20 @@ import (
 	"syscall"
 )
 
-// Sync flushes a file, or the entries of a directory, to disk.
+// Sync flushes a file, or the entries of a directory, to disk. Some network file
+// systems cannot sync a directory; that is not an error.
 func Sync(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+	err = f.Sync()
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EBADF) || errors.Is(err, errors.ErrUnsupported) {
+		if st, statErr := f.Stat(); statErr == nil && st.IsDir() {
+			err = nil
+		}
+	}
+	return errors.Join(err, f.Close())
 }
 
 // Fill writes data to the new file f, syncs it and closes it. On error it removes f.
@@ -58,7 +65,7 @@ func WriteVia(tmp *os.File, path string, data []byte, replace bool) error {
 // Either way the error matches fs.ErrExist if to exists.
 func Link(from, to string) error {
 	err := os.Link(from, to)
-	if !errors.Is(err, syscall.EPERM) && !errors.Is(err, syscall.ENOTSUP) {
+	if !errors.Is(err, syscall.EPERM) && !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
 	if _, err := os.Lstat(to); err == nil {

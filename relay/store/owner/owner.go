@@ -133,6 +133,17 @@ func Ours(path string, st fs.FileInfo) bool {
 	return err == nil && os.Geteuid() == 0 && sys(folder) != nil && sys(folder).Uid == s.Uid
 }
 
+// Same reports whether two files have the same owner.
+func Same(a, b fs.FileInfo) bool { return sys(a) != nil && sys(b) != nil && sys(a).Uid == sys(b).Uid }
+
+// Links returns the number of hard links to a file.
+func Links(st fs.FileInfo) int {
+	if s := sys(st); s != nil {
+		return int(s.Nlink)
+	}
+	return 1
+}
+
 // Whose tells the mode and the owner of a file, or of the nearest folder above it that
 // can be looked at, and who asks: words to put behind an error.
 func Whose(path string) string {

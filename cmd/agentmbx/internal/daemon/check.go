@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -48,10 +50,7 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 		check("restore_from", fmt.Errorf("%w: unset it if the restore is done", err))
 	}
 	if s.BackupSchedule != "off" {
-		check("backup.dir", checkWritable(s.BackupDir))
-		if target, err := os.Readlink(s.BackupDir); err == nil {
-			check("backup.dir", fmt.Errorf("%s is a symbolic link: name its target, %s", s.BackupDir, target))
-		}
+		check("backup.dir", checkBackupDir(s))
 	}
 	if s.AgeIdentityFile != "" {
 		_, err := backup.ReadIdentities(s.AgeIdentityFile)
@@ -62,6 +61,23 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 		check("admin.listen", checkLocal(host))
 	}
 	return errors.Join(errs...)
+}
+
+// checkBackupDir reports whether backups can be written, without waiting for a hung share.
+func checkBackupDir(s config.Settings) error {
+	_, err := safefile.Within(5*time.Second, func() (any, error) {
+		if target, err := os.Readlink(s.BackupDir); err == nil {
+			return nil, fmt.Errorf("%s is a symbolic link: name its target, %s", s.BackupDir, target)
+		}
+		if err := checkWritable(s.BackupDir); err != nil {
+			return nil, err
+		}
+		return nil, (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Check()
+	})
+	if errors.Is(err, safefile.ErrNotResponding) {
+		return fmt.Errorf("%s %w: check its disk or share", s.BackupDir, err)
+	}
+	return err
 }
 
 // checkWritable reports whether dir can be written to, or created.

@@ -1,15 +1,18 @@
 package daemon
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -51,7 +54,8 @@ func warnPlatform(s config.Settings, p railway.Platform, exists bool, log *slog.
 	if !railway.LookAt(p.Volume).Mount {
 		log.Warn("nothing is mounted where the volume should be; is one attached to this service? without it the store is gone after the next deploy", "path", p.Volume)
 	}
-	if inside, err := railway.Inside(s.BackupDir, p.Volume); err != nil || !inside {
+	inside, err := safefile.Within(time.Second/4, func() (bool, error) { return railway.Inside(s.BackupDir, p.Volume) })
+	if !inside && !errors.Is(err, safefile.ErrNotResponding) { // a hung folder is reported once the relay runs
 		log.Warn("the backups are not on the volume: they are gone after the next deploy; set MBX_BACKUP_DIR to a folder in it, or unset it", "backups", s.BackupDir, "volume", p.Volume)
 	}
 	if exists || s.RestoreFrom != "" || s.Key != "" { // a restore makes no key

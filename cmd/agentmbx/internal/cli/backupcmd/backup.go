@@ -24,7 +24,7 @@ import (
 )
 
 func NewBackup(e cmdutil.Streams) *cobra.Command {
-	var asJSON bool
+	var asJSON, newFolder bool
 	cmd := &cobra.Command{
 		Use:   "backup [FILE]",
 		Short: "Take a backup now and verify it",
@@ -40,6 +40,9 @@ Keep the key elsewhere: a restore needs it.
 If the store requires encrypted backups and this command has no age recipient, it
 exits with code 3.
 
+If the folder that held this store's backups is missing or was replaced, as when its
+disk is not mounted, the command exits with code 3. Use --new-folder to start again there.
+
 A backup contains the text of unresolved alerts. Use --redact to omit them from a
 backup that you share.`,
 		Example: `  agentmbx relay backup --store-dir ./data
@@ -52,13 +55,17 @@ backup that you share.`,
 	cmd.Flags().BoolVar(&a.Redact, "redact", false, "leave out all alerts and what became of them")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the receipt")
 	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt it, whatever is set")
+	cmd.Flags().BoolVar(&newFolder, "new-folder", false, "accept a backup folder that is missing or was replaced")
 	r.Run(func(s config.Settings, args []string) (err error) {
+		if len(args) == 1 && newFolder {
+			return cmdutil.Usage(errors.New("--new-folder applies to the backup folder: omit FILE"))
+		}
 		if len(args) == 1 {
 			if a.File, err = destination(args[0]); err != nil {
 				return err
 			}
 		}
-		return runBackup(cmd.Context(), e, s, r.Given("backup.dir", "backup.age_recipient"), a, asJSON)
+		return runBackup(cmd.Context(), e, s, r.Given("backup.dir", "backup.age_recipient"), a, newFolder, asJSON)
 	})
 	return cmd
 }
@@ -78,10 +85,10 @@ func destination(file string) (string, error) {
 	return path, err
 }
 
-func runBackup(ctx context.Context, e cmdutil.Streams, s config.Settings, given []string, a admin.BackupArgs, asJSON bool) error {
+func runBackup(ctx context.Context, e cmdutil.Streams, s config.Settings, given []string, a admin.BackupArgs, newFolder, asJSON bool) error {
 	return daemon.WithService(ctx, e, s, func(svc admin.Service, running bool) error {
 		OwnSettings(e, running, given)
-		q := jobs.Request{Job: admin.JobBackup}
+		q := jobs.Request{Job: admin.JobBackup, Confirm: newFolder}
 		if a.File != "" {
 			q.Job = admin.JobBackupFile
 		}
@@ -128,5 +135,8 @@ func printReceipt(out io.Writer, r backup.Receipt) error {
 		fmt.Fprintf(w, "redacted\tyes: no alert is in it\n")
 	}
 	fmt.Fprintf(w, "restore with\t%s\n", cmdutil.Printable(r.Restore))
+	if r.Warning != "" {
+		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(r.Warning))
+	}
 	return w.Flush()
 }

@@ -74,6 +74,11 @@ func printBackups(out io.Writer, list []backup.Entry) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", n, taken, age, b.Receipt.Bytes, b.Receipt.Items,
 			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), cmdutil.Printable(filepath.Base(b.Path)), cmdutil.Printable(b.Problem))
 	}
+	for _, b := range list {
+		if b.Receipt.Warning != "" {
+			fmt.Fprintf(w, "WARNING: %s\n", cmdutil.Printable(b.Receipt.Warning))
+		}
+	}
 	return w.Flush()
 }
 
@@ -92,8 +97,9 @@ func newPruneBackups(e cmdutil.Streams) *cobra.Command {
 		Use:   "prune",
 		Short: "Remove backups beyond those that are kept",
 		Long: `Remove the backups beyond the number that is kept (MBX_BACKUP_KEEP), as every
-backup does by itself, and say of each why it stays or goes. Only files that this
-relay made go, by their receipts; the newest verified one never does.`,
+backup does by itself, and show why each is kept or removed. Older backups are also
+removed if the newest could not be drilled or restored for lack of disk space. Only
+this relay's backups are removed, and never the newest verified one.`,
 		Example: `  agentmbx relay backups prune --dry-run
   agentmbx relay backups prune --store-dir ./data --json`,
 	}

@@ -133,8 +133,8 @@ func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a adm
 	}
 	show, finish := cmdutil.ProgressBar(e, admin.JobDrill)
 	receipt, err := drill.Run(ctx, drill.Options{
-		File: a.File, Scratch: scratch(s), Key: key, Limits: s.Limits, Identities: ids,
-		Version: cmdutil.Version, Now: time.Now, Progress: show,
+		File: a.File, Scratch: scratch(s, a.File), Key: key, Limits: s.Limits, Identities: ids,
+		Version: cmdutil.Version, Now: time.Now, Progress: show, Record: recorder(e, s),
 	})
 	finish()
 	if errors.Is(err, backup.ErrEncrypted) {

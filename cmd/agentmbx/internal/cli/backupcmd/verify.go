@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -29,6 +31,9 @@ func NewVerify(e cmdutil.Streams) *cobra.Command {
 		Long: `Check a backup in full: that it is a finished store of this relay, whole, agreeing
 with itself and with the receipt beside it, with every row of it readable. The
 store in --store-dir is not touched; only whose it is is read, to compare.
+
+A backup that fails is marked with the file FILE.failed. It is no longer listed as
+verified, kept as a good backup or drilled, until it passes again.
 
 The exit code is 5 for a bad file, 4 for a missing one, 2 for an encrypted one
 without its identity.`,
@@ -60,19 +65,20 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, file s
 	if want.Key, err = expectedKey(ctx, e, s); err != nil {
 		return err
 	}
-	if !want.Key.IsZero() { // the folder is swept by key
-		want.Scratch = scratch(s)
-	}
 	if s.AgeIdentityFile != "" {
 		if want.Identities, err = backup.ReadIdentities(s.AgeIdentityFile); err != nil {
 			return cmdutil.Usage(err)
 		}
+	}
+	if !want.Key.IsZero() && len(want.Identities) > 0 { // scratch folders are swept by key
+		want.Scratch = scratch(s, path)
 	}
 	show, finish := cmdutil.ProgressBar(e, "verify")
 	defer finish()
 	want.Progress = show
 	report, err := backup.Verify(ctx, path, want)
 	finish()
+	_ = recorder(e, s)(report, err)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && len(report.Checks) == 0:
 		return cmdutil.NotFound(err)
@@ -94,13 +100,29 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, file s
 	return err
 }
 
-// scratch is where an encrypted backup is opened: the backup folder is swept
-// after a crash, and has room.
-func scratch(s config.Settings) string {
-	if st, err := os.Stat(s.BackupDir); err == nil && st.IsDir() {
-		return s.BackupDir
+// scratch returns the folder in which to decrypt or drill the backup at path.
+func scratch(s config.Settings, path string) string {
+	var size int64
+	if st, err := os.Stat(path); err == nil {
+		size = st.Size()
 	}
-	return os.TempDir()
+	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(size)
+}
+
+// recorder returns a function that records the result of a verification. If that fails,
+// as on read-only media, it prints a warning and leaves the exit code to the result.
+func recorder(e cmdutil.Streams, s config.Settings) func(backup.Report, error) error {
+	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}
+	return func(r backup.Report, verifyErr error) error {
+		_, err := safefile.Within(10*time.Second, func() (any, error) { return nil, folder.Record(r, verifyErr) })
+		if errors.Is(err, safefile.ErrNotResponding) {
+			err = fmt.Errorf("the result was not recorded: the backup folder %w", err)
+		}
+		if err != nil {
+			fmt.Fprintf(e.Err, "agentmbx: warning: %s\n", cmdutil.Printable(err.Error()))
+		}
+		return nil
+	}
 }
 
 // expectedKey is the key of the store in the settings, zero where there is none.

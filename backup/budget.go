@@ -1,0 +1,210 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// Free disk space goes first to the newest good backup, then to mail, then to drilling
+// or restoring that backup, and last to older backups.
+
+// workSpace is for the journal of a restore and the write-ahead log of a drill.
+const workSpace = 4 << 20
+
+// restoreSpace is the free space required to restore a backup of size bytes.
+func restoreSpace(size int64) int64 { return size + size/4 + workSpace }
+
+// DrillSpace is the free space required to drill a backup of size bytes without mail
+// being refused meanwhile. disk is the size of the device, 0 if unknown.
+func DrillSpace(size, disk int64) int64 {
+	return max(restoreSpace(size), size+workSpace+margin(disk))
+}
+
+// MailSpace is the free space below which old backups on the store's device are
+// removed: twice the level at which mail is refused.
+func MailSpace(disk int64) int64 { return 2 * margin(disk) }
+
+// deficit is the number of bytes that the folder's device lacks, negative if it has
+// spare. Old backups are removed to reach goal, but only if need can be reached.
+type deficit struct{ need, goal int64 }
+
+// drillDeficit is what the folder's device lacks to drill a backup of size bytes.
+func (f *Folder) drillDeficit(size int64) (deficit, error) {
+	free, disk, err := f.free(f.Dir)
+	need := DrillSpace(size, disk)
+	switch {
+	case err != nil:
+		return deficit{}, err
+	case sameDevice(f.Dir, f.StoreDir):
+		return deficit{need - free, max(need, size+workSpace+MailSpace(disk)) - free}, nil
+	case f.storeFits(size): // drills run there
+		need = margin(disk)
+	}
+	return deficit{need - free, need - free}, nil
+}
+
+// storeFits reports whether the store's device has space to drill a backup of size bytes.
+func (f *Folder) storeFits(size int64) bool {
+	free, disk, err := f.free(f.StoreDir)
+	return err == nil && free >= max(DrillSpace(size, disk), size+workSpace+MailSpace(disk))
+}
+
+// FreeForDrill removes old backups if that makes space to drill the newest good one.
+func (f *Folder) FreeForDrill(ctx context.Context) ([]Decision, error) {
+	list, err := f.List(ctx)
+	good := verified(list)
+	if err != nil || len(good) == 0 {
+		return nil, err
+	}
+	d, err := f.drillDeficit(good[0].size)
+	if err != nil {
+		return nil, err
+	}
+	return f.evict(ctx, d, whyDrill)
+}
+
+// FreeForMail removes old backups from the store's device until MailSpace is free, if
+// that lets mail be accepted. reusable is the free space inside the store.
+func (f *Folder) FreeForMail(ctx context.Context, reusable int64) ([]Decision, error) {
+	if !sameDevice(f.Dir, f.StoreDir) {
+		return nil, nil
+	}
+	free, disk, err := f.free(f.Dir)
+	if err != nil {
+		return nil, err
+	}
+	return f.evict(ctx, deficit{margin(disk) - free - reusable, MailSpace(disk) - free - reusable}, "its space is needed for mail")
+}
+
+const whyDrill = "its space is needed to drill or restore the newest backup"
+
+// evict removes the backups that expendable picks, once the newest good one is proven.
+func (f *Folder) evict(ctx context.Context, d deficit, why string) (done []Decision, err error) {
+	list, err := f.List(ctx)
+	if err != nil || len(expendable(list, d)) == 0 {
+		return nil, err
+	}
+	if list, err = f.proven(ctx, list, true); err != nil {
+		return nil, err
+	}
+	for _, e := range expendable(list, d) {
+		if err := f.remove(e); err != nil {
+			return done, fmt.Errorf("remove %s: %w", e.Path, err)
+		}
+		f.log().Warn("backup removed early", "file", e.Path, "bytes", e.size, "why", why)
+		done = append(done, Decision{Path: e.Path, N: e.Receipt.N, Remove: true, Why: why})
+	}
+	return done, nil
+}
+
+// expendable picks the backups to remove for d: failed ones first, then the oldest. It
+// never picks the newest good one, and picks nothing if there is no good one.
+func expendable(list []Entry, d deficit) (picked []Entry) {
+	var order []Entry
+	good := verified(list)
+	if len(good) == 0 {
+		return nil
+	}
+	order = append(order, good[1:]...)
+	for _, e := range list {
+		if e.failed() {
+			order = append(order, e)
+		}
+	}
+	var freed int64
+	for i := len(order) - 1; i >= 0 && freed < d.goal; i-- {
+		picked = append(picked, order[i])
+		freed += order[i].size
+	}
+	if freed < d.need {
+		return nil
+	}
+	return picked
+}
+
+// Shortfall says how far disk space falls short of the retention setting. It is zero
+// if space is sufficient.
+type Shortfall struct {
+	Fit, Keep int // only Fit of Keep backups fit
+	// Missing is the number of bytes lacking to drill or restore the newest good
+	// backup, even with all older ones removed.
+	Missing int64
+}
+
+// Shortfall compares the backups in list with the free space. A folder that is still
+// filling up and has lost no backup has no shortfall yet.
+func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
+	good := verified(list)
+	if len(good) == 0 {
+		return s
+	}
+	newest := good[0]
+	d, err := f.drillDeficit(newest.size)
+	if err != nil {
+		return s
+	}
+	s.Missing = d.need
+	for _, e := range list {
+		if e.failed() {
+			d.goal -= e.size
+		}
+		if e.failed() || e.pruned() && e.Path != newest.Path {
+			s.Missing -= e.size
+		}
+	}
+	if free, _, err := f.free(f.StoreDir); err == nil && !sameDevice(f.Dir, f.StoreDir) {
+		s.Missing = max(s.Missing, restoreSpace(newest.size)-free)
+	}
+	s.Missing = max(s.Missing, 0)
+
+	// Old backups will be replaced by ones of the newest one's size.
+	usable := -d.goal
+	for _, e := range good {
+		usable += e.size
+	}
+	fit, have := max(usable/newest.size, 1), int64(len(good))
+	if fit < int64(f.Keep) && (fit <= have || newest.Receipt.N > have) {
+		s.Fit, s.Keep = int(fit), f.Keep
+	}
+	return s
+}
+
+// Scratch returns the folder in which to decrypt or drill a backup of size bytes. It
+// prefers the store's device to a separate backup folder: a restore would go there, and
+// a share may hang or lack file locks. SweepPartials covers both.
+func (f *Folder) Scratch(size int64) string {
+	hasStore, _ := sqlite.Exists(f.StoreDir)
+	hasStore = hasStore && writable(f.StoreDir)
+	if hasStore && f.storeFits(size) && !f.insideStore() {
+		return f.StoreDir
+	}
+	dir, _ := safefile.Within(5*time.Second, func() (string, error) {
+		if f.Check() != nil || !writable(f.Dir) || hasStore && f.storeFits(size) && !sameDevice(f.Dir, f.StoreDir) {
+			return "", nil
+		}
+		return f.Dir, nil
+	})
+	switch {
+	case dir != "":
+		return dir
+	case hasStore:
+		return f.StoreDir
+	}
+	return os.TempDir()
+}
+
+func writable(dir string) bool { return unix.Access(dir+"/.", unix.W_OK|unix.X_OK) == nil }
+
+// InStore returns a copy of f that keeps its temporary files in the store's folder.
+func (f *Folder) InStore() *Folder {
+	in := *f
+	in.Dir = f.StoreDir
+	return &in
+}

@@ -1,0 +1,117 @@
+package backup
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+)
+
+// An unmounted disk leaves a missing or empty folder, just like one that was never
+// used. To tell them apart, a folder that holds backups gets an empty marker file, and
+// a file in the store's folder maps the folder's path to the marker's name. That file
+// is in no backup, so a store restored on another machine accepts any folder.
+const (
+	knownFoldersFile = "backup-folders.json"
+	markerPrefix     = ".store-"
+)
+
+// ErrFolderGone means that the backup folder is not the one that held this store's
+// backups. It comes with ErrRefused.
+var ErrFolderGone = errors.New("is not the one that held this store's backups")
+
+// Check returns an error if the folder cannot be reached, or ErrFolderGone. It writes
+// nothing. A folder that was never used need not exist.
+func (f *Folder) Check() error {
+	_, _, err := safefile.Space(f.Dir) // unlike stat, statfs is not answered from a cache
+	if err != nil && !absent(err) {
+		return fmt.Errorf("reach the backup folder %s: %w; check its disk and its permissions", f.Dir, err)
+	}
+	marker := f.knownFolders()[f.Dir]
+	if marker == "" {
+		return nil
+	}
+	if _, err = os.Lstat(filepath.Join(f.Dir, marker)); absent(err) {
+		return fmt.Errorf("%w: the backup folder %s %w: mount its disk, or start a new folder there with: agentmbx relay backup --new-folder",
+			ErrRefused, f.Dir, ErrFolderGone)
+	} else if err != nil {
+		return fmt.Errorf("reach the backup folder: %w; check its disk and its permissions", err)
+	}
+	return nil
+}
+
+// Remember makes Check fail if this folder is later missing or replaced. It does
+// nothing for a folder inside the store and on its device.
+func (f *Folder) Remember() error {
+	known := f.knownFolders()
+	if known[f.Dir] != "" || f.insideStore() && sameDevice(f.Dir, f.StoreDir) {
+		return nil
+	}
+	known[f.Dir] = markerPrefix + strings.ToLower(rand.Text())
+	if err := writeNew(filepath.Join(f.Dir, known[f.Dir]), nil); err != nil {
+		return err
+	}
+	if err := safefile.Sync(f.Dir); err != nil {
+		return err
+	}
+	if err := f.saveKnownFolders(known); err != nil {
+		return errors.Join(err, os.Remove(filepath.Join(f.Dir, known[f.Dir])))
+	}
+	return nil
+}
+
+// Forget undoes Remember, so that whatever is at Dir becomes the backup folder.
+func (f *Folder) Forget() error { return f.forget(func(dir, _ string) bool { return dir == f.Dir }) }
+
+// ForgetOthers undoes Remember for every folder but this one.
+func (f *Folder) ForgetOthers() error {
+	return f.forget(func(dir, _ string) bool { return dir != f.Dir })
+}
+
+func (f *Folder) forget(drop func(dir, marker string) bool) error {
+	known := f.knownFolders()
+	before := len(known)
+	if maps.DeleteFunc(known, drop); len(known) == before {
+		return nil
+	}
+	return f.saveKnownFolders(known)
+}
+
+// knownFolders maps paths to marker names. An unreadable file must not stop backups,
+// so it counts as empty.
+func (f *Folder) knownFolders() map[string]string {
+	var known map[string]string
+	b, err := readSmall(filepath.Join(f.StoreDir, knownFoldersFile), maxReceipt)
+	if err != nil || json.Unmarshal(b, &known) != nil || known == nil {
+		return map[string]string{}
+	}
+	return known
+}
+
+func (f *Folder) saveKnownFolders(known map[string]string) error {
+	path := filepath.Join(f.StoreDir, knownFoldersFile)
+	if len(known) == 0 {
+		return os.Remove(path) // works on a full disk
+	}
+	b, err := json.Marshal(known)
+	if err != nil {
+		return err
+	}
+	tmp, err := owner.CreateTemp(f.StoreDir, knownFoldersFile+".*"+f.suffix())
+	if err != nil {
+		return err
+	}
+	return safefile.WriteVia(tmp, path, b, true)
+}
+
+func (f *Folder) insideStore() bool {
+	rel, err := filepath.Rel(f.StoreDir, f.Dir)
+	return err == nil && filepath.IsLocal(rel)
+}
