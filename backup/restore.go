@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -30,7 +31,7 @@ type RestoreOptions struct {
 	// Source names the backup in the receipt, errors and logs, and for Consume,
 	// when File is a temporary copy of it. "" means File.
 	Source string
-	// Key is the relay's own; a backup of another key is refused. The zero key
+	// Key is the relay's own; a backup of another relay is refused. The zero key
 	// stands for that of the current store, which must be readable then.
 	Key wire.PublicKey
 	// PrivateKey is the private half of Key. Only a backup from before a rekey
@@ -210,13 +211,17 @@ func (w *restoring) do(name string, fn func() error) error {
 // prepare does all that leaves the store as it is, and ends with the whole new
 // one in the work folder.
 func (w *restoring) prepare(ctx context.Context) (err error) {
-	if w.report, err = Verify(ctx, w.File, Want{Identities: w.Identities, Scratch: w.work, Progress: w.Progress, Now: w.Now}); err != nil {
+	if err := w.verify(ctx); err != nil {
 		return err
 	}
 	in := w.report.Info
-	if !in.RelayKey.IsZero() && !w.Key.IsZero() && in.RelayKey != w.Key {
-		return fmt.Errorf("%s: %w: it is of the relay %s, and this relay's key is %s; a store is restored with its own key only",
-			w.File, sqlite.ErrOtherKey, in.RelayKey.Fingerprint(), w.Key.Fingerprint())
+	if w.report.Good {
+		if err := w.loadAccess(ctx); err != nil {
+			return err
+		}
+	}
+	if err := w.checkKey(ctx); err != nil {
+		return err
 	}
 	if err := w.report.Err(); err != nil {
 		return fmt.Errorf("%w; try another: agentmbx relay backups", err)
@@ -229,12 +234,10 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 	if ahead := in.Heartbeat.Sub(w.at); ahead > wire.MaxAhead {
 		w.warn("the backup is dated in the future: its last sign of life is %s ahead of this clock; one of the two is or was wrong", ahead.Round(time.Second))
 	}
-	if err := w.loadAccess(ctx); err != nil {
-		return err
-	}
 	if err := w.room(); err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, w.current.close()) }()
 	if err := w.look(ctx); err != nil {
 		return err
 	}
@@ -246,8 +249,10 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	w.began = true
-	if err := w.do("copy", func() error { return w.copySource(ctx) }); err != nil {
-		return err
+	if !w.report.Encrypted { // otherwise verify has made the copy
+		if err := w.copySource(ctx, w.report, io.Discard); err != nil {
+			return err
+		}
 	}
 	w.Progress("carry", 0, 0)
 	w.told = w.r.Warnings
@@ -271,11 +276,12 @@ func (w *restoring) loadAccess(ctx context.Context) (err error) {
 	return nil
 }
 
-// renew makes the copy the successor of the current store. What a damaged one no
-// longer tells is given up only where the caller said so, and an error of the new
-// file is never taken for one of the current store.
+// renew makes the copy the successor of the current store. With Force, a store that
+// turns out to be damaged is salvaged. An error of the new file is never taken for
+// one of the current store.
 func (w *restoring) renew(ctx context.Context) error {
-	r := sqlite.Renewal{Epoch: w.r.To, At: w.at, Now: w.Now, Access: w.records, Finish: w.finish, Alert: w.alert}
+	r := sqlite.Renewal{Epoch: w.r.To, At: w.at, Now: w.Now, Access: w.records, Salvage: w.current.salvage, Key: w.PrivateKey,
+		Finish: w.finish, Alert: w.alert}
 	if w.Evidence != nil {
 		r.Evidence = func(key wire.PublicKey, _ sqlite.Carried) (store.Evidence, error) { return w.Evidence(key, w.r) }
 	}
@@ -283,11 +289,11 @@ func (w *restoring) renew(ctx context.Context) error {
 		r.Consume = w.Source
 	}
 	c, err := sqlite.Renew(ctx, w.new, w.current.path, r)
-	if errors.Is(err, sqlite.ErrReplaced) {
-		if err = w.judge(w.named(err, w.current.path)); err != nil {
+	if errors.Is(err, sqlite.ErrReplaced) && r.Salvage == nil {
+		if err = w.judge(ctx, err, w.current.path); err != nil {
 			return err
 		}
-		w.current.path = ""
+		w.current.path, r.Salvage = "", w.current.salvage
 		if err = w.nameRollback(ctx); err != nil {
 			return err
 		}
@@ -302,21 +308,20 @@ func (w *restoring) renew(ctx context.Context) error {
 
 // finish completes the receipt for the log, inside the new store's transaction.
 func (w *restoring) finish(c sqlite.Carried) ([]byte, error) {
-	w.r.Warnings = slices.Clone(w.told) // it is asked again when a damaged store could not be carried from
+	w.r.Warnings = slices.Clone(w.told) // it is called again when a merge is retried
 	w.r.Carried, w.r.After, w.r.NewerMail = c, c.After, c.NewerMail
+	why := "there was no current store to merge from"
+	if w.current.fault != nil {
+		why = fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(w.current.fault))
+	}
 	switch {
-	case len(w.records) > 0 && w.current.path == "":
-		why := "there was no current store"
-		if w.current.fault != nil {
-			why = fmt.Sprintf("the current store cannot be read (%s)", firstLine(w.current.fault))
-		}
+	case w.current.salvage != nil && w.current.fault != nil:
+		w.warn("the replaced store is damaged (%s): its readable rows were merged", firstLine(w.current.fault))
+	case w.current.good():
+	case len(w.records) > 0:
 		w.warn("%s: revocations, denials and rotations were merged from the access record; holds and sender lists are those of the backup", why)
-	case w.current.fault != nil && w.current.path == "":
-		w.warn("nothing could be carried from the store that is replaced (%s): hosts revoked and denied since the backup are let in again unless you revoke them again", firstLine(w.current.fault))
-	case w.current.fault != nil:
-		w.warn("the store that is replaced is damaged (%s): check what was carried from it", firstLine(w.current.fault))
-	case !w.current.exists:
-		w.warn("there was no store to carry anything from: what was revoked or denied since the backup is not known here")
+	default:
+		w.warn("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
 	}
 	if c.NewerMail > 0 {
 		w.warn("mail accepted after the backup must come back from its senders: %d items that the replaced store has queued are not in the backup", c.NewerMail)

@@ -17,8 +17,11 @@ const alertRestored = "restored"
 func (w *restoring) alert(c sqlite.Carried) store.Alert {
 	merged := "nothing was merged"
 	switch {
-	case w.current.path != "":
+	case w.current.good() || w.current.salvage != nil:
 		from := "the replaced store"
+		if w.current.salvage != nil {
+			from = "the readable rows of the damaged store"
+		}
 		if len(w.records) > 0 {
 			from += " and the access record"
 		}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,11 +20,19 @@ import (
 
 // current is the store that is to be replaced.
 type current struct {
-	exists bool
-	path   string // where it can be read, as one file at rest; "" where it cannot
-	info   store.Info
-	fault  error // why it cannot be read, or not be trusted
-	copied bool  // path is a copy: its own file could not be made one at rest
+	exists  bool
+	path    string // where it can be read, as one file at rest; "" where it cannot
+	info    store.Info
+	fault   error           // why it cannot be read, or not be trusted
+	copied  bool            // path is a copy: its own file could not be made one at rest
+	salvage *sqlite.Salvage // its readable rows if it is damaged; nil if there are none
+}
+
+func (c *current) close() error {
+	if c.salvage == nil {
+		return nil
+	}
+	return c.salvage.Close()
 }
 
 // good reports whether the store could be restored again.
@@ -49,13 +58,14 @@ func (w *restoring) look(ctx context.Context) error {
 	if err == nil {
 		err = w.open(ctx, path)
 	}
-	return w.judge(w.named(err, path))
+	return w.judge(ctx, err, path)
 }
 
-// judge says whether the restore goes on after an error of the current store. Only
-// a store that is damaged itself, or none of ours, can be given up: one that was
-// merely not reached tells what was revoked once it is.
-func (w *restoring) judge(err error) error {
+// judge decides whether the restore continues after an error of the current store,
+// which was read at path. Force overrides damage only: a store that could not be
+// reached may still list every revocation.
+func (w *restoring) judge(ctx context.Context, err error, path string) error {
+	err = w.named(err, path)
 	var at *fs.PathError
 	whose := ""
 	if errors.Is(err, fs.ErrPermission) && errors.As(err, &at) {
@@ -68,15 +78,30 @@ func (w *restoring) judge(err error) error {
 		return err
 	case sqlite.Damaged(err) && w.Force:
 		w.current.fault = err
-		return nil
+		return w.salvage(ctx, path)
 	case sqlite.Damaged(err):
-		return fmt.Errorf("%w: the current store cannot be read, so that what was revoked and denied since the backup would be lost: %w; %s",
+		return fmt.Errorf("%w: the current store cannot be read in full, so revocations and denials since the backup may be lost: %w; --dry-run --force shows what can be merged; %s",
 			ErrRefused, err, w.force("to restore all the same"))
 	case sqlite.Unwritable(err):
 		return fmt.Errorf("%w: the current store was not reached, and may be whole: %w%s; look at its device and its owner: --force gives up damaged stores only",
 			ErrRefused, err, whose)
 	}
 	return err
+}
+
+// salvage reads what it can of the damaged current store.
+func (w *restoring) salvage(ctx context.Context, path string) (err error) {
+	w.Progress("salvage the current store", 0, 0)
+	w.current.salvage, err = sqlite.OpenSalvage(ctx, path, w.at, checkRecord)
+	if errors.Is(err, sqlite.ErrNotAStore) {
+		return nil
+	}
+	if err != nil {
+		return w.named(err, path)
+	}
+	in := w.current.salvage.Info()
+	w.r.From = cmp.Or(w.r.From, in.Epoch)
+	return w.checkCurrentKey(ctx, in.RelayKey)
 }
 
 // force is what to do in order to go on in spite of what err says.
@@ -98,6 +123,9 @@ func (w *restoring) named(err error, path string) error {
 // fold makes the current store one file at rest and answers where: the store's
 // own, or a copy of it when nothing may change or its file cannot be written.
 func (w *restoring) fold(ctx context.Context) (string, error) {
+	if w.dry && w.atRest() {
+		return w.db, nil
+	}
 	if !w.dry {
 		err := w.do("fold", func() error { return sqlite.Fold(w.db) })
 		if err == nil || !sqlite.Unwritable(err) {
@@ -114,6 +142,12 @@ func (w *restoring) fold(ctx context.Context) (string, error) {
 		return path, fmt.Errorf("copy the current store to look at it: %w", err)
 	}
 	return path, w.do("fold the copy", func() error { return sqlite.Fold(path) })
+}
+
+// atRest reports whether the current store can be read in place without changing it.
+func (w *restoring) atRest() bool {
+	beside, err := sqlite.Sidecars(w.db)
+	return err == nil && len(beside) == 0
 }
 
 // elsewhere tells of a copy's error by the name of what was copied.
@@ -133,12 +167,12 @@ func (w *restoring) open(ctx context.Context, path string) (err error) {
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	in := f.Info()
+	if err := w.checkCurrentKey(ctx, in.RelayKey); err != nil {
+		return err
+	}
 	switch {
 	case in.RelayKey.IsZero():
 		return fmt.Errorf("%s: %w: it names no relay key", path, sqlite.ErrNotAStore)
-	case in.RelayKey != w.report.Info.RelayKey:
-		return fmt.Errorf("%w: the store in %s is of the relay %s, the backup of %s; to give a store another key is agentmbx relay rekey",
-			sqlite.ErrOtherKey, w.StoreDir, in.RelayKey.Fingerprint(), w.report.Info.RelayKey.Fingerprint())
 	case !w.HadLock && !w.Force && w.at.Sub(in.Heartbeat).Abs() < freshBeat:
 		return fmt.Errorf("%w: the store in %s has a heartbeat of %s and never had a lock file: a relay may be serving it; stop it, or wait %s, or %s",
 			ErrRefused, w.StoreDir, wire.FormatTime(in.Heartbeat), freshBeat, w.force("if none runs"))
@@ -153,7 +187,17 @@ func (w *restoring) open(ctx context.Context, path string) (err error) {
 		return err
 	}
 	w.current.path = path
-	return f.Check(ctx)
+	if err := f.Check(ctx); err != nil {
+		return err
+	}
+	// A damaged signed record would fail every backup of the restored store. A
+	// salvage leaves it out; that readmits no revoked host, so it needs no Force.
+	verified := true
+	err = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && checkRecord(s) == nil; return nil })
+	if err != nil || verified {
+		return err
+	}
+	return w.salvage(ctx, path)
 }
 
 // copyCurrent copies the current store with its log, to fold the copy. Nobody has the store open: we hold its lock.

@@ -243,8 +243,8 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 	if err != nil || r.Undo != "" || !strings.Contains(r.Rollback, "unread") || string(mustRead(t, r.Rollback)) != was || r.RollbackBytes != int64(len(was)) {
 		t.Errorf("with force: got %+v, %v; want it set aside as it is, and no way back", r, err)
 	}
-	if !slices.ContainsFunc(r.Warnings, func(w string) bool { return strings.Contains(w, "nothing could be carried") }) {
-		t.Errorf("got %q; want a warning", r.Warnings)
+	if r.Carried.Revocations != 1 || !slices.ContainsFunc(r.Warnings, func(w string) bool { return strings.HasPrefix(w, "table state ") }) {
+		t.Errorf("got %+v and %q; want the revocation and a warning", r.Carried, r.Warnings)
 	}
 }
 

@@ -58,18 +58,29 @@ func (w *restoring) source() error {
 	return nil
 }
 
-// room looks whether what is going to be written fits, before it is.
+// room checks that what remains to be written fits. The size of the merge's journal
+// is an estimate; if the disk fills after all, the store is unchanged.
 func (w *restoring) room() error {
-	need := w.report.Bytes + w.report.Bytes/4 + 4<<20 // the copy, and the journal of what changes in it
+	need := min(w.report.Bytes, journalEstimate)
+	if !w.report.Encrypted { // otherwise the copy is already there
+		need += w.report.Bytes
+	}
 	var old int64
 	for _, suffix := range []string{"", "-wal"} {
 		if st, err := os.Lstat(w.db + suffix); err == nil {
 			old += st.Size()
 		}
 	}
-	if old > 0 && (w.dry || w.current.copied || !w.canLink()) {
+	if old > 0 && (w.dry && !w.atRest() || w.current.copied || !w.canLink()) {
 		need += old // a copy of the current store
 	}
+	return w.requireFree(need)
+}
+
+// journalEstimate covers the pages that a typical merge changes.
+const journalEstimate = 1 << 20
+
+func (w *restoring) requireFree(need int64) error {
 	free, err := w.Free(w.StoreDir)
 	if err != nil {
 		return fmt.Errorf("look at the room in %s: %w", w.StoreDir, err)
@@ -86,9 +97,27 @@ func (w *restoring) canLink() bool {
 	return w.link(w.db, probe) == nil && os.Remove(probe) == nil
 }
 
-// copySource copies, or decrypts, the backup into the work folder. It must be the
-// bytes that were verified.
-func (w *restoring) copySource(ctx context.Context) (err error) {
+// verify verifies the backup. An encrypted one is decrypted once, into the file that
+// becomes the new store, and verified there.
+func (w *restoring) verify(ctx context.Context) (err error) {
+	v := &verification{Want: Want{Identities: w.Identities, Progress: w.Progress, Now: w.Now}, path: w.File}
+	v.decryptTo = func(plain io.Writer) (string, error) {
+		if err := w.requireFree(v.r.Bytes); err != nil {
+			return "", err
+		}
+		return w.new, w.copySource(ctx, v.r, plain)
+	}
+	w.report, err = v.report(ctx)
+	return err
+}
+
+// copySource copies or decrypts the backup into the work folder, and to plain as
+// well. The file must still have the hash in r.
+func (w *restoring) copySource(ctx context.Context, r Report, plain io.Writer) error {
+	return w.do("copy", func() error { return w.writeCopy(ctx, r, plain) })
+}
+
+func (w *restoring) writeCopy(ctx context.Context, r Report, plain io.Writer) (err error) {
 	in, st, err := openRegular(w.File)
 	if err != nil {
 		return err
@@ -102,18 +131,20 @@ func (w *restoring) copySource(ctx context.Context) (err error) {
 	read := newDigest()
 	tee := io.TeeReader(in, read)
 	from := &ageReader{r: tee}
-	if w.report.Encrypted {
+	if r.Encrypted {
 		if from.r, err = age.Decrypt(tee, w.Identities...); err != nil {
 			return fmt.Errorf("%s: %w", w.File, &decryptError{err})
 		}
 	}
 	var halted error
-	if _, err := stream(ctx, out, from, func(n int64) {
+	if _, err := stream(ctx, io.MultiWriter(out, plain), from, func(n int64) {
 		w.Progress("copy", n, st.Size())
 		if w.step != nil && halted == nil {
 			halted = w.step("copying", false)
 		}
-	}); err != nil {
+	}); r.Encrypted && from.err != nil {
+		return fmt.Errorf("%s: %w", w.File, &decryptError{from.err})
+	} else if err != nil {
 		return fmt.Errorf("copy %s: %w", w.File, err)
 	}
 	if halted != nil {
@@ -122,7 +153,7 @@ func (w *restoring) copySource(ctx context.Context) (err error) {
 	if _, err := stream(ctx, io.Discard, tee, nil); err != nil { // what an age file has after its end
 		return err
 	}
-	if read.hex() != w.report.SHA256 {
+	if read.hex() != r.SHA256 {
 		return fmt.Errorf("%s: %w: it changed while it was restored", w.File, ErrBad)
 	}
 	if err := out.Sync(); err != nil {

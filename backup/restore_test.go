@@ -88,7 +88,7 @@ func TestRestoreIntoANewFolder(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if r.From != "" || r.Before != nil || r.Undo != "" || len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], "no store to carry") {
+			if r.From != "" || r.Before != nil || r.Undo != "" || len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], "no current store to merge") {
 				t.Errorf("got %+v; want a receipt without an old store, and a warning", r)
 			}
 			if now := whatStands(t, dir); now.epoch != r.To {
@@ -262,9 +262,15 @@ func TestRestoreOverWhatStands(t *testing.T) {
 		text    string
 		carried bool // with force
 	}{
-		{"junk", junk, nil, ErrRefused, nil, "--force", false},
+		{"junk beside a log that has the revocation", junk, nil, ErrRefused, nil, "--force", true},
+		{"junk alone", func(t *testing.T, dir string) {
+			junk(t, dir)
+			if err := os.Remove(filepath.Join(dir, "relay.db-wal")); err != nil {
+				t.Fatal(err)
+			}
+		}, nil, ErrRefused, nil, "--force", false},
 		{"a wrong counter", damaged, nil, ErrRefused, nil, "--force", true},
-		{"holes", holed, nil, ErrRefused, nil, "--force", false},
+		{"holes", holed, nil, ErrRefused, nil, "--force", true},
 		{"a fresh heartbeat, no lock file", func(*testing.T, string) {}, fresh, ErrRefused, nil, "may be serving", true},
 		{"another relay's store", func(t *testing.T, dir string) {
 			o := otherStore(t, secret("another relay").Public())

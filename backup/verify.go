@@ -23,6 +23,9 @@ import (
 type Want struct {
 	// Key is the relay key it must belong to; zero: any.
 	Key wire.PublicKey
+	// FormerKeys are the fingerprints of the keys that Key replaced. A backup from
+	// before a rekey belongs to one of them.
+	FormerKeys []string
 	// Identities open an encrypted backup.
 	Identities []age.Identity
 	// Scratch is a folder with room for a decrypted copy, private to us; "" is
@@ -147,7 +150,11 @@ func Verify(ctx context.Context, path string, w Want) (Report, error) {
 	if w.Now == nil {
 		w.Now = time.Now
 	}
-	v := &verification{Want: w, path: path, r: Report{File: path}}
+	return (&verification{Want: w, path: path}).report(ctx)
+}
+
+func (v *verification) report(ctx context.Context) (Report, error) {
+	v.r.File = v.path
 	err := v.run(ctx)
 	if errors.Is(err, errFailed) {
 		err = nil
@@ -162,6 +169,9 @@ type verification struct {
 	r    Report
 	age  bool
 	seal sqlite.Seal // of the plain bytes
+	// decryptTo, if set, decrypts the backup into a file that it keeps, and to plain
+	// as well. It returns the file's path.
+	decryptTo func(plain io.Writer) (string, error)
 }
 
 // errFailed ends a verification after a check without which the others make no sense.
@@ -190,8 +200,19 @@ func (v *verification) run(ctx context.Context) error {
 		f, err := sqlite.OpenFile(v.path)
 		return v.opened(ctx, f, err, v.path)
 	}
-	plain, err := v.decrypt(ctx)
-	if err != nil {
+	if v.decryptTo != nil {
+		var kept string
+		if err := v.decrypt(func(w io.Writer) (err error) { kept, err = v.decryptTo(w); return err }); err != nil {
+			return err
+		}
+		f, err := sqlite.OpenFile(kept)
+		return v.opened(ctx, f, err, kept)
+	}
+	var plain *os.File
+	if err := v.decrypt(func(w io.Writer) (err error) {
+		plain, err = decrypt(ctx, v.path, v.Scratch, decryptedPrefix(v.Key), v.Identities, w, func(done, total int64) { v.Progress("decrypt", done, total) })
+		return err
+	}); err != nil {
 		return err
 	}
 	f, err := sqlite.OpenFile(plain.Name())
@@ -289,30 +310,28 @@ func cutOrGrown(have, said int64) string {
 	return "something was added to the file"
 }
 
-// decrypt opens an age file into the scratch folder.
-func (v *verification) decrypt(ctx context.Context) (plain *os.File, err error) {
+// decrypt checks the plain bytes that open writes.
+func (v *verification) decrypt(open func(plain io.Writer) error) error {
 	if len(v.Identities) == 0 {
-		return nil, fmt.Errorf("%s: %w", v.path, ErrEncrypted)
+		return fmt.Errorf("%s: %w", v.path, ErrEncrypted)
 	}
 	v.seal = sqlite.Seal{}
 	sum := newDigest()
-	plain, err = decrypt(ctx, v.path, v.Scratch, decryptedPrefix(v.Key), v.Identities, io.MultiWriter(sum, &v.seal), func(done, total int64) {
-		v.Progress("decrypt", done, total)
-	})
+	err := open(io.MultiWriter(sum, &v.seal))
 	var bad *decryptError
 	switch {
 	case errors.As(err, &bad):
 		v.r.Unopened = bad.others()
-		return nil, v.fail(CheckDecrypt, "%v", bad)
+		return v.fail(CheckDecrypt, "%v", bad)
 	case err != nil:
-		return nil, err
+		return err
 	}
 	if r := v.r.Receipt; r != nil && r.Encrypted && r.PlainSHA256 != sum.hex() {
 		_ = v.fail(CheckDecrypt, "it holds %s; the receipt says %s", sum.hex(), r.PlainSHA256)
 	} else {
 		v.ok(CheckDecrypt, "%d bytes", sum.n)
 	}
-	return plain, nil
+	return nil
 }
 
 // opened looks into the store file, or says why it was not opened as one.

@@ -33,6 +33,8 @@ func (v *verification) store(ctx context.Context, f *sqlite.File) error {
 	switch {
 	case in.RelayKey.IsZero():
 		_ = v.fail(CheckKey, "it names none")
+	case in.RelayKey != v.Key && slices.Contains(v.FormerKeys, in.RelayKey.Fingerprint()):
+		v.ok(CheckKey, "%s, this relay's key before a rekey; a restore binds it to %s", in.RelayKey.Fingerprint(), v.Key.Fingerprint())
 	case !v.Key.IsZero() && in.RelayKey != v.Key:
 		_ = v.fail(CheckKey, "it is another relay's store: it belongs to %s, this relay is %s", in.RelayKey.Fingerprint(), v.Key.Fingerprint())
 	case v.Key.IsZero():

@@ -2,7 +2,6 @@ package sqlite
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -128,24 +127,11 @@ func (r reader) access() (Access, error) {
 			return Access{}, err
 		}
 	}
-	if a.FormerKeys, err = r.formerRelayKeys(); err != nil {
+	if a.FormerKeys, err = r.formerRelayKeys(in.RelayKey); err != nil {
 		return Access{}, err
 	}
 	a.LastDenial, err = r.lastDenial()
 	return a, err
-}
-
-// formerRelayKeys returns the fingerprints of the keys that the logged rekeys replaced.
-func (r reader) formerRelayKeys() (list []string, err error) {
-	err = r.c.query(func(row row) error {
-		var did Rekeyed
-		if json.Unmarshal([]byte(row.text(0)), &did) == nil && did.From != "" {
-			list = append(list, did.From)
-		}
-		return nil
-	}, "SELECT receipt FROM ops WHERE op = 'rekey'")
-	slices.Sort(list)
-	return slices.Compact(list), err
 }
 
 // Validate returns an error if no store could have produced the record.

@@ -25,6 +25,11 @@ type Renewal struct {
 	// Access are records to merge as well as the current store, oldest first. Each
 	// may be older or newer than the backup and the current store.
 	Access []Access
+	// Salvage takes the place of a current store that is damaged. The caller closes it.
+	Salvage *Salvage
+	// Key, if set, becomes the key of a backup that has another. The caller has
+	// established that the backup's key is an earlier key of the same relay.
+	Key wire.PrivateKey
 	// Finish is asked, inside the transaction, for the receipt to log under
 	// "restore"; nil logs none.
 	Finish func(Carried) ([]byte, error)
@@ -86,7 +91,9 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 		}
 	}
 	var from *File
-	if current != "" {
+	if r.Salvage != nil {
+		from = &File{path: r.Salvage.path, c: r.Salvage.c, info: r.Salvage.info}
+	} else if current != "" {
 		if from, err = OpenFile(current); err != nil {
 			return done, also(err, ErrReplaced)
 		}
@@ -110,25 +117,43 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 	if err := migrate(c, false, Options{Now: func() time.Time { return r.At }}); err != nil {
 		return done, err
 	}
-	t := newTx(c, func() int64 { return math.MaxInt64 }, func() int64 { return r.At.UnixMilli() })
-	t.begin()
-	if _, err := c.exec("BEGIN IMMEDIATE"); err != nil {
+	y := newCarry(c, r, backup.Schema)
+	if from == nil {
+		return y.run(ctx, current)
+	}
+	y.from, y.schema = reader{from.c}, from.info.Schema
+	done, err = y.run(ctx, from.path)
+	if r.Salvage == nil || y.current == nil || !errors.Is(err, ErrReplaced) || !Damaged(err) {
 		return done, err
 	}
-	y := &carry{t: t, r: r, backup: backup.Schema, records: r.Access, retired: map[wire.PublicKey]store.Enrolment{}}
-	if from != nil {
-		y.from, y.schema = reader{from.c}, from.info.Schema
+	// A row that looked sound must not cost the revocations.
+	only := newCarry(c, r, backup.Schema)
+	only.current = y.current
+	only.warn("only revocations, denials and rotations were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
+	return only.run(ctx, from.path)
+}
+
+func newCarry(c *conn, r Renewal, backupSchema int) *carry {
+	t := newTx(c, func() int64 { return math.MaxInt64 }, func() int64 { return r.At.UnixMilli() })
+	return &carry{t: t, r: r, backup: backupSchema, records: r.Access, retired: map[wire.PublicKey]store.Enrolment{}}
+}
+
+// run merges in one transaction. current names the replaced store in errors.
+func (c *carry) run(ctx context.Context, current string) (Carried, error) {
+	c.t.begin()
+	if _, err := c.t.c.exec("BEGIN IMMEDIATE"); err != nil {
+		return Carried{}, err
 	}
-	if err := y.during(ctx, func() error { return y.renew(ctx) }); err != nil {
-		if from != nil && from.c.failed != nil && ctx.Err() == nil {
+	if err := c.during(ctx, func() error { return c.renew(ctx) }); err != nil {
+		if c.schema > 0 && c.from.c.failed != nil && ctx.Err() == nil {
 			err = also(plain(err, current), ErrReplaced)
 		}
-		c.failed = nil
-		_, e := c.exec("ROLLBACK")
-		return done, errors.Join(err, e)
+		c.t.c.failed = nil
+		_, e := c.t.c.exec("ROLLBACK")
+		return Carried{}, errors.Join(err, e)
 	}
-	_, err = c.exec("COMMIT")
-	return y.done, err
+	_, err := c.t.c.exec("COMMIT")
+	return c.done, err
 }
 
 // renewPragmas make a file that needs no log beside it once it is closed.
@@ -138,17 +163,18 @@ var renewPragmas = []string{
 
 // carry is the work of one Renew.
 type carry struct {
-	t        *tx                     // on the copy of the backup
-	from     reader                  // of the replaced store
-	schema   int                     // of the replaced store, 0 when there is none
-	backup   int                     // schema of the backup, as it was taken
-	descends bool                    // the replaced store went on from what the backup holds
-	still    map[store.ItemMark]bool // of the restored store: what the replaced one holds too
-	current  *Access                 // of the replaced store, nil when there is none
-	records  []Access
-	retired  map[wire.PublicKey]store.Enrolment // keys that a rotation in a source revoked
-	r        Renewal
-	done     Carried
+	t         *tx                     // on the copy of the backup
+	from      reader                  // of the replaced store
+	schema    int                     // of the replaced store, 0 when there is none
+	backup    int                     // schema of the backup, as it was taken
+	descends  bool                    // the replaced store went on from what the backup holds
+	still     map[store.ItemMark]bool // of the restored store: what the replaced one holds too
+	current   *Access                 // of the replaced store, nil when there is none
+	records   []Access
+	retired   map[wire.PublicKey]store.Enrolment // keys that a rotation in a source revoked
+	boundFrom wire.PublicKey                     // the backup's key if rekey replaced it
+	r         Renewal
+	done      Carried
 }
 
 // sources are the access records and then that of the replaced store.
@@ -186,6 +212,7 @@ var carriers = []struct {
 	{"runs", 2, (*carry).runs},
 	{"state", 2, (*carry).state},
 	{"log", 1, (*carry).log},
+	{"rekeys", 0, (*carry).formerKeys},
 }
 
 // during runs fn, whose queries of either store end with ctx.
@@ -196,16 +223,34 @@ func (c *carry) during(ctx context.Context, fn func() error) error {
 	return c.t.c.during(ctx, func() error { return c.from.c.during(ctx, fn) })
 }
 
+// readCurrent reads the replaced store's access state and its relation to the backup.
+func (c *carry) readCurrent() (err error) {
+	if c.schema == 0 {
+		return nil
+	}
+	a, err := c.from.access()
+	if err != nil {
+		return err
+	}
+	if c.r.Salvage.lost("deny") {
+		// A lost row may have replaced a lifted one, or come from a list that must be taken again.
+		a.Lifted, a.DenyLists = nil, nil
+	}
+	c.current = &a
+	c.descends, err = c.continues()
+	return err
+}
+
+// supersedes reports whether a row that these tables of the replaced store lack was
+// deleted after the backup.
+func (c *carry) supersedes(tables ...string) bool { return c.descends && !c.r.Salvage.lost(tables...) }
+
 func (c *carry) renew(ctx context.Context) (err error) {
-	if c.schema > 0 {
-		if c.descends, err = c.continues(); err != nil {
-			return err
-		}
-		a, err := c.from.access()
-		if err != nil {
-			return err
-		}
-		c.current = &a
+	if err := c.rekey(); err != nil {
+		return err
+	}
+	if err := c.readCurrent(); err != nil {
+		return err
 	}
 	if err := c.stale(); err != nil {
 		return err
@@ -220,6 +265,9 @@ func (c *carry) renew(ctx context.Context) (err error) {
 		if err := k.carry(c); err != nil {
 			return c.whose(fmt.Errorf("merge %s: %w", k.what, err))
 		}
+	}
+	if c.r.Salvage != nil {
+		c.done.Warnings = append(c.done.Warnings, c.r.Salvage.warnings()...)
 	}
 	for _, set := range []func() error{
 		func() error { return c.t.SetEpoch(c.r.Epoch) },
@@ -320,13 +368,17 @@ func (c *carry) floors() error {
 // newerMail counts what the replaced store had queued and the backup does not
 // know: it comes back from its senders. The relay's own notices do not count.
 func (c *carry) newerMail() error {
-	return c.from.c.query(func(r row) error {
+	count := func(r row) error {
 		d, acked, err := c.t.findAcked(store.DedupKey{Sender: r.key(0), ItemID: r.text(1), Target: r.key(2)}, c.t.recentKeys)
 		if redelivered := acked && r.time(3).After(d.AcceptedAt); err == nil && (d.Seq == 0 || redelivered) {
 			c.done.NewerMail++
 		}
 		return err
-	}, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
+	}
+	if c.r.Salvage != nil {
+		return c.r.Salvage.queued(c.t.c.context(), count)
+	}
+	return c.from.c.query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
 }
 
 // attempt undoes what fn did when it fails.

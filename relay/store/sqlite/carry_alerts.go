@@ -32,7 +32,7 @@ func (c *carry) alerts() error {
 // newer one. When that store went on from the backup, what it no longer has was
 // settled since.
 func (c *carry) deliveries() error {
-	if c.descends {
+	if c.supersedes("deliveries") {
 		var mine []string
 		if err := c.t.c.query(func(r row) error { mine = append(mine, r.text(0)); return nil }, "SELECT id FROM deliveries"); err != nil {
 			return err

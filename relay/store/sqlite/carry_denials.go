@@ -3,6 +3,7 @@ package sqlite
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -31,12 +32,14 @@ func (c *carry) denials() error {
 	if err != nil {
 		return err
 	}
-	lifted, last := backup.Lifted, backup.LastDenial
+	lifted, last, records := backup.Lifted, backup.LastDenial, c.records
 	for _, a := range c.sources() {
 		lifted, last = append(lifted, a.Lifted...), max(last, a.LastDenial)
 	}
 	list, assigned := withoutLifted(backup.Denials, lifted), backup.LastDenial
-	if c.current != nil {
+	if c.r.Salvage.lost("deny") { // an incomplete table can only add denials
+		records = c.sources()
+	} else if c.current != nil {
 		theirs := withoutLifted(c.current.Denials, lifted)
 		assigned = max(assigned, c.current.LastDenial)
 		switch {
@@ -50,7 +53,7 @@ func (c *carry) denials() error {
 			}
 		}
 	}
-	for _, a := range c.records {
+	for _, a := range records {
 		for _, d := range missingDenials(list, withoutLifted(a.Denials, lifted)) {
 			if d.ID <= assigned {
 				last++
@@ -64,13 +67,19 @@ func (c *carry) denials() error {
 	return errors.Join(c.t.replaceDenials(list, last), c.t.addLifted(lifted...))
 }
 
-// missingDenials returns the denials of more that list does not have under any id.
+// missingDenials returns the denials of more that list does not have, whether under
+// another id or, if one was rebuilt from an index, with another reason.
 func missingDenials(list, more []AccessDenial) []AccessDenial {
+	indexed := func(d AccessDenial) string {
+		return fmt.Sprintf("%d %q %q %d", d.ID, d.HostFP, d.ClientID, d.Until.UnixMilli())
+	}
 	known := map[string]bool{}
 	for _, d := range list {
-		known[d.digest()] = true
+		known[d.digest()], known[indexed(d)] = true, true
 	}
-	return slices.DeleteFunc(slices.Clone(more), func(d AccessDenial) bool { return known[d.digest()] })
+	return slices.DeleteFunc(slices.Clone(more), func(d AccessDenial) bool {
+		return known[d.digest()] || d.Source == sourceRebuilt && known[indexed(d)]
+	})
 }
 
 func (t *tx) replaceDenials(list []AccessDenial, last int64) error {

@@ -29,7 +29,7 @@ func (c *carry) evidence() error {
 	if _, err := c.t.c.execLong("DELETE FROM evidence_new"); err != nil {
 		return err
 	}
-	if c.descends {
+	if c.supersedes("evidence_new", "evidence_outbox") {
 		if _, err := c.t.dropEvidence("true"); err != nil {
 			return err
 		}

@@ -120,7 +120,7 @@ func (c *carry) runs() error {
 	if err != nil {
 		return err
 	}
-	if !c.descends {
+	if !c.supersedes("job_runs") {
 		mine, err := c.t.everyRun()
 		if err != nil {
 			return err
@@ -204,14 +204,17 @@ func (c *carry) state() error {
 
 // restoredPaths are the paths that MBX_RELAY_RESTORE_FROM restored, and when.
 func restoredPaths(r reader) (map[string]time.Time, error) {
-	paths := map[string]time.Time{}
 	value, err := r.State(stateRestored)
 	if errors.Is(err, store.ErrNotFound) {
-		return paths, nil
+		return map[string]time.Time{}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
+	return decodeRestoredPaths(value)
+}
+
+func decodeRestoredPaths(value []byte) (paths map[string]time.Time, err error) {
 	if err := json.Unmarshal(value, &paths); err != nil || paths == nil {
 		return nil, also(fmt.Errorf("the list of restored paths cannot be read: %.100q", value), ErrDamaged)
 	}

@@ -44,6 +44,9 @@ func OpenFile(path string) (_ *File, err error) {
 	if err := refuseForeign(path); err != nil {
 		return nil, err
 	}
+	if err := refuseFormat(path); err != nil {
+		return nil, err
+	}
 	if err := refuseCut(path, st.Size()); err != nil {
 		return nil, err
 	}

@@ -61,8 +61,8 @@ func refuseFormat(path string) error {
 		return err
 	}
 	defer f.Close()
-	var h [20]byte
-	if _, err := f.ReadAt(h[:], 0); err == nil && (h[18] > 2 || h[19] > 2) {
+	var h [48]byte
+	if _, err := f.ReadAt(h[:], 0); err == nil && (h[18] > 2 || h[19] > 2 || h[47] > 4) { // write, read and schema format
 		return fmt.Errorf("%s: %w: its header names a format that there is not", path, ErrDamaged)
 	}
 	return nil // what is too short for a header, others refuse

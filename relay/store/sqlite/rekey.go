@@ -56,8 +56,7 @@ func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateK
 		did = Rekeyed{V: 1, Type: "relay-rekey", At: at, Actor: actor, Reason: reason, From: from.Fingerprint(), To: to.Public().Fingerprint(),
 			ToKey: to.Public().String(), FromEpoch: in.Epoch, Epoch: uuid.NewString()}
 		for _, set := range []func() error{
-			func() error { return t.signAgain(from, to, &did) },
-			func() error { return t.setMeta("relay_pubkey", to.Public()) },
+			func() error { return t.bind(from, to, &did) },
 			func() error { return t.SetEpoch(did.Epoch) },
 			func() error { return t.SetHeartbeat(at) },
 			func() error { return t.setJSON(stateWanted+"backup", "a rekey") }, // older ones are of the old key
@@ -83,6 +82,14 @@ func (did Rekeyed) alert() store.Alert {
 	}
 	return store.Alert{At: did.At, Kind: "epoch-rotated",
 		Text: fmt.Sprintf("the store has a new key, %s, and a new epoch, %s, by %s%s; each host stops until its owner confirms the key", did.To, did.Epoch, did.Actor, why)}
+}
+
+// bind makes to the store's key in place of from, and counts the notices in did.
+func (t *tx) bind(from wire.PublicKey, to wire.PrivateKey, did *Rekeyed) error {
+	if err := t.signAgain(from, to, did); err != nil {
+		return err
+	}
+	return t.setMeta("relay_pubkey", to.Public())
 }
 
 // signAgain signs the notices in queues and in quarantine with the new key. They

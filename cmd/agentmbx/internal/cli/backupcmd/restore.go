@@ -30,12 +30,13 @@ not, those hosts enrol anew by themselves.
 
 It is all or nothing. The replaced store is kept in the folder rollback of the
 store's, the last three of them, and the command that goes back is printed. A
-store restores backups of its own relay key only. The next start of the relay
-takes a backup at once.
+store restores only its own backups, including those from before a rekey, which
+are bound to the current key. The next start of the relay takes a backup at once.
 
---force goes on where the current store is damaged, and where it has a fresh
-heartbeat but never had a lock file; a relay that runs is never overruled, and a
-store that is only out of reach (its owner, its device) is never given up.`,
+--force is required if the current store is damaged: its readable rows are merged,
+and a warning names each table that could not be read in full. It is also required
+if the store has a fresh heartbeat but never had a lock file. It never overrides a
+running relay, or a store that is only unreachable (its owner, its device).`,
 		Example: `  agentmbx relay restore ./data/backups/FILE.db --store-dir ./data --dry-run
   agentmbx relay restore ./data/backups/FILE.db --store-dir ./data`,
 		Args: cmdutil.NArgs(1, 1, "the backup to restore"),

@@ -65,6 +65,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, file s
 	if want.Key, err = expectedKey(ctx, e, s); err != nil {
 		return err
 	}
+	want.FormerKeys, _ = sqlite.FormerKeys(ctx, s.StoreDir, want.Key) // without them, only the current key is accepted
 	if s.AgeIdentityFile != "" {
 		if want.Identities, err = backup.ReadIdentities(s.AgeIdentityFile); err != nil {
 			return cmdutil.Usage(err)

@@ -1,0 +1,139 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func withKey(key wire.PrivateKey) func(*RestoreOptions) {
+	return func(o *RestoreOptions) { o.Key, o.PrivateKey = key.Public(), key }
+}
+
+// rekeyedTwice returns a stopped store and its backup from before both rekeys. Since
+// the backup, alpha was revoked and one of its two expiry notices was held.
+func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
+	t.Helper()
+	dir, file = t.TempDir(), filepath.Join(t.TempDir(), "backup.db")
+	first, second, alpha := secret("first key"), secret("second key"), secret("alpha").Public()
+	s := filled(t, dir)
+	rekey := func(from wire.PublicKey, to wire.PrivateKey) {
+		if _, err := s.Rekey(t.Context(), from, to, day0, "test", ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+	rekey(relayKey, first)
+	var seq int64
+	update(t, s, func(tx store.Tx) (err error) {
+		for _, id := range []string{"queued", "held"} {
+			id, body := wire.MakeExpiryNotice(first, id, secret("beta").Public(), day0, day0)
+			if seq, err = tx.Insert(store.Item{Target: alpha, Kind: store.KindExpired, ID: id, Sender: first.Public(),
+				Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: day0, Wire: body}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err := s.Copy(t.Context(), file, sqlite.CopyOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	rekey(first.Public(), second)
+	rekey(second.Public(), current)
+	update(t, s, func(tx store.Tx) error {
+		_, err := tx.Revoke(alpha, day0)
+		return errors.Join(err, tx.Hold(alpha, seq, day0, "test", "why"))
+	})
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return dir, file
+}
+
+func TestRestoreFromBeforeARekey(t *testing.T) {
+	t.Parallel()
+	key := secret("current key")
+	base, file := rekeyedTwice(t, key)
+	record, _ := restoredStore(t, base)
+	damaged := copyDir(t, base)
+	flip(t, filepath.Join(damaged, sqlite.FileName), 0, 200)
+	for _, tt := range []struct {
+		name, dir string
+		change    func(*RestoreOptions)
+		queued    int
+	}{
+		{"in place", copyDir(t, base), func(*RestoreOptions) {}, 1},
+		{"over a damaged store", damaged, func(o *RestoreOptions) { o.Force = true }, 1},
+		{"with an access record alone", t.TempDir(), func(o *RestoreOptions) {
+			o.Access = func(context.Context, store.Info) ([]sqlite.Access, error) { return []sqlite.Access{record}, nil }
+		}, 2},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			r, err := restoreInto(t, tt.dir, file, func(o *RestoreOptions) { withKey(key)(o); tt.change(o) })
+			if err != nil || r.Carried.Revocations != 1 || r.After.Items != 22 {
+				t.Fatalf("got %+v, %v; want the revocation merged and each notice once", r, err)
+			}
+			s, err := sqlite.Open(t.Context(), sqlite.Options{Dir: tt.dir, Key: key.Public()})
+			if err != nil {
+				t.Fatal(err)
+			}
+			signed := 0
+			err = s.View(t.Context(), func(r store.Reader) error {
+				return r.Page(secret("alpha").Public(), 0, 10, func(it store.Item) bool {
+					if _, err := wire.ParseExpiryNotice(it.Wire, key.Public()); err == nil {
+						signed++
+					}
+					return true
+				})
+			})
+			if err := errors.Join(err, s.Close()); err != nil || signed != tt.queued {
+				t.Errorf("got %d queued notices signed by the current key, %v; want %d", signed, err, tt.queued)
+			}
+			if _, err := restoreInto(t, tt.dir, file, withKey(key)); err != nil {
+				t.Errorf("a second time: %v", err)
+			}
+		})
+	}
+}
+
+func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
+	t.Parallel()
+	key := secret("current key")
+	dir, file := rekeyedTwice(t, key)
+	other := filepath.Join(t.TempDir(), "other.db")
+	if err := otherStore(t, secret("another relay").Public()).Copy(t.Context(), other, sqlite.CopyOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	was := whatStands(t, dir)
+	for _, tt := range []struct {
+		name, dir, file string
+		key             wire.PrivateKey
+		want            error
+	}{
+		{"another relay's backup", dir, other, key, sqlite.ErrOtherKey},
+		{"no store to prove the rekey", t.TempDir(), file, key, sqlite.ErrOtherKey},
+		{"the backup's own key", dir, file, secret("first key"), sqlite.ErrOtherKey},
+		{"a key between the two", dir, file, secret("second key"), sqlite.ErrOtherKey},
+		{"another relay's key", dir, file, secret("another relay"), sqlite.ErrOtherKey},
+		{"no key", dir, file, wire.PrivateKey{}, ErrNoKey},
+	} {
+		if _, err := restoreInto(t, tt.dir, tt.file, func(o *RestoreOptions) { withKey(tt.key)(o); o.Force = true }); !errors.Is(err, tt.want) {
+			t.Errorf("%s: got %v; want %v", tt.name, err, tt.want)
+		}
+	}
+	if whatStands(t, dir) != was {
+		t.Error("the store has changed")
+	}
+	former, err := sqlite.FormerKeys(t.Context(), dir, key.Public())
+	for path, good := range map[string]bool{file: true, other: false} {
+		r, err2 := Verify(t.Context(), path, Want{Key: key.Public(), FormerKeys: former})
+		if err := errors.Join(err, err2); err != nil || r.Good != good || !good && !strings.Contains(r.Fault(), "another relay's") {
+			t.Errorf("verify %s: got %q, %v; want good %v", path, r.Fault(), err, good)
+		}
+	}
+}

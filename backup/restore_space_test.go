@@ -1,0 +1,76 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"filippo.io/age"
+)
+
+// folderBytes is the size of the files under dir, except the link to the replaced store.
+func folderBytes(dir string) (n int64, err error) {
+	err = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
+		if err == nil && e.Name() == rollbackFolder {
+			return fs.SkipDir
+		}
+		if err != nil || e.IsDir() {
+			return err
+		}
+		st, err := e.Info()
+		if err == nil {
+			n += st.Size()
+		}
+		return err
+	})
+	return n, err
+}
+
+// A restore and its dry run require one copy of the backup and a journal, however
+// large the current store is.
+func TestRestoreRequiresOneCopy(t *testing.T) {
+	t.Parallel()
+	base, id := t.TempDir(), identity(t)
+	s := filled(t, base)
+	f := folder(t, s)
+	f.Dir = filepath.Join(t.TempDir(), "backups")
+	plain := take(t, f, s)
+	f.Recipients = []age.Recipient{id.Recipient()}
+	encrypted := take(t, f, s)
+	put(t, s, secret("beta").Public(), "large", 4<<20)
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	for _, backup := range []Receipt{plain, encrypted} {
+		for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){Preview, Restore} {
+			for free, want := range map[int64]error{backup.Bytes - 1: ErrNoRoom, backup.Bytes + journalEstimate: nil} {
+				dir := copyDir(t, base)
+				before, err := folderBytes(dir)
+				if err != nil {
+					t.Fatal(err)
+				}
+				var stages []string
+				var used int64
+				left := func(string) (int64, error) {
+					now, err := folderBytes(dir)
+					used = max(used, now-before)
+					return free - (now - before), err
+				}
+				_, err = withLock(t, dir, backup.File, do, func(o *RestoreOptions) {
+					o.Identities, o.Free = []age.Identity{id}, left
+					o.Progress = func(stage string, _, _ int64) { stages = append(stages, stage) }
+					o.step = func(string, bool) error { _, err := left(dir); return err }
+				})
+				if !errors.Is(err, want) || want == nil && used > free {
+					t.Errorf("%s with %d bytes free: got %v after using %d; want %v", backup.File, free, err, used, want)
+				}
+				if slices.Contains(stages, "decrypt") {
+					t.Errorf("got the stages %q; want no decryption apart from the copy", slices.Compact(stages))
+				}
+			}
+		}
+	}
+}

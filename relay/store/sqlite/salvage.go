@@ -1,0 +1,317 @@
+package sqlite
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Salvage holds the readable rows of a damaged store in a temporary database, so
+// that Renew can merge them as it would those of a sound store. Mail is not copied.
+type Salvage struct {
+	c      *conn
+	path   string // of the damaged store
+	info   store.Info
+	roots  map[string]int64      // of tables and indexes, by name
+	losses map[string]*tableLoss // by table
+	rows   int
+	err    error // the first error of the temporary database
+}
+
+// tableLoss is what could not be read of one table.
+type tableLoss struct {
+	pages     []int64 // none if the damage could not be located
+	recovered int     // rows rebuilt from indexes or the log
+	complete  bool    // the indexes account for every row that a merge requires
+}
+
+// salvagedTables are the tables that a merge reads, the schema that added each, and
+// the consequence of losing rows. meta is first because it names the schema.
+var salvagedTables = []struct {
+	name   string
+	since  int
+	effect string
+}{
+	{"meta", 1, "items discarded since the backup may be queued again"},
+	{"enrolments", 1, "hosts revoked since the backup may be admitted again: check agentmbx relay admin enrolments"},
+	{"deny", 1, "hosts blocked since the backup may be admitted again: check agentmbx relay admin deny"},
+	{"sqlite_sequence", 3, "the id of a removed denial may be used again"},
+	{"deny_lists", 4, "a deny list may be taken again"},
+	{"rotations", 1, "mail queued for a rotated key may not follow the rotation"},
+	{"published_rotations", 7, "hosts may have to publish their rotations again"},
+	{"sender_lists", 1, "the backup's sender lists apply until hosts publish theirs again"},
+	{"enc_ads", 1, "the backup's v1 encryption keys apply until hosts publish theirs again"},
+	{"enc_ad_records", 1, "the backup's encryption keys apply until hosts publish theirs again"},
+	{"seqs", 1, "sequence numbers may be used again, under the new epoch"},
+	{"quarantine", 2, "items held since the backup may be delivered"},
+	{"items", 1, "the count of newer mail may be too low"},
+	{"alerts", 5, "pending alerts may be lost"},
+	{"deliveries", 5, "alert deliveries may be lost"},
+	{"totals", 1, "evidence numbers may be used again"},
+	{"evidence_new", 6, "undelivered evidence may be lost"},
+	{"evidence_outbox", 6, "undelivered evidence may be lost"},
+	{"job_runs", 2, "job history may be lost"},
+	{"state", 2, "MBX_RELAY_RESTORE_FROM may restore its backup again: unset it"},
+	{"ops", 1, "log lines may be lost, and items discarded since the backup may be queued again"},
+}
+
+// OpenSalvage reads what it can of the damaged store at path and of its WAL, and
+// changes neither. Signed records that verify rejects are dropped. now dates rows
+// that are rebuilt from indexes. It returns ErrNotAStore if no row can be read.
+func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Signed) error) (_ *Salvage, err error) {
+	// An empty file name is a database that SQLite keeps in its cache, spills to a
+	// temporary file and deletes on close.
+	c, err := openAddress("file:?_pragma=temp_store(file)&_pragma=cache_size(-16384)", "a temporary database")
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(fmt.Errorf("salvage %s: %w", path, err), c.close())
+		}
+	}()
+	if err := migrate(c, true, Options{Key: wire.PublicKey{1}, Now: time.Now}); err != nil {
+		return nil, err
+	}
+	s := &Salvage{c: c, path: path, losses: map[string]*tableLoss{}}
+	s.exec("BEGIN; DELETE FROM meta; DELETE FROM totals; DELETE FROM sqlite_sequence")
+	if err := readPages(ctx, path, func(p *pageFile) error { return s.load(p, now) }); err != nil {
+		return nil, err
+	}
+	if s.rows == 0 {
+		return nil, fmt.Errorf("%w: no row can be read", ErrNotAStore)
+	}
+	if err := s.dropUnverified(ctx, verify); err != nil {
+		return nil, err
+	}
+	s.exec(`INSERT OR REPLACE INTO totals SELECT ?1, max(n) FROM (SELECT 0 n UNION ALL SELECT value FROM totals WHERE name = ?1
+		UNION ALL SELECT id FROM evidence_new UNION ALL SELECT id FROM evidence_outbox)`, totalNumbers)
+	s.exec("COMMIT")
+	return s, s.err
+}
+
+// Info describes the damaged store. Fields that could not be read are zero, except
+// Schema, which is then the newest.
+func (s *Salvage) Info() store.Info { return s.info }
+
+// Close deletes the temporary database.
+func (s *Salvage) Close() error { return s.c.close() }
+
+func (s *Salvage) exec(query string, args ...any) {
+	if s.err == nil {
+		_, s.err = s.c.exec(query, args...)
+	}
+}
+
+func (s *Salvage) load(p *pageFile, now time.Time) error {
+	newest, err := NewestSchema()
+	if err != nil {
+		return err
+	}
+	var schemaWhole bool
+	s.roots, schemaWhole = p.roots()
+	for _, table := range salvagedTables {
+		if table.name == "items" || table.name != "meta" && s.info.Schema < table.since {
+			continue
+		}
+		insert := s.inserter(table.name)
+		s.walk(p, table.name, func(r pageRow) {
+			if !insert(r) {
+				s.lose(table.name, r.page)
+			}
+		})
+		if table.name != "meta" {
+			continue
+		}
+		if s.info, err = (reader{s.c}).Info(); err != nil {
+			return err
+		}
+		if s.info.Schema < 1 || s.info.Schema > newest {
+			s.info.Schema = newest
+		}
+		s.exec("INSERT OR REPLACE INTO meta VALUES ('schema_version', ?)", newest)
+	}
+	s.recoverAccess(p, schemaWhole, now)
+	return s.err
+}
+
+// roots returns the root page of each table and index. If the schema is damaged,
+// some are missing or come from free pages and may be out of date.
+func (p *pageFile) roots() (roots map[string]int64, whole bool) {
+	roots = map[string]int64{}
+	add := func(r pageRow) {
+		if v := r.values; len(v) == 5 && (v.text(0) == "table" || v.text(0) == "index") && roots[v.text(1)] == 0 {
+			roots[v.text(1)] = v.int(3)
+		}
+	}
+	if whole = len(p.walk(1, add)) == 0 && len(roots) > 0; !whole {
+		p.scan(add)
+	}
+	return roots, whole
+}
+
+// walk calls each for the readable rows of a table, and records what it cannot read.
+func (s *Salvage) walk(p *pageFile, table string, each func(pageRow)) {
+	if s.roots[table] == 0 {
+		s.lose(table)
+	} else if pages := p.walk(s.roots[table], each); len(pages) > 0 {
+		s.lose(table, pages...)
+	}
+}
+
+func (s *Salvage) lose(table string, pages ...int64) *tableLoss {
+	if s.losses[table] == nil {
+		s.losses[table] = &tableLoss{}
+	}
+	loss := s.losses[table]
+	loss.pages = append(loss.pages, pages...)
+	return loss
+}
+
+// inserter returns a function that copies a row into a table. The function reports
+// false for a row that breaks the table's constraints or contradicts itself.
+func (s *Salvage) inserter(table string) func(pageRow) bool {
+	var columns []string
+	s.err = errors.Join(s.err, s.c.query(func(r row) error { columns = append(columns, r.text(0)); return nil },
+		"SELECT name FROM pragma_table_info(?)", table))
+	return func(r pageRow) bool {
+		v := r.values // shorter than columns if a migration added some later
+		if s.err != nil || len(v) > len(columns) || !consistentRow(table, v) {
+			return false
+		}
+		for i := range v {
+			if timeColumn(columns[i]) && !TimeInRange(v.int(i)) {
+				return false
+			}
+		}
+		switch {
+		case table == "seqs":
+			v = row{v[0], v[1], 0, 0}
+		case table == "sqlite_sequence": // inserting denials has created its row
+			s.exec("DELETE FROM sqlite_sequence WHERE name = ?", v[0])
+		case v[0] == nil && !r.keyed: // an INTEGER PRIMARY KEY
+			v[0] = r.rowid
+		}
+		args := make([]any, len(v))
+		for i := range v {
+			args[i] = v[i]
+		}
+		_, err := s.c.exec("INSERT INTO "+table+" ("+strings.Join(columns[:len(v)], ", ")+") VALUES (?"+strings.Repeat(", ?", len(v)-1)+")", args...)
+		switch code(err) {
+		case sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_MISMATCH:
+			s.c.failed = nil
+			return false
+		}
+		s.err = err
+		s.rows++
+		return true
+	}
+}
+
+func timeColumn(name string) bool {
+	return strings.HasSuffix(name, "_at") || slices.Contains([]string{"at", "iat", "until", "expires", "session_ends"}, name)
+}
+
+// consistentRow checks what the schema's constraints do not. v is in the order of
+// the table's columns.
+func consistentRow(table string, v row) bool {
+	switch table {
+	case "enrolments": // host_fp exists since schema 3
+		return len(v) == 8 || len(v) > 8 && v.text(8) == v.key(0).Fingerprint()
+	case "deny":
+		return len(v) == 7 && v.text(1)+v.text(2) != ""
+	case "quarantine":
+		return len(v) == 14 && wire.Hash(v.bytes(13)) == v.hash(6) && int64(len(v.bytes(13))) == v.int(7)
+	case "sqlite_sequence":
+		return len(v) == 2 && v.int(1) <= maxDenialID
+	case "state":
+		if len(v) == 2 && v.text(0) == stateRestored {
+			_, err := decodeRestoredPaths([]byte(v.text(1)))
+			return err == nil
+		}
+	}
+	return len(v) >= 2
+}
+
+// dropUnverified deletes damaged signed records, which would fail every later backup.
+func (s *Salvage) dropUnverified(ctx context.Context, verify func(Signed) error) error {
+	var bad []Signed
+	f := File{path: s.path, c: s.c, info: s.info}
+	if err := f.Signed(ctx, func(r Signed) error {
+		if verify(r) != nil {
+			bad = append(bad, r)
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	for _, r := range bad {
+		for _, t := range []struct{ what, table, where string }{
+			{SignedSenders, "sender_lists", "target_pubkey = ?1 AND record = ?2"},
+			{SignedEncKey, "enc_ads", "host_pubkey = ?1 AND CAST(enc_pub AS BLOB) = ?2"},
+			{SignedEncAd, "enc_ad_records", "host_pubkey = ?1 AND record = ?2"},
+			{SignedRotation, "rotations", "old_pubkey = ?1 AND record = ?2"},
+			{SignedRotation, "published_rotations", "old_pubkey = ?1 AND record = ?2"},
+		} {
+			if t.what != r.What {
+				continue
+			}
+			n, err := s.c.exec("DELETE FROM "+t.table+" WHERE "+t.where, r.Host, r.Record)
+			if err != nil {
+				return err
+			}
+			if n > 0 {
+				s.lose(t.table)
+			}
+		}
+	}
+	return nil
+}
+
+// queued calls each with the sender, id, target and time of the readable items,
+// except the relay's own notices.
+func (s *Salvage) queued(ctx context.Context, each func(row) error) error {
+	return readPages(ctx, s.path, func(p *pageFile) (err error) {
+		s.walk(p, "items", func(r pageRow) {
+			if v := r.values; err == nil && len(v) == 11 && v.text(2) != store.KindExpired {
+				err = each(row{v[4], v[3], v[0], v[8]})
+			}
+		})
+		return err
+	})
+}
+
+// lost reports whether rows of any of the tables are missing. A nil Salvage has lost nothing.
+func (s *Salvage) lost(tables ...string) bool {
+	return s != nil && slices.ContainsFunc(tables, func(table string) bool { return s.losses[table] != nil })
+}
+
+// warnings describe each table that could not be read in full.
+func (s *Salvage) warnings() (list []string) {
+	for _, table := range salvagedTables {
+		loss := s.losses[table.name]
+		if loss == nil {
+			continue
+		}
+		what := fmt.Sprintf("table %s of the replaced store could not be read in full", table.name)
+		if pages := slices.Compact(slices.Sorted(slices.Values(loss.pages))); len(pages) > 5 {
+			what += fmt.Sprintf(" (%d pages, the first is %d)", len(pages), pages[0])
+		} else if len(pages) > 0 {
+			what += fmt.Sprintf(" (page %s)", strings.ReplaceAll(strings.Trim(fmt.Sprint(pages), "[]"), " ", ", "))
+		}
+		if loss.complete {
+			list = append(list, fmt.Sprintf("%s: its indexes show that no refusal is missing from it; rows rebuilt: %d", what, loss.recovered))
+		} else {
+			list = append(list, what+": "+table.effect)
+		}
+	}
+	return list
+}
