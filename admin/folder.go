@@ -193,7 +193,7 @@ func (l *Local) testFolder() {
 	f := l.o.Backups
 	shared, err := f.Probe()
 	if shared {
-		f.Log.Warn("the backup folder's file system lets other users read backups: restrict its mount options, or set MBX_BACKUP_AGE_RECIPIENT", "dir", f.Dir)
+		f.Log.Warn("the backup folder's file system lets other users read backups: restrict its mount options", "dir", f.Dir)
 	}
 	l.monitor.update(func(v *folderView) { v.unwritable = err })
 }
@@ -276,11 +276,11 @@ func (l *Local) logFolder(problem string) {
 
 // startWatching reports the state of the folder when the relay starts.
 func (l *Local) startWatching(ctx context.Context) {
-	if err := l.o.Backups.ForgetOthers(); err != nil { // the setting has changed
-		l.o.Backups.Log.Warn("an earlier backup folder was not forgotten", "err", err)
-	}
 	if v := l.viewFolder(ctx, l.o.FolderTimeout); v.err != nil && ctx.Err() == nil {
 		l.logFolder(v.err.Error())
+	}
+	if err := l.o.Backups.ForgetOthers(); err != nil { // the setting has changed
+		l.o.Backups.Log.Warn("an earlier backup folder was not forgotten", "err", err)
 	}
 	_ = l.watchFolder(ctx) // the disk job repeats it, and reports errors
 }

@@ -254,7 +254,9 @@ func (l *Local) drill(ctx context.Context, t *jobs.Task) (string, error) {
 	if err := l.o.Backups.Check(); err != nil {
 		return "", err
 	}
-	l.evict(ctx, t.AskedBy, "before a drill", l.backupFolder().FreeForDrill)
+	l.evict(ctx, t.AskedBy, "before a drill", func(ctx context.Context) ([]backup.Decision, error) {
+		return l.backupFolder().FreeForDrill(ctx, a.Identity != "" || l.o.IdentityFile != "")
+	})
 	return l.rehearse(ctx, t, a)
 }
 

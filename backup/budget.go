@@ -19,13 +19,11 @@ import (
 const workSpace = 4 << 20
 
 // restoreSpace is the free space required to restore a backup of size bytes.
-func restoreSpace(size int64) int64 { return size + size/4 + workSpace }
+func restoreSpace(size int64) int64 { return size + workSpace }
 
 // DrillSpace is the free space required to drill a backup of size bytes without mail
 // being refused meanwhile. disk is the size of the device, 0 if unknown.
-func DrillSpace(size, disk int64) int64 {
-	return max(restoreSpace(size), size+workSpace+margin(disk))
-}
+func DrillSpace(size, disk int64) int64 { return restoreSpace(size) + margin(disk) }
 
 // MailSpace is the free space below which old backups on the store's device are
 // removed: twice the level at which mail is refused.
@@ -43,7 +41,7 @@ func (f *Folder) drillDeficit(size int64) (deficit, error) {
 	case err != nil:
 		return deficit{}, err
 	case sameDevice(f.Dir, f.StoreDir):
-		return deficit{need - free, max(need, size+workSpace+MailSpace(disk)) - free}, nil
+		return deficit{need - free, restoreSpace(size) + MailSpace(disk) - free}, nil
 	case f.storeFits(size): // drills run there
 		need = margin(disk)
 	}
@@ -53,17 +51,22 @@ func (f *Folder) drillDeficit(size int64) (deficit, error) {
 // storeFits reports whether the store's device has space to drill a backup of size bytes.
 func (f *Folder) storeFits(size int64) bool {
 	free, disk, err := f.free(f.StoreDir)
-	return err == nil && free >= max(DrillSpace(size, disk), size+workSpace+MailSpace(disk))
+	return err == nil && free >= restoreSpace(size)+MailSpace(disk)
 }
 
 // FreeForDrill removes old backups if that makes space to drill the newest good one.
-func (f *Folder) FreeForDrill(ctx context.Context) ([]Decision, error) {
+// Without an identity an encrypted one is replaced by a fresh copy, which needs space too.
+func (f *Folder) FreeForDrill(ctx context.Context, haveIdentity bool) ([]Decision, error) {
 	list, err := f.List(ctx)
 	good := verified(list)
 	if err != nil || len(good) == 0 {
 		return nil, err
 	}
-	d, err := f.drillDeficit(good[0].size)
+	size := good[0].size
+	if good[0].Receipt.Encrypted && !haveIdentity {
+		size *= 2
+	}
+	d, err := f.drillDeficit(size)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"syscall"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -53,6 +54,9 @@ func (f *Folder) makeRoom(ctx context.Context, src Source) (removed []string, er
 	}
 	if err == nil && len(done) == 0 {
 		err = fmt.Errorf("%w; make room there, or set MBX_BACKUP_DIR to a folder on a larger disk", short)
+		if replaced := filepath.Join(f.StoreDir, rollbackFolder); sameDevice(replaced, f.Dir) {
+			err = fmt.Errorf("%w; the stores in %s can be removed once you no longer need to undo a restore", err, replaced)
+		}
 	}
 	return removed, err
 }

@@ -30,12 +30,17 @@ type Failure struct {
 }
 
 // Damage returns the first failed check that speaks against the file itself, or "". The
-// wrong key or identity, or a schema newer than this program's, is not damage.
+// wrong key or identity is not damage. Neither is a schema newer than this program's, or
+// a decrypted copy that has the manifest's hash and cannot be opened on this machine.
 func (r Report) Damage() string {
 	known, _ := sqlite.NewestSchema()
-	newer := r.Receipt != nil && r.Receipt.Schema > known
+	excused := map[string]bool{
+		CheckKey:     true,
+		CheckDecrypt: r.Unopened,
+		CheckStore:   r.Receipt != nil && (r.Receipt.Schema > known || r.Encrypted),
+	}
 	for _, c := range r.Checks {
-		if !c.OK && c.Name != CheckKey && !(c.Name == CheckDecrypt && r.Unopened) && !(c.Name == CheckStore && newer) {
+		if !c.OK && !excused[c.Name] {
 			return c.Name + ": " + c.Text
 		}
 	}

@@ -161,7 +161,7 @@ func Run(ctx context.Context, o Options) (Receipt, error) {
 	done := false
 	if err == nil {
 		done, err = d.runAll(ctx)
-		d.record(err)
+		d.record(done, err)
 		err = errors.Join(err, d.end())
 	}
 	d.r.Took = time.Since(d.began).Seconds()
@@ -223,9 +223,10 @@ func (d *drill) runAll(ctx context.Context) (done bool, err error) {
 	return true, nil
 }
 
-// record passes the verdict on the file to Record.
-func (d *drill) record(err error) {
-	if d.Record == nil {
+// record passes the verdict on the file to Record. Only a finished drill clears an
+// earlier failure.
+func (d *drill) record(done bool, err error) {
+	if d.Record == nil || d.report.Good && !done {
 		return
 	}
 	if err := d.Record(d.report, err); err != nil {

@@ -1,0 +1,141 @@
+package admin_test
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+)
+
+// share mounts disk with bindfs, and returns the mount point and the file server.
+func share(t *testing.T, disk string, options ...string) (string, *os.Process) {
+	t.Helper()
+	_, err := exec.LookPath("bindfs")
+	if _, noFUSE := os.Stat("/dev/fuse"); err != nil || noFUSE != nil || os.Geteuid() != 0 {
+		if os.Getenv("MBX_TEST_FUSE") == "required" {
+			t.Fatal("needs root, /dev/fuse and bindfs")
+		}
+		t.Skip("needs root, /dev/fuse and bindfs")
+	}
+	dir := t.TempDir()
+	var stderr bytes.Buffer
+	server := exec.Command("bindfs", append(options, "-f", disk, dir)...)
+	server.Stderr = &stderr
+	noErrors(t, server.Start())
+	exited := make(chan error, 1)
+	go func() { exited <- server.Wait() }()
+	eventually(func() bool {
+		mounts, _ := os.ReadFile("/proc/self/mounts")
+		return len(exited) > 0 || bytes.Contains(mounts, []byte(filepath.Base(filepath.Dir(dir))+"/"+filepath.Base(dir)+" "))
+	})
+	if len(exited) > 0 {
+		t.Fatalf("bindfs: %v: %s", <-exited, &stderr)
+	}
+	t.Cleanup(func() {
+		_ = syscall.Unmount(dir, syscall.MNT_DETACH)
+		_ = server.Process.Kill()
+		<-exited
+	})
+	return dir, server.Process
+}
+
+// Not parallel: it counts goroutines.
+func TestHungShare(t *testing.T) {
+	dir, server := share(t, t.TempDir())
+	r := newRig(t, func(o *admin.Options) { o.Backups.Dir, o.FolderTimeout = dir, 100*time.Millisecond })
+	r.mustRun(admin.JobBackup, nil)
+	noErrors(t, server.Signal(syscall.SIGSTOP))
+	defer server.Signal(syscall.SIGCONT)
+	eventually(func() bool { return strings.Contains(r.problems(), "is not responding") })
+
+	r.Begin()
+	before := runtime.NumGoroutine()
+	for range 50 {
+		if s, err := r.Status(t.Context()); err != nil || s.Backup == nil {
+			t.Fatalf("got %+v, %v; want the last known backup", s.Backup, err)
+		}
+	}
+	if _, err := r.Backups(t.Context()); err == nil {
+		t.Error("got a list; want an error")
+	}
+	if run := r.run(admin.JobBackup, nil); !strings.Contains(run.Detail, "is not responding") {
+		t.Errorf("got %+v; want a failed backup", run)
+	}
+	r.mustRun(admin.JobBackupFile, admin.BackupArgs{File: filepath.Join(t.TempDir(), "elsewhere.db")})
+	r.run(admin.JobDisk, nil)
+	r.heard(t, "hung", "backup-failed", "backup-folder: the backup folder is not responding")
+	if after := runtime.NumGoroutine(); after > before+10 {
+		t.Errorf("got %d goroutines; want about %d", after, before)
+	}
+
+	noErrors(t, server.Signal(syscall.SIGCONT))
+	eventually(func() bool { return !strings.HasPrefix(r.problems(), "the backup folder") })
+	r.mustRun(admin.JobBackup, nil)
+	eventually(func() bool { return r.problems() == "" })
+}
+
+func TestShareWithFixedModes(t *testing.T) {
+	t.Parallel()
+	for _, options := range []string{
+		"--force-user=1234 --perms=0777 --chmod-deny --chown-deny",
+		"--perms=0777 --chmod-ignore --chown-ignore",
+		"--create-for-user=1234 --chown-deny",
+		"--perms=0755 --chmod-deny -o direct_io", // no shared mmap, so no write-ahead log
+	} {
+		t.Run(options, func(t *testing.T) {
+			dir, _ := share(t, t.TempDir(), strings.Fields(options)...)
+			id, err := age.GenerateX25519Identity()
+			idFile := filepath.Join(t.TempDir(), "identity")
+			noErrors(t, err, os.WriteFile(idFile, []byte(id.String()), 0o600))
+			var partial string
+			r := newRig(t, func(o *admin.Options) {
+				o.Backups.Dir, o.Backups.Keep, o.Backups.Recipients = dir, 1, []age.Recipient{id.Recipient()}
+				o.IdentityFile, o.FolderTimeout = idFile, time.Minute
+				partial = filepath.Join(dir, "cut.db."+strings.ReplaceAll(o.Backups.Key.Fingerprint(), "-", "")[:8]+".partial")
+			})
+			noErrors(t, os.WriteFile(partial, nil, 0o600), os.WriteFile(filepath.Join(dir, "theirs"), nil, 0o600))
+			r.Begin()
+			r.mustRun(admin.JobBackup, nil)
+			r.mustRun(admin.JobBackup, nil)
+			r.mustRun(admin.JobDrill, nil)
+			list, err := r.Backups(t.Context())
+			if _, left := os.Stat(partial); err != nil || len(list) != 1 || left == nil || r.problems() != "" {
+				t.Fatalf("got %+v, %v, partial file %v, problems %q; want one backup and nothing else", list, err, left, r.problems())
+			}
+			r.mustRun(admin.JobVerify, admin.VerifyArgs{File: list[0].Path})
+		})
+	}
+}
+
+// A read-only folder is reported, can be verified and drilled, and its failures are kept.
+func TestReadOnlyShare(t *testing.T) {
+	t.Parallel()
+	disk := t.TempDir()
+	dir, _ := share(t, disk, "-r")
+	var folder *backup.Folder
+	r := newRig(t, func(o *admin.Options) { folder, o.Backups.Dir, o.FolderTimeout = o.Backups, disk, time.Minute })
+	r.mustRun(admin.JobBackup, nil)
+	folder.Dir = dir
+	r.Begin()
+	if got := r.problems(); !strings.Contains(got, "read-only") {
+		t.Errorf("got %q; want the folder reported", got)
+	}
+	r.mustRun(admin.JobDrill, nil)
+	list, err := r.Backups(t.Context())
+	name := filepath.Base(list[0].Path)
+	noErrors(t, err, os.WriteFile(filepath.Join(disk, name), make([]byte, list[0].Receipt.Bytes), 0o600))
+	r.run(admin.JobVerify, admin.VerifyArgs{File: name})
+	if list, err = r.Backups(t.Context()); err != nil || list[0].Verified {
+		t.Errorf("got %+v, %v; want it listed as failed", list, err)
+	}
+}
