@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"filippo.io/age"
 	_ "modernc.org/sqlite"
 )
 
@@ -34,19 +35,34 @@ func TestMain(m *testing.M) {
 
 // runbookScenes are what happens to the box before a section of the runbook, in the
 // order of the sections. Each begins where the one before ended.
+// They may call configure, which encrypts the backups in the encrypted run, and
+// check_kind, which fails unless the files given are of that run's kind.
 var runbookScenes = []scene{
+	{"Install", "the operator has chosen whether to encrypt backups", `
+IDENTITY=$DOCS_IDENTITY
+configure() {
+	[ -n "$IDENTITY" ] || return 0
+	install -d -m 700 "$DATA"
+	echo "backup: {age_recipient: $DOCS_RECIPIENT}" >"$DATA/agentmbx.yaml"
+}
+check_kind() { for __f; do [[ $__f == *.db${IDENTITY:+.age} ]]; done; }
+configure`},
 	{"On a new box", "the box is gone; a stick with a backup and the key is left", `
 systemctl stop agentmbx-relay
 mv "$DATA" "$DOCS_STATE/first"`},
 	{"A restore by other means", "the first box again", `
+check_kind "$FILE" "$COPY" "$(agentmbx relay backup --store-dir "$DATA" | awk '$1 == "backup" { print $2 }')"
 systemctl stop agentmbx-relay
 rm -r "$DATA"
 mv "$DOCS_STATE/first" "$DATA"
 systemctl start agentmbx-relay`},
 	{"The hosted restore drill", "a service on the platform, deployed for the first time", `
 railway variables --skip-deploys --set MBX_RELAY_INIT=1
+railway variables --skip-deploys --set "MBX_BACKUP_AGE_RECIPIENT=$DOCS_RECIPIENT"
+railway variables --skip-deploys --set "MBX_BACKUP_AGE_IDENTITY_FILE=$IDENTITY"
 railway up --detach`},
 	{"Roll back a release", "a newer release has served the store", `
+check_kind "$HERE" "$BEFORE"
 systemctl stop agentmbx-relay
 "$DOCS_SQL" "$DATA/relay.db" "UPDATE meta SET v = 99 WHERE k = 'schema_version'"`},
 	{"The relay's key is lost, or somebody has it", "a host uses the relay; then its key is gone", `
@@ -59,10 +75,12 @@ systemctl stop agentmbx-relay
 rm -r "$DATA"`},
 	{"Moving from the TypeScript relay", "a box with the files of a TypeScript relay", `
 rm -r "$DATA"
+configure
 mkdir -p "$DOCS_ROOT/old/agentmbx-relay"
 cp "$DOCS_TREE"/relay/store/sqlite/testdata/typescript-relay/relay.* "$DOCS_ROOT/old/agentmbx-relay/"
 chmod 600 "$DOCS_ROOT"/old/agentmbx-relay/*`},
 	{"There", "the other box", `
+check_kind "$LAST"
 rm -r "$DATA"`},
 	{"Find a stuck queue", "a box with two paired hosts; one of them is away, and mail waits for it", `
 systemctl stop agentmbx-relay
@@ -90,11 +108,30 @@ systemctl stop agentmbx-relay
 systemctl start agentmbx-relay`},
 }
 
-// TestRunbookCommands runs the runbook from its first block to its last.
+// TestRunbookCommands runs the runbook from its first block to its last, with plain and
+// with encrypted backups.
 func TestRunbookCommands(t *testing.T) {
 	t.Parallel()
-	need(t, "bash", "curl", "awk", "sed", "sha256sum", "install")
-	s := newSession(t)
-	s.add(read(t, "docs/runbook.md"), runbookScenes...)
-	s.run()
+	for _, kind := range []string{"plain", "encrypted"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			need(t, "bash", "curl", "awk", "sed", "sha256sum", "install")
+			s := newSession(t)
+			var file, recipient string
+			if kind == "encrypted" {
+				need(t, "age")
+				id, err := age.GenerateX25519Identity()
+				if err != nil {
+					t.Fatal(err)
+				}
+				file, recipient = filepath.Join(s.dir, "etc/agentmbx/backup.key"), id.Recipient().String()
+				if err := os.WriteFile(file, []byte(id.String()+"\n"), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			s.env = append(s.env, "DOCS_IDENTITY="+file, "DOCS_RECIPIENT="+recipient)
+			s.add(read(t, "docs/runbook.md"), runbookScenes...)
+			s.run()
+		})
+	}
 }
