@@ -27,6 +27,8 @@ const (
 	alertSweepStopped  = "sweep-stopped"
 	alertDiskLow       = "disk-low"
 	alertStoreFull     = "store-full"
+	alertStoreDamaged  = "store-damaged"
+	alertItemDamaged   = "item-damaged"
 	alertOtherKey      = "key-mismatch"
 	alertEpoch         = "epoch-rotated"
 	alertDenyList      = "deny-list"
@@ -55,6 +57,8 @@ func (Alarm) Observe(tx store.Tx, e relay.Effect) error {
 		}
 		return tx.AddAlert(store.Alert{At: e.At, Kind: alertEpoch,
 			Text: fmt.Sprintf("the store has a new epoch, %s, by %s%s; hosts push and pull again what is not confirmed", e.Epoch, e.Actor, why)})
+	case relay.Damaged:
+		return tx.AddAlert(damagedItemAlert(e))
 	case relay.DenyListed:
 		how := "pushed"
 		if e.Actor == relay.SourceIssuerList {

@@ -55,7 +55,8 @@ func put(tx store.Tx, target, id, sender string, at time.Time) (relay.ItemRef, e
 // putLarge queues an item with so many bytes more.
 func putLarge(tx store.Tx, target, id, sender string, at time.Time, more int) (relay.ItemRef, error) {
 	it := store.Item{Target: key(target), Kind: store.KindEnvelope, ID: id, Sender: key(sender), SenderHost: sender,
-		Hash: sha256.Sum256([]byte(id)), AcceptedAt: at, ExpiresAt: at.Add(14 * 24 * time.Hour), Wire: append([]byte(id), make([]byte, more)...)}
+		AcceptedAt: at, ExpiresAt: at.Add(14 * 24 * time.Hour), Wire: append([]byte(id), make([]byte, more)...)}
+	it.Hash = sha256.Sum256(it.Wire)
 	seq, err := tx.Insert(it)
 	return relay.ItemRef{Target: it.Target, Seq: seq, ID: id}, err
 }

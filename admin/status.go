@@ -57,6 +57,7 @@ const (
 // Status answers from counters, from the last rows of each job, and from the
 // receipts in the folder of the backups.
 func (l *Local) Status(ctx context.Context) (s Status, err error) {
+	defer l.statusDespiteDamage(&s, &err)
 	if s.Status, err = l.o.Relay.Status(ctx); err != nil {
 		return s, err
 	}

@@ -91,6 +91,7 @@ func diskTroubles(z store.Size, toldLow bool) []trouble {
 		full.text = "the disk is full: new mail and new hosts are refused until there is room; " + left
 		return []trouble{full}
 	}
+	z.Free += z.Reusable
 	if toldLow {
 		z.Free -= z.Free / 5
 	}
@@ -139,6 +140,10 @@ func (l *Local) watch(r store.Reader, now time.Time) (alerts []store.Alert, next
 	a, err := readAlarm(r)
 	if err != nil {
 		return nil, a, false, err
+	}
+	// Damage is reported on its own: it may make the reads below fail.
+	if alerts, next, changed = a.news(now, []trouble{l.damageTrouble()}); changed {
+		return alerts, next, true, nil
 	}
 	in, err := r.Info()
 	if err != nil {

@@ -186,7 +186,9 @@ type (
 // it a failed one: it would be taken again and again.
 func (l *Local) create(ctx context.Context, folder *backup.Folder, a BackupArgs, t *jobs.Task) (r backup.Receipt, detail string, err error) {
 	folder.Redact = a.Redact
+	l.quarantineDamaged(ctx)
 	if r, err = folder.Create(ctx, l.o.Store, a.File, t.Progress); err != nil {
+		l.checkAfterBadCopy(ctx, err)
 		return r, "", err
 	}
 	t.Result = r
@@ -335,14 +337,14 @@ func (l *Local) toDrill(ctx context.Context, file string, ids []age.Identity, t 
 		switch {
 		case !e.Verified:
 		case e.Receipt.Encrypted && len(ids) == 0:
-			path, done, err := l.o.Backups.Fresh(ctx, l.o.Store, t.Progress)
+			path, done, err := l.freshCopy(ctx, t)
 			return path, drill.FromFresh, done, err
 		default:
 			return e.Path, drill.FromBackup, none, nil
 		}
 	}
 	if t.AskedBy == jobs.BySchedule { // a store that came with its age, and the first backup is on its way
-		path, done, err := l.o.Backups.Fresh(ctx, l.o.Store, t.Progress)
+		path, done, err := l.freshCopy(ctx, t)
 		return path, drill.FromNone, done, err
 	}
 	return "", "", nil, fmt.Errorf("%w: there is no verified backup to drill in %s: take one first with agentmbx relay backup", ErrNotFound, l.o.Backups.Dir)

@@ -48,7 +48,8 @@ const (
 	ProblemNotHeld    = "not held: hold it first"                                    //
 	ProblemNoHost     = "its host is revoked: discard it, or let it expire"          // nobody would pull it
 	ProblemSenderFull = "its sender's queue is full: the notice of it finds no room" // nothing vanishes silently
-	ProblemLater      = "left for another call: this one moves 8 MiB at most"        // it was not tried; see MaxDeedBytes
+	ProblemDamaged    = "damaged on disk: discard it; its sender has to send it again"
+	ProblemLater      = "left for another call: this one moves 8 MiB at most" // it was not tried; see MaxDeedBytes
 )
 
 // MaxItems is the most items that one call takes.

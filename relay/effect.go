@@ -21,6 +21,7 @@ const (
 	Held         EffectKind = "held"          // Item was taken into the quarantine
 	Released     EffectKind = "released"      // Item is back in its queue, as Seq
 	Discarded    EffectKind = "discarded"     // Item was dropped from the quarantine
+	Damaged      EffectKind = "damaged"       // Item failed its hash check and is in the quarantine
 	Revoked      EffectKind = "revoked"       // Host
 	Denied       EffectKind = "denied"        // Host is refused; without Host, Count hosts or more are
 	Undenied     EffectKind = "undenied"      // a denial is gone, of Host when it is enrolled

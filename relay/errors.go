@@ -45,11 +45,19 @@ func (e *Error) Error() string { return e.Text }
 
 func refuse(k Kind, code, text string) *Error { return &Error{Kind: k, Code: code, Text: text} }
 
+const codeStoreFull = "STORE_FULL"
+
+// isStoreFull reports whether err is the refusal for store.ErrFull.
+func isStoreFull(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Code == codeStoreFull
+}
+
 // storeError turns what a store answers into a refusal where it is one.
 func storeError(err error) error {
 	switch {
 	case errors.Is(err, store.ErrFull):
-		return refuse(Unavailable, "STORE_FULL", "the relay's disk is full; try again later")
+		return refuse(Unavailable, codeStoreFull, "the relay's disk is full; try again later")
 	case errors.Is(err, store.ErrUnknownOutcome):
 		return refuse(Unavailable, "UNKNOWN_OUTCOME", "the relay cannot tell whether this was stored; send it again")
 	case errors.Is(err, store.ErrGone):

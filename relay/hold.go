@@ -33,7 +33,7 @@ func (r *Relay) Hold(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, er
 
 // Release puts held items back at the tail of their queues, each under a number
 // above all that were there, so that its host pulls it however far it has acked.
-// One whose time is over is expired by the next sweep.
+// One whose time is over is expired by the next sweep. A damaged one stays held.
 func (r *Relay) Release(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
 	return r.items(ctx, refs, d, itemDeed{"release", true, (*change).heldItem, func(c *change, now time.Time, o *Outcome, it store.Item) error {
 		e, err := c.Enrolment(it.Target)
@@ -43,6 +43,9 @@ func (r *Relay) Release(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome,
 		if err != nil || !e.Live() {
 			o.Problem = ProblemNoHost
 			return nil
+		}
+		if err := c.refuseDamaged(o, it, now); err != nil || o.Problem != "" {
+			return err
 		}
 		if o.NewSeq, err = c.Release(it.Target, it.Seq); err != nil {
 			return err

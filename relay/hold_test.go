@@ -365,6 +365,7 @@ func TestDeedsMoveSoMuch(t *testing.T) {
 			refs = nil
 			for _, size := range sizes {
 				it := store.Item{Target: beta.Pub(), Kind: store.KindEnvelope, ID: mail(alpha, beta).ID, Sender: alpha.Pub(), SenderHost: "alpha", AcceptedAt: t0, Wire: make([]byte, size)}
+				it.Hash = wire.Hash(it.Wire)
 				seq, err := tx.Insert(it)
 				if err != nil {
 					return err

@@ -137,6 +137,9 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	}
 	r.lost.Store(lost) // readers go on with a file that was deleted, and would tell nothing of it
 	s.Problems = []string{}
+	if r.Damaged() {
+		s.Problems = append(s.Problems, DamageProblem)
+	}
 	switch {
 	case lost:
 		s.Problems = append(s.Problems, "the relay has lost its store: it was moved away or replaced")

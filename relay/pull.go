@@ -84,9 +84,9 @@ func (r *Relay) Waiting(ctx context.Context, who Caller) (bytes int64, err error
 	return bytes, storeError(err)
 }
 
-// page reads one page. The caller is looked at again: it may have been revoked,
+// readPage reads one page. The caller is looked at again: it may have been revoked,
 // denied or rotated away while it waited.
-func (r *Relay) page(ctx context.Context, who Caller, q PullQuery) (p Page, err error) {
+func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery) (p Page, err error) {
 	limit := int(r.limits.Load().MaxPull)
 	if q.Limit > 0 && q.Limit < limit {
 		limit = q.Limit
@@ -122,9 +122,6 @@ func (r *Relay) page(ctx context.Context, who Caller, q PullQuery) (p Page, err 
 			return true
 		})
 	})
-	if err == nil && len(p.Items) > 0 {
-		r.activity.pulled.add(r.clock(), int64(len(p.Items)))
-	}
 	return p, storeError(err)
 }
 
@@ -148,41 +145,27 @@ type AckResult struct {
 // them: one that is no seq of this queue is refused, since it tells that this
 // store went back in time (seed 000 §4).
 func (r *Relay) Ack(ctx context.Context, who Caller, epoch string, through float64) (a AckResult, err error) {
-	err = r.update(ctx, func(c *change) error {
+	return r.ackQueue(ctx, who.Key, func(c *change) (int64, int64, error) {
 		if err := r.stillWelcome(c, who.Key); err != nil {
-			return err
+			return 0, 0, err
 		}
 		in, err := c.Info()
 		if err != nil {
-			return err
+			return 0, 0, err
 		}
 		head, err := c.Head(who.Key)
 		if err != nil {
-			return err
+			return 0, 0, err
 		}
 		at := &Position{in.Epoch, head}
 		if epoch != in.Epoch {
-			return &Error{Kind: Conflict, Code: "EPOCH", Text: "the epoch has changed", At: at}
+			return 0, 0, &Error{Kind: Conflict, Code: "EPOCH", Text: "the epoch has changed", At: at}
 		}
 		if !(through >= 0 && through <= float64(head)) || through != float64(int64(through)) {
-			return &Error{Kind: BadRequest, Code: "BAD_ACK", Text: "through is no sequence number of this queue", At: at}
+			return 0, 0, &Error{Kind: BadRequest, Code: "BAD_ACK", Text: "through is no sequence number of this queue", At: at}
 		}
-		a, err = c.ack(who.Key, int64(through), head)
-		return err
+		return int64(through), head, nil
 	})
-	return a, err
-}
-
-func (c *change) ack(target wire.PublicKey, through, head int64) (AckResult, error) {
-	deleted, err := c.AckThrough(target, through)
-	if err != nil {
-		return AckResult{}, err
-	}
-	acked, err := c.Acked(target)
-	if err != nil {
-		return AckResult{}, err
-	}
-	return AckResult{acked, deleted, head}, c.did(Effect{Kind: Acked, Host: target, Seq: through, Count: deleted})
 }
 
 // StopPolls ends every long poll and lets none wait again: the first step of a

@@ -62,18 +62,21 @@ func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepRecei
 		return SweepReceipt{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", ErrDetached)
 	}
 	total := SweepReceipt{At: wire.FormatTime(now)}
-	for n := 0; ; n++ {
-		if n == sweepBatches {
+	limit := sweepBatch
+	for n, more := 0, true; more; {
+		if n >= sweepBatches*sweepBatch {
 			total.More = true
 			break
 		}
-		found, err := r.sweepBatch(ctx, now, &total)
+		found, err := r.sweepBatch(ctx, now, limit, &total)
+		if isStoreFull(err) && limit > lowSpaceBatch {
+			limit = lowSpaceBatch
+			continue
+		}
 		if err != nil {
 			return total, fmt.Errorf("sweep: %w", err)
 		}
-		if found < sweepBatch {
-			break
-		}
+		n, more = n+found, found == limit
 	}
 	if sure {
 		if err := r.prune(ctx, now, &total); err != nil {
@@ -95,9 +98,9 @@ func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepRecei
 	})
 }
 
-// sweepBatch expires up to sweepBatch items in one transaction and adds what it
+// sweepBatch expires up to limit items in one transaction and adds what it
 // did to total once that is committed.
-func (r *Relay) sweepBatch(ctx context.Context, now time.Time, total *SweepReceipt) (found int, err error) {
+func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total *SweepReceipt) (found int, err error) {
 	var did SweepReceipt
 	err = r.update(ctx, func(c *change) error {
 		did = SweepReceipt{}
@@ -105,7 +108,7 @@ func (r *Relay) sweepBatch(ctx context.Context, now time.Time, total *SweepRecei
 		if err != nil {
 			return err
 		}
-		list, err := c.Expired(in.ExpiryFrom, now, sweepBatch)
+		list, err := c.Expired(in.ExpiryFrom, now, limit)
 		if err != nil {
 			return err
 		}
@@ -203,10 +206,14 @@ func (c *change) notice(it store.Item, now, end time.Time) (n store.Item, fate s
 }
 
 // drop removes an item and queues the notice of it, if there is to be one.
-func (c *change) drop(it, notice store.Item, fate string) (err error) {
+func (c *change) drop(it, notice store.Item, fate string) error {
 	if err := c.Drop(it); err != nil || fate != NoticeQueued {
 		return err
 	}
+	return c.queueNotice(notice)
+}
+
+func (c *change) queueNotice(notice store.Item) (err error) {
 	if notice.Seq, err = c.Insert(notice); err != nil {
 		return err
 	}

@@ -133,15 +133,12 @@ func (r *Relay) AckV1(ctx context.Context, who Caller, cursor float64) error {
 	if !(cursor >= 0) {
 		return refuse(BadRequest, "BAD_ACK", "bad cursor")
 	}
-	return r.update(ctx, func(c *change) error {
+	_, err := r.ackQueue(ctx, who.Key, func(c *change) (int64, int64, error) {
 		if err := r.stillWelcome(c, who.Key); err != nil {
-			return err
+			return 0, 0, err
 		}
 		head, err := c.Head(who.Key)
-		if err != nil {
-			return err
-		}
-		_, err = c.ack(who.Key, int64(min(cursor, float64(head))), head)
-		return err
+		return int64(min(cursor, float64(head))), head, err
 	})
+	return err
 }

@@ -198,3 +198,25 @@ func TestCrashIsToldWhenTheStoreTakesIt(t *testing.T) {
 		same(t, fmt.Sprintf("told, after %d refusals", n), told.Load(), 1)
 	}
 }
+
+// noRuns is a store whose table of runs cannot be read.
+type noRuns struct{ store.Store }
+
+type noRunsReader struct{ store.Reader }
+
+func (noRunsReader) Runs(string, int64, int) ([]store.Run, error) { return nil, errors.New("damaged") }
+
+func (s *noRuns) View(ctx context.Context, fn func(store.Reader) error) error {
+	return s.Store.View(ctx, func(r store.Reader) error { return fn(noRunsReader{r}) })
+}
+
+// The alerts job has to run to report such damage.
+func TestAsNeededWithUnreadableRuns(t *testing.T) {
+	t.Parallel()
+	s, w := &noRuns{}, &worker{}
+	always := func(store.Reader, time.Time) (bool, error) { return true, nil }
+	r := newRigWith(t, Options{Store: s, Jobs: []Job{{Name: "alerts", Due: always, Do: w.do}}})
+	s.Store, w.r = r.store, r
+	r.see()
+	same(t, "runs", strings.Count(w.times(), "T"), 1)
+}

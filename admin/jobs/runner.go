@@ -251,9 +251,6 @@ func (r *Runner) read(ctx context.Context, wall time.Time, mono time.Duration) (
 			}
 			found[j.Name] = asked{wanted: w}
 		}
-		if err := r.learn(rd, mono); err != nil {
-			return err
-		}
 		for _, j := range r.jobs {
 			if j.Due == nil {
 				continue
@@ -264,7 +261,7 @@ func (r *Runner) read(ctx context.Context, wall time.Time, mono time.Duration) (
 			}
 			found[j.Name] = asked{found[j.Name].wanted, work && err == nil}
 		}
-		return nil
+		return r.learn(rd, mono) // last, so that alerts go out even if past runs are unreadable
 	})
 	if err == nil {
 		err = r.bury(ctx)

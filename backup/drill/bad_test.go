@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -128,7 +129,8 @@ func TestEveryCheckCanFail(t *testing.T) {
 		{"compare", "same heads", "", []string{"UPDATE seqs SET next_seq = next_seq - 1"}},
 		{"compare", "wire bytes", "1 items", []string{"UPDATE items SET wire = zeroblob(bytes) WHERE rowid = " + first}},
 		{"pull", "pull", "did not come", []string{"DELETE FROM items WHERE seq = (SELECT max(seq) FROM items WHERE target_pubkey = " + own("drill-b") + ")"}},
-		{"pull", "pull", "byte for byte", []string{"UPDATE items SET wire = randomblob(bytes) WHERE target_pubkey = " + own("drill-c")}},
+		{"pull", "pull", "byte for byte", []string{ // With the hash of the new bytes, or the relay would not serve them.
+			fmt.Sprintf("UPDATE items SET wire = x'00', bytes = 1, wire_hash = x'%x' WHERE target_pubkey = %s", wire.Hash([]byte{0}), own("drill-c"))}},
 		{"pull", "pull", "came as", []string{"UPDATE items SET sender_pubkey = zeroblob(32) WHERE target_pubkey = " + own("drill-a")}},
 		{"ack", "ack", "was answered 79", []string{"DELETE FROM items WHERE seq = (SELECT max(seq) FROM items WHERE target_pubkey = " + own("drill-c") + ")"}},
 		{"ack", "push after ack", "accepted", []string{"DELETE FROM dedup WHERE target_pubkey = " + own("drill-c")}},

@@ -27,6 +27,8 @@ var Kinds = []Kind{
 	{"sweep-stopped", "the sweep fails, or is held after a jump of the clock: nothing expires", false},
 	{"disk-low", "the disk is nearly full", true},
 	{"store-full", "new mail and new hosts are refused for want of room", true},
+	{"store-damaged", "a read or write found the database corrupt: restore a backup", true},
+	{"item-damaged", "a stored item failed its hash check and was quarantined", false},
 	{"key-mismatch", "the relay was started with another key than its store's", true},
 	{"restored", "the store was restored from a backup", false},
 	{"epoch-rotated", "the store has a new epoch: hosts push and pull again what is not confirmed", false},

@@ -3,6 +3,7 @@ package server
 import (
 	"net/http"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -22,6 +23,9 @@ func (c *call) readyz() error {
 	if err != nil {
 		c.log.Warn("not ready", "id", c.id, "err", err)
 		problems = append(problems, "the store does not answer")
+		if c.relay.Damaged() {
+			problems = append(problems, relay.DamageProblem)
+		}
 	} else {
 		problems = st.ForAnyone()
 	}

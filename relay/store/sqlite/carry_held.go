@@ -55,6 +55,9 @@ func (c *carry) held() error {
 				c.done.Held++
 				return c.t.Hold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
 			}
+			if h.Actor == store.ActorIntegrity { // its dedup row would block an intact copy
+				return nil
+			}
 			c.done.Held++
 			if h.Seq, err = c.insertHeld(h); err == nil {
 				c.still[store.ItemMark{Target: h.Target, Seq: h.Seq}] = true

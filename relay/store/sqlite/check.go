@@ -115,6 +115,7 @@ func (s *Store) Check(ctx context.Context) error {
 			return err
 		}
 		defer func() { err = errors.Join(err, c.close()) }()
+		defer func() { s.noteError(err) }()
 		return s.snapshot(c, func(store.Reader) error {
 			return c.during(ctx, func() error { return check(c, 0) })
 		})

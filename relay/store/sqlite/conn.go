@@ -34,6 +34,9 @@ type conn struct {
 	// ctx ends the queries of a long read; see during.
 	ctx context.Context
 
+	// onError, if set, is called with the error of each statement that fails.
+	onError func(error)
+
 	// fault, set in tests, is asked before and after each statement.
 	fault func(query string, done bool) error
 }
@@ -58,9 +61,12 @@ func writerPragmas(logPages int64) []string {
 	return []string{
 		"journal_mode(wal)", "synchronous(full)", "busy_timeout(5000)",
 		"foreign_keys(on)", "trusted_schema(off)", "temp_store(memory)", "cache_size(-16384)",
-		fmt.Sprintf("journal_size_limit(%d)", 2*logPages*pageSize), fmt.Sprintf("wal_autocheckpoint(%d)", logPages),
+		fmt.Sprintf("journal_size_limit(%d)", walLimit(logPages)), fmt.Sprintf("wal_autocheckpoint(%d)", logPages),
 	}
 }
+
+// walLimit is the size in bytes that a longer WAL is truncated to.
+func walLimit(logPages int64) int64 { return 2 * logPages * pageSize }
 
 func readerPragmas() []string {
 	return []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(memory)", "cache_size(-4096)"}
@@ -151,6 +157,9 @@ func optional(s string) any {
 func (c *conn) fail(err error) error {
 	if err != nil && c.failed == nil {
 		c.failed = err
+		if c.onError != nil {
+			c.onError(err)
+		}
 	}
 	return err
 }

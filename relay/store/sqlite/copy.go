@@ -38,6 +38,9 @@ type CopyOptions struct {
 // Alerts that are on no way yet and deliveries that are pending or delivered are
 // left out: to send them after a restore would be to send them twice. Nothing of
 // them stands anywhere in the file.
+//
+// The copy has no free pages. A store with many is vacuumed first, so that they
+// take no space while the copy is written either.
 func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) (err error) {
 	f, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -51,6 +54,11 @@ func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) (err error
 			err = fmt.Errorf("copy the store to %s: %w", path, errors.Join(err, os.Remove(path)))
 		}
 	}()
+	if s.space.reusable.Load() > copyStep*pageSize {
+		if err := s.Maintain(ctx); err != nil && ctx.Err() == nil { // the copy only needs more space then
+			s.log.Warn("cannot vacuum the store before copying it", "err", err)
+		}
+	}
 	if err := s.copyStore(ctx, path, f, o); err != nil {
 		return plain(err, path)
 	}
@@ -74,13 +82,14 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 		return err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
+	c.onError = s.noteError
 	if _, err := c.exec("BEGIN"); err != nil {
 		return err
 	}
 	if _, err := (reader{c}).Info(); err != nil { // the first read takes the snapshot
 		return err
 	}
-	if err := copyPages(ctx, c, path, f, o.Progress); err != nil {
+	if err := s.copyPages(ctx, c, path, f, o.Progress); err != nil {
 		return err
 	}
 	// The copy says of itself whose database it is: it is nobody's before all that is
@@ -97,7 +106,7 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 
 // copyPages copies every page of what c sees. Only the last step's word that
 // nothing remains makes it a copy; Finish is content with less.
-func copyPages(ctx context.Context, c *conn, path string, f *os.File, progress func(done, total int64)) (err error) {
+func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File, progress func(done, total int64)) (err error) {
 	to, err := address(path, "rw", []string{"journal_mode(off)", "synchronous(off)"}) // f.Sync makes it durable
 	if err != nil {
 		return err
@@ -116,8 +125,8 @@ func copyPages(ctx context.Context, c *conn, path string, f *os.File, progress f
 			return err
 		}
 		if progress != nil {
-			total := int64(b.PageCount()) * pageSize
-			progress(total-int64(b.Remaining())*pageSize, total)
+			total := int64(b.PageCount()) * s.space.pageSize
+			progress(total-int64(b.Remaining())*s.space.pageSize, total)
 		}
 		if !more { // it looks like a store now, and is none yet: no time to lose
 			return nil
@@ -125,10 +134,8 @@ func copyPages(ctx context.Context, c *conn, path string, f *os.File, progress f
 		if err := f.Sync(); err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(min(time.Since(began), longPause)):
+		if err := yield(ctx, time.Since(began)); err != nil {
+			return err
 		}
 	}
 }

@@ -40,6 +40,9 @@ func leaveOut(from *conn, path string, all bool) (err error) {
 	if err := t.counters.flush(); err != nil {
 		return err
 	}
+	if err := vacuum(c, 0); err != nil {
+		return err
+	}
 	_, err = c.exec("COMMIT")
 	return err
 }

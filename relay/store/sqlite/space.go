@@ -25,7 +25,13 @@ type space struct {
 	log     *slog.Logger
 	low     atomic.Bool
 
-	reusable atomic.Int64 // bytes of free pages as of the last commit
+	pageSize int64 // of this database; imported ones have smaller pages
+
+	// In bytes, as last measured.
+	reusable atomic.Int64 // free pages in the database
+	pending  atomic.Int64 // what checkpointing an oversized WAL will add to the database file
+	lastFree atomic.Int64 // free on the device
+	walLimit atomic.Int64 // a longer WAL is oversized
 }
 
 const mostReserve = 16 << 20 // the reserve file, or a twentieth of a small device
@@ -39,8 +45,10 @@ func (s *space) logPages() int64 {
 	if err != nil {
 		size = 0
 	}
-	return max(reserve(size)/2/pageSize, 64)
+	return logPagesFor(size)
 }
+
+func logPagesFor(size int64) int64 { return max(reserve(size)/2/pageSize, 64) }
 
 func newSpace(dir string, measure func(string) (int64, int64, error), log *slog.Logger) *space {
 	if measure == nil {
@@ -57,12 +65,18 @@ func (s *space) headroom() int64 {
 	if err != nil {
 		return math.MaxInt64 // the write itself will tell
 	}
+	s.lastFree.Store(free)
+	s.walLimit.Store(walLimit(logPagesFor(size)))
 	kept := store.LeastFree(size)
+	// Space for the checkpoint is set aside. Free pages count only in part: new mail
+	// reuses them, but goes through the WAL first.
+	free -= s.pending.Load()
+	usable := free + min(s.reusable.Load(), kept/2)
 	switch low := s.low.Load(); {
-	case !low && free < kept:
+	case !low && usable < kept:
 		s.low.Store(true)
 		s.log.Error("disk nearly full: new mail is refused until there is room", "dir", s.dir, "free_bytes", free, "needed_bytes", kept)
-	case low && free >= kept+kept/4+s.missing(size): // and room for the reserve, which is written after the group
+	case low && usable >= kept+kept/4+s.missing(size): // and room for the reserve, which is written after the group
 		s.low.Store(false)
 		s.log.Info("there is room again: new mail is taken", "dir", s.dir, "free_bytes", free)
 	}

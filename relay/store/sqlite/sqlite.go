@@ -72,6 +72,7 @@ type Store struct {
 	seqNow    func() int64
 	fault     func(query string, done bool) error
 	committed func(Commit)
+	damage    atomic.Pointer[error]
 
 	calls   chan *call
 	closing chan struct{}
@@ -89,6 +90,8 @@ type Store struct {
 	synced    time.Duration // of the last COMMIT
 	folded    bool          // the log was folded since room became scarce
 	unfold    bool          // it is not to be folded by a commit
+	oversized bool          // the WAL is longer than its limit
+	blockedAt int64         // 1 + the WAL frame at which a reader blocked the last reset, or 0
 
 	readers *sqlitefile.Pool[*viewer]
 	opened  int // how many readers there are, in use or not
@@ -143,6 +146,9 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	if err := s.open(o); err != nil {
 		return nil, err
 	}
+	if err := s.recheckDamage(ctx); err != nil {
+		return nil, err
+	}
 	go s.write()
 	return s, nil
 }
@@ -178,17 +184,21 @@ func (s *Store) open(o Options) error {
 		s.w.failed = nil
 		s.log.Warn("the checksum of the backup that this store came from stays in it", "err", err)
 	}
-	s.w.fault = s.fault
+	if s.space.pageSize, err = (reader{s.w}).pragma("page_size"); err != nil {
+		return plain(err, s.path)
+	}
+	s.w.fault, s.w.onError = s.fault, s.noteError
 	s.tx = newTx(s.w, s.space.headroom, s.seqNow)
 	for range readerConns {
 		r, err := openConn(s.path, "ro", readerPragmas())
 		if err != nil {
 			return err
 		}
+		r.onError = s.noteError
 		s.readers.Put(newViewer(r))
 		s.opened++
 	}
-	s.countFreePages()
+	s.measure()
 	s.space.afterOpen()
 	// Whoever opens a log does not know that it was folded, and would write behind
 	// what is in it: command after command would take what acks need.
@@ -292,22 +302,6 @@ func prepareDir(dir string, create bool) error {
 		_ = os.Chmod(dir, 0o700) // a folder of someone else's stays as it is; the files in it are 0600
 	}
 	return nil
-}
-
-// Maintain folds the log back into the database and gives free pages back to
-// the system, a bounded step of each. It is a job of a few milliseconds.
-func (s *Store) Maintain(ctx context.Context) error {
-	return s.send(ctx, &call{direct: func(c *conn) error {
-		if !s.space.room() { // the room there is belongs to acks; foldWhenLow does what can be done
-			return nil
-		}
-		for _, q := range []string{"PRAGMA incremental_vacuum(1000)", "PRAGMA wal_checkpoint(PASSIVE)"} {
-			if err := c.query(func(row) error { return nil }, q); err != nil {
-				return plain(err, s.path)
-			}
-		}
-		return nil
-	}})
 }
 
 // Size tells what the store takes and what is left.

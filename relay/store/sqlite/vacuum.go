@@ -1,15 +1,119 @@
 package sqlite
 
-// countFreePages updates space.reusable from the database header. After an error
-// the previous count remains.
-func (s *Store) countFreePages() {
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+const (
+	vacuumPages = 16          // pages per step, which then costs about as much as a push
+	minVacuum   = 128 << 10   // fewer free bytes than this wait for Maintain
+	vacuumRetry = time.Second // between attempts while the disk is low or a step is blocked
+)
+
+// Maintain checkpoints the WAL and returns free pages to the file system. It works
+// in small steps, and other writes go on between them. Pages that it cannot return
+// yet, because of a long reader for example, are left for the next call.
+func (s *Store) Maintain(ctx context.Context) error {
+	// Pages that are freed meanwhile must not keep the loop going for ever.
+	for steps := 2 * s.space.reusable.Load() / s.space.pageSize / vacuumPages; steps >= 0; steps-- {
+		var took time.Duration
+		var more bool
+		err := s.send(ctx, &call{direct: func(*conn) (err error) {
+			began := time.Now()
+			more, err = s.vacuumStep()
+			took = time.Since(began)
+			return plain(err, s.path)
+		}})
+		if err != nil || !more {
+			return err
+		}
+		if err := yield(ctx, took); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// yield leaves the disk to other callers for as long as the last step took.
+func yield(ctx context.Context, took time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(min(took, longPause)):
+		return nil
+	}
+}
+
+// vacuumDue reports whether free pages are a large part of the space that is left.
+// On a larger disk they stay for new mail to reuse until Maintain runs.
+func (s *Store) vacuumDue() bool {
+	return s.space.reusable.Load() > max(s.space.lastFree.Load()/8, minVacuum)
+}
+
+// reclaim is the writer's background work. It returns when to call it again, or 0
+// if there is nothing to do. While the disk is low it keeps measuring, so that Size
+// shows freed space without waiting for a write.
+func (s *Store) reclaim() (next time.Duration) {
 	if s.w == nil {
-		return
+		return 0
 	}
-	fault := s.w.fault
-	s.w.fault = nil
-	if pages, err := (reader{s.w}).pragma("freelist_count"); err == nil {
-		s.space.reusable.Store(pages * pageSize)
+	began := time.Now()
+	more, err := s.vacuumStep()
+	if err != nil {
+		s.log.Debug("vacuum step failed", "err", err) // Maintain reports an error that persists
 	}
-	s.w.failed, s.w.fault = nil, fault
+	s.foldWhenLow()
+	switch {
+	case more:
+		return max(time.Since(began), time.Millisecond)
+	case s.space.low.Load() || s.vacuumDue():
+		return vacuumRetry
+	}
+	return 0
+}
+
+// vacuumStep removes up to vacuumPages free pages from the database and reports
+// whether another step would remove more. Only a checkpoint shrinks the file: the last
+// step makes one, and so does every step while space is short.
+func (s *Store) vacuumStep() (more bool, err error) {
+	defer func() {
+		s.measure()
+		s.space.room()
+		if isFull(err) { // the disk alerts report this
+			err = nil
+		}
+	}()
+	s.measure()
+	before := s.space.reusable.Load()
+	missing := s.checkpointShortfall()
+	tight := !s.space.room() || s.oversized
+	if missing <= 0 && (tight || before == 0) {
+		// Behind a long reader, a vacuum would only make the WAL longer.
+		if done, err := s.resetWAL(); err != nil || !done {
+			return false, err
+		}
+	}
+	// If no checkpoint fits, the space that is left is for acks, unless a vacuum
+	// shrinks the database enough. Moving pages in a damaged file can damage more.
+	if before == 0 || before < missing || s.Damage() != nil {
+		return false, nil
+	}
+	if err := vacuum(s.w, vacuumPages); err != nil {
+		s.rollback()
+		return isFull(err) && s.w != nil && s.space.full(), err
+	}
+	s.measure()
+	left := s.space.reusable.Load()
+	more = 0 < left && left < before
+	if (tight || !more) && s.checkpointShortfall() <= 0 {
+		_, err = s.resetWAL()
+	}
+	return more && err == nil, err
+}
+
+// vacuum removes up to n free pages from the database, or all of them if n is 0.
+func vacuum(c *conn, n int) error {
+	return c.query(func(row) error { return nil }, fmt.Sprintf("PRAGMA incremental_vacuum(%d)", n))
 }

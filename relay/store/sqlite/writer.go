@@ -69,10 +69,21 @@ func (s *Store) send(ctx context.Context, c *call) error {
 // answers them. While a commit waits for the disk the next group gathers.
 func (s *Store) write() {
 	defer close(s.written)
+	var reclaim <-chan time.Time // nil while there is no space to reclaim
 	for {
+		if reclaim == nil && s.vacuumDue() {
+			reclaim = time.After(0)
+		} else if reclaim == nil && s.space.low.Load() {
+			reclaim = time.After(vacuumRetry)
+		}
 		select {
 		case c := <-s.calls:
 			s.serve(c)
+		case <-reclaim:
+			reclaim = nil
+			if next := s.reclaim(); next > 0 {
+				reclaim = time.After(next)
+			}
 		case <-s.closing:
 			for { // whoever got in before the close is served
 				select {
@@ -94,10 +105,10 @@ func (s *Store) serve(first *call) {
 		}
 	}
 	if first.direct != nil {
-		err := first.direct(s.w)
-		s.w.failed = nil
-		s.countFreePages()
-		answer([]*call{first}, err)
+		answer([]*call{first}, first.direct(s.w))
+		if s.w != nil {
+			s.w.failed = nil
+		}
 		return
 	}
 	began := time.Now()
@@ -111,7 +122,9 @@ func (s *Store) serve(first *call) {
 		s.rollback()
 		err = s.rerun(group)
 	}
-	if err != nil {
+	if Damaged(err) && len(group) > 1 && !errors.Is(err, store.ErrUnknownOutcome) {
+		s.isolate(group)
+	} else if err != nil {
 		s.rollback()
 		for _, c := range group {
 			c.err = plain(err, s.path)
@@ -120,8 +133,9 @@ func (s *Store) serve(first *call) {
 	if s.committed != nil {
 		s.committed(Commit{Calls: len(group), Took: time.Since(began), Sync: s.synced, Err: err != nil})
 	}
-	s.countFreePages()
+	s.measure()
 	answer(group, nil)
+	s.boundWAL()
 	s.foldWhenLow()
 	if alone != nil {
 		s.serve(alone)
@@ -139,10 +153,9 @@ func (s *Store) foldWhenLow() {
 	if !s.space.low.Load() { // there is room again
 		s.folded = false
 		s.space.keepReserve()
-	} else if !s.folded {
-		if z, err := s.Size(context.Background()); err == nil && z.Free > z.Log { // it takes at most the log's size
-			s.folded = s.fold()
-		}
+	} else if !s.folded && s.checkpointShortfall() <= 0 {
+		c, _ := s.checkpoint("PASSIVE") // tried again after the next group
+		s.folded = c.complete()
 	}
 	if unfold := s.space.low.Load() && !s.folded; unfold != s.unfold {
 		pages := s.space.logPages()
@@ -153,16 +166,6 @@ func (s *Store) foldWhenLow() {
 		s.unfold = unfold
 	}
 	s.w.failed = nil
-}
-
-// fold copies the log back and reports whether all of it was.
-func (s *Store) fold() (all bool) {
-	_ = s.w.query(func(r row) error {
-		all = r.int(0) == 0 && r.int(1) == r.int(2)
-		return nil
-	}, "PRAGMA wal_checkpoint(PASSIVE)") // what fails is tried again after the next group
-	s.w.failed = nil
-	return all
 }
 
 // group runs first, and whoever joins meanwhile, in one transaction. The error
@@ -294,7 +297,7 @@ func (s *Store) savepoint(c *call) error {
 		return errors.Join(broken, err)
 	}
 	if broken != nil {
-		if isFull(broken) {
+		if isFull(broken) || Damaged(broken) {
 			return broken
 		}
 		c.err = plain(c.err, s.path)
@@ -322,6 +325,10 @@ func (s *Store) commit() error {
 		return store.ErrGone
 	}
 	if err := s.tx.counters.flush(); err != nil {
+		if code(err) == sqlite3.SQLITE_CONSTRAINT { // a counter disagrees with the rows it counts
+			err = also(err, ErrDamaged)
+			s.noteError(err)
+		}
 		return err
 	}
 	began := time.Now()
@@ -358,7 +365,7 @@ func (s *Store) reopen() error {
 	if err != nil {
 		return err
 	}
-	w.fault = s.fault
+	w.fault, w.onError = s.fault, s.noteError
 	s.unfold = false
 	s.w, s.tx = w, newTx(w, s.space.headroom, s.seqNow)
 	return nil

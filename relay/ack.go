@@ -1,0 +1,76 @@
+package relay
+
+import (
+	"context"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// lowSpaceBatch is how many items one transaction removes when the disk is nearly
+// full. Removing small items writes about as many bytes as they hold, so one large
+// transaction may never fit.
+const lowSpaceBatch = 64
+
+// ackQueue acknowledges the target's items through the seq that check returns. It
+// uses one transaction, or several if the disk is too full for that.
+func (r *Relay) ackQueue(ctx context.Context, target wire.PublicKey, check func(*change) (through, head int64, err error)) (AckResult, error) {
+	var deleted int64
+	for full := false; ; {
+		var a AckResult
+		var partial bool
+		err := r.update(ctx, func(c *change) error {
+			through, head, err := check(c)
+			if err != nil {
+				return err
+			}
+			end := through
+			if full || !c.Room() {
+				if end, err = c.batchEnd(target, through); err != nil {
+					return err
+				}
+			}
+			partial = end < through
+			a, err = c.ack(target, end, head)
+			return err
+		})
+		switch {
+		case !full && isStoreFull(err):
+			full = true
+		case err != nil:
+			return AckResult{}, err
+		case partial:
+			deleted, full = deleted+a.Deleted, true
+		default:
+			a.Deleted += deleted
+			return a, nil
+		}
+	}
+}
+
+// batchEnd is through, or the seq of the queue's lowSpaceBatch-th item if that is lower.
+func (c *change) batchEnd(target wire.PublicKey, through int64) (int64, error) {
+	n := 0
+	err := c.Items(store.ItemMark{Target: target}, func(it store.Item) bool {
+		if it.Target != target || it.Seq >= through {
+			return false
+		}
+		if n++; n == lowSpaceBatch {
+			through = it.Seq
+		}
+		return n < lowSpaceBatch
+	})
+	return through, err
+}
+
+func (c *change) ack(target wire.PublicKey, through, head int64) (AckResult, error) {
+	deleted, err := c.AckThrough(target, through)
+	if err != nil {
+		return AckResult{}, err
+	}
+	acked, err := c.Acked(target)
+	if err != nil {
+		return AckResult{}, err
+	}
+	return AckResult{acked, deleted, head}, c.did(Effect{Kind: Acked, Host: target, Seq: through, Count: deleted})
+}

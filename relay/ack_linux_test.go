@@ -1,0 +1,86 @@
+package relay_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// newTmpfsRig is a relay on a real 16 MiB file system.
+func newTmpfsRig(t *testing.T) *rig {
+	r := &rig{t: t, dir: t.TempDir(), key: must(wire.GenerateKey()), clock: &clock{}}
+	if err := syscall.Mount("tmpfs", r.dir, "tmpfs", 0, "size=16m"); err != nil {
+		t.Skipf("uid %d cannot mount a small file system: %v", os.Geteuid(), err)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(r.dir, syscall.MNT_DETACH) })
+	r.clock.Set(t0)
+	r.store = must(testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: r.key.Public(), Now: r.clock.Now, Free: safefile.Space, SeqNow: func() int64 { return 0 }}))
+	t.Cleanup(r.close)
+	r.relay = must(relay.New(t.Context(), relay.Options{
+		Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: r.clock.Now,
+	}))
+	return r
+}
+
+// Removing small items writes about as much as they hold, which is more than is free.
+func TestRemovingSmallItemsFromAFullDisk(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, by string
+		most     int64
+	}{
+		{"ack", "ack", 1 << 20}, {"ack before the disk is low", "ack", 2000}, {"v1 ack", "v1", 1 << 20}, {"expiry", "sweep", 1 << 20},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r := newTmpfsRig(t)
+			a, b := r.enrol("alpha"), r.enrol("beta")
+			n := int64(0)
+			for ; n < c.most; n += 20 {
+				err := r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+					for i := n; i < n+20 && err == nil; i++ {
+						it := storetest.Mail(b.Pub(), a.Pub(), fmt.Sprint("m", i), 3500)
+						it.AcceptedAt, it.ExpiresAt = t0, t0.Add(time.Second)
+						_, err = tx.Insert(it)
+					}
+					return err
+				})
+				if errors.Is(err, store.ErrFull) {
+					break
+				} else if err != nil {
+					t.Fatal(err)
+				}
+			}
+			switch c.by {
+			case "ack":
+				if got := r.ack(b, n); got.Deleted != n || got.AckedThrough != n {
+					t.Errorf("got %+v; want all %d items acked", got, n)
+				}
+			case "v1":
+				if err := r.relay.AckV1(t.Context(), r.caller(b), float64(n)); err != nil {
+					t.Fatal(err)
+				}
+			case "sweep":
+				r.clock.Add(time.Minute)
+				if got := r.sweep(); got.Expired.Envelopes != n {
+					t.Errorf("got %+v; want all %d items expired", got, n)
+				}
+			}
+			if err := r.store.Maintain(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			r.pushed(a, mail(a, b), relay.StatusAccepted)
+		})
+	}
+}

@@ -1,0 +1,147 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// DamageProblem is the entry of Status.Problems for a damaged database.
+const DamageProblem = "the database is damaged: stop the relay and restore a backup with agentmbx relay restore"
+
+// Damaged reports whether a read or write has found the database corrupt.
+func (r *Relay) Damaged() bool {
+	d, ok := r.store.(store.DamageReporter)
+	return ok && d.Damage() != nil
+}
+
+// QuarantineDamaged checks every queued and held item against its hash and
+// quarantines those that differ. It reads all mail, without delaying other calls.
+func (r *Relay) QuarantineDamaged(ctx context.Context) error {
+	scanner, ok := r.store.(store.ItemScanner)
+	if !ok {
+		return nil
+	}
+	return scanner.ScanItems(ctx, func(it store.Item) error { return r.quarantine(ctx, []store.Item{it}) })
+}
+
+// quarantine sets aside items that a read found damaged, in one transaction.
+func (r *Relay) quarantine(ctx context.Context, items []store.Item) error {
+	err := r.update(ctx, func(c *change) error {
+		now := r.now()
+		line := deedLine{V: 1, Type: "relay-hold", At: wire.FormatTime(now), Actor: store.ActorIntegrity, Reason: "damaged on disk", at: now}
+		for _, it := range items {
+			damaged, err := c.quarantineIfDamaged(it, now)
+			if err := present(err); err != nil {
+				return err
+			}
+			if !damaged {
+				continue
+			}
+			o := Outcome{ItemRef: ItemRef{it.Target, it.Seq, it.ID}}
+			if !it.Held { // a new copy of a held item would bypass the operator's hold
+				if o.Notice, err = c.returnToSender(it, now); err != nil {
+					return err
+				}
+			}
+			line.add(it, o)
+		}
+		if line.Items == 0 {
+			return nil
+		}
+		return c.logDeed("hold", line)
+	})
+	if err != nil {
+		return fmt.Errorf("quarantine damaged items: %w", err)
+	}
+	r.log.Error("damaged items were quarantined; see agentmbx relay admin quarantine, and check the disk",
+		"items", len(items), "target", items[0].Target.Fingerprint(), "seq", items[0].Seq)
+	return nil
+}
+
+// quarantineIfDamaged checks the stored copy of an item and reports whether it has
+// just been quarantined as damaged.
+func (c *change) quarantineIfDamaged(it store.Item, now time.Time) (bool, error) {
+	tx, ok := c.Tx.(store.DamageTx)
+	if !ok {
+		return false, nil
+	}
+	if damaged, err := tx.QuarantineDamaged(it, now); err != nil || !damaged {
+		return false, err
+	}
+	it.Held = true
+	return true, c.did(Effect{Kind: Damaged, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+}
+
+// returnToSender lets the sender push a damaged item again, and sends it the signed
+// expiry notice, because 0.5.x hosts never resend accepted mail on their own. It
+// returns one of the Notice constants, or "" if the notice has to wait until the item
+// is discarded or expires.
+func (c *change) returnToSender(it store.Item, now time.Time) (string, error) {
+	if tx, ok := c.Tx.(store.DamageTx); ok {
+		if err := tx.ForgetItem(it); err != nil {
+			return "", err
+		}
+	}
+	if c.r.keyless() {
+		return "", nil
+	}
+	it.Held = true
+	notice, result, err := c.notice(it, now, now)
+	if err != nil || result == noticeOverCap {
+		return "", err
+	}
+	if result == NoticeQueued {
+		err = c.queueNotice(notice)
+	}
+	return result, err
+}
+
+// refuseDamaged sets o.Problem if a held item is damaged and so cannot be released.
+// The operator wants it delivered, so it goes back to its sender.
+func (c *change) refuseDamaged(o *Outcome, it store.Item, now time.Time) error {
+	if _, err := c.quarantineIfDamaged(it, now); err != nil {
+		return err
+	}
+	held, err := c.HeldItem(it.Target, it.Seq)
+	if err != nil || held.Actor != store.ActorIntegrity {
+		return err
+	}
+	o.Problem = ProblemDamaged
+	o.Notice, err = c.returnToSender(it, now)
+	return err
+}
+
+// maxRereads is how many pages with damaged items one pull quarantines.
+const maxRereads = 8
+
+var errDamagedPages = errors.New("read a page: the queue has more damaged items; the next pull continues")
+
+// page returns one page of intact items. It quarantines damaged ones before it serves
+// any later item: the ack of that item would drop them without notice.
+func (r *Relay) page(ctx context.Context, who Caller, q PullQuery) (Page, error) {
+	for range maxRereads {
+		p, err := r.readPage(ctx, who, q)
+		if err != nil || len(p.Items) == 0 {
+			return p, err
+		}
+		var damaged []store.Item
+		for _, it := range p.Items {
+			if !it.Intact() {
+				damaged = append(damaged, it)
+			}
+		}
+		if len(damaged) == 0 {
+			r.activity.pulled.add(r.clock(), int64(len(p.Items)))
+			return p, nil
+		}
+		if err := r.quarantine(ctx, damaged); err != nil {
+			return Page{}, err
+		}
+	}
+	return Page{}, errDamagedPages
+}

@@ -1,0 +1,31 @@
+package host
+
+import (
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/testdb"
+)
+
+func TestSenderLearnsOfMailDamagedAtTheRelay(t *testing.T) {
+	w := newWorld(t)
+	a, b := w.host("alpha"), w.host("beta")
+	pair(a, b, false)
+	b.relayOnly()
+	lost := a.sendByRelay(b, "damaged")
+	next := a.sendByRelay(b, "intact")
+	var first store.Item
+	noError(t, w.relay.store.View(t.Context(), func(r store.Reader) error {
+		return r.Page(b.Key(), 0, 1, func(it store.Item) bool { first = it; return false })
+	}))
+	testdb.FlipBit(t, w.relay.store, first.Wire)
+
+	got := b.relayOnly()
+	same(t, "received", got.Received, 1)
+	same(t, "quarantined by the host", got.Quarantined, 0)
+	b.relayOnly() // sends the receipt
+	same(t, "notices", a.relayOnly().Notices, 1)
+	same(t, "the damaged message", a.sentState(lost), "expired")
+	same(t, "the next message", a.sentState(next), "settled")
+	same(t, "messages about undelivered mail", len(a.alerts("builder")), 1)
+}

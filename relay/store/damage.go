@@ -1,0 +1,41 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// ActorIntegrity is the Actor of a held item that was found damaged. Such an item is
+// never delivered.
+const ActorIntegrity = "integrity-check"
+
+// Intact reports whether Wire has the hash and size that it was stored with.
+func (it Item) Intact() bool {
+	return int64(len(it.Wire)) == it.Size && wire.Hash(it.Wire) == it.Hash
+}
+
+// DamageReporter is a Store that remembers corruption errors. It is optional.
+type DamageReporter interface {
+	// Damage returns the first corruption error of any read or write, or nil.
+	Damage() error
+}
+
+// ItemScanner is a Store that can check all its mail. It is optional.
+type ItemScanner interface {
+	// ScanItems calls damaged for each queued or held item that is not Intact,
+	// without Wire and outside any transaction. It stops at the first error.
+	ScanItems(ctx context.Context, damaged func(Item) error) error
+}
+
+// DamageTx is a Tx that can set damaged items aside. It is optional.
+type DamageTx interface {
+	// QuarantineDamaged reads an item again, queued or held as Held says, and reports
+	// whether it is damaged. If so, the item is then held by ActorIntegrity, even on a
+	// nearly full disk. Its hash becomes that of the damaged bytes, so that backups
+	// verify and further damage shows. It returns ErrNotFound if the item is gone.
+	QuarantineDamaged(it Item, at time.Time) (damaged bool, err error)
+	// ForgetItem removes the item's dedup row, so that it can be pushed again.
+	ForgetItem(Item) error
+}

@@ -1,0 +1,79 @@
+package sqlite
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+)
+
+// damageMarker is an empty file that records damage across restarts. It is not a row
+// because a damaged database may refuse writes, and it is empty to fit on a full disk.
+const damageMarker = "relay.damaged"
+
+var _ store.DamageReporter = (*Store)(nil)
+
+// Damage returns the first corruption error of any read or write, or nil. The error
+// matches ErrDamaged. It persists until the store passes Check when it is opened.
+func (s *Store) Damage() error {
+	if err := s.damage.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// noteError records err if it shows corruption. Every statement's error comes here.
+func (s *Store) noteError(err error) {
+	if !Damaged(err) {
+		return
+	}
+	first := also(err, ErrDamaged)
+	if !s.damage.CompareAndSwap(nil, &first) {
+		return
+	}
+	s.log.Error("the database is damaged: stop the relay and run agentmbx relay restore", "file", s.path, "err", err)
+	f, err := owner.OpenFile(filepath.Join(s.dir, damageMarker), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err == nil {
+		err = f.Close()
+	}
+	if err != nil {
+		s.log.Warn("cannot record the damage; a restart clears it until it is found again", "err", err)
+	}
+}
+
+// recheckDamage checks the whole store if damage was recorded. However the file was
+// restored or repaired, passing the check is what clears the record.
+func (s *Store) recheckDamage(ctx context.Context) error {
+	marker := filepath.Join(s.dir, damageMarker)
+	if _, err := os.Lstat(marker); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	s.log.Info("checking the database because damage was found earlier", "file", s.path)
+	if err := s.Check(ctx); err != nil {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		s.noteError(also(err, ErrDamaged)) // also if the check could not finish
+		return nil
+	}
+	if err := os.Remove(marker); err != nil {
+		s.log.Warn("cannot remove the damage record; the next start checks the database again", "err", err)
+	}
+	return nil
+}
+
+// isolate runs each call of a group in its own transaction. After a corruption error
+// SQLite refuses further writes in that transaction, whichever pages they touch.
+func (s *Store) isolate(group []*call) {
+	for _, c := range group {
+		s.rollback()
+		if err := s.rerun([]*call{c}); err != nil {
+			c.err = plain(err, s.path)
+		}
+	}
+	s.rollback()
+}
