@@ -43,7 +43,7 @@ var mayImport = map[string][]string{
 	"relay/host/lan":                       {"relay/internal/progress", "relay/ratelimit", "relay/wire"},
 	"relay/host/relayclient":               {"relay/internal/progress", "relay/wire"},
 	"relay/internal/progress":              {},
-	"relay/store/testdb":                   {"relay/store/sqlite", "relay/wire"}, // for tests
+	"relay/store/testdb":                   {"relay/store", "relay/store/sqlite", "relay/wire"}, // for tests
 	"relay/internal/slowlink":              {},                                   // for tests
 	"relay/input":                          {},
 	"relay/load":                           {"relay", "relay/host/relayclient", "relay/wire"},
