@@ -189,7 +189,7 @@ func (m *making) write(ctx context.Context) error {
 
 func (m *making) copy(ctx context.Context, plain string) error {
 	// Copy removes what it made when it fails, and what it did not make must stay.
-	if err := m.src.Copy(ctx, plain, sqlite.CopyOptions{Redact: m.Redact, Progress: func(done, total int64) {
+	if err := m.src.Copy(ctx, plain, sqlite.CopyOptions{Redact: m.Redact, Config: m.config(), Progress: func(done, total int64) {
 		m.at("copying")
 		m.progress("copy", done, total)
 	}}); err != nil {

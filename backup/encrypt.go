@@ -10,12 +10,10 @@ import (
 	"hash"
 	"io"
 	"os"
-	"strings"
 
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
-	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -23,83 +21,6 @@ import (
 
 // ageIntro is how every age file begins. A file is known by it, not by its name.
 const ageIntro = "age-encryption.org/v1\n"
-
-const maxIdentities = 64 << 10 // of a file of identities
-
-// ParseRecipients reads age recipients with commas or white space between them:
-// whoever has the identity of one of them can open the backups. None is nil.
-func ParseRecipients(s string) ([]age.Recipient, error) {
-	var list []age.Recipient
-	words := recipientWords(s)
-	if len(words) == 0 && strings.Contains(s, "#") { // never turn encryption off silently
-		return nil, errors.New("the age recipients are only a comment: want age1…")
-	}
-	for i, word := range words {
-		// The words stay out of the error: one may be a secret key, by mistake.
-		if strings.HasPrefix(strings.ToUpper(word), "AGE-SECRET-KEY-") {
-			return nil, fmt.Errorf("age recipient %d is a secret key: give the public one, age1…", i+1)
-		}
-		r, err := age.ParseRecipients(strings.NewReader(strings.ToLower(word)))
-		if err != nil {
-			return nil, fmt.Errorf("age recipient %d is none: want age1…", i+1)
-		}
-		list = append(list, r...)
-	}
-	if len(list) > 1 { // age refuses a mixture that would weaken the stronger ones
-		if _, err := age.Encrypt(io.Discard, list...); err != nil {
-			return nil, errors.New("these age recipients cannot be used together: post-quantum ones stand alone")
-		}
-	}
-	return list, nil
-}
-
-// recipientWords splits a list of recipients and drops comment lines and quotes.
-func recipientWords(s string) (words []string) {
-	for line := range strings.Lines(string(input.Text([]byte(s)))) {
-		if strings.HasPrefix(input.Trim(line), "#") {
-			continue
-		}
-		for _, word := range strings.Fields(strings.ReplaceAll(line, ",", " ")) {
-			words = append(words, strings.Trim(input.Trim(word), `"'`))
-		}
-	}
-	return words
-}
-
-// ReadIdentities reads a file of age identities, one a line.
-func ReadIdentities(path string) ([]age.Identity, error) {
-	f, err := os.Open(path) // the operator's own, also through a link or a pipe
-	if err != nil {
-		return nil, fmt.Errorf("read the age identities: %w", err)
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxIdentities+1))
-	if err != nil {
-		return nil, fmt.Errorf("read the age identities: %w", err)
-	}
-	if len(b) > maxIdentities {
-		return nil, fmt.Errorf("%s is no file of age identities: it is over %d bytes", path, maxIdentities)
-	}
-	b = input.Text(b)
-	if bytes.HasPrefix(b, []byte(ageIntro)) || bytes.HasPrefix(b, []byte("-----BEGIN AGE")) {
-		return nil, fmt.Errorf("%s is encrypted itself: decrypt it with age -d into a private file and give that", path)
-	}
-	var ids []age.Identity
-	for i, line := range strings.Split(strings.ReplaceAll(string(b), "\r", "\n"), "\n") {
-		if line = input.Trim(line); line == "" || line[0] == '#' {
-			continue
-		}
-		id, err := age.ParseIdentities(strings.NewReader(strings.ToUpper(line)))
-		if err != nil { // its text may quote the secret
-			return nil, fmt.Errorf("%s: line %d is not an age identity: want AGE-SECRET-KEY-1…, as age-keygen writes it", path, i+1)
-		}
-		ids = append(ids, id...)
-	}
-	if len(ids) == 0 {
-		return nil, fmt.Errorf("%s contains no age identity: want AGE-SECRET-KEY-1…, as age-keygen writes it", path)
-	}
-	return ids, nil
-}
 
 // digest is what was seen of a stream.
 type digest struct {

@@ -39,7 +39,9 @@ type Folder struct {
 	// Redact leaves every alert and every delivery out of the backups that Create
 	// takes: for one that is to be handed on. What a person has to look at comes back
 	// from others only.
-	Redact  bool
+	Redact bool
+	// Config is the relay's configuration file, which encrypted backups include.
+	Config  []byte
 	Version string
 	Log     *slog.Logger
 	Now     func() time.Time

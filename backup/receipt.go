@@ -52,6 +52,8 @@ type Receipt struct {
 	// Warning reports a retention shortfall. It is set in the result of a backup job and
 	// on the newest good backup of a list, and is not written to the manifest file.
 	Warning string `json:"warning,omitempty"`
+	// Offsite is the URL of the uploaded copy. It is set only in the result of a backup job.
+	Offsite string `json:"offsite,omitempty"`
 
 	key wire.PublicKey
 }

@@ -43,6 +43,9 @@ type RestoreOptions struct {
 	// Warnings is called after Access. Its result is added to the receipt's
 	// warnings and to the alert. May be nil.
 	Warnings func() []string
+	// Config is called with the backup's configuration file, or nil, just before the
+	// store is replaced. Its error fails the restore. May be nil.
+	Config func(file []byte) error
 	// Lock is the store's lock, which the caller holds and keeps.
 	Lock       *sqlite.Lock
 	Identities []age.Identity
@@ -131,6 +134,7 @@ type restoring struct {
 	report  Report // of the backup
 	current current
 	records []sqlite.Access
+	config  []byte   // the backup's configuration file
 	notes   []string // from RestoreOptions.Warnings
 	r       RestoreReceipt
 	at      time.Time
@@ -253,6 +257,9 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 		if err := w.copySource(ctx, w.report, io.Discard); err != nil {
 			return err
 		}
+	}
+	if w.config, err = sqlite.TakeConfig(w.new, in.Schema); err != nil {
+		return err
 	}
 	w.Progress("carry", 0, 0)
 	w.told = w.r.Warnings
@@ -379,6 +386,11 @@ func (w *restoring) warn(format string, args ...any) {
 func (w *restoring) replace(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
+	}
+	if w.Config != nil {
+		if err := w.Config(w.config); err != nil {
+			return fmt.Errorf("restore the configuration file: %w", err)
+		}
 	}
 	if err := w.do("rollback", func() error { return w.keepOld(ctx) }); err != nil {
 		return fmt.Errorf("keep the replaced store: %w", err)

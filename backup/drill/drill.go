@@ -89,6 +89,9 @@ func (r Receipt) Verdict() string {
 	if !r.Passed {
 		return "not finished"
 	}
+	if r.Source == FromOffsiteHash {
+		return "checked only the hash of the off-site copy: set MBX_BACKUP_AGE_IDENTITY to rehearse its restore"
+	}
 	return fmt.Sprintf("passed: %d checks; the backup is %s old and served again after %s", len(r.Checks), Span(r.RPO), Span(r.RTO))
 }
 

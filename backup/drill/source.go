@@ -6,6 +6,10 @@ const (
 	FromBackup = "the newest verified backup"
 	FromNone   = "a fresh copy: there is no backup yet"
 	FromFresh  = "a fresh copy: the backups are encrypted and no identity opens them here"
+
+	FromOffsite     = "the off-site copy"
+	FromOffsiteTwin = "a local backup with the off-site copy's hash: there is no space to download it"
+	FromOffsiteHash = "the off-site copy, hash only: no identity is set, so it was not restored"
 )
 
 // FirstFault is the first check that failed, in words; "" when none did.

@@ -25,7 +25,9 @@ const (
 type CopyOptions struct {
 	// Redact leaves out every alert and every delivery, and not only what nobody
 	// needs back.
-	Redact   bool
+	Redact bool
+	// Config is a file to store in the copy; see TakeConfig.
+	Config   []byte
 	Progress func(done, total int64)
 }
 
@@ -101,7 +103,7 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 	if _, err := f.WriteAt([]byte{1, 1}, 18); err != nil {
 		return err
 	}
-	return c.during(ctx, func() error { return leaveOut(c, path, o.Redact) })
+	return c.during(ctx, func() error { return leaveOut(c, path, o) })
 }
 
 // copyPages copies every page of what c sees. Only the last step's word that

@@ -14,7 +14,7 @@ const keptStates = "('sending', 'failed', 'needs-review')"
 // rows there are scraps of what SQLite had moved from page to page. What stays is
 // read again from the store that was copied. Evidence that nobody has claimed has a
 // table of its own, which stays as it is.
-func leaveOut(from *conn, path string, all bool) (err error) {
+func leaveOut(from *conn, path string, o CopyOptions) (err error) {
 	c, err := openConn(path, "rw", []string{"journal_mode(off)", "synchronous(off)", "trusted_schema(off)", "secure_delete(on)"})
 	if err != nil {
 		return err
@@ -28,13 +28,13 @@ func leaveOut(from *conn, path string, all bool) (err error) {
 		}
 	}
 	t := newTx(c, nil, nil)
-	if !all {
+	if !o.Redact {
 		if err := from.query(func(r row) error { return t.PutDelivery(deliveryOf(r)) },
 			"SELECT "+deliveryColumns+" FROM deliveries WHERE state IN "+keptStates); err != nil {
 			return err
 		}
 	}
-	if err := keepEvidence(from, t); err != nil {
+	if err := errors.Join(keepEvidence(from, t), t.putConfig(o.Config)); err != nil {
 		return err
 	}
 	if err := t.counters.flush(); err != nil {

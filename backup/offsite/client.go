@@ -1,0 +1,273 @@
+package offsite
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+var (
+	// ErrUnavailable is a failure that a later attempt may not have.
+	ErrUnavailable = errors.New("the bucket is unavailable")
+	// ErrRejected is a failure that needs other settings or permissions.
+	ErrRejected = errors.New("the bucket rejected the request")
+)
+
+const (
+	attempts = 5 // per request, within about three seconds
+	partSize = 16 << 20
+	// stallTimeout ends a connection that transfers nothing. A slow one has no limit.
+	stallTimeout = time.Minute
+)
+
+// Client talks to one S3 server. It is safe for concurrent use.
+type Client struct {
+	s3        minio.Core
+	transport *http.Transport
+	stall     time.Duration
+	err       error // of the configuration
+}
+
+// NewClient makes no request. If c is invalid, Err and every request say why, so that a
+// command that does not use the bucket needs no credentials.
+func NewClient(c Config) *Client {
+	client, err := newClient(c)
+	if err != nil {
+		return &Client{err: err}
+	}
+	return client
+}
+
+// Err returns what is wrong with the client's configuration.
+func (c *Client) Err() error { return c.err }
+
+func newClient(c Config) (*Client, error) {
+	endpoint, err := c.endpoint()
+	if err != nil {
+		return nil, err
+	}
+	usesPaths, err := c.usesPaths(endpoint)
+	if err != nil {
+		return nil, err
+	}
+	if c.AccessKeyID == "" || c.SecretAccessKey == "" {
+		return nil, errors.New("a bucket requires credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	}
+	if c.Region == "" && c.Endpoint != "" { // Amazon S3 is asked for the bucket's region
+		c.Region = "us-east-1"
+	}
+	client := &Client{stall: stallTimeout}
+	client.transport = &http.Transport{
+		Proxy: http.ProxyFromEnvironment, DialContext: client.dial, TLSHandshakeTimeout: 10 * time.Second,
+		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: manifestReaders, DisableCompression: true,
+	}
+	client.s3.Client, err = minio.New(endpoint.Host, &minio.Options{
+		Creds:  credentials.NewStaticV4(c.AccessKeyID, c.SecretAccessKey, c.SessionToken),
+		Secure: endpoint.Scheme == "https", Region: c.Region, Transport: client.transport, MaxRetries: attempts,
+		BucketLookupViaURL: func(_ url.URL, bucket string) minio.BucketLookupType { return lookupType(usesPaths(bucket)) },
+	})
+	if err != nil {
+		return nil, fmt.Errorf("AWS_ENDPOINT_URL is invalid: %w", err)
+	}
+	return client, nil
+}
+
+func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return stallConn{conn, c.stall}, nil
+}
+
+// stallConn fails when neither direction makes progress.
+type stallConn struct {
+	net.Conn
+	timeout time.Duration
+}
+
+func (c stallConn) Read(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(c.timeout)) // a closed connection fails below
+	return c.Conn.Read(p)
+}
+
+func (c stallConn) Write(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(c.timeout))
+	return c.Conn.Write(p)
+}
+
+// explain classifies the error of a request and adds the next step. A missing object
+// is fs.ErrNotExist; a missing bucket is not.
+func explain(ctx context.Context, op string, at Location, err error) error {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return fmt.Errorf("%s %s: %w", op, at, ctx.Err())
+	}
+	var response minio.ErrorResponse
+	var request *url.Error
+	var dns *net.DNSError
+	kind, cause := ErrUnavailable, err.Error()
+	switch {
+	case errors.As(err, &response) && response.Code == minio.NoSuchKey:
+		return fmt.Errorf("%s %s: %w", op, at, fs.ErrNotExist)
+	case errors.As(err, &response):
+		cause = fmt.Sprintf("HTTP %d, %.60q: %.200q", response.StatusCode, response.Code, response.Message)
+		if s := response.StatusCode; s >= 300 && s < 500 && s != http.StatusRequestTimeout && s != http.StatusTooManyRequests && response.Code != "RequestTimeout" {
+			kind = ErrRejected
+			cause += "; check the bucket name, AWS_ENDPOINT_URL, AWS_REGION, AWS_S3_URL_STYLE and the credentials"
+		}
+	case ctx.Err() != nil:
+		cause = "timed out"
+	case errors.As(err, &dns) && dns.IsNotFound:
+		cause = dns.Error() + "; check AWS_ENDPOINT_URL, or set AWS_S3_URL_STYLE=path"
+	case errors.As(err, &request):
+		cause = request.Err.Error()
+	}
+	return fmt.Errorf("%s %s: %w: %s", op, at, kind, cause)
+}
+
+// object is an entry of a listing. A folder's name ends in a slash.
+type object struct {
+	name string
+	size int64
+	etag string
+}
+
+// list returns everything directly below dir, or an error: never a part.
+func (c *Client) list(ctx context.Context, dir Location) (list []object, err error) {
+	if c.err != nil {
+		return nil, c.err
+	}
+	prefix := dir.join("").Key
+	for o := range c.s3.ListObjectsIter(ctx, dir.Bucket, minio.ListObjectsOptions{Prefix: prefix}) {
+		if o.Err != nil {
+			return nil, explain(ctx, "list", dir, o.Err)
+		}
+		if name, ok := strings.CutPrefix(o.Key, prefix); ok {
+			list = append(list, object{name, o.Size, o.ETag})
+		}
+	}
+	return list, explain(ctx, "list", dir, ctx.Err())
+}
+
+// put uploads one part at a time, straight from r. Callers read the object back, so the
+// request does not sign the payload: not every server accepts chunked signatures.
+func (c *Client) put(ctx context.Context, at Location, r *io.SectionReader) error {
+	size := max(partSize, r.Size()/9000) // an upload has at most 10,000 parts
+	_, err := c.s3.Client.PutObject(ctx, at.Bucket, at.Key, r, r.Size(), minio.PutObjectOptions{
+		ContentType: "application/octet-stream", PartSize: uint64(size), NumThreads: 1, DisableContentSha256: true,
+	})
+	return explain(ctx, "upload", at, err)
+}
+
+// putSmall uploads b and reads it back.
+func (c *Client) putSmall(ctx context.Context, at Location, b []byte) error {
+	if err := c.put(ctx, at, io.NewSectionReader(bytes.NewReader(b), 0, int64(len(b)))); err != nil {
+		return err
+	}
+	stored, err := c.getSmall(ctx, at, int64(len(b)))
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !bytes.Equal(stored, b) {
+		return notStored(at)
+	}
+	return err
+}
+
+func notStored(at Location) error {
+	return fmt.Errorf("upload %s: %w: the server accepted the object, but does not return the same bytes", at, ErrUnavailable)
+}
+
+// getSmall returns at most limit+1 bytes of an object.
+func (c *Client) getSmall(ctx context.Context, at Location, limit int64) ([]byte, error) {
+	var b bytes.Buffer
+	err := c.get(ctx, at, &b, limit)
+	return b.Bytes(), err
+}
+
+// get copies at most limit+1 bytes of an object to w. It resumes a broken response, and
+// gives up after several attempts without progress. An error of w is returned as it is.
+func (c *Client) get(ctx context.Context, at Location, w io.Writer, limit int64) error {
+	var offset int64
+	for failures := 1; ; failures++ {
+		var o minio.GetObjectOptions
+		if offset > 0 {
+			_ = o.SetRange(offset, 0) // the range is valid
+		}
+		body, _, header, err := c.s3.GetObject(ctx, at.Bucket, at.Key, o)
+		if err != nil {
+			return explain(ctx, "download", at, err)
+		}
+		src := &sourceReader{r: body}
+		if offset > 0 && header.Get("Content-Range") == "" { // the server ignored the range
+			_, _ = io.CopyN(io.Discard, src, offset) // src keeps the error
+		}
+		n, err := io.Copy(w, io.LimitReader(src, limit+1-offset))
+		_ = body.Close()
+		if offset += n; n > 0 {
+			failures = 0
+		}
+		switch {
+		case src.err == nil:
+			return err
+		case failures == attempts || ctx.Err() != nil:
+			return explain(ctx, "download", at, src.err)
+		}
+	}
+}
+
+// sourceReader keeps the first read error, to tell it from a write error.
+type sourceReader struct {
+	r   io.Reader
+	err error
+}
+
+func (s *sourceReader) Read(p []byte) (int, error) {
+	if s.err != nil {
+		return 0, s.err
+	}
+	n, err := s.r.Read(p)
+	if err != io.EOF {
+		s.err = err
+	}
+	return n, err
+}
+
+func (c *Client) remove(ctx context.Context, at Location) error {
+	err := explain(ctx, "delete", at, c.s3.RemoveObject(ctx, at.Bucket, at.Key, minio.RemoveObjectOptions{}))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// Probe proves that listings of dir show its objects, by writing one and removing it.
+// An endpoint that is not the bucket can return what looks like an empty listing.
+func (c *Client) Probe(ctx context.Context, dir Location) error {
+	if c.err != nil {
+		return c.err
+	}
+	name := "probe-" + rand.Text()
+	if err := c.putSmall(ctx, dir.join(name), []byte(name)); err != nil {
+		return err
+	}
+	list, err := c.list(ctx, dir)
+	if err == nil && !slices.ContainsFunc(list, func(o object) bool { return o.name == name }) {
+		err = fmt.Errorf("list %s: %w: a new object is missing from the listing; check AWS_ENDPOINT_URL and AWS_S3_URL_STYLE", dir, ErrUnavailable)
+	}
+	_ = c.remove(ctx, dir.join(name)) // the credentials may not allow deletes
+	return err
+}

@@ -1,0 +1,62 @@
+package offsite
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+)
+
+func TestPruneTouchesOnlyOwnObjects(t *testing.T) {
+	r := newRig(t)
+	neighbour := newRelay(t, r.server)
+	theirs, _ := neighbour.upload(100)
+	r.store = created.Add(-time.Hour)
+	r.upload(100) // 1, of an earlier store
+	r.store = created
+	r.server.Put(r.at.join("README").Key, []byte("the operator's"))
+	r.server.Put(r.at.join("relay-20200101T000000Z-000000.db.json").Key, []byte("not signed"))
+	untouched := r.server.Keys()
+
+	unfinished := r.at.join("relay-20260301T000000Z-000099.db").Key
+	r.server.Put(unfinished, []byte("no manifest"))
+	for _, key := range []string{unfinished, neighbour.keyOf(theirs)} {
+		must(r.server.S3.NewMultipartUpload(t.Context(), s3test.Bucket, key, minio.PutObjectOptions{}))
+	}
+	for range 4 {
+		r.upload(100)
+	}
+	must(r.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created, DryRun: true}))
+	r.wantVerified(5, 4, 3, 2, 1)
+	must(r.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created}))
+	r.wantVerified(5, 4, 1)
+	keys := r.server.Keys()
+	if len(keys) != len(untouched)+4 || slices.ContainsFunc(untouched, func(k string) bool { return !slices.Contains(keys, k) }) {
+		t.Errorf("got %q; want %q and two backups", keys, untouched)
+	}
+	if got := r.server.Uploads(); !slices.Equal(got, []string{neighbour.keyOf(theirs)}) {
+		t.Errorf("got multipart uploads %q; want only the other relay's", got)
+	}
+}
+
+func TestPruneKeepsTheLastGoodBackup(t *testing.T) {
+	r := newRig(t)
+	good, goodData := r.upload(100)
+	truncated, data := r.upload(100)
+	r.server.Put(r.keyOf(truncated), data[:10])
+	must(r.Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}))
+	r.wantDownload(good, goodData)
+
+	flipped, data := r.upload(100)
+	data[0] ^= 1
+	r.server.Put(r.keyOf(flipped), data)
+	if _, err := r.Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}); !errors.Is(err, backup.ErrBad) {
+		t.Errorf("got %v; want ErrBad", err)
+	}
+	r.wantDownload(good, goodData)
+}

@@ -1,0 +1,98 @@
+package offsite
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var (
+	created = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	prefix  = Location{s3test.Bucket, "team a/relay"}
+)
+
+func TestMain(m *testing.M) {
+	minio.DefaultRetryUnit, minio.DefaultRetryCap = time.Millisecond, time.Millisecond
+	os.Exit(m.Run())
+}
+
+// rig is one relay's folder on a server.
+type rig struct {
+	*testing.T
+	*Folder
+	server *s3test.Server
+	key    wire.PrivateKey
+	store  time.Time
+	taken  int
+}
+
+func newRig(t *testing.T) *rig {
+	t.Parallel()
+	return newRelay(t, s3test.Start(t))
+}
+
+func newRelay(t *testing.T, server *s3test.Server) *rig {
+	key := must(wire.GenerateKey())
+	return &rig{T: t, Folder: NewClient(configOf(server)).Folder(prefix, key.Public()), server: server, key: key, store: created}
+}
+
+func configOf(s *s3test.Server) Config {
+	return Config{Endpoint: s.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey}
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// local returns a new backup of random bytes. Its local number is always 1, as after
+// the loss of a volume.
+func (r *rig) local(size int) (Local, []byte) {
+	r.taken++
+	data := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{byte(r.taken)}).Read(data)
+	sum, key := sha256.Sum256(data), r.key.Public()
+	return Local{File: bytes.NewReader(data), StoreDir: "/data", StoreCreated: r.store, Manifest: backup.Receipt{
+		V: 1, Type: "relay-backup", At: created, N: 1, Bytes: int64(size), SHA256: hex.EncodeToString(sum[:]), Schema: 7,
+		RelayKey: key.String(), Fingerprint: key.Fingerprint(), Verified: true,
+	}}, data
+}
+
+func (r *rig) upload(size int) (Backup, []byte) {
+	r.Helper()
+	l, data := r.local(size)
+	b, err := r.Upload(r.Context(), r.key, l, nil)
+	if err != nil {
+		r.Fatal(err)
+	}
+	return b, data
+}
+
+func (r *rig) keyOf(b Backup) string { return r.at.join(b.Name).Key }
+
+// wantVerified checks the numbers of the verified backups.
+func (r *rig) wantVerified(want ...int64) {
+	r.Helper()
+	var got []int64
+	for _, b := range must(r.List(r.Context())) {
+		if b.Verified {
+			got = append(got, b.Receipt.N)
+		}
+	}
+	if !slices.Equal(got, want) {
+		r.Errorf("got verified backups %v; want %v", got, want)
+	}
+}

@@ -1,0 +1,152 @@
+package offsite
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Progress receives the bytes done in a stage of a transfer. It may be nil.
+type Progress func(stage string, done, total int64)
+
+func (p Progress) report(stage string, done, total int64) {
+	if p != nil {
+		p(stage, done, total)
+	}
+}
+
+// Local is a verified backup on disk.
+type Local struct {
+	File         io.ReaderAt
+	Manifest     backup.Receipt
+	StoreDir     string
+	StoreCreated time.Time
+}
+
+// Upload sends a backup, reads it back, and then writes its manifest. The backup's
+// number continues the bucket's sequence, which outlives the local one. Prune removes
+// what a failed upload leaves.
+func (f *Folder) Upload(ctx context.Context, key wire.PrivateKey, l Local, progress Progress) (Backup, error) {
+	list, err := f.List(ctx)
+	if err != nil {
+		return Backup{}, err
+	}
+	m := manifest{Receipt: l.Manifest, StoreCreated: l.StoreCreated}
+	for _, b := range list {
+		if b.Verified && b.Receipt.SHA256 == m.SHA256 && f.Download(ctx, b, io.Discard, progress) == nil {
+			return b, nil // a retry after a lost response
+		}
+		if b.Ours {
+			m.N = max(m.N, b.Receipt.N+1)
+		}
+	}
+	name := m.name()
+	for ; slices.ContainsFunc(list, func(b Backup) bool { return b.Name == name }); name = m.name() {
+		m.N++
+	}
+	at := f.at.join(name)
+	m.File, m.Removed, m.Restore = at.String(), nil, backup.RestoreCommand(at.String(), l.StoreDir, m.Encrypted)
+	if err := f.client.put(ctx, at, io.NewSectionReader(uploadReader{l.File, m.Bytes, progress}, 0, m.Bytes)); err != nil {
+		return Backup{}, err
+	}
+	if err := f.copy(ctx, name, m.Receipt, io.Discard, "check the upload", progress); errors.Is(err, backup.ErrBad) {
+		return Backup{}, notStored(at)
+	} else if err != nil {
+		return Backup{}, err
+	}
+	signed, err := sign(key, manifestContext, m)
+	if err != nil {
+		return Backup{}, err
+	}
+	if err := f.client.putSmall(ctx, f.at.join(name+manifestSuffix), signed); err != nil {
+		return Backup{}, err
+	}
+	return f.describe(name, signed, map[string]int64{name: m.Bytes}), nil
+}
+
+func (m manifest) name() string {
+	name := fmt.Sprintf("relay-%s-%06d.db", m.At.UTC().Format("20060102T150405Z"), m.N)
+	if m.Encrypted {
+		name += ".age"
+	}
+	return name
+}
+
+type uploadReader struct {
+	file     io.ReaderAt
+	size     int64
+	progress Progress
+}
+
+func (r uploadReader) ReadAt(p []byte, offset int64) (int, error) {
+	r.progress.report("upload", offset, r.size)
+	return r.file.ReadAt(p, offset)
+}
+
+// Download writes a backup to w. The error is backup.ErrBad if the manifest is invalid,
+// or the object is missing or differs from it. A broken connection is never that.
+func (f *Folder) Download(ctx context.Context, b Backup, w io.Writer, progress Progress) error {
+	if !b.Ours {
+		return fmt.Errorf("%s: %w: %s", b.Path, backup.ErrBad, b.Problem)
+	}
+	return f.copy(ctx, b.Name, b.Receipt, w, "download", progress)
+}
+
+func (f *Folder) copy(ctx context.Context, name string, m backup.Receipt, w io.Writer, stage string, progress Progress) error {
+	at, sum := f.at.join(name), sha256.New()
+	var n int64
+	count := writerFunc(func(p []byte) {
+		n += int64(len(p))
+		progress.report(stage, n, m.Bytes)
+	})
+	switch err := f.client.get(ctx, at, io.MultiWriter(w, sum, count), m.Bytes); {
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%s: %w: its object is missing", at, backup.ErrBad)
+	case err != nil:
+		return err
+	case n < m.Bytes:
+		return fmt.Errorf("%s: %w: it has %d bytes, its manifest says %d", at, backup.ErrBad, n, m.Bytes)
+	case hex.EncodeToString(sum.Sum(nil)) != m.SHA256:
+		return fmt.Errorf("%s: %w: its SHA-256 differs from its manifest", at, backup.ErrBad)
+	}
+	return nil
+}
+
+type writerFunc func([]byte)
+
+func (f writerFunc) Write(p []byte) (int, error) {
+	f(p)
+	return len(p), nil
+}
+
+// Fetch downloads a backup and its manifest into dir, which the caller removes, and
+// returns the backup's path. It returns the errors of Download, and backup.ErrNoRoom.
+func (f *Folder) Fetch(ctx context.Context, b Backup, dir string, progress Progress) (string, error) {
+	if free, size, err := safefile.Space(dir); err == nil && free < b.Receipt.Bytes+store.LeastFree(size) {
+		return "", fmt.Errorf("%w in %s to download %s: it needs %d MiB, and %d MiB are free",
+			backup.ErrNoRoom, filepath.Dir(dir), b.Path, (b.Receipt.Bytes+store.LeastFree(size))>>20+1, free>>20)
+	}
+	path := filepath.Join(dir, b.Name)
+	file, err := owner.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return "", err
+	}
+	if err := errors.Join(f.Download(ctx, b, file, progress), file.Close()); err != nil {
+		return "", errors.Join(err, os.Remove(path))
+	}
+	return path, os.WriteFile(path+manifestSuffix, b.manifest, 0o600)
+}

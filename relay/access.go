@@ -1,0 +1,89 @@
+package relay
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// accessState names the state row that holds an AccessChange.
+const accessState = "access-change"
+
+// AccessChange counts the revocations, denials and key rotations that have not been
+// copied off-site. It is stored in the transaction that makes them.
+type AccessChange struct {
+	Count int64     `json:"count"`
+	Since time.Time `json:"since"` // of the oldest
+}
+
+// PendingAccessChange returns the zero value if nothing is pending.
+func PendingAccessChange(r store.Reader) (a AccessChange, err error) {
+	b, err := r.State(accessState)
+	if errors.Is(err, store.ErrNotFound) {
+		return a, nil
+	}
+	if err == nil && json.Unmarshal(b, &a) != nil {
+		a = AccessChange{Count: 1} // copy the state again
+	}
+	return a, err
+}
+
+// AccessCopied records that the changes in copied, which was read at the given time,
+// are off-site. Later ones stay pending.
+func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.Time) error {
+	return r.store.Update(ctx, func(tx store.Tx) error {
+		a, err := PendingAccessChange(tx)
+		if err != nil {
+			return err
+		}
+		if a.Count <= copied.Count {
+			return tx.SetState(accessState, nil)
+		}
+		return AccessChange{a.Count - copied.Count, at}.put(tx)
+	})
+}
+
+func (a AccessChange) put(tx store.Tx) error {
+	b, err := json.Marshal(a)
+	if err != nil {
+		return err
+	}
+	return tx.SetState(accessState, b)
+}
+
+// accessChanged counts the write that returned err, if it succeeded.
+func (c *change) accessChanged(err error) error {
+	if err != nil {
+		return err
+	}
+	a, err := PendingAccessChange(c.Tx)
+	if err != nil {
+		return err
+	}
+	if a.Count++; a.Count == 1 {
+		a.Since = c.r.now()
+	}
+	return a.put(c.Tx)
+}
+
+// These methods shadow those of store.Tx, so that no rule can bypass the count.
+
+func (c *change) Revoke(key wire.PublicKey, at time.Time) (bool, error) {
+	wasLive, err := c.Tx.Revoke(key, at)
+	if !wasLive {
+		return false, err
+	}
+	return true, c.accessChanged(err)
+}
+
+func (c *change) Rotate(r store.Rotation) (int64, error) {
+	moved, err := c.Tx.Rotate(r)
+	return moved, c.accessChanged(err)
+}
+
+func (c *change) AddDenial(d store.Denial) error { return c.accessChanged(c.Tx.AddDenial(d)) }
+func (c *change) RemoveDenial(id int64) error    { return c.accessChanged(c.Tx.RemoveDenial(id)) }

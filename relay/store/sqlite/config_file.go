@@ -1,0 +1,32 @@
+package sqlite
+
+import (
+	"encoding/json"
+	"errors"
+)
+
+// stateConfig names the state row of a backup that holds CopyOptions.Config. A live
+// store never has it.
+const stateConfig = "config-file"
+
+func (t *tx) putConfig(file []byte) error {
+	if len(file) == 0 {
+		return nil
+	}
+	return t.setJSON(stateConfig, file)
+}
+
+// TakeConfig returns the configuration file in a private copy of a backup, or nil, and
+// erases it from the copy, so that a later unencrypted backup cannot contain its secrets.
+func TakeConfig(path string, schema int) (file []byte, err error) {
+	if schema < 2 { // no state table
+		return nil, nil
+	}
+	c, err := openConn(path, "rw", []string{"journal_mode(delete)", "trusted_schema(off)", "secure_delete(on)"})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(plain(err, path), c.close()) }()
+	err = c.query(func(r row) error { return json.Unmarshal([]byte(r.text(0)), &file) }, "DELETE FROM state WHERE name = ? RETURNING value", stateConfig)
+	return file, err
+}
