@@ -79,7 +79,7 @@ type Service interface {
 	StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error)
 	Run(ctx context.Context, id int64) (jobs.Run, error)
 
-	// Backups lists the backups in the folder, newest first. PruneBackups
+	// Backups lists the backups in the folder and the bucket, newest first. PruneBackups
 	// removes those that are not to be kept, or only says which.
 	Backups(ctx context.Context) ([]backup.Entry, error)
 	PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error)

@@ -55,6 +55,7 @@ type serving struct {
 // alert says so.
 func (l *Local) Started(ctx context.Context) error {
 	l.serves.Store(true) // a request may arrive before RunJobs begins
+	l.recordEncryption(ctx)
 	now := l.now()
 	mark, err := json.Marshal(serving{Since: now, Version: l.o.Version})
 	if err != nil {

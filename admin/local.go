@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"filippo.io/age"
+
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
@@ -32,6 +34,13 @@ type Options struct {
 	Key wire.PrivateKey
 	// IdentityFile opens encrypted backups for the drill that nobody asked for.
 	IdentityFile string
+	// Identities are used instead if there is no such file.
+	Identities []age.Identity
+	// AllowUnencrypted permits backups without recipients in a bucket, or of a store
+	// whose backups were encrypted.
+	AllowUnencrypted bool
+	// Offsite is nil if backups are only local.
+	Offsite *Offsite
 	// FolderTimeout is how long Status waits for the backup folder; zero means a second.
 	// Lists and jobs wait a multiple of it.
 	FolderTimeout time.Duration
@@ -66,9 +75,10 @@ type Local struct {
 	jobs    *jobs.Runner
 	policy  atomic.Pointer[backupPolicy]
 	serves  atomic.Bool   // a relay has this desk, and not a command beside a stopped one
-	told    told          // whether the store knows how that relay takes backups
 	folder  chan struct{} // holds a token while somebody adds to the folder of the backups or takes from it
 	monitor folderMonitor
+	offsite offsiteState
+	config  atomic.Pointer[[]byte] // after a reload, it replaces Backups.Config
 }
 
 var _ Service = (*Local)(nil)
@@ -76,11 +86,13 @@ var _ Service = (*Local)(nil)
 // RunJobs does the store's periodic work until ctx ends.
 func (l *Local) RunJobs(ctx context.Context) error {
 	l.serves.Store(true)
-	l.tellStore(ctx)
 	ctx, stop := context.WithCancel(ctx)
 	var guard sync.WaitGroup
 	guard.Go(func() { l.guardSpace(ctx) })
 	guard.Go(func() { l.startWatching(ctx) })
+	if l.o.Offsite != nil {
+		guard.Go(func() { l.runOffsite(ctx) })
+	}
 	defer guard.Wait()
 	defer stop()
 	return l.jobs.Run(ctx)
@@ -127,23 +139,45 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 	if q.By == jobs.BySchedule {
 		return jobs.Run{}, fmt.Errorf("%w: nobody is called %q", ErrBadRequest, q.By)
 	}
+	// A run would make a refused request count as a failed backup.
+	var a BackupArgs
+	if q.Job == JobBackup && l.o.Offsite != nil && json.Unmarshal(q.Args, &a) == nil && a.Plain {
+		if err := l.checkUpload(false); err != nil {
+			return jobs.Run{}, err
+		}
+	}
 	return l.jobs.Start(ctx, q)
 }
 
 // Run tells how a run stands.
 func (l *Local) Run(ctx context.Context, id int64) (jobs.Run, error) { return l.jobs.Find(ctx, id) }
 
-// Backups lists the backups in the folder, newest first.
+// Backups lists the backups in the folder, then those in the bucket, each newest first.
+// With a bucket, a place that cannot be listed is an entry without a manifest.
 func (l *Local) Backups(ctx context.Context) ([]backup.Entry, error) {
 	v := l.viewFolder(ctx, listTimeouts*l.o.FolderTimeout)
-	if v.err != nil {
+	switch {
+	case v.err != nil && l.o.Offsite == nil:
 		return nil, v.err
+	case v.err != nil:
+		v.list = []backup.Entry{{Path: l.o.Backups.Dir, Ours: true, Problem: v.err.Error()}}
+	case l.o.Offsite == nil:
+		return v.list, nil
 	}
-	return v.list, nil
+	return append(v.list, l.offsiteEntries(ctx)...), nil
 }
 
 // PruneBackups removes the backups that are not to be kept, or only says which.
 func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
+	done, err := l.pruneFolder(ctx, dryRun, a)
+	if err != nil || l.o.Offsite == nil {
+		return done, err
+	}
+	more, err := l.pruneOffsite(ctx, dryRun, a)
+	return append(done, more...), err
+}
+
+func (l *Local) pruneFolder(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
 	if err := a.check(); err != nil && !dryRun {
 		return nil, err
 	}

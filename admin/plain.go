@@ -5,45 +5,29 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// A relay whose backups are encrypted may have that from its own service's settings,
-// of which a command beside the stopped relay knows nothing. So the store remembers it,
-// and such a command does not write down in the clear what was never to be.
-
-// stateEncrypted is the name under which the store remembers that its backups are
-// encrypted.
+// stateEncrypted names the state row that records that a store's backups are encrypted.
+// It outlives a lost configuration file, and applies to commands that lack the
+// relay's settings.
 const stateEncrypted = "backups_encrypted"
 
-type told struct {
-	sync.Mutex
-	done bool
-}
-
-// tellStore has the store remember how the relay that serves it takes backups, once. A
-// relay that has no recipients any more is believed, and warned.
-func (l *Local) tellStore(ctx context.Context) {
-	l.told.Lock()
-	defer l.told.Unlock()
-	if l.told.done {
-		return
-	}
-	now := len(l.o.Backups.Recipients) > 0
+// recordEncryption updates that row for the relay that serves the store. Only
+// AllowUnencrypted clears it.
+func (l *Local) recordEncryption(ctx context.Context) {
+	encrypts := len(l.o.Backups.Recipients) > 0
 	was, err := l.encrypted(ctx)
-	if err == nil && was != now {
-		err = l.setEncrypted(ctx, now)
+	if err == nil && was != encrypts && (encrypts || l.o.AllowUnencrypted) {
+		if err = l.setEncrypted(ctx, encrypts); was {
+			l.o.Backups.Log.Warn("backups of this store are no longer encrypted, as MBX_BACKUP_ALLOW_UNENCRYPTED allows")
+		}
 	}
-	l.told.done = err == nil
-	switch {
-	case err != nil && ctx.Err() == nil: // a full disk, say: the next backup tries again
-		l.o.Backups.Log.Warn("the store does not know whether its backups are encrypted, which commands go by", "err", err)
-	case was && !now:
-		l.o.Backups.Log.Warn("backups of this store were encrypted, and are not any more: no recipients are set")
+	if err != nil && ctx.Err() == nil { // the next backup tries again
+		l.o.Backups.Log.Warn("record whether backups are encrypted", "err", err)
 	}
 }
 
@@ -69,28 +53,28 @@ func (l *Local) setEncrypted(ctx context.Context, is bool) error {
 	return l.o.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(stateEncrypted, value) })
 }
 
-// folderFor is the folder of the backups as one of them is taken: without recipients
-// where plain asks for that. ErrRefused for one that would be plain and was not to be.
+// checkEncryption returns ErrRefused if the store's backups were encrypted, and the next
+// one would not be.
+func (l *Local) checkEncryption(ctx context.Context) error {
+	if len(l.o.Backups.Recipients) > 0 || l.o.AllowUnencrypted {
+		return nil
+	}
+	if is, err := l.encrypted(ctx); err != nil || !is {
+		return err
+	}
+	return fmt.Errorf("%w: this store requires encrypted backups: set MBX_BACKUP_AGE_RECIPIENT, or backup.age_recipient in %s; to stop encrypting, set MBX_BACKUP_ALLOW_UNENCRYPTED=true, or use agentmbx relay backup --plain once",
+		ErrRefused, filepath.Join(l.o.Backups.StoreDir, backup.ConfigFile))
+}
+
+// folderFor returns the folder for one backup, without recipients if plain is set.
 func (l *Local) folderFor(ctx context.Context, plain bool) (*backup.Folder, error) {
-	f := *l.backupFolder()
-	switch {
-	case plain:
+	f := l.backupFolder()
+	if plain {
 		f.Recipients = nil
-		return &f, nil
-	case l.serves.Load(): // its own settings are what the store remembers
-		l.tellStore(ctx)
-		return &f, nil
+		return f, nil
 	}
-	if len(f.Recipients) > 0 {
-		return &f, nil
+	if l.serves.Load() {
+		l.recordEncryption(ctx)
 	}
-	is, err := l.encrypted(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if is {
-		return nil, fmt.Errorf("%w: backups of this store are encrypted, and nobody told this command to whom: set backup.age_recipient in %s, which the relay and its commands read, or MBX_BACKUP_AGE_RECIPIENT for this command; agentmbx relay backup --plain takes one that is not encrypted",
-			ErrRefused, filepath.Join(f.StoreDir, "agentmbx.yaml"))
-	}
-	return &f, nil
+	return f, l.checkEncryption(ctx)
 }

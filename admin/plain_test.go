@@ -90,8 +90,13 @@ func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
 		t.Errorf("got %s; want no warning", &said)
 	}
 	r.now.Add(1000)
-	if got := how(serve()); got != "plain" || strings.Count(said.String(), "not any more") != 1 {
-		t.Errorf("a relay without recipients: got %s, %s; want plain, and a warning", got, &said)
+	if got := how(serve()); got != "refused" {
+		t.Errorf("a relay that lost its recipients: got %s; want refused", got)
+	}
+	ask(admin.JobBackup, admin.BackupArgs{}, "refused")
+	o.AllowUnencrypted = true
+	if got := how(serve()); got != "plain" || strings.Count(said.String(), "no longer encrypted") != 1 {
+		t.Errorf("a relay that allows unencrypted backups: got %s, %s; want plain, and a warning", got, &said)
 	}
 	ask(admin.JobBackup, admin.BackupArgs{}, "plain")
 }

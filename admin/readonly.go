@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"io"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
@@ -72,4 +73,8 @@ func (readOnly) PruneBackups(context.Context, bool, Action) ([]backup.Decision, 
 
 func (readOnly) Reload(context.Context, Action) (ReloadResult, error) {
 	return ReloadResult{}, refuseWrite("reload the configuration")
+}
+
+func (readOnly) DownloadBackup(context.Context, DownloadAction, io.Writer) error {
+	return refuseWrite("download a backup")
 }

@@ -94,9 +94,18 @@ func (l *Local) SetBackupPolicy(backupSchedule, drillSchedule string, keep int) 
 	return nil
 }
 
+// SetConfigFile replaces the configuration file that is kept with encrypted backups.
+func (l *Local) SetConfigFile(file []byte) {
+	l.config.Store(&file)
+	l.offsite.requestAudit()
+}
+
 // backupFolder returns a copy of Options.Backups with the current policy.
 func (l *Local) backupFolder() *backup.Folder {
 	f := *l.o.Backups
 	f.Keep = l.policy.Load().keep
+	if file := l.config.Load(); file != nil {
+		f.Config = *file
+	}
 	return &f
 }

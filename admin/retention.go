@@ -16,7 +16,7 @@ func (l *Local) shortfallProblem(s backup.Shortfall) string {
 	switch {
 	case s.Missing > 0:
 		return fmt.Sprintf("drilling or restoring the newest backup needs %d MiB more disk space: free some space, or enlarge the volume", (s.Missing+1<<20-1)>>20)
-	case s.Fit < s.Keep:
+	case s.Fit < s.Keep && l.o.Offsite == nil: // a bucket keeps them all
 		return fmt.Sprintf("there is disk space for only %d of %d backups: enlarge the volume, set MBX_BACKUP_DIR to a larger disk, or set MBX_BACKUP_KEEP=%d", s.Fit, s.Keep, s.Fit)
 	}
 	return ""

@@ -32,6 +32,8 @@ type Status struct {
 	Evidence *evidence.Counts `json:"evidence,omitempty"`
 	// Backup is the newest verified backup in the folder, nil when there is none.
 	Backup *backup.Entry `json:"backup"`
+	// Offsite is the state of the bucket, nil without one.
+	Offsite *OffsiteStatus `json:"offsite,omitempty"`
 	// Issuer is how the keys of the accounts issuer stand, nil on a relay that has
 	// none.
 	Issuer *relay.IssuerState `json:"issuer,omitempty"`
@@ -99,7 +101,12 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	s.Ready = l.o.Relay.Fresh()
 	s.Issuer = l.issuerState()
 	accounts, _ := l.issuerProblems(s)
-	s.Problems = slices.Concat(s.Problems, accounts, l.jobProblems(s, folder.listed))
+	var bucket []string
+	s.Offsite, bucket, _ = l.offsiteStatus(ctx, s.Job(JobBackup))
+	if err := l.checkEncryption(ctx); err != nil && l.serves.Load() && l.policy.Load().backup.spec != "" {
+		s.Problems = append(s.Problems, "backups are "+err.Error())
+	}
+	s.Problems = slices.Concat(s.Problems, bucket, accounts, l.jobProblems(s, folder.listed))
 	return s, nil
 }
 
@@ -184,7 +191,8 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 	}
 	s.Issuer = l.issuerState()
 	_, accounts := l.issuerProblems(s)
-	return append(list, accounts...)
+	_, _, bucket := l.offsiteStatus(ctx, s.Job(JobBackup))
+	return slices.Concat(list, bucket, accounts)
 }
 
 func failed(j jobs.State) bool {

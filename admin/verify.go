@@ -9,10 +9,11 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 )
 
 // VerifyArgs ask for a verification of a backup: one of the folder by its name, any
-// other by its absolute path. Identity is the path of an age identity file.
+// other by its absolute path or s3:// URL. Identity is the path of an age identity file.
 type VerifyArgs struct {
 	File     string `json:"file"`
 	Identity string `json:"identity"`
@@ -25,7 +26,7 @@ func (l *Local) verify(ctx context.Context, t *jobs.Task) (string, error) {
 		return "", err
 	}
 	path := a.File
-	if !filepath.IsAbs(path) {
+	if !filepath.IsAbs(path) && !offsite.IsURL(path) {
 		if filepath.Base(path) != path || path == "." || path == ".." {
 			return "", fmt.Errorf("%w: file: want the name of a backup in %s, or an absolute path", ErrBadRequest, l.o.Backups.Dir)
 		}
@@ -38,14 +39,14 @@ func (l *Local) verify(ctx context.Context, t *jobs.Task) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	report, err := backup.Verify(ctx, path, backup.Want{
-		Key: l.o.Backups.Key, Identities: ids, Scratch: l.scratch(path), Progress: t.Progress, Now: l.o.Now,
-	})
+	verify := l.verifyFile
+	if offsite.IsURL(path) {
+		verify = l.verifyOffsite
+	}
+	access, _ := l.access(ctx) // without it, only the current key is accepted
+	report, err := verify(ctx, path, backup.Want{Key: l.o.Backups.Key, FormerKeys: access.FormerKeys, Identities: ids, Progress: t.Progress, Now: l.o.Now})
 	if len(report.Checks) > 0 {
 		t.Result = report
-	}
-	if err := l.o.Backups.Record(report, err); err != nil {
-		l.o.Backups.Log.Warn("the result of a verification was not recorded", "err", err)
 	}
 	if err == nil || errors.Is(err, backup.ErrEncrypted) && report.Fault() != "" { // bad, whatever it holds
 		err = report.Err()
@@ -54,6 +55,15 @@ func (l *Local) verify(ctx context.Context, t *jobs.Task) (string, error) {
 		return "", err
 	}
 	return fmt.Sprintf("%s: %s: %d checks passed", filepath.Base(path), report.Verdict(), len(report.Checks)), nil
+}
+
+func (l *Local) verifyFile(ctx context.Context, path string, w backup.Want) (backup.Report, error) {
+	w.Scratch = l.scratch(path)
+	report, err := backup.Verify(ctx, path, w)
+	if err := l.o.Backups.Record(report, err); err != nil {
+		l.o.Backups.Log.Warn("the result of a verification was not recorded", "err", err)
+	}
+	return report, err
 }
 
 // scratch returns the folder in which to decrypt or drill the backup at path.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -57,6 +58,8 @@ func failureText(r jobs.Run, err error) string {
 		why = ": " + jobs.ErrCrashed.Error()
 	case errors.Is(err, backup.ErrNoRoom), errors.Is(err, store.ErrFull):
 		why = ": there is not enough room"
+	case errors.Is(err, offsite.ErrUnavailable), errors.Is(err, offsite.ErrRejected):
+		why = ": the bucket cannot be used"
 	case errors.Is(err, backup.ErrBad), errors.Is(err, ErrUnhealthy):
 		why = ": a check did not pass"
 	}

@@ -57,6 +57,9 @@ type SettingsFacts struct {
 	Hosted              bool // accounts let hosts in
 	Init                bool
 	RestoreFrom         string
+	BackupURL           string
+	RestoreIfEmpty      bool
+	Recovery            []string // why the relay could not recover from a lost volume by itself
 	Faults              []string // what a start is refused for, each in a line; the settings above are then defaults
 }
 

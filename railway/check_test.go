@@ -80,6 +80,11 @@ var checkCases = []struct {
 	{"mount path is none", func(f *railway.Facts) {
 		f.Platform.Volume, f.Platform.Faults = "", []railway.Fault{{Name: railway.EnvVolume, Want: "an absolute path other than /"}}
 	}},
+	{"bucket", func(f *railway.Facts) { f.Settings.BackupURL, f.Settings.RestoreIfEmpty = "s3://backups/relay", true }},
+	{"bucket that is not restored from", func(f *railway.Facts) { f.Settings.BackupURL = "s3://backups/relay" }},
+	{"bucket without an identity", func(f *railway.Facts) {
+		f.Settings.BackupURL, f.Settings.Recovery = "s3://backups/relay", []string{"the age identity does not match"}
+	}},
 	{"no volume", func(f *railway.Facts) { f.Platform.Volume = "" }},
 	{"volume not there", func(f *railway.Facts) { f.Volume = railway.Folder{Path: "/data", Err: fs.ErrNotExist} }},
 	{"volume is a file", func(f *railway.Facts) { f.Volume = railway.Folder{Path: "/data", Err: syscall.ENOTDIR} }},

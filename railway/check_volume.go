@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -82,6 +83,8 @@ func (c *checker) store() {
 		c.fail("store", "there is no store, and what was making one was cut off", "run that restore or import again: the start names it")
 	case s.RestoreFrom != "":
 		c.ok("store", "there is no store yet: the start restores MBX_RELAY_RESTORE_FROM")
+	case s.RestoreIfEmpty:
+		c.ok("store", "there is no store yet: the start restores the newest backup in "+s.BackupURL)
 	case s.Init:
 		c.ok("store", "there is no store yet: the start makes one, MBX_RELAY_INIT is set")
 	default:
@@ -131,11 +134,22 @@ func (c *checker) backups() {
 		c.fail("backups", fmt.Sprintf("%s is uid %d's, mode %s: uid %d can make no backup", list[0].Path, list[0].Owner, list[0].Mode, list[0].Uid), chown(list[0].Uid, list[0].Path))
 		return
 	}
+	if s := c.Settings; s.BackupURL != "" {
+		switch {
+		case len(s.Recovery) > 0:
+			c.warn("backups", strings.Join(s.Recovery, "; "), "set the variables that agentmbx railway vars --bucket prints")
+		case !s.RestoreIfEmpty:
+			c.warn("backups", "backups go to "+s.BackupURL+", but an empty volume is not restored from it", "set MBX_RELAY_RESTORE_IF_EMPTY=true")
+		default:
+			c.ok("backups", "backups go to "+s.BackupURL+", and an empty volume is restored from it")
+		}
+		return
+	}
 	if !c.Store.Backups {
 		c.warn("backups", fmt.Sprintf("%s is not on the volume: they are gone after the next deploy", c.Settings.BackupDir), "set MBX_BACKUP_DIR to a folder in "+c.Platform.Volume+", or unset it")
 		return
 	}
-	c.ok("backups", c.Settings.BackupDir+" is on the volume; fetch some: railway volume files download")
+	c.ok("backups", c.Settings.BackupDir+" is on the volume, and is lost with it; for a bucket, see agentmbx railway vars --bucket")
 }
 
 // A daily backup and a weekly drill are late after these.

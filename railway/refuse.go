@@ -146,7 +146,7 @@ func (s Start) refuseEmpty(folder Folder) *Refusal {
 	if s.Exists || s.CutOff || s.Init || s.Restore {
 		return nil
 	}
-	return refusal("if this is the first start, set MBX_RELAY_INIT=1 (or --init); if not, this is another volume, or it was wiped: attach the right one, or restore a backup with MBX_RELAY_RESTORE_FROM",
+	return refusal("if this is the first start, set MBX_RELAY_INIT=1 (or --init); if not, this is another volume, or it was wiped: attach the right one, or restore a backup with MBX_RELAY_RESTORE_FROM or MBX_RELAY_RESTORE_IF_EMPTY",
 		"there is no store in %s, %s", s.StoreDir, holds(folder, s.StoreDir))
 }
 

@@ -16,6 +16,9 @@ type VarOptions struct {
 	PublicURL  string // where hosts come, when it is not Railway's own domain
 	Cloudflare bool   // it is in front of the domain
 	KeyFile    string // the relay's private key, as keygen printed it
+	// Bucket is the name of a Railway bucket in the project, or "" for none. It requires
+	// an age key: the file with its identity, and its recipient.
+	Bucket, IdentityFile, Recipient string
 }
 
 // Vars lists the variables of a service, those that matter before the first deploy
@@ -29,6 +32,18 @@ func Vars(o VarOptions) []Var {
 		{Name: EnvDraining, Value: "30", Why: "time to stop; without it Railway kills the relay right after it told it to stop"},
 		{Name: EnvOverlap, Value: "0", Why: "one process has the store: a second one would only wait for it"},
 		{Name: EnvHealthcheck, Value: "300", Why: "a start may wait a minute for the store, and migrates it then"},
+	}
+	if o.Bucket != "" {
+		ref := func(name string) string { return "${{" + o.Bucket + "." + name + "}}" }
+		list = append(list,
+			Var{Name: "MBX_BACKUP_URL", Value: "s3://" + ref("BUCKET") + "/relay", Why: "backups and revocations outlive the volume"},
+			Var{Name: "AWS_ENDPOINT_URL", Value: ref("ENDPOINT"), Why: "the bucket's server"},
+			Var{Name: "AWS_REGION", Value: ref("REGION"), Why: "its region"},
+			Var{Name: "AWS_ACCESS_KEY_ID", Value: ref("ACCESS_KEY_ID"), Why: "its access key"},
+			Var{Name: "AWS_SECRET_ACCESS_KEY", Value: ref("SECRET_ACCESS_KEY"), Why: "its secret"},
+			Var{Name: "MBX_BACKUP_AGE_RECIPIENT", Value: o.Recipient, Why: "encrypts backups"},
+			Var{Name: "MBX_BACKUP_AGE_IDENTITY", File: o.IdentityFile, Why: "decrypts them, for the weekly drill and a restore"},
+			Var{Name: "MBX_RELAY_RESTORE_IF_EMPTY", Value: "true", Why: "on an empty volume, the relay restores itself from the bucket"})
 	}
 	if o.PublicURL != "" {
 		list = append(list, Var{Name: "MBX_RELAY_PUBLIC_URL", Value: o.PublicURL, Why: "where hosts reach the relay, with a domain of your own"})
@@ -55,8 +70,9 @@ func Shell(list []Var) string {
 		if strings.HasPrefix(file, "-") { // a file, and no option of cat
 			file = "./" + file
 		}
-		read.WriteString(`key=$(cat ` + quote(file) + `) && [ -n "$key" ] && `)
-		set.WriteString(`"` + v.Name + `=$key"`)
+		name := strings.ToLower(v.Name[strings.LastIndex(v.Name, "_")+1:]) // key or identity
+		read.WriteString(name + `=$(cat ` + quote(file) + `) && [ -n "$` + name + `" ] && `)
+		set.WriteString(`"` + v.Name + `=$` + name + `"`)
 	}
 	return read.String() + set.String() + "\n"
 }

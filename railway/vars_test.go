@@ -21,7 +21,12 @@ func TestShell(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "railway"), []byte(tool), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	list := railway.Vars(railway.VarOptions{PublicURL: "https://relay.example/$(id)", Cloudflare: true, KeyFile: file})
+	identity := filepath.Join(dir, "backup.key")
+	if err := os.WriteFile(identity, []byte("AGE-SECRET-KEY-1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	list := railway.Vars(railway.VarOptions{PublicURL: "https://relay.example/$(id)", Cloudflare: true, KeyFile: file,
+		Bucket: "backups", IdentityFile: identity, Recipient: "age1"})
 	cmd := exec.Command("sh")
 	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH")}
 	cmd.Stdin = strings.NewReader(railway.Shell(list))
@@ -32,8 +37,13 @@ func TestShell(t *testing.T) {
 	want := []string{"variables", "--skip-deploys"}
 	for _, v := range list {
 		value := v.Value
-		if v.Name == "MBX_RELAY_KEY" {
+		switch v.Name {
+		case "MBX_RELAY_KEY":
 			value = `{"seed": "a b"}`
+		case "MBX_BACKUP_AGE_IDENTITY":
+			value = "AGE-SECRET-KEY-1"
+		case "MBX_BACKUP_URL":
+			value = "s3://${{backups.BUCKET}}/relay"
 		}
 		want = append(want, "--set", v.Name+"="+value)
 	}

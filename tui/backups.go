@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 )
 
 // backups lists the backups in the folder and how they were verified, takes new
@@ -219,13 +220,13 @@ func (m backups) current() (backup.Entry, bool) {
 }
 
 // newest is the backup that the drill of no file in particular takes.
-func (m backups) newest() (backup.Entry, bool) {
+func (m backups) newest() (newest backup.Entry, ok bool) {
 	for _, e := range m.rows {
-		if e.Verified {
-			return e, true
+		if e.Verified && (!ok || offsite.IsURL(e.Path) && !offsite.IsURL(newest.Path)) {
+			newest, ok = e, true
 		}
 	}
-	return backup.Entry{}, false
+	return newest, ok
 }
 
 func (d desk) backupDialog() dialog {
@@ -311,6 +312,8 @@ func (m backups) drillLine(w int) string {
 		return ""
 	case m.drill == nil:
 		return m.look.warn(cut("no drill yet: nobody knows that a restore works (d runs one)", w))
+	case m.drill.Passed && m.drill.Source == drill.FromOffsiteHash:
+		return m.look.warn(cut("last drill "+ago(m.now, m.drill.At)+" checked only the off-site hash: no identity is set", w))
 	case m.drill.Passed:
 		return m.look.good(cut(fmt.Sprintf("last drill passed %s: %s, served again after %s", ago(m.now, m.drill.At), counted(int64(len(m.drill.Checks)), "check"), drill.Span(m.drill.RTO)), w))
 	}
@@ -326,6 +329,8 @@ func checked(e backup.Entry) string {
 	switch {
 	case !e.Ours:
 		return "foreign"
+	case e.Verified && offsite.IsURL(e.Path):
+		return "off-site"
 	case e.Verified:
 		return "verified"
 	}

@@ -25,13 +25,17 @@ type checklist struct {
 
 // drillList is the receipt of a drill.
 func drillList(p pane, r drill.Receipt) screen {
+	served := "after " + drill.Span(r.RTO) + ", all of it took " + drill.Span(r.Took)
+	if r.Source == drill.FromOffsiteHash {
+		served = "not measured"
+	}
 	return checklist{pane: p, name: "drill", good: r.Passed, verdict: "drill " + r.Verdict(), checks: r.Checks, facts: func(m checklist) []fact {
 		return []fact{
 			{label: "backup", text: r.File},
 			{label: "taken", text: when(m.now, r.TakenAt)},
 			{label: "drilled", text: when(m.now, r.At) + ", from " + r.Source},
 			{label: "age (RPO)", text: drill.Span(r.RPO)},
-			{label: "served (RTO)", text: "after " + drill.Span(r.RTO) + ", all of it took " + drill.Span(r.Took)},
+			{label: "served (RTO)", text: served},
 			{label: "holds", text: counted(r.Items, "item")},
 		}
 	}}

@@ -211,7 +211,13 @@ func (m overview) backup(w int) string {
 	if b == nil {
 		return m.look.warn(cut("none verified yet"+m.next(admin.JobBackup), w))
 	}
-	return cut(fmt.Sprintf("verified, %s, %s%s", ago(m.now, b.Receipt.At), size(b.Receipt.Bytes), m.next(admin.JobBackup)), w)
+	where := "verified"
+	if o := m.v.Offsite; o != nil && o.Backup != nil && o.Backup.Receipt.SHA256 == b.Receipt.SHA256 {
+		where = "off-site"
+	} else if o != nil {
+		where = "local only"
+	}
+	return cut(fmt.Sprintf("%s, %s, %s%s", where, ago(m.now, b.Receipt.At), size(b.Receipt.Bytes), m.next(admin.JobBackup)), w)
 }
 
 func (m overview) drill(w int) string {
@@ -221,6 +227,8 @@ func (m overview) drill(w int) string {
 		return m.look.warn(cut("never"+m.next(admin.JobDrill), w))
 	case !d.Passed:
 		return m.look.alarm(cut(fmt.Sprintf("! %s: %s%s", ago(m.now, d.At), d.Verdict(), m.next(admin.JobDrill)), w))
+	case d.Source == drill.FromOffsiteHash:
+		return m.look.warn(cut(fmt.Sprintf("hash only, %s%s", ago(m.now, d.At), m.next(admin.JobDrill)), w))
 	}
 	return cut(fmt.Sprintf("passed, %s, served again after %s%s", ago(m.now, d.At), drill.Span(d.RTO), m.next(admin.JobDrill)), w)
 }

@@ -95,14 +95,7 @@ func ask[Q, A any](ctx context.Context, c *Client, rt route[Q, A], q Q) (a A, er
 // call asks within ctx; the caller's own context says whether it was the caller
 // who gave up.
 func (c *Client) call(ctx, caller context.Context, method, path string, body []byte, out any) error {
-	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	if c.token != "" {
-		req.Header.Set("Authorization", "Bearer "+c.token)
-	}
-	resp, err := c.http.Do(req)
+	resp, err := c.send(ctx, method, path, body)
 	if err != nil {
 		return c.failed(caller, err)
 	}
@@ -121,6 +114,17 @@ func (c *Client) call(ctx, caller context.Context, method, path string, body []b
 		return nil
 	}
 	return c.refusal(resp, b)
+}
+
+func (c *Client) send(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	if c.token != "" {
+		req.Header.Set("Authorization", "Bearer "+c.token)
+	}
+	return c.http.Do(req)
 }
 
 // refusal is the error that an answer tells of.

@@ -41,6 +41,8 @@ func (h *handler) serveMore(w http.ResponseWriter, r *http.Request) bool {
 		h.metrics.ServeHTTP(w, r)
 	case reads && r.URL.Path == metricsPath:
 		send(w, http.StatusNotFound, problem{Error: "metrics are off: MBX_METRICS says so", Code: "NOT_FOUND"})
+	case r.Method == http.MethodPost && r.URL.Path == downloadPath:
+		h.download(w, r)
 	case r.Method == http.MethodGet && profile && h.profiles:
 		h.profile(w, r, kind)
 	default:
@@ -102,24 +104,5 @@ func (h *handler) watch(w http.ResponseWriter, r *http.Request, length time.Dura
 // w. length is for cpu and trace.
 func (c *Client) Profile(ctx context.Context, kind string, length time.Duration, w io.Writer) error {
 	q := url.Values{"seconds": {strconv.Itoa(int(length / time.Second))}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+profilesPath+url.PathEscape(kind)+"?"+q.Encode(), nil)
-	if err != nil {
-		return err
-	}
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return c.failed(ctx, err)
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-		if err != nil {
-			return c.failed(ctx, err)
-		}
-		return c.refusal(resp, b)
-	}
-	if _, err := io.Copy(w, resp.Body); err != nil {
-		return c.failed(ctx, err)
-	}
-	return nil
+	return c.stream(ctx, http.MethodGet, profilesPath+url.PathEscape(kind)+"?"+q.Encode(), nil, w)
 }

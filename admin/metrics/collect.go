@@ -103,6 +103,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if st.Issuer != nil {
 		out.issuer(*st.Issuer)
 	}
+	if st.Offsite != nil {
+		out.offsite(*st.Offsite)
+	}
 }
 
 // gauges sends values of now.
@@ -193,4 +196,15 @@ func (g gauges) issuer(s relay.IssuerState) {
 	g.at(descKeysAt, s.FetchedAt)
 	g.flag(descKeysUsable, s.Usable)
 	g.flag(descKeysBad, s.Trouble != "")
+}
+
+func (g gauges) offsite(s admin.OffsiteStatus) {
+	g.is(descOffsiteLag, s.Lag)
+	g.flag(descOffsiteFailing, s.Error != "")
+	if !s.CheckedAt.IsZero() {
+		g.is(descOffsiteBackups, float64(s.Backups))
+	}
+	if s.Backup != nil {
+		g.at(descOffsiteBackup, s.Backup.Receipt.At)
+	}
 }

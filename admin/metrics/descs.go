@@ -58,6 +58,11 @@ var (
 	descBackup      = desc("backup_newest_timestamp_seconds", "When the newest verified backup in the folder was taken.")
 	descBackupBytes = desc("backup_newest_bytes", "Size of the newest verified backup.")
 
+	descOffsiteBackup  = desc("offsite_backup_newest_timestamp_seconds", "When the newest verified backup in the bucket was taken.")
+	descOffsiteBackups = desc("offsite_backups", "Verified backups of this store in the bucket.")
+	descOffsiteLag     = desc("offsite_revocation_lag_seconds", "Age of the oldest revocation, denial or key rotation that is not in the bucket; 0 if all are.")
+	descOffsiteFailing = desc("offsite_failing", "1 while the bucket cannot be updated.")
+
 	descKeys       = desc("jwks_keys", "Keys of the accounts issuer that are known. On a hosted relay alone, as all of jwks.")
 	descKeysAt     = desc("jwks_fetched_timestamp_seconds", "When the keys of the accounts issuer were last fetched well.")
 	descKeysUsable = desc("jwks_usable", "1 while the keys are new enough to let hosts enrol.")

@@ -20,6 +20,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/metrics"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/server"
@@ -88,8 +90,10 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 	}))
 	who := issuer{state: relay.IssuerState{Issuer: "https://accounts.example", Keys: []string{"a", "b"}, FetchedAt: r.clock(), Usable: true}}
 	r.relay = must(relay.New(t.Context(), relay.Options{Store: r.store, Key: key, Version: "test", Limits: limits, Authority: authority.HostKey{}, Now: r.clock}))
+	bucket := offsite.NewClient(offsite.Config{Endpoint: s3test.Start(t).URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey}).Folder(offsite.Location{Bucket: s3test.Bucket}, key.Public())
 	r.desk = must(admin.NewLocal(admin.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: r.clock,
 		BackupSchedule: "17 3 * * *", DrillSchedule: "43 4 * * 0", Issuer: who, Ended: r.metrics.Ended,
+		Offsite: &admin.Offsite{Folder: bucket}, AllowUnencrypted: true,
 		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: key.Public(), Keep: 2, Version: "test", Log: log, Now: r.clock}}))
 	r.metrics.Attach(r.desk, r.relay.Counts)
 	o := server.Options{Relay: r.relay, Metrics: r.metrics, Answered: r.metrics.Answered}

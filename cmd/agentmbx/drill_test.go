@@ -102,7 +102,7 @@ func TestDrillWithoutAStore(t *testing.T) {
 	cmd := exec.Command(binary(t), "relay", "drill", file, "--store-dir", empty)
 	cmd.Env = append(os.Environ(), "MBX_RELAY_KEY="+strings.TrimSpace(string(key)))
 	out, err := cmd.CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "\ndrill passed: ") || !strings.Contains(string(out), "stands in no log") || strings.Contains(string(out), strings.TrimSpace(string(key))) {
+	if err != nil || !strings.Contains(string(out), "\ndrill passed: ") || !strings.Contains(string(out), "is not in the relay log") || strings.Contains(string(out), strings.TrimSpace(string(key))) {
 		t.Errorf("with the key: got %v, %s", err, out)
 	}
 	if _, err := os.Stat(empty); !os.IsNotExist(err) {

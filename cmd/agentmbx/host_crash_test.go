@@ -329,7 +329,7 @@ func joinHomes(t *testing.T, printed, joins *homeDir, addr, own string) {
 }
 
 // program is the real one, in a network namespace when there is one.
-func program(t *testing.T, netns string, args ...string) *exec.Cmd {
+func program(t testing.TB, netns string, args ...string) *exec.Cmd {
 	t.Helper()
 	argv := append([]string{binary(t)}, args...)
 	if netns != "" {
@@ -342,7 +342,7 @@ func program(t *testing.T, netns string, args ...string) *exec.Cmd {
 
 // spawn starts a process that is killed at the end of the test and waits until
 // it says that it is ready; it returns what matched.
-func spawn(t *testing.T, cmd *exec.Cmd, ready *regexp.Regexp) (*process, []string) {
+func spawn(t testing.TB, cmd *exec.Cmd, ready *regexp.Regexp) (*process, []string) {
 	t.Helper()
 	p := &process{t: t, cmd: cmd, stderr: &lockedBuffer{}, done: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = p.stderr, p.stderr

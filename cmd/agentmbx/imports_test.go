@@ -15,12 +15,14 @@ const module = "github.com/agentmbx/agentmbx/"
 var mayImport = map[string][]string{
 	"cmd/agentmbx":                         {"cmd/agentmbx/internal/cli"},
 	"cmd/agentmbx/clidoc":                  {},
-	"admin":                                {"admin/jobs", "backup", "backup/drill", "relay", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
+	"admin":                                {"admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
 	"admin/api":                            {"admin", "admin/jobs", "backup", "relay", "relay/evidence", "relay/ratelimit", "relay/wire"},
 	"admin/jobs":                           {"relay/input", "relay/store"},
 	"admin/metrics":                        {"admin", "admin/jobs", "relay", "relay/evidence", "relay/server", "relay/store"},
 	"backup":                               {"relay/store", "relay/store/owner", "relay/store/sqlite", "relay/wire"},
 	"backup/drill":                         {"backup", "relay", "relay/authority", "relay/host/relayclient", "relay/server", "relay/store", "relay/store/owner", "relay/store/sqlite", "relay/wire"},
+	"backup/offsite":                       {"backup", "backup/drill", "relay/store", "relay/store/owner", "relay/store/sqlite", "relay/wire"},
+	"backup/offsite/s3test":                {}, // for tests
 	"railway":                              {"relay/host/relayclient", "relay/store", "relay/wire"},
 	"relay":                                {"relay/ratelimit", "relay/store", "relay/store/owner", "relay/wire"},
 	"relay/authority":                      {"relay"},
@@ -44,7 +46,7 @@ var mayImport = map[string][]string{
 	"relay/host/relayclient":               {"relay/internal/progress", "relay/wire"},
 	"relay/internal/progress":              {},
 	"relay/store/testdb":                   {"relay/store", "relay/store/sqlite", "relay/wire"}, // for tests
-	"relay/internal/slowlink":              {},                                   // for tests
+	"relay/internal/slowlink":              {},                                                  // for tests
 	"relay/input":                          {},
 	"relay/load":                           {"relay", "relay/host/relayclient", "relay/wire"},
 	"relay/display":                        {"relay/wire"},
@@ -62,7 +64,7 @@ var mayImport = map[string][]string{
 	"relay/store/sqlite":                   {"relay/store", "relay/store/owner", "relay/wire"},
 	"relay/wire":                           {},
 	"relay/wire/wiretest":                  {"relay/wire"},
-	"tui":                                  {"admin", "admin/jobs", "backup", "backup/drill", "relay", "relay/evidence", "relay/store", "relay/wire", "tui/noquery"},
+	"tui":                                  {"admin", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/evidence", "relay/store", "relay/wire", "tui/noquery"},
 	"docs":                                 {}, // tests only
 	"tui/noquery":                          {},
 	"relay/bench":                          {"relay", "relay/authority", "relay/load", "relay/server", "relay/store", "relay/store/sqlite", "relay/wire", "relay/wire/wiretest"},

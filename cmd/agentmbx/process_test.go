@@ -29,7 +29,7 @@ var build struct {
 
 // binary is the real program, built once for all tests of a run. The race detector
 // does not see into it, and makes its tests slow: they run without.
-func binary(t *testing.T) string {
+func binary(t testing.TB) string {
 	t.Helper()
 	if raceDetector {
 		t.Skip("runs the real program, which the race detector does not see: it runs without")
@@ -58,7 +58,7 @@ func binary(t *testing.T) string {
 
 // process is a running `relay serve`.
 type process struct {
-	t      *testing.T
+	t      testing.TB
 	cmd    *exec.Cmd
 	url    string
 	epoch  string

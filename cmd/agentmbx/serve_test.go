@@ -24,7 +24,7 @@ import (
 )
 
 // command runs the program and answers its exit code.
-func command(t *testing.T, env []string, args ...string) (code int, stdout, stderr string) {
+func command(t testing.TB, env []string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errw bytes.Buffer
 	cmd := exec.Command(binary(t), args...)
@@ -37,7 +37,7 @@ func command(t *testing.T, env []string, args ...string) (code int, stdout, stde
 }
 
 // await polls until ok or the time is over.
-func await(t *testing.T, what string, ok func() bool) {
+func await(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
 	tick := time.NewTicker(5 * time.Millisecond)

@@ -22,6 +22,7 @@ var Kinds = []Kind{
 	{"backup-overdue", "the last good backup is older than its schedule allows", false},
 	{"backup-folder", "the backup folder is missing, not responding or not writable", false},
 	{"backup-space", "there is too little disk space to keep the backups, or to restore the newest", false},
+	{"offsite-failed", "the bucket cannot be updated, or does not match the store", false},
 	{"drill-failed", "a rehearsed restore failed, or did not pass a check", false},
 	{"drill-overdue", "no restore was rehearsed for longer than its schedule allows", false},
 	{"sweep-stopped", "the sweep fails, or is held after a jump of the clock: nothing expires", false},

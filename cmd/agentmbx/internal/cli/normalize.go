@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -83,6 +84,11 @@ func normalizeArgs(cmd *cobra.Command, args []string) error {
 	for i, value := range args {
 		placeholder := strings.Trim(placeholders[min(i, len(placeholders)-1)], "[]{}.")
 		clean, err := normalize(placeholder, value)
+		if url := input.Trim(value); placeholder == "FILE" && offsite.IsURL(url) {
+			if clean, err = url, nil; cmd.Annotations[cmdutil.AcceptsBucket] == "" {
+				err = errors.New("want a local path: backups go to the bucket in MBX_BACKUP_URL")
+			}
+		}
 		if err != nil {
 			return cmdutil.BadValue(placeholder, value, err)
 		}

@@ -65,7 +65,8 @@ func serviceLink(name, text string) bool { return serviceLinkForm.MatchString(na
 
 // readSecret reads a variable or the file that its _FILE form names. It removes the
 // variable from the environment, so that child processes and /proc do not show it.
-func (r *Reader) readSecret(name string) (entry, error) {
+func (r *Reader) readSecret(st Setting) (entry, error) {
+	name := st.Env[0]
 	if text := os.Getenv(name); text != "" {
 		r.secrets[name] = input.Trim(text)
 		_ = os.Unsetenv(name) // fails only for a malformed name
@@ -73,7 +74,7 @@ func (r *Reader) readSecret(name string) (entry, error) {
 	}
 	file := os.Getenv(name + "_FILE")
 	switch {
-	case input.Trim(file) == "":
+	case input.Trim(file) == "" || st.noFile:
 		return entry{r.secrets[name], source{kind: "env", name: name}}, nil
 	case r.secrets[name] != "":
 		return entry{}, fmt.Errorf("%s and %[1]s_FILE are both set: unset one", name)

@@ -9,12 +9,13 @@ import (
 	"path/filepath"
 	"regexp"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 const (
-	settingsFile    = "agentmbx.yaml" // in the store's folder
+	settingsFile    = backup.ConfigFile // in the store's folder
 	settingsFileYML = "agentmbx.yml"
 	maxSettingsFile = 1 << 20
 )
@@ -45,7 +46,7 @@ func (r *Reader) readFile(storeDir string) (faults []Fault) {
 		f.errorf(e.key, "store_dir cannot be set in the store's own file: use --store-dir, MBX_RELAY_DIR or --config")
 		delete(f.entries, "store_dir")
 	}
-	r.file = f.entries
+	r.file, r.fileText = f.entries, string(b)
 	for _, err := range f.errs {
 		faults = append(faults, Fault{err, given})
 	}
@@ -73,4 +74,10 @@ func (r *Reader) findFile(dir string) (found string) {
 		}
 	}
 	return found
+}
+
+// FitsStore reports whether a configuration file may be in the store's folder.
+func FitsStore(file []byte) bool {
+	_, namesStore := parseFile(settingsFile, file).entries["store_dir"]
+	return !namesStore
 }

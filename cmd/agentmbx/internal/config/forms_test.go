@@ -123,7 +123,7 @@ func TestServiceLinksAreIgnored(t *testing.T) {
 func TestEverySecretHasAFileForm(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret")
 	for _, st := range append(new(Settings).Table(), new(EvidenceSettings).Table()...) {
-		if !st.secret {
+		if !st.secret || st.noFile {
 			continue
 		}
 		t.Run(st.name(), func(t *testing.T) {

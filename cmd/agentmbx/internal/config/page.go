@@ -31,7 +31,8 @@ var settingsGroups = []struct {
 }{
 	{"The relay", "", nil},
 	{"Who may enrol", "See [accounts.md](accounts.md).", []string{"authority", "issuer", "jwks_url", "deny_url"}},
-	{"Backups, drills, restore", "", []string{"backup", "drill", "restore_from"}},
+	{"Backups, drills, restore", "See [backups.md](backups.md).", []string{"backup", "MBX_BACKUP_AGE_IDENTITY", "drill", "restore_from", "restore_if_empty"}},
+	{"Bucket", "Used only with an `s3://` URL.", []string{"s3"}},
 	{"Admin API over TCP", "Commands on the relay's machine do not need it.", []string{"admin"}},
 	{"Metrics", "", []string{"metrics"}},
 	{"Alerts", "See [alerts.md](alerts.md) for examples.", []string{"alerts"}},
@@ -47,7 +48,7 @@ func Page() []byte {
 	section := func(title, text string, table []Setting, include func(key string) bool) {
 		fmt.Fprintf(&b, "\n## %s\n\n| setting | default | values | meaning |\n|---|---|---|---|\n", strings.TrimSpace(title+"\n\n"+text))
 		for _, st := range table {
-			if include(st.Key) {
+			if include(st.name()) {
 				b.WriteString(settingRow(st, platform[st.Key], served[st.Key]))
 			}
 		}
@@ -56,7 +57,7 @@ func Page() []byte {
 		section(g.title, g.text, declared(), func(key string) bool { return settingsGroup(key) == g.title })
 	}
 	section("Evidence commands", "`agentmbx evidence` reads these and `MBX_LOG_FORMAT`. An unknown `IBEX_RELAY_` variable is an error.",
-		new(EvidenceSettings).Table(), func(key string) bool { return key == "" })
+		new(EvidenceSettings).Table(), func(key string) bool { return key != "log_format" })
 	b.WriteString("\n## Other variables\n\n| variable | read by | meaning |\n|---|---|---|\n")
 	for _, v := range otherVariables {
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", v.name, v.of, tableText(v.doc))

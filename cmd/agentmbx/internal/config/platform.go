@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/railway"
 )
 
-// PlatformSettings applies only on Railway.
+// PlatformSettings says when a new store may be created.
 type PlatformSettings struct {
 	Init bool
 }

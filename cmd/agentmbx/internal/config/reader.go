@@ -28,6 +28,7 @@ type Reader struct {
 	// Set by each read.
 	platform map[string]railway.Default
 	file     map[string]entry
+	fileText string
 	sources  map[string]source
 }
 
@@ -105,7 +106,7 @@ func (r *Reader) Run(run func(s Settings, args []string) error) {
 func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	table := s.Table()
 	faults = unknownVariables(table, checkedPrefixes)
-	r.platform, r.file = platformDefaults(), nil
+	r.platform, r.file, r.fileText = platformDefaults(), nil, ""
 	r.fill(table[:1]) // store_dir locates the file; the second pass reports its errors
 	faults = append(faults, r.readFile(s.StoreDir)...)
 	faults = append(faults, r.fill(table)...)
@@ -115,6 +116,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	if s.Evidence.On && s.Evidence.Sink == ToClickHouse && s.Evidence.ClickHouse == "" {
 		faults = append(faults, Fault{error: fmt.Errorf("MBX_EVIDENCE_CLICKHOUSE_DSN is missing: %s is clickhouse", r.sources["evidence_sink"])})
 	}
+	s.File = r.fileText
 	s.BackupDir = cmp.Or(s.BackupDir, filepath.Join(s.StoreDir, "backups"))
 	if s.Alerts.JSON != "" {
 		s.Alerts.from = r.sources["alerts"]
@@ -181,7 +183,7 @@ func (r *Reader) register(v *viper.Viper, st Setting) (from source, err error) {
 		err = v.MergeConfigMap(map[string]any{key: e.text})
 	}
 	if st.secret {
-		e, secretErr := r.readSecret(st.Env[0])
+		e, secretErr := r.readSecret(st)
 		if e.text != "" {
 			from = e.source
 			v.Set(key, e.text) // the variable is gone, and secrets have no flags

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 )
 
@@ -27,8 +28,15 @@ type Settings struct {
 	BackupSchedule, DrillSchedule string // cron, or "off"
 	BackupKeep                    int
 	AgeRecipient                  string
-	AgeIdentityFile               string
-	RestoreFrom                   string
+	AgeIdentity, AgeIdentityFile  string
+	AllowUnencrypted              bool
+	BackupURL                     string // "" keeps backups only in BackupDir
+	S3                            offsite.Config
+	RestoreFrom                   string // a path or an s3:// URL
+	RestoreIfEmpty                bool
+
+	// File is the contents of the configuration file that was read, if any.
+	File string
 
 	Accounts AccountSettings
 	Admin    AdminSettings
@@ -92,6 +100,6 @@ func (s Settings) Reload(next Settings) (merged Settings, applied, needRestart [
 			needRestart = append(needRestart, st.name())
 		}
 	}
-	s.Alerts.from = next.Alerts.from
+	s.Alerts.from, s.File = next.Alerts.from, next.File
 	return s, applied, needRestart
 }

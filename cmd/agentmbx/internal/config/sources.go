@@ -45,6 +45,8 @@ func (r *Reader) Describe(s Settings) (list []Effective) {
 			e.Value = ""
 		case st.secret:
 			e.Value = mask
+		case strings.Contains(e.Value, "://") && strings.Contains(e.Value, "@"): // may hold a password
+			e.Value = mask
 		case query && strings.Contains(base, "://"):
 			e.Value = base + "?" + mask
 		}

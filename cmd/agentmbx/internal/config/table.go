@@ -21,6 +21,7 @@ type Setting struct {
 	def        string
 	doc        string // help text; a word in backquotes names the flag's value
 	secret     bool   // never shown, removed from the environment, and has a _FILE form
+	noFile     bool   // the secret's _FILE form is a setting of its own
 	reloadable bool
 	protects   bool // being unset removes a protection, so an empty key in the file is an error
 }
@@ -29,7 +30,7 @@ func (st Setting) name() string { return cmp.Or(st.Key, st.Env[0]) }
 
 // variables returns every variable of the setting, in order of precedence.
 func (st Setting) variables() []string {
-	if st.secret {
+	if st.secret && !st.noFile {
 		return []string{st.Env[0], st.Env[0] + "_FILE"}
 	}
 	return st.Env
@@ -51,10 +52,10 @@ func (s *Settings) Table() []Setting {
 		{Key: "public_url", Env: []string{"MBX_RELAY_PUBLIC_URL"}, flag: "public-url", value: text(&s.PublicURL, wantURL, ParseURL),
 			doc: "`URL` where hosts reach this relay"},
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
-			doc: "create a store on an empty Railway volume; no effect if there is one"},
+			doc: "create a store on an empty Railway volume, or beside the backups of a lost one; no effect if there is a store"},
 		logFormat(&s.LogFormat),
 
-		{Key: "backup.dir", Env: []string{"MBX_BACKUP_DIR"}, flag: "backup-dir", value: optionalPath(&s.BackupDir),
+		{Key: "backup.dir", Env: []string{"MBX_BACKUP_DIR"}, flag: "backup-dir", value: backupFolder(&s.BackupDir),
 			doc: "`folder` of the backups (default backups in the store's folder)"},
 		{Key: "backup.schedule", Env: []string{"MBX_BACKUP_SCHEDULE"}, value: schedule(&s.BackupSchedule), def: "17 3 * * *", reloadable: true,
 			doc: "when to take a backup"},
@@ -62,12 +63,33 @@ func (s *Settings) Table() []Setting {
 			doc: "number of verified backups to keep"},
 		{Key: "backup.age_recipient", Env: []string{"MBX_BACKUP_AGE_RECIPIENT"}, value: recipients(&s.AgeRecipient), protects: true,
 			doc: "encrypt backups to these recipients; keep the identity elsewhere"},
+		{Env: []string{"MBX_BACKUP_AGE_IDENTITY"}, value: identities(&s.AgeIdentity), secret: true, noFile: true,
+			doc: "age identity that decrypts backups, for restores and drills"},
 		{Key: "backup.age_identity_file", Env: []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}, value: optionalPath(&s.AgeIdentityFile),
-			doc: "age identity that decrypts backups; without it, the scheduled drill uses a fresh copy"},
+			doc: "file with that identity"},
+		{Key: "backup.allow_unencrypted", Env: []string{"MBX_BACKUP_ALLOW_UNENCRYPTED"}, value: boolean(&s.AllowUnencrypted), def: "false",
+			doc: "without a recipient, allow backups in a bucket, or of a store whose backups were encrypted"},
 		{Key: "drill.schedule", Env: []string{"MBX_DRILL_SCHEDULE"}, value: schedule(&s.DrillSchedule), def: "43 4 * * 0", reloadable: true,
 			doc: "when to rehearse a restore"},
-		{Key: "restore_from", Env: []string{"MBX_RELAY_RESTORE_FROM"}, value: optionalPath(&s.RestoreFrom),
-			doc: "backup to restore at the next start, once per path"},
+		{Key: "restore_from", Env: []string{"MBX_RELAY_RESTORE_FROM"}, value: backupSource(&s.RestoreFrom),
+			doc: "backup to restore at the next start, once per value"},
+		{Key: "restore_if_empty", Env: []string{"MBX_RELAY_RESTORE_IF_EMPTY"}, value: boolean(&s.RestoreIfEmpty), def: "false",
+			doc: "if there is no store, restore the newest good backup in the bucket"},
+
+		{Key: "backup.url", Env: []string{"MBX_BACKUP_URL"}, value: bucketURL(&s.BackupURL), protects: true,
+			doc: "bucket for off-site backups and revocations"},
+		{Key: "s3.endpoint", Env: []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"}, value: checked(&s.S3.Endpoint, "https://HOST[:PORT]", nil),
+			doc: "the bucket's server (default Amazon S3)"},
+		{Key: "s3.region", Env: []string{"AWS_REGION", "AWS_DEFAULT_REGION"}, value: checked(&s.S3.Region, "a region, or auto", nil),
+			doc: "the bucket's region (default detected on Amazon S3, us-east-1 elsewhere)"},
+		{Key: "s3.url_style", Env: []string{"AWS_S3_URL_STYLE"}, value: checked(&s.S3.URLStyle, "path or virtual", nil),
+			doc: "whether the bucket's name goes in the path or the host name (default virtual, where the names allow it)"},
+		{Key: "s3.access_key_id", Env: []string{"AWS_ACCESS_KEY_ID"}, value: checked(&s.S3.AccessKeyID, "text", nil), secret: true,
+			doc: "access key for the bucket"},
+		{Key: "s3.secret_access_key", Env: []string{"AWS_SECRET_ACCESS_KEY"}, value: checked(&s.S3.SecretAccessKey, "text", nil), secret: true,
+			doc: "its secret"},
+		{Key: "s3.session_token", Env: []string{"AWS_SESSION_TOKEN"}, value: checked(&s.S3.SessionToken, "text", nil), secret: true,
+			doc: "token of temporary credentials"},
 
 		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityJWKS), def: authorityHostKey, protects: true,
 			doc: "host-key: any host that can reach the relay may enrol; jwks: a host needs an account token"},

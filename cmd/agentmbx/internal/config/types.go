@@ -137,7 +137,7 @@ func path(to *string) value {
 }
 
 // optionalPath refuses words that look like an attempt to turn the setting off.
-func optionalPath(to *string) value {
+func optionalPath(to *string) field[string] {
 	return field[string]{to, form{want: "a path", path: true}, func(s string) (string, error) {
 		if word, err := input.Choice(s, "off", "none", "null", "false", "disabled"); err == nil {
 			if _, err := os.Lstat(s); err != nil {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
@@ -25,7 +26,7 @@ import (
 func Check(s config.Settings) error {
 	_, adminErr := adminListener(s, slog.New(slog.DiscardHandler))
 	_, alertsErr := s.Alerts.Delivery()
-	return errors.Join(s.CheckAccounts(), adminErr, alertsErr)
+	return errors.Join(s.CheckAccounts(), s.CheckBackups(), adminErr, alertsErr)
 }
 
 // CheckMachine reports the paths, keys and addresses that a relay could not use on
@@ -46,7 +47,7 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 			check("store_dir", fmt.Errorf("cannot write to %s: %w", file, err))
 		}
 	}
-	if _, err := os.Stat(s.RestoreFrom); err != nil && s.RestoreFrom != "" {
+	if _, err := os.Stat(s.RestoreFrom); err != nil && s.RestoreFrom != "" && !offsite.IsURL(s.RestoreFrom) {
 		check("restore_from", fmt.Errorf("%w: unset it if the restore is done", err))
 	}
 	if s.BackupSchedule != "off" {

@@ -60,7 +60,20 @@ func openService(ctx context.Context, e cmdutil.Streams, s config.Settings) (svc
 		return nil, false, nil, err
 	}
 	local.Begin()
-	return local, false, func() error { return errors.Join(local.Close(), st.Close()) }, nil
+	return local, false, func() error {
+		err := local.Close()
+		if err := flushRevocations(local); err != nil {
+			fmt.Fprintf(e.Err, "agentmbx: warning: revocations are not in the bucket until the relay starts: %s\n", cmdutil.Printable(err.Error()))
+		}
+		return errors.Join(err, st.Close())
+	}, nil
+}
+
+// flushRevocations makes a last attempt before the store is closed.
+func flushRevocations(l *admin.Local) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	return l.FlushRevocations(ctx)
 }
 
 // serving is what a desk has only in the process that serves the relay. See
@@ -75,7 +88,7 @@ type serving struct {
 
 // newLocal makes the desk of a store that this process has.
 func newLocal(s config.Settings, st *sqlite.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, with serving, log *slog.Logger) (*admin.Local, error) {
-	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, Version: cmdutil.Version, Log: log, Now: time.Now}
+	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
 	var err error
 	if s.AgeRecipient != "" {
 		if folder.Recipients, err = backup.ParseRecipients(s.AgeRecipient); err != nil {
@@ -84,6 +97,15 @@ func newLocal(s config.Settings, st *sqlite.Store, r *relay.Relay, pub wire.Publ
 	}
 	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: with.issuer, Courier: with.courier, Evidence: s.Evidence.On, Projector: with.project,
 		BackupSchedule: schedule(s.BackupSchedule), DrillSchedule: schedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: with.ended, Reload: with.reload}
+	o.AllowUnencrypted = s.AllowUnencrypted
+	if s.AgeIdentityFile == "" { // a file is read when it is needed
+		if o.Identities, err = s.Identities(""); err != nil {
+			return nil, err
+		}
+	}
+	if bucket := s.Offsite(pub); bucket != nil {
+		o.Offsite = &admin.Offsite{Folder: bucket, Init: s.Platform.Init}
+	}
 	return admin.NewLocal(o)
 }
 

@@ -35,7 +35,7 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 	}
 	start := railway.Start{
 		StoreDir: s.StoreDir, Exists: exists, CutOff: !exists && storage.CutOff(s.StoreDir),
-		Init: s.Platform.Init, Restore: s.RestoreFrom != "", Files: storage.Files(s.StoreDir, s.Key),
+		Init: s.Platform.Init, Restore: s.RestoreFrom != "" || s.RestoreIfEmpty, Files: storage.Files(s.StoreDir, s.Key),
 	}
 	if err := p.Refuse(start); err != nil {
 		return cmdutil.Refused(err)
@@ -55,7 +55,7 @@ func warnPlatform(s config.Settings, p railway.Platform, exists bool, log *slog.
 		log.Warn("nothing is mounted where the volume should be; is one attached to this service? without it the store is gone after the next deploy", "path", p.Volume)
 	}
 	inside, err := safefile.Within(time.Second/4, func() (bool, error) { return railway.Inside(s.BackupDir, p.Volume) })
-	if !inside && !errors.Is(err, safefile.ErrNotResponding) { // a hung folder is reported once the relay runs
+	if !inside && s.BackupURL == "" && !errors.Is(err, safefile.ErrNotResponding) { // a hung folder is reported once the relay runs
 		log.Warn("the backups are not on the volume: they are gone after the next deploy; set MBX_BACKUP_DIR to a folder in it, or unset it", "backups", s.BackupDir, "volume", p.Volume)
 	}
 	if exists || s.RestoreFrom != "" || s.Key != "" { // a restore makes no key

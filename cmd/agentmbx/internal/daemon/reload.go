@@ -27,6 +27,7 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 	if err := x.desk.SetBackupPolicy(schedule(s.BackupSchedule), schedule(s.DrillSchedule), s.BackupKeep); err != nil {
 		return nil, nil, err
 	}
+	x.desk.SetConfigFile([]byte(s.File))
 	x.relay.SetLimits(s.Limits)
 	x.courier.SetSettings(alerts)
 	x.door.setTokens(s.Admin)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -28,6 +29,14 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 	// Never unregistered: SIGHUP must not change the exit status of a relay that is stopping.
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
+	err := run(ctx, e, reader, hangups)
+	if errors.Is(err, storage.ErrConfigRestored) {
+		err = run(ctx, e, reader, hangups)
+	}
+	return err
+}
+
+func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups chan os.Signal) error {
 	s, err := reader.Read()
 	if err != nil {
 		return err
@@ -51,6 +60,9 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 		return err
 	}
 	warnPublicURL(log, s.PublicURL)
+	for _, warning := range s.CheckRecovery() {
+		log.Warn("the relay cannot recover from a lost volume by itself", "why", warning)
+	}
 	front := server.NewFront(server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log})
 	st := &starter{env: e, s: s, reader: reader, hangups: hangups, secret: s.Key, alerts: alerts, log: log, door: door, front: front, watching: newWatching(s, log)}
 	door.metrics(st.watching.onDesk())
@@ -79,6 +91,9 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 	if up != nil { // after the last request was answered
 		if err == nil {
 			up.noteStop()
+		}
+		if err := flushRevocations(up.desk); err != nil {
+			log.Error("revocations are not in the bucket until the relay starts again", "err", err)
 		}
 		err = errors.Join(err, up.projector.Close(), up.store.Close())
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
@@ -140,6 +141,9 @@ func holds(err error, platform bool) (why string, hold bool) {
 	if errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return "the disk is full: the store cannot be opened until there is room", true
 	}
+	if errors.Is(err, offsite.ErrUnavailable) {
+		return "the bucket is unavailable, and the store must be restored from it", true
+	}
 	type known struct {
 		kind error
 		why  string
@@ -147,6 +151,8 @@ func holds(err error, platform bool) (why string, hold bool) {
 	if errors.As(err, new(storage.RestoreError)) {
 		for _, k := range []known{
 			{storage.ErrIdentity, "the age identity that opens backups cannot be read"},
+			{offsite.ErrRejected, "the bucket rejects the relay's requests, and the store must be restored from it"},
+			{backup.ErrOtherIdentity, "the backup that is to be restored is encrypted to another identity"},
 			{backup.ErrNoKey, "the relay key is missing, and a backup is restored beside its key only"},
 			{sqlite.ErrOtherKey, "the backup that is to be restored belongs to another relay key"},
 			{backup.ErrEncrypted, "the backup that is to be restored is encrypted, and nothing here opens it"},

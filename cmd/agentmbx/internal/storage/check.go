@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Check reports why Open would refuse the key or the store. It only
@@ -28,30 +29,28 @@ func Check(ctx context.Context, s config.Settings) error {
 		bound, err = peekFingerprint(ctx, s.StoreDir)
 		if relay.KeyStaged(s.StoreDir) {
 			keyErr = nil // the start finishes an interrupted rekey
-		} else if key != "" && bound != "" && key != bound {
-			keyErr = fmt.Errorf("the store belongs to the relay key %s, not %s: check MBX_RELAY_KEY and relay.key", bound, key)
+		} else if !key.IsZero() && bound != "" && key.Fingerprint() != bound {
+			keyErr = fmt.Errorf("the store belongs to the relay key %s, not %s: check MBX_RELAY_KEY and relay.key", bound, key.Fingerprint())
 		}
-	case s.RestoreFrom == "":
-		err = errors.Join(sqlite.CutImport(s.StoreDir), backup.CutRestore(s.StoreDir))
+	case s.RestoreFrom == "" && !s.RestoreIfEmpty:
+		err = errors.Join(sqlite.CutImport(s.StoreDir), backup.CutRestore(s.StoreDir), checkLostStore(ctx, s, key))
 	}
 	return errors.Join(keyErr, err)
 }
 
-// peekKey returns the fingerprint of the relay's key, or "" if it has none yet.
-func peekKey(s config.Settings, required bool) (string, error) {
+// peekKey returns the relay's key, or zero if it has none yet.
+func peekKey(s config.Settings, required bool) (wire.PublicKey, error) {
 	key, err := relay.ReadKey(filepath.Join(s.StoreDir, relay.KeyFile))
 	if s.Key != "" {
 		key, _, err = relay.LoadKey(s.StoreDir, s.Key, true)
 	}
 	switch {
-	case err == nil:
-		return key.Public().Fingerprint(), nil
 	case !errors.Is(err, fs.ErrNotExist):
-		return "", err
+		return key.Public(), err
 	case required:
-		return "", fmt.Errorf("%w: put relay.key back into %s or set MBX_RELAY_KEY", relay.ErrKeyLost, s.StoreDir)
+		return wire.PublicKey{}, fmt.Errorf("%w: put relay.key back into %s or set MBX_RELAY_KEY", relay.ErrKeyLost, s.StoreDir)
 	}
-	return "", nil
+	return wire.PublicKey{}, nil
 }
 
 // peekFingerprint returns the key that a store is bound to, or "" if it is unknown.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -22,7 +23,7 @@ import (
 // old container may outlive its replacement's start.
 const lockWait = time.Minute
 
-// Open takes the store's lock, restores what MBX_RELAY_RESTORE_FROM names,
+// Open takes the store's lock, restores a backup if the settings ask for it,
 // and opens the store with the relay's key. A new relay gets its key and its store
 // here. secret is MBX_RELAY_KEY; say hears what a start waits for,
 // committed of each commit; it may be nil.
@@ -34,7 +35,7 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret stri
 		say("another process has the store; waiting for it to end")
 		waiting(log, s.StoreDir, h)
 	}}
-	if o.Lock, err = lockStore(ctx, o, s.RestoreFrom == ""); err != nil {
+	if o.Lock, err = lockStore(ctx, o, s.RestoreFrom == "" && !s.RestoreIfEmpty); err != nil {
 		return nil, key, "", WithExitCode(err)
 	}
 	defer func() {
@@ -50,27 +51,17 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret stri
 	if err != nil {
 		return nil, key, "", err
 	}
-	restore := func(key wire.PrivateKey) error {
-		began := time.Now()
-		if err := restoreFrom(ctx, e, s, key, o.Lock, log); err != nil {
-			return RestoreError{Err: err, Took: time.Since(began)}
-		}
-		return nil
-	}
-	key, source, err = relay.LoadKey(s.StoreDir, secret, exists || s.RestoreFrom != "")
-	if errors.Is(err, relay.ErrKeyLost) && !exists { // the restore says which key is wanted
-		if e := restore(wire.PrivateKey{}); e != nil {
-			err = e
-		}
-	}
-	if err != nil {
+	// A new key is made only once it is certain that the store is new.
+	key, _, err = relay.LoadKey(s.StoreDir, secret, true)
+	if err != nil && (exists || !errors.Is(err, relay.ErrKeyLost)) {
 		return nil, key, "", WithExitCode(err)
 	}
-	if s.RestoreFrom != "" {
-		say("a backup is being restored")
-		if err := restore(key); err != nil {
-			return nil, key, "", err
-		}
+	restored, err := startup{e, s, key, o.Lock, say, log}.prepare(ctx, exists)
+	if err != nil {
+		return nil, key, "", err
+	}
+	if key, source, err = relay.LoadKey(s.StoreDir, secret, exists || restored); err != nil {
+		return nil, key, "", WithExitCode(err)
 	}
 	with := o
 	with.Key, with.Committed = key.Public(), committed
@@ -82,7 +73,7 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret stri
 	if st, err = sqlite.Open(ctx, with); err != nil {
 		return nil, key, "", WithExitCode(err)
 	}
-	if !exists && s.RestoreFrom == "" && !strings.HasSuffix(source, relay.NewKey) {
+	if !exists && !restored && !strings.HasSuffix(source, relay.NewKey) {
 		log.Warn("there was no store; a new, empty one was made for this key", "store", s.StoreDir)
 	}
 	return st, key, source, nil
@@ -114,11 +105,13 @@ func lockStore(ctx context.Context, o sqlite.Options, idle bool) (_ *sqlite.Lock
 		return nil, err
 	}
 	err = sqlite.CutImport(o.Dir)
-	if err == nil && idle {
-		err = backup.CutRestore(o.Dir)
-	}
 	if err == nil {
-		err = backup.SweepRestore(o.Dir)
+		// Without a store, the traces stay until a restore succeeds.
+		if err = backup.CutRestore(o.Dir); err == nil {
+			err = errors.Join(backup.SweepRestore(o.Dir), os.RemoveAll(filepath.Join(o.Dir, downloadFolder)))
+		} else if !idle && errors.Is(err, sqlite.ErrCutOff) {
+			err = nil
+		}
 	}
 	if err != nil {
 		return nil, errors.Join(err, lock.Release())

@@ -30,22 +30,18 @@ type RestoreOptions struct {
 	Identity      string // file of age identities; "" uses the configured one
 }
 
-// Restore replaces a stopped relay's store with a backup and passes the result to
-// report. If report fails, the error says that the restore took place.
-func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, file string, o RestoreOptions, report func(backup.RestoreReceipt) error) (err error) {
+// Restore replaces a stopped relay's store with source, an absolute path or an s3:// URL,
+// and passes the result to report. If report fails, the error says that the restore took place.
+func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source string, o RestoreOptions, report func(backup.RestoreReceipt) error) (err error) {
 	key, err := restoreKey(s.StoreDir, s.Key)
 	if err != nil {
 		return err
 	}
-	ro := backup.RestoreOptions{File: file, StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Force: o.Force, Actor: cmdutil.Actor(), Version: cmdutil.Version, Evidence: restoreEvent(s)}
-	if o.Identity == "" {
-		o.Identity = s.AgeIdentityFile
+	r, err := newRestorer(s, key, o.Identity, cmdutil.Actor(), slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
 	}
-	if o.Identity != "" {
-		if ro.Identities, err = backup.ReadIdentities(o.Identity); err != nil {
-			return cmdutil.Usage(err)
-		}
-	}
+	r.dryRun, r.o.Force = o.DryRun, o.Force
 	made, err := makeFolder(s.StoreDir)
 	if err != nil {
 		return err
@@ -56,12 +52,8 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, file str
 	}
 	show, finish := cmdutil.ProgressBar(e, "restore")
 	defer finish()
-	ro.Lock, ro.HadLock, ro.Progress = lock, !lock.Made(), show
-	do := backup.Restore
-	if o.DryRun {
-		do = backup.Preview
-	}
-	receipt, err := do(ctx, ro)
+	r.o.Lock, r.o.HadLock, r.o.Progress = lock, !lock.Made(), show
+	receipt, err := r.restore(ctx, source)
 	finish()
 	if err != nil || o.DryRun { // the folder had no lock file, and is to tell that the next time, too
 		if err = errors.Join(restoreExit(err, "--identity FILE"), giveBack(lock, err), made()); err != nil {
@@ -82,7 +74,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, file str
 // store was replaced all the same. Then the command that goes back, which err
 // tells, has to find a lock file.
 func giveBack(lock *sqlite.Lock, err error) error {
-	if errors.Is(err, backup.ErrRestored) {
+	if errors.Is(err, backup.ErrRestored) || errors.Is(err, ErrConfigRestored) {
 		return lock.Release()
 	}
 	return lock.Undo()
@@ -170,54 +162,6 @@ func restoreExit(err error, identity string) error {
 	return err
 }
 
-// ErrIdentity begins an error of the age identity in the settings.
-var ErrIdentity = errors.New("MBX_BACKUP_AGE_IDENTITY_FILE")
-
-// restoreFrom restores what MBX_RELAY_RESTORE_FROM names, once for each path: a
-// service that restarts with the setting still in place must not lose what came
-// since. The caller has the lock, and opens the store after it.
-func restoreFrom(ctx context.Context, e cmdutil.Streams, s config.Settings, key wire.PrivateKey, lock *sqlite.Lock, log *slog.Logger) error {
-	if err := backup.SweepRestore(s.StoreDir); err != nil {
-		return err
-	}
-	file, err := filepath.Abs(s.RestoreFrom)
-	if err != nil {
-		return err
-	}
-	paths, err := sqlite.RestoredPaths(s.StoreDir)
-	if at, done := paths[file]; err == nil && done {
-		log.Info("MBX_RELAY_RESTORE_FROM was restored before and is left alone; unset it, or name another file to restore that",
-			"file", file, "restored_at", wire.FormatTime(at))
-		return nil
-	}
-	// What a damaged store has consumed is not known, and Restore refuses to replace
-	// it. One that only was not reached may have consumed the path.
-	if err != nil && !sqlite.Damaged(err) {
-		return WithExitCode(fmt.Errorf("MBX_RELAY_RESTORE_FROM: whether it was restored before is not known: %w", err))
-	}
-	o := backup.RestoreOptions{File: file, StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Lock: lock, HadLock: !lock.Made(), Consume: true,
-		Actor: "MBX_RELAY_RESTORE_FROM", Version: cmdutil.Version, Log: log, Evidence: restoreEvent(s)}
-	if s.AgeIdentityFile != "" {
-		if o.Identities, err = backup.ReadIdentities(s.AgeIdentityFile); err != nil {
-			return cmdutil.Usage(fmt.Errorf("%w: %w", ErrIdentity, err))
-		}
-	}
-	show, finish := cmdutil.ProgressBar(e, "restore")
-	defer finish()
-	o.Progress = show
-	r, err := backup.Restore(ctx, o)
-	finish()
-	if err != nil {
-		return restoreExit(fmt.Errorf("MBX_RELAY_RESTORE_FROM: %w", err), "MBX_BACKUP_AGE_IDENTITY_FILE")
-	}
-	for _, warning := range r.Warnings {
-		log.Warn(warning)
-	}
-	log.Info("restored MBX_RELAY_RESTORE_FROM", "file", file, "taken_at", wire.FormatTime(r.TakenAt), "epoch", r.To,
-		"items", r.After.Items, "rollback", r.Rollback, "undo", r.Undo)
-	return nil
-}
-
 // restoreEvent makes the event of a restore, nil where none is written.
 func restoreEvent(s config.Settings) func(wire.PublicKey, backup.RestoreReceipt) (store.Evidence, error) {
 	if !s.Evidence.On {
@@ -229,12 +173,3 @@ func restoreEvent(s config.Settings) func(wire.PublicKey, backup.RestoreReceipt)
 		})
 	}
 }
-
-// RestoreError is an error of restoring what MBX_RELAY_RESTORE_FROM names.
-type RestoreError struct {
-	Err  error
-	Took time.Duration // until it failed
-}
-
-func (r RestoreError) Unwrap() error { return r.Err }
-func (r RestoreError) Error() string { return r.Err.Error() }

@@ -31,6 +31,7 @@ func NewBackup(e cmdutil.Streams) *cobra.Command {
 		Long: `Take a backup now and verify it. The relay keeps delivering mail meanwhile.
 
 Without FILE, the backup goes into the backup folder, where old backups are pruned.
+If MBX_BACKUP_URL is set, it is also uploaded, and the command fails if the upload does.
 With FILE, it is written there and never pruned. If FILE is a directory, the backup
 goes into it and is named after the current time.
 
@@ -65,7 +66,7 @@ backup that you share.`,
 				return err
 			}
 		}
-		return runBackup(cmd.Context(), e, s, r.Given("backup.dir", "backup.age_recipient"), a, newFolder, asJSON)
+		return runBackup(cmd.Context(), e, s, r.Given("backup.dir", "backup.url", "backup.age_recipient"), a, newFolder, asJSON)
 	})
 	return cmd
 }
@@ -122,6 +123,9 @@ func BackupNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs
 func printReceipt(out io.Writer, r backup.Receipt) error {
 	w := cmdutil.NewTable(out)
 	fmt.Fprintf(w, "backup\t%s\n", cmdutil.Printable(r.File))
+	if r.Offsite != "" {
+		fmt.Fprintf(w, "off-site\t%s\n", cmdutil.Printable(r.Offsite))
+	}
 	fmt.Fprintf(w, "size\t%d bytes\n", r.Bytes)
 	fmt.Fprintf(w, "sha256\t%s\n", cmdutil.Printable(r.SHA256))
 	fmt.Fprintf(w, "holds\t%d items (%d bytes), %d hosts\n", r.Items, r.ItemBytes, r.Enrolments)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -21,16 +21,23 @@ func NewBackups(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backups",
 		Short: "List the backups that are kept",
-		Long: `List the backups in the backup folder, newest first. The number decides which is
-newer: clocks lie. A running relay answers, otherwise the store is opened.`,
+		Long: `List the backups in the backup folder, then those in the bucket, each newest first.
+The order follows their numbers, not the clock. This also works when the store is lost.`,
 		Example: `  agentmbx relay backups --store-dir ./data
   agentmbx relay backups prune --dry-run`,
 	}
 	r := config.Bind(cmd, "store-dir", "backup-dir")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, _ []string) error {
+		if exists, err := sqlite.Exists(s.StoreDir); err == nil && !exists {
+			if list, err := listWithoutStore(cmd.Context(), s); err != nil {
+				return cmdutil.AdminError(err)
+			} else if len(list) > 0 || s.BackupURL != "" {
+				return showEntries(e, list, *asJSON)
+			}
+		}
 		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, running bool) error {
-			OwnSettings(e, running, r.Given("backup.dir"))
+			OwnSettings(e, running, r.Given("backup.dir", "backup.url"))
 			return ShowBackups(cmd.Context(), e, svc, *asJSON)
 		})
 	})
@@ -43,14 +50,25 @@ func ShowBackups(ctx context.Context, e cmdutil.Streams, svc admin.Service, asJS
 	if err != nil {
 		return cmdutil.AdminError(err)
 	}
+	return showEntries(e, list, asJSON)
+}
+
+// showEntries prints list, and fails if the folder or the bucket could not be listed.
+func showEntries(e cmdutil.Streams, list []backup.Entry, asJSON bool) (err error) {
 	switch {
 	case asJSON:
-		return cmdutil.PrintJSON(e.Out, append([]backup.Entry{}, list...))
+		err = cmdutil.PrintJSON(e.Out, append([]backup.Entry{}, list...))
 	case len(list) == 0:
 		_, err = fmt.Fprintln(e.Out, "no backups yet; take one with: agentmbx relay backup")
-		return err
+	default:
+		err = printBackups(e.Out, list)
 	}
-	return printBackups(e.Out, list)
+	for _, b := range list {
+		if b.Receipt.File == "" && err == nil {
+			err = fmt.Errorf("the list is incomplete: %s", b.Problem)
+		}
+	}
+	return err
 }
 
 // OwnSettings says that a relay which does the work has settings of its own.
@@ -72,7 +90,7 @@ func printBackups(out io.Writer, list []backup.Entry) error {
 			taken, age = wire.FormatTime(b.Receipt.At), cmdutil.AgeText(b.Age)
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", n, taken, age, b.Receipt.Bytes, b.Receipt.Items,
-			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), cmdutil.Printable(filepath.Base(b.Path)), cmdutil.Printable(b.Problem))
+			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), displayName(b.Path), cmdutil.Printable(b.Problem))
 	}
 	for _, b := range list {
 		if b.Receipt.Warning != "" {
@@ -149,7 +167,7 @@ func printPruned(out io.Writer, p pruned) error {
 		if d.Remove {
 			what = verb
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", what, cmdutil.Printable(filepath.Base(d.Path)), cmdutil.Printable(d.Why))
+		fmt.Fprintf(w, "%s\t%s\t%s\n", what, displayName(d.Path), cmdutil.Printable(d.Why))
 	}
 	fmt.Fprintf(w, sum, p.Removed, p.Kept)
 	return w.Flush()

@@ -11,13 +11,13 @@ import (
 	"path/filepath"
 	"time"
 
-	"filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -30,6 +30,8 @@ import (
 func NewDrill(e cmdutil.Streams) *cobra.Command {
 	var identity string
 	cmd := &cobra.Command{
+		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
+
 		Use:   "drill [FILE]",
 		Short: "Rehearse a restore of a backup, beside the live store",
 		Long: `Rehearse a restore: verify a backup, restore it into a scratch folder, serve it on
@@ -37,8 +39,10 @@ a loopback port, compare every queue with the backup, and let hosts of the drill
 own send, fetch and acknowledge mail as hosts do after a restore. The live store
 and its port are not touched; the scratch folder is removed in the end.
 
-Without FILE the newest verified backup is drilled. The result stands in the relay
-log. It tells the age of the backup (RPO) and how long a restore takes (RTO).
+Without FILE, the newest verified backup is drilled: the off-site copy, if there is a
+bucket. FILE may be an s3:// URL. Without the identity of an encrypted off-site copy, only
+its hash is checked. The result is recorded in the relay log, with the age of the backup
+(RPO) and the time a restore takes (RTO).
 
 A running relay does it itself; otherwise the store is opened under its lock. Where
 there is no store at all, FILE is drilled with the key in MBX_RELAY_KEY, and no log
@@ -53,18 +57,16 @@ is kept. The exit code is 5 when a check fails.`,
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, args []string) (err error) {
 		a := admin.DrillArgs{Identity: identity}
-		if len(args) > 0 {
-			a.File = args[0]
+		if len(args) > 0 && args[0] != "" { // absolute, because the relay runs in another directory
+			a.File, err = locate(args[0])
 		}
-		for _, path := range []*string{&a.File, &a.Identity} { // the relay that does it is elsewhere
-			if *path == "" {
-				continue
-			}
-			if *path, err = filepath.Abs(*path); err != nil {
-				return err
-			}
+		if err == nil && a.Identity != "" {
+			a.Identity, err = filepath.Abs(a.Identity)
 		}
-		if a.File != "" {
+		if err != nil {
+			return err
+		}
+		if a.File != "" && !offsite.IsURL(a.File) {
 			if _, err := os.Stat(a.File); errors.Is(err, os.ErrNotExist) {
 				return cmdutil.NotFound(err)
 			} else if err != nil {
@@ -86,7 +88,10 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 	if err != nil {
 		return err
 	}
-	if !exists && a.File != "" {
+	if !exists {
+		a.File = cmp.Or(a.File, s.BackupURL)
+	}
+	if _, owned := owningRelay(ctx, s, a.File); !exists && a.File != "" || offsite.IsURL(a.File) && !owned {
 		return drillAlone(ctx, e, s, a, asJSON)
 	}
 	return daemon.WithService(ctx, e, s, func(svc admin.Service, _ bool) error { return DrillNow(ctx, e, svc, a, asJSON) })
@@ -125,17 +130,19 @@ func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a adm
 	if err != nil {
 		return storage.WithExitCode(err)
 	}
-	var ids []age.Identity
-	if file := cmp.Or(a.Identity, s.AgeIdentityFile); file != "" {
-		if ids, err = backup.ReadIdentities(file); err != nil {
-			return cmdutil.Usage(err)
-		}
+	ids, err := s.Identities(a.Identity)
+	if err != nil {
+		return err
 	}
 	show, finish := cmdutil.ProgressBar(e, admin.JobDrill)
-	receipt, err := drill.Run(ctx, drill.Options{
-		File: a.File, Scratch: scratch(s, a.File), Key: key, Limits: s.Limits, Identities: ids,
-		Version: cmdutil.Version, Now: time.Now, Progress: show, Record: recorder(e, s),
-	})
+	o := drill.Options{File: a.File, Key: key, Limits: s.Limits, Identities: ids, Version: cmdutil.Version, Now: time.Now, Progress: show}
+	var receipt drill.Receipt
+	if offsite.IsURL(a.File) {
+		receipt, err = drillRemote(ctx, e, s, o)
+	} else {
+		o.Scratch, o.Record = scratch(s, a.File), recorder(e, s)
+		receipt, err = drill.Run(ctx, o)
+	}
 	finish()
 	if errors.Is(err, backup.ErrEncrypted) {
 		return cmdutil.Usage(fmt.Errorf("%w, with --identity", err))
@@ -146,7 +153,7 @@ func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a adm
 	if err := printDrill(e.Out, receipt, asJSON); err != nil {
 		return err
 	}
-	fmt.Fprintf(e.Err, "agentmbx: no store in %s: this drill stands in no log\n", s.StoreDir)
+	fmt.Fprintf(e.Err, "agentmbx: this drill is not in the relay log: no relay in %s ran it\n", s.StoreDir)
 	if !receipt.Passed {
 		return cmdutil.Unhealthy(fmt.Errorf("the drill of %s failed: %s", filepath.Base(receipt.File), receipt.FirstFault()))
 	}

@@ -1,9 +1,7 @@
 package backupcmd
 
 import (
-	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,6 +16,8 @@ import (
 func NewRestore(e cmdutil.Streams) *cobra.Command {
 	var o storage.RestoreOptions
 	cmd := &cobra.Command{
+		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
+
 		Use:   "restore FILE",
 		Short: "Make the store what a backup holds; the relay is stopped for it",
 		Long: `Make the store what the backup in FILE holds, under a new epoch: senders push again
@@ -47,10 +47,7 @@ running relay, or a store that is only unreachable (its owner, its device).`,
 	cmd.Flags().StringVar(&o.Identity, "identity", "", "`file` of age identities that opens an encrypted backup")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, args []string) error {
-		if args[0] == "" {
-			return cmdutil.Usage(errors.New("FILE is empty"))
-		}
-		file, err := filepath.Abs(args[0])
+		file, err := locate(args[0])
 		if err != nil {
 			return err
 		}

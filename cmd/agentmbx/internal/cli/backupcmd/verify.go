@@ -1,7 +1,9 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,8 +14,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
@@ -26,13 +32,18 @@ import (
 func NewVerify(e cmdutil.Streams) *cobra.Command {
 	var identity string
 	cmd := &cobra.Command{
+		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
+
 		Use:   "verify FILE",
 		Short: "Check a backup in full",
 		Long: `Check a backup in full: that it is a finished store of this relay, whole, agreeing
 with itself and with the receipt beside it, with every row of it readable. The
 store in --store-dir is not touched; only whose it is is read, to compare.
 
-A backup that fails is marked with the file FILE.failed. It is no longer listed as
+FILE may be an s3:// URL, as agentmbx relay backups lists it. A URL without a backup's
+name means the newest verified one.
+
+A backup that fails is marked, locally with the file FILE.failed. It is no longer listed as
 verified, kept as a good backup or drilled, until it passes again.
 
 The exit code is 5 for a bad file, 4 for a missing one, 2 for an encrypted one
@@ -45,31 +56,51 @@ without its identity.`,
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` of an encrypted backup")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, args []string) error {
-		if identity != "" {
-			s.AgeIdentityFile = identity
+		path, err := locate(args[0])
+		if err == nil && identity != "" {
+			identity, err = filepath.Abs(identity)
 		}
-		return runVerify(cmd.Context(), e, s, args[0], *asJSON)
+		if err != nil {
+			return err
+		}
+		if c, ok := owningRelay(cmd.Context(), s, path); ok {
+			return VerifyNow(cmd.Context(), e, c, admin.VerifyArgs{File: path, Identity: cmp.Or(identity, s.AgeIdentityFile)}, *asJSON)
+		}
+		return runVerify(cmd.Context(), e, s, path, identity, *asJSON)
 	})
 	return cmd
 }
 
-func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, file string, asJSON bool) error {
-	if file == "" {
-		return cmdutil.Usage(errors.New("FILE is empty"))
-	}
-	path, err := filepath.Abs(file)
+// VerifyNow has a backup verified and prints what was found.
+func VerifyNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.VerifyArgs, asJSON bool) error {
+	asked, err := json.Marshal(a)
 	if err != nil {
 		return err
 	}
+	run, failed := connect.FollowJob(ctx, e, svc, jobs.Request{Job: admin.JobVerify, Args: asked})
+	if len(run.Result) == 0 {
+		return failed
+	}
+	var report backup.Report
+	if err := json.Unmarshal(run.Result, &report); err != nil {
+		return errors.Join(failed, fmt.Errorf("the relay answered no report of a verification: %w", err))
+	}
+	if asJSON {
+		err = cmdutil.PrintJSON(e.Out, report)
+	} else {
+		err = PrintReport(e.Out, report)
+	}
+	return cmp.Or(err, failed)
+}
+
+func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, identity string, asJSON bool) (err error) {
 	want := backup.Want{Scratch: os.TempDir()}
 	if want.Key, err = expectedKey(ctx, e, s); err != nil {
 		return err
 	}
 	want.FormerKeys, _ = sqlite.FormerKeys(ctx, s.StoreDir, want.Key) // without them, only the current key is accepted
-	if s.AgeIdentityFile != "" {
-		if want.Identities, err = backup.ReadIdentities(s.AgeIdentityFile); err != nil {
-			return cmdutil.Usage(err)
-		}
+	if want.Identities, err = s.Identities(identity); err != nil {
+		return err
 	}
 	if !want.Key.IsZero() && len(want.Identities) > 0 { // scratch folders are swept by key
 		want.Scratch = scratch(s, path)
@@ -77,9 +108,14 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, file s
 	show, finish := cmdutil.ProgressBar(e, "verify")
 	defer finish()
 	want.Progress = show
-	report, err := backup.Verify(ctx, path, want)
+	var report backup.Report
+	if offsite.IsURL(path) {
+		report, err = verifyRemote(ctx, e, s, path, want)
+	} else {
+		report, err = backup.Verify(ctx, path, want)
+		_ = recorder(e, s)(report, err)
+	}
 	finish()
-	_ = recorder(e, s)(report, err)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && len(report.Checks) == 0:
 		return cmdutil.NotFound(err)

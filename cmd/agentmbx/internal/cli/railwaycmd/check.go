@@ -106,6 +106,7 @@ func gatherFacts(ctx context.Context, s config.Settings, now time.Time) railway.
 	f := railway.Facts{Now: now, Settings: railway.SettingsFacts{
 		StoreDir: s.StoreDir, BackupDir: s.BackupDir, Bind: s.Bind, Port: s.Port, TrustProxy: s.TrustProxy, PublicURL: s.PublicURL,
 		LogFormat: s.LogFormat, Hosted: s.Accounts.Hosted(), Init: s.Platform.Init, RestoreFrom: s.RestoreFrom,
+		BackupURL: s.BackupURL, RestoreIfEmpty: s.RestoreIfEmpty, Recovery: s.CheckRecovery(),
 	}}
 	f.Platform, f.On = config.Platform()
 	secret := s.Key

@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
+	"filippo.io/age"
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/railway"
@@ -147,18 +150,32 @@ among them, so that nothing rests on railway.toml, which Railway stops reading.
 --shell prints the one command that sets them with Railway's own tool, run in the
 folder that is linked to the project. It takes the relay's key from a file that
 agentmbx relay keygen wrote, relay.key unless --key says another; without a key there
-it prints nothing (exit 4).`,
+it prints nothing (exit 4).
+
+--bucket adds the variables for off-site backups in the project's bucket of that name.
+It takes an age key from the file that agentmbx relay keygen --age wrote.`,
 		Example: `  agentmbx railway vars
   (umask 077; agentmbx relay keygen > relay.key)
-  agentmbx railway vars --public-url https://relay.example --cloudflare --shell | sh`,
+  (umask 077; agentmbx relay keygen --age > backup.key)
+  agentmbx railway vars --bucket backups --public-url https://relay.example --cloudflare --shell | sh`,
 	}
 	cmd.Flags().StringVar(&o.PublicURL, "public-url", "", "`URL` of a domain of your own, where hosts reach the relay")
 	cmd.Flags().BoolVar(&o.Cloudflare, "cloudflare", false, "Cloudflare is in front of that domain")
 	cmd.Flags().StringVar(&o.KeyFile, "key", relay.KeyFile, "`file` with the relay's private key, for --shell")
+	cmd.Flags().StringVar(&o.Bucket, "bucket", "", "`name` of the project's bucket for backups")
+	cmd.Flags().StringVar(&o.IdentityFile, "identity", "backup.key", "`file` with the age identity, for --bucket")
 	cmd.Flags().BoolVar(&shell, "shell", false, "print the command that sets them, for sh")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("shell", "json")
-	cmd.RunE = func(*cobra.Command, []string) error {
+	cmd.RunE = func(*cobra.Command, []string) (err error) {
+		if cmd.Flags().Changed("bucket") {
+			if o.Bucket == "" || strings.ContainsAny(o.Bucket, "${}/:") {
+				return cmdutil.BadValue("--bucket", o.Bucket, errors.New("want the bucket's name in the Railway project"))
+			}
+			if o.Recipient, err = recipientOf(o.IdentityFile); err != nil {
+				return err
+			}
+		}
 		if o.PublicURL != "" {
 			url, err := config.ParseURL(o.PublicURL)
 			if err != nil {
@@ -187,6 +204,21 @@ it prints nothing (exit 4).`,
 		return printVars(e, list)
 	}
 	return cmd
+}
+
+// recipientOf returns the recipient of the first age identity in file.
+func recipientOf(file string) (string, error) {
+	ids, err := backup.ReadIdentities(file)
+	if err != nil {
+		return "", cmdutil.AdminError(fmt.Errorf("%w; generate one with: (umask 077; agentmbx relay keygen --age > %s)", err, file))
+	}
+	switch id := ids[0].(type) {
+	case *age.X25519Identity:
+		return id.Recipient().String(), nil
+	case *age.HybridIdentity:
+		return id.Recipient().String(), nil
+	}
+	return "", cmdutil.Usage(fmt.Errorf("%s has an unsupported kind of age identity", file))
 }
 
 // noKey says that no key is where the service's is to come from: what an empty one

@@ -3,6 +3,7 @@ package relaycmd
 import (
 	"fmt"
 
+	"filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -10,15 +11,40 @@ import (
 )
 
 func NewKeygen(e cmdutil.Streams) *cobra.Command {
-	return &cobra.Command{
+	var forBackups bool
+	cmd := &cobra.Command{
 		Use:   "keygen",
-		Short: "Make a relay key: private key on stdout, fingerprint on stderr",
-		Long: `Make a relay key and print its private half, for MBX_RELAY_KEY or a
-relay.key file of mode 0600, and the fingerprint that hosts check on stderr.
-Nothing is stored: keep the key, a store cannot be served without it.`,
-		Example: `  (umask 077; agentmbx relay keygen > relay.key)`,
-		RunE:    func(*cobra.Command, []string) error { return runKeygen(e) },
+		Short: "Generate a relay key, or an age key for backups",
+		Long: `Generate a relay key. The private key goes to stdout, for MBX_RELAY_KEY or a relay.key
+file with mode 0600. The fingerprint that hosts check goes to stderr.
+
+With --age, generate a key that encrypts backups. The identity goes to stdout, for
+MBX_BACKUP_AGE_IDENTITY, and the recipient to stderr, for MBX_BACKUP_AGE_RECIPIENT.
+
+Nothing is stored. Keep both keys outside the relay's volume: a restore needs them.`,
+		Example: `  (umask 077; agentmbx relay keygen > relay.key)
+  (umask 077; agentmbx relay keygen --age > backup.key)`,
+		RunE: func(*cobra.Command, []string) error {
+			if forBackups {
+				return runAgeKeygen(e)
+			}
+			return runKeygen(e)
+		},
 	}
+	cmd.Flags().BoolVar(&forBackups, "age", false, "generate an age key for backups instead")
+	return cmd
+}
+
+func runAgeKeygen(e cmdutil.Streams) error {
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		return fmt.Errorf("generate an age key: %w", err)
+	}
+	if _, err := fmt.Fprintln(e.Out, id); err != nil {
+		return fmt.Errorf("print the age key: %w", err)
+	}
+	_, err = fmt.Fprintln(e.Err, "recipient:", id.Recipient())
+	return err
 }
 
 func runKeygen(e cmdutil.Streams) error {

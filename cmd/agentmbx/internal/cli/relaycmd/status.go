@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"time"
 
@@ -135,6 +136,27 @@ func PrintWork(w io.Writer, st *admin.Status) {
 		}
 		fmt.Fprintf(w, "%s\t%s; %s\n", name, cmdutil.Printable(last), next)
 	}
+	printOffsite(w, st.Offsite)
+}
+
+func printOffsite(w io.Writer, o *admin.OffsiteStatus) {
+	if o == nil {
+		return
+	}
+	backups, revocations := "no backup yet", "up to date"
+	switch {
+	case o.CheckedAt.IsZero():
+		backups = "not listed yet"
+	case o.Backup != nil:
+		backups = fmt.Sprintf("%s, the newest %s old", cmdutil.Counted(o.Backups, "backup", "backups"), o.Backup.Age.Round(time.Second))
+	}
+	switch {
+	case o.Lag > 0:
+		revocations = fmt.Sprintf("%.0fs behind", math.Ceil(o.Lag))
+	case o.RevocationsAt.IsZero():
+		revocations = "not uploaded yet"
+	}
+	fmt.Fprintf(w, "off-site\t%s: %s; revocations %s\n", cmdutil.Printable(o.URL), backups, revocations)
 }
 
 // printAlerts tells what became of the alerts, once there were any.

@@ -1,0 +1,118 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/drill"
+)
+
+// BackupArgs ask for a backup: to a file, or into the folder where File is "". One
+// with Redact holds no alert and no delivery.
+type BackupArgs struct {
+	File   string `json:"file,omitempty"`
+	Plain  bool   `json:"plain,omitempty"` // not encrypted, whatever the settings and the store say
+	Redact bool   `json:"redact,omitempty"`
+}
+
+func (l *Local) backupFile(ctx context.Context, t *jobs.Task) (string, error) {
+	var a BackupArgs
+	if err := args(t, &a); err != nil {
+		return "", err
+	}
+	if !filepath.IsAbs(a.File) {
+		return "", fmt.Errorf("%w: file: want an absolute path", ErrBadRequest)
+	}
+	folder, err := l.folderFor(ctx, a.Plain)
+	if err != nil {
+		return "", err
+	}
+	if l.folderReady(ctx) != nil { // perhaps the reason for this backup
+		folder = folder.InStore()
+	} else if err := l.enter(ctx); err != nil {
+		return "", err
+	} else {
+		defer l.leave()
+	}
+	r, detail, err := l.create(ctx, folder, a, t)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%s: %s", r.File, detail), nil
+}
+
+// troubled stands in the detail of a backup that is good, before what went wrong
+// after it.
+const troubled = "; WARNING: "
+
+// What the relay log says of a backup and of a drill: its receipt, and who asked.
+type (
+	backupLine struct {
+		backup.Receipt
+		AskedBy string `json:"asked_by"`
+	}
+	drillLine struct {
+		drill.Receipt
+		AskedBy string `json:"asked_by"`
+	}
+)
+
+// create takes a backup and logs its receipt. From then on nothing that fails makes
+// it a failed one: it would be taken again and again.
+func (l *Local) create(ctx context.Context, folder *backup.Folder, a BackupArgs, t *jobs.Task) (r backup.Receipt, detail string, err error) {
+	folder.Redact = a.Redact
+	l.quarantineDamaged(ctx)
+	if r, err = folder.Create(ctx, l.o.Store, a.File, t.Progress); err != nil {
+		l.checkAfterBadCopy(ctx, err)
+		return r, "", err
+	}
+	t.Result = r
+	detail = fmt.Sprintf("%d items, %d hosts, %d bytes", r.Items, r.Enrolments, r.Bytes)
+	if err := l.log(ctx, "backup", backupLine{r, t.AskedBy}); err != nil {
+		detail += troubled + "the relay log does not have it: " + err.Error()
+	}
+	return r, detail, nil
+}
+
+// backup takes a backup of the folder's own and then removes what is not to be
+// kept any more. A confirmed run accepts a folder that has replaced the known one.
+func (l *Local) backup(ctx context.Context, t *jobs.Task) (string, error) {
+	var a BackupArgs
+	if err := args(t, &a); err != nil {
+		return "", err
+	}
+	if a.File != "" {
+		return "", fmt.Errorf("%w: a backup to a file is taken by the job %s", ErrBadRequest, JobBackupFile)
+	}
+	folder, err := l.folderFor(ctx, a.Plain)
+	if err != nil {
+		return "", err
+	}
+	if t.Confirm && errors.Is(folder.Check(), backup.ErrFolderGone) {
+		if err := folder.Forget(); err != nil {
+			return "", fmt.Errorf("accept the new backup folder: %w", err)
+		}
+		folder.Log.Warn("a new backup folder was accepted", "dir", folder.Dir, "asked_by", t.AskedBy)
+	}
+	r, detail, err := l.create(ctx, folder, a, t)
+	if err != nil {
+		return "", err
+	}
+	l.rememberFolder()
+	detail = fmt.Sprintf("%s: %s", filepath.Base(r.File), detail)
+	done, err := l.backupFolder().PruneAfter(ctx, r)
+	if err = errors.Join(err, l.logPrune(ctx, done, Action{Actor: t.AskedBy, Reason: "after a backup"})); err != nil {
+		detail += troubled + "older ones could not be removed: " + err.Error()
+	}
+	if list, err := folder.List(ctx); err == nil {
+		r.Warning = l.shortfallProblem(l.measure(list))
+	}
+	if t.Result = r; r.Warning != "" {
+		detail += "; " + r.Warning
+	}
+	return detail, nil
+}

@@ -1,0 +1,142 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// DrillArgs ask for a drill of a file or an s3:// URL; "" is the newest verified backup,
+// off-site if there is a bucket. Identity is the path of an age identity file.
+type DrillArgs struct {
+	File     string `json:"file"`
+	Identity string `json:"identity"`
+}
+
+func (l *Local) drill(ctx context.Context, t *jobs.Task) (string, error) {
+	var a DrillArgs
+	if err := args(t, &a); err != nil {
+		return "", err
+	}
+	if a.File != "" {
+		return "", fmt.Errorf("%w: a file is drilled by the job %s", ErrBadRequest, JobDrillFile)
+	}
+	if err := l.o.Backups.Check(); err != nil {
+		return "", err
+	}
+	l.evict(ctx, t.AskedBy, "before a drill", func(ctx context.Context) ([]backup.Decision, error) {
+		return l.backupFolder().FreeForDrill(ctx, a.Identity != "" || l.o.IdentityFile != "")
+	})
+	return l.rehearse(ctx, t, a)
+}
+
+func (l *Local) drillFile(ctx context.Context, t *jobs.Task) (string, error) {
+	var a DrillArgs
+	if err := args(t, &a); err != nil {
+		return "", err
+	}
+	if a.File == "" {
+		return "", fmt.Errorf("%w: file: want an absolute path", ErrBadRequest)
+	}
+	return l.rehearse(ctx, t, a)
+}
+
+// rehearse rehearses a restore and logs how it went.
+func (l *Local) rehearse(ctx context.Context, t *jobs.Task, a DrillArgs) (string, error) {
+	if a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File) || a.Identity != "" && !filepath.IsAbs(a.Identity) {
+		return "", fmt.Errorf("%w: want absolute paths", ErrBadRequest)
+	}
+	if (l.o.Key == wire.PrivateKey{}) {
+		return "", fmt.Errorf("%w: a drill needs the relay's key: put relay.key back or set MBX_RELAY_KEY", ErrRefused)
+	}
+	ids, err := l.identities(a.Identity)
+	if err != nil {
+		return "", err
+	}
+	o := drill.Options{Key: l.o.Key, Limits: l.o.Relay.Limits(), Identities: ids, Version: l.o.Version, Log: l.o.Backups.Log, Now: l.o.Now, Progress: t.Progress}
+	var r drill.Receipt
+	remote := offsite.IsURL(a.File) || a.File == "" && l.o.Offsite != nil
+	if remote {
+		r, err = l.drillOffsite(ctx, a.File, o)
+	}
+	if !remote || errors.Is(err, fs.ErrNotExist) && t.AskedBy == jobs.BySchedule { // the first upload is still to come
+		r, err = l.drillLocal(ctx, a.File, o, t)
+	}
+	if err != nil {
+		return "", err
+	}
+	t.Result = r
+	if err := l.log(ctx, "drill", drillLine{r, t.AskedBy}); err != nil {
+		return "", err
+	}
+	if !r.Passed {
+		return "", fmt.Errorf("%w: the drill of %s failed: %s", ErrUnhealthy, filepath.Base(r.File), r.FirstFault())
+	}
+	if r.Source == drill.FromOffsiteHash {
+		return filepath.Base(r.File) + ": " + r.Verdict(), nil
+	}
+	return fmt.Sprintf("%s: %d checks passed, served after %.1f s", filepath.Base(r.File), len(r.Checks), r.RTO), nil
+}
+
+// drillLocal drills file, or what toDrill finds for "".
+func (l *Local) drillLocal(ctx context.Context, file string, o drill.Options, t *jobs.Task) (drill.Receipt, error) {
+	file, source, done, err := l.toDrill(ctx, file, o.Identities, t)
+	if err != nil {
+		return drill.Receipt{}, err
+	}
+	if source == drill.FromFresh || source == drill.FromNone {
+		o.TakenAt = t.Started
+	}
+	o.File, o.Source, o.Scratch, o.Record = file, source, l.scratch(file), l.o.Backups.Record
+	r, err := drill.Run(ctx, o)
+	return r, errors.Join(err, done())
+}
+
+// identities reads what opens an encrypted backup, when it is needed: mail does not
+// depend on it. "" is the file in the settings, if any.
+func (l *Local) identities(file string) ([]age.Identity, error) {
+	if file = cmp.Or(file, l.o.IdentityFile); file == "" {
+		return l.o.Identities, nil
+	}
+	return backup.ReadIdentities(file)
+}
+
+// toDrill finds the file to drill. When nobody named one and the newest backup
+// is encrypted to others, or the schedule asks and there is none, a fresh copy of
+// the store takes its place: done removes it.
+func (l *Local) toDrill(ctx context.Context, file string, ids []age.Identity, t *jobs.Task) (path, source string, done func() error, err error) {
+	none := func() error { return nil }
+	if file != "" {
+		return file, drill.FromFile, none, nil
+	}
+	list, err := l.o.Backups.List(ctx)
+	if err != nil {
+		return "", "", nil, err
+	}
+	for _, e := range list {
+		switch {
+		case !e.Verified:
+		case e.Receipt.Encrypted && len(ids) == 0:
+			path, done, err := l.freshCopy(ctx, t)
+			return path, drill.FromFresh, done, err
+		default:
+			return e.Path, drill.FromBackup, none, nil
+		}
+	}
+	if t.AskedBy == jobs.BySchedule { // a store that came with its age, and the first backup is on its way
+		path, done, err := l.freshCopy(ctx, t)
+		return path, drill.FromNone, done, err
+	}
+	return "", "", nil, fmt.Errorf("%w: there is no verified backup to drill in %s: take one first with agentmbx relay backup", ErrNotFound, l.o.Backups.Dir)
+}

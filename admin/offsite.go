@@ -1,0 +1,251 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// Offsite configures backups in a bucket.
+type Offsite struct {
+	Folder *offsite.Folder
+	// Init is set if the operator asked for a new store, whatever the bucket holds.
+	Init bool
+}
+
+// OffsiteStatus is the state of the bucket at the last contact.
+type OffsiteStatus struct {
+	URL       string        `json:"url"`
+	CheckedAt time.Time     `json:"checked_at,omitzero"` // the last successful listing
+	Backups   int           `json:"backups"`             // verified ones of this store
+	Backup    *backup.Entry `json:"backup"`              // the newest of them, or nil
+	// RevocationsAt is when the current revocation record was uploaded.
+	RevocationsAt time.Time `json:"revocations_at,omitzero"`
+	// Lag is the age, in seconds, of the oldest revocation, denial or key rotation
+	// that is not in the bucket, or 0 if all are.
+	Lag   float64 `json:"revocation_lag_seconds"`
+	Error string  `json:"error,omitempty"`
+}
+
+const (
+	alertOffsite = "offsite-failed"
+
+	offsitePoll  = time.Second
+	offsiteAudit = time.Hour
+	maxLag       = 10 * time.Second
+)
+
+// offsiteState is what this process knows about the bucket.
+type offsiteState struct {
+	writing chan struct{} // holds a token during an upload, a prune or a change of a manifest
+	wake    chan struct{} // asks for an audit
+
+	mu       sync.Mutex
+	list     []offsite.Backup
+	listedAt time.Time
+	record   offsite.Stored
+	err      error           // of the last sync
+	failures int             // of syncs in a row
+	unsent   *backup.Receipt // the local backup whose upload failed
+}
+
+// requestAudit makes the relay compare the bucket with the store soon.
+func (s *offsiteState) requestAudit() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// runOffsite keeps the revocation record current until ctx ends. It is not a job,
+// because the scheduler is too slow to start one and to retry it.
+func (l *Local) runOffsite(ctx context.Context) {
+	tick := time.NewTicker(offsitePoll)
+	defer tick.Stop()
+	var auditAt, retryAt time.Time // by the monotonic clock
+	for failures := 0; ctx.Err() == nil; {
+		change, _ := l.accessChange(ctx) // status reports an unreadable store
+		now := time.Now()
+		if audit := !now.Before(auditAt); audit || change.Count > 0 && !now.Before(retryAt) {
+			attempt, cancel := context.WithTimeout(ctx, backoff.Double(maxLag, 5*time.Minute, failures))
+			err := l.syncOffsite(attempt, audit || failures > 0)
+			cancel()
+			if ctx.Err() != nil {
+				return
+			}
+			if failures = l.noteSync(ctx, err); failures > 0 {
+				retryAt = time.Now().Add(backoff.Double(time.Second, 4*time.Second, failures-1))
+				auditAt = time.Now().Add(backoff.Double(time.Second, 15*time.Second, failures-1))
+			} else if audit || auditAt.Before(now.Add(time.Minute)) {
+				auditAt = now.Add(offsiteAudit)
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+		case <-l.offsite.wake:
+			auditAt = time.Time{}
+		}
+	}
+}
+
+// FlushRevocations uploads the revocations, denials and rotations that are not in the
+// bucket yet. It is for a command, or a relay that has stopped its jobs.
+func (l *Local) FlushRevocations(ctx context.Context) error {
+	if l.o.Offsite == nil {
+		return nil
+	}
+	if change, err := l.accessChange(ctx); err != nil || change.Count == 0 {
+		return err
+	}
+	return l.syncOffsite(ctx, false)
+}
+
+// AccessStore is a Store that can export its revocations. A bucket requires one.
+type AccessStore interface {
+	Access(ctx context.Context) (offsite.Access, error)
+}
+
+func (l *Local) access(ctx context.Context) (offsite.Access, error) {
+	s, ok := l.o.Store.(AccessStore)
+	if !ok {
+		return offsite.Access{}, errors.New("this store cannot export its revocations")
+	}
+	return s.Access(ctx)
+}
+
+func (l *Local) accessChange(ctx context.Context) (change relay.AccessChange, err error) {
+	err = l.o.Store.View(ctx, func(r store.Reader) (err error) { change, err = relay.PendingAccessChange(r); return err })
+	return change, err
+}
+
+// checkUpload refuses an upload that cannot be signed or would not be encrypted.
+func (l *Local) checkUpload(encrypted bool) error {
+	switch {
+	case l.o.Key.IsZero():
+		return fmt.Errorf("%w: an upload is signed with the relay's key: put relay.key back or set MBX_RELAY_KEY", ErrRefused)
+	case !encrypted && !l.o.AllowUnencrypted:
+		return fmt.Errorf("%w: %s requires encryption: set MBX_BACKUP_AGE_RECIPIENT, or name a FILE for an unencrypted backup", ErrRefused, l.o.Offsite.Folder.URL())
+	}
+	return l.o.Offsite.Folder.Client().Err()
+}
+
+// syncOffsite uploads the revocation record if it changed. An audit also lists the backups.
+func (l *Local) syncOffsite(ctx context.Context, audit bool) error {
+	folder := l.backupFolder()
+	if err := l.checkUpload(len(folder.Recipients) > 0); err != nil {
+		return err
+	}
+	now := l.now()
+	change, err := l.accessChange(ctx) // before the record, which then includes it
+	if err != nil {
+		return err
+	}
+	access, err := l.access(ctx)
+	if err != nil {
+		return err
+	}
+	stored, err := l.o.Offsite.Folder.PutRecord(ctx, l.o.Key, offsite.Record{Access: access, Config: folder.Config}, folder.Recipients, now)
+	if err != nil {
+		return err
+	}
+	l.offsite.mu.Lock()
+	l.offsite.record = stored
+	l.offsite.mu.Unlock()
+	if change.Count > 0 {
+		if err := l.o.Relay.AccessCopied(ctx, change, now); err != nil {
+			return err
+		}
+	}
+	if !audit {
+		return nil
+	}
+	if _, err := l.listOffsite(ctx, 0); err != nil {
+		return err
+	}
+	return l.wantFirstBackup(ctx)
+}
+
+// wantFirstBackup asks for a backup when a store that is in use has none in the bucket.
+func (l *Local) wantFirstBackup(ctx context.Context) error {
+	status, err := l.o.Relay.Status(ctx)
+	if err != nil || status.Totals.Enrolments == 0 || l.policy.Load().backup.spec == "" {
+		return err
+	}
+	v, err := l.viewOffsite(ctx)
+	if err != nil || v.Backup != nil || v.earlierStore {
+		return err
+	}
+	states, err := l.jobs.States(ctx)
+	if j := (Status{Jobs: states}).Job(JobBackup); err != nil || j.Running != nil || j.Wanted != "" {
+		return err
+	}
+	return l.wantBackup(ctx, "the bucket has no backup")
+}
+
+func (l *Local) wantBackup(ctx context.Context, why string) error {
+	return l.o.Store.Update(ctx, func(tx store.Tx) error { return jobs.Want(tx, JobBackup, why) })
+}
+
+// noteSync records the result of a sync, raises or clears the alert, and returns the
+// number of failures in a row.
+func (l *Local) noteSync(ctx context.Context, err error) (failures int) {
+	s, log := &l.offsite, l.o.Backups.Log
+	s.mu.Lock()
+	recovered := err == nil && s.failures > 0
+	retryUpload := recovered && s.unsent != nil
+	if s.err, s.failures = err, s.failures+1; err == nil {
+		s.failures = 0
+	}
+	failures = s.failures
+	s.mu.Unlock()
+	switch {
+	case failures == 1:
+		log.Error("cannot update the bucket; retrying", "err", err)
+	case recovered:
+		log.Info("the bucket is up to date again")
+	}
+	v, noteErr := l.viewOffsite(ctx)
+	if retryUpload {
+		noteErr = errors.Join(noteErr, l.wantBackup(ctx, "the bucket is available again"))
+	}
+	if noteErr == nil && failures != 1 { // one failure is not worth an alert
+		noteErr = l.remember(ctx, func(r store.Reader) ([]store.Alert, alarm, bool, error) {
+			a, err := readAlarm(r)
+			alerts, next, changed := a.news(l.now(), v.troubles())
+			return alerts, next, changed, err
+		})
+	}
+	if noteErr != nil && ctx.Err() == nil {
+		log.Error("record the state of the bucket", "err", noteErr)
+	}
+	return failures
+}
+
+// listOffsite lists the bucket, unless the last listing is younger than maxAge.
+func (l *Local) listOffsite(ctx context.Context, maxAge time.Duration) ([]offsite.Backup, error) {
+	s := &l.offsite
+	s.mu.Lock()
+	list, age, failing := s.list, l.now().Sub(s.listedAt), s.err != nil
+	s.mu.Unlock()
+	if 0 <= age && age < maxAge && !failing {
+		return list, nil
+	}
+	list, err := l.o.Offsite.Folder.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.list, s.listedAt = list, l.now()
+	return list, nil
+}

@@ -1,0 +1,107 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// offsiteView is an OffsiteStatus and what may be wrong with it.
+type offsiteView struct {
+	OffsiteStatus
+	late         bool            // this process has known of a change for over maxLag
+	missing      int64           // revocations that the bucket has and the store lacks
+	earlierStore bool            // the bucket has backups only of another store with this key
+	damaged      *offsite.Backup // this store's newest backup, if it is not good
+}
+
+// viewOffsite makes no request, so that a failing bucket cannot delay status.
+func (l *Local) viewOffsite(ctx context.Context) (v offsiteView, err error) {
+	var in store.Info
+	var change relay.AccessChange
+	if err := l.o.Store.View(ctx, func(r store.Reader) (err error) {
+		if in, err = r.Info(); err == nil {
+			change, err = relay.PendingAccessChange(r)
+		}
+		return err
+	}); err != nil {
+		return v, err
+	}
+	s, now := &l.offsite, l.now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	v.URL, v.CheckedAt, v.RevocationsAt, v.missing = l.o.Offsite.Folder.URL(), s.listedAt, s.record.At, s.record.Missing
+	if s.err != nil {
+		v.Error = s.err.Error()
+	}
+	if change.Count > 0 {
+		v.Lag = max(now.Sub(change.Since), time.Millisecond).Seconds()
+		v.late = min(now.Sub(change.Since), now.Sub(l.started)) > maxLag
+	}
+	others := false
+	for _, b := range s.list {
+		switch {
+		case b.Ours && !b.StoreCreated.Equal(in.CreatedAt):
+			others = true
+		case b.Verified:
+			if v.Backups++; v.Backup == nil {
+				b.Age = now.Sub(b.Receipt.At)
+				v.Backup = &b.Entry
+			}
+		case v.Backup == nil && v.damaged == nil:
+			v.damaged = &b
+		}
+	}
+	v.earlierStore = others && v.Backup == nil && !l.o.Offsite.Init
+	return v, nil
+}
+
+// troubles returns one entry for each kind of problem, with an empty text if it is
+// absent. The texts contain no addresses, so they are fit for alerts and /readyz.
+func (v offsiteView) troubles() []trouble {
+	when := func(present bool, subject, text string) trouble {
+		if !present {
+			text = ""
+		}
+		return trouble{kind: alertOffsite, subject: subject, text: text}
+	}
+	return []trouble{
+		when(v.Error != "", "bucket", "the bucket cannot be updated, so new revocations and backups would be lost with the volume"),
+		when(v.late && v.Error == "", "lag", "a revocation has waited over 10 seconds for its upload to the bucket"),
+		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations that the bucket has, so it was rolled back: take a backup and restore it to merge them", v.missing)),
+		when(v.earlierStore, "earlier store", "this store started empty, but the bucket has backups of an earlier one: restore the newest, or take a backup to keep this store"),
+		when(v.damaged != nil, "damaged", "the newest off-site backup is damaged: take another with agentmbx relay backup"),
+	}
+}
+
+// offsiteStatus returns nil if there is no bucket. Public problems omit the details.
+func (l *Local) offsiteStatus(ctx context.Context, backupJob *jobs.State) (status *OffsiteStatus, problems, public []string) {
+	if l.o.Offsite == nil {
+		return nil, nil, nil
+	}
+	v, err := l.viewOffsite(ctx)
+	if err != nil {
+		return nil, []string{"read the state of the bucket: " + err.Error()}, nil
+	}
+	for _, t := range v.troubles() {
+		if t.text == "" {
+			continue
+		}
+		public = append(public, t.text)
+		if t.subject == "bucket" {
+			t.text += ": " + v.Error
+		}
+		problems = append(problems, t.text)
+	}
+	idle := backupJob != nil && backupJob.LastOK != nil && backupJob.Running == nil && backupJob.Wanted == ""
+	if idle && len(problems) == 0 && v.Backup == nil && !v.CheckedAt.IsZero() {
+		const text = "the bucket has no backup: take one with agentmbx relay backup"
+		problems, public = append(problems, text), append(public, text)
+	}
+	return &v.OffsiteStatus, problems, public
+}

@@ -1,0 +1,137 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// locate returns a backup argument as an absolute path or an s3:// URL.
+func locate(arg string) (string, error) {
+	switch {
+	case arg == "":
+		return "", cmdutil.Usage(errors.New("FILE is empty"))
+	case !offsite.IsURL(arg):
+		return filepath.Abs(arg)
+	}
+	at, err := offsite.ParseURL(arg)
+	if err != nil {
+		return "", cmdutil.BadValue("FILE", arg, err)
+	}
+	return at.String(), nil
+}
+
+// owningRelay returns the running relay if source is in its own folder of a bucket. That
+// relay has the credentials, and its status should show the result.
+func owningRelay(ctx context.Context, s config.Settings, source string) (*api.Client, bool) {
+	at, err := offsite.ParseURL(source)
+	if err != nil {
+		return nil, false
+	}
+	c := api.At(s.StoreDir)
+	status, err := c.Status(ctx)
+	key, keyErr := wire.ParsePublicKey(status.Key)
+	if err != nil || keyErr != nil || status.Offsite == nil {
+		return nil, false
+	}
+	folder, _, err := offsite.NewClient(s.S3).Resolve(ctx, at, key) // no request, given a key
+	return c, err == nil && folder.URL() == status.Offsite.URL
+}
+
+// remoteBackup is a backup that this process reads from a bucket itself.
+type remoteBackup struct {
+	offsite.Backup
+	folder *offsite.Folder
+	key    wire.PrivateKey // zero if it is not here
+}
+
+func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBackup, err error) {
+	if b.key, _, err = relay.LoadKey(s.StoreDir, s.Key, true); err != nil && !errors.Is(err, relay.ErrKeyLost) {
+		return b, storage.BadSecret(s.Key, err)
+	}
+	folder, name, err := storage.Resolve(ctx, s, url, b.key.Public())
+	if b.folder = folder; err == nil {
+		b.Backup, err = folder.Find(ctx, name)
+	}
+	return b, cmdutil.AdminError(err)
+}
+
+// record stores the result of a verification in the bucket, or prints why it could not.
+func (b remoteBackup) record(ctx context.Context, e cmdutil.Streams, r backup.Report, verifyErr error) {
+	if err := b.folder.Mark(ctx, b.key, b.Backup, r, verifyErr); err != nil {
+		fmt.Fprintf(e.Err, "agentmbx: warning: the result was not recorded: %s\n", cmdutil.Printable(err.Error()))
+	}
+}
+
+func (b remoteBackup) scratch(s config.Settings) string {
+	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(2 * b.Receipt.Bytes)
+}
+
+func verifyRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, url string, want backup.Want) (backup.Report, error) {
+	b, err := findRemote(ctx, s, url)
+	if err != nil {
+		return backup.Report{}, err
+	}
+	want.Scratch = b.scratch(s)
+	report, err := b.folder.Verify(ctx, b.Backup, want)
+	b.record(ctx, e, report, err)
+	return report, err
+}
+
+func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o drill.Options) (drill.Receipt, error) {
+	b, err := findRemote(ctx, s, o.File)
+	if err != nil {
+		return drill.Receipt{}, err
+	}
+	o.File, o.Scratch = "", b.scratch(s)
+	o.Record = func(r backup.Report, err error) error { b.record(ctx, e, r, err); return nil }
+	return b.folder.Drill(ctx, b.Backup, o)
+}
+
+// listWithoutStore lists the backups that are left when the store is gone: those in
+// the backup folder, and those of every relay in the bucket.
+func listWithoutStore(ctx context.Context, s config.Settings) ([]backup.Entry, error) {
+	key, _, _ := relay.LoadKey(s.StoreDir, s.Key, true) // without one, local backups are listed as not ours
+	list, err := (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: key.Public()}).List(ctx)
+	at, ok := s.Bucket()
+	if err != nil || !ok {
+		return list, err
+	}
+	folders, err := offsite.NewClient(s.S3).Folders(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range folders {
+		remote, err := f.List(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range offsite.Entries(remote, time.Now()) {
+			if !key.IsZero() && f.Fingerprint() != key.Public().Fingerprint() {
+				e.Ours, e.Verified, e.Problem = false, false, "not ours: it belongs to the relay "+f.Fingerprint()
+			}
+			list = append(list, e)
+		}
+	}
+	return list, nil
+}
+
+// displayName is the file name of a local backup, and the whole URL of an off-site one.
+func displayName(path string) string {
+	if !offsite.IsURL(path) {
+		path = filepath.Base(path)
+	}
+	return cmdutil.Printable(path)
+}

@@ -1,0 +1,124 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// bucketURL is an s3:// URL in its normal form.
+func bucketURL(to *string) value {
+	return text(to, "s3://BUCKET/PREFIX", func(s string) (string, error) {
+		at, err := offsite.ParseURL(s)
+		return at.String(), err
+	})
+}
+
+// backupFolder refuses a bucket even if an earlier version made a folder of its URL.
+func backupFolder(to *string) value {
+	f := optionalPath(to)
+	parsePath := f.parse
+	f.parse = func(s string) (string, error) {
+		if offsite.IsURL(input.Trim(s)) {
+			return "", errors.New("want a local path, not a URL: a bucket goes in MBX_BACKUP_URL")
+		}
+		return parsePath(s)
+	}
+	return f
+}
+
+// backupSource is a file or an s3:// URL.
+func backupSource(to *string) value {
+	f := optionalPath(to)
+	parsePath := f.parse
+	f.form.want = "a path or an s3:// URL"
+	f.parse = func(s string) (string, error) {
+		if s := input.Trim(s); offsite.IsURL(s) {
+			at, err := offsite.ParseURL(s)
+			return at.String(), err
+		}
+		return parsePath(s)
+	}
+	return f
+}
+
+func identities(to *string) value {
+	return checked(to, "AGE-SECRET-KEY-1…, as agentmbx relay keygen --age prints it", func(s string) error {
+		_, err := backup.ParseIdentities("", []byte(s))
+		return err
+	})
+}
+
+// Identities returns the age identities in file or, if file is "", those of the
+// settings, if any. Its error is a usage error.
+func (s Settings) Identities(file string) (ids []age.Identity, err error) {
+	if file = cmp.Or(file, s.AgeIdentityFile); file != "" {
+		ids, err = backup.ReadIdentities(file)
+	} else if s.AgeIdentity != "" {
+		ids, err = backup.ParseIdentities("MBX_BACKUP_AGE_IDENTITY", []byte(s.AgeIdentity))
+	}
+	return ids, cmdutil.Usage(err)
+}
+
+// Bucket returns the location in BackupURL, and false if there is none.
+func (s Settings) Bucket() (offsite.Location, bool) {
+	at, err := offsite.ParseURL(s.BackupURL)
+	return at, err == nil
+}
+
+// Offsite returns a relay's folder in the bucket, or nil if there is no bucket.
+func (s Settings) Offsite(key wire.PublicKey) *offsite.Folder {
+	at, ok := s.Bucket()
+	if !ok {
+		return nil
+	}
+	return offsite.NewClient(s.S3).Folder(at, key)
+}
+
+// CheckBackups validates the backup settings that depend on each other. The AWS_
+// variables may be meant for another program, so they are checked only if they are used.
+func (s Settings) CheckBackups() error {
+	var errs []error
+	if s.BackupURL != "" || offsite.IsURL(s.RestoreFrom) {
+		errs = append(errs, offsite.NewClient(s.S3).Err())
+	}
+	if s.BackupURL != "" && s.AgeRecipient == "" && !s.AllowUnencrypted {
+		errs = append(errs, errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
+	}
+	if s.RestoreIfEmpty && s.BackupURL == "" {
+		errs = append(errs, errors.New("MBX_RELAY_RESTORE_IF_EMPTY requires a bucket to restore from: set MBX_BACKUP_URL"))
+	}
+	if s.AgeIdentity != "" && s.AgeIdentityFile != "" {
+		errs = append(errs, errors.New("MBX_BACKUP_AGE_IDENTITY and MBX_BACKUP_AGE_IDENTITY_FILE are both set: unset one"))
+	}
+	return cmdutil.Usage(errors.Join(errs...))
+}
+
+// CheckRecovery returns why a relay with a bucket could not come back by itself after
+// losing its volume. These are warnings: the operator may keep secrets elsewhere.
+func (s Settings) CheckRecovery() (warnings []string) {
+	if s.BackupURL == "" {
+		return nil
+	}
+	if s.Key == "" {
+		warnings = append(warnings, fmt.Sprintf("MBX_RELAY_KEY is not set, and backups do not contain the relay key: keep a copy of relay.key outside %s", s.StoreDir))
+	}
+	to, _ := backup.ParseRecipients(s.AgeRecipient) // validated when it was read
+	switch ids, err := s.Identities(""); {
+	case err != nil:
+		warnings = append(warnings, err.Error())
+	case len(to) > 0 && len(ids) == 0 && s.RestoreIfEmpty:
+		warnings = append(warnings, "MBX_RELAY_RESTORE_IF_EMPTY cannot decrypt backups until MBX_BACKUP_AGE_IDENTITY is set")
+	case len(to) > 0 && len(ids) > 0 && !backup.Decrypts(ids, to):
+		warnings = append(warnings, "the age identity does not match MBX_BACKUP_AGE_RECIPIENT, so it cannot decrypt new backups")
+	}
+	return warnings
+}

@@ -1,0 +1,125 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// lostStoreWait limits each search for the backups of a lost store.
+const lostStoreWait = 3 * time.Second
+
+func refuseEmpty(dir, why, next string) error {
+	return cmdutil.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty", dir, why, next))
+}
+
+// checkLostStore refuses to create a store where files show that there was one. The
+// key is zero if there is none yet.
+func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) error {
+	if s.Platform.Init {
+		return nil
+	}
+	const next = "restore a backup with agentmbx relay restore or MBX_RELAY_RESTORE_FROM"
+	wal := filepath.Join(s.StoreDir, sqlite.FileName+"-wal")
+	for _, dir := range []string{"backups", "rollback"} {
+		entries, _ := os.ReadDir(filepath.Join(s.StoreDir, dir)) // most stores have no such folder
+		for _, e := range slices.Backward(entries) {
+			if name := strings.TrimSuffix(e.Name(), ".age"); strings.HasSuffix(name, ".db") {
+				return refuseEmpty(s.StoreDir, "there is a backup, "+filepath.Join(s.StoreDir, dir, e.Name()), next)
+			}
+		}
+	}
+	list, err := safefile.Within(lostStoreWait, func() ([]backup.Entry, error) { return (&backup.Folder{Dir: s.BackupDir, Key: key}).List(ctx) })
+	if errors.Is(err, safefile.ErrNotResponding) { // status reports any other error of the folder
+		return refuseEmpty(s.StoreDir, "the backup folder "+s.BackupDir+" does not respond and may have its backups", "check the folder and restore one")
+	}
+	for _, e := range list {
+		if e.Ours || key.IsZero() && takenFrom(e.Receipt, s.StoreDir) {
+			return refuseEmpty(s.StoreDir, "there is a backup, "+e.Path, next)
+		}
+	}
+	if info, err := os.Stat(wal); err == nil && info.Size() > 0 {
+		return refuseEmpty(s.StoreDir, "its write-ahead log is there, "+wal, next)
+	}
+	return nil
+}
+
+// takenFrom reports whether a backup is of a store in dir. It identifies a store that
+// was lost together with its key, where several relays share a folder or a bucket.
+func takenFrom(m backup.Receipt, dir string) bool {
+	return m.Restore == backup.RestoreCommand(m.File, dir, m.Encrypted)
+}
+
+// checkBucket refuses to create a store if the bucket has the backups or revocations of
+// one. A failing bucket does not hold up the start; the relay reports them later.
+func checkBucket(ctx context.Context, s config.Settings, key wire.PublicKey, log *slog.Logger) error {
+	at, ok := s.Bucket()
+	if !ok || s.Platform.Init {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, lostStoreWait)
+	defer cancel()
+	folders, err := offsite.NewClient(s.S3).Folders(ctx, at)
+	for _, f := range folders {
+		ours := !key.IsZero() && f.Fingerprint() == key.Fingerprint()
+		if key.IsZero() {
+			list, listErr := f.List(ctx)
+			ours, err = len(list) > 0 && takenFrom(list[0].Receipt, s.StoreDir), errors.Join(err, listErr)
+		}
+		if ours {
+			return refuseEmpty(s.StoreDir, f.URL()+" has its backups or revocations", "restore them with MBX_RELAY_RESTORE_IF_EMPTY=true and the same MBX_RELAY_KEY")
+		}
+	}
+	if err != nil {
+		log.Warn("could not check the bucket for backups of an earlier store; creating a new one", "err", err)
+	}
+	return nil
+}
+
+// restoreIfEmpty restores the bucket's newest good backup. It returns false only if
+// the bucket provably has nothing to restore.
+func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreReceipt, restored bool, err error) {
+	at, _ := r.s.Bucket()
+	client := offsite.NewClient(r.s.S3)
+	if !r.o.Key.IsZero() {
+		own := client.Folder(at, r.o.Key)
+		list, err := own.List(ctx)
+		if err != nil {
+			return receipt, false, err
+		}
+		if len(list) > 0 {
+			receipt, err = r.restoreNewest(ctx, own)
+			return receipt, true, err
+		}
+		if found, err := own.HasRecords(ctx); err != nil {
+			return receipt, false, err
+		} else if found {
+			receipt, err = r.restoreRecords(ctx, own)
+			return receipt, true, err
+		}
+	}
+	others, err := client.Folders(ctx, at)
+	if err != nil {
+		return receipt, false, err
+	}
+	others = slices.DeleteFunc(others, func(f *offsite.Folder) bool { return f.Fingerprint() == r.o.Key.Fingerprint() })
+	if len(others) > 0 && !r.s.Platform.Init {
+		return receipt, false, cmdutil.Refused(fmt.Errorf("%w: %s has nothing for this relay's key, but has the key %s: set MBX_RELAY_KEY to that key, or MBX_RELAY_INIT=true to start a new relay",
+			sqlite.ErrOtherKey, at, others[0].Fingerprint()))
+	}
+	return receipt, false, client.Probe(ctx, at)
+}

@@ -1,0 +1,203 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// downloadFolder, in the store's folder, holds a backup while it is restored.
+const downloadFolder = "download.partial"
+
+// restorer restores a file or a backup in a bucket, together with the newest
+// revocations and the configuration file. The caller holds the store's lock.
+type restorer struct {
+	s      config.Settings
+	o      backup.RestoreOptions
+	dryRun bool
+
+	hadStore bool
+	folders  []*offsite.Folder // that may have revocation records
+	config   []byte            // of the newest record; nil if it does not say
+	warnings []string
+
+	configActive bool // a restored configuration file now applies
+}
+
+// newRestorer uses the identities in identityFile or, if that is "", those of s.
+func newRestorer(s config.Settings, key wire.PrivateKey, identityFile, actor string, log *slog.Logger) (r *restorer, err error) {
+	r = &restorer{s: s, o: backup.RestoreOptions{StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Actor: actor,
+		Version: cmdutil.Version, Log: log, Evidence: restoreEvent(s)}}
+	r.o.Identities, err = s.Identities(identityFile)
+	return r, err
+}
+
+// restore restores source, an absolute path or an s3:// URL.
+func (r *restorer) restore(ctx context.Context, source string) (_ backup.RestoreReceipt, err error) {
+	if r.hadStore, err = sqlite.Exists(r.s.StoreDir); err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	if !offsite.IsURL(source) {
+		return r.restoreFile(ctx, source, source)
+	}
+	folder, name, err := Resolve(ctx, r.s, source, r.o.Key)
+	if err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	r.folders = append(r.folders, folder)
+	if name == "" {
+		return r.restoreNewest(ctx, folder)
+	}
+	b, err := folder.Find(ctx, name)
+	if err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	return r.restoreObject(ctx, folder, b)
+}
+
+// restoreNewest falls back only past backups that are damaged. Any other failure, such
+// as a broken connection or the wrong identity, says nothing about the backup.
+func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
+	list, err := folder.List(ctx)
+	if err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	if len(list) == 0 {
+		return backup.RestoreReceipt{}, fmt.Errorf("no backups in %s: %w", folder.URL(), fs.ErrNotExist)
+	}
+	for _, b := range list {
+		receipt, err := r.restoreObject(ctx, folder, b)
+		if !errors.Is(err, backup.ErrBad) || errors.Is(err, backup.ErrOtherIdentity) {
+			return receipt, err
+		}
+		r.o.Log.Error("skipping a damaged backup", "backup", b.Path, "err", err)
+		r.warnings = append(r.warnings, fmt.Sprintf("the newer backup %s is damaged and was skipped", b.Name))
+	}
+	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: all %d backups in it are damaged; see each with agentmbx relay verify", folder.URL(), backup.ErrBad, len(list))
+}
+
+func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (backup.RestoreReceipt, error) {
+	switch newest, err := sqlite.NewestSchema(); {
+	case err != nil:
+		return backup.RestoreReceipt{}, err
+	case b.Receipt.Schema > newest:
+		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: use agentmbx %s or later", b.Path, sqlite.ErrNewerSchema, b.Receipt.Version)
+	case b.Receipt.Encrypted && len(r.o.Identities) == 0:
+		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w", b.Path, backup.ErrEncrypted)
+	}
+	return r.restoreTemporary(ctx, b.Path, func(dir string) (string, error) { return folder.Fetch(ctx, b, dir, r.o.Progress) })
+}
+
+// restoreRecords makes a store that has only the revocations in the bucket, for a relay
+// that lost its volume before its first backup.
+func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
+	r.warnings = append(r.warnings, "the bucket has revocations but no backup: the store starts without mail, and hosts enrol and send again")
+	return r.restoreTemporary(ctx, folder.URL(), func(dir string) (string, error) {
+		st, err := sqlite.Open(ctx, sqlite.Options{Dir: dir, Key: r.o.Key})
+		if err != nil {
+			return "", err
+		}
+		path := filepath.Join(dir, "empty.db")
+		return path, errors.Join(st.Copy(ctx, path, sqlite.CopyOptions{}), st.Close())
+	})
+}
+
+// restoreTemporary restores the file that write makes in a temporary folder.
+func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (backup.RestoreReceipt, error) {
+	dir := filepath.Join(r.s.StoreDir, downloadFolder)
+	if err := errors.Join(os.RemoveAll(dir), owner.Mkdir(dir, 0o700)); err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	defer os.RemoveAll(dir) // lockStore removes what stays
+	path, err := write(dir)
+	if err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	return r.restoreFile(ctx, path, source)
+}
+
+func (r *restorer) restoreFile(ctx context.Context, path, source string) (backup.RestoreReceipt, error) {
+	o := r.o
+	o.File, o.Source, o.Access, o.Warnings = path, source, r.access, func() []string { return r.warnings }
+	if o.Consume {
+		o.Source = r.s.RestoreFrom // not the backup that a prefix led to
+	}
+	if r.dryRun {
+		return backup.Preview(ctx, o)
+	}
+	var note string
+	o.Config = func(file []byte) (err error) {
+		note, err = r.writeConfig(file)
+		return err
+	}
+	receipt, err := backup.Restore(ctx, o)
+	if note != "" {
+		receipt.Warnings = append(receipt.Warnings, note)
+	}
+	return receipt, err
+}
+
+// access reads the revocation records. They are required only if no store is being
+// replaced: an outage of the bucket must not block the restore of a local backup.
+func (r *restorer) access(ctx context.Context, in store.Info) (list []sqlite.Access, err error) {
+	folders := slices.Clone(r.folders)
+	key := r.o.Key
+	if key.IsZero() {
+		key = in.RelayKey
+	}
+	if own := r.s.Offsite(key); own != nil && (len(folders) == 0 || folders[0].URL() != own.URL()) {
+		folders = append(folders, own)
+	}
+	for _, f := range folders {
+		records, warnings, err := f.Records(ctx, in.CreatedAt, r.o.Identities)
+		switch {
+		case err != nil && (ctx.Err() != nil || !r.hadStore && !r.o.Force):
+			return nil, fmt.Errorf("%w; without them revoked hosts would be admitted again, which agentmbx relay restore --force accepts", err)
+		case err != nil:
+			warnings = append(warnings, "the revocations in the bucket were not merged: "+err.Error())
+		}
+		r.warnings = append(r.warnings, warnings...)
+		for _, record := range records {
+			list, r.config = append(list, record.Access), record.Config
+		}
+	}
+	return list, nil
+}
+
+// writeConfig puts back the configuration file of a lost volume. Wherever that could
+// change a working setup, it writes the file under a name that is not read.
+func (r *restorer) writeConfig(file []byte) (note string, err error) {
+	if r.config != nil { // the record is updated on every reload
+		file = r.config
+	}
+	if len(file) == 0 || string(file) == r.s.File {
+		return "", nil
+	}
+	path := filepath.Join(r.s.StoreDir, backup.ConfigFile)
+	r.configActive = !r.hadStore && r.s.File == "" && config.FitsStore(file)
+	note = "the configuration file was restored to " + path
+	if !r.configActive {
+		path += ".restored"
+		note = "the saved configuration file differs from the one in use: see " + path
+	}
+	tmp, err := owner.CreateTemp(r.s.StoreDir, ".config-*.partial")
+	if err != nil {
+		return "", err
+	}
+	return note, safefile.WriteVia(tmp, path, file, true)
+}

@@ -1,0 +1,120 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var (
+	// ErrIdentity begins an error of the age identity in the settings.
+	ErrIdentity = errors.New("MBX_BACKUP_AGE_IDENTITY_FILE")
+	// ErrConfigRestored means that a restore brought back the configuration file. The
+	// caller must read the settings again before it opens the store.
+	ErrConfigRestored = errors.New("the configuration file was restored")
+)
+
+// RestoreError is an error of a restore at start-up.
+type RestoreError struct {
+	Err  error
+	Took time.Duration // until it failed
+}
+
+func (r RestoreError) Unwrap() error { return r.Err }
+func (r RestoreError) Error() string { return r.Err.Error() }
+
+// startup decides what a relay starts on, while it holds the store's lock.
+type startup struct {
+	e    cmdutil.Streams
+	s    config.Settings
+	key  wire.PrivateKey // zero if there is none yet
+	lock *sqlite.Lock
+	say  func(string)
+	log  *slog.Logger
+}
+
+// prepare does the restore that the settings ask for, or refuses to replace a lost store
+// with an empty one.
+func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err error) {
+	switch {
+	case u.s.RestoreFrom != "":
+		return u.restore(ctx, "MBX_RELAY_RESTORE_FROM", (*restorer).restoreOnce)
+	case exists:
+		return false, nil
+	case !u.s.RestoreIfEmpty:
+		if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
+			return false, err
+		}
+		return false, checkBucket(ctx, u.s, u.key.Public(), u.log)
+	}
+	if restored, err := u.restore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
+		return restored, err
+	}
+	if err := backup.CutRestore(u.s.StoreDir); err != nil {
+		return false, WithExitCode(err)
+	}
+	if _, onPlatform := config.Platform(); onPlatform && !u.s.Platform.Init {
+		return false, cmdutil.Refused(fmt.Errorf("there is no store in %s and nothing to restore in %s: if this is the first start, set MBX_RELAY_INIT=1; if not, correct MBX_BACKUP_URL",
+			u.s.StoreDir, u.s.BackupURL))
+	}
+	if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
+		return false, err
+	}
+	u.log.Info("the bucket has nothing to restore; creating a new store", "url", u.s.BackupURL)
+	return false, nil
+}
+
+// restore runs the restore that the named setting asks for, and logs the result.
+func (u startup) restore(ctx context.Context, setting string, do func(*restorer, context.Context) (backup.RestoreReceipt, bool, error)) (bool, error) {
+	began := time.Now()
+	u.say("a backup is being restored")
+	r, identityErr := newRestorer(u.s, u.key, "", setting, u.log)
+	show, finish := cmdutil.ProgressBar(u.e, "restore")
+	r.o.Lock, r.o.HadLock, r.o.Progress = u.lock, !u.lock.Made(), show
+	receipt, restored, err := do(r, ctx)
+	finish()
+	switch {
+	case errors.Is(err, backup.ErrEncrypted) && identityErr != nil:
+		return false, RestoreError{fmt.Errorf("%w: %w", ErrIdentity, identityErr), time.Since(began)}
+	case err != nil:
+		return false, RestoreError{restoreExit(fmt.Errorf("%s: %w", setting, err), "MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE"), time.Since(began)}
+	case !restored:
+		return false, nil
+	}
+	for _, warning := range receipt.Warnings {
+		u.log.Warn(warning)
+	}
+	u.log.Info("restored "+setting, "file", receipt.Source, "taken_at", wire.FormatTime(receipt.TakenAt), "epoch", receipt.To,
+		"items", receipt.After.Items, "rollback", receipt.Rollback, "undo", receipt.Undo)
+	if r.configActive {
+		return true, ErrConfigRestored
+	}
+	return true, nil
+}
+
+// restoreOnce restores what MBX_RELAY_RESTORE_FROM names, once for each value: a service
+// that restarts with the setting still in place must not lose what came since.
+func (r *restorer) restoreOnce(ctx context.Context) (receipt backup.RestoreReceipt, restored bool, err error) {
+	done, err := sqlite.RestoredPaths(r.s.StoreDir)
+	if at, ok := done[r.s.RestoreFrom]; err == nil && ok {
+		r.o.Log.Info("MBX_RELAY_RESTORE_FROM was restored before and is left alone; unset it, or name another file to restore that",
+			"file", r.s.RestoreFrom, "restored_at", wire.FormatTime(at))
+		return receipt, false, nil
+	}
+	// Restore refuses to replace a damaged store. One that is only unreachable may have
+	// restored the backup already.
+	if err != nil && !sqlite.Damaged(err) {
+		return receipt, false, fmt.Errorf("whether it was restored before is not known: %w", err)
+	}
+	r.o.Consume = true
+	receipt, err = r.restore(ctx, r.s.RestoreFrom)
+	return receipt, true, err
+}
