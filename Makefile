@@ -20,7 +20,7 @@ TORTURE_TIMEOUT ?= 30m
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full compat race fuzz bench bench-host bench-backup bench-desk bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
+.PHONY: help run build test test-full test-minio compat race fuzz bench bench-host bench-backup bench-desk bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -45,6 +45,15 @@ test: ## run the tests, with samples of the largest and no long kill runs; needs
 
 test-full: ## run the tests at full size and on disk; make torture has the kill runs
 	$(TEST) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)
+
+# These tests run against gofakes3 in the other targets.
+BUCKET_TESTS = $(shell grep -ho '^func Test[A-Za-z0-9_]*' cmd/agentmbx/offsite*_test.go | cut -c6- | paste -sd '|' -)
+
+test-minio: export MBX_TEST_MINIO ?= $(shell command -v minio)
+test-minio: ## run the bucket tests, with their kill runs, against MinIO (minio on PATH, or MBX_TEST_MINIO)
+	@test -x "$$MBX_TEST_MINIO" || { echo "install MinIO, such as conda-forge's minio-server, or set MBX_TEST_MINIO to its path" >&2; exit 1; }
+	$(TEST) -timeout $(TEST_TIMEOUT) ./backup/offsite
+	$(TEST) $(PARALLEL) -run '^($(BUCKET_TESTS))$$' -timeout $(TEST_TIMEOUT) ./cmd/agentmbx
 
 compat: ## check that the API, commands, protocol and stored data of the release still work (needs git history)
 	$(GO) -C .ci/compat test -count=1 -timeout 15m .
@@ -85,8 +94,9 @@ bench-host: ## measure a host: sealing, pushing, draining, its memory
 	$(GO) test -run '^$$' -bench 'Host(Push|Drain|Memory)' -benchtime 3x -timeout 30m ./relay/host
 
 bench-backup: export MBX_BENCH_MIB ?= 1024
-bench-backup: ## measure backup, verify, drill and restore of a store of MBX_BENCH_MIB (default 1024)
+bench-backup: ## measure backup, verify, drill, restore and a bucket round trip of a store of MBX_BENCH_MIB (default 1024)
 	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 30m ./backup/...
+	$(GO) test -run '^$$' -bench Offsite -benchtime 1x -timeout 30m ./cmd/agentmbx
 
 bench-desk: ## measure the desk's lists on a million items, and what a screen costs to draw
 	$(GO) test -run '^$$' -bench Desk -benchtime 100x -timeout 30m ./admin
