@@ -123,6 +123,14 @@ groups:
           summary: The last {{ $labels.job_name }} at {{ $labels.instance }} failed.
           do: agentmbx relay admin jobs runs {{ $labels.job_name }} says why.
 
+      - alert: AgentmbxOffsiteBehind
+        expr: agentmbx_offsite_revocation_lag_seconds > 60 or agentmbx_offsite_failing == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The bucket of {{ $labels.instance }} is not up to date, so revocations could be lost with the volume.
+          do: agentmbx relay status says why.
+
       - alert: AgentmbxDrillOld
         expr: >-
           (time() - (agentmbx_job_last_success_timestamp_seconds{job_name="drill"}

@@ -112,6 +112,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="AgentmbxBackupFailed", job_name="backup"}', value: 1}
 
+  - name: a bucket fails, and another is slow
+    interval: 1m
+    input_series:
+      - {series: 'agentmbx_offsite_failing{job="agentmbx", instance="a"}', values: '0x5 1x10'}
+      - {series: 'agentmbx_offsite_revocation_lag_seconds{job="agentmbx", instance="b"}', values: '2x5 61+60x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 7m}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="AgentmbxOffsiteBehind"}', value: 2}
+
   - name: a relay that is down, and one that starts again and again
     interval: 1m
     input_series:
