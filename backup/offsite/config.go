@@ -49,7 +49,7 @@ func ParseURL(s string) (Location, error) {
 		return Location{}, errors.New("want s3://BUCKET/PREFIX, with a bucket name of 3 to 63 letters, digits, dots and hyphens")
 	case slices.Contains(parts, ".") || slices.Contains(parts, "..") || len(l.Key) > 800 || s3utils.CheckValidObjectNamePrefix(l.Key) != nil ||
 		strings.ContainsFunc(l.Key, func(r rune) bool { return r < ' ' || r == '\\' || r == 0x7f }):
-		return Location{}, errors.New("want a prefix of at most 800 bytes, without control characters, backslashes, . or ..")
+		return Location{}, errors.New("want a prefix of at most 800 bytes, without control characters, backslashes, or . and .. as folder names")
 	}
 	return l, nil
 }

@@ -116,8 +116,8 @@ func timePushes(b *testing.B, url string, key wire.PublicKey, during func()) (to
 				got, err := from.push(url, key, item)
 				d := time.Since(began)
 				if err == nil && n%100 == 0 { // the queue stays below its quota
-					page, _, _ := to.pull(url, n-1, "")
-					err = to.ack(url, page.Epoch, n)
+					page, _, _ := to.pull(url, 0, "&limit=1")
+					err = to.ack(url, page.Epoch, page.Head)
 				}
 				if err != nil || got[0].Status != "accepted" {
 					b.Errorf("push: got %+v, %v", got, err)
