@@ -66,7 +66,7 @@ type (
 func (l *Local) create(ctx context.Context, folder *backup.Folder, a BackupArgs, t *jobs.Task) (r backup.Receipt, detail string, err error) {
 	folder.Redact = a.Redact
 	l.quarantineDamaged(ctx)
-	if r, err = folder.Create(ctx, l.o.Store, a.File, t.Progress); err != nil {
+	if r, err = folder.Create(ctx, l.o.Store, a.File, l.paced(t.Progress)); err != nil {
 		l.checkAfterBadCopy(ctx, err)
 		return r, "", err
 	}

@@ -85,7 +85,7 @@ func (l *Local) upload(ctx context.Context, r backup.Receipt, t *jobs.Task) (det
 		return "", err
 	}
 	defer release()
-	b, err := l.o.Offsite.Folder.Upload(ctx, l.o.Key, offsite.Local{File: file, Manifest: r, StoreDir: l.o.Backups.StoreDir, StoreCreated: created}, t.Progress)
+	b, err := l.o.Offsite.Folder.Upload(ctx, l.o.Key, offsite.Local{File: file, Manifest: r, StoreDir: l.o.Backups.StoreDir, StoreCreated: created}, l.paced(t.Progress))
 	if err != nil {
 		return "", err
 	}

@@ -87,7 +87,7 @@ func encrypt(ctx context.Context, path, plain, sum string, to []age.Recipient, t
 		}
 	}()
 	read, written := newDigest(), newDigest()
-	behind := &trailingWriter{w: f, limit: &read.n}
+	behind := &trailingWriter{w: &syncingWriter{f: f}, limit: &read.n}
 	w, err := age.Encrypt(io.MultiWriter(behind, written), to...)
 	if err != nil {
 		return nil, err
@@ -136,6 +136,21 @@ func (t *trailingWriter) Write(p []byte) (int, error) {
 func (t *trailingWriter) flush() error {
 	_, err := t.held.WriteTo(t.w)
 	return err
+}
+
+// syncingWriter syncs every few megabytes. One sync of a whole large file would keep the
+// store's commits waiting for seconds.
+type syncingWriter struct {
+	f     *os.File
+	dirty int
+}
+
+func (s *syncingWriter) Write(p []byte) (int, error) {
+	n, err := s.f.Write(p)
+	if s.dirty += n; err == nil && s.dirty >= 4<<20 {
+		s.dirty, err = 0, s.f.Sync()
+	}
+	return n, err
 }
 
 // decryptedPrefix begins the name of the private copy that an encrypted backup of

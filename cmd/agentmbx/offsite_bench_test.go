@@ -70,7 +70,17 @@ func BenchmarkOffsite(b *testing.B) {
 			b.Fatal(err)
 		}
 		began := time.Now()
-		p, _ = spawn(b, relay("serve"), regexp.MustCompile(`(?s)store restored.*\nrelay key `))
+		p, _ = spawn(b, relay("serve"), regexp.MustCompile(""))
+		for !said.MatchString(p.stderr.String()) { // longer than spawn waits
+			select {
+			case <-p.done:
+				b.Fatalf("the relay ended:\n%s", p.stderr)
+			case <-time.After(10 * time.Millisecond):
+			}
+		}
+		if !strings.Contains(p.stderr.String(), "store restored") {
+			b.Fatalf("the relay did not restore:\n%s", p.stderr)
+		}
 		b.ReportMetric(time.Since(began).Seconds(), "down-s")
 		b.ReportMetric(peakMiB(b, p), "down-peak-MiB")
 		p.kill()

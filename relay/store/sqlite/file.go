@@ -102,9 +102,10 @@ func OpenFile(path string) (_ *File, err error) {
 }
 
 // filePragmas are for a file that may be damaged or made to harm: pages are looked
-// over before they are used, and what has to be sorted goes to disk.
+// over before they are used, and what has to be sorted goes to disk. Each sort of a query
+// takes as much memory as the cache.
 func filePragmas() []string {
-	return []string{"query_only(on)", "trusted_schema(off)", "cell_size_check(on)", "temp_store(file)", "cache_size(-16384)"}
+	return []string{"query_only(on)", "trusted_schema(off)", "cell_size_check(on)", "temp_store(file)", "cache_size(-4096)"}
 }
 
 // refuseCut refuses a file that is shorter than its own header says: a copy that
