@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"slices"
 	"context"
 	"errors"
 	"fmt"
@@ -99,7 +100,13 @@ func (m *making) inFolder(ctx context.Context) error {
 	if m.r.Removed, err = m.makeRoom(ctx, m.src); err != nil {
 		return err
 	}
-	m.path = filepath.Join(m.Dir, m.Folder.name(m.r.At, m.r.N))
+	// Another relay in the same folder may have used this number in this second.
+	for ; ; m.r.N++ {
+		m.path = filepath.Join(m.Dir, m.Folder.name(m.r.At, m.r.N))
+		if !slices.ContainsFunc(list, func(e Entry) bool { return e.Path == m.path && !e.Receipt.key.IsZero() && e.Receipt.key != m.Key }) {
+			break
+		}
+	}
 	m.plain = strings.TrimSuffix(m.path, ".age") + m.suffix()
 	if err := m.sweepOne(m.path); err != nil { // of a run that was killed in this very second
 		return err
