@@ -32,13 +32,24 @@ func (l *Local) drill(ctx context.Context, t *jobs.Task) (string, error) {
 	if a.File != "" {
 		return "", fmt.Errorf("%w: a file is drilled by the job %s", ErrBadRequest, JobDrillFile)
 	}
-	if err := l.o.Backups.Check(); err != nil {
-		return "", err
+	rehearse := func(ctx context.Context, t *jobs.Task) (string, error) { return l.rehearse(ctx, t, a) }
+	detail, err := l.inFolder(func(ctx context.Context, t *jobs.Task) (string, error) {
+		if err := l.o.Backups.Check(); err != nil {
+			return "", err
+		}
+		l.evict(ctx, t.AskedBy, "before a drill", func(ctx context.Context) ([]backup.Decision, error) {
+			return l.backupFolder().FreeForDrill(ctx, a.Identity != "" || l.o.IdentityFile != "" || len(l.o.Identities) > 0 || l.o.Offsite != nil)
+		})
+		if l.o.Offsite != nil {
+			return "", nil
+		}
+		return rehearse(ctx, t)
+	})(ctx, t)
+	if l.o.Offsite == nil {
+		return detail, err
 	}
-	l.evict(ctx, t.AskedBy, "before a drill", func(ctx context.Context) ([]backup.Decision, error) {
-		return l.backupFolder().FreeForDrill(ctx, a.Identity != "" || l.o.IdentityFile != "")
-	})
-	return l.rehearse(ctx, t, a)
+	// As for an upload, a slow bucket must not hold the folder. Nor does this need it.
+	return l.onFile(rehearse)(ctx, t)
 }
 
 func (l *Local) drillFile(ctx context.Context, t *jobs.Task) (string, error) {

@@ -77,7 +77,8 @@ func (l *Local) runOffsite(ctx context.Context) {
 		now := time.Now()
 		if audit := !now.Before(auditAt); audit || change.Count > 0 && !now.Before(retryAt) {
 			attempt, cancel := context.WithTimeout(ctx, backoff.Double(maxLag, 5*time.Minute, failures))
-			err := l.syncOffsite(attempt, audit || failures > 0)
+			audit = audit || failures > 0
+			err := l.syncOffsite(attempt, audit)
 			cancel()
 			if ctx.Err() != nil {
 				return
@@ -85,7 +86,7 @@ func (l *Local) runOffsite(ctx context.Context) {
 			if failures = l.noteSync(ctx, err); failures > 0 {
 				retryAt = time.Now().Add(backoff.Double(time.Second, 4*time.Second, failures-1))
 				auditAt = time.Now().Add(backoff.Double(time.Second, 15*time.Second, failures-1))
-			} else if audit || auditAt.Before(now.Add(time.Minute)) {
+			} else if audit {
 				auditAt = now.Add(offsiteAudit)
 			}
 		}
@@ -154,7 +155,8 @@ func (l *Local) syncOffsite(ctx context.Context, audit bool) error {
 	if err != nil {
 		return err
 	}
-	stored, err := l.o.Offsite.Folder.PutRecord(ctx, l.o.Key, offsite.Record{Access: access, Config: folder.Config}, folder.Recipients, now)
+	stored, err := l.o.Offsite.Folder.PutRecord(ctx, offsite.Record{Access: access, Config: folder.Config},
+		offsite.PutOptions{Key: l.o.Key, Recipients: folder.Recipients, Now: now, NewStore: l.o.Offsite.Init})
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,11 @@ func (l *Local) backupAndUpload(ctx context.Context, t *jobs.Task) (detail strin
 	if err := l.checkUpload(len(l.o.Backups.Recipients) > 0 && !a.Plain); err != nil {
 		return "", err
 	}
+	if t.AskedBy == jobs.BySchedule {
+		if err := l.checkNotReplaced(ctx); err != nil {
+			return "", err
+		}
+	}
 	r, retry := l.unsentBackup(t)
 	if detail = filepath.Base(r.File); !retry {
 		if detail, err = l.inFolder(l.backup)(ctx, t); err != nil {
@@ -54,6 +59,19 @@ func (l *Local) backupAndUpload(ctx context.Context, t *jobs.Task) (detail strin
 		err = errors.Join(err, l.wantBackup(context.WithoutCancel(ctx), "an upload failed"))
 	}
 	return "", fmt.Errorf("the backup is in %s, but not off-site: %w", r.File, err)
+}
+
+// checkNotReplaced refuses to let a store that started empty by accident become the
+// newest in the bucket. Only the operator's own backup does that.
+func (l *Local) checkNotReplaced(ctx context.Context) error {
+	listing, cancel := context.WithTimeout(ctx, listingTimeout)
+	defer cancel()
+	_, _ = l.listOffsite(listing, listingAge) // the upload reports a failure
+	v, err := l.viewOffsite(ctx)
+	if err == nil && v.earlierStore {
+		return fmt.Errorf("%w: %s", ErrRefused, earlierStoreText)
+	}
+	return err
 }
 
 // unsentBackup returns the backup that a scheduled retry should upload. Taking another

@@ -15,7 +15,7 @@ import (
 type offsiteView struct {
 	OffsiteStatus
 	late         bool            // this process has known of a change for over maxLag
-	missing      int64           // revocations that the bucket has and the store lacks
+	missing      int             // revocations that the bucket has and the store lacks
 	earlierStore bool            // the bucket has backups only of another store with this key
 	damaged      *offsite.Backup // this store's newest backup, if it is not good
 }
@@ -61,6 +61,8 @@ func (l *Local) viewOffsite(ctx context.Context) (v offsiteView, err error) {
 	return v, nil
 }
 
+const earlierStoreText = "this store started empty, but the bucket has backups of an earlier one: restore the newest, or run agentmbx relay backup to keep this store"
+
 // troubles returns one entry for each kind of problem, with an empty text if it is
 // absent. The texts contain no addresses, so they are fit for alerts and /readyz.
 func (v offsiteView) troubles() []trouble {
@@ -73,8 +75,8 @@ func (v offsiteView) troubles() []trouble {
 	return []trouble{
 		when(v.Error != "", "bucket", "the bucket cannot be updated, so new revocations and backups would be lost with the volume"),
 		when(v.late && v.Error == "", "lag", "a revocation has waited over 10 seconds for its upload to the bucket"),
-		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations that the bucket has, so it was rolled back: take a backup and restore it to merge them", v.missing)),
-		when(v.earlierStore, "earlier store", "this store started empty, but the bucket has backups of an earlier one: restore the newest, or take a backup to keep this store"),
+		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations or denials that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing)),
+		when(v.earlierStore, "earlier store", earlierStoreText),
 		when(v.damaged != nil, "damaged", "the newest off-site backup is damaged: take another with agentmbx relay backup"),
 	}
 }

@@ -58,7 +58,7 @@ func (l *Local) work() []jobs.Job {
 		{Name: JobHeartbeat, Every: relay.BeatEvery, Timeout: time.Minute, Do: l.heartbeat},
 		{Name: JobSweep, Every: relay.SweepEvery, AtStart: true, Do: l.sweep},
 		{Name: JobBackup, Cron: l.o.BackupSchedule, Timeout: 6 * time.Hour, Do: l.backupAndUpload},
-		{Name: JobDrill, Cron: l.o.DrillSchedule, Timeout: 6 * time.Hour, Do: l.inFolder(l.drill)},
+		{Name: JobDrill, Cron: l.o.DrillSchedule, Timeout: 6 * time.Hour, Do: l.drill},
 		{Name: JobBackupFile, Timeout: 6 * time.Hour, Do: l.onFile(l.backupFile)},
 		{Name: JobDrillFile, Timeout: 6 * time.Hour, Do: l.onFile(l.drillFile)},
 		{Name: JobVerify, Timeout: 6 * time.Hour, Do: l.onFile(l.verify)},

@@ -134,7 +134,10 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 				links = append(links, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: rot.Host, Record: rot.Doc, At: r.now()})
 			}
 		}
-		return tx.PublishRotations(from.Key, links)
+		if len(links) == 0 {
+			return nil
+		}
+		return c.accessChanged(tx.PublishRotations(from.Key, links))
 	})
 }
 

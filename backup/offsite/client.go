@@ -191,6 +191,10 @@ func notStored(at Location) error {
 	return fmt.Errorf("upload %s: %w: the server accepted the object, but does not return the same bytes", at, ErrUnavailable)
 }
 
+func notListed(dir Location) error {
+	return fmt.Errorf("list %s: %w: a new object is missing from the listing; check AWS_ENDPOINT_URL and AWS_S3_URL_STYLE", dir, ErrUnavailable)
+}
+
 // getSmall returns at most limit+1 bytes of an object.
 func (c *Client) getSmall(ctx context.Context, at Location, limit int64) ([]byte, error) {
 	var b bytes.Buffer
@@ -266,7 +270,7 @@ func (c *Client) Probe(ctx context.Context, dir Location) error {
 	}
 	list, err := c.list(ctx, dir)
 	if err == nil && !slices.ContainsFunc(list, func(o object) bool { return o.name == name }) {
-		err = fmt.Errorf("list %s: %w: a new object is missing from the listing; check AWS_ENDPOINT_URL and AWS_S3_URL_STYLE", dir, ErrUnavailable)
+		err = notListed(dir)
 	}
 	_ = c.remove(ctx, dir.join(name)) // the credentials may not allow deletes
 	return err

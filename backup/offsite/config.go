@@ -4,7 +4,7 @@
 //
 //	relay-TIME-N.db.age          a backup
 //	relay-TIME-N.db.age.json     its manifest, signed by the relay key
-//	access/STORE-N-COUNT.json    a signed record of revocations; see [Record]
+//	access/N-STORE.json          a signed record of revocations; see [Record]
 //
 // A backup counts only once its manifest exists. The package uses no conditional
 // writes, versioning or lifecycle rules, and expects one writer per relay key.

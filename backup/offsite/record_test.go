@@ -11,17 +11,23 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 var identity = must(age.GenerateX25519Identity())
 
-// record stores a record with so many revocations. Its last denial id identifies it.
-func (r *rig) record(id int64, revoked int) Stored {
-	access := sqlite.Access{V: 1, StoreCreated: r.store, LastDenial: id, Revoked: make([]sqlite.RevokedEnrolment, revoked)}
-	for i := range access.Revoked {
-		access.Revoked[i].Key = r.key.Public()
+// record stores a record in which each letter is a revoked host. The last denial id
+// identifies the record.
+func (r *rig) record(id int64, revoked string, wantMissing int) {
+	r.Helper()
+	access := Access{V: 1, StoreCreated: r.store, LastDenial: id}
+	for _, host := range []byte(revoked) {
+		access.Revoked = append(access.Revoked, sqlite.RevokedEnrolment{Key: wire.PublicKey{host}})
 	}
-	return must(r.PutRecord(r.Context(), r.key, Record{access, []byte("port: 1")}, []age.Recipient{identity.Recipient()}, created))
+	o := PutOptions{Key: r.key, Recipients: []age.Recipient{identity.Recipient()}, Now: created, NewStore: r.init}
+	if got, err := r.PutRecord(r.Context(), Record{access, []byte("port: 1")}, o); err != nil || got.Missing != wantMissing {
+		r.Fatalf("record %d: got %d missing, %v; want %d", id, got.Missing, err, wantMissing)
+	}
 }
 
 func (r *rig) wantRecords(warnings int, want ...int64) {
@@ -39,12 +45,12 @@ func (r *rig) wantRecords(warnings int, want ...int64) {
 func TestRecords(t *testing.T) {
 	r := newRig(t)
 	r.wantRecords(0)
-	r.record(1, 0)
-	r.record(1, 0)
+	r.record(1, "", 0)
+	r.record(1, "", 0)
 	if keys := r.server.Keys(); len(keys) != 1 {
 		t.Fatalf("got %q; want an unchanged record stored once", keys)
 	}
-	r.record(2, 1)
+	r.record(2, "a", 0)
 	r.wantRecords(0, 2)
 	if _, _, err := r.Records(t.Context(), created, nil); !errors.Is(err, backup.ErrEncrypted) {
 		t.Errorf("without an identity: got %v; want ErrEncrypted", err)
@@ -60,42 +66,46 @@ func TestRecords(t *testing.T) {
 	if _, _, err := r.Records(t.Context(), created, []age.Identity{identity}); err == nil {
 		t.Error("no intact record: got no error")
 	}
-	r.record(2, 1) // replaces the damaged one
+	r.record(2, "a", 0) // supersedes the damaged ones
 	r.wantRecords(0, 2)
 }
 
 func TestRecordsOfARolledBackStore(t *testing.T) {
 	r := newRig(t)
-	r.record(1, 3)
+	r.record(1, "ab", 0)
+	r.record(2, "a", 1)
 	for id := range int64(keepRecords + 5) {
-		if stored := r.record(10+id, 1); stored.Missing != 2 {
-			t.Fatalf("got %d missing revocations; want 2", stored.Missing)
-		}
+		r.record(10+id, "acd", 1) // more revocations than before, but not b's
 	}
 	r.wantRecords(0, 1, 10+keepRecords+4)
 	if got := len(r.server.Keys()); got != keepRecords+1 {
-		t.Errorf("got %d records; want %d and the fullest", got, keepRecords)
+		t.Errorf("got %d records; want %d and the pinned one", got, keepRecords)
 	}
-	if stored := r.record(50, 3); stored.Missing != 0 {
-		t.Errorf("after a merge: got %d missing revocations; want 0", stored.Missing)
-	}
+	r.record(50, "abcd", 0)
 	r.wantRecords(0, 50)
 }
 
 func TestRecordsOfALaterStore(t *testing.T) {
 	r := newRig(t)
-	r.record(1, 3)
-	r.store = created.Add(time.Hour)
-	for id := range int64(keepRecords + 1) {
-		r.record(10+id, 0)
+	r.record(1, "ab", 0)
+	r.store = created.Add(time.Hour) // started empty by accident
+	r.record(2, "", 2)
+	if records, _, err := r.Records(t.Context(), r.store, []age.Identity{identity}); err != nil || len(records) != 2 {
+		t.Errorf("for a backup of the later store: got %d records, %v; want both", len(records), err)
 	}
-	r.wantRecords(0, 1, 10+keepRecords)
+	r.store, r.init = created.Add(2*time.Hour), true // and then on purpose
+	for id := range int64(keepRecords + 1) {
+		r.record(10+id, "", 0)
+	}
+	r.init = false
+	r.record(30, "", 0)
+	r.wantRecords(0, 1, 30)
 }
 
 func TestUnencryptedRecordOmitsTheConfiguration(t *testing.T) {
 	r := newRig(t)
-	must(r.PutRecord(t.Context(), r.key, Record{sqlite.Access{StoreCreated: created}, []byte("secret")}, nil, created))
-	r.record(2, 0)
+	must(r.PutRecord(t.Context(), Record{Access{StoreCreated: created}, []byte("secret")}, PutOptions{Key: r.key}))
+	r.record(2, "", 0)
 	for i, key := range r.server.Keys() {
 		e := must(parseSigned[envelope](r.Folder, recordContext, r.server.Get(key)))
 		encrypted := bytes.HasPrefix(e.Payload, []byte("age-encryption.org/"))

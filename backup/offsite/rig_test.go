@@ -35,6 +35,7 @@ type rig struct {
 	key    wire.PrivateKey
 	store  time.Time
 	taken  int
+	init   bool
 }
 
 func newRig(t *testing.T) *rig {

@@ -75,7 +75,11 @@ func (f *Folder) Upload(ctx context.Context, key wire.PrivateKey, l Local, progr
 	if err := f.client.putSmall(ctx, f.at.join(name+manifestSuffix), signed); err != nil {
 		return Backup{}, err
 	}
-	return f.describe(name, signed, map[string]int64{name: m.Bytes}), nil
+	b, err := f.Find(ctx, name) // a restore has to find it too
+	if errors.Is(err, fs.ErrNotExist) {
+		return Backup{}, notListed(f.at)
+	}
+	return b, err
 }
 
 func (m manifest) name() string {

@@ -120,6 +120,21 @@ func TestUploadThatTheServerTruncates(t *testing.T) {
 	}
 }
 
+func TestUploadThatIsNotListed(t *testing.T) {
+	r := newRig(t)
+	r.server.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
+		if q.URL.Query().Has("list-type") {
+			_, _ = io.WriteString(w, "<ListBucketResult/>")
+			return
+		}
+		next.ServeHTTP(w, q)
+	})
+	l, _ := r.local(100)
+	if _, err := r.Upload(t.Context(), r.key, l, nil); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("got %v; want ErrUnavailable", err)
+	}
+}
+
 func TestDamagedBackups(t *testing.T) {
 	r := newRig(t)
 	other, _ := newRelay(t, r.server).upload(100)

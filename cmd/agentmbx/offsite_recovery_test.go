@@ -77,14 +77,16 @@ func TestLostVolumeKeepsBlocksAndConfiguration(t *testing.T) {
 	if err := os.Mkdir(r.dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	writeFile(t, config, "limits:\n  retention_days: 3\n")
+	r.env = append(r.env, "MBX_BACKUP_AGE_RECIPIENT=")
+	recipient := "backup.age_recipient: " + r.identity.Recipient().String() + "\n"
+	writeFile(t, config, recipient+"limits.retention_days: 3\n")
 	r.serveHosts()
 	gamma := newClient("gamma")
 	r.run("admin", "enrolments", "block", "beta", "--for", "1h", "--reason", "a loop", "--yes").want(t, 0, "")
 	r.backup()
 	r.run("admin", "enrolments", "unblock", "beta", "--yes").want(t, 0, "")
 	r.run("admin", "deny", "add", "--host", gamma.Pub().Fingerprint(), "--reason", "never enrolled", "--yes").want(t, 0, "")
-	writeFile(t, config, "limits:\n  retention_days: 5\n")
+	writeFile(t, config, recipient+"limits.retention_days: 5\n")
 	r.run("config", "reload").want(t, 0, "")
 	r.revoke("alpha")
 	r.stop(t) // uploads what is pending
@@ -159,7 +161,7 @@ func TestRelayNeverStartsEmptyBesideItsBucket(t *testing.T) {
 		{"MBX_RELAY_RESTORE_IF_EMPTY=false", 3, "MBX_RELAY_INIT"},
 		{"MBX_RELAY_RESTORE_IF_EMPTY=false MBX_RELAY_KEY=", 3, "MBX_RELAY_INIT"},
 		{"MBX_BACKUP_URL=", 2, "requires a bucket"},
-		{"MBX_BACKUP_AGE_RECIPIENT=", 2, "requires encryption"},
+		{"MBX_BACKUP_AGE_RECIPIENT= MBX_BACKUP_URL=" + bucketURL + "-new", 2, "requires encryption"},
 		{"AWS_SECRET_ACCESS_KEY=", 2, "requires credentials"},
 		{"MBX_BACKUP_URL=" + bucketURL + "-mistyped RAILWAY_SERVICE_ID=s RAILWAY_VOLUME_MOUNT_PATH=" + r.dir, 3, "correct MBX_BACKUP_URL"},
 	} {
@@ -190,10 +192,16 @@ func TestNewStoreKeepsTheBackupsOfAnEarlierOne(t *testing.T) {
 	r.loseVolume()
 	r.bucket.SetFault(reject)
 	r.serve()
+	r.run("backup").want(t, 1, "but not off-site") // which the scheduler retries
+	r.stop(t)
 	r.bucket.SetFault(nil)
+	r.serve()
 	await(t, "status reports the earlier store", func() bool { return strings.Contains(r.run("status").out, "backups of an earlier one") })
+	await(t, "a scheduled backup is refused", func() bool { return strings.Contains(r.run("status").out, "the last backup failed: refused") })
 	r.backup()
 	r.backup()
+	r.awaitRecord()
+	r.run("status").want(t, 5, "lacks 1 revocations")
 	r.loseVolume()
 
 	r.serve("MBX_RELAY_RESTORE_FROM=" + old.Offsite)
@@ -215,6 +223,55 @@ func TestRestoreFromABucketHappensOnce(t *testing.T) {
 	r.bucket.SetFault(reject)
 	r.serve("MBX_RELAY_RESTORE_FROM=" + bucketURL)
 	wantPull(t, r.beta, r.process, 1)
+}
+
+func TestLeftoverRestoreFromDoesNotHideNewerBackups(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	old, _ := r.backup()
+	r.push()
+	r.backup()
+	r.loseVolume()
+	r.env = append(r.env, "MBX_RELAY_RESTORE_FROM="+old.Offsite)
+	r.serve()
+	wantPull(t, r.beta, r.process, 0) // it is new, so it applies
+	r.awaitBackup()
+	r.push()
+	r.push()
+	r.backup()
+	r.loseVolume()
+	r.serve()
+	wantPull(t, r.beta, r.process, 2)
+}
+
+func TestLostVolumeRightAfterARekey(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.push()
+	r.backup()
+	r.stop(t)
+	key, err := wire.GenerateKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.env = append(r.env, "MBX_RELAY_KEY="+key.Seed())
+	r.run("rekey", "--confirm", r.key.Fingerprint()).want(t, 0, "")
+	r.revoke("alpha") // uploads a record under the new key, but no backup
+	r.loseVolume()
+	r.serve()
+	wantPull(t, r.beta, r.process, 1)
+	r.wantKeptOut(r.alpha)
+}
+
+func TestRecordsAloneDoNotOverrideLocalBackups(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.awaitRecord()
+	m, key := r.backup()
+	r.stop(t)
+	r.bucket.Delete(key + ".json")
+	writeFile(t, filepath.Join(r.dir, "relay.db"), "")
+	r.run("serve").want(t, 3, m.File)
 }
 
 func TestRestoreOfAFileMergesTheBucketsRevocations(t *testing.T) {

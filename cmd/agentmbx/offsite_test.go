@@ -85,6 +85,16 @@ func TestDrillWithoutTheIdentity(t *testing.T) {
 	r.run("drill").want(t, 5, "SHA-256 differs")
 }
 
+func TestWarningAboutSettingsOnTheVolume(t *testing.T) {
+	r := newBucketRelay(t, "MBX_BACKUP_URL=")
+	if err := os.Mkdir(r.dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	writeFile(t, filepath.Join(r.dir, backup.ConfigFile), "backup.url: "+bucketURL+"\n")
+	r.serve()
+	wantSubstrings(t, r.stderr.String(), "set them in the environment: backup.url")
+}
+
 func TestUnencryptedBucketOnRequest(t *testing.T) {
 	r := newBucketRelay(t, "MBX_BACKUP_AGE_RECIPIENT=", "MBX_BACKUP_AGE_IDENTITY=", "MBX_BACKUP_ALLOW_UNENCRYPTED=true")
 	r.serveHosts()

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"filippo.io/age"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -90,8 +93,9 @@ func (s Settings) CheckBackups() error {
 	if s.BackupURL != "" || offsite.IsURL(s.RestoreFrom) {
 		errs = append(errs, offsite.NewClient(s.S3).Err())
 	}
-	if s.BackupURL != "" && s.AgeRecipient == "" && !s.AllowUnencrypted {
-		errs = append(errs, errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
+	// The recipient may be in the configuration file that the start is about to restore.
+	if exists, _ := sqlite.Exists(s.StoreDir); exists || !s.RestoreIfEmpty && s.RestoreFrom == "" {
+		errs = append(errs, s.CheckEncryption())
 	}
 	if s.RestoreIfEmpty && s.BackupURL == "" {
 		errs = append(errs, errors.New("MBX_RELAY_RESTORE_IF_EMPTY requires a bucket to restore from: set MBX_BACKUP_URL"))
@@ -102,6 +106,28 @@ func (s Settings) CheckBackups() error {
 	return cmdutil.Usage(errors.Join(errs...))
 }
 
+// CheckEncryption returns a usage error if backups would reach a bucket unencrypted.
+func (s Settings) CheckEncryption() error {
+	if s.BackupURL == "" || s.AgeRecipient != "" || s.AllowUnencrypted {
+		return nil
+	}
+	return cmdutil.Usage(errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
+}
+
+// onVolume names the settings that a restore needs and that the last read found in the
+// store's folder.
+func (r *Reader) onVolume(s Settings) string {
+	inStore := func(path string) bool { return strings.HasPrefix(path, s.StoreDir+"/") }
+	var names []string
+	for _, st := range declared() {
+		needed := strings.HasPrefix(st.Key, "s3.") || slices.Contains([]string{"backup.url", "restore_if_empty", "backup.age_identity_file"}, st.Key)
+		if needed && inStore(r.sources[st.Key].file) || st.Key == "backup.age_identity_file" && inStore(s.AgeIdentityFile) {
+			names = append(names, st.Key)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
 // CheckRecovery returns why a relay with a bucket could not come back by itself after
 // losing its volume. These are warnings: the operator may keep secrets elsewhere.
 func (s Settings) CheckRecovery() (warnings []string) {
@@ -110,6 +136,9 @@ func (s Settings) CheckRecovery() (warnings []string) {
 	}
 	if s.Key == "" {
 		warnings = append(warnings, fmt.Sprintf("MBX_RELAY_KEY is not set, and backups do not contain the relay key: keep a copy of relay.key outside %s", s.StoreDir))
+	}
+	if s.onVolume != "" {
+		warnings = append(warnings, "these settings would be lost with the store's folder, so set them in the environment: "+s.onVolume)
 	}
 	to, _ := backup.ParseRecipients(s.AgeRecipient) // validated when it was read
 	switch ids, err := s.Identities(""); {

@@ -116,7 +116,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	if s.Evidence.On && s.Evidence.Sink == ToClickHouse && s.Evidence.ClickHouse == "" {
 		faults = append(faults, Fault{error: fmt.Errorf("MBX_EVIDENCE_CLICKHOUSE_DSN is missing: %s is clickhouse", r.sources["evidence_sink"])})
 	}
-	s.File = r.fileText
+	s.File, s.onVolume = r.fileText, r.onVolume(s)
 	s.BackupDir = cmp.Or(s.BackupDir, filepath.Join(s.StoreDir, "backups"))
 	if s.Alerts.JSON != "" {
 		s.Alerts.from = r.sources["alerts"]

@@ -36,7 +36,8 @@ type Settings struct {
 	RestoreIfEmpty                bool
 
 	// File is the contents of the configuration file that was read, if any.
-	File string
+	File     string
+	onVolume string // see Reader.onVolume
 
 	Accounts AccountSettings
 	Admin    AdminSettings

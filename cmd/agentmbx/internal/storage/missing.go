@@ -105,10 +105,12 @@ func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreRe
 			receipt, err = r.restoreNewest(ctx, own)
 			return receipt, true, err
 		}
-		if found, err := own.HasRecords(ctx); err != nil {
+		records, _, err := own.Records(ctx, time.Time{}, r.o.Identities) // the restore reports warnings
+		if err != nil {
 			return receipt, false, err
-		} else if found {
-			receipt, err = r.restoreRecords(ctx, own)
+		}
+		if len(records) > 0 {
+			receipt, err = r.restoreWithoutBackups(ctx, own, records[len(records)-1].Access.FormerKeys)
 			return receipt, true, err
 		}
 	}
@@ -122,4 +124,35 @@ func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreRe
 			sqlite.ErrOtherKey, at, others[0].Fingerprint()))
 	}
 	return receipt, false, client.Probe(ctx, at)
+}
+
+// restoreWithoutBackups handles a folder that has only revocation records. It starts
+// without mail only if there is no backup under an earlier key or on disk either.
+func (r *restorer) restoreWithoutBackups(ctx context.Context, own *offsite.Folder, formerKeys []string) (backup.RestoreReceipt, error) {
+	at, _ := r.s.Bucket()
+	folders, err := own.Client().Folders(ctx, at)
+	if err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	var newest *offsite.Folder
+	var taken time.Time
+	for _, f := range folders {
+		if !slices.Contains(formerKeys, f.Fingerprint()) {
+			continue
+		}
+		list, err := f.List(ctx)
+		if err != nil {
+			return backup.RestoreReceipt{}, err
+		}
+		if len(list) > 0 && (newest == nil || list[0].Receipt.At.After(taken)) {
+			newest, taken = f, list[0].Receipt.At
+		}
+	}
+	if newest != nil {
+		return r.restoreNewest(ctx, newest)
+	}
+	if err := checkLostStore(ctx, r.s, r.o.Key); err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	return r.restoreRecords(ctx, own)
 }

@@ -56,7 +56,10 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret stri
 	if err != nil && (exists || !errors.Is(err, relay.ErrKeyLost)) {
 		return nil, key, "", WithExitCode(err)
 	}
-	restored, err := startup{e, s, key, o.Lock, say, log}.prepare(ctx, exists)
+	restored, err := startup{e: e, s: s, key: key, lock: o.Lock, say: say, log: log}.prepare(ctx, exists)
+	if err == nil {
+		err = s.CheckEncryption()
+	}
 	if err != nil {
 		return nil, key, "", err
 	}

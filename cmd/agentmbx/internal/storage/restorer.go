@@ -33,7 +33,8 @@ type restorer struct {
 
 	hadStore bool
 	folders  []*offsite.Folder // that may have revocation records
-	config   []byte            // of the newest record; nil if it does not say
+	newest   *offsite.Record   // of the backup's store, which has the latest configuration
+	noBackup bool              // only records are restored
 	warnings []string
 
 	configActive bool // a restored configuration file now applies
@@ -106,6 +107,7 @@ func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b 
 // restoreRecords makes a store that has only the revocations in the bucket, for a relay
 // that lost its volume before its first backup.
 func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
+	r.noBackup = true
 	r.warnings = append(r.warnings, "the bucket has revocations but no backup: the store starts without mail, and hosts enrol and send again")
 	return r.restoreTemporary(ctx, folder.URL(), func(dir string) (string, error) {
 		st, err := sqlite.Open(ctx, sqlite.Options{Dir: dir, Key: r.o.Key})
@@ -173,7 +175,9 @@ func (r *restorer) access(ctx context.Context, in store.Info) (list []sqlite.Acc
 		}
 		r.warnings = append(r.warnings, warnings...)
 		for _, record := range records {
-			list, r.config = append(list, record.Access), record.Config
+			if list = append(list, record.Access); r.noBackup || record.Access.StoreCreated.Equal(in.CreatedAt) {
+				r.newest = &record
+			}
 		}
 	}
 	return list, nil
@@ -182,14 +186,15 @@ func (r *restorer) access(ctx context.Context, in store.Info) (list []sqlite.Acc
 // writeConfig puts back the configuration file of a lost volume. Wherever that could
 // change a working setup, it writes the file under a name that is not read.
 func (r *restorer) writeConfig(file []byte) (note string, err error) {
-	if r.config != nil { // the record is updated on every reload
-		file = r.config
+	removed := r.newest != nil && len(r.newest.Config) == 0 // since the backup, perhaps on purpose
+	if r.newest != nil && !removed {
+		file = r.newest.Config
 	}
 	if len(file) == 0 || string(file) == r.s.File {
 		return "", nil
 	}
 	path := filepath.Join(r.s.StoreDir, backup.ConfigFile)
-	r.configActive = !r.hadStore && r.s.File == "" && config.FitsStore(file)
+	r.configActive = !r.hadStore && r.s.File == "" && !removed && config.FitsStore(file)
 	note = "the configuration file was restored to " + path
 	if !r.configActive {
 		path += ".restored"

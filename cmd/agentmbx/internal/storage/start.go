@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -39,6 +41,8 @@ type startup struct {
 	lock *sqlite.Lock
 	say  func(string)
 	log  *slog.Logger
+
+	ownStore bool // this start restored the store, so no other relay serves it
 }
 
 // prepare does the restore that the settings ask for, or refuses to replace a lost store
@@ -46,7 +50,18 @@ type startup struct {
 func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err error) {
 	switch {
 	case u.s.RestoreFrom != "":
-		return u.restore(ctx, "MBX_RELAY_RESTORE_FROM", (*restorer).restoreOnce)
+		// Only the newest backup knows whether the setting is left over from an earlier restore.
+		if !exists && u.s.RestoreIfEmpty {
+			restored, err = u.restore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty)
+			if errors.Is(err, ErrConfigRestored) || errors.Is(err, offsite.ErrUnavailable) || ctx.Err() != nil {
+				return restored, cmp.Or(err, ctx.Err())
+			} else if err != nil {
+				u.log.Warn("the newest backup was not restored; trying MBX_RELAY_RESTORE_FROM", "err", err)
+			}
+			u.ownStore = restored
+		}
+		again, err := u.restore(ctx, "MBX_RELAY_RESTORE_FROM", (*restorer).restoreOnce)
+		return restored || again, err
 	case exists:
 		return false, nil
 	case !u.s.RestoreIfEmpty:
@@ -78,7 +93,7 @@ func (u startup) restore(ctx context.Context, setting string, do func(*restorer,
 	u.say("a backup is being restored")
 	r, identityErr := newRestorer(u.s, u.key, "", setting, u.log)
 	show, finish := cmdutil.ProgressBar(u.e, "restore")
-	r.o.Lock, r.o.HadLock, r.o.Progress = u.lock, !u.lock.Made(), show
+	r.o.Lock, r.o.HadLock, r.o.Progress = u.lock, !u.lock.Made() || u.ownStore, show
 	receipt, restored, err := do(r, ctx)
 	finish()
 	switch {
