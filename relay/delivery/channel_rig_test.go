@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -58,10 +59,18 @@ type platform struct {
 	bodies   []string
 }
 
+// strayRequest matches what tests of other packages send to a port that their relay has
+// given up, and that a platform may get next.
+var strayRequest = regexp.MustCompile(`^/(v[12]/relay/|readyz|healthz|metrics)`)
+
 func newPlatform(t testing.TB, secure bool, answer http.HandlerFunc) *platform {
 	t.Helper()
 	p := new(platform)
 	p.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strayRequest.MatchString(r.URL.Path) {
+			http.NotFound(w, r)
+			return
+		}
 		body, _ := io.ReadAll(r.Body)
 		p.mu.Lock()
 		p.received, p.bodies = append(p.received, r), append(p.bodies, string(body))
