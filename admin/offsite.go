@@ -20,6 +20,8 @@ type Offsite struct {
 	Folder *offsite.Folder
 	// Init is set if the operator asked for a new store, whatever the bucket holds.
 	Init bool
+	// WrongIdentity is set if the configured identity cannot decrypt new backups.
+	WrongIdentity bool
 }
 
 // OffsiteStatus is the state of the bucket at the last contact.

@@ -17,6 +17,7 @@ type offsiteView struct {
 	late         bool            // this process has known of a change for over maxLag
 	missing      int             // revocations that the bucket has and the store lacks
 	earlierStore bool            // the bucket has backups only of another store with this key
+	wrongID      bool            // see Offsite.WrongIdentity
 	damaged      *offsite.Backup // this store's newest backup, if it is not good
 }
 
@@ -57,6 +58,7 @@ func (l *Local) viewOffsite(ctx context.Context) (v offsiteView, err error) {
 			v.damaged = &b
 		}
 	}
+	v.wrongID = l.o.Offsite.WrongIdentity
 	v.earlierStore = others && v.Backup == nil && !l.o.Offsite.Init
 	return v, nil
 }
@@ -77,6 +79,7 @@ func (v offsiteView) troubles() []trouble {
 		when(v.late && v.Error == "", "lag", "a revocation has waited over 10 seconds for its upload to the bucket"),
 		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations or denials that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing)),
 		when(v.earlierStore, "earlier store", earlierStoreText),
+		when(v.wrongID, "identity", "the age identity does not match the recipient, so a restore would fail: correct one of them"),
 		when(v.damaged != nil, "damaged", "the newest off-site backup is damaged: take another with agentmbx relay backup"),
 	}
 }

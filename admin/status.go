@@ -124,14 +124,14 @@ func newest(list []backup.Entry) *backup.Entry {
 // whether the backup folder could be read.
 func (l *Local) jobProblems(s Status, listed bool) (list []string) {
 	for _, j := range s.Jobs {
-		if failed(j) {
+		if failed(j) && !l.restoredDuring(j) {
 			list = append(list, fmt.Sprintf("the last %s failed: %s", j.Name, j.Last.Detail))
 		}
 	}
 	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && strings.Contains(b.LastOK.Detail, troubled) {
 		list = append(list, "the last backup: "+b.LastOK.Detail)
 	}
-	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && s.Backup == nil && listed {
+	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && s.Backup == nil && listed && !l.restoredDuring(*b) {
 		list = append(list, fmt.Sprintf("no verified backup stands in %s any more; run: agentmbx relay backup", l.o.Backups.Dir))
 	}
 	for _, name := range []string{JobBackup, JobDrill} {
@@ -171,7 +171,7 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 		return []string{"the jobs do not answer"}
 	}
 	for _, j := range s.Jobs {
-		if failed(j) {
+		if failed(j) && !l.restoredDuring(j) {
 			list = append(list, fmt.Sprintf("the last %s failed", j.Name))
 		}
 	}
@@ -193,6 +193,12 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 	_, accounts := l.issuerProblems(s)
 	_, _, bucket := l.offsiteStatus(ctx, s.Job(JobBackup))
 	return slices.Concat(list, bucket, accounts)
+}
+
+// restoredDuring reports whether a job's last run only looks crashed because the store was
+// restored from the backup that it was taking, and the next run is pending.
+func (l *Local) restoredDuring(j jobs.State) bool {
+	return j.Wanted != "" && j.Last != nil && j.Last.Outcome == store.OutcomeCrashed && j.Last.FinishedAt.Before(l.started.Truncate(time.Millisecond))
 }
 
 func failed(j jobs.State) bool {

@@ -1,13 +1,13 @@
 package backup
 
 import (
-	"slices"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 

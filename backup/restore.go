@@ -227,7 +227,9 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 	if err := w.checkKey(ctx); err != nil {
 		return err
 	}
-	if err := w.report.Err(); err != nil {
+	if err := w.report.Err(); errors.Is(err, ErrOtherIdentity) {
+		return err
+	} else if err != nil {
 		return fmt.Errorf("%w; try another: agentmbx relay backups", err)
 	}
 	if y := in.Heartbeat.Year(); y < 0 || y > 9999 { // no receipt could tell it

@@ -263,6 +263,37 @@ func TestLostVolumeRightAfterARekey(t *testing.T) {
 	r.wantKeptOut(r.alpha)
 }
 
+func TestNewerLocalBackupIsPreferred(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.backup()
+	r.bucket.SetFault(reject)
+	r.push()
+	r.revoke("alpha")
+	r.run("backup").want(t, 1, "but not off-site")
+	r.stop(t)
+	writeFile(t, filepath.Join(r.dir, "relay.db"), "")
+	r.bucket.SetFault(nil)
+	r.serve()
+	wantPull(t, r.beta, r.process, 1)
+	r.wantKeptOut(r.alpha)
+}
+
+func TestRecoveredRelayIsHealthyAtOnce(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.backup()
+	r.backup()
+	r.loseVolume()
+	uploading := r.stallAt(1, func(q *http.Request) bool { return q.Method == http.MethodPut && strings.HasSuffix(q.URL.Path, ".age") })
+	r.serve()
+	<-uploading
+	if _, problems := readiness(t, r.url); len(problems) > 0 {
+		t.Errorf("got problems %q during the first backup; want none", problems)
+	}
+	r.run("status").want(t, 0, "")
+}
+
 func TestRecordsAloneDoNotOverrideLocalBackups(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serveHosts()

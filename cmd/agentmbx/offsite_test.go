@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 )
 
 // verified returns the URLs of the verified backups in the bucket.
@@ -83,6 +84,13 @@ func TestDrillWithoutTheIdentity(t *testing.T) {
 	r.run("status").want(t, 0, "checked only the hash")
 	r.flipBit(key)
 	r.run("drill").want(t, 5, "SHA-256 differs")
+}
+
+func TestIdentityOfAnotherRecipient(t *testing.T) {
+	r := newBucketRelay(t, "MBX_BACKUP_AGE_IDENTITY="+newIdentity(t).String())
+	r.run("config", "check").want(t, 2, "does not match")
+	r.serve()
+	r.run("status").want(t, 5, "does not match")
 }
 
 func TestWarningAboutSettingsOnTheVolume(t *testing.T) {
@@ -195,5 +203,26 @@ func TestDownloadBackup(t *testing.T) {
 	download(full, m.Offsite, "a").want(t, 1, "did not finish")
 	if files, _ := os.ReadDir(dir); len(files) != 4 {
 		t.Errorf("got %v; want two backups and their manifests", files)
+	}
+}
+
+// The volume has space to restore a backup, but not for its download as well.
+func TestBucketOnATightVolume(t *testing.T) {
+	r := newBucketRelay(t, largeQueues)
+	r.dir = clitest.SmallVolume(t, 152) // about four times the store
+	r.env = append(r.env, "MBX_RELAY_DIR="+r.dir)
+	r.serveHosts()
+	items := r.fill()
+	r.backup()
+	r.backup()
+	r.run("status").want(t, 0, "2 backups") // the bucket keeps what the volume cannot
+	if d := decode[drill.Receipt](t, r.run("drill", "--json")); !d.Passed || d.Source != drill.FromOffsiteTwin || d.Items != items {
+		t.Errorf("got drill %+v; want the identical local backup restored", d)
+	}
+	r.stop(t)
+	r.run("restore", bucketURL).want(t, 0, "not enough disk space for the next backup")
+	r.serve()
+	if got := r.status().Totals.Items; got != items {
+		t.Errorf("got %d items; want %d", got, items)
 	}
 }

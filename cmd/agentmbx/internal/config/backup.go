@@ -44,7 +44,7 @@ func backupSource(to *string) value {
 	parsePath := f.parse
 	f.form.want = "a path or an s3:// URL"
 	f.parse = func(s string) (string, error) {
-		if s := input.Trim(s); offsite.IsURL(s) {
+		if s := input.Trim(s); offsite.IsURL(s) || strings.HasPrefix(s, "s3:/") {
 			at, err := offsite.ParseURL(s)
 			return at.String(), err
 		}
@@ -146,8 +146,19 @@ func (s Settings) CheckRecovery() (warnings []string) {
 		warnings = append(warnings, err.Error())
 	case len(to) > 0 && len(ids) == 0 && s.RestoreIfEmpty:
 		warnings = append(warnings, "MBX_RELAY_RESTORE_IF_EMPTY cannot decrypt backups until MBX_BACKUP_AGE_IDENTITY is set")
-	case len(to) > 0 && len(ids) > 0 && !backup.Decrypts(ids, to):
-		warnings = append(warnings, "the age identity does not match MBX_BACKUP_AGE_RECIPIENT, so it cannot decrypt new backups")
+	}
+	if err := s.CheckIdentity(); err != nil {
+		warnings = append(warnings, err.Error())
 	}
 	return warnings
+}
+
+// CheckIdentity returns an error if the identity cannot decrypt the backups that would
+// be uploaded with these settings.
+func (s Settings) CheckIdentity() error {
+	to, _ := backup.ParseRecipients(s.AgeRecipient)
+	if ids, _ := s.Identities(""); s.BackupURL == "" || len(to) == 0 || len(ids) == 0 || backup.Decrypts(ids, to) {
+		return nil
+	}
+	return errors.New("the age identity does not match MBX_BACKUP_AGE_RECIPIENT, so it cannot decrypt new backups: correct one of them")
 }

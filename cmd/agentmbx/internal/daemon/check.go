@@ -35,7 +35,7 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 	if s.StoreDir == "" {
 		return nil // config reports that
 	}
-	errs := []error{checkPlatform(s, slog.New(slog.DiscardHandler)), storage.Check(ctx, s)}
+	errs := []error{checkPlatform(s, slog.New(slog.DiscardHandler)), storage.Check(ctx, s), s.CheckIdentity()}
 	check := func(setting string, err error) {
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", setting, err))

@@ -104,7 +104,7 @@ func newLocal(s config.Settings, st *sqlite.Store, r *relay.Relay, pub wire.Publ
 		}
 	}
 	if bucket := s.Offsite(pub); bucket != nil {
-		o.Offsite = &admin.Offsite{Folder: bucket, Init: s.Platform.Init}
+		o.Offsite = &admin.Offsite{Folder: bucket, Init: s.Platform.Init, WrongIdentity: s.CheckIdentity() != nil}
 	}
 	return admin.NewLocal(o)
 }

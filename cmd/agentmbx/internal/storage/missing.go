@@ -102,7 +102,9 @@ func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreRe
 			return receipt, false, err
 		}
 		if len(list) > 0 {
-			receipt, err = r.restoreNewest(ctx, own)
+			if receipt, restored, err = r.restoreNewerLocal(ctx, list); !restored {
+				receipt, err = r.restoreNewest(ctx, own)
+			}
 			return receipt, true, err
 		}
 		records, _, err := own.Records(ctx, time.Time{}, r.o.Identities) // the restore reports warnings
@@ -124,6 +126,20 @@ func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreRe
 			sqlite.ErrOtherKey, at, others[0].Fingerprint()))
 	}
 	return receipt, false, client.Probe(ctx, at)
+}
+
+// restoreNewerLocal restores a local backup that is newer than all in the bucket. If its
+// upload failed, that of the revocations in it may have failed too.
+func (r *restorer) restoreNewerLocal(ctx context.Context, remote []offsite.Backup) (receipt backup.RestoreReceipt, restored bool, err error) {
+	for _, e := range r.localBackups(ctx) {
+		if slices.ContainsFunc(remote, func(b offsite.Backup) bool { return !b.Receipt.At.Before(e.Receipt.At) }) {
+			continue
+		}
+		if receipt, err = r.restoreFile(ctx, e.Path, e.Path); !r.skipped(e.Path, err) {
+			return receipt, true, err
+		}
+	}
+	return receipt, false, nil
 }
 
 // restoreWithoutBackups handles a folder that has only revocation records. It starts

@@ -82,14 +82,31 @@ func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (b
 		return backup.RestoreReceipt{}, fmt.Errorf("no backups in %s: %w", folder.URL(), fs.ErrNotExist)
 	}
 	for _, b := range list {
-		receipt, err := r.restoreObject(ctx, folder, b)
-		if !errors.Is(err, backup.ErrBad) || errors.Is(err, backup.ErrOtherIdentity) {
+		if receipt, err := r.restoreObject(ctx, folder, b); !r.skipped(b.Path, err) {
 			return receipt, err
 		}
-		r.o.Log.Error("skipping a damaged backup", "backup", b.Path, "err", err)
-		r.warnings = append(r.warnings, fmt.Sprintf("the newer backup %s is damaged and was skipped", b.Name))
 	}
 	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: all %d backups in it are damaged; see each with agentmbx relay verify", folder.URL(), backup.ErrBad, len(list))
+}
+
+// skipped reports whether err says that a backup is damaged, and if so warns about it.
+func (r *restorer) skipped(path string, err error) bool {
+	if !errors.Is(err, backup.ErrBad) || errors.Is(err, backup.ErrOtherIdentity) {
+		return false
+	}
+	r.o.Log.Error("skipping a damaged backup", "backup", path, "err", err)
+	r.warnings = append(r.warnings, fmt.Sprintf("the newer backup %s is damaged and was skipped", filepath.Base(path)))
+	return true
+}
+
+// localBackups returns the relay's verified backups in the backup folder, newest first.
+func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
+	folder := &backup.Folder{Dir: r.s.BackupDir, StoreDir: r.s.StoreDir, Key: r.o.Key}
+	list, err := safefile.Within(lostStoreWait, func() ([]backup.Entry, error) { return folder.List(ctx) })
+	if err != nil {
+		r.o.Log.Warn("the backup folder was not searched", "err", err)
+	}
+	return slices.DeleteFunc(list, func(e backup.Entry) bool { return !e.Verified })
 }
 
 func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (backup.RestoreReceipt, error) {
@@ -101,7 +118,21 @@ func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b 
 	case b.Receipt.Encrypted && len(r.o.Identities) == 0:
 		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w", b.Path, backup.ErrEncrypted)
 	}
-	return r.restoreTemporary(ctx, b.Path, func(dir string) (string, error) { return folder.Fetch(ctx, b, dir, r.o.Progress) })
+	warned := len(r.warnings)
+	receipt, err := r.restoreTemporary(ctx, b.Path, func(dir string) (string, error) { return folder.Fetch(ctx, b, dir, r.o.Progress) })
+	if !errors.Is(err, backup.ErrNoRoom) {
+		return receipt, err
+	}
+	// The backup folder's budget leaves space for a restore, but not for a download too.
+	for _, e := range r.localBackups(ctx) {
+		if e.Receipt.SHA256 == b.Receipt.SHA256 {
+			r.warnings = r.warnings[:warned]
+			if receipt, localErr := r.restoreFile(ctx, e.Path, e.Path); !errors.Is(localErr, backup.ErrBad) {
+				return receipt, localErr
+			}
+		}
+	}
+	return receipt, fmt.Errorf("%w (a restore from a bucket needs space for the download and for the store)", err)
 }
 
 // restoreRecords makes a store that has only the revocations in the bucket, for a relay
@@ -151,7 +182,17 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (backup
 	if note != "" {
 		receipt.Warnings = append(receipt.Warnings, note)
 	}
+	if err == nil && receipt.Rollback != "" && !r.backupFits() {
+		receipt.Warnings = append(receipt.Warnings, "there is not enough disk space for the next backup: move "+receipt.Rollback+" to another disk, or delete it")
+	}
 	return receipt, err
+}
+
+// backupFits reports whether the default backup folder has space for a copy of the store.
+func (r *restorer) backupFits() bool {
+	info, err := os.Stat(filepath.Join(r.s.StoreDir, sqlite.FileName))
+	free, disk, spaceErr := safefile.Space(r.s.StoreDir)
+	return err != nil || spaceErr != nil || filepath.Dir(r.s.BackupDir) != r.s.StoreDir || free >= info.Size()+store.LeastFree(disk)
 }
 
 // access reads the revocation records. They are required only if no store is being

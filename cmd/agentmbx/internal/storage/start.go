@@ -83,7 +83,7 @@ func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err e
 	if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
 		return false, err
 	}
-	u.log.Info("the bucket has nothing to restore; creating a new store", "url", u.s.BackupURL)
+	u.log.Warn("the bucket has nothing to restore; creating a new store", "url", u.s.BackupURL)
 	return false, nil
 }
 

@@ -66,7 +66,7 @@ backup that you share.`,
 				return err
 			}
 		}
-		return runBackup(cmd.Context(), e, s, r.Given("backup.dir", "backup.url", "backup.age_recipient"), a, newFolder, asJSON)
+		return runBackup(cmd.Context(), e, s, r.Given("backup.dir", "backup.age_recipient"), a, newFolder, asJSON)
 	})
 	return cmd
 }

@@ -37,7 +37,7 @@ The order follows their numbers, not the clock. This also works when the store i
 			}
 		}
 		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, running bool) error {
-			OwnSettings(e, running, r.Given("backup.dir", "backup.url"))
+			OwnSettings(e, running, r.Given("backup.dir"))
 			return ShowBackups(cmd.Context(), e, svc, *asJSON)
 		})
 	})
