@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -26,6 +27,13 @@ func failedProblems(list []backup.Entry) (problems []string) {
 // verdictsState is the row in which earlier versions kept failed backups, by file name.
 const verdictsState = "bad-backups"
 
+// verdict is one entry of that row, in its released format.
+type verdict struct {
+	SHA256 string    `json:"sha256"`
+	At     time.Time `json:"at"`
+	Fault  string    `json:"fault"`
+}
+
 // moveVerdicts moves the failures of the backups in list from that row to the folder.
 func (l *Local) moveVerdicts(ctx context.Context, list []backup.Entry) error {
 	var row []byte
@@ -33,14 +41,14 @@ func (l *Local) moveVerdicts(ctx context.Context, list []backup.Entry) error {
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
-	var failures map[string]backup.Failure
+	var failures map[string]verdict
 	if err != nil || json.Unmarshal(row, &failures) != nil {
 		return err
 	}
 	moved := false
 	for _, e := range list {
 		if f, ok := failures[filepath.Base(e.Path)]; ok && f.SHA256 == e.Receipt.SHA256 {
-			if err := l.o.Backups.RecordFailure(e.Path, f); err != nil {
+			if err := l.o.Backups.RecordFailure(e.Path, backup.Failure(f)); err != nil {
 				return err
 			}
 			moved = true
