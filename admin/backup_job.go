@@ -45,8 +45,7 @@ func (l *Local) backupFile(ctx context.Context, t *jobs.Task) (string, error) {
 	return fmt.Sprintf("%s: %s", r.File, detail), nil
 }
 
-// troubled stands in the detail of a backup that is good, before what went wrong
-// after it.
+// troubled separates a good backup's detail from the errors of the steps after it.
 const troubled = "; WARNING: "
 
 // What the relay log says of a backup and of a drill: its receipt, and who asked.

@@ -15,8 +15,8 @@ import (
 
 const maxIdentities = 64 << 10 // of a file of identities
 
-// ParseRecipients reads age recipients with commas or white space between them:
-// whoever has the identity of one of them can open the backups. None is nil.
+// ParseRecipients reads age recipients separated by commas or white space. The identity
+// of any one of them decrypts the backups. It returns nil for an empty list.
 func ParseRecipients(s string) ([]age.Recipient, error) {
 	var list []age.Recipient
 	words := recipientWords(s)
