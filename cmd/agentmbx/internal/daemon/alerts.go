@@ -36,7 +36,7 @@ func RelayName(url string, key wire.PublicKey) string {
 func (x *liveRelay) noteStart(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, noteWait)
 	defer cancel()
-	if err := x.desk.Started(ctx); err != nil {
+	if err := x.admin.Started(ctx); err != nil {
 		x.log.Error("the start could not be noted in the store: an end that nobody asked for will not be told", "err", err)
 	}
 	if _, err := x.courier.Recover(ctx); err != nil {
@@ -56,7 +56,7 @@ func (x *liveRelay) noteStart(ctx context.Context) {
 func (x *liveRelay) noteStop() {
 	ctx, cancel := context.WithTimeout(context.Background(), noteWait)
 	defer cancel()
-	if err := x.desk.Stopped(ctx); err != nil {
+	if err := x.admin.Stopped(ctx); err != nil {
 		x.log.Error("the stop could not be noted in the store: the next start will tell of a crash", "err", err)
 	}
 }

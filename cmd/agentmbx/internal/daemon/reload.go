@@ -24,10 +24,10 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := x.desk.SetBackupPolicy(schedule(s.BackupSchedule), schedule(s.DrillSchedule), s.BackupKeep); err != nil {
+	if err := x.admin.SetBackupPolicy(schedule(s.BackupSchedule), schedule(s.DrillSchedule), s.BackupKeep); err != nil {
 		return nil, nil, err
 	}
-	x.desk.SetConfigFile([]byte(s.File))
+	x.admin.SetConfigFile([]byte(s.File))
 	x.relay.SetLimits(s.Limits)
 	x.courier.SetSettings(alerts)
 	x.door.setTokens(s.Admin)
@@ -49,5 +49,5 @@ func (x *liveRelay) reloadOnHangup(ctx context.Context) {
 }
 
 func (x *liveRelay) handleHangup(ctx context.Context) {
-	_, _ = x.desk.Reload(ctx, admin.Action{Actor: "signal:SIGHUP"}) // Reload logs the outcome
+	_, _ = x.admin.Reload(ctx, admin.Action{Actor: "signal:SIGHUP"}) // Reload logs the outcome
 }

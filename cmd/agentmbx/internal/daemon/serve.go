@@ -92,7 +92,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		if err == nil {
 			up.noteStop()
 		}
-		if err := flushRevocations(up.desk); err != nil {
+		if err := flushRevocations(up.admin); err != nil {
 			log.Error("revocations are not in the bucket until the relay starts again", "err", err)
 		}
 		err = errors.Join(err, up.projector.Close(), up.store.Close())

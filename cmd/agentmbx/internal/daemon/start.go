@@ -55,12 +55,12 @@ type starter struct {
 	address string // where the front answers; "" when its port was not to be had yet
 }
 
-// liveRelay is a relay with its desk, ready to serve.
+// liveRelay is a relay with its admin service, ready to serve.
 type liveRelay struct {
 	*starter
 	store   *sqlite.Store
 	relay   *relay.Relay
-	desk    *admin.Local
+	admin   *admin.Local
 	courier *delivery.Courier
 	sock    net.Listener
 
@@ -224,7 +224,7 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	if err != nil {
 		return nil, errors.Join(err, b.door.close())
 	}
-	x.desk, x.projector, x.sock = desk, projector, sock
+	x.admin, x.projector, x.sock = desk, projector, sock
 	return x, nil
 }
 
@@ -243,10 +243,10 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 		x.handleHangup(ctx)
 	default:
 	}
-	x.front.Open(server.New(server.Options{Relay: x.relay, Trust: server.TrustMode(x.s.TrustProxy), Log: x.log, Problems: x.desk.Problems,
+	x.front.Open(server.New(server.Options{Relay: x.relay, Trust: server.TrustMode(x.s.TrustProxy), Log: x.log, Problems: x.admin.Problems,
 		PathPrefix: pathPrefix(x.s.PublicURL),
 		Metrics:    x.watching.onPort(), Answered: x.watching.answered()}))
-	x.watching.attach(x.desk, x.relay)
+	x.watching.attach(x.admin, x.relay)
 	if err := announce(ctx, x.env, x.s, x.relay, l.Addr(), x.door.place(), x.key, x.log); err != nil {
 		return errors.Join(err, l.Close(), x.door.close(), x.sock.Close())
 	}
@@ -254,9 +254,9 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	if late {
 		g.Go(func() error { return x.front.Serve(ctx, l) })
 	}
-	g.Go(func() error { return api.Serve(ctx, x.sock, x.desk, x.watching.onDesk(), x.log) })
+	g.Go(func() error { return api.Serve(ctx, x.sock, x.admin, x.watching.onDesk(), x.log) })
 	g.Go(func() error { return x.door.serve(ctx) })
-	g.Go(func() error { return x.desk.RunJobs(ctx) })
+	g.Go(func() error { return x.admin.RunJobs(ctx) })
 	x.reloadOnHangup(ctx)
 	return g.Wait()
 }

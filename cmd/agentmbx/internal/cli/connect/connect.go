@@ -38,7 +38,7 @@ type Target struct {
 func Bind(cmd *cobra.Command, names ...string) *Target {
 	names = append([]string{"store-dir"}, names...)
 	d := &Target{cmd: cmd, Settings: config.Bind(cmd, names...), local: append(names, "config")}
-	cmd.Flags().StringVar(&d.url, "url", "", "`URL` of the desk of a relay elsewhere (else "+config.EnvAdminURL+"), instead of a store here")
+	cmd.Flags().StringVar(&d.url, "url", "", "`URL` of the admin API of a remote relay (else "+config.EnvAdminURL+"), instead of a store here")
 	cmd.Flags().StringVar(&d.tokenFile, "token-file", "", "`file` with the token for it (else "+config.EnvAdminTokenFile+")")
 	return d
 }
