@@ -107,7 +107,7 @@ func TestFullDiskRecoversAfterAcks(t *testing.T) {
 					checkedClose(t, s)
 					s = mustOpen(t, o)
 				}
-				time.Sleep(3 * time.Second) // on the test's clock
+				time.Sleep(3 * time.Second) // advances synctest's clock without waiting
 				z := sizeOf(t, s)
 				if z.Low || !c.noVacuum && (z.Reusable != 0 || z.Data+z.Log > 2<<20) {
 					t.Errorf("got %+v; want a small store that is not low", z)

@@ -1,0 +1,83 @@
+package tui
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+)
+
+func (f *fakeDesk) Jobs(context.Context) ([]jobs.State, error) {
+	err := f.enter()
+	defer f.mu.Unlock()
+	return slices.Clone(f.jobs), err
+}
+
+func (f *fakeDesk) Runs(_ context.Context, q admin.RunFilter) ([]jobs.Run, error) {
+	err := f.enter()
+	defer f.mu.Unlock()
+	list := picked(f.runs, func(r jobs.Run) bool {
+		return (q.Job == "" || r.Job == q.Job) && (q.Before == 0 || r.ID < q.Before)
+	})
+	return slices.Clone(list[:min(q.Limit, len(list))]), err
+}
+
+// StartJob begins a run that stays unfinished until finish.
+func (f *fakeDesk) StartJob(_ context.Context, q jobs.Request) (r jobs.Run, err error) {
+	err = f.enter()
+	defer f.mu.Unlock()
+	if err = errors.Join(err, f.startJobErr); err != nil {
+		return r, err
+	}
+	f.nextID++
+	r = jobs.Run{ID: 9000 + f.nextID, Job: q.Job, AskedBy: q.By, StartedAt: clock, Progress: &jobs.Progress{Stage: "copying", Done: 1, Total: 4}}
+	f.runs = append([]jobs.Run{r}, f.runs...)
+	f.calls = append(f.calls, fmt.Sprintf("start %s by %s confirm=%v args=%s", q.Job, q.By, q.Confirm, q.Args))
+	return r, nil
+}
+
+// finish ends a run.
+func (f *fakeDesk) finish(id int64, outcome, detail string, result any) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.runs = slices.Clone(f.runs)
+	for i := range f.runs {
+		if r := &f.runs[i]; r.ID == id {
+			r.Outcome, r.Detail, r.FinishedAt, r.Progress = outcome, detail, clock.Add(3*time.Second), nil
+			r.Result, _ = json.Marshal(result)
+		}
+	}
+}
+
+func (f *fakeDesk) Run(_ context.Context, id int64) (r jobs.Run, err error) {
+	err = f.enter()
+	defer f.mu.Unlock()
+	if err != nil {
+		return r, err
+	}
+	for _, r := range f.runs {
+		if r.ID == id {
+			return r, nil
+		}
+	}
+	return r, fmt.Errorf("%w: %d", jobs.ErrNoRun, id)
+}
+
+func (f *fakeDesk) Backups(context.Context) ([]backup.Entry, error) {
+	err := f.enter()
+	defer f.mu.Unlock()
+	return slices.Clone(f.backups), err
+}
+
+func (f *fakeDesk) PruneBackups(_ context.Context, dryRun bool, a admin.Action) ([]backup.Decision, error) {
+	err := f.enter()
+	defer f.mu.Unlock()
+	f.note("prune", 0, a)
+	return nil, err
+}
