@@ -11,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // The backup folder may be on a share that hangs, and a blocked system call cannot be
@@ -251,12 +250,7 @@ func (l *Local) watchFolder(ctx context.Context) error {
 		troubles = append(troubles, trouble{kind: alertBackupSpace, text: l.shortfallProblem(v.shortfall)})
 	}
 	l.logFolder(problem)
-	now := l.now()
-	return l.remember(ctx, func(r store.Reader) (alerts []store.Alert, next alarm, changed bool, err error) {
-		a, err := readAlarm(r)
-		alerts, next, changed = a.news(now, troubles)
-		return alerts, next, changed, err
-	})
+	return l.alertOn(ctx, troubles)
 }
 
 // logFolder logs when the folder's problem changes; "" means none.

@@ -223,11 +223,7 @@ func (l *Local) noteSync(ctx context.Context, err error) (failures int) {
 		noteErr = errors.Join(noteErr, l.wantBackup(ctx, "the bucket is available again"))
 	}
 	if noteErr == nil && failures != 1 { // one failure is not worth an alert
-		noteErr = l.remember(ctx, func(r store.Reader) ([]store.Alert, alarm, bool, error) {
-			a, err := readAlarm(r)
-			alerts, next, changed := a.news(l.now(), v.troubles())
-			return alerts, next, changed, err
-		})
+		noteErr = l.alertOn(ctx, v.troubles())
 	}
 	if noteErr != nil && ctx.Err() == nil {
 		log.Error("record the state of the bucket", "err", noteErr)

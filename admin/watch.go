@@ -120,6 +120,16 @@ func (l *Local) remember(ctx context.Context, find func(store.Reader) (alerts []
 	})
 }
 
+// alertOn raises an alert for each of troubles that has begun or ended.
+func (l *Local) alertOn(ctx context.Context, troubles []trouble) error {
+	now := l.now()
+	return l.remember(ctx, func(r store.Reader) (alerts []store.Alert, next alarm, changed bool, err error) {
+		a, err := readAlarm(r)
+		alerts, next, changed = a.news(now, troubles)
+		return alerts, next, changed, err
+	})
+}
+
 // now is the time as the store keeps it.
 func (l *Local) now() time.Time { return l.o.Now().UTC().Truncate(time.Millisecond) }
 
