@@ -42,13 +42,13 @@ func (a Action) checkWhy() error {
 	return nil
 }
 
-func (a Action) deed(dry bool) relay.Deed {
+func (a Action) forRelay(dry bool) relay.Deed {
 	return relay.Deed{Actor: a.Actor, Reason: a.Reason, Dry: dry}
 }
 
-// deedError gives what the relay answered the kind of its refusal. Its text says
+// actionError gives what the relay answered the kind of its refusal. Its text says
 // all there is.
-func deedError(err error) error {
+func actionError(err error) error {
 	var refusal *relay.Error
 	switch {
 	case err == nil || Kind(err) != "":
@@ -95,9 +95,9 @@ func (l *Local) Discard(ctx context.Context, a ItemAction) (ItemResult, error) {
 
 // do does something to the items, which the relay looks at, and counts.
 func (a ItemAction) do(ctx context.Context, what func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)) (r ItemResult, err error) {
-	list, err := what(ctx, a.Items, a.deed(a.DryRun))
+	list, err := what(ctx, a.Items, a.forRelay(a.DryRun))
 	if err != nil {
-		return r, deedError(err)
+		return r, actionError(err)
 	}
 	r = ItemResult{Outcomes: list, DryRun: a.DryRun}
 	for _, o := range list {
@@ -118,9 +118,9 @@ func (l *Local) Dismiss(ctx context.Context, a DismissAction) (r DismissResult, 
 	if err := a.check(); err != nil {
 		return r, err
 	}
-	n, err := l.o.Relay.Dismiss(ctx, a.IDs, a.deed(a.DryRun))
+	n, err := l.o.Relay.Dismiss(ctx, a.IDs, a.forRelay(a.DryRun))
 	if err != nil {
-		return r, deedError(err)
+		return r, actionError(err)
 	}
 	return DismissResult{Dismissed: n, DryRun: a.DryRun}, nil
 }
@@ -130,12 +130,12 @@ func (l *Local) Revoke(ctx context.Context, a HostAction) (r HostResult, err err
 	if err := cmp.Or(a.checkWhy(), checkKey("key", a.Key)); err != nil {
 		return r, err
 	}
-	was, err := l.o.Relay.RevokeHost(ctx, a.Key, a.deed(a.DryRun))
+	was, err := l.o.Relay.RevokeHost(ctx, a.Key, a.forRelay(a.DryRun))
 	if errors.Is(err, store.ErrNotFound) {
 		return r, noHost(a.Key)
 	}
 	if err != nil {
-		return r, deedError(err)
+		return r, actionError(err)
 	}
 	return l.hostResult(ctx, a, was)
 }
@@ -148,9 +148,9 @@ func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err err
 	if err := l.checkEnd(a.Until, "a block until it is unblocked"); err != nil {
 		return r, err
 	}
-	changed, err := l.o.Relay.Block(ctx, a.Key, a.Until, a.deed(a.DryRun))
+	changed, err := l.o.Relay.Block(ctx, a.Key, a.Until, a.forRelay(a.DryRun))
 	if err != nil {
-		return r, deedError(err)
+		return r, actionError(err)
 	}
 	return l.hostResult(ctx, a.HostAction, changed)
 }
@@ -172,9 +172,9 @@ func (l *Local) Deny(ctx context.Context, a DenyAction) (r DenyResult, err error
 	if err := l.checkEnd(a.Until, "a denial until it is removed"); err != nil {
 		return r, err
 	}
-	d, changed, err := l.o.Relay.AddDenial(ctx, relay.DenialSpec{HostFP: a.HostFP, ClientID: a.ClientID, Until: a.Until}, a.deed(a.DryRun))
+	d, changed, err := l.o.Relay.AddDenial(ctx, relay.DenialSpec{HostFP: a.HostFP, ClientID: a.ClientID, Until: a.Until}, a.forRelay(a.DryRun))
 	if err != nil {
-		return r, deedError(err)
+		return r, actionError(err)
 	}
 	return DenyResult{Denial: denialAt(d, true), Changed: changed, DryRun: a.DryRun}, nil
 }
@@ -225,12 +225,12 @@ func (l *Local) Unblock(ctx context.Context, a UnblockAction) (d Denial, err err
 	if err := a.check(); err != nil {
 		return d, err
 	}
-	was, err := l.o.Relay.Unblock(ctx, relay.DenialRef{ID: a.ID, HostFP: a.HostFP, AddedAt: a.AddedAt}, a.deed(a.DryRun))
+	was, err := l.o.Relay.Unblock(ctx, relay.DenialRef{ID: a.ID, HostFP: a.HostFP, AddedAt: a.AddedAt}, a.forRelay(a.DryRun))
 	if errors.Is(err, store.ErrNotFound) {
 		return d, fmt.Errorf("%w: there is no such denial %d", ErrNotFound, a.ID)
 	}
 	if err != nil {
-		return d, deedError(err)
+		return d, actionError(err)
 	}
 	return denialAt(was, a.DryRun && (was.Until.IsZero() || was.Until.After(l.o.Now()))), nil
 }

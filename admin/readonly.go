@@ -9,14 +9,26 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 )
 
-// ReadOnly is a Service that lets through what reads and refuses with ErrRefused
-// what may change something, a dry run too.
+// ReadOnly returns a Service that passes reads to s and refuses every change, including
+// dry runs, with ErrRefused.
 func ReadOnly(s Service) Service { return readOnly{s} }
 
 type readOnly struct{ Service }
 
 func refuseWrite(what string) error {
-	return fmt.Errorf("%w: this desk is read-only, and may not %s", ErrRefused, what)
+	return fmt.Errorf("%w: read-only access may not %s", ErrRefused, what)
+}
+
+func (r readOnly) Status(ctx context.Context) (Status, error) {
+	s, err := r.Service.Status(ctx)
+	s.ReadOnly = err == nil
+	return s, err
+}
+
+func (r readOnly) Overview(ctx context.Context) (Overview, error) {
+	o, err := r.Service.Overview(ctx)
+	o.ReadOnly = err == nil
+	return o, err
 }
 
 func (readOnly) RotateEpoch(context.Context, Action) (string, error) {

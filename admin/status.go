@@ -18,7 +18,9 @@ import (
 type Status struct {
 	relay.Status
 	// Ready says whether hosts can be served, as /readyz does.
-	Ready     bool      `json:"ready"`
+	Ready bool `json:"ready"`
+	// ReadOnly is set if the caller may not change the relay.
+	ReadOnly  bool      `json:"read_only,omitempty"`
 	CreatedAt time.Time `json:"store_created"`
 	// Oldest is when the queued item was accepted that waits longest.
 	Oldest  time.Time `json:"oldest_item,omitzero"`

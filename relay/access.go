@@ -13,8 +13,8 @@ import (
 // accessState names the state row that holds an AccessChange.
 const accessState = "access-change"
 
-// AccessChange counts the revocations, denials and key rotations that have not been
-// copied off-site. It is stored in the transaction that makes them.
+// AccessChange counts the revocations, denials, key rotations and policy changes that
+// have not been copied off-site. It is stored in the transaction that makes them.
 type AccessChange struct {
 	Count int64     `json:"count"`
 	Since time.Time `json:"since"` // of the oldest
@@ -82,6 +82,9 @@ func (c *change) Revoke(key wire.PublicKey, at time.Time) (bool, error) {
 
 func (c *change) Rotate(r store.Rotation) (int64, error) {
 	moved, err := c.Tx.Rotate(r)
+	if err == nil {
+		err = c.movePolicies(r.Old, r.New)
+	}
 	return moved, c.accessChanged(err)
 }
 

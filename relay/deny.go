@@ -95,7 +95,7 @@ func (c *change) takeDenials(source string, list DenyList, entries []DenyEntry, 
 	} else if err != nil {
 		return 0, false, err
 	}
-	line := deedLine{V: 1, Type: "relay-deny", At: wire.FormatTime(c.r.now()), Actor: source, Reason: "deny list " + quoted(list.ID), at: c.r.now()}
+	line := actionLine{V: 1, Type: "relay-deny", At: wire.FormatTime(c.r.now()), Actor: source, Reason: "deny list " + quoted(list.ID), at: c.r.now()}
 	for _, e := range entries {
 		d := store.Denial{
 			HostFP: e.HostFP, ClientID: e.ClientID, Reason: cmp.Or(wire.Cut(e.Reason, 200), "denied by the accounts issuer"),
@@ -112,7 +112,7 @@ func (c *change) takeDenials(source string, list DenyList, entries []DenyEntry, 
 	}
 	if added > 0 {
 		line.Added = added
-		if err := c.logDeed("deny", line); err != nil {
+		if err := c.logAction("deny", line); err != nil {
 			return 0, false, err
 		}
 		if err := c.did(Effect{Kind: DenyListed, At: line.at, Count: added, Actor: source}); err != nil {
@@ -147,7 +147,7 @@ func (c *change) mayTake(source string, list DenyList) error {
 
 // addIssuerDenial adds an entry of the issuer's, and one for the key that a host it
 // names has rotated to: a host does not shake a denial off by a new key.
-func (c *change) addIssuerDenial(d store.Denial, line *deedLine) (added int64, err error) {
+func (c *change) addIssuerDenial(d store.Denial, line *actionLine) (added int64, err error) {
 	fps, err := c.withSuccessors(d.HostFP)
 	if err != nil {
 		return 0, err

@@ -22,7 +22,7 @@ const (
 // they keep their dedup rows, their numbers and their charge, acks and pulls do
 // not see them, and their deadlines go on.
 func (r *Relay) Hold(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
-	return r.items(ctx, refs, d, itemDeed{"hold", true, (*change).queuedItem, func(c *change, now time.Time, _ *Outcome, it store.Item) error {
+	return r.items(ctx, refs, d, itemAction{"hold", true, (*change).queuedItem, func(c *change, now time.Time, _ *Outcome, it store.Item) error {
 		if err := c.Hold(it.Target, it.Seq, now, d.Actor, d.Reason); err != nil {
 			return err
 		}
@@ -35,7 +35,7 @@ func (r *Relay) Hold(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, er
 // above all that were there, so that its host pulls it however far it has acked.
 // One whose time is over is expired by the next sweep. A damaged one stays held.
 func (r *Relay) Release(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
-	return r.items(ctx, refs, d, itemDeed{"release", true, (*change).heldItem, func(c *change, now time.Time, o *Outcome, it store.Item) error {
+	return r.items(ctx, refs, d, itemAction{"release", true, (*change).heldItem, func(c *change, now time.Time, o *Outcome, it store.Item) error {
 		e, err := c.Enrolment(it.Target)
 		if err := present(err); err != nil {
 			return err
@@ -62,7 +62,7 @@ func (r *Relay) Discard(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome,
 	if r.keyless() { // it could not sign the notices
 		return nil, fmt.Errorf("discard: %w", ErrDetached)
 	}
-	return r.items(ctx, refs, d, itemDeed{"discard", false, (*change).heldItem, func(c *change, now time.Time, o *Outcome, it store.Item) error {
+	return r.items(ctx, refs, d, itemAction{"discard", false, (*change).heldItem, func(c *change, now time.Time, o *Outcome, it store.Item) error {
 		it.Held = true
 		notice, fate, err := c.notice(it, now, now)
 		if err != nil {

@@ -38,7 +38,7 @@ func lineOf(d store.Denial) *denialLine {
 // RevokeHost ends a host's enrolment for ever; was tells whether it was live.
 // store.ErrNotFound for a key that never enrolled.
 func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, d Deed) (was bool, err error) {
-	err = r.deed(ctx, "revoke", d, func(c *change, line *deedLine) (bool, error) {
+	err = r.adminAction(ctx, "revoke", d, func(c *change, line *actionLine) (bool, error) {
 		was = false
 		e, err := c.Enrolment(key)
 		if err != nil {
@@ -98,7 +98,7 @@ func (r *Relay) refuseHosts(ctx context.Context, op string, s DenialSpec, key wi
 			return put, false, fmt.Errorf("%w: a block can't end in the past", ErrBadDeed)
 		}
 	}
-	err = r.deed(ctx, op, d, func(c *change, line *deedLine) (bool, error) {
+	err = r.adminAction(ctx, op, d, func(c *change, line *actionLine) (bool, error) {
 		changed = false
 		want := store.Denial{HostFP: s.HostFP, ClientID: s.ClientID, Reason: d.Reason, Source: SourceOperator, AddedAt: line.at, Until: s.Until}
 		fps, err := c.withSuccessors(s.HostFP)
@@ -142,7 +142,7 @@ func (r *Relay) refuseHosts(ctx context.Context, op string, s DenialSpec, key wi
 
 // putOperatorDenial adds one denial in place of those that name the same, unless it
 // stands just so; stands is what is in force then.
-func (c *change) putOperatorDenial(want store.Denial, line *deedLine) (stands store.Denial, added bool, err error) {
+func (c *change) putOperatorDenial(want store.Denial, line *actionLine) (stands store.Denial, added bool, err error) {
 	older, err := c.operatorBlocks(want, line.at)
 	if err != nil {
 		return stands, false, err
@@ -203,7 +203,7 @@ func (r *Relay) Unblock(ctx context.Context, ref DenialRef, d Deed) (was store.D
 	if id <= 0 || id == math.MaxInt64 {
 		return was, fmt.Errorf("denial %d: %w", id, store.ErrNotFound)
 	}
-	err = r.deed(ctx, "unblock", d, func(c *change, line *deedLine) (bool, error) {
+	err = r.adminAction(ctx, "unblock", d, func(c *change, line *actionLine) (bool, error) {
 		was = store.Denial{}
 		err := c.Denials("", id+1, func(d store.Denial) bool { was = d; return false })
 		if err == nil && !ref.is(was) {

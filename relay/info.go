@@ -106,9 +106,10 @@ type Status struct {
 	Store       store.Size   `json:"store"`
 	Schema      int          `json:"schema"`
 	LongPolls   int          `json:"long_polls"`
-	Clock       *ClockStatus `json:"clock,omitempty"` // the clock is suspected
-	Edge        *EdgeStatus  `json:"edge,omitempty"`  // calls come with Cloudflare's header
-	Problems    []string     `json:"problems"`        // empty when healthy
+	Clock       *ClockStatus `json:"clock,omitempty"`       // the clock is suspected
+	Edge        *EdgeStatus  `json:"edge,omitempty"`        // calls come with Cloudflare's header
+	Maintenance *Maintenance `json:"maintenance,omitempty"` // nil if maintenance mode is off
+	Problems    []string     `json:"problems"`              // empty when healthy
 }
 
 // Status answers from counters; it costs the same in any store.
@@ -122,6 +123,9 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 		}
 		s.Epoch, s.Heartbeat, s.Schema = in.Epoch, in.Heartbeat, in.Schema
 		if s.Totals, err = v.Totals(); err != nil {
+			return err
+		}
+		if s.Maintenance, err = maintenance(v); err != nil {
 			return err
 		}
 		doubt, err = r.suspicion(v)
@@ -148,6 +152,9 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	}
 	if s.Store.Low {
 		s.Problems = append(s.Problems, "the disk is nearly full: new mail is refused")
+	}
+	if s.Maintenance != nil {
+		s.Problems = append(s.Problems, maintenanceProblem)
 	}
 	if doubt != nil {
 		s.Clock = doubt.status()

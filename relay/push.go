@@ -204,6 +204,9 @@ func (c *change) newBatch(from Caller) (*batch, error) {
 	if err := c.r.stillWelcome(c, from.Key); err != nil {
 		return nil, err
 	}
+	if err := acceptsPushes(c); err != nil {
+		return nil, err
+	}
 	sender, err := c.Enrolment(from.Key)
 	return &batch{change: c, from: sender, epoch: in.Epoch, now: c.r.now(), targets: map[wire.PublicKey]*target{}}, err
 }

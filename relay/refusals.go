@@ -174,7 +174,7 @@ func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Deed) (int, error) {
 	defer r.refusals.storing.Unlock()
 	ours, version, _ := r.refusals.now()
 	var gone []Refusal
-	err := r.deed(ctx, "dismiss-refused", d, func(c *change, line *deedLine) (done bool, err error) {
+	err := r.adminAction(ctx, "dismiss-refused", d, func(c *change, line *actionLine) (done bool, err error) {
 		s := ours
 		if r.detached() {
 			if s, err = loadRefusals(c); err != nil {

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	exact "github.com/go-json-experiment/json"
@@ -80,7 +81,7 @@ func newHandler(s admin.Service, log *slog.Logger, t times) *handler {
 // endpoints has the routes by method and path.
 var endpoints = func() map[string]endpoint {
 	m := make(map[string]endpoint, len(routes))
-	for _, rt := range routes {
+	for _, rt := range slices.Concat(routes, optionalRoutes) {
 		method, path := rt.pattern()
 		m[method+" "+path] = rt
 	}
@@ -115,7 +116,7 @@ func refuseCall(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	send(w, http.StatusNotFound, problem{Error: "this relay has no such call: it is of another version than who asks"})
+	send(w, http.StatusNotFound, problem{Error: "this relay has no such call: run the same version of agentmbx on both sides"})
 }
 
 // decodeBody takes over a call's body: one JSON object, strictly, with no member

@@ -2,6 +2,7 @@ package sqlite
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,9 +15,9 @@ import (
 // AccessVersion is the version of the Access format.
 const AccessVersion = 1
 
-// Access records which hosts a store refuses: what a restore must preserve when
-// the store itself is lost. It contains no mail. Its JSON is a stored format, and
-// equal state encodes to equal bytes.
+// Access records which hosts a store refuses, and its policies: what a restore must
+// preserve when the store itself is lost. It contains no mail. Its JSON is a stored
+// format, and equal state encodes to equal bytes.
 type Access struct {
 	V            int       `json:"v"` // AccessVersion
 	StoreCreated time.Time `json:"store_created"`
@@ -29,6 +30,7 @@ type Access struct {
 	LastDenial int64              `json:"last_denial"` // the highest id ever assigned
 	Lifted     []LiftedDenial     `json:"lifted_denials,omitempty"`
 	DenyLists  []AccessDenyList   `json:"deny_lists,omitempty"`
+	Policies   []AccessPolicy     `json:"policies,omitempty"` // including removed ones
 }
 
 // RevokedEnrolment is a store.Enrolment in an Access record.
@@ -114,6 +116,10 @@ func (r reader) access() (Access, error) {
 			func(row row) { a.Denials = append(a.Denials, AccessDenial(denialOf(row))) }},
 		{4, "SELECT " + denyListColumns + " FROM deny_lists ORDER BY jti",
 			func(row row) { a.DenyLists = append(a.DenyLists, AccessDenyList(denyListOf(row))) }},
+		{8, "SELECT " + policyColumns + " FROM policies ORDER BY subject, kind",
+			func(row row) {
+				a.Policies = append(a.Policies, AccessPolicy{row.text(0), row.text(1), row.text(2), row.time(3)})
+			}},
 	} {
 		if in.Schema < table.since {
 			continue
@@ -172,6 +178,11 @@ func (a Access) Validate() error {
 	for i, l := range a.DenyLists {
 		if l.ID == "" || !validTimes(l.IAT, l.Expires) {
 			return fmt.Errorf("deny list %d has no id or an invalid time", i+1)
+		}
+	}
+	for i, p := range a.Policies {
+		if p.Kind == "" || !validTimes(p.ChangedAt) || p.Value != "" && !json.Valid([]byte(p.Value)) {
+			return fmt.Errorf("policy %d has no kind, or an invalid time or value", i+1)
 		}
 	}
 	return nil

@@ -7,7 +7,8 @@ import (
 )
 
 // Lacks counts the hosts and credentials that old refuses at a time and a does not,
-// apart from denials that a lifted. It is 0 if a continues old or has merged it.
+// apart from denials that a lifted, and the policy changes that only old has. It is 0
+// if a continues old or has merged it.
 func (a Access) Lacks(old Access, at time.Time) (n int) {
 	revoked, denied := map[wire.PublicKey]bool{}, map[[2]string]bool{}
 	for _, e := range a.Revoked {
@@ -28,5 +29,5 @@ func (a Access) Lacks(old Access, at time.Time) (n int) {
 			n++
 		}
 	}
-	return n
+	return n + a.lacksPolicies(old)
 }

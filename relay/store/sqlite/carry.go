@@ -200,6 +200,7 @@ var carriers = []struct {
 	{"published rotations", 0, (*carry).publishedRotations},
 	{"denials", 0, (*carry).denials},
 	{"deny lists", 0, (*carry).denyLists},
+	{"policies", 0, (*carry).policies},
 	{"sender lists", 1, (*carry).senderLists},
 	{"v1 enc keys", 1, (*carry).encKeys},
 	{"v2 enc ads", 1, (*carry).encAds},

@@ -60,6 +60,7 @@ func TestContentsOfOlderSchemas(t *testing.T) {
 		"schema_004.sql": "9603cbc36b1f8694a585ddc61713d13e0ce0d9228662535a8ff04774a535096d",
 		"schema_005.sql": "97cf89573fbc67d96604fa76a2f02910d9c9bbdb0531f0aabb0afde7d7c91495",
 		"schema_006.sql": "97cf89573fbc67d96604fa76a2f02910d9c9bbdb0531f0aabb0afde7d7c91495",
+		"schema_007.sql": "97cf89573fbc67d96604fa76a2f02910d9c9bbdb0531f0aabb0afde7d7c91495",
 	}
 	sum := func(c Contents) string {
 		h := sha256.New()

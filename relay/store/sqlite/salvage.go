@@ -45,6 +45,7 @@ var salvagedTables = []struct {
 	{"deny", 1, "hosts blocked since the backup may be admitted again: check agentmbx relay admin deny"},
 	{"sqlite_sequence", 3, "the id of a removed denial may be used again"},
 	{"deny_lists", 4, "a deny list may be taken again"},
+	{"policies", 8, "changes since the backup to approvals, quotas, accounts and maintenance mode may be lost"},
 	{"rotations", 1, "mail queued for a rotated key may not follow the rotation"},
 	{"published_rotations", 7, "hosts may have to publish their rotations again"},
 	{"sender_lists", 1, "the backup's sender lists apply until hosts publish theirs again"},

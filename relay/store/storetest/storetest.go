@@ -47,6 +47,7 @@ func Run(t *testing.T, open Opener) {
 		{"runs", runTests},
 		{"alerts", alertTests},
 		{"evidence", evidenceTests},
+		{"policies", policyTests},
 		{"meta", metaTests},
 		{"model", modelTests},
 	} {

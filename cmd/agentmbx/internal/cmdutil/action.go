@@ -24,12 +24,12 @@ type ActionFlags struct {
 	Untried bool // the command has no --dry-run
 }
 
-// BindAction gives a command the flags of a deed.
+// BindAction adds the flags of an admin action to a command.
 func BindAction(cmd *cobra.Command, wantsReason bool) *ActionFlags {
 	f := &ActionFlags{}
 	cmd.Flags().StringVar(&f.Reason, "reason", "", "why, for the relay log")
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do it, without asking")
-	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "go all the way, undo it, and say what would have come of it")
+	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "show what would change without changing it")
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	if wantsReason {
@@ -89,7 +89,7 @@ func (f *ActionFlags) Agreed(e Streams, words ...string) error {
 	return nil
 }
 
-// Would is how a deed is told: done, or only tried.
+// Would returns past, or "would" and verb in a dry run.
 func (f *ActionFlags) Would(past, verb string) string {
 	if f.DryRun {
 		return "would " + verb

@@ -4,6 +4,7 @@ package admincmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,13 +16,13 @@ import (
 	"github.com/agentmbx/agentmbx/tui"
 )
 
-// adminCommands are what the desk's screens can do, for scripts.
+// adminCommands are the subcommands of "relay admin".
 func adminCommands(e cmdutil.Streams) []*cobra.Command {
-	return []*cobra.Command{
+	return slices.Concat([]*cobra.Command{
 		newAdminOverview(e), newAdminQueues(e), newAdminItems(e), newAdminEnrolments(e), newAdminSenders(e), newAdminQuarantine(e),
 		newAdminDeny(e), newAdminDeliveries(e), newAdminEvidence(e), newAdminJobs(e), newAdminBackups(e), newAdminDrills(e), newAdminLog(e),
-		newAdminToken(e), newAdminProfile(e),
-	}
+		newAdminToken(e), newAdminProfile(e), newAdminMaintenance(e),
+	}, traceCommands(e), approvalCommands(e), quotasCommands(e), accountsCommands(e))
 }
 
 // listCommand makes cmd a list of the desk. What can be said of its flags without

@@ -26,6 +26,7 @@ were last there, and how much waits for them. HOST is a name, a fingerprint or a
   agentmbx relay admin enrolments --state blocked --json
   agentmbx relay admin enrolments block laptop --for 24h --reason "floods others"`,
 	}, newAdminEnrolmentsList(e), newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e))
+	cmd.AddCommand(approvalSubcommands(e)...)
 	listEnrolments(e, cmd)
 	return cmd
 }

@@ -93,6 +93,9 @@ func printStatus(out io.Writer, f StatusFacts) error {
 	if st.Edge != nil {
 		fmt.Fprintf(w, "cloudflare\t%d of %d calls of hosts came with its header\n", st.Edge.Cloudflare, st.Edge.Calls)
 	}
+	if st.Maintenance != nil {
+		fmt.Fprintf(w, "maintenance\t%s\n", cmdutil.Printable(st.Maintenance.String()))
+	}
 	PrintIssuer(w, st.Issuer)
 	PrintWork(w, st)
 	printAlerts(w, st.Deliveries)

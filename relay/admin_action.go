@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// What an operator does to the store goes through here: each deed is one
-// transaction, with a line in the relay log that says who did it and why.
+// Each admin action is one transaction, with an entry in the relay log that says who
+// did it and why.
 
 // ItemRef pins one item. Rows move while somebody looks at them: an item that
 // does not stand there under that id any more is gone.
@@ -25,8 +25,8 @@ type ItemRef struct {
 	ID     string         `json:"id"`
 }
 
-// Deed says who does something to the store, and why. A dry one goes all the
-// way and is then undone.
+// Deed is the actor and reason of an admin action. If Dry is set, the action runs and
+// is rolled back.
 type Deed struct {
 	Actor, Reason string
 	Dry           bool
@@ -64,29 +64,34 @@ const MaxDeedBytes = 8 << 20
 // ErrBadDeed: what was asked for can't be done, whatever the store holds.
 var ErrBadDeed = errors.New("bad request")
 
-// errDry undoes the transaction of a deed that was only to be shown.
+// errDry rolls back a dry run.
 var errDry = errors.New("a dry run")
 
-// deedLine is what the relay log says of a deed.
-type deedLine struct {
+// actionLine is the relay log entry of an admin action.
+type actionLine struct {
 	V      int    `json:"v"`
 	Type   string `json:"type"`
 	At     string `json:"at"`
 	Actor  string `json:"actor"`
 	Reason string `json:"reason"`
 
-	Items    int           `json:"items,omitempty"` // how many
-	Groups   []*itemsOf    `json:"groups,omitempty"`
-	Host     *hostLine     `json:"host,omitempty"`
-	Denial   *denialLine   `json:"denial,omitempty"`
-	Added    int64         `json:"added,omitempty"`    // denials of an issuer's list
-	Denials  []*denialLine `json:"denials,omitempty"`  // the first of them
-	Replaced []int64       `json:"replaced,omitempty"` // ids of denials
-	Refusals []Refusal     `json:"refusals,omitempty"`
+	Items    int             `json:"items,omitempty"` // how many
+	Groups   []*itemsOf      `json:"groups,omitempty"`
+	Host     *hostLine       `json:"host,omitempty"`
+	Denial   *denialLine     `json:"denial,omitempty"`
+	Added    int64           `json:"added,omitempty"`    // denials of an issuer's list
+	Denials  []*denialLine   `json:"denials,omitempty"`  // the first of them
+	Replaced []int64         `json:"replaced,omitempty"` // ids of denials
+	Refusals []Refusal       `json:"refusals,omitempty"`
+	Change   json.RawMessage `json:"change,omitempty"` // see describe
 
 	at     time.Time
 	groups map[itemKind]*itemsOf
+	err    error // of describe
 }
+
+// describe adds the details of an action to its log entry, as JSON.
+func (l *actionLine) describe(change any) { l.Change, l.err = json.Marshal(change) }
 
 // maxDenialLines is how many denials of a list a line of the log names.
 const maxDenialLines = 50
@@ -113,7 +118,7 @@ type itemLine struct {
 }
 
 // add notes an item that something was done to.
-func (l *deedLine) add(it store.Item, o Outcome) {
+func (l *actionLine) add(it store.Item, o Outcome) {
 	l.Items++
 	kind := itemKind{o.Target, it.Sender, it.Kind, o.Notice}
 	g, ok := l.groups[kind]
@@ -128,15 +133,15 @@ func (l *deedLine) add(it store.Item, o Outcome) {
 	g.Items = append(g.Items, itemLine{o.Seq, o.ID, o.NewSeq})
 }
 
-// deed runs fn in one transaction. fn fills the line of the log, which is written
-// when it says that something was done.
-func (r *Relay) deed(ctx context.Context, op string, d Deed, fn func(c *change, line *deedLine) (done bool, err error)) error {
+// adminAction runs fn in one transaction. fn fills in the log entry, which is written
+// if fn returns true.
+func (r *Relay) adminAction(ctx context.Context, op string, d Deed, fn func(c *change, line *actionLine) (done bool, err error)) error {
 	now := r.now()
 	var done bool
 	err := r.update(ctx, func(c *change) (err error) {
-		line := deedLine{V: 1, Type: "relay-" + op, At: wire.FormatTime(now), Actor: d.Actor, Reason: d.Reason, at: now}
+		line := actionLine{V: 1, Type: "relay-" + op, At: wire.FormatTime(now), Actor: d.Actor, Reason: d.Reason, at: now}
 		if done, err = fn(c, &line); err == nil && done {
-			err = c.logDeed(op, line)
+			err = c.logAction(op, line)
 		}
 		if err == nil && d.Dry {
 			err = errDry
@@ -152,17 +157,17 @@ func (r *Relay) deed(ctx context.Context, op string, d Deed, fn func(c *change, 
 	return err
 }
 
-func (c *change) logDeed(op string, line deedLine) error {
+func (c *change) logAction(op string, line actionLine) error {
 	receipt, err := json.Marshal(line)
-	if err != nil {
+	if err := cmp.Or(line.err, err); err != nil {
 		return err
 	}
 	return c.AppendLog(line.at, op, receipt)
 }
 
-// itemDeed is something that is done to items. find answers an item as it is, and do
+// itemAction is something that is done to items. find answers an item as it is, and do
 // does it; either sets o.Problem instead where it can't be done.
-type itemDeed struct {
+type itemAction struct {
 	op    string
 	moves bool // whole items, from one table to another
 	find  func(c *change, o *Outcome) (store.Item, error)
@@ -172,12 +177,12 @@ type itemDeed struct {
 // items does something to each of the items in one transaction, in the order of
 // target and seq: mail keeps its order, however it was named. Outcomes come in the
 // order of refs.
-func (r *Relay) items(ctx context.Context, refs []ItemRef, d Deed, what itemDeed) ([]Outcome, error) {
+func (r *Relay) items(ctx context.Context, refs []ItemRef, d Deed, what itemAction) ([]Outcome, error) {
 	if err := checkRefs(refs); err != nil {
 		return nil, err
 	}
 	var list []Outcome
-	err := r.deed(ctx, what.op, d, func(c *change, line *deedLine) (bool, error) {
+	err := r.adminAction(ctx, what.op, d, func(c *change, line *actionLine) (bool, error) {
 		list = make([]Outcome, len(refs))
 		moved := int64(0)
 		places := inOrder(refs)

@@ -1,0 +1,44 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+// MaintenanceSetter is implemented by a Service that has a maintenance mode.
+// Status reports whether it is on.
+type MaintenanceSetter interface {
+	// SetMaintenance turns maintenance mode on, which requires a reason, or off.
+	SetMaintenance(ctx context.Context, a MaintenanceAction) (MaintenanceResult, error)
+}
+
+// MaintenanceAction turns maintenance mode on or off.
+type MaintenanceAction struct {
+	Action
+	On     bool `json:"on"`
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// MaintenanceResult is the state after a MaintenanceAction.
+type MaintenanceResult struct {
+	Maintenance *relay.Maintenance `json:"maintenance"` // nil if it is off
+	Changed     bool               `json:"changed"`
+	DryRun      bool               `json:"dry_run,omitempty"`
+}
+
+// SetMaintenance implements MaintenanceSetter.
+func (l *Local) SetMaintenance(ctx context.Context, a MaintenanceAction) (MaintenanceResult, error) {
+	check := a.check
+	if a.On {
+		check = a.checkWhy
+	}
+	if err := check(); err != nil {
+		return MaintenanceResult{}, err
+	}
+	m, changed, err := l.o.Relay.SetMaintenance(ctx, a.On, a.forRelay(a.DryRun))
+	if err != nil {
+		return MaintenanceResult{}, actionError(err)
+	}
+	return MaintenanceResult{m, changed, a.DryRun}, nil
+}

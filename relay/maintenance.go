@@ -1,0 +1,74 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const policyMaintenance = "maintenance"
+
+// Maintenance describes a period in which the relay refuses pushes. Pulls, acks
+// and enrolments continue.
+type Maintenance struct {
+	Since  time.Time `json:"since"`
+	Actor  string    `json:"actor"`
+	Reason string    `json:"reason"`
+}
+
+// String describes the period for the operator. The result is untrusted text.
+func (m Maintenance) String() string {
+	return fmt.Sprintf("on since %s, by %s: %s", wire.FormatTime(m.Since), m.Actor, m.Reason)
+}
+
+// maintenanceProblem is shown to anyone who reads /readyz, so it omits the reason.
+const maintenanceProblem = "maintenance mode is on: new mail is refused"
+
+var errMaintenance = &Error{
+	Kind: Unavailable, Code: "MAINTENANCE", Text: "the relay is in maintenance and accepts no new mail; try again later",
+	RetryAfter: 30 * time.Second,
+}
+
+// maintenance returns nil if maintenance mode is off.
+func maintenance(v store.Reader) (*Maintenance, error) {
+	m, on, err := readPolicy[Maintenance](v, policyMaintenance, "")
+	if !on {
+		return nil, err
+	}
+	return &m, nil
+}
+
+// acceptsPushes returns errMaintenance in maintenance mode.
+func acceptsPushes(v store.Reader) error {
+	m, err := maintenance(v)
+	if m != nil {
+		return errMaintenance
+	}
+	return err
+}
+
+// SetMaintenance turns maintenance mode on or off. It returns the resulting state,
+// nil for off, and whether it changed. No push is accepted after it is turned on.
+func (r *Relay) SetMaintenance(ctx context.Context, on bool, d Deed) (m *Maintenance, changed bool, err error) {
+	err = r.adminAction(ctx, "maintenance", d, func(c *change, line *actionLine) (bool, error) {
+		if m, err = maintenance(c); err != nil {
+			return false, err
+		}
+		if changed = on != (m != nil); !changed {
+			return false, nil
+		}
+		line.describe(struct {
+			On bool `json:"on"`
+		}{on})
+		if !on {
+			m = nil
+			return true, c.removePolicy(policyMaintenance, "")
+		}
+		m = &Maintenance{Since: line.at, Actor: d.Actor, Reason: d.Reason}
+		return true, c.setPolicy(policyMaintenance, "", m)
+	})
+	return m, changed, err
+}
