@@ -172,10 +172,16 @@ const notConfirmed = "it left the relay without being confirmed, and was sent ag
 func (h *Host) relayTook(t *tx, s *session, p parcel, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
 	msg, fold := p.mail.msg, p.mail.fold
 	waiting, err := t.exists("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", msg, fold)
-	if err != nil || !waiting { // a receipt overtook the response
+	if err != nil {
 		return err
 	}
 	at, deadline := clampAccept(a, s.limits.RetentionDays, p.sealed, t.now)
+	if !waiting { // a receipt overtook the response; still record that the relay carried the message
+		_, err := t.exec(`INSERT OR IGNORE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
+			SELECT msg, fold, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'settled', ? FROM routes WHERE msg = ? AND fold = ? AND state = 'confirmed'`,
+			s.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.now, msg, fold)
+		return err
+	}
 	// A routine resend to the same store keeps the first copy's times.
 	var resends, fetched int
 	resent, err := t.get("SELECT accepted_at, deadline, resends, fetched FROM relay_sent WHERE msg = ? AND fold = ? AND epoch = ? AND resends > 0",

@@ -215,6 +215,7 @@ func TestReceiptOvertakesThePushAnswer(t *testing.T) {
 	same(t, "bytes kept", alpha.count("wires"), 0)
 	same(t, "open at the relay", ask[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state IN ('relay-accepted', 'repush')"), 0)
 	same(t, "route", ask[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
+	same(t, "the relay's copy", ask[string](alpha, "SELECT state FROM relay_sent WHERE msg = ?", msg), "settled")
 
 	w.relay.intercept(nil)
 	w.pass(16 * day)

@@ -139,12 +139,12 @@ func (d *demo) rotateKeys(ctx context.Context) error {
 		if err := d.reaches(ctx, s.from, id, host.StateDelivered); err != nil {
 			return err
 		}
-		m, err := s.from.host.SentMail(ctx, id)
-		if err != nil {
+		// The receipt may arrive before the relay's response to the push.
+		if err := d.until(ctx, patience, s.subject+" went over the relay", func() (bool, error) {
+			m, err := s.from.host.SentMail(ctx, id)
+			return err == nil && m.Routes[0].Relay == "settled", err
+		}); err != nil {
 			return err
-		}
-		if m.Routes[0].Relay != "settled" {
-			return fmt.Errorf("%s did not go over the relay", s.subject)
 		}
 	}
 	d.note("A message each way over the relay is confirmed under the new key.")
