@@ -97,6 +97,11 @@ type LogFilter struct {
 	Text   string `json:"text,omitempty"`   // part of the kind or of the receipt as it stands there, without case; the last MaxLook lines are looked at
 	Before int64  `json:"before,omitempty"` // only those with a lower id; 0 from the newest
 	Limit  int    `json:"limit,omitempty"`  // 1 to MaxLog
+
+	After int64 `json:"after,omitempty"` // only those with a higher id
+	// Since and Until select entries written at or after Since and before Until.
+	Since time.Time `json:"since,omitzero"`
+	Until time.Time `json:"until,omitzero"`
 }
 
 // RunFilter selects runs of jobs.

@@ -27,7 +27,7 @@ func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
 		size := 0
 		for looked := 0; looked < MaxLook; {
 			n := min(logAhead, MaxLook-looked)
-			if f.Text == "" {
+			if f.Text == "" && f.Since.IsZero() && f.Until.IsZero() {
 				n = min(n, f.Limit-len(entries))
 			}
 			lines, err := r.Log(f.Op, f.Before, n)
@@ -35,6 +35,14 @@ func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
 				return err
 			}
 			for _, o := range lines {
+				if o.ID <= f.After {
+					return nil
+				}
+				// Times need not follow ids, since clocks jump. The log's own bound limits this scan.
+				if o.At.Before(f.Since) || !f.Until.IsZero() && !o.At.Before(f.Until) {
+					continue
+				}
+				looked++
 				if !bytes.Contains([]byte(o.Op), text) && !bytes.Contains(bytes.ToLower(o.Receipt), text) {
 					continue
 				}
@@ -46,7 +54,7 @@ func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
 			if len(lines) < n {
 				return nil
 			}
-			looked, f.Before = looked+n, lines[n-1].ID
+			f.Before = lines[n-1].ID
 			if err := ctx.Err(); err != nil {
 				return err
 			}
@@ -56,7 +64,7 @@ func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
 	return entries, err
 }
 
-// LogPage asks a desk for lines of its log, and whether older ones follow.
+// LogPage returns entries of the log, and whether older ones follow.
 func LogPage(ctx context.Context, svc Service, f LogFilter) (list []LogEntry, more bool, err error) {
 	if list, err = svc.Log(ctx, f); err != nil || len(list) == 0 {
 		return list, false, err

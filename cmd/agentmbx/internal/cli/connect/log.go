@@ -2,6 +2,10 @@ package connect
 
 import (
 	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -19,4 +23,36 @@ func LogOp(ctx context.Context, svc admin.Service, op string) (string, error) {
 		entries, err := svc.Log(ctx, admin.LogFilter{Op: input.Trim(op), Limit: 1})
 		return len(entries) > 0 && entries[0].Op == op, cmdutil.AdminError(err)
 	})
+}
+
+// LogFlags are the flags that select entries of the relay log.
+type LogFlags struct {
+	admin.LogFilter
+	Follow       bool
+	since, until string
+}
+
+// BindLog adds --op, --since, --until and --follow to a command.
+func BindLog(cmd *cobra.Command) *LogFlags {
+	f := &LogFlags{}
+	cmd.Flags().StringVar(&f.Op, "op", "", "only entries of this `kind`, such as backup, hold or revoke")
+	cmd.Flags().StringVar(&f.since, "since", "", "only entries from this `time` on: an age such as 12h, or 2027-01-05 22:00 (UTC)")
+	cmd.Flags().StringVar(&f.until, "until", "", "only entries before this `time`")
+	cmd.Flags().BoolVarP(&f.Follow, "follow", "f", false, "print new entries until interrupted")
+	cmd.MarkFlagsMutuallyExclusive("follow", "until")
+	return f
+}
+
+// Parse sets Since and Until from their flags.
+func (f *LogFlags) Parse(now time.Time) (err error) {
+	if f.Since, err = cmdutil.PastTime("--since", f.since, now); err != nil {
+		return err
+	}
+	if f.Until, err = cmdutil.PastTime("--until", f.until, now); err != nil {
+		return err
+	}
+	if !f.Until.IsZero() && !f.Since.Before(f.Until) {
+		return cmdutil.Usage(fmt.Errorf("--since (%s) must be earlier than --until (%s)", cmdutil.TimeOr(f.Since), cmdutil.TimeOr(f.Until)))
+	}
+	return nil
 }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -16,33 +18,38 @@ import (
 )
 
 func NewLog(e cmdutil.Streams) *cobra.Command {
-	f := admin.LogFilter{}
 	cmd := &cobra.Command{
 		Use:   "log",
 		Short: "Show the relay log: backups, restores, drills, epochs, sweeps",
 		Example: `  agentmbx relay log --store-dir ./data --limit 20
-  agentmbx relay log --op rotate-epoch --json`,
+  agentmbx relay log --op rotate-epoch --json
+  agentmbx relay log --since 12h --follow`,
 	}
 	r := config.Bind(cmd, "store-dir")
-	cmd.Flags().StringVar(&f.Op, "op", "", "only entries of this `kind`")
+	f := connect.BindLog(cmd)
 	cmd.Flags().IntVar(&f.Limit, "limit", 50, "how many, newest first")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, _ []string) (err error) {
 		if f.Limit < 1 || f.Limit > admin.MaxLog {
 			return cmdutil.Usage(fmt.Errorf("--limit is %d: want 1 to %d", f.Limit, admin.MaxLog))
 		}
+		if err := f.Parse(time.Now()); err != nil {
+			return err
+		}
+		if f.Follow {
+			return connect.FollowLog(cmd.Context(), e, api.At(s.StoreDir), f.LogFilter, *asJSON)
+		}
 		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, _ bool) error {
 			if f.Op, err = connect.LogOp(cmd.Context(), svc, f.Op); err != nil {
 				return err
 			}
-			return printLog(cmd.Context(), e.Out, svc, f, *asJSON)
+			return printLog(cmd.Context(), e.Out, svc, f.LogFilter, *asJSON)
 		})
 	})
 	return cmd
 }
 
-// printLog prints lines of the log as they come, an answer of the desk at a time: a
-// log of long receipts is more than anybody wants in memory.
+// printLog prints a page at a time, because the whole log may be large.
 func printLog(ctx context.Context, out io.Writer, svc admin.Service, f admin.LogFilter, asJSON bool) error {
 	doc := cmdutil.Rows[admin.LogEntry]{Bare: true, JSON: asJSON}
 	for more := true; more && f.Limit > 0; {

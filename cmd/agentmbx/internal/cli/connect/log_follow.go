@@ -1,0 +1,125 @@
+package connect
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+)
+
+const logPollInterval = 500 * time.Millisecond
+
+// FollowLog prints the last f.Limit entries, oldest first, and then new ones until ctx
+// ends. It waits for a relay that is not running, and never locks the store.
+func FollowLog(ctx context.Context, e cmdutil.Streams, client *api.Client, f admin.LogFilter, asJSON bool) error {
+	tail := logTail{svc: client, filter: f}
+	tick := time.NewTicker(logPollInterval)
+	defer tick.Stop()
+	for waiting := false; ; {
+		entries, err := tail.next(ctx)
+		stopped := errors.Is(err, api.ErrNotRunning)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case stopped && !waiting:
+			fmt.Fprintf(e.Err, "waiting for the relay at %s to start\n", cmdutil.Printable(client.Place()))
+		case err != nil && !stopped:
+			return cmdutil.AdminError(err)
+		}
+		waiting = stopped
+		for _, entry := range entries {
+			if err := printLogEntry(e.Out, entry, asJSON); err != nil {
+				return err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+	}
+}
+
+func printLogEntry(out io.Writer, l admin.LogEntry, asJSON bool) error {
+	if !asJSON {
+		_, err := fmt.Fprintf(out, "%s  %s  %s\n", cmdutil.TimeOr(l.At), cmdutil.Printable(l.Op), cmdutil.EscapeJSON(l.Receipt))
+		return err
+	}
+	doc, err := json.Marshal(l)
+	if err == nil {
+		_, err = fmt.Fprintf(out, "%s\n", cmdutil.EscapeJSON(doc))
+	}
+	return err
+}
+
+// logTail reads each entry of a growing log once.
+type logTail struct {
+	svc     admin.Service
+	filter  admin.LogFilter
+	started bool
+	last    admin.LogEntry // the newest at the previous call, whether or not it matched
+}
+
+// next returns the matching entries since its last successful call, oldest first.
+func (t *logTail) next(ctx context.Context) (entries []admin.LogEntry, err error) {
+	f := t.filter
+	newest, err := t.before(ctx, 0)
+	if err != nil || t.started && sameEntry(newest, t.last) {
+		return nil, err
+	}
+	if !t.started {
+		if f.Op, err = LogOp(ctx, t.svc, f.Op); err != nil {
+			return nil, err
+		}
+		t.filter.Op = f.Op
+	} else if err := t.resume(ctx, &f); err != nil {
+		return nil, err
+	}
+	f.Before = newest.ID + 1
+	for more := true; more && f.Limit > 0; {
+		var page []admin.LogEntry
+		if page, more, err = admin.LogPage(ctx, t.svc, f); err != nil {
+			return nil, err
+		}
+		if entries = append(entries, page...); more {
+			f.Before = page[len(page)-1].ID
+		}
+		if !t.started {
+			f.Limit -= len(page)
+		}
+	}
+	t.started, t.last = true, newest
+	slices.Reverse(entries)
+	return entries, nil
+}
+
+// resume limits f to the entries after t.last: by ID, or by time if a restore has
+// renumbered the log.
+func (t *logTail) resume(ctx context.Context, f *admin.LogFilter) error {
+	found, err := t.before(ctx, t.last.ID+1)
+	f.Limit = admin.MaxLog
+	if sameEntry(found, t.last) {
+		f.After = t.last.ID
+	} else if !f.Since.After(t.last.At) {
+		f.Since = t.last.At.Add(time.Millisecond)
+	}
+	return err
+}
+
+// before returns the newest entry with an ID below id, or the zero entry. An id of 0 is no limit.
+func (t *logTail) before(ctx context.Context, id int64) (admin.LogEntry, error) {
+	list, err := t.svc.Log(ctx, admin.LogFilter{Before: id, Limit: 1})
+	if len(list) == 0 {
+		return admin.LogEntry{}, err
+	}
+	return list[0], err
+}
+
+func sameEntry(a, b admin.LogEntry) bool { return a.ID == b.ID && a.At.Equal(b.At) && a.Op == b.Op }
