@@ -64,8 +64,11 @@ type Options struct {
 	// Reload applies the current configuration, or nothing on error, and returns the keys
 	// of changed settings. It may be called concurrently. Nil unless the relay is serving.
 	Reload func() (applied, needRestart []string, err error)
-	Now    func() time.Time // nil means time.Now
-	Since  func() time.Duration
+	// CertificateProblem describes what is wrong with the TLS certificate of the mail port,
+	// or returns "". It is nil without TLS.
+	CertificateProblem func() string
+	Now                func() time.Time // nil means time.Now
+	Since              func() time.Duration
 }
 
 // Local is the Service in the process that has the store.

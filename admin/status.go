@@ -108,7 +108,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	if err := l.checkEncryption(ctx); err != nil && l.serves.Load() && l.policy.Load().backup.spec != "" {
 		s.Problems = append(s.Problems, "backups are "+err.Error())
 	}
-	s.Problems = slices.Concat(s.Problems, bucket, accounts, l.jobProblems(s, folder.listed))
+	s.Problems = slices.Concat(s.Problems, l.certificateProblems(), bucket, accounts, l.jobProblems(s, folder.listed))
 	return s, nil
 }
 
@@ -194,7 +194,16 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 	s.Issuer = l.issuerState()
 	_, accounts := l.issuerProblems(s)
 	_, _, bucket := l.offsiteStatus(ctx, s.Job(JobBackup))
-	return slices.Concat(list, bucket, accounts)
+	return slices.Concat(list, l.certificateProblems(), bucket, accounts)
+}
+
+func (l *Local) certificateProblems() []string {
+	if l.o.CertificateProblem != nil {
+		if p := l.o.CertificateProblem(); p != "" {
+			return []string{p}
+		}
+	}
+	return nil
 }
 
 // restoredDuring reports whether a job's last run only looks crashed because the store was

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/certfile"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 )
 
@@ -86,7 +87,7 @@ func (d *Door) Check() error {
 }
 
 // prepare resolves the address and reads the certificate, nil for plain HTTP.
-func (d *Door) prepare() (at *net.TCPAddr, c *certificate, err error) {
+func (d *Door) prepare() (at *net.TCPAddr, c *certfile.Pair, err error) {
 	switch {
 	case d.Token == TokenHash{} && d.ReadOnlyToken == TokenHash{}:
 		err = errors.New("no token opens it: make one with `agentmbx relay admin token FILE`, and set MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 to its hash")
@@ -102,7 +103,7 @@ func (d *Door) prepare() (at *net.TCPAddr, c *certificate, err error) {
 		return nil, nil, err
 	}
 	if d.CertFile != "" {
-		c, err = loadCertificate(d.CertFile, d.KeyFile, d.Log, d.now)
+		c, err = certfile.Load(d.CertFile, d.KeyFile, d.Log, d.now)
 	} else if !at.IP.IsLoopback() {
 		err = errors.New("other machines reach this address, and without TLS a token could be read on the way: set MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or listen on 127.0.0.1")
 	}
@@ -127,7 +128,7 @@ func (d *Door) Listen() (net.Listener, error) {
 	shut := func(at string) bool { return d.failures.Spent(at, d.now()) }
 	var bounded net.Listener = newPlaces(l, maxConns, maxConnsEach, shut)
 	if c != nil {
-		bounded = tls.NewListener(bounded, c.config())
+		bounded = tls.NewListener(bounded, c.Config())
 	}
 	return bounded, nil
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 )
 
@@ -219,7 +220,7 @@ func TestFailedTriesAreLimited(t *testing.T) {
 
 func TestDoorRefusesToOpen(t *testing.T) {
 	t.Parallel()
-	files := newCertFiles(t)
+	files := certtest.New(t)
 	for _, tt := range []struct {
 		name   string
 		change func(*Door)
@@ -230,10 +231,10 @@ func TestDoorRefusesToOpen(t *testing.T) {
 		{"to other machines without TLS", func(d *Door) { d.Address = "0.0.0.0:0" }, "without TLS"},
 		{"to all addresses without TLS", func(d *Door) { d.Address = ":0" }, "without TLS"},
 		{"to IPv6 without TLS", func(d *Door) { d.Address = "[::]:0" }, "without TLS"},
-		{"with half a certificate", func(d *Door) { d.CertFile = files.cert }, "belong together"},
-		{"with a certificate that is not there", func(d *Door) { d.CertFile, d.KeyFile = files.cert+"x", files.key }, "no such file"},
-		{"with files swapped", func(d *Door) { d.CertFile, d.KeyFile = files.key, files.cert }, "no certificate and its key"},
-		{"with a folder", func(d *Door) { d.CertFile, d.KeyFile = t.TempDir(), files.key }, "is not a file"},
+		{"with half a certificate", func(d *Door) { d.CertFile = files.Cert }, "belong together"},
+		{"with a certificate that is not there", func(d *Door) { d.CertFile, d.KeyFile = files.Cert+"x", files.Key }, "no such file"},
+		{"with files swapped", func(d *Door) { d.CertFile, d.KeyFile = files.Key, files.Cert }, "not a certificate and its key"},
+		{"with a folder", func(d *Door) { d.CertFile, d.KeyFile = t.TempDir(), files.Key }, "is not a file"},
 		{"on no address", func(d *Door) { d.Address = "here" }, "address"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -248,7 +249,7 @@ func TestDoorRefusesToOpen(t *testing.T) {
 			}
 		})
 	}
-	d := &Door{Address: "0.0.0.0:0", Token: hashOf(fullToken), CertFile: files.cert, KeyFile: files.key, Log: slog.New(slog.DiscardHandler)}
+	d := &Door{Address: "0.0.0.0:0", Token: hashOf(fullToken), CertFile: files.Cert, KeyFile: files.Key, Log: slog.New(slog.DiscardHandler)}
 	if err := d.Check(); err != nil {
 		t.Errorf("to other machines with TLS: got %v; want nil", err)
 	}

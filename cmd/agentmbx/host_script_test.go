@@ -17,7 +17,8 @@ import (
 //
 //	start NAME ARG...       runs agentmbx ARG... in the background until the script
 //	                        ends, waits until it serves, and sets $NAME to where:
-//	                        a relay's URL, a daemon's LAN address
+//	                        a relay's URL, a daemon's LAN address. $NAME_admin is the URL
+//	                        of a relay's admin API, if it has one
 //	end NAME                tells it to stop; it must exit 0. Its output is then
 //	                        that of the last command
 //	until REGEXP COMMAND... repeats a command until its stdout matches
@@ -39,6 +40,8 @@ type runningKey struct {
 }
 
 var serves = regexp.MustCompile(`(?m)^listening on (\S+)|^ready: .*, LAN (\S+), relay |"msg":"ready"|"message":"ready"`)
+
+var servesAdmin = regexp.MustCompile(`(?m)^listening on .*\n\w+ +(https?://[^\s,]+)`)
 
 func startScript(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
@@ -73,6 +76,9 @@ func startScript(ts *testscript.TestScript, neg bool, args []string) {
 		m := serves.FindStringSubmatch(p.out.String())
 		if m != nil {
 			ts.Setenv(args[0], m[1]+m[2])
+			if admin := servesAdmin.FindStringSubmatch(p.out.String()); admin != nil {
+				ts.Setenv(args[0]+"_admin", admin[1])
+			}
 		}
 		return m != nil
 	})

@@ -55,6 +55,8 @@ var mayImport = map[string][]string{
 	"relay/safefile":                       {},
 	"relay/internal/migration":             {},
 	"relay/internal/sqlitefile":            {},
+	"relay/certfile":                       {},
+	"relay/certfile/certtest":              {}, // for tests
 	"relay/httpserve":                      {},
 	"relay/ratelimit":                      {},
 	"relay/server":                         {"relay", "relay/internal/progress", "relay/store", "relay/wire"},
@@ -84,7 +86,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"relay/backoff", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitefile", "relay/loopback", "relay/safefile"}
+var utilities = []string{"relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitefile", "relay/loopback", "relay/safefile"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()

@@ -53,6 +53,7 @@ func TestScripts(t *testing.T) {
 			"exits": exits, "start": startScript, "end": endScript, "until": untilScript, "capture": captureScript,
 			"mail": mailScript, "spoil": spoilScript, "fetch": fetchScript, "accept": acceptScript, "scrape": scrapeScript,
 			"hook": hookScript, "answer": answerScript, "heard": heardScript, "utf16": utf16Script,
+			"certificate": certificateScript, "get": getScript,
 		},
 	})
 }

@@ -16,13 +16,14 @@ import (
 // Settings is a relay's validated configuration. [Settings.Table] describes each
 // field. Paths are absolute, and a setting without a default is zero until it is set.
 type Settings struct {
-	StoreDir   string
-	Key        string // the private key's text, not yet parsed; "" uses relay.key
-	Port       int
-	Bind       string
-	TrustProxy string // "" trusts no header
-	PublicURL  string // without a trailing slash
-	LogFormat  string
+	StoreDir        string
+	Key             string // the private key's text, not yet parsed; "" uses relay.key
+	Port            int
+	Bind            string
+	TLSCert, TLSKey string // both "" for plain HTTP
+	TrustProxy      string // "" trusts no header
+	PublicURL       string // without a trailing slash
+	LogFormat       string
 
 	BackupDir                     string
 	BackupSchedule, DrillSchedule string // cron, or "off"
@@ -46,6 +47,14 @@ type Settings struct {
 	Alerts   AlertSettings
 	Evidence OwnEvidence
 	Limits   relay.Limits
+}
+
+// Scheme returns the protocol of the relay's own port, http or https.
+func (s Settings) Scheme() string {
+	if s.TLSCert != "" {
+		return "https"
+	}
+	return "http"
 }
 
 // AdminSettings configures the admin API over TCP.

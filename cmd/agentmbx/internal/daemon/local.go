@@ -84,6 +84,8 @@ type serving struct {
 	project admin.Projector // nil without evidence
 	ended   func(jobs.Run)
 	reload  func() (applied, needRestart []string, err error)
+
+	certificate func() string // nil without TLS
 }
 
 // newLocal makes the desk of a store that this process has.
@@ -97,7 +99,7 @@ func newLocal(s config.Settings, st *sqlite.Store, r *relay.Relay, pub wire.Publ
 	}
 	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: with.issuer, Courier: with.courier, Evidence: s.Evidence.On, Projector: with.project,
 		BackupSchedule: schedule(s.BackupSchedule), DrillSchedule: schedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: with.ended, Reload: with.reload}
-	o.AllowUnencrypted = s.AllowUnencrypted
+	o.AllowUnencrypted, o.CertificateProblem = s.AllowUnencrypted, with.certificate
 	if s.AgeIdentityFile == "" { // a file is read when it is needed
 		if o.Identities, err = s.Identities(""); err != nil {
 			return nil, err

@@ -59,12 +59,16 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	if err != nil {
 		return err
 	}
+	cert, err := loadCertificate(s, log)
+	if err != nil {
+		return err
+	}
 	warnPublicURL(log, s.PublicURL)
 	for _, warning := range s.CheckRecovery() {
 		log.Warn("the relay cannot recover from a lost volume by itself", "why", warning)
 	}
 	front := server.NewFront(server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log})
-	st := &starter{env: e, s: s, reader: reader, hangups: hangups, secret: s.Key, alerts: alerts, log: log, door: door, front: front, watching: newWatching(s, log)}
+	st := &starter{env: e, s: s, reader: reader, hangups: hangups, secret: s.Key, alerts: alerts, log: log, door: door, front: front, cert: cert, watching: newWatching(s, log)}
 	door.metrics(st.watching.onDesk())
 	l, err := listenEarly(s)
 	if err != nil {
@@ -76,7 +80,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	var up *liveRelay // nil until it serves
 	g, ctx := errgroup.WithContext(ctx)
 	if l != nil {
-		g.Go(func() error { return front.Serve(ctx, l) })
+		g.Go(func() error { return st.serveFront(ctx, l) })
 	}
 	g.Go(func() (err error) {
 		stop := cmdutil.WarnOnHangup(log, "reload deferred until the store is open")
@@ -143,7 +147,7 @@ func announce(ctx context.Context, e cmdutil.Streams, s config.Settings, r *rela
 		return err
 	}
 	if s.LogFormat == "json" {
-		log.Info("serving", "address", addr.String(), "store", s.StoreDir, "epoch", in.Epoch,
+		log.Info("serving", "address", addr.String(), "scheme", s.Scheme(), "store", s.StoreDir, "epoch", in.Epoch,
 			"fingerprint", in.Key.Fingerprint(), "key_source", source, "version", cmdutil.Version)
 		if s.Accounts.Hosted() {
 			log.Info("accounts let hosts in", "issuer", s.Accounts.Issuer, "audience", s.PublicURL)
@@ -160,8 +164,8 @@ func announce(ctx context.Context, e cmdutil.Streams, s config.Settings, r *rela
 	if s.Accounts.Hosted() {
 		accounts = fmt.Sprintf("accounts     of %s, for %s\n", s.Accounts.Issuer, s.PublicURL)
 	}
-	if _, err := fmt.Fprintf(e.Out, "agentmbx relay %s\nlistening on http://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
-		cmdutil.Version, addr, desk, s.StoreDir, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
+	if _, err := fmt.Fprintf(e.Out, "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
+		cmdutil.Version, s.Scheme(), addr, desk, s.StoreDir, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
 		log.Warn("the relay serves, and could not say so on stdout", "address", addr.String(), "err", err)
 	}
 	return nil

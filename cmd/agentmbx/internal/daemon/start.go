@@ -23,6 +23,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/certfile"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/server"
@@ -46,6 +47,7 @@ type starter struct {
 	log    *slog.Logger
 	door   *adminServer
 	front  *server.Front
+	cert   *certfile.Pair // nil for plain HTTP
 
 	watching watching
 
@@ -208,6 +210,9 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	courier := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
 	x := &liveRelay{starter: b, store: st, relay: r, courier: courier, key: source, current: b.s}
 	with := serving{issuer: issuer, courier: courier, ended: b.watching.ended(), reload: x.reload}
+	if b.cert != nil {
+		with.certificate = b.cert.Problem
+	}
 	projector := newProjector(b.s, st, log)
 	if projector != nil {
 		with.project = projector
@@ -252,7 +257,7 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	if late {
-		g.Go(func() error { return x.front.Serve(ctx, l) })
+		g.Go(func() error { return x.serveFront(ctx, l) })
 	}
 	g.Go(func() error { return api.Serve(ctx, x.sock, x.admin, x.watching.onDesk(), x.log) })
 	g.Go(func() error { return x.door.serve(ctx) })

@@ -30,5 +30,5 @@ the settings: see "relay config reload".`,
 }
 
 func bindServeFlags(cmd *cobra.Command) *config.Reader {
-	return config.Bind(cmd, "store-dir", "port", "bind", "trust-proxy", "public-url", "backup-dir", "init")
+	return config.Bind(cmd, "store-dir", "port", "bind", "tls-cert", "tls-key", "trust-proxy", "public-url", "backup-dir", "init")
 }

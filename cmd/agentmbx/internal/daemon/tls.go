@@ -1,0 +1,38 @@
+package daemon
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/certfile"
+)
+
+// loadCertificate returns the certificate of the mail port, or nil for plain HTTP.
+func loadCertificate(s config.Settings, log *slog.Logger) (*certfile.Pair, error) {
+	if s.TLSCert == "" && s.TLSKey == "" {
+		return nil, nil
+	}
+	if s.TLSCert == "" || s.TLSKey == "" {
+		return nil, cmdutil.Usage(errors.New("MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY belong together: set both or neither"))
+	}
+	cert, err := certfile.Load(s.TLSCert, s.TLSKey, log, time.Now)
+	if err != nil {
+		return nil, cmdutil.Usage(fmt.Errorf("MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY: %w", err))
+	}
+	return cert, nil
+}
+
+// serveFront serves the mail port until ctx ends.
+func (b *starter) serveFront(ctx context.Context, l net.Listener) error {
+	if b.cert != nil {
+		l = tls.NewListener(l, b.cert.Config())
+	}
+	return b.front.Serve(ctx, l)
+}

@@ -1,0 +1,159 @@
+// Package certfile serves TLS from PEM files, and picks up a renewed certificate
+// without a restart.
+package certfile
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+// Pair is a certificate and its key, read again when their files change. While the
+// new files are unusable, the previous certificate stays in use. A Pair is safe for
+// concurrent use.
+type Pair struct {
+	certFile, keyFile string
+	log               *slog.Logger
+	now               func() time.Time
+
+	mu    sync.Mutex
+	pair  *tls.Certificate
+	read  stamps    // of the files that pair came from
+	bad   stamps    // of the files that last failed to load
+	tried time.Time // when they failed
+	said  string    // the error that was logged last, or ""
+	reads int       // of the files, for tests
+}
+
+// retry is how often unusable files are read again without a new stamp, because their
+// permissions may have changed.
+const retry = time.Second
+
+// stamps identifies a version of the two files.
+type stamps [2]struct {
+	at   time.Time
+	size int64
+}
+
+// Load reads the files. The Pair logs later failures to read them.
+func Load(certFile, keyFile string, log *slog.Logger, now func() time.Time) (*Pair, error) {
+	c := &Pair{certFile: certFile, keyFile: keyFile, log: log, now: now}
+	files, err := c.stat()
+	if err != nil {
+		return nil, err
+	}
+	return c, c.load(files)
+}
+
+// Config returns a server configuration that uses the current certificate.
+func (c *Pair) Config() *tls.Config {
+	return &tls.Config{
+		MinVersion:     tls.VersionTLS12,
+		NextProtos:     []string{"http/1.1"},
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.get(), nil },
+	}
+}
+
+// Problem describes a certificate that is not valid now, or is in the last tenth of its
+// lifetime, by when it should have been renewed. Otherwise it returns "".
+func (c *Pair) Problem() string {
+	leaf, now := c.get().Leaf, c.now()
+	switch end := leaf.NotAfter.UTC().Format(time.RFC3339); {
+	case now.After(leaf.NotAfter):
+		return "the TLS certificate expired at " + end + ": hosts cannot connect until it is renewed"
+	case now.Before(leaf.NotBefore):
+		return "the TLS certificate is not valid yet: check the clock"
+	case leaf.NotAfter.Sub(now) < min(leaf.NotAfter.Sub(leaf.NotBefore)/10, maxWarning):
+		return "the TLS certificate expires at " + end + ": renew it"
+	}
+	return ""
+}
+
+// maxWarning limits how early Problem reports a long-lived certificate.
+const maxWarning = 14 * 24 * time.Hour
+
+func (c *Pair) get() *tls.Certificate {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	files, err := c.stat()
+	switch now := c.now(); {
+	case err != nil, files == c.read:
+	case files == c.bad && now.Sub(c.tried) < retry && !now.Before(c.tried):
+		return c.pair
+	default:
+		if err = c.load(files); err != nil {
+			c.bad, c.tried = files, now
+		}
+	}
+	c.say(err)
+	return c.pair
+}
+
+// say logs an error once, and its end.
+func (c *Pair) say(err error) {
+	said := ""
+	if err != nil {
+		said = err.Error()
+	}
+	if said == c.said {
+		return
+	}
+	c.said = said
+	if err != nil {
+		c.log.Warn("the changed TLS certificate cannot be used; serving the previous one", "file", c.certFile, "err", err)
+		return
+	}
+	c.log.Info("the TLS certificate is readable again and in use", "file", c.certFile)
+}
+
+func (c *Pair) stat() (s stamps, err error) {
+	for i, name := range []string{c.certFile, c.keyFile} {
+		st, err := os.Stat(name)
+		if err != nil {
+			return stamps{}, err
+		}
+		if !st.Mode().IsRegular() { // opening a pipe would wait for its other end
+			return stamps{}, fmt.Errorf("%s is not a file", name)
+		}
+		s[i].at, s[i].size = st.ModTime(), st.Size()
+	}
+	return s, nil
+}
+
+// load reads the files as stat saw them just now. Its errors quote neither.
+func (c *Pair) load(files stamps) error {
+	c.reads++
+	cert, err := os.ReadFile(c.certFile)
+	if err != nil {
+		return err
+	}
+	key, err := os.ReadFile(c.keyFile)
+	if err != nil {
+		return err
+	}
+	pair, err := tls.X509KeyPair(pemText(cert), pemText(key))
+	if err != nil {
+		return fmt.Errorf("%s and %s are not a certificate and its key: %w", c.certFile, c.keyFile, err)
+	}
+	if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
+		return fmt.Errorf("%s: %w", c.certFile, err)
+	}
+	c.pair, c.read = &pair, files
+	return nil
+}
+
+// pemText decodes a PEM file. Package pem silently skips a block that is indented or
+// follows a byte order mark, as in a chain concatenated from files saved on Windows.
+func pemText(file []byte) (text []byte) {
+	for line := range strings.Lines(strings.ReplaceAll(string(input.Text(file)), "\r", "\n")) {
+		text = append(text, input.Trim(line)+"\n"...)
+	}
+	return text
+}
