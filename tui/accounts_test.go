@@ -14,7 +14,7 @@ import (
 // What a hosted relay shows besides.
 func TestViewsOfAccounts(t *testing.T) {
 	t.Parallel()
-	down := func(f *fakeDesk) {
+	down := func(f *fakeService) {
 		st := *f.overview.Issuer
 		st.FetchedAt, st.Usable, st.Trouble, st.TroubleAt = clock.Add(-95*time.Minute), false, "503 Service Unavailable", clock.Add(-85*time.Minute)
 		f.overview.Issuer = &st
@@ -23,23 +23,23 @@ func TestViewsOfAccounts(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name   string
-		change func(f *fakeDesk)
+		change func(f *fakeService)
 		at     int
 		press  []string
 	}{
-		{"overview", func(*fakeDesk) {}, atOverview, nil},
-		{"overview, issuer away", func(f *fakeDesk) { f.overview.Issuer.Trouble = "timeout" }, atOverview, nil},
+		{"overview", func(*fakeService) {}, atOverview, nil},
+		{"overview, issuer away", func(f *fakeService) { f.overview.Issuer.Trouble = "timeout" }, atOverview, nil},
 		{"overview, keys too old", down, atOverview, nil},
-		{"overview, no keys yet", func(f *fakeDesk) { f.overview.Issuer = &relay.IssuerState{Issuer: "https://accounts.example"} }, atOverview, nil},
-		{"host", func(*fakeDesk) {}, atEnrolments, []string{"enter"}},
-		{"host, session over", func(*fakeDesk) {}, atEnrolments, []string{"j", "enter"}},
-		{"host, no session", func(*fakeDesk) {}, atEnrolments, []string{"j", "j", "enter"}},
-		{"host, denied by credential", func(*fakeDesk) {}, atEnrolments, []string{"j", "j", "j", "j", "j", "enter"}},
-		{"deny list", func(*fakeDesk) {}, atEnrolments, []string{"d"}},
-		{"deny list, add", func(*fakeDesk) {}, atEnrolments, []string{"d", "a"}},
-		{"deny list, remove", func(*fakeDesk) {}, atEnrolments, []string{"d", "u"}},
+		{"overview, no keys yet", func(f *fakeService) { f.overview.Issuer = &relay.IssuerState{Issuer: "https://accounts.example"} }, atOverview, nil},
+		{"host", func(*fakeService) {}, atEnrolments, []string{"enter"}},
+		{"host, session over", func(*fakeService) {}, atEnrolments, []string{"j", "enter"}},
+		{"host, no session", func(*fakeService) {}, atEnrolments, []string{"j", "j", "enter"}},
+		{"host, denied by credential", func(*fakeService) {}, atEnrolments, []string{"j", "j", "j", "j", "j", "enter"}},
+		{"deny list", func(*fakeService) {}, atEnrolments, []string{"d"}},
+		{"deny list, add", func(*fakeService) {}, atEnrolments, []string{"d", "a"}},
+		{"deny list, remove", func(*fakeService) {}, atEnrolments, []string{"d", "u"}},
 	} {
-		looks(t, tt.name, func() *fakeDesk {
+		looks(t, tt.name, func() *fakeService {
 			f := hosted()
 			tt.change(f)
 			return f

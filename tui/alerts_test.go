@@ -18,20 +18,20 @@ import (
 // What is shown of alerts.
 func TestViewsOfAlerts(t *testing.T) {
 	t.Parallel()
-	asIs := func(*fakeDesk) {}
-	waits := func(f *fakeDesk) {
+	asIs := func(*fakeService) {}
+	waits := func(f *fakeService) {
 		f.overview.Deliveries = map[string]int64{store.DeliveryReview: 2, store.DeliveryFailed: 1, store.DeliveryPending: 1, store.DeliverySending: 1, store.DeliveryDelivered: 40}
 		f.overview.Waiting = &f.deliveries[5]
 		f.overview.Problems = []string{"of the alerts 2 may have arrived or not and 1 could not be delivered, the first since 2026-03-04T05:31:24Z; decide about each: agentmbx relay admin deliveries"}
 	}
 	for _, tt := range []struct {
 		name   string
-		change func(f *fakeDesk)
+		change func(f *fakeService)
 		at     int
 		press  []string
 	}{
 		{"overview", waits, atOverview, nil},
-		{"overview, on their way", func(f *fakeDesk) { f.overview.Deliveries = map[string]int64{store.DeliveryPending: 3} }, atOverview, nil},
+		{"overview, on their way", func(f *fakeService) { f.overview.Deliveries = map[string]int64{store.DeliveryPending: 3} }, atOverview, nil},
 		{"in doubt", asIs, atQuarantine, []string{"enter"}},
 		{"failed", asIs, atQuarantine, []string{"j", "j", "enter"}},
 		{"delivered", asIs, atQuarantine, []string{"a"}},
@@ -41,7 +41,7 @@ func TestViewsOfAlerts(t *testing.T) {
 		{"pending ones", asIs, atQuarantine, []string{"e", "o", "o", "o"}},
 		{"test", asIs, atQuarantine, []string{"e", "t"}},
 	} {
-		looks(t, tt.name, func() *fakeDesk {
+		looks(t, tt.name, func() *fakeService {
 			f := full()
 			tt.change(f)
 			return f
@@ -112,7 +112,7 @@ func TestDecideAboutMany(t *testing.T) {
 	s.did("resend "+alertIDs+"8996 1 by cli:test: ", "resend "+alertIDs+"8995 1 by cli:test: ")
 
 	s = newStage(t, full(), func(o *Options) { o.Unsent = gone }).show(atQuarantine).press(" ", " ", "a")
-	s.app.svc.(*fakeDesk).fail(errGone)
+	s.app.svc.(*fakeService).fail(errGone)
 	s.press("y").sees("relay gone since").did()
 }
 

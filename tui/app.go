@@ -14,7 +14,7 @@ import (
 // app is the root: it routes messages to the screens, has them load, and draws the
 // frame around the one that is shown.
 type app struct {
-	desk
+	env
 	o       Options
 	tabs    []tab
 	shown   int // place in tabs
@@ -75,11 +75,11 @@ const frameLines = 4
 
 func newApp(o Options) app {
 	o = o.whole()
-	d := desk{svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, readOnly: o.ReadOnly, after: o.after}
+	d := env{svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, readOnly: o.ReadOnly, after: o.after}
 	if o.Colour {
 		d.look = &look{}
 	}
-	m := app{desk: d, o: o, now: o.Now()}
+	m := app{env: d, o: o, now: o.Now()}
 	for _, s := range []screen{newOverview(d), newQueues(d), newEnrolments(d), newQuarantine(d), newBackups(d), newJobs(d), newLog(d)} {
 		next, _ := s.update(tickMsg(m.now))
 		m.tabs = append(m.tabs, tab{screen: next})

@@ -77,7 +77,7 @@ func TestKeysOfTheFrame(t *testing.T) {
 	}
 	s.press("x", "y")
 	s.resize(80, 24)
-	if got := s.app.svc.(*fakeDesk).did(); len(got) != 0 {
+	if got := s.app.svc.(*fakeService).did(); len(got) != 0 {
 		t.Errorf("keys in a window too small to see anything: got %q done; want nothing", got)
 	}
 }
@@ -142,14 +142,14 @@ func TestErrorAndRecovery(t *testing.T) {
 	s.later(time.Second).lacks("cannot refresh")
 }
 
-// slowDesk answers the log when it is let.
-type slowDesk struct {
-	*fakeDesk
+// slowService answers the log when it is let.
+type slowService struct {
+	*fakeService
 	mu   sync.Mutex
 	logs int
 }
 
-func (d *slowDesk) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, error) {
+func (d *slowService) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.logs++
@@ -160,7 +160,7 @@ func (d *slowDesk) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, erro
 // meanwhile is one more, after it.
 func TestLoadsDoNotPileUp(t *testing.T) {
 	t.Parallel()
-	d := &slowDesk{fakeDesk: full()}
+	d := &slowService{fakeService: full()}
 	s := newStage(t, d)
 	s.app.shown = atLog
 	m, first := s.app.load(atLog)
@@ -218,7 +218,7 @@ func TestHeldSweepWantsItsName(t *testing.T) {
 	}
 }
 
-// A desk that only reads offers no run, and x does nothing.
+// A service that only reads offers no run, and x does nothing.
 func TestReadOnlyRunsNothing(t *testing.T) {
 	t.Parallel()
 	f := full()
@@ -352,7 +352,7 @@ func TestOnce(t *testing.T) {
 	if err != nil || !strings.HasPrefix(text, "agentmbx relay . /data . 2026-03-04 15:06:07Z\n") || strings.ContainsFunc(text, func(r rune) bool { return r > '~' }) || strings.Contains(text, "\n>") {
 		t.Errorf("in ASCII: got\n%s, %v; want where and when at its head, and nothing selected", text, err)
 	}
-	o.Service = &fakeDesk{err: errGone}
+	o.Service = &fakeService{err: errGone}
 	if _, err := Once(t.Context(), o, 120); !errors.Is(err, errGone) {
 		t.Errorf("without a relay: got %v; want %v", err, errGone)
 	}

@@ -40,8 +40,8 @@ type backupsMsg struct {
 
 func (m backupsMsg) failed() error { return m.err }
 
-func newBackups(d desk) screen {
-	return backups{pane: pane{desk: d}, table: table{look: d.look, flex: backupName, columns: []column{
+func newBackups(d env) screen {
+	return backups{pane: pane{env: d}, table: table{look: d.look, flex: backupName, columns: []column{
 		{title: "TAKEN", width: 11, right: true},
 		{title: "CHECKED", width: 8},
 		{title: "SIZE", width: 9, right: true},
@@ -146,7 +146,7 @@ func (m backups) take(msg backupsMsg) (screen, tea.Cmd) {
 func (m backups) ran(msg runMsg) (screen, tea.Cmd) {
 	was := m.watch.on()
 	var cmd tea.Cmd
-	m.watch, cmd = m.watch.take(m.desk, msg)
+	m.watch, cmd = m.watch.take(m.env, msg)
 	ended := (was || msg.fresh) && !m.watch.on()
 	if ended && !m.busy() {
 		if list := m.found(m.watch.run); list != nil {
@@ -229,7 +229,7 @@ func (m backups) newest() (newest backup.Entry, ok bool) {
 	return newest, ok
 }
 
-func (d desk) backupDialog() dialog {
+func (d env) backupDialog() dialog {
 	return dialog{
 		title: "Back up now?",
 		lines: []string{"A verified copy of the store goes into the folder of the backups. Older ones beyond those that are kept are removed after it."},
@@ -237,7 +237,7 @@ func (d desk) backupDialog() dialog {
 	}
 }
 
-func (d desk) verifyDialog(e backup.Entry) dialog {
+func (d env) verifyDialog(e backup.Entry) dialog {
 	return dialog{
 		title: "Verify a backup?",
 		lines: []string{e.Path, "", "All of it is read and checked; nothing is changed."},
@@ -251,7 +251,7 @@ func (d desk) verifyDialog(e backup.Entry) dialog {
 // the drill of the schedule, too, and is named by no file: it may be another one
 // by then.
 func (m backups) drillDialog(e backup.Entry, ok bool) dialog {
-	d := m.desk
+	d := m.env
 	newest, is := m.newest()
 	job, args, what := admin.JobDrill, any(nil), "the newest verified backup"
 	if ok && (!is || e.Path != newest.Path) {

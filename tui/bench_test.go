@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// fullest is a desk on which every list fills a window of 200×60.
-func fullest() *fakeDesk {
+// fullest is a service on which every list fills a window of 200×60.
+func fullest() *fakeService {
 	return full("studio", "全角文字の名前", "reviewer-with-a-long-name.example", "e\u0301tude")
 }
 

@@ -48,7 +48,7 @@ func undecided(state string) string {
 	return "it is " + state + ": there is nothing to decide"
 }
 
-func (d desk) decisionDialog(msg tea.KeyMsg, list []admin.Delivery) dialog {
+func (d env) decisionDialog(msg tea.KeyMsg, list []admin.Delivery) dialog {
 	g := dialog{lines: append(firstOf(list, func(v admin.Delivery) string { return fmt.Sprintf("%s  %s to %s", v.ID, v.Kind, v.Channel) }), "")}
 	n := counted(int64(len(list)), "alert")
 	as, did, says := "", "", ""
@@ -111,7 +111,7 @@ func oneByOne[T any](list []T, did, one string, do func(T) error) (string, error
 const testedChannel = "channel"
 
 // testDialog asks whether a test is to be sent; channel is what is filled in.
-func (d desk) testDialog(channel string) dialog {
+func (d env) testDialog(channel string) dialog {
 	return dialog{
 		title: "Send a test?",
 		lines: []string{"It is sent at once, past all rules and quiet times, and stands in this list like any other alert."},

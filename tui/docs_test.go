@@ -64,7 +64,7 @@ var docsViews = []struct {
 	{"4 Quarantine", "What needs a person: alerts that may have arrived or could not be delivered, items\nthat were held, and pushes that were refused.", func(s *stage) { s.show(atQuarantine) }},
 	{"One alert", "An alert in doubt is never sent again by itself: look whether it arrived, and say\nwhat is to become of it.", func(s *stage) { s.show(atQuarantine).press("enter") }},
 	{"One event", "Where the relay has evidence (`MBX_EVIDENCE`), events that cannot be projected wait\nhere as well, between alerts and held items.", func(s *stage) {
-		poisoned(s.app.svc.(*fakeDesk))
+		poisoned(s.app.svc.(*fakeService))
 		s.show(atQuarantine).press("o", "o", "enter")
 	}},
 	{"Every alert", "What was sent, to which channel, and what became of it. The filter takes the whole\nname of a channel.", func(s *stage) { s.show(atQuarantine).press("e") }},
@@ -73,7 +73,7 @@ var docsViews = []struct {
 	{"7 Log", "The relay log. A line opens to its whole receipt.", func(s *stage) { s.show(atLog) }},
 	{"The relay is gone", "", func(s *stage) {
 		s.show(atJobs)
-		s.app.svc.(*fakeDesk).fail(errGone)
+		s.app.svc.(*fakeService).fail(errGone)
 		s.later(9 * time.Second)
 	}},
 	{"Help", "", func(s *stage) { s.show(atOverview).press("?") }},

@@ -16,8 +16,8 @@ type enrolments struct {
 	state string
 }
 
-func newEnrolments(d desk) screen {
-	return enrolments{state: admin.StateAll, listPane: newListPane(pane{desk: d}, func(e admin.Enrolment) string { return e.Key.String() },
+func newEnrolments(d env) screen {
+	return enrolments{state: admin.StateAll, listPane: newListPane(pane{env: d}, func(e admin.Enrolment) string { return e.Key.String() },
 		column{title: "HOST"},
 		column{title: "FINGERPRINT", width: 19},
 		column{title: "ACCOUNT", width: 16, drop: 3},

@@ -110,7 +110,7 @@ func (m event) lines(w int) []string {
 		{label: "event", text: e.ID.String()},
 		{label: "id", text: eventID(m.is)},
 	}, w)
-	if len(e.Payload) == 0 || string(e.Payload) == "null" { // the desk keeps it to itself
+	if len(e.Payload) == 0 || string(e.Payload) == "null" { // the admin API omits it
 		return lines
 	}
 	lines = append(lines, "", m.look.heading(cut("The payload", w)))
@@ -127,7 +127,7 @@ func fenceText(f evidence.Fence) string {
 }
 
 // eventDialog asks before events are sent again or discarded; msg is the key for it.
-func (d desk) eventDialog(msg tea.KeyMsg, list []evidence.Row) dialog {
+func (d env) eventDialog(msg tea.KeyMsg, list []evidence.Row) dialog {
 	g := dialog{lines: append(firstOf(list, func(e evidence.Row) string {
 		return fmt.Sprintf("%s  %s of %s", eventID(e), e.Event.Type, e.Event.Aggregate)
 	}), "")}

@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// poisoned gives a desk evidence, three events of which can't be projected.
-func poisoned(f *fakeDesk, names ...string) *fakeDesk {
+// poisoned gives a service evidence, three events of which can't be projected.
+func poisoned(f *fakeService, names ...string) *fakeService {
 	for i, v := range []evidence.Row{
 		{Event: evidence.Event{Type: evidence.RelayAccepted, Class: evidence.Metadata, Payload: json.RawMessage(`{"bytes":300,"kind":"envelope"}`)}, Attempts: 8, Reason: "the sink failed: 503 Service Unavailable"},
 		{Event: evidence.Event{Type: evidence.RelayAcked, Class: evidence.Metadata, Payload: json.RawMessage(`{"items":3}`)}, Attempts: 1, Reason: "its session is gone: tombstoned"},
@@ -53,7 +53,7 @@ func TestViewsOfEvents(t *testing.T) {
 		{"send again", atQuarantine, []string{"o", "o", " ", " ", "s"}},
 		{"discard", atQuarantine, []string{"o", "o", "x"}},
 	} {
-		looks(t, tt.name, func() *fakeDesk { return poisoned(full()) }, tt.at, tt.press...)
+		looks(t, tt.name, func() *fakeService { return poisoned(full()) }, tt.at, tt.press...)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestEventsAmongWhatWaits(t *testing.T) {
 	}
 }
 
-// What a person says of an event is done to that event, with who and why; on a desk
+// What a person says of an event is done to that event, with who and why; on a service
 // that only reads, nothing is.
 func TestDecideAboutEvents(t *testing.T) {
 	t.Parallel()

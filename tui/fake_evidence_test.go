@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-func (f *fakeDesk) Evidence(_ context.Context, q admin.Paging) (p admin.Page[evidence.Row], err error) {
+func (f *fakeService) Evidence(_ context.Context, q admin.Paging) (p admin.Page[evidence.Row], err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -18,7 +18,7 @@ func (f *fakeDesk) Evidence(_ context.Context, q admin.Paging) (p admin.Page[evi
 	return pageOf(f.poison, q)
 }
 
-func (f *fakeDesk) ResolveEvidence(_ context.Context, a admin.EvidenceAction) (r admin.EvidenceResult, err error) {
+func (f *fakeService) ResolveEvidence(_ context.Context, a admin.EvidenceAction) (r admin.EvidenceResult, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {

@@ -13,13 +13,13 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 )
 
-func (f *fakeDesk) Jobs(context.Context) ([]jobs.State, error) {
+func (f *fakeService) Jobs(context.Context) ([]jobs.State, error) {
 	err := f.enter()
 	defer f.mu.Unlock()
 	return slices.Clone(f.jobs), err
 }
 
-func (f *fakeDesk) Runs(_ context.Context, q admin.RunFilter) ([]jobs.Run, error) {
+func (f *fakeService) Runs(_ context.Context, q admin.RunFilter) ([]jobs.Run, error) {
 	err := f.enter()
 	defer f.mu.Unlock()
 	list := picked(f.runs, func(r jobs.Run) bool {
@@ -29,7 +29,7 @@ func (f *fakeDesk) Runs(_ context.Context, q admin.RunFilter) ([]jobs.Run, error
 }
 
 // StartJob begins a run that stays unfinished until finish.
-func (f *fakeDesk) StartJob(_ context.Context, q jobs.Request) (r jobs.Run, err error) {
+func (f *fakeService) StartJob(_ context.Context, q jobs.Request) (r jobs.Run, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err = errors.Join(err, f.startJobErr); err != nil {
@@ -43,7 +43,7 @@ func (f *fakeDesk) StartJob(_ context.Context, q jobs.Request) (r jobs.Run, err 
 }
 
 // finish ends a run.
-func (f *fakeDesk) finish(id int64, outcome, detail string, result any) {
+func (f *fakeService) finish(id int64, outcome, detail string, result any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.runs = slices.Clone(f.runs)
@@ -55,7 +55,7 @@ func (f *fakeDesk) finish(id int64, outcome, detail string, result any) {
 	}
 }
 
-func (f *fakeDesk) Run(_ context.Context, id int64) (r jobs.Run, err error) {
+func (f *fakeService) Run(_ context.Context, id int64) (r jobs.Run, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -69,13 +69,13 @@ func (f *fakeDesk) Run(_ context.Context, id int64) (r jobs.Run, err error) {
 	return r, fmt.Errorf("%w: %d", jobs.ErrNoRun, id)
 }
 
-func (f *fakeDesk) Backups(context.Context) ([]backup.Entry, error) {
+func (f *fakeService) Backups(context.Context) ([]backup.Entry, error) {
 	err := f.enter()
 	defer f.mu.Unlock()
 	return slices.Clone(f.backups), err
 }
 
-func (f *fakeDesk) PruneBackups(_ context.Context, dryRun bool, a admin.Action) ([]backup.Decision, error) {
+func (f *fakeService) PruneBackups(_ context.Context, dryRun bool, a admin.Action) ([]backup.Decision, error) {
 	err := f.enter()
 	defer f.mu.Unlock()
 	f.note("prune", 0, a)

@@ -27,13 +27,13 @@ var errGone = errors.New("no relay is running on this store")
 
 func gone(err error) bool { return errors.Is(err, errGone) }
 
-// fakeDesk is a Service without a relay behind it: what it is given it lists, and
+// fakeService is a Service without a relay behind it: what it is given it lists, and
 // what is done to it it remembers. Safe for concurrent use through its methods;
 // tests that reach into its fields while a program runs take mu.
-type fakeDesk struct {
+type fakeService struct {
 	mu     sync.Mutex
 	err    error    // every call answers it
-	calls  []string // deeds, as "hold 2 by cli:test: why"
+	calls  []string // actionKeys, as "hold 2 by cli:test: why"
 	asked  int      // calls of any kind
 	nextID int64
 
@@ -56,29 +56,29 @@ type fakeDesk struct {
 	startJobErr error
 }
 
-var _ admin.Service = (*fakeDesk)(nil)
+var _ admin.Service = (*fakeService)(nil)
 
 // enter begins a call; the caller unlocks.
-func (f *fakeDesk) enter() error {
+func (f *fakeService) enter() error {
 	f.mu.Lock()
 	f.asked++
 	return f.err
 }
 
 // fail has every call answer err from now on, nil ends it.
-func (f *fakeDesk) fail(err error) {
+func (f *fakeService) fail(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.err = err
 }
 
-func (f *fakeDesk) did() []string {
+func (f *fakeService) did() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.calls)
 }
 
-func (f *fakeDesk) note(what string, n int, a admin.Action) {
+func (f *fakeService) note(what string, n int, a admin.Action) {
 	f.calls = append(f.calls, fmt.Sprintf("%s %d by %s: %s", what, n, a.Actor, a.Reason))
 }
 
@@ -118,13 +118,13 @@ func has(text string, in ...string) bool {
 	return false
 }
 
-func (f *fakeDesk) Status(context.Context) (admin.Status, error) {
+func (f *fakeService) Status(context.Context) (admin.Status, error) {
 	err := f.enter()
 	defer f.mu.Unlock()
 	return f.overview.Status, err
 }
 
-func (f *fakeDesk) Overview(context.Context) (admin.Overview, error) {
+func (f *fakeService) Overview(context.Context) (admin.Overview, error) {
 	err := f.enter()
 	defer f.mu.Unlock()
 	v := f.overview
@@ -132,7 +132,7 @@ func (f *fakeDesk) Overview(context.Context) (admin.Overview, error) {
 	return v, err
 }
 
-func (f *fakeDesk) Log(_ context.Context, q admin.LogFilter) ([]admin.LogEntry, error) {
+func (f *fakeService) Log(_ context.Context, q admin.LogFilter) ([]admin.LogEntry, error) {
 	err := f.enter()
 	defer f.mu.Unlock()
 	list := picked(f.entries, func(l admin.LogEntry) bool {
@@ -147,14 +147,14 @@ func (f *fakeDesk) Log(_ context.Context, q admin.LogFilter) ([]admin.LogEntry, 
 	return slices.Clone(list[:n]), err
 }
 
-func (f *fakeDesk) RotateEpoch(_ context.Context, a admin.Action) (string, error) {
+func (f *fakeService) RotateEpoch(_ context.Context, a admin.Action) (string, error) {
 	err := f.enter()
 	defer f.mu.Unlock()
 	f.note("rotate-epoch", 1, a)
 	return "epoch", err
 }
 
-func (f *fakeDesk) Queues(_ context.Context, q admin.QueueFilter) (p admin.Page[admin.Queue], err error) {
+func (f *fakeService) Queues(_ context.Context, q admin.QueueFilter) (p admin.Page[admin.Queue], err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -176,7 +176,7 @@ func (f *fakeDesk) Queues(_ context.Context, q admin.QueueFilter) (p admin.Page[
 	return pageOf(list, q.Paging)
 }
 
-func (f *fakeDesk) Shares(_ context.Context, q admin.ShareFilter) (p admin.Page[admin.Share], err error) {
+func (f *fakeService) Shares(_ context.Context, q admin.ShareFilter) (p admin.Page[admin.Share], err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -185,7 +185,7 @@ func (f *fakeDesk) Shares(_ context.Context, q admin.ShareFilter) (p admin.Page[
 	return pageOf(f.shares[q.Target], q.Paging)
 }
 
-func (f *fakeDesk) Items(_ context.Context, q admin.ItemFilter) (p admin.Page[admin.Item], err error) {
+func (f *fakeService) Items(_ context.Context, q admin.ItemFilter) (p admin.Page[admin.Item], err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -197,7 +197,7 @@ func (f *fakeDesk) Items(_ context.Context, q admin.ItemFilter) (p admin.Page[ad
 	}), q.Paging)
 }
 
-func (f *fakeDesk) Item(_ context.Context, ref relay.ItemRef) (v admin.Item, err error) {
+func (f *fakeService) Item(_ context.Context, ref relay.ItemRef) (v admin.Item, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -216,15 +216,15 @@ func same(a, b relay.ItemRef) bool {
 	return a.Target == b.Target && a.Seq == b.Seq && (a.ID == b.ID || a.ID == "" || b.ID == "")
 }
 
-func (f *fakeDesk) item(ref relay.ItemRef) int {
+func (f *fakeService) item(ref relay.ItemRef) int {
 	return slices.IndexFunc(f.items, func(v admin.Item) bool { return same(v.ItemRef, ref) })
 }
 
-func (f *fakeDesk) held(ref relay.ItemRef) int {
+func (f *fakeService) held(ref relay.ItemRef) int {
 	return slices.IndexFunc(f.quarantine, func(v admin.Quarantined) bool { return v.Item != nil && same(v.Item.ItemRef, ref) })
 }
 
-func (f *fakeDesk) Enrolments(_ context.Context, q admin.EnrolmentFilter) (p admin.Page[admin.Enrolment], err error) {
+func (f *fakeService) Enrolments(_ context.Context, q admin.EnrolmentFilter) (p admin.Page[admin.Enrolment], err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -237,11 +237,11 @@ func (f *fakeDesk) Enrolments(_ context.Context, q admin.EnrolmentFilter) (p adm
 	}), q.Paging)
 }
 
-func (f *fakeDesk) enrolment(key wire.PublicKey) int {
+func (f *fakeService) enrolment(key wire.PublicKey) int {
 	return slices.IndexFunc(f.enrolments, func(e admin.Enrolment) bool { return e.Key == key })
 }
 
-func (f *fakeDesk) Enrolment(_ context.Context, key wire.PublicKey) (e admin.Enrolment, err error) {
+func (f *fakeService) Enrolment(_ context.Context, key wire.PublicKey) (e admin.Enrolment, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -253,13 +253,13 @@ func (f *fakeDesk) Enrolment(_ context.Context, key wire.PublicKey) (e admin.Enr
 	return e, fmt.Errorf("%w: host", admin.ErrNotFound)
 }
 
-func (f *fakeDesk) Resolve(_ context.Context, text string) ([]admin.Enrolment, error) {
+func (f *fakeService) Resolve(_ context.Context, text string) ([]admin.Enrolment, error) {
 	err := f.enter()
 	defer f.mu.Unlock()
 	return picked(f.enrolments, func(e admin.Enrolment) bool { return e.Name == text || e.Fingerprint == text }), err
 }
 
-func (f *fakeDesk) SenderLists(_ context.Context, p admin.Paging) (page admin.Page[admin.SenderList], err error) {
+func (f *fakeService) SenderLists(_ context.Context, p admin.Paging) (page admin.Page[admin.SenderList], err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -268,7 +268,7 @@ func (f *fakeDesk) SenderLists(_ context.Context, p admin.Paging) (page admin.Pa
 	return pageOf(f.lists, p)
 }
 
-func (f *fakeDesk) SenderList(_ context.Context, key wire.PublicKey) (l admin.SenderList, err error) {
+func (f *fakeService) SenderList(_ context.Context, key wire.PublicKey) (l admin.SenderList, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -282,7 +282,7 @@ func (f *fakeDesk) SenderList(_ context.Context, key wire.PublicKey) (l admin.Se
 	return l, fmt.Errorf("%w: sender list", admin.ErrNotFound)
 }
 
-func (f *fakeDesk) Denials(_ context.Context, q admin.DenialFilter) (p admin.Page[admin.Denial], err error) {
+func (f *fakeService) Denials(_ context.Context, q admin.DenialFilter) (p admin.Page[admin.Denial], err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -293,7 +293,7 @@ func (f *fakeDesk) Denials(_ context.Context, q admin.DenialFilter) (p admin.Pag
 	}), q.Paging)
 }
 
-func (f *fakeDesk) Quarantine(_ context.Context, q admin.QuarantineFilter) (p admin.Page[admin.Quarantined], err error) {
+func (f *fakeService) Quarantine(_ context.Context, q admin.QuarantineFilter) (p admin.Page[admin.Quarantined], err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -302,7 +302,7 @@ func (f *fakeDesk) Quarantine(_ context.Context, q admin.QuarantineFilter) (p ad
 	return pageOf(picked(f.quarantine, func(v admin.Quarantined) bool { return q.Kind == "" || q.Kind == v.Kind }), q.Paging)
 }
 
-func (f *fakeDesk) Deliveries(_ context.Context, q admin.DeliveryFilter) (p admin.Page[admin.Delivery], err error) {
+func (f *fakeService) Deliveries(_ context.Context, q admin.DeliveryFilter) (p admin.Page[admin.Delivery], err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -313,11 +313,11 @@ func (f *fakeDesk) Deliveries(_ context.Context, q admin.DeliveryFilter) (p admi
 	}), q.Paging)
 }
 
-func (f *fakeDesk) delivery(id string) int {
+func (f *fakeService) delivery(id string) int {
 	return slices.IndexFunc(f.deliveries, func(d admin.Delivery) bool { return d.ID == id })
 }
 
-func (f *fakeDesk) Delivery(_ context.Context, id string) (d admin.Delivery, err error) {
+func (f *fakeService) Delivery(_ context.Context, id string) (d admin.Delivery, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -329,7 +329,7 @@ func (f *fakeDesk) Delivery(_ context.Context, id string) (d admin.Delivery, err
 	return d, fmt.Errorf("%w: delivery %s", admin.ErrNotFound, id)
 }
 
-func (f *fakeDesk) ResolveDelivery(_ context.Context, a admin.DeliveryAction) (r admin.DeliveryResult, err error) {
+func (f *fakeService) ResolveDelivery(_ context.Context, a admin.DeliveryAction) (r admin.DeliveryResult, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -349,7 +349,7 @@ func (f *fakeDesk) ResolveDelivery(_ context.Context, a admin.DeliveryAction) (r
 	return admin.DeliveryResult{Delivery: d, DryRun: a.DryRun}, nil
 }
 
-func (f *fakeDesk) TestChannel(_ context.Context, a admin.ChannelAction) (r admin.DeliveryResult, err error) {
+func (f *fakeService) TestChannel(_ context.Context, a admin.ChannelAction) (r admin.DeliveryResult, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -364,7 +364,7 @@ func (f *fakeDesk) TestChannel(_ context.Context, a admin.ChannelAction) (r admi
 	return admin.DeliveryResult{Delivery: d, DryRun: a.DryRun}, nil
 }
 
-func (f *fakeDesk) each(what string, a admin.ItemAction, do func(ref relay.ItemRef, o *relay.Outcome)) (r admin.ItemResult, err error) {
+func (f *fakeService) each(what string, a admin.ItemAction, do func(ref relay.ItemRef, o *relay.Outcome)) (r admin.ItemResult, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -390,7 +390,7 @@ func (f *fakeDesk) each(what string, a admin.ItemAction, do func(ref relay.ItemR
 	return r, nil
 }
 
-func (f *fakeDesk) Hold(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
+func (f *fakeService) Hold(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
 	return f.each("hold", a, func(ref relay.ItemRef, o *relay.Outcome) {
 		i := f.item(ref)
 		if i < 0 {
@@ -405,7 +405,7 @@ func (f *fakeDesk) Hold(_ context.Context, a admin.ItemAction) (admin.ItemResult
 	})
 }
 
-func (f *fakeDesk) Release(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
+func (f *fakeService) Release(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
 	return f.each("release", a, func(ref relay.ItemRef, o *relay.Outcome) {
 		i := f.held(ref)
 		if i < 0 {
@@ -421,7 +421,7 @@ func (f *fakeDesk) Release(_ context.Context, a admin.ItemAction) (admin.ItemRes
 	})
 }
 
-func (f *fakeDesk) Discard(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
+func (f *fakeService) Discard(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
 	return f.each("discard", a, func(ref relay.ItemRef, o *relay.Outcome) {
 		i := f.held(ref)
 		if i < 0 {
@@ -435,7 +435,7 @@ func (f *fakeDesk) Discard(_ context.Context, a admin.ItemAction) (admin.ItemRes
 	})
 }
 
-func (f *fakeDesk) Dismiss(_ context.Context, a admin.DismissAction) (r admin.DismissResult, err error) {
+func (f *fakeService) Dismiss(_ context.Context, a admin.DismissAction) (r admin.DismissResult, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -452,7 +452,7 @@ func (f *fakeDesk) Dismiss(_ context.Context, a admin.DismissAction) (r admin.Di
 	return r, nil
 }
 
-func (f *fakeDesk) host(what string, a admin.HostAction, do func(e *admin.Enrolment) bool) (r admin.HostResult, err error) {
+func (f *fakeService) host(what string, a admin.HostAction, do func(e *admin.Enrolment) bool) (r admin.HostResult, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -472,7 +472,7 @@ func (f *fakeDesk) host(what string, a admin.HostAction, do func(e *admin.Enrolm
 	return r, nil
 }
 
-func (f *fakeDesk) Revoke(_ context.Context, a admin.HostAction) (admin.HostResult, error) {
+func (f *fakeService) Revoke(_ context.Context, a admin.HostAction) (admin.HostResult, error) {
 	return f.host("revoke", a, func(e *admin.Enrolment) bool {
 		was := e.RevokedAt.IsZero()
 		if was {
@@ -482,7 +482,7 @@ func (f *fakeDesk) Revoke(_ context.Context, a admin.HostAction) (admin.HostResu
 	})
 }
 
-func (f *fakeDesk) Block(_ context.Context, a admin.BlockAction) (admin.HostResult, error) {
+func (f *fakeService) Block(_ context.Context, a admin.BlockAction) (admin.HostResult, error) {
 	return f.host("block", a.HostAction, func(e *admin.Enrolment) bool {
 		f.nextID++
 		e.Denial = &admin.Denial{ID: 700 + f.nextID, HostFP: e.Fingerprint, Reason: a.Reason, Source: "operator", AddedAt: clock, Until: a.Until, InForce: true}
@@ -493,7 +493,7 @@ func (f *fakeDesk) Block(_ context.Context, a admin.BlockAction) (admin.HostResu
 	})
 }
 
-func (f *fakeDesk) Deny(_ context.Context, a admin.DenyAction) (r admin.DenyResult, err error) {
+func (f *fakeService) Deny(_ context.Context, a admin.DenyAction) (r admin.DenyResult, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {
@@ -514,7 +514,7 @@ func (f *fakeDesk) Deny(_ context.Context, a admin.DenyAction) (r admin.DenyResu
 	return r, nil
 }
 
-func (f *fakeDesk) Unblock(_ context.Context, a admin.UnblockAction) (d admin.Denial, err error) {
+func (f *fakeService) Unblock(_ context.Context, a admin.UnblockAction) (d admin.Denial, err error) {
 	err = f.enter()
 	defer f.mu.Unlock()
 	if err != nil {

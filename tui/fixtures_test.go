@@ -37,12 +37,12 @@ const (
 	alertIDs = "01KJ8ZQ6Y4KX3M9T2B7WD5"
 )
 
-// full makes a desk with something in every list; names are those of hosts.
-func full(names ...string) *fakeDesk {
+// full makes a service with something in every list; names are those of hosts.
+func full(names ...string) *fakeService {
 	if len(names) == 0 {
 		names = []string{"studio", "reviewer", "build-box", "laptop-of-ann", "archive", "ci-7"}
 	}
-	f := &fakeDesk{shares: map[wire.PublicKey][]admin.Share{}}
+	f := &fakeService{shares: map[wire.PublicKey][]admin.Share{}}
 	host := func(i int) admin.Host { return hostNamed(i+1, names[i%len(names)]) }
 	for i := range 40 {
 		h := host(i)
@@ -100,9 +100,9 @@ func full(names ...string) *fakeDesk {
 }
 
 // aLine is a line of the log as a relay writes it.
-func aLine(f *fakeDesk, i int, at time.Time, why string) (op string, receipt any) {
+func aLine(f *fakeService, i int, at time.Time, why string) (op string, receipt any) {
 	when := wire.FormatTime(at)
-	deed := func(op string, more map[string]any) (string, any) {
+	confirm := func(op string, more map[string]any) (string, any) {
 		more["v"], more["type"], more["at"], more["actor"], more["reason"] = 1, "relay-"+op, when, "cli:ann", why
 		return op, more
 	}
@@ -114,13 +114,13 @@ func aLine(f *fakeDesk, i int, at time.Time, why string) (op string, receipt any
 		return "backup", f.backups[i%len(f.backups)].Receipt
 	case 2:
 		it := f.items[i%len(f.items)]
-		return deed("hold", map[string]any{"items": []any{map[string]any{"target": it.Target, "seq": it.Seq, "id": it.ID, "kind": it.Kind, "sender": it.Sender.Key, "bytes": it.Bytes}}})
+		return confirm("hold", map[string]any{"items": []any{map[string]any{"target": it.Target, "seq": it.Seq, "id": it.ID, "kind": it.Kind, "sender": it.Sender.Key, "bytes": it.Bytes}}})
 	case 3:
 		return "drill", aDrill(i != 3)
 	case 4:
 		return "rotate-epoch", map[string]string{"from": "3f0c7f2e-0000-4000-8000-000000000001", "to": "77aa7f2e-0000-4000-8000-000000000002", "actor": "cli:ann", "reason": why}
 	case 5:
-		return deed("block", map[string]any{"host": map[string]any{"key": h.Key, "fingerprint": h.Fingerprint, "name": h.Name},
+		return confirm("block", map[string]any{"host": map[string]any{"key": h.Key, "fingerprint": h.Fingerprint, "name": h.Name},
 			"denial": map[string]any{"id": 700 + i, "host_fp": h.Fingerprint, "reason": why, "source": "operator"}})
 	}
 	return "run-job", map[string]any{"v": 1, "type": "relay-run-job", "at": when, "actor": "tui:ann", "job": "verify", "args": map[string]any{"file": f.backups[0].Path}, "run": 600 - i}
@@ -201,7 +201,7 @@ func fullBackups() (list []backup.Entry) {
 	return list
 }
 
-func fullOverview(f *fakeDesk) admin.Overview {
+func fullOverview(f *fakeService) admin.Overview {
 	var v admin.Overview
 	v.Status.Status = relay.Status{Version: "0.6.0", StartedAt: clock.Add(-53*time.Hour - 12*time.Minute), Epoch: "3f0c7f2e-0000-4000-8000-000000000001", Fingerprint: hostNamed(999, "").Fingerprint,
 		Heartbeat: clock.Add(-18 * time.Second), Totals: store.Totals{Enrolments: 39, Items: 12345, Bytes: 41_000_000, Held: 13}, Store: store.Size{Data: 52_000_000, Log: 3_100_000, Free: 18_000_000_000}, Schema: 3, LongPolls: 21,
@@ -225,7 +225,7 @@ func fullOverview(f *fakeDesk) admin.Overview {
 // hosted is full of a relay that accounts let hosts in: the first host's session goes
 // on, the second's is over, the third never had one, the fourth is revoked, the fifth
 // blocked, the sixth denied by its credential.
-func hosted() *fakeDesk {
+func hosted() *fakeService {
 	f := full()
 	for i := range f.enrolments {
 		e := &f.enrolments[i]
@@ -243,9 +243,9 @@ func hosted() *fakeDesk {
 	return f
 }
 
-// bare makes a desk of a new store: every list is empty.
-func bare() *fakeDesk {
-	f := &fakeDesk{}
+// bare makes a service of a new store: every list is empty.
+func bare() *fakeService {
+	f := &fakeService{}
 	f.overview.Status.Status = relay.Status{Version: "0.6.0", StartedAt: clock.Add(-time.Minute), Epoch: "3f0c7f2e-0000-4000-8000-000000000001", Fingerprint: hostNamed(999, "").Fingerprint,
 		Heartbeat: clock.Add(-18 * time.Second), Store: store.Size{Data: 300_000, Free: 18_000_000_000}, Schema: 3, Problems: []string{}}
 	f.overview.Activity.Accepted, f.overview.Activity.Pulled = make([]int64, relay.ActivitySlots), make([]int64, relay.ActivitySlots)

@@ -23,7 +23,7 @@ func TestViews(t *testing.T) {
 	fails := func(err error) func(s *stage, at int) {
 		return func(s *stage, at int) {
 			s.show(at)
-			s.app.svc.(*fakeDesk).fail(err)
+			s.app.svc.(*fakeService).fail(err)
 			s.later(3 * time.Second)
 		}
 	}
@@ -31,19 +31,19 @@ func TestViews(t *testing.T) {
 	presses := func(names ...string) func(s *stage, at int) {
 		return func(s *stage, at int) { s.show(at).press(names...) }
 	}
-	plenty := func() *fakeDesk { return full() }
-	broken := func() *fakeDesk {
+	plenty := func() *fakeService { return full() }
+	broken := func() *fakeService {
 		f := full()
 		f.err = errors.New("the disk does not answer")
 		return f
 	}
-	noRelay := func() *fakeDesk { return &fakeDesk{err: errGone} }
-	held := func() *fakeDesk {
+	noRelay := func() *fakeService { return &fakeService{err: errGone} }
+	held := func() *fakeService {
 		f := full()
 		f.overview.Clock = heldClock()
 		return f
 	}
-	alarming := func() *fakeDesk {
+	alarming := func() *fakeService {
 		f := full()
 		for i := range 20 {
 			f.overview.Problems = append(f.overview.Problems, fmt.Sprintf("problem %d of a relay that is not well at all", i))
@@ -54,7 +54,7 @@ func TestViews(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		at   int
-		desk func() *fakeDesk
+		env func() *fakeService
 		play func(s *stage, at int)
 	}{
 		{"overview loading", atOverview, plenty, func(s *stage, at int) { s.app.shown = at }},
@@ -98,7 +98,7 @@ func TestViews(t *testing.T) {
 				if len(tt.name) > 9 && tt.name[len(tt.name)-9:] == "read-only" {
 					change = append(change, readOnly)
 				}
-				s := newStage(t, tt.desk(), change...)
+				s := newStage(t, tt.env(), change...)
 				s.resize(size[0], size[1])
 				tt.play(s, tt.at)
 				golden.RequireEqual(t, s.view())

@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (d desk) revokeDialog(e admin.Enrolment) dialog {
+func (d env) revokeDialog(e admin.Enrolment) dialog {
 	a := admin.HostAction{Key: e.Key}
 	return dialog{
 		title: "Revoke a host for ever?",
@@ -59,7 +59,7 @@ type blockMsg struct {
 	why  string
 }
 
-func (d desk) blockDialog(h admin.Host) dialog {
+func (d env) blockDialog(h admin.Host) dialog {
 	return dialog{
 		title: "Block a host?",
 		lines: []string{hostText(h), "", "It is refused and its long polls end; its mail waits. It can be unblocked."},
@@ -118,7 +118,7 @@ type denyMsg struct {
 }
 
 // denyDialog asks who is to be refused: nobody need be there yet.
-func (d desk) denyDialog() dialog {
+func (d env) denyDialog() dialog {
 	return dialog{
 		title: "Add to the deny list?",
 		lines: []string{"Who is all that is named is refused, and its long polls end; its mail waits. It can be unblocked."},
@@ -196,7 +196,7 @@ func hostDone(r admin.HostResult, did, was string) string {
 }
 
 // unblockDialog asks whether a denial is to be removed; who it names may be "".
-func (d desk) unblockDialog(n admin.Denial, who string) dialog {
+func (d env) unblockDialog(n admin.Denial, who string) dialog {
 	a := admin.UnblockAction{Action: d.action(""), ID: n.ID, HostFP: n.HostFP, AddedAt: n.AddedAt}
 	goes := "The denial goes; who it refused is let in again."
 	if n.HostFP == "" {

@@ -44,8 +44,8 @@ type jobsMsg struct {
 
 func (m jobsMsg) failed() error { return m.err }
 
-func newJobs(d desk) screen {
-	return jobList{pane: pane{desk: d}, table: table{look: d.look, columns: jobColumns()}, runTab: table{look: d.look, columns: []column{
+func newJobs(d env) screen {
+	return jobList{pane: pane{env: d}, table: table{look: d.look, columns: jobColumns()}, runTab: table{look: d.look, columns: []column{
 		{title: "RUN", width: 7, right: true},
 		{title: "STARTED", width: 20},
 		{title: "TOOK", width: 7, right: true},
@@ -125,7 +125,7 @@ func (m jobList) update(msg tea.Msg) (screen, tea.Cmd) {
 		}
 	case runMsg:
 		var cmd tea.Cmd
-		m.watch, cmd = m.watch.take(m.desk, msg)
+		m.watch, cmd = m.watch.take(m.env, msg)
 		return m, cmd
 	case tea.KeyMsg:
 		return m.key(msg)

@@ -23,7 +23,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// real is a real relay on a real store, its desk, and the screens over it. One
+// real is a real relay on a real store, its service, and the screens over it. One
 // clock is that of all of them.
 type real struct {
 	*stage

@@ -106,13 +106,13 @@ func everywhere() []key.Binding {
 	return []key.Binding{keys.Screen, keys.Next, keys.Prev, keys.Refresh, keys.Pause, keys.Help, keys.Back, keys.Quit, keys.ForceQuit}
 }
 
-// off takes the keys out that change something, on a desk that only reads.
-func (d desk) off(b key.Binding) key.Binding {
+// off disables a key that writes when the connection is read-only.
+func (d env) off(b key.Binding) key.Binding {
 	b.SetEnabled(!d.readOnly)
 	return b
 }
 
-func (d desk) offAll(list ...key.Binding) []key.Binding {
+func (d env) offAll(list ...key.Binding) []key.Binding {
 	for i, b := range list {
 		list[i] = d.off(b)
 	}

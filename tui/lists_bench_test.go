@@ -8,8 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// crowded makes a desk whose lists are as long as a screen shows them.
-func crowded() *fakeDesk {
+// crowded makes a service whose lists are as long as a screen shows them.
+func crowded() *fakeService {
 	f := full()
 	q, it, e := f.queues[1], f.items[0], f.enrolments[0]
 	for i := range maxRows {

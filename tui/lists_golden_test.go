@@ -40,23 +40,23 @@ func TestViewsOfLists(t *testing.T) {
 	states := []struct {
 		name string
 		play func(s *stage, at int, dialog []string)
-		desk func() *fakeDesk
+		env func() *fakeService
 	}{
-		{"loading", func(s *stage, at int, _ []string) { s.app.shown = at }, func() *fakeDesk { return full() }},
+		{"loading", func(s *stage, at int, _ []string) { s.app.shown = at }, func() *fakeService { return full() }},
 		{"empty", func(s *stage, at int, _ []string) { s.show(at) }, bare},
-		{"full", func(s *stage, at int, _ []string) { s.show(at) }, func() *fakeDesk { return full() }},
+		{"full", func(s *stage, at int, _ []string) { s.show(at) }, func() *fakeService { return full() }},
 		{"error", func(s *stage, at int, _ []string) {
 			s.show(at)
-			s.app.svc.(*fakeDesk).fail(errors.New("the disk does not answer"))
+			s.app.svc.(*fakeService).fail(errors.New("the disk does not answer"))
 			s.later(3 * time.Second)
-		}, func() *fakeDesk { return full() }},
+		}, func() *fakeService { return full() }},
 		{"gone", func(s *stage, at int, _ []string) {
 			s.show(at)
-			s.app.svc.(*fakeDesk).fail(errGone)
+			s.app.svc.(*fakeService).fail(errGone)
 			s.later(3 * time.Second)
-		}, func() *fakeDesk { return full() }},
-		{"read-only", func(s *stage, at int, _ []string) { s.show(at) }, func() *fakeDesk { return full() }},
-		{"dialog", func(s *stage, at int, dialog []string) { s.show(at).press(dialog...) }, func() *fakeDesk { return full() }},
+		}, func() *fakeService { return full() }},
+		{"read-only", func(s *stage, at int, _ []string) { s.show(at) }, func() *fakeService { return full() }},
+		{"dialog", func(s *stage, at int, dialog []string) { s.show(at).press(dialog...) }, func() *fakeService { return full() }},
 	}
 	for _, sc := range screens {
 		for _, st := range states {
@@ -67,7 +67,7 @@ func TestViewsOfLists(t *testing.T) {
 					if st.name == "read-only" {
 						change = append(change, readOnly)
 					}
-					s := newStage(t, st.desk(), change...)
+					s := newStage(t, st.env(), change...)
 					s.resize(size[0], size[1])
 					st.play(s, sc.at, sc.dialog)
 					golden.RequireEqual(t, s.view())

@@ -58,8 +58,8 @@ type logPart struct {
 
 func (m logMsg) failed() error { return m.err }
 
-func newLog(d desk) screen {
-	return logList{pane: pane{desk: d}, table: table{look: d.look, flex: 20, columns: []column{
+func newLog(d env) screen {
+	return logList{pane: pane{env: d}, table: table{look: d.look, flex: 20, columns: []column{
 		{title: "ID", width: 8, right: true, drop: 2},
 		{title: "AT", width: 20},
 		{title: "KIND", width: 12},

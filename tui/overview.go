@@ -32,7 +32,7 @@ type overviewMsg struct {
 
 func (m overviewMsg) failed() error { return m.err }
 
-func newOverview(d desk) screen { return overview{pane: pane{desk: d}} }
+func newOverview(d env) screen { return overview{pane: pane{env: d}} }
 
 func (m overview) load() tea.Cmd {
 	return ask(m.svc.Overview, func(v admin.Overview, err error) tea.Msg { return overviewMsg{v, err} })

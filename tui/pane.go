@@ -11,10 +11,10 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 )
 
-// pane is what the screens of lists have in common: the desk, the time, their
-// size, and what is open in them.
+// pane is the state that all screens share: dependencies, time, size, and the open
+// dialog or child screen.
 type pane struct {
-	desk
+	env
 	now    time.Time
 	w, h   int
 	gone   bool // the relay is
@@ -94,7 +94,7 @@ func (p pane) titled(name string) string {
 // page is how many rows of a list with a line above it are surely shown.
 func (p pane) page() int { return tableRows(p.h - 2) }
 
-// ask opens a dialog, on a desk that may change something.
+// ask opens a confirmation dialog unless the connection is read-only.
 func (p pane) ask(d dialog) (pane, tea.Cmd) {
 	if p.readOnly {
 		return p, tell("read-only: nothing is changed from here", nil)

@@ -24,8 +24,8 @@ type quarantine struct {
 	evidence bool   // the relay has some; nothing is said of events where it has none
 }
 
-func newQuarantine(d desk) screen {
-	return quarantine{listPane: newListPane(pane{desk: d}, waiting.id,
+func newQuarantine(d env) screen {
+	return quarantine{listPane: newListPane(pane{env: d}, waiting.id,
 		column{title: "WHAT", width: 7},
 		column{title: "FROM", width: 16},
 		column{title: "TO", width: 16, drop: 2},
@@ -89,7 +89,7 @@ func (m quarantine) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	case key.Matches(msg, keys.Copy):
 		cmd = copyText(q.copied())
 	default:
-		return m.deed(msg)
+		return m.confirm(msg)
 	}
 	return m, cmd
 }
@@ -102,8 +102,8 @@ func (m quarantine) nextKind() string {
 	return map[string]string{"": waitingAlert, waitingAlert: admin.QuarantineHeld, waitingEvent: admin.QuarantineHeld, admin.QuarantineHeld: admin.QuarantineRefused}[m.state]
 }
 
-// deed asks before something is done to what is chosen. Each kind has its own keys.
-func (m quarantine) deed(msg tea.KeyMsg) (screen, tea.Cmd) {
+// confirm asks before something is done to what is chosen. Each kind has its own keys.
+func (m quarantine) confirm(msg tea.KeyMsg) (screen, tea.Cmd) {
 	var alerts []admin.Delivery
 	var events []evidence.Row
 	var held []admin.Item
@@ -111,7 +111,7 @@ func (m quarantine) deed(msg tea.KeyMsg) (screen, tea.Cmd) {
 	chosen := m.list.chosen()
 	for _, q := range chosen {
 		switch {
-		case !key.Matches(msg, q.deeds()...):
+		case !key.Matches(msg, q.actionKeys()...):
 		case q.alert != nil:
 			alerts = append(alerts, *q.alert)
 		case q.event != nil:
@@ -148,7 +148,7 @@ func (m quarantine) deed(msg tea.KeyMsg) (screen, tea.Cmd) {
 	return m, cmd
 }
 
-func (d desk) dismissDialog(list []relay.Refusal) dialog {
+func (d env) dismissDialog(list []relay.Refusal) dialog {
 	a := admin.DismissAction{}
 	g := dialog{title: "Dismiss " + counted(int64(len(list)), "refused push") + "?"}
 	if len(list) > 1 {
@@ -210,10 +210,10 @@ func (m quarantine) bindings() []key.Binding {
 		return now
 	}
 	q, _ := m.list.current()
-	b := append([]key.Binding{keys.Open}, m.offAll(q.deeds()...)...)
+	b := append([]key.Binding{keys.Open}, m.offAll(q.actionKeys()...)...)
 	b = append(b, m.off(keys.Mark), keys.Alerts, keys.Filter, keys.State, keys.Copy)
 	for _, other := range m.offAll(keys.Delivered, keys.Resend, keys.Release, keys.Discard, keys.Dismiss) {
-		if !slices.ContainsFunc(q.deeds(), func(k key.Binding) bool { return k.Help() == other.Help() }) {
+		if !slices.ContainsFunc(q.actionKeys(), func(k key.Binding) bool { return k.Help() == other.Help() }) {
 			b = append(b, other)
 		}
 	}

@@ -16,8 +16,8 @@ type queues struct {
 	sort store.QueueOrder
 }
 
-func newQueues(d desk) screen {
-	return queues{sort: store.ByDepth, listPane: newListPane(pane{desk: d}, queueID,
+func newQueues(d env) screen {
+	return queues{sort: store.ByDepth, listPane: newListPane(pane{env: d}, queueID,
 		column{title: "TARGET"},
 		column{title: "FINGERPRINT", width: 19},
 		column{title: "HOST", width: 7},

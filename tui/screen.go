@@ -38,8 +38,8 @@ type screen interface {
 	back() (screen, bool)
 }
 
-// desk is what every screen works with.
-type desk struct {
+// env holds the dependencies that every screen shares.
+type env struct {
 	svc      admin.Service
 	actor    string
 	storeDir string
@@ -50,7 +50,7 @@ type desk struct {
 }
 
 // action says who does something, and why.
-func (d desk) action(reason string) admin.Action { return admin.Action{Actor: d.actor, Reason: reason} }
+func (d env) action(reason string) admin.Action { return admin.Action{Actor: d.actor, Reason: reason} }
 
 // tickMsg tells the time. Every screen gets it, each second.
 type tickMsg time.Time

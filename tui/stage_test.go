@@ -178,12 +178,12 @@ func mustJSON(v any) []byte {
 	return b
 }
 
-// looks compares what a desk shows after some keys with its golden files, at two sizes.
-func looks(t *testing.T, name string, desk func() *fakeDesk, at int, press ...string) {
+// looks compares what a service shows after some keys with its golden files, at two sizes.
+func looks(t *testing.T, name string, service func() *fakeService, at int, press ...string) {
 	for _, size := range [][2]int{{80, 24}, {140, 45}} {
 		t.Run(fmt.Sprintf("%s/%dx%d", name, size[0], size[1]), func(t *testing.T) {
 			t.Parallel()
-			s := newStage(t, desk())
+			s := newStage(t, service())
 			s.resize(size[0], size[1])
 			golden.RequireEqual(t, s.show(at).press(press...).view())
 		})

@@ -66,8 +66,8 @@ func (q waiting) copied() string {
 	return ""
 }
 
-// deeds are the keys that do something to it.
-func (q waiting) deeds() []key.Binding {
+// actionKeys are the keys that do something to it.
+func (q waiting) actionKeys() []key.Binding {
 	switch {
 	case q.alert != nil:
 		return decisions(*q.alert)

@@ -37,7 +37,7 @@ var kindNotFound = admin.Kind(admin.ErrNotFound)
 const watchEvery = 400 * time.Millisecond
 
 // startJob begins a run. args may be nil. Its answer is a runMsg.
-func (d desk) startJob(job string, args any, confirm bool) tea.Cmd {
+func (d env) startJob(job string, args any, confirm bool) tea.Cmd {
 	return ask(func(ctx context.Context) (jobs.Run, error) {
 		q := jobs.Request{Job: job, By: d.actor, Confirm: confirm}
 		if args != nil {
@@ -52,7 +52,7 @@ func (d desk) startJob(job string, args any, confirm bool) tea.Cmd {
 }
 
 // lookAt asks how a run stands, a moment later.
-func (d desk) lookAt(id int64) tea.Cmd {
+func (d env) lookAt(id int64) tea.Cmd {
 	after := d.after
 	if after == nil {
 		after = tea.Tick
@@ -65,7 +65,7 @@ func (d desk) lookAt(id int64) tea.Cmd {
 
 // take takes an answer: cmd looks again, or says how the run ended and has the
 // screen load anew.
-func (w watch) take(d desk, m runMsg) (watch, tea.Cmd) {
+func (w watch) take(d env, m runMsg) (watch, tea.Cmd) {
 	switch {
 	case m.fresh:
 		w = watch{run: m.run}

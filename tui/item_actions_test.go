@@ -13,10 +13,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// did fails the test unless exactly these deeds were done.
+// did fails the test unless exactly these actionKeys were done.
 func (s *stage) did(want ...string) *stage {
 	s.t.Helper()
-	if got := s.app.svc.(*fakeDesk).did(); !slices.Equal(got, want) {
+	if got := s.app.svc.(*fakeService).did(); !slices.Equal(got, want) {
 		s.t.Errorf("got %q; want %q", got, want)
 	}
 	return s
@@ -62,7 +62,7 @@ func TestNothingIsDoneByOneKey(t *testing.T) {
 	}
 }
 
-// On a desk that only reads the keys are off, and no dialog opens.
+// On a service that only reads the keys are off, and no dialog opens.
 func TestReadOnlyKeysAreOff(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -106,7 +106,7 @@ func TestHoldMany(t *testing.T) {
 	s := newStage(t, full()).show(atQueues).press("enter", " ", " ", " ", "h").sees("Hold 3 items?", itemIDs+"0000", itemIDs+"0002")
 	s.press("enter", "y").sees("say why").types("loops").press("enter", "y")
 	s.did("hold 3 by cli:test: loops").sees("held 3 items").lacks("marked")
-	if n := len(s.app.svc.(*fakeDesk).quarantine); n != 9 {
+	if n := len(s.app.svc.(*fakeService).quarantine); n != 9 {
 		t.Errorf("got %d in quarantine; want the three and the six before", n)
 	}
 }
@@ -211,7 +211,7 @@ func TestBlockForATime(t *testing.T) {
 }
 
 // The quarantine tells held items and refused pushes apart.
-func TestQuarantineDeeds(t *testing.T) {
+func TestQuarantineActions(t *testing.T) {
 	t.Parallel()
 	f := full()
 	f.deliveries = nil
@@ -286,7 +286,7 @@ func TestRestoreCommand(t *testing.T) {
 	t.Parallel()
 	e := fullBackups()[0]
 	e.Path = "/data/it's here/b.db"
-	here := backupFile{textPane: textPane{pane: pane{desk: desk{storeDir: "/data"}}}, e: e}
+	here := backupFile{textPane: textPane{pane: pane{env: env{storeDir: "/data"}}}, e: e}
 	if got, want := here.command(), `agentmbx relay restore '/data/it'\''s here/b.db' --store-dir /data`; got != want {
 		t.Errorf("got %s; want %s", got, want)
 	}
@@ -314,7 +314,7 @@ func TestRunIsRefused(t *testing.T) {
 // What somebody else started is shown at work, too.
 func TestRunOfAnotherIsShown(t *testing.T) {
 	t.Parallel()
-	m := newBackups(desk{svc: full()})
+	m := newBackups(env{svc: full()})
 	run := jobs.Run{ID: 7, Job: admin.JobBackup, StartedAt: clock.Add(-time.Minute), Progress: &jobs.Progress{Stage: "copy", Done: 1, Total: 2}}
 	m, _ = m.update(tickMsg(clock))
 	m, cmd := m.update(backupsMsg{running: &run})

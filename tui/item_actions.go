@@ -15,30 +15,30 @@ import (
 // shownIDs is how many of those that an action is for are named in its dialog.
 const shownIDs = 6
 
-func (d desk) holdDialog(list []admin.Item) dialog {
+func (d env) holdDialog(list []admin.Item) dialog {
 	return dialog{
 		title:  "Hold " + counted(int64(len(list)), "item") + "?",
 		lines:  append(named(list), "", "What is held is not pulled, and acks pass it by. It stays charged, and expires at its time."),
 		reason: true,
-		do:     d.itemDeed("held", list, d.svc.Hold),
+		do:     d.itemAction("held", list, d.svc.Hold),
 	}
 }
 
-func (d desk) releaseDialog(list []admin.Item) dialog {
+func (d env) releaseDialog(list []admin.Item) dialog {
 	return dialog{
 		title: "Release " + counted(int64(len(list)), "item") + "?",
 		lines: append(named(list), "", theirs(list, "It goes to the end of its queue, under a new number.", "They go to the ends of their queues, under new numbers.")),
-		do:    d.itemDeed("released", list, d.svc.Release),
+		do:    d.itemAction("released", list, d.svc.Release),
 	}
 }
 
-func (d desk) discardDialog(list []admin.Item) dialog {
+func (d env) discardDialog(list []admin.Item) dialog {
 	return dialog{
 		title:  "Discard " + counted(int64(len(list)), "item") + "?",
 		lines:  append(named(list), "", theirs(list, "Its sender is told", "Their senders are told")+" with the signed notice of expiry."),
 		word:   "discard",
 		reason: true,
-		do:     d.itemDeed("discarded", list, d.svc.Discard),
+		do:     d.itemAction("discarded", list, d.svc.Discard),
 	}
 }
 
@@ -67,8 +67,8 @@ func firstOf[T any](list []T, line func(T) string) (lines []string) {
 	return lines
 }
 
-// itemDeed does something to items that are pinned by where they stand.
-func (d desk) itemDeed(did string, list []admin.Item, call func(context.Context, admin.ItemAction) (admin.ItemResult, error)) func(dialog) tea.Cmd {
+// itemAction does something to items that are pinned by where they stand.
+func (d env) itemAction(did string, list []admin.Item, call func(context.Context, admin.ItemAction) (admin.ItemResult, error)) func(dialog) tea.Cmd {
 	refs := make([]relay.ItemRef, len(list))
 	names := map[relay.ItemRef]string{}
 	for i, it := range list {
