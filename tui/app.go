@@ -3,6 +3,7 @@ package tui
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/charmbracelet/bubbles/key"
@@ -15,25 +16,32 @@ import (
 // frame around the one that is shown.
 type app struct {
 	env
-	o       Options
-	tabs    []tab
-	shown   int // place in tabs
-	w, h    int
-	now     time.Time
-	paused  bool
-	help    bool
-	gone    time.Time // since when the relay is, zero while it is there
-	status  admin.Status
-	knows   bool // status was answered
-	asking  bool // for the status
-	said    string
-	saidErr bool // it is an error: it stays until esc, another screen, a dialog or what is said next
-	offline bool // it says that no relay was there: it goes when one is
+	o         Options
+	tabs      []tab // the numbered tabs, then the stack of screens opened over them
+	shown     int   // index in tabs
+	base      int   // the numbered tab below the stack
+	lastID    int
+	command   commandLine
+	searching string   // the command line's search that is in flight
+	results   []result // outcomes that fill the window, until each is closed
+	top       int      // first visible line of the help or the result
+	w, h      int
+	now       time.Time
+	paused    bool
+	help      bool
+	gone      time.Time // since when the relay is, zero while it is there
+	status    admin.Status
+	knows     bool // status was answered
+	asking    bool // for the status
+	said      string
+	saidErr   bool // it is an error: it stays until esc, another screen, a dialog or what is said next
+	offline   bool // it says that no relay was there: it goes when one is
 }
 
 // tab is a screen and how its loads stand.
 type tab struct {
 	screen
+	id     int  // unique, so that responses for a closed screen are dropped
 	flying bool // a load
 	again  bool // load once more when that one is back
 	asked  time.Time
@@ -43,14 +51,14 @@ type tab struct {
 
 // loadMsg is the answer to a load of a tab.
 type loadMsg struct {
-	tab int
+	tab int // its id
 	at  time.Time
 	msg tea.Msg
 }
 
 // tabMsg is what a command of a tab's screen answered.
 type tabMsg struct {
-	tab int
+	tab int // its id
 	at  time.Time
 	msg tea.Msg
 }
@@ -66,8 +74,8 @@ func (m statusMsg) failed() error { return m.err }
 
 // The smallest window that the screens are drawn in.
 const (
-	minWidth  = 80
-	minHeight = 24
+	minWidth  = 60
+	minHeight = 16
 )
 
 // frameLines is what the frame takes of the window's height.
@@ -82,8 +90,9 @@ func newApp(o Options) app {
 	m := app{env: d, o: o, now: o.Now()}
 	for _, s := range []screen{newOverview(d), newQueues(d), newEnrolments(d), newQuarantine(d), newBackups(d), newJobs(d), newLog(d)} {
 		next, _ := s.update(tickMsg(m.now))
-		m.tabs = append(m.tabs, tab{screen: next})
+		m.tabs = append(m.tabs, tab{screen: next, id: len(m.tabs)})
 	}
+	m.lastID = len(m.tabs)
 	return m
 }
 
@@ -121,6 +130,8 @@ func (m app) take(msg tea.Msg) (app, tea.Cmd) {
 		return m.loadedTab(msg)
 	case tabMsg:
 		return m.answer(msg)
+	case searchMsg:
+		return m.searched(msg)
 	case statusMsg:
 		m.asking = false
 		if m = m.heard(msg, msg.at); msg.err == nil {
@@ -155,23 +166,24 @@ func (m app) set(i int, change func(t *tab)) app {
 }
 
 // wrap has what a screen's command answers come back to that screen.
-func (m app) wrap(i int, cmd tea.Cmd) tea.Cmd {
+func (m app) wrap(i int, cmd tea.Cmd) tea.Cmd { return addressed(m.tabs[i].id, m.o.Now, cmd) }
+
+func addressed(id int, now func() time.Time, cmd tea.Cmd) tea.Cmd {
 	if cmd == nil {
 		return nil
 	}
-	now := m.o.Now
 	return func() tea.Msg {
 		msg := cmd()
 		if batch, ok := msg.(tea.BatchMsg); ok {
 			for j, c := range batch {
-				batch[j] = m.wrap(i, c)
+				batch[j] = addressed(id, now, c)
 			}
 			return batch
 		}
 		if msg == nil {
 			return nil
 		}
-		return tabMsg{i, now(), msg}
+		return tabMsg{id, now(), msg}
 	}
 }
 
@@ -201,10 +213,10 @@ func (m app) load(i int) (app, tea.Cmd) {
 		m = m.set(i, func(t *tab) { t.again = true })
 	} else if cmd := m.tabs[i].load(); cmd != nil {
 		m = m.set(i, func(t *tab) { t.flying, t.again, t.asked = true, false, m.now })
-		now := m.o.Now
+		id, now := m.tabs[i].id, m.o.Now
 		cmds = append(cmds, func() tea.Msg {
 			msg := cmd()
-			return loadMsg{i, now(), msg}
+			return loadMsg{id, now(), msg}
 		})
 	}
 	if !m.asking && !tellsStatus(m.tabs[i].screen) {
@@ -233,7 +245,11 @@ func (m app) askStatus() tea.Cmd {
 func (m app) loadedTab(msg loadMsg) (app, tea.Cmd) {
 	err := failure(msg.msg)
 	m = m.heard(msg.msg, msg.at)
-	m = m.set(msg.tab, func(t *tab) {
+	i := m.index(msg.tab)
+	if i < 0 {
+		return m, nil
+	}
+	m = m.set(i, func(t *tab) {
 		if t.flying, t.err = false, err; err == nil {
 			t.loaded = msg.at
 		}
@@ -248,10 +264,10 @@ func (m app) loadedTab(msg loadMsg) (app, tea.Cmd) {
 		}
 	}
 	if msg.msg != nil && !m.isGone(err) {
-		m, cmd = m.give(msg.tab, msg.msg)
+		m, cmd = m.give(i, msg.msg)
 	}
-	if m.tabs[msg.tab].again {
-		m, again = m.load(msg.tab)
+	if m.tabs[i].again {
+		m, again = m.load(i)
 	}
 	return m, tea.Batch(known, cmd, again)
 }
@@ -266,27 +282,53 @@ func (m app) know(s admin.Status) (app, tea.Cmd) {
 	return m.all(evidenceMsg(has))
 }
 
-// answer takes what a screen's own command answered.
+// index returns the position in tabs of the screen with this id, or -1 if it was closed.
+func (m app) index(id int) int {
+	return slices.IndexFunc(m.tabs, func(t tab) bool { return t.id == id })
+}
+
+// answer handles the result of a screen's own command. The outcome of a write is
+// reported even if its screen has been closed.
 func (m app) answer(msg tabMsg) (app, tea.Cmd) {
 	m = m.heard(msg.msg, msg.at)
+	done, isDone := msg.msg.(doneMsg)
+	if isDone {
+		m = m.report(done, msg.at)
+	}
+	i := m.index(msg.tab)
+	if i < 0 {
+		return m, nil
+	}
 	switch v := msg.msg.(type) {
 	case reloadMsg:
-		return m.load(msg.tab)
+		return m.load(i)
 	case copyMsg:
 		return m.copied(string(v))
-	case doneMsg:
-		if m = m.say(v.text, nil); v.err != nil {
-			m = m.say("", v.err).heard(failMsg{v.err}, msg.at)
+	case jumpMsg:
+		if next, cmd, ok := m.goTo(v.name, v.arg); ok {
+			return next, cmd
 		}
-		var cmd, again tea.Cmd
-		m, cmd = m.give(msg.tab, v)
-		m, again = m.load(msg.tab)
+		return m.say("", fmt.Errorf("there is no %s screen", v.name)), nil
+	case doneMsg:
+		m, cmd := m.give(i, v)
+		m, again := m.load(i)
 		return m, tea.Batch(cmd, again)
 	}
 	if err := failure(msg.msg); err != nil && !(m.isGone(err) && followed(msg.msg)) {
 		m = m.say("", err)
 	}
-	return m.give(msg.tab, msg.msg)
+	return m.give(i, msg.msg)
+}
+
+// report displays the outcome of a write.
+func (m app) report(done doneMsg, at time.Time) app {
+	if done.err != nil {
+		return m.say("", done.err).heard(failMsg{done.err}, at)
+	}
+	if len(done.lines) > 0 || done.value != "" {
+		m.results, m.top = append(slices.Clip(m.results), done.result), 0
+	}
+	return m.say(done.text, nil)
 }
 
 // followed reports whether an answer is about a run that goes on to be looked at.
@@ -381,40 +423,55 @@ func (m app) keys(msg tea.KeyMsg) (app, tea.Cmd) {
 	return m, tea.Batch(cmds...)
 }
 
-// key takes one key. What went wrong stays in sight while the operator looks
-// around: it goes with esc, with another screen, and when the next action begins.
+// key handles one key. An error stays in the status bar until esc, a change of screen
+// or the next action.
 func (m app) key(msg tea.KeyMsg) (app, tea.Cmd) {
-	typing := m.tabs[m.shown].typing()
+	typing := m.typing()
 	if !m.saidErr || key.Matches(msg, keys.Back) || !typing && key.Matches(msg, keys.Next, keys.Prev, keys.Screen, keys.Quit) {
 		m = m.say("", nil)
 	}
+	m.searching = ""
 	next, cmd := m.pressed(msg)
-	if !typing && next.tabs[next.shown].typing() {
+	if !typing && next.typing() {
 		next = next.say("", nil)
 	}
 	return next, cmd
 }
 
+// typing reports whether keys are text rather than commands.
+func (m app) typing() bool { return m.command.open || m.tabs[m.shown].typing() }
+
 func (m app) pressed(msg tea.KeyMsg) (app, tea.Cmd) {
-	typing := m.tabs[m.shown].typing()
 	switch {
 	case key.Matches(msg, keys.ForceQuit):
 		return m, tea.Quit
-	case m.small(): // what is not seen is not done
+	case m.small(): // ignore keys whose effect would be invisible
 		if key.Matches(msg, keys.Quit) {
 			return m, tea.Quit
 		}
 		return m, nil
-	case m.help && !key.Matches(msg, keys.Next, keys.Prev, keys.Screen):
+	case len(m.results) > 0:
+		return m.resultKey(msg)
+	case m.command.open:
+		return m.commandKey(msg)
+	case m.help && !key.Matches(msg, keys.Next, keys.Prev, keys.Screen, keys.Command):
 		m.help = !key.Matches(msg, keys.Help, keys.Back, keys.Quit, keys.Open)
+		m.top, _ = scroll(m.top, msg, len(m.helpLines(m.w)), m.h-frameLines)
 		return m, nil
 	case key.Matches(msg, keys.Back):
 		m, cmd, _ := m.back()
 		return m, cmd
-	case typing:
+	case m.typing():
 		return m.give(m.shown, msg)
-	case msg.Paste: // nothing that is pasted is a command
+	case msg.Paste: // pasted text is never a command
 		return m, nil
+	}
+	return m.globalKey(msg)
+}
+
+// globalKey handles the keys that work on every screen and passes on the others.
+func (m app) globalKey(msg tea.KeyMsg) (app, tea.Cmd) {
+	switch n := len(tabNames); {
 	case key.Matches(msg, keys.Quit):
 		m, cmd, was := m.back()
 		if !was {
@@ -422,38 +479,83 @@ func (m app) pressed(msg tea.KeyMsg) (app, tea.Cmd) {
 		}
 		return m, cmd
 	case key.Matches(msg, keys.Help):
-		m.help = true
-		return m, nil
+		m.help, m.top = true, 0
+	case key.Matches(msg, keys.Command):
+		m.command.open = true
 	case key.Matches(msg, keys.Next):
-		return m.show((m.shown + 1) % len(m.tabs))
+		return m.show((m.base + 1) % n)
 	case key.Matches(msg, keys.Prev):
-		return m.show((m.shown + len(m.tabs) - 1) % len(m.tabs))
+		return m.show((m.base + n - 1) % n)
 	case key.Matches(msg, keys.Screen):
 		return m.show(int(msg.Runes[0] - '1'))
 	case key.Matches(msg, keys.Refresh):
 		return m.load(m.shown)
 	case key.Matches(msg, keys.Pause):
 		m.paused = !m.paused
-		return m, nil
+	default:
+		return m.give(m.shown, msg)
 	}
-	return m.give(m.shown, msg)
+	return m, nil
 }
 
-// back leaves what is open in the screen.
+// resultKey handles a key while a result is displayed. Enter does not close it, so that
+// a repeated key press cannot lose a token that is shown only once.
+func (m app) resultKey(msg tea.KeyMsg) (app, tea.Cmd) {
+	switch r := m.results[0]; {
+	case key.Matches(msg, keys.Back, keys.Quit):
+		m.results, m.top = m.results[1:], 0
+	case key.Matches(msg, keys.Copy) && r.value != "":
+		return m.copied(r.value)
+	default:
+		m.top, _ = scroll(m.top, msg, len(m.resultLines(m.w)), m.h-frameLines)
+	}
+	return m, nil
+}
+
+// back closes what is open in the current screen or, if nothing is, a stacked screen.
 func (m app) back() (app, tea.Cmd, bool) {
 	next, was := m.tabs[m.shown].back()
 	m = m.set(m.shown, func(t *tab) { t.screen = next })
-	if !was {
+	switch {
+	case was:
+	case !m.stacked():
 		return m, nil, false
+	default:
+		m.tabs = m.tabs[:m.shown]
+		if m.shown--; !m.stacked() {
+			m.shown = m.base
+		}
 	}
 	m, cmd := m.load(m.shown)
 	return m, cmd, true
 }
 
-// show goes to a screen and has it load.
+// stacked reports whether the current screen was opened over a numbered tab.
+func (m app) stacked() bool { return m.shown >= len(tabNames) }
+
+// show switches to a numbered tab, closes the stacked screens and loads the tab.
 func (m app) show(i int) (app, tea.Cmd) {
-	m.shown, m.help = i, false
+	m.tabs, m.shown, m.base, m.help = m.tabs[:len(tabNames)], i, i, false
 	return m.load(i)
+}
+
+// maxStacked limits how many screens esc can return through.
+const maxStacked = 8
+
+// push opens a screen over the current one and loads it.
+func (m app) push(s screen) (app, tea.Cmd) {
+	m.lastID++
+	m.tabs = append(slices.Clone(m.tabs), tab{screen: s, id: m.lastID})
+	if n := len(tabNames); len(m.tabs) > n+maxStacked {
+		m.tabs = slices.Delete(m.tabs, n, n+1)
+	}
+	m.shown, m.help = len(m.tabs)-1, false
+	return m.load(m.shown)
+}
+
+// newPane returns the state that a new screen starts with.
+func (m app) newPane() pane {
+	return pane{env: m.env, now: m.now, w: m.w, h: max(0, m.h-frameLines), gone: !m.gone.IsZero()}
 }
 
 func (m app) small() bool { return m.w < minWidth || m.h < minHeight }

@@ -26,6 +26,7 @@ type dialog struct {
 	typed, why string
 	gone       bool // the relay is: a yes would do nothing
 	at         int  // the line that takes the keys: the extra ones, the reason, the last question
+	after      int  // runes after the cursor in that line
 	note       string
 }
 
@@ -70,6 +71,13 @@ func (d *dialog) text() *string {
 // update takes a key. closed is true when the dialog is over, by yes or by no;
 // cmd is what a yes does.
 func (d dialog) update(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
+	if next, cmd, closed = d.key(msg); next.at != d.at {
+		next.after = 0
+	}
+	return next, cmd, closed
+}
+
+func (d dialog) key(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
 	d.note = ""
 	d.extra = slices.Clone(d.extra)
 	last := d.at == d.asks()-1
@@ -93,7 +101,8 @@ func (d dialog) update(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
 		return d.yes()
 	}
 	if text := d.text(); text != nil {
-		*text, _ = typeInto(*text, msg)
+		in := lineInput{*text, d.after}.edit(msg, maxTyped)
+		*text, d.after = in.text, in.after
 		return d, nil, false
 	}
 	switch { // nothing that is pasted is a yes
@@ -182,7 +191,10 @@ func (d dialog) view(w, h int) string {
 func (d dialog) questions(w int) (lines []string) {
 	lines = append(lines, "")
 	ask := func(i int, label, value, hint string) {
-		s := fieldLine(label+": ", value, w, d.at == i)
+		s := lineInput{text: value}.view(label+": ", w, false)
+		if d.at == i {
+			s = lineInput{value, d.after}.view(label+": ", w, true)
+		}
 		if value == "" && hint != "" {
 			s = cutDrawn(s+" "+d.look.faint(cut("("+hint+")", max(0, w-width(s)-1))), w)
 		}

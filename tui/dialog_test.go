@@ -62,25 +62,3 @@ func TestDialog(t *testing.T) {
 		}
 	}
 }
-
-// What is typed is one line of text, whatever is pasted.
-func TestTypedText(t *testing.T) {
-	t.Parallel()
-	text, _ := typeInto("", tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("a\nb\x1b[31m\u202ec全\u0301"), Paste: true})
-	if want := "a b[31mc全\u0301"; text != want {
-		t.Errorf("got %q; want %q", text, want)
-	}
-	if text, _ = typeInto("全", tea.KeyMsg{Type: tea.KeyBackspace}); text != "" {
-		t.Errorf("backspace: got %q; want nothing", text)
-	}
-	if text, _ = typeInto("ab", tea.KeyMsg{Type: tea.KeyCtrlU}); text != "" {
-		t.Errorf("ctrl+u: got %q; want nothing", text)
-	}
-	long := tea.KeyMsg{Type: tea.KeyRunes, Runes: make([]rune, 3*maxTyped)}
-	for i := range long.Runes {
-		long.Runes[i] = 'x'
-	}
-	if text, _ = typeInto("", long); len(text) != maxTyped {
-		t.Errorf("got %d bytes typed; want at most %d", len(text), maxTyped)
-	}
-}

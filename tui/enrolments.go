@@ -31,15 +31,16 @@ func newEnrolments(d env) screen {
 	)}
 }
 
-func (m enrolments) fetch() fetch[admin.Enrolment] {
-	svc, f := m.svc, admin.EnrolmentFilter{Text: m.list.filter.text, State: m.state}
+// enrolmentsMatching lists the enrolments in a state that match a filter text.
+func enrolmentsMatching(svc admin.Service, state, text string) fetch[admin.Enrolment] {
 	return func(ctx context.Context, p admin.Paging) (admin.Page[admin.Enrolment], error) {
-		f.Paging = p
-		return svc.Enrolments(ctx, f)
+		return svc.Enrolments(ctx, admin.EnrolmentFilter{Paging: p, Text: text, State: state})
 	}
 }
 
-func (m enrolments) load() tea.Cmd { return m.read(m.fetch()) }
+func (m enrolments) load() tea.Cmd {
+	return m.read(enrolmentsMatching(m.svc, m.state, m.list.filter.inForce()))
+}
 
 func (m enrolments) update(msg tea.Msg) (screen, tea.Cmd) {
 	switch msg := msg.(type) {

@@ -2,6 +2,7 @@ package tui
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/charmbracelet/bubbles/key"
@@ -75,28 +76,40 @@ func (m app) header() string {
 	return cutDrawn(where+"  "+end, m.w)
 }
 
-// tabLine names the screens, the shown one in brackets.
-func (m app) tabLine() string {
+// tabLine lists the tabs with the current screen in brackets. If the names do not fit,
+// the other tabs are abbreviated, and then reduced to their numbers.
+func (m app) tabLine() (line string) {
+	for _, letters := range []int{maxTabName, 5, 3, 0} {
+		if line = m.tabsCutTo(letters); width(line) <= m.w {
+			break
+		}
+	}
+	return cutDrawn(line, m.w)
+}
+
+const maxTabName = 24
+
+func (m app) tabsCutTo(letters int) string {
 	var b strings.Builder
+	before := " "
 	for i, t := range m.tabs {
-		before := " "
+		name := cut(tabName(t.title()), maxTabName)
+		if i != m.shown {
+			name = upTo(name, letters)
+		}
+		if i < len(tabNames) {
+			name = strings.TrimSpace(fmt.Sprintf("%d %s", i+1, name))
+		}
 		switch {
 		case i == m.shown:
-			before = "["
-		case i == m.shown+1:
-			before = "]"
+			b.WriteString("[" + m.look.selected(name) + "]")
+			before = ""
+		case i < len(tabNames):
+			b.WriteString(before + name)
+			before = " "
 		}
-		b.WriteString(before)
-		name := fmt.Sprintf("%d %s", i+1, tabName(t.title()))
-		if i == m.shown {
-			name = m.look.selected(name)
-		}
-		b.WriteString(name)
 	}
-	if m.shown == len(m.tabs)-1 {
-		b.WriteString("]")
-	}
-	return cutDrawn(b.String(), m.w)
+	return b.String()
 }
 
 // tabName is a title without what is open in the screen.
@@ -109,8 +122,10 @@ func tabName(title string) string {
 func (m app) body(w, h int) string {
 	t := m.tabs[m.shown]
 	switch {
+	case len(m.results) > 0:
+		return scrolled(m.look, m.resultLines(w), m.top, w, h)
 	case m.help:
-		return m.helpView(w, h)
+		return scrolled(m.look, m.helpLines(w), m.top, w, h)
 	case t.loaded.IsZero() && !m.gone.IsZero():
 		lines := []string{"", "  Waiting for a relay: none answers at", "  " + clean(m.o.Where)}
 		if m.storeDir != "" {
@@ -141,6 +156,8 @@ const maxStatus = 2
 func (m app) statusLines() []string {
 	t, say, paint := m.tabs[m.shown], "", m.look.strong
 	switch {
+	case m.command.open:
+		say = m.commandHint()
 	case !m.gone.IsZero():
 		say, paint = fmt.Sprintf("relay gone since %s, waiting", m.gone.UTC().Format("15:04:05Z")), m.look.alarm
 		if m.said != "" {
@@ -169,8 +186,15 @@ func (m app) statusLines() []string {
 // footer shows the keys that do something here, as many as there is room for; help
 // and quit always.
 func (m app) footer() string {
-	if m.help {
-		return m.keyLine([]key.Binding{keys.Back}, nil)
+	switch {
+	case len(m.results) > 0:
+		copies := keys.Copy
+		copies.SetEnabled(m.results[0].value != "")
+		return m.keyLine([]key.Binding{copies, bind("close", "esc")}, nil)
+	case m.command.open:
+		return m.look.key(m.command.view(":", m.w, true))
+	case m.help:
+		return m.keyLine([]key.Binding{keys.Back, keys.Up, keys.Down, keys.Command}, nil)
 	}
 	end := []key.Binding{keys.Help, keys.Quit}
 	if m.tabs[m.shown].typing() {
@@ -211,14 +235,32 @@ func (m app) hint(b key.Binding) string {
 	return m.look.key(b.Help().Key) + " " + does
 }
 
-// helpView lists every key that does something, from the key map.
-func (m app) helpView(w, h int) string {
+// helpLines lists the current screen's keys, the screens without a tab, and the global keys.
+func (m app) helpLines(w int) []string {
 	screen := m.tabs[m.shown]
-	lines := []string{m.look.strong("Keys of " + clean(screen.title()))}
+	lines := []string{m.look.strong("Keys for " + clean(screen.title()))}
 	lines = append(lines, m.keyTable(screen.bindings(), w)...)
+	lines = append(lines, "", m.look.strong("Commands (tab completes a name)"))
+	for _, s := range slices.Concat(m.o.screens, []screenSpec{
+		{name: "HOST", about: "find by name, key or fingerprint"},
+		{name: "MESSAGE-ID", about: "trace a message"},
+		{name: "queues", arg: "TEXT", about: "open any tab, with a filter"},
+		{name: "q", about: "quit"},
+	}) {
+		lines = append(lines, " "+m.look.key(fit(s.usage(), 21))+" "+cut(s.about, w-23))
+	}
 	lines = append(lines, "", m.look.strong("Everywhere"))
-	lines = append(lines, m.keyTable(everywhere(), w)...)
-	return block(lines, w, h)
+	return append(lines, m.keyTable(everywhere(), w)...)
+}
+
+// resultLines draws the first result. It has no border, so that the value can be selected.
+func (m app) resultLines(w int) []string {
+	r := m.results[0]
+	lines := []string{m.look.strong(cut(r.text, w)), ""}
+	if r.value != "" {
+		lines = append(append(lines, wrap(r.value, w, maxWrapped)...), "")
+	}
+	return append(lines, pager{text: r.lines}.wrapped(w)...)
 }
 
 // keyTable lays keys out in columns.

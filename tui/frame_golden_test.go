@@ -52,10 +52,10 @@ func TestViews(t *testing.T) {
 		return f
 	}
 	for _, tt := range []struct {
-		name string
-		at   int
-		env func() *fakeService
-		play func(s *stage, at int)
+		name    string
+		at      int
+		service func() *fakeService
+		play    func(s *stage, at int)
 	}{
 		{"overview loading", atOverview, plenty, func(s *stage, at int) { s.app.shown = at }},
 		{"overview empty", atOverview, bare, shows},
@@ -98,7 +98,7 @@ func TestViews(t *testing.T) {
 				if len(tt.name) > 9 && tt.name[len(tt.name)-9:] == "read-only" {
 					change = append(change, readOnly)
 				}
-				s := newStage(t, tt.env(), change...)
+				s := newStage(t, tt.service(), change...)
 				s.resize(size[0], size[1])
 				tt.play(s, tt.at)
 				golden.RequireEqual(t, s.view())

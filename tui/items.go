@@ -172,7 +172,7 @@ func (m items) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	case key.Matches(msg, keys.Senders):
 		m.senders, cmd = true, reload
 	case key.Matches(msg, keys.Mark):
-		return m.mark()
+		m.list, cmd = m.list.toggleMark()
 	case key.Matches(msg, keys.Hold) && ok:
 		m.pane, cmd = m.ask(m.holdDialog(m.list.chosen()))
 	case key.Matches(msg, keys.Open) && ok:
@@ -181,14 +181,6 @@ func (m items) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 		cmd = copyText(it.ID)
 	}
 	return m, cmd
-}
-
-func (m items) mark() (screen, tea.Cmd) {
-	l, room := m.list.mark()
-	if m.list = l; !room {
-		return m, tell("", fmt.Errorf("at most %d items at once", relay.MaxItems))
-	}
-	return m, nil
 }
 
 // itemWords are the words of the filter.

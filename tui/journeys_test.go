@@ -35,6 +35,12 @@ type real struct {
 
 func newReal(t testing.TB, change ...func(*admin.Options)) *real {
 	t.Helper()
+	return newRealWith(t, func(*relay.Options) {}, change...)
+}
+
+// newRealWith is newReal with changed relay options.
+func newRealWith(t testing.TB, changeRelay func(*relay.Options), change ...func(*admin.Options)) *real {
+	t.Helper()
 	r := &real{dir: t.TempDir()}
 	now := func() time.Time {
 		if r.stage == nil {
@@ -50,7 +56,9 @@ func newReal(t testing.TB, change ...func(*admin.Options)) *real {
 	if r.store, err = testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: key.Public(), Now: now, Free: free}); err != nil {
 		t.Fatal(err)
 	}
-	r.relay, err = relay.New(t.Context(), relay.Options{Store: r.store, Key: key, Version: "test", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: now})
+	ro := relay.Options{Store: r.store, Key: key, Version: "test", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: now}
+	changeRelay(&ro)
+	r.relay, err = relay.New(t.Context(), ro)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import "github.com/charmbracelet/bubbles/key"
 // keys is every key that does something. Footer, help and docs are made of it.
 var keys = struct {
 	// everywhere
-	ForceQuit, Quit, Back, Help, Next, Prev, Screen, Refresh, Pause key.Binding
+	ForceQuit, Quit, Back, Help, Command, Next, Prev, Screen, Refresh, Pause key.Binding
 	// in lists and texts
 	Up, Down, PageUp, PageDown, Top, Bottom, Open, Filter, Sort, Copy, Mark key.Binding
 	// queues, items and quarantine
@@ -23,6 +23,7 @@ var keys = struct {
 	Quit:      bind("back; at the top leave", "q"),
 	Back:      bind("back", "esc"),
 	Help:      bind("help", "?"),
+	Command:   bind("go to or search", ":"),
 	Next:      bind("next screen", "tab"),
 	Prev:      bind("screen before", "shift+tab"),
 	Screen:    bind("screen by number", "1", "2", "3", "4", "5", "6", "7"),
@@ -103,7 +104,7 @@ func moving() []key.Binding {
 
 // everywhere are the keys of the frame.
 func everywhere() []key.Binding {
-	return []key.Binding{keys.Screen, keys.Next, keys.Prev, keys.Refresh, keys.Pause, keys.Help, keys.Back, keys.Quit, keys.ForceQuit}
+	return []key.Binding{keys.Command, keys.Screen, keys.Next, keys.Prev, keys.Refresh, keys.Pause, keys.Help, keys.Back, keys.Quit, keys.ForceQuit}
 }
 
 // off disables a key that writes when the connection is read-only.

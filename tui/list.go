@@ -2,6 +2,7 @@ package tui
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/charmbracelet/bubbles/key"
@@ -111,24 +112,23 @@ func (l list[T]) back() (next list[T], changed, was bool) {
 // current is the selected row.
 func (l list[T]) current() (T, bool) { return l.find(l.table.selected) }
 
-// mark marks the selected row, or takes its mark away, and goes to the next; false
-// when there are as many as one action takes.
-func (l list[T]) mark() (list[T], bool) {
+// toggleMark marks or unmarks the selected row and selects the next one.
+func (l list[T]) toggleMark() (list[T], tea.Cmd) {
 	row, ok := l.current()
 	if !ok {
-		return l, true
+		return l, nil
 	}
 	if at := l.marked(l.id(row)); at >= 0 {
 		l.marks = slices.Delete(slices.Clone(l.marks), at, at+1)
 	} else if len(l.marks) >= relay.MaxItems {
-		return l, false
+		return l, tell("", fmt.Errorf("at most %d rows can be marked at once", relay.MaxItems))
 	} else {
 		l.marks = append(slices.Clip(l.marks), row)
 	}
 	if at := l.table.index(); at < len(l.table.rows)-1 {
 		l.table.selected = l.table.rows[at+1].id
 	}
-	return l, true
+	return l, nil
 }
 
 // markLeft marks the rows that an action left for another one.

@@ -38,9 +38,9 @@ func TestViewsOfLists(t *testing.T) {
 		{"backups", atBackups, []string{"d"}},
 	}
 	states := []struct {
-		name string
-		play func(s *stage, at int, dialog []string)
-		env func() *fakeService
+		name    string
+		play    func(s *stage, at int, dialog []string)
+		service func() *fakeService
 	}{
 		{"loading", func(s *stage, at int, _ []string) { s.app.shown = at }, func() *fakeService { return full() }},
 		{"empty", func(s *stage, at int, _ []string) { s.show(at) }, bare},
@@ -67,7 +67,7 @@ func TestViewsOfLists(t *testing.T) {
 					if st.name == "read-only" {
 						change = append(change, readOnly)
 					}
-					s := newStage(t, st.env(), change...)
+					s := newStage(t, st.service(), change...)
 					s.resize(size[0], size[1])
 					st.play(s, sc.at, sc.dialog)
 					golden.RequireEqual(t, s.view())

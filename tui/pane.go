@@ -29,6 +29,8 @@ func (p pane) hear(msg tea.Msg) pane {
 		p.now = time.Time(msg)
 	case tea.WindowSizeMsg:
 		p.w, p.h = msg.Width, msg.Height
+	case readOnlyMsg:
+		p.readOnly = bool(msg)
 	case goneMsg:
 		if p.gone = bool(msg); p.dialog != nil {
 			d := *p.dialog
@@ -125,19 +127,29 @@ func (p pane) draw(base string, w, h int) string {
 
 // tell says something in the status line.
 func tell(text string, err error) tea.Cmd {
-	return func() tea.Msg { return doneMsg{text: text, err: err} }
+	return func() tea.Msg { return doneMsg{result: result{text: text}, err: err} }
 }
 
-// act does something that changes the store, and says how it went.
+// act runs a write in the background and reports its outcome in the status bar.
 func act(do func(ctx context.Context) (string, error)) tea.Cmd {
-	return func() tea.Msg {
-		ctx, stop := context.WithTimeout(context.Background(), callTimeout)
-		defer stop()
+	return actWithResult(func(ctx context.Context) (result, error) {
 		text, err := do(ctx)
+		return result{text: text}, err
+	})
+}
+
+// writeTimeout limits a write. Writes that work in batches take longer than reads.
+const writeTimeout = time.Minute
+
+func actWithResult(do func(ctx context.Context) (result, error)) tea.Cmd {
+	return func() tea.Msg {
+		ctx, stop := context.WithTimeout(context.Background(), writeTimeout)
+		defer stop()
+		r, err := do(ctx)
 		if errors.Is(err, context.DeadlineExceeded) {
-			err = errors.New("no answer in time: it may have been done; look before you try again")
+			err = errors.New("the request timed out and may have been applied; check before you retry")
 		}
-		return doneMsg{text: text, err: err}
+		return doneMsg{result: r, err: err}
 	}
 }
 

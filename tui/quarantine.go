@@ -77,7 +77,7 @@ func (m quarantine) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 		m.open, cmd = newAlerts(m.pane), reload
 	case !ok:
 	case key.Matches(msg, keys.Mark):
-		return m.mark()
+		m.list, cmd = m.list.toggleMark()
 	case key.Matches(msg, keys.Open) && q.alert != nil:
 		m.open, cmd = newAlert(m.pane, *q.alert), reload
 	case key.Matches(msg, keys.Open) && q.event != nil:
@@ -172,14 +172,6 @@ func (d env) dismissDialog(list []relay.Refusal) dialog {
 		})
 	}
 	return g
-}
-
-func (m quarantine) mark() (screen, tea.Cmd) {
-	l, room := m.list.mark()
-	if m.list = l; !room {
-		return m, tell("", fmt.Errorf("at most %d at once", relay.MaxItems))
-	}
-	return m, nil
 }
 
 // quarantineWords are the words of the filter.

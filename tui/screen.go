@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// screen is one of the seven. Values, not pointers: update answers the screen
+// screen is a tab or a registered screen. Values, not pointers: update answers the screen
 // after a message, and the one before it stays what it was.
 //
 // The root sends each screen the size of its body (tea.WindowSizeMsg), the time
@@ -106,6 +106,9 @@ func (m failMsg) failed() error { return m.err }
 // goneMsg tells every screen that the relay is gone, or that it is back.
 type goneMsg bool
 
+// readOnlyMsg notifies every screen whether the connection is read-only.
+type readOnlyMsg bool
+
 // evidenceMsg tells every screen whether the relay has evidence.
 type evidenceMsg bool
 
@@ -113,7 +116,7 @@ type evidenceMsg bool
 // the next key, an error until the next action, and has the screen load anew. The
 // screen gets it, too.
 type doneMsg struct {
-	text string
+	result
 	err  error
 	left []relay.ItemRef // items that the action left for another one
 }

@@ -11,7 +11,7 @@ import (
 
 // holds fails the test when a view is larger than its room or carries a code that
 // is none of our colours.
-func holds(t *testing.T, what, view string, w, h int) {
+func holds(t testing.TB, what, view string, w, h int) {
 	t.Helper()
 	lines := strings.Split(view, "\n")
 	if len(lines) > max(h, 1) {
@@ -51,6 +51,44 @@ func TestScreensKeepToTheirSize(t *testing.T) {
 					holds(t, "window", s.view(), w, h)
 				}
 			})
+		}
+	}
+}
+
+// supportedSizes are the window sizes at which every screen must be usable.
+var supportedSizes = [][2]int{{minWidth, minHeight}, {70, 20}, {80, 23}, {140, 45}}
+
+// fits checks the current view at each supported size: it stays inside the window, and
+// the frame does not have to clip it. Call it in a screen's tests with data loaded.
+func (s *stage) fits() *stage {
+	s.t.Helper()
+	defer s.resize(s.app.w, s.app.h)
+	for _, size := range supportedSizes {
+		w, h := size[0], size[1]
+		s.resize(w, h)
+		holds(s.t, "screen", s.screen().view(w, h-frameLines), w, h-frameLines)
+		holds(s.t, "window", s.view(), w, h)
+		s.lacks("this window is")
+	}
+	return s
+}
+
+// Every screen, and whatever each of its keys opens, fits every supported size.
+func TestEveryScreenFits(t *testing.T) {
+	t.Parallel()
+	r := newReal(t)
+	id := r.send1(r.enrol("sender"), r.enrol("target"))
+	lines := append([]string{}, tabNames...)
+	for _, spec := range registeredScreens() {
+		if lines = append(lines, spec.name); spec.arg != "" {
+			lines = append(lines, spec.name+" "+id, spec.name+" "+strings.Repeat("全x", 40))
+		}
+	}
+	for _, line := range lines {
+		open := func() *stage { return newStage(t, r.local).command(line) }
+		s := open().fits()
+		for _, b := range append(s.screen().bindings(), keys.Help) {
+			open().press(b.Keys()[0]).fits()
 		}
 	}
 }

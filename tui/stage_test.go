@@ -107,7 +107,8 @@ func (s *stage) press(names ...string) *stage {
 
 func keyNamed(n string) tea.KeyMsg {
 	for k, name := range map[tea.KeyType]string{tea.KeyEnter: "enter", tea.KeyEsc: "esc", tea.KeyTab: "tab", tea.KeyUp: "up", tea.KeyDown: "down",
-		tea.KeyPgDown: "pgdown", tea.KeyHome: "home", tea.KeyEnd: "end", tea.KeyBackspace: "backspace", tea.KeyCtrlU: "ctrl+u"} {
+		tea.KeyPgDown: "pgdown", tea.KeyHome: "home", tea.KeyEnd: "end", tea.KeyBackspace: "backspace", tea.KeyCtrlU: "ctrl+u",
+		tea.KeyLeft: "left", tea.KeyRight: "right", tea.KeyDelete: "delete", tea.KeyCtrlW: "ctrl+w", tea.KeyCtrlV: "ctrl+v"} {
 		if n == name {
 			return tea.KeyMsg{Type: k}
 		}
@@ -125,6 +126,12 @@ func (s *stage) types(text string) *stage {
 		s.press(string(r))
 	}
 	return s
+}
+
+// command runs a line on the ":" command line.
+func (s *stage) command(line string) *stage {
+	s.t.Helper()
+	return s.press(":").types(line).press("enter")
 }
 
 // later lets time pass, and refreshes.

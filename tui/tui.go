@@ -1,7 +1,36 @@
-// Package tui is the operator's terminal: seven screens over admin.Service.
+// Package tui is the operator's terminal interface to an admin.Service.
 //
-// Every screen is a model with a pure update: what it shows follows from the
-// messages it got. All that asks the Service runs in commands, elsewhere.
+// Every screen is a value with a pure update function. All calls to the service run in
+// commands, in the background.
+//
+// # Adding a screen
+//
+// Seven screens are numbered tabs. Any other is opened with ":name" and closed with esc.
+// Return a screenSpec from a function that registeredScreens calls; the help, the command
+// line's completion and the size tests then include it. Build the screen with
+// newListScreen (a table) or newDetailScreen (one value as text):
+//
+//	screenSpec{name: "widgets", about: "list and delete widgets", open: func(p pane, arg string) screen {
+//		return newListScreen(p, listSpec[Widget]{
+//			title: "Widgets", empty: "no widgets", filter: arg,
+//			columns: []column{{title: "NAME"}, {title: "AGE", width: 7, right: true}},
+//			id:      func(w Widget) string { return w.ID },
+//			row:     func(now time.Time, w Widget) tableRow { return tableRow{cells: []string{w.Name, age(now, w.At)}} },
+//			fetch:   fetchWidgets, // uses admin.Reading[WidgetReader](p.svc)
+//			actions: []rowAction[Widget]{{key: bind("delete", "x"), dialog: func(p pane, rows []Widget) dialog {
+//				return dialog{title: "Delete " + rows[0].Name + "?", reason: true,
+//					do: p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
+//						return result{text: "deleted"}, deleteWidget(ctx, p.svc, a, rows[0].ID)
+//					})}
+//			}}},
+//		})
+//	}}
+//
+// A dialog can have further fields (extra, read with value) and a check. A result with
+// lines or a value stays on screen until it is closed. jump opens another screen.
+// generic_test.go has a complete example. In tests, newReal runs the whole program on a
+// real store: r.command("widgets").press("x").types("why").press("enter", "y").sees("deleted").
+// Add .fits() to check a view at every supported window size.
 package tui
 
 import (
@@ -32,8 +61,9 @@ type Options struct {
 	Out      io.Writer
 	Now      func() time.Time // nil means time.Now
 
-	copy  func(s string) // puts a text on the terminal's clipboard
-	after func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
+	screens []screenSpec   // nil means registeredScreens()
+	copy    func(s string) // puts a text on the terminal's clipboard
+	after   func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
 }
 
 // How often the screens ask anew.
@@ -47,6 +77,9 @@ const (
 func (o Options) whole() Options {
 	if o.Now == nil {
 		o.Now = time.Now
+	}
+	if o.screens == nil {
+		o.screens = registeredScreens()
 	}
 	if o.Gone == nil {
 		o.Gone = func(error) bool { return false }

@@ -1,0 +1,207 @@
+package tui
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/charmbracelet/bubbles/key"
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// tabNames are the names of the numbered tabs on the command line, in tab order.
+var tabNames = []string{"overview", "queues", "enrolments", "quarantine", "backups", "jobs", "log"}
+
+// aliases are other names that the command line accepts.
+var aliases = map[string]string{"hosts": "enrolments", "enrollments": "enrolments", "drills": "backups", "logs": "log", "q": "quit", "q!": "quit", "?": "help"}
+
+// commandLine is the line that ":" opens.
+type commandLine struct {
+	lineInput
+	open bool
+	stem string // the prefix that tab is completing
+	tabs int    // how often tab was pressed for that prefix
+}
+
+// names lists what the command line completes. Screens without a tab come first
+// because they are not visible elsewhere.
+func (m app) names() (names []string) {
+	for _, s := range m.o.screens {
+		names = append(names, s.name)
+	}
+	return slices.Concat(names, tabNames, []string{"help", "quit"})
+}
+
+func (m app) completions(prefix string) []string {
+	prefix = strings.ToLower(strings.TrimLeft(prefix, " "))
+	return slices.DeleteFunc(m.names(), func(name string) bool { return !strings.HasPrefix(name, prefix) })
+}
+
+// commandKey handles a key while the command line is open.
+func (m app) commandKey(msg tea.KeyMsg) (app, tea.Cmd) {
+	c := m.command
+	switch msg.Type {
+	case tea.KeyEsc:
+		c = commandLine{}
+	case tea.KeyEnter:
+		m.command = commandLine{}
+		return m.execute(input.Trim(c.text))
+	case tea.KeyTab:
+		if list := m.completions(c.stem); len(list) > 0 {
+			c.lineInput = lineInput{text: list[c.tabs%len(list)]}
+			c.tabs++
+		}
+	default:
+		c.lineInput = c.edit(msg, maxTyped)
+		c.stem, c.tabs = c.text, 0
+	}
+	m.command = c
+	return m, nil
+}
+
+// commandHint is displayed above the command line.
+func (m app) commandHint() string {
+	if list := m.completions(m.command.stem); len(list) > 0 {
+		return "tab: " + strings.Join(list, " ")
+	}
+	name, _, _ := strings.Cut(strings.TrimSpace(m.command.text), " ")
+	if s, ok := m.registered(name); ok {
+		return s.usage() + "  " + s.about
+	}
+	return "enter: find this host, key, fingerprint or message ID"
+}
+
+func (s screenSpec) usage() string { return strings.TrimSpace(":" + s.name + " " + s.arg) }
+
+func (m app) registered(name string) (screenSpec, bool) {
+	for _, s := range m.o.screens {
+		if strings.EqualFold(s.name, name) {
+			return s, true
+		}
+	}
+	return screenSpec{}, false
+}
+
+// execute runs a command line: a screen name with an optional argument, or a search.
+func (m app) execute(text string) (app, tea.Cmd) {
+	if text == "" {
+		return m, nil
+	}
+	name, arg, _ := strings.Cut(text, " ")
+	if next, cmd, ok := m.goTo(name, input.Trim(arg)); ok {
+		return next, cmd
+	}
+	m.searching = text
+	svc, now := m.svc, m.o.Now
+	return m.say("searching for "+text, nil), ask(
+		func(ctx context.Context) ([]admin.Enrolment, error) { return findHosts(ctx, svc, text) },
+		func(hosts []admin.Enrolment, err error) tea.Msg { return searchMsg{text, now(), hosts, err} })
+}
+
+// goTo opens the screen with this name. For a tab, arg becomes its filter.
+func (m app) goTo(name, arg string) (next app, cmd tea.Cmd, ok bool) {
+	name = strings.ToLower(name)
+	if full, ok := aliases[name]; ok {
+		name = full
+	}
+	if s, ok := m.registered(name); ok {
+		m, cmd = m.push(s.open(m.newPane(), arg))
+		return m, cmd, true
+	}
+	switch at := slices.Index(tabNames, name); {
+	case at >= 0:
+		m, cmd = m.showFiltered(at, arg)
+	case name == "quit" && arg == "":
+		cmd = tea.Quit
+	case name == "help" && arg == "":
+		m.help, m.top = true, 0
+	default:
+		return m, nil, false
+	}
+	return m, cmd, true
+}
+
+// showFiltered shows a tab's top level and types text into its filter, if it has one.
+func (m app) showFiltered(at int, text string) (app, tea.Cmd) {
+	s := m.tabs[at].screen
+	for was := true; was; {
+		s, was = s.back()
+	}
+	var cmd tea.Cmd
+	if text != "" && slices.ContainsFunc(s.bindings(), func(b key.Binding) bool { return b.Help() == keys.Filter.Help() }) {
+		for _, k := range []tea.KeyMsg{{Type: tea.KeyRunes, Runes: []rune("/")}, {Type: tea.KeyRunes, Runes: []rune(text), Paste: true}, {Type: tea.KeyEnter}} {
+			s, cmd = s.update(k)
+		}
+	}
+	m, load := m.set(at, func(t *tab) { t.screen = s }).show(at)
+	return m, tea.Batch(load, m.wrap(at, cmd))
+}
+
+// findHosts returns the hosts that text names exactly or, failing that, up to two that
+// it matches in part.
+func findHosts(ctx context.Context, svc admin.Service, text string) ([]admin.Enrolment, error) {
+	if len(text) > maxFilter { // too long for a host, but it may be a message ID
+		return nil, nil
+	}
+	hosts, err := svc.Resolve(ctx, text)
+	if err != nil || len(hosts) > 0 || isMessageID(text) {
+		return hosts, err
+	}
+	page, err := readOn(ctx, enrolmentsMatching(svc, admin.StateAll, text), "", 2, searchCalls)
+	return page.Items, err
+}
+
+// searchCalls limits the requests of one search for part of a host's name.
+const searchCalls = 20
+
+// isMessageID reports whether text has the form of an envelope's, receipt's or expiry
+// notice's ID. ":trace ID" accepts any other form.
+func isMessageID(text string) bool {
+	return wire.ValidID(strings.ToUpper(text)) || strings.HasPrefix(text, "receipt:") || strings.HasPrefix(text, "expired:")
+}
+
+// searchMsg is the response to a search for hosts.
+type searchMsg struct {
+	text  string
+	at    time.Time
+	hosts []admin.Enrolment
+	err   error
+}
+
+func (m searchMsg) failed() error { return m.err }
+
+// searched opens what a search found, unless the operator has moved on.
+func (m app) searched(msg searchMsg) (app, tea.Cmd) {
+	if m = m.heard(msg, msg.at); msg.text != m.searching {
+		return m, nil
+	}
+	m.searching = ""
+	m = m.say("", nil)
+	exact := slices.ContainsFunc(msg.hosts, func(e admin.Enrolment) bool { return strings.EqualFold(e.Name, msg.text) })
+	name, arg := "", ""
+	switch screens := m.completions(msg.text); {
+	case msg.err != nil:
+		return m.say("", fmt.Errorf("search for %s: %w", msg.text, msg.err)), nil
+	case isMessageID(msg.text): // before hosts: a host chooses its own name
+		name, arg = "trace", msg.text
+		if upper := strings.ToUpper(arg); wire.ValidID(upper) {
+			arg = upper
+		}
+	case !exact && len(screens) == 1 && screens[0] != "quit":
+		name = screens[0]
+	case len(msg.hosts) == 1:
+		return m.push(newHost(m.newPane(), msg.hosts[0]))
+	case len(msg.hosts) > 1:
+		name, arg = "enrolments", msg.text
+	}
+	if next, cmd, ok := m.goTo(name, arg); ok {
+		return next, cmd
+	}
+	return m.say("", fmt.Errorf("no screen, host or message ID matches %q; ? lists the screens", cut(msg.text, 40))), nil
+}

@@ -1,0 +1,4 @@
+package tui
+
+// accountScreens registers the accounts screen.
+func accountScreens() []screenSpec { return nil }

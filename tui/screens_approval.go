@@ -1,0 +1,4 @@
+package tui
+
+// approvalScreens registers the pending and invites screens.
+func approvalScreens() []screenSpec { return nil }

@@ -1,0 +1,4 @@
+package tui
+
+// maintenanceScreens registers the maintenance screen.
+func maintenanceScreens() []screenSpec { return nil }
