@@ -33,6 +33,8 @@ type app struct {
 	status    admin.Status
 	knows     bool // status was answered
 	asking    bool // for the status
+	askedAt   time.Time
+	statusErr error // of the last request for the status
 	said      string
 	saidErr   bool // it is an error: it stays until esc, another screen, a dialog or what is said next
 	offline   bool // it says that no relay was there: it goes when one is
@@ -133,7 +135,7 @@ func (m app) take(msg tea.Msg) (app, tea.Cmd) {
 	case searchMsg:
 		return m.searched(msg)
 	case statusMsg:
-		m.asking = false
+		m.asking, m.statusErr = false, msg.err
 		if m = m.heard(msg, msg.at); msg.err == nil {
 			return m.know(msg.s)
 		}
@@ -220,7 +222,7 @@ func (m app) load(i int) (app, tea.Cmd) {
 		})
 	}
 	if !m.asking && !tellsStatus(m.tabs[i].screen) {
-		m.asking = true
+		m.asking, m.askedAt = true, m.now
 		cmds = append(cmds, m.askStatus())
 	}
 	return m, tea.Batch(cmds...)
@@ -254,6 +256,9 @@ func (m app) loadedTab(msg loadMsg) (app, tea.Cmd) {
 			t.loaded = msg.at
 		}
 	})
+	if tellsStatus(m.tabs[i].screen) {
+		m.statusErr = err
+	}
 	var known, cmd, again tea.Cmd
 	if err == nil {
 		switch v := msg.msg.(type) {
@@ -270,16 +275,6 @@ func (m app) loadedTab(msg loadMsg) (app, tea.Cmd) {
 		m, again = m.load(i)
 	}
 	return m, tea.Batch(known, cmd, again)
-}
-
-// know takes the health of the relay, and tells every screen when it begins or ends to
-// have evidence.
-func (m app) know(s admin.Status) (app, tea.Cmd) {
-	had, has := m.status.Evidence != nil, s.Evidence != nil
-	if m.status, m.knows = s, true; had == has {
-		return m, nil
-	}
-	return m.all(evidenceMsg(has))
 }
 
 // index returns the position in tabs of the screen with this id, or -1 if it was closed.

@@ -108,7 +108,7 @@ func TestRelayGoneAndBack(t *testing.T) {
 	s := newStage(t, f)
 	s.show(atOverview).sees("0.6.0")
 	f.fail(errGone)
-	s.later(3*time.Second).sees("relay gone since 15:06:10Z, waiting", "GONE", "DEEPEST QUEUES", "3s old")
+	s.later(3*time.Second).sees("relay gone since 15:06:10Z, waiting", "DISCONNECTED", "DEEPEST QUEUES", "3s old")
 	s.later(10*time.Second).sees("relay gone since 15:06:10Z, waiting", "13s old")
 	s.press("p").show(atJobs).sees("Waiting for a relay", "agentmbx relay serve --store-dir /data")
 	f.fail(nil)

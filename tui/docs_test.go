@@ -20,7 +20,7 @@ const docsHead = `# The terminal screens
 
 <!-- Made by "make docs-tui" from the screens themselves. Do not edit. -->
 
-` + "`agentmbx relay admin`" + ` shows a running relay on a terminal of 80×24 or more, and lets
+` + "`agentmbx relay admin`" + ` shows a running relay on a terminal of 60×16 or more, and lets
 its operator act on it. It works in sixteen colours or none, in ASCII where the
 locale has no UTF-8, without a mouse, and over ssh. Nothing is changed without a
 dialog whose default is no; what cannot be undone wants a name typed in full.

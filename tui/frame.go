@@ -46,22 +46,9 @@ func (m app) last(view string) string {
 
 // header says which relay this is, how it is, and how old what is shown is.
 func (m app) header() string {
-	version, health := "", m.look.faint("asking")
+	version, right := "", m.badges()
 	if m.knows {
 		version = " " + m.status.Version
-		if health = m.look.good("healthy"); len(m.status.Problems) > 0 {
-			health = m.look.alarm(strings.ToUpper(counted(int64(len(m.status.Problems)), "alarm")))
-		}
-	}
-	if !m.gone.IsZero() {
-		health = m.look.alarm("GONE")
-	}
-	right := []string{health}
-	if m.readOnly {
-		right = append(right, m.look.warn("read-only"))
-	}
-	if m.paused {
-		right = append(right, m.look.warn("PAUSED"))
 	}
 	if at := m.tabs[m.shown].loaded; !at.IsZero() {
 		right = append(right, age(m.now, at)+" old")
@@ -72,6 +59,9 @@ func (m app) header() string {
 	where := fit(name+m.o.Where, room)
 	if len(where) > len(name) && strings.HasPrefix(where, name) {
 		where = m.look.strong(name[:len(name)-len(" · ")]) + where[len(name)-len(" · "):]
+	}
+	if room <= 0 {
+		return cutDrawn(end, m.w)
 	}
 	return cutDrawn(where+"  "+end, m.w)
 }
@@ -138,6 +128,10 @@ func (m app) body(w, h int) string {
 			lines = append(lines, "  "+l)
 		}
 		return block(append(lines, "", "  It is tried again with each refresh; r tries it now."), w, h)
+	}
+	if o, is := t.screen.(overview); is {
+		o.stale = m.staleness()
+		t.screen = o
 	}
 	view := exactly(t.view(w, h), w, h)
 	if !m.gone.IsZero() {

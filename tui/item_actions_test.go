@@ -140,7 +140,7 @@ func TestMarksAreBounded(t *testing.T) {
 			s.press("down") // the next page
 		}
 	}
-	s.sees("500 marked", "at most 500 items at once")
+	s.sees("500 marked", "at most 500 rows")
 	s.press("esc").lacks("marked").sees("Queues › studio").press("esc").lacks("Queues › studio")
 }
 

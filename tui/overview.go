@@ -22,6 +22,7 @@ type overview struct {
 	pane
 	v      admin.Overview
 	loaded bool
+	stale  string // why v may be out of date; the root sets it before drawing
 }
 
 // overviewMsg is the answer to its load.
@@ -86,7 +87,11 @@ const alarmLines = 4
 // alarms are what is wrong, whole as far as n lines hold them: they tell commands
 // to run.
 func (m overview) alarms(w, n int) (lines []string) {
-	if len(m.v.Problems) == 0 {
+	switch {
+	case len(m.v.Problems) > 0:
+	case m.stale != "":
+		return []string{m.look.warn(cut("? alarm status unknown: "+m.stale, w))}
+	default:
 		return []string{m.look.good(cut("✓ no alarms", w))}
 	}
 	for i, p := range m.v.Problems {

@@ -120,20 +120,20 @@ func TestScreensInATerminal(t *testing.T) {
 	m.sees("Everywhere", "ctrl+c")
 	m.keys("q")
 	m.sees("Queues › ", "envelope")
-	for _, size := range [][2]int{{80, 24}, {30, 5}, {1, 1}, {200, 60}, {79, 24}, {100, 30}} {
+	for _, size := range [][2]int{{80, 23}, {30, 5}, {1, 1}, {200, 60}, {59, 24}, {60, 16}, {100, 30}} {
 		m.resize(size[0], size[1])
 		switch {
-		case size[0] >= 80:
+		case size[0] >= 60:
 			m.sees("[2 Queues]", "envelope", "q quit")
 		case size[0] > 20:
-			m.sees("80×24")
+			m.sees("60×16")
 		}
 	}
 	m.keys("q", "1")
 	m.sees("[1 Overview]")
 
 	p.kill()
-	m.sees("relay gone since", "waiting", "GONE", p.epoch)
+	m.sees("relay gone since", "waiting", "DISCONNECTED", p.epoch)
 	again := serve(t, dir)
 	m.await("the relay that is back", func(s string) bool {
 		return !strings.Contains(s, "gone since") && strings.Contains(s, again.epoch) && strings.Contains(s, "healthy")
