@@ -1,4 +1,46 @@
 package tui
 
+import (
+	"context"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
+
 // maintenanceScreens registers the maintenance screen.
-func maintenanceScreens() []screenSpec { return nil }
+func maintenanceScreens() []screenSpec {
+	return []screenSpec{{name: "maintenance", about: "refuse new mail while queues drain", open: func(p pane, _ string) screen {
+		return newDetailScreen(p, detailSpec[admin.Status]{
+			title: "Maintenance",
+			fetch: func(ctx context.Context, _ string) (admin.Status, error) { return p.svc.Status(ctx) },
+			lines: func(p pane, s admin.Status, w, _ int) []string {
+				state, effect := "off", "the relay accepts new mail"
+				if s.Maintenance != nil {
+					state, effect = s.Maintenance.String(), "pushes get a 503 and are retried; pulls and acks continue"
+				}
+				return facts(p.look, []fact{
+					{label: "maintenance", text: state},
+					{label: "effect", text: effect},
+					{label: "queued", text: counted(s.Totals.Items-s.Totals.Held, "item")},
+				}, w)
+			},
+			actions: []rowAction[admin.Status]{switchMaintenance(true, "on"), switchMaintenance(false, "off")},
+		})
+	}}}
+}
+
+func switchMaintenance(on bool, word string) rowAction[admin.Status] {
+	return rowAction[admin.Status]{
+		key:     bind("turn "+word, "m"),
+		applies: func(s admin.Status) bool { return on == (s.Maintenance == nil) },
+		dialog: func(p pane, _ []admin.Status) dialog {
+			return dialog{title: "Turn maintenance mode " + word + "?", reason: true,
+				do: p.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+					setter, err := admin.Writing[admin.MaintenanceSetter](p.svc)
+					if err == nil {
+						_, err = setter.SetMaintenance(ctx, admin.MaintenanceAction{Action: a, On: on})
+					}
+					return result{text: "maintenance mode is " + word}, err
+				})}
+		},
+	}
+}

@@ -19,6 +19,10 @@ func (d *drill) serve(ctx context.Context) (err error) {
 	}); err != nil {
 		return err
 	}
+	// A backup may have been taken in maintenance mode, which would refuse the drill's mail.
+	if _, _, err := d.relay.SetMaintenance(ctx, false, relay.Deed{Actor: "drill"}); err != nil {
+		return err
+	}
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		return err
