@@ -77,7 +77,7 @@ func (v offsiteView) troubles() []trouble {
 	return []trouble{
 		when(v.Error != "", "bucket", "the bucket cannot be updated, so new revocations and backups would be lost with the volume"),
 		when(v.late && v.Error == "", "lag", "a revocation has waited over 10 seconds for its upload to the bucket"),
-		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations or denials that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing)),
+		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing)),
 		when(v.earlierStore, "earlier store", earlierStoreText),
 		when(v.wrongID, "identity", "the age identity does not match the recipient, so a restore would fail: correct one of them"),
 		when(v.damaged != nil, "damaged", "the newest off-site backup is damaged: take another with agentmbx relay backup"),

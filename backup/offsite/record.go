@@ -24,7 +24,7 @@ const (
 	maxRecord    = 64 << 20 // some hundred thousand revocations
 )
 
-// Access is a store's revocations, denials and key rotations.
+// Access is a store's revocations, denials, key rotations and policies.
 type Access = sqlite.Access
 
 // Record is the state that must survive the loss of a store even if it is newer than
@@ -106,8 +106,8 @@ type PutOptions struct {
 // Stored describes the newest record after PutRecord.
 type Stored struct {
 	At time.Time
-	// Missing counts the revocations and denials that older records have and this one
-	// lacks, as when the store was rolled back or started empty. A restore merges them.
+	// Missing counts the revocations, denials and policy changes that only older records
+	// have, as when the store was rolled back or started empty. A restore merges them.
 	Missing int
 }
 

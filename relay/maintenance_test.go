@@ -1,0 +1,40 @@
+package relay_test
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func TestMaintenanceRefusesOnlyPushes(t *testing.T) {
+	r := newRig(t)
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	before, during := mail(alpha, beta), mail(alpha, beta)
+	r.pushed(alpha, before, relay.StatusAccepted)
+	set := func(on bool) {
+		t.Helper()
+		if _, changed, err := r.relay.SetMaintenance(t.Context(), on, relay.Deed{Actor: "test", Reason: "moving"}); err != nil || !changed {
+			t.Fatalf("got changed %v, %v; want a change", changed, err)
+		}
+	}
+	set(true)
+	r.restart()
+
+	_, v2 := r.relay.Push(t.Context(), r.caller(alpha), []wire.PushItem{during})
+	_, v1 := r.relay.PushV1(t.Context(), r.caller(alpha), [][]byte{wireOf(during)})
+	for _, err := range []error{v2, v1} {
+		var e *relay.Error
+		if !errors.As(err, &e) || e.Kind != relay.Unavailable || e.Code != "MAINTENANCE" || e.RetryAfter <= 0 {
+			t.Errorf("push: got %#v; want MAINTENANCE with a retry time", err)
+		}
+	}
+	page := r.pull(beta, relay.PullQuery{})
+	same(t, "pulled", len(page.Items), 1)
+	same(t, "acked", r.ack(beta, page.LastSeq).Deleted, int64(1))
+	r.enrol("gamma")
+
+	set(false)
+	r.pushed(alpha, during, relay.StatusAccepted)
+}
