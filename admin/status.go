@@ -134,7 +134,7 @@ func (l *Local) jobProblems(s Status, listed bool) (list []string) {
 		list = append(list, "the last backup: "+b.LastOK.Detail)
 	}
 	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && s.Backup == nil && listed && !l.restoredDuring(*b) {
-		list = append(list, fmt.Sprintf("no verified backup stands in %s any more; run: agentmbx relay backup", l.o.Backups.Dir))
+		list = append(list, fmt.Sprintf("no verified backup is left in %s; run: agentmbx relay backup", l.o.Backups.Dir))
 	}
 	for _, name := range []string{JobBackup, JobDrill} {
 		if j := s.Job(name); j != nil {

@@ -36,7 +36,7 @@ func ParseRecipients(s string) ([]age.Recipient, error) {
 	}
 	if len(list) > 1 { // age refuses a mixture that would weaken the stronger ones
 		if _, err := age.Encrypt(io.Discard, list...); err != nil {
-			return nil, errors.New("these age recipients cannot be used together: post-quantum ones stand alone")
+			return nil, errors.New("these age recipients cannot be used together: post-quantum recipients cannot be mixed with others")
 		}
 	}
 	return list, nil

@@ -16,7 +16,7 @@ func (m *making) mayBeCalled(dir, base string) error {
 	low := strings.ToLower(base)
 	for _, end := range []string{".partial", receiptSuffix, failedSuffix, "-wal", "-shm", "-journal"} {
 		if strings.HasSuffix(low, end) {
-			return fmt.Errorf("%w: names with %s at their end are for unfinished files, receipts and what stands beside a database: choose another", ErrRefused, end)
+			return fmt.Errorf("%w: names that end in %s are reserved for unfinished files, manifests and SQLite's side files: choose another", ErrRefused, end)
 		}
 	}
 	own := slices.ContainsFunc([]string{"relay.", "admin."}, func(p string) bool { return strings.HasPrefix(low, p) }) ||

@@ -398,7 +398,7 @@ func (w *restoring) replace(ctx context.Context) error {
 		return fmt.Errorf("keep the replaced store: %w", err)
 	}
 	if err := w.do("aside", w.moveSidecars); err != nil {
-		return fmt.Errorf("move what stands beside the replaced store: %w", err)
+		return fmt.Errorf("move the replaced store's side files: %w", err)
 	}
 	var doubt error
 	err := w.do("swap", func() error { return os.Rename(w.new, w.db) })

@@ -131,7 +131,7 @@ func (w *restoring) fold(ctx context.Context) (string, error) {
 		if err == nil || !sqlite.Unwritable(err) {
 			return w.db, err
 		}
-		w.Log.Warn("the current store is not folded where it stands, but in a copy", "error", err)
+		w.Log.Warn("cannot checkpoint the current store in place; using a copy", "error", err)
 		w.current.copied = true
 		if err := w.room(); err != nil {
 			return "", err

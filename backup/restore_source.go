@@ -166,7 +166,7 @@ func (w *restoring) writeCopy(ctx context.Context, r Report, plain io.Writer) (e
 func sqliteRest(path string) error {
 	beside, err := sqlite.Sidecars(path)
 	if err == nil && len(beside) > 0 {
-		err = fmt.Errorf("%s stands beside a copy that was just made", beside[0])
+		err = fmt.Errorf("unexpected file %s beside the new copy", beside[0])
 	}
 	return err
 }

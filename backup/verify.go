@@ -239,7 +239,7 @@ func (v *verification) file() error {
 	}
 	for _, log := range []string{"-wal", "-shm", "-journal"} {
 		if beside, err := os.Lstat(v.path + log); err == nil && (log == "-shm" || beside.Size() > 0) {
-			return v.fail(CheckFile, "it is not at rest but a live store's database, or was one: %s stands beside it; take a backup with agentmbx relay backup", v.path+log)
+			return v.fail(CheckFile, "it is not at rest but a live store's database, or was one: %s exists; take a backup with agentmbx relay backup", v.path+log)
 		}
 	}
 	if st.Size() == 0 {
@@ -256,7 +256,7 @@ func (v *verification) receipt() error {
 		v.r.Receipt = &r
 		v.ok(CheckReceipt, "of %s, number %d", wire.FormatTime(r.At), r.N)
 	case errors.Is(err, fs.ErrNotExist):
-		v.ok(CheckReceipt, "none stands beside the file")
+		v.ok(CheckReceipt, "the file has no manifest")
 	default:
 		_ = v.fail(CheckReceipt, "%v", err)
 	}

@@ -31,7 +31,7 @@ func (p *patient) Accept() (net.Conn, error) {
 			return c, err
 		}
 		if p.lines.Allow("", time.Now()) {
-			p.log.Warn("the desk cannot take a connection; it goes on trying", "at", p.Addr().String(), "err", err)
+			p.log.Warn("the admin API cannot accept a connection; retrying", "at", p.Addr().String(), "err", err)
 		}
 		select {
 		case <-p.done:

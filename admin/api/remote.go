@@ -25,7 +25,7 @@ func Remote(at, token string) (*Client, error) {
 		return nil, errors.New("a URL with a user, a query or a fragment is refused, since it gets into logs: put the token into a file, and replace it if it stood in the URL")
 	}
 	if u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.Opaque != "" {
-		return nil, errors.New("the URL is none of a relay's desk: want https://HOST:PORT")
+		return nil, errors.New("not the URL of an admin API: want https://HOST:PORT")
 	}
 	if u.Scheme == "http" && !loopback.Is(u.Hostname()) {
 		return nil, errors.New("plain http to another machine would show the token on the way: want https, or a tunnel to a port of this machine")

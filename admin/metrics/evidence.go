@@ -6,7 +6,7 @@ import (
 )
 
 var (
-	descEvidence       = desc("evidence_events", "Events of evidence, by where they stand; delivered ones are forgotten after a week.", "state")
+	descEvidence       = desc("evidence_events", "Evidence events by state. Delivered events are removed after a week.", "state")
 	descEvidenceOldest = desc("evidence_oldest_waiting_timestamp_seconds", "When the event happened that has waited longest to be projected.")
 )
 

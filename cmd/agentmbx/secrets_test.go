@@ -21,7 +21,7 @@ func TestSecretsAreNowhereElse(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(t.TempDir(), "store")
-	token := filepath.Join(t.TempDir(), "desk.token")
+	token := filepath.Join(t.TempDir(), "admin.token")
 	code, hash, errw := command(t, nil, "relay", "admin", "token", token)
 	if code != 0 {
 		t.Fatalf("token: got code %d, %s", code, errw)

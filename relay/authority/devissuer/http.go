@@ -159,7 +159,7 @@ func (r *request) form() (map[string]string, error) {
 	form := map[string]string{}
 	for name, values := range v {
 		if len(values) != 1 {
-			return nil, badRequest("%.40q stands there twice", name)
+			return nil, badRequest("%.40q appears twice", name)
 		}
 		form[name] = values[0]
 	}

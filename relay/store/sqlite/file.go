@@ -34,7 +34,7 @@ func OpenFile(path string) (_ *File, err error) {
 	}
 	for _, suffix := range []string{"-wal", "-journal"} {
 		if log, err := os.Lstat(path + suffix); err == nil && log.Size() > 0 {
-			return nil, fmt.Errorf("%s: %w: a live store's database, whose newest changes stand in %s; take a backup of that store instead",
+			return nil, fmt.Errorf("%s: %w: a live store's database, whose newest changes are in %s; take a backup of that store instead",
 				path, ErrNotAtRest, path+suffix)
 		}
 	}

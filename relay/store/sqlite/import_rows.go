@@ -76,7 +76,7 @@ func (i *importer) each(table string, n *int64, copy func(r *tsRow) error) error
 		case err == errBehind:
 			return nil
 		case code(err) == sqlite3.SQLITE_CONSTRAINT:
-			return r.bad("the row", "it stands there twice, or breaks a rule of the store")
+			return r.bad("the row", "it is a duplicate, or breaks a constraint of the store")
 		}
 		*n++
 		return err

@@ -352,7 +352,7 @@ func TestImportRefuses(t *testing.T) {
 		{"a host name that is none", []string{"UPDATE enrolments SET host_name = 'a b' WHERE host_name = 'work'"}, ErrForeign, "host_name: it is no host name"},
 		{"a name of bad bytes", []string{"UPDATE enrolments SET owner_fp = CAST(x'ff' AS TEXT)"}, ErrForeign, "owner_fp: it is not valid UTF-8"},
 		{"an account with a line break", []string{"UPDATE enrolments SET account = 'a' || char(10)"}, ErrForeign, "account: it is not a short line"},
-		{"a name twice in an account", []string{"UPDATE enrolments SET account = 'a', host_name = 'x', revoked_at = NULL"}, ErrForeign, "it stands there twice"},
+		{"a name twice in an account", []string{"UPDATE enrolments SET account = 'a', host_name = 'x', revoked_at = NULL"}, ErrForeign, "it is a duplicate"},
 		{"a time that is none", []string{"UPDATE enrolments SET enrolled_at = 'yesterday'"}, ErrForeign, "enrolled_at: it is no time"},
 		{"a time before 1970", []string{"UPDATE enrolments SET enrolled_at = '0001-01-01T00:00:00.000Z'"}, ErrForeign, "enrolled_at: it is no time"},
 		{"an item with other bytes", []string{"UPDATE items SET wire = zeroblob(809) WHERE seq = 1795161603000"}, ErrForeign,

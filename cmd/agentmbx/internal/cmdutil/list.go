@@ -65,7 +65,7 @@ func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 		}
 		page, err := l.Page(p)
 		if err == nil && page.Next != "" && page.Next == from {
-			err = errors.New("the desk answers the same page again and again")
+			err = errors.New("the relay keeps returning the same page")
 		}
 		if err != nil {
 			return AdminError(err)

@@ -28,7 +28,7 @@ type adminServer struct {
 // anything is taken.
 func newAdminServer(s config.Settings, log *slog.Logger) (*adminServer, error) {
 	if names := s.Admin.Idle(); s.Admin.Listen == "" && len(names) > 0 {
-		log.Warn("settings of the desk over TCP have no effect until MBX_ADMIN_LISTEN is set", "settings", strings.Join(names, " "))
+		log.Warn("admin API settings have no effect until MBX_ADMIN_LISTEN is set", "settings", strings.Join(names, " "))
 	}
 	door, err := adminListener(s, log)
 	if err != nil || door == nil {

@@ -174,7 +174,7 @@ func holds(err error, platform bool) (why string, hold bool) {
 		{relay.ErrKeyLost, "the relay key is missing"},
 		{sqlite.ErrOtherKey, "the store belongs to another relay key"},
 		{sqlite.ErrNewerSchema, "the store was written by a newer version"},
-		{sqlite.ErrNotAStore, "what stands in the store's place is no store"},
+		{sqlite.ErrNotAStore, "the store's file is not a relay store"},
 		{sqlite.ErrDamaged, "the store is damaged"},
 	} {
 		if errors.Is(err, k.kind) {

@@ -40,7 +40,7 @@ func TestHolds(t *testing.T) {
 		{cmdutil.Refused(fmt.Errorf("%w: put it back", relay.ErrKeyLost)), false, true, "key is missing", ""},
 		{cmdutil.Refused(sqlite.ErrOtherKey), false, true, "another relay key", ""},
 		{cmdutil.Refused(sqlite.ErrNewerSchema), false, true, "newer version", ""},
-		{cmdutil.Refused(sqlite.ErrNotAStore), false, true, "no store", ""},
+		{cmdutil.Refused(sqlite.ErrNotAStore), false, true, "not a relay store", ""},
 		{fmt.Errorf("/srv/relay.db: %w", sqlite.ErrDamaged), false, true, "damaged", "/srv"},
 		{cmdutil.Refused(&sqlite.LockedError{}), false, false, "", ""},
 		{storage.RestoreError{Err: cmdutil.NotFound(fmt.Errorf("no backup at /srv/b.db: %w", os.ErrNotExist))}, false, true, "is not there", "/srv"},

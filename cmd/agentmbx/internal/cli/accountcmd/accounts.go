@@ -169,10 +169,10 @@ func newAccountsRevoke(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke HOST|CLIENT_ID",
 		Short: "Take a host's credentials away, and tell the relay",
-		Long: `Take a host's credentials away: all that a host (its name, fingerprint or id) has,
-or the one of a client id. It gets no token any more, and the relay is told to refuse
-it at once. Exit code 5 says that the revocation stands and the relay could not be
-told: it hears of it when it pulls the list, or when this is run again.`,
+		Long: `Revoke all credentials of a host (by name, fingerprint or ID), or one by its client ID.
+The host gets no more tokens, and the relay is notified at once. Exit code 5 means that
+the revocation is stored but the relay could not be notified: it learns of it when it
+next fetches the deny list, or when you run this command again.`,
 		Example: `  agentmbx accounts revoke laptop --dir ./issuer --reason "lost on a train"`,
 		Args:    cmdutil.NArgs(1, 1, "a host or a client id"),
 	}

@@ -25,10 +25,9 @@ func newAdminDeliveries(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "deliveries",
 		Short: "List alerts and what became of them, decide about some, test a channel",
-		Long: `List alerts on their way to the operator's channels, the last one first. What
-provably was not sent is tried again for a day and then failed. What may have arrived
-needs a review: it is never sent again by itself, and stands here until somebody has
-looked and says so with resolve.`,
+		Long: `List alert deliveries, newest first. An alert that certainly was not sent is retried for
+a day and then fails. One that may have arrived needs review: it is not sent again
+until you check the channel and run "resolve".`,
 		Example: `  agentmbx relay admin deliveries --store-dir ./data
   agentmbx relay admin deliveries --state needs-review
   agentmbx relay admin deliveries resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --yes

@@ -175,7 +175,7 @@ func doItems(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemDe
 		seen := 0
 		if err == nil {
 			if seen = result.add(r.Outcomes); seen == 0 {
-				err = errors.New("the desk left all of them for another call")
+				err = errors.New("the relay deferred all of the items")
 			}
 		}
 		if err != nil {

@@ -22,12 +22,11 @@ var tokenUses = []string{"MBX_ADMIN_TOKEN_SHA256", "MBX_ADMIN_READONLY_TOKEN_SHA
 func newAdminToken(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token FILE",
-		Short: "Make a token for the desk over TCP, or for scrapes of the metrics",
-		Long: `Make a token for the desk over TCP, or for scrapes of the metrics: the token goes into
-FILE (0600), its SHA-256 is printed. The relay is told the hash, and whoever uses the
-desk, or Prometheus, has the file. A file that exists is never written over.`,
-		Example: `  agentmbx relay admin token ~/desk.token
-  agentmbx relay admin queues --url https://relay.example:7375 --token-file ~/desk.token`,
+		Short: "Create a token for the admin API or for metrics",
+		Long: `Write a new token to FILE (mode 0600) and print its SHA-256. Give the hash to the relay,
+and the file to the operator or to Prometheus. An existing file is never overwritten.`,
+		Example: `  agentmbx relay admin token ~/admin.token
+  agentmbx relay admin queues --url https://relay.example:7375 --token-file ~/admin.token`,
 		Args: cmdutil.NArgs(1, 1, "a file for the token"),
 	}
 	asJSON := cmdutil.JSONFlag(cmd)
@@ -42,7 +41,7 @@ desk, or Prometheus, has the file. A file that exists is never written over.`,
 		if *asJSON {
 			return cmdutil.PrintJSON(e.Out, map[string]string{"file": args[0], "sha256": hash})
 		}
-		fmt.Fprintf(e.Err, "the token is in %s; tell the relay its hash, by what it is to open:\n", args[0])
+		fmt.Fprintf(e.Err, "the token is in %s; give the relay its hash in one of these settings:\n", args[0])
 		for _, use := range tokenUses {
 			fmt.Fprintf(e.Err, "  %s=%s\n", use, hash)
 		}

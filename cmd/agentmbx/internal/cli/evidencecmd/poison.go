@@ -86,8 +86,8 @@ type poisonDeed struct {
 }
 
 var (
-	poisonRequeue = poisonDeed{"requeue", "requeued", "Try events again that were given up", `Try events again, as if for the first time. Mend before what made them poison: a class
-that is not projected, or a session that was deleted, does it once more.`,
+	poisonRequeue = poisonDeed{"requeue", "requeued", "Try events again that were given up", `Retry poison events from their first attempt. Fix the cause first: an event whose class
+is not projected, or whose session was deleted, becomes poison again.`,
 		func(ctx context.Context, o outbox, id int64) error { return o.Requeue(ctx, id, time.Now()) }}
 	poisonDiscard = poisonDeed{"discard", "discarded", "Remove events for good that were given up", `Remove events from the outbox for good. They were never projected, or are hidden where
 they were.`, func(ctx context.Context, o outbox, id int64) error { return o.Discard(ctx, id) }}

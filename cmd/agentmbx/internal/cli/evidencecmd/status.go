@@ -21,8 +21,8 @@ func newEvidenceStatus(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show how the outbox is, and whether a relay works on it",
-		Long: `Show how many events stand where in the outbox, since when the first one waits, and
-what the relay at IBEX_RELAY_LISTEN says. The exit code is 5 when something is wrong:
+		Long: `Show the outbox's events by state, the age of the oldest waiting one, and the health
+of the relay at IBEX_RELAY_LISTEN. The exit code is 5 when something is wrong:
 the outbox can't be reached, events are poison, a claim is stale, or events wait and no
 relay is ready. Where the relay runs elsewhere, set IBEX_RELAY_LISTEN to its address, or
 to off.`,
