@@ -27,6 +27,7 @@ const (
 	alertSweepStopped  = "sweep-stopped"
 	alertDiskLow       = "disk-low"
 	alertStoreFull     = "store-full"
+	alertQueueFull     = "queue-full"
 	alertStoreDamaged  = "store-damaged"
 	alertItemDamaged   = "item-damaged"
 	alertOtherKey      = "key-mismatch"
@@ -88,6 +89,7 @@ const alarmState = "alarm"
 type alarm struct {
 	Told  map[string]time.Time `json:"told,omitempty"` // by kind and subject, when last
 	Crowd crowd                `json:"crowd,omitzero"`
+	Full  []string             `json:"full,omitempty"` // queues that a queue-full alert has covered, sorted
 }
 
 func readAlarm(r store.Reader) (a alarm, err error) {
@@ -115,7 +117,7 @@ func (a alarm) knows(kind, subject string) bool {
 // news are the alerts that troubles are worth at a time. next is what is to be
 // remembered with them, changed whether it is anything new.
 func (a alarm) news(now time.Time, list []trouble) (alerts []store.Alert, next alarm, changed bool) {
-	next = alarm{Told: maps.Clone(a.Told), Crowd: a.Crowd}
+	next = alarm{Told: maps.Clone(a.Told), Crowd: a.Crowd, Full: a.Full}
 	for _, t := range list {
 		key := toldKey(t.kind, t.subject)
 		last, told := next.Told[key]

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -160,7 +161,12 @@ func (v *look) queue(q store.Queue, text needle) (shown Queue, ok bool, err erro
 	if e != nil {
 		shown.Live, shown.Account = e.Live(), e.Account
 	}
-	return shown, text.in(shown.Target.Fingerprint, shown.Target.Name, shown.Account), nil
+	if !text.in(shown.Target.Fingerprint, shown.Target.Name, shown.Account) {
+		return shown, false, nil
+	}
+	u, err := v.relay.QuotaUsage(v.Reader, relay.QuotaSubject{Host: q.Target})
+	shown.Limit, shown.Percent = u.Limit, u.Percent
+	return shown, err == nil, err
 }
 
 // Shares lists what a queue holds of each sender.

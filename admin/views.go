@@ -49,6 +49,9 @@ type Queue struct {
 	Oldest    time.Time `json:"oldest,omitzero"` // since when the first of the queued items waits, which the host gets next; after a release others may be older
 	Head      int64     `json:"head"`
 	Acked     int64     `json:"acked"`
+	// Limit is the host's effective quota, and Percent how much of it is used.
+	Limit   relay.Quota `json:"limit"`
+	Percent int         `json:"percent"`
 }
 
 // QueueFilter selects queues.

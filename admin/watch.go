@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -147,8 +148,8 @@ func (l *Local) settled(r store.Reader, job string, s schedule, now time.Time) (
 	return len(runs) > 0 && runs[0].Outcome != "" && runs[0].Outcome != store.OutcomeOK, err
 }
 
-// watch looks for what lasts: jobs that are overdue, a quarantine that grows, alerts
-// that wait for a person. It reads counters and a few rows.
+// watch checks for ongoing problems: overdue jobs, a growing quarantine, alerts that
+// need a review, and nearly full queues. It reads counters and a bounded number of rows.
 func (l *Local) watch(r store.Reader, now time.Time) (alerts []store.Alert, next alarm, changed bool, err error) {
 	a, err := readAlarm(r)
 	if err != nil {
@@ -199,9 +200,17 @@ func (l *Local) watch(r store.Reader, now time.Time) (alerts []store.Alert, next
 	if t, err = summary(r, counts, now); err != nil {
 		return nil, a, false, err
 	}
-	alerts, next, changed = a.news(now, append(list, t))
-	if next.Crowd != crowd {
-		next.Crowd, changed = crowd, true
+	list = append(list, t)
+	t, full, known, err := l.watchQuotas(r, a.Full, now)
+	if err != nil {
+		return nil, a, false, err
+	}
+	if known {
+		list = append(list, t)
+	}
+	alerts, next, changed = a.news(now, list)
+	if next.Crowd != crowd || !slices.Equal(next.Full, full) {
+		next.Crowd, next.Full, changed = crowd, full, true
 	}
 	return alerts, next, changed, nil
 }

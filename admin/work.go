@@ -92,7 +92,9 @@ func JobNames(hosted bool) (names []string) {
 }
 
 func (l *Local) heartbeat(ctx context.Context, _ *jobs.Task) (string, error) {
-	return "", l.o.Relay.Beat(ctx)
+	// The stats are sampled even if the heartbeat fails, so that the period is no gap.
+	beat := l.o.Relay.Beat(ctx)
+	return "", cmp.Or(beat, l.o.Relay.RecordStats(ctx))
 }
 
 // sweep expires what is over. One that a clock jump holds has failed until

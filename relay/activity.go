@@ -27,6 +27,8 @@ type activity struct {
 	accepted, pulled meter
 	acked            atomic.Int64
 	counts           counts
+	sampler          sampler
+	fullQueues       fullQueues
 }
 
 // meter counts in slots. A slot holds the number of its time in the upper half

@@ -6,6 +6,10 @@ const (
 
 	// maxBody is the largest request body an endpoint takes (protocol.md §3).
 	maxBody = 8 * mib
+
+	// The largest quota, as a default or for one host or account.
+	maxQuotaItems = 10_000_000
+	maxQuotaBytes = 1024 * gib
 )
 
 // Limits bounds what the relay takes, holds and serves. [DefaultLimits] has
@@ -59,12 +63,12 @@ func LimitFields(l *Limits) []LimitField {
 		{"max_pull_bytes", &l.MaxPullBytes, 1, 64 * mib, 8 * mib, served, "wire bytes in one page of a pull"},
 		{"max_targets", &l.MaxTargets, 1, 1024, 64, served, "targets of one item"},
 		{"retention_days", &l.RetentionDays, 1, 3650, 14, served, "days until an undelivered item expires"},
-		{"max_queue_items", &l.MaxQueueItems, 1, many, 10_000, served, "items waiting for one target"},
-		{"max_queue_bytes", &l.MaxQueueBytes, 1, 1024 * gib, 50 * mib, served, "bytes waiting for one target"},
-		{"max_sender_items", &l.MaxSenderItems, 1, many, 2_000, served, "items from one sender waiting for one target"},
-		{"max_sender_bytes", &l.MaxSenderBytes, 1, 1024 * gib, 20 * mib, served, "bytes from one sender waiting for one target"},
-		{"max_owner_items", &l.MaxOwnerItems, 1, many, 10_000, served, "items waiting for all hosts of one owner"},
-		{"max_owner_bytes", &l.MaxOwnerBytes, 1, 1024 * gib, 50 * mib, served, "bytes waiting for all hosts of one owner"},
+		{"max_queue_items", &l.MaxQueueItems, 1, maxQuotaItems, 10_000, served, "items waiting for one target"},
+		{"max_queue_bytes", &l.MaxQueueBytes, 1, maxQuotaBytes, 50 * mib, served, "bytes waiting for one target"},
+		{"max_sender_items", &l.MaxSenderItems, 1, maxQuotaItems, 2_000, served, "items from one sender waiting for one target"},
+		{"max_sender_bytes", &l.MaxSenderBytes, 1, maxQuotaBytes, 20 * mib, served, "bytes from one sender waiting for one target"},
+		{"max_owner_items", &l.MaxOwnerItems, 1, maxQuotaItems, 10_000, served, "items waiting for all hosts of one owner"},
+		{"max_owner_bytes", &l.MaxOwnerBytes, 1, maxQuotaBytes, 50 * mib, served, "bytes waiting for all hosts of one owner"},
 		{"pushes_per_minute", &l.PushesPerMinute, 1, 1_000_000, 120, unserved, "push requests a minute of one host"},
 		{"enrol_per_minute", &l.EnrolPerMinute, 1, 1_000_000, 30, unserved, "challenge, enrol and rotate calls a minute of one client address"},
 		{"open_challenges", &l.OpenChallenges, 1, 1_000_000, 10_000, unserved, "open enrolment challenges"},

@@ -1,51 +1,122 @@
 package relay
 
 import (
+	"cmp"
+	"math/big"
+
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// quota looks whether every new copy of an item fits, and names the first
-// limit it breaks. Quotas charge what the relay can prove (seed 000 §7): the
-// target's key, the sender's share of its queue, the target's proven account.
+const (
+	policyHostQuota    = "host-quota"    // the subject is the host's key
+	policyAccountQuota = "account-quota" // the subject is the account
+)
+
+// Quota limits what is queued or held.
+type Quota struct {
+	Items int64 `json:"items"`
+	Bytes int64 `json:"bytes"`
+}
+
+// or replaces the zero fields of q with those of other.
+func (q Quota) or(other Quota) Quota {
+	return Quota{cmp.Or(q.Items, other.Items), cmp.Or(q.Bytes, other.Bytes)}
+}
+
+func (q Quota) allows(u store.Usage) bool { return u.Items <= q.Items && u.Bytes <= q.Bytes }
+
+// percent returns the larger of u's shares of the two limits, rounded down.
+func (q Quota) percent(u store.Usage) int {
+	return int(max(100*u.Items/max(q.Items, 1), 100*u.Bytes/max(q.Bytes, 1)))
+}
+
+func addUsage(a, b store.Usage) store.Usage {
+	return store.Usage{Items: a.Items + b.Items, Bytes: a.Bytes + b.Bytes}
+}
+
+// QuotaDefaults are the limits that apply where no quota is set.
+type QuotaDefaults struct {
+	Host    Quota `json:"host"`
+	Sender  Quota `json:"sender"` // one sender's share of a host's queue
+	Account Quota `json:"account"`
+}
+
+// QuotaDefaults returns the defaults, which come from the relay's Limits.
+func (r *Relay) QuotaDefaults() QuotaDefaults {
+	l := r.limits.Load()
+	return QuotaDefaults{
+		Host:    Quota{l.MaxQueueItems, l.MaxQueueBytes},
+		Sender:  Quota{l.MaxSenderItems, l.MaxSenderBytes},
+		Account: Quota{l.MaxOwnerItems, l.MaxOwnerBytes},
+	}
+}
+
+// senderShare returns one sender's share of a queue with the given limit. It grows in
+// proportion to a raised limit, and is never below the default.
+func (d QuotaDefaults) senderShare(queue Quota) Quota {
+	scale := func(share, limit, base int64) int64 {
+		if limit <= base || base <= 0 {
+			return share
+		}
+		n := big.NewInt(min(share, base)) // the product may overflow an int64
+		return max(share, n.Div(n.Mul(n, big.NewInt(limit)), big.NewInt(base)).Int64())
+	}
+	return Quota{scale(d.Sender.Items, queue.Items, d.Host.Items), scale(d.Sender.Bytes, queue.Bytes, d.Host.Bytes)}
+}
+
+// QuotaSubject is a host or an account. Exactly one field is set.
+type QuotaSubject struct {
+	Host    wire.PublicKey `json:"host,omitzero"`
+	Account string         `json:"account,omitempty"`
+}
+
+func (s QuotaSubject) policy() (kind, subject string) {
+	if s.Account != "" {
+		return policyAccountQuota, s.Account
+	}
+	return policyHostQuota, s.Host.String()
+}
+
+// limit returns the effective limit of s, and the quota that the operator set, whose
+// zero fields select the default.
+func (d QuotaDefaults) limit(v store.Reader, s QuotaSubject) (limit, custom Quota, err error) {
+	kind, subject := s.policy()
+	custom, _, err = readPolicy[Quota](v, kind, subject)
+	if s.Account != "" {
+		return custom.or(d.Account), custom, err
+	}
+	return custom.or(d.Host), custom, err
+}
+
+// targetLimits are the effective limits on pushes to one host.
+type targetLimits struct{ queue, share, account Quota }
+
+func (r *Relay) limitsOf(v store.Reader, e store.Enrolment) (l targetLimits, err error) {
+	d := r.QuotaDefaults()
+	if l.queue, _, err = d.limit(v, QuotaSubject{Host: e.Key}); err != nil {
+		return l, err
+	}
+	l.share = d.senderShare(l.queue)
+	if e.Account != "" {
+		l.account, _, err = d.limit(v, QuotaSubject{Account: e.Account})
+	}
+	return l, err
+}
+
+// quota checks that every new copy of an item fits, and names the first limit that it
+// exceeds. Usage is counted by what the relay can prove: the target's key, the sender's
+// share of its queue, and the target's proven account.
 func (b *batch) quota(targets []preparedTarget, known []store.Dedup) (string, error) {
-	l := b.r.limits.Load()
-	pending := map[string]store.Usage{} // by account: copies of this very item
+	pending := map[string]store.Usage{} // by account: copies of this item
 	for i, pt := range targets {
 		if known[i].Seq != 0 {
 			continue
 		}
 		t := b.targets[pt.key]
-		size := int64(len(pt.wire))
-		queue, err := b.QueueUsage(pt.key)
+		which, err := b.exceeded(t, store.Usage{Items: 1, Bytes: int64(len(pt.wire))}, pending)
 		if err != nil {
 			return "", err
-		}
-		share, err := b.share(t)
-		if err != nil {
-			return "", err
-		}
-		which := ""
-		switch {
-		case queue.Items+1 > l.MaxQueueItems:
-			which = "queue depth"
-		case queue.Bytes+size > l.MaxQueueBytes:
-			which = "queue bytes"
-		case share.Items+1 > l.MaxSenderItems, share.Bytes+size > l.MaxSenderBytes:
-			which = "sender share"
-		case t.Account != "":
-			owner, err := b.AccountUsage(t.Account)
-			if err != nil {
-				return "", err
-			}
-			mine := pending[t.Account]
-			mine.Items++
-			mine.Bytes += size
-			pending[t.Account] = mine
-			if owner.Items+mine.Items > l.MaxOwnerItems {
-				which = "owner queue depth"
-			} else if owner.Bytes+mine.Bytes > l.MaxOwnerBytes {
-				which = "owner queue bytes"
-			}
 		}
 		if which != "" {
 			return which + " exceeded for " + t.Name, nil
@@ -54,19 +125,105 @@ func (b *batch) quota(targets []preparedTarget, known []store.Dedup) (string, er
 	return "", nil
 }
 
+// exceeded names the first limit of a target that one more copy would exceed.
+func (b *batch) exceeded(t *target, one store.Usage, pending map[string]store.Usage) (string, error) {
+	if t.limits == nil {
+		l, err := b.r.limitsOf(b, t.Enrolment)
+		if err != nil {
+			return "", err
+		}
+		t.limits = &l
+	}
+	fits := func(id queueID, limit Quota, used, more store.Usage) bool {
+		after := addUsage(used, more)
+		if !limit.allows(after) {
+			b.r.activity.fullQueues.rejected(id, b.now, more)
+			return false
+		}
+		if limit.percent(after) >= NearlyFullPercent {
+			b.r.activity.fullQueues.watch(id, b.now)
+		}
+		return true
+	}
+	which := func(limit Quota, items int64) string {
+		if items > limit.Items {
+			return "queue depth"
+		}
+		return "queue bytes"
+	}
+	host := QuotaSubject{Host: t.Key}
+	queue, err := b.QueueUsage(t.Key)
+	if err != nil {
+		return "", err
+	}
+	if !fits(queueID{QuotaSubject: host}, t.limits.queue, queue, one) {
+		return which(t.limits.queue, queue.Items+1), nil
+	}
+	share, err := b.share(t)
+	if err != nil {
+		return "", err
+	}
+	if !fits(queueID{host, b.from.Key}, t.limits.share, share, one) {
+		return "sender share", nil
+	}
+	if t.Account == "" {
+		return "", nil
+	}
+	owner, err := b.AccountUsage(t.Account)
+	if err != nil {
+		return "", err
+	}
+	copies := addUsage(pending[t.Account], one)
+	pending[t.Account] = copies
+	if !fits(queueID{QuotaSubject: QuotaSubject{Account: t.Account}}, t.limits.account, owner, copies) {
+		return "owner " + which(t.limits.account, owner.Items+copies.Items), nil
+	}
+	return "", nil
+}
+
 // share returns what the sender has in a target's queue under all its keys.
 func (b *batch) share(t *target) (store.Usage, error) {
-	u, err := b.ShareUsage(t.Key, b.from.Key)
-	lineages, ok := b.Tx.(store.LineageReader)
-	if err != nil || !ok {
-		return u, err
-	}
 	if t.formerShare == nil {
-		former, err := lineages.FormerShareUsage(t.Key, b.from.Key)
+		former, err := formerShare(b, t.Key, b.from.Key)
 		if err != nil {
-			return u, err
+			return former, err
 		}
 		t.formerShare = &former
 	}
-	return store.Usage{Items: u.Items + t.formerShare.Items, Bytes: u.Bytes + t.formerShare.Bytes}, nil
+	u, err := b.ShareUsage(t.Key, b.from.Key)
+	return addUsage(u, *t.formerShare), err
+}
+
+func formerShare(v store.Reader, target, sender wire.PublicKey) (store.Usage, error) {
+	if lineages, ok := backend(v).(store.LineageReader); ok {
+		return lineages.FormerShareUsage(target, sender)
+	}
+	return store.Usage{}, nil
+}
+
+// overCap reports whether one more item of a size would exceed the quota of a host or
+// its account, once another item has left.
+func (c *change) overCap(e store.Enrolment, size int64, leaving store.Item) (bool, error) {
+	l, err := c.r.limitsOf(c, e)
+	if err != nil {
+		return true, err
+	}
+	after := func(u store.Usage, leaves bool) store.Usage {
+		if leaves {
+			return addUsage(u, store.Usage{Bytes: size - leaving.Size})
+		}
+		return addUsage(u, store.Usage{Items: 1, Bytes: size})
+	}
+	u, err := c.QueueUsage(e.Key)
+	if err != nil || !l.queue.allows(after(u, leaving.Target == e.Key)) {
+		return true, err
+	}
+	if e.Account == "" {
+		return false, nil
+	}
+	if u, err = c.AccountUsage(e.Account); err != nil {
+		return true, err
+	}
+	target, err := c.Enrolment(leaving.Target)
+	return !l.account.allows(after(u, target.Account == e.Account)), present(err)
 }

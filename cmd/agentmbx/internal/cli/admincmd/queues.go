@@ -140,12 +140,19 @@ func oneQueue(ctx context.Context, svc admin.Service, text string) (q admin.Queu
 	return admin.Queue{Target: h.Host, Live: h.RevokedAt.IsZero(), Account: h.Account}, nil
 }
 
+func queueQuota(q admin.Queue) string {
+	if q.Limit.Items == 0 { // from a relay that has no quotas
+		return "-"
+	}
+	return fmt.Sprintf("%s, %d%% used", admin.QuotaText(q.Limit), q.Percent)
+}
+
 func printQueue(e cmdutil.Streams, f queueFacts) error {
 	q := f.Queue
 	err := cmdutil.Facts(e.Out, [2]string{"host", named(q.Target)}, [2]string{"key", q.Target.Key.String()}, [2]string{"state", queueState(q)},
 		[2]string{"account", cmp.Or(q.Account, "-")}, [2]string{"items", fmt.Sprintf("%d, %d bytes", q.Items, q.Bytes)},
 		[2]string{"held", fmt.Sprintf("%d of them, %d bytes", q.HeldItems, q.HeldBytes)}, [2]string{"oldest", cmdutil.TimeOr(q.Oldest)},
-		[2]string{"head", fmt.Sprint(q.Head)}, [2]string{"acked", fmt.Sprint(q.Acked)})
+		[2]string{"head", fmt.Sprint(q.Head)}, [2]string{"acked", fmt.Sprint(q.Acked)}, [2]string{"quota", queueQuota(q)})
 	if err != nil || len(f.Senders) == 0 {
 		return err
 	}

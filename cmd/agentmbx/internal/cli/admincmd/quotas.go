@@ -1,9 +1,276 @@
 package admincmd
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/input"
 )
 
-func quotasCommands(e cmdutil.Streams) []*cobra.Command { return nil }
+func quotasCommands(e cmdutil.Streams) []*cobra.Command {
+	list := listQuotas(e, &cobra.Command{
+		Use:   "list [HOST]",
+		Short: "List the quotas and their usage, or show those of one host or account",
+		Example: `  agentmbx relay admin quotas list laptop
+  agentmbx relay admin quotas list --account acme --json`,
+		Args: cmdutil.NArgs(0, 1, "the name, fingerprint or key of a host"),
+	})
+	group := cmdutil.NewGroup(&cobra.Command{
+		Use:   "quotas",
+		Short: "List and change how much mail may be queued for a host or account",
+		Long: `List the default limits, the hosts and accounts that have their own quota, and
+the queues that are nearly full, with their usage.`,
+		Example: `  agentmbx relay admin quotas
+  agentmbx relay admin quotas set laptop --items 50000 --bytes 200MiB --reason "away for a month" --yes
+  agentmbx relay admin quotas unset laptop --yes`,
+	}, list, newQuotasSet(e), newQuotasUnset(e))
+	return []*cobra.Command{listQuotas(e, group), newAdminStats(e)}
+}
+
+// quotaSubject resolves the HOST argument or the --account flag. It also returns a name
+// for messages.
+func quotaSubject(ctx context.Context, svc admin.Service, args []string, account string) (s relay.QuotaSubject, name string, err error) {
+	if len(args) == 0 {
+		return relay.QuotaSubject{Account: account}, "account " + cmdutil.Printable(account), nil
+	}
+	if strings.TrimSpace(args[0]) == "" {
+		return s, "", cmdutil.Usage(errors.New("HOST is empty: give a name, a fingerprint or a key"))
+	}
+	s.Host, err = findKey(ctx, svc, args[0])
+	return s, "host " + cmdutil.Printable(args[0]), err
+}
+
+// bindQuotaSubject adds --account, and checks that it is not combined with HOST.
+func bindQuotaSubject(cmd *cobra.Command) (account *string, check func(args []string, required bool) error) {
+	account = cmd.Flags().String("account", "", "an `account`, instead of a host")
+	return account, func(args []string, required bool) error {
+		if len(args) > 0 && *account != "" || required && len(args) == 0 && *account == "" {
+			return cmdutil.Usage(fmt.Errorf("give either a HOST or --account: see %s -h", cmd.CommandPath()))
+		}
+		return nil
+	}
+}
+
+func listQuotas(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	at := connect.Bind(cmd)
+	account, check := bindQuotaSubject(cmd)
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := check(args, false); err != nil {
+			return err
+		}
+		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+			lister, err := admin.Reading[admin.QuotaLister](svc)
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			subject, _, err := quotaSubject(cmd.Context(), svc, args, *account)
+			if err != nil {
+				return err
+			}
+			q, err := lister.Quotas(cmd.Context(), subject)
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			if *asJSON {
+				return cmdutil.PrintJSON(e.Out, q)
+			}
+			return printQuotas(e, q)
+		})
+	}
+	return cmd
+}
+
+func sizeText(n int64) string { return humanize.IBytes(uint64(n)) }
+
+func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
+	err := cmdutil.Facts(e.Out, [2]string{"default per host", admin.QuotaText(q.Defaults.Host)},
+		[2]string{"  from one sender", admin.QuotaText(q.Defaults.Sender)}, [2]string{"default per account", admin.QuotaText(q.Defaults.Account)})
+	if err != nil {
+		return err
+	}
+	if len(q.Items) == 0 {
+		_, err := fmt.Fprintln(e.Err, "no quota is set, and no queue is nearly full")
+		return err
+	}
+	w := cmdutil.NewTable(e.Out)
+	fmt.Fprintln(w, "\nKIND\tNAME\tFINGERPRINT\tITEMS\tBYTES\tUSED")
+	for _, u := range q.Items {
+		name := cmp.Or(u.Host.Name, "-")
+		switch {
+		case u.Kind == relay.QuotaOfAccount:
+			name = u.Account
+		case u.Kind == relay.QuotaOfSender:
+			name = cmp.Or(u.Sender.Name, "-") + " to " + name
+		case !u.Host.Live:
+			name += " (gone)"
+		}
+		fmt.Fprintln(w, cmdutil.Tabbed(u.Kind, name, cmp.Or(u.Host.Fingerprint, "-"),
+			usedOf(display.Count, u.Items, u.Limit.Items, u.Custom.Items), usedOf(sizeText, u.Bytes, u.Limit.Bytes, u.Custom.Bytes), percentText(u)))
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(e.Err, "* marks a limit set with \"quotas set\"")
+	return err
+}
+
+func usedOf(format func(int64) string, used, limit, custom int64) string {
+	text := format(used) + "/" + format(limit)
+	if custom != 0 {
+		text += "*"
+	}
+	return text
+}
+
+func percentText(u relay.QuotaUsage) string {
+	if u.Full {
+		return fmt.Sprintf("%d%% full", u.Percent)
+	}
+	return fmt.Sprintf("%d%%", u.Percent)
+}
+
+func newQuotasSet(e cmdutil.Streams) *cobra.Command {
+	var items, size string
+	cmd := &cobra.Command{
+		Use:   "set [HOST]",
+		Short: "Set the quota of a host or an account",
+		Long: `Set the quota of a host or an account, above or below the default. It applies from
+the next push and follows a key rotation. A limit that you omit stays as it is.
+
+Lowering a quota drops nothing: new mail is rejected until the queue has drained.
+Raising a host's quota raises each sender's share of its queue in proportion. Mail
+must fit both the host's quota and its account's.`,
+		Example: `  agentmbx relay admin quotas set laptop --items 50000 --bytes 200MiB --reason "away for a month" --yes
+  agentmbx relay admin quotas set --account acme --bytes 1GB --reason "paid plan" --dry-run`,
+	}
+	cmd.Flags().StringVar(&items, "items", "", "the maximum `number` of queued items")
+	cmd.Flags().StringVar(&size, "bytes", "", "the maximum `size` of the queued items, such as 200MB")
+	return changeQuota(e, cmd, true, func() (q relay.Quota, err error) {
+		if items == "" && size == "" {
+			return q, cmdutil.Usage(errors.New("no limit was given: add --items, --bytes or both"))
+		}
+		if q.Items, err = limitFlag("--items", items, input.Int); err != nil {
+			return q, err
+		}
+		q.Bytes, err = limitFlag("--bytes", size, func(s string) (int64, error) { return input.Bytes(s, 1) })
+		return q, err
+	})
+}
+
+// limitFlag returns 0 for a flag that was omitted.
+func limitFlag(flag, value string, parse func(string) (int64, error)) (int64, error) {
+	if value == "" {
+		return 0, nil
+	}
+	n, err := parse(value)
+	if err == nil && n < 1 {
+		err = errors.New(`a limit must be at least 1; "quotas unset" restores the default`)
+	}
+	if err != nil {
+		return 0, cmdutil.BadValue(flag, value, err)
+	}
+	return n, nil
+}
+
+func newQuotasUnset(e cmdutil.Streams) *cobra.Command {
+	return changeQuota(e, &cobra.Command{
+		Use:   "unset [HOST]",
+		Short: "Return a host or an account to the default limits",
+		Example: `  agentmbx relay admin quotas unset laptop --yes
+  agentmbx relay admin quotas unset --account acme --reason "plan ended" --dry-run`,
+	}, false, func() (relay.Quota, error) { return relay.Quota{}, nil })
+}
+
+// changeQuota completes the command "set" or "unset".
+func changeQuota(e cmdutil.Streams, cmd *cobra.Command, set bool, parseLimits func() (relay.Quota, error)) *cobra.Command {
+	cmd.Args = cmdutil.NArgs(0, 1, "the name, fingerprint or key of a host")
+	at := connect.Bind(cmd)
+	account, check := bindQuotaSubject(cmd)
+	f := cmdutil.BindAction(cmd, set)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx := cmd.Context()
+		limits, err := parseLimits()
+		if err := cmp.Or(check(args, true), err); err != nil {
+			return err
+		}
+		return at.With(ctx, e, func(svc admin.Service, _ bool) error {
+			setter, err := admin.Writing[admin.QuotaSetter](svc)
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			subject, name, err := quotaSubject(ctx, svc, args, *account)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(e.Err, "%s the quota of %s%s%s\n", cmd.Name(), name, limitsText(limits), f.Because())
+			if err := f.Agreed(e); err != nil {
+				return err
+			}
+			a := admin.QuotaAction{Action: f.Action(), QuotaSubject: subject, DryRun: f.DryRun}
+			var r admin.QuotaResult
+			if set {
+				r, err = setter.SetQuota(ctx, admin.SetQuotaAction{QuotaAction: a, Quota: limits})
+			} else {
+				r, err = setter.UnsetQuota(ctx, a)
+			}
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			if f.JSON {
+				return cmdutil.PrintJSON(e.Out, r)
+			}
+			return printQuotaResult(e, f.Would(cmd.Name(), cmd.Name()), r)
+		})
+	}
+	return cmd
+}
+
+// limitsText describes the limits that were given, for the confirmation.
+func limitsText(q relay.Quota) string {
+	switch {
+	case q == relay.Quota{}:
+		return ""
+	case q.Items == 0:
+		return " to " + sizeText(q.Bytes)
+	case q.Bytes == 0:
+		return " to " + cmdutil.Counted(q.Items, "item", "items")
+	}
+	return " to " + admin.QuotaText(q)
+}
+
+func printQuotaResult(e cmdutil.Streams, verb string, r admin.QuotaResult) error {
+	u := r.Quota
+	headline := fmt.Sprintf("%s the quota of %s", verb, u.Name())
+	if !r.Changed {
+		headline = "the quota of " + u.Name() + " is unchanged"
+	}
+	if _, err := fmt.Fprintln(e.Out, cmdutil.Printable(headline)); err != nil {
+		return err
+	}
+	facts := [][2]string{{"limit", admin.QuotaText(u.Limit)}}
+	if u.Custom == (relay.Quota{}) {
+		facts[0][1] += " (default)"
+	}
+	if u.Kind == relay.QuotaOfHost {
+		facts = append(facts, [2]string{"from one sender", admin.QuotaText(relay.Quota{
+			Items: min(u.SenderLimit.Items, u.Limit.Items), Bytes: min(u.SenderLimit.Bytes, u.Limit.Bytes),
+		})})
+	}
+	err := cmdutil.Facts(e.Out, append(facts, [2]string{"used", fmt.Sprintf("%s (%d%%)", admin.QuotaText(relay.Quota{Items: u.Items, Bytes: u.Bytes}), u.Percent)})...)
+	for _, warning := range r.Warnings {
+		fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(warning))
+	}
+	return err
+}

@@ -1,0 +1,215 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// QuotaLister is implemented by a Service that has quotas.
+type QuotaLister interface {
+	// Quotas returns the quota of a subject, followed by that of a host's account. For
+	// the zero subject it lists all custom quotas and what is nearly full.
+	Quotas(ctx context.Context, s relay.QuotaSubject) (Quotas, error)
+}
+
+// QuotaSetter is implemented by a Service whose quotas can be changed.
+type QuotaSetter interface {
+	// SetQuota sets the non-zero limits and keeps the others. It requires a reason.
+	SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, error)
+	// UnsetQuota restores the default limits.
+	UnsetQuota(ctx context.Context, a QuotaAction) (QuotaResult, error)
+}
+
+// Quotas is a list of limits with their usage.
+type Quotas struct {
+	Defaults relay.QuotaDefaults `json:"defaults"`
+	Items    []relay.QuotaUsage  `json:"items"`
+}
+
+// QuotaAction changes the quota of a host or an account.
+type QuotaAction struct {
+	Action
+	relay.QuotaSubject
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// SetQuotaAction sets a quota.
+type SetQuotaAction struct {
+	QuotaAction
+	relay.Quota
+}
+
+// QuotaResult is the state after a QuotaAction.
+type QuotaResult struct {
+	Quota    relay.QuotaUsage `json:"quota"`
+	Changed  bool             `json:"changed"`
+	Warnings []string         `json:"warnings,omitempty"`
+	DryRun   bool             `json:"dry_run,omitempty"`
+}
+
+// Quotas implements QuotaLister.
+func (l *Local) Quotas(ctx context.Context, s relay.QuotaSubject) (Quotas, error) {
+	q := Quotas{Defaults: l.o.Relay.QuotaDefaults()}
+	err := l.o.Store.View(ctx, func(r store.Reader) (err error) {
+		if s == (relay.QuotaSubject{}) {
+			q.Items, err = l.o.Relay.Quotas(r)
+			return err
+		}
+		if err := s.Check(); err != nil {
+			return err
+		}
+		u, err := l.o.Relay.QuotaUsage(r, s)
+		if q.Items = append(q.Items, u); err == nil && u.Kind == relay.QuotaOfHost && u.Account != "" {
+			u, err = l.o.Relay.QuotaUsage(r, relay.QuotaSubject{Account: u.Account})
+			q.Items = append(q.Items, u)
+		}
+		return err
+	})
+	return q, requestError(err)
+}
+
+// SetQuota implements QuotaSetter.
+func (l *Local) SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, error) {
+	if err := a.checkWhy(); err != nil {
+		return QuotaResult{}, err
+	}
+	u, changed, err := l.o.Relay.SetQuota(ctx, a.QuotaSubject, a.Quota, a.forRelay(a.DryRun))
+	if err != nil {
+		return QuotaResult{}, requestError(err)
+	}
+	return QuotaResult{u, changed, append(overQuota(u), l.otherLimits(ctx, u)...), a.DryRun}, nil
+}
+
+// UnsetQuota implements QuotaSetter.
+func (l *Local) UnsetQuota(ctx context.Context, a QuotaAction) (QuotaResult, error) {
+	if err := a.check(); err != nil {
+		return QuotaResult{}, err
+	}
+	u, changed, err := l.o.Relay.UnsetQuota(ctx, a.QuotaSubject, a.forRelay(a.DryRun))
+	if err != nil {
+		return QuotaResult{}, requestError(err)
+	}
+	return QuotaResult{u, changed, overQuota(u), a.DryRun}, nil
+}
+
+// requestError is actionError, with a bad request as ErrBadRequest, as a Client returns it.
+func requestError(err error) error {
+	if err = actionError(err); Kind(err) == Kind(ErrBadRequest) {
+		return &kindError{ErrBadRequest, err.Error()}
+	}
+	return err
+}
+
+func overQuota(u relay.QuotaUsage) []string {
+	if u.Percent < 100 {
+		return nil
+	}
+	return []string{"usage is at or above the limit: queued mail is kept, and new mail is rejected until it drains"}
+}
+
+// otherLimits warns of limits that are reached before the quota that was just set.
+func (l *Local) otherLimits(ctx context.Context, u relay.QuotaUsage) []string {
+	below := func(other relay.Quota) bool { return other.Items < u.Custom.Items || other.Bytes < u.Custom.Bytes }
+	if u.Kind == relay.QuotaOfAccount {
+		if host := l.o.Relay.QuotaDefaults().Host; below(host) {
+			return []string{"each host of the account is still limited to " + QuotaText(host) + ", unless it has its own quota"}
+		}
+		return nil
+	}
+	if u.Account == "" {
+		return nil
+	}
+	// The quota is committed, so a failed read only costs the warning.
+	if q, err := l.Quotas(ctx, relay.QuotaSubject{Account: u.Account}); err == nil && below(q.Items[0].Limit) {
+		return []string{fmt.Sprintf("account %s is still limited to %s: raise its quota too", u.Account, QuotaText(q.Items[0].Limit))}
+	}
+	return nil
+}
+
+// QuotaText formats a limit: "10,000 items and 50 MiB".
+func QuotaText(q relay.Quota) string {
+	noun := " items and "
+	if q.Items == 1 {
+		noun = " item and "
+	}
+	return display.Count(q.Items) + noun + humanize.IBytes(uint64(q.Bytes))
+}
+
+// fullQueuesNamed is how many queues a status line or an alert names.
+const fullQueuesNamed = 3
+
+// fullQueuesText describes the queues of list that are nearly full, or returns "".
+func fullQueuesText(list []relay.QuotaUsage) string {
+	var named []string
+	more := 0
+	for _, u := range list {
+		if !u.NearlyFull() {
+			continue
+		}
+		if len(named) == fullQueuesNamed {
+			more++
+			continue
+		}
+		state := fmt.Sprintf("is nearly full (%d%%)", u.Percent)
+		if u.Full {
+			state = "is full and rejects mail"
+		}
+		named = append(named, fmt.Sprintf("%s %s: %s of %s items, %s of %s", display.Line(u.Name()), state,
+			display.Count(u.Items), display.Count(u.Limit.Items), humanize.IBytes(uint64(u.Bytes)), humanize.IBytes(uint64(u.Limit.Bytes))))
+	}
+	if len(named) == 0 {
+		return ""
+	}
+	if more > 0 {
+		named = append(named, fmt.Sprintf("at least %d more", more))
+	}
+	return strings.Join(named, "; ") + "; see agentmbx relay admin quotas"
+}
+
+// quotaProblems returns one problem if any queue is nearly full.
+func (l *Local) quotaProblems(r store.Reader) ([]string, error) {
+	list, err := l.o.Relay.FullQueues(r)
+	if text := fullQueuesText(list); text != "" {
+		return []string{text}, err
+	}
+	return nil, err
+}
+
+// maxAlertedQueues is how many queues are remembered as alerted. While that many are
+// nearly full, further ones wait for the daily reminder.
+const maxAlertedQueues = 10
+
+// watchQuotas returns the trouble of nearly full queues, and the queues to remember as
+// alerted. All queues share one alert subject, so the dispatcher groups their alerts.
+// The alert repeats early only when another queue fills; a queue counts as new again
+// once it has drained so far that FullQueues omits it.
+func (l *Local) watchQuotas(r store.Reader, alerted []string, now time.Time) (t trouble, next []string, known bool, err error) {
+	list, err := l.o.Relay.FullQueues(r)
+	if err != nil {
+		return t, nil, false, err
+	}
+	var fresh, old []relay.QuotaUsage
+	for _, u := range list {
+		if slices.Contains(alerted, u.Name()) {
+			old, next = append(old, u), append(next, u.Name())
+		} else if u.NearlyFull() {
+			fresh = append(fresh, u)
+		}
+	}
+	t = trouble{kind: alertQueueFull, text: fullQueuesText(slices.Concat(fresh, old))}
+	for _, u := range fresh[:min(len(fresh), max(0, maxAlertedQueues-len(old)))] {
+		next, t.after = append(next, u.Name()), now.Add(time.Millisecond)
+	}
+	slices.Sort(next)
+	// An alerted queue just below the threshold neither repeats the alert nor ends it.
+	return t, next, t.text != "" || len(old) == 0, nil
+}

@@ -1,0 +1,135 @@
+package admin_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+func (r *rig) setQuota(s relay.QuotaSubject, items int64) admin.QuotaResult {
+	r.t.Helper()
+	a := admin.QuotaAction{Action: admin.Action{Actor: "ann", Reason: "a test"}, QuotaSubject: s}
+	result, err := r.SetQuota(r.t.Context(), admin.SetQuotaAction{QuotaAction: a, Quota: relay.Quota{Items: items}})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return result
+}
+
+// withoutSchedules leaves a relay with no other ongoing problem.
+func withoutSchedules(o *admin.Options) { o.BackupSchedule, o.DrillSchedule = "", "" }
+
+func TestQueueFullAlert(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, watched, withoutSchedules)
+	// Each host has 8 items, and its quota sets how full that is.
+	limit := func(host string, items int64) { r.setQuota(relay.QuotaSubject{Host: key(host)}, items) }
+	check := func(what string, problem bool, alerts ...string) {
+		t.Helper()
+		r.later(time.Second)
+		r.run(admin.JobAlerts, nil)
+		r.heard(t, what, alerts...)
+		s, err := r.Status(t.Context())
+		if got := strings.Contains(strings.Join(s.Problems, " "), "admin quotas"); err != nil || got != problem {
+			t.Errorf("%s: got problems %q, %v; want a full queue: %t", what, s.Problems, err, problem)
+		}
+	}
+	for i := range 15 {
+		host := fmt.Sprint("h", i)
+		r.enrol(host)
+		r.write(func(tx store.Tx) (err error) {
+			for n := 0; err == nil && n < 8; n++ {
+				_, err = put(tx, host, fmt.Sprint(n), "sender", r.clock())
+			}
+			return err
+		})
+	}
+	limit("h0", 11)
+	check("72%", false)
+	limit("h0", 10)
+	first := "queue-full: host h0 (" + key("h0").Fingerprint() + ") is nearly full (80%): 8 of 10 items, 8 B of 50 MiB; see agentmbx relay admin quotas"
+	check("80%", true, first)
+	check("the next check", true)
+	limit("h0", 11)
+	check("just below the threshold", false)
+	limit("h0", 10)
+	check("just above it again", true)
+	r.later(24 * time.Hour)
+	check("a day later", true, first)
+	limit("h0", 12)
+	check("drained", false)
+	limit("h0", 8)
+	check("full", true, "queue-full: host h0 ("+key("h0").Fingerprint()+") is full and rejects mail: 8 of 8 items")
+	limit("h1", 10)
+	check("a second queue", true, "queue-full: host h1 ")
+	for i := 2; i < 14; i++ {
+		limit(fmt.Sprint("h", i), 8)
+	}
+	check("twelve more", true, "queue-full: host h10 ")
+	limit("h14", 8)
+	check("one more than are remembered", true)
+}
+
+func TestQuotasListAndWarnings(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.write(func(tx store.Tx) error {
+		return tx.PutEnrolment(store.Enrolment{Key: key("a"), Name: "a", Account: "acme", AuthorizedBy: "test", EnrolledAt: r.clock()})
+	})
+	r.put("a", "1", "sender")
+	host, account := relay.QuotaSubject{Host: key("a")}, relay.QuotaSubject{Account: "acme"}
+	for _, tt := range []struct {
+		subject relay.QuotaSubject
+		items   int64
+		want    string
+	}{
+		{host, 1, "queued mail is kept"},
+		{host, 20_000, "account acme is still limited to 10,000 items"},
+		{account, 30_000, "each host of the account is still limited to 10,000 items"},
+		{host, 4, "[]"},
+	} {
+		if got := fmt.Sprint(r.setQuota(tt.subject, tt.items).Warnings); !strings.Contains(got, tt.want) {
+			t.Errorf("a quota of %d: got warnings %s; want %s", tt.items, got, tt.want)
+		}
+	}
+	for _, subject := range []relay.QuotaSubject{{}, host} {
+		q, err := r.Quotas(t.Context(), subject)
+		if err != nil || len(q.Items) != 2 || q.Items[0].Percent != 25 || q.Items[1].Limit.Items != 30_000 || q.Defaults.Host.Items != 10_000 {
+			t.Errorf("got %+v, %v; want the host, its account and the defaults", q, err)
+		}
+	}
+	page, err := r.Queues(t.Context(), admin.QueueFilter{Paging: admin.Paging{Limit: 1}})
+	if err != nil || page.Items[0].Limit.Items != 4 || page.Items[0].Percent != 25 {
+		t.Errorf("got %+v, %v; want the queue at 25%% of 4 items", page, err)
+	}
+	if _, err := r.Quotas(t.Context(), relay.QuotaSubject{Host: key("a"), Account: "acme"}); !errors.Is(err, admin.ErrBadRequest) {
+		t.Errorf("a host and an account: got %v; want a bad request", err)
+	}
+}
+
+func TestHeartbeatAndShutdownRecordStats(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.enrol("a")
+	r.refusedPush("a", "no such kind")
+	r.run(admin.JobHeartbeat, nil)
+	r.later(time.Minute)
+	r.refusedPush("a", "no such kind")
+	if err := r.Stopped(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	stopped := relay.Detached(relay.Options{Store: r.store, Now: r.clock})
+	report, err := stopped.Stats(t.Context(), r.clock().Add(-time.Hour), 0)
+	if total := report.Total; err != nil || total.UpMinutes != 2 || total.Values.Rejected != 2 {
+		t.Errorf("got %+v, %v; want 2 rejected items in 2 minutes", total, err)
+	}
+	if _, err := r.Stats(t.Context(), admin.StatsFilter{StepSeconds: 1<<55 + 60}); !errors.Is(err, admin.ErrBadRequest) {
+		t.Errorf("a step that overflows: got %v; want a bad request", err)
+	}
+}

@@ -1,0 +1,107 @@
+package admincmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+func newAdminStats(e cmdutil.Streams) *cobra.Command {
+	var since, step string
+	cmd := &cobra.Command{
+		Use:   "stats",
+		Short: "Show traffic, queue depth and disk use over time",
+		Long: `Show how many items were accepted, acked, rejected and expired in each period, the
+peak number of queued items (DEPTH), the peak size of the store (DISK), and the
+share of minutes in which the relay was running (UP). A period in which it was not
+running has no values.
+
+The store keeps 49 hours by the minute and 90 days by the hour.`,
+		Example: `  agentmbx relay admin stats
+  agentmbx relay admin stats --since 30d --json
+  agentmbx relay admin stats --since 12h --step 10m`,
+		Args: cmdutil.NoArgs,
+	}
+	at := connect.Bind(cmd)
+	cmd.Flags().StringVar(&since, "since", "24h", "the start: an age such as 24h or 30d, a date, or an RFC 3339 `time`")
+	cmd.Flags().StringVar(&step, "step", "", "the `duration` of a row, such as 5m, 1h or 1d (default: to suit the period)")
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		f, err := statsFilter(since, step, time.Now())
+		if err != nil {
+			return err
+		}
+		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+			reader, err := admin.Reading[admin.StatsReader](svc)
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			report, err := reader.Stats(cmd.Context(), f)
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			if *asJSON {
+				return cmdutil.PrintJSON(e.Out, report)
+			}
+			return printStats(e.Out, report)
+		})
+	}
+	return cmd
+}
+
+func statsFilter(since, step string, now time.Time) (f admin.StatsFilter, err error) {
+	if f.Since, err = cmdutil.PastTime("--since", since, now); err != nil || step == "" {
+		return f, err
+	}
+	d, err := cmdutil.Duration("--step", step, false)
+	if err == nil && d%time.Minute != 0 {
+		err = cmdutil.BadValue("--step", step, errors.New("use whole minutes, such as 5m, 1h or 1d"))
+	}
+	f.StepSeconds = int64(d / time.Second)
+	return f, err
+}
+
+// printStats prints a row for each bucket, one for each run of empty buckets, and the total.
+func printStats(out io.Writer, report relay.StatsReport) error {
+	const layout = "2006-01-02 15:04"
+	// The columns have fixed widths, so that the text of a gap can span them.
+	row := func(cells ...any) error {
+		_, err := fmt.Fprintf(out, "%-16s %9v %9v %9v %8v %8v %9v %5v\n", cells...)
+		return err
+	}
+	bucket := func(label string, b relay.StatsBucket) error {
+		v := b.Values
+		if v == nil {
+			return row(label, "-", "-", "-", "-", "-", "-", "0%")
+		}
+		return row(label, v.Accepted, v.Acked, v.Rejected, v.Expired, v.Depth, sizeText(v.DiskUsed), fmt.Sprintf("%d%%", max(1, 100*b.UpMinutes/max(1, b.Minutes))))
+	}
+	err := row("FROM (UTC)", "ACCEPTED", "ACKED", "REJECTED", "EXPIRED", "DEPTH", "DISK", "UP")
+	for rest := report.Buckets; err == nil && len(rest) > 0; {
+		b := rest[0]
+		if rest = rest[1:]; b.Values != nil {
+			err = bucket(b.At.Format(layout), b)
+			continue
+		}
+		for len(rest) > 0 && rest[0].Values == nil {
+			rest = rest[1:]
+		}
+		until := "now"
+		if len(rest) > 0 {
+			until = rest[0].At.Format(layout)
+		}
+		_, err = fmt.Fprintf(out, "%s  no data until %s\n", b.At.Format(layout), until)
+	}
+	if err != nil {
+		return err
+	}
+	return bucket("total", report.Total)
+}

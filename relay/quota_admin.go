@@ -1,0 +1,257 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	// maxQuotas is how many hosts, and how many accounts, may have a quota of their own.
+	maxQuotas = 1000
+	// maxQuotaAccount bounds an account's name in bytes.
+	maxQuotaAccount = 1024
+)
+
+// Kinds of QuotaUsage.
+const (
+	QuotaOfHost    = "host"
+	QuotaOfAccount = "account"
+	QuotaOfSender  = "sender" // one sender's share of a host's queue
+)
+
+// QuotaHost identifies a host in a QuotaUsage.
+type QuotaHost struct {
+	Key         wire.PublicKey `json:"key"`
+	Fingerprint string         `json:"fingerprint"`
+	Name        string         `json:"name"`
+	Live        bool           `json:"live"` // enrolled and not revoked
+}
+
+// QuotaUsage is an effective limit and how much of it is used.
+type QuotaUsage struct {
+	Kind    string    `json:"kind"`
+	Host    QuotaHost `json:"host,omitzero"`
+	Sender  QuotaHost `json:"sender,omitzero"`
+	Account string    `json:"account,omitempty"` // the subject, or the host's account
+	Items   int64     `json:"items"`
+	Bytes   int64     `json:"bytes"`
+	Limit   Quota     `json:"limit"`
+	// Percent is the larger of the shares of items and bytes. It exceeds 100 if the
+	// limit was lowered below the usage.
+	Percent int `json:"percent"`
+	// Full is true if the limit is reached, or an item that was rejected in the last
+	// hour would still not fit.
+	Full bool `json:"full"`
+	// Custom is the quota that the operator set. A zero field selects the default.
+	Custom Quota `json:"custom,omitzero"`
+	// SenderLimit is one sender's share of a host's Limit.
+	SenderLimit Quota `json:"sender_limit,omitzero"`
+}
+
+// Subject returns the host or account whose quota determines the limit.
+func (u QuotaUsage) Subject() QuotaSubject {
+	if u.Kind == QuotaOfAccount {
+		return QuotaSubject{Account: u.Account}
+	}
+	return QuotaSubject{Host: u.Host.Key}
+}
+
+// Name describes what the limit applies to. The result is untrusted text.
+func (u QuotaUsage) Name() string {
+	host := fmt.Sprintf("host %s (%s)", cmp.Or(u.Host.Name, "-"), u.Host.Fingerprint)
+	switch u.Kind {
+	case QuotaOfAccount:
+		return "account " + u.Account
+	case QuotaOfSender:
+		return fmt.Sprintf("the share of %s (%s) at %s", cmp.Or(u.Sender.Name, "-"), u.Sender.Fingerprint, host)
+	}
+	return host
+}
+
+// NearlyFull reports whether u is full or has reached NearlyFullPercent. The queue of a
+// revoked host never is: it receives no mail.
+func (u QuotaUsage) NearlyFull() bool {
+	return u.receives() && (u.Full || u.Percent >= NearlyFullPercent)
+}
+
+func (u QuotaUsage) receives() bool {
+	return u.Kind == QuotaOfAccount || u.Host.Live && (u.Kind == QuotaOfHost || u.Sender.Live)
+}
+
+func sortFullestFirst(list []QuotaUsage) {
+	rank := func(u QuotaUsage) int {
+		if u.Full {
+			return max(u.Percent, 100)
+		}
+		return u.Percent
+	}
+	slices.SortFunc(list, func(a, b QuotaUsage) int {
+		if c := cmp.Compare(rank(b), rank(a)); c != 0 {
+			return c
+		}
+		return cmp.Compare(a.Name(), b.Name())
+	})
+}
+
+func quotaHost(v store.Reader, key wire.PublicKey) (h QuotaHost, account string, err error) {
+	e, err := v.Enrolment(key)
+	return QuotaHost{key, key.Fingerprint(), e.Name, err == nil && e.Live()}, e.Account, present(err)
+}
+
+// QuotaUsage returns the effective limit and the usage of a host or an account in v.
+func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (QuotaUsage, error) {
+	return r.usageOf(v, queueID{QuotaSubject: s})
+}
+
+func (r *Relay) usageOf(v store.Reader, id queueID) (u QuotaUsage, err error) {
+	d := r.QuotaDefaults()
+	if u.Limit, u.Custom, err = d.limit(v, id.QuotaSubject); err != nil {
+		return u, err
+	}
+	if id.Account == "" {
+		if u.Host, u.Account, err = quotaHost(v, id.Host); err != nil {
+			return u, err
+		}
+	}
+	var used store.Usage
+	switch {
+	case id.Account != "":
+		u.Kind, u.Account = QuotaOfAccount, id.Account
+		used, err = v.AccountUsage(id.Account)
+	case id.sender.IsZero():
+		u.Kind, u.SenderLimit = QuotaOfHost, d.senderShare(u.Limit)
+		used, err = v.QueueUsage(id.Host)
+	default:
+		u.Kind, u.Limit, u.Custom = QuotaOfSender, d.senderShare(u.Limit), Quota{}
+		if u.Sender, _, err = quotaHost(v, id.sender); err != nil {
+			return u, err
+		}
+		current, errCurrent := v.ShareUsage(id.Host, id.sender)
+		former, errFormer := formerShare(v, id.Host, id.sender)
+		used, err = addUsage(current, former), cmp.Or(errCurrent, errFormer)
+	}
+	u.Items, u.Bytes, u.Percent = used.Items, used.Bytes, u.Limit.percent(used)
+	u.Full = u.Percent >= 100 || !u.Limit.allows(addUsage(used, r.activity.fullQueues.lastRejected(id, r.now())))
+	return u, err
+}
+
+// customQuotas lists the hosts and accounts that have a quota of their own.
+func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
+	err = listPolicies(v, policyHostQuota, "", func(subject string, _ Quota) bool {
+		if key, err := wire.ParsePublicKey(subject); err == nil {
+			hosts = append(hosts, QuotaSubject{Host: key})
+		}
+		return true
+	})
+	return hosts, accounts, errors.Join(err, listPolicies(v, policyAccountQuota, "", func(subject string, _ Quota) bool {
+		accounts = append(accounts, QuotaSubject{Account: subject})
+		return true
+	}))
+}
+
+// Quotas returns the hosts and accounts that have a quota of their own, and all that
+// FullQueues finds nearly full, the fullest first.
+func (r *Relay) Quotas(v store.Reader) ([]QuotaUsage, error) {
+	list, err := r.FullQueues(v)
+	if err != nil {
+		return nil, err
+	}
+	list = slices.DeleteFunc(list, func(u QuotaUsage) bool { return u.Custom != Quota{} || !u.NearlyFull() })
+	hosts, accounts, err := customQuotas(v)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range slices.Concat(hosts, accounts) {
+		u, err := r.QuotaUsage(v, s)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, u)
+	}
+	sortFullestFirst(list)
+	return list, nil
+}
+
+// Check returns ErrBadDeed unless s names one host or one valid account.
+func (s QuotaSubject) Check() error {
+	if s.Host.IsZero() == (s.Account == "") {
+		return fmt.Errorf("%w: name either a host or an account", ErrBadDeed)
+	}
+	if len(s.Account) > maxQuotaAccount || !utf8.ValidString(s.Account) || !display.Printable(s.Account) {
+		return fmt.Errorf("%w: an account has at most %d bytes of printable text", ErrBadDeed, maxQuotaAccount)
+	}
+	return nil
+}
+
+// SetQuota sets the non-zero fields of q for a host or an account, and keeps the others.
+// It applies from the next push and drops nothing that is queued. It returns
+// store.ErrNotFound for a host that is not enrolled, and ErrBadDeed for invalid input.
+func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Deed) (u QuotaUsage, changed bool, err error) {
+	if q == (Quota{}) || min(q.Items, q.Bytes) < 0 || q.Items > maxQuotaItems || q.Bytes > maxQuotaBytes {
+		return u, false, fmt.Errorf("%w: a quota requires 1 to %s items, 1 byte to %d GiB, or both",
+			ErrBadDeed, display.Count(maxQuotaItems), maxQuotaBytes/gib)
+	}
+	return r.changeQuota(ctx, "set-quota", s, d, func(c *change, was QuotaUsage) (Quota, error) {
+		if !was.receives() {
+			return q, fmt.Errorf("%w: %s is not enrolled, or was revoked or rotated: see agentmbx relay admin enrolments", store.ErrNotFound, was.Name())
+		}
+		if was.Custom != (Quota{}) {
+			return q.or(was.Custom), nil
+		}
+		hosts, accounts, err := customQuotas(c)
+		if s.Account == "" && len(hosts) >= maxQuotas || s.Account != "" && len(accounts) >= maxQuotas {
+			err = fmt.Errorf("%w: %d %ss already have a quota: unset one, or change the default limits", ErrBadDeed, maxQuotas, was.Kind)
+		}
+		return q, err
+	})
+}
+
+// UnsetQuota returns a host or an account to the default limits.
+func (r *Relay) UnsetQuota(ctx context.Context, s QuotaSubject, d Deed) (u QuotaUsage, changed bool, err error) {
+	return r.changeQuota(ctx, "unset-quota", s, d, func(*change, QuotaUsage) (Quota, error) { return Quota{}, nil })
+}
+
+// changeQuota replaces the custom quota of s with what next returns.
+func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d Deed, next func(*change, QuotaUsage) (Quota, error)) (u QuotaUsage, changed bool, err error) {
+	if err := s.Check(); err != nil {
+		return u, false, err
+	}
+	err = r.adminAction(ctx, op, d, func(c *change, line *actionLine) (_ bool, err error) {
+		if u, err = r.QuotaUsage(c, s); err != nil {
+			return false, err
+		}
+		was := u
+		q, err := next(c, was)
+		if changed = err == nil && q != was.Custom; !changed {
+			return false, err
+		}
+		if kind, subject := s.policy(); q == (Quota{}) {
+			err = c.removePolicy(kind, subject)
+		} else {
+			err = c.setPolicy(kind, subject, q)
+		}
+		if err != nil {
+			return false, err
+		}
+		u, err = r.QuotaUsage(c, s)
+		line.describe(struct {
+			Host    QuotaHost `json:"host,omitzero"`
+			Account string    `json:"account,omitempty"`
+			From    Quota     `json:"from"`
+			To      Quota     `json:"to"`
+		}{u.Host, s.Account, was.Limit, u.Limit})
+		return true, err
+	})
+	if changed && !d.Dry {
+		r.activity.fullQueues.rescan()
+	}
+	return u, changed, err
+}

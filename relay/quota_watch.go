@@ -1,0 +1,232 @@
+package relay
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// NearlyFullPercent is the share of a limit from which a queue is nearly full.
+const NearlyFullPercent = 80
+
+const (
+	// drainedPercent is the share of a limit below which a queue is no longer watched.
+	drainedPercent = 70
+	// maxWatched bounds the watched queues, and the rows of each list that a scan reads.
+	maxWatched = 100
+	// scanEvery is how often the store is scanned for queues that no push has reported.
+	scanEvery = time.Minute
+	// rejectionLasts is how long a rejected item makes a queue full.
+	rejectionLasts = time.Hour
+)
+
+// queueID is anything with a limit: a host's queue, an account, or, with sender set,
+// that sender's share of a host's queue.
+type queueID struct {
+	QuotaSubject
+	sender wire.PublicKey
+}
+
+type watchedQueue struct {
+	notedAt    time.Time
+	rejectedAt time.Time
+	rejected   store.Usage // the last item that did not fit
+}
+
+// fullQueues remembers which queues may be nearly full, so that a check need not read
+// them all. A push has already read the usage of its targets and reports it here.
+// Entries are hints: a check reads their usage from the store.
+type fullQueues struct {
+	mu        sync.Mutex
+	watched   map[queueID]*watchedQueue
+	scannedAt time.Time
+	defaults  QuotaDefaults // at that scan
+}
+
+// entry finds or adds id. It evicts the entry that was noted longest ago, so a queue
+// that is rejecting mail is always watched. The caller holds f.mu.
+func (f *fullQueues) entry(id queueID, now time.Time) *watchedQueue {
+	w := f.watched[id]
+	if w == nil {
+		if len(f.watched) >= maxWatched {
+			delete(f.watched, slices.MinFunc(slices.Collect(maps.Keys(f.watched)), func(a, b queueID) int {
+				return f.watched[a].notedAt.Compare(f.watched[b].notedAt)
+			}))
+		}
+		if f.watched == nil {
+			f.watched = map[queueID]*watchedQueue{}
+		}
+		w = &watchedQueue{}
+		f.watched[id] = w
+	}
+	w.notedAt = now
+	return w
+}
+
+func (f *fullQueues) watch(id queueID, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.entry(id, now)
+}
+
+func (f *fullQueues) rejected(id queueID, now time.Time, item store.Usage) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	w := f.entry(id, now)
+	w.rejectedAt, w.rejected = now, item
+}
+
+// lastRejected returns the size of the last item that id rejected, if that was recent.
+func (f *fullQueues) lastRejected(id queueID, now time.Time) store.Usage {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if w := f.watched[id]; w != nil && now.Sub(w.rejectedAt).Abs() < rejectionLasts {
+		return w.rejected
+	}
+	return store.Usage{}
+}
+
+// forget drops a drained queue, unless it was noted so recently that the push may be
+// missing from the caller's snapshot.
+func (f *fullQueues) forget(id queueID, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if w := f.watched[id]; w != nil && now.Sub(w.notedAt).Abs() >= scanEvery {
+		delete(f.watched, id)
+	}
+}
+
+// rescan makes the next check scan the store.
+func (f *fullQueues) rescan() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.scannedAt = time.Time{}
+}
+
+// FullQueues returns up to 100 queues, accounts and sender shares that are full or
+// have reached 70% of their limit, the fullest first. Its cost does not depend on the
+// number of queues. After a restart, an account or a share that is spread over small
+// queues or many senders may be missing until it receives a push.
+func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
+	f, now, defaults := &r.activity.fullQueues, r.now(), r.QuotaDefaults()
+	f.mu.Lock()
+	ids := slices.Collect(maps.Keys(f.watched))
+	scan := now.Sub(f.scannedAt).Abs() >= scanEvery || f.defaults != defaults
+	f.mu.Unlock()
+	if scan {
+		found, err := scanQueues(v, defaults)
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, found...)
+	}
+	list := []QuotaUsage{}
+	seen := map[queueID]bool{}
+	for _, noted := range ids {
+		id, err := noted.current(v)
+		if err != nil {
+			return nil, err
+		}
+		if id != noted {
+			f.forget(noted, now)
+		}
+		if seen[id] {
+			continue
+		}
+		seen[id] = true
+		u, err := r.usageOf(v, id)
+		if err != nil {
+			return nil, err
+		}
+		if u.receives() && (u.Full || u.Percent >= drainedPercent) {
+			list = append(list, u)
+		} else {
+			f.forget(id, now)
+		}
+	}
+	list = withoutRedundantShares(list)
+	sortFullestFirst(list)
+	list = list[:min(len(list), maxWatched)]
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	// The fullest get the latest times, so they are evicted last.
+	for i, u := range slices.Backward(list) {
+		f.entry(queueID{u.Subject(), u.Sender.Key}, now.Add(-time.Duration(i)*time.Millisecond))
+	}
+	if scan {
+		f.scannedAt, f.defaults = now, defaults
+	}
+	return list, nil
+}
+
+// withoutRedundantShares drops each sender's share whose whole queue is at least as full.
+func withoutRedundantShares(list []QuotaUsage) []QuotaUsage {
+	hosts := map[wire.PublicKey]QuotaUsage{}
+	for _, u := range list {
+		if u.Kind == QuotaOfHost {
+			hosts[u.Host.Key] = u
+		}
+	}
+	return slices.DeleteFunc(list, func(u QuotaUsage) bool {
+		host := hosts[u.Host.Key]
+		return u.Kind == QuotaOfSender && (host.Full || !u.Full && host.Percent >= u.Percent)
+	})
+}
+
+// current follows the rotations of the keys in id.
+func (id queueID) current(v store.Reader) (_ queueID, err error) {
+	if lineages, ok := backend(v).(store.LineageReader); ok {
+		for _, key := range []*wire.PublicKey{&id.Host, &id.sender} {
+			if err == nil && !key.IsZero() {
+				*key, err = lineages.CurrentKey(*key)
+			}
+		}
+	}
+	return id, err
+}
+
+// scanQueues lists what may have become nearly full without a push to this process: all
+// with a custom quota, and the largest queues with their accounts and senders.
+func scanQueues(v store.Reader, d QuotaDefaults) (ids []queueID, err error) {
+	hosts, accounts, err := customQuotas(v)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range slices.Concat(hosts, accounts) {
+		ids = append(ids, queueID{QuotaSubject: s})
+	}
+	largest := map[wire.PublicKey]store.Usage{}
+	for _, order := range []store.QueueOrder{store.ByDepth, store.ByBytes} {
+		n := 0
+		if err := v.Queues(order, nil, func(q store.Queue) bool { largest[q.Target] = q.Usage; n++; return n < maxWatched }); err != nil {
+			return nil, err
+		}
+	}
+	for key, used := range largest {
+		host := QuotaSubject{Host: key}
+		ids = append(ids, queueID{QuotaSubject: host})
+		if _, account, err := quotaHost(v, key); err != nil {
+			return nil, err
+		} else if account != "" {
+			ids = append(ids, queueID{QuotaSubject: QuotaSubject{Account: account}})
+		}
+		if d.Sender.percent(used) < drainedPercent {
+			continue
+		}
+		n := 0
+		if err := v.Shares(key, wire.PublicKey{}, func(sender wire.PublicKey, u store.Usage) bool {
+			if d.Sender.percent(u) >= drainedPercent {
+				ids = append(ids, queueID{host, sender})
+			}
+			n++
+			return n < maxWatched
+		}); err != nil {
+			return nil, err
+		}
+	}
+	return ids, nil
+}

@@ -1,0 +1,168 @@
+package relay_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func (r *rig) recordStats() {
+	r.t.Helper()
+	ok(r.t, "record stats", r.relay.RecordStats(r.t.Context()))
+}
+
+// history summarises a report as accepted/acked/rejected/expired/depth, with "-" for a gap.
+func history(t testing.TB, rl *relay.Relay, since time.Time, step time.Duration) string {
+	t.Helper()
+	report, err := rl.Stats(t.Context(), since, step)
+	ok(t, "stats", err)
+	var cells []string
+	for _, b := range report.Buckets {
+		if v := b.Values; v == nil {
+			cells = append(cells, "-")
+		} else {
+			cells = append(cells, fmt.Sprintf("%d/%d/%d/%d/%d", v.Accepted, v.Acked, v.Rejected, v.Expired, v.Depth))
+		}
+	}
+	return strings.Join(cells, " ")
+}
+
+func TestStatsShowTrafficAndGaps(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	r.push(alpha, mail(alpha, beta), mail(alpha, beta), wire.PushItem{})
+	same(t, "before it is stored", history(t, r.relay, t0, 0), "2/0/1/0/2")
+	r.recordStats()
+	r.ack(beta, 1)
+	same(t, "stored in part", history(t, r.relay, t0, 0), "2/1/1/0/2")
+	r.recordStats()
+	r.clock.Add(time.Minute)
+	r.recordStats()
+
+	r.clock.Add(3 * time.Minute)
+	stopped := relay.Detached(relay.Options{Store: r.store, Now: r.clock.Now})
+	ok(t, "record without a relay", stopped.RecordStats(t.Context()))
+	same(t, "a stopped store", history(t, stopped, t0, 0), "2/1/1/0/2 0/0/0/0/1 - - -")
+	r.restart()
+	r.push(alpha, mail(alpha, beta))
+	r.recordStats()
+	same(t, "after a restart", history(t, r.relay, t0, 0), "2/1/1/0/2 0/0/0/0/1 - - 1/0/0/0/2")
+	same(t, "from inside a step", history(t, r.relay, t0.Add(time.Minute), time.Hour), "1/0/0/0/2")
+
+	r.clock.Set(t0.Add(15 * day))
+	r.sweep()
+	r.recordStats()
+	same(t, "by the day", history(t, r.relay, t0, 0), "3/1/1/0/2"+strings.Repeat(" -", 14)+" 2/0/0/2/2")
+	total := must(r.relay.Stats(t.Context(), t0, 0)).Total
+	same(t, "total", fmt.Sprint(total.Values.Accepted, total.UpMinutes, total.Minutes, total.Values.DiskUsed > 0), fmt.Sprint(5, 4, 15*24*60+1, true))
+}
+
+// unreliableStore fails the next update, before or after its commit.
+type unreliableStore struct {
+	store.Store
+	fail error
+}
+
+func (s *unreliableStore) Update(ctx context.Context, fn func(store.Tx) error) error {
+	fail := s.fail
+	if s.fail = nil; fail != nil && fail != store.ErrUnknownOutcome {
+		return fail
+	}
+	return errors.Join(s.Store.Update(ctx, fn), fail)
+}
+
+func TestStatsCountOnceAfterAFailedWrite(t *testing.T) {
+	t.Parallel()
+	for _, fail := range []error{store.ErrFull, store.ErrUnknownOutcome} {
+		st := &unreliableStore{}
+		r := newRig(t, func(s *setup) { s.Wrap = func(inner store.Store) store.Store { st.Store = inner; return st } })
+		alpha, beta := r.enrol("alpha"), r.enrol("beta")
+		r.push(alpha, mail(alpha, beta))
+		st.fail = fail
+		same(t, "the error", errors.Is(r.relay.RecordStats(t.Context()), fail), true)
+		r.clock.Add(time.Minute)
+		same(t, fail.Error(), history(t, r.relay, t0, 0), "1/0/0/0/1 0/0/0/0/1")
+		r.recordStats()
+		r.restart()
+		same(t, "after "+fail.Error(), history(t, r.relay, t0, 0), "1/0/0/0/1 0/0/0/0/1")
+	}
+}
+
+func TestStatsWaitInMemoryWhileTheDiskIsFull(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	r.push(alpha, mail(alpha, beta))
+	r.full.Store(true)
+	r.recordStats()
+	stopped := relay.Detached(relay.Options{Store: r.store, Now: r.clock.Now})
+	same(t, "stored", history(t, stopped, t0, 0), "-")
+	r.clock.Add(time.Minute)
+	r.full.Store(false)
+	r.recordStats()
+	same(t, "stored later", history(t, stopped, t0, 0), "1/0/0/0/1 0/0/0/0/1")
+}
+
+func TestStatsSurviveClockJumps(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	for _, at := range []time.Time{t0, t0.AddDate(10, 0, 0), t0.AddDate(-10, 0, 0), t0, t0.Add(time.Minute)} {
+		r.clock.Set(at)
+		r.push(alpha, mail(alpha, beta))
+		r.recordStats()
+	}
+	same(t, "history", history(t, r.relay, t0, 0), "2/0/0/0/4 1/0/0/0/5")
+}
+
+func TestStatsUnderConcurrentUse(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	var wg sync.WaitGroup
+	for range 4 {
+		wg.Go(func() {
+			for range 10 {
+				r.push(alpha, mail(alpha, beta))
+				r.recordStats()
+				if got, pushed := must(r.relay.Stats(t.Context(), t0, 0)).Total.Values.Accepted, r.relay.Counts().Accepted; got > pushed {
+					t.Errorf("got %d accepted; want at most %d", got, pushed)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	r.restart()
+	same(t, "history", history(t, r.relay, t0, 0), "40/0/0/0/40")
+}
+
+func TestStatsRanges(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.clock.Add(10*time.Minute + time.Second)
+	for _, tt := range []struct {
+		age, step time.Duration
+		want      string // step and buckets, or part of the error
+	}{
+		{0, 0, "1m0s 1"}, {-30 * time.Second, 0, "1m0s 1"}, {time.Hour, 0, "5m0s 13"}, {day, 0, "1h0m0s 25"},
+		{7 * day, 0, "6h0m0s 29"}, {30 * day, 0, "24h0m0s 31"}, {200 * 365 * day, 0, "24h0m0s 3000"}, {day, time.Minute, "1m0s 1441"},
+		{-time.Hour, 0, "in the future"}, {day, -time.Hour, "divide a day"}, {day, 7 * time.Minute, "divide a day"}, {day, 90 * time.Second, "divide a day"},
+		{3 * day, time.Minute, "whole hours"}, {365 * day, time.Hour, "more than 3000 rows"},
+	} {
+		report, err := r.relay.Stats(t.Context(), r.clock.Now().Add(-tt.age), tt.step)
+		got := fmt.Sprint(time.Duration(report.StepSeconds)*time.Second, len(report.Buckets))
+		if errors.Is(err, relay.ErrBadDeed) {
+			got = err.Error()
+		}
+		contains(t, fmt.Sprint(tt.age, " in steps of ", tt.step), got, tt.want)
+	}
+}
