@@ -95,6 +95,11 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 		if p := evidenceProblem(s.Evidence); p != "" {
 			s.Problems = append(s.Problems, p)
 		}
+		full, err := l.quotaProblems(r)
+		if err != nil {
+			return err
+		}
+		s.Problems = append(s.Problems, full...)
 		return r.Queues(store.ByOldest, nil, func(q store.Queue) bool { s.Oldest = q.Oldest; return false })
 	})
 	if err != nil {

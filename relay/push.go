@@ -191,7 +191,8 @@ type batch struct {
 type target struct {
 	store.Enrolment
 	refusal     string
-	formerShare *store.Usage // of the sender's former keys; nil until read
+	formerShare *store.Usage  // of the sender's former keys; nil until read
+	limits      *targetLimits // nil until read
 }
 
 func (c *change) newBatch(from Caller) (*batch, error) {

@@ -220,33 +220,6 @@ func (c *change) queueNotice(notice store.Item) (err error) {
 	return c.did(Effect{Kind: Accepted, At: notice.AcceptedAt, Host: notice.Target, Item: notice, Seq: notice.Seq})
 }
 
-// overCap reports whether a host's queue, or its account, has no room for one
-// more item of a size once an item has left.
-func (c *change) overCap(e store.Enrolment, size int64, leaving store.Item) (bool, error) {
-	l := c.r.limits.Load()
-	u, err := c.QueueUsage(e.Key)
-	if err != nil {
-		return true, err
-	}
-	if leaving.Target == e.Key {
-		u.Items, u.Bytes = u.Items-1, u.Bytes-leaving.Size
-	}
-	if u.Items+1 > l.MaxQueueItems || u.Bytes+size > l.MaxQueueBytes || e.Account == "" {
-		return u.Items+1 > l.MaxQueueItems || u.Bytes+size > l.MaxQueueBytes, nil
-	}
-	if u, err = c.AccountUsage(e.Account); err != nil {
-		return true, err
-	}
-	target, err := c.Enrolment(leaving.Target)
-	if err := present(err); err != nil {
-		return true, err
-	}
-	if target.Account == e.Account {
-		u.Items, u.Bytes = u.Items-1, u.Bytes-leaving.Size
-	}
-	return u.Items+1 > l.MaxOwnerItems || u.Bytes+size > l.MaxOwnerBytes, nil
-}
-
 // prune forgets dedup rows past the horizon, counted from the acceptance. The
 // rows are looked for outside the writer.
 func (r *Relay) prune(ctx context.Context, now time.Time, total *SweepReceipt) error {

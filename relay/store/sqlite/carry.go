@@ -210,6 +210,7 @@ var carriers = []struct {
 	{"alerts", 5, (*carry).alerts},
 	{"deliveries", 5, (*carry).deliveries},
 	{"evidence", 6, (*carry).evidence},
+	{"rollups", 8, (*carry).rollups},
 	{"runs", 2, (*carry).runs},
 	{"state", 2, (*carry).state},
 	{"log", 1, (*carry).log},

@@ -95,6 +95,8 @@ var comparisons = []struct {
 	{"a rotated key belongs to no lineage", `
 		SELECT hex(old_pubkey) FROM rotations LEFT JOIN former_keys f ON f.host_pubkey = old_pubkey
 		LEFT JOIN lineages l ON l.id = f.lineage WHERE l.id IS NULL`, 7},
+	{"a rollup has an invalid period or a negative value", `SELECT step, at FROM rollups
+		WHERE step NOT IN (60000, 3600000) OR at % step <> 0 OR min(minutes, accepted, acked, rejected, expired, depth, disk_used, disk_free) < 0`, 8},
 }
 
 // inSum compares the sum of a table of counters with what is counted.

@@ -59,6 +59,7 @@ var salvagedTables = []struct {
 	{"totals", 1, "evidence numbers may be used again"},
 	{"evidence_new", 6, "undelivered evidence may be lost"},
 	{"evidence_outbox", 6, "undelivered evidence may be lost"},
+	{"rollups", 8, "stats since the backup may be lost"},
 	{"job_runs", 2, "job history may be lost"},
 	{"state", 2, "MBX_RELAY_RESTORE_FROM may restore its backup again: unset it"},
 	{"ops", 1, "log lines may be lost, and items discarded since the backup may be queued again"},

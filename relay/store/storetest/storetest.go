@@ -48,6 +48,7 @@ func Run(t *testing.T, open Opener) {
 		{"alerts", alertTests},
 		{"evidence", evidenceTests},
 		{"policies", policyTests},
+		{"rollups", rollupTests},
 		{"meta", metaTests},
 		{"model", modelTests},
 	} {
