@@ -73,7 +73,7 @@ func (r *Relay) Discard(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome,
 			return nil
 		}
 		o.Notice = fate
-		if err := c.drop(it, notice, fate); err != nil {
+		if err := c.drop(it, store.CopyDiscarded, now, notice, fate); err != nil {
 			return err
 		}
 		return c.did(Effect{Kind: Discarded, At: now, Host: it.Target, Item: it, Seq: it.Seq})

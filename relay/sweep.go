@@ -163,7 +163,7 @@ func (c *change) expire(it store.Item, now time.Time, did *SweepReceipt) error {
 	case noticeOverCap:
 		did.Skipped.OverCap++
 	}
-	if err := c.drop(it, notice, fate); err != nil {
+	if err := c.drop(it, store.CopyExpired, now, notice, fate); err != nil {
 		return err
 	}
 	return c.did(Effect{Kind: Expired, At: now, Host: it.Target, Item: it, Seq: it.Seq})
@@ -205,9 +205,14 @@ func (c *change) notice(it store.Item, now, end time.Time) (n store.Item, fate s
 	}, NoticeQueued, nil
 }
 
-// drop removes an item and queues the notice of it, if there is to be one.
-func (c *change) drop(it, notice store.Item, fate string) error {
-	if err := c.Drop(it); err != nil || fate != NoticeQueued {
+// drop removes an item as expired or discarded, and queues its notice if there is one.
+func (c *change) drop(it store.Item, state string, now time.Time, notice store.Item, fate string) (err error) {
+	if tx, ok := c.Tx.(store.TraceTx); ok {
+		err = tx.DropAs(it, state, now)
+	} else {
+		err = c.Drop(it)
+	}
+	if err != nil || fate != NoticeQueued {
 		return err
 	}
 	return c.queueNotice(notice)
@@ -220,10 +225,13 @@ func (c *change) queueNotice(notice store.Item) (err error) {
 	return c.did(Effect{Kind: Accepted, At: notice.AcceptedAt, Host: notice.Target, Item: notice, Seq: notice.Seq})
 }
 
+// DedupHorizon is how long after its acceptance the relay remembers an item.
+func (r *Relay) DedupHorizon() time.Duration { return r.retention() + dedupGrace }
+
 // prune forgets dedup rows past the horizon, counted from the acceptance. The
 // rows are looked for outside the writer.
 func (r *Relay) prune(ctx context.Context, now time.Time, total *SweepReceipt) error {
-	before := now.Add(-r.retention() - dedupGrace)
+	before := now.Add(-r.DedupHorizon())
 	var rows []store.DedupKey
 	err := r.store.View(ctx, func(v store.Reader) (err error) {
 		rows, err = v.Prunable(before, sweepBatch*sweepBatches)

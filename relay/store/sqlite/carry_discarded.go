@@ -25,7 +25,8 @@ type deedReceipt struct {
 		Target wire.PublicKey `json:"target"`
 		Sender wire.PublicKey `json:"sender"`
 		Items  []struct {
-			ID string `json:"id"`
+			ID  string `json:"id"`
+			Seq int64  `json:"seq"`
 		} `json:"items"`
 	} `json:"groups"`
 	at time.Time

@@ -147,7 +147,7 @@ func (c *carry) insertHeld(h store.HeldItem) (seq int64, err error) {
 	// A row that the backup has of an item long gone from its queue now names
 	// this one; one of other bytes stands.
 	if _, err := c.t.c.exec(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
-		ON CONFLICT DO UPDATE SET seq = excluded.seq WHERE wire_hash = excluded.wire_hash`,
+		ON CONFLICT DO UPDATE SET seq = excluded.seq, dropped = 0, outcome = NULL, dropped_at = NULL WHERE wire_hash = excluded.wire_hash`,
 		h.Sender, h.ID, h.Target, h.Hash, h.Seq, h.AcceptedAt); err != nil {
 		return 0, err
 	}

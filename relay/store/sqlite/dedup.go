@@ -64,7 +64,9 @@ func (r reader) findDedup(k store.DedupKey, recent keyLister) (dedupEntry, error
 		return d, cmp.Or(err, store.ErrNotFound)
 	}
 	if hasLineages := r.c.schema == 0 || r.c.schema >= 7; hasLineages && max(len(senders), len(targets)) == formerKeys {
-		return r.dedupByLineage(k)
+		if d, complete, err := r.dedupByLineage(k); complete || !errors.Is(err, store.ErrNotFound) {
+			return d, err
+		}
 	}
 	for _, t := range append([]wire.PublicKey{k.Target}, targets...) {
 		if d, err := r.dedupOf(append([]wire.PublicKey{k.Sender}, senders...), k.ItemID, t); !errors.Is(err, store.ErrNotFound) {
@@ -74,16 +76,19 @@ func (r reader) findDedup(k store.DedupKey, recent keyLister) (dedupEntry, error
 	return d, store.ErrNotFound
 }
 
+// maxSameID bounds the cost of dedupByLineage for an ID that has thousands of rows.
+const maxSameID = 2048
+
 // dedupByLineage returns the newest row of an item under any keys of both hosts.
-// The LIMIT bounds the cost for a sender that uses one ID for thousands of targets.
-func (r reader) dedupByLineage(k store.DedupKey) (d dedupEntry, err error) {
+// complete is false if it found none and did not examine all rows of the ID.
+func (r reader) dedupByLineage(k store.DedupKey) (d dedupEntry, complete bool, err error) {
 	sender, err := r.lineage(k.Sender)
 	if err != nil {
-		return d, err
+		return d, false, err
 	}
 	target, err := r.lineage(k.Target)
 	if err != nil {
-		return d, err
+		return d, false, err
 	}
 	err = r.c.query(func(row row) error {
 		if at := row.time(4); at.After(d.AcceptedAt) {
@@ -91,12 +96,15 @@ func (r reader) dedupByLineage(k store.DedupKey) (d dedupEntry, err error) {
 			d.Dedup = store.Dedup{Hash: row.hash(2), Seq: row.int(3), AcceptedAt: at}
 		}
 		return nil
-	}, `SELECT * FROM (SELECT sender_pubkey, target_pubkey, wire_hash, seq, accepted_at
-			FROM (SELECT ?2 host_pubkey UNION ALL SELECT * FROM (`+formerSenders+`))
-			CROSS JOIN dedup ON sender_pubkey = host_pubkey AND item_id = ?3 LIMIT 2048)
-		WHERE target_pubkey = ?4 OR (SELECT lineage FROM former_keys WHERE host_pubkey = target_pubkey) = ?5`,
-		sender.id, sender.current, k.ItemID, target.current, target.id)
-	return d, found(d.Seq != 0, err)
+	}, `SELECT * FROM (SELECT sender_pubkey, target_pubkey, wire_hash, seq, accepted_at FROM dedup WHERE item_id = ? LIMIT ?)
+		WHERE (target_pubkey = ? OR (SELECT lineage FROM former_keys WHERE host_pubkey = target_pubkey) = ?)
+		AND (sender_pubkey = ? OR (SELECT lineage FROM former_keys WHERE host_pubkey = sender_pubkey) = ?)`,
+		k.ItemID, maxSameID, target.current, target.id, sender.current, sender.id)
+	if err != nil || d.Seq != 0 {
+		return d, true, err
+	}
+	more, err := r.c.one(func(row) {}, "SELECT 1 FROM dedup WHERE item_id = ? LIMIT 1 OFFSET ?", k.ItemID, maxSameID)
+	return d, !more, found(false, err)
 }
 
 // dedupOf looks for an item of any of these senders.

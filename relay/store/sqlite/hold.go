@@ -60,32 +60,33 @@ func (t *tx) Release(target wire.PublicKey, seq int64) (int64, error) {
 	if _, err := t.c.exec("DELETE FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq); err != nil {
 		return 0, err
 	}
-	if err := t.updateDedup(it.Item, newSeq, false); err != nil {
+	if _, err := t.updateDedup(it.Item, newSeq, "", time.Time{}); err != nil {
 		return 0, err
 	}
 	return newSeq, t.counters.release(target, it.Size, it.AcceptedAt)
 }
 
-// updateDedup sets seq and dropped in the dedup row of an item. An item need not
-// have one: of two with the same id that a rotation brought together the other
-// one's stands. And the row may be of another key of the sender than the item.
-func (t *tx) updateDedup(it store.Item, seq int64, dropped bool) error {
+// updateDedup sets the seq and outcome in an item's dedup row, and reports whether it
+// has one. An empty outcome means that the item was not dropped. A damaged item has no
+// row, nor has the second of two items with one ID that a rotation brought together.
+// The row may be under another key of the sender.
+func (t *tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt time.Time) (bool, error) {
 	follow := func(sender wire.PublicKey) (bool, error) {
-		n, err := t.c.exec("UPDATE dedup SET seq = ?, dropped = ?"+byDedupKey+" AND seq = ?",
-			seq, dropped, sender, it.ID, it.Target, it.Seq)
+		n, err := t.c.exec("UPDATE dedup SET seq = ?, dropped = ?, outcome = ?, dropped_at = ?"+byDedupKey+" AND seq = ?",
+			seq, outcome != "", optional(outcome), droppedAt, sender, it.ID, it.Target, it.Seq)
 		return n > 0, err
 	}
 	if done, err := follow(it.Sender); done || err != nil {
-		return err
+		return done, err
 	}
 	others, err := t.everyKey(it.Sender, formerKeys)
 	if err != nil {
-		return err
+		return false, err
 	}
 	for _, sender := range others {
 		if done, err := follow(sender); done || err != nil {
-			return err
+			return done, err
 		}
 	}
-	return nil
+	return false, nil
 }

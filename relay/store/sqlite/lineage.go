@@ -14,8 +14,8 @@ type lineage struct {
 	size    int64 // former keys
 }
 
-// formerSenders selects the former keys of lineage ?1 that still have dedup
-// rows or items. The default limits allow about 500 within the dedup horizon;
+// formerSenders selects the former keys of lineage ?1 that may still be the sender of
+// a queued or held item. The default limits allow about 350 within the retention;
 // the LIMIT bounds the cost for a host that merges many enrolments into one.
 const formerSenders = "SELECT host_pubkey FROM former_keys WHERE lineage = ?1 AND sent = 1 ORDER BY at DESC LIMIT 2048"
 
@@ -97,9 +97,8 @@ func (t *tx) joinLineages(r store.Rotation) error {
 	return err
 }
 
-// clearIdleSenders removes keys without dedup rows or items from formerSenders.
+// clearIdleSenders removes keys without items from formerSenders.
 const clearIdleSenders = `UPDATE former_keys SET sent = 0 WHERE sent = 1
-	AND NOT EXISTS (SELECT 1 FROM dedup WHERE sender_pubkey = host_pubkey)
 	AND NOT EXISTS (SELECT 1 FROM shares WHERE sender_pubkey = host_pubkey)`
 
 // buildLineages indexes the rotations recorded before schema 7.

@@ -69,18 +69,10 @@ func TestPublishedRotationsAreBoundedPerHost(t *testing.T) {
 
 func TestSchema6GainsLineagesAndDiscards(t *testing.T) {
 	t.Parallel()
-	o := testOptions(t.TempDir())
-	s := mustOpen(t, o)
+	s := mustOpen(t, testOptions(t.TempDir()))
 	tell(t, s, hosts, pushed("beta", "alpha", "discarded"), pushed("beta", "alpha", "acked"), discard("beta", "alpha", "discarded"),
-		ackedAll("beta"), pushed("beta", "alpha", "queued"), rotatedTimes("alpha", 300), rotatedTimes("beta", 40),
-		func(tx store.Tx) error {
-			return tx.(*txOfTest).sql(`DROP TABLE lineages; DROP TABLE former_keys; DROP TABLE published_rotations;
-				ALTER TABLE dedup DROP COLUMN dropped; UPDATE meta SET v = 6 WHERE k = 'schema_version'`)
-		})
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	s = mustOpen(t, o)
+		ackedAll("beta"), pushed("beta", "alpha", "queued"), rotatedTimes("alpha", 300), rotatedTimes("beta", 40))
+	s = upgradedFrom(t, s, 6)
 	wantCount(t, s, "lineages", 2)
 	wantCount(t, s, "former_keys WHERE sent", 1)
 	looks(t, s, func(r store.Reader) error {

@@ -44,8 +44,8 @@ func (r reader) findAcked(k store.DedupKey, recent keyLister) (d dedupEntry, ack
 	return d, acked, err
 }
 
-// markLoggedDiscards sets dropped for the items discarded before schema 7, which
-// only the relay log records.
+// markLoggedDiscards marks the items discarded before schema 8, which only the relay
+// log records as such.
 func (t *tx) markLoggedDiscards() error {
 	return t.c.query(func(r row) error {
 		action, err := readDeed("discard", []byte(r.text(0)))
@@ -54,11 +54,13 @@ func (t *tx) markLoggedDiscards() error {
 		}
 		for _, g := range action.Groups {
 			for _, it := range g.Items {
-				if _, err := t.c.exec("UPDATE dedup AS d SET dropped = 1"+byDedupKey+" AND "+itemGone, g.Sender, it.ID, g.Target); err != nil {
+				// Another seq is another copy, such as one released after a restore.
+				if _, err := t.c.exec(`UPDATE dedup AS d SET dropped = 1, outcome = 'discarded', dropped_at = ?`+
+					byDedupKey+" AND seq = ? AND "+itemGone, r.time(1), g.Sender, it.ID, g.Target, it.Seq); err != nil {
 					return err
 				}
 			}
 		}
 		return nil
-	}, "SELECT receipt FROM ops WHERE op = 'discard'")
+	}, "SELECT receipt, at FROM ops WHERE op = 'discard'")
 }

@@ -326,22 +326,25 @@ func (t *tx) AckThrough(target wire.PublicKey, seq int64) (deleted int64, err er
 }
 
 func (t *tx) Drop(it store.Item) error {
-	var u store.Usage
-	err := t.c.query(func(r row) error {
-		it.Sender, it.ID, u = r.key(0), r.text(2), store.Usage{Items: 1, Bytes: r.int(1)}
-		return nil
-	}, "DELETE FROM "+table(it.Held)+" WHERE target_pubkey = ? AND seq = ? RETURNING sender_pubkey, bytes, item_id", it.Target, it.Seq)
-	if err := found(u.Items != 0, err); err != nil {
-		return err
+	it, err := t.remove(it)
+	if err == nil {
+		_, err = t.updateDedup(it, it.Seq, store.CopyUnknown, time.Time{})
 	}
-	if err := t.updateDedup(it, it.Seq, true); err != nil {
-		return err
+	return err
+}
+
+// remove deletes a queued or held item and returns it as it was stored, without Wire.
+func (t *tx) remove(it store.Item) (stored store.Item, err error) {
+	err = t.c.query(func(r row) error { stored = item(r); return nil },
+		"DELETE FROM "+table(it.Held)+byItemKey+" RETURNING "+itemColumns, it.Target, it.Seq)
+	if err := found(stored.Seq != 0, err); err != nil {
+		return stored, err
 	}
 	account, err := t.accountOf(it.Target)
 	if err != nil {
-		return err
+		return stored, err
 	}
-	return t.counters.leave(it.Target, it.Sender, account, u, it.Held)
+	return stored, t.counters.leave(it.Target, stored.Sender, account, store.Usage{Items: 1, Bytes: stored.Size}, it.Held)
 }
 
 func (t *tx) Forget(rows []store.DedupKey, before time.Time) (pruned int64, err error) {

@@ -1,0 +1,101 @@
+package sqlite
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
+)
+
+// upgradedFrom closes s, copies what an older schema can hold of it into a store of
+// that schema, and opens the copy.
+func upgradedFrom(t *testing.T, s *Store, schema int) *Store {
+	t.Helper()
+	checkedClose(t, s)
+	o := testOptions(t.TempDir())
+	steps, err := migration.Load(schemaFiles)
+	c, err2 := openConn(filepath.Join(o.Dir, FileName), "rwc", nil)
+	if err := errors.Join(err, err2); err != nil {
+		t.Fatal(err)
+	}
+	_, err = c.exec(strings.Join(newStore, ";"))
+	for i, sql := range steps[:schema] {
+		err = errors.Join(err, step(c, sql, i+1, o))
+	}
+	script := fmt.Sprintf("ATTACH '%s' AS newer;", s.path)
+	err = errors.Join(err, c.query(func(r row) error {
+		script += fmt.Sprintf("REPLACE INTO main.%[1]s SELECT %s FROM newer.%[1]s;", r.text(0), r.text(1))
+		return nil
+	}, `SELECT t.name, (SELECT group_concat(name) FROM pragma_table_info(t.name)) FROM sqlite_schema t
+		WHERE type = 'table' AND name NOT IN ('meta', 'sqlite_sequence')`))
+	_, err2 = c.exec(script)
+	if err := errors.Join(err, err2, c.close()); err != nil {
+		t.Fatal(err)
+	}
+	return mustOpen(t, o)
+}
+
+func wantCopies(t *testing.T, s *Store, want ...string) {
+	t.Helper()
+	looks(t, s, func(r store.Reader) error {
+		copies, err := r.(store.TraceReader).CopiesWithPrefix("m", 99)
+		var got []string
+		for _, c := range copies {
+			got = append(got, fmt.Sprint(c.ItemID, " ", c.State, " ", c.Dropped))
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("copies: got %q; want %q", got, want)
+		}
+		return err
+	})
+}
+
+func expiredAt(target string, seq int64) story {
+	return func(tx store.Tx) error {
+		return tx.(store.TraceTx).DropAs(store.Item{Target: key(target), Seq: seq}, store.CopyExpired, late)
+	}
+}
+
+// Schema 7 cannot prove an ack either: its rows may come from schema 6.
+func TestOlderRowsAreNeverReportedAsAcked(t *testing.T) {
+	t.Parallel()
+	for _, schema := range []int{6, 7} {
+		s := mustOpen(t, testOptions(t.TempDir()))
+		tell(t, s, hosts, pushed("beta", "alpha", "m1"), pushed("beta", "alpha", "m2"), pushed("beta", "alpha", "m3"), pushed("beta", "alpha", "m4"),
+			discard("beta", "alpha", "m1"), expiredAt("beta", 2), heldNow("beta", "m4", late, "ops"), ackedAll("beta"), pushed("beta", "alpha", "m5"))
+		s = upgradedFrom(t, s, schema)
+		tell(t, s, ackedAll("beta"))
+		wantCopies(t, s, "m1 discarded true", fmt.Sprint("m2 unknown ", schema == 7), "m3 unknown false", "m4 held false", "m5 acked false")
+	}
+}
+
+func TestCopiesAfterARestore(t *testing.T) {
+	t.Parallel()
+	copied, current := replaced(t,
+		all(hosts, pushed("beta", "alpha", "m1"), pushed("beta", "alpha", "m2"), pushed("beta", "alpha", "m3"), expiredAt("beta", 2)),
+		all(discard("beta", "alpha", "m1"), ackedAll("beta"), pushed("beta", "alpha", "m4"), pushed("beta", "alpha", "m5"),
+			heldNow("beta", "m5", late, "ops"), rotated("beta", "beta1", late)))
+	s, _ := renewed(t, copied, current, Renewal{})
+	wantCopies(t, s, "m1 held false", "m2 expired true", "m3 queued false", "m5 held false")
+}
+
+// Other senders that use an ID thousands of times cannot hide a retry.
+func TestDedupOfALongChainWithACrowdedID(t *testing.T) {
+	t.Parallel()
+	s := mustOpen(t, testOptions(t.TempDir()))
+	tell(t, s, hosts, rotatedTimes("alpha", 20), pushed("beta", "alpha20", "m"), rotated("alpha20", "last", late), func(tx store.Tx) error {
+		_, err := tx.(*txOfTest).c.exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
+			INSERT INTO dedup SELECT zeroblob(32), 'm', randomblob(32), zeroblob(32), 1, 1, 0, NULL, NULL FROM n`, maxSameID)
+		return err
+	})
+	looks(t, s, func(r store.Reader) error {
+		_, err := r.Dedup(storetest.Key("last"), "m", storetest.Key("beta"))
+		return err
+	})
+}
