@@ -111,6 +111,11 @@ func inSum(counters, counted string, columns ...string) string {
 // and foreign keys, every counter with a full count, sender lists with their
 // index. It reads everything.
 func (s *Store) Check(ctx context.Context) error {
+	return s.readAll(ctx, func(c *conn) error { return check(c, 0) })
+}
+
+// readAll runs fn over one snapshot, on a connection that sorts on disk.
+func (s *Store) readAll(ctx context.Context, fn func(*conn) error) error {
 	return s.View(ctx, func(store.Reader) (err error) { // a reader's place, so that Close waits
 		c, err := openConn(s.path, "ro", checkPragmas)
 		if err != nil {
@@ -119,7 +124,7 @@ func (s *Store) Check(ctx context.Context) error {
 		defer func() { err = errors.Join(err, c.close()) }()
 		defer func() { s.noteError(err) }()
 		return s.snapshot(c, func(store.Reader) error {
-			return c.during(ctx, func() error { return check(c, 0) })
+			return c.during(ctx, func() error { return fn(c) })
 		})
 	})
 }

@@ -9,7 +9,6 @@ import (
 	"hash"
 	"slices"
 
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -83,7 +82,7 @@ var parts = []struct {
 	{PartItems, itemColumns, "items", "target_pubkey, seq", []int{0, 4}, []int{8, 9}, 1, true, 0},
 	{PartHeld, itemColumns + ", held_at, actor, reason", "quarantine", "target_pubkey, seq", []int{0, 4}, []int{8, 9, 10}, 2, true, 0},
 	{PartDedup, "sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at", "dedup",
-		"sender_pubkey, item_id, target_pubkey", []int{0, 2}, []int{5}, 1, false, 0},
+		"sender_pubkey, item_id, target_pubkey", []int{0, 2}, []int{5}, 1, false, 0}, // sorted as before schema 8, so that digests stay equal
 	{PartEnrolments, enrolmentColumns, "enrolments", "host_pubkey", []int{0}, []int{6, 7, 9}, 1, false, 2},
 	{PartDenials, "host_fp, client_id, reason, source, added_at, until", "deny", "id", nil, []int{4, 5}, 1, false, 0},
 	{PartDenyLists, denyListColumns, "deny_lists", "jti", nil, []int{2, 3}, 4, false, 0},
@@ -108,10 +107,7 @@ func (f *File) Contents(ctx context.Context, l Look) (c Contents, err error) {
 
 // Contents reads the store in full, over one snapshot.
 func (s *Store) Contents(ctx context.Context, l Look) (c Contents, err error) {
-	err = s.View(ctx, func(r store.Reader) error {
-		conn := r.(reader).c
-		return conn.during(ctx, func() error { c, err = contents(ctx, conn, 0, l); return err })
-	})
+	err = s.readAll(ctx, func(conn *conn) error { c, err = contents(ctx, conn, 0, l); return err })
 	return c, err
 }
 

@@ -38,7 +38,7 @@ func (i *importer) all(m tsMeta) error {
 	oldest := i.now
 	for _, copy := range []func() error{
 		func() error { return i.enrolments(&oldest) },
-		i.encAds, i.encAdRecords, i.senderLists, i.queues, i.acks, i.dedup, i.items, i.missingDedup, i.log,
+		i.encAds, i.encAdRecords, i.senderLists, i.queues, i.acks, i.dedup, i.items, i.missingDedup, i.t.markUnknownOutcomes, i.log,
 	} {
 		if err := copy(); err != nil {
 			return err

@@ -151,6 +151,8 @@ func step(c *conn, sql string, version int, o Options) (err error) {
 		if err := t.buildLineages(); err != nil {
 			return err
 		}
+	}
+	if version == 8 {
 		if err := t.markLoggedDiscards(); err != nil {
 			return err
 		}

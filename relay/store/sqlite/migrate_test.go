@@ -72,6 +72,7 @@ func content(t *testing.T, c *conn, before map[string]rowsOf) map[string]rowsOf 
 			columns = read("SELECT 'quote(' || name || ')' FROM pragma_table_info(?)", table)
 		}
 		rows := read("SELECT " + strings.Join(columns, " || ', ' || ") + " FROM " + table)
+		slices.Sort(rows) // a migration may change the primary key
 		tables[table] = rowsOf{columns, slices.DeleteFunc(rows, func(r string) bool { return strings.HasPrefix(r, "'schema_version'") })}
 	}
 	return tables

@@ -52,11 +52,11 @@ func TestPlans(t *testing.T) {
 		{"expired", func(tx store.Tx) error { _, err := tx.Expired(at, at, 10); return err }, []string{"items_expiry (expires_at<", "quarantine_expiry (expires_at<"}, false},
 		{"count expired", func(tx store.Tx) error { _, err := tx.CountExpired(at, at); return err }, []string{"items_expiry (expires_at<", "quarantine_expiry (expires_at<"}, false},
 		{"prunable", func(tx store.Tx) error { _, err := tx.Prunable(at, 10); return err },
-			[]string{"dedup_age (accepted_at<", items + "(target_pubkey=? AND seq=?)", held + " (target_pubkey=? AND seq=?)"}, false},
+			[]string{"dedup_accepted (accepted_at<", items + "(target_pubkey=? AND seq=?)", held + " (target_pubkey=? AND seq=?)"}, false},
 		{"forget", func(tx store.Tx) error {
 			_, err := tx.Forget([]store.DedupKey{{Sender: sender, ItemID: "1", Target: a}}, at)
 			return err
-		}, []string{"PRIMARY KEY (sender_pubkey=? AND item_id=? AND target_pubkey=?)", items + "(target_pubkey=? AND seq=?)", held + " (target_pubkey=? AND seq=?)"}, false},
+		}, []string{"PRIMARY KEY (item_id=? AND sender_pubkey=? AND target_pubkey=?)", items + "(target_pubkey=? AND seq=?)", held + " (target_pubkey=? AND seq=?)"}, false},
 		{"page", func(tx store.Tx) error { return tx.Page(a, 0, 10, func(store.Item) bool { return true }) }, []string{items + "(target_pubkey=? AND seq>?)"}, false},
 		{"hold", func(tx store.Tx) error { return tx.Hold(a, 2, at, "operator", "reason") }, []string{items + "(target_pubkey=? AND seq=?)"}, false},
 		{"held", func(tx store.Tx) error { return tx.Held(func(store.HeldItem) bool { return true }) }, []string{held}, true},
@@ -64,7 +64,7 @@ func TestPlans(t *testing.T) {
 			_, err := tx.Release(a, 2)
 			return errors.Join(err, tx.Hold(a, 3, at, "operator", "reason"))
 		},
-			[]string{items + "(target_pubkey=?)", held + " (target_pubkey=? AND seq=?)", "PRIMARY KEY (sender_pubkey=? AND item_id=? AND target_pubkey=?)"}, false},
+			[]string{items + "(target_pubkey=?)", held + " (target_pubkey=? AND seq=?)", "PRIMARY KEY (item_id=? AND sender_pubkey=? AND target_pubkey=?)"}, false},
 		{"a queue", func(tx store.Tx) error { _, err := tx.Queue(a); return err },
 			[]string{"acked"}, false},
 		{"a queue of a view", func(tx store.Tx) error { _, err := own(tx).reader.Queue(a); return err },
@@ -177,8 +177,12 @@ func TestPlans(t *testing.T) {
 		{"prune evidence", func(tx store.Tx) error { _, err := tx.PruneEvidence(at, 9); return err },
 			[]string{"INDEX evidence_delivered (delivered_at<?)", "INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"rotated to", func(tx store.Tx) error { _, err := tx.RotatedTo(a, 9); return err }, []string{"PRIMARY KEY (old_pubkey=?)"}, false},
-		{"dedup by lineage", func(tx store.Tx) error { _, err := own(tx).dedupByLineage(store.DedupKey{}); return gone(err) },
-			[]string{"former_keys_lineage (lineage=? AND sent=?)", "dedup USING PRIMARY KEY (sender_pubkey=? AND item_id=?)"}, true}, // scans its bounded subqueries
+		{"dedup by lineage", func(tx store.Tx) error { _, _, err := own(tx).dedupByLineage(store.DedupKey{}); return gone(err) },
+			[]string{"dedup USING PRIMARY KEY (item_id=?)"}, true}, // scans its bounded subqueries
+		{"copies", func(tx store.Tx) error { _, err := own(tx).Copies("1", 9); return err },
+			[]string{"quarantine_id (item_id>? AND item_id<?)", "d USING PRIMARY KEY (item_id>? AND item_id<?)", "dedup USING PRIMARY KEY (item_id>? AND item_id<?)"}, false},
+		{"purge dedup", func(tx store.Tx) error { _, _, err := own(tx).PurgeDedup(nil, store.DedupKey{}, 9); return err },
+			[]string{"PRIMARY KEY ((item_id,sender_pubkey,target_pubkey)>(?,?,?))"}, false},
 		{"share of former keys", func(tx store.Tx) error { _, err := own(tx).reader.FormerShareUsage(a, sender); return err },
 			[]string{"former_keys_lineage (lineage=? AND sent=?)", "shares USING PRIMARY KEY (target_pubkey=? AND sender_pubkey=?)"}, true}, // likewise
 		{"was acked", func(tx store.Tx) error {

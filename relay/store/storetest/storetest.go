@@ -42,6 +42,7 @@ func Run(t *testing.T, open Opener) {
 		{"sweeps", sweepTests},
 		{"rotation", rotationTests},
 		{"held", heldTests},
+		{"trace", traceTests},
 		{"released", releaseTests},
 		{"lists", listTests},
 		{"runs", runTests},
