@@ -22,6 +22,9 @@ func (l *Local) Overview(ctx context.Context) (o Overview, err error) {
 		return o, err
 	}
 	o.Refused = len(refused)
+	if o.Rejected, err = l.rejectionSummary(ctx); err != nil {
+		return o, err
+	}
 	err = l.look(ctx, func(v *look) error {
 		for _, top := range []struct {
 			list *[]Queue

@@ -45,7 +45,7 @@ func (r *Relay) firstBeat(ctx context.Context, last time.Time) error {
 }
 
 // Beat writes a heartbeat, and with it what waits to be stored: when hosts were
-// last seen, and the sample of refused pushes. ErrDetached.
+// last seen, rejections, and the sample of refused pushes. ErrDetached.
 func (r *Relay) Beat(ctx context.Context) error {
 	if r.detached() {
 		return fmt.Errorf("heartbeat: %w", ErrDetached)
@@ -73,11 +73,17 @@ func (r *Relay) Beat(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("heartbeat: %w", err)
 	}
-	if room {
-		r.refusals.isStored(version)
-		r.seen.stored(hosts)
-	}
 	r.heartbeat.Store(now.UnixMilli())
+	if !room {
+		return nil
+	}
+	r.refusals.isStored(version)
+	r.seen.stored(hosts)
+	horizon := now.Add(-r.DedupHorizon())
+	r.rejections.find(func(x Rejection) bool { return x.LastAt.Before(horizon) }, true)
+	if err := r.rejections.save(ctx, r); err != nil { // the heartbeat itself is stored
+		r.log.Warn("rejections were not saved; the next heartbeat retries", "err", err)
+	}
 	return nil
 }
 

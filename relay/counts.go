@@ -32,21 +32,23 @@ func (c *counts) pushed(o outcome) {
 	}
 }
 
-func (c *counts) refuse(why string, items int) {
-	n := len(c.refused) - 1
+func (c *counts) refuse(why string, items int) { c.refused[reasonIndex(why)].Add(int64(items)) }
+
+// reasonIndex returns the index in RefusedReasons for the text after "rejected:".
+func reasonIndex(why string) int {
 	switch {
 	case why == "rate":
-		n = 0
+		return 0
 	case strings.HasPrefix(why, "quota:"):
-		n = 1
+		return 1
 	case why == "target not enrolled", strings.HasPrefix(why, "recipient host "): // as v1 says it
-		n = 2
+		return 2
 	case why == "sender not accepted by target":
-		n = 3
+		return 3
 	case why == "conflict":
-		n = 4
+		return 4
 	}
-	c.refused[n].Add(int64(items))
+	return 5
 }
 
 // Counts answers from counters in memory.

@@ -5,6 +5,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -41,6 +43,7 @@ type prepared struct {
 type preparedTarget struct {
 	key     wire.PublicKey
 	keyOK   bool
+	name    string // of a v1 target whose key is not known
 	wire    []byte
 	hash    [32]byte
 	refusal string // of its wire: looked at only when its turn comes
@@ -49,7 +52,8 @@ type preparedTarget struct {
 // outcome is what a transaction made of an item.
 type outcome struct {
 	status  string
-	misfit  bool // it was refused as a conflict or as malformed
+	misfit  bool           // it was refused as a conflict or as malformed
+	cause   wire.PublicKey // the target that it was rejected for; zero if it was none in particular
 	targets []wire.AcceptTarget
 	at      time.Time
 	epoch   string
@@ -61,10 +65,15 @@ type outcome struct {
 func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([]PushResult, error) {
 	results := make([]PushResult, len(items))
 	if !r.pushes.Allow(string(from.Key[:]), r.now()) {
-		r.activity.counts.refuse("rate", len(items))
+		unchecked := make([]prepared, len(items))
 		for i, it := range items {
 			results[i] = PushResult{ItemID: it.ID, Status: rejected + "rate"}
+			unchecked[i].id = it.ID
+			for _, t := range it.Targets {
+				unchecked[i].targets = append(unchecked[i].targets, preparedTarget{key: t.Key, keyOK: t.KeyOK})
+			}
 		}
+		r.noteRateLimited(from, unchecked)
 		return results, nil
 	}
 	ready := make([]prepared, len(items))
@@ -78,6 +87,7 @@ func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([
 	if err != nil {
 		return nil, err
 	}
+	r.noteRejections(from, ready, outcomes)
 	for i, o := range outcomes {
 		r.activity.counts.pushed(o)
 		r.noteRefusal(from, ready[i].id, o)
@@ -250,6 +260,32 @@ func (r *Relay) noteRefusal(from Caller, id string, o outcome) {
 	}
 }
 
+func (r *Relay) noteRateLimited(from Caller, items []prepared) {
+	r.activity.counts.refuse("rate", len(items))
+	r.noteRejections(from, items, slices.Repeat([]outcome{reject("rate")}, len(items)))
+}
+
+// because names the target that an item was rejected for.
+func (o outcome) because(target wire.PublicKey) outcome {
+	o.cause = target
+	return o
+}
+
+// overQuota returns the target that a quota's rejection names at its end.
+func (b *batch) overQuota(targets []preparedTarget, which string) wire.PublicKey {
+	var key wire.PublicKey
+	for _, pt := range targets {
+		if !strings.HasSuffix(which, " "+b.targets[pt.key].Name) {
+			continue
+		}
+		if !key.IsZero() { // two targets share the name
+			return wire.PublicKey{}
+		}
+		key = pt.key
+	}
+	return key
+}
+
 // push decides about one item and stores it. All is checked before anything is
 // written, so a refusal leaves nothing behind.
 func (b *batch) push(p *prepared) (outcome, error) {
@@ -266,13 +302,13 @@ func (b *batch) push(p *prepared) (outcome, error) {
 			refusal = t.refusal
 		}
 		if refusal != "" {
-			return reject(refusal), nil
+			return reject(refusal).because(pt.key), nil
 		}
 		if repeats(p.targets[:i], pt.key) {
-			return misfit("duplicate target"), nil
+			return misfit("duplicate target").because(pt.key), nil
 		}
 		if pt.refusal != "" {
-			return misfit(pt.refusal), nil
+			return misfit(pt.refusal).because(pt.key), nil
 		}
 	}
 	known := make([]store.Dedup, len(p.targets)) // Seq 0: not known
@@ -288,14 +324,14 @@ func (b *batch) push(p *prepared) (outcome, error) {
 		}
 		if d.Hash != pt.hash && !p.v1 {
 			// A restored sender seals its mail again, so a redelivery may differ.
-			return outcome{status: rejected + "conflict", misfit: !p.redeliver}, nil
+			return outcome{status: rejected + "conflict", misfit: !p.redeliver, cause: pt.key}, nil
 		}
 		known[i] = d
 	}
 	if fresh > 0 {
 		which, err := b.quota(p.targets, known)
 		if err != nil || which != "" {
-			return reject("quota:" + which), err
+			return reject("quota:" + which).because(b.overQuota(p.targets, which)), err
 		}
 	}
 	return b.store(p, known, fresh)

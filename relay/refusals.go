@@ -170,36 +170,55 @@ func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Deed) (int, error) {
 	if err := checkIDs(ids); err != nil {
 		return 0, err
 	}
+	chosen := func(x Refusal) bool { return len(ids) == 0 || slices.Contains(ids, x.ID) }
+	return r.removeRefusals(chosen, d.Dry, func(remove func(*change) ([]Refusal, error)) error {
+		return r.adminAction(ctx, "dismiss-refused", d, func(c *change, line *actionLine) (done bool, err error) {
+			line.Refusals, err = remove(c)
+			return len(line.Refusals) > 0, err
+		})
+	})
+}
+
+// forgetRefusals removes the hosts' refusals without naming them in the log.
+func (r *Relay) forgetRefusals(ctx context.Context, hosts map[wire.PublicKey]bool) error {
+	_, err := r.removeRefusals(func(x Refusal) bool { return hosts[x.Sender] }, false, func(remove func(*change) ([]Refusal, error)) error {
+		return r.update(ctx, func(c *change) error { _, err := remove(c); return err })
+	})
+	return err
+}
+
+// removeRefusals removes the chosen refusals from the store, in the transaction that
+// inTx runs, and then from memory. It returns their number.
+func (r *Relay) removeRefusals(chosen func(Refusal) bool, dry bool, inTx func(remove func(*change) ([]Refusal, error)) error) (int, error) {
 	r.refusals.storing.Lock()
 	defer r.refusals.storing.Unlock()
 	ours, version, _ := r.refusals.now()
 	var gone []Refusal
-	err := r.adminAction(ctx, "dismiss-refused", d, func(c *change, line *actionLine) (done bool, err error) {
+	err := inTx(func(c *change) (_ []Refusal, err error) {
 		s := ours
 		if r.detached() {
 			if s, err = loadRefusals(c); err != nil {
-				return false, err
+				return nil, err
 			}
 		}
 		left := sample{LastID: s.LastID}
 		gone = nil
 		for _, x := range s.List {
-			if len(ids) == 0 || slices.Contains(ids, x.ID) {
+			if chosen(x) {
 				gone = append(gone, x)
 			} else {
 				left.List = append(left.List, x)
 			}
 		}
 		if len(gone) == 0 {
-			return false, nil
+			return nil, nil
 		}
-		line.Refusals = gone
-		return true, c.storeRefusals(left)
+		return gone, c.storeRefusals(left)
 	})
 	if err != nil {
 		return 0, err
 	}
-	if !d.Dry && len(gone) > 0 && !r.detached() {
+	if !dry && len(gone) > 0 && !r.detached() {
 		r.refusals.dismissed(gone, version)
 	}
 	return len(gone), nil

@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -29,7 +30,7 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 		return r.OverBatchV1(), nil
 	}
 	if !r.pushes.Allow(string(from.Key[:]), r.now()) {
-		r.activity.counts.refuse("rate", len(wires))
+		r.noteRateLimited(from, r.uncheckedV1(wires))
 		return V1Result{Error: "rate limit exceeded"}, nil
 	}
 	ready := make([]prepared, 0, len(wires))
@@ -47,6 +48,7 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 	if err != nil {
 		return V1Result{}, err
 	}
+	r.noteRejections(from, ready, outcomes)
 	var res V1Result
 	for i, o := range outcomes {
 		r.activity.counts.pushed(o)
@@ -58,6 +60,39 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 		res.Stored++
 	}
 	return res, nil
+}
+
+// uncheckedV1 reads the IDs and host names of a push that is over the rate limit. It
+// reads no more than one item's worth of bytes, and nothing from the store.
+func (r *Relay) uncheckedV1(wires [][]byte) []prepared {
+	items := make([]prepared, len(wires))
+	budget := r.limits.Load().MaxItemBytes
+	for i, w := range wires {
+		if budget -= int64(len(w)); budget < 0 {
+			break
+		}
+		head, err := wire.CheckEnvelope(w)
+		if err != nil {
+			continue
+		}
+		items[i].id = head.ID
+		for _, addr := range head.To {
+			t := namedTarget(addr)
+			if !slices.ContainsFunc(items[i].targets, func(other preparedTarget) bool { return other.name == t.name }) {
+				items[i].targets = append(items[i].targets, t)
+			}
+		}
+	}
+	return items
+}
+
+// namedTarget is the host of a v1 address, for the record of a rejection.
+func namedTarget(addr string) preparedTarget {
+	_, host, _ := wire.SplitAddress(addr)
+	if !wire.ValidHostName(host) {
+		return preparedTarget{}
+	}
+	return preparedTarget{name: host}
 }
 
 // prepareV1 checks an envelope and resolves the hosts it is addressed to: one
@@ -86,6 +121,7 @@ func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p prepare
 			e, err := r.byName(v, from, host,
 				refuse(NotFound, "", "recipient host not enrolled"), refuse(Conflict, "", "recipient host ambiguous"))
 			if err != nil {
+				p.targets = []preparedTarget{namedTarget(addr)}
 				return err
 			}
 			if !repeats(p.targets, e.Key) { // several addresses on one host are one item

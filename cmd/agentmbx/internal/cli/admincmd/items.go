@@ -50,6 +50,7 @@ type itemFlags struct{ target, sender, kind, id, olderThan string }
 func listItems(e cmdutil.Streams, cmd *cobra.Command) {
 	var f itemFlags
 	var filter admin.ItemFilter
+	var found bool
 	cmd.Flags().StringVar(&f.target, "target", "", "only those for this `host`")
 	cmd.Flags().StringVar(&f.sender, "sender", "", "only those that this `host` pushed")
 	cmd.Flags().StringVar(&f.kind, "kind", "", "only those of this `kind`: envelope, receipt or expired")
@@ -75,10 +76,17 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) {
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Item], error) {
 				filter.Paging = p
-				return svc.Items(ctx, filter)
+				page, err := svc.Items(ctx, filter)
+				found = found || len(page.Items) > 0
+				return page, err
 			},
 		}, nil
 	})
+	cmd.PostRun = func(*cobra.Command, []string) {
+		if f.id != "" && !found {
+			fmt.Fprintln(e.Err, "only queued items are listed; for any other state, run agentmbx relay admin trace ID")
+		}
+	}
 }
 
 // filter is what of the flags needs no desk.

@@ -57,6 +57,9 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running bool) error {
 	fmt.Fprintf(w, "hosts\t%d enrolled, %d long polls\n", v.Totals.Enrolments, v.LongPolls)
 	fmt.Fprintf(w, "queued\t%s, %d bytes; %d of them held\n", cmdutil.Counted(v.Totals.Items, "item", "items"), v.Totals.Bytes, v.Totals.Held)
 	fmt.Fprintf(w, "refused\t%s in the sample\n", cmdutil.Counted(v.Refused, "push", "pushes"))
+	if r := v.Rejected; r.Count > 0 {
+		fmt.Fprintf(w, "rejected\t%s, the last at %s; see agentmbx relay admin rejections\n", cmdutil.Counted(r.Count, "item", "items"), cmdutil.TimeOr(r.LastAt))
+	}
 	if running {
 		fmt.Fprintf(w, "traffic\t%d accepted, %d pulled in the last %s; %d and %d since the start\n", sum(v.Activity.Accepted), sum(v.Activity.Pulled),
 			relay.ActivitySlot*relay.ActivitySlots, v.Activity.TotalAccepted, v.Activity.TotalPulled)

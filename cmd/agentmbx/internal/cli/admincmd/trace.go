@@ -1,9 +1,157 @@
 package admincmd
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
 )
 
-func traceCommands(e cmdutil.Streams) []*cobra.Command { return nil }
+func traceCommands(e cmdutil.Streams) []*cobra.Command {
+	return []*cobra.Command{newAdminTrace(e), newAdminRejections(e)}
+}
+
+func newAdminTrace(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "trace ID",
+		Short: "Show what happened to a message",
+		Long: `Show the state of a message for each of its targets, the receipts relayed for it,
+and a diagnosis. "agentmbx sent" on the sender shows the ID.
+
+  queued     waiting for the target to fetch and ack it
+  held       in the quarantine
+  acked      fetched and acknowledged by the target host
+  expired    not acked within the retention
+  discarded  dropped by an operator
+  rejected   not accepted; the sender received the reason shown
+  unknown    left the queue before an upgrade or import, so the outcome is not stored
+
+The relay remembers a message for the retention plus 7 days, and about the last
+1,000 rejected items of a sender. The exit code is 4 if it has no record of the ID.`,
+		Example: `  agentmbx relay admin trace 01JB8Z5K3M9Q2W7X4T6V0N1R8C
+  agentmbx relay admin trace 01JB8Z5K3M9Q2W7X4T6V0N1R8C --json`,
+		Args: cmdutil.NArgs(1, 1, "ID"),
+	}
+	at := connect.Bind(cmd)
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+			tracer, err := admin.Reading[admin.Tracer](svc)
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			t, err := tracer.Trace(cmd.Context(), admin.TraceQuery{ID: args[0]})
+			switch {
+			case err != nil:
+				return cmdutil.AdminError(err)
+			case *asJSON:
+				err = cmdutil.PrintJSON(e.Out, t)
+			default:
+				err = printTrace(e.Out, t)
+			}
+			if err == nil && !t.Found() {
+				return cmdutil.NotFound(errors.New("message not found"))
+			}
+			return err
+		})
+	}
+	return cmd
+}
+
+// printTrace prints a block for each copy and receipt: a table would not fit 80 columns.
+func printTrace(out io.Writer, t admin.Trace) error {
+	w := cmdutil.NewTable(out)
+	line := func(label, text string) { fmt.Fprintln(w, cmdutil.Tabbed(label, text)) }
+	for _, it := range append(t.Targets, t.Receipts...) {
+		if it.Recipient != "" {
+			line("receipt", fmt.Sprintf("for %s, from %s to %s", it.Recipient, it.From(), it.To()))
+		} else {
+			line("target", targetOf(it.Route))
+			line("sender", named(it.Sender))
+		}
+		if !it.AcceptedAt.IsZero() {
+			line("accepted", cmdutil.TimeOr(it.AcceptedAt))
+		}
+		line("state", strings.TrimSuffix(it.State+": "+it.Detail, ": "))
+		if it.Seq != 0 {
+			line("seq", fmt.Sprint(it.Seq))
+		}
+		fmt.Fprintln(w)
+	}
+	if t.Truncated {
+		fmt.Fprint(w, "More copies or receipts exist than are shown.\n\n")
+	}
+	fmt.Fprintln(w, cmdutil.Printable(t.Diagnosis))
+	return w.Flush()
+}
+
+func targetOf(r admin.Route) string {
+	if r.Target.Key.IsZero() {
+		return r.To()
+	}
+	return named(r.Target)
+}
+
+func newAdminRejections(e cmdutil.Streams) *cobra.Command {
+	list := &cobra.Command{
+		Use:     "list",
+		Short:   "List rejected pushes, last rejected first",
+		Example: `  agentmbx relay admin rejections list --target laptop --json-lines`,
+	}
+	cmd := cmdutil.NewGroup(&cobra.Command{
+		Use:   "rejections",
+		Short: "List rejected pushes by sender, target and reason",
+		Long: `List rejected pushes by sender, target and reason, last rejected first. COUNT
+includes retries. Pass LAST ID to "agentmbx relay admin trace" for a diagnosis.
+
+An entry is kept for the retention plus 7 days after its last rejection. If there are
+too many, the senders with the most entries lose their oldest. Counts are saved every
+30 seconds and when the relay stops.`,
+		Example: `  agentmbx relay admin rejections
+  agentmbx relay admin rejections --kind quota --target laptop --json`,
+	}, list)
+	listRejections(e, cmd)
+	listRejections(e, list)
+	return cmd
+}
+
+// listRejections makes cmd list rejections.
+func listRejections(e cmdutil.Streams, cmd *cobra.Command) {
+	var f admin.RejectionFilter
+	var sender, target string
+	cmd.Flags().StringVar(&sender, "sender", "", "only pushes from this `host`")
+	cmd.Flags().StringVar(&target, "target", "", "only pushes to this `host`")
+	cmd.Flags().StringVar(&f.Kind, "kind", "", "only this `kind` of reason: "+strings.Join(relay.RefusedReasons, ", "))
+	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Rejection], err error) {
+		lister, err := admin.Reading[admin.RejectionLister](svc)
+		if err != nil {
+			return l, cmdutil.AdminError(err)
+		}
+		if f.Sender, err = findKey(ctx, svc, sender); err != nil {
+			return l, err
+		}
+		if f.Target, err = findKey(ctx, svc, target); err != nil {
+			return l, err
+		}
+		return cmdutil.List[admin.Rejection]{
+			One: "rejection", Many: "rejections",
+			Heading: "SENDER\tTARGET\tCOUNT\tLAST\tLAST ID\tREASON",
+			Cells: func(r admin.Rejection) []string {
+				return []string{r.From(), r.To(), fmt.Sprint(r.Count), cmdutil.TimeOr(r.LastAt), cmp.Or(r.LastID, "-"), r.Reason}
+			},
+			Page: func(p admin.Paging) (admin.Page[admin.Rejection], error) {
+				f.Paging = p
+				return lister.Rejections(ctx, f)
+			},
+		}, nil
+	})
+}

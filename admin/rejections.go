@@ -1,0 +1,149 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// RejectionLister is implemented by a Service that counts rejected pushes.
+type RejectionLister interface {
+	// Rejections lists the counts by sender, target and reason, last rejected first.
+	Rejections(ctx context.Context, f RejectionFilter) (Page[Rejection], error)
+}
+
+// Rejection counts rejected items. Its target has the key that the sender used, which
+// may be a former one.
+type Rejection struct {
+	Route
+	Kind    string    `json:"kind"`            // one of relay.RefusedReasons
+	Reason  string    `json:"reason"`          // as the sender received it
+	Cause   *Host     `json:"cause,omitempty"` // in a trace: another target, which was the reason
+	Count   int64     `json:"count"`           // includes retries
+	FirstAt time.Time `json:"first_at"`
+	LastAt  time.Time `json:"last_at"`
+	LastID  string    `json:"last_id,omitempty"` // of the last item
+}
+
+// RejectionFilter selects rejections. A host matches under any of its keys.
+type RejectionFilter struct {
+	Paging
+	Sender wire.PublicKey `json:"sender,omitzero"`
+	Target wire.PublicKey `json:"target,omitzero"`
+	Kind   string         `json:"kind,omitempty"`
+	Text   string         `json:"text,omitempty"` // part of a name, fingerprint, kind, reason or LastID, without case
+}
+
+// RejectionSummary sums up the list of rejections.
+type RejectionSummary struct {
+	Count  int64     `json:"count"`
+	LastAt time.Time `json:"last_at,omitzero"`
+}
+
+func (l *Local) rejectionSummary(ctx context.Context) (s RejectionSummary, err error) {
+	list, err := l.o.Relay.Rejections(ctx)
+	for _, x := range list {
+		s.Count += x.Count
+	}
+	if len(list) > 0 {
+		s.LastAt = list[0].LastAt
+	}
+	return s, err
+}
+
+const listRejections = "rejections"
+
+// rejectionRow is a rejection with its place in the list.
+type rejectionRow struct {
+	relay.Rejection
+	cursor cursor
+}
+
+func (a rejectionRow) compare(b rejectionRow) int {
+	return cmp.Or(cmp.Compare(b.cursor.At, a.cursor.At), cmp.Compare(a.cursor.Name, b.cursor.Name))
+}
+
+// Rejections implements RejectionLister.
+func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Rejection], err error) {
+	at, err := f.open(listRejections)
+	if err := cmp.Or(err, checkText("text", f.Text)); err != nil {
+		return page, err
+	}
+	if f.Kind != "" && !slices.Contains(relay.RefusedReasons, f.Kind) {
+		return page, fmt.Errorf("%w: kind: use one of %s", ErrBadRequest, strings.Join(relay.RefusedReasons, ", "))
+	}
+	totals, err := l.o.Relay.Rejections(ctx)
+	if err != nil {
+		return page, err
+	}
+	list := make([]rejectionRow, len(totals))
+	for i, x := range totals {
+		name := wire.HashHex(slices.Concat(x.Sender[:], x.Target[:], []byte(x.TargetName+" "+x.Reason)))
+		list[i] = rejectionRow{x, cursor{List: listRejections, At: max(x.LastAt.UnixMilli(), 0), Name: name}}
+	}
+	slices.SortFunc(list, rejectionRow.compare)
+	var after *rejectionRow
+	if at != nil {
+		after = &rejectionRow{cursor: *at}
+	}
+	p := newPager[Rejection](ctx, f.Paging)
+	err = l.look(ctx, func(v *look) error {
+		return fill(p, after, rows[rejectionRow, Rejection]{
+			read: func(after *rejectionRow, each func(rejectionRow) bool) error {
+				for _, r := range list {
+					if (after == nil || after.compare(r) < 0) && !each(r) {
+						break
+					}
+				}
+				return nil
+			},
+			show: func(r rejectionRow) (Rejection, bool, error) { return v.filteredRejection(r.Rejection, f) },
+			mark: func(r rejectionRow) cursor { return r.cursor },
+		})
+	})
+	return p.page, err
+}
+
+func (v *look) filteredRejection(x relay.Rejection, f RejectionFilter) (shown Rejection, ok bool, err error) {
+	if shown, err = v.rejection(x); err != nil || f.Kind != "" && shown.Kind != f.Kind {
+		return shown, false, err
+	}
+	for _, side := range []struct {
+		filter, key wire.PublicKey
+		name        string
+	}{{f.Sender, x.Sender, ""}, {f.Target, x.Target, x.TargetName}} {
+		if side.filter.IsZero() {
+			continue
+		}
+		wanted, err1 := v.currentHost(side.filter)
+		host, err2 := v.currentHost(side.key)
+		if err := cmp.Or(err1, err2); err != nil || host != wanted && (side.name == "" || !strings.EqualFold(side.name, wanted.Name)) {
+			return shown, false, err
+		}
+	}
+	n := newNeedle(f.Text)
+	return shown, n.in(shown.Sender.Fingerprint, shown.From(), shown.Kind, shown.Reason, shown.LastID) || n.in(shown.Target.Fingerprint, shown.To()), nil
+}
+
+func (v *look) rejection(x relay.Rejection) (r Rejection, err error) {
+	r = Rejection{Route: Route{TargetName: x.TargetName}, Kind: x.Kind(), Reason: x.Reason, Count: x.Count, FirstAt: x.FirstAt, LastAt: x.LastAt, LastID: x.LastID}
+	if r.Sender, err = v.currentHost(x.Sender); err != nil {
+		return r, err
+	}
+	if !x.Target.IsZero() {
+		if r.Target, err = v.host(x.Target); err != nil {
+			return r, err
+		}
+	}
+	if !x.Cause.IsZero() {
+		r.Cause = &Host{}
+		*r.Cause, err = v.host(x.Cause)
+	}
+	return r, err
+}

@@ -1,0 +1,206 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// detail describes the state of an item in a few words.
+func (it TracedItem) detail(now time.Time) string {
+	var parts []string
+	switch it.State {
+	case store.CopyQueued:
+		parts = append(parts, it.position(), "target "+it.lastSeen(now))
+	case store.CopyHeld:
+		parts = append(parts, strings.TrimSuffix(fmt.Sprintf("by %s at %s: %s", it.Held.Actor, wire.FormatTime(it.Held.At), it.Held.Reason), ": "))
+	case store.CopyExpired, store.CopyDiscarded:
+		parts = append(parts, "at "+wire.FormatTime(it.DroppedAt))
+	case store.CopyUnknown:
+		parts = append(parts, "no longer queued; the outcome was not recorded")
+	}
+	if it.Notice != "" {
+		parts = append(parts, "notice to sender "+it.Notice)
+	}
+	if it.TargetState != "" && it.TargetState != StateLive {
+		parts = append(parts, "target "+it.TargetState)
+	}
+	if x := it.Rejection; x != nil {
+		text := fmt.Sprintf("%s (%s, last at %s)", x.Reason, display.Plural(x.Count, "attempt"), wire.FormatTime(x.LastAt))
+		if x.Cause != nil {
+			text = "because of " + x.causeName() + ": " + text
+		}
+		if it.State != StateRejected {
+			text = "also rejected: " + text
+		}
+		parts = append(parts, text)
+	}
+	return strings.Join(parts, ", ")
+}
+
+func (it TracedItem) position() string {
+	if it.PositionCapped {
+		return fmt.Sprintf("position %d or later", it.Position)
+	}
+	return fmt.Sprintf("position %d", it.Position)
+}
+
+func (it TracedItem) lastSeen(now time.Time) string {
+	if it.TargetLastSeen.IsZero() {
+		return "never seen"
+	}
+	return "last seen " + display.Approx(max(now.Sub(it.TargetLastSeen), 0)) + " ago"
+}
+
+func (x Rejection) causeName() string { return Route{Target: *x.Cause}.To() }
+
+// byUrgency orders states by how much they need the operator.
+var byUrgency = []string{StateRejected, store.CopyHeld, store.CopyExpired, store.CopyDiscarded, store.CopyQueued, store.CopyUnknown, store.CopyAcked}
+
+// diagnose returns one sentence about the copy that most needs attention.
+func (v *look) diagnose(t Trace) (string, error) {
+	if len(t.Targets) == 0 {
+		return v.diagnoseMissing(t)
+	}
+	// A copy that was pushed again replaces the earlier one, which sorts before it.
+	var latest []TracedItem
+	senders := map[Host]bool{}
+	for i, it := range t.Targets {
+		if senders[it.Sender] = true; i+1 == len(t.Targets) || t.Targets[i+1].Route != it.Route {
+			latest = append(latest, it)
+		}
+	}
+	var worst TracedItem
+	var worstReceipt *TracedItem
+	worstRank, acked := -1, 0
+	for _, it := range latest {
+		receipt := t.receiptFor(it)
+		rank := 2 * slices.Index(byUrgency, it.State)
+		switch {
+		case it.arrived(receipt):
+			rank = 2 * len(byUrgency)
+			if receipt.State == store.CopyAcked {
+				rank++
+			}
+		case it.State == StateRejected && it.Rejection.Cause != nil:
+			rank++
+		}
+		if worstRank < 0 || rank < worstRank {
+			worst, worstReceipt, worstRank = it, receipt, rank
+		}
+		if it.State == store.CopyAcked {
+			acked++
+		}
+	}
+	text := worst.diagnosis(worstReceipt, v.now)
+	switch {
+	case len(senders) > 1:
+		return fmt.Sprintf("%d senders used this ID; from %s, the message %s.", len(senders), worst.From(), text), nil
+	case len(latest) > 1:
+		return fmt.Sprintf("%d of %d targets acked it; the message %s.", acked, len(latest), text), nil
+	}
+	return "The message " + text + ".", nil
+}
+
+// receiptFor returns the receipt from an item's target to its sender that got furthest.
+func (t Trace) receiptFor(it TracedItem) (best *TracedItem) {
+	for i := range t.Receipts {
+		r := &t.Receipts[i]
+		if r.Sender == it.Target && r.Target == it.Sender && (best == nil || slices.Index(byUrgency, r.State) > slices.Index(byUrgency, best.State)) {
+			best = r
+		}
+	}
+	return best
+}
+
+// arrived reports whether a receipt proves the delivery of an item that has left the relay.
+func (it TracedItem) arrived(receipt *TracedItem) bool {
+	return receipt != nil && receipt.State != StateRejected && it.State != store.CopyQueued && it.State != store.CopyHeld
+}
+
+// diagnosis completes the sentence "The message".
+func (it TracedItem) diagnosis(receipt *TracedItem, now time.Time) string {
+	from, to := it.From(), it.To()
+	if it.arrived(receipt) {
+		if receipt.State == store.CopyAcked {
+			return fmt.Sprintf("arrived at %s, and %s has fetched the receipt", to, from)
+		}
+		return fmt.Sprintf("arrived at %s, whose receipt to %s is %s", to, from, strings.Replace(receipt.State, store.CopyUnknown, "no longer queued", 1))
+	}
+	switch it.State {
+	case StateRejected:
+		return it.rejectedBecause()
+	case store.CopyHeld:
+		if it.Held.Actor == store.ActorIntegrity {
+			return fmt.Sprintf("for %s was damaged on disk and is held: discard it, and have %s send it again", to, from)
+		}
+		return fmt.Sprintf("for %s is held by %s: release or discard it in the quarantine", to, it.Held.Actor)
+	case store.CopyQueued:
+		if it.TargetState != StateLive {
+			return fmt.Sprintf("is queued for %s, which is %s and cannot fetch it", to, it.TargetState)
+		}
+		return fmt.Sprintf("is queued at %s for %s (%s): if it stays there, run agentmbx doctor on %s", it.position(), to, it.lastSeen(now), to)
+	case store.CopyExpired:
+		return fmt.Sprintf("expired before %s acked it: %s has to send it again", to, from)
+	case store.CopyDiscarded:
+		return fmt.Sprintf("for %s was discarded by an operator: %s has to send it again", to, from)
+	case store.CopyUnknown:
+		if it.Dropped {
+			return fmt.Sprintf("for %s expired or was discarded, and older data does not say which: %s has to send it again", to, from)
+		}
+		return fmt.Sprintf("left the queue of %s, but older data does not say whether it was delivered: run agentmbx sent on %s", to, from)
+	}
+	switch {
+	case receipt != nil:
+		return fmt.Sprintf("was acked by %s, but its receipt %s", to, receipt.rejectedBecause())
+	case !wire.ValidID(it.ID): // receipts and notices are not confirmed
+		return "was acked by " + to
+	}
+	return fmt.Sprintf("was acked by %s, which has sent no receipt through the relay: if it is missing there, run agentmbx doctor on %[1]s", to)
+}
+
+// rejectedBecause explains the rejection of an item and names the next step.
+func (it TracedItem) rejectedBecause() string {
+	from, to, x := it.From(), it.To(), it.Rejection
+	switch kind := x.Kind; {
+	case x.Cause != nil:
+		return fmt.Sprintf("was rejected for all targets because of %s (%s)", x.causeName(), x.Reason)
+	case kind == "rate":
+		return fmt.Sprintf("was rejected because %s exceeded the rate limit: it retries, or raise MBX_RELAY_LIMIT_PUSHES_PER_MINUTE", from)
+	case kind == "quota":
+		return fmt.Sprintf("was rejected (%s): let the queue drain, or raise the quota", x.Reason)
+	case kind == "sender-not-accepted":
+		return fmt.Sprintf("was rejected because the sender list of %s does not include %s: pair the two hosts", to, from)
+	case kind == "target-unknown" && x.Target != it.Target:
+		return fmt.Sprintf("was rejected because %s used a former key of %s: run agentmbx doctor on %[1]s", from, to)
+	case kind == "target-unknown" && it.TargetState == StateRevoked:
+		return fmt.Sprintf("was rejected because %s is revoked", to)
+	case kind == "target-unknown" && it.TargetState == StateLive:
+		return fmt.Sprintf("was rejected (%s), but %s is enrolled now: %s has to push it again", x.Reason, to, from)
+	case kind == "target-unknown":
+		return fmt.Sprintf("was rejected (%s): check the enrolment of %s", x.Reason, to)
+	}
+	return fmt.Sprintf("was rejected (%s): run agentmbx doctor on %s", x.Reason, from)
+}
+
+// diagnoseMissing is the diagnosis of a message without copies.
+func (v *look) diagnoseMissing(t Trace) (string, error) {
+	horizon := v.relay.DedupHorizon()
+	text := fmt.Sprintf("The relay has no record of this ID in the last %d days", horizon/(24*time.Hour))
+	if len(t.Receipts) > 0 {
+		return fmt.Sprintf("%s, but %s pushed a receipt for it, so it probably arrived over the LAN or earlier.", text, t.Receipts[0].From()), nil
+	}
+	restores, err := v.Log("restore", 0, 1)
+	switch {
+	case len(restores) > 0 && v.now.Sub(restores[0].At) < horizon:
+		text += fmt.Sprintf(", and the restore at %s lost any mail newer than its backup", wire.FormatTime(restores[0].At))
+	case !wire.ValidID(t.ID):
+		text += ", and a message ID has 26 letters and digits"
+	}
+	return text + ": run agentmbx sent on the sender.", err
+}

@@ -1,0 +1,283 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Rejections are counted in memory and saved with the heartbeat, so a rejected push
+// costs no commit. They are split by sender into shards, each one state row, so that a
+// heartbeat writes only what changed.
+const (
+	rejectionShards = 16
+	shardKeep       = 1024                    // entries of a shard after a trim
+	shardLimit      = shardKeep + shardKeep/4 // entries that cause a trim
+	maxNotedTargets = 512                     // per request; further items count without a target
+)
+
+// Rejection counts the pushes of one sender to one target that were rejected: either
+// all those with one reason, or the attempts to push one item.
+type Rejection struct {
+	Sender wire.PublicKey `json:"sender"`
+	// Target is the key that the sender used. It is zero if the push had no valid one.
+	Target     wire.PublicKey `json:"target,omitzero"`
+	TargetName string         `json:"target_name,omitempty"` // of a v1 push without Target
+	ItemID     string         `json:"item_id,omitempty"`     // empty in a total
+	LastID     string         `json:"last_id,omitempty"`     // in a total, the ID of the last item
+	Reason     string         `json:"reason"`                // as the sender received it; the latest for an item
+	// Cause is set if the item was rejected because of another of its targets.
+	Cause   wire.PublicKey `json:"cause,omitzero"`
+	Count   int64          `json:"count"`
+	FirstAt time.Time      `json:"first_at"`
+	LastAt  time.Time      `json:"last_at"`
+}
+
+// Kind returns the entry of RefusedReasons that covers the reason.
+func (x Rejection) Kind() string { return RefusedReasons[reasonIndex(x.Reason)] }
+
+type rejectionKey struct {
+	sender, target             wire.PublicKey
+	targetName, itemID, reason string
+}
+
+func (x Rejection) key() rejectionKey {
+	k := rejectionKey{x.Sender, x.Target, x.TargetName, x.ItemID, ""}
+	if x.ItemID == "" {
+		k.reason = x.Reason
+	}
+	return k
+}
+
+type rejectionShard struct {
+	entries map[rejectionKey]Rejection
+	dirty   bool // it differs from its state row
+}
+
+func (s *rejectionShard) add(x Rejection) {
+	if s.entries == nil {
+		s.entries = map[rejectionKey]Rejection{}
+	}
+	k := x.key()
+	if old, ok := s.entries[k]; ok {
+		x.Count, x.FirstAt = x.Count+old.Count, old.FirstAt
+	}
+	s.entries[k], s.dirty = x, true
+	if len(s.entries) > shardLimit {
+		s.trim()
+	}
+}
+
+// trim keeps every sender's newest total and newest item, then the second newest, and
+// so on, so that the senders with the most entries are the ones to lose some.
+func (s *rejectionShard) trim() {
+	type series struct {
+		sender wire.PublicKey
+		totals bool
+	}
+	type ranked struct {
+		rank int
+		key  rejectionKey
+	}
+	seen := map[series]int{}
+	order := make([]ranked, 0, len(s.entries))
+	for _, x := range slices.SortedFunc(maps.Values(s.entries), newestRejectionFirst) {
+		of := series{x.Sender, x.ItemID == ""}
+		seen[of]++
+		order = append(order, ranked{seen[of], x.key()})
+	}
+	slices.SortStableFunc(order, func(a, b ranked) int { return cmp.Compare(a.rank, b.rank) })
+	for _, r := range order[shardKeep:] {
+		delete(s.entries, r.key)
+	}
+}
+
+func newestRejectionFirst(a, b Rejection) int { return b.LastAt.Compare(a.LastAt) }
+
+// rejectionLog is safe for concurrent use.
+type rejectionLog struct {
+	saving sync.Mutex // held during save, so that an older copy never replaces a newer one
+	mu     sync.Mutex
+	shards [rejectionShards]rejectionShard
+}
+
+func shardName(i int) string { return fmt.Sprintf("rejections-%02d", i) }
+
+func (l *rejectionLog) add(list []Rejection) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, x := range list {
+		l.shards[x.Sender[0]%rejectionShards].add(x)
+	}
+}
+
+// find returns the entries that match, and removes them if remove is set.
+func (l *rejectionLog) find(match func(Rejection) bool, remove bool) (list []Rejection) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range l.shards {
+		s := &l.shards[i]
+		for k, x := range s.entries {
+			if !match(x) {
+				continue
+			}
+			if list = append(list, x); remove {
+				delete(s.entries, k)
+				s.dirty = true
+			}
+		}
+	}
+	return list
+}
+
+// move lists a sender's rejections under its new key, so that a rotation does not give
+// it a second share.
+func (l *rejectionLog) move(from, to wire.PublicKey) {
+	list := l.find(func(x Rejection) bool { return x.Sender == from }, true)
+	for i := range list {
+		list[i].Sender = to
+	}
+	l.add(list)
+}
+
+// load reads the state rows. It skips an unreadable one, which must not stop the relay.
+func (l *rejectionLog) load(v store.Reader) error {
+	for i := range l.shards {
+		value, err := v.State(shardName(i))
+		if err := present(err); err != nil {
+			return err
+		}
+		var list []Rejection
+		if json.Unmarshal(value, &list) == nil {
+			l.add(list)
+		}
+		l.shards[i].dirty = false
+	}
+	return nil
+}
+
+// save writes each changed shard in its own transaction. An empty shard keeps its row,
+// or a restore would bring back the backup's.
+func (l *rejectionLog) save(ctx context.Context, r *Relay) error {
+	l.saving.Lock()
+	defer l.saving.Unlock()
+	for i := range l.shards {
+		s := &l.shards[i]
+		l.mu.Lock()
+		if !s.dirty {
+			l.mu.Unlock()
+			continue
+		}
+		list := slices.Collect(maps.Values(s.entries))
+		s.dirty = false
+		l.mu.Unlock()
+
+		value, err := json.Marshal(list)
+		if err == nil {
+			err = r.update(ctx, func(c *change) error { return c.SetState(shardName(i), value) })
+		}
+		if err != nil {
+			l.mu.Lock()
+			s.dirty = true
+			l.mu.Unlock()
+			return fmt.Errorf("save rejections: %w", err)
+		}
+	}
+	return nil
+}
+
+// noteRejections counts the rejected items of a request: once against each target at
+// fault, and by ID for every target.
+func (r *Relay) noteRejections(from Caller, items []prepared, outcomes []outcome) {
+	var list []Rejection
+	budget := maxNotedTargets
+	for i, o := range outcomes {
+		reason, ok := strings.CutPrefix(o.status, rejected)
+		if !ok {
+			continue
+		}
+		now := r.now()
+		x := Rejection{Sender: from.Key, Reason: wire.Cut(reason, maxRefusedText), Count: 1, FirstAt: now, LastAt: now}
+		id, targets := items[i].id, items[i].targets
+		if !wire.ValidItemID(id) {
+			id = ""
+		}
+		if budget -= max(len(targets), 1); budget < 0 || len(targets) == 0 {
+			targets = []preparedTarget{{}}
+		}
+		for n, t := range targets {
+			if n > 0 && t.keyOK && repeats(targets[:n], t.key) {
+				continue
+			}
+			x.Target, x.TargetName = t.key, t.name
+			total, item := x, x
+			total.LastID, item.ItemID = id, id
+			if o.cause.IsZero() || o.cause == t.key || budget < 0 {
+				list = append(list, total)
+			} else {
+				item.Cause = o.cause
+			}
+			if id != "" && budget > -maxNotedTargets {
+				list = append(list, item)
+			}
+		}
+	}
+	if len(list) > 0 {
+		r.rejections.add(list)
+	}
+}
+
+// rejectionLog returns the log in memory, or the saved one if the relay is detached.
+func (r *Relay) rejectionLog(ctx context.Context) (*rejectionLog, error) {
+	if !r.detached() {
+		return &r.rejections, nil
+	}
+	l := &rejectionLog{}
+	return l, storeError(r.store.View(ctx, l.load))
+}
+
+// Rejections returns the totals by sender, target and reason, newest first. They are
+// kept for the dedup horizon after their last rejection. A crash loses those since the
+// last heartbeat.
+func (r *Relay) Rejections(ctx context.Context) ([]Rejection, error) {
+	return r.findRejections(ctx, func(id string) bool { return id == "" })
+}
+
+// RejectedItems returns the rejections of the items whose IDs match, newest first. The
+// relay keeps at most about 1,000 for each sender.
+func (r *Relay) RejectedItems(ctx context.Context, match func(itemID string) bool) ([]Rejection, error) {
+	return r.findRejections(ctx, func(id string) bool { return id != "" && match(id) })
+}
+
+func (r *Relay) findRejections(ctx context.Context, match func(itemID string) bool) ([]Rejection, error) {
+	l, err := r.rejectionLog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := l.find(func(x Rejection) bool { return match(x.ItemID) }, false)
+	slices.SortFunc(list, newestRejectionFirst)
+	return list, nil
+}
+
+// ForgetRejections removes the rejections and refused pushes that name any of the
+// hosts, from memory and from the store.
+func (r *Relay) ForgetRejections(ctx context.Context, hosts map[wire.PublicKey]bool) error {
+	l, err := r.rejectionLog(ctx)
+	if err != nil {
+		return err
+	}
+	l.find(func(x Rejection) bool { return hosts[x.Sender] || hosts[x.Target] || hosts[x.Cause] }, true)
+	if err := l.save(ctx, r); err != nil {
+		return err
+	}
+	return r.forgetRefusals(ctx, hosts)
+}
