@@ -75,10 +75,10 @@ func (l *Local) Started(ctx context.Context) error {
 	})
 }
 
-// Stopped records a clean shutdown and the stats since the last heartbeat.
+// Stopped records a clean shutdown and the rejections and stats since the last heartbeat.
 func (l *Local) Stopped(ctx context.Context) error {
 	err := l.o.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(servingState, nil) })
-	return errors.Join(err, l.o.Relay.RecordStats(ctx))
+	return errors.Join(err, l.o.Relay.Beat(ctx), l.o.Relay.RecordStats(ctx))
 }
 
 // TellOtherKey leaves an alert in a store that a relay with another key was to be

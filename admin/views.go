@@ -226,9 +226,10 @@ type DeliveryFilter struct {
 // Overview is what an operator wants to see first.
 type Overview struct {
 	Status
-	Activity relay.Activity `json:"activity"`
-	Deepest  []Queue        `json:"deepest"` // the first few by depth
-	Longest  []Queue        `json:"longest"` // the first few by age
-	Refused  int            `json:"refused"` // pushes in the quarantine's sample
-	Drill    *drill.Receipt `json:"drill"`   // of the last drill, nil when there is none in the log
+	Activity relay.Activity   `json:"activity"`
+	Deepest  []Queue          `json:"deepest"`  // the first few by depth
+	Longest  []Queue          `json:"longest"`  // the first few by age
+	Refused  int              `json:"refused"`  // pushes in the quarantine's sample
+	Rejected RejectionSummary `json:"rejected"` // for any reason
+	Drill    *drill.Receipt   `json:"drill"`    // of the last drill, nil when there is none in the log
 }

@@ -53,6 +53,7 @@ type Relay struct {
 	polls      *polls
 	watch      clockWatch
 	refusals   refusals
+	rejections rejectionLog
 	seen       *seen
 	activity   activity
 	edge       edge
@@ -71,6 +72,9 @@ func New(ctx context.Context, o Options) (*Relay, error) {
 	var in store.Info
 	err := o.Store.View(ctx, func(v store.Reader) (err error) {
 		if r.refusals.sample, err = loadRefusals(v); err != nil {
+			return err
+		}
+		if err := r.rejections.load(v); err != nil {
 			return err
 		}
 		in, err = v.Info()

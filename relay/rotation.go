@@ -45,6 +45,7 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 	if err == nil {
 		r.pushes.Move(string(rot.OldPub[:]), string(rot.NewPub[:]), r.now())
 		r.refusals.move(rot.OldPub, rot.NewPub)
+		r.rejections.move(rot.OldPub, rot.NewPub)
 	}
 	return moved, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -72,6 +73,7 @@ var choices = map[string]map[string][]string{
 	"agentmbx relay admin quarantine":         {"kind": {"held", "refused"}},
 	"agentmbx relay admin profile":            {"": api.ProfileKinds},
 	"agentmbx relay admin queues":             {"sort": {string(store.ByDepth), string(store.ByOldest), string(store.ByBytes)}},
+	"agentmbx relay admin rejections":         {"kind": relay.RefusedReasons},
 	"agentmbx send":                           {"kind": hostcmd.MailKinds},
 }
 
