@@ -1,0 +1,137 @@
+package relay_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// rejected sums the totals of a sender, and counts the items that can be traced.
+func rejected(rl *relay.Relay, sender *wiretest.Host) (sum int64, items int) {
+	for _, x := range must(rl.Rejections(context.Background())) {
+		if x.Sender == sender.Pub() {
+			sum += x.Count
+		}
+	}
+	for _, x := range must(rl.RejectedItems(context.Background(), func(string) bool { return true })) {
+		if x.Sender == sender.Pub() {
+			items++
+		}
+	}
+	return sum, items
+}
+
+type countedStore struct {
+	store.Store
+	updates *atomic.Int64
+}
+
+func (s countedStore) Update(ctx context.Context, fn func(store.Tx) error) error {
+	s.updates.Add(1)
+	return s.Store.Update(ctx, fn)
+}
+
+func TestRejectionsAreSavedWithTheHeartbeat(t *testing.T) {
+	t.Parallel()
+	var updates atomic.Int64
+	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1 }), func(s *setup) {
+		s.Wrap = func(st store.Store) store.Store { return countedStore{st, &updates} }
+	})
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	it := mail(alpha, beta)
+	r.pushed(alpha, it, "accepted")
+	updates.Store(0)
+	for range 5 {
+		r.pushed(alpha, it, "rejected:rate")
+	}
+	same(t, "commits for rejected pushes", updates.Load(), 0)
+
+	r.full.Store(true)
+	ok(t, "beat on a full disk", r.relay.Beat(t.Context()))
+	r.full.Store(false)
+	ok(t, "beat", r.relay.Beat(t.Context()))
+	updates.Store(0)
+	ok(t, "beat", r.relay.Beat(t.Context()))
+	same(t, "commits of a beat with nothing new", updates.Load(), 1)
+
+	r.restart()
+	same(t, "after a restart", fmt.Sprint(rejected(r.relay, alpha)), "5 1")
+	same(t, "detached", fmt.Sprint(rejected(relay.Detached(relay.Options{Store: r.store}), alpha)), "5 1")
+	r.clock.Add(22 * day)
+	ok(t, "beat", r.relay.Beat(t.Context()))
+	same(t, "past the horizon", fmt.Sprint(rejected(r.relay, alpha)), "0 0")
+}
+
+func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1 }))
+	quiet, nobody := r.enrol("quiet"), wiretest.NewHost("nobody")
+	r.push(quiet, mail(quiet, nobody), mail(quiet, nobody))
+	sameShard := func() *wiretest.Host {
+		for {
+			if h := wiretest.NewHost("loud"); h.Pub()[0]%16 == quiet.Pub()[0]%16 {
+				return h
+			}
+		}
+	}
+	loud := sameShard()
+	ok(t, "enrol", r.tryEnrol(loud, ""))
+	for round := range 30 {
+		r.clock.Add(time.Second)
+		items := make([]wire.PushItem, 200)
+		for i := range items {
+			items[i] = item(wire.KindEnvelope, fmt.Sprint(round, "-", i), wire.PushTarget{Key: wire.PublicKey{1, byte(round), byte(i)}, KeyOK: true})
+		}
+		r.push(loud, items...)
+		if round%5 == 0 {
+			next := sameShard()
+			must(r.rotate(loud, next))
+			loud = next
+		}
+	}
+	same(t, "the quiet sender", fmt.Sprint(rejected(r.relay, quiet)), "2 2")
+	if sum, items := rejected(r.relay, loud); sum < 400 || items < 400 || int(sum)+items > 1280 {
+		t.Errorf("the loud sender: got %d totals and %d items; want its newest, at most 1,280 together", sum, items)
+	}
+}
+
+// A request with more targets than the relay notes is still counted in full.
+func TestEveryRejectedItemIsCounted(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	items := make([]wire.PushItem, 2000)
+	for i := range items {
+		items[i] = item(wire.KindEnvelope, fmt.Sprint(i), to(beta, nil))
+	}
+	r.push(alpha, items...)
+	sum, _ := rejected(r.relay, alpha)
+	same(t, "counted", sum, 2000)
+}
+
+func TestForgetRejections(t *testing.T) {
+	t.Parallel()
+	for _, running := range []bool{true, false} {
+		r := newRig(t)
+		alpha, beta, purged := r.enrol("alpha"), r.enrol("beta"), r.enrol("purged")
+		r.push(alpha, item(wire.KindEnvelope, "1", to(beta, nil)), item(wire.KindEnvelope, "2", to(purged, nil), to(beta, nil)))
+		r.push(purged, item(wire.KindEnvelope, "3", to(beta, nil)))
+		ok(t, "beat", r.relay.Beat(t.Context()))
+		rl := r.relay
+		if !running {
+			rl = relay.Detached(relay.Options{Store: r.store})
+		}
+		ok(t, "forget", rl.ForgetRejections(t.Context(), map[wire.PublicKey]bool{purged.Pub(): true}))
+		r.restart()
+		same(t, "alpha", fmt.Sprint(rejected(r.relay, alpha)), "1 1")
+		same(t, "purged", fmt.Sprint(rejected(r.relay, purged)), "0 0")
+		same(t, "refused pushes", r.refusals(), "alpha: bad wire x2")
+	}
+}
