@@ -80,13 +80,13 @@ func TestDeny(t *testing.T) {
 func TestDenyIsChecked(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ host, client, life, why, want string }{
-		{"", "", "1h", "x", "say who"},
-		{"studio", "", "1h", "x", "want a fingerprint"},
-		{"1f3a-09bc", "", "1h", "x", "want a fingerprint"},
+		{"", "", "1h", "x", "enter a fingerprint, a client ID"},
+		{"studio", "", "1h", "x", "enter a fingerprint such"},
+		{"1f3a-09bc", "", "1h", "x", "enter a fingerprint such"},
 		{"", strings.Repeat("x", 201), "1h", "x", "at most 200"},
-		{"", "c", "soon", "x", "want 1h, 24h"},
-		{"", "c", "", "x", "fill in: for how long"},
-		{"", "c", "1h", " ", "say why"},
+		{"", "c", "soon", "x", "use 1h, 24h"},
+		{"", "c", "", "x", "required: duration"},
+		{"", "c", "1h", " ", "enter a reason"},
 	} {
 		s := newStage(t, hosted()).show(atEnrolments).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types(tt.why)
 		s.press("enter", "y").did().sees(tt.want)
@@ -104,7 +104,7 @@ func TestDenyAnswers(t *testing.T) {
 	}
 	s := newStage(t, hosted())
 	add(s).sees("client c-1 denied until unblocked")
-	add(s.press("esc")).sees("client c-1 was denied so already").did("deny client c-1 1 by cli:test: stolen")
+	add(s.press("esc")).sees("client c-1 was already denied").did("deny client c-1 1 by cli:test: stolen")
 	f := hosted()
 	s = newStage(t, f).show(atEnrolments).press("d", "a", "enter").types("c-1").press("enter", "enter").types("stolen").press("enter")
 	f.fail(errors.New("the disk does not answer"))
@@ -118,7 +118,7 @@ func TestDenyAnswers(t *testing.T) {
 func TestDenialOfACredential(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, hosted()).show(atEnrolments).press("d", "/").types("client client-6").press("enter").sees("client client-6").lacks("floods archive")
-	s.press("u").sees("every host that comes with this credential is let").press("y").did("unblock 1 by cli:test: ").sees("unblocked client client-6")
+	s.press("u").sees("every host with this client ID").press("y").did("unblock 1 by cli:test: ").sees("unblocked client client-6")
 	got := ""
 	newStage(t, hosted(), func(o *Options) { o.copy = func(s string) { got = s } }).show(atEnrolments).press("d", "y")
 	if got != "client-6" {
@@ -159,12 +159,12 @@ func TestJourneyDenyACredential(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.show(atEnrolments).press("d").sees("nobody is denied").press("a", "enter").types("laptop-7").press("enter", "enter").types("it was stolen").press("enter", "y")
+	r.show(atEnrolments).press("d").sees("no active denials").press("a", "enter").types("laptop-7").press("enter", "enter").types("it was stolen").press("enter", "y")
 	r.sees("client laptop-7", "it was stolen", "1d00h")
 	if _, err := r.hop(h); err == nil {
 		t.Error("got a hop of a denied host verified")
 	}
-	r.press("esc").sees("blocked").press("enter").sees("blocked as client laptop-7 until 2026-03-05 15:06:07Z", "client id       laptop-7")
+	r.press("esc").sees("blocked").press("enter").sees("blocked as client laptop-7 until 2026-03-05 15:06:07Z", "client ID       laptop-7")
 	r.press("u").sees("client laptop-7").press("y").sees("live")
 	if _, err := r.hop(h); err != nil {
 		t.Errorf("got %v; want the host let in again", err)

@@ -99,8 +99,8 @@ func (m alert) lines(w int) []string {
 		fact{label: "raised", text: raised},
 		fact{label: "id", text: d.ID},
 	)
-	lines := append(facts(m.look, list, w), "", m.look.heading(cut("The text", w)))
-	lines = append(lines, pager{text: strings.Split(d.Text, "\n")}.wrapped(w)...)
+	lines := append(facts(m.look, list, w), "", m.look.heading(cut("Text", w)))
+	lines = append(lines, wrapLines(strings.Split(d.Text, "\n"), w)...)
 	if !m.whole && !m.gone {
 		lines = append(lines, m.look.faint(cut("loading the rest …", w)))
 	}
@@ -110,18 +110,18 @@ func (m alert) lines(w int) []string {
 // state says where the alert stands, and what a person can do about it.
 func (m alert) state() fact {
 	if m.gone {
-		return fact{label: "state", text: "GONE: it was delivered or discarded long ago, and is not kept any more", alarm: true}
+		return fact{label: "state", text: "GONE: it was delivered or discarded, and its record has expired", alarm: true}
 	}
 	switch d := m.is; d.State {
 	case store.DeliveryReview:
-		return fact{label: "state", text: d.State + ": it may have arrived. Look there, around the start of the send: if it did, say so (a); if not, send it again (s).", alarm: true}
+		return fact{label: "state", text: d.State + ": it may have arrived. Check the channel around the time the send started, then mark it delivered (a) or resend it (s).", alarm: true}
 	case store.DeliveryFailed:
-		return fact{label: "state", text: d.State + ": it was given up. Mend what is wrong and send it again (s), or discard it (x).", alarm: true}
+		return fact{label: "state", text: d.State + ": retries have stopped. Fix the cause and resend it (s), or discard it (x).", alarm: true}
 	case store.DeliveryPending:
 		if d.NextAt.After(m.now) {
-			return fact{label: "state", text: d.State + ": it is sent " + ago(m.now, d.NextAt)}
+			return fact{label: "state", text: d.State + ": next attempt " + ago(m.now, d.NextAt)}
 		}
-		return fact{label: "state", text: d.State + ": it is due, and goes as soon as its channel is free"}
+		return fact{label: "state", text: d.State + ": it will be sent as soon as the channel is free"}
 	}
 	return fact{label: "state", text: m.is.State}
 }

@@ -26,21 +26,18 @@ func newAlerts(p pane) screen {
 		column{title: "AGE", width: 7, right: true},
 		column{title: "STATE", width: 12},
 		column{title: "CHANNEL", width: 12},
-		column{title: "KIND", width: 15},
-		column{title: "TRIES", width: 5, right: true, drop: 2},
+		column{title: "KIND", width: 15, drop: 1},
+		column{title: "TRIES", width: 5, right: true, drop: 3},
 		column{title: "TEXT"},
-		column{title: "ERROR", width: 30, drop: 1},
-		column{title: "ID", width: 26, drop: 3},
+		column{title: "ERROR", width: 30, drop: 2},
+		column{title: "ID", width: 26, drop: 4},
 	)}
 }
 
-// fetch filters by a channel's name.
 func (m alerts) fetch() fetch[admin.Delivery] {
-	svc, f := m.svc, admin.DeliveryFilter{State: m.state, Channel: m.list.filter.text}
-	return func(ctx context.Context, p admin.Paging) (admin.Page[admin.Delivery], error) {
-		f.Paging = p
-		return svc.Deliveries(ctx, f)
-	}
+	return matching(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Delivery], error) {
+		return m.svc.Deliveries(ctx, admin.DeliveryFilter{Paging: p, State: m.state})
+	}, m.list.filter.inForce(), func(d admin.Delivery) []string { return m.row(d).cells })
 }
 
 func (m alerts) load() tea.Cmd { return m.read(m.fetch()) }
@@ -83,7 +80,7 @@ func (m alerts) back() (screen, bool) {
 	return m, was
 }
 
-func (m alerts) title() string { return m.titled("every alert") }
+func (m alerts) title() string { return m.titled("all alerts") }
 
 func (m alerts) bindings() []key.Binding {
 	if now := m.keysNow(); now != nil {
@@ -98,12 +95,9 @@ func (m alerts) view(w, h int) string {
 	if m.open != nil {
 		return m.open.view(w, h)
 	}
-	says, none := "all alerts that were sent or will be, the newest first", "no alert was sent yet: t tests a channel"
+	says, none := "all alert deliveries, newest first", "no alerts yet"
 	if m.state != "" {
-		says, none = "alerts that are "+m.state+", the newest first", "no alert is "+m.state
-	}
-	if m.list.filter.open {
-		says = "the whole name of a channel"
+		says, none = "alerts in state "+m.state+", newest first", "no alerts in state "+m.state
 	}
 	return m.draw(m.list.view(w, h, says, none, m.row), w, h)
 }

@@ -35,7 +35,7 @@ func TestViewsOfAlerts(t *testing.T) {
 		{"in doubt", asIs, atQuarantine, []string{"enter"}},
 		{"failed", asIs, atQuarantine, []string{"j", "j", "enter"}},
 		{"delivered", asIs, atQuarantine, []string{"a"}},
-		{"send again", asIs, atQuarantine, []string{" ", " ", "s"}},
+		{"resend", asIs, atQuarantine, []string{" ", " ", "s"}},
 		{"discard", asIs, atQuarantine, []string{"x"}},
 		{"every one", asIs, atQuarantine, []string{"e"}},
 		{"pending ones", asIs, atQuarantine, []string{"e", "o", "o", "o"}},
@@ -82,18 +82,18 @@ func TestWhatWaitsIsOneList(t *testing.T) {
 // What a person says of an alert is done to that alert, with who and why.
 func TestDecideAboutAlerts(t *testing.T) {
 	t.Parallel()
-	newStage(t, full()).show(atQuarantine).press("e", "j", "a").sees("Settle 1 alert as delivered?", alertIDs+"8999") // it was tried: somebody may have seen it
+	newStage(t, full()).show(atQuarantine).press("e", "j", "a").sees("Mark 1 alert as delivered?", alertIDs+"8999") // it was tried: somebody may have seen it
 	f := full()
 	f.deliveries[1].Parts = 0 // never tried
-	s := newStage(t, f).show(atQuarantine).press("l").sees("an alert was delivered (a), is sent again (s), or discarded (x)").did()
-	s.press("a").sees(alertIDs + "8998  quarantine-growing to ops").press("y").sees("settled 1 alert").lacks("quarantine-grow…")
+	s := newStage(t, f).show(atQuarantine).press("l").sees("keys for an alert: mark delivered (a), resend (s), discard (x)").did()
+	s.press("a").sees(alertIDs + "8998  quarantine-growing to ops").press("y").sees("confirmed 1 alert").lacks("quarantine-grow…")
 	s.press("s").sees("Send 1 alert again?", alertIDs+"8996").press("y").sees("queued again 1 alert")
 	s.press("x").types("no such chat").press("enter").types("discard").press("enter").sees("discarded 1 alert").lacks("alert   ")
 	s.did("delivered "+alertIDs+"8998 1 by cli:test: ", "resend "+alertIDs+"8996 1 by cli:test: ", "discard "+alertIDs+"8995 1 by cli:test: no such chat")
 
-	s.press("e").sees("sending").press("x").sees("it is on its way right now")
-	s.press("j", "a").sees("it is sent by itself").press("s").sees("Send 1 alert again?", alertIDs+"8999").press("esc")
-	s.press("j", "s").sees("it is delivered: there is nothing to decide")
+	s.press("e").sees("sending").press("x").sees("it is being sent")
+	s.press("j", "a").sees("it will be sent automatically").press("s").sees("Send 1 alert again?", alertIDs+"8999").press("esc")
+	s.press("j", "s").sees("it is delivered: no action is needed")
 	if s.offers(keys.Resend) || s.press("k").offers(keys.Delivered) || !s.offers(keys.Resend) {
 		t.Error("got keys that do nothing here offered; want those of the state")
 	}
@@ -104,7 +104,7 @@ func TestDecideAboutAlerts(t *testing.T) {
 func TestDecideAboutMany(t *testing.T) {
 	t.Parallel()
 	f := full()
-	s := newStage(t, f).show(atQuarantine).press(" ", " ", " ", " ", "s").sees("Send 3 alerts again?", "What else is marked stays (1)")
+	s := newStage(t, f).show(atQuarantine).press(" ", " ", " ", " ", "s").sees("Send 3 alerts again?", "Skipped: 1 marked row")
 	f.mu.Lock()
 	f.deliveries = append(f.deliveries[:2:2], f.deliveries[3:]...)
 	f.mu.Unlock()
@@ -113,7 +113,7 @@ func TestDecideAboutMany(t *testing.T) {
 
 	s = newStage(t, full(), func(o *Options) { o.Unsent = gone }).show(atQuarantine).press(" ", " ", "a")
 	s.app.svc.(*fakeService).fail(errGone)
-	s.press("y").sees("relay gone since").did()
+	s.press("y").sees("disconnected since").did()
 }
 
 // The dialog stays with its alert while others come before it.
@@ -183,10 +183,10 @@ func TestJourneyAlertInDoubt(t *testing.T) {
 		r.later(time.Second)
 	}
 
-	r.show(atQuarantine).press("e").sees("no alert was sent yet").press("t").types("opps").press("enter", "y").sees("no such channel")
-	r.press("t").types("ops").press("enter", "y").sees("a test goes to ops", "pending")
+	r.show(atQuarantine).press("e").sees("no alerts yet").press("t").types("opps").press("enter", "y").sees("no such channel")
+	r.press("t").types("ops").press("enter", "y").sees("test queued for ops", "pending")
 	pass()
-	r.sees("needs-review").show(atOverview).sees("1 ALARM", "! 1 in doubt, for 1s: see Quarantine (4)")
+	r.sees("needs-review").show(atOverview).sees("1 ALARM", "! 1 unconfirmed, for 1s: see Quarantine (4)")
 	r.show(atQuarantine).press("esc").sees("alert", "needs-review").press("enter").sees("0 of 1 confirmed", "asked for by cli:test")
 	pass()
 	if n := asked.Load(); n != 1 {
@@ -194,7 +194,7 @@ func TestJourneyAlertInDoubt(t *testing.T) {
 	}
 	r.press("s", "y").sees("queued again 1 alert", "pending").later(time.Minute) // the channel rests after a doubt
 	pass()
-	r.sees("delivered", "1 of 1 confirmed").press("esc").sees("nothing needs anybody")
+	r.sees("delivered", "1 of 1 confirmed").press("esc").sees("nothing needs attention")
 	pass()
 	if n := asked.Load(); n != 2 {
 		t.Errorf("got %d requests; want it sent again once", n)

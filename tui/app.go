@@ -339,7 +339,7 @@ func (m app) say(text string, err error) app {
 	switch {
 	case err == nil:
 	case m.o.Unsent(err):
-		m.said = "nothing was done" // that no relay is there is said before it
+		m.said = "nothing was changed" // that no relay is there is said before it
 	default:
 		m.said = clean(err.Error())
 	}

@@ -108,8 +108,8 @@ func TestRelayGoneAndBack(t *testing.T) {
 	s := newStage(t, f)
 	s.show(atOverview).sees("0.6.0")
 	f.fail(errGone)
-	s.later(3*time.Second).sees("relay gone since 15:06:10Z, waiting", "DISCONNECTED", "DEEPEST QUEUES", "3s old")
-	s.later(10*time.Second).sees("relay gone since 15:06:10Z, waiting", "13s old")
+	s.later(3*time.Second).sees("disconnected since 15:06:10Z, retrying", "DISCONNECTED", "DEEPEST QUEUES", "3s old")
+	s.later(10*time.Second).sees("disconnected since 15:06:10Z, retrying", "13s old")
 	s.press("p").show(atJobs).sees("Waiting for a relay", "agentmbx relay serve --store-dir /data")
 	f.fail(nil)
 	s.app.now = s.now.Add(time.Minute)
@@ -206,8 +206,8 @@ func TestHeldSweepWantsItsName(t *testing.T) {
 	f := full()
 	f.overview.Clock = heldClock()
 	s := newStage(t, f)
-	s.show(atJobs).press("j", "x").sees("The sweep is held", "1,200", "type sweep to do it")
-	s.press("y", "enter").sees("type sweep in full")
+	s.show(atJobs).press("j", "x").sees("The sweep is suspended", "1,200", "To confirm, type sweep")
+	s.press("y", "enter").sees("type sweep to confirm")
 	s.press("ctrl+u").types("sweep")
 	f.mu.Lock() // rows move below the dialog
 	f.overview.Jobs, f.jobs = f.jobs[2:], f.jobs[2:]
@@ -239,16 +239,16 @@ func TestLogReadsBack(t *testing.T) {
 		f.entries = append(f.entries, admin.LogEntry{ID: int64(950 - i), At: clock.Add(-time.Duration(i) * time.Minute), Op: []string{"sweep", "hold"}[i%2], Receipt: []byte(`{"v":1}`)})
 	}
 	s := newStage(t, f)
-	s.show(atLog).sees("200 lines")
+	s.show(atLog).sees("200 loaded")
 	grow := func(id int64) {
 		f.mu.Lock()
 		f.entries = append([]admin.LogEntry{{ID: id, At: clock, Op: "backup", Receipt: []byte(`{}`)}}, f.entries...)
 		f.mu.Unlock()
 		s.later(time.Second)
 	}
-	s.press("G").sees("400 lines")
+	s.press("G").sees("400 loaded")
 	grow(951)
-	s.press("G").sees("601 lines")
+	s.press("G").sees("601 loaded")
 	s.press("G", "G", "G", "G")
 	grow(952)
 	got := s.screen().(logList)
@@ -277,7 +277,7 @@ func TestLogOfLongReceipts(t *testing.T) {
 		f.entries = append(f.entries, admin.LogEntry{ID: int64(660 - i), At: clock.Add(-time.Duration(i) * time.Minute), Op: "hold", Receipt: long})
 	}
 	s := newStage(t, f)
-	s.show(atLog).sees("19 lines")
+	s.show(atLog).sees("19 loaded")
 	served := func() (bytes int) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -355,5 +355,12 @@ func TestOnce(t *testing.T) {
 	o.Service = &fakeService{err: errGone}
 	if _, err := Once(t.Context(), o, 120); !errors.Is(err, errGone) {
 		t.Errorf("without a relay: got %v; want %v", err, errGone)
+	}
+}
+
+func TestRunNowKeys(t *testing.T) {
+	t.Parallel()
+	for _, k := range []string{"n", "x"} {
+		newStage(t, full()).show(atJobs).sees("n run now").press(k).sees("runs once now")
 	}
 }

@@ -84,10 +84,10 @@ func (m backupFile) lines(w int) []string {
 		{label: "file", text: e.Path},
 		{label: "checked", text: checkedText(e), alarm: !e.Verified},
 		{label: "taken", text: when(m.now, r.At)},
-		{label: "holds", text: counted(r.Items, "item") + " (" + size(r.ItemBytes) + "), " + counted(r.Enrolments, "live host")},
+		{label: "contents", text: counted(r.Items, "item") + " (" + size(r.ItemBytes) + "), " + counted(r.Enrolments, "live host")},
 		{label: "size", text: size(r.Bytes)},
 		{label: "sha256", text: r.SHA256},
-		{label: "relay key", text: r.Fingerprint + "  (a restore needs this one)"},
+		{label: "relay key", text: r.Fingerprint + "  (required for a restore)"},
 		{label: "epoch", text: r.Epoch},
 		{label: "made by", text: "agentmbx " + r.Version},
 	}
@@ -96,16 +96,16 @@ func (m backupFile) lines(w int) []string {
 	}
 	lines := append(facts(m.look, list, w), "")
 	if !m.good() {
-		return append(lines, m.look.alarm(cut("Do not restore this one: take one that is verified, and of this relay.", w)))
+		return append(lines, m.look.alarm(cut("Do not restore this file. Use a verified backup.", w)))
 	}
 	lines = append(lines, m.look.heading(cut("To restore it, stop the relay and run, as its user:", w)))
 	for _, l := range wrap(m.command(), max(1, w-4), 20) {
 		lines = append(lines, "    "+m.look.strong(l))
 	}
 	if m.storeDir == "" {
-		lines = append(lines, cut("on the machine of the relay.", w))
+		lines = append(lines, cut("on the relay's machine.", w))
 	}
-	for _, l := range wrap("With --dry-run it only says what would happen. Then start the relay: senders push again what is newer than the backup, and revocations stay.", w, 4) {
+	for _, l := range wrap("Add --dry-run to preview it. Then start the relay. Senders resend mail that is newer than the backup, and revocations are preserved.", w, 4) {
 		lines = append(lines, m.look.faint(l))
 	}
 	return lines
@@ -114,11 +114,11 @@ func (m backupFile) lines(w int) []string {
 func checkedText(e backup.Entry) string {
 	switch {
 	case !e.Ours:
-		return "of another relay: it is never counted or removed here"
+		return "belongs to another relay, so it is never counted or pruned"
 	case e.Verified:
-		return "verified when it was made (v reads all of it again)"
+		return "verified when it was created"
 	case e.Problem != "":
-		return "NOT GOOD: " + e.Problem
+		return "INVALID: " + e.Problem
 	}
 	return "NOT VERIFIED"
 }

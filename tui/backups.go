@@ -28,6 +28,7 @@ type backups struct {
 	table  table
 	drill  *drill.Receipt // of the last one in the log
 	watch  watch
+	filter filter
 }
 
 // backupsMsg is what a load brings.
@@ -129,16 +130,22 @@ func (m backups) take(msg backupsMsg) (screen, tea.Cmd) {
 		return m, nil
 	}
 	m.rows, m.drill, m.loaded = msg.rows, msg.drill, true
-	ids := make([]tableRow, len(m.rows))
-	for i, e := range m.rows {
-		ids[i].id = e.Path
-	}
-	m.table = m.table.setRows(ids)
+	m = m.filtered()
 	if msg.running != nil && !m.watch.on() {
 		m.watch = watch{run: *msg.running}
 		return m, m.lookAt(msg.running.ID)
 	}
 	return m, nil
+}
+
+// filtered rebuilds the table from the backups that match the filter.
+func (m backups) filtered() backups {
+	rows := make([]tableRow, len(m.rows))
+	for i, e := range m.rows {
+		rows[i] = m.row(e)
+	}
+	m.table = m.table.setRows(matchingRows(rows, m.filter.inForce()))
+	return m
 }
 
 // ran takes how a run stands. What a drill or a verification found is opened when
@@ -161,7 +168,7 @@ func (m backups) busy() bool {
 	if b, is := m.open.(backupFile); is {
 		return b.dialog != nil
 	}
-	return m.dialog != nil || m.open != nil
+	return m.typing() || m.open != nil
 }
 
 // found is the checklist of what a run found, nil where it has none.
@@ -186,18 +193,24 @@ func (m backups) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 		m.pane, cmd, _ = m.answer(msg)
 		return m, cmd
 	}
+	if m.filter.open {
+		m.filter, _ = m.filter.key(msg)
+		return m.filtered(), nil
+	}
 	if t, handled := m.table.move(msg, m.page()-2); handled {
 		m.table = t
 		return m, nil
 	}
 	e, ok := m.current()
 	switch {
+	case key.Matches(msg, keys.Filter):
+		m.filter = m.filter.start()
 	case key.Matches(msg, keys.Backup):
 		m.pane, cmd = m.ask(m.backupDialog())
 	case key.Matches(msg, keys.Receipt) && m.drill != nil:
 		m.open = drillList(m.inner(), *m.drill)
 	case key.Matches(msg, keys.Receipt):
-		cmd = tell("no drill is in the log yet: d runs one", nil)
+		cmd = tell("the log has no drill yet", nil)
 	case key.Matches(msg, keys.Drill):
 		m.pane, cmd = m.ask(m.drillDialog(e, ok))
 	case key.Matches(msg, keys.Verify) && ok:
@@ -232,7 +245,7 @@ func (m backups) newest() (newest backup.Entry, ok bool) {
 func (d env) backupDialog() dialog {
 	return dialog{
 		title: "Back up now?",
-		lines: []string{"A verified copy of the store goes into the folder of the backups. Older ones beyond those that are kept are removed after it."},
+		lines: []string{"A verified copy of the store is written to the backup folder. Older backups are then pruned by the retention policy."},
 		do:    func(dialog) tea.Cmd { return d.startJob(admin.JobBackup, nil, false) },
 	}
 }
@@ -240,7 +253,7 @@ func (d env) backupDialog() dialog {
 func (d env) verifyDialog(e backup.Entry) dialog {
 	return dialog{
 		title: "Verify a backup?",
-		lines: []string{e.Path, "", "All of it is read and checked; nothing is changed."},
+		lines: []string{e.Path, "", "The whole file is read and checked. Nothing is changed."},
 		do: func(dialog) tea.Cmd {
 			return d.startJob(admin.JobVerify, map[string]string{"file": e.Path}, false)
 		},
@@ -266,9 +279,13 @@ func (m backups) drillDialog(e backup.Entry, ok bool) dialog {
 
 func (m backups) back() (screen, bool) {
 	p, was := m.leave()
-	m.pane = p
-	return m, was
+	if m.pane = p; !was {
+		m.filter, _, was = m.filter.back()
+	}
+	return m.filtered(), was
 }
+
+func (m backups) typing() bool { return m.pane.typing() || m.filter.open }
 
 func (m backups) title() string { return m.titled("Backups & drills") }
 
@@ -276,7 +293,10 @@ func (m backups) bindings() []key.Binding {
 	if now := m.keysNow(); now != nil {
 		return now
 	}
-	b := []key.Binding{keys.Open, m.off(keys.Backup), m.off(keys.Verify), m.off(keys.Drill), keys.Restore, keys.Receipt, keys.Copy}
+	if m.filter.open {
+		return filtering()
+	}
+	b := []key.Binding{keys.Open, m.off(keys.Backup), m.off(keys.Verify), m.off(keys.Drill), keys.Restore, keys.Receipt, keys.Filter, keys.Copy}
 	return append(b, moving()...)
 }
 
@@ -291,17 +311,11 @@ func (m backups) view(w, h int) string {
 	}
 	empty := "loading …"
 	if m.loaded {
-		empty = "no backup: b takes one"
+		empty = m.filter.nothing("no backups yet")
 	}
-	t := m.table
-	t.rows = slices.Clone(t.rows)
-	for i := range t.rows {
-		id := t.rows[i].id
-		t.rows[i] = m.row(m.rows[i])
-		t.rows[i].id = id
-	}
-	lines := []string{cutDrawn(m.drillLine(w), w)}
-	lines = append(lines, strings.Split(t.view(w, max(1, rest-1), empty), "\n")...)
+	t := m.filtered().table // with current ages
+	lines := append([]string{cutDrawn(m.drillLine(w), w)}, nonEmpty(m.filter.view(m.look, w))...)
+	lines = append(lines, strings.Split(t.view(w, max(1, rest-len(lines)), empty), "\n")...)
 	return m.draw(block(append(lines[:min(len(lines), rest)], foot...), w, h), w, h)
 }
 
@@ -311,18 +325,18 @@ func (m backups) drillLine(w int) string {
 	case !m.loaded:
 		return ""
 	case m.drill == nil:
-		return m.look.warn(cut("no drill yet: nobody knows that a restore works (d runs one)", w))
+		return m.look.warn(cut("no drill yet: restores are untested", w))
 	case m.drill.Passed && m.drill.Source == drill.FromOffsiteHash:
 		return m.look.warn(cut("last drill "+ago(m.now, m.drill.At)+" checked only the off-site hash: no identity is set", w))
 	case m.drill.Passed:
-		return m.look.good(cut(fmt.Sprintf("last drill passed %s: %s, served again after %s", ago(m.now, m.drill.At), counted(int64(len(m.drill.Checks)), "check"), drill.Span(m.drill.RTO)), w))
+		return m.look.good(cut(fmt.Sprintf("last drill passed %s: %s, restored in %s", ago(m.now, m.drill.At), counted(int64(len(m.drill.Checks)), "check"), drill.Span(m.drill.RTO)), w))
 	}
 	return m.look.alarm(cut("LAST DRILL "+ago(m.now, m.drill.At)+" "+m.drill.Verdict(), w))
 }
 
 func (m backups) row(e backup.Entry) tableRow {
 	r := e.Receipt
-	return tableRow{alarm: !e.Verified && e.Ours, faint: !e.Ours, cells: []string{ago(m.now, r.At), checked(e), size(r.Bytes), count(r.Items), count(r.Enrolments), r.Epoch, filepath.Base(e.Path)}}
+	return tableRow{id: e.Path, alarm: !e.Verified && e.Ours, faint: !e.Ours, cells: []string{ago(m.now, r.At), checked(e), size(r.Bytes), count(r.Items), count(r.Enrolments), r.Epoch, filepath.Base(e.Path)}}
 }
 
 func checked(e backup.Entry) string {
@@ -334,5 +348,5 @@ func checked(e backup.Entry) string {
 	case e.Verified:
 		return "verified"
 	}
-	return "NOT GOOD"
+	return "INVALID"
 }

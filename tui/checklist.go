@@ -25,7 +25,7 @@ type checklist struct {
 
 // drillList is the receipt of a drill.
 func drillList(p pane, r drill.Receipt) screen {
-	served := "after " + drill.Span(r.RTO) + ", all of it took " + drill.Span(r.Took)
+	served := drill.Span(r.RTO) + "; the drill took " + drill.Span(r.Took)
 	if r.Source == drill.FromOffsiteHash {
 		served = "not measured"
 	}
@@ -35,8 +35,8 @@ func drillList(p pane, r drill.Receipt) screen {
 			{label: "taken", text: when(m.now, r.TakenAt)},
 			{label: "drilled", text: when(m.now, r.At) + ", from " + r.Source},
 			{label: "age (RPO)", text: drill.Span(r.RPO)},
-			{label: "served (RTO)", text: served},
-			{label: "holds", text: counted(r.Items, "item")},
+			{label: "restore (RTO)", text: served},
+			{label: "contents", text: counted(r.Items, "item")},
 		}
 	}}
 }
@@ -49,7 +49,7 @@ func verifyList(p pane, r backup.Report) screen {
 			{label: "file", text: r.File},
 			{label: "size", text: size(r.Bytes)},
 			{label: "sha256", text: r.SHA256},
-			{label: "holds", text: counted(r.Totals.Items, "item") + ", " + counted(r.Totals.Enrolments, "live host")},
+			{label: "contents", text: counted(r.Totals.Items, "item") + ", " + counted(r.Totals.Enrolments, "live host")},
 		}
 	}}
 }

@@ -41,11 +41,11 @@ func (p pane) decide(msg tea.KeyMsg, list []admin.Delivery) (pane, tea.Cmd) {
 func undecided(state string) string {
 	switch state {
 	case store.DeliveryPending:
-		return "it is sent by itself: send it now (s), or discard it (x)"
+		return "it will be sent automatically: send it now (s) or discard it (x)"
 	case store.DeliverySending:
-		return "it is on its way right now: look again in a minute"
+		return "it is being sent: check again in a minute"
 	}
-	return "it is " + state + ": there is nothing to decide"
+	return "it is " + state + ": no action is needed"
 }
 
 func (d env) decisionDialog(msg tea.KeyMsg, list []admin.Delivery) dialog {
@@ -54,17 +54,17 @@ func (d env) decisionDialog(msg tea.KeyMsg, list []admin.Delivery) dialog {
 	as, did, says := "", "", ""
 	switch {
 	case key.Matches(msg, keys.Delivered):
-		as, did = "delivered", "settled"
-		g.title = "Settle " + n + " as delivered?"
-		says = theirs(list, "You have seen that it arrived: it is not sent again.", "You have seen that they arrived: they are not sent again.")
+		as, did = "delivered", "confirmed"
+		g.title = "Mark " + n + " as delivered?"
+		says = theirs(list, "Confirm only if it arrived. It will not be sent again.", "Confirm only if they arrived. They will not be sent again.")
 	case key.Matches(msg, keys.Resend):
 		as, did = "resend", "queued again"
 		g.title = "Send " + n + " again?"
-		says = theirs(list, "It is due at once", "They are due at once") + ", without the parts that were confirmed. What had arrived all the same arrives twice."
+		says = "Unconfirmed parts are sent now. Any that had already arrived will arrive twice."
 	default:
 		as, did = "discard", "discarded"
 		g.title, g.word, g.reason = "Discard "+n+"?", "discard", true
-		says = theirs(list, "It is not sent any more, and waits for nobody.", "They are not sent any more, and wait for nobody.")
+		says = theirs(list, "It will not be sent.", "They will not be sent.")
 	}
 	g.lines = append(g.lines, says)
 	g.do = func(g dialog) tea.Cmd {
@@ -114,13 +114,13 @@ const testedChannel = "channel"
 func (d env) testDialog(channel string) dialog {
 	return dialog{
 		title: "Send a test?",
-		lines: []string{"It is sent at once, past all rules and quiet times, and stands in this list like any other alert."},
-		extra: []field{{label: testedChannel, value: channel, hint: "its name in the settings", must: true}},
+		lines: []string{"The test is sent now, ignoring rules and quiet periods. It appears in this list."},
+		extra: []field{{label: testedChannel, value: channel, hint: "as named in the settings", must: true}},
 		do: func(g dialog) tea.Cmd {
 			a := admin.ChannelAction{Action: d.action(""), Channel: g.value(testedChannel)}
 			return act(func(ctx context.Context) (string, error) {
 				r, err := d.svc.TestChannel(ctx, a)
-				return "a test goes to " + strings.Join(nonEmpty(r.Delivery.Channel, r.Delivery.To), ", "), err
+				return "test queued for " + strings.Join(nonEmpty(r.Delivery.Channel, r.Delivery.To), ", "), err
 			})
 		},
 	}

@@ -3,16 +3,13 @@ package tui
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // denials is the deny list: every refusal that need not be for ever.
@@ -23,7 +20,7 @@ type denials struct {
 
 func newDenials(p pane) screen {
 	return denials{listPane: newListPane(p, func(n admin.Denial) string { return fmt.Sprint(n.ID) },
-		column{title: "HOST OR CLIENT", width: 24},
+		column{title: "HOST OR CLIENT", width: 24, name: true},
 		column{title: "BY", width: 11, drop: 1},
 		column{title: "SINCE", width: 11, right: true, drop: 2},
 		column{title: "ENDS", width: 9, right: true},
@@ -31,50 +28,26 @@ func newDenials(p pane) screen {
 	)}
 }
 
-// fetch filters by a fingerprint where one was typed, by a client id after "client ",
-// as a row has it, and else by the one host of that name.
+// fetch filters by any displayed text, or by the name or key of an enrolled host.
 func (m denials) fetch() fetch[admin.Denial] {
-	svc, f, text := m.svc, admin.DenialFilter{All: m.all}, m.list.filter.text
+	text := m.list.filter.inForce()
 	return func(ctx context.Context, p admin.Paging) (page admin.Page[admin.Denial], err error) {
-		f := f
-		f.Paging = p
-		if id, is := strings.CutPrefix(text, "client "); is {
-			f.ClientID = strings.TrimSpace(id)
-		} else if text != "" {
-			if f.HostFP, err = wire.ParseFingerprint(text); err != nil {
-				k, err := theHost(ctx, svc, text)
-				switch begin := fingerprintBegin(text); {
-				case err == nil:
-					f.HostFP = k.Fingerprint()
-				case begin != "" && errors.Is(err, admin.ErrNotFound):
-					return beginning(ctx, svc, f, begin)
-				default:
-					return page, err
-				}
+		var named []admin.Enrolment
+		if text != "" {
+			if named, err = m.svc.Resolve(ctx, text); err != nil {
+				return page, err
 			}
 		}
-		return svc.Denials(ctx, f)
+		all := func(ctx context.Context, p admin.Paging) (admin.Page[admin.Denial], error) {
+			return m.svc.Denials(ctx, admin.DenialFilter{Paging: p, All: m.all})
+		}
+		return matching(all, text, func(n admin.Denial) []string {
+			if slices.ContainsFunc(named, func(e admin.Enrolment) bool { return e.Fingerprint == n.HostFP }) {
+				return []string{text}
+			}
+			return append(m.row(n).cells, "client "+n.ClientID)
+		})(ctx, p)
 	}
-}
-
-// fingerprintBegin is the beginning of a fingerprint, in its digits; "" for what
-// can be none.
-func fingerprintBegin(text string) string {
-	begin := strings.ToLower(strings.ReplaceAll(text, "-", ""))
-	if strings.Trim(begin, "0123456789abcdef") != "" {
-		return ""
-	}
-	return begin
-}
-
-// beginning is a part of the deny list without those whose fingerprint begins in
-// another way: a short page, where the search goes on.
-func beginning(ctx context.Context, svc admin.Service, f admin.DenialFilter, begin string) (admin.Page[admin.Denial], error) {
-	page, err := svc.Denials(ctx, f)
-	page.Items = slices.DeleteFunc(page.Items, func(n admin.Denial) bool {
-		return !strings.HasPrefix(strings.ReplaceAll(n.HostFP, "-", ""), begin)
-	})
-	return page, err
 }
 
 func (m denials) load() tea.Cmd { return m.read(m.fetch()) }
@@ -127,15 +100,15 @@ func (m denials) bindings() []key.Binding {
 }
 
 func (m denials) view(w, h int) string {
-	says, none := "denials in force, last added first", "nobody is denied now"
+	says, none := "active denials, newest first", "no active denials"
 	if m.all {
-		says, none = "all denials, last added first", "nobody was ever denied"
+		says, none = "all denials, newest first", "the deny list is empty"
 	}
 	return m.draw(m.list.view(w, h, says, none, m.row), w, h)
 }
 
 func (m denials) row(n admin.Denial) tableRow {
-	ends := "over"
+	ends := "expired"
 	if n.InForce {
 		ends = due(m.now, n.Until)
 	}

@@ -28,6 +28,8 @@ type dialog struct {
 	at         int  // the line that takes the keys: the extra ones, the reason, the last question
 	after      int  // runes after the cursor in that line
 	note       string
+	top        int // first visible line of the text
+	w, h       int // of the window; the pane sets them before each key
 }
 
 // field is one line to fill in. One that must be is refused while empty.
@@ -84,6 +86,10 @@ func (d dialog) key(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
 	switch msg.Type {
 	case tea.KeyEsc:
 		return d, nil, true
+	case tea.KeyPgUp, tea.KeyPgDown:
+		text, _, height := d.layout(d.w, d.h)
+		d.top, _ = scroll(d.top, msg, len(text), height)
+		return d, nil, false
 	case tea.KeyTab, tea.KeyDown:
 		d.at = (d.at + 1) % d.asks()
 		return d, nil, false
@@ -118,21 +124,21 @@ func (d dialog) key(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
 // yes does it, when all is filled in and there is a relay to do it.
 func (d dialog) yes() (dialog, tea.Cmd, bool) {
 	if d.gone {
-		d.note = "the relay is gone: nothing was done; wait for it, or leave with esc"
+		d.note = "not connected, so nothing was changed; wait, or press esc"
 		return d, nil, false
 	}
 	for i, f := range d.extra {
 		if f.must && strings.TrimSpace(f.value) == "" {
-			d.at, d.note = i, "fill in: "+f.label
+			d.at, d.note = i, "required: "+f.label
 			return d, nil, false
 		}
 	}
 	if d.reason && strings.TrimSpace(d.why) == "" {
-		d.at, d.note = len(d.extra), "say why: it is written to the relay log"
+		d.at, d.note = len(d.extra), "enter a reason; it is recorded in the relay log"
 		return d, nil, false
 	}
 	if d.typed != d.word {
-		d.at, d.note = d.asks()-1, fmt.Sprintf("type %s in full, or leave with esc", d.word)
+		d.at, d.note = d.asks()-1, fmt.Sprintf("type %s to confirm, or press esc", d.word)
 		return d, nil, false
 	}
 	if d.check != nil {
@@ -153,48 +159,55 @@ const dialogWidth = 72
 // view draws the dialog as a box within w columns and h lines.
 func (d dialog) view(w, h int) string {
 	w = min(w, dialogWidth)
-	if w < 5 || h < 3 { // no room for a box
+	if w < 5 || h < 3 { // too small for a box
 		return block([]string{cut(d.title, w)}, w, h)
 	}
-	in := w - 4
-	asked := d.questions(in)
-	var said []string
-	for _, l := range d.lines {
-		if l == "" {
-			said = append(said, "")
-		}
-		said = append(said, wrap(l, in, 4)...)
-	}
-	if room := h - 2 - len(asked); len(said) > room { // what is asked stays in sight
-		said = said[:max(0, room)]
-		if len(said) > 0 {
-			said[len(said)-1] = cut("… (the window is too low for the rest)", in)
-		}
-	}
-	all := append(said, asked...)
-	if len(all) > h-2 {
-		all = all[len(all)-(h-2):]
+	text, form, height := d.layout(w, h)
+	if len(text) > height && height > 0 {
+		v := newViewport(text, d.top, 0, height)
+		text = text[v.YOffset:][:v.Height:v.Height]
+		text = append(text, d.look.warn(cut("… pgup/pgdown scrolls this text", w-4)))
 	}
 	title := cut(d.title, w-6)
 	out := []string{"┌─ " + d.look.strong(title) + " " + strings.Repeat("─", max(0, w-5-width(title))) + "┐"}
-	for _, l := range all {
-		out = append(out, "│ "+l+strings.Repeat(" ", max(0, in-width(l)))+" │")
+	for _, l := range slices.Concat(text[:min(len(text), height)], form) {
+		out = append(out, "│ "+l+strings.Repeat(" ", max(0, w-4-width(l)))+" │")
 	}
 	out = append(out, "└"+strings.Repeat("─", w-2)+"┘")
-	for i := range out {
-		out[i] = cutDrawn(out[i], w)
-	}
-	return strings.Join(out, "\n")
+	return block(out, w, len(out))
 }
 
-// questions are the lines to fill in and the question itself.
-func (d dialog) questions(w int) (lines []string) {
-	lines = append(lines, "")
+// minDialogText is how many lines a long form leaves for the text above it.
+const minDialogText = 2
+
+// layout returns the dialog's text, the visible part of its form, and the height that
+// is left for the text. Blank lines go first if the window is low.
+func (d dialog) layout(w, h int) (text, form []string, height int) {
+	w, h = min(w, dialogWidth)-4, h-2
+	text = wrapLines(d.lines, w)
+	form, focus := d.form(w)
+	var note []string
+	for _, l := range wrap(d.note, w, min(3, h-1)) {
+		note = append(note, d.look.warn(l))
+	}
+	if len(text)+1+len(form)+len(note) <= h {
+		text = append(text, "")
+	} else {
+		text = nonEmpty(text...)
+	}
+	n := min(len(form), max(1, h-len(note)-min(len(text), minDialogText)))
+	form = slices.Concat(form[window(0, focus, len(form), n):][:n], note)
+	return text, form, max(0, h-len(form))
+}
+
+// form returns the input lines and the confirmation, and the index of the focused line.
+func (d dialog) form(w int) (lines []string, focus int) {
 	ask := func(i int, label, value, hint string) {
-		s := lineInput{text: value}.view(label+": ", w, false)
+		in := lineInput{text: value}
 		if d.at == i {
-			s = lineInput{value, d.after}.view(label+": ", w, true)
+			in.after, focus = d.after, len(lines)
 		}
+		s := in.view(label, w, d.at == i)
 		if value == "" && hint != "" {
 			s = cutDrawn(s+" "+d.look.faint(cut("("+hint+")", max(0, w-width(s)-1))), w)
 		}
@@ -204,37 +217,35 @@ func (d dialog) questions(w int) (lines []string) {
 		lines = append(lines, s)
 	}
 	for i, f := range d.extra {
-		ask(i, f.label, f.value, f.hint)
+		ask(i, f.label+": ", f.value, f.hint)
 	}
 	n := len(d.extra)
 	if d.reason {
-		ask(n, "reason", d.why, "for the relay log"+d.reads)
+		ask(n, "reason: ", d.why, "for the relay log"+d.reads)
 		n++
 	}
-	if d.word != "" {
-		lines = append(lines, d.look.alarm(cut("This cannot be undone.", w)))
-		ask(n, "type "+clean(d.word)+" to do it", d.typed, "")
-	} else {
-		s := "do it? y / N"
+	if d.word == "" {
+		s := "Continue? y/N"
 		if d.at == n {
-			s = d.look.strong("▸ " + s)
+			s, focus = d.look.strong("▸ "+s), len(lines)
 		}
-		lines = append(lines, cutDrawn(s, w))
+		return append(lines, cutDrawn(s, w)), focus
 	}
-	if d.note != "" {
-		lines = append(lines, d.look.warn(cut(d.note, w)))
+	for _, l := range wrap("This cannot be undone. To confirm, type "+d.word, w, 4) {
+		lines = append(lines, d.look.alarm(l))
 	}
-	foot := "enter: next line · esc: leave it"
-	switch last := d.at == d.asks()-1; {
-	case last && d.word == "":
-		foot = "esc: leave it"
-	case last:
-		foot = "enter: do it · esc: leave it"
-	}
-	return append(lines, d.look.faint(cut(foot, w)))
+	ask(n, "confirm: ", d.typed, "")
+	return lines, focus
 }
 
-// bindings are the keys of a dialog, for the footer.
+// bindings returns the dialog's keys for the footer.
 func (d dialog) bindings() []key.Binding {
-	return []key.Binding{key.NewBinding(key.WithKeys("esc"), key.WithHelp("esc", "leave it"))}
+	next := bind("next field", "enter")
+	switch last := d.at == d.asks()-1; {
+	case last && d.word == "":
+		next = bind("confirm", "y")
+	case last:
+		next = bind("confirm", "enter")
+	}
+	return []key.Binding{next, bind("cancel", "esc")}
 }

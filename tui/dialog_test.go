@@ -10,7 +10,6 @@ import (
 // unfinished word, and what is pasted are none.
 func TestDialog(t *testing.T) {
 	t.Parallel()
-	paste := func(s string) tea.KeyMsg { return tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune(s), Paste: true} }
 	press := func(names ...string) (msgs []tea.KeyMsg) {
 		for _, n := range names {
 			msgs = append(msgs, keyNamed(n))

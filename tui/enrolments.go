@@ -1,7 +1,10 @@
 package tui
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
@@ -9,37 +12,59 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// enrolments lists the hosts that may, or might, use the relay; one opens to all
-// there is to know of it, d opens the deny list.
+// enrolments lists the enrolled hosts. Enter opens one, and d opens the deny list.
 type enrolments struct {
 	listPane[admin.Enrolment]
-	state string
+	state    int // index in enrolmentStates
+	order    int // index in enrolmentOrders
+	reversed bool
+}
+
+var enrolmentStates = []string{admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked}
+
+var enrolmentColumns = []column{
+	{title: "HOST", name: true},
+	{title: "FINGERPRINT", width: 19},
+	{title: "ACCOUNT", width: 16, drop: 4, name: true},
+	{title: "ORG", width: 14, drop: 6, name: true},
+	{title: "STATE", width: 7},
+	{title: "QUEUED", width: 7, right: true, drop: 2},
+	{title: "SIZE", width: 10, right: true, drop: 5},
+	{title: "SENDERS", width: 7, right: true, drop: 3},
+	{title: "LAST SEEN", width: 11, right: true},
+	{title: "ENROLLED", width: 11, right: true, drop: 7},
+}
+
+// enrolmentOrders are the sort orders that s cycles through. The first is the admin API's.
+var enrolmentOrders = []struct {
+	caption, column string
+	compare         func(a, b admin.Enrolment) int
+}{
+	{"name", "HOST", byHostName},
+	{"last seen, longest ago first", "LAST SEEN", func(a, b admin.Enrolment) int { return a.LastSeen.Compare(b.LastSeen) }},
+	{"queued items, most first", "QUEUED", func(a, b admin.Enrolment) int { return cmp.Compare(b.Items, a.Items) }},
+	{"enrolment, newest first", "ENROLLED", func(a, b admin.Enrolment) int { return b.EnrolledAt.Compare(a.EnrolledAt) }},
+	{"state", "STATE", func(a, b admin.Enrolment) int { return cmp.Compare(hostState(a), hostState(b)) }},
+	{"account", "ACCOUNT", func(a, b admin.Enrolment) int { return cmp.Compare(a.Account, b.Account) }},
+}
+
+func byHostName(a, b admin.Enrolment) int {
+	return cmp.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name))
 }
 
 func newEnrolments(d env) screen {
-	return enrolments{state: admin.StateAll, listPane: newListPane(pane{env: d}, func(e admin.Enrolment) string { return e.Key.String() },
-		column{title: "HOST"},
-		column{title: "FINGERPRINT", width: 19},
-		column{title: "ACCOUNT", width: 16, drop: 3},
-		column{title: "ORG", width: 14, drop: 5},
-		column{title: "STATE", width: 8},
-		column{title: "QUEUED", width: 8, right: true},
-		column{title: "SIZE", width: 10, right: true, drop: 4},
-		column{title: "SENDERS", width: 7, right: true, drop: 2},
-		column{title: "LAST SEEN", width: 11, right: true},
-		column{title: "ENROLLED", width: 11, right: true, drop: 6},
-	)}
+	return enrolments{listPane: newListPane(pane{env: d}, func(e admin.Enrolment) string { return e.Key.String() }, enrolmentColumns...)}
 }
 
 // enrolmentsMatching lists the enrolments in a state that match a filter text.
 func enrolmentsMatching(svc admin.Service, state, text string) fetch[admin.Enrolment] {
-	return func(ctx context.Context, p admin.Paging) (admin.Page[admin.Enrolment], error) {
+	return searching(text, func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Enrolment], error) {
 		return svc.Enrolments(ctx, admin.EnrolmentFilter{Paging: p, Text: text, State: state})
-	}
+	}, func(e admin.Enrolment) []string { return []string{e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID} })
 }
 
 func (m enrolments) load() tea.Cmd {
-	return m.read(enrolmentsMatching(m.svc, m.state, m.list.filter.inForce()))
+	return m.read(enrolmentsMatching(m.svc, enrolmentStates[m.state], m.list.filter.inForce()))
 }
 
 func (m enrolments) update(msg tea.Msg) (screen, tea.Cmd) {
@@ -63,44 +88,78 @@ func (m enrolments) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	if m.listPane = p; handled {
 		return m, cmd
 	}
+	e, ok := m.list.current()
 	switch {
 	case key.Matches(msg, keys.State):
-		m.state = map[string]string{admin.StateAll: admin.StateLive, admin.StateLive: admin.StateRevoked,
-			admin.StateRevoked: admin.StateBlocked, admin.StateBlocked: admin.StateAll}[m.state]
-		m.list, cmd = m.list.start()
-		return m, cmd
+		m.state = (m.state + 1) % len(enrolmentStates)
+		return m.restart()
+	case key.Matches(msg, keys.Sort):
+		m.order, m.reversed = (m.order+1)%len(enrolmentOrders), false
+		return m.restart()
+	case key.Matches(msg, keys.Reverse):
+		m.reversed = !m.reversed
+		return m.restart()
 	case key.Matches(msg, keys.Denials):
-		m.open = newDenials(m.pane)
-		return m, reload
-	}
-	e, ok := m.list.current()
-	if !ok {
-		return m, nil
-	}
-	switch {
-	case key.Matches(msg, keys.Open):
+		m.open, cmd = newDenials(m.pane), reload
+	case key.Matches(msg, m.off(keys.Mark)):
+		m.list, cmd = m.list.toggleMark()
+	case key.Matches(msg, keys.Open) && ok:
 		m.open, cmd = newHost(m.pane, e), reload
-	case key.Matches(msg, keys.Copy):
+	case key.Matches(msg, keys.Copy) && ok:
 		cmd = copyText(e.Key.String())
-	default:
-		m.pane, cmd = m.hostKey(msg, e)
+	case len(m.list.chosen()) > 0:
+		m.pane, cmd = m.hostKey(msg, m.list.chosen()...)
 	}
 	return m, cmd
 }
 
-// hostKey takes the keys that do something to a host.
-func (p pane) hostKey(msg tea.KeyMsg, e admin.Enrolment) (pane, tea.Cmd) {
+// restart reloads the list in the current order, and keeps the sort column visible.
+func (m enrolments) restart() (screen, tea.Cmd) {
+	order, reversed := enrolmentOrders[m.order], m.reversed
+	m.list.order = nil
+	// The admin API lists blocked hosts by the time of the block.
+	if m.order != 0 || reversed || enrolmentStates[m.state] == admin.StateBlocked {
+		m.list.order = func(a, b admin.Enrolment) int {
+			if reversed {
+				a, b = b, a
+			}
+			return cmp.Or(order.compare(a, b), byHostName(a, b))
+		}
+	}
+	columns := slices.Clone(enrolmentColumns)
+	titled := func(title string) *column {
+		return &columns[slices.IndexFunc(columns, func(c column) bool { return c.title == title })]
+	}
+	if c := titled(order.column); c.drop > 0 {
+		c.drop, titled("LAST SEEN").drop = 0, 1
+	}
+	m.list.table.columns = columns
+	var cmd tea.Cmd
+	m.list, cmd = m.list.start()
+	return m, cmd
+}
+
+// hostKey handles the keys that change one or more hosts. Hosts to which the action
+// does not apply are left out.
+func (p pane) hostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea.Cmd) {
+	confirm := func(d func([]admin.Enrolment) dialog, skip func(admin.Enrolment) bool, skipped string) (pane, tea.Cmd) {
+		list := slices.DeleteFunc(slices.Clone(hosts), skip)
+		if len(list) == 0 {
+			return p, tell(theirs(hosts, hostName(hosts[0].Host)+" is ", "the marked hosts are ")+skipped, nil)
+		}
+		g := d(list)
+		if n := len(hosts) - len(list); n > 0 {
+			g.lines = append(g.lines, "Skipped: "+counted(int64(n), "marked host")+" ("+skipped+").")
+		}
+		return p.ask(g)
+	}
 	switch {
-	case key.Matches(msg, keys.Revoke) && e.RevokedAt.IsZero():
-		return p.ask(p.revokeDialog(e))
 	case key.Matches(msg, keys.Revoke):
-		return p, tell(hostName(e.Host)+" is revoked already", nil)
+		return confirm(p.revokeDialog, func(e admin.Enrolment) bool { return !e.RevokedAt.IsZero() }, "already revoked")
 	case key.Matches(msg, keys.Block):
-		return p.ask(p.blockDialog(e.Host))
-	case key.Matches(msg, keys.Unblock) && e.Denial != nil:
-		return p.ask(p.unblockDialog(*e.Denial, hostName(e.Host)))
+		return p.ask(p.blockDialog(hosts))
 	case key.Matches(msg, keys.Unblock):
-		return p, tell(hostName(e.Host)+" is not blocked", nil)
+		return confirm(p.unblockHostsDialog, func(e admin.Enrolment) bool { return e.Denial == nil }, "not blocked")
 	}
 	return p, nil
 }
@@ -117,18 +176,23 @@ func (m enrolments) bindings() []key.Binding {
 	if now := m.keysNow(); now != nil {
 		return now
 	}
-	return append([]key.Binding{keys.Open, m.off(keys.Block), m.off(keys.Unblock), m.off(keys.Revoke), keys.Filter, keys.Denials, keys.State, keys.Copy}, moving()...)
+	return slices.Concat([]key.Binding{keys.Open}, m.offAll(keys.Mark, keys.Block, keys.Unblock, keys.Revoke),
+		[]key.Binding{keys.Sort, keys.Filter, keys.Reverse, keys.Denials, keys.State, keys.Copy}, moving())
 }
 
 func (m enrolments) view(w, h int) string {
 	if m.open != nil {
 		return m.open.view(w, h)
 	}
-	says := map[string]string{admin.StateAll: "all hosts by name", admin.StateLive: "live hosts by name",
-		admin.StateRevoked: "revoked hosts by name", admin.StateBlocked: "blocked hosts by name"}[m.state]
-	none := map[string]string{admin.StateAll: "no host has enrolled", admin.StateLive: "no host is live",
-		admin.StateRevoked: "no host is revoked", admin.StateBlocked: "no host is blocked"}[m.state]
-	return m.draw(m.list.view(w, h, says, none, m.row), w, h)
+	state := enrolmentStates[m.state]
+	caption, none := state+" hosts by "+enrolmentOrders[m.order].caption, "no host is "+state
+	if m.reversed {
+		caption += " (reversed)"
+	}
+	if state == admin.StateAll {
+		none = "no host has enrolled"
+	}
+	return m.draw(m.list.view(w, h, caption, none, m.row), w, h)
 }
 
 func (m enrolments) row(e admin.Enrolment) tableRow {
@@ -140,7 +204,7 @@ func (m enrolments) row(e admin.Enrolment) tableRow {
 		count(e.Items), size(e.Bytes), senders, ago(m.now, e.LastSeen), ago(m.now, e.EnrolledAt)}}
 }
 
-// hostState is how a host stands in one word.
+// hostState is a host's state in one word.
 func hostState(e admin.Enrolment) string {
 	switch {
 	case !e.RevokedAt.IsZero():

@@ -92,19 +92,19 @@ const reasonRows = 20
 
 func (m event) lines(w int) []string {
 	e := m.is.Event
-	state := fact{label: "state", text: "poison: it cannot be projected. Mend what is wrong and send it again (s), or discard it (x).", alarm: true}
+	state := fact{label: "state", text: "poison: it cannot be projected. Fix the cause and resend it (s), or discard it (x).", alarm: true}
 	if m.gone {
-		state = fact{label: "state", text: "settled: it is not in the list any more"}
+		state = fact{label: "state", text: "resolved and removed from the list"}
 	}
 	lines := facts(m.look, []fact{
 		state,
-		{label: "because", text: orNone(m.is.Reason), rows: reasonRows},
+		{label: "reason", text: orNone(m.is.Reason), rows: reasonRows},
 		{label: "attempts", text: count(int64(m.is.Attempts))},
 		{label: "last attempt", text: when(m.now, m.is.ClaimedAt)},
 		{label: "happened", text: when(m.now, e.At)},
 		{label: "type", text: e.Type},
 		{label: "about", text: fmt.Sprintf("%s, number %d", e.Aggregate, e.AggregateSeq)},
-		{label: "goes with", text: fenceText(e.Fence)},
+		{label: "deleted with", text: fenceText(e.Fence)},
 		{label: "class", text: string(e.Class)},
 		{label: "organization", text: e.OrgID.String()},
 		{label: "event", text: e.ID.String()},
@@ -113,8 +113,8 @@ func (m event) lines(w int) []string {
 	if len(e.Payload) == 0 || string(e.Payload) == "null" { // the admin API omits it
 		return lines
 	}
-	lines = append(lines, "", m.look.heading(cut("The payload", w)))
-	return append(lines, pager{text: prettyJSON(e.Payload)}.wrapped(w)...)
+	lines = append(lines, "", m.look.heading(cut("Payload", w)))
+	return append(lines, wrapLines(prettyJSON(e.Payload), w)...)
 }
 
 // fenceText is what an event is deleted with.
@@ -132,10 +132,10 @@ func (d env) eventDialog(msg tea.KeyMsg, list []evidence.Row) dialog {
 		return fmt.Sprintf("%s  %s of %s", eventID(e), e.Event.Type, e.Event.Aggregate)
 	}), "")}
 	n := counted(int64(len(list)), "event")
-	as, did, says := admin.EvidenceRequeue, "queued again", theirs(list, "It is due at once, with all its attempts.", "They are due at once, with all their attempts.")
+	as, did, says := admin.EvidenceRequeue, "queued again", theirs(list, "It is retried now, with its attempt count reset.", "They are retried now, with their attempt counts reset.")
 	g.title = "Send " + n + " again?"
 	if key.Matches(msg, keys.Discard) {
-		as, did, says = admin.EvidenceDiscard, "discarded", theirs(list, "It is removed, and never reaches the evidence.", "They are removed, and never reach the evidence.")
+		as, did, says = admin.EvidenceDiscard, "discarded", theirs(list, "It is deleted and never reaches the evidence store.", "They are deleted and never reach the evidence store.")
 		g.title, g.word, g.reason = "Discard "+n+"?", "discard", true
 	}
 	g.lines = append(g.lines, says)

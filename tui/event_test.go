@@ -50,7 +50,7 @@ func TestViewsOfEvents(t *testing.T) {
 		{"alone", atQuarantine, []string{"o", "o"}},
 		{"one", atQuarantine, []string{"o", "o", "enter"}},
 		{"one of another class", atQuarantine, []string{"o", "o", "G", "enter"}},
-		{"send again", atQuarantine, []string{"o", "o", " ", " ", "s"}},
+		{"resend", atQuarantine, []string{"o", "o", " ", " ", "s"}},
 		{"discard", atQuarantine, []string{"o", "o", "x"}},
 	} {
 		looks(t, tt.name, func() *fakeService { return poisoned(full()) }, tt.at, tt.press...)
@@ -85,7 +85,7 @@ func TestEventsAmongWhatWaits(t *testing.T) {
 	if got, want := kinds(s), "alert held refused"; got != want {
 		t.Errorf("off: got %s; want %s", got, want)
 	}
-	s.lacks("event").press("o", "o").sees("held items, last held first")
+	s.lacks("event").press("o", "o").sees("held items, newest first")
 
 	text, err := Once(t.Context(), Options{Service: poisoned(full()), Gone: gone, Now: func() time.Time { return clock }}, 100)
 	if err != nil || !strings.Contains(text, "the sink") {
@@ -98,14 +98,14 @@ func TestEventsAmongWhatWaits(t *testing.T) {
 func TestDecideAboutEvents(t *testing.T) {
 	t.Parallel()
 	f := poisoned(full())
-	s := newStage(t, f).show(atQuarantine).press("o", "o").press("l").sees("an event is sent again (s) or discarded (x)").did()
-	s.press("enter", "s").sees("Send 1 event again?", "1772636000900").press("y").sees("queued again 1 event", "settled").press("s", "x").did("requeue event 1772636000900 1 by cli:test: ")
+	s := newStage(t, f).show(atQuarantine).press("o", "o").press("l").sees("keys for an event: resend (s), discard (x)").did()
+	s.press("enter", "s").sees("Send 1 event again?", "1772636000900").press("y").sees("queued again 1 event", "resolved").press("s", "x").did("requeue event 1772636000900 1 by cli:test: ")
 	s.press("esc").lacks("the sink").press("x").types("the host is gone").press("enter").types("discard").press("enter").sees("discarded 1 event")
 	s.press("enter", "s")
 	f.mu.Lock()
 	f.poison = nil
 	f.mu.Unlock()
-	s.press("y").sees("✗ not found: event 1772636000898", "settled").press("esc").sees("no event needs anybody")
+	s.press("y").sees("✗ not found: event 1772636000898", "resolved").press("esc").sees("no events need attention")
 	s.did("requeue event 1772636000900 1 by cli:test: ", "discard event 1772636000899 1 by cli:test: the host is gone")
 
 	for _, open := range [][]string{{"o", "o"}, {"o", "o", "enter"}} {
@@ -161,7 +161,7 @@ func TestJourneyPoisonedEvent(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.show(atOverview).sees("! 1 event cannot be projected: see Quarantine (4)")
-	r.show(atQuarantine).sees("event", "no such sink").press("enter").sees(`"bytes": 7`).press("s", "y").sees("queued again 1 event").press("esc").sees("nothing needs anybody")
+	r.show(atQuarantine).sees("event", "no such sink").press("enter").sees(`"bytes": 7`).press("s", "y").sees("queued again 1 event").press("esc").sees("nothing needs attention")
 	r.show(atOverview).sees("1 to be projected")
 	if log := r.logged("resolve-evidence"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "requeue") {
 		t.Errorf("got %s; want who had it sent again", log)

@@ -25,7 +25,7 @@ func (m app) View() string {
 func (m app) tooSmall() string {
 	need := fmt.Sprintf("%d×%d", minWidth, minHeight)
 	for _, s := range []string{
-		fmt.Sprintf("agentmbx needs %s; this window is %d×%d (q leaves)", need, m.w, m.h),
+		fmt.Sprintf("agentmbx needs %s; this window is %d×%d (q quits)", need, m.w, m.h),
 		fmt.Sprintf("needs %s; this is %d×%d", need, m.w, m.h),
 		"needs " + need,
 	} {
@@ -117,17 +117,17 @@ func (m app) body(w, h int) string {
 	case m.help:
 		return scrolled(m.look, m.helpLines(w), m.top, w, h)
 	case t.loaded.IsZero() && !m.gone.IsZero():
-		lines := []string{"", "  Waiting for a relay: none answers at", "  " + clean(m.o.Where)}
+		lines := []string{"", "  Waiting for a relay. None is responding at", "  " + m.o.Where}
 		if m.storeDir != "" {
-			lines = append(lines, "", "  Start one with:", "  agentmbx relay serve --store-dir "+clean(m.storeDir))
+			lines = append(lines, "", "  Start one with:", "  agentmbx relay serve --store-dir "+m.storeDir)
 		}
-		return block(lines, w, h)
+		return block(wrapLines(lines, w), w, h)
 	case t.loaded.IsZero() && t.err != nil:
 		lines := []string{"", m.look.alarm("  Cannot load this screen:")}
 		for _, l := range wrap(t.err.Error(), w-4, h-4) {
 			lines = append(lines, "  "+l)
 		}
-		return block(append(lines, "", "  It is tried again with each refresh; r tries it now."), w, h)
+		return block(append(lines, "", "  Retrying automatically. Press r to retry now."), w, h)
 	}
 	if o, is := t.screen.(overview); is {
 		o.stale = m.staleness()
@@ -153,7 +153,7 @@ func (m app) statusLines() []string {
 	case m.command.open:
 		say = m.commandHint()
 	case !m.gone.IsZero():
-		say, paint = fmt.Sprintf("relay gone since %s, waiting", m.gone.UTC().Format("15:04:05Z")), m.look.alarm
+		say, paint = fmt.Sprintf("disconnected since %s, retrying", m.gone.UTC().Format("15:04:05Z")), m.look.alarm
 		if m.said != "" {
 			say += " · " + m.said
 		}
@@ -168,7 +168,11 @@ func (m app) statusLines() []string {
 		say = t.title()
 	}
 	if say == "" {
-		return []string{m.look.faint(strings.Repeat("─", m.w))}
+		hint := " : more screens and search ──"
+		if m.typing() || len(m.results) > 0 {
+			hint = ""
+		}
+		return []string{m.look.faint(strings.Repeat("─", m.w-width(hint)) + hint)}
 	}
 	lines := wrap(say, m.w-6, maxStatus)
 	for i, l := range lines {
@@ -254,7 +258,7 @@ func (m app) resultLines(w int) []string {
 	if r.value != "" {
 		lines = append(append(lines, wrap(r.value, w, maxWrapped)...), "")
 	}
-	return append(lines, pager{text: r.lines}.wrapped(w)...)
+	return append(lines, wrapLines(r.lines, w)...)
 }
 
 // keyTable lays keys out in columns.

@@ -151,7 +151,7 @@ func (m host) lines(w int) []string {
 		m.session(),
 		{label: "account", text: orNone(e.Account)},
 		{label: "organization", text: orNone(e.Org)},
-		{label: "client id", text: e.ClientID},
+		{label: "client ID", text: e.ClientID},
 		{label: "authorized by", text: e.AuthorizedBy},
 		{label: "owner (claim)", text: orNone(e.OwnerFP)},
 		{label: "enrolled", text: when(m.now, e.EnrolledAt)},
@@ -159,16 +159,16 @@ func (m host) lines(w int) []string {
 		m.queueFact(),
 	}
 	if e.ClientID == "" { // most relays have none
-		list = slices.DeleteFunc(list, func(f fact) bool { return f.label == "client id" })
+		list = slices.DeleteFunc(list, func(f fact) bool { return f.label == "client ID" })
 	}
 	lines := append(facts(m.look, list, w), "")
 	switch l := m.is.list; {
 	case !m.is.known:
 		return append(lines, m.look.faint(cut("loading …", w)))
 	case l == nil:
-		return append(lines, m.look.heading(cut("Takes mail from any host: it published no list of senders", w)))
+		return append(lines, m.look.heading(cut("Accepts mail from any host (no sender list)", w)))
 	default:
-		lines = append(lines, m.look.heading(cut(fmt.Sprintf("Takes mail from %s, as it said %s", counted(int64(l.Count), "host"), ago(m.now, l.IAT)), w)))
+		lines = append(lines, m.look.heading(cut(fmt.Sprintf("Accepts mail from %s (list published %s)", counted(int64(l.Count), "host"), ago(m.now, l.IAT)), w)))
 		for _, s := range l.Senders {
 			lines = append(lines, cut("  "+hostText(s), w))
 		}
@@ -200,13 +200,13 @@ func (m host) session() fact {
 	case !e.RevokedAt.IsZero():
 		f.text = "ended"
 	case e.SessionOver && e.SessionEnds.IsZero():
-		f.text = "none: it must enrol with an account's token"
+		f.text = "none: the host must enrol with an account token"
 	case e.SessionOver:
-		f.text = fmt.Sprintf("over since %s: it must enrol again", when(m.now, e.SessionEnds))
+		f.text = fmt.Sprintf("expired %s: the host must enrol again", when(m.now, e.SessionEnds))
 	case e.SessionEnds.IsZero():
-		f.text = "does not end"
+		f.text = "does not expire"
 	default:
-		f.text = "ends " + when(m.now, e.SessionEnds)
+		f.text = "expires " + when(m.now, e.SessionEnds)
 	}
 	return f
 }
@@ -224,7 +224,7 @@ func (m host) queueFact() fact {
 		text += fmt.Sprintf(", %s held", count(q.HeldItems))
 	}
 	if !q.Oldest.IsZero() {
-		text += ", the first waits for " + age(m.now, q.Oldest)
+		text += ", oldest " + age(m.now, q.Oldest)
 	}
 	return fact{label: "queue", text: text}
 }

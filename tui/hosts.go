@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,24 +16,40 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (d env) revokeDialog(e admin.Enrolment) dialog {
-	a := admin.HostAction{Key: e.Key}
+// hostLines lists the first hosts of an action.
+func hostLines(hosts []admin.Enrolment) []string {
+	return firstOf(hosts, func(e admin.Enrolment) string { return hostText(e.Host) })
+}
+
+// eachHost applies a change to the hosts one by one. For a single host it returns do's
+// own description of the outcome.
+func eachHost(hosts []admin.Enrolment, did string, do func(context.Context, admin.Enrolment) (string, error)) tea.Cmd {
+	return act(func(ctx context.Context) (string, error) {
+		if len(hosts) == 1 {
+			return do(ctx, hosts[0])
+		}
+		return oneByOne(hosts, did, "host", func(e admin.Enrolment) error {
+			_, err := do(ctx, e)
+			return err
+		})
+	})
+}
+
+func (d env) revokeDialog(hosts []admin.Enrolment) dialog {
+	queued := int64(0)
+	for _, e := range hosts {
+		queued += e.Items
+	}
 	return dialog{
-		title: "Revoke a host for ever?",
-		lines: []string{
-			hostText(e.Host),
-			"Its queue holds " + counted(e.Items, "item") + ".",
-			"",
-			"Its key can never enrol again. To refuse it for a time, block it (b).",
-		},
-		word:   typable(e.Host),
+		title:  "Revoke " + counted(int64(len(hosts)), "host") + " permanently?",
+		lines:  append(hostLines(hosts), "", "A revoked key can never enrol again. For a temporary ban, use block (b). Queued mail: "+counted(queued, "item")+"."),
+		word:   theirs(hosts, typable(hosts[0].Host), fmt.Sprintf("revoke %d", len(hosts))),
 		reason: true,
 		do: func(g dialog) tea.Cmd {
-			a := a
-			a.Action = d.action(strings.TrimSpace(g.why))
-			return act(func(ctx context.Context) (string, error) {
-				r, err := d.svc.Revoke(ctx, a)
-				return hostDone(r, "revoked", "was revoked already"), err
+			a := d.action(strings.TrimSpace(g.why))
+			return eachHost(hosts, "revoked", func(ctx context.Context, e admin.Enrolment) (string, error) {
+				r, err := d.svc.Revoke(ctx, admin.HostAction{Action: a, Key: e.Key})
+				return hostDone(r, "revoked", "was already revoked"), err
 			})
 		},
 	}
@@ -41,41 +58,41 @@ func (d env) revokeDialog(e admin.Enrolment) dialog {
 // typable is what is typed to name a host: its name, where any keyboard has it and
 // it reads as what it is, or else its fingerprint.
 func typable(h admin.Host) string {
-	if h.Name == "" || len(h.Name) > 60 || !plain(h.Name) || strings.TrimSpace(h.Name) != h.Name {
+	if h.Name == "" || len(h.Name) > 50 || !plain(h.Name) || strings.TrimSpace(h.Name) != h.Name {
 		return h.Fingerprint
 	}
 	return h.Name
 }
 
 const (
-	howLong   = "for how long"
+	howLong   = "duration"
 	unblocked = "until unblocked"
 )
 
 // blockMsg is the yes of a block: its end counts from when it is given.
 type blockMsg struct {
-	host admin.Host
-	for_ time.Duration // 0: until it is unblocked
-	why  string
+	hosts []admin.Enrolment
+	for_  time.Duration // 0: until it is unblocked
+	why   string
 }
 
-func (d env) blockDialog(h admin.Host) dialog {
+func (d env) blockDialog(hosts []admin.Enrolment) dialog {
 	return dialog{
-		title: "Block a host?",
-		lines: []string{hostText(h), "", "It is refused and its long polls end; its mail waits. It can be unblocked."},
+		title: "Block " + counted(int64(len(hosts)), "host") + "?",
+		lines: append(hostLines(hosts), "", "A blocked host is disconnected and refused until the block ends. Its mail stays queued."),
 		extra: []field{{label: howLong, value: "24h", hint: "1h, 24h, 7d or " + unblocked, must: true}},
 		check: func(g dialog) error {
 			_, err := readBlock(g.value(howLong))
 			return err
 		},
 		reason: true,
-		reads:  "; told to the host",
+		reads:  " and the host",
 		do: func(g dialog) tea.Cmd {
 			span, err := readBlock(g.value(howLong))
 			if err != nil {
 				return tell("", err)
 			}
-			return func() tea.Msg { return blockMsg{h, span, strings.TrimSpace(g.why)} }
+			return func() tea.Msg { return blockMsg{hosts, span, strings.TrimSpace(g.why)} }
 		},
 	}
 }
@@ -87,27 +104,28 @@ func readBlock(s string) (time.Duration, error) {
 	}
 	d, err := input.Duration(s, 0)
 	if err != nil || d <= 0 {
-		return 0, fmt.Errorf("want 1h, 24h, 7d or %s", unblocked)
+		return 0, fmt.Errorf("invalid duration: use 1h, 24h, 7d or %s", unblocked)
 	}
 	return d, nil
 }
 
 func (m blockMsg) act(p pane) tea.Cmd {
-	a := admin.BlockAction{HostAction: admin.HostAction{Action: p.action(m.why), Key: m.host.Key}}
+	a := admin.BlockAction{HostAction: admin.HostAction{Action: p.action(m.why)}}
 	end := unblocked
 	if m.for_ > 0 {
 		a.Until = p.now.Add(m.for_).Truncate(time.Millisecond)
 		end = "until " + stamp(a.Until)
 	}
-	return act(func(ctx context.Context) (string, error) {
+	return eachHost(m.hosts, "blocked", func(ctx context.Context, e admin.Enrolment) (string, error) {
+		a.Key = e.Key
 		r, err := p.svc.Block(ctx, a)
-		return hostDone(r, "blocked "+end, "was blocked so already"), err
+		return hostDone(r, "blocked "+end, "was already blocked"), err
 	})
 }
 
 const (
-	denyHost   = "host's fingerprint"
-	denyClient = "client id"
+	denyHost   = "fingerprint"
+	denyClient = "client ID"
 )
 
 // denyMsg is the yes of a denial: its end counts from when it is given.
@@ -121,12 +139,12 @@ type denyMsg struct {
 func (d env) denyDialog() dialog {
 	return dialog{
 		title: "Add to the deny list?",
-		lines: []string{"Who is all that is named is refused, and its long polls end; its mail waits. It can be unblocked."},
-		extra: []field{{label: denyHost, hint: "or its key, or empty"}, {label: denyClient, hint: "the whole one, or empty"},
+		lines: []string{"Hosts that match every field are disconnected and denied. Their mail stays queued."},
+		extra: []field{{label: denyHost, hint: "or key; optional"}, {label: denyClient, hint: "exact; optional"},
 			{label: howLong, value: "24h", hint: "1h, 24h, 7d or " + unblocked, must: true}},
 		check:  func(g dialog) error { _, err := readDenial(g); return err },
 		reason: true,
-		reads:  "; told to the host",
+		reads:  " and the host",
 		do: func(g dialog) tea.Cmd {
 			m, err := readDenial(g)
 			if err != nil {
@@ -146,14 +164,14 @@ func readDenial(g dialog) (m denyMsg, err error) {
 			m.hostFP, err = key.Fingerprint(), nil
 		}
 		if err != nil {
-			return m, errors.New("want a fingerprint such as 1f3a-09bc-77d0-e214, or a key")
+			return m, errors.New("enter a fingerprint such as 1f3a-09bc-77d0-e214, or a key")
 		}
 	}
 	switch {
 	case m.hostFP == "" && m.clientID == "":
-		return m, errors.New("say who: a host, a client id or both")
+		return m, errors.New("enter a fingerprint, a client ID or both")
 	case m.clientID != "" && !relay.ValidClientID(m.clientID):
-		return m, fmt.Errorf("a client id has at most %d printable characters", relay.MaxClientID)
+		return m, fmt.Errorf("a client ID has at most %d printable characters", relay.MaxClientID)
 	}
 	m.for_, err = readBlock(g.value(howLong))
 	return m, err
@@ -170,7 +188,7 @@ func (m denyMsg) act(p pane) tea.Cmd {
 		r, err := p.svc.Deny(ctx, a)
 		did := "denied " + end
 		if !r.Changed {
-			did = "was denied so already"
+			did = "was already denied"
 		}
 		return whoIs(r.Denial) + " " + did, err
 	})
@@ -198,13 +216,13 @@ func hostDone(r admin.HostResult, did, was string) string {
 // unblockDialog asks whether a denial is to be removed; who it names may be "".
 func (d env) unblockDialog(n admin.Denial, who string) dialog {
 	a := admin.UnblockAction{Action: d.action(""), ID: n.ID, HostFP: n.HostFP, AddedAt: n.AddedAt}
-	goes := "The denial goes; who it refused is let in again."
+	goes := "The denial is removed, and the host can connect again."
 	if n.HostFP == "" {
-		goes = "The denial goes; every host that comes with this credential is let in again."
+		goes = "The denial is removed, and every host with this client ID can connect again."
 	}
 	return dialog{
 		title: "Unblock?",
-		lines: append(nonEmpty(who, whoIs(n)), "refused "+endOf(n)+" by "+n.Source+": "+n.Reason, "", goes),
+		lines: append(nonEmpty(who, whoIs(n)), "denied "+endOf(n)+" by "+n.Source+": "+n.Reason, "", goes),
 		do: func(dialog) tea.Cmd {
 			return act(func(ctx context.Context) (string, error) {
 				n, err := d.svc.Unblock(ctx, a)
@@ -212,6 +230,26 @@ func (d env) unblockDialog(n admin.Denial, who string) dialog {
 			})
 		},
 	}
+}
+
+func (d env) unblockHostsDialog(hosts []admin.Enrolment) dialog {
+	if len(hosts) == 1 {
+		return d.unblockDialog(*hosts[0].Denial, hostName(hosts[0].Host))
+	}
+	lines := append(hostLines(hosts), "", "Their denials are removed.")
+	if slices.ContainsFunc(hosts, func(e admin.Enrolment) bool { return e.Denial.HostFP == "" }) {
+		lines = append(lines, "Removing the denial of a client ID unblocks every host that uses it.")
+	}
+	return dialog{title: "Unblock " + counted(int64(len(hosts)), "host") + "?", lines: lines, do: func(dialog) tea.Cmd {
+		removed := map[int64]bool{} // hosts can share a denial
+		return eachHost(hosts, "unblocked", func(ctx context.Context, e admin.Enrolment) (_ string, err error) {
+			if n := e.Denial; !removed[n.ID] {
+				_, err = d.svc.Unblock(ctx, admin.UnblockAction{Action: d.action(""), ID: n.ID, HostFP: n.HostFP, AddedAt: n.AddedAt})
+				removed[n.ID] = err == nil
+			}
+			return "", err
+		})
+	}}
 }
 
 // endOf is when a denial ends.

@@ -12,12 +12,12 @@ import (
 
 // item is all there is to know of one item; its body is nobody's business here.
 type item struct {
-	pane
+	textPane
 	it   admin.Item
 	gone bool
 }
 
-func newItem(p pane, it admin.Item) screen { return item{pane: p, it: it} }
+func newItem(p pane, it admin.Item) screen { return item{textPane: textPane{pane: p}, it: it} }
 
 func (m item) load() tea.Cmd { return find(m.it.ItemRef, m.svc.Item) }
 
@@ -39,9 +39,8 @@ func (m item) update(msg tea.Msg) (screen, tea.Cmd) {
 }
 
 func (m item) key(msg tea.KeyMsg) (screen, tea.Cmd) {
-	var cmd tea.Cmd
-	if m.dialog != nil {
-		m.pane, cmd, _ = m.answer(msg)
+	p, cmd, handled := m.press(msg, len(m.lines(m.w)))
+	if m.textPane = p; handled {
 		return m, cmd
 	}
 	one := []admin.Item{m.it}
@@ -49,6 +48,8 @@ func (m item) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	switch {
 	case key.Matches(msg, keys.Copy):
 		cmd = copyText(m.it.ID)
+	case key.Matches(msg, keys.Trace):
+		cmd = jump("trace", m.it.ID)
 	case m.gone:
 	case key.Matches(msg, keys.Hold) && !held:
 		m.pane, cmd = m.ask(m.holdDialog(one))
@@ -73,14 +74,16 @@ func (m item) bindings() []key.Binding {
 	case m.dialog != nil:
 		return m.dialog.bindings()
 	case m.gone:
-		return []key.Binding{keys.Copy, keys.Back}
+		return []key.Binding{keys.Trace, keys.Copy, keys.Back}
 	case m.it.Held != nil:
-		return []key.Binding{m.off(keys.Release), m.off(keys.Discard), keys.Copy, keys.Back}
+		return []key.Binding{m.off(keys.Release), m.off(keys.Discard), keys.Trace, keys.Copy, keys.Back}
 	}
-	return []key.Binding{m.off(keys.Hold), keys.Copy, keys.Back}
+	return []key.Binding{m.off(keys.Hold), keys.Trace, keys.Copy, keys.Back}
 }
 
-func (m item) view(w, h int) string {
+func (m item) view(w, h int) string { return m.show(m.lines(w), w, h) }
+
+func (m item) lines(w int) []string {
 	it := m.it
 	list := []fact{
 		{label: "item", text: it.ID},
@@ -90,7 +93,7 @@ func (m item) view(w, h int) string {
 		{label: "from", text: hostText(it.Sender)},
 	}
 	if it.SenderHost != "" && it.SenderHost != it.Sender.Name {
-		list = append(list, fact{label: "", text: "called " + it.SenderHost + " when it was pushed"})
+		list = append(list, fact{label: "", text: "named " + it.SenderHost + " when it was pushed"})
 	}
 	list = append(list,
 		fact{label: "sequence", text: fmt.Sprint(it.Seq)},
@@ -103,19 +106,19 @@ func (m item) view(w, h int) string {
 		list = append(list,
 			fact{label: "held", text: when(m.now, it.Held.At)},
 			fact{label: "by", text: it.Held.Actor},
-			fact{label: "because", text: it.Held.Reason})
+			fact{label: "reason", text: it.Held.Reason})
 	}
-	list = append(list, fact{}, fact{label: "body", text: "not shown: it is between its sender and its target"})
-	return m.draw(block(facts(m.look, list, w), w, h), w, h)
+	list = append(list, fact{}, fact{label: "body", text: "never shown"})
+	return facts(m.look, list, w)
 }
 
 // state says where the item stands.
 func (m item) state() fact {
 	switch {
 	case m.gone:
-		return fact{label: "state", text: "GONE: it was pulled and acknowledged, expired, discarded, or released under a new number", alarm: true}
+		return fact{label: "state", text: "GONE: acknowledged, expired, discarded, or released with a new sequence number; t traces it", alarm: true}
 	case m.it.Held != nil:
-		return fact{label: "state", text: "held: its target does not get it, and acks pass it by"}
+		return fact{label: "state", text: "held: not delivered until it is released"}
 	}
 	return fact{label: "state", text: "queued"}
 }

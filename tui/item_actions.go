@@ -18,7 +18,7 @@ const shownIDs = 6
 func (d env) holdDialog(list []admin.Item) dialog {
 	return dialog{
 		title:  "Hold " + counted(int64(len(list)), "item") + "?",
-		lines:  append(named(list), "", "What is held is not pulled, and acks pass it by. It stays charged, and expires at its time."),
+		lines:  append(named(list), "", "Held items are not delivered. They still count against the quota and still expire."),
 		reason: true,
 		do:     d.itemAction("held", list, d.svc.Hold),
 	}
@@ -27,7 +27,7 @@ func (d env) holdDialog(list []admin.Item) dialog {
 func (d env) releaseDialog(list []admin.Item) dialog {
 	return dialog{
 		title: "Release " + counted(int64(len(list)), "item") + "?",
-		lines: append(named(list), "", theirs(list, "It goes to the end of its queue, under a new number.", "They go to the ends of their queues, under new numbers.")),
+		lines: append(named(list), "", theirs(list, "It moves to the end of its queue with a new sequence number.", "They move to the end of their queues with new sequence numbers.")),
 		do:    d.itemAction("released", list, d.svc.Release),
 	}
 }
@@ -35,7 +35,7 @@ func (d env) releaseDialog(list []admin.Item) dialog {
 func (d env) discardDialog(list []admin.Item) dialog {
 	return dialog{
 		title:  "Discard " + counted(int64(len(list)), "item") + "?",
-		lines:  append(named(list), "", theirs(list, "Its sender is told", "Their senders are told")+" with the signed notice of expiry."),
+		lines:  append(named(list), "", theirs(list, "Its sender gets", "Their senders get")+" a signed expiry notice."),
 		word:   "discard",
 		reason: true,
 		do:     d.itemAction("discarded", list, d.svc.Discard),
@@ -112,10 +112,10 @@ func outcome(did string, r admin.ItemResult, names map[relay.ItemRef]string) (st
 		}
 	}
 	for _, n := range []struct{ notice, one, many string }{
-		{relay.NoticeQueued, "its sender will hear", "%d senders will hear"},
-		{relay.NoticeNone, "nobody waits to hear of it", "nobody waits to hear of %d"},
-		{relay.NoticeBefore, "its sender was told before", "%d senders were told before"},
-		{relay.NoticeNotEnrolled, "its sender is not enrolled any more", "the senders of %d are not enrolled any more"},
+		{relay.NoticeQueued, "its sender will be notified", "%d senders will be notified"},
+		{relay.NoticeNone, "no notice is needed", "%d need no notice"},
+		{relay.NoticeBefore, "its sender was already notified", "%d senders were already notified"},
+		{relay.NoticeNotEnrolled, "its sender is no longer enrolled", "the senders of %d are no longer enrolled"},
 	} {
 		switch c := notices[n.notice]; {
 		case c == 1 && told == 1:

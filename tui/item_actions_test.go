@@ -104,7 +104,7 @@ func TestReadOnlyKeysAreOff(t *testing.T) {
 func TestHoldMany(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, full()).show(atQueues).press("enter", " ", " ", " ", "h").sees("Hold 3 items?", itemIDs+"0000", itemIDs+"0002")
-	s.press("enter", "y").sees("say why").types("loops").press("enter", "y")
+	s.press("enter", "y").sees("enter a reason").types("loops").press("enter", "y")
 	s.did("hold 3 by cli:test: loops").sees("held 3 items").lacks("marked")
 	if n := len(s.app.svc.(*fakeService).quarantine); n != 9 {
 		t.Errorf("got %d in quarantine; want the three and the six before", n)
@@ -158,7 +158,7 @@ func TestRowsMoveUnderDialog(t *testing.T) {
 
 	// The selection stays on its row when others come before it.
 	f = full()
-	s = newStage(t, f).show(atEnrolments).press("j", "x").sees("type reviewer to do it")
+	s = newStage(t, f).show(atEnrolments).press("j", "x").sees("To confirm, type reviewer")
 	f.mu.Lock()
 	f.enrolments = append([]admin.Enrolment{{Host: hostNamed(900, "aaa"), EnrolledAt: clock}}, f.enrolments...)
 	f.mu.Unlock()
@@ -171,7 +171,7 @@ func TestRowsMoveUnderDialog(t *testing.T) {
 func TestRevokeWantsTheName(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, full()).show(atEnrolments).press("x").types("gone").press("enter").types("studi").press("enter")
-	s.did().sees("type studio in full").types("o").press("enter").did("revoke studio 1 by cli:test: gone")
+	s.did().sees("type studio to confirm").types("o").press("enter").did("revoke studio 1 by cli:test: gone")
 	for _, name := range hostile {
 		h := hostNamed(3, name)
 		if got := typable(h); got != h.Fingerprint && !plain(got) {
@@ -215,15 +215,15 @@ func TestQuarantineActions(t *testing.T) {
 	t.Parallel()
 	f := full()
 	f.deliveries = nil
-	s := newStage(t, f).show(atQuarantine).press("d").sees("a held item is released (l) or discarded (x)").did()
+	s := newStage(t, f).show(atQuarantine).press("d").sees("keys for a held item: release (l), discard (x)").did()
 	s.press("G", "l").sees("can only be dismissed").did()
-	s.press("g", " ", " ", "G", " ", "l").sees("Release 2 items?", "What else is marked stays (1): it is of another kind.").press("y")
+	s.press("g", " ", " ", "G", " ", "l").sees("Release 2 items?", "Skipped: 1 marked row of another kind.").press("y")
 	s.did("release 2 by cli:test: ").sees("released 2 items")
 	s.press("g", "x").types("poison").press("enter").types("discard").press("enter")
-	s.did("release 2 by cli:test: ", "discard 1 by cli:test: poison").sees("discarded 1 item; its sender will hear")
+	s.did("release 2 by cli:test: ", "discard 1 by cli:test: poison").sees("discarded 1 item; its sender will be notified")
 	s.press("g", " ", " ", "d").sees("Dismiss 2 refused pushes?").press("y").sees("dismissed 2 of 2")
 	s.press("/").types("held").press("enter").sees("nothing found for held", "filter: held")
-	s.press("/").types(" nonsense").press("enter").sees("cannot filter by nonsense", "filter: held")
+	s.press("/").types(" nonsense").press("enter").sees("nothing found for held nonsense", "filter: held")
 }
 
 // An item that goes away while it is looked at is said to be gone, and nothing can
@@ -248,7 +248,7 @@ func TestItemGoes(t *testing.T) {
 func TestOneItem(t *testing.T) {
 	t.Parallel()
 	newStage(t, full()).show(atQueues).press("enter", "enter").
-		sees(itemIDs+"0000", "ab12ab12", "2026-03-04 13:36:07Z  (1h30m ago)", "(in 14d00h)", "reviewer", "300 bytes", "not shown")
+		sees(itemIDs+"0000", "ab12ab12", "2026-03-04 13:36:07Z  (1h30m ago)", "(in 14d00h)", "reviewer", "300 bytes", "never shown")
 }
 
 // y copies the id, the key, the path or the command.
@@ -267,7 +267,7 @@ func TestCopies(t *testing.T) {
 		{"a held item", atQuarantine, heldAlone, itemIDs + "0009"},
 		{"an alert in doubt", atQuarantine, nil, alertIDs + "8998"},
 		{"an alert", atQuarantine, []string{"enter"}, alertIDs + "8998"},
-		{"one of every alert", atQuarantine, []string{"e"}, alertIDs + "9000"},
+		{"one of all alerts", atQuarantine, []string{"e"}, alertIDs + "9000"},
 		{"a backup", atBackups, nil, "/data/backups/" + backupNamed(70)},
 		{"the way to restore it", atBackups, []string{"t"}, "agentmbx relay restore /data/backups/" + backupNamed(70) + " --store-dir /data"},
 		{"a bad one", atBackups, []string{"G", "k", "t"}, "/data/backups/" + backupNamed(65)},

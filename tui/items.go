@@ -41,22 +41,29 @@ func (m itemsMsg) failed() error {
 }
 
 func newItems(p pane, q admin.Queue) screen {
-	return items{pane: p, queue: q,
+	m := items{pane: p, queue: q,
 		list: newList(p.look, func(it admin.Item) string { return refID(it.ItemRef) },
-			column{title: "SEQ", width: 17, right: true},
+			column{title: "SEQ", width: 17, right: true, drop: 1},
 			column{title: "KIND", width: 8, drop: 2},
-			column{title: "FROM"},
+			column{title: "FROM", name: true},
 			column{title: "SIZE", width: 9, right: true, drop: 4},
 			column{title: "AGE", width: 6, right: true},
 			column{title: "EXPIRES", width: 9, right: true, drop: 3},
-			column{title: "ID", width: 26},
+			column{title: "ID", width: 26, name: true},
 		),
 		shares: newList(p.look, func(s admin.Share) string { return s.Sender.Key.String() },
-			column{title: "SENDER"},
+			column{title: "SENDER", name: true},
 			column{title: "FINGERPRINT", width: 19},
 			column{title: "ITEMS", width: 9, right: true},
 			column{title: "SIZE", width: 10, right: true},
 		)}
+	m.list.table.flex = 12 // keeps SEQ and KIND in 80 columns
+	return m
+}
+
+// itemTexts returns the texts of an item that a filter searches.
+func itemTexts(it admin.Item) []string {
+	return []string{it.ID, fmt.Sprint(it.Seq), it.Sender.Name, it.Sender.Fingerprint, it.Sender.Key.String(), it.TargetHost.Fingerprint}
 }
 
 func refID(r relay.ItemRef) string { return fmt.Sprintf("%s/%d/%s", r.Target, r.Seq, r.ID) }
@@ -66,9 +73,9 @@ func (m items) load() tea.Cmd {
 	if m.open != nil {
 		return m.open.load()
 	}
-	list := m.list.load(m.fetchItems())
+	list := m.list.load(withTerms(m.fetchItems(), m.words, itemTexts))
 	if m.senders {
-		list = m.shares.load(m.fetchShares())
+		list = m.shares.load(matching(m.fetchShares(), m.shares.filter.inForce(), func(s admin.Share) []string { return m.shareRow(s).cells }))
 	}
 	svc, target := m.svc, m.queue.Target.Key
 	return func() tea.Msg {
@@ -88,7 +95,7 @@ func (m items) load() tea.Cmd {
 
 func (m items) fetchItems() fetch[admin.Item] {
 	svc, w := m.svc, m.words
-	f := admin.ItemFilter{Target: m.queue.Target.Key, Kind: w.kind, ID: w.id, OlderThan: w.before}
+	f := admin.ItemFilter{Target: m.queue.Target.Key, Kind: w.kind, OlderThan: w.before}
 	if m.from != nil {
 		f.Sender = m.from.Key
 	}
@@ -179,6 +186,8 @@ func (m items) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 		m.open, cmd = newItem(m.pane, it), reload
 	case key.Matches(msg, keys.Copy) && ok:
 		cmd = copyText(it.ID)
+	case key.Matches(msg, keys.Trace) && ok:
+		cmd = jump("trace", it.ID)
 	}
 	return m, cmd
 }
@@ -198,13 +207,9 @@ func (m items) filtered(cmd tea.Cmd) (screen, tea.Cmd) {
 }
 
 func (m items) senderKey(msg tea.KeyMsg) (screen, tea.Cmd) {
-	if t, handled := m.shares.table.move(msg, m.page()); handled {
-		m.shares.table = t
-		if more, wanted := m.shares.more(); wanted && t.atEnd() {
-			m.shares.pages = more
-			return m, reload
-		}
-		return m, nil
+	if l, cmd, handled := m.shares.key(msg, m.page()); handled {
+		m.shares = l
+		return m, cmd
 	}
 	if s, ok := m.shares.current(); ok && key.Matches(msg, keys.Open) {
 		m.from, m.senders = &s.Sender, false
@@ -225,7 +230,7 @@ func (m items) back() (screen, bool) {
 		return m, true
 	}
 	if m.senders {
-		m.senders = false
+		m.shares, _, m.senders = m.shares.back()
 		return m, true
 	}
 	l, changed, was := m.list.back()
@@ -239,19 +244,19 @@ func (m items) back() (screen, bool) {
 	return m, was
 }
 
-func (m items) typing() bool  { return m.pane.typing() || m.list.filter.open }
+func (m items) typing() bool  { return m.pane.typing() || m.list.filter.open || m.shares.filter.open }
 func (m items) title() string { return m.titled(clean(hostName(m.queue.Target))) }
 
 func (m items) bindings() []key.Binding {
 	switch now := m.keysNow(); {
 	case now != nil:
 		return now
-	case m.senders:
-		return append([]key.Binding{keys.Open, keys.Senders, keys.Back}, moving()...)
-	case m.list.filter.open:
+	case m.typing():
 		return filtering()
+	case m.senders:
+		return append([]key.Binding{keys.Open, keys.Filter, keys.Senders, keys.Back}, moving()...)
 	}
-	return append([]key.Binding{keys.Open, m.off(keys.Hold), m.off(keys.Mark), keys.Filter, keys.Senders, keys.Copy, keys.Back}, moving()...)
+	return append([]key.Binding{keys.Open, m.off(keys.Hold), m.off(keys.Mark), keys.Filter, keys.Trace, keys.Senders, keys.Copy, keys.Back}, moving()...)
 }
 
 func (m items) view(w, h int) string {
@@ -263,22 +268,22 @@ func (m items) view(w, h int) string {
 	says, list := "", ""
 	switch {
 	case m.senders:
-		list = m.shares.view(w, rest, "whose items they are; enter shows one sender's", "no sender has anything here", m.shareRow)
+		list = m.shares.view(w, rest, "items by sender; enter filters by the selected sender", "the queue is empty", m.shareRow)
 	default:
 		if m.from != nil {
 			says = "only from " + clean(hostName(*m.from)) + " (esc: all)"
 		}
 		if m.list.filter.open {
-			says = joinNonEmpty(says, "envelope receipt expired from:HOST older:2h id:ITEM")
+			says = joinNonEmpty(says, "ID, name, envelope, receipt, expired, from:HOST, older:2h")
 		}
 		if says == "" {
-			says = "queued items, the next one to be pulled first"
+			says = "queued items in delivery order"
 		}
 		none := "nothing is queued"
 		if m.from != nil {
 			none = "nothing is queued from " + hostName(*m.from)
 		} else if m.queue.HeldItems > 0 {
-			none += "; what is held stands in Quarantine (4)"
+			none += "; held items are in Quarantine (4)"
 		}
 		list = m.list.view(w, rest, says, none, m.row)
 	}
@@ -293,14 +298,14 @@ func (m items) head(w int) []string {
 		a += "  account " + q.Account
 	}
 	if !q.Live {
-		a += "  NOT ENROLLED: nobody pulls this"
+		a += "  NOT ENROLLED"
 	}
 	b := fmt.Sprintf("acked %d · %s, %s", q.Acked, counted(q.Items, "item"), size(q.Bytes))
 	if q.HeldItems > 0 {
 		b += fmt.Sprintf(", %s held", count(q.HeldItems))
 	}
 	if !q.Oldest.IsZero() {
-		b += ", first waits " + age(m.now, q.Oldest)
+		b += ", oldest " + age(m.now, q.Oldest)
 	}
 	if head := fmt.Sprintf(" · head %d", q.Head); width(b+head) <= w { // half a number is none
 		b += head

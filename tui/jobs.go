@@ -30,8 +30,10 @@ type jobList struct {
 	runs    []jobs.Run
 	runsFor string // the job whose runs these are
 	runTab  table
-	run     int64 // the run that is open, 0 for none
-	pager   pager
+	run     int64    // the run that is open, 0 for none
+	text    []string // of the open run
+	top     int      // its first visible line
+	filter  filter   // of the jobs or, if one is open, of its runs
 }
 
 // jobsMsg is the answer to a load: the jobs and, where one is open, its runs.
@@ -48,9 +50,9 @@ func newJobs(d env) screen {
 	return jobList{pane: pane{env: d}, table: table{look: d.look, columns: jobColumns()}, runTab: table{look: d.look, columns: []column{
 		{title: "RUN", width: 7, right: true},
 		{title: "STARTED", width: 20},
-		{title: "TOOK", width: 7, right: true},
+		{title: "TOOK", width: 7, right: true, drop: 1},
 		{title: "OUTCOME", width: 8},
-		{title: "BY", width: 14, drop: 1},
+		{title: "BY", width: 14, drop: 2},
 		{title: "DETAIL"},
 	}}}
 }
@@ -58,7 +60,7 @@ func newJobs(d env) screen {
 func jobColumns() []column {
 	return []column{
 		{title: "JOB", width: 11},
-		{title: "SCHEDULE", width: 11},
+		{title: "SCHEDULE", width: 11, drop: 1},
 		{title: "NEXT", width: 10},
 		{title: "LAST", width: 8},
 		{title: "ENDED", width: 11},
@@ -92,7 +94,7 @@ func jobRow(p pane, j jobs.State) tableRow {
 	if j.Running != nil {
 		detail = progressText(j.Running.Progress)
 	} else if j.Wanted != "" {
-		detail = "wanted after " + j.Wanted
+		detail = "requested after " + j.Wanted
 	}
 	r.cells = []string{j.Name, schedule, next, last, ended, detail}
 	return r
@@ -147,8 +149,8 @@ func (m jobList) rows() jobList {
 	for _, j := range m.states {
 		rows = append(rows, jobRow(m.pane, j))
 	}
-	m.table = m.table.setRows(rows)
 	if m.job == "" {
+		m.table = m.table.setRows(matchingRows(rows, m.filter.inForce()))
 		return m
 	}
 	rows = nil
@@ -164,7 +166,7 @@ func (m jobList) rows() jobList {
 		rows = append(rows, tableRow{id: strconv.FormatInt(r.ID, 10), alarm: outcome != r.Outcome && r.Outcome != "",
 			cells: []string{strconv.FormatInt(r.ID, 10), stamp(r.StartedAt), took, outcome, r.AskedBy, detail}})
 	}
-	m.runTab = m.runTab.setRows(rows)
+	m.runTab = m.runTab.setRows(matchingRows(rows, m.filter.inForce()))
 	m.runTab.more = len(m.runs) == runsShown
 	return m
 }
@@ -175,10 +177,14 @@ func (m jobList) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 		m.pane, cmd, _ = m.answer(msg)
 		return m, cmd
 	}
+	if m.filter.open {
+		m.filter, _ = m.filter.key(msg)
+		return m.rows(), nil
+	}
 	handled := false
 	switch {
 	case m.run != 0:
-		m.pager, handled = m.pager.move(msg, m.w, m.h-1)
+		m.top, handled = scroll(m.top, msg, len(wrapLines(m.text, m.w)), m.h-1)
 	case m.job != "":
 		m.runTab, handled = m.runTab.move(msg, tableRows(m.h-1))
 	default:
@@ -186,6 +192,8 @@ func (m jobList) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	}
 	switch {
 	case handled:
+	case key.Matches(msg, keys.Filter) && m.run == 0:
+		m.filter = m.filter.start()
 	case key.Matches(msg, keys.Open):
 		return m.opened()
 	case key.Matches(msg, m.off(keys.RunNow)) && m.chosen() != "":
@@ -207,20 +215,20 @@ func (m jobList) chosen() string {
 func (m jobList) opened() (screen, tea.Cmd) {
 	switch {
 	case m.job == "" && m.table.selected != "":
-		m.job, m.runs, m.runsFor = m.table.selected, nil, ""
+		m.job, m.runs, m.runsFor, m.filter = m.table.selected, nil, "", filter{}
 		m.runTab = m.runTab.setRows(nil)
 		m.runTab.top = 0
 		return m, reload
 	case m.job != "" && m.run == 0:
 		if r, ok := m.selectedRun(); ok {
-			m.run, m.pager = r.ID, pager{text: runFacts(r)}
+			m.run, m.text, m.top = r.ID, runFacts(r), 0
 		}
 	}
 	return m, nil
 }
 
 func (m jobList) selectedRun() (jobs.Run, bool) {
-	if i := m.runTab.index(); i >= 0 && i < len(m.runs) {
+	if i := slices.IndexFunc(m.runs, func(r jobs.Run) bool { return strconv.FormatInt(r.ID, 10) == m.runTab.selected }); i >= 0 {
 		return m.runs[i], true
 	}
 	return jobs.Run{}, false
@@ -235,7 +243,7 @@ func runFacts(r jobs.Run) []string {
 	lines := []string{
 		"job       " + r.Job,
 		"run       " + strconv.FormatInt(r.ID, 10),
-		"asked by  " + r.AskedBy,
+		"actor     " + r.AskedBy,
 		"started   " + stamp(r.StartedAt),
 		"finished  " + stamp(r.FinishedAt),
 		"outcome   " + outcomeText(outcome),
@@ -263,13 +271,13 @@ func (m jobList) copied() tea.Cmd {
 // clock wants its name in full: what a sweep expires is gone.
 func (m jobList) askRun() (screen, tea.Cmd) {
 	job := m.chosen()
-	d := dialog{title: "Run " + job + " now?", lines: []string{"The relay runs the job " + job + " now, once. It is written to the relay log."}}
+	d := dialog{title: "Run " + job + " now?", lines: []string{"The " + job + " job runs once now. The request is recorded in the relay log."}}
 	held := job == admin.JobSweep && m.clock != nil && !m.clock.HeldUntil.IsZero()
 	if held {
 		d.word = job
 		d.lines = []string{
-			fmt.Sprintf("The sweep is held: %s. It would expire %s of %s.", m.clock.Why, count(m.clock.Expire), counted(m.clock.Of, "item")),
-			"Check the clock of this machine first: what a sweep expires is gone.",
+			fmt.Sprintf("The sweep is suspended: %s. It would expire %s of %s.", m.clock.Why, count(m.clock.Expire), counted(m.clock.Of, "item")),
+			"Check the relay's clock first: expired mail cannot be recovered.",
 		}
 	}
 	d.do = func(dialog) tea.Cmd { return m.startJob(job, nil, held) }
@@ -288,7 +296,7 @@ func (m jobList) title() string {
 	return "Jobs"
 }
 
-func (m jobList) typing() bool { return m.dialog != nil }
+func (m jobList) typing() bool { return m.dialog != nil || m.filter.open }
 
 func (m jobList) back() (screen, bool) {
 	switch {
@@ -296,6 +304,8 @@ func (m jobList) back() (screen, bool) {
 		m.dialog = nil
 	case m.run != 0:
 		m.run = 0
+	case m.filter.open, m.filter.text != "":
+		m.filter, _, _ = m.filter.back()
 	case m.job != "":
 		m.job = ""
 	default:
@@ -308,9 +318,12 @@ func (m jobList) bindings() []key.Binding {
 	if m.dialog != nil {
 		return m.dialog.bindings()
 	}
-	list := []key.Binding{keys.Open, m.off(keys.RunNow), keys.Copy}
+	if m.filter.open {
+		return filtering()
+	}
+	list := []key.Binding{keys.Open, m.off(keys.RunNow), keys.Filter, keys.Copy}
 	if m.run != 0 {
-		list = list[1:]
+		list = []key.Binding{m.off(keys.RunNow), keys.Copy}
 	}
 	return append(list, moving()...)
 }
@@ -323,18 +336,21 @@ func (m jobList) view(w, h int) string {
 	if head == "" {
 		head = m.look.faint(cut(m.says(), w))
 	}
+	if f := m.filter.view(m.look, w); f != "" && m.run == 0 {
+		head = f
+	}
 	base := ""
 	switch {
 	case m.run != 0:
-		base = m.pager.view(m.look, w, h-1)
+		base = scrolled(m.look, wrapLines(m.text, w), m.top, w, h-1)
 	case m.job != "":
-		none := "no runs yet"
+		none := m.filter.nothing("no runs yet")
 		if m.runsFor != m.job {
 			none = "loading …"
 		}
 		base = m.runTab.view(w, h-1, none)
 	default:
-		none := "no jobs"
+		none := m.filter.nothing("no jobs")
 		if !m.loaded {
 			none = "loading …"
 		}
@@ -347,11 +363,11 @@ func (m jobList) view(w, h int) string {
 func (m jobList) says() string {
 	switch {
 	case m.run != 0:
-		return "all that is known of the run"
+		return "run details"
 	case m.job != "":
-		return "the last runs of " + m.job + ", newest first"
+		return "recent runs of " + m.job + ", newest first"
 	case m.clock != nil && !m.clock.HeldUntil.IsZero():
-		return "the sweep is held after a jump of the clock: " + m.clock.Why
+		return "the sweep is suspended after a clock jump: " + m.clock.Why
 	case !m.loaded:
 		return ""
 	}

@@ -175,7 +175,7 @@ func TestJourneyStuckQueue(t *testing.T) {
 	for range 5 {
 		r.send1(sender, busy)
 	}
-	r.show(atQueues).sees("▸  busy-host", "stuck-host").press("s", "s").sees("waits longest", "1h00m")
+	r.show(atQueues).sees("▸  busy-host", "stuck-host").press("s", "s").sees("by oldest item", "1h00m")
 	r.press("g", "enter").sees("stuck-host", "2 items", "▸", poison)
 	r.press("h").sees("Hold 1 item?", poison).types("stops the host").press("enter", "y").sees("held 1 item", "1 held").lacks(poison)
 	if log := r.logged("hold"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "stops the host") || !strings.Contains(log, poison) {
@@ -188,8 +188,8 @@ func TestJourneyStuckQueue(t *testing.T) {
 	}
 	r.acks(stuck, last)
 
-	r.show(atQuarantine).sees("held", "stops the host").press("enter").sees(poison, "held: its target does not get it", "stops the host")
-	r.press("l", "y").sees("released 1 item", "GONE").press("esc").sees("nothing needs anybody")
+	r.show(atQuarantine).sees("held", "stops the host").press("enter").sees(poison, "held: not delivered", "stops the host")
+	r.press("l", "y").sees("released 1 item", "GONE").press("esc").sees("nothing needs attention")
 	ids, last2 := r.pulls(stuck, last)
 	if len(ids) != 1 || ids[0] != poison {
 		t.Fatalf("got %v; want the released item at the tail", ids)
@@ -208,7 +208,7 @@ func TestJourneyDiscard(t *testing.T) {
 	sender, target := r.enrol("sender"), r.enrol("target")
 	id := r.send1(sender, target)
 	r.show(atQueues).press("enter", " ", "h").types("spam").press("enter", "y").sees("held 1 item")
-	r.show(atQuarantine).press("x").types("spam").press("enter").types("discard").press("enter").sees("discarded 1 item; its sender will hear")
+	r.show(atQuarantine).press("x").types("spam").press("enter").types("discard").press("enter").sees("discarded 1 item; its sender will be notified")
 	if ids, _ := r.pulls(target, 0); len(ids) != 0 {
 		t.Errorf("got %v; want nothing", ids)
 	}
@@ -224,7 +224,7 @@ func TestJourneyRevoke(t *testing.T) {
 	r.enrol("keeper")
 	h := r.enrol("stolen-laptop")
 	r.show(atEnrolments).sees("keeper").press("/").types("STOLEN").press("enter").lacks("keeper")
-	r.press("enter").sees("does not end", "never", "Takes mail from any host", h.Pub().String())
+	r.press("enter").sees("does not expire", "never", "Accepts mail from any host", h.Pub().String())
 	r.press("x").types("it was stolen").press("enter").types("stolen-laptop").press("enter").sees("stolen-laptop", "revoked", "session         ended")
 	if _, err := r.hop(h); err == nil {
 		t.Error("got a hop of a revoked host verified")
@@ -243,7 +243,7 @@ func TestJourneyBlock(t *testing.T) {
 	if _, err := r.hop(h); err == nil {
 		t.Error("got a hop of a blocked host verified")
 	}
-	r.press("d").sees("floods us", h.Pub().Fingerprint(), "1d00h").press("u", "y").sees("nobody is denied")
+	r.press("d").sees("floods us", h.Pub().Fingerprint(), "1d00h").press("u", "y").sees("no active denials")
 	if _, err := r.hop(h); err != nil {
 		t.Errorf("got %v; want the host let in again", err)
 	}
@@ -277,8 +277,8 @@ func TestJourneyBackupAndDrill(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.resize(80, 24)
-	r.press("v", "y").sees("NOT a good backup").press("esc").sees("NOT GOOD", filepath.Base(files[0]), "found bad 2026-03-04")
-	r.press("t").sees("NOT GOOD", "Do not restore this one").lacks("agentmbx relay restore")
+	r.press("v", "y").sees("NOT a good backup").press("esc").sees("INVALID", filepath.Base(files[0]), "found bad 2026-03-04")
+	r.press("t").sees("INVALID", "Do not restore this file").lacks("agentmbx relay restore")
 	r.show(atOverview).sees("2 ALARMS", "! the backup "+filepath.Base(files[0]), "agentmbx relay backup", "none verified yet")
 	r.show(atLog).sees("run-job", "cli:test", "job=verify · relay-2026").press("enter").sees(`"job": "verify"`, `"file": "`)
 }

@@ -7,9 +7,9 @@ var keys = struct {
 	// everywhere
 	ForceQuit, Quit, Back, Help, Command, Next, Prev, Screen, Refresh, Pause key.Binding
 	// in lists and texts
-	Up, Down, PageUp, PageDown, Top, Bottom, Open, Filter, Sort, Copy, Mark key.Binding
+	Up, Down, PageUp, PageDown, Top, Bottom, Open, Filter, Sort, Reverse, Copy, Mark key.Binding
 	// queues, items and quarantine
-	Hold, Release, Discard, Dismiss, Senders key.Binding
+	Hold, Release, Discard, Dismiss, Senders, Trace key.Binding
 	// alerts
 	Delivered, Resend, Alerts, Test key.Binding
 	// enrolments
@@ -19,16 +19,16 @@ var keys = struct {
 	// jobs and log
 	RunNow, Op key.Binding
 }{
-	ForceQuit: bind("leave at once", "ctrl+c"),
-	Quit:      bind("back; at the top leave", "q"),
+	ForceQuit: bind("quit immediately", "ctrl+c"),
+	Quit:      bind("back, or quit", "q"),
 	Back:      bind("back", "esc"),
 	Help:      bind("help", "?"),
 	Command:   bind("go to or search", ":"),
-	Next:      bind("next screen", "tab"),
-	Prev:      bind("screen before", "shift+tab"),
-	Screen:    bind("screen by number", "1", "2", "3", "4", "5", "6", "7"),
+	Next:      bind("next tab", "tab"),
+	Prev:      bind("previous tab", "shift+tab"),
+	Screen:    bind("go to a tab", "1", "2", "3", "4", "5", "6", "7"),
 	Refresh:   bind("refresh now", "r"),
-	Pause:     bind("pause or go on", "p"),
+	Pause:     bind("pause or resume", "p"),
 
 	Up:       bind("up", "k", "up"),
 	Down:     bind("down", "j", "down"),
@@ -39,6 +39,7 @@ var keys = struct {
 	Open:     bind("open", "enter"),
 	Filter:   bind("filter", "/"),
 	Sort:     bind("sort", "s"),
+	Reverse:  bind("reverse order", "S"),
 	Copy:     bind("copy", "y"),
 	Mark:     bind("mark", " "),
 
@@ -46,11 +47,12 @@ var keys = struct {
 	Release: bind("release", "l"),
 	Discard: bind("discard", "x"),
 	Dismiss: bind("dismiss", "d"),
+	Trace:   bind("trace", "t"),
 	Senders: bind("by sender", "o"),
 
-	Delivered: bind("delivered", "a"),
-	Resend:    bind("send again", "s"),
-	Alerts:    bind("every alert", "e"),
+	Delivered: bind("mark delivered", "a"),
+	Resend:    bind("resend", "s"),
+	Alerts:    bind("all alerts", "e"),
 	Test:      bind("test a channel", "t"),
 
 	Revoke:  bind("revoke", "x"),
@@ -66,7 +68,7 @@ var keys = struct {
 	Restore: bind("how to restore", "t"),
 	Receipt: bind("last drill", "l"),
 
-	RunNow: bind("run now", "x"),
+	RunNow: key.NewBinding(key.WithKeys("n", "x"), key.WithHelp("n", "run now")), // x is the released key
 	Op:     bind("kind", "o"),
 }
 

@@ -40,7 +40,14 @@ func (l list[T]) take(m pageMsg[T]) (list[T], tea.Cmd) {
 		rows[i].id = l.id(r)
 	}
 	l.table = l.table.setRows(rows)
-	l.table.more = l.next != ""
+	l.table.more = l.next != "" || l.capped
+	l.marks = slices.Clone(l.marks)
+	for i, marked := range l.marks { // actions depend on a row's current state
+		id := l.id(marked)
+		if at := slices.IndexFunc(rows, func(r tableRow) bool { return r.id == id }); at >= 0 {
+			l.marks[i] = l.rows[at]
+		}
+	}
 	if again {
 		return l, reload
 	}
@@ -269,7 +276,7 @@ func (p listPane[T]) keysNow() []key.Binding {
 // filtering are the keys while a filter is typed.
 func filtering() []key.Binding {
 	return []key.Binding{
-		key.NewBinding(key.WithKeys("enter"), key.WithHelp("enter", "filter")),
-		key.NewBinding(key.WithKeys("esc"), key.WithHelp("esc", "as before")),
+		key.NewBinding(key.WithKeys("enter"), key.WithHelp("enter", "apply")),
+		key.NewBinding(key.WithKeys("esc"), key.WithHelp("esc", "cancel")),
 	}
 }

@@ -38,8 +38,9 @@ type logList struct {
 	older   bool // older ones are to be loaded next
 	table   table
 	filter  filter
-	open    int64 // id of the line that is open, 0 for none
-	pager   pager
+	open    int64    // id of the line that is open, 0 for none
+	text    []string // of the open entry
+	top     int      // its first visible line
 }
 
 // logMsg is part of the log: the newest lines, or those before an id.
@@ -59,13 +60,7 @@ type logPart struct {
 func (m logMsg) failed() error { return m.err }
 
 func newLog(d env) screen {
-	return logList{pane: pane{env: d}, table: table{look: d.look, flex: 20, columns: []column{
-		{title: "ID", width: 8, right: true, drop: 2},
-		{title: "AT", width: 20},
-		{title: "KIND", width: 12},
-		{title: "BY", width: 12, drop: 1},
-		{title: "RECEIPT"},
-	}}}
+	return logList{pane: pane{env: d}, table: table{look: d.look, flex: 24}}
 }
 
 // load asks for the newest line alone, and for more only when it is a new one:
@@ -159,9 +154,9 @@ func (m logList) bound() logList {
 func (m logList) rows() logList {
 	m.shown = nil
 	var rows []tableRow
-	text := strings.ToLower(m.filter.inForce())
+	want := newPattern(m.filter.inForce())
 	for i, e := range m.entries {
-		if text == "" || strings.Contains(strings.ToLower(e.Op), text) || strings.Contains(strings.ToLower(string(e.Receipt)), text) {
+		if len(want) == 0 || want.matches(m.row(e).cells...) || want.in(string(e.Receipt)) {
 			m.shown = append(m.shown, i)
 			rows = append(rows, tableRow{id: strconv.FormatInt(e.ID, 10)})
 		}
@@ -173,14 +168,17 @@ func (m logList) rows() logList {
 
 func (m logList) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	if m.filter.open {
-		m.filter, _ = m.filter.key(msg)
-		return m.rows(), nil
+		var changed bool
+		if m.filter, changed = m.filter.key(msg); changed {
+			m = m.rows()
+		}
+		return m, nil
 	}
 	if m.open != 0 {
 		if key.Matches(msg, keys.Copy) {
 			return m, m.copied()
 		}
-		m.pager, _ = m.pager.move(msg, m.w, m.h-1)
+		m.top, _ = scroll(m.top, msg, len(wrapLines(m.text, m.w)), m.h)
 		return m, nil
 	}
 	moved, handled := m.table.move(msg, tableRows(m.h-2))
@@ -198,7 +196,9 @@ func (m logList) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 		return m.nextOp(), reload
 	case key.Matches(msg, keys.Open):
 		if e, ok := m.current(); ok {
-			m.open, m.pager = e.ID, pager{text: append([]string{fmt.Sprintf("%s  %s  line %d", stamp(e.At), e.Op, e.ID), ""}, prettyJSON(e.Receipt)...)}
+			_, text := summary(e.Receipt)
+			m.open, m.top = e.ID, 0
+			m.text = append([]string{fmt.Sprintf("%s  %s  entry %d", stamp(e.At), e.Op, e.ID), cut(text, maxTyped), ""}, prettyJSON(e.Receipt)...)
 		}
 	case key.Matches(msg, keys.Copy):
 		return m, m.copied()
@@ -235,7 +235,7 @@ func (m logList) copied() tea.Cmd {
 
 func (m logList) title() string {
 	if m.open != 0 {
-		return fmt.Sprintf("Log › line %d", m.open)
+		return fmt.Sprintf("Log › entry %d", m.open)
 	}
 	return "Log"
 }
@@ -261,6 +261,9 @@ func (m logList) back() (screen, bool) {
 }
 
 func (m logList) bindings() []key.Binding {
+	if m.filter.open {
+		return filtering()
+	}
 	if m.open != 0 {
 		return append([]key.Binding{keys.Copy}, moving()...)
 	}
@@ -272,7 +275,7 @@ func (m logList) view(w, h int) string {
 		return block(nil, w, h)
 	}
 	if m.open != 0 {
-		return m.look.faint(cut("the whole receipt", w)) + "\n" + m.pager.view(m.look, w, h-1)
+		return scrolled(m.look, wrapLines(m.text, w), m.top, w, h)
 	}
 	lines := []string{m.look.faint(cut(m.says(), w))}
 	if f := m.filter.view(m.look, w); f != "" {
@@ -283,19 +286,46 @@ func (m logList) view(w, h int) string {
 	case !m.loaded:
 		none = "loading …"
 	case m.filter.inForce() != "" && !m.end:
-		none = "nothing found yet: G looks further back"
+		none = "nothing found yet: G searches older entries"
 	case m.op != "":
-		none = m.filter.nothing("no line is of the kind " + m.op)
+		none = m.filter.nothing("no entries of kind " + m.op)
 	default:
 		none = m.filter.nothing(none)
 	}
 	t := m.table
+	t.columns = m.columns(w)
 	t.rows = slices.Clone(t.rows)
 	top, end, _ := t.seen(h - len(lines))
 	for i := top; i < end; i++ {
-		t.rows[i] = m.row(m.entries[m.shown[i]])
+		e := m.entries[m.shown[i]]
+		if t.rows[i] = m.row(e); w < wideLog {
+			t.rows[i].cells[1] = e.At.UTC().Format(shortStamp)
+		}
 	}
 	return strings.Join(lines, "\n") + "\n" + t.view(w, h-len(lines), none)
+}
+
+// Below wideLog columns, times have no year, which leaves more for the summary.
+const (
+	wideLog    = 100
+	shortStamp = "01-02 15:04:05"
+)
+
+func (m logList) columns(w int) []column {
+	at, kind := len("2006-01-02 15:04:05Z"), len("KIND")
+	if w < wideLog {
+		at = len(shortStamp)
+	}
+	for _, op := range m.ops {
+		kind = min(18, max(kind, len(op)))
+	}
+	return []column{
+		{title: "ID", width: 8, right: true, drop: 2},
+		{title: "TIME (UTC)", width: at},
+		{title: "KIND", width: kind},
+		{title: "BY", width: 12, drop: 1, name: true},
+		{title: "SUMMARY"},
+	}
 }
 
 func (m logList) says() string {
@@ -308,7 +338,7 @@ func (m logList) says() string {
 		s = "newest first · older: agentmbx relay log · " + kind
 	}
 	if n := len(m.entries); n > 0 {
-		s += fmt.Sprintf(" · %s back to %s", counted(int64(n), "line"), stamp(m.entries[n-1].At))
+		s += fmt.Sprintf(" · %s loaded, back to %s", count(int64(n)), stamp(m.entries[n-1].At))
 	}
 	return s
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // pattern is a filter text, split into the fragments that must occur in order. An
@@ -51,4 +52,28 @@ func matching[T any](f fetch[T], text string, texts func(T) []string) fetch[T] {
 		page.Items = slices.DeleteFunc(slices.Clone(page.Items), func(v T) bool { return !want.matches(texts(v)...) })
 		return page, err
 	}
+}
+
+// searching filters a list of hosts with the admin API's substring search. A key is
+// searched for as its fingerprint. For a shortened text, the API searches for the longest
+// fragment and matching does the rest.
+func searching[T any](text string, search func(ctx context.Context, text string, p admin.Paging) (admin.Page[T], error), texts func(T) []string) fetch[T] {
+	if key, err := wire.ParsePublicKey(text); err == nil {
+		text = key.Fingerprint()
+	}
+	parts, longest := newPattern(text), ""
+	if len(parts) > 0 {
+		longest = slices.MaxFunc(parts, func(a, b string) int { return len(a) - len(b) })
+	}
+	f := func(ctx context.Context, p admin.Paging) (admin.Page[T], error) { return search(ctx, longest, p) }
+	if len(parts) > 1 {
+		return matching(f, text, texts)
+	}
+	return f
+}
+
+// matchingRows returns the rows of a table that match a filter text.
+func matchingRows(rows []tableRow, text string) []tableRow {
+	want := newPattern(text)
+	return slices.DeleteFunc(rows, func(r tableRow) bool { return !want.matches(r.cells...) && !want.matches(r.id) })
 }

@@ -19,7 +19,7 @@ import (
 // overview is what an operator wants to see first: alarms, then how the relay
 // does, then where mail piles up.
 type overview struct {
-	pane
+	textPane
 	v      admin.Overview
 	loaded bool
 	stale  string // why v may be out of date; the root sets it before drawing
@@ -33,7 +33,7 @@ type overviewMsg struct {
 
 func (m overviewMsg) failed() error { return m.err }
 
-func newOverview(d env) screen { return overview{pane: pane{env: d}} }
+func newOverview(d env) screen { return overview{textPane: textPane{pane: pane{env: d}}} }
 
 func (m overview) load() tea.Cmd {
 	return ask(m.svc.Overview, func(v admin.Overview, err error) tea.Msg { return overviewMsg{v, err} })
@@ -50,6 +50,7 @@ func (m overview) update(msg tea.Msg) (screen, tea.Cmd) {
 		if key.Matches(msg, keys.Copy) && m.loaded {
 			return m, copyText(m.v.Fingerprint)
 		}
+		m.textPane, _, _ = m.press(msg, len(m.lines(m.w, m.h)))
 	}
 	return m, nil
 }
@@ -57,29 +58,41 @@ func (m overview) update(msg tea.Msg) (screen, tea.Cmd) {
 func (m overview) title() string           { return "Overview" }
 func (m overview) typing() bool            { return false }
 func (m overview) back() (screen, bool)    { return m, false }
-func (m overview) bindings() []key.Binding { return []key.Binding{keys.Copy} }
+func (m overview) bindings() []key.Binding { return []key.Binding{keys.Copy, keys.Up, keys.Down} }
 
-func (m overview) view(w, h int) string {
+func (m overview) view(w, h int) string { return m.show(m.lines(w, h), w, h) }
+
+// lines fills a window of w×h cells. In a low window the lines scroll.
+func (m overview) lines(w, h int) []string {
 	if !m.loaded {
-		return block([]string{"", "  loading …"}, w, h)
+		return []string{"", "  loading …"}
 	}
-	known := m.facts(w)
-	lines := m.alarms(w, max(2, h-3-len(known)))
-	for _, f := range known {
-		lines = append(lines, m.look.faint(fit(f.label, overviewLabel))+f.text)
+	var known []string
+	for _, f := range m.facts(w) {
+		for _, l := range wrapDrawn(f.text, w-overviewLabel, overviewRows) {
+			known, f.label = append(known, m.look.faint(fit(f.label, overviewLabel))+l), ""
+		}
 	}
+	lines := append(m.alarms(w, max(alarmLines+1, h-3-len(known))), known...)
 	lines = append(lines, "")
 	rest := h - len(lines)
-	n := max(1, min(rest-1, max(len(m.v.Deepest), len(m.v.Longest))))
+	n := max(1, len(m.v.Deepest), len(m.v.Longest))
+	if rest >= 2 {
+		n = min(n, rest-1)
+	}
 	lines = append(lines, m.queueTables(w, n+1)...)
 	if rest = h - len(lines) - 1; rest >= 4 {
 		lines = append(lines, "")
 		lines = append(lines, strings.Split(m.jobTable(w, min(rest, len(m.v.Jobs)+1)), "\n")...)
 	}
-	return block(lines, w, h)
+	return lines
 }
 
-const overviewLabel = 10
+// The width of a label, and the most lines that its text takes.
+const (
+	overviewLabel = 10
+	overviewRows  = 2
+)
 
 // alarmLines is how many lines one alarm takes at most.
 const alarmLines = 4
@@ -110,7 +123,7 @@ func (m overview) alarms(w, n int) (lines []string) {
 }
 
 func (m overview) facts(w int) []fact {
-	v, room := m.v, w-overviewLabel
+	v, room := m.v, overviewRows*(w-overviewLabel)
 	line := func(label, text string) fact { return fact{label: label, text: cut(text, room)} }
 	list := []fact{
 		line("relay", fmt.Sprintf("%s, up %s, heartbeat %s", v.Version, age(m.now, v.StartedAt), ago(m.now, v.Heartbeat))),
@@ -118,8 +131,8 @@ func (m overview) facts(w int) []fact {
 		line("key", v.Fingerprint),
 		line("hosts", fmt.Sprintf("%s enrolled, %s", count(v.Totals.Enrolments), counted(int64(v.LongPolls), "long poll"))),
 		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held, %s", counted(v.Totals.Items, "item"), size(v.Totals.Bytes), count(v.Totals.Held), counted(int64(v.Refused), "refused push"))),
-		{label: "accepts", text: m.activity(v.Activity.Accepted, v.Activity.TotalAccepted, room)},
-		{label: "pulls", text: m.activity(v.Activity.Pulled, v.Activity.TotalPulled, room)},
+		{label: "accepts", text: m.activity(v.Activity.Accepted, v.Activity.TotalAccepted, w-overviewLabel)},
+		{label: "pulls", text: m.activity(v.Activity.Pulled, v.Activity.TotalPulled, w-overviewLabel)},
 		{label: "backup", text: m.backup(room)},
 		{label: "drill", text: m.drill(room)},
 		{label: "disk", text: m.disk(room)},
@@ -145,11 +158,11 @@ func (m overview) issuer(w int) string {
 	}
 	switch {
 	case !st.Usable:
-		return m.look.alarm(cut(fmt.Sprintf("! new hosts are refused: %s, of %s", keys, st.Issuer), w))
+		return m.look.alarm(cut(fmt.Sprintf("! new hosts are refused: %s, from %s", keys, st.Issuer), w))
 	case st.Trouble != "":
-		return m.look.warn(cut(fmt.Sprintf("%s, last answer bad, of %s", keys, st.Issuer), w))
+		return m.look.warn(cut(fmt.Sprintf("%s, last fetch failed, from %s", keys, st.Issuer), w))
 	}
-	return cut(fmt.Sprintf("%s, of %s", keys, st.Issuer), w)
+	return cut(fmt.Sprintf("%s, from %s", keys, st.Issuer), w)
 }
 
 // alerts says how many of them need a person, and since when, and how many are on
@@ -160,7 +173,7 @@ func (m overview) alerts(w int) string {
 	if m.v.Waiting == nil {
 		return cut(sent, w)
 	}
-	wait := strings.Join(nonEmpty(some(n[store.DeliveryReview], "in doubt"), some(n[store.DeliveryFailed], "failed")), ", ")
+	wait := strings.Join(nonEmpty(some(n[store.DeliveryReview], "unconfirmed"), some(n[store.DeliveryFailed], "failed")), ", ")
 	wait = fmt.Sprintf("! %s, for %s: see Quarantine (4)", wait, age(m.now, m.v.Waiting.EndedAt))
 	return m.look.alarm(cut(strings.Join(nonEmpty(wait, sent), "; "), w))
 }
@@ -197,7 +210,8 @@ func (m overview) activity(slots []int64, total int64, w int) string {
 	const cells = relay.ActivitySlots / 2 // two slots a column
 	const minutes = relay.ActivitySlots * relay.ActivitySlot / time.Minute
 	said := fmt.Sprintf("  %s in %dm, %s since start", count(lately), minutes, count(total))
-	return m.look.spark(spark(paired(slots), cells)) + cut(said, w-cells)
+	n := max(0, min(cells, w-width(said))) // a narrow window shows only the latest slots
+	return m.look.spark(spark(paired(slots), n)) + cut(said, w-n)
 }
 
 // paired adds up values two by two, from the last one on.
@@ -235,7 +249,7 @@ func (m overview) drill(w int) string {
 	case d.Source == drill.FromOffsiteHash:
 		return m.look.warn(cut(fmt.Sprintf("hash only, %s%s", ago(m.now, d.At), m.next(admin.JobDrill)), w))
 	}
-	return cut(fmt.Sprintf("passed, %s, served again after %s%s", ago(m.now, d.At), drill.Span(d.RTO), m.next(admin.JobDrill)), w)
+	return cut(fmt.Sprintf("passed, %s, restored in %s%s", ago(m.now, d.At), drill.Span(d.RTO), m.next(admin.JobDrill)), w)
 }
 
 // next says when a job runs next.
@@ -245,7 +259,7 @@ func (m overview) next(job string) string {
 	case j == nil:
 		return ""
 	case j.Running != nil:
-		return "; runs now"
+		return "; running"
 	case j.Next.IsZero():
 		return ""
 	}
@@ -295,10 +309,10 @@ func (m overview) jobLine() string {
 func (m overview) queueTables(w, h int) []string {
 	left := (w - 2) / 2
 	right := w - 2 - left
-	deep := m.queueTable("DEEPEST QUEUES", m.v.Deepest)
-	long := m.queueTable("LONGEST WAITING", m.v.Longest)
+	deep := m.queueTable("DEEPEST QUEUES", m.v.Deepest, 2)
+	long := m.queueTable("LONGEST WAITING", m.v.Longest, 1)
 	a := strings.Split(deep.view(left, h, "nothing is queued"), "\n")
-	b := strings.Split(long.view(right, h, "nothing waits"), "\n")
+	b := strings.Split(long.view(right, h, "nothing is queued"), "\n")
 	lines := make([]string, h)
 	for i := range lines {
 		lines[i] = a[i] + strings.Repeat(" ", max(0, left-width(a[i]))) + "  " + b[i]
@@ -306,8 +320,11 @@ func (m overview) queueTables(w, h int) []string {
 	return lines
 }
 
-func (m overview) queueTable(title string, list []admin.Queue) table {
-	t := table{look: m.look, plain: true, columns: []column{{title: title}, {title: "ITEMS", width: 7, right: true}, {title: "OLDEST", width: 7, right: true}}}
+// queueTable lists queues. A narrow window omits the column with the index optional.
+func (m overview) queueTable(title string, list []admin.Queue, optional int) table {
+	t := table{look: m.look, plain: true, flex: len(title), columns: []column{
+		{title: title, name: true}, {title: "ITEMS", width: 7, right: true}, {title: "OLDEST", width: 7, right: true}}}
+	t.columns[optional].drop = 1
 	var rows []tableRow
 	for _, q := range list {
 		rows = append(rows, tableRow{id: q.Target.Key.String(), cells: []string{hostName(q.Target), count(q.Items), age(m.now, q.Oldest)}, alarm: !q.Live})

@@ -2,6 +2,7 @@ package tui
 
 import (
 	"context"
+	"slices"
 
 	tea "github.com/charmbracelet/bubbletea"
 
@@ -34,6 +35,12 @@ type pages[T any] struct {
 	failed  bool   // the last answer was an error
 	aim     int    // how many rows are wanted
 	gen     int    // the number of the question
+
+	// order, if set, sorts the list here instead of in the admin API. Every load then
+	// reads all pages, and the rows are replaced when the last page has arrived.
+	order  func(a, b T) int
+	scan   admin.Page[T] // the first maxRows rows of the pages read so far
+	capped bool          // a sorted list has more than maxRows rows
 }
 
 // pageMsg is part of a list: what follows after a place, or all of it anew.
@@ -52,7 +59,9 @@ func newPages[T any](id func(T) string) pages[T] { return pages[T]{id: id, aim: 
 func (l pages[T]) load(f fetch[T]) tea.Cmd {
 	gen, fresh := l.gen, l.loaded && !l.short()
 	after, want, calls := l.next, min(pageSize, l.aim-len(l.rows)), 1
-	if fresh {
+	if l.order != nil {
+		after, want = l.scan.Next, admin.MaxPage
+	} else if fresh {
 		after, want, calls = "", max(pageSize, min(len(l.rows), maxFresh)), freshCalls
 	}
 	return ask(func(ctx context.Context) (admin.Page[T], error) { return readOn(ctx, f, after, want, calls) },
@@ -78,7 +87,7 @@ func readOn[T any](ctx context.Context, f fetch[T], after string, want, calls in
 // start asks another question: what was found for the last one goes.
 func (l pages[T]) start() pages[T] {
 	fresh := newPages(l.id)
-	fresh.gen = l.gen + 1
+	fresh.gen, fresh.order = l.gen+1, l.order
 	return fresh
 }
 
@@ -114,6 +123,9 @@ func (l pages[T]) take(m pageMsg[T]) (taken pages[T], again bool) {
 	if l.failed = m.err != nil; l.failed {
 		return l, false
 	}
+	if l.order != nil {
+		return l.takeSorted(m.page)
+	}
 	if m.fresh {
 		l = l.freshen(m.page)
 	} else {
@@ -122,6 +134,19 @@ func (l pages[T]) take(m pageMsg[T]) (taken pages[T], again bool) {
 	}
 	l.loaded = true
 	return l, l.short()
+}
+
+// takeSorted adds a page to the scan of a sorted list.
+func (l pages[T]) takeSorted(p admin.Page[T]) (taken pages[T], again bool) {
+	rows := slices.Concat(l.scan.Items, p.Items)
+	slices.SortStableFunc(rows, l.order)
+	l.scan = admin.Page[T]{Items: l.joined(rows, nil), Next: p.Next, Looked: l.scan.Looked + int64(len(p.Items))}
+	if p.Next != "" {
+		return l, true
+	}
+	l.rows, l.capped, l.loaded = l.scan.Items, l.scan.Looked > maxRows, true
+	l.scan = admin.Page[T]{}
+	return l, false
 }
 
 // freshen puts rows that were read anew in the place of those they reach to. Where
@@ -174,14 +199,16 @@ func (l pages[T]) find(id string) (row T, ok bool) {
 // search says how a search stands, "" when nothing is missing.
 func (l pages[T]) search() string {
 	switch {
+	case !l.loaded && l.scan.Next != "":
+		return "sorting: read " + count(l.scan.Looked) + " rows"
 	case !l.loaded:
 		return ""
 	case l.short():
-		return "searching: looked at " + count(l.looked) + " rows, esc stops it"
+		return "searching: " + count(l.looked) + " rows scanned (esc stops)"
 	case l.stopped:
-		return "stopped after " + count(l.looked) + " rows, G goes on"
-	case len(l.rows) >= maxRows && l.next != "":
-		return "there are more than are shown: filter them with /"
+		return "stopped after " + count(l.looked) + " rows (G continues)"
+	case l.capped, len(l.rows) >= maxRows && l.next != "":
+		return "more rows exist: filter with /"
 	}
 	return ""
 }
@@ -190,7 +217,7 @@ func (l pages[T]) search() string {
 func (l pages[T]) empty(none string) string {
 	switch {
 	case l.failed && !l.loaded:
-		return "could not be read"
+		return "could not be loaded"
 	case !l.loaded:
 		return "loading …"
 	case l.short(), l.stopped:

@@ -63,7 +63,7 @@ func TestSearchGoesOn(t *testing.T) {
 	for again {
 		l, again = s.turn(t, l)
 		turns++
-		if again && !strings.Contains(l.search(), "looked at "+strconv.Itoa(10*turns)+" rows, esc stops it") {
+		if again && !strings.Contains(l.search(), strconv.Itoa(10*turns)+" rows scanned (esc stops)") {
 			t.Errorf("after %d turns: got %q; want how far it is", turns, l.search())
 		}
 	}
@@ -142,7 +142,7 @@ func TestPagesAndRefresh(t *testing.T) {
 		}
 		l, _ = l.more()
 	}
-	if _, wanted := l.more(); wanted || !strings.Contains(l.search(), "there are more") {
+	if _, wanted := l.more(); wanted || !strings.Contains(l.search(), "more rows exist") {
 		t.Errorf("got more than %d rows", maxRows)
 	}
 	s.calls = 0
@@ -182,7 +182,7 @@ func TestErrorKeepsRows(t *testing.T) {
 	if again || len(after.rows) != 9 {
 		t.Errorf("got %v, again %v; want the rows as they were", after.rows, again)
 	}
-	if none, _ := rowsOf().take(pageMsg[string]{err: errGone}); none.empty("none") != "could not be read" {
+	if none, _ := rowsOf().take(pageMsg[string]{err: errGone}); none.empty("none") != "could not be loaded" {
 		t.Errorf("got %q; want it said", none.empty("none"))
 	}
 }
@@ -219,10 +219,10 @@ func TestSearchOnScreen(t *testing.T) {
 			t.Errorf("got\n%s\nwant %q", m.view(80, 20), text)
 		}
 	}
-	see("searching: looked at 30,000 rows, esc stops it")
+	see("searching: 30,000 rows scanned (esc stops)")
 	see("filter: x")
 	m, _ = m.back()
-	see("stopped after 30,000 rows, G goes on")
+	see("stopped after 30,000 rows (G continues)")
 	m, cmd = m.update(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("G")})
 	if cmd == nil {
 		t.Error("got G to do nothing; want the search to go on")

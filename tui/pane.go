@@ -99,7 +99,7 @@ func (p pane) page() int { return tableRows(p.h - 2) }
 // ask opens a confirmation dialog unless the connection is read-only.
 func (p pane) ask(d dialog) (pane, tea.Cmd) {
 	if p.readOnly {
-		return p, tell("read-only: nothing is changed from here", nil)
+		return p, tell("read-only: changes are not allowed", nil)
 	}
 	d.look = p.look
 	p.dialog = &d
@@ -109,7 +109,7 @@ func (p pane) ask(d dialog) (pane, tea.Cmd) {
 // answer gives a key to the dialog; done is true when it is over with a yes.
 func (p pane) answer(msg tea.KeyMsg) (next pane, cmd tea.Cmd, done bool) {
 	asked := *p.dialog
-	asked.gone = p.gone
+	asked.gone, asked.w, asked.h = p.gone, p.w, p.h
 	d, cmd, closed := asked.update(msg)
 	if p.dialog = &d; closed {
 		p.dialog = nil
@@ -162,7 +162,7 @@ type fact struct {
 
 const (
 	factLabel = 16 // cells of a label
-	factRows  = 4
+	factRows  = 12
 )
 
 // facts draws lines about something, in w columns. Long texts go on below.

@@ -27,18 +27,18 @@ type quarantine struct {
 func newQuarantine(d env) screen {
 	return quarantine{listPane: newListPane(pane{env: d}, waiting.id,
 		column{title: "WHAT", width: 7},
-		column{title: "FROM", width: 16},
-		column{title: "TO", width: 16, drop: 2},
+		column{title: "FROM", width: 16, name: true},
+		column{title: "TO", width: 16, drop: 2, name: true},
 		column{title: "SINCE", width: 7, right: true},
 		column{title: "EXPIRES", width: 7, right: true, drop: 3},
 		column{title: "TIMES", width: 7, right: true, drop: 4},
 		column{title: "BY", width: 14, drop: 5},
 		column{title: "WHY"},
-		column{title: "ITEM", width: 26, drop: 6},
+		column{title: "ID", width: 26, drop: 6},
 	)}
 }
 
-func (m quarantine) load() tea.Cmd { return m.read(m.fetch()) }
+func (m quarantine) load() tea.Cmd { return m.read(withTerms(m.fetch(), m.words, m.searchable)) }
 
 func (m quarantine) update(msg tea.Msg) (screen, tea.Cmd) {
 	switch msg := msg.(type) {
@@ -85,9 +85,11 @@ func (m quarantine) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	case key.Matches(msg, keys.Open) && q.Item != nil:
 		m.open, cmd = newItem(m.pane, *q.Item), reload
 	case key.Matches(msg, keys.Open) && q.Refusal != nil:
-		m.open = refusal{pane: m.pane, of: *q.Refusal}
+		m.open = refusal{textPane: textPane{pane: m.pane}, of: *q.Refusal}
 	case key.Matches(msg, keys.Copy):
 		cmd = copyText(q.copied())
+	case key.Matches(msg, keys.Trace) && q.isMessage():
+		cmd = jump("trace", q.copied())
 	default:
 		return m.confirm(msg)
 	}
@@ -141,7 +143,7 @@ func (m quarantine) confirm(msg tea.KeyMsg) (screen, tea.Cmd) {
 		return m, nil
 	}
 	if left > 0 {
-		d.lines = append(d.lines, "What else is marked stays ("+count(int64(left))+"): it is of another kind.")
+		d.lines = append(d.lines, "Skipped: "+counted(int64(left), "marked row")+" of another kind.")
 	}
 	var cmd tea.Cmd
 	m.pane, cmd = m.ask(d)
@@ -158,7 +160,7 @@ func (d env) dismissDialog(list []relay.Refusal) dialog {
 		a.IDs = append(a.IDs, r.ID)
 	}
 	g.lines = firstOf(list, func(r relay.Refusal) string { return fmt.Sprintf("%s from %s: %s", r.ItemID, orNone(r.Name), r.Reason) })
-	g.lines = append(g.lines, "", "Nothing but this list changes. The next refusal shows again.")
+	g.lines = append(g.lines, "", "This only clears the list. New refusals still appear.")
 	g.do = func(dialog) tea.Cmd {
 		a := a
 		a.Action = d.action("")
@@ -166,7 +168,7 @@ func (d env) dismissDialog(list []relay.Refusal) dialog {
 			r, err := d.svc.Dismiss(ctx, a)
 			text := fmt.Sprintf("dismissed %d of %d", r.Dismissed, len(a.IDs))
 			if r.Dismissed < len(a.IDs) {
-				text += ": the others are gone"
+				text += ": the others no longer exist"
 			}
 			return text, err
 		})
@@ -175,7 +177,7 @@ func (d env) dismissDialog(list []relay.Refusal) dialog {
 }
 
 // quarantineWords are the words of the filter.
-var quarantineWords = []string{"state", "from", "to"}
+var quarantineWords = []string{"state", "from", "to", "id"}
 
 func (m quarantine) filtered(cmd tea.Cmd) (screen, tea.Cmd) {
 	w, err := readWords(m.list.filter.text, m.now, quarantineWords...)
@@ -204,6 +206,9 @@ func (m quarantine) bindings() []key.Binding {
 	q, _ := m.list.current()
 	b := append([]key.Binding{keys.Open}, m.offAll(q.actionKeys()...)...)
 	b = append(b, m.off(keys.Mark), keys.Alerts, keys.Filter, keys.State, keys.Copy)
+	if q.isMessage() {
+		b = append(b, keys.Trace)
+	}
 	for _, other := range m.offAll(keys.Delivered, keys.Resend, keys.Release, keys.Discard, keys.Dismiss) {
 		if !slices.ContainsFunc(q.actionKeys(), func(k key.Binding) bool { return k.Help() == other.Help() }) {
 			b = append(b, other)
@@ -216,16 +221,16 @@ func (m quarantine) view(w, h int) string {
 	if m.open != nil {
 		return m.open.view(w, h)
 	}
-	says := map[string]string{"": "alerts in doubt, then failed ones, held items, refused pushes", waitingEvent: "events of evidence that cannot be projected, the last one first", waitingAlert: "alerts that may have arrived, then those that could not be delivered",
-		admin.QuarantineHeld: "held items, last held first", admin.QuarantineRefused: "refused pushes, the newest first"}[m.state]
-	none := map[string]string{"": "nothing needs anybody", waitingAlert: "no alert needs anybody", waitingEvent: "no event needs anybody", admin.QuarantineHeld: "nothing is held", admin.QuarantineRefused: "no refused pushes"}[m.state]
+	says := map[string]string{"": "undelivered alerts, held items, refused pushes", waitingEvent: "evidence events that cannot be projected, newest first", waitingAlert: "unconfirmed alerts, then failed alerts",
+		admin.QuarantineHeld: "held items, newest first", admin.QuarantineRefused: "refused pushes, newest first"}[m.state]
+	none := map[string]string{"": "nothing needs attention", waitingAlert: "no alerts need attention", waitingEvent: "no events need attention", admin.QuarantineHeld: "no held items", admin.QuarantineRefused: "no refused pushes"}[m.state]
 	if m.evidence && m.state == "" {
-		says = "alerts in doubt, then failed ones, events, held items, refused pushes"
+		says = "undelivered alerts, events, held items, refused pushes"
 	}
 	if m.list.filter.open {
-		says = "words: alert held refused from:HOST to:HOST"
+		says = "any text, alert, held, refused, from:HOST, to:HOST"
 		if m.evidence {
-			says = "words: alert event held refused from:HOST to:HOST"
+			says = "any text, alert, event, held, refused, from:HOST, to:HOST"
 		}
 	}
 	return m.draw(m.list.view(w, h, says, none, m.row), w, h)

@@ -17,28 +17,29 @@ type queues struct {
 }
 
 func newQueues(d env) screen {
-	return queues{sort: store.ByDepth, listPane: newListPane(pane{env: d}, queueID,
-		column{title: "TARGET"},
-		column{title: "FINGERPRINT", width: 19},
-		column{title: "HOST", width: 7},
-		column{title: "ACCOUNT", width: 16, drop: 2},
+	m := queues{sort: store.ByDepth, listPane: newListPane(pane{env: d}, queueID,
+		column{title: "TARGET", name: true},
+		column{title: "FINGERPRINT", width: 19, drop: 1},
+		column{title: "STATE", width: 7},
+		column{title: "ACCOUNT", width: 16, drop: 3, name: true},
 		column{title: "ITEMS", width: 7, right: true},
-		column{title: "HELD", width: 6, right: true},
+		column{title: "HELD", width: 6, right: true, drop: 2},
 		column{title: "SIZE", width: 9, right: true},
 		column{title: "OLDEST", width: 7, right: true},
-		column{title: "HEAD", width: 17, right: true, drop: 4},
-		column{title: "ACKED", width: 17, right: true, drop: 3},
+		column{title: "HEAD", width: 17, right: true, drop: 5},
+		column{title: "ACKED", width: 17, right: true, drop: 4},
 	)}
+	m.list.table.flex = 10 // keeps every count in 80 columns
+	return m
 }
 
 func queueID(q admin.Queue) string { return q.Target.Key.String() }
 
 func (m queues) fetch() fetch[admin.Queue] {
-	svc, f := m.svc, admin.QueueFilter{Text: m.list.filter.text, Sort: m.sort}
-	return func(ctx context.Context, p admin.Paging) (admin.Page[admin.Queue], error) {
-		f.Paging = p
-		return svc.Queues(ctx, f)
-	}
+	svc, order := m.svc, m.sort
+	return searching(m.list.filter.inForce(), func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Queue], error) {
+		return svc.Queues(ctx, admin.QueueFilter{Paging: p, Text: text, Sort: order})
+	}, func(q admin.Queue) []string { return []string{q.Target.Name, q.Target.Fingerprint, q.Account} })
 }
 
 func (m queues) load() tea.Cmd { return m.read(m.fetch()) }
@@ -89,21 +90,21 @@ func (m queues) view(w, h int) string {
 	if m.open != nil {
 		return m.open.view(w, h)
 	}
-	none := "no queue holds anything"
+	none := "all queues are empty"
 	if m.sort == store.ByBytes {
-		none = "no queue holds 1 MiB"
+		none = "no queue has 1 MiB or more"
 	}
 	return m.list.view(w, h, queueOrders[m.sort], none, m.row)
 }
 
 var queueOrders = map[store.QueueOrder]string{
-	store.ByDepth:  "queues with the most items first",
-	store.ByBytes:  "queues of 1 MiB and more, the largest first",
-	store.ByOldest: "queues whose mail waits longest first",
+	store.ByDepth:  "queues by item count",
+	store.ByBytes:  "queues of 1 MiB or more, by size",
+	store.ByOldest: "queues by oldest item",
 }
 
 func (m queues) row(q admin.Queue) tableRow {
-	name, state, held := hostName(q.Target), "", ""
+	name, state, held := hostName(q.Target), "live", ""
 	if !q.Live {
 		state = "REVOKED"
 	}

@@ -10,7 +10,7 @@ import (
 // refusal is one refused push: what is known of it fits on a page, and does not
 // change.
 type refusal struct {
-	pane
+	textPane
 	of        relay.Refusal
 	asked     bool // to be dismissed
 	dismissed bool
@@ -27,10 +27,12 @@ func (m refusal) update(msg tea.Msg) (screen, tea.Cmd) {
 	if !is {
 		return m, nil
 	}
-	var cmd tea.Cmd
-	switch {
-	case m.dialog != nil:
-		m.pane, cmd, m.asked = m.answer(k)
+	p, cmd, handled := m.press(k, len(m.lines(m.w)))
+	switch m.textPane = p; {
+	case handled:
+		m.asked = m.asked || cmd != nil
+	case key.Matches(k, keys.Trace):
+		cmd = jump("trace", m.of.ItemID)
 	case key.Matches(k, keys.Copy):
 		cmd = copyText(m.of.ItemID)
 	case key.Matches(k, keys.Dismiss) && !m.dismissed:
@@ -52,27 +54,28 @@ func (m refusal) bindings() []key.Binding {
 		return m.dialog.bindings()
 	}
 	if m.dismissed {
-		return []key.Binding{keys.Copy, keys.Back}
+		return []key.Binding{keys.Trace, keys.Copy, keys.Back}
 	}
-	return []key.Binding{m.off(keys.Dismiss), keys.Copy, keys.Back}
+	return []key.Binding{m.off(keys.Dismiss), keys.Trace, keys.Copy, keys.Back}
 }
 
-func (m refusal) view(w, h int) string {
+func (m refusal) view(w, h int) string { return m.show(m.lines(w), w, h) }
+
+func (m refusal) lines(w int) []string {
 	r := m.of
 	var list []fact
 	if m.dismissed {
-		list = append(list, fact{label: "state", text: "dismissed: it is not in the list any more"})
+		list = append(list, fact{label: "state", text: "dismissed and removed from the list"})
 	}
-	lines := facts(m.look, append(list, []fact{
+	return facts(m.look, append(list, []fact{
 		{label: "refused", text: when(m.now, r.At)},
-		{label: "because", text: r.Reason},
+		{label: "reason", text: r.Reason},
 		{label: "times", text: count(r.Count) + " by this sender for this reason; the last one is shown"},
 		{label: "item", text: r.ItemID},
 		{label: "from", text: orNone(r.Name)},
 		{label: "fingerprint", text: r.Sender.Fingerprint()},
 		{label: "key", text: r.Sender.String()},
 		{},
-		{label: "what now", text: "the push was refused and its sender was told; nothing of it is stored. To refuse the host, find it in Enrolments (3)."},
+		{label: "next step", text: "The sender received the error, and the item was not stored. To block the host, find it in Enrolments (3)."},
 	}...), w)
-	return m.draw(block(lines, w, h), w, h)
 }

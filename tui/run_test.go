@@ -58,7 +58,7 @@ func TestProgram(t *testing.T) {
 	tm.Send(keyNamed("esc"))
 	tm.Send(keyNamed("1"))
 	f.fail(errGone)
-	drawsWhole("relay gone since")
+	drawsWhole("disconnected since")
 	f.fail(nil)
 	drawsWhole("[1")
 	tm.Send(tea.KeyMsg{Type: tea.KeyCtrlC})

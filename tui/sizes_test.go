@@ -36,14 +36,14 @@ var ways = [][]string{
 // to break out of it.
 func TestScreensKeepToTheirSize(t *testing.T) {
 	t.Parallel()
-	sizes := [][2]int{{1, 1}, {2, 2}, {3, 40}, {40, 1}, {5, 5}, {20, 4}, {79, 24}, {80, 23}, {80, 24}, {81, 25}, {120, 30}, {200, 60}, {400, 100}}
+	sizes := [][2]int{{1, 1}, {2, 2}, {3, 40}, {40, 1}, {5, 5}, {20, 4}, {59, 24}, {80, 15}, {81, 25}, {200, 60}, {400, 100}}
 	for at := range 7 {
 		for _, way := range ways {
 			t.Run(fmt.Sprintf("%d %s", at+1, strings.Join(way, " ")), func(t *testing.T) {
 				storetest.SampleIfShort(t)
 				t.Parallel()
 				s := newStage(t, full(hostile...), func(o *Options) { o.Colour, o.Where = true, hostile[0] })
-				s.show(at).press(way...)
+				s.show(at).press(way...).fits()
 				for _, sz := range sizes {
 					w, h := sz[0], sz[1]
 					holds(t, "screen", s.screen().view(w, h), w, h)
@@ -69,6 +69,9 @@ func (s *stage) fits() *stage {
 		holds(s.t, "screen", s.screen().view(w, h-frameLines), w, h-frameLines)
 		holds(s.t, "window", s.view(), w, h)
 		s.lacks("this window is")
+		if box := strings.Count(s.view(), "┌") + strings.Count(s.view(), "┘"); box == 1 || box == 2 && !strings.ContainsAny(s.view(), "▏▸") {
+			s.t.Fatalf("got\n%s\nwant the whole dialog, with its focused line", s.view())
+		}
 	}
 	return s
 }
@@ -102,7 +105,7 @@ func TestAnythingInAnyOrder(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 7))
 			f := full(hostile...)
 			s := newStage(t, f, func(o *Options) { o.Colour, o.ASCII = seed%2 == 0, seed%3 == 0 })
-			pressed := []string{"1", "2", "3", "4", "5", "6", "7", "tab", "j", "k", "g", "G", "pgdown", "enter", "enter", "esc", "/", "a", "s", "o", "x", "b", "e", "h", "d", "u", "l", "v", "t", "y", "n", " ", "?", "p", "r", "backspace"}
+			pressed := []string{"1", "2", "3", "4", "5", "6", "7", "tab", "j", "k", "g", "G", "pgdown", "enter", "enter", "esc", "/", "a", "s", "o", "x", "b", "e", "h", "d", "u", "l", "v", "t", "y", "n", " ", "?", "p", "r", "backspace", ":", "S", "left", "pgdown"}
 			for range 250 {
 				switch r.IntN(12) {
 				case 0:
@@ -132,4 +135,37 @@ func FuzzResize(f *testing.F) {
 		s.resize(1+int(w)%400, 1+int(h)%100)
 		holds(t, "window", s.view(), s.app.w, s.app.h)
 	})
+}
+
+// In the smallest window, scrolling reaches the end of every text.
+func TestSmallWindowScrolls(t *testing.T) {
+	t.Parallel()
+	for want, keys := range map[string][]string{
+		"DEEPEST QUEUES":    {"1", "G"},
+		"never shown":       {"2", "enter", "enter", "G"},
+		"Enrolments (3)":    {"4", "G", "enter", "G"},
+		"Accepts mail from": {"3", "enter", "pgdown"},
+		"quit immediately":  {"3", "?", "G"},
+		"still expire":      {"2", "enter", " ", " ", " ", " ", " ", " ", " ", " ", "h", "pgdown", "pgdown"},
+	} {
+		s := newStage(t, full())
+		s.resize(minWidth, minHeight)
+		s.press(keys[:len(keys)-2]...).lacks(want).press(keys[len(keys)-2:]...).sees(want)
+	}
+}
+
+// A form that is higher than the window follows the focus.
+func TestLongFormFollowsTheFocus(t *testing.T) {
+	t.Parallel()
+	d := dialog{title: "Set?", lines: []string{"about"}, reason: true}
+	for i := range 12 {
+		d.extra = append(d.extra, field{label: fmt.Sprint("field ", i)})
+	}
+	for _, f := range d.extra {
+		view := d.view(minWidth, minHeight-frameLines)
+		if holds(t, "dialog", view, minWidth, minHeight-frameLines); !strings.Contains(view, f.label+": ▏") {
+			t.Fatalf("got\n%s\nwant the cursor in %s", view, f.label)
+		}
+		d, _, _ = d.update(keyNamed("tab"))
+	}
 }

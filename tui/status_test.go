@@ -47,9 +47,9 @@ func TestDialogWaitsForTheRelay(t *testing.T) {
 		f := full()
 		s := newStage(t, f).show(tt.at).press(tt.open...).types(tt.typed)
 		f.fail(errGone)
-		s.later(3*time.Second).sees("relay gone since").press(tt.confirms...).sees("the relay is gone: nothing was done", tt.typed)
+		s.later(3*time.Second).sees("disconnected since").press(tt.confirms...).sees("not connected, so nothing was changed", tt.typed)
 		f.fail(nil)
-		s.later(time.Second).lacks("relay is gone").lacks("relay gone").sees(tt.typed)
+		s.later(time.Second).lacks("not connected").lacks("disconnected").sees(tt.typed)
 		s.press(tt.confirms[len(tt.confirms)-1])
 		if got := strings.Join(f.did(), "\n"); got != tt.did {
 			t.Errorf("%s: got %q done; want %q", tt.name, got, tt.did)
@@ -65,9 +65,9 @@ func TestGoneMeanwhile(t *testing.T) {
 		f := full()
 		s := newStage(t, f, func(o *Options) { o.Unsent = gone }).press(way[:len(way)-1]...)
 		f.fail(errGone)
-		s.press(way[len(way)-1]).sees("relay gone since", "waiting · nothing was done")
+		s.press(way[len(way)-1]).sees("disconnected since", "retrying · nothing was changed")
 		f.fail(nil)
-		s.later(time.Second).lacks("nothing was done").lacks("relay gone")
+		s.later(time.Second).lacks("nothing was changed").lacks("relay gone")
 	}
 }
 
@@ -84,12 +84,12 @@ func TestFilters(t *testing.T) {
 		bad, why string // one that is refused
 	}{
 		{"queues", atQueues, nil, "build", "no-such", "", ""},
-		{"items", atQueues, []string{"enter"}, "receipt", "no-such", "from:nobody", "no host is called nobody"},
-		{"items of a word", atQueues, []string{"enter"}, "receipt", "no-such", "color:red", "cannot filter by color:red"},
+		{"items", atQueues, []string{"enter"}, "receipt", "no-such", "from:nobody", "no host matches nobody"},
+		{"items of a word", atQueues, []string{"enter"}, "receipt", "no-such", "kind:red", "kind: "},
 		{"items of many", atQueues, []string{"enter"}, "receipt", "no-such", "from:studio", "more than one host"},
 		{"enrolments", atEnrolments, nil, "build", "no-such", "", ""},
-		{"deny list", atEnrolments, []string{"d"}, "24d0-63", "ffff-ff", "nobody", "no host is called nobody"},
-		{"quarantine", atQuarantine, nil, "alert", "", "to:nobody", "no host is called nobody"},
+		{"deny list", atEnrolments, []string{"d"}, "24d0-63", "nobody", "", ""},
+		{"quarantine", atQuarantine, nil, "alert", "no-such", "to:nobody", "no host matches nobody"},
 		{"alerts", atQuarantine, []string{"e"}, "ops", "no-such", "", ""},
 		{"log", atLog, nil, "rotate", "no-such", "", ""},
 	} {
@@ -104,7 +104,7 @@ func TestFilters(t *testing.T) {
 		}
 		s.press("enter").sees("filter: " + tt.good).lacks("nothing found")
 		if tt.bad != "" {
-			s.press("/", "ctrl+u").types(tt.bad).press("enter").sees(tt.why, "filter: "+tt.good).lacks("could not be read").lacks("nothing found")
+			s.press("/", "ctrl+u").types(tt.bad).press("enter").sees(tt.why, "filter: "+tt.good).lacks("could not be loaded").lacks("nothing found")
 		}
 		if tt.none != "" {
 			s.press("/", "ctrl+u").types(tt.none).press("enter").sees("nothing found for " + tt.none).lacks("nothing is queued")
@@ -155,23 +155,6 @@ func TestNameThatSaysState(t *testing.T) {
 	}
 }
 
-// A line of the log says who did what to whom, and nothing that its columns say.
-func TestSummary(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct{ in, by, text string }{
-		{`{"v":1,"type":"relay-hold","at":"2026-03-04T15:06:07.000Z","actor":"cli:ann","reason":"","items":[{},{}]}`, "cli:ann", "items: 2"},
-		{`{"v":1,"at":"x","actor":"a","reason":"floods","host":{"key":"AAE=","fingerprint":"24d0-63b9","name":"archive"},"denial":{"id":5,"host_fp":"24d0-63b9","reason":"floods"},"x":{"id":7}}`, "a", "floods · archive 24d0-63b9"},
-		{`{"denial":{"host_fp":"24d0-63b9","client_id":"c1"}}`, "", "24d0-63b9 c1"},
-		{`{"file":"/data/backups/relay-20260304T030607Z-000070.db","n":70,"verified":true,"asked_by":"tui:ann"}`, "tui:ann", "relay-20260304T030607Z-000070.db · n=70 · verified=true"},
-		{`{"at":"x","expired":{"envelope":3,"receipt":1},"notices":3,"skipped":{"over_cap":0}}`, "", "expired: 4 · notices=3"},
-		{`{}`, "", ""}, {`[1]`, "", "[1]"}, {`{"a":`, "", `{"a":`}, {`{"host":null,"x":{"name":[]}}`, "", ""},
-	} {
-		if by, text := summary([]byte(tt.in)); by != tt.by || text != tt.text {
-			t.Errorf("%s:\ngot  %q by %q\nwant %q by %q", tt.in, text, by, tt.text, tt.by)
-		}
-	}
-}
-
 // Alarms are told whole, with the commands in them.
 func TestAlarmsAreWhole(t *testing.T) {
 	t.Parallel()
@@ -190,7 +173,7 @@ func TestAlarmsAreWhole(t *testing.T) {
 func TestDismissedRefusal(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, full()).show(atQuarantine).press("G", "enter").sees("refused push").lacks("state")
-	s.press("d", "y").sees("dismissed: it is not in the list any more", "dismissed 1 of 1")
+	s.press("d", "y").sees("dismissed and removed from the list", "dismissed 1 of 1")
 	if s.offers(keys.Dismiss) || s.press("d").screen().typing() {
 		t.Error("got it offered again; want it over")
 	}
@@ -201,16 +184,16 @@ func TestBadBackupShows(t *testing.T) {
 	t.Parallel()
 	f := full()
 	f.backups[0].Verified, f.backups[0].Problem = false, "found bad 2026-03-04T15:06:07Z: sha256: another"
-	s := newStage(t, f).show(atBackups).sees("NOT GOOD", backupNamed(70), "! found bad 2026-03-04T15:06:07Z: sha256")
-	s.press("t").sees("NOT GOOD: found bad").lacks("agentmbx relay restore")
+	s := newStage(t, f).show(atBackups).sees("INVALID", backupNamed(70), "! found bad 2026-03-04T15:06:07Z: sha256")
+	s.press("t").sees("INVALID: found bad").lacks("agentmbx relay restore")
 }
 
 // Lists say what is empty about them.
 func TestEmptyStates(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, bare())
-	s.show(atEnrolments).sees("no host has enrolled").press("o", "o").sees("no host is revoked").press("o").sees("no host is blocked").press("d").sees("nobody is denied now")
-	s.show(atQuarantine).sees("nothing needs anybody").press("o").sees("no alert needs anybody").press("o").sees("nothing is held").press("o").sees("no refused pushes")
+	s.show(atEnrolments).sees("no host has enrolled").press("o", "o").sees("no host is revoked").press("o").sees("no host is blocked").press("d").sees("no active denials")
+	s.show(atQuarantine).sees("nothing needs attention").press("o").sees("no alerts need attention").press("o").sees("no held items").press("o").sees("no refused pushes")
 	if refusesFilter(errors.New("x")) || !refusesFilter(admin.ErrNotFound) {
 		t.Error("want only what the Service refuses to undo a filter")
 	}

@@ -5,96 +5,195 @@ import (
 	"encoding/json"
 	"fmt"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// summaryMost is how much of a receipt is read for one line of a list.
-const summaryMost = 4 << 10
+// Limits of a summary: the nesting that it describes, the array elements that it lists,
+// and the size of an entry that it reads.
+const (
+	summaryDepth = 4
+	summaryItems = 3
+	summaryBytes = 256 << 10
+)
 
-// told says what of a receipt's top is not told in its one line: the line has it
-// elsewhere, or nobody looks for it there.
-var told = map[string]bool{"v": true, "type": true, "at": true, "actor": true, "asked_by": true, "reason": true}
-
-// summary is a receipt in one line: who did it, and why and to what.
+// summary describes a log entry in one line of text and returns its actor. Entries of
+// unknown kinds are listed field by field, the reason first.
 func summary(raw json.RawMessage) (by, text string) {
-	if len(raw) > summaryMost {
-		return "", string(raw[:summaryMost])
+	fields, ok := jsonFields(raw[:min(len(raw), summaryBytes)])
+	if !ok {
+		return "", "no summary: press enter to read the entry"
 	}
-	d := json.NewDecoder(bytes.NewReader(raw))
-	d.UseNumber()
-	if t, err := d.Token(); err != nil || t != json.Delim('{') {
-		return "", string(raw)
-	}
-	reason := ""
-	var parts []string
-	for d.More() {
-		name, err := d.Token()
-		var v json.RawMessage
-		if err == nil {
-			err = d.Decode(&v)
+	var reason, kind string
+	fields = slices.DeleteFunc(fields, func(f jsonField) bool {
+		switch f.name {
+		case "actor", "asked_by":
+			by = f.text()
+		case "reason":
+			reason = f.text()
+		case "type":
+			kind = f.text()
+		case "v", "at":
+		default:
+			return false
 		}
-		if err != nil {
-			return by, string(raw)
-		}
-		var s string
-		switch isText := json.Unmarshal(v, &s) == nil; {
-		case isText && (name == "actor" || name == "asked_by"):
-			by = s
-		case isText && name == "reason":
-			reason = s
-		case !told[fmt.Sprint(name)]:
-			if p := summaryPart(fmt.Sprint(name), v, s, isText); !strings.Contains(strings.Join(parts, " "), p) { // a host stands in more than one object
-				parts = append(parts, p)
-			}
-		}
+		return true
+	})
+	parts := knownSummary(kind, raw)
+	if parts == nil {
+		parts = describeFields(fields, 0)
 	}
 	return by, strings.Join(nonEmpty(append([]string{reason}, parts...)...), " · ")
 }
 
-// summaryPart is what one line says of a part of a receipt, "" when that is nothing.
-func summaryPart(name string, v json.RawMessage, s string, isText bool) string {
-	switch {
-	case isText && s == "", string(v) == "null":
-		return ""
-	case isText && name == "file":
-		return path.Base(s)
-	case isText:
-		return name + "=" + s
-	case len(v) > 0 && v[0] == '[':
-		var list []json.RawMessage
-		_ = json.Unmarshal(v, &list) // it was decoded just now
-		return fmt.Sprintf("%s: %d", name, len(list))
-	case len(v) > 0 && v[0] == '{':
-		if who := whoIn(v); who != "" {
-			return who
+// knownSummary describes drills and backups, whose fields are mostly details. It returns
+// nil for any other entry.
+func knownSummary(kind string, raw json.RawMessage) []string {
+	switch kind {
+	case "relay-drill":
+		if d := readDrill(raw); d != nil {
+			return []string{d.Verdict(), path.Base(d.File)}
 		}
-		return sumOf(name, v)
+	case "relay-backup":
+		var b backup.Receipt
+		if json.Unmarshal(raw, &b) == nil && b.File != "" {
+			return []string{size(b.Bytes) + ", " + counted(b.Items, "item"), path.Base(b.File)}
+		}
 	}
-	return fmt.Sprintf("%s=%s", name, v)
+	return nil
 }
 
-// sumOf is what the numbers of an object add up to, "" for nothing.
-func sumOf(name string, v json.RawMessage) string {
-	var fields map[string]json.RawMessage
-	_ = json.Unmarshal(v, &fields) // it was decoded just now
-	if _, is := fields["id"]; is { // a thing, no counts
-		return ""
+// jsonField is one member of a JSON object.
+type jsonField struct {
+	name  string
+	value json.RawMessage
+}
+
+// text returns the value if it is a string, and "" otherwise.
+func (f jsonField) text() (s string) {
+	_ = json.Unmarshal(f.value, &s)
+	return s
+}
+
+// jsonFields returns an object's members in order, up to the first malformed one.
+func jsonFields(raw json.RawMessage) (fields []jsonField, ok bool) {
+	d := json.NewDecoder(bytes.NewReader(raw))
+	if t, err := d.Token(); err != nil || t != json.Delim('{') {
+		return nil, false
 	}
-	sum := int64(0)
+	for d.More() {
+		name, err := d.Token()
+		f := jsonField{name: fmt.Sprint(name)}
+		if err != nil || d.Decode(&f.value) != nil {
+			return fields, len(fields) > 0
+		}
+		fields = append(fields, f)
+	}
+	return fields, true
+}
+
+// describeFields describes each field once; an entry often names a host in several.
+func describeFields(fields []jsonField, depth int) (parts []string) {
 	for _, f := range fields {
-		if n, err := strconv.ParseInt(string(f), 10, 64); err == nil {
-			sum += n
+		for _, p := range describeField(f, depth) {
+			if !slices.ContainsFunc(parts, func(earlier string) bool { return earlier == p || strings.HasSuffix(earlier, " "+p) }) {
+				parts = append(parts, p)
+			}
 		}
 	}
-	if sum == 0 {
-		return ""
-	}
-	return name + ": " + count(sum)
+	return parts
 }
 
-// whoIn is the host, the client or the file that an object of a receipt names.
-func whoIn(v json.RawMessage) string {
+func describeField(f jsonField, depth int) []string {
+	switch {
+	case f.value[0] == '[':
+		return describeArray(f)
+	case f.value[0] == '{':
+		return describeObject(f, depth)
+	case f.name == "file":
+		return nonEmpty(strings.TrimPrefix(path.Base(f.text()), "."))
+	}
+	if v := scalarText(f.value); v != "" {
+		return []string{f.name + "=" + v}
+	}
+	return nil
+}
+
+// scalarText returns a string, number or boolean as text, and "" for other values. A key
+// is returned as its fingerprint.
+func scalarText(v json.RawMessage) string {
+	switch v[0] {
+	case '[', '{', 'n':
+		return ""
+	case '"':
+		s := jsonField{value: v}.text()
+		if key, err := wire.ParsePublicKey(s); err == nil {
+			return key.Fingerprint()
+		}
+		return s
+	}
+	return string(v)
+}
+
+// describeArray lists the elements of a short array, and counts those of any other.
+func describeArray(f jsonField) []string {
+	var list []json.RawMessage
+	if json.Unmarshal(f.value, &list) != nil || len(list) == 0 {
+		return nil
+	}
+	var names []string
+	for _, v := range list[:min(len(list), summaryItems)] {
+		names = append(names, nonEmpty(scalarText(v), subjectOf(v))...)
+	}
+	if len(names) == len(list) {
+		return []string{f.name + ": " + strings.Join(names, ", ")}
+	}
+	return []string{f.name + ": " + count(int64(len(list)))}
+}
+
+// describeObject flattens "change", names a host or file, adds up counters, and lists
+// the fields of anything else.
+func describeObject(f jsonField, depth int) []string {
+	fields, _ := jsonFields(f.value)
+	if depth >= summaryDepth {
+		return nil
+	}
+	if f.name == "change" {
+		return describeFields(fields, depth+1)
+	}
+	if who := subjectOf(f.value); who != "" {
+		return []string{who}
+	}
+	if sum, ok := sumOf(fields); ok && depth == 0 {
+		if sum == 0 {
+			return nil
+		}
+		return []string{f.name + ": " + count(sum)}
+	}
+	if parts := describeFields(fields, depth+1); len(parts) > 0 {
+		return []string{f.name + ": " + strings.Join(parts, ", ")}
+	}
+	return nil
+}
+
+// sumOf adds up an object that has only counters.
+func sumOf(fields []jsonField) (sum int64, ok bool) {
+	for _, f := range fields {
+		n, err := strconv.ParseInt(string(f.value), 10, 64)
+		if err != nil || f.name == "id" {
+			return 0, false
+		}
+		sum += n
+	}
+	return sum, true
+}
+
+// subjectOf returns the host, client or file that an object names, or "".
+func subjectOf(v json.RawMessage) string {
 	var who struct {
 		Name        string `json:"name"`
 		Fingerprint string `json:"fingerprint"`
@@ -102,6 +201,6 @@ func whoIn(v json.RawMessage) string {
 		ClientID    string `json:"client_id"`
 		File        string `json:"file"`
 	}
-	_ = json.Unmarshal(v, &who) // an object without any of them names nobody
+	_ = json.Unmarshal(v, &who) // other values name nothing
 	return strings.Join(nonEmpty(who.Name, who.Fingerprint, who.HostFP, who.ClientID, strings.TrimPrefix(path.Base(who.File), ".")), " ")
 }

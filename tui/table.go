@@ -3,8 +3,10 @@ package tui
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
 )
 
@@ -13,6 +15,7 @@ type column struct {
 	title string
 	width int  // in cells; 0 takes what is left, of one column only
 	right bool // aligned to the right
+	name  bool // holds names: long ones are shortened so that they stay distinct
 	tail  bool // cut at its beginning: its end tells it from others
 	drop  int  // columns with the highest drop go first where the width does not do; 0 never goes
 }
@@ -40,9 +43,10 @@ type table struct {
 }
 
 const (
-	tableGap  = 2 // cells between columns
-	tableMark = 3 // cells before the first: what is selected, marked, alarming
-	minFlex   = 8 // cells of the column that takes what is left, before others go
+	tableGap  = 2  // cells between columns
+	tableMark = 3  // cells before the first: what is selected, marked, alarming
+	minName   = 18 // the same for a column of names
+	minFlex   = 8  // cells of the column that takes what is left, before others go
 )
 
 // setRows replaces the rows and keeps the selection on its id.
@@ -82,6 +86,27 @@ func (t table) move(msg tea.KeyMsg, page int) (moved table, handled bool) {
 	t.selected = t.rows[at].id
 	t.top = window(t.top, at, len(t.rows), page)
 	return t, true
+}
+
+// navigate applies a movement key to a position from 0 to last.
+func navigate(at int, msg tea.KeyMsg, page, last int) (moved int, handled bool) {
+	switch {
+	case key.Matches(msg, keys.Up):
+		at--
+	case key.Matches(msg, keys.Down):
+		at++
+	case key.Matches(msg, keys.PageUp):
+		at -= page
+	case key.Matches(msg, keys.PageDown):
+		at += page
+	case key.Matches(msg, keys.Top):
+		at = 0
+	case key.Matches(msg, keys.Bottom):
+		at = last
+	default:
+		return at, false
+	}
+	return max(0, min(at, last)), true
 }
 
 // window is the first of n rows that are shown, page of them, so that at is among
@@ -172,6 +197,8 @@ func (t table) line(columns, widths []int, cells []string) string {
 		switch {
 		case t.columns[c].right:
 			b.WriteString(fitRight(text, widths[i]))
+		case t.columns[c].name && width(clean(text)) > widths[i]:
+			b.WriteString(fit(shorten(text, t.cellsOf(c), widths[i]), widths[i]))
 		case t.columns[c].tail:
 			b.WriteString(fit(tail(text, widths[i]), widths[i]))
 		default:
@@ -181,35 +208,66 @@ func (t table) line(columns, widths []int, cells []string) string {
 	return b.String()
 }
 
-// layout says which columns are shown in w cells, and how wide each is.
+// cellsOf returns the texts in a column.
+func (t table) cellsOf(c int) (texts []string) {
+	for _, r := range t.rows {
+		if c < len(r.cells) {
+			texts = append(texts, r.cells[c])
+		}
+	}
+	return texts
+}
+
+// layout returns the columns that fit into w cells, and their widths. It first drops
+// optional columns, then narrows the text columns, and last drops columns from the right.
 func (t table) layout(w int) (columns, widths []int) {
-	for i := range t.columns {
-		columns = append(columns, i)
+	want := make([]int, len(t.columns))
+	for i, c := range t.columns {
+		columns, want[i] = append(columns, i), c.width
+		if c.width == 0 && c.name {
+			want[i] = cmp.Or(t.flex, minName)
+		} else if c.width == 0 {
+			want[i] = cmp.Or(t.flex, minFlex)
+		}
 	}
-	for {
-		need, flex := tableMark-tableGap, -1
+	spare := func() int {
+		rest := w - tableMark + tableGap
 		for _, c := range columns {
-			need += t.columns[c].width + tableGap
-			if t.columns[c].width == 0 {
-				flex = c
-			}
+			rest -= want[c] + tableGap
 		}
-		rest := w - need
-		if flex >= 0 && rest < cmp.Or(t.flex, minFlex) || rest < 0 {
-			if shorter, ok := t.without(columns); ok {
-				columns = shorter
-				continue
-			}
-		}
-		for _, c := range columns {
-			if c == flex {
-				widths = append(widths, max(1, rest))
-			} else {
-				widths = append(widths, t.columns[c].width)
-			}
-		}
-		return columns, widths
+		return rest
 	}
+	for spare() < 0 && len(columns) > 1 {
+		if fewer, ok := t.without(columns); ok {
+			columns = fewer
+		} else if c := t.toNarrow(columns, want); c >= 0 {
+			want[c]--
+		} else {
+			columns = columns[:len(columns)-1]
+		}
+	}
+	for _, c := range columns {
+		if widths = append(widths, want[c]); t.columns[c].width == 0 {
+			widths[len(widths)-1] = max(1, want[c]+spare())
+		}
+	}
+	return columns, widths
+}
+
+// minNarrowed is the width down to which a text column is narrowed.
+const minNarrowed = 10
+
+// toNarrow returns the widest text column that can lose a cell, or -1. Names come last.
+func (t table) toNarrow(columns, widths []int) int {
+	for _, names := range []bool{false, true} {
+		list := slices.DeleteFunc(slices.Clone(columns), func(c int) bool {
+			return t.columns[c].right || t.columns[c].name != names || widths[c] <= max(minNarrowed, len(t.columns[c].title))
+		})
+		if len(list) > 0 {
+			return slices.MaxFunc(list, func(a, b int) int { return widths[a] - widths[b] })
+		}
+	}
+	return -1
 }
 
 // without leaves the column out that goes first.

@@ -78,7 +78,7 @@ func TestColumnsDrop(t *testing.T) {
 	for _, tt := range []struct {
 		w    int
 		want []int
-	}{{80, []int{0, 1, 2, 3}}, {47, []int{0, 1, 2, 3}}, {46, []int{0, 1, 2}}, {35, []int{0, 1, 2}}, {34, []int{0, 1}}, {5, []int{0, 1}}, {0, []int{0, 1}}} {
+	}{{80, []int{0, 1, 2, 3}}, {47, []int{0, 1, 2, 3}}, {46, []int{0, 1, 2}}, {35, []int{0, 1, 2}}, {34, []int{0, 1}}, {23, []int{0, 1}}, {5, []int{0}}, {0, []int{0}}} {
 		if got, _ := tab.layout(tt.w); !slices.Equal(got, tt.want) {
 			t.Errorf("%d cells: got columns %v; want %v", tt.w, got, tt.want)
 		}

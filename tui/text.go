@@ -154,6 +154,20 @@ func wrap(s string, w, h int) []string {
 	return lines
 }
 
+// wrapDrawn is wrap for a sanitised text that has one style or none.
+func wrapDrawn(s string, w, h int) []string {
+	if width(s) <= w || s == "" {
+		return []string{s}
+	}
+	lines := wrap(undrawn(s), w, h)
+	if style, _ := first(s); style[0] == '\x1b' {
+		for i, l := range lines {
+			lines[i] = style + l + "\x1b[0m"
+		}
+	}
+	return lines
+}
+
 // block makes lines exactly h lines of at most w cells.
 func block(lines []string, w, h int) string {
 	if h <= 0 {

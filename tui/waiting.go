@@ -85,13 +85,13 @@ func (q waiting) actionKeys() []key.Binding {
 func (q waiting) hint() string {
 	switch {
 	case q.alert != nil:
-		return "an alert was delivered (a), is sent again (s), or discarded (x)"
+		return "keys for an alert: mark delivered (a), resend (s), discard (x)"
 	case q.event != nil:
-		return "an event is sent again (s) or discarded (x)"
+		return "keys for an event: resend (s), discard (x)"
 	case q.Item != nil:
-		return "a held item is released (l) or discarded (x)"
+		return "keys for a held item: release (l), discard (x)"
 	}
-	return "a refused push is not here any more: it can only be dismissed (d)"
+	return "a refused push is not stored, so it can only be dismissed (d)"
 }
 
 // fetch reads what waits: alerts that may have arrived, those that failed, events that
@@ -168,6 +168,24 @@ func pageAs[A, B any](p admin.Page[A], as func(A) B) admin.Page[B] {
 		q.Items = append(q.Items, as(v))
 	}
 	return q
+}
+
+// isMessage reports whether q is a message that can be traced.
+func (q waiting) isMessage() bool { return q.Item != nil || q.Refusal != nil }
+
+// searchable returns the texts that the filter searches: the cells, and the IDs in the
+// detail view.
+func (m quarantine) searchable(q waiting) []string {
+	texts := m.row(q).cells
+	switch {
+	case q.event != nil:
+		return append(texts, q.event.Event.ID.String())
+	case q.Item != nil:
+		return append(texts, itemTexts(*q.Item)...)
+	case q.Refusal != nil:
+		return append(texts, q.Refusal.Sender.Fingerprint(), q.Refusal.Sender.String())
+	}
+	return texts
 }
 
 func (m quarantine) row(q waiting) tableRow {

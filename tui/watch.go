@@ -75,7 +75,7 @@ func (w watch) take(d env, m runMsg) (watch, tea.Cmd) {
 		w.err = m.err
 		return w, d.lookAt(w.run.ID)
 	case m.err != nil:
-		w.run.Outcome, w.run.Detail = store.OutcomeCrashed, "the relay does not know the run any more: see the runs of the job"
+		w.run.Outcome, w.run.Detail = store.OutcomeCrashed, "the relay has no record of this run; see the job's recent runs"
 	default:
 		w = watch{run: m.run}
 	}

@@ -13,11 +13,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// words is a filter of words as it is understood.
+// words is a parsed filter of the items and quarantine screens.
 type words struct {
-	text               string
-	kind, from, to, id string
-	before             time.Time
+	text           string
+	kind, from, to string
+	before         time.Time
+	terms          []string // each must match an ID, name or other text of a row
+}
+
+// withTerms filters f by the terms of w.
+func withTerms[T any](f fetch[T], w words, texts func(T) []string) fetch[T] {
+	for _, term := range w.terms {
+		f = matching(f, term, texts)
+	}
+	return f
 }
 
 // filterChoices lists the values of the filters that accept a fixed set.
@@ -26,8 +35,8 @@ var filterChoices = map[string][]string{
 	"state": {waitingAlert, waitingEvent, admin.QuarantineHeld, admin.QuarantineRefused},
 }
 
-// readWords reads a filter of words: NAME:VALUE, a kind of item by itself, or an
-// item's id by itself. may says which names a list knows.
+// readWords parses a filter. A word is NAME:VALUE for one of the names in may, a kind
+// by itself, or else a search term. IDs can contain colons, so other names are no error.
 func readWords(text string, now time.Time, may ...string) (w words, err error) {
 	w.text = text
 	knows := func(name string) bool { return slices.Contains(may, name) }
@@ -39,14 +48,12 @@ func readWords(text string, now time.Time, may ...string) (w words, err error) {
 		case !named && knows("kind") && slices.Contains(filterChoices["kind"], name),
 			!named && knows("state") && slices.Contains(filterChoices["state"], name):
 			w.kind = name
-		case !named && knows("id"):
-			w.id = f
 		case named && value != "" && knows(name):
 			if err := w.set(name, value, now); err != nil {
 				return words{}, err
 			}
 		default:
-			return words{}, fmt.Errorf("%w: cannot filter by %s", admin.ErrBadRequest, f)
+			w.terms = append(w.terms, f)
 		}
 	}
 	return w, nil
@@ -71,7 +78,7 @@ func (w *words) set(name, value string, now time.Time) error {
 	case "to":
 		w.to = value
 	case "id":
-		w.id = value
+		w.terms = append(w.terms, value)
 	case "kind", "state":
 		kind, err := input.Choice(value, filterChoices[name]...)
 		if err != nil {
@@ -90,14 +97,14 @@ func (w *words) set(name, value string, now time.Time) error {
 
 // theHost is the one host that a text means.
 func theHost(ctx context.Context, svc admin.Service, text string) (wire.PublicKey, error) {
-	list, err := svc.Resolve(ctx, text)
+	list, err := findHosts(ctx, svc, text)
 	switch {
 	case err != nil:
 		return wire.PublicKey{}, err
 	case len(list) == 0:
-		return wire.PublicKey{}, fmt.Errorf("%w: no host is called %s", admin.ErrNotFound, text)
+		return wire.PublicKey{}, fmt.Errorf("%w: no host matches %s", admin.ErrNotFound, text)
 	case len(list) > 1:
-		return wire.PublicKey{}, fmt.Errorf("%w: more than one host is called %s: filter by its fingerprint", admin.ErrBadRequest, text)
+		return wire.PublicKey{}, fmt.Errorf("%w: more than one host matches %s; use the fingerprint", admin.ErrBadRequest, text)
 	}
 	return list[0].Key, nil
 }

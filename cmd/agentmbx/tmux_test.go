@@ -133,12 +133,38 @@ func TestScreensInATerminal(t *testing.T) {
 	m.sees("[1 Overview]")
 
 	p.kill()
-	m.sees("relay gone since", "waiting", "DISCONNECTED", p.epoch)
+	m.sees("disconnected since", "retrying", "DISCONNECTED", p.epoch)
 	again := serve(t, dir)
 	m.await("the relay that is back", func(s string) bool {
-		return !strings.Contains(s, "gone since") && strings.Contains(s, again.epoch) && strings.Contains(s, "healthy")
+		return !strings.Contains(s, "disconnected since") && strings.Contains(s, again.epoch) && strings.Contains(s, "healthy")
 	})
 	m.keys("q")
+	m.sees("ended with 0")
+}
+
+// In tmux on an 80×24 terminal the status line leaves a pane of 80×23.
+func TestKeyboardIn80x23(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	p := serve(t, dir)
+	for _, name := range []string{"build-runner-production-eu-west-01", "build-runner-production-eu-west-02", "studio"} {
+		newClient(name).enrol(t, p.url)
+	}
+	m := newTmux(t, 80, 23, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8"}, binary(t), "relay", "admin", "--store-dir", dir, "--refresh", "300ms")
+	m.sees("[1 Overview]", "no alarms", "3 enrolled")
+	if size := m.run("display-message", "-p", "#{pane_width}x#{pane_height}"); strings.TrimSpace(size) != "80x23" {
+		t.Fatalf("got a pane of %s; want 80x23", size)
+	}
+	m.keys(":", "stdio", "Home", "Right", "Right", "u", "Enter")
+	m.sees("[studio]", "fingerprint")
+	m.keys(":", "enr", "Tab", " build", "Enter")
+	m.sees("[3 Enrolments]", "filter: build", "west-01", "west-02")
+	m.resize(60, 16)
+	m.keys("Space", "Space", "b")
+	m.sees("Block 2 hosts?", "duration: 24h", "reason:", "y/N")
+	m.keys("Enter", "noisy", "Enter", "y")
+	m.sees("blocked 2 hosts")
+	m.keys(":", "q", "Enter")
 	m.sees("ended with 0")
 }
 

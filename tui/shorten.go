@@ -1,0 +1,79 @@
+package tui
+
+import (
+	"slices"
+	"strings"
+)
+
+// maxShortened is the longest name that shorten compares with others, in bytes. Host
+// names are shorter.
+const maxShortened = 256
+
+// shorten sanitises name and fits it into w cells so that it still differs from the
+// other names. It keeps the beginning and the end, and any part between them that is
+// needed to tell the name apart. An ellipsis replaces each omitted part.
+func shorten(name string, others []string, w int) string {
+	if len(name) > maxShortened || w < minFlex {
+		return cut(name, w)
+	}
+	if name = clean(name); width(name) <= w {
+		return name
+	}
+	runes := []rune(name)
+	ends := []int{len(runes) - 1, 0}
+	short := excerpt(runes, ends, w)
+	head, tail, _ := strings.Cut(short, "…")
+	var forks []int // where the name first differs from each name that would look the same
+	for _, other := range others {
+		if other = clean(other); other != name && strings.HasPrefix(other, head) && strings.HasSuffix(other, tail) {
+			forks = append(forks, min(commonPrefix(runes, []rune(other)), len(runes)-1))
+		}
+	}
+	if len(forks) == 0 {
+		return short
+	}
+	slices.Sort(forks)
+	return excerpt(runes, append(slices.Compact(forks), ends...), w)
+}
+
+func commonPrefix(a, b []rune) (n int) {
+	for n < len(a) && n < len(b) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// excerpt keeps the runes at the anchors, earlier anchors first, and as many of their
+// neighbours as fit into w cells.
+func excerpt(runes []rune, anchors []int, w int) (text string) {
+	keep := make([]bool, len(runes))
+	for distance := range w {
+		for _, anchor := range anchors {
+			for _, i := range []int{anchor + distance, anchor - distance} {
+				if i < 0 || i >= len(runes) || keep[i] {
+					continue
+				}
+				keep[i] = true
+				longer := elide(runes, keep)
+				if width(longer) > w {
+					return text
+				}
+				text = longer
+			}
+		}
+	}
+	return text
+}
+
+// elide replaces each run of runes that are not kept with an ellipsis.
+func elide(runes []rune, keep []bool) string {
+	var b strings.Builder
+	for i, r := range runes {
+		if keep[i] {
+			b.WriteRune(r)
+		} else if i == 0 || keep[i-1] {
+			b.WriteRune('…')
+		}
+	}
+	return b.String()
+}

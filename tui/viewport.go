@@ -1,0 +1,90 @@
+package tui
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/charmbracelet/bubbles/key"
+	"github.com/charmbracelet/bubbles/viewport"
+	tea "github.com/charmbracelet/bubbletea"
+)
+
+// newViewport returns a viewport over lines in a window of w×h cells, scrolled to top.
+// If the lines do not fit, the window's last line is left for the position. Screens keep
+// only the offset, because their text changes with every refresh and resize.
+func newViewport(lines []string, top, w, h int) viewport.Model {
+	if len(lines) > h {
+		h = max(1, h-1)
+	}
+	v := viewport.New(w, h)
+	v.KeyMap = viewport.KeyMap{Up: keys.Up, Down: keys.Down, PageUp: keys.PageUp, PageDown: keys.PageDown}
+	v.SetContent(strings.Join(lines, "\n"))
+	v.SetYOffset(top)
+	return v
+}
+
+// scroll applies a movement key to the offset of n lines in a window of h lines.
+func scroll(top int, msg tea.KeyMsg, n, h int) (moved int, handled bool) {
+	v := newViewport(make([]string, n), top, 0, h)
+	switch {
+	case key.Matches(msg, keys.Top):
+		v.GotoTop()
+	case key.Matches(msg, keys.Bottom):
+		v.GotoBottom()
+	case key.Matches(msg, moving()...):
+		v, _ = v.Update(msg)
+	default:
+		return top, false
+	}
+	return v.YOffset, true
+}
+
+// scrolled draws sanitised lines from the offset top, with the position if some are hidden.
+func scrolled(l *look, lines []string, top, w, h int) string {
+	if len(lines) <= h || h < 2 {
+		return block(lines, w, h)
+	}
+	v := newViewport(lines, top, 0, h) // width 0: block cuts the lines, with safer widths
+	visible := strings.Split(v.View(), "\n")
+	for i := range visible {
+		visible[i] = strings.TrimRight(visible[i], " ")
+	}
+	position := fmt.Sprintf("lines %d-%d of %d (j/k to scroll)", v.YOffset+1, v.YOffset+v.Height, len(lines))
+	return block(append(visible, l.faint(cut(position, w))), w, h)
+}
+
+// maxWrapped limits the rows of one wrapped line: enough for 100,000 wide characters in
+// the narrowest window.
+const maxWrapped = 3400
+
+// wrapLines sanitises lines and wraps them at w cells. Empty lines are kept.
+func wrapLines(text []string, w int) (lines []string) {
+	for _, l := range text {
+		if rows := wrap(l, w, maxWrapped); len(rows) > 0 {
+			lines = append(lines, rows...)
+		} else {
+			lines = append(lines, "")
+		}
+	}
+	return lines
+}
+
+// textPane is a pane of scrollable lines.
+type textPane struct {
+	pane
+	top int // first visible line
+}
+
+// press handles the keys of the dialog and those that scroll through n lines.
+func (p textPane) press(msg tea.KeyMsg, n int) (next textPane, cmd tea.Cmd, handled bool) {
+	if p.dialog == nil {
+		p.top, handled = scroll(p.top, msg, n, p.h)
+		return p, nil, handled
+	}
+	p.pane, cmd, _ = p.answer(msg)
+	return p, cmd, true
+}
+
+func (p textPane) show(lines []string, w, h int) string {
+	return p.draw(scrolled(p.look, lines, p.top, w, h), w, h)
+}
