@@ -124,7 +124,7 @@ func TestScreensInATerminal(t *testing.T) {
 		m.resize(size[0], size[1])
 		switch {
 		case size[0] >= 60:
-			m.sees("[2 Queues]", "envelope", "q quit")
+			m.sees("[2 Queues]", "studio", "q quit")
 		case size[0] > 20:
 			m.sees("60×16")
 		}
