@@ -36,6 +36,7 @@ type Diagnosis struct {
 	Home        string  `json:"home"`
 	Host        string  `json:"host"`
 	Fingerprint string  `json:"fingerprint"`
+	Key         string  `json:"host_pubkey,omitempty"`
 	Healthy     bool    `json:"healthy"` // no check failed
 	Checks      []Check `json:"checks"`
 }
@@ -82,7 +83,7 @@ func (e *examiner) examine(ctx context.Context) Diagnosis {
 	}
 	d := Diagnosis{Home: e.o.Home, Host: e.config.Host, Checks: e.checks, Healthy: true}
 	if e.keys != nil {
-		d.Fingerprint = e.keys.key.Public().Fingerprint()
+		d.Fingerprint, d.Key = e.keys.key.Public().Fingerprint(), e.keys.key.Public().String()
 	}
 	for _, c := range d.Checks {
 		d.Healthy = d.Healthy && c.Level != LevelFail

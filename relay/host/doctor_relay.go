@@ -128,7 +128,7 @@ func (e *examiner) inUse(r *relayRow) {
 // refusesUs are the states of a relay that works and does not take this host.
 func refusesUs(state string) bool {
 	switch state {
-	case relayEnrolFailed, relayRefused, relaySkew, relayDenied, relayNoToken, relayKeyless:
+	case relayEnrolFailed, relayRefused, relaySkew, relayDenied, relayNoToken, relayKeyless, relayPending:
 		return true
 	}
 	return false
@@ -151,7 +151,9 @@ func (e *examiner) refused(r *relayRow, row sessionRow, waiting int64) {
 		fix = e.tokenFix(r.url, row.source, row.reason)
 	}
 	text := fmt.Sprintf("not enrolled at %s (%s %s): %s", r.url, r.state, e.lasts(r.stateAt), r.detail)
-	if left := e.at(r.holdUntil).Sub(e.now); left > 0 {
+	if r.state == relayPending {
+		text, fix = e.waitingForApproval(r, row.reason)
+	} else if left := e.at(r.holdUntil).Sub(e.now); left > 0 {
 		text += "; tried again in " + display.Approx(left)
 	}
 	e.warn("relay", text, fix)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
@@ -67,6 +68,8 @@ type Host struct {
 	republished time.Time            // when the relay was last found without our sealing key
 	lookedUp    time.Time            // when the relay was last asked for peers' rotations
 	drained     time.Time            // when the relay's queue was last read to its end
+
+	triedRelay atomic.Bool // this process has tried to open a session
 
 	ticking   sync.Mutex // one tick at a time
 	receiving sync.Mutex // one reader of the relay's queue at a time

@@ -122,6 +122,8 @@ func (h *Host) enrol(ctx context.Context, s *session, with *credential) error {
 		var proof jsontext.Value
 		if with != nil {
 			proof = with.token.Proof(caller.Key, with.cloud, challenge, s.url, h.now())
+		} else {
+			proof = h.inviteProof(s.url)
 		}
 		err = s.client.Enrol(ctx, caller, "", challenge, proof)
 	}
@@ -132,6 +134,7 @@ func (h *Host) enrol(ctx context.Context, s *session, with *credential) error {
 	if err != nil {
 		return h.failed(err, s)
 	}
+	h.dropInvite(s.url)
 	return nil
 }
 
@@ -139,6 +142,10 @@ func (h *Host) enrol(ctx context.Context, s *session, with *credential) error {
 func (h *Host) notTaken(status *relayclient.StatusError, with *credential) *trouble {
 	tr := &trouble{state: relayEnrolFailed, hold: true, detail: status.Error(), reason: status.ReasonCode}
 	switch {
+	case status.ReasonCode == wire.ReasonPending, status.ReasonCode == wire.ReasonBadInvite:
+		tr.state, tr.hold, tr.wait = relayPending, false, approvalRetry
+	case status.Status == http.StatusTooManyRequests:
+		tr.rateLimited = true
 	case status.ReasonCode == reasonKeyless:
 		tr.state, tr.hold, tr.wait = relayKeyless, false, time.Minute
 	case status.Status == http.StatusForbidden && status.Code == codeDenied && status.ReasonCode == "" && with != nil:
@@ -183,6 +190,10 @@ func (h *Host) enrolAnew(ctx context.Context, s *session) (over bool, with *cred
 			tr.wait = account.AskEvery
 		}
 		err = tr
+	}
+	if errors.As(err, &tr) && tr.rateLimited && state == relayPending {
+		// Waiting hosts behind one address share its rate limit. They back off and still wait.
+		tr.state = relayPending
 	}
 	if errors.As(err, &tr) {
 		was.source, was.reason, was.trouble = h.tokens.For(s.url), tr.reason, ""

@@ -24,7 +24,8 @@ const (
 	relayRefused     = "refused-after-enrol" // it took this host and then did not know it
 	relayFull        = "quarantine-full"     // nothing more is received until a person has looked
 
-	relayRotationLimit = "rotation-limit" // this host rotated its key too often
+	relayRotationLimit = "rotation-limit"   // this host rotated its key too often
+	relayPending       = "pending-approval" // the relay's operator has not approved this host yet
 
 	// Of a hosted relay, which takes a host by an account's token.
 	relayNoToken = "no-token"         // there is none to show

@@ -20,6 +20,7 @@ type trouble struct {
 	reason        string        // the relay's code of a refused token
 	held          bool          // still left alone for what went wrong before
 	pushOnly      bool          // the relay responds, and only pushes fail
+	rateLimited   bool          // an enrolment got 429
 }
 
 func (e *trouble) Error() string { return e.state + ": " + e.detail }
@@ -56,6 +57,10 @@ func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
 	r, err := h.readRelay(ctx, url)
 	if err != nil {
 		return nil, err
+	}
+	// A new process asks for approval at once, so that daemon --once works right after it.
+	if first := !h.triedRelay.Swap(true); first && r.state == relayPending {
+		r.holdUntil = 0
 	}
 	// More than the whole wait is left when a wrong clock was set right since.
 	if left := r.holdUntil - h.now().UnixMilli(); left > 0 && left <= holdFor(max(r.holds, 1)).Milliseconds() {
@@ -256,6 +261,7 @@ func (h *Host) ensureEnrolled(ctx context.Context, s *session, you *relayclient.
 	want := h.enrolmentFor(s)
 	if you != nil && you.Key == h.Key() && wire.FoldName(you.Host) == h.fold() {
 		if r.enrolled != want {
+			h.dropInvite(s.url) // the response to the enrolment may have been lost
 			err := h.db.write(ctx, func(t *tx) error {
 				_, err := t.exec("UPDATE relays SET enrolled = ? WHERE url = ?", want, s.url)
 				return err

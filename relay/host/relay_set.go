@@ -31,6 +31,7 @@ type RelaySet struct {
 	Pinned      bool   `json:"pinned"`
 	Source      string `json:"source,omitempty"` // owner or first-use
 	Reachable   bool   `json:"reachable"`
+	Enrolled    bool   `json:"enrolled,omitempty"` // the result of UseInvite, if the caller used one
 }
 
 // SetRelay makes url the relay of this host and pins its key. With key, a

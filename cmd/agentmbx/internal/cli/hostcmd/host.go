@@ -113,7 +113,7 @@ func hostError(err error) error {
 		{cmdutil.CodeNotFound, []error{host.ErrNoHome, account.ErrNoRecord, host.ErrNoPeer, host.ErrNoMessage, host.ErrNotQuarantined}},
 		{cmdutil.CodeUsage, []error{host.ErrBadMail, host.ErrBadName, host.ErrBadRelayKey, host.ErrBadTokenLife, wire.ErrBadToken}},
 		{cmdutil.CodeRefused, []error{host.ErrUnsafe, host.ErrExists, host.ErrDaemonRuns, host.ErrTaken, host.ErrPairRefused, host.ErrUnproven,
-			host.ErrTooManyOpen, host.ErrForeignDB, host.ErrNewerDB}},
+			host.ErrTooManyOpen, host.ErrForeignDB, host.ErrNewerDB, host.ErrNotEnrolled}},
 	} {
 		for _, target := range c.targets {
 			if errors.Is(err, target) {

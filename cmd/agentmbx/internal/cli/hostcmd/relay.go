@@ -1,14 +1,20 @@
 package hostcmd
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/account"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func NewRelaySet(e cmdutil.Streams) *cobra.Command {
@@ -23,13 +29,25 @@ until its owner confirms the new key and it is set with --key.
 A relay that can't be reached now is set all the same; with --key only that key
 will be pinned when it can.
 
+If the relay requires approval, the host waits until its operator approves it. With
+an invite from the operator it enrols at once; the exit code is 3 if the relay refuses
+it. "--invite -" reads the token from standard input, which keeps it out of the
+process list.
+
 Without URL it is the relay that the sign-in names (agentmbx login).`,
 		Example: `  agentmbx relay set https://relay.example --key 1f3a-09bc-77d0-e214
+  agentmbx relay set https://relay.example --invite - < invite.txt
   agentmbx relay set`,
-		Args: cmdutil.NArgs(0, 1, ""),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, wire.InvitePrefix) }) {
+				return errors.New("an invite token must follow --invite") // the usual error would quote it
+			}
+			return cmdutil.NArgs(0, 1, "")(cmd, args)
+		},
 	}
 	at := bindHome(cmd)
 	key := cmd.Flags().String("key", "", "`fingerprint` of the relay's key, or the key itself")
+	token := cmd.Flags().String("invite", "", "invite `token` to enrol with, or - to read it from standard input")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		url := ""
@@ -41,6 +59,14 @@ Without URL it is the relay that the sign-in names (agentmbx login).`,
 		}
 		if *key == "" && cmd.Flags().Changed("key") {
 			return cmdutil.Usage(fmt.Errorf("--key is empty: %w", host.ErrBadRelayKey))
+		}
+		var invite wire.Invite
+		invited := cmd.Flags().Changed("invite")
+		if invited {
+			var err error
+			if invite, err = readInvite(e, *token); err != nil {
+				return err
+			}
 		}
 		return at.with(cmd.Context(), func(here *host.Host) error {
 			if len(args) == 0 {
@@ -60,14 +86,49 @@ Without URL it is the relay that the sign-in names (agentmbx login).`,
 			if used := here.RelayURL(); used != s.URL {
 				fmt.Fprintf(e.Err, "MBX_RELAY_URL wins while it is set: %s\n", used)
 			}
+			text := fmt.Sprintf("relay  %s\nkey    %s\n", s.URL, pinned(s))
+			if invited {
+				if s.Enrolled, err = here.UseInvite(cmd.Context(), s.URL, invite); err != nil {
+					return fmt.Errorf("the relay is set, but %w", err)
+				}
+				if s.Enrolled {
+					text += fmt.Sprintf("host   enrolled as %s (%s)\n", here.Name(), here.Key().Fingerprint())
+				} else {
+					text += "host   not enrolled yet: the invite is saved, and agentmbx daemon will use it\n"
+				}
+			}
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, s)
 			}
-			_, err = fmt.Fprintf(e.Out, "relay  %s\nkey    %s\n", s.URL, pinned(s))
+			_, err = fmt.Fprint(e.Out, text)
 			return err
 		})
 	}
 	return cmd
+}
+
+// readInvite parses the value of --invite. For "-" it reads standard input.
+func readInvite(e cmdutil.Streams, token string) (wire.Invite, error) {
+	if token == "-" {
+		in := io.LimitReader(e.In, 4<<10)
+		var data []byte
+		var err error
+		if cmdutil.Interactive(e.In) {
+			fmt.Fprint(e.Err, "Invite token: ")
+			data, err = bufio.NewReader(in).ReadBytes('\n')
+		} else {
+			data, err = io.ReadAll(in)
+		}
+		if err != nil && !errors.Is(err, io.EOF) {
+			return wire.Invite{}, fmt.Errorf("read the invite from standard input: %w", err)
+		}
+		token = string(data)
+	}
+	invite, err := wire.ParseInvite(input.Value([]byte(token)))
+	if err != nil {
+		return invite, cmdutil.Usage(fmt.Errorf("--invite is %w", err))
+	}
+	return invite, nil
 }
 
 // pinned says which key of a relay is trusted, and on whose word.

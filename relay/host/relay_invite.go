@@ -1,0 +1,127 @@
+package host
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// inviteFile holds an invite until the host has enrolled with it.
+const inviteFile = "invite.json"
+
+// approvalRetry is how often a running host asks a relay whether it was approved.
+const approvalRetry = 30 * time.Second
+
+// ErrNotEnrolled is returned by UseInvite if the relay refused this host.
+var ErrNotEnrolled = errors.New("this host is not enrolled")
+
+// savedInvite is the content of inviteFile.
+type savedInvite struct {
+	Relay string `json:"relay"` // the token is sent to no other URL
+	Token string `json:"token"`
+}
+
+// UseInvite saves an invite for the relay at url and, if that relay is in use, enrols
+// at once. If the relay is unavailable, a later pass enrols. If it refuses this host,
+// the error matches ErrNotEnrolled.
+func (h *Host) UseInvite(ctx context.Context, url string, invite wire.Invite) (enrolled bool, err error) {
+	if url, err = ParseRelayURL(url); err != nil {
+		return false, err
+	}
+	data, err := json.Marshal(savedInvite{url, invite.Token()})
+	if err != nil {
+		return false, err
+	}
+	if err := homefile.Write(filepath.Join(h.opts.Home, inviteFile), data); err != nil {
+		return false, fmt.Errorf("save the invite: %w", err)
+	}
+	err = h.db.write(ctx, func(t *tx) error {
+		_, err := t.exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url)
+		return err
+	})
+	if err != nil || url != h.relayURL() {
+		return false, err
+	}
+	_, err = h.openSession(ctx, url)
+	tr, ok := errors.AsType[*trouble](err)
+	switch {
+	case err == nil:
+		h.dropInvite(url)
+		return true, h.noteState(ctx, url, relayOK, nil)
+	case !ok:
+		return false, err
+	}
+	if err := h.noteState(ctx, url, tr.state, tr); err != nil || !refusesUs(tr.state) {
+		return false, err
+	}
+	return false, fmt.Errorf("%w: %s", ErrNotEnrolled, tr.detail)
+}
+
+// readInvite returns the token that is saved for the relay at url, or "".
+func (h *Host) readInvite(url string) (string, error) {
+	data, err := homefile.Read(filepath.Join(h.opts.Home, inviteFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	var saved savedInvite
+	if json.Unmarshal(data, &saved) != nil {
+		return "", fmt.Errorf("%s is malformed: run agentmbx relay set --invite again", inviteFile)
+	}
+	if saved.Relay != url {
+		return "", nil
+	}
+	return saved.Token, nil
+}
+
+// inviteProof returns the enrolment proof for a saved invite, or nil. An unusable
+// file is only logged, because the operator can still approve the host.
+func (h *Host) inviteProof(url string) jsontext.Value {
+	token, err := h.readInvite(url)
+	if err != nil {
+		h.log.Warn("enrolling without the saved invite", "err", err)
+	}
+	if token == "" {
+		return nil
+	}
+	proof, _ := json.Marshal(wire.InviteProof{Token: token}) // a string always encodes
+	return proof
+}
+
+// dropInvite deletes the invite for a relay that has enrolled this host.
+func (h *Host) dropInvite(url string) {
+	if token, _ := h.readInvite(url); token == "" {
+		return
+	}
+	if err := os.Remove(filepath.Join(h.opts.Home, inviteFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		h.log.Warn("delete the used invite", "err", err)
+	}
+}
+
+// waitingForApproval reports a host that is in the relay's pending list.
+func (e *examiner) waitingForApproval(r *relayRow, reason string) (text, fix string) {
+	fp := "FINGERPRINT"
+	if e.keys != nil {
+		fp = e.keys.key.Public().Fingerprint()
+	}
+	text = fmt.Sprintf("waiting for approval at %s %s; this host's fingerprint is %s", r.url, e.lasts(r.stateAt), fp)
+	if reason == wire.ReasonBadInvite {
+		text += "; its invite was refused: " + r.detail
+	}
+	fix = "ask the relay's operator for an invite, or to run: agentmbx relay admin enrolments approve " + fp
+	if !e.running {
+		fix += "; then run agentmbx daemon here"
+	}
+	return text, fix
+}

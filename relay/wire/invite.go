@@ -1,0 +1,66 @@
+package wire
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"strings"
+)
+
+// InvitePrefix starts every invite token.
+const InvitePrefix = "mbxi_"
+
+// Reasons of a 403 DENIED from a relay that requires approval.
+const (
+	ReasonPending   = "APPROVAL_PENDING"  // the key is in the pending list
+	ReasonRejected  = "APPROVAL_REJECTED" // the operator rejected the key
+	ReasonBadInvite = "INVITE_INVALID"    // the invite does not work; the key is in the pending list
+)
+
+// ErrBadInvite is returned for text that is not an invite token.
+var ErrBadInvite = errors.New("not an invite token: expected " + InvitePrefix + " and 48 hex digits")
+
+// Invite is the secret that lets a host enrol without the operator's approval.
+// Only Token reveals it; printing an Invite shows its ID.
+type Invite struct{ secret *[24]byte }
+
+// NewInvite returns a random invite.
+func NewInvite() Invite {
+	i := Invite{new([24]byte)}
+	rand.Read(i.secret[:]) // never fails
+	return i
+}
+
+// ParseInvite parses the result of Token. Its error never quotes the token.
+func ParseInvite(token string) (Invite, error) {
+	i := Invite{new([24]byte)}
+	digits, ok := strings.CutPrefix(token, InvitePrefix)
+	if !ok || len(digits) != 2*len(i.secret) {
+		return Invite{}, ErrBadInvite
+	}
+	if _, err := hex.Decode(i.secret[:], []byte(digits)); err != nil {
+		return Invite{}, ErrBadInvite
+	}
+	return i, nil
+}
+
+// Token returns the text to give to a host.
+func (i Invite) Token() string { return InvitePrefix + hex.EncodeToString(i.secret[:]) }
+
+// Hash returns the SHA-256 of the token in hex, which is all that a relay stores.
+func (i Invite) Hash() string {
+	sum := sha256.Sum256([]byte(i.Token()))
+	return hex.EncodeToString(sum[:])
+}
+
+// ID returns the invite's public name.
+func (i Invite) ID() string { return i.Hash()[:12] }
+
+// String returns the ID.
+func (i Invite) String() string { return i.ID() }
+
+// InviteProof is the proof member of an enrolment request that presents an invite.
+type InviteProof struct {
+	Token string `json:"invite"`
+}
