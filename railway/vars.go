@@ -29,6 +29,7 @@ func Vars(o VarOptions) []Var {
 		{Name: EnvDockerfile, Value: "railway/Dockerfile", Why: "the image is built from it; without it Railway guesses how to build"},
 		{Name: "MBX_RELAY_KEY", File: o.KeyFile, Why: "who the relay is; a key made on the volume is lost with the volume"},
 		{Name: "MBX_RELAY_INIT", Value: "1", Why: "lets the first start make a store on the empty volume; unset it afterwards, and a lost volume is refused instead of begun anew"},
+		{Name: "MBX_RELAY_AUTHORITY", Value: "approval", Why: "only hosts that you approve or invite may enrol; without it, anyone on the internet may"},
 		{Name: EnvDraining, Value: "30", Why: "time to stop; without it Railway kills the relay right after it told it to stop"},
 		{Name: EnvOverlap, Value: "0", Why: "one process has the store: a second one would only wait for it"},
 		{Name: EnvHealthcheck, Value: "300", Why: "a start may wait a minute for the store, and migrates it then"},

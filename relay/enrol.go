@@ -18,6 +18,7 @@ type EnrolRequest struct {
 	OwnerFP string
 	Sig     string
 	Proof   json.RawMessage
+	Addr    string // the client's address, for the pending list
 }
 
 var (
@@ -93,6 +94,9 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	if !grant.OK {
 		return grant.refusal()
 	}
+	if r.approval {
+		return r.enrolIfApproved(ctx, q, key, grant)
+	}
 	return r.update(ctx, func(c *change) error { return c.enrol(q, key, grant) })
 }
 
@@ -107,8 +111,7 @@ func (g Grant) refusal() *Error {
 	return e
 }
 
-// mayEnrol refuses keys that are revoked, or denied whatever credential they come
-// with: which one that is, the authority tells.
+// mayEnrol refuses a key that is revoked, rejected, or denied with any credential.
 func (r *Relay) mayEnrol(v store.Reader, key wire.PublicKey) error {
 	e, err := v.Enrolment(key)
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
@@ -117,7 +120,7 @@ func (r *Relay) mayEnrol(v store.Reader, key wire.PublicKey) error {
 	if !e.Live() {
 		return errRevoked
 	}
-	return r.denied(v, key, "", Forbidden)
+	return cmp.Or(r.denied(v, key, "", Forbidden), checkRejected(v, key, Forbidden))
 }
 
 // denied refuses a host that a denial in force matches.

@@ -109,6 +109,8 @@ type Status struct {
 	Clock       *ClockStatus `json:"clock,omitempty"`       // the clock is suspected
 	Edge        *EdgeStatus  `json:"edge,omitempty"`        // calls come with Cloudflare's header
 	Maintenance *Maintenance `json:"maintenance,omitempty"` // nil if maintenance mode is off
+	Enrolment   string       `json:"enrolment,omitempty"`   // who may enrol: EnrolOpen, EnrolByApproval or EnrolByAccount
+	Pending     int          `json:"pending_hosts"`         // hosts that wait for approval
 	Problems    []string     `json:"problems"`              // empty when healthy
 }
 
@@ -128,6 +130,11 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 		if s.Maintenance, err = maintenance(v); err != nil {
 			return err
 		}
+		waiting, err := r.waitingHosts(v, maxPending)
+		if err != nil {
+			return err
+		}
+		s.Enrolment, s.Pending = r.enrolmentMode(), len(waiting)
 		doubt, err = r.suspicion(v)
 		return err
 	})

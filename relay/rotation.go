@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,6 +22,9 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 	}
 	err = r.update(ctx, func(c *change) error {
 		old, err := c.Enrolment(rot.OldPub)
+		if errors.Is(err, store.ErrNotFound) {
+			old, err = c.enrolForRotation(rot)
+		}
 		if errors.Is(err, store.ErrNotFound) || err == nil && !old.Live() {
 			return refuse(NotFound, "NOT_ENROLLED", "the old key is not enrolled here")
 		}
@@ -51,7 +55,7 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 }
 
 // mayRotate refuses what would bring back a revoked key, take another's name,
-// or shake off a denial.
+// or shake off a denial or rejection.
 func (r *Relay) mayRotate(v store.Reader, old store.Enrolment, rot wire.Rotation) error {
 	if wire.FoldName(old.Name) != wire.FoldName(rot.Host) {
 		return refuse(BadRequest, "BAD_ROTATION", "the old key is enrolled under another name")
@@ -66,7 +70,7 @@ func (r *Relay) mayRotate(v store.Reader, old store.Enrolment, rot wire.Rotation
 	if err := r.denied(v, rot.OldPub, old.ClientID, BadRequest); err != nil {
 		return err
 	}
-	return r.denied(v, rot.NewPub, next.ClientID, BadRequest)
+	return cmp.Or(r.denied(v, rot.NewPub, next.ClientID, BadRequest), checkRejected(v, rot.NewPub, BadRequest))
 }
 
 // checkRotationLimit refuses a host that has used up its rotations of the last

@@ -1,4 +1,211 @@
 package tui
 
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
 // approvalScreens registers the pending and invites screens.
-func approvalScreens() []screenSpec { return nil }
+func approvalScreens() []screenSpec {
+	return []screenSpec{
+		{name: "pending", about: "approve or reject new hosts", open: pendingScreen},
+		{name: "invites", about: "create and revoke invites", open: invitesScreen},
+	}
+}
+
+func pendingScreen(p pane, filter string) screen {
+	return newListScreen(p, listSpec[relay.JoinRequest]{
+		title: "Pending", caption: "hosts that are not enrolled", empty: "no hosts", filter: filter,
+		modes: []string{relay.StatePending, relay.StateRejected, relay.StateApproved},
+		columns: []column{
+			{title: "HOST"}, {title: "FINGERPRINT", width: 19}, {title: "ADDRESS", width: 15, drop: 1},
+			{title: "AGE", width: 6, right: true}, {title: "NOTE", width: 11},
+		},
+		id: func(j relay.JoinRequest) string { return j.Key.String() },
+		row: func(now time.Time, j relay.JoinRequest) tableRow {
+			note := j.Reason
+			if j.NameInUse {
+				note = "name in use"
+			}
+			return tableRow{id: j.Key.String(), alarm: j.NameInUse,
+				cells: []string{cmp.Or(j.Name, "-"), j.Fingerprint, cmp.Or(j.Address, "-"), age(now, j.Since), note}}
+		},
+		fetch: func(ctx context.Context, state string, paging admin.Paging) (admin.Page[relay.JoinRequest], error) {
+			reader, err := admin.Reading[admin.ApprovalReader](p.svc)
+			if err != nil {
+				return admin.Page[relay.JoinRequest]{}, err
+			}
+			return reader.JoinRequests(ctx, admin.JoinFilter{Paging: paging, State: state})
+		},
+		detail: joinRequestFacts,
+		actions: []rowAction[relay.JoinRequest]{
+			decideJoin("Approve", "a", relay.StateApproved, admin.ApprovalWriter.Approve),
+			decideJoin("Reject", "x", relay.StateRejected, admin.ApprovalWriter.Reject),
+			{key: bind("approve a key", "n"), noRow: true, dialog: approveKeyDialog},
+			{key: bind("invites", "i"), noRow: true, run: func(relay.JoinRequest) tea.Cmd { return jump("invites", "") }},
+		},
+	})
+}
+
+func joinRequestFacts(now time.Time, j relay.JoinRequest) []fact {
+	list := []fact{
+		{label: "host", text: cmp.Or(j.Name, "-")},
+		{label: "fingerprint", text: j.Fingerprint},
+		{label: "key", text: j.Key.String()},
+		{label: j.State + " since", text: when(now, j.Since)},
+	}
+	if j.State != relay.StatePending {
+		return append(list, fact{label: "by", text: j.Actor}, fact{label: "reason", text: cmp.Or(j.Reason, "-")})
+	}
+	list = append(list, fact{label: "last request", text: when(now, j.LastSeen)}, fact{label: "address", text: cmp.Or(j.Address, "-")})
+	if j.NameInUse {
+		list = append(list, fact{label: "name in use", text: "another host has this name: check the fingerprint", alarm: true})
+	}
+	return list
+}
+
+type decideFunc func(admin.ApprovalWriter, context.Context, admin.ApprovalAction) (admin.ApprovalResult, error)
+
+// decideJoin is the action that puts the selected hosts into a state.
+func decideJoin(verb, on, state string, decide decideFunc) rowAction[relay.JoinRequest] {
+	return rowAction[relay.JoinRequest]{
+		key: bind(strings.ToLower(verb), on), many: true,
+		applies: func(j relay.JoinRequest) bool { return j.State != state },
+		dialog: func(p pane, rows []relay.JoinRequest) dialog {
+			d := dialog{title: fmt.Sprintf("%s %s?", verb, counted(int64(len(rows)), "host")), reason: true}
+			var hosts []string
+			for _, j := range rows {
+				hosts, d.lines = append(hosts, j.Key.String()), append(d.lines, j.Fingerprint+"  "+j.Name)
+			}
+			if state == relay.StateApproved {
+				d.lines = append(d.lines, "Compare with agentmbx doctor on the host.")
+			}
+			d.do = submitDecision(p, decide, func(dialog) []string { return hosts })
+			return d
+		},
+	}
+}
+
+func approveKeyDialog(p pane, _ []relay.JoinRequest) dialog {
+	return dialog{title: "Approve a key in advance?", reason: true,
+		lines: []string{"The key is host_pubkey in agentmbx doctor --json on the host."},
+		extra: []field{{label: "key", must: true}},
+		do:    submitDecision(p, admin.ApprovalWriter.Approve, func(d dialog) []string { return []string{d.value("key")} }),
+	}
+}
+
+func submitDecision(p pane, decide decideFunc, hosts func(dialog) []string) func(dialog) tea.Cmd {
+	return submitApproval(p, func(ctx context.Context, w admin.ApprovalWriter, a admin.Action, d dialog) (result, error) {
+		r, err := decide(w, ctx, admin.ApprovalAction{Action: a, Hosts: hosts(d)})
+		if err != nil || len(r.Hosts) == 0 {
+			return result{}, err
+		}
+		if len(r.Hosts) == 1 {
+			return result{text: r.Hosts[0].Fingerprint + " is " + r.Hosts[0].State}, nil
+		}
+		return result{text: r.Hosts[0].State + " " + counted(int64(len(r.Hosts)), "host")}, nil
+	})
+}
+
+// submitApproval is pane.submit for a call of admin.ApprovalWriter.
+func submitApproval(p pane, write func(context.Context, admin.ApprovalWriter, admin.Action, dialog) (result, error)) func(dialog) tea.Cmd {
+	return p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
+		w, err := admin.Writing[admin.ApprovalWriter](p.svc)
+		if err != nil {
+			return result{}, err
+		}
+		return write(ctx, w, a, d)
+	})
+}
+
+func invitesScreen(p pane, filter string) screen {
+	uses := func(i relay.Invite) string { return fmt.Sprintf("%d/%d", i.Uses, i.MaxUses) }
+	return newListScreen(p, listSpec[relay.Invite]{
+		title: "Invites", caption: "newest first", empty: "no invites", filter: filter,
+		columns: []column{{title: "ID", width: 12}, {title: "STATE", width: 7}, {title: "USES", width: 11}, {title: "EXPIRES", width: 10}, {title: "REASON"}},
+		id:      func(i relay.Invite) string { return i.ID },
+		row: func(now time.Time, i relay.Invite) tableRow {
+			expires := "-"
+			if i.State == store.InviteOpen {
+				expires = "in " + span(max(i.ExpiresAt.Sub(now), 0))
+			}
+			return tableRow{id: i.ID, faint: i.State != store.InviteOpen, cells: []string{i.ID, i.State, uses(i), expires, i.Reason}}
+		},
+		fetch: func(ctx context.Context, _ string, paging admin.Paging) (admin.Page[relay.Invite], error) {
+			reader, err := admin.Reading[admin.ApprovalReader](p.svc)
+			if err != nil {
+				return admin.Page[relay.Invite]{}, err
+			}
+			return reader.Invites(ctx, paging)
+		},
+		detail: func(now time.Time, i relay.Invite) []fact {
+			return []fact{{label: "invite", text: i.ID}, {label: "state", text: i.State}, {label: "uses", text: uses(i)},
+				{label: "created", text: when(now, i.CreatedAt)}, {label: "expires", text: stamp(i.ExpiresAt)},
+				{label: "by", text: i.Actor}, {label: "reason", text: cmp.Or(i.Reason, "-")}}
+		},
+		actions: []rowAction[relay.Invite]{
+			{key: bind("create", "n"), noRow: true, dialog: createInviteDialog},
+			{key: bind("revoke", "x"), applies: func(i relay.Invite) bool { return i.State == store.InviteOpen }, dialog: revokeInviteDialog},
+		},
+	})
+}
+
+func createInviteDialog(p pane, _ []relay.Invite) dialog {
+	return dialog{title: "Create an invite?", reason: true,
+		extra: []field{{label: "uses", hint: "default 1"}, {label: "expires", hint: "default 24h"}},
+		check: func(d dialog) error { _, err := typedInvite(d); return err },
+		do: submitApproval(p, func(ctx context.Context, w admin.ApprovalWriter, a admin.Action, d dialog) (result, error) {
+			create, _ := typedInvite(d) // check has accepted it
+			create.Action = a
+			r, err := w.CreateInvite(ctx, create)
+			if err != nil {
+				return result{}, err
+			}
+			return result{text: "created invite " + r.Invite.ID, value: r.Token,
+				lines: []string{"The token is shown only once. On the host, run this and paste it:", "agentmbx relay set URL --invite -"}}, nil
+		}),
+	}
+}
+
+// typedInvite parses the fields of createInviteDialog.
+func typedInvite(d dialog) (a admin.CreateInviteAction, err error) {
+	uses, err := input.Int(cmp.Or(d.value("uses"), "1"))
+	if err != nil || uses < 1 || uses > relay.MaxInviteUses {
+		return a, fmt.Errorf("uses must be 1 to %d", relay.MaxInviteUses)
+	}
+	life, err := input.Duration(cmp.Or(d.value("expires"), "24h"), 0)
+	if err != nil || life < time.Second || life > relay.MaxInviteLife {
+		return a, errors.New("expires must be 1s to 365d")
+	}
+	return admin.CreateInviteAction{Uses: int(uses), ExpiresIn: int64(life / time.Second)}, nil
+}
+
+func revokeInviteDialog(p pane, rows []relay.Invite) dialog {
+	id := rows[0].ID
+	return dialog{title: "Revoke invite " + id + "?", reason: true,
+		lines: []string{"Hosts that enrolled with it stay enrolled."},
+		do: submitApproval(p, func(ctx context.Context, w admin.ApprovalWriter, a admin.Action, _ dialog) (result, error) {
+			_, err := w.RevokeInvite(ctx, admin.RevokeInviteAction{Action: a, ID: id})
+			return result{text: "revoked invite " + id}, err
+		}),
+	}
+}
+
+// waitingHosts is the overview's note on pending hosts, or "".
+func waitingHosts(pending int) string {
+	if pending == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d waiting (:pending), ", pending)
+}

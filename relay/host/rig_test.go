@@ -83,6 +83,7 @@ type testRelay struct {
 	url    string
 
 	seqFromClock bool // number items as in production, not 1, 2, 3
+	approval     bool // new hosts need approval
 
 	// authority, when set, is made anew for each start; otherwise a host key will do.
 	authority func() relay.EnrolmentAuthority
@@ -139,7 +140,7 @@ func (r *testRelay) start() {
 		who = r.authority()
 	}
 	r.relay = must(relay.New(context.Background(), relay.Options{
-		Store: r.store, Key: r.key, Version: "test", Limits: r.limits, Authority: who, Now: r.w.clock,
+		Store: r.store, Key: r.key, Version: "test", Limits: r.limits, Authority: who, RequireApproval: r.approval, Now: r.w.clock,
 	}))
 	s := server.New(server.Options{Relay: r.relay})
 	r.mu.Lock()

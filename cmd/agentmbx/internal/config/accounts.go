@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
 // AccountSettings decides who may enrol.
@@ -15,12 +16,25 @@ type AccountSettings struct {
 }
 
 const (
-	authorityHostKey = "host-key"
-	authorityJWKS    = "jwks"
+	authorityHostKey  = "host-key"
+	authorityApproval = "approval"
+	authorityJWKS     = "jwks"
 )
 
 // Hosted reports whether hosts need an account token to enrol.
 func (a AccountSettings) Hosted() bool { return a.Authority == authorityJWKS }
+
+// Approval reports whether hosts need the operator's approval or an invite to enrol.
+func (a AccountSettings) Approval() bool { return a.Authority == authorityApproval }
+
+// OpenEnrolmentWarning returns a warning if other machines can reach the relay and
+// any of them may enrol, and otherwise "".
+func (s Settings) OpenEnrolmentWarning() string {
+	if s.Accounts.Authority != authorityHostKey || loopback.Is(s.Bind) {
+		return ""
+	}
+	return fmt.Sprintf("the relay listens on %s and any host that can reach it may enrol: set MBX_RELAY_AUTHORITY=approval to admit only your own", s.Bind)
+}
 
 // KeysURL returns the URL of the issuer's public keys.
 func (a AccountSettings) KeysURL() string {
@@ -32,10 +46,14 @@ func (s Settings) CheckAccounts() error {
 	var errs []error
 	a := s.Accounts
 	if !a.Hosted() {
+		effect := "lets any host enrol"
+		if a.Approval() {
+			effect = "does not use accounts"
+		}
 		// An unused issuer would leave a relay open that is meant to be closed.
 		for _, st := range [][2]string{{"MBX_RELAY_ISSUER", a.Issuer}, {"MBX_RELAY_JWKS_URL", a.JWKSURL}, {"MBX_RELAY_DENY_URL", a.DenyURL}} {
 			if st[1] != "" {
-				errs = append(errs, fmt.Errorf("%s is set, but MBX_RELAY_AUTHORITY is %s, which lets any host enrol: set MBX_RELAY_AUTHORITY=jwks, or unset %[1]s", st[0], a.Authority))
+				errs = append(errs, fmt.Errorf("%s is set, but MBX_RELAY_AUTHORITY is %s, which %s: set MBX_RELAY_AUTHORITY=jwks, or unset %[1]s", st[0], a.Authority, effect))
 			}
 		}
 		return cmdutil.Usage(errors.Join(errs...))

@@ -207,7 +207,7 @@ func TestSettingsRefused(t *testing.T) {
 		{settingsCase{name: "limit in the file", file: "limits:\n  max_batch: 0"}, `limits.max_batch in $STORE/agentmbx.yaml:2 is "0": want 1 to 10000`},
 		{settingsCase{name: "mistyped limit", env: map[string]string{"MBX_RELAY_LIMIT_MAXBATCH": "1"}}, `"MBX_RELAY_LIMIT_MAXBATCH" is not a known setting: did you mean MBX_RELAY_LIMIT_MAX_BATCH?`},
 		{settingsCase{name: "a setting of no version", env: map[string]string{"MBX_RELAY_OPEN": "no"}}, `"MBX_RELAY_OPEN" is not a known setting`},
-		{settingsCase{name: "an authority of no version", env: map[string]string{"MBX_RELAY_AUTHORITY": "oauth"}}, `MBX_RELAY_AUTHORITY is "oauth": want host-key or jwks`},
+		{settingsCase{name: "an authority of no version", env: map[string]string{"MBX_RELAY_AUTHORITY": "oauth"}}, `MBX_RELAY_AUTHORITY is "oauth": want host-key, approval or jwks`},
 		{settingsCase{name: "a folder as the file", args: []string{"--config", "/"}}, "/ is not a regular file"},
 		{settingsCase{name: "retention", env: map[string]string{"MBX_RELAY_RETENTION_DAYS": "0"}}, `MBX_RELAY_RETENTION_DAYS is "0": want 1 to 3650`},
 		{settingsCase{name: "proxy", env: map[string]string{"MBX_RELAY_TRUST_PROXY": "nginx"}}, `MBX_RELAY_TRUST_PROXY is "nginx": want xff, cloudflare, real-ip or off`},

@@ -95,8 +95,8 @@ func (s *Settings) Table() []Setting {
 		{Key: "s3.session_token", Env: []string{"AWS_SESSION_TOKEN"}, value: checked(&s.S3.SessionToken, "text", nil), secret: true,
 			doc: "token of temporary credentials"},
 
-		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityJWKS), def: authorityHostKey, protects: true,
-			doc: "host-key: any host that can reach the relay may enrol; jwks: a host needs an account token"},
+		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityApproval, authorityJWKS), def: authorityHostKey, protects: true,
+			doc: "host-key: any host that can reach the relay may enrol; approval: a host needs the operator's approval or an invite; jwks: a host needs an account token"},
 		{Key: "issuer", Env: []string{"MBX_RELAY_ISSUER"}, value: trustedURL(&s.Accounts.Issuer, false),
 			doc: "token issuer, spelled exactly as in its tokens"},
 		{Key: "jwks_url", Env: []string{"MBX_RELAY_JWKS_URL"}, value: trustedURL(&s.Accounts.JWKSURL, true),

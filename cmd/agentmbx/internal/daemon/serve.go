@@ -64,6 +64,9 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		return err
 	}
 	warnPublicURL(log, s.PublicURL)
+	if warning := s.OpenEnrolmentWarning(); warning != "" {
+		log.Warn("enrolment is open to anyone", "why", warning)
+	}
 	for _, warning := range s.CheckRecovery() {
 		log.Warn("the relay cannot recover from a lost volume by itself", "why", warning)
 	}

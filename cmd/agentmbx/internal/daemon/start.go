@@ -203,7 +203,8 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	if err != nil {
 		return nil, err
 	}
-	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: b.s.Limits, Authority: who, Observers: observers(b.s), Log: log})
+	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: b.s.Limits, Authority: who, RequireApproval: b.s.Accounts.Approval(),
+		Observers: observers(b.s), Log: log})
 	if err != nil {
 		return nil, err
 	}

@@ -1,12 +1,176 @@
 package admincmd
 
 import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/input"
 )
 
-func approvalCommands(e cmdutil.Streams) []*cobra.Command { return nil }
+func approvalCommands(e cmdutil.Streams) []*cobra.Command {
+	return []*cobra.Command{newAdminInvites(e)}
+}
 
 // approvalSubcommands are added to "enrolments".
-func approvalSubcommands(e cmdutil.Streams) []*cobra.Command { return nil }
+func approvalSubcommands(e cmdutil.Streams) []*cobra.Command {
+	return []*cobra.Command{newEnrolmentsPending(e), newEnrolmentsApprove(e), newEnrolmentsReject(e)}
+}
+
+func newEnrolmentsPending(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "pending",
+		Short: "List the hosts that are waiting for approval",
+		Long: `List the hosts that are waiting for approval, oldest first. A host leaves the list
+24 hours after its last request. Anyone can claim any name, so compare the fingerprint
+with the one that "agentmbx doctor" shows on the host.
+
+--state lists the keys that you rejected, or that you approved and that have not
+enrolled yet.`,
+		Example: `  agentmbx relay admin enrolments pending --store-dir ./data
+  agentmbx relay admin enrolments pending --state rejected --json`,
+	}
+	var f admin.JoinFilter
+	cmd.Flags().StringVar(&f.State, "state", relay.StatePending, "list this `state`: pending, approved or rejected")
+	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint or address contains this `text`")
+	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[relay.JoinRequest], error) {
+		reader, err := admin.Reading[admin.ApprovalReader](svc)
+		list := cmdutil.List[relay.JoinRequest]{
+			One: f.State + " host", Many: f.State + " hosts",
+			Heading: "HOST\tFINGERPRINT\tDECIDED\tBY\tREASON",
+			Cells: func(j relay.JoinRequest) []string {
+				return []string{cmp.Or(j.Name, "-"), j.Fingerprint, cmdutil.TimeOr(j.Since), j.Actor, cmp.Or(j.Reason, "-")}
+			},
+			Page: func(p admin.Paging) (admin.Page[relay.JoinRequest], error) {
+				f.Paging = p
+				return reader.JoinRequests(ctx, f)
+			},
+		}
+		if f.State == relay.StatePending {
+			list.Heading, list.Cells = "HOST\tFINGERPRINT\tADDRESS\tWAITING\tLAST SEEN\tNOTE", pendingCells
+			warnUnlessApproval(ctx, e, svc)
+		}
+		return list, cmdutil.AdminError(err)
+	})
+	return cmd
+}
+
+func pendingCells(j relay.JoinRequest) []string {
+	note := "-"
+	if j.NameInUse {
+		note = "name in use"
+	}
+	age := func(t time.Time) string { return display.Approx(max(time.Since(t), 0)) }
+	return []string{j.Name, j.Fingerprint, cmp.Or(j.Address, "-"), age(j.Since), age(j.LastSeen) + " ago", note}
+}
+
+func newEnrolmentsApprove(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "approve HOST...",
+		Short: "Let hosts enrol",
+		Long: `Let hosts enrol at their next attempt. HOST is the fingerprint or the name of a pending
+host; a name is refused if several hosts have it. To approve a host in advance, give
+its key: host_pubkey in "agentmbx doctor --json" on that host.
+
+Approval undoes a rejection, but not a block or a revocation.`,
+		Example: `  agentmbx relay admin enrolments approve 1f3a-09bc-77d0-e214 --reason "Ann's laptop"
+  agentmbx relay admin enrolments approve GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8= --yes`,
+	}
+	return bindDecision(e, cmd, "approve", relay.StateApproved, admin.ApprovalWriter.Approve)
+}
+
+func newEnrolmentsReject(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "reject HOST...",
+		Short: "Refuse hosts that have not enrolled",
+		Long: `Refuse hosts until you approve them. They leave the pending list, and an invite does
+not let them in. HOST is the fingerprint or the name of a pending host, or any key.
+The reason is logged and is not sent to the host. For an enrolled host, use block or
+revoke.`,
+		Example: `  agentmbx relay admin enrolments reject 1f3a-09bc-77d0-e214 --reason "not ours" --yes`,
+	}
+	return bindDecision(e, cmd, "reject", relay.StateRejected, admin.ApprovalWriter.Reject)
+}
+
+// bindDecision makes cmd approve or reject its arguments.
+func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
+	decide func(admin.ApprovalWriter, context.Context, admin.ApprovalAction) (admin.ApprovalResult, error),
+) *cobra.Command {
+	cmd.Args = cmdutil.NArgs(1, -1, "the fingerprint, name or key of a host")
+	at := connect.Bind(cmd)
+	f := cmdutil.BindAction(cmd, state == relay.StateRejected)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx := cmd.Context()
+		a := admin.ApprovalAction{Action: f.Action(), DryRun: true}
+		for _, arg := range args {
+			a.Hosts = append(a.Hosts, input.Trim(arg))
+		}
+		return withApproval(ctx, e, at, func(w admin.ApprovalWriter) error {
+			r, err := decide(w, ctx, a)
+			if err == nil && !f.DryRun {
+				// Act on the keys that were shown: the pending list may change meanwhile.
+				a.Hosts, a.DryRun = nil, false
+				for _, h := range r.Hosts {
+					a.Hosts = append(a.Hosts, h.Key.String())
+					fmt.Fprintf(e.Err, "%s %s%s\n", verb, applicantName(h), f.Because())
+				}
+				if err := f.Agreed(e); err != nil {
+					return err
+				}
+				r, err = decide(w, ctx, a)
+			}
+			if err != nil {
+				return err
+			}
+			if f.JSON {
+				return cmdutil.PrintJSON(e.Out, r)
+			}
+			for _, h := range r.Hosts {
+				text := f.Would(state, verb) + " " + applicantName(h)
+				if !h.Changed {
+					text = applicantName(h) + " is already " + cmdutil.Printable(h.State)
+				}
+				if _, err := fmt.Fprintln(e.Out, text); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	return cmd
+}
+
+func applicantName(h relay.Decision) string {
+	return cmdutil.Printable(named(admin.Host{Name: h.Name, Fingerprint: h.Fingerprint}))
+}
+
+// withApproval runs fn against the relay and gives its error an exit code.
+func withApproval(ctx context.Context, e cmdutil.Streams, at *connect.Target, fn func(admin.ApprovalWriter) error) error {
+	return at.With(ctx, e, func(svc admin.Service, _ bool) error {
+		w, err := admin.Writing[admin.ApprovalWriter](svc)
+		if err == nil {
+			warnUnlessApproval(ctx, e, svc)
+			err = fn(w)
+		}
+		return cmdutil.AdminError(err)
+	})
+}
+
+// warnUnlessApproval warns if a running relay does not require approval. The authority
+// of a stopped relay is unknown. If the status fails, the command's own call reports why.
+func warnUnlessApproval(ctx context.Context, e cmdutil.Streams, svc admin.Service) {
+	if _, stopped := svc.(*admin.Local); stopped {
+		return
+	}
+	if st, err := svc.Status(ctx); err == nil && st.Enrolment != relay.EnrolByApproval {
+		fmt.Fprintln(e.Err, "warning: this relay does not require approval: set MBX_RELAY_AUTHORITY=approval and restart it")
+	}
+}

@@ -1,0 +1,235 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// ApprovalReader is implemented by a Service that can list who may enrol.
+type ApprovalReader interface {
+	// JoinRequests lists the hosts that are not enrolled and are pending, approved or rejected.
+	JoinRequests(ctx context.Context, f JoinFilter) (Page[relay.JoinRequest], error)
+	// Invites lists invites, newest first.
+	Invites(ctx context.Context, p Paging) (Page[relay.Invite], error)
+}
+
+// ApprovalWriter is implemented by a Service that can decide who may enrol.
+type ApprovalWriter interface {
+	// Approve and Reject change all of the hosts or none. Reject requires a reason.
+	Approve(ctx context.Context, a ApprovalAction) (ApprovalResult, error)
+	Reject(ctx context.Context, a ApprovalAction) (ApprovalResult, error)
+	CreateInvite(ctx context.Context, a CreateInviteAction) (InviteResult, error)
+	// RevokeInvite requires a reason.
+	RevokeInvite(ctx context.Context, a RevokeInviteAction) (InviteResult, error)
+}
+
+// JoinFilter selects join requests.
+type JoinFilter struct {
+	Paging
+	State string `json:"state,omitempty"` // pending (the default), approved or rejected
+	Text  string `json:"text,omitempty"`  // part of the name, fingerprint or address
+}
+
+// ApprovalAction approves or rejects up to relay.MaxItems hosts. Each is given by its
+// key, by a fingerprint that the relay knows, or by a name that only one pending host
+// and no enrolled host has.
+type ApprovalAction struct {
+	Action
+	Hosts  []string `json:"hosts"`
+	DryRun bool     `json:"dry_run,omitempty"`
+}
+
+// ApprovalResult has one entry for each distinct host of an ApprovalAction.
+type ApprovalResult struct {
+	Hosts  []relay.Decision `json:"hosts"`
+	DryRun bool             `json:"dry_run,omitempty"`
+}
+
+const alertPending = "enrolment-pending"
+
+// JoinRequests implements ApprovalReader.
+func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay.JoinRequest], err error) {
+	if f.State == "" {
+		f.State = relay.StatePending
+	}
+	if !slices.Contains([]string{relay.StatePending, relay.StateApproved, relay.StateRejected}, f.State) {
+		return page, fmt.Errorf("%w: state must be pending, approved or rejected", ErrBadRequest)
+	}
+	if err := checkText("text", f.Text); err != nil {
+		return page, err
+	}
+	at, err := f.open(f.State)
+	if err != nil {
+		return page, err
+	}
+	var after *relay.JoinRequest
+	if at != nil {
+		after = &relay.JoinRequest{Key: at.Key, Since: time.UnixMilli(at.At)}
+	}
+	p, text := newPager[relay.JoinRequest](ctx, f.Paging), newNeedle(f.Text)
+	err = l.o.Store.View(ctx, func(v store.Reader) error {
+		return fill(p, after, rows[relay.JoinRequest, relay.JoinRequest]{
+			read: func(after *relay.JoinRequest, each func(relay.JoinRequest) bool) error {
+				if f.State == relay.StatePending {
+					list, err := l.o.Relay.Pending(v)
+					eachAfter(list, after, relay.JoinRequest.Compare, each)
+					return err
+				}
+				if after == nil {
+					after = new(relay.JoinRequest)
+				}
+				return l.o.Relay.Decisions(v, after.Key, each)
+			},
+			show: func(j relay.JoinRequest) (relay.JoinRequest, bool, error) {
+				return j, j.State == f.State && text.in(j.Fingerprint, j.Name, j.Fingerprint, j.Address), nil
+			},
+			mark: func(j relay.JoinRequest) cursor { return cursor{List: f.State, Key: j.Key, At: j.Since.UnixMilli()} },
+		})
+	})
+	return p.page, err
+}
+
+// eachAfter calls each for the items of a sorted list that follow after, or for all if
+// after is nil, until each returns false.
+func eachAfter[T any](list []T, after *T, compare func(a, b T) int, each func(T) bool) {
+	for _, item := range list {
+		if (after == nil || compare(item, *after) > 0) && !each(item) {
+			return
+		}
+	}
+}
+
+// Approve implements ApprovalWriter.
+func (l *Local) Approve(ctx context.Context, a ApprovalAction) (ApprovalResult, error) {
+	if err := a.check(); err != nil {
+		return ApprovalResult{}, err
+	}
+	return l.decideAdmission(ctx, a, l.o.Relay.Approve)
+}
+
+// Reject implements ApprovalWriter.
+func (l *Local) Reject(ctx context.Context, a ApprovalAction) (ApprovalResult, error) {
+	if err := a.checkWhy(); err != nil {
+		return ApprovalResult{}, err
+	}
+	return l.decideAdmission(ctx, a, l.o.Relay.Reject)
+}
+
+func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction,
+	decide func(context.Context, []wire.PublicKey, relay.Deed) ([]relay.Decision, error),
+) (ApprovalResult, error) {
+	if len(a.Hosts) == 0 || len(a.Hosts) > relay.MaxItems {
+		return ApprovalResult{}, fmt.Errorf("%w: name 1 to %d hosts, not %d", ErrBadRequest, relay.MaxItems, len(a.Hosts))
+	}
+	var keys []wire.PublicKey
+	err := l.o.Store.View(ctx, func(v store.Reader) error {
+		pending, err := l.o.Relay.Pending(v)
+		if err != nil {
+			return err
+		}
+		finder := applicantFinder{v: v, relay: l.o.Relay, pending: pending}
+		for _, text := range a.Hosts {
+			key, err := finder.find(strings.TrimSpace(text))
+			if err != nil {
+				return err
+			}
+			if !slices.Contains(keys, key) {
+				keys = append(keys, key)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return ApprovalResult{}, err
+	}
+	hosts, err := decide(ctx, keys, a.forRelay(a.DryRun))
+	return ApprovalResult{hosts, a.DryRun}, actionError(err)
+}
+
+// applicantFinder resolves the hosts of an ApprovalAction in one snapshot.
+type applicantFinder struct {
+	v       store.Reader
+	relay   *relay.Relay
+	pending []relay.JoinRequest
+	decided map[string][]wire.PublicKey // by fingerprint; read when first needed
+}
+
+const seePending = "see agentmbx relay admin enrolments pending"
+
+// find never matches a key or fingerprint against names, which hosts choose freely.
+func (f *applicantFinder) find(text string) (wire.PublicKey, error) {
+	if key, err := wire.ParsePublicKey(text); err == nil {
+		return key, nil
+	}
+	if fp, err := wire.ParseFingerprint(text); err == nil {
+		return f.byFingerprint(fp)
+	}
+	if !wire.ValidHostName(text) || strings.HasPrefix(text, wire.InvitePrefix) {
+		return wire.PublicKey{}, fmt.Errorf("%w: a host must be given by its name, fingerprint or key", ErrBadRequest)
+	}
+	for _, j := range f.pending {
+		if wire.FoldName(j.Name) != wire.FoldName(text) {
+			continue
+		}
+		if j.NameInUse {
+			return wire.PublicKey{}, &kindError{ErrBadRequest, fmt.Sprintf("several hosts are called %s: give the fingerprint that agentmbx doctor shows on yours", text)}
+		}
+		return j.Key, nil
+	}
+	return wire.PublicKey{}, &kindError{ErrNotFound, fmt.Sprintf("no pending host is called %s: %s", text, seePending)}
+}
+
+func (f *applicantFinder) byFingerprint(fp string) (wire.PublicKey, error) {
+	var keys []wire.PublicKey
+	for _, j := range f.pending {
+		if j.Fingerprint == fp {
+			keys = append(keys, j.Key)
+		}
+	}
+	enrolled, err := f.v.ByFingerprint(fp, 2)
+	for _, e := range enrolled {
+		keys = append(keys, e.Key)
+	}
+	if err == nil && len(keys) == 0 {
+		keys, err = f.decidedKeys(fp)
+	}
+	switch {
+	case err != nil:
+		return wire.PublicKey{}, err
+	case len(keys) == 0:
+		return wire.PublicKey{}, &kindError{ErrNotFound, fmt.Sprintf("no pending host has the fingerprint %s: %s, or give the host_pubkey from agentmbx doctor --json", fp, seePending)}
+	case len(keys) > 1:
+		return wire.PublicKey{}, &kindError{ErrBadRequest, fmt.Sprintf("several keys have the fingerprint %s: give the key", fp)}
+	}
+	return keys[0], nil
+}
+
+// decidedKeys returns the approved and rejected keys with a fingerprint. The first call
+// reads every decision.
+func (f *applicantFinder) decidedKeys(fp string) (keys []wire.PublicKey, err error) {
+	if f.decided == nil {
+		f.decided = map[string][]wire.PublicKey{}
+		err = f.relay.Decisions(f.v, wire.PublicKey{}, func(j relay.JoinRequest) bool {
+			f.decided[j.Fingerprint] = append(f.decided[j.Fingerprint], j.Key)
+			return true
+		})
+	}
+	return f.decided[fp], err
+}
+
+// pendingTrouble lasts while any host waits, so strangers can cause one alert a day.
+func (l *Local) pendingTrouble(v store.Reader) (trouble, error) {
+	t := trouble{kind: alertPending}
+	waiting, err := l.o.Relay.AnyPending(v)
+	if waiting {
+		t.text = "a host is waiting for approval: " + seePending
+	}
+	return t, err
+}

@@ -1,0 +1,130 @@
+package admin_test
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+var byAnn = admin.Action{Actor: "ann", Reason: "a test"}
+
+func newApprovalRig(t *testing.T) *rig {
+	var rl *relay.Relay
+	r := newRig(t, watched, func(o *admin.Options) {
+		var err error
+		rl, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Limits: relay.DefaultLimits(),
+			Authority: authority.HostKey{}, RequireApproval: true, Now: o.Now})
+		if err != nil {
+			t.Fatal(err)
+		}
+		o.Relay, o.BackupSchedule, o.DrillSchedule = rl, "", ""
+	})
+	r.relay = rl
+	return r
+}
+
+// apply adds a new host to the pending list.
+func (r *rig) apply(name string) wire.PublicKey {
+	r.t.Helper()
+	h := wiretest.NewHost(name)
+	challenge, err := r.relay.Challenge(name, h.Pub().String())
+	if err == nil {
+		err = r.relay.Enrol(r.t.Context(), relay.EnrolRequest{Host: name, Key: h.Pub().String(), Sig: h.Key.Sign(wire.EnrolPayload(challenge, name, h.Pub(), ""))})
+	}
+	if e, ok := errors.AsType[*relay.Error](err); !ok || e.Reason != wire.ReasonPending {
+		r.t.Fatalf("enrol %s: got %v; want it pending", name, err)
+	}
+	return h.Pub()
+}
+
+func TestApproveResolvesHosts(t *testing.T) {
+	r := newApprovalRig(t)
+	r.enrol("server")
+	laptop, stranger := r.apply("Laptop"), key("stranger")
+	r.apply("server")
+	r.apply(laptop.Fingerprint())
+	r.apply(stranger.Fingerprint())
+	for _, c := range []struct {
+		host string
+		want wire.PublicKey
+		err  error
+	}{
+		{"laptop", laptop, nil},
+		{laptop.Fingerprint(), laptop, nil},
+		{stranger.String(), stranger, nil},
+		{stranger.Fingerprint(), wire.PublicKey{}, admin.ErrNotFound},
+		{"server", wire.PublicKey{}, admin.ErrBadRequest},
+		{"\x1b[2J", wire.PublicKey{}, admin.ErrBadRequest},
+	} {
+		res, err := r.Approve(t.Context(), admin.ApprovalAction{Action: byAnn, Hosts: []string{c.host, c.host}, DryRun: true})
+		if !errors.Is(err, c.err) || err == nil && (len(res.Hosts) != 1 || res.Hosts[0].Key != c.want) {
+			t.Errorf("%q: got %+v, %v; want %s, %v", c.host, res, err, c.want, c.err)
+		}
+	}
+}
+
+func TestJoinRequestsInPages(t *testing.T) {
+	r := newApprovalRig(t)
+	var rejected []string
+	for i := range 520 { // more than one batch of policies
+		rejected = append(rejected, key(fmt.Sprint(i)).String())
+	}
+	for hosts := range slices.Chunk(rejected, relay.MaxItems) {
+		if _, err := r.Reject(t.Context(), admin.ApprovalAction{Action: byAnn, Hosts: hosts}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range 7 {
+		r.apply("runner")
+	}
+	for _, c := range []struct {
+		state       string
+		limit, want int
+	}{{"", 2, 7}, {relay.StateRejected, 100, 520}, {relay.StateApproved, 1, 0}} {
+		var keys []string
+		f := admin.JoinFilter{Paging: admin.Paging{Limit: c.limit}, State: c.state}
+		for more := true; more; more = f.After != "" {
+			page, err := r.JoinRequests(t.Context(), f)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, j := range page.Items {
+				keys = append(keys, j.Key.String())
+			}
+			f.After = page.Next
+		}
+		if distinct := slices.Compact(slices.Sorted(slices.Values(keys))); len(keys) != c.want || len(distinct) != c.want {
+			t.Errorf("state %q: got %d rows of %d keys; want %d", c.state, len(keys), len(distinct), c.want)
+		}
+	}
+}
+
+func TestCreateInviteRefusesBadLifetimes(t *testing.T) {
+	r := newApprovalRig(t)
+	for _, seconds := range []int64{-1, math.MinInt64, math.MaxInt64, 1<<55 + 3600} {
+		if _, err := r.CreateInvite(t.Context(), admin.CreateInviteAction{Action: byAnn, ExpiresIn: seconds}); admin.Kind(err) != "BAD_REQUEST" {
+			t.Errorf("%d seconds: got %v; want a bad request", seconds, err)
+		}
+	}
+}
+
+func TestPendingHostsAlertOnce(t *testing.T) {
+	r := newApprovalRig(t)
+	r.apply("first")
+	r.run(admin.JobAlerts, nil)
+	r.heard(t, "the first host", "enrolment-pending: a host is waiting for approval")
+	r.later(time.Hour)
+	r.apply("second")
+	r.run(admin.JobAlerts, nil)
+	r.heard(t, "the second host")
+}

@@ -1,0 +1,347 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// States of a JoinRequest.
+const (
+	StatePending  = "pending"
+	StateApproved = "approved"
+	StateRejected = "rejected"
+	StateEnrolled = "enrolled"
+)
+
+// policyAdmission is the kind of the policies that hold an admission. Their subject is a host key.
+const policyAdmission = "admission"
+
+// admission is a stored approval or rejection.
+type admission struct {
+	State  string    `json:"state"` // StateApproved or StateRejected
+	Name   string    `json:"name,omitempty"`
+	Invite string    `json:"invite,omitempty"` // the ID of the invite that the host used
+	Actor  string    `json:"actor"`
+	Reason string    `json:"reason,omitempty"`
+	At     time.Time `json:"at"`
+}
+
+func readAdmission(v store.Reader, key wire.PublicKey) (admission, error) {
+	a, _, err := readPolicy[admission](v, policyAdmission, key.String())
+	return a, err
+}
+
+// authorizedBy is the enrolment's record of who admitted the host.
+func (a admission) authorizedBy() string {
+	if a.Invite != "" {
+		return "invite " + a.Invite
+	}
+	return "approval"
+}
+
+// JoinRequest is a host that waits for approval, or the operator's decision about one.
+type JoinRequest struct {
+	Key         wire.PublicKey `json:"key"`
+	Fingerprint string         `json:"fingerprint"`
+	Name        string         `json:"name"` // chosen by the host, and empty for a decision in advance
+	State       string         `json:"state"`
+	Since       time.Time      `json:"since"` // the first request, or the decision
+
+	// Of a pending host:
+	LastSeen  time.Time `json:"last_seen,omitzero"`
+	Address   string    `json:"address,omitempty"`
+	NameInUse bool      `json:"name_in_use,omitempty"` // an enrolled or pending host has the same name
+
+	// Of a decision:
+	Actor  string `json:"actor,omitempty"`
+	Reason string `json:"reason,omitempty"`
+}
+
+func (a admission) request(key wire.PublicKey) JoinRequest {
+	return JoinRequest{Key: key, Fingerprint: key.Fingerprint(), Name: a.Name, State: a.State, Since: a.At, Actor: a.Actor, Reason: a.Reason}
+}
+
+// errWaiting is the refusal of a host that has to wait. Older hosts show only its text.
+func errWaiting(key wire.PublicKey, reason, prefix string) *Error {
+	return &Error{Kind: Forbidden, Code: "DENIED", Reason: reason,
+		Text: prefix + "waiting for approval: the relay's operator must run: agentmbx relay admin enrolments approve " + key.Fingerprint()}
+}
+
+// checkRejected refuses a key that the operator rejected, under every authority.
+func checkRejected(v store.Reader, key wire.PublicKey, kind Kind) error {
+	a, err := readAdmission(v, key)
+	if err != nil || a.State != StateRejected {
+		return err
+	}
+	return &Error{Kind: kind, Code: "DENIED", Reason: wire.ReasonRejected, Text: "the relay's operator rejected this host"}
+}
+
+// admittedBy returns who admitted a key that is enrolled or approved, and otherwise "".
+func admittedBy(v store.Reader, key wire.PublicKey) (string, error) {
+	e, err := v.Enrolment(key)
+	if !errors.Is(err, store.ErrNotFound) {
+		return cmp.Or(e.AuthorizedBy, "approval"), err
+	}
+	a, err := readAdmission(v, key)
+	if err != nil || a.State != StateApproved {
+		return "", err
+	}
+	return a.authorizedBy(), nil
+}
+
+// enrolIfApproved enrols a host that is enrolled, approved or invited, and adds any
+// other to the pending list.
+func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.PublicKey, g Grant) error {
+	// Check in a snapshot first, so that strangers do not occupy the writer.
+	err := r.store.View(ctx, func(v store.Reader) error {
+		by, err := admittedBy(v, key)
+		if err == nil && by == "" {
+			_, _, err = r.presentedInvite(v, key, q.Proof)
+		}
+		return err
+	})
+	if err == nil {
+		err = r.update(ctx, func(c *change) error { return c.admit(q, key, g) })
+	}
+	if refusal, ok := errors.AsType[*Error](err); ok && (refusal.Reason == wire.ReasonPending || refusal.Reason == wire.ReasonBadInvite) {
+		r.pending.note(key, q.Host, q.Addr, r.now())
+		r.savePending(ctx)
+	} else if err == nil {
+		r.pending.remove(key)
+	}
+	return storeError(err)
+}
+
+// admit enrols a host and counts the use of its invite, if it needs one.
+func (c *change) admit(q EnrolRequest, key wire.PublicKey, g Grant) (err error) {
+	if err := c.r.mayEnrol(c, key); err != nil {
+		return err
+	}
+	if g.By, err = admittedBy(c, key); err != nil {
+		return err
+	}
+	if g.By == "" {
+		id, invite, err := c.r.presentedInvite(c, key, q.Proof)
+		if err != nil {
+			return err
+		}
+		if err := c.useInvite(id, invite, key, q.Host); err != nil {
+			return err
+		}
+		g.By = admission{Invite: id}.authorizedBy()
+	}
+	return c.enrol(q, key, g)
+}
+
+// enrolForRotation enrols the old key of a rotation if it was approved but has not
+// enrolled, so that the approval passes to the new key and the old key is retired.
+// It returns store.ErrNotFound for any other key.
+func (c *change) enrolForRotation(rot wire.Rotation) (store.Enrolment, error) {
+	a, err := readAdmission(c, rot.OldPub)
+	if err != nil || a.State != StateApproved || !c.r.approval {
+		return store.Enrolment{}, cmp.Or(err, store.ErrNotFound)
+	}
+	// A rotation reports a denial with another status than an enrolment does.
+	if err := c.r.denied(c, rot.OldPub, "", BadRequest); err != nil {
+		return store.Enrolment{}, err
+	}
+	if err := c.enrol(EnrolRequest{Host: rot.Host}, rot.OldPub, Grant{By: a.authorizedBy()}); err != nil {
+		return store.Enrolment{}, err
+	}
+	return c.Enrolment(rot.OldPub)
+}
+
+// Decisions calls each for the approved and rejected keys that are not enrolled,
+// starting after the given key, until each returns false. The zero key is the start.
+func (r *Relay) Decisions(v store.Reader, after wire.PublicKey, each func(JoinRequest) bool) error {
+	cursor := ""
+	if !after.IsZero() {
+		cursor = after.String()
+	}
+	for {
+		// Read a batch first: no other query may run while policies are listed.
+		var batch []JoinRequest
+		start := cursor
+		err := listPolicies(v, policyAdmission, start, func(subject string, a admission) bool {
+			cursor = subject
+			if key, err := wire.ParsePublicKey(subject); err == nil {
+				batch = append(batch, a.request(key))
+			}
+			return len(batch) < MaxItems
+		})
+		if err != nil || cursor == start {
+			return err
+		}
+		for _, j := range batch {
+			_, err := v.Enrolment(j.Key)
+			if present(err) != nil {
+				return err
+			}
+			if err != nil && !each(j) {
+				return nil
+			}
+		}
+	}
+}
+
+// Decision is the result of approving or rejecting one host.
+type Decision struct {
+	JoinRequest
+	Changed bool `json:"changed"` // false if the host was already in that state
+}
+
+// decisionLine is the hosts in a log entry.
+type decisionLine struct {
+	Hosts []hostLine `json:"hosts"`
+}
+
+// Approve lets up to MaxItems keys enrol, whether or not they have asked to, and undoes
+// their rejection. If one of them is revoked, it changes nothing.
+func (r *Relay) Approve(ctx context.Context, keys []wire.PublicKey, d Deed) ([]Decision, error) {
+	return r.decide(ctx, "approve", StateApproved, keys, d)
+}
+
+// Reject refuses up to MaxItems keys until they are approved. If one of them is enrolled
+// or revoked, it changes nothing.
+func (r *Relay) Reject(ctx context.Context, keys []wire.PublicKey, d Deed) ([]Decision, error) {
+	return r.decide(ctx, "reject", StateRejected, keys, d)
+}
+
+func (r *Relay) decide(ctx context.Context, op, state string, keys []wire.PublicKey, d Deed) (list []Decision, err error) {
+	if len(keys) == 0 || len(keys) > MaxItems || slices.ContainsFunc(keys, wire.PublicKey.IsZero) {
+		return nil, fmt.Errorf("%w: name 1 to %d hosts", ErrBadDeed, MaxItems)
+	}
+	waiting, err := r.pendingNames(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = r.adminAction(ctx, op, d, func(c *change, line *actionLine) (bool, error) {
+		list = nil
+		var changed decisionLine
+		for _, key := range keys {
+			one, err := c.decideOne(key, admission{State: state, Name: waiting[key], Actor: d.Actor, Reason: d.Reason, At: line.at})
+			if err != nil {
+				return false, err
+			}
+			if list = append(list, one); one.Changed {
+				changed.Hosts = append(changed.Hosts, hostLine{key, one.Fingerprint, one.Name})
+			}
+		}
+		line.describe(changed)
+		return len(changed.Hosts) > 0, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if !d.Dry {
+		r.pending.remove(keys...)
+		r.savePending(ctx)
+	}
+	return list, nil
+}
+
+func (c *change) decideOne(key wire.PublicKey, a admission) (Decision, error) {
+	fp := key.Fingerprint()
+	was, err := readAdmission(c, key)
+	if err != nil {
+		return Decision{}, err
+	}
+	e, err := c.Enrolment(key)
+	enrolled := err == nil
+	switch {
+	case present(err) != nil:
+		return Decision{}, err
+	case !e.Live():
+		return Decision{}, refuse(Conflict, "REVOKED", fmt.Sprintf("%s (%s) is revoked, which is permanent: the host needs a new key", e.Name, fp))
+	case enrolled && a.State == StateRejected:
+		return Decision{}, refuse(Conflict, "ENROLLED", fmt.Sprintf("%s (%s) is enrolled: block or revoke it instead", e.Name, fp))
+	case enrolled && was.State != StateRejected:
+		return Decision{JoinRequest: JoinRequest{Key: key, Fingerprint: fp, Name: e.Name, State: StateEnrolled, Since: e.EnrolledAt}}, nil
+	case was.State == a.State:
+		return Decision{JoinRequest: was.request(key)}, nil
+	}
+	a.Name = cmp.Or(a.Name, was.Name)
+	return Decision{a.request(key), true}, c.setPolicy(policyAdmission, key.String(), a)
+}
+
+// approveEnrolled stores an approval for each enrolled host that has none. Such hosts
+// joined under another authority, and would otherwise be locked out by the restore
+// of a backup that predates their enrolment.
+func (r *Relay) approveEnrolled(ctx context.Context) error {
+	d := Deed{Actor: ActorStart, Reason: "enrolled before approval was required"}
+	for after := (*store.Enrolment)(nil); ; {
+		var page, missing []store.Enrolment
+		err := r.store.View(ctx, func(v store.Reader) error {
+			err := v.Enrolments(after, func(e store.Enrolment) bool { page = append(page, e); return len(page) < MaxItems })
+			for i := 0; err == nil && i < len(page); i++ {
+				var a admission
+				if a, err = readAdmission(v, page[i].Key); a.State == "" && page[i].Live() {
+					missing = append(missing, page[i])
+				}
+			}
+			return err
+		})
+		if err != nil || len(page) == 0 {
+			return err
+		}
+		if after = &page[len(page)-1]; len(missing) == 0 {
+			continue
+		}
+		err = r.adminAction(ctx, "approve", d, func(c *change, line *actionLine) (bool, error) {
+			var approved decisionLine
+			for _, e := range missing {
+				approved.Hosts = append(approved.Hosts, hostLine{e.Key, e.Key.Fingerprint(), e.Name})
+				a := admission{State: StateApproved, Name: e.Name, Actor: d.Actor, Reason: d.Reason, At: line.at}
+				if err := c.setPolicy(policyAdmission, e.Key.String(), a); err != nil {
+					return false, err
+				}
+			}
+			line.describe(approved)
+			return true, nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// startApproval prepares a relay that requires approval. Errors are only logged:
+// enrolled hosts stay in and pending hosts ask again, so mail need not wait for a fix.
+func (r *Relay) startApproval(ctx context.Context) {
+	if !r.approval {
+		return
+	}
+	if err := r.store.View(ctx, r.loadPending); err != nil {
+		r.log.Warn("read the pending hosts", "err", err)
+	}
+	if err := r.approveEnrolled(ctx); err != nil {
+		r.log.Warn("store approvals for enrolled hosts; the next start tries again", "err", err)
+	}
+}
+
+// Values of Status.Enrolment.
+const (
+	EnrolOpen       = "open"     // any host that can reach the relay
+	EnrolByApproval = "approval" // approved and invited hosts
+	EnrolByAccount  = "accounts" // hosts with an account token
+)
+
+// enrolmentMode returns "" for a stopped relay, whose settings are unknown.
+func (r *Relay) enrolmentMode() string {
+	switch {
+	case r.detached():
+		return ""
+	case r.approval:
+		return EnrolByApproval
+	case r.issuer != nil:
+		return EnrolByAccount
+	}
+	return EnrolOpen
+}

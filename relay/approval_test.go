@@ -1,0 +1,252 @@
+package relay_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+func withApproval(s *setup) { s.RequireApproval = true }
+
+// requireApproval restarts the relay with another authority.
+func (r *rig) requireApproval(on bool) {
+	r.setup.RequireApproval = on
+	r.restart()
+}
+
+// join tries to enrol from an address, with an invite unless token is "".
+func (r *rig) join(h *wiretest.Host, addr, token string) error {
+	challenge, err := r.relay.Challenge(h.Name, h.Pub().String())
+	if err != nil {
+		return err
+	}
+	q := relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Addr: addr, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}
+	if token != "" {
+		q.Proof = must(json.Marshal(wire.InviteProof{Token: token}))
+	}
+	return r.relay.Enrol(context.Background(), q)
+}
+
+// turnedAway checks that h gets 403 DENIED with the given reason, and returns the text.
+func (r *rig) turnedAway(h *wiretest.Host, token, reason string) string {
+	r.t.Helper()
+	e := refused(r.t, "enrol "+h.Name, r.join(h, "192.0.2.1", token), relay.Forbidden, "DENIED")
+	same(r.t, "reason for "+h.Name, e.Reason, reason)
+	if _, err := r.hop(h); err == nil {
+		r.t.Errorf("%s was refused, but its signed request is accepted", h.Name)
+	}
+	return e.Text
+}
+
+func (r *rig) approve(h *wiretest.Host) {
+	r.t.Helper()
+	_, err := r.relay.Approve(r.t.Context(), []wire.PublicKey{h.Pub()}, operator)
+	ok(r.t, "approve "+h.Name, err)
+}
+
+func (r *rig) reject(h *wiretest.Host) {
+	r.t.Helper()
+	_, err := r.relay.Reject(r.t.Context(), []wire.PublicKey{h.Pub()}, operator)
+	ok(r.t, "reject "+h.Name, err)
+}
+
+func (r *rig) pendingHosts() (list []relay.JoinRequest) {
+	r.t.Helper()
+	ok(r.t, "list", r.store.View(r.t.Context(), func(v store.Reader) (err error) { list, err = r.relay.Pending(v); return err }))
+	return list
+}
+
+// copyStore takes a backup.
+func (r *rig) copyStore() string {
+	path := filepath.Join(r.t.TempDir(), sqlite.FileName)
+	ok(r.t, "copy", r.store.Copy(r.t.Context(), path, sqlite.CopyOptions{}))
+	return path
+}
+
+// restoreSources are what a restore may have besides the backup.
+var restoreSources = []string{"store", "damaged store", "access record", "nothing"}
+
+// restoreCopy restarts the relay on a backup, and returns the warnings of the restore.
+func (r *rig) restoreCopy(backup, source string) string {
+	r.t.Helper()
+	ctx, current := r.t.Context(), r.copyStore()
+	renewal := sqlite.Renewal{Epoch: "restored", At: r.clock.Now()}
+	switch source {
+	case "damaged store":
+		renewal.Salvage = must(sqlite.OpenSalvage(ctx, current, r.clock.Now(), func(sqlite.Signed) error { return nil }))
+		defer renewal.Salvage.Close()
+	case "access record":
+		renewal.Access = []sqlite.Access{must(r.store.Access(ctx))}
+	}
+	if source != "store" {
+		current = ""
+	}
+	r.close()
+	done := must(sqlite.Renew(ctx, backup, current, renewal))
+	r.dir = filepath.Dir(backup)
+	r.open()
+	return strings.Join(done.Warnings, "\n")
+}
+
+func TestUnknownHostWaitsForApproval(t *testing.T) {
+	r := newRig(t, withApproval)
+	h := wiretest.NewHost("laptop")
+	contains(t, "refusal", r.turnedAway(h, "", wire.ReasonPending), "enrolments approve "+h.Pub().Fingerprint())
+	r.restart()
+	same(t, "pending after a restart", r.pendingHosts()[0], relay.JoinRequest{Key: h.Pub(), Fingerprint: h.Pub().Fingerprint(),
+		Name: "laptop", State: relay.StatePending, Since: t0, LastSeen: t0, Address: "192.0.2.1"})
+
+	dry := must(r.relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, relay.Deed{Actor: "ann", Dry: true}))
+	same(t, "dry run", dry[0].Changed, true)
+	same(t, "pending after a dry run", must(r.relay.Status(t.Context())).Pending, 1)
+	r.turnedAway(h, "", wire.ReasonPending)
+
+	r.approve(h)
+	same(t, "pending after approval", len(r.pendingHosts()), 0)
+	ok(t, "enrol", r.join(h, "", ""))
+	same(t, "authorized by", r.caller(h).AuthorizedBy, "approval")
+}
+
+func TestRejectionLastsUntilApproval(t *testing.T) {
+	r := newRig(t, withApproval)
+	h, other := wiretest.NewHost("laptop"), wiretest.NewHost("other")
+	r.turnedAway(h, "", wire.ReasonPending)
+	r.reject(h)
+	r.turnedAway(h, r.invite(1), wire.ReasonRejected)
+	same(t, "pending", len(r.pendingHosts()), 0)
+	same(t, "invite", r.onlyInvite().Uses, 0)
+	r.requireApproval(false)
+	r.turnedAway(h, "", wire.ReasonRejected)
+	r.requireApproval(true)
+	r.approve(h)
+	ok(t, "enrol", r.join(h, "", ""))
+
+	both := []wire.PublicKey{other.Pub(), h.Pub()}
+	_, err := r.relay.Reject(t.Context(), both, operator)
+	refused(t, "reject an enrolled host", err, relay.Conflict, "ENROLLED")
+	r.revoke(h)
+	_, err = r.relay.Approve(t.Context(), both, operator)
+	refused(t, "approve a revoked host", err, relay.Conflict, "REVOKED")
+	refused(t, "enrol a revoked host", r.join(h, "", r.invite(1)), relay.Forbidden, "REVOKED")
+	r.turnedAway(other, "", wire.ReasonPending) // neither failed call changed it
+}
+
+func TestApprovalFollowsRotation(t *testing.T) {
+	r := newRig(t, withApproval)
+	h := wiretest.NewHost("laptop")
+	r.approve(h)
+	next := r.rotated(h) // before it has enrolled
+	refused(t, "the old key", r.join(h, "", ""), relay.Forbidden, "REVOKED")
+	ok(t, "the new key", r.join(next, "", ""))
+
+	rejected := wiretest.NewHost("laptop")
+	r.reject(rejected)
+	_, err := r.rotate(next, rejected)
+	refused(t, "rotate to a rejected key", err, relay.BadRequest, "DENIED")
+}
+
+func TestRotationAdmitsNoStranger(t *testing.T) {
+	r := newRig(t, withApproval)
+	member, stranger, next := wiretest.NewHost("laptop"), wiretest.NewHost("laptop"), wiretest.NewHost("laptop")
+	r.approve(member)
+	ok(t, "enrol", r.join(member, "", ""))
+	r.turnedAway(stranger, "", wire.ReasonPending)
+	same(t, "name in use", r.pendingHosts()[0].NameInUse, true)
+	_, err := r.rotate(stranger, next)
+	refused(t, "rotate a pending key", err, relay.NotFound, "NOT_ENROLLED")
+	record := wire.MakeRotation(stranger.Key, member.Key, member.Name, member.Enc.Public(), r.clock.Now())
+	ok(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(member), [][]byte{record}))
+	r.turnedAway(stranger, "", wire.ReasonPending)
+	r.turnedAway(next, "", wire.ReasonPending)
+}
+
+func TestAdmittedHostsReturnAfterRestore(t *testing.T) {
+	for _, source := range restoreSources[:3] {
+		t.Run(source, func(t *testing.T) {
+			r := newRig(t)
+			backup := r.copyStore()
+			early, revoked := r.enrol("early"), r.enrol("revoked")
+			r.requireApproval(true)
+			ok(t, "enrol again", r.join(early, "", ""))
+			approved, invited, rejected := wiretest.NewHost("approved"), wiretest.NewHost("invited"), wiretest.NewHost("rejected")
+			r.approve(approved)
+			r.reject(rejected)
+			ok(t, "enrol", r.join(invited, "", r.invite(1)))
+			rotated := r.rotated(invited)
+			r.revoke(revoked)
+
+			r.restoreCopy(backup, source)
+			for _, h := range []*wiretest.Host{early, approved, rotated} {
+				ok(t, "enrol "+h.Name, r.join(h, "", ""))
+			}
+			for _, h := range []*wiretest.Host{revoked, invited} {
+				refused(t, "enrol "+h.Name, r.join(h, "", ""), relay.Forbidden, "REVOKED")
+			}
+			r.turnedAway(rejected, "", wire.ReasonRejected)
+		})
+	}
+}
+
+// updateCounter counts a relay's transactions.
+type updateCounter struct {
+	store.Store
+	n *atomic.Int64
+}
+
+func (s updateCounter) Update(ctx context.Context, fn func(store.Tx) error) error {
+	s.n.Add(1)
+	return s.Store.Update(ctx, fn)
+}
+
+func TestPendingListIsBounded(t *testing.T) {
+	var updates atomic.Int64
+	r := newRig(t, withApproval, func(s *setup) {
+		s.Wrap = func(st store.Store) store.Store { return updateCounter{st, &updates} }
+	})
+	mine := wiretest.NewHost("mine")
+	r.turnedAway(mine, "", wire.ReasonPending)
+	updates.Store(0)
+	for range 20 {
+		r.clock.Add(time.Minute)
+		r.turnedAway(mine, "", wire.ReasonPending)
+	}
+	same(t, "transactions for retries", updates.Load(), 0)
+
+	for i := range 520 {
+		refused(t, "flood", r.join(wiretest.NewHost(fmt.Sprint("flood", i)), "198.51.100.7", ""), relay.Forbidden, "DENIED")
+	}
+	same(t, "transactions for the flood", updates.Load(), 30)
+	list := r.pendingHosts()
+	same(t, "pending", len(list), 500)
+	same(t, "oldest", list[0].Key, mine.Pub())
+
+	r.clock.Add(23 * time.Hour)
+	r.turnedAway(mine, "", wire.ReasonPending)
+	r.clock.Add(time.Hour)
+	same(t, "pending after a day", len(r.pendingHosts()), 1)
+	r.restart()
+	same(t, "pending after a restart", len(r.pendingHosts()), 1)
+}
+
+func TestApprovalOnAFullDisk(t *testing.T) {
+	r := newRig(t, withApproval)
+	token, h := r.invite(1), wiretest.NewHost("laptop")
+	r.full.Store(true)
+	r.restart()
+	r.turnedAway(h, "", wire.ReasonPending)
+	same(t, "pending", len(r.pendingHosts()), 1)
+	refused(t, "enrol", r.join(h, "", token), relay.Unavailable, "STORE_FULL")
+	same(t, "uses", r.onlyInvite().Uses, 0)
+	r.reject(h)
+}

@@ -1,0 +1,134 @@
+package host
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var approver = relay.Deed{Actor: "ann"}
+
+func newApprovalWorld(t *testing.T) *world {
+	w := newWorld(t)
+	w.relay.stop()
+	w.relay.approval = true
+	w.relay.start()
+	return w
+}
+
+func (r *testRelay) approve(h *testHost) {
+	must(r.relay.Approve(r.w.t.Context(), []wire.PublicKey{h.Key()}, approver))
+}
+
+func (r *testRelay) invite() wire.Invite {
+	_, token, err := r.relay.CreateInvite(r.w.t.Context(), 1, time.Hour, approver)
+	noError(r.w.t, err)
+	return must(wire.ParseInvite(token))
+}
+
+func (h *testHost) hasInvite() bool {
+	_, err := os.Stat(filepath.Join(h.opts.Home, inviteFile))
+	return err == nil
+}
+
+func TestHostWaitsForApproval(t *testing.T) {
+	w := newApprovalWorld(t)
+	alpha, beta := w.host("alpha"), w.host("beta")
+	for range 5 { // the delay does not grow
+		same(t, "state", alpha.tick().Relay.State, relayPending)
+		w.pass(approvalRetry)
+	}
+	fp := alpha.Key().Fingerprint()
+	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "waiting for approval", fp)
+	same(t, "fix", strings.Contains(checksOf(alpha.doctor(), LevelWarn, "relay")[0].Fix, "agentmbx relay admin enrolments approve "+fp), true)
+	w.relay.approve(alpha)
+	same(t, "state", alpha.tick().Relay.State, relayOK)
+
+	same(t, "state", beta.tick().Relay.State, relayPending)
+	w.relay.approve(beta)
+	same(t, "state before the next retry", beta.tick().Relay.State, relayPending)
+	beta.reopen()
+	same(t, "state in a new process", beta.tick().Relay.State, relayOK)
+}
+
+// A host that uses only the v1 routes gets in after approval, too.
+func TestV1HostWaitsForApproval(t *testing.T) {
+	w := newApprovalWorld(t)
+	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, next http.Handler) {
+		if strings.HasPrefix(in.URL.Path, "/v2/") {
+			http.NotFound(out, in)
+			return
+		}
+		next.ServeHTTP(out, in)
+	})
+	alpha := w.host("alpha")
+	same(t, "state", alpha.tick().Relay.State, relayPending)
+	w.relay.approve(alpha)
+	w.pass(approvalRetry)
+	same(t, "state", alpha.tick().Relay.State, relayV1)
+}
+
+func TestRateLimitedHostStillWaits(t *testing.T) {
+	w := newApprovalWorld(t)
+	alpha := w.host("alpha")
+	alpha.tick()
+	limits := w.relay.limits
+	limits.EnrolPerMinute = 1
+	w.relay.relay.SetLimits(limits)
+	w.pass(approvalRetry)
+	same(t, "rate limited", strings.Contains(alpha.tick().Relay.Detail, "429"), true)
+	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "waiting for approval")
+}
+
+func TestUseInvite(t *testing.T) {
+	w := newApprovalWorld(t)
+	alpha, beta, invite := w.host("alpha"), w.host("beta"), w.relay.invite()
+	alpha.tick() // already waiting
+	same(t, "enrolled", must(alpha.UseInvite(t.Context(), w.relay.url, invite)), true)
+	same(t, "invite kept", alpha.hasInvite(), false)
+
+	_, err := beta.UseInvite(t.Context(), w.relay.url, invite)
+	same(t, "refused", errors.Is(err, ErrNotEnrolled), true)
+	hasCheck(t, beta.doctor(), LevelWarn, "relay", "waiting for approval", "the invite is spent")
+}
+
+func TestInviteSurvivesAnOutageAndALostResponse(t *testing.T) {
+	w := newApprovalWorld(t)
+	alpha, invite := w.host("alpha"), w.relay.invite()
+	w.relay.stop()
+	same(t, "enrolled", must(alpha.UseInvite(t.Context(), w.relay.url, invite)), false)
+	w.relay.start()
+	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, next http.Handler) {
+		if in.URL.Path == "/v1/relay/enrol" {
+			out = httptest.NewRecorder()
+		}
+		next.ServeHTTP(out, in)
+	})
+	alpha.reopen()
+	same(t, "state", alpha.tick().Relay.State, relayBadAnswer)
+	same(t, "invite kept", alpha.hasInvite(), true)
+	same(t, "state", alpha.tick().Relay.State, relayOK)
+	same(t, "invite kept", alpha.hasInvite(), false)
+}
+
+func TestInviteIsSentToItsRelayOnly(t *testing.T) {
+	w := newApprovalWorld(t)
+	alpha, invite := w.host("alpha"), w.relay.invite()
+	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, next http.Handler) {
+		body := string(must(io.ReadAll(in.Body)))
+		same(t, "token in a request", strings.Contains(body, invite.Token()), false)
+		in.Body = io.NopCloser(strings.NewReader(body))
+		next.ServeHTTP(out, in)
+	})
+	same(t, "enrolled", must(alpha.UseInvite(t.Context(), w.relay.url+"/other", invite)), false)
+	same(t, "state", alpha.tick().Relay.State, relayPending)
+}

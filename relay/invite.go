@@ -1,0 +1,168 @@
+package relay
+
+import (
+	"context"
+	"crypto/subtle"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Limits on invites.
+const (
+	MaxInviteUses = 10_000
+	MaxInviteLife = 365 * 24 * time.Hour
+
+	maxOpenInvites = 1000
+	inviteHistory  = 30 * 24 * time.Hour // how long an invite is listed after its expiry time
+)
+
+// Invite describes an invite without its token or hash.
+type Invite struct {
+	ID        string    `json:"id"`
+	State     string    `json:"state"` // open, spent, expired, revoked or closed
+	Uses      int       `json:"uses"`
+	MaxUses   int       `json:"max_uses"`
+	CreatedAt time.Time `json:"created_at"`
+	ExpiresAt time.Time `json:"expires_at"`
+	Actor     string    `json:"actor"`
+	Reason    string    `json:"reason"`
+}
+
+func describeInvite(id string, i store.Invite, now time.Time) Invite {
+	return Invite{id, i.State(now), i.Uses, i.MaxUses, i.CreatedAt, i.ExpiresAt, i.Actor, i.Reason}
+}
+
+// inviteLine is the invite in a log entry.
+type inviteLine struct {
+	ID        string    `json:"invite"`
+	Uses      int       `json:"uses"`
+	MaxUses   int       `json:"max_uses"`
+	ExpiresAt time.Time `json:"expires_at"`
+}
+
+// putInvite stores an invite and names it in the log entry.
+func (c *change) putInvite(id string, i store.Invite, line *actionLine) error {
+	line.describe(inviteLine{id, i.Uses, i.MaxUses, i.ExpiresAt})
+	return c.setPolicy(store.PolicyInvite, id, i)
+}
+
+// Invites lists the stored invites in the order of their IDs.
+func (r *Relay) Invites(v store.Reader) (list []Invite, err error) {
+	now := r.now()
+	err = listPolicies(v, store.PolicyInvite, "", func(id string, i store.Invite) bool {
+		list = append(list, describeInvite(id, i, now))
+		return true
+	})
+	return list, err
+}
+
+// CreateInvite creates an invite for the given number of hosts. The token cannot be
+// retrieved later. A dry run returns neither a token nor an ID.
+func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, d Deed) (created Invite, token string, err error) {
+	switch {
+	case uses < 1 || uses > MaxInviteUses:
+		return created, "", fmt.Errorf("%w: an invite must have 1 to %d uses", ErrBadDeed, MaxInviteUses)
+	case life < time.Second || life > MaxInviteLife:
+		return created, "", fmt.Errorf("%w: an invite must expire after 1 second to 365 days", ErrBadDeed)
+	}
+	secret := wire.NewInvite()
+	err = r.adminAction(ctx, "invite-create", d, func(c *change, line *actionLine) (bool, error) {
+		if err := c.pruneInvites(line.at); err != nil {
+			return false, err
+		}
+		i := store.Invite{Hash: secret.Hash(), MaxUses: uses, CreatedAt: line.at, ExpiresAt: line.at.Add(life), Actor: d.Actor, Reason: d.Reason}
+		created = describeInvite(secret.ID(), i, line.at)
+		return true, c.putInvite(secret.ID(), i, line)
+	})
+	if err != nil || d.Dry {
+		created.ID = ""
+		return created, "", err
+	}
+	return created, secret.Token(), nil
+}
+
+// pruneInvites removes old invites, and fails if no more may be open.
+func (c *change) pruneInvites(now time.Time) error {
+	list, err := c.r.Invites(c)
+	if err != nil {
+		return err
+	}
+	open := 0
+	for _, i := range list {
+		if i.State == store.InviteOpen {
+			open++
+		} else if now.Sub(i.ExpiresAt) > inviteHistory {
+			if err := c.removePolicy(store.PolicyInvite, i.ID); err != nil {
+				return err
+			}
+		}
+	}
+	if open >= maxOpenInvites {
+		return refuse(Conflict, "FULL", fmt.Sprintf("%d invites are open, which is the limit: revoke one first", open))
+	}
+	return nil
+}
+
+// RevokeInvite prevents further uses of an invite. Hosts that used it stay enrolled.
+// It returns store.ErrNotFound for an unknown ID.
+func (r *Relay) RevokeInvite(ctx context.Context, id string, d Deed) (revoked Invite, changed bool, err error) {
+	err = r.adminAction(ctx, "invite-revoke", d, func(c *change, line *actionLine) (bool, error) {
+		i, ok, err := readPolicy[store.Invite](c, store.PolicyInvite, id)
+		if err != nil {
+			return false, err
+		}
+		if !ok {
+			return false, fmt.Errorf("invite %w: see agentmbx relay admin invites", store.ErrNotFound)
+		}
+		changed, i.Ended = i.Ended != store.InviteRevoked, store.InviteRevoked
+		if revoked = describeInvite(id, i, line.at); !changed {
+			return false, nil
+		}
+		return true, c.putInvite(id, i, line)
+	})
+	return revoked, changed && err == nil, err
+}
+
+// presentedInvite returns the open invite that an enrolment proof contains. Without
+// one, it returns the refusal for a host that has to wait for approval.
+func (r *Relay) presentedInvite(v store.Reader, key wire.PublicKey, proof json.RawMessage) (id string, i store.Invite, err error) {
+	var p wire.InviteProof
+	if json.Unmarshal(proof, &p) != nil || p.Token == "" {
+		return "", i, errWaiting(key, wire.ReasonPending, "")
+	}
+	secret, err := wire.ParseInvite(p.Token)
+	if err != nil {
+		return "", i, errWaiting(key, wire.ReasonBadInvite, "the invite is malformed; ")
+	}
+	i, ok, err := readPolicy[store.Invite](v, store.PolicyInvite, secret.ID())
+	switch state := i.State(r.now()); {
+	case err != nil:
+		return "", i, err
+	case !ok || subtle.ConstantTimeCompare([]byte(i.Hash), []byte(secret.Hash())) != 1:
+		return "", i, errWaiting(key, wire.ReasonBadInvite, "the invite is unknown; ")
+	case state != store.InviteOpen:
+		return "", i, errWaiting(key, wire.ReasonBadInvite, "the invite is "+state+"; ")
+	}
+	return secret.ID(), i, nil
+}
+
+// useInvite counts one use and approves the key, so that a retry costs no second use.
+func (c *change) useInvite(id string, i store.Invite, key wire.PublicKey, name string) error {
+	const op = "invite-use"
+	now := c.r.now()
+	line := actionLine{V: 1, Type: "relay-" + op, At: wire.FormatTime(now), Actor: "invite " + id, Reason: i.Reason, at: now}
+	line.Host = &hostLine{key, key.Fingerprint(), name}
+	i.Uses++
+	if err := c.putInvite(id, i, &line); err != nil {
+		return err
+	}
+	a := admission{State: StateApproved, Name: name, Invite: id, Actor: line.Actor, Reason: i.Reason, At: now}
+	if err := c.setPolicy(policyAdmission, key.String(), a); err != nil {
+		return err
+	}
+	return c.logAction(op, line)
+}

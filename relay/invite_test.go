@@ -1,0 +1,142 @@
+package relay_test
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// invite creates an invite that lasts a day and returns its token.
+func (r *rig) invite(uses int) string {
+	r.t.Helper()
+	_, token, err := r.relay.CreateInvite(r.t.Context(), uses, day, operator)
+	ok(r.t, "create an invite", err)
+	return token
+}
+
+func (r *rig) revokeInvite(token string) {
+	r.t.Helper()
+	_, _, err := r.relay.RevokeInvite(r.t.Context(), must(wire.ParseInvite(token)).ID(), operator)
+	ok(r.t, "revoke an invite", err)
+}
+
+func (r *rig) onlyInvite() relay.Invite {
+	r.t.Helper()
+	var list []relay.Invite
+	ok(r.t, "list", r.store.View(r.t.Context(), func(v store.Reader) (err error) { list, err = r.relay.Invites(v); return err }))
+	if len(list) != 1 {
+		r.t.Fatalf("got %d invites; want 1", len(list))
+	}
+	return list[0]
+}
+
+func TestInviteUsesAreCountedOnce(t *testing.T) {
+	r := newRig(t, withApproval)
+	token, first := r.invite(3), wiretest.NewHost("first")
+	for range 2 { // as after a lost response
+		ok(t, "enrol", r.join(first, "", token))
+	}
+	same(t, "uses", r.onlyInvite().Uses, 1)
+	same(t, "authorized by", r.caller(first).AuthorizedBy, "invite "+r.onlyInvite().ID)
+
+	var enrolled atomic.Int64
+	var wg sync.WaitGroup
+	for range 20 {
+		wg.Go(func() {
+			if r.join(wiretest.NewHost("runner"), "", token) == nil {
+				enrolled.Add(1)
+			}
+		})
+	}
+	wg.Wait()
+	same(t, "enrolled", enrolled.Load(), 2)
+	same(t, "pending", len(r.pendingHosts()), 18)
+	same(t, "state", r.onlyInvite().State, store.InviteSpent)
+
+	secret := strings.TrimPrefix(token, wire.InvitePrefix)
+	same(t, "token in the store", strings.Contains(string(must(os.ReadFile(r.copyStore()))), secret), false)
+}
+
+func TestUnusableInvites(t *testing.T) {
+	r := newRig(t, withApproval)
+	expired := r.invite(1)
+	r.clock.Add(day)
+	revoked := r.invite(1)
+	r.revokeInvite(revoked)
+	for state, token := range map[string]string{"expired": expired, "revoked": revoked, "unknown": wire.NewInvite().Token(), "malformed": "mbxi_'"} {
+		prefix(t, "refusal", r.turnedAway(wiretest.NewHost(state), token, wire.ReasonBadInvite), "the invite is "+state)
+	}
+	r.clock.Add(32 * day)
+	r.invite(1)
+	same(t, "the invite that is left", r.onlyInvite().State, store.InviteOpen)
+}
+
+func TestInviteLimits(t *testing.T) {
+	r := newRig(t, withApproval)
+	for _, c := range []struct {
+		uses int
+		life time.Duration
+	}{{0, day}, {relay.MaxInviteUses + 1, day}, {1, 0}, {1, relay.MaxInviteLife + 1}} {
+		if _, _, err := r.relay.CreateInvite(t.Context(), c.uses, c.life, operator); !errors.Is(err, relay.ErrBadDeed) {
+			t.Errorf("%+v: got %v; want a bad request", c, err)
+		}
+	}
+	open := must(json.Marshal(store.Invite{MaxUses: 1, ExpiresAt: t0.Add(day)}))
+	ok(t, "fill", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+		for i := 0; i < 1000 && err == nil; i++ {
+			err = tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: wire.NewInvite().ID(), Value: open, ChangedAt: t0})
+		}
+		return err
+	}))
+	_, _, err := r.relay.CreateInvite(t.Context(), 1, day, operator)
+	refused(t, "invite 1,001", err, relay.Conflict, "FULL")
+}
+
+func TestRestoreRevivesNoInvite(t *testing.T) {
+	for _, source := range restoreSources {
+		t.Run(source, func(t *testing.T) {
+			r := newRig(t, withApproval)
+			spent, revoked, unused := r.invite(1), r.invite(1), r.invite(1)
+			backup := r.copyStore()
+			ok(t, "enrol", r.join(wiretest.NewHost("first"), "", spent))
+			r.revokeInvite(revoked)
+
+			warnings := r.restoreCopy(backup, source)
+			h := wiretest.NewHost("second")
+			r.turnedAway(h, spent, wire.ReasonBadInvite)
+			r.turnedAway(h, revoked, wire.ReasonBadInvite)
+			if source == "store" {
+				same(t, "warnings", warnings, "")
+				ok(t, "an unused invite", r.join(h, "", unused))
+				return
+			}
+			contains(t, "warnings", warnings, "open invite")
+			prefix(t, "refusal", r.turnedAway(h, unused, wire.ReasonBadInvite), "the invite is closed")
+		})
+	}
+}
+
+func FuzzEnrolProof(f *testing.F) {
+	for _, seed := range []string{``, `null`, `[]`, `{"invite":1}`, `{"invite":"mbxi_"}`, `{"invite":"mbxi_` + strings.Repeat("0", 48) + `"}`} {
+		f.Add([]byte(seed))
+	}
+	r := newRig(f, withApproval)
+	r.invite(1)
+	h := wiretest.NewHost("laptop")
+	f.Fuzz(func(t *testing.T, proof []byte) {
+		challenge := must(r.relay.Challenge(h.Name, h.Pub().String()))
+		err := r.relay.Enrol(t.Context(), relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Proof: proof,
+			Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))})
+		refused(t, "enrol", err, relay.Forbidden, "DENIED")
+	})
+}

@@ -1,0 +1,223 @@
+package relay
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/ratelimit"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Anyone can add to the pending list, so it is kept in memory and copied to the store
+// at a bounded rate. A host that is missing from the copy is listed again when it retries.
+const (
+	maxPending      = 500
+	pendingLife     = 24 * time.Hour // since the host's last request
+	pendingSaves    = 30             // per minute
+	pendingRefresh  = time.Hour      // how old a stored request time may get
+	pendingStateRow = "pending-hosts"
+)
+
+// pendingHost is an entry of the pending list. Its JSON is a stored format.
+type pendingHost struct {
+	Key       wire.PublicKey `json:"key"`
+	Name      string         `json:"name"`
+	Address   string         `json:"address,omitempty"`
+	FirstSeen time.Time      `json:"first_seen"`
+	LastSeen  time.Time      `json:"last_seen"`
+}
+
+// expired is also true for a time far in the future, which a clock error leaves.
+func (h pendingHost) expired(now time.Time) bool { return now.Sub(h.LastSeen).Abs() >= pendingLife }
+
+type pendingList struct {
+	saving sync.Mutex // held while the list is written to the store
+	saves  *ratelimit.Limiter
+
+	mu      sync.Mutex
+	hosts   []pendingHost // least recently seen first
+	dirty   bool          // the store lacks a change
+	savedAt time.Time
+}
+
+func newPendingList() *pendingList { return &pendingList{saves: ratelimit.New(pendingSaves, 1)} }
+
+// note records a host's request.
+func (p *pendingList) note(key wire.PublicKey, name, address string, now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.hosts = slices.DeleteFunc(p.hosts, func(h pendingHost) bool { return h.expired(now) })
+	h := pendingHost{Key: key, Name: name, Address: address, FirstSeen: now, LastSeen: now}
+	// A key keeps its first name, so that the list does not change under the operator.
+	if i := slices.IndexFunc(p.hosts, func(h pendingHost) bool { return h.Key == key }); i >= 0 {
+		h.Name, h.FirstSeen = p.hosts[i].Name, p.hosts[i].FirstSeen
+		p.hosts = slices.Delete(p.hosts, i, i+1)
+		p.dirty = p.dirty || now.Sub(p.savedAt).Abs() >= pendingRefresh
+	} else {
+		p.dirty = true
+	}
+	if p.hosts = append(p.hosts, h); len(p.hosts) > maxPending {
+		p.evict()
+	}
+}
+
+// evict drops the least recently seen host of the address that has the most entries,
+// so that a flood displaces its own keys first.
+func (p *pendingList) evict() {
+	entries, most := map[string]int{}, 0
+	for _, h := range p.hosts {
+		entries[h.Address]++
+		most = max(most, entries[h.Address])
+	}
+	i := slices.IndexFunc(p.hosts, func(h pendingHost) bool { return entries[h.Address] == most })
+	p.hosts = slices.Delete(p.hosts, i, i+1)
+}
+
+func (p *pendingList) remove(keys ...wire.PublicKey) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before := len(p.hosts)
+	p.hosts = slices.DeleteFunc(p.hosts, func(h pendingHost) bool { return slices.Contains(keys, h.Key) })
+	p.dirty = p.dirty || len(p.hosts) < before
+}
+
+func (p *pendingList) snapshot() []pendingHost {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.hosts)
+}
+
+// takeUnsaved returns the list if it has changed and the rate allows a write.
+func (p *pendingList) takeUnsaved(now time.Time) ([]pendingHost, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.dirty || !p.saves.Allow("", now) {
+		return nil, false
+	}
+	p.dirty, p.savedAt = false, now
+	return slices.Clone(p.hosts), true
+}
+
+// savePending copies the pending list to the store if it has changed. A failure is
+// only logged, and the next request tries again.
+func (r *Relay) savePending(ctx context.Context) {
+	p := r.pending
+	p.saving.Lock()
+	defer p.saving.Unlock()
+	hosts, ok := p.takeUnsaved(r.now())
+	if !ok {
+		return
+	}
+	value, err := json.Marshal(hosts)
+	if err == nil {
+		err = r.store.Update(ctx, func(tx store.Tx) error {
+			if !tx.Room() {
+				return store.ErrFull
+			}
+			return tx.SetState(pendingStateRow, value)
+		})
+	}
+	if err != nil {
+		r.log.Warn("store the pending hosts", "err", err)
+		p.mu.Lock()
+		p.dirty = true
+		p.mu.Unlock()
+	}
+}
+
+// storedPending reads the stored list. A malformed one counts as empty.
+func storedPending(v store.Reader) (hosts []pendingHost, err error) {
+	value, err := v.State(pendingStateRow)
+	if err != nil || json.Unmarshal(value, &hosts) != nil {
+		return nil, present(err)
+	}
+	return hosts, nil
+}
+
+func (r *Relay) loadPending(v store.Reader) error {
+	hosts, err := storedPending(v)
+	r.pending.mu.Lock()
+	defer r.pending.mu.Unlock()
+	r.pending.hosts = hosts
+	return err
+}
+
+// waitingHosts returns up to limit pending hosts that are still unknown to the store.
+func (r *Relay) waitingHosts(v store.Reader, limit int) (waiting []pendingHost, err error) {
+	hosts := r.pending.snapshot()
+	if r.detached() {
+		if hosts, err = storedPending(v); err != nil {
+			return nil, err
+		}
+	}
+	now := r.now()
+	for _, h := range hosts {
+		if len(waiting) == limit {
+			break
+		}
+		if h.expired(now) {
+			continue
+		}
+		known, err := r.knowsKey(v, h.Key)
+		a, readErr := readAdmission(v, h.Key)
+		if err := errors.Join(err, readErr); err != nil {
+			return nil, err
+		}
+		if !known && a.State == "" {
+			waiting = append(waiting, h)
+		}
+	}
+	return waiting, nil
+}
+
+func (r *Relay) pendingNames(ctx context.Context) (map[wire.PublicKey]string, error) {
+	names := map[wire.PublicKey]string{}
+	return names, r.store.View(ctx, func(v store.Reader) error {
+		hosts, err := r.waitingHosts(v, maxPending)
+		for _, h := range hosts {
+			names[h.Key] = h.Name
+		}
+		return err
+	})
+}
+
+// AnyPending reports whether a host waits for approval.
+func (r *Relay) AnyPending(v store.Reader) (bool, error) {
+	hosts, err := r.waitingHosts(v, 1)
+	return len(hosts) > 0, err
+}
+
+// Pending lists the hosts that wait for approval, oldest first.
+func (r *Relay) Pending(v store.Reader) ([]JoinRequest, error) {
+	hosts, err := r.waitingHosts(v, maxPending)
+	if err != nil {
+		return nil, err
+	}
+	names := map[string]int{}
+	for _, h := range hosts {
+		names[wire.FoldName(h.Name)]++
+	}
+	list := make([]JoinRequest, len(hosts))
+	for i, h := range hosts {
+		enrolled, err := v.LiveByName(h.Name, 1)
+		if err != nil {
+			return nil, err
+		}
+		list[i] = JoinRequest{Key: h.Key, Fingerprint: h.Key.Fingerprint(), Name: h.Name, State: StatePending, Since: h.FirstSeen,
+			LastSeen: h.LastSeen, Address: h.Address, NameInUse: len(enrolled) > 0 || names[wire.FoldName(h.Name)] > 1}
+	}
+	slices.SortFunc(list, JoinRequest.Compare)
+	return list, nil
+}
+
+// Compare orders requests by age, oldest first, and then by key.
+func (j JoinRequest) Compare(other JoinRequest) int {
+	return cmp.Or(j.Since.Compare(other.Since), bytes.Compare(j.Key[:], other.Key[:]))
+}

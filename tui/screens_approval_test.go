@@ -1,0 +1,67 @@
+package tui
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+func newApprovalRelay(t *testing.T) *real {
+	t.Parallel()
+	return newRealWith(t, func(o *relay.Options) { o.RequireApproval = true })
+}
+
+// enrols reports whether the relay lets h enrol.
+func (r *real) enrols(h *wiretest.Host) bool {
+	challenge, err := r.relay.Challenge(h.Name, h.Pub().String())
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return r.relay.Enrol(r.t.Context(), relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Addr: "192.0.2.1",
+		Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}) == nil
+}
+
+func TestPendingScreen(t *testing.T) {
+	r := newApprovalRelay(t)
+	a, b, ahead := wiretest.NewHost("laptop"), wiretest.NewHost("laptop"), wiretest.NewHost("server")
+	if r.enrols(a) || r.enrols(b) {
+		t.Fatal("an unknown host enrolled")
+	}
+	r.show(0).sees("2 waiting (:pending)")
+	r.resize(60, 16)
+	r.command("pending").sees(a.Pub().Fingerprint(), b.Pub().Fingerprint(), "name in use").fits()
+	r.press("enter").sees("192.0.2.1", "another host has this name").fits().press("esc")
+	r.press(" ", " ", "x").sees("Reject 2 hosts?", a.Pub().Fingerprint()).fits().types("not ours").press("enter", "y").sees("rejected 2 hosts", "no hosts")
+	r.press("o").sees("not ours").press("/").types(a.Pub().Fingerprint()).press("enter", "a").types("ours after all").press("enter", "y")
+	r.press("n").types(ahead.Pub().String()).press("enter").types("new").press("enter", "y")
+	if !r.enrols(a) || r.enrols(b) || !r.enrols(ahead) {
+		t.Error("the relay does not follow the decisions")
+	}
+}
+
+func TestInvitesScreen(t *testing.T) {
+	r := newApprovalRelay(t)
+	r.resize(60, 16)
+	r.command("invites").sees("no invites")
+	r.press("n").types("0").press("enter", "enter").types("runners").press("enter", "y").sees("uses must be 1 to 10000")
+	r.types("3").press("enter").types("7d").press("enter", "enter", "y").sees("shown only once").fits()
+	_, rest, _ := strings.Cut(r.view(), wire.InvitePrefix)
+	invite, err := wire.ParseInvite(wire.InvitePrefix + rest[:min(len(rest), 48)])
+	if err != nil {
+		t.Fatalf("the token is not on one line:\n%s", r.view())
+	}
+	r.press("esc").sees(invite.ID(), "0/3", "runners").lacks(wire.InvitePrefix).fits()
+	r.press("x").types("leaked").press("enter", "y").sees("revoked invite " + invite.ID()).lacks("x revoke")
+}
+
+func TestApprovalScreensWhenReadOnly(t *testing.T) {
+	r := newApprovalRelay(t)
+	r.enrols(wiretest.NewHost("laptop"))
+	s := newStage(t, admin.ReadOnly(r.local), readOnly)
+	s.command("pending").sees("laptop").lacks("a approve").lacks("x reject").press("a").lacks("Approve 1 host?")
+	s.command("invites").sees("no invites").lacks("n create")
+}
