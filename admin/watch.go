@@ -197,6 +197,10 @@ func (l *Local) watch(r store.Reader, now time.Time) (alerts []store.Alert, next
 		t.text = fmt.Sprintf("%d things wait for a person: %d held items, %d alerts that may have arrived; see agentmbx relay admin quarantine and deliveries", held+doubtful, held, doubtful)
 	}
 	list = append(list, t)
+	if t, err = l.pendingTrouble(r); err != nil {
+		return nil, a, false, err
+	}
+	list = append(list, t)
 	if t, err = summary(r, counts, now); err != nil {
 		return nil, a, false, err
 	}

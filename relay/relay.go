@@ -31,6 +31,8 @@ type Options struct {
 	// ChallengeLife is how long an enrolment challenge stays open; zero means
 	// five minutes.
 	ChallengeLife time.Duration
+	// RequireApproval admits a new host only if the operator has approved or invited it.
+	RequireApproval bool
 }
 
 // Relay applies the rules to one store. Safe for concurrent use.
@@ -43,6 +45,8 @@ type Relay struct {
 	limits    atomic.Pointer[Limits]
 	authority EnrolmentAuthority
 	issuer    Issuer // the authority, on a hosted relay; else nil
+	approval  bool
+	pending   *pendingList
 	observers []Observer
 	log       *slog.Logger
 	clock     func() time.Time
@@ -86,7 +90,11 @@ func New(ctx context.Context, o Options) (*Relay, error) {
 	if in.RelayKey != r.pub {
 		return nil, fmt.Errorf("the store belongs to relay key %s, not %s", in.RelayKey.Fingerprint(), r.pub.Fingerprint())
 	}
-	return r, r.firstBeat(ctx, in.Heartbeat)
+	if err := r.firstBeat(ctx, in.Heartbeat); err != nil {
+		return r, err
+	}
+	r.startApproval(ctx)
+	return r, nil
 }
 
 // ErrDetached: what was asked for is the work of a relay that runs.
@@ -114,6 +122,7 @@ func Detached(o Options) *Relay {
 	r := &Relay{
 		key: o.Key, pub: pub, store: o.Store, version: o.Version,
 		authority: o.Authority, issuer: issuer, observers: o.Observers, log: o.Log, clock: o.Now,
+		approval: o.RequireApproval, pending: newPendingList(),
 		challenges: newChallenges(int(o.Limits.OpenChallenges), o.ChallengeLife),
 		pushes:     ratelimit.New(int(o.Limits.PushesPerMinute), int(o.Limits.RateKeys)),
 		enrols:     ratelimit.New(int(o.Limits.EnrolPerMinute), int(o.Limits.RateKeys)),

@@ -129,7 +129,7 @@ func (m overview) facts(w int) []fact {
 		line("relay", fmt.Sprintf("%s, up %s, heartbeat %s", v.Version, age(m.now, v.StartedAt), ago(m.now, v.Heartbeat))),
 		line("epoch", v.Epoch),
 		line("key", v.Fingerprint),
-		line("hosts", fmt.Sprintf("%s enrolled, %s", count(v.Totals.Enrolments), counted(int64(v.LongPolls), "long poll"))),
+		line("hosts", waitingHosts(v.Pending)+fmt.Sprintf("%s enrolled, %s", count(v.Totals.Enrolments), counted(int64(v.LongPolls), "long poll"))),
 		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held, %s", counted(v.Totals.Items, "item"), size(v.Totals.Bytes), count(v.Totals.Held), counted(int64(v.Refused), "refused push"))),
 		{label: "accepts", text: m.activity(v.Activity.Accepted, v.Activity.TotalAccepted, w-overviewLabel)},
 		{label: "pulls", text: m.activity(v.Activity.Pulled, v.Activity.TotalPulled, w-overviewLabel)},

@@ -34,6 +34,7 @@ var Kinds = []Kind{
 	{"key-mismatch", "the relay was started with another key than its store's", true},
 	{"restored", "the store was restored from a backup", false},
 	{"epoch-rotated", "the store has a new epoch: hosts push and pull again what is not confirmed", false},
+	{"enrolment-pending", "a host is waiting for approval", false},
 	{"deny-list", "a deny list of the accounts issuer was taken", false},
 	{"quarantine-growing", "much waits for a person: held items, and alerts that may have arrived", false},
 	{"evidence-poison", "evidence can't be delivered and waits for a person", false},

@@ -58,7 +58,7 @@ func (c *call) enrol() error {
 		return errSigType
 	}
 	err := c.relay.Enrol(c.ctx, relay.EnrolRequest{
-		Host: textOrEmpty(q.Host), Key: textOrEmpty(q.Pubkey), OwnerFP: owner, Sig: sig, Proof: q.Proof,
+		Host: textOrEmpty(q.Host), Key: textOrEmpty(q.Pubkey), OwnerFP: owner, Sig: sig, Proof: q.Proof, Addr: clientAddr(c.r, c.trust),
 	})
 	if err != nil {
 		return err

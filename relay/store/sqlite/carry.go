@@ -201,6 +201,7 @@ var carriers = []struct {
 	{"denials", 0, (*carry).denials},
 	{"deny lists", 0, (*carry).denyLists},
 	{"policies", 0, (*carry).policies},
+	{"invites", 0, (*carry).invites},
 	{"sender lists", 1, (*carry).senderLists},
 	{"v1 enc keys", 1, (*carry).encKeys},
 	{"v2 enc ads", 1, (*carry).encAds},

@@ -39,7 +39,7 @@ func normalize(placeholder, value string) (string, error) {
 			return lower + clean[len(name):], nil
 		}
 		return clean, nil
-	case "account", "addr", "address", "channel", "code", "fingerprint", "host", "name", "place", "seq", "target", "token", "url", "uuid":
+	case "account", "addr", "address", "channel", "code", "duration", "fingerprint", "host", "name", "number", "place", "seq", "target", "token", "url", "uuid":
 		return clean, nil
 	}
 	return value, nil

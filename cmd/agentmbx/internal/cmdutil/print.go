@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // AgeText is how long ago something was, in its largest units.
@@ -73,7 +74,7 @@ func QuoteValue(v string) string {
 		return "empty"
 	case strings.Contains(v, "@") && !strings.HasPrefix(v, "@"): // @daily is no secret
 		return "refused (not shown, it may hold a password)"
-	case strings.Contains(v, api.TokenPrefix):
+	case strings.Contains(v, api.TokenPrefix), strings.Contains(v, wire.InvitePrefix):
 		return "refused (not shown, it may be a token)"
 	case strings.Contains(strings.ToUpper(v), "SECRET") || strings.Contains(v, "PRIVATE KEY"): // an age identity or a PEM key
 		return "refused (not shown, it may be a secret key)"

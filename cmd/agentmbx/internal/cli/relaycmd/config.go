@@ -49,8 +49,9 @@ and the settings file. A running relay may have been started with others.`,
 
 // checkResult is the output of "relay config check --json".
 type checkResult struct {
-	OK     bool     `json:"ok"`
-	Errors []string `json:"errors"`
+	OK       bool     `json:"ok"`
+	Errors   []string `json:"errors"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func newConfigCheck(e cmdutil.Streams) *cobra.Command {
@@ -69,11 +70,15 @@ it can run beside the relay.`,
 	r, asJSON := bindServeFlags(cmd), cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := r.Read()
-		result, text := checkResult{true, []string{}}, "the settings are valid"
+		result, text := checkResult{OK: true, Errors: []string{}}, "the settings are valid"
 		if err = errors.Join(err, r.Locate(daemon.Check(s)), r.Locate(daemon.CheckMachine(cmd.Context(), s))); err != nil {
 			text = err.Error()
-			result = checkResult{false, strings.Split(text, "\n")}
+			result = checkResult{Errors: strings.Split(text, "\n")}
 			err = cmdutil.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))
+		}
+		if warning := s.OpenEnrolmentWarning(); warning != "" && result.OK {
+			result.Warnings = append(result.Warnings, warning)
+			fmt.Fprintln(e.Err, "warning:", display.Line(warning))
 		}
 		if *asJSON {
 			return errors.Join(err, cmdutil.PrintJSON(e.Out, result))
