@@ -220,6 +220,9 @@ func (m host) queueFact() fact {
 		return fact{label: "queue", text: "empty"}
 	}
 	text := fmt.Sprintf("%s, %s", counted(q.Items, "item"), size(q.Bytes))
+	if q.Limit.Items > 0 {
+		text += fmt.Sprintf(", %d%% of its quota", q.Percent)
+	}
 	if q.HeldItems > 0 {
 		text += fmt.Sprintf(", %s held", count(q.HeldItems))
 	}
