@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -14,7 +15,9 @@ type StatsReader interface {
 
 // StatsFilter selects the period and resolution of a report, which ends now.
 type StatsFilter struct {
-	Since time.Time `json:"since,omitzero"` // zero means 24 hours ago
+	Since time.Time `json:"since,omitzero"`
+	// LastSeconds sets the start by the relay's clock if Since is zero; 0 means 24 hours.
+	LastSeconds int64 `json:"last_seconds,omitempty"`
 	// StepSeconds is the length of a bucket; 0 selects one that suits the period.
 	StepSeconds int64 `json:"step_seconds,omitempty"`
 }
@@ -22,10 +25,13 @@ type StatsFilter struct {
 // Stats implements StatsReader.
 func (l *Local) Stats(ctx context.Context, f StatsFilter) (relay.StatsReport, error) {
 	if f.Since.IsZero() {
-		f.Since = l.now().Add(-24 * time.Hour)
+		f.Since = l.now().Add(-cmp.Or(clampedSeconds(f.LastSeconds), 24*time.Hour))
 	}
-	// A step that would overflow is clamped to one that the relay refuses.
-	step := time.Duration(max(-1, min(f.StepSeconds, 1<<30))) * time.Second
-	report, err := l.o.Relay.Stats(ctx, f.Since, step)
+	report, err := l.o.Relay.Stats(ctx, f.Since, clampedSeconds(f.StepSeconds))
 	return report, requestError(err)
+}
+
+// clampedSeconds converts n without overflowing.
+func clampedSeconds(n int64) time.Duration {
+	return time.Duration(max(-1<<32, min(n, 1<<32))) * time.Second
 }

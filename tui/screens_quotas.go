@@ -1,4 +1,249 @@
 package tui
 
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
 // quotaScreens registers the quotas and stats screens.
-func quotaScreens() []screenSpec { return nil }
+func quotaScreens() []screenSpec {
+	return []screenSpec{
+		{name: "quotas", arg: "[HOST]", about: "limits of hosts and accounts", open: newQuotas},
+		{name: "stats", arg: "[1h|24h|30d]", about: "charts of traffic, depth and disk", open: newStats},
+	}
+}
+
+// defaultQuota is the kind of the rows that show the default limits. Their name is in Account.
+const defaultQuota = "default"
+
+func newQuotas(p pane, arg string) screen {
+	return newListScreen(p, listSpec[relay.QuotaUsage]{
+		title: "Quotas", caption: "custom quotas (*), nearly full queues and defaults", filter: arg,
+		columns: []column{
+			{title: "KIND", width: 7}, {title: "NAME"}, {title: "FINGERPRINT", width: 19, drop: 3},
+			{title: "ITEMS", width: 7, right: true, drop: 1}, {title: "MAX ITEMS", width: 11, right: true},
+			{title: "SIZE", width: 9, right: true, drop: 2}, {title: "MAX SIZE", width: 10, right: true}, {title: "USED", width: 5, right: true},
+		},
+		id: quotaID, row: quotaRow, detail: quotaFacts,
+		fetch: func(ctx context.Context, _ string, _ admin.Paging) (admin.Page[relay.QuotaUsage], error) {
+			rows, err := fetchQuotas(ctx, p.svc, arg)
+			return admin.Page[relay.QuotaUsage]{Items: rows}, err
+		},
+		actions: []rowAction[relay.QuotaUsage]{
+			{key: bind("add", "a"), noRow: true, dialog: addQuota},
+			{key: bind("set", "s"), applies: func(u relay.QuotaUsage) bool { return u.Kind != defaultQuota }, dialog: editQuota},
+			{key: bind("unset", "u"), applies: func(u relay.QuotaUsage) bool { return u.Custom != relay.Quota{} }, dialog: unsetQuota},
+		},
+	})
+}
+
+func quotaID(u relay.QuotaUsage) string {
+	if u.Host.Key.IsZero() {
+		return u.Kind + " " + u.Account
+	}
+	return u.Kind + " " + u.Host.Key.String() + " " + u.Host.Fingerprint + " " + u.Sender.Fingerprint
+}
+
+// fetchQuotas lists the quotas, those of the hosts with this name, and the defaults.
+func fetchQuotas(ctx context.Context, svc admin.Service, host string) ([]relay.QuotaUsage, error) {
+	lister, err := admin.Reading[admin.QuotaLister](svc)
+	if err != nil {
+		return nil, err
+	}
+	q, err := lister.Quotas(ctx, relay.QuotaSubject{})
+	if err != nil {
+		return nil, err
+	}
+	named, err := liveHostsNamed(ctx, svc, host)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range named {
+		if slices.ContainsFunc(q.Items, func(u relay.QuotaUsage) bool { return u.Kind == relay.QuotaOfHost && u.Host.Key == e.Key }) {
+			continue
+		}
+		own, err := lister.Quotas(ctx, relay.QuotaSubject{Host: e.Key})
+		if err != nil {
+			return nil, err
+		}
+		q.Items = append(q.Items, own.Items[:min(1, len(own.Items))]...)
+	}
+	return append(q.Items,
+		relay.QuotaUsage{Kind: defaultQuota, Account: "per host", Limit: q.Defaults.Host},
+		relay.QuotaUsage{Kind: defaultQuota, Account: "per sender", Limit: q.Defaults.Sender},
+		relay.QuotaUsage{Kind: defaultQuota, Account: "per account", Limit: q.Defaults.Account}), nil
+}
+
+// liveHostsNamed returns the enrolled hosts with a name, fingerprint or key.
+func liveHostsNamed(ctx context.Context, svc admin.Service, text string) ([]admin.Enrolment, error) {
+	if text == "" || len(text) > maxFilter {
+		return nil, nil
+	}
+	hosts, err := svc.Resolve(ctx, text)
+	return slices.DeleteFunc(hosts, func(e admin.Enrolment) bool { return !e.RevokedAt.IsZero() }), err
+}
+
+func quotaRow(_ time.Time, u relay.QuotaUsage) tableRow {
+	mark := func(custom int64) string {
+		if custom != 0 {
+			return "*"
+		}
+		return " "
+	}
+	maxItems, maxSize := count(u.Limit.Items)+mark(u.Custom.Items), size(u.Limit.Bytes)+mark(u.Custom.Bytes)
+	name, used := cmp.Or(u.Host.Name, "(no name)"), fmt.Sprintf("%d%%", u.Percent)
+	switch u.Kind {
+	case defaultQuota:
+		return tableRow{faint: true, cells: []string{u.Kind, u.Account, "", "", maxItems, "", maxSize, ""}}
+	case relay.QuotaOfAccount:
+		name = u.Account
+	case relay.QuotaOfSender:
+		name = u.Sender.Name + " → " + name
+	}
+	if u.Full {
+		used = "FULL"
+	}
+	return tableRow{alarm: u.NearlyFull(), cells: []string{u.Kind, name, u.Host.Fingerprint, count(u.Items), maxItems, size(u.Bytes), maxSize, used}}
+}
+
+func quotaFacts(_ time.Time, u relay.QuotaUsage) []fact {
+	if u.Kind == defaultQuota {
+		return []fact{
+			{label: "default", text: admin.QuotaText(u.Limit) + " " + u.Account},
+			{label: "to change it", text: "edit the relay's limits settings, then: agentmbx relay config reload"},
+		}
+	}
+	limit := func(used, limit string, custom int64) string {
+		if custom == 0 && u.Kind != relay.QuotaOfSender {
+			limit += " (default)"
+		}
+		return used + " of " + limit
+	}
+	used := fmt.Sprintf("%d%%", u.Percent)
+	if u.Full {
+		used += ": new mail is rejected"
+	}
+	list := []fact{
+		{label: "quota of", text: u.Name()},
+		{label: "items", text: limit(count(u.Items), count(u.Limit.Items), u.Custom.Items)},
+		{label: "size", text: limit(size(u.Bytes), size(u.Limit.Bytes), u.Custom.Bytes)},
+		{label: "used", text: used, alarm: u.NearlyFull()},
+	}
+	switch u.Kind {
+	case relay.QuotaOfHost:
+		list = append(list, fact{label: "per sender", text: admin.QuotaText(u.SenderLimit)}, fact{label: "account", text: orNone(u.Account)})
+	case relay.QuotaOfSender:
+		list = append(list, fact{label: "to raise it", text: "raise the host's quota: the share grows in proportion"})
+	}
+	return list
+}
+
+// typedQuota parses the limits in a dialog. An empty field is 0.
+func typedQuota(d dialog) (q relay.Quota, err error) {
+	items, bytes := d.value("items"), d.value("size")
+	if items == "" && bytes == "" {
+		return q, errors.New("fill in items, size or both")
+	}
+	if items != "" {
+		if q.Items, err = input.Int(items); err != nil || q.Items < 1 {
+			return q, errors.New("items must be a positive number, such as 5000")
+		}
+	}
+	if bytes != "" {
+		if q.Bytes, err = input.Bytes(bytes, 1); err != nil || q.Bytes < 1 {
+			return q, errors.New("size must be positive, such as 200MB")
+		}
+	}
+	return q, nil
+}
+
+// setQuotaDialog completes d, which identifies the subject.
+func setQuotaDialog(p pane, d dialog, subject func(context.Context, dialog) (relay.QuotaSubject, error)) dialog {
+	d.extra = append(d.extra, field{label: "items", hint: "such as 5000; empty keeps the limit"}, field{label: "size", hint: "such as 200MB; empty keeps the limit"})
+	checkSubject := d.check
+	d.reason, d.check = true, func(d dialog) error {
+		_, err := typedQuota(d)
+		if checkSubject != nil {
+			return cmp.Or(checkSubject(d), err)
+		}
+		return err
+	}
+	d.do = changeQuota(p, func(ctx context.Context, setter admin.QuotaSetter, a admin.QuotaAction, d dialog) (r admin.QuotaResult, err error) {
+		if a.QuotaSubject, err = subject(ctx, d); err != nil {
+			return r, err
+		}
+		q, _ := typedQuota(d) // checked by the dialog
+		return setter.SetQuota(ctx, admin.SetQuotaAction{QuotaAction: a, Quota: q})
+	})
+	return d
+}
+
+func changeQuota(p pane, change func(context.Context, admin.QuotaSetter, admin.QuotaAction, dialog) (admin.QuotaResult, error)) func(dialog) tea.Cmd {
+	return p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
+		setter, err := admin.Writing[admin.QuotaSetter](p.svc)
+		if err != nil {
+			return result{}, err
+		}
+		r, err := change(ctx, setter, admin.QuotaAction{Action: a}, d)
+		done := result{text: "the limit is " + admin.QuotaText(r.Quota.Limit) + " for " + r.Quota.Name()}
+		if len(r.Warnings) > 0 {
+			done.lines = r.Warnings
+		}
+		return done, err
+	})
+}
+
+func addQuota(p pane, _ []relay.QuotaUsage) dialog {
+	return setQuotaDialog(p, dialog{
+		title: "Set a quota?",
+		extra: []field{{label: "host", hint: "name, fingerprint or key"}, {label: "account", hint: "instead of a host"}},
+		check: func(d dialog) error {
+			if (d.value("host") == "") == (d.value("account") == "") {
+				return errors.New("fill in either a host or an account")
+			}
+			return nil
+		},
+	}, func(ctx context.Context, d dialog) (s relay.QuotaSubject, err error) {
+		if s.Account = d.value("account"); s.Account != "" {
+			return s, nil
+		}
+		hosts, err := liveHostsNamed(ctx, p.svc, d.value("host"))
+		if err != nil {
+			return s, err
+		}
+		if len(hosts) != 1 {
+			return s, fmt.Errorf("%d enrolled hosts match %q: use a fingerprint from :enrolments", len(hosts), d.value("host"))
+		}
+		return relay.QuotaSubject{Host: hosts[0].Key}, nil
+	})
+}
+
+func editQuota(p pane, rows []relay.QuotaUsage) dialog {
+	u := rows[0]
+	lines := []string{u.Name() + " is limited to " + admin.QuotaText(u.Limit) + "."}
+	if u.Kind == relay.QuotaOfSender {
+		lines = []string{"This sets the quota of " + u.Host.Name + ". A sender's share grows in proportion to it."}
+	}
+	return setQuotaDialog(p, dialog{title: "Set the quota?", lines: lines},
+		func(context.Context, dialog) (relay.QuotaSubject, error) { return u.Subject(), nil })
+}
+
+func unsetQuota(p pane, rows []relay.QuotaUsage) dialog {
+	return dialog{
+		title: "Unset the quota?", lines: []string{rows[0].Name() + " returns to the default limits."}, reason: true,
+		do: changeQuota(p, func(ctx context.Context, setter admin.QuotaSetter, a admin.QuotaAction, _ dialog) (admin.QuotaResult, error) {
+			a.QuotaSubject = rows[0].Subject()
+			return setter.UnsetQuota(ctx, a)
+		}),
+	}
+}

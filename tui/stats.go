@@ -1,0 +1,188 @@
+package tui
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// statsPeriod is a period that the stats screen can show.
+type statsPeriod struct {
+	name         string
+	length, step time.Duration
+	layout       string // of the times on the axis
+}
+
+var statsPeriods = []statsPeriod{
+	{"24h", 24 * time.Hour, 5 * time.Minute, "15:04"},
+	{"30d", 30 * 24 * time.Hour, time.Hour, "Jan 2"},
+	{"1h", time.Hour, time.Minute, "15:04"},
+}
+
+func statsPeriodIndex(name string) int {
+	return max(0, slices.IndexFunc(statsPeriods, func(p statsPeriod) bool { return strings.EqualFold(p.name, name) }))
+}
+
+type statsView struct {
+	period statsPeriod
+	report relay.StatsReport
+}
+
+func newStats(p pane, arg string) screen {
+	var modes []string
+	for i := range statsPeriods {
+		modes = append(modes, statsPeriods[(statsPeriodIndex(arg)+i)%len(statsPeriods)].name)
+	}
+	return newDetailScreen(p, detailSpec[statsView]{
+		title: "Stats", modes: modes, lines: statsLines,
+		fetch: func(ctx context.Context, mode string) (v statsView, err error) {
+			reader, err := admin.Reading[admin.StatsReader](p.svc)
+			if err != nil {
+				return v, err
+			}
+			v.period = statsPeriods[statsPeriodIndex(mode)]
+			v.report, err = reader.Stats(ctx, admin.StatsFilter{LastSeconds: int64(v.period.length.Seconds()), StepSeconds: int64(v.period.step.Seconds())})
+			return v, err
+		},
+	})
+}
+
+// statsSeries are the charts, from top to bottom.
+var statsSeries = []struct {
+	name   string
+	value  func(store.Stats) int64
+	format func(int64) string
+	gauge  bool // its figure is the peak, not the sum
+}{
+	{"accepted", func(s store.Stats) int64 { return s.Accepted }, shortCount, false},
+	{"acked", func(s store.Stats) int64 { return s.Acked }, shortCount, false},
+	{"rejected", func(s store.Stats) int64 { return s.Rejected }, shortCount, false},
+	{"expired", func(s store.Stats) int64 { return s.Expired }, shortCount, false},
+	{"max depth", func(s store.Stats) int64 { return s.Depth }, shortCount, true},
+	{"max disk", func(s store.Stats) int64 { return s.DiskUsed }, size, true},
+}
+
+// statsLabelWidth is the width of the names and figures to the left of the charts.
+const statsLabelWidth = 19
+
+// shortCount formats n in at most 7 cells.
+func shortCount(n int64) string {
+	switch {
+	case n >= 1e9:
+		return fmt.Sprintf("%.1fG", float64(n)/1e9)
+	case n >= 1e6:
+		return fmt.Sprintf("%.1fM", float64(n)/1e6)
+	}
+	return count(n)
+}
+
+func statsLabel(name, figure string) string {
+	return name + fitRight(figure, statsLabelWidth-1-len(name)) + " "
+}
+
+// statsLines draws a caption, the six charts and their common time axis.
+func statsLines(p pane, v statsView, w, h int) []string {
+	cells := max(1, w-statsLabelWidth)
+	columns, step := chartColumns(v.report.Buckets, v.period.step, cells)
+	if len(columns) == 0 {
+		return []string{"no data"}
+	}
+	repeat := max(1, cells/len(columns))
+	height := max(1, (h-3)/len(statsSeries))
+	caption := fmt.Sprintf("last %s · %s per bar · UTC", v.period.name, display.Duration(step))
+	if total := v.report.Total; total.UpMinutes < total.Minutes {
+		caption += " · × not running, ~ in part"
+	}
+	lines := []string{p.look.faint(cut(caption, w))}
+	for _, series := range statsSeries {
+		values := make([]int64, len(columns))
+		for i, b := range columns {
+			if values[i] = -1; b.Values != nil {
+				values[i] = series.value(*b.Values)
+			}
+		}
+		figure := "-"
+		if total := v.report.Total.Values; total != nil {
+			figure = series.format(series.value(*total))
+		}
+		labels := []string{p.look.strong(statsLabel(series.name, figure))}
+		if peak := slices.Max(values); peak > 0 && !series.gauge {
+			labels = append(labels, p.look.faint(statsLabel("  top bar", series.format(peak))))
+		}
+		for i, bars := range barChart(values, height, repeat) {
+			label := strings.Repeat(" ", statsLabelWidth)
+			if i < len(labels) {
+				label = labels[i]
+			}
+			lines = append(lines, cutDrawn(label+p.look.spark(bars), w))
+		}
+	}
+	for _, line := range timeAxis(columns, repeat, v.period.layout) {
+		lines = append(lines, p.look.faint(cut(strings.Repeat(" ", statsLabelWidth)+line, w)))
+	}
+	return lines
+}
+
+// chartColumns merges buckets into at most n columns, if a step of up to 24 buckets
+// allows it. Columns start at multiples of their step, so they do not shift on refresh.
+func chartColumns(buckets []relay.StatsBucket, bucketStep time.Duration, n int) (columns []relay.StatsBucket, step time.Duration) {
+	for _, factor := range []time.Duration{1, 2, 3, 4, 6, 12, 24} {
+		columns, step = nil, factor*bucketStep
+		for _, b := range buckets {
+			if at := b.At.Truncate(step); len(columns) == 0 || !columns[len(columns)-1].At.Equal(at) {
+				columns = append(columns, relay.StatsBucket{At: at})
+			}
+			columns[len(columns)-1].Add(b)
+		}
+		if len(columns) <= n {
+			break
+		}
+	}
+	return columns, step
+}
+
+// barChart draws values as bars that are repeat cells wide, top line first. Zero is a
+// baseline, any larger value is higher than that, and a negative one is left blank.
+func barChart(values []int64, height, repeat int) []string {
+	glyphs := []rune(" " + sparks)
+	perLine, peak := len(glyphs)-1, slices.Max(values)
+	lines := make([]string, height)
+	for _, v := range values {
+		level := int(min(v+1, 1))
+		if v > 0 {
+			level = max(2, int(float64(v)/float64(peak)*float64(height*perLine-1)+0.5))
+		}
+		for i := range lines {
+			below := (height - 1 - i) * perLine
+			lines[i] += strings.Repeat(string(glyphs[max(0, min(level-below, perLine))]), repeat)
+		}
+	}
+	return lines
+}
+
+// timeAxis draws a line that marks the columns with downtime, and the times below it.
+func timeAxis(columns []relay.StatsBucket, repeat int, layout string) []string {
+	const labelCells = 10 // from one label to the next, at least
+	var axis, times string
+	for i, b := range columns {
+		mark := "─"
+		if b.Values == nil {
+			mark = "×"
+		} else if b.UpMinutes < b.Minutes {
+			mark = "~"
+		}
+		axis += strings.Repeat(mark, repeat)
+		label := "│" + b.At.Format(layout)
+		if at := i * repeat; at >= width(times) && at+width(label) <= len(columns)*repeat {
+			times = fit(times, at) + fit(label, labelCells)
+		}
+	}
+	return []string{axis, strings.TrimRight(times, " ")}
+}
