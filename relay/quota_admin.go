@@ -127,7 +127,8 @@ func (r *Relay) usageOf(v store.Reader, id queueID) (u QuotaUsage, err error) {
 		u.Kind, u.Account = QuotaOfAccount, id.Account
 		used, err = v.AccountUsage(id.Account)
 	case id.sender.IsZero():
-		u.Kind, u.SenderLimit = QuotaOfHost, d.senderShare(u.Limit)
+		share := d.senderShare(u.Limit)
+		u.Kind, u.SenderLimit = QuotaOfHost, Quota{min(share.Items, u.Limit.Items), min(share.Bytes, u.Limit.Bytes)}
 		used, err = v.QueueUsage(id.Host)
 	default:
 		u.Kind, u.Limit, u.Custom = QuotaOfSender, d.senderShare(u.Limit), Quota{}

@@ -110,7 +110,7 @@ func TestQuotaLifecycle(t *testing.T) {
 
 	r.setQuota(hostSubject(beta), relay.Quota{Items: 2})
 	same(t, "both limits", r.setQuota(hostSubject(beta), relay.Quota{Bytes: 1 << 40}).Limit, relay.Quota{Items: 2, Bytes: 1 << 40})
-	same(t, "the largest sender share", r.setQuota(hostSubject(beta), relay.Quota{Items: 2}).SenderLimit.Bytes, (2<<40)/5)
+	same(t, "the largest sender share", r.setQuota(hostSubject(beta), relay.Quota{Items: 2}).SenderLimit, relay.Quota{Items: 2, Bytes: (2 << 40) / 5})
 	same(t, "log entries", len(r.log("set-quota")), 2)
 	same(t, "items after lowering", r.usage(beta).Items, 4)
 	same(t, "nearly full", r.fullQueues(), "host beta 200% true")

@@ -264,9 +264,7 @@ func printQuotaResult(e cmdutil.Streams, verb string, r admin.QuotaResult) error
 		facts[0][1] += " (default)"
 	}
 	if u.Kind == relay.QuotaOfHost {
-		facts = append(facts, [2]string{"from one sender", admin.QuotaText(relay.Quota{
-			Items: min(u.SenderLimit.Items, u.Limit.Items), Bytes: min(u.SenderLimit.Bytes, u.Limit.Bytes),
-		})})
+		facts = append(facts, [2]string{"from one sender", admin.QuotaText(u.SenderLimit)})
 	}
 	err := cmdutil.Facts(e.Out, append(facts, [2]string{"used", fmt.Sprintf("%s (%d%%)", admin.QuotaText(relay.Quota{Items: u.Items, Bytes: u.Bytes}), u.Percent)})...)
 	for _, warning := range r.Warnings {
