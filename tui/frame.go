@@ -66,11 +66,18 @@ func (m app) header() string {
 	return cutDrawn(where+"  "+end, m.w)
 }
 
-// tabLine lists the tabs with the current screen in brackets. If the names do not fit,
+// shortTabTitles replace the titles of the tabs in a line that is too narrow for them.
+var shortTabTitles = []string{"Over", "Queues", "Enrol", "Quar", "Backups", "Jobs", "Log"}
+
+// tabLine lists the tabs with the current screen in brackets. If the titles do not fit,
 // the other tabs are abbreviated, and then reduced to their numbers.
 func (m app) tabLine() (line string) {
-	for _, letters := range []int{maxTabName, 5, 3, 0} {
-		if line = m.tabsCutTo(letters); width(line) <= m.w {
+	full := make([]string, len(tabNames))
+	for i := range full {
+		full[i] = tabName(m.tabs[i].title())
+	}
+	for _, titles := range [][]string{full, shortTabTitles, make([]string, len(full))} {
+		if line = m.tabsTitled(titles); width(line) <= m.w {
 			break
 		}
 	}
@@ -79,15 +86,15 @@ func (m app) tabLine() (line string) {
 
 const maxTabName = 24
 
-func (m app) tabsCutTo(letters int) string {
+func (m app) tabsTitled(titles []string) string {
 	var b strings.Builder
 	before := " "
 	for i, t := range m.tabs {
 		name := cut(tabName(t.title()), maxTabName)
-		if i != m.shown {
-			name = upTo(name, letters)
-		}
 		if i < len(tabNames) {
+			if i != m.shown {
+				name = titles[i]
+			}
 			name = strings.TrimSpace(fmt.Sprintf("%d %s", i+1, name))
 		}
 		switch {

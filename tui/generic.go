@@ -85,7 +85,7 @@ type listSpec[T any] struct {
 	empty   string   // displayed when there are no rows
 	filter  string   // the initial filter, usually the screen's argument
 	modes   []string // optional views that "o" cycles through; fetch gets the current one
-	columns []column // columns without drop must fit 60 cells
+	columns []column // mark host names with name, and optional columns with drop
 	id      func(T) string
 	row     func(now time.Time, v T) tableRow
 	// fetch loads one page. The screen applies the filter, to the ID and the cells.

@@ -17,7 +17,7 @@ type column struct {
 	right bool // aligned to the right
 	name  bool // holds names: long ones are shortened so that they stay distinct
 	tail  bool // cut at its beginning: its end tells it from others
-	drop  int  // columns with the highest drop go first where the width does not do; 0 never goes
+	drop  int  // in a narrow window the highest drop goes first; 0 is narrowed instead
 }
 
 // tableRow is one row. Its id, never its place, is what a selection means.

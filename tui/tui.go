@@ -13,7 +13,7 @@
 //	screenSpec{name: "widgets", about: "list and delete widgets", open: func(p pane, arg string) screen {
 //		return newListScreen(p, listSpec[Widget]{
 //			title: "Widgets", empty: "no widgets", filter: arg,
-//			columns: []column{{title: "NAME"}, {title: "AGE", width: 7, right: true}},
+//			columns: []column{{title: "NAME", name: true}, {title: "AGE", width: 7, right: true}},
 //			id:      func(w Widget) string { return w.ID },
 //			row:     func(now time.Time, w Widget) tableRow { return tableRow{cells: []string{w.Name, age(now, w.At)}} },
 //			fetch:   fetchWidgets, // uses admin.Reading[WidgetReader](p.svc)
@@ -101,7 +101,7 @@ const (
 	onceLoads = 4
 )
 
-// Once draws every screen's first view as plain text, w columns wide.
+// Once draws the first view of every numbered tab as plain text, w columns wide.
 func Once(ctx context.Context, o Options, w int) (string, error) {
 	o.Colour = false
 	m := newApp(o)
