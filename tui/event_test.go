@@ -93,8 +93,8 @@ func TestEventsAmongWhatWaits(t *testing.T) {
 	}
 }
 
-// What a person says of an event is done to that event, with who and why; on a service
-// that only reads, nothing is.
+// An action applies to the selected event and records the actor and reason. A read-only
+// connection offers none.
 func TestDecideAboutEvents(t *testing.T) {
 	t.Parallel()
 	f := poisoned(full())

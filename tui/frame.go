@@ -54,13 +54,13 @@ func (m app) header() string {
 		right = append(right, age(m.now, at)+" old")
 	}
 	end := strings.Join(right, " · ")
-	room := m.w - width(end) - 2
+	free := m.w - width(end) - 2
 	name := "agentmbx relay" + clean(version) + " · "
-	where := fit(name+m.o.Where, room)
+	where := fit(name+m.o.Where, free)
 	if len(where) > len(name) && strings.HasPrefix(where, name) {
 		where = m.look.strong(name[:len(name)-len(" · ")]) + where[len(name)-len(" · "):]
 	}
-	if room <= 0 {
+	if free <= 0 {
 		return cutDrawn(end, m.w)
 	}
 	return cutDrawn(where+"  "+end, m.w)

@@ -108,14 +108,14 @@ func (m overview) alarms(w, n int) (lines []string) {
 		return []string{m.look.good(cut("✓ no alarms", w))}
 	}
 	for i, p := range m.v.Problems {
-		left, room := len(m.v.Problems)-i, n-len(lines)
+		left, free := len(m.v.Problems)-i, n-len(lines)
 		if left > 1 {
-			room-- // a line for the rest
+			free-- // a line for the rest
 		}
-		if room < 1 {
+		if free < 1 {
 			return append(lines, m.look.alarm(cut(fmt.Sprintf("! %d more: agentmbx relay status", left), w)))
 		}
-		for j, r := range wrap(p, w-2, min(alarmLines, room)) {
+		for j, r := range wrap(p, w-2, min(alarmLines, free)) {
 			lines = append(lines, m.look.alarm(cut([]string{"! ", "  "}[min(j, 1)]+r, w)))
 		}
 	}
@@ -123,8 +123,8 @@ func (m overview) alarms(w, n int) (lines []string) {
 }
 
 func (m overview) facts(w int) []fact {
-	v, room := m.v, overviewRows*(w-overviewLabel)
-	line := func(label, text string) fact { return fact{label: label, text: cut(text, room)} }
+	v, free := m.v, overviewRows*(w-overviewLabel)
+	line := func(label, text string) fact { return fact{label: label, text: cut(text, free)} }
 	list := []fact{
 		line("relay", fmt.Sprintf("%s, up %s, heartbeat %s", v.Version, age(m.now, v.StartedAt), ago(m.now, v.Heartbeat))),
 		line("epoch", v.Epoch),
@@ -133,17 +133,17 @@ func (m overview) facts(w int) []fact {
 		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held, %s", counted(v.Totals.Items, "item"), size(v.Totals.Bytes), count(v.Totals.Held), counted(int64(v.Refused), "refused push"))),
 		{label: "accepts", text: m.activity(v.Activity.Accepted, v.Activity.TotalAccepted, w-overviewLabel)},
 		{label: "pulls", text: m.activity(v.Activity.Pulled, v.Activity.TotalPulled, w-overviewLabel)},
-		{label: "backup", text: m.backup(room)},
-		{label: "drill", text: m.drill(room)},
-		{label: "disk", text: m.disk(room)},
+		{label: "backup", text: m.backup(free)},
+		{label: "drill", text: m.drill(free)},
+		{label: "disk", text: m.disk(free)},
 	}
 	if v.Issuer != nil {
-		list = append(list, fact{label: "issuer", text: m.issuer(room)})
+		list = append(list, fact{label: "issuer", text: m.issuer(free)})
 	}
-	if text := m.alerts(room); text != "" {
+	if text := m.alerts(free); text != "" {
 		list = append(list, fact{label: "alerts", text: text})
 	}
-	if text := m.evidence(room); text != "" {
+	if text := m.evidence(free); text != "" {
 		list = append(list, fact{label: "evidence", text: text})
 	}
 	return append(list, line("jobs", m.jobLine()))
@@ -332,7 +332,7 @@ func (m overview) queueTable(title string, list []admin.Queue, optional int) tab
 	return t.setRows(rows)
 }
 
-// jobTable lists the jobs where there is room for them.
+// jobTable lists the jobs if the window is high enough.
 func (m overview) jobTable(w, h int) string {
 	t := table{look: m.look, plain: true, columns: jobColumns()}
 	var rows []tableRow
