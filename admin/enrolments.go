@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -15,19 +16,20 @@ import (
 const (
 	listEnrolments = "enrolments"
 	listBlocked    = "enrolments-blocked"
+	listByAccount  = "enrolments-account-blocked" // follows listBlocked
 )
 
 // Enrolments lists hosts.
 func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[Enrolment], err error) {
-	list := listEnrolments
+	lists := []string{listEnrolments}
 	switch f.State {
 	case "", StateAll, StateLive, StateRevoked:
 	case StateBlocked:
-		list = listBlocked
+		lists = []string{listBlocked, listByAccount}
 	default:
 		return page, fmt.Errorf("%w: state: want %s, %s, %s or %s", ErrBadRequest, StateAll, StateLive, StateRevoked, StateBlocked)
 	}
-	at, err := f.open(list)
+	at, err := f.open(lists...)
 	if err != nil {
 		return page, err
 	}
@@ -36,15 +38,28 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 	}
 	p := newPager[Enrolment](ctx, f.Paging)
 	err = l.look(ctx, func(v *look) error {
-		if f.State == StateBlocked {
-			return v.blocked(p, f, at)
+		if f.State != StateBlocked {
+			return v.enrolments(p, f, at, listEnrolments)
 		}
-		return v.enrolments(p, f, at)
+		byAccount, err := relay.HasAccountStates(v.Reader)
+		if err == nil && (at == nil || at.List == listBlocked) {
+			err, at = v.blocked(p, f, at), nil
+		}
+		switch {
+		case err != nil || !byAccount || p.page.Next != "":
+			return err
+		case p.over():
+			p.page.Next = cursor{List: listByAccount}.String()
+			return nil
+		}
+		return v.enrolments(p, f, at, listByAccount)
 	})
 	return p.page, err
 }
 
-func (v *look) enrolments(p *pager[Enrolment], f EnrolmentFilter, at *cursor) error {
+// enrolments lists hosts by name. In listByAccount, they are those that only the block
+// of their account refuses.
+func (v *look) enrolments(p *pager[Enrolment], f EnrolmentFilter, at *cursor, list string) error {
 	var after *store.Enrolment
 	if at != nil {
 		after = &store.Enrolment{Key: at.Key, Name: at.Name}
@@ -53,14 +68,23 @@ func (v *look) enrolments(p *pager[Enrolment], f EnrolmentFilter, at *cursor) er
 	return fill(p, after, rows[store.Enrolment, Enrolment]{
 		read: v.Reader.Enrolments,
 		show: func(e store.Enrolment) (shown Enrolment, ok bool, err error) {
-			if !f.has(e, text) {
-				return shown, false, nil
-			}
-			shown, err = v.shown(e)
-			return shown, true, err
+			shown, ok, err = v.selected(f, e, text)
+			return shown, ok && (list != listByAccount || shown.AccountBlocked && shown.Denial == nil), err
 		},
-		mark: func(e store.Enrolment) cursor { return cursor{List: listEnrolments, Key: e.Key, Name: e.Name} },
+		mark: func(e store.Enrolment) cursor { return cursor{List: list, Key: e.Key, Name: e.Name} },
 	})
+}
+
+// selected returns the view of a host that matches the filter.
+func (v *look) selected(f EnrolmentFilter, e store.Enrolment, text needle) (shown Enrolment, ok bool, err error) {
+	if ok = f.has(e, text); ok && !f.NotSeenSince.IsZero() {
+		ok, err = v.relay.IdleSince(v.Reader, e, f.NotSeenSince)
+		ok = ok && (e.Live() || f.State == StateRevoked)
+	}
+	if ok {
+		shown, err = v.shown(e)
+	}
+	return shown, ok, err
 }
 
 // has reports whether a host is one of those asked for.
@@ -82,13 +106,7 @@ type blockedHost struct {
 func (v *look) blocked(p *pager[Enrolment], f EnrolmentFilter, at *cursor) error {
 	text := newNeedle(f.Text)
 	show := rows[blockedHost, Enrolment]{
-		show: func(b blockedHost) (shown Enrolment, ok bool, err error) {
-			if !f.has(b.Enrolment, text) {
-				return shown, false, nil
-			}
-			shown, err = v.shown(b.Enrolment)
-			return shown, true, err
-		},
+		show: func(b blockedHost) (Enrolment, bool, error) { return v.selected(f, b.Enrolment, text) },
 		mark: func(b blockedHost) cursor { return cursor{List: listBlocked, Key: b.Key, N: b.denial} },
 	}
 	before := int64(0)
@@ -185,6 +203,11 @@ func (v *look) shown(e store.Enrolment) (Enrolment, error) {
 	if out.Denial, err = v.denial(out.Fingerprint, e.ClientID); err != nil {
 		return out, err
 	}
+	account, err := relay.ReadAccountState(v.Reader, e.Account)
+	if err != nil {
+		return out, err
+	}
+	out.AccountBlocked = account.Block != nil && e.Live()
 	n, listed, err := v.SenderCount(e.Key)
 	if err != nil {
 		return out, err

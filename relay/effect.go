@@ -23,6 +23,8 @@ const (
 	Discarded    EffectKind = "discarded"     // Item was dropped from the quarantine
 	Damaged      EffectKind = "damaged"       // Item failed its hash check and is in the quarantine
 	Revoked      EffectKind = "revoked"       // Host
+	Forgotten    EffectKind = "forgotten"     // Host is no longer enrolled, and may enrol again
+	Purged       EffectKind = "purged"        // Host, of Account, is about to be revoked and its data removed
 	Denied       EffectKind = "denied"        // Host is refused; without Host, Count hosts or more are
 	Undenied     EffectKind = "undenied"      // a denial is gone, of Host when it is enrolled
 	DenyListed   EffectKind = "deny-listed"   // Actor, a source of lists, added Count denials
@@ -44,6 +46,7 @@ type Effect struct {
 	Epoch string
 
 	Actor, Reason string
+	Account       string
 }
 
 // Observer sees effects inside the transaction that has them, and may add rows
@@ -110,6 +113,9 @@ func (r *Relay) wake(effects []Effect) {
 			}
 		case Revoked:
 			r.polls.wake(e.Host)
+		case Forgotten, Purged:
+			r.polls.wake(e.Host)
+			r.seen.remove(e.Host)
 		case Rotated:
 			r.polls.wake(e.Host)
 			r.polls.wake(e.Other)

@@ -52,10 +52,13 @@ func (r *Relay) Candidates(ctx context.Context, h Hop) (list []Candidate, err er
 	return list, storeError(err)
 }
 
-// welcome refuses a live host that is denied, or whose session is over. Only a hosted
-// relay has sessions; there, a host that came before it was one has none.
+// welcome refuses a live host that is denied, whose account is blocked or whose session
+// is over. Only a hosted relay has sessions; a host that enrolled earlier has none.
 func (r *Relay) welcome(v store.Reader, e store.Enrolment) error {
 	if err := r.denied(v, e.Key, e.ClientID, Unauthorized); err != nil {
+		return err
+	}
+	if err := refuseBlocked(v, Unauthorized, e.Account); err != nil {
 		return err
 	}
 	if r.issuer != nil && !e.SessionEnds.After(r.now()) {

@@ -66,6 +66,12 @@ func (s *seen) forgetOne() {
 	}
 }
 
+func (s *seen) remove(key wire.PublicKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.at, key)
+}
+
 func (s *seen) last(key wire.PublicKey) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +119,13 @@ func (c *change) saw(list []sightingOf) error {
 		if l.at.UnixMilli() == 0 { // it was forgotten again
 			continue
 		}
-		var err error
+		e, err := c.Enrolment(l.key)
+		if errors.Is(err, store.ErrNotFound) || e.Purged() { // removed since the batch was listed
+			continue
+		}
+		if err != nil {
+			return err
+		}
 		if l.stored, err = c.Seen(l.key); err != nil {
 			return err
 		}
@@ -139,4 +151,10 @@ func (r *Relay) LastSeen(v store.Reader, key wire.PublicKey) (time.Time, error) 
 		return at, nil
 	}
 	return stored, nil
+}
+
+// IdleSince reports whether a host has neither enrolled nor been seen since a time.
+func (r *Relay) IdleSince(v store.Reader, e store.Enrolment, since time.Time) (bool, error) {
+	at, err := r.LastSeen(v, e.Key)
+	return err == nil && at.Before(since) && e.EnrolledAt.Before(since), err
 }

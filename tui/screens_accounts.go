@@ -1,4 +1,125 @@
 package tui
 
+import (
+	"context"
+	"time"
+
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
+
 // accountScreens registers the accounts screen.
-func accountScreens() []screenSpec { return nil }
+func accountScreens() []screenSpec {
+	return []screenSpec{{name: "accounts", about: "block and purge accounts", open: newAccounts}}
+}
+
+func newAccounts(p pane, filter string) screen {
+	return newListScreen(p, listSpec[admin.Account]{
+		title: "Accounts", caption: "by name", empty: "no accounts: only a hosted relay has them", filter: filter,
+		columns: []column{
+			{title: "ACCOUNT"},
+			{title: "STATE", width: 7},
+			{title: "HOSTS", width: 6, right: true},
+			{title: "QUEUED", width: 8, right: true},
+			{title: "SIZE", width: 10, right: true, drop: 2},
+			{title: "LAST SEEN", width: 11, right: true, drop: 1},
+		},
+		id: func(a admin.Account) string { return a.Name },
+		row: func(now time.Time, a admin.Account) tableRow {
+			return tableRow{faint: a.State == admin.AccountPurged, alarm: a.State == admin.AccountBlocked || a.State == admin.AccountPurging,
+				cells: []string{a.Name, a.State, count(int64(a.Hosts)), count(a.Items), size(a.Bytes), ago(now, a.LastSeen)}}
+		},
+		fetch: func(ctx context.Context, _ string, paging admin.Paging) (page admin.Page[admin.Account], err error) {
+			reader, err := admin.Reading[admin.AccountReader](p.svc)
+			if err != nil {
+				return page, err
+			}
+			return reader.Accounts(ctx, admin.AccountFilter{Paging: paging})
+		},
+		open:    newAccount,
+		actions: accountActions(),
+	})
+}
+
+func newAccount(p pane, a admin.Account) screen {
+	return newDetailScreen(p, detailSpec[admin.Account]{
+		title: "Accounts › " + a.Name,
+		fetch: func(ctx context.Context, _ string) (admin.Account, error) {
+			reader, err := admin.Reading[admin.AccountReader](p.svc)
+			if err != nil {
+				return admin.Account{}, err
+			}
+			return reader.Account(ctx, a.Name)
+		},
+		lines: func(p pane, a admin.Account, w, h int) []string {
+			var list []fact
+			for _, f := range a.Facts(func(t time.Time) string { return ago(p.now, t) }) {
+				list = append(list, fact{label: f[0], text: f[1]})
+			}
+			lines := append(facts(p.look, list, w), "")
+			for _, line := range a.Remains.Lines() {
+				lines = append(lines, wrap(line, w, h)...)
+			}
+			return lines
+		},
+		actions: accountActions(),
+	})
+}
+
+func accountActions() []rowAction[admin.Account] {
+	return []rowAction[admin.Account]{
+		{key: keys.Block, dialog: blockAccountDialog, applies: func(a admin.Account) bool { return a.Block == nil }},
+		{key: keys.Unblock, dialog: unblockAccountDialog, applies: func(a admin.Account) bool { return a.Block != nil && a.Progress == nil }},
+		{key: bind("purge", "x"), dialog: purgeAccountDialog, applies: func(a admin.Account) bool { return a.State != admin.AccountPurged && a.Progress == nil }},
+		{key: bind("hosts", "e"), run: func(a admin.Account) tea.Cmd { return jump("enrolments", a.Name) }},
+	}
+}
+
+// accountDialog completes d, which confirms a call of change for an account.
+func accountDialog(p pane, a admin.Account, d dialog,
+	change func(admin.AccountWriter, context.Context, admin.AccountAction) (admin.AccountResult, error), report func(admin.Account) result,
+) dialog {
+	d.reason = true
+	d.lines = append([]string{a.Name, counted(int64(a.Hosts), "host") + ", " + counted(a.Items, "item") + " queued", ""}, d.lines...)
+	d.do = p.submit(func(ctx context.Context, action admin.Action, _ dialog) (result, error) {
+		w, err := admin.Writing[admin.AccountWriter](p.svc)
+		if err != nil {
+			return result{}, err
+		}
+		r, err := change(w, ctx, admin.AccountAction{Action: action, Account: a.Name})
+		return report(r.Account), err
+	})
+	return d
+}
+
+func accountIs(state string) func(admin.Account) result {
+	return func(a admin.Account) result { return result{text: "account " + a.Name + " is " + state} }
+}
+
+func blockAccountDialog(p pane, rows []admin.Account) dialog {
+	return accountDialog(p, rows[0], dialog{title: "Block an account?", reads: "; sent to its hosts",
+		lines: []string{"Its hosts and new keys are refused. Its mail waits."}}, admin.AccountWriter.BlockAccount, accountIs("blocked"))
+}
+
+func unblockAccountDialog(p pane, rows []admin.Account) dialog {
+	return accountDialog(p, rows[0], dialog{title: "Unblock an account?",
+		lines: []string{"Its hosts are admitted again. Revoked keys stay revoked."}}, admin.AccountWriter.UnblockAccount, accountIs("unblocked"))
+}
+
+func purgeAccountDialog(p pane, rows []admin.Account) dialog {
+	word := rows[0].Name
+	if len(word) > 40 || word != typable(admin.Host{Name: word}) {
+		word = "purge"
+	}
+	return accountDialog(p, rows[0], dialog{title: "Purge an account permanently?", word: word,
+		lines: []string{"This revokes its keys and removes its mail and metadata."}}, admin.AccountWriter.PurgeAccount,
+		func(a admin.Account) result {
+			if a.Progress != nil || a.Purge == nil {
+				return accountIs("being purged; enter shows the progress")(a)
+			}
+			r := accountIs("purged")(a)
+			r.lines = append([]string{"removed " + admin.PurgeSummary(a.Purge.PurgeCounts), ""}, a.Remains.Lines()...)
+			return r
+		})
+}

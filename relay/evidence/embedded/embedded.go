@@ -129,6 +129,15 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 			case evidence.Delivered:
 				e.DeliveredAt = now
 			case evidence.Poison:
+				// The sink has tombstoned a purged host, so the operator has nothing to decide.
+				if purged, err := aboutPurged(tx, e); err != nil {
+					return err
+				} else if purged {
+					if err := tx.DropEvidence(e.ID); err != nil {
+						return err
+					}
+					continue
+				}
 				poison = append(poison, e)
 			}
 			if err := tx.MoveEvidence(e); err != nil {

@@ -33,13 +33,42 @@ func fencing(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) {
 	e, err := r.Enrolment(key)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
+		if gone, err := forgotten(r, key); gone || err != nil {
+			return evidence.Alive, err
+		}
 		return relayFencing(r, key)
 	case err != nil:
 		return "", err
 	case e.Live():
 		return evidence.Alive, nil
+	case e.Purged():
+		return evidence.Tombstoned, nil
 	}
 	return successorFencing(r, key)
+}
+
+// forgotten reports whether the operator forgot a key. It may enrol again, so its events
+// must not be tombstoned.
+func forgotten(r store.Reader, key wire.PublicKey) (bool, error) {
+	policies, ok := r.(store.PolicyReader)
+	if !ok {
+		return false, nil
+	}
+	_, err := policies.Policy(store.PolicyForgotten, key.String())
+	if errors.Is(err, store.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// aboutPurged reports whether an event is fenced by a key of a purged account.
+func aboutPurged(tx store.Tx, e store.Evidence) (bool, error) {
+	key, err := wire.ParsePublicKey(e.ResourceID)
+	if err != nil {
+		return false, nil
+	}
+	host, _, err := known(tx, key)
+	return host.Purged(), err
 }
 
 // successors is how many rotations are followed at once.
@@ -65,6 +94,9 @@ func successorFencing(r store.Reader, key wire.PublicKey) (evidence.Fencing, err
 		}
 		if err == nil && e.Live() {
 			return evidence.Alive, nil
+		}
+		if gone, err := forgotten(r, key); e.Live() && gone || err != nil {
+			return evidence.Alive, err
 		}
 		return evidence.Tombstoned, nil
 	}

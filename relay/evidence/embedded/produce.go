@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -36,6 +37,8 @@ func (Producer) Observe(tx store.Tx, e relay.Effect) error {
 		return ofHost(tx, e, evidence.RelayExpired, o.item(e.Item))
 	case relay.Revoked:
 		return ofRelay(tx, e, e.Host, evidence.RelayRevoked, o)
+	case relay.Purged:
+		return ofPurged(tx, e)
 	case relay.Denied:
 		if e.Host.IsZero() {
 			o = o.number("hosts_at_least", e.Count)
@@ -82,6 +85,17 @@ func ofRelay(tx store.Tx, e relay.Effect, about wire.PublicKey, kind string, o o
 		about = in.RelayKey
 	}
 	return tx.AddEvidence(event(Organization(in.RelayKey, host.Account), about.String(), in.RelayKey.String(), kind, e.At, o.close()))
+}
+
+// ofPurged writes an event that is fenced by a purged key. It is never projected: its
+// fence makes the sink tombstone the earlier events about that key.
+func ofPurged(tx store.Tx, e relay.Effect) error {
+	host, in, err := known(tx, e.Host)
+	if err != nil {
+		return err
+	}
+	key := e.Host.String()
+	return tx.AddEvidence(event(Organization(in.RelayKey, cmp.Or(host.Account, e.Account)), key, key, evidence.RelayRevoked, e.At, object(nil).close()))
 }
 
 // event puts an event together. The store gives it an id, and its place among those

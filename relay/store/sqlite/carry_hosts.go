@@ -51,18 +51,13 @@ func (c *carry) revoke(e store.Enrolment) error {
 	return err
 }
 
-// putRevoked records a host that the backup does not know as what it is:
-// revoked. PutEnrolment would enrol it.
+// putRevoked records a revoked host that the backup does not know. The backup may
+// still have data of a purged key, if its host was forgotten at the time.
 func (c *carry) putRevoked(e store.Enrolment) error {
-	delete(c.t.hosts, e.Key)
-	if err := c.t.putEnrolment(e, ""); err != nil {
-		return err
+	if e.Purged() {
+		e.AuthorizedBy = store.AuthorizedPurging
 	}
-	u, err := c.t.QueueUsage(e.Key)
-	if err != nil {
-		return err
-	}
-	return c.t.moveAccount("", e.Account, u)
+	return c.t.putRevoked(e)
 }
 
 // rotations applies those that the backup does not know. The sources are taken

@@ -1,9 +1,230 @@
 package admincmd
 
 import (
+	"context"
+	"fmt"
+	"io"
+
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
 )
 
-func accountsCommands(e cmdutil.Streams) []*cobra.Command { return nil }
+func accountsCommands(e cmdutil.Streams) []*cobra.Command {
+	list := &cobra.Command{
+		Use:     "list",
+		Short:   "List accounts with their hosts and mail",
+		Example: `  agentmbx relay admin accounts list --text acme --json`,
+	}
+	cmd := cmdutil.NewGroup(&cobra.Command{
+		Use:   "accounts",
+		Short: "List, block and purge the accounts of a hosted relay",
+		Long: `List the accounts of a hosted relay. ACCOUNT is the "account" claim of its hosts'
+tokens, and is case-sensitive.`,
+		Example: `  agentmbx relay admin accounts
+  agentmbx relay admin accounts block acme --reason "unpaid" --yes`,
+	}, list, newAccountShow(e), newAccountBlock(e), newAccountUnblock(e), newAccountPurge(e))
+	listAccounts(e, cmd)
+	listAccounts(e, list)
+	return []*cobra.Command{cmd}
+}
+
+func listAccounts(e cmdutil.Streams, cmd *cobra.Command) {
+	var f admin.AccountFilter
+	cmd.Flags().StringVar(&f.Text, "text", "", "only accounts whose name contains this `text`")
+	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Account], error) {
+		reader, err := admin.Reading[admin.AccountReader](svc)
+		return cmdutil.List[admin.Account]{
+			One: "account", Many: "accounts",
+			Heading: "ACCOUNT\tSTATE\tHOSTS\tITEMS\tBYTES\tLAST SEEN",
+			Cells: func(a admin.Account) []string {
+				return []string{a.Name, a.State, fmt.Sprint(a.Hosts), fmt.Sprint(a.Items), fmt.Sprint(a.Bytes), cmdutil.TimeOr(a.LastSeen)}
+			},
+			Page: func(p admin.Paging) (admin.Page[admin.Account], error) {
+				f.Paging = p
+				return reader.Accounts(ctx, f)
+			},
+		}, cmdutil.AdminError(err)
+	})
+}
+
+// accountArg checks the name here because JSON would replace invalid UTF-8.
+func accountArg(cmd *cobra.Command, args []string) error {
+	if err := cmdutil.NArgs(1, 1, "the name of an account")(cmd, args); err != nil {
+		return err
+	}
+	return relay.CheckAccount(args[0])
+}
+
+func newAccountShow(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "show ACCOUNT",
+		Short: "Show an account, and what a purge has left of it",
+		Long: `Show an account. After a purge, this lists the backups that may still contain it.
+To list its hosts, run "agentmbx relay admin enrolments --account ACCOUNT".`,
+		Example: `  agentmbx relay admin accounts show acme`,
+		Args:    accountArg,
+	}
+	at := connect.Bind(cmd)
+	asJSON := cmdutil.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+			reader, err := admin.Reading[admin.AccountReader](svc)
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			a, err := reader.Account(cmd.Context(), args[0])
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			if *asJSON {
+				return cmdutil.PrintJSON(e.Out, a)
+			}
+			if err := cmdutil.Facts(e.Out, a.Facts(cmdutil.TimeOr)...); err != nil {
+				return err
+			}
+			return printLines(e.Out, a.Remains.Lines()...)
+		})
+	}
+	return cmd
+}
+
+func printLines(w io.Writer, lines ...string) error {
+	for _, line := range lines {
+		if _, err := fmt.Fprintln(w, cmdutil.Printable(line)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// accountCommand completes a command that changes an account. run returns the result
+// and its text.
+func accountCommand(e cmdutil.Streams, cmd *cobra.Command, needsReason bool,
+	run func(context.Context, admin.AccountWriter, *cmdutil.ActionFlags, admin.AccountAction) (admin.AccountResult, []string, error),
+) *cobra.Command {
+	cmd.Args = accountArg
+	at := connect.Bind(cmd)
+	f := cmdutil.BindAction(cmd, needsReason)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+			w, err := admin.Writing[admin.AccountWriter](svc)
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			r, text, err := run(cmd.Context(), w, f, admin.AccountAction{Action: f.Action(), Account: args[0], DryRun: f.DryRun})
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			if f.JSON {
+				return cmdutil.PrintJSON(e.Out, r)
+			}
+			return printLines(e.Out, text...)
+		})
+	}
+	return cmd
+}
+
+func newAccountBlock(e cmdutil.Streams) *cobra.Command {
+	return accountCommand(e, &cobra.Command{
+		Use:   "block ACCOUNT",
+		Short: "Refuse every host of an account",
+		Long: `Refuse every request of an account's hosts, end their long polls, and refuse new
+keys of the account. Mail for its hosts is still accepted and waits. The hosts
+receive the reason. An account can be blocked before it has a host.`,
+		Example: `  agentmbx relay admin accounts block acme --reason "unpaid" --yes`,
+	}, true, func(ctx context.Context, w admin.AccountWriter, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
+		fmt.Fprintf(e.Err, "block account %s%s\n", a.Account, f.Because())
+		if err := f.Agreed(e); err != nil {
+			return r, nil, err
+		}
+		r, err = w.BlockAccount(ctx, a)
+		line := fmt.Sprintf("%s account %s with %s", f.Would("blocked", "block"), a.Account, cmdutil.Counted(r.Account.Hosts, "host", "hosts"))
+		if !r.Changed {
+			line = fmt.Sprintf("account %s is already blocked", a.Account)
+		} else if r.Account.Hosts == 0 {
+			line += "; if you expected some, check the spelling and case"
+		}
+		return r, []string{line}, err
+	})
+}
+
+func newAccountUnblock(e cmdutil.Streams) *cobra.Command {
+	return accountCommand(e, &cobra.Command{
+		Use:   "unblock ACCOUNT",
+		Short: "Admit the hosts of a blocked account again",
+		Long: `Admit the hosts of a blocked account again. A purged account can then enrol new
+keys; its old keys stay revoked. The exit code is 4 if the account is not blocked.`,
+		Example: `  agentmbx relay admin accounts unblock acme --yes`,
+	}, false, func(ctx context.Context, w admin.AccountWriter, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
+		fmt.Fprintf(e.Err, "unblock account %s%s\n", a.Account, f.Because())
+		if err := f.Agreed(e); err != nil {
+			return r, nil, err
+		}
+		if r, err = w.UnblockAccount(ctx, a); err == nil && !r.Changed {
+			err = cmdutil.NotFound(fmt.Errorf("account %s is not blocked: see agentmbx relay admin accounts", a.Account))
+		}
+		return r, []string{f.Would("unblocked", "unblock") + " account " + a.Account}, err
+	})
+}
+
+func newAccountPurge(e cmdutil.Streams) *cobra.Command {
+	return accountCommand(e, &cobra.Command{
+		Use:   "purge ACCOUNT",
+		Short: "Remove an account's mail and metadata permanently",
+		Long: `Block an account, revoke its keys, and remove its metadata and all queued and held
+mail to and from its hosts. Senders of undelivered mail get an expiry notice unless
+their own queue is full. The output lists what remains, including backups.
+
+Other mail keeps flowing. The relay finishes a purge that was interrupted, and repeats
+it after a restore. To confirm, type the account's name or pass --yes.`,
+		Example: `  agentmbx relay admin accounts purge acme --reason "account closed" --dry-run
+  agentmbx relay admin accounts purge acme --reason "account closed" --yes`,
+	}, true, func(ctx context.Context, w admin.AccountWriter, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
+		dry := a
+		dry.DryRun = true
+		if r, err = w.PurgeAccount(ctx, dry); err != nil {
+			return r, nil, err
+		}
+		if !r.Changed && r.Account.Progress == nil {
+			r.DryRun = a.DryRun
+			return r, append([]string{"account " + a.Account + " is already purged"}, r.Account.Remains.Lines()...), nil
+		}
+		plan := fmt.Sprintf("purge account %s: %s", a.Account, admin.PurgeSummary(*r.Plan))
+		if a.DryRun {
+			return r, append([]string{"would " + plan}, r.Account.Remains.Lines()...), nil
+		}
+		fmt.Fprintf(e.Err, "%s%s\n", plan, f.Because())
+		if err := f.Agreed(e, a.Account); err != nil {
+			return r, nil, err
+		}
+		if r, err = followPurge(ctx, e, w, a); err != nil {
+			return r, nil, err
+		}
+		line := "purged account " + a.Account
+		if p := r.Account.Purge; p != nil {
+			line += ": " + admin.PurgeSummary(p.PurgeCounts)
+		}
+		return r, append([]string{line}, r.Account.Remains.Lines()...), nil
+	})
+}
+
+// followPurge runs a purge to its end and shows its progress.
+func followPurge(ctx context.Context, e cmdutil.Streams, w admin.AccountWriter, a admin.AccountAction) (r admin.AccountResult, err error) {
+	show, finish := cmdutil.ProgressBar(e, "purge")
+	defer finish()
+	for calls := 0; ; calls++ {
+		if r, err = w.PurgeAccount(ctx, a); err != nil && (calls > 0 || admin.Kind(err) == "") {
+			return r, fmt.Errorf("%w; a running relay finishes a purge that has started, or you can repeat this command", err)
+		}
+		p := r.Account.Progress
+		if err != nil || p == nil {
+			r.Changed = true
+			return r, err
+		}
+		show(fmt.Sprintf("%s, %d items removed", p.Stage, p.Sent+p.Received), int64(p.Step), int64(p.Steps))
+	}
+}

@@ -19,13 +19,13 @@ import (
 func newAdminEnrolments(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "enrolments",
-		Short: "List the hosts that may use the relay, block and revoke them",
+		Short: "List the hosts that may use the relay, block, revoke and forget them",
 		Long: `List the hosts that use the relay, or did: by name, with their account, when they
 were last there, and how much waits for them. HOST is a name, a fingerprint or a key.`,
 		Example: `  agentmbx relay admin enrolments --text lap
   agentmbx relay admin enrolments --state blocked --json
   agentmbx relay admin enrolments block laptop --for 24h --reason "floods others"`,
-	}, newAdminEnrolmentsList(e), newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e))
+	}, newAdminEnrolmentsList(e), newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e), newAdminForget(e))
 	cmd.AddCommand(approvalSubcommands(e)...)
 	listEnrolments(e, cmd)
 	return cmd
@@ -33,9 +33,10 @@ were last there, and how much waits for them. HOST is a name, a fingerprint or a
 
 func newAdminEnrolmentsList(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List the hosts that use the relay, or did",
-		Example: `  agentmbx relay admin enrolments list --state revoked --all --json-lines`,
+		Use:   "list",
+		Short: "List the hosts that use the relay, or did",
+		Example: `  agentmbx relay admin enrolments list --state revoked --all --json-lines
+  agentmbx relay admin enrolments list --not-seen 90d`,
 	}
 	listEnrolments(e, cmd)
 	return cmd
@@ -47,7 +48,12 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.Text, "text", "", "only those whose name, fingerprint, account, organization or client id has this `text`")
 	cmd.Flags().StringVar(&f.Account, "account", "", "only those of this `account`")
 	cmd.Flags().StringVar(&f.State, "state", admin.StateAll, "only those in this `state`: all, live, revoked or blocked")
-	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Enrolment], error) {
+	notSeen := cmd.Flags().String("not-seen", "", "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d")
+	check := func() (err error) {
+		f.NotSeenSince, err = notSeenSince(*notSeen)
+		return err
+	}
+	listCommand(e, cmd, "after", check, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Enrolment], error) {
 		return cmdutil.List[admin.Enrolment]{
 			One: "host", Many: "hosts",
 			Heading: "HOST\tFINGERPRINT\tSTATE\tACCOUNT\tENROLLED\tLAST SEEN\tSENDERS\tITEMS\tBYTES",
@@ -106,6 +112,9 @@ func printEnrolment(e cmdutil.Streams, h admin.Enrolment) error {
 	if d := h.Denial; d != nil {
 		lines = append(lines, [2]string{"blocked", denialText(*d)})
 	}
+	if h.AccountBlocked {
+		lines = append(lines, [2]string{"blocked", "with its account: see agentmbx relay admin accounts"})
+	}
 	return cmdutil.Facts(e.Out, lines...)
 }
 
@@ -139,21 +148,28 @@ func denialText(d admin.Denial) string {
 
 func newAdminRevoke(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "revoke HOST",
+		Use:   "revoke {HOST | -}",
 		Short: "End a host's use of the relay for ever",
 		Long: `End a host's use of the relay for ever: its key can never enrol again. What waits
 in its queue stays until it expires. To keep a host out for a time, block it.
 
-At a terminal you type the host's name to go on; a script says --yes.`,
+At a terminal you type the host's name to go on; a script says --yes.` + bulkHostsHelp,
 		Example: `  agentmbx relay admin enrolments revoke laptop --reason "stolen" --dry-run
-  agentmbx relay admin enrolments revoke 1f3a-09bc-77d0-e214 --reason "stolen" --yes`,
-		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
+  agentmbx relay admin enrolments revoke 1f3a-09bc-77d0-e214 --reason "stolen" --yes
+  agentmbx relay admin enrolments revoke - --reason "stolen" --yes < hosts.txt`,
+		Args: hostsArg,
 	}
 	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, true)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx := cmd.Context()
-		return at.With(ctx, e, func(svc admin.Service, _ bool) error {
+		return withHosts(ctx, e, at, args[0], func(svc admin.Service, list []string) error {
+			revoke := func(key wire.PublicKey) (admin.HostResult, error) {
+				return svc.Revoke(ctx, admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun})
+			}
+			if list != nil {
+				return hostsAction{verb: "revoke", past: "revoked", batch: 1, find: findHost, apply: oneByOne(revoke)}.run(ctx, e, svc, f, list)
+			}
 			h, err := findHost(ctx, svc, args[0])
 			if err != nil {
 				return err
@@ -162,7 +178,7 @@ At a terminal you type the host's name to go on; a script says --yes.`,
 			if err := f.Agreed(e, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
 				return err
 			}
-			r, err := svc.Revoke(ctx, admin.HostAction{Action: f.Action(), Key: h.Key, DryRun: f.DryRun})
+			r, err := revoke(h.Key)
 			if err != nil {
 				return cmdutil.AdminError(err)
 			}
@@ -191,15 +207,15 @@ func printHostResult(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.HostResu
 func newAdminBlock(e cmdutil.Streams) *cobra.Command {
 	var forSpan, until string
 	cmd := &cobra.Command{
-		Use:   "block HOST",
+		Use:   "block {HOST | -}",
 		Short: "Refuse a host for a time",
 		Long: `Refuse a host for a time, or until it is unblocked: it can neither push nor fetch,
 and its open requests end at once. Its mail waits. Nothing is lost. A key can be
 blocked before its host comes. The host is told the reason, and shows it to its
-people.`,
+people.` + bulkHostsHelp,
 		Example: `  agentmbx relay admin enrolments block laptop --for 24h --reason "floods others" --yes
   agentmbx relay admin enrolments block laptop --until 2027-01-01T00:00:00Z --reason "on leave" --yes`,
-		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
+		Args: hostsArg,
 	}
 	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, true)
@@ -213,7 +229,13 @@ people.`,
 		if err != nil {
 			return err
 		}
-		return at.With(ctx, e, func(svc admin.Service, _ bool) error {
+		return withHosts(ctx, e, at, args[0], func(svc admin.Service, list []string) error {
+			block := func(key wire.PublicKey) (admin.HostResult, error) {
+				return svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun}, Until: end})
+			}
+			if list != nil {
+				return hostsAction{verb: "block", past: "blocked", batch: 1, find: hostToBlock, apply: oneByOne(block)}.run(ctx, e, svc, f, list)
+			}
 			h, err := hostToBlock(ctx, svc, args[0])
 			if err != nil {
 				return err
@@ -226,8 +248,7 @@ people.`,
 			if err := f.Agreed(e); err != nil {
 				return err
 			}
-			a := admin.BlockAction{HostAction: admin.HostAction{Action: f.Action(), Key: h.Key, DryRun: f.DryRun}, Until: end}
-			r, err := svc.Block(ctx, a)
+			r, err := block(h.Key)
 			if err != nil {
 				return cmdutil.AdminError(err)
 			}
@@ -301,6 +322,9 @@ takes it. The exit code is 4 when there is none to remove.`,
 					return err
 				} else if d != nil {
 					return cmdutil.NotFound(fmt.Errorf("%s is denied as client %s: to let in whoever comes with that, agentmbx relay admin deny remove %d", named(h), cmdutil.QuoteValue(d.ClientID), d.ID))
+				}
+				if host, err := svc.Enrolment(ctx, h.Key); err == nil && host.AccountBlocked {
+					return cmdutil.NotFound(fmt.Errorf("%s is blocked with its account %s: see agentmbx relay admin accounts unblock -h", named(h), cmdutil.QuoteValue(host.Account)))
 				}
 				return cmdutil.NotFound(fmt.Errorf("%s is not blocked", named(h)))
 			}

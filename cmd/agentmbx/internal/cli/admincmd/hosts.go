@@ -87,7 +87,7 @@ func enrolmentState(h admin.Enrolment) string {
 	switch {
 	case !h.RevokedAt.IsZero():
 		return admin.StateRevoked
-	case h.Denial != nil:
+	case h.Denial != nil || h.AccountBlocked:
 		return admin.StateBlocked
 	}
 	return admin.StateLive

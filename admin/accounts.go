@@ -1,0 +1,243 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// AccountReader is implemented by a Service that lists accounts.
+type AccountReader interface {
+	// Accounts lists, by name, the accounts that have an enrolment, a block or a purge.
+	Accounts(ctx context.Context, f AccountFilter) (Page[Account], error)
+	// Account also reports what a purge has left behind.
+	Account(ctx context.Context, name string) (Account, error)
+}
+
+// AccountWriter is implemented by a Service that manages accounts.
+type AccountWriter interface {
+	// BlockAccount refuses all hosts of an account, including future ones. It requires a reason.
+	BlockAccount(ctx context.Context, a AccountAction) (AccountResult, error)
+	UnblockAccount(ctx context.Context, a AccountAction) (AccountResult, error)
+	// PurgeAccount starts or continues a purge and returns after a slice of the work. A
+	// running relay does the rest by itself; otherwise call it again while the
+	// account is AccountPurging. It requires a reason.
+	PurgeAccount(ctx context.Context, a AccountAction) (AccountResult, error)
+}
+
+// Forgetter is implemented by a Service that can remove enrolments.
+type Forgetter interface {
+	// Forget removes up to relay.MaxForget enrolments without banning their keys. It
+	// requires a reason.
+	Forget(ctx context.Context, a ForgetAction) (HostsResult, error)
+}
+
+// States of an Account.
+const (
+	AccountActive  = "active"
+	AccountBlocked = "blocked"
+	AccountPurging = "purging"
+	AccountPurged  = "purged" // and still blocked
+)
+
+// Account is an account of a hosted relay.
+type Account struct {
+	Name     string    `json:"name"`
+	State    string    `json:"state"`
+	Hosts    int       `json:"hosts"`        // live enrolments
+	Revoked  int       `json:"revoked_keys"` // including rotated ones
+	Items    int64     `json:"items"`        // queued and held for its hosts
+	Bytes    int64     `json:"bytes"`
+	LastSeen time.Time `json:"last_seen,omitzero"`
+	relay.AccountState
+	Progress *relay.PurgeProgress `json:"progress,omitempty"`
+	Remains  *Remains             `json:"remains,omitempty"` // after a purge; not in lists
+}
+
+// AccountFilter selects accounts.
+type AccountFilter struct {
+	Paging
+	Text string `json:"text,omitempty"` // part of the name, in any case
+}
+
+// AccountAction changes an account.
+type AccountAction struct {
+	Action
+	Account string `json:"account"`
+	DryRun  bool   `json:"dry_run,omitempty"`
+}
+
+// AccountResult is the result of an AccountAction.
+type AccountResult struct {
+	Account Account            `json:"account"` // unchanged after a dry run
+	Changed bool               `json:"changed"`
+	Plan    *relay.PurgeCounts `json:"plan,omitempty"` // what the dry run of a purge would remove
+	DryRun  bool               `json:"dry_run,omitempty"`
+}
+
+// ForgetAction removes enrolments.
+type ForgetAction struct {
+	Action
+	Keys []wire.PublicKey `json:"keys"`
+	// NotSeenSince, if set, skips the hosts that were seen or enrolled since then.
+	NotSeenSince time.Time `json:"not_seen_since,omitzero"`
+	DryRun       bool      `json:"dry_run,omitempty"`
+}
+
+// HostsResult has one outcome for each host of an action.
+type HostsResult struct {
+	Outcomes []relay.HostOutcome `json:"outcomes"`
+	Done     int                 `json:"done"`
+	Failed   int                 `json:"failed"`
+	DryRun   bool                `json:"dry_run,omitempty"`
+}
+
+// Add appends and counts outcomes.
+func (r *HostsResult) Add(outcomes ...relay.HostOutcome) {
+	for _, o := range outcomes {
+		if r.Outcomes = append(r.Outcomes, o); o.Done {
+			r.Done++
+		} else {
+			r.Failed++
+		}
+	}
+}
+
+const listAccounts = "accounts"
+
+// Accounts implements AccountReader.
+func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Account], err error) {
+	at, err := f.open(listAccounts)
+	if err := cmp.Or(err, checkText("text", f.Text)); err != nil {
+		return page, err
+	}
+	var after *string
+	if at != nil {
+		after = &at.Name
+	}
+	text, p := newNeedle(f.Text), newPager[Account](ctx, f.Paging)
+	err = l.look(ctx, func(v *look) error {
+		return fill(p, after, rows[string, Account]{
+			read: func(after *string, each func(string) bool) (err error) {
+				for name := *cmp.Or(after, new("")); ; {
+					if name, err = relay.NextAccount(v.Reader, name); err != nil || name == "" || !each(name) {
+						return err
+					}
+				}
+			},
+			show: func(name string) (a Account, ok bool, err error) {
+				if ok = text.in("", name); ok {
+					a, err = v.account(name)
+				}
+				return a, ok, err
+			},
+			mark: func(name string) cursor { return cursor{List: listAccounts, Name: name} },
+		})
+	})
+	return p.page, err
+}
+
+func (v *look) account(name string) (a Account, err error) {
+	a.Name = name
+	if err := relay.AccountEnrolments(v.Reader, name, func(e store.Enrolment) error {
+		if !e.Live() {
+			a.Revoked++
+			return nil
+		}
+		a.Hosts++
+		seen, err := v.relay.LastSeen(v.Reader, e.Key)
+		if seen.After(a.LastSeen) {
+			a.LastSeen = seen
+		}
+		return err
+	}); err != nil {
+		return a, err
+	}
+	u, err := v.AccountUsage(name)
+	if err != nil {
+		return a, err
+	}
+	a.Items, a.Bytes = u.Items, u.Bytes
+	if a.AccountState, err = relay.ReadAccountState(v.Reader, name); err != nil {
+		return a, err
+	}
+	a.Progress, err = relay.ReadPurgeProgress(v.Reader, name)
+	switch {
+	case a.Progress != nil:
+		a.State = AccountPurging
+	case a.Block == nil:
+		a.State = AccountActive
+	case a.Purge != nil && a.Hosts+a.Revoked == 0:
+		a.State = AccountPurged
+	default:
+		a.State = AccountBlocked
+	}
+	return a, err
+}
+
+// known reports whether the account would be listed.
+func (a Account) known() bool {
+	return a.Hosts+a.Revoked > 0 || a.AccountState != (relay.AccountState{})
+}
+
+func noAccount(name string) error {
+	return fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", ErrNotFound, name)
+}
+
+func (l *Local) readAccount(ctx context.Context, name string) (a Account, err error) {
+	if err := relay.CheckAccount(name); err != nil {
+		return a, err
+	}
+	err = l.look(ctx, func(v *look) (err error) { a, err = v.account(name); return err })
+	return a, err
+}
+
+// Account implements AccountReader.
+func (l *Local) Account(ctx context.Context, name string) (Account, error) {
+	a, err := l.readAccount(ctx, name)
+	switch {
+	case err == nil && !a.known():
+		return Account{}, noAccount(name)
+	case err == nil && a.Purge != nil && a.Progress == nil:
+		a.Remains = l.remains(ctx, a.Purge.FinishedAt)
+	}
+	return a, err
+}
+
+// BlockAccount implements AccountWriter.
+func (l *Local) BlockAccount(ctx context.Context, a AccountAction) (AccountResult, error) {
+	return l.changeAccount(ctx, a, a.checkWhy(), l.o.Relay.BlockAccount)
+}
+
+// UnblockAccount implements AccountWriter.
+func (l *Local) UnblockAccount(ctx context.Context, a AccountAction) (AccountResult, error) {
+	return l.changeAccount(ctx, a, a.check(), l.o.Relay.UnblockAccount)
+}
+
+func (l *Local) changeAccount(ctx context.Context, a AccountAction, invalid error, change func(context.Context, string, relay.Deed) (bool, error)) (r AccountResult, err error) {
+	if invalid != nil {
+		return r, invalid
+	}
+	r.DryRun = a.DryRun
+	if r.Changed, err = change(ctx, a.Account, a.forRelay(a.DryRun)); err != nil {
+		return r, actionError(err)
+	}
+	r.Account, err = l.readAccount(context.WithoutCancel(ctx), a.Account)
+	return r, err
+}
+
+// Forget implements Forgetter.
+func (l *Local) Forget(ctx context.Context, a ForgetAction) (r HostsResult, err error) {
+	if err := a.checkWhy(); err != nil {
+		return r, err
+	}
+	outcomes, err := l.o.Relay.ForgetHosts(ctx, a.Keys, a.NotSeenSince, a.forRelay(a.DryRun))
+	r.DryRun = a.DryRun
+	r.Add(outcomes...)
+	return r, actionError(err)
+}

@@ -1,0 +1,335 @@
+package admincmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// maxHostInput fits maxRefs hosts as "enrolments list --json" prints them.
+const maxHostInput = 128 << 20
+
+const bulkHostsHelp = `
+
+With -, hosts are read from stdin: one name, fingerprint or key per line, or the output
+of "enrolments list" with --json or --json-lines. Malformed or ambiguous input changes
+nothing. Unknown hosts are reported and skipped. The exit code is 1 if only some hosts
+were changed; if none was, it is 4 when all were unknown and 3 otherwise.`
+
+var hostsArg = cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host, or - to read hosts from stdin")
+
+// hostList is the input of a bulk command.
+type hostList struct {
+	hosts   []string // each once: a name, fingerprint or key
+	partial bool     // it is a JSON page that has a next one
+}
+
+// readHosts reads a host list from stdin. Commands call it before they open the store,
+// whose lock the command that writes the list may hold.
+func readHosts(e cmdutil.Streams) ([]string, error) {
+	if cmdutil.Interactive(e.In) {
+		return nil, cmdutil.Usage(errors.New("nothing is piped in: - reads one host per line, or the output of enrolments list --json"))
+	}
+	b, err := io.ReadAll(io.LimitReader(e.In, maxHostInput+1))
+	if err != nil {
+		return nil, fmt.Errorf("read stdin: %w", err)
+	}
+	if len(b) > maxHostInput {
+		return nil, cmdutil.Usage(fmt.Errorf("stdin is over %d MiB: nothing was done; pass fewer hosts at a time", maxHostInput>>20))
+	}
+	list, err := parseHosts(b)
+	switch {
+	case err != nil:
+		return nil, cmdutil.Usage(fmt.Errorf("stdin: %w; nothing was done", err))
+	case len(list.hosts) == 0: // the command before the pipe may have failed
+		return nil, cmdutil.NotFound(errors.New("no hosts came in on stdin: nothing was done"))
+	case list.partial:
+		fmt.Fprintln(e.Err, "agentmbx: warning: the list on stdin is only its first page; list with --all for the rest")
+	}
+	return list.hosts, nil
+}
+
+// parseHosts parses lines of text, or JSON if the input starts with a bracket.
+func parseHosts(b []byte) (list hostList, err error) {
+	text := bytes.ReplaceAll(input.Text(b), []byte("\r"), []byte("\n"))
+	if start := input.Trim(string(text[:min(len(text), 1024)])); strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[") {
+		err = list.addJSON(text)
+	} else {
+		err = list.addLines(string(text))
+	}
+	seen := map[string]bool{}
+	list.hosts = slices.DeleteFunc(list.hosts, func(h string) bool {
+		again := seen[h]
+		seen[h] = true
+		return again
+	})
+	return list, err
+}
+
+func (l *hostList) add(text string) error {
+	if _, err := wire.ParsePublicKey(text); err != nil && !isFingerprint(text) && !wire.ValidHostName(text) {
+		return fmt.Errorf("%s is not a host name, fingerprint or key", cmdutil.QuoteValue(text))
+	}
+	if len(l.hosts) == maxRefs {
+		return fmt.Errorf("more than %d hosts", maxRefs)
+	}
+	l.hosts = append(l.hosts, text)
+	return nil
+}
+
+func (l *hostList) addLines(text string) error {
+	n := 0
+	for line := range strings.Lines(text) {
+		n++
+		line = input.Trim(strings.TrimRight(input.Trim(line), ",;")) // spreadsheets add empty columns
+		if line == "" || line[0] == '#' {
+			continue
+		}
+		if err := l.add(line); err != nil {
+			return fmt.Errorf("line %d: %w: pass one host per line, or list with --json", n, err)
+		}
+	}
+	return nil
+}
+
+// addJSON reads a sequence of pages, arrays and single hosts.
+func (l *hostList) addJSON(text []byte) error {
+	for d := json.NewDecoder(bytes.NewReader(text)); ; {
+		var value json.RawMessage
+		if err := d.Decode(&value); err == io.EOF {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("malformed JSON after %s: %w", cmdutil.Counted(len(l.hosts), "host", "hosts"), err)
+		}
+		var page struct {
+			Items []json.RawMessage `json:"items"` // an enrolment has a number here
+			Next  string            `json:"next"`
+		}
+		if json.Unmarshal(value, &page.Items) != nil && (json.Unmarshal(value, &page) != nil || page.Items == nil) {
+			page.Items = []json.RawMessage{value}
+		}
+		l.partial = page.Next != ""
+		for _, item := range page.Items {
+			var host struct {
+				Key string `json:"key"`
+			}
+			if json.Unmarshal(item, &host.Key) != nil && json.Unmarshal(item, &host) != nil || host.Key == "" {
+				return fmt.Errorf(`JSON entry %d has no "key": pass the output of enrolments list --json`, len(l.hosts)+1)
+			}
+			if err := l.add(input.Trim(host.Key)); err != nil {
+				return fmt.Errorf("JSON entry %d: %w", len(l.hosts)+1, err)
+			}
+		}
+	}
+}
+
+// hostsAction is a change to a list of hosts.
+type hostsAction struct {
+	verb, past string
+	batch      int // hosts in one call of apply
+	find       func(context.Context, admin.Service, string) (admin.Enrolment, error)
+	apply      func([]admin.Host) ([]relay.HostOutcome, error)
+}
+
+// oneByOne adapts an admin call that takes one host. A host that is already in the
+// requested state counts as done, so an interrupted command can be repeated.
+func oneByOne(call func(wire.PublicKey) (admin.HostResult, error)) func([]admin.Host) ([]relay.HostOutcome, error) {
+	return func(hosts []admin.Host) ([]relay.HostOutcome, error) {
+		o := relay.HostOutcome{Key: hosts[0].Key, Name: hosts[0].Name}
+		_, err := call(o.Key)
+		if o.Done = err == nil; errors.Is(err, admin.ErrNotFound) {
+			o.Problem, err = relay.ProblemNotEnrolled, nil
+		}
+		return []relay.HostOutcome{o}, err
+	}
+}
+
+// run finds all hosts before it changes any.
+func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, texts []string) error {
+	result := admin.HostsResult{DryRun: f.DryRun}
+	hosts, err := a.resolve(ctx, e, svc, texts, &result)
+	if err != nil {
+		return err
+	}
+	total := len(hosts) + result.Failed
+	if len(hosts) > 0 {
+		if err := a.confirm(e, f, hosts); err != nil {
+			return err
+		}
+		if err = a.applyAll(e, hosts, &result); err != nil && result.Done == 0 {
+			return cmdutil.AdminError(err)
+		}
+	}
+	if err := a.print(e, f, result, total); err != nil {
+		return err
+	}
+	refused := slices.IndexFunc(result.Outcomes, func(o relay.HostOutcome) bool { return !o.Done && o.Problem != relay.ProblemNotEnrolled })
+	switch {
+	case err != nil:
+		return fmt.Errorf("stopped after %d of %d hosts: %w; repeat the command for the rest", len(result.Outcomes), total, err)
+	case result.Failed == 0:
+		return nil
+	case result.Done > 0:
+		return fmt.Errorf("%d of %d hosts were not %s", result.Failed, total, a.past)
+	case refused < 0:
+		return cmdutil.NotFound(errors.New("no such host is enrolled: see agentmbx relay admin enrolments"))
+	}
+	return cmdutil.Refused(fmt.Errorf("no host was %s: %s", a.past, result.Outcomes[refused].Problem))
+}
+
+// resolve returns each host once and adds the unknown ones to result.
+func (a hostsAction) resolve(ctx context.Context, e cmdutil.Streams, svc admin.Service, texts []string, result *admin.HostsResult) (hosts []admin.Host, err error) {
+	show, finish := cmdutil.ProgressBar(e, a.verb)
+	defer finish()
+	seen := map[wire.PublicKey]bool{}
+	for i, text := range texts {
+		show("find hosts", int64(i), int64(len(texts)))
+		h, err := a.find(ctx, svc, text)
+		switch {
+		case cmdutil.ExitCode(err) == cmdutil.CodeNotFound:
+			result.Add(relay.HostOutcome{Name: text, Problem: relay.ProblemNotEnrolled})
+		case err != nil:
+			return nil, fmt.Errorf("%w; nothing was done", err)
+		case !seen[h.Key]:
+			seen[h.Key], hosts = true, append(hosts, h.Host)
+		}
+	}
+	return hosts, nil
+}
+
+func (a hostsAction) confirm(e cmdutil.Streams, f *cmdutil.ActionFlags, hosts []admin.Host) error {
+	const shown = 10
+	fmt.Fprintf(e.Err, "%s %s%s\n", a.verb, cmdutil.Counted(len(hosts), "host", "hosts"), f.Because())
+	if !f.Yes && !f.DryRun { // otherwise the result lists them
+		for _, h := range hosts[:min(len(hosts), shown)] {
+			fmt.Fprintln(e.Err, "  "+cmdutil.Printable(named(h)))
+		}
+		if more := len(hosts) - shown; more > 0 {
+			fmt.Fprintf(e.Err, "  and %d more\n", more)
+		}
+	}
+	return f.Agreed(e)
+}
+
+func (a hostsAction) applyAll(e cmdutil.Streams, hosts []admin.Host, result *admin.HostsResult) error {
+	show, finish := cmdutil.ProgressBar(e, a.verb)
+	defer finish()
+	done := 0
+	for batch := range slices.Chunk(hosts, a.batch) {
+		show("hosts", int64(done), int64(len(hosts)))
+		outcomes, err := a.apply(batch)
+		if err != nil {
+			return err
+		}
+		result.Add(outcomes...)
+		done += len(batch)
+	}
+	return nil
+}
+
+func (a hostsAction) print(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.HostsResult, total int) error {
+	if f.JSON {
+		return cmdutil.PrintJSON(e.Out, r)
+	}
+	w := cmdutil.NewTable(e.Out)
+	for _, o := range r.Outcomes {
+		fp, text := "-", f.Would(a.past, a.verb)
+		if !o.Key.IsZero() {
+			fp = o.Key.Fingerprint()
+		}
+		if !o.Done {
+			text = "skipped: " + o.Problem
+		}
+		if !o.Done || f.DryRun || total <= manyOutcomes {
+			fmt.Fprintln(w, cmdutil.Tabbed(cmp.Or(o.Name, "-"), fp, text))
+		}
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(e.Out, "%d of %s %s\n", r.Done, cmdutil.Counted(total, "host", "hosts"), f.Would(a.past, "be "+a.past))
+	return err
+}
+
+// withHosts runs a command for the hosts on stdin if its argument is "-", and otherwise
+// with a nil list.
+func withHosts(ctx context.Context, e cmdutil.Streams, at *connect.Target, arg string, fn func(svc admin.Service, list []string) error) (err error) {
+	var list []string
+	if arg == "-" {
+		if list, err = readHosts(e); err != nil {
+			return err
+		}
+	}
+	return at.With(ctx, e, func(svc admin.Service, _ bool) error { return fn(svc, list) })
+}
+
+// notSeenSince converts the value of --not-seen to a time, which is zero without the flag.
+func notSeenSince(value string) (time.Time, error) {
+	if value == "" {
+		return time.Time{}, nil
+	}
+	d, err := cmdutil.Duration("--not-seen", value, false)
+	return time.Now().Add(-d).UTC(), err
+}
+
+func newAdminForget(e cmdutil.Streams) *cobra.Command {
+	var notSeen string
+	cmd := &cobra.Command{
+		Use:   "forget {HOST | -}",
+		Short: "Remove an idle enrolment without banning its key",
+		Long: `Remove an enrolment with its name, published keys, sender list, approval and quota.
+The key is not banned: the host enrols again by itself when it returns, and its
+sequence numbers continue. Denials and account blocks still apply to it. A revoked
+host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
+		Example: `  agentmbx relay admin enrolments forget old-laptop --reason "retired" --yes
+  agentmbx relay admin enrolments list --not-seen 90d --all --json |
+    agentmbx relay admin enrolments forget - --not-seen 90d --reason "idle" --yes`,
+		Args: hostsArg,
+	}
+	at := connect.Bind(cmd)
+	f := cmdutil.BindAction(cmd, true)
+	cmd.Flags().StringVar(&notSeen, "not-seen", "", "skip hosts that were seen within this `duration`, such as 90d")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx := cmd.Context()
+		since, err := notSeenSince(notSeen)
+		if err != nil {
+			return err
+		}
+		return withHosts(ctx, e, at, args[0], func(svc admin.Service, list []string) error {
+			forgetter, err := admin.Writing[admin.Forgetter](svc)
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			if list == nil {
+				list = args
+			}
+			return hostsAction{verb: "forget", past: "forgotten", batch: relay.MaxForget, find: findHost,
+				apply: func(hosts []admin.Host) ([]relay.HostOutcome, error) {
+					a := admin.ForgetAction{Action: f.Action(), NotSeenSince: since, DryRun: f.DryRun}
+					for _, h := range hosts {
+						a.Keys = append(a.Keys, h.Key)
+					}
+					r, err := forgetter.Forget(ctx, a)
+					return r.Outcomes, err
+				},
+			}.run(ctx, e, svc, f, list)
+		})
+	}
+	return cmd
+}

@@ -1,0 +1,52 @@
+package admincmd
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+func TestParseHosts(t *testing.T) {
+	key := wiretest.NewHost("a").Pub().String()
+	enrolment := `{"key":"` + key + `","name":"a","items":3}`
+	for _, c := range []struct{ name, in, want, problem string }{
+		{"lines", "laptop\n1f3a-09bc-77d0-e214\n" + key, "laptop 1f3a-09bc-77d0-e214 " + key, ""},
+		{"Windows", "\ufefflaptop\r\n\r\n desk \r\nlaptop\r\n", "laptop desk", ""},
+		{"UTF-16", "\xff\xfea\x00\r\x00\n\x00b\x00", "a b", ""},
+		{"spreadsheet", "# retired\r\"laptop\",,\r,,\rdesk;", "laptop desk", ""},
+		{"page", "\ufeff{\"items\": [" + enrolment + "], \"looked\": 1}\r\n", key, ""},
+		{"empty page", `{"items": [], "looked": 0}`, "", ""},
+		{"JSON lines", enrolment + "\n\n" + enrolment + "\n", key, ""},
+		{"array", `[` + enrolment + `, "desk"]`, key + " desk", ""},
+		{"table", "laptop\nHOST  FINGERPRINT  STATE\n", "", "line 2"},
+		{"truncated", `{"items": [` + enrolment, "", "malformed JSON"},
+		{"other list", `{"items": [{"name": "acme"}]}`, "", `no "key"`},
+		{"too many", strings.Repeat("a\n", maxRefs+1), "", "more than"},
+	} {
+		list, err := parseHosts([]byte(c.in))
+		if c.problem != "" && (err == nil || !strings.Contains(err.Error(), c.problem)) {
+			t.Errorf("%s: got %v; want an error with %q", c.name, err, c.problem)
+		}
+		if got := strings.Join(list.hosts, " "); c.problem == "" && (err != nil || got != c.want) {
+			t.Errorf("%s: got %q, %v; want %q", c.name, got, err, c.want)
+		}
+	}
+}
+
+func FuzzParseHosts(f *testing.F) {
+	for _, seed := range []string{"a\r\nb", `{"items":[{"key":"a"}],"next":"x"}`, `["a"]`, "\xff\xfea\x00"} {
+		f.Add([]byte(seed))
+	}
+	f.Fuzz(func(t *testing.T, in []byte) {
+		list, err := parseHosts(in)
+		if err != nil {
+			return
+		}
+		again, err := parseHosts([]byte(strings.Join(list.hosts, "\n")))
+		if err != nil || !slices.Equal(again.hosts, list.hosts) {
+			t.Errorf("got %q, %v; want %q again", again.hosts, err, list.hosts)
+		}
+	})
+}

@@ -1,0 +1,209 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	policyAccount = "account" // an AccountState
+	// accountPrefix starts the subject of that policy. Without it, the policy of an account
+	// that is named like a host key would follow the rotation of that key.
+	accountPrefix = "account:"
+	maxAccount    = 200 // characters, as in a token
+	accountBatch  = 200 // enrolments or items in one read or transaction
+)
+
+// AccountState is what the operator has decided about an account.
+type AccountState struct {
+	Block *AccountBlock `json:"block,omitempty"`
+	Purge *Purge        `json:"purge,omitempty"` // the latest; it stays after an unblock
+}
+
+// AccountBlock refuses every host of an account.
+type AccountBlock struct {
+	Since  time.Time `json:"since"`
+	Actor  string    `json:"actor"`
+	Reason string    `json:"reason"` // hosts receive it
+}
+
+// accountLine is the log entry of a change to an account.
+type accountLine struct {
+	Account string `json:"account"`
+	PurgeCounts
+}
+
+// CheckAccount returns ErrBadDeed unless a token could name the account.
+func CheckAccount(account string) error {
+	if account == "" || wire.UTF16Len(account) > maxAccount || !utf8.ValidString(account) || !display.Printable(account) {
+		return fmt.Errorf("%w: an account is 1 to %d printable characters", ErrBadDeed, maxAccount)
+	}
+	return nil
+}
+
+// ReadAccountState returns the zero value for an account that was never blocked or purged.
+func ReadAccountState(v store.Reader, account string) (s AccountState, err error) {
+	if account != "" {
+		s, _, err = readPolicy[AccountState](v, policyAccount, accountPrefix+account)
+	}
+	return s, err
+}
+
+// HasAccountStates reports whether any account is blocked or was purged.
+func HasAccountStates(v store.Reader) (found bool, err error) {
+	err = listPolicies(v, policyAccount, "", func(string, AccountState) bool { found = true; return false })
+	return found, err
+}
+
+func (c *change) setAccountState(account string, s AccountState) error {
+	if s == (AccountState{}) {
+		return c.removePolicy(policyAccount, accountPrefix+account)
+	}
+	return c.setPolicy(policyAccount, accountPrefix+account, s)
+}
+
+// NextAccount returns the first account greater than after that has an enrolment or
+// an AccountState, or "".
+func NextAccount(v store.Reader, after string) (next string, err error) {
+	accounts, ok := backend(v).(store.AccountReader)
+	if !ok {
+		return "", errUnsupported
+	}
+	if next, err = accounts.NextAccount(after); present(err) != nil {
+		return "", err
+	}
+	err = listPolicies(v, policyAccount, accountPrefix+after, func(subject string, _ AccountState) bool {
+		if account := strings.TrimPrefix(subject, accountPrefix); next == "" || account < next {
+			next = account
+		}
+		return false
+	})
+	return next, err
+}
+
+// AccountEnrolments calls each for the enrolments of an account, including revoked and
+// former keys, until it returns an error. each may read the store.
+func AccountEnrolments(v store.Reader, account string, each func(store.Enrolment) error) error {
+	accounts, ok := backend(v).(store.AccountReader)
+	if !ok {
+		return errUnsupported
+	}
+	for after := (wire.PublicKey{}); ; {
+		list, err := accounts.AccountEnrolments(account, after, accountBatch)
+		for i := 0; i < len(list) && err == nil; i++ {
+			after, err = list[i].Key, each(list[i])
+		}
+		if err != nil || len(list) < accountBatch {
+			return err
+		}
+	}
+}
+
+// refuseBlocked returns a refusal if one of the accounts is blocked.
+func refuseBlocked(v store.Reader, kind Kind, accounts ...string) error {
+	for _, account := range accounts {
+		s, err := ReadAccountState(v, account)
+		if err != nil {
+			return err
+		}
+		if s.Block != nil {
+			return deny(kind, "this host's account is blocked: "+s.Block.Reason)
+		}
+	}
+	return nil
+}
+
+// admitKey prepares a key to be enrolled for an account, directly or by a rotation. It
+// refuses the key if that account or the key's previous one is blocked.
+func (c *change) admitKey(key wire.PublicKey, account string, kind Kind) error {
+	previous, forgotten, err := accountOfKey(c, key)
+	if err != nil {
+		return err
+	}
+	if err := refuseBlocked(c, kind, previous, account); err != nil || !forgotten {
+		return err
+	}
+	return c.removePolicy(store.PolicyForgotten, key.String())
+}
+
+// accountOfKey returns the account of an enrolled or forgotten key.
+func accountOfKey(v store.Reader, key wire.PublicKey) (account string, forgotten bool, err error) {
+	e, err := v.Enrolment(key)
+	if present(err) != nil {
+		return "", false, err
+	}
+	enrolled := err == nil
+	was, forgotten, err := readPolicy[forgottenHost](v, store.PolicyForgotten, key.String())
+	if enrolled {
+		return e.Account, forgotten, err
+	}
+	return was.Account, forgotten, err
+}
+
+// BlockAccount refuses every request and enrolment of an account's hosts, and ends
+// their long polls. Their mail stays queued. The account need not have a host yet.
+func (r *Relay) BlockAccount(ctx context.Context, account string, d Deed) (changed bool, err error) {
+	return r.changeAccount(ctx, "block-account", account, d, func(c *change, s *AccountState, line *actionLine) (bool, error) {
+		if s.Block != nil && s.Block.Reason == d.Reason {
+			return false, nil
+		}
+		s.Block = &AccountBlock{Since: line.at, Actor: d.Actor, Reason: d.Reason}
+		return true, c.reportBlocked(account)
+	})
+}
+
+// UnblockAccount ends a block. The keys of a purged account stay revoked.
+func (r *Relay) UnblockAccount(ctx context.Context, account string, d Deed) (changed bool, err error) {
+	return r.changeAccount(ctx, "unblock-account", account, d, func(_ *change, s *AccountState, _ *actionLine) (bool, error) {
+		if s.Purge != nil && s.Purge.FinishedAt.IsZero() {
+			return false, refuse(Conflict, "PURGING", "the account is being purged: unblock it when the purge has finished")
+		}
+		blocked := s.Block != nil
+		s.Block = nil
+		return blocked, nil
+	})
+}
+
+// changeAccount is an admin action that stores the state if edit reports a change.
+func (r *Relay) changeAccount(ctx context.Context, op, account string, d Deed, edit func(*change, *AccountState, *actionLine) (bool, error)) (changed bool, err error) {
+	if err := CheckAccount(account); err != nil {
+		return false, err
+	}
+	err = r.adminAction(ctx, op, d, func(c *change, line *actionLine) (bool, error) {
+		s, err := ReadAccountState(c, account)
+		if err != nil {
+			return false, err
+		}
+		if changed, err = edit(c, &s, line); err != nil || !changed {
+			return false, err
+		}
+		line.describe(accountLine{Account: account})
+		return true, c.setAccountState(account, s)
+	})
+	return changed && err == nil, err
+}
+
+// reportBlocked notifies the observers and long polls of an account's hosts.
+func (c *change) reportBlocked(account string) error {
+	accounts, ok := c.Tx.(store.AccountReader)
+	if !ok {
+		return errUnsupported
+	}
+	list, err := accounts.AccountEnrolments(account, wire.PublicKey{}, deniedHosts+1)
+	if len(list) > deniedHosts {
+		return c.did(Effect{Kind: Denied, Count: deniedHosts})
+	}
+	for _, e := range list {
+		if err == nil && e.Live() {
+			err = c.did(Effect{Kind: Denied, Host: e.Key})
+		}
+	}
+	return err
+}

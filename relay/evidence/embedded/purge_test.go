@@ -1,0 +1,67 @@
+package embedded_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
+	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// nameIsAccount is an authority that gives each host an account of its name.
+type nameIsAccount struct{}
+
+func (nameIsAccount) Authorize(_ context.Context, a relay.Applicant) (relay.Grant, error) {
+	return relay.Grant{OK: true, By: "test", Account: a.Name}, nil
+}
+
+func TestPurgeTombstonesAndForgetDoesNot(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withEvidence, func(o *relay.Options) { o.Authority = nameIsAccount{} })
+	path := filepath.Join(t.TempDir(), "projected.db")
+	p := embedded.NewProjector(embedded.Options{Store: r.store, Open: func(ctx context.Context) (evidence.Sink, error) { return sink.OpenSQLite(ctx, path) }})
+	check := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	by := relay.Deed{Actor: "test"}
+	sender, purged, forgotten := r.enrol("sender"), r.enrol("purged"), r.enrol("forgotten")
+	r.push(sender, mail(sender, purged, "projected"))
+	check(p.Pass(t.Context()))
+	r.push(sender, mail(sender, purged, "pending"), mail(sender, forgotten, "pending"))
+	check(nil, r.relay.AckV1(t.Context(), caller(forgotten), 1e18))
+	check(r.relay.ForgetHosts(t.Context(), []wire.PublicKey{forgotten.Pub()}, time.Time{}, by))
+	check(r.relay.StartPurge(t.Context(), "purged", by))
+	check(r.relay.ContinuePurge(t.Context(), "purged"))
+	check(p.Pass(t.Context()))
+	check(nil, p.Close())
+
+	db, err := sql.Open("sqlite", "file:"+path+"?mode=ro")
+	check(nil, err)
+	defer db.Close()
+	for key, want := range map[wire.PublicKey]int{purged.Pub(): 0, forgotten.Pub(): 2} {
+		var got int
+		check(nil, db.QueryRow("SELECT count(*) FROM projected WHERE resource_id = ?", key.String()).Scan(&got))
+		if got != want {
+			t.Errorf("got %d projected events; want %d", got, want)
+		}
+	}
+	check(nil, r.store.View(t.Context(), func(v store.Reader) error {
+		counts, err := v.EvidenceCounts()
+		alerts, alertsErr := v.Alerts(1)
+		if n := counts.ByState[store.EvidencePoison] + counts.ByState[store.EvidencePending]; n > 0 || len(alerts) > 0 {
+			t.Errorf("got %d events left and alerts %v; want none", n, alerts)
+		}
+		return errors.Join(err, alertsErr)
+	}))
+}

@@ -1,0 +1,128 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// MaxForget is the most hosts that one call of ForgetHosts takes.
+const MaxForget = 100
+
+// forgottenHost is the value of store.PolicyForgotten. It keeps the key subject to
+// a block or a purge of its account.
+type forgottenHost struct {
+	Account string `json:"account,omitempty"`
+}
+
+// Reasons why a host was not forgotten.
+const (
+	ProblemNotEnrolled = "not enrolled"
+	ProblemRevoked     = "it is revoked, and a revocation is permanent"
+	ProblemHasMail     = "its queue has mail: hold and discard the items, or let them expire"
+	ProblemSeen        = "it has been seen since"
+)
+
+// HostOutcome says whether an action was applied to a host.
+type HostOutcome struct {
+	Key     wire.PublicKey `json:"key,omitzero"`
+	Name    string         `json:"name"`
+	Done    bool           `json:"done"`
+	Problem string         `json:"problem,omitempty"`
+}
+
+// ForgetHosts removes live enrolments with empty queues in one transaction. Their keys
+// may enrol again and then continue with their sequence numbers, dedup rows and denials.
+// Unless idleSince is zero, it skips the hosts that were seen since then.
+func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, d Deed) (list []HostOutcome, err error) {
+	if len(keys) == 0 || len(keys) > MaxForget {
+		return nil, fmt.Errorf("%w: name 1 to %d hosts in one call, not %d", ErrBadDeed, MaxForget, len(keys))
+	}
+	err = r.adminAction(ctx, "forget", d, func(c *change, line *actionLine) (bool, error) {
+		list = make([]HostOutcome, len(keys))
+		var logged struct {
+			Hosts []hostLine `json:"hosts"`
+		}
+		for i, key := range keys {
+			o, err := c.forgetHost(key, idleSince)
+			if err != nil {
+				return false, fmt.Errorf("forget %s: %w", key.Fingerprint(), err)
+			}
+			if list[i] = o; o.Done {
+				logged.Hosts = append(logged.Hosts, hostLine{key, key.Fingerprint(), o.Name})
+			}
+		}
+		line.describe(logged)
+		return len(logged.Hosts) > 0, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return list, nil
+}
+
+func (c *change) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome, err error) {
+	tx, ok := c.Tx.(store.AccountTx)
+	if !ok {
+		return o, errUnsupported
+	}
+	e, err := c.Enrolment(key)
+	o = HostOutcome{Key: key, Name: e.Name}
+	if errors.Is(err, store.ErrNotFound) {
+		o.Problem = ProblemNotEnrolled
+		return o, nil
+	}
+	if err != nil {
+		return o, err
+	}
+	if o.Problem, err = c.whyNotForget(e, idleSince); err != nil || o.Problem != "" {
+		return o, err
+	}
+	if err := tx.RemoveEnrolment(key); err != nil {
+		return o, err
+	}
+	if err := c.removePolicies(key.String(), false); err != nil {
+		return o, err
+	}
+	if err := c.setPolicy(store.PolicyForgotten, key.String(), forgottenHost{e.Account}); err != nil {
+		return o, err
+	}
+	o.Done = true
+	return o, c.did(Effect{Kind: Forgotten, Host: key})
+}
+
+func (c *change) whyNotForget(e store.Enrolment, idleSince time.Time) (problem string, err error) {
+	if !e.Live() {
+		return ProblemRevoked, nil
+	}
+	if !idleSince.IsZero() {
+		if idle, err := c.r.IdleSince(c, e, idleSince); err != nil || !idle {
+			return ProblemSeen, err
+		}
+	}
+	if u, err := c.QueueUsage(e.Key); err != nil || u.Items > 0 {
+		return ProblemHasMail, err
+	}
+	return "", nil
+}
+
+// removePolicies removes the policies of a host key or of an account. An account may be
+// named like a key, so the kind decides which a policy is about.
+func (c *change) removePolicies(subject string, ofAccount bool) error {
+	tx, ok := c.Tx.(store.PolicyTx)
+	if !ok {
+		return errUnsupported
+	}
+	list, err := tx.PoliciesOf(subject)
+	for _, p := range list {
+		if err == nil && strings.HasPrefix(p.Kind, "account-") == ofAccount {
+			err = c.removePolicy(p.Kind, subject)
+		}
+	}
+	return err
+}

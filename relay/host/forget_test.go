@@ -1,0 +1,38 @@
+package host
+
+import (
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func TestForgottenHostRecovers(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.host("alpha"), w.host("beta")
+	pair(alpha, beta, false)
+	tick := func() {
+		for range 3 {
+			w.pass(time.Minute)
+			alpha.tick()
+			beta.tick()
+		}
+	}
+	must(beta.RotateKey(t.Context()))
+	tick()
+	alpha.sendByRelay(beta, "before")
+	tick()
+	beta.sendByRelay(alpha, "unconfirmed")
+	outcomes := must(w.relay.relay.ForgetHosts(t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Deed{Actor: "ops"}))
+	same(t, "forgotten", outcomes[0].Done, true)
+	alpha.send(beta, "meanwhile")
+	alpha.lanFailedTwice()
+	alpha.relayOnly()
+
+	beta.tick()
+	same(t, "copies queued again after beta has returned", len(w.relay.waiting(alpha)), 0)
+	tick()
+	beta.once(t, "returned", "before", "meanwhile")
+	alpha.once(t, "returned", "unconfirmed")
+}

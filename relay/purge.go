@@ -1,0 +1,259 @@
+package relay
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// A purge first blocks an account, then revokes its keys and marks them
+// store.AuthorizedPurging, and then removes the data of the marked keys. A restore
+// marks the keys again, so the same steps also clean a restored store.
+
+const (
+	// policyPurging exists from the start of a purge to its end.
+	policyPurging = "purging"
+	// purgeState is followed by an account and names the state row of its purgeCursor.
+	purgeState = "purge:"
+	// purgeSlice is how many transactions one call of ContinuePurge runs.
+	purgeSlice = 20
+)
+
+// Purge describes the purge of an account.
+type Purge struct {
+	StartedAt  time.Time `json:"started_at"`
+	FinishedAt time.Time `json:"finished_at,omitzero"` // a restore that repeats the purge moves it
+	Actor      string    `json:"actor"`
+	Reason     string    `json:"reason"`
+	PurgeCounts
+}
+
+// PurgeCounts counts what a purge removes.
+type PurgeCounts struct {
+	Keys        int64 `json:"keys,omitempty"`         // including former and forgotten ones
+	Sent        int64 `json:"sent,omitempty"`         // items from the account to other hosts
+	Received    int64 `json:"received,omitempty"`     // items in the account's queues
+	Notices     int64 `json:"notices,omitempty"`      // queued for their senders
+	SendersFull int64 `json:"senders_full,omitempty"` // notices that did not fit into the sender's queue
+	DedupRows   int64 `json:"dedup_rows,omitempty"`
+}
+
+// PurgeProgress is the position of an unfinished purge.
+type PurgeProgress struct {
+	Stage string `json:"stage"`
+	Step  int    `json:"step"` // stages finished
+	Steps int    `json:"steps"`
+	PurgeCounts
+}
+
+// purgeCursor is stored with each batch, so that a purge resumes where it stopped.
+type purgeCursor struct {
+	Epoch  string      `json:"epoch"` // in another epoch, the store may have been restored
+	Stage  int         `json:"stage"`
+	Counts PurgeCounts `json:"counts"`
+	purgePosition
+}
+
+// purgePosition is the position within a stage.
+type purgePosition struct {
+	Key     wire.PublicKey `json:"key,omitzero"`      // the last key that is done
+	Subject string         `json:"subject,omitempty"` // the last policy that was read
+	Scan    shareScan      `json:"scan,omitzero"`
+	Dedup   store.DedupKey `json:"dedup,omitzero"`
+}
+
+// shareScan is the position in a queue that is searched for the items of a sender.
+type shareScan struct {
+	Sender wire.PublicKey `json:"sender"`
+	Target wire.PublicKey `json:"target"`
+	Seq    int64          `json:"seq"`
+}
+
+func readPurgeCursor(v store.Reader, account string) (cur purgeCursor, err error) {
+	in, err := v.Info()
+	if err != nil {
+		return cur, err
+	}
+	b, err := v.State(purgeState + account)
+	if present(err) != nil {
+		return cur, err
+	}
+	// Every stage can be repeated, so starting over is always safe.
+	if json.Unmarshal(b, &cur) != nil || cur.Epoch != in.Epoch || cur.Stage < 0 || cur.Stage >= len(purgeStages) {
+		cur = purgeCursor{Epoch: in.Epoch, Counts: cur.Counts}
+	}
+	return cur, nil
+}
+
+// purgePending reports whether an account has data to purge, and whether its purge
+// has never finished. Only then may the purge revoke further keys.
+func purgePending(v store.Reader, account string) (pending, unfinished bool, err error) {
+	accounts, ok := backend(v).(store.AccountReader)
+	if !ok {
+		return false, false, nil
+	}
+	if _, unfinished, err = readPolicy[struct{}](v, policyPurging, accountPrefix+account); unfinished || err != nil {
+		return unfinished, unfinished, err
+	}
+	keys, err := accounts.PurgingKeys(account, wire.PublicKey{}, 1)
+	return len(keys) > 0, false, err
+}
+
+// ReadPurgeProgress returns nil unless ContinuePurge has work for the account.
+func ReadPurgeProgress(v store.Reader, account string) (*PurgeProgress, error) {
+	if pending, _, err := purgePending(v, account); err != nil || !pending {
+		return nil, err
+	}
+	cur, err := readPurgeCursor(v, account)
+	return &PurgeProgress{purgeStages[cur.Stage].name, cur.Stage, len(purgeStages), cur.Counts}, err
+}
+
+// NextPurge returns an account for which ContinuePurge has work. It may be "": see
+// store.AccountReader.
+func NextPurge(v store.Reader) (account string, ok bool, err error) {
+	err = listPolicies(v, policyPurging, "", func(subject string, _ struct{}) bool {
+		account, ok = strings.TrimPrefix(subject, accountPrefix), true
+		return false
+	})
+	accounts, supported := backend(v).(store.AccountReader)
+	if ok || err != nil || !supported {
+		return account, ok, err
+	}
+	account, err = accounts.PurgingAccount()
+	return account, err == nil, present(err)
+}
+
+// PlanPurge counts the keys and items that a purge of an account would remove now.
+func PlanPurge(v store.Reader, account string) (n PurgeCounts, err error) {
+	found, _, err := forgottenKeys(v, account, "", math.MaxInt)
+	err = errors.Join(err, AccountEnrolments(v, account, func(e store.Enrolment) error { found = append(found, e.Key); return nil }))
+	keys := map[wire.PublicKey]bool{}
+	for i := 0; i < len(found) && err == nil; i++ {
+		var ofHost []wire.PublicKey
+		ofHost, _, err = keysToPurge(v, account, found[i])
+		for _, key := range ofHost {
+			keys[key] = true
+		}
+	}
+	n.Keys = int64(len(keys))
+	for key := range keys {
+		if err != nil {
+			break
+		}
+		var u store.Usage
+		u, err = v.QueueUsage(key)
+		n.Received += u.Items
+		err = errors.Join(err, v.SharesOf(key, wire.PublicKey{}, func(target wire.PublicKey, u store.Usage) bool {
+			if !keys[target] {
+				n.Sent += u.Items
+			}
+			return true
+		}))
+	}
+	return n, err
+}
+
+// StartPurge blocks an account and records that it is to be purged; ContinuePurge does
+// the work. It reports false if that purge has already started. It returns ErrDetached
+// without the relay's key, which signs the notices.
+func (r *Relay) StartPurge(ctx context.Context, account string, d Deed) (started bool, err error) {
+	if r.keyless() {
+		return false, fmt.Errorf("purge: %w", ErrDetached)
+	}
+	return r.changeAccount(ctx, "purge-account", account, d, func(c *change, s *AccountState, line *actionLine) (bool, error) {
+		if _, unfinished, err := purgePending(c, account); err != nil || unfinished {
+			return false, err
+		}
+		s.Block = &AccountBlock{Since: line.at, Actor: d.Actor, Reason: "it was removed from this relay"}
+		s.Purge = &Purge{StartedAt: line.at, Actor: d.Actor, Reason: d.Reason}
+		if err := c.SetState(purgeState+account, nil); err != nil {
+			return false, err
+		}
+		if err := c.setPolicy(policyPurging, accountPrefix+account, struct{}{}); err != nil {
+			return false, err
+		}
+		return true, c.reportBlocked(account)
+	})
+}
+
+// ContinuePurge runs a few short transactions of an account's purge and reports whether
+// the purge is finished. Calls may overlap.
+func (r *Relay) ContinuePurge(ctx context.Context, account string) (finished bool, err error) {
+	if r.keyless() {
+		return false, fmt.Errorf("purge: %w", ErrDetached)
+	}
+	p := purger{account: account, limit: accountBatch}
+	for n := 0; n < purgeSlice && !finished; n++ {
+		err := r.update(ctx, func(c *change) (err error) { finished, err = p.batch(c); return err })
+		if err == nil && !finished && p.Stage == len(purgeStages)-1 && !p.rejectionsGone {
+			err = r.ForgetRejections(ctx, p.keys) // it has transactions of its own
+			p.rejectionsGone = err == nil
+		}
+		if isStoreFull(err) && p.limit > 1 {
+			finished, p.limit = false, max(p.limit/4, 1)
+		} else if err != nil {
+			return false, fmt.Errorf("purge: %w", err)
+		}
+	}
+	return finished, nil
+}
+
+// batch runs the next batch and stores the cursor.
+func (p *purger) batch(c *change) (finished bool, err error) {
+	var pending, ok bool
+	if pending, p.unfinished, err = purgePending(c, p.account); err != nil || !pending {
+		return err == nil, err
+	}
+	if p.tx, ok = c.Tx.(store.AccountTx); !ok {
+		return false, errUnsupported
+	}
+	if p.purgeCursor, err = readPurgeCursor(c, p.account); err != nil {
+		return false, err
+	}
+	if p.change = c; !c.Room() {
+		p.limit = min(p.limit, lowSpaceBatch)
+	}
+	stage := purgeStages[p.Stage]
+	done, err := stage.run(p)
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", stage.name, err)
+	}
+	if done {
+		p.Stage, p.purgePosition = p.Stage+1, purgePosition{}
+	}
+	if p.Stage == len(purgeStages) {
+		return true, p.finish()
+	}
+	b, err := json.Marshal(p.purgeCursor)
+	if err != nil {
+		return false, err
+	}
+	return false, c.SetState(purgeState+p.account, b)
+}
+
+// finish records the result. It runs in the transaction that unmarks the last key.
+func (p *purger) finish() error {
+	if err := p.SetState(purgeState+p.account, nil); err != nil {
+		return err
+	}
+	s, err := ReadAccountState(p.change, p.account)
+	if err != nil || s.Purge == nil {
+		return err
+	}
+	now := p.r.now()
+	s.Purge.FinishedAt = now
+	line := actionLine{V: 1, Type: "relay-account-purged", At: wire.FormatTime(now), Actor: s.Purge.Actor, Reason: s.Purge.Reason, at: now}
+	line.describe(accountLine{p.account, p.Counts})
+	if p.unfinished {
+		s.Purge.PurgeCounts = p.Counts
+		err = errors.Join(p.removePolicy(policyPurging, accountPrefix+p.account), p.removePolicies(p.account, true))
+	}
+	return errors.Join(err, p.setAccountState(p.account, s), p.logAction("account-purged", line))
+}

@@ -1,0 +1,286 @@
+package relay
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// purgeStages run in this order. Each run handles one batch and reports whether its
+// stage is done. Sent mail goes before received mail, because other hosts can still
+// pull it and because that frees space in their queues for notices.
+var purgeStages = []struct {
+	name string
+	run  func(*purger) (done bool, err error)
+}{
+	{"revoke keys", (*purger).markEnrolled},
+	{"revoke forgotten keys", (*purger).markForgotten},
+	{"remove sent mail", (*purger).removeSent},
+	{"remove received mail", (*purger).removeReceived},
+	{"remove dedup rows", (*purger).removeDedup},
+	{"remove metadata", (*purger).removeMetadata},
+}
+
+// dedupPerItem is how many dedup rows take about as long to scan as one item to remove.
+const dedupPerItem = 10
+
+// purger is the state of one call of ContinuePurge.
+type purger struct {
+	account        string
+	limit          int                     // rows in one batch
+	keys           map[wire.PublicKey]bool // all marked keys; see readKeys
+	rejectionsGone bool
+
+	// These are set again for each batch.
+	*change
+	purgeCursor
+	tx         store.AccountTx
+	unfinished bool // see purgePending
+}
+
+func (p *purger) markEnrolled() (bool, error) {
+	if !p.unfinished {
+		return true, nil
+	}
+	list, err := p.tx.AccountEnrolments(p.account, p.Key, p.limit)
+	if err != nil {
+		return false, err
+	}
+	for _, e := range list {
+		if err := p.markHost(e.Key); err != nil {
+			return false, err
+		}
+		p.Key = e.Key
+	}
+	return len(list) < p.limit, nil
+}
+
+func (p *purger) markForgotten() (bool, error) {
+	if !p.unfinished {
+		return true, nil
+	}
+	keys, next, err := forgottenKeys(p.change, p.account, p.Subject, p.limit)
+	for _, key := range keys {
+		if err == nil {
+			err = p.markHost(key)
+		}
+	}
+	p.Subject = next
+	return next == "", err
+}
+
+// forgottenKeys reads up to limit forgotten keys after a subject and returns those of an
+// account. next is "" at the end.
+func forgottenKeys(v store.Reader, account, after string, limit int) (keys []wire.PublicKey, next string, err error) {
+	err = listPolicies(v, store.PolicyForgotten, after, func(subject string, h forgottenHost) bool {
+		if key, err := wire.ParsePublicKey(subject); err == nil && h.Account == account {
+			keys = append(keys, key)
+		}
+		if limit--; limit == 0 {
+			next = subject
+		}
+		return limit > 0
+	})
+	return keys, next, err
+}
+
+// keysToPurge returns what a purge removes along with a key of the account. For a current
+// key that includes its former keys, which may predate the account. If the key's host has
+// since moved to another account, it returns that account and no keys.
+func keysToPurge(v store.Reader, account string, key wire.PublicKey) (keys []wire.PublicKey, movedTo string, err error) {
+	lineages, ok := backend(v).(store.LineageReader)
+	if !ok {
+		return nil, "", errUnsupported
+	}
+	current, err := lineages.CurrentKey(key)
+	if err != nil {
+		return nil, "", err
+	}
+	owner, _, err := accountOfKey(v, current)
+	if err != nil || owner != account && owner != "" {
+		return nil, owner, err
+	}
+	if current == key {
+		keys, err = v.RotatedFrom(key, math.MaxInt)
+	}
+	return append(keys, key), "", err
+}
+
+func (p *purger) markHost(key wire.PublicKey) error {
+	keys, movedTo, err := keysToPurge(p.change, p.account, key)
+	for _, k := range keys {
+		if err == nil {
+			err = p.mark(k)
+		}
+	}
+	if err != nil || movedTo == "" {
+		return err
+	}
+	e, err := p.Enrolment(key)
+	if err != nil || e.Account != p.account {
+		return present(err)
+	}
+	e.Account, e.Org, e.ClientID = movedTo, "", "" // a former key of another account's host
+	return p.PutEnrolment(e)
+}
+
+func (p *purger) mark(key wire.PublicKey) error {
+	e, err := p.Enrolment(key)
+	if present(err) != nil || e.Purged() {
+		return err
+	}
+	// Observers run first: evidence is filed under the account that the key has now.
+	if err := p.did(Effect{Kind: Purged, Host: key, Account: p.account}); err != nil {
+		return err
+	}
+	p.Counts.Keys++
+	return p.accessChanged(p.tx.MarkPurging(key, p.account, p.r.now()))
+}
+
+// eachKey calls work for the marked keys after the cursor until it has handled p.limit
+// rows. work returns how many rows it handled, which is 0 once the key is done.
+func (p *purger) eachKey(work func(key wire.PublicKey, limit int) (int, error)) (done bool, err error) {
+	keys, err := p.tx.PurgingKeys(p.account, p.Key, p.limit)
+	if err != nil {
+		return false, err
+	}
+	done = len(keys) < p.limit
+	for left := p.limit; len(keys) > 0; {
+		n, err := work(keys[0], left)
+		if left -= n; err != nil || left <= 0 {
+			return false, err
+		}
+		if n == 0 {
+			p.Key, keys = keys[0], keys[1:]
+		}
+	}
+	return done, nil
+}
+
+func (p *purger) removeSent() (bool, error) {
+	return p.eachKey(func(sender wire.PublicKey, limit int) (int, error) {
+		target, err := p.nextTarget(sender)
+		if err != nil || target.IsZero() {
+			return 0, err
+		}
+		if p.Scan.Sender != sender || p.Scan.Target != target {
+			p.Scan = shareScan{Sender: sender, Target: target}
+		}
+		items, err := p.tx.QueueItems(target, p.Scan.Seq, limit)
+		if err != nil {
+			return 0, err
+		}
+		if len(items) == 0 { // items only ever move to a higher seq
+			return 0, fmt.Errorf("the counters of the queue of %s are wrong: restore a backup", target.Fingerprint())
+		}
+		for _, it := range items {
+			if p.Scan.Seq = it.Seq; it.Sender == sender {
+				if err := p.removeItem(it); err != nil {
+					return 0, err
+				}
+			}
+		}
+		return len(items), nil
+	})
+}
+
+// nextTarget returns a queue that has items of sender, or the zero key.
+func (p *purger) nextTarget(sender wire.PublicKey) (target wire.PublicKey, err error) {
+	err = p.SharesOf(sender, wire.PublicKey{}, func(key wire.PublicKey, _ store.Usage) bool {
+		target = key
+		return false
+	})
+	return target, err
+}
+
+func (p *purger) removeReceived() (bool, error) {
+	return p.eachKey(func(target wire.PublicKey, limit int) (int, error) {
+		items, err := p.tx.QueueItems(target, 0, limit)
+		for _, it := range items {
+			if err == nil {
+				err = p.removeItem(it)
+			}
+		}
+		return len(items), err
+	})
+}
+
+// removeItem drops an item and notifies its sender, unless the sender is revoked or its
+// queue is full. It reports no effect for the item, since evidence would keep its metadata.
+func (p *purger) removeItem(it store.Item) error {
+	target, err := p.Enrolment(it.Target)
+	if present(err) != nil {
+		return err
+	}
+	if target.Purged() {
+		p.Counts.Received++
+	} else {
+		p.Counts.Sent++
+	}
+	now := p.r.now()
+	notice, fate, err := p.notice(it, now, now)
+	if err != nil {
+		return err
+	}
+	switch fate {
+	case NoticeQueued:
+		p.Counts.Notices++
+	case noticeOverCap:
+		p.Counts.SendersFull++
+	}
+	return p.drop(it, store.CopyDiscarded, now, notice, fate)
+}
+
+// readKeys sets p.keys, once all keys are marked.
+func (p *purger) readKeys() error {
+	if p.keys != nil {
+		return nil
+	}
+	list, err := p.tx.PurgingKeys(p.account, wire.PublicKey{}, math.MaxInt)
+	if err != nil {
+		return err
+	}
+	p.keys = make(map[wire.PublicKey]bool, len(list))
+	for _, key := range list {
+		p.keys[key] = true
+	}
+	return nil
+}
+
+func (p *purger) removeDedup() (bool, error) {
+	tx, ok := p.Tx.(store.TraceTx)
+	if !ok {
+		return false, errUnsupported
+	}
+	if err := p.readKeys(); err != nil {
+		return false, err
+	}
+	deleted, next, err := tx.PurgeDedup(p.keys, p.purgePosition.Dedup, dedupPerItem*p.limit)
+	p.Counts.DedupRows += deleted
+	p.purgePosition.Dedup = next
+	return next == store.DedupKey{}, err
+}
+
+func (p *purger) removeMetadata() (bool, error) {
+	if !p.rejectionsGone {
+		return false, p.readKeys()
+	}
+	limit := max(p.limit/10, 1) // a key may have thousands of rows
+	keys, err := p.tx.PurgingKeys(p.account, wire.PublicKey{}, limit+1)
+	if err != nil {
+		return false, err
+	}
+	done := len(keys) <= limit
+	keys = keys[:min(len(keys), limit)]
+	for _, key := range keys {
+		if err := p.removePolicies(key.String(), false); err != nil {
+			return false, err
+		}
+		if err := p.accessChanged(p.tx.FinishPurge(key)); err != nil {
+			return false, err
+		}
+	}
+	return done, nil
+}

@@ -1,0 +1,236 @@
+package relay_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// snapshot copies the store as a backup does.
+func (r *rig) snapshot() (path string) {
+	path = filepath.Join(r.t.TempDir(), "backup.db")
+	ok(r.t, "copy", r.store.Copy(r.t.Context(), path, sqlite.CopyOptions{}))
+	return path
+}
+
+// Sources of a restore.
+const (
+	withOldStore = "the old store"
+	withRecord   = "the off-site record"
+)
+
+// restore replaces the store with a snapshot.
+func (r *rig) restore(snapshot, source string) {
+	r.t.Helper()
+	current, renewal := filepath.Join(r.dir, sqlite.FileName), sqlite.Renewal{Epoch: r.epoch() + "+", At: r.clock.Now()}
+	if source == withRecord {
+		current, renewal.Access = "", []sqlite.Access{must(r.store.Access(r.t.Context()))}
+	}
+	r.close()
+	r.dir = r.t.TempDir()
+	path := filepath.Join(r.dir, sqlite.FileName)
+	ok(r.t, "copy", os.WriteFile(path, must(os.ReadFile(snapshot)), 0o600))
+	must(sqlite.Renew(r.t.Context(), path, current, renewal))
+	r.open()
+}
+
+// finishPurges does what the purge job does.
+func (r *rig) finishPurges() {
+	r.t.Helper()
+	for {
+		account, due := "", false
+		r.view(func(v store.Reader) (err error) { account, due, err = relay.NextPurge(v); return err })
+		if !due {
+			return
+		}
+		must(r.relay.ContinuePurge(r.t.Context(), account))
+	}
+}
+
+func (r *rig) purge(account string) relay.PurgeCounts {
+	r.t.Helper()
+	must(r.relay.StartPurge(r.t.Context(), account, operator))
+	r.finishPurges()
+	return r.purged(account)
+}
+
+func (r *rig) purged(account string) (n relay.PurgeCounts) {
+	r.view(func(v store.Reader) error {
+		s, err := relay.ReadAccountState(v, account)
+		n = s.Purge.PurgeCounts
+		return err
+	})
+	return n
+}
+
+// doomed is an account with one of everything. Its hosts' names contain "secret".
+type doomed struct {
+	keys     []*wiretest.Host
+	outsider *wiretest.Host
+	unread   []string // IDs of the outsider's mail to it
+}
+
+func (r *rig) doomedAccount() (d doomed) {
+	d.outsider = r.enrol("outsider", "other")
+	first, idle := r.enrol("secret-1"), r.enrol("secret-2", "acme")
+	r.pushed(first, mail(first, d.outsider), "accepted")
+	r.pushed(idle, mail(idle, d.outsider), "accepted")
+	second := r.rotated(first) // the first key never had the account
+	ok(r.t, "join the account", r.tryEnrol(second, "", "acme"))
+	third := r.rotated(second)
+	r.pushed(idle, mail(idle, third), "accepted")
+	r.encKey(third)
+	r.publishChain(wiretest.NewHost("secret-1"), first, second, third)
+	ok(r.t, "publish", r.publish(third, t0, d.outsider, idle))
+	queued, held, sent := mail(d.outsider, third), mail(d.outsider, third), mail(third, d.outsider)
+	r.pushed(d.outsider, queued, "accepted")
+	r.held1(d.outsider, third, held)
+	r.held1(third, d.outsider, sent)
+	r.push(third, item("envelope", "junk", to(d.outsider, []byte("junk"))))
+	ok(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
+	same(r.t, "forget", r.forget(idle), "")
+	d.keys, d.unread = []*wiretest.Host{first, second, third, idle}, []string{queued.ID, held.ID}
+	return d
+}
+
+// wantGone checks that only the log, policies and revocations know the account.
+func (r *rig) wantGone(d doomed) {
+	r.t.Helper()
+	ok(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
+	var dump string
+	for line := range strings.Lines(r.dump()) {
+		if !strings.Contains(line, `"type":"relay-`) && !strings.Contains(line, "account:acme") {
+			dump += line
+		}
+	}
+	for _, word := range []string{"secret", strings.Trim(fmt.Sprint([]byte("secret")), "[]"), "acme", "junk"} {
+		if strings.Contains(dump, word) {
+			r.t.Errorf("the store still contains %q:\n%s", word, dump)
+		}
+	}
+	for _, h := range d.keys {
+		key := h.Pub()
+		same(r.t, "rows with a purged key", strings.Count(dump, fmt.Sprint(key[:])), 1)
+		refused(r.t, "enrol a purged key", r.tryEnrol(h, ""), relay.Forbidden, "REVOKED")
+	}
+	r.wantNotice(d.outsider, d.unread...)
+}
+
+func TestPurge(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withAccounts)
+	d := r.doomedAccount()
+	before := r.dump()
+	must(r.relay.StartPurge(t.Context(), "acme", relay.Deed{Actor: "ann", Dry: true}))
+	same(t, "store after a dry run", r.dump(), before)
+	r.view(func(v store.Reader) error {
+		same(t, "plan", must(relay.PlanPurge(v, "acme")), relay.PurgeCounts{Keys: 4, Sent: 3, Received: 3})
+		return nil
+	})
+	same(t, "purge", r.purge("acme"), relay.PurgeCounts{Keys: 4, Sent: 3, Received: 3, Notices: 2, DedupRows: 6})
+	r.wantGone(d)
+	refused(t, "new key", r.tryEnrol(wiretest.NewHost("new"), "", "acme"), relay.Forbidden, "DENIED")
+}
+
+func TestPurgeSurvivesARestore(t *testing.T) {
+	t.Parallel()
+	for _, source := range []string{withOldStore, withRecord} {
+		t.Run(source, func(t *testing.T) {
+			r := newRig(t, withAccounts)
+			d := r.doomedAccount()
+			before := r.snapshot()
+			r.purge("acme")
+			after := r.snapshot()
+			r.restore(before, source)
+			same(t, "delivered before the purge resumes", len(r.pull(d.outsider, relay.PullQuery{}).Items), 0)
+			r.finishPurges()
+			r.wantGone(d)
+			r.restore(after, source)
+			r.wantGone(d)
+		})
+	}
+}
+
+func TestRepeatedPurgeSparesNewHosts(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withAccounts)
+	old := r.enrol("old", "acme")
+	before := r.snapshot()
+	must(r.relay.StartPurge(t.Context(), "acme", operator))
+	_, err := r.relay.UnblockAccount(t.Context(), "acme", operator)
+	refused(t, "unblock during the purge", err, relay.Conflict, "PURGING")
+	r.finishPurges()
+	must(r.relay.UnblockAccount(t.Context(), "acme", operator))
+	r.restore(before, withOldStore)
+	fresh := r.enrol("fresh", "acme")
+	r.finishPurges()
+	r.caller(fresh)
+	e, _ := r.enrolment(old)
+	same(t, "old host", e.AuthorizedBy+e.Name+e.Account, store.AuthorizedPurged)
+}
+
+func TestPurgeSparesAHostThatChangedAccount(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withAccounts)
+	former := r.enrol("ann", "acme")
+	ann := r.rotated(former)
+	ok(t, "change the account", r.tryEnrol(ann, "", "other"))
+	same(t, "purged keys", r.purge("acme").Keys, 0)
+	r.caller(ann)
+	e, _ := r.enrolment(former)
+	same(t, "account of the former key", e.Account, "other")
+}
+
+func TestPurgeDoesNotWaitForAFullQueue(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.MaxQueueItems = 2 }))
+	ann, bob, eve := r.enrol("ann", "acme"), r.enrol("bob"), r.enrol("eve")
+	r.push(bob, mail(bob, ann), mail(bob, ann))
+	r.pushed(eve, mail(eve, bob), "accepted")
+	r.pushed(ann, mail(ann, bob), "accepted")
+	r.full.Store(true) // and the disk
+	same(t, "purge", r.purge("acme"), relay.PurgeCounts{Keys: 1, Sent: 1, Received: 2, Notices: 1, SendersFull: 1, DedupRows: 3})
+}
+
+// insertMany stores n envelopes without the cost of sealing them.
+func (r *rig) insertMany(from, target *wiretest.Host, n int) {
+	ok(r.t, "fill", r.store.Update(r.t.Context(), func(tx store.Tx) (err error) {
+		for i := 0; i < n && err == nil; i++ {
+			body := []byte(fmt.Sprint(i))
+			_, err = tx.Insert(store.Item{Target: target.Pub(), Sender: from.Pub(), Kind: store.KindEnvelope, ID: string(body),
+				Hash: wire.Hash(body), Wire: body, AcceptedAt: t0})
+		}
+		return err
+	}))
+}
+
+// On a full disk the batches are small, so a few items take several calls.
+func TestPurgeResumes(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withAccounts)
+	ann, bob, eve := r.enrol("ann", "acme"), r.enrol("bob"), r.enrol("eve")
+	r.insertMany(eve, bob, 300)
+	r.insertMany(ann, bob, 600)
+	r.insertMany(eve, ann, 700)
+	r.full.Store(true)
+	must(r.relay.StartPurge(t.Context(), "acme", operator))
+	same(t, "finished in one call", must(r.relay.ContinuePurge(t.Context(), "acme")), false)
+	r.full.Store(false)
+	r.restart()
+	var overlapping sync.WaitGroup
+	overlapping.Go(r.finishPurges)
+	r.finishPurges()
+	overlapping.Wait()
+	same(t, "purge", r.purged("acme"), relay.PurgeCounts{Keys: 1, Sent: 600, Received: 700, Notices: 700, DedupRows: 1300})
+	same(t, "mail of others", r.usage(bob).Items, 300)
+	same(t, "log entries", len(r.log("account-purged")), 1)
+}

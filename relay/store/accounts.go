@@ -1,0 +1,58 @@
+package store
+
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Values of Enrolment.AuthorizedBy for the keys of a purged account, which are revoked.
+// A restore sets AuthorizedPurging again wherever the backup has data of such a key,
+// and removes the items that the key sent.
+const (
+	AuthorizedPurging = "purging" // its data is being removed
+	AuthorizedPurged  = "purged"  // only the key and its revocation are left
+)
+
+// Purged reports whether the key belongs to an account that is or was being purged.
+func (e Enrolment) Purged() bool {
+	return !e.Live() && (e.AuthorizedBy == AuthorizedPurging || e.AuthorizedBy == AuthorizedPurged)
+}
+
+// PolicyForgotten is the kind of policy that a forgotten host key has until it enrols
+// again. A restore removes a live enrolment that is not newer than this policy.
+const PolicyForgotten = "forgotten"
+
+// AccountReader finds the enrolments of accounts. It is optional.
+type AccountReader interface {
+	// NextAccount returns the first account greater than after that has an
+	// enrolment, live or revoked, or ErrNotFound.
+	NextAccount(after string) (string, error)
+	// AccountEnrolments lists up to limit enrolments of an account, revoked ones
+	// too, whose keys are greater than after, in the order of their keys.
+	AccountEnrolments(account string, after wire.PublicKey, limit int) ([]Enrolment, error)
+	// PurgingAccount returns the account of some key that is AuthorizedPurging, or
+	// ErrNotFound. It is "" for a key that a restore marked without knowing its account.
+	PurgingAccount() (string, error)
+	// PurgingKeys is like AccountEnrolments for the keys that are AuthorizedPurging.
+	PurgingKeys(account string, after wire.PublicKey, limit int) ([]wire.PublicKey, error)
+	// QueueItems lists up to limit queued and held items of a target after a seq,
+	// in order and without Wire.
+	QueueItems(target wire.PublicKey, after int64, limit int) ([]Item, error)
+}
+
+// AccountTx removes what a store knows about hosts. Its methods work when the disk is
+// too full for new mail.
+type AccountTx interface {
+	AccountReader
+	// RemoveEnrolment deletes a live enrolment with its encryption keys, sender list,
+	// published rotations and last-seen time. Its queue, sequence numbers, dedup rows
+	// and recorded rotations stay. It returns ErrNotFound if the key is not live.
+	RemoveEnrolment(key wire.PublicKey) error
+	// MarkPurging revokes a key, enrolled or not, and replaces its enrolment with one
+	// that is AuthorizedPurging and names only the account.
+	MarkPurging(key wire.PublicKey, account string, at time.Time) error
+	// FinishPurge makes a key AuthorizedPurged. It deletes its account, its rotation,
+	// its sequence numbers and all that RemoveEnrolment does. Its queue must be empty.
+	FinishPurge(key wire.PublicKey) error
+}

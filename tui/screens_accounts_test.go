@@ -1,0 +1,48 @@
+package tui
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+// accountPerHost is an authority that names each account after its host.
+type accountPerHost struct{}
+
+func (accountPerHost) Authorize(_ context.Context, a relay.Applicant) (relay.Grant, error) {
+	return relay.Grant{OK: true, By: "test", Account: a.Name + "-inc"}, nil
+}
+
+func TestAccountsScreen(t *testing.T) {
+	t.Parallel()
+	r := newRealWith(t, func(o *relay.Options) { o.Authority = accountPerHost{} })
+	ann, bob := r.enrol("ann"), r.enrol("bob")
+	r.send1(bob, ann)
+	r.command("accounts").sees("ann-inc", "bob-inc", "active", "b block").lacks("u unblock").fits()
+	r.press("b").sees("Block an account?", "1 host, 1 item queued").types("unpaid").press("enter", "y").sees("account ann-inc is blocked", "u unblock")
+	r.press("1").command("enrolments ann").sees("blocked").command("accounts")
+	r.press("enter").sees("unpaid", "1 live").fits().press("u").types("paid").press("enter", "y").sees("active").press("esc")
+
+	r.press("x").types("closed").press("enter", "y", "enter").sees("Purge an account permanently?").fits()
+	r.press("backspace").types("ann-inc").press("enter").sees("account ann-inc is purged", "1 expiry notice sent", "no listed backup").fits()
+	r.press("esc").sees("purged").lacks("x purge").press("enter").sees("closed", "a purge also keeps")
+
+	newStage(t, admin.ReadOnly(r.local), readOnly).command("accounts bob").sees("bob-inc").lacks("b block").lacks("x purge")
+}
+
+func TestForgetIdleHosts(t *testing.T) {
+	t.Parallel()
+	r := newReal(t)
+	ann, bob, _ := r.enrol("ann"), r.enrol("bob"), r.enrol("cay")
+	r.later(10 * 24 * time.Hour)
+	r.send1(ann, bob)
+	r.command("enrolments").press("n").sees("not seen for 7d", "bob", "cay").lacks("ann")
+	r.press(" ", " ", "f").sees("Forget 2 hosts?").fits().types("idle").press("enter", "y")
+	r.sees("1 of 2 hosts forgotten", "skipped bob: its queue has mail").fits().press("esc").lacks("cay")
+	r.press("n").sees("idle for 30 days")
+
+	newStage(t, admin.ReadOnly(r.local), readOnly).command("enrolments").press("f").lacks("Forget").sees("read-only")
+}
