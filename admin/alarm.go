@@ -27,6 +27,8 @@ const (
 	alertSweepStopped  = "sweep-stopped"
 	alertDiskLow       = "disk-low"
 	alertStoreFull     = "store-full"
+	alertMaintenance   = "maintenance"
+	alertCertificate   = "certificate"
 	alertQueueFull     = "queue-full"
 	alertStoreDamaged  = "store-damaged"
 	alertItemDamaged   = "item-damaged"

@@ -1,10 +1,12 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -197,14 +199,13 @@ func (l *Local) watch(r store.Reader, now time.Time) (alerts []store.Alert, next
 		t.text = fmt.Sprintf("%d things wait for a person: %d held items, %d alerts that may have arrived; see agentmbx relay admin quarantine and deliveries", held+doubtful, held, doubtful)
 	}
 	list = append(list, t)
-	if t, err = l.pendingTrouble(r); err != nil {
+	pending, pendingErr := l.pendingTrouble(r)
+	paused, pausedErr := maintenanceTrouble(r, now)
+	reminder, reminderErr := summary(r, counts, now)
+	if err := cmp.Or(pendingErr, pausedErr, reminderErr); err != nil {
 		return nil, a, false, err
 	}
-	list = append(list, t)
-	if t, err = summary(r, counts, now); err != nil {
-		return nil, a, false, err
-	}
-	list = append(list, t)
+	list = append(list, pending, paused, reminder, trouble{kind: alertCertificate, text: strings.Join(l.certificateProblems(), "")})
 	t, full, known, err := l.watchQuotas(r, a.Full, now)
 	if err != nil {
 		return nil, a, false, err

@@ -127,7 +127,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 		if s.Totals, err = v.Totals(); err != nil {
 			return err
 		}
-		if s.Maintenance, err = maintenance(v); err != nil {
+		if s.Maintenance, err = ReadMaintenance(v); err != nil {
 			return err
 		}
 		waiting, err := r.waitingHosts(v, maxPending)

@@ -32,8 +32,8 @@ var errMaintenance = &Error{
 	RetryAfter: 30 * time.Second,
 }
 
-// maintenance returns nil if maintenance mode is off.
-func maintenance(v store.Reader) (*Maintenance, error) {
+// ReadMaintenance returns nil if maintenance mode is off.
+func ReadMaintenance(v store.Reader) (*Maintenance, error) {
 	m, on, err := readPolicy[Maintenance](v, policyMaintenance, "")
 	if !on {
 		return nil, err
@@ -43,7 +43,7 @@ func maintenance(v store.Reader) (*Maintenance, error) {
 
 // acceptsPushes returns errMaintenance in maintenance mode.
 func acceptsPushes(v store.Reader) error {
-	m, err := maintenance(v)
+	m, err := ReadMaintenance(v)
 	if m != nil {
 		return errMaintenance
 	}
@@ -54,7 +54,7 @@ func acceptsPushes(v store.Reader) error {
 // nil for off, and whether it changed. No push is accepted after it is turned on.
 func (r *Relay) SetMaintenance(ctx context.Context, on bool, d Deed) (m *Maintenance, changed bool, err error) {
 	err = r.adminAction(ctx, "maintenance", d, func(c *change, line *actionLine) (bool, error) {
-		if m, err = maintenance(c); err != nil {
+		if m, err = ReadMaintenance(c); err != nil {
 			return false, err
 		}
 		if changed = on != (m != nil); !changed {

@@ -29,6 +29,8 @@ var Kinds = []Kind{
 	{"disk-low", "the disk is nearly full", true},
 	{"store-full", "new mail and new hosts are refused for want of room", true},
 	{"queue-full", "a host's queue, a sender's share of it or an account is near or at its quota", false},
+	{"maintenance", "maintenance mode has been on for an hour", false},
+	{"certificate", "the mail port's TLS certificate is about to expire, or is not valid", false},
 	{"store-damaged", "a read or write found the database corrupt: restore a backup", true},
 	{"item-damaged", "a stored item failed its hash check and was quarantined", false},
 	{"key-mismatch", "the relay was started with another key than its store's", true},
