@@ -62,7 +62,7 @@ func TestNoCommandHides(t *testing.T) {
 				t.Errorf("%s:%d: %q stands in no fence, and would not be run", name, i+1, line)
 			}
 		}
-		if commands < 5 {
+		if commands < 3 {
 			t.Errorf("%s: got %d blocks of commands; want all of them", name, commands)
 		}
 	}

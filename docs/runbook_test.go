@@ -100,6 +100,15 @@ kill "$daemon" && wait "$daemon" || true
 "$DOCS_BINARY" daemon --once --no-lan --home "$studio"
 for n in 1 2 3; do "$DOCS_BINARY" send reviewer@studio --subject "Mail $n" --body "Waits."; done
 "$DOCS_BINARY" daemon --once --no-lan`},
+	{"A message never arrived", "the sender's owner has looked up the message", `
+ID=$("$DOCS_BINARY" sent | awk '/Mail 1/ { print $1 }')`},
+	{"Approve or invite a host", "the relay requires approval, and a new host has asked to enrol", `
+echo MBX_RELAY_AUTHORITY=approval >>"$DOCS_ROOT/etc/agentmbx/relay.env"
+systemctl restart agentmbx-relay
+"$DOCS_BINARY" init --name tablet --home "$HOME/tablet"
+"$DOCS_BINARY" relay set "$URL" --home "$HOME/tablet"
+"$DOCS_BINARY" daemon --once --no-lan --home "$HOME/tablet"
+FINGERPRINT=$({ "$DOCS_BINARY" doctor --home "$HOME/tablet" || true; } | sed -n 's/.*enrolments approve \([0-9a-f-]*\).*/\1/p' | sed -n 1p)`},
 	{"An alert that needs review", "an alert was on its way when the relay was killed", `
 systemctl stop agentmbx-relay
 "$DOCS_SQL" "$DATA/relay.db" "INSERT INTO deliveries (id, channel, recipient, kind, subject, alerts, state, created_at, started_at, attempts, parts, confirmed, error, mark, asked, text)
