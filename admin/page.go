@@ -24,7 +24,7 @@ type cursor struct {
 }
 
 // maxCursor is longer than any that we give.
-const maxCursor = 1024
+const maxCursor = 2048
 
 // lastTime is the last millisecond of the year 9999.
 const lastTime = 253402300799999

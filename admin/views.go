@@ -113,20 +113,21 @@ type ItemFilter struct {
 // alone: elsewhere SessionEnds is zero.
 type Enrolment struct {
 	Host
-	OwnerFP      string    `json:"owner_fp"` // its own claim
-	Account      string    `json:"account,omitempty"`
-	Org          string    `json:"org,omitempty"`
-	AuthorizedBy string    `json:"authorized_by"`
-	ClientID     string    `json:"client_id,omitempty"` // of the account's credential
-	SessionEnds  time.Time `json:"session_ends,omitzero"`
-	SessionOver  bool      `json:"session_over,omitempty"` // it must enrol again: its session has ended, or it never had one
-	EnrolledAt   time.Time `json:"enrolled_at"`
-	RevokedAt    time.Time `json:"revoked_at,omitzero"`
-	LastSeen     time.Time `json:"last_seen,omitzero"`
-	Denial       *Denial   `json:"denial,omitempty"` // the last one in force
-	Senders      *int      `json:"senders"`          // keys in its sender list; null when it published none
-	Items        int64     `json:"items"`            // its queue holds
-	Bytes        int64     `json:"bytes"`
+	OwnerFP        string    `json:"owner_fp"` // its own claim
+	Account        string    `json:"account,omitempty"`
+	Org            string    `json:"org,omitempty"`
+	AuthorizedBy   string    `json:"authorized_by"`
+	ClientID       string    `json:"client_id,omitempty"` // of the account's credential
+	SessionEnds    time.Time `json:"session_ends,omitzero"`
+	SessionOver    bool      `json:"session_over,omitempty"` // it must enrol again: its session has ended, or it never had one
+	EnrolledAt     time.Time `json:"enrolled_at"`
+	RevokedAt      time.Time `json:"revoked_at,omitzero"`
+	LastSeen       time.Time `json:"last_seen,omitzero"`
+	Denial         *Denial   `json:"denial,omitempty"` // the last one in force
+	AccountBlocked bool      `json:"account_blocked,omitempty"`
+	Senders        *int      `json:"senders"` // keys in its sender list; null when it published none
+	Items          int64     `json:"items"`   // its queue holds
+	Bytes          int64     `json:"bytes"`
 }
 
 // States of enrolments to select by.
@@ -134,7 +135,7 @@ const (
 	StateAll     = "all"
 	StateLive    = "live"
 	StateRevoked = "revoked"
-	StateBlocked = "blocked" // a denial that names the host, or its credential, is in force
+	StateBlocked = "blocked" // a denial names the host or its credential, or its account is blocked
 )
 
 // EnrolmentFilter selects enrolments, in the order of their names; blocked ones in
@@ -144,6 +145,9 @@ type EnrolmentFilter struct {
 	Text    string `json:"text,omitempty"` // part of the name, fingerprint, account, organization or client id, without case
 	Account string `json:"account,omitempty"`
 	State   string `json:"state,omitempty"` // "" means all
+	// NotSeenSince, if set, selects hosts that were neither seen nor enrolled since then.
+	// They are live ones unless State is StateRevoked.
+	NotSeenSince time.Time `json:"not_seen_since,omitzero"`
 }
 
 // SenderList is whom a host takes mail from. Senders is left out of lists.

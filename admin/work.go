@@ -65,6 +65,7 @@ func (l *Local) work() []jobs.Job {
 		{Name: JobCheckpoint, Every: 5 * time.Minute, Timeout: 10 * time.Minute, Do: l.checkpoint},
 		{Name: JobDisk, Every: time.Minute, Timeout: time.Minute, Do: l.disk},
 		{Name: JobDeny, Every: time.Minute, Timeout: time.Minute, Do: l.deny},
+		{Name: JobPurge, Due: purgeDue, Timeout: 6 * time.Hour, Do: l.purge},
 	}
 	if l.o.Issuer != nil {
 		list = append(list, jobs.Job{Name: JobJWKS, Every: 10 * time.Minute, AtStart: true, Timeout: time.Minute, Do: l.refreshKeys})

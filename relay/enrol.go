@@ -162,6 +162,9 @@ func (c *change) enrol(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	if err := c.r.denied(c, key, e.ClientID, Forbidden); err != nil {
 		return err
 	}
+	if err := c.admitKey(key, e.Account, Forbidden); err != nil {
+		return err
+	}
 	if known {
 		if e == was {
 			return nil

@@ -34,6 +34,9 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		if err := r.mayRotate(c, old, rot); err != nil {
 			return err
 		}
+		if err := c.admitKey(rot.NewPub, old.Account, BadRequest); err != nil {
+			return err
+		}
 		if err := r.checkRotationLimit(c, rot); err != nil {
 			return err
 		}

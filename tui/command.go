@@ -153,7 +153,7 @@ func findHosts(ctx context.Context, svc admin.Service, text string) ([]admin.Enr
 	if err != nil || len(hosts) > 0 || isMessageID(text) {
 		return hosts, err
 	}
-	page, err := readOn(ctx, enrolmentsMatching(svc, admin.StateAll, text), "", 2, searchCalls)
+	page, err := readOn(ctx, enrolmentsMatching(svc, admin.StateAll, text, time.Time{}), "", 2, searchCalls)
 	return page.Items, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
@@ -18,6 +19,7 @@ type enrolments struct {
 	state    int // index in enrolmentStates
 	order    int // index in enrolmentOrders
 	reversed bool
+	notSeen  notSeenDays
 }
 
 var enrolmentStates = []string{admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked}
@@ -57,14 +59,14 @@ func newEnrolments(d env) screen {
 }
 
 // enrolmentsMatching lists the enrolments in a state that match a filter text.
-func enrolmentsMatching(svc admin.Service, state, text string) fetch[admin.Enrolment] {
+func enrolmentsMatching(svc admin.Service, state, text string, notSeenSince time.Time) fetch[admin.Enrolment] {
 	return searching(text, func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Enrolment], error) {
-		return svc.Enrolments(ctx, admin.EnrolmentFilter{Paging: p, Text: text, State: state})
+		return svc.Enrolments(ctx, admin.EnrolmentFilter{Paging: p, Text: text, State: state, NotSeenSince: notSeenSince})
 	}, func(e admin.Enrolment) []string { return []string{e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID} })
 }
 
 func (m enrolments) load() tea.Cmd {
-	return m.read(enrolmentsMatching(m.svc, enrolmentStates[m.state], m.list.filter.inForce()))
+	return m.read(enrolmentsMatching(m.svc, enrolmentStates[m.state], m.list.filter.inForce(), m.notSeen.since(m.now)))
 }
 
 func (m enrolments) update(msg tea.Msg) (screen, tea.Cmd) {
@@ -99,6 +101,11 @@ func (m enrolments) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	case key.Matches(msg, keys.Reverse):
 		m.reversed = !m.reversed
 		return m.restart()
+	case key.Matches(msg, notSeenKey):
+		m.notSeen, m.list.marks = m.notSeen.next(), nil
+		return m.restart()
+	case key.Matches(msg, forgetKey) && len(m.list.chosen()) > 0:
+		m.pane, cmd = m.ask(m.forgetDialog(m.list.chosen(), m.notSeen.since(m.now)))
 	case key.Matches(msg, keys.Denials):
 		m.open, cmd = newDenials(m.pane), reload
 	case key.Matches(msg, m.off(keys.Mark)):
@@ -158,6 +165,8 @@ func (p pane) hostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea.Cmd) 
 		return confirm(p.revokeDialog, func(e admin.Enrolment) bool { return !e.RevokedAt.IsZero() }, "already revoked")
 	case key.Matches(msg, keys.Block):
 		return p.ask(p.blockDialog(hosts))
+	case key.Matches(msg, keys.Unblock) && hosts[0].AccountBlocked && hosts[0].Denial == nil && len(hosts) == 1:
+		return p, tell("its account is blocked: see :accounts", nil)
 	case key.Matches(msg, keys.Unblock):
 		return confirm(p.unblockHostsDialog, func(e admin.Enrolment) bool { return e.Denial == nil }, "not blocked")
 	}
@@ -177,7 +186,7 @@ func (m enrolments) bindings() []key.Binding {
 		return now
 	}
 	return slices.Concat([]key.Binding{keys.Open}, m.offAll(keys.Mark, keys.Block, keys.Unblock, keys.Revoke),
-		[]key.Binding{keys.Sort, keys.Filter, keys.Reverse, keys.Denials, keys.State, keys.Copy}, moving())
+		[]key.Binding{keys.Sort, keys.Filter, notSeenKey}, m.offAll(forgetKey), []key.Binding{keys.Reverse, keys.Denials, keys.State, keys.Copy}, moving())
 }
 
 func (m enrolments) view(w, h int) string {
@@ -192,6 +201,7 @@ func (m enrolments) view(w, h int) string {
 	if state == admin.StateAll {
 		none = "no host has enrolled"
 	}
+	caption, none = m.notSeen.describe(caption, none)
 	return m.draw(m.list.view(w, h, caption, none, m.row), w, h)
 }
 
@@ -200,7 +210,7 @@ func (m enrolments) row(e admin.Enrolment) tableRow {
 	if e.Senders != nil {
 		senders = count(int64(*e.Senders))
 	}
-	return tableRow{faint: !e.RevokedAt.IsZero(), alarm: e.RevokedAt.IsZero() && e.Denial != nil, cells: []string{hostName(e.Host), e.Fingerprint, e.Account, e.Org, hostState(e),
+	return tableRow{faint: !e.RevokedAt.IsZero(), alarm: hostState(e) == "blocked", cells: []string{hostName(e.Host), e.Fingerprint, e.Account, e.Org, hostState(e),
 		count(e.Items), size(e.Bytes), senders, ago(m.now, e.LastSeen), ago(m.now, e.EnrolledAt)}}
 }
 
@@ -209,7 +219,7 @@ func hostState(e admin.Enrolment) string {
 	switch {
 	case !e.RevokedAt.IsZero():
 		return "revoked"
-	case e.Denial != nil:
+	case e.Denial != nil || e.AccountBlocked:
 		return "blocked"
 	}
 	return "live"

@@ -187,6 +187,8 @@ func (m host) state() fact {
 			as = " as client " + e.Denial.ClientID
 		}
 		return fact{label: "state", text: fmt.Sprintf("blocked%s %s by %s: %s", as, endOf(*e.Denial), e.Denial.Source, e.Denial.Reason), alarm: true}
+	case e.AccountBlocked:
+		return fact{label: "state", text: "blocked with its account: see :accounts", alarm: true}
 	}
 	return fact{label: "state", text: "live"}
 }

@@ -208,6 +208,8 @@ var carriers = []struct {
 	{"held items", 2, (*carry).held},
 	{"discarded items", 3, (*carry).discarded},
 	{"newer mail", 1, (*carry).newerMail},
+	{"forgotten hosts", 0, (*carry).forgotten},
+	{"purged keys", 0, (*carry).purged},
 	{"alerts", 5, (*carry).alerts},
 	{"deliveries", 5, (*carry).deliveries},
 	{"evidence", 6, (*carry).evidence},

@@ -37,6 +37,7 @@ func Run(t *testing.T, open Opener) {
 		{"life", lifeTests},
 		{"hosts", hostTests},
 		{"accounts", accountTests},
+		{"purge", purgeTests},
 		{"queues", queueTests},
 		{"counters", counterTests},
 		{"sweeps", sweepTests},
