@@ -104,6 +104,8 @@ func (m overview) alarms(w, n int) (lines []string) {
 	case len(m.v.Problems) > 0:
 	case m.stale != "":
 		return []string{m.look.warn(cut("? alarm status unknown: "+m.stale, w))}
+	case m.v.Rejected.Count > 0 && m.now.Sub(m.v.Rejected.LastAt) < 10*time.Minute:
+		return []string{m.look.warn(cut("! pushes are being rejected: see :rejections", w))}
 	default:
 		return []string{m.look.good(cut("✓ no alarms", w))}
 	}
@@ -125,17 +127,24 @@ func (m overview) alarms(w, n int) (lines []string) {
 func (m overview) facts(w int) []fact {
 	v, free := m.v, overviewRows*(w-overviewLabel)
 	line := func(label, text string) fact { return fact{label: label, text: cut(text, free)} }
+	refused := ", " + counted(int64(v.Refused), "refused push")
+	if v.Refused == 0 && v.Rejected.Count > 0 { // it counts only malformed pushes, and would mislead
+		refused = ""
+	}
 	list := []fact{
 		line("relay", fmt.Sprintf("%s, up %s, heartbeat %s", v.Version, age(m.now, v.StartedAt), ago(m.now, v.Heartbeat))),
 		line("epoch", v.Epoch),
 		line("key", v.Fingerprint),
 		line("hosts", waitingHosts(v.Pending)+fmt.Sprintf("%s enrolled, %s", count(v.Totals.Enrolments), counted(int64(v.LongPolls), "long poll"))),
-		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held, %s", counted(v.Totals.Items, "item"), size(v.Totals.Bytes), count(v.Totals.Held), counted(int64(v.Refused), "refused push"))),
+		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held%s", counted(v.Totals.Items, "item"), size(v.Totals.Bytes), count(v.Totals.Held), refused)),
 		{label: "accepts", text: m.activity(v.Activity.Accepted, v.Activity.TotalAccepted, w-overviewLabel)},
 		{label: "pulls", text: m.activity(v.Activity.Pulled, v.Activity.TotalPulled, w-overviewLabel)},
 		{label: "backup", text: m.backup(free)},
 		{label: "drill", text: m.drill(free)},
 		{label: "disk", text: m.disk(free)},
+	}
+	if r := v.Rejected; r.Count > 0 {
+		list = append(list, line("rejected", fmt.Sprintf("%s, the last %s: see :rejections", counted(r.Count, "item"), ago(m.now, r.LastAt))))
 	}
 	if v.Issuer != nil {
 		list = append(list, fact{label: "issuer", text: m.issuer(free)})
