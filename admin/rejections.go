@@ -37,7 +37,6 @@ type RejectionFilter struct {
 	Sender wire.PublicKey `json:"sender,omitzero"`
 	Target wire.PublicKey `json:"target,omitzero"`
 	Kind   string         `json:"kind,omitempty"`
-	Text   string         `json:"text,omitempty"` // part of a name, fingerprint, kind, reason or LastID, without case
 }
 
 // RejectionSummary sums up the list of rejections.
@@ -72,7 +71,7 @@ func (a rejectionRow) compare(b rejectionRow) int {
 // Rejections implements RejectionLister.
 func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Rejection], err error) {
 	at, err := f.open(listRejections)
-	if err := cmp.Or(err, checkText("text", f.Text)); err != nil {
+	if err != nil {
 		return page, err
 	}
 	if f.Kind != "" && !slices.Contains(relay.RefusedReasons, f.Kind) {
@@ -127,8 +126,7 @@ func (v *look) filteredRejection(x relay.Rejection, f RejectionFilter) (shown Re
 			return shown, false, err
 		}
 	}
-	n := newNeedle(f.Text)
-	return shown, n.in(shown.Sender.Fingerprint, shown.From(), shown.Kind, shown.Reason, shown.LastID) || n.in(shown.Target.Fingerprint, shown.To()), nil
+	return shown, true, nil
 }
 
 func (v *look) rejection(x relay.Rejection) (r Rejection, err error) {

@@ -338,7 +338,6 @@ func TestRejectionsAreListed(t *testing.T) {
 		{admin.RejectionFilter{Sender: alpha.Pub(), Target: beta.Pub()}, "alpha sender-not-accepted 2"},
 		{admin.RejectionFilter{Target: r.gamma.Pub()}, ""},
 		{admin.RejectionFilter{Kind: "malformed"}, "gamma malformed 1"},
-		{admin.RejectionFilter{Text: "BETA"}, "alpha sender-not-accepted 2"},
 	} {
 		var got []string
 		for f := tt.filter; f.Limit == 0 || f.After != ""; {

@@ -1,4 +1,106 @@
 package tui
 
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
 // traceScreens registers the trace and rejections screens.
-func traceScreens() []screenSpec { return nil }
+func traceScreens() []screenSpec {
+	return []screenSpec{
+		{name: "trace", arg: "ID", about: "what happened to a message", open: newTrace},
+		{name: "rejections", arg: "TEXT", about: "rejected pushes by sender and target", open: newRejections},
+	}
+}
+
+func newTrace(p pane, id string) screen {
+	return newDetailScreen(p, detailSpec[admin.Trace]{
+		title: strings.TrimSuffix("Trace › "+id, " › "),
+		fetch: func(ctx context.Context, _ string) (admin.Trace, error) {
+			if id == "" {
+				return admin.Trace{Diagnosis: "Type : and a message ID. agentmbx sent on the sender shows the ID."}, nil
+			}
+			tracer, err := admin.Reading[admin.Tracer](p.svc)
+			if err != nil {
+				return admin.Trace{}, err
+			}
+			return tracer.Trace(ctx, admin.TraceQuery{ID: id})
+		},
+		lines: traceLines,
+		actions: []rowAction[admin.Trace]{{
+			key: keys.Copy, applies: admin.Trace.Found, run: func(t admin.Trace) tea.Cmd { return copyText(t.ID) },
+		}},
+	})
+}
+
+// traceLines puts the diagnosis first, so that it is visible in a small window.
+func traceLines(p pane, t admin.Trace, w, h int) []string {
+	lines := wrap(t.Diagnosis, w, h)
+	for _, it := range append(t.Targets[:len(t.Targets):len(t.Targets)], t.Receipts...) {
+		list := []fact{{label: "target", text: targetText(it.Route)}, {label: "sender", text: hostText(it.Sender)}}
+		if it.Recipient != "" {
+			list = []fact{{label: "receipt", text: fmt.Sprintf("for %s, from %s to %s", it.Recipient, it.From(), it.To())}}
+		}
+		if !it.AcceptedAt.IsZero() {
+			list = append(list, fact{label: "accepted", text: when(p.now, it.AcceptedAt)})
+		}
+		list = append(list, fact{label: "state", text: strings.TrimSuffix(it.State+": "+it.Detail, ": "), rows: 8,
+			alarm: it.Dropped || it.State == admin.StateRejected || it.State == store.CopyHeld})
+		lines = append(append(lines, ""), facts(p.look, list, w)...)
+	}
+	if t.Truncated {
+		lines = append(lines, "", cut("More copies or receipts exist than are shown.", w))
+	}
+	return lines
+}
+
+func targetText(r admin.Route) string {
+	if r.Target.Key.IsZero() {
+		return r.To()
+	}
+	return hostText(r.Target)
+}
+
+func newRejections(p pane, filter string) screen {
+	return newListScreen(p, listSpec[admin.Rejection]{
+		title: "Rejections", caption: "rejected items, last rejected first; counts include retries", empty: "no rejections", filter: filter,
+		columns: []column{
+			{title: "SENDER", width: 12}, {title: "TARGET", width: 12}, {title: "COUNT", width: 6, right: true},
+			{title: "LAST", width: 6, right: true, drop: 1}, {title: "REASON"},
+		},
+		id: func(r admin.Rejection) string {
+			return fmt.Sprint(r.Sender.Fingerprint, " ", cmp.Or(r.Target.Fingerprint, r.TargetName), " ", r.Kind, " ", r.Reason)
+		},
+		row: func(now time.Time, r admin.Rejection) tableRow {
+			return tableRow{cells: []string{r.From(), r.To(), count(r.Count), age(now, r.LastAt), r.Reason}}
+		},
+		fetch: func(ctx context.Context, _ string, paging admin.Paging) (admin.Page[admin.Rejection], error) {
+			lister, err := admin.Reading[admin.RejectionLister](p.svc)
+			if err != nil {
+				return admin.Page[admin.Rejection]{}, err
+			}
+			return lister.Rejections(ctx, admin.RejectionFilter{Paging: paging})
+		},
+		detail: func(now time.Time, r admin.Rejection) []fact {
+			return []fact{
+				{label: "sender", text: hostText(r.Sender)}, {label: "target", text: targetText(r.Route)},
+				{label: "reason", text: r.Reason}, {label: "count", text: count(r.Count)},
+				{label: "first", text: when(now, r.FirstAt)}, {label: "last", text: when(now, r.LastAt)},
+				{label: "last ID", text: cmp.Or(r.LastID, "-")},
+			}
+		},
+		actions: []rowAction[admin.Rejection]{{
+			key:     bind("trace the last", "t"),
+			applies: func(r admin.Rejection) bool { return r.LastID != "" },
+			run:     func(r admin.Rejection) tea.Cmd { return jump("trace", r.LastID) },
+		}},
+	})
+}

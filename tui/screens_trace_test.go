@@ -1,0 +1,44 @@
+package tui
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func TestTraceScreen(t *testing.T) {
+	t.Parallel()
+	r := newReal(t)
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	id := r.send1(alpha, beta)
+	r.command(strings.ToLower(id)).sees("The message is queued at position 1 for beta", "queued: position 1", alpha.Pub().Fingerprint()).fits()
+	_, last := r.pulls(beta, 0)
+	r.acks(beta, last)
+	r.press("r").sees("The message was acked by beta").lacks("queued:")
+	r.command("trace").sees("Type : and a message ID").fits()
+	r.command("trace nonsense").sees("no record of this ID").fits()
+}
+
+func TestRejectionsScreen(t *testing.T) {
+	t.Parallel()
+	r := newReal(t)
+	alpha := r.enrol("alpha")
+	r.command("rejections").sees("no rejections").fits()
+	from, err := r.hop(alpha)
+	if err == nil {
+		it := wire.PushItem{ID: "odd\x1b[2Jid", IDOK: true, Kind: wire.KindEnvelope, TargetsOK: true, Targets: []wire.PushTarget{{Key: wire.PublicKey{1}, KeyOK: true}}}
+		_, err = r.relay.Push(t.Context(), from, []wire.PushItem{it, it})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.press("r").sees("alpha", "target not enrolled").fits()
+	r.press("enter").sees("last ID", "odd").lacks("\x1b[2J").fits()
+	r.press("t").sees("rejected: target not enrolled (2 attempts").lacks("\x1b[2J").fits()
+	r.command("rejections quota").lacks("target not enrolled")
+
+	r.command("overview").sees("pushes are being rejected", "2 items, the last").lacks("no alarms").lacks("0 refused").fits()
+	r.later(time.Hour).sees("2 items, the last").lacks("being rejected")
+}
