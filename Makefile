@@ -20,7 +20,7 @@ TORTURE_TIMEOUT ?= 30m
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio compat race fuzz bench bench-host bench-backup bench-desk bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
+.PHONY: help run build test test-full test-minio compat race fuzz bench bench-host bench-backup bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -84,6 +84,7 @@ bench: ## measure a relay, then a host, then backups, the desk, accounts, metric
 	$(MAKE) bench-host
 	$(MAKE) bench-backup
 	$(MAKE) bench-desk
+	$(MAKE) bench-trace
 	$(MAKE) bench-accounts
 	$(MAKE) bench-metrics
 	$(MAKE) bench-alerts
@@ -101,6 +102,9 @@ bench-backup: ## measure backup, verify, drill, restore and a bucket round trip 
 bench-desk: ## measure the desk's lists on a million items, and what a screen costs to draw
 	$(GO) test -run '^$$' -bench Desk -benchtime 100x -timeout 30m ./admin
 	$(GO) test -run '^$$' -bench View ./tui
+
+bench-trace: ## measure a trace among a million dedup rows, and what tracing costs a push
+	$(GO) test -run '^$$' -bench Trace -benchtime 20x -timeout 30m ./admin
 
 bench-accounts: ## measure account tokens, the hop of an account's host, and the deny list
 	$(GO) test -run '^$$' -bench Verify ./relay/authority/jwks

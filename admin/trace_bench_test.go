@@ -1,0 +1,209 @@
+package admin_test
+
+import (
+	"bytes"
+	"crypto/rand"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+const benchDedupRows = 1_000_000
+
+// schema7Dedup is the dedup table before tracing. Pushes run the same statements on it.
+const schema7Dedup = `DROP TABLE dedup;
+	CREATE TABLE dedup (
+		sender_pubkey BLOB NOT NULL CHECK (length(sender_pubkey) = 32), item_id TEXT NOT NULL,
+		target_pubkey BLOB NOT NULL CHECK (length(target_pubkey) = 32), wire_hash BLOB NOT NULL CHECK (length(wire_hash) = 32),
+		seq INTEGER NOT NULL, accepted_at INTEGER NOT NULL, dropped INTEGER NOT NULL DEFAULT 0,
+		PRIMARY KEY (sender_pubkey, item_id, target_pubkey)) STRICT, WITHOUT ROWID;
+	CREATE INDEX dedup_age ON dedup (accepted_at)`
+
+// BenchmarkTrace measures traces among a million dedup rows, and pushes to that store
+// beside one with the table of schema 7. Hosts make ULIDs; random IDs are the worst case.
+func BenchmarkTrace(b *testing.B) {
+	for _, ids := range []struct {
+		name string
+		make func(time.Time) string
+	}{
+		{"ulid", wire.NewID},
+		{"random", func(time.Time) string {
+			return strings.NewReplacer("I", "0", "L", "1", "O", "8", "U", "9").Replace(rand.Text())
+		}},
+	} {
+		for _, senders := range []int{16, 10_000} {
+			b.Run(fmt.Sprintf("ids=%s/senders=%d", ids.name, senders), func(b *testing.B) {
+				now, before := newTraceBench(b, senders, ids.make, ""), newTraceBench(b, senders, ids.make, schema7Dedup)
+				for _, batch := range []int{1, 100} {
+					b.Run(fmt.Sprint("push=", batch), func(b *testing.B) { comparePushes(b, now, before, batch) })
+				}
+				b.Run("trace", now.measureTraces)
+			})
+		}
+	}
+}
+
+type traceBench struct {
+	*admin.Local
+	relay    *relay.Relay
+	hosts    []wire.PublicKey
+	newID    func(time.Time) string
+	ids      []string // a sample of the stored ones
+	requests int
+}
+
+func newTraceBench(b *testing.B, hosts int, newID func(time.Time) string, alter string) *traceBench {
+	check := func(err error) {
+		b.Helper()
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	t := &traceBench{newID: newID}
+	relayKey := wiretest.NewHost("relay").Key
+	o := sqlite.Options{Dir: b.TempDir(), Key: relayKey.Public()}
+	s, err := sqlite.Open(b.Context(), o)
+	check(err)
+	for i := range hosts {
+		t.hosts = append(t.hosts, key(fmt.Sprint(i)))
+	}
+	check(s.Update(b.Context(), func(tx store.Tx) (err error) {
+		for i, k := range t.hosts {
+			err = errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: k, Name: fmt.Sprint("host-", i), AuthorizedBy: "host-key", EnrolledAt: time.Now()}))
+		}
+		return err
+	}))
+	check(s.Close())
+	check(t.fill(filepath.Join(o.Dir, sqlite.FileName), alter))
+
+	s, err = sqlite.Open(b.Context(), o)
+	check(err)
+	l := relay.DefaultLimits()
+	l.PushesPerMinute, l.MaxQueueItems, l.MaxSenderItems, l.MaxQueueBytes, l.MaxSenderBytes = 1e6, 1e7, 1e7, 1e12, 1e12
+	t.relay, err = relay.New(b.Context(), relay.Options{Store: s, Key: relayKey, Limits: l, Authority: authority.HostKey{}})
+	check(err)
+	t.Local, err = admin.NewLocal(admin.Options{Relay: t.relay, Store: s, Key: relayKey, Backups: &backup.Folder{
+		Dir: filepath.Join(o.Dir, "backups"), StoreDir: o.Dir, Key: o.Key, Keep: 1, Log: slog.New(slog.DiscardHandler), Now: time.Now}})
+	check(err)
+	b.Cleanup(func() { check(errors.Join(t.Close(), s.Close())) })
+	return t
+}
+
+// fill writes the dedup rows of one message a second.
+func (t *traceBench) fill(path, alter string) (err error) {
+	db, err := sql.Open("sqlite", "file:"+path+"?_pragma=cache_size(-400000)&_pragma=synchronous(off)")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	db.SetMaxOpenConns(1)
+	if _, err := db.Exec("BEGIN;" + alter); err != nil {
+		return err
+	}
+	insert, err := db.Prepare("INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, zeroblob(32), ?4, ?4)")
+	if err != nil {
+		return err
+	}
+	start := time.Now().Add(-benchDedupRows * time.Second)
+	for i := range benchDedupRows {
+		at := start.Add(time.Duration(i) * time.Second)
+		id := t.newID(at)
+		if i%1000 == 0 {
+			t.ids = append(t.ids, id)
+		}
+		if _, err := insert.Exec(t.hosts[i%len(t.hosts)][:], id, t.hosts[(i*7+1)%len(t.hosts)][:], at.UnixMilli()); err != nil {
+			return err
+		}
+	}
+	_, err = db.Exec("COMMIT")
+	return err
+}
+
+func (t *traceBench) measureTraces(b *testing.B) {
+	var times []time.Duration
+	for _, id := range t.ids {
+		began := time.Now()
+		got, err := t.Trace(b.Context(), admin.TraceQuery{ID: id})
+		if err != nil || len(got.Targets) != 1 {
+			b.Fatalf("got %+v, %v; want one copy", got, err)
+		}
+		times = append(times, time.Since(began))
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(ms(median(times)), "ms-median")
+	b.ReportMetric(ms(slices.Max(times)), "ms-max")
+}
+
+// comparePushes alternates between the stores, so that other load affects both. A
+// ratio above 1 is in favour of the current table.
+func comparePushes(b *testing.B, now, before *traceBench, batch int) {
+	rounds, requests := b.N, max(800/batch, 16)
+	var wall, cpu [2]time.Duration
+	for round := range 2 * rounds {
+		i := (round + round/2) % 2
+		began, used := time.Now(), cpuTime(b)
+		if err := []*traceBench{now, before}[i].push(b, requests, batch); err != nil {
+			b.Fatal(err)
+		}
+		wall[i], cpu[i] = wall[i]+time.Since(began), cpu[i]+cpuTime(b)-used
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(float64(rounds*requests*batch)/wall[0].Seconds(), "items/s")
+	b.ReportMetric(float64(wall[1])/float64(wall[0]), "x-throughput")
+	b.ReportMetric(float64(cpu[1])/float64(cpu[0]), "x-items/cpu")
+}
+
+func cpuTime(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
+
+// push sends requests of 3 KiB envelopes, 16 at a time. The last item joins the sample,
+// so that traces also count positions in deep queues.
+func (t *traceBench) push(b *testing.B, requests, batch int) error {
+	host := wiretest.NewHost("host")
+	id, envelope := host.Envelope(host, "hello", strings.Repeat("x", 900))
+	var g errgroup.Group
+	g.SetLimit(16)
+	var last string
+	for range requests {
+		t.requests++
+		from, to := t.hosts[t.requests*7919%len(t.hosts)], t.hosts[(t.requests*104729+1)%len(t.hosts)]
+		items := make([]wire.PushItem, batch)
+		for i := range items {
+			last = t.newID(time.Now())
+			items[i] = wire.PushItem{ID: last, IDOK: true, Kind: wire.KindEnvelope, TargetsOK: true,
+				Targets: []wire.PushTarget{{Key: to, KeyOK: true, WireOK: true, Wire: bytes.ReplaceAll(envelope, []byte(id), []byte(last))}}}
+		}
+		g.Go(func() error {
+			results, err := t.relay.Push(b.Context(), relay.Caller{Enrolment: store.Enrolment{Key: from}}, items)
+			if err == nil && results[0].Status != relay.StatusAccepted {
+				err = errors.New(results[0].Status)
+			}
+			return err
+		})
+	}
+	t.ids = append(t.ids, last)
+	return g.Wait()
+}
