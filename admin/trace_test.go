@@ -176,6 +176,11 @@ func TestTrace(t *testing.T) {
 			r.send(r.alpha, r.beta, r.gamma)
 		}, "alpha>beta queued, alpha>gamma queued", "position 5001 or later"},
 		{"queued for a revoked host", func(r *traceRig) { sent(r); r.revoke(r.beta) }, "alpha>beta queued", "is revoked and cannot fetch it"},
+		{"queued for a blocked host", func(r *traceRig) {
+			sent(r)
+			_, err := r.relay.Block(r.t.Context(), r.beta.Pub(), time.Time{}, relay.Deed{Actor: "ann"})
+			r.check(err)
+		}, "alpha>beta queued", "is blocked and cannot fetch it"},
 		{"acked", func(r *traceRig) { sent(r); r.ackAll(r.beta) }, "alpha>beta acked", "has sent no receipt"},
 		{"confirmed", func(r *traceRig) {
 			sent(r)

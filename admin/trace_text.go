@@ -27,7 +27,7 @@ func (it TracedItem) detail(now time.Time) string {
 	if it.Notice != "" {
 		parts = append(parts, "notice to sender "+it.Notice)
 	}
-	if it.TargetState != "" && it.TargetState != StateLive {
+	if it.State != StateRejected && it.TargetState != StateLive {
 		parts = append(parts, "target "+it.TargetState)
 	}
 	if x := it.Rejection; x != nil {

@@ -99,3 +99,22 @@ func TestDedupOfALongChainWithACrowdedID(t *testing.T) {
 		return err
 	})
 }
+
+func TestImportedRowsAreNeverReportedAsAcked(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if _, err := importInto(t, importOptions(t, tsStore(t), dir)); err != nil {
+		t.Fatal(err)
+	}
+	states := map[string]int{}
+	err := openFile(t, filepath.Join(dir, FileName)).View(func(r store.Reader) error {
+		copies, err := r.(store.TraceReader).CopiesWithPrefix("", 99)
+		for _, c := range copies {
+			states[c.State]++
+		}
+		return err
+	})
+	if err != nil || len(states) != 2 || states[store.CopyQueued] == 0 || states[store.CopyUnknown] == 0 {
+		t.Errorf("got %v, %v; want only queued and unknown copies", states, err)
+	}
+}

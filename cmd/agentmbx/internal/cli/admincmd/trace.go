@@ -146,7 +146,7 @@ func listRejections(e cmdutil.Streams, cmd *cobra.Command) {
 			One: "rejection", Many: "rejections",
 			Heading: "SENDER\tTARGET\tCOUNT\tLAST\tLAST ID\tREASON",
 			Cells: func(r admin.Rejection) []string {
-				return []string{r.From(), r.To(), fmt.Sprint(r.Count), cmdutil.TimeOr(r.LastAt), cmp.Or(r.LastID, "-"), r.Reason}
+				return []string{named(r.Sender), targetOf(r.Route), fmt.Sprint(r.Count), cmdutil.TimeOr(r.LastAt), cmp.Or(r.LastID, "-"), r.Reason}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Rejection], error) {
 				f.Paging = p
