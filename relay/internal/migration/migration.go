@@ -12,19 +12,16 @@ func Load(files fs.FS) (steps []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range entries {
+	for i, e := range entries {
 		var n int
-		if _, err := fmt.Sscanf(e.Name(), "%03d_", &n); err != nil || n < max(1, len(steps)) || n > len(steps)+1 {
-			return nil, fmt.Errorf("schema file %s is out of order: want number %03d", e.Name(), len(steps)+1)
+		if _, err := fmt.Sscanf(e.Name(), "%03d_", &n); err != nil || n != i+1 {
+			return nil, fmt.Errorf("schema file %s is out of order: want number %03d", e.Name(), i+1)
 		}
 		b, err := fs.ReadFile(files, "schema/"+e.Name())
 		if err != nil {
 			return nil, err
 		}
-		if n > len(steps) {
-			steps = append(steps, "")
-		}
-		steps[n-1] += string(b)
+		steps = append(steps, string(b))
 	}
 	return steps, nil
 }

@@ -93,6 +93,9 @@ func migrate(c *conn, isNew bool, o Options) error {
 	if err := refuseNewer(version, len(steps)); err != nil {
 		return err
 	}
+	if err := checkUpgradeSpace(r, version, o); err != nil {
+		return err
+	}
 	if version > 0 && version < len(steps) && o.Migrating != nil {
 		o.Migrating(version, len(steps))
 	}
@@ -100,6 +103,27 @@ func migrate(c *conn, isNew bool, o Options) error {
 		if err := step(c, steps[version], version+1, o); err != nil {
 			return fmt.Errorf("migrate to schema %d: %w", version+1, err)
 		}
+	}
+	return nil
+}
+
+// dedupRewriteBytes is the disk space that schema 8 requires for each dedup row: the
+// new row and its index entry, in the WAL and then in the database.
+const dedupRewriteBytes = 550
+
+// checkUpgradeSpace refuses an upgrade that would run out of space after its first steps,
+// when the previous release could no longer open the store.
+func checkUpgradeSpace(r reader, version int, o Options) error {
+	if version == 0 || version >= 8 || o.Free == nil {
+		return nil
+	}
+	var rows int64
+	if _, err := r.c.one(func(row row) { rows = row.int(0) }, "SELECT count(*) FROM dedup"); err != nil {
+		return err
+	}
+	if free, _, err := o.Free(o.Dir); err == nil && free < rows*dedupRewriteBytes {
+		return fmt.Errorf("%w: the upgrade from schema %d requires %d MiB more: free some space, enlarge the volume, or run the previous release",
+			store.ErrFull, version, (rows*dedupRewriteBytes-free)>>20+1)
 	}
 	return nil
 }

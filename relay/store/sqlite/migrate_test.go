@@ -335,3 +335,15 @@ func TestMigrationFailsWhole(t *testing.T) {
 		}
 	}
 }
+
+func TestUpgradeWithoutSpaceChangesNothing(t *testing.T) {
+	t.Parallel()
+	o := testOptions(restoreDump(t, "testdata/schema_006.sql"))
+	o.Free = func(string) (free, size int64, err error) { return 8 * dedupRewriteBytes, 1 << 30, nil } // it has nine rows
+	if _, err := Open(t.Context(), o); !errors.Is(err, store.ErrFull) || !strings.Contains(err.Error(), "requires 1 MiB more") {
+		t.Fatalf("got %v; want ErrFull with the missing space", err)
+	}
+	if got := openFile(t, foldedAt(t, o.Dir)).Info().Schema; got != 6 {
+		t.Errorf("got schema %d; want 6, which the previous release opens", got)
+	}
+}

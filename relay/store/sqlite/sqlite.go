@@ -177,6 +177,7 @@ func (s *Store) open(o Options) error {
 	if err := checkVersion(s.w); err != nil {
 		return err
 	}
+	o.Free = s.space.free
 	if err := migrate(s.w, isNew, o); err != nil {
 		return plain(err, s.path)
 	}
