@@ -109,6 +109,17 @@ systemctl restart agentmbx-relay
 "$DOCS_BINARY" relay set "$URL" --home "$HOME/tablet"
 "$DOCS_BINARY" daemon --once --no-lan --home "$HOME/tablet"
 FINGERPRINT=$({ "$DOCS_BINARY" doctor --home "$HOME/tablet" || true; } | sed -n 's/.*enrolments approve \([0-9a-f-]*\).*/\1/p' | sed -n 1p)`},
+	{"Block or purge an account", "one host belongs to an account", `
+systemctl stop agentmbx-relay
+"$DOCS_SQL" "$DATA/relay.db" "INSERT INTO enrolments (host_pubkey, host_name, owner_fp, account, authorized_by, enrolled_at, host_fp)
+	VALUES (randomblob(32), 'runner', '', 'acme', 'jwks', 1, '');
+	UPDATE totals SET value = value + 1 WHERE name = 'enrolments'"
+systemctl start agentmbx-relay`},
+	{"Forget idle hosts", "a host was last seen long ago", `
+"$DOCS_BINARY" relay set "$URL" --home "$HOME/tablet" --invite "$(agentmbx relay admin invites create --reason test --store-dir "$DATA")"
+systemctl stop agentmbx-relay
+"$DOCS_SQL" "$DATA/relay.db" "DELETE FROM last_seen; UPDATE enrolments SET enrolled_at = 1 WHERE host_name = 'tablet'"
+systemctl start agentmbx-relay`},
 	{"An alert that needs review", "an alert was on its way when the relay was killed", `
 systemctl stop agentmbx-relay
 "$DOCS_SQL" "$DATA/relay.db" "INSERT INTO deliveries (id, channel, recipient, kind, subject, alerts, state, created_at, started_at, attempts, parts, confirmed, error, mark, asked, text)
