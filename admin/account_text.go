@@ -56,7 +56,7 @@ func (r *Remains) Lines() (lines []string) {
 		lines = append(lines, "no listed backup contains the account")
 	}
 	for _, b := range r.Backups {
-		lines = append(lines, "  "+b.Path+", "+b.Expiry())
+		lines = append(lines, "  "+b.Expiry()+": "+b.Path)
 	}
 	for _, problem := range r.Unlisted {
 		lines = append(lines, "cannot list backups, which may contain the account: "+problem)

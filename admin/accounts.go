@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -185,10 +184,6 @@ func (a Account) known() bool {
 	return a.Hosts+a.Revoked > 0 || a.AccountState != (relay.AccountState{})
 }
 
-func noAccount(name string) error {
-	return fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", ErrNotFound, name)
-}
-
 func (l *Local) readAccount(ctx context.Context, name string) (a Account, err error) {
 	if err := relay.CheckAccount(name); err != nil {
 		return a, err
@@ -202,7 +197,7 @@ func (l *Local) Account(ctx context.Context, name string) (Account, error) {
 	a, err := l.readAccount(ctx, name)
 	switch {
 	case err == nil && !a.known():
-		return Account{}, noAccount(name)
+		_, err = l.planPurge(ctx, a) // it may have forgotten hosts
 	case err == nil && a.Purge != nil && a.Progress == nil:
 		a.Remains = l.remains(ctx, a.Purge.FinishedAt)
 	}

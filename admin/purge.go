@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -79,21 +78,27 @@ func (a Account) purgingAll() bool {
 
 // startPurge does nothing for an account that is already purged.
 func (l *Local) startPurge(ctx context.Context, a AccountAction, r *AccountResult) (err error) {
-	var plan relay.PurgeCounts
-	if err := l.o.Store.View(ctx, func(v store.Reader) (err error) { plan, err = relay.PlanPurge(v, a.Account); return err }); err != nil {
+	plan, err := l.planPurge(ctx, r.Account)
+	if err != nil {
 		return err
 	}
 	if a.DryRun {
 		r.Plan = &plan
 	}
-	switch {
-	case plan.Keys == 0 && !r.Account.known():
-		return noAccount(a.Account)
-	case plan.Keys == 0 && r.Account.State == AccountPurged:
+	if plan.Keys == 0 && r.Account.State == AccountPurged {
 		return nil
 	}
 	r.Changed, err = l.o.Relay.StartPurge(ctx, a.Account, a.forRelay(a.DryRun))
 	return actionError(err)
+}
+
+// planPurge returns ErrNotFound if the store has nothing of the account.
+func (l *Local) planPurge(ctx context.Context, a Account) (plan relay.PurgeCounts, err error) {
+	err = l.o.Store.View(ctx, func(v store.Reader) (err error) { plan, err = relay.PlanPurge(v, a.Name); return err })
+	if err == nil && plan.Keys == 0 && !a.known() {
+		err = fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", ErrNotFound, a.Name)
+	}
+	return plan, err
 }
 
 func purgeDue(r store.Reader, _ time.Time) (bool, error) {
@@ -140,36 +145,52 @@ func (l *Local) remains(ctx context.Context, finished time.Time) *Remains {
 	if l.o.Evidence {
 		r.Other = append(r.Other, "evidence about other hosts that names a sender, and delivered events for 7 days")
 	}
-	list, err := l.Backups(ctx)
-	if err != nil {
-		r.Unlisted = append(r.Unlisted, err.Error())
-	}
-	policy := l.policy.Load()
-	newer := map[bool]int{} // verified backups so far, in the folder and in the bucket
-	for _, e := range list {
-		remote := strings.Contains(e.Path, "://")
-		if e.Receipt.At.IsZero() && (e.Path == l.o.Backups.Dir || l.o.Offsite != nil && e.Path == l.o.Offsite.Folder.URL()) {
-			r.Unlisted = append(r.Unlisted, e.Path+": "+e.Problem)
-			continue
-		}
-		b := RemainingBackup{Path: e.Path, TakenAt: e.Receipt.At}
-		if pruned(e) {
-			b.PrunedAfter = max(policy.keep-newer[remote], 1)
-			b.Until = l.afterBackups(policy.backup.spec, b.PrunedAfter)
-		}
-		if pruned(e) && e.Verified {
-			newer[remote]++
-		}
-		if !e.Receipt.At.After(finished) {
-			r.Backups = append(r.Backups, b)
-		}
+	local := l.viewFolder(ctx, listTimeouts*l.o.FolderTimeout)
+	l.addRemaining(r, local.list, local.err, finished)
+	if l.o.Offsite != nil {
+		list, err := l.bucketBackups(ctx)
+		l.addRemaining(r, list, err, finished)
 	}
 	return r
 }
 
-// pruned reports whether retention will remove a backup.
-func pruned(e backup.Entry) bool {
-	return e.Ours && e.Receipt.N > 0 && (e.Verified || !e.FailedAt.IsZero())
+// bucketBackups lists the bucket. Only the backups of this store are Ours, since
+// retention never removes those of an earlier one.
+func (l *Local) bucketBackups(ctx context.Context) (entries []backup.Entry, err error) {
+	ctx, cancel := context.WithTimeout(ctx, listingTimeout)
+	defer cancel()
+	created, err := l.storeCreated(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list, err := l.listOffsite(ctx, listingAge)
+	for _, b := range list {
+		b.Ours = b.Ours && b.StoreCreated.Equal(created)
+		entries = append(entries, b.Entry)
+	}
+	return entries, err
+}
+
+// addRemaining adds the listing of one location, which is ordered newest first.
+func (l *Local) addRemaining(r *Remains, list []backup.Entry, err error, finished time.Time) {
+	if err != nil {
+		r.Unlisted = append(r.Unlisted, err.Error())
+		return
+	}
+	policy, newer := l.policy.Load(), 0
+	for _, e := range list {
+		b := RemainingBackup{Path: e.Path, TakenAt: e.Receipt.At}
+		if e.Ours && e.Receipt.N > 0 && (e.Verified || !e.FailedAt.IsZero()) {
+			b.PrunedAfter = max(policy.keep-newer, 1)
+			b.Until = l.afterBackups(policy.backup.spec, b.PrunedAfter)
+			if e.Verified {
+				newer++
+			}
+		}
+		if !b.TakenAt.After(finished) {
+			r.Backups = append(r.Backups, b)
+		}
+	}
 }
 
 // afterBackups returns the time of the nth next scheduled backup, or zero.

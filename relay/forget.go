@@ -86,7 +86,14 @@ func (c *change) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutc
 	if err := tx.RemoveEnrolment(key); err != nil {
 		return o, err
 	}
-	if err := c.removePolicies(key.String(), false); err != nil {
+	decision, err := readAdmission(c, key)
+	if err == nil {
+		err = c.removePolicies(key.String(), false)
+	}
+	if err == nil && decision.State == StateRejected { // a restore can enrol a rejected key
+		err = c.setPolicy(policyAdmission, key.String(), decision)
+	}
+	if err != nil {
 		return o, err
 	}
 	if err := c.setPolicy(store.PolicyForgotten, key.String(), forgottenHost{e.Account}); err != nil {

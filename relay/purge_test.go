@@ -89,6 +89,9 @@ func (r *rig) doomedAccount() (d doomed) {
 	third := r.rotated(second)
 	r.pushed(idle, mail(idle, third), "accepted")
 	r.encKey(third)
+	for _, s := range []relay.QuotaSubject{{Account: "acme"}, {Host: third.Pub()}} {
+		r.setQuota(s, relay.Quota{QueueItems: 100})
+	}
 	r.publishChain(wiretest.NewHost("secret-1"), first, second, third)
 	ok(r.t, "publish", r.publish(third, t0, d.outsider, idle))
 	queued, held, sent := mail(d.outsider, third), mail(d.outsider, third), mail(third, d.outsider)
@@ -108,11 +111,12 @@ func (r *rig) wantGone(d doomed) {
 	ok(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
 	var dump string
 	for line := range strings.Lines(r.dump()) {
-		if !strings.Contains(line, `"type":"relay-`) && !strings.Contains(line, "account:acme") {
+		removedPolicy := strings.Contains(line, "-quota") && strings.Contains(line, "<nil>")
+		if !strings.Contains(line, `"type":"relay-`) && !strings.Contains(line, "account:acme") && !removedPolicy {
 			dump += line
 		}
 	}
-	for _, word := range []string{"secret", strings.Trim(fmt.Sprint([]byte("secret")), "[]"), "acme", "junk"} {
+	for _, word := range []string{"secret", strings.Trim(fmt.Sprint([]byte("secret")), "[]"), "acme", "junk", "-quota"} {
 		if strings.Contains(dump, word) {
 			r.t.Errorf("the store still contains %q:\n%s", word, dump)
 		}

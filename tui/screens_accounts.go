@@ -44,7 +44,7 @@ func newAccounts(p pane, filter string) screen {
 
 func newAccount(p pane, a admin.Account) screen {
 	return newDetailScreen(p, detailSpec[admin.Account]{
-		title: "Accounts › " + a.Name,
+		title: a.Name,
 		fetch: func(ctx context.Context, _ string) (admin.Account, error) {
 			reader, err := admin.Reading[admin.AccountReader](p.svc)
 			if err != nil {

@@ -38,6 +38,9 @@ func (c *carry) forgotten() error {
 // purged marks the keys that were purged after the backup, so that the relay removes
 // their data again. The items that they sent go at once, before a host can pull them.
 func (c *carry) purged() error {
+	if err := c.t.counters.flush(); err != nil { // once, not for each key
+		return err
+	}
 	senders, targets := map[wire.PublicKey]bool{}, map[wire.PublicKey]bool{}
 	for _, a := range c.sources() {
 		for _, e := range a.Revoked {
@@ -48,7 +51,7 @@ func (c *carry) purged() error {
 			if err := c.markPurging(e.Key); err != nil {
 				return err
 			}
-			if err := c.t.SharesOf(e.Key, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool {
+			if err := c.t.reader.SharesOf(e.Key, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool {
 				targets[target] = true
 				return true
 			}); err != nil {
