@@ -90,7 +90,7 @@ func (r *rig) doomedAccount() (d doomed) {
 	r.pushed(idle, mail(idle, third), "accepted")
 	r.encKey(third)
 	for _, s := range []relay.QuotaSubject{{Account: "acme"}, {Host: third.Pub()}} {
-		r.setQuota(s, relay.Quota{QueueItems: 100})
+		r.setQuota(s, relay.Quota{Items: 100})
 	}
 	r.publishChain(wiretest.NewHost("secret-1"), first, second, third)
 	ok(r.t, "publish", r.publish(third, t0, d.outsider, idle))
@@ -237,4 +237,28 @@ func TestPurgeResumes(t *testing.T) {
 	same(t, "purge", r.purged("acme"), relay.PurgeCounts{Keys: 1, Sent: 600, Received: 700, Notices: 700, DedupRows: 1300})
 	same(t, "mail of others", r.usage(bob).Items, 300)
 	same(t, "log entries", len(r.log("account-purged")), 1)
+}
+
+func TestRestoreDuringAPurge(t *testing.T) {
+	t.Parallel()
+	for _, source := range []string{withOldStore, withRecord} {
+		t.Run(source, func(t *testing.T) {
+			r := newRig(t, withAccounts)
+			ann, bob := r.enrol("secret", "acme"), r.enrol("bob")
+			r.insertMany(ann, bob, 1400)
+			before := r.snapshot()
+			d := doomed{keys: []*wiretest.Host{ann, r.rotated(ann), r.enrol("secret-2", "acme")}, outsider: bob}
+			r.full.Store(true)
+			must(r.relay.StartPurge(t.Context(), "acme", operator))
+			same(t, "finished", must(r.relay.ContinuePurge(t.Context(), "acme")), false)
+			r.full.Store(false)
+			during := r.snapshot()
+			for _, snapshot := range []string{before, during} {
+				r.restore(snapshot, source)
+				same(t, "deliverable after the restore", r.usage(bob).Items, 0)
+				r.finishPurges()
+				r.wantGone(d)
+			}
+		})
+	}
 }
