@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -88,7 +87,7 @@ func (c *change) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutc
 	}
 	decision, err := readAdmission(c, key)
 	if err == nil {
-		err = c.removePolicies(key.String(), false)
+		err = c.removePolicies(key)
 	}
 	if err == nil && decision.State == StateRejected { // a restore can enrol a rejected key
 		err = c.setPolicy(policyAdmission, key.String(), decision)
@@ -118,17 +117,16 @@ func (c *change) whyNotForget(e store.Enrolment, idleSince time.Time) (problem s
 	return "", nil
 }
 
-// removePolicies removes the policies of a host key or of an account. An account may be
-// named like a key, so the kind decides which a policy is about.
-func (c *change) removePolicies(subject string, ofAccount bool) error {
+// removePolicies removes the policies of a host.
+func (c *change) removePolicies(key wire.PublicKey) error {
 	tx, ok := c.Tx.(store.PolicyTx)
 	if !ok {
 		return errUnsupported
 	}
-	list, err := tx.PoliciesOf(subject)
+	list, err := tx.PoliciesOf(key.String())
 	for _, p := range list {
-		if err == nil && strings.HasPrefix(p.Kind, "account-") == ofAccount {
-			err = c.removePolicy(p.Kind, subject)
+		if err == nil {
+			err = c.removePolicy(p.Kind, p.Subject)
 		}
 	}
 	return err

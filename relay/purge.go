@@ -253,7 +253,7 @@ func (p *purger) finish() error {
 	line.describe(accountLine{p.account, p.Counts})
 	if p.unfinished {
 		s.Purge.PurgeCounts = p.Counts
-		err = errors.Join(p.removePolicy(policyPurging, accountPrefix+p.account), p.removePolicies(p.account, true))
+		err = errors.Join(p.removePolicy(policyPurging, accountPrefix+p.account), p.removePolicy(policyAccountQuota, accountPrefix+p.account))
 	}
 	return errors.Join(err, p.setAccountState(p.account, s), p.logAction("account-purged", line))
 }

@@ -275,7 +275,7 @@ func (p *purger) removeMetadata() (bool, error) {
 	done := len(keys) <= limit
 	keys = keys[:min(len(keys), limit)]
 	for _, key := range keys {
-		if err := p.removePolicies(key.String(), false); err != nil {
+		if err := p.removePolicies(key); err != nil {
 			return false, err
 		}
 		if err := p.accessChanged(p.tx.FinishPurge(key)); err != nil {

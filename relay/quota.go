@@ -10,7 +10,7 @@ import (
 
 const (
 	policyHostQuota    = "host-quota"    // the subject is the host's key
-	policyAccountQuota = "account-quota" // the subject is the account
+	policyAccountQuota = "account-quota" // the subject is accountPrefix and the account
 )
 
 // Quota limits what is queued or held.
@@ -73,7 +73,7 @@ type QuotaSubject struct {
 
 func (s QuotaSubject) policy() (kind, subject string) {
 	if s.Account != "" {
-		return policyAccountQuota, s.Account
+		return policyAccountQuota, accountPrefix + s.Account
 	}
 	return policyHostQuota, s.Host.String()
 }

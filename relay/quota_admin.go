@@ -6,19 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"unicode/utf8"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const (
-	// maxQuotas is how many hosts, and how many accounts, may have a quota of their own.
-	maxQuotas = 1000
-	// maxQuotaAccount bounds an account's name in bytes.
-	maxQuotaAccount = 1024
-)
+// maxQuotas is how many hosts, and how many accounts, may have a quota of their own.
+const maxQuotas = 1000
 
 // Kinds of QuotaUsage.
 const (
@@ -153,7 +149,7 @@ func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
 		return true
 	})
 	return hosts, accounts, errors.Join(err, listPolicies(v, policyAccountQuota, "", func(subject string, _ Quota) bool {
-		accounts = append(accounts, QuotaSubject{Account: subject})
+		accounts = append(accounts, QuotaSubject{Account: strings.TrimPrefix(subject, accountPrefix)})
 		return true
 	}))
 }
@@ -186,8 +182,8 @@ func (s QuotaSubject) Check() error {
 	if s.Host.IsZero() == (s.Account == "") {
 		return fmt.Errorf("%w: name either a host or an account", ErrBadDeed)
 	}
-	if len(s.Account) > maxQuotaAccount || !utf8.ValidString(s.Account) || !display.Printable(s.Account) {
-		return fmt.Errorf("%w: an account has at most %d bytes of printable text", ErrBadDeed, maxQuotaAccount)
+	if s.Account != "" {
+		return CheckAccount(s.Account)
 	}
 	return nil
 }

@@ -148,7 +148,7 @@ func TestSetQuotaRefusesBadInput(t *testing.T) {
 	}
 	ok(t, "fill the table", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; err == nil && i < 1000; i++ {
-			err = tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "account-quota", Subject: fmt.Sprint(i), Value: []byte(`{"items":1}`), ChangedAt: t0})
+			err = tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "account-quota", Subject: fmt.Sprint("account:", i), Value: []byte(`{"items":1}`), ChangedAt: t0})
 		}
 		return err
 	}))

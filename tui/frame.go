@@ -240,12 +240,14 @@ func (m app) hint(b key.Binding) string {
 	return m.look.key(b.Help().Key) + " " + does
 }
 
-// helpLines lists the current screen's keys, the screens without a tab, and the global keys.
+// helpLines lists the current screen's keys, the global keys, and the screens without a tab.
 func (m app) helpLines(w int) []string {
 	screen := m.tabs[m.shown]
 	lines := []string{m.look.strong("Keys for " + clean(screen.title()))}
 	lines = append(lines, m.keyTable(screen.bindings(), w)...)
-	lines = append(lines, "", m.look.strong("Commands (tab completes a name)"))
+	lines = append(lines, m.look.strong("Everywhere"))
+	lines = append(lines, m.keyTable(everywhere(), w)...)
+	lines = append(lines, m.look.strong("Commands (tab completes a name)"))
 	for _, s := range slices.Concat(m.o.screens, []screenSpec{
 		{name: "HOST", about: "find by name, key or fingerprint"},
 		{name: "MESSAGE-ID", about: "trace a message"},
@@ -254,8 +256,7 @@ func (m app) helpLines(w int) []string {
 	}) {
 		lines = append(lines, " "+m.look.key(fit(s.usage(), 21))+" "+cut(s.about, w-23))
 	}
-	lines = append(lines, "", m.look.strong("Everywhere"))
-	return append(lines, m.keyTable(everywhere(), w)...)
+	return lines
 }
 
 // resultLines draws the first result. It has no border, so that the value can be selected.
