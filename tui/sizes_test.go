@@ -145,7 +145,7 @@ func TestSmallWindowScrolls(t *testing.T) {
 		"never shown":       {"2", "enter", "enter", "G"},
 		"Enrolments (3)":    {"4", "G", "enter", "G"},
 		"Accepts mail from": {"3", "enter", "pgdown"},
-		"quit immediately":  {"3", "?", "G"},
+		":queues TEXT":      {"3", "?", "G"},
 		"still expire":      {"2", "enter", " ", " ", " ", " ", " ", " ", " ", " ", "h", "pgdown", "pgdown"},
 	} {
 		s := newStage(t, full())

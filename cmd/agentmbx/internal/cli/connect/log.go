@@ -13,10 +13,13 @@ import (
 )
 
 // LogOps are the kinds of entry in the relay log.
-var LogOps = []string{"approve", "backup", "backup-download", "backup-prune", "backup-upload", "block", "clock-jump", "clock-settled", "config-reload", "deny",
-	"discard", "dismiss-refused", "drill", "hold", "import", "invite-create", "invite-revoke", "invite-use", "maintenance", "reject",
-	"rekey", "release", "resolve-delivery", "resolve-evidence", "restore", "revoke", "rotate-epoch", "run-job", "set-quota", "sweep",
-	"sweep-confirmed", "sweep-held", "test-channel", "unblock", "unset-quota"}
+var LogOps = []string{
+	"account-purged", "approve", "backup", "backup-download", "backup-prune", "backup-upload", "block", "block-account",
+	"clock-jump", "clock-settled", "config-reload", "deny", "discard", "dismiss-refused", "drill", "forget", "hold", "import",
+	"invite-create", "invite-revoke", "invite-use", "maintenance", "purge-account", "reject", "rekey", "release",
+	"resolve-delivery", "resolve-evidence", "restore", "revoke", "rotate-epoch", "run-job", "set-quota", "sweep",
+	"sweep-confirmed", "sweep-held", "test-channel", "unblock", "unblock-account", "unset-quota",
+}
 
 // LogOp returns the kind of log entry that the value of --op selects.
 func LogOp(ctx context.Context, svc admin.Service, op string) (string, error) {
