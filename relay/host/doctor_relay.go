@@ -145,6 +145,8 @@ func (e *examiner) refused(r *relayRow, row sessionRow, waiting int64) {
 		fix = "set the clock that is wrong: this host's says " + wire.FormatTime(e.now)
 	case strings.Contains(r.detail, "REVOKED"):
 		fix = "if this home was restored from before a rotate-key, put back the newest keys.json; otherwise " + fix
+	case row.reason == wire.ReasonRejected:
+		fix = "ask the relay's operator to approve this host" + own + "; an invite does not undo a rejection"
 	case r.state == relayDenied:
 		fix = "ask the relay's operator, or whoever manages the account, to let this host" + own + " in again; mail over the LAN goes on"
 	case r.state == relayNoToken || r.state == relayKeyless || row.reason != "" && r.state == relayEnrolFailed:
@@ -171,6 +173,10 @@ func (e *examiner) outOfUse(r *relayRow) {
 	text := fmt.Sprintf("%s: %s %s (%s): %s", r.url, r.state, e.lasts(r.stateAt), last, r.detail)
 	if r.expected != "" {
 		text += "; " + pinned(r)
+	}
+	if fix := tlsFix(r.detail); fix != "" {
+		e.warn("relay", text, fix)
+		return
 	}
 	switch r.state {
 	case relayFull:

@@ -32,6 +32,7 @@ type RelaySet struct {
 	Source      string `json:"source,omitempty"` // owner or first-use
 	Reachable   bool   `json:"reachable"`
 	Enrolled    bool   `json:"enrolled,omitempty"` // the result of UseInvite, if the caller used one
+	Fix         string `json:"fix,omitempty"`      // the next step, if TLS is why it is unreachable
 }
 
 // SetRelay makes url the relay of this host and pins its key. With key, a
@@ -59,7 +60,9 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 	if ctx.Err() != nil {
 		return RelaySet{}, ctx.Err()
 	}
-	out.Reachable = err == nil
+	if out.Reachable = err == nil; err != nil {
+		out.Fix = tlsFix(err.Error())
+	}
 	err = h.db.write(ctx, func(t *tx) error {
 		r, err := loadRelay(t, url)
 		if err != nil {

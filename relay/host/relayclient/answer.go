@@ -133,6 +133,8 @@ func (q *call) refused(a answer) error {
 		if n, ok := integer(m.Head); ok && n > 0 {
 			e.Head = n
 		}
+	} else if a.status == http.StatusBadRequest && bytes.Contains(a.body, []byte("HTTP request")) && bytes.Contains(a.body, []byte("HTTPS")) {
+		e.Reason = "this port serves HTTPS" // the page that Go and nginx send for plain HTTP
 	}
 	return fmt.Errorf("%s: %w", q.what, e)
 }

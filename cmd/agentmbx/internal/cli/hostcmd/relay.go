@@ -29,10 +29,10 @@ until its owner confirms the new key and it is set with --key.
 A relay that can't be reached now is set all the same; with --key only that key
 will be pinned when it can.
 
-If the relay requires approval, the host waits until its operator approves it. With
-an invite from the operator it enrols at once; the exit code is 3 if the relay refuses
-it. "--invite -" reads the token from standard input, which keeps it out of the
-process list.
+If the relay requires approval, the host's daemon asks to enrol and waits until the
+operator approves it. With an invite from the operator it enrols at once; the exit code
+is 3 if the relay refuses it. "--invite -" reads the token from standard input, which
+keeps it out of the process list.
 
 Without URL it is the relay that the sign-in names (agentmbx login).`,
 		Example: `  agentmbx relay set https://relay.example --key 1f3a-09bc-77d0-e214
@@ -86,6 +86,9 @@ Without URL it is the relay that the sign-in names (agentmbx login).`,
 			if used := here.RelayURL(); used != s.URL {
 				fmt.Fprintf(e.Err, "MBX_RELAY_URL wins while it is set: %s\n", used)
 			}
+			if s.Fix != "" {
+				fmt.Fprintln(e.Err, "warning: "+s.Fix)
+			}
 			text := fmt.Sprintf("relay  %s\nkey    %s\n", s.URL, pinned(s))
 			if invited {
 				if s.Enrolled, err = here.UseInvite(cmd.Context(), s.URL, invite); err != nil {
@@ -109,7 +112,9 @@ Without URL it is the relay that the sign-in names (agentmbx login).`,
 
 // readInvite parses the value of --invite. For "-" it reads standard input.
 func readInvite(e cmdutil.Streams, token string) (wire.Invite, error) {
+	hint := "; to read it from a file, use --invite - < FILE"
 	if token == "-" {
+		hint = ""
 		in := io.LimitReader(e.In, 4<<10)
 		var data []byte
 		var err error
@@ -122,11 +127,13 @@ func readInvite(e cmdutil.Streams, token string) (wire.Invite, error) {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return wire.Invite{}, fmt.Errorf("read the invite from standard input: %w", err)
 		}
-		token = string(data)
+		if token = string(data); input.Value(data) == "" {
+			return wire.Invite{}, cmdutil.Usage(errors.New("standard input is empty: expected an invite token"))
+		}
 	}
 	invite, err := wire.ParseInvite(input.Value([]byte(token)))
 	if err != nil {
-		return invite, cmdutil.Usage(fmt.Errorf("--invite is %w", err))
+		return invite, cmdutil.Usage(fmt.Errorf("--invite is %w%s", err, hint))
 	}
 	return invite, nil
 }
