@@ -100,8 +100,16 @@ func (m app) execute(text string) (app, tea.Cmd) {
 	m.searching = text
 	svc, now := m.svc, m.o.Now
 	return m.say("searching for "+text, nil), ask(
-		func(ctx context.Context) ([]admin.Enrolment, error) { return findHosts(ctx, svc, text) },
-		func(hosts []admin.Enrolment, err error) tea.Msg { return searchMsg{text, now(), hosts, err} })
+		func(ctx context.Context) (found searchMsg, err error) {
+			if found.hosts, err = findHosts(ctx, svc, text); err == nil && !namesOneOf(text, found.hosts) {
+				found.pending = findPending(ctx, svc, text, len(found.hosts) == 0)
+			}
+			return found, err
+		},
+		func(found searchMsg, err error) tea.Msg {
+			found.text, found.at, found.err = text, now(), err
+			return found
+		})
 }
 
 // goTo opens the screen with this name. For a tab, arg becomes its filter.
@@ -111,6 +119,11 @@ func (m app) goTo(name, arg string) (next app, cmd tea.Cmd, ok bool) {
 		name = full
 	}
 	if s, ok := m.registered(name); ok {
+		if s.check != nil {
+			if err := s.check(arg); err != nil {
+				return m.say("", err), nil, true
+			}
+		}
 		m, cmd = m.push(s.open(m.newPane(), arg))
 		return m, cmd, true
 	}
@@ -157,6 +170,10 @@ func findHosts(ctx context.Context, svc admin.Service, text string) ([]admin.Enr
 	return page.Items, err
 }
 
+func namesOneOf(text string, hosts []admin.Enrolment) bool {
+	return slices.ContainsFunc(hosts, func(e admin.Enrolment) bool { return strings.EqualFold(e.Name, text) })
+}
+
 // searchCalls limits the requests of one search for part of a host's name.
 const searchCalls = 20
 
@@ -168,10 +185,11 @@ func isMessageID(text string) bool {
 
 // searchMsg is the response to a search for hosts.
 type searchMsg struct {
-	text  string
-	at    time.Time
-	hosts []admin.Enrolment
-	err   error
+	text    string
+	at      time.Time
+	hosts   []admin.Enrolment
+	pending string // the filter that shows it on the Pending screen, if it is there
+	err     error
 }
 
 func (m searchMsg) failed() error { return m.err }
@@ -183,7 +201,7 @@ func (m app) searched(msg searchMsg) (app, tea.Cmd) {
 	}
 	m.searching = ""
 	m = m.say("", nil)
-	exact := slices.ContainsFunc(msg.hosts, func(e admin.Enrolment) bool { return strings.EqualFold(e.Name, msg.text) })
+	exact := namesOneOf(msg.text, msg.hosts)
 	name, arg := "", ""
 	switch screens := m.completions(msg.text); {
 	case msg.err != nil:
@@ -195,6 +213,8 @@ func (m app) searched(msg searchMsg) (app, tea.Cmd) {
 		}
 	case !exact && len(screens) == 1 && screens[0] != "quit":
 		name = screens[0]
+	case msg.pending != "":
+		name, arg = "pending", msg.pending
 	case len(msg.hosts) == 1:
 		return m.push(newHost(m.newPane(), msg.hosts[0]))
 	case len(msg.hosts) > 1:

@@ -49,7 +49,7 @@ agentmbx relay admin --once                         print the seven tabs as text
 
 | command | does |
 |---|---|
-| ':HOST' | find a host by name, key or fingerprint |
+| ':HOST' | find an enrolled or pending host by name, key or fingerprint |
 | ':MESSAGE-ID' | trace a message |
 | ':queues TEXT' | open any tab by name, with an optional filter |
 | ':q' | quit |
@@ -76,7 +76,7 @@ var docsViews = []struct {
 	{"All alerts", "Every alert delivery, with its channel and state.", func(s *stage) { s.show(atQuarantine).press("e") }},
 	{"5 Backups & drills", "", func(s *stage) { s.show(atBackups) }},
 	{"6 Jobs", "", func(s *stage) { s.show(atJobs) }},
-	{"7 Log", "The relay log. Open a row for the full entry.", func(s *stage) { s.show(atLog) }},
+	{"7 Log", "The relay log. Open a row for the full entry. The filter accepts `since:12h` and\n`until:2027-01-05T06:00`.", func(s *stage) { s.show(atLog) }},
 	{"Disconnected", "", func(s *stage) {
 		s.show(atJobs)
 		s.app.svc.(*fakeService).fail(errGone)

@@ -185,8 +185,12 @@ func (m enrolments) bindings() []key.Binding {
 	if now := m.keysNow(); now != nil {
 		return now
 	}
-	return slices.Concat([]key.Binding{keys.Open}, m.offAll(keys.Mark, keys.Block, keys.Unblock, keys.Revoke),
-		[]key.Binding{keys.Sort, keys.Filter, notSeenKey}, m.offAll(forgetKey), []key.Binding{keys.Reverse, keys.Denials, keys.State, keys.Copy}, moving())
+	actions := slices.Concat(m.offAll(keys.Block, keys.Unblock, keys.Revoke), []key.Binding{keys.Sort, keys.Filter})
+	cleanup := append([]key.Binding{notSeenKey}, m.offAll(forgetKey)...)
+	if m.notSeen != 0 { // the footer shows only the first keys
+		actions, cleanup = cleanup, actions
+	}
+	return slices.Concat([]key.Binding{keys.Open}, m.offAll(keys.Mark), actions, cleanup, []key.Binding{keys.Reverse, keys.Denials, keys.State, keys.Copy}, moving())
 }
 
 func (m enrolments) view(w, h int) string {

@@ -36,7 +36,7 @@ func (d notSeenDays) describe(caption, empty string) (string, string) {
 	if d == 0 {
 		return caption, empty
 	}
-	return fmt.Sprintf("not seen for %dd: %s", d, caption), fmt.Sprintf("no such host has been idle for %d days", d)
+	return fmt.Sprintf("not seen for %dd: %s", d, caption), fmt.Sprintf("no matching host has been idle for %d days", d)
 }
 
 // forgetDialog skips the hosts that were seen since idleSince, unless that is zero.

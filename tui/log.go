@@ -154,9 +154,10 @@ func (m logList) bound() logList {
 func (m logList) rows() logList {
 	m.shown = nil
 	var rows []tableRow
-	want := newPattern(m.filter.inForce())
+	q := parseLogQuery(m.filter.inForce(), m.now)
+	want := newPattern(q.text)
 	for i, e := range m.entries {
-		if len(want) == 0 || want.matches(m.row(e).cells...) || want.in(string(e.Receipt)) {
+		if q.includes(e.At) && (len(want) == 0 || want.matches(m.row(e).cells...) || want.in(string(e.Receipt))) {
 			m.shown = append(m.shown, i)
 			rows = append(rows, tableRow{id: strconv.FormatInt(e.ID, 10)})
 		}
@@ -329,6 +330,12 @@ func (m logList) columns(w int) []column {
 }
 
 func (m logList) says() string {
+	if m.filter.open {
+		return logFilterHint
+	}
+	if err := parseLogQuery(m.filter.inForce(), m.now).err; err != nil {
+		return err.Error()
+	}
 	kind := "all kinds"
 	if m.op != "" {
 		kind = "only " + m.op + " (esc: all)"

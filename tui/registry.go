@@ -13,6 +13,8 @@ type screenSpec struct {
 	about string // for the help, at most 36 characters
 	// open builds the screen. arg may be empty and is untrusted.
 	open func(p pane, arg string) screen
+	// check rejects an argument that the screen cannot use. It may be nil.
+	check func(arg string) error
 }
 
 // registeredScreens lists the screens that have no numbered tab.

@@ -39,7 +39,7 @@ func TestForgetIdleHosts(t *testing.T) {
 	ann, bob, _ := r.enrol("ann"), r.enrol("bob"), r.enrol("cay")
 	r.later(10 * 24 * time.Hour)
 	r.send1(ann, bob)
-	r.command("enrolments").press("n").sees("not seen for 7d", "bob", "cay").lacks("ann")
+	r.command("enrolments").press("n").sees("not seen for 7d", "f forget", "bob", "cay").lacks("ann")
 	r.press(" ", " ", "f").sees("Forget 2 hosts?").fits().types("idle").press("enter", "y")
 	r.sees("1 of 2 hosts forgotten", "skipped bob: its queue has mail").fits().press("esc").lacks("cay")
 	r.press("n").sees("idle for 30 days")

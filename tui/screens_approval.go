@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // approvalScreens registers the pending and invites screens.
@@ -56,6 +58,25 @@ func pendingScreen(p pane, filter string) screen {
 			{key: bind("invites", "i"), noRow: true, run: func(relay.JoinRequest) tea.Cmd { return jump("invites", "") }},
 		},
 	})
+}
+
+// findPending returns a filter for the pending hosts that text names, or "". With inPart,
+// part of a name or fingerprint is enough. A relay that cannot list them has none.
+func findPending(ctx context.Context, svc admin.Service, text string, inPart bool) string {
+	reader, err := admin.Reading[admin.ApprovalReader](svc)
+	if err != nil || len(text) > maxFilter || isMessageID(text) {
+		return ""
+	}
+	if key, err := wire.ParsePublicKey(text); err == nil {
+		text = key.Fingerprint()
+	} else if fp, err := wire.ParseFingerprint(text); err == nil {
+		text = fp
+	}
+	page, err := reader.JoinRequests(ctx, admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, Text: text})
+	if err != nil || !slices.ContainsFunc(page.Items, func(j relay.JoinRequest) bool { return inPart || strings.EqualFold(j.Name, text) }) {
+		return ""
+	}
+	return text
 }
 
 func joinRequestFacts(now time.Time, j relay.JoinRequest) []fact {

@@ -65,3 +65,18 @@ func TestApprovalScreensWhenReadOnly(t *testing.T) {
 	s.command("pending").sees("laptop").lacks("a approve").lacks("x reject").press("a").lacks("Approve 1 host?")
 	s.command("invites").sees("no invites").lacks("n create")
 }
+
+func TestCommandLineFindsPendingHosts(t *testing.T) {
+	r := newApprovalRelay(t)
+	waits, enrolled := wiretest.NewHost("ci1"), wiretest.NewHost("ci10")
+	if _, err := r.relay.Approve(t.Context(), []wire.PublicKey{enrolled.Pub()}, relay.Deed{Actor: "ann"}); err != nil || !r.enrols(enrolled) || r.enrols(waits) {
+		t.Fatalf("expected one enrolled and one pending host: %v", err)
+	}
+	fp := waits.Pub().Fingerprint()
+	for _, text := range []string{"CI1", fp, fp[:9], strings.ReplaceAll(fp, "-", ""), waits.Pub().String()} {
+		r.press("1").command(text).sees("[Pending]", fp, "a approve")
+	}
+	for _, text := range []string{"ci10", "ci"} {
+		r.press("1").command(text).sees(enrolled.Pub().Fingerprint()).lacks("[Pending]")
+	}
+}

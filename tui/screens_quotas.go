@@ -19,7 +19,7 @@ import (
 func quotaScreens() []screenSpec {
 	return []screenSpec{
 		{name: "quotas", arg: "[HOST]", about: "limits of hosts and accounts", open: newQuotas},
-		{name: "stats", arg: "[1h|24h|30d]", about: "charts of traffic, depth and disk", open: newStats},
+		{name: "stats", arg: "[1h|24h|30d]", about: "charts of traffic, depth and disk", open: newStats, check: checkStatsPeriod},
 	}
 }
 

@@ -1,7 +1,9 @@
 package tui
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -26,8 +29,17 @@ var statsPeriods = []statsPeriod{
 	{"1h", time.Hour, time.Minute, "15:04"},
 }
 
-func statsPeriodIndex(name string) int {
-	return max(0, slices.IndexFunc(statsPeriods, func(p statsPeriod) bool { return strings.EqualFold(p.name, name) }))
+// statsPeriodIndex returns the period of a typed duration, 0 for "", or -1.
+func statsPeriodIndex(text string) int {
+	length, err := input.Duration(cmp.Or(text, statsPeriods[0].name), 0)
+	return slices.IndexFunc(statsPeriods, func(p statsPeriod) bool { return err == nil && p.length == length })
+}
+
+func checkStatsPeriod(text string) error {
+	if statsPeriodIndex(text) < 0 {
+		return errors.New("the period must be 1h, 24h or 30d")
+	}
+	return nil
 }
 
 type statsView struct {

@@ -1,0 +1,37 @@
+package tui
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
+
+func TestLogFiltersByTime(t *testing.T) {
+	t.Parallel()
+	r := newReal(t)
+	for i, reason := range []string{"evening", "midnight", "morning"} {
+		if _, err := r.local.SetMaintenance(t.Context(), admin.MaintenanceAction{Action: admin.Action{Actor: "ann", Reason: reason}, On: i != 1}); err != nil {
+			t.Fatal(err)
+		}
+		r.later(6 * time.Hour)
+	}
+	r.command("log since:13h").sees("midnight", "morning").lacks("evening")
+	r.command("log since:13h until:7h").sees("midnight").lacks("evening").lacks("morning")
+	r.command("log on=true UNTIL:" + clock.Add(time.Minute).UTC().Format("2006-01-02T15:04")).sees("evening").lacks("morning")
+	r.resize(60, 16)
+	r.command("log since:then").sees("since is ignored", "evening").fits()
+	r.press("esc", "/").sees(logFilterHint).fits()
+}
+
+func FuzzLogQuery(f *testing.F) {
+	f.Add("hold since:12h until:2027-01-05T06:00")
+	f.Add("since: until:-1h a  b")
+	f.Fuzz(func(t *testing.T, filter string) {
+		q := parseLogQuery(filter, clock)
+		if !strings.Contains(filter, ":") && (q != logQuery{text: strings.TrimSpace(filter)}) {
+			t.Errorf("%q is plain text, but was parsed as %+v", filter, q)
+		}
+	})
+}
