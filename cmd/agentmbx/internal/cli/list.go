@@ -9,10 +9,11 @@ import (
 
 // listNouns are the commands that print a list and define no list subcommand.
 var listNouns = []string{"accounts hosts", "log", "mailbox", "peers", "sent", "relay backups", "relay log",
-	"relay admin backups", "relay admin jobs", "relay admin jobs runs", "relay admin log"}
+	"relay admin backups", "relay admin enrolments pending", "relay admin jobs", "relay admin jobs runs", "relay admin log",
+	"relay admin maintenance", "relay admin stats"}
 
-// addList makes "NOUN list" and "NOUN ls" work if cmd prints a list. The new subcommand
-// shares cmd's flags and hooks.
+// addList makes "NOUN list" and "NOUN ls" work if cmd prints a list, and "maintenance
+// status". The new subcommand shares cmd's flags and hooks.
 func addList(cmd *cobra.Command) {
 	if cmd.Name() == "list" {
 		cmd.Aliases = []string{"ls"}
@@ -30,6 +31,9 @@ func addList(cmd *cobra.Command) {
 			cmd.SetContext(list.Context()) // RunE may have captured cmd
 			return cmd.RunE(list, args)
 		},
+	}
+	if cmd.Name() == "maintenance" {
+		list.Use, list.Example = "status", "  "+cmd.CommandPath()+" status --json"
 	}
 	list.Flags().AddFlagSet(cmd.Flags())
 	cmd.AddCommand(list)

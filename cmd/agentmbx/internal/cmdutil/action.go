@@ -33,6 +33,7 @@ func BindAction(cmd *cobra.Command, wantsReason bool) *ActionFlags {
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	if wantsReason {
+		cmd.Flags().Lookup("reason").Usage += " (required)"
 		_ = cmd.MarkFlagRequired("reason") // fails only for a flag that is not there
 	}
 	cmd.PreRunE = func(*cobra.Command, []string) error { return CheckAction(f.Action()) }

@@ -91,7 +91,7 @@ func NewGroup(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
 			return nil
 		}
 		hint := fmt.Sprintf("see %s -h", cmd.CommandPath())
-		if s := cmd.SuggestionsFor(args[0]); len(s) > 0 {
+		if s := suggestions(cmd, args[0]); len(s) > 0 {
 			hint = "did you mean " + strings.Join(s, " or ") + "?"
 		}
 		return fmt.Errorf("unknown command %q for %q: %s", args[0], cmd.CommandPath(), hint)
@@ -99,6 +99,29 @@ func NewGroup(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
 	cmd.SuggestionsMinimumDistance = 2 // cobra sets it only for the root, and late
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	return cmd
+}
+
+// suggestions returns the commands that word may mean: similar subcommands of cmd or,
+// failing that, those of exactly that name one level further down.
+func suggestions(cmd *cobra.Command, word string) []string {
+	names := cmd.SuggestionsFor(word)
+	if at := slices.Index(names, strings.ToLower(word)); at >= 0 {
+		return names[at : at+1]
+	}
+	if len(names) > 0 {
+		return names
+	}
+	for _, child := range cmd.Commands() {
+		for _, c := range child.Commands() {
+			if c.IsAvailableCommand() && strings.EqualFold(c.Name(), word) {
+				names = append(names, child.Name()+" "+c.Name())
+			}
+		}
+	}
+	if len(names) > 3 { // a verb that most groups have, such as list
+		return nil
+	}
+	return names
 }
 
 // NoArgs is cobra.NoArgs in better words: cobra calls an argument too many an

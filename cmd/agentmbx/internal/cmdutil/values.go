@@ -44,6 +44,15 @@ func PastTime(flag, value string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
+// PastTimeOrDay is PastTime that also accepts "today" and "yesterday", which start at
+// midnight UTC.
+func PastTimeOrDay(flag, value string, now time.Time) (time.Time, error) {
+	if days := slices.Index([]string{"today", "yesterday"}, strings.ToLower(input.Trim(value))); days >= 0 {
+		return now.UTC().Truncate(24*time.Hour).AddDate(0, 0, -days), nil
+	}
+	return PastTime(flag, value, now)
+}
+
 // Filter returns the kind of record that a flag selects; "" selects all. A kind that is
 // not known is an error, unless stored finds a record of it, which another version or
 // program may have written.

@@ -51,14 +51,12 @@ func New(e cmdutil.Streams) *cobra.Command {
 	var o tuiOptions
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "admin",
-		Short: "Look after a relay: on a terminal, or step by step",
-		Long: `Look after a relay. Alone it opens the terminal screens: overview, queues,
-enrolments, quarantine, backups and drills, jobs, and the log. Its commands do the
-same step by step, for scripts.
+		Short: "Operate a relay, in a TUI or with commands",
+		Long: `Without a command, open the TUI. In it, ? lists the keys and : opens any screen,
+host or message ID. Every change asks for confirmation.
 
-The screens are those of a running relay: without one they wait for it. --once and
-the commands open the store themselves then, under its lock. Keys are shown with ?,
-and nothing is changed without being asked first.`,
+The TUI waits for a running relay. --once and the commands also work on the store of
+a stopped one.`,
 		Example: `  agentmbx relay admin --store-dir ./data
   agentmbx relay admin --read-only --refresh 5s
   agentmbx relay admin --once > snapshot.txt

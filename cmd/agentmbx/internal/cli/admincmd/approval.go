@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -72,6 +73,11 @@ func pendingCells(j relay.JoinRequest) []string {
 	return []string{j.Name, j.Fingerprint, cmp.Or(j.Address, "-"), age(j.Since), age(j.LastSeen) + " ago", note}
 }
 
+const decisionStdinHelp = `
+
+With -, hosts are read from stdin: one per line, or the output of "enrolments pending"
+with --json. If one of them is unknown, nothing is changed.`
+
 func newEnrolmentsApprove(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "approve HOST...",
@@ -80,7 +86,7 @@ func newEnrolmentsApprove(e cmdutil.Streams) *cobra.Command {
 host; a name is refused if several hosts have it. To approve a host in advance, give
 its key: host_pubkey in "agentmbx doctor --json" on that host.
 
-Approval undoes a rejection, but not a block or a revocation.`,
+Approval undoes a rejection, but not a block or a revocation.` + decisionStdinHelp,
 		Example: `  agentmbx relay admin enrolments approve 1f3a-09bc-77d0-e214 --reason "Ann's laptop"
   agentmbx relay admin enrolments approve GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8= --yes`,
 	}
@@ -94,7 +100,7 @@ func newEnrolmentsReject(e cmdutil.Streams) *cobra.Command {
 		Long: `Refuse hosts until you approve them. They leave the pending list, and an invite does
 not let them in. HOST is the fingerprint or the name of a pending host, or any key.
 The reason is logged and is not sent to the host. For an enrolled host, use block or
-revoke.`,
+revoke.` + decisionStdinHelp,
 		Example: `  agentmbx relay admin enrolments reject 1f3a-09bc-77d0-e214 --reason "not ours" --yes`,
 	}
 	return bindDecision(e, cmd, "reject", relay.StateRejected, admin.ApprovalWriter.Reject)
@@ -110,6 +116,12 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx := cmd.Context()
 		a := admin.ApprovalAction{Action: f.Action(), DryRun: true}
+		if len(args) == 1 && args[0] == "-" {
+			var err error
+			if args, err = readHosts(e); err != nil {
+				return err
+			}
+		}
 		for _, arg := range args {
 			a.Hosts = append(a.Hosts, input.Trim(arg))
 		}
@@ -146,6 +158,21 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 		})
 	}
 	return cmd
+}
+
+// explainPending replaces the error for a host that was not found if that host is pending.
+func explainPending(ctx context.Context, svc admin.Service, host string, err error) error {
+	reader, unsupported := admin.Reading[admin.ApprovalReader](svc)
+	if unsupported != nil || cmdutil.ExitCode(err) != cmdutil.CodeNotFound {
+		return err
+	}
+	page, _ := reader.JoinRequests(ctx, admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, Text: host}) // on failure, err still applies
+	for _, j := range page.Items {
+		if strings.EqualFold(j.Name, host) || strings.EqualFold(j.Fingerprint, host) {
+			return cmdutil.NotFound(fmt.Errorf("%s is waiting for approval: see agentmbx relay admin enrolments pending", cmdutil.QuoteValue(host)))
+		}
+	}
+	return err
 }
 
 func applicantName(h relay.Decision) string {

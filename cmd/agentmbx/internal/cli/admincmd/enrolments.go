@@ -91,7 +91,7 @@ func newAdminEnrolmentsShow(e cmdutil.Streams) *cobra.Command {
 		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
 			h, err := findHost(cmd.Context(), svc, args[0])
 			if err != nil {
-				return err
+				return explainPending(cmd.Context(), svc, args[0], err)
 			}
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, h)
@@ -219,7 +219,7 @@ people.` + bulkHostsHelp,
 	}
 	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, true)
-	cmd.Flags().Lookup("reason").Usage = "why, for the relay log and for the host, which is told"
+	cmd.Flags().Lookup("reason").Usage = "why, for the relay log and for the host (required)"
 	cmd.Flags().StringVar(&forSpan, "for", "", "how long: a `duration` such as 90m, 24h or 7d")
 	cmd.Flags().StringVar(&until, "until", "", "until this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
 	cmd.MarkFlagsMutuallyExclusive("for", "until")
@@ -238,7 +238,7 @@ people.` + bulkHostsHelp,
 			}
 			h, err := hostToBlock(ctx, svc, args[0])
 			if err != nil {
-				return err
+				return explainPending(ctx, svc, args[0], err)
 			}
 			when := "until it is unblocked"
 			if !end.IsZero() {

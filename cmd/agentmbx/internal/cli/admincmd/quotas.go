@@ -24,7 +24,8 @@ func quotasCommands(e cmdutil.Streams) []*cobra.Command {
 		Short: "List the quotas and their usage, or show those of one host or account",
 		Example: `  agentmbx relay admin quotas list laptop
   agentmbx relay admin quotas list --account acme --json`,
-		Args: cmdutil.NArgs(0, 1, "the name, fingerprint or key of a host"),
+		Args:       cmdutil.NArgs(0, 1, "the name, fingerprint or key of a host"),
+		SuggestFor: []string{"show", "get"},
 	})
 	group := cmdutil.NewGroup(&cobra.Command{
 		Use:   "quotas",

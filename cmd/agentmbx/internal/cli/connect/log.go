@@ -49,10 +49,10 @@ func BindLog(cmd *cobra.Command) *LogFlags {
 
 // Parse sets Since and Until from their flags.
 func (f *LogFlags) Parse(now time.Time) (err error) {
-	if f.Since, err = cmdutil.PastTime("--since", f.since, now); err != nil {
+	if f.Since, err = cmdutil.PastTimeOrDay("--since", f.since, now); err != nil {
 		return err
 	}
-	if f.Until, err = cmdutil.PastTime("--until", f.until, now); err != nil {
+	if f.Until, err = cmdutil.PastTimeOrDay("--until", f.until, now); err != nil {
 		return err
 	}
 	if !f.Until.IsZero() && !f.Since.Before(f.Until) {
