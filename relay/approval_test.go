@@ -4,15 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -65,38 +62,6 @@ func (r *rig) pendingHosts() (list []relay.JoinRequest) {
 	r.t.Helper()
 	ok(r.t, "list", r.store.View(r.t.Context(), func(v store.Reader) (err error) { list, err = r.relay.Pending(v); return err }))
 	return list
-}
-
-// copyStore takes a backup.
-func (r *rig) copyStore() string {
-	path := filepath.Join(r.t.TempDir(), sqlite.FileName)
-	ok(r.t, "copy", r.store.Copy(r.t.Context(), path, sqlite.CopyOptions{}))
-	return path
-}
-
-// restoreSources are what a restore may have besides the backup.
-var restoreSources = []string{"store", "damaged store", "access record", "nothing"}
-
-// restoreCopy restarts the relay on a backup, and returns the warnings of the restore.
-func (r *rig) restoreCopy(backup, source string) string {
-	r.t.Helper()
-	ctx, current := r.t.Context(), r.copyStore()
-	renewal := sqlite.Renewal{Epoch: "restored", At: r.clock.Now()}
-	switch source {
-	case "damaged store":
-		renewal.Salvage = must(sqlite.OpenSalvage(ctx, current, r.clock.Now(), func(sqlite.Signed) error { return nil }))
-		defer renewal.Salvage.Close()
-	case "access record":
-		renewal.Access = []sqlite.Access{must(r.store.Access(ctx))}
-	}
-	if source != "store" {
-		current = ""
-	}
-	r.close()
-	done := must(sqlite.Renew(ctx, backup, current, renewal))
-	r.dir = filepath.Dir(backup)
-	r.open()
-	return strings.Join(done.Warnings, "\n")
 }
 
 func TestUnknownHostWaitsForApproval(t *testing.T) {
@@ -175,7 +140,7 @@ func TestAdmittedHostsReturnAfterRestore(t *testing.T) {
 	for _, source := range restoreSources[:3] {
 		t.Run(source, func(t *testing.T) {
 			r := newRig(t)
-			backup := r.copyStore()
+			backup := r.snapshot()
 			early, revoked := r.enrol("early"), r.enrol("revoked")
 			r.requireApproval(true)
 			ok(t, "enrol again", r.join(early, "", ""))
@@ -186,7 +151,7 @@ func TestAdmittedHostsReturnAfterRestore(t *testing.T) {
 			rotated := r.rotated(invited)
 			r.revoke(revoked)
 
-			r.restoreCopy(backup, source)
+			r.restore(backup, source)
 			for _, h := range []*wiretest.Host{early, approved, rotated} {
 				ok(t, "enrol "+h.Name, r.join(h, "", ""))
 			}

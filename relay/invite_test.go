@@ -64,7 +64,7 @@ func TestInviteUsesAreCountedOnce(t *testing.T) {
 	same(t, "state", r.onlyInvite().State, store.InviteSpent)
 
 	secret := strings.TrimPrefix(token, wire.InvitePrefix)
-	same(t, "token in the store", strings.Contains(string(must(os.ReadFile(r.copyStore()))), secret), false)
+	same(t, "token in the store", strings.Contains(string(must(os.ReadFile(r.snapshot()))), secret), false)
 }
 
 func TestUnusableInvites(t *testing.T) {
@@ -107,11 +107,11 @@ func TestRestoreRevivesNoInvite(t *testing.T) {
 		t.Run(source, func(t *testing.T) {
 			r := newRig(t, withApproval)
 			spent, revoked, unused := r.invite(1), r.invite(1), r.invite(1)
-			backup := r.copyStore()
+			backup := r.snapshot()
 			ok(t, "enrol", r.join(wiretest.NewHost("first"), "", spent))
 			r.revokeInvite(revoked)
 
-			warnings := r.restoreCopy(backup, source)
+			warnings := r.restore(backup, source)
 			h := wiretest.NewHost("second")
 			r.turnedAway(h, spent, wire.ReasonBadInvite)
 			r.turnedAway(h, revoked, wire.ReasonBadInvite)

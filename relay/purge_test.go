@@ -2,46 +2,15 @@ package relay_test
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
-
-// snapshot copies the store as a backup does.
-func (r *rig) snapshot() (path string) {
-	path = filepath.Join(r.t.TempDir(), "backup.db")
-	ok(r.t, "copy", r.store.Copy(r.t.Context(), path, sqlite.CopyOptions{}))
-	return path
-}
-
-// Sources of a restore.
-const (
-	withOldStore = "the old store"
-	withRecord   = "the off-site record"
-)
-
-// restore replaces the store with a snapshot.
-func (r *rig) restore(snapshot, source string) {
-	r.t.Helper()
-	current, renewal := filepath.Join(r.dir, sqlite.FileName), sqlite.Renewal{Epoch: r.epoch() + "+", At: r.clock.Now()}
-	if source == withRecord {
-		current, renewal.Access = "", []sqlite.Access{must(r.store.Access(r.t.Context()))}
-	}
-	r.close()
-	r.dir = r.t.TempDir()
-	path := filepath.Join(r.dir, sqlite.FileName)
-	ok(r.t, "copy", os.WriteFile(path, must(os.ReadFile(snapshot)), 0o600))
-	must(sqlite.Renew(r.t.Context(), path, current, renewal))
-	r.open()
-}
 
 // finishPurges does what the purge job does.
 func (r *rig) finishPurges() {
@@ -147,7 +116,7 @@ func TestPurge(t *testing.T) {
 
 func TestPurgeSurvivesARestore(t *testing.T) {
 	t.Parallel()
-	for _, source := range []string{withOldStore, withRecord} {
+	for _, source := range restoreSources[:3] {
 		t.Run(source, func(t *testing.T) {
 			r := newRig(t, withAccounts)
 			d := r.doomedAccount()
@@ -241,7 +210,7 @@ func TestPurgeResumes(t *testing.T) {
 
 func TestRestoreDuringAPurge(t *testing.T) {
 	t.Parallel()
-	for _, source := range []string{withOldStore, withRecord} {
+	for _, source := range restoreSources[:3] {
 		t.Run(source, func(t *testing.T) {
 			r := newRig(t, withAccounts)
 			ann, bob := r.enrol("secret", "acme"), r.enrol("bob")
