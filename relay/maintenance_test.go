@@ -38,3 +38,22 @@ func TestMaintenanceRefusesOnlyPushes(t *testing.T) {
 	set(false)
 	r.pushed(alpha, during, relay.StatusAccepted)
 }
+
+func TestRetriesDuringMaintenanceAreNotRateLimited(t *testing.T) {
+	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 2 }))
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	r.pushed(alpha, mail(alpha, beta), relay.StatusAccepted)
+	it := mail(alpha, beta)
+	_, _, err := r.relay.SetMaintenance(t.Context(), true, operator)
+	ok(t, "turn it on", err)
+	for range 3 {
+		_, err := r.relay.Push(t.Context(), r.caller(alpha), []wire.PushItem{it})
+		refused(t, "push", err, relay.Unavailable, "MAINTENANCE")
+		_, err = r.relay.PushV1(t.Context(), r.caller(alpha), [][]byte{wireOf(it)})
+		refused(t, "v1 push", err, relay.Unavailable, "MAINTENANCE")
+	}
+	_, _, err = r.relay.SetMaintenance(t.Context(), false, operator)
+	ok(t, "turn it off", err)
+	r.pushed(alpha, it, relay.StatusAccepted)
+	same(t, "rejections", len(must(r.relay.Rejections(t.Context()))), 0)
+}

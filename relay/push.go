@@ -64,7 +64,9 @@ type outcome struct {
 // inside the transaction that writes, and accepts are signed after the commit.
 func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([]PushResult, error) {
 	results := make([]PushResult, len(items))
-	if !r.pushes.Allow(string(from.Key[:]), r.now()) {
+	if allowed, err := r.allowPush(ctx, from); err != nil {
+		return nil, err
+	} else if !allowed {
 		unchecked := make([]prepared, len(items))
 		for i, it := range items {
 			results[i] = PushResult{ItemID: it.ID, Status: rejected + "rate"}
@@ -216,6 +218,7 @@ func (c *change) newBatch(from Caller) (*batch, error) {
 		return nil, err
 	}
 	if err := acceptsPushes(c); err != nil {
+		c.r.accepting.Store(false) // it was turned on after allowPush
 		return nil, err
 	}
 	sender, err := c.Enrolment(from.Key)

@@ -64,6 +64,7 @@ type Relay struct {
 
 	started   time.Time
 	heartbeat atomic.Int64 // of the last one stored, Unix milliseconds
+	accepting atomic.Bool  // maintenance mode was off when a push last checked; see allowPush
 	lost      atomic.Bool  // the store was moved away or replaced, when it was last looked at
 }
 

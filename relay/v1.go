@@ -29,7 +29,9 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 	if len(wires) > int(r.limits.Load().MaxBatch) {
 		return r.OverBatchV1(), nil
 	}
-	if !r.pushes.Allow(string(from.Key[:]), r.now()) {
+	if allowed, err := r.allowPush(ctx, from); err != nil {
+		return V1Result{}, err
+	} else if !allowed {
 		r.noteRateLimited(from, r.uncheckedV1(wires))
 		return V1Result{Error: "rate limit exceeded"}, nil
 	}
