@@ -159,7 +159,11 @@ func (v *look) trace(t *Trace, rejections []relay.Rejection) error {
 		}
 	}
 	var err error
-	t.Diagnosis, err = v.diagnose(*t)
+	if len(t.Targets) > 0 {
+		t.Diagnosis = t.diagnose(v.now)
+	} else {
+		t.Diagnosis, err = v.diagnoseMissing(*t, notices)
+	}
 	return err
 }
 
@@ -194,7 +198,7 @@ func (v *look) tracedItem(id string, sender, target wire.PublicKey) (it TracedIt
 	switch it.TargetLastSeen = host.LastSeen; {
 	case !e.Live():
 		it.TargetState = StateRevoked
-	case host.Denial != nil:
+	case host.Denial != nil, host.AccountBlocked:
 		it.TargetState = StateBlocked
 	case host.SessionOver:
 		it.TargetState = targetSignedOut

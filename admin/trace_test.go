@@ -114,6 +114,12 @@ func (r *traceRig) revoke(h *wiretest.Host) {
 	r.check(err)
 }
 
+func (r *traceRig) joinAccount(h *wiretest.Host) {
+	r.write(func(tx store.Tx) error {
+		return tx.PutEnrolment(store.Enrolment{Key: h.Pub(), Name: h.Name, Account: "acme", AuthorizedBy: "test", EnrolledAt: r.clock()})
+	})
+}
+
 func (r *traceRig) acceptOnly(target, sender *wiretest.Host) {
 	list, sig := wire.MakeSenderList(target.Key, []wire.PublicKey{sender.Pub()}, r.clock())
 	r.check(r.relay.PutSenders(r.t.Context(), callerOf(target), list, sig))
@@ -181,6 +187,21 @@ func TestTrace(t *testing.T) {
 			_, err := r.relay.Block(r.t.Context(), r.beta.Pub(), time.Time{}, relay.Deed{Actor: "ann"})
 			r.check(err)
 		}, "alpha>beta queued", "is blocked and cannot fetch it"},
+		{"queued for a blocked account", func(r *traceRig) { sent(r); r.joinAccount(r.beta); r.change(r.BlockAccount, "acme") },
+			"alpha>beta queued", "is blocked and cannot fetch it"},
+		{"the target's account is purged", func(r *traceRig) { sent(r); r.joinAccount(r.beta); r.change(r.PurgeAccount, "acme") },
+			"", "dropped the message undelivered and notified alpha"},
+		{"refused in maintenance mode", func(r *traceRig) {
+			_, _, err := r.relay.SetMaintenance(r.t.Context(), true, relay.Deed{Actor: "ann"})
+			r.check(err)
+		}, "", "maintenance mode has refused new mail since 2026-10-02T12:00:00"},
+		{"its target is forgotten and returns", func(r *traceRig) {
+			sent(r)
+			r.ackAll(r.beta)
+			_, err := r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{r.beta.Pub()}, time.Time{}, relay.Deed{Actor: "ann"})
+			r.check(err)
+			r.joinAccount(r.beta)
+		}, "alpha>beta acked", "was acked by beta"},
 		{"acked", func(r *traceRig) { sent(r); r.ackAll(r.beta) }, "alpha>beta acked", "has sent no receipt"},
 		{"confirmed", func(r *traceRig) {
 			sent(r)

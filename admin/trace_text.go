@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -63,10 +64,7 @@ func (x Rejection) causeName() string { return Route{Target: *x.Cause}.To() }
 var byUrgency = []string{StateRejected, store.CopyHeld, store.CopyExpired, store.CopyDiscarded, store.CopyQueued, store.CopyUnknown, store.CopyAcked}
 
 // diagnose returns one sentence about the copy that most needs attention.
-func (v *look) diagnose(t Trace) (string, error) {
-	if len(t.Targets) == 0 {
-		return v.diagnoseMissing(t)
-	}
+func (t Trace) diagnose(now time.Time) string {
 	// A copy that was pushed again replaces the earlier one, which sorts before it.
 	var latest []TracedItem
 	senders := map[Host]bool{}
@@ -97,14 +95,14 @@ func (v *look) diagnose(t Trace) (string, error) {
 			acked++
 		}
 	}
-	text := worst.diagnosis(worstReceipt, v.now)
+	text := worst.diagnosis(worstReceipt, now)
 	switch {
 	case len(senders) > 1:
-		return fmt.Sprintf("%d senders used this ID; from %s, the message %s.", len(senders), worst.From(), text), nil
+		return fmt.Sprintf("%d senders used this ID; from %s, the message %s.", len(senders), worst.From(), text)
 	case len(latest) > 1:
-		return fmt.Sprintf("%d of %d targets acked it; the message %s.", acked, len(latest), text), nil
+		return fmt.Sprintf("%d of %d targets acked it; the message %s.", acked, len(latest), text)
 	}
-	return "The message " + text + ".", nil
+	return "The message " + text + "."
 }
 
 // receiptFor returns the receipt from an item's target to its sender that got furthest.
@@ -189,11 +187,22 @@ func (it TracedItem) rejectedBecause() string {
 }
 
 // diagnoseMissing is the diagnosis of a message without copies.
-func (v *look) diagnoseMissing(t Trace) (string, error) {
+func (v *look) diagnoseMissing(t Trace, notices []store.Copy) (string, error) {
 	horizon := v.relay.DedupHorizon()
 	text := fmt.Sprintf("The relay has no record of this ID in the last %d days", horizon/(24*time.Hour))
 	if len(t.Receipts) > 0 {
 		return fmt.Sprintf("%s, but %s pushed a receipt for it, so it probably arrived over the LAN or earlier.", text, t.Receipts[0].From()), nil
+	}
+	if len(notices) > 0 { // a notice outlasts the dedup row of its message
+		sender, err := v.currentHost(notices[0].Target)
+		return fmt.Sprintf("The relay dropped the message undelivered and notified %s at %s; its record has since been purged or pruned.",
+			Route{Sender: sender}.From(), wire.FormatTime(notices[0].AcceptedAt)), err
+	}
+	if m, err := relay.ReadMaintenance(v.Reader); err != nil {
+		return "", err
+	} else if m != nil {
+		text += ", and maintenance mode has refused new mail since " + wire.FormatTime(m.Since)
+		return text + ": senders retry until you run agentmbx relay admin maintenance off.", nil
 	}
 	restores, err := v.Log("restore", 0, 1)
 	switch {
