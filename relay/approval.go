@@ -15,15 +15,12 @@ import (
 // States of a JoinRequest.
 const (
 	StatePending  = "pending"
-	StateApproved = "approved"
-	StateRejected = "rejected"
+	StateApproved = store.AdmissionApproved
+	StateRejected = store.AdmissionRejected
 	StateEnrolled = "enrolled"
 )
 
-// policyAdmission is the kind of the policies that hold an admission. Their subject is a host key.
-const policyAdmission = "admission"
-
-// admission is a stored approval or rejection.
+// admission is the value of a store.PolicyAdmission.
 type admission struct {
 	State  string    `json:"state"` // StateApproved or StateRejected
 	Name   string    `json:"name,omitempty"`
@@ -34,7 +31,7 @@ type admission struct {
 }
 
 func readAdmission(v store.Reader, key wire.PublicKey) (admission, error) {
-	a, _, err := readPolicy[admission](v, policyAdmission, key.String())
+	a, _, err := readPolicy[admission](v, store.PolicyAdmission, key.String())
 	return a, err
 }
 
@@ -169,7 +166,7 @@ func (r *Relay) Decisions(v store.Reader, after wire.PublicKey, each func(JoinRe
 		// Read a batch first: no other query may run while policies are listed.
 		var batch []JoinRequest
 		start := cursor
-		err := listPolicies(v, policyAdmission, start, func(subject string, a admission) bool {
+		err := listPolicies(v, store.PolicyAdmission, start, func(subject string, a admission) bool {
 			cursor = subject
 			if key, err := wire.ParsePublicKey(subject); err == nil {
 				batch = append(batch, a.request(key))
@@ -262,13 +259,13 @@ func (c *change) decideOne(key wire.PublicKey, a admission) (Decision, error) {
 		return Decision{}, refuse(Conflict, "REVOKED", fmt.Sprintf("%s (%s) is revoked, which is permanent: the host needs a new key", e.Name, fp))
 	case enrolled && a.State == StateRejected:
 		return Decision{}, refuse(Conflict, "ENROLLED", fmt.Sprintf("%s (%s) is enrolled: block or revoke it instead", e.Name, fp))
-	case enrolled && was.State != StateRejected:
+	case enrolled:
 		return Decision{JoinRequest: JoinRequest{Key: key, Fingerprint: fp, Name: e.Name, State: StateEnrolled, Since: e.EnrolledAt}}, nil
 	case was.State == a.State:
 		return Decision{JoinRequest: was.request(key)}, nil
 	}
 	a.Name = cmp.Or(a.Name, was.Name)
-	return Decision{a.request(key), true}, c.setPolicy(policyAdmission, key.String(), a)
+	return Decision{a.request(key), true}, c.setPolicy(store.PolicyAdmission, key.String(), a)
 }
 
 // approveEnrolled stores an approval for each enrolled host that has none. Such hosts
@@ -299,7 +296,7 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 			for _, e := range missing {
 				approved.Hosts = append(approved.Hosts, hostLine{e.Key, e.Key.Fingerprint(), e.Name})
 				a := admission{State: StateApproved, Name: e.Name, Actor: d.Actor, Reason: d.Reason, At: line.at}
-				if err := c.setPolicy(policyAdmission, e.Key.String(), a); err != nil {
+				if err := c.setPolicy(store.PolicyAdmission, e.Key.String(), a); err != nil {
 					return false, err
 				}
 			}

@@ -85,14 +85,7 @@ func (c *change) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutc
 	if err := tx.RemoveEnrolment(key); err != nil {
 		return o, err
 	}
-	decision, err := readAdmission(c, key)
-	if err == nil {
-		err = c.removePolicies(key)
-	}
-	if err == nil && decision.State == StateRejected { // a restore can enrol a rejected key
-		err = c.setPolicy(policyAdmission, key.String(), decision)
-	}
-	if err != nil {
+	if err := c.removePolicies(key); err != nil {
 		return o, err
 	}
 	if err := c.setPolicy(store.PolicyForgotten, key.String(), forgottenHost{e.Account}); err != nil {

@@ -161,7 +161,7 @@ func (c *change) useInvite(id string, i store.Invite, key wire.PublicKey, name s
 		return err
 	}
 	a := admission{State: StateApproved, Name: name, Invite: id, Actor: line.Actor, Reason: i.Reason, At: now}
-	if err := c.setPolicy(policyAdmission, key.String(), a); err != nil {
+	if err := c.setPolicy(store.PolicyAdmission, key.String(), a); err != nil {
 		return err
 	}
 	return c.logAction(op, line)

@@ -4,8 +4,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"testing"
+	"time"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 // What a restore may have besides the backup.
@@ -47,4 +52,57 @@ func (r *rig) restore(snapshot, source string, records ...sqlite.Access) string 
 	done := must(sqlite.Renew(ctx, path, current, renewal))
 	r.open()
 	return strings.Join(done.Warnings, "\n")
+}
+
+// admitted approves and enrols a new host.
+func (r *rig) admitted(name string) *wiretest.Host {
+	r.t.Helper()
+	h := wiretest.NewHost(name)
+	r.approve(h)
+	ok(r.t, "enrol "+name, r.join(h, "", ""))
+	return h
+}
+
+func TestRestoreKeepsForgottenHostsOut(t *testing.T) {
+	t.Parallel()
+	for _, source := range restoreSources[:3] {
+		t.Run(source, func(t *testing.T) {
+			r := newRig(t, withApproval)
+			r.clock.Add(time.Hour)
+			early := r.admitted("early")
+			r.clock.Set(t0) // the clock was ahead
+			old, back, bob := r.admitted("rotates"), r.admitted("back"), r.admitted("bob")
+			r.pushed(old, mail(old, bob), "accepted")
+			backup := r.snapshot()
+			next := r.rotated(old)
+			same(t, "forget", r.forget(early)+r.forget(next)+r.forget(back), "")
+			r.turnedAway(back, "", wire.ReasonPending)
+			r.approve(back)
+			ok(t, "enrol again", r.join(back, "", ""))
+
+			r.restore(backup, source)
+			r.turnedAway(early, "", wire.ReasonPending)
+			r.turnedAway(next, "", wire.ReasonPending)
+			refused(t, "the former key", r.join(old, "", ""), relay.Forbidden, "REVOKED")
+			_, err := r.rotate(old, next)
+			refused(t, "the replayed rotation", err, relay.NotFound, "NOT_ENROLLED")
+			r.caller(back)
+			r.clock.Add(15 * day)
+			same(t, "notices to the forgotten sender", r.sweep().Skipped.NotEnrolled, 1)
+		})
+	}
+}
+
+func TestRestoreKeepsRejectedHostsOut(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	empty := r.snapshot()
+	stranger := r.enrol("stranger")
+	backup := r.snapshot()
+	r.setup.RequireApproval = true
+	r.restore(empty, withNothing)
+	r.reject(stranger)
+
+	r.restore(backup, withOldStore)
+	r.turnedAway(stranger, "", wire.ReasonRejected)
 }

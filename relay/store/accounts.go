@@ -20,7 +20,7 @@ func (e Enrolment) Purged() bool {
 }
 
 // PolicyForgotten is the kind of policy that a forgotten host key has until it enrols
-// again. A restore removes a live enrolment that is not newer than this policy.
+// again. A restore removes the live enrolment of such a key.
 const PolicyForgotten = "forgotten"
 
 // AccountReader finds the enrolments of accounts. It is optional.

@@ -29,3 +29,11 @@ type PolicyTx interface {
 	// the disk is too full for new mail.
 	SetPolicy(p Policy) error
 }
+
+// PolicyAdmission is the kind of the policies that approve or reject a host key. A restore
+// reads the "state" of their JSON, which is AdmissionApproved or AdmissionRejected.
+const (
+	PolicyAdmission   = "admission"
+	AdmissionApproved = "approved"
+	AdmissionRejected = "rejected"
+)

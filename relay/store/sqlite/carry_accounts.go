@@ -1,38 +1,32 @@
 package sqlite
 
 import (
+	"errors"
 	"math"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// forgotten removes the enrolments that were forgotten after the backup. Their queued
-// items stay until they expire or the host enrols again.
+// forgotten removes the enrolments of forgotten and rejected keys. Their queued items
+// stay until they expire or the host enrols again.
 func (c *carry) forgotten() error {
 	var keys []wire.PublicKey
-	var failed error
-	if err := c.t.Policies(store.PolicyForgotten, "", func(p store.Policy) bool {
-		key, err := wire.ParsePublicKey(p.Subject)
-		if err != nil {
-			return true
-		}
-		e, err := c.t.reader.Enrolment(key)
-		if err == nil && e.Live() && !e.EnrolledAt.After(p.ChangedAt) {
+	if err := c.t.c.query(func(r row) error {
+		if key, err := wire.ParsePublicKey(r.text(0)); err == nil {
 			keys = append(keys, key)
-		} else if err != store.ErrNotFound {
-			failed = err
 		}
-		return failed == nil
-	}); err != nil {
+		return nil
+	}, "SELECT subject FROM policies WHERE kind = ? AND value IS NOT NULL OR kind = ? AND value ->> 'state' = ?",
+		store.PolicyForgotten, store.PolicyAdmission, store.AdmissionRejected); err != nil {
 		return err
 	}
 	for _, key := range keys {
-		if failed == nil {
-			failed = c.t.RemoveEnrolment(key)
+		if err := c.t.RemoveEnrolment(key); err != nil && !errors.Is(err, store.ErrNotFound) {
+			return err
 		}
 	}
-	return failed
+	return nil
 }
 
 // purged marks the keys that were purged after the backup, so that the relay removes
