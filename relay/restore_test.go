@@ -106,3 +106,19 @@ func TestRestoreKeepsRejectedHostsOut(t *testing.T) {
 	r.restore(backup, withOldStore)
 	r.turnedAway(stranger, "", wire.ReasonRejected)
 }
+
+// A key is revoked, the store is rolled back, and the key's holder rotates it.
+func TestRevocationAlsoEndsTheApprovalThatARotationMoved(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withApproval)
+	stolen := r.admitted("laptop")
+	backup := r.snapshot()
+	r.revoke(stolen)
+	record := must(r.store.Access(t.Context()))
+	r.restore(backup, withNothing)
+	r.clock.Add(time.Minute)
+	next := r.rotated(r.rotated(stolen))
+
+	r.restore(backup, withOldStore, record)
+	r.turnedAway(next, "", wire.ReasonPending)
+}

@@ -172,6 +172,7 @@ type carry struct {
 	current   *Access                 // of the replaced store, nil when there is none
 	records   []Access
 	retired   map[wire.PublicKey]store.Enrolment // keys that a rotation in a source revoked
+	cutOff    []wire.PublicKey                   // keys that one source rotated to from a key that another revoked
 	boundFrom wire.PublicKey                     // the backup's key if rekey replaced it
 	r         Renewal
 	done      Carried
@@ -201,6 +202,7 @@ var carriers = []struct {
 	{"denials", 0, (*carry).denials},
 	{"deny lists", 0, (*carry).denyLists},
 	{"policies", 0, (*carry).policies},
+	{"approvals", 0, (*carry).approvals},
 	{"invites", 0, (*carry).invites},
 	{"sender lists", 1, (*carry).senderLists},
 	{"v1 enc keys", 1, (*carry).encKeys},

@@ -120,6 +120,7 @@ func (c *carry) rotate(r store.Rotation) error {
 	case err != nil:
 		return err
 	case !was.Live(): // it ended in another way
+		c.cutOff = append(c.cutOff, r.New)
 		return c.t.recordRotation(r)
 	}
 	err = c.attempt(func() error { _, err := c.t.Rotate(r); return err })
@@ -129,6 +130,26 @@ func (c *carry) rotate(r store.Rotation) error {
 		err = c.followUnenrolled(r, was)
 	}
 	return err
+}
+
+// approvals removes each approval that a rotation took from a revoked key, so that the
+// revocation wins on a relay that requires approval too.
+func (c *carry) approvals() error {
+	for _, key := range c.cutOff {
+		key, err := c.t.CurrentKey(key)
+		if err != nil {
+			return err
+		}
+		n, err := c.t.c.exec(`UPDATE policies SET value = NULL, changed_at = max(?, changed_at + 1)
+			WHERE subject = ? AND kind = ? AND value ->> 'state' = ?`, c.r.At, key.String(), store.PolicyAdmission, store.AdmissionApproved)
+		if err != nil {
+			return err
+		}
+		if n > 0 {
+			c.warn("removed the approval of %s, because an earlier key of that host is revoked", key.Fingerprint())
+		}
+	}
+	return nil
 }
 
 // followUnenrolled is a rotation that leaves the new key's enrolment as it is.
