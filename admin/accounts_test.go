@@ -127,3 +127,28 @@ func TestPurgeJobFinishesAPurge(t *testing.T) {
 		t.Errorf("got %+v, %v after %+v; want it purged", a, err, run)
 	}
 }
+
+func TestStatusReportsAStuckPurge(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(o *admin.Options) { // without the key, the job fails
+		o.Relay = relay.Detached(relay.Options{Store: o.Store.(store.Store), Limits: relay.DefaultLimits(), Now: o.Now})
+	})
+	wantReported := func(want bool) {
+		t.Helper()
+		s, err := r.Status(t.Context())
+		if err != nil || strings.Contains(strings.Join(s.Problems, "\n"), "purge") != want {
+			t.Errorf("got %q, %v; want a purge problem: %v", s.Problems, err, want)
+		}
+	}
+	r.enrolIn("acme", "a1")
+	if _, err := r.relay.StartPurge(t.Context(), "acme", relay.Deed{Actor: "ann"}); err != nil {
+		t.Fatal(err)
+	}
+	wantReported(false)
+	r.run(admin.JobPurge, nil)
+	wantReported(true)
+	if _, err := r.relay.ContinuePurge(t.Context(), "acme"); err != nil { // as the command does
+		t.Fatal(err)
+	}
+	wantReported(false)
+}

@@ -106,6 +106,18 @@ func purgeDue(r store.Reader, _ time.Time) (bool, error) {
 	return due, err
 }
 
+// purgeProblems reports a failed run of the job until the purge is finished, which a
+// command may do without another run.
+func purgeProblems(r store.Reader, j *jobs.State) ([]string, error) {
+	if j == nil || j.Last == nil || j.Last.Outcome != store.OutcomeFailed {
+		return nil, nil
+	}
+	if _, due, err := relay.NextPurge(r); err != nil || !due {
+		return nil, err
+	}
+	return []string{"an account's purge is unfinished, and the last attempt failed: " + j.Last.Detail}, nil
+}
+
 // purge is the job. Its detail names no account.
 func (l *Local) purge(ctx context.Context, t *jobs.Task) (string, error) {
 	for purged := 0; ; {

@@ -99,7 +99,11 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 		if err != nil {
 			return err
 		}
-		s.Problems = append(s.Problems, full...)
+		stuck, err := purgeProblems(r, s.Job(JobPurge))
+		if err != nil {
+			return err
+		}
+		s.Problems = slices.Concat(s.Problems, full, stuck)
 		return r.Queues(store.ByOldest, nil, func(q store.Queue) bool { s.Oldest = q.Oldest; return false })
 	})
 	if err != nil {
