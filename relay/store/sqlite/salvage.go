@@ -315,5 +315,9 @@ func (s *Salvage) warnings() (list []string) {
 			list = append(list, what+": "+table.effect)
 		}
 	}
+	// Only its row in enrolments says that a revoked key was purged.
+	if s.lost("enrolments") && s.has("SELECT 1 FROM ops WHERE op = 'purge-account'") {
+		list = append(list, "accounts purged since the backup may have their data again: repeat agentmbx relay admin accounts purge before you start the relay")
+	}
 	return list
 }

@@ -70,6 +70,19 @@ func TestSalvageLiftsNothingByAnIncompleteTable(t *testing.T) {
 	}
 }
 
+// An index shows that a key is revoked, but not that it was purged.
+func TestSalvageWarnsOfAPurgeThatItCannotRepeat(t *testing.T) {
+	t.Parallel()
+	purge := func(tx store.Tx) error { return tx.(store.AccountTx).MarkPurging(key("gamma"), "acme", late) }
+	copied, current := replaced(t, hosts, all(purge, logged("purge-account", "{}", late)))
+	zeroRoots(t, current, "enrolments")
+	s, done := renewed(t, copied, "", Renewal{Salvage: salvaged(t, current)})
+	looks(t, s, func(r store.Reader) error { wantLive(t, r, "gamma", false); return nil })
+	if !strings.Contains(strings.Join(done.Warnings, "\n"), "accounts purge") {
+		t.Errorf("got %q; want a warning about purged accounts", done.Warnings)
+	}
+}
+
 // A row that passes its table's constraints can still fail the merged store's check.
 func TestSalvageFallsBackToAccess(t *testing.T) {
 	t.Parallel()
