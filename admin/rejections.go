@@ -95,11 +95,7 @@ func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Re
 	err = l.look(ctx, func(v *look) error {
 		return fill(p, after, rows[rejectionRow, Rejection]{
 			read: func(after *rejectionRow, each func(rejectionRow) bool) error {
-				for _, r := range list {
-					if (after == nil || after.compare(r) < 0) && !each(r) {
-						break
-					}
-				}
+				eachAfter(list, after, rejectionRow.compare, each)
 				return nil
 			},
 			show: func(r rejectionRow) (Rejection, bool, error) { return v.filteredRejection(r.Rejection, f) },

@@ -85,9 +85,14 @@ type actionLine struct {
 	Refusals []Refusal       `json:"refusals,omitempty"`
 	Change   json.RawMessage `json:"change,omitempty"` // see describe
 
+	op     string
 	at     time.Time
 	groups map[itemKind]*itemsOf
 	err    error // of describe
+}
+
+func newActionLine(op, actor, reason string, at time.Time) actionLine {
+	return actionLine{V: 1, Type: "relay-" + op, At: wire.FormatTime(at), Actor: actor, Reason: reason, op: op, at: at}
 }
 
 // describe adds the details of an action to its log entry, as JSON.
@@ -139,9 +144,9 @@ func (r *Relay) adminAction(ctx context.Context, op string, d Deed, fn func(c *c
 	now := r.now()
 	var done bool
 	err := r.update(ctx, func(c *change) (err error) {
-		line := actionLine{V: 1, Type: "relay-" + op, At: wire.FormatTime(now), Actor: d.Actor, Reason: d.Reason, at: now}
+		line := newActionLine(op, d.Actor, d.Reason, now)
 		if done, err = fn(c, &line); err == nil && done {
-			err = c.logAction(op, line)
+			err = c.logAction(line)
 		}
 		if err == nil && d.Dry {
 			err = errDry
@@ -157,12 +162,12 @@ func (r *Relay) adminAction(ctx context.Context, op string, d Deed, fn func(c *c
 	return err
 }
 
-func (c *change) logAction(op string, line actionLine) error {
+func (c *change) logAction(line actionLine) error {
 	receipt, err := json.Marshal(line)
 	if err := cmp.Or(line.err, err); err != nil {
 		return err
 	}
-	return c.AppendLog(line.at, op, receipt)
+	return c.AppendLog(line.at, line.op, receipt)
 }
 
 // itemAction is something that is done to items. find answers an item as it is, and do

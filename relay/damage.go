@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // DamageProblem is the entry of Status.Problems for a damaged database.
@@ -33,7 +32,7 @@ func (r *Relay) QuarantineDamaged(ctx context.Context) error {
 func (r *Relay) quarantine(ctx context.Context, items []store.Item) error {
 	err := r.update(ctx, func(c *change) error {
 		now := r.now()
-		line := actionLine{V: 1, Type: "relay-hold", At: wire.FormatTime(now), Actor: store.ActorIntegrity, Reason: "damaged on disk", at: now}
+		line := newActionLine("hold", store.ActorIntegrity, "damaged on disk", now)
 		for _, it := range items {
 			damaged, err := c.quarantineIfDamaged(it, now)
 			if err := present(err); err != nil {
@@ -53,7 +52,7 @@ func (r *Relay) quarantine(ctx context.Context, items []store.Item) error {
 		if line.Items == 0 {
 			return nil
 		}
-		return c.logAction("hold", line)
+		return c.logAction(line)
 	})
 	if err != nil {
 		return fmt.Errorf("quarantine damaged items: %w", err)

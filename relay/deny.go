@@ -95,7 +95,7 @@ func (c *change) takeDenials(source string, list DenyList, entries []DenyEntry, 
 	} else if err != nil {
 		return 0, false, err
 	}
-	line := actionLine{V: 1, Type: "relay-deny", At: wire.FormatTime(c.r.now()), Actor: source, Reason: "deny list " + quoted(list.ID), at: c.r.now()}
+	line := newActionLine("deny", source, "deny list "+quoted(list.ID), c.r.now())
 	for _, e := range entries {
 		d := store.Denial{
 			HostFP: e.HostFP, ClientID: e.ClientID, Reason: cmp.Or(wire.Cut(e.Reason, 200), "denied by the accounts issuer"),
@@ -112,7 +112,7 @@ func (c *change) takeDenials(source string, list DenyList, entries []DenyEntry, 
 	}
 	if added > 0 {
 		line.Added = added
-		if err := c.logAction("deny", line); err != nil {
+		if err := c.logAction(line); err != nil {
 			return 0, false, err
 		}
 		if err := c.did(Effect{Kind: DenyListed, At: line.at, Count: added, Actor: source}); err != nil {
@@ -200,7 +200,7 @@ func (c *change) withSuccessors(fp string) (list []string, err error) {
 		return nil, err
 	}
 	for _, e := range hosts {
-		current, err := c.currentKey(e.Key)
+		current, err := currentKey(c, e.Key)
 		if err != nil {
 			return nil, err
 		}

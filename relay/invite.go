@@ -152,9 +152,8 @@ func (r *Relay) presentedInvite(v store.Reader, key wire.PublicKey, proof json.R
 
 // useInvite counts one use and approves the key, so that a retry costs no second use.
 func (c *change) useInvite(id string, i store.Invite, key wire.PublicKey, name string) error {
-	const op = "invite-use"
 	now := c.r.now()
-	line := actionLine{V: 1, Type: "relay-" + op, At: wire.FormatTime(now), Actor: "invite " + id, Reason: i.Reason, at: now}
+	line := newActionLine("invite-use", "invite "+id, i.Reason, now)
 	line.Host = &hostLine{key, key.Fingerprint(), name}
 	i.Uses++
 	if err := c.putInvite(id, i, &line); err != nil {
@@ -164,5 +163,5 @@ func (c *change) useInvite(id string, i store.Invite, key wire.PublicKey, name s
 	if err := c.setPolicy(store.PolicyAdmission, key.String(), a); err != nil {
 		return err
 	}
-	return c.logAction(op, line)
+	return c.logAction(line)
 }

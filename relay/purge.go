@@ -249,11 +249,11 @@ func (p *purger) finish() error {
 	}
 	now := p.r.now()
 	s.Purge.FinishedAt = now
-	line := actionLine{V: 1, Type: "relay-account-purged", At: wire.FormatTime(now), Actor: s.Purge.Actor, Reason: s.Purge.Reason, at: now}
+	line := newActionLine("account-purged", s.Purge.Actor, s.Purge.Reason, now)
 	line.describe(accountLine{p.account, p.Counts})
 	if p.unfinished {
 		s.Purge.PurgeCounts = p.Counts
 		err = errors.Join(p.removePolicy(policyPurging, accountPrefix+p.account), p.removePolicy(policyAccountQuota, accountPrefix+p.account))
 	}
-	return errors.Join(err, p.setAccountState(p.account, s), p.logAction("account-purged", line))
+	return errors.Join(err, p.setAccountState(p.account, s), p.logAction(line))
 }

@@ -90,11 +90,7 @@ func forgottenKeys(v store.Reader, account, after string, limit int) (keys []wir
 // key that includes its former keys, which may predate the account. If the key's host has
 // since moved to another account, it returns that account and no keys.
 func keysToPurge(v store.Reader, account string, key wire.PublicKey) (keys []wire.PublicKey, movedTo string, err error) {
-	lineages, ok := backend(v).(store.LineageReader)
-	if !ok {
-		return nil, "", errUnsupported
-	}
-	current, err := lineages.CurrentKey(key)
+	current, err := currentKey(v, key)
 	if err != nil {
 		return nil, "", err
 	}

@@ -179,11 +179,9 @@ func withoutRedundantShares(list []QuotaUsage) []QuotaUsage {
 
 // current follows the rotations of the keys in id.
 func (id queueID) current(v store.Reader) (_ queueID, err error) {
-	if lineages, ok := backend(v).(store.LineageReader); ok {
-		for _, key := range []*wire.PublicKey{&id.Host, &id.sender} {
-			if err == nil && !key.IsZero() {
-				*key, err = lineages.CurrentKey(*key)
-			}
+	for _, key := range []*wire.PublicKey{&id.Host, &id.sender} {
+		if err == nil && !key.IsZero() {
+			*key, err = currentKey(v, *key)
 		}
 	}
 	return id, err

@@ -114,11 +114,11 @@ func (r *Relay) checkRotationLimit(v store.Reader, rot wire.Rotation) error {
 const maxRotations = 1000
 
 // currentKey returns the last key that key was rotated to, or key itself.
-func (c *change) currentKey(key wire.PublicKey) (wire.PublicKey, error) {
-	if lineages, ok := c.Tx.(store.LineageReader); ok {
+func currentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
+	if lineages, ok := backend(v).(store.LineageReader); ok {
 		return lineages.CurrentKey(key)
 	}
-	later, err := c.RotatedTo(key, maxRotations)
+	later, err := v.RotatedTo(key, maxRotations)
 	if len(later) > 0 {
 		key = later[len(later)-1]
 	}

@@ -175,7 +175,7 @@ func (c *change) notice(it store.Item, now, end time.Time) (n store.Item, fate s
 	if it.Kind != store.KindEnvelope {
 		return n, NoticeNone, nil
 	}
-	key, err := c.currentKey(it.Sender)
+	key, err := currentKey(c, it.Sender)
 	if err != nil {
 		return n, "", err
 	}

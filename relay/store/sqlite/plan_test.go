@@ -200,7 +200,7 @@ func TestPlans(t *testing.T) {
 		{"rotate", func(tx store.Tx) error {
 			_, err := tx.Rotate(store.Rotation{Old: a, New: storetest.Key("b"), Name: "a", Record: []byte("{}"), At: at})
 			return err
-		}, []string{items + "(target_pubkey=?)", held + " (target_pubkey=?)", items + "(target_pubkey=? AND seq=?)", held + " (target_pubkey=? AND seq=?)"}, false},
+		}, []string{items + "(target_pubkey=? AND seq>?)", held + " (target_pubkey=? AND seq>?)", items + "(target_pubkey=? AND seq=?)", held + " (target_pubkey=? AND seq=?)"}, false},
 		{"drop", func(tx store.Tx) error { return tx.Drop(store.Item{Target: storetest.Key("b"), Seq: 2, Held: true}) },
 			[]string{held + " (target_pubkey=? AND seq=?)"}, false},
 		{"ack", func(tx store.Tx) error { _, err := tx.AckThrough(storetest.Key("b"), 1); return err }, []string{items + "(target_pubkey=? AND seq<?)"}, false},

@@ -3,6 +3,7 @@ package sqlite
 import (
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -50,14 +51,8 @@ func (t *tx) Rotate(r store.Rotation) (moved int64, err error) {
 // once, where the new key has it, and held when either held it; with other bytes
 // both stay, and the new key's dedup row stands.
 func (t *tx) moveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (moved int64, err error) {
-	var queue []store.Item
-	if err := t.c.query(func(r row) error {
-		it := item(r)
-		it.Held = r.int(10) == 1
-		queue = append(queue, it)
-		return nil
-	}, "SELECT "+itemColumns+", 0 FROM items WHERE target_pubkey = ?1 UNION ALL SELECT "+itemColumns+
-		", 1 FROM quarantine WHERE target_pubkey = ?1 ORDER BY seq", from); err != nil {
+	queue, err := t.QueueItems(from, 0, math.MaxInt)
+	if err != nil {
 		return 0, err
 	}
 	senders := t.everyKeyOnce(formerKeys)
