@@ -11,14 +11,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// DefaultInviteLife is how long an invite lasts unless the operator chooses otherwise.
-const DefaultInviteLife = 24 * time.Hour
+// defaultInviteLife is how long an invite lasts unless the operator chooses otherwise.
+const defaultInviteLife = 24 * time.Hour
 
 // CreateInviteAction creates an invite.
 type CreateInviteAction struct {
 	Action
 	Uses      int   `json:"uses,omitempty"`         // 0 means 1
-	ExpiresIn int64 `json:"expires_in_s,omitempty"` // seconds; 0 means DefaultInviteLife
+	ExpiresIn int64 `json:"expires_in_s,omitempty"` // seconds; 0 means 24 hours
 	DryRun    bool  `json:"dry_run,omitempty"`
 }
 
@@ -74,7 +74,7 @@ func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteR
 	}
 	// Clamp to values that are still invalid but cannot overflow a Duration.
 	life := time.Duration(min(max(a.ExpiresIn, -1), 1<<32)) * time.Second
-	invite, token, err := l.o.Relay.CreateInvite(ctx, cmp.Or(a.Uses, 1), cmp.Or(life, DefaultInviteLife), a.forRelay(a.DryRun))
+	invite, token, err := l.o.Relay.CreateInvite(ctx, cmp.Or(a.Uses, 1), cmp.Or(life, defaultInviteLife), a.forRelay(a.DryRun))
 	if err != nil {
 		return InviteResult{}, actionError(err)
 	}

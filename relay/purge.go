@@ -193,7 +193,7 @@ func (r *Relay) ContinuePurge(ctx context.Context, account string) (finished boo
 	for n := 0; n < purgeSlice && !finished; n++ {
 		err := r.update(ctx, func(c *change) (err error) { finished, err = p.batch(c); return err })
 		if err == nil && !finished && p.Stage == len(purgeStages)-1 && !p.rejectionsGone {
-			err = r.ForgetRejections(ctx, p.keys) // it has transactions of its own
+			err = r.forgetRejections(ctx, p.keys) // it has transactions of its own
 			p.rejectionsGone = err == nil
 		}
 		if isStoreFull(err) && p.limit > 1 {

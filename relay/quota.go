@@ -140,7 +140,7 @@ func (b *batch) exceeded(t *target, one store.Usage, pending map[string]store.Us
 			b.r.activity.fullQueues.rejected(id, b.now, more)
 			return false
 		}
-		if limit.percent(after) >= NearlyFullPercent {
+		if limit.percent(after) >= nearlyFullPercent {
 			b.r.activity.fullQueues.watch(id, b.now)
 		}
 		return true

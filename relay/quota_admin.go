@@ -72,10 +72,10 @@ func (u QuotaUsage) Name() string {
 	return host
 }
 
-// NearlyFull reports whether u is full or has reached NearlyFullPercent. The queue of a
+// NearlyFull reports whether u is full or has reached nearlyFullPercent. The queue of a
 // revoked host never is: it receives no mail.
 func (u QuotaUsage) NearlyFull() bool {
-	return u.receives() && (u.Full || u.Percent >= NearlyFullPercent)
+	return u.receives() && (u.Full || u.Percent >= nearlyFullPercent)
 }
 
 func (u QuotaUsage) receives() bool {

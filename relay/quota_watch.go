@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// NearlyFullPercent is the share of a limit from which a queue is nearly full.
-const NearlyFullPercent = 80
+// nearlyFullPercent is the share of a limit from which a queue is nearly full.
+const nearlyFullPercent = 80
 
 const (
 	// drainedPercent is the share of a limit below which a queue is no longer watched.

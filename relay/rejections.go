@@ -268,9 +268,9 @@ func (r *Relay) findRejections(ctx context.Context, match func(itemID string) bo
 	return list, nil
 }
 
-// ForgetRejections removes the rejections and refused pushes that name any of the
+// forgetRejections removes the rejections and refused pushes that name any of the
 // hosts, from memory and from the store.
-func (r *Relay) ForgetRejections(ctx context.Context, hosts map[wire.PublicKey]bool) error {
+func (r *Relay) forgetRejections(ctx context.Context, hosts map[wire.PublicKey]bool) error {
 	l, err := r.rejectionLog(ctx)
 	if err != nil {
 		return err

@@ -116,19 +116,18 @@ func TestEveryRejectedItemIsCounted(t *testing.T) {
 	same(t, "counted", sum, 2000)
 }
 
-func TestForgetRejections(t *testing.T) {
+func TestPurgeRemovesRejections(t *testing.T) {
 	t.Parallel()
 	for _, running := range []bool{true, false} {
-		r := newRig(t)
-		alpha, beta, purged := r.enrol("alpha"), r.enrol("beta"), r.enrol("purged")
+		r := newRig(t, withAccounts)
+		alpha, beta, purged := r.enrol("alpha"), r.enrol("beta"), r.enrol("purged", "acme")
 		r.push(alpha, item(wire.KindEnvelope, "1", to(beta, nil)), item(wire.KindEnvelope, "2", to(purged, nil), to(beta, nil)))
 		r.push(purged, item(wire.KindEnvelope, "3", to(beta, nil)))
 		ok(t, "beat", r.relay.Beat(t.Context()))
-		rl := r.relay
 		if !running {
-			rl = relay.Detached(relay.Options{Store: r.store})
+			r.relay = relay.Detached(relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits()})
 		}
-		ok(t, "forget", rl.ForgetRejections(t.Context(), map[wire.PublicKey]bool{purged.Pub(): true}))
+		r.purge("acme")
 		r.restart()
 		same(t, "alpha", fmt.Sprint(rejected(r.relay, alpha)), "1 1")
 		same(t, "purged", fmt.Sprint(rejected(r.relay, purged)), "0 0")
