@@ -140,7 +140,7 @@ func (c *Pair) load(files stamps) error {
 	}
 	pair, err := tls.X509KeyPair(pemText(cert), pemText(key))
 	if err != nil {
-		return fmt.Errorf("%s and %s are not a certificate and its key: %w", c.certFile, c.keyFile, err)
+		return fmt.Errorf("%s and %s are not a certificate and its key: %w; both must be PEM files, and the key must not be encrypted", c.certFile, c.keyFile, err)
 	}
 	if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
 		return fmt.Errorf("%s: %w", c.certFile, err)
