@@ -90,7 +90,7 @@ func docs(t *testing.T) string {
 	var b strings.Builder
 	b.WriteString(docsHead)
 	for _, s := range registeredScreens() {
-		fmt.Fprintf(&b, "| `%s` | %s |\n", s.usage(), s.about)
+		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(s.usage(), "|", `\|`), s.about)
 	}
 	b.WriteString("\n## Keys\n\nEverywhere:\n\n" + keyLines(everywhere()))
 	b.WriteString("\nIn lists and texts:\n\n" + keyLines(append(moving(), keys.Open, keys.Filter, keys.Sort, keys.Copy, keys.Mark)))
