@@ -127,4 +127,7 @@ func TestPendingHostsAlertOnce(t *testing.T) {
 	r.apply("second")
 	r.run(admin.JobAlerts, nil)
 	r.heard(t, "the second host")
+	if s, err := r.Status(t.Context()); err != nil || s.Pending != 2 {
+		t.Errorf("status: got %d pending hosts, %v; want 2", s.Pending, err)
+	}
 }

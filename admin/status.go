@@ -24,7 +24,8 @@ type Status struct {
 	CreatedAt time.Time `json:"store_created"`
 	// Oldest is when the queued item was accepted that waits longest.
 	Oldest  time.Time `json:"oldest_item,omitzero"`
-	Denials int64     `json:"denials"` // entries of the deny list, those of the last day that are over, too
+	Denials int64     `json:"denials"`       // entries of the deny list, those of the last day that are over, too
+	Pending int       `json:"pending_hosts"` // hosts that wait for approval
 	// Deliveries counts alerts by what became of them, see store.DeliveryStates;
 	// Waiting is the one that has waited longest for a person, nil when none does.
 	Deliveries map[string]int64 `json:"deliveries"`
@@ -95,6 +96,11 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 		if p := evidenceProblem(s.Evidence); p != "" {
 			s.Problems = append(s.Problems, p)
 		}
+		pending, err := l.o.Relay.Pending(r)
+		if err != nil {
+			return err
+		}
+		s.Pending = len(pending)
 		full, err := l.quotaProblems(r)
 		if err != nil {
 			return err

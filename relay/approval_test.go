@@ -74,7 +74,7 @@ func TestUnknownHostWaitsForApproval(t *testing.T) {
 
 	dry := must(r.relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, relay.Deed{Actor: "ann", Dry: true}))
 	same(t, "dry run", dry[0].Changed, true)
-	same(t, "pending after a dry run", must(r.relay.Status(t.Context())).Pending, 1)
+	same(t, "pending after a dry run", len(r.pendingHosts()), 1)
 	r.turnedAway(h, "", wire.ReasonPending)
 
 	r.approve(h)

@@ -110,13 +110,13 @@ type Status struct {
 	Edge        *EdgeStatus  `json:"edge,omitempty"`        // calls come with Cloudflare's header
 	Maintenance *Maintenance `json:"maintenance,omitempty"` // nil if maintenance mode is off
 	Enrolment   string       `json:"enrolment,omitempty"`   // who may enrol: EnrolOpen, EnrolByApproval or EnrolByAccount
-	Pending     int          `json:"pending_hosts"`         // hosts that wait for approval
 	Problems    []string     `json:"problems"`              // empty when healthy
 }
 
 // Status answers from counters; it costs the same in any store.
 func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	s = Status{Version: r.version, StartedAt: r.started, Key: r.pub.String(), Fingerprint: r.pub.Fingerprint(), LongPolls: r.polls.count(), Edge: r.edge.status()}
+	s.Enrolment = r.enrolmentMode()
 	var doubt *suspicion
 	err = r.store.View(ctx, func(v store.Reader) error {
 		in, err := v.Info()
@@ -130,11 +130,6 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 		if s.Maintenance, err = ReadMaintenance(v); err != nil {
 			return err
 		}
-		waiting, err := r.waitingHosts(v, maxPending)
-		if err != nil {
-			return err
-		}
-		s.Enrolment, s.Pending = r.enrolmentMode(), len(waiting)
 		doubt, err = r.suspicion(v)
 		return err
 	})

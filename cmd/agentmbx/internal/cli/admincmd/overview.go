@@ -55,7 +55,7 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running bool) error {
 	fmt.Fprintf(w, "relay key\t%s\n", cmdutil.Printable(v.Fingerprint))
 	fmt.Fprintf(w, "heartbeat\t%s\n", cmdutil.TimeOr(v.Heartbeat))
 	fmt.Fprintf(w, "hosts\t%d enrolled, %d long polls\n", v.Totals.Enrolments, v.LongPolls)
-	relaycmd.PrintEnrolment(w, v.Status.Status)
+	relaycmd.PrintEnrolment(w, &v.Status)
 	fmt.Fprintf(w, "queued\t%s, %d bytes; %d of them held\n", cmdutil.Counted(v.Totals.Items, "item", "items"), v.Totals.Bytes, v.Totals.Held)
 	fmt.Fprintf(w, "refused\t%s in the sample\n", cmdutil.Counted(v.Refused, "push", "pushes"))
 	if r := v.Rejected; r.Count > 0 {

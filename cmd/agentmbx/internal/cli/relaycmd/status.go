@@ -88,7 +88,7 @@ func printStatus(out io.Writer, f StatusFacts) error {
 	fmt.Fprintf(w, "relay key\t%s\n", st.Fingerprint)
 	fmt.Fprintf(w, "heartbeat\t%s\n", wire.FormatTime(st.Heartbeat))
 	fmt.Fprintf(w, "hosts\t%d enrolled, %d long polls\n", st.Totals.Enrolments, st.LongPolls)
-	PrintEnrolment(w, st.Status)
+	PrintEnrolment(w, st)
 	fmt.Fprintf(w, "queued\t%d items, %d bytes\n", st.Totals.Items, st.Totals.Bytes)
 	fmt.Fprintf(w, "disk\t%d bytes of data, %d of log, %d free\n", st.Store.Data, st.Store.Log, st.Store.Free)
 	if st.Edge != nil {
