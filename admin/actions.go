@@ -46,11 +46,12 @@ func (a Action) forRelay(dry bool) relay.Deed {
 	return relay.Deed{Actor: a.Actor, Reason: a.Reason, Dry: dry}
 }
 
-// actionError gives what the relay answered the kind of its refusal. Its text says
-// all there is.
+// actionError gives an error of the relay its kind, and keeps its text.
 func actionError(err error) error {
 	var refusal *relay.Error
 	switch {
+	case errors.Is(err, relay.ErrBadDeed): // a Client returns it as ErrBadRequest
+		return &kindError{errors.Join(ErrBadRequest, err), err.Error()}
 	case err == nil || Kind(err) != "":
 		return err
 	case errors.Is(err, store.ErrNotFound):

@@ -131,3 +131,10 @@ func TestPendingHostsAlertOnce(t *testing.T) {
 		t.Errorf("status: got %d pending hosts, %v; want 2", s.Pending, err)
 	}
 }
+
+func TestBadActionMatchesBothSentinels(t *testing.T) {
+	_, err := newApprovalRig(t).CreateInvite(t.Context(), admin.CreateInviteAction{Action: byAnn, Uses: -1})
+	if !errors.Is(err, admin.ErrBadRequest) || !errors.Is(err, relay.ErrBadDeed) {
+		t.Errorf("got %v; want it to match admin.ErrBadRequest and the relay's own error", err)
+	}
+}

@@ -72,8 +72,7 @@ func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteR
 	if err := a.check(); err != nil {
 		return InviteResult{}, err
 	}
-	// Clamp to values that are still invalid but cannot overflow a Duration.
-	life := time.Duration(min(max(a.ExpiresIn, -1), 1<<32)) * time.Second
+	life := clampedSeconds(a.ExpiresIn)
 	invite, token, err := l.o.Relay.CreateInvite(ctx, cmp.Or(a.Uses, 1), cmp.Or(life, defaultInviteLife), a.forRelay(a.DryRun))
 	if err != nil {
 		return InviteResult{}, actionError(err)

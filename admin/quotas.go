@@ -74,7 +74,7 @@ func (l *Local) Quotas(ctx context.Context, s relay.QuotaSubject) (Quotas, error
 		}
 		return err
 	})
-	return q, requestError(err)
+	return q, actionError(err)
 }
 
 // SetQuota implements QuotaSetter.
@@ -84,7 +84,7 @@ func (l *Local) SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, er
 	}
 	u, changed, err := l.o.Relay.SetQuota(ctx, a.QuotaSubject, a.Quota, a.forRelay(a.DryRun))
 	if err != nil {
-		return QuotaResult{}, requestError(err)
+		return QuotaResult{}, actionError(err)
 	}
 	return QuotaResult{u, changed, append(overQuota(u), l.otherLimits(ctx, u)...), a.DryRun}, nil
 }
@@ -96,17 +96,9 @@ func (l *Local) UnsetQuota(ctx context.Context, a QuotaAction) (QuotaResult, err
 	}
 	u, changed, err := l.o.Relay.UnsetQuota(ctx, a.QuotaSubject, a.forRelay(a.DryRun))
 	if err != nil {
-		return QuotaResult{}, requestError(err)
+		return QuotaResult{}, actionError(err)
 	}
 	return QuotaResult{u, changed, overQuota(u), a.DryRun}, nil
-}
-
-// requestError is actionError, with a bad request as ErrBadRequest, as a Client returns it.
-func requestError(err error) error {
-	if err = actionError(err); Kind(err) == Kind(ErrBadRequest) {
-		return &kindError{ErrBadRequest, err.Error()}
-	}
-	return err
 }
 
 func overQuota(u relay.QuotaUsage) []string {
