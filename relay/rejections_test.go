@@ -28,21 +28,11 @@ func rejected(rl *relay.Relay, sender *wiretest.Host) (sum int64, items int) {
 	return sum, items
 }
 
-type countedStore struct {
-	store.Store
-	updates *atomic.Int64
-}
-
-func (s countedStore) Update(ctx context.Context, fn func(store.Tx) error) error {
-	s.updates.Add(1)
-	return s.Store.Update(ctx, fn)
-}
-
 func TestRejectionsAreSavedWithTheHeartbeat(t *testing.T) {
 	t.Parallel()
 	var updates atomic.Int64
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1 }), func(s *setup) {
-		s.Wrap = func(st store.Store) store.Store { return countedStore{st, &updates} }
+		s.Wrap = func(st store.Store) store.Store { return updateCounter{st, &updates} }
 	})
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	it := mail(alpha, beta)

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-func accountsCommands(e cmdutil.Streams) []*cobra.Command {
+func newAdminAccounts(e cmdutil.Streams) *cobra.Command {
 	list := &cobra.Command{
 		Use:     "list",
 		Short:   "List accounts with their hosts and mail",
@@ -29,7 +29,7 @@ tokens, and is case-sensitive.`,
 	}, list, newAccountShow(e), newAccountBlock(e), newAccountUnblock(e), newAccountPurge(e))
 	listAccounts(e, cmd)
 	listAccounts(e, list)
-	return []*cobra.Command{cmd}
+	return cmd
 }
 
 func listAccounts(e cmdutil.Streams, cmd *cobra.Command) {

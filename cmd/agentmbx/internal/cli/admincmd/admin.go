@@ -4,7 +4,6 @@ package admincmd
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,11 +17,12 @@ import (
 
 // adminCommands are the subcommands of "relay admin".
 func adminCommands(e cmdutil.Streams) []*cobra.Command {
-	return slices.Concat([]*cobra.Command{
+	return []*cobra.Command{
 		newAdminOverview(e), newAdminQueues(e), newAdminItems(e), newAdminEnrolments(e), newAdminSenders(e), newAdminQuarantine(e),
 		newAdminDeny(e), newAdminDeliveries(e), newAdminEvidence(e), newAdminJobs(e), newAdminBackups(e), newAdminDrills(e), newAdminLog(e),
 		newAdminToken(e), newAdminProfile(e), newAdminMaintenance(e),
-	}, traceCommands(e), approvalCommands(e), quotasCommands(e), accountsCommands(e))
+		newAdminTrace(e), newAdminRejections(e), newAdminInvites(e), newAdminQuotas(e), newAdminStats(e), newAdminAccounts(e),
+	}
 }
 
 // listCommand makes cmd a list of the desk. What can be said of its flags without

@@ -17,15 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
-func approvalCommands(e cmdutil.Streams) []*cobra.Command {
-	return []*cobra.Command{newAdminInvites(e)}
-}
-
-// approvalSubcommands are added to "enrolments".
-func approvalSubcommands(e cmdutil.Streams) []*cobra.Command {
-	return []*cobra.Command{newEnrolmentsPending(e), newEnrolmentsApprove(e), newEnrolmentsReject(e)}
-}
-
 func newEnrolmentsPending(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pending",

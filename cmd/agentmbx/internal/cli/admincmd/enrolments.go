@@ -25,8 +25,8 @@ were last there, and how much waits for them. HOST is a name, a fingerprint or a
 		Example: `  agentmbx relay admin enrolments --text lap
   agentmbx relay admin enrolments --state blocked --json
   agentmbx relay admin enrolments block laptop --for 24h --reason "floods others"`,
-	}, newAdminEnrolmentsList(e), newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e), newAdminForget(e))
-	cmd.AddCommand(approvalSubcommands(e)...)
+	}, newAdminEnrolmentsList(e), newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e), newAdminForget(e),
+		newEnrolmentsPending(e), newEnrolmentsApprove(e), newEnrolmentsReject(e))
 	listEnrolments(e, cmd)
 	return cmd
 }

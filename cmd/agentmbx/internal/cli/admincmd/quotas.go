@@ -18,7 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
-func quotasCommands(e cmdutil.Streams) []*cobra.Command {
+func newAdminQuotas(e cmdutil.Streams) *cobra.Command {
 	list := listQuotas(e, &cobra.Command{
 		Use:   "list [HOST]",
 		Short: "List the quotas and their usage, or show those of one host or account",
@@ -36,7 +36,7 @@ the queues that are nearly full, with their usage.`,
   agentmbx relay admin quotas set laptop --items 50000 --bytes 200MiB --reason "away for a month" --yes
   agentmbx relay admin quotas unset laptop --yes`,
 	}, list, newQuotasSet(e), newQuotasUnset(e))
-	return []*cobra.Command{listQuotas(e, group), newAdminStats(e)}
+	return listQuotas(e, group)
 }
 
 // quotaSubject resolves the HOST argument or the --account flag. It also returns a name

@@ -16,10 +16,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-func traceCommands(e cmdutil.Streams) []*cobra.Command {
-	return []*cobra.Command{newAdminTrace(e), newAdminRejections(e)}
-}
-
 func newAdminTrace(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trace ID",
