@@ -108,12 +108,12 @@ func (r *Relay) refuseHosts(ctx context.Context, op string, s DenialSpec, key wi
 		for i, fp := range fps {
 			w := want
 			w.HostFP = fp
-			stands, added, err := c.putOperatorDenial(w, line)
+			stored, added, err := c.putOperatorDenial(w, line)
 			if err != nil {
 				return false, err
 			}
 			if i == 0 {
-				put = stands
+				put = stored
 			} else if added {
 				line.Denials = append(line.Denials, lineOf(w))
 			}
@@ -140,29 +140,29 @@ func (r *Relay) refuseHosts(ctx context.Context, op string, s DenialSpec, key wi
 	return put, changed && err == nil, err
 }
 
-// putOperatorDenial adds one denial in place of those that name the same, unless it
-// stands just so; stands is what is in force then.
-func (c *change) putOperatorDenial(want store.Denial, line *actionLine) (stands store.Denial, added bool, err error) {
+// putOperatorDenial replaces the denials of the same host and credential, unless an
+// equal one exists. It returns the denial that is then in force.
+func (c *change) putOperatorDenial(want store.Denial, line *actionLine) (stored store.Denial, added bool, err error) {
 	older, err := c.operatorBlocks(want, line.at)
 	if err != nil {
-		return stands, false, err
+		return stored, false, err
 	}
 	if len(older) == 1 && older[0].Reason == want.Reason && older[0].Until.Equal(want.Until) {
 		return older[0], false, nil
 	}
 	for _, o := range older {
 		if err := c.RemoveDenial(o.ID); err != nil {
-			return stands, false, err
+			return stored, false, err
 		}
 		line.Replaced = append(line.Replaced, o.ID)
 	}
 	if err := c.AddDenial(want); err != nil {
-		return stands, false, err
+		return stored, false, err
 	}
-	if err := c.DenialsNaming(want.HostFP, want.ClientID, func(o store.Denial) bool { stands = o; return false }); err != nil {
-		return stands, false, err
+	if err := c.DenialsNaming(want.HostFP, want.ClientID, func(o store.Denial) bool { stored = o; return false }); err != nil {
+		return stored, false, err
 	}
-	return stands, true, c.tellDenied(want)
+	return stored, true, c.tellDenied(want)
 }
 
 // MaxClientID is how long the id of an account's credential may be.

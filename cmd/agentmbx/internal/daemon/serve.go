@@ -142,9 +142,9 @@ func listen(s config.Settings) (net.Listener, error) {
 	return l, nil
 }
 
-// announce says where the relay and its desk are, and what it runs on. That nobody can
-// read it, as where stdout goes to a full disk, is no reason not to serve.
-func announce(ctx context.Context, e cmdutil.Streams, s config.Settings, r *relay.Relay, addr net.Addr, desk, source string, log *slog.Logger) error {
+// announce prints the addresses, the store and the key. A failed write, as to a full
+// disk, does not stop the relay.
+func announce(ctx context.Context, e cmdutil.Streams, s config.Settings, r *relay.Relay, addr net.Addr, adminURL, source string, log *slog.Logger) error {
 	in, err := r.Info(ctx, nil)
 	if err != nil {
 		return err
@@ -155,20 +155,20 @@ func announce(ctx context.Context, e cmdutil.Streams, s config.Settings, r *rela
 		if s.Accounts.Hosted() {
 			log.Info("accounts let hosts in", "issuer", s.Accounts.Issuer, "audience", s.PublicURL)
 		}
-		if desk != "" {
-			log.Info("desk over TCP", "address", desk)
+		if adminURL != "" {
+			log.Info("desk over TCP", "address", adminURL)
 		}
 		return nil
 	}
-	if desk != "" {
-		desk = "desk         " + desk + "\n"
+	if adminURL != "" {
+		adminURL = "desk         " + adminURL + "\n"
 	}
 	accounts := ""
 	if s.Accounts.Hosted() {
 		accounts = fmt.Sprintf("accounts     of %s, for %s\n", s.Accounts.Issuer, s.PublicURL)
 	}
 	if _, err := fmt.Fprintf(e.Out, "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
-		cmdutil.Version, s.Scheme(), addr, desk, s.StoreDir, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
+		cmdutil.Version, s.Scheme(), addr, adminURL, s.StoreDir, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
 		log.Warn("the relay serves, and could not say so on stdout", "address", addr.String(), "err", err)
 	}
 	return nil

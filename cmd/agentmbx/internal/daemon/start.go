@@ -218,19 +218,19 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	if projector != nil {
 		with.project = projector
 	}
-	desk, err := newLocal(b.s, st, r, key.Public(), key, with, log)
+	local, err := newLocal(b.s, st, r, key.Public(), key, with, log)
 	if err != nil {
 		return nil, err
 	}
-	desk.Begin()
-	if err := b.door.listen(desk); err != nil {
+	local.Begin()
+	if err := b.door.listen(local); err != nil {
 		return nil, err
 	}
 	sock, err := api.Listen(b.s.StoreDir)
 	if err != nil {
 		return nil, errors.Join(err, b.door.close())
 	}
-	x.admin, x.projector, x.sock = desk, projector, sock
+	x.admin, x.projector, x.sock = local, projector, sock
 	return x, nil
 }
 
