@@ -13,8 +13,8 @@ var (
 	tableRow = regexp.MustCompile(`(?m)^\| .* \|$`)
 )
 
-// TestThreatsAreTested: every threat names a test, and every test that is named is
-// there, in the package that is named.
+// TestThreatsAreTested checks that every threat names a test, and that each of those
+// tests exists in the named package.
 func TestThreatsAreTested(t *testing.T) {
 	t.Parallel()
 	p := read(t, "docs/threat-model.md")
@@ -22,11 +22,11 @@ func TestThreatsAreTested(t *testing.T) {
 	threats := 0
 	for _, row := range tableRow.FindAllString(p.prose, -1) {
 		cells := strings.Split(strings.Trim(row, "|"), "|")
-		if len(cells) != 5 || strings.TrimSpace(cells[0]) == "threat" {
+		if len(cells) != 4 || strings.TrimSpace(cells[0]) == "Threat" {
 			continue
 		}
 		threats++
-		found := evidence.FindAllStringSubmatch(cells[4], -1)
+		found := evidence.FindAllStringSubmatch(cells[3], -1)
 		if len(found) == 0 {
 			t.Errorf("%q names no test", strings.TrimSpace(cells[0]))
 		}
