@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -34,6 +35,11 @@ func (r *Relay) Candidates(ctx context.Context, h Hop) (list []Candidate, err er
 	if wire.CheckHopTime(h.TS, r.now()) != nil || h.Sig == "" {
 		return nil, errHop
 	}
+	version, stable := r.hostVersion()
+	if list = r.callers.get(version, h.callerName(), r.now()); stable && list != nil && !slices.ContainsFunc(list, r.sessionOver) {
+		return slices.Clone(list), nil
+	}
+	list = nil
 	err = r.store.View(ctx, func(v store.Reader) error {
 		hosts, err := r.named(v, h)
 		if err != nil {
@@ -49,7 +55,14 @@ func (r *Relay) Candidates(ctx context.Context, h Hop) (list []Candidate, err er
 		}
 		return nil
 	})
+	if stable && err == nil && !slices.ContainsFunc(list, func(c Candidate) bool { return c.refused != nil }) {
+		r.callers.put(version, h.callerName(), cachedCallers{slices.Clone(list), r.now()})
+	}
 	return list, storeError(err)
+}
+
+func (r *Relay) sessionOver(c Candidate) bool {
+	return r.issuer != nil && !c.SessionEnds.After(r.now())
 }
 
 // welcome refuses a live host that is denied, whose account is blocked or whose session
@@ -61,7 +74,7 @@ func (r *Relay) welcome(v store.Reader, e store.Enrolment) error {
 	if err := refuseBlocked(v, Unauthorized, e.Account); err != nil {
 		return err
 	}
-	if r.issuer != nil && !e.SessionEnds.After(r.now()) {
+	if r.sessionOver(Candidate{Enrolment: e}) {
 		return errSession
 	}
 	return nil

@@ -50,6 +50,7 @@ type Relay struct {
 	pushes     *ratelimit.Limiter // by sender key
 	enrols     *ratelimit.Limiter // by client address
 	polls      *polls
+	callers    callerCache
 	watch      clockWatch
 	refusals   refusals
 	rejections rejectionLog

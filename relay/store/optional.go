@@ -49,3 +49,11 @@ type LineageReader interface {
 	// is a current key.
 	FormerShareUsage(target, sender wire.PublicKey) (Usage, error)
 }
+
+// HostVersioner is a Store that lets callers cache what they read about hosts.
+type HostVersioner interface {
+	// HostVersion returns a number that changes with any enrolment, denial or policy.
+	// What a later View reads of them is current for as long as HostVersion returns
+	// the same number. Nothing may be cached while stable is false.
+	HostVersion() (version uint64, stable bool)
+}

@@ -64,7 +64,6 @@ func (t *tx) RemoveEnrolment(key wire.PublicKey) error {
 
 // deleteEnrolment deletes the row of an enrolment and updates the counters.
 func (t *tx) deleteEnrolment(e store.Enrolment) error {
-	delete(t.hosts, e.Key)
 	if _, err := t.c.exec("DELETE FROM enrolments WHERE host_pubkey = ?", e.Key); err != nil {
 		return err
 	}
@@ -82,7 +81,6 @@ func (t *tx) deleteEnrolment(e store.Enrolment) error {
 
 // putRevoked inserts a revoked enrolment. PutEnrolment would make it live.
 func (t *tx) putRevoked(e store.Enrolment) error {
-	delete(t.hosts, e.Key)
 	if err := t.putEnrolment(e, ""); err != nil {
 		return err
 	}
@@ -137,8 +135,6 @@ func (t *tx) FinishPurge(key wire.PublicKey) error {
 	if q.now.Items > 0 {
 		return fmt.Errorf("the queue of %s still has %d items", key.Fingerprint(), q.now.Items)
 	}
-	delete(t.hosts, key)
-	clear(t.formerly)
 	return t.leaveNothing(func() error {
 		n, err := t.c.exec("UPDATE enrolments SET account = NULL, authorized_by = ? WHERE host_pubkey = ? AND "+purging, store.AuthorizedPurged, key)
 		if err := found(n > 0, err); err != nil {

@@ -22,6 +22,7 @@ type conn struct {
 	c     driver.Conn
 	stmts map[string]statement
 	args  []driver.NamedValue
+	hosts hostCache
 
 	// failed is the first error of a statement since the last clear. After it
 	// every other statement answers the same: when SQLite rolls a transaction
@@ -41,7 +42,12 @@ type conn struct {
 	fault func(query string, done bool) error
 }
 
-type statement interface {
+type statement struct {
+	driverStatement
+	changesHosts bool
+}
+
+type driverStatement interface {
 	driver.Stmt
 	driver.StmtExecContext
 	driver.StmtQueryContext
@@ -108,7 +114,7 @@ func (c *conn) close() error {
 }
 
 // ready finds the prepared statement and lays out its arguments.
-func (c *conn) ready(query string, args []any) (statement, error) {
+func (c *conn) ready(query string, args []any) (driverStatement, error) {
 	if c.failed != nil {
 		return nil, c.failed
 	}
@@ -118,14 +124,17 @@ func (c *conn) ready(query string, args []any) (statement, error) {
 		if err != nil {
 			return nil, err
 		}
-		s = p.(statement)
+		s = statement{p.(driverStatement), changesHosts(query)}
 		c.stmts[query] = s
+	}
+	if s.changesHosts {
+		c.hosts.invalidate()
 	}
 	c.args = c.args[:0]
 	for i, a := range args {
 		c.args = append(c.args, driver.NamedValue{Ordinal: i + 1, Value: value(a)})
 	}
-	return s, nil
+	return s.driverStatement, nil
 }
 
 // value is how a Go value is bound.

@@ -26,18 +26,6 @@ func (r reader) recentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
 	return r.RotatedFrom(key, formerKeys)
 }
 
-// recentKeys caches the list for the group of writes.
-func (t *tx) recentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
-	if keys, ok := t.formerly[key]; ok {
-		return keys, nil
-	}
-	keys, err := t.reader.recentKeys(key)
-	if err == nil {
-		t.formerly[key] = keys
-	}
-	return keys, err
-}
-
 func (r reader) Dedup(sender wire.PublicKey, itemID string, target wire.PublicKey) (store.Dedup, error) {
 	d, err := r.findDedup(store.DedupKey{Sender: sender, ItemID: itemID, Target: target}, r.recentKeys)
 	return d.Dedup, err

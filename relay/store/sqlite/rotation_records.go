@@ -35,7 +35,6 @@ func (r reader) rotationIn(table string, old wire.PublicKey) (rot store.Rotation
 // recordRotation stores the record, withdraws the old key's encryption keys and
 // extends the host's lineage.
 func (t *tx) recordRotation(r store.Rotation) error {
-	clear(t.formerly)
 	for _, q := range []string{"DELETE FROM enc_ads WHERE host_pubkey = ?", "DELETE FROM enc_ad_records WHERE host_pubkey = ?"} {
 		if _, err := t.c.exec(q, r.Old); err != nil {
 			return err

@@ -68,6 +68,8 @@ type Store struct {
 	committed func(Commit)
 	damage    atomic.Pointer[error]
 
+	hostVersion hostVersion
+
 	calls   chan *call
 	closing chan struct{}
 	closed  atomic.Bool
@@ -182,7 +184,7 @@ func (s *Store) open(o Options) error {
 	if s.space.pageSize, err = (reader{s.w}).pragma("page_size"); err != nil {
 		return plain(err, s.path)
 	}
-	s.w.fault, s.w.onError = s.fault, s.noteError
+	s.w.fault, s.w.onError, s.w.hosts.version = s.fault, s.noteError, &s.hostVersion
 	s.tx = newTx(s.w, s.space.headroom, s.seqNow)
 	for range readerConns {
 		r, err := openConn(s.path, "ro", readerPragmas())

@@ -16,27 +16,16 @@ import (
 type tx struct {
 	reader
 	counters *counters
-	hosts    map[wire.PublicKey]host             // enrolments read or written in this group
-	info     *store.Info                         // likewise
-	formerly map[wire.PublicKey][]wire.PublicKey // the keys that a key was rotated from, likewise
-	room     func() int64                        // the bytes that new mail may take, asked once a group
-	left     int64                               // of them
-	leftWas  int64                               // when the closure at hand began
+	room     func() int64 // the bytes that new mail may take, asked once a group
+	left     int64        // of them
+	leftWas  int64        // when the closure at hand began
 	seqNow   func() int64
 	traces   bool // the closure at hand wrote to alerts or deliveries
-}
-
-// host remembers an enrolment that is not there, too.
-type host struct {
-	e   store.Enrolment
-	err error
 }
 
 func newTx(c *conn, room func() int64, seqNow func() int64) *tx {
 	t := &tx{reader: reader{c}, room: room, seqNow: seqNow}
 	t.counters = newCounters(t.reader)
-	t.hosts = map[wire.PublicKey]host{}
-	t.formerly = map[wire.PublicKey][]wire.PublicKey{}
 	return t
 }
 
@@ -45,9 +34,6 @@ func newTx(c *conn, room func() int64, seqNow func() int64) *tx {
 func (t *tx) begin() {
 	t.left = t.room()
 	t.counters.reset()
-	clear(t.hosts)
-	t.info = nil
-	clear(t.formerly)
 }
 
 // next begins another closure.
@@ -60,31 +46,6 @@ func (t *tx) next() {
 func (t *tx) back() {
 	t.counters.back()
 	t.left = t.leftWas
-	clear(t.hosts)
-	clear(t.formerly)
-	t.info = nil
-}
-
-func (t *tx) Info() (store.Info, error) {
-	if t.info == nil {
-		in, err := t.reader.Info()
-		if err != nil {
-			return in, err
-		}
-		t.info = &in
-	}
-	return *t.info, nil
-}
-
-func (t *tx) Enrolment(key wire.PublicKey) (store.Enrolment, error) {
-	if h, ok := t.hosts[key]; ok {
-		return h.e, h.err
-	}
-	e, err := t.reader.Enrolment(key)
-	if err == nil || errors.Is(err, store.ErrNotFound) {
-		t.hosts[key] = host{e, err}
-	}
-	return e, err
 }
 
 func (t *tx) Head(target wire.PublicKey) (int64, error) {
@@ -148,7 +109,6 @@ func (t *tx) PutEnrolment(e store.Enrolment) error {
 			return err
 		}
 	}
-	delete(t.hosts, e.Key)
 	if isNew {
 		if err := t.counters.addTotal(totalEnrolments, 1); err != nil {
 			return err
@@ -184,7 +144,6 @@ func (t *tx) moveAccount(from, to string, u store.Usage) error {
 }
 
 func (t *tx) Revoke(key wire.PublicKey, at time.Time) (bool, error) {
-	delete(t.hosts, key)
 	n, err := t.c.exec("UPDATE enrolments SET revoked_at = ? WHERE host_pubkey = ? AND revoked_at IS NULL", at, key)
 	if err != nil || n == 0 {
 		return false, err
@@ -360,7 +319,6 @@ func (t *tx) Forget(rows []store.DedupKey, before time.Time) (pruned int64, err 
 }
 
 func (t *tx) setMeta(k string, v any) error {
-	t.info = nil
 	_, err := t.c.exec("INSERT OR REPLACE INTO meta (k, v) VALUES (?, ?)", k, v)
 	return err
 }

@@ -100,12 +100,12 @@ func (s *Store) write() {
 func (s *Store) serve(first *call) {
 	if s.w == nil { // a reopen failed earlier
 		if err := s.reopen(); err != nil {
-			answer([]*call{first}, err)
+			s.answer([]*call{first}, err)
 			return
 		}
 	}
 	if first.direct != nil {
-		answer([]*call{first}, first.direct(s.w))
+		s.answer([]*call{first}, first.direct(s.w))
 		if s.w != nil {
 			s.w.failed = nil
 		}
@@ -134,7 +134,7 @@ func (s *Store) serve(first *call) {
 		s.committed(Commit{Calls: len(group), Took: time.Since(began), Sync: s.synced, Err: err != nil})
 	}
 	s.measure()
-	answer(group, nil)
+	s.answer(group, nil)
 	s.boundWAL()
 	s.foldWhenLow()
 	if alone != nil {
@@ -365,13 +365,15 @@ func (s *Store) reopen() error {
 	if err != nil {
 		return err
 	}
-	w.fault, w.onError = s.fault, s.noteError
+	w.fault, w.onError, w.hosts.version = s.fault, s.noteError, &s.hostVersion
 	s.unfold = false
 	s.w, s.tx = w, newTx(w, s.space.headroom, s.seqNow)
 	return nil
 }
 
-func answer(calls []*call, err error) {
+// answer ends the calls, whose transaction is over.
+func (s *Store) answer(calls []*call, err error) {
+	s.hostVersion.end()
 	for _, c := range calls {
 		if err != nil {
 			c.err = err
