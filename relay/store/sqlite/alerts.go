@@ -175,7 +175,6 @@ func (t *tx) dropDeliveries(where string, args ...any) (dropped int64, err error
 // SQLite moved may stay in pages that are still the tables' own; see leaveOut. For
 // other tables it would cost every ack the writing of pages that are free then.
 func (t *tx) leaveNothing(fn func() error) error {
-	t.traces = true
 	err := t.c.secureDelete("on")
 	if err == nil {
 		err = fn()

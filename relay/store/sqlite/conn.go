@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/url"
 	"path/filepath"
+	"strings"
 	"time"
 
 	driverpkg "modernc.org/sqlite"
@@ -23,6 +24,8 @@ type conn struct {
 	stmts map[string]statement
 	args  []driver.NamedValue
 	hosts hostCache
+
+	writes uint64 // how many statements were run that may write
 
 	// failed is the first error of a statement since the last clear. After it
 	// every other statement answers the same: when SQLite rolls a transaction
@@ -44,8 +47,10 @@ type conn struct {
 
 type statement struct {
 	driverStatement
-	changesHosts bool
+	writes, changesHosts bool
 }
+
+func mayWrite(query string) bool { return !strings.HasPrefix(query, "SELECT") }
 
 type driverStatement interface {
 	driver.Stmt
@@ -124,8 +129,11 @@ func (c *conn) ready(query string, args []any) (driverStatement, error) {
 		if err != nil {
 			return nil, err
 		}
-		s = statement{p.(driverStatement), changesHosts(query)}
+		s = statement{p.(driverStatement), mayWrite(query), changesHosts(query)}
 		c.stmts[query] = s
+	}
+	if s.writes {
+		c.writes++
 	}
 	if s.changesHosts {
 		c.hosts.invalidate()

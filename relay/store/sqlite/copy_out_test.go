@@ -227,9 +227,8 @@ func TestNoTracesOfWhatIsGone(t *testing.T) {
 	}
 }
 
-// SQLite undoes a savepoint and leaves in free pages what it had written there. An
-// alert that a failed closure wrote stands nowhere, and those who shared its commit
-// have what they did stored.
+// An alert that a failed call wrote is in no page, not even a free one, and the other
+// calls of its group are stored.
 func TestNoTracesOfWhatWasUndone(t *testing.T) {
 	t.Parallel()
 	s := openStill(t, testOptions(t.TempDir()))

@@ -74,6 +74,11 @@ func (c *counters) reset() {
 	c.call, c.undo = 0, nil
 }
 
+// keptCounters is how many rows stay in memory after a commit. flush visits them all.
+const keptCounters = 512
+
+func (c *counters) len() int { return len(c.queues) + len(c.shares) + len(c.accounts) + len(c.totals) }
+
 // next begins another closure.
 func (c *counters) next() { c.call, c.undo = c.call+1, c.undo[:0] }
 

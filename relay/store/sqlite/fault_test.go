@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -74,6 +75,9 @@ type injector struct {
 	also    string   // a further statement to fail, by its beginning
 	fired   bool
 	current int
+
+	caller  int   // the one that ran last
+	callers []int // caller at each recorded statement
 }
 
 func (f *injector) hook(query string, done bool) error {
@@ -82,7 +86,7 @@ func (f *injector) hook(query string, done bool) error {
 	}
 	if !done {
 		f.current = len(f.record)
-		f.record = append(f.record, query)
+		f.record, f.callers = append(f.record, query), append(f.callers, f.caller)
 	}
 	hit := f.current == f.at || f.also != "" && f.fired && strings.HasPrefix(query, f.also)
 	if hit && done == f.applied {
@@ -134,7 +138,11 @@ func (x *faultTable) prepare() (c faultCase, callers []func(store.Tx) error) {
 	if err := x.s.serveAll(c.seed)[0]; err != nil {
 		x.t.Fatalf("seed: %v", err)
 	}
-	return c, []func(store.Tx) error{c.mate("mate-1"), func(tx store.Tx) error { return x.op(c, tx) }, c.mate("mate-2")}
+	x.s.tx.committed = false // read every counter, whatever the last case left in memory
+	for i, fn := range []func(store.Tx) error{c.mate("mate-1"), func(tx store.Tx) error { return x.op(c, tx) }, c.mate("mate-2")} {
+		callers = append(callers, func(tx store.Tx) error { x.f.caller = i; return fn(tx) })
+	}
+	return c, callers
 }
 
 // clean is the state after some of the callers alone, without a fault.
@@ -164,29 +172,29 @@ func (x *faultTable) tries() int {
 	return 300 // some map orders occur in only one run of eight
 }
 
-// statements are those of a group of all three callers. The order of some is
-// that of a map, so they are named again for each run.
-func (x *faultTable) statements() []string {
-	_, callers := x.prepare()
+// statements are those of all three callers, with the caller of each. The order of
+// some is that of a map, so they are named again for each run.
+func (x *faultTable) statements() (queries []string, callers []int) {
+	_, calls := x.prepare()
 	x.f.arm(-1, false, "")
-	x.s.serveAll(callers...)
-	if n := count(x.f.record, "COMMIT"); n != 1 {
-		x.t.Fatalf("got %d commits; want one group", n)
+	x.s.serveAll(calls...)
+	want := 1
+	if x.fails { // the failed call ends the first group
+		want = 2
 	}
-	return x.f.record
+	if n := count(x.f.record, "COMMIT"); n != want {
+		x.t.Fatalf("got %d commits; want %d", n, want)
+	}
+	return x.f.record, x.f.callers
 }
 
 // run fails each statement; of the callers before and after the operation only
 // when all is true.
 func (x *faultTable) run(all bool) {
-	list := x.statements()
+	list, callers := x.statements()
 	failed := 0
-	savepoints := 0
 	for at, query := range list {
-		if strings.HasPrefix(query, "SAVEPOINT") {
-			savepoints++
-		}
-		if !all && !control(query) && savepoints != 2 {
+		if !all && !control(query) && callers[at] != 1 {
 			continue
 		}
 		if sampled() && at%10 != x.offset && query != "COMMIT" {
@@ -196,11 +204,11 @@ func (x *faultTable) run(all bool) {
 			if applied && strings.HasPrefix(query, "SELECT") {
 				continue // a read takes no place
 			}
-			if x.one(at, query, applied, savepoints-1, "") {
+			if x.one(at, query, applied, callers[at], "") {
 				failed++
 			}
-			if strings.HasPrefix(query, "RELEASE") || strings.HasPrefix(query, "ROLLBACK TO") {
-				x.one(at, query, applied, savepoints-1, "ROLLBACK") // and the way out fails too
+			if callers[at] == 1 && strings.HasPrefix(query, "INSERT INTO items") {
+				x.one(at, query, applied, callers[at], "ROLLBACK") // and the rollback fails too
 			}
 		}
 	}
@@ -211,7 +219,7 @@ func (x *faultTable) run(all bool) {
 }
 
 func control(query string) bool {
-	for _, p := range []string{"BEGIN", "SAVEPOINT", "RELEASE", "ROLLBACK", "COMMIT", "INSERT INTO seqs", "UPDATE seqs", oldestQuery, "INSERT INTO shares", "INSERT INTO accounts",
+	for _, p := range []string{"BEGIN", "ROLLBACK", "COMMIT", "INSERT INTO seqs", "UPDATE seqs", oldestQuery, "INSERT INTO shares", "INSERT INTO accounts",
 		"DELETE FROM shares", "DELETE FROM accounts", "UPDATE totals"} {
 		if strings.HasPrefix(query, p) {
 			return true
@@ -229,16 +237,14 @@ func (x *faultTable) one(at int, query string, applied bool, inside int, also st
 	var c faultCase
 	var callers []func(store.Tx) error
 	var errs []error
-	var before string
 	var w *conn
 	for try := 0; ; try++ {
 		c, callers = x.prepare()
-		before = c.facts(t, x.s)
 		w = x.s.w
 		x.f.arm(at, applied, also)
 		errs = x.s.serveAll(callers...)
 		x.f.armed = false
-		if x.f.fired && x.f.record[at] == query && count(x.f.record[:at], "COMMIT") == 0 {
+		if x.f.fired && x.f.record[at] == query {
 			break
 		}
 		if try == x.tries() {
@@ -252,7 +258,7 @@ func (x *faultTable) one(at int, query string, applied bool, inside int, also st
 	if query == "COMMIT" && x.s.w == w {
 		t.Errorf("%s: the connection is the same; want it opened anew, whatever it still holds", what)
 	}
-	x.judge(what, query, applied, inside, errs, before, after)
+	x.judge(what, query, applied, inside, errs, after)
 
 	// Those who were told an error try again, and the store goes on.
 	again := []func(store.Tx) error{c.mate("later")}
@@ -279,7 +285,7 @@ func (x *faultTable) one(at int, query string, applied bool, inside int, also st
 }
 
 // judge compares what the callers were told with what is stored.
-func (x *faultTable) judge(what, query string, applied bool, inside int, errs []error, before, after string) {
+func (x *faultTable) judge(what, query string, applied bool, inside int, errs []error, after string) {
 	t := x.t
 	t.Helper()
 	answered := make([]bool, len(errs))
@@ -293,15 +299,21 @@ func (x *faultTable) judge(what, query string, applied bool, inside int, errs []
 			told++
 		}
 	}
-	want := before
+	var want string
 	switch {
 	case query == "COMMIT":
-		if unknown != len(errs) {
-			t.Errorf("%s: got %v; want all told that the outcome is unknown", what, errs)
+		group := []bool{true, true, true}
+		if x.fails {
+			group = []bool{inside != 2, inside != 2, inside == 2}
 		}
-		if applied {
-			want = x.clean([]bool{true, !x.fails, true})
+		stored := slices.Clone(answered)
+		for i, err := range errs {
+			if errors.Is(err, store.ErrUnknownOutcome) != group[i] {
+				t.Errorf("%s: got %v; want an unknown outcome for the callers %v", what, errs, group)
+			}
+			stored[i] = stored[i] || applied && group[i] && !(i == 1 && x.fails)
 		}
+		want = x.clean(stored)
 	case query == "ROLLBACK" && told == 0: // the connection was opened anew instead, and nobody has to know
 		want = x.clean(answered)
 	case unknown > 0 || told == 0 && !(x.fails && inside == 1):

@@ -18,7 +18,7 @@ var hostTables = regexp.MustCompile(`\b(meta|enrolments|deny|policies|sender_lis
 // the text, so that no write can forget to invalidate the cache. The schema has no
 // triggers or foreign keys.
 func changesHosts(query string) bool {
-	return strings.HasPrefix(query, "ROLLBACK") || !strings.HasPrefix(query, "SELECT") && hostTables.MatchString(query)
+	return strings.HasPrefix(query, "ROLLBACK") || mayWrite(query) && hostTables.MatchString(query)
 }
 
 // hostCache keeps a writing connection's lookups in hostTables between transactions.

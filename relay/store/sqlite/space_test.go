@@ -126,8 +126,7 @@ func setPages(t *testing.T, s *Store, more int64) {
 }
 
 // SQLite rolls the whole transaction back by itself when a statement finds no
-// room. What its savepoints held is gone, and what follows must not be
-// committed by itself.
+// space. Later statements must not be committed one by one.
 func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 	t.Parallel()
 	var free atomic.Int64

@@ -11,8 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// tx is the writer's side of a transaction. It lives as long as the writer's
-// connection; begin gives it fresh counters for each group.
+// tx implements store.Tx. It lives as long as the writer's connection.
 type tx struct {
 	reader
 	counters *counters
@@ -20,7 +19,8 @@ type tx struct {
 	left     int64        // of them
 	leftWas  int64        // when the closure at hand began
 	seqNow   func() int64
-	traces   bool // the closure at hand wrote to alerts or deliveries
+
+	committed bool // the last transaction was committed, and nothing else has written since
 }
 
 func newTx(c *conn, room func() int64, seqNow func() int64) *tx {
@@ -33,13 +33,16 @@ func newTx(c *conn, room func() int64, seqNow func() int64) *tx {
 // will do: a heartbeat is enough to see that the disk has filled, or has room.
 func (t *tx) begin() {
 	t.left = t.room()
-	t.counters.reset()
+	if !t.committed || t.counters.len() > keptCounters {
+		t.counters.reset()
+	}
+	t.committed = false
 }
 
 // next begins another closure.
 func (t *tx) next() {
 	t.counters.next()
-	t.leftWas, t.traces = t.left, false
+	t.leftWas = t.left
 }
 
 // back takes back what the closure at hand left in memory.

@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,6 @@ type call struct {
 	fn     func(store.Tx) error
 	direct func(*conn) error // runs outside a transaction, alone
 	err    error
-	traces bool // it failed, and what it wrote of alerts may stand in free pages
 	done   chan struct{}
 }
 
@@ -64,9 +64,9 @@ func (s *Store) send(ctx context.Context, c *call) error {
 	}
 }
 
-// write is the writer: the one goroutine that changes the database. It takes
-// all callers that wait, runs each in a savepoint of its own, commits once and
-// answers them. While a commit waits for the disk the next group gathers.
+// write is the writer: the only goroutine that changes the database. It runs all
+// waiting calls in one transaction and commits once. The next group gathers while a
+// commit waits for the disk.
 func (s *Store) write() {
 	defer close(s.written)
 	var reclaim <-chan time.Time // nil while there is no space to reclaim
@@ -105,6 +105,7 @@ func (s *Store) serve(first *call) {
 		}
 	}
 	if first.direct != nil {
+		s.tx.committed = false
 		s.answer([]*call{first}, first.direct(s.w))
 		if s.w != nil {
 			s.w.failed = nil
@@ -176,8 +177,10 @@ func (s *Store) group(first *call, began time.Time) (group []*call, alone *call,
 		return group, nil, err
 	}
 	for i := 0; i < len(group); i++ {
-		if err = s.savepoint(group[i]); err != nil {
+		if spoiled, err := s.run(group[i]); err != nil {
 			return group, alone, err
+		} else if spoiled {
+			return group, alone, s.restart(group, nil)
 		}
 		if alone != nil || len(group) == groupCalls || time.Since(began) > s.groupTime {
 			continue
@@ -194,24 +197,20 @@ func (s *Store) group(first *call, began time.Time) (group []*call, alone *call,
 			group = append(group, c)
 		}
 	}
-	err = s.finish(group)
+	err = s.commit()
 	s.crowd = max(int(s.callers.Load()), s.crowd-1)
 	return group, alone, err
 }
 
-// finish commits what the calls did. SQLite undoes a savepoint, and leaves what it
-// had written to free pages standing there. Where that may be of an alert, nothing
-// of the transaction is kept, and those that went well do it again.
-func (s *Store) finish(calls []*call) error {
-	if !slices.ContainsFunc(calls, func(c *call) bool { return c.traces }) {
-		return s.commit()
-	}
+// restart rolls back a spoiled transaction. It then runs the calls of ran that had
+// succeeded, followed by rest, in a new one.
+func (s *Store) restart(ran, rest []*call) error {
 	if s.rollback(); s.w == nil {
 		if err := s.reopen(); err != nil {
 			return err
 		}
 	}
-	calls = slices.DeleteFunc(slices.Clone(calls), func(c *call) bool { return c.err != nil })
+	calls := append(slices.DeleteFunc(slices.Clone(ran), func(c *call) bool { return c.err != nil }), rest...)
 	if len(calls) == 0 {
 		return nil
 	}
@@ -255,12 +254,14 @@ func (s *Store) rerun(calls []*call) error {
 	if err := s.begin(); err != nil {
 		return err
 	}
-	for _, c := range calls {
-		if err := s.savepoint(c); err != nil {
+	for i, c := range calls {
+		if spoiled, err := s.run(c); err != nil {
 			return err
+		} else if spoiled {
+			return s.restart(calls[:i+1], calls[i+1:])
 		}
 	}
-	return s.finish(calls)
+	return s.commit()
 }
 
 // begin opens a group's transaction.
@@ -271,38 +272,23 @@ func (s *Store) begin() error {
 	return err
 }
 
-// savepoint runs one call. An error of the call is its own; the one returned
-// is that of the transaction, which SQLite may have rolled back by itself: the
-// savepoint is gone then, and neither ROLLBACK TO nor RELEASE finds it.
-func (s *Store) savepoint(c *call) error {
+// run runs one call and stores its result in c.err. The transaction is spoiled if the
+// call failed after a write or a failed statement. err fails the whole group.
+func (s *Store) run(c *call) (spoiled bool, err error) {
 	s.tx.next()
-	if _, err := s.w.exec("SAVEPOINT call"); err != nil {
-		return err
-	}
+	writes := s.w.writes
 	c.err = protect(c.fn, s.tx)
-	if broken := s.w.failed; broken != nil && c.err == nil {
-		c.err = broken // the closure looked away, but its statement failed
-	}
-	if c.traces = c.err != nil && s.tx.traces; c.err == nil {
-		_, err := s.w.exec("RELEASE call")
-		return err
-	}
-	broken := s.w.failed
-	s.w.failed = nil
-	s.tx.back()
-	if _, err := s.w.exec("ROLLBACK TO call"); err != nil {
-		return errors.Join(broken, err)
-	}
-	if _, err := s.w.exec("RELEASE call"); err != nil {
-		return errors.Join(broken, err)
-	}
-	if broken != nil {
+	if broken := s.w.failed; broken != nil {
+		c.err = plain(cmp.Or(c.err, broken), s.path) // the closure may have ignored the error
 		if isFull(broken) || Damaged(broken) {
-			return broken
+			return true, broken
 		}
-		c.err = plain(c.err, s.path)
+		return true, nil
 	}
-	return nil
+	if c.err != nil {
+		s.tx.back()
+	}
+	return c.err != nil && s.w.writes != writes, nil
 }
 
 // protect keeps a panicking closure from taking the writer with it.
@@ -340,6 +326,7 @@ func (s *Store) commit() error {
 		}
 		return errors.Join(store.ErrUnknownOutcome, err, s.reopen())
 	}
+	s.tx.committed = true
 	return nil
 }
 
