@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -10,6 +9,8 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+
+	"github.com/oasisprotocol/curve25519-voi/primitives/ed25519"
 )
 
 // Errors of the key parsers. None of them repeats any of its input.
@@ -71,8 +72,11 @@ func (k PublicKey) Verify(msg []byte, sig string) bool {
 		return false
 	}
 	b, err := DecodeBase64(sig)
-	return err == nil && len(b) == ed25519.SignatureSize && ed25519.Verify(k[:], msg, b)
+	return err == nil && len(b) == ed25519.SignatureSize && ed25519.VerifyWithOptions(k[:], msg, b, asStandardLibrary)
 }
+
+// asStandardLibrary accepts exactly the signatures that crypto/ed25519 accepts.
+var asStandardLibrary = &ed25519.Options{Verify: ed25519.VerifyOptionsStdLib}
 
 // ParseFingerprint reads a fingerprint as people type it (either case, with or
 // without dashes, colons and spaces) and returns it as Fingerprint writes it.
