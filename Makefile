@@ -9,7 +9,7 @@ STATICCHECK = "$(CURDIR)/bin/staticcheck"
 # takes no tags.
 PROMTOOL   = $(GO) run -modfile=.ci/promtool/go.mod -tags=remove_all_sd github.com/prometheus/prometheus/cmd/promtool
 TEST       = GO=$(GO) .ci/test
-CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go)))
+CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go))) relay/bench/nats
 KILL_RUNS  = Crash|Torture
 TEST_TIMEOUT    ?= 10m
 TEST_SKIP       ?=
@@ -20,7 +20,7 @@ TORTURE_TIMEOUT ?= 30m
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race fuzz bench bench-host bench-backup bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
+.PHONY: help run build test test-full test-minio integration compat race fuzz bench bench-relay bench-check bench-host bench-backup bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -82,8 +82,8 @@ race: ## run the tests under the race detector, but for the kill runs (needs a C
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s)
 	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz
 
-bench: ## measure a relay, then a host, then backups, the desk, accounts, metrics, alerts
-	$(GO) run ./relay/bench
+bench: ## run every benchmark: relay, host, backups, admin API, traces, accounts, metrics, alerts, evidence
+	$(MAKE) bench-relay
 	$(MAKE) bench-host
 	$(MAKE) bench-backup
 	$(MAKE) bench-desk
@@ -92,6 +92,22 @@ bench: ## measure a relay, then a host, then backups, the desk, accounts, metric
 	$(MAKE) bench-metrics
 	$(MAKE) bench-alerts
 	$(MAKE) bench-evidence
+
+# The release that make compat checks against. A shallow clone may not have it.
+RELEASE = $(shell sed -n 's/^const releaseCommit = "\(.......\).*/\1/p' .ci/compat/main_test.go)
+RELEASE_BINARY = $(shell git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null && echo bin/release-$(RELEASE))
+
+bench-relay: build ## compare the relay with the release, NATS JetStream and a bare log (BENCH_FLAGS='-only one,batch')
+	$(if $(RELEASE_BINARY),$(MAKE) $(RELEASE_BINARY),@echo "git history does not have release $(RELEASE), so it is not measured" >&2)
+	$(GO) -C relay/bench/nats build -trimpath -o "$(CURDIR)/bin/bench" .
+	bin/bench -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
+
+bin/release-%:
+	source=$$(mktemp -d) && trap 'rm -rf "$$source"' EXIT && git archive $* | tar -xf - -C "$$source" && \
+		$(GO) -C "$$source" build -trimpath -buildvcs=false -o "$(CURDIR)/$@" ./cmd/agentmbx
+
+bench-check: ## test the benchmark's NATS module
+	$(GO) -C relay/bench/nats test -trimpath -vet=off -count=1 .
 
 bench-host: ## measure a host: sealing, pushing, draining, its memory
 	$(GO) test -run '^$$' -bench 'Host(Seal|Open|Row)' ./relay/host
@@ -192,7 +208,7 @@ dockerfile: ## check railway/Dockerfile with BuildKit's own linter; needs no eng
 # Files with the race tag hold one constant each, so they are checked on their own.
 RACE_FILES = $(shell grep -rlx --include='*.go' '//go:build race' .)
 
-vet: ## go vet, also on integration tests, race-only files and the modules under .ci
+vet: ## go vet, also on integration tests, race-only files and the tool modules
 	$(GO) vet -trimpath -tags integration ./...
 	for file in $(RACE_FILES); do $(GO) vet -trimpath $$file || exit; done
 	for module in $(CI_MODULES); do $(GO) -C $$module vet ./... || exit; done

@@ -48,7 +48,8 @@ var mayImport = map[string][]string{
 	"relay/store/testdb":                   {"relay/store", "relay/store/sqlite", "relay/wire"}, // for tests
 	"relay/internal/slowlink":              {},                                                  // for tests
 	"relay/input":                          {},
-	"relay/load":                           {"relay", "relay/host/relayclient", "relay/wire"},
+	"relay/load":                           {"relay", "relay/host/relayclient", "relay/internal/driver", "relay/wire"},
+	"relay/internal/driver":                {},
 	"relay/display":                        {"relay/wire"},
 	"relay/loopback":                       {},
 	"relay/outbound":                       {},
@@ -71,7 +72,8 @@ var mayImport = map[string][]string{
 	"tui":                                  {"admin", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/evidence", "relay/store", "relay/wire", "tui/noquery"},
 	"docs":                                 {}, // tests only
 	"tui/noquery":                          {},
-	"relay/bench":                          {"relay", "relay/authority", "relay/load", "relay/server", "relay/store", "relay/store/sqlite", "relay/wire", "relay/wire/wiretest"},
+	"relay/bench":                          {"relay/bench/internal/harness"},
+	"relay/bench/internal/harness":         {"relay", "relay/authority", "relay/host/relayclient", "relay/internal/driver", "relay/load", "relay/server", "relay/store", "relay/store/sqlite", "relay/wire"},
 }
 
 // layers orders the packages under cmd/agentmbx/internal. Each may import the

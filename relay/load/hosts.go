@@ -65,7 +65,7 @@ func (r *run) makeHosts() error {
 		return err
 	}
 	for i, h := range from {
-		r.senders = append(r.senders, &sender{Host: h, place: i, last: map[*target]int64{}})
+		r.senders = append(r.senders, &sender{Host: h, next: i % r.Targets, last: map[*target]int64{}})
 	}
 	for _, h := range to {
 		r.targets = append(r.targets, &target{Host: h, items: map[uint64]*item{}, refused: map[uint64]struct{}{}})

@@ -20,8 +20,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/driver"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -66,14 +66,11 @@ type run struct {
 
 	calls   context.Context // ends when nothing is waited for any more
 	end     context.CancelFunc
-	sending context.Context // ends when no push is to begin
-	stop    context.CancelFunc
 	polling context.Context // ends when no push is under way: long polls end
 	drain   context.CancelFunc
 
-	began   time.Time // of the sending
-	measure time.Time // after the warm-up
-	room    bell      // a target has room for more
+	schedule *driver.Run
+	room     bell // a target has room for more
 
 	counts  counts
 	times   latencies
@@ -181,14 +178,7 @@ func (r *run) meet(ctx context.Context) error {
 func (r *run) drive(ctx context.Context) Report {
 	r.calls, r.end = context.WithCancel(context.WithoutCancel(ctx))
 	defer r.end()
-	r.began = time.Now()
-	r.measure = r.began.Add(r.Warmup)
-	if r.Duration > 0 {
-		r.sending, r.stop = context.WithDeadline(ctx, r.measure.Add(r.Duration))
-	} else {
-		r.sending, r.stop = context.WithCancel(ctx)
-	}
-	defer r.stop()
+	r.schedule = driver.Start(ctx, driver.Plan{Senders: r.Senders, Rate: r.Rate / float64(r.Batch), Warmup: r.Warmup, Duration: r.Duration})
 	r.polling, r.drain = context.WithCancel(r.calls)
 	defer r.drain()
 
@@ -197,20 +187,16 @@ func (r *run) drive(ctx context.Context) Report {
 	for _, t := range r.targets {
 		pulling.Go(func() { r.receive(t) })
 	}
-	for _, s := range r.senders {
-		pushing.Go(func() { r.send(s) })
-	}
-	var warm tally // what was counted when the warm-up ended
-	if r.Warmup > 0 {
-		watch.Go(func() {
-			_ = backoff.Sleep(r.sending, r.Warmup)
-			warm = r.snapshot()
-		})
-	}
-	watch.Go(func() { pushing.Wait(); r.stop() }) // all of --items are sent
+	var warm tally // the counts at the end of the warm-up
+	pushing.Go(func() {
+		missed := r.schedule.Drive(func() { warm = r.snapshot() }, r.send)
+		if r.Items == 0 {
+			r.counts.behind.Store(missed * int64(r.Batch))
+		}
+	})
 
 	// No push begins after this; those under way have the time of the drain.
-	<-r.sending.Done()
+	<-r.schedule.Sending.Done()
 	r.why.interrupted = ctx.Err() != nil
 	limit := time.AfterFunc(r.Drain, r.end)
 	defer limit.Stop()
@@ -239,12 +225,12 @@ func (t tally) since(was tally) tally {
 }
 
 // measured reports whether what began at this time counts in the latencies.
-func (r *run) measured(at time.Time) bool { return !at.Before(r.measure) }
+func (r *run) measured(at time.Time) bool { return !at.Before(r.schedule.Measured) }
 
 // fatal ends the run at once: what comes after it would mean nothing.
 func (r *run) fatal(why string) {
 	r.why.set(why)
-	r.stop()
+	r.schedule.Stop()
 	r.end()
 }
 

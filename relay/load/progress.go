@@ -24,7 +24,7 @@ func (r *run) watch() {
 	}
 	tick := time.NewTicker(r.Interval)
 	defer tick.Stop()
-	was, at := int64(0), r.began
+	was, at := int64(0), r.schedule.Began
 	for {
 		select {
 		case <-r.calls.Done():
@@ -32,15 +32,15 @@ func (r *run) watch() {
 		case now := <-tick.C:
 			items := r.snapshot().accepted
 			p := Progress{
-				Phase: "load", Elapsed: now.Sub(r.measure), Items: items, Rate: float64(items-was) / max(now.Sub(at).Seconds(), 1e-9),
+				Phase: "load", Elapsed: now.Sub(r.schedule.Measured), Items: items, Rate: float64(items-was) / max(now.Sub(at).Seconds(), 1e-9),
 				P99: r.times.recent.Quantile(0.99), Refused: r.refused.total(), Outage: r.outages.now(),
 				Faults: r.faults.total(), Hosts: r.took.hosts, Of: r.took.hosts,
 			}
 			switch {
-			case r.sending.Err() != nil:
-				p.Phase, p.Elapsed = "drain", now.Sub(r.began)
-			case now.Before(r.measure):
-				p.Phase, p.Elapsed = "warm-up", now.Sub(r.began)
+			case r.schedule.Sending.Err() != nil:
+				p.Phase, p.Elapsed = "drain", now.Sub(r.schedule.Began)
+			case now.Before(r.schedule.Measured):
+				p.Phase, p.Elapsed = "warm-up", now.Sub(r.schedule.Began)
 			}
 			for _, t := range r.targets {
 				p.UnderWay += t.underWay()

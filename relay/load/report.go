@@ -138,7 +138,7 @@ func (p Report) OK() bool { return p.Verdict == VerdictOK }
 
 func (r *run) report(t tally, over time.Time) Report {
 	c := &r.counts
-	seconds := max(0, over.Sub(r.measure).Seconds())
+	seconds := max(0, over.Sub(r.schedule.Measured).Seconds())
 	per := func(n float64) float64 {
 		if seconds == 0 {
 			return 0

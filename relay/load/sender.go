@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -13,9 +12,8 @@ import (
 // sender is a host that pushes, one push at a time.
 type sender struct {
 	*Host
-	place int
-	next  int               // the target whose turn it is
-	last  map[*target]int64 // the highest seq accepted there
+	next int               // the target whose turn it is
+	last map[*target]int64 // the highest seq accepted there
 }
 
 // batch is one push: items for one target.
@@ -26,33 +24,25 @@ type batch struct {
 	tries int
 }
 
-// send pushes until no push is to begin any more.
-func (r *run) send(s *sender) {
-	pace := newPace(r, s.place)
-	s.next = s.place % len(r.targets)
-	for r.sending.Err() == nil {
-		due, ok := pace.wait()
-		if !ok {
-			break
-		}
-		n := r.claim()
-		if n == 0 {
-			return
-		}
-		t := r.pick(s, n)
-		if t == nil {
-			break
-		}
-		b := r.fill(s, t, n)
-		if b.due = due; due.IsZero() {
-			b.due = time.Now()
-		}
-		t.expect(b)
-		pace.begun++
-		r.counts.pushed.Add(int64(n))
-		r.push(s, t, b)
+// send makes one push and reports whether the sender may make another.
+func (r *run) send(sender int, due time.Time) bool {
+	s := r.senders[sender]
+	n := r.claim()
+	if n == 0 {
+		return false
 	}
-	r.counts.behind.Add(pace.behind() * int64(r.Batch))
+	t := r.pick(s, n)
+	if t == nil {
+		return false
+	}
+	b := r.fill(s, t, n)
+	if b.due = due; due.IsZero() {
+		b.due = time.Now()
+	}
+	t.expect(b)
+	r.counts.pushed.Add(int64(n))
+	r.push(s, t, b)
+	return true
 }
 
 // claim takes the items of the next push; 0 when all of --items are taken.
@@ -78,7 +68,7 @@ func (r *run) pick(s *sender, n int) *target {
 		}
 		select {
 		case <-bell:
-		case <-r.sending.Done():
+		case <-r.schedule.Sending.Done():
 			return nil
 		}
 	}
@@ -109,7 +99,7 @@ func (r *run) push(s *sender, t *target, b *batch) {
 				r.times.push.Add(now.Sub(b.due))
 			}
 			if r.settle(s, t, b, results, now) {
-				_ = r.Pause(r.sending, limitPause) // not to hammer what refuses
+				_ = r.Pause(r.schedule.Sending, limitPause) // not to hammer what refuses
 			}
 			return
 		}
@@ -179,54 +169,4 @@ func (r *run) verify(t *target, it *item, res *relayclient.PushResult) (seq int6
 		return 0, false
 	}
 	return a.Targets[0].Seq, true
-}
-
-// pace says when a sender's next push is due. Without a rate that is at once.
-// With one, pushes are due at fixed times, whatever the answers: one that comes
-// to its turn late has waited since then, and that counts (else a slow relay
-// would be asked less and look better, which is called coordinated omission).
-type pace struct {
-	r     *run
-	first time.Time
-	every time.Duration // 0: no rate
-	begun int64
-}
-
-func newPace(r *run, place int) *pace {
-	p := &pace{r: r}
-	if r.Rate > 0 {
-		every := float64(r.Senders*r.Batch) / r.Rate * float64(time.Second)
-		p.every = time.Duration(every)
-		p.first = r.began.Add(time.Duration(every * float64(place) / float64(r.Senders)))
-	}
-	return p
-}
-
-// wait waits until a push is due and returns when it was, the zero time without
-// a rate. It is false when none is to begin any more.
-func (p *pace) wait() (due time.Time, ok bool) {
-	if p.every == 0 {
-		return due, true
-	}
-	due = p.first.Add(time.Duration(p.begun) * p.every)
-	if d := time.Until(due); d > 0 && backoff.Sleep(p.r.sending, d) != nil {
-		return due, false
-	}
-	return due, true
-}
-
-// behind is how many pushes were due and never begun, without one that was to
-// follow the last.
-func (p *pace) behind() int64 {
-	if p.every == 0 || p.r.Items > 0 {
-		return 0
-	}
-	end := time.Now()
-	if at, ok := p.r.sending.Deadline(); ok && at.Before(end) {
-		end = at
-	}
-	if end.Before(p.first) {
-		return 0
-	}
-	return max(0, int64(end.Sub(p.first)/p.every)-p.begun)
 }

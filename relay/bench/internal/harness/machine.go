@@ -1,4 +1,4 @@
-package main
+package harness
 
 import (
 	"bytes"
@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// disk is the file system that a folder stands on.
+// disk is the file system that holds a directory.
 type disk struct {
 	device, fs, mount string
 	memory            bool // writes to it are not durable and cost nothing
@@ -20,7 +20,7 @@ type disk struct {
 
 func (d disk) String() string { return fmt.Sprintf("%s (%s on %s)", d.fs, d.device, d.mount) }
 
-// diskOf finds the mount that a folder is under.
+// diskOf returns the mount that contains dir.
 func diskOf(dir string) (disk, error) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
@@ -38,7 +38,7 @@ func diskOf(dir string) (disk, error) {
 		}
 		mount := strings.ReplaceAll(f[1], `\040`, " ")
 		rest, under := strings.CutPrefix(dir, strings.TrimSuffix(mount, "/"))
-		if under && (rest == "" || rest[0] == '/') && len(mount) >= len(d.mount) { // the later of two on one place counts
+		if under && (rest == "" || rest[0] == '/') && len(mount) >= len(d.mount) { // a later mount hides an earlier one
 			d = disk{device: f[0], fs: f[2], mount: mount}
 		}
 	}
@@ -46,7 +46,7 @@ func diskOf(dir string) (disk, error) {
 	return d, nil
 }
 
-// machine names what the numbers were taken on.
+// machine describes the hardware and the Go version.
 func machine(d disk) string {
 	cpu := "unknown processor"
 	if info, err := os.ReadFile("/proc/cpuinfo"); err == nil {
@@ -60,17 +60,7 @@ func machine(d disk) string {
 	return fmt.Sprintf("%d cores (%s), %s, %s/%s, %s", runtime.NumCPU(), cpu, runtime.Version(), runtime.GOOS, runtime.GOARCH, d)
 }
 
-// raiseFiles lets this process and its children hold thousands of connections.
-func raiseFiles() error {
-	var l syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
-		return err
-	}
-	l.Cur = l.Max
-	return syscall.Setrlimit(syscall.RLIMIT_NOFILE, &l)
-}
-
-// memoryOf is what a process holds in memory now, and held at most, in bytes.
+// memoryOf returns the current and peak resident memory of a process, in bytes.
 func memoryOf(pid int) (now, most int64, err error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -96,7 +86,7 @@ func memoryOf(pid int) (now, most int64, err error) {
 // Linux that Go runs on.
 const clockTick = 10 * time.Millisecond
 
-// cpuOf is the processor time that a process has used.
+// cpuOf returns the CPU time that a process has used.
 func cpuOf(pid int) (time.Duration, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -112,4 +102,11 @@ func cpuOf(pid int) (time.Duration, error) {
 	}
 	system, err := strconv.ParseInt(f[12], 10, 64)
 	return time.Duration(user+system) * clockTick, err
+}
+
+// ownCPU returns the CPU time that this process has used.
+func ownCPU() time.Duration {
+	var u syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // fails only for bad arguments
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

@@ -1,0 +1,227 @@
+// Package harness compares the relay with other servers under the same load.
+//
+// Every server is a child process with its data on a real disk. The servers of a row
+// take turns in each round, and a ratio is the median of the same-round ratios,
+// because the speed of a shared machine drifts.
+//
+// A run fails if a server rejects an item or stores fewer items than it acknowledged.
+// It never fails because of timing.
+package harness
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/load"
+)
+
+// A Peer is a third-party server to compare the relay with.
+type Peer struct {
+	Name string
+	Lone bool   // include it in the row with one sender
+	Note string // how it is configured, printed below the table
+
+	// Serve runs the server in a child process until ctx is done. It calls ready
+	// with the server's URL once it accepts connections.
+	Serve func(ctx context.Context, dir string, ready func(url string)) error
+	// Connect returns a client for the given number of senders.
+	Connect func(ctx context.Context, url string, senders int, mail *load.Mail) (Client, error)
+}
+
+// A Client puts load on one server.
+type Client interface {
+	// Push sends n new items and returns when the server has acknowledged all of them.
+	// Calls for different senders are concurrent.
+	Push(ctx context.Context, sender, n int) error
+	// Collect returns the number of items stored since the previous call, and removes them.
+	Collect(ctx context.Context) (int64, error)
+	Close()
+}
+
+// Main runs the command and exits.
+func Main(peers ...Peer) {
+	RunChild(peers...)
+	exit(func(ctx context.Context) error { return Run(ctx, os.Args[1:], os.Stdout, os.Stderr, peers...) })
+}
+
+// exit runs f until it returns or a signal arrives, then ends the process.
+func exit(f func(context.Context) error) {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // a second signal kills the process
+	if err := f(ctx); err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+	os.Exit(0)
+}
+
+type options struct {
+	quick, json, presign bool
+	rounds               int
+	window, idle         time.Duration
+	only, dir            string
+	binary, other        string
+	body                 int
+	profile              string
+	profileBatch         int
+
+	senders     int
+	batch       int // items per request in the batch rows
+	depth, page int // items in a deep queue, and in one pull
+	storedHosts int // in the full store
+	storedItems int
+	polls       int
+}
+
+func parse(args []string) (options, error) {
+	o := options{senders: 16, batch: 100, depth: 9000, page: 500, storedHosts: 100_000, storedItems: 1_000_000, polls: 5000}
+	f := flag.NewFlagSet("bench", flag.ExitOnError)
+	f.BoolVar(&o.quick, "quick", false, "check the benchmark in a few seconds, with sizes too small to measure anything")
+	f.BoolVar(&o.json, "json", false, "print JSON instead of Markdown")
+	f.IntVar(&o.rounds, "rounds", 5, "rounds per row")
+	f.DurationVar(&o.window, "window", 1500*time.Millisecond, "measured load per server and round")
+	f.DurationVar(&o.idle, "idle", 10*time.Second, "how long to watch idle long polls")
+	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(), ", ")+" (default all)")
+	f.StringVar(&o.dir, "dir", "", "`directory` on the disk to measure (default: in the user's cache directory)")
+	f.StringVar(&o.binary, "bin", "", "agentmbx `binary` to measure (default: build this tree)")
+	f.StringVar(&o.other, "other", "", "earlier agentmbx `binary` to measure in the same rounds")
+	f.BoolVar(&o.presign, "presign", false, "sign pushes before each round, leaving more CPU time for the server")
+	f.IntVar(&o.body, "body", 500, "`bytes` of text per item; 500 makes a sealed item of about 2 KiB")
+	f.StringVar(&o.profile, "profile", "", "instead of the table, write a CPU profile of this tree's relay under load to `file`")
+	f.IntVar(&o.profileBatch, "profile-batch", 100, "items per request with -profile")
+	_ = f.Parse(args) // exits on error
+	if o.quick {
+		o.rounds, o.window, o.idle = 1, 20*time.Millisecond, 50*time.Millisecond
+		o.senders, o.batch, o.depth, o.page, o.storedHosts, o.storedItems, o.polls = 2, 5, 20, 5, 50, 200, 12
+	}
+	if o.rounds < 1 || o.window <= 0 || o.idle <= 0 || o.body < 1 || o.profileBatch < 1 {
+		return o, errors.New("-rounds, -window, -idle, -body and -profile-batch must be positive")
+	}
+	for name := range strings.SplitSeq(o.only, ",") {
+		if name != "" && !slices.Contains(rowNames(), name) {
+			return o, fmt.Errorf("unknown row %q: choose from %s", name, strings.Join(rowNames(), ", "))
+		}
+	}
+	return o, nil
+}
+
+// bench is the state of one run.
+type bench struct {
+	options
+	peers    []Peer
+	progress io.Writer
+	work     string // holds the servers' data
+	from, to []*load.Host
+	mail     *load.Mail
+	running  []*process
+	report   Report
+}
+
+// Run measures the rows that args select and writes the report to out. The calling
+// program must call RunChild with the same peers when it starts.
+func Run(ctx context.Context, args []string, out, progress io.Writer, peers ...Peer) (err error) {
+	b := &bench{peers: peers, progress: progress}
+	if b.options, err = parse(args); err != nil {
+		return err
+	}
+	if b.work, err = workDir(b.dir); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.stopAll(), os.RemoveAll(b.work)) }()
+	if err := b.prepare(ctx); err != nil {
+		return err
+	}
+	if b.profile != "" {
+		err = b.takeProfile(ctx)
+	} else {
+		err = b.measureRows(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return b.report.write(out, b.json)
+}
+
+func (b *bench) prepare(ctx context.Context) error {
+	disk, err := diskOf(b.work)
+	if err != nil {
+		return err
+	}
+	if disk.memory && !b.quick {
+		return fmt.Errorf("%s is in memory (%s), where a sync costs nothing: set -dir to a directory on a disk", b.work, disk.fs)
+	}
+	if b.from, err = load.NewHosts("sender-", b.senders); err != nil {
+		return err
+	}
+	if b.to, err = load.NewHosts("target-", b.senders); err != nil {
+		return err
+	}
+	if b.mail, err = load.NewMail(b.from[0], b.to[0], b.body); err != nil {
+		return err
+	}
+	b.report = Report{
+		Machine: machine(disk), Senders: b.senders, ItemBytes: b.mail.Size(), Rounds: b.rounds,
+		WindowS: b.window.Seconds(), Presigned: b.presign, Quick: b.quick,
+	}
+	if b.binary != "" {
+		return nil
+	}
+	b.binary = filepath.Join(b.work, "agentmbx")
+	return buildRelay(ctx, b.binary)
+}
+
+// buildRelay builds agentmbx in the product's module, which may not be the current one.
+func buildRelay(ctx context.Context, binary string) error {
+	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/agentmbx/agentmbx").Output()
+	if err != nil {
+		return fmt.Errorf("find the relay's source: %w: run in the repository, or set -bin", err)
+	}
+	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", binary, "./cmd/agentmbx")
+	build.Dir, build.Env = strings.TrimSpace(string(root)), append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("build the relay: %w\n%s", err, out)
+	}
+	return nil
+}
+
+func (b *bench) measureRows(ctx context.Context) error {
+	for _, row := range rows {
+		if b.only != "" && !slices.Contains(strings.Split(b.only, ","), row.name) {
+			continue
+		}
+		began := time.Now()
+		if err := errors.Join(row.measure(b, ctx), b.stopAll()); err != nil {
+			return fmt.Errorf("row %s: %w", row.name, err)
+		}
+		fmt.Fprintf(b.progress, "row %s took %.1f s\n", row.name, time.Since(began).Seconds())
+	}
+	return nil
+}
+
+// workDir creates a temporary directory in parent, or in the user's cache directory.
+// The system's temporary directory is often in memory.
+func workDir(parent string) (dir string, err error) {
+	if parent == "" {
+		if parent, err = os.UserCacheDir(); err != nil {
+			return "", fmt.Errorf("%w: set -dir", err)
+		}
+	}
+	if parent, err = filepath.Abs(parent); err != nil {
+		return "", err
+	}
+	if err := os.MkdirAll(parent, 0o700); err != nil {
+		return "", err
+	}
+	return os.MkdirTemp(parent, "agentmbx-bench-")
+}

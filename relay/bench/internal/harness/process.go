@@ -1,0 +1,152 @@
+package harness
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime/pprof"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/server"
+)
+
+// The harness runs its own executable as every server except agentmbx.
+const (
+	childEnv   = "MBX_BENCH_CHILD"   // the server's name
+	dirEnv     = "MBX_BENCH_DIR"     // its data directory
+	profileEnv = "MBX_BENCH_PROFILE" // the file for its CPU profile
+
+	profiledName = "profiled relay"
+	readyPrefix  = "listening on " // precedes the URL in a server's output
+)
+
+// RunChild runs a server and exits if the harness started this process. Otherwise it returns.
+func RunChild(peers ...Peer) {
+	for _, p := range slices.Concat(peers, []Peer{{Name: bareName, Serve: serveBare}, {Name: profiledName, Serve: serveProfiled}}) {
+		if p.Name == os.Getenv(childEnv) {
+			exit(func(ctx context.Context) error {
+				return p.Serve(ctx, os.Getenv(dirEnv), func(url string) { fmt.Println(readyPrefix + url) })
+			})
+		}
+	}
+}
+
+// process is a running server.
+type process struct {
+	name, dir, url string
+	cmd            *exec.Cmd
+	stderr         bytes.Buffer // read only after cmd.Wait
+	client         Client
+}
+
+func (p *process) pid() int { return p.cmd.Process.Pid }
+
+// newDir returns the name of a data directory for the next server.
+func (b *bench) newDir() string { return filepath.Join(b.work, strconv.Itoa(len(b.running))) }
+
+// startChild runs one of the servers that RunChild knows.
+func (b *bench) startChild(ctx context.Context, name, dir string) (*process, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	return b.start(ctx, name, dir, []string{childEnv + "=" + name, dirEnv + "=" + dir, profileEnv + "=" + b.profile}, self)
+}
+
+// start runs a server and waits until it prints its URL.
+func (b *bench) start(ctx context.Context, name, dir string, env []string, program string, args ...string) (*process, error) {
+	p := &process{name: name, dir: dir, cmd: exec.Command(program, args...)}
+	p.cmd.Env, p.cmd.Stderr = append(os.Environ(), env...), &p.stderr
+	out, err := p.cmd.StdoutPipe() // servers print only a few start-up lines, which fit in the pipe
+	if err != nil {
+		return nil, err
+	}
+	if err := p.cmd.Start(); err != nil {
+		return nil, err
+	}
+	b.running = append(b.running, p)
+	ctx, cancel := context.WithTimeout(ctx, 90*time.Second)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { _ = p.cmd.Process.Kill() })()
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if _, url, ok := strings.Cut(lines.Text(), readyPrefix); ok {
+			p.url = url
+			return p, nil
+		}
+	}
+	return nil, fmt.Errorf("%s did not start", name) // stopAll adds its error output
+}
+
+// stopAll stops every server and removes its data.
+func (b *bench) stopAll() (err error) {
+	for _, p := range b.running {
+		if p.client != nil {
+			p.client.Close()
+		}
+		_ = p.cmd.Process.Signal(syscall.SIGTERM) // Wait reports a server that has already exited
+		kill := time.AfterFunc(time.Minute, func() { _ = p.cmd.Process.Kill() })
+		if failure := p.cmd.Wait(); failure != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w\n%s", p.name, failure, &p.stderr))
+		}
+		kill.Stop()
+		err = errors.Join(err, os.RemoveAll(p.dir))
+	}
+	b.running = nil
+	return err
+}
+
+// liftedLimits returns the default limits with rates and quotas at their maximum, and
+// the environment variables that set them.
+func liftedLimits() (l relay.Limits, env []string) {
+	l = relay.DefaultLimits()
+	for _, f := range relay.LimitFields(&l) {
+		switch f.Name {
+		case "max_queue_items", "max_queue_bytes", "max_sender_items", "max_sender_bytes", "max_owner_items", "max_owner_bytes",
+			"pushes_per_minute", "enrol_per_minute", "enrolments":
+			*f.Value = f.Max
+			env = append(env, fmt.Sprintf("MBX_RELAY_LIMIT_%s=%d", strings.ToUpper(f.Name), f.Max))
+		}
+	}
+	return l, env
+}
+
+// serveProfiled runs the relay's packages under the CPU profiler.
+func serveProfiled(ctx context.Context, dir string, ready func(string)) (err error) {
+	key, st, err := openStore(ctx, dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, st.Close()) }()
+	limits, _ := liftedLimits()
+	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: "bench", Limits: limits, Authority: authority.HostKey{}})
+	if err != nil {
+		return err
+	}
+	f, err := os.Create(os.Getenv(profileEnv))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	if err := pprof.StartCPUProfile(f); err != nil {
+		return err
+	}
+	defer pprof.StopCPUProfile()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	ready("http://" + l.Addr().String())
+	return server.New(server.Options{Relay: r}).Serve(ctx, l)
+}

@@ -1,0 +1,122 @@
+package harness
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// Report is the result of a run, as -json prints it.
+type Report struct {
+	Machine   string   `json:"machine"`
+	Senders   int      `json:"senders"`
+	ItemBytes int      `json:"item_bytes"`
+	Rounds    int      `json:"rounds"`
+	WindowS   float64  `json:"window_s"`
+	Presigned bool     `json:"presigned"`
+	Quick     bool     `json:"quick"`
+	Rows      []Row    `json:"rows"`
+	Idle      *Idle    `json:"idle,omitempty"`
+	Notes     []string `json:"notes"`
+}
+
+// Row is one server under one load. Latencies and CPU times are medians over rounds.
+type Row struct {
+	Load         string  `json:"load"`
+	Server       string  `json:"server"`
+	ItemsPerS    Spread  `json:"items_per_s"`
+	Ratio        *Spread `json:"ratio,omitempty"` // items/s of the load's first row, divided by this row's
+	P50          float64 `json:"p50_ms"`
+	P99          float64 `json:"p99_ms"`
+	ServerCPU    float64 `json:"server_cpu_us_per_item"`
+	ClientCPU    float64 `json:"client_cpu_us_per_item"`
+	PeakMiB      int64   `json:"peak_mib"`     // the server's resident memory
+	Acknowledged int64   `json:"acknowledged"` // items in all rounds
+	Stored       int64   `json:"stored"`
+}
+
+// Spread summarises a value over rounds.
+type Spread struct {
+	Median float64 `json:"median"`
+	Min    float64 `json:"min"`
+	Max    float64 `json:"max"`
+}
+
+// Idle is the cost of open long polls.
+type Idle struct {
+	Polls      int     `json:"polls"`
+	Seconds    float64 `json:"seconds"`
+	CPUPercent float64 `json:"cpu_percent"` // of one core
+	MiB        int64   `json:"mib"`
+}
+
+func spread(rounds int, value func(round int) float64) Spread {
+	v := make([]float64, rounds)
+	for i := range v {
+		v[i] = value(i)
+	}
+	slices.Sort(v)
+	return Spread{Median: (v[(rounds-1)/2] + v[rounds/2]) / 2, Min: v[0], Max: v[rounds-1]}
+}
+
+func summarise(s []sample) Row {
+	r := Row{
+		ItemsPerS: spread(len(s), func(i int) float64 { return s[i].rate }),
+		P50:       spread(len(s), func(i int) float64 { return s[i].p50 }).Median,
+		P99:       spread(len(s), func(i int) float64 { return s[i].p99 }).Median,
+		ServerCPU: spread(len(s), func(i int) float64 { return s[i].serverCPU }).Median,
+		ClientCPU: spread(len(s), func(i int) float64 { return s[i].clientCPU }).Median,
+	}
+	for _, round := range s {
+		r.Acknowledged += round.acknowledged
+		r.Stored += round.stored
+	}
+	return r
+}
+
+// note adds a sentence below the table, once.
+func (r *Report) note(text string) {
+	if !slices.Contains(r.Notes, text) {
+		r.Notes = append(r.Notes, text)
+	}
+}
+
+func (r *Report) write(out io.Writer, asJSON bool) error {
+	if asJSON {
+		enc := json.NewEncoder(out)
+		enc.SetIndent("", "  ")
+		return enc.Encode(r)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "Measured on %s.\n", r.Machine)
+	fmt.Fprintf(&b, "%d senders, each with its own target, send items of %s bytes over loopback and share the cores with the server.\n", r.Senders, commas(r.ItemBytes))
+	fmt.Fprintf(&b, "Figures are medians (min–max) of %d interleaved rounds of %g s. Queues are emptied between rounds, except the deep ones.\n", r.Rounds, r.WindowS)
+	b.WriteString("A ratio is the items/s of the load's first row divided by this row's, in the same round: below 1, the first row is slower.\n\n")
+	b.WriteString("| Load | Server | Items/s | Ratio | p50 ms | p99 ms | Server CPU µs/item | Client CPU µs/item | Peak MiB |\n")
+	b.WriteString("|---|---|--:|--:|--:|--:|--:|--:|--:|\n")
+	for _, row := range r.Rows {
+		name, ratio, rate := row.Load, "", row.ItemsPerS
+		if s := row.Ratio; s != nil {
+			name, ratio = "", fmt.Sprintf("%.2f (%.2f–%.2f)", s.Median, s.Min, s.Max)
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s (%s–%s) | %s | %.1f | %.1f | %.0f | %.0f | %d |\n", name, row.Server,
+			commas(int(rate.Median)), commas(int(rate.Min)), commas(int(rate.Max)), ratio, row.P50, row.P99, row.ServerCPU, row.ClientCPU, row.PeakMiB)
+	}
+	b.WriteString("\n")
+	if i := r.Idle; i != nil {
+		fmt.Fprintf(&b, "- With %s idle long polls, the relay uses %d MiB and %.1f%% of a core over %g s.\n", commas(i.Polls), i.MiB, i.CPUPercent, i.Seconds)
+	}
+	if r.Presigned {
+		b.WriteString("- Pushes were signed before each round.\n")
+	}
+	if r.Quick {
+		b.WriteString("- This was a -quick run. Its figures mean nothing.\n")
+	}
+	for _, note := range r.Notes {
+		fmt.Fprintf(&b, "- %s\n", note)
+	}
+	_, err := io.WriteString(out, b.String())
+	return err
+}
