@@ -52,7 +52,7 @@ type run struct {
 	Config
 	id        string
 	guard     *guard
-	transport *http.Transport
+	transport transport
 	client    *relayclient.Client
 	took      enrolment
 
@@ -137,8 +137,16 @@ func newRun(ctx context.Context, c Config) (*run, error) {
 	return r, r.makeHosts()
 }
 
+type transport interface {
+	http.RoundTripper
+	CloseIdleConnections()
+}
+
 // newTransport dials only what the guard allows, and keeps a connection for each host.
-func (r *run) newTransport() *http.Transport {
+func (r *run) newTransport() transport {
+	if !r.guard.remote && strings.HasPrefix(r.URL, "http://") {
+		return &driver.Transport{Dial: r.guard.dial} // leaves more CPU time for a local relay
+	}
 	t := relayclient.NewTransport()
 	if !r.guard.remote {
 		t.Proxy = nil // a proxy could forward the load to another machine
