@@ -43,7 +43,7 @@ func (a *attempt) begin() {
 // again. It is false when there is no use in that.
 func (r *run) again(a *attempt, err error) bool {
 	if r.guard.tripped() {
-		r.fatal("the relay's name has come to mean an address of another machine")
+		r.fatal("the relay's host name now resolves to another machine")
 		return false
 	}
 	if r.calls.Err() != nil {
@@ -61,20 +61,20 @@ func (r *run) again(a *attempt, err error) bool {
 			return false
 		}
 		if now.Sub(a.failed) > r.GiveUp {
-			r.fatal(fmt.Sprintf("the relay has refused a %s for %s: %v", a.what, r.GiveUp, s))
+			r.fatal(fmt.Sprintf("the relay rejected a retried %s for %s: %v", a.what, r.GiveUp, s))
 			return false
 		}
 	case errors.Is(err, relayclient.ErrBadAnswer):
 		r.answered(now)
 		r.faults.note(FaultBadAnswer, err.Error())
 		if a.tries >= badInARow {
-			r.fatal("the relay keeps answering what the protocol does not allow: " + err.Error())
+			r.fatal("the relay keeps sending invalid responses: " + err.Error())
 			return false
 		}
 	default:
 		r.outages.failed(a.began)
 		if now.Sub(a.failed) > r.GiveUp {
-			r.fatal(fmt.Sprintf("the relay has not answered a %s for %s", a.what, r.GiveUp))
+			r.fatal(fmt.Sprintf("the relay did not respond to a retried %s for %s", a.what, r.GiveUp))
 			return false
 		}
 	}
@@ -112,9 +112,9 @@ func (r *run) refusedCall(what string, s *relayclient.StatusError) bool {
 	case s.Status >= 500, s.Status == http.StatusRequestTimeout:
 		return true
 	case s.Code == "EPOCH", s.Status == http.StatusConflict && s.Epoch != "":
-		r.fatal("the relay began a new epoch: its store was restored, or its epoch rotated, under the load")
+		r.fatal("the relay has a new epoch: its store was restored or its epoch was rotated during the test")
 	default:
-		r.fatal(fmt.Sprintf("the relay refuses a %s: %v", what, s))
+		r.fatal(fmt.Sprintf("the relay rejected the %s: %v", what, s))
 	}
 	return false
 }
@@ -128,9 +128,9 @@ func (r *run) sameRelay() {
 	case err != nil: // still away: the call itself finds out
 	case in.RelayKey != r.key:
 		r.faults.note(FaultKey, in.RelayKey.Fingerprint())
-		r.fatal(fmt.Sprintf("the relay came back with another key, %s", in.RelayKey.Fingerprint()))
+		r.fatal(fmt.Sprintf("the relay restarted with a different key, %s", in.RelayKey.Fingerprint()))
 	case in.Epoch != r.epoch:
-		r.fatal("the relay came back with a new epoch: its store was restored, or its epoch rotated, under the load")
+		r.fatal("the relay restarted with a new epoch: its store was restored or its epoch was rotated during the test")
 	}
 }
 
@@ -140,7 +140,7 @@ func (r *run) tooMany() bool {
 	if r.faults.total() < most {
 		return false
 	}
-	r.fatal(fmt.Sprintf("%d faults are enough", most))
+	r.fatal(fmt.Sprintf("reached the limit of %d faults", most))
 	return true
 }
 

@@ -10,10 +10,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// DefaultURL is where a relay listens that was told nothing.
+// DefaultURL is the address of a relay with default settings.
 const DefaultURL = "http://127.0.0.1:7374"
 
-// Bounds of a load.
+// Limits on a Config.
 const (
 	MaxHosts    = 1000 // senders, and targets
 	MaxBatch    = 10_000
@@ -23,25 +23,25 @@ const (
 	MaxRate     = 1_000_000
 )
 
-// Config is the load that is asked for. Zero fields at the end have defaults.
+// Config describes a load test. The fields from Timeout on are optional.
 type Config struct {
 	URL              string
 	Senders, Targets int
 	Size             int           // bytes of a body, before it is sealed
-	Duration         time.Duration // of the sending, after the warm-up; 0 with Items: until they are sent
-	Warmup           time.Duration // load before it, verified and not measured
-	Items            int64         // to send in all; 0: as many as Duration takes
+	Duration         time.Duration // sending time after the warm-up; 0 with Items means until all are sent
+	Warmup           time.Duration // initial load that is verified but not measured
+	Items            int64         // total to send; 0 means no limit
 	Batch            int           // items in a push
-	Rate             float64       // items a second in all, whatever the answers; 0: each push follows the one before
-	Backlog          int           // items under way to one target at most; 0: 1000, or as many as the relay's limits let wait
-	Remote           bool          // the relay may be another machine's: whoever asks runs it
+	Rate             float64       // total items per second; 0 sends each push after the previous response
+	Backlog          int           // maximum unacknowledged items per target; 0 means 1000, or the relay's quota if lower
+	Remote           bool          // allow a relay on another machine
 
-	Timeout  time.Duration  // of one call; 15 s
-	Drain    time.Duration  // to get the last answers and to empty the queues; 30 s
-	GiveUp   time.Duration  // the relay may be away; 1 min
-	Enrol    time.Duration  // the relay's rate of enrolments may cost; 15 min
-	Interval time.Duration  // between calls of Show; 1 s
-	Say      func(string)   // takes lines for people; may be nil
+	Timeout  time.Duration  // per request; default 15 s
+	Drain    time.Duration  // to wait for the last responses, and again to empty the queues; default 30 s
+	GiveUp   time.Duration  // how long to retry a request; default 1 min
+	Enrol    time.Duration  // how long to wait for the enrolment rate limit; default 15 min
+	Interval time.Duration  // between calls of Show; default 1 s
+	Say      func(string)   // receives status messages; may be nil
 	Show     func(Progress) // may be nil
 	Resolver Resolver       // nil means the system's
 	// Pause waits; nil means a timer. It returns the error of a context that ends first.
@@ -62,27 +62,27 @@ func (c Config) checked() (Config, error) {
 	c.URL = url
 	switch {
 	case c.Senders < 1 || c.Senders > MaxHosts:
-		return c, ask("--senders %d is out of bounds: 1 to %d", c.Senders, MaxHosts)
+		return c, ask("--senders %d is out of range: use 1 to %d", c.Senders, MaxHosts)
 	case c.Targets < 1 || c.Targets > MaxHosts:
-		return c, ask("--targets %d is out of bounds: 1 to %d", c.Targets, MaxHosts)
+		return c, ask("--targets %d is out of range: use 1 to %d", c.Targets, MaxHosts)
 	case c.Size < 1 || c.Size > wire.MaxPlainBody:
-		return c, ask("--size %d is out of bounds: 1 to %d bytes", c.Size, wire.MaxPlainBody)
+		return c, ask("--size %d is out of range: use 1 to %d bytes", c.Size, wire.MaxPlainBody)
 	case c.Items < 0:
-		return c, ask("--items %d is out of bounds: 1 or more, or 0 for no number", c.Items)
+		return c, ask("--items %d is out of range: use 1 or more, or 0 for no limit", c.Items)
 	case c.Items == 0 && c.Duration == 0:
-		return c, ask("say how long: --duration or --items")
+		return c, ask("the test has no length: set --duration or --items")
 	case c.Duration != 0 && (c.Duration < time.Second || c.Duration > MaxDuration):
-		return c, ask("--duration %s is out of bounds: 1s to 24h", c.Duration)
+		return c, ask("--duration %s is out of range: use 1s to 24h", c.Duration)
 	case c.Warmup < 0 || c.Warmup > time.Hour:
-		return c, ask("--warmup %s is out of bounds: 0s to 1h", c.Warmup)
+		return c, ask("--warmup %s is out of range: use 0s to 1h", c.Warmup)
 	case c.Warmup > 0 && c.Items > 0:
-		return c, ask("--warmup goes with --duration, not with --items")
+		return c, ask("--warmup cannot be combined with --items: use --duration")
 	case c.Batch < 1 || c.Batch > MaxBatch:
-		return c, ask("--batch %d is out of bounds: 1 to %d", c.Batch, MaxBatch)
+		return c, ask("--batch %d is out of range: use 1 to %d", c.Batch, MaxBatch)
 	case c.Rate != 0 && !(c.Rate >= MinRate && c.Rate <= MaxRate):
-		return c, ask("--rate %g is out of bounds: %g to %d items a second, or 0 for none", c.Rate, MinRate, MaxRate)
+		return c, ask("--rate %g is out of range: use %g to %d items per second, or 0 for no fixed rate", c.Rate, MinRate, MaxRate)
 	case c.Backlog < 0 || c.Backlog > MaxBacklog:
-		return c, ask("--backlog %d is out of bounds: 1 to %d, or 0 to choose", c.Backlog, MaxBacklog)
+		return c, ask("--backlog %d is out of range: use 1 to %d, or 0 for the default", c.Backlog, MaxBacklog)
 	case c.Backlog > 0 && c.Backlog < c.Batch:
 		return c, ask("--backlog %d is less than --batch %d", c.Backlog, c.Batch)
 	}

@@ -65,10 +65,10 @@ func (r *run) enrolAll(ctx context.Context) error {
 	case r.guard.tripped():
 		err = r.guard.refusal()
 	case ctx.Err() != nil:
-		err = fmt.Errorf("interrupted while hosts were enrolled: %w", ctx.Err())
+		err = fmt.Errorf("interrupted while enrolling hosts: %w", ctx.Err())
 	}
 	if err != nil && r.took.hosts > 0 {
-		return fmt.Errorf("%w; %d hosts named %s… stay enrolled there", err, r.took.hosts, r.prefix())
+		return fmt.Errorf("%w; %d hosts named %s… remain enrolled", err, r.took.hosts, r.prefix())
 	}
 	return err
 }
@@ -100,9 +100,9 @@ func (r *run) enrolOne(ctx context.Context, h *Host) error {
 				return err
 			}
 		case s.Status == http.StatusForbidden && s.Code == "DENIED":
-			return fmt.Errorf("%w: this relay lets in hosts of accounts only, or denies these, and a load makes hosts that have but a key: start one with MBX_RELAY_AUTHORITY=host-key", err)
+			return fmt.Errorf("%w: the relay requires accounts or denies the test hosts: use a relay with MBX_RELAY_AUTHORITY=host-key", err)
 		case s.Code == "FULL":
-			return fmt.Errorf("%w: start the relay with more than its %s or %s", err, variable("enrolments"), variable("open_challenges"))
+			return fmt.Errorf("%w: restart the relay with a higher %s or %s", err, variable("enrolments"), variable("open_challenges"))
 		default:
 			return err
 		}
@@ -118,10 +118,10 @@ func (r *run) waitForRate(ctx context.Context) error {
 	t.waited += enrolPause
 	t.mu.Unlock()
 	if over {
-		return fmt.Errorf("the relay's rate of enrolments cost more than %s: start it with %s, or use fewer hosts", r.Enrol, setting("enrol_per_minute", enrolPerMinute))
+		return fmt.Errorf("waited more than %s for the relay's enrolment rate limit: start it with %s, or use fewer hosts", r.Enrol, setting("enrol_per_minute", enrolPerMinute))
 	}
 	if !said {
-		r.Say(fmt.Sprintf("the relay takes no more enrolments this minute: waiting (%s avoids it)", setting("enrol_per_minute", enrolPerMinute)))
+		r.Say(fmt.Sprintf("waiting for the relay's enrolment rate limit (%s avoids this)", setting("enrol_per_minute", enrolPerMinute)))
 	}
 	return r.Pause(ctx, enrolPause)
 }

@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// Faults: what no relay may do. Each is counted under its name.
+// Names of faults, which are violations of the protocol by the relay.
 const (
 	FaultLost        = "lost"
 	FaultDuplicated  = "duplicated"
@@ -30,24 +30,24 @@ const (
 )
 
 var faultTexts = map[string]string{
-	FaultLost:        "items accepted that never came",
-	FaultDuplicated:  "items that came more than once, or to a host they were not for",
-	FaultForged:      "accepts that the relay's key did not sign",
-	FaultAccept:      "accepts about another item, target, sender, hash or epoch",
-	FaultAcceptOrder: "accepts whose sequence number is not above the one before",
-	FaultUnasked:     "items called a duplicate that were sent once",
-	FaultNoResult:    "items that the answer to their push says nothing of",
-	FaultBadAnswer:   "answers that the protocol does not allow",
-	FaultForeign:     "items that nobody sent",
-	FaultSender:      "items under another sender's name",
-	FaultChanged:     "items whose bytes were changed",
-	FaultSeqBack:     "items whose sequence number is not above the one before",
-	FaultSeqDiffers:  "items with another sequence number than their accept says",
-	FaultRefused:     "items delivered that were refused",
-	FaultLate:        "items that a page left out and a later one brought",
-	FaultAck:         "acks answered with other numbers than they asked for",
-	FaultLeft:        "items served again after they were acknowledged",
-	FaultKey:         "another relay's key",
+	FaultLost:        "items accepted but never delivered",
+	FaultDuplicated:  "items delivered twice or to the wrong host",
+	FaultForged:      "accepts not signed by the relay's key",
+	FaultAccept:      "accepts with the wrong item, target, sender, hash or epoch",
+	FaultAcceptOrder: "accepts whose sequence number did not increase",
+	FaultUnasked:     "items sent once but reported as duplicates",
+	FaultNoResult:    "items with no result in the push response",
+	FaultBadAnswer:   "responses that violate the protocol",
+	FaultForeign:     "items delivered but never sent",
+	FaultSender:      "items delivered with the wrong sender",
+	FaultChanged:     "items delivered with changed bytes",
+	FaultSeqBack:     "items whose sequence number did not increase",
+	FaultSeqDiffers:  "items whose sequence number differs from their accept",
+	FaultRefused:     "items rejected but delivered",
+	FaultLate:        "items missing from one page and delivered in a later one",
+	FaultAck:         "ack responses with the wrong sequence number or count",
+	FaultLeft:        "items delivered again after their ack",
+	FaultKey:         "changes of the relay's key",
 }
 
 // faults counts what was wrong. Safe for concurrent use.

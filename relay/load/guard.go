@@ -27,7 +27,7 @@ type guard struct {
 // lookupTime is how long a name may take to resolve.
 const lookupTime = 10 * time.Second
 
-var errLeaves = errors.New("the address is not of this machine")
+var errLeaves = errors.New("the address is not a loopback address")
 
 // newGuard refuses a URL that leads anywhere but to loopback.
 func newGuard(ctx context.Context, c Config) (*guard, error) {
@@ -42,7 +42,7 @@ func newGuard(ctx context.Context, c Config) (*guard, error) {
 	g.dialer = &net.Dialer{Timeout: 10 * time.Second, Control: g.control}
 	if g.remote {
 		if u.Scheme == "http" && !loopback.Is(g.host) {
-			c.Say(fmt.Sprintf("%s is not encrypted: keys stay here, but whoever is on the way sees names and sizes and may change answers", c.URL))
+			c.Say(fmt.Sprintf("%s is not encrypted: anyone on the network path can see host names and sizes and can change responses", c.URL))
 		}
 		return g, nil
 	}
@@ -67,7 +67,7 @@ func (g *guard) resolve(ctx context.Context, host string) ([]netip.Addr, error) 
 	defer cancel()
 	addrs, err := g.resolver.LookupNetIP(ctx, "ip", host)
 	if err != nil || len(addrs) == 0 {
-		return nil, fmt.Errorf("the host of --url has no address: %s does not resolve", host)
+		return nil, fmt.Errorf("check --url: %s does not resolve", host)
 	}
 	return addrs, nil
 }
@@ -112,5 +112,5 @@ func (g *guard) control(_, address string, _ syscall.RawConn) error {
 func (g *guard) tripped() bool { return g.refused.Load() }
 
 func (g *guard) refusal() error {
-	return &RefusedError{g.host + " is not, or not only, this machine: a load can take a relay down; if you run that relay, say --yes-i-run-this-relay"}
+	return &RefusedError{g.host + " is not a loopback host, and a load test can take a relay down: if you operate that relay, add --yes-i-run-this-relay"}
 }

@@ -86,7 +86,7 @@ func TestLies(t *testing.T) {
 		}},
 		{name: "huge answer to a push, once", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, lie: once(huge(push)),
 			check: func(t *testing.T, p load.Report) { same(t, "duplicates", p.Totals.Duplicates, 1) }},
-		{name: "huge pages", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, line: "keeps answering", lie: huge(pull)},
+		{name: "huge pages", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, line: "invalid responses", lie: huge(pull)},
 		{name: "no JSON", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, lie: once(answer(push, 200, "<html>"))},
 		{name: "answer lost", verdict: load.VerdictOK, lie: once(cut(push)), check: func(t *testing.T, p load.Report) {
 			same(t, "duplicates, retries", [2]int64{p.Totals.Duplicates, p.Totals.Retries}, [2]int64{1, 1})
@@ -101,7 +101,7 @@ func TestLies(t *testing.T) {
 				same(t, "refused", p.RefusedCalls["503 UNKNOWN_OUTCOME"], 1)
 				same(t, "duplicates", p.Totals.Duplicates, 1)
 			}},
-		{name: "pushes never answered", verdict: load.VerdictStopped, line: "has not answered a push", lie: cut(push),
+		{name: "pushes never answered", verdict: load.VerdictStopped, line: "did not respond to a retried push", lie: cut(push),
 			change: func(c *load.Config) { c.GiveUp = moment }},
 		{name: "full for good", verdict: load.VerdictStopped, line: "STORE_FULL", lie: answer(push, 503, `{"error":"full","code":"STORE_FULL"}`),
 			change: func(c *load.Config) { c.GiveUp = moment }},
@@ -110,9 +110,9 @@ func TestLies(t *testing.T) {
 				same(t, "limited", p.Limited[0].Variable, "MBX_RELAY_LIMIT_BODY_BYTES_IN_FLIGHT")
 			}},
 		{name: "a proxy's rate", verdict: load.VerdictLimited, lie: once(answer(push, 429, `slow down`))},
-		{name: "host not known any more", verdict: load.VerdictStopped, line: "refuses a push", lie: answer(push, 401, `{"error":"bad relay hop"}`)},
+		{name: "host not known any more", verdict: load.VerdictStopped, line: "rejected the push", lie: answer(push, 401, `{"error":"bad relay hop"}`)},
 		{name: "new epoch", verdict: load.VerdictStopped, line: "new epoch", lie: answer(pull, 409, `{"error":"x","epoch":"another"}`)},
-		{name: "another key after an outage", verdict: load.VerdictFaulty, fault: load.FaultKey, line: "another key", lie: func(x *exchange) bool {
+		{name: "another key after an outage", verdict: load.VerdictFaulty, fault: load.FaultKey, line: "different key", lie: func(x *exchange) bool {
 			if x.path == info && x.l.seen > 0 {
 				x.doc["relay_pubkey"] = stranger.Public().String()
 				return true

@@ -26,26 +26,26 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// AskError is a load that cannot be asked for like this. Its text says what to
-// change.
+// AskError reports a Config that is invalid or exceeds the relay's limits. Its text
+// says what to change.
 type AskError struct{ Text string }
 
 func (e *AskError) Error() string { return e.Text }
 
 func ask(format string, args ...any) error { return &AskError{fmt.Sprintf(format, args...)} }
 
-// RefusedError is a load that is not driven, to protect somebody's relay.
+// RefusedError reports a relay on another machine when Config.Remote is not set.
 type RefusedError struct{ Text string }
 
 func (e *RefusedError) Error() string { return e.Text }
 
-// NoRelayError is returned when nothing answers at the URL.
+// NoRelayError is returned when the URL is unreachable.
 type NoRelayError struct {
 	URL      string
-	Settings []string // what a relay has to be started with for this load: VARIABLE=VALUE
+	Settings []string // the relay settings that this load requires, as VARIABLE=VALUE
 }
 
-func (e *NoRelayError) Error() string { return "no relay answers at " + e.URL }
+func (e *NoRelayError) Error() string { return "no relay responds at " + e.URL }
 
 // run is one run.
 type run struct {
@@ -102,10 +102,9 @@ type latencies struct {
 	recent                         Histogram // pushes since the last Progress, in the warm-up too
 }
 
-// Run drives a relay as c says. An error means that there was no load to report
-// on: *AskError, *RefusedError, *NoRelayError, the end of ctx while hosts were
-// enrolled, or what the relay answered. When ctx ends later the run ends early
-// and is reported.
+// Run runs a load test. It returns an error only if the load could not start: an
+// *AskError, *RefusedError or *NoRelayError, an error from the relay, or ctx's error.
+// If ctx ends after enrolment, the test stops early and Run returns its report.
 func Run(ctx context.Context, c Config) (Report, error) {
 	r, err := newRun(ctx, c)
 	if err != nil {
@@ -170,7 +169,7 @@ func (r *run) meet(ctx context.Context) error {
 	case errors.Is(err, relayclient.ErrUnreachable):
 		return &NoRelayError{URL: r.URL, Settings: settings(r.over(nil))}
 	case err != nil:
-		return fmt.Errorf("%s is not a relay that can be driven: %w", r.URL, err)
+		return fmt.Errorf("%s is not a compatible relay: %w", r.URL, err)
 	}
 	r.key, r.epoch, r.limits = in.RelayKey, in.Epoch, in.Limits
 	untold, err := r.fit(in.Served)
@@ -178,7 +177,7 @@ func (r *run) meet(ctx context.Context) error {
 		return err
 	}
 	r.Say(fmt.Sprintf("relay %s, key %s, version %s, epoch %s", r.URL, in.RelayKey.Fingerprint(), in.Version, in.Epoch))
-	r.Say("this load needs a relay that was started with " + strings.Join(untold, " ") + "; it does not tell whether it was")
+	r.Say("this load needs " + strings.Join(untold, " ") + "; the relay does not publish these limits, so check its settings")
 	return nil
 }
 

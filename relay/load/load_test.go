@@ -127,7 +127,7 @@ func TestInterruptedEnrolment(t *testing.T) {
 		}
 	}
 	_, err := load.Run(ctx, c)
-	if !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "stay enrolled") {
+	if !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "remain enrolled") {
 		t.Errorf("got %v; want the interrupt, and how many hosts stay", err)
 	}
 }

@@ -85,19 +85,19 @@ func (r *run) over(served map[string]int64) []need {
 func (r *run) fit(served map[string]int64) (untold []string, err error) {
 	const maxBody = 8 << 20 // of any request; no setting lifts it
 	if r.bodySize() > maxBody {
-		return nil, ask("a push of %d items of %d bytes is over the 8 MiB of any request: use --batch %d at most", r.Batch, r.mail.Size(), maxBody/r.itemSize())
+		return nil, ask("a push of %d items of %d bytes exceeds the request limit of 8 MiB: use --batch %d at most", r.Batch, r.mail.Size(), maxBody/r.itemSize())
 	}
 	var short, told []string
 	for _, n := range r.over(served) {
 		if have, ok := served[n.limit]; ok {
-			short = append(short, fmt.Sprintf("%s needs %s %d, this relay has %d", n.flag, n.limit, n.want, have))
+			short = append(short, fmt.Sprintf("%s needs %s %d, but the relay allows %d", n.flag, n.limit, n.want, have))
 			told = append(told, setting(n.limit, n.want))
 			continue
 		}
 		untold = append(untold, setting(n.limit, n.want))
 	}
 	if short != nil {
-		return nil, ask("%s: ask for less, or start the relay with %s", strings.Join(short, "; "), strings.Join(told, " "))
+		return nil, ask("%s: reduce the load, or start the relay with %s", strings.Join(short, "; "), strings.Join(told, " "))
 	}
 	if r.Backlog == 0 {
 		r.Backlog = r.mostWaiting(served)

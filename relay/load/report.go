@@ -9,18 +9,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// Verdicts of a Report, the worst that applies.
+// Verdicts, from best to worst. A Report has the worst one that applies.
 const (
 	VerdictOK          = "ok"
-	VerdictInterrupted = "interrupted" // ended early, nothing wrong until then
-	VerdictLimited     = "limited"     // limits of the relay refused requests or items: they were measured, not the relay
-	VerdictRefused     = "refused"     // items were refused for other reasons
-	VerdictUnanswered  = "unanswered"  // the end of some items, or of some queues, is not known
-	VerdictStopped     = "stopped"     // it made no sense to go on
+	VerdictInterrupted = "interrupted" // ended early with no faults
+	VerdictLimited     = "limited"     // the relay's limits rejected requests or items
+	VerdictRefused     = "refused"     // items were rejected for other reasons
+	VerdictUnanswered  = "unanswered"  // the outcome of some items or queues is unknown
+	VerdictStopped     = "stopped"     // the test could not continue
 	VerdictFaulty      = "faulty"      // lost, duplicated, forged or changed
 )
 
-// Report is what a run found. Its JSON is a promise kept in docs/bench.md.
+// Report is the result of a load test. Its JSON fields are stable; see docs/bench.md.
 type Report struct {
 	Verdict  string   `json:"verdict"`
 	Headline string   `json:"headline"`
@@ -39,14 +39,14 @@ type Report struct {
 	Left         Left             `json:"left"`
 }
 
-// Relay is who was driven.
+// Relay identifies the tested relay.
 type Relay struct {
 	URL         string `json:"url"`
 	Fingerprint string `json:"fingerprint"`
 	Epoch       string `json:"epoch"`
 }
 
-// Load is what was asked for.
+// Load is the requested load.
 type Load struct {
 	Senders   int     `json:"senders"`
 	Targets   int     `json:"targets"`
@@ -71,7 +71,7 @@ type Measured struct {
 	Behind       int64   `json:"behind"` // items that were due by the rate and never pushed
 }
 
-// Latency is of what began after the warm-up.
+// Latency covers operations that began after the warm-up.
 type Latency struct {
 	Push     Quantiles `json:"push"`       // from when it was due to its answer
 	Pull     Quantiles `json:"pull"`       // of a pull that had something to bring
@@ -109,7 +109,7 @@ type Limited struct {
 	Want     int64  `json:"want,omitempty"`     // to this at least; absent when nobody knows
 }
 
-// Fault is something no relay may do.
+// Fault counts one kind of protocol violation.
 type Fault struct {
 	Name     string   `json:"name"`
 	Count    int64    `json:"count"`
@@ -117,7 +117,7 @@ type Fault struct {
 	Examples []string `json:"examples"` // ids of items, at most 3
 }
 
-// Outages are times in which the relay answered nobody.
+// Outages summarises the periods in which the relay did not respond.
 type Outages struct {
 	Count     int64   `json:"count"`
 	Seconds   float64 `json:"seconds"`
@@ -125,7 +125,7 @@ type Outages struct {
 	CallsLost int64   `json:"calls_without_answer"`
 }
 
-// Left is what stays on the relay.
+// Left describes what the test leaves on the relay.
 type Left struct {
 	Hosts      int    `json:"hosts"`              // enrolments
 	Prefix     string `json:"name_prefix"`        // of their names
@@ -223,7 +223,7 @@ func (r *run) verdict(p Report) (verdict, headline string) {
 	why := r.why.get()
 	switch {
 	case len(p.Faults) > 0:
-		headline = fmt.Sprintf("FAULTY: %d lost, %d duplicated, %d other faults of the relay", t.Lost, t.Duplicated, r.faults.total()-t.Lost-t.Duplicated)
+		headline = fmt.Sprintf("FAULTY: %d lost, %d duplicated, %d other faults", t.Lost, t.Duplicated, r.faults.total()-t.Lost-t.Duplicated)
 		if why != "" {
 			headline += "; stopped: " + why
 		}
@@ -231,13 +231,13 @@ func (r *run) verdict(p Report) (verdict, headline string) {
 	case why != "":
 		return VerdictStopped, "STOPPED: " + why
 	case t.Unanswered > 0 || p.Left.NotDrained > 0:
-		return VerdictUnanswered, fmt.Sprintf("UNANSWERED: the relay did not tell of %d items, and %d queues were not drained", t.Unanswered, p.Left.NotDrained)
+		return VerdictUnanswered, fmt.Sprintf("UNANSWERED: %d items got no response, and %d queues were not emptied", t.Unanswered, p.Left.NotDrained)
 	case len(p.Limited) > 0:
-		return VerdictLimited, "LIMITED: the figures are those of the relay's limits, not of the relay"
+		return VerdictLimited, "LIMITED: the relay's limits rejected part of the load, so the figures do not show its capacity"
 	case refusedItems > 0:
-		return VerdictRefused, fmt.Sprintf("REFUSED: the relay took all but %d items", refusedItems)
+		return VerdictRefused, fmt.Sprintf("REFUSED: the relay rejected %d items", refusedItems)
 	case r.why.interrupted:
-		return VerdictInterrupted, "interrupted: the report is of what was done until then; nothing lost, nothing duplicated"
+		return VerdictInterrupted, "interrupted: the report is partial; nothing lost, nothing duplicated"
 	}
 	return VerdictOK, "ok: every accept verified, nothing lost, nothing duplicated"
 }

@@ -18,6 +18,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -52,6 +53,7 @@ type Client interface {
 // Main runs the command and exits.
 func Main(peers ...Peer) {
 	RunChild(peers...)
+	debug.SetGCPercent(400) // the clients have a small heap and would collect it constantly
 	exit(func(ctx context.Context) error { return Run(ctx, os.Args[1:], os.Stdout, os.Stderr, peers...) })
 }
 

@@ -72,15 +72,15 @@ func benchProgress(p load.Progress) string {
 	if p.Phase == "enrol" {
 		return fmt.Sprintf("enrolled %d of %d hosts", p.Hosts, p.Of)
 	}
-	text := fmt.Sprintf("%-7s %5ds  %8.0f items/s  push p99 %s  %d accepted, %d under way", p.Phase, int(p.Elapsed.Seconds()), p.Rate, display.Millis(p.P99), p.Items, p.UnderWay)
+	text := fmt.Sprintf("%-7s %5ds  %8.0f items/s  push p99 %s  %d accepted, %d in flight", p.Phase, int(p.Elapsed.Seconds()), p.Rate, display.Millis(p.P99), p.Items, p.UnderWay)
 	if p.Refused > 0 {
-		text += fmt.Sprintf(", %d refused", p.Refused)
+		text += fmt.Sprintf(", %d rejected", p.Refused)
 	}
 	if p.Faults > 0 {
 		text += fmt.Sprintf(", %d FAULTS", p.Faults)
 	}
 	if p.Outage {
-		text += ", no answer"
+		text += ", no response"
 	}
 	return text
 }
@@ -91,7 +91,7 @@ func printBench(out io.Writer, p load.Report) error {
 	l, m, t := p.Load, p.Measured, p.Totals
 	fmt.Fprintf(&b, "%s\n\n", p.Headline)
 	fmt.Fprintf(&b, "relay     %s, key %s\n", p.Relay.URL, p.Relay.Fingerprint)
-	fmt.Fprintf(&b, "load      %d senders, %d targets, bodies of %d bytes (items of %d), %d in a push, %s\n",
+	fmt.Fprintf(&b, "load      %d senders, %d targets, %d-byte bodies (%d sealed), %d per push, %s\n",
 		l.Senders, l.Targets, l.Size, l.WireSize, l.Batch, benchLoop(l))
 	fmt.Fprintf(&b, "measured  %.1f s: %.1f items/s, %.2f MB/s, %.1f requests/s, %.1f pulled/s\n\n", m.Seconds, m.ItemsPerS, m.MBPerS, m.RequestsPerS, m.PulledPerS)
 
@@ -107,7 +107,7 @@ func printBench(out io.Writer, p load.Report) error {
 	}
 	_ = w.Flush() // into memory
 
-	fmt.Fprintf(&b, "\nitems     %d pushed, %d accepted, %d duplicates answered, %d pulled, %d acked\n", t.Pushed, t.Accepted, t.Duplicates, t.Pulled, t.Acked)
+	fmt.Fprintf(&b, "\nitems     %d pushed, %d accepted, %d already stored, %d pulled, %d acked\n", t.Pushed, t.Accepted, t.Duplicates, t.Pulled, t.Acked)
 	fmt.Fprintf(&b, "wrong     %d lost, %d duplicated, %d unanswered\n", t.Lost, t.Duplicated, t.Unanswered)
 	for _, f := range p.Faults {
 		fmt.Fprintf(&b, "fault     %s: %d %s (%s)\n", f.Name, f.Count, f.Text, strings.Join(f.Examples, ", "))
@@ -119,7 +119,7 @@ func printBench(out io.Writer, p load.Report) error {
 		fmt.Fprintf(&b, "refused   %d requests: %s\n", p.RefusedCalls[n], n)
 	}
 	for _, x := range p.Limited {
-		fmt.Fprintf(&b, "limited   %s refused %d", x.Limit, x.Count)
+		fmt.Fprintf(&b, "limited   %s rejected %d", x.Limit, x.Count)
 		switch {
 		case x.Want > 0:
 			fmt.Fprintf(&b, ": start the relay with %s=%d", x.Variable, x.Want)
@@ -129,10 +129,10 @@ func printBench(out io.Writer, p load.Report) error {
 		b.WriteByte('\n')
 	}
 	if m.Behind > 0 {
-		fmt.Fprintf(&b, "behind    %d items were due by --rate and never pushed: it is more than the relay, or this machine, can take\n", m.Behind)
+		fmt.Fprintf(&b, "behind    %d items were due but not pushed: --rate is too high for the relay or this machine\n", m.Behind)
 	}
 	if o := p.Outages; o.CallsLost > 0 {
-		fmt.Fprintf(&b, "outages   %d, %.1f s in all, the longest %.1f s; %d calls without an answer, %d made again\n", o.Count, o.Seconds, o.LongestS, o.CallsLost, t.Retries)
+		fmt.Fprintf(&b, "outages   %d, %.1f s in total, longest %.1f s; %d requests got no response, %d retries\n", o.Count, o.Seconds, o.LongestS, o.CallsLost, t.Retries)
 	}
 	empty := "their queues are empty"
 	if !p.Left.Empty {
@@ -145,7 +145,7 @@ func printBench(out io.Writer, p load.Report) error {
 
 func benchLoop(l load.Load) string {
 	if l.Rate > 0 {
-		return fmt.Sprintf("%g items/s due (open loop)", l.Rate)
+		return fmt.Sprintf("scheduled at %g items/s (open loop)", l.Rate)
 	}
-	return "each push after the one before (closed loop)"
+	return "each push after the previous response (closed loop)"
 }
