@@ -216,11 +216,16 @@ func (b *bench) idlePolls(ctx context.Context) error {
 	if err := c.enrol(ctx, hosts); err != nil {
 		return err
 	}
+	ramp := min(3*time.Second, b.idle)
 	// A poll must end when, and only when, its host receives an item.
 	polls, ctx := errgroup.WithContext(ctx)
 	for i := range b.polls {
 		polls.Go(func() error {
 			const wait = 25 * time.Second
+			// Connect gradually, so that memory use reflects idle polls and not a burst.
+			if err := backoff.Sleep(ctx, ramp*time.Duration(i)/time.Duration(b.polls)); err != nil {
+				return err
+			}
 			for {
 				began := time.Now()
 				page, err := c.api.Pull(ctx, caller(hosts[i/perHost]), 0, 1, c.epoch, wait)
@@ -234,7 +239,7 @@ func (b *bench) idlePolls(ctx context.Context) error {
 		})
 	}
 	polls.Go(func() error {
-		if err := b.watchIdle(ctx, p); err != nil {
+		if err := b.watchIdle(ctx, p, ramp*4/3); err != nil {
 			return err
 		}
 		for _, h := range hosts {
@@ -247,8 +252,8 @@ func (b *bench) idlePolls(ctx context.Context) error {
 	return polls.Wait()
 }
 
-func (b *bench) watchIdle(ctx context.Context, p *process) error {
-	if err := backoff.Sleep(ctx, min(4*time.Second, 4*b.idle)); err != nil { // let the polls connect
+func (b *bench) watchIdle(ctx context.Context, p *process, settle time.Duration) error {
+	if err := backoff.Sleep(ctx, settle); err != nil {
 		return err
 	}
 	before, err := cpuOf(p.pid())
