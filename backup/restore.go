@@ -31,6 +31,9 @@ type RestoreOptions struct {
 	// Source names the backup in the receipt, errors and logs, and for Consume,
 	// when File is a temporary copy of it. "" means File.
 	Source string
+	// Verified is the result of [Verify] for File, if the caller has one. The checks are
+	// then not repeated; the restore fails unless File still has the report's hash.
+	Verified *Report
 	// Key is the relay's public key; a backup of another relay is refused. If Key is
 	// zero, the current store's key is used, and that store must be readable.
 	Key wire.PublicKey
@@ -141,9 +144,11 @@ type restoring struct {
 	notes   []string // from RestoreOptions.Warnings
 	r       RestoreReceipt
 	at      time.Time
-	told    []string // warnings from before the new store's transaction
-	began   bool     // something was written that a failure leaves out again
-	swapped bool     // the new store stands
+	told    []string     // warnings from before the new store's transaction
+	copied  bool         // the backup is in the work folder
+	synced  func() error // waits until that copy is on disk
+	began   bool         // something was written that a failure leaves out again
+	swapped bool         // the new store stands
 }
 
 func restore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt, err error) {
@@ -215,9 +220,10 @@ func (w *restoring) do(name string, fn func() error) error {
 	return w.step(name, true)
 }
 
-// prepare does all that leaves the store as it is, and ends with the whole new
-// one in the work folder.
+// prepare builds the new store in the work folder and leaves the current one unchanged.
 func (w *restoring) prepare(ctx context.Context) (err error) {
+	w.synced = func() error { return nil }
+	defer func() { err = cmp.Or(err, w.synced()) }()
 	if err := w.verify(ctx); err != nil {
 		return err
 	}
@@ -254,11 +260,11 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 		return fmt.Errorf("%w: %w: put the relay.key whose fingerprint is %s into %s, or set MBX_RELAY_KEY to it",
 			ErrRefused, ErrNoKey, in.RelayKey.Fingerprint(), w.StoreDir)
 	}
-	if err := w.nameRollback(ctx); err != nil {
+	if err := w.nameRollback(); err != nil {
 		return err
 	}
 	w.began = true
-	if !w.report.Encrypted { // otherwise verify has made the copy
+	if !w.copied {
 		if err := w.copySource(ctx, w.report, io.Discard); err != nil {
 			return err
 		}
@@ -271,7 +277,7 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 	if err := w.do("renew", func() error { return w.renew(ctx) }); err != nil {
 		return err
 	}
-	return errors.Join(safefile.Sync(w.new), safefile.Sync(w.work))
+	return safefile.Sync(w.work)
 }
 
 // loadAccess asks the caller for access records and warnings.
@@ -306,7 +312,7 @@ func (w *restoring) renew(ctx context.Context) error {
 			return err
 		}
 		w.current.path, r.Salvage = "", w.current.salvage
-		if err = w.nameRollback(ctx); err != nil {
+		if err = w.nameRollback(); err != nil {
 			return err
 		}
 		c, err = sqlite.Renew(ctx, w.new, "", r)

@@ -23,8 +23,10 @@ type current struct {
 	exists  bool
 	path    string // where it can be read, as one file at rest; "" where it cannot
 	info    store.Info
-	fault   error           // why it cannot be read, or not be trusted
-	copied  bool            // path is a copy: its own file could not be made one at rest
+	fault   error   // why it cannot be read, or not be trusted
+	copied  bool    // path is a copy: its own file could not be made one at rest
+	sum     *digest // of the file at path; nil in a dry run
+	sumErr  error
 	salvage *sqlite.Salvage // its readable rows if it is damaged; nil if there are none
 }
 
@@ -53,7 +55,7 @@ func (w *restoring) look(ctx context.Context) error {
 		return err
 	}
 	w.current.exists = true
-	w.Progress("look at the current store", 0, 0)
+	w.Progress("check the current store", 0, 0)
 	path, err := w.fold(ctx)
 	if err == nil {
 		err = w.open(ctx, path)
@@ -187,7 +189,12 @@ func (w *restoring) open(ctx context.Context, path string) (err error) {
 		return err
 	}
 	w.current.path = path
-	if err := f.Check(ctx); err != nil {
+	if err := f.CheckWhile(ctx, func(ctx context.Context) {
+		if !w.dry {
+			w.current.sum, w.current.sumErr = w.hashCurrent(ctx)
+		}
+		w.Progress("check the current store", 0, 0)
+	}); err != nil {
 		return err
 	}
 	// A damaged signed record would fail every backup of the restored store. A
@@ -198,6 +205,18 @@ func (w *restoring) open(ctx context.Context, path string) (err error) {
 		return err
 	}
 	return w.salvage(ctx, path)
+}
+
+// hashCurrent hashes the current store for the manifest of its rollback copy.
+func (w *restoring) hashCurrent(ctx context.Context) (*digest, error) {
+	in, st, err := openRegular(w.current.path)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	sum := newDigest()
+	_, err = stream(ctx, sum, in, func(n int64) { w.Progress("read the current store", n, st.Size()) })
+	return sum, err
 }
 
 // copyCurrent copies the current store with its log, to fold the copy. Nobody has the store open: we hold its lock.

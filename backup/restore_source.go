@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"filippo.io/age"
 
@@ -61,8 +62,8 @@ func (w *restoring) source() error {
 // room checks that what remains to be written fits. The size of the merge's journal
 // is an estimate; if the disk fills after all, the store is unchanged.
 func (w *restoring) room() error {
-	need := min(w.report.Bytes, journalEstimate)
-	if !w.report.Encrypted { // otherwise the copy is already there
+	need := min(w.report.Bytes, journalEstimate) + sqlite.RenewSpace(w.report.Info.Schema, w.report.Rows)
+	if !w.copied {
 		need += w.report.Bytes
 	}
 	var old int64
@@ -100,6 +101,10 @@ func (w *restoring) canLink() bool {
 // verify verifies the backup. An encrypted one is decrypted once, into the file that
 // becomes the new store, and verified there.
 func (w *restoring) verify(ctx context.Context) (err error) {
+	if w.Verified != nil {
+		w.report = *w.Verified
+		return nil
+	}
 	v := &verification{Want: Want{Identities: w.Identities, Progress: w.Progress, Now: w.Now}, path: w.File}
 	v.decryptTo = func(plain io.Writer) (string, error) {
 		if err := w.requireFree(v.r.Bytes); err != nil {
@@ -127,7 +132,11 @@ func (w *restoring) writeCopy(ctx context.Context, r Report, plain io.Writer) (e
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, out.Close()) }()
+	defer func() {
+		if !w.copied {
+			err = errors.Join(err, out.Close())
+		}
+	}()
 	read := newDigest()
 	tee := io.TeeReader(in, read)
 	from := &ageReader{r: tee}
@@ -156,9 +165,9 @@ func (w *restoring) writeCopy(ctx context.Context, r Report, plain io.Writer) (e
 	if read.hex() != r.SHA256 {
 		return fmt.Errorf("%s: %w: it changed while it was restored", w.File, ErrBad)
 	}
-	if err := out.Sync(); err != nil {
-		return err
-	}
+	// Flush in the background: the checks that follow need the CPU, not the disk.
+	w.copied, w.synced = true, sync.OnceValue(func() error { return errors.Join(out.Sync(), out.Close()) })
+	go w.synced()
 	return sqliteRest(w.new)
 }
 

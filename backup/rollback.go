@@ -28,9 +28,9 @@ var (
 	onlySafe     = regexp.MustCompile(`[^0-9A-Za-z]`)
 )
 
-// nameRollback settles where the replaced store will be kept, and how to go back.
-// The log of the new store tells it, so it is settled before.
-func (w *restoring) nameRollback(ctx context.Context) error {
+// nameRollback chooses the path of the replaced store and the command that undoes the
+// restore. It runs before the merge, which logs both.
+func (w *restoring) nameRollback() error {
 	w.r.Undo, w.r.RollbackBytes, w.r.RollbackSHA = "", 0, ""
 	beside, err := sqlite.Sidecars(w.db)
 	if err != nil || !w.current.exists && len(beside) == 0 {
@@ -63,19 +63,10 @@ func (w *restoring) nameRollback(ctx context.Context) error {
 		return nil
 	}
 	w.r.Undo = RestoreCommand(w.r.Rollback, w.StoreDir, false)
-	if w.dry {
-		return nil
+	if w.dry || w.current.sumErr != nil {
+		return w.current.sumErr
 	}
-	sum := newDigest()
-	in, st, err := openRegular(w.current.path)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	if _, err := stream(ctx, sum, in, func(n int64) { w.Progress("read the current store", n, st.Size()) }); err != nil {
-		return err
-	}
-	w.r.RollbackBytes, w.r.RollbackSHA = sum.n, sum.hex()
+	w.r.RollbackBytes, w.r.RollbackSHA = w.current.sum.n, w.current.sum.hex()
 	return nil
 }
 

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"filippo.io/age"
@@ -147,16 +149,16 @@ func (e *unopenedError) Error() string {
 // Verify does not change the file or create files next to it. Its memory use does not
 // grow with the size of the backup.
 func Verify(ctx context.Context, path string, w Want) (Report, error) {
-	if w.Progress == nil {
-		w.Progress = func(string, int64, int64) {}
-	}
-	if w.Now == nil {
-		w.Now = time.Now
-	}
 	return (&verification{Want: w, path: path}).report(ctx)
 }
 
 func (v *verification) report(ctx context.Context) (Report, error) {
+	if v.Progress == nil {
+		v.Progress = func(string, int64, int64) {}
+	}
+	if v.Now == nil {
+		v.Now = time.Now
+	}
 	v.r.File = v.path
 	err := v.run(ctx)
 	if errors.Is(err, errFailed) {
@@ -175,6 +177,8 @@ type verification struct {
 	// decryptTo, if set, decrypts the backup into a file that it keeps, and to plain
 	// as well. It returns the file's path.
 	decryptTo func(plain io.Writer) (string, error)
+	// oneCore runs the checks one after another, to leave CPU time to a relay.
+	oneCore bool
 }
 
 // errFailed ends a verification after a check without which the others make no sense.
@@ -200,16 +204,14 @@ func (v *verification) run(ctx context.Context) error {
 		return err
 	}
 	if !v.age {
-		f, err := sqlite.OpenFile(v.path)
-		return v.opened(ctx, f, err, v.path)
+		return v.open(ctx, v.path, func() {})
 	}
 	if v.decryptTo != nil {
 		var kept string
 		if err := v.decrypt(func(w io.Writer) (err error) { kept, err = v.decryptTo(w); return err }); err != nil {
 			return err
 		}
-		f, err := sqlite.OpenFile(kept)
-		return v.opened(ctx, f, err, kept)
+		return v.open(ctx, kept, func() {})
 	}
 	var plain *os.File
 	if err := v.decrypt(func(w io.Writer) (err error) {
@@ -218,12 +220,10 @@ func (v *verification) run(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	f, err := sqlite.OpenFile(plain.Name())
-	// What is open can be read without its name: a crash from here on leaves nothing.
-	if e := os.Remove(plain.Name()); e != nil && err == nil {
-		err = errors.Join(e, f.Close())
-	}
-	return errors.Join(v.opened(ctx, f, err, plain.Name()), plain.Close())
+	// Unlink the decrypted copy as soon as it is open, so that a crash leaves nothing.
+	unlink := sync.OnceValue(func() error { return os.Remove(plain.Name()) })
+	err := v.open(ctx, plain.Name(), func() { _ = unlink() })
+	return errors.Join(cmp.Or(unlink(), err), plain.Close())
 }
 
 // file looks at what stands at the path before anything of it is read: to open
@@ -337,12 +337,14 @@ func (v *verification) decrypt(open func(plain io.Writer) error) error {
 	return nil
 }
 
-// opened looks into the store file, or says why it was not opened as one.
-func (v *verification) opened(ctx context.Context, f *sqlite.File, err error, plain string) error {
+// open checks the store in the file plain. It calls opened once it no longer needs the
+// file's name.
+func (v *verification) open(ctx context.Context, plain string, opened func()) error {
+	f, err := sqlite.OpenFile(plain)
 	if err != nil {
 		return v.refused(err, plain)
 	}
-	return errors.Join(v.store(ctx, f), f.Close())
+	return errors.Join(v.store(ctx, f, opened), f.Close())
 }
 
 // refused says why a file was not opened as a store.

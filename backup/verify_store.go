@@ -17,8 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// store looks at what a file that is a store holds.
-func (v *verification) store(ctx context.Context, f *sqlite.File) error {
+// store runs the checks from [CheckStore] on.
+func (v *verification) store(ctx context.Context, f *sqlite.File, opened func()) error {
 	in := f.Info()
 	v.r.Info = in
 	v.ok(CheckStore, "a relay's, schema %d", in.Schema)
@@ -45,11 +45,39 @@ func (v *verification) store(ctx context.Context, f *sqlite.File) error {
 	if err := v.facts(f); err != nil {
 		return v.broken(ctx, CheckFacts, err)
 	}
-	v.Progress("check", 0, 0)
-	if err := f.Check(ctx); err != nil {
+	// The rows are read during the integrity check, but count only if it passes.
+	before := v.r
+	var rowsErr error
+	err := v.integrity(ctx, f, func(ctx context.Context) {
+		opened()
+		v.ok(CheckIntegrity, "the pages, the indexes and every counter agree")
+		rowsErr = v.rows(ctx, f)
+	})
+	if err != nil {
+		v.r = before
 		return v.broken(ctx, CheckIntegrity, err)
 	}
-	v.ok(CheckIntegrity, "the pages, the indexes and every counter agree")
+	return rowsErr
+}
+
+// integrity checks f, and calls fn meanwhile or afterwards.
+func (v *verification) integrity(ctx context.Context, f *sqlite.File, fn func(context.Context)) error {
+	if !v.oneCore {
+		return f.CheckWhile(ctx, func(ctx context.Context) {
+			fn(ctx)
+			v.Progress("check", 0, 0)
+		})
+	}
+	v.Progress("check", 0, 0)
+	err := f.Check(ctx)
+	if err == nil {
+		fn(ctx)
+	}
+	return err
+}
+
+// rows runs the checks from [CheckItems] on.
+func (v *verification) rows(ctx context.Context, f *sqlite.File) error {
 	if err := v.items(ctx, f); err != nil {
 		return v.broken(ctx, CheckItems, err)
 	}

@@ -16,9 +16,9 @@ var compared = []string{
 	sqlite.PartEvidence, sqlite.PartNewEvidence, sqlite.PartPublishedRotations,
 }
 
-// integrity has the restored store compare itself with itself.
+// integrity checks the restored store as the relay opened it.
 func (d *drill) integrity(ctx context.Context) error {
-	if err := d.st.Check(ctx); err != nil {
+	if err := d.st.CheckParallel(ctx); err != nil {
 		return err
 	}
 	d.passed("integrity", "the restored store agrees with itself, counters included")

@@ -42,8 +42,7 @@ func (d *drill) verify(ctx context.Context) error {
 	return nil
 }
 
-// restore restores the backup as a real restore does on a new machine: into an
-// empty folder, under its lock.
+// restore restores the verified backup into an empty folder, as on a new machine.
 func (d *drill) restore(ctx context.Context) (err error) {
 	dir := d.storeDir()
 	if err := owner.Mkdir(dir, 0o700); err != nil {
@@ -53,7 +52,7 @@ func (d *drill) restore(ctx context.Context) (err error) {
 		return err
 	}
 	d.restored, err = backup.Restore(ctx, backup.RestoreOptions{
-		File: d.File, StoreDir: dir, Key: d.Key.Public(), Lock: d.lock, Identities: d.Identities, Actor: "drill",
+		File: d.File, Verified: &d.report, StoreDir: dir, Key: d.Key.Public(), Lock: d.lock, Identities: d.Identities, Actor: "drill",
 		Version: d.Version, Log: slog.New(slog.DiscardHandler), // a log that says "restored" would frighten its reader
 		Now: d.Now, Progress: d.Progress, Free: d.Free,
 	})

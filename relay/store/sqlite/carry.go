@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	sqlite3 "modernc.org/sqlite/lib"
@@ -81,11 +83,13 @@ const (
 	stateWanted   = "job-wanted:"    // then a job: it is due, whatever its schedule says
 )
 
-// Renew makes the store file at path, a fresh copy of a backup that nobody else
-// opens, the successor of the store in the file current, which is at rest ("" for
-// none): new epoch, new heartbeat, a backup due at once, and everything carried
-// that seed 000 section 5 says. One transaction, checked in full before its
-// commit; afterwards path is a finished file again.
+// Renew turns the file at path, a private copy of a backup, into the successor of the
+// closed store in the file current ("" for none). It sets a new epoch and heartbeat,
+// requests a backup, merges the changes that a restore must preserve, and checks the
+// result in full. On success the file is synced and has no journal.
+//
+// After [ErrReplaced], nothing was merged and Renew may be called again. After any
+// other error or a crash, discard the file.
 func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, err error) {
 	for i, a := range r.Access {
 		if err := a.Validate(); err != nil {
@@ -112,7 +116,9 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 		if !errors.Is(err, ErrReplaced) {
 			err = plain(err, path)
 		}
-		err = errors.Join(err, c.close())
+		if err = errors.Join(err, c.close()); err == nil {
+			err = safefile.Sync(path)
+		}
 	}()
 	backup, _ := (reader{c}).Info() // migrate says what is wrong with it
 	c.failed = nil
@@ -121,10 +127,10 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 	}
 	y := newCarry(c, r, backup.Schema)
 	if from == nil {
-		return y.run(ctx, current)
+		return y.run(ctx, path, current)
 	}
 	y.from, y.schema = reader{from.c}, from.info.Schema
-	done, err = y.run(ctx, from.path)
+	done, err = y.run(ctx, path, from.path)
 	if r.Salvage == nil || y.current == nil || !errors.Is(err, ErrReplaced) || !Damaged(err) {
 		return done, err
 	}
@@ -132,7 +138,7 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 	only := newCarry(c, r, backup.Schema)
 	only.current = y.current
 	only.warn("only revocations, denials and rotations were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
-	return only.run(ctx, from.path)
+	return only.run(ctx, path, from.path)
 }
 
 func newCarry(c *conn, r Renewal, backupSchema int) *carry {
@@ -140,8 +146,9 @@ func newCarry(c *conn, r Renewal, backupSchema int) *carry {
 	return &carry{t: t, r: r, backup: backupSchema, records: r.Access, retired: map[wire.PublicKey]store.Enrolment{}}
 }
 
-// run merges in one transaction. current names the replaced store in errors.
-func (c *carry) run(ctx context.Context, current string) (Carried, error) {
+// run merges into the file at path in one transaction, and checks the result. current
+// names the replaced store in errors.
+func (c *carry) run(ctx context.Context, path, current string) (Carried, error) {
 	c.t.begin()
 	if _, err := c.t.c.exec("BEGIN IMMEDIATE"); err != nil {
 		return Carried{}, err
@@ -154,13 +161,41 @@ func (c *carry) run(ctx context.Context, current string) (Carried, error) {
 		_, e := c.t.c.exec("ROLLBACK")
 		return Carried{}, errors.Join(err, e)
 	}
-	_, err := c.t.c.exec("COMMIT")
-	return c.done, err
+	if _, err := c.t.c.exec("COMMIT"); err != nil {
+		return Carried{}, err
+	}
+	if c.schema == 0 { // otherwise renew has checked it
+		if err := c.checkCommitted(ctx, path); err != nil {
+			return Carried{}, err
+		}
+	}
+	now := c.r.At
+	if c.r.Now != nil {
+		now = c.r.Now()
+	}
+	return c.done, errors.Join(c.t.SetHeartbeat(now), ctx.Err())
 }
 
-// renewPragmas make a file that needs no log beside it once it is closed.
+// checkCommitted checks the merged file on two cores.
+func (c *carry) checkCommitted(ctx context.Context, path string) error {
+	rows, err := openImmutable(path)
+	if err != nil {
+		return err
+	}
+	// SQLite tests CHECK constraints only on a connection that can write.
+	return errors.Join(inconsistent(checkParallel(ctx, c.t.c, rows, 0)), rows.close())
+}
+
+func inconsistent(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the restored store does not agree with itself: %w", err)
+}
+
+// renewPragmas are for a private file, which is synced once, when it is complete.
 var renewPragmas = []string{
-	"journal_mode(delete)", "synchronous(full)", "foreign_keys(on)", "trusted_schema(off)", "temp_store(file)", "cache_size(-16384)",
+	"journal_mode(delete)", "synchronous(off)", "foreign_keys(on)", "trusted_schema(off)", "temp_store(file)", "cache_size(-16384)",
 }
 
 // carry is the work of one Renew.
@@ -287,18 +322,15 @@ func (c *carry) renew(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := check(c.t.c, 0); err != nil {
-		err = fmt.Errorf("the restored store does not agree with itself: %w", err)
-		if c.schema > 0 && errors.Is(err, ErrDamaged) { // the backup did, before anything was carried into it
-			err = also(err, ErrReplaced)
-		}
-		return err
+	if c.schema == 0 {
+		return ctx.Err()
 	}
-	now := c.r.At
-	if c.r.Now != nil {
-		now = c.r.Now()
+	// Check before the commit, so that a bad merge can be rolled back and retried.
+	err = inconsistent(check(c.t.c, 0))
+	if errors.Is(err, ErrDamaged) { // the backup was consistent before the merge
+		return also(err, ErrReplaced)
 	}
-	return errors.Join(c.t.SetHeartbeat(now), ctx.Err())
+	return cmp.Or(err, ctx.Err())
 }
 
 // whose marks an error of carrying that what is carried is at fault for: it does
@@ -374,18 +406,26 @@ func (c *carry) floors() error {
 	}, "SELECT target_pubkey, next_seq FROM seqs")
 }
 
-// newerMail counts what the replaced store had queued and the backup does not
-// know: it comes back from its senders. The relay's own notices do not count.
+// newerMail counts the items queued in the replaced store that the backup lacks. Their
+// senders must send them again. The relay's own notices do not count.
 func (c *carry) newerMail() error {
+	// A cancellable query costs a goroutine, so only the outer scan watches ctx.
+	ctx := c.t.c.context()
+	c.t.c.ctx = nil
+	defer func() { c.t.c.ctx = ctx }()
 	count := func(r row) error {
-		d, acked, err := c.t.findAcked(store.DedupKey{Sender: r.key(0), ItemID: r.text(1), Target: r.key(2)}, c.t.recentKeys)
-		if redelivered := acked && r.time(3).After(d.AcceptedAt); err == nil && (d.Seq == 0 || redelivered) {
+		key, accepted := store.DedupKey{Sender: r.key(0), ItemID: r.text(1), Target: r.key(2)}, r.time(3)
+		if d, err := c.t.dedupRow(key.Sender, key.ItemID, key.Target); err == nil && d.Seq != 0 && !accepted.After(d.AcceptedAt) {
+			return nil // the usual case: the backup has this item
+		}
+		d, acked, err := c.t.findAcked(key, c.t.recentKeys)
+		if redelivered := acked && accepted.After(d.AcceptedAt); err == nil && (d.Seq == 0 || redelivered) {
 			c.done.NewerMail++
 		}
 		return err
 	}
 	if c.r.Salvage != nil {
-		return c.r.Salvage.queued(c.t.c.context(), count)
+		return c.r.Salvage.queued(ctx, count)
 	}
 	return c.from.c.query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
 }

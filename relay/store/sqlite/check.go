@@ -4,52 +4,76 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// comparisons each list what does not agree; an agreeing store answers no row.
-// Counters are looked up for what there is and then compared in sum, which finds
-// those that count what is not there: a FULL JOIN would take the square of it.
-// since is the first schema that keeps what they compare.
-var comparisons = []struct {
+// A comparison is a query that returns a row for each inconsistency.
+type comparison struct {
 	what, query string
-	since       int
-}{
+	since       int // the first schema that has its tables
+}
+
+// tallies sums up queued and held items by target and sender, in one scan of each
+// table. suspect is set if an item has the wrong size or its dedup row has another hash.
+const tallies = `tallies AS MATERIALIZED (
+	SELECT target_pubkey, sender_pubkey, count(*) n, sum(bytes) b, max(seq) last, max(suspect) suspect FROM (
+		SELECT target_pubkey, sender_pubkey, bytes, seq, bytes <> length(wire) OR EXISTS (SELECT 1 FROM dedup d
+			WHERE (d.sender_pubkey, d.item_id, d.target_pubkey) = (i.sender_pubkey, i.item_id, i.target_pubkey)
+			AND d.seq = i.seq AND d.wire_hash <> i.wire_hash) suspect FROM items i
+		UNION ALL SELECT target_pubkey, sender_pubkey, bytes, seq, bytes <> length(wire) FROM quarantine)
+	GROUP BY 1, 2) `
+
+// counterComparisons compare the counters with tallies. Each looks up the counter of
+// every tally and then compares the sums, which finds counters that have no items. A
+// FULL JOIN would take quadratic time.
+var counterComparisons = []comparison{
 	{"a queue's counter differs from its items", `
 		SELECT hex(target_pubkey), s.items, s.bytes, n, b
-		FROM (SELECT target_pubkey, count(*) n, sum(bytes) b FROM charged GROUP BY 1) LEFT JOIN seqs s USING (target_pubkey)
-		WHERE s.items IS NOT n OR s.bytes IS NOT b` + inSum("seqs", "charged"), 1},
+		FROM (SELECT target_pubkey, sum(n) n, sum(b) b FROM tallies GROUP BY 1) LEFT JOIN seqs s USING (target_pubkey)
+		WHERE s.items IS NOT n OR s.bytes IS NOT b` + inSum("seqs", "tallies"), 1},
 	{"a sender's share differs from its items", `
 		SELECT hex(target_pubkey), hex(sender_pubkey), s.items, s.bytes, n, b
-		FROM (SELECT target_pubkey, sender_pubkey, count(*) n, sum(bytes) b FROM charged GROUP BY 1, 2)
-		LEFT JOIN shares s USING (target_pubkey, sender_pubkey)
-		WHERE s.items IS NOT n OR s.bytes IS NOT b` + inSum("shares", "charged", "NULL"), 1},
+		FROM tallies LEFT JOIN shares s USING (target_pubkey, sender_pubkey)
+		WHERE s.items IS NOT n OR s.bytes IS NOT b` + inSum("shares", "tallies", "NULL"), 1},
 	{"an account's counter differs from its items", `
 		SELECT account, a.items, a.bytes, n, b
-		FROM (SELECT e.account, count(*) n, sum(bytes) b
-			FROM charged JOIN enrolments e ON host_pubkey = target_pubkey WHERE e.account IS NOT NULL GROUP BY 1) LEFT JOIN accounts a USING (account)
-		WHERE a.items IS NOT n OR a.bytes IS NOT b` +
-		inSum("accounts", "charged JOIN enrolments ON host_pubkey = target_pubkey WHERE account IS NOT NULL"), 1},
+		FROM (SELECT e.account, sum(n) n, sum(b) b FROM ` + accountTallies + ` GROUP BY 1) LEFT JOIN accounts a USING (account)
+		WHERE a.items IS NOT n OR a.bytes IS NOT b` + inSum("accounts", accountTallies), 1},
 	{"a total differs from a count", `
 		SELECT name, value, n FROM (
-			SELECT 'items' name, count(*) n FROM charged UNION ALL SELECT 'bytes', coalesce(sum(bytes), 0) FROM charged
+			SELECT 'items' name, coalesce(sum(n), 0) n FROM tallies UNION ALL SELECT 'bytes', coalesce(sum(b), 0) FROM tallies
 			UNION ALL SELECT 'enrolments', count(*) FROM enrolments WHERE revoked_at IS NULL) LEFT JOIN totals USING (name)
 		WHERE value IS NOT n`, 1},
+}
+
+const accountTallies = "tallies CROSS JOIN enrolments e ON host_pubkey = target_pubkey WHERE e.account IS NOT NULL"
+
+// itemComparisons name the items that suspectItems only detects.
+var itemComparisons = []comparison{
 	{"an item's size is not that of its wire", `SELECT hex(target_pubkey), seq FROM items WHERE bytes <> length(wire)
 		UNION ALL SELECT hex(target_pubkey), seq FROM quarantine WHERE bytes <> length(wire)`, 1},
 	{"a seq is not below the next one", `
 		SELECT hex(i.target_pubkey), i.seq FROM charged i LEFT JOIN seqs s USING (target_pubkey) WHERE s.next_seq IS NULL OR i.seq >= s.next_seq`, 1},
-	{"an item is queued and held", `SELECT hex(target_pubkey), seq FROM items JOIN quarantine USING (target_pubkey, seq)`, 1},
 	{"an item's dedup row has the hash of other bytes", `
 		SELECT hex(i.target_pubkey), i.seq FROM items i JOIN dedup d USING (sender_pubkey, item_id, target_pubkey)
 		WHERE d.seq = i.seq AND d.wire_hash <> i.wire_hash`, 1},
+}
+
+// suspectItems returns a row if one of itemComparisons would.
+const suspectItems = `SELECT 1 FROM tallies LEFT JOIN seqs s USING (target_pubkey) WHERE suspect OR s.next_seq IS NULL OR last >= s.next_seq`
+
+// comparisons are those that need no scan of the items table.
+var comparisons = []comparison{
+	{"an item is queued and held", `SELECT hex(target_pubkey), seq FROM quarantine CROSS JOIN items USING (target_pubkey, seq)`, 1},
 	{"an ack is beyond the head", `
 		SELECT hex(target_pubkey), acked_through FROM acked LEFT JOIN seqs s USING (target_pubkey)
 		WHERE acked_through > 0 AND acked_through >= coalesce(s.next_seq, 1)`, 1},
 	{"an acked item is still queued", `
-		SELECT hex(i.target_pubkey), i.seq FROM items i JOIN acked USING (target_pubkey) WHERE i.seq <= acked_through`, 1},
+		SELECT hex(i.target_pubkey), i.seq FROM acked CROSS JOIN items i USING (target_pubkey) WHERE i.seq <= acked_through`, 1},
 	{"a queue's counter of held items differs from the quarantine", `
 		SELECT hex(target_pubkey), s.held_items, s.held_bytes, n, b
 		FROM (SELECT target_pubkey, count(*) n, sum(bytes) b FROM quarantine GROUP BY 1) LEFT JOIN seqs s USING (target_pubkey)
@@ -99,11 +123,11 @@ var comparisons = []struct {
 		WHERE step NOT IN (60000, 3600000) OR at % step <> 0 OR min(minutes, accepted, acked, rejected, expired, depth, disk_used, disk_free) < 0`, 8},
 }
 
-// inSum compares the sum of a table of counters with what is counted.
+// inSum compares the sums of a table of counters with those of the tallies in counted.
 func inSum(counters, counted string, columns ...string) string {
 	return ` UNION ALL SELECT ` + strings.Join(append(columns, "'all'"), ", ") + `, i, c, n, b
 		FROM (SELECT coalesce(sum(items), 0) i, coalesce(sum(bytes), 0) c FROM ` + counters + `),
-			(SELECT count(*) n, coalesce(sum(bytes), 0) b FROM ` + counted + `)
+			(SELECT coalesce(sum(n), 0) n, coalesce(sum(b), 0) b FROM ` + counted + `)
 		WHERE i <> n OR c <> b`
 }
 
@@ -112,6 +136,13 @@ func inSum(counters, counted string, columns ...string) string {
 // index. It reads everything.
 func (s *Store) Check(ctx context.Context) error {
 	return s.readAll(ctx, func(c *conn) error { return check(c, 0) })
+}
+
+// CheckParallel is like [Store.Check], but uses two cores and one snapshot for each.
+func (s *Store) CheckParallel(ctx context.Context) error {
+	return s.readAll(ctx, func(pages *conn) error {
+		return s.readAll(ctx, func(rows *conn) error { return checkParallel(ctx, pages, rows, 0) })
+	})
 }
 
 // readAll runs fn over one snapshot, on a connection that sorts on disk.
@@ -133,55 +164,113 @@ func (s *Store) readAll(ctx context.Context, fn func(*conn) error) error {
 // the store, and goes to disk.
 var checkPragmas = []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(file)", "cache_size(-16384)"}
 
-// before2 stands in front of a comparison for a file of schema 1, which has no
-// quarantine.
-const before2 = `WITH charged AS (SELECT target_pubkey, seq, sender_pubkey, bytes FROM items),
-	quarantine AS (SELECT target_pubkey, seq, bytes, wire FROM items WHERE false) `
+// before2 defines what the comparisons need and schema 1 lacks.
+const before2 = `charged AS (SELECT target_pubkey, seq, sender_pubkey, bytes FROM items),
+	quarantine AS (SELECT target_pubkey, seq, sender_pubkey, bytes, wire FROM items WHERE false), `
 
-// check compares what c sees; schema is 0 for the newest.
-func check(c *conn, schema int) error {
-	older := ""
-	if schema == 1 {
-		older = before2
+// itemsAgree reports whether counterComparisons and itemComparisons would all find
+// nothing. It reads the items once, where they would read them once each.
+func itemsAgree(c *conn, with string) (bool, error) {
+	query := with + "SELECT 1 WHERE EXISTS (" + suspectItems + ")"
+	for _, cmp := range counterComparisons {
+		query += " OR EXISTS (" + cmp.query + ")"
 	}
-	var faults []error
+	found, err := c.one(func(row) {}, query)
+	return !found, err
+}
+
+// check returns the inconsistencies in c's database. schema is 0 for the newest.
+func check(c *conn, schema int) error {
+	faults, err := checkPages(c)
+	if err != nil {
+		return err
+	}
+	more, err := checkRows(c, schema)
+	return joinFaults(append(faults, more...), err)
+}
+
+// checkParallel is check on two connections to the same database, one core each.
+func checkParallel(ctx context.Context, pages, rows *conn, schema int) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var faults, more []error
+	wait := background(func() error {
+		return rows.during(ctx, func() (err error) { more, err = checkRows(rows, schema); return err })
+	})
+	defer func() { cancel(); _ = wait() }()
+	if err := pages.during(ctx, func() (err error) { faults, err = checkPages(pages); return err }); err != nil {
+		return err
+	}
+	err := wait()
+	return joinFaults(append(faults, more...), err)
+}
+
+// background runs fn in a goroutine. wait returns its error, or repeats its panic.
+func background(fn func() error) (wait func() error) {
+	wait = sync.OnceValue(fn)
+	go func() {
+		defer func() { _ = recover() }()
+		_ = wait()
+	}()
+	return wait
+}
+
+// joinFaults returns the result of a check that found faults and ended with err.
+func joinFaults(faults []error, err error) error {
+	if err != nil {
+		return errors.Join(append(faults, err)...)
+	}
+	return also(errors.Join(faults...), ErrDamaged)
+}
+
+// checkPages runs SQLite's own checks.
+func checkPages(c *conn) (faults []error, err error) {
 	if err := c.query(func(r row) error {
 		if r.text(0) != "ok" {
 			faults = append(faults, fmt.Errorf("integrity: %s", r.text(0)))
 		}
 		return nil
 	}, "PRAGMA integrity_check"); err != nil {
-		return err
+		return nil, err
 	}
-	if err := c.query(func(r row) error {
+	err = c.query(func(r row) error {
 		faults = append(faults, fmt.Errorf("foreign key: %v", []any{r}))
 		return nil
-	}, "PRAGMA foreign_key_check"); err != nil {
-		return err
+	}, "PRAGMA foreign_key_check")
+	return faults, err
+}
+
+// checkRows compares the tables with each other.
+func checkRows(c *conn, schema int) (faults []error, err error) {
+	with := "WITH " + tallies
+	if schema == 1 {
+		with = "WITH " + before2 + tallies
 	}
-	for _, cmp := range comparisons {
+	todo := comparisons
+	if agree, err := itemsAgree(c, with); err != nil {
+		return nil, fmt.Errorf("compare the counters with the items: %w", err)
+	} else if !agree {
+		todo = slices.Concat(counterComparisons, itemComparisons, comparisons)
+	}
+	for _, cmp := range todo {
 		if schema != 0 && schema < cmp.since {
 			continue
 		}
 		if err := c.query(func(r row) error {
 			faults = append(faults, fmt.Errorf("%s: %v", cmp.what, []any{r}))
 			return nil
-		}, older+cmp.query); err != nil {
-			return fmt.Errorf("%s: %w", cmp.what, err)
+		}, with+cmp.query); err != nil {
+			return nil, fmt.Errorf("%s: %w", cmp.what, err)
 		}
 	}
 	if schema == 0 || schema >= 3 {
 		wrong, err := checkFingerprints(c)
 		if err != nil {
-			return errors.Join(append(faults, err)...)
+			return faults, err
 		}
 		faults = append(faults, wrong...)
 	}
 	lists, err := checkLists(c)
-	if err != nil {
-		return errors.Join(append(faults, err)...)
-	}
-	return also(errors.Join(append(faults, lists...)...), ErrDamaged)
+	return append(faults, lists...), err
 }
 
 func checkFingerprints(c *conn) (faults []error, err error) {

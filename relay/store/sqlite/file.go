@@ -50,11 +50,7 @@ func OpenFile(path string) (_ *File, err error) {
 	if err := refuseCut(path, st.Size()); err != nil {
 		return nil, err
 	}
-	addr, err := address(path, "ro", filePragmas())
-	if err != nil {
-		return nil, err
-	}
-	c, err := openAddress(addr+"&immutable=1", path) // no lock, no log, no trace
+	c, err := openImmutable(path)
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +97,15 @@ func OpenFile(path string) (_ *File, err error) {
 	return f, nil
 }
 
+// openImmutable opens a file that nothing writes to. It takes no lock and creates no files.
+func openImmutable(path string) (*conn, error) {
+	addr, err := address(path, "ro", filePragmas())
+	if err != nil {
+		return nil, err
+	}
+	return openAddress(addr+"&immutable=1", path)
+}
+
 // filePragmas are for a file that may be damaged or made to harm: pages are looked
 // over before they are used, and what has to be sorted goes to disk. Each sort of a query
 // takes as much memory as the cache.
@@ -144,6 +149,29 @@ func (f *File) View(fn func(store.Reader) error) error {
 func (f *File) Check(ctx context.Context) error {
 	f.c.failed = nil
 	return f.c.during(ctx, func() error { return check(f.c, f.info.Schema) })
+}
+
+// CheckWhile is like [File.Check], but uses two cores and calls fn meanwhile. fn may use
+// f and may remove the file. The context passed to fn is cancelled if the check fails.
+func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err error) {
+	var conns [2]*conn
+	for i := range conns {
+		if conns[i], err = openImmutable(f.path); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, conns[i].close()) }()
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	wait := background(func() error {
+		err := checkParallel(ctx, conns[0], conns[1], f.info.Schema)
+		if err != nil {
+			cancel()
+		}
+		return err
+	})
+	defer func() { cancel(); _ = wait() }() // if fn panics
+	fn(ctx)
+	return wait()
 }
 
 // Rows counts the rows of every table.

@@ -111,6 +111,15 @@ func migrate(c *conn, isNew bool, o Options) error {
 // new row and its index entry, in the WAL and then in the database.
 const dedupRewriteBytes = 550
 
+// RenewSpace estimates the disk space that [Renew] requires to upgrade a file with this
+// schema and these [File.Rows].
+func RenewSpace(schema int, rows map[string]int64) int64 {
+	if schema >= 8 {
+		return 0
+	}
+	return rows["dedup"] * dedupRewriteBytes / 2 // Renew writes no WAL
+}
+
 // checkUpgradeSpace refuses an upgrade that would run out of space after its first steps,
 // when the previous release could no longer open the store.
 func checkUpgradeSpace(r reader, version int, o Options) error {
