@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 // folderBytes is the size of the files under dir, except the link to the replaced store.
@@ -71,6 +73,30 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 					t.Errorf("got the stages %q; want no decryption apart from the copy", slices.Compact(stages))
 				}
 			}
+		}
+	}
+}
+
+// The upgrade of an older backup rewrites its dedup table, which takes space too.
+func TestRestoreRequiresSpaceForTheUpgrade(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "old.db")
+	run(t, file, string(mustRead(t, "../relay/store/sqlite/testdata/schema_006.sql")), "PRAGMA application_id = 0x4d425852",
+		`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10000)
+		INSERT INTO dedup SELECT zeroblob(32), format('%026d', i), zeroblob(32), zeroblob(32), i, i FROM n`,
+		"DELETE FROM sender_lists; DELETE FROM listed_senders; DELETE FROM enc_ads; DELETE FROM enc_ad_records; DELETE FROM rotations") // unsigned
+	report, err := Verify(t.Context(), file, Want{})
+	if err != nil || !report.Good {
+		t.Fatal(err, report.Fault())
+	}
+	upgrade := sqlite.RenewSpace(report.Info.Schema, report.Rows)
+	for free, want := range map[int64]error{report.Bytes + journalEstimate: ErrNoRoom, report.Bytes + journalEstimate + upgrade: nil} {
+		dir := t.TempDir()
+		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
+			o.Key, o.Free = report.Info.RelayKey, func(string) (int64, error) { return free, nil }
+		})
+		if used, _ := folderBytes(dir); !errors.Is(err, want) || used > free {
+			t.Errorf("with %d bytes free: got %v after using %d; want %v", free, err, used, want)
 		}
 	}
 }

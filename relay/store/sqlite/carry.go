@@ -195,7 +195,7 @@ func inconsistent(err error) error {
 
 // renewPragmas are for a private file, which is synced once, when it is complete.
 var renewPragmas = []string{
-	"journal_mode(delete)", "synchronous(off)", "foreign_keys(on)", "trusted_schema(off)", "temp_store(file)", "cache_size(-16384)",
+	"journal_mode(delete)", "synchronous(off)", "foreign_keys(on)", "trusted_schema(off)", "temp_store(file)", "cache_size(-8192)",
 }
 
 // carry is the work of one Renew.

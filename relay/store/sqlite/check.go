@@ -162,7 +162,7 @@ func (s *Store) readAll(ctx context.Context, fn func(*conn) error) error {
 
 // checkPragmas are for a connection of its own: what has to be sorted grows with
 // the store, and goes to disk.
-var checkPragmas = []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(file)", "cache_size(-16384)"}
+var checkPragmas = []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(file)", "cache_size(-4096)"}
 
 // before2 defines what the comparisons need and schema 1 lacks.
 const before2 = `charged AS (SELECT target_pubkey, seq, sender_pubkey, bytes FROM items),

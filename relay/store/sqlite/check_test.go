@@ -1,7 +1,9 @@
 package sqlite
 
 import (
+	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -30,6 +32,13 @@ func TestCheckFindsFaults(t *testing.T) {
 		{"total enrolments", "UPDATE totals SET value = value + 1 WHERE name = 'enrolments'", "a total"},
 		{"total gone", "DELETE FROM totals WHERE name = 'bytes'", "a total"},
 		{"size", "UPDATE items SET bytes = 7", "an item's size"},
+		{"wire alone", "UPDATE items SET wire = x'00'", "an item's size"},
+		{"held wire alone", "UPDATE quarantine SET wire = x'00'", "an item's size"},
+		{"dedup hash", "UPDATE dedup SET wire_hash = zeroblob(32)", "an item's dedup row"},
+		{"index", `PRAGMA writable_schema = on; UPDATE sqlite_schema SET sql = replace(sql, '(accepted_at)', '(seq)')
+			WHERE name = 'dedup_accepted'; PRAGMA writable_schema = reset`, "missing from index"},
+		{"rotation without a lineage", "INSERT INTO rotations (old_pubkey, new_pubkey, host_name, record, at) VALUES (zeroblob(32), randomblob(32), 'h', x'00', 1)", "belongs to no lineage"},
+		{"rollup", "PRAGMA ignore_check_constraints = on; INSERT INTO rollups VALUES (7, 0, 1, 1, 0, 0, 0, 0, 0, 0, 0)", "a rollup has"},
 		{"seq at the next", "UPDATE seqs SET next_seq = 1", "a seq is not below"},
 		{"ack beyond the head", "INSERT INTO acked SELECT target_pubkey, next_seq FROM seqs", "an ack is beyond"},
 		{"acked and queued", "INSERT INTO acked SELECT target_pubkey, 1 FROM seqs", "an acked item"},
@@ -103,9 +112,64 @@ func TestCheckFindsFaults(t *testing.T) {
 			if err := st.send(t.Context(), &call{direct: func(c *conn) error { _, err := c.exec(tt.sql); return err }}); err != nil {
 				t.Fatalf("%s: %v", tt.sql, err)
 			}
-			if err := st.Check(t.Context()); err == nil || !strings.Contains(err.Error(), tt.want) {
-				t.Errorf("got %v; want a fault with %q", err, tt.want)
+			err = st.Check(t.Context())
+			if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), tt.want) {
+				t.Fatalf("got %v; want a fault with %q", err, tt.want)
+			}
+			if got := st.CheckParallel(t.Context()); !errors.Is(got, ErrDamaged) || got.Error() != err.Error() {
+				t.Errorf("CheckParallel: got %v; want %v", got, err)
 			}
 		})
+	}
+}
+
+// A failed check cancels the work that runs beside it, and a passed one does not.
+func TestCheckWhile(t *testing.T) {
+	t.Parallel()
+	for _, dump := range releasedSchemas(t) {
+		err := openFile(t, changed(t, dump, "UPDATE items SET wire = x'00'")).CheckWhile(t.Context(), func(ctx context.Context) { <-ctx.Done() })
+		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "an item's size") {
+			t.Errorf("%s, damaged: got %v; want the wrong size", dump, err)
+		}
+		f := openFile(t, changed(t, dump))
+		var during error
+		err = f.CheckWhile(t.Context(), func(ctx context.Context) {
+			removed := os.Remove(f.path)
+			_, err := f.Contents(ctx, Look{Wires: true})
+			during = errors.Join(removed, err)
+		})
+		if err != nil || during != nil {
+			t.Errorf("%s: got %v and %v; want both to succeed", dump, err, during)
+		}
+	}
+}
+
+func TestBackgroundPanicReachesTheCaller(t *testing.T) {
+	t.Parallel()
+	started := make(chan struct{})
+	wait := background(func() error { close(started); panic("boom") })
+	<-started
+	defer func() {
+		if got := recover(); got != "boom" {
+			t.Errorf("got %v; want the panic", got)
+		}
+	}()
+	_ = wait()
+}
+
+// Renew checks its result whether or not it merges a store.
+func TestRenewChecksItsResult(t *testing.T) {
+	t.Parallel()
+	const dump = "testdata/schema_006.sql"
+	for damage, want := range map[string]string{
+		"UPDATE shares SET bytes = bytes + 1":                                   "a sender's share",
+		"PRAGMA ignore_check_constraints = on; UPDATE items SET kind = 'other'": "CHECK constraint failed",
+	} {
+		for _, current := range []string{"", changed(t, dump)} {
+			_, err := Renew(t.Context(), changed(t, dump, damage), current, Renewal{Epoch: "e", At: restored})
+			if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) || errors.Is(err, ErrReplaced) != (current != "") {
+				t.Errorf("%s, merging %q: got %v; want %q", damage, current, err, want)
+			}
+		}
 	}
 }
