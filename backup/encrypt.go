@@ -183,7 +183,7 @@ func decrypt(ctx context.Context, path, dir, prefix string, ids []age.Identity, 
 		return nil, fmt.Errorf("decrypt: %w", err)
 	}
 	_ = lockFile(f) // nobody else has it; where files cannot be locked, nobody sweeps
-	src := &ageReader{r: r}
+	src := &errorReader{r: r}
 	_, err = stream(ctx, io.MultiWriter(f, w), src, func(n int64) { told(n, st.Size()) })
 	if src.err != nil {
 		err = &decryptError{src.err}
@@ -219,13 +219,13 @@ func (e *decryptError) Error() string {
 	return "the age file is damaged: " + e.err.Error()
 }
 
-// ageReader tells the errors of decryption from those of writing.
-type ageReader struct {
+// errorReader records a read error, to distinguish it from a write error during a copy.
+type errorReader struct {
 	r   io.Reader
 	err error
 }
 
-func (a *ageReader) Read(p []byte) (int, error) {
+func (a *errorReader) Read(p []byte) (int, error) {
 	n, err := a.r.Read(p)
 	if err != nil && err != io.EOF {
 		a.err = err

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"filippo.io/age"
@@ -98,8 +99,8 @@ func (w *restoring) canLink() bool {
 	return w.link(w.db, probe) == nil && os.Remove(probe) == nil
 }
 
-// verify verifies the backup. An encrypted one is decrypted once, into the file that
-// becomes the new store, and verified there.
+// verify verifies the backup. It copies or decrypts it into the file that becomes the
+// new store, and checks that file.
 func (w *restoring) verify(ctx context.Context) (err error) {
 	if w.Verified != nil {
 		w.report = *w.Verified
@@ -112,52 +113,49 @@ func (w *restoring) verify(ctx context.Context) (err error) {
 		}
 		return w.new, w.copySource(ctx, v.r, plain)
 	}
+	v.copyTo = func(size int64, read func(io.Writer) error) (string, error) {
+		need := size + journalEstimate
+		if wal, err := os.Lstat(w.db + "-wal"); err == nil { // not checkpointed yet
+			need += wal.Size()
+		}
+		if w.requireFree(need) != nil { // report a bad backup before a full disk
+			return "", read(io.Discard)
+		}
+		err := w.createCopy(read)
+		w.began = err != nil
+		return w.new, err
+	}
 	w.report, err = v.report(ctx)
+	for i, c := range w.report.Checks {
+		w.report.Checks[i].Text = strings.ReplaceAll(c.Text, w.new, w.File)
+	}
 	return err
 }
 
 // copySource copies or decrypts the backup into the work folder, and to plain as
 // well. The file must still have the hash in r.
 func (w *restoring) copySource(ctx context.Context, r Report, plain io.Writer) error {
-	return w.do("copy", func() error { return w.writeCopy(ctx, r, plain) })
+	return w.createCopy(func(out io.Writer) error { return w.readSource(ctx, r, io.MultiWriter(out, plain)) })
 }
 
-func (w *restoring) writeCopy(ctx context.Context, r Report, plain io.Writer) (err error) {
+func (w *restoring) readSource(ctx context.Context, r Report, out io.Writer) error {
 	in, st, err := openRegular(w.File)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	out, err := owner.OpenFile(w.new, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if !w.copied {
-			err = errors.Join(err, out.Close())
-		}
-	}()
 	read := newDigest()
 	tee := io.TeeReader(in, read)
-	from := &ageReader{r: tee}
+	from := &errorReader{r: tee}
 	if r.Encrypted {
 		if from.r, err = age.Decrypt(tee, w.Identities...); err != nil {
 			return fmt.Errorf("%s: %w", w.File, &decryptError{err})
 		}
 	}
-	var halted error
-	if _, err := stream(ctx, io.MultiWriter(out, plain), from, func(n int64) {
-		w.Progress("copy", n, st.Size())
-		if w.step != nil && halted == nil {
-			halted = w.step("copying", false)
-		}
-	}); r.Encrypted && from.err != nil {
+	if _, err := stream(ctx, out, from, func(n int64) { w.Progress("copy", n, st.Size()) }); r.Encrypted && from.err != nil {
 		return fmt.Errorf("%s: %w", w.File, &decryptError{from.err})
 	} else if err != nil {
 		return fmt.Errorf("copy %s: %w", w.File, err)
-	}
-	if halted != nil {
-		return halted
 	}
 	if _, err := stream(ctx, io.Discard, tee, nil); err != nil { // what an age file has after its end
 		return err
@@ -165,10 +163,38 @@ func (w *restoring) writeCopy(ctx context.Context, r Report, plain io.Writer) (e
 	if read.hex() != r.SHA256 {
 		return fmt.Errorf("%s: %w: it changed while it was restored", w.File, ErrBad)
 	}
-	// Flush in the background: the checks that follow need the CPU, not the disk.
-	w.copied, w.synced = true, sync.OnceValue(func() error { return errors.Join(out.Sync(), out.Close()) })
-	go w.synced()
-	return sqliteRest(w.new)
+	return nil
+}
+
+// createCopy creates the file that becomes the new store, and has fill write its content.
+func (w *restoring) createCopy(fill func(io.Writer) error) error {
+	return w.do("copy", func() error {
+		out, err := owner.OpenFile(w.new, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		if err := fill(copyWriter{out, w.step}); err != nil {
+			return errors.Join(err, out.Close())
+		}
+		// Flush in the background: the checks that follow need the CPU, not the disk.
+		w.copied, w.synced = true, sync.OnceValue(func() error { return errors.Join(out.Sync(), out.Close()) })
+		go w.synced()
+		return sqliteRest(w.new)
+	})
+}
+
+// copyWriter lets tests fail or kill a restore in the middle of its copy.
+type copyWriter struct {
+	file *os.File
+	step func(name string, done bool) error
+}
+
+func (c copyWriter) Write(p []byte) (int, error) {
+	n, err := c.file.Write(p)
+	if err == nil && c.step != nil {
+		err = c.step("copying", false)
+	}
+	return n, err
 }
 
 // sqliteRest makes sure that nothing stands beside a database.

@@ -93,7 +93,8 @@ func TestRestoreRequiresSpaceForTheUpgrade(t *testing.T) {
 	for free, want := range map[int64]error{report.Bytes + journalEstimate: ErrNoRoom, report.Bytes + journalEstimate + upgrade: nil} {
 		dir := t.TempDir()
 		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
-			o.Key, o.Free = report.Info.RelayKey, func(string) (int64, error) { return free, nil }
+			o.Key = report.Info.RelayKey
+			o.Free = func(string) (int64, error) { used, err := folderBytes(dir); return free - used, err }
 		})
 		if used, _ := folderBytes(dir); !errors.Is(err, want) || used > free {
 			t.Errorf("with %d bytes free: got %v after using %d; want %v", free, err, used, want)

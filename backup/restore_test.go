@@ -421,18 +421,27 @@ func mustMkdir(t testing.TB, dir string) {
 // What was verified is what is restored: a file that changes in between is not.
 func TestRestoreOfAFileThatChanges(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
-	stood := whatStands(t, dir)
-	_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
-		o.step = func(name string, done bool) error {
-			if name == "copy" && !done {
-				flip(t, file, int64(len(mustRead(t, file))-100), 1)
+	for _, afterCopy := range []bool{false, true} {
+		dir, file := lostMail(t)
+		before := whatStands(t, dir)
+		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
+			o.step = func(name string, done bool) error {
+				if name == "copy" && done == afterCopy {
+					flip(t, file, find(t, file, "item-30 item-30 item-30 item-30"), 1)
+				}
+				return nil
 			}
-			return nil
+		})
+		if !afterCopy {
+			if !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "bytes of the file have changed") || whatStands(t, dir) != before {
+				t.Errorf("changed before the copy: got %v; want ErrBad, and the store unchanged", err)
+			}
+			continue
 		}
-	})
-	if !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "changed while it was restored") || whatStands(t, dir) != stood {
-		t.Errorf("got %v; want ErrBad, and the store as it was", err)
+		// The copy is what was verified, and what is restored.
+		if report, e := Verify(t.Context(), filepath.Join(dir, sqlite.FileName), Want{}); err != nil || e != nil || !report.Good {
+			t.Errorf("changed after the copy: got %v, %v, %q; want an intact store", err, e, report.Fault())
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -35,5 +36,33 @@ func TestRestoreOfAVerifiedBackup(t *testing.T) {
 	}
 	if err := restore(verify()); !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), CheckSHA256) {
 		t.Errorf("a bad report: got %v; want ErrBad", err)
+	}
+}
+
+// Restore verifies its copy of a backup, and must refuse it as Verify refuses the original.
+func TestRestoreRefusesEachBadFile(t *testing.T) {
+	t.Parallel()
+	s := filled(t, t.TempDir())
+	good := take(t, folder(t, s), s)
+	for _, c := range badFiles {
+		if c.without == "" || c.without == "file" || c.without == "relay key" { // not the content's fault
+			continue
+		}
+		t.Run(c.name, func(t *testing.T) {
+			path := filepath.Join(t.TempDir(), "backup.db")
+			mustWrite(t, path, mustRead(t, good.File))
+			c.spoil(t, path)
+			report, err := Verify(t.Context(), path, Want{})
+			if err != nil || report.Good {
+				t.Fatalf("got good %v, %v; want a bad file", report.Good, err)
+			}
+			for _, free := range []int64{0, 1 << 30} {
+				dir := t.TempDir()
+				_, err := restoreInto(t, dir, path, func(o *RestoreOptions) { o.Free = func(string) (int64, error) { return free, nil } })
+				if !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), report.Fault()) || len(snapshot(t, dir)) != 1 {
+					t.Errorf("with %d bytes free: got %v and %q; want %q and only the lock file", free, err, names(t, dir), report.Fault())
+				}
+			}
+		})
 	}
 }

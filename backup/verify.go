@@ -177,6 +177,10 @@ type verification struct {
 	// decryptTo, if set, decrypts the backup into a file that it keeps, and to plain
 	// as well. It returns the file's path.
 	decryptTo func(plain io.Writer) (string, error)
+	// copyTo, if set, calls read once to read an unencrypted backup of size bytes. If it
+	// keeps a copy, it returns the copy's path, and the remaining checks read that.
+	copyTo func(size int64, read func(io.Writer) error) (string, error)
+	copy   string
 	// oneCore runs the checks one after another, to leave CPU time to a relay.
 	oneCore bool
 }
@@ -204,7 +208,7 @@ func (v *verification) run(ctx context.Context) error {
 		return err
 	}
 	if !v.age {
-		return v.open(ctx, v.path, func() {})
+		return v.open(ctx, cmp.Or(v.copy, v.path), func() {})
 	}
 	if v.decryptTo != nil {
 		var kept string
@@ -266,7 +270,7 @@ func (v *verification) receipt() error {
 	return nil
 }
 
-// bytes reads the file as it lies there.
+// bytes hashes the file as it is stored and compares it with the manifest.
 func (v *verification) bytes(ctx context.Context) error {
 	f, st, err := openRegular(v.path)
 	if err != nil {
@@ -279,12 +283,20 @@ func (v *verification) bytes(ctx context.Context) error {
 	} else {
 		v.age = bytes.HasPrefix(intro[:n], []byte(ageIntro))
 	}
-	sum := newDigest()
-	if _, err := stream(ctx, io.MultiWriter(sum, &v.seal), f, func(n int64) { v.Progress("read", n, st.Size()) }); err != nil {
-		if ctx.Err() != nil {
-			return err
-		}
-		return v.fail(CheckFile, "it cannot be read: %v", err)
+	sum, from := newDigest(), &errorReader{r: f}
+	read := func(to io.Writer) error {
+		_, err := stream(ctx, io.MultiWriter(sum, &v.seal, to), from, func(n int64) { v.Progress("read", n, st.Size()) })
+		return err
+	}
+	if v.copyTo != nil && !v.age {
+		v.copy, err = v.copyTo(st.Size(), read)
+	} else {
+		err = read(io.Discard)
+	}
+	if from.err != nil {
+		return v.fail(CheckFile, "it cannot be read: %v", from.err)
+	} else if err != nil {
+		return err
 	}
 	v.r.Bytes, v.r.SHA256, v.r.Encrypted = sum.n, sum.hex(), v.age
 	r := v.r.Receipt

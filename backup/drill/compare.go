@@ -18,7 +18,7 @@ var compared = []string{
 
 // integrity checks the restored store as the relay opened it.
 func (d *drill) integrity(ctx context.Context) error {
-	if err := d.st.CheckParallel(ctx); err != nil {
+	if err := d.st.Check(ctx); err != nil {
 		return err
 	}
 	d.passed("integrity", "the restored store agrees with itself, counters included")

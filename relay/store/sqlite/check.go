@@ -138,13 +138,6 @@ func (s *Store) Check(ctx context.Context) error {
 	return s.readAll(ctx, func(c *conn) error { return check(c, 0) })
 }
 
-// CheckParallel is like [Store.Check], but uses two cores and one snapshot for each.
-func (s *Store) CheckParallel(ctx context.Context) error {
-	return s.readAll(ctx, func(pages *conn) error {
-		return s.readAll(ctx, func(rows *conn) error { return checkParallel(ctx, pages, rows, 0) })
-	})
-}
-
 // readAll runs fn over one snapshot, on a connection that sorts on disk.
 func (s *Store) readAll(ctx context.Context, fn func(*conn) error) error {
 	return s.View(ctx, func(store.Reader) (err error) { // a reader's place, so that Close waits

@@ -116,8 +116,11 @@ func TestCheckFindsFaults(t *testing.T) {
 			if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), tt.want) {
 				t.Fatalf("got %v; want a fault with %q", err, tt.want)
 			}
-			if got := st.CheckParallel(t.Context()); !errors.Is(got, ErrDamaged) || got.Error() != err.Error() {
-				t.Errorf("CheckParallel: got %v; want %v", got, err)
+			got := st.readAll(t.Context(), func(pages *conn) error {
+				return st.readAll(t.Context(), func(rows *conn) error { return checkParallel(t.Context(), pages, rows, 0) })
+			})
+			if !errors.Is(got, ErrDamaged) || got.Error() != err.Error() {
+				t.Errorf("on two connections: got %v; want %v", got, err)
 			}
 		})
 	}
