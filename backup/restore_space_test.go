@@ -90,7 +90,8 @@ func TestRestoreRequiresSpaceForTheUpgrade(t *testing.T) {
 		t.Fatal(err, report.Fault())
 	}
 	upgrade := sqlite.RenewSpace(report.Info.Schema, report.Rows)
-	for free, want := range map[int64]error{report.Bytes + journalEstimate: ErrNoRoom, report.Bytes + journalEstimate + upgrade: nil} {
+	plain := report.Bytes + journalEstimate + 1024 // with the lock file
+	for free, want := range map[int64]error{plain: ErrNoRoom, plain + upgrade: nil} {
 		dir := t.TempDir()
 		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 			o.Key = report.Info.RelayKey
