@@ -264,12 +264,7 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	w.began = true
-	if !w.copied {
-		if err := w.copySource(ctx, w.report, io.Discard); err != nil {
-			return err
-		}
-	}
-	if w.config, err = sqlite.TakeConfig(w.new, in.Schema); err != nil {
+	if err := w.readyCopy(ctx); err != nil {
 		return err
 	}
 	w.Progress("carry", 0, 0)
@@ -278,6 +273,17 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	return safefile.Sync(w.work)
+}
+
+// readyCopy copies the backup, unless that is done, and takes its configuration file out.
+func (w *restoring) readyCopy(ctx context.Context) (err error) {
+	if !w.copied {
+		if err := w.copySource(ctx, w.report, io.Discard); err != nil {
+			return err
+		}
+	}
+	w.config, err = sqlite.TakeConfig(w.new, w.report.Info.Schema)
+	return err
 }
 
 // loadAccess asks the caller for access records and warnings.
@@ -299,7 +305,7 @@ func (w *restoring) loadAccess(ctx context.Context) (err error) {
 // one of the current store.
 func (w *restoring) renew(ctx context.Context) error {
 	r := sqlite.Renewal{Epoch: w.r.To, At: w.at, Now: w.Now, Access: w.records, Salvage: w.current.salvage, Key: w.PrivateKey,
-		Finish: w.finish, Alert: w.alert, EvidenceIfOn: w.EvidenceIfOn}
+		Finish: w.finish, Alert: w.alert, EvidenceIfOn: w.EvidenceIfOn, Disposable: true}
 	if w.Evidence != nil {
 		r.Evidence = func(key wire.PublicKey, _ sqlite.Carried) (store.Evidence, error) { return w.Evidence(key, w.r) }
 	}
@@ -313,6 +319,14 @@ func (w *restoring) renew(ctx context.Context) error {
 		}
 		w.current.path, r.Salvage = "", w.current.salvage
 		if err = w.nameRollback(); err != nil {
+			return err
+		}
+		// The failed merge may be committed, so start from a fresh copy.
+		if err = errors.Join(w.synced(), os.Remove(w.new)); err != nil {
+			return err
+		}
+		w.copied = false
+		if err = w.readyCopy(ctx); err != nil {
 			return err
 		}
 		c, err = sqlite.Renew(ctx, w.new, "", r)

@@ -66,3 +66,26 @@ func TestRestoreRefusesEachBadFile(t *testing.T) {
 		})
 	}
 }
+
+// A merge that fails its final check is discarded, and a forced restore starts again
+// from the backup.
+func TestRestoreRetriesFromAFreshCopy(t *testing.T) {
+	t.Parallel()
+	base, file := lostMail(t)
+	for _, force := range []bool{false, true} {
+		dir := copyDir(t, base)
+		before := whatStands(t, dir)
+		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
+			o.Force, o.step = force, func(name string, done bool) error {
+				if name == "renew" && !done {
+					run(t, filepath.Join(dir, restoreWork, "relay.db"), "UPDATE shares SET bytes = bytes + 1")
+				}
+				return nil
+			}
+		})
+		after := whatStands(t, dir)
+		if force && (err != nil || after.restores != 1) || !force && (!errors.Is(err, ErrRefused) || after != before) {
+			t.Errorf("force %v: got %v and %+v; want one restore if forced, and otherwise a refusal", force, err, after)
+		}
+	}
+}

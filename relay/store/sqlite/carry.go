@@ -1,7 +1,6 @@
 package sqlite
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -41,6 +40,9 @@ type Renewal struct {
 	Evidence func(wire.PublicKey, Carried) (store.Evidence, error)
 	// EvidenceIfOn writes that event only if the merged store records evidence.
 	EvidenceIfOn bool
+	// Disposable allows Renew to commit first and then check the result on two cores.
+	// The caller must discard the file after any error.
+	Disposable bool
 }
 
 // Carried counts what a restored store took over from the one it replaced.
@@ -88,8 +90,8 @@ const (
 // requests a backup, merges the changes that a restore must preserve, and checks the
 // result in full. On success the file is synced and has no journal.
 //
-// After [ErrReplaced], nothing was merged and Renew may be called again. After any
-// other error or a crash, discard the file.
+// Unless r.Disposable is set, a merge that fails is rolled back. After a crash, discard
+// the file.
 func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, err error) {
 	for i, a := range r.Access {
 		if err := a.Validate(); err != nil {
@@ -161,36 +163,36 @@ func (c *carry) run(ctx context.Context, path, current string) (Carried, error) 
 		_, e := c.t.c.exec("ROLLBACK")
 		return Carried{}, errors.Join(err, e)
 	}
-	if _, err := c.t.c.exec("COMMIT"); err != nil {
+	if _, err := c.t.c.exec("COMMIT"); err != nil || !c.checksAfterCommit() {
+		return c.done, err
+	}
+	rows, err := openImmutable(path)
+	if err != nil {
 		return Carried{}, err
 	}
-	if c.schema == 0 { // otherwise renew has checked it
-		if err := c.checkCommitted(ctx, path); err != nil {
-			return Carried{}, err
+	// SQLite tests CHECK constraints only on a connection that can write.
+	err = c.finish(ctx, checkParallel(ctx, c.t.c, rows, 0))
+	return c.done, errors.Join(err, rows.close())
+}
+
+// checksAfterCommit reports whether no retry depends on rolling the merge back. A second
+// connection can only check what is committed.
+func (c *carry) checksAfterCommit() bool { return c.r.Disposable && c.r.Salvage == nil }
+
+// finish sets the heartbeat if the check of the merged store found nothing.
+func (c *carry) finish(ctx context.Context, checkErr error) error {
+	if checkErr != nil {
+		err := fmt.Errorf("the restored store does not agree with itself: %w", checkErr)
+		if c.schema > 0 && errors.Is(err, ErrDamaged) { // the backup was consistent before the merge
+			err = also(err, ErrReplaced)
 		}
+		return err
 	}
 	now := c.r.At
 	if c.r.Now != nil {
 		now = c.r.Now()
 	}
-	return c.done, errors.Join(c.t.SetHeartbeat(now), ctx.Err())
-}
-
-// checkCommitted checks the merged file on two cores.
-func (c *carry) checkCommitted(ctx context.Context, path string) error {
-	rows, err := openImmutable(path)
-	if err != nil {
-		return err
-	}
-	// SQLite tests CHECK constraints only on a connection that can write.
-	return errors.Join(inconsistent(checkParallel(ctx, c.t.c, rows, 0)), rows.close())
-}
-
-func inconsistent(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("the restored store does not agree with itself: %w", err)
+	return errors.Join(c.t.SetHeartbeat(now), ctx.Err())
 }
 
 // renewPragmas are for a private file, which is synced once, when it is complete.
@@ -322,15 +324,10 @@ func (c *carry) renew(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if c.schema == 0 {
+	if c.checksAfterCommit() {
 		return ctx.Err()
 	}
-	// Check before the commit, so that a bad merge can be rolled back and retried.
-	err = inconsistent(check(c.t.c, 0))
-	if errors.Is(err, ErrDamaged) { // the backup was consistent before the merge
-		return also(err, ErrReplaced)
-	}
-	return cmp.Or(err, ctx.Err())
+	return c.finish(ctx, check(c.t.c, 0))
 }
 
 // whose marks an error of carrying that what is carried is at fault for: it does

@@ -169,9 +169,11 @@ func TestRenewChecksItsResult(t *testing.T) {
 		"PRAGMA ignore_check_constraints = on; UPDATE items SET kind = 'other'": "CHECK constraint failed",
 	} {
 		for _, current := range []string{"", changed(t, dump)} {
-			_, err := Renew(t.Context(), changed(t, dump, damage), current, Renewal{Epoch: "e", At: restored})
-			if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) || errors.Is(err, ErrReplaced) != (current != "") {
-				t.Errorf("%s, merging %q: got %v; want %q", damage, current, err, want)
+			for _, disposable := range []bool{false, true} {
+				_, err := Renew(t.Context(), changed(t, dump, damage), current, Renewal{Epoch: "e", At: restored, Disposable: disposable})
+				if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) || errors.Is(err, ErrReplaced) != (current != "") {
+					t.Errorf("%s, merging %q, disposable %v: got %v; want %q", damage, current, disposable, err, want)
+				}
 			}
 		}
 	}
