@@ -25,7 +25,8 @@ type conn struct {
 	args  []driver.NamedValue
 	hosts hostCache
 
-	writes uint64 // how many statements were run that may write
+	inserts *insertBuffer // nil except on a store's writer
+	writes  uint64        // how many statements were run that may write
 
 	// failed is the first error of a statement since the last clear. After it
 	// every other statement answers the same: when SQLite rolls a transaction
@@ -47,7 +48,7 @@ type conn struct {
 
 type statement struct {
 	driverStatement
-	writes, changesHosts bool
+	writes, changesHosts, needsItems bool
 }
 
 func mayWrite(query string) bool { return !strings.HasPrefix(query, "SELECT") }
@@ -129,8 +130,13 @@ func (c *conn) ready(query string, args []any) (driverStatement, error) {
 		if err != nil {
 			return nil, err
 		}
-		s = statement{p.(driverStatement), mayWrite(query), changesHosts(query)}
+		s = statement{p.(driverStatement), mayWrite(query), changesHosts(query), needsItems(query)}
 		c.stmts[query] = s
+	}
+	if s.needsItems {
+		if err := c.flushInserts(); err != nil {
+			return nil, err
+		}
 	}
 	if s.writes {
 		c.writes++

@@ -107,9 +107,16 @@ func (r reader) dedupOf(senders []wire.PublicKey, itemID string, target wire.Pub
 
 const byDedupKey = " WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ?"
 
+const selectDedup = "SELECT wire_hash, seq, accepted_at FROM dedup" + byDedupKey
+
 func (r reader) dedupRow(sender wire.PublicKey, itemID string, target wire.PublicKey) (d dedupEntry, err error) {
 	d.DedupKey = store.DedupKey{Sender: sender, ItemID: itemID, Target: target}
+	if b := r.c.inserts; b != nil {
+		if buffered, ok := b.find(d.DedupKey); ok {
+			return dedupEntry{d.DedupKey, buffered}, nil
+		}
+	}
 	ok, err := r.c.one(func(row row) { d.Dedup = store.Dedup{Hash: row.hash(0), Seq: row.int(1), AcceptedAt: row.time(2)} },
-		"SELECT wire_hash, seq, accepted_at FROM dedup"+byDedupKey, sender, itemID, target)
+		selectDedup, sender, itemID, target)
 	return d, found(ok, err)
 }

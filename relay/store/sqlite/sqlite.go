@@ -68,7 +68,8 @@ type Store struct {
 	committed func(Commit)
 	damage    atomic.Pointer[error]
 
-	hostVersion hostVersion
+	hostVersion  hostVersion
+	checkpointer checkpointer
 
 	calls   chan *call
 	closing chan struct{}
@@ -184,8 +185,10 @@ func (s *Store) open(o Options) error {
 	if s.space.pageSize, err = (reader{s.w}).pragma("page_size"); err != nil {
 		return plain(err, s.path)
 	}
-	s.w.fault, s.w.onError, s.w.hosts.version = s.fault, s.noteError, &s.hostVersion
-	s.tx = newTx(s.w, s.space.headroom, s.seqNow)
+	s.setWriter(s.w)
+	if s.checkpointer.c, err = openConn(s.path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)", "cache_size(16)"}); err != nil {
+		return err
+	}
 	for range readerConns {
 		r, err := openConn(s.path, "ro", readerPragmas())
 		if err != nil {
@@ -346,7 +349,7 @@ func (s *Store) Close() error {
 // use up the room that the next start needs: then the readers, which may not
 // fold, are the last, and the log stays.
 func (s *Store) release() error {
-	var errs []error
+	errs := []error{s.checkpointer.close()}
 	if s.w != nil && !s.space.room() {
 		errs = append(errs, s.w.close())
 		s.w = nil

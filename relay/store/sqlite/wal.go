@@ -107,12 +107,18 @@ type checkpointResult struct {
 
 func (c checkpointResult) complete() bool { return c.frames >= 0 && c.frames == c.done }
 
-func (s *Store) checkpoint(mode string) (c checkpointResult, err error) {
-	c.frames = -1
-	err = s.w.query(func(r row) error {
-		c = checkpointResult{r.int(0) != 0, r.int(1), r.int(2)}
+func (s *Store) checkpoint(mode string) (checkpointResult, error) {
+	s.checkpointer.running.Lock()
+	defer s.checkpointer.running.Unlock()
+	return s.w.checkpoint(mode)
+}
+
+func (c *conn) checkpoint(mode string) (result checkpointResult, err error) {
+	result.frames = -1
+	err = c.query(func(r row) error {
+		result = checkpointResult{r.int(0) != 0, r.int(1), r.int(2)}
 		return nil
 	}, "PRAGMA wal_checkpoint("+mode+")")
-	s.w.failed = nil
-	return c, err
+	c.failed = nil
+	return result, err
 }

@@ -20,7 +20,8 @@ type tx struct {
 	leftWas  int64        // when the closure at hand began
 	seqNow   func() int64
 
-	committed bool // the last transaction was committed, and nothing else has written since
+	inserted  int64 // bytes of mail in this transaction
+	committed bool  // the last transaction was committed, and nothing else has written since
 }
 
 func newTx(c *conn, room func() int64, seqNow func() int64) *tx {
@@ -36,7 +37,7 @@ func (t *tx) begin() {
 	if !t.committed || t.counters.len() > keptCounters {
 		t.counters.reset()
 	}
-	t.committed = false
+	t.committed, t.inserted = false, 0
 }
 
 // next begins another closure.
@@ -247,15 +248,10 @@ func (t *tx) Insert(it store.Item) (int64, error) {
 		return 0, err
 	}
 	it.Seq, it.Size, it.Held = seq, int64(len(it.Wire)), false
-	if _, err := t.c.exec(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
-		VALUES (?, ?, ?, ?, ?, ?)`, it.Sender, it.ID, it.Target, it.Hash, seq, it.AcceptedAt); err != nil {
+	if err := t.c.insertItem(it); err != nil {
 		return 0, err
 	}
-	if _, err := t.c.exec("INSERT INTO items ("+itemColumns+", wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-		it.Target, seq, it.Kind, it.ID, it.Sender, it.SenderHost, it.Hash, it.Size, it.AcceptedAt, it.ExpiresAt, it.Wire,
-	); err != nil {
-		return 0, err
-	}
+	t.inserted += it.Size
 	account, err := t.accountOf(it.Target)
 	if err != nil {
 		return 0, err

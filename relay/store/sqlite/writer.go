@@ -138,6 +138,9 @@ func (s *Store) serve(first *call) {
 	s.answer(group, nil)
 	s.boundWAL()
 	s.foldWhenLow()
+	if err == nil && s.tx.inserted >= largeCommit && s.tx.left >= ampleSpace {
+		s.checkpointer.start()
+	}
 	if alone != nil {
 		s.serve(alone)
 	}
@@ -277,7 +280,10 @@ func (s *Store) begin() error {
 func (s *Store) run(c *call) (spoiled bool, err error) {
 	s.tx.next()
 	writes := s.w.writes
-	c.err = protect(c.fn, s.tx)
+	if c.err = protect(c.fn, s.tx); c.err == nil {
+		c.err = s.w.flushInserts()
+	}
+	s.w.discardInserts()
 	if broken := s.w.failed; broken != nil {
 		c.err = plain(cmp.Or(c.err, broken), s.path) // the closure may have ignored the error
 		if isFull(broken) || Damaged(broken) {
@@ -352,10 +358,15 @@ func (s *Store) reopen() error {
 	if err != nil {
 		return err
 	}
-	w.fault, w.onError, w.hosts.version = s.fault, s.noteError, &s.hostVersion
+	s.setWriter(w)
+	return nil
+}
+
+func (s *Store) setWriter(w *conn) {
+	w.fault, w.onError = s.fault, s.noteError
+	w.hosts, w.inserts = hostCache{version: &s.hostVersion}, &insertBuffer{}
 	s.unfold = false
 	s.w, s.tx = w, newTx(w, s.space.headroom, s.seqNow)
-	return nil
 }
 
 // answer ends the calls, whose transaction is over.

@@ -1,0 +1,36 @@
+package sqlite
+
+import "sync"
+
+const (
+	largeCommit = 256 << 10 // bytes of mail
+	ampleSpace  = 256 << 20 // with less, only the writer decides when the database grows
+)
+
+// checkpointer copies the WAL into the database after a large commit, while the writer
+// runs the next group. The writer's automatic checkpoint then has little left to copy.
+type checkpointer struct {
+	running sync.Mutex // held during a checkpoint, also by the writer
+	c       *conn
+}
+
+// start begins a checkpoint unless one is running.
+func (k *checkpointer) start() {
+	if k.c == nil || !k.running.TryLock() {
+		return
+	}
+	go func() {
+		defer k.running.Unlock()
+		_, _ = k.c.checkpoint("PASSIVE") // the writer's next checkpoint repeats what failed
+	}()
+}
+
+func (k *checkpointer) close() error {
+	k.running.Lock()
+	defer k.running.Unlock()
+	c := k.c
+	if k.c = nil; c == nil {
+		return nil
+	}
+	return c.close()
+}

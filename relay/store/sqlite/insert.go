@@ -1,0 +1,105 @@
+package sqlite
+
+import (
+	"fmt"
+	"math/bits"
+	"regexp"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// Limits of an insertBuffer. A statement inserts a power of two rows.
+const (
+	bufferedRows  = 32
+	bufferedBytes = 256 << 10
+)
+
+// insertBuffer holds the items that a call has inserted but SQLite does not have yet.
+// Statements of many rows cost a third less per item. The connection flushes it before
+// any statement that could see the rows, and the writer does at the end of each call.
+type insertBuffer struct {
+	items []store.Item
+	wires []byte // copies: the caller may reuse its slice
+}
+
+var itemTables = regexp.MustCompile(`\b(items|dedup|charged)\b`)
+
+// needsItems reports whether a statement may depend on buffered rows. dedupRow searches
+// the buffer itself.
+func needsItems(query string) bool { return query != selectDedup && itemTables.MatchString(query) }
+
+func (b *insertBuffer) find(k store.DedupKey) (store.Dedup, bool) {
+	for i := range b.items {
+		if it := &b.items[i]; it.ID == k.ItemID && it.Sender == k.Sender && it.Target == k.Target {
+			return store.Dedup{Hash: it.Hash, Seq: it.Seq, AcceptedAt: row{value(it.AcceptedAt)}.time(0)}, true
+		}
+	}
+	return store.Dedup{}, false
+}
+
+// insertItem adds an item and its dedup row, through the buffer if c has one.
+func (c *conn) insertItem(it store.Item) error {
+	b := c.inserts
+	if b == nil || len(it.Wire) > bufferedBytes/8 || c.failed != nil {
+		return c.insertRows([]store.Item{it})
+	}
+	c.writes++
+	b.wires = append(b.wires, it.Wire...)
+	it.Wire = b.wires[len(b.wires)-len(it.Wire):]
+	if b.items = append(b.items, it); len(b.items) == bufferedRows || len(b.wires) >= bufferedBytes {
+		return c.flushInserts()
+	}
+	return nil
+}
+
+// flushInserts empties the buffer. After a failed statement it writes nothing.
+func (c *conn) flushInserts() (err error) {
+	items := c.discardInserts()
+	for len(items) > 0 && err == nil {
+		n := 1 << (bits.Len(uint(len(items))) - 1)
+		err, items = c.insertRows(items[:n]), items[n:]
+	}
+	return err
+}
+
+// discardInserts empties the buffer. Its items are valid until the next insertItem.
+func (c *conn) discardInserts() (items []store.Item) {
+	if b := c.inserts; b != nil {
+		items, b.items, b.wires = b.items, b.items[:0], b.wires[:0]
+	}
+	return items
+}
+
+// insertItems holds the statement for 1<<i rows at index i.
+var insertItems = func() (list []string) {
+	for n := 1; n <= bufferedRows; n *= 2 {
+		list = append(list, "INSERT INTO items ("+itemColumns+", wire) VALUES "+strings.Repeat(", (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", n)[2:])
+	}
+	return list
+}()
+
+const (
+	dedupColumns = "sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at"
+	insertDedup  = "INSERT INTO dedup (" + dedupColumns + ") VALUES (?, ?, ?, ?, ?, ?)"
+	// New rows of items take the next rowids.
+	insertDedups = "INSERT INTO dedup (" + dedupColumns + ") SELECT " + dedupColumns + " FROM items WHERE rowid > last_insert_rowid() - ?"
+)
+
+func (c *conn) insertRows(items []store.Item) error {
+	args := make([]any, 0, 11*len(items))
+	for i := range items {
+		it := &items[i]
+		args = append(args, it.Target[:], it.Seq, it.Kind, it.ID, it.Sender[:], it.SenderHost, it.Hash[:], it.Size, it.AcceptedAt, it.ExpiresAt, it.Wire)
+	}
+	_, err := c.exec(insertItems[bits.Len(uint(len(items)))-1], args...)
+	if it := &items[0]; err == nil && len(items) == 1 {
+		_, err = c.exec(insertDedup, it.Sender[:], it.ID, it.Target[:], it.Hash[:], it.Seq, it.AcceptedAt)
+	} else if err == nil {
+		var n int64
+		if n, err = c.exec(insertDedups, len(items)); err == nil && n != int64(len(items)) { // the rowids have run out
+			err = c.fail(fmt.Errorf("%w: %d new items got %d dedup rows", ErrDamaged, len(items), n))
+		}
+	}
+	return err
+}
