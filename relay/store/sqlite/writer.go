@@ -25,7 +25,7 @@ type call struct {
 const (
 	groupCalls = 256                   // most calls in one commit
 	groupTime  = 20 * time.Millisecond // a group that has worked so long takes no more
-	groupWait  = time.Millisecond      // how long after its beginning a group waits for one more
+	groupWait  = 2 * time.Millisecond  // how long after its beginning a group waits for one more
 )
 
 // Commit is how a group went.
@@ -189,7 +189,7 @@ func (s *Store) group(first *call, began time.Time) (group []*call, alone *call,
 			continue
 		}
 		c := s.waitingCall()
-		if c == nil && i == len(group)-1 && len(group) < s.crowd {
+		if c == nil && i == len(group)-1 && 2*len(group) < s.crowd {
 			c = s.nextCall(groupWait - time.Since(began))
 		}
 		switch {
@@ -230,10 +230,9 @@ func (s *Store) waitingCall() *call {
 	}
 }
 
-// nextCall waits a moment for a caller. Under load those who were just
-// answered come back in less time than a commit takes; to let them join costs
-// them nothing and saves a commit. Whoever is alone is never kept waiting:
-// crowd is how many were in flight at the end of the last commits.
+// nextCall waits briefly for a call. A group waits only until it has half of the calls
+// that were recently in flight: one half then works on its requests while the other
+// waits for the disk. One or two callers never wait.
 func (s *Store) nextCall(wait time.Duration) *call {
 	if wait <= 0 {
 		return nil
