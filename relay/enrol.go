@@ -128,7 +128,11 @@ func (r *Relay) mayEnrol(v store.Reader, key wire.PublicKey) error {
 
 // denied refuses a host that a denial in force matches.
 func (r *Relay) denied(v store.Reader, key wire.PublicKey, clientID string, kind Kind) error {
-	d, err := v.Denied(key.Fingerprint(), clientID, r.now())
+	return deniedAt(v, key, clientID, kind, r.now())
+}
+
+func deniedAt(v store.Reader, key wire.PublicKey, clientID string, kind Kind, now time.Time) error {
+	d, err := v.Denied(key.Fingerprint(), clientID, now)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}

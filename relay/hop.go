@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -32,14 +33,14 @@ var (
 // h, or else every live host with the name in h. Call it before reading the request
 // body, so that the body of an unknown host is never read.
 func (r *Relay) Candidates(ctx context.Context, h Hop) (list []Candidate, err error) {
-	if wire.CheckHopTime(h.TS, r.now()) != nil || h.Sig == "" {
+	now := r.now()
+	if wire.CheckHopTime(h.TS, now) != nil || h.Sig == "" {
 		return nil, errHop
 	}
 	version, stable := r.hostVersion()
-	if list = r.callers.get(version, h.callerName(), r.now()); stable && list != nil && !slices.ContainsFunc(list, r.sessionOver) {
-		return slices.Clone(list), nil
+	if cached := r.callers.get(version, h.callerName(), now); stable && r.stillValid(h, cached, now) {
+		return slices.Clone(cached), nil
 	}
-	list = nil
 	err = r.store.View(ctx, func(v store.Reader) error {
 		hosts, err := r.named(v, h)
 		if err != nil {
@@ -47,7 +48,7 @@ func (r *Relay) Candidates(ctx context.Context, h Hop) (list []Candidate, err er
 		}
 		list = make([]Candidate, len(hosts))
 		for i, e := range hosts {
-			err := r.welcome(v, e)
+			err := r.welcomeAt(v, e, now)
 			if _, refusal := err.(*Error); err != nil && !refusal {
 				return err
 			}
@@ -56,25 +57,38 @@ func (r *Relay) Candidates(ctx context.Context, h Hop) (list []Candidate, err er
 		return nil
 	})
 	if stable && err == nil && !slices.ContainsFunc(list, func(c Candidate) bool { return c.refused != nil }) {
-		r.callers.put(version, h.callerName(), cachedCallers{slices.Clone(list), r.now()})
+		r.callers.put(version, h.callerName(), cachedCallers{slices.Clone(list), now})
 	}
 	return list, storeError(err)
 }
 
-func (r *Relay) sessionOver(c Candidate) bool {
-	return r.issuer != nil && !c.SessionEnds.After(r.now())
+// stillValid checks a cached list against what can change without a write to the store:
+// the time and the limit of hosts per name.
+func (r *Relay) stillValid(h Hop, list []Candidate, now time.Time) bool {
+	if len(list) == 0 || h.Key == "" && int64(len(list)) > r.limits.Load().PerName {
+		return false
+	}
+	return !slices.ContainsFunc(list, func(c Candidate) bool { return r.sessionOver(c.Enrolment, now) })
+}
+
+func (r *Relay) sessionOver(e store.Enrolment, now time.Time) bool {
+	return r.issuer != nil && !e.SessionEnds.After(now)
 }
 
 // welcome refuses a live host that is denied, whose account is blocked or whose session
 // is over. Only a hosted relay has sessions; a host that enrolled earlier has none.
 func (r *Relay) welcome(v store.Reader, e store.Enrolment) error {
-	if err := r.denied(v, e.Key, e.ClientID, Unauthorized); err != nil {
+	return r.welcomeAt(v, e, r.now())
+}
+
+func (r *Relay) welcomeAt(v store.Reader, e store.Enrolment, now time.Time) error {
+	if err := deniedAt(v, e.Key, e.ClientID, Unauthorized, now); err != nil {
 		return err
 	}
 	if err := refuseBlocked(v, Unauthorized, e.Account); err != nil {
 		return err
 	}
-	if r.sessionOver(Candidate{Enrolment: e}) {
+	if r.sessionOver(e, now) {
 		return errSession
 	}
 	return nil

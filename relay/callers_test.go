@@ -1,0 +1,286 @@
+package relay_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// watchedStore counts calls of View. Unlike a wrapper of store.Store, it keeps
+// HostVersion, so the relay caches callers.
+type watchedStore struct {
+	*sqlite.Store
+	views     atomic.Int64
+	afterView func() // runs once, after the next View
+}
+
+func (s *watchedStore) View(ctx context.Context, fn func(store.Reader) error) error {
+	s.views.Add(1)
+	err := s.Store.View(ctx, fn)
+	if f := s.afterView; f != nil {
+		s.afterView = nil
+		f()
+	}
+	return err
+}
+
+// cacheRig is a hosted relay on which ann sends mail to bob.
+type cacheRig struct {
+	*rig
+	watched  *watchedStore
+	ann, bob *wiretest.Host
+}
+
+// newCacheRig returns a rig whose caches hold both hosts.
+func newCacheRig(t *testing.T) *cacheRig {
+	t.Helper()
+	r := &cacheRig{watched: &watchedStore{}}
+	r.rig = newRig(t, hosted, func(s *setup) {
+		s.Wrap = func(st store.Store) store.Store { r.watched.Store = st.(*sqlite.Store); return r.watched }
+	})
+	r.ann, r.bob = r.enrol("ann", quarter.proof()), r.enrol("bob", session{Account: "other", Client: "c-2", For: day}.proof())
+	r.warm()
+	return r
+}
+
+// warm fills the caches, and checks that ann is then authenticated without a read.
+func (r *cacheRig) warm() {
+	r.t.Helper()
+	r.pushed(r.ann, mail(r.ann, r.bob), relay.StatusAccepted)
+	r.wantAuth("")
+	views := r.watched.views.Load()
+	r.wantAuth("")
+	same(r.t, "reads with a warm cache", r.watched.views.Load()-views, 0)
+}
+
+// byName authenticates a request that names its host but not its key.
+func (r *cacheRig) byName(h *wiretest.Host) (relay.Caller, error) {
+	hop := relay.Hop{Host: h.Name}
+	hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", "/", nil, r.clock.Now())
+	list, err := r.relay.Candidates(r.t.Context(), hop)
+	if err != nil {
+		return relay.Caller{}, err
+	}
+	return r.relay.Verify(list, hop, "GET", "/", nil)
+}
+
+const unknownHost = "bad relay hop"
+
+// refusalOf returns the code of a refusal, the text of any other error, or "" for nil.
+func refusalOf(err error) string {
+	if e, ok := errors.AsType[*relay.Error](err); ok && e.Code != "" {
+		return e.Code
+	} else if ok {
+		return e.Text
+	} else if err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// wantAuth checks the refusal of ann's next request by key and by name.
+func (r *cacheRig) wantAuth(want string) {
+	r.t.Helper()
+	_, err := r.hop(r.ann)
+	same(r.t, "request by key", refusalOf(err), want)
+	_, err = r.byName(r.ann)
+	same(r.t, "request by name", refusalOf(err), want)
+}
+
+// pushAs pushes from ann to bob as a caller that was verified earlier, so that only the
+// transaction can refuse it. It returns the refusal or the item's status.
+func (r *cacheRig) pushAs(who relay.Caller) string {
+	results, err := r.relay.Push(r.t.Context(), who, []wire.PushItem{mail(r.ann, r.bob)})
+	if err != nil {
+		return refusalOf(err)
+	}
+	return results[0].Status
+}
+
+func errOf[T any](_ T, err error) error { return err }
+
+func TestAdminActionAppliesToTheNextRequest(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	for _, tt := range []struct {
+		name       string
+		do         func(r *cacheRig, d relay.Deed) error
+		auth, push string
+	}{
+		{"revoke", func(r *cacheRig, d relay.Deed) error {
+			return errOf(r.relay.RevokeHost(ctx, r.ann.Pub(), d))
+		}, unknownHost, unknownHost},
+		{"revoke the target", func(r *cacheRig, d relay.Deed) error {
+			return errOf(r.relay.RevokeHost(ctx, r.bob.Pub(), d))
+		}, "", "rejected:target not enrolled"},
+		{"deny the host", func(r *cacheRig, d relay.Deed) error {
+			return errOf(r.relay.Block(ctx, r.ann.Pub(), time.Time{}, d))
+		}, "DENIED", "DENIED"},
+		{"deny the client", func(r *cacheRig, d relay.Deed) error {
+			_, _, err := r.relay.AddDenial(ctx, relay.DenialSpec{ClientID: quarter.Client}, d)
+			return err
+		}, "DENIED", "DENIED"},
+		{"block the account", func(r *cacheRig, d relay.Deed) error {
+			return errOf(r.relay.BlockAccount(ctx, quarter.Account, d))
+		}, "DENIED", "DENIED"},
+		{"start a purge", func(r *cacheRig, d relay.Deed) error {
+			return errOf(r.relay.StartPurge(ctx, quarter.Account, d))
+		}, "DENIED", "DENIED"},
+		{"finish a purge", func(r *cacheRig, d relay.Deed) error {
+			return errors.Join(errOf(r.relay.StartPurge(ctx, quarter.Account, d)), errOf(r.relay.ContinuePurge(ctx, quarter.Account)))
+		}, unknownHost, unknownHost},
+		{"forget", func(r *cacheRig, d relay.Deed) error {
+			return errOf(r.relay.ForgetHosts(ctx, []wire.PublicKey{r.ann.Pub()}, t0.Add(day), d))
+		}, unknownHost, unknownHost},
+		{"host quota", func(r *cacheRig, d relay.Deed) error {
+			_, _, err := r.relay.SetQuota(ctx, hostSubject(r.bob), relay.Quota{Items: 1}, d)
+			return err
+		}, "", "rejected:quota:queue depth exceeded for bob"},
+		{"account quota", func(r *cacheRig, d relay.Deed) error {
+			_, _, err := r.relay.SetQuota(ctx, relay.QuotaSubject{Account: "other"}, relay.Quota{Items: 1}, d)
+			return err
+		}, "", "rejected:quota:owner queue depth exceeded for bob"},
+		{"maintenance", func(r *cacheRig, d relay.Deed) error {
+			_, _, err := r.relay.SetMaintenance(ctx, true, d)
+			return err
+		}, "", "MAINTENANCE"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			r := newCacheRig(t)
+			who := r.caller(r.ann)
+			ok(t, "dry run", tt.do(r, relay.Deed{Actor: "ann", Reason: "a test", Dry: true}))
+			r.warm() // fails if the dry run shows
+			ok(t, tt.name, tt.do(r, operator))
+			for range 2 { // the first round refills the caches
+				r.wantAuth(tt.auth)
+				same(t, "push", r.pushAs(who), tt.push)
+			}
+		})
+	}
+}
+
+func TestHostChangeAppliesToTheNextRequest(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name       string
+		do         func(r *cacheRig)
+		auth, push string
+	}{
+		{"rotation", func(r *cacheRig) {
+			ok(r.t, "new key by name", errOf(r.byName(r.rotated(r.ann))))
+		}, unknownHost, unknownHost},
+		{"session end", func(r *cacheRig) { r.clock.Add(quarter.For) }, "SESSION_EXPIRED", "SESSION_EXPIRED"},
+		{"session renewal", func(r *cacheRig) {
+			r.clock.Add(quarter.For)
+			ok(r.t, "enrol again", r.tryEnrol(r.ann, "", quarter.proof()))
+		}, "", relay.StatusAccepted},
+		{"deny list", func(r *cacheRig) {
+			r.deny(relay.SourceIssuer, list("l-1", 0, relay.DenyEntry{ClientID: quarter.Client}))
+		}, "DENIED", "DENIED"},
+		{"sender list", func(r *cacheRig) {
+			ok(r.t, "publish", r.publish(r.bob, t0, r.bob))
+		}, "", "rejected:sender not accepted by target"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			r := newCacheRig(t)
+			who := r.caller(r.ann)
+			tt.do(r)
+			for range 2 {
+				r.wantAuth(tt.auth)
+				same(t, "push", r.pushAs(who), tt.push)
+			}
+		})
+	}
+}
+
+func TestUncommittedRevocationDoesNotShow(t *testing.T) {
+	t.Parallel()
+	r := newCacheRig(t)
+	undo := errors.New("undo")
+	var during error
+	err := r.store.Update(t.Context(), func(tx store.Tx) error {
+		_, err := tx.Revoke(r.ann.Pub(), t0)
+		_, during = r.hop(r.ann)
+		return errors.Join(err, errOf(tx.Enrolment(r.ann.Pub())), undo)
+	})
+	same(t, "update", refusalOf(err), undo.Error())
+	ok(t, "request during the transaction", during)
+	r.warm()
+}
+
+// A request that overlaps a revocation may pass, but must not let later ones pass.
+func TestReadThatOverlapsARevocationIsNotCached(t *testing.T) {
+	t.Parallel()
+	t.Run("read first", func(t *testing.T) {
+		r := newCacheRig(t)
+		r.watched.afterView = func() { r.revoke(r.bob) }
+		r.caller(r.bob)
+		same(t, "next request", refusalOf(errOf(r.hop(r.bob))), unknownHost)
+	})
+	t.Run("write first", func(t *testing.T) {
+		r := newCacheRig(t)
+		ok(t, "revoke", r.store.Update(t.Context(), func(tx store.Tx) error {
+			return errors.Join(errOf(tx.Revoke(r.ann.Pub(), t0)), errOf(r.hop(r.ann)))
+		}))
+		r.wantAuth(unknownHost)
+	})
+}
+
+func TestEndedDenialAppliesWhenTheClockGoesBack(t *testing.T) {
+	t.Parallel()
+	until := t0.Add(time.Minute)
+	blocked := func(t *testing.T) (*cacheRig, relay.Caller) {
+		r := newCacheRig(t)
+		who := r.caller(r.ann)
+		ok(t, "block", errOf(r.relay.Block(t.Context(), r.ann.Pub(), until, operator)))
+		r.clock.Set(until)
+		return r, who
+	}
+	back := until.Add(-time.Millisecond)
+	t.Run("between requests", func(t *testing.T) {
+		r, who := blocked(t)
+		r.warm()
+		r.clock.Set(back)
+		r.wantAuth("DENIED")
+		same(t, "push", r.pushAs(who), "DENIED")
+	})
+	t.Run("during a request", func(t *testing.T) {
+		r, _ := blocked(t)
+		r.watched.afterView = func() { r.clock.Set(back) }
+		r.caller(r.ann)
+		r.wantAuth("DENIED")
+	})
+}
+
+func TestCrowdedNameIsRefusedAtOnce(t *testing.T) {
+	t.Parallel()
+	r := newCacheRig(t)
+	setPerName := func(n int64) {
+		l := r.relay.Limits()
+		l.PerName = n
+		r.relay.SetLimits(l)
+	}
+	setPerName(2)
+	twin := r.enrol("ann", session{Account: "second", For: day}.proof())
+	ok(t, "second host of the name", errOf(r.byName(twin)))
+	r.warm()
+
+	setPerName(1)
+	same(t, "after the limit was lowered", refusalOf(errOf(r.byName(r.ann))), unknownHost)
+	setPerName(2)
+	r.warm()
+
+	r.enrol("ANN", session{Account: "third", For: day}.proof())
+	same(t, "after a third host enrolled", refusalOf(errOf(r.byName(r.ann))), unknownHost)
+	ok(t, "by key", errOf(r.hop(r.ann)))
+}
