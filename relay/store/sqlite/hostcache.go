@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"bytes"
 	"errors"
 	"regexp"
 	"strings"
@@ -28,7 +29,7 @@ type hostCache struct {
 	formerKeys memo[wire.PublicKey, []wire.PublicKey]
 	policies   memo[[2]string, store.Policy]
 	listings   memo[shareKey, listing]
-	undenied   memo[[2]string, time.Time] // no denial matches from this time on
+	undenied   memo[[2]string, int64] // no denial matches from this Unix millisecond on
 
 	version *hostVersion // of the store, if this is its writer
 }
@@ -99,7 +100,9 @@ func (t *tx) recentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
 }
 
 func (t *tx) Policy(kind, subject string) (store.Policy, error) {
-	return t.c.hosts.policies.get([2]string{kind, subject}, func() (store.Policy, error) { return t.reader.Policy(kind, subject) })
+	p, err := t.c.hosts.policies.get([2]string{kind, subject}, func() (store.Policy, error) { return t.reader.Policy(kind, subject) })
+	p.Value = bytes.Clone(p.Value) // the caller may change it
+	return p, err
 }
 
 func (t *tx) Accepts(target, sender wire.PublicKey) (listed, named bool, err error) {
@@ -110,15 +113,16 @@ func (t *tx) Accepts(target, sender wire.PublicKey) (listed, named bool, err err
 	return l.listed, l.named, err
 }
 
-// Denied caches only the absence of a denial, which holds for all later times.
+// Denied caches only the absence of a denial, which holds for all later times. It
+// compares wall-clock times, as the query does: time.Time.Before may use the monotonic clock.
 func (t *tx) Denied(hostFP, clientID string, at time.Time) (store.Denial, error) {
 	key := [2]string{hostFP, clientID}
-	if since, ok := t.c.hosts.undenied[key]; ok && !at.Before(since.value) {
+	if since, ok := t.c.hosts.undenied[key]; ok && at.UnixMilli() >= since.value {
 		return store.Denial{}, store.ErrNotFound
 	}
 	d, err := t.reader.Denied(hostFP, clientID, at)
-	if errors.Is(err, store.ErrNotFound) {
-		t.c.hosts.undenied.put(key, memoEntry[time.Time]{value: at})
+	if errors.Is(err, store.ErrNotFound) && !at.IsZero() { // the zero time is bound as NULL and matches nothing
+		t.c.hosts.undenied.put(key, memoEntry[int64]{value: at.UnixMilli()})
 	}
 	return d, err
 }
