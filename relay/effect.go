@@ -52,8 +52,8 @@ type Effect struct {
 // Observer is notified of each [Effect] inside the transaction that causes it.
 type Observer interface {
 	// Observe may write through tx; its writes are stored if and only if the effect is.
-	// An error rolls back both. Observe must not block. It is also called in dry runs,
-	// which are rolled back.
+	// An error rolls back both. Observe must not block. It is also called in transactions
+	// that are rolled back, such as dry runs, and may be called again for the same effect.
 	Observe(tx store.Tx, e Effect) error
 }
 
