@@ -58,6 +58,7 @@ var mayImport = map[string][]string{
 	"relay/safefile":                       {},
 	"relay/internal/migration":             {},
 	"relay/internal/sqlitefile":            {},
+	"relay/internal/walvfs":                {},
 	"relay/certfile":                       {},
 	"relay/certfile/certtest":              {}, // for tests
 	"relay/httpserve":                      {},
@@ -66,7 +67,7 @@ var mayImport = map[string][]string{
 	"relay/store":                          {"relay/wire"},
 	"relay/store/owner":                    {},
 	"relay/store/storetest":                {"relay/store", "relay/wire"},
-	"relay/store/sqlite":                   {"relay/store", "relay/store/owner", "relay/wire"},
+	"relay/store/sqlite":                   {"relay/internal/walvfs", "relay/store", "relay/store/owner", "relay/wire"},
 	"relay/wire":                           {},
 	"relay/wire/wiretest":                  {"relay/wire"},
 	"tui":                                  {"admin", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/evidence", "relay/store", "relay/wire", "tui/noquery"},

@@ -13,6 +13,7 @@ import (
 
 	driverpkg "modernc.org/sqlite"
 
+	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -101,6 +102,15 @@ func openConn(path, mode string, pragmas []string) (*conn, error) {
 		return nil, err
 	}
 	return openAddress(addr, path)
+}
+
+// openWriter opens a store's writing connection.
+func openWriter(path string, logPages int64) (*conn, error) {
+	addr, err := address(path, "rw", writerPragmas(logPages))
+	if err := errors.Join(err, walvfs.Register()); err != nil {
+		return nil, err
+	}
+	return openAddress(addr+"&vfs="+walvfs.Name, path)
 }
 
 func openAddress(addr, path string) (*conn, error) {

@@ -165,7 +165,7 @@ func (s *Store) open(o Options) error {
 	if err := refuseForeign(s.path); err != nil {
 		return err
 	}
-	if s.w, err = openConn(s.path, "rw", writerPragmas(s.space.logPages())); err != nil {
+	if s.w, err = openWriter(s.path, s.space.logPages()); err != nil {
 		return err
 	}
 	if s.file, err = os.Stat(s.path); err != nil {

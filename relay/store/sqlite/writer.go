@@ -205,15 +205,15 @@ func (s *Store) group(first *call, began time.Time) (group []*call, alone *call,
 	return group, alone, err
 }
 
-// restart rolls back a spoiled transaction. It then runs the calls of ran that had
-// succeeded, followed by rest, in a new one.
+// restart rolls back a spoiled transaction. It then runs ran without its last call,
+// which spoiled it, and rest in a new one.
 func (s *Store) restart(ran, rest []*call) error {
 	if s.rollback(); s.w == nil {
 		if err := s.reopen(); err != nil {
 			return err
 		}
 	}
-	calls := append(slices.DeleteFunc(slices.Clone(ran), func(c *call) bool { return c.err != nil }), rest...)
+	calls := slices.Concat(ran[:len(ran)-1], rest)
 	if len(calls) == 0 {
 		return nil
 	}
@@ -353,7 +353,7 @@ func (s *Store) reopen() error {
 		_ = s.w.close() // it is being given up; what it holds is rolled back
 		s.w = nil
 	}
-	w, err := openConn(s.path, "rw", writerPragmas(s.space.logPages()))
+	w, err := openWriter(s.path, s.space.logPages())
 	if err != nil {
 		return err
 	}
