@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"encoding/base64"
 	"encoding/hex"
 	"strconv"
 	"time"
@@ -44,16 +45,16 @@ func (a Accept) Canonical() []byte {
 	b = append(b, `,"item_id":`...)
 	b = AppendString(b, a.ItemID)
 	b = append(b, `,"relay_pubkey":"`...)
-	b = append(b, a.RelayPubkey.String()...)
+	b = base64.StdEncoding.AppendEncode(b, a.RelayPubkey[:])
 	b = append(b, `","sender_pubkey":"`...)
-	b = append(b, a.SenderPubkey.String()...)
+	b = base64.StdEncoding.AppendEncode(b, a.SenderPubkey[:])
 	b = append(b, `","targets":[`...)
 	for i, t := range a.Targets {
 		if i > 0 {
 			b = append(b, ',')
 		}
 		b = append(b, `{"host_pubkey":"`...)
-		b = append(b, t.HostPubkey.String()...)
+		b = base64.StdEncoding.AppendEncode(b, t.HostPubkey[:])
 		b = append(b, `","seq":`...)
 		b = strconv.AppendInt(b, t.Seq, 10)
 		b = append(b, `,"wire_hash":`...)

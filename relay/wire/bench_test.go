@@ -151,3 +151,15 @@ func BenchmarkCanonical(b *testing.B) {
 		}
 	}
 }
+
+func BenchmarkVerifyAccept(b *testing.B) {
+	relay, home := wiretest.NewHost("relay"), wiretest.NewHost("home")
+	targets := []wire.AcceptTarget{{HostPubkey: home.Pub(), Seq: 1790000000001, WireHash: wire.HashHex(nil)}}
+	raw, sig := wire.SignAccept(relay.Key, wire.NewAccept(relay.Pub(), "6e1f0c1e", home.Pub(), "id", targets, time.UnixMilli(0)))
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := wire.VerifyAccept(raw, sig, relay.Pub()); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

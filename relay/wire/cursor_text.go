@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/binary"
 	"math"
+	"math/bits"
 	"strconv"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -63,15 +64,26 @@ const (
 	highs = 0x8080808080808080
 )
 
-// plainPrefix counts the leading bytes that need no look: ASCII without
-// control characters, quotes and backslashes. Eight bytes at a time; a borrow
-// between lanes needs a hit below it, so it can only point at a true hit.
+// specialBytes sets the high bit of the first byte of x that ends a plainPrefix.
+// Later bytes may be marked wrongly, by a borrow. XOR with 2 moves the quote next to
+// the control characters, so that one subtraction finds both. Every byte above 0x7f
+// keeps its high bit in at least one of the two terms.
+func specialBytes(x uint64) uint64 {
+	return (((x ^ 0x02*lows) - 0x21*lows) | ((x ^ '\\'*lows) - lows)) & highs
+}
+
+// plainPrefix counts the leading bytes that are ASCII and are not control characters,
+// quotes or backslashes.
 func plainPrefix(b []byte) int {
 	i := 0
-	for ; len(b)-i >= 8; i += 8 {
-		x := binary.LittleEndian.Uint64(b[i:])
-		if (x|(x-0x20*lows)|((x^0x22*lows)-lows)|((x^0x5c*lows)-lows))&highs != 0 {
-			break
+	for ; i+16 <= len(b); i += 16 {
+		block := b[i : i+16 : i+16]
+		lo, hi := specialBytes(binary.LittleEndian.Uint64(block)), specialBytes(binary.LittleEndian.Uint64(block[8:]))
+		if lo != 0 {
+			return i + bits.TrailingZeros64(lo)/8
+		}
+		if hi != 0 {
+			return i + 8 + bits.TrailingZeros64(hi)/8
 		}
 	}
 	for i < len(b) && b[i] >= 0x20 && b[i] < 0x80 && b[i] != '"' && b[i] != '\\' {
