@@ -120,11 +120,16 @@ const maxRereads = 8
 
 var errDamagedPages = errors.New("read a page: the queue has more damaged items; the next pull continues")
 
-// page returns one page of intact items. It quarantines damaged ones before it serves
-// any later item: the ack of that item would drop them without notice.
+// page is pageWithin without a memory budget.
 func (r *Relay) page(ctx context.Context, who Caller, q PullQuery) (Page, error) {
+	return r.pageWithin(ctx, who, q, unlimited{})
+}
+
+// pageWithin returns one page of intact items. It quarantines damaged ones before it
+// serves any later item: the ack of that item would drop them without notice.
+func (r *Relay) pageWithin(ctx context.Context, who Caller, q PullQuery, budget PageBudget) (Page, error) {
 	for range maxRereads {
-		p, err := r.readPage(ctx, who, q)
+		p, err := r.readPage(ctx, who, q, budget)
 		if err != nil || len(p.Items) == 0 {
 			return p, err
 		}

@@ -33,32 +33,55 @@ type Page struct {
 // have not been swept. If there are none, it waits up to q.Wait for an item or a new
 // epoch. The wait also ends with the caller's session, or on [Relay.StopPolls].
 func (r *Relay) Pull(ctx context.Context, who Caller, q PullQuery) (Page, error) {
+	return r.PullWithin(ctx, who, q, unlimited{})
+}
+
+// PageBudget limits the memory of one pull. Its methods must not block.
+type PageBudget interface {
+	// Reserve reports whether an item of this size may be added to the page.
+	Reserve(bytes int64) bool
+	// Idle is called before the pull waits. Nothing reserved so far is still in use.
+	Idle()
+}
+
+// ErrPageBudget is returned when a [PageBudget] refuses an item.
+var ErrPageBudget = errors.New("the page exceeds its memory budget")
+
+type unlimited struct{}
+
+func (unlimited) Reserve(int64) bool { return true }
+func (unlimited) Idle()              {}
+
+// PullWithin is [Relay.Pull], but reserves memory for each item as it is read. It
+// returns the whole page or [ErrPageBudget].
+func (r *Relay) PullWithin(ctx context.Context, who Caller, q PullQuery, budget PageBudget) (Page, error) {
 	if q.Wait <= 0 {
-		return r.page(ctx, who, q)
+		return r.pageWithin(ctx, who, q, budget)
 	}
 	// Wait first, look then: what is committed in between closes the channel.
 	woken, done, ok := r.polls.wait(who.Key)
 	if !ok {
-		return r.page(ctx, who, q)
+		return r.pageWithin(ctx, who, q, budget)
 	}
 	defer func() { done() }()
 	timeout := time.NewTimer(r.untilSessionEnds(who, q.Wait))
 	defer timeout.Stop()
 	for epoch := ""; ; {
-		p, err := r.page(ctx, who, q)
+		p, err := r.pageWithin(ctx, who, q, budget)
 		if err != nil || len(p.Items) > 0 || epoch != "" && p.Epoch != epoch { // a new epoch is news, too
 			return p, err
 		}
 		epoch = p.Epoch
+		budget.Idle()
 		select {
 		case <-woken:
 			done()
 			if woken, done, ok = r.polls.wait(who.Key); !ok {
 				done = func() {}
-				return r.page(ctx, who, q)
+				return r.pageWithin(ctx, who, q, budget)
 			}
 		case <-timeout.C:
-			return r.page(ctx, who, q)
+			return r.pageWithin(ctx, who, q, budget)
 		case <-ctx.Done():
 			return Page{}, ctx.Err()
 		}
@@ -86,7 +109,7 @@ func (r *Relay) Waiting(ctx context.Context, who Caller) (bytes int64, err error
 
 // readPage reads one page. The caller is looked at again: it may have been revoked,
 // denied or rotated away while it waited.
-func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery) (p Page, err error) {
+func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery, budget PageBudget) (p Page, err error) {
 	limit := int(r.limits.Load().MaxPull)
 	if q.Limit > 0 && q.Limit < limit {
 		limit = q.Limit
@@ -95,13 +118,17 @@ func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery) (p Page, 
 	if q.MaxBytes > 0 {
 		maxBytes = min(maxBytes, q.MaxBytes)
 	}
+	overBudget := false
 	err = r.store.View(ctx, func(v store.Reader) error {
-		if err := r.stillWelcome(v, who.Key); err != nil {
-			return err
-		}
 		in, err := v.Info()
 		if err != nil {
 			return err
+		}
+		// The first read has fixed the snapshot, so a current cache entry also holds for it.
+		if !r.cachedWelcome(who.Key) {
+			if err := r.stillWelcome(v, who.Key); err != nil {
+				return err
+			}
 		}
 		p = Page{Epoch: in.Epoch, LastSeq: q.After}
 		if p.HeadSeq, err = v.Head(who.Key); err != nil {
@@ -117,12 +144,25 @@ func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery) (p Page, 
 				p.More = true
 				return false
 			}
+			if overBudget = !budget.Reserve(it.Size); overBudget {
+				return false
+			}
 			p.Items = append(p.Items, it)
 			p.LastSeq = it.Seq
 			return true
 		})
 	})
+	if err == nil && overBudget {
+		return Page{}, ErrPageBudget
+	}
 	return p, storeError(err)
+}
+
+// cachedWelcome reports whether the caller cache shows that stillWelcome would pass.
+func (r *Relay) cachedWelcome(key wire.PublicKey) bool {
+	version, stable := r.hostVersion()
+	h, now := Hop{Key: key.String()}, r.now()
+	return stable && r.stillValid(h, r.callers.get(version, h.callerName(), now), now)
 }
 
 func (r *Relay) stillWelcome(v store.Reader, key wire.PublicKey) error {

@@ -214,3 +214,27 @@ func TestWaitingCountsNoHeldItem(t *testing.T) {
 	same(t, "released", waiting(beta), all)
 	same(t, "a host without mail", waiting(alpha), int64(0))
 }
+
+// byteBudget is a PageBudget of so many bytes.
+type byteBudget int64
+
+func (b *byteBudget) Reserve(n int64) bool { *b -= byteBudget(n); return *b >= 0 }
+func (b *byteBudget) Idle()                {}
+
+func TestPullWithinReturnsTheWholePageOrNothing(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	r.push(alpha, mail(alpha, beta), mail(alpha, beta), mail(alpha, beta))
+	queue, q := r.queue(beta), relay.PullQuery{Limit: 2}
+	exact := byteBudget(queue[0].Size + queue[1].Size)
+	short := exact - 1
+	p, err := r.relay.PullWithin(t.Context(), r.caller(beta), q, &exact)
+	if err != nil || len(p.Items) != 2 || !p.More || exact != 0 {
+		t.Errorf("got %d items, more %v, %d bytes left, %v; want 2, true, 0, nil", len(p.Items), p.More, exact, err)
+	}
+	p, err = r.relay.PullWithin(t.Context(), r.caller(beta), q, &short)
+	if !errors.Is(err, relay.ErrPageBudget) || len(p.Items) != 0 {
+		t.Errorf("one byte short: got %d items, %v; want none, ErrPageBudget", len(p.Items), err)
+	}
+}

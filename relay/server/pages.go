@@ -2,6 +2,7 @@ package server
 
 import (
 	"sync"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -47,6 +48,54 @@ func (c *call) holdPage() (*heldPage, error) {
 		return nil, err
 	}
 	return h, nil
+}
+
+// pageFits reports whether holdPage would succeed at once, even for a full page.
+func (c *call) pageFits() bool {
+	full := min(c.relay.Limits().MaxPullBytes, c.pageShare.total)
+	c.pages.mu.Lock()
+	defer c.pages.mu.Unlock()
+	if c.pages.held[c.who.Key] >= pagesPerKey || !c.pageShare.TryAcquire(full) {
+		return false
+	}
+	c.pageShare.Release(full)
+	return true
+}
+
+// growingPage is a [relay.PageBudget] that takes memory only if it is free.
+type growingPage struct {
+	heldPage
+	now       func() time.Time
+	idleSince time.Time // zero if the pull has not waited
+}
+
+func (g *growingPage) Reserve(bytes int64) bool {
+	if bytes <= 0 {
+		return true
+	}
+	if !g.share.TryAcquire(bytes) {
+		return false
+	}
+	if g.bytes == 0 && !g.from.enter(g.key) {
+		g.share.Release(bytes)
+		return false
+	}
+	g.bytes += bytes
+	return true
+}
+
+func (g *growingPage) Idle() {
+	g.release()
+	if g.idleSince.IsZero() {
+		g.idleSince = g.now()
+	}
+}
+
+func (g *growingPage) waited() time.Duration {
+	if g.idleSince.IsZero() {
+		return 0
+	}
+	return g.now().Sub(g.idleSince)
 }
 
 func (p *pages) enter(key wire.PublicKey) bool {

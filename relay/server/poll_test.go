@@ -1,11 +1,17 @@
 package server_test
 
 import (
+	"bufio"
 	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -114,4 +120,27 @@ func TestNoWaitIsServed(t *testing.T) {
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxWaitS = 0 }))
 	beta := r.enrol("beta")
 	r.call(beta, "GET", wait25, nil).is(200)
+}
+
+// A poll starts while memory is free and wakes with a page that no longer fits.
+func TestLongPollWakesWithoutMemory(t *testing.T) {
+	r := newRig(t, times(server.Times{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
+		func(s *setup) {
+			s.Listener = func(l net.Listener) net.Listener { return small{l} }
+			s.Limits.BodyBytesInFlight = 5 * cap8
+		})
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	fill(r, alpha, beta, 5)
+	head := r.call(beta, "GET", wait25, nil).page().Items[4].Seq
+	done := r.poll(beta, fmt.Sprintf("/v2/relay/items?after=%d&wait=25", head))
+	r.waits(1)
+	for range 4 { // all the pages that one host may hold
+		c := r.dial()
+		must(0, c.(*net.TCPConn).SetReadBuffer(4096))
+		must(io.WriteString(c, r.rawHead(beta, "GET", "/v2/relay/items?after=0", nil)))
+		same(t, "status", must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 200)
+		defer c.Close()
+	}
+	r.pushed(alpha, mail(alpha, beta))
+	(<-done).is(503, "BUSY")
 }

@@ -100,10 +100,25 @@ func (c *call) pullQuery() (q relay.PullQuery, err error) {
 	return q, nil
 }
 
-// readPage pulls within the share for pages: a full page is much memory, and a
-// client that takes its time holds it. What the page takes of the share is
-// held until done is called, which must be, also after an error.
+// readPage pulls within the memory budget for pages. The page counts against the
+// budget until done is called, which is also required after an error.
 func (c *call) readPage(q relay.PullQuery) (p relay.Page, done func(), err error) {
+	if c.pageFits() {
+		budget := &growingPage{heldPage: heldPage{from: c.pages, share: c.pageShare, key: c.who.Key}, now: c.now}
+		p, err = c.relay.PullWithin(c.ctx, c.who, q, budget)
+		c.waited = budget.waited()
+		if !errors.Is(err, relay.ErrPageBudget) {
+			return p, budget.fit(p), err
+		}
+		budget.release()
+		q.Wait = 0 // there are items
+	}
+	return c.queueForPage(q)
+}
+
+// queueForPage is readPage when memory is short. It waits for the memory before it
+// reads the page, which takes more store reads.
+func (c *call) queueForPage(q relay.PullQuery) (p relay.Page, done func(), err error) {
 	held, err := c.holdPage()
 	if err != nil {
 		return p, func() {}, err
