@@ -18,6 +18,7 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
+	"runtime"
 	"strconv"
 	"syscall"
 
@@ -31,12 +32,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
+// heapFloor is the size of an allocation that is never used. The relay's live heap is so
+// small that the garbage collector would otherwise run after every 150 requests. A higher
+// GOGC would also multiply the memory of large requests.
+const heapFloor = 8 << 20
+
 // Run takes the port first and answers there until a relay does: why there is
 // none yet, or why there can be none.
 func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 	// Never unregistered: SIGHUP must not change the exit status of a relay that is stopping.
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
+	defer runtime.KeepAlive(make([]byte, heapFloor))
 	err := run(ctx, e, reader, hangups)
 	if errors.Is(err, storage.ErrConfigRestored) {
 		err = run(ctx, e, reader, hangups)
