@@ -39,7 +39,8 @@ func openStill(t *testing.T, o Options) *Store {
 	still := &Store{
 		dir: s.dir, path: s.path, lock: s.lock, log: s.log, space: s.space, seqNow: s.seqNow, fault: s.fault,
 		calls: make(chan *call, 64), closing: make(chan struct{}), written: make(chan struct{}),
-		w: s.w, tx: s.tx, readers: s.readers, opened: s.opened, file: s.file, groupTime: time.Hour,
+		checkpointer: checkpointer{c: s.checkpointer.c},
+		w:            s.w, tx: s.tx, readers: s.readers, opened: s.opened, file: s.file, groupTime: time.Hour,
 	}
 	close(still.written)
 	t.Cleanup(func() { checkedClose(t, still) })
@@ -194,7 +195,7 @@ func (x *faultTable) run(all bool) {
 	list, callers := x.statements()
 	failed := 0
 	for at, query := range list {
-		if !all && !control(query) && callers[at] != 1 {
+		if !all && !control(query) && !insertsItems(query) && callers[at] != 1 {
 			continue
 		}
 		if sampled() && at%10 != x.offset && query != "COMMIT" {
@@ -207,7 +208,7 @@ func (x *faultTable) run(all bool) {
 			if x.one(at, query, applied, callers[at], "") {
 				failed++
 			}
-			if callers[at] == 1 && strings.HasPrefix(query, "INSERT INTO items") {
+			if insertsItems(query) {
 				x.one(at, query, applied, callers[at], "ROLLBACK") // and the rollback fails too
 			}
 		}
@@ -216,6 +217,10 @@ func (x *faultTable) run(all bool) {
 	if failed < 12 && !sampled() {
 		x.t.Errorf("got %d faults; want a table of them", failed)
 	}
+}
+
+func insertsItems(query string) bool {
+	return slices.Contains(insertItems, query) || query == insertDedup || query == insertDedups
 }
 
 func control(query string) bool {
@@ -314,7 +319,7 @@ func (x *faultTable) judge(what, query string, applied bool, inside int, errs []
 			stored[i] = stored[i] || applied && group[i] && !(i == 1 && x.fails)
 		}
 		want = x.clean(stored)
-	case query == "ROLLBACK" && told == 0: // the connection was opened anew instead, and nobody has to know
+	case told == 0 && (query == "ROLLBACK" || insertsItems(query)): // the store reopens its connection, or runs each call alone
 		want = x.clean(answered)
 	case unknown > 0 || told == 0 && !(x.fails && inside == 1):
 		t.Errorf("%s: got %v; want the fault answered, and its outcome known", what, errs)
@@ -324,7 +329,7 @@ func (x *faultTable) judge(what, query string, applied bool, inside int, errs []
 	if d := storetest.FirstDifference(after, want); d != "" {
 		t.Errorf("%s: answered %v: %s", what, errs, d)
 	}
-	if control(query) {
+	if control(query) || insertsItems(query) { // these may serve several callers
 		return
 	}
 	for i, ok := range answered { // a closure fails alone

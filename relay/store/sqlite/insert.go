@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"errors"
 	"fmt"
 	"math/bits"
 	"regexp"
@@ -15,9 +16,9 @@ const (
 	bufferedBytes = 256 << 10
 )
 
-// insertBuffer holds the items that a call has inserted but SQLite does not have yet.
-// Statements of many rows cost a third less per item. The connection flushes it before
-// any statement that could see the rows, and the writer does at the end of each call.
+// insertBuffer holds the items that a group has inserted but SQLite does not have yet.
+// Statements of many rows cost less per item. The connection flushes it before
+// any statement that could see the rows, and the writer does before the commit.
 type insertBuffer struct {
 	items []store.Item
 	wires []byte // copies: the caller may reuse its slice
@@ -53,12 +54,18 @@ func (c *conn) insertItem(it store.Item) error {
 	return nil
 }
 
-// flushInserts empties the buffer. After a failed statement it writes nothing.
+var errBufferedInsert = errors.New("a buffered item could not be inserted")
+
+// flushInserts writes the buffer to the database.
 func (c *conn) flushInserts() (err error) {
 	items := c.discardInserts()
 	for len(items) > 0 && err == nil {
 		n := 1 << (bits.Len(uint(len(items))) - 1)
 		err, items = c.insertRows(items[:n]), items[n:]
+	}
+	if err != nil {
+		err = also(err, errBufferedInsert)
+		c.failed = err
 	}
 	return err
 }

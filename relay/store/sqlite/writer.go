@@ -123,7 +123,7 @@ func (s *Store) serve(first *call) {
 		s.rollback()
 		err = s.rerun(group)
 	}
-	if Damaged(err) && len(group) > 1 && !errors.Is(err, store.ErrUnknownOutcome) {
+	if culpritUnknown(err) && len(group) > 1 && !errors.Is(err, store.ErrUnknownOutcome) {
 		s.isolate(group)
 	} else if err != nil {
 		s.rollback()
@@ -279,13 +279,10 @@ func (s *Store) begin() error {
 func (s *Store) run(c *call) (spoiled bool, err error) {
 	s.tx.next()
 	writes := s.w.writes
-	if c.err = protect(c.fn, s.tx); c.err == nil {
-		c.err = s.w.flushInserts()
-	}
-	s.w.discardInserts()
+	c.err = protect(c.fn, s.tx)
 	if broken := s.w.failed; broken != nil {
 		c.err = plain(cmp.Or(c.err, broken), s.path) // the closure may have ignored the error
-		if isFull(broken) || Damaged(broken) {
+		if isFull(broken) || culpritUnknown(broken) {
 			return true, broken
 		}
 		return true, nil
@@ -294,6 +291,11 @@ func (s *Store) run(c *call) (spoiled bool, err error) {
 		s.tx.back()
 	}
 	return c.err != nil && s.w.writes != writes, nil
+}
+
+// culpritUnknown reports whether any one call of a group may have caused err.
+func culpritUnknown(err error) bool {
+	return Damaged(err) || errors.Is(err, errBufferedInsert) && !isFull(err)
 }
 
 // protect keeps a panicking closure from taking the writer with it.
@@ -314,6 +316,9 @@ func protect(fn func(store.Tx) error, t *tx) (err error) {
 func (s *Store) commit() error {
 	if s.gone() {
 		return store.ErrGone
+	}
+	if err := s.w.flushInserts(); err != nil {
+		return err
 	}
 	if err := s.tx.counters.flush(); err != nil {
 		if code(err) == sqlite3.SQLITE_CONSTRAINT { // a counter disagrees with the rows it counts
@@ -342,6 +347,7 @@ func (s *Store) rollback() {
 		return
 	}
 	s.w.failed = nil
+	s.w.discardInserts()
 	if _, err := s.w.exec("ROLLBACK"); err != nil && code(err) != sqlite3.SQLITE_ERROR { // "no transaction is active"
 		_ = s.reopen() // its error comes back with the next call
 	}
