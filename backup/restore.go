@@ -148,7 +148,7 @@ type restoring struct {
 	copied  bool         // the backup is in the work folder
 	synced  func() error // waits until that copy is on disk
 	began   bool         // something was written that a failure leaves out again
-	swapped bool         // the new store stands
+	swapped bool         // the new store is in place
 }
 
 func restore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt, err error) {

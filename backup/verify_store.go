@@ -42,38 +42,46 @@ func (v *verification) store(ctx context.Context, f *sqlite.File, opened func())
 	default:
 		v.ok(CheckKey, "%s", in.RelayKey.Fingerprint())
 	}
-	if err := v.facts(f); err != nil {
-		return v.broken(ctx, CheckFacts, err)
-	}
-	// The rows are read during the integrity check, but count only if it passes.
-	before := v.r
-	var rowsErr error
-	err := v.integrity(ctx, f, func(ctx context.Context) {
-		opened()
-		v.ok(CheckIntegrity, "the pages, the indexes and every counter agree")
-		rowsErr = v.rows(ctx, f)
-	})
-	if err != nil {
-		v.r = before
-		return v.broken(ctx, CheckIntegrity, err)
-	}
-	return rowsErr
+	return v.contents(ctx, f, opened)
 }
 
-// integrity checks f, and calls fn meanwhile or afterwards.
-func (v *verification) integrity(ctx context.Context, f *sqlite.File, fn func(context.Context)) error {
+// contents runs the checks from [CheckFacts] on. It calls opened as soon as every
+// connection is open. The rows may be read during the integrity check, but count only
+// if it passes.
+func (v *verification) contents(ctx context.Context, f *sqlite.File, opened func()) error {
+	var factsErr, integrityErr, rowsErr error
+	before := v.r
+	facts := func() bool {
+		opened()
+		factsErr = v.facts(f)
+		before = v.r
+		return factsErr == nil
+	}
+	rows := func(ctx context.Context) {
+		v.ok(CheckIntegrity, "the pages, the indexes and every counter agree")
+		rowsErr = v.rows(ctx, f)
+	}
 	if !v.oneCore {
-		return f.CheckWhile(ctx, func(ctx context.Context) {
-			fn(ctx)
-			v.Progress("check", 0, 0)
+		integrityErr = f.CheckWhile(ctx, func(ctx context.Context) {
+			if facts() {
+				rows(ctx)
+				v.Progress("check", 0, 0)
+			}
 		})
+	} else if facts() {
+		v.Progress("check", 0, 0)
+		if integrityErr = f.Check(ctx); integrityErr == nil {
+			rows(ctx)
+		}
 	}
-	v.Progress("check", 0, 0)
-	err := f.Check(ctx)
-	if err == nil {
-		fn(ctx)
+	switch {
+	case factsErr != nil:
+		return v.broken(ctx, CheckFacts, factsErr)
+	case integrityErr != nil:
+		v.r = before
+		return v.broken(ctx, CheckIntegrity, integrityErr)
 	}
-	return err
+	return rowsErr
 }
 
 // rows runs the checks from [CheckItems] on.
