@@ -63,13 +63,13 @@ func (r *cacheRig) warm() {
 
 // byName authenticates a request that names its host but not its key.
 func (r *cacheRig) byName(h *wiretest.Host) (relay.Caller, error) {
-	hop := relay.Hop{Host: h.Name}
-	hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", "/", nil, r.clock.Now())
-	list, err := r.relay.Candidates(r.t.Context(), hop)
+	headers := relay.Hop{Host: h.Name}
+	headers.TS, headers.Sig = wire.SignHop(h.Key, "GET", "/", nil, r.clock.Now())
+	list, err := r.relay.Candidates(r.t.Context(), headers)
 	if err != nil {
 		return relay.Caller{}, err
 	}
-	return r.relay.Verify(list, hop, "GET", "/", nil)
+	return r.relay.Verify(list, headers, "GET", "/", nil)
 }
 
 const unknownHost = "bad relay hop"

@@ -70,7 +70,7 @@ type run struct {
 	drain   context.CancelFunc
 
 	schedule *driver.Run
-	room     bell // a target has room for more
+	room     bell // a target's backlog has shrunk
 
 	counts  counts
 	times   latencies

@@ -10,7 +10,9 @@
 // the commit before its sync. Frames that were rolled back are dropped with the write
 // lock, so they cannot overwrite those of another writer.
 //
-// The VFS does not support exclusive locking mode, which has no write lock.
+// After any I/O error the caller must roll back the whole transaction, even if SQLite
+// undid only the statement. Exclusive locking mode, which has no write lock, is not
+// supported.
 package walvfs
 
 import (
@@ -126,8 +128,7 @@ func shmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
 	return toGo[lockFunc](w.dbParent.FxShmLock)(tls, db, first, n, flags)
 }
 
-// flush writes the buffer. After an error the buffer is empty too: SQLite then rolls
-// back the transaction that it belonged to.
+// flush writes the buffer. After an error its frames are lost; see the package comment.
 func (w *walFile) flush(tls *libc.TLS, file uintptr) int32 {
 	n := w.n
 	if w.n = 0; n == 0 {

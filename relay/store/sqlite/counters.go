@@ -16,12 +16,9 @@ const (
 	totalHeld       = "held"
 )
 
-// counters are the rows that a group of writes touches again and again: read
-// once, kept in memory, written once before the commit. A batch of a hundred
-// items to one queue costs one update of its row rather than a hundred.
-//
-// Each closure of a group is undone alone, so a row remembers what it was when
-// the closure at hand first changed it.
+// counters caches the rows that most writes change, and writes each once before a
+// commit. A row remembers its value before the current call, so that back can undo
+// a call that failed.
 type counters struct {
 	r        reader
 	queues   map[wire.PublicKey]*counter[queueRow]
@@ -65,7 +62,7 @@ func newCounters(r reader) *counters {
 	return c
 }
 
-// reset forgets all: the next group starts from the database.
+// reset empties the cache.
 func (c *counters) reset() {
 	c.queues = map[wire.PublicKey]*counter[queueRow]{}
 	c.shares = map[shareKey]*counter[store.Usage]{}

@@ -10,28 +10,32 @@
 //
 // # Writes
 //
-// One goroutine owns the only writing connection. It runs each waiting call in a
-// savepoint and commits the group with one fsync. Under load it waits up to a
-// millisecond for more calls; a lone caller never waits. These rules keep the calls
-// of a group independent:
+// One goroutine owns the only writing connection. It runs all waiting calls in one
+// transaction and commits the group with one fsync. Under load it waits up to 2 ms
+// for more calls; a lone caller never waits. These rules keep the calls of a group
+// independent:
 //
-//   - A failed call rolls back its own savepoint and its own counter changes.
+//   - If a call fails after writing, the transaction is rolled back and the other
+//     calls run again.
 //   - SQLite can roll back the whole transaction by itself, as it does on a full
 //     disk. Later statements would then commit one by one, so after one statement
-//     fails, the call's other statements fail too. A missing savepoint fails the group.
+//     fails, the call's other statements fail too.
+//   - New items are buffered and inserted together. If that fails, each call runs
+//     alone, and Update returns the error to the call that caused it.
 //   - If COMMIT fails and the outcome is unknown, the connection is reopened before
 //     any caller returns.
 //   - No caller's context reaches the transaction, so a cancelled request cannot
 //     undo other calls.
-//   - SQLite leaves the data of a rolled-back savepoint in free pages. If that data
-//     may include an alert, the whole group is rolled back and the other calls run again.
 //
 // Before each commit, the writer checks that the file is still the one it opened, and
 // returns [store.ErrGone] if it is not.
 //
 // Queue, sender, account and total usage are counters that change in the same
-// transaction as the items. Each is read once and written once per group.
+// transaction as the items. Each is written once per group.
 // [Store.Check] compares them with full counts.
+//
+// The writer caches counters and host lookups between transactions, so no other
+// process may write to an open store.
 //
 // # Reads
 //

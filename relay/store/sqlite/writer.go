@@ -100,13 +100,13 @@ func (s *Store) write() {
 func (s *Store) serve(first *call) {
 	if s.w == nil { // a reopen failed earlier
 		if err := s.reopen(); err != nil {
-			s.answer([]*call{first}, err)
+			s.finish([]*call{first}, err)
 			return
 		}
 	}
 	if first.direct != nil {
 		s.tx.committed = false
-		s.answer([]*call{first}, first.direct(s.w))
+		s.finish([]*call{first}, first.direct(s.w))
 		if s.w != nil {
 			s.w.failed = nil
 		}
@@ -135,7 +135,7 @@ func (s *Store) serve(first *call) {
 		s.committed(Commit{Calls: len(group), Took: time.Since(began), Sync: s.synced, Err: err != nil})
 	}
 	s.measure()
-	s.answer(group, nil)
+	s.finish(group, nil)
 	s.boundWAL()
 	s.foldWhenLow()
 	if err == nil && s.tx.inserted >= largeCommit && s.tx.left >= ampleSpace {
@@ -374,8 +374,8 @@ func (s *Store) setWriter(w *conn) {
 	s.w, s.tx = w, newTx(w, s.space.headroom, s.seqNow)
 }
 
-// answer ends the calls, whose transaction is over.
-func (s *Store) answer(calls []*call, err error) {
+// finish wakes the callers, whose transaction is over.
+func (s *Store) finish(calls []*call, err error) {
 	s.hostVersion.end()
 	for _, c := range calls {
 		if err != nil {
