@@ -176,7 +176,7 @@ bench-metrics: ## measure a scrape beside few and many items, and what counting 
 	$(GO) test -run '^$$' -bench . ./admin/metrics
 
 bench-evidence: ## measure what evidence adds to a push, claims from few and many events, projections
-	$(GO) test -run '^$$' -bench PushEvidence ./relay/evidence/embedded
+	$(GO) test -run '^$$' -bench PushEvidence -benchtime 5s ./relay/evidence/embedded
 	$(GO) test -run '^$$' -bench 'Claim|Evidence' -benchtime 300x -timeout 30m ./relay/evidence/file ./relay/evidence/postgres ./relay/store/sqlite
 	$(GO) test -run '^$$' -bench Projection -benchtime 1x ./relay/evidence/sink
 

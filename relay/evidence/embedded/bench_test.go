@@ -33,7 +33,6 @@ func BenchmarkPushEvidence(b *testing.B) {
 			}
 			body, n := strings.Repeat("x", 900), 0
 			for b.Loop() {
-				b.StopTimer()
 				for i := range sides {
 					s := sides[(i+n)%2] // neither is always the first
 					items := make([]wire.PushItem, batch)
@@ -45,7 +44,6 @@ func BenchmarkPushEvidence(b *testing.B) {
 					s.took += time.Since(began)
 				}
 				n++
-				b.StartTimer()
 			}
 			for i, name := range []string{"without", "with"} {
 				b.ReportMetric(float64(sides[i].took.Microseconds())/float64(n*batch), "µs/item-"+name)
