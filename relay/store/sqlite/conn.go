@@ -153,6 +153,8 @@ func (c *conn) ready(query string, args []any) (driverStatement, error) {
 	}
 	if s.changesHosts {
 		c.hosts.invalidate()
+	} else if strings.HasPrefix(query, "ROLLBACK") {
+		c.hosts.clear()
 	}
 	c.args = c.args[:0]
 	for i, a := range args {

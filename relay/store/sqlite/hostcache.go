@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"regexp"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -19,7 +18,7 @@ var hostTables = regexp.MustCompile(`\b(meta|enrolments|deny|policies|sender_lis
 // the text, so that no write can forget to invalidate the cache. The schema has no
 // triggers or foreign keys.
 func changesHosts(query string) bool {
-	return strings.HasPrefix(query, "ROLLBACK") || mayWrite(query) && hostTables.MatchString(query)
+	return mayWrite(query) && hostTables.MatchString(query)
 }
 
 // hostCache keeps a writing connection's lookups in hostTables between transactions.
@@ -36,8 +35,11 @@ type hostCache struct {
 
 type listing struct{ listed, named bool }
 
+// clear empties the cache. A rollback requires no more: it changes no committed row.
+func (h *hostCache) clear() { *h = hostCache{version: h.version} }
+
 func (h *hostCache) invalidate() {
-	*h = hostCache{version: h.version}
+	h.clear()
 	if h.version != nil {
 		h.version.begin()
 	}

@@ -124,3 +124,14 @@ func TestLargeCommitIsCheckpointedInTheBackground(t *testing.T) {
 		checkedClose(t, s)
 	}
 }
+
+func TestRolledBackMailKeepsTheHostVersion(t *testing.T) {
+	t.Parallel()
+	s := openStill(t, testOptions(memDir(t)))
+	s.w.hosts.version = &s.hostVersion
+	before, _ := s.HostVersion()
+	err := s.serveAll(func(tx store.Tx) error { return errors.Join(insertMail("a", 100)(tx), errOwn) })[0]
+	if after, stable := s.HostVersion(); !errors.Is(err, errOwn) || after != before || !stable {
+		t.Errorf("got %v and version %d (stable: %v); want the call's error and version %d", err, after, stable, before)
+	}
+}

@@ -61,7 +61,6 @@ func (s *Store) reclaim() (next time.Duration) {
 	}
 	began := time.Now()
 	more, err := s.vacuumStep()
-	s.hostVersion.end() // a rollback begins a change, and no call follows to end it
 	if err != nil {
 		s.log.Debug("vacuum step failed", "err", err) // Maintain reports an error that persists
 	}
