@@ -52,6 +52,9 @@ type Options struct {
 	// Issuer is nil unless this process serves a hosted relay.
 	Issuer  Issuer
 	Version string
+	// ReplicaName names this process in the list of replicas. It need not be unique, and
+	// defaults to the host name.
+	ReplicaName string
 	// Courier is the dispatcher that sends alerts. It is nil unless this process serves
 	// the relay; alerts then stay in the store.
 	Courier Courier
@@ -77,6 +80,7 @@ type Options struct {
 // Local implements [Service] in the process that has the store open.
 type Local struct {
 	o       Options
+	id      string // identifies this process
 	started time.Time
 	jobs    *jobs.Runner
 	policy  atomic.Pointer[backupPolicy]

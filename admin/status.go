@@ -22,6 +22,12 @@ type Status struct {
 	// ReadOnly is set if the caller may not change the relay.
 	ReadOnly  bool      `json:"read_only,omitempty"`
 	CreatedAt time.Time `json:"store_created"`
+	// Backend is BackendSQLite or BackendPostgreSQL.
+	Backend string `json:"backend,omitempty"`
+	// Replicas counts the live replicas of a relay on PostgreSQL, and Leader is the one
+	// that runs the jobs, or nil. Both are omitted on SQLite.
+	Replicas int      `json:"replicas,omitempty"`
+	Leader   *Replica `json:"leader,omitempty"`
 	// Oldest is when the oldest queued item was accepted.
 	Oldest  time.Time `json:"oldest_item,omitzero"`
 	Denials int64     `json:"denials"`       // deny list entries, including those that expired in the last day
@@ -65,6 +71,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	if s.Status, err = l.o.Relay.Status(ctx); err != nil {
 		return s, err
 	}
+	s.Backend = BackendSQLite
 	if s.Jobs, err = l.jobs.States(ctx); err != nil {
 		return s, err
 	}

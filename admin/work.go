@@ -7,7 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"time"
+
+	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
@@ -38,7 +41,10 @@ func NewLocal(o Options) (*Local, error) {
 		o.Now = time.Now
 	}
 	o.FolderTimeout = cmp.Or(o.FolderTimeout, time.Second)
-	l := &Local{o: o, started: o.Now(), folder: make(chan struct{}, 1)}
+	if o.ReplicaName == "" {
+		o.ReplicaName, _ = os.Hostname() // the ID identifies a replica without a name
+	}
+	l := &Local{o: o, id: uuid.NewString(), started: o.Now(), folder: make(chan struct{}, 1)}
 	l.offsite.writing, l.offsite.wake = make(chan struct{}, 1), make(chan struct{}, 1)
 	l.policy.Store(&backupPolicy{schedule{o.BackupSchedule, l.started}, schedule{o.DrillSchedule, l.started}, o.Backups.Keep})
 	var err error
