@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/url"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -27,7 +26,7 @@ func (s *Server) StartPooler(t testing.TB, database string, settings ...string) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := newProcess(map[string]string{
+	p, err := newProcess("", map[string]string{
 		"users": fmt.Sprintf("%q %q\n", "postgres", adminPassword),
 		"pgbouncer.ini": fmt.Sprintf(`[databases]
 %s = host=%s port=%d
@@ -45,7 +44,7 @@ pool_mode = transaction
 		t.Fatal(err)
 	}
 	listening := func(ctx context.Context) error {
-		conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(p.dir, fmt.Sprint(".s.PGSQL.", s.port)))
+		conn, err := new(net.Dialer).DialContext(ctx, "unix", p.socket(s.port))
 		if err != nil {
 			return err
 		}

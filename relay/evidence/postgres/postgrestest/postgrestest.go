@@ -40,6 +40,7 @@ const (
 // as usual.
 type Server struct {
 	process *process
+	bin     string // the folder of its programs
 	port    int
 	version int
 	serial  atomic.Int64
@@ -55,12 +56,12 @@ func Shared(t testing.TB) *Server {
 	return s
 }
 
-var shared = sync.OnceValues(func() (*Server, error) { return start(defaultPort, nil) })
+var shared = sync.OnceValues(func() (*Server, error) { return start("", defaultPort, nil) })
 
 // Start starts a server for one test, such as a test that kills it or changes its roles.
 func Start(t testing.TB) *Server {
 	t.Helper()
-	s, err := start(defaultPort, nil)
+	s, err := start("", defaultPort, nil)
 	usable(t, err)
 	t.Cleanup(func() { s.process.input.Close() })
 	return s
@@ -75,19 +76,30 @@ func StartTCP(t testing.TB, files map[string]string, settings ...string) (s *Ser
 		t.Fatal(err)
 	}
 	l.Close()
-	s, err = start(l.Addr().(*net.TCPAddr).Port, files, append([]string{"listen_addresses=127.0.0.1"}, settings...)...)
+	s, err = start("", l.Addr().(*net.TCPAddr).Port, files, append([]string{"listen_addresses=127.0.0.1"}, settings...)...)
 	usable(t, err)
 	t.Cleanup(func() { s.process.input.Close() })
 	return s, l.Addr().String()
 }
 
-var errNone = errors.New("there is no PostgreSQL server here: install postgresql, so that initdb and postgres are in PATH or in /usr/lib/postgresql/*/bin")
+// Launch starts a server for a program that is not a test. Its data is in a new folder in
+// parent, which the user postgres must be able to reach if the program runs as root.
+func Launch(parent string) (*Server, error) { return start(parent, defaultPort, nil) }
+
+// Close stops the server and waits until its folder is removed.
+func (s *Server) Close() {
+	s.process.input.Close()
+	<-s.process.ended
+}
+
+// ErrNotInstalled means that no PostgreSQL server was found.
+var ErrNotInstalled = errors.New("PostgreSQL is not installed: install postgresql, so that initdb and postgres are in PATH or in /usr/lib/postgresql/*/bin")
 
 func usable(t testing.TB, err error) {
 	t.Helper()
 	switch {
 	case err == nil:
-	case !errors.Is(err, errNone):
+	case !errors.Is(err, ErrNotInstalled):
 		t.Fatal(err)
 	case os.Getenv(Required) == "required":
 		t.Fatalf("%s=required: %v", Required, err)
@@ -105,7 +117,7 @@ func programs() (string, error) {
 	}
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
-		return "", errNone
+		return "", ErrNotInstalled
 	}
 	version := func(path string) int {
 		n, _ := strconv.Atoi(strings.Split(path, "/")[4])
@@ -114,14 +126,14 @@ func programs() (string, error) {
 	return filepath.Dir(slices.MaxFunc(found, func(a, b string) int { return version(a) - version(b) })), nil
 }
 
-func start(port int, files map[string]string, settings ...string) (*Server, error) {
+func start(parent string, port int, files map[string]string, settings ...string) (*Server, error) {
 	bin, err := programs()
 	if err != nil {
 		return nil, err
 	}
 	all := map[string]string{"password": adminPassword}
 	maps.Copy(all, files)
-	p, err := newProcess(all)
+	p, err := newProcess(parent, all)
 	if err != nil {
 		return nil, err
 	}
@@ -129,11 +141,16 @@ func start(port int, files map[string]string, settings ...string) (*Server, erro
 	if out, err := initdb.CombinedOutput(); err != nil {
 		return nil, errors.Join(fmt.Errorf("initdb: %w\n%s", err, out), os.RemoveAll(p.dir))
 	}
+	return serve(p, bin, port, settings)
+}
+
+// serve runs PostgreSQL on the data folder of p.
+func serve(p *process, bin string, port int, settings []string) (*Server, error) {
 	argv := []string{filepath.Join(bin, "postgres"), "-D", "data", "-p", strconv.Itoa(port), "-k", p.dir, "--listen_addresses=", "--max_connections=200"}
 	for _, setting := range settings {
 		argv = append(argv, "-c", setting)
 	}
-	s := &Server{process: p, port: port}
+	s := &Server{process: p, bin: bin, port: port}
 	if err := p.serve(func(ctx context.Context) (err error) {
 		s.version, err = s.queryVersion(ctx)
 		return err
@@ -147,13 +164,18 @@ func start(port int, files map[string]string, settings ...string) (*Server, erro
 }
 
 func (s *Server) queryVersion(ctx context.Context) (major int, err error) {
-	conn, err := pgx.Connect(ctx, s.DSN("postgres", adminPassword, "postgres"))
+	err = s.query(ctx, "SELECT current_setting('server_version_num')::int / 10000", &major)
+	return major, err
+}
+
+// query scans one value that the superuser selects.
+func (s *Server) query(ctx context.Context, statement string, value any) error {
+	conn, err := pgx.Connect(ctx, s.AdminDSN("postgres"))
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer conn.Close(ctx)
-	err = conn.QueryRow(ctx, "SELECT current_setting('server_version_num')::int / 10000").Scan(&major)
-	return major, err
+	return conn.QueryRow(ctx, statement).Scan(value)
 }
 
 // Version returns the major version that the server reports.
@@ -170,18 +192,13 @@ func (s *Server) Wait(ctx context.Context) error {
 // Kill sends SIGKILL to the server, which then restarts. Use [Server.Wait] to wait for it.
 func (s *Server) Kill(t testing.TB) {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join(s.process.dir, "pid"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(b)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+	if err := s.process.signal(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 }
+
+// PID returns the ID of the server's main process.
+func (s *Server) PID() (int, error) { return s.process.pid() }
 
 // DSN returns a login role's DSN for a database, over the Unix socket.
 func (s *Server) DSN(role, password, database string) string {
@@ -189,32 +206,55 @@ func (s *Server) DSN(role, password, database string) string {
 	return (&url.URL{Scheme: "postgres", User: url.UserPassword(role, password), Path: "/" + database, RawQuery: socket.Encode()}).String()
 }
 
+// AdminDSN returns the superuser's DSN for a database.
+func (s *Server) AdminDSN(database string) string { return s.DSN("postgres", adminPassword, database) }
+
+// OwnerPassword is the password of the roles that [Server.OwnedDatabase] creates.
+const OwnerPassword = "owner-of-the-test"
+
+// OwnedDatabase creates a database and its owner, a role of the same name that is not a
+// superuser. It returns the owner's DSN.
+func (s *Server) OwnedDatabase(ctx context.Context) (name, dsn string, err error) {
+	name = fmt.Sprint("owned_", s.serial.Add(1))
+	err = run(ctx, s.AdminDSN("postgres"), fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '%s'", name, OwnerPassword))
+	if err == nil {
+		err = run(ctx, s.AdminDSN("postgres"), fmt.Sprintf("CREATE DATABASE %s OWNER %[1]s", name))
+	}
+	return name, s.DSN(name, OwnerPassword, name), err
+}
+
 // Database creates a database and returns the superuser's DSN for it.
 func (s *Server) Database(t testing.TB) (name, dsn string) {
 	t.Helper()
 	name = fmt.Sprint("test_", s.serial.Add(1))
-	s.Exec(t, s.DSN("postgres", adminPassword, "postgres"), "CREATE DATABASE "+name)
-	return name, s.DSN("postgres", adminPassword, name)
+	s.Exec(t, s.AdminDSN("postgres"), "CREATE DATABASE "+name)
+	return name, s.AdminDSN(name)
 }
 
 // Login creates a login role with CREATE ROLE attributes and returns its DSN for a database.
 func (s *Server) Login(t testing.TB, database, password, attributes string) (name, dsn string) {
 	t.Helper()
 	name = fmt.Sprint("login_", s.serial.Add(1))
-	s.Exec(t, s.DSN("postgres", adminPassword, "postgres"), fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '%s' %s", name, password, attributes))
+	s.Exec(t, s.AdminDSN("postgres"), fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '%s' %s", name, password, attributes))
 	return name, s.DSN(name, password, database)
 }
 
 // Exec runs statements in a connection of their own.
 func (s *Server) Exec(t testing.TB, dsn, statements string) {
 	t.Helper()
-	ctx := context.Background()
+	if err := run(context.Background(), dsn, statements); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func run(ctx context.Context, dsn, statements string) error {
 	conn, err := pgx.Connect(ctx, dsn)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	defer conn.Close(ctx)
 	if _, err := conn.PgConn().Exec(ctx, statements).ReadAll(); err != nil {
-		t.Fatalf("%s: %v", statements, err)
+		return fmt.Errorf("%s: %w", statements, err)
 	}
+	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -23,15 +24,16 @@ type process struct {
 	dir   string
 	user  *syscall.Credential // nil means the current user
 	input io.Closer           // closing it stops the server and removes dir
+	ended chan struct{}       // closed when that is done
 }
 
-// newProcess creates the folder and writes files into it.
-func newProcess(files map[string]string) (*process, error) {
+// newProcess creates the folder in parent, or in the temporary folder, and writes files into it.
+func newProcess(parent string, files map[string]string) (*process, error) {
 	as, err := unprivileged()
 	if err != nil {
 		return nil, err
 	}
-	dir, err := os.MkdirTemp("", "mbx-pg-") // short, because socket paths have a length limit
+	dir, err := os.MkdirTemp(parent, "mbx-pg-") // short, because socket paths have a length limit
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +94,11 @@ func (p *process) serve(ready func(context.Context) error, stopSignal string, ar
 	if err != nil {
 		return errors.Join(err, os.RemoveAll(p.dir))
 	}
-	go func() { _ = cmd.Wait() }()
+	p.ended = make(chan struct{})
+	go func() {
+		_ = cmd.Wait()
+		close(p.ended)
+	}()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := retry(ctx, ready); err != nil {
@@ -100,6 +106,23 @@ func (p *process) serve(ready func(context.Context) error, stopSignal string, ar
 		return errors.Join(fmt.Errorf("start %s: %w\n%s", argv[0], err, log), p.input.Close())
 	}
 	return nil
+}
+
+// pid returns the ID of the server's process while it runs.
+func (p *process) pid() (int, error) {
+	b, err := os.ReadFile(filepath.Join(p.dir, "pid"))
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(string(b)))
+}
+
+func (p *process) signal(signal syscall.Signal) error {
+	pid, err := p.pid()
+	if err != nil {
+		return err
+	}
+	return syscall.Kill(pid, signal)
 }
 
 // retry calls try until it succeeds or ctx ends, and returns its last error.

@@ -1,7 +1,7 @@
 # usage: serve.sh SIGNAL PROGRAM [ARG...]
-# Runs a server in the current folder and restarts it whenever it ends. When standard
-# input closes, as it does when the test ends or is killed, the script stops the server
-# with SIGNAL and removes the folder.
+# Runs a server in the current folder and restarts it whenever it ends, unless a file
+# named stopped exists. When standard input closes, as it does when the test ends or is
+# killed, the script stops the server with SIGNAL and removes the folder.
 signal=$1
 shift
 (
@@ -13,6 +13,7 @@ shift
 		wait $!
 		rm -f pid
 		sleep 0.05
+		while [ -e stopped ]; do sleep 0.05; done
 	done
 ) >>log 2>&1 &
 read -r _

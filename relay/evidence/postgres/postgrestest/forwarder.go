@@ -1,0 +1,210 @@
+package postgrestest
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Forwarder passes loopback TCP connections to a server, like the network in front of it.
+type Forwarder struct {
+	listener   net.Listener
+	delay      atomic.Int64
+	roundTrips atomic.Int64
+	cutAfter   atomic.Pointer[string]
+
+	mu     sync.Mutex
+	socket string
+	open   context.Context // ends the current connections
+	cut    context.CancelFunc
+}
+
+// Forward starts a forwarder to the server for the rest of the test.
+func (s *Server) Forward(t testing.TB) *Forwarder {
+	t.Helper()
+	f, err := NewForwarder(s.Socket())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(f.Close)
+	return f
+}
+
+// Socket returns the path of the server's Unix socket.
+func (s *Server) Socket() string { return s.process.socket(s.port) }
+
+func (p *process) socket(port int) string { return filepath.Join(p.dir, fmt.Sprint(".s.PGSQL.", port)) }
+
+// NewForwarder starts a forwarder to a [Server.Socket].
+func NewForwarder(socket string) (*Forwarder, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	f := &Forwarder{listener: l, socket: socket}
+	f.open, f.cut = context.WithCancel(context.Background())
+	go func() {
+		for {
+			client, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go f.forward(client)
+		}
+	}()
+	return f, nil
+}
+
+// Close stops listening and closes every connection.
+func (f *Forwarder) Close() {
+	f.listener.Close()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.cut()
+}
+
+// Address returns the host and port that the forwarder listens on.
+func (f *Forwarder) Address() string { return f.listener.Addr().String() }
+
+// Via changes a DSN of the server to connect through the forwarder.
+func (f *Forwarder) Via(dsn string) string { return At(f.Address(), dsn) }
+
+// At changes a DSN of a [Server] to connect to a TCP address without TLS.
+func At(address, dsn string) string {
+	u, err := url.Parse(dsn)
+	if err != nil {
+		panic("postgrestest: the DSN is not a URL")
+	}
+	query := u.Query()
+	query.Del("host")
+	query.Del("port")
+	query.Set("sslmode", "disable")
+	u.Host, u.RawQuery = address, query.Encode()
+	return u.String()
+}
+
+// Switch closes every connection and sends new ones to another server, as a failover does.
+func (f *Forwarder) Switch(to *Server) {
+	f.mu.Lock()
+	f.socket = to.Socket()
+	f.mu.Unlock()
+	f.Cut()
+}
+
+// Cut closes every connection. New connections work.
+func (f *Forwarder) Cut() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.cut()
+	f.open, f.cut = context.WithCancel(context.Background())
+}
+
+// LoseResponse applies once, to the next request that contains text, such as "COMMIT". The
+// server runs the request, and the client's connection closes in place of the response.
+// A prepared statement's text is sent only once, but its name is sent each time.
+func (f *Forwarder) LoseResponse(text string) { f.cutAfter.Store(&text) }
+
+// SetDelay holds back what clients send from now on, which adds d to each round trip. A
+// very long delay imitates a network that drops packets, until [Forwarder.Cut].
+func (f *Forwarder) SetDelay(d time.Duration) { f.delay.Store(int64(d)) }
+
+// RoundTrips returns how often a server has begun to respond to a client, in total.
+func (f *Forwarder) RoundTrips() int64 { return f.roundTrips.Load() }
+
+func (f *Forwarder) forward(client net.Conn) {
+	defer client.Close()
+	f.mu.Lock()
+	ctx, cancel := context.WithCancel(f.open)
+	socket := f.socket
+	f.mu.Unlock()
+	defer cancel()
+	server, err := net.Dial("unix", socket)
+	if err != nil {
+		return
+	}
+	defer server.Close()
+
+	type request struct {
+		data []byte
+		due  time.Time
+	}
+	var (
+		requests    = make(chan request, 1024)
+		asked, lose atomic.Bool
+	)
+	go func() {
+		defer close(requests)
+		_, _ = io.Copy(writer(func(b []byte) error {
+			select {
+			case requests <- request{bytes.Clone(b), time.Now().Add(time.Duration(f.delay.Load()))}:
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		}), client)
+	}()
+	go func() {
+		defer cancel()
+		for r := range requests {
+			sleepUntil(ctx, r.due)
+			if text := f.cutAfter.Load(); text != nil && bytes.Contains(r.data, []byte(*text)) && f.cutAfter.CompareAndSwap(text, nil) {
+				lose.Store(true)
+			}
+			if ctx.Err() != nil {
+				return
+			}
+			asked.Store(true)
+			if _, err := server.Write(r.data); err != nil {
+				return
+			}
+		}
+	}()
+	go func() {
+		defer cancel()
+		_, _ = io.Copy(writer(func(b []byte) error {
+			if asked.Swap(false) {
+				f.roundTrips.Add(1)
+			}
+			if !lose.Load() {
+				_, err := client.Write(b)
+				return err
+			}
+			if n := len(b) - len(readyForQuery) - 1; n >= 0 && bytes.HasPrefix(b[n:], readyForQuery) {
+				return io.EOF
+			}
+			return nil
+		}), server)
+	}()
+	<-ctx.Done()
+}
+
+// readyForQuery starts the last message of a response. One status byte follows.
+var readyForQuery = []byte("Z\x00\x00\x00\x05")
+
+type writer func([]byte) error
+
+func (w writer) Write(b []byte) (int, error) { return len(b), w(b) }
+
+// sleepUntil makes short waits in the kernel, because Go's timers round up to a millisecond.
+func sleepUntil(ctx context.Context, due time.Time) {
+	const precise = 2 * time.Millisecond
+	if wait := time.Until(due); wait > precise {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait - precise):
+		}
+	}
+	for wait := time.Until(due); wait > 0; wait = time.Until(due) {
+		_, _ = unix.Select(0, nil, nil, nil, new(unix.NsecToTimeval(int64(wait)))) // repeated if interrupted
+	}
+}
