@@ -16,7 +16,7 @@ import (
 
 // checkedPrefixes start the variables that belong to this program. Other versions and
 // tests use other MBX_ variables.
-var checkedPrefixes = []string{"MBX_RELAY_", "MBX_BACKUP_", "MBX_DRILL_", "MBX_ADMIN_", "MBX_METRIC", "MBX_ALERT", "MBX_EVIDENCE"}
+var checkedPrefixes = []string{"MBX_RELAY_", "MBX_BACKUP_", "MBX_DRILL_", "MBX_ADMIN_", "MBX_METRIC", "MBX_ALERT", "MBX_EVIDENCE", "MBX_DATABASE"}
 
 // CheckHostVariables refuses unknown relay and account variables.
 func CheckHostVariables() error {

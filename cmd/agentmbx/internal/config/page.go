@@ -30,6 +30,7 @@ var settingsGroups = []struct {
 	keys        []string
 }{
 	{"The relay", "", nil},
+	{"PostgreSQL", "See [postgresql.md](postgresql.md).", []string{EnvDatabaseURL, "MBX_RELAY_DATABASE_DIRECT_URL"}},
 	{"Who may enrol", "See [access.md](access.md).", []string{"authority", "issuer", "jwks_url", "extra_audiences", "deny_url"}},
 	{"Backups, drills, restore", "See [backups.md](backups.md).", []string{"backup", "MBX_BACKUP_AGE_IDENTITY", "drill", "restore_from", "restore_if_empty"}},
 	{"Bucket", "Used only with an `s3://` URL.", []string{"s3"}},

@@ -116,6 +116,9 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	if s.Evidence.On && s.Evidence.Sink == ToClickHouse && s.Evidence.ClickHouse == "" {
 		faults = append(faults, Fault{error: fmt.Errorf("MBX_EVIDENCE_CLICKHOUSE_DSN is missing: %s is clickhouse", r.sources["evidence_sink"])})
 	}
+	if s.DatabaseDirectURL != "" && r.sources[EnvDatabaseURL].kind == "default" {
+		faults = append(faults, Fault{error: errors.New("MBX_RELAY_DATABASE_DIRECT_URL requires " + EnvDatabaseURL + ": set both, or only the latter")})
+	}
 	s.File, s.onVolume = r.fileText, r.onVolume(s)
 	s.BackupDir = cmp.Or(s.BackupDir, filepath.Join(s.StoreDir, "backups"))
 	if s.Alerts.JSON != "" {

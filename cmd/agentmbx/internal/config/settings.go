@@ -25,6 +25,9 @@ type Settings struct {
 	PublicURL       string // without a trailing slash
 	LogFormat       string
 
+	DatabaseURL       string // PostgreSQL; "" uses SQLite in StoreDir
+	DatabaseDirectURL string // the same database without a connection pooler; may be ""
+
 	BackupDir                     string
 	BackupSchedule, DrillSchedule string // cron, or "off"
 	BackupKeep                    int

@@ -56,8 +56,13 @@ func (s *Settings) Table() []Setting {
 		{Key: "public_url", Env: []string{"MBX_RELAY_PUBLIC_URL"}, flag: "public-url", value: text(&s.PublicURL, wantURL, ParseURL),
 			doc: "`URL` where hosts reach this relay"},
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
-			doc: "create a store on an empty Railway volume, or beside the backups of a lost one; no effect if there is a store"},
+			doc: "create a store on an empty Railway volume, or despite the files or backups of an earlier one; no effect if there is a store"},
 		logFormat(&s.LogFormat),
+
+		{Env: []string{EnvDatabaseURL}, value: databaseURL(&s.DatabaseURL), secret: true,
+			doc: "PostgreSQL database that replicas share; requires MBX_RELAY_KEY (default SQLite in the store's folder)"},
+		{Env: []string{"MBX_RELAY_DATABASE_DIRECT_URL"}, value: databaseURL(&s.DatabaseDirectURL), secret: true,
+			doc: "the same database without PgBouncer, used only to listen for notifications"},
 
 		{Key: "backup.dir", Env: []string{"MBX_BACKUP_DIR"}, flag: "backup-dir", value: backupFolder(&s.BackupDir),
 			doc: "`folder` of the backups (default backups in the store's folder)"},

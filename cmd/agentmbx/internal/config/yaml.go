@@ -143,6 +143,8 @@ func (f *parsedFile) unknown(name *yaml.Node, prefix string) {
 		hint = "did you mean " + st.Key + "?"
 	} else if strings.HasPrefix(typed, "alerts.") {
 		hint = "nest it under alerts"
+	} else if strings.Contains(strings.ToLower(typed), "database") {
+		hint = "the database URL is a secret that the file cannot hold: set " + EnvDatabaseURL + " or " + EnvDatabaseURL + "_FILE"
 	}
 	f.errorf(name, "unknown key %.100q: %s", prefix+typed, hint)
 }

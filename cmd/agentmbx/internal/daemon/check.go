@@ -27,7 +27,7 @@ func Check(s config.Settings) error {
 	_, adminErr := adminListener(s, slog.New(slog.DiscardHandler))
 	_, alertsErr := s.Alerts.Delivery()
 	_, tlsErr := loadCertificate(s, slog.New(slog.DiscardHandler))
-	return errors.Join(s.CheckAccounts(), s.CheckBackups(), tlsErr, adminErr, alertsErr)
+	return errors.Join(s.CheckDatabase(), s.CheckAccounts(), s.CheckBackups(), tlsErr, adminErr, alertsErr)
 }
 
 // CheckMachine reports the paths, keys and addresses that a relay could not use on

@@ -1,0 +1,60 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
+)
+
+// EnvDatabaseURL is the variable that selects PostgreSQL as the store.
+const EnvDatabaseURL = "MBX_RELAY_DATABASE_URL"
+
+var (
+	// urlParts captures the hosts, the database and the query. net/url cannot parse every
+	// list of hosts.
+	urlParts  = regexp.MustCompile(`^postgres(?:ql)?://(?:[^/?#]*@)?([^/?#@]*)(?:/([^?#@]*))?(?:\?([^#]*))?$`)
+	reference = regexp.MustCompile(`\$\{|^\$\w+$`)
+)
+
+// databaseURL requires a host and a database, because the driver would take missing
+// ones from PGHOST and PGDATABASE, which may be meant for another program.
+func databaseURL(to *string) value {
+	const want = "postgres://USER:PASSWORD@HOST:5432/DATABASE"
+	return text(to, want, func(s string) (string, error) {
+		if reference.MatchString(s) {
+			return "", errors.New("it contains an unresolved reference to a variable: check the service and variable names, as in ${{Postgres.DATABASE_URL}}")
+		}
+		parts := urlParts.FindStringSubmatch(s)
+		if parts == nil || strings.ContainsAny(s, " \t\r\n") {
+			return "", errors.New("want " + want + ", with special characters in the password percent-encoded")
+		}
+		query, _ := url.ParseQuery(parts[3]) // the driver reports its errors
+		if host, _, _ := strings.Cut(parts[1], ":"); host == "" && query.Get("host") == "" {
+			return "", errors.New("it names no host: want " + want)
+		}
+		if parts[2] == "" && query.Get("dbname") == "" {
+			return "", errors.New("it names no database: want " + want)
+		}
+		return s, postgres.CheckDSN(s)
+	})
+}
+
+// CheckDatabase returns a usage error if a relay cannot serve PostgreSQL with these settings.
+func (s Settings) CheckDatabase() error {
+	if s.DatabaseURL == "" {
+		return nil
+	}
+	var errs []error
+	if s.Key == "" {
+		errs = append(errs, errors.New(EnvDatabaseURL+" requires MBX_RELAY_KEY, the same on every replica: set it to the contents of relay.key or, for a new relay, to a key from agentmbx relay keygen"))
+	}
+	if s.Evidence.On && s.Evidence.Sink != ToClickHouse {
+		errs = append(errs, fmt.Errorf("MBX_EVIDENCE_SINK is %s, a local file that replicas cannot share: with %s, set it to clickhouse or turn MBX_EVIDENCE off", s.Evidence.Sink, EnvDatabaseURL))
+	}
+	return cmdutil.Usage(errors.Join(errs...))
+}
