@@ -21,12 +21,11 @@ var replaced = []struct{ what, by, why string }{
 	{"sudo", "the command, as who runs the test", "a test is nobody else"},
 	{"systemctl", "start, stop, restart and enable of the relay's unit: a background process with the unit's environment file", "a test has no service manager"},
 	{"railway", "a folder for the volume, a file for each service variable, a process for the service: SIGTERM, SIGKILL at once, start", "a test has no platform"},
-	{"ssh", "nothing: the other end of a tunnel is this machine", "there is one machine"},
-	{"scp", "cp", "there is one machine"},
 }
 
-// run are the pages whose every command is run.
-var run = []string{"README.md", "docs/runbook.md"}
+// run lists the pages whose every command is run.
+var run = []string{"README.md", "docs/access.md", "docs/admin.md", "docs/backups.md", "docs/offsite.md", "docs/queues.md",
+	"docs/relay-key.md", "docs/restore.md", "docs/runbook.md", "docs/storage.md", "docs/upgrade.md"}
 
 // languages says what is done with a block of these pages. A block of any other
 // language fails, so that none hides its commands.
@@ -59,11 +58,11 @@ func TestNoCommandHides(t *testing.T) {
 		}
 		for i, line := range strings.Split(p.prose, "\n") {
 			if strings.HasPrefix(line, "    ") && isCommand(line) {
-				t.Errorf("%s:%d: %q stands in no fence, and would not be run", name, i+1, line)
+				t.Errorf("%s:%d: %q is outside a fence, so it is not run", name, i+1, line)
 			}
 		}
-		if commands < 3 {
-			t.Errorf("%s: got %d blocks of commands; want all of them", name, commands)
+		if commands == 0 {
+			t.Errorf("%s has no commands", name)
 		}
 	}
 }

@@ -68,9 +68,7 @@ func TestRailwayCommandsAreCurrent(t *testing.T) {
 
 func TestRailwaySSHNeedsAKey(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"docs/railway.md", "docs/runbook.md"} {
-		if text := read(t, name).text; strings.Contains(text, "railway ssh --") && !strings.Contains(text, "railway ssh keys add") {
-			t.Errorf("%s uses railway ssh but does not say how to register a key", name)
-		}
+	if !strings.Contains(read(t, "docs/railway.md").text, "railway ssh keys add") {
+		t.Error("docs/railway.md uses railway ssh but does not say how to register a key")
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 )
 
 // need says whether a program that the commands of a page use is here. A test
@@ -119,6 +121,7 @@ func newSession(t *testing.T) *session {
 		"https://relay.example:7375", "http://127.0.0.1:"+port[1],
 		"https://relay.example", "http://127.0.0.1:"+port[0],
 		"https://hosted.example", "http://127.0.0.1:"+port[2],
+		"s3://my-bucket/", "s3://"+s3test.Bucket+"/",
 		"7374", port[0], "7375", port[1],
 	)
 	s.env = []string{
@@ -190,7 +193,7 @@ func (s *session) add(p page, scenes ...scene) {
 	next := 0
 	for _, b := range p.blocks {
 		if next < len(scenes) && scenes[next].before == b.section {
-			fmt.Fprintf(&s.script, "__at 'the scene before line %d'\n%s\n", b.line, scenes[next].script)
+			fmt.Fprintf(&s.script, "__at 'the scene before %s:%d'\n%s\n", p.name, b.line, s.rewrite.Replace(scenes[next].script))
 			next++
 		}
 		switch b.lang {
