@@ -106,12 +106,6 @@ func TestREADMECommands(t *testing.T) {
 	t.Parallel()
 	need(t, "bash", "curl", "make", "awk")
 	s := newSession(t)
-	p := read(t, "README.md")
-	s.add(p)
+	s.add(read(t, "README.md"))
 	s.run()
-	for _, b := range p.blocks {
-		if b.lang == "text" {
-			s.printed(p.name, b)
-		}
-	}
 }

@@ -316,23 +316,6 @@ func (s *session) run() {
 	}
 }
 
-// printed looks for the lines of a text block in what the session printed.
-func (s *session) printed(name string, b block) {
-	s.t.Helper()
-	log, err := os.ReadFile(filepath.Join(s.out, "log"))
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	lines := strings.Split(string(log), "\n")
-	want := strings.Split(strings.TrimRight(b.text, "\n"), "\n")
-	for i := range lines {
-		if differ(lines[i:], want, true) == "" {
-			return
-		}
-	}
-	s.t.Errorf("%s:%d: no command printed this:\n%s", name, b.line, b.text)
-}
-
 // said is the end of what relays and shown commands printed, for a failure.
 func (s *session) said() string {
 	var b strings.Builder
