@@ -16,7 +16,6 @@ func (l *Local) Overview(ctx context.Context) (o Overview, err error) {
 	if o.Status, err = l.Status(ctx); err != nil {
 		return o, err
 	}
-	o.Activity = l.o.Relay.Activity()
 	refused, err := l.o.Relay.Refusals(ctx)
 	if err != nil {
 		return o, err
@@ -35,6 +34,9 @@ func (l *Local) Overview(ctx context.Context) (o Overview, err error) {
 				return err
 			}
 			*top.list = p.page.Items
+		}
+		if o.Activity, err = l.o.Relay.TotalActivity(v.Reader); err != nil {
+			return err
 		}
 		o.Drill, err = v.lastDrill()
 		return err

@@ -97,10 +97,10 @@ func (a *activity) count(now time.Time, effects []Effect) {
 	}
 }
 
-// Activity returns the recent traffic. It does not read the store.
-func (r *Relay) Activity() Activity {
-	now := r.clock()
-	a := &r.activity
+// Activity returns the recent traffic of this process. It does not read the store.
+func (r *Relay) Activity() Activity { return r.activity.at(r.clock()) }
+
+func (a *activity) at(now time.Time) Activity {
 	return Activity{
 		Accepted: a.accepted.lately(now), Pulled: a.pulled.lately(now),
 		TotalAccepted: a.accepted.total.Load(), TotalPulled: a.pulled.total.Load(), TotalAcked: a.acked.Load(),

@@ -132,6 +132,9 @@ func (c *change) admit(q EnrolRequest, key wire.PublicKey, g Grant) (err error) 
 		if err := c.useInvite(id, invite, key, q.Host); err != nil {
 			return err
 		}
+		if err := c.removePending(key); err != nil {
+			return err
+		}
 		g.By = admission{Invite: id}.authorizedBy()
 	}
 	return c.enrol(q, key, g)
@@ -217,7 +220,7 @@ func (r *Relay) decide(ctx context.Context, op, state string, keys []wire.Public
 	}
 	waiting, err := r.pendingNames(ctx)
 	if err != nil {
-		return nil, err
+		return nil, storeError(err)
 	}
 	err = r.adminAction(ctx, op, d, func(c *change, line *actionLine) (bool, error) {
 		list = nil
@@ -232,7 +235,7 @@ func (r *Relay) decide(ctx context.Context, op, state string, keys []wire.Public
 			}
 		}
 		line.describe(changed)
-		return len(changed.Hosts) > 0, nil
+		return len(changed.Hosts) > 0, c.removePending(keys...)
 	})
 	if err != nil {
 		return nil, err
@@ -276,7 +279,7 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 	for after := (*store.Enrolment)(nil); ; {
 		var page, missing []store.Enrolment
 		err := r.store.View(ctx, func(v store.Reader) error {
-			err := v.Enrolments(after, func(e store.Enrolment) bool { page = append(page, e); return len(page) < MaxItems })
+			err := v.Enrolments(after, func(e store.Enrolment) bool { page = append(page, e); return len(page) < r.batchSize(MaxItems) })
 			for i := 0; err == nil && i < len(page); i++ {
 				var a admission
 				if a, err = readAdmission(v, page[i].Key); a.State == "" && page[i].Live() {
@@ -294,6 +297,11 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 		err = r.adminAction(ctx, "approve", d, func(c *change, line *actionLine) (bool, error) {
 			var approved decisionLine
 			for _, e := range missing {
+				if a, err := readAdmission(c, e.Key); err != nil {
+					return false, err
+				} else if a.State != "" { // another replica was first
+					continue
+				}
 				approved.Hosts = append(approved.Hosts, hostLine{e.Key, e.Key.Fingerprint(), e.Name})
 				a := admission{State: StateApproved, Name: e.Name, Actor: d.Actor, Reason: d.Reason, At: line.at}
 				if err := c.setPolicy(store.PolicyAdmission, e.Key.String(), a); err != nil {
@@ -301,7 +309,7 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 				}
 			}
 			line.describe(approved)
-			return true, nil
+			return len(approved.Hosts) > 0, nil
 		})
 		if err != nil {
 			return err

@@ -1,12 +1,16 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // BeatEvery is the interval between heartbeats. The heartbeat distinguishes a restart
@@ -21,38 +25,101 @@ const (
 // rotation.
 const ActorStart = "start"
 
-// firstBeat rotates the epoch if the last heartbeat asks for it, and writes a
-// new one. A heartbeat far away says as well that the clock may be wrong, now or
-// then: that is stored first, since a crash after the new heartbeat would hide it.
-func (r *Relay) firstBeat(ctx context.Context, last time.Time) error {
-	why := ""
-	switch age := r.now().Sub(last); {
+// actorDatabase is the actor of an epoch rotation that a running replica makes because
+// its database may have lost commits.
+const actorDatabase = "database"
+
+// beatResult is what a checked heartbeat did.
+type beatResult struct {
+	at        time.Time // on the store's clock
+	epoch     string    // set if it rotated the epoch
+	reason    string    // of the rotation
+	clockJump bool      // it also recorded a clock jump
+}
+
+// staleReason returns why a heartbeat requires a new epoch, or "".
+func staleReason(last, now time.Time) string {
+	switch age := now.Sub(last); {
 	case last.IsZero():
-		why = "the store has no heartbeat"
+		return "the store has no heartbeat"
 	case age > beatStale:
-		why = fmt.Sprintf("the last heartbeat is %s old", age.Round(time.Second))
+		return fmt.Sprintf("the last heartbeat is %s old", age.Round(time.Second))
 	case age < -beatAhead:
-		why = fmt.Sprintf("the last heartbeat is %s ahead of the clock", (-age).Round(time.Second))
+		return fmt.Sprintf("the last heartbeat is %s ahead of the clock", (-age).Round(time.Second))
 	}
-	if why == "" {
-		return r.Beat(ctx)
+	return ""
+}
+
+// clockJumped reports whether the age of a heartbeat suggests that the store's clock is
+// or was wrong. A running relay knows how much time has passed since its own heartbeat.
+func (r *Relay) clockJumped(age time.Duration) bool {
+	own := r.heartbeat.Load()
+	return age > clockStale || age < -clockAhead || own != 0 && age > beatStale+r.now().Sub(time.UnixMilli(own)).Abs()
+}
+
+// beat writes a heartbeat. It rotates the epoch if reason is set or the last heartbeat
+// is stale, and records a clock jump that the new heartbeat would hide.
+func (c *change) beat(actor, reason string) (b beatResult, err error) {
+	in, err := c.Info()
+	if err != nil {
+		return b, err
 	}
-	if age := r.now().Sub(last); !last.IsZero() && (age > clockStale || age < -clockAhead) {
-		_ = r.SuspectClock(ctx, why) // it is logged, and what follows says whether the store takes anything
+	if b.at, err = c.r.storeTime(c); err != nil {
+		return b, err
 	}
-	_, err := r.RotateEpoch(ctx, ActorStart, why)
-	return err
+	stale := staleReason(in.Heartbeat, b.at)
+	if b.clockJump = !in.Heartbeat.IsZero() && c.r.clockJumped(b.at.Sub(in.Heartbeat)); b.clockJump {
+		if err := c.putSuspicion(&suspicion{Why: stale, Since: b.at}, b.at, opClockJump, stale); err != nil {
+			return b, err
+		}
+	}
+	if b.reason = cmp.Or(reason, stale); b.reason == "" {
+		return b, c.SetHeartbeat(b.at)
+	}
+	b.epoch, err = c.rotateEpoch(b.at, actor, b.reason)
+	return b, err
+}
+
+// checkedBeat runs beat in its own transaction and returns the store's time.
+func (r *Relay) checkedBeat(ctx context.Context, actor string) (time.Time, error) {
+	var b beatResult
+	var local time.Time
+	err := r.update(ctx, func(c *change) (err error) {
+		local = r.now()
+		b, err = c.beat(actor, "")
+		return err
+	})
+	if err != nil {
+		return r.now(), fmt.Errorf("heartbeat: %w", err)
+	}
+	r.heartbeat.Store(local.UnixMilli())
+	if r.shared != nil {
+		r.skew.Store(int64(local.Sub(b.at)))
+	}
+	if b.clockJump {
+		r.logClockJump(b.reason)
+	}
+	if b.epoch != "" {
+		r.logRotation(b.epoch, actor, b.reason)
+	}
+	return b.at, nil
 }
 
 // Beat writes a heartbeat. If there is enough disk space, it also saves the last-seen
 // times, rejections and refusals that are kept in memory. It returns [ErrDetached] on a
 // detached relay.
+//
+// Every replica of a shared store calls Beat. There it also checks the last heartbeat as
+// [New] does, because the database may have been restored meanwhile.
 func (r *Relay) Beat(ctx context.Context) error {
 	if r.detached() {
 		return fmt.Errorf("heartbeat: %w", ErrDetached)
 	}
 	r.refusals.storing.Lock()
 	defer r.refusals.storing.Unlock()
+	if r.shared != nil {
+		return r.beatShared(ctx)
+	}
 	now := r.now()
 	refused, version, changed := r.refusals.now()
 	hosts := r.seen.batch()
@@ -61,7 +128,7 @@ func (r *Relay) Beat(ctx context.Context) error {
 		if err := c.SetHeartbeat(now); err != nil {
 			return err
 		}
-		if room = c.Room(); !room { // what room there is belongs to the heartbeat and to acks
+		if room = c.Room(); !room { // the last free space is reserved for heartbeats and acks
 			return nil
 		}
 		if changed {
@@ -80,50 +147,85 @@ func (r *Relay) Beat(ctx context.Context) error {
 	}
 	r.refusals.isStored(version)
 	r.seen.stored(hosts)
-	horizon := now.Add(-r.DedupHorizon())
-	r.rejections.find(func(x Rejection) bool { return x.LastAt.Before(horizon) }, true)
+	r.rejections.find(r.pastHorizon(now), true)
 	if err := r.rejections.save(ctx, r); err != nil { // the heartbeat itself is stored
 		r.log.Warn("rejections were not saved; the next heartbeat retries", "err", err)
 	}
 	return nil
 }
 
+// beatShared writes a checked heartbeat and adds what this replica has in memory to
+// the store.
+func (r *Relay) beatShared(ctx context.Context) error {
+	if _, err := r.checkedBeat(ctx, actorDatabase); err != nil {
+		if errors.Is(err, store.ErrUnavailable) && r.StoreProblem() != nil {
+			r.outage.Store(r.now().UnixMilli())
+		}
+		return err
+	}
+	for _, save := range []func(context.Context) error{
+		r.mergePending, r.mergeRefusals, r.mergeRejections, r.mergeFullQueues, r.mergeSeen, r.publishActivity,
+	} {
+		if err := save(ctx); err != nil {
+			r.log.Warn("save this replica's samples; the next heartbeat retries", "err", err)
+			if errors.Is(err, store.ErrUnavailable) || ctx.Err() != nil {
+				break
+			}
+		}
+	}
+	return nil
+}
+
 // Fresh reports whether the store accepts writes: a heartbeat was stored within three
-// times [BeatEvery], and the store has not been found moved or replaced.
+// times [BeatEvery], the store has not been found moved or replaced, and there is no
+// [Relay.StoreProblem]. After such a problem it does not wait for the next heartbeat.
 func (r *Relay) Fresh() bool {
-	return !r.lost.Load() && r.now().Sub(time.UnixMilli(r.heartbeat.Load())) < 3*BeatEvery
+	last := time.UnixMilli(max(r.heartbeat.Load(), r.outage.Load()))
+	return !r.lost.Load() && r.StoreProblem() == nil && r.now().Sub(last) < 3*BeatEvery
 }
 
 // RotateEpoch gives the store a new epoch and returns it. Senders then push their
 // unconfirmed mail again, and receivers pull from the start. Call it after restoring a
 // store by any means other than this program's restore.
 func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
-	epoch = uuid.NewString()
-	now := r.now()
 	err = r.update(ctx, func(c *change) error {
-		in, err := c.Info()
-		if err != nil {
-			return err
+		now, err := r.storeTime(c)
+		if err == nil {
+			epoch, err = c.rotateEpoch(now, actor, reason)
 		}
-		if err := c.SetEpoch(epoch); err != nil {
-			return err
-		}
-		if err := c.SetHeartbeat(now); err != nil {
-			return err
-		}
-		receipt, err := json.Marshal(map[string]string{"from": in.Epoch, "to": epoch, "actor": actor, "reason": reason})
-		if err != nil {
-			return err
-		}
-		if err := c.AppendLog(now, "rotate-epoch", receipt); err != nil {
-			return err
-		}
-		return c.did(Effect{Kind: EpochRotated, At: now, Epoch: epoch, Actor: actor, Reason: reason})
+		return err
 	})
 	if err != nil {
 		return "", fmt.Errorf("rotate the epoch: %w", err)
 	}
-	r.heartbeat.Store(now.UnixMilli())
-	r.log.Warn("epoch rotated", "epoch", epoch, "actor", actor, "reason", reason)
+	r.heartbeat.Store(r.now().UnixMilli())
+	r.logRotation(epoch, actor, reason)
 	return epoch, nil
+}
+
+// rotateEpoch stores a new epoch with a heartbeat and a log entry.
+func (c *change) rotateEpoch(now time.Time, actor, reason string) (epoch string, err error) {
+	in, err := c.Info()
+	if err != nil {
+		return "", err
+	}
+	epoch = uuid.NewString()
+	if err := c.SetEpoch(epoch); err != nil {
+		return "", err
+	}
+	if err := c.SetHeartbeat(now); err != nil {
+		return "", err
+	}
+	receipt, err := json.Marshal(map[string]string{"from": in.Epoch, "to": epoch, "actor": actor, "reason": reason})
+	if err != nil {
+		return "", err
+	}
+	if err := c.AppendLog(now, "rotate-epoch", receipt); err != nil {
+		return "", err
+	}
+	return epoch, c.did(Effect{Kind: EpochRotated, At: now, Epoch: epoch, Actor: actor, Reason: reason})
+}
+
+func (r *Relay) logRotation(epoch, actor, reason string) {
+	r.log.Warn("epoch rotated", "epoch", epoch, "actor", actor, "reason", reason)
 }

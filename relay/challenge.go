@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"sync"
@@ -9,8 +10,27 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// challenges are the open enrolment challenges, in memory and bounded: a
-// restart only makes clients ask again (seed 000 §2).
+var (
+	errChallengesFull = refuse(Unavailable, "FULL", "too many open challenges; try again in a few minutes")
+	errBadChallenge   = refuse(Unauthorized, "BAD_CHALLENGE", "no open challenge for this key, or it is not signed by it")
+)
+
+// useChallenge removes and returns the key's open challenge if signed accepts it.
+func (r *Relay) useChallenge(ctx context.Context, key wire.PublicKey, signed func(challenge string) bool) (string, error) {
+	if r.shared != nil {
+		return r.useSharedChallenge(ctx, key, signed)
+	}
+	ch, open := r.challenges.find(key, r.now())
+	if !open || !signed(ch.text) || !r.challenges.use(key, ch.text) {
+		return "", errBadChallenge
+	}
+	return ch.text, nil
+}
+
+func newChallengeText() string { return base64.RawURLEncoding.EncodeToString(randomBytes(24)) }
+
+// challenges holds a bounded number of open enrolment challenges in memory, unless the
+// store is shared. After a restart, hosts ask again.
 type challenges struct {
 	most int
 	life time.Duration
@@ -48,7 +68,7 @@ func (c *challenges) issue(key wire.PublicKey, now time.Time) (text string, ok b
 	if _, has := c.open[key]; !has && len(c.open) >= c.most {
 		return "", false
 	}
-	text = base64.RawURLEncoding.EncodeToString(randomBytes(24))
+	text = newChallengeText()
 	ch := challenge{text: text, ends: now.Add(c.life)}
 	c.open[key] = ch
 	c.ends = append(c.ends, ending{key, ch.ends})

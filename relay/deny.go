@@ -68,7 +68,7 @@ func (r *Relay) Deny(ctx context.Context, source, token string) (res DenyResult,
 		return res, err
 	}
 	for rest := list.Deny; ; {
-		n := min(denyChunk, len(rest))
+		n := min(r.batchSize(denyChunk), len(rest))
 		added, known := int64(0), false
 		err := r.update(ctx, func(c *change) (err error) {
 			added, known, err = c.takeDenials(source, list, rest[:n], n == len(rest))
@@ -255,7 +255,10 @@ func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
 	for {
 		var n int64
 		err := r.update(ctx, func(c *change) (err error) {
-			now := c.r.now()
+			now, err := r.storeTime(c)
+			if err != nil {
+				return err
+			}
 			if n, err = c.PruneDenials(now.Add(-denialShown), now.Add(-denialLife), denyChunk); err != nil {
 				return err
 			}

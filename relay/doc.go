@@ -46,4 +46,11 @@
 // memory and saved at a bounded rate, so that a flood of rejected requests adds few
 // writes. A crash loses about 30 seconds of them, or up to an hour of last-seen
 // times. [Activity] and [Counts] are never saved.
+//
+// # Replicas
+//
+// Several relays may share a [store.Shared]. Challenges are then stored, and each commit
+// wakes the long polls of all replicas. Each replica keeps only its additions to the
+// state above, and [Relay.Beat] merges them into the store. Heartbeats and expiry use
+// the database's clock. Rate limits, long-poll limits and [Counts] are per replica.
 package relay

@@ -64,13 +64,16 @@ type change struct {
 	effects []Effect
 }
 
-// did tells the observers of an effect.
+// did reports an effect to the observers and to the long polls of other replicas.
 func (c *change) did(e Effect) error {
 	if e.At.IsZero() {
 		e.At = c.r.now()
 	}
 	e.Item.Wire = nil
 	c.effects = append(c.effects, e)
+	if replicas, ok := c.Tx.(store.SharedTx); ok {
+		e.wake(replicas)
+	}
 	for _, o := range c.r.observers {
 		if err := o.Observe(c.Tx, e); err != nil {
 			return err
@@ -99,28 +102,40 @@ func (r *Relay) update(ctx context.Context, fn func(c *change) error) error {
 	return storeError(err)
 }
 
-// wake ends the waits of those whom effects concern.
+// wake ends the local long polls that effects concern.
 func (r *Relay) wake(effects []Effect) {
-	for _, e := range effects {
-		switch e.Kind {
-		case Accepted, Released:
-			r.polls.wake(e.Item.Target)
-		case Denied:
-			if e.Count > 0 {
-				r.polls.wakeAll()
-			} else {
-				r.polls.wake(e.Host)
-			}
-		case Revoked:
-			r.polls.wake(e.Host)
-		case Forgotten, Purged:
-			r.polls.wake(e.Host)
+	for i := range effects {
+		e := &effects[i]
+		e.wake(r.polls)
+		if e.Kind == Forgotten || e.Kind == Purged {
 			r.seen.remove(e.Host)
-		case Rotated:
-			r.polls.wake(e.Host)
-			r.polls.wake(e.Other)
-		case EpochRotated:
-			r.polls.wakeAll()
 		}
+	}
+}
+
+// waker ends long polls, in this process or in other replicas.
+type waker interface {
+	Wake(host wire.PublicKey)
+	WakeAll()
+}
+
+// wake ends the long polls that e concerns.
+func (e *Effect) wake(polls waker) {
+	switch e.Kind {
+	case Accepted, Released:
+		polls.Wake(e.Item.Target)
+	case Denied:
+		if e.Count > 0 {
+			polls.WakeAll()
+		} else {
+			polls.Wake(e.Host)
+		}
+	case Revoked, Forgotten, Purged:
+		polls.Wake(e.Host)
+	case Rotated:
+		polls.Wake(e.Host)
+		polls.Wake(e.Other)
+	case EpochRotated:
+		polls.WakeAll()
 	}
 }

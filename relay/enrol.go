@@ -42,13 +42,22 @@ func (r *Relay) AllowAddress(addr string) error {
 // Challenge returns a new challenge for a host to sign and pass to [Relay.Enrol]. It
 // replaces any open challenge for the key.
 func (r *Relay) Challenge(host, key string) (string, error) {
+	return r.ChallengeContext(context.Background(), host, key)
+}
+
+// ChallengeContext is [Relay.Challenge] with a context, which limits the wait for a
+// shared store.
+func (r *Relay) ChallengeContext(ctx context.Context, host, key string) (string, error) {
 	k, err := applicant(host, key)
 	if err != nil {
 		return "", err
 	}
+	if r.shared != nil {
+		return r.issueSharedChallenge(ctx, k)
+	}
 	text, ok := r.challenges.issue(k, r.now())
 	if !ok {
-		return "", refuse(Unavailable, "FULL", "too many open challenges; try again in a few minutes")
+		return "", errChallengesFull
 	}
 	return text, nil
 }
@@ -78,14 +87,19 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	if q.Sig == "" {
 		return errNoSig
 	}
-	ch, open := r.challenges.find(key, r.now())
-	if !open || !key.Verify(wire.EnrolPayload(ch.text, q.Host, key, q.OwnerFP), q.Sig) || !r.challenges.use(key, ch.text) {
-		return refuse(Unauthorized, "BAD_CHALLENGE", "no open challenge for this key, or it is not signed by it")
+	challenge, err := r.useChallenge(ctx, key, func(challenge string) bool {
+		return key.Verify(wire.EnrolPayload(challenge, q.Host, key, q.OwnerFP), q.Sig)
+	})
+	if err != nil {
+		return err
 	}
 	if err := r.store.View(ctx, func(v store.Reader) error { return r.mayEnrol(v, key) }); err != nil {
 		return storeError(err)
 	}
-	grant, err := r.authority.Authorize(ctx, Applicant{Name: q.Host, Key: key, OwnerFP: q.OwnerFP, Challenge: ch.text, Proof: q.Proof})
+	grant, err := r.authority.Authorize(ctx, Applicant{Name: q.Host, Key: key, OwnerFP: q.OwnerFP, Challenge: challenge, Proof: q.Proof})
+	if errors.Is(err, store.ErrUnavailable) {
+		return storeError(err)
+	}
 	if err != nil {
 		r.log.Warn("enrolment authority failed", "host", q.Host, "key", key.Fingerprint(), "err", err)
 		var why *Error

@@ -33,6 +33,8 @@ type Error struct {
 	At *Position
 	// RetryAfter is how long the refusal will last, or zero if that is unknown.
 	RetryAfter time.Duration
+
+	cause error
 }
 
 // Position is the store's epoch and the last seq of a target's queue.
@@ -44,9 +46,16 @@ type Position struct {
 // Error returns e.Text.
 func (e *Error) Error() string { return e.Text }
 
+// Unwrap returns the store's error if e.Code is [CodeStoreUnavailable], and otherwise nil.
+func (e *Error) Unwrap() error { return e.cause }
+
 func refuse(k Kind, code, text string) *Error { return &Error{Kind: k, Code: code, Text: text} }
 
 const codeStoreFull = "STORE_FULL"
+
+// CodeStoreUnavailable is the code of an [Error] for [store.ErrUnavailable]. Nothing was
+// stored, and the caller should retry.
+const CodeStoreUnavailable = "STORE_UNAVAILABLE"
 
 // isStoreFull reports whether err is the refusal for store.ErrFull.
 func isStoreFull(err error) bool {
@@ -54,13 +63,18 @@ func isStoreFull(err error) bool {
 	return errors.As(err, &e) && e.Code == codeStoreFull
 }
 
-// storeError turns what a store answers into a refusal where it is one.
+// storeError converts the store errors that a caller can retry into refusals.
 func storeError(err error) error {
 	switch {
 	case errors.Is(err, store.ErrFull):
 		return refuse(Unavailable, codeStoreFull, "the relay's disk is full; try again later")
 	case errors.Is(err, store.ErrUnknownOutcome):
 		return refuse(Unavailable, "UNKNOWN_OUTCOME", "the relay cannot tell whether this was stored; send it again")
+	case errors.Is(err, store.ErrUnavailable):
+		if _, converted := errors.AsType[*Error](err); converted {
+			return err
+		}
+		return &Error{Kind: Unavailable, Code: CodeStoreUnavailable, Text: err.Error() + "; try again later", RetryAfter: 2 * time.Second, cause: err}
 	case errors.Is(err, store.ErrGone):
 		return refuse(Unavailable, "STORE_GONE", "the relay has lost its store; try again later")
 	case errors.Is(err, store.ErrClosed):

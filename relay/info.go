@@ -139,18 +139,23 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	s.Store, err = r.store.Size(ctx)
 	lost := errors.Is(err, store.ErrGone)
 	if err != nil && !lost {
-		return s, err
+		return s, storeError(err)
 	}
 	r.lost.Store(lost) // readers go on with a file that was deleted, and would tell nothing of it
 	s.Problems = []string{}
 	if r.Damaged() {
 		s.Problems = append(s.Problems, DamageProblem)
 	}
-	switch {
+	switch problem := r.StoreProblem(); {
+	case problem != nil:
+		s.Problems = append(s.Problems, problem.Error())
 	case lost:
 		s.Problems = append(s.Problems, "the relay has lost its store: it was moved away or replaced")
 	case !r.Fresh():
 		s.Problems = append(s.Problems, "the store has not taken a heartbeat for a while")
+	}
+	if problem := r.skewProblem(); problem != "" {
+		s.Problems = append(s.Problems, problem)
 	}
 	if s.Store.Low {
 		s.Problems = append(s.Problems, "the disk is nearly full: new mail is refused")

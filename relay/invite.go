@@ -71,7 +71,7 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 	}
 	secret := wire.NewInvite()
 	err = r.adminAction(ctx, "invite-create", d, func(c *change, line *actionLine) (bool, error) {
-		if err := c.pruneInvites(line.at); err != nil {
+		if err := c.pruneInvites(); err != nil {
 			return false, err
 		}
 		i := store.Invite{Hash: secret.Hash(), MaxUses: uses, CreatedAt: line.at, ExpiresAt: line.at.Add(life), Actor: d.Actor, Reason: d.Reason}
@@ -86,7 +86,11 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 }
 
 // pruneInvites removes old invites, and fails if no more may be open.
-func (c *change) pruneInvites(now time.Time) error {
+func (c *change) pruneInvites() error {
+	now, err := c.r.storeTime(c)
+	if err != nil {
+		return err
+	}
 	list, err := c.r.Invites(c)
 	if err != nil {
 		return err

@@ -108,6 +108,12 @@ func (p *pendingList) takeUnsaved(now time.Time) ([]pendingHost, bool) {
 // savePending copies the pending list to the store if it has changed. A failure is
 // only logged, and the next request tries again.
 func (r *Relay) savePending(ctx context.Context) {
+	if r.shared != nil {
+		if err := r.mergePending(ctx); err != nil && !errors.Is(err, store.ErrUnavailable) {
+			r.log.Warn("store the pending hosts", "err", err)
+		}
+		return
+	}
 	p := r.pending
 	p.saving.Lock()
 	defer p.saving.Unlock()
@@ -142,6 +148,9 @@ func storedPending(v store.Reader) (hosts []pendingHost, err error) {
 }
 
 func (r *Relay) loadPending(v store.Reader) error {
+	if !r.ownsSamples() {
+		return nil
+	}
 	hosts, err := storedPending(v)
 	r.pending.mu.Lock()
 	defer r.pending.mu.Unlock()
@@ -152,12 +161,15 @@ func (r *Relay) loadPending(v store.Reader) error {
 // waitingHosts returns up to limit pending hosts that are still unknown to the store.
 func (r *Relay) waitingHosts(v store.Reader, limit int) (waiting []pendingHost, err error) {
 	hosts := r.pending.snapshot()
-	if r.detached() {
+	if !r.ownsSamples() {
 		if hosts, err = storedPending(v); err != nil {
 			return nil, err
 		}
 	}
-	now := r.now()
+	now, err := r.storeTime(v)
+	if err != nil {
+		return nil, err
+	}
 	for _, h := range hosts {
 		if len(waiting) == limit {
 			break

@@ -59,8 +59,8 @@ func (p *polls) leave(key wire.PublicKey, ch chan struct{}) {
 	}
 }
 
-// wake ends the waits of a target.
-func (p *polls) wake(key wire.PublicKey) {
+// Wake ends the waits of a target.
+func (p *polls) Wake(key wire.PublicKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.end(key)
@@ -74,8 +74,8 @@ func (p *polls) end(key wire.PublicKey) {
 	delete(p.waiting, key)
 }
 
-// wakeAll ends every wait.
-func (p *polls) wakeAll() {
+// WakeAll ends every wait.
+func (p *polls) WakeAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for key := range p.waiting {
@@ -88,7 +88,7 @@ func (p *polls) close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	p.wakeAll()
+	p.WakeAll()
 }
 
 func (p *polls) count() int {

@@ -159,7 +159,11 @@ func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery, budget Pa
 }
 
 // cachedWelcome reports whether the caller cache shows that stillWelcome would pass.
+// It is false on a shared store, where the version would take a second connection.
 func (r *Relay) cachedWelcome(key wire.PublicKey) bool {
+	if r.shared != nil {
+		return false
+	}
 	version, stable := r.hostVersion()
 	h, now := Hop{Key: key.String()}, r.now()
 	return stable && r.stillValid(h, r.callers.get(version, h.callerName(), now), now)

@@ -190,7 +190,7 @@ func (r *Relay) ContinuePurge(ctx context.Context, account string) (finished boo
 	if r.keyless() {
 		return false, fmt.Errorf("purge: %w", ErrDetached)
 	}
-	p := purger{account: account, limit: accountBatch}
+	p := purger{account: account, limit: r.batchSize(accountBatch)}
 	for n := 0; n < purgeSlice && !finished; n++ {
 		err := r.update(ctx, func(c *change) (err error) { finished, err = p.batch(c); return err })
 		if err == nil && !finished && p.Stage == len(purgeStages)-1 && !p.rejectionsGone {

@@ -104,6 +104,9 @@ func quotaHost(v store.Reader, key wire.PublicKey) (h QuotaHost, account string,
 
 // QuotaUsage returns the effective limit and the usage of a host or an account in v.
 func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (QuotaUsage, error) {
+	if err := r.readQueueHints(v); err != nil {
+		return QuotaUsage{}, err
+	}
 	return r.usageOf(v, queueID{QuotaSubject: s})
 }
 
@@ -167,7 +170,7 @@ func (r *Relay) Quotas(v store.Reader) ([]QuotaUsage, error) {
 		return nil, err
 	}
 	for _, s := range slices.Concat(hosts, accounts) {
-		u, err := r.QuotaUsage(v, s)
+		u, err := r.usageOf(v, queueID{QuotaSubject: s})
 		if err != nil {
 			return nil, err
 		}

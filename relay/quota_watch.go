@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -45,6 +46,10 @@ type fullQueues struct {
 	watched   map[queueID]*watchedQueue
 	scannedAt time.Time
 	defaults  QuotaDefaults // at that scan
+
+	// For a shared store:
+	noted     atomic.Bool // a push has noted a queue that other replicas may not know
+	lastHints []byte      // the stored hints that were last read
 }
 
 // entry finds or adds id. It evicts the entry that was noted longest ago, so a queue
@@ -71,6 +76,7 @@ func (f *fullQueues) watch(id queueID, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.entry(id, now)
+	f.noted.Store(true)
 }
 
 func (f *fullQueues) rejected(id queueID, now time.Time, item store.Usage) {
@@ -78,6 +84,7 @@ func (f *fullQueues) rejected(id queueID, now time.Time, item store.Usage) {
 	defer f.mu.Unlock()
 	w := f.entry(id, now)
 	w.rejectedAt, w.rejected = now, item
+	f.noted.Store(true)
 }
 
 // lastRejected returns the size of the last item that id rejected, if that was recent.
@@ -112,6 +119,9 @@ func (f *fullQueues) rescan() {
 // number of queues. After a restart, an account or a share that is spread over small
 // queues or many senders may be missing until it receives a push.
 func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
+	if err := r.readQueueHints(v); err != nil {
+		return nil, err
+	}
 	f, now, defaults := &r.activity.fullQueues, r.now(), r.QuotaDefaults()
 	f.mu.Lock()
 	ids := slices.Collect(maps.Keys(f.watched))

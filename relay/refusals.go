@@ -48,21 +48,30 @@ type refusals struct {
 	sample  sample
 	version int64 // grows with each change
 	stored  int64 // the version that the store has
+
+	queue mergeQueue[Refusal] // for a shared store
 }
 
 func (s *refusals) note(from Caller, itemID, reason string, now time.Time) {
-	n := Refusal{At: now, Sender: from.Key, Name: from.Name, ItemID: wire.Cut(itemID, maxRefusedText), Reason: wire.Cut(reason, maxRefusedText)}
+	n := Refusal{At: now, Sender: from.Key, Name: from.Name, ItemID: wire.Cut(itemID, maxRefusedText), Reason: wire.Cut(reason, maxRefusedText), Count: 1}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.version++
-	list := s.sample.List
+	s.sample.add(n)
+}
+
+// add makes n the newest refusal. It assigns the ID, and adds the count of an earlier
+// refusal with the same sender and reason.
+func (s *sample) add(n Refusal) {
+	n.ID = 0
+	list := s.List
 	first, ofOne := -1, 0 // of the same sender
 	for i := range list {
 		if list[i].Sender != n.Sender {
 			continue
 		}
 		if list[i].Reason == n.Reason {
-			n.ID, n.Count = list[i].ID, list[i].Count
+			n.ID, n.Count = list[i].ID, n.Count+list[i].Count
 			list = slices.Delete(list, i, i+1)
 			break
 		}
@@ -71,16 +80,15 @@ func (s *refusals) note(from Caller, itemID, reason string, now time.Time) {
 		}
 	}
 	if n.ID == 0 {
-		s.sample.LastID++
-		n.ID = s.sample.LastID
+		s.LastID++
+		n.ID = s.LastID
 		if ofOne >= maxRefusalsOfOne {
 			list = slices.Delete(list, first, first+1)
 		} else if len(list) >= maxRefusals {
 			list = slices.Delete(list, 0, 1)
 		}
 	}
-	n.Count++
-	s.sample.List = append(list, n)
+	s.List = append(list, n)
 }
 
 // move lists a host's refusals under its new key, so that a rotation does not
@@ -88,12 +96,18 @@ func (s *refusals) note(from Caller, itemID, reason string, now time.Time) {
 func (s *refusals) move(from, to wire.PublicKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := range s.sample.List {
-		if r := &s.sample.List[i]; r.Sender == from {
-			r.Sender = to
-			s.version++
+	if s.sample.move(from, to) {
+		s.version++
+	}
+}
+
+func (s *sample) move(from, to wire.PublicKey) (moved bool) {
+	for i := range s.List {
+		if r := &s.List[i]; r.Sender == from {
+			r.Sender, moved = to, true
 		}
 	}
+	return moved
 }
 
 // now copies the sample, and names its version; changed tells that the store has
@@ -150,10 +164,14 @@ func (c *change) storeRefusals(s sample) error {
 	return c.SetState(refusedName, value)
 }
 
-// Refusals returns the recorded refusals, newest first.
+// Refusals returns the recorded refusals, newest first. Those of other replicas are
+// included up to their last heartbeat.
 func (r *Relay) Refusals(ctx context.Context) ([]Refusal, error) {
+	if r.shared != nil {
+		_ = r.mergeRefusals(ctx) // The stored ones are still worth listing; Beat retries and logs.
+	}
 	s, _, _ := r.refusals.now()
-	if r.detached() {
+	if !r.ownsSamples() {
 		err := r.store.View(ctx, func(v store.Reader) (err error) { s, err = loadRefusals(v); return err })
 		if err != nil {
 			return nil, storeError(err)
@@ -168,6 +186,11 @@ func (r *Relay) Refusals(ctx context.Context) ([]Refusal, error) {
 func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Deed) (int, error) {
 	if err := checkIDs(ids); err != nil {
 		return 0, err
+	}
+	if r.shared != nil {
+		if err := r.mergeRefusals(ctx); err != nil {
+			return 0, err
+		}
 	}
 	chosen := func(x Refusal) bool { return len(ids) == 0 || slices.Contains(ids, x.ID) }
 	return r.removeRefusals(chosen, d.Dry, func(remove func(*change) ([]Refusal, error)) error {
@@ -195,7 +218,7 @@ func (r *Relay) removeRefusals(chosen func(Refusal) bool, dry bool, inTx func(re
 	var gone []Refusal
 	err := inTx(func(c *change) (_ []Refusal, err error) {
 		s := ours
-		if r.detached() {
+		if !r.ownsSamples() {
 			if s, err = loadRefusals(c); err != nil {
 				return nil, err
 			}
@@ -217,7 +240,7 @@ func (r *Relay) removeRefusals(chosen func(Refusal) bool, dry bool, inTx func(re
 	if err != nil {
 		return 0, err
 	}
-	if !dry && len(gone) > 0 && !r.detached() {
+	if !dry && len(gone) > 0 && r.ownsSamples() {
 		r.refusals.dismissed(gone, version)
 	}
 	return len(gone), nil

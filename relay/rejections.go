@@ -77,6 +77,8 @@ func (s *rejectionShard) add(x Rejection) {
 	}
 }
 
+func (s *rejectionShard) list() []Rejection { return slices.Collect(maps.Values(s.entries)) }
+
 // trim keeps every sender's newest total and newest item, then the second newest, and
 // so on, so that the senders with the most entries are the ones to lose some.
 func (s *rejectionShard) trim() {
@@ -108,15 +110,43 @@ type rejectionLog struct {
 	saving sync.Mutex // held during save, so that an older copy never replaces a newer one
 	mu     sync.Mutex
 	shards [rejectionShards]rejectionShard
+
+	queue mergeQueue[Rejection] // for a shared store
 }
 
 func shardName(i int) string { return fmt.Sprintf("rejections-%02d", i) }
+
+func shardOf(sender wire.PublicKey) int { return int(sender[0] % rejectionShards) }
+
+// readShard reads a state row. A malformed one counts as empty, so that it cannot stop
+// the relay.
+func readShard(v store.Reader, i int) (list []Rejection, err error) {
+	value, err := v.State(shardName(i))
+	if err != nil || json.Unmarshal(value, &list) != nil {
+		return nil, present(err)
+	}
+	return list, nil
+}
+
+func (c *change) putShard(i int, list []Rejection) error {
+	value, err := json.Marshal(list)
+	if err != nil {
+		return err
+	}
+	return c.SetState(shardName(i), value)
+}
+
+// pastHorizon matches the rejections that are too old to keep.
+func (r *Relay) pastHorizon(now time.Time) func(Rejection) bool {
+	horizon := now.Add(-r.DedupHorizon())
+	return func(x Rejection) bool { return x.LastAt.Before(horizon) }
+}
 
 func (l *rejectionLog) add(list []Rejection) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, x := range list {
-		l.shards[x.Sender[0]%rejectionShards].add(x)
+		l.shards[shardOf(x.Sender)].add(x)
 	}
 }
 
@@ -149,17 +179,14 @@ func (l *rejectionLog) move(from, to wire.PublicKey) {
 	l.add(list)
 }
 
-// load reads the state rows. It skips an unreadable one, which must not stop the relay.
+// load reads the state rows.
 func (l *rejectionLog) load(v store.Reader) error {
 	for i := range l.shards {
-		value, err := v.State(shardName(i))
-		if err := present(err); err != nil {
+		list, err := readShard(v, i)
+		if err != nil {
 			return err
 		}
-		var list []Rejection
-		if json.Unmarshal(value, &list) == nil {
-			l.add(list)
-		}
+		l.add(list)
 		l.shards[i].dirty = false
 	}
 	return nil
@@ -177,7 +204,7 @@ func (l *rejectionLog) save(ctx context.Context, r *Relay) error {
 			l.mu.Unlock()
 			continue
 		}
-		list := slices.Collect(maps.Values(s.entries))
+		list := s.list()
 		s.dirty = false
 		l.mu.Unlock()
 
@@ -236,18 +263,26 @@ func (r *Relay) noteRejections(from Caller, items []prepared, outcomes []outcome
 	}
 }
 
-// rejectionLog returns the log in memory, or the saved one if the relay is detached.
+// rejectionLog returns the complete log: the one in memory, or else the stored one with
+// what this replica has yet to merge.
 func (r *Relay) rejectionLog(ctx context.Context) (*rejectionLog, error) {
-	if !r.detached() {
+	if r.ownsSamples() {
 		return &r.rejections, nil
 	}
 	l := &rejectionLog{}
-	return l, storeError(r.store.View(ctx, l.load))
+	if err := r.store.View(ctx, l.load); err != nil {
+		return nil, storeError(err)
+	}
+	// Memory is read last, so that a concurrent merge cannot count an entry twice.
+	for _, x := range r.rejections.find(func(Rejection) bool { return true }, false) {
+		l.shards[shardOf(x.Sender)].merge([]Rejection{x})
+	}
+	return l, nil
 }
 
 // Rejections returns the totals by sender, target and reason, newest first. They are
 // kept for the dedup horizon after their last rejection. A crash loses those since the
-// last heartbeat.
+// last heartbeat. Those of other replicas are included up to their last heartbeat.
 func (r *Relay) Rejections(ctx context.Context) ([]Rejection, error) {
 	return r.findRejections(ctx, func(id string) bool { return id == "" })
 }
@@ -271,12 +306,15 @@ func (r *Relay) findRejections(ctx context.Context, match func(itemID string) bo
 // forgetRejections removes the rejections and refused pushes that name any of the
 // hosts, from memory and from the store.
 func (r *Relay) forgetRejections(ctx context.Context, hosts map[wire.PublicKey]bool) error {
-	l, err := r.rejectionLog(ctx)
-	if err != nil {
-		return err
+	named := func(x Rejection) bool { return hosts[x.Sender] || hosts[x.Target] || hosts[x.Cause] }
+	r.rejections.find(named, true)
+	var err error
+	if r.ownsSamples() {
+		err = r.rejections.save(ctx, r)
+	} else {
+		err = r.removeStoredRejections(ctx, named)
 	}
-	l.find(func(x Rejection) bool { return hosts[x.Sender] || hosts[x.Target] || hosts[x.Cause] }, true)
-	if err := l.save(ctx, r); err != nil {
+	if err != nil {
 		return err
 	}
 	return r.forgetRefusals(ctx, hosts)

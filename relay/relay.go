@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -33,6 +35,8 @@ type Options struct {
 // Relay applies the protocol's rules to one store. It is safe for concurrent use.
 type Relay struct {
 	store     store.Store
+	shared    store.Shared // the store, if replicas share it; otherwise nil
+	process   string       // identifies this relay's own records in the store
 	key       wire.PrivateKey
 	pub       wire.PublicKey
 	runs      bool // it is a running relay, and no Detached one
@@ -60,6 +64,8 @@ type Relay struct {
 
 	started   time.Time
 	heartbeat atomic.Int64 // of the last one stored, Unix milliseconds
+	skew      atomic.Int64 // how far the clock was ahead of a shared store's then, as a time.Duration
+	outage    atomic.Int64 // when a heartbeat last failed because of a StoreProblem, Unix milliseconds
 	accepting atomic.Bool  // maintenance mode was off when a push last checked; see allowPush
 	lost      atomic.Bool  // the store was moved away or replaced, when it was last looked at
 }
@@ -71,19 +77,20 @@ type Relay struct {
 // minute in the future, the store may be an older copy, and New rotates the epoch. An
 // unnecessary rotation costs only repeated pushes and pulls, which are deduplicated; a
 // missed one would lose mail.
+//
+// If o.Store is a [store.Shared], the relay joins it as a replica.
 func New(ctx context.Context, o Options) (*Relay, error) {
 	r := Detached(o)
 	r.runs = true
 	var in store.Info
 	err := o.Store.View(ctx, func(v store.Reader) (err error) {
+		if in, err = v.Info(); err != nil || !r.ownsSamples() {
+			return err
+		}
 		if r.refusals.sample, err = loadRefusals(v); err != nil {
 			return err
 		}
-		if err := r.rejections.load(v); err != nil {
-			return err
-		}
-		in, err = v.Info()
-		return err
+		return r.rejections.load(v)
 	})
 	if err != nil {
 		return nil, err
@@ -91,7 +98,10 @@ func New(ctx context.Context, o Options) (*Relay, error) {
 	if in.RelayKey != r.pub {
 		return nil, fmt.Errorf("the store belongs to relay key %s, not %s", in.RelayKey.Fingerprint(), r.pub.Fingerprint())
 	}
-	if err := r.firstBeat(ctx, in.Heartbeat); err != nil {
+	if r.shared != nil {
+		r.join()
+	}
+	if _, err := r.checkedBeat(ctx, ActorStart); err != nil {
 		return r, err
 	}
 	r.startApproval(ctx)
@@ -121,8 +131,9 @@ func Detached(o Options) *Relay {
 		pub = o.Key.Public()
 	}
 	issuer, _ := o.Authority.(Issuer)
+	shared, _ := o.Store.(store.Shared)
 	r := &Relay{
-		key: o.Key, pub: pub, store: o.Store, version: o.Version,
+		key: o.Key, pub: pub, store: o.Store, shared: shared, process: uuid.NewString(), version: o.Version,
 		authority: o.Authority, issuer: issuer, observers: o.Observers, log: o.Log, clock: o.Now,
 		approval: o.RequireApproval, pending: newPendingList(),
 		challenges: newChallenges(int(o.Limits.OpenChallenges), o.ChallengeLife),

@@ -47,6 +47,11 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		if err != nil {
 			return err
 		}
+		if r.shared != nil {
+			if err := c.moveStoredSamples(rot.OldPub, rot.NewPub); err != nil {
+				return err
+			}
+		}
 		return c.did(Effect{Kind: Rotated, Host: rot.OldPub, Other: rot.NewPub, Count: moved})
 	})
 	if err == nil {

@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"errors"
 	"sync"
 	"time"
 
@@ -111,38 +110,36 @@ func (s *seen) stored(list []sightingOf) {
 	}
 }
 
-// saw stores a batch. What the store has of the last hour is left alone: it may
-// be from before a restart.
+// saw stores a batch.
 func (c *change) saw(list []sightingOf) error {
 	for i := range list {
-		l := &list[i]
-		if l.at.UnixMilli() == 0 { // it was forgotten again
-			continue
-		}
-		e, err := c.Enrolment(l.key)
-		if errors.Is(err, store.ErrNotFound) || e.Purged() { // removed since the batch was listed
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if l.stored, err = c.Seen(l.key); err != nil {
-			return err
-		}
-		if l.at.Sub(l.stored) < seenEvery {
-			continue
-		}
-		l.stored = l.at
-		if err := c.SetSeen(l.key, l.at); err != nil && !errors.Is(err, store.ErrNotFound) {
+		if err := c.sawHost(&list[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// sawHost stores a last-seen time, unless the stored one is less than an hour older.
+// That one may be from before a restart, or from another replica.
+func (c *change) sawHost(l *sightingOf) error {
+	if l.at.UnixMilli() == 0 { // evicted from memory
+		return nil
+	}
+	e, err := c.Enrolment(l.key)
+	if err != nil || e.Purged() { // removed since the batch was listed
+		return present(err)
+	}
+	if l.stored, err = c.Seen(l.key); err != nil || l.at.Sub(l.stored) < seenEvery {
+		return err
+	}
+	l.stored = l.at
+	return present(c.SetSeen(l.key, l.at))
+}
+
 // LastSeen returns the time of a host's last authenticated request, or zero if there
-// was none. The time is saved about once an hour per host, so after a restart it may be
-// an hour too early.
+// was none. The time is saved about once an hour per host, so it may be an hour too
+// early after a restart, or if another replica served the request.
 func (r *Relay) LastSeen(v store.Reader, key wire.PublicKey) (time.Time, error) {
 	stored, err := v.Seen(key)
 	if err != nil {
@@ -155,7 +152,11 @@ func (r *Relay) LastSeen(v store.Reader, key wire.PublicKey) (time.Time, error) 
 }
 
 // IdleSince reports whether a host has neither enrolled nor been seen since a time.
+// On a shared store it allows for the hour in which only another replica may know.
 func (r *Relay) IdleSince(v store.Reader, e store.Enrolment, since time.Time) (bool, error) {
 	at, err := r.LastSeen(v, e.Key)
+	if r.shared != nil && !at.IsZero() {
+		at = at.Add(seenEvery)
+	}
 	return err == nil && at.Before(since) && e.EnrolledAt.Before(since), err
 }

@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -46,29 +44,25 @@ func (s statsSample) rollup(step time.Duration) store.Rollup {
 // sampler turns the counters of this process into numbered samples.
 type sampler struct {
 	mu      sync.Mutex
-	process string
 	last    int64         // the number of the newest sample
 	counted store.Stats   // the counters at that sample
 	pending []statsSample // not known to be stored
 }
 
-// unstoredSamples returns the ID of this process and its pending samples, followed by
-// a new one. With keep, the new sample becomes pending too.
-func (r *Relay) unstoredSamples(ctx context.Context, keep bool) (process string, list []statsSample, err error) {
+// unstoredSamples returns the pending samples, followed by a new one.
+// With keep, the new sample becomes pending too.
+func (r *Relay) unstoredSamples(ctx context.Context, keep bool) (list []statsSample, err error) {
 	size, err := r.store.Size(ctx)
 	if err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	var totals store.Totals
 	if err := r.store.View(ctx, func(v store.Reader) (err error) { totals, err = v.Totals(); return err }); err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	s := &r.activity.sampler
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.process == "" {
-		s.process = uuid.NewString()
-	}
 	c := r.Counts()
 	counted := store.Stats{Accepted: c.Accepted, Acked: c.Acked, Expired: c.Expired}
 	for _, n := range c.Refused {
@@ -83,23 +77,40 @@ func (r *Relay) unstoredSamples(ctx context.Context, keep bool) (process string,
 		s.last, s.counted = s.last+1, counted
 		s.pending = slices.Clone(list[max(0, len(list)-maxPendingSamples):])
 	}
-	return s.process, list, nil
+	return list, nil
 }
 
-// samplesAfter returns the samples of a process that are newer than a cursor.
-func samplesAfter(cursor statsCursor, process string, list []statsSample) []statsSample {
-	for len(list) > 0 && cursor.Process == process && list[0].n <= cursor.Sample {
+// samplesAfter returns the samples whose number is greater than n.
+func samplesAfter(n int64, list []statsSample) []statsSample {
+	for len(list) > 0 && list[0].n <= n {
 		list = list[1:]
 	}
 	return list
 }
 
-func readStatsCursor(v store.Reader) (c statsCursor, err error) {
-	b, err := v.State(statsCursorState)
-	if err == nil {
-		_ = json.Unmarshal(b, &c) // A malformed cursor was not written by this process.
+// readStatsCursor returns the number of this process's last sample in the rollups, or 0.
+func (r *Relay) readStatsCursor(v store.Reader) (int64, error) {
+	if shared, ok := v.(store.SharedReader); ok {
+		return r.readCursor(shared, statsCursorState)
 	}
-	return c, present(err)
+	var c statsCursor
+	b, err := v.State(statsCursorState)
+	// A malformed cursor was not written by this process.
+	if err != nil || json.Unmarshal(b, &c) != nil || c.Process != r.process {
+		return 0, present(err)
+	}
+	return c.Sample, nil
+}
+
+func (r *Relay) putStatsCursor(tx store.Tx, n int64) error {
+	if shared, ok := tx.(store.SharedTx); ok {
+		return r.putCursor(shared, statsCursorState, n)
+	}
+	b, err := json.Marshal(statsCursor{r.process, n})
+	if err != nil {
+		return err
+	}
+	return tx.SetState(statsCursorState, b)
 }
 
 // RecordStats adds the traffic since its last call to the store's rollups. What it
@@ -109,11 +120,11 @@ func (r *Relay) RecordStats(ctx context.Context) error {
 	if r.detached() {
 		return nil
 	}
-	process, list, err := r.unstoredSamples(ctx, true)
+	list, err := r.unstoredSamples(ctx, true)
 	if err != nil {
 		return fmt.Errorf("sample stats: %w", err)
 	}
-	newest := statsCursor{process, list[len(list)-1].n}
+	newest := list[len(list)-1].n
 	var deferred bool
 	err = r.store.Update(ctx, func(tx store.Tx) error {
 		rollups, ok := tx.(store.RollupTx)
@@ -121,8 +132,8 @@ func (r *Relay) RecordStats(ctx context.Context) error {
 		if deferred = ok && !tx.Room(); deferred || !ok {
 			return nil
 		}
-		cursor, err := readStatsCursor(tx)
-		unstored := samplesAfter(cursor, process, list)
+		cursor, err := r.readStatsCursor(tx)
+		unstored := samplesAfter(cursor, list)
 		if err != nil || len(unstored) == 0 {
 			return err
 		}
@@ -133,11 +144,7 @@ func (r *Relay) RecordStats(ctx context.Context) error {
 				}
 			}
 		}
-		b, err := json.Marshal(newest)
-		if err != nil {
-			return err
-		}
-		return tx.SetState(statsCursorState, b)
+		return r.putStatsCursor(tx, newest)
 	})
 	if err != nil {
 		return fmt.Errorf("store stats: %w", err)
@@ -146,7 +153,7 @@ func (r *Relay) RecordStats(ctx context.Context) error {
 		s := &r.activity.sampler
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.pending = samplesAfter(newest, process, s.pending)
+		s.pending = samplesAfter(newest, s.pending)
 	}
 	return nil
 }
@@ -189,11 +196,10 @@ func (b *StatsBucket) Add(next StatsBucket) {
 // buckets. It returns ErrBadDeed for a range or step that it cannot report.
 func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) (StatsReport, error) {
 	// Samples are copied before the snapshot, whose cursor then shows which of them it has.
-	var process string
 	var samples []statsSample
 	if !r.detached() {
 		var err error
-		if process, samples, err = r.unstoredSamples(ctx, false); err != nil {
+		if samples, err = r.unstoredSamples(ctx, false); err != nil {
 			return StatsReport{}, storeError(err)
 		}
 	}
@@ -209,12 +215,12 @@ func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) 
 		if !ok {
 			return errUnsupported
 		}
-		cursor, err := readStatsCursor(v)
+		cursor, err := r.readStatsCursor(v)
 		if err != nil {
 			return err
 		}
 		rollups, err = history.Rollups(source, since, end)
-		for _, s := range samplesAfter(cursor, process, samples) {
+		for _, s := range samplesAfter(cursor, samples) {
 			rollups = append(rollups, s.rollup(source))
 		}
 		return err

@@ -50,12 +50,24 @@ type SkippedNotices struct {
 // Sweep returns a [*HeldSweepError] if it is postponed after a clock jump, and
 // [ErrDetached] on a detached relay.
 func (r *Relay) Sweep(ctx context.Context) (SweepReceipt, error) {
-	now := r.now()
-	sure, err := r.mayExpire(ctx, now)
+	now, err := r.sweepTime(ctx)
+	var sure bool
+	if err == nil {
+		sure, err = r.mayExpire(ctx, now)
+	}
 	if err != nil {
 		return SweepReceipt{At: wire.FormatTime(now)}, err
 	}
 	return r.sweep(ctx, now, sure)
+}
+
+// sweepTime returns the time at which a sweep expires items. On a shared store it is the
+// database's, taken from a heartbeat so that a jump of that clock is recorded first.
+func (r *Relay) sweepTime(ctx context.Context) (time.Time, error) {
+	if r.shared == nil || r.detached() {
+		return r.now(), nil
+	}
+	return r.checkedBeat(ctx, actorDatabase)
 }
 
 // sweep forgets no dedup row while the clock is not sure.
@@ -64,7 +76,7 @@ func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepRecei
 		return SweepReceipt{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", ErrDetached)
 	}
 	total := SweepReceipt{At: wire.FormatTime(now)}
-	limit := sweepBatch
+	limit := r.batchSize(sweepBatch)
 	for n, more := 0, true; more; {
 		if n >= sweepBatches*sweepBatch {
 			total.More = true
@@ -83,6 +95,11 @@ func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepRecei
 	if sure {
 		if err := r.prune(ctx, now, &total); err != nil {
 			return total, fmt.Errorf("prune dedup rows: %w", err)
+		}
+	}
+	if sure && r.shared != nil {
+		if err := r.removeStoredRejections(ctx, r.pastHorizon(now)); err != nil {
+			return total, fmt.Errorf("prune rejections: %w", err)
 		}
 	}
 	if total == (SweepReceipt{At: total.At}) {
@@ -247,7 +264,7 @@ func (r *Relay) prune(ctx context.Context, now time.Time, total *SweepReceipt) e
 		total.More = true
 	}
 	for len(rows) > 0 {
-		n := min(len(rows), sweepBatch)
+		n := min(len(rows), r.batchSize(sweepBatch))
 		var pruned int64
 		if err := r.update(ctx, func(c *change) (err error) { pruned, err = c.Forget(rows[:n], before); return err }); err != nil {
 			return err

@@ -24,6 +24,8 @@ const (
 	clockAhead = 10 * time.Minute   // and so is one on a heartbeat this far ahead
 
 	clockName = "clock" // of the state in the store
+
+	unreadableJump = "a jump whose record can't be read"
 )
 
 // Kinds of lines in the relay log.
@@ -117,7 +119,7 @@ func (r *Relay) suspicion(v store.Reader) (*suspicion, error) {
 	}
 	var s suspicion
 	if err := json.Unmarshal(value, &s); err != nil {
-		return &suspicion{Why: "a jump whose record can't be read", Since: r.now()}, nil
+		return &suspicion{Why: unreadableJump, Since: r.now()}, nil
 	}
 	return &s, nil
 }
@@ -128,44 +130,72 @@ func (r *Relay) suspicion(v store.Reader) (*suspicion, error) {
 // last heartbeat is more than a week old or more than 10 minutes in the future.
 //
 // If the record cannot be stored, SuspectClock logs and returns the error, and the jump
-// still applies until the process ends.
+// still applies until the process ends, unless the store is shared.
 func (r *Relay) SuspectClock(ctx context.Context, why string) error {
 	r.watch.deciding.Lock()
 	defer r.watch.deciding.Unlock()
-	r.log.Warn("the clock is suspected: a sweep that would expire most of the mail will be held", "why", why)
-	now := r.now()
-	if err := r.remember(ctx, &suspicion{Why: why, Since: now}, now, opClockJump, why); err != nil {
-		return fmt.Errorf("record a jump of the clock: %w", err)
+	r.logClockJump(why)
+	s := &suspicion{Why: why, Since: r.now()}
+	err := r.update(ctx, func(c *change) (err error) {
+		if s.Since, err = r.storeTime(c); err != nil {
+			return err
+		}
+		return c.putSuspicion(s, s.Since, opClockJump, why)
+	})
+	if r.keepUnsaved(s, err); err != nil {
+		return fmt.Errorf("record a clock jump: %w", err)
 	}
 	return nil
 }
 
-// remember stores a suspicion and writes a line of the log; op "" writes none.
-func (r *Relay) remember(ctx context.Context, s *suspicion, now time.Time, op, reason string) error {
-	err := r.update(ctx, func(c *change) error {
-		value, err := json.Marshal(s)
-		if err != nil {
-			return err
-		}
-		if err := c.SetState(clockName, value); err != nil || op == "" {
-			return err
-		}
-		return c.logClock(now, op, s, reason)
-	})
-	if err == nil {
-		r.watch.keep(nil)
-		return nil
+func (r *Relay) logClockJump(why string) {
+	r.log.Warn("the clock is suspected: a sweep that would expire most of the mail will be held", "why", why)
+}
+
+// putSuspicion stores a suspicion, with a log entry unless op is "".
+func (c *change) putSuspicion(s *suspicion, now time.Time, op, reason string) error {
+	value, err := json.Marshal(s)
+	if err != nil {
+		return err
 	}
-	r.watch.keep(s)
-	r.log.Error("the suspicion of the clock could not be stored; it holds until this process ends", "err", err)
-	return err
+	if err := c.SetState(clockName, value); err != nil || op == "" {
+		return err
+	}
+	return c.logClock(now, op, s, reason)
+}
+
+// keepUnsaved keeps a suspicion in memory if storing it returned an error. A replica
+// does not: no other could clear it, and its own clock expires nothing.
+func (r *Relay) keepUnsaved(s *suspicion, err error) {
+	switch {
+	case err == nil:
+		r.watch.keep(nil)
+	case r.shared != nil:
+		r.log.Error("store clock-jump state", "err", err)
+	default:
+		r.watch.keep(s)
+		r.log.Error("the suspicion of the clock could not be stored; it holds until this process ends", "err", err)
+	}
+}
+
+// updateSuspicion runs fn in a transaction, unless s was cleared or replaced in a shared
+// store since it was read.
+func (r *Relay) updateSuspicion(ctx context.Context, s *suspicion, fn func(*change) error) error {
+	return r.update(ctx, func(c *change) error {
+		if r.shared != nil && s.Why != unreadableJump {
+			if stored, err := r.suspicion(c); err != nil || stored == nil || !stored.Since.Equal(s.Since) {
+				return err
+			}
+		}
+		return fn(c)
+	})
 }
 
 // settle ends a suspicion. A store that does not take that must not keep the
 // sweep from making room in it.
 func (r *Relay) settle(ctx context.Context, s *suspicion, now time.Time, op, reason string) {
 	r.watch.keep(nil)
-	err := r.update(ctx, func(c *change) error {
+	err := r.updateSuspicion(ctx, s, func(c *change) error {
 		if err := c.SetState(clockName, nil); err != nil {
 			return err
 		}
@@ -232,7 +262,8 @@ func (r *Relay) mayExpire(ctx context.Context, now time.Time) (sure bool, err er
 		return true, nil
 	}
 	if *s != before || r.watch.kept() != nil {
-		_ = r.remember(ctx, s, now, op, "") // logged there; the sweep is held all the same
+		// The sweep is held even if this fails.
+		r.keepUnsaved(s, r.updateSuspicion(ctx, s, func(c *change) error { return c.putSuspicion(s, now, op, "") }))
 	}
 	r.log.Error("the sweep is held", "would_expire", expire, "of", of, "until", held.Until.Format(time.RFC3339), "why", s.Why,
 		"check", "the clock, then run: agentmbx relay admin jobs run sweep --confirm")
@@ -254,8 +285,11 @@ func wouldExpire(v store.Reader, now time.Time) (expire, of int64, err error) {
 // SweepConfirmed is like [Relay.Sweep], but clears a recorded clock jump and runs
 // however many items expire.
 func (r *Relay) SweepConfirmed(ctx context.Context) (SweepReceipt, error) {
-	now := r.now()
-	if err := r.confirm(ctx, now); err != nil {
+	now, err := r.sweepTime(ctx)
+	if err == nil {
+		err = r.confirm(ctx, now)
+	}
+	if err != nil {
 		return SweepReceipt{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", storeError(err))
 	}
 	return r.sweep(ctx, now, true)

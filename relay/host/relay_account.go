@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -115,6 +116,10 @@ func (h *Host) waitForTokens() {
 	h.mu.Unlock()
 }
 
+// outageCodes mean that the relay could not decide about an enrolment. They cause no
+// backoff beyond that of any failed request.
+var outageCodes = []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME"}
+
 // enrol answers the relay's challenge, with a token unless that is nil.
 func (h *Host) enrol(ctx context.Context, s *session, with *credential) error {
 	caller := h.relayCaller()
@@ -129,7 +134,7 @@ func (h *Host) enrol(ctx context.Context, s *session, with *credential) error {
 		err = s.client.Enrol(ctx, caller, "", challenge, proof)
 	}
 	var status *relayclient.StatusError
-	if errors.As(err, &status) {
+	if errors.As(err, &status) && !slices.Contains(outageCodes, status.Code) {
 		return h.notTaken(status, with)
 	}
 	if err != nil {

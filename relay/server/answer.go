@@ -53,6 +53,9 @@ func (c *call) fail(err error) {
 	case errors.As(err, &ours):
 		c.answerError(ours.status, ours.code, "", ours.text, nil)
 	case errors.As(err, &refusal):
+		if refusal.Code == relay.CodeStoreUnavailable {
+			c.logOutage(err)
+		}
 		if refusal.RetryAfter > 0 {
 			seconds := (refusal.RetryAfter + time.Second - 1) / time.Second
 			c.w.Header().Set("Retry-After", strconv.FormatInt(int64(seconds), 10))

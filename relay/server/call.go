@@ -42,6 +42,7 @@ type call struct {
 	waited time.Duration // in a long poll
 	cut    bool          // the answer could not be sent to its end
 	gone   bool          // the client went away: no news for the log
+	outage bool          // it failed because the database is unavailable; see logOutage
 }
 
 // serveHTTP runs a request through its endpoint, and sees to it that there is
@@ -86,7 +87,7 @@ func (c *call) panicked(p any) {
 // logLine tells of the request: never its query, body, signature or whole key.
 func (c *call) logLine(took time.Duration) {
 	level := slog.LevelDebug
-	if c.status >= 500 && !c.gone {
+	if c.status >= 500 && !c.gone && !c.outage {
 		level = slog.LevelInfo
 	}
 	if !c.log.Enabled(c.ctx, level) {
@@ -100,6 +101,25 @@ func (c *call) logLine(took time.Duration) {
 		attrs = append(attrs, slog.String("key", c.who.Key.Fingerprint()))
 	}
 	c.log.LogAttrs(c.ctx, level, "request", attrs...)
+}
+
+// outageLogEvery is the least time between two log lines about an unavailable database.
+const outageLogEvery = 30 * time.Second
+
+// logOutage logs a sample of the requests that fail while the database is unavailable.
+func (c *call) logOutage(err error) {
+	c.outage = true
+	failed, now, last := c.outages.failed.Add(1), c.now(), c.outages.loggedAt.Load()
+	if now.Sub(time.UnixMilli(last)).Abs() >= outageLogEvery && c.outages.loggedAt.CompareAndSwap(last, now.UnixMilli()) {
+		c.outages.failed.Add(-failed)
+		c.log.Warn("requests are failing with 503", "requests", failed, "err", err)
+	}
+}
+
+// outageLog is the state of logOutage.
+type outageLog struct {
+	failed   atomic.Int64 // requests since the last line
+	loggedAt atomic.Int64 // Unix milliseconds
 }
 
 // logPath is the path, cut: a stranger's may be long.

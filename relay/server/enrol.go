@@ -29,7 +29,7 @@ func (c *call) challenge() error {
 	if err := c.fromAnyone(smallBody, &q); err != nil {
 		return err
 	}
-	ch, err := c.relay.Challenge(textOrEmpty(q.Host), textOrEmpty(q.Pubkey))
+	ch, err := c.relay.ChallengeContext(c.ctx, textOrEmpty(q.Host), textOrEmpty(q.Pubkey))
 	if err != nil {
 		return err
 	}

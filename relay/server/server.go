@@ -80,6 +80,7 @@ type Server struct {
 	times    Times
 	ids      requestIDs
 	pages    *pages
+	outages  outageLog
 
 	lastBudget atomic.Pointer[budget]
 	payloads   *share // of hops being verified

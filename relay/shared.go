@@ -1,0 +1,80 @@
+package relay
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// sharedBatch limits the rows of one bulk transaction on a shared store, where each
+// statement may cost a round trip while all replicas wait.
+const sharedBatch = 32
+
+// join makes the relay a replica of its shared store.
+func (r *Relay) join() {
+	r.shared.Join(store.Member{Rewound: r.rewound, Wake: func(hosts []wire.PublicKey) {
+		if hosts == nil {
+			r.polls.WakeAll()
+		}
+		for _, key := range hosts {
+			r.polls.Wake(key)
+		}
+	}})
+}
+
+// rewound rotates the epoch of a database that may have lost commits.
+func (r *Relay) rewound(tx store.Tx, reason string) error {
+	if _, err := (&change{Tx: tx, r: r}).beat(actorDatabase, reason); err != nil {
+		return err
+	}
+	r.log.Warn("rotating the epoch", "actor", actorDatabase, "reason", reason)
+	// The polls can be woken before the commit, because no read succeeds until then.
+	r.polls.WakeAll()
+	return nil
+}
+
+// StoreProblem returns why a shared store is down or read-only, or nil. It does not
+// block, and the error is safe to show in public.
+func (r *Relay) StoreProblem() error {
+	if r.shared == nil {
+		return nil
+	}
+	return r.shared.Problem()
+}
+
+// storeTime returns the database's time on a shared store, and otherwise the relay's.
+// Whatever expires or removes shared data uses it, so that one replica's clock cannot.
+func (r *Relay) storeTime(v store.Reader) (time.Time, error) {
+	shared, ok := backend(v).(store.SharedReader)
+	if !ok {
+		return r.now(), nil
+	}
+	now, err := shared.Now()
+	return now.UTC().Truncate(time.Millisecond), err
+}
+
+// skewProblem reports a clock that differed from the database's at the last heartbeat.
+func (r *Relay) skewProblem() string {
+	skew := time.Duration(r.skew.Load()).Abs()
+	if skew <= beatAhead {
+		return ""
+	}
+	return fmt.Sprintf("this replica's clock differs from the database's by %s: correct the one that is wrong", skew.Round(time.Second))
+}
+
+// batchSize returns how many rows one bulk transaction handles, at most n.
+func (r *Relay) batchSize(n int) int {
+	if r.shared != nil {
+		return min(n, sharedBatch)
+	}
+	return n
+}
+
+// ownsSamples reports whether this process has the complete refusals, rejections and
+// pending list in memory. Otherwise the store has them, and memory has only additions.
+func (r *Relay) ownsSamples() bool { return r.runs && r.shared == nil }
+
+// sharedTx returns the transaction of a shared store. It panics for any other.
+func (c *change) sharedTx() store.SharedTx { return c.Tx.(store.SharedTx) }

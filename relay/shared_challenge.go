@@ -1,0 +1,85 @@
+package relay
+
+import (
+	"context"
+	"errors"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// entryChallenge is the kind of entry that holds the open challenge of a host key.
+const entryChallenge = "challenge"
+
+// prunedAtOnce is how many expired entries one transaction removes.
+const prunedAtOnce = 100
+
+// issueSharedChallenge stores a challenge that any replica accepts.
+func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (string, error) {
+	text, limit := newChallengeText(), int(r.limits.Load().OpenChallenges)
+	var full bool
+	err := r.update(ctx, func(c *change) error {
+		tx := c.sharedTx()
+		now, err := tx.Now()
+		if err != nil {
+			return err
+		}
+		if _, err := tx.PruneEntries(entryChallenge, now, prunedAtOnce); err != nil {
+			return err
+		}
+		open := 0
+		if _, err = tx.Entry(entryChallenge, key.String()); errors.Is(err, store.ErrNotFound) {
+			open, err = tx.CountEntries(entryChallenge, limit)
+		}
+		// A refusal still commits, or the expired entries above a lowered limit would stay.
+		if full = open >= limit; full || err != nil {
+			return err
+		}
+		return tx.PutEntry(store.Entry{Kind: entryChallenge, Key: key.String(), Value: []byte(text), Expires: now.Add(r.challenges.life)})
+	})
+	if err == nil && full {
+		err = errChallengesFull
+	}
+	if err != nil {
+		return "", err
+	}
+	return text, nil
+}
+
+// useSharedChallenge is useChallenge for a shared store. It verifies the signature
+// before it takes the write lock.
+func (r *Relay) useSharedChallenge(ctx context.Context, key wire.PublicKey, signed func(challenge string) bool) (text string, err error) {
+	err = r.store.View(ctx, func(v store.Reader) (err error) {
+		text, err = openChallenge(v.(store.SharedReader), key)
+		return err
+	})
+	if err != nil {
+		return "", storeError(err)
+	}
+	if !signed(text) {
+		return "", errBadChallenge
+	}
+	return text, r.update(ctx, func(c *change) error {
+		current, err := openChallenge(c.sharedTx(), key)
+		if err != nil {
+			return err
+		}
+		if current != text {
+			return errBadChallenge
+		}
+		return c.sharedTx().RemoveEntry(entryChallenge, key.String())
+	})
+}
+
+// openChallenge returns the key's unexpired challenge, or errBadChallenge.
+func openChallenge(v store.SharedReader, key wire.PublicKey) (string, error) {
+	now, err := v.Now()
+	if err != nil {
+		return "", err
+	}
+	e, err := v.Entry(entryChallenge, key.String())
+	if errors.Is(err, store.ErrNotFound) || err == nil && !e.Expires.After(now) {
+		return "", errBadChallenge
+	}
+	return string(e.Value), err
+}
