@@ -303,6 +303,24 @@ func TestEnrolmentBackoff(t *testing.T) {
 	tries(calls, time.Minute, 2*time.Minute)
 }
 
+func TestEnrolmentDuringADatabaseOutage(t *testing.T) {
+	w := newWorld(t)
+	alpha := w.host("alpha")
+	for _, code := range []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME"} {
+		w.relay.listen(func(out http.ResponseWriter, in *http.Request) bool {
+			if in.URL.Path != "/v1/relay/enrol" {
+				return false
+			}
+			out.WriteHeader(http.StatusServiceUnavailable)
+			answerJSON(out, map[string]string{"error": "try again later", "code": code})
+			return true
+		})
+		same(t, code, alpha.relayOnly().State, "unavailable")
+	}
+	w.relay.listen(nil)
+	same(t, "state without a wait", alpha.relayOnly().State, "ok")
+}
+
 func TestClockSkew(t *testing.T) {
 	w := newWorld(t)
 	for _, ahead := range []time.Duration{10 * time.Minute, -10 * time.Minute} {
