@@ -2,7 +2,7 @@
 // defines no jobs itself; package admin supplies them.
 //
 // A run is a row in the store. The row of an unfinished run is the job's lease, so
-// two runs of one job never overlap. Only one process writes to a store, so an
+// two runs of one job never overlap. Only one process writes to a SQLite store, so an
 // unfinished run of another process is recorded as crashed, regardless of the clock.
 // Frequent and on-demand jobs keep only their last run, and write it when it ends.
 //
@@ -12,4 +12,12 @@
 //
 // Each check compares the wall clock with the monotonic clock and reports a jump to
 // Options.Jumped.
+//
+// # Shared stores
+//
+// Several processes use a [store.Shared], so there every run has a row from its start,
+// and a claim that its process renews. A run is recorded as crashed only after its claim
+// has expired. The scheduler starts jobs only during [Runner.Lead], except those marked
+// EachReplica. A requested run executes in the process that received the request, and any
+// process can read its progress and result.
 package jobs

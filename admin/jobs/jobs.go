@@ -33,6 +33,9 @@ type Job struct {
 	Due func(r store.Reader, at time.Time) (bool, error)
 	// AtStart has it run once when the scheduler starts.
 	AtStart bool
+	// EachReplica makes every process of a shared store run the job on its schedule. Those
+	// runs are not stored, and State shows the ones of this process.
+	EachReplica bool
 	// Timeout ends a run's context; zero means an hour.
 	Timeout time.Duration
 	// Do does the work and answers one line for people. What it shows while it
@@ -51,6 +54,17 @@ type Task struct {
 	Result any // what the run answers besides its detail; JSON
 
 	progress func(Progress)
+	renew    func(context.Context) error // nil unless the run has a claim
+}
+
+// Check returns an error if this process may no longer run the job, as after it was
+// suspended. Call it right before an effect outside the store. It always returns nil
+// unless the store is shared.
+func (t *Task) Check(ctx context.Context) error {
+	if t.renew == nil {
+		return nil
+	}
+	return t.renew(ctx)
 }
 
 // BySchedule is who asks for a run that nobody else asked for.
@@ -71,9 +85,9 @@ type Progress struct {
 	Total int64  `json:"total"`
 }
 
-// Run is a run, finished or not. What is not in the store (Progress, Result,
-// Code) is known for the last runs of this process only. An ID below zero is one
-// of this process: the store has not taken the run yet.
+// Run is a run, finished or not. Progress, Result and Code are known only for recent runs
+// of this process or, in a shared store, of any process. A negative ID belongs to a run of
+// this process that is not in the store.
 type Run struct {
 	ID         int64           `json:"id"`
 	Job        string          `json:"job"`
@@ -135,10 +149,20 @@ type Options struct {
 	// Ended is told of each run that has ended, and of those that a crash left; may
 	// be nil. It must not wait for anything.
 	Ended func(Run)
+	// LeaseTime is how long a run in a shared store outlives its last sign of life. Zero
+	// means DefaultLeaseTime, and the limit is MaxLeaseTime.
+	LeaseTime time.Duration
+
 	Log   *slog.Logger
 	Now   func() time.Time     // the wall clock; nil means time.Now
 	Since func() time.Duration // the monotonic clock; nil means the system's
 }
+
+// The default and the limit of Options.LeaseTime.
+const (
+	DefaultLeaseTime = 10 * time.Second
+	MaxLeaseTime     = 30 * time.Second
+)
 
 // JumpOver is how far the clocks may part before it is a jump.
 const JumpOver = 10 * time.Minute

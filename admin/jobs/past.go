@@ -24,14 +24,7 @@ func (r *Runner) bury(ctx context.Context) error {
 	wall, _ := r.clocks.read()
 	err := r.o.Store.Update(ctx, func(tx store.Tx) error {
 		for _, l := range left {
-			l.FinishedAt, l.Outcome, l.Detail = wall, store.OutcomeCrashed, crashedText
-			if err := tx.FinishRun(l, r.job(l.Job).keep()); err != nil && !errors.Is(err, store.ErrNotFound) {
-				return err
-			}
-			if r.o.Recorded == nil {
-				continue
-			}
-			if err := r.o.Recorded(tx, crashed(l, wall), ErrCrashed); err != nil {
+			if err := r.recordCrash(tx, l, wall); err != nil {
 				return err
 			}
 		}
@@ -44,11 +37,28 @@ func (r *Runner) bury(ctx context.Context) error {
 		return fmt.Errorf("record the end of runs that a crash left: %w", err)
 	}
 	for _, l := range left {
-		if r.o.Ended != nil {
-			r.o.Ended(crashed(l, wall))
-		}
+		r.notifyEnded(new(crashed(l, wall)))
 	}
 	return nil
+}
+
+// recordCrash ends the row of a run whose process is gone.
+func (r *Runner) recordCrash(tx store.Tx, row store.Run, at time.Time) error {
+	row.FinishedAt, row.Outcome, row.Detail = at, store.OutcomeCrashed, crashedText
+	if err := tx.FinishRun(row, r.job(row.Job).keep()); err != nil && !errors.Is(err, store.ErrNotFound) {
+		return err
+	}
+	if r.o.Recorded == nil {
+		return nil
+	}
+	return r.o.Recorded(tx, crashed(row, at), ErrCrashed)
+}
+
+// notifyEnded passes a run to Options.Ended, unless either is nil.
+func (r *Runner) notifyEnded(run *Run) {
+	if run != nil && r.o.Ended != nil {
+		r.o.Ended(*run)
+	}
 }
 
 // crashed is a run that a crash left, as it ended.
@@ -56,8 +66,26 @@ func crashed(l store.Run, at time.Time) Run {
 	return Run{ID: l.ID, Job: l.Job, AskedBy: l.AskedBy, StartedAt: l.StartedAt, FinishedAt: at, Outcome: store.OutcomeCrashed, Detail: crashedText}
 }
 
-// learn reads once what ran before this process.
+// readPast returns a job's recent runs, newest first, and then its last success, which
+// the failures since may have pushed out of that list.
+func readPast(rd store.Reader, job string) ([]store.Run, error) {
+	rows, err := rd.Runs(job, 0, keepRuns)
+	if err != nil {
+		return nil, err
+	}
+	ok, err := rd.LastRun(job, store.OutcomeOK)
+	if errors.Is(err, store.ErrNotFound) {
+		return rows, nil
+	}
+	return append(rows, ok), err
+}
+
+// learn reads the runs of other processes: once, or at each change in a shared store.
 func (r *Runner) learn(rd store.Reader, mono time.Duration) error {
+	if r.shared {
+		_, err := r.refresh(rd)
+		return err
+	}
 	wall, _ := r.clocks.read()
 	r.mu.Lock()
 	known := r.known
@@ -71,12 +99,7 @@ func (r *Runner) learn(rd store.Reader, mono time.Duration) error {
 	}
 	past := make([][]store.Run, len(r.jobs))
 	for i, j := range r.jobs {
-		if past[i], err = rd.Runs(j.Name, 0, keepRuns); err != nil {
-			return err
-		}
-		if ok, err := rd.LastRun(j.Name, store.OutcomeOK); err == nil {
-			past[i] = append(past[i], ok) // the failures since may fill the list
-		} else if !errors.Is(err, store.ErrNotFound) {
+		if past[i], err = readPast(rd, j.Name); err != nil {
 			return err
 		}
 	}

@@ -20,6 +20,7 @@ const (
 func (r *Runner) begin(ctx context.Context, l *live) error {
 	var id int64
 	var want string
+	var replaced *Run
 	row := r.row(l)
 	err := r.o.Store.Update(ctx, func(tx store.Tx) (err error) {
 		id, want = 0, ""
@@ -33,18 +34,29 @@ func (r *Runner) begin(ctx context.Context, l *live) error {
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
+		if r.shared {
+			if replaced, err = r.admit(tx, l); err != nil {
+				return err
+			}
+		}
 		if id, err = tx.StartRun(row); err != nil {
 			return err
+		}
+		run := Run{ID: id, Job: row.Job, AskedBy: row.AskedBy, StartedAt: row.StartedAt}
+		if r.shared {
+			if err := r.putClaim(tx, run); err != nil {
+				return err
+			}
 		}
 		if want, err = tryWanted(tx, l.job.Name); err != nil || r.o.Asked == nil || row.AskedBy == BySchedule {
 			return err
 		}
-		return r.o.Asked(tx, Run{ID: id, Job: row.Job, AskedBy: row.AskedBy, StartedAt: row.StartedAt},
-			Request{Job: row.Job, By: row.AskedBy, Args: l.task.Args, Confirm: l.task.Confirm})
+		return r.o.Asked(tx, run, Request{Job: row.Job, By: row.AskedBy, Args: l.task.Args, Confirm: l.task.Confirm})
 	})
 	if err != nil {
 		return err
 	}
+	r.notifyEnded(replaced)
 	l.task.ID, l.want = id, want
 	r.change(l, func() { l.run.ID = id })
 	return nil
@@ -64,6 +76,9 @@ func (r *Runner) row(l *live) store.Run {
 
 // finish records the end of a run, also while the relay stops.
 func (r *Runner) finish(l *live) error {
+	if l.unstored {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.base), finishWait)
 	defer cancel()
 	row := r.row(l)
@@ -72,6 +87,10 @@ func (r *Runner) finish(l *live) error {
 	r.mu.Unlock()
 	var id int64
 	err := r.o.Store.Update(ctx, func(tx store.Tx) (err error) {
+		if r.shared {
+			id, err = r.finishShared(tx, l, run, why)
+			return err
+		}
 		var first bool
 		if id, first, err = record(tx, row, l.want, l.job.keep()); err != nil || !first || r.o.Recorded == nil {
 			return err

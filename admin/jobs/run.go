@@ -26,6 +26,14 @@ type live struct {
 	local int64  // its id until the store gave it one
 	want  string // the wish it is for
 
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+
+	// Only for scheduled runs in a shared store.
+	lead     *leadership // that started it
+	after    newestRun   // the rows that made it due
+	unstored bool        // it has no row; see Job.EachReplica
+
 	// Guarded by Runner.mu.
 	run     Run
 	err     error         // why it failed
@@ -36,27 +44,43 @@ type live struct {
 
 // take makes a run of a job that has none, which keeps others from starting.
 // The caller has r.mu, and must see to it that execute or drop is called.
-func (r *Runner) take(j *job, q Request, wall time.Time) (*live, error) {
+func (r *Runner) take(j *job, q Request, wall time.Time, lead *leadership) (*live, error) {
 	if r.stopped {
 		return nil, ErrStopped
 	}
 	if j.running != nil {
-		return nil, fmt.Errorf("%w: %s, since %s", store.ErrRunning, j.Name, j.running.run.StartedAt.Format(time.RFC3339))
+		return nil, runningError(j.Name, j.running.run.StartedAt)
 	}
 	r.locals--
 	l := &live{job: j, local: r.locals, run: Run{ID: r.locals, Job: j.Name, AskedBy: q.By, StartedAt: wall}}
 	l.task = &Task{ID: l.local, AskedBy: q.By, Args: q.Args, Confirm: q.Confirm, Started: wall,
 		progress: func(p Progress) { r.moved(l, p) }}
+	parent := r.base
+	if l.lead = lead; lead != nil {
+		parent = lead.ctx
+		lead.runs.Add(1)
+	}
+	l.ctx, l.cancel = context.WithCancelCause(parent)
 	j.running = l
 	r.lives = append(r.lives, l)
 	r.runs.Add(1)
 	return l, nil
 }
 
-// drop forgets a run that never began.
-func (r *Runner) drop(l *live) {
+func runningError(job string, since time.Time) error {
+	return fmt.Errorf("%w: %s, since %s", store.ErrRunning, job, since.Format(time.RFC3339))
+}
+
+// drop forgets a run whose start failed with err.
+func (r *Runner) drop(l *live, err error) {
+	l.cancel(nil)
 	r.mu.Lock()
-	l.job.running = nil
+	l.job.running, l.job.seen = nil, newestRun{}
+	if r.shared && errors.Is(err, store.ErrUnknownOutcome) { // a row that is left would count as a crash
+		l.run.FinishedAt, l.run.Outcome, l.run.Detail = l.run.StartedAt, store.OutcomeFailed, "it did not start: "+store.ErrUnknownOutcome.Error()
+		l.err = ErrStopped
+		r.owed = append(r.owed, l)
+	}
 	r.lives = slices.DeleteFunc(r.lives, func(o *live) bool { return o == l })
 	r.mu.Unlock()
 	r.runs.Done()
@@ -84,7 +108,7 @@ func (r *Runner) moved(l *live, p Progress) {
 }
 
 // Start begins a run that somebody asks for and returns it once it is recorded;
-// on a store that is full it runs without a row until there is room. It goes on
+// on a full SQLite store it runs without a row until there is space. It goes on
 // when ctx ends; Wait waits for it. store.ErrRunning, ErrNoJob, ErrStopped.
 func (r *Runner) Start(ctx context.Context, q Request) (Run, error) {
 	j := r.job(q.Job)
@@ -94,15 +118,15 @@ func (r *Runner) Start(ctx context.Context, q Request) (Run, error) {
 	wall, _ := r.watch(ctx)
 	r.settle(ctx)
 	r.mu.Lock()
-	l, err := r.take(j, q, wall)
+	l, err := r.take(j, q, wall, nil)
 	r.mu.Unlock()
 	if err != nil {
 		return Run{}, err
 	}
-	if err := r.begin(ctx, l); errors.Is(err, store.ErrFull) {
+	if err := r.begin(ctx, l); errors.Is(err, store.ErrFull) && !r.shared {
 		r.log.Error("the beginning of a run could not be recorded; it runs all the same", "job", j.Name, "err", err)
 	} else if err != nil {
-		r.drop(l)
+		r.drop(l, err)
 		return Run{}, fmt.Errorf("start %s: %w", j.Name, err)
 	}
 	run := r.snapshot(l)
@@ -129,6 +153,11 @@ func (l *live) show() Run {
 // execute does the work of a run and records its end.
 func (r *Runner) execute(l *live) {
 	defer r.runs.Done()
+	defer l.cancel(nil)
+	if r.shared && !l.unstored {
+		l.task.renew = func(ctx context.Context) error { return r.renew(ctx, l) }
+		defer r.holdClaim(l)()
+	}
 	detail, err := r.do(l)
 	result, bad := marshalResult(l.task.Result)
 	if bad != nil {
@@ -146,9 +175,7 @@ func (r *Runner) execute(l *live) {
 	}
 	end.Detail = bounded(end.Detail)
 	r.report(l, end, err)
-	if r.o.Ended != nil {
-		r.o.Ended(end)
-	}
+	r.notifyEnded(&end)
 	r.mu.Lock()
 	l.run, l.err, l.over = end, err, true
 	r.mu.Unlock()
@@ -169,13 +196,14 @@ func (r *Runner) execute(l *live) {
 
 // ended takes the end of a run into what is known of its job.
 func (j *job) ended(l *live, mono time.Duration) {
-	j.running, j.tried = nil, l.want
+	run := l.run
+	j.running, j.tried, j.seen, j.last = nil, l.want, newestRun{}, &run
 	if l.run.Outcome != store.OutcomeOK {
 		j.fails++
 		j.retry = mono + j.patience(j.fails)
 		return
 	}
-	j.fails = 0
+	j.fails, j.lastOK = 0, &run
 	j.oks = slices.Insert(j.oks, 0, l.run.StartedAt)
 	j.oks = j.oks[:min(len(j.oks), j.keep())]
 }
@@ -201,14 +229,14 @@ func (r *Runner) forget() {
 
 // do calls the job. Whatever happens in there is its result.
 func (r *Runner) do(l *live) (detail string, err error) {
-	if r.base.Err() != nil { // stopped while its beginning was written
-		return "", ErrStopped
+	if l.ctx.Err() != nil { // stopped while its start was recorded
+		return "", context.Cause(l.ctx)
 	}
 	timeout := l.job.Timeout
 	if timeout <= 0 {
 		timeout = noTimeout
 	}
-	ctx, cancel := context.WithTimeoutCause(r.base, timeout, fmt.Errorf("it took longer than %s", timeout))
+	ctx, cancel := context.WithTimeoutCause(l.ctx, timeout, fmt.Errorf("it took longer than %s", timeout))
 	defer cancel()
 	type outcome struct {
 		detail string
@@ -260,6 +288,8 @@ func (r *Runner) report(l *live, end Run, err error) {
 	switch {
 	case errors.Is(err, ErrStopped):
 		r.log.Info("job ended by the stop", append(facts, "err", err)...)
+	case errors.Is(err, store.ErrNotLeader):
+		r.log.Warn("job interrupted by a change of leader", facts...)
 	case err != nil:
 		r.log.Error("job failed", append(facts, "err", err)...)
 	case end.AskedBy == BySchedule && (l.job.short() || end.Detail == ""):

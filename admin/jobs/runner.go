@@ -36,6 +36,8 @@ type Runner struct {
 	clocks *clocks
 	holder string // names this process in the rows of runs
 	jobs   []*job
+	shared bool          // the store is a store.Shared
+	wake   chan struct{} // makes the scheduler check now
 
 	base context.Context // of every run
 	stop context.CancelCauseFunc
@@ -43,6 +45,7 @@ type Runner struct {
 
 	mu      sync.Mutex
 	stopped bool
+	lead    *leadership // nil unless this process is the leader of a shared store
 	armed   bool        // the scheduler has looked once
 	known   bool        // what ran before this process was read
 	born    time.Time   // when the store was made, once that is known
@@ -65,6 +68,9 @@ type job struct {
 	next    time.Duration // when it is due by its interval, by the monotonic clock
 	atStart bool          // it has yet to run at the start
 	tried   string        // the wish that its last run was for
+
+	seen         newestRun // the rows of a shared store that the fields above reflect
+	last, lastOK *Run      // of this process, for an EachReplica job
 }
 
 func (j *job) short() bool { return j.Every > 0 && j.Every < shortEvery || j.Due != nil }
@@ -79,7 +85,11 @@ func (j *job) keep() int {
 // New makes a runner. It refuses two jobs of one name, a schedule that is none, and
 // two answers to when a job is due.
 func New(o Options) (*Runner, error) {
-	r := &Runner{o: o, log: o.Log, clocks: newClocks(o.Now, o.Since), holder: uuid.NewString()}
+	if o.LeaseTime = cmp.Or(o.LeaseTime, DefaultLeaseTime); o.LeaseTime < time.Millisecond || o.LeaseTime > MaxLeaseTime {
+		return nil, fmt.Errorf("the lease time is %s; it must be between 1ms and %s", o.LeaseTime, MaxLeaseTime)
+	}
+	r := &Runner{o: o, log: o.Log, clocks: newClocks(o.Now, o.Since), holder: uuid.NewString(), wake: make(chan struct{}, 1)}
+	_, r.shared = o.Store.(store.Shared)
 	if r.log == nil {
 		r.log = slog.New(slog.DiscardHandler)
 	}
@@ -116,7 +126,11 @@ func (r *Runner) job(name string) *job {
 // Run starts what is due until ctx ends, then cancels what still runs and waits
 // for it.
 func (r *Runner) Run(ctx context.Context) error {
-	tick := time.NewTicker(lookEvery)
+	every := lookEvery
+	if r.shared {
+		every = min(every, r.o.LeaseTime/2)
+	}
+	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for ctx.Err() == nil && r.base.Err() == nil {
 		r.look(ctx)
@@ -124,6 +138,7 @@ func (r *Runner) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		case <-r.base.Done():
 		case <-tick.C:
+		case <-r.wake:
 		}
 	}
 	return r.Close()
@@ -153,22 +168,30 @@ func (r *Runner) look(ctx context.Context) {
 	r.arm(mono)
 	for _, j := range r.jobs {
 		a := found[j.Name]
-		if j.running != nil || !r.isDue(j, wall, mono, a) {
+		if j.running != nil || r.forLeader(j) && !r.mayLead(j, a) || !r.isDue(j, wall, mono, a) {
 			continue
 		}
-		l, err := r.take(j, Request{By: BySchedule}, wall)
+		var lead *leadership
+		if r.forLeader(j) {
+			lead = r.lead
+		}
+		l, err := r.take(j, Request{By: BySchedule}, wall, lead)
 		if err != nil { // stopped
 			break
 		}
-		l.want = a.ID
+		l.want, l.after, l.unstored = a.ID, a.newest, r.shared && j.EachReplica
 		j.atStart = false
 		j.passed(mono)
 		due = append(due, l)
 	}
 	r.mu.Unlock()
 	for _, l := range due {
+		if l.lead != nil {
+			go r.runScheduled(l)
+			continue
+		}
 		go func() {
-			if !l.job.short() {
+			if !l.job.short() && !l.unstored {
 				if err := r.begin(r.base, l); err != nil && r.base.Err() == nil {
 					r.log.Error("the beginning of a run could not be recorded; it runs all the same", "job", l.job.Name, "err", err)
 				}
@@ -185,7 +208,9 @@ func (r *Runner) arm(mono time.Duration) {
 	}
 	r.armed = true
 	for _, j := range r.jobs {
-		j.atStart, j.next = j.AtStart, mono+j.Every
+		if !r.forLeader(j) { // else relearn sets them
+			j.atStart, j.next = j.AtStart, mono+j.Every
+		}
 	}
 }
 
@@ -235,31 +260,21 @@ func (r *Runner) complain(err error) {
 // there is work for it.
 type asked struct {
 	wanted
-	work bool
+	work   bool
+	newest newestRun // only in a shared store
 }
 
 // read asks the store what is to be done. The first time it also learns what ran
 // before. A job that cannot tell whether there is work keeps no other from running.
 func (r *Runner) read(ctx context.Context, wall time.Time, mono time.Duration) (map[string]asked, error) {
-	found := map[string]asked{}
+	if r.shared {
+		return r.readShared(ctx, wall)
+	}
+	var found map[string]asked
 	var silent error
-	err := r.o.Store.View(ctx, func(rd store.Reader) error {
-		for _, j := range r.jobs {
-			w, err := readWanted(rd, j.Name)
-			if err != nil {
-				return err
-			}
-			found[j.Name] = asked{wanted: w}
-		}
-		for _, j := range r.jobs {
-			if j.Due == nil {
-				continue
-			}
-			work, err := j.Due(rd, wall)
-			if err != nil {
-				silent = fmt.Errorf("whether there is work for %s: %w", j.Name, err)
-			}
-			found[j.Name] = asked{found[j.Name].wanted, work && err == nil}
+	err := r.o.Store.View(ctx, func(rd store.Reader) (err error) {
+		if found, silent, err = r.readWork(rd, wall); err != nil {
+			return err
 		}
 		return r.learn(rd, mono) // last, so that alerts go out even if past runs are unreadable
 	})
@@ -267,4 +282,27 @@ func (r *Runner) read(ctx context.Context, wall time.Time, mono time.Duration) (
 		err = r.bury(ctx)
 	}
 	return found, cmp.Or(err, silent)
+}
+
+// readWork reads which jobs are wanted or have work. dueErr is the failure of a job's Due.
+func (r *Runner) readWork(rd store.Reader, wall time.Time) (found map[string]asked, dueErr, err error) {
+	found = map[string]asked{}
+	for _, j := range r.jobs {
+		w, err := readWanted(rd, j.Name)
+		if err != nil {
+			return found, nil, err
+		}
+		found[j.Name] = asked{wanted: w}
+	}
+	for _, j := range r.jobs {
+		if j.Due == nil {
+			continue
+		}
+		work, err := j.Due(rd, wall)
+		if err != nil {
+			dueErr = fmt.Errorf("whether there is work for %s: %w", j.Name, err)
+		}
+		found[j.Name] = asked{wanted: found[j.Name].wanted, work: work && err == nil}
+	}
+	return found, dueErr, nil
 }

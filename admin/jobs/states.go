@@ -61,42 +61,43 @@ func (r *Runner) Find(ctx context.Context, id int64) (Run, error) {
 		return run, nil
 	}
 	r.mu.Unlock()
-	var row store.Run
-	err := r.o.Store.View(ctx, func(rd store.Reader) (err error) { row, err = rd.Run(id); return err })
+	var run Run
+	err := r.o.Store.View(ctx, func(rd store.Reader) (err error) { run, err = r.findRun(rd, id); return err })
 	if errors.Is(err, store.ErrNotFound) {
 		return Run{}, fmt.Errorf("%w: %d", ErrNoRun, id)
 	}
-	if err != nil {
-		return Run{}, err
-	}
-	return r.shown(row), nil
+	return run, err
 }
 
 // Runs lists runs, newest first and before an id (0: from the newest); job ""
 // means all.
 func (r *Runner) Runs(ctx context.Context, job string, before int64, limit int) ([]Run, error) {
-	var rows []store.Run
-	err := r.o.Store.View(ctx, func(rd store.Reader) (err error) { rows, err = rd.Runs(job, before, max(0, limit)); return err })
+	var runs []Run
+	err := r.o.Store.View(ctx, func(rd store.Reader) error {
+		rows, err := rd.Runs(job, before, max(0, limit))
+		runs = make([]Run, len(rows))
+		for i, row := range rows {
+			if runs[i] = r.shown(row); row.Outcome == "" && err == nil {
+				runs[i], err = r.withClaim(rd, row)
+			}
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	if job != "" && len(rows) == 0 && r.job(job) == nil {
+	if job != "" && len(runs) == 0 && r.job(job) == nil {
 		return nil, fmt.Errorf("%w: %.80q", ErrNoJob, job)
-	}
-	runs := make([]Run, len(rows))
-	for i, row := range rows {
-		runs[i] = r.shown(row)
 	}
 	return runs, nil
 }
 
-// shown is a row together with what this process knows of the run. Only one
-// process writes to a store, so that a run without an end that is none of ours is
-// one that a crash left.
+// shown returns a row with what this process knows about the run. Another process's
+// unfinished run is shown as crashed; withClaim corrects that for a shared store.
 func (r *Runner) shown(row store.Run) Run {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if l := r.live(row.ID); l != nil {
+	if l := r.live(row.ID); l != nil && row.Holder == r.holder && row.Outcome != store.OutcomeCrashed {
 		return l.show()
 	}
 	run := Run{ID: row.ID, Job: row.Job, AskedBy: row.AskedBy, StartedAt: row.StartedAt,
@@ -110,6 +111,7 @@ func (r *Runner) shown(row store.Run) Run {
 // rows is what States reads of a job.
 type rows struct {
 	last, ok store.Run
+	running  *Run // in another process
 	want     wanted
 }
 
@@ -124,7 +126,7 @@ func (r *Runner) States(ctx context.Context) ([]State, error) {
 		}
 		for i, j := range r.jobs {
 			var err error
-			if found[i], err = readRows(rd, j.Name, r.holder); err != nil {
+			if found[i], err = r.readRows(rd, j.Name); err != nil {
 				return err
 			}
 		}
@@ -140,7 +142,7 @@ func (r *Runner) States(ctx context.Context) ([]State, error) {
 	return states, nil
 }
 
-func readRows(rd store.Reader, job, holder string) (found rows, err error) {
+func (r *Runner) readRows(rd store.Reader, job string) (found rows, err error) {
 	for _, outcome := range []string{store.OutcomeOK, store.OutcomeFailed, store.OutcomeCrashed} {
 		row, err := rd.LastRun(job, outcome)
 		if errors.Is(err, store.ErrNotFound) {
@@ -157,8 +159,16 @@ func readRows(rd store.Reader, job, holder string) (found rows, err error) {
 		}
 	}
 	// A run that a crash left, as long as nobody took it over, is a crashed one.
-	if left, err := rd.LastRun(job, ""); err == nil && left.Holder != holder {
-		found.last = left
+	if left, err := rd.LastRun(job, ""); err == nil && left.Holder != r.holder {
+		run, err := r.withClaim(rd, left)
+		if err != nil {
+			return found, err
+		}
+		if run.Outcome == "" {
+			found.running = &run
+		} else {
+			found.last = left
+		}
 	} else if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return found, err
 	}
@@ -189,7 +199,10 @@ func (r *Runner) state(j *job, found rows, wall time.Time, mono time.Duration) S
 	if j.cron != nil {
 		s.Schedule = j.Cron
 	}
-	if j.running != nil {
+	if r.shared && j.EachReplica && r.armed {
+		s.Last, s.LastOK = j.last, j.lastOK
+	}
+	if s.Running = found.running; j.running != nil {
 		run := j.running.show()
 		s.Running = &run
 	}

@@ -52,7 +52,7 @@ func (c *Courier) attempt(ctx context.Context, over func() bool, ch Channel, d s
 	o := outcome{sent, c.after(sent, fault, c.now())}
 	c.report(o.is, fault)
 	if err == nil {
-		err = notMoved(c.replace(ctx, o))
+		err = notMoved(c.replace(withoutTerm(ctx), o))
 	}
 	if err != nil { // it is known here, and the next pass stores it
 		c.owe(o)
@@ -101,6 +101,9 @@ func (c *Courier) sendParts(ctx context.Context, over func() bool, ch Channel, m
 		if over() {
 			return worse(fault, notSent("sending was interrupted before the last part")), nil
 		}
+		if c.stillSending(ctx, *sent) != nil {
+			return worse(fault, notSent("sending stopped because this replica lost the database or the leadership")), nil
+		}
 		e := c.send(ctx, ch, m, i, text)
 		if fault = worse(fault, e); !took(e) {
 			if !c.settings.Load().BestEffort {
@@ -112,7 +115,7 @@ func (c *Courier) sendParts(ctx context.Context, over func() bool, ch Channel, m
 		if sent.Confirmed |= 1 << i; left == 0 {
 			break // the outcome's commit carries it
 		}
-		if err := c.replace(ctx, outcome{before, *sent}); err != nil {
+		if err := c.replace(withoutTerm(ctx), outcome{before, *sent}); err != nil {
 			return worse(fault, notSent("sending stopped because a confirmed part could not be recorded in the store")), notMoved(err)
 		}
 	}

@@ -37,6 +37,7 @@ type Courier struct {
 	o        Options
 	log      *slog.Logger
 	settings atomic.Pointer[Settings] // replaces o.Settings
+	shared   bool                     // the store is a store.Shared
 	passing  chan struct{}            // held by the pass that runs
 
 	mu      sync.Mutex
@@ -57,6 +58,7 @@ func New(o Options) *Courier {
 	}
 	c := &Courier{o: o, log: o.Log, passing: make(chan struct{}, 1), health: map[string]health{}}
 	c.settings.Store(&o.Settings)
+	_, c.shared = o.Store.(store.Shared)
 	return c
 }
 
@@ -89,6 +91,9 @@ func newID() string { return ulid.Make().String() }
 func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
 	if c.owes() || c.untidy() {
 		return true, nil
+	}
+	if left, err := c.interrupted(r); err != nil || left {
+		return left, err
 	}
 	if alerts, err := r.Alerts(1); err != nil || len(alerts) > 0 {
 		return err == nil, err

@@ -26,7 +26,8 @@ const (
 // Pass makes deliveries of the alerts and sends what is due, all channels side by
 // side: while one hangs, the others get what comes meanwhile. It ends within a minute
 // and leaves the rest to the next one, which may come at once, from another process too.
-// Its error is the store's: what became of a delivery stands in the delivery.
+// It returns only errors of the store; each delivery records its own outcome. The caller
+// must keep the passes of different processes from overlapping.
 func (c *Courier) Pass(ctx context.Context) (detail string, err error) {
 	select {
 	case c.passing <- struct{}{}:
@@ -41,6 +42,9 @@ func (c *Courier) Pass(ctx context.Context) (detail string, err error) {
 	// First of all what is known and not stored, and what may have been sent: nothing is
 	// sent until both are settled.
 	if err := c.settle(ctx); err != nil {
+		return "", err
+	}
+	if err := c.recoverPeers(ctx); err != nil {
 		return "", err
 	}
 	if err := c.doubt(ctx); err != nil {

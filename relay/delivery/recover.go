@@ -17,16 +17,20 @@ type Backlog struct {
 	Since  time.Time // when the first of them began to wait; zero for none
 }
 
-// Recover finds what a process that died had on its way, and has a person decide: it
-// may have arrived. It logs the backlog, also when nothing is new. It is called once at
-// a start, before the first Pass; what it can't do that one does.
+// Recover marks the deliveries that a dead process was sending for review, since they may
+// have arrived, and logs the backlog. Call it once before the first Pass, which repeats it
+// if it failed.
+//
+// In a shared store those deliveries may belong to a live replica, so Recover marks none
+// unless ctx has the leader's term. The leader's passes call it when needed.
 func (c *Courier) Recover(ctx context.Context) (b Backlog, err error) {
 	defer func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.unfound = err != nil
 	}()
-	for n := tidyPage; n == tidyPage; b.Found += int64(n) {
+	exclusive := !c.shared || store.Term(ctx) != 0
+	for n := tidyPage; exclusive && n == tidyPage; b.Found += int64(n) {
 		err := c.o.Store.Update(ctx, func(tx store.Tx) (err error) {
 			n, err = c.recoverPage(tx)
 			return err

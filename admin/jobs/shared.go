@@ -1,0 +1,255 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// This file schedules jobs on a [store.Shared], where only the leader starts them and
+// any process may have run them last.
+
+// leadership is one call of Lead.
+type leadership struct {
+	ctx    context.Context // of its runs; it has the term
+	steady func() bool
+	runs   sync.WaitGroup
+}
+
+// Lead lets [Runner.Run] start the scheduled jobs of a shared store until ctx ends. It
+// then cancels their runs and waits for them. ctx must have a term; see [store.WithTerm].
+//
+// steady reports whether the store has accepted writes for Options.LeaseTime. Until then
+// an expired claim may be due to an outage, so its run is not recorded as crashed.
+func (r *Runner) Lead(ctx context.Context, steady func() bool) {
+	work, cancel := context.WithCancelCause(store.WithTerm(r.base, store.Term(ctx)))
+	lead := &leadership{ctx: work, steady: steady}
+	r.setLead(lead)
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+	<-ctx.Done()
+	r.setLead(nil)
+	if cause := context.Cause(ctx); errors.Is(cause, store.ErrNotLeader) {
+		cancel(cause)
+	} else {
+		cancel(ErrStopped)
+	}
+	lead.runs.Wait()
+}
+
+func (r *Runner) setLead(lead *leadership) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lead = lead
+}
+
+// forLeader reports whether only the leader starts j on its schedule.
+func (r *Runner) forLeader(j *job) bool { return r.shared && !j.EachReplica }
+
+// newestRun identifies the state of a job's rows. It changes when a run starts or ends.
+type newestRun struct {
+	read    bool // false in the zero value, which matches no state
+	id      int64
+	running bool
+}
+
+func readNewest(rd store.Reader, job string) (newestRun, error) {
+	rows, err := rd.Runs(job, 0, 1)
+	if err != nil || len(rows) == 0 {
+		return newestRun{read: err == nil}, err
+	}
+	return newestRun{true, rows[0].ID, rows[0].Outcome == ""}, nil
+}
+
+// refresh reads the history of each job whose rows have changed, and returns the state
+// of every leader job's rows in this snapshot.
+func (r *Runner) refresh(rd store.Reader) (map[string]newestRun, error) {
+	in, err := rd.Info()
+	if err != nil {
+		return nil, err
+	}
+	r.mu.Lock()
+	r.known, r.born = true, in.CreatedAt
+	r.mu.Unlock()
+	found := map[string]newestRun{}
+	for _, j := range r.jobs {
+		if j.EachReplica {
+			continue
+		}
+		newest, err := readNewest(rd, j.Name)
+		if err != nil {
+			return nil, err
+		}
+		found[j.Name] = newest
+		r.mu.Lock()
+		current := j.seen == newest
+		r.mu.Unlock()
+		if current {
+			continue
+		}
+		rows, err := readPast(rd, j.Name)
+		if err != nil {
+			return nil, err
+		}
+		wall, mono := r.clocks.read()
+		r.mu.Lock()
+		j.seen = newest
+		j.relearn(rows, in.CreatedAt, wall, mono)
+		r.mu.Unlock()
+	}
+	return found, nil
+}
+
+// relearn replaces the job's history with rows, newest first. An interval counts from the
+// last run of any process, so a new leader neither repeats nor skips it.
+func (j *job) relearn(rows []store.Run, born, wall time.Time, mono time.Duration) {
+	if j.Due != nil { // its work does not depend on past runs
+		return
+	}
+	since := born
+	if len(rows) > 0 {
+		since = rows[0].StartedAt
+	}
+	j.next = mono + j.Every - min(max(0, wall.Sub(since)), j.Every)
+	j.atStart = j.AtStart && (len(rows) == 0 || rows[0].Outcome == store.OutcomeCrashed)
+	j.oks, j.fails = nil, 0
+	j.learn(slices.DeleteFunc(rows, func(row store.Run) bool { return row.Outcome == "" }), "", wall, mono)
+}
+
+// readShared is the part of read for a shared store. A follower has nothing to read.
+func (r *Runner) readShared(ctx context.Context, wall time.Time) (map[string]asked, error) {
+	r.mu.Lock()
+	lead := r.lead
+	r.mu.Unlock()
+	if lead == nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(store.WithTerm(ctx, store.Term(lead.ctx)), finishWait)
+	defer cancel()
+	var found map[string]asked
+	var newest map[string]newestRun
+	var abandoned []*job
+	var silent error
+	steady := lead.steady()
+	err := r.o.Store.View(ctx, func(rd store.Reader) (err error) {
+		if found, silent, err = r.readWork(rd, wall); err != nil {
+			return err
+		}
+		if newest, err = r.refresh(rd); err != nil {
+			return err
+		}
+		abandoned, err = r.abandoned(rd, newest, steady)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for name, a := range found {
+		if a.newest = newest[name]; a.newest.read {
+			found[name] = a
+		} else { // each replica runs it, and none records it
+			delete(found, name)
+		}
+	}
+	return found, errors.Join(r.recordAbandoned(ctx, abandoned, wall), silent)
+}
+
+// abandoned returns the jobs whose unfinished run has lost its process.
+func (r *Runner) abandoned(rd store.Reader, newest map[string]newestRun, steady bool) (list []*job, err error) {
+	for _, j := range r.jobs {
+		if !j.EachReplica && !newest[j.Name].running {
+			continue
+		}
+		row, err := rd.LastRun(j.Name, "")
+		if errors.Is(err, store.ErrNotFound) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		c, err := readClaim(rd, row.ID)
+		if err != nil {
+			return nil, err
+		}
+		if !c.found || !c.live && steady {
+			list = append(list, j)
+		}
+	}
+	return list, nil
+}
+
+func (r *Runner) recordAbandoned(ctx context.Context, list []*job, wall time.Time) error {
+	for _, j := range list {
+		var ended *Run
+		err := r.o.Store.Update(ctx, func(tx store.Tx) (err error) { ended, err = r.takeOver(tx, j, wall); return err })
+		if err == nil {
+			r.notifyEnded(ended)
+		} else if !errors.Is(err, store.ErrRunning) && !errors.Is(err, store.ErrNotLeader) {
+			return fmt.Errorf("record the crash of a run of %s: %w", j.Name, err)
+		}
+	}
+	return nil
+}
+
+// takeOver records the job's unfinished run as crashed and returns it, or nil if there is
+// none. It returns store.ErrRunning if the run's claim is live.
+func (r *Runner) takeOver(tx store.Tx, j *job, wall time.Time) (*Run, error) {
+	row, err := tx.LastRun(j.Name, "")
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	c, err := readClaim(tx, row.ID)
+	if err != nil {
+		return nil, err
+	}
+	if c.live {
+		return nil, runningError(j.Name, row.StartedAt)
+	}
+	run := crashed(row, wall)
+	return &run, r.recordCrash(tx, row, wall)
+}
+
+// mayLead reports whether the leader may start j on what a check has read. The caller
+// holds r.mu.
+func (r *Runner) mayLead(j *job, a asked) bool {
+	return r.lead != nil && a.newest.read && a.newest == j.seen && !a.newest.running
+}
+
+// errOutdated means that a job's rows changed after the scheduler found it due.
+var errOutdated = errors.New("another process has run the job")
+
+// admit is the first step of recording a run in a shared store. It returns the run that
+// it recorded as crashed, if any.
+func (r *Runner) admit(tx store.Tx, l *live) (*Run, error) {
+	if l.lead == nil {
+		return r.takeOver(tx, l.job, l.task.Started)
+	}
+	newest, err := readNewest(tx, l.job.Name)
+	if err == nil && newest != l.after {
+		err = errOutdated
+	}
+	return nil, err
+}
+
+// runScheduled executes a leader's run, unless its start cannot be recorded: without a
+// row, another process could run the job too.
+func (r *Runner) runScheduled(l *live) {
+	defer l.lead.runs.Done()
+	err := r.begin(l.ctx, l)
+	if err == nil {
+		r.execute(l)
+		return
+	}
+	if l.ctx.Err() == nil && !errors.Is(err, errOutdated) && !errors.Is(err, store.ErrNotLeader) {
+		r.log.Warn("job postponed: its start could not be recorded", "job", l.job.Name, "err", err)
+	}
+	r.drop(l, err)
+}

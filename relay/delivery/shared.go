@@ -1,0 +1,43 @@
+package delivery
+
+import (
+	"context"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// interrupted reports whether a shared store has deliveries in the sending state. Between
+// passes, those belong to a process that died or lost the database.
+func (c *Courier) interrupted(r store.Reader) (bool, error) {
+	if !c.shared {
+		return false, nil
+	}
+	counts, err := r.DeliveryCounts()
+	return counts[store.DeliverySending] > 0, err
+}
+
+// recoverPeers calls Recover if another process's pass was interrupted.
+func (c *Courier) recoverPeers(ctx context.Context) error {
+	if !c.shared {
+		return nil
+	}
+	var left bool
+	err := c.o.Store.View(ctx, func(r store.Reader) (err error) { left, err = c.interrupted(r); return err })
+	if err == nil && left {
+		_, err = c.Recover(ctx)
+	}
+	return err
+}
+
+// stillSending returns an error unless d is still this process's to send. A suspended
+// replica may have lost its term, and the next leader may have marked d for review.
+func (c *Courier) stillSending(ctx context.Context, d store.Delivery) error {
+	if !c.shared {
+		return nil
+	}
+	return c.o.Store.Update(ctx, func(tx store.Tx) error { return outcome{d, d}.put(tx, false) })
+}
+
+// withoutTerm returns a context for recording how an attempt ended. That is correct after
+// the term too, because replace changes only a delivery that is as the attempt left it.
+func withoutTerm(ctx context.Context) context.Context { return store.WithTerm(ctx, 0) }
