@@ -156,7 +156,8 @@ var (
 )
 
 // Kind returns the code that represents err in the admin API: BAD_REQUEST, REFUSED,
-// NOT_FOUND or UNHEALTHY. It returns "" for any other error.
+// NOT_FOUND, UNHEALTHY, or UNAVAILABLE for store.ErrUnavailable, which is worth a retry. It
+// returns "" for any other error.
 func Kind(err error) string {
 	for _, k := range kinds {
 		for _, is := range k.errs {
@@ -187,6 +188,7 @@ var kinds = []struct {
 	{"REFUSED", []error{ErrRefused, store.ErrRunning, relay.ErrDetached, backup.ErrExists, backup.ErrRefused, delivery.ErrSending, delivery.ErrResolved}},
 	{"NOT_FOUND", []error{ErrNotFound, jobs.ErrNoJob, jobs.ErrNoRun, fs.ErrNotExist, delivery.ErrNoChannel}},
 	{"UNHEALTHY", []error{ErrUnhealthy, backup.ErrBad}},
+	{"UNAVAILABLE", []error{store.ErrUnavailable}},
 }
 
 // kindError is an error whose text says all there is.

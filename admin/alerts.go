@@ -53,10 +53,14 @@ type serving struct {
 }
 
 // Started records that the relay is serving. It stores an alert if the previous relay did
-// not stop cleanly.
+// not stop cleanly. In a shared store it registers this replica until Stopped or Close, and
+// the leader raises that alert.
 func (l *Local) Started(ctx context.Context) error {
 	l.serves.Store(true) // a request may arrive before RunJobs begins
 	l.recordEncryption(ctx)
+	if l.shared {
+		return l.register(ctx)
+	}
 	now := l.now()
 	mark, err := json.Marshal(serving{Since: now, Version: l.o.Version})
 	if err != nil {
@@ -78,6 +82,9 @@ func (l *Local) Started(ctx context.Context) error {
 
 // Stopped records a clean shutdown and the rejections and stats since the last heartbeat.
 func (l *Local) Stopped(ctx context.Context) error {
+	if l.shared { // last, since the store may be replaced once it has no replicas
+		return errors.Join(l.o.Relay.Beat(ctx), l.o.Relay.RecordStats(ctx), l.unregister(ctx))
+	}
 	err := l.o.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(servingState, nil) })
 	return errors.Join(err, l.o.Relay.Beat(ctx), l.o.Relay.RecordStats(ctx))
 }

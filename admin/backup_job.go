@@ -70,6 +70,9 @@ func (l *Local) create(ctx context.Context, folder *backup.Folder, a BackupArgs,
 		l.checkAfterBadCopy(ctx, err)
 		return r, "", err
 	}
+	if err := t.Check(ctx); err != nil {
+		return r, "", fmt.Errorf("the backup is in %s, but was not recorded: %w", r.File, err)
+	}
 	t.Result = r
 	detail = fmt.Sprintf("%d items, %d hosts, %d bytes", r.Items, r.Enrolments, r.Bytes)
 	if err := l.log(ctx, "backup", backupLine{r, t.AskedBy}); err != nil {
@@ -104,6 +107,9 @@ func (l *Local) backup(ctx context.Context, t *jobs.Task) (string, error) {
 	}
 	l.rememberFolder()
 	detail = fmt.Sprintf("%s: %s", filepath.Base(r.File), detail)
+	if err := l.recordBackup(ctx, r); err != nil {
+		detail += troubled + "other replicas do not list it: " + err.Error()
+	}
 	done, err := l.backupFolder().PruneAfter(ctx, r)
 	if err = errors.Join(err, l.logPrune(ctx, done, Action{Actor: t.AskedBy, Reason: "after a backup"})); err != nil {
 		detail += troubled + "older ones could not be removed: " + err.Error()

@@ -27,6 +27,16 @@
 // it also checks [relay.PendingAccessChange] every second and uploads a revocation
 // record when needed. That loop is not a job, because the scheduler checks too rarely.
 //
+// # Replicas
+//
+// On a [store.Shared], each process renews an entry from [Local.Started] until
+// [Local.Stopped], and one of those in RunJobs holds the lease. That leader runs the
+// scheduled jobs and the off-site loop under its term, so the store rejects their writes
+// once another has taken over. A requested job runs in the process that received the
+// request, and file paths refer to that process. The leader reports a replica or a run as
+// crashed only after its own renewals have succeeded for a whole lease time, so a database
+// outage is not mistaken for one.
+//
 // # Alerts
 //
 // An alert is a row written in the transaction that caused it. This package writes

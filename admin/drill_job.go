@@ -147,7 +147,7 @@ func (l *Local) toDrill(ctx context.Context, file string, ids []age.Identity, t 
 			return e.Path, drill.FromBackup, none, nil
 		}
 	}
-	if t.AskedBy == jobs.BySchedule { // a store that came with its age, and the first backup is on its way
+	if t.AskedBy == jobs.BySchedule || l.shared { // the first backup is pending, or another replica has it
 		path, done, err := l.freshCopy(ctx, t)
 		return path, drill.FromNone, done, err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -251,6 +252,9 @@ func (l *Local) watchFolder(ctx context.Context) error {
 		troubles = append(troubles, trouble{kind: alertBackupSpace, text: l.shortfallProblem(v.shortfall)})
 	}
 	l.logFolder(problem)
+	if !l.leads(ctx) { // each replica has its own folder, and would clear the others' alerts
+		return nil
+	}
 	return l.alertOn(ctx, troubles)
 }
 
@@ -266,6 +270,13 @@ func (l *Local) logFolder(problem string) {
 		log.Info("the backup folder is usable again", "dir", l.o.Backups.Dir)
 	default:
 		log.Error("the backup folder cannot be used; mail is not affected", "err", problem)
+	}
+}
+
+// keepWatching scans a replica's folder until ctx ends. The disk job does that only on the leader.
+func (l *Local) keepWatching(ctx context.Context) {
+	for backoff.Sleep(ctx, time.Minute) == nil {
+		_ = l.watchFolder(ctx) // without a term it writes nothing
 	}
 }
 

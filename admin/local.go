@@ -55,6 +55,9 @@ type Options struct {
 	// ReplicaName names this process in the list of replicas. It need not be unique, and
 	// defaults to the host name.
 	ReplicaName string
+	// LeaseTime is how long a replica of a shared store, its lease and its runs outlive its
+	// last renewal. It renews four times as often. Zero means jobs.DefaultLeaseTime.
+	LeaseTime time.Duration
 	// Courier is the dispatcher that sends alerts. It is nil unless this process serves
 	// the relay; alerts then stay in the store.
 	Courier Courier
@@ -81,6 +84,8 @@ type Options struct {
 type Local struct {
 	o       Options
 	id      string // identifies this process
+	shared  bool   // the store is a store.Shared
+	member  membership
 	started time.Time
 	jobs    *jobs.Runner
 	policy  atomic.Pointer[backupPolicy]
@@ -93,15 +98,21 @@ type Local struct {
 
 var _ Service = (*Local)(nil)
 
-// RunJobs runs the scheduled jobs and the other background work until ctx is done.
+// RunJobs runs the scheduled jobs and the other background work until ctx is done. In a
+// shared store, most of it runs only while this replica is the leader.
 func (l *Local) RunJobs(ctx context.Context) error {
 	l.serves.Store(true)
 	ctx, stop := context.WithCancel(ctx)
 	var guard sync.WaitGroup
-	guard.Go(func() { l.guardSpace(ctx) })
 	guard.Go(func() { l.startWatching(ctx) })
-	if l.o.Offsite != nil {
-		guard.Go(func() { l.runOffsite(ctx) })
+	if l.shared {
+		guard.Go(func() { l.runReplica(ctx) })
+		guard.Go(func() { l.keepWatching(ctx) })
+	} else {
+		guard.Go(func() { l.guardSpace(ctx) })
+		if l.o.Offsite != nil {
+			guard.Go(func() { l.runOffsite(ctx) })
+		}
 	}
 	defer guard.Wait()
 	defer stop()
@@ -111,6 +122,7 @@ func (l *Local) RunJobs(ctx context.Context) error {
 // Close stops any unfinished runs.
 func (l *Local) Close() error {
 	err := l.jobs.Close()
+	l.stopRenewing()
 	l.awaitBegin(context.Background(), l.o.FolderTimeout)
 	return err
 }
@@ -132,6 +144,11 @@ func (l *Local) RotateEpoch(ctx context.Context, a Action) (string, error) {
 
 // Jobs implements [Service].
 func (l *Local) Jobs(ctx context.Context) ([]jobs.State, error) { return l.jobs.States(ctx) }
+
+func (l *Local) backupJob(ctx context.Context) (*jobs.State, error) {
+	states, err := l.jobs.States(ctx)
+	return Status{Jobs: states}.Job(JobBackup), err
+}
 
 // Runs implements [Service].
 func (l *Local) Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error) {
@@ -162,8 +179,9 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 // Run implements [Service].
 func (l *Local) Run(ctx context.Context, id int64) (jobs.Run, error) { return l.jobs.Find(ctx, id) }
 
-// Backups implements [Service]. If a bucket is configured, a location that cannot be
-// listed appears as an entry with a Problem and no manifest.
+// Backups implements [Service]. It lists no other replica's folder. If a bucket is
+// configured, a location that cannot be listed appears as an entry with a Problem and no
+// manifest.
 func (l *Local) Backups(ctx context.Context) ([]backup.Entry, error) {
 	v := l.viewFolder(ctx, listTimeouts*l.o.FolderTimeout)
 	switch {

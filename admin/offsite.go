@@ -61,12 +61,7 @@ type offsiteState struct {
 }
 
 // requestAudit makes the relay compare the bucket with the store soon.
-func (s *offsiteState) requestAudit() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *offsiteState) requestAudit() { signal(s.wake) }
 
 // runOffsite keeps the revocation record current until ctx ends. It is not a job,
 // because the scheduler is too slow to start one and to retry it.
@@ -77,15 +72,17 @@ func (l *Local) runOffsite(ctx context.Context) {
 	for failures := 0; ctx.Err() == nil; {
 		change, _ := l.accessChange(ctx) // status reports an unreadable store
 		now := time.Now()
-		if audit := !now.Before(auditAt); audit || change.Count > 0 && !now.Before(retryAt) {
+		if audit := !now.Before(auditAt) || failures == 0 && l.changedByPeer(ctx); audit || change.Count > 0 && !now.Before(retryAt) {
 			attempt, cancel := context.WithTimeout(ctx, backoff.Double(maxLag, 5*time.Minute, failures))
 			audit = audit || failures > 0
 			err := l.syncOffsite(attempt, audit)
 			cancel()
-			if ctx.Err() != nil {
+			if ctx.Err() != nil || errors.Is(err, store.ErrNotLeader) {
 				return
 			}
-			if failures = l.noteSync(ctx, err); failures > 0 {
+			if errors.Is(err, store.ErrUnavailable) { // not the bucket's failure; the next tick retries
+				auditAt = time.Time{}
+			} else if failures = l.noteSync(ctx, err); failures > 0 {
 				retryAt = time.Now().Add(backoff.Double(time.Second, 4*time.Second, failures-1))
 				auditAt = time.Now().Add(backoff.Double(time.Second, 15*time.Second, failures-1))
 			} else if audit {
@@ -102,7 +99,8 @@ func (l *Local) runOffsite(ctx context.Context) {
 }
 
 // FlushRevocations uploads the revocations, denials and rotations that are not in the
-// bucket yet. It is for a command, or a relay that has stopped its jobs.
+// bucket yet. It is for a command, or a relay that has stopped its jobs. If a shared store
+// has a leader, the upload is left to it.
 func (l *Local) FlushRevocations(ctx context.Context) error {
 	if l.o.Offsite == nil {
 		return nil
@@ -110,7 +108,11 @@ func (l *Local) FlushRevocations(ctx context.Context) error {
 	if change, err := l.accessChange(ctx); err != nil || change.Count == 0 {
 		return err
 	}
-	return l.syncOffsite(ctx, false)
+	flush := func(ctx context.Context) error { return l.syncOffsite(ctx, false) }
+	if l.shared {
+		return l.ifLeaderless(ctx, flush)
+	}
+	return flush(ctx)
 }
 
 // AccessStore is a Store that can export its revocations. A bucket requires one.
@@ -157,6 +159,9 @@ func (l *Local) syncOffsite(ctx context.Context, audit bool) error {
 	if err != nil {
 		return err
 	}
+	if err := l.checkTerm(ctx); err != nil {
+		return err
+	}
 	stored, err := l.o.Offsite.Folder.PutRecord(ctx, offsite.Record{Access: access, Config: folder.Config},
 		offsite.PutOptions{Key: l.o.Key, Recipients: folder.Recipients, Now: now, NewStore: l.o.Offsite.Init})
 	if err != nil {
@@ -189,8 +194,7 @@ func (l *Local) wantFirstBackup(ctx context.Context) error {
 	if err != nil || v.Backup != nil || v.earlierStore {
 		return err
 	}
-	states, err := l.jobs.States(ctx)
-	if j := (Status{Jobs: states}).Job(JobBackup); err != nil || j.Running != nil || j.Wanted != "" {
+	if j, err := l.backupJob(ctx); err != nil || j.Running != nil || j.Wanted != "" {
 		return err
 	}
 	return l.wantBackup(ctx, "the bucket has no backup")
@@ -218,7 +222,9 @@ func (l *Local) noteSync(ctx context.Context, err error) (failures int) {
 	case recovered:
 		log.Info("the bucket is up to date again")
 	}
-	v, noteErr := l.viewOffsite(ctx)
+	noteErr := l.publishSync(ctx)
+	v, viewErr := l.viewOffsite(ctx)
+	noteErr = errors.Join(noteErr, viewErr)
 	if retryUpload {
 		noteErr = errors.Join(noteErr, l.wantBackup(ctx, "the bucket is available again"))
 	}
@@ -245,7 +251,10 @@ func (l *Local) listOffsite(ctx context.Context, maxAge time.Duration) ([]offsit
 		return nil, err
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.list, s.listedAt = list, l.now()
+	s.mu.Unlock()
+	if err := l.publishListing(ctx, list); err != nil && l.leads(ctx) { // the leader's audit repeats a follower's listing
+		return nil, err
+	}
 	return list, nil
 }

@@ -38,6 +38,10 @@ func (l *Local) backupAndUpload(ctx context.Context, t *jobs.Task) (detail strin
 		}
 	}
 	r, retry := l.unsentBackup(t)
+	if retry && l.shared { // another replica may have uploaded a newer one
+		j, err := l.backupJob(ctx)
+		retry = err == nil && (j.LastOK == nil || j.LastOK.StartedAt.Before(r.At))
+	}
 	if detail = filepath.Base(r.File); !retry {
 		if detail, err = l.inFolder(l.backup)(ctx, t); err != nil {
 			return "", err
@@ -103,6 +107,9 @@ func (l *Local) upload(ctx context.Context, r backup.Receipt, t *jobs.Task) (det
 		return "", err
 	}
 	defer release()
+	if err := t.Check(ctx); err != nil {
+		return "", err
+	}
 	b, err := l.o.Offsite.Folder.Upload(ctx, l.o.Key, offsite.Local{File: file, Manifest: r, StoreDir: l.o.Backups.StoreDir, StoreCreated: created}, l.paced(t.Progress))
 	if err != nil {
 		return "", err
@@ -112,7 +119,10 @@ func (l *Local) upload(ctx context.Context, r backup.Receipt, t *jobs.Task) (det
 	if err := l.log(ctx, "backup-upload", backupLine{b.Receipt, t.AskedBy}); err != nil {
 		detail += troubled + "the relay log does not have the upload: " + err.Error()
 	}
-	done, err := l.o.Offsite.Folder.Prune(ctx, offsite.Retention{Keep: l.policy.Load().keep, StoreCreated: created, Checked: b.Name})
+	var done []backup.Decision
+	if err = t.Check(ctx); err == nil {
+		done, err = l.o.Offsite.Folder.Prune(ctx, offsite.Retention{Keep: l.policy.Load().keep, StoreCreated: created, Checked: b.Name})
+	}
 	if err = errors.Join(err, l.logPrune(ctx, done, Action{Actor: t.AskedBy, Reason: "after an upload"})); err != nil {
 		detail += troubled + "older off-site backups could not be removed: " + err.Error()
 	}
@@ -146,6 +156,11 @@ func (l *Local) pruneOffsite(ctx context.Context, dryRun bool, a Action) ([]back
 		return nil, err
 	}
 	defer release()
+	if !dryRun {
+		if err := l.checkNoUpload(ctx); err != nil {
+			return nil, err
+		}
+	}
 	done, err := l.o.Offsite.Folder.Prune(ctx, offsite.Retention{Keep: l.policy.Load().keep, StoreCreated: created, DryRun: dryRun})
 	if dryRun {
 		return done, err

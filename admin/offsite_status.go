@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -14,52 +13,43 @@ import (
 // offsiteView is an OffsiteStatus and what may be wrong with it.
 type offsiteView struct {
 	OffsiteStatus
-	late         bool            // this process has known of a change for over maxLag
-	missing      int             // revocations that the bucket has and the store lacks
-	earlierStore bool            // the bucket has backups only of another store with this key
-	wrongID      bool            // see Offsite.WrongIdentity
-	damaged      *offsite.Backup // this store's newest backup, if it is not good
+	late         bool // this process has known of a change for over maxLag
+	missing      int  // revocations that the bucket has and the store lacks
+	earlierStore bool // the bucket has backups only of another store with this key
+	wrongID      bool // see Offsite.WrongIdentity
+	damaged      bool // this store's newest backup is not good
 }
 
 // viewOffsite makes no request, so that a failing bucket cannot delay status.
 func (l *Local) viewOffsite(ctx context.Context) (v offsiteView, err error) {
-	var in store.Info
 	var change relay.AccessChange
-	if err := l.o.Store.View(ctx, func(r store.Reader) (err error) {
-		if in, err = r.Info(); err == nil {
-			change, err = relay.PendingAccessChange(r)
+	var listing bucketListing
+	var sync bucketSync
+	if err := l.o.Store.View(ctx, func(r store.Reader) error {
+		in, err := r.Info()
+		if err != nil {
+			return err
 		}
+		if change, err = relay.PendingAccessChange(r); err != nil {
+			return err
+		}
+		listing, sync, err = l.readBucket(r, in.CreatedAt)
 		return err
 	}); err != nil {
 		return v, err
 	}
-	s, now := &l.offsite, l.now()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	v.URL, v.CheckedAt, v.RevocationsAt, v.missing = l.o.Offsite.Folder.URL(), s.listedAt, s.record.At, s.record.Missing
-	if s.err != nil {
-		v.Error = s.err.Error()
-	}
+	now, contents := l.now(), listing.Contents
+	v.URL, v.CheckedAt, v.Backups, v.Backup, v.damaged = l.o.Offsite.Folder.URL(), listing.At, contents.Backups, contents.Newest, contents.Damaged
+	v.RevocationsAt, v.Error, v.missing = sync.RecordAt, sync.Error, sync.Missing
 	if change.Count > 0 {
 		v.Lag = max(now.Sub(change.Since), time.Millisecond).Seconds()
 		v.late = min(now.Sub(change.Since), now.Sub(l.started)) > maxLag
 	}
-	others := false
-	for _, b := range s.list {
-		switch {
-		case b.Ours && !b.StoreCreated.Equal(in.CreatedAt):
-			others = true
-		case b.Verified:
-			if v.Backups++; v.Backup == nil {
-				b.Age = now.Sub(b.Receipt.At)
-				v.Backup = &b.Entry
-			}
-		case v.Backup == nil && v.damaged == nil:
-			v.damaged = &b
-		}
+	if v.Backup != nil {
+		v.Backup.Age = now.Sub(v.Backup.Receipt.At)
 	}
 	v.wrongID = l.o.Offsite.WrongIdentity
-	v.earlierStore = others && v.Backup == nil && !l.o.Offsite.Init
+	v.earlierStore = contents.Others && v.Backup == nil && !l.o.Offsite.Init
 	return v, nil
 }
 
@@ -80,7 +70,7 @@ func (v offsiteView) troubles() []trouble {
 		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing)),
 		when(v.earlierStore, "earlier store", earlierStoreText),
 		when(v.wrongID, "identity", "the age identity does not match the recipient, so a restore would fail: correct one of them"),
-		when(v.damaged != nil, "damaged", "the newest off-site backup is damaged: take another with agentmbx relay backup"),
+		when(v.damaged, "damaged", "the newest off-site backup is damaged: take another with agentmbx relay backup"),
 	}
 }
 

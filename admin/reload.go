@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
@@ -21,7 +22,8 @@ type Reloader interface {
 type ReloadResult struct {
 	Applied     []string `json:"applied"`
 	NeedRestart []string `json:"need_restart"`
-	// Warning is set if the reload was applied but is missing from the relay log.
+	// Warning is set if the reload was applied but is missing from the relay log, or did
+	// not reach the other replicas.
 	Warning string `json:"warning,omitempty"`
 }
 
@@ -58,6 +60,9 @@ func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
 	if err != nil {
 		log.Error("configuration not reloaded", "err", err)
 		return ReloadResult{}, &kindError{ErrBadRequest, "configuration not reloaded: " + err.Error()}
+	}
+	if w := l.reloadWarning(ctx); w != "" {
+		res.Warning = strings.TrimPrefix(res.Warning+"; "+w, "; ")
 	}
 	log.Info("configuration reloaded", "applied", res.Applied, "need_restart", res.NeedRestart)
 	return res, nil

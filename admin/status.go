@@ -39,7 +39,8 @@ type Status struct {
 	Jobs       []jobs.State     `json:"jobs"`
 	// Evidence counts events by state. It is nil if the store has no evidence.
 	Evidence *evidence.Counts `json:"evidence,omitempty"`
-	// Backup is the newest verified backup in the folder, nil when there is none.
+	// Backup is the newest verified backup in the folder, or nil. On PostgreSQL it may be
+	// in another replica's folder.
 	Backup *backup.Entry `json:"backup"`
 	// Offsite is the state of the bucket, nil without one.
 	Offsite *OffsiteStatus `json:"offsite,omitempty"`
@@ -71,18 +72,28 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	if s.Status, err = l.o.Relay.Status(ctx); err != nil {
 		return s, err
 	}
-	s.Backend = BackendSQLite
+	if s.Backend = BackendSQLite; l.shared {
+		s.Backend = BackendPostgreSQL
+	}
 	if s.Jobs, err = l.jobs.States(ctx); err != nil {
 		return s, err
 	}
 	folder := l.viewFolder(ctx, l.o.FolderTimeout)
 	s.Backup, s.Problems = newest(folder.list), append(s.Problems, l.folderProblems(folder)...)
+	var ownBackup bool
 	err = l.o.Store.View(ctx, func(r store.Reader) error {
 		in, err := r.Info()
 		if err != nil {
 			return err
 		}
 		s.CreatedAt = in.CreatedAt
+		if s.Backup, ownBackup, err = l.newestBackup(r, folder.list); err != nil {
+			return err
+		}
+		leaderless, err := l.replicaStatus(r, &s)
+		if err != nil {
+			return err
+		}
 		if s.Denials, err = r.DenialCount(); err != nil {
 			return err
 		}
@@ -112,7 +123,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 		if err != nil {
 			return err
 		}
-		s.Problems = slices.Concat(s.Problems, full, stuck)
+		s.Problems = slices.Concat(s.Problems, leaderless, full, stuck)
 		return r.Queues(store.ByOldest, nil, func(q store.Queue) bool { s.Oldest = q.Oldest; return false })
 	})
 	if err != nil {
@@ -126,7 +137,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	if err := l.checkEncryption(ctx); err != nil && l.serves.Load() && l.policy.Load().backup.spec != "" {
 		s.Problems = append(s.Problems, "backups are "+err.Error())
 	}
-	s.Problems = slices.Concat(s.Problems, l.evidenceProblems(ctx, s), l.certificateProblems(), bucket, accounts, l.jobProblems(s, folder.listed))
+	s.Problems = slices.Concat(s.Problems, l.evidenceProblems(ctx, s), l.certificateProblems(), bucket, accounts, l.jobProblems(s, folder.listed && ownBackup))
 	return s, nil
 }
 
@@ -140,8 +151,8 @@ func newest(list []backup.Entry) *backup.Entry {
 	return nil
 }
 
-// jobProblems says what of the periodic work needs a person. listed says
-// whether the backup folder could be read.
+// jobProblems lists the problems of the scheduled jobs. listed reports whether the folder
+// that should contain the last backup was read.
 func (l *Local) jobProblems(s Status, listed bool) (list []string) {
 	for _, j := range s.Jobs {
 		if failed(j) && !l.restoredDuring(j) {
@@ -182,9 +193,17 @@ func (l *Local) overdue(j jobs.State, created time.Time) (age time.Duration, ove
 	return age, age > overdueAge && now.After(jobs.NextAfter(j.Schedule, since).Add(overdueAfter))
 }
 
+// problemsTimeout is how long Problems waits for a shared store.
+const problemsTimeout = 2 * time.Second
+
 // Problems returns the problems of the background work for public health checks. They
 // contain no paths or commands.
 func (l *Local) Problems(ctx context.Context) (list []string) {
+	if l.shared { // the database may hang
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, problemsTimeout)
+		defer cancel()
+	}
 	s := Status{}
 	var err error
 	if s.Jobs, err = l.jobs.States(ctx); err != nil {
@@ -205,14 +224,20 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 	if v := l.monitor.latest(); v.err != nil || v.unwritable != nil {
 		list = append(list, "the backup folder cannot be used")
 	}
-	err = l.o.Store.View(ctx, func(r store.Reader) (err error) { s.Deliveries, err = r.DeliveryCounts(); return err })
+	var leaderless []string
+	err = l.o.Store.View(ctx, func(r store.Reader) (err error) {
+		if s.Deliveries, err = r.DeliveryCounts(); err == nil {
+			leaderless, err = l.replicaStatus(r, &s)
+		}
+		return err
+	})
 	if err == nil && s.Deliveries[store.DeliveryReview]+s.Deliveries[store.DeliveryFailed] > 0 {
 		list = append(list, "alerts wait for a person")
 	}
 	s.Issuer = l.issuerState()
 	_, accounts := l.issuerProblems(s)
 	_, _, bucket := l.offsiteStatus(ctx, s.Job(JobBackup))
-	return slices.Concat(list, l.certificateProblems(), bucket, accounts)
+	return slices.Concat(list, leaderless, l.certificateProblems(), bucket, accounts)
 }
 
 func (l *Local) certificateProblems() []string {

@@ -33,13 +33,18 @@ func (l *Local) recorded(tx store.Tx, r jobs.Run, err error) error {
 	default:
 		return nil
 	}
-	if errors.Is(err, jobs.ErrStopped) || errors.Is(err, ErrBadRequest) || r.AskedBy != jobs.BySchedule && notBegun(err) {
+	if interrupted(r, err) || errors.Is(err, ErrBadRequest) || r.AskedBy != jobs.BySchedule && notBegun(err) {
 		return nil
 	}
 	if r.Outcome != store.OutcomeOK {
 		t.text = failureText(r, err)
 	}
 	return report(tx, r.FinishedAt, t)
+}
+
+// interrupted reports whether a run ended for a reason that says nothing about its job.
+func interrupted(r jobs.Run, err error) bool {
+	return errors.Is(err, jobs.ErrStopped) || errors.Is(err, store.ErrNotLeader) || r.Job == JobSweep && errors.Is(err, store.ErrUnavailable)
 }
 
 // notBegun reports whether a run was refused: who asked for it knows, and nothing is
@@ -61,6 +66,8 @@ func failureText(r jobs.Run, err error) string {
 		why = ": " + jobs.ErrCrashed.Error()
 	case errors.Is(err, backup.ErrNoRoom), errors.Is(err, store.ErrFull):
 		why = ": not enough disk space"
+	case errors.Is(err, store.ErrUnavailable):
+		why = ": the database was unavailable"
 	case errors.Is(err, offsite.ErrUnavailable), errors.Is(err, offsite.ErrRejected):
 		why = ": the bucket cannot be used"
 	case errors.Is(err, backup.ErrBad), errors.Is(err, ErrUnhealthy):
@@ -101,7 +108,7 @@ func diskTroubles(z store.Size, toldLow bool) []trouble {
 	if toldLow {
 		z.Free -= z.Free / 5
 	}
-	if diskLow(z) {
+	if z.Disk > 0 && diskLow(z) { // 0 means unknown
 		low.text = "the disk is nearly full: free some space or enlarge the disk; " + left
 	}
 	return []trouble{full, low}

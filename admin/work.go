@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // Names of the jobs.
@@ -44,12 +45,15 @@ func NewLocal(o Options) (*Local, error) {
 	if o.ReplicaName == "" {
 		o.ReplicaName, _ = os.Hostname() // the ID identifies a replica without a name
 	}
+	o.LeaseTime = cmp.Or(o.LeaseTime, jobs.DefaultLeaseTime)
 	l := &Local{o: o, id: uuid.NewString(), started: o.Now(), folder: make(chan struct{}, 1)}
+	_, l.shared = o.Store.(store.Shared)
+	l.member.elected, l.member.wake = make(chan *term, 1), make(chan struct{}, 1)
 	l.offsite.writing, l.offsite.wake = make(chan struct{}, 1), make(chan struct{}, 1)
 	l.policy.Store(&backupPolicy{schedule{o.BackupSchedule, l.started}, schedule{o.DrillSchedule, l.started}, o.Backups.Keep})
 	var err error
 	l.jobs, err = jobs.New(jobs.Options{
-		Store: o.Store, Code: Kind, Asked: logAsked, Recorded: l.recorded, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Backups.Log,
+		Store: o.Store, Code: Kind, Asked: logAsked, Recorded: l.recorded, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Backups.Log, LeaseTime: o.LeaseTime,
 		Jumped: func(ctx context.Context, by time.Duration) {
 			// What it cannot write it has logged; the next jump, or start, says it again.
 			_ = o.Relay.SuspectClock(ctx, fmt.Sprintf("the clock moved by %s while the relay ran", by.Round(time.Second)))
@@ -62,20 +66,20 @@ func NewLocal(o Options) (*Local, error) {
 // work lists the jobs of a store.
 func (l *Local) work() []jobs.Job {
 	list := []jobs.Job{
-		{Name: JobHeartbeat, Every: relay.BeatEvery, Timeout: time.Minute, Do: l.heartbeat},
+		{Name: JobHeartbeat, Every: relay.BeatEvery, EachReplica: true, Timeout: time.Minute, Do: l.heartbeat},
 		{Name: JobSweep, Every: relay.SweepEvery, AtStart: true, Do: l.sweep},
 		{Name: JobBackup, Cron: l.o.BackupSchedule, Timeout: 6 * time.Hour, Do: l.backupAndUpload},
 		{Name: JobDrill, Cron: l.o.DrillSchedule, Timeout: 6 * time.Hour, Do: l.drill},
 		{Name: JobBackupFile, Timeout: 6 * time.Hour, Do: l.onFile(l.backupFile)},
 		{Name: JobDrillFile, Timeout: 6 * time.Hour, Do: l.onFile(l.drillFile)},
 		{Name: JobVerify, Timeout: 6 * time.Hour, Do: l.onFile(l.verify)},
-		{Name: JobCheckpoint, Every: 5 * time.Minute, Timeout: 10 * time.Minute, Do: l.checkpoint},
+		{Name: JobCheckpoint, Every: 5 * time.Minute, EachReplica: true, Timeout: 10 * time.Minute, Do: l.checkpoint},
 		{Name: JobDisk, Every: time.Minute, Timeout: time.Minute, Do: l.disk},
 		{Name: JobDeny, Every: time.Minute, Timeout: time.Minute, Do: l.deny},
 		{Name: JobPurge, Due: purgeDue, Timeout: 6 * time.Hour, Do: l.purge},
 	}
 	if l.o.Issuer != nil {
-		list = append(list, jobs.Job{Name: JobJWKS, Every: 10 * time.Minute, AtStart: true, Timeout: time.Minute, Do: l.refreshKeys})
+		list = append(list, jobs.Job{Name: JobJWKS, Every: 10 * time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: l.refreshKeys})
 	}
 	if l.o.Courier != nil {
 		list = append(list, jobs.Job{Name: JobAlerts, Due: l.alertsDue, Timeout: 10 * time.Minute, Do: l.alerts})
@@ -150,6 +154,9 @@ func (l *Local) disk(ctx context.Context, _ *jobs.Task) (string, error) {
 	}
 	untold := errors.Join(l.watchDisk(ctx, z), l.watchFolder(ctx))
 	detail := fmt.Sprintf("%d bytes free, %d of data, %d of log", z.Free, z.Data, z.Log)
+	if z.Disk == 0 {
+		detail = fmt.Sprintf("%d bytes of data; free space is unknown", z.Data)
+	}
 	if z.Low {
 		return "", errors.Join(fmt.Errorf("%w: the disk is nearly full: new mail is refused: %s", ErrUnhealthy, detail), untold)
 	}

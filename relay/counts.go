@@ -52,6 +52,9 @@ func reasonIndex(why string) int {
 	return 5
 }
 
+// LongPolls returns the number of pulls that are waiting for mail.
+func (r *Relay) LongPolls() int { return r.polls.count() }
+
 // Counts returns the traffic counters. It does not read the store.
 func (r *Relay) Counts() Counts {
 	a := &r.activity

@@ -481,7 +481,7 @@ func TestStatesAreWholeAndFast(t *testing.T) {
 	same(t, "last that went well", brief(s.LastOK), `op ok "done"`)
 	reads := 0
 	ok(t, "view", r.store.View(ctx, func(rd store.Reader) error {
-		_, err := readRows(&counting{rd, &reads}, "backup", "")
+		_, err := r.readRows(&counting{rd, &reads}, "backup")
 		return err
 	}))
 	same(t, "reads for a job", reads, 5)

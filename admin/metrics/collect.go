@@ -152,6 +152,7 @@ func (g gauges) status(st admin.Status) {
 	g.at(descStart, st.StartedAt)
 	g.at(descCreated, st.CreatedAt)
 	g.at(descHeartbeat, st.Heartbeat)
+	g.replicas(st)
 	t := st.Totals
 	g.is(descItems, float64(t.Items-t.Held), "queued")
 	g.is(descItems, float64(t.Held), "held")
@@ -163,8 +164,10 @@ func (g gauges) status(st admin.Status) {
 	z := st.Store
 	g.is(descData, float64(z.Data))
 	g.is(descWAL, float64(z.Log))
-	g.is(descFree, float64(z.Free))
-	g.is(descDisk, float64(z.Disk))
+	if z.Disk > 0 { // else it is unknown
+		g.is(descFree, float64(z.Free))
+		g.is(descDisk, float64(z.Disk))
+	}
 	g.flag(descLow, z.Low)
 	g.flag(descClock, st.Clock != nil)
 	g.flag(descSweep, st.Clock != nil && !st.Clock.HeldUntil.IsZero())
@@ -176,6 +179,14 @@ func (g gauges) status(st admin.Status) {
 		g.at(descBackup, b.Receipt.At)
 		g.is(descBackupBytes, float64(b.Receipt.Bytes))
 	}
+}
+
+func (g gauges) replicas(st admin.Status) {
+	if st.Backend != admin.BackendPostgreSQL {
+		st.Replicas, st.Leader = 1, &admin.Replica{Self: true}
+	}
+	g.flag(descLeader, st.Leader != nil && st.Leader.Self)
+	g.is(descReplicas, float64(st.Replicas))
 }
 
 func (g gauges) job(j jobs.State) {

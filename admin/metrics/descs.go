@@ -22,6 +22,9 @@ var (
 	descHeartbeat = desc("heartbeat_timestamp_seconds", "The last heartbeat that the store took.")
 	descRetention = desc("retention_seconds", "How long mail is kept.")
 
+	descLeader   = desc("leader", "1 while this process runs the scheduled jobs. Always 1 on SQLite.")
+	descReplicas = desc("replicas", "Live replicas that serve the store. Always 1 on SQLite.")
+
 	descItems      = desc("items", "Items in the store: queued for their hosts, or held in quarantine.", "status")
 	descBytes      = desc("items_bytes", "Bytes of the items in the store, queued and held.")
 	descOldest     = desc("oldest_item_timestamp_seconds", "When the queued item was accepted that waits longest.")
