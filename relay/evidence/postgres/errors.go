@@ -1,18 +1,15 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
 )
-
-var errDSN = errors.New("the DSN is invalid: use postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode special characters in the password")
 
 // Error reports a failed connection or statement. It never includes the driver's or the
 // server's message, which may quote the DSN or an event.
@@ -22,10 +19,7 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	if e.Code == "" {
-		return "PostgreSQL: " + e.What
-	}
-	return fmt.Sprintf("PostgreSQL: %s (SQLSTATE %s)", e.What, e.Code)
+	return (*pgdriver.Error)(e).Error()
 }
 
 // SQLState returns Code, for libraries that retry transactions.
@@ -33,45 +27,23 @@ func (e *Error) SQLState() string { return e.Code }
 
 // SQLSTATE codes.
 const (
-	protocolViolation     = "08P01" // PgBouncer's code for all of its own errors
 	divisionByZero        = "22012"
 	invalidParameter      = "22023"
 	untranslatable        = "22P05"
-	invalidAuthorization  = "28000"
 	insufficientPrivilege = "42501"
-	undefinedObject       = "42704"
 	refusedEvent          = "MBX01" // raised by the schema, with the refusal's code as the detail
 )
 
-const (
-	noOutbox   = "this database has no outbox: run agentmbx evidence migrate"
-	noDatabase = "no such database: check its name in the DSN, or create it"
-	conflict   = "the transaction conflicted with another one: retry it"
-	restarting = "the server is stopping or starting: try again when it is up"
-)
+const noOutbox = "this database has no outbox: run agentmbx evidence migrate"
 
-// advice gives the cause and the next step for a SQLSTATE.
+// advice gives the cause and the next step for the SQLSTATEs that are specific to the outbox.
 var advice = map[string]string{
 	"22021": "an ID contains a NUL or is not UTF-8: remove those bytes",
-	"25006": "the database is read-only: connect to the primary server, and check default_transaction_read_only",
-	"25P02": "an earlier statement aborted the transaction: roll it back",
-	"28000": "the server rejected the login role: check that it exists and has LOGIN",
-	"28P01": "authentication failed: check the user name and password in the DSN",
-	"3D000": noDatabase,
 	"3F000": noOutbox,
-	"40001": conflict,
-	"40P01": conflict,
 	"42501": "permission denied: GRANT " + RelayRole + " (relays) or " + AppRole + " (producers) to the login role",
 	"42704": noOutbox,
 	"42883": "the outbox is missing or out of date: run agentmbx evidence migrate",
 	"42P06": "the database has a schema named evidence that is not an outbox: rename it, or use another database",
-	"53100": "the server's disk is full: free some space",
-	"53300": "too many connections: close some, or raise max_connections or the role's connection limit",
-	"55P03": "timed out waiting for a lock: try again, or raise lock_timeout",
-	"57014": "the server cancelled the statement: try again, or raise statement_timeout",
-	"57P01": restarting,
-	"57P02": restarting,
-	"57P03": restarting,
 }
 
 // plain converts a driver error to one that is safe to show. It returns this package's
@@ -79,7 +51,6 @@ var advice = map[string]string{
 func plain(err error) error {
 	var ours *Error
 	var refused *evidence.RefusedError
-	var connect *pgconn.ConnectError
 	var pg *pgconn.PgError
 	switch {
 	case err == nil, errors.As(err, &ours), errors.As(err, &refused):
@@ -88,20 +59,19 @@ func plain(err error) error {
 		return context.Canceled
 	case errors.Is(err, pgx.ErrTxClosed):
 		return &Error{What: "the transaction has ended: write events before you commit"}
-	case errors.As(err, &connect):
-		return connectError(connect)
-	case !errors.As(err, &pg):
-		return networkError(err)
+	case errors.As(err, new(*pgconn.ConnectError)), !errors.As(err, &pg):
 	case pg.Code == refusedEvent:
 		return &evidence.RefusedError{Code: pg.Detail, Text: pg.Message}
 	case pg.Code == untranslatable:
 		return &evidence.RefusedError{Code: evidence.CodeBadPayload, Text: "payload: PostgreSQL can't store the character \\u0000"}
+	case advice[pg.Code] != "":
+		return &Error{advice[pg.Code], pg.Code}
 	}
-	return serverError(pg)
-}
-
-func serverError(pg *pgconn.PgError) *Error {
-	return &Error{cmp.Or(poolerAdvice(pg), advice[pg.Code], "the request failed: see the server's log"), pg.Code}
+	err = pgdriver.Explain(err)
+	if explained, ok := err.(*pgdriver.Error); ok {
+		return (*Error)(explained)
+	}
+	return err
 }
 
 // roleError converts an error from the start of a transaction, where the role is set.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
 )
 
 // Whatever is wrong with a DSN, no error repeats a part of it.
@@ -49,7 +50,7 @@ func TestErrorsKeepTheDSN(t *testing.T) {
 		_, err2 := OpenProducer(ctx, tt.dsn)
 		_, err3 := Migrate(ctx, tt.dsn)
 		cancel()
-		if got, want := CheckDSN(tt.dsn) != nil, errors.Is(err, errDSN); got != want {
+		if got, want := CheckDSN(tt.dsn) != nil, errors.Is(err, pgdriver.ErrDSN); got != want {
 			t.Errorf("%s: CheckDSN refuses it: got %v; want %v", tt.name, got, want)
 		}
 		for _, err := range []error{err, err2, err3} {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
 )
 
 // Each numbered file is one step of the schema.
@@ -39,7 +40,7 @@ var migrationTx = pgx.TxOptions{BeginQuery: begin + `; SET LOCAL role TO DEFAULT
 // role. When a privilege is missing, the error lists the statements that grant it. These
 // name the role and the database; errors contain no other part of the DSN.
 func Migrate(ctx context.Context, dsn string) (version int, err error) {
-	c, err := parseDSN(dsn)
+	c, err := pgdriver.ParseDSN(dsn)
 	if err != nil {
 		return 0, err
 	}

@@ -1,40 +1,16 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
 )
-
-// connectTimeout applies when the DSN has no connect_timeout.
-const connectTimeout = 20 * time.Second
-
-// parseDSN returns a configuration that works through a transaction pooler. It adds no
-// startup parameter: PgBouncer rejects most, and passes application_name on to later clients.
-func parseDSN(dsn string) (*pgxpool.Config, error) {
-	c, err := pgxpool.ParseConfig(dsn) // its errors quote the DSN
-	if file := (*fs.PathError)(nil); errors.As(err, &file) {
-		return nil, fmt.Errorf("cannot read a file that the DSN names (%w): check sslrootcert, sslcert and sslkey", file.Err)
-	}
-	if err != nil {
-		return nil, errDSN
-	}
-	c.ConnConfig.DefaultQueryExecMode = unnamed
-	c.ConnConfig.ConnectTimeout = cmp.Or(c.ConnConfig.ConnectTimeout, connectTimeout)
-	c.ConnConfig.DialFunc = outbound.Dial
-	c.ConnConfig.LookupFunc = outbound.LookupHost
-	return c, nil
-}
 
 // unnamed parses and runs a statement in one round trip and leaves no prepared statement
 // on the server connection.
@@ -57,7 +33,7 @@ type rolePool struct {
 }
 
 func connect(ctx context.Context, dsn, role string) (*rolePool, error) {
-	c, err := parseDSN(dsn)
+	c, err := pgdriver.ParseDSN(dsn)
 	if err != nil {
 		return nil, err
 	}

@@ -32,6 +32,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
 )
 
 // Roles to grant to login roles. Migrate creates them without LOGIN.
@@ -65,7 +66,7 @@ func Open(ctx context.Context, dsn string) (*Outbox, error) {
 
 // CheckDSN returns an error if dsn is invalid. It does not connect.
 func CheckDSN(dsn string) error {
-	_, err := parseDSN(dsn)
+	_, err := pgdriver.ParseDSN(dsn)
 	return err
 }
 
