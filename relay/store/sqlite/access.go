@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -86,14 +87,14 @@ type AccessDenyList struct {
 // Access returns the store's access record, read from one snapshot.
 func (s *Store) Access(ctx context.Context) (a Access, err error) {
 	err = s.View(ctx, func(r store.Reader) (err error) {
-		a, err = r.(reader).access()
+		a, err = access(r.(reader))
 		return err
 	})
 	return a, err
 }
 
 // access reads the record of a store of any schema.
-func (r reader) access() (Access, error) {
+func access(r reader) (Access, error) {
 	in, err := r.Info()
 	if err != nil {
 		return Access{}, err
@@ -104,39 +105,39 @@ func (r reader) access() (Access, error) {
 		query string
 		add   func(row)
 	}{
-		{1, r.c.enrolments("SELECT " + enrolmentColumns + " FROM enrolments WHERE revoked_at IS NOT NULL ORDER BY host_pubkey"),
-			func(row row) { a.Revoked = append(a.Revoked, RevokedEnrolment(enrolment(row))) }},
-		{1, "SELECT " + rotationColumns + " FROM rotations ORDER BY at, old_pubkey",
-			func(row row) { a.Rotations = append(a.Rotations, AccessRotation(rotationRow(row))) }},
-		{7, "SELECT " + rotationColumns + ", publisher, old_pubkey IN (SELECT host_pubkey FROM enrolments) FROM published_rotations ORDER BY at, rowid",
+		{1, r.Conn.EnrolmentQuery("SELECT " + tables.EnrolmentColumns + " FROM enrolments WHERE revoked_at IS NOT NULL ORDER BY host_pubkey"),
+			func(row row) { a.Revoked = append(a.Revoked, RevokedEnrolment(tables.EnrolmentOf(row))) }},
+		{1, "SELECT " + tables.RotationColumns + " FROM rotations ORDER BY at, old_pubkey",
+			func(row row) { a.Rotations = append(a.Rotations, AccessRotation(tables.RotationOf(row))) }},
+		{7, "SELECT " + tables.RotationColumns + ", publisher, old_pubkey IN (SELECT host_pubkey FROM enrolments) FROM published_rotations ORDER BY at, rowid",
 			func(row row) {
-				a.Published = append(a.Published, PublishedLink{AccessRotation(rotationRow(row)), row.key(5), row.int(6) == 1})
+				a.Published = append(a.Published, PublishedLink{AccessRotation(tables.RotationOf(row)), row.Key(5), row.Int(6) == 1})
 			}},
-		{1, "SELECT " + denialColumns + " FROM deny ORDER BY id",
-			func(row row) { a.Denials = append(a.Denials, AccessDenial(denialOf(row))) }},
-		{4, "SELECT " + denyListColumns + " FROM deny_lists ORDER BY jti",
-			func(row row) { a.DenyLists = append(a.DenyLists, AccessDenyList(denyListOf(row))) }},
-		{8, "SELECT " + policyColumns + " FROM policies ORDER BY subject, kind",
+		{1, "SELECT " + tables.DenialColumns + " FROM deny ORDER BY id",
+			func(row row) { a.Denials = append(a.Denials, AccessDenial(tables.DenialOf(row))) }},
+		{4, "SELECT " + tables.DenyListColumns + " FROM deny_lists ORDER BY jti",
+			func(row row) { a.DenyLists = append(a.DenyLists, AccessDenyList(tables.DenyListOf(row))) }},
+		{8, "SELECT " + tables.PolicyColumns + " FROM policies ORDER BY subject, kind",
 			func(row row) {
-				a.Policies = append(a.Policies, AccessPolicy{row.text(0), row.text(1), row.text(2), row.time(3)})
+				a.Policies = append(a.Policies, AccessPolicy{row.Text(0), row.Text(1), row.Text(2), row.Time(3)})
 			}},
 	} {
 		if in.Schema < table.since {
 			continue
 		}
-		if err := r.c.query(func(row row) error { table.add(row); return nil }, table.query); err != nil {
+		if err := r.Conn.Query(func(row row) error { table.add(row); return nil }, table.query); err != nil {
 			return Access{}, err
 		}
 	}
 	if in.Schema >= 2 {
-		if a.Lifted, err = r.liftedDenials(); err != nil {
+		if a.Lifted, err = r.LiftedDenials(); err != nil {
 			return Access{}, err
 		}
 	}
-	if a.FormerKeys, err = r.formerRelayKeys(in.RelayKey); err != nil {
+	if a.FormerKeys, err = formerRelayKeys(r, in.RelayKey); err != nil {
 		return Access{}, err
 	}
-	a.LastDenial, err = r.lastDenial()
+	a.LastDenial, err = lastDenial(r)
 	return a, err
 }
 

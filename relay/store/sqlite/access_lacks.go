@@ -3,6 +3,7 @@ package sqlite
 import (
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -23,7 +24,7 @@ func (a Access) Lacks(old Access, at time.Time) (n int) {
 		}
 	}
 	// A bulk unblock can push its own tombstones out of the list.
-	overflowed := len(a.Lifted) >= keepLifted && a.LastDenial >= old.LastDenial
+	overflowed := len(a.Lifted) >= tables.KeepLifted && a.LastDenial >= old.LastDenial
 	for _, d := range withoutLifted(old.Denials, a.Lifted) {
 		if !overflowed && !denied[[2]string{d.HostFP, d.ClientID}] && (d.Until.IsZero() || d.Until.After(at)) {
 			n++

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -23,9 +24,9 @@ func TestAccessLacks(t *testing.T) {
 		{"another host revoked", Access{Revoked: revoked(2), Denials: old.Denials}, 0, 1},
 		{"block lost", Access{Revoked: revoked(1)}, 0, 1},
 		{"block expired", Access{Revoked: revoked(1)}, 2 * time.Hour, 0},
-		{"block lifted", Access{Revoked: revoked(1), Lifted: []LiftedDenial{{1, block.digest()}}}, 0, 0},
+		{"block lifted", Access{Revoked: revoked(1), Lifted: []LiftedDenial{{ID: 1, Digest: block.digest()}}}, 0, 0},
 		{"block renumbered", Access{Revoked: revoked(1), Denials: []AccessDenial{{ID: 7, HostFP: "a"}}}, 0, 0},
-		{"bulk unblock", Access{Revoked: revoked(1), Lifted: make([]LiftedDenial, keepLifted), LastDenial: 2000}, 0, 0},
+		{"bulk unblock", Access{Revoked: revoked(1), Lifted: make([]LiftedDenial, tables.KeepLifted), LastDenial: 2000}, 0, 0},
 	} {
 		if got := c.a.Lacks(old, now.Add(c.after)); got != c.want {
 			t.Errorf("%s: got %d; want %d", c.name, got, c.want)

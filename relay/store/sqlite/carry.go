@@ -2,17 +2,18 @@ package sqlite
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"time"
 
+	sqlite3 "modernc.org/sqlite/lib"
+
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
-	sqlite3 "modernc.org/sqlite/lib"
 )
 
 // Renewal says how a backup's file becomes the next store.
@@ -103,7 +104,7 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 		from = &File{path: r.Salvage.path, c: r.Salvage.c, info: r.Salvage.info}
 	} else if current != "" {
 		if from, err = OpenFile(current); err != nil {
-			return done, also(err, ErrReplaced)
+			return done, tables.Tag(err, ErrReplaced)
 		}
 		defer func() { err = errors.Join(err, from.Close()) }()
 	}
@@ -118,12 +119,12 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 		if !errors.Is(err, ErrReplaced) {
 			err = plain(err, path)
 		}
-		if err = errors.Join(err, c.close()); err == nil {
+		if err = errors.Join(err, c.Close()); err == nil {
 			err = safefile.Sync(path)
 		}
 	}()
-	backup, _ := (reader{c}).Info() // migrate says what is wrong with it
-	c.failed = nil
+	backup, _ := (reader{Conn: c}).Info() // migrate says what is wrong with it
+	c.Failed = nil
 	if err := migrate(c, false, Options{Now: func() time.Time { return r.At }}); err != nil {
 		return done, err
 	}
@@ -131,7 +132,7 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 	if from == nil {
 		return y.run(ctx, path, current)
 	}
-	y.from, y.schema = reader{from.c}, from.info.Schema
+	y.from, y.schema = reader{Conn: from.c}, from.info.Schema
 	done, err = y.run(ctx, path, from.path)
 	if r.Salvage == nil || y.current == nil || !errors.Is(err, ErrReplaced) || !Damaged(err) {
 		return done, err
@@ -144,26 +145,26 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 }
 
 func newCarry(c *conn, r Renewal, backupSchema int) *carry {
-	t := newTx(c, func() int64 { return math.MaxInt64 }, func() int64 { return r.At.UnixMilli() })
+	t := tables.NewTx(c, func() int64 { return math.MaxInt64 }, func() int64 { return r.At.UnixMilli() })
 	return &carry{t: t, r: r, backup: backupSchema, records: r.Access, retired: map[wire.PublicKey]store.Enrolment{}}
 }
 
 // run merges into the file at path in one transaction, and checks the result. current
 // names the replaced store in errors.
 func (c *carry) run(ctx context.Context, path, current string) (Carried, error) {
-	c.t.begin()
-	if _, err := c.t.c.exec("BEGIN IMMEDIATE"); err != nil {
+	c.t.Begin()
+	if _, err := c.t.Conn.Exec("BEGIN IMMEDIATE"); err != nil {
 		return Carried{}, err
 	}
 	if err := c.during(ctx, func() error { return c.renew(ctx) }); err != nil {
-		if c.schema > 0 && c.from.c.failed != nil && ctx.Err() == nil {
-			err = also(plain(err, current), ErrReplaced)
+		if c.schema > 0 && c.from.Conn.Failed != nil && ctx.Err() == nil {
+			err = tables.Tag(plain(err, current), ErrReplaced)
 		}
-		c.t.c.failed = nil
-		_, e := c.t.c.exec("ROLLBACK")
+		c.t.Conn.Failed = nil
+		_, e := c.t.Conn.Exec("ROLLBACK")
 		return Carried{}, errors.Join(err, e)
 	}
-	if _, err := c.t.c.exec("COMMIT"); err != nil || !c.checksAfterCommit() {
+	if _, err := c.t.Conn.Exec("COMMIT"); err != nil || !c.checksAfterCommit() {
 		return c.done, err
 	}
 	rows, err := openImmutable(path)
@@ -171,8 +172,8 @@ func (c *carry) run(ctx context.Context, path, current string) (Carried, error) 
 		return Carried{}, err
 	}
 	// SQLite tests CHECK constraints only on a connection that can write.
-	err = c.finish(ctx, checkParallel(ctx, c.t.c, rows, 0))
-	return c.done, errors.Join(err, rows.close())
+	err = c.finish(ctx, checkParallel(ctx, c.t.Conn, rows, 0))
+	return c.done, errors.Join(err, rows.Close())
 }
 
 // checksAfterCommit reports whether no retry depends on rolling the merge back. A second
@@ -184,7 +185,7 @@ func (c *carry) finish(ctx context.Context, checkErr error) error {
 	if checkErr != nil {
 		err := fmt.Errorf("the restored store does not agree with itself: %w", checkErr)
 		if c.schema > 0 && errors.Is(err, ErrDamaged) { // the backup was consistent before the merge
-			err = also(err, ErrReplaced)
+			err = tables.Tag(err, ErrReplaced)
 		}
 		return err
 	}
@@ -264,9 +265,9 @@ var carriers = []struct {
 // during runs fn, whose queries of either store end with ctx.
 func (c *carry) during(ctx context.Context, fn func() error) error {
 	if c.schema == 0 {
-		return c.t.c.during(ctx, fn)
+		return c.t.Conn.During(ctx, fn)
 	}
-	return c.t.c.during(ctx, func() error { return c.from.c.during(ctx, fn) })
+	return c.t.Conn.During(ctx, func() error { return c.from.Conn.During(ctx, fn) })
 }
 
 // readCurrent reads the replaced store's access state and its relation to the backup.
@@ -274,7 +275,7 @@ func (c *carry) readCurrent() (err error) {
 	if c.schema == 0 {
 		return nil
 	}
-	a, err := c.from.access()
+	a, err := access(c.from)
 	if err != nil {
 		return err
 	}
@@ -317,8 +318,8 @@ func (c *carry) renew(ctx context.Context) (err error) {
 	}
 	for _, set := range []func() error{
 		func() error { return c.t.SetEpoch(c.r.Epoch) },
-		c.endRuns, c.begin, c.report, c.alert, c.restored, c.t.counters.flush,
-		func() error { return unseal(c.t.c) },
+		c.endRuns, c.begin, c.report, c.alert, c.restored, c.t.Counters.Flush,
+		func() error { return unseal(c.t.Conn) },
 	} {
 		if err := set(); err != nil {
 			return err
@@ -327,34 +328,34 @@ func (c *carry) renew(ctx context.Context) (err error) {
 	if c.checksAfterCommit() {
 		return ctx.Err()
 	}
-	return c.finish(ctx, check(c.t.c, 0))
+	return c.finish(ctx, check(c.t.Conn, 0))
 }
 
 // whose marks an error of carrying that what is carried is at fault for: it does
 // not fit, or cannot be decoded. A statement that failed is the fault of its own
 // store otherwise, and Renew knows those of the replaced one.
 func (c *carry) whose(err error) error {
-	if c.schema == 0 || c.from.c.failed != nil || errors.Is(err, errBackup) {
+	if c.schema == 0 || c.from.Conn.Failed != nil || errors.Is(err, errBackup) {
 		return err
 	}
-	switch failed := c.t.c.failed; {
+	switch failed := c.t.Conn.Failed; {
 	case failed == nil:
 	case code(failed) == sqlite3.SQLITE_CONSTRAINT, code(failed) == sqlite3.SQLITE_MISMATCH, code(failed) == sqlite3.SQLITE_TOOBIG:
 	default:
 		return err
 	}
-	return also(also(err, ErrDamaged), ErrReplaced)
+	return tables.Tag(tables.Tag(err, ErrDamaged), ErrReplaced)
 }
 
 // begin leaves the state a restored store starts with.
 func (c *carry) begin() error {
 	if c.r.Consume != "" {
-		paths, err := restoredPaths(c.t.reader)
+		paths, err := restoredPaths(c.t.Reader)
 		if err != nil {
 			return err
 		}
 		paths[c.r.Consume] = c.r.At.UTC()
-		if err := c.t.setJSON(stateRestored, paths); err != nil {
+		if err := c.t.SetJSON(stateRestored, paths); err != nil {
 			return err
 		}
 	}
@@ -363,7 +364,7 @@ func (c *carry) begin() error {
 			return err
 		}
 	}
-	return c.t.setJSON(stateWanted+"backup", "a restore")
+	return c.t.SetJSON(stateWanted+"backup", "a restore")
 }
 
 // report logs the restore with what it carried.
@@ -378,25 +379,17 @@ func (c *carry) report() (err error) {
 	return c.t.AppendLog(c.r.At, "restore", receipt)
 }
 
-func (t *tx) setJSON(name string, v any) error {
-	value, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return t.SetState(name, value)
-}
-
 // floors keeps every sequence number above what either store handed out.
 func (c *carry) floors() error {
-	return c.from.c.query(func(r row) error {
-		q, err := c.t.counters.queue(r.key(0))
+	return c.from.Conn.Query(func(r row) error {
+		q, err := c.t.Counters.Queue(r.Key(0))
 		if err != nil {
 			return err
 		}
-		if next := r.int(1); next > q.now.nextSeq {
-			now := q.now
-			now.nextSeq = next
-			set(c.t.counters, q, now)
+		if next := r.Int(1); next > q.Now.NextSeq {
+			now := q.Now
+			now.NextSeq = next
+			tables.SetCounter(c.t.Counters, q, now)
 			c.done.SeqFloors++
 		}
 		return nil
@@ -407,15 +400,15 @@ func (c *carry) floors() error {
 // senders must send them again. The relay's own notices do not count.
 func (c *carry) newerMail() error {
 	// A cancellable query costs a goroutine, so only the outer scan watches ctx.
-	ctx := c.t.c.context()
-	c.t.c.ctx = nil
-	defer func() { c.t.c.ctx = ctx }()
+	ctx := c.t.Conn.Context()
+	c.t.Conn.Ctx = nil
+	defer func() { c.t.Conn.Ctx = ctx }()
 	count := func(r row) error {
-		key, accepted := store.DedupKey{Sender: r.key(0), ItemID: r.text(1), Target: r.key(2)}, r.time(3)
-		if d, err := c.t.dedupRow(key.Sender, key.ItemID, key.Target); err == nil && d.Seq != 0 && !accepted.After(d.AcceptedAt) {
+		key, accepted := store.DedupKey{Sender: r.Key(0), ItemID: r.Text(1), Target: r.Key(2)}, r.Time(3)
+		if d, err := c.t.DedupRow(key.Sender, key.ItemID, key.Target); err == nil && d.Seq != 0 && !accepted.After(d.AcceptedAt) {
 			return nil // the usual case: the backup has this item
 		}
-		d, acked, err := c.t.findAcked(key, c.t.recentKeys)
+		d, acked, err := c.t.FindAcked(key, c.t.RecentKeys)
 		if redelivered := acked && accepted.After(d.AcceptedAt); err == nil && (d.Seq == 0 || redelivered) {
 			c.done.NewerMail++
 		}
@@ -424,23 +417,21 @@ func (c *carry) newerMail() error {
 	if c.r.Salvage != nil {
 		return c.r.Salvage.queued(ctx, count)
 	}
-	return c.from.c.query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
+	return c.from.Conn.Query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
 }
 
 // attempt undoes what fn did when it fails.
 func (c *carry) attempt(fn func() error) error {
-	c.t.next()
-	if _, err := c.t.c.exec("SAVEPOINT attempt"); err != nil {
+	if _, err := c.t.Conn.Exec("SAVEPOINT attempt"); err != nil {
 		return err
 	}
-	err := fn()
-	if err != nil && c.t.c.failed == nil {
-		c.t.back()
-		if _, e := c.t.c.exec("ROLLBACK TO attempt"); e != nil {
+	err := c.t.Call(fn)
+	if err != nil && c.t.Conn.Failed == nil {
+		if _, e := c.t.Conn.Exec("ROLLBACK TO attempt"); e != nil {
 			return errors.Join(err, e)
 		}
 	}
-	if _, e := c.t.c.exec("RELEASE attempt"); e != nil {
+	if _, e := c.t.Conn.Exec("RELEASE attempt"); e != nil {
 		return errors.Join(err, e)
 	}
 	return err
@@ -452,5 +443,5 @@ func (c *carry) warn(format string, args ...any) {
 
 // rotatedAway reports whether a key has a successor.
 func (c *carry) rotatedAway(key wire.PublicKey) (bool, error) {
-	return c.t.c.one(func(row) {}, "SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
+	return c.t.Conn.One(func(row) {}, "SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
 }

@@ -12,8 +12,8 @@ import (
 // stay until they expire or the host enrols again.
 func (c *carry) forgotten() error {
 	var keys []wire.PublicKey
-	if err := c.t.c.query(func(r row) error {
-		if key, err := wire.ParsePublicKey(r.text(0)); err == nil {
+	if err := c.t.Conn.Query(func(r row) error {
+		if key, err := wire.ParsePublicKey(r.Text(0)); err == nil {
 			keys = append(keys, key)
 		}
 		return nil
@@ -32,7 +32,7 @@ func (c *carry) forgotten() error {
 // purged marks the keys that were purged after the backup, so that the relay removes
 // their data again. The items that they sent go at once, before a host can pull them.
 func (c *carry) purged() error {
-	if err := c.t.counters.flush(); err != nil { // once, not for each key
+	if err := c.t.Counters.Flush(); err != nil { // once, not for each key
 		return err
 	}
 	senders, targets := map[wire.PublicKey]bool{}, map[wire.PublicKey]bool{}
@@ -45,7 +45,7 @@ func (c *carry) purged() error {
 			if err := c.markPurging(e.Key); err != nil {
 				return err
 			}
-			if err := c.t.reader.SharesOf(e.Key, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool {
+			if err := c.t.Reader.SharesOf(e.Key, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool {
 				targets[target] = true
 				return true
 			}); err != nil {

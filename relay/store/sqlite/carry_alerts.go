@@ -4,28 +4,29 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
 // stale takes out of the backup what no copy has. One that was not made by Copy, such
 // as the store that an earlier restore kept, says of alerts that they are to be sent
 // which were sent since, and has evidence that was delivered.
 func (c *carry) stale() error {
-	if err := c.t.leaveNothing(func() error { _, err := c.t.c.exec("DELETE FROM alerts"); return err }); err != nil {
+	if err := c.t.Erasing(func() error { _, err := c.t.Conn.Exec("DELETE FROM alerts"); return err }); err != nil {
 		return err
 	}
-	if _, err := c.t.dropDeliveries("state NOT IN " + keptStates); err != nil {
+	if _, err := c.t.DropDeliveries("state NOT IN " + keptStates); err != nil {
 		return err
 	}
-	_, err := c.t.dropEvidence("state = 'delivered'")
+	_, err := c.t.DropEvidenceWhere("state = 'delivered'")
 	return err
 }
 
 // alerts takes over those that nobody has made deliveries of.
 func (c *carry) alerts() error {
-	return c.from.c.query(func(r row) error {
+	return c.from.Conn.Query(func(r row) error {
 		c.done.Alerts++
-		return c.t.AddAlert(alertOf(r))
-	}, "SELECT "+alertColumns+" FROM alerts ORDER BY id")
+		return c.t.AddAlert(tables.AlertOf(r))
+	}, "SELECT "+tables.AlertColumns+" FROM alerts ORDER BY id")
 }
 
 // deliveries takes over what became of each alert: the replaced store's word is the
@@ -34,21 +35,21 @@ func (c *carry) alerts() error {
 func (c *carry) deliveries() error {
 	if c.supersedes("deliveries") {
 		var mine []string
-		if err := c.t.c.query(func(r row) error { mine = append(mine, r.text(0)); return nil }, "SELECT id FROM deliveries"); err != nil {
+		if err := c.t.Conn.Query(func(r row) error { mine = append(mine, r.Text(0)); return nil }, "SELECT id FROM deliveries"); err != nil {
 			return err
 		}
 		for _, id := range mine {
-			there, err := c.from.c.one(func(row) {}, "SELECT 1 FROM deliveries WHERE id = ?", id)
+			there, err := c.from.Conn.One(func(row) {}, "SELECT 1 FROM deliveries WHERE id = ?", id)
 			if err == nil && !there {
-				_, err = c.t.dropDeliveries("id = ?", id)
+				_, err = c.t.DropDeliveries("id = ?", id)
 			}
 			if err != nil {
 				return err
 			}
 		}
 	}
-	return c.from.c.query(func(r row) error {
-		d := deliveryOf(r)
+	return c.from.Conn.Query(func(r row) error {
+		d := tables.DeliveryOf(r)
 		was, err := c.t.Delivery(d.ID)
 		if err == nil && was == d {
 			return nil
@@ -58,7 +59,7 @@ func (c *carry) deliveries() error {
 		}
 		c.done.Deliveries++
 		return c.t.PutDelivery(d)
-	}, "SELECT "+deliveryColumns+" FROM deliveries")
+	}, "SELECT "+tables.DeliveryColumns+" FROM deliveries")
 }
 
 // alert tells the operator of the restore.

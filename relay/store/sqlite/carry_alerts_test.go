@@ -33,7 +33,7 @@ func delivered(id, state string, at time.Time) story {
 func settled(ids ...string) story {
 	return func(tx store.Tx) error {
 		for _, id := range ids {
-			if _, err := tx.(*txOfTest).dropDeliveries("id = ?", id); err != nil {
+			if _, err := tx.(*txOfTest).DropDeliveries("id = ?", id); err != nil {
 				return err
 			}
 		}

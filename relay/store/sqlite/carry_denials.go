@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
 // denied is the subject of a denial, and its source.
@@ -17,8 +18,8 @@ func (d AccessDenial) who() denied { return denied{d.HostFP, d.ClientID, d.Sourc
 
 // lastDenial returns the highest id that a denial was given. Before schema 3 the
 // store did not remember the ids of removed denials.
-func (r reader) lastDenial() (last int64, err error) {
-	_, err = r.c.one(func(row row) { last = row.int(0) },
+func lastDenial(r reader) (last int64, err error) {
+	_, err = r.Conn.One(func(row row) { last = row.Int(0) },
 		"SELECT max(coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'deny'), 0), coalesce((SELECT max(id) FROM deny), 0))")
 	return last, err
 }
@@ -28,7 +29,7 @@ func (r reader) lastDenial() (last int64, err error) {
 // any source stays unless some source has its tombstone. No id is given to a
 // second denial, so an operator who remembers one cannot unblock the wrong host.
 func (c *carry) denials() error {
-	backup, err := c.t.access()
+	backup, err := access(c.t.Reader)
 	if err != nil {
 		return err
 	}
@@ -64,7 +65,7 @@ func (c *carry) denials() error {
 		assigned = max(assigned, a.LastDenial)
 	}
 	c.done.Denials = len(missingDenials(backup.Denials, list))
-	return errors.Join(c.t.replaceDenials(list, last), c.t.addLifted(lifted...))
+	return errors.Join(replaceDenials(c.t, list, last), c.t.AddLifted(lifted...))
 }
 
 // missingDenials returns the denials of more that list does not have, whether under
@@ -82,21 +83,21 @@ func missingDenials(list, more []AccessDenial) []AccessDenial {
 	})
 }
 
-func (t *tx) replaceDenials(list []AccessDenial, last int64) error {
-	if _, err := t.c.exec("DELETE FROM deny"); err != nil {
+func replaceDenials(t *tx, list []AccessDenial, last int64) error {
+	if _, err := t.Conn.Exec("DELETE FROM deny"); err != nil {
 		return err
 	}
 	slices.SortFunc(list, func(a, b AccessDenial) int { return cmp.Compare(a.ID, b.ID) })
 	for _, d := range list {
-		if _, err := t.c.exec("INSERT INTO deny ("+denialColumns+") VALUES (?, ?, ?, ?, ?, ?, ?)",
-			d.ID, optional(d.HostFP), optional(d.ClientID), d.Reason, d.Source, d.AddedAt, d.Until); err != nil {
+		if _, err := t.Conn.Exec("INSERT INTO deny ("+tables.DenialColumns+") VALUES (?, ?, ?, ?, ?, ?, ?)",
+			d.ID, tables.Optional(d.HostFP), tables.Optional(d.ClientID), d.Reason, d.Source, d.AddedAt, d.Until); err != nil {
 			return err
 		}
 	}
-	if _, err := t.c.exec("DELETE FROM sqlite_sequence WHERE name = 'deny'"); err != nil {
+	if _, err := t.Conn.Exec("DELETE FROM sqlite_sequence WHERE name = 'deny'"); err != nil {
 		return err
 	}
-	_, err := t.c.exec("INSERT INTO sqlite_sequence (name, seq) VALUES ('deny', ?)", last)
+	_, err := t.Conn.Exec("INSERT INTO sqlite_sequence (name, seq) VALUES ('deny', ?)", last)
 	return err
 }
 

@@ -44,7 +44,7 @@ func (c *carry) discarded() error {
 	if !c.descends { // nobody can tell what came first
 		return nil
 	}
-	keys, queue := c.t.everyKeyOnce(math.MaxInt), c.standingOnce()
+	keys, queue := c.t.EveryKeyOnce(math.MaxInt), c.standingOnce()
 	list, err := c.discards(keys)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (c *carry) holdDiscarded(target wire.PublicKey, s standing, by *deedReceipt
 		return c.t.Hold(target, s.seq, by.at, by.Actor, reason)
 	}
 	c.done.HeldAgain--
-	_, err := c.t.c.exec("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?",
+	_, err := c.t.Conn.Exec("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?",
 		by.at, by.Actor, reason, target, s.seq)
 	return err
 }
@@ -86,11 +86,11 @@ func (c *carry) holdDiscarded(target wire.PublicKey, s standing, by *deedReceipt
 // backup, each with the last deed. One that a restore brought back and an operator
 // released then is none.
 func (c *carry) discards(keys func(wire.PublicKey) ([]wire.PublicKey, error)) (map[itemName]*deedReceipt, error) {
-	mine, err := c.t.lines()
+	mine, err := logEntries(c.t.Reader)
 	if err != nil {
 		return nil, err
 	}
-	lines, err := c.from.lines()
+	lines, err := logEntries(c.from)
 	if err != nil {
 		return nil, err
 	}

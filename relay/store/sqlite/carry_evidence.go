@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -14,28 +15,28 @@ import (
 // settled since.
 func (c *carry) evidence() error {
 	var last int64
-	if _, err := c.from.c.one(func(r row) { last = r.int(0) }, "SELECT value FROM totals WHERE name = ?", totalNumbers); err != nil {
+	if _, err := c.from.Conn.One(func(r row) { last = r.Int(0) }, "SELECT value FROM totals WHERE name = ?", tables.TotalEvidenceIDs); err != nil {
 		return err
 	}
-	mine, err := c.t.counters.total(totalNumbers)
+	mine, err := c.t.Counters.Total(tables.TotalEvidenceIDs)
 	if err != nil {
 		return err
 	}
-	set(c.t.counters, mine, max(mine.now, last))
+	tables.SetCounter(c.t.Counters, mine, max(mine.Now, last))
 	// Those that nobody has claimed are found by their ids only among the others.
-	if _, err := c.t.c.execLong("INSERT INTO evidence_outbox (" + evidenceColumns + ") " + fromNew); err != nil {
+	if _, err := c.t.Conn.ExecLong("INSERT INTO evidence_outbox (" + tables.EvidenceColumns + ") " + tables.SelectNewEvidence); err != nil {
 		return err
 	}
-	if _, err := c.t.c.execLong("DELETE FROM evidence_new"); err != nil {
+	if _, err := c.t.Conn.ExecLong("DELETE FROM evidence_new"); err != nil {
 		return err
 	}
 	if c.supersedes("evidence_new", "evidence_outbox") {
-		if _, err := c.t.dropEvidence("true"); err != nil {
+		if _, err := c.t.DropEvidenceWhere("true"); err != nil {
 			return err
 		}
 	}
-	for _, query := range []string{fromOutbox + "true ORDER BY id", fromNew + "ORDER BY id"} {
-		if err := c.from.c.query(func(r row) error { return c.event(evidenceOf(r)) }, query); err != nil {
+	for _, query := range []string{tables.SelectEvidence + "true ORDER BY id", tables.SelectNewEvidence + "ORDER BY id"} {
+		if err := c.from.Conn.Query(func(r row) error { return c.event(tables.EvidenceOf(r)) }, query); err != nil {
 			return err
 		}
 	}
@@ -44,26 +45,26 @@ func (c *carry) evidence() error {
 
 // event takes over one that the replaced store has.
 func (c *carry) event(e store.Evidence) error {
-	if _, err := c.t.dropEvidence("event_id = ?", e.EventID[:]); err != nil || e.State == store.EvidenceDelivered {
+	if _, err := c.t.DropEvidenceWhere("event_id = ?", e.EventID[:]); err != nil || e.State == store.EvidenceDelivered {
 		return err
 	}
-	taken, err := c.t.c.one(func(row) {}, "SELECT 1 FROM evidence_outbox WHERE id = ?", e.ID)
+	taken, err := c.t.Conn.One(func(row) {}, "SELECT 1 FROM evidence_outbox WHERE id = ?", e.ID)
 	if err != nil {
 		return err
 	}
 	if taken { // by an event of the backup's that this store never had
-		last, err := c.t.counters.total(totalNumbers)
+		last, err := c.t.Counters.Total(tables.TotalEvidenceIDs)
 		if err != nil {
 			return err
 		}
-		e.ID = last.now + 1
-		set(c.t.counters, last, e.ID)
+		e.ID = last.Now + 1
+		tables.SetCounter(c.t.Counters, last, e.ID)
 	}
 	if e.ResourceID, err = c.fence(e); err != nil {
 		return err
 	}
 	c.done.Evidence++
-	return c.t.insertEvidence(e)
+	return c.t.InsertEvidence(e)
 }
 
 // fence is what an event is fenced by from now on. A host that enrolled after the backup is
@@ -94,7 +95,7 @@ func (c *carry) restored() error {
 		return nil
 	}
 	if c.r.EvidenceIfOn {
-		if err := c.t.counters.flush(); err != nil { // RecordsEvidence reads a total
+		if err := c.t.Counters.Flush(); err != nil { // RecordsEvidence reads a total
 			return err
 		}
 		if on, err := c.t.RecordsEvidence(); err != nil || !on {

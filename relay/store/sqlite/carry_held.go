@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -20,7 +21,7 @@ type standing struct {
 // has queued is taken out of its queue again, one that it does not know is
 // brought along. What the backup holds stays held, whatever became of it since.
 func (c *carry) held() error {
-	keys, queue := c.t.everyKeyOnce(math.MaxInt), c.standingOnce()
+	keys, queue := c.t.EveryKeyOnce(math.MaxInt), c.standingOnce()
 	c.still = map[store.ItemMark]bool{}
 	before, err := c.heldBefore()
 	if err != nil {
@@ -48,7 +49,7 @@ func (c *carry) held() error {
 				}
 				c.still[store.ItemMark{Target: h.Target, Seq: s.seq}] = true
 				if s.held {
-					_, err := c.t.c.exec("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?",
+					_, err := c.t.Conn.Exec("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?",
 						h.HeldAt, h.Actor, h.Reason, h.Target, s.seq)
 					return err
 				}
@@ -77,8 +78,8 @@ func (c *carry) held() error {
 }
 
 func (c *carry) heldBefore() (list []store.ItemMark, err error) {
-	err = c.t.c.query(func(r row) error {
-		list = append(list, store.ItemMark{Target: r.key(0), Seq: r.int(1)})
+	err = c.t.Conn.Query(func(r row) error {
+		list = append(list, store.ItemMark{Target: r.Key(0), Seq: r.Int(1)})
 		return nil
 	},
 		"SELECT target_pubkey, seq FROM quarantine")
@@ -97,8 +98,8 @@ func oneOf(keys []wire.PublicKey, key wire.PublicKey) bool {
 // standing lists what is queued and held for a target, by id.
 func (c *carry) standing(target wire.PublicKey) (map[string][]standing, error) {
 	list := map[string][]standing{}
-	err := c.t.c.query(func(r row) error {
-		list[r.text(0)] = append(list[r.text(0)], standing{r.int(1), r.int(2) == 1, r.key(3), r.hash(4)})
+	err := c.t.Conn.Query(func(r row) error {
+		list[r.Text(0)] = append(list[r.Text(0)], standing{r.Int(1), r.Int(2) == 1, r.Key(3), r.Hash(4)})
 		return nil
 	}, `SELECT item_id, seq, 0, sender_pubkey, wire_hash FROM items WHERE target_pubkey = ?1
 		UNION ALL SELECT item_id, seq, 1, sender_pubkey, wire_hash FROM quarantine WHERE target_pubkey = ?1`, target)
@@ -122,18 +123,18 @@ func (c *carry) standingOnce() func(wire.PublicKey) (map[string][]standing, erro
 // insertHeld brings a held item along, under its own number unless another has
 // it here, with its dedup row and its charge. It answers the number.
 func (c *carry) insertHeld(h store.HeldItem) (seq int64, err error) {
-	taken, err := c.t.c.one(func(row) {}, "SELECT 1 FROM charged WHERE target_pubkey = ? AND seq = ?", h.Target, h.Seq)
+	taken, err := c.t.Conn.One(func(row) {}, "SELECT 1 FROM charged WHERE target_pubkey = ? AND seq = ?", h.Target, h.Seq)
 	if err != nil {
 		return 0, err
 	}
 	if head, err := c.t.Head(h.Target); err != nil {
 		return 0, err
 	} else if taken || h.Seq > head {
-		if h.Seq, err = c.t.takeSeq(h.Target); err != nil {
+		if h.Seq, err = c.t.TakeSeq(h.Target); err != nil {
 			return 0, err
 		}
 	}
-	if _, err := c.t.c.exec("INSERT INTO quarantine ("+itemColumns+", held_at, actor, reason, wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+	if _, err := c.t.Conn.Exec("INSERT INTO quarantine ("+tables.ItemColumns+", held_at, actor, reason, wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
 		h.Target, h.Seq, h.Kind, h.ID, h.Sender, h.SenderHost, h.Hash, h.Size, h.AcceptedAt, h.ExpiresAt, h.HeldAt, h.Actor, h.Reason, h.Wire); err != nil {
 		return 0, err
 	}
@@ -141,19 +142,19 @@ func (c *carry) insertHeld(h store.HeldItem) (seq int64, err error) {
 	if err := c.t.ForgetAcked(store.DedupKey{Sender: h.Sender, ItemID: h.ID, Target: h.Target}); err != nil {
 		return 0, err
 	}
-	if _, err := c.t.c.exec("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
+	if _, err := c.t.Conn.Exec("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
 		return 0, err
 	}
 	// A row that the backup has of an item long gone from its queue now names
 	// this one; one of other bytes stands.
-	if _, err := c.t.c.exec(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
+	if _, err := c.t.Conn.Exec(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
 		ON CONFLICT DO UPDATE SET seq = excluded.seq, dropped = 0, outcome = NULL, dropped_at = NULL WHERE wire_hash = excluded.wire_hash`,
 		h.Sender, h.ID, h.Target, h.Hash, h.Seq, h.AcceptedAt); err != nil {
 		return 0, err
 	}
-	account, err := c.t.accountOf(h.Target)
+	account, err := c.t.AccountOf(h.Target)
 	if err != nil {
 		return 0, err
 	}
-	return h.Seq, c.t.counters.enter(h.Item, account)
+	return h.Seq, c.t.Counters.Enter(h.Item, account)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -57,7 +58,7 @@ func (c *carry) putRevoked(e store.Enrolment) error {
 	if e.Purged() {
 		e.AuthorizedBy = store.AuthorizedPurging
 	}
-	return c.t.putRevoked(e)
+	return c.t.PutRevoked(e)
 }
 
 // rotations applies those that the backup does not know. The sources are taken
@@ -113,15 +114,15 @@ func (c *carry) rotate(r store.Rotation) error {
 		if err := c.putRevoked(then); err != nil {
 			return err
 		}
-		if err := c.t.moveLists(r.Old, r.New); err != nil { // others may have named it
+		if err := c.t.MoveLists(r.Old, r.New); err != nil { // others may have named it
 			return err
 		}
-		return c.t.recordRotation(r)
+		return c.t.RecordRotation(r)
 	case err != nil:
 		return err
 	case !was.Live(): // it ended in another way
 		c.cutOff = append(c.cutOff, r.New)
-		return c.t.recordRotation(r)
+		return c.t.RecordRotation(r)
 	}
 	err = c.attempt(func() error { _, err := c.t.Rotate(r); return err })
 	if errors.Is(err, store.ErrNameTaken) {
@@ -140,7 +141,7 @@ func (c *carry) approvals() error {
 		if err != nil {
 			return err
 		}
-		n, err := c.t.c.exec(`UPDATE policies SET value = NULL, changed_at = max(?, changed_at + 1)
+		n, err := c.t.Conn.Exec(`UPDATE policies SET value = NULL, changed_at = max(?, changed_at + 1)
 			WHERE subject = ? AND kind = ? AND value ->> 'state' = ?`, c.r.At, key.String(), store.PolicyAdmission, store.AdmissionApproved)
 		if err != nil {
 			return err
@@ -154,26 +155,26 @@ func (c *carry) approvals() error {
 
 // followUnenrolled is a rotation that leaves the new key's enrolment as it is.
 func (c *carry) followUnenrolled(r store.Rotation, was store.Enrolment) error {
-	account, err := c.t.accountOf(r.New)
+	account, err := c.t.AccountOf(r.New)
 	if err != nil {
 		return err
 	}
 	if _, err := c.t.Revoke(r.Old, r.At); err != nil {
 		return err
 	}
-	if _, err := c.t.moveQueue(r.Old, r.New, was.Account, account); err != nil {
+	if _, err := c.t.MoveQueue(r.Old, r.New, was.Account, account); err != nil {
 		return err
 	}
-	if err := c.t.moveLists(r.Old, r.New); err != nil {
+	if err := c.t.MoveLists(r.Old, r.New); err != nil {
 		return err
 	}
-	return c.t.recordRotation(r)
+	return c.t.RecordRotation(r)
 }
 
 // senderLists takes over what targets said since of who may push to them.
 func (c *carry) senderLists() error {
-	return c.from.c.query(func(r row) error {
-		l := store.SenderList{Target: r.key(0), Senders: unpack(r.bytes(1)), IAT: r.time(2), Record: r.bytes(3), Sig: r.text(4)}
+	return c.from.Conn.Query(func(r row) error {
+		l := store.SenderList{Target: r.Key(0), Senders: tables.UnpackKeys(r.Bytes(1)), IAT: r.Time(2), Record: r.Bytes(3), Sig: r.Text(4)}
 		if gone, err := c.rotatedAway(l.Target); gone || err != nil {
 			return err
 		}
@@ -192,8 +193,8 @@ func (c *carry) senderLists() error {
 // encKeys takes over newer v1 keys, which tell no time of their own: when they
 // were received has to do. The same key published again is no news.
 func (c *carry) encKeys() error {
-	return c.from.c.query(func(r row) error {
-		host, k := r.key(0), store.EncKey{EncPub: r.text(2), Sig: r.text(3), At: r.time(4)}
+	return c.from.Conn.Query(func(r row) error {
+		host, k := r.Key(0), store.EncKey{EncPub: r.Text(2), Sig: r.Text(3), At: r.Time(4)}
 		if gone, err := c.rotatedAway(host); gone || err != nil {
 			return err
 		}
@@ -205,15 +206,15 @@ func (c *carry) encKeys() error {
 			return err
 		}
 		c.done.EncAds++
-		return c.t.PutEncKey(host, r.text(1), k)
+		return c.t.PutEncKey(host, r.Text(1), k)
 	}, "SELECT host_pubkey, host_name, enc_pub, sig, at FROM enc_ads")
 }
 
 // encAds takes over newer v2 advertisements. A store that went on from the backup
 // has the newer one whatever its clock said; between others the signed times tell.
 func (c *carry) encAds() error {
-	return c.from.c.query(func(r row) error {
-		host, ad := r.key(0), store.EncAd{Record: r.bytes(1), Sig: r.text(2), At: r.time(3)}
+	return c.from.Conn.Query(func(r row) error {
+		host, ad := r.Key(0), store.EncAd{Record: r.Bytes(1), Sig: r.Text(2), At: r.Time(3)}
 		if gone, err := c.rotatedAway(host); gone || err != nil {
 			return err
 		}

@@ -162,7 +162,7 @@ func TestCarryKeepsTheNumbersOfDenials(t *testing.T) {
 		tell(t, s, deny("new"))
 		var got []string
 		looks(t, s, func(r store.Reader) error {
-			a, err := r.(reader).access()
+			a, err := access(r.(reader))
 			for _, d := range a.Denials {
 				got = append(got, fmt.Sprint(d.ID, d.HostFP))
 			}
@@ -197,7 +197,7 @@ func TestCarryKeepsTheLaterEndOfADenial(t *testing.T) {
 	}
 	var got []time.Time
 	looks(t, s, func(r store.Reader) error {
-		a, err := r.(reader).access()
+		a, err := access(r.(reader))
 		for _, d := range a.Denials {
 			got = append(got, d.Until)
 		}

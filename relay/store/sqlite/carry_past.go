@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
 // continues reports whether the replaced store went on from what the backup
@@ -25,11 +26,11 @@ func (c *carry) continues() (bool, error) {
 	if err != nil || !mine.CreatedAt.Equal(theirs.CreatedAt) || mine.RelayKey != theirs.RelayKey || c.schema < c.backup {
 		return false, err
 	}
-	lines, err := c.t.lines()
+	lines, err := logEntries(c.t.Reader)
 	if err != nil {
 		return false, err
 	}
-	now, err := c.from.lines()
+	now, err := logEntries(c.from)
 	if err != nil {
 		return false, err
 	}
@@ -49,10 +50,10 @@ func (c *carry) continues() (bool, error) {
 	return true, nil
 }
 
-// lines are the whole log, oldest first.
-func (r reader) lines() (list []store.Op, err error) {
-	err = r.c.query(func(row row) error {
-		list = append(list, store.Op{ID: row.int(0), At: row.time(1), Op: row.text(2), Receipt: []byte(row.text(3))})
+// logEntries are the whole log, oldest first.
+func logEntries(r reader) (list []store.Op, err error) {
+	err = r.Conn.Query(func(row row) error {
+		list = append(list, store.Op{ID: row.Int(0), At: row.Time(1), Op: row.Text(2), Receipt: []byte(row.Text(3))})
 		return nil
 	}, "SELECT id, at, op, receipt FROM ops ORDER BY id")
 	return list, err
@@ -66,11 +67,11 @@ func sameLine(a, b store.Op) bool {
 // does not have. Where the two are no continuation of each other they are put in
 // order of time, under new ids.
 func (c *carry) log() error {
-	mine, err := c.t.lines()
+	mine, err := logEntries(c.t.Reader)
 	if err != nil {
 		return err
 	}
-	theirs, err := c.from.lines()
+	theirs, err := logEntries(c.from)
 	if err != nil {
 		return err
 	}
@@ -95,33 +96,33 @@ func (c *carry) log() error {
 			all[i].ID = next + int64(i)
 		}
 	}
-	if _, err := c.t.c.exec("DELETE FROM ops"); err != nil {
+	if _, err := c.t.Conn.Exec("DELETE FROM ops"); err != nil {
 		return err
 	}
 	for _, l := range all {
-		if _, err := c.t.c.exec("INSERT OR REPLACE INTO ops (id, at, op, receipt) VALUES (?, ?, ?, ?)", l.ID, l.At, l.Op, string(l.Receipt)); err != nil {
+		if _, err := c.t.Conn.Exec("INSERT OR REPLACE INTO ops (id, at, op, receipt) VALUES (?, ?, ?, ?)", l.ID, l.At, l.Op, string(l.Receipt)); err != nil {
 			return err
 		}
 	}
-	_, err = c.t.c.exec(`DELETE FROM ops WHERE id IN (SELECT id FROM
+	_, err = c.t.Conn.Exec(`DELETE FROM ops WHERE id IN (SELECT id FROM
 		(SELECT id, row_number() OVER (PARTITION BY op ORDER BY id DESC) n FROM ops) WHERE n > ?)`, store.LogKeep)
 	return err
 }
 
-func (r reader) everyRun() (list []store.Run, err error) {
-	err = r.c.query(func(row row) error { list = append(list, run(row)); return nil }, "SELECT "+runColumns+" FROM job_runs ORDER BY id")
+func everyRun(r reader) (list []store.Run, err error) {
+	err = r.Conn.Query(func(row row) error { list = append(list, tables.RunOf(row)); return nil }, "SELECT "+tables.RunColumns+" FROM job_runs ORDER BY id")
 	return list, err
 }
 
 // runs goes on with the history of jobs: that of the replaced store, and when it
 // did not go on from the backup, of both in the order of time.
 func (c *carry) runs() error {
-	all, err := c.from.everyRun()
+	all, err := everyRun(c.from)
 	if err != nil {
 		return err
 	}
 	if !c.supersedes("job_runs") {
-		mine, err := c.t.everyRun()
+		mine, err := everyRun(c.t.Reader)
 		if err != nil {
 			return err
 		}
@@ -141,12 +142,12 @@ func (c *carry) runs() error {
 			all[i].ID = next + int64(i)
 		}
 	}
-	if _, err := c.t.c.exec("DELETE FROM job_runs"); err != nil {
+	if _, err := c.t.Conn.Exec("DELETE FROM job_runs"); err != nil {
 		return err
 	}
 	for _, r := range all {
 		c.crashed(&r)
-		if _, err := c.t.c.exec(`INSERT INTO job_runs (id, job, asked_by, holder, started_at, finished_at, outcome, detail)
+		if _, err := c.t.Conn.Exec(`INSERT INTO job_runs (id, job, asked_by, holder, started_at, finished_at, outcome, detail)
 			VALUES (?, ?, ?, ?, ?, ?, ?, ?)`, r.ID, r.Job, r.AskedBy, r.Holder, r.StartedAt, r.FinishedAt, r.Outcome, r.Detail); err != nil {
 			return err
 		}
@@ -165,7 +166,7 @@ func (c *carry) crashed(r *store.Run) {
 
 // endRuns ends those that the backup found running.
 func (c *carry) endRuns() error {
-	_, err := c.t.c.exec("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
+	_, err := c.t.Conn.Exec("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
 		c.r.At, store.OutcomeCrashed, endedEarly)
 	return err
 }
@@ -174,9 +175,9 @@ func (c *carry) endRuns() error {
 // store's word is newer. What a process suspected, wanted or trusted when the backup
 // was taken goes; the consumed paths of both stay consumed.
 func (c *carry) state() error {
-	mine, err := restoredPaths(c.t.reader)
+	mine, err := restoredPaths(c.t.Reader)
 	if err != nil {
-		return also(err, errBackup)
+		return tables.Tag(err, errBackup)
 	}
 	theirs, err := restoredPaths(c.from)
 	if err != nil {
@@ -188,18 +189,18 @@ func (c *carry) state() error {
 		}
 		mine[path] = at
 	}
-	if _, err := c.t.c.exec("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", stateClock, stateKeys, len(stateWanted), stateWanted); err != nil {
+	if _, err := c.t.Conn.Exec("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", stateClock, stateKeys, len(stateWanted), stateWanted); err != nil {
 		return err
 	}
-	if err := c.from.c.query(func(r row) error {
-		return c.t.SetState(r.text(0), []byte(r.text(1)))
-	}, "SELECT name, value FROM state WHERE name <> ?", stateLifted); err != nil {
+	if err := c.from.Conn.Query(func(r row) error {
+		return c.t.SetState(r.Text(0), []byte(r.Text(1)))
+	}, "SELECT name, value FROM state WHERE name <> ?", tables.StateLifted); err != nil {
 		return err
 	}
 	if len(mine) == 0 {
 		return nil
 	}
-	return c.t.setJSON(stateRestored, mine)
+	return c.t.SetJSON(stateRestored, mine)
 }
 
 // restoredPaths are the paths that MBX_RELAY_RESTORE_FROM restored, and when.
@@ -216,7 +217,7 @@ func restoredPaths(r reader) (map[string]time.Time, error) {
 
 func decodeRestoredPaths(value []byte) (paths map[string]time.Time, err error) {
 	if err := json.Unmarshal(value, &paths); err != nil || paths == nil {
-		return nil, also(fmt.Errorf("the list of restored paths cannot be read: %.100q", value), ErrDamaged)
+		return nil, tables.Tag(fmt.Errorf("the list of restored paths cannot be read: %.100q", value), ErrDamaged)
 	}
 	return paths, nil
 }

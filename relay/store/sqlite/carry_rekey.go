@@ -15,7 +15,7 @@ func (c *carry) rekey() error {
 	}
 	c.boundFrom = in.RelayKey
 	var did Rekeyed
-	if err := c.t.bind(in.RelayKey, c.r.Key, &did); err != nil {
+	if err := bind(c.t, in.RelayKey, c.r.Key, &did); err != nil {
 		return fmt.Errorf("bind the backup to the current key: %w", err)
 	}
 	c.warn("the backup predates a rekey: it was bound to %s and is now bound to the current key, %s; %d expiry notices were signed again",
@@ -37,7 +37,7 @@ func (c *carry) formerKeys() error {
 	for _, a := range c.records {
 		former = append(former, a.FormerKeys...)
 	}
-	known, err := c.t.formerRelayKeys(in.RelayKey)
+	known, err := formerRelayKeys(c.t.Reader, in.RelayKey)
 	if err != nil {
 		return err
 	}

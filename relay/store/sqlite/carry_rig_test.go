@@ -130,7 +130,7 @@ func ran(job string, at time.Time) story {
 // txOfTest is a transaction that reaches below the contract.
 type txOfTest struct{ *tx }
 
-func (t *txOfTest) sql(q string, args ...any) error { _, err := t.c.exec(q, args...); return err }
+func (t *txOfTest) sql(q string, args ...any) error { _, err := t.Conn.Exec(q, args...); return err }
 
 func tell(t *testing.T, s *Store, stories ...story) {
 	t.Helper()

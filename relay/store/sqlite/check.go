@@ -4,132 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
-
-// A comparison is a query that returns a row for each inconsistency.
-type comparison struct {
-	what, query string
-	since       int // the first schema that has its tables
-}
-
-// tallies sums up queued and held items by target and sender, in one scan of each
-// table. suspect is set if an item has the wrong size or its dedup row has another hash.
-const tallies = `tallies AS MATERIALIZED (
-	SELECT target_pubkey, sender_pubkey, count(*) n, sum(bytes) b, max(seq) last, max(suspect) suspect FROM (
-		SELECT target_pubkey, sender_pubkey, bytes, seq, bytes <> length(wire) OR EXISTS (SELECT 1 FROM dedup d
-			WHERE (d.sender_pubkey, d.item_id, d.target_pubkey) = (i.sender_pubkey, i.item_id, i.target_pubkey)
-			AND d.seq = i.seq AND d.wire_hash <> i.wire_hash) suspect FROM items i
-		UNION ALL SELECT target_pubkey, sender_pubkey, bytes, seq, bytes <> length(wire) FROM quarantine)
-	GROUP BY 1, 2) `
-
-// counterComparisons compare the counters with tallies. Each looks up the counter of
-// every tally and then compares the sums, which finds counters that have no items. A
-// FULL JOIN would take quadratic time.
-var counterComparisons = []comparison{
-	{"a queue's counter differs from its items", `
-		SELECT hex(target_pubkey), s.items, s.bytes, n, b
-		FROM (SELECT target_pubkey, sum(n) n, sum(b) b FROM tallies GROUP BY 1) LEFT JOIN seqs s USING (target_pubkey)
-		WHERE s.items IS NOT n OR s.bytes IS NOT b` + inSum("seqs", "tallies"), 1},
-	{"a sender's share differs from its items", `
-		SELECT hex(target_pubkey), hex(sender_pubkey), s.items, s.bytes, n, b
-		FROM tallies LEFT JOIN shares s USING (target_pubkey, sender_pubkey)
-		WHERE s.items IS NOT n OR s.bytes IS NOT b` + inSum("shares", "tallies", "NULL"), 1},
-	{"an account's counter differs from its items", `
-		SELECT account, a.items, a.bytes, n, b
-		FROM (SELECT e.account, sum(n) n, sum(b) b FROM ` + accountTallies + ` GROUP BY 1) LEFT JOIN accounts a USING (account)
-		WHERE a.items IS NOT n OR a.bytes IS NOT b` + inSum("accounts", accountTallies), 1},
-	{"a total differs from a count", `
-		SELECT name, value, n FROM (
-			SELECT 'items' name, coalesce(sum(n), 0) n FROM tallies UNION ALL SELECT 'bytes', coalesce(sum(b), 0) FROM tallies
-			UNION ALL SELECT 'enrolments', count(*) FROM enrolments WHERE revoked_at IS NULL) LEFT JOIN totals USING (name)
-		WHERE value IS NOT n`, 1},
-}
-
-const accountTallies = "tallies CROSS JOIN enrolments e ON host_pubkey = target_pubkey WHERE e.account IS NOT NULL"
-
-// itemComparisons name the items that suspectItems only detects.
-var itemComparisons = []comparison{
-	{"an item's size is not that of its wire", `SELECT hex(target_pubkey), seq FROM items WHERE bytes <> length(wire)
-		UNION ALL SELECT hex(target_pubkey), seq FROM quarantine WHERE bytes <> length(wire)`, 1},
-	{"a seq is not below the next one", `
-		SELECT hex(i.target_pubkey), i.seq FROM charged i LEFT JOIN seqs s USING (target_pubkey) WHERE s.next_seq IS NULL OR i.seq >= s.next_seq`, 1},
-	{"an item's dedup row has the hash of other bytes", `
-		SELECT hex(i.target_pubkey), i.seq FROM items i JOIN dedup d USING (sender_pubkey, item_id, target_pubkey)
-		WHERE d.seq = i.seq AND d.wire_hash <> i.wire_hash`, 1},
-}
-
-// suspectItems returns a row if one of itemComparisons would.
-const suspectItems = `SELECT 1 FROM tallies LEFT JOIN seqs s USING (target_pubkey) WHERE suspect OR s.next_seq IS NULL OR last >= s.next_seq`
-
-// comparisons are those that need no scan of the items table.
-var comparisons = []comparison{
-	{"an item is queued and held", `SELECT hex(target_pubkey), seq FROM quarantine CROSS JOIN items USING (target_pubkey, seq)`, 1},
-	{"an ack is beyond the head", `
-		SELECT hex(target_pubkey), acked_through FROM acked LEFT JOIN seqs s USING (target_pubkey)
-		WHERE acked_through > 0 AND acked_through >= coalesce(s.next_seq, 1)`, 1},
-	{"an acked item is still queued", `
-		SELECT hex(i.target_pubkey), i.seq FROM acked CROSS JOIN items i USING (target_pubkey) WHERE i.seq <= acked_through`, 1},
-	{"a queue's counter of held items differs from the quarantine", `
-		SELECT hex(target_pubkey), s.held_items, s.held_bytes, n, b
-		FROM (SELECT target_pubkey, count(*) n, sum(bytes) b FROM quarantine GROUP BY 1) LEFT JOIN seqs s USING (target_pubkey)
-		WHERE s.held_items IS NOT n OR s.held_bytes IS NOT b
-		UNION ALL SELECT 'all', i, c, n, b
-		FROM (SELECT coalesce(sum(held_items), 0) i, coalesce(sum(held_bytes), 0) c FROM seqs),
-			(SELECT count(*) n, coalesce(sum(bytes), 0) b FROM quarantine)
-		WHERE i <> n OR c <> b`, 3},
-	{"a queue's oldest is not when its first item was accepted", `
-		SELECT hex(target_pubkey), oldest, first FROM (SELECT target_pubkey, oldest,
-			(SELECT accepted_at FROM items i WHERE i.target_pubkey = s.target_pubkey ORDER BY seq LIMIT 1) first FROM seqs s)
-		WHERE oldest IS NOT first`, 3},
-	// SQLite leaves CHECK constraints out of an integrity check that is read-only.
-	{"a queue's MiB are not those of its bytes", `SELECT hex(target_pubkey), bytes, mib FROM seqs WHERE mib <> bytes / 1048576`, 3},
-	{"the total of held items differs from a count", `
-		SELECT value, n FROM (SELECT 'held' name, count(*) n FROM quarantine) LEFT JOIN totals USING (name) WHERE value IS NOT n`, 3},
-	{"a denial names nobody", `SELECT id FROM deny WHERE coalesce(host_fp, '') = '' AND coalesce(client_id, '') = ''`, 1},
-	{"a denial's number is above the last one given", `
-		SELECT id FROM deny WHERE id > coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'deny'), 0)`, 3},
-	{"a credential or a deny list has no name", `SELECT hex(host_pubkey) FROM enrolments WHERE client_id = ''
-		UNION ALL SELECT source FROM deny_lists WHERE jti = ''`, 4},
-	{"a total of deliveries differs from a count", `
-		SELECT name, value, n FROM (SELECT column1 || ' deliveries' name, (SELECT count(*) FROM deliveries WHERE state = column1) n
-			FROM (VALUES ('pending'), ('sending'), ('delivered'), ('failed'), ('needs-review'), ('discarded'))) LEFT JOIN totals USING (name)
-		WHERE value IS NOT n`, 5},
-	{"a delivery is in no state, or has not the times of its own", `
-		SELECT id, state FROM deliveries WHERE state NOT IN ('pending', 'sending', 'delivered', 'failed', 'needs-review', 'discarded')
-			OR (next_at IS NULL) = (state = 'pending') OR (ended_at IS NULL) <> (state IN ('pending', 'sending'))
-			OR started_at IS NULL AND state IN ('sending', 'needs-review')`, 5},
-	{"a delivery tells of nothing, or more of its parts were confirmed than there are", `
-		SELECT id FROM deliveries WHERE alerts < 1 OR parts NOT BETWEEN 0 AND 64 OR parts < 64 AND confirmed >> parts <> 0`, 5},
-	{"a total of evidence differs from a count", `
-		SELECT name, value, n FROM (SELECT column1 || ' evidence' name,
-				(SELECT count(*) FROM evidence_outbox WHERE state = column1) + iif(column1 = 'pending', (SELECT count(*) FROM evidence_new), 0) n
-			FROM (VALUES ('pending'), ('in_flight'), ('delivered'), ('failed'), ('poison'))) LEFT JOIN totals USING (name)
-		WHERE value IS NOT n`, 6},
-	{"an event's number is above the last one given, or another's", `
-		SELECT n FROM (SELECT id n FROM evidence_new UNION ALL SELECT id FROM evidence_outbox) GROUP BY n
-		HAVING count(*) > 1 OR n > coalesce((SELECT value FROM totals WHERE name = 'evidence numbers'), 0)`, 6},
-	{"an event is in no state, or has not the times of its own", `
-		SELECT id, state FROM evidence_outbox WHERE state NOT IN ('pending', 'in_flight', 'delivered', 'failed', 'poison')
-			OR claimed_at IS NULL AND state = 'in_flight' OR (delivered_at IS NULL) = (state = 'delivered')`, 6},
-	{"a rotated key belongs to no lineage", `
-		SELECT hex(old_pubkey) FROM rotations LEFT JOIN former_keys f ON f.host_pubkey = old_pubkey
-		LEFT JOIN lineages l ON l.id = f.lineage WHERE l.id IS NULL`, 7},
-	{"a rollup has an invalid period or a negative value", `SELECT step, at FROM rollups
-		WHERE step NOT IN (60000, 3600000) OR at % step <> 0 OR min(minutes, accepted, acked, rejected, expired, depth, disk_used, disk_free) < 0`, 8},
-}
-
-// inSum compares the sums of a table of counters with those of the tallies in counted.
-func inSum(counters, counted string, columns ...string) string {
-	return ` UNION ALL SELECT ` + strings.Join(append(columns, "'all'"), ", ") + `, i, c, n, b
-		FROM (SELECT coalesce(sum(items), 0) i, coalesce(sum(bytes), 0) c FROM ` + counters + `),
-			(SELECT coalesce(sum(n), 0) n, coalesce(sum(b), 0) b FROM ` + counted + `)
-		WHERE i <> n OR c <> b`
-}
 
 // Check compares the store with itself over one snapshot: SQLite's integrity
 // and foreign keys, every counter with a full count, sender lists with their
@@ -145,10 +24,10 @@ func (s *Store) readAll(ctx context.Context, fn func(*conn) error) error {
 		if err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, c.close()) }()
+		defer func() { err = errors.Join(err, c.Close()) }()
 		defer func() { s.noteError(err) }()
 		return s.snapshot(c, func(store.Reader) error {
-			return c.during(ctx, func() error { return fn(c) })
+			return c.During(ctx, func() error { return fn(c) })
 		})
 	})
 }
@@ -157,28 +36,13 @@ func (s *Store) readAll(ctx context.Context, fn func(*conn) error) error {
 // the store, and goes to disk.
 var checkPragmas = []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(file)", "cache_size(-4096)"}
 
-// before2 defines what the comparisons need and schema 1 lacks.
-const before2 = `charged AS (SELECT target_pubkey, seq, sender_pubkey, bytes FROM items),
-	quarantine AS (SELECT target_pubkey, seq, sender_pubkey, bytes, wire FROM items WHERE false), `
-
-// itemsAgree reports whether counterComparisons and itemComparisons would all find
-// nothing. It reads the items once, where they would read them once each.
-func itemsAgree(c *conn, with string) (bool, error) {
-	query := with + "SELECT 1 WHERE EXISTS (" + suspectItems + ")"
-	for _, cmp := range counterComparisons {
-		query += " OR EXISTS (" + cmp.query + ")"
-	}
-	found, err := c.one(func(row) {}, query)
-	return !found, err
-}
-
 // check returns the inconsistencies in c's database. schema is 0 for the newest.
 func check(c *conn, schema int) error {
 	faults, err := checkPages(c)
 	if err != nil {
 		return err
 	}
-	more, err := checkRows(c, schema)
+	more, err := tables.CheckRows(c, schema)
 	return joinFaults(append(faults, more...), err)
 }
 
@@ -187,10 +51,10 @@ func checkParallel(ctx context.Context, pages, rows *conn, schema int) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var faults, more []error
 	wait := background(func() error {
-		return rows.during(ctx, func() (err error) { more, err = checkRows(rows, schema); return err })
+		return rows.During(ctx, func() (err error) { more, err = tables.CheckRows(rows, schema); return err })
 	})
 	defer func() { cancel(); _ = wait() }()
-	if err := pages.during(ctx, func() (err error) { faults, err = checkPages(pages); return err }); err != nil {
+	if err := pages.During(ctx, func() (err error) { faults, err = checkPages(pages); return err }); err != nil {
 		return err
 	}
 	err := wait()
@@ -212,98 +76,22 @@ func joinFaults(faults []error, err error) error {
 	if err != nil {
 		return errors.Join(append(faults, err)...)
 	}
-	return also(errors.Join(faults...), ErrDamaged)
+	return tables.Tag(errors.Join(faults...), ErrDamaged)
 }
 
 // checkPages runs SQLite's own checks.
 func checkPages(c *conn) (faults []error, err error) {
-	if err := c.query(func(r row) error {
-		if r.text(0) != "ok" {
-			faults = append(faults, fmt.Errorf("integrity: %s", r.text(0)))
+	if err := c.Query(func(r row) error {
+		if r.Text(0) != "ok" {
+			faults = append(faults, fmt.Errorf("integrity: %s", r.Text(0)))
 		}
 		return nil
 	}, "PRAGMA integrity_check"); err != nil {
 		return nil, err
 	}
-	err = c.query(func(r row) error {
+	err = c.Query(func(r row) error {
 		faults = append(faults, fmt.Errorf("foreign key: %v", []any{r}))
 		return nil
 	}, "PRAGMA foreign_key_check")
 	return faults, err
-}
-
-// checkRows compares the tables with each other.
-func checkRows(c *conn, schema int) (faults []error, err error) {
-	with := "WITH " + tallies
-	if schema == 1 {
-		with = "WITH " + before2 + tallies
-	}
-	todo := comparisons
-	if agree, err := itemsAgree(c, with); err != nil {
-		return nil, fmt.Errorf("compare the counters with the items: %w", err)
-	} else if !agree {
-		todo = slices.Concat(counterComparisons, itemComparisons, comparisons)
-	}
-	for _, cmp := range todo {
-		if schema != 0 && schema < cmp.since {
-			continue
-		}
-		if err := c.query(func(r row) error {
-			faults = append(faults, fmt.Errorf("%s: %v", cmp.what, []any{r}))
-			return nil
-		}, with+cmp.query); err != nil {
-			return nil, fmt.Errorf("%s: %w", cmp.what, err)
-		}
-	}
-	if schema == 0 || schema >= 3 {
-		wrong, err := checkFingerprints(c)
-		if err != nil {
-			return faults, err
-		}
-		faults = append(faults, wrong...)
-	}
-	lists, err := checkLists(c)
-	return append(faults, lists...), err
-}
-
-func checkFingerprints(c *conn) (faults []error, err error) {
-	err = c.query(func(r row) error {
-		if k := r.key(0); r.text(1) != k.Fingerprint() {
-			faults = append(faults, fmt.Errorf("the enrolment of %s has the fingerprint %q", k.Fingerprint(), r.text(1)))
-		}
-		return nil
-	}, "SELECT host_pubkey, host_fp FROM enrolments")
-	return faults, err
-}
-
-// checkLists compares sender_lists with listed_senders, row by row: there may be
-// millions. When every entry of a list is indexed and the index has no more rows
-// than that, it has no others.
-func checkLists(c *conn) (faults []error, err error) {
-	var entries, missing, rows int64
-	if err := c.query(func(r row) error {
-		target := r.key(0)
-		for _, k := range unpack(r.bytes(1)) {
-			ok, err := c.one(func(row) {}, "SELECT 1 FROM listed_senders WHERE sender_pubkey = ? AND target_pubkey = ?", k, target)
-			if err != nil {
-				return err
-			}
-			if entries++; !ok {
-				missing++
-			}
-		}
-		return nil
-	}, "SELECT target_pubkey, senders FROM sender_lists"); err != nil {
-		return nil, err
-	}
-	if _, err := c.one(func(r row) { rows = r.int(0) }, "SELECT count(*) FROM listed_senders"); err != nil {
-		return nil, err
-	}
-	if missing > 0 {
-		faults = append(faults, fmt.Errorf("%d entries of sender lists are not indexed", missing))
-	}
-	if extra := rows - (entries - missing); extra > 0 {
-		faults = append(faults, fmt.Errorf("%d listed senders are in no list", extra))
-	}
-	return faults, nil
 }

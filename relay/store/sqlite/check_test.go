@@ -109,7 +109,7 @@ func TestCheckFindsFaults(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer st.Close()
-			if err := st.send(t.Context(), &call{direct: func(c *conn) error { _, err := c.exec(tt.sql); return err }}); err != nil {
+			if err := st.send(t.Context(), &call{direct: func(c *conn) error { _, err := c.Exec(tt.sql); return err }}); err != nil {
 				t.Fatalf("%s: %v", tt.sql, err)
 			}
 			err = st.Check(t.Context())

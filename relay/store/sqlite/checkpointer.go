@@ -21,7 +21,7 @@ func (k *checkpointer) start() {
 	}
 	go func() {
 		defer k.running.Unlock()
-		_, _ = k.c.checkpoint("PASSIVE") // the writer's next checkpoint repeats what failed
+		_, _ = checkpoint(k.c, "PASSIVE") // the writer's next checkpoint repeats what failed
 	}()
 }
 
@@ -32,5 +32,5 @@ func (k *checkpointer) close() error {
 	if k.c = nil; c == nil {
 		return nil
 	}
-	return c.close()
+	return c.Close()
 }

@@ -9,11 +9,11 @@ import (
 // store never has it.
 const stateConfig = "config-file"
 
-func (t *tx) putConfig(file []byte) error {
+func putConfig(t *tx, file []byte) error {
 	if len(file) == 0 {
 		return nil
 	}
-	return t.setJSON(stateConfig, file)
+	return t.SetJSON(stateConfig, file)
 }
 
 // TakeConfig returns the configuration file in a private copy of a backup, or nil, and
@@ -26,7 +26,7 @@ func TakeConfig(path string, schema int) (file []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(plain(err, path), c.close()) }()
-	err = c.query(func(r row) error { return json.Unmarshal([]byte(r.text(0)), &file) }, "DELETE FROM state WHERE name = ? RETURNING value", stateConfig)
+	defer func() { err = errors.Join(plain(err, path), c.Close()) }()
+	err = c.Query(func(r row) error { return json.Unmarshal([]byte(r.Text(0)), &file) }, "DELETE FROM state WHERE name = ? RETURNING value", stateConfig)
 	return file, err
 }

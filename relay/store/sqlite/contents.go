@@ -9,6 +9,7 @@ import (
 	"hash"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -79,29 +80,29 @@ var parts = []struct {
 	wires         bool
 	later         int // columns at its end that came later
 }{
-	{PartItems, itemColumns, "items", "target_pubkey, seq", []int{0, 4}, []int{8, 9}, 1, true, 0},
-	{PartHeld, itemColumns + ", held_at, actor, reason", "quarantine", "target_pubkey, seq", []int{0, 4}, []int{8, 9, 10}, 2, true, 0},
+	{PartItems, tables.ItemColumns, "items", "target_pubkey, seq", []int{0, 4}, []int{8, 9}, 1, true, 0},
+	{PartHeld, tables.ItemColumns + ", held_at, actor, reason", "quarantine", "target_pubkey, seq", []int{0, 4}, []int{8, 9, 10}, 2, true, 0},
 	{PartDedup, "sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at", "dedup",
 		"sender_pubkey, item_id, target_pubkey", []int{0, 2}, []int{5}, 1, false, 0}, // sorted as before schema 8, so that digests stay equal
-	{PartEnrolments, enrolmentColumns, "enrolments", "host_pubkey", []int{0}, []int{6, 7, 9}, 1, false, 2},
+	{PartEnrolments, tables.EnrolmentColumns, "enrolments", "host_pubkey", []int{0}, []int{6, 7, 9}, 1, false, 2},
 	{PartDenials, "host_fp, client_id, reason, source, added_at, until", "deny", "id", nil, []int{4, 5}, 1, false, 0},
-	{PartDenyLists, denyListColumns, "deny_lists", "jti", nil, []int{2, 3}, 4, false, 0},
+	{PartDenyLists, tables.DenyListColumns, "deny_lists", "jti", nil, []int{2, 3}, 4, false, 0},
 	{PartSenderLists, "target_pubkey, senders, iat, record, sig", "sender_lists", "target_pubkey", []int{0}, nil, 1, false, 0}, // a host dates it as it likes
 	{PartEncKeys, "host_pubkey, host_name, enc_pub, sig, at", "enc_ads", "host_pubkey", []int{0}, []int{4}, 1, false, 0},
 	{PartEncAds, "host_pubkey, record, sig, at", "enc_ad_records", "host_pubkey", []int{0}, []int{3}, 1, false, 0},
 	{PartHeads, "target_pubkey, next_seq", "seqs", "target_pubkey", []int{0}, nil, 1, false, 0},
 	{PartAcks, "target_pubkey, acked_through", "acked", "target_pubkey", []int{0}, nil, 1, false, 0},
-	{PartRotations, rotationColumns, "rotations", "old_pubkey", []int{0, 1}, []int{4}, 1, false, 0},
-	{PartPublishedRotations, rotationColumns + ", publisher", "published_rotations", "old_pubkey", []int{0, 1, 5}, []int{4}, 7, false, 0},
-	{PartDeliveries, deliveryColumns, "deliveries", "id", nil, []int{7, 8, 9, 10}, 5, false, 0},
-	{PartEvidence, evidenceColumns, "evidence_outbox", "id", nil, []int{10, 14, 15, 16}, 6, false, 0},
+	{PartRotations, tables.RotationColumns, "rotations", "old_pubkey", []int{0, 1}, []int{4}, 1, false, 0},
+	{PartPublishedRotations, tables.RotationColumns + ", publisher", "published_rotations", "old_pubkey", []int{0, 1, 5}, []int{4}, 7, false, 0},
+	{PartDeliveries, tables.DeliveryColumns, "deliveries", "id", nil, []int{7, 8, 9, 10}, 5, false, 0},
+	{PartEvidence, tables.EvidenceColumns, "evidence_outbox", "id", nil, []int{10, 14, 15, 16}, 6, false, 0},
 	{PartNewEvidence, "id, event_id, org_id, aggregate_id, event_type, resource_id, occurred_at, payload_sha256, payload", "evidence_new", "id", nil, []int{6}, 6, false, 0},
 }
 
 // Contents reads the file in full.
 func (f *File) Contents(ctx context.Context, l Look) (c Contents, err error) {
-	f.c.failed = nil
-	err = f.c.during(ctx, func() error { c, err = contents(ctx, f.c, f.info.Schema, l); return err })
+	f.c.Failed = nil
+	err = f.c.During(ctx, func() error { c, err = contents(ctx, f.c, f.info.Schema, l); return err })
 	return c, plain(err, f.path)
 }
 
@@ -125,12 +126,12 @@ func contents(ctx context.Context, c *conn, schema int, l Look) (Contents, error
 			out.put(p.name, p.since, sum)
 			continue
 		}
-		columns := c.enrolments(p.columns)
+		columns := c.EnrolmentQuery(p.columns)
 		if l.Wires && p.wires {
 			columns += ", wire"
 		}
-		err := c.query(func(r row) error {
-			if slices.ContainsFunc(p.keys, func(i int) bool { return except[r.key(i)] }) {
+		err := c.Query(func(r row) error {
+			if slices.ContainsFunc(p.keys, func(i int) bool { return except[r.Key(i)] }) {
 				return nil
 			}
 			if total++; total%1024 == 0 {
@@ -168,11 +169,11 @@ func (c *Contents) put(name string, since int, sum summer) {
 
 // lookAtWire compares the last column of an item's row with its hash.
 func (c *Contents) lookAtWire(r row) {
-	if w := r.bytes(len(r) - 1); sha256.Sum256(w) == r.hash(6) && int64(len(w)) == r.int(7) {
+	if w := r.Bytes(len(r) - 1); sha256.Sum256(w) == r.Hash(6) && int64(len(w)) == r.Int(7) {
 		return
 	}
 	if c.BadWires++; c.BadWires == 1 {
-		c.BadWire = fmt.Sprintf("seq %d for %s", r.int(1), r.key(0).Fingerprint())
+		c.BadWire = fmt.Sprintf("seq %d for %s", r.Int(1), r.Key(0).Fingerprint())
 	}
 }
 
@@ -184,7 +185,7 @@ func TimeInRange(ms int64) bool { return 0 <= ms && ms <= lastTime }
 
 func (c *Contents) lookAtTimes(part string, r row, columns []int) {
 	for _, i := range columns {
-		if r[i] == nil || TimeInRange(r.int(i)) {
+		if r[i] == nil || TimeInRange(r.Int(i)) {
 			continue
 		}
 		if c.BadTimes++; c.BadTimes == 1 {
@@ -196,8 +197,8 @@ func (c *Contents) lookAtTimes(part string, r row, columns []int) {
 // BadTimes counts the times out of range in what Contents leaves out: the log,
 // the runs, the alerts and when hosts were seen. table is one that has some.
 func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) {
-	f.c.failed = nil
-	err = f.c.during(ctx, func() error {
+	f.c.Failed = nil
+	err = f.c.During(ctx, func() error {
 		for _, look := range []struct {
 			table, bad string
 			since      int
@@ -210,9 +211,9 @@ func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) 
 			if f.info.Schema < look.since {
 				continue
 			}
-			if _, err := f.c.one(func(r row) {
-				if r.int(0) > 0 {
-					n, table = n+r.int(0), look.table
+			if _, err := f.c.One(func(r row) {
+				if r.Int(0) > 0 {
+					n, table = n+r.Int(0), look.table
 				}
 			}, "SELECT count(*) FROM "+look.table+" WHERE "+look.bad, int64(lastTime)); err != nil {
 				return err
@@ -231,9 +232,9 @@ func (c *Contents) note(part string, r row) {
 	case part == PartEnrolments:
 		c.Revoked++
 	case part == PartHeads:
-		c.Head = max(c.Head, r.int(1)-1)
+		c.Head = max(c.Head, r.Int(1)-1)
 		if len(c.Queues) < maxQueues {
-			c.Queues = append(c.Queues, r.key(0))
+			c.Queues = append(c.Queues, r.Key(0))
 		}
 	}
 }

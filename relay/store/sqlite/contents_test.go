@@ -103,7 +103,7 @@ func TestContentsOfACopy(t *testing.T) {
 // unchecked has the writer take what no constraint allows.
 func unchecked(t *testing.T, s *Store) {
 	t.Helper()
-	if err := s.send(t.Context(), &call{direct: func(c *conn) error { _, err := c.exec("PRAGMA ignore_check_constraints = on"); return err }}); err != nil {
+	if err := s.send(t.Context(), &call{direct: func(c *conn) error { _, err := c.Exec("PRAGMA ignore_check_constraints = on"); return err }}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -126,8 +126,8 @@ func TestContentsNoticeEveryValue(t *testing.T) {
 			unchecked(t, s)
 			for _, query := range changes {
 				err := s.Update(t.Context(), func(x store.Tx) error {
-					c := x.(*tx).c
-					if n, err := c.exec(query); err != nil || n != 1 {
+					c := x.(*tx).Conn
+					if n, err := c.Exec(query); err != nil || n != 1 {
 						return fmt.Errorf("%d rows: %w", n, err)
 					}
 					after, err := contents(t.Context(), c, 0, Look{})
@@ -152,8 +152,8 @@ func TestContentsNoticeAFlippedByte(t *testing.T) {
 	s := fullStore(t)
 	undo := errors.New("undo")
 	err := s.Update(t.Context(), func(x store.Tx) error {
-		c := x.(*tx).c
-		if _, err := c.exec("UPDATE items SET wire = zeroblob(bytes) WHERE seq = 4"); err != nil {
+		c := x.(*tx).Conn
+		if _, err := c.Exec("UPDATE items SET wire = zeroblob(bytes) WHERE seq = 4"); err != nil {
 			return err
 		}
 		got, err := contents(t.Context(), c, 0, Look{Wires: true})
@@ -221,13 +221,13 @@ func TestLongReadsEndWithTheirContext(t *testing.T) {
 	if err := s.send(t.Context(), &call{direct: func(c *conn) error { // one statement that takes for ever
 		ctx, stop := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, stop)
-		err := c.during(ctx, func() error {
-			return c.query(func(row) error { return nil }, "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n")
+		err := c.During(ctx, func() error {
+			return c.Query(func(row) error { return nil }, "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n")
 		})
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("an endless statement: got %v; want context.Canceled", err)
 		}
-		c.failed = nil
+		c.Failed = nil
 		return nil
 	}}); err != nil {
 		t.Error(err)

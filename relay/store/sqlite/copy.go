@@ -83,12 +83,12 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.close()) }()
-	c.onError = s.noteError
-	if _, err := c.exec("BEGIN"); err != nil {
+	defer func() { err = errors.Join(err, c.Close()) }()
+	c.OnError = s.noteError
+	if _, err := c.Exec("BEGIN"); err != nil {
 		return err
 	}
-	if _, err := (reader{c}).Info(); err != nil { // the first read takes the snapshot
+	if _, err := (reader{Conn: c}).Info(); err != nil { // the first read takes the snapshot
 		return err
 	}
 	if err := s.copyPages(ctx, c, path, f, o.Progress); err != nil {
@@ -103,7 +103,7 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 	if _, err := f.WriteAt([]byte{1, 1}, 18); err != nil {
 		return err
 	}
-	return c.during(ctx, func() error { return leaveOut(c, path, o) })
+	return c.During(ctx, func() error { return leaveOut(c, path, o) })
 }
 
 // copyPages copies every page of what c sees. Only the last step's word that
@@ -113,7 +113,7 @@ func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File,
 	if err != nil {
 		return err
 	}
-	b, err := c.c.(interface {
+	b, err := c.Driver().(interface {
 		NewBackup(string) (*driverpkg.Backup, error)
 	}).NewBackup(to)
 	if err != nil {

@@ -1,6 +1,10 @@
 package sqlite
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+)
 
 // idAt is where a file's header says whose database it is.
 const idAt = 68
@@ -19,39 +23,39 @@ func leaveOut(from *conn, path string, o CopyOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.close()) }()
+	defer func() { err = errors.Join(err, c.Close()) }()
 	for _, q := range []string{"BEGIN IMMEDIATE", "DELETE FROM alerts", "DELETE FROM deliveries", "UPDATE totals SET value = 0 WHERE name LIKE '% deliveries'",
-		"UPDATE totals SET value = value - (SELECT count(*) FROM evidence_outbox WHERE " + waits + " AND state = 'pending') WHERE name = 'pending evidence'",
+		"UPDATE totals SET value = value - (SELECT count(*) FROM evidence_outbox WHERE " + tables.EvidenceWaits + " AND state = 'pending') WHERE name = 'pending evidence'",
 		"UPDATE totals SET value = 0 WHERE name IN ('in_flight evidence', 'delivered evidence', 'failed evidence', 'poison evidence')", "DELETE FROM evidence_outbox"} {
-		if _, err := c.exec(q); err != nil {
+		if _, err := c.Exec(q); err != nil {
 			return err
 		}
 	}
-	t := newTx(c, nil, nil)
+	t := tables.NewTx(c, nil, nil)
 	if !o.Redact {
-		if err := from.query(func(r row) error { return t.PutDelivery(deliveryOf(r)) },
-			"SELECT "+deliveryColumns+" FROM deliveries WHERE state IN "+keptStates); err != nil {
+		if err := from.Query(func(r row) error { return t.PutDelivery(tables.DeliveryOf(r)) },
+			"SELECT "+tables.DeliveryColumns+" FROM deliveries WHERE state IN "+keptStates); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(keepEvidence(from, t), t.putConfig(o.Config)); err != nil {
+	if err := errors.Join(keepEvidence(from, t), putConfig(t, o.Config)); err != nil {
 		return err
 	}
-	if err := t.counters.flush(); err != nil {
+	if err := t.Counters.Flush(); err != nil {
 		return err
 	}
 	if err := vacuum(c, 0); err != nil {
 		return err
 	}
-	_, err = c.exec("COMMIT")
+	_, err = c.Exec("COMMIT")
 	return err
 }
 
 // keepEvidence puts back what was not delivered. A store that is lost may have
 // projected some of it since: a sink knows an event that comes again.
 func keepEvidence(from *conn, t *tx) error {
-	for _, undelivered := range []string{waits, "state = 'in_flight'", "state = 'poison'"} {
-		if err := from.query(func(r row) error { return t.insertEvidence(evidenceOf(r)) }, fromOutbox+undelivered); err != nil {
+	for _, undelivered := range []string{tables.EvidenceWaits, "state = 'in_flight'", "state = 'poison'"} {
+		if err := from.Query(func(r row) error { return t.InsertEvidence(tables.EvidenceOf(r)) }, tables.SelectEvidence+undelivered); err != nil {
 			return err
 		}
 	}

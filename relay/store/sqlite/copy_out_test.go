@@ -162,7 +162,7 @@ func (c *churn) round(tx store.Tx) error {
 		errs = append(errs, tx.DropAlerts([]int64{a.ID}))
 	}
 	if c.rnd.IntN(5) == 0 {
-		_, err := tx.(*txOfTest).dropDeliveries("state = ? AND id IN (SELECT id FROM deliveries ORDER BY random() LIMIT 200)", store.DeliveryDelivered)
+		_, err := tx.(*txOfTest).DropDeliveries("state = ? AND id IN (SELECT id FROM deliveries ORDER BY random() LIMIT 200)", store.DeliveryDelivered)
 		errs = append(errs, err)
 	}
 	for range 5 {
@@ -218,8 +218,8 @@ func TestNoTracesOfWhatIsGone(t *testing.T) {
 	}
 	tell(t, s, func(tx store.Tx) error { // whole, so that no page is left in which they were moved about
 		x := tx.(*txOfTest)
-		_, err := x.dropDeliveries("true")
-		return errors.Join(err, x.leaveNothing(func() error { return errors.Join(x.sql("DELETE FROM alerts"), x.sql("DELETE FROM deliveries")) }))
+		_, err := x.DropDeliveries("true")
+		return errors.Join(err, x.Erasing(func() error { return errors.Join(x.sql("DELETE FROM alerts"), x.sql("DELETE FROM deliveries")) }))
 	})
 	checkedClose(t, s) // which folds the log
 	if got := traces(t, s.path); got[wordGone]+got[wordUndo]+got[wordKept] != 0 {

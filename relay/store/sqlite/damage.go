@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
 
@@ -31,7 +32,7 @@ func (s *Store) noteError(err error) {
 	if !Damaged(err) {
 		return
 	}
-	first := also(err, ErrDamaged)
+	first := tables.Tag(err, ErrDamaged)
 	if !s.damage.CompareAndSwap(nil, &first) {
 		return
 	}
@@ -57,7 +58,7 @@ func (s *Store) recheckDamage(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		s.noteError(also(err, ErrDamaged)) // also if the check could not finish
+		s.noteError(tables.Tag(err, ErrDamaged)) // also if the check could not finish
 		return nil
 	}
 	if err := os.Remove(marker); err != nil {

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"syscall"
 
-	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	driverpkg "modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
 
 // Errors of opening a store that a command may test for.
@@ -18,26 +20,9 @@ var (
 	ErrNotAStore   = errors.New("not a store of this relay")
 	ErrNoStore     = errors.New("there is no store")
 	ErrNotAtRest   = errors.New("not a finished file")
-	ErrDamaged     = errors.New("is damaged; restore a backup")
+	ErrDamaged     = tables.ErrDamaged
 	ErrBusy        = errors.New("another program holds it open for writing")
 )
-
-// tagged is an error that is also another one, which its text does not tell.
-type tagged struct {
-	error
-	also error
-}
-
-func (t *tagged) Unwrap() error        { return t.error }
-func (t *tagged) Is(target error) bool { return target == t.also }
-
-// also tags an error; nil stays nil.
-func also(err, other error) error {
-	if err == nil {
-		return nil
-	}
-	return &tagged{err, other}
-}
 
 // code is the primary result code of a driver error, or 0.
 func code(err error) int {

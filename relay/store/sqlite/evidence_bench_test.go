@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
 // BenchmarkClaimEvidence claims 32 events where few and where many wait, of those that
@@ -13,7 +14,7 @@ func BenchmarkClaimEvidence(b *testing.B) {
 	const numbers = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ?) "
 	for _, of := range []struct{ kind, query string }{
 		{"new", "INSERT INTO evidence_new " + numbers + "SELECT i, randomblob(16), randomblob(16), 'host ' || i, 'type', NULL, 1000, randomblob(32), hex(randomblob(150)) FROM n"},
-		{"failed", "INSERT INTO evidence_outbox (" + evidenceColumns + ") " + numbers + `SELECT i, randomblob(16), randomblob(16), 'host ' || i, i, 'type', 'metadata', 'session', 'host', 1,
+		{"failed", "INSERT INTO evidence_outbox (" + tables.EvidenceColumns + ") " + numbers + `SELECT i, randomblob(16), randomblob(16), 'host ' || i, i, 'type', 'metadata', 'session', 'host', 1,
 			1000, randomblob(32), 'failed', 1, 2000, 1500, NULL, 'away', hex(randomblob(150)) FROM n`},
 	} {
 		for _, waiting := range []int{1_000, 1_000_000} {
@@ -24,8 +25,8 @@ func BenchmarkClaimEvidence(b *testing.B) {
 				}
 				defer s.Close()
 				if err := s.send(b.Context(), &call{direct: func(c *conn) error {
-					_, err := c.exec(of.query, waiting)
-					_, err2 := c.exec("UPDATE totals SET value = ? WHERE name IN ('pending evidence', 'failed evidence', 'evidence numbers')", waiting)
+					_, err := c.Exec(of.query, waiting)
+					_, err2 := c.Exec("UPDATE totals SET value = ? WHERE name IN ('pending evidence', 'failed evidence', 'evidence numbers')", waiting)
 					if err == nil {
 						err = err2
 					}

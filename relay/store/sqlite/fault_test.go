@@ -139,7 +139,7 @@ func (x *faultTable) prepare() (c faultCase, callers []func(store.Tx) error) {
 	if err := x.s.serveAll(c.seed)[0]; err != nil {
 		x.t.Fatalf("seed: %v", err)
 	}
-	x.s.tx.committed = false // read every counter, whatever the last case left in memory
+	x.s.tx.Committed = false // read every counter, whatever the last case left in memory
 	for i, fn := range []func(store.Tx) error{c.mate("mate-1"), func(tx store.Tx) error { return x.op(c, tx) }, c.mate("mate-2")} {
 		callers = append(callers, func(tx store.Tx) error { x.f.caller = i; return fn(tx) })
 	}
@@ -220,11 +220,11 @@ func (x *faultTable) run(all bool) {
 }
 
 func insertsItems(query string) bool {
-	return slices.Contains(insertItems, query) || query == insertDedup || query == insertDedups
+	return strings.HasPrefix(query, "INSERT INTO items (") && strings.Contains(query, "VALUES") || strings.HasPrefix(query, "INSERT INTO dedup (")
 }
 
 func control(query string) bool {
-	for _, p := range []string{"BEGIN", "ROLLBACK", "COMMIT", "INSERT INTO seqs", "UPDATE seqs", oldestQuery, "INSERT INTO shares", "INSERT INTO accounts",
+	for _, p := range []string{"BEGIN", "ROLLBACK", "COMMIT", "INSERT INTO seqs", "UPDATE seqs", "SELECT accepted_at FROM items WHERE", "INSERT INTO shares", "INSERT INTO accounts",
 		"DELETE FROM shares", "DELETE FROM accounts", "UPDATE totals"} {
 		if strings.HasPrefix(query, p) {
 			return true

@@ -56,26 +56,26 @@ func OpenFile(path string) (_ *File, err error) {
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(plain(err, path), c.close())
+			err = errors.Join(plain(err, path), c.Close())
 		}
 	}()
 	f := &File{path: path, c: c}
-	tables, err := reader{c}.pragma("schema_version")
+	tables, err := readPragma(reader{Conn: c}, "schema_version")
 	if err != nil {
 		return nil, err
 	}
-	id, err := reader{c}.pragma("application_id")
+	id, err := readPragma(reader{Conn: c}, "application_id")
 	if err != nil {
 		return nil, err
 	}
 	meta := false // a table, so that reading it runs nobody's view
-	if _, err := c.one(func(row) { meta = true }, "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = 'meta'"); err != nil {
+	if _, err := c.One(func(row) { meta = true }, "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = 'meta'"); err != nil {
 		return nil, err
 	}
 	if tables == 0 || id != applicationID || !meta {
 		return nil, fmt.Errorf("%w: it holds no store", ErrNotAStore)
 	}
-	if f.info, err = (reader{c}).Info(); err != nil {
+	if f.info, err = (reader{Conn: c}).Info(); err != nil {
 		return nil, err
 	}
 	steps, err := migration.Load(schemaFiles)
@@ -92,7 +92,7 @@ func OpenFile(path string) (_ *File, err error) {
 		return nil, err
 	}
 	if f.info.Schema < len(steps) {
-		c.schema = f.info.Schema
+		c.Schema = f.info.Schema
 	}
 	return f, nil
 }
@@ -141,14 +141,14 @@ func (f *File) Info() store.Info { return f.info }
 // View runs fn over the file's content. A file of an older schema has no tables
 // for what came later: fn must ask only for what Info().Schema has.
 func (f *File) View(fn func(store.Reader) error) error {
-	f.c.failed = nil
-	return plain(fn(reader{f.c}), f.path)
+	f.c.Failed = nil
+	return plain(fn(reader{Conn: f.c}), f.path)
 }
 
 // Check is Store.Check for a file at rest.
 func (f *File) Check(ctx context.Context) error {
-	f.c.failed = nil
-	return f.c.during(ctx, func() error { return check(f.c, f.info.Schema) })
+	f.c.Failed = nil
+	return f.c.During(ctx, func() error { return check(f.c, f.info.Schema) })
 }
 
 // CheckWhile is like [File.Check], but uses two cores and calls fn meanwhile. fn may use
@@ -159,7 +159,7 @@ func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err er
 		if conns[i], err = openImmutable(f.path); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, conns[i].close()) }()
+		defer func() { err = errors.Join(err, conns[i].Close()) }()
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	wait := background(func() error {
@@ -177,13 +177,13 @@ func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err er
 // Rows counts the rows of every table.
 func (f *File) Rows() (map[string]int64, error) {
 	var tables []string
-	if err := f.c.query(func(r row) error { tables = append(tables, r.text(0)); return nil },
+	if err := f.c.Query(func(r row) error { tables = append(tables, r.Text(0)); return nil },
 		"SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'"); err != nil {
 		return nil, plain(err, f.path)
 	}
 	rows := map[string]int64{}
 	for _, t := range tables {
-		if _, err := f.c.one(func(r row) { rows[t] = r.int(0) }, `SELECT count(*) FROM "`+t+`"`); err != nil {
+		if _, err := f.c.One(func(r row) { rows[t] = r.Int(0) }, `SELECT count(*) FROM "`+t+`"`); err != nil {
 			return nil, plain(err, f.path)
 		}
 	}
@@ -191,4 +191,4 @@ func (f *File) Rows() (map[string]int64, error) {
 }
 
 // Close lets the file go.
-func (f *File) Close() error { return f.c.close() }
+func (f *File) Close() error { return f.c.Close() }

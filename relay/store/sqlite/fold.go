@@ -32,9 +32,9 @@ func Fold(path string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(plain(err, path), c.close()) }()
-	if err := c.query(func(r row) error {
-		if r.int(0) != 0 {
+	defer func() { err = errors.Join(plain(err, path), c.Close()) }()
+	if err := c.Query(func(r row) error {
+		if r.Int(0) != 0 {
 			return ErrBusy
 		}
 		return nil
@@ -42,7 +42,7 @@ func Fold(path string) (err error) {
 		return err
 	}
 	mode := ""
-	if _, err := c.one(func(r row) { mode = r.text(0) }, "PRAGMA journal_mode = delete"); err != nil {
+	if _, err := c.One(func(r row) { mode = r.Text(0) }, "PRAGMA journal_mode = delete"); err != nil {
 		return err
 	}
 	if mode != "delete" {
@@ -142,8 +142,8 @@ func stopped(dir string, fn func(reader) error) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(plain(err, path), c.close()) }()
-	return fn(reader{c})
+	defer func() { err = errors.Join(plain(err, path), c.Close()) }()
+	return fn(reader{Conn: c})
 }
 
 // MakeFolder makes a store's folder, with what is missing of the way to it, and

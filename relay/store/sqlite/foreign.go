@@ -92,11 +92,11 @@ func openForeign(path, name string) (_ *foreign, err error) {
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, c.close())
+			err = errors.Join(err, c.Close())
 		}
 	}()
 	f := &foreign{c: c, path: name}
-	id, err := reader{c}.pragma("application_id")
+	id, err := readPragma(reader{Conn: c}, "application_id")
 	if err != nil {
 		return nil, foreignError(name, err)
 	}
@@ -127,14 +127,14 @@ func foreignError(name string, err error) error {
 func (f *foreign) look() error {
 	f.have = map[string]map[string]bool{}
 	keys := map[string][]string{}
-	if err := f.c.query(func(r row) error {
-		table := r.text(0)
+	if err := f.c.Query(func(r row) error {
+		table := r.Text(0)
 		if f.have[table] == nil {
 			f.have[table] = map[string]bool{}
 		}
-		f.have[table][r.text(1)] = true
-		if r.int(2) > 0 {
-			keys[table] = append(keys[table], r.text(1))
+		f.have[table][r.Text(1)] = true
+		if r.Int(2) > 0 {
+			keys[table] = append(keys[table], r.Text(1))
 		}
 		return nil
 	}, `SELECT s.name, c.name, c.pk FROM sqlite_schema s JOIN pragma_table_xinfo(s.name) c
@@ -148,7 +148,7 @@ func (f *foreign) look() error {
 		return bad("it has no table meta; want the relay.db of a TypeScript AgentMBX relay")
 	}
 	version := ""
-	if _, err := f.c.one(func(r row) { version = r.text(0) }, "SELECT substr(v, 1, 20) FROM meta WHERE k = 'schema_version'"); err != nil {
+	if _, err := f.c.One(func(r row) { version = r.Text(0) }, "SELECT substr(v, 1, 20) FROM meta WHERE k = 'schema_version'"); err != nil {
 		return err
 	}
 	if _, err := fmt.Sscanf(version, "%d", &f.schema); err != nil || f.schema < 1 || fmt.Sprint(f.schema) != version {
@@ -200,9 +200,9 @@ func (f *foreign) unknown() (list []string) {
 // integrity has SQLite look over the file.
 func (f *foreign) integrity() error {
 	var faults []string
-	if err := f.c.query(func(r row) error {
-		if r.text(0) != "ok" {
-			faults = append(faults, r.text(0))
+	if err := f.c.Query(func(r row) error {
+		if r.Text(0) != "ok" {
+			faults = append(faults, r.Text(0))
 		}
 		return nil
 	}, "PRAGMA integrity_check(3)"); err != nil {
@@ -220,7 +220,7 @@ func (f *foreign) count() (total int64, err error) {
 		if f.have[name] == nil {
 			continue
 		}
-		if _, err := f.c.one(func(r row) { total += r.int(0) }, "SELECT count(*) FROM "+name); err != nil {
+		if _, err := f.c.One(func(r row) { total += r.Int(0) }, "SELECT count(*) FROM "+name); err != nil {
 			return 0, foreignError(f.path, err)
 		}
 	}
@@ -247,7 +247,7 @@ func (f *foreign) rows(ctx context.Context, table string, each func(r *tsRow) er
 		over = append(over, fmt.Sprintf("WHEN octet_length(%s) > %d THEN '%[1]s'", c.name, c.most))
 	}
 	columns = append(columns, "CASE "+strings.Join(over, " ")+" END")
-	err := f.c.query(func(v row) error {
+	err := f.c.Query(func(v row) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}

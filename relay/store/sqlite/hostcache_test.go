@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -20,7 +21,7 @@ var cacheKeys = []wire.PublicKey{storetest.Key("a"), storetest.Key("b"), storete
 type hostReader interface {
 	store.Reader
 	store.PolicyReader
-	recentKeys(wire.PublicKey) ([]wire.PublicKey, error)
+	RecentKeys(wire.PublicKey) ([]wire.PublicKey, error)
 }
 
 // hostLookups describes the results of every cached lookup of cacheKeys.
@@ -30,7 +31,7 @@ func hostLookups(r hostReader, at time.Time) string {
 	note(r.Info())
 	for _, k := range cacheKeys {
 		note(r.Enrolment(k))
-		note(r.recentKeys(k))
+		note(r.RecentKeys(k))
 		note(r.Policy("quota", k.String()))
 		note(r.Accepts(k, cacheKeys[0]))
 		note(r.Accepts(k, cacheKeys[1]))
@@ -96,7 +97,7 @@ func randomWrite(rnd *rand.Rand, id string) func(*tx) error {
 		func(t *tx) error { _, err := t.PruneDenials(at, at, 10); return err },
 		func(t *tx) error { return t.SetEpoch(id) },
 		func(t *tx) error { return t.SetHeartbeat(at) },
-		func(t *tx) error { _, err := t.c.exec("INSERT INTO totals VALUES (NULL, NULL)"); return err },
+		func(t *tx) error { _, err := t.Conn.Exec("INSERT INTO totals VALUES (NULL, NULL)"); return err },
 	}
 	return writes[rnd.IntN(len(writes))]
 }
@@ -105,7 +106,7 @@ func randomWrite(rnd *rand.Rand, id string) func(*tx) error {
 func openStillVersioned(t *testing.T, o Options) *Store {
 	t.Helper()
 	s := openStill(t, o)
-	s.w.hosts.version = &s.hostVersion
+	s.w.MakeWriter(&s.hostVersion)
 	return s
 }
 
@@ -127,7 +128,7 @@ func TestCachedLookupsAgreeWithView(t *testing.T) {
 				write, fail := randomWrite(rnd, fmt.Sprint(step, "-", i)), rnd.IntN(4) == 0
 				group = append(group, func(x store.Tx) error {
 					err := write(own(x))
-					if got, want := hostLookups(own(x), at), hostLookups(own(x).reader, at); own(x).c.failed == nil && got != want {
+					if got, want := hostLookups(own(x), at), hostLookups(own(x).Reader, at); own(x).Conn.Failed == nil && got != want {
 						t.Errorf("step %d, in the transaction: %s", step, storetest.FirstDifference(got, want))
 					}
 					if fail {
@@ -245,7 +246,7 @@ func TestCallerCannotChangeACachedPolicy(t *testing.T) {
 func TestSchemaHasNoTriggersOrForeignKeys(t *testing.T) {
 	t.Parallel()
 	mustUpdate(t, mustOpen(t, testOptions(memDir(t))), func(x *tx) error {
-		return x.c.query(func(r row) error { t.Errorf("%s has a trigger or a foreign key", r.text(0)); return nil },
+		return x.Conn.Query(func(r row) error { t.Errorf("%s has a trigger or a foreign key", r.Text(0)); return nil },
 			`SELECT tbl_name FROM sqlite_schema WHERE type = 'trigger'
 			UNION SELECT s.name FROM sqlite_schema s, pragma_foreign_key_list(s.name) WHERE s.type = 'table'`)
 	})
@@ -256,8 +257,8 @@ func TestCachedLookupsReadOnlyHostTables(t *testing.T) {
 	s := mustOpen(t, testOptions(memDir(t)))
 	var queries []string
 	mustUpdate(t, s, func(x *tx) error {
-		x.c.fault = func(query string, _ bool) error { queries = append(queries, query); return nil }
-		defer func() { x.c.fault = nil }()
+		x.Conn.Fault = func(query string, _ bool) error { queries = append(queries, query); return nil }
+		defer func() { x.Conn.Fault = nil }()
 		hostLookups(x, faultTime)
 		cold := len(queries)
 		if hostLookups(x, faultTime); cold == 0 || len(queries) != cold {
@@ -270,34 +271,11 @@ func TestCachedLookupsReadOnlyHostTables(t *testing.T) {
 		words[word] = true
 	}
 	mustUpdate(t, s, func(x *tx) error {
-		return x.c.query(func(r row) error {
-			if name := r.text(0); words[name] != hostTables.MatchString(name) {
+		return x.Conn.Query(func(r row) error {
+			if name := r.Text(0); words[name] != tables.ChangesHosts("DELETE FROM "+name) {
 				t.Errorf("%s: read by a cached lookup: %v; in hostTables: %v", name, words[name], !words[name])
 			}
 			return nil
 		}, "SELECT name FROM sqlite_schema WHERE type IN ('table', 'view')")
-	})
-}
-
-func TestWriterCachesAreBounded(t *testing.T) {
-	t.Parallel()
-	s := mustOpen(t, testOptions(memDir(t)))
-	mustUpdate(t, s, func(x *tx) error {
-		for i := range memoSize + 1 { // only failed statements matter, and they fail the call
-			k := storetest.Key(fmt.Sprint(i))
-			_, _ = x.Enrolment(k)
-			_, _ = x.Denied(k.Fingerprint(), "", faultTime)
-			_, _ = x.QueueUsage(k)
-		}
-		return nil
-	})
-	mustUpdate(t, s, func(x *tx) error {
-		if n := max(len(x.c.hosts.enrolments), len(x.c.hosts.undenied)); n > memoSize {
-			t.Errorf("got %d cached lookups; want at most %d", n, memoSize)
-		}
-		if n := x.counters.len(); n > keptCounters {
-			t.Errorf("got %d counters; want at most %d", n, keptCounters)
-		}
-		return nil
 	})
 }

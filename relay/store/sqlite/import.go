@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -254,9 +255,9 @@ func (o *ImportOptions) build(ctx context.Context, f *foreign, path string) (did
 	if err != nil {
 		return did, err
 	}
-	c.fault = o.fault
-	err = c.during(ctx, func() error {
-		return f.c.during(ctx, func() (err error) {
+	c.Fault = o.fault
+	err = c.During(ctx, func() error {
+		return f.c.During(ctx, func() (err error) {
 			did, err = o.fill(ctx, f, c)
 			if err != nil {
 				return err
@@ -267,13 +268,13 @@ func (o *ImportOptions) build(ctx context.Context, f *foreign, path string) (did
 				return fmt.Errorf("the new store does not agree with itself: %w", err)
 			}
 			// Last, so that a start soon after finds it fresh and keeps the epoch.
-			return newTx(c, nil, nil).SetHeartbeat(o.Now().UTC().Truncate(time.Millisecond))
+			return tables.NewTx(c, nil, nil).SetHeartbeat(o.Now().UTC().Truncate(time.Millisecond))
 		})
 	})
 	if code(err) != 0 && !errors.Is(err, ErrForeign) { // the new file's; the foreign one's says so itself
 		err = plain(err, path)
 	}
-	if err := errors.Join(err, c.close()); err != nil {
+	if err := errors.Join(err, c.Close()); err != nil {
 		return did, err
 	}
 	o.step("checked")
@@ -313,10 +314,10 @@ func (o *ImportOptions) fill(ctx context.Context, f *foreign, c *conn) (did Impo
 	}
 	did = Imported{V: 1, Type: "relay-import", At: now, Actor: o.Actor, Source: f.path, Schema: f.schema, RelayKey: m.key.String(),
 		Fingerprint: m.key.Fingerprint(), Epoch: m.epoch, LastSign: m.heartbeat, RestoredPaths: int64(len(m.paths)), Warnings: m.warnings(f, now)}
-	if _, err := c.exec("BEGIN IMMEDIATE"); err != nil {
+	if _, err := c.Exec("BEGIN IMMEDIATE"); err != nil {
 		return did, err
 	}
-	i := importer{ctx: ctx, f: f, t: newTx(c, func() int64 { return 1 << 62 }, nil), did: &did, now: now, step: o.step,
+	i := importer{ctx: ctx, f: f, t: tables.NewTx(c, func() int64 { return 1 << 62 }, nil), did: &did, now: now, step: o.step,
 		tick: func(done int64) { o.Progress("importing", done, total) }}
 	if err := i.all(m); err != nil {
 		return did, err
@@ -328,6 +329,6 @@ func (o *ImportOptions) fill(ctx context.Context, f *foreign, c *conn) (did Impo
 	if err := i.t.AppendLog(now, "import", receipt); err != nil {
 		return did, err
 	}
-	_, err = c.exec("COMMIT")
+	_, err = c.Exec("COMMIT")
 	return did, err
 }

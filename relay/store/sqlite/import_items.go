@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -21,7 +22,7 @@ func (i *importer) items() error {
 			return err
 		}
 		i.did.ItemBytes += it.Size
-		_, err := i.t.c.exec("INSERT INTO items ("+itemColumns+", wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+		_, err := i.t.Conn.Exec("INSERT INTO items ("+tables.ItemColumns+", wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
 			it.Target, it.Seq, it.Kind, it.ID, it.Sender, it.SenderHost, it.Hash, it.Size, it.AcceptedAt, it.ExpiresAt, it.Wire)
 		if r.n == 1 {
 			i.step("first item")
@@ -35,11 +36,11 @@ func (i *importer) items() error {
 		return err
 	}
 	for account, u := range i.charged {
-		if _, err := i.t.c.exec("INSERT INTO accounts VALUES (?, ?, ?)", account, u.Items, u.Bytes); err != nil {
+		if _, err := i.t.Conn.Exec("INSERT INTO accounts VALUES (?, ?, ?)", account, u.Items, u.Bytes); err != nil {
 			return err
 		}
 	}
-	return errors.Join(i.total(totalItems, i.did.Items), i.total(totalBytes, i.did.ItemBytes))
+	return errors.Join(i.total(tables.TotalItems, i.did.Items), i.total(tables.TotalBytes, i.did.ItemBytes))
 }
 
 func (i *importer) item(r *tsRow) store.Item {
@@ -90,7 +91,7 @@ func (q *importQueue) add(it store.Item) error {
 		q.target, q.all, q.oldest, q.shares = it.Target, store.Usage{}, it.AcceptedAt, map[wire.PublicKey]store.Usage{}
 	}
 	one := store.Usage{Items: 1, Bytes: it.Size}
-	q.all, q.shares[it.Sender] = add(q.all, one), add(q.shares[it.Sender], one)
+	q.all, q.shares[it.Sender] = tables.AddUsage(q.all, one), tables.AddUsage(q.shares[it.Sender], one)
 	return nil
 }
 
@@ -98,18 +99,18 @@ func (q *importQueue) flush() error {
 	if q.all.Items == 0 {
 		return nil
 	}
-	c := q.i.t.c
-	if _, err := c.exec("UPDATE seqs SET items = ?, bytes = ?, mib = ?, oldest = ? WHERE target_pubkey = ?",
+	c := q.i.t.Conn
+	if _, err := c.Exec("UPDATE seqs SET items = ?, bytes = ?, mib = ?, oldest = ? WHERE target_pubkey = ?",
 		q.all.Items, q.all.Bytes, q.all.MiB(), q.oldest, q.target); err != nil {
 		return err
 	}
 	for sender, u := range q.shares {
-		if _, err := c.exec("INSERT INTO shares VALUES (?, ?, ?, ?)", q.target, sender, u.Items, u.Bytes); err != nil {
+		if _, err := c.Exec("INSERT INTO shares VALUES (?, ?, ?, ?)", q.target, sender, u.Items, u.Bytes); err != nil {
 			return err
 		}
 	}
 	if a := q.i.accounts[q.target]; a != "" {
-		q.i.charged[a] = add(q.i.charged[a], q.all)
+		q.i.charged[a] = tables.AddUsage(q.i.charged[a], q.all)
 	}
 	return nil
 }

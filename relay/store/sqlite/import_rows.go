@@ -11,6 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
 // importer copies the rows of a foreign store into a new one, in one transaction.
@@ -38,7 +40,7 @@ func (i *importer) all(m tsMeta) error {
 	oldest := i.now
 	for _, copy := range []func() error{
 		func() error { return i.enrolments(&oldest) },
-		i.encAds, i.encAdRecords, i.senderLists, i.queues, i.acks, i.dedup, i.items, i.missingDedup, i.t.markUnknownOutcomes, i.log,
+		i.encAds, i.encAdRecords, i.senderLists, i.queues, i.acks, i.dedup, i.items, i.missingDedup, func() error { return markUnknownOutcomes(i.t) }, i.log,
 	} {
 		if err := copy(); err != nil {
 			return err
@@ -49,16 +51,16 @@ func (i *importer) all(m tsMeta) error {
 		m.expiryFrom = i.now
 	}
 	for k, v := range map[string]any{"epoch": m.epoch, "heartbeat": i.now, "expiry_from": m.expiryFrom, "created_at": oldest} {
-		if err := i.t.setMeta(k, v); err != nil {
+		if err := i.t.SetMeta(k, v); err != nil {
 			return err
 		}
 	}
 	if len(m.paths) > 0 {
-		if err := i.t.setJSON(stateRestored, m.paths); err != nil {
+		if err := i.t.SetJSON(stateRestored, m.paths); err != nil {
 			return err
 		}
 	}
-	return i.t.setJSON(stateWanted+"backup", "an import")
+	return i.t.SetJSON(stateWanted+"backup", "an import")
 }
 
 // each copies the rows of a table; a row that the new store's own rules refuse
@@ -110,16 +112,16 @@ func (i *importer) enrolments(oldest *time.Time) error {
 			i.did.Revoked++
 			i.revoked[e.Key] = true
 		}
-		return i.t.putEnrolment(e, "")
+		return i.t.WriteEnrolment(e, "")
 	})
 	if err != nil {
 		return err
 	}
-	return i.total(totalEnrolments, live)
+	return i.total(tables.TotalEnrolments, live)
 }
 
 func (i *importer) total(name string, n int64) error {
-	_, err := i.t.c.exec("UPDATE totals SET value = ? WHERE name = ?", n, name)
+	_, err := i.t.Conn.Exec("UPDATE totals SET value = ? WHERE name = ?", n, name)
 	return err
 }
 
@@ -226,7 +228,7 @@ func (i *importer) queues() error {
 			return r.err
 		}
 		i.seqs[target] = next
-		_, err := i.t.c.exec("INSERT INTO seqs (target_pubkey, next_seq, items, bytes) VALUES (?, ?, 0, 0)", target, next)
+		_, err := i.t.Conn.Exec("INSERT INTO seqs (target_pubkey, next_seq, items, bytes) VALUES (?, ?, 0, 0)", target, next)
 		return err
 	})
 }
@@ -241,7 +243,7 @@ func (i *importer) acks() error {
 			return r.err
 		}
 		i.acked[target] = through
-		_, err := i.t.c.exec("INSERT INTO acked VALUES (?, ?)", target, through)
+		_, err := i.t.Conn.Exec("INSERT INTO acked VALUES (?, ?)", target, through)
 		return err
 	})
 }
@@ -256,7 +258,7 @@ func (i *importer) dedup() error {
 		if r.err != nil {
 			return r.err
 		}
-		_, err := i.t.c.exec(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
+		_, err := i.t.Conn.Exec(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
 			VALUES (?, ?, ?, ?, ?, ?)`, sender, id, target, hash, seq, at)
 		return err
 	})
@@ -271,7 +273,7 @@ func validItemID(id string) bool {
 // missingDedup remembers the queued items that have no dedup row, so that a
 // retry of one is a duplicate here.
 func (i *importer) missingDedup() (err error) {
-	i.did.DedupAdded, err = i.t.c.execLong(`INSERT OR IGNORE INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
+	i.did.DedupAdded, err = i.t.Conn.ExecLong(`INSERT OR IGNORE INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
 		SELECT sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at FROM items`)
 	return err
 }
@@ -285,7 +287,13 @@ func (i *importer) log() error {
 		if r.err != nil {
 			return r.err
 		}
-		_, err := i.t.c.exec("INSERT INTO ops (at, op, receipt) VALUES (?, ?, ?)", at, op, string(receipt))
+		_, err := i.t.Conn.Exec("INSERT INTO ops (at, op, receipt) VALUES (?, ?, ?)", at, op, string(receipt))
 		return err
 	})
+}
+
+// markUnknownOutcomes is for imported rows, which do not say how their items left.
+func markUnknownOutcomes(t *tx) error {
+	_, err := t.Conn.ExecLong("UPDATE dedup AS d SET outcome = 'unknown' WHERE " + tables.ItemGone)
+	return err
 }

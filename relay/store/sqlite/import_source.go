@@ -67,7 +67,7 @@ func (o *ImportOptions) source(scratch string) (f *foreign, done func() error, e
 	if f, err = openForeign(path, o.File); err != nil {
 		return nil, nil, errors.Join(err, clean())
 	}
-	return f, func() error { return errors.Join(f.c.close(), clean()) }, nil
+	return f, func() error { return errors.Join(f.c.Close(), clean()) }, nil
 }
 
 // logs lists the endings of the logs with content beside the source.
@@ -106,8 +106,8 @@ func copySource(file, dir string, logs []string) (path string, err error) {
 	if err != nil {
 		return "", foreignError(file, err)
 	}
-	err = c.query(func(row) error { return nil }, "PRAGMA journal_mode = delete")
-	return path, errors.Join(foreignError(file, err), c.close())
+	err = c.Query(func(row) error { return nil }, "PRAGMA journal_mode = delete")
+	return path, errors.Join(foreignError(file, err), c.Close())
 }
 
 func copyFile(from, to string) (err error) {

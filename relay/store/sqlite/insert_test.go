@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -24,12 +25,12 @@ func insertMail(id string, size int) func(store.Tx) error {
 func TestBufferedInsertsAreStored(t *testing.T) {
 	t.Parallel()
 	s := openStill(t, testOptions(memDir(t)))
-	for n := 1; n <= 2*bufferedRows+1; n++ {
+	for n := 1; n <= 2*tables.BufferedRows+1; n++ {
 		target := key(fmt.Sprint("t", n))
 		mail := func(i int) store.Item {
 			size := 100 + i
 			if i == 40 {
-				size = bufferedBytes
+				size = tables.BufferedBytes
 			}
 			return storetest.Mail(target, key("s"), fmt.Sprint("id", i), size)
 		}
@@ -128,7 +129,7 @@ func TestLargeCommitIsCheckpointedInTheBackground(t *testing.T) {
 func TestRolledBackMailKeepsTheHostVersion(t *testing.T) {
 	t.Parallel()
 	s := openStill(t, testOptions(memDir(t)))
-	s.w.hosts.version = &s.hostVersion
+	s.w.MakeWriter(&s.hostVersion)
 	before, _ := s.HostVersion()
 	err := s.serveAll(func(tx store.Tx) error { return errors.Join(insertMail("a", 100)(tx), errOwn) })[0]
 	if after, stable := s.HostVersion(); !errors.Is(err, errOwn) || after != before || !stable {

@@ -38,9 +38,9 @@ func ackedAll(target string) story {
 func wantCount(t *testing.T, s *Store, from string, want int64) {
 	t.Helper()
 	looks(t, s, func(r store.Reader) error {
-		return r.(reader).c.query(func(r row) error {
-			if r.int(0) != want {
-				return fmt.Errorf("%s: got %d rows; want %d", from, r.int(0), want)
+		return r.(reader).Conn.Query(func(r row) error {
+			if r.Int(0) != want {
+				return fmt.Errorf("%s: got %d rows; want %d", from, r.Int(0), want)
 			}
 			return nil
 		}, "SELECT count(*) FROM "+from)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -60,12 +61,12 @@ func NewestSchema() (int, error) {
 // migrate brings the database to the newest schema, one transaction a step,
 // and binds a new one to its relay key. The epoch stays what it is.
 func migrate(c *conn, isNew bool, o Options) error {
-	r := reader{c}
-	tables, err := r.pragma("schema_version") // SQLite's own: 0 while nothing was ever created
+	r := reader{Conn: c}
+	tables, err := readPragma(r, "schema_version") // SQLite's own: 0 while nothing was ever created
 	if err != nil {
 		return err
 	}
-	id, err := r.pragma("application_id")
+	id, err := readPragma(r, "application_id")
 	if err != nil {
 		return err
 	}
@@ -127,7 +128,7 @@ func checkUpgradeSpace(r reader, version int, o Options) error {
 		return nil
 	}
 	var rows int64
-	if _, err := r.c.one(func(row row) { rows = row.int(0) }, "SELECT count(*) FROM dedup"); err != nil {
+	if _, err := r.Conn.One(func(row row) { rows = row.Int(0) }, "SELECT count(*) FROM dedup"); err != nil {
 		return err
 	}
 	if free, _, err := o.Free(o.Dir); err == nil && free < rows*dedupRewriteBytes {
@@ -148,27 +149,27 @@ func refuseNewer(schema, known int) error {
 func step(c *conn, sql string, version int, o Options) (err error) {
 	defer func() {
 		if err != nil {
-			c.failed = nil
-			_, e := c.exec("ROLLBACK")
+			c.Failed = nil
+			_, e := c.Exec("ROLLBACK")
 			err = errors.Join(err, e)
 		}
 	}()
-	if _, err := c.exec("BEGIN IMMEDIATE"); err != nil {
+	if _, err := c.Exec("BEGIN IMMEDIATE"); err != nil {
 		return err
 	}
-	if _, err := c.exec(sql); err != nil {
+	if _, err := c.Exec(sql); err != nil {
 		return err
 	}
-	t := newTx(c, nil, nil)
+	t := tables.NewTx(c, nil, nil)
 	if version == 1 {
 		now := o.Now()
 		for _, set := range []func() error{
-			func() error { _, err := c.exec(fmt.Sprintf("PRAGMA application_id = %d", applicationID)); return err },
-			func() error { return t.setMeta("relay_pubkey", o.Key) },
+			func() error { _, err := c.Exec(fmt.Sprintf("PRAGMA application_id = %d", applicationID)); return err },
+			func() error { return t.SetMeta("relay_pubkey", o.Key) },
 			func() error { return t.SetEpoch(uuid.NewString()) },
 			func() error { return t.SetHeartbeat(now) },
-			func() error { return t.setMeta("expiry_from", now) },
-			func() error { return t.setMeta("created_at", now) },
+			func() error { return t.SetMeta("expiry_from", now) },
+			func() error { return t.SetMeta("created_at", now) },
 		} {
 			if err := set(); err != nil {
 				return err
@@ -176,40 +177,25 @@ func step(c *conn, sql string, version int, o Options) (err error) {
 		}
 	}
 	if version == 3 {
-		if err := t.fingerprints(); err != nil {
+		if err := fingerprints(t); err != nil {
 			return err
 		}
 	}
 	if version == 7 {
-		if err := t.buildLineages(); err != nil {
+		if err := buildLineages(t); err != nil {
 			return err
 		}
 	}
 	if version == 8 {
-		if err := t.markLoggedDiscards(); err != nil {
+		if err := markLoggedDiscards(t); err != nil {
 			return err
 		}
 	}
-	if err := t.setMeta("schema_version", version); err != nil {
+	if err := t.SetMeta("schema_version", version); err != nil {
 		return err
 	}
-	_, err = c.exec("COMMIT")
+	_, err = c.Exec("COMMIT")
 	return err
-}
-
-// fingerprints fills in those of the keys that were enrolled before schema 3. They
-// are hashes, which SQLite does not make.
-func (t *tx) fingerprints() error {
-	var keys []wire.PublicKey
-	if err := t.c.query(func(r row) error { keys = append(keys, r.key(0)); return nil }, "SELECT host_pubkey FROM enrolments"); err != nil {
-		return err
-	}
-	for _, k := range keys {
-		if _, err := t.c.exec("UPDATE enrolments SET host_fp = ? WHERE host_pubkey = ?", k.Fingerprint(), k); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 var _ store.Tx = (*tx)(nil)

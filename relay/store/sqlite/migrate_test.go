@@ -35,14 +35,14 @@ func restoreDump(t *testing.T, dump string) (dir string) {
 		t.Fatal(err)
 	}
 	for _, q := range newStore {
-		if err := c.query(func(row) error { return nil }, q); err != nil {
+		if err := c.Query(func(row) error { return nil }, q); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := c.exec(string(readFile(t, dump))); err != nil {
+	if _, err := c.Exec(string(readFile(t, dump))); err != nil {
 		t.Fatalf("%s: %v", dump, err)
 	}
-	if err := c.close(); err != nil {
+	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -60,7 +60,7 @@ func content(t *testing.T, c *conn, before map[string]rowsOf) map[string]rowsOf 
 	t.Helper()
 	read := func(query string, args ...any) (list []string) {
 		t.Helper()
-		if err := c.query(func(r row) error { list = append(list, r.text(0)); return nil }, query, args...); err != nil {
+		if err := c.Query(func(r row) error { list = append(list, r.Text(0)); return nil }, query, args...); err != nil {
 			t.Fatalf("%s: %v", query, err)
 		}
 		return list
@@ -84,7 +84,7 @@ func contentAt(t *testing.T, dir string, before map[string]rowsOf) map[string]ro
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.close()
+	defer c.Close()
 	return content(t, c, before)
 }
 
@@ -127,7 +127,7 @@ func TestReleasedSchemasAreMigrated(t *testing.T) {
 				if in.Schema != len(steps) || in.Epoch != "epoch-1" || in.RelayKey != relayKey {
 					t.Errorf("got %+v; want schema %d and the rest as it was in %d", in, len(steps), i+1)
 				}
-				sameRows(t, "migrated", before, content(t, r.(reader).c, before))
+				sameRows(t, "migrated", before, content(t, r.(reader).Conn, before))
 				return err
 			}); err != nil {
 				t.Fatal(err)
@@ -272,9 +272,9 @@ func TestMigrationFailsWhole(t *testing.T) {
 			}
 			f = &injector{}
 			f.arm(at, applied, "")
-			c.fault = f.hook
+			c.Fault = f.hook
 			err = migrate(c, false, testOptions(dir))
-			if e := c.close(); e != nil {
+			if e := c.Close(); e != nil {
 				t.Fatal(e)
 			}
 			return f, dir, err
@@ -305,7 +305,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				in, err := reader{c}.Info()
+				in, err := reader{Conn: c}.Info()
 				want := i + 1
 				if query == "COMMIT" && applied {
 					want++
@@ -316,7 +316,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 				if err := check(c, want); err != nil {
 					t.Errorf("%s: check as of schema %d: %v", what, want, err)
 				}
-				if err := c.close(); err != nil {
+				if err := c.Close(); err != nil {
 					t.Fatal(err)
 				}
 				after := contentAt(t, dir, before)

@@ -22,11 +22,11 @@ func changed(t *testing.T, dump string, queries ...string) string {
 		t.Fatal(err)
 	}
 	for _, q := range queries {
-		if _, err := c.exec(q); err != nil {
+		if _, err := c.Exec(q); err != nil {
 			t.Fatalf("%s: %v", q, err)
 		}
 	}
-	if err := c.close(); err != nil {
+	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := Fold(path); err != nil {

@@ -149,7 +149,7 @@ func TestPragmas(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
 	read := func(c *conn, pragma string) (v any) {
-		if _, err := c.one(func(r row) { v = r[0] }, "PRAGMA "+pragma); err != nil {
+		if _, err := c.One(func(r row) { v = r[0] }, "PRAGMA "+pragma); err != nil {
 			t.Errorf("pragma %s: %v", pragma, err)
 		}
 		return v
@@ -171,9 +171,9 @@ func TestPragmas(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.View(t.Context(), func(r store.Reader) error {
-		c := r.(reader).c
+		c := r.(reader).Conn
 		compare("reader", c, map[string]any{"query_only": int64(1), "journal_mode": "wal", "trusted_schema": int64(0)})
-		if _, err := c.exec("DELETE FROM meta"); err == nil {
+		if _, err := c.Exec("DELETE FROM meta"); err == nil {
 			t.Error("a write on a reader: got nil; want an error")
 		}
 		return nil
@@ -232,11 +232,11 @@ func TestRefusals(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, q := range append(sql, "PRAGMA journal_mode=DELETE") {
-			if err := c.query(func(row) error { return nil }, q); err != nil {
+			if err := c.Query(func(row) error { return nil }, q); err != nil {
 				t.Fatalf("%s: %v", q, err)
 			}
 		}
-		if err := c.close(); err != nil {
+		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
 		return readFile(t, path)
@@ -358,11 +358,11 @@ func TestHalfMadeStoreIsCompleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, q := range newStore {
-		if err := c.query(func(row) error { return nil }, q); err != nil {
+		if err := c.Query(func(row) error { return nil }, q); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := c.close(); err != nil {
+	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
 	for name, file := range map[string][]byte{"an empty file": {}, "a header alone": readFile(t, header)} {
@@ -379,8 +379,8 @@ func TestHalfMadeStoreIsCompleted(t *testing.T) {
 				if in.RelayKey != relayKey || in.Epoch == "" {
 					t.Errorf("got %+v; want a store of the key", in)
 				}
-				vacuum, err2 := r.(reader).pragma("auto_vacuum")
-				page, err3 := r.(reader).pragma("page_size")
+				vacuum, err2 := readPragma(r.(reader), "auto_vacuum")
+				page, err3 := readPragma(r.(reader), "page_size")
 				if vacuum != 2 || page != 8192 {
 					t.Errorf("got auto_vacuum %d, page_size %d; want 2 and 8192", vacuum, page)
 				}

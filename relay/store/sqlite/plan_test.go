@@ -67,7 +67,7 @@ func TestPlans(t *testing.T) {
 			[]string{items + "(target_pubkey=?)", held + " (target_pubkey=? AND seq=?)", "PRIMARY KEY (item_id=? AND sender_pubkey=? AND target_pubkey=?)"}, false},
 		{"a queue", func(tx store.Tx) error { _, err := tx.Queue(a); return err },
 			[]string{"acked"}, false},
-		{"a queue of a view", func(tx store.Tx) error { _, err := own(tx).reader.Queue(a); return err },
+		{"a queue of a view", func(tx store.Tx) error { _, err := own(tx).Reader.Queue(a); return err },
 			[]string{"SEARCH s USING PRIMARY KEY (target_pubkey=?)", "SEARCH a USING PRIMARY KEY (target_pubkey=?)"}, false},
 		{"queues by depth", queuesBy(store.ByDepth, nil), []string{"seqs_depth (items>?)"}, false},
 		{"queues by size", queuesBy(store.ByBytes, nil), []string{"seqs_mib (mib>?)"}, false},
@@ -158,7 +158,7 @@ func TestPlans(t *testing.T) {
 			return tx.Deliveries(store.DeliveryReview, &store.Delivery{ID: "01", CreatedAt: at}, func(store.Delivery) bool { return true })
 		}, []string{"deliveries_state (state=? AND created_at=? AND id<?)", "deliveries_state (state=? AND created_at<?)"}, false},
 		{"the delivery that waits longest", func(tx store.Tx) error { _, err := tx.WaitingDelivery(); return gone(err) }, []string{"SCAN deliveries USING INDEX deliveries_waiting"}, true}, // the first of it
-		{"counts of deliveries", func(tx store.Tx) error { _, err := own(tx).reader.DeliveryCounts(); return err }, []string{"totals USING PRIMARY KEY (name=?)"}, false},
+		{"counts of deliveries", func(tx store.Tx) error { _, err := own(tx).Reader.DeliveryCounts(); return err }, []string{"totals USING PRIMARY KEY (name=?)"}, false},
 		{"prune deliveries", func(tx store.Tx) error { _, err := tx.PruneDeliveries(at, 9); return err },
 			[]string{"INDEX deliveries_ended (ended_at<?)", "sqlite_autoindex_deliveries_1 (id=?)"}, false},
 		{"an event", func(tx store.Tx) error { _, err := tx.Evidence(1); return gone(err) }, []string{"INTEGER PRIMARY KEY (rowid=?)"}, false},
@@ -167,7 +167,7 @@ func TestPlans(t *testing.T) {
 		{"stale evidence", func(tx store.Tx) error { _, err := tx.StaleEvidence(at, 9); return err }, []string{"evidence_claimed (claimed_at<?)"}, false},
 		{"evidence ahead", func(tx store.Tx) error { _, err := tx.AheadEvidence(at, 9); return err }, []string{"evidence_claimed (claimed_at>?)", "evidence_due (available_at>?)"}, false},
 		{"poisoned evidence", func(tx store.Tx) error { _, err := tx.PoisonEvidence(0, 9); return err }, []string{"evidence_poison (id<?)"}, false},
-		{"counts of evidence", func(tx store.Tx) error { _, err := own(tx).reader.EvidenceCounts(); return err },
+		{"counts of evidence", func(tx store.Tx) error { _, err := own(tx).Reader.EvidenceCounts(); return err },
 			[]string{"totals USING PRIMARY KEY (name=?)", "INDEX evidence_since", "INDEX evidence_due", "SCAN evidence_new", "COVERING INDEX evidence_claimed", "COVERING INDEX evidence_delivered"}, true}, // the first of each
 		{"add and claim an event", func(tx store.Tx) error {
 			err := tx.AddEvidence(event("a", at))
@@ -177,13 +177,13 @@ func TestPlans(t *testing.T) {
 		{"prune evidence", func(tx store.Tx) error { _, err := tx.PruneEvidence(at, 9); return err },
 			[]string{"INDEX evidence_delivered (delivered_at<?)", "INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"rotated to", func(tx store.Tx) error { _, err := tx.RotatedTo(a, 9); return err }, []string{"PRIMARY KEY (old_pubkey=?)"}, false},
-		{"dedup by lineage", func(tx store.Tx) error { _, _, err := own(tx).dedupByLineage(store.DedupKey{}); return gone(err) },
+		{"dedup by lineage", func(tx store.Tx) error { _, _, err := own(tx).DedupByLineage(store.DedupKey{}); return gone(err) },
 			[]string{"dedup USING PRIMARY KEY (item_id=?)"}, true}, // scans its bounded subqueries
 		{"copies", func(tx store.Tx) error { _, err := own(tx).Copies("1", 9); return err },
 			[]string{"quarantine_id (item_id>? AND item_id<?)", "d USING PRIMARY KEY (item_id>? AND item_id<?)", "dedup USING PRIMARY KEY (item_id>? AND item_id<?)"}, false},
 		{"purge dedup", func(tx store.Tx) error { _, _, err := own(tx).PurgeDedup(nil, store.DedupKey{}, 9); return err },
 			[]string{"PRIMARY KEY ((item_id,sender_pubkey,target_pubkey)>(?,?,?))"}, false},
-		{"share of former keys", func(tx store.Tx) error { _, err := own(tx).reader.FormerShareUsage(a, sender); return err },
+		{"share of former keys", func(tx store.Tx) error { _, err := own(tx).Reader.FormerShareUsage(a, sender); return err },
 			[]string{"former_keys_lineage (lineage=? AND sent=?)", "shares USING PRIMARY KEY (target_pubkey=? AND sender_pubkey=?)"}, true}, // likewise
 		{"was acked", func(tx store.Tx) error {
 			_, err := own(tx).WasAcked(store.DedupKey{Sender: sender, ItemID: "1", Target: a})
@@ -254,7 +254,7 @@ func TestPlans(t *testing.T) {
 func explain(t *testing.T, s *Store, query string) (plan []string) {
 	t.Helper()
 	if err := s.View(t.Context(), func(r store.Reader) error {
-		return r.(reader).c.query(func(r row) error { plan = append(plan, r.text(3)); return nil },
+		return r.(reader).Conn.Query(func(r row) error { plan = append(plan, r.Text(3)); return nil },
 			"EXPLAIN QUERY PLAN "+query, make([]any, strings.Count(query, "?"))...)
 	}); err != nil {
 		t.Fatalf("explain %s: %v", query, err)
@@ -316,11 +316,11 @@ func TestPushLeavesTheOrderBySizeAlone(t *testing.T) {
 		opened := map[string]bool{}
 		looks(t, s, func(r store.Reader) error {
 			names := map[int64]string{}
-			c := r.(reader).c
-			err := c.query(func(r row) error { names[r.int(0)] = r.text(1); return nil }, "SELECT rootpage, name FROM sqlite_schema")
-			return errors.Join(err, c.query(func(r row) error {
-				if r.text(1) == "OpenWrite" {
-					opened[names[r.int(3)]] = true
+			c := r.(reader).Conn
+			err := c.Query(func(r row) error { names[r.Int(0)] = r.Text(1); return nil }, "SELECT rootpage, name FROM sqlite_schema")
+			return errors.Join(err, c.Query(func(r row) error {
+				if r.Text(1) == "OpenWrite" {
+					opened[names[r.Int(3)]] = true
 				}
 				return nil
 			}, "EXPLAIN "+update, make([]any, strings.Count(update, "?"))...))

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -61,10 +62,10 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 		did = Rekeyed{V: 1, Type: "relay-rekey", At: at, Actor: actor, Reason: reason, From: from.Fingerprint(), To: to.Public().Fingerprint(),
 			ToKey: to.Public().String(), FromEpoch: in.Epoch, Epoch: uuid.NewString()}
 		for _, set := range []func() error{
-			func() error { return t.bind(from, to, &did) },
+			func() error { return bind(t, from, to, &did) },
 			func() error { return t.SetEpoch(did.Epoch) },
 			func() error { return t.SetHeartbeat(at) },
-			func() error { return t.setJSON(stateWanted+"backup", "a rekey") }, // older ones are of the old key
+			func() error { return t.SetJSON(stateWanted+"backup", "a rekey") }, // older ones are of the old key
 		} {
 			if err := set(); err != nil {
 				return err
@@ -90,28 +91,28 @@ func (did Rekeyed) alert() store.Alert {
 }
 
 // bind makes to the store's key in place of from, and counts the notices in did.
-func (t *tx) bind(from wire.PublicKey, to wire.PrivateKey, did *Rekeyed) error {
-	if err := t.signAgain(from, to, did); err != nil {
+func bind(t *tx, from wire.PublicKey, to wire.PrivateKey, did *Rekeyed) error {
+	if err := signAgain(t, from, to, did); err != nil {
 		return err
 	}
-	return t.setMeta("relay_pubkey", to.Public())
+	return t.SetMeta("relay_pubkey", to.Public())
 }
 
 // signAgain signs the notices in queues and in quarantine with the new key. They
 // keep id, number and place. What remembers them, dedup rows included of those
 // long taken, follows to the new key: no sender is told twice.
-func (t *tx) signAgain(from wire.PublicKey, to wire.PrivateKey, did *Rekeyed) error {
-	if _, err := t.c.exec("UPDATE OR REPLACE dedup SET sender_pubkey = ? WHERE sender_pubkey = ?", to.Public(), from); err != nil {
+func signAgain(t *tx, from wire.PublicKey, to wire.PrivateKey, did *Rekeyed) error {
+	if _, err := t.Conn.Exec("UPDATE OR REPLACE dedup SET sender_pubkey = ? WHERE sender_pubkey = ?", to.Public(), from); err != nil {
 		return err
 	}
 	for _, held := range []bool{false, true} {
 		for last, n := (store.Item{}), noticesAtOnce; n == noticesAtOnce; {
-			notices, err := t.noticesAfter(last, held, from)
+			notices, err := noticesAfter(t, last, held, from)
 			if err != nil {
 				return err
 			}
 			for _, last = range notices {
-				if err := t.signNotice(last, held, from, to, did); err != nil {
+				if err := signNotice(t, last, held, from, to, did); err != nil {
 					return err
 				}
 			}
@@ -125,18 +126,18 @@ const noticesAtOnce = 500 // in memory
 
 // noticesAfter are the next notices that a key signed, in the order of their
 // queues and numbers.
-func (t *tx) noticesAfter(last store.Item, held bool, from wire.PublicKey) (list []store.Item, err error) {
-	err = t.c.query(func(r row) error {
-		it := item(r)
-		it.Wire = r.bytes(10)
+func noticesAfter(t *tx, last store.Item, held bool, from wire.PublicKey) (list []store.Item, err error) {
+	err = t.Conn.Query(func(r row) error {
+		it := tables.ItemOf(r)
+		it.Wire = r.Bytes(10)
 		list = append(list, it)
 		return nil
-	}, "SELECT "+itemColumns+", wire FROM "+table(held)+` WHERE kind = ? AND sender_pubkey = ? AND (target_pubkey, seq) > (?, ?)
+	}, "SELECT "+tables.ItemColumns+", wire FROM "+tables.ItemTable(held)+` WHERE kind = ? AND sender_pubkey = ? AND (target_pubkey, seq) > (?, ?)
 		ORDER BY target_pubkey, seq LIMIT ?`, store.KindExpired, from, last.Target, last.Seq, noticesAtOnce)
 	return list, err
 }
 
-func (t *tx) signNotice(it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, did *Rekeyed) error {
+func signNotice(t *tx, it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, did *Rekeyed) error {
 	body := it.Wire
 	if n, err := wire.ParseExpiryNotice(it.Wire, from); err == nil {
 		_, body = wire.MakeExpiryNotice(to, n.ItemID, n.Target, n.AcceptedAt, n.ExpiredAt)
@@ -147,29 +148,29 @@ func (t *tx) signNotice(it store.Item, held bool, from wire.PublicKey, to wire.P
 		return err
 	}
 	hash, size := wire.Hash(body), int64(len(body))
-	if _, err := t.c.exec("UPDATE "+table(held)+" SET sender_pubkey = ?, wire = ?, wire_hash = ?, bytes = ? WHERE target_pubkey = ? AND seq = ?",
+	if _, err := t.Conn.Exec("UPDATE "+tables.ItemTable(held)+" SET sender_pubkey = ?, wire = ?, wire_hash = ?, bytes = ? WHERE target_pubkey = ? AND seq = ?",
 		to.Public(), body, hash, size, it.Target, it.Seq); err != nil {
 		return err
 	}
-	if _, err := t.c.exec("UPDATE dedup SET wire_hash = ? WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ?",
+	if _, err := t.Conn.Exec("UPDATE dedup SET wire_hash = ? WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ?",
 		hash, to.Public(), it.ID, it.Target); err != nil {
 		return err
 	}
-	account, err := t.accountOf(it.Target)
+	account, err := t.AccountOf(it.Target)
 	if err != nil {
 		return err
 	}
-	if err := t.counters.leave(it.Target, from, account, store.Usage{Items: 1, Bytes: it.Size}, held); err != nil {
+	if err := t.Counters.Leave(it.Target, from, account, store.Usage{Items: 1, Bytes: it.Size}, held); err != nil {
 		return err
 	}
 	it.Sender, it.Size, it.Held = to.Public(), size, held
-	return t.counters.enter(it, account) // in its old place: oldest is looked up anew
+	return t.Counters.Enter(it, account) // in its old place: oldest is looked up anew
 }
 
 // tempStore says where the writer puts what it sets aside.
 func (s *Store) tempStore(ctx context.Context, where string) error {
 	return s.send(ctx, &call{direct: func(c *conn) error {
-		_, err := c.exec("PRAGMA temp_store = " + where)
+		_, err := c.Exec("PRAGMA temp_store = " + where)
 		return plain(err, s.path)
 	}})
 }

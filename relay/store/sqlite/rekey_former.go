@@ -18,8 +18,8 @@ import (
 func FormerKeys(ctx context.Context, dir string, key wire.PublicKey) ([]string, error) {
 	var receipts []string
 	add := func(r pageRow) {
-		if v := r.values; len(v) == 4 && v.text(2) == "rekey" {
-			receipts = append(receipts, v.text(3))
+		if v := r.values; len(v) == 4 && v.Text(2) == "rekey" {
+			receipts = append(receipts, v.Text(3))
 		}
 	}
 	err := readPages(ctx, filepath.Join(dir, FileName), func(p *pageFile) error {
@@ -35,9 +35,9 @@ func FormerKeys(ctx context.Context, dir string, key wire.PublicKey) ([]string, 
 }
 
 // formerRelayKeys is FormerKeys for an open store.
-func (r reader) formerRelayKeys(key wire.PublicKey) ([]string, error) {
+func formerRelayKeys(r reader, key wire.PublicKey) ([]string, error) {
 	var receipts []string
-	err := r.c.query(func(row row) error { receipts = append(receipts, row.text(0)); return nil }, "SELECT receipt FROM ops WHERE op = 'rekey'")
+	err := r.Conn.Query(func(row row) error { receipts = append(receipts, row.Text(0)); return nil }, "SELECT receipt FROM ops WHERE op = 'rekey'")
 	return formerKeysIn(receipts, key), err
 }
 

@@ -69,8 +69,8 @@ func TestDamagedAndUnwritable(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			defer c.close()
-			_, err = c.exec("DELETE FROM state")
+			defer c.Close()
+			_, err = c.Exec("DELETE FROM state")
 			return plain(err, "x")
 		}, false, true},
 		{"cannot be opened", func(t *testing.T) error {
@@ -273,22 +273,22 @@ func TestStatementsEndWithTheContext(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.close()
+	defer c.Close()
 	const numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT "
 	for what, run := range map[string]func(stop func()) error{
-		"rows": func(stop func()) error { return c.query(func(row) error { stop(); return nil }, numbers+"i FROM n") },
+		"rows": func(stop func()) error { return c.Query(func(row) error { stop(); return nil }, numbers+"i FROM n") },
 		"a write": func(stop func()) error {
 			time.AfterFunc(time.Millisecond, stop)
-			_, err := c.execLong("INSERT INTO state (name, value) " + numbers + "'n' || i, '1' FROM n")
+			_, err := c.ExecLong("INSERT INTO state (name, value) " + numbers + "'n' || i, '1' FROM n")
 			return err
 		},
 	} {
 		ctx, stop := context.WithCancel(t.Context())
-		if err := c.during(ctx, func() error { return run(stop) }); !errors.Is(err, context.Canceled) {
+		if err := c.During(ctx, func() error { return run(stop) }); !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: got %v; want context.Canceled", what, err)
 		}
 		stop()
-		c.failed = nil
+		c.Failed = nil
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	driverpkg "modernc.org/sqlite"
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -44,19 +45,19 @@ func (f *File) Signed(ctx context.Context, each func(Signed) error) error {
 	if f.info.Schema >= 7 {
 		rotations += " UNION ALL " + selectRotations + "published_rotations"
 	}
-	f.c.failed = nil
-	err := f.c.during(ctx, func() error {
+	f.c.Failed = nil
+	err := f.c.During(ctx, func() error {
 		for _, kind := range []struct{ what, query string }{
 			{SignedSenders, "SELECT target_pubkey, record, sig, '', iat, NULL FROM sender_lists"},
 			{SignedEncKey, "SELECT host_pubkey, CAST(enc_pub AS BLOB), sig, host_name, at, NULL FROM enc_ads"},
 			{SignedEncAd, "SELECT host_pubkey, record, sig, '', at, NULL FROM enc_ad_records"},
 			{SignedRotation, rotations},
 		} {
-			if err := f.c.query(func(r row) error {
-				s := Signed{What: kind.what, Host: r.key(0), Record: r.bytes(1), Sig: r.text(2), Name: r.text(3), At: r.time(4), New: r.key(5)}
+			if err := f.c.Query(func(r row) error {
+				s := Signed{What: kind.what, Host: r.Key(0), Record: r.Bytes(1), Sig: r.Text(2), Name: r.Text(3), At: r.Time(4), New: r.Key(5)}
 				s.Signers = []wire.PublicKey{s.Host}
 				if kind.what == SignedSenders {
-					former, err := reader{f.c}.RotatedFrom(s.Host, everyFormerKey)
+					former, err := reader{Conn: f.c}.RotatedFrom(s.Host, everyFormerKey)
 					if err != nil {
 						return err
 					}
@@ -85,7 +86,7 @@ func (f *File) formerOf(list []byte) []wire.PublicKey {
 	if wire.Decode(list, &by) != nil {
 		return nil
 	}
-	if e, err := (reader{f.c}).Enrolment(by.Key); err != nil || e.Live() {
+	if e, err := (reader{Conn: f.c}).Enrolment(by.Key); err != nil || e.Live() {
 		return nil // what cannot be read, the other checks find
 	}
 	return []wire.PublicKey{by.Key}
@@ -126,14 +127,14 @@ func expectedTables(version int) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &conn{c: fresh, stmts: map[string]statement{}}
+	m := tables.NewConn(fresh)
 	for _, sql := range steps[:version] {
-		if _, err := m.exec(sql); err != nil {
-			return nil, errors.Join(err, m.close())
+		if _, err := m.Exec(sql); err != nil {
+			return nil, errors.Join(err, m.Close())
 		}
 	}
 	tables, err := tablesOf(m)
-	if err := errors.Join(err, m.close()); err != nil {
+	if err := errors.Join(err, m.Close()); err != nil {
 		return nil, err
 	}
 	tablesByVersion.Store(version, tables)
@@ -142,8 +143,8 @@ func expectedTables(version int) (map[string]string, error) {
 
 func tablesOf(c *conn) (map[string]string, error) {
 	tables := map[string]string{}
-	err := c.query(func(r row) error {
-		tables[r.text(0)+" "+r.text(1)] = r.text(2)
+	err := c.Query(func(r row) error {
+		tables[r.Text(0)+" "+r.Text(1)] = r.Text(2)
 		return nil
 	}, "SELECT type, name, coalesce(sql, '') FROM sqlite_schema")
 	return tables, err

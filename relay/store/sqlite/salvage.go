@@ -11,6 +11,7 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -77,7 +78,7 @@ func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Si
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(fmt.Errorf("salvage %s: %w", path, err), c.close())
+			err = errors.Join(fmt.Errorf("salvage %s: %w", path, err), c.Close())
 		}
 	}()
 	if err := migrate(c, true, Options{Key: wire.PublicKey{1}, Now: time.Now}); err != nil {
@@ -95,7 +96,7 @@ func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Si
 		return nil, err
 	}
 	s.exec(`INSERT OR REPLACE INTO totals SELECT ?1, max(n) FROM (SELECT 0 n UNION ALL SELECT value FROM totals WHERE name = ?1
-		UNION ALL SELECT id FROM evidence_new UNION ALL SELECT id FROM evidence_outbox)`, totalNumbers)
+		UNION ALL SELECT id FROM evidence_new UNION ALL SELECT id FROM evidence_outbox)`, tables.TotalEvidenceIDs)
 	s.exec("COMMIT")
 	return s, s.err
 }
@@ -105,11 +106,11 @@ func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Si
 func (s *Salvage) Info() store.Info { return s.info }
 
 // Close deletes the temporary database.
-func (s *Salvage) Close() error { return s.c.close() }
+func (s *Salvage) Close() error { return s.c.Close() }
 
 func (s *Salvage) exec(query string, args ...any) {
 	if s.err == nil {
-		_, s.err = s.c.exec(query, args...)
+		_, s.err = s.c.Exec(query, args...)
 	}
 }
 
@@ -133,7 +134,7 @@ func (s *Salvage) load(p *pageFile, now time.Time) error {
 		if table.name != "meta" {
 			continue
 		}
-		if s.info, err = (reader{s.c}).Info(); err != nil {
+		if s.info, err = (reader{Conn: s.c}).Info(); err != nil {
 			return err
 		}
 		if s.info.Schema < 1 || s.info.Schema > newest {
@@ -150,8 +151,8 @@ func (s *Salvage) load(p *pageFile, now time.Time) error {
 func (p *pageFile) roots() (roots map[string]int64, whole bool) {
 	roots = map[string]int64{}
 	add := func(r pageRow) {
-		if v := r.values; len(v) == 5 && (v.text(0) == "table" || v.text(0) == "index") && roots[v.text(1)] == 0 {
-			roots[v.text(1)] = v.int(3)
+		if v := r.values; len(v) == 5 && (v.Text(0) == "table" || v.Text(0) == "index") && roots[v.Text(1)] == 0 {
+			roots[v.Text(1)] = v.Int(3)
 		}
 	}
 	if whole = len(p.walk(1, add)) == 0 && len(roots) > 0; !whole {
@@ -182,7 +183,7 @@ func (s *Salvage) lose(table string, pages ...int64) *tableLoss {
 // false for a row that breaks the table's constraints or contradicts itself.
 func (s *Salvage) inserter(table string) func(pageRow) bool {
 	var columns []string
-	s.err = errors.Join(s.err, s.c.query(func(r row) error { columns = append(columns, r.text(0)); return nil },
+	s.err = errors.Join(s.err, s.c.Query(func(r row) error { columns = append(columns, r.Text(0)); return nil },
 		"SELECT name FROM pragma_table_info(?)", table))
 	return func(r pageRow) bool {
 		v := r.values // shorter than columns if a migration added some later
@@ -190,7 +191,7 @@ func (s *Salvage) inserter(table string) func(pageRow) bool {
 			return false
 		}
 		for i := range v {
-			if timeColumn(columns[i]) && !TimeInRange(v.int(i)) {
+			if timeColumn(columns[i]) && !TimeInRange(v.Int(i)) {
 				return false
 			}
 		}
@@ -206,10 +207,10 @@ func (s *Salvage) inserter(table string) func(pageRow) bool {
 		for i := range v {
 			args[i] = v[i]
 		}
-		_, err := s.c.exec("INSERT INTO "+table+" ("+strings.Join(columns[:len(v)], ", ")+") VALUES (?"+strings.Repeat(", ?", len(v)-1)+")", args...)
+		_, err := s.c.Exec("INSERT INTO "+table+" ("+strings.Join(columns[:len(v)], ", ")+") VALUES (?"+strings.Repeat(", ?", len(v)-1)+")", args...)
 		switch code(err) {
 		case sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_MISMATCH:
-			s.c.failed = nil
+			s.c.Failed = nil
 			return false
 		}
 		s.err = err
@@ -227,16 +228,16 @@ func timeColumn(name string) bool {
 func consistentRow(table string, v row) bool {
 	switch table {
 	case "enrolments": // host_fp exists since schema 3
-		return len(v) == 8 || len(v) > 8 && v.text(8) == v.key(0).Fingerprint()
+		return len(v) == 8 || len(v) > 8 && v.Text(8) == v.Key(0).Fingerprint()
 	case "deny":
-		return len(v) == 7 && v.text(1)+v.text(2) != ""
+		return len(v) == 7 && v.Text(1)+v.Text(2) != ""
 	case "quarantine":
-		return len(v) == 14 && wire.Hash(v.bytes(13)) == v.hash(6) && int64(len(v.bytes(13))) == v.int(7)
+		return len(v) == 14 && wire.Hash(v.Bytes(13)) == v.Hash(6) && int64(len(v.Bytes(13))) == v.Int(7)
 	case "sqlite_sequence":
-		return len(v) == 2 && v.int(1) <= maxDenialID
+		return len(v) == 2 && v.Int(1) <= maxDenialID
 	case "state":
-		if len(v) == 2 && v.text(0) == stateRestored {
-			_, err := decodeRestoredPaths([]byte(v.text(1)))
+		if len(v) == 2 && v.Text(0) == stateRestored {
+			_, err := decodeRestoredPaths([]byte(v.Text(1)))
 			return err == nil
 		}
 	}
@@ -266,7 +267,7 @@ func (s *Salvage) dropUnverified(ctx context.Context, verify func(Signed) error)
 			if t.what != r.What {
 				continue
 			}
-			n, err := s.c.exec("DELETE FROM "+t.table+" WHERE "+t.where, r.Host, r.Record)
+			n, err := s.c.Exec("DELETE FROM "+t.table+" WHERE "+t.where, r.Host, r.Record)
 			if err != nil {
 				return err
 			}
@@ -283,7 +284,7 @@ func (s *Salvage) dropUnverified(ctx context.Context, verify func(Signed) error)
 func (s *Salvage) queued(ctx context.Context, each func(row) error) error {
 	return readPages(ctx, s.path, func(p *pageFile) (err error) {
 		s.walk(p, "items", func(r pageRow) {
-			if v := r.values; err == nil && len(v) == 11 && v.text(2) != store.KindExpired {
+			if v := r.values; err == nil && len(v) == 11 && v.Text(2) != store.KindExpired {
 				err = each(row{v[4], v[3], v[0], v[8]})
 			}
 		})

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -59,7 +60,7 @@ func (s *Salvage) index(p *pageFile, name string, columns int, each func(row)) (
 
 func (s *Salvage) has(query string, args ...any) (found bool) {
 	if s.err == nil {
-		found, s.err = s.c.one(func(row) {}, query, args...)
+		found, s.err = s.c.One(func(row) {}, query, args...)
 	}
 	return found
 }
@@ -69,7 +70,7 @@ func (s *Salvage) has(query string, args ...any) (found bool) {
 func (s *Salvage) recoverRevocations(p *pageFile, now time.Time) {
 	missing := map[wire.PublicKey]bool{}
 	all := s.index(p, "enrolments_fp", 2, func(v row) {
-		if key := v.key(1); v.text(0) == key.Fingerprint() && !s.has("SELECT 1 FROM enrolments WHERE host_pubkey = ?", key) {
+		if key := v.Key(1); v.Text(0) == key.Fingerprint() && !s.has("SELECT 1 FROM enrolments WHERE host_pubkey = ?", key) {
 			missing[key] = true
 		}
 	})
@@ -77,7 +78,7 @@ func (s *Salvage) recoverRevocations(p *pageFile, now time.Time) {
 		return
 	}
 	loss := s.lose("enrolments")
-	if !s.index(p, "enrolments_name", 2, func(v row) { delete(missing, v.key(1)) }) {
+	if !s.index(p, "enrolments_name", 2, func(v row) { delete(missing, v.Key(1)) }) {
 		return // a revocation is permanent, so never guess one
 	}
 	for key := range missing {
@@ -89,7 +90,7 @@ func (s *Salvage) recoverRevocations(p *pageFile, now time.Time) {
 // recoverLoggedRevocations repeats the logged revocations that the table lacks. The
 // table and its indexes are neighbours in the file, so one fault can destroy them all.
 func (s *Salvage) recoverLoggedRevocations() {
-	lines, err := reader{s.c}.lines()
+	lines, err := logEntries(reader{Conn: s.c})
 	s.err = cmp.Or(s.err, err)
 	for _, l := range lines {
 		var receipt struct {
@@ -120,8 +121,8 @@ func (s *Salvage) revoke(key wire.PublicKey, name string, at time.Time) {
 // the subject and the end, but not the reason or the source.
 func (s *Salvage) recoverDenials(p *pageFile, now time.Time) {
 	add := func(hostFP, clientID string, end, id int64) {
-		if hostFP+clientID == "" || s.has("SELECT 1 FROM deny WHERE id = ? AND host_fp IS ? AND client_id IS ? AND "+ends+" = ?",
-			id, optional(hostFP), optional(clientID), end) {
+		if hostFP+clientID == "" || s.has("SELECT 1 FROM deny WHERE id = ? AND host_fp IS ? AND client_id IS ? AND "+tables.DenialEnd+" = ?",
+			id, tables.Optional(hostFP), tables.Optional(clientID), end) {
 			return
 		}
 		var newID, until any = id, end
@@ -131,13 +132,13 @@ func (s *Salvage) recoverDenials(p *pageFile, now time.Time) {
 		if !TimeInRange(end) {
 			until = nil
 		}
-		s.exec("INSERT INTO deny ("+denialColumns+") VALUES (?, ?, ?, 'recovered from a damaged store', ?, ?, ?)",
-			newID, optional(hostFP), optional(clientID), sourceRebuilt, now, until)
+		s.exec("INSERT INTO deny ("+tables.DenialColumns+") VALUES (?, ?, ?, 'recovered from a damaged store', ?, ?, ?)",
+			newID, tables.Optional(hostFP), tables.Optional(clientID), sourceRebuilt, now, until)
 		s.rows++
 		s.lose("deny").recovered++
 	}
-	hosts := s.index(p, "deny_host_ends", 4, func(v row) { add(v.text(0), v.text(1), v.int(2), v.int(3)) })
-	clients := s.index(p, "deny_client_ends", 3, func(v row) { add("", v.text(0), v.int(1), v.int(2)) })
+	hosts := s.index(p, "deny_host_ends", 4, func(v row) { add(v.Text(0), v.Text(1), v.Int(2), v.Int(3)) })
+	clients := s.index(p, "deny_client_ends", 3, func(v row) { add("", v.Text(0), v.Int(1), v.Int(2)) })
 	if s.lost("deny") {
 		s.losses["deny"].complete = hosts && clients
 	}

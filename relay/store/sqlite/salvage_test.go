@@ -88,7 +88,7 @@ func TestSalvageFallsBackToAccess(t *testing.T) {
 	t.Parallel()
 	copied, current := replaced(t, hosts, all(revoke("gamma", late), listed("alpha", late, "beta")))
 	damaged := salvaged(t, current)
-	damaged.c.fault = func(query string, _ bool) error {
+	damaged.c.Fault = func(query string, _ bool) error {
 		if strings.Contains(query, "FROM sender_lists") {
 			return ErrDamaged
 		}
@@ -121,7 +121,7 @@ func TestSalvageReadsTheWAL(t *testing.T) {
 		clear(db[:100])
 		writeFile(t, path, db)
 		writeFile(t, path+"-wal", wal)
-		if a, err := (reader{salvaged(t, path).c}).access(); err != nil || len(a.Revoked) != want {
+		if a, err := access(reader{Conn: salvaged(t, path).c}); err != nil || len(a.Revoked) != want {
 			t.Errorf("got %d revocations, %v; want %d", len(a.Revoked), err, want)
 		}
 	}

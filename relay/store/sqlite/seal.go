@@ -77,10 +77,10 @@ func seal(ctx context.Context, f *os.File) error {
 
 // unseal takes the checksum out of a store that is about to change.
 func unseal(c *conn) error {
-	v, err := reader{c}.pragma("user_version")
+	v, err := readPragma(reader{Conn: c}, "user_version")
 	if err != nil || v == 0 {
 		return err
 	}
-	_, err = c.exec("PRAGMA user_version = 0")
+	_, err = c.Exec("PRAGMA user_version = 0")
 	return err
 }

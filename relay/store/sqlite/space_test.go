@@ -112,11 +112,11 @@ func TestNewMailIsRefusedBeforeTheDiskIsFull(t *testing.T) {
 func setPages(t *testing.T, s *Store, more int64) {
 	t.Helper()
 	direct := &call{done: make(chan struct{}), direct: func(c *conn) error {
-		n, err := reader{c}.pragma("page_count")
+		n, err := readPragma(reader{Conn: c}, "page_count")
 		if err != nil {
 			return err
 		}
-		_, err = c.exec(fmt.Sprintf("PRAGMA max_page_count = %d", n+more))
+		_, err = c.Exec(fmt.Sprintf("PRAGMA max_page_count = %d", n+more))
 		return err
 	}}
 	s.serve(direct)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -68,7 +69,7 @@ type Store struct {
 	committed func(Commit)
 	damage    atomic.Pointer[error]
 
-	hostVersion  hostVersion
+	hostVersion  tables.HostVersion
 	checkpointer checkpointer
 
 	calls   chan *call
@@ -179,10 +180,10 @@ func (s *Store) open(o Options) error {
 		return plain(err, s.path)
 	}
 	if err := unseal(s.w); err != nil { // for want of room, say: the next copy makes a checksum of its own
-		s.w.failed = nil
+		s.w.Failed = nil
 		s.log.Warn("the checksum of the backup that this store came from stays in it", "err", err)
 	}
-	if s.space.pageSize, err = (reader{s.w}).pragma("page_size"); err != nil {
+	if s.space.pageSize, err = readPragma((reader{Conn: s.w}), "page_size"); err != nil {
 		return plain(err, s.path)
 	}
 	s.setWriter(s.w)
@@ -194,7 +195,7 @@ func (s *Store) open(o Options) error {
 		if err != nil {
 			return err
 		}
-		r.onError = s.noteError
+		r.OnError = s.noteError
 		s.readers.Put(newViewer(r))
 		s.opened++
 	}
@@ -259,11 +260,11 @@ func (s *Store) create(o Options) (isNew bool, err error) {
 		return false, err
 	}
 	for _, q := range newStore {
-		if err = c.query(func(row) error { return nil }, q); err != nil {
+		if err = c.Query(func(row) error { return nil }, q); err != nil {
 			break
 		}
 	}
-	return true, plain(errors.Join(err, c.close()), s.path)
+	return true, plain(errors.Join(err, c.Close()), s.path)
 }
 
 // onlyOurs reports whether nothing stands in a folder but what a relay puts
@@ -351,7 +352,7 @@ func (s *Store) Close() error {
 func (s *Store) release() error {
 	errs := []error{s.checkpointer.close()}
 	if s.w != nil && !s.space.room() {
-		errs = append(errs, s.w.close())
+		errs = append(errs, s.w.Close())
 		s.w = nil
 	}
 	for ; s.opened > 0; s.opened-- {
@@ -359,7 +360,7 @@ func (s *Store) release() error {
 		errs = append(errs, s.readers.Take().close())
 	}
 	if s.w != nil {
-		errs = append(errs, s.w.close())
+		errs = append(errs, s.w.Close())
 		s.w = nil
 	}
 	return errors.Join(append(errs, s.lock.Release())...)
@@ -371,7 +372,7 @@ const minVersion = "3.51.3"
 
 func checkVersion(c *conn) error {
 	var have string
-	if _, err := c.one(func(r row) { have = r.text(0) }, "SELECT sqlite_version()"); err != nil {
+	if _, err := c.One(func(r row) { have = r.Text(0) }, "SELECT sqlite_version()"); err != nil {
 		return err
 	}
 	if !atLeast(have, minVersion) {
@@ -393,4 +394,12 @@ func atLeast(have, want string) bool {
 		}
 	}
 	return true
+}
+
+var _ store.HostVersioner = (*Store)(nil)
+
+// HostVersion implements [store.HostVersioner].
+func (s *Store) HostVersion() (version uint64, stable bool) {
+	version, stable = s.hostVersion.Get()
+	return version, stable && !s.closed.Load()
 }

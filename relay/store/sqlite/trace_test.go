@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -24,18 +25,18 @@ func upgradedFrom(t *testing.T, s *Store, schema int) *Store {
 	if err := errors.Join(err, err2); err != nil {
 		t.Fatal(err)
 	}
-	_, err = c.exec(strings.Join(newStore, ";"))
+	_, err = c.Exec(strings.Join(newStore, ";"))
 	for i, sql := range steps[:schema] {
 		err = errors.Join(err, step(c, sql, i+1, o))
 	}
 	script := fmt.Sprintf("ATTACH '%s' AS newer;", s.path)
-	err = errors.Join(err, c.query(func(r row) error {
-		script += fmt.Sprintf("REPLACE INTO main.%[1]s SELECT %s FROM newer.%[1]s;", r.text(0), r.text(1))
+	err = errors.Join(err, c.Query(func(r row) error {
+		script += fmt.Sprintf("REPLACE INTO main.%[1]s SELECT %s FROM newer.%[1]s;", r.Text(0), r.Text(1))
 		return nil
 	}, `SELECT t.name, (SELECT group_concat(name) FROM pragma_table_info(t.name)) FROM sqlite_schema t
 		WHERE type = 'table' AND name NOT IN ('meta', 'sqlite_sequence')`))
-	_, err2 = c.exec(script)
-	if err := errors.Join(err, err2, c.close()); err != nil {
+	_, err2 = c.Exec(script)
+	if err := errors.Join(err, err2, c.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return mustOpen(t, o)
@@ -90,8 +91,8 @@ func TestDedupOfALongChainWithACrowdedID(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
 	tell(t, s, hosts, rotatedTimes("alpha", 20), pushed("beta", "alpha20", "m"), rotated("alpha20", "last", late), func(tx store.Tx) error {
-		_, err := tx.(*txOfTest).c.exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
-			INSERT INTO dedup SELECT zeroblob(32), 'm', randomblob(32), zeroblob(32), 1, 1, 0, NULL, NULL FROM n`, maxSameID)
+		_, err := tx.(*txOfTest).Conn.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
+			INSERT INTO dedup SELECT zeroblob(32), 'm', randomblob(32), zeroblob(32), 1, 1, 0, NULL, NULL FROM n`, tables.MaxSameID)
 		return err
 	})
 	looks(t, s, func(r store.Reader) error {

@@ -42,14 +42,14 @@ func pinWAL(t *testing.T, s *Store) (release func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.exec("BEGIN"); err != nil {
+	if _, err := c.Exec("BEGIN"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := (reader{c}).Info(); err != nil {
+	if _, err := (reader{Conn: c}).Info(); err != nil {
 		t.Fatal(err)
 	}
 	return func() {
-		if err := c.close(); err != nil {
+		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
 	}
@@ -129,11 +129,11 @@ func execFile(t *testing.T, dir string, statements ...string) {
 		t.Fatal(err)
 	}
 	for _, q := range statements {
-		if _, err := c.exec(q); err != nil {
+		if _, err := c.Exec(q); err != nil {
 			t.Fatalf("%s: %v", q, err)
 		}
 	}
-	if err := c.close(); err != nil {
+	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -157,7 +157,7 @@ func TestCopyHasNoFreePages(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := openFile(t, path)
-	if n, err := (reader{f.c}).pragma("freelist_count"); n != 0 || err != nil {
+	if n, err := readPragma((reader{Conn: f.c}), "freelist_count"); n != 0 || err != nil {
 		t.Errorf("got %d free pages, %v; want none", n, err)
 	}
 	if st, err := os.Stat(path); err != nil || st.Size() > 2_000_000 {

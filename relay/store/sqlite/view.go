@@ -26,7 +26,7 @@ func newViewer(c *conn) *viewer {
 
 func (v *viewer) close() error {
 	close(v.jobs)
-	return v.c.close()
+	return v.c.Close()
 }
 
 // do runs fn on the viewer's goroutine and waits for it. A panic is the caller's.
@@ -57,18 +57,18 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 }
 
 func (s *Store) snapshot(c *conn, fn func(store.Reader) error) (err error) {
-	c.failed = nil
-	if _, err := c.exec("BEGIN"); err != nil {
+	c.Failed = nil
+	if _, err := c.Exec("BEGIN"); err != nil {
 		return plain(err, s.path)
 	}
 	defer func() {
-		c.failed = nil
-		if _, e := c.exec("COMMIT"); e != nil && err == nil {
+		c.Failed = nil
+		if _, e := c.Exec("COMMIT"); e != nil && err == nil {
 			err = plain(e, s.path)
 		}
 	}()
-	if err := fn(reader{c}); err != nil {
-		if c.failed != nil {
+	if err := fn(reader{Conn: c}); err != nil {
+		if c.Failed != nil {
 			return plain(err, s.path)
 		}
 		return err

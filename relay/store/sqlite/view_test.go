@@ -11,8 +11,8 @@ func TestViewsReuseTheLastReader(t *testing.T) {
 	used := map[*conn]bool{}
 	for range readerConns {
 		err := s.View(t.Context(), func(r store.Reader) error {
-			used[r.(reader).c] = true
-			size, err := r.(reader).pragma("cache_size")
+			used[r.(reader).Conn] = true
+			size, err := readPragma(r.(reader), "cache_size")
 			if size != -4096 {
 				t.Errorf("cache_size = %d, want -4096", size)
 			}

@@ -28,10 +28,10 @@ func (s *Store) measure() {
 
 // header reads a number from the database header, outside a transaction.
 func (s *Store) header(pragma string) (n int64, ok bool) {
-	fault := s.w.fault
-	s.w.failed, s.w.fault = nil, nil
-	n, err := reader{s.w}.pragma(pragma)
-	s.w.failed, s.w.fault = nil, fault
+	fault := s.w.Fault
+	s.w.Failed, s.w.Fault = nil, nil
+	n, err := readPragma(reader{Conn: s.w}, pragma)
+	s.w.Failed, s.w.Fault = nil, fault
 	return n, err == nil
 }
 
@@ -95,8 +95,8 @@ func (s *Store) resetWAL() (copied bool, err error) {
 }
 
 func (s *Store) busyTimeout(d time.Duration) error {
-	s.w.failed = nil
-	return s.w.query(func(row) error { return nil }, fmt.Sprintf("PRAGMA busy_timeout = %d", d.Milliseconds()))
+	s.w.Failed = nil
+	return s.w.Query(func(row) error { return nil }, fmt.Sprintf("PRAGMA busy_timeout = %d", d.Milliseconds()))
 }
 
 // checkpointResult is the row that PRAGMA wal_checkpoint returns.
@@ -110,15 +110,15 @@ func (c checkpointResult) complete() bool { return c.frames >= 0 && c.frames == 
 func (s *Store) checkpoint(mode string) (checkpointResult, error) {
 	s.checkpointer.running.Lock()
 	defer s.checkpointer.running.Unlock()
-	return s.w.checkpoint(mode)
+	return checkpoint(s.w, mode)
 }
 
-func (c *conn) checkpoint(mode string) (result checkpointResult, err error) {
+func checkpoint(c *conn, mode string) (result checkpointResult, err error) {
 	result.frames = -1
-	err = c.query(func(r row) error {
-		result = checkpointResult{r.int(0) != 0, r.int(1), r.int(2)}
+	err = c.Query(func(r row) error {
+		result = checkpointResult{r.Int(0) != 0, r.Int(1), r.Int(2)}
 		return nil
 	}, "PRAGMA wal_checkpoint("+mode+")")
-	c.failed = nil
+	c.Failed = nil
 	return result, err
 }

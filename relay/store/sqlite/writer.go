@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"time"
 
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
 // call is one caller's wait for the writer.
@@ -105,10 +105,10 @@ func (s *Store) serve(first *call) {
 		}
 	}
 	if first.direct != nil {
-		s.tx.committed = false
+		s.tx.Committed = false
 		s.finish([]*call{first}, first.direct(s.w))
 		if s.w != nil {
-			s.w.failed = nil
+			s.w.Failed = nil
 		}
 		return
 	}
@@ -138,7 +138,7 @@ func (s *Store) serve(first *call) {
 	s.finish(group, nil)
 	s.boundWAL()
 	s.foldWhenLow()
-	if err == nil && s.tx.inserted >= largeCommit && s.tx.left >= ampleSpace {
+	if err == nil && s.tx.Inserted >= largeCommit && s.tx.Left >= ampleSpace {
 		s.checkpointer.start()
 	}
 	if alone != nil {
@@ -166,10 +166,10 @@ func (s *Store) foldWhenLow() {
 		if unfold {
 			pages = 0
 		}
-		_ = s.w.query(func(row) error { return nil }, fmt.Sprintf("PRAGMA wal_autocheckpoint = %d", pages)) // no I/O: it cannot fail
+		_ = s.w.Query(func(row) error { return nil }, fmt.Sprintf("PRAGMA wal_autocheckpoint = %d", pages)) // no I/O: it cannot fail
 		s.unfold = unfold
 	}
-	s.w.failed = nil
+	s.w.Failed = nil
 }
 
 // group runs first, and whoever joins meanwhile, in one transaction. The error
@@ -268,44 +268,30 @@ func (s *Store) rerun(calls []*call) error {
 
 // begin opens a group's transaction.
 func (s *Store) begin() error {
-	s.w.failed = nil
-	s.tx.begin()
-	_, err := s.w.exec("BEGIN IMMEDIATE")
+	s.w.Failed = nil
+	s.tx.Begin()
+	_, err := s.w.Exec("BEGIN IMMEDIATE")
 	return err
 }
 
 // run runs one call and stores its result in c.err. The transaction is spoiled if the
 // call failed after a write or a failed statement. err fails the whole group.
 func (s *Store) run(c *call) (spoiled bool, err error) {
-	s.tx.next()
-	writes := s.w.writes
-	c.err = protect(c.fn, s.tx)
-	if broken := s.w.failed; broken != nil {
+	writes := s.w.Writes
+	c.err = s.tx.Call(func() error { return c.fn(s.tx) })
+	if broken := s.w.Failed; broken != nil {
 		c.err = plain(cmp.Or(c.err, broken), s.path) // the closure may have ignored the error
 		if isFull(broken) || culpritUnknown(broken) {
 			return true, broken
 		}
 		return true, nil
 	}
-	if c.err != nil {
-		s.tx.back()
-	}
-	return c.err != nil && s.w.writes != writes, nil
+	return c.err != nil && s.w.Writes != writes, nil
 }
 
 // culpritUnknown reports whether any one call of a group may have caused err.
 func culpritUnknown(err error) bool {
-	return Damaged(err) || errors.Is(err, errBufferedInsert) && !isFull(err)
-}
-
-// protect keeps a panicking closure from taking the writer with it.
-func protect(fn func(store.Tx) error, t *tx) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("panic in a store transaction: %v\n%s", p, debug.Stack())
-		}
-	}()
-	return fn(t)
+	return Damaged(err) || errors.Is(err, tables.ErrBufferedInsert) && !isFull(err)
 }
 
 // commit ends the group's transaction. A file that was deleted or replaced takes
@@ -317,18 +303,18 @@ func (s *Store) commit() error {
 	if s.gone() {
 		return store.ErrGone
 	}
-	if err := s.w.flushInserts(); err != nil {
+	if err := s.w.FlushInserts(); err != nil {
 		return err
 	}
-	if err := s.tx.counters.flush(); err != nil {
+	if err := s.tx.Counters.Flush(); err != nil {
 		if code(err) == sqlite3.SQLITE_CONSTRAINT { // a counter disagrees with the rows it counts
-			err = also(err, ErrDamaged)
+			err = tables.Tag(err, ErrDamaged)
 			s.noteError(err)
 		}
 		return err
 	}
 	began := time.Now()
-	_, err := s.w.exec("COMMIT")
+	_, err := s.w.Exec("COMMIT")
 	s.synced = time.Since(began)
 	if err != nil {
 		if isFull(err) {
@@ -336,7 +322,7 @@ func (s *Store) commit() error {
 		}
 		return errors.Join(store.ErrUnknownOutcome, err, s.reopen())
 	}
-	s.tx.committed = true
+	s.tx.Committed = true
 	return nil
 }
 
@@ -346,9 +332,9 @@ func (s *Store) rollback() {
 	if s.w == nil {
 		return
 	}
-	s.w.failed = nil
-	s.w.discardInserts()
-	if _, err := s.w.exec("ROLLBACK"); err != nil && code(err) != sqlite3.SQLITE_ERROR { // "no transaction is active"
+	s.w.Failed = nil
+	s.w.DiscardInserts()
+	if _, err := s.w.Exec("ROLLBACK"); err != nil && code(err) != sqlite3.SQLITE_ERROR { // "no transaction is active"
 		_ = s.reopen() // its error comes back with the next call
 	}
 }
@@ -356,7 +342,7 @@ func (s *Store) rollback() {
 // reopen replaces the writer's connection.
 func (s *Store) reopen() error {
 	if s.w != nil {
-		_ = s.w.close() // it is being given up; what it holds is rolled back
+		_ = s.w.Close() // it is being given up; what it holds is rolled back
 		s.w = nil
 	}
 	w, err := openWriter(s.path, s.space.logPages())
@@ -368,15 +354,15 @@ func (s *Store) reopen() error {
 }
 
 func (s *Store) setWriter(w *conn) {
-	w.fault, w.onError = s.fault, s.noteError
-	w.hosts, w.inserts = hostCache{version: &s.hostVersion}, &insertBuffer{}
+	w.Fault, w.OnError = s.fault, s.noteError
+	w.MakeWriter(&s.hostVersion)
 	s.unfold = false
-	s.w, s.tx = w, newTx(w, s.space.headroom, s.seqNow)
+	s.w, s.tx = w, tables.NewTx(w, s.space.headroom, s.seqNow)
 }
 
 // finish wakes the callers, whose transaction is over.
 func (s *Store) finish(calls []*call, err error) {
-	s.hostVersion.end()
+	s.hostVersion.End()
 	for _, c := range calls {
 		if err != nil {
 			c.err = err

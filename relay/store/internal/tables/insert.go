@@ -1,4 +1,4 @@
-package sqlite
+package tables
 
 import (
 	"errors"
@@ -12,11 +12,11 @@ import (
 
 // Limits of an insertBuffer. A statement inserts a power of two rows.
 const (
-	bufferedRows  = 32
-	bufferedBytes = 256 << 10
+	BufferedRows  = 32
+	BufferedBytes = 256 << 10
 )
 
-// insertBuffer holds the items that a group has inserted but SQLite does not have yet.
+// insertBuffer holds the items that a group has inserted but the database does not have yet.
 // Statements of many rows cost less per item. The connection flushes it before
 // any statement that could see the rows, and the writer does before the commit.
 type insertBuffer struct {
@@ -33,45 +33,53 @@ func needsItems(query string) bool { return query != selectDedup && itemTables.M
 func (b *insertBuffer) find(k store.DedupKey) (store.Dedup, bool) {
 	for i := range b.items {
 		if it := &b.items[i]; it.ID == k.ItemID && it.Sender == k.Sender && it.Target == k.Target {
-			return store.Dedup{Hash: it.Hash, Seq: it.Seq, AcceptedAt: row{value(it.AcceptedAt)}.time(0)}, true
+			return dedupRowOf(it), true
 		}
 	}
 	return store.Dedup{}, false
 }
 
+// dedupRowOf returns the dedup row of a new item, as it will be read back.
+func dedupRowOf(it *store.Item) store.Dedup {
+	return store.Dedup{Hash: it.Hash, Seq: it.Seq, AcceptedAt: Row{value(it.AcceptedAt)}.Time(0)}
+}
+
 // insertItem adds an item and its dedup row, through the buffer if c has one.
-func (c *conn) insertItem(it store.Item) error {
+func (c *Conn) insertItem(it store.Item) error {
+	if c.ahead != nil {
+		c.ahead.dedup[store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}] = dedupRowOf(&it)
+	}
 	b := c.inserts
-	if b == nil || len(it.Wire) > bufferedBytes/8 || c.failed != nil {
+	if b == nil || len(it.Wire) > BufferedBytes/8 || c.Failed != nil {
 		return c.insertRows([]store.Item{it})
 	}
-	c.writes++
+	c.Writes++
 	b.wires = append(b.wires, it.Wire...)
 	it.Wire = b.wires[len(b.wires)-len(it.Wire):]
-	if b.items = append(b.items, it); len(b.items) == bufferedRows || len(b.wires) >= bufferedBytes {
-		return c.flushInserts()
+	if b.items = append(b.items, it); len(b.items) == BufferedRows || len(b.wires) >= BufferedBytes {
+		return c.FlushInserts()
 	}
 	return nil
 }
 
-var errBufferedInsert = errors.New("a buffered item could not be inserted")
+var ErrBufferedInsert = errors.New("a buffered item could not be inserted")
 
-// flushInserts writes the buffer to the database.
-func (c *conn) flushInserts() (err error) {
-	items := c.discardInserts()
+// FlushInserts writes the buffer to the database.
+func (c *Conn) FlushInserts() (err error) {
+	items := c.DiscardInserts()
 	for len(items) > 0 && err == nil {
 		n := 1 << (bits.Len(uint(len(items))) - 1)
 		err, items = c.insertRows(items[:n]), items[n:]
 	}
 	if err != nil {
-		err = also(err, errBufferedInsert)
-		c.failed = err
+		err = Tag(err, ErrBufferedInsert)
+		c.Failed = err
 	}
 	return err
 }
 
-// discardInserts empties the buffer. Its items are valid until the next insertItem.
-func (c *conn) discardInserts() (items []store.Item) {
+// DiscardInserts empties the buffer. Its items are valid until the next insertItem.
+func (c *Conn) DiscardInserts() (items []store.Item) {
 	if b := c.inserts; b != nil {
 		items, b.items, b.wires = b.items, b.items[:0], b.wires[:0]
 	}
@@ -80,8 +88,8 @@ func (c *conn) discardInserts() (items []store.Item) {
 
 // insertItems holds the statement for 1<<i rows at index i.
 var insertItems = func() (list []string) {
-	for n := 1; n <= bufferedRows; n *= 2 {
-		list = append(list, "INSERT INTO items ("+itemColumns+", wire) VALUES "+strings.Repeat(", (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", n)[2:])
+	for n := 1; n <= BufferedRows; n *= 2 {
+		list = append(list, "INSERT INTO items ("+ItemColumns+", wire) VALUES "+strings.Repeat(", (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", n)[2:])
 	}
 	return list
 }()
@@ -93,18 +101,22 @@ const (
 	insertDedups = "INSERT INTO dedup (" + dedupColumns + ") SELECT " + dedupColumns + " FROM items WHERE rowid > last_insert_rowid() - ?"
 )
 
-func (c *conn) insertRows(items []store.Item) error {
+func (c *Conn) insertRows(items []store.Item) error {
 	args := make([]any, 0, 11*len(items))
 	for i := range items {
 		it := &items[i]
 		args = append(args, it.Target[:], it.Seq, it.Kind, it.ID, it.Sender[:], it.SenderHost, it.Hash[:], it.Size, it.AcceptedAt, it.ExpiresAt, it.Wire)
 	}
-	_, err := c.exec(insertItems[bits.Len(uint(len(items)))-1], args...)
+	insert := insertItems[bits.Len(uint(len(items)))-1]
+	if c.remote != nil {
+		return c.sendMaintained("WITH new AS ("+insert+" RETURNING "+dedupColumns+") INSERT INTO dedup ("+dedupColumns+") SELECT * FROM new", args...)
+	}
+	_, err := c.Exec(insert, args...)
 	if it := &items[0]; err == nil && len(items) == 1 {
-		_, err = c.exec(insertDedup, it.Sender[:], it.ID, it.Target[:], it.Hash[:], it.Seq, it.AcceptedAt)
+		_, err = c.Exec(insertDedup, it.Sender[:], it.ID, it.Target[:], it.Hash[:], it.Seq, it.AcceptedAt)
 	} else if err == nil {
 		var n int64
-		if n, err = c.exec(insertDedups, len(items)); err == nil && n != int64(len(items)) { // the rowids have run out
+		if n, err = c.Exec(insertDedups, len(items)); err == nil && n != int64(len(items)) { // the rowids have run out
 			err = c.fail(fmt.Errorf("%w: %d new items got %d dedup rows", ErrDamaged, len(items), n))
 		}
 	}

@@ -1,4 +1,4 @@
-package sqlite
+package tables
 
 import (
 	"slices"
@@ -10,9 +10,9 @@ import (
 
 // Names of the totals rows.
 const (
-	totalEnrolments = "enrolments"
-	totalItems      = "items"
-	totalBytes      = "bytes"
+	TotalEnrolments = "enrolments"
+	TotalItems      = "items"
+	TotalBytes      = "bytes"
 	totalHeld       = "held"
 )
 
@@ -20,7 +20,7 @@ const (
 // commit. A row remembers its value before the current call, so that back can undo
 // a call that failed.
 type counters struct {
-	r        reader
+	r        Reader
 	queues   map[wire.PublicKey]*counter[queueRow]
 	shares   map[shareKey]*counter[store.Usage]
 	accounts map[string]*counter[store.Usage]
@@ -30,7 +30,7 @@ type counters struct {
 }
 
 type queueRow struct {
-	nextSeq     int64 // 0: there is no row yet
+	NextSeq     int64 // 0: there is no row yet
 	store.Usage       // queued and held
 	held        store.Usage
 	oldest      int64 // when the first queued item was accepted, in ms; means nothing while none is queued
@@ -51,12 +51,12 @@ func (q queueRow) joined(accepted time.Time) queueRow {
 type shareKey struct{ target, sender wire.PublicKey }
 
 type counter[T comparable] struct {
-	now    T
+	Now    T
 	stored T   // what the database holds in this transaction
 	saved  int // the closure that has an undo for it
 }
 
-func newCounters(r reader) *counters {
+func newCounters(r Reader) *counters {
 	c := &counters{r: r}
 	c.reset()
 	return c
@@ -96,26 +96,26 @@ func load[K, T comparable](m map[K]*counter[T], k K, read func() (T, error)) (*c
 	if err != nil {
 		return nil, err
 	}
-	c := &counter[T]{now: v, stored: v}
+	c := &counter[T]{Now: v, stored: v}
 	m[k] = c
 	return c, nil
 }
 
-// set changes a counter so that back can take it back.
-func set[T comparable](cs *counters, c *counter[T], v T) {
+// SetCounter changes a counter so that back can take it back.
+func SetCounter[T comparable](cs *counters, c *counter[T], v T) {
 	if c.saved != cs.call {
 		c.saved = cs.call
-		was := c.now
-		cs.undo = append(cs.undo, func() { c.now, c.saved = was, 0 })
+		was := c.Now
+		cs.undo = append(cs.undo, func() { c.Now, c.saved = was, 0 })
 	}
-	c.now = v
+	c.Now = v
 }
 
-func (c *counters) queue(target wire.PublicKey) (*counter[queueRow], error) {
+func (c *counters) Queue(target wire.PublicKey) (*counter[queueRow], error) {
 	return load(c.queues, target, func() (q queueRow, err error) {
-		_, err = c.r.c.one(func(r row) {
-			q = queueRow{nextSeq: r.int(0), Usage: store.Usage{Items: r.int(1), Bytes: r.int(2)},
-				held: store.Usage{Items: r.int(3), Bytes: r.int(4)}, oldest: r.int(5)}
+		_, err = c.r.Conn.One(func(r Row) {
+			q = queueRow{NextSeq: r.Int(0), Usage: store.Usage{Items: r.Int(1), Bytes: r.Int(2)},
+				held: store.Usage{Items: r.Int(3), Bytes: r.Int(4)}, oldest: r.Int(5)}
 		}, "SELECT next_seq, items, bytes, held_items, held_bytes, oldest FROM seqs WHERE target_pubkey = ?", target)
 		return q, err
 	})
@@ -124,7 +124,7 @@ func (c *counters) queue(target wire.PublicKey) (*counter[queueRow], error) {
 // whole is a queue whose oldest is known: of all that went from it in a closure
 // or a group, the first item that is left is looked up once.
 func (c *counters) whole(target wire.PublicKey) (*counter[queueRow], error) {
-	q, err := c.queue(target)
+	q, err := c.Queue(target)
 	if err != nil {
 		return nil, err
 	}
@@ -134,17 +134,17 @@ func (c *counters) whole(target wire.PublicKey) (*counter[queueRow], error) {
 const oldestQuery = "SELECT accepted_at FROM items WHERE target_pubkey = ? ORDER BY seq LIMIT 1"
 
 func (c *counters) refresh(target wire.PublicKey, q *counter[queueRow]) error {
-	now := q.now
+	now := q.Now
 	switch {
 	case now.queued() == 0:
 		now.oldest = 0
 	case now.stale:
-		if _, err := c.r.c.one(func(r row) { now.oldest = r.int(0) }, oldestQuery, target); err != nil {
+		if _, err := c.r.Conn.One(func(r Row) { now.oldest = r.Int(0) }, oldestQuery, target); err != nil {
 			return err
 		}
 	}
-	if now.stale = false; now != q.now {
-		set(c, q, now)
+	if now.stale = false; now != q.Now {
+		SetCounter(c, q, now)
 	}
 	return nil
 }
@@ -157,79 +157,79 @@ func (c *counters) account(name string) (*counter[store.Usage], error) {
 	return load(c.accounts, name, func() (store.Usage, error) { return c.r.AccountUsage(name) })
 }
 
-func (c *counters) total(name string) (*counter[int64], error) {
+func (c *counters) Total(name string) (*counter[int64], error) {
 	return load(c.totals, name, func() (v int64, err error) {
-		_, err = c.r.c.one(func(r row) { v = r.int(0) }, "SELECT value FROM totals WHERE name = ?", name)
+		_, err = c.r.Conn.One(func(r Row) { v = r.Int(0) }, "SELECT value FROM totals WHERE name = ?", name)
 		return v, err
 	})
 }
 
 func (c *counters) addTotal(name string, n int64) error {
-	t, err := c.total(name)
+	t, err := c.Total(name)
 	if err != nil {
 		return err
 	}
-	set(c, t, t.now+n)
+	SetCounter(c, t, t.Now+n)
 	return nil
 }
 
-// enter charges an item to its queue, to the sender's share of it, to the
+// Enter charges an item to its queue, to the sender's share of it, to the
 // account of its host and to the totals. It stands last in the queue, or in
 // quarantine.
-func (c *counters) enter(it store.Item, account string) error {
-	q, err := c.queue(it.Target)
+func (c *counters) Enter(it store.Item, account string) error {
+	q, err := c.Queue(it.Target)
 	if err != nil {
 		return err
 	}
-	now, one := q.now, store.Usage{Items: 1, Bytes: it.Size}
-	now.Usage = add(now.Usage, one)
+	now, one := q.Now, store.Usage{Items: 1, Bytes: it.Size}
+	now.Usage = AddUsage(now.Usage, one)
 	if it.Held {
-		now.held = add(now.held, one)
+		now.held = AddUsage(now.held, one)
 	} else {
 		now = now.joined(it.AcceptedAt)
 	}
-	set(c, q, now)
+	SetCounter(c, q, now)
 	return c.charge(it.Target, it.Sender, account, one, it.Held)
 }
 
-// leave gives back what items of one sender are charged, that were queued or held.
-func (c *counters) leave(target, sender wire.PublicKey, account string, u store.Usage, held bool) error {
-	q, err := c.queue(target)
+// Leave gives back what items of one sender are charged, that were queued or held.
+func (c *counters) Leave(target, sender wire.PublicKey, account string, u store.Usage, held bool) error {
+	q, err := c.Queue(target)
 	if err != nil {
 		return err
 	}
-	now := q.now
-	now.Usage = add(now.Usage, minus(u))
+	now := q.Now
+	now.Usage = AddUsage(now.Usage, minus(u))
 	if held {
-		now.held = add(now.held, minus(u))
+		now.held = AddUsage(now.held, minus(u))
 	} else {
 		now.stale = true
 	}
-	set(c, q, now)
+	SetCounter(c, q, now)
 	return c.charge(target, sender, account, minus(u), held)
 }
 
 // hold counts a queued item as held, release a held one as queued, behind all
 // others. What is charged for it stays.
 func (c *counters) hold(target wire.PublicKey, size int64) error {
-	q, err := c.queue(target)
+	q, err := c.Queue(target)
 	if err != nil {
 		return err
 	}
-	now := q.now
-	now.held, now.stale = add(now.held, store.Usage{Items: 1, Bytes: size}), true
-	set(c, q, now)
+	now := q.Now
+	now.held, now.stale = AddUsage(now.held, store.Usage{Items: 1, Bytes: size}), true
+	SetCounter(c, q, now)
 	return c.addTotal(totalHeld, 1)
 }
 
 func (c *counters) release(target wire.PublicKey, size int64, accepted time.Time) error {
-	q, err := c.queue(target)
+	q, err := c.Queue(target)
 	if err != nil {
 		return err
 	}
-	now := q.now
-	now.held = add(now.held, store.Usage{Items: -1, Bytes: -size})
-	set(c, q, now.joined(accepted))
+	now := q.Now
+	now.held = AddUsage(now.held, store.Usage{Items: -1, Bytes: -size})
+	SetCounter(c, q, now.joined(accepted))
 	return c.addTotal(totalHeld, -1)
 }
 
@@ -239,7 +239,7 @@ func (c *counters) charge(target, sender wire.PublicKey, account string, u store
 	if err != nil {
 		return err
 	}
-	set(c, s, add(s.now, u))
+	SetCounter(c, s, AddUsage(s.Now, u))
 	if err := c.chargeAccount(account, u); err != nil {
 		return err
 	}
@@ -248,10 +248,10 @@ func (c *counters) charge(target, sender wire.PublicKey, account string, u store
 			return err
 		}
 	}
-	if err := c.addTotal(totalItems, u.Items); err != nil {
+	if err := c.addTotal(TotalItems, u.Items); err != nil {
 		return err
 	}
-	return c.addTotal(totalBytes, u.Bytes)
+	return c.addTotal(TotalBytes, u.Bytes)
 }
 
 func (c *counters) chargeAccount(account string, u store.Usage) error {
@@ -262,21 +262,28 @@ func (c *counters) chargeAccount(account string, u store.Usage) error {
 	if err != nil {
 		return err
 	}
-	set(c, a, add(a.now, u))
+	SetCounter(c, a, AddUsage(a.Now, u))
 	return nil
 }
 
-func add(a, b store.Usage) store.Usage {
+func AddUsage(a, b store.Usage) store.Usage {
 	return store.Usage{Items: a.Items + b.Items, Bytes: a.Bytes + b.Bytes}
 }
 
 func minus(u store.Usage) store.Usage { return store.Usage{Items: -u.Items, Bytes: -u.Bytes} }
 
-// flush writes what changed, once, at the end of a group. A closure that lists
+// Flush writes what changed, once, at the end of a group. A closure that lists
 // counters has it written before, and back knows what the database holds then.
 // Shares and accounts that hold nothing have no row.
-func (c *counters) flush() error {
-	db := c.r.c
+func (c *counters) Flush() error {
+	db := c.r.Conn
+	if err := db.Prefetch(func() {
+		for k, v := range c.queues {
+			_ = c.refresh(k, v)
+		}
+	}); err != nil {
+		return err
+	}
 	for k, v := range c.queues {
 		if err := c.refresh(k, v); err != nil {
 			return err
@@ -286,35 +293,30 @@ func (c *counters) flush() error {
 		}
 	}
 	for k, v := range c.shares {
-		if err := put(c, v, func(u store.Usage) (err error) {
+		if err := put(c, v, func(u store.Usage) error {
 			if u.Items == 0 {
-				_, err = db.exec("DELETE FROM shares WHERE target_pubkey = ? AND sender_pubkey = ?", k.target, k.sender)
-				return err
+				return db.Send("DELETE FROM shares WHERE target_pubkey = ? AND sender_pubkey = ?", k.target, k.sender)
 			}
-			_, err = db.exec(`INSERT INTO shares VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE SET
+			return db.Send(`INSERT INTO shares VALUES (?, ?, ?, ?) ON CONFLICT (target_pubkey, sender_pubkey) DO UPDATE SET
 				items = excluded.items, bytes = excluded.bytes`, k.target, k.sender, u.Items, u.Bytes)
-			return err
 		}); err != nil {
 			return err
 		}
 	}
 	for k, v := range c.accounts {
-		if err := put(c, v, func(u store.Usage) (err error) {
+		if err := put(c, v, func(u store.Usage) error {
 			if u.Items == 0 {
-				_, err = db.exec("DELETE FROM accounts WHERE account = ?", k)
-				return err
+				return db.Send("DELETE FROM accounts WHERE account = ?", k)
 			}
-			_, err = db.exec(`INSERT INTO accounts VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET
+			return db.Send(`INSERT INTO accounts VALUES (?, ?, ?) ON CONFLICT (account) DO UPDATE SET
 				items = excluded.items, bytes = excluded.bytes`, k, u.Items, u.Bytes)
-			return err
 		}); err != nil {
 			return err
 		}
 	}
 	for k, v := range c.totals {
 		if err := put(c, v, func(n int64) error {
-			_, err := db.exec("UPDATE totals SET value = ? WHERE name = ?", n, k)
-			return err
+			return db.Send("UPDATE totals SET value = ? WHERE name = ?", n, k)
 		}); err != nil {
 			return err
 		}
@@ -331,28 +333,28 @@ func (c *counters) putQueue(target wire.PublicKey, q, was queueRow) (err error) 
 		oldest = q.oldest
 	}
 	switch {
-	case was.nextSeq == 0:
-		_, err = c.r.c.exec(`INSERT INTO seqs (target_pubkey, next_seq, items, bytes, mib, held_items, held_bytes, oldest)
-			VALUES (?, ?, ?, ?, ?, ?, ?, ?)`, target, q.nextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest)
+	case was.NextSeq == 0:
+		err = c.r.Conn.Send(`INSERT INTO seqs (target_pubkey, next_seq, items, bytes, mib, held_items, held_bytes, oldest)
+			VALUES (?, ?, ?, ?, ?, ?, ?, ?)`, target, q.NextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest)
 	case q.MiB() != was.MiB() || q.oldest != was.oldest || (q.queued() == 0) != (was.queued() == 0):
-		_, err = c.r.c.exec(`UPDATE seqs SET next_seq = ?, items = ?, bytes = ?, mib = ?, held_items = ?, held_bytes = ?, oldest = ?
-			WHERE target_pubkey = ?`, q.nextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest, target)
+		err = c.r.Conn.Send(`UPDATE seqs SET next_seq = ?, items = ?, bytes = ?, mib = ?, held_items = ?, held_bytes = ?, oldest = ?
+			WHERE target_pubkey = ?`, q.NextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest, target)
 	default:
-		_, err = c.r.c.exec("UPDATE seqs SET next_seq = ?, items = ?, bytes = ?, held_items = ?, held_bytes = ? WHERE target_pubkey = ?",
-			q.nextSeq, q.Items, q.Bytes, q.held.Items, q.held.Bytes, target)
+		err = c.r.Conn.Send("UPDATE seqs SET next_seq = ?, items = ?, bytes = ?, held_items = ?, held_bytes = ? WHERE target_pubkey = ?",
+			q.NextSeq, q.Items, q.Bytes, q.held.Items, q.held.Bytes, target)
 	}
 	return err
 }
 
 func put[T comparable](cs *counters, c *counter[T], write func(T) error) error {
-	if c.now == c.stored {
+	if c.Now == c.stored {
 		return nil
 	}
-	if err := write(c.now); err != nil {
+	if err := write(c.Now); err != nil {
 		return err
 	}
 	was := c.stored
 	cs.undo = append(cs.undo, func() { c.stored = was })
-	c.stored = c.now
+	c.stored = c.Now
 	return nil
 }

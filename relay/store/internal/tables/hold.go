@@ -1,4 +1,4 @@
-package sqlite
+package tables
 
 import (
 	"time"
@@ -7,8 +7,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// table is where an item stands.
-func table(held bool) string {
+// ItemTable is where an item stands.
+func ItemTable(held bool) string {
 	if held {
 		return "quarantine"
 	}
@@ -17,7 +17,7 @@ func table(held bool) string {
 
 // Hold and Release copy the whole item. Where room is scarce they wait: what is
 // left belongs to acks and drops, and an item that stays where it is is not lost.
-func (t *tx) Hold(target wire.PublicKey, seq int64, at time.Time, actor, reason string) error {
+func (t *Tx) Hold(target wire.PublicKey, seq int64, at time.Time, actor, reason string) error {
 	it, err := t.Item(target, seq)
 	if err != nil {
 		return err
@@ -29,18 +29,18 @@ func (t *tx) Hold(target wire.PublicKey, seq int64, at time.Time, actor, reason 
 }
 
 // putAside moves a queued item into the quarantine.
-func (t *tx) putAside(it store.Item, at time.Time, actor, reason string) error {
-	if _, err := t.c.exec("INSERT INTO quarantine ("+itemColumns+", held_at, actor, reason, wire) SELECT "+itemColumns+
+func (t *Tx) putAside(it store.Item, at time.Time, actor, reason string) error {
+	if _, err := t.Conn.Exec("INSERT INTO quarantine ("+ItemColumns+", held_at, actor, reason, wire) SELECT "+ItemColumns+
 		", ?, ?, ?, wire FROM items WHERE target_pubkey = ? AND seq = ?", at, actor, reason, it.Target, it.Seq); err != nil {
 		return err
 	}
-	if _, err := t.c.exec("DELETE FROM items WHERE target_pubkey = ? AND seq = ?", it.Target, it.Seq); err != nil {
+	if _, err := t.Conn.Exec("DELETE FROM items WHERE target_pubkey = ? AND seq = ?", it.Target, it.Seq); err != nil {
 		return err
 	}
-	return t.counters.hold(it.Target, it.Size)
+	return t.Counters.hold(it.Target, it.Size)
 }
 
-func (t *tx) Release(target wire.PublicKey, seq int64) (int64, error) {
+func (t *Tx) Release(target wire.PublicKey, seq int64) (int64, error) {
 	it, err := t.HeldItem(target, seq)
 	if err != nil {
 		return 0, err
@@ -48,32 +48,32 @@ func (t *tx) Release(target wire.PublicKey, seq int64) (int64, error) {
 	if !t.take(it.Size) {
 		return 0, store.ErrFull
 	}
-	newSeq, err := t.takeSeq(target)
+	newSeq, err := t.TakeSeq(target)
 	if err != nil {
 		return 0, err
 	}
-	if _, err := t.c.exec(`INSERT INTO items (target_pubkey, seq, kind, item_id, sender_pubkey, sender_host, wire_hash, bytes, accepted_at, expires_at, wire)
+	if _, err := t.Conn.Exec(`INSERT INTO items (target_pubkey, seq, kind, item_id, sender_pubkey, sender_host, wire_hash, bytes, accepted_at, expires_at, wire)
 		SELECT target_pubkey, ?, kind, item_id, sender_pubkey, sender_host, wire_hash, bytes, accepted_at, expires_at, wire
 		FROM quarantine WHERE target_pubkey = ? AND seq = ?`, newSeq, target, seq); err != nil {
 		return 0, err
 	}
-	if _, err := t.c.exec("DELETE FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq); err != nil {
+	if _, err := t.Conn.Exec("DELETE FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq); err != nil {
 		return 0, err
 	}
 	if _, err := t.updateDedup(it.Item, newSeq, "", time.Time{}); err != nil {
 		return 0, err
 	}
-	return newSeq, t.counters.release(target, it.Size, it.AcceptedAt)
+	return newSeq, t.Counters.release(target, it.Size, it.AcceptedAt)
 }
 
 // updateDedup sets the seq and outcome in an item's dedup row, and reports whether it
 // has one. An empty outcome means that the item was not dropped. A damaged item has no
 // row, nor has the second of two items with one ID that a rotation brought together.
 // The row may be under another key of the sender.
-func (t *tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt time.Time) (bool, error) {
+func (t *Tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt time.Time) (bool, error) {
 	follow := func(sender wire.PublicKey) (bool, error) {
-		n, err := t.c.exec("UPDATE dedup SET seq = ?, dropped = ?, outcome = ?, dropped_at = ?"+byDedupKey+" AND seq = ?",
-			seq, outcome != "", optional(outcome), droppedAt, sender, it.ID, it.Target, it.Seq)
+		n, err := t.Conn.Exec("UPDATE dedup SET seq = ?, dropped = ?, outcome = ?, dropped_at = ?"+ByDedupKey+" AND seq = ?",
+			seq, outcome != "", Optional(outcome), droppedAt, sender, it.ID, it.Target, it.Seq)
 		return n > 0, err
 	}
 	if done, err := follow(it.Sender); done || err != nil {

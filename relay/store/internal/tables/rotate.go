@@ -1,4 +1,4 @@
-package sqlite
+package tables
 
 import (
 	"errors"
@@ -15,7 +15,7 @@ import (
 // The dedup rows of what is queued move with it. All others stay under the old
 // key, where Dedup finds them: a busy host has a million, and to rewrite them
 // would keep every other host waiting.
-func (t *tx) Rotate(r store.Rotation) (moved int64, err error) {
+func (t *Tx) Rotate(r store.Rotation) (moved int64, err error) {
 	old, err := t.Enrolment(r.Old)
 	if err != nil {
 		return 0, err
@@ -37,27 +37,39 @@ func (t *tx) Rotate(r store.Rotation) (moved int64, err error) {
 	if err := t.PutEnrolment(successor); err != nil {
 		return 0, err
 	}
-	if moved, err = t.moveQueue(r.Old, r.New, old.Account, successor.Account); err != nil {
+	if moved, err = t.MoveQueue(r.Old, r.New, old.Account, successor.Account); err != nil {
 		return 0, fmt.Errorf("move the queue: %w", err)
 	}
-	if err := t.moveLists(r.Old, r.New); err != nil {
+	if err := t.MoveLists(r.Old, r.New); err != nil {
 		return 0, fmt.Errorf("move the sender lists: %w", err)
 	}
-	return moved, t.recordRotation(r)
+	return moved, t.RecordRotation(r)
 }
 
-// moveQueue appends the old key's items to the new key's queue, in order; held
+// MoveQueue appends the old key's items to the new key's queue, in order; held
 // ones go along and stay held. An item that both have with the same bytes is kept
 // once, where the new key has it, and held when either held it; with other bytes
 // both stay, and the new key's dedup row stands.
-func (t *tx) moveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (moved int64, err error) {
+func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (moved int64, err error) {
 	queue, err := t.QueueItems(from, 0, math.MaxInt)
 	if err != nil {
 		return 0, err
 	}
-	senders := t.everyKeyOnce(formerKeys)
+	senders := t.EveryKeyOnce(formerKeys)
+	if err := t.Conn.Prefetch(func() {
+		for _, it := range queue {
+			_, _ = t.ShareUsage(from, it.Sender)
+			_, _ = t.ShareUsage(to, it.Sender)
+			keys, _ := senders(it.Sender)
+			for _, sender := range keys {
+				_, _ = t.DedupRow(sender, it.ID, to)
+			}
+		}
+	}); err != nil {
+		return 0, err
+	}
 	for _, it := range queue {
-		if err := t.counters.leave(from, it.Sender, fromAccount, store.Usage{Items: 1, Bytes: it.Size}, it.Held); err != nil {
+		if err := t.Counters.Leave(from, it.Sender, fromAccount, store.Usage{Items: 1, Bytes: it.Size}, it.Held); err != nil {
 			return 0, err
 		}
 		keys, err := senders(it.Sender)
@@ -69,8 +81,9 @@ func (t *tx) moveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return 0, err
 		}
-		if both { // the new key's row stands
-			if _, err := t.c.exec("DELETE FROM dedup WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ? AND seq = ?",
+		t.Conn.ahead.forgetDedup(store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: from}, store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: to})
+		if both { // the new key's row is kept
+			if err := t.Conn.sendMaintained("DELETE FROM dedup WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ? AND seq = ?",
 				it.Sender, it.ID, from, it.Seq); err != nil {
 				return 0, err
 			}
@@ -81,27 +94,27 @@ func (t *tx) moveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 					return 0, err
 				}
 			}
-			if _, err := t.c.exec("DELETE FROM "+table(it.Held)+" WHERE target_pubkey = ? AND seq = ?", from, it.Seq); err != nil {
+			if err := t.Conn.Send("DELETE FROM "+ItemTable(it.Held)+" WHERE target_pubkey = ? AND seq = ?", from, it.Seq); err != nil {
 				return 0, err
 			}
 			continue
 		}
-		seq, err := t.takeSeq(to)
+		seq, err := t.TakeSeq(to)
 		if err != nil {
 			return 0, err
 		}
-		if _, err := t.c.exec("UPDATE "+table(it.Held)+" SET target_pubkey = ?, seq = ? WHERE target_pubkey = ? AND seq = ?",
+		if err := t.Conn.Send("UPDATE "+ItemTable(it.Held)+" SET target_pubkey = ?, seq = ? WHERE target_pubkey = ? AND seq = ?",
 			to, seq, from, it.Seq); err != nil {
 			return 0, err
 		}
 		if !both {
-			if _, err := t.c.exec(`UPDATE dedup SET target_pubkey = ?, seq = ?
+			if err := t.Conn.sendMaintained(`UPDATE dedup SET target_pubkey = ?, seq = ?
 				WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ? AND seq = ?`, to, seq, it.Sender, it.ID, from, it.Seq); err != nil {
 				return 0, err
 			}
 		}
 		it.Target, it.Seq = to, seq
-		if err := t.counters.enter(it, toAccount); err != nil {
+		if err := t.Counters.Enter(it, toAccount); err != nil {
 			return 0, err
 		}
 		moved++
@@ -111,7 +124,7 @@ func (t *tx) moveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 
 // holdLike holds the same item where another key has it, if it is queued there
 // still, by whom and since when this one is held.
-func (t *tx) holdLike(it store.Item, key wire.PublicKey, seq int64) error {
+func (t *Tx) holdLike(it store.Item, key wire.PublicKey, seq int64) error {
 	there, err := t.Item(key, seq)
 	if errors.Is(err, store.ErrNotFound) || err == nil && there.ID != it.ID {
 		return nil
@@ -126,8 +139,8 @@ func (t *tx) holdLike(it store.Item, key wire.PublicKey, seq int64) error {
 	return t.putAside(there, h.HeldAt, h.Actor, h.Reason)
 }
 
-// everyKeyOnce is everyKey that asks once about each key.
-func (t *tx) everyKeyOnce(limit int) func(wire.PublicKey) ([]wire.PublicKey, error) {
+// EveryKeyOnce is everyKey that asks once about each key.
+func (t *Tx) EveryKeyOnce(limit int) func(wire.PublicKey) ([]wire.PublicKey, error) {
 	known := map[wire.PublicKey][]wire.PublicKey{}
 	return func(k wire.PublicKey) (keys []wire.PublicKey, err error) {
 		if keys, ok := known[k]; ok {
@@ -140,9 +153,9 @@ func (t *tx) everyKeyOnce(limit int) func(wire.PublicKey) ([]wire.PublicKey, err
 	}
 }
 
-// moveLists hands the old key's allowlist to the new key, unless that one has
+// MoveLists hands the old key's allowlist to the new key, unless that one has
 // a newer list, and names the new key wherever others named the old.
-func (t *tx) moveLists(from, to wire.PublicKey) error {
+func (t *Tx) MoveLists(from, to wire.PublicKey) error {
 	mine, err := t.SenderList(from)
 	if err == nil {
 		theirs, err := t.SenderList(to)
@@ -160,7 +173,7 @@ func (t *tx) moveLists(from, to wire.PublicKey) error {
 		return err
 	}
 	var targets []wire.PublicKey
-	if err := t.c.query(func(r row) error { targets = append(targets, r.key(0)); return nil },
+	if err := t.Conn.Query(func(r Row) error { targets = append(targets, r.Key(0)); return nil },
 		"SELECT target_pubkey FROM listed_senders WHERE sender_pubkey = ?", from); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package sqlite
+package tables
 
 import (
 	"bytes"
@@ -14,10 +14,10 @@ import (
 // hostTables matches the tables that hostCache reads. Mail does not change them.
 var hostTables = regexp.MustCompile(`\b(meta|enrolments|deny|policies|sender_lists|rotations)\b`)
 
-// changesHosts reports whether a statement may change one of hostTables. It decides by
+// ChangesHosts reports whether a statement may change one of hostTables. It decides by
 // the text, so that no write can forget to invalidate the cache. The schema has no
 // triggers or foreign keys.
-func changesHosts(query string) bool {
+func ChangesHosts(query string) bool {
 	return mayWrite(query) && hostTables.MatchString(query)
 }
 
@@ -30,7 +30,7 @@ type hostCache struct {
 	listings   memo[shareKey, listing]
 	undenied   memo[[2]string, int64] // no denial matches from this Unix millisecond on
 
-	version *hostVersion // of the store, if this is its writer
+	version *HostVersion // of the store, if this is its writer
 }
 
 type listing struct{ listed, named bool }
@@ -45,19 +45,19 @@ func (h *hostCache) invalidate() {
 	}
 }
 
-// hostVersion counts the changes to hostTables. It is odd while one is in progress.
+// HostVersion counts the changes to hostTables. It is odd while one is in progress.
 // Only the writer changes it.
-type hostVersion struct{ n atomic.Uint64 }
+type HostVersion struct{ n atomic.Uint64 }
 
-func (v *hostVersion) begin() { v.n.Or(1) }
-func (v *hostVersion) end()   { v.n.Add(v.n.Load() & 1) }
+func (v *HostVersion) begin() { v.n.Or(1) }
 
-var _ store.HostVersioner = (*Store)(nil)
+// End marks the end of a transaction.
+func (v *HostVersion) End() { v.n.Add(v.n.Load() & 1) }
 
-// HostVersion implements [store.HostVersioner].
-func (s *Store) HostVersion() (version uint64, stable bool) {
-	version = s.hostVersion.n.Load()
-	return version, version&1 == 0 && !s.closed.Load()
+// Get returns the version, and false while a change is in progress.
+func (v *HostVersion) Get() (version uint64, stable bool) {
+	version = v.n.Load()
+	return version, version&1 == 0
 }
 
 // memo holds the results of a lookup, including store.ErrNotFound.
@@ -89,27 +89,27 @@ func (m *memo[K, V]) put(key K, e memoEntry[V]) {
 	(*m)[key] = e
 }
 
-func (t *tx) Info() (store.Info, error) {
-	return t.c.hosts.info.get(struct{}{}, t.reader.Info)
+func (t *Tx) Info() (store.Info, error) {
+	return t.Conn.hosts.info.get(struct{}{}, t.Reader.Info)
 }
 
-func (t *tx) Enrolment(key wire.PublicKey) (store.Enrolment, error) {
-	return t.c.hosts.enrolments.get(key, func() (store.Enrolment, error) { return t.reader.Enrolment(key) })
+func (t *Tx) Enrolment(key wire.PublicKey) (store.Enrolment, error) {
+	return t.Conn.hosts.enrolments.get(key, func() (store.Enrolment, error) { return t.Reader.Enrolment(key) })
 }
 
-func (t *tx) recentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
-	return t.c.hosts.formerKeys.get(key, func() ([]wire.PublicKey, error) { return t.reader.recentKeys(key) })
+func (t *Tx) RecentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
+	return t.Conn.hosts.formerKeys.get(key, func() ([]wire.PublicKey, error) { return t.Reader.RecentKeys(key) })
 }
 
-func (t *tx) Policy(kind, subject string) (store.Policy, error) {
-	p, err := t.c.hosts.policies.get([2]string{kind, subject}, func() (store.Policy, error) { return t.reader.Policy(kind, subject) })
+func (t *Tx) Policy(kind, subject string) (store.Policy, error) {
+	p, err := t.Conn.hosts.policies.get([2]string{kind, subject}, func() (store.Policy, error) { return t.Reader.Policy(kind, subject) })
 	p.Value = bytes.Clone(p.Value) // the caller may change it
 	return p, err
 }
 
-func (t *tx) Accepts(target, sender wire.PublicKey) (listed, named bool, err error) {
-	l, err := t.c.hosts.listings.get(shareKey{target, sender}, func() (l listing, err error) {
-		l.listed, l.named, err = t.reader.Accepts(target, sender)
+func (t *Tx) Accepts(target, sender wire.PublicKey) (listed, named bool, err error) {
+	l, err := t.Conn.hosts.listings.get(shareKey{target, sender}, func() (l listing, err error) {
+		l.listed, l.named, err = t.Reader.Accepts(target, sender)
 		return l, err
 	})
 	return l.listed, l.named, err
@@ -117,14 +117,14 @@ func (t *tx) Accepts(target, sender wire.PublicKey) (listed, named bool, err err
 
 // Denied caches only the absence of a denial, which holds for all later times. It
 // compares wall-clock times, as the query does: time.Time.Before may use the monotonic clock.
-func (t *tx) Denied(hostFP, clientID string, at time.Time) (store.Denial, error) {
+func (t *Tx) Denied(hostFP, clientID string, at time.Time) (store.Denial, error) {
 	key := [2]string{hostFP, clientID}
-	if since, ok := t.c.hosts.undenied[key]; ok && at.UnixMilli() >= since.value {
+	if since, ok := t.Conn.hosts.undenied[key]; ok && at.UnixMilli() >= since.value {
 		return store.Denial{}, store.ErrNotFound
 	}
-	d, err := t.reader.Denied(hostFP, clientID, at)
+	d, err := t.Reader.Denied(hostFP, clientID, at)
 	if errors.Is(err, store.ErrNotFound) && !at.IsZero() { // the zero time is bound as NULL and matches nothing
-		t.c.hosts.undenied.put(key, memoEntry[int64]{value: at.UnixMilli()})
+		t.Conn.hosts.undenied.put(key, memoEntry[int64]{value: at.UnixMilli()})
 	}
 	return d, err
 }

@@ -1,0 +1,159 @@
+package tables
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var (
+	_ store.AccountReader = Reader{}
+	_ store.AccountTx     = (*Tx)(nil)
+)
+
+func (r Reader) NextAccount(after string) (account string, err error) {
+	ok, err := r.Conn.One(func(row Row) { account = row.Text(0) }, "SELECT account FROM enrolments WHERE account > ? ORDER BY account LIMIT 1", after)
+	return account, found(ok, err)
+}
+
+func (r Reader) AccountEnrolments(account string, after wire.PublicKey, limit int) (list []store.Enrolment, err error) {
+	err = r.Conn.Query(func(row Row) error { list = append(list, EnrolmentOf(row)); return nil },
+		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments WHERE account = ? AND host_pubkey > ? ORDER BY host_pubkey LIMIT ?"), account, after, limit)
+	return list, err
+}
+
+// purging is the condition of the index enrolments_purging.
+const purging = "authorized_by = '" + store.AuthorizedPurging + "' AND revoked_at IS NOT NULL"
+
+func (r Reader) PurgingAccount() (account string, err error) {
+	ok, err := r.Conn.One(func(row Row) { account = row.Text(0) }, "SELECT account FROM enrolments WHERE "+purging+" ORDER BY account"+r.Conn.pick("", " NULLS FIRST")+" LIMIT 1")
+	return account, found(ok, err)
+}
+
+func (r Reader) PurgingKeys(account string, after wire.PublicKey, limit int) (keys []wire.PublicKey, err error) {
+	ofAccount, args := matches("account", account)
+	err = r.Conn.Query(func(row Row) error { keys = append(keys, row.Key(0)); return nil },
+		"SELECT host_pubkey FROM enrolments WHERE "+purging+" AND "+ofAccount+" AND host_pubkey > ? ORDER BY host_pubkey LIMIT ?", append(args, after, limit)...)
+	return keys, err
+}
+
+func (r Reader) QueueItems(target wire.PublicKey, after int64, limit int) (list []store.Item, err error) {
+	err = r.Conn.Query(func(row Row) error {
+		it := ItemOf(row)
+		it.Held = row.Int(10) == 1
+		list = append(list, it)
+		return nil
+	}, r.Conn.queuedAndHeld(" WHERE target_pubkey = ?1 AND seq > ?2", "seq"), target, after, limit)
+	return list, err
+}
+
+func (t *Tx) RemoveEnrolment(key wire.PublicKey) error {
+	e, err := t.Enrolment(key)
+	if err := found(e.Live(), err); err != nil {
+		return err
+	}
+	if err := t.deleteEnrolment(e); err != nil {
+		return err
+	}
+	return t.deletePublished(key)
+}
+
+// deleteEnrolment deletes the row of an enrolment and updates the counters.
+func (t *Tx) deleteEnrolment(e store.Enrolment) error {
+	if _, err := t.Conn.Exec("DELETE FROM enrolments WHERE host_pubkey = ?", e.Key); err != nil {
+		return err
+	}
+	if e.Live() {
+		if err := t.Counters.addTotal(TotalEnrolments, -1); err != nil {
+			return err
+		}
+	}
+	u, err := t.QueueUsage(e.Key)
+	if err != nil {
+		return err
+	}
+	return t.moveAccount(e.Account, "", u)
+}
+
+// PutRevoked inserts a revoked enrolment. PutEnrolment would make it live.
+func (t *Tx) PutRevoked(e store.Enrolment) error {
+	if err := t.WriteEnrolment(e, ""); err != nil {
+		return err
+	}
+	u, err := t.QueueUsage(e.Key)
+	if err != nil {
+		return err
+	}
+	return t.moveAccount("", e.Account, u)
+}
+
+// deletePublished deletes what a host has published, and its last-seen time.
+func (t *Tx) deletePublished(key wire.PublicKey) error {
+	if err := t.dropSenderList(key); err != nil {
+		return err
+	}
+	return t.execAll(key,
+		"DELETE FROM enc_ads WHERE host_pubkey = ?",
+		"DELETE FROM enc_ad_records WHERE host_pubkey = ?",
+		"DELETE FROM published_rotations WHERE publisher = ?",
+		"DELETE FROM last_seen WHERE host_pubkey = ?")
+}
+
+func (t *Tx) execAll(key wire.PublicKey, queries ...string) error {
+	for _, q := range queries {
+		if err := t.Conn.Send(q, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *Tx) MarkPurging(key wire.PublicKey, account string, at time.Time) error {
+	return t.Erasing(func() error {
+		was, err := t.Enrolment(key)
+		if err == nil {
+			err = t.deleteEnrolment(was)
+		}
+		if err != nil && !errors.Is(err, store.ErrNotFound) {
+			return err
+		}
+		// An earlier time stays: a restore recognises a rotation by it.
+		at = cmp.Or(was.RevokedAt, at)
+		return t.PutRevoked(store.Enrolment{Key: key, Account: account, AuthorizedBy: store.AuthorizedPurging, EnrolledAt: at, RevokedAt: at})
+	})
+}
+
+func (t *Tx) FinishPurge(key wire.PublicKey) error {
+	q, err := t.Counters.Queue(key)
+	if err != nil {
+		return err
+	}
+	if q.Now.Items > 0 {
+		return fmt.Errorf("the queue of %s still has %d items", key.Fingerprint(), q.Now.Items)
+	}
+	return t.Erasing(func() error {
+		n, err := t.Conn.Exec("UPDATE enrolments SET account = NULL, authorized_by = ? WHERE host_pubkey = ? AND "+purging, store.AuthorizedPurged, key)
+		if err := found(n > 0, err); err != nil {
+			return err
+		}
+		SetCounter(t.Counters, q, queueRow{})
+		if err := put(t.Counters, q, func(queueRow) error { return t.execAll(key, "DELETE FROM seqs WHERE target_pubkey = ?") }); err != nil {
+			return err
+		}
+		if err := t.deletePublished(key); err != nil {
+			return err
+		}
+		const itsLineage = "id = (SELECT lineage FROM former_keys WHERE host_pubkey = ?)"
+		return t.execAll(key,
+			"DELETE FROM acked WHERE target_pubkey = ?",
+			"DELETE FROM rotations WHERE old_pubkey = ?",
+			"DELETE FROM published_rotations WHERE old_pubkey = ?",
+			"DELETE FROM lineages WHERE size = 1 AND "+itsLineage,
+			"UPDATE lineages SET size = size - 1 WHERE "+itsLineage,
+			"DELETE FROM former_keys WHERE host_pubkey = ?")
+	})
+}

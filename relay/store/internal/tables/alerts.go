@@ -1,0 +1,205 @@
+package tables
+
+import (
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+const AlertColumns = "id, at, kind, subject, text"
+
+func AlertOf(row Row) store.Alert {
+	return store.Alert{ID: row.Int(0), At: row.Time(1), Kind: row.Text(2), Subject: row.Text(3), Text: row.Text(4)}
+}
+
+func (r Reader) Alerts(limit int) (list []store.Alert, err error) {
+	err = r.Conn.Query(func(row Row) error { list = append(list, AlertOf(row)); return nil },
+		"SELECT "+AlertColumns+" FROM alerts ORDER BY id LIMIT ?", limit)
+	return list, err
+}
+
+const DeliveryColumns = "id, channel, recipient, kind, subject, alerts, state, created_at, next_at, started_at, ended_at, attempts, parts, confirmed, error, mark, asked, text"
+
+func DeliveryOf(row Row) store.Delivery {
+	return store.Delivery{
+		ID: row.Text(0), Channel: row.Text(1), To: row.Text(2), Kind: row.Text(3), Subject: row.Text(4), Alerts: row.Int(5), State: row.Text(6),
+		CreatedAt: row.Time(7), NextAt: row.Time(8), StartedAt: row.Time(9), EndedAt: row.Time(10),
+		Attempts: int(row.Int(11)), Parts: int(row.Int(12)), Confirmed: uint64(row.Int(13)), Error: row.Text(14), Mark: row.Text(15), Asked: row.Int(16) != 0, Text: row.Text(17),
+	}
+}
+
+func (r Reader) Delivery(id string) (d store.Delivery, err error) {
+	ok, err := r.Conn.One(func(row Row) { d = DeliveryOf(row) }, "SELECT "+DeliveryColumns+" FROM deliveries WHERE id = ?", id)
+	return d, found(ok, err)
+}
+
+func (r Reader) DueDeliveries(channel string, at time.Time, limit int) (list []store.Delivery, err error) {
+	err = r.Conn.Query(func(row Row) error { list = append(list, DeliveryOf(row)); return nil },
+		"SELECT "+DeliveryColumns+" FROM deliveries WHERE channel = ? AND next_at <= ? ORDER BY next_at, id LIMIT ?", channel, at, limit)
+	return list, err
+}
+
+func (r Reader) AskedDeliveries(channel string, after, at time.Time, limit int) (list []store.Delivery, err error) {
+	err = r.Conn.Query(func(row Row) error { list = append(list, DeliveryOf(row)); return nil }, "SELECT "+DeliveryColumns+
+		" FROM deliveries WHERE channel = ? AND next_at > ? AND next_at <= ? AND asked = 1 AND attempts = 0 ORDER BY next_at, id LIMIT ?", channel, after.UnixMilli(), at, limit)
+	return list, err
+}
+
+func (r Reader) NextDelivery() (at time.Time, err error) {
+	_, err = r.Conn.One(func(row Row) { at = row.Time(0) }, "SELECT next_at FROM deliveries WHERE next_at IS NOT NULL ORDER BY next_at LIMIT 1")
+	return at, err
+}
+
+func (r Reader) LastDelivery(channel, kind, subject string) (d store.Delivery, err error) {
+	ok, err := r.Conn.One(func(row Row) { d = DeliveryOf(row) }, "SELECT "+DeliveryColumns+
+		" FROM deliveries WHERE channel = ? AND kind = ? AND subject = ? ORDER BY created_at DESC, id DESC LIMIT 1", channel, kind, subject)
+	return d, found(ok, err)
+}
+
+func (r Reader) Deliveries(state string, after *store.Delivery, each func(store.Delivery) bool) error {
+	const tail = " ORDER BY created_at DESC, id DESC"
+	head, args := "SELECT "+DeliveryColumns+" FROM deliveries WHERE ", []any{}
+	if state != "" {
+		head, args = head+"state = ? AND ", append(args, state)
+	}
+	give := func(row Row) bool { return each(DeliveryOf(row)) }
+	if after == nil {
+		return r.list(give, span{head + "created_at < ?" + tail, append(args, int64(math.MaxInt64))})
+	}
+	args = slices.Clip(args) // both spans go on from it
+	return r.list(give,
+		span{head + "created_at = ? AND id < ? ORDER BY id DESC", append(args, after.CreatedAt, after.ID)},
+		span{head + "created_at < ?" + tail, append(args, after.CreatedAt)})
+}
+
+func (r Reader) WaitingDelivery() (d store.Delivery, err error) {
+	ok, err := r.Conn.One(func(row Row) { d = DeliveryOf(row) },
+		"SELECT "+DeliveryColumns+" FROM deliveries INDEXED BY deliveries_waiting WHERE state IN ('failed', 'needs-review') ORDER BY ended_at, id LIMIT 1")
+	return d, found(ok, err)
+}
+
+// totalOf is the name of the total that counts the deliveries in a state.
+func totalOf(state string) string { return state + " deliveries" }
+
+func (r Reader) DeliveryCounts() (map[string]int64, error) {
+	counts := map[string]int64{}
+	for _, state := range store.DeliveryStates {
+		if _, err := r.Conn.One(func(row Row) { counts[state] = row.Int(0) }, "SELECT value FROM totals WHERE name = ?", totalOf(state)); err != nil {
+			return nil, err
+		}
+	}
+	return counts, nil
+}
+
+func (t *Tx) DeliveryCounts() (map[string]int64, error) {
+	counts := map[string]int64{}
+	for _, state := range store.DeliveryStates {
+		n, err := t.Counters.Total(totalOf(state))
+		if err != nil {
+			return nil, err
+		}
+		counts[state] = n.Now
+	}
+	return counts, nil
+}
+
+func (t *Tx) AddAlert(a store.Alert) error {
+	return t.Erasing(func() error {
+		_, err := t.Conn.Exec("INSERT INTO alerts (at, kind, subject, text) VALUES (?, ?, ?, ?)", a.At, a.Kind, a.Subject, a.Text)
+		return err
+	})
+}
+
+func (t *Tx) DropAlerts(ids []int64) error {
+	return t.Erasing(func() error {
+		for _, id := range ids {
+			if err := t.Conn.Send("DELETE FROM alerts WHERE id = ?", id); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (t *Tx) PutDelivery(d store.Delivery) error {
+	was := ""
+	if _, err := t.Conn.One(func(row Row) { was = row.Text(0) }, "SELECT state FROM deliveries WHERE id = ?", d.ID); err != nil {
+		return err
+	}
+	if err := t.Erasing(func() error {
+		_, err := t.Conn.Exec("INSERT INTO deliveries ("+DeliveryColumns+`) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+			ON CONFLICT (id) DO UPDATE SET channel = excluded.channel, recipient = excluded.recipient, kind = excluded.kind, subject = excluded.subject,
+			alerts = excluded.alerts, state = excluded.state, created_at = excluded.created_at, next_at = excluded.next_at,
+			started_at = excluded.started_at, ended_at = excluded.ended_at, attempts = excluded.attempts, parts = excluded.parts,
+			confirmed = excluded.confirmed, error = excluded.error, mark = excluded.mark, asked = excluded.asked, text = excluded.text`,
+			d.ID, d.Channel, d.To, d.Kind, d.Subject, d.Alerts, d.State, d.CreatedAt, d.NextAt, d.StartedAt, d.EndedAt,
+			d.Attempts, d.Parts, int64(d.Confirmed), d.Error, d.Mark, d.Asked, d.Text)
+		return err
+	}); err != nil || was == d.State {
+		return err
+	}
+	if was != "" {
+		if err := t.Counters.addTotal(totalOf(was), -1); err != nil {
+			return err
+		}
+	}
+	return t.Counters.addTotal(totalOf(d.State), 1)
+}
+
+func (t *Tx) PruneDeliveries(ended time.Time, limit int) (int64, error) {
+	return t.DropDeliveries(`id IN (SELECT id FROM deliveries INDEXED BY deliveries_ended
+		WHERE state IN ('delivered', 'discarded') AND ended_at < ? ORDER BY ended_at, id LIMIT ?)`, ended, limit)
+}
+
+// DropDeliveries removes those that a condition holds of.
+func (t *Tx) DropDeliveries(where string, args ...any) (dropped int64, err error) {
+	gone := map[string]int64{} // by state
+	if err := t.Erasing(func() error {
+		return t.Conn.Query(func(r Row) error { dropped++; gone[r.Text(0)]++; return nil }, "DELETE FROM deliveries WHERE "+where+" RETURNING state", args...)
+	}); err != nil {
+		return 0, err
+	}
+	for state, n := range gone {
+		if err := t.Counters.addTotal(totalOf(state), -n); err != nil {
+			return 0, err
+		}
+	}
+	return dropped, nil
+}
+
+// Erasing runs fn, whose statements are on alerts and deliveries: what they
+// delete is written over, and so is each page that they give back. Scraps of what
+// SQLite moved may stay in pages that are still the tables' own; see leaveOut. For
+// other tables it would cost every ack the writing of pages that are free then.
+func (t *Tx) Erasing(fn func() error) error {
+	if t.Conn.remote != nil {
+		return fn()
+	}
+	err := t.Conn.secureDelete("on")
+	if err == nil {
+		err = fn()
+	}
+	return errors.Join(err, t.Conn.secureDelete("off"))
+}
+
+// secureDelete switches the pragma, which SQLite does as soon as the statement is
+// prepared. It is switched off after a failure, too, when exec would do nothing.
+func (c *Conn) secureDelete(state string) error {
+	query := "PRAGMA secure_delete = " + state
+	if c.Fault != nil {
+		if err := c.Fault(query, false); err != nil {
+			return c.fail(err)
+		}
+	}
+	s, err := c.local.Prepare(query)
+	if err == nil {
+		err = s.Close()
+	}
+	if err == nil && c.Fault != nil {
+		err = c.Fault(query, true)
+	}
+	return c.fail(err)
+}

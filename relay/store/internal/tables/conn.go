@@ -1,0 +1,238 @@
+package tables
+
+import (
+	"context"
+	"database/sql/driver"
+	"errors"
+	"io"
+	"strings"
+)
+
+// Conn is one database connection with its prepared statements. It uses the driver
+// directly: database/sql costs as much per statement as SQLite does. It is not safe for
+// concurrent use.
+type Conn struct {
+	local  driver.Conn // SQLite, or nil
+	remote Remote      // PostgreSQL, or nil
+	stmts  map[string]statement
+	args   []driver.NamedValue
+	hosts  hostCache
+
+	inserts *insertBuffer // nil except on a store's writer
+	ahead   *prefetched   // nil except on a remote writer
+	batch   *batch        // nil except during Prefetch
+
+	// Writes counts the statements that may have written.
+	Writes uint64
+	// Failed is the first error of a statement. Until it is cleared, all statements return
+	// it: SQLite may have rolled back, and later statements would then commit one by one.
+	Failed error
+	// Schema is the version of an older SQLite file that is read unmigrated, or 0.
+	Schema int
+	// Ctx cancels queries; see During.
+	Ctx context.Context
+	// OnError, if set, is called when Failed is set.
+	OnError func(error)
+	// Fault lets tests fail a statement before or after it runs on SQLite.
+	Fault func(query string, done bool) error
+}
+
+// statement is a query and what it does to the caches.
+type statement struct {
+	driverStatement // nil on a remote connection
+
+	writes, changesHosts, needsItems bool
+}
+
+func mayWrite(query string) bool { return !strings.HasPrefix(query, "SELECT") }
+
+type driverStatement interface {
+	driver.Stmt
+	driver.StmtExecContext
+	driver.StmtQueryContext
+}
+
+// NewConn returns a Conn for an SQLite connection.
+func NewConn(c driver.Conn) *Conn { return &Conn{local: c, stmts: map[string]statement{}} }
+
+// Driver returns the SQLite connection.
+func (c *Conn) Driver() driver.Conn { return c.local }
+
+// MakeWriter prepares c to be a store's only writing connection. It buffers new items and
+// records changes to hosts in version.
+func (c *Conn) MakeWriter(version *HostVersion) {
+	c.hosts, c.inserts = hostCache{version: version}, &insertBuffer{}
+}
+
+// Close closes an SQLite connection.
+func (c *Conn) Close() error {
+	var errs []error
+	for _, s := range c.stmts {
+		errs = append(errs, s.Close())
+	}
+	return errors.Join(append(errs, c.local.Close())...)
+}
+
+// ready updates the caches for a statement. On SQLite, it also prepares it and binds args.
+func (c *Conn) ready(query string, args []any) (driverStatement, error) {
+	if c.Failed != nil {
+		return nil, c.Failed
+	}
+	s, ok := c.stmts[query]
+	if !ok {
+		s = statement{nil, mayWrite(query), ChangesHosts(query), needsItems(query)}
+		if c.local != nil {
+			p, err := c.local.Prepare(query)
+			if err != nil {
+				return nil, err
+			}
+			s.driverStatement = p.(driverStatement)
+		}
+		c.stmts[query] = s
+	}
+	if s.needsItems {
+		if err := c.FlushInserts(); err != nil {
+			return nil, err
+		}
+	}
+	if s.writes {
+		c.Writes++
+		c.ahead.invalidate(query)
+	}
+	if s.changesHosts {
+		c.hosts.invalidate()
+	} else if strings.HasPrefix(query, "ROLLBACK") {
+		c.hosts.clear()
+	}
+	if c.remote != nil {
+		return nil, nil
+	}
+	c.args = c.args[:0]
+	for i, a := range args {
+		c.args = append(c.args, driver.NamedValue{Ordinal: i + 1, Value: value(a)})
+	}
+	return s.driverStatement, nil
+}
+
+func (c *Conn) fail(err error) error {
+	if err != nil && c.Failed == nil {
+		c.Failed = err
+		if c.OnError != nil {
+			c.OnError(err)
+		}
+	}
+	return err
+}
+
+// Exec runs a statement and returns how many rows it changed.
+func (c *Conn) Exec(query string, args ...any) (affected int64, err error) {
+	return c.execute(context.Background(), query, args)
+}
+
+// ExecLong is like Exec, but Ctx cancels it. SQLite then rolls back the transaction.
+func (c *Conn) ExecLong(query string, args ...any) (affected int64, err error) {
+	return c.execute(c.Context(), query, args)
+}
+
+// Context returns Ctx, or the background context.
+func (c *Conn) Context() context.Context {
+	if c.Ctx == nil {
+		return context.Background()
+	}
+	return c.Ctx
+}
+
+func (c *Conn) execute(ctx context.Context, query string, args []any) (affected int64, err error) {
+	if c.remote != nil {
+		return c.execRemote(query, args)
+	}
+	if c.Fault != nil {
+		if err := c.Fault(query, false); err != nil {
+			return 0, c.fail(err)
+		}
+	}
+	s, err := c.ready(query, args)
+	if err != nil {
+		return 0, c.fail(err)
+	}
+	res, err := s.ExecContext(ctx, c.args)
+	if err == nil && c.Fault != nil {
+		err = c.Fault(query, true)
+	}
+	if err != nil {
+		return 0, c.fail(err)
+	}
+	return res.RowsAffected()
+}
+
+// Query calls each for every row until it returns an error.
+func (c *Conn) Query(each func(r Row) error, query string, args ...any) (err error) {
+	if c.remote != nil {
+		return c.queryRemote(each, query, args)
+	}
+	if c.Fault != nil {
+		if err := c.Fault(query, false); err != nil {
+			return c.fail(err)
+		}
+		defer func() {
+			if err == nil {
+				err = c.fail(c.Fault(query, true))
+			}
+		}()
+	}
+	s, err := c.ready(query, args)
+	if err != nil {
+		return c.fail(err)
+	}
+	ctx := c.Context()
+	rows, err := s.QueryContext(ctx, c.args)
+	if err != nil {
+		return c.fail(err)
+	}
+	defer func() {
+		if e := rows.Close(); e != nil && err == nil {
+			err = c.fail(e)
+		}
+	}()
+	for n := len(rows.Columns()); ; {
+		dest := make(Row, n)
+		if err := rows.Next(dest); err == io.EOF {
+			return nil
+		} else if err != nil {
+			return c.fail(err)
+		}
+		if err := ctx.Err(); err != nil { // the driver checks it only for the first row
+			return err
+		}
+		if err := each(dest); err != nil {
+			return err
+		}
+	}
+}
+
+// During runs fn with queries that ctx cancels. Use it to read a whole store.
+func (c *Conn) During(ctx context.Context, fn func() error) error {
+	c.Ctx = ctx
+	defer func() { c.Ctx = nil }()
+	err := fn()
+	if err != nil && ctx.Err() != nil {
+		return ctx.Err() // not the error of the interrupted statement
+	}
+	return err
+}
+
+// One reads a single row and reports whether there was one.
+func (c *Conn) One(get func(r Row), query string, args ...any) (found bool, err error) {
+	err = c.Query(func(r Row) error {
+		get(r)
+		found = true
+		return ErrStop
+	}, query, args...)
+	if err == ErrStop {
+		err = nil
+	}
+	return found, err
+}
+
+// ErrStop ends a Query early without failing the connection.
+var ErrStop = errors.New("enough rows")

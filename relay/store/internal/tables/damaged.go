@@ -1,0 +1,55 @@
+package tables
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var _ store.DamageTx = (*Tx)(nil)
+
+const byItemKey = " WHERE target_pubkey = ? AND seq = ?"
+
+func (t *Tx) QuarantineDamaged(it store.Item, at time.Time) (damaged bool, err error) {
+	// The writer's cache may still hold the pages as they were before the damage.
+	if t.Conn.remote == nil {
+		if _, err := t.Conn.Exec("PRAGMA shrink_memory"); err != nil {
+			return false, err
+		}
+	}
+	held := it.Held
+	ok, err := t.Conn.One(func(r Row) { it = ItemOf(r); it.Wire = r.Bytes(10) },
+		"SELECT "+ItemColumns+", wire FROM "+ItemTable(held)+byItemKey, it.Target, it.Seq)
+	if err := found(ok, err); err != nil || it.Intact() {
+		return false, err
+	}
+	reason := fmt.Sprintf("damaged on disk: it does not match the SHA-256 %x that it was accepted with", it.Hash)
+	it.Size = int64(len(it.Wire)) // what the counters were charged, even if the column is what changed
+	if !held {
+		// No check for free space: the queue must go on, since its acks free the disk.
+		if _, err := t.Conn.Exec("UPDATE items SET bytes = ?"+byItemKey, it.Size, it.Target, it.Seq); err != nil {
+			return false, err
+		}
+		if err := t.putAside(it, at, store.ActorIntegrity, reason); err != nil {
+			return false, err
+		}
+	}
+	_, err = t.Conn.Exec("UPDATE quarantine SET wire_hash = ?, bytes = ?, actor = ?, reason = ?"+byItemKey,
+		wire.Hash(it.Wire), it.Size, store.ActorIntegrity, reason, it.Target, it.Seq)
+	return err == nil, err
+}
+
+func (t *Tx) ForgetItem(it store.Item) error {
+	senders, err := t.everyKey(it.Sender, formerKeys)
+	if err != nil {
+		return err
+	}
+	for _, sender := range append(senders, it.Sender) {
+		if _, err := t.Conn.Exec("DELETE FROM dedup"+ByDedupKey+" AND seq = ?", sender, it.ID, it.Target, it.Seq); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,131 @@
+package tables
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// formerKeys is the chain length from which a host's keys are found through its
+// lineage instead of one rotation at a time.
+const formerKeys = 16
+
+// dedupEntry is a dedup row with the keys that it is stored under.
+type dedupEntry struct {
+	store.DedupKey
+	store.Dedup
+}
+
+// keyLister is the RecentKeys method of a reader or a tx.
+type keyLister func(wire.PublicKey) ([]wire.PublicKey, error)
+
+// RecentKeys lists up to formerKeys keys that led to key.
+func (r Reader) RecentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
+	return r.RotatedFrom(key, formerKeys)
+}
+
+func (r Reader) Dedup(sender wire.PublicKey, itemID string, target wire.PublicKey) (store.Dedup, error) {
+	d, err := r.findDedup(store.DedupKey{Sender: sender, ItemID: itemID, Target: target}, r.RecentKeys)
+	return d.Dedup, err
+}
+
+func (t *Tx) Dedup(sender wire.PublicKey, itemID string, target wire.PublicKey) (store.Dedup, error) {
+	d, err := t.findDedup(store.DedupKey{Sender: sender, ItemID: itemID, Target: target}, t.RecentKeys)
+	return d.Dedup, err
+}
+
+// findDedup looks for an item under the given keys, then under the former keys
+// of its sender and target: a rotation does not rewrite old rows.
+func (r Reader) findDedup(k store.DedupKey, recent keyLister) (dedupEntry, error) {
+	d, err := r.DedupRow(k.Sender, k.ItemID, k.Target)
+	if !errors.Is(err, store.ErrNotFound) {
+		return d, err
+	}
+	senders, err := recent(k.Sender)
+	if err != nil {
+		return d, err
+	}
+	targets, err := recent(k.Target)
+	if err != nil || len(senders)+len(targets) == 0 {
+		return d, cmp.Or(err, store.ErrNotFound)
+	}
+	if hasLineages := r.Conn.Schema == 0 || r.Conn.Schema >= 7; hasLineages && max(len(senders), len(targets)) == formerKeys {
+		if d, complete, err := r.DedupByLineage(k); complete || !errors.Is(err, store.ErrNotFound) {
+			return d, err
+		}
+	}
+	for _, t := range append([]wire.PublicKey{k.Target}, targets...) {
+		if d, err := r.dedupOf(append([]wire.PublicKey{k.Sender}, senders...), k.ItemID, t); !errors.Is(err, store.ErrNotFound) {
+			return d, err
+		}
+	}
+	return d, store.ErrNotFound
+}
+
+// MaxSameID bounds the cost of dedupByLineage for an ID that has thousands of rows.
+const MaxSameID = 2048
+
+// DedupByLineage returns the newest row of an item under any keys of both hosts.
+// complete is false if it found none and did not examine all rows of the ID.
+func (r Reader) DedupByLineage(k store.DedupKey) (d dedupEntry, complete bool, err error) {
+	sender, err := r.lineage(k.Sender)
+	if err != nil {
+		return d, false, err
+	}
+	target, err := r.lineage(k.Target)
+	if err != nil {
+		return d, false, err
+	}
+	err = r.Conn.Query(func(row Row) error {
+		if at := row.Time(4); at.After(d.AcceptedAt) {
+			d.DedupKey = store.DedupKey{Sender: row.Key(0), ItemID: k.ItemID, Target: row.Key(1)}
+			d.Dedup = store.Dedup{Hash: row.Hash(2), Seq: row.Int(3), AcceptedAt: at}
+		}
+		return nil
+	}, `SELECT * FROM (SELECT sender_pubkey, target_pubkey, wire_hash, seq, accepted_at FROM dedup WHERE item_id = ? LIMIT ?) d
+		WHERE (target_pubkey = ? OR (SELECT lineage FROM former_keys WHERE host_pubkey = target_pubkey) = ?)
+		AND (sender_pubkey = ? OR (SELECT lineage FROM former_keys WHERE host_pubkey = sender_pubkey) = ?)`,
+		k.ItemID, MaxSameID, target.current, target.id, sender.current, sender.id)
+	if err != nil || d.Seq != 0 {
+		return d, true, err
+	}
+	more, err := r.Conn.One(func(Row) {}, "SELECT 1 FROM dedup WHERE item_id = ? LIMIT 1 OFFSET ?", k.ItemID, MaxSameID)
+	return d, !more, found(false, err)
+}
+
+// dedupOf looks for an item of any of these senders.
+func (r Reader) dedupOf(senders []wire.PublicKey, itemID string, target wire.PublicKey) (d dedupEntry, err error) {
+	for _, s := range senders {
+		if d, err = r.DedupRow(s, itemID, target); !errors.Is(err, store.ErrNotFound) {
+			return d, err
+		}
+	}
+	return d, store.ErrNotFound
+}
+
+const ByDedupKey = " WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ?"
+
+const selectDedup = "SELECT wire_hash, seq, accepted_at FROM dedup" + ByDedupKey
+
+func (r Reader) DedupRow(sender wire.PublicKey, itemID string, target wire.PublicKey) (d dedupEntry, err error) {
+	d.DedupKey = store.DedupKey{Sender: sender, ItemID: itemID, Target: target}
+	if b := r.Conn.inserts; b != nil {
+		if buffered, ok := b.find(d.DedupKey); ok {
+			return dedupEntry{d.DedupKey, buffered}, nil
+		}
+	}
+	ahead := r.Conn.ahead
+	if ahead != nil {
+		if cached, ok := ahead.dedup[d.DedupKey]; ok {
+			return dedupEntry{d.DedupKey, cached}, found(cached.Seq != 0, nil)
+		}
+	}
+	ok, err := r.Conn.One(func(row Row) { d.Dedup = store.Dedup{Hash: row.Hash(0), Seq: row.Int(1), AcceptedAt: row.Time(2)} },
+		selectDedup, sender, itemID, target)
+	if ahead != nil && err == nil {
+		ahead.dedup[d.DedupKey] = d.Dedup
+	}
+	return d, found(ok, err)
+}

@@ -1,0 +1,94 @@
+package tables
+
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+const DenialColumns = "id, host_fp, client_id, reason, source, added_at, until"
+
+func DenialOf(row Row) store.Denial {
+	return store.Denial{ID: row.Int(0), HostFP: row.Text(1), ClientID: row.Text(2), Reason: row.Text(3), Source: row.Text(4),
+		AddedAt: row.Time(5), Until: row.Time(6)}
+}
+
+// DenialEnd is when a denial ends, for the indexes that sort by it: one without an end
+// is behind all others.
+const DenialEnd = "ifnull(until, 9223372036854775807)"
+
+// Each way in which a denial can match is one step into an index.
+const (
+	deniedHost   = "SELECT " + DenialColumns + " FROM deny INDEXED BY deny_host_ends WHERE host_fp = ?1 AND client_id IS NULL AND " + DenialEnd + " > ?2"
+	deniedBoth   = "SELECT " + DenialColumns + " FROM deny INDEXED BY deny_host_ends WHERE host_fp = ?1 AND client_id = ?3 AND " + DenialEnd + " > ?2"
+	deniedClient = "SELECT " + DenialColumns + " FROM deny INDEXED BY deny_client_ends WHERE host_fp IS NULL AND client_id = ?3 AND " + DenialEnd + " > ?2"
+)
+
+func (r Reader) Denied(hostFP, clientID string, at time.Time) (d store.Denial, err error) {
+	query, args := deniedHost+" LIMIT 1", []any{hostFP, at}
+	if clientID != "" {
+		query, args = deniedHost+" UNION ALL "+deniedBoth+" UNION ALL "+deniedClient+" LIMIT 1", append(args, clientID)
+	}
+	ok, err := r.Conn.One(func(row Row) { d = DenialOf(row) }, query, args...)
+	return d, found(ok, err)
+}
+
+func (r Reader) Denials(hostFP string, before int64, each func(store.Denial) bool) error {
+	p := span{"SELECT " + DenialColumns + " FROM deny WHERE id < ? ORDER BY id DESC", []any{from(before)}}
+	if hostFP != "" {
+		p = span{"SELECT " + DenialColumns + " FROM deny WHERE host_fp = ? AND id < ? ORDER BY id DESC", []any{hostFP, from(before)}}
+	}
+	return r.list(func(row Row) bool { return each(DenialOf(row)) }, p)
+}
+
+func (r Reader) DenialCount() (n int64, err error) {
+	_, err = r.Conn.One(func(row Row) { n = row.Int(0) }, "SELECT count(*) FROM deny")
+	return n, err
+}
+
+func (r Reader) DenialsNaming(hostFP, clientID string, each func(store.Denial) bool) error {
+	ofClient, args := matches("client_id", clientID, hostFP)
+	p := span{"SELECT " + DenialColumns + " FROM deny INDEXED BY deny_names WHERE host_fp = ? AND " + ofClient + " ORDER BY id DESC", args}
+	if hostFP == "" {
+		p = span{"SELECT " + DenialColumns + " FROM deny INDEXED BY deny_client_id WHERE host_fp IS NULL AND client_id = ? ORDER BY id DESC", []any{clientID}}
+	}
+	return r.list(func(row Row) bool { return each(DenialOf(row)) }, p)
+}
+
+func (t *Tx) AddDenial(d store.Denial) error {
+	_, err := t.Conn.Exec("INSERT INTO deny (host_fp, client_id, reason, source, added_at, until) VALUES (?, ?, ?, ?, ?, ?)",
+		Optional(d.HostFP), Optional(d.ClientID), d.Reason, d.Source, d.AddedAt, d.Until)
+	return err
+}
+
+func (t *Tx) PruneDenials(ended, added time.Time, limit int) (int64, error) {
+	return t.Conn.Exec(`DELETE FROM deny WHERE id IN
+		(SELECT id FROM deny INDEXED BY deny_until WHERE until < ? AND added_at < ? ORDER BY until, id LIMIT ?)`, ended, added, limit)
+}
+
+const DenyListColumns = "jti, source, iat, expires"
+
+func DenyListOf(row Row) store.DenyList {
+	return store.DenyList{ID: row.Text(0), Source: row.Text(1), IAT: row.Time(2), Expires: row.Time(3)}
+}
+
+func (r Reader) DenyList(id string) (l store.DenyList, err error) {
+	ok, err := r.Conn.One(func(row Row) { l = DenyListOf(row) }, "SELECT "+DenyListColumns+" FROM deny_lists WHERE jti = ?", id)
+	return l, found(ok, err)
+}
+
+func (r Reader) NewestDenyList(source string) (l store.DenyList, err error) {
+	ok, err := r.Conn.One(func(row Row) { l = DenyListOf(row) },
+		"SELECT "+DenyListColumns+" FROM deny_lists WHERE source = ? ORDER BY iat DESC, jti DESC LIMIT 1", source)
+	return l, found(ok, err)
+}
+
+func (t *Tx) PutDenyList(l store.DenyList) error {
+	_, err := t.Conn.Exec(upsert("deny_lists", "jti", DenyListColumns), l.ID, l.Source, l.IAT, l.Expires)
+	return err
+}
+
+func (t *Tx) ForgetDenyLists(before time.Time) (int64, error) {
+	return t.Conn.Exec(`DELETE FROM deny_lists WHERE expires < ?
+		AND iat < (SELECT max(iat) FROM deny_lists n WHERE n.source = deny_lists.source)`, before)
+}

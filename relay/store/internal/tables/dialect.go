@@ -1,0 +1,52 @@
+package tables
+
+import (
+	"slices"
+	"strings"
+)
+
+// pick returns the text for the connection's database.
+func (c *Conn) pick(sqlite, postgres string) string {
+	if c.remote != nil {
+		return postgres
+	}
+	return sqlite
+}
+
+// upsert returns a statement that adds a row or replaces the one with the same key. key
+// and columns are lists such as "a, b", and columns includes key.
+func upsert(table, key, columns string) string {
+	all, keys := strings.Split(columns, ", "), strings.Split(key, ", ")
+	var assignments []string
+	for _, c := range all {
+		if !slices.Contains(keys, c) {
+			assignments = append(assignments, c+" = excluded."+c)
+		}
+	}
+	return "INSERT INTO " + table + " (" + columns + ") VALUES (" + strings.Repeat(", ?", len(all))[2:] + ") ON CONFLICT (" + key + ") DO UPDATE SET " + strings.Join(assignments, ", ")
+}
+
+// matches returns a condition that a column equals value, or is NULL if value is "". It
+// appends the condition's argument to args.
+func matches(column, value string, args ...any) (string, []any) {
+	if value == "" {
+		return column + " IS NULL", args
+	}
+	return column + " = ?", append(args, value)
+}
+
+// larger and smaller return an expression for the maximum and minimum of two others.
+func larger(a, b string) string {
+	return "CASE WHEN " + a + " > " + b + " THEN " + a + " ELSE " + b + " END"
+}
+func smaller(a, b string) string {
+	return "CASE WHEN " + a + " < " + b + " THEN " + a + " ELSE " + b + " END"
+}
+
+// queuedAndHeld selects the first ?3 items of both tables. The last column is 1 if the item
+// is held. PostgreSQL uses the indexes only if each part has the order and the limit.
+func (c *Conn) queuedAndHeld(where, order string) string {
+	queued, held := "SELECT "+ItemColumns+", 0 FROM items"+where, "SELECT "+ItemColumns+", 1 FROM quarantine"+where
+	first := " ORDER BY " + order + " LIMIT ?3"
+	return c.pick(queued+" UNION ALL "+held, "SELECT * FROM (("+queued+first+") UNION ALL ("+held+first+")) i") + first
+}

@@ -1,0 +1,313 @@
+package tables
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+const EvidenceColumns = "id, event_id, org_id, aggregate_id, aggregate_seq, event_type, redaction_class, resource_type, resource_id, resource_version, occurred_at, payload_sha256, " +
+	"state, attempts, available_at, claimed_at, delivered_at, reason, payload"
+
+// newColumns are those columns of an event that nobody has claimed yet.
+const newColumns = "id, event_id, org_id, aggregate_id, id, event_type, 'metadata', 'session', coalesce(resource_id, aggregate_id), 1, occurred_at, payload_sha256, " +
+	"'pending', 0, occurred_at, NULL, NULL, '', payload"
+
+const (
+	SelectEvidence    = "SELECT " + EvidenceColumns + " FROM evidence_outbox WHERE "
+	SelectNewEvidence = "SELECT " + newColumns + " FROM evidence_new "
+)
+
+func EvidenceOf(r Row) store.Evidence {
+	e := store.Evidence{
+		ID: r.Int(0), Aggregate: r.Text(3), AggregateSeq: r.Int(4), Type: r.Text(5), Class: r.Text(6), Resource: r.Text(7), ResourceID: r.Text(8), ResourceVersion: r.Int(9),
+		At: r.Time(10), Digest: r.Hash(11), State: r.Text(12), Attempts: int(r.Int(13)), AvailableAt: r.Time(14), ClaimedAt: r.Time(15), DeliveredAt: r.Time(16),
+		Reason: r.Text(17), Payload: r.Text(18),
+	}
+	copy(e.EventID[:], r.Bytes(1))
+	copy(e.Org[:], r.Bytes(2))
+	return e
+}
+
+// evidencePlace is an event's state, and whether it is still in evidence_new.
+type evidencePlace struct {
+	state string
+	isNew bool
+}
+
+// noteEvidence converts a row of a query, and caches its place for MoveEvidence.
+func (r Reader) noteEvidence(query string, row Row) store.Evidence {
+	e := EvidenceOf(row)
+	if p := r.Conn.ahead; p != nil {
+		p.evidence[e.ID] = evidencePlace{e.State, strings.HasPrefix(query, SelectNewEvidence)}
+	}
+	return e
+}
+
+func (r Reader) oneEvidence(query string, args ...any) (e store.Evidence, err error) {
+	ok, err := r.Conn.One(func(row Row) { e = r.noteEvidence(query, row) }, query, args...)
+	return e, found(ok, err)
+}
+
+func (r Reader) listEvidence(query string, args ...any) (list []store.Evidence, err error) {
+	err = r.Conn.Query(func(row Row) error { list = append(list, r.noteEvidence(query, row)); return nil }, query, args...)
+	return list, err
+}
+
+func (r Reader) Evidence(id int64) (store.Evidence, error) {
+	e, err := r.oneEvidence(SelectEvidence+"id = ?", id)
+	if errors.Is(err, store.ErrNotFound) {
+		return r.oneEvidence(SelectNewEvidence+"WHERE id = ?", id)
+	}
+	return e, err
+}
+
+func (r Reader) EvidenceOf(event [16]byte) (store.Evidence, error) {
+	return r.oneEvidence(SelectEvidence+"event_id = ?", event[:])
+}
+
+// EvidenceWaits is the state of the events that wait for a claim, as their indexes have it.
+const EvidenceWaits = "state IN ('pending', 'failed')"
+
+func (r Reader) DueEvidence(at time.Time, limit int) ([]store.Evidence, error) {
+	due, err := r.listEvidence(SelectEvidence+EvidenceWaits+" AND available_at <= ? ORDER BY available_at, id LIMIT ?", at, limit)
+	if err != nil {
+		return nil, err
+	}
+	fresh, err := r.listEvidence(SelectNewEvidence+"ORDER BY id LIMIT ?", limit)
+	if err != nil || len(fresh) == 0 {
+		return due, err
+	}
+	list := make([]store.Evidence, 0, limit)
+	for len(list) < limit && len(due)+len(fresh) > 0 {
+		from := &due
+		if len(due) == 0 || len(fresh) > 0 && cmp.Or(fresh[0].AvailableAt.Compare(due[0].AvailableAt), cmp.Compare(fresh[0].ID, due[0].ID)) < 0 {
+			from = &fresh
+		}
+		list, *from = append(list, (*from)[0]), (*from)[1:]
+	}
+	return list, nil
+}
+
+func (r Reader) StaleEvidence(claimed time.Time, limit int) ([]store.Evidence, error) {
+	return r.listEvidence(SelectEvidence+"state = 'in_flight' AND claimed_at < ? ORDER BY claimed_at, id LIMIT ?", claimed, limit)
+}
+
+func (r Reader) AheadEvidence(at time.Time, limit int) ([]store.Evidence, error) {
+	claimed, err := r.listEvidence(SelectEvidence+"state = 'in_flight' AND claimed_at > ? ORDER BY claimed_at, id LIMIT ?", at, limit)
+	if err != nil || len(claimed) == limit {
+		return claimed, err
+	}
+	waiting, err := r.listEvidence(SelectEvidence+EvidenceWaits+" AND available_at > ? ORDER BY available_at, id LIMIT ?", at, limit-len(claimed))
+	return append(claimed, waiting...), err
+}
+
+func (r Reader) PoisonEvidence(before int64, limit int) ([]store.Evidence, error) {
+	if before == 0 {
+		before = math.MaxInt64
+	}
+	return r.listEvidence(SelectEvidence+"state = 'poison' AND id < ? ORDER BY id DESC LIMIT ?", before, limit)
+}
+
+var _ store.EvidenceHistory = Reader{}
+
+func (r Reader) DeliveredEvidence(before int64, limit int) ([]store.Evidence, error) {
+	// Without this check the scan would read a whole backlog of undelivered events.
+	if some, err := r.Conn.One(func(Row) {}, "SELECT 1 FROM evidence_outbox WHERE state = 'delivered' LIMIT 1"); !some {
+		return nil, err
+	}
+	return r.listEvidence(SelectEvidence+r.Conn.pick("+state", "state || ''")+" = 'delivered' AND id < ? ORDER BY id DESC LIMIT ?", cmp.Or(before, math.MaxInt64), limit)
+}
+
+func (r Reader) RecordsEvidence() (on bool, err error) {
+	p, err := r.Policy(store.PolicyEvidence, "")
+	if err != nil && !errors.Is(err, store.ErrNotFound) {
+		return false, err
+	}
+	var setting struct {
+		On *bool `json:"on"`
+	}
+	if json.Unmarshal(p.Value, &setting) == nil && setting.On != nil {
+		return *setting.On, nil
+	}
+	_, err = r.Conn.One(func(row Row) { on = row.Int(0) > 0 }, "SELECT value FROM totals WHERE name = ?", TotalEvidenceIDs)
+	return on, err
+}
+
+// TotalEvidenceIDs is the name of the total that has the last number given to an event.
+const TotalEvidenceIDs = "evidence numbers"
+
+// totalIn is the name of the total that counts the events in a state.
+func totalIn(state string) string { return state + " evidence" }
+
+func (r Reader) EvidenceCounts() (store.EvidenceCounts, error) {
+	return r.evidenceCounts(func(name string) (n int64, err error) {
+		_, err = r.Conn.One(func(row Row) { n = row.Int(0) }, "SELECT value FROM totals WHERE name = ?", name)
+		return n, err
+	})
+}
+
+func (t *Tx) EvidenceCounts() (store.EvidenceCounts, error) {
+	return t.evidenceCounts(func(name string) (int64, error) {
+		n, err := t.Counters.Total(name)
+		if err != nil {
+			return 0, err
+		}
+		return n.Now, nil
+	})
+}
+
+func (r Reader) evidenceCounts(total func(name string) (int64, error)) (c store.EvidenceCounts, err error) {
+	c.ByState = map[string]int64{}
+	for _, state := range store.EvidenceStates {
+		if c.ByState[state], err = total(totalIn(state)); err != nil {
+			return c, err
+		}
+	}
+	var since [3]time.Time
+	for _, first := range []struct {
+		at    *time.Time
+		query string
+	}{
+		{&since[0], "SELECT occurred_at FROM evidence_outbox WHERE " + EvidenceWaits + " AND occurred_at <> available_at ORDER BY occurred_at LIMIT 1"},
+		{&since[1], "SELECT available_at FROM evidence_outbox WHERE " + EvidenceWaits + " ORDER BY available_at LIMIT 1"}, // the first has waited since it happened, or is above
+		{&since[2], "SELECT occurred_at FROM evidence_new ORDER BY id LIMIT 1"},
+		{&c.Claimed, "SELECT claimed_at FROM evidence_outbox WHERE state = 'in_flight' ORDER BY claimed_at LIMIT 1"},
+		{&c.Delivered, "SELECT delivered_at FROM evidence_outbox WHERE state = 'delivered' ORDER BY delivered_at LIMIT 1"},
+	} {
+		if _, err := r.Conn.One(func(row Row) { *first.at = row.Time(0) }, first.query); err != nil {
+			return c, err
+		}
+	}
+	for _, at := range since {
+		if c.Oldest.IsZero() || !at.IsZero() && at.Before(c.Oldest) {
+			c.Oldest = at
+		}
+	}
+	return c, nil
+}
+
+// evidenceRow is what an event takes at most besides its payload.
+const evidenceRow = 400
+
+func (t *Tx) AddEvidence(e store.Evidence) error {
+	last, err := t.Counters.Total(TotalEvidenceIDs)
+	if err != nil {
+		return err
+	}
+	// As with the numbers of a queue, a restored store goes on above what it gave out.
+	e.ID = max(last.Now+1, t.seqNow(), 1)
+	SetCounter(t.Counters, last, e.ID)
+	t.Left -= 2 * (evidenceRow + int64(len(e.Payload))) // mail gives way to it
+	if e.EventID == [16]byte{} {
+		e.EventID = newEventID(e.At)
+		return t.insertNew(e)
+	}
+	e.State, e.Attempts, e.ClaimedAt, e.DeliveredAt, e.Reason = store.EvidencePending, 0, time.Time{}, time.Time{}, ""
+	return t.InsertEvidence(e)
+}
+
+// newEventID is a UUID of version 7. Nobody has to be unable to guess it.
+func newEventID(at time.Time) (id [16]byte) {
+	binary.BigEndian.PutUint64(id[:], uint64(at.UnixMilli())<<16|0x7000|rand.Uint64N(1<<12))
+	binary.BigEndian.PutUint64(id[8:], 1<<63|rand.Uint64N(1<<62))
+	return id
+}
+
+func (t *Tx) insertNew(e store.Evidence) error {
+	var fence any // NULL: the aggregate
+	if e.ResourceID != e.Aggregate {
+		fence = e.ResourceID
+	}
+	if err := t.Conn.sendMaintained("INSERT INTO evidence_new VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+		e.ID, e.EventID[:], e.Org[:], e.Aggregate, e.Type, fence, e.At, e.Digest, e.Payload); err != nil {
+		return err
+	}
+	return t.Counters.addTotal(totalIn(store.EvidencePending), 1)
+}
+
+func (t *Tx) InsertEvidence(e store.Evidence) error {
+	if _, err := t.Conn.Exec("INSERT INTO evidence_outbox ("+EvidenceColumns+") VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+		e.ID, e.EventID[:], e.Org[:], e.Aggregate, e.AggregateSeq, e.Type, e.Class, e.Resource, e.ResourceID, e.ResourceVersion, e.At, e.Digest,
+		e.State, e.Attempts, e.AvailableAt, e.ClaimedAt, e.DeliveredAt, e.Reason, e.Payload); err != nil {
+		return err
+	}
+	return t.Counters.addTotal(totalIn(e.State), 1)
+}
+
+// placeOf finds an event.
+func (t *Tx) placeOf(id int64) (p evidencePlace, err error) {
+	if t.Conn.ahead != nil {
+		if p, ok := t.Conn.ahead.evidence[id]; ok {
+			return p, nil
+		}
+	}
+	ok, err := t.Conn.One(func(r Row) { p.state = r.Text(0) }, "SELECT state FROM evidence_outbox WHERE id = ?", id)
+	if ok || err != nil {
+		return p, err
+	}
+	ok, err = t.Conn.One(func(Row) {}, "SELECT 1 FROM evidence_new WHERE id = ?", id)
+	return evidencePlace{store.EvidencePending, true}, found(ok, err)
+}
+
+func (t *Tx) MoveEvidence(e store.Evidence) error {
+	was, err := t.placeOf(e.ID)
+	if err != nil {
+		return err
+	}
+	if was.isNew {
+		if err := t.Conn.sendMaintained("INSERT INTO evidence_outbox ("+EvidenceColumns+") "+SelectNewEvidence+"WHERE id = ?", e.ID); err != nil {
+			return err
+		}
+		if err := t.Conn.sendMaintained("DELETE FROM evidence_new WHERE id = ?", e.ID); err != nil {
+			return err
+		}
+	}
+	if p := t.Conn.ahead; p != nil {
+		p.evidence[e.ID] = evidencePlace{state: e.State}
+	}
+	if err := t.Conn.sendMaintained("UPDATE evidence_outbox SET state = ?, attempts = ?, available_at = ?, claimed_at = ?, delivered_at = ?, reason = ? WHERE id = ?",
+		e.State, e.Attempts, e.AvailableAt, e.ClaimedAt, e.DeliveredAt, e.Reason, e.ID); err != nil || was.state == e.State {
+		return err
+	}
+	if err := t.Counters.addTotal(totalIn(was.state), -1); err != nil {
+		return err
+	}
+	return t.Counters.addTotal(totalIn(e.State), 1)
+}
+
+func (t *Tx) DropEvidence(id int64) error {
+	n, err := t.DropEvidenceWhere("id = ?", id)
+	if err != nil || n > 0 {
+		return err
+	}
+	if n, err = t.Conn.Exec("DELETE FROM evidence_new WHERE id = ?", id); err != nil || n == 0 {
+		return found(n > 0, err)
+	}
+	return t.Counters.addTotal(totalIn(store.EvidencePending), -1)
+}
+
+func (t *Tx) PruneEvidence(delivered time.Time, limit int) (int64, error) {
+	return t.DropEvidenceWhere(`id IN (SELECT id FROM evidence_outbox WHERE state = 'delivered' AND delivered_at < ? ORDER BY delivered_at, id LIMIT ?)`, delivered, limit)
+}
+
+// DropEvidenceWhere removes those in the outbox that a condition holds of.
+func (t *Tx) DropEvidenceWhere(where string, args ...any) (dropped int64, err error) {
+	gone := map[string]int64{} // by state
+	if err := t.Conn.Query(func(r Row) error { dropped++; gone[r.Text(0)]++; return nil }, "DELETE FROM evidence_outbox WHERE "+where+" RETURNING state", args...); err != nil {
+		return 0, err
+	}
+	for state, n := range gone {
+		if err := t.Counters.addTotal(totalIn(state), -n); err != nil {
+			return 0, err
+		}
+	}
+	return dropped, nil
+}

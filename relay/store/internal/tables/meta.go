@@ -1,0 +1,69 @@
+package tables
+
+import (
+	"database/sql/driver"
+	"strconv"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+func (r Reader) Info() (in store.Info, err error) {
+	err = r.Conn.Query(func(row Row) error {
+		if r.Conn.remote != nil {
+			row[1] = MetaValue(row.Text(0), row[1])
+		}
+		switch row.Text(0) {
+		case "relay_pubkey":
+			in.RelayKey = row.Key(1)
+		case "epoch":
+			in.Epoch = row.Text(1)
+		case "heartbeat":
+			in.Heartbeat = row.Time(1)
+		case "expiry_from":
+			in.ExpiryFrom = row.Time(1)
+		case "created_at":
+			in.CreatedAt = row.Time(1)
+		case "schema_version":
+			in.Schema = int(row.Int(1))
+		}
+		return nil
+	}, "SELECT k, v FROM meta")
+	return in, err
+}
+
+func (t *Tx) SetEpoch(epoch string) error { return t.SetMeta("epoch", epoch) }
+
+func (t *Tx) SetHeartbeat(at time.Time) error { return t.SetMeta("heartbeat", at) }
+
+// SetMeta stores a value in the meta table.
+func (t *Tx) SetMeta(k string, v any) error {
+	if t.Conn.remote != nil {
+		v = MetaBytes(value(v))
+	}
+	_, err := t.Conn.Exec(upsert("meta", "k", "k, v"), k, v)
+	return err
+}
+
+// MetaBytes converts a value of SQLite's meta table to the bytes that PostgreSQL stores.
+func MetaBytes(v driver.Value) driver.Value {
+	switch v := v.(type) {
+	case int64:
+		return strconv.AppendInt(nil, v, 10)
+	case string:
+		return []byte(v)
+	}
+	return v
+}
+
+// MetaValue reverses MetaBytes for the value of a key.
+func MetaValue(k string, v driver.Value) driver.Value {
+	b, ok := v.([]byte)
+	if !ok || k == "relay_pubkey" {
+		return v
+	}
+	if n, err := strconv.ParseInt(string(b), 10, 64); err == nil && k != "epoch" {
+		return n
+	}
+	return string(b)
+}

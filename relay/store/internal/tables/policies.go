@@ -1,0 +1,52 @@
+package tables
+
+import (
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+var _ store.PolicyTx = (*Tx)(nil)
+
+const PolicyColumns = "kind, subject, value, changed_at"
+
+func policyOf(r Row) store.Policy {
+	return store.Policy{Kind: r.Text(0), Subject: r.Text(1), Value: []byte(r.Text(2)), ChangedAt: r.Time(3)}
+}
+
+// hasPolicies is false for a file of an older schema.
+func (r Reader) hasPolicies() bool { return r.Conn.Schema == 0 || r.Conn.Schema >= 8 }
+
+func (r Reader) Policy(kind, subject string) (p store.Policy, err error) {
+	if !r.hasPolicies() {
+		return p, store.ErrNotFound
+	}
+	ok, err := r.Conn.One(func(row Row) { p = policyOf(row) },
+		"SELECT "+PolicyColumns+" FROM policies WHERE subject = ? AND kind = ? AND value IS NOT NULL", subject, kind)
+	return p, found(ok, err)
+}
+
+func (r Reader) Policies(kind, after string, each func(store.Policy) bool) error {
+	if !r.hasPolicies() {
+		return nil
+	}
+	return r.list(func(row Row) bool { return each(policyOf(row)) }, span{
+		"SELECT " + PolicyColumns + " FROM policies INDEXED BY policies_kind WHERE kind = ? AND subject > ? AND value IS NOT NULL ORDER BY subject",
+		[]any{kind, after},
+	})
+}
+
+func (r Reader) PoliciesOf(subject string) (list []store.Policy, err error) {
+	if !r.hasPolicies() {
+		return nil, nil
+	}
+	err = r.Conn.Query(func(row Row) error { list = append(list, policyOf(row)); return nil },
+		"SELECT "+PolicyColumns+" FROM policies WHERE subject = ? AND value IS NOT NULL ORDER BY kind", subject)
+	return list, err
+}
+
+const InsertPolicy = "INSERT INTO policies (" + PolicyColumns + ") VALUES (?, ?, ?, ?) ON CONFLICT (subject, kind) DO UPDATE SET value = excluded.value, "
+
+func (t *Tx) SetPolicy(p store.Policy) error {
+	_, err := t.Conn.Exec(InsertPolicy+"changed_at = "+larger("excluded.changed_at", "policies.changed_at + 1"),
+		p.Kind, p.Subject, Optional(string(p.Value)), p.ChangedAt)
+	return err
+}

@@ -1,0 +1,135 @@
+package tables
+
+import "database/sql/driver"
+
+// Statement is a query with its arguments, which are nil, bool, int64, string or []byte.
+type Statement struct {
+	Query string
+	Args  []driver.Value
+}
+
+// Remote is a transaction on a database server. It runs statements in the order of the calls.
+type Remote interface {
+	// Send queues a write for the next round trip, whose caller gets any error. It copies
+	// the arguments.
+	Send(Statement)
+	// Exec runs a write and returns how many rows it changed.
+	Exec(Statement) (affected int64, err error)
+	// Query runs statements in one round trip and returns the rows of each.
+	Query(...Statement) ([][]Row, error)
+	// Open starts a query of any length. next returns its following rows, or none at the end.
+	Open(Statement) (next func() ([]Row, error))
+}
+
+// NewRemoteConn returns a Conn for a database server.
+func NewRemoteConn(r Remote) *Conn { return &Conn{remote: r, stmts: map[string]statement{}} }
+
+func (c *Conn) readyRemote(query string, args []any) (Statement, error) {
+	if _, err := c.ready(query, nil); err != nil {
+		return Statement{}, c.fail(err)
+	}
+	s := Statement{query, make([]driver.Value, len(args))}
+	for i, a := range args {
+		s.Args[i] = value(a)
+	}
+	return s, nil
+}
+
+// Send is Exec without a result. On a remote connection, it adds no round trip, and a
+// later statement or the commit reports its error.
+func (c *Conn) Send(query string, args ...any) error {
+	if c.remote == nil {
+		_, err := c.Exec(query, args...)
+		return err
+	}
+	s, err := c.readyRemote(query, args)
+	if err == nil {
+		c.remote.Send(s)
+	}
+	return err
+}
+
+func (c *Conn) execRemote(query string, args []any) (int64, error) {
+	s, err := c.readyRemote(query, args)
+	if err != nil {
+		return 0, err
+	}
+	affected, err := c.remote.Exec(s)
+	return affected, c.fail(err)
+}
+
+func (c *Conn) queryRemote(each func(Row) error, query string, args []any) error {
+	s, err := c.readyRemote(query, args)
+	if err != nil {
+		return err
+	}
+	if c.batch != nil {
+		rows, err := c.batch.result(s)
+		if err != nil {
+			return err
+		}
+		return eachRow(rows, each)
+	}
+	results, err := c.remote.Query(s)
+	if err != nil {
+		return c.fail(err)
+	}
+	return eachRow(results[0], each)
+}
+
+// scan is Query for a statement without a limit. It reads only a little beyond the row
+// at which each stops.
+func (c *Conn) scan(each func(Row) error, query string, args ...any) error {
+	if c.remote == nil {
+		return c.Query(each, query, args...)
+	}
+	s, err := c.readyRemote(query, args)
+	if err != nil {
+		return err
+	}
+	for next := c.remote.Open(s); ; {
+		rows, err := next()
+		if err != nil || len(rows) == 0 {
+			return c.fail(err)
+		}
+		if err := eachRow(rows, each); err != nil {
+			return err
+		}
+	}
+}
+
+// countChanged runs a write once for each list of arguments, in one round trip, and
+// returns how many rows they changed together.
+func (c *Conn) countChanged(query string, argLists [][]any) (changed int64, err error) {
+	var all []Statement
+	for _, args := range argLists {
+		var n int64
+		var s Statement
+		if c.remote == nil {
+			n, err = c.Exec(query, args...)
+		} else {
+			s, err = c.readyRemote(query+" RETURNING 1", args)
+			all = append(all, s)
+		}
+		if changed += n; err != nil {
+			return 0, err
+		}
+	}
+	if len(all) == 0 {
+		return changed, nil
+	}
+	results, err := c.remote.Query(all...)
+	for _, rows := range results {
+		changed += int64(len(rows))
+	}
+	return changed, c.fail(err)
+}
+
+func eachRow(rows []Row, each func(Row) error) error {
+	for _, r := range rows {
+		if err := each(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,60 @@
+package tables
+
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+var _ store.RollupTx = (*Tx)(nil)
+
+const RollupColumns = "step, at, minutes, accepted, acked, rejected, expired, depth, disk_used, disk_free"
+
+func RollupOf(r Row) store.Rollup {
+	return store.Rollup{Step: time.Duration(r.Int(0)) * time.Millisecond, At: r.Time(1), Minutes: uint64(r.Int(2)), Stats: store.Stats{
+		Accepted: r.Int(3), Acked: r.Int(4), Rejected: r.Int(5), Expired: r.Int(6), Depth: r.Int(7), DiskUsed: r.Int(8), DiskFree: r.Int(9),
+	}}
+}
+
+func (r Reader) Rollups(step time.Duration, from, to time.Time) (list []store.Rollup, err error) {
+	if r.Conn.Schema != 0 && r.Conn.Schema < 8 {
+		return nil, nil
+	}
+	err = r.Conn.Query(func(row Row) error { list = append(list, RollupOf(row)); return nil },
+		"SELECT "+RollupColumns+" FROM rollups WHERE step = ? AND at >= ? AND at < ? ORDER BY at", step.Milliseconds(), from.UnixMilli(), to.UnixMilli())
+	return list, err
+}
+
+func (t *Tx) TrimRollups(step time.Duration) error {
+	_, err := t.Conn.Exec("DELETE FROM rollups WHERE step = ?1 AND n <= (SELECT max(n) FROM rollups WHERE step = ?1) - ?2",
+		step.Milliseconds(), store.RollupsKept(step))
+	return err
+}
+
+func (t *Tx) AddRollup(r store.Rollup) error {
+	if err := t.PutRollup(r, false); err != nil {
+		return err
+	}
+	return t.TrimRollups(r.Step)
+}
+
+// PutRollup inserts r as the newest of its step, or combines it with the existing row. If
+// r overlaps that row, the larger of each count is kept instead of the sum.
+func (t *Tx) PutRollup(r store.Rollup, overlaps bool) error {
+	count := func(a, b string) string { return a + " + " + b }
+	if overlaps {
+		count = larger
+	}
+	assign := func(combine func(a, b string) string, columns ...string) (list string) {
+		for _, c := range columns {
+			list += ", " + c + " = " + combine("rollups."+c, "excluded."+c)
+		}
+		return list
+	}
+	_, err := t.Conn.Exec("INSERT INTO rollups ("+RollupColumns+`, n)
+		VALUES (?1, ?, ?, ?, ?, ?, ?, ?, ?, ?, coalesce((SELECT max(n) FROM rollups WHERE step = ?1), 0) + 1)
+		ON CONFLICT (step, at) DO UPDATE SET minutes = rollups.minutes | excluded.minutes`+
+		assign(count, "accepted", "acked", "rejected", "expired")+assign(larger, "depth", "disk_used")+assign(smaller, "disk_free"),
+		r.Step.Milliseconds(), r.At, int64(r.Minutes), r.Accepted, r.Acked, r.Rejected, r.Expired, r.Depth, r.DiskUsed, r.DiskFree)
+	return err
+}

@@ -1,0 +1,101 @@
+package tables
+
+import (
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var (
+	_ store.RotationReader = Reader{}
+	_ store.RotationTx     = (*Tx)(nil)
+)
+
+const RotationColumns = "old_pubkey, new_pubkey, host_name, record, at"
+
+func RotationOf(r Row) store.Rotation {
+	return store.Rotation{Old: r.Key(0), New: r.Key(1), Name: r.Text(2), Record: r.Bytes(3), At: r.Time(4)}
+}
+
+func (r Reader) RecordedRotation(old wire.PublicKey) (store.Rotation, error) {
+	return r.rotationIn("rotations", old)
+}
+
+func (r Reader) PublishedRotation(old wire.PublicKey) (store.Rotation, error) {
+	return r.rotationIn("published_rotations", old)
+}
+
+func (r Reader) rotationIn(table string, old wire.PublicKey) (rot store.Rotation, err error) {
+	ok, err := r.Conn.One(func(row Row) { rot = RotationOf(row) }, "SELECT "+RotationColumns+" FROM "+table+" WHERE old_pubkey = ?", old)
+	return rot, found(ok, err)
+}
+
+// RecordRotation stores the record, withdraws the old key's encryption keys and
+// extends the host's lineage.
+func (t *Tx) RecordRotation(r store.Rotation) error {
+	for _, q := range []string{"DELETE FROM enc_ads WHERE host_pubkey = ?", "DELETE FROM enc_ad_records WHERE host_pubkey = ?"} {
+		if _, err := t.Conn.Exec(q, r.Old); err != nil {
+			return err
+		}
+	}
+	if _, err := t.Conn.Exec(upsert("rotations", "old_pubkey", RotationColumns),
+		r.Old, r.New, r.Name, r.Record, r.At); err != nil {
+		return err
+	}
+	if err := t.JoinLineages(r); err != nil {
+		return err
+	}
+	l, err := t.lineage(r.New)
+	if err != nil {
+		return err
+	}
+	if _, err := t.Conn.Exec(ClearIdleSenders+" AND lineage = ?", l.id); err != nil {
+		return err
+	}
+	return t.movePublished(r.Old, l.current)
+}
+
+// movePublished counts a key's published rotations against its successor. If
+// together they exceed the limit, those published first are kept.
+func (t *Tx) movePublished(from, to wire.PublicKey) error {
+	n, err := t.Conn.Exec("UPDATE published_rotations SET publisher = ? WHERE publisher = ?", to, from)
+	if err != nil || n == 0 {
+		return err
+	}
+	_, err = t.Conn.Exec(`DELETE FROM published_rotations WHERE rowid IN
+		(SELECT rowid FROM published_rotations WHERE publisher = ? ORDER BY at, rowid LIMIT ? OFFSET ?)`, to, math.MaxInt32, store.MaxPublishedRotations)
+	return err
+}
+
+func (t *Tx) PublishRotations(host wire.PublicKey, links []store.Rotation) error {
+	host, err := t.CurrentKey(host)
+	if err != nil {
+		return err
+	}
+	var stored int64
+	if _, err := t.Conn.One(func(r Row) { stored = r.Int(0) }, "SELECT count(*) FROM published_rotations WHERE publisher = ?", host); err != nil {
+		return err
+	}
+	for _, r := range slices.Backward(links) {
+		if stored >= store.MaxPublishedRotations {
+			break
+		}
+		if _, err := t.PublishedRotation(r.Old); err == nil {
+			continue
+		} else if !errors.Is(err, store.ErrNotFound) {
+			return err
+		}
+		if !t.take(int64(len(r.Record))) {
+			return store.ErrFull
+		}
+		if _, err := t.Conn.Exec("INSERT INTO published_rotations ("+RotationColumns+", publisher) VALUES (?, ?, ?, ?, ?, ?)",
+			r.Old, r.New, r.Name, r.Record, r.At, host); err != nil {
+			return err
+		}
+		stored++
+	}
+	return nil
+}

@@ -1,0 +1,54 @@
+package tables
+
+import (
+	"database/sql/driver"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Row is one row of a result. Its accessors return the zero value for NULL.
+type Row []driver.Value
+
+func (r Row) Int(i int) int64 { v, _ := r[i].(int64); return v }
+
+func (r Row) Text(i int) string { v, _ := r[i].(string); return v }
+
+func (r Row) Bytes(i int) []byte { v, _ := r[i].([]byte); return v }
+
+func (r Row) Key(i int) (k wire.PublicKey) { copy(k[:], r.Bytes(i)); return k }
+
+func (r Row) Hash(i int) (h [32]byte) { copy(h[:], r.Bytes(i)); return h }
+
+func (r Row) Time(i int) time.Time {
+	if v, ok := r[i].(int64); ok {
+		return time.UnixMilli(v).UTC()
+	}
+	return time.Time{}
+}
+
+// value converts an argument to what the database stores.
+func value(a any) driver.Value {
+	switch v := a.(type) {
+	case wire.PublicKey:
+		return v[:]
+	case [32]byte:
+		return v[:]
+	case time.Time:
+		if v.IsZero() {
+			return nil
+		}
+		return v.UnixMilli()
+	case int:
+		return int64(v)
+	}
+	return a
+}
+
+// Optional binds an empty string as NULL.
+func Optional(s string) any {
+	if s == "" {
+		return nil
+	}
+	return s
+}

@@ -1,0 +1,99 @@
+package tables
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+const RunColumns = "id, job, asked_by, holder, started_at, finished_at, coalesce(outcome, ''), detail"
+
+func RunOf(row Row) store.Run {
+	return store.Run{ID: row.Int(0), Job: row.Text(1), AskedBy: row.Text(2), Holder: row.Text(3),
+		StartedAt: row.Time(4), FinishedAt: row.Time(5), Outcome: row.Text(6), Detail: row.Text(7)}
+}
+
+func (r Reader) Runs(job string, before int64, limit int) (list []store.Run, err error) {
+	query, args := "SELECT "+RunColumns+" FROM job_runs WHERE id < ? ORDER BY id DESC LIMIT ?", []any{from(before), limit}
+	if job != "" {
+		query, args = "SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND id < ? ORDER BY id DESC LIMIT ?", []any{job, from(before), limit}
+	}
+	err = r.Conn.Query(func(row Row) error { list = append(list, RunOf(row)); return nil }, query, args...)
+	return list, err
+}
+
+func (r Reader) LastRun(job, outcome string) (last store.Run, err error) {
+	withOutcome, args := matches("outcome", outcome, job)
+	ok, err := r.Conn.One(func(row Row) { last = RunOf(row) },
+		"SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND "+withOutcome+" ORDER BY id DESC LIMIT 1", args...)
+	return last, found(ok, err)
+}
+
+func (r Reader) Run(id int64) (it store.Run, err error) {
+	ok, err := r.Conn.One(func(row Row) { it = RunOf(row) }, "SELECT "+RunColumns+" FROM job_runs WHERE id = ?", id)
+	return it, found(ok, err)
+}
+
+func (r Reader) State(name string) (value []byte, err error) {
+	ok, err := r.Conn.One(func(row Row) { value = []byte(row.Text(0)) }, "SELECT value FROM state WHERE name = ?", name)
+	return value, found(ok, err)
+}
+
+func (t *Tx) StartRun(r store.Run) (int64, error) {
+	left, err := t.LastRun(r.Job, "")
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+	case err != nil:
+		return 0, err
+	case left.Holder == r.Holder:
+		return 0, fmt.Errorf("%w: %s, since %s", store.ErrRunning, r.Job, left.StartedAt.Format(time.RFC3339))
+	default:
+		if _, err := t.Conn.Exec("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE id = ?",
+			r.StartedAt, store.OutcomeCrashed, "its process ended before it did", left.ID); err != nil {
+			return 0, err
+		}
+	}
+	var id int64
+	err = t.Conn.Query(func(row Row) error { id = row.Int(0); return nil },
+		"INSERT INTO job_runs (job, asked_by, holder, started_at, detail) VALUES (?, ?, ?, ?, ?) RETURNING id",
+		r.Job, r.AskedBy, r.Holder, r.StartedAt, r.Detail)
+	return id, err
+}
+
+func (t *Tx) FinishRun(r store.Run, keep int) error {
+	ended, job := false, "" // as it was started: that says whose runs may go
+	err := t.Conn.Query(func(row Row) error { ended, job = true, row.Text(0); return nil },
+		"UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE id = ? AND finished_at IS NULL RETURNING job",
+		r.FinishedAt, r.Outcome, r.Detail, r.ID)
+	if err := found(ended, err); err != nil {
+		return err
+	}
+	_, err = t.Conn.Exec(`DELETE FROM job_runs WHERE job = ?1 AND finished_at IS NOT NULL
+		AND id <= (SELECT id FROM job_runs WHERE job = ?1 ORDER BY id DESC LIMIT 1 OFFSET ?2)
+		AND id IS DISTINCT FROM (SELECT max(id) FROM job_runs WHERE job = ?1 AND outcome = 'ok')`, job, keep)
+	return err
+}
+
+func (t *Tx) SetState(name string, value []byte) (err error) {
+	if value == nil {
+		_, err = t.Conn.Exec("DELETE FROM state WHERE name = ?", name)
+		return err
+	}
+	if bytes.IndexByte(value, 0) >= 0 { // SQLite's json_valid looks no further than there
+		return t.Conn.fail(fmt.Errorf("state %s is no JSON: it has a zero byte", name))
+	}
+	_, err = t.Conn.Exec(upsert("state", "name", "name, value"), name, string(value))
+	return err
+}
+
+func (t *Tx) SetJSON(name string, v any) error {
+	value, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return t.SetState(name, value)
+}
