@@ -2,6 +2,10 @@
 -- run the same statements and a copy needs no conversion. The SQLite schema explains
 -- them. Text is compared by its bytes, and is escaped as text.go describes.
 
+-- SQLite has these built in.
+CREATE FUNCTION hex(bytea) RETURNS text LANGUAGE sql IMMUTABLE RETURN upper(encode($1, 'hex'));
+CREATE FUNCTION ifnull(bigint, bigint) RETURNS bigint LANGUAGE sql IMMUTABLE RETURN coalesce($1, $2);
+
 -- SQLite's meta.v has any type. Here it is bytes: a key, text, or a decimal number.
 CREATE TABLE meta (
 	k text COLLATE "C" PRIMARY KEY,
@@ -35,7 +39,7 @@ CREATE INDEX enrolments_fp ON enrolments (host_fp, host_pubkey);
 CREATE INDEX enrolments_list ON enrolments (lower(host_name), host_pubkey);
 CREATE INDEX enrolments_client ON enrolments (client_id, host_pubkey) WHERE client_id IS NOT NULL;
 CREATE INDEX enrolments_by_account ON enrolments (account, host_pubkey) WHERE account IS NOT NULL;
-CREATE INDEX enrolments_purging ON enrolments (account, host_pubkey) WHERE authorized_by = 'purging' AND revoked_at IS NOT NULL;
+CREATE INDEX enrolments_purging ON enrolments (account NULLS FIRST, host_pubkey) WHERE authorized_by = 'purging' AND revoked_at IS NOT NULL;
 
 CREATE TABLE last_seen (
 	host_pubkey bytea PRIMARY KEY,

@@ -1,0 +1,68 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+)
+
+var _ store.ItemScanner = (*Store)(nil)
+
+// Check implements [store.Store].
+func (s *Store) Check(ctx context.Context) error {
+	return s.read(ctx, func(r tables.Reader) error {
+		faults, err := tables.CheckRows(r.Conn, 0)
+		if err != nil {
+			return err
+		}
+		return tables.Tag(errors.Join(faults...), tables.ErrDamaged)
+	})
+}
+
+// scanRows is how many items ScanItems checks in one snapshot.
+const scanRows = 500
+
+// ScanItems implements [store.ItemScanner]. The server computes the hashes.
+func (s *Store) ScanItems(ctx context.Context, damaged func(store.Item) error) error {
+	for _, held := range []bool{false, true} {
+		var after store.Item
+		for n := scanRows; n == scanRows; {
+			var list []store.Item
+			n = 0
+			if err := s.View(ctx, func(r store.Reader) error {
+				return r.(reader).Conn.Query(func(row tables.Row) error {
+					after = tables.ItemOf(row)
+					if n, after.Held = n+1, held; row.Int(10) == 0 {
+						list = append(list, after)
+					}
+					return nil
+				}, "SELECT "+tables.ItemColumns+", sha256(wire) = wire_hash AND length(wire) = bytes FROM "+tables.ItemTable(held)+
+					" WHERE (target_pubkey, seq) > (?, ?) ORDER BY target_pubkey, seq LIMIT ?", after.Target, after.Seq, scanRows)
+			}); err != nil {
+				return err
+			}
+			for _, it := range list {
+				if err := damaged(it); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// Size implements [store.Store]. The server does not report its free disk space, so Free
+// and Disk are 0. Low is set for a minute after a write found the disk full.
+func (s *Store) Size(ctx context.Context) (z store.Size, err error) {
+	full := s.fullAt.Load()
+	z.Low = full != nil && time.Since(*full) < time.Minute
+	err = s.View(ctx, func(r store.Reader) error {
+		_, err := r.(reader).Conn.One(func(row tables.Row) { z.Data = row.Int(0) },
+			"SELECT sum(pg_total_relation_size(oid)) FROM pg_class WHERE relnamespace = CAST('"+schema+"' AS regnamespace) AND relkind = 'r'")
+		return err
+	})
+	return z, err
+}

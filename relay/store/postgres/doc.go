@@ -1,0 +1,32 @@
+// Package postgres implements [store.Shared] on PostgreSQL 15 or later, for several relay
+// processes. It needs only a role that may create a schema in the database, and works
+// through a pooler in transaction mode. It shares its statements with package sqlite.
+//
+// # Writes
+//
+// There is one logical writer. Each process gathers its waiting calls into one
+// transaction, which first locks the only row of the table writer. Sequence order
+// therefore equals commit order, so an ack cannot remove an item that its host never saw.
+// Replicas add no write throughput.
+//
+// A commit of pushes and acks takes a few round trips, whatever its size: one to lock,
+// up to five to prefetch, and up to two to write and commit. The writer row has stamps
+// that show whether the caches of the last commit are still valid. If a call fails after
+// writing, the others run again without it. If a statement fails, each call runs alone.
+//
+// The server ends a transaction that holds the lock and is idle for 3 seconds. That does
+// not cover a process that freezes in the middle of a round trip, so a writer that times
+// out waiting for the lock ends such a holder's session.
+//
+// # Wake-ups
+//
+// A commit stores the hosts that it woke in a ring, and notifies a channel. Each replica
+// reads the ring when it is notified, and several times a second in case it is not. A
+// replica that fell behind the ring wakes all hosts.
+//
+// # Lost commits
+//
+// Every transaction compares the server's system identifier and timeline with the stored
+// ones, and the number of commits with the highest that the process has seen. After a
+// difference, a replica refuses reads until [store.Member.Rewound] has committed.
+package postgres

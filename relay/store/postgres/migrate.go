@@ -1,0 +1,187 @@
+package postgres
+
+import (
+	"context"
+	"embed"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Each numbered file is one step of the schema.
+//
+//go:embed schema/*.sql
+var schemaFiles embed.FS
+
+var migrations = func() []string {
+	steps, err := migration.Load(schemaFiles)
+	if err != nil {
+		panic(err) // the files are part of the program
+	}
+	return steps
+}()
+
+// migrationLock is the advisory lock that serializes changes of the schema: "MBXR".
+const migrationLock = 0x4d425852
+
+const oldestServer = 15
+
+// Exists reports whether a database has a store.
+func Exists(ctx context.Context, url string) (found bool, err error) {
+	err = withConn(ctx, url, func(c *pgx.Conn) (err error) { found, err = exists(ctx, c); return err })
+	return found, err
+}
+
+// exists reads the catalog's tables, because its cache may predate a wait for a lock.
+func exists(ctx context.Context, c *pgx.Conn) (found bool, err error) {
+	err = c.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
+		WHERE nspname = $1 AND relname = 'writer')`, schema).Scan(&found)
+	return found, err
+}
+
+// lockMigration takes migrationLock until the transaction ends.
+func lockMigration(ctx context.Context, c *pgx.Conn) error {
+	_, err := c.Exec(ctx, "SELECT pg_advisory_xact_lock($1::bigint)", migrationLock)
+	return err
+}
+
+// prepare checks the server and the store, and creates or upgrades the store.
+func prepare(ctx context.Context, c *pgx.Conn, o Options) error {
+	var version int
+	err := inTransaction(ctx, c, beginSnapshot, func() (err error) {
+		if err = checkServer(ctx, c, o); err == nil {
+			version, err = checkStore(ctx, c, o)
+		}
+		return err
+	})
+	if err != nil || version == len(migrations) {
+		return err
+	}
+	return inTransaction(ctx, c, beginWrite, func() error {
+		// A process that freezes here must not block other starts for long.
+		if _, err := c.Exec(ctx, "SET LOCAL idle_in_transaction_session_timeout = '30s'"); err != nil {
+			return err
+		}
+		if err := lockMigration(ctx, c); err != nil {
+			return err
+		}
+		version, err := checkStore(ctx, c, o)
+		switch {
+		case err != nil || version == len(migrations):
+			return err
+		case version > 0:
+			if o.Migrating != nil {
+				o.Migrating(version, len(migrations))
+			}
+			return upgrade(ctx, c, version)
+		}
+		if err := create(ctx, c); err != nil {
+			return err
+		}
+		return initialize(ctx, c, o)
+	})
+}
+
+func checkServer(ctx context.Context, c *pgx.Conn, o Options) error {
+	var major int
+	var encoding, fsync string
+	var standby bool
+	err := c.QueryRow(ctx, "SELECT current_setting('server_version_num')::int / 10000, current_setting('server_encoding'), current_setting('fsync'), pg_is_in_recovery()").
+		Scan(&major, &encoding, &fsync, &standby)
+	switch {
+	case err != nil:
+		return err
+	case major < oldestServer:
+		return fmt.Errorf("%w: it is PostgreSQL %d: upgrade it to %d or later", ErrRejected, major, oldestServer)
+	case encoding != "UTF8" && encoding != "SQL_ASCII":
+		return fmt.Errorf("%w: its encoding is %s: create a database with ENCODING 'UTF8'", ErrRejected, encoding)
+	case standby:
+		return errStandby
+	case fsync == "off" && o.Log != nil:
+		o.Log.Warn("the database server has fsync off, so a power cut can lose or corrupt mail")
+	}
+	return nil
+}
+
+// checkStore returns the version of the schema, or 0 if the store is to be created.
+func checkStore(ctx context.Context, c *pgx.Conn, o Options) (version int, err error) {
+	if found, err := exists(ctx, c); err != nil || !found && o.Create && !o.Key.IsZero() {
+		return 0, err
+	} else if !found {
+		return 0, fmt.Errorf("%w in the database", sqlite.ErrNoStore)
+	}
+	if err := c.QueryRow(ctx, "SELECT version FROM "+schema+".writer").Scan(&version); err != nil {
+		return 0, err
+	}
+	if version > len(migrations) {
+		return 0, newerSchema(version)
+	}
+	var key []byte
+	if err := c.QueryRow(ctx, "SELECT v FROM "+schema+".meta WHERE k = 'relay_pubkey'").Scan(&key); err != nil {
+		return 0, err
+	}
+	return version, checkKey(tables.Row{key}.Key(0), o.Key)
+}
+
+// checkKey refuses a store that is bound to another key than the given one, if there is one.
+func checkKey(stored, given wire.PublicKey) error {
+	if given.IsZero() || stored == given {
+		return nil
+	}
+	return fmt.Errorf("%w: it belongs to %s, the key given is %s", sqlite.ErrOtherKey, stored.Fingerprint(), given.Fingerprint())
+}
+
+func newerSchema(version int) error {
+	return fmt.Errorf("%w: it has PostgreSQL schema %d, and this binary knows %d: run the newer binary", sqlite.ErrNewerSchema, version, len(migrations))
+}
+
+// create makes the schema in the current transaction. The table meta is left empty.
+func create(ctx context.Context, c *pgx.Conn) error {
+	if err := lockMigration(ctx, c); err != nil {
+		return err
+	}
+	// The operator may have created the schema for a role that cannot.
+	var found bool
+	err := c.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_catalog.pg_namespace WHERE nspname = $1)", schema).Scan(&found)
+	if err == nil && !found {
+		_, err = c.Exec(ctx, "CREATE SCHEMA "+schema)
+	}
+	if err == nil {
+		err = c.PgConn().Exec(ctx, migrations[0]).Close()
+	}
+	if err == nil {
+		_, err = c.Exec(ctx, "INSERT INTO writer (version, commits, stamp, hosts_stamp, server) VALUES (1, 0, $1, $2, "+thisServer+")", rand.Int64(), rand.Int64())
+	}
+	if err != nil {
+		return err
+	}
+	return upgrade(ctx, c, 1)
+}
+
+// upgrade runs the steps after a version. Its first statement takes the write lock.
+func upgrade(ctx context.Context, c *pgx.Conn, version int) error {
+	_, err := c.Exec(ctx, "UPDATE writer SET version = $1", len(migrations))
+	for ; err == nil && version < len(migrations); version++ {
+		err = c.PgConn().Exec(ctx, migrations[version]).Close()
+	}
+	return err
+}
+
+// initialize binds a new store to its key. schema_version is that of its backups.
+func initialize(ctx context.Context, c *pgx.Conn, o Options) error {
+	format, err := sqlite.NewestSchema()
+	if err != nil {
+		return err
+	}
+	now := tables.MetaBytes(o.Now().UnixMilli())
+	_, err = c.Exec(ctx, `INSERT INTO meta VALUES ('relay_pubkey', $1), ('epoch', $2), ('schema_version', $3),
+		('heartbeat', $4), ('expiry_from', $4), ('created_at', $4)`, o.Key[:], []byte(uuid.NewString()), tables.MetaBytes(int64(format)), now)
+	return err
+}

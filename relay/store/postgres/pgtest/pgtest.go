@@ -1,0 +1,35 @@
+// Package pgtest opens relay stores on a real PostgreSQL server, for tests. It skips a
+// test as postgrestest.Shared does.
+package pgtest
+
+import (
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+)
+
+// URL returns a new, empty database whose owner is not a superuser.
+func URL(t testing.TB) string {
+	t.Helper()
+	_, url, err := postgrestest.Shared(t).OwnedDatabase(t.Context())
+	if err != nil {
+		t.Fatalf("create a database: %v", err)
+	}
+	return url
+}
+
+// Open opens or creates a store, and closes it at the end of the test. If o has no URL,
+// it uses a new database.
+func Open(t testing.TB, o postgres.Options) *postgres.Store {
+	t.Helper()
+	if o.Create = true; o.URL == "" {
+		o.URL = URL(t)
+	}
+	s, err := postgres.Open(t.Context(), o)
+	if err != nil {
+		t.Fatalf("open the PostgreSQL store: %v", err)
+	}
+	t.Cleanup(func() { _ = s.Close() }) // the test may have closed it
+	return s
+}

@@ -1,0 +1,183 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Options configures [Open]. Only URL is required.
+type Options struct {
+	// URL names the database. Its parameter pool_max_conns sets the number of reading
+	// connections, 8 by default. A replica has three more.
+	URL string
+	// DirectURL names the same database without a pooler. It is used only for LISTEN.
+	DirectURL string
+	// Key is the relay's public key. A store with another key is refused. The zero key
+	// opens any existing store.
+	Key wire.PublicKey
+	// Create makes a store for Key if the database has none.
+	Create bool
+
+	// Migrating is called before an older schema is upgraded.
+	Migrating func(from, to int)
+	// Committed is called after each group of calls, before they return. It must not block.
+	Committed func(sqlite.Commit)
+
+	Log *slog.Logger
+	Now func() time.Time
+	// SeqNow returns the lowest new sequence number; nil means Now in milliseconds.
+	SeqNow func() int64
+}
+
+// Store is the PostgreSQL backend. It is safe for concurrent use.
+type Store struct {
+	url       string
+	config    *pgconn.Config
+	direct    *pgconn.Config
+	key       wire.PublicKey
+	id        int64 // of this process, in wake-ups
+	log       *slog.Logger
+	committed func(sqlite.Commit)
+
+	readers     *sqlitefile.Pool[*viewer]
+	readerCount int
+	calls       chan *call
+	retry       chan struct{} // asks the writer for an empty transaction
+	watcher     *watcher
+
+	member       atomic.Pointer[store.Member]
+	seen         atomic.Int64 // the highest writer.commits that was read or written
+	writeProblem atomic.Pointer[error]
+	fullAt       atomic.Pointer[time.Time] // when the server's disk was last full
+
+	closing    context.Context
+	stop       context.CancelFunc
+	closed     atomic.Bool
+	background sync.WaitGroup
+}
+
+var _ store.Shared = (*Store)(nil)
+
+const defaultReaders = 8
+
+// CheckURL checks the syntax of a URL. The error does not quote it.
+func CheckURL(url string) error {
+	_, _, err := parseURL(url)
+	return err
+}
+
+func parseURL(url string) (c *pgx.ConnConfig, readers int, err error) {
+	if strings.TrimSpace(url) == "" { // the driver would use the PG* variables
+		return nil, 0, pgdriver.ErrDSN
+	}
+	parsed, err := pgdriver.ParseDSN(url)
+	if err != nil {
+		return nil, 0, err
+	}
+	if readers = defaultReaders; strings.Contains(url, "pool_max_conns") {
+		readers = int(parsed.MaxConns)
+	}
+	parsed.ConnConfig.OnNotification = func(*pgconn.PgConn, *pgconn.Notification) {} // else the driver keeps them
+	return parsed.ConnConfig, readers, nil
+}
+
+// Open opens the store in a database, and creates or upgrades its schema. Concurrent calls
+// do that once. Its errors match sqlite.ErrNoStore, sqlite.ErrOtherKey,
+// sqlite.ErrNewerSchema, [ErrRejected] or store.ErrUnavailable.
+func Open(ctx context.Context, o Options) (*Store, error) {
+	config, readers, err := parseURL(o.URL)
+	if err != nil {
+		return nil, err
+	}
+	direct, _, err := parseURL(cmp.Or(o.DirectURL, o.URL))
+	if err != nil {
+		return nil, fmt.Errorf("the direct URL: %w", err)
+	}
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	if o.SeqNow == nil {
+		o.SeqNow = func() int64 { return o.Now().UnixMilli() }
+	}
+	if err := withConn(ctx, o.URL, func(c *pgx.Conn) error { return prepare(ctx, c, o) }); err != nil {
+		return nil, err
+	}
+	s := &Store{
+		url: o.URL, config: &config.Config, direct: &direct.Config, key: o.Key, id: rand.Int64(), log: o.Log, committed: o.Committed,
+		readers: sqlitefile.NewPool[*viewer](readers), readerCount: readers, calls: make(chan *call), retry: make(chan struct{}, 1),
+	}
+	s.closing, s.stop = context.WithCancel(context.Background())
+	s.watcher = newWatcher(s)
+	for range readers {
+		s.readers.Put(newViewer(s))
+	}
+	s.background.Go(newWriter(s, o.SeqNow).run)
+	return s, nil
+}
+
+func (s *Store) newSession(settings string) *session {
+	return &session{config: s.config, settings: settings, timeout: roundTripTime, base: context.Background(), texts: map[string]string{}}
+}
+
+// Join implements [store.Shared].
+func (s *Store) Join(m store.Member) {
+	if s.member.Swap(&m) == nil {
+		s.watcher.start()
+	}
+}
+
+// Problem implements [store.Shared].
+func (s *Store) Problem() error {
+	if p := cmp.Or(s.watcher.problem.Load(), s.writeProblem.Load()); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// admit fails a call at once if the store is closed, or if it would only time out.
+func (s *Store) admit(ctx context.Context) error {
+	if s.closed.Load() {
+		return store.ErrClosed
+	}
+	if p := s.watcher.problem.Load(); p != nil && errors.Is(*p, errNoResponse) {
+		return *p
+	}
+	return ctx.Err()
+}
+
+// Maintain does nothing: the server vacuums and checkpoints by itself.
+func (s *Store) Maintain(context.Context) error { return nil }
+
+// Close waits for the calls in progress and closes the connections.
+func (s *Store) Close() error {
+	if s.closed.Swap(true) {
+		return store.ErrClosed
+	}
+	s.stop()
+	s.background.Wait()
+	for range s.readerCount {
+		<-s.readers.Ready()
+		s.readers.Take().close()
+	}
+	return nil
+}

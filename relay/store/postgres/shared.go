@@ -1,0 +1,100 @@
+package postgres
+
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// sharedReader implements store.SharedReader.
+type sharedReader struct {
+	conn  *tables.Conn
+	state *state // zero until the transaction's first round trip
+}
+
+// tx is the store.Tx of an Update.
+type tx struct {
+	*tables.Tx
+	sharedReader
+
+	woken   map[wire.PublicKey]bool
+	wokeAll bool
+}
+
+var (
+	_ store.SharedReader = reader{}
+	_ store.SharedTx     = (*tx)(nil)
+)
+
+func (r sharedReader) load() error {
+	if r.state.now.IsZero() {
+		_, err := r.conn.One(func(tables.Row) {}, "SELECT")
+		return err
+	}
+	return r.conn.Failed
+}
+
+func (r sharedReader) Now() (time.Time, error) {
+	err := r.load()
+	return r.state.now, err
+}
+
+func (r sharedReader) Lease() (store.Lease, error) {
+	err := r.load()
+	return r.state.lease, err
+}
+
+func (t *tx) SetLease(l store.Lease) error {
+	if l.Expires = l.Expires.Truncate(time.Millisecond); !l.Expires.IsZero() {
+		l.Expires = l.Expires.UTC()
+	}
+	t.state.lease = l
+	return t.conn.Send("UPDATE writer SET lease_holder = ?, lease_term = ?, lease_expires = ? WHERE one", l.Holder, l.Term, l.Expires)
+}
+
+func (r sharedReader) entries(kind, where string, args ...any) (list []store.Entry, err error) {
+	err = r.conn.Query(func(row tables.Row) error {
+		list = append(list, store.Entry{Kind: kind, Key: row.Text(0), Value: row.Bytes(1), Expires: row.Time(2)})
+		return nil
+	}, "SELECT key, value, expires FROM entries WHERE kind = ? AND "+where, append([]any{kind}, args...)...)
+	return list, err
+}
+
+func (r sharedReader) Entry(kind, key string) (store.Entry, error) {
+	list, err := r.entries(kind, "key = ?", key)
+	if err == nil && len(list) == 0 {
+		err = store.ErrNotFound
+	}
+	if err != nil {
+		return store.Entry{}, err
+	}
+	return list[0], nil
+}
+
+func (r sharedReader) Entries(kind, after string, limit int) ([]store.Entry, error) {
+	return r.entries(kind, "key > ? ORDER BY key LIMIT ?", after, limit)
+}
+
+func (r sharedReader) CountEntries(kind string, limit int) (n int, err error) {
+	_, err = r.conn.One(func(row tables.Row) { n = int(row.Int(0)) }, "SELECT count(*) FROM (SELECT FROM entries WHERE kind = ? LIMIT ?) e", kind, limit)
+	return n, err
+}
+
+func (t *tx) PutEntry(e store.Entry) error {
+	return t.conn.Send(`INSERT INTO entries VALUES (?, ?, coalesce(?, CAST('' AS bytea)), ?)
+		ON CONFLICT (kind, key) DO UPDATE SET value = excluded.value, expires = excluded.expires`, e.Kind, e.Key, e.Value, e.Expires.UnixMilli())
+}
+
+func (t *tx) RemoveEntry(kind, key string) error {
+	return t.conn.Send("DELETE FROM entries WHERE kind = ? AND key = ?", kind, key)
+}
+
+func (t *tx) PruneEntries(kind string, before time.Time, limit int) (int64, error) {
+	return t.conn.Exec(`DELETE FROM entries WHERE ctid = ANY (ARRAY
+		(SELECT ctid FROM entries WHERE kind = ? AND expires < ? ORDER BY expires LIMIT ?))`, kind, before, limit)
+}
+
+func (t *tx) Wake(host wire.PublicKey) { t.woken[host] = true }
+func (t *tx) WakeAll()                 { t.wokeAll = true }

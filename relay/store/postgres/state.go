@@ -1,0 +1,102 @@
+package postgres
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	nowMillis = "CAST(extract(epoch FROM clock_timestamp()) * 1000 AS bigint)"
+	// thisServer is the system identifier and the timeline, or NULL on a standby.
+	thisServer = `CASE WHEN NOT pg_is_in_recovery() THEN
+		(SELECT system_identifier FROM pg_control_system()) || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) END`
+	selectState = `SELECT version, commits, stamp, hosts_stamp, server, lease_holder, lease_term, lease_expires,
+		(SELECT v FROM meta WHERE k = 'relay_pubkey'), ` + nowMillis + ", " + thisServer + `,
+		current_setting('default_transaction_read_only') = 'on' FROM writer WHERE one`
+	lockWriter = "SELECT FROM writer WHERE one FOR UPDATE"
+)
+
+// state is what every transaction reads first.
+type state struct {
+	version, commits   int64
+	stamp, hostsStamp  int64
+	lastServer, server string
+	lease              store.Lease
+	key                wire.PublicKey
+	now                time.Time
+	readOnly           bool
+
+	seen int64 // the most commits that the process knew of before the read
+}
+
+// readState queues the read of st. The round trip fails if the store cannot be used.
+func (s *Store) readState(c *session, st *state, also func() error) {
+	seen := s.seen.Load()
+	c.add(selectState, nil, func(rows []tables.Row, _ int64) error {
+		if len(rows) == 0 {
+			return errGone
+		}
+		r := rows[0]
+		*st = state{
+			version: r.Int(0), commits: r.Int(1), stamp: r.Int(2), hostsStamp: r.Int(3), lastServer: r.Text(4),
+			lease: store.Lease{Holder: r.Text(5), Term: r.Int(6), Expires: r.Time(7)},
+			key:   r.Key(8), now: r.Time(9), server: r.Text(10), readOnly: r.Int(11) == 1, seen: seen,
+		}
+		if err := s.check(*st); err != nil {
+			return tables.Tag(err, store.ErrUnavailable)
+		}
+		s.saw(st.commits)
+		if also != nil {
+			return also()
+		}
+		return nil
+	})
+}
+
+// check refuses a store that was upgraded or given another key.
+func (s *Store) check(st state) error {
+	switch {
+	case st.server == "":
+		return errStandby
+	case st.version > int64(len(migrations)):
+		return newerSchema(int(st.version))
+	}
+	return checkKey(st.key, s.key)
+}
+
+// saw raises Store.seen.
+func (s *Store) saw(commits int64) {
+	for seen := s.seen.Load(); commits > seen && !s.seen.CompareAndSwap(seen, commits); {
+		seen = s.seen.Load()
+	}
+}
+
+// rewound returns why commits may have been lost, or "".
+func (st state) rewound() string {
+	switch {
+	case st.server != st.lastServer:
+		return fmt.Sprintf("the database's system identifier or timeline changed from %s to %s, as in a failover or a restore", st.lastServer, st.server)
+	case st.commits < st.seen:
+		return "the database went back to an earlier state"
+	}
+	return ""
+}
+
+// refuseRewound keeps a replica from reading until the epoch has changed.
+func (s *Store) refuseRewound(st state) error {
+	if st.rewound() == "" || s.member.Load() == nil {
+		return nil
+	}
+	s.retryWrite()
+	return errRewound
+}
+
+// isOutage reports whether an error is the database's, and not that of one call.
+func isOutage(err error) bool {
+	return errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome)
+}

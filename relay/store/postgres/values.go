@@ -1,0 +1,83 @@
+package postgres
+
+import (
+	"bytes"
+	"database/sql/driver"
+	"encoding/binary"
+	"fmt"
+	"regexp"
+	"strconv"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+var (
+	indexHint   = regexp.MustCompile(` INDEXED BY \w+`)
+	placeholder = regexp.MustCompile(`\?\d*`)
+	lowerOfArg  = regexp.MustCompile(`lower\((\$\d+)\)`)
+)
+
+// rewrite converts a statement of package tables to PostgreSQL's syntax. As in SQLite, a
+// placeholder without a number follows the highest so far, and lower changes only ASCII.
+func rewrite(query string) string {
+	highest := 0
+	query = placeholder.ReplaceAllStringFunc(query, func(p string) string {
+		n, err := strconv.Atoi(p[1:])
+		if err != nil {
+			n = highest + 1
+		}
+		highest = max(highest, n)
+		return "$" + strconv.Itoa(n)
+	})
+	query = lowerOfArg.ReplaceAllString(query, `lower($1 COLLATE "C")`)
+	return indexHint.ReplaceAllString(query, "")
+}
+
+// encodeArgs copies arguments into the protocol's form. Numbers are sent as text, so that
+// they fit whichever type the server infers.
+func encodeArgs(args []driver.Value) (values [][]byte, formats []int16) {
+	values, formats = make([][]byte, len(args)), make([]int16, len(args))
+	for i, arg := range args {
+		switch v := arg.(type) {
+		case nil:
+		case []byte:
+			values[i], formats[i] = bytes.Clone(v), pgtype.BinaryFormatCode
+		case string:
+			values[i] = append([]byte{}, encodeText(v)...)
+		case int64:
+			values[i] = strconv.AppendInt(nil, v, 10)
+		case bool:
+			if values[i] = []byte("0"); v {
+				values[i] = []byte("1")
+			}
+		default:
+			panic(fmt.Sprintf("postgres: unsupported argument type %T", arg))
+		}
+	}
+	return values, formats
+}
+
+var binaryResults = []int16{pgtype.BinaryFormatCode}
+
+// decodeValue copies a value in binary format to the type that SQLite would return.
+func decodeValue(oid uint32, b []byte) driver.Value {
+	if b == nil {
+		return nil
+	}
+	switch oid {
+	case pgtype.Int8OID:
+		return int64(binary.BigEndian.Uint64(b))
+	case pgtype.Int4OID:
+		return int64(int32(binary.BigEndian.Uint32(b)))
+	case pgtype.BoolOID:
+		return int64(b[0])
+	case pgtype.TextOID:
+		return decodeText(b)
+	case pgtype.NumericOID: // an uncast sum
+		var n int64
+		if pgtype.NewMap().Scan(oid, pgtype.BinaryFormatCode, b, &n) == nil {
+			return n
+		}
+	}
+	return bytes.Clone(b)
+}

@@ -1,0 +1,331 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// call is one Update that waits for the writer.
+type call struct {
+	reads func(store.Reader)
+	fn    func(store.Tx) error
+	term  int64
+	err   error
+	done  chan struct{}
+}
+
+// groupCalls is the most calls in one commit.
+const groupCalls = 256
+
+var _ store.Prefetcher = (*Store)(nil)
+
+// Update implements [store.Store].
+func (s *Store) Update(ctx context.Context, fn func(store.Tx) error) error {
+	return s.UpdatePrefetched(ctx, nil, fn)
+}
+
+// UpdatePrefetched implements [store.Prefetcher].
+func (s *Store) UpdatePrefetched(ctx context.Context, reads func(store.Reader), fn func(store.Tx) error) error {
+	if err := s.admit(ctx); err != nil {
+		return err
+	}
+	c := &call{reads: reads, fn: fn, term: store.Term(ctx), done: make(chan struct{})}
+	select {
+	case s.calls <- c:
+		<-c.done
+		return c.err
+	case <-s.closing.Done():
+		return store.ErrClosed
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// retryWrite starts an empty transaction, which handles lost commits and updates Problem.
+func (s *Store) retryWrite() {
+	select {
+	case s.retry <- struct{}{}:
+	default:
+	}
+}
+
+// writer runs the Updates of one process, on one goroutine.
+type writer struct {
+	store   *Store
+	session *session
+	conn    *tables.Conn
+	tx      *tx
+	state   state
+	hosts   tables.HostVersion // shows whether the transaction has changed hosts
+
+	stamp, hostsStamp int64 // of the state that the caches hold
+	synced            time.Duration
+}
+
+func newWriter(s *Store, seqNow func() int64) *writer {
+	w := &writer{store: s, session: s.newSession(writerSettings)}
+	w.conn = tables.NewRemoteConn(w.session)
+	unlimited := func() int64 { return math.MaxInt64 / 2 }
+	w.tx = &tx{Tx: tables.NewTx(w.conn, unlimited, seqNow), sharedReader: sharedReader{w.conn, &w.state}, woken: map[wire.PublicKey]bool{}}
+	w.conn.MakeWriter(&w.hosts)
+	return w
+}
+
+func (w *writer) run() {
+	defer w.session.close()
+	for {
+		select {
+		case c := <-w.store.calls:
+			w.serve([]*call{c})
+		case <-w.store.retry:
+			w.serve(nil)
+		case <-w.store.closing.Done():
+			return
+		}
+	}
+}
+
+// serve commits group and the calls that arrive while it waits for the lock.
+func (w *writer) serve(group []*call) {
+	began := time.Now()
+	w.synced = 0
+	err := w.begin()
+	group = w.gather(group)
+	if err == nil {
+		err = w.finish(group)
+	} else {
+		fail(group, err)
+	}
+	w.note(err)
+	if w.store.committed != nil && len(group) > 0 {
+		w.store.committed(sqlite.Commit{Calls: len(group), Took: time.Since(began), Sync: w.synced, Err: err != nil})
+	}
+	for _, c := range group {
+		close(c.done)
+	}
+}
+
+func (w *writer) gather(group []*call) []*call {
+	for len(group) < groupCalls {
+		select {
+		case c := <-w.store.calls:
+			group = append(group, c)
+		default:
+			return group
+		}
+	}
+	return group
+}
+
+func fail(calls []*call, err error) {
+	for _, c := range calls {
+		c.err = err
+	}
+}
+
+// transact is finish in a new transaction.
+func (w *writer) transact(calls []*call) error {
+	if err := w.begin(); err != nil {
+		fail(calls, err)
+		return err
+	}
+	return w.finish(calls)
+}
+
+// finish runs calls in the open transaction, commits it and sets each call's result. It
+// returns the error of the database, if there was one.
+func (w *writer) finish(calls []*call) error {
+	spoiler, err := w.runAll(calls)
+	if spoiler == nil && err == nil {
+		if err = w.commit(); err == nil {
+			return nil
+		}
+	}
+	w.abort()
+	switch {
+	case err == nil:
+		if rest := slices.DeleteFunc(slices.Clone(calls), func(c *call) bool { return c == spoiler }); len(rest) > 0 {
+			return w.transact(rest)
+		}
+	case isOutage(err) || len(calls) <= 1:
+		fail(calls, err)
+	default: // writes are sent late, so the error may be any call's
+		for i := range calls {
+			if err = w.transact(calls[i : i+1]); isOutage(err) {
+				fail(calls[i+1:], fmt.Errorf("%w: an earlier write failed", store.ErrUnavailable))
+				break
+			}
+		}
+	}
+	return err
+}
+
+// runAll stops at a statement that fails, or at a call that fails after writing.
+func (w *writer) runAll(calls []*call) (spoiler *call, err error) {
+	if err := w.prefetch(calls); err != nil {
+		return nil, err
+	}
+	for _, c := range calls {
+		if c.term != 0 && c.term != w.state.lease.Term {
+			c.err = store.ErrNotLeader
+			continue
+		}
+		writes := w.conn.Writes
+		c.err = w.tx.Call(func() error { return c.fn(w.tx) })
+		switch {
+		case w.conn.Failed != nil && errors.Is(c.err, w.conn.Failed):
+			return nil, c.err
+		case w.conn.Failed != nil: // the call ignored the error
+			return nil, w.conn.Failed
+		case c.err != nil && w.conn.Writes != writes:
+			return c, nil
+		}
+	}
+	return nil, nil
+}
+
+func (w *writer) prefetch(calls []*call) error {
+	return w.tx.Call(func() error {
+		return w.conn.Prefetch(func() {
+			for _, c := range calls {
+				if c.reads != nil {
+					w.tx.PrefetchTotals()
+					c.reads(w.tx)
+				}
+			}
+		})
+	})
+}
+
+// begin takes the write lock, drops the caches that another process has outdated, and
+// handles lost commits.
+func (w *writer) begin() error {
+	err := w.lock()
+	if errors.Is(err, errLocked) {
+		w.endFrozenHolder()
+		err = w.lock()
+	}
+	if err != nil {
+		return err
+	}
+	if w.state.hostsStamp != w.hostsStamp {
+		w.conn.MakeWriter(&w.hosts)
+	}
+	w.tx.Committed = w.tx.Committed && w.state.stamp == w.stamp
+	w.tx.Begin()
+	w.conn.Failed, w.conn.Writes, w.tx.wokeAll = nil, 0, false
+	clear(w.tx.woken)
+	if m := w.store.member.Load(); m != nil && w.state.rewound() != "" {
+		return w.recover(m)
+	}
+	return nil
+}
+
+func (w *writer) lock() error {
+	w.session.begin(beginWrite)
+	w.session.add(lockWriter, nil, nil)
+	w.store.readState(w.session, &w.state, nil) // after the wait, so that it sees the last holder's commit
+	err := w.session.flush()
+	if err != nil {
+		w.abort()
+	}
+	if errors.Is(err, errReadOnly) { // a session keeps the defaults that it started with
+		w.session.close()
+	}
+	return err
+}
+
+// endFrozenHolder ends the session of a writer that has the lock and has made the server
+// wait for idleWriter.
+func (w *writer) endFrozenHolder() {
+	ended, err := func() ([][]tables.Row, error) {
+		w.session.begin("")
+		return w.session.Query(tables.Statement{Query: `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+			WHERE backend_xid = (SELECT xmax FROM writer WHERE one) AND application_name = ? AND wait_event_type = 'Client'
+			AND greatest(state_change, query_start) < clock_timestamp() - ? * interval '1 millisecond'`,
+			Args: []driver.Value{writerName, idleWriter.Milliseconds()}})
+	}()
+	if err == nil && len(ended[0]) > 0 {
+		w.store.log.Warn("ended the database session of an unresponsive replica that held the write lock")
+	}
+}
+
+// rewindGap is added to the count of commits after some were lost, so that it exceeds what
+// any replica has seen.
+const rewindGap = 1 << 32
+
+// recover commits Member.Rewound, and begins another transaction.
+func (w *writer) recover(m *store.Member) error {
+	reason := w.state.rewound()
+	w.state.commits, w.state.lastServer = max(w.state.commits, w.state.seen)+rewindGap, w.state.server
+	w.conn.Writes++
+	err := w.tx.Call(func() error { return m.Rewound(w.tx, reason) })
+	if err = cmp.Or(err, w.conn.Failed); err == nil {
+		err = w.commit()
+	}
+	if err != nil {
+		w.abort()
+		return fmt.Errorf("%w: %v", errRewound, err)
+	}
+	return w.begin()
+}
+
+// commit writes the counters, the wake-ups and the writer row, and commits.
+func (w *writer) commit() error {
+	if err := errors.Join(w.conn.FlushInserts(), w.tx.Counters.Flush()); err != nil {
+		return cmp.Or(w.conn.Failed, err)
+	}
+	st := w.state
+	if w.conn.Writes == 0 && !w.tx.wokeAll && len(w.tx.woken) == 0 {
+		w.session.rollback()
+	} else {
+		st.commits, st.stamp = st.commits+1, rand.Int64()
+		if _, unchanged := w.hosts.Get(); !unchanged {
+			st.hostsStamp = rand.Int64()
+		}
+		w.session.add("UPDATE writer SET commits = ?, stamp = ?, hosts_stamp = ?, server = ? WHERE one",
+			[]driver.Value{st.commits, st.stamp, st.hostsStamp, st.lastServer}, nil)
+		w.store.sendWakeups(w.session, st.commits, w.tx)
+		began := time.Now()
+		err := w.session.commit()
+		if w.synced = time.Since(began); err != nil {
+			return err
+		}
+		w.store.saw(st.commits)
+	}
+	w.hosts.End()
+	w.tx.Committed, w.stamp, w.hostsStamp = true, st.stamp, st.hostsStamp
+	return nil
+}
+
+// abort rolls back, and empties the caches.
+func (w *writer) abort() {
+	w.session.rollback()
+	w.hosts.End()
+	w.conn.MakeWriter(&w.hosts)
+	w.tx.Committed = false
+}
+
+// note records the result of a transaction for Problem and Size.
+func (w *writer) note(err error) {
+	if errors.Is(err, store.ErrFull) {
+		w.store.fullAt.Store(new(time.Now()))
+	}
+	if errors.Is(err, store.ErrUnavailable) {
+		w.store.writeProblem.Store(&err)
+	} else {
+		w.store.writeProblem.Store(nil)
+	}
+}
