@@ -67,9 +67,10 @@ var mayImport = map[string][]string{
 	"relay/store":                          {"relay/wire"},
 	"relay/store/owner":                    {},
 	"relay/store/storetest":                {"relay/store", "relay/wire"},
-	"relay/store/sqlite":                   {"relay/internal/walvfs", "relay/store", "relay/store/internal/tables", "relay/store/owner", "relay/wire"},
+	"relay/store/sqlite":                   {"relay/internal/walvfs", "relay/store", "relay/store/internal/dump", "relay/store/internal/tables", "relay/store/owner", "relay/wire"},
+	"relay/store/internal/dump":            {},
 	"relay/store/internal/tables":          {"relay/store", "relay/wire"},
-	"relay/store/postgres":                 {"relay/internal/pgdriver", "relay/store", "relay/store/internal/tables", "relay/store/sqlite", "relay/wire"},
+	"relay/store/postgres":                 {"relay/internal/pgdriver", "relay/store", "relay/store/internal/dump", "relay/store/internal/tables", "relay/store/sqlite", "relay/wire"},
 	"relay/store/postgres/pgtest":          {"relay/evidence/postgres/postgrestest", "relay/store/postgres"}, // for tests
 	"relay/internal/pgdriver":              {},
 	"relay/wire":                           {},

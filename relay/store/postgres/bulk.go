@@ -61,24 +61,20 @@ func (s *Store) snapshot(ctx context.Context, fn func(c *pgx.Conn) error) error 
 	})
 }
 
-// exclusive runs fn in a transaction that holds the write lock, and outdates all caches.
+// excludeReplicas takes the write lock until the transaction ends, and outdates all caches.
 // It returns ErrLive while a replica is running.
-func (s *Store) exclusive(ctx context.Context, fn func(c *pgx.Conn) error) error {
-	return withConn(ctx, s.url, func(c *pgx.Conn) error {
-		return inTransaction(ctx, c, beginWrite, func() error {
-			if _, err := c.Exec(ctx, "UPDATE writer SET commits = commits + 1, stamp = $1, hosts_stamp = $2", rand.Int64(), rand.Int64()); err != nil {
-				return err
-			}
-			var live int
-			if err := c.QueryRow(ctx, "SELECT count(*) FROM entries WHERE kind = $1 AND expires > "+nowMillis, store.EntryReplica).Scan(&live); err != nil {
-				return err
-			}
-			if live > 0 {
-				return fmt.Errorf("%w: stop all replicas (%d now) and try again; one that was killed counts for a few seconds more", ErrLive, live)
-			}
-			return fn(c)
-		})
-	})
+func excludeReplicas(ctx context.Context, c *pgx.Conn) error {
+	if _, err := c.Exec(ctx, "UPDATE writer SET commits = commits + 1, stamp = $1, hosts_stamp = $2", rand.Int64(), rand.Int64()); err != nil {
+		return err
+	}
+	var live int
+	if err := c.QueryRow(ctx, "SELECT count(*) FROM entries WHERE kind = $1 AND expires > "+nowMillis, store.EntryReplica).Scan(&live); err != nil {
+		return err
+	}
+	if live > 0 {
+		return fmt.Errorf("%w: stop all replicas (%d now) and try again; one that was killed counts for a few seconds more", ErrLive, live)
+	}
+	return nil
 }
 
 // serverChanged reports whether the database is on another server or timeline than a

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"slices"
 
 	driverpkg "modernc.org/sqlite"
 
@@ -20,11 +21,13 @@ type (
 	tx     = tables.Tx
 )
 
-// newStore are the statements that make a database, before its first page is
-// written: in a connection's address they would come after it. Pages of 8 KiB
-// hold two envelopes each and halve the writes of a batch; the next size costs
-// single items more than it saves.
-var newStore = []string{fmt.Sprintf("PRAGMA page_size = %d", pageSize), "PRAGMA auto_vacuum = incremental", "PRAGMA journal_mode = wal"}
+// newFile are the statements that set up a database before its first page is written; in
+// a connection's address they would come too late. Pages of 8 KiB hold two envelopes each
+// and halve the writes of a batch; the next size costs single items more than it saves.
+var newFile = []string{fmt.Sprintf("PRAGMA page_size = %d", pageSize), "PRAGMA auto_vacuum = incremental"}
+
+// newStore is newFile for a store that is served.
+var newStore = append(slices.Clone(newFile), "PRAGMA journal_mode = wal")
 
 const pageSize = 8192
 

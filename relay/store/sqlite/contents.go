@@ -4,11 +4,11 @@ import (
 	"context"
 	"crypto/sha256"
 	"database/sql/driver"
-	"encoding/binary"
 	"fmt"
 	"hash"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -257,16 +257,7 @@ func (s *summer) add(r row) {
 		r = r[:first]
 	}
 	for _, v := range r {
-		switch v := v.(type) {
-		case int64:
-			s.buf = binary.BigEndian.AppendUint64(append(s.buf, 'i'), uint64(v))
-		case string:
-			s.buf = append(binary.BigEndian.AppendUint64(append(s.buf, 't'), uint64(len(v))), v...)
-		case []byte:
-			s.buf = append(binary.BigEndian.AppendUint64(append(s.buf, 'b'), uint64(len(v))), v...)
-		default: // NULL
-			s.buf = append(s.buf, 'n')
-		}
+		s.buf = dump.AppendValue(s.buf, v)
 	}
 	s.h.Write(s.buf)
 }

@@ -43,7 +43,20 @@ type CopyOptions struct {
 //
 // The copy has no free pages. A store with many is vacuumed first, so that they
 // take no space while the copy is written either.
-func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) (err error) {
+func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
+	return writeSealed(ctx, path, func(f *os.File) error {
+		if s.space.reusable.Load() > copyStep*pageSize {
+			if err := s.Maintain(ctx); err != nil && ctx.Err() == nil { // the copy only needs more space then
+				s.log.Warn("cannot vacuum the store before copying it", "err", err)
+			}
+		}
+		return plain(s.copyStore(ctx, path, f, o), path)
+	})
+}
+
+// writeSealed creates the file at path and has write fill it. It then marks the file as a
+// store, adds the checksum and syncs it. After an error it removes the file.
+func writeSealed(ctx context.Context, path string, write func(*os.File) error) (err error) {
 	f, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -56,13 +69,8 @@ func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) (err error
 			err = fmt.Errorf("copy the store to %s: %w", path, errors.Join(err, os.Remove(path)))
 		}
 	}()
-	if s.space.reusable.Load() > copyStep*pageSize {
-		if err := s.Maintain(ctx); err != nil && ctx.Err() == nil { // the copy only needs more space then
-			s.log.Warn("cannot vacuum the store before copying it", "err", err)
-		}
-	}
-	if err := s.copyStore(ctx, path, f, o); err != nil {
-		return plain(err, path)
+	if err := write(f); err != nil {
+		return err
 	}
 	if _, err := f.WriteAt(binary.BigEndian.AppendUint32(nil, applicationID), idAt); err != nil {
 		return err

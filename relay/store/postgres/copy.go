@@ -1,0 +1,34 @@
+package postgres
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// Copy writes a backup of one snapshot to path, in the format of [sqlite.Store.Copy].
+// It does not block writers.
+func (s *Store) Copy(ctx context.Context, path string, o sqlite.CopyOptions) error {
+	size, err := s.Size(ctx)
+	if err != nil {
+		return err
+	}
+	return s.snapshot(ctx, func(c *pgx.Conn) error {
+		return sqlite.BuildCopy(ctx, path, source(c).WithProgress(size.Data, o.Progress), o)
+	})
+}
+
+// Access returns the store's access record, read from one snapshot.
+func (s *Store) Access(ctx context.Context) (a sqlite.Access, err error) {
+	err = s.snapshot(ctx, func(c *pgx.Conn) (err error) { a, err = sqlite.AccessOf(ctx, source(c)); return err })
+	return a, err
+}
+
+// RestoredPaths returns the values of MBX_RELAY_RESTORE_FROM that were restored, and when.
+func (s *Store) RestoredPaths(ctx context.Context) (paths map[string]time.Time, err error) {
+	err = s.snapshot(ctx, func(c *pgx.Conn) (err error) { paths, err = sqlite.RestoredPathsOf(ctx, source(c)); return err })
+	return paths, err
+}

@@ -1,0 +1,182 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// A Transfer is a transaction that moves a whole store between the database and SQLite
+// files. The progress functions that its methods take may be nil.
+type Transfer struct {
+	c       *pgx.Conn
+	exists  bool
+	changed bool
+}
+
+var errRollBack = errors.New("nothing to commit")
+
+// Exclusive runs fn in one transaction, during which no replica can create or change the
+// store. The database need not have a store yet. Exclusive returns [ErrLive] if a replica
+// is running, and commits unless fn fails or calls [Transfer.Discard].
+func Exclusive(ctx context.Context, url string, fn func(*Transfer) error) error {
+	var result error
+	err := withConn(ctx, url, func(c *pgx.Conn) error {
+		return inTransaction(ctx, c, beginWrite, func() error {
+			t := &Transfer{c: c}
+			if err := t.lock(ctx); err != nil {
+				return err
+			}
+			result = fn(t)
+			switch {
+			case result != nil && (c.IsClosed() || serverError(result) != nil):
+				return result
+			case result != nil || !t.changed: // withConn would take a bucket's error for the database's
+				return errRollBack
+			}
+			return nil
+		})
+	})
+	if errors.Is(err, errRollBack) {
+		return result
+	}
+	return err
+}
+
+// lock excludes other writers, and upgrades an older schema within the transaction.
+func (t *Transfer) lock(ctx context.Context) error {
+	if err := checkServer(ctx, t.c, Options{}); err != nil {
+		return err
+	}
+	if err := lockMigration(ctx, t.c); err != nil {
+		return err
+	}
+	version, err := checkStore(ctx, t.c, Options{})
+	if errors.Is(err, sqlite.ErrNoStore) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	t.exists = true
+	if err := excludeReplicas(ctx, t.c); err != nil {
+		return err
+	}
+	return upgrade(ctx, t.c, version)
+}
+
+// Rewound reports whether the database may have lost commits since a replica last ran,
+// so that the epoch must change.
+func (t *Transfer) Rewound(ctx context.Context) (bool, error) { return serverChanged(ctx, t.c) }
+
+// Exists reports whether there is a store, including one that this transaction loaded.
+func (t *Transfer) Exists() bool { return t.exists }
+
+// Discard makes the transaction roll back what it has changed.
+func (t *Transfer) Discard() { t.changed = false }
+
+// Info returns the store's key, epoch and heartbeat.
+func (t *Transfer) Info(ctx context.Context) (store.Info, error) {
+	return sqlite.InfoOf(ctx, source(t.c))
+}
+
+// RestoredPaths is like [Store.RestoredPaths].
+func (t *Transfer) RestoredPaths(ctx context.Context) (map[string]time.Time, error) {
+	return sqlite.RestoredPathsOf(ctx, source(t.c))
+}
+
+// Now returns the database's time.
+func (t *Transfer) Now(ctx context.Context) (now time.Time, err error) {
+	err = t.c.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&now)
+	return now, err
+}
+
+// Beat sets the heartbeat to the database's time, so that a start soon after the commit
+// keeps the epoch.
+func (t *Transfer) Beat(ctx context.Context) error {
+	now, err := t.Now(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = t.c.Exec(ctx, "UPDATE meta SET v = $1 WHERE k = 'heartbeat'", tables.MetaBytes(now.UnixMilli()))
+	return err
+}
+
+// Export writes every row of the store to a new SQLite file.
+func (t *Transfer) Export(ctx context.Context, path string, progress func(done, total int64)) error {
+	var size int64
+	if err := t.c.QueryRow(ctx, "SELECT sum(pg_table_size(oid))::bigint FROM pg_class WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace").Scan(&size); err != nil {
+		return err
+	}
+	return sqlite.Build(ctx, path, source(t.c).WithProgress(size, progress))
+}
+
+// Load creates or replaces the store with an SQLite file of the newest schema.
+func (t *Transfer) Load(ctx context.Context, path string, progress func(done, total int64)) error {
+	return withFile(path, progress, func(file dump.Source) error {
+		if !t.exists {
+			if err := create(ctx, t.c); err != nil {
+				return err
+			}
+		}
+		t.exists, t.changed = true, true
+		return load(ctx, t.c, file)
+	})
+}
+
+// Compare returns the number of rows in each table, or an error if the store and an SQLite
+// file differ in any value.
+func (t *Transfer) Compare(ctx context.Context, path string, progress func(done, total int64)) (rows map[string]int64, err error) {
+	list, err := sqlite.Tables()
+	if err != nil {
+		return nil, err
+	}
+	err = withFile(path, progress, func(file dump.Source) (err error) {
+		rows, err = dump.Compare(ctx, list, file, source(t.c))
+		return err
+	})
+	return rows, err
+}
+
+func withFile(path string, progress func(done, total int64), fn func(dump.Source) error) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	f, err := sqlite.OpenFile(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fn(dump.Source(f.Dump).WithProgress(info.Size(), progress)), f.Close())
+}
+
+const setAsidePrefix = schema + "_migrated_"
+
+// SetAside renames the store's schema, so that no replica finds it, and returns the new name.
+func (t *Transfer) SetAside(ctx context.Context) (string, error) {
+	now, err := t.Now(ctx)
+	if err != nil {
+		return "", err
+	}
+	name := setAsidePrefix + strings.Replace(now.UTC().Format("20060102_150405.000"), ".", "_", 1)
+	if _, err := t.c.Exec(ctx, "ALTER SCHEMA "+schema+" RENAME TO "+name); err != nil {
+		return "", fmt.Errorf("rename the schema %s, which requires the CREATE privilege on the database: %w", schema, err)
+	}
+	t.exists, t.changed = false, true
+	return name, nil
+}
+
+// SetAsideSchema returns the newest schema that SetAside left, or "".
+func (t *Transfer) SetAsideSchema(ctx context.Context) (name string, err error) {
+	err = t.c.QueryRow(ctx, "SELECT coalesce(max(nspname::text), '') FROM pg_namespace WHERE starts_with(nspname, $1)", setAsidePrefix).Scan(&name)
+	return name, err
+}

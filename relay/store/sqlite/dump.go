@@ -1,0 +1,95 @@
+package sqlite
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
+)
+
+// Tables returns the tables of the newest schema, with [dump.Sequences] last. It and the
+// other functions that use package dump are for backends that mirror these tables.
+func Tables() ([]dump.Table, error) {
+	list, err := newestTables()
+	return slices.Clone(list), err
+}
+
+var newestTables = sync.OnceValues(func() (list []dump.Table, err error) {
+	err = inMemory(func(c *conn) error {
+		return c.Query(func(r row) error {
+			t := dump.Table{Name: r.Text(0), Columns: strings.Fields(r.Text(1)), Key: strings.Fields(r.Text(2))}
+			if t.Name == "published_rotations" { // its queries order by the hidden column
+				t.Columns = append(t.Columns, "rowid")
+			}
+			list = append(list, t)
+			return nil
+		}, `SELECT t.name, group_concat(c.name, ' ' ORDER BY c.cid), group_concat(c.name, ' ' ORDER BY c.pk) FILTER (WHERE c.pk > 0)
+			FROM sqlite_schema t, pragma_table_info(t.name) c WHERE t.type = 'table' AND t.name NOT LIKE 'sqlite_%' GROUP BY 1 ORDER BY 1`)
+	})
+	return append(list, dump.Table{Name: dump.Sequences, Columns: []string{"name", "seq"}, Key: []string{"name"}, Where: "seq > 0"}), err
+})
+
+// inMemory runs fn on a new database that has the newest schema.
+func inMemory(fn func(*conn) error) (err error) {
+	c, err := openAddress("file::memory:?mode=memory", "a database in memory")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	if err := createTables(c); err != nil {
+		return err
+	}
+	return fn(c)
+}
+
+// createTables creates the newest schema without any rows.
+func createTables(c *conn) error {
+	steps, err := migration.Load(schemaFiles)
+	if err != nil {
+		return err
+	}
+	_, err = c.Exec(strings.Join(append(steps, "DELETE FROM totals"), "\n"))
+	return err
+}
+
+// Dump is the file's [dump.Source]. The file must have the newest schema; see [Upgrade].
+func (f *File) Dump(ctx context.Context, t dump.Table, each func(dump.Row) error) error {
+	if newest, err := NewestSchema(); err != nil {
+		return err
+	} else if f.info.Schema != newest {
+		return fmt.Errorf("%s has schema %d, not %d", f.path, f.info.Schema, newest)
+	}
+	f.c.Failed = nil
+	err := f.c.During(ctx, func() error {
+		return f.c.Query(func(r row) error {
+			for i, v := range r {
+				if b, ok := v.([]byte); ok && b == nil { // the driver's empty blob
+					r[i] = []byte{}
+				}
+			}
+			return each(r)
+		}, t.Query())
+	})
+	if f.c.Failed != nil {
+		return plain(err, f.path)
+	}
+	return err
+}
+
+// Upgrade gives a private copy of a store the newest schema and checkpoints its WAL.
+func Upgrade(path string) (err error) {
+	if err := Fold(path); err != nil {
+		return err
+	}
+	c, err := openConn(path, "rw", renewPragmas)
+	if err != nil {
+		return err
+	}
+	return errors.Join(plain(migrate(c, false, Options{Now: time.Now}), path), c.Close())
+}

@@ -1,0 +1,145 @@
+package sqlite
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+)
+
+// Build writes every row of src to a new store file at path, and syncs it. After an error
+// the file is gone. After a crash, [OpenFile] refuses it.
+func Build(ctx context.Context, path string, src dump.Source) error {
+	return build(ctx, path, src, nil, func(*conn) error { return nil })
+}
+
+// BuildCopy is like [Build], but writes the backup that [Store.Copy] would. It ignores
+// o.Progress.
+func BuildCopy(ctx context.Context, path string, src dump.Source, o CopyOptions) error {
+	where := map[string]string{"alerts": "false", "deliveries": "state IN " + keptStates, "evidence_outbox": "state <> 'delivered'"}
+	if o.Redact {
+		where["deliveries"] = "false"
+	}
+	return build(ctx, path, src, where, func(c *conn) error {
+		if _, err := c.Exec(`UPDATE totals SET value = (SELECT count(*) FROM deliveries WHERE state || ' deliveries' = name)
+			WHERE name LIKE '% deliveries' OR name = 'delivered evidence'`); err != nil {
+			return err
+		}
+		return putConfig(tables.NewTx(c, nil, nil), o.Config)
+	})
+}
+
+// build limits the tables named in where to those conditions, and calls finish last.
+func build(ctx context.Context, path string, src dump.Source, where map[string]string, finish func(*conn) error) error {
+	list, err := Tables()
+	if err != nil {
+		return err
+	}
+	return writeSealed(ctx, path, func(*os.File) (err error) {
+		c, err := openConn(path, "rw", nil)
+		if err != nil {
+			return err
+		}
+		defer func() {
+			if c.Failed != nil { // otherwise the error is that of src
+				err = plain(err, path)
+			}
+			err = errors.Join(err, c.Close())
+		}()
+		setup := append(slices.Clone(newFile), "PRAGMA journal_mode = off", "PRAGMA synchronous = off", "PRAGMA cache_size = -8192", "BEGIN")
+		for _, query := range setup {
+			if err := c.Query(func(row) error { return nil }, query); err != nil {
+				return err
+			}
+		}
+		if err := createTables(c); err != nil {
+			return err
+		}
+		if err := fill(ctx, c, src, list, where); err != nil {
+			return err
+		}
+		if err := errors.Join(finish(c), vacuum(c, 0)); err != nil {
+			return err
+		}
+		_, err = c.Exec("COMMIT")
+		return err
+	})
+}
+
+// fill inserts the rows of the listed tables into an empty database.
+func fill(ctx context.Context, c *conn, src dump.Source, list []dump.Table, where map[string]string) error {
+	var args []any
+	for _, t := range list {
+		if condition, ok := where[t.Name]; ok {
+			t.Where = condition
+		}
+		insert := "INSERT INTO " + t.Name + " (" + strings.Join(t.Columns, ", ") + ") VALUES (?" + strings.Repeat(", ?", len(t.Columns)-1) + ")"
+		err := src(ctx, t, func(r dump.Row) error {
+			if t.Name == dump.Sequences { // it has no key, and the inserts before it added rows
+				if _, err := c.Exec("DELETE FROM sqlite_sequence WHERE name = ?", r[0]); err != nil {
+					return err
+				}
+			}
+			args = args[:0]
+			for _, v := range r {
+				args = append(args, v)
+			}
+			_, err := c.Exec(insert, args...)
+			return err
+		})
+		if code(err) == sqlite3.SQLITE_CONSTRAINT {
+			return fmt.Errorf("table %s of the store %w: %w", t.Name, ErrDamaged, err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// AccessOf returns the access record of src. It reads no mail and no live enrolments.
+func AccessOf(ctx context.Context, src dump.Source) (a Access, err error) {
+	err = readPart(ctx, src, map[string]string{
+		"meta": "", "rotations": "", "published_rotations": "", "deny": "", "deny_lists": "", "policies": "", dump.Sequences: "",
+		"enrolments": "revoked_at IS NOT NULL OR host_pubkey IN (SELECT old_pubkey FROM published_rotations)",
+		"state":      "name = '" + tables.StateLifted + "'",
+		"ops":        "op = 'rekey'",
+	}, func(r reader) (err error) { a, err = access(r); return err })
+	return a, err
+}
+
+// InfoOf returns the key, epoch and heartbeat of src.
+func InfoOf(ctx context.Context, src dump.Source) (in store.Info, err error) {
+	err = readPart(ctx, src, map[string]string{"meta": ""}, func(r reader) (err error) { in, err = r.Info(); return err })
+	return in, err
+}
+
+// RestoredPathsOf is [RestoredPaths] for src.
+func RestoredPathsOf(ctx context.Context, src dump.Source) (paths map[string]time.Time, err error) {
+	err = readPart(ctx, src, map[string]string{"state": "name = '" + stateRestored + "'"},
+		func(r reader) (err error) { paths, err = restoredPaths(r); return err })
+	return paths, err
+}
+
+// readPart runs fn on a copy in memory of the tables named in where.
+func readPart(ctx context.Context, src dump.Source, where map[string]string, fn func(reader) error) error {
+	list, err := Tables()
+	if err != nil {
+		return err
+	}
+	list = slices.DeleteFunc(list, func(t dump.Table) bool { _, ok := where[t.Name]; return !ok })
+	return inMemory(func(c *conn) error {
+		if err := fill(ctx, c, src, list, where); err != nil {
+			return err
+		}
+		return fn(reader{c})
+	})
+}
