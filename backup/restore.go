@@ -28,6 +28,8 @@ import (
 type RestoreOptions struct {
 	File     string // absolute path of the backup
 	StoreDir string
+	// Remote, if set, is replaced instead of the store in StoreDir.
+	Remote *Remote
 	// Source names the backup in the receipt, errors and logs, and for Consume,
 	// when File is a temporary copy of it. "" means File.
 	Source string
@@ -153,7 +155,7 @@ type restoring struct {
 
 func restore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt, err error) {
 	w := &restoring{
-		RestoreOptions: o, dry: dry, work: filepath.Join(o.StoreDir, restoreWork), db: filepath.Join(o.StoreDir, sqlite.FileName),
+		RestoreOptions: o, dry: dry, work: filepath.Join(o.currentDir(), restoreWork), db: filepath.Join(o.currentDir(), sqlite.FileName),
 	}
 	w.new = filepath.Join(w.work, sqlite.FileName)
 	w.defaults()
@@ -165,7 +167,7 @@ func restore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt,
 	if err := w.folders(); err != nil {
 		return RestoreReceipt{}, err
 	}
-	if err := SweepRestore(w.StoreDir); err != nil {
+	if err := SweepRestore(w.currentDir()); err != nil {
 		return RestoreReceipt{}, fmt.Errorf("sweep what an earlier restore left: %w", err)
 	}
 	if err := w.source(); err != nil {
@@ -420,6 +422,9 @@ func (w *restoring) replace(ctx context.Context) error {
 	if err := w.do("rollback", func() error { return w.keepOld(ctx) }); err != nil {
 		return fmt.Errorf("keep the replaced store: %w", err)
 	}
+	if w.Remote != nil {
+		return w.replaceRemote(ctx)
+	}
 	if err := w.do("aside", w.moveSidecars); err != nil {
 		return fmt.Errorf("move the replaced store's side files: %w", err)
 	}
@@ -436,7 +441,7 @@ func (w *restoring) replace(ctx context.Context) error {
 		doubt = fmt.Errorf("%w, but the device said of it: %w; look at the device before you start the relay", ErrRestored, err)
 	}
 	w.Log.Info("store restored", "from", w.Source, "epoch", w.r.To, "rollback", w.r.Rollback)
-	if err := errors.Join(w.do("keep", func() error { return finishRestore(w.StoreDir) }), w.do("prune", w.pruneRollbacks)); err != nil {
+	if err := errors.Join(w.do("keep", func() error { return finishRestore(w.work, w.StoreDir) }), w.do("prune", w.pruneRollbacks)); err != nil {
 		doubt = errors.Join(doubt, fmt.Errorf("%w, but not all is tidy: %w; the next start of the relay sees to it", ErrRestored, err))
 	}
 	if doubt != nil && w.r.Undo != "" {

@@ -53,7 +53,7 @@ func (w *restoring) checkCurrentKey(ctx context.Context, key wire.PublicKey) err
 
 // precedes reports whether rekeys led from the backup's key to key.
 func (w *restoring) precedes(ctx context.Context, key wire.PublicKey) (bool, error) {
-	former, err := sqlite.FormerKeys(ctx, w.StoreDir, key)
+	former, err := sqlite.FormerKeys(ctx, w.currentDir(), key)
 	for _, a := range w.records {
 		former = append(former, a.FormerKeys...)
 	}

@@ -188,7 +188,7 @@ func SweepRestore(storeDir string) error {
 	if err == nil || oldStands(work, db) {
 		return (&restoring{work: work, db: db}).discard()
 	}
-	return finishRestore(storeDir)
+	return finishRestore(work, storeDir)
 }
 
 // oldStands reports whether what was kept of the old store is the store itself,
@@ -241,9 +241,8 @@ func (w *restoring) putBack(dir string) error {
 }
 
 // finishRestore gives the replaced store its place and takes the work folder away.
-func finishRestore(storeDir string) error {
-	work, to := filepath.Join(storeDir, restoreWork), filepath.Join(storeDir, rollbackFolder)
-	from := filepath.Join(work, rollbackFolder)
+func finishRestore(work, storeDir string) error {
+	from, to := filepath.Join(work, rollbackFolder), filepath.Join(storeDir, rollbackFolder)
 	entries, err := os.ReadDir(from)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -50,6 +50,10 @@ func staleReason(last, now time.Time) string {
 	return ""
 }
 
+// KeepsEpoch reports whether a relay that starts at now keeps the epoch of a store with
+// this last heartbeat.
+func KeepsEpoch(heartbeat, now time.Time) bool { return staleReason(heartbeat, now) == "" }
+
 // clockJumped reports whether the age of a heartbeat suggests that the store's clock is
 // or was wrong. A running relay knows how much time has passed since its own heartbeat.
 func (r *Relay) clockJumped(age time.Duration) bool {

@@ -63,6 +63,7 @@ var choices = map[string]map[string][]string{
 	},
 	"agentmbx accounts dev":                   {"alg": {"EdDSA", "ES256"}},
 	"agentmbx relay log":                      {"op": connect.LogOps},
+	"agentmbx relay migrate":                  {"to": {"postgres", "postgresql", "sqlite"}},
 	"agentmbx relay admin log":                {"op": connect.LogOps},
 	"agentmbx relay admin jobs run":           {"": jobNames},
 	"agentmbx relay admin jobs runs":          {"": jobNames},

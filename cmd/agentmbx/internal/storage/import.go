@@ -32,6 +32,9 @@ type ImportResult struct {
 
 // Import creates a store from the database of a TypeScript relay.
 func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportOptions) (f ImportResult, err error) {
+	if s.DatabaseURL != "" {
+		return f, cmdutil.Refused(fmt.Errorf("an import creates an SQLite store, but %s is set: import without it, then set it and run agentmbx relay migrate --to postgres", config.EnvDatabaseURL))
+	}
 	secret := s.Key
 	if _, err := os.Stat(o.File); err != nil {
 		if isMissing(err) {

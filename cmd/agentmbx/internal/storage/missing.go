@@ -23,8 +23,16 @@ import (
 // lostStoreWait limits each search for the backups of a lost store.
 const lostStoreWait = 3 * time.Second
 
-func refuseEmpty(dir, why, next string) error {
-	return cmdutil.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty", dir, why, next))
+// location names the place of the store in a message.
+func location(s config.Settings) string {
+	if s.DatabaseURL != "" {
+		return "the PostgreSQL database"
+	}
+	return s.StoreDir
+}
+
+func refuseEmpty(s config.Settings, why, next string) error {
+	return cmdutil.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty", location(s), why, next))
 }
 
 // checkLostStore refuses to create a store where files show that there was one. The
@@ -39,21 +47,21 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 		entries, _ := os.ReadDir(filepath.Join(s.StoreDir, dir)) // most stores have no such folder
 		for _, e := range slices.Backward(entries) {
 			if name := strings.TrimSuffix(e.Name(), ".age"); strings.HasSuffix(name, ".db") {
-				return refuseEmpty(s.StoreDir, "there is a backup, "+filepath.Join(s.StoreDir, dir, e.Name()), next)
+				return refuseEmpty(s, "there is a backup, "+filepath.Join(s.StoreDir, dir, e.Name()), next)
 			}
 		}
 	}
 	list, err := safefile.Within(lostStoreWait, func() ([]backup.Entry, error) { return (&backup.Folder{Dir: s.BackupDir, Key: key}).List(ctx) })
 	if errors.Is(err, safefile.ErrNotResponding) { // status reports any other error of the folder
-		return refuseEmpty(s.StoreDir, "the backup folder "+s.BackupDir+" does not respond and may have its backups", "check the folder and restore one")
+		return refuseEmpty(s, "the backup folder "+s.BackupDir+" does not respond and may have its backups", "check the folder and restore one")
 	}
 	for _, e := range list {
 		if e.Ours || key.IsZero() && takenFrom(e.Receipt, s.StoreDir) {
-			return refuseEmpty(s.StoreDir, "there is a backup, "+e.Path, next)
+			return refuseEmpty(s, "there is a backup, "+e.Path, next)
 		}
 	}
 	if info, err := os.Stat(wal); err == nil && info.Size() > 0 {
-		return refuseEmpty(s.StoreDir, "its write-ahead log is there, "+wal, next)
+		return refuseEmpty(s, "its write-ahead log is there, "+wal, next)
 	}
 	return nil
 }
@@ -81,7 +89,7 @@ func checkBucket(ctx context.Context, s config.Settings, key wire.PublicKey, log
 			ours, err = len(list) > 0 && takenFrom(list[0].Receipt, s.StoreDir), errors.Join(err, listErr)
 		}
 		if ours {
-			return refuseEmpty(s.StoreDir, f.URL()+" has its backups or revocations", "restore them with MBX_RELAY_RESTORE_IF_EMPTY=true and the same MBX_RELAY_KEY")
+			return refuseEmpty(s, f.URL()+" has its backups or revocations", "restore them with MBX_RELAY_RESTORE_IF_EMPTY=true and the same MBX_RELAY_KEY")
 		}
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,9 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	}
 	if len(o.Reason) > 1000 {
 		return f, cmdutil.Usage(errors.New("--reason is too long: want at most 1000 bytes"))
+	}
+	if s.DatabaseURL != "" {
+		return rekeyDatabase(ctx, e, s, o)
 	}
 	if _, err := api.Dial(ctx, s.StoreDir); err == nil {
 		return f, cmdutil.Refused(fmt.Errorf("a relay runs on %s: stop it first", s.StoreDir))
@@ -97,12 +101,13 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 			return f, err
 		}
 	}
-	url := s.PublicURL
-	if url == "" {
-		url = "URL"
-	}
-	f.Confirm = fmt.Sprintf("agentmbx relay set %s --key %s", url, f.To)
+	f.Confirm = confirmCommand(s, f.To)
 	return f, nil
+}
+
+// confirmCommand returns the command that makes a host accept the new key.
+func confirmCommand(s config.Settings, fingerprint string) string {
+	return fmt.Sprintf("agentmbx relay set %s --key %s", cmp.Or(s.PublicURL, "URL"), fingerprint)
 }
 
 // recordRekey records the new epoch of a rekey as evidence, if that is on.
@@ -134,6 +139,8 @@ func afterFailedRekey(st *sqlite.Store, dir string) error {
 	return err
 }
 
+var errSameSecret = errors.New("MBX_RELAY_KEY holds the store's present key, and a relay would go on taking that: set it to the new key (agentmbx relay keygen)")
+
 // nextKey finds the key to change to, and says where it is.
 func nextKey(dir, secret, file string, present wire.PublicKey) (key wire.PrivateKey, source string, err error) {
 	var inEnv wire.PrivateKey
@@ -158,7 +165,7 @@ func nextKey(dir, secret, file string, present wire.PublicKey) (key wire.Private
 	case secret != "":
 		key, source = inEnv, "MBX_RELAY_KEY"
 		if key.Public() == present {
-			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY holds the store's present key, and a relay would go on taking that: set it to the new key (agentmbx relay keygen), or unset it to have a relay.key made"))
+			return key, "", cmdutil.Usage(fmt.Errorf("%w, or unset it to have a relay.key made", errSameSecret))
 		}
 	default:
 		if key, err = wire.GenerateKey(); err != nil {

@@ -46,17 +46,30 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	if err != nil {
 		return err
 	}
-	lock, err := restoreLock(ctx, s.StoreDir)
-	if err != nil {
-		return errors.Join(err, made())
-	}
 	show, finish := cmdutil.ProgressBar(e, "restore")
 	defer finish()
-	r.o.Lock, r.o.HadLock, r.o.Progress = lock, !lock.Made(), show
-	receipt, err := r.restore(ctx, source)
+	r.o.Progress = show
+	var receipt backup.RestoreReceipt
+	var lock *sqlite.Lock
+	if s.DatabaseURL != "" {
+		err = inDatabase(ctx, s, func(db *database) (err error) {
+			r.db = db
+			receipt, err = r.restore(ctx, source)
+			return err
+		})
+	} else if lock, err = restoreLock(ctx, s.StoreDir); err != nil {
+		return errors.Join(err, made())
+	} else {
+		r.o.Lock, r.o.HadLock = lock, !lock.Made()
+		receipt, err = r.restore(ctx, source)
+	}
 	finish()
-	if err != nil || o.DryRun { // the folder had no lock file, and is to tell that the next time, too
-		if err = errors.Join(restoreExit(err, "--identity FILE"), giveBack(lock, err), made()); err != nil {
+	if err != nil || o.DryRun {
+		var unlockErr error
+		if lock != nil { // a folder that had no lock file must not have one next time
+			unlockErr = giveBack(lock, err)
+		}
+		if err = errors.Join(restoreExit(err, "--identity FILE"), unlockErr, made()); err != nil {
 			return err
 		}
 		return report(receipt)
@@ -64,7 +77,10 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	// A reader that went away must not end the process before it said what it did.
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
-	if err := errors.Join(lock.Release(), report(receipt)); err != nil {
+	if lock != nil {
+		err = lock.Release()
+	}
+	if err := errors.Join(err, report(receipt)); err != nil {
 		return didRestore(receipt, err)
 	}
 	return nil
@@ -122,7 +138,7 @@ func restoreLock(ctx context.Context, dir string) (*sqlite.Lock, error) {
 		return nil, err
 	}
 	if _, err := api.Dial(ctx, dir); err == nil {
-		return nil, errors.Join(cmdutil.Refused(fmt.Errorf("RELAY_RUNNING: a relay answers on the socket of %s, though its lock file is gone: stop it first", dir)), lock.Undo())
+		return nil, errors.Join(cmdutil.Refused(fmt.Errorf("RELAY_RUNNING: a relay is listening on the admin socket in %s: stop it first", dir)), lock.Undo())
 	}
 	return lock, nil
 }

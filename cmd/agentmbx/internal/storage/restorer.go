@@ -30,6 +30,7 @@ type restorer struct {
 	s      config.Settings
 	o      backup.RestoreOptions
 	dryRun bool
+	db     *database // nil for SQLite
 
 	hadStore bool
 	folders  []*offsite.Folder // that may have revocation records
@@ -50,7 +51,9 @@ func newRestorer(s config.Settings, key wire.PrivateKey, identityFile, actor str
 
 // restore restores source, an absolute path or an s3:// URL.
 func (r *restorer) restore(ctx context.Context, source string) (_ backup.RestoreReceipt, err error) {
-	if r.hadStore, err = sqlite.Exists(r.s.StoreDir); err != nil {
+	if r.db != nil {
+		r.hadStore = r.db.Exists()
+	} else if r.hadStore, err = sqlite.Exists(r.s.StoreDir); err != nil {
 		return backup.RestoreReceipt{}, err
 	}
 	if !offsite.IsURL(source) {
@@ -153,6 +156,9 @@ func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (
 // restoreTemporary restores the file that write makes in a temporary folder.
 func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (backup.RestoreReceipt, error) {
 	dir := filepath.Join(r.s.StoreDir, downloadFolder)
+	if r.db != nil {
+		dir = filepath.Join(r.db.scratch, downloadFolder)
+	}
 	if err := errors.Join(os.RemoveAll(dir), owner.Mkdir(dir, 0o700)); err != nil {
 		return backup.RestoreReceipt{}, err
 	}
@@ -170,6 +176,11 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (backup
 	if o.Consume {
 		o.Source = r.s.RestoreFrom // not the backup that a prefix led to
 	}
+	if r.db != nil {
+		if err := r.db.prepareRestore(ctx, &o); err != nil {
+			return backup.RestoreReceipt{}, err
+		}
+	}
 	if r.dryRun {
 		return backup.Preview(ctx, o)
 	}
@@ -182,7 +193,9 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (backup
 	if note != "" {
 		receipt.Warnings = append(receipt.Warnings, note)
 	}
-	if err == nil && receipt.Rollback != "" && !r.backupFits() {
+	if err == nil && receipt.Rollback != "" && r.db != nil {
+		receipt.Warnings = append(receipt.Warnings, "the replaced store is kept only on this machine's disk: if that is temporary, copy "+receipt.Rollback+" elsewhere")
+	} else if err == nil && receipt.Rollback != "" && !r.backupFits() {
 		receipt.Warnings = append(receipt.Warnings, "there is not enough disk space for the next backup: move "+receipt.Rollback+" to another disk, or delete it")
 	}
 	return receipt, err
@@ -225,7 +238,7 @@ func (r *restorer) access(ctx context.Context, in store.Info) (list []sqlite.Acc
 }
 
 // writeConfig puts back the configuration file of a lost volume. Wherever that could
-// change a working setup, it writes the file under a name that is not read.
+// change a working setup or only one replica, it writes the file under a name that is not read.
 func (r *restorer) writeConfig(file []byte) (note string, err error) {
 	removed := r.newest != nil && len(r.newest.Config) == 0 // since the backup, perhaps on purpose
 	if r.newest != nil && !removed {
@@ -235,7 +248,7 @@ func (r *restorer) writeConfig(file []byte) (note string, err error) {
 		return "", nil
 	}
 	path := filepath.Join(r.s.StoreDir, backup.ConfigFile)
-	r.configActive = !r.hadStore && r.s.File == "" && !removed && config.FitsStore(file)
+	r.configActive = r.db == nil && !r.hadStore && r.s.File == "" && !removed && config.FitsStore(file)
 	note = "the configuration file was restored to " + path
 	if !r.configActive {
 		path += ".restored"

@@ -38,7 +38,8 @@ type startup struct {
 	e    cmdutil.Streams
 	s    config.Settings
 	key  wire.PrivateKey // zero if there is none yet
-	lock *sqlite.Lock
+	lock *sqlite.Lock    // for SQLite
+	db   *database       // for PostgreSQL
 	say  func(string)
 	log  *slog.Logger
 
@@ -48,6 +49,11 @@ type startup struct {
 // prepare does the restore that the settings ask for, or refuses to replace a lost store
 // with an empty one.
 func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err error) {
+	if !exists && u.db == nil {
+		if err := checkMigrated(u.s.StoreDir); err != nil {
+			return false, err
+		}
+	}
 	switch {
 	case u.s.RestoreFrom != "":
 		// Only the newest backup knows whether the setting is left over from an earlier restore.
@@ -78,7 +84,7 @@ func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err e
 	}
 	if _, onPlatform := config.Platform(); onPlatform && !u.s.Platform.Init {
 		return false, cmdutil.Refused(fmt.Errorf("there is no store in %s and nothing to restore in %s: if this is the first start, set MBX_RELAY_INIT=1; if not, correct MBX_BACKUP_URL",
-			u.s.StoreDir, u.s.BackupURL))
+			location(u.s), u.s.BackupURL))
 	}
 	if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
 		return false, err
@@ -93,7 +99,9 @@ func (u startup) restore(ctx context.Context, setting string, do func(*restorer,
 	u.say("a backup is being restored")
 	r, identityErr := newRestorer(u.s, u.key, "", setting, u.log)
 	show, finish := cmdutil.ProgressBar(u.e, "restore")
-	r.o.Lock, r.o.HadLock, r.o.Progress = u.lock, !u.lock.Made() || u.ownStore, show
+	if r.db, r.o.Progress = u.db, show; u.db == nil {
+		r.o.Lock, r.o.HadLock = u.lock, !u.lock.Made() || u.ownStore
+	}
 	receipt, restored, err := do(r, ctx)
 	finish()
 	switch {
@@ -118,10 +126,13 @@ func (u startup) restore(ctx context.Context, setting string, do func(*restorer,
 // restoreOnce restores what MBX_RELAY_RESTORE_FROM names, once for each value: a service
 // that restarts with the setting still in place must not lose what came since.
 func (r *restorer) restoreOnce(ctx context.Context) (receipt backup.RestoreReceipt, restored bool, err error) {
-	done, err := sqlite.RestoredPaths(r.s.StoreDir)
-	if at, ok := done[r.s.RestoreFrom]; err == nil && ok {
-		r.o.Log.Info("MBX_RELAY_RESTORE_FROM was restored before and is left alone; unset it, or name another file to restore that",
-			"file", r.s.RestoreFrom, "restored_at", wire.FormatTime(at))
+	var done map[string]time.Time
+	if r.db == nil {
+		done, err = sqlite.RestoredPaths(r.s.StoreDir)
+	} else if r.db.Exists() {
+		done, err = r.db.RestoredPaths(ctx)
+	}
+	if err == nil && restoredBefore(done, r.s.RestoreFrom, r.o.Log) {
 		return receipt, false, nil
 	}
 	// Restore refuses to replace a damaged store. One that is only unreachable may have
@@ -132,4 +143,14 @@ func (r *restorer) restoreOnce(ctx context.Context) (receipt backup.RestoreRecei
 	r.o.Consume = true
 	receipt, err = r.restore(ctx, r.s.RestoreFrom)
 	return receipt, true, err
+}
+
+// restoredBefore reports, and logs, whether source is one of the restored paths in done.
+func restoredBefore(done map[string]time.Time, source string, log *slog.Logger) bool {
+	at, ok := done[source]
+	if ok {
+		log.Info("MBX_RELAY_RESTORE_FROM was restored before and is left alone; unset it, or name another file to restore that",
+			"file", source, "restored_at", wire.FormatTime(at))
+	}
+	return ok
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -29,7 +29,7 @@ The order follows their numbers, not the clock. This also works when the store i
 	r := config.Bind(cmd, "store-dir", "backup-dir")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, _ []string) error {
-		if exists, err := sqlite.Exists(s.StoreDir); err == nil && !exists {
+		if exists, err := storage.Available(cmd.Context(), s); err == nil && !exists {
 			if list, err := listWithoutStore(cmd.Context(), s); err != nil {
 				return cmdutil.AdminError(err)
 			} else if len(list) > 0 || s.BackupURL != "" {

@@ -24,7 +24,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 func NewDrill(e cmdutil.Streams) *cobra.Command {
@@ -84,7 +83,7 @@ is kept. The exit code is 5 when a check fails.`,
 }
 
 func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
-	exists, err := sqlite.Exists(s.StoreDir)
+	exists, err := storage.Available(ctx, s)
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,11 @@ are bound to the current key. The next start of the relay takes a backup at once
 --force is required if the current store is damaged: its readable rows are merged,
 and a warning names each table that could not be read in full. It is also required
 if the store has a fresh heartbeat but never had a lock file. It never overrides a
-running relay, or a store that is only unreachable (its owner, its device).`,
+running relay, or a store that is only unreachable (its owner, its device).
+
+With MBX_RELAY_DATABASE_URL, it replaces the store in PostgreSQL, in one transaction.
+Stop every replica first. The store's folder needs space for the backup and for a copy
+of the replaced store.`,
 		Example: `  agentmbx relay restore ./data/backups/FILE.db --store-dir ./data --dry-run
   agentmbx relay restore ./data/backups/FILE.db --store-dir ./data`,
 		Args: cmdutil.NArgs(1, 1, "the backup to restore"),

@@ -98,7 +98,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	if want.Key, err = expectedKey(ctx, e, s); err != nil {
 		return err
 	}
-	want.FormerKeys, _ = sqlite.FormerKeys(ctx, s.StoreDir, want.Key) // without them, only the current key is accepted
+	want.FormerKeys, _ = storage.FormerKeys(ctx, s, want.Key) // without them, only the current key is accepted
 	if want.Identities, err = s.Identities(identity); err != nil {
 		return err
 	}

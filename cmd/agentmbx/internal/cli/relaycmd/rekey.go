@@ -30,8 +30,10 @@ of --key, else a new relay.key is made. A relay.key that stood there is kept as
 relay.key.FINGERPRINT.old. The relay has to be stopped. You are asked to type the
 store's present fingerprint, or give it with --confirm.
 
-Backups of before belong to the old key and can no longer be restored into this
-store: the next serve takes a new one.`,
+With MBX_RELAY_DATABASE_URL, stop every replica first and put the new key in
+MBX_RELAY_KEY: none is generated. The store's folder needs space for a copy of the store.
+
+Earlier backups can still be restored. The next start takes a new one.`,
 		Example: `  agentmbx relay rekey --store-dir ./data
   agentmbx relay rekey --store-dir ./data --confirm 1f3a-09bc-77d0-e214 --reason "relay.key was lost"`,
 	}

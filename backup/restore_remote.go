@@ -1,0 +1,37 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// Remote is a store in a database server that a restore replaces. The replaced store is
+// still kept as a file in the rollback folder.
+type Remote struct {
+	// Dir is a temporary folder inside StoreDir. If there is a store, the folder has a
+	// full copy of it, named as in a store's folder. The caller removes the folder.
+	Dir string
+	// Load loads the restored store from a file. The caller must make the change
+	// permanent only if [Restore] succeeds.
+	Load func(ctx context.Context, path string) error
+}
+
+// currentDir returns the folder that has the store to replace.
+func (o RestoreOptions) currentDir() string {
+	if o.Remote != nil {
+		return o.Remote.Dir
+	}
+	return o.StoreDir
+}
+
+// replaceRemote loads the new store and moves the copy of the old one to its place.
+func (w *restoring) replaceRemote(ctx context.Context) error {
+	if err := w.Remote.Load(ctx, w.new); err != nil {
+		return err
+	}
+	if err := errors.Join(finishRestore(w.work, w.StoreDir), w.pruneRollbacks()); err != nil {
+		return fmt.Errorf("keep the replaced store: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,112 @@
+package relaycmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+)
+
+// NewMigrate returns the command that moves a store between SQLite and PostgreSQL.
+func NewMigrate(e cmdutil.Streams) *cobra.Command {
+	var o storage.MigrateOptions
+	cmd := &cobra.Command{
+		Use:   "migrate",
+		Short: "Move a stopped relay between SQLite and PostgreSQL",
+		Long: `Move a stopped relay's store from the store's folder to the PostgreSQL database in
+MBX_RELAY_DATABASE_URL, or back. The relay key, the epoch, sequence numbers and queued
+mail stay the same. The source is verified first, and every table is compared at the end.
+
+The destination must have no store, and no relay may be running on either side. The
+command needs the relay's key, from MBX_RELAY_KEY or relay.key. If it is interrupted,
+run it again.
+
+The source is kept under another name, so that it cannot be served as a second copy:
+the file becomes relay.db.migrated, or the schema becomes agentmbx_relay_migrated_TIME.
+Delete it when you no longer need it. To go back, migrate in the other direction.
+
+Start the migration within 10 minutes of stopping the relay, and the relay within 10
+minutes of its end. Otherwise the epoch changes, and hosts resend unconfirmed mail.`,
+		Example: `  export MBX_RELAY_DATABASE_URL=postgres://relay@db.internal/relay
+  agentmbx relay migrate --to postgres --store-dir ./data --dry-run
+  agentmbx relay migrate --to postgres --store-dir ./data
+  agentmbx relay migrate --to sqlite --store-dir ./data`,
+	}
+	r := config.Bind(cmd, "store-dir")
+	cmd.Flags().StringVar(&o.To, "to", "", "the `backend` to move to: postgres or sqlite")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "copy and compare the store, then discard the copy")
+	asJSON := cmdutil.JSONFlag(cmd)
+	r.Run(func(s config.Settings, _ []string) error {
+		switch o.To {
+		case "":
+			return cmdutil.Usage(errors.New("--to is required: want postgres or sqlite"))
+		case "postgresql":
+			o.To = storage.ToPostgres
+		}
+		result, err := storage.Migrate(cmd.Context(), e, s, o)
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return cmdutil.PrintJSON(e.Out, result)
+		}
+		return printMigration(e.Out, result)
+	})
+	return cmd
+}
+
+func printMigration(out io.Writer, r storage.MigrateResult) error {
+	w := cmdutil.NewTable(out)
+	row := func(name, format string, args ...any) {
+		fmt.Fprintf(w, "%s\t%s\n", name, cmdutil.Printable(fmt.Sprintf(format, args...)))
+	}
+	heading, from, to, back := "migrated", "SQLite in "+r.Dir, "PostgreSQL", storage.ToSQLite
+	if r.To == storage.ToSQLite {
+		from, to, back = to, from, storage.ToPostgres
+	}
+	if r.DryRun {
+		heading = "would migrate"
+	}
+	row(heading, "from %s to %s", from, to)
+	row("relay key", "%s (from %s)", r.Fingerprint, r.KeySource)
+	if r.KeepsEpoch {
+		row("epoch", "%s, kept if the relay starts within 10 minutes", r.Epoch)
+	} else {
+		row("epoch", "%s; the last heartbeat is not recent, so the next start rotates it", r.Epoch)
+	}
+	row("contents", "%d hosts, %d items, %d bytes", r.Hosts, r.Items, r.ItemBytes)
+	var rows int64
+	for _, n := range r.Rows {
+		rows += n
+	}
+	if r.Resumed {
+		row("compared", "by the interrupted run")
+	} else {
+		row("compared", "%d tables, %d rows: identical", len(r.Rows), rows)
+	}
+	for _, warning := range r.Warnings {
+		row("WARNING", "%s", warning)
+	}
+	if r.DryRun {
+		row("next", "nothing was changed: run the command without --dry-run")
+		return w.Flush()
+	}
+	row("source", "set aside as %s", r.SetAside)
+	switch {
+	case r.To == storage.ToSQLite:
+		row("next", "unset %s and MBX_RELAY_DATABASE_DIRECT_URL, keep the relay key,", config.EnvDatabaseURL)
+		row("", "and run agentmbx relay serve --store-dir %s", r.Dir)
+	case r.KeySource == "MBX_RELAY_KEY":
+		row("next", "run agentmbx relay serve with %s and MBX_RELAY_KEY set", config.EnvDatabaseURL)
+	default:
+		row("next", "set MBX_RELAY_KEY to the contents of %s,", r.KeySource)
+		row("", "and run agentmbx relay serve with it and %s", config.EnvDatabaseURL)
+	}
+	row("to go back", "stop the relay and run agentmbx relay migrate --to %s --store-dir %s", back, r.Dir)
+	return w.Flush()
+}

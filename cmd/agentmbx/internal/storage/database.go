@@ -1,0 +1,200 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// scratchFolder, in the store's folder, holds temporary SQLite copies of the store.
+const scratchFolder = "transfer.partial"
+
+// database is exclusive access to the store in PostgreSQL. Restores, rekeys and migrations
+// export it to the scratch folder, work on that file, and load the result.
+type database struct {
+	*postgres.Transfer
+	scratch string
+	lock    *sqlite.Lock // of the scratch folder
+}
+
+// inDatabase runs fn in one transaction while no replica is live. The store's folder
+// must exist. The transaction's lock also guards the scratch folder.
+func inDatabase(ctx context.Context, s config.Settings, fn func(*database) error) error {
+	err := postgres.Exclusive(ctx, s.DatabaseURL, func(t *postgres.Transfer) (err error) {
+		db := &database{Transfer: t, scratch: filepath.Join(s.StoreDir, scratchFolder)}
+		if err := errors.Join(os.RemoveAll(db.scratch), owner.Mkdir(db.scratch, 0o700)); err != nil {
+			return err
+		}
+		defer os.RemoveAll(db.scratch) // the next run removes what is left
+		if db.lock, err = sqlite.AcquireLock(ctx, db.scratch, 0, nil); err != nil {
+			return err
+		}
+		defer func() { _ = db.lock.Release() }() // its file is removed anyway
+		return fn(db)
+	})
+	if errors.Is(err, postgres.ErrLive) {
+		return cmdutil.Refused(fmt.Errorf("RELAY_RUNNING: %w", err))
+	}
+	return err
+}
+
+// file is the path of the copy in the scratch folder.
+func (db *database) file() string { return filepath.Join(db.scratch, sqlite.FileName) }
+
+// export writes the store to db.file.
+func (db *database) export(ctx context.Context, show showProgress) error {
+	if err := os.Remove(db.file()); err != nil && !isMissing(err) {
+		return err
+	}
+	return db.Export(ctx, db.file(), show.stage("export"))
+}
+
+// editCopy runs fn on the copy in the scratch folder.
+func (db *database) editCopy(ctx context.Context, fn func(*sqlite.Store) error) error {
+	// Closing the store releases the lock. A restore, which needs it, does not follow.
+	st, err := sqlite.Open(ctx, sqlite.Options{Dir: db.scratch, Lock: db.lock})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(fn(st), st.Close()); err != nil {
+		return err
+	}
+	return sqlite.Fold(db.file())
+}
+
+// replace loads a store that has a new epoch, which the next start must keep.
+func (db *database) replace(ctx context.Context, path string, show showProgress) error {
+	if err := db.Load(ctx, path, show.stage("load")); err != nil {
+		return err
+	}
+	return db.Beat(ctx)
+}
+
+// prepareRestore makes o replace the store in the database.
+func (db *database) prepareRestore(ctx context.Context, o *backup.RestoreOptions) error {
+	if db.Exists() {
+		in, err := db.Info(ctx)
+		if err == nil && !o.Key.IsZero() {
+			err = checkKey(in.RelayKey, o.Key)
+		}
+		if err == nil {
+			err = db.export(ctx, o.Progress)
+		}
+		if sqlite.Damaged(err) {
+			return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL cannot be read, so nothing can be merged from it: %w into a new, empty database", err))
+		} else if err != nil {
+			return err
+		}
+	}
+	o.Lock, o.HadLock = db.lock, true
+	o.Remote = &backup.Remote{Dir: db.scratch, Load: func(ctx context.Context, path string) error { return db.replace(ctx, path, o.Progress) }}
+	return nil
+}
+
+func checkKey(bound, key wire.PublicKey) error {
+	if bound != key {
+		return fmt.Errorf("%w: it has %s, not %s: check MBX_RELAY_KEY and relay.key", sqlite.ErrOtherKey, bound.Fingerprint(), key.Fingerprint())
+	}
+	return nil
+}
+
+// showProgress updates a progress bar.
+type showProgress func(stage string, done, total int64)
+
+func (show showProgress) stage(name string) func(done, total int64) {
+	return func(done, total int64) { show(name, done, total) }
+}
+
+// prepareDatabase does the restore that the settings ask for, or refuses to replace a
+// lost store with an empty one. Of several concurrent starts, only one restores. It
+// reports whether the caller may create a store.
+func prepareDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, key wire.PrivateKey, say func(string), log *slog.Logger) (create bool, err error) {
+	if s.RestoreFrom == "" {
+		if exists, err := postgres.Exists(ctx, s.DatabaseURL); exists || err != nil {
+			return false, err
+		}
+	}
+	if err := sqlite.MakeFolder(s.StoreDir); err != nil {
+		return false, err
+	}
+	err = inDatabase(ctx, s, func(db *database) (err error) {
+		if !db.Exists() {
+			if err := checkEmptyDatabase(ctx, s, db); err != nil {
+				return err
+			}
+		}
+		_, err = startup{e: e, s: s, key: key, db: db, say: say, log: log}.prepare(ctx, db.Exists())
+		create = !db.Exists()
+		return err
+	})
+	if !errors.Is(err, postgres.ErrLive) {
+		return create, err
+	}
+	if s.RestoreFrom == "" { // another replica created the store meanwhile
+		return false, nil
+	}
+	var done map[string]time.Time
+	if err := viewDatabase(ctx, s, func(st *postgres.Store) (err error) { done, err = st.RestoredPaths(ctx); return err }); err != nil {
+		return false, err
+	}
+	if restoredBefore(done, s.RestoreFrom, log) {
+		return false, nil
+	}
+	return false, fmt.Errorf("MBX_RELAY_RESTORE_FROM: %w", err)
+}
+
+// viewDatabase runs fn on the store in PostgreSQL, whatever its key.
+func viewDatabase(ctx context.Context, s config.Settings, fn func(*postgres.Store) error) error {
+	st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL})
+	if err != nil {
+		return err
+	}
+	return errors.Join(fn(st), st.Close())
+}
+
+// optionalWait limits a query of the database that a command can do without.
+const optionalWait = 5 * time.Second
+
+// Available reports whether there is a store for the backup commands to use. They must
+// work after a database is lost, so one that cannot be reached counts as none.
+func Available(ctx context.Context, s config.Settings) (bool, error) {
+	if s.DatabaseURL == "" {
+		if exists, err := sqlite.Exists(s.StoreDir); exists || err != nil {
+			return exists, err
+		}
+		_, err := api.Dial(ctx, s.StoreDir) // a replica's folder has no store
+		return err == nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, optionalWait)
+	defer cancel()
+	exists, err := postgres.Exists(ctx, s.DatabaseURL)
+	return exists && err == nil, nil
+}
+
+// FormerKeys returns the fingerprints of the relay keys that the store had before key.
+func FormerKeys(ctx context.Context, s config.Settings, key wire.PublicKey) (list []string, err error) {
+	if s.DatabaseURL == "" {
+		return sqlite.FormerKeys(ctx, s.StoreDir, key)
+	}
+	ctx, cancel := context.WithTimeout(ctx, optionalWait)
+	defer cancel()
+	st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL, Key: key})
+	if err != nil {
+		return nil, err
+	}
+	a, err := st.Access(ctx)
+	return a.FormerKeys, errors.Join(err, st.Close())
+}

@@ -1,0 +1,153 @@
+package storage
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func (r *fixtureRelay) restore(file string, o RestoreOptions) (receipt backup.RestoreReceipt, err error) {
+	err = Restore(r.t.Context(), silent, r.s, file, o, func(got backup.RestoreReceipt) error { receipt = got; return nil })
+	return receipt, err
+}
+
+func TestRestoreIntoDatabase(t *testing.T) {
+	r := newFixtureRelay(t)
+	r.migrate(ToPostgres)
+	var host wire.PublicKey
+	r.editDatabase(func(tx store.Tx) error {
+		list, err := tx.LiveByName("alpha", 1)
+		if err == nil {
+			host = list[0].Key
+			_, err = tx.Revoke(host, time.Now())
+		}
+		return err
+	})
+	before, files := r.info(), r.files()
+
+	r.setReplica(time.Hour)
+	_, err := r.restore(r.backup(), RestoreOptions{Force: true})
+	r.wantError(err, cmdutil.CodeRefused, "RELAY_RUNNING")
+	r.setReplica(-time.Hour)
+	_, err = r.restore(r.path("agentmbx.yaml"), RestoreOptions{})
+	r.wantError(err, cmdutil.CodeUnhealthy, "not a good backup")
+	preview, err := r.restore(r.backup(), RestoreOptions{DryRun: true})
+	if err != nil || preview.Carried.Revocations != 1 || r.info() != before || !maps.Equal(r.files(), files) {
+		t.Errorf("dry run: got %+v, %v; want one revocation and no change", preview, err)
+	}
+
+	receipt, err := r.restore(r.backup(), RestoreOptions{})
+	r.check(err)
+	if epoch := r.info().Epoch; epoch != receipt.To || epoch == before.Epoch || receipt.From != before.Epoch {
+		t.Errorf("got epoch %s and %+v; want a new one after %s", epoch, receipt, before.Epoch)
+	}
+	r.editDatabase(func(tx store.Tx) error {
+		e, err := tx.Enrolment(host)
+		if e.Live() {
+			t.Error("the restore admitted a revoked host")
+		}
+		return err
+	})
+	if filepath.Dir(receipt.Rollback) != r.path("rollback") || strings.Contains(receipt.Undo, scratchFolder) {
+		t.Errorf("got rollback copy %s and command %q", receipt.Rollback, receipt.Undo)
+	}
+	if undone, err := r.restore(receipt.Rollback, RestoreOptions{}); err != nil || undone.BackupEpoch != before.Epoch {
+		t.Errorf("restore the rollback copy: got %+v, %v", undone, err)
+	}
+}
+
+func TestConcurrentStartsRestoreOnce(t *testing.T) {
+	r := newFixtureRelay(t)
+	shared := t.TempDir()
+	startAll := func() (restores int) {
+		var all sync.WaitGroup
+		for _, dir := range []string{shared, shared, t.TempDir()} {
+			all.Go(func() {
+				if create, err := r.start(dir); create || err != nil {
+					t.Errorf("got %v, %v; want a store", create, err)
+				}
+			})
+		}
+		all.Wait()
+		r.editDatabase(func(tx store.Tx) error {
+			log, err := tx.Log("restore", 0, 10)
+			restores = len(log)
+			return err
+		})
+		return restores
+	}
+	r.s.RestoreFrom = r.backup()
+	if n := startAll(); n != 1 {
+		t.Errorf("got %d restores into an empty database; want 1", n)
+	}
+	r.setReplica(time.Hour)
+	if n := startAll(); n != 1 {
+		t.Errorf("got %d restores after starts beside a live replica; want 1", n)
+	}
+	r.s.RestoreFrom = filepath.Join(t.TempDir(), "another.db")
+	r.check(copyFile(r.backup(), r.s.RestoreFrom))
+	_, err := r.start(shared)
+	r.wantError(err, cmdutil.CodeRefused, "RELAY_RUNNING")
+	r.setReplica(-time.Hour)
+	if n := startAll(); n != 2 {
+		t.Errorf("got %d restores after starts with another file; want 2", n)
+	}
+}
+
+func TestStartRefusesToReplaceALostDatabase(t *testing.T) {
+	r := newFixtureRelay(t)
+	r.s.BackupDir = r.path("backups")
+	_, err := r.start(t.TempDir())
+	r.wantError(err, cmdutil.CodeRefused, "no store in the PostgreSQL database")
+	r.s.Platform.Init = true
+	if create, err := r.start(t.TempDir()); !create || err != nil || r.hasDatabase() {
+		t.Errorf("with MBX_RELAY_INIT: got %v, %v; want permission to create a store", create, err)
+	}
+}
+
+func TestRekeyDatabase(t *testing.T) {
+	r := newFixtureRelay(t)
+	r.migrate(ToPostgres)
+	before := r.info()
+	rekey := func() (RekeyResult, error) {
+		return Rekey(t.Context(), silent, r.s, RekeyOptions{Confirm: func(string) error { return nil }})
+	}
+	for _, r.s.Key = range []string{"", r.key.Seed()} {
+		_, err := rekey()
+		r.wantError(err, cmdutil.CodeUsage, "agentmbx relay keygen")
+	}
+	next, err := wire.GenerateKey()
+	r.check(err)
+	r.s.Key = next.Seed()
+	r.setReplica(time.Hour)
+	_, err = rekey()
+	r.wantError(err, cmdutil.CodeRefused, "RELAY_RUNNING")
+	r.setReplica(-time.Hour)
+	_, err = r.restore(r.backup(), RestoreOptions{})
+	r.wantError(err, cmdutil.CodeRefused, "another relay key")
+
+	result, err := rekey()
+	r.check(err)
+	if in := r.info(); in.RelayKey != next.Public() || in.Epoch != result.Epoch || in.Epoch == before.Epoch || result.Confirm == "" {
+		t.Errorf("got %+v and %+v; want the new key and a new epoch", in, result)
+	}
+	if former, err := FormerKeys(t.Context(), r.s, next.Public()); !slices.Equal(former, []string{r.key.Public().Fingerprint()}) {
+		t.Errorf("got former keys %v, %v", former, err)
+	}
+	if _, err := os.Stat(r.path(scratchFolder)); !isMissing(err) {
+		t.Errorf("the scratch folder: got %v; want it removed", err)
+	}
+	if _, err := r.restore(r.backup(), RestoreOptions{}); err != nil || r.info().RelayKey != next.Public() {
+		t.Errorf("restore a backup from before the rekey: got %v and %+v", err, r.info())
+	}
+}

@@ -1,0 +1,136 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// The backends that a store can be migrated to.
+const (
+	ToPostgres = "postgres"
+	ToSQLite   = "sqlite"
+)
+
+// MigrateOptions configures Migrate.
+type MigrateOptions struct {
+	To     string // ToPostgres or ToSQLite
+	DryRun bool
+	Step   func(name string) error // for tests: called after each step, and fails it
+}
+
+// MigrateResult is what `relay migrate --json` prints.
+type MigrateResult struct {
+	To          string `json:"to"`
+	DryRun      bool   `json:"dry_run"`
+	Dir         string `json:"store_dir"`
+	Fingerprint string `json:"fingerprint"`
+	KeySource   string `json:"key_source"`
+	Epoch       string `json:"epoch"`
+	// KeepsEpoch is false if the relay had been stopped for so long that its next start
+	// rotates the epoch.
+	KeepsEpoch bool  `json:"keeps_epoch"`
+	Hosts      int64 `json:"hosts"`
+	Items      int64 `json:"items"`
+	ItemBytes  int64 `json:"item_bytes"`
+	// Rows has the size of each table that was compared.
+	Rows map[string]int64 `json:"rows,omitempty"`
+	// Resumed is set if an interrupted run had already copied and compared the store.
+	Resumed  bool     `json:"resumed,omitempty"`
+	SetAside string   `json:"set_aside,omitempty"` // the file or schema that keeps the source
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// migration is one run of Migrate. It holds the lock of the store's folder.
+type migration struct {
+	MigrateOptions
+	s      config.Settings
+	key    wire.PublicKey
+	show   showProgress
+	result MigrateResult
+}
+
+// Migrate moves a stopped relay's store between SQLite and PostgreSQL, and sets the source
+// aside. At no point can both be served; migrate_files.go lists the states in between.
+func Migrate(ctx context.Context, e cmdutil.Streams, s config.Settings, o MigrateOptions) (MigrateResult, error) {
+	if s.DatabaseURL == "" {
+		return MigrateResult{}, cmdutil.Usage(fmt.Errorf("a migration requires the PostgreSQL database: set %s", config.EnvDatabaseURL))
+	}
+	if o.Step == nil {
+		o.Step = func(string) error { return nil }
+	}
+	removeFolder, err := makeFolder(s.StoreDir)
+	if err != nil {
+		return MigrateResult{}, err
+	}
+	lock, err := restoreLock(ctx, s.StoreDir)
+	if err != nil {
+		return MigrateResult{}, errors.Join(err, removeFolder())
+	}
+	show, finish := cmdutil.ProgressBar(e, "migrate")
+	defer finish()
+	m := &migration{MigrateOptions: o, s: s, show: show, result: MigrateResult{To: o.To, DryRun: o.DryRun, Dir: s.StoreDir}}
+	if err = m.run(ctx); err == nil && !o.DryRun {
+		return m.result, lock.Release()
+	}
+	if err != nil && ctx.Err() != nil {
+		err = errors.New("the migration was interrupted: run the command again")
+	}
+	return m.result, errors.Join(WithExitCode(err), lock.Undo(), removeFolder())
+}
+
+func (m *migration) run(ctx context.Context) error {
+	if relay.KeyStaged(m.s.StoreDir) {
+		return cmdutil.Refused(fmt.Errorf("a rekey in %s was interrupted: start and stop the relay without %s to finish it", m.s.StoreDir, config.EnvDatabaseURL))
+	}
+	key, source, err := relay.LoadKey(m.s.StoreDir, m.s.Key, true)
+	if err != nil {
+		return BadSecret(m.s.Key, err)
+	}
+	m.key, m.result.Fingerprint, m.result.KeySource = key.Public(), key.Public().Fingerprint(), source
+	if m.To == ToSQLite {
+		return m.toSQLite(ctx)
+	}
+	return m.toPostgres(ctx)
+}
+
+// verify refuses a store file that has another key or is damaged. name describes it.
+func (m *migration) verify(ctx context.Context, path, name string) (store.Info, error) {
+	report, err := backup.Verify(ctx, path, backup.Want{Progress: func(stage string, done, total int64) { m.show("verify: "+stage, done, total) }})
+	if err != nil {
+		return store.Info{}, err
+	}
+	if !report.Good {
+		return store.Info{}, damagedSource(name, report.Fault())
+	}
+	m.result.Epoch = report.Info.Epoch
+	m.result.Hosts, m.result.Items, m.result.ItemBytes = report.Totals.Enrolments, report.Totals.Items, report.Totals.Bytes
+	return report.Info, checkKey(report.Info.RelayKey, m.key)
+}
+
+func damagedSource(name, fault string) error {
+	return cmdutil.Unhealthy(fmt.Errorf("%s is damaged and was not migrated: %s; restore a backup with agentmbx relay restore", name, fault))
+}
+
+func (m *migration) path(name string) string { return filepath.Join(m.s.StoreDir, name) }
+
+func (m *migration) has(name string) bool { return present(m.path(name)) }
+
+// present treats a file that cannot be examined as present.
+func present(path string) bool {
+	_, err := os.Lstat(path)
+	return !isMissing(err)
+}
+
+func (m *migration) warn(format string, args ...any) {
+	m.result.Warnings = append(m.result.Warnings, fmt.Sprintf(format, args...))
+}

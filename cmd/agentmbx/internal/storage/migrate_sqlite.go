@@ -1,0 +1,113 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+const storeInDatabase = "the store in PostgreSQL"
+
+// toSQLite moves the store in the database into a folder that has none.
+func (m *migration) toSQLite(ctx context.Context) error {
+	if err := checkInterrupted(m.s.StoreDir, ToSQLite); err != nil {
+		return err
+	}
+	target := m.path(sqlite.FileName)
+	exists, err := sqlite.Exists(m.s.StoreDir)
+	if err != nil {
+		return err
+	}
+	if exists || present(target+"-wal") || present(target+"-journal") { // SQLite would apply those to the new file
+		return cmdutil.Refused(fmt.Errorf("%s already has an SQLite store or its log: move %s* away, or choose another --store-dir", m.s.StoreDir, sqlite.FileName))
+	}
+	if err := inDatabase(ctx, m.s, func(db *database) error {
+		if db.Exists() {
+			return m.export(ctx, db)
+		}
+		return m.resumeExport(ctx, db)
+	}); err != nil || m.DryRun {
+		return err
+	}
+	if err := m.Step("committed"); err != nil {
+		return err
+	}
+	if err := m.archiveMigrated(); err != nil {
+		return err
+	}
+	return m.rename(m.path(incomingFile), target)
+}
+
+// export copies the store to incomingFile and sets it aside. The caller commits.
+func (m *migration) export(ctx context.Context, db *database) error {
+	if rewound, err := db.Rewound(ctx); err != nil {
+		return err
+	} else if rewound {
+		return cmdutil.Refused(errors.New("the database failed over or was restored since a replica last ran, and may have lost mail: start and stop one replica, which rotates the epoch, then migrate"))
+	}
+	in, err := db.Info(ctx)
+	if err != nil {
+		return err
+	}
+	if err := checkKey(in.RelayKey, m.key); err != nil {
+		return err
+	}
+	began, err := db.Now(ctx)
+	if err != nil {
+		return err
+	}
+	if err := db.export(ctx, m.show); sqlite.Damaged(err) {
+		return damagedSource(storeInDatabase, err.Error())
+	} else if err != nil {
+		return err
+	}
+	if err := m.Step("copied"); err != nil {
+		return err
+	}
+	if _, err := m.verify(ctx, db.file(), storeInDatabase); err != nil {
+		return err
+	}
+	if m.result.Rows, err = db.Compare(ctx, db.file(), m.show.stage("compare")); err != nil {
+		return err
+	}
+	m.result.KeepsEpoch = relay.KeepsEpoch(in.Heartbeat, began)
+	schema, err := db.SetAside(ctx) // a dry run also finds a missing privilege
+	if err != nil || m.DryRun {
+		db.Discard()
+		return err
+	}
+	m.result.SetAside = schema
+	if m.result.KeepsEpoch {
+		if err := db.editCopy(ctx, func(st *sqlite.Store) error {
+			return st.Update(ctx, func(tx store.Tx) error { return tx.SetHeartbeat(time.Now()) })
+		}); err != nil {
+			return err
+		}
+	}
+	if err := m.rename(db.file(), m.path(incomingFile)); err != nil {
+		return err
+	}
+	return m.Step("renamed")
+}
+
+// resumeExport accepts the file of a run that was interrupted after its commit.
+func (m *migration) resumeExport(ctx context.Context, db *database) (err error) {
+	if m.result.SetAside, err = db.SetAsideSchema(ctx); err != nil {
+		return err
+	}
+	if m.result.SetAside == "" {
+		return errEmptyDatabase
+	}
+	if !m.has(incomingFile) {
+		return cmdutil.Refused(fmt.Errorf("%s was already migrated to SQLite, into another folder: serve that folder", storeInDatabase))
+	}
+	in, err := m.verify(ctx, m.path(incomingFile), m.path(incomingFile))
+	m.result.Resumed, m.result.KeepsEpoch = true, relay.KeepsEpoch(in.Heartbeat, time.Now())
+	return err
+}

@@ -1,0 +1,63 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s", sqlite.ErrNoStore, config.EnvDatabaseURL)
+
+// rekeyDatabase is Rekey for PostgreSQL. It never generates the key: this machine's disk
+// may be temporary, and every replica needs the key.
+func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOptions) (f RekeyResult, err error) {
+	if s.Key == "" && o.KeyFile == "" {
+		return f, cmdutil.Usage(errors.New("a rekey of a PostgreSQL store requires the new key: generate one with agentmbx relay keygen, and set MBX_RELAY_KEY to it"))
+	}
+	removeFolder, err := makeFolder(s.StoreDir)
+	if err != nil {
+		return f, err
+	}
+	err = inDatabase(ctx, s, func(db *database) error {
+		if !db.Exists() {
+			return errEmptyDatabase
+		}
+		in, err := db.Info(ctx)
+		if err != nil {
+			return err
+		}
+		next, source, err := nextKey(s.StoreDir, s.Key, o.KeyFile, in.RelayKey)
+		if errors.Is(err, errSameSecret) {
+			return cmdutil.Usage(errSameSecret)
+		} else if err != nil {
+			return err
+		}
+		if f.KeySource = source; s.Key == "" {
+			f.KeySource = o.KeyFile
+		}
+		if err := o.Confirm(in.RelayKey.Fingerprint()); err != nil {
+			return err
+		}
+		show, finish := cmdutil.ProgressBar(e, "rekey")
+		defer finish()
+		if err := db.export(ctx, show); err != nil {
+			return err
+		}
+		if err := db.editCopy(ctx, func(st *sqlite.Store) (err error) {
+			f.Rekeyed, err = st.RekeyThen(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s))
+			return err
+		}); err != nil {
+			return err
+		}
+		return db.replace(ctx, db.file(), show)
+	})
+	if err == nil {
+		f.Confirm = confirmCommand(s, f.To)
+	}
+	return f, errors.Join(WithExitCode(err), removeFolder())
+}
