@@ -60,7 +60,7 @@ func (r *rig) reject(h *wiretest.Host) {
 
 func (r *rig) pendingHosts() (list []relay.JoinRequest) {
 	r.t.Helper()
-	ok(r.t, "list", r.store.View(r.t.Context(), func(v store.Reader) (err error) { list, err = r.relay.Pending(v); return err }))
+	r.view(func(v store.Reader) (err error) { list, err = r.relay.Pending(v); return err })
 	return list
 }
 

@@ -18,7 +18,11 @@ import (
 // view reads the store itself.
 func (r *rig) view(fn func(v store.Reader) error) {
 	r.t.Helper()
-	if err := r.store.View(context.Background(), fn); err != nil {
+	var st store.Store = r.store
+	if r.shared != nil {
+		st = r.shared
+	}
+	if err := st.View(context.Background(), fn); err != nil {
 		r.t.Fatalf("view: %v", err)
 	}
 }

@@ -45,6 +45,8 @@ type rig struct {
 	relay *relay.Relay
 	full  atomic.Bool // the device
 	setup setup
+
+	shared *lossyStore // a replica has this in place of store
 }
 
 func (r *rig) free(dir string) (free, size int64, err error) {

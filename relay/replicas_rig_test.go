@@ -1,0 +1,121 @@
+package relay_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// cluster is a PostgreSQL database for replicas.
+type cluster struct {
+	t   *testing.T
+	url string
+	key wire.PrivateKey
+}
+
+func newCluster(t *testing.T) cluster {
+	t.Parallel()
+	return cluster{t, pgtest.URL(t), must(wire.GenerateKey())}
+}
+
+// twoReplicas starts two replicas on a new database.
+func twoReplicas(t *testing.T, change ...func(*setup)) (a, b *rig) {
+	c := newCluster(t)
+	return c.start(change...), c.start(change...)
+}
+
+// open returns a rig with its own connections and no relay. Its clock is stopped at the
+// real time, which the database also uses.
+func (c cluster) open(change ...func(*setup)) *rig {
+	r := &rig{t: c.t, key: c.key, clock: &clock{}}
+	r.clock.Set(time.Now())
+	r.setup.Options = relay.Options{Key: c.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: r.clock.Now}
+	for _, f := range change {
+		f(&r.setup)
+	}
+	o := postgres.Options{URL: c.url, Key: c.key.Public(), SeqNow: func() int64 { return 0 }}
+	if !r.setup.Birth.IsZero() {
+		o.Now = func() time.Time { return r.setup.Birth }
+	}
+	r.shared = &lossyStore{Store: pgtest.Open(c.t, o)}
+	r.setup.Store = r.shared
+	return r
+}
+
+func (c cluster) start(change ...func(*setup)) *rig {
+	r := c.open(change...)
+	r.relay = must(relay.New(c.t.Context(), r.setup.Options))
+	return r
+}
+
+// lossyStore can report a successful commit as unknown.
+type lossyStore struct {
+	*postgres.Store
+	loseIn atomic.Int64 // n affects the nth commit from now
+}
+
+func (s *lossyStore) Update(ctx context.Context, fn func(store.Tx) error) error {
+	err := s.Store.Update(ctx, fn)
+	if err == nil && s.loseIn.Add(-1) == 0 {
+		return store.ErrUnknownOutcome
+	}
+	return err
+}
+
+// beatAll runs the heartbeat job of each replica.
+func beatAll(replicas ...*rig) {
+	for _, r := range replicas {
+		r.t.Helper()
+		ok(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
+		ok(r.t, "record stats", r.relay.RecordStats(r.t.Context()))
+	}
+}
+
+// ageHeartbeat makes the stored heartbeat as old as a restore or a clock jump would.
+func (r *rig) ageHeartbeat(age time.Duration) {
+	r.t.Helper()
+	ok(r.t, "set the heartbeat", r.shared.Update(r.t.Context(), func(tx store.Tx) error { return tx.SetHeartbeat(time.Now().Add(-age)) }))
+}
+
+// idleSignal is a page budget that reports when its pull starts to wait.
+type idleSignal func()
+
+func (idleSignal) Reserve(int64) bool { return true }
+func (f idleSignal) Idle()            { f() }
+
+// startPoll returns when a long poll of h is waiting. The result waits for the poll to
+// end, and fails the test if nothing woke it.
+func (r *rig) startPoll(h *wiretest.Host) (result func() (relay.Page, error)) {
+	r.t.Helper()
+	who, idle, done := r.caller(h), make(chan struct{}), make(chan struct{})
+	ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
+	var page relay.Page
+	var err error
+	go func() {
+		defer close(done)
+		defer cancel()
+		page, err = r.relay.PullWithin(ctx, who, relay.PullQuery{Wait: time.Hour}, idleSignal(sync.OnceFunc(func() { close(idle) })))
+	}()
+	select {
+	case <-idle:
+	case <-done:
+		r.t.Fatalf("the poll of %s did not wait: %v", h.Name, err)
+	}
+	return func() (relay.Page, error) {
+		r.t.Helper()
+		if <-done; ctx.Err() == context.DeadlineExceeded {
+			r.t.Fatalf("the poll of %s was not woken", h.Name)
+		}
+		return page, err
+	}
+}

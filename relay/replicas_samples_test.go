@@ -1,0 +1,129 @@
+package relay_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// pushMalformed pushes an item that counts as both a refusal and a rejection.
+func (r *rig) pushMalformed(from, target *wiretest.Host) {
+	r.t.Helper()
+	prefix(r.t, "status", r.push(from, item("envelope", "junk", to(target, []byte("junk"))))[0].Status, "rejected:")
+}
+
+// wantSamples checks the counts of the refusals and of the rejection totals by sender.
+func (r *rig) wantSamples(what string, want map[wire.PublicKey]int64) {
+	r.t.Helper()
+	refusals, rejections := map[wire.PublicKey]int64{}, map[wire.PublicKey]int64{}
+	for _, x := range must(r.relay.Refusals(r.t.Context())) {
+		refusals[x.Sender] += x.Count
+	}
+	for _, x := range must(r.relay.Rejections(r.t.Context())) {
+		rejections[x.Sender] += x.Count
+	}
+	same(r.t, what+": refusals", fmt.Sprint(refusals), fmt.Sprint(want))
+	same(r.t, what+": rejections", fmt.Sprint(rejections), fmt.Sprint(want))
+}
+
+func TestReplicasMergeRejections(t *testing.T) {
+	a, b := twoReplicas(t)
+	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	a.pushMalformed(alpha, beta)
+	b.clock.Add(time.Minute)
+	b.pushMalformed(alpha, beta)
+	b.pushMalformed(beta, alpha)
+	b.wantSamples("its own, before a heartbeat", map[wire.PublicKey]int64{alpha.Pub(): 1, beta.Pub(): 1})
+	beatAll(b, a, b, a) // the older ones arrive last
+	for _, r := range []*rig{a, b} {
+		r.wantSamples("merged", map[wire.PublicKey]int64{alpha.Pub(): 2, beta.Pub(): 1})
+	}
+	for _, x := range must(a.relay.RejectedItems(t.Context(), func(id string) bool { return id == "junk" })) {
+		if x.Sender == alpha.Pub() {
+			same(t, "item", fmt.Sprint(x.Count, x.FirstAt, x.LastAt), fmt.Sprint(2, a.clock.Now(), b.clock.Now()))
+		}
+	}
+
+	b.pushMalformed(alpha, beta)
+	next := a.rotated(alpha)
+	beatAll(a, b)
+	a.wantSamples("after a rotation", map[wire.PublicKey]int64{next.Pub(): 3, beta.Pub(): 1})
+
+	ids := []int64{must(a.relay.Refusals(t.Context()))[0].ID}
+	same(t, "dismissed", must(b.relay.Dismiss(t.Context(), ids, operator)), 1)
+	beatAll(a, b)
+	same(t, "refusals left", len(must(a.relay.Refusals(t.Context()))), 1)
+}
+
+func TestReplicasForgetPurgedAndOldRejections(t *testing.T) {
+	a, b := twoReplicas(t, withAccounts)
+	doomed, outsider := a.enrol("doomed", "acme"), a.enrol("outsider")
+	b.pushMalformed(doomed, outsider)
+	beatAll(b)
+	b.pushMalformed(doomed, outsider) // still in memory during the purge
+	a.purge("acme")
+	beatAll(b)
+	a.wantSamples("after the purge", nil)
+
+	b.clock.Add(-b.relay.DedupHorizon() - day)
+	b.pushMalformed(outsider, outsider)
+	beatAll(b)
+	same(t, "rejections before the sweep", len(must(a.relay.Rejections(t.Context()))), 1)
+	a.sweep()
+	same(t, "rejections after the sweep", len(must(a.relay.Rejections(t.Context()))), 0)
+}
+
+func TestReplicasCountOnceAfterAnUnknownCommit(t *testing.T) {
+	a, b := twoReplicas(t)
+	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	var sent int64
+	// Each round loses the result of the next commit of the heartbeat job, until none is left.
+	for lost := true; lost; {
+		for _, r := range []*rig{a, b} {
+			r.pushed(alpha, mail(alpha, beta), "accepted")
+			r.pushMalformed(alpha, beta)
+			sent++
+		}
+		a.shared.loseIn.Store(sent / 2)
+		_, _ = a.relay.Beat(t.Context()), a.relay.RecordStats(t.Context())
+		lost = a.shared.loseIn.Swap(0) <= 0
+		beatAll(b, a)
+	}
+	b.wantSamples("samples", map[wire.PublicKey]int64{alpha.Pub(): sent})
+	for _, r := range []*rig{a, b} {
+		total := must(r.relay.Stats(t.Context(), r.clock.Now().Add(-time.Hour), 0)).Total.Values
+		same(t, "accepted and rejected", fmt.Sprint(total.Accepted, total.Rejected), fmt.Sprint(sent, sent))
+	}
+
+	b.clock.Add(3 * relay.ActivitySlot)
+	b.view(func(v store.Reader) error {
+		activity := must(b.relay.TotalActivity(v))
+		var recent int64
+		for _, n := range activity.Accepted[:relay.ActivitySlots-2] {
+			recent += n
+		}
+		same(t, "activity", fmt.Sprint(recent, activity.TotalAccepted), fmt.Sprint(sent, sent))
+		return nil
+	})
+}
+
+func TestReplicasReportEachOthersFullQueues(t *testing.T) {
+	a, b := twoReplicas(t, limits(func(l *relay.Limits) { l.MaxQueueBytes = 10 }))
+	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	// The queues stay empty, so only the rejecting replica knows that they are full.
+	prefix(t, "status", a.push(alpha, mail(alpha, beta))[0].Status, "rejected:quota")
+	prefix(t, "status", b.push(beta, mail(beta, alpha))[0].Status, "rejected:quota")
+	beatAll(a, b)
+	for _, r := range []*rig{a, b} {
+		r.view(func(v store.Reader) error {
+			list := must(r.relay.FullQueues(v))
+			same(t, "two full queues", len(list) == 2 && list[0].Full && list[1].Full, true)
+			return nil
+		})
+	}
+}

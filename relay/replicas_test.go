@@ -1,0 +1,222 @@
+package relay_test
+
+import (
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+func TestReplicasWakeEachOther(t *testing.T) {
+	c := newCluster(t)
+	a, b, ctx := c.start(withAccounts), c.start(withAccounts), t.Context()
+	detached := relay.Detached(c.open().setup.Options)
+
+	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	result, it := b.startPoll(beta), mail(alpha, beta)
+	a.pushed(alpha, it, "accepted")
+	same(t, "mail", seqs(must(result()).Items), "1:"+it.ID)
+
+	result = b.startPoll(alpha)
+	epoch := must(a.relay.RotateEpoch(ctx, "ann", "a test"))
+	same(t, "epoch", must(result()).Epoch, epoch)
+
+	for account, tt := range map[string]struct {
+		end  func(h *wiretest.Host)
+		code string
+	}{
+		"revoke":   {a.revoke, ""},
+		"detached": {func(h *wiretest.Host) { must(detached.RevokeHost(ctx, h.Pub(), operator)) }, ""},
+		"rotate":   {func(h *wiretest.Host) { a.rotated(h) }, ""},
+		"forget":   {func(h *wiretest.Host) { a.forget(h) }, ""},
+		"block":    {func(h *wiretest.Host) { must(a.relay.Block(ctx, h.Pub(), time.Time{}, operator)) }, "DENIED"},
+		"account":  {func(*wiretest.Host) { must(a.relay.BlockAccount(ctx, "account", operator)) }, "DENIED"},
+		"purge":    {func(*wiretest.Host) { must(a.relay.StartPurge(ctx, "purge", operator)) }, "DENIED"},
+	} {
+		h := a.enrol(account, account)
+		result := b.startPoll(h) // this also caches the caller
+		tt.end(h)
+		_, err := b.hop(h)
+		refused(t, account+": the next request", err, relay.Unauthorized, tt.code)
+		_, err = result()
+		refused(t, account+": the long poll", err, relay.Unauthorized, tt.code)
+	}
+}
+
+func TestReplicasShareMaintenanceMode(t *testing.T) {
+	a, b := twoReplicas(t)
+	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	b.pushed(alpha, mail(alpha, beta), "accepted")
+	_, _, err := a.relay.SetMaintenance(t.Context(), true, operator)
+	ok(t, "turn on", err)
+	_, err = b.relay.Push(t.Context(), b.caller(alpha), []wire.PushItem{mail(alpha, beta)})
+	refused(t, "push", err, relay.Unavailable, "MAINTENANCE")
+	_, _, err = a.relay.SetMaintenance(t.Context(), false, operator)
+	ok(t, "turn off", err)
+	b.pushed(alpha, mail(alpha, beta), "accepted")
+}
+
+func TestReplicasRotateAStaleEpochOnce(t *testing.T) {
+	c := newCluster(t)
+	a := c.start()
+	a.ageHeartbeat(time.Hour)
+	starting := []*rig{c.open(), c.open()}
+	var wg sync.WaitGroup
+	for _, r := range starting {
+		wg.Go(func() { r.relay = must(relay.New(t.Context(), r.setup.Options)) })
+	}
+	wg.Wait()
+	same(t, "rotations after concurrent starts", len(a.log("rotate-epoch")), 1)
+
+	result := starting[0].startPoll(a.enrol("alpha"))
+	a.ageHeartbeat(time.Hour)
+	beatAll(a, starting[0], starting[1])
+	same(t, "rotations after a restore under running replicas", len(a.log("rotate-epoch")), 2)
+	same(t, "epoch of the long poll", must(result()).Epoch, a.epoch())
+}
+
+func TestReplicasRotateTheEpochAfterAFailover(t *testing.T) {
+	t.Parallel()
+	primary := postgrestest.Start(t)
+	_, url, err := primary.OwnedDatabase(t.Context())
+	ok(t, "create a database", err)
+	network := primary.Forward(t)
+	c := cluster{t, network.Via(url), must(wire.GenerateKey())}
+	a, b := c.start(), c.start()
+	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	standby := primary.StartStandby(t)
+	standby.Lag(t)
+	lost, before := mail(alpha, beta), a.epoch()
+	a.pushed(alpha, lost, "accepted")
+	standby.Promote(t)
+	network.Switch(standby.Server)
+
+	for _, r := range []*rig{a, b} {
+		in, err := r.relay.Info(t.Context(), nil)
+		retry := time.Tick(20 * time.Millisecond)
+		for deadline := time.Now().Add(time.Minute); err != nil && time.Now().Before(deadline); <-retry {
+			refused(t, "info during the failover", err, relay.Unavailable, relay.CodeStoreUnavailable)
+			in, err = r.relay.Info(t.Context(), nil)
+		}
+		ok(t, "info", err)
+		same(t, "the first epoch served is new", in.Epoch != before, true)
+	}
+	log := a.log("rotate-epoch")
+	same(t, "rotations", len(log), 1)
+	contains(t, "log entry", string(log[0].Receipt), `"actor":"database"`)
+	b.pushed(alpha, lost, "accepted")
+}
+
+func TestReplicaWithAWrongClock(t *testing.T) {
+	c := newCluster(t)
+	a := c.start()
+	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	a.pushed(alpha, mail(alpha, beta), "accepted")
+	must(a.relay.Block(t.Context(), alpha.Pub(), a.clock.Now().Add(time.Hour), operator))
+	epoch := a.epoch()
+
+	b := c.start(func(s *setup) { s.Now = func() time.Time { return time.Now().Add(400 * day) } })
+	beatAll(b, a, b)
+	same(t, "expired", b.sweep().Expired, relay.ExpiredCounts{})
+	same(t, "expired when confirmed", must(b.relay.SweepConfirmed(t.Context())).Expired, relay.ExpiredCounts{})
+	same(t, "denials pruned", must(b.relay.PruneDenials(t.Context())), 0)
+	same(t, "epoch", a.epoch(), epoch)
+	same(t, "heartbeat is on the database's clock", a.status().Heartbeat.Before(time.Now().Add(day)), true)
+	contains(t, "problems", strings.Join(b.status().Problems, "; "), "clock differs from the database's")
+	same(t, "ready", b.relay.Fresh(), true)
+}
+
+func TestReplicasHoldASweepAfterTheDatabaseClockJumps(t *testing.T) {
+	a, b := twoReplicas(t, func(s *setup) { s.Birth = time.Now().Add(-41 * day) })
+	must(a.relay.SweepConfirmed(t.Context())) // the start on an old store counted as a jump
+	a.clock.Add(-40 * day)
+	a.mailbag(a.enrol("alpha"), a.enrol("beta"), 101, 0)
+	a.ageHeartbeat(40 * day)
+	a.clock.Add(40 * day)
+
+	until := a.held().Until // no heartbeat has noticed the jump yet
+	same(t, "held on the other replica until", b.held().Until, until)
+	same(t, "expired", must(b.relay.SweepConfirmed(t.Context())).Expired.Envelopes, 101)
+	same(t, "clock status", a.status().Clock, nil)
+}
+
+func TestReplicasShareChallenges(t *testing.T) {
+	c := newCluster(t)
+	two := limits(func(l *relay.Limits) { l.OpenChallenges = 2 })
+	a, b := c.start(two), c.start(two)
+	expiring := c.start(two, func(s *setup) { s.ChallengeLife = -time.Second })
+	alpha, beta, gamma := wiretest.NewHost("alpha"), wiretest.NewHost("beta"), wiretest.NewHost("gamma")
+	issue := func(r *rig, h *wiretest.Host) string { return must(r.relay.Challenge(h.Name, h.Pub().String())) }
+
+	refused(t, "an expired challenge", a.answer(gamma, issue(expiring, gamma), ""), relay.Unauthorized, "BAD_CHALLENGE")
+	replaced := issue(a, alpha)
+	issue(a, beta)
+	_, err := b.relay.Challenge(gamma.Name, gamma.Pub().String())
+	refused(t, "a third challenge", err, relay.Unavailable, "FULL")
+	current := issue(b, alpha)
+	refused(t, "a replaced challenge", a.answer(alpha, replaced, ""), relay.Unauthorized, "BAD_CHALLENGE")
+
+	results := make(chan error)
+	for _, r := range []*rig{a, b} {
+		go func() { results <- r.answer(alpha, current, "") }()
+	}
+	first, second := <-results, <-results
+	if first != nil {
+		first, second = second, first
+	}
+	ok(t, "one use", first)
+	refused(t, "the other use", second, relay.Unauthorized, "BAD_CHALLENGE")
+	ok(t, "enrol through another replica", b.answer(gamma, issue(a, gamma), ""))
+}
+
+func TestReplicasSharePendingHosts(t *testing.T) {
+	a, b := twoReplicas(t, withApproval)
+	alpha, beta := wiretest.NewHost("alpha"), wiretest.NewHost("beta")
+	a.turnedAway(alpha, "", wire.ReasonPending)
+	b.turnedAway(beta, "", wire.ReasonPending)
+	b.turnedAway(alpha, "", wire.ReasonPending)
+	same(t, "pending on one", len(a.pendingHosts()), 2)
+	same(t, "pending on the other", len(b.pendingHosts()), 2)
+
+	same(t, "name", must(a.relay.Approve(t.Context(), []wire.PublicKey{beta.Pub()}, operator))[0].Name, "beta")
+	ok(t, "enrol after approval", b.join(beta, "", ""))
+	_, token, err := a.relay.CreateInvite(t.Context(), 1, time.Hour, operator)
+	ok(t, "invite", err)
+	ok(t, "enrol with the invite", b.join(alpha, "", token))
+	same(t, "forget", a.forget(alpha)+a.forget(beta), "")
+	beatAll(a, b)
+	same(t, "pending after they were admitted and forgotten", len(a.pendingHosts()), 0)
+
+	const flood = 35 // more than a replica saves in a minute
+	for range flood {
+		a.turnedAway(wiretest.NewHost("flood"), token, wire.ReasonBadInvite)
+	}
+	same(t, "writes are limited", len(b.pendingHosts()) < flood, true)
+	a.clock.Add(relay.BeatEvery * 2)
+	beatAll(a)
+	same(t, "pending after a heartbeat", len(b.pendingHosts()), flood)
+}
+
+func TestReplicasShareLastSeenTimes(t *testing.T) {
+	a, b := twoReplicas(t)
+	alpha := a.enrol("alpha")
+	a.caller(alpha)
+	first := a.clock.Now()
+	beatAll(a)
+	a.clock.Add(50 * time.Minute)
+	a.caller(alpha)
+	beatAll(a)
+	b.view(func(v store.Reader) error {
+		e := must(v.Enrolment(alpha.Pub()))
+		same(t, "last seen", must(b.relay.LastSeen(v, e.Key)), first)
+		same(t, "idle since before its last request", must(b.relay.IdleSince(v, e, first.Add(40*time.Minute))), false)
+		same(t, "idle since later", must(b.relay.IdleSince(v, e, first.Add(2*time.Hour))), true)
+		return nil
+	})
+}
