@@ -3,7 +3,6 @@ package relay
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"maps"
 	"slices"
 
@@ -275,7 +274,7 @@ func (r *Relay) mergeSeen(ctx context.Context) error {
 			due = nil
 			for i := range chunk {
 				h := &chunk[i]
-				if h.stored, err = v.Seen(h.key); err != nil && !errors.Is(err, store.ErrNotFound) {
+				if h.stored, err = v.Seen(h.key); err != nil {
 					return err
 				}
 				if h.at.Sub(h.stored) >= seenEvery {
