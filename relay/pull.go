@@ -118,15 +118,15 @@ func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery, budget Pa
 	if q.MaxBytes > 0 {
 		maxBytes = min(maxBytes, q.MaxBytes)
 	}
-	overBudget := false
-	err = r.store.View(ctx, func(v store.Reader) error {
+	overBudget, now := false, r.now()
+	err = r.store.View(r.prefetchPage(ctx, who, q.After, limit+1, now), func(v store.Reader) error {
 		in, err := v.Info()
 		if err != nil {
 			return err
 		}
 		// The first read has fixed the snapshot, so a current cache entry also holds for it.
 		if !r.cachedWelcome(who.Key) {
-			if err := r.stillWelcome(v, who.Key); err != nil {
+			if err := r.stillWelcomeAt(v, who.Key, now); err != nil {
 				return err
 			}
 		}
@@ -170,6 +170,10 @@ func (r *Relay) cachedWelcome(key wire.PublicKey) bool {
 }
 
 func (r *Relay) stillWelcome(v store.Reader, key wire.PublicKey) error {
+	return r.stillWelcomeAt(v, key, r.now())
+}
+
+func (r *Relay) stillWelcomeAt(v store.Reader, key wire.PublicKey, now time.Time) error {
 	e, err := v.Enrolment(key)
 	if errors.Is(err, store.ErrNotFound) || err == nil && !e.Live() {
 		return errHop
@@ -177,7 +181,7 @@ func (r *Relay) stillWelcome(v store.Reader, key wire.PublicKey) error {
 	if err != nil { // the store's trouble: a 401 would make the host enrol again
 		return err
 	}
-	return r.welcome(v, e)
+	return r.welcomeAt(v, e, now)
 }
 
 // AckResult is the state of a queue after an ack.
@@ -190,7 +194,7 @@ type AckResult struct {
 // or if through is not an integer from 0 to the queue's head. A seq beyond the head
 // suggests that the store was rolled back.
 func (r *Relay) Ack(ctx context.Context, who Caller, epoch string, through float64) (a AckResult, err error) {
-	return r.ackQueue(ctx, who.Key, func(c *change) (int64, int64, error) {
+	return r.ackQueue(r.prefetchAck(ctx, who, through), who.Key, func(c *change) (int64, int64, error) {
 		if err := r.stillWelcome(c, who.Key); err != nil {
 			return 0, 0, err
 		}

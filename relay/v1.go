@@ -172,7 +172,7 @@ func (r *Relay) AckV1(ctx context.Context, who Caller, cursor float64) error {
 	if !(cursor >= 0) {
 		return refuse(BadRequest, "BAD_ACK", "bad cursor")
 	}
-	_, err := r.ackQueue(ctx, who.Key, func(c *change) (int64, int64, error) {
+	_, err := r.ackQueue(r.prefetchAck(ctx, who, cursor), who.Key, func(c *change) (int64, int64, error) {
 		if err := r.stillWelcome(c, who.Key); err != nil {
 			return 0, 0, err
 		}

@@ -1,8 +1,6 @@
 package store
 
 import (
-	"context"
-
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -60,18 +58,4 @@ type HostVersioner interface {
 	// What a later View reads of them is current for as long as HostVersion returns
 	// the same number. Nothing may be cached while stable is false.
 	HostVersion() (version uint64, stable bool)
-}
-
-// Prefetcher is a Store whose statements cost round trips, and that can combine them.
-type Prefetcher interface {
-	// UpdatePrefetched is Update, but first calls reads, possibly several times, to learn
-	// what fn will look up. The lookups of reads may fail; it should ignore their errors
-	// and continue. A lookup that it omits costs only time.
-	UpdatePrefetched(ctx context.Context, reads func(Reader), fn func(Tx) error) error
-}
-
-// AckPrefetcher is implemented by the Reader of a [Prefetcher].
-type AckPrefetcher interface {
-	// PrefetchAck looks up what Tx.AckThrough will need.
-	PrefetchAck(target wire.PublicKey, seq int64)
 }

@@ -108,6 +108,11 @@ const alertPoison = "evidence-poison"
 func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done int, err error) {
 	now := millis(o.now())
 	var lost, dropped []int
+	ctx = store.WithPrefetch(ctx, func(r store.Reader) {
+		for _, end := range outcomes {
+			_, _ = r.Evidence(end.ID)
+		}
+	})
 	err = o.store.Update(ctx, func(tx store.Tx) error {
 		lost, dropped = nil, nil
 		var poison []store.Evidence

@@ -45,7 +45,14 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 			s.readers.Put(v)
 		}()
 	}()
-	return fn(s.beginView(v))
+	r := s.beginView(v)
+	if reads := store.Prefetch(ctx); reads != nil {
+		defer v.conn.DropPreloaded()
+		if err := v.conn.Preload(func() { reads(r) }); err != nil {
+			return err
+		}
+	}
+	return fn(r)
 }
 
 func (s *Store) beginView(v *viewer) reader {

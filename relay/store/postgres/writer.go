@@ -29,19 +29,12 @@ type call struct {
 // groupCalls is the most calls in one commit.
 const groupCalls = 256
 
-var _ store.Prefetcher = (*Store)(nil)
-
 // Update implements [store.Store].
 func (s *Store) Update(ctx context.Context, fn func(store.Tx) error) error {
-	return s.UpdatePrefetched(ctx, nil, fn)
-}
-
-// UpdatePrefetched implements [store.Prefetcher].
-func (s *Store) UpdatePrefetched(ctx context.Context, reads func(store.Reader), fn func(store.Tx) error) error {
 	if err := s.admit(ctx); err != nil {
 		return err
 	}
-	c := &call{reads: reads, fn: fn, term: store.Term(ctx), done: make(chan struct{})}
+	c := &call{reads: store.Prefetch(ctx), fn: fn, term: store.Term(ctx), done: make(chan struct{})}
 	select {
 	case s.calls <- c:
 		<-c.done

@@ -18,9 +18,10 @@ type Conn struct {
 	args   []driver.NamedValue
 	hosts  hostCache
 
-	inserts *insertBuffer // nil except on a store's writer
-	ahead   *prefetched   // nil except on a remote writer
-	batch   *batch        // nil except during Prefetch
+	inserts   *insertBuffer    // nil except on a store's writer
+	ahead     *prefetched      // nil except on a remote writer
+	batch     *batch           // nil except during Prefetch
+	preloaded map[string][]Row // see Preload
 
 	// Writes counts the statements that may have written.
 	Writes uint64

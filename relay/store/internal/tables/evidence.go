@@ -36,17 +36,17 @@ func EvidenceOf(r Row) store.Evidence {
 	return e
 }
 
-// evidencePlace is an event's state, and whether it is still in evidence_new.
-type evidencePlace struct {
-	state string
+// placedEvidence is an event, and whether it is still in evidence_new.
+type placedEvidence struct {
+	store.Evidence
 	isNew bool
 }
 
-// noteEvidence converts a row of a query, and caches its place for MoveEvidence.
+// noteEvidence converts a row of a query, and caches it on a remote writer.
 func (r Reader) noteEvidence(query string, row Row) store.Evidence {
 	e := EvidenceOf(row)
 	if p := r.Conn.ahead; p != nil {
-		p.evidence[e.ID] = evidencePlace{e.State, strings.HasPrefix(query, SelectNewEvidence)}
+		p.evidence[e.ID] = placedEvidence{e, strings.HasPrefix(query, SelectNewEvidence)}
 	}
 	return e
 }
@@ -62,6 +62,11 @@ func (r Reader) listEvidence(query string, args ...any) (list []store.Evidence, 
 }
 
 func (r Reader) Evidence(id int64) (store.Evidence, error) {
+	if p := r.Conn.ahead; p != nil {
+		if cached, ok := p.evidence[id]; ok {
+			return cached.Evidence, nil
+		}
+	}
 	e, err := r.oneEvidence(SelectEvidence+"id = ?", id)
 	if errors.Is(err, store.ErrNotFound) {
 		return r.oneEvidence(SelectNewEvidence+"WHERE id = ?", id)
@@ -242,19 +247,19 @@ func (t *Tx) InsertEvidence(e store.Evidence) error {
 	return t.Counters.addTotal(totalIn(e.State), 1)
 }
 
-// placeOf finds an event.
-func (t *Tx) placeOf(id int64) (p evidencePlace, err error) {
+// placeOf finds an event. Only its State is set, unless it is cached.
+func (t *Tx) placeOf(id int64) (p placedEvidence, err error) {
 	if t.Conn.ahead != nil {
 		if p, ok := t.Conn.ahead.evidence[id]; ok {
 			return p, nil
 		}
 	}
-	ok, err := t.Conn.One(func(r Row) { p.state = r.Text(0) }, "SELECT state FROM evidence_outbox WHERE id = ?", id)
+	ok, err := t.Conn.One(func(r Row) { p.State = r.Text(0) }, "SELECT state FROM evidence_outbox WHERE id = ?", id)
 	if ok || err != nil {
 		return p, err
 	}
 	ok, err = t.Conn.One(func(Row) {}, "SELECT 1 FROM evidence_new WHERE id = ?", id)
-	return evidencePlace{store.EvidencePending, true}, found(ok, err)
+	return placedEvidence{store.Evidence{State: store.EvidencePending}, true}, found(ok, err)
 }
 
 func (t *Tx) MoveEvidence(e store.Evidence) error {
@@ -271,13 +276,13 @@ func (t *Tx) MoveEvidence(e store.Evidence) error {
 		}
 	}
 	if p := t.Conn.ahead; p != nil {
-		p.evidence[e.ID] = evidencePlace{state: e.State}
+		delete(p.evidence, e.ID)
 	}
 	if err := t.Conn.sendMaintained("UPDATE evidence_outbox SET state = ?, attempts = ?, available_at = ?, claimed_at = ?, delivered_at = ?, reason = ? WHERE id = ?",
-		e.State, e.Attempts, e.AvailableAt, e.ClaimedAt, e.DeliveredAt, e.Reason, e.ID); err != nil || was.state == e.State {
+		e.State, e.Attempts, e.AvailableAt, e.ClaimedAt, e.DeliveredAt, e.Reason, e.ID); err != nil || was.State == e.State {
 		return err
 	}
-	if err := t.Counters.addTotal(totalIn(was.state), -1); err != nil {
+	if err := t.Counters.addTotal(totalIn(was.State), -1); err != nil {
 		return err
 	}
 	return t.Counters.addTotal(totalIn(e.State), 1)

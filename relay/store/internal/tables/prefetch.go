@@ -64,19 +64,33 @@ func (c *Conn) Prefetch(reads func()) error {
 	if c.remote == nil {
 		return nil
 	}
-	b := &batch{results: map[string][]Row{}, queued: map[string]bool{}}
+	return c.fetch(map[string][]Row{}, reads)
+}
+
+// Preload is Prefetch for a read-only snapshot, which has no caches. The results serve the
+// same queries until DropPreloaded.
+func (c *Conn) Preload(reads func()) error {
+	c.preloaded = map[string][]Row{}
+	return c.fetch(c.preloaded, reads)
+}
+
+// DropPreloaded discards the results of Preload.
+func (c *Conn) DropPreloaded() { c.preloaded = nil }
+
+func (c *Conn) fetch(results map[string][]Row, reads func()) error {
+	b := &batch{results: results, queued: map[string]bool{}}
 	defer func(outer *batch) { c.batch = outer }(c.batch)
 	c.batch = b
 	for round := 0; ; round++ {
 		if reads(); len(b.pending) == 0 || round == prefetchRounds || c.Failed != nil {
 			return c.Failed
 		}
-		results, err := c.remote.Query(b.pending...)
+		rows, err := c.remote.Query(b.pending...)
 		if err != nil {
 			return c.fail(err)
 		}
 		for i, key := range b.keys {
-			b.results[key] = results[i]
+			results[key] = rows[i]
 		}
 		b.keys, b.pending = nil, nil
 	}
@@ -94,7 +108,7 @@ type prefetched struct {
 	dedup    map[store.DedupKey]store.Dedup // the zero value means that there is no row
 	acked    map[wire.PublicKey]int64
 	ackPlans map[wire.PublicKey]ackPlan
-	evidence map[int64]evidencePlace
+	evidence map[int64]placedEvidence
 
 	maintained bool // the caller of the current statement updates the maps itself
 }
@@ -102,7 +116,7 @@ type prefetched struct {
 func newPrefetched() *prefetched {
 	return &prefetched{
 		dedup: map[store.DedupKey]store.Dedup{}, acked: map[wire.PublicKey]int64{},
-		ackPlans: map[wire.PublicKey]ackPlan{}, evidence: map[int64]evidencePlace{},
+		ackPlans: map[wire.PublicKey]ackPlan{}, evidence: map[int64]placedEvidence{},
 	}
 }
 

@@ -70,6 +70,11 @@ func (c *Conn) queryRemote(each func(Row) error, query string, args []any) error
 		}
 		return eachRow(rows, each)
 	}
+	if c.preloaded != nil {
+		if rows, ok := c.preloaded[s.key()]; ok {
+			return eachRow(rows, each)
+		}
+	}
 	results, err := c.remote.Query(s)
 	if err != nil {
 		return c.fail(err)
