@@ -45,6 +45,7 @@ const emptyStore = `DO $$ DECLARE t text; BEGIN
 		EXECUTE 'DELETE FROM ' || t;
 	END LOOP;
 	UPDATE totals SET value = 0;
+	UPDATE writer SET lease_holder = DEFAULT, lease_term = DEFAULT, lease_expires = DEFAULT;
 	PERFORM setval(oid, 1, false) FROM pg_class WHERE relkind = 'S';
 END $$`
 

@@ -1,0 +1,176 @@
+package postgres
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+func TestLostCommitResponse(t *testing.T) {
+	t.Parallel()
+	server := postgrestest.Shared(t)
+	forwarder := server.Forward(t)
+	s := open(t, forwarder.Via(newDatabase(t, server).direct))
+	forwarder.LoseResponse("COMMIT\x00")
+	if err := s.Update(t.Context(), push("1")); !errors.Is(err, store.ErrUnknownOutcome) {
+		t.Fatalf("got %v; want ErrUnknownOutcome", err)
+	}
+	update(t, s, push("2")) // its counters must include the first item
+	if got := queued(t, s); !slices.Equal(got, []string{"1", "2"}) {
+		t.Errorf("got %q; want both items", got)
+	}
+	if err := s.Check(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestOutagesAndRecovery(t *testing.T) {
+	t.Parallel()
+	server, url := ownServer(t)
+	r := join(t, url)
+	readOnly := func(value string) func(testing.TB) {
+		return func(t testing.TB) { server.Set(t, "default_transaction_read_only", value) }
+	}
+	for _, tt := range []struct {
+		reason     string
+		begin, end func(testing.TB)
+	}{
+		{"cannot connect", server.Stop, server.Resume},
+		{"read-only", readOnly("on"), readOnly("off")},
+	} {
+		tt.begin(t)
+		eventually(t, "the problem "+tt.reason, func() bool { p := r.Problem(); return p != nil && strings.Contains(p.Error(), tt.reason) })
+		if err := r.Update(t.Context(), push("refused")); !errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) {
+			t.Errorf("%s: got %v; want ErrUnavailable", tt.reason, err)
+		}
+		tt.end(t)
+		eventually(t, "recovery", func() bool { return r.Problem() == nil })
+		update(t, r, push(tt.reason))
+	}
+	queued(t, r)
+	server.Restart(t) // no call may fail on a connection that was idle meanwhile
+	update(t, r, push("restart"))
+	if got, want := queued(t, r), []string{"cannot connect", "read-only", "restart"}; !slices.Equal(got, want) {
+		t.Errorf("got %q; want %q", got, want)
+	}
+	if n := rewinds(t, r); n != 0 {
+		t.Errorf("got %d rewinds; want none", n)
+	}
+}
+
+func TestFrozenWriterIsEnded(t *testing.T) {
+	t.Parallel()
+	url := sharedURL(t)
+	frozen, other := open(t, url), open(t, url)
+	locked, thaw, result := make(chan struct{}), make(chan struct{}), make(chan error)
+	go func() {
+		result <- frozen.Update(t.Context(), func(tx store.Tx) error { close(locked); <-thaw; return push("frozen")(tx) })
+	}()
+	<-locked
+	err := other.Update(t.Context(), push("other"))
+	close(thaw)
+	if late := <-result; err != nil || !isOutage(late) {
+		t.Fatalf("got %v, and %v for the frozen writer; want nil and an outage", err, late)
+	}
+	update(t, frozen, push("thawed"))
+	if got := queued(t, other); !slices.Equal(got, []string{"other", "thawed"}) {
+		t.Errorf("got %q; want other and thawed", got)
+	}
+}
+
+// No timeout of the server applies between two statements of one round trip.
+func TestWriterFrozenInARoundTripIsEnded(t *testing.T) {
+	t.Parallel()
+	url := newDatabase(t, postgrestest.Shared(t)).direct
+	other := open(t, url)
+	pg, err := pgconn.Connect(t.Context(), url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hangUp(pg)
+	if err := pg.Exec(t.Context(), "BEGIN; "+strings.ReplaceAll(writerSettings, "$1", "true")+"; "+lockWriter).Close(); err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range []pgproto3.FrontendMessage{&pgproto3.Parse{Query: "SELECT"}, &pgproto3.Bind{}, &pgproto3.Execute{}} {
+		pg.Frontend().Send(m)
+	}
+	if err := pg.Frontend().Flush(); err != nil {
+		t.Fatal(err)
+	}
+	update(t, other, push("other"))
+}
+
+func rewinds(t *testing.T, s store.Store) int {
+	t.Helper()
+	return len(view(t, s, func(r store.Reader) ([]store.Op, error) { return r.Log("rewound", 0, 10) }))
+}
+
+// wantOneRewind checks that no replica reads before Rewound has committed, once.
+func wantOneRewind(t *testing.T, replicas ...*replica) {
+	t.Helper()
+	for _, r := range replicas {
+		var log []store.Op
+		eventually(t, "a read", func() bool {
+			return r.View(t.Context(), func(v store.Reader) (err error) { log, err = v.Log("rewound", 0, 10); return err }) == nil
+		})
+		if len(log) != 1 {
+			t.Errorf("the first read shows %d rewinds; want 1", len(log))
+		}
+		eventually(t, "a wake-up of all hosts", func() bool { _, all := r.wakeups(bob); return all > 0 })
+		update(t, r, func(tx store.Tx) error { return tx.SetHeartbeat(time.Now()) })
+	}
+	if n := rewinds(t, replicas[0]); n != 1 {
+		t.Errorf("got %d rewinds; want 1", n)
+	}
+}
+
+func TestFailoverIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	primary, url := ownServer(t)
+	forwarder := primary.Forward(t)
+	url = forwarder.Via(url)
+	a, b := join(t, url), join(t, url)
+	standby := primary.StartStandby(t)
+	update(t, a, push("kept"))
+	standby.Lag(t)
+	update(t, a, push("lost"))
+	forwarder.Switch(standby.Server)
+	if err := readInfo(t.Context(), b); !errors.Is(err, errStandby) {
+		t.Errorf("a read of the standby: got %v; want %v", err, errStandby)
+	}
+	standby.Promote(t)
+	wantOneRewind(t, a, b)
+	update(t, a, push("new"))
+	if got := queued(t, b); !slices.Equal(got, []string{"kept", "new"}) {
+		t.Errorf("got %q; want kept and new", got)
+	}
+	if err := a.Check(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestLostCommitsAreReportedOnce(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]string{"restored volume": "commits = 0", "other cluster": "server = '1/00000001'"} {
+		t.Run(name, func(t *testing.T) {
+			server := postgrestest.Shared(t)
+			db := newDatabase(t, server)
+			a, b, command := join(t, db.url(t)), join(t, db.url(t)), open(t, db.url(t))
+			for range 3 {
+				update(t, a, func(tx store.Tx) error { return tx.SetHeartbeat(time.Now()) })
+			}
+			b.HostVersion()
+			server.Exec(t, db.direct, "UPDATE "+schema+".writer SET stamp = 0, "+change)
+			update(t, command, push("m")) // a command must not hide it
+			wantOneRewind(t, a, b)
+		})
+	}
+}

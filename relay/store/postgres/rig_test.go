@@ -1,0 +1,121 @@
+package postgres
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var alice, bob = storetest.Key("alice"), storetest.Key("bob")
+
+func testOptions(url string) Options {
+	return Options{URL: url, Key: storetest.RelayKey, Create: true, Now: time.Now, SeqNow: func() int64 { return 0 }}
+}
+
+// sharedURL returns an empty store's database on the shared server.
+func sharedURL(t *testing.T) string { return emptyURL(t, testOptions("")) }
+
+// ownServer starts a server that the test may stop, and returns a database on it.
+func ownServer(t *testing.T) (*postgrestest.Server, string) {
+	server := postgrestest.Start(t)
+	return server, newDatabase(t, server).direct
+}
+
+func open(t *testing.T, url string) *Store {
+	t.Helper()
+	s, err := Open(t.Context(), testOptions(url))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+// replica is a joined store that records what it is called with.
+type replica struct {
+	*Store
+	mu       sync.Mutex
+	woken    map[wire.PublicKey]int
+	wokenAll int
+}
+
+// join appends to the relay log for each committed call of Rewound.
+func join(t *testing.T, url string) *replica {
+	t.Helper()
+	r := &replica{Store: open(t, url), woken: map[wire.PublicKey]int{}}
+	r.Join(store.Member{
+		Rewound: func(tx store.Tx, _ string) error { return tx.AppendLog(time.Now(), "rewound", []byte("{}")) },
+		Wake: func(hosts []wire.PublicKey) {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			if hosts == nil {
+				r.wokenAll++
+			}
+			for _, h := range hosts {
+				r.woken[h]++
+			}
+		},
+	})
+	r.HostVersion() // waits for a first read
+	return r
+}
+
+func (r *replica) wakeups(host wire.PublicKey) (ofHost, ofAll int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.woken[host], r.wokenAll
+}
+
+func update(t *testing.T, s store.Store, fn func(store.Tx) error) {
+	t.Helper()
+	if err := s.Update(t.Context(), fn); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func view[T any](t *testing.T, s store.Store, read func(store.Reader) (T, error)) (v T) {
+	t.Helper()
+	if err := s.View(t.Context(), func(r store.Reader) (err error) { v, err = read(r); return err }); err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+// push queues an item from alice to bob.
+func push(id string) func(store.Tx) error {
+	return func(tx store.Tx) error {
+		_, err := tx.Insert(storetest.Mail(bob, alice, id, 100))
+		return err
+	}
+}
+
+func queued(t *testing.T, s store.Store) (ids []string) {
+	t.Helper()
+	return view(t, s, func(r store.Reader) ([]string, error) {
+		err := r.Page(bob, 0, 10_000, func(it store.Item) bool { ids = append(ids, it.ID); return true })
+		return ids, err
+	})
+}
+
+func readInfo(ctx context.Context, s store.Store) error {
+	return s.View(ctx, func(r store.Reader) error { _, err := r.Info(); return err })
+}
+
+// eventually waits for something that a server or a background goroutine does.
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	tick, deadline := time.Tick(10*time.Millisecond), time.After(time.Minute)
+	for !done() {
+		select {
+		case <-tick:
+		case <-deadline:
+			t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
