@@ -1,0 +1,212 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// group is several runners on one PostgreSQL store, with the clocks of one rig. Their
+// claims last longer than a test, unless it expires them.
+type group struct {
+	*rig
+	shared *postgres.Store
+	term   int64
+
+	mu       sync.Mutex
+	recorded []string // the outcomes passed to Options.Recorded
+}
+
+func newGroup(t *testing.T) *group {
+	t.Parallel()
+	g := &group{rig: &rig{t: t, zone: time.UTC}}
+	g.wall.Store(t0.UnixMilli())
+	g.shared = pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: wire.PublicKey{1}, Now: g.now})
+	return g
+}
+
+// join starts a process. The result has no store or clocks of its own.
+func (g *group) join(st Store, list ...Job) *rig {
+	r, err := New(Options{Store: st, Jobs: list, LeaseTime: MaxLeaseTime, Now: g.now, Since: func() time.Duration { return time.Duration(g.mono.Load()) },
+		Code: func(error) string { return "CODE" },
+		Recorded: func(_ store.Tx, run Run, _ error) error {
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			g.recorded = append(g.recorded, run.Outcome)
+			return nil
+		}})
+	ok(g.t, "new runner", err)
+	g.t.Cleanup(func() { ok(g.t, "close", r.Close()) })
+	return &rig{t: g.t, Runner: r}
+}
+
+func (g *group) update(fn func(store.SharedTx) error) {
+	g.t.Helper()
+	ok(g.t, "update", g.shared.Update(context.Background(), func(tx store.Tx) error { return fn(tx.(store.SharedTx)) }))
+}
+
+// elect gives r the next term. The previous leader is not notified.
+func (g *group) elect(r *rig, steady bool) (resign func()) {
+	g.term++
+	g.update(func(tx store.SharedTx) error {
+		return tx.SetLease(store.Lease{Holder: r.holder, Term: g.term, Expires: time.Now().Add(time.Minute)})
+	})
+	ctx, cancel := context.WithCancel(store.WithTerm(g.t.Context(), g.term))
+	var lead sync.WaitGroup
+	lead.Go(func() { r.Lead(ctx, func() bool { return steady }) })
+	<-r.wake
+	return func() { cancel(); lead.Wait() }
+}
+
+func (g *group) advance(d time.Duration) {
+	g.wall.Add(d.Milliseconds())
+	g.mono.Add(int64(d))
+}
+
+func (g *group) expireClaim(id int64) {
+	g.update(func(tx store.SharedTx) error {
+		e, err := tx.Entry(entryClaim, claimKey(id))
+		e.Expires = time.Now().Add(-time.Hour)
+		return errors.Join(err, tx.PutEntry(e))
+	})
+}
+
+func TestSharedJobsRunOnceAcrossLeaders(t *testing.T) {
+	g := newGroup(t)
+	daily, minutely, local := &worker{r: g.rig}, &worker{r: g.rig}, &worker{r: g.rig}
+	list := []Job{{Name: "backup", Cron: "1 12 * * *", Do: daily.do}, {Name: "sweep", Every: time.Minute, AtStart: true, Do: minutely.do},
+		{Name: "beat", Every: time.Minute, EachReplica: true, Do: local.do}}
+	a, b := g.join(g.shared, list...), g.join(g.shared, list...)
+	for i := range 5 { // the leader changes every 30 seconds
+		g.elect([]*rig{a, b}[i%2], true)
+		a.see()
+		b.see()
+		g.advance(30 * time.Second)
+	}
+	same(t, "cron job", daily.times(), "27T12:01")
+	same(t, "interval job", minutely.times(), "27T12:00 27T12:01 27T12:02")
+	same(t, "job of each replica", local.times(), "27T12:01 27T12:01 27T12:02 27T12:02")
+	same(t, "its rows", len(a.list("beat")), 0)
+	same(t, "its state", brief(b.stateOf("beat").LastOK), `schedule ok "done"`)
+	same(t, "next backup on a follower", b.stateOf("backup").Next, t0.Add(day+time.Minute))
+
+	g.advance(day)
+	b.started(Request{Job: "backup", By: "op"})
+	a.see()
+	same(t, "a follower's run satisfies the schedule", daily.times(), "28T12:02")
+}
+
+func TestSharedRunIsVisibleToPeers(t *testing.T) {
+	g := newGroup(t)
+	gate := newGate()
+	job := Job{Name: "disk", Every: time.Minute, AtStart: true, Do: gate.do}
+	leader, follower, command := g.join(g.shared, job), g.join(g.shared, job), g.join(g.shared, job)
+	g.elect(leader, true)
+	run, err := follower.Start(t.Context(), Request{Job: "disk", By: "op"})
+	ok(t, "start", err)
+	task := <-gate.began
+	task.Progress("copy", 1, 2)
+	ok(t, "check", task.Check(t.Context()))
+
+	g.advance(time.Hour)
+	leader.see()
+	for _, peer := range []*rig{leader, command} {
+		_, err := peer.Start(t.Context(), Request{Job: "disk", By: "other"})
+		is(t, "a second run", err, store.ErrRunning)
+		found, err := peer.Find(t.Context(), run.ID)
+		if err != nil || found.Outcome != "" || found.Progress == nil || *found.Progress != (Progress{"copy", 1, 2}) {
+			t.Errorf("got %+v, %v; want a run with its progress", found, err)
+		}
+		s := peer.stateOf("disk")
+		same(t, "state", brief(s.Running)+", "+brief(s.Last), `op  "", none`)
+		same(t, "list", brief(&peer.list("disk")[0]), `op  ""`)
+	}
+
+	task.Result = 42
+	gate.free <- errors.New("bad")
+	follower.runs.Wait()
+	for range 2 { // the second time, a later run has replaced its row
+		found, err := command.Find(t.Context(), run.ID)
+		ok(t, "find", err)
+		same(t, "result", brief(&found)+" "+string(found.Result)+" "+found.Code, `op failed "bad" 42 CODE`)
+		gate.free <- nil
+		leader.started(Request{Job: "disk", By: "other"})
+	}
+}
+
+func TestSharedRunOfDeadLeaderCrashesOnce(t *testing.T) {
+	g := newGroup(t)
+	gate := newGate()
+	job := Job{Name: "backup", Cron: "1 12 * * *", Do: gate.do}
+	a, b := g.join(g.shared, job), g.join(g.shared, job)
+	g.elect(a, true)
+	g.advance(time.Minute)
+	a.look(t.Context())
+	task := <-gate.began
+
+	resign := g.elect(b, false)
+	is(t, "check in an old term", task.Check(store.WithTerm(t.Context(), 1)), store.ErrNotLeader)
+	g.expireClaim(task.ID)
+	b.see()
+	same(t, "after a database outage", brief(b.stateOf("backup").Running), `schedule  ""`)
+	resign()
+
+	g.elect(b, true)
+	b.see()
+	b.see()
+	is(t, "check after the takeover", task.Check(t.Context()), ErrStopped)
+	a.runs.Wait()
+	same(t, "runs", a.outcomes("backup"), "crashed")
+	same(t, "recorded", len(g.recorded), 1)
+
+	g.advance(5 * time.Minute)
+	gate.free <- nil
+	a.see()
+	b.see()
+	same(t, "runs after the retry", b.outcomes("backup"), "crashed ok")
+}
+
+func TestSharedRequestTakesOverExpiredClaim(t *testing.T) {
+	g := newGroup(t)
+	gate := newGate()
+	dead, command := g.join(g.shared, Job{Name: "backup", Do: gate.do}), g.join(g.shared, Job{Name: "backup", Do: (&worker{r: g.rig}).do})
+	run, err := dead.Start(t.Context(), Request{Job: "backup", By: "op"})
+	ok(t, "start", err)
+	g.expireClaim(run.ID)
+	same(t, "shown by a command", command.outcomes("backup"), "crashed")
+	command.started(Request{Job: "backup", By: "op"})
+	gate.free <- nil
+	dead.runs.Wait()
+	same(t, "runs", dead.outcomes("backup"), "crashed ok")
+	same(t, "recorded", len(g.recorded), 2)
+}
+
+// lossy loses the response to its first commit.
+type lossy struct {
+	store.Shared
+	once sync.Once
+}
+
+func (s *lossy) Update(ctx context.Context, fn func(store.Tx) error) error {
+	err := s.Shared.Update(ctx, fn)
+	s.once.Do(func() { err = store.ErrUnknownOutcome })
+	return err
+}
+
+func TestSharedStartOfUnknownOutcomeIsNoCrash(t *testing.T) {
+	g := newGroup(t)
+	w := &worker{r: g.rig}
+	r := g.join(&lossy{Shared: g.shared}, Job{Name: "sweep", Every: time.Hour, AtStart: true, Do: w.do})
+	g.elect(r, true)
+	r.see()
+	r.see()
+	same(t, "runs", r.outcomes("sweep"), "failed")
+	same(t, "executions", w.times(), "")
+}

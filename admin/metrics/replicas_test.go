@@ -1,0 +1,32 @@
+package metrics_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+type fixedStatus struct{ status admin.Status }
+
+func (s fixedStatus) Status(context.Context) (admin.Status, error) { return s.status, nil }
+
+func TestReplicaMetrics(t *testing.T) {
+	r := newRig(t)
+	r.scrape().is("agentmbx_leader", "1", "agentmbx_replicas", "1")
+	for _, tt := range []struct {
+		leader *admin.Replica
+		want   string
+	}{{nil, "0"}, {&admin.Replica{}, "0"}, {&admin.Replica{Self: true}, "1"}} {
+		r.metrics.Attach(fixedStatus{admin.Status{Backend: admin.BackendPostgreSQL, Replicas: 3, Leader: tt.leader}}, func() relay.Counts { return relay.Counts{} })
+		r.later(time.Minute)
+		s := r.scrape()
+		s.is("agentmbx_leader", tt.want, "agentmbx_replicas", "3")
+		if strings.Contains(s.text, "agentmbx_disk_free_bytes") {
+			t.Error("got the free space of a disk of unknown size")
+		}
+	}
+}

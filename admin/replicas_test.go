@@ -1,0 +1,192 @@
+package admin_test
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+)
+
+func TestReplicasOnSQLite(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(o *admin.Options) { o.ReplicaName = "only" })
+	if list, err := r.Replicas(t.Context()); err != nil || len(list) != 0 {
+		t.Errorf("stopped: got %+v, %v; want none", list, err)
+	}
+	check(t, r.Started(t.Context()))
+	lister, err := admin.Reading[admin.ReplicaLister](admin.ReadOnly(r.Local))
+	check(t, err)
+	if list, err := lister.Replicas(t.Context()); err != nil || len(list) != 1 || list[0].Name != "only" || !list[0].Leader || !list[0].Self {
+		t.Errorf("serving: got %+v, %v; want itself", list, err)
+	}
+}
+
+func TestReplicasHandOver(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, pgtest.URL(t))
+	c.change = func(o *admin.Options) { o.Reload = func() (_, _ []string, _ error) { return } }
+	a := c.start("a")
+	a.awaitReplicas("a*")
+	b := c.start("b")
+	waitUntil(t, "status names a leader", func() bool {
+		s, err := b.Status(t.Context())
+		return err == nil && s.Backend == admin.BackendPostgreSQL && s.Replicas == 2 && s.Leader != nil
+	})
+	if res, err := b.Reload(t.Context(), admin.Action{Actor: "op"}); err != nil || !strings.Contains(res.Warning, "only the replica b") {
+		t.Errorf("reload: got %+v, %v; want a warning", res, err)
+	}
+	if run := b.run(admin.JobDisk, nil); run.Outcome != "ok" || !strings.Contains(run.Detail, "unknown") {
+		t.Errorf("got %+v; want a disk of unknown size", run)
+	}
+
+	a.stop()
+	b.awaitReplicas("b*")
+	b.stop()
+	if lease := b.lease(); lease.Holder != "" {
+		t.Errorf("got %+v; want a released lease", lease)
+	}
+	if alerts := b.alerts(); len(alerts) != 0 {
+		t.Errorf("got alerts %+v; want none", alerts)
+	}
+}
+
+func TestReplicasReplaceSuspendedLeader(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, pgtest.URL(t))
+	a := c.start("a")
+	a.awaitReplicas("a*")
+	b, old := c.start("b"), a.lease().Term
+	resume := a.suspend()
+	b.awaitReplicas("b*")
+	resume()
+	b.awaitReplicas("a b*", "a* b")
+	if err := a.shared.Update(store.WithTerm(t.Context(), old), func(store.Tx) error { return nil }); !errors.Is(err, store.ErrNotLeader) {
+		t.Errorf("a write in the old term: got %v; want ErrNotLeader", err)
+	}
+	alerts := b.alerts()
+	if len(alerts) != 1 || alerts[0].Kind != "crashed" || !strings.Contains(alerts[0].Text, "replica a ") {
+		t.Errorf("got alerts %+v; want one about a", alerts)
+	}
+
+	// A failover rolls the lease back.
+	last := b.lease().Term
+	check(t, b.shared.Update(t.Context(), func(tx store.Tx) error { return tx.(store.SharedTx).SetLease(store.Lease{Term: old}) }))
+	waitUntil(t, "a replica leads", func() bool { return b.lease().Holder != "" })
+	if term := b.lease().Term; term <= last {
+		t.Errorf("got term %d after a rollback; want one above %d", term, last)
+	}
+}
+
+func TestReplicasSurviveDatabaseOutage(t *testing.T) {
+	t.Parallel()
+	server := postgrestest.Start(t)
+	_, url, err := server.OwnedDatabase(t.Context())
+	check(t, err)
+	c := newCluster(t, url)
+	a, b := c.start("a"), c.start("b")
+	a.awaitReplicas("a* b", "a b*")
+	resume := b.suspend() // b reconnects after a
+
+	server.Stop(t)
+	expired := time.After(testLease)
+	if _, err := a.Status(t.Context()); admin.Kind(err) != "UNAVAILABLE" {
+		t.Errorf("status: got %v; want UNAVAILABLE", err)
+	}
+	if _, err := a.StartJob(t.Context(), jobs.Request{Job: admin.JobSweep, By: "op"}); admin.Kind(err) != "UNAVAILABLE" && !errors.Is(err, store.ErrRunning) {
+		t.Errorf("start a job: got %v; want UNAVAILABLE", err)
+	}
+	if len(a.Problems(t.Context())) == 0 {
+		t.Error("got no problems while the database is down")
+	}
+	<-expired
+	server.Resume(t)
+	a.awaitRenewals(0)
+	resume()
+	a.awaitReplicas("a* b", "a b*")
+	a.awaitRenewals(testLease * 3 / 2)
+	if alerts := a.alerts(); len(alerts) != 0 {
+		t.Errorf("got alerts %+v; want none", alerts)
+	}
+}
+
+func TestReplicasReportMissingLeader(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, pgtest.URL(t)).open("a")
+	check(t, r.Started(t.Context())) // without RunJobs it takes no lease
+	waitUntil(t, "the problem is reported", func() bool {
+		return slices.ContainsFunc(r.Problems(t.Context()), func(p string) bool { return strings.Contains(p, "no replica is the leader") })
+	})
+}
+
+func TestReplicasShareBackups(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, pgtest.URL(t))
+	c.change = func(o *admin.Options) { o.LeaseTime = 0 }
+	a, b, command := c.start("a"), c.start("b"), c.open("command")
+	run, err := command.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "op"})
+	check(t, err)
+	if run = a.await(run); run.Outcome != "ok" || len(run.Result) == 0 {
+		t.Fatalf("got %+v; want a backup with its manifest", run)
+	}
+	if s, err := b.Status(t.Context()); err != nil || s.Backup == nil || len(s.Problems) != 0 {
+		t.Errorf("got backup %+v, problems %q, %v; want a peer's backup and no problems", s.Backup, s.Problems, err)
+	}
+	if run := b.run(admin.JobDrill, nil); run.Outcome != "ok" {
+		t.Errorf("a drill with an empty folder: got %+v", run)
+	}
+}
+
+func TestReplicasShareBucket(t *testing.T) {
+	t.Parallel()
+	c, s3 := newCluster(t, pgtest.URL(t)), s3test.Start(t)
+	client := offsite.NewClient(offsite.Config{Endpoint: s3.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey})
+	c.change = func(o *admin.Options) {
+		o.LeaseTime, o.AllowUnencrypted = 0, true
+		o.Offsite = &admin.Offsite{Folder: client.Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, c.key.Public())}
+	}
+	command := c.open("command")
+	block := func(host string) {
+		_, err := command.Block(t.Context(), admin.BlockAction{HostAction: admin.HostAction{Action: admin.Action{Actor: "op", Reason: "test"}, Key: key(host)}})
+		check(t, err)
+		check(t, command.FlushRevocations(t.Context()))
+	}
+	block("first")
+	if keys, lease := s3.Keys(), command.lease(); len(keys) != 1 || lease.Holder != "" {
+		t.Fatalf("without a leader: got %q and %+v; want a record and a free lease", keys, lease)
+	}
+
+	a := c.start("a")
+	a.awaitReplicas("a*")
+	b := c.start("b")
+	awaitBucket := func(what string, done func(admin.OffsiteStatus) bool) {
+		t.Helper()
+		for _, r := range []*replica{a, b, command} {
+			waitUntil(t, what, func() bool {
+				s, err := r.Status(t.Context())
+				return err == nil && done(*s.Offsite)
+			})
+		}
+	}
+	if run := b.run(admin.JobBackup, nil); run.Outcome != "ok" {
+		t.Fatalf("got %+v; want an upload", run)
+	}
+	awaitBucket("the backup is reported", func(s admin.OffsiteStatus) bool { return s.Backups == 1 && !s.RevocationsAt.IsZero() })
+
+	s3.SetFault(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		s3test.Fail(w, http.StatusForbidden, "AccessDenied")
+	})
+	block("second") // the flush is left to the leader, so it does not fail
+	awaitBucket("the failure is reported", func(s admin.OffsiteStatus) bool { return s.Error != "" && s.Lag > 0 })
+	s3.SetFault(nil)
+	awaitBucket("the record is uploaded", func(s admin.OffsiteStatus) bool { return s.Error == "" && s.Lag == 0 })
+}

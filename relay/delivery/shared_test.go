@@ -1,0 +1,62 @@
+package delivery_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// In each case something happens while the leader sends the first part of an alert.
+func TestSharedStoreSends(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name, text       string
+		takeOver, resume bool // a peer takes the lease; it also runs a pass
+		state, arrived   string
+	}{
+		{"a peer starts", "a b", false, false, store.DeliveryDelivered, "a×1 b×1"},
+		{"the term ends in the last part", "a", true, false, store.DeliveryDelivered, "a×1"},
+		{"the term ends between parts", "a b", true, false, store.DeliveryPending, "a×1"},
+		{"the next leader recovers", "a b", true, true, store.DeliveryReview, "a×1"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			ctx, ch := t.Context(), &chat{name: "ops"}
+			st := pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: wire.PublicKey{1}})
+			elect := func(term int64) context.Context {
+				must(t, st.Update(ctx, func(tx store.Tx) error {
+					return tx.(store.SharedTx).SetLease(store.Lease{Holder: "replica", Term: term, Expires: time.Now().Add(time.Minute)})
+				}))
+				return store.WithTerm(ctx, term)
+			}
+			o := delivery.Options{Store: st, Settings: to(ch), Now: func() time.Time { return noon }}
+			leader, peer := delivery.New(o), delivery.New(o)
+			ch.hook = func(string) {
+				_, err := peer.Recover(ctx)
+				if err == nil && tt.takeOver {
+					if next := elect(2); tt.resume {
+						_, err = peer.Pass(next)
+					}
+				}
+				if err != nil {
+					t.Error(err)
+				}
+			}
+			must(t, st.Update(ctx, func(tx store.Tx) error { return tx.AddAlert(store.Alert{At: noon, Kind: "crashed", Text: tt.text}) }))
+			_, err := leader.Pass(elect(1))
+			must(t, err)
+			must(t, st.View(ctx, func(r store.Reader) error {
+				counts, err := r.DeliveryCounts()
+				same(t, tt.state+" deliveries", counts[tt.state], 1)
+				return err
+			}))
+			same(t, "arrived", ch.count(), tt.arrived)
+		})
+	}
+}
