@@ -73,7 +73,8 @@ func TestReplicasReplaceSuspendedLeader(t *testing.T) {
 	if err := a.shared.Update(store.WithTerm(t.Context(), old), func(store.Tx) error { return nil }); !errors.Is(err, store.ErrNotLeader) {
 		t.Errorf("a write in the old term: got %v; want ErrNotLeader", err)
 	}
-	alerts := b.alerts()
+	// It may also have been suspended during its first sweep.
+	alerts := slices.DeleteFunc(b.alerts(), func(a store.Alert) bool { return a.Kind == "sweep-stopped" })
 	if len(alerts) != 1 || alerts[0].Kind != "crashed" || !strings.Contains(alerts[0].Text, "replica a ") {
 		t.Errorf("got alerts %+v; want one about a", alerts)
 	}

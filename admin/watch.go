@@ -33,7 +33,7 @@ func (l *Local) recorded(tx store.Tx, r jobs.Run, err error) error {
 	default:
 		return nil
 	}
-	if interrupted(r, err) || errors.Is(err, ErrBadRequest) || r.AskedBy != jobs.BySchedule && notBegun(err) {
+	if l.interrupted(r, err) || errors.Is(err, ErrBadRequest) || r.AskedBy != jobs.BySchedule && notBegun(err) {
 		return nil
 	}
 	if r.Outcome != store.OutcomeOK {
@@ -43,8 +43,10 @@ func (l *Local) recorded(tx store.Tx, r jobs.Run, err error) error {
 }
 
 // interrupted reports whether a run ended for a reason that says nothing about its job.
-func interrupted(r jobs.Run, err error) bool {
-	return errors.Is(err, jobs.ErrStopped) || errors.Is(err, store.ErrNotLeader) || r.Job == JobSweep && errors.Is(err, store.ErrUnavailable)
+func (l *Local) interrupted(r jobs.Run, err error) bool {
+	refusal, _ := errors.AsType[*relay.Error](err)
+	outage := l.shared && (errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) || refusal != nil && refusal.Code == "UNKNOWN_OUTCOME")
+	return errors.Is(err, jobs.ErrStopped) || errors.Is(err, store.ErrNotLeader) || r.Job == JobSweep && outage
 }
 
 // notBegun reports whether a run was refused: who asked for it knows, and nothing is
