@@ -199,13 +199,14 @@ func (r Reader) Held(each func(store.HeldItem) bool) error {
 // prunable holds of a dedup row d that is older than its horizon.
 const prunable = "d.accepted_at < ? AND " + ItemGone
 
-// ItemGone holds of a dedup row d whose item is neither queued nor held. A row that a
-// rotation moved keeps the seq of another queue once its item has gone, so the
-// seq alone does not name the item; nor does the sender, who may have rotated.
-const ItemGone = `NOT EXISTS (SELECT 1 FROM items i
-	WHERE i.target_pubkey = d.target_pubkey AND i.seq = d.seq AND i.item_id = d.item_id)
-	AND NOT EXISTS (SELECT 1 FROM quarantine q
-	WHERE q.target_pubkey = d.target_pubkey AND q.seq = d.seq AND q.item_id = d.item_id)`
+// ItemGone is true of a dedup row d whose item is neither queued nor held. A row that a
+// rotation moved keeps the seq of another queue after its item has gone, so the seq alone
+// does not identify the item. Nor does the sender, who may have rotated.
+const ItemGone = "NOT EXISTS (SELECT 1 FROM items i" + sameItem + ") AND NOT EXISTS (SELECT 1 FROM quarantine i" + sameItem + ")"
+
+// sameItem selects the item i of a dedup row d. The OFFSET keeps PostgreSQL from turning
+// the lookup into a join, which may read the whole queue.
+const sameItem = " WHERE i.target_pubkey = d.target_pubkey AND i.seq = d.seq AND i.item_id = d.item_id LIMIT 1 OFFSET 0"
 
 func (r Reader) Prunable(before time.Time, limit int) (list []store.DedupKey, err error) {
 	err = r.Conn.Query(func(row Row) error {

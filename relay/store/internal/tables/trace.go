@@ -27,7 +27,6 @@ func (r Reader) CopiesWithPrefix(prefix string, limit int) ([]store.Copy, error)
 // copiesBetween reads held items from the quarantine, and all others from their dedup
 // rows. Acks do not write those rows; see findAcked.
 func (r Reader) copiesBetween(first, last string, limit int) (list []store.Copy, err error) {
-	const sameItem = " WHERE i.target_pubkey = d.target_pubkey AND i.seq = d.seq AND i.item_id = d.item_id"
 	err = r.Conn.Query(func(row Row) error {
 		list = append(list, store.Copy{
 			DedupKey: store.DedupKey{Sender: row.Key(0), ItemID: row.Text(1), Target: row.Key(2)},

@@ -387,4 +387,4 @@ CREATE TABLE entries (
 	expires bigint NOT NULL,
 	PRIMARY KEY (kind, key)
 );
-CREATE INDEX entries_expiry ON entries (kind, expires);
+CREATE INDEX entries_expiry ON entries (expires);

@@ -1,0 +1,58 @@
+package relay_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// Each request is measured on a relay with empty caches. It is detached, so that nothing
+// else uses its connections.
+func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
+	c := newCluster(t)
+	hosted := func(s *setup) { withAccounts(s); s.Observers = []relay.Observer{embedded.Producer{}} }
+	running := c.start(hosted)
+	hosts := make([]*wiretest.Host, 21)
+	for i := range hosts {
+		hosts[i] = running.enrol(fmt.Sprint("host", i), fmt.Sprint("account", i))
+	}
+	forwarder := postgrestest.Shared(t).Forward(t)
+	c.url = forwarder.Via(c.url) + "&pool_max_conns=1"
+	roundTrips := func(request func(*relay.Relay) error) int64 {
+		r := relay.Detached(c.open(hosted).setup.Options)
+		_, err := r.Info(t.Context(), nil) // connects
+		ok(t, "info", err)
+		ok(t, "connect the writer", r.AccessCopied(t.Context(), relay.AccessChange{}, running.clock.Now()))
+		before := forwarder.RoundTrips()
+		ok(t, "request", request(r))
+		return forwarder.RoundTrips() - before
+	}
+	sender := running.caller(hosts[0])
+	var items []wire.PushItem
+	for i := range 100 {
+		items = append(items, mail(hosts[0], hosts[1+i%20]))
+	}
+	const most = 10 // up to three belong to the maintenance check and the last read
+	if n := roundTrips(func(r *relay.Relay) error { _, err := r.Push(t.Context(), sender, items); return err }); n > most {
+		t.Errorf("a push of 100 items to 20 hosts took %d round trips; want at most %d", n, most)
+	}
+	for _, h := range hosts[2:] {
+		running.push(h, mail(h, hosts[1]))
+	}
+	var page relay.Page
+	receiver := running.caller(hosts[1])
+	if n := roundTrips(func(r *relay.Relay) (err error) { page, err = r.Pull(t.Context(), receiver, relay.PullQuery{}); return err }); n > 3 || len(page.Items) != 24 {
+		t.Errorf("a pull of %d items took %d round trips; want 24 items and at most 3", len(page.Items), n)
+	}
+	if n := roundTrips(func(r *relay.Relay) error {
+		_, err := r.Ack(t.Context(), receiver, page.Epoch, float64(page.LastSeq))
+		return err
+	}); n > 8 {
+		t.Errorf("an ack of items from 20 senders took %d round trips; want at most 8", n)
+	}
+}

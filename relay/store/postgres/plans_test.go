@@ -1,0 +1,77 @@
+package postgres
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
+)
+
+// The statistics are those of an almost empty store, as they are when a backlog builds up.
+func TestCostDoesNotGrowWithTheStore(t *testing.T) {
+	t.Parallel()
+	const rows, limit = 1000, 5
+	server := postgrestest.Shared(t)
+	db := newDatabase(t, server)
+	s, at := open(t, db.direct), storetest.Mail(bob, alice, "", 1).AcceptedAt
+	update(t, s, push("first"))
+	server.Exec(t, db.direct, "VACUUM ANALYZE")
+	update(t, s, func(tx store.Tx) (err error) {
+		for i := 0; i < rows && err == nil; i++ {
+			id := fmt.Sprint(i)
+			it := storetest.Mail(storetest.Key(id), alice, id, 10)
+			it.ExpiresAt = at
+			_, err = tx.Insert(it)
+			err = errors.Join(err, push(id)(tx), tx.PutEnrolment(store.Enrolment{Key: storetest.Key(id), Name: "h" + id, EnrolledAt: at}))
+		}
+		return err
+	})
+	later := at.AddDate(1, 0, 0)
+	stopAfter := func(n int) func() bool { return func() bool { n--; return n > 0 } }
+	for name, do := range map[string]func(*tx) error{
+		"push":      func(x *tx) error { return push("new")(x) },
+		"ack":       func(x *tx) error { _, err := x.AckThrough(bob, limit); return err },
+		"page":      func(x *tx) error { return x.Page(bob, 500, limit, func(store.Item) bool { return true }) },
+		"enrolment": func(x *tx) error { _, err := x.Enrolment(storetest.Key("999")); return err },
+		"name":      func(x *tx) error { _, err := x.LiveByName("h999", limit); return err },
+		"expired":   func(x *tx) error { _, err := x.Expired(at, later, limit); return err },
+		"trace":     func(x *tx) error { _, err := x.Copies("999", limit); return err },
+		"redeliver": func(x *tx) error {
+			_, err := x.WasAcked(store.DedupKey{Sender: alice, ItemID: "999", Target: bob})
+			return err
+		},
+		"forget": func(x *tx) error {
+			_, err := x.Forget([]store.DedupKey{{Sender: alice, ItemID: "999", Target: bob}}, later)
+			return err
+		},
+		"queues": func(x *tx) error {
+			more := stopAfter(limit)
+			return x.Queues(store.ByDepth, nil, func(store.Queue) bool { return more() })
+		},
+		"hosts": func(x *tx) error {
+			more := stopAfter(limit)
+			return x.Enrolments(nil, func(store.Enrolment) bool { return more() })
+		},
+	} {
+		update(t, s, func(x store.Tx) error {
+			before := rowsRead(t, x.(*tx))
+			err := errors.Join(do(x.(*tx)), x.(*tx).Counters.Flush())
+			if n := rowsRead(t, x.(*tx)) - before; n == 0 || n > 3*firstFetch {
+				t.Errorf("%s read %d rows; want a few", name, n)
+			}
+			return err
+		})
+	}
+}
+
+func rowsRead(t *testing.T, x *tx) (n int64) {
+	if _, err := x.conn.One(func(r tables.Row) { n = r.Int(0) },
+		"SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relnamespace = CAST('"+schema+"' AS regnamespace)"); err != nil {
+		t.Error(err)
+	}
+	return n
+}
