@@ -64,7 +64,7 @@ func build(ctx context.Context, path string, src dump.Source, where map[string]s
 		if err := createTables(c); err != nil {
 			return err
 		}
-		if err := fill(ctx, c, src, list, where); err != nil {
+		if err := fillTables(ctx, c, src, list, where); err != nil {
 			return err
 		}
 		if err := errors.Join(finish(c), vacuum(c, 0)); err != nil {
@@ -75,8 +75,8 @@ func build(ctx context.Context, path string, src dump.Source, where map[string]s
 	})
 }
 
-// fill inserts the rows of the listed tables into an empty database.
-func fill(ctx context.Context, c *conn, src dump.Source, list []dump.Table, where map[string]string) error {
+// fillTables inserts the rows of the listed tables into an empty database.
+func fillTables(ctx context.Context, c *conn, src dump.Source, list []dump.Table, where map[string]string) error {
 	var args []any
 	for _, t := range list {
 		if condition, ok := where[t.Name]; ok {
@@ -137,7 +137,7 @@ func readPart(ctx context.Context, src dump.Source, where map[string]string, fn 
 	}
 	list = slices.DeleteFunc(list, func(t dump.Table) bool { _, ok := where[t.Name]; return !ok })
 	return inMemory(func(c *conn) error {
-		if err := fill(ctx, c, src, list, where); err != nil {
+		if err := fillTables(ctx, c, src, list, where); err != nil {
 			return err
 		}
 		return fn(reader{c})
