@@ -1,6 +1,6 @@
 // Package store defines the storage interface of a relay and the guarantees that a
-// backend must provide. Package relay/store/sqlite implements it, and every backend
-// must pass the tests in relay/store/storetest.
+// backend must provide. Packages relay/store/sqlite and relay/store/postgres implement
+// it, and every backend must pass the tests in relay/store/storetest.
 //
 // All access is through transactions: [Store.View] provides a [Reader], and
 // [Store.Update] provides a [Tx]. Nothing in the interface is specific to one database.

@@ -531,8 +531,8 @@ type Tx interface {
 	AppendLog(at time.Time, op string, receipt []byte) error
 
 	// StartRun records the start of a run and returns its ID. It returns ErrRunning if
-	// the same holder has an unfinished run of the job. Only one process writes to a
-	// store at a time, so another holder's unfinished run is recorded as crashed.
+	// the same holder has an unfinished run of the job. Another holder's unfinished
+	// run is recorded as crashed, so on a Shared store, check first that it has ended.
 	StartRun(r Run) (int64, error)
 	// FinishRun records the end of a run. It keeps the job's last keep runs and its
 	// last successful run, and removes the others.
