@@ -59,7 +59,7 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 	} {
 		update(t, s, func(x store.Tx) error {
 			before := rowsRead(t, x.(*tx))
-			err := errors.Join(do(x.(*tx)), x.(*tx).Counters.Flush())
+			err := errors.Join(do(x.(*tx)), x.(*tx).FlushCounters())
 			if n := rowsRead(t, x.(*tx)) - before; n == 0 || n > 3*firstFetch {
 				t.Errorf("%s read %d rows; want a few", name, n)
 			}

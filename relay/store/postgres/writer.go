@@ -277,7 +277,7 @@ func (w *writer) recover(m *store.Member) error {
 
 // commit writes the counters, the wake-ups and the writer row, and commits.
 func (w *writer) commit() error {
-	if err := errors.Join(w.conn.FlushInserts(), w.tx.Counters.Flush()); err != nil {
+	if err := errors.Join(w.conn.FlushInserts(), w.tx.FlushCounters()); err != nil {
 		return cmp.Or(w.conn.Failed, err)
 	}
 	st := w.state

@@ -318,7 +318,7 @@ func (c *carry) renew(ctx context.Context) (err error) {
 	}
 	for _, set := range []func() error{
 		func() error { return c.t.SetEpoch(c.r.Epoch) },
-		c.endRuns, c.begin, c.report, c.alert, c.restored, c.t.Counters.Flush,
+		c.endRuns, c.begin, c.report, c.alert, c.restored, c.t.FlushCounters,
 		func() error { return unseal(c.t.Conn) },
 	} {
 		if err := set(); err != nil {
@@ -382,17 +382,11 @@ func (c *carry) report() (err error) {
 // floors keeps every sequence number above what either store handed out.
 func (c *carry) floors() error {
 	return c.from.Conn.Query(func(r row) error {
-		q, err := c.t.Counters.Queue(r.Key(0))
-		if err != nil {
-			return err
-		}
-		if next := r.Int(1); next > q.Now.NextSeq {
-			now := q.Now
-			now.NextSeq = next
-			tables.SetCounter(c.t.Counters, q, now)
+		raised, err := c.t.RaiseNextSeq(r.Key(0), r.Int(1))
+		if raised {
 			c.done.SeqFloors++
 		}
-		return nil
+		return err
 	}, "SELECT target_pubkey, next_seq FROM seqs")
 }
 

@@ -32,7 +32,7 @@ func (c *carry) forgotten() error {
 // purged marks the keys that were purged after the backup, so that the relay removes
 // their data again. The items that they sent go at once, before a host can pull them.
 func (c *carry) purged() error {
-	if err := c.t.Counters.Flush(); err != nil { // once, not for each key
+	if err := c.t.FlushCounters(); err != nil { // once, not for each key
 		return err
 	}
 	senders, targets := map[wire.PublicKey]bool{}, map[wire.PublicKey]bool{}

@@ -18,11 +18,9 @@ func (c *carry) evidence() error {
 	if _, err := c.from.Conn.One(func(r row) { last = r.Int(0) }, "SELECT value FROM totals WHERE name = ?", tables.TotalEvidenceIDs); err != nil {
 		return err
 	}
-	mine, err := c.t.Counters.Total(tables.TotalEvidenceIDs)
-	if err != nil {
+	if err := c.t.RaiseLastEvidenceID(last); err != nil {
 		return err
 	}
-	tables.SetCounter(c.t.Counters, mine, max(mine.Now, last))
 	// Those that nobody has claimed are found by their ids only among the others.
 	if _, err := c.t.Conn.ExecLong("INSERT INTO evidence_outbox (" + tables.EvidenceColumns + ") " + tables.SelectNewEvidence); err != nil {
 		return err
@@ -53,12 +51,9 @@ func (c *carry) event(e store.Evidence) error {
 		return err
 	}
 	if taken { // by an event of the backup's that this store never had
-		last, err := c.t.Counters.Total(tables.TotalEvidenceIDs)
-		if err != nil {
+		if e.ID, err = c.t.TakeEvidenceID(1); err != nil {
 			return err
 		}
-		e.ID = last.Now + 1
-		tables.SetCounter(c.t.Counters, last, e.ID)
 	}
 	if e.ResourceID, err = c.fence(e); err != nil {
 		return err
@@ -95,7 +90,7 @@ func (c *carry) restored() error {
 		return nil
 	}
 	if c.r.EvidenceIfOn {
-		if err := c.t.Counters.Flush(); err != nil { // RecordsEvidence reads a total
+		if err := c.t.FlushCounters(); err != nil { // RecordsEvidence reads a total
 			return err
 		}
 		if on, err := c.t.RecordsEvidence(); err != nil || !on {

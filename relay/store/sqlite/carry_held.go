@@ -152,9 +152,5 @@ func (c *carry) insertHeld(h store.HeldItem) (seq int64, err error) {
 		h.Sender, h.ID, h.Target, h.Hash, h.Seq, h.AcceptedAt); err != nil {
 		return 0, err
 	}
-	account, err := c.t.AccountOf(h.Target)
-	if err != nil {
-		return 0, err
-	}
-	return h.Seq, c.t.Counters.Enter(h.Item, account)
+	return h.Seq, c.t.Charge(h.Item)
 }

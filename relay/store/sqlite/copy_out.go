@@ -41,7 +41,7 @@ func leaveOut(from *conn, path string, o CopyOptions) (err error) {
 	if err := errors.Join(keepEvidence(from, t), putConfig(t, o.Config)); err != nil {
 		return err
 	}
-	if err := t.Counters.Flush(); err != nil {
+	if err := t.FlushCounters(); err != nil {
 		return err
 	}
 	if err := vacuum(c, 0); err != nil {

@@ -8,6 +8,11 @@
 // The contents of that file are informational. A new store is bound to its relay's
 // public key, and [Open] refuses any other key.
 //
+// The statements behind [store.Reader] and [store.Tx], the counters and the caches are
+// in the internal package tables, which the PostgreSQL store shares. This package has
+// the file, its schema, the connections and the transactions. Its file format is also
+// the format of every backup.
+//
 // # Writes
 //
 // One goroutine owns the only writing connection. It runs all waiting calls in one

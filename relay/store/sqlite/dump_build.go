@@ -140,6 +140,6 @@ func readPart(ctx context.Context, src dump.Source, where map[string]string, fn 
 		if err := fillTables(ctx, c, src, list, where); err != nil {
 			return err
 		}
-		return fn(reader{c})
+		return fn(reader{Conn: c})
 	})
 }

@@ -242,7 +242,7 @@ func TestCallerCannotChangeACachedPolicy(t *testing.T) {
 	})
 }
 
-// changesHosts reads only the text of a statement, so no write may have indirect effects.
+// tables.ChangesHosts reads only the text of a statement, so no write may have indirect effects.
 func TestSchemaHasNoTriggersOrForeignKeys(t *testing.T) {
 	t.Parallel()
 	mustUpdate(t, mustOpen(t, testOptions(memDir(t))), func(x *tx) error {

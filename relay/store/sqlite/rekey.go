@@ -156,15 +156,12 @@ func signNotice(t *tx, it store.Item, held bool, from wire.PublicKey, to wire.Pr
 		hash, to.Public(), it.ID, it.Target); err != nil {
 		return err
 	}
-	account, err := t.AccountOf(it.Target)
-	if err != nil {
+	it.Sender, it.Held = from, held
+	if err := t.Uncharge(it); err != nil {
 		return err
 	}
-	if err := t.Counters.Leave(it.Target, from, account, store.Usage{Items: 1, Bytes: it.Size}, held); err != nil {
-		return err
-	}
-	it.Sender, it.Size, it.Held = to.Public(), size, held
-	return t.Counters.Enter(it, account) // in its old place: oldest is looked up anew
+	it.Sender, it.Size = to.Public(), size
+	return t.Charge(it) // it keeps its seq, and Uncharge has marked the queue's oldest time as stale
 }
 
 // tempStore says where the writer puts what it sets aside.

@@ -28,12 +28,12 @@ const (
 	groupWait  = 2 * time.Millisecond  // how long after its beginning a group waits for one more
 )
 
-// Commit is how a group went.
+// Commit describes one group commit.
 type Commit struct {
 	Calls int           // callers that shared it
 	Took  time.Duration // from its first statement to its end
-	Sync  time.Duration // of this the COMMIT, which waits for the disk; 0 when it never came to that
-	Err   bool          // nothing of it is known to be stored
+	Sync  time.Duration // the part spent in COMMIT; 0 if there was none
+	Err   bool          // it failed, or its outcome is unknown
 }
 
 // Update hands fn to the writer and returns after the commit that carries it.
@@ -306,7 +306,7 @@ func (s *Store) commit() error {
 	if err := s.w.FlushInserts(); err != nil {
 		return err
 	}
-	if err := s.tx.Counters.Flush(); err != nil {
+	if err := s.tx.FlushCounters(); err != nil {
 		if code(err) == sqlite3.SQLITE_CONSTRAINT { // a counter disagrees with the rows it counts
 			err = tables.Tag(err, ErrDamaged)
 			s.noteError(err)

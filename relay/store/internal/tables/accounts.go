@@ -41,16 +41,6 @@ func (r Reader) PurgingKeys(account string, after wire.PublicKey, limit int) (ke
 	return keys, err
 }
 
-func (r Reader) QueueItems(target wire.PublicKey, after int64, limit int) (list []store.Item, err error) {
-	err = r.Conn.Query(func(row Row) error {
-		it := ItemOf(row)
-		it.Held = row.Int(10) == 1
-		list = append(list, it)
-		return nil
-	}, r.Conn.queuedAndHeld(" WHERE target_pubkey = ?1 AND seq > ?2", "seq"), target, after, limit)
-	return list, err
-}
-
 func (t *Tx) RemoveEnrolment(key wire.PublicKey) error {
 	e, err := t.Enrolment(key)
 	if err := found(e.Live(), err); err != nil {
@@ -68,7 +58,7 @@ func (t *Tx) deleteEnrolment(e store.Enrolment) error {
 		return err
 	}
 	if e.Live() {
-		if err := t.Counters.addTotal(TotalEnrolments, -1); err != nil {
+		if err := t.counters.addTotal(TotalEnrolments, -1); err != nil {
 			return err
 		}
 	}
@@ -77,18 +67,6 @@ func (t *Tx) deleteEnrolment(e store.Enrolment) error {
 		return err
 	}
 	return t.moveAccount(e.Account, "", u)
-}
-
-// PutRevoked inserts a revoked enrolment. PutEnrolment would make it live.
-func (t *Tx) PutRevoked(e store.Enrolment) error {
-	if err := t.WriteEnrolment(e, ""); err != nil {
-		return err
-	}
-	u, err := t.QueueUsage(e.Key)
-	if err != nil {
-		return err
-	}
-	return t.moveAccount("", e.Account, u)
 }
 
 // deletePublished deletes what a host has published, and its last-seen time.
@@ -121,27 +99,27 @@ func (t *Tx) MarkPurging(key wire.PublicKey, account string, at time.Time) error
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
-		// An earlier time stays: a restore recognises a rotation by it.
+		// Keep an earlier time: a restore recognises a rotation by it.
 		at = cmp.Or(was.RevokedAt, at)
 		return t.PutRevoked(store.Enrolment{Key: key, Account: account, AuthorizedBy: store.AuthorizedPurging, EnrolledAt: at, RevokedAt: at})
 	})
 }
 
 func (t *Tx) FinishPurge(key wire.PublicKey) error {
-	q, err := t.Counters.Queue(key)
+	q, err := t.counters.queue(key)
 	if err != nil {
 		return err
 	}
-	if q.Now.Items > 0 {
-		return fmt.Errorf("the queue of %s still has %d items", key.Fingerprint(), q.Now.Items)
+	if q.now.Items > 0 {
+		return fmt.Errorf("the queue of %s still has %d items", key.Fingerprint(), q.now.Items)
 	}
 	return t.Erasing(func() error {
 		n, err := t.Conn.Exec("UPDATE enrolments SET account = NULL, authorized_by = ? WHERE host_pubkey = ? AND "+purging, store.AuthorizedPurged, key)
 		if err := found(n > 0, err); err != nil {
 			return err
 		}
-		SetCounter(t.Counters, q, queueRow{})
-		if err := put(t.Counters, q, func(queueRow) error { return t.execAll(key, "DELETE FROM seqs WHERE target_pubkey = ?") }); err != nil {
+		setCounter(t.counters, q, queueRow{})
+		if err := put(t.counters, q, func(queueRow) error { return t.execAll(key, "DELETE FROM seqs WHERE target_pubkey = ?") }); err != nil {
 			return err
 		}
 		if err := t.deletePublished(key); err != nil {

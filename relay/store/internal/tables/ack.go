@@ -52,7 +52,7 @@ func (t *Tx) AckThrough(target wire.PublicKey, seq int64) (deleted int64, err er
 		return 0, err
 	}
 	for sender, u := range removed {
-		if err := t.Counters.Leave(target, sender, account, u, false); err != nil {
+		if err := t.counters.leave(target, sender, account, u, false); err != nil {
 			return 0, err
 		}
 		deleted += u.Items

@@ -1,7 +1,6 @@
 package tables
 
 import (
-	"errors"
 	"math"
 	"slices"
 	"time"
@@ -9,8 +8,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
+// AlertColumns are the columns that AlertOf reads.
 const AlertColumns = "id, at, kind, subject, text"
 
+// AlertOf converts a row of AlertColumns.
 func AlertOf(row Row) store.Alert {
 	return store.Alert{ID: row.Int(0), At: row.Time(1), Kind: row.Text(2), Subject: row.Text(3), Text: row.Text(4)}
 }
@@ -21,8 +22,10 @@ func (r Reader) Alerts(limit int) (list []store.Alert, err error) {
 	return list, err
 }
 
+// DeliveryColumns are the columns that DeliveryOf reads.
 const DeliveryColumns = "id, channel, recipient, kind, subject, alerts, state, created_at, next_at, started_at, ended_at, attempts, parts, confirmed, error, mark, asked, text"
 
+// DeliveryOf converts a row of DeliveryColumns.
 func DeliveryOf(row Row) store.Delivery {
 	return store.Delivery{
 		ID: row.Text(0), Channel: row.Text(1), To: row.Text(2), Kind: row.Text(3), Subject: row.Text(4), Alerts: row.Int(5), State: row.Text(6),
@@ -65,12 +68,12 @@ func (r Reader) Deliveries(state string, after *store.Delivery, each func(store.
 	if state != "" {
 		head, args = head+"state = ? AND ", append(args, state)
 	}
-	give := func(row Row) bool { return each(DeliveryOf(row)) }
+	yield := func(row Row) bool { return each(DeliveryOf(row)) }
 	if after == nil {
-		return r.list(give, span{head + "created_at < ?" + tail, append(args, int64(math.MaxInt64))})
+		return r.list(yield, span{head + "created_at < ?" + tail, append(args, int64(math.MaxInt64))})
 	}
-	args = slices.Clip(args) // both spans go on from it
-	return r.list(give,
+	args = slices.Clip(args) // both spans append to it
+	return r.list(yield,
 		span{head + "created_at = ? AND id < ? ORDER BY id DESC", append(args, after.CreatedAt, after.ID)},
 		span{head + "created_at < ?" + tail, append(args, after.CreatedAt)})
 }
@@ -97,11 +100,11 @@ func (r Reader) DeliveryCounts() (map[string]int64, error) {
 func (t *Tx) DeliveryCounts() (map[string]int64, error) {
 	counts := map[string]int64{}
 	for _, state := range store.DeliveryStates {
-		n, err := t.Counters.Total(totalOf(state))
+		n, err := t.counters.total(totalOf(state))
 		if err != nil {
 			return nil, err
 		}
-		counts[state] = n.Now
+		counts[state] = n.now
 	}
 	return counts, nil
 }
@@ -142,11 +145,11 @@ func (t *Tx) PutDelivery(d store.Delivery) error {
 		return err
 	}
 	if was != "" {
-		if err := t.Counters.addTotal(totalOf(was), -1); err != nil {
+		if err := t.counters.addTotal(totalOf(was), -1); err != nil {
 			return err
 		}
 	}
-	return t.Counters.addTotal(totalOf(d.State), 1)
+	return t.counters.addTotal(totalOf(d.State), 1)
 }
 
 func (t *Tx) PruneDeliveries(ended time.Time, limit int) (int64, error) {
@@ -154,7 +157,7 @@ func (t *Tx) PruneDeliveries(ended time.Time, limit int) (int64, error) {
 		WHERE state IN ('delivered', 'discarded') AND ended_at < ? ORDER BY ended_at, id LIMIT ?)`, ended, limit)
 }
 
-// DropDeliveries removes those that a condition holds of.
+// DropDeliveries deletes the alert deliveries that match a condition.
 func (t *Tx) DropDeliveries(where string, args ...any) (dropped int64, err error) {
 	gone := map[string]int64{} // by state
 	if err := t.Erasing(func() error {
@@ -163,43 +166,9 @@ func (t *Tx) DropDeliveries(where string, args ...any) (dropped int64, err error
 		return 0, err
 	}
 	for state, n := range gone {
-		if err := t.Counters.addTotal(totalOf(state), -n); err != nil {
+		if err := t.counters.addTotal(totalOf(state), -n); err != nil {
 			return 0, err
 		}
 	}
 	return dropped, nil
-}
-
-// Erasing runs fn, whose statements are on alerts and deliveries: what they
-// delete is written over, and so is each page that they give back. Scraps of what
-// SQLite moved may stay in pages that are still the tables' own; see leaveOut. For
-// other tables it would cost every ack the writing of pages that are free then.
-func (t *Tx) Erasing(fn func() error) error {
-	if t.Conn.remote != nil {
-		return fn()
-	}
-	err := t.Conn.secureDelete("on")
-	if err == nil {
-		err = fn()
-	}
-	return errors.Join(err, t.Conn.secureDelete("off"))
-}
-
-// secureDelete switches the pragma, which SQLite does as soon as the statement is
-// prepared. It is switched off after a failure, too, when exec would do nothing.
-func (c *Conn) secureDelete(state string) error {
-	query := "PRAGMA secure_delete = " + state
-	if c.Fault != nil {
-		if err := c.Fault(query, false); err != nil {
-			return c.fail(err)
-		}
-	}
-	s, err := c.local.Prepare(query)
-	if err == nil {
-		err = s.Close()
-	}
-	if err == nil && c.Fault != nil {
-		err = c.Fault(query, true)
-	}
-	return c.fail(err)
 }

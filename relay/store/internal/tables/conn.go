@@ -234,6 +234,3 @@ func (c *Conn) One(get func(r Row), query string, args ...any) (found bool, err 
 	}
 	return found, err
 }
-
-// ErrStop ends a Query early without failing the connection.
-var ErrStop = errors.New("enough rows")

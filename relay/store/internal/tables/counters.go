@@ -16,31 +16,30 @@ const (
 	totalHeld       = "held"
 )
 
-// counters caches the rows that most writes change, and writes each once before a
-// commit. A row remembers its value before the current call, so that back can undo
-// a call that failed.
+// counters caches the rows that most writes change, and writes each once before a commit.
+// It records each row's value before the current call, so that revert can undo the call.
 type counters struct {
 	r        Reader
 	queues   map[wire.PublicKey]*counter[queueRow]
 	shares   map[shareKey]*counter[store.Usage]
 	accounts map[string]*counter[store.Usage]
 	totals   map[string]*counter[int64]
-	call     int      // the closure at hand
-	undo     []func() // what takes it back
+	call     int      // the current call
+	undo     []func() // reverts the current call
 }
 
 type queueRow struct {
-	NextSeq     int64 // 0: there is no row yet
+	nextSeq     int64 // 0: there is no row yet
 	store.Usage       // queued and held
 	held        store.Usage
-	oldest      int64 // when the first queued item was accepted, in ms; means nothing while none is queued
-	stale       bool  // oldest has to be looked up: the first item may have gone
+	oldest      int64 // when the first queued item was accepted, in ms; unused while none is queued
+	stale       bool  // oldest must be read again: the first item may have been removed
 }
 
-// queued is how many items wait.
+// queued returns how many items are not held.
 func (q queueRow) queued() int64 { return q.Items - q.held.Items }
 
-// joined is q with one more item queued, behind all others.
+// joined updates oldest after an item was appended and counted.
 func (q queueRow) joined(accepted time.Time) queueRow {
 	if q.queued() == 1 {
 		q.oldest, q.stale = accepted.UnixMilli(), false
@@ -51,9 +50,9 @@ func (q queueRow) joined(accepted time.Time) queueRow {
 type shareKey struct{ target, sender wire.PublicKey }
 
 type counter[T comparable] struct {
-	Now    T
-	stored T   // what the database holds in this transaction
-	saved  int // the closure that has an undo for it
+	now    T
+	stored T   // the value in the database, in this transaction
+	saved  int // the call whose undo log has it
 }
 
 func newCounters(r Reader) *counters {
@@ -76,18 +75,18 @@ const keptCounters = 512
 
 func (c *counters) len() int { return len(c.queues) + len(c.shares) + len(c.accounts) + len(c.totals) }
 
-// next begins another closure.
-func (c *counters) next() { c.call, c.undo = c.call+1, c.undo[:0] }
+// beginCall starts the undo log of a call.
+func (c *counters) beginCall() { c.call, c.undo = c.call+1, c.undo[:0] }
 
-// back takes back what the closure at hand changed, the last first.
-func (c *counters) back() {
+// revert undoes the current call's changes.
+func (c *counters) revert() {
 	for _, f := range slices.Backward(c.undo) {
 		f()
 	}
 	c.undo = c.undo[:0]
 }
 
-// load finds a counter in memory, or reads its row.
+// load returns a cached counter, or reads its row.
 func load[K, T comparable](m map[K]*counter[T], k K, read func() (T, error)) (*counter[T], error) {
 	if c, ok := m[k]; ok {
 		return c, nil
@@ -96,35 +95,34 @@ func load[K, T comparable](m map[K]*counter[T], k K, read func() (T, error)) (*c
 	if err != nil {
 		return nil, err
 	}
-	c := &counter[T]{Now: v, stored: v}
+	c := &counter[T]{now: v, stored: v}
 	m[k] = c
 	return c, nil
 }
 
-// SetCounter changes a counter so that back can take it back.
-func SetCounter[T comparable](cs *counters, c *counter[T], v T) {
+// setCounter changes a counter and records how to revert it.
+func setCounter[T comparable](cs *counters, c *counter[T], v T) {
 	if c.saved != cs.call {
 		c.saved = cs.call
-		was := c.Now
-		cs.undo = append(cs.undo, func() { c.Now, c.saved = was, 0 })
+		was := c.now
+		cs.undo = append(cs.undo, func() { c.now, c.saved = was, 0 })
 	}
-	c.Now = v
+	c.now = v
 }
 
-func (c *counters) Queue(target wire.PublicKey) (*counter[queueRow], error) {
+func (c *counters) queue(target wire.PublicKey) (*counter[queueRow], error) {
 	return load(c.queues, target, func() (q queueRow, err error) {
 		_, err = c.r.Conn.One(func(r Row) {
-			q = queueRow{NextSeq: r.Int(0), Usage: store.Usage{Items: r.Int(1), Bytes: r.Int(2)},
+			q = queueRow{nextSeq: r.Int(0), Usage: store.Usage{Items: r.Int(1), Bytes: r.Int(2)},
 				held: store.Usage{Items: r.Int(3), Bytes: r.Int(4)}, oldest: r.Int(5)}
 		}, "SELECT next_seq, items, bytes, held_items, held_bytes, oldest FROM seqs WHERE target_pubkey = ?", target)
 		return q, err
 	})
 }
 
-// whole is a queue whose oldest is known: of all that went from it in a closure
-// or a group, the first item that is left is looked up once.
-func (c *counters) whole(target wire.PublicKey) (*counter[queueRow], error) {
-	q, err := c.Queue(target)
+// freshQueue is queue with an up-to-date oldest. One query serves any number of removals.
+func (c *counters) freshQueue(target wire.PublicKey) (*counter[queueRow], error) {
+	q, err := c.queue(target)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +132,7 @@ func (c *counters) whole(target wire.PublicKey) (*counter[queueRow], error) {
 const oldestQuery = "SELECT accepted_at FROM items WHERE target_pubkey = ? ORDER BY seq LIMIT 1"
 
 func (c *counters) refresh(target wire.PublicKey, q *counter[queueRow]) error {
-	now := q.Now
+	now := q.now
 	switch {
 	case now.queued() == 0:
 		now.oldest = 0
@@ -143,8 +141,8 @@ func (c *counters) refresh(target wire.PublicKey, q *counter[queueRow]) error {
 			return err
 		}
 	}
-	if now.stale = false; now != q.Now {
-		SetCounter(c, q, now)
+	if now.stale = false; now != q.now {
+		setCounter(c, q, now)
 	}
 	return nil
 }
@@ -157,7 +155,7 @@ func (c *counters) account(name string) (*counter[store.Usage], error) {
 	return load(c.accounts, name, func() (store.Usage, error) { return c.r.AccountUsage(name) })
 }
 
-func (c *counters) Total(name string) (*counter[int64], error) {
+func (c *counters) total(name string) (*counter[int64], error) {
 	return load(c.totals, name, func() (v int64, err error) {
 		_, err = c.r.Conn.One(func(r Row) { v = r.Int(0) }, "SELECT value FROM totals WHERE name = ?", name)
 		return v, err
@@ -165,81 +163,79 @@ func (c *counters) Total(name string) (*counter[int64], error) {
 }
 
 func (c *counters) addTotal(name string, n int64) error {
-	t, err := c.Total(name)
+	t, err := c.total(name)
 	if err != nil {
 		return err
 	}
-	SetCounter(c, t, t.Now+n)
+	setCounter(c, t, t.now+n)
 	return nil
 }
 
-// Enter charges an item to its queue, to the sender's share of it, to the
-// account of its host and to the totals. It stands last in the queue, or in
-// quarantine.
-func (c *counters) Enter(it store.Item, account string) error {
-	q, err := c.Queue(it.Target)
+// enter adds an item to its queue, its sender's share, the account and the totals. It
+// is held, or last in the queue.
+func (c *counters) enter(it store.Item, account string) error {
+	q, err := c.queue(it.Target)
 	if err != nil {
 		return err
 	}
-	now, one := q.Now, store.Usage{Items: 1, Bytes: it.Size}
+	now, one := q.now, store.Usage{Items: 1, Bytes: it.Size}
 	now.Usage = AddUsage(now.Usage, one)
 	if it.Held {
 		now.held = AddUsage(now.held, one)
 	} else {
 		now = now.joined(it.AcceptedAt)
 	}
-	SetCounter(c, q, now)
+	setCounter(c, q, now)
 	return c.charge(it.Target, it.Sender, account, one, it.Held)
 }
 
-// Leave gives back what items of one sender are charged, that were queued or held.
-func (c *counters) Leave(target, sender wire.PublicKey, account string, u store.Usage, held bool) error {
-	q, err := c.Queue(target)
+// leave subtracts one sender's queued or held items.
+func (c *counters) leave(target, sender wire.PublicKey, account string, u store.Usage, held bool) error {
+	q, err := c.queue(target)
 	if err != nil {
 		return err
 	}
-	now := q.Now
+	now := q.now
 	now.Usage = AddUsage(now.Usage, minus(u))
 	if held {
 		now.held = AddUsage(now.held, minus(u))
 	} else {
 		now.stale = true
 	}
-	SetCounter(c, q, now)
+	setCounter(c, q, now)
 	return c.charge(target, sender, account, minus(u), held)
 }
 
-// hold counts a queued item as held, release a held one as queued, behind all
-// others. What is charged for it stays.
+// hold counts a queued item as held, and release does the reverse. Usage is unchanged.
 func (c *counters) hold(target wire.PublicKey, size int64) error {
-	q, err := c.Queue(target)
+	q, err := c.queue(target)
 	if err != nil {
 		return err
 	}
-	now := q.Now
+	now := q.now
 	now.held, now.stale = AddUsage(now.held, store.Usage{Items: 1, Bytes: size}), true
-	SetCounter(c, q, now)
+	setCounter(c, q, now)
 	return c.addTotal(totalHeld, 1)
 }
 
 func (c *counters) release(target wire.PublicKey, size int64, accepted time.Time) error {
-	q, err := c.Queue(target)
+	q, err := c.queue(target)
 	if err != nil {
 		return err
 	}
-	now := q.Now
+	now := q.now
 	now.held = AddUsage(now.held, store.Usage{Items: -1, Bytes: -size})
-	SetCounter(c, q, now.joined(accepted))
+	setCounter(c, q, now.joined(accepted))
 	return c.addTotal(totalHeld, -1)
 }
 
-// charge adds to what is kept beside a queue; negative numbers give back.
+// charge adds u, which may be negative, to a share, an account and the totals.
 func (c *counters) charge(target, sender wire.PublicKey, account string, u store.Usage, held bool) error {
 	s, err := c.share(target, sender)
 	if err != nil {
 		return err
 	}
-	SetCounter(c, s, AddUsage(s.Now, u))
+	setCounter(c, s, AddUsage(s.now, u))
 	if err := c.chargeAccount(account, u); err != nil {
 		return err
 	}
@@ -262,20 +258,13 @@ func (c *counters) chargeAccount(account string, u store.Usage) error {
 	if err != nil {
 		return err
 	}
-	SetCounter(c, a, AddUsage(a.Now, u))
+	setCounter(c, a, AddUsage(a.now, u))
 	return nil
 }
 
-func AddUsage(a, b store.Usage) store.Usage {
-	return store.Usage{Items: a.Items + b.Items, Bytes: a.Bytes + b.Bytes}
-}
-
-func minus(u store.Usage) store.Usage { return store.Usage{Items: -u.Items, Bytes: -u.Bytes} }
-
-// Flush writes what changed, once, at the end of a group. A closure that lists
-// counters has it written before, and back knows what the database holds then.
-// Shares and accounts that hold nothing have no row.
-func (c *counters) Flush() error {
+// flush writes the changed counters. If a call flushes and then fails, revert also restores
+// the stored values. Empty shares and accounts have no row.
+func (c *counters) flush() error {
 	db := c.r.Conn
 	if err := db.Prefetch(func() {
 		for k, v := range c.queues {
@@ -324,37 +313,36 @@ func (c *counters) Flush() error {
 	return nil
 }
 
-// putQueue writes the row of a queue. A statement that names a column writes the
-// indexes that have it, changed or not: oldest and mib are named only where one of
-// them changes, which for a queue that is not drained is seldom.
+// putQueue writes a queue's row. Assigning a column rewrites its indexes even if the value
+// is the same, so oldest and mib are assigned only when one of them changes.
 func (c *counters) putQueue(target wire.PublicKey, q, was queueRow) (err error) {
 	var oldest any // NULL while nothing is queued
 	if q.queued() > 0 {
 		oldest = q.oldest
 	}
 	switch {
-	case was.NextSeq == 0:
+	case was.nextSeq == 0:
 		err = c.r.Conn.Send(`INSERT INTO seqs (target_pubkey, next_seq, items, bytes, mib, held_items, held_bytes, oldest)
-			VALUES (?, ?, ?, ?, ?, ?, ?, ?)`, target, q.NextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest)
+			VALUES (?, ?, ?, ?, ?, ?, ?, ?)`, target, q.nextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest)
 	case q.MiB() != was.MiB() || q.oldest != was.oldest || (q.queued() == 0) != (was.queued() == 0):
 		err = c.r.Conn.Send(`UPDATE seqs SET next_seq = ?, items = ?, bytes = ?, mib = ?, held_items = ?, held_bytes = ?, oldest = ?
-			WHERE target_pubkey = ?`, q.NextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest, target)
+			WHERE target_pubkey = ?`, q.nextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest, target)
 	default:
 		err = c.r.Conn.Send("UPDATE seqs SET next_seq = ?, items = ?, bytes = ?, held_items = ?, held_bytes = ? WHERE target_pubkey = ?",
-			q.NextSeq, q.Items, q.Bytes, q.held.Items, q.held.Bytes, target)
+			q.nextSeq, q.Items, q.Bytes, q.held.Items, q.held.Bytes, target)
 	}
 	return err
 }
 
 func put[T comparable](cs *counters, c *counter[T], write func(T) error) error {
-	if c.Now == c.stored {
+	if c.now == c.stored {
 		return nil
 	}
-	if err := write(c.Now); err != nil {
+	if err := write(c.now); err != nil {
 		return err
 	}
 	was := c.stored
 	cs.undo = append(cs.undo, func() { c.stored = was })
-	c.stored = c.Now
+	c.stored = c.now
 	return nil
 }

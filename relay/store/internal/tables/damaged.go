@@ -10,8 +10,6 @@ import (
 
 var _ store.DamageTx = (*Tx)(nil)
 
-const byItemKey = " WHERE target_pubkey = ? AND seq = ?"
-
 func (t *Tx) QuarantineDamaged(it store.Item, at time.Time) (damaged bool, err error) {
 	// The writer's cache may still hold the pages as they were before the damage.
 	if t.Conn.remote == nil {
@@ -26,13 +24,13 @@ func (t *Tx) QuarantineDamaged(it store.Item, at time.Time) (damaged bool, err e
 		return false, err
 	}
 	reason := fmt.Sprintf("damaged on disk: it does not match the SHA-256 %x that it was accepted with", it.Hash)
-	it.Size = int64(len(it.Wire)) // what the counters were charged, even if the column is what changed
+	it.Size = int64(len(it.Wire)) // the size in the counters, even if the bytes column is damaged
 	if !held {
-		// No check for free space: the queue must go on, since its acks free the disk.
+		// No check for free space: the queue must stay deliverable, because its acks free space.
 		if _, err := t.Conn.Exec("UPDATE items SET bytes = ?"+byItemKey, it.Size, it.Target, it.Seq); err != nil {
 			return false, err
 		}
-		if err := t.putAside(it, at, store.ActorIntegrity, reason); err != nil {
+		if err := t.quarantine(it, at, store.ActorIntegrity, reason); err != nil {
 			return false, err
 		}
 	}

@@ -3,6 +3,7 @@ package tables
 import (
 	"cmp"
 	"errors"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -18,7 +19,7 @@ type dedupEntry struct {
 	store.Dedup
 }
 
-// keyLister is the RecentKeys method of a reader or a tx.
+// keyLister is the RecentKeys method of a Reader or a Tx.
 type keyLister func(wire.PublicKey) ([]wire.PublicKey, error)
 
 // RecentKeys lists up to formerKeys keys that led to key.
@@ -64,7 +65,7 @@ func (r Reader) findDedup(k store.DedupKey, recent keyLister) (dedupEntry, error
 	return d, store.ErrNotFound
 }
 
-// MaxSameID bounds the cost of dedupByLineage for an ID that has thousands of rows.
+// MaxSameID bounds the cost of DedupByLineage for an ID that has thousands of rows.
 const MaxSameID = 2048
 
 // DedupByLineage returns the newest row of an item under any keys of both hosts.
@@ -105,10 +106,12 @@ func (r Reader) dedupOf(senders []wire.PublicKey, itemID string, target wire.Pub
 	return d, store.ErrNotFound
 }
 
+// ByDedupKey selects one dedup row by sender, item ID and target.
 const ByDedupKey = " WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ?"
 
 const selectDedup = "SELECT wire_hash, seq, accepted_at FROM dedup" + ByDedupKey
 
+// DedupRow returns the dedup row with exactly these keys. It follows no rotation.
 func (r Reader) DedupRow(sender wire.PublicKey, itemID string, target wire.PublicKey) (d dedupEntry, err error) {
 	d.DedupKey = store.DedupKey{Sender: sender, ItemID: itemID, Target: target}
 	if b := r.Conn.inserts; b != nil {
@@ -128,4 +131,57 @@ func (r Reader) DedupRow(sender wire.PublicKey, itemID string, target wire.Publi
 		ahead.dedup[d.DedupKey] = d.Dedup
 	}
 	return d, found(ok, err)
+}
+
+// updateDedup sets the seq and outcome in an item's dedup row, and reports whether it
+// has one. An empty outcome means that the item was not dropped. A damaged item has no
+// row, nor has the second of two items with one ID that a rotation brought together.
+// The row may be under another key of the sender.
+func (t *Tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt time.Time) (bool, error) {
+	follow := func(sender wire.PublicKey) (bool, error) {
+		n, err := t.Conn.Exec("UPDATE dedup SET seq = ?, dropped = ?, outcome = ?, dropped_at = ?"+ByDedupKey+" AND seq = ?",
+			seq, outcome != "", Optional(outcome), droppedAt, sender, it.ID, it.Target, it.Seq)
+		return n > 0, err
+	}
+	if done, err := follow(it.Sender); done || err != nil {
+		return done, err
+	}
+	others, err := t.everyKey(it.Sender, formerKeys)
+	if err != nil {
+		return false, err
+	}
+	for _, sender := range others {
+		if done, err := follow(sender); done || err != nil {
+			return done, err
+		}
+	}
+	return false, nil
+}
+
+// prunable is true of a dedup row d that is older than the argument and has no item.
+const prunable = "d.accepted_at < ? AND " + ItemGone
+
+// ItemGone is true of a dedup row d whose item is neither queued nor held. A row that a
+// rotation moved keeps the seq of another queue after its item has gone, so the seq alone
+// does not identify the item. Nor does the sender, who may have rotated.
+const ItemGone = "NOT EXISTS (SELECT 1 FROM items i" + sameItem + ") AND NOT EXISTS (SELECT 1 FROM quarantine i" + sameItem + ")"
+
+// sameItem selects the item i of a dedup row d. The OFFSET keeps PostgreSQL from turning
+// the lookup into a join, which may read the whole queue.
+const sameItem = " WHERE i.target_pubkey = d.target_pubkey AND i.seq = d.seq AND i.item_id = d.item_id LIMIT 1 OFFSET 0"
+
+func (r Reader) Prunable(before time.Time, limit int) (list []store.DedupKey, err error) {
+	err = r.Conn.Query(func(row Row) error {
+		list = append(list, store.DedupKey{Sender: row.Key(0), ItemID: row.Text(1), Target: row.Key(2)})
+		return nil
+	}, "SELECT sender_pubkey, item_id, target_pubkey FROM dedup d WHERE "+prunable+" ORDER BY accepted_at LIMIT ?", before, limit)
+	return list, err
+}
+
+func (t *Tx) Forget(rows []store.DedupKey, before time.Time) (pruned int64, err error) {
+	args := make([][]any, len(rows))
+	for i, k := range rows {
+		args[i] = []any{k.Sender, k.ItemID, k.Target, before}
+	}
+	return t.Conn.countChanged("DELETE FROM dedup AS d"+ByDedupKey+" AND "+prunable, args)
 }

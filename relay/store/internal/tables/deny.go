@@ -6,18 +6,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
+// DenialColumns are the columns that DenialOf reads.
 const DenialColumns = "id, host_fp, client_id, reason, source, added_at, until"
 
+// DenialOf converts a row of DenialColumns.
 func DenialOf(row Row) store.Denial {
 	return store.Denial{ID: row.Int(0), HostFP: row.Text(1), ClientID: row.Text(2), Reason: row.Text(3), Source: row.Text(4),
 		AddedAt: row.Time(5), Until: row.Time(6)}
 }
 
-// DenialEnd is when a denial ends, for the indexes that sort by it: one without an end
-// is behind all others.
+// DenialEnd is the end of a denial as the indexes sort it. A permanent denial sorts last.
 const DenialEnd = "ifnull(until, 9223372036854775807)"
 
-// Each way in which a denial can match is one step into an index.
+// Each way in which a denial can match is one index lookup.
 const (
 	deniedHost   = "SELECT " + DenialColumns + " FROM deny INDEXED BY deny_host_ends WHERE host_fp = ?1 AND client_id IS NULL AND " + DenialEnd + " > ?2"
 	deniedBoth   = "SELECT " + DenialColumns + " FROM deny INDEXED BY deny_host_ends WHERE host_fp = ?1 AND client_id = ?3 AND " + DenialEnd + " > ?2"
@@ -34,9 +35,9 @@ func (r Reader) Denied(hostFP, clientID string, at time.Time) (d store.Denial, e
 }
 
 func (r Reader) Denials(hostFP string, before int64, each func(store.Denial) bool) error {
-	p := span{"SELECT " + DenialColumns + " FROM deny WHERE id < ? ORDER BY id DESC", []any{from(before)}}
+	p := span{"SELECT " + DenialColumns + " FROM deny WHERE id < ? ORDER BY id DESC", []any{upperID(before)}}
 	if hostFP != "" {
-		p = span{"SELECT " + DenialColumns + " FROM deny WHERE host_fp = ? AND id < ? ORDER BY id DESC", []any{hostFP, from(before)}}
+		p = span{"SELECT " + DenialColumns + " FROM deny WHERE host_fp = ? AND id < ? ORDER BY id DESC", []any{hostFP, upperID(before)}}
 	}
 	return r.list(func(row Row) bool { return each(DenialOf(row)) }, p)
 }
@@ -66,8 +67,10 @@ func (t *Tx) PruneDenials(ended, added time.Time, limit int) (int64, error) {
 		(SELECT id FROM deny INDEXED BY deny_until WHERE until < ? AND added_at < ? ORDER BY until, id LIMIT ?)`, ended, added, limit)
 }
 
+// DenyListColumns are the columns that DenyListOf reads.
 const DenyListColumns = "jti, source, iat, expires"
 
+// DenyListOf converts a row of DenyListColumns.
 func DenyListOf(row Row) store.DenyList {
 	return store.DenyList{ID: row.Text(0), Source: row.Text(1), IAT: row.Time(2), Expires: row.Time(3)}
 }

@@ -13,18 +13,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
+// EvidenceColumns are the columns that EvidenceOf reads.
 const EvidenceColumns = "id, event_id, org_id, aggregate_id, aggregate_seq, event_type, redaction_class, resource_type, resource_id, resource_version, occurred_at, payload_sha256, " +
 	"state, attempts, available_at, claimed_at, delivered_at, reason, payload"
 
-// newColumns are those columns of an event that nobody has claimed yet.
+// newColumns maps a row of evidence_new, which was never claimed, to EvidenceColumns.
 const newColumns = "id, event_id, org_id, aggregate_id, id, event_type, 'metadata', 'session', coalesce(resource_id, aggregate_id), 1, occurred_at, payload_sha256, " +
 	"'pending', 0, occurred_at, NULL, NULL, '', payload"
 
+// The starts of queries for EvidenceOf, in the outbox and among the new events.
 const (
 	SelectEvidence    = "SELECT " + EvidenceColumns + " FROM evidence_outbox WHERE "
 	SelectNewEvidence = "SELECT " + newColumns + " FROM evidence_new "
 )
 
+// EvidenceOf converts a row of EvidenceColumns.
 func EvidenceOf(r Row) store.Evidence {
 	e := store.Evidence{
 		ID: r.Int(0), Aggregate: r.Text(3), AggregateSeq: r.Int(4), Type: r.Text(5), Class: r.Text(6), Resource: r.Text(7), ResourceID: r.Text(8), ResourceVersion: r.Int(9),
@@ -78,7 +81,7 @@ func (r Reader) EvidenceOf(event [16]byte) (store.Evidence, error) {
 	return r.oneEvidence(SelectEvidence+"event_id = ?", event[:])
 }
 
-// EvidenceWaits is the state of the events that wait for a claim, as their indexes have it.
+// EvidenceWaits selects the events that can be claimed. It must match the partial indexes.
 const EvidenceWaits = "state IN ('pending', 'failed')"
 
 func (r Reader) DueEvidence(at time.Time, limit int) ([]store.Evidence, error) {
@@ -146,7 +149,7 @@ func (r Reader) RecordsEvidence() (on bool, err error) {
 	return on, err
 }
 
-// TotalEvidenceIDs is the name of the total that has the last number given to an event.
+// TotalEvidenceIDs names the total that holds the last event ID.
 const TotalEvidenceIDs = "evidence numbers"
 
 // totalIn is the name of the total that counts the events in a state.
@@ -161,11 +164,11 @@ func (r Reader) EvidenceCounts() (store.EvidenceCounts, error) {
 
 func (t *Tx) EvidenceCounts() (store.EvidenceCounts, error) {
 	return t.evidenceCounts(func(name string) (int64, error) {
-		n, err := t.Counters.Total(name)
+		n, err := t.counters.total(name)
 		if err != nil {
 			return 0, err
 		}
-		return n.Now, nil
+		return n.now, nil
 	})
 }
 
@@ -182,7 +185,7 @@ func (r Reader) evidenceCounts(total func(name string) (int64, error)) (c store.
 		query string
 	}{
 		{&since[0], "SELECT occurred_at FROM evidence_outbox WHERE " + EvidenceWaits + " AND occurred_at <> available_at ORDER BY occurred_at LIMIT 1"},
-		{&since[1], "SELECT available_at FROM evidence_outbox WHERE " + EvidenceWaits + " ORDER BY available_at LIMIT 1"}, // the first has waited since it happened, or is above
+		{&since[1], "SELECT available_at FROM evidence_outbox WHERE " + EvidenceWaits + " ORDER BY available_at LIMIT 1"}, // for events with occurred_at = available_at
 		{&since[2], "SELECT occurred_at FROM evidence_new ORDER BY id LIMIT 1"},
 		{&c.Claimed, "SELECT claimed_at FROM evidence_outbox WHERE state = 'in_flight' ORDER BY claimed_at LIMIT 1"},
 		{&c.Delivered, "SELECT delivered_at FROM evidence_outbox WHERE state = 'delivered' ORDER BY delivered_at LIMIT 1"},
@@ -199,18 +202,34 @@ func (r Reader) evidenceCounts(total func(name string) (int64, error)) (c store.
 	return c, nil
 }
 
-// evidenceRow is what an event takes at most besides its payload.
+// evidenceRow is the largest size of an event without its payload.
 const evidenceRow = 400
 
-func (t *Tx) AddEvidence(e store.Evidence) error {
-	last, err := t.Counters.Total(TotalEvidenceIDs)
+// TakeEvidenceID allocates an event's ID, which is at least floor.
+func (t *Tx) TakeEvidenceID(floor int64) (int64, error) {
+	last, err := t.counters.total(TotalEvidenceIDs)
 	if err != nil {
+		return 0, err
+	}
+	setCounter(t.counters, last, max(last.now+1, floor))
+	return last.now, nil
+}
+
+// RaiseLastEvidenceID makes all future IDs greater than id.
+func (t *Tx) RaiseLastEvidenceID(id int64) error {
+	last, err := t.counters.total(TotalEvidenceIDs)
+	if err == nil {
+		setCounter(t.counters, last, max(last.now, id))
+	}
+	return err
+}
+
+func (t *Tx) AddEvidence(e store.Evidence) (err error) {
+	// IDs follow the clock, so that a restored store does not reuse one.
+	if e.ID, err = t.TakeEvidenceID(t.seqNow()); err != nil {
 		return err
 	}
-	// As with the numbers of a queue, a restored store goes on above what it gave out.
-	e.ID = max(last.Now+1, t.seqNow(), 1)
-	SetCounter(t.Counters, last, e.ID)
-	t.Left -= 2 * (evidenceRow + int64(len(e.Payload))) // mail gives way to it
+	t.Left -= 2 * (evidenceRow + int64(len(e.Payload))) // never refused; leaves less space for mail
 	if e.EventID == [16]byte{} {
 		e.EventID = newEventID(e.At)
 		return t.insertNew(e)
@@ -219,7 +238,7 @@ func (t *Tx) AddEvidence(e store.Evidence) error {
 	return t.InsertEvidence(e)
 }
 
-// newEventID is a UUID of version 7. Nobody has to be unable to guess it.
+// newEventID returns a version 7 UUID. It need not be unpredictable.
 func newEventID(at time.Time) (id [16]byte) {
 	binary.BigEndian.PutUint64(id[:], uint64(at.UnixMilli())<<16|0x7000|rand.Uint64N(1<<12))
 	binary.BigEndian.PutUint64(id[8:], 1<<63|rand.Uint64N(1<<62))
@@ -235,16 +254,17 @@ func (t *Tx) insertNew(e store.Evidence) error {
 		e.ID, e.EventID[:], e.Org[:], e.Aggregate, e.Type, fence, e.At, e.Digest, e.Payload); err != nil {
 		return err
 	}
-	return t.Counters.addTotal(totalIn(store.EvidencePending), 1)
+	return t.counters.addTotal(totalIn(store.EvidencePending), 1)
 }
 
+// InsertEvidence adds an event to the outbox with the given ID and state.
 func (t *Tx) InsertEvidence(e store.Evidence) error {
 	if _, err := t.Conn.Exec("INSERT INTO evidence_outbox ("+EvidenceColumns+") VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
 		e.ID, e.EventID[:], e.Org[:], e.Aggregate, e.AggregateSeq, e.Type, e.Class, e.Resource, e.ResourceID, e.ResourceVersion, e.At, e.Digest,
 		e.State, e.Attempts, e.AvailableAt, e.ClaimedAt, e.DeliveredAt, e.Reason, e.Payload); err != nil {
 		return err
 	}
-	return t.Counters.addTotal(totalIn(e.State), 1)
+	return t.counters.addTotal(totalIn(e.State), 1)
 }
 
 // placeOf finds an event. Only its State is set, unless it is cached.
@@ -282,10 +302,10 @@ func (t *Tx) MoveEvidence(e store.Evidence) error {
 		e.State, e.Attempts, e.AvailableAt, e.ClaimedAt, e.DeliveredAt, e.Reason, e.ID); err != nil || was.State == e.State {
 		return err
 	}
-	if err := t.Counters.addTotal(totalIn(was.State), -1); err != nil {
+	if err := t.counters.addTotal(totalIn(was.State), -1); err != nil {
 		return err
 	}
-	return t.Counters.addTotal(totalIn(e.State), 1)
+	return t.counters.addTotal(totalIn(e.State), 1)
 }
 
 func (t *Tx) DropEvidence(id int64) error {
@@ -296,21 +316,21 @@ func (t *Tx) DropEvidence(id int64) error {
 	if n, err = t.Conn.Exec("DELETE FROM evidence_new WHERE id = ?", id); err != nil || n == 0 {
 		return found(n > 0, err)
 	}
-	return t.Counters.addTotal(totalIn(store.EvidencePending), -1)
+	return t.counters.addTotal(totalIn(store.EvidencePending), -1)
 }
 
 func (t *Tx) PruneEvidence(delivered time.Time, limit int) (int64, error) {
 	return t.DropEvidenceWhere(`id IN (SELECT id FROM evidence_outbox WHERE state = 'delivered' AND delivered_at < ? ORDER BY delivered_at, id LIMIT ?)`, delivered, limit)
 }
 
-// DropEvidenceWhere removes those in the outbox that a condition holds of.
+// DropEvidenceWhere deletes the events in the outbox that match a condition.
 func (t *Tx) DropEvidenceWhere(where string, args ...any) (dropped int64, err error) {
 	gone := map[string]int64{} // by state
 	if err := t.Conn.Query(func(r Row) error { dropped++; gone[r.Text(0)]++; return nil }, "DELETE FROM evidence_outbox WHERE "+where+" RETURNING state", args...); err != nil {
 		return 0, err
 	}
 	for state, n := range gone {
-		if err := t.Counters.addTotal(totalIn(state), -n); err != nil {
+		if err := t.counters.addTotal(totalIn(state), -n); err != nil {
 			return 0, err
 		}
 	}

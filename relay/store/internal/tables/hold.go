@@ -1,35 +1,28 @@
 package tables
 
 import (
+	"math"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// ItemTable is where an item stands.
-func ItemTable(held bool) string {
-	if held {
-		return "quarantine"
-	}
-	return "items"
-}
-
-// Hold and Release copy the whole item. Where room is scarce they wait: what is
-// left belongs to acks and drops, and an item that stays where it is is not lost.
+// Hold and Release copy the whole item, so they return store.ErrFull when the disk is nearly
+// full. The remaining space is for acks and drops.
 func (t *Tx) Hold(target wire.PublicKey, seq int64, at time.Time, actor, reason string) error {
 	it, err := t.Item(target, seq)
 	if err != nil {
 		return err
 	}
-	if !t.take(it.Size) {
+	if !t.reserve(it.Size) {
 		return store.ErrFull
 	}
-	return t.putAside(it, at, actor, reason)
+	return t.quarantine(it, at, actor, reason)
 }
 
-// putAside moves a queued item into the quarantine.
-func (t *Tx) putAside(it store.Item, at time.Time, actor, reason string) error {
+// quarantine moves a queued item to the quarantine.
+func (t *Tx) quarantine(it store.Item, at time.Time, actor, reason string) error {
 	if _, err := t.Conn.Exec("INSERT INTO quarantine ("+ItemColumns+", held_at, actor, reason, wire) SELECT "+ItemColumns+
 		", ?, ?, ?, wire FROM items WHERE target_pubkey = ? AND seq = ?", at, actor, reason, it.Target, it.Seq); err != nil {
 		return err
@@ -37,7 +30,7 @@ func (t *Tx) putAside(it store.Item, at time.Time, actor, reason string) error {
 	if _, err := t.Conn.Exec("DELETE FROM items WHERE target_pubkey = ? AND seq = ?", it.Target, it.Seq); err != nil {
 		return err
 	}
-	return t.Counters.hold(it.Target, it.Size)
+	return t.counters.hold(it.Target, it.Size)
 }
 
 func (t *Tx) Release(target wire.PublicKey, seq int64) (int64, error) {
@@ -45,7 +38,7 @@ func (t *Tx) Release(target wire.PublicKey, seq int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if !t.take(it.Size) {
+	if !t.reserve(it.Size) {
 		return 0, store.ErrFull
 	}
 	newSeq, err := t.TakeSeq(target)
@@ -63,30 +56,46 @@ func (t *Tx) Release(target wire.PublicKey, seq int64) (int64, error) {
 	if _, err := t.updateDedup(it.Item, newSeq, "", time.Time{}); err != nil {
 		return 0, err
 	}
-	return newSeq, t.Counters.release(target, it.Size, it.AcceptedAt)
+	return newSeq, t.counters.release(target, it.Size, it.AcceptedAt)
 }
 
-// updateDedup sets the seq and outcome in an item's dedup row, and reports whether it
-// has one. An empty outcome means that the item was not dropped. A damaged item has no
-// row, nor has the second of two items with one ID that a rotation brought together.
-// The row may be under another key of the sender.
-func (t *Tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt time.Time) (bool, error) {
-	follow := func(sender wire.PublicKey) (bool, error) {
-		n, err := t.Conn.Exec("UPDATE dedup SET seq = ?, dropped = ?, outcome = ?, dropped_at = ?"+ByDedupKey+" AND seq = ?",
-			seq, outcome != "", Optional(outcome), droppedAt, sender, it.ID, it.Target, it.Seq)
-		return n > 0, err
-	}
-	if done, err := follow(it.Sender); done || err != nil {
-		return done, err
-	}
-	others, err := t.everyKey(it.Sender, formerKeys)
-	if err != nil {
-		return false, err
-	}
-	for _, sender := range others {
-		if done, err := follow(sender); done || err != nil {
-			return done, err
+const heldColumns = ItemColumns + ", held_at, actor, reason"
+
+func heldItem(row Row) store.HeldItem {
+	h := store.HeldItem{Item: ItemOf(row), HeldAt: row.Time(10), Actor: row.Text(11), Reason: row.Text(12)}
+	h.Item.Held = true
+	return h
+}
+
+func (r Reader) HeldItem(target wire.PublicKey, seq int64) (h store.HeldItem, err error) {
+	ok, err := r.Conn.One(func(row Row) { h = heldItem(row) }, "SELECT "+heldColumns+" FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq)
+	return h, found(ok, err)
+}
+
+func (r Reader) Held(each func(store.HeldItem) bool) error {
+	err := r.Conn.scan(func(row Row) error {
+		h := store.HeldItem{Item: ItemOf(row), HeldAt: row.Time(10), Actor: row.Text(11), Reason: row.Text(12)}
+		h.Item.Held, h.Wire = true, row.Bytes(13)
+		if !each(h) {
+			return ErrStop
 		}
+		return nil
+	}, "SELECT "+ItemColumns+", held_at, actor, reason, wire FROM quarantine ORDER BY target_pubkey, seq")
+	if err == ErrStop {
+		return nil
 	}
-	return false, nil
+	return err
+}
+
+func (r Reader) Quarantine(after *store.HeldItem, each func(store.HeldItem) bool) error {
+	const head, tail = "SELECT " + heldColumns + " FROM quarantine", " ORDER BY held_at DESC, target_pubkey, seq"
+	yield := func(row Row) bool { return each(heldItem(row)) }
+	if after == nil {
+		return r.list(yield, span{head + " WHERE held_at < ?" + tail, []any{int64(math.MaxInt64)}})
+	}
+	at, target := after.HeldAt, after.Target
+	return r.list(yield,
+		span{head + " WHERE held_at = ? AND target_pubkey = ? AND seq > ? ORDER BY seq", []any{at, target, after.Seq}},
+		span{head + " WHERE held_at = ? AND target_pubkey > ? ORDER BY target_pubkey, seq", []any{at, target}},
+		span{head + " WHERE held_at < ?" + tail, []any{at}})
 }

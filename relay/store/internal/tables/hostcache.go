@@ -97,6 +97,7 @@ func (t *Tx) Enrolment(key wire.PublicKey) (store.Enrolment, error) {
 	return t.Conn.hosts.enrolments.get(key, func() (store.Enrolment, error) { return t.Reader.Enrolment(key) })
 }
 
+// RecentKeys is Reader.RecentKeys with a cache.
 func (t *Tx) RecentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
 	return t.Conn.hosts.formerKeys.get(key, func() ([]wire.PublicKey, error) { return t.Reader.RecentKeys(key) })
 }

@@ -26,7 +26,7 @@ type insertBuffer struct {
 
 var itemTables = regexp.MustCompile(`\b(items|dedup|charged)\b`)
 
-// needsItems reports whether a statement may depend on buffered rows. dedupRow searches
+// needsItems reports whether a statement may depend on buffered rows. DedupRow searches
 // the buffer itself.
 func needsItems(query string) bool { return query != selectDedup && itemTables.MatchString(query) }
 
@@ -62,6 +62,7 @@ func (c *Conn) insertItem(it store.Item) error {
 	return nil
 }
 
+// ErrBufferedInsert means that an item of any call in the transaction may have failed.
 var ErrBufferedInsert = errors.New("a buffered item could not be inserted")
 
 // FlushInserts writes the buffer to the database.

@@ -18,8 +18,9 @@ type Tombstone struct {
 }
 
 const (
+	// StateLifted names the state entry that holds the tombstones.
 	StateLifted = "lifted_denials"
-	// keepLifted bounds the tombstones. Without one, a merge keeps the denial.
+	// KeepLifted bounds the tombstones. Without one, a merge keeps the denial.
 	KeepLifted = 1000
 )
 

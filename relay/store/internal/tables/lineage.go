@@ -51,7 +51,7 @@ func (t *Tx) FormerShareUsage(target, sender wire.PublicKey) (sum store.Usage, e
 		return sum, err
 	}
 	if len(keys) == formerKeys {
-		if err := t.Counters.Flush(); err != nil {
+		if err := t.counters.flush(); err != nil {
 			return sum, err
 		}
 		return t.Reader.FormerShareUsage(target, sender)

@@ -18,7 +18,7 @@ const (
 // Page reads in chunks from a remote database, because each may stop long before the limit.
 func (r Reader) Page(target wire.PublicKey, after int64, limit int, each func(store.Item) bool) (err error) {
 	var size int64
-	give := func(row Row) error {
+	yield := func(row Row) error {
 		it := ItemOf(row)
 		it.Wire = row.Bytes(10)
 		after, limit, size = it.Seq, limit-1, size+it.Size
@@ -28,11 +28,11 @@ func (r Reader) Page(target wire.PublicKey, after int64, limit int, each func(st
 		return nil
 	}
 	if r.Conn.remote == nil {
-		err = r.Conn.Query(give, localPage, target, after, limit)
+		err = r.Conn.Query(yield, localPage, target, after, limit)
 	} else {
 		for more := true; more; more = err == nil && size >= pageChunk && limit > 0 {
 			size = 0
-			err = r.Conn.Query(give, remotePage, target, after, limit, pageChunk)
+			err = r.Conn.Query(yield, remotePage, target, after, limit, pageChunk)
 		}
 	}
 	if err == ErrStop {

@@ -6,6 +6,7 @@ import (
 
 var _ store.PolicyTx = (*Tx)(nil)
 
+// PolicyColumns are the columns of the policies table.
 const PolicyColumns = "kind, subject, value, changed_at"
 
 func policyOf(r Row) store.Policy {
@@ -43,6 +44,7 @@ func (r Reader) PoliciesOf(subject string) (list []store.Policy, err error) {
 	return list, err
 }
 
+// InsertPolicy starts an upsert of a policy. The caller appends the assignment of changed_at.
 const InsertPolicy = "INSERT INTO policies (" + PolicyColumns + ") VALUES (?, ?, ?, ?) ON CONFLICT (subject, kind) DO UPDATE SET value = excluded.value, "
 
 func (t *Tx) SetPolicy(p store.Policy) error {

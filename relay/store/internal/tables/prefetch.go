@@ -99,7 +99,7 @@ func (c *Conn) fetch(results map[string][]Row, reads func()) error {
 // PrefetchTotals reads the totals that pushes, acks and their evidence change.
 func (t *Tx) PrefetchTotals() {
 	for _, name := range []string{TotalItems, TotalBytes, TotalEvidenceIDs, totalIn(store.EvidencePending)} {
-		_, _ = t.Counters.Total(name) // a failed statement is in Conn.Failed
+		_, _ = t.counters.total(name) // a failed statement is in Conn.Failed
 	}
 }
 

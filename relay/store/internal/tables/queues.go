@@ -2,7 +2,6 @@ package tables
 
 import (
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -23,12 +22,12 @@ func (r Reader) Queue(target wire.PublicKey) (q store.Queue, err error) {
 		return q, err
 	}
 	q.Target = target
-	q.Acked, err = r.Acked(target) // an ack of nothing leaves no other trace
+	q.Acked, err = r.Acked(target) // an ack of an empty queue creates no seqs row
 	return q, err
 }
 
-// queueOrders are the orders of queues: the terms that the index has and that an
-// order begins with, and what of a queue is its place.
+// queueOrders describes each order of queues: the condition of its partial index, its
+// column, and a queue's value in that column.
 var queueOrders = map[store.QueueOrder]struct {
 	has, column, further, order string
 	place                       func(store.Queue) any
@@ -41,44 +40,17 @@ var queueOrders = map[store.QueueOrder]struct {
 func (r Reader) Queues(by store.QueueOrder, after *store.Queue, each func(store.Queue) bool) error {
 	o, ok := queueOrders[by]
 	if !ok {
-		return fmt.Errorf("there is no order of queues %q", by)
+		return fmt.Errorf("unknown queue order %q", by)
 	}
 	head, tail := "SELECT "+queueColumns+" FROM seqs s WHERE "+o.has, " ORDER BY "+o.order+", target_pubkey"
-	give := func(row Row) bool { return each(queueOf(row)) }
+	yield := func(row Row) bool { return each(queueOf(row)) }
 	if after == nil {
-		return r.list(give, span{head + tail, nil})
+		return r.list(yield, span{head + tail, nil})
 	}
 	place := o.place(*after)
-	return r.list(give,
+	return r.list(yield,
 		span{head + " AND " + o.column + " = ? AND target_pubkey > ? ORDER BY target_pubkey", []any{place, after.Target}},
 		span{head + " AND " + o.column + " " + o.further + " ?" + tail, []any{place}})
-}
-
-// span is one range of an index. A list that goes on after a row is read as the
-// rest of those that are equal to it, and then the others: with one condition for
-// both SQLite would read them all and sort.
-type span struct {
-	query string
-	args  []any
-}
-
-// list calls each for the rows of the spans, until it answers false.
-func (r Reader) list(each func(Row) bool, spans ...span) error {
-	for _, p := range spans {
-		err := r.Conn.scan(func(row Row) error {
-			if !each(row) {
-				return ErrStop
-			}
-			return nil
-		}, p.query, p.args...)
-		if err == ErrStop {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (r Reader) Shares(target, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error {
@@ -91,74 +63,37 @@ func (r Reader) SharesOf(sender, after wire.PublicKey, each func(wire.PublicKey,
 		span{"SELECT target_pubkey, items, bytes FROM shares WHERE sender_pubkey = ? AND target_pubkey > ? ORDER BY target_pubkey", []any{sender, after}})
 }
 
-func (r Reader) Items(after store.ItemMark, each func(store.Item) bool) error {
-	return r.list(func(row Row) bool { return each(ItemOf(row)) },
-		span{"SELECT " + ItemColumns + " FROM items WHERE target_pubkey = ? AND seq > ? ORDER BY seq", []any{after.Target, after.Seq}},
-		span{"SELECT " + ItemColumns + " FROM items WHERE target_pubkey > ? ORDER BY target_pubkey, seq", []any{after.Target}})
-}
-
-func (r Reader) Item(target wire.PublicKey, seq int64) (it store.Item, err error) {
-	ok, err := r.Conn.One(func(row Row) { it = ItemOf(row) }, "SELECT "+ItemColumns+" FROM items WHERE target_pubkey = ? AND seq = ?", target, seq)
-	return it, found(ok, err)
-}
-
-const heldColumns = ItemColumns + ", held_at, actor, reason"
-
-func heldItem(row Row) store.HeldItem {
-	h := store.HeldItem{Item: ItemOf(row), HeldAt: row.Time(10), Actor: row.Text(11), Reason: row.Text(12)}
-	h.Item.Held = true
-	return h
-}
-
-func (r Reader) HeldItem(target wire.PublicKey, seq int64) (h store.HeldItem, err error) {
-	ok, err := r.Conn.One(func(row Row) { h = heldItem(row) }, "SELECT "+heldColumns+" FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq)
-	return h, found(ok, err)
-}
-
-func (r Reader) Quarantine(after *store.HeldItem, each func(store.HeldItem) bool) error {
-	const head, tail = "SELECT " + heldColumns + " FROM quarantine", " ORDER BY held_at DESC, target_pubkey, seq"
-	give := func(row Row) bool { return each(heldItem(row)) }
-	if after == nil {
-		return r.list(give, span{head + " WHERE held_at < ?" + tail, []any{int64(math.MaxInt64)}})
-	}
-	at, target := after.HeldAt, after.Target
-	return r.list(give,
-		span{head + " WHERE held_at = ? AND target_pubkey = ? AND seq > ? ORDER BY seq", []any{at, target, after.Seq}},
-		span{head + " WHERE held_at = ? AND target_pubkey > ? ORDER BY target_pubkey, seq", []any{at, target}},
-		span{head + " WHERE held_at < ?" + tail, []any{at}})
-}
-
 func (t *Tx) Queue(target wire.PublicKey) (store.Queue, error) {
-	c, err := t.Counters.whole(target)
+	c, err := t.counters.freshQueue(target)
 	if err != nil {
 		return store.Queue{}, err
 	}
-	q := store.Queue{Target: target, Usage: c.Now.Usage, Held: c.Now.held, Head: max(c.Now.NextSeq-1, 0)}
-	if c.Now.queued() > 0 {
-		q.Oldest = time.UnixMilli(c.Now.oldest).UTC()
+	q := store.Queue{Target: target, Usage: c.now.Usage, Held: c.now.held, Head: max(c.now.nextSeq-1, 0)}
+	if c.now.queued() > 0 {
+		q.Oldest = time.UnixMilli(c.now.oldest).UTC()
 	}
 	q.Acked, err = t.Acked(target)
 	return q, err
 }
 
-// A transaction has queues and shares in memory: to list them it writes them first.
+// A Tx caches queues and shares, so it writes them before it lists them.
 
 func (t *Tx) Queues(by store.QueueOrder, after *store.Queue, each func(store.Queue) bool) error {
-	if err := t.Counters.Flush(); err != nil {
+	if err := t.counters.flush(); err != nil {
 		return err
 	}
 	return t.Reader.Queues(by, after, each)
 }
 
 func (t *Tx) Shares(target, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error {
-	if err := t.Counters.Flush(); err != nil {
+	if err := t.counters.flush(); err != nil {
 		return err
 	}
 	return t.Reader.Shares(target, after, each)
 }
 
 func (t *Tx) SharesOf(sender, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error {
-	if err := t.Counters.Flush(); err != nil {
+	if err := t.counters.flush(); err != nil {
 		return err
 	}
 	return t.Reader.SharesOf(sender, after, each)

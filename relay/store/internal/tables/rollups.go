@@ -8,8 +8,10 @@ import (
 
 var _ store.RollupTx = (*Tx)(nil)
 
+// RollupColumns are the columns that RollupOf reads.
 const RollupColumns = "step, at, minutes, accepted, acked, rejected, expired, depth, disk_used, disk_free"
 
+// RollupOf converts a row of RollupColumns.
 func RollupOf(r Row) store.Rollup {
 	return store.Rollup{Step: time.Duration(r.Int(0)) * time.Millisecond, At: r.Time(1), Minutes: uint64(r.Int(2)), Stats: store.Stats{
 		Accepted: r.Int(3), Acked: r.Int(4), Rejected: r.Int(5), Expired: r.Int(6), Depth: r.Int(7), DiskUsed: r.Int(8), DiskFree: r.Int(9),
@@ -25,6 +27,7 @@ func (r Reader) Rollups(step time.Duration, from, to time.Time) (list []store.Ro
 	return list, err
 }
 
+// TrimRollups deletes the oldest rollups of a step that exceed store.RollupsKept.
 func (t *Tx) TrimRollups(step time.Duration) error {
 	_, err := t.Conn.Exec("DELETE FROM rollups WHERE step = ?1 AND n <= (SELECT max(n) FROM rollups WHERE step = ?1) - ?2",
 		step.Milliseconds(), store.RollupsKept(step))

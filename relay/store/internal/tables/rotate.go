@@ -9,12 +9,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Rotate moves all that a host has from its old key to its new one. The order
-// matters: the old key gives up its name before the new one takes it.
+// Rotate moves a host from its old key to its new one. The old key must release the name
+// before the new one takes it.
 //
-// The dedup rows of what is queued move with it. All others stay under the old
-// key, where Dedup finds them: a busy host has a million, and to rewrite them
-// would keep every other host waiting.
+// Only the dedup rows of queued items move. The others stay under the old key, where Dedup
+// finds them: rewriting the million rows of a busy host would block all other writes.
 func (t *Tx) Rotate(r store.Rotation) (moved int64, err error) {
 	old, err := t.Enrolment(r.Old)
 	if err != nil {
@@ -27,7 +26,7 @@ func (t *Tx) Rotate(r store.Rotation) (moved int64, err error) {
 		return 0, err
 	}
 	successor.Name = old.Name
-	if old.Account != "" || successor.Account == "" { // a stronger authority's word is never lost
+	if old.Account != "" || successor.Account == "" { // never replace an account with none
 		successor.Account, successor.Org, successor.AuthorizedBy = old.Account, old.Org, old.AuthorizedBy
 		successor.ClientID, successor.SessionEnds = old.ClientID, old.SessionEnds
 	}
@@ -46,10 +45,9 @@ func (t *Tx) Rotate(r store.Rotation) (moved int64, err error) {
 	return moved, t.RecordRotation(r)
 }
 
-// MoveQueue appends the old key's items to the new key's queue, in order; held
-// ones go along and stay held. An item that both have with the same bytes is kept
-// once, where the new key has it, and held when either held it; with other bytes
-// both stay, and the new key's dedup row stands.
+// MoveQueue appends the old key's items to the new key's queue, in order. Held items stay
+// held. If both queues have an item with the same bytes, the new key's copy is kept, and
+// is held if either was. If the bytes differ, both are kept, with the new key's dedup row.
 func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (moved int64, err error) {
 	queue, err := t.QueueItems(from, 0, math.MaxInt)
 	if err != nil {
@@ -69,7 +67,7 @@ func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 		return 0, err
 	}
 	for _, it := range queue {
-		if err := t.Counters.Leave(from, it.Sender, fromAccount, store.Usage{Items: 1, Bytes: it.Size}, it.Held); err != nil {
+		if err := t.counters.leave(from, it.Sender, fromAccount, store.Usage{Items: 1, Bytes: it.Size}, it.Held); err != nil {
 			return 0, err
 		}
 		keys, err := senders(it.Sender)
@@ -114,7 +112,7 @@ func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 			}
 		}
 		it.Target, it.Seq = to, seq
-		if err := t.Counters.Enter(it, toAccount); err != nil {
+		if err := t.counters.enter(it, toAccount); err != nil {
 			return 0, err
 		}
 		moved++
@@ -122,8 +120,8 @@ func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 	return moved, nil
 }
 
-// holdLike holds the same item where another key has it, if it is queued there
-// still, by whom and since when this one is held.
+// holdLike holds the copy of a held item in key's queue, if it is still there, with the
+// same time, actor and reason.
 func (t *Tx) holdLike(it store.Item, key wire.PublicKey, seq int64) error {
 	there, err := t.Item(key, seq)
 	if errors.Is(err, store.ErrNotFound) || err == nil && there.ID != it.ID {
@@ -136,25 +134,11 @@ func (t *Tx) holdLike(it store.Item, key wire.PublicKey, seq int64) error {
 	if err != nil {
 		return err
 	}
-	return t.putAside(there, h.HeldAt, h.Actor, h.Reason)
+	return t.quarantine(there, h.HeldAt, h.Actor, h.Reason)
 }
 
-// EveryKeyOnce is everyKey that asks once about each key.
-func (t *Tx) EveryKeyOnce(limit int) func(wire.PublicKey) ([]wire.PublicKey, error) {
-	known := map[wire.PublicKey][]wire.PublicKey{}
-	return func(k wire.PublicKey) (keys []wire.PublicKey, err error) {
-		if keys, ok := known[k]; ok {
-			return keys, nil
-		}
-		if keys, err = t.everyKey(k, limit); err == nil {
-			known[k] = keys
-		}
-		return keys, err
-	}
-}
-
-// MoveLists hands the old key's allowlist to the new key, unless that one has
-// a newer list, and names the new key wherever others named the old.
+// MoveLists gives the old key's allowlist to the new key, unless that has a newer one, and
+// replaces the old key in other hosts' allowlists.
 func (t *Tx) MoveLists(from, to wire.PublicKey) error {
 	mine, err := t.SenderList(from)
 	if err == nil {

@@ -14,8 +14,10 @@ var (
 	_ store.RotationTx     = (*Tx)(nil)
 )
 
+// RotationColumns are the columns that RotationOf reads.
 const RotationColumns = "old_pubkey, new_pubkey, host_name, record, at"
 
+// RotationOf converts a row of RotationColumns.
 func RotationOf(r Row) store.Rotation {
 	return store.Rotation{Old: r.Key(0), New: r.Key(1), Name: r.Text(2), Record: r.Bytes(3), At: r.Time(4)}
 }
@@ -88,7 +90,7 @@ func (t *Tx) PublishRotations(host wire.PublicKey, links []store.Rotation) error
 		} else if !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
-		if !t.take(int64(len(r.Record))) {
+		if !t.reserve(int64(len(r.Record))) {
 			return store.ErrFull
 		}
 		if _, err := t.Conn.Exec("INSERT INTO published_rotations ("+RotationColumns+", publisher) VALUES (?, ?, ?, ?, ?, ?)",
@@ -98,4 +100,67 @@ func (t *Tx) PublishRotations(host wire.PublicKey, links []store.Rotation) error
 		stored++
 	}
 	return nil
+}
+
+// RotatedTo follows a single chain, because a key is rotated only once.
+func (r Reader) RotatedTo(key wire.PublicKey, limit int) (keys []wire.PublicKey, err error) {
+	seen := map[wire.PublicKey]bool{key: true}
+	for len(keys) < limit {
+		ok, err := r.Conn.One(func(row Row) { key = row.Key(0) }, "SELECT new_pubkey FROM rotations WHERE old_pubkey = ?", key)
+		if err != nil {
+			return nil, err
+		}
+		if !ok || seen[key] {
+			break
+		}
+		seen[key] = true
+		keys = append(keys, key)
+	}
+	return keys, nil
+}
+
+func (r Reader) RotatedFrom(key wire.PublicKey, limit int) (keys []wire.PublicKey, err error) {
+	seen := map[wire.PublicKey]bool{key: true}
+	for next := []wire.PublicKey{key}; len(next) > 0 && len(keys) < limit; next = next[1:] {
+		err := r.Conn.Query(func(row Row) error {
+			if k := row.Key(0); !seen[k] {
+				seen[k] = true
+				keys, next = append(keys, k), append(next, k)
+			}
+			return nil
+		}, "SELECT old_pubkey FROM rotations WHERE new_pubkey = ? ORDER BY at DESC, old_pubkey DESC LIMIT ?", next[0], limit-len(keys))
+		if err != nil {
+			return nil, err
+		}
+	}
+	return keys, nil
+}
+
+// everyKey lists the current key of key's host, then its former keys. It follows at most
+// limit rotations each way.
+func (r Reader) everyKey(key wire.PublicKey, limit int) ([]wire.PublicKey, error) {
+	later, err := r.RotatedTo(key, limit)
+	if err != nil {
+		return nil, err
+	}
+	if len(later) > 0 {
+		key = later[len(later)-1]
+	}
+	former, err := r.RotatedFrom(key, limit)
+	return append([]wire.PublicKey{key}, former...), err
+}
+
+// EveryKeyOnce returns a function that lists the current and former keys of a key's host.
+// It caches its results.
+func (t *Tx) EveryKeyOnce(limit int) func(wire.PublicKey) ([]wire.PublicKey, error) {
+	known := map[wire.PublicKey][]wire.PublicKey{}
+	return func(k wire.PublicKey) (keys []wire.PublicKey, err error) {
+		if keys, ok := known[k]; ok {
+			return keys, nil
+		}
+		if keys, err = t.everyKey(k, limit); err == nil {
+			known[k] = keys
+		}
+		return keys, err
+	}
 }

@@ -10,16 +10,22 @@ import (
 // Row is one row of a result. Its accessors return the zero value for NULL.
 type Row []driver.Value
 
+// Int returns column i as a number.
 func (r Row) Int(i int) int64 { v, _ := r[i].(int64); return v }
 
+// Text returns column i as text.
 func (r Row) Text(i int) string { v, _ := r[i].(string); return v }
 
+// Bytes returns column i as a blob.
 func (r Row) Bytes(i int) []byte { v, _ := r[i].([]byte); return v }
 
+// Key returns column i as a public key.
 func (r Row) Key(i int) (k wire.PublicKey) { copy(k[:], r.Bytes(i)); return k }
 
+// Hash returns column i as a SHA-256 hash.
 func (r Row) Hash(i int) (h [32]byte) { copy(h[:], r.Bytes(i)); return h }
 
+// Time converts column i from Unix milliseconds.
 func (r Row) Time(i int) time.Time {
 	if v, ok := r[i].(int64); ok {
 		return time.UnixMilli(v).UTC()

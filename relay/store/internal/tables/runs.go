@@ -1,8 +1,6 @@
 package tables
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -10,17 +8,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
+// RunColumns are the columns that RunOf reads.
 const RunColumns = "id, job, asked_by, holder, started_at, finished_at, coalesce(outcome, ''), detail"
 
+// RunOf converts a row of RunColumns.
 func RunOf(row Row) store.Run {
 	return store.Run{ID: row.Int(0), Job: row.Text(1), AskedBy: row.Text(2), Holder: row.Text(3),
 		StartedAt: row.Time(4), FinishedAt: row.Time(5), Outcome: row.Text(6), Detail: row.Text(7)}
 }
 
 func (r Reader) Runs(job string, before int64, limit int) (list []store.Run, err error) {
-	query, args := "SELECT "+RunColumns+" FROM job_runs WHERE id < ? ORDER BY id DESC LIMIT ?", []any{from(before), limit}
+	query, args := "SELECT "+RunColumns+" FROM job_runs WHERE id < ? ORDER BY id DESC LIMIT ?", []any{upperID(before), limit}
 	if job != "" {
-		query, args = "SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND id < ? ORDER BY id DESC LIMIT ?", []any{job, from(before), limit}
+		query, args = "SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND id < ? ORDER BY id DESC LIMIT ?", []any{job, upperID(before), limit}
 	}
 	err = r.Conn.Query(func(row Row) error { list = append(list, RunOf(row)); return nil }, query, args...)
 	return list, err
@@ -36,11 +36,6 @@ func (r Reader) LastRun(job, outcome string) (last store.Run, err error) {
 func (r Reader) Run(id int64) (it store.Run, err error) {
 	ok, err := r.Conn.One(func(row Row) { it = RunOf(row) }, "SELECT "+RunColumns+" FROM job_runs WHERE id = ?", id)
 	return it, found(ok, err)
-}
-
-func (r Reader) State(name string) (value []byte, err error) {
-	ok, err := r.Conn.One(func(row Row) { value = []byte(row.Text(0)) }, "SELECT value FROM state WHERE name = ?", name)
-	return value, found(ok, err)
 }
 
 func (t *Tx) StartRun(r store.Run) (int64, error) {
@@ -65,7 +60,7 @@ func (t *Tx) StartRun(r store.Run) (int64, error) {
 }
 
 func (t *Tx) FinishRun(r store.Run, keep int) error {
-	ended, job := false, "" // as it was started: that says whose runs may go
+	ended, job := false, "" // the stored job name decides which runs are pruned
 	err := t.Conn.Query(func(row Row) error { ended, job = true, row.Text(0); return nil },
 		"UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE id = ? AND finished_at IS NULL RETURNING job",
 		r.FinishedAt, r.Outcome, r.Detail, r.ID)
@@ -76,24 +71,4 @@ func (t *Tx) FinishRun(r store.Run, keep int) error {
 		AND id <= (SELECT id FROM job_runs WHERE job = ?1 ORDER BY id DESC LIMIT 1 OFFSET ?2)
 		AND id IS DISTINCT FROM (SELECT max(id) FROM job_runs WHERE job = ?1 AND outcome = 'ok')`, job, keep)
 	return err
-}
-
-func (t *Tx) SetState(name string, value []byte) (err error) {
-	if value == nil {
-		_, err = t.Conn.Exec("DELETE FROM state WHERE name = ?", name)
-		return err
-	}
-	if bytes.IndexByte(value, 0) >= 0 { // SQLite's json_valid looks no further than there
-		return t.Conn.fail(fmt.Errorf("state %s is no JSON: it has a zero byte", name))
-	}
-	_, err = t.Conn.Exec(upsert("state", "name", "name, value"), name, string(value))
-	return err
-}
-
-func (t *Tx) SetJSON(name string, v any) error {
-	value, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return t.SetState(name, value)
 }

@@ -25,7 +25,7 @@ func (r Reader) CopiesWithPrefix(prefix string, limit int) ([]store.Copy, error)
 }
 
 // copiesBetween reads held items from the quarantine, and all others from their dedup
-// rows. Acks do not write those rows; see findAcked.
+// rows. Acks do not write those rows; see FindAcked.
 func (r Reader) copiesBetween(first, last string, limit int) (list []store.Copy, err error) {
 	err = r.Conn.Query(func(row Row) error {
 		list = append(list, store.Copy{

@@ -11,7 +11,7 @@ import (
 // transaction after another. A transaction runs a group of calls.
 type Tx struct {
 	Reader
-	Counters *counters
+	counters *counters
 
 	Left      int64 // free bytes for new mail
 	Inserted  int64 // bytes of mail in this transaction
@@ -27,7 +27,7 @@ var _ store.Tx = (*Tx)(nil)
 // sequence number that may be allocated.
 func NewTx(c *Conn, room, seqNow func() int64) *Tx {
 	t := &Tx{Reader: Reader{c}, room: room, seqNow: seqNow}
-	t.Counters = newCounters(t.Reader)
+	t.counters = newCounters(t.Reader)
 	return t
 }
 
@@ -35,8 +35,8 @@ func NewTx(c *Conn, room, seqNow func() int64) *Tx {
 // heartbeat notices a change.
 func (t *Tx) Begin() {
 	t.Left = t.room()
-	if !t.Committed || t.Counters.len() > keptCounters {
-		t.Counters.reset()
+	if !t.Committed || t.counters.len() > keptCounters {
+		t.counters.reset()
 	}
 	t.Committed, t.Inserted = false, 0
 	if t.Conn.remote != nil {
@@ -47,16 +47,37 @@ func (t *Tx) Begin() {
 // Call runs one call of the transaction, and returns a panic as an error. If the call
 // fails, Call reverts what it changed in memory, but not what it wrote.
 func (t *Tx) Call(fn func() error) (err error) {
-	t.Counters.next()
+	t.counters.beginCall()
 	left := t.Left
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic in a store transaction: %v\n%s", p, debug.Stack())
 		}
 		if err != nil {
-			t.Counters.back()
+			t.counters.revert()
 			t.Left = left
 		}
 	}()
 	return fn()
+}
+
+// FlushCounters writes the counters that have changed. Call it before the commit, and
+// before a statement that reads their tables.
+func (t *Tx) FlushCounters() error { return t.counters.flush() }
+
+// spare is the free space, one page, that Room requires.
+const spare = 8192
+
+func (t *Tx) Room() bool {
+	return t.reserve(0)
+}
+
+// reserve claims disk space for n bytes of mail.
+func (t *Tx) reserve(n int64) bool {
+	// Mail is stored twice until the WAL is checkpointed.
+	if need := 2*n + spare; need > t.Left {
+		return false
+	}
+	t.Left -= 2 * n
+	return true
 }

@@ -2,7 +2,7 @@ package tables
 
 import "errors"
 
-// tagged is an error that is also another one, which its text does not tell.
+// tagged is an error that also matches another one.
 type tagged struct {
 	error
 	also error
@@ -11,7 +11,7 @@ type tagged struct {
 func (t *tagged) Unwrap() error        { return t.error }
 func (t *tagged) Is(target error) bool { return target == t.also }
 
-// Tag tags an error; nil stays nil.
+// Tag returns err, with its text unchanged, as an error that also matches other. Nil stays nil.
 func Tag(err, other error) error {
 	if err == nil {
 		return nil
@@ -21,3 +21,6 @@ func Tag(err, other error) error {
 
 // ErrDamaged means that the stored data contradicts itself.
 var ErrDamaged = errors.New("is damaged; restore a backup")
+
+// ErrStop ends a Query early without failing the connection.
+var ErrStop = errors.New("enough rows")

@@ -1,0 +1,104 @@
+package tables
+
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// ItemColumns are the columns that ItemOf reads.
+const ItemColumns = "target_pubkey, seq, kind, item_id, sender_pubkey, sender_host, wire_hash, bytes, accepted_at, expires_at"
+
+// ItemOf converts a row of ItemColumns.
+func ItemOf(row Row) store.Item {
+	return store.Item{
+		Target: row.Key(0), Seq: row.Int(1), Kind: row.Text(2), ID: row.Text(3), Sender: row.Key(4), SenderHost: row.Text(5),
+		Hash: row.Hash(6), Size: row.Int(7), AcceptedAt: row.Time(8), ExpiresAt: row.Time(9),
+	}
+}
+
+// ItemTable returns the table of held or of queued items.
+func ItemTable(held bool) string {
+	if held {
+		return "quarantine"
+	}
+	return "items"
+}
+
+const byItemKey = " WHERE target_pubkey = ? AND seq = ?"
+
+func (r Reader) Item(target wire.PublicKey, seq int64) (it store.Item, err error) {
+	ok, err := r.Conn.One(func(row Row) { it = ItemOf(row) }, "SELECT "+ItemColumns+" FROM items WHERE target_pubkey = ? AND seq = ?", target, seq)
+	return it, found(ok, err)
+}
+
+func (r Reader) Items(after store.ItemMark, each func(store.Item) bool) error {
+	return r.list(func(row Row) bool { return each(ItemOf(row)) },
+		span{"SELECT " + ItemColumns + " FROM items WHERE target_pubkey = ? AND seq > ? ORDER BY seq", []any{after.Target, after.Seq}},
+		span{"SELECT " + ItemColumns + " FROM items WHERE target_pubkey > ? ORDER BY target_pubkey, seq", []any{after.Target}})
+}
+
+func (r Reader) QueueItems(target wire.PublicKey, after int64, limit int) (list []store.Item, err error) {
+	err = r.Conn.Query(func(row Row) error {
+		it := ItemOf(row)
+		it.Held = row.Int(10) == 1
+		list = append(list, it)
+		return nil
+	}, r.Conn.queuedAndHeld(" WHERE target_pubkey = ?1 AND seq > ?2", "seq"), target, after, limit)
+	return list, err
+}
+
+const expired = " WHERE expires_at <= ?1 AND accepted_at >= ?2"
+
+func (r Reader) Expired(from, now time.Time, limit int) (list []store.Item, err error) {
+	err = r.Conn.Query(func(row Row) error {
+		it := ItemOf(row)
+		it.Held = row.Int(10) == 1
+		list = append(list, it)
+		return nil
+	}, r.Conn.queuedAndHeld(expired, "expires_at"), now, from, limit)
+	return list, err
+}
+
+func (r Reader) CountExpired(from, now time.Time) (n int64, err error) {
+	_, err = r.Conn.One(func(row Row) { n = row.Int(0) },
+		"SELECT (SELECT count(*) FROM items"+expired+") + (SELECT count(*) FROM quarantine"+expired+")", now, from)
+	return n, err
+}
+
+func (t *Tx) Insert(it store.Item) (int64, error) {
+	if it.Kind != store.KindExpired && !t.reserve(int64(len(it.Wire))) {
+		return 0, store.ErrFull
+	}
+	seq, err := t.TakeSeq(it.Target)
+	if err != nil {
+		return 0, err
+	}
+	it.Seq, it.Size, it.Held = seq, int64(len(it.Wire)), false
+	if err := t.Conn.insertItem(it); err != nil {
+		return 0, err
+	}
+	t.Inserted += it.Size
+	return seq, t.Charge(it)
+}
+
+func (t *Tx) Drop(it store.Item) error {
+	it, err := t.remove(it)
+	if err == nil {
+		_, err = t.updateDedup(it, it.Seq, store.CopyUnknown, time.Time{})
+	}
+	return err
+}
+
+// remove deletes a queued or held item and returns it as it was stored, without Wire.
+func (t *Tx) remove(it store.Item) (stored store.Item, err error) {
+	err = t.Conn.Query(func(r Row) error { stored = ItemOf(r); return nil },
+		"DELETE FROM "+ItemTable(it.Held)+byItemKey+" RETURNING "+ItemColumns, it.Target, it.Seq)
+	if err := found(stored.Seq != 0, err); err != nil {
+		return stored, err
+	}
+	charged := stored
+	charged.Held = it.Held
+	return stored, t.Uncharge(charged)
+}

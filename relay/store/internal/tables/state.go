@@ -1,0 +1,33 @@
+package tables
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+)
+
+func (r Reader) State(name string) (value []byte, err error) {
+	ok, err := r.Conn.One(func(row Row) { value = []byte(row.Text(0)) }, "SELECT value FROM state WHERE name = ?", name)
+	return value, found(ok, err)
+}
+
+func (t *Tx) SetState(name string, value []byte) (err error) {
+	if value == nil {
+		_, err = t.Conn.Exec("DELETE FROM state WHERE name = ?", name)
+		return err
+	}
+	if bytes.IndexByte(value, 0) >= 0 { // SQLite's json_valid stops at a zero byte
+		return t.Conn.fail(fmt.Errorf("state %s is not valid JSON: it has a zero byte", name))
+	}
+	_, err = t.Conn.Exec(upsert("state", "name", "name, value"), name, string(value))
+	return err
+}
+
+// SetJSON stores v as JSON in the state table.
+func (t *Tx) SetJSON(name string, v any) error {
+	value, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return t.SetState(name, value)
+}
