@@ -2,6 +2,7 @@ package tui
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -131,18 +132,27 @@ func (m overview) facts(w int) []fact {
 	if v.Refused == 0 && v.Rejected.Count > 0 { // it counts only malformed pushes, and would mislead
 		refused = ""
 	}
-	list := []fact{
-		line("relay", fmt.Sprintf("%s, up %s, heartbeat %s", v.Version, age(m.now, v.StartedAt), ago(m.now, v.Heartbeat))),
-		line("epoch", v.Epoch),
-		line("key", v.Fingerprint),
-		line("hosts", waitingHosts(v.Pending)+fmt.Sprintf("%s enrolled, %s", count(v.Totals.Enrolments), counted(int64(v.LongPolls), "long poll"))),
-		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held%s", counted(v.Totals.Items, "item"), size(v.Totals.Bytes), count(v.Totals.Held), refused)),
+	process := fmt.Sprintf("%s, up %s", v.Version, age(m.now, v.StartedAt))
+	polls := ", " + counted(int64(v.LongPolls), "long poll")
+	traffic := []fact{
 		{label: "accepts", text: m.activity(v.Activity.Accepted, v.Activity.TotalAccepted, w-overviewLabel)},
 		{label: "pulls", text: m.activity(v.Activity.Pulled, v.Activity.TotalPulled, w-overviewLabel)},
+	}
+	if v.Backend == admin.BackendPostgreSQL { // the values above describe only the process that responded
+		process, polls = v.Version+" on PostgreSQL", ""
+		traffic = []fact{line("replicas", v.ReplicaSummary()+": see :replicas"), line("traffic", "see :stats")}
+	}
+	list := slices.Concat([]fact{
+		line("relay", process+", heartbeat "+ago(m.now, v.Heartbeat)),
+		line("epoch", v.Epoch),
+		line("key", v.Fingerprint),
+		line("hosts", waitingHosts(v.Pending)+count(v.Totals.Enrolments)+" enrolled"+polls),
+		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held%s", counted(v.Totals.Items, "item"), size(v.Totals.Bytes), count(v.Totals.Held), refused)),
+	}, traffic, []fact{
 		{label: "backup", text: m.backup(free)},
 		{label: "drill", text: m.drill(free)},
 		{label: "disk", text: m.disk(free)},
-	}
+	})
 	if r := v.Rejected; r.Count > 0 {
 		list = append(list, line("rejected", fmt.Sprintf("%s, the last %s: see :rejections", counted(r.Count, "item"), ago(m.now, r.LastAt))))
 	}
@@ -278,6 +288,9 @@ func (m overview) next(job string) string {
 func (m overview) disk(w int) string {
 	s := m.v.Store
 	text := fmt.Sprintf("%s free; %s of data, %s of write-ahead log", size(s.Free), size(s.Data), size(s.Log))
+	if m.v.Backend == admin.BackendPostgreSQL {
+		text = size(s.Data) + " of data; free space is unknown"
+	}
 	if s.Low {
 		return m.look.alarm(cut("! nearly full: "+text, w))
 	}

@@ -19,7 +19,7 @@ type screenSpec struct {
 
 // registeredScreens lists the screens that have no numbered tab.
 func registeredScreens() []screenSpec {
-	return slices.Concat(traceScreens(), approvalScreens(), quotaScreens(), accountScreens(), maintenanceScreens())
+	return slices.Concat(traceScreens(), approvalScreens(), quotaScreens(), accountScreens(), maintenanceScreens(), replicaScreens())
 }
 
 // jumpMsg asks the root to run ":name arg".

@@ -5,7 +5,7 @@
 // response that a newer request has overtaken. A selection is an ID, never a row number,
 // and a dialog stays bound to the rows that it was opened for.
 //
-// The TUI never opens a store, because its lock would keep the relay from starting.
+// The TUI never opens an SQLite store, because its lock would keep the relay from starting.
 // "make docs-tui" generates docs/tui.md from the screens.
 //
 // # Adding a screen

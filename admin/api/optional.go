@@ -8,7 +8,7 @@ import (
 )
 
 // optionalRoutes serve the interfaces that a Service may implement.
-var optionalRoutes = slices.Concat([]endpoint{setMaintenance, rebuildEvidence}, traceRoutes, approvalRoutes, quotasRoutes, accountsRoutes)
+var optionalRoutes = slices.Concat([]endpoint{setMaintenance, rebuildEvidence, replicas}, traceRoutes, approvalRoutes, quotasRoutes, accountsRoutes)
 
 // optionalRead is read for a method of the optional interface S.
 func optionalRead[S, Q, A any](call, path string, method func(S, context.Context, Q) (A, error)) route[Q, A] {

@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/httpserve"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -164,6 +165,8 @@ func statusOf(err error, code string) int {
 	switch {
 	case errors.Is(err, admin.ErrBadRequest):
 		return http.StatusBadRequest
+	case errors.Is(err, store.ErrUnavailable):
+		return http.StatusServiceUnavailable
 	case code != "":
 		return http.StatusConflict
 	}

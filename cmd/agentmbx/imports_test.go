@@ -16,7 +16,7 @@ var mayImport = map[string][]string{
 	"cmd/agentmbx":                         {"cmd/agentmbx/internal/cli"},
 	"cmd/agentmbx/clidoc":                  {},
 	"admin":                                {"admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
-	"admin/api":                            {"admin", "admin/jobs", "backup", "relay", "relay/evidence", "relay/ratelimit", "relay/wire"},
+	"admin/api":                            {"admin", "admin/jobs", "backup", "relay", "relay/evidence", "relay/ratelimit", "relay/store", "relay/wire"},
 	"admin/jobs":                           {"relay/input", "relay/store"},
 	"admin/metrics":                        {"admin", "admin/jobs", "relay", "relay/evidence", "relay/server", "relay/store"},
 	"backup":                               {"relay/store", "relay/store/owner", "relay/store/sqlite", "relay/wire"},

@@ -53,7 +53,7 @@ to complete a word, so hosts and messages are not among them.`,
 }
 
 var jobNames = []string{admin.JobHeartbeat, admin.JobSweep, admin.JobBackup, admin.JobDrill, admin.JobBackupFile, admin.JobDrillFile,
-	admin.JobVerify, admin.JobCheckpoint, admin.JobDisk, admin.JobJWKS, admin.JobDeny, admin.JobAlerts, admin.JobEvidence}
+	admin.JobVerify, admin.JobCheckpoint, admin.JobDisk, admin.JobJWKS, admin.JobDeny, admin.JobAlerts, admin.JobEvidence, admin.JobPurge}
 
 // choices lists the values of flags, by command and flag name, for completion and for
 // normalizeFlags. The flag "" is the first argument; the command "" is any command.

@@ -22,6 +22,7 @@ func adminCommands(e cmdutil.Streams) []*cobra.Command {
 		newAdminDeny(e), newAdminDeliveries(e), newAdminEvidence(e), newAdminJobs(e), newAdminBackups(e), newAdminDrills(e), newAdminLog(e),
 		newAdminToken(e), newAdminProfile(e), newAdminMaintenance(e),
 		newAdminTrace(e), newAdminRejections(e), newAdminInvites(e), newAdminQuotas(e), newAdminStats(e), newAdminAccounts(e),
+		newAdminReplicas(e),
 	}
 }
 
@@ -56,7 +57,8 @@ func New(e cmdutil.Streams) *cobra.Command {
 host or message ID. Every change asks for confirmation.
 
 The TUI waits for a running relay. --once and the commands also work on the store of
-a stopped one.`,
+a stopped one. With MBX_RELAY_DATABASE_URL set, all of them work on the database,
+wherever the replicas run.`,
 		Example: `  agentmbx relay admin --store-dir ./data
   agentmbx relay admin --read-only --refresh 5s
   agentmbx relay admin --once > snapshot.txt
