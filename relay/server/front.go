@@ -20,6 +20,9 @@ type FrontOptions struct {
 	Times Times
 
 	PathPrefix string
+	// Linger is how long Serve continues after its context ends, with /readyz failing, so
+	// that a proxy can move to other replicas. Zero stops at once.
+	Linger time.Duration
 }
 
 // Front holds the relay's port from the start of its process to the end. Until a
@@ -33,6 +36,9 @@ type Front struct {
 	prefix string
 	server atomic.Pointer[Server]
 	reason atomic.Pointer[string]
+
+	linger   time.Duration
+	stopping atomic.Bool // set while it lingers
 }
 
 // NewFront makes a front that is not open.
@@ -40,7 +46,7 @@ func NewFront(o FrontOptions) *Front {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	f := &Front{log: o.Log, prefix: o.PathPrefix, times: o.Times.withDefaults(o.Trust)}
+	f := &Front{log: o.Log, prefix: o.PathPrefix, linger: o.Linger, times: o.Times.withDefaults(o.Trust)}
 	f.Say("the relay is starting")
 	return f
 }
@@ -54,11 +60,14 @@ func (f *Front) Open(s *Server) { f.server.Store(s) }
 
 // ServeHTTP has the server answer, or says why there is none.
 func (f *Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if s := f.server.Load(); s != nil {
+	switch s := f.server.Load(); {
+	case s == nil:
+		f.hold(w, r)
+	case f.stopping.Load():
+		f.serveStopping(w, r)
+	default:
 		s.serveHTTP(w, r)
-		return
 	}
-	f.hold(w, r)
 }
 
 // hold answers for a relay that does not serve yet. No request is looked at beyond
@@ -115,5 +124,8 @@ func (f *Front) Serve(ctx context.Context, l net.Listener) error {
 			s.relay.StopPolls() // each would delay the stop for its whole wait
 		}
 	})
+	if f.linger > 0 {
+		ctx, l = f.lingering(ctx, l)
+	}
 	return httpserve.Run(ctx, hs, l, f.times.Stop, f.log)
 }

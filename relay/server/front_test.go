@@ -24,7 +24,12 @@ type frontRig struct {
 
 func newFront(t *testing.T, times server.Times) *frontRig {
 	t.Helper()
-	f := &frontRig{t: t, front: server.NewFront(server.FrontOptions{Times: times}), served: make(chan error, 1)}
+	return newFrontWith(t, server.FrontOptions{Times: times})
+}
+
+func newFrontWith(t *testing.T, o server.FrontOptions) *frontRig {
+	t.Helper()
+	f := &frontRig{t: t, front: server.NewFront(o), served: make(chan error, 1)}
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	f.addr = l.Addr().String()
 	ctx, stop := context.WithCancel(context.Background())
@@ -110,6 +115,21 @@ func TestFrontOpens(t *testing.T) {
 	}
 	if status, _, text := f.ask("GET", "/v2/relay/items", nil); status != 401 {
 		t.Errorf("after: got %d, %q; want 401, as of a relay", status, text)
+	}
+}
+
+func TestStoppingFrontIsNotReadyButServes(t *testing.T) {
+	r, f := newRig(t), newFrontWith(t, server.FrontOptions{Linger: 2 * time.Second})
+	f.front.Open(r.server)
+	f.stop()
+	r.eventually("/readyz fails", func() bool {
+		status, _, text := f.ask("GET", "/readyz", nil)
+		return status == 503 && strings.Contains(text, "the replica is stopping")
+	})
+	resp := must(http.Get("http://" + f.addr + "/v2/relay/info"))
+	defer resp.Body.Close()
+	if resp.StatusCode != 200 || !resp.Close {
+		t.Errorf("got %d, close %t; want 200 on a connection that closes", resp.StatusCode, resp.Close)
 	}
 }
 

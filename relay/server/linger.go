@@ -1,0 +1,56 @@
+package server
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"time"
+)
+
+// lastRequestWait is how long the last accepted connections get to send their request.
+// http.Server.Shutdown drops a request that it has not read yet, and a proxy cannot
+// safely repeat a POST that it has sent.
+const lastRequestWait = 100 * time.Millisecond
+
+// lingering delays the end of ctx, so that a proxy can move to other replicas without a
+// failed request. For the linger time, /readyz fails and each response closes its
+// connection. Then l refuses new connections, and shortly afterwards the returned context ends.
+func (f *Front) lingering(ctx context.Context, l net.Listener) (context.Context, net.Listener) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	context.AfterFunc(ctx, func() {
+		defer cancel()
+		if f.server.Load() == nil {
+			return
+		}
+		f.Say("the replica is stopping")
+		f.stopping.Store(true)
+		time.Sleep(f.linger)
+		_ = l.Close() // Shutdown closes it again
+		time.Sleep(lastRequestWait)
+	})
+	return later, lingerListener{l, ctx, later}
+}
+
+// lingerListener hides its early Close from the http.Server until the shutdown begins.
+type lingerListener struct {
+	net.Listener
+	stopping, stopped context.Context
+}
+
+func (l lingerListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil && l.stopping.Err() != nil {
+		<-l.stopped.Done()
+	}
+	return c, err
+}
+
+// serveStopping handles a request while the front lingers.
+func (f *Front) serveStopping(w http.ResponseWriter, r *http.Request) {
+	if requestTarget(r, f.prefix) == "/readyz" {
+		f.hold(w, r)
+		return
+	}
+	w.Header().Set("Connection", "close")
+	f.server.Load().serveHTTP(w, r)
+}
