@@ -17,10 +17,16 @@ const region = "us-west2";
 const bucketName = "backups";
 const bucketRegion = "sjc"; // cannot be changed later
 
+// To store mail in PostgreSQL, name the project's database service, such as "Postgres".
+// The next apply then DELETES THE VOLUME: move an existing store first, with
+// agentmbx relay migrate. See docs/postgresql.md.
+const databaseName: string = "";
+const replicasWithDatabase = 2;
+
 const dockerfilePath = "railway/Dockerfile";
 const healthcheckTimeout = 300;
 const drainingSeconds = 30;
-const overlapSeconds = 0; // only one deployment can open the store
+const overlapSeconds = 0; // only one deployment can open a store on a volume
 
 // An apply deletes every variable of the service that this file does not name. These
 // keep their current values, or stay unset. Add any other variable that you set.
@@ -51,21 +57,21 @@ const preserved = [
 ];
 
 export default defineRailway(() => {
-  const data = volume(volumeName, { region, sizeMB: volumeSizeMB });
+  const data = databaseName ? undefined : volume(volumeName, { region, sizeMB: volumeSizeMB });
   const backups = bucket(bucketName, { region: bucketRegion });
 
   // Do not add a start command. It would replace the image's entrypoint, which makes
   // the relay's user the owner of the volume.
   const relay = service(serviceName, {
     build: { builder: "DOCKERFILE", dockerfilePath },
-    replicas: { [region]: 1 },
-    volumeMounts: { "/data": data },
+    replicas: { [region]: data ? 1 : replicasWithDatabase },
+    ...(data && { volumeMounts: { "/data": data } }),
     deploy: {
       healthcheckPath: "/readyz",
       healthcheckTimeout,
       restartPolicyType: "ON_FAILURE",
       restartPolicyMaxRetries: 10,
-      requiredMountPath: "/data",
+      ...(data && { requiredMountPath: "/data" }),
       overlapSeconds,
       drainingSeconds,
     },
@@ -78,6 +84,7 @@ export default defineRailway(() => {
       RAILWAY_DEPLOYMENT_DRAINING_SECONDS: String(drainingSeconds),
       RAILWAY_DEPLOYMENT_OVERLAP_SECONDS: String(overlapSeconds),
 
+      ...(databaseName && { MBX_RELAY_DATABASE_URL: "${{" + databaseName + ".DATABASE_URL}}" }),
       MBX_BACKUP_URL: "s3://${{" + bucketName + ".BUCKET}}/relay",
       MBX_RELAY_RESTORE_IF_EMPTY: "true",
       AWS_ENDPOINT_URL: ref(backups, "ENDPOINT"),
@@ -87,5 +94,5 @@ export default defineRailway(() => {
     },
   });
 
-  return project("agentmbx", { resources: [relay, data, backups] });
+  return project("agentmbx", { resources: data ? [relay, data, backups] : [relay, backups] });
 });

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,6 +48,7 @@ type Facts struct {
 // SettingsFacts are the relay's effective settings.
 type SettingsFacts struct {
 	StoreDir, BackupDir string
+	Database            bool // the store is PostgreSQL, and needs no volume
 	Bind                string
 	Port                int
 	TrustProxy          string
@@ -107,6 +109,7 @@ type RelayFacts struct {
 	Err      error
 	Version  string
 	Problems []string
+	Replicas int // live ones, on PostgreSQL
 
 	Calls, Cloudflare int64 // all host requests, and those with Cloudflare's header
 }
@@ -143,12 +146,14 @@ func Check(f Facts) []Finding {
 	for _, fault := range f.Settings.Faults {
 		c.fail("settings", fault, "correct the setting or unset it; the relay cannot start until you do")
 	}
-	for _, check := range []func(){
-		c.volume, c.room, c.storeDir, c.store, c.key, c.backups, c.backup, c.drill,
-		c.port, c.bind, c.publicURL, c.trust, c.logs, c.smtp,
-		c.draining, c.overlap, c.healthcheck, c.replica, c.runUID, c.build,
-		c.lock, c.relay, c.ready,
-	} {
+	store := []func(){c.volume, c.room, c.storeDir, c.store, c.key, c.backups}
+	deployment := []func(){c.overlap, c.healthcheck, c.replica, c.runUID, c.build, c.lock}
+	if f.Settings.Database {
+		store = []func(){c.noVolume, c.database, c.databaseKey, c.databaseBackups}
+		deployment = []func(){c.healthcheck, c.replicas, c.build}
+	}
+	service := []func(){c.backup, c.drill, c.port, c.bind, c.publicURL, c.trust, c.logs, c.smtp, c.draining}
+	for _, check := range slices.Concat(store, service, deployment, []func(){c.relay, c.ready}) {
 		check()
 	}
 	return c.list

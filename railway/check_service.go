@@ -136,6 +136,8 @@ func (c *checker) healthcheck() {
 	switch d := c.Platform.Healthcheck; {
 	case d < 0:
 		c.ok("health check", "Railway waits 300s, its default; "+path)
+	case d < leastHealthcheck && c.Settings.Database:
+		c.warn("health check", fmt.Sprintf("Railway waits only %s, but a start may restore or migrate the store; %s", d, path), fix)
 	case d < leastHealthcheck:
 		c.warn("health check", fmt.Sprintf("Railway waits only %s, but a start may wait a minute for the store's lock and then migrate the store; %s", d, path), fix)
 	default:
@@ -193,6 +195,8 @@ func (c *checker) lock() {
 
 func (c *checker) relay() {
 	switch {
+	case c.Relay.Err != nil && c.Settings.Database:
+		c.fail("relay", fmt.Sprintf("its status cannot be read: %v", c.Relay.Err), "check the database service and the deployment's log")
 	case c.Relay.Err != nil:
 		c.fail("relay", fmt.Sprintf("a relay holds the store's lock, but its admin socket does not respond: %v", c.Relay.Err), "check the deployment's log, then redeploy")
 	case !c.Relay.Running && c.Ready.Status != 0 && c.Ready.Status != 200:

@@ -62,6 +62,16 @@ func empty(change func(*railway.Facts)) func(*railway.Facts) {
 	})
 }
 
+// onDatabase is good, but with two replicas on PostgreSQL and no volume.
+func onDatabase(change func(*railway.Facts)) func(*railway.Facts) {
+	return func(f *railway.Facts) {
+		f.Settings.Database, f.Settings.BackupURL, f.Settings.RestoreIfEmpty = true, "s3://backups/relay", true
+		f.Platform.Volume, f.Platform.Overlap, f.Relay.Replicas = "", 20*time.Second, 2
+		f.Volume, f.Store, f.Lock = railway.Folder{}, railway.StoreFacts{Exists: true}, railway.LockFacts{}
+		change(f)
+	}
+}
+
 func denied(path string) error {
 	return &fs.PathError{Op: "stat", Path: path, Err: syscall.EACCES}
 }
@@ -85,6 +95,14 @@ var checkCases = []struct {
 	{"bucket without an identity", func(f *railway.Facts) {
 		f.Settings.BackupURL, f.Settings.Recovery = "s3://backups/relay", []string{"the age identity does not match"}
 	}},
+	{"database", onDatabase(func(*railway.Facts) {})},
+	{"database with a volume, one replica and no bucket", onDatabase(func(f *railway.Facts) {
+		f.Platform.Volume, f.Relay.Replicas, f.Settings.BackupURL, f.Platform.Healthcheck = "/data", 1, "", time.Minute
+	})},
+	{"database of another key", onDatabase(func(f *railway.Facts) { f.Key.Env = "0000-0000-0000-0000" })},
+	{"database down", onDatabase(empty(func(f *railway.Facts) { f.Store.Fault = errors.New("the database is unavailable") }))},
+	{"empty database", onDatabase(empty(func(f *railway.Facts) { f.Settings.RestoreIfEmpty = false }))},
+	{"empty database with init", onDatabase(empty(func(f *railway.Facts) { f.Settings.RestoreIfEmpty, f.Settings.Init = false, true }))},
 	{"no volume", func(f *railway.Facts) { f.Platform.Volume = "" }},
 	{"volume not there", func(f *railway.Facts) { f.Volume = railway.Folder{Path: "/data", Err: fs.ErrNotExist} }},
 	{"volume is a file", func(f *railway.Facts) { f.Volume = railway.Folder{Path: "/data", Err: syscall.ENOTDIR} }},

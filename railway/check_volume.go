@@ -75,20 +75,28 @@ func (c *checker) store() {
 		c.refused("store", c.Store.Closed[0].refuse())
 	case c.Store.Fault != nil:
 		c.fail("store", fmt.Sprintf("the store exists but cannot be opened: %v", c.Store.Fault), `see "The relay does not start" in docs/runbook.md`)
+	case !c.Store.Exists && c.Store.CutOff:
+		c.fail("store", "there is no store, because a restore or import was interrupted", "repeat the restore or import named in the deployment's log")
+	case !c.Store.Exists && s.RestoreFrom == "" && !s.RestoreIfEmpty && !s.Init:
+		c.refused("store", Start{StoreDir: s.StoreDir}.refuseEmpty(c.Store.Folder))
+	default:
+		c.storeState("volume")
+	}
+}
+
+// storeState reports a store that exists, or that the next start puts into the place.
+func (c *checker) storeState(place string) {
+	switch s := c.Settings; {
 	case c.Store.Exists && s.Init:
-		c.ok("store", "the store exists; unset MBX_RELAY_INIT, so that the relay never starts empty after losing its volume")
+		c.ok("store", "the store exists; unset MBX_RELAY_INIT, so that the relay never starts empty after losing its "+place)
 	case c.Store.Exists:
 		c.ok("store", "the store exists")
-	case c.Store.CutOff:
-		c.fail("store", "there is no store, because a restore or import was interrupted", "repeat the restore or import named in the deployment's log")
 	case s.RestoreFrom != "":
 		c.ok("store", "there is no store yet: the next start restores MBX_RELAY_RESTORE_FROM")
 	case s.RestoreIfEmpty:
 		c.ok("store", "there is no store yet: the next start restores the newest backup in "+s.BackupURL)
-	case s.Init:
-		c.ok("store", "there is no store yet: the next start creates one, because MBX_RELAY_INIT is set")
 	default:
-		c.refused("store", Start{StoreDir: s.StoreDir}.refuseEmpty(c.Store.Folder))
+		c.ok("store", "there is no store yet: the next start creates one, because MBX_RELAY_INIT is set")
 	}
 }
 
@@ -134,15 +142,8 @@ func (c *checker) backups() {
 		c.fail("backups", fmt.Sprintf("%s (owner uid %d, mode %s) cannot be written by uid %d, so backups fail", list[0].Path, list[0].Owner, list[0].Mode, list[0].Uid), "run "+chown(list[0].Uid, list[0].Path))
 		return
 	}
-	if s := c.Settings; s.BackupURL != "" {
-		switch {
-		case len(s.Recovery) > 0:
-			c.warn("backups", strings.Join(s.Recovery, "; "), "set the variables that agentmbx railway vars --bucket prints")
-		case !s.RestoreIfEmpty:
-			c.warn("backups", "backups go to "+s.BackupURL+", but an empty volume is not restored from it", "set MBX_RELAY_RESTORE_IF_EMPTY=true")
-		default:
-			c.ok("backups", "backups go to "+s.BackupURL+", and an empty volume is restored from it")
-		}
+	if c.Settings.BackupURL != "" {
+		c.bucket("volume")
 		return
 	}
 	if !c.Store.Backups {
@@ -150,6 +151,18 @@ func (c *checker) backups() {
 		return
 	}
 	c.ok("backups", c.Settings.BackupDir+" is on the volume and would be lost with it; to use a bucket, see agentmbx railway vars --bucket")
+}
+
+// bucket reports whether the relay recovers from the bucket after losing the place of its store.
+func (c *checker) bucket(place string) {
+	switch s := c.Settings; {
+	case len(s.Recovery) > 0:
+		c.warn("backups", strings.Join(s.Recovery, "; "), "set the variables that agentmbx railway vars --bucket prints")
+	case !s.RestoreIfEmpty:
+		c.warn("backups", "backups go to "+s.BackupURL+", but an empty "+place+" is not restored from it", "set MBX_RELAY_RESTORE_IF_EMPTY=true")
+	default:
+		c.ok("backups", "backups go to "+s.BackupURL+", and an empty "+place+" is restored from it")
+	}
 }
 
 // A daily backup and a weekly drill are late after these.

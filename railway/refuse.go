@@ -62,7 +62,7 @@ func (p Platform) refuseVolume(dir string) *Refusal {
 		return refusal("unset it if you set it yourself, and attach a volume to the service", "%s", f.Error())
 	}
 	if p.Volume == "" {
-		return refusal("attach a volume to the service (mount path /data) and redeploy",
+		return refusal("attach a volume to the service (mount path /data) and redeploy; to use PostgreSQL instead, set MBX_RELAY_DATABASE_URL, and check that its reference is not empty",
 			"this Railway service has no volume: the next deploy would delete a store in %s", dir)
 	}
 	return nil

@@ -19,31 +19,40 @@ type VarOptions struct {
 	// Bucket is the name of a Railway bucket in the project, or "" for none. It requires
 	// an age key: the file with its identity, and its recipient.
 	Bucket, IdentityFile, Recipient string
+	// Database is the name of the project's PostgreSQL service, or "" for SQLite on a volume.
+	Database string
 }
 
 // Vars returns the variables to set on a service. Other settings have suitable
 // defaults; see Platform.Defaults.
 func Vars(o VarOptions) []Var {
+	place := "volume"
+	whyKey, whyWait := "a key generated on the volume is lost with the volume", "wait a minute for the store's lock and then migrate the store"
+	store := Var{Name: EnvOverlap, Value: "0", Why: "only one deployment can open the store at a time"}
+	if o.Database != "" {
+		place, whyKey, whyWait = "database", "every replica needs the same one", "restore or migrate the store"
+		store = Var{Name: "MBX_RELAY_DATABASE_URL", Value: "${{" + o.Database + ".DATABASE_URL}}", Why: "stores mail in PostgreSQL, so the service needs no volume and can have replicas"}
+	}
 	list := []Var{
 		{Name: EnvDockerfile, Value: "railway/Dockerfile", Why: "builds the image from this file; otherwise Railway guesses how to build"},
-		{Name: "MBX_RELAY_KEY", File: o.KeyFile, Why: "the relay's private key; a key generated on the volume is lost with the volume"},
-		{Name: "MBX_RELAY_INIT", Value: "1", Why: "lets the first start create a store; unset it afterwards, so that the relay never starts empty after losing its volume"},
+		{Name: "MBX_RELAY_KEY", File: o.KeyFile, Why: "the relay's private key; " + whyKey},
+		{Name: "MBX_RELAY_INIT", Value: "1", Why: "lets the first start create a store; unset it afterwards, so that the relay never starts empty after losing its " + place},
 		{Name: "MBX_RELAY_AUTHORITY", Value: "approval", Why: "only hosts that you approve or invite may enrol; without it, anyone on the internet may"},
 		{Name: EnvDraining, Value: "30", Why: "gives the relay time to shut down before Railway kills it"},
-		{Name: EnvOverlap, Value: "0", Why: "only one deployment can open the store at a time"},
-		{Name: EnvHealthcheck, Value: "300", Why: "a start may wait a minute for the store's lock and then migrate the store"},
+		store,
+		{Name: EnvHealthcheck, Value: "300", Why: "a start may " + whyWait},
 	}
 	if o.Bucket != "" {
 		ref := func(name string) string { return "${{" + o.Bucket + "." + name + "}}" }
 		list = append(list,
-			Var{Name: "MBX_BACKUP_URL", Value: "s3://" + ref("BUCKET") + "/relay", Why: "keeps backups and revocations outside the volume"},
+			Var{Name: "MBX_BACKUP_URL", Value: "s3://" + ref("BUCKET") + "/relay", Why: "keeps backups and revocations outside the " + place},
 			Var{Name: "AWS_ENDPOINT_URL", Value: ref("ENDPOINT"), Why: "the bucket's endpoint"},
 			Var{Name: "AWS_REGION", Value: ref("REGION"), Why: "the bucket's region"},
 			Var{Name: "AWS_ACCESS_KEY_ID", Value: ref("ACCESS_KEY_ID"), Why: "the bucket's access key ID"},
 			Var{Name: "AWS_SECRET_ACCESS_KEY", Value: ref("SECRET_ACCESS_KEY"), Why: "the bucket's secret key"},
 			Var{Name: "MBX_BACKUP_AGE_RECIPIENT", Value: o.Recipient, Why: "encrypts backups"},
 			Var{Name: "MBX_BACKUP_AGE_IDENTITY", File: o.IdentityFile, Why: "decrypts backups for the weekly drill and for restores"},
-			Var{Name: "MBX_RELAY_RESTORE_IF_EMPTY", Value: "true", Why: "on an empty volume, the relay restores itself from the bucket"})
+			Var{Name: "MBX_RELAY_RESTORE_IF_EMPTY", Value: "true", Why: "on an empty " + place + ", the relay restores itself from the bucket"})
 	}
 	if o.PublicURL != "" {
 		list = append(list, Var{Name: "MBX_RELAY_PUBLIC_URL", Value: o.PublicURL, Why: "the URL that hosts use"})

@@ -49,8 +49,9 @@ func repositoryFile(t *testing.T, name string) []byte {
 	return b
 }
 
-// evaluateRailwayTS type-checks .railway/railway.ts and returns the relay's service.
-func evaluateRailwayTS(t *testing.T) railwayResource {
+// evaluateRailwayTS type-checks .railway/railway.ts with a database name filled in, and
+// returns its resources.
+func evaluateRailwayTS(t *testing.T, database string) []railwayResource {
 	suite := os.Getenv("MBX_TEST_SERVICE_DIR")
 	if suite == "" {
 		t.Fatal("MBX_TEST_SERVICE_DIR is not set: run .ci/integration railway")
@@ -64,7 +65,8 @@ func evaluateRailwayTS(t *testing.T) railwayResource {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"railway.ts", "package.json"} {
-		if err := os.WriteFile(filepath.Join(dir, name), repositoryFile(t, ".railway/"+name), 0o600); err != nil {
+		text := strings.Replace(string(repositoryFile(t, ".railway/"+name)), `databaseName: string = ""`, `databaseName: string = "`+database+`"`, 1)
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -89,14 +91,20 @@ func evaluateRailwayTS(t *testing.T) railwayResource {
 	if project.Partial == "" {
 		t.Error("the file exports no partial name, so an apply would delete the project's other services")
 	}
+	return project.Resources
+}
+
+// serviceOnVolume returns the relay's service as the unchanged file declares it.
+func serviceOnVolume(t *testing.T) railwayResource {
+	resources := evaluateRailwayTS(t, "")
 	var addresses []string
-	for _, r := range project.Resources {
+	for _, r := range resources {
 		addresses = append(addresses, r.Address)
 	}
 	if want := []string{"service.relay", "volume.relay-volume", "bucket.backups"}; !slices.Equal(addresses, want) {
 		t.Fatalf("got resources %v; want %v", addresses, want)
 	}
-	service, volume := project.Resources[0], project.Resources[1]
+	service, volume := resources[0], resources[1]
 	if got := service.VolumeAttachments["relay-volume"]; got.Volume != volume.Address || got.MountPath != "/data" {
 		t.Errorf("got volumes %v; want %s at /data", service.VolumeAttachments, volume.Address)
 	}
@@ -111,7 +119,16 @@ func evaluateRailwayTS(t *testing.T) railwayResource {
 }
 
 func TestRailwayConfig(t *testing.T) {
-	service := evaluateRailwayTS(t)
+	service := serviceOnVolume(t)
+
+	t.Run("with a database", func(t *testing.T) {
+		resources := evaluateRailwayTS(t, "Postgres")
+		got := resources[0]
+		if len(resources) != 2 || len(got.VolumeAttachments) != 0 || got.Deploy["requiredMountPath"] != nil ||
+			!strings.Contains(string(got.Deploy["multiRegionConfig"]), `"numReplicas":2`) || got.declared()["MBX_RELAY_DATABASE_URL"] != "${{Postgres.DATABASE_URL}}" {
+			t.Errorf("got %+v; want two replicas with the database's URL and no volume", resources)
+		}
+	})
 
 	t.Run("matches railway.toml", func(t *testing.T) {
 		var got []string
