@@ -18,8 +18,8 @@ const bucketName = "backups";
 const bucketRegion = "sjc"; // cannot be changed later
 
 // To store mail in PostgreSQL, name the project's database service, such as "Postgres".
-// The next apply then DELETES THE VOLUME: move an existing store first, with
-// agentmbx relay migrate. See docs/postgresql.md.
+// The next apply then DELETES THE VOLUME: back an existing store up to the bucket
+// first, so that the first replica restores it. See docs/postgresql.md.
 const databaseName: string = "";
 const replicasWithDatabase = 2;
 

@@ -134,7 +134,7 @@ func (s Settings) CheckRecovery() (warnings []string) {
 	if s.BackupURL == "" {
 		return nil
 	}
-	if s.Key == "" {
+	if s.Key == "" && s.DatabaseURL == "" {
 		warnings = append(warnings, fmt.Sprintf("MBX_RELAY_KEY is not set, and backups do not contain the relay key: keep a copy of relay.key outside %s", s.StoreDir))
 	}
 	if s.onVolume != "" {

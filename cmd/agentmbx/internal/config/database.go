@@ -4,11 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
+	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
 )
 
 // EnvDatabaseURL is the variable that selects PostgreSQL as the store.
@@ -40,7 +43,7 @@ func databaseURL(to *string) value {
 		if parts[2] == "" && query.Get("dbname") == "" {
 			return "", errors.New("it names no database: want " + want)
 		}
-		return s, postgres.CheckDSN(s)
+		return s, postgres.CheckURL(s)
 	})
 }
 
@@ -57,4 +60,32 @@ func (s Settings) CheckDatabase() error {
 		errs = append(errs, fmt.Errorf("MBX_EVIDENCE_SINK is %s, a local file that replicas cannot share: with %s, set it to clickhouse or turn MBX_EVIDENCE off", s.Evidence.Sink, EnvDatabaseURL))
 	}
 	return cmdutil.Usage(errors.Join(errs...))
+}
+
+// StoreName names the store in messages. It never shows the database's URL.
+func (s Settings) StoreName() string {
+	if s.DatabaseURL != "" {
+		return "PostgreSQL"
+	}
+	return s.StoreDir
+}
+
+// DatabaseWarning returns a warning if the variable is set but empty, or else "". That is
+// what Railway and shells make of a mistyped reference.
+func (s Settings) DatabaseWarning() string {
+	if _, set := os.LookupEnv(EnvDatabaseURL); set && s.DatabaseURL == "" {
+		return EnvDatabaseURL + " is empty, so the relay uses SQLite: check the variable that it refers to, or unset it"
+	}
+	return ""
+}
+
+// replicaDefaults gives a replica without a volume a folder that both it and the commands
+// under railway ssh can use. They run as different users, and the relay's has no home.
+func (r *Reader) replicaDefaults() {
+	if _, hasVolume := r.platform["store_dir"]; r.platform == nil || hasVolume {
+		return
+	}
+	if url, _ := r.readSecret(Setting{Env: []string{EnvDatabaseURL}}); url.text != "" { // fill reports the error
+		r.platform["store_dir"] = railway.Default{Key: "store_dir", Value: filepath.Join(os.TempDir(), "agentmbx-relay"), From: "Railway"}
+	}
 }

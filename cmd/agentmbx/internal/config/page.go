@@ -33,7 +33,7 @@ var settingsGroups = []struct {
 	{"PostgreSQL", "See [postgresql.md](postgresql.md).", []string{EnvDatabaseURL, "MBX_RELAY_DATABASE_DIRECT_URL"}},
 	{"Who may enrol", "See [access.md](access.md).", []string{"authority", "issuer", "jwks_url", "extra_audiences", "deny_url"}},
 	{"Backups, drills, restore", "See [backups.md](backups.md).", []string{"backup", "MBX_BACKUP_AGE_IDENTITY", "drill", "restore_from", "restore_if_empty"}},
-	{"Bucket", "Used only with an `s3://` URL.", []string{"s3"}},
+	{"Bucket", "Used only with an `s3://` URL. See [offsite.md](offsite.md).", []string{"s3"}},
 	{"Admin API over TCP", "Commands on the relay's machine do not need it.", []string{"admin"}},
 	{"Metrics", "", []string{"metrics"}},
 	{"Alerts", "See [alerts.md](alerts.md) for examples.", []string{"alerts"}},

@@ -107,6 +107,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	table := s.Table()
 	faults = unknownVariables(table, checkedPrefixes)
 	r.platform, r.file, r.fileText = platformDefaults(), nil, ""
+	r.replicaDefaults()
 	r.fill(table[:1]) // store_dir locates the file; the second pass reports its errors
 	faults = append(faults, r.readFile(s.StoreDir)...)
 	faults = append(faults, r.fill(table)...)
@@ -219,12 +220,14 @@ func blank(st Setting, text string) bool {
 	return true
 }
 
-// StoreDir returns the store directory, ignoring errors that cannot affect it.
-func (r *Reader) StoreDir() (string, error) {
+// Location is like Read, but ignores the errors that cannot affect where the store is.
+func (r *Reader) Location() (Settings, error) {
 	s, faults := r.ReadAll()
 	kind := r.sources["store_dir"].kind
 	if s.StoreDir == "" || r.cmd.Flags().Changed("config") && (kind == "default" || kind == "platform") {
-		return s.StoreDir, joinFaults(faults) // the invalid file may name another store
+		return s, joinFaults(faults) // the invalid file may name another store
 	}
-	return s.StoreDir, joinFaults(r.fill(new(Settings).Table()[:1]))
+	return s, joinFaults(r.fill(slices.DeleteFunc(new(Settings).Table(), func(st Setting) bool {
+		return st.Key != "store_dir" && st.Env[0] != EnvDatabaseURL
+	})))
 }

@@ -2,20 +2,17 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 // adminServer is the desk over TCP; nothing of it happens where it is off.
@@ -35,7 +32,7 @@ func newAdminServer(s config.Settings, log *slog.Logger) (*adminServer, error) {
 		return &adminServer{}, err
 	}
 	d := &adminServer{door: door}
-	return d, d.try(s.StoreDir)
+	return d, d.try(s)
 }
 
 // adminListener is the desk over TCP as the settings have it; nil where it is off.
@@ -74,15 +71,13 @@ func clashes(s config.Settings) bool {
 // try takes the address for a moment, so that one that cannot be had stops the
 // start before a store is made. On a store that is there the port may be that of
 // the relay whose end this one is about to wait for.
-func (d *adminServer) try(storeDir string) error {
+func (d *adminServer) try(s config.Settings) error {
 	l, err := d.door.Listen()
 	if err == nil {
 		return l.Close()
 	}
-	if errors.Is(err, syscall.EADDRINUSE) {
-		if exists, failed := sqlite.Exists(storeDir); exists || failed != nil {
-			return nil
-		}
+	if heldByPredecessor(s, err) {
+		return nil
 	}
 	return cmdutil.AddressError(err, "MBX_ADMIN_LISTEN")
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -74,9 +75,12 @@ func (b *starter) tellOtherKey(ctx context.Context) {
 }
 
 func (b *starter) leaveWord(ctx context.Context) error {
-	key, _, err := relay.LoadKey(b.s.StoreDir, b.secret, true)
+	key, _, err := relay.LoadKey(b.s.StoreDir, b.s.Key, true)
 	if err != nil {
 		return err
+	}
+	if b.s.DatabaseURL != "" {
+		return b.alertReplicas(ctx, key.Public())
 	}
 	lock, err := sqlite.AcquireLock(ctx, b.s.StoreDir, 0, nil)
 	if err != nil {
@@ -96,4 +100,17 @@ func (b *starter) leaveWord(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(admin.TellOtherKey(ctx, st, key.Public(), in.RelayKey, time.Now()), st.Close())
+}
+
+// alertReplicas stores the key-mismatch alert in the database.
+func (b *starter) alertReplicas(ctx context.Context, given wire.PublicKey) error {
+	in, err := storage.InfoOf(ctx, b.s)
+	if err != nil || in.RelayKey == given {
+		return err
+	}
+	st, err := storage.OpenForCommand(ctx, b.s)
+	if err != nil {
+		return err
+	}
+	return errors.Join(admin.TellOtherKey(ctx, st, given, in.RelayKey, time.Now()), st.Close())
 }

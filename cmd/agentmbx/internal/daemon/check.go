@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -36,22 +37,27 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 	if s.StoreDir == "" {
 		return nil // config reports that
 	}
-	errs := []error{checkPlatform(s, slog.New(slog.DiscardHandler)), storage.Check(ctx, s), s.CheckIdentity()}
+	errs := []error{checkPlatform(s, slog.New(slog.DiscardHandler)), s.CheckIdentity()}
 	check := func(setting string, err error) {
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", setting, err))
 		}
 	}
-	check("store_dir", checkWritable(s.StoreDir))
-	for _, file := range sqlite.Files(s.StoreDir) {
-		if err := unix.Access(file, unix.R_OK|unix.W_OK); errors.Is(err, fs.ErrPermission) {
-			check("store_dir", fmt.Errorf("cannot write to %s: %w", file, err))
+	if s.DatabaseURL != "" {
+		errs = append(errs, storage.CheckDatabase(ctx, s))
+	} else {
+		errs = slices.Insert(errs, 1, storage.Check(ctx, s))
+		check("store_dir", checkWritable(s.StoreDir))
+		for _, file := range sqlite.Files(s.StoreDir) {
+			if err := unix.Access(file, unix.R_OK|unix.W_OK); errors.Is(err, fs.ErrPermission) {
+				check("store_dir", fmt.Errorf("cannot write to %s: %w", file, err))
+			}
 		}
 	}
 	if _, err := os.Stat(s.RestoreFrom); err != nil && s.RestoreFrom != "" && !offsite.IsURL(s.RestoreFrom) {
 		check("restore_from", fmt.Errorf("%w: unset it if the restore is done", err))
 	}
-	if s.BackupSchedule != "off" {
+	if s.BackupSchedule != "off" && (s.DatabaseURL == "" || !needsTemporaryBackups(s)) {
 		check("backup.dir", checkBackupDir(s))
 	}
 	if s.AgeIdentityFile != "" {

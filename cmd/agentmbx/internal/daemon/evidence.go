@@ -19,7 +19,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 // evidenceFile is the SQLite sink in the store's folder.
@@ -65,7 +64,7 @@ func observers(setting embedded.Setting) []relay.Observer {
 }
 
 // newProjector returns nil if evidence is off.
-func newProjector(s config.Settings, st *sqlite.Store, log *slog.Logger) *embedded.Projector {
+func newProjector(s config.Settings, st store.Store, log *slog.Logger) *embedded.Projector {
 	if !s.Evidence.On {
 		return nil
 	}
@@ -74,7 +73,7 @@ func newProjector(s config.Settings, st *sqlite.Store, log *slog.Logger) *embedd
 }
 
 // evidenceFileProblem returns the function for admin.Options.EvidenceProblem.
-func evidenceFileProblem(setting embedded.Setting, st *sqlite.Store, dir string) func(context.Context) string {
+func evidenceFileProblem(setting embedded.Setting, st store.Store, dir string) func(context.Context) string {
 	if !setting.File {
 		return nil
 	}

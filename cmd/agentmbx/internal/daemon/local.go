@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -19,23 +21,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// openService finds the operator's Service of a store: that of the relay which runs
-// on it, else one of our own under the store's lock. close gives it back.
-func openService(ctx context.Context, e cmdutil.Streams, s config.Settings) (svc admin.Service, running bool, close func() error, err error) {
-	c, err := api.Dial(ctx, s.StoreDir)
-	if err == nil {
-		return c, true, func() error { return nil }, nil
+// dialSocket returns the client of the relay that has the admin socket, or nil.
+func dialSocket(ctx context.Context, dir string) (*api.Client, error) {
+	c, err := api.Dial(ctx, dir)
+	if errors.Is(err, api.ErrNotRunning) {
+		return nil, nil
 	}
-	if !errors.Is(err, api.ErrNotRunning) {
-		return nil, false, nil, cmdutil.AdminError(err)
-	}
-	st, err := storage.OpenExisting(ctx, s.StoreDir)
+	return c, cmdutil.AdminError(err)
+}
+
+// openLocal opens the store for a command. An SQLite store stays locked until close.
+func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *admin.Local, close func() error, err error) {
+	st, err := storage.OpenForCommand(ctx, s)
 	if err != nil {
-		return nil, false, nil, err
+		return nil, nil, err
 	}
 	defer func() {
 		if err != nil {
@@ -50,7 +52,7 @@ func openService(ctx context.Context, e cmdutil.Streams, s config.Settings) (svc
 		}
 		return err
 	}); err != nil {
-		return nil, false, nil, err
+		return nil, nil, err
 	}
 	// A drill and a discard sign; whatever else the desk does goes without the key.
 	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
@@ -64,10 +66,12 @@ func openService(ctx context.Context, e cmdutil.Streams, s config.Settings) (svc
 	r := relay.Detached(relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: s.Limits, Observers: observers(setting), Log: log})
 	local, err := newLocal(s, st, r, in.RelayKey, key, setting, serving{}, log)
 	if err != nil {
-		return nil, false, nil, err
+		return nil, nil, err
 	}
-	local.Begin()
-	return local, false, func() error {
+	if s.DatabaseURL == "" { // it would remove the files of a replica's running backup
+		local.Begin()
+	}
+	return local, func() error {
 		err := local.Close()
 		if err := flushRevocations(local); err != nil {
 			fmt.Fprintf(e.Err, "agentmbx: warning: revocations are not in the bucket until the relay starts: %s\n", cmdutil.Printable(err.Error()))
@@ -93,10 +97,11 @@ type serving struct {
 	reload  func() (applied, needRestart []string, err error)
 
 	certificate func() string // nil without TLS
+	name        string        // in the list of replicas
 }
 
 // newLocal makes the desk of a store that this process has.
-func newLocal(s config.Settings, st *sqlite.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, with serving, log *slog.Logger) (*admin.Local, error) {
+func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, with serving, log *slog.Logger) (*admin.Local, error) {
 	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
 	var err error
 	if s.AgeRecipient != "" {
@@ -106,7 +111,7 @@ func newLocal(s config.Settings, st *sqlite.Store, r *relay.Relay, pub wire.Publ
 	}
 	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: with.issuer, Courier: with.courier, Evidence: setting.On, Projector: with.project,
 		BackupSchedule: schedule(s.BackupSchedule), DrillSchedule: schedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: with.ended, Reload: with.reload}
-	o.AllowUnencrypted, o.CertificateProblem = s.AllowUnencrypted, with.certificate
+	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, with.certificate, with.name
 	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)
 	if s.AgeIdentityFile == "" { // a file is read when it is needed
 		if o.Identities, err = s.Identities(""); err != nil {
@@ -127,11 +132,47 @@ func schedule(s string) string {
 	return s
 }
 
-// WithService runs fn with the Service of the store in the settings.
+// WithService runs fn with the Service of the store in the settings. That is the relay
+// on the admin socket, for which running is true, or else the store itself. Replicas
+// elsewhere may be serving a database meanwhile.
 func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(svc admin.Service, running bool) error) error {
-	svc, running, done, err := openService(ctx, e, s)
+	c, err := dialSocket(ctx, s.StoreDir)
+	switch {
+	case s.DatabaseURL != "": // needs no socket
+	case err != nil:
+		return err
+	case c != nil:
+		return fn(c, true)
+	}
+	return WithStore(ctx, e, s, func(local *admin.Local) error {
+		if c != nil && sameDatabase(ctx, c, local) {
+			return fn(c, true)
+		}
+		err := fn(local, false)
+		// A job's error arrives as text.
+		if err != nil && s.DatabaseURL != "" && strings.Contains(err.Error(), relay.ErrDetached.Error()) {
+			return fmt.Errorf("%w; if replicas are running, use this command on the machine of one, or with its --url", err)
+		}
+		return err
+	})
+}
+
+// WithStore is like WithService, but never uses the admin socket.
+func WithStore(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(*admin.Local) error) error {
+	local, done, err := openLocal(ctx, e, s)
 	if err != nil {
 		return err
 	}
-	return errors.Join(fn(svc, running), done())
+	return errors.Join(fn(local), done())
+}
+
+// sameDatabase reports whether c reaches a replica of local's database. The socket in a
+// default folder may be that of another relay, or of a frozen process.
+func sameDatabase(ctx context.Context, c *api.Client, local *admin.Local) bool {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	ours, _ := local.Replicas(ctx) // after an error, the command uses local and reports its own
+	theirs, _ := c.Replicas(ctx)
+	self := slices.IndexFunc(theirs, func(r admin.Replica) bool { return r.Self })
+	return self >= 0 && slices.ContainsFunc(ours, func(r admin.Replica) bool { return r.ID == theirs[self].ID })
 }

@@ -29,6 +29,12 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 	if !on {
 		return nil
 	}
+	for _, f := range p.Faults {
+		log.Warn("a variable of the platform is not used", "variable", f.Name, "want", f.Want)
+	}
+	if s.DatabaseURL != "" { // needs no volume
+		return nil
+	}
 	exists, err := sqlite.Exists(s.StoreDir)
 	if err != nil {
 		exists = false // out of reach, which Refuse has words for
@@ -48,9 +54,6 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 }
 
 func warnPlatform(s config.Settings, p railway.Platform, exists bool, log *slog.Logger) {
-	for _, f := range p.Faults {
-		log.Warn("a variable of the platform is not used", "variable", f.Name, "want", f.Want)
-	}
 	if !railway.LookAt(p.Volume).Mount {
 		log.Warn("nothing is mounted where the volume should be; is one attached to this service? without it the store is gone after the next deploy", "path", p.Volume)
 	}

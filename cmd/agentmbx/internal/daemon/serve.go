@@ -2,18 +2,19 @@
 //
 // The relay binds its port first, and server.Front responds until the store is open. A
 // start-up error ends the process, with two exceptions. The relay always waits for free
-// disk space. On a hosting platform it also waits for the operator to fix a key, a store or
-// a failed restore. It releases the store's lock between attempts, so that admin commands work.
+// disk space and for its database. On a hosting platform it also waits for the operator to
+// fix a key, a store or a failed restore. It releases the store's lock between attempts, so
+// that admin commands work.
 //
 // Shutdown ends long polls, then requests, then the admin API, and closes the store last.
-// No data depends on a clean shutdown.
+// A replica first fails /readyz for a second while it still serves. No data depends on a
+// clean shutdown.
 package daemon
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/netip"
 	"os"
@@ -27,7 +28,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
@@ -82,11 +82,24 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	if warning := s.OpenEnrolmentWarning(); warning != "" {
 		log.Warn("enrolment is open to anyone", "why", warning)
 	}
+	if warning := s.DatabaseWarning(); warning != "" {
+		log.Warn(warning)
+	}
 	for _, warning := range s.CheckRecovery() {
 		log.Warn("the relay cannot recover from a lost volume by itself", "why", warning)
 	}
-	front := server.NewFront(server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log})
-	st := &starter{env: e, s: s, reader: reader, hangups: hangups, secret: s.Key, alerts: alerts, log: log, door: door, front: front, cert: cert, watching: newWatching(s, log)}
+	options := server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log}
+	st := &starter{env: e, s: s, read: s, reader: reader, hangups: hangups, alerts: alerts, log: log, door: door, cert: cert, watching: newWatching(s, log)}
+	var startWait <-chan struct{}
+	if s.DatabaseURL != "" {
+		var remove func()
+		st.s, remove = replicaFolder(s, log)
+		defer remove()
+		waiting, end := context.WithTimeout(ctx, replicaStartWait)
+		defer end()
+		options.Linger, startWait, st.endStartWait = replicaLinger, waiting.Done(), end
+	}
+	st.front = server.NewFront(options)
 	door.metrics(st.watching.onDesk())
 	l, err := listenEarly(s)
 	if err != nil {
@@ -98,13 +111,19 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	var up *liveRelay // nil until it serves
 	g, ctx := errgroup.WithContext(ctx)
 	if l != nil {
-		g.Go(func() error { return st.serveFront(ctx, l) })
+		g.Go(func() error {
+			if startWait != nil {
+				<-startWait
+			}
+			return st.serveFront(ctx, l)
+		})
 	}
 	g.Go(func() (err error) {
 		stop := cmdutil.WarnOnHangup(log, "reload deferred until the store is open")
 		up, err = st.untilServing(ctx)
 		stop()
 		if err != nil || up == nil {
+			st.acceptConnections()
 			return err
 		}
 		return up.run(ctx, l)
@@ -130,12 +149,20 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 // then there is no listener yet.
 func listenEarly(s config.Settings) (net.Listener, error) {
 	l, err := listen(s)
-	if errors.Is(err, syscall.EADDRINUSE) {
-		if exists, failed := sqlite.Exists(s.StoreDir); exists || failed != nil {
-			return nil, nil
-		}
+	if heldByPredecessor(s, err) {
+		return nil, nil
 	}
 	return l, err
+}
+
+// heldByPredecessor reports whether an address that is in use may belong to the relay
+// that still has the store's lock. A replica waits for no other process.
+func heldByPredecessor(s config.Settings, err error) bool {
+	if s.DatabaseURL != "" || !errors.Is(err, syscall.EADDRINUSE) {
+		return false
+	}
+	exists, err := sqlite.Exists(s.StoreDir)
+	return exists || err != nil
 }
 
 // listen takes the port. An IPv4 address means IPv4: as "tcp" 0.0.0.0 would be
@@ -159,13 +186,14 @@ func listen(s config.Settings) (net.Listener, error) {
 
 // announce prints the addresses, the store and the key. A failed write, as to a full
 // disk, does not stop the relay.
-func announce(ctx context.Context, e cmdutil.Streams, s config.Settings, r *relay.Relay, addr net.Addr, adminURL, source string, log *slog.Logger) error {
-	in, err := r.Info(ctx, nil)
-	if err != nil {
-		return err
+func (x *liveRelay) announce(addr net.Addr) {
+	s, in, log, source, adminURL := x.s, x.info, x.log, x.key, x.door.place()
+	where := s.StoreName()
+	if s.DatabaseURL != "" {
+		where += ", replica " + replicaName(x.address)
 	}
 	if s.LogFormat == "json" {
-		log.Info("serving", "address", addr.String(), "scheme", s.Scheme(), "store", s.StoreDir, "epoch", in.Epoch,
+		log.Info("serving", "address", addr.String(), "scheme", s.Scheme(), "store", where, "epoch", in.Epoch,
 			"fingerprint", in.Key.Fingerprint(), "key_source", source, "version", cmdutil.Version)
 		if s.Accounts.Hosted() {
 			log.Info("accounts let hosts in", "issuer", s.Accounts.Issuer, "audience", s.PublicURL)
@@ -173,7 +201,7 @@ func announce(ctx context.Context, e cmdutil.Streams, s config.Settings, r *rela
 		if adminURL != "" {
 			log.Info("desk over TCP", "address", adminURL)
 		}
-		return nil
+		return
 	}
 	if adminURL != "" {
 		adminURL = "desk         " + adminURL + "\n"
@@ -182,9 +210,8 @@ func announce(ctx context.Context, e cmdutil.Streams, s config.Settings, r *rela
 	if s.Accounts.Hosted() {
 		accounts = fmt.Sprintf("accounts     of %s, for %s\n", s.Accounts.Issuer, s.PublicURL)
 	}
-	if _, err := fmt.Fprintf(e.Out, "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
-		cmdutil.Version, s.Scheme(), addr, adminURL, s.StoreDir, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
+	if _, err := fmt.Fprintf(x.env.Out, "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
+		cmdutil.Version, s.Scheme(), addr, adminURL, where, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
 		log.Warn("the relay serves, and could not say so on stdout", "address", addr.String(), "err", err)
 	}
-	return nil
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -42,7 +43,7 @@ const (
 type starter struct {
 	env    cmdutil.Streams
 	s      config.Settings
-	secret string // MBX_RELAY_KEY
+	read   config.Settings // s before replicaFolder changed it
 	alerts delivery.Settings
 	log    *slog.Logger
 	door   *adminServer
@@ -54,24 +55,28 @@ type starter struct {
 	reader  *config.Reader
 	hangups chan os.Signal // holds a SIGHUP until the relay can reload
 
+	endStartWait context.CancelFunc // nil except in a replica; see replicaStartWait
+
 	address string // where the front answers; "" when its port was not to be had yet
 }
 
 // liveRelay is a relay with its admin service, ready to serve.
 type liveRelay struct {
 	*starter
-	store   *sqlite.Store
+	store   storage.Store
 	relay   *relay.Relay
 	admin   *admin.Local
 	courier *delivery.Courier
-	sock    net.Listener
+	sock    net.Listener  // nil for a replica
+	shared  *sharedSocket // nil for SQLite
 
 	projector *embedded.Projector // nil without evidence
 
-	key string // where the relay's key is from
+	key  string     // where the relay's key is from
+	info relay.Info // at the start
 
 	reloading sync.Mutex      // guards reader and current
-	current   config.Settings // s with the reloads applied
+	current   config.Settings // read, with the reloads applied
 }
 
 // untilServing brings the relay up, and tries again for as long as the start holds:
@@ -98,11 +103,15 @@ func (b *starter) untilServing(ctx context.Context) (*liveRelay, error) {
 		if news && errors.Is(err, sqlite.ErrOtherKey) {
 			b.tellOtherKey(ctx)
 		}
+		if b.s.DatabaseURL != "" && errors.Is(err, store.ErrUnknownOutcome) { // the connection broke
+			err = store.ErrUnavailable
+		}
 		why, hold := holds(err, onPlatform())
 		if !hold {
 			return nil, err
 		}
 		b.front.Say(why)
+		b.acceptConnections()
 		off.Store(true)
 		pause := holdPause
 		if r := (storage.RestoreError{}); errors.As(err, &r) {
@@ -142,6 +151,15 @@ func butForNumbers(text string) string {
 func holds(err error, platform bool) (why string, hold bool) {
 	if errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return "the disk is full: the store cannot be opened until there is room", true
+	}
+	if errors.Is(err, postgres.ErrRejected) { // which may also match ErrUnavailable
+		return "the database rejects the relay's credentials or is not supported", platform
+	}
+	if errors.Is(err, store.ErrUnavailable) {
+		// The store's own text has no address or credential, unlike what may precede it.
+		_, reason, _ := strings.Cut(err.Error(), store.ErrUnavailable.Error())
+		reason, _, _ = strings.Cut(reason, "\n")
+		return store.ErrUnavailable.Error() + reason, true
 	}
 	if errors.Is(err, offsite.ErrUnavailable) {
 		return "the bucket is unavailable, and the store must be restored from it", true
@@ -187,7 +205,7 @@ func holds(err error, platform bool) (why string, hold bool) {
 // bringUp opens the store and makes all that serves it. What it began is undone
 // when it fails.
 func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, err error) {
-	st, key, source, err := storage.Open(ctx, b.env, b.s, b.secret, b.front.Say, b.watching.committed(), log)
+	st, key, source, err := storage.Open(ctx, b.env, b.s, b.front.Say, b.watching.committed(), log)
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +214,7 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 			err = errors.Join(err, st.Close())
 		}
 	}()
-	if _, err := api.Dial(ctx, b.s.StoreDir); err == nil {
+	if _, err := api.Dial(ctx, b.s.StoreDir); err == nil && b.s.DatabaseURL == "" {
 		return nil, cmdutil.Refused(fmt.Errorf("a relay still runs on %s, though its lock file is gone: stop it first", b.s.StoreDir))
 	}
 	who, issuer, err := newAuthority(ctx, b.s, st, log)
@@ -212,9 +230,13 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	if err != nil {
 		return nil, err
 	}
+	info, err := r.Info(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
 	courier := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
-	x := &liveRelay{starter: b, store: st, relay: r, courier: courier, key: source, current: b.s}
-	with := serving{issuer: issuer, courier: courier, ended: b.watching.ended(), reload: x.reload}
+	x := &liveRelay{starter: b, store: st, relay: r, courier: courier, key: source, info: info, current: b.read}
+	with := serving{issuer: issuer, courier: courier, ended: b.watching.ended(), reload: x.reload, name: replicaName(b.address)}
 	if b.cert != nil {
 		with.certificate = b.cert.Problem
 	}
@@ -226,16 +248,31 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	if err != nil {
 		return nil, err
 	}
-	local.Begin()
+	x.admin, x.projector = local, projector
 	if err := b.door.listen(local); err != nil {
 		return nil, err
 	}
-	sock, err := api.Listen(b.s.StoreDir)
-	if err != nil {
+	if b.s.DatabaseURL != "" {
+		x.listenAsReplica(ctx)
+		return x, nil
+	}
+	local.Begin()
+	if x.sock, err = api.Listen(b.s.StoreDir); err != nil {
 		return nil, errors.Join(err, b.door.close())
 	}
-	x.admin, x.projector, x.sock = local, projector, sock
 	return x, nil
+}
+
+// serveSocket serves the admin socket until ctx ends.
+func (x *liveRelay) serveSocket(ctx context.Context) error {
+	l := x.sock
+	if x.shared != nil {
+		defer x.shared.Close()
+		if l = x.shared.wait(ctx, x.log); l == nil {
+			return nil
+		}
+	}
+	return api.Serve(ctx, l, x.admin, x.watching.onDesk(), x.log)
 }
 
 // run serves until ctx ends, and leaves the store to be closed. l is the front's listener, nil when its port was not
@@ -257,14 +294,13 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 		PathPrefix: pathPrefix(x.s.PublicURL),
 		Metrics:    x.watching.onPort(), Answered: x.watching.answered()}))
 	x.watching.attach(x.admin, x.relay)
-	if err := announce(ctx, x.env, x.s, x.relay, l.Addr(), x.door.place(), x.key, x.log); err != nil {
-		return errors.Join(err, l.Close(), x.door.close(), x.sock.Close())
-	}
+	x.acceptConnections()
+	x.announce(l.Addr())
 	g, ctx := errgroup.WithContext(ctx)
 	if late {
 		g.Go(func() error { return x.serveFront(ctx, l) })
 	}
-	g.Go(func() error { return api.Serve(ctx, x.sock, x.admin, x.watching.onDesk(), x.log) })
+	g.Go(func() error { return x.serveSocket(ctx) })
 	g.Go(func() error { return x.door.serve(ctx) })
 	g.Go(func() error { return x.admin.RunJobs(ctx) })
 	x.reloadOnHangup(ctx)

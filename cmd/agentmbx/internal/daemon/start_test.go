@@ -22,6 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -53,6 +54,8 @@ func TestHolds(t *testing.T) {
 		{storage.RestoreError{Err: cmdutil.Refused(sqlite.ErrDamaged)}, false, true, "is damaged", ""},
 		{storage.RestoreError{Err: errors.New("anything else in /srv")}, false, true, "cannot be restored", "/srv"},
 		{storage.RestoreError{Err: syscall.ENOSPC}, true, true, "disk is full", ""},
+		{storage.RestoreError{Err: errors.Join(fmt.Errorf("/srv/b.db: %w: connection refused", store.ErrUnavailable), errors.New("/srv"))}, true, true, "unavailable: connection refused", "/srv"},
+		{errors.Join(postgres.ErrRejected, store.ErrUnavailable), false, true, "credentials", ""},
 		{cmdutil.Usage(errors.New("a setting")), false, false, "", ""},
 		{errors.New("anything else"), false, false, "", ""},
 	}
@@ -97,7 +100,7 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 // time the store would be opened for writing.
 func TestOtherKeyIsToldOnce(t *testing.T) {
 	dir := t.TempDir()
-	created, _, _, err := storage.Open(t.Context(), cmdutil.Streams{}, config.Settings{StoreDir: dir}, "", func(string) {}, nil, slog.New(slog.DiscardHandler))
+	created, _, _, err := storage.Open(t.Context(), cmdutil.Streams{}, config.Settings{StoreDir: dir}, func(string) {}, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +117,7 @@ func TestOtherKeyIsToldOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&out, nil))
-		b := &starter{s: config.Settings{StoreDir: dir}, secret: other.Seed(), log: log, door: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
+		b := &starter{s: config.Settings{StoreDir: dir, Key: other.Seed()}, log: log, door: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
 		if up, err := b.untilServing(ctx); up != nil || err != nil {

@@ -1,4 +1,4 @@
-// Package storage locks, recovers, restores, rekeys, imports and opens a store directory.
+// Package storage locks, recovers, restores, rekeys, imports and opens a store, in a folder or in PostgreSQL.
 package storage
 
 import (
@@ -10,11 +10,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -23,11 +26,24 @@ import (
 // old container may outlive its replacement's start.
 const lockWait = time.Minute
 
-// Open takes the store's lock, restores a backup if the settings ask for it,
-// and opens the store with the relay's key. A new relay gets its key and its store
-// here. secret is MBX_RELAY_KEY; say hears what a start waits for,
-// committed of each commit; it may be nil.
-func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret string, say func(string), committed func(sqlite.Commit), log *slog.Logger) (st *sqlite.Store, key wire.PrivateKey, source string, err error) {
+// Store is an open store of either backend.
+type Store interface {
+	store.Store
+	admin.Store
+}
+
+// Open restores a backup if the settings ask for it, and opens or creates the store with
+// the relay's key. It calls say with what the start is waiting for, and committed, unless
+// it is nil, after each commit.
+func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, say func(string), committed func(sqlite.Commit), log *slog.Logger) (st Store, key wire.PrivateKey, source string, err error) {
+	if s.DatabaseURL != "" {
+		return openPostgres(ctx, e, s, say, committed, log)
+	}
+	return openSQLite(ctx, e, s, say, committed, log)
+}
+
+// openSQLite takes the store's lock, and generates the key of a new relay that has none.
+func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, say func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
 	if err := sqlite.MakeFolder(s.StoreDir); err != nil {
 		return nil, key, "", err
 	}
@@ -39,7 +55,7 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret stri
 		return nil, key, "", WithExitCode(err)
 	}
 	defer func() {
-		if st == nil && o.Lock != nil {
+		if o.Lock != nil {
 			err = errors.Join(err, giveBack(o.Lock, err))
 		}
 	}()
@@ -52,7 +68,7 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret stri
 		return nil, key, "", err
 	}
 	// A new key is made only once it is certain that the store is new.
-	key, _, err = relay.LoadKey(s.StoreDir, secret, true)
+	key, _, err = relay.LoadKey(s.StoreDir, s.Key, true)
 	if err != nil && (exists || !errors.Is(err, relay.ErrKeyLost)) {
 		return nil, key, "", WithExitCode(err)
 	}
@@ -63,23 +79,44 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, secret stri
 	if err != nil {
 		return nil, key, "", err
 	}
-	if key, source, err = relay.LoadKey(s.StoreDir, secret, exists || restored); err != nil {
+	if key, source, err = relay.LoadKey(s.StoreDir, s.Key, exists || restored); err != nil {
 		return nil, key, "", WithExitCode(err)
 	}
 	with := o
-	with.Key, with.Committed = key.Public(), committed
-	with.Migrating = func(from, to int) {
-		say("the store is being migrated")
-		log.Info("migrating the store", "from_schema", from, "to_schema", to)
-	}
+	with.Key, with.Committed, with.Migrating = key.Public(), committed, migrating(say, log)
 	o.Lock = nil // it is the store's
-	if st, err = sqlite.Open(ctx, with); err != nil {
+	st, err := sqlite.Open(ctx, with)
+	if err != nil {
 		return nil, key, "", WithExitCode(err)
 	}
 	if !exists && !restored && !strings.HasSuffix(source, relay.NewKey) {
 		log.Warn("there was no store; a new, empty one was made for this key", "store", s.StoreDir)
 	}
 	return st, key, source, nil
+}
+
+func migrating(say func(string), log *slog.Logger) func(from, to int) {
+	return func(from, to int) {
+		say("the store is being migrated")
+		log.Info("migrating the store", "from_schema", from, "to_schema", to)
+	}
+}
+
+// OpenForCommand opens the existing store of either backend, whatever its key. Replicas
+// may be serving a database meanwhile.
+func OpenForCommand(ctx context.Context, s config.Settings) (Store, error) {
+	if s.DatabaseURL != "" {
+		st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL})
+		if err != nil {
+			return nil, databaseError(err)
+		}
+		return st, nil
+	}
+	st, err := OpenExisting(ctx, s.StoreDir)
+	if err != nil {
+		return nil, err
+	}
+	return st, nil
 }
 
 // OpenExisting opens the store in a folder whatever its key is, for a command that
@@ -153,7 +190,7 @@ func waiting(log *slog.Logger, dir string, h sqlite.Holder) {
 // WithExitCode gives an error the exit code of a refusal that protects something.
 func WithExitCode(err error) error {
 	var locked *sqlite.LockedError
-	for _, target := range []error{sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrCutOff, relay.ErrKeyLost, backup.ErrRefused} {
+	for _, target := range []error{sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrCutOff, postgres.ErrRejected, relay.ErrKeyLost, backup.ErrRefused} {
 		if errors.Is(err, target) {
 			return cmdutil.Refused(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,6 +37,13 @@ last run went. Without a running relay nothing runs by itself.`,
 			}
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, list)
+			}
+			if !running { // replicas may run elsewhere
+				replicas, err := admin.ListReplicas(cmd.Context(), svc)
+				if err != nil {
+					return cmdutil.AdminError(err)
+				}
+				running = slices.ContainsFunc(replicas, func(r admin.Replica) bool { return r.Live })
 			}
 			return printJobs(e.Out, list, running)
 		})

@@ -38,14 +38,10 @@ across restarts of the relay. With --json it prints one object per line.`,
 			return err
 		}
 		if f.Follow {
-			client, err := at.Client()
-			if err != nil {
-				return err
-			}
 			if f.Limit = listing.Limit; listing.All {
 				f.Limit = admin.MaxLog
 			}
-			return connect.FollowLog(ctx, e, client, f.LogFilter, listing.JSON || listing.JSONLines)
+			return at.FollowLog(ctx, e, f.LogFilter, listing.JSON || listing.JSONLines)
 		}
 		return at.With(ctx, e, func(svc admin.Service, _ bool) (err error) {
 			if f.Op, err = connect.LogOp(ctx, svc, f.Op); err != nil {

@@ -46,15 +46,18 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running bool) error {
 	for _, p := range v.Problems {
 		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
 	}
-	up := "does not run"
-	if running {
+	// Uptime, long polls and traffic are those of one process, which is misleading for replicas.
+	up, polls := "does not run", fmt.Sprintf(", %d long polls", v.LongPolls)
+	if v.Backend == admin.BackendPostgreSQL {
+		up, polls, running = v.ReplicaSummary(), "", false
+	} else if running {
 		up = "up " + time.Since(v.StartedAt).Round(time.Second).String()
 	}
 	fmt.Fprintf(w, "relay\t%s, %s\n", cmdutil.Printable(v.Version), up)
 	fmt.Fprintf(w, "epoch\t%s\n", cmdutil.Printable(v.Epoch))
 	fmt.Fprintf(w, "relay key\t%s\n", cmdutil.Printable(v.Fingerprint))
 	fmt.Fprintf(w, "heartbeat\t%s\n", cmdutil.TimeOr(v.Heartbeat))
-	fmt.Fprintf(w, "hosts\t%d enrolled, %d long polls\n", v.Totals.Enrolments, v.LongPolls)
+	fmt.Fprintf(w, "hosts\t%d enrolled%s\n", v.Totals.Enrolments, polls)
 	relaycmd.PrintEnrolment(w, &v.Status)
 	fmt.Fprintf(w, "queued\t%s, %d bytes; %d of them held\n", cmdutil.Counted(v.Totals.Items, "item", "items"), v.Totals.Bytes, v.Totals.Held)
 	fmt.Fprintf(w, "refused\t%s in the sample\n", cmdutil.Counted(v.Refused, "push", "pushes"))
@@ -65,7 +68,7 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running bool) error {
 		fmt.Fprintf(w, "traffic\t%d accepted, %d pulled in the last %s; %d and %d since the start\n", sum(v.Activity.Accepted), sum(v.Activity.Pulled),
 			relay.ActivitySlot*relay.ActivitySlots, v.Activity.TotalAccepted, v.Activity.TotalPulled)
 	}
-	fmt.Fprintf(w, "disk\t%d bytes of data, %d of log, %d free\n", v.Store.Data, v.Store.Log, v.Store.Free)
+	relaycmd.PrintDisk(w, &v.Status)
 	relaycmd.PrintIssuer(w, v.Issuer)
 	relaycmd.PrintWork(w, &v.Status)
 	for _, part := range []struct {

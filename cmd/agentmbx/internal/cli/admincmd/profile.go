@@ -69,7 +69,7 @@ func takeProfile(ctx context.Context, e cmdutil.Streams, dir, kind string, lengt
 	}
 	err = api.At(dir).Profile(ctx, kind, length, f)
 	if errors.Is(err, api.ErrNotRunning) {
-		err = cmdutil.NotFound(fmt.Errorf("%w: only a running relay can be profiled", err))
+		err = cmdutil.NotFound(fmt.Errorf("%w: only a running relay can be profiled, on its own machine", err))
 	}
 	if err = errors.Join(cmdutil.AdminError(err), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(file))

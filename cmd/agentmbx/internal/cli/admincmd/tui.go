@@ -36,13 +36,13 @@ func (o tuiOptions) options(svc admin.Service) tui.Options {
 
 // snapshot prints every screen once.
 func (o tuiOptions) snapshot(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
-	d, err := at.Service() // only for its place
+	where, err := at.Where()
 	if err != nil {
 		return err
 	}
 	return at.With(ctx, e, func(svc admin.Service, _ bool) error {
 		t := o.options(svc)
-		t.Where = d.Where
+		t.Where = where
 		_, t.ASCII = tui.Terminal(os.Getenv)
 		text, err := tui.Once(ctx, t, onceWidth)
 		if err != nil {
@@ -58,14 +58,12 @@ func (o tuiOptions) screens(ctx context.Context, e cmdutil.Streams, at *connect.
 	if why := noScreens(e); why != "" {
 		return cmdutil.Usage(fmt.Errorf("the screens need a terminal, and %s: agentmbx relay admin overview says how the relay does, and agentmbx relay admin --once prints every screen as text", why))
 	}
-	d, err := at.Service()
-	if err != nil {
-		return err
-	}
-	t := o.options(d.Service)
-	t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, e.In, e.Out
-	t.Colour, t.ASCII = tui.Terminal(os.Getenv)
-	return tui.Run(ctx, t)
+	return at.Session(ctx, e, func(d connect.Relay) error {
+		t := o.options(d.Service)
+		t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, e.In, e.Out
+		t.Colour, t.ASCII = tui.Terminal(os.Getenv)
+		return tui.Run(ctx, t)
+	})
 }
 
 // noScreens says why there is no terminal to draw screens on, "" when there is one.

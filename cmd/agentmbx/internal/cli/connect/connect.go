@@ -60,38 +60,53 @@ func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(svc admin.
 	return daemon.WithService(ctx, e, s, fn)
 }
 
-// Relay is the desk of a relay that runs, now or later: every call answers
-// api.ErrNotRunning as long as none does. It never opens the store.
+// Relay is a connection that outlasts restarts of the relay. While none responds, calls
+// return api.ErrNotRunning or, on a database, store.ErrUnavailable.
 type Relay struct {
 	Service  admin.Service
-	Where    string // the store's folder or the URL, for people
+	Where    string // the store's name or the URL, for display
 	StoreDir string // "" for a relay elsewhere
 }
 
-// Service is the desk for a screen that stays open.
-func (d *Target) Service() (Relay, error) {
+// Session runs fn with a connection that may stay open for long, so it never locks an
+// SQLite store.
+func (d *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) error) error {
 	c, err := d.remote()
 	if err != nil {
-		return Relay{}, err
+		return err
 	}
 	if c != nil {
-		return Relay{Service: c, Where: c.Place()}, nil
+		return fn(Relay{Service: c, Where: c.Place()})
 	}
 	s, err := d.Settings.Read()
 	if err != nil {
-		return Relay{}, err
+		return err
 	}
-	return Relay{api.At(s.StoreDir), s.StoreDir, s.StoreDir}, nil
+	if s.DatabaseURL == "" {
+		return fn(Relay{api.At(s.StoreDir), s.StoreDir, s.StoreDir})
+	}
+	return daemon.WithService(ctx, e, s, func(svc admin.Service, _ bool) error { return fn(Relay{svc, s.StoreName(), s.StoreDir}) })
 }
 
-// Client returns the client of a running relay. Unlike Service, it works while the
+// Where names the relay's URL or its store.
+func (d *Target) Where() (string, error) {
+	if c, err := d.remote(); err != nil {
+		return "", err
+	} else if c != nil {
+		return c.Place(), nil
+	}
+	s, err := d.Settings.Read()
+	return s.StoreName(), err
+}
+
+// Client returns the client of a running relay. Unlike Session, it works while the
 // settings file is invalid.
 func (d *Target) Client() (*api.Client, error) {
 	if c, err := d.remote(); c != nil || err != nil {
 		return c, err
 	}
-	dir, err := d.Settings.StoreDir()
-	return api.At(dir), err
+	s, err := d.Settings.Location()
+	return api.At(s.StoreDir), err
 }
 
 // remote is the client of a relay elsewhere, nil when a store here is meant. A

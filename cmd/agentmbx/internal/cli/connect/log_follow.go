@@ -12,24 +12,54 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 const logPollInterval = 500 * time.Millisecond
 
-// FollowLog prints the last f.Limit entries, oldest first, and then new ones until ctx
+// FollowLog follows the log of the target; see [FollowLocalLog].
+func (d *Target) FollowLog(ctx context.Context, e cmdutil.Streams, f admin.LogFilter, asJSON bool) error {
+	c, err := d.remote()
+	if err != nil {
+		return err
+	}
+	if c != nil {
+		return follow(ctx, e, Relay{Service: c, Where: c.Place()}, f, asJSON)
+	}
+	s, err := d.Settings.Location()
+	if err != nil {
+		return err
+	}
+	return FollowLocalLog(ctx, e, s, f, asJSON)
+}
+
+// FollowLocalLog prints the last f.Limit entries, oldest first, and then new ones until ctx
 // ends. It waits for a relay that is not running, and never locks the store.
-func FollowLog(ctx context.Context, e cmdutil.Streams, client *api.Client, f admin.LogFilter, asJSON bool) error {
-	tail := logTail{svc: client, filter: f}
+func FollowLocalLog(ctx context.Context, e cmdutil.Streams, s config.Settings, f admin.LogFilter, asJSON bool) error {
+	if s.DatabaseURL == "" {
+		return follow(ctx, e, Relay{Service: api.At(s.StoreDir), Where: s.StoreDir}, f, asJSON)
+	}
+	// The database outlives any replica.
+	return daemon.WithStore(ctx, e, s, func(local *admin.Local) error { return follow(ctx, e, Relay{Service: local}, f, asJSON) })
+}
+
+func follow(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter, asJSON bool) error {
+	tail := logTail{svc: r.Service, filter: f}
 	tick := time.NewTicker(logPollInterval)
 	defer tick.Stop()
 	for waiting := false; ; {
 		entries, err := tail.next(ctx)
-		stopped := errors.Is(err, api.ErrNotRunning)
+		noDatabase := errors.Is(err, store.ErrUnavailable)
+		stopped := noDatabase || errors.Is(err, api.ErrNotRunning)
 		switch {
 		case ctx.Err() != nil:
 			return nil
+		case noDatabase && !waiting:
+			fmt.Fprintf(e.Err, "waiting: %s\n", cmdutil.Printable(err.Error()))
 		case stopped && !waiting:
-			fmt.Fprintf(e.Err, "waiting for the relay at %s to start\n", cmdutil.Printable(client.Place()))
+			fmt.Fprintf(e.Err, "waiting for the relay at %s to start\n", cmdutil.Printable(r.Where))
 		case err != nil && !stopped:
 			return cmdutil.AdminError(err)
 		}

@@ -71,7 +71,7 @@ func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	var id [4]byte
 	_, _ = rand.Read(id[:]) // never fails
 	now := time.Now()
-	facts := gatherFacts(ctx, s, now)
+	facts := gatherFacts(ctx, e, s, now)
 	facts.Settings.Faults = refusals(s, faults)
 	report := railway.NewReport(hex.EncodeToString(id[:]), now, railway.Check(facts))
 	var err error
@@ -104,9 +104,9 @@ func refusals(s config.Settings, faults []config.Fault) (list []string) {
 // gatherFacts looks at what there is. What a relay has it is asked for; a store that
 // nobody has is read under its lock. /readyz is asked in any case: a start that cannot
 // go on answers there, and lets the lock go between its tries.
-func gatherFacts(ctx context.Context, s config.Settings, now time.Time) railway.Facts {
+func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now time.Time) railway.Facts {
 	f := railway.Facts{Now: now, Settings: railway.SettingsFacts{
-		StoreDir: s.StoreDir, BackupDir: s.BackupDir, Bind: s.Bind, Port: s.Port, TrustProxy: s.TrustProxy, PublicURL: s.PublicURL,
+		StoreDir: s.StoreDir, BackupDir: s.BackupDir, Database: s.DatabaseURL != "", Bind: s.Bind, Port: s.Port, TrustProxy: s.TrustProxy, PublicURL: s.PublicURL,
 		LogFormat: s.LogFormat, Hosted: s.Accounts.Hosted(), Init: s.Platform.Init, RestoreFrom: s.RestoreFrom,
 		BackupURL: s.BackupURL, RestoreIfEmpty: s.RestoreIfEmpty, Recovery: s.CheckRecovery(), SMTPChannels: smtpChannels(s.Alerts),
 	}}
@@ -117,6 +117,10 @@ func gatherFacts(ctx context.Context, s config.Settings, now time.Time) railway.
 		return f
 	}
 	f.Ready = askReady(ctx, s)
+	if s.DatabaseURL != "" {
+		readDatabase(ctx, e, s, &f)
+		return f
+	}
 	if f.Platform.Volume == "" {
 		return f
 	}
@@ -133,7 +137,7 @@ func gatherFacts(ctx context.Context, s config.Settings, now time.Time) railway.
 	}
 	switch c, err := api.Dial(ctx, s.StoreDir); {
 	case err == nil:
-		askRelay(ctx, c, s, &f)
+		askRelay(ctx, c, &f)
 	case held && !errors.Is(err, api.ErrNotRunning):
 		f.Relay.Err = err
 	case f.Store.Exists && len(f.Store.Closed) == 0:
@@ -204,14 +208,26 @@ func keyFacts(s config.Settings, secret string) (k railway.KeyFacts) {
 	return k
 }
 
-// askRelay takes the facts from the relay that runs.
-func askRelay(ctx context.Context, c *api.Client, s config.Settings, f *railway.Facts) {
+// readDatabase takes the facts from this replica or, if it is not serving, from the database.
+func readDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, f *railway.Facts) {
+	err := daemon.WithService(ctx, e, s, func(svc admin.Service, _ bool) error {
+		askRelay(ctx, svc, f)
+		return nil
+	})
+	f.Relay.Running, f.Store.Exists = f.Relay.Replicas > 0, err == nil
+	if !errors.Is(err, sqlite.ErrNoStore) {
+		f.Store.Fault = err
+	}
+}
+
+// askRelay takes the facts from the relay's status.
+func askRelay(ctx context.Context, c admin.Service, f *railway.Facts) {
 	st, err := c.Status(ctx)
 	if err != nil {
 		f.Relay.Err = err
 		return
 	}
-	f.Relay = railway.RelayFacts{Running: true, Version: st.Version, Problems: st.Problems}
+	f.Relay = railway.RelayFacts{Running: true, Version: st.Version, Problems: st.Problems, Replicas: st.Replicas}
 	if st.Edge != nil {
 		f.Relay.Calls, f.Relay.Cloudflare = st.Edge.Calls, st.Edge.Cloudflare
 	}

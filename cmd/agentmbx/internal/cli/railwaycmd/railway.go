@@ -154,8 +154,11 @@ stay out of the process list. If the relay's key file is missing or invalid, not
 printed and the exit code is 4.
 
 --bucket adds the variables for off-site backups to a bucket in the project. It
-requires an age identity from agentmbx relay keygen --age.`,
+requires an age identity from agentmbx relay keygen --age.
+
+--database stores mail in a PostgreSQL service of the project instead of a volume.`,
 		Example: `  agentmbx railway vars
+  agentmbx railway vars --database Postgres
   (umask 077; agentmbx relay keygen > relay.key)
   (umask 077; agentmbx relay keygen --age > backup.key)
   agentmbx railway vars --bucket backups --public-url https://relay.example --cloudflare --shell | sh`,
@@ -164,13 +167,17 @@ requires an age identity from agentmbx relay keygen --age.`,
 	cmd.Flags().BoolVar(&o.Cloudflare, "cloudflare", false, `Cloudflare proxies the domain; its SSL/TLS mode must be "Full"`)
 	cmd.Flags().StringVar(&o.KeyFile, "key", relay.KeyFile, "`file` with the relay's private key, for --shell")
 	cmd.Flags().StringVar(&o.Bucket, "bucket", "", "`name` of the project's bucket for backups")
+	cmd.Flags().StringVar(&o.Database, "database", "", "`name` of the project's PostgreSQL service")
 	cmd.Flags().StringVar(&o.IdentityFile, "identity", "backup.key", "`file` with the age identity, for --bucket")
 	cmd.Flags().BoolVar(&shell, "shell", false, "print the command that sets them, for sh")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("shell", "json")
 	cmd.RunE = func(*cobra.Command, []string) (err error) {
+		if cmd.Flags().Changed("database") && !validName(o.Database) { // not quoted: it may be the URL
+			return cmdutil.Usage(errors.New("--database is invalid: use the service's name in the Railway project, such as Postgres"))
+		}
 		if cmd.Flags().Changed("bucket") {
-			if o.Bucket == "" || strings.ContainsAny(o.Bucket, "${}/:") {
+			if !validName(o.Bucket) {
 				return cmdutil.BadValue("--bucket", o.Bucket, errors.New("use the bucket's name in the Railway project"))
 			}
 			if o.Recipient, err = recipientOf(o.IdentityFile); err != nil {
@@ -199,6 +206,9 @@ requires an age identity from agentmbx relay keygen --age.`,
 	}
 	return cmd
 }
+
+// validName reports whether a reference variable can contain a service's or bucket's name.
+func validName(name string) bool { return name != "" && !strings.ContainsAny(name, "${}/:") }
 
 // checkSecretFiles returns an error unless the key files can be passed to the Railway
 // CLI unchanged. agentmbx itself reads more encodings than that.

@@ -24,7 +24,8 @@ does. It applies limits, schedules, backup.keep, alerts and token hashes without
 dropping a connection, and lists other changes as needing a restart.
 
 The relay keeps the flags, environment and file path it started with. The options of
-this command only locate the relay.
+this command only locate the relay. With several replicas, only the one that gets the
+request reloads.
 
 If a setting is invalid, nothing changes and the exit code is 2.`,
 		Example: `  agentmbx relay config reload --store-dir ./data
@@ -38,6 +39,9 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 		}
 		res, err := client.Reload(cmd.Context(), admin.Action{Actor: cmdutil.Actor()})
 		if api.Unsent(err) {
+			if s, _ := target.Settings.Location(); s.DatabaseURL != "" {
+				return cmdutil.NotFound(errors.New("no replica is running on " + client.Place() + ": a reload applies to one replica, so run it on that replica's machine or with its --url"))
+			}
 			return cmdutil.NotFound(errors.New("no relay is running on " + client.Place()))
 		}
 		if err != nil {

@@ -21,7 +21,8 @@ pull from the start, and dedup keeps both harmless. It must follow any restore
 that agentmbx did not make itself (a volume snapshot, a file copy). Alerts that were to
 be sent wait for a person from then on, since they may have been sent after the copy.
 
-A running relay does it itself; otherwise the store is opened under its lock.`,
+A running relay does it itself; otherwise the command opens the store. On PostgreSQL
+the new epoch applies to every replica.`,
 		Example: `  agentmbx relay rotate-epoch --store-dir ./data --reason "restored the volume of 3 March"`,
 	}
 	r := config.Bind(cmd, "store-dir")

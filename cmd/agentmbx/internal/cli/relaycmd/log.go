@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -37,7 +36,7 @@ func NewLog(e cmdutil.Streams) *cobra.Command {
 			return err
 		}
 		if f.Follow {
-			return connect.FollowLog(cmd.Context(), e, api.At(s.StoreDir), f.LogFilter, *asJSON)
+			return connect.FollowLocalLog(cmd.Context(), e, s, f.LogFilter, *asJSON)
 		}
 		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, _ bool) error {
 			if f.Op, err = connect.LogOp(cmd.Context(), svc, f.Op); err != nil {

@@ -18,7 +18,11 @@ func NewServe(e cmdutil.Streams) *cobra.Command {
 The relay's key comes from MBX_RELAY_KEY, else from relay.key in the store's
 folder; the first start makes one. SIGTERM or an interrupt ends long polls,
 answers what is at hand and exits 0; a second one exits at once. SIGHUP reloads
-the settings: see "relay config reload".`,
+the settings: see "relay config reload".
+
+With MBX_RELAY_DATABASE_URL and MBX_RELAY_KEY, the store is a PostgreSQL database,
+and any number of replicas can serve it. The store's folder then holds only the admin
+socket, temporary files and local backups.`,
 		Example: `  agentmbx relay serve --store-dir ./data
   agentmbx relay serve --bind 0.0.0.0 --port 7374 --trust-proxy=xff`,
 	}

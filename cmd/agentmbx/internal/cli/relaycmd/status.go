@@ -15,8 +15,10 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -26,7 +28,8 @@ func NewStatus(e cmdutil.Streams) *cobra.Command {
 		Use:   "status",
 		Short: "Say whether the relay is up, and how it is",
 		Long: `Say whether a relay runs on the store, and how it is. The exit code is 5 when
-none runs or it is not well.`,
+none runs or it is not well. With MBX_RELAY_DATABASE_URL set, it reports on the
+replicas wherever they run.`,
 		Example: `  agentmbx relay status --store-dir ./data
   agentmbx relay status --json`,
 	}
@@ -44,30 +47,60 @@ type StatusFacts struct {
 	Healthy bool          `json:"healthy"`
 	Dir     string        `json:"store_dir"`
 	Relay   *admin.Status `json:"relay"`
+	// Replicas is omitted on SQLite.
+	Replicas []admin.Replica `json:"replicas,omitempty"`
+}
+
+// read fills f from a running relay or from a database.
+func (f *StatusFacts) read(ctx context.Context, svc admin.Service) error {
+	st, err := svc.Status(ctx)
+	shared := st.Backend == admin.BackendPostgreSQL
+	if err == nil && shared {
+		f.Replicas, err = admin.ListReplicas(ctx, svc)
+	}
+	if err != nil {
+		return cmdutil.Unhealthy(fmt.Errorf("the relay does not answer: %w", err))
+	}
+	if !shared || st.Replicas > 0 {
+		f.Running, f.Relay, f.Healthy = true, &st, len(st.Problems) == 0
+	}
+	return nil
+}
+
+// readStatus leaves Running false, without an error, if no relay runs.
+func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f StatusFacts, err error) {
+	f.Dir = s.StoreDir
+	if s.DatabaseURL != "" {
+		err = daemon.WithService(ctx, e, s, func(svc admin.Service, _ bool) error { return f.read(ctx, svc) })
+	} else if c, dialErr := api.Dial(ctx, s.StoreDir); dialErr == nil {
+		err = f.read(ctx, c)
+	} else if !errors.Is(dialErr, api.ErrNotRunning) {
+		err = dialErr
+	}
+	switch {
+	case errors.Is(err, sqlite.ErrNoStore):
+		return f, nil
+	case errors.Is(err, store.ErrUnavailable) && !errors.Is(err, postgres.ErrRejected):
+		return f, cmdutil.Unhealthy(err)
+	}
+	return f, err
 }
 
 func runStatus(ctx context.Context, e cmdutil.Streams, s config.Settings, asJSON bool) error {
-	f := StatusFacts{Dir: s.StoreDir}
-	c, err := api.Dial(ctx, s.StoreDir)
-	if err == nil {
-		var st admin.Status
-		if st, err = c.Status(ctx); err != nil {
-			return cmdutil.Unhealthy(fmt.Errorf("the relay does not answer: %w", err))
-		}
-		f.Running, f.Relay, f.Healthy = true, &st, len(st.Problems) == 0
-	} else if !errors.Is(err, api.ErrNotRunning) {
+	f, err := readStatus(ctx, e, s)
+	if err != nil {
 		return err
 	}
 	if asJSON {
 		err = cmdutil.PrintJSON(e.Out, f)
 	} else if f.Running {
 		err = printStatus(e.Out, f)
-	} else {
-		err = nil
 	}
 	switch {
 	case err != nil:
 		return err
+	case !f.Running && s.DatabaseURL != "":
+		return cmdutil.Unhealthy(errors.New("no replica is running on this database; start one with: agentmbx relay serve"))
 	case !f.Running:
 		if h, held, err := sqlite.ReadHolder(s.StoreDir); err == nil && held {
 			return cmdutil.Unhealthy(fmt.Errorf("a process has the store but does not answer on its socket: %s; it may be starting, or its admin.sock was removed", h))
@@ -82,15 +115,25 @@ func runStatus(ctx context.Context, e cmdutil.Streams, s config.Settings, asJSON
 func printStatus(out io.Writer, f StatusFacts) error {
 	st := f.Relay
 	w := cmdutil.NewTable(out)
-	fmt.Fprintf(w, "relay\t%s, up %s\n", st.Version, time.Since(st.StartedAt).Round(time.Second))
-	fmt.Fprintf(w, "store\t%s (schema %d)\n", f.Dir, st.Schema)
+	up, where, polls := "up "+time.Since(st.StartedAt).Round(time.Second).String(), f.Dir, st.LongPolls
+	if st.Backend == admin.BackendPostgreSQL {
+		up, where, polls = st.ReplicaSummary(), "PostgreSQL", 0
+	}
+	fmt.Fprintf(w, "relay\t%s, %s\n", st.Version, up)
+	for _, r := range f.Replicas {
+		fmt.Fprintf(w, "replica\t%s: %s, %s, up %s\n", cmdutil.Printable(r.Name), r.Role(), cmdutil.Printable(r.Version), r.LastSeen.Sub(r.StartedAt).Round(time.Second))
+		if r.Live {
+			polls += r.LongPolls
+		}
+	}
+	fmt.Fprintf(w, "store\t%s (schema %d)\n", where, st.Schema)
 	fmt.Fprintf(w, "epoch\t%s\n", st.Epoch)
 	fmt.Fprintf(w, "relay key\t%s\n", st.Fingerprint)
 	fmt.Fprintf(w, "heartbeat\t%s\n", wire.FormatTime(st.Heartbeat))
-	fmt.Fprintf(w, "hosts\t%d enrolled, %d long polls\n", st.Totals.Enrolments, st.LongPolls)
+	fmt.Fprintf(w, "hosts\t%d enrolled, %d long polls\n", st.Totals.Enrolments, polls)
 	PrintEnrolment(w, st)
 	fmt.Fprintf(w, "queued\t%d items, %d bytes\n", st.Totals.Items, st.Totals.Bytes)
-	fmt.Fprintf(w, "disk\t%d bytes of data, %d of log, %d free\n", st.Store.Data, st.Store.Log, st.Store.Free)
+	PrintDisk(w, st)
 	if st.Edge != nil {
 		fmt.Fprintf(w, "cloudflare\t%d of %d calls of hosts came with its header\n", st.Edge.Cloudflare, st.Edge.Calls)
 	}
@@ -104,6 +147,15 @@ func printStatus(out io.Writer, f StatusFacts) error {
 		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
 	}
 	return w.Flush()
+}
+
+// PrintDisk prints the store's size and, unless it is a database server's, the free space.
+func PrintDisk(w io.Writer, st *admin.Status) {
+	if st.Backend == admin.BackendPostgreSQL {
+		fmt.Fprintf(w, "disk\t%d bytes of data; free space is unknown\n", st.Store.Data)
+		return
+	}
+	fmt.Fprintf(w, "disk\t%d bytes of data, %d of log, %d free\n", st.Store.Data, st.Store.Log, st.Store.Free)
 }
 
 // PrintIssuer tells how the keys of the accounts issuer stand, where there is one.

@@ -1,0 +1,75 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// openPostgres is Open for a replica. It takes no lock and never generates a key.
+func openPostgres(ctx context.Context, e cmdutil.Streams, s config.Settings, say func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
+	if key, source, err = relay.LoadKey(s.StoreDir, s.Key, true); err != nil {
+		return nil, key, "", WithExitCode(err)
+	}
+	create, err := prepareDatabase(ctx, e, s, key, say, log)
+	if errors.Is(err, postgres.ErrRejected) {
+		return nil, key, "", databaseError(err)
+	} else if err != nil {
+		return nil, key, "", WithExitCode(err)
+	}
+	if err := s.CheckEncryption(); err != nil {
+		return nil, key, "", err
+	}
+	st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL, DirectURL: s.DatabaseDirectURL, Key: key.Public(), Create: create,
+		Migrating: migrating(say, log), Committed: committed, Log: log})
+	if err != nil {
+		return nil, key, "", databaseError(err)
+	}
+	return st, key, source, nil
+}
+
+// databaseError names the setting, because the store's errors never show the URL.
+func databaseError(err error) error {
+	return WithExitCode(fmt.Errorf("%s: %w", config.EnvDatabaseURL, err))
+}
+
+// InfoOf opens an existing store just to read its key, epoch and schema version.
+func InfoOf(ctx context.Context, s config.Settings) (in store.Info, err error) {
+	st, err := OpenForCommand(ctx, s)
+	if err != nil {
+		return in, err
+	}
+	err = st.View(ctx, func(r store.Reader) (err error) {
+		in, err = r.Info()
+		return err
+	})
+	return in, errors.Join(err, st.Close())
+}
+
+// CheckDatabase reports why Open would refuse the key or the database.
+func CheckDatabase(ctx context.Context, s config.Settings) error {
+	var key wire.PublicKey
+	if s.Key != "" { // Settings.CheckDatabase reports a missing key
+		var err error
+		if key, err = peekKey(s, true); err != nil {
+			return err
+		}
+	}
+	in, err := InfoOf(ctx, s)
+	switch {
+	case errors.Is(err, sqlite.ErrNoStore):
+		return nil
+	case err == nil && !key.IsZero() && in.RelayKey != key:
+		return fmt.Errorf("the database belongs to the relay key %s, not %s: check MBX_RELAY_KEY and %s", in.RelayKey.Fingerprint(), key.Fingerprint(), config.EnvDatabaseURL)
+	}
+	return err
+}
