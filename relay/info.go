@@ -124,6 +124,13 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 			return err
 		}
 		s.Epoch, s.Heartbeat, s.Schema = in.Epoch, in.Heartbeat, in.Schema
+		if r.detached() && r.shared != nil { // the replicas write the heartbeat, on the database's clock
+			now, err := r.storeTime(v)
+			if err != nil {
+				return err
+			}
+			r.heartbeat.Store(r.now().Add(in.Heartbeat.Sub(now)).UnixMilli())
+		}
 		if s.Totals, err = v.Totals(); err != nil {
 			return err
 		}

@@ -38,6 +38,9 @@ func Listen(dir string) (net.Listener, error) {
 	}
 	l, err := net.Listen("unix", path)
 	if err != nil {
+		if private != "" {
+			_, _ = os.Remove(addrFile), os.Remove(private) // the next Listen removes what stays
+		}
 		return nil, fmt.Errorf("admin socket: %w", err)
 	}
 	if err := os.Chmod(path, 0o600); err != nil {

@@ -2,11 +2,16 @@ package main
 
 import (
 	"encoding/json"
+	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -198,15 +203,81 @@ func TestPostgresStartIsRefused(t *testing.T) {
 	}
 }
 
-func TestPostgresStartWaitsForTheDatabase(t *testing.T) {
+func TestPostgresEmptyDatabaseIsRefused(t *testing.T) {
 	t.Parallel()
+	d, dir := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir()
+	serve(t, dir, "MBX_RELAY_KEY="+d.key).kill()
+	d.run(dir, "relay", "serve", "--port", "0").want(t, 3, "relay migrate")
+	runProgram(t, d.env("RAILWAY_SERVICE_NAME=relay", "TMPDIR="+t.TempDir()), "relay", "serve", "--port", "0", "--bind", "127.0.0.1").want(t, 3, "MBX_RELAY_INIT")
+}
+
+// Consecutive requests go to different replicas, as they do behind a load balancer.
+func TestPostgresAdminAPIThroughAnyReplica(t *testing.T) {
+	t.Parallel()
+	d := newDatabaseRelay(t, pgtest.URL(t))
+	token, hash := newToken(t)
+	var backends []*url.URL
+	for _, name := range []string{"one", "two"} {
+		p := d.serve(t.TempDir(), "MBX_ADMIN_LISTEN=127.0.0.1:0", "MBX_ADMIN_TOKEN_SHA256="+hash)
+		newClient(name).enrol(t, p.url)
+		at, err := url.Parse(regexp.MustCompile(`desk +(\S+)`).FindStringSubmatch(p.says)[1])
+		if err != nil {
+			t.Fatal(err)
+		}
+		backends = append(backends, at)
+	}
+	var requests atomic.Int64
+	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(backends[requests.Add(1)%2]) }})
+	defer proxy.Close()
+	run := func(args ...string) ran {
+		return runProgram(t, []string{"MBX_ADMIN_URL=" + proxy.URL, "MBX_ADMIN_TOKEN_FILE=" + token}, append([]string{"relay", "admin"}, args...)...)
+	}
+	run("backups", "run", "--json").want(t, 0, `"verified": true`)
+	run("jobs", "run", "sweep").want(t, 0, "ok")
+	run("replicas").want(t, 0, "follower")
+	var first struct{ Next string }
+	if err := json.Unmarshal([]byte(run("enrolments", "--limit", "1", "--json").out), &first); err != nil || first.Next == "" {
+		t.Fatalf("got %+v, %v; want a cursor", first, err)
+	}
+	run("enrolments", "--after", first.Next).want(t, 0, "two")
+}
+
+func TestPostgresLogFollowSurvivesAnOutage(t *testing.T) {
+	t.Parallel()
+	server, d := ownDatabaseServer(t)
+	d.serve(t.TempDir())
+	out := &lockedBuffer{}
+	follow := exec.CommandContext(t.Context(), binary(t), "relay", "admin", "log", "--follow", "--store-dir", t.TempDir())
+	follow.Env, follow.Stdout, follow.Stderr = append(os.Environ(), d.env()...), out, out
+	if err := follow.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = follow.Wait(); d.wantNoURL(out.String()) }) // the context has killed it
+	prints := func(text string) { await(t, text, func() bool { return strings.Contains(out.String(), text) }) }
+	d.run(t.TempDir(), "relay", "rotate-epoch", "--reason", "before the outage").want(t, 0, "epoch")
+	prints("before the outage")
+	server.Stop(t)
+	prints("waiting: the database is unavailable")
+	server.Resume(t)
+	d.run(t.TempDir(), "relay", "rotate-epoch", "--reason", "after the outage").want(t, 0, "epoch")
+	prints("after the outage")
+}
+
+// ownDatabaseServer starts a server that the test may stop.
+func ownDatabaseServer(t *testing.T) (*postgrestest.Server, databaseRelay) {
 	server := postgrestest.Start(t)
 	_, url, err := server.OwnedDatabase(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
+	return server, newDatabaseRelay(t, url)
+}
+
+func TestPostgresStartWaitsForTheDatabase(t *testing.T) {
+	t.Parallel()
+	server, d := ownDatabaseServer(t)
 	server.Stop(t)
-	d, dir := newDatabaseRelay(t, url), t.TempDir()
+	dir := t.TempDir()
 	p, awaitServing := d.start(dir)
 	status, why := readiness(t, p.awaitHold())
 	if d.wantNoURL(why[0]); status != 503 || !strings.HasPrefix(why[0], "the database is unavailable") {
@@ -218,7 +289,8 @@ func TestPostgresStartWaitsForTheDatabase(t *testing.T) {
 	d.run(dir, "relay", "status").want(t, 0, "1 replica")
 }
 
-func TestPostgresOnRailwayWithoutAWritableFolder(t *testing.T) {
+// A replica needs no volume, and not even a writable store folder.
+func TestPostgresOnRailway(t *testing.T) {
 	t.Parallel()
 	d, temp := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir()
 	dir := filepath.Join(t.TempDir(), "link") // even root cannot create a folder at a dangling link
