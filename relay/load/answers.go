@@ -39,6 +39,9 @@ func (a *attempt) begin() {
 	a.tries++
 }
 
+// mayBeRepeat reports whether the relay may have received a request before this attempt.
+func (r *run) mayBeRepeat(tries int) bool { return tries > 1 || r.ProxyRetries }
+
 // again decides about a call that failed, and waits before it is to be made
 // again. It is false when there is no use in that.
 func (r *run) again(a *attempt, err error) bool {

@@ -35,6 +35,7 @@ type Config struct {
 	Rate             float64       // total items per second; 0 sends each push after the previous response
 	Backlog          int           // maximum unacknowledged items per target; 0 means 1000, or the relay's quota if lower
 	Remote           bool          // allow a relay on another machine
+	ProxyRetries     bool          // a proxy may send a request twice, so a first attempt can get a repeat's response
 
 	Timeout  time.Duration  // per request; default 15 s
 	Drain    time.Duration  // to wait for the last responses, and again to empty the queues; default 30 s

@@ -134,7 +134,7 @@ func (r *run) settle(s *sender, t *target, b *batch, results []relayclient.PushR
 			}
 			if res.Status == "duplicate" {
 				r.counts.duplicates.Add(1)
-				if b.tries == 1 {
+				if !r.mayBeRepeat(b.tries) {
 					r.faults.note(FaultUnasked, it.id)
 				}
 			} else {

@@ -266,8 +266,8 @@ func (r *run) ack(t *target, fresh []*item, page int) bool {
 			continue
 		}
 		r.answered(time.Now())
-		// One that was not answered may have been carried out: then nothing is left to drop.
-		if a.AckedThrough != t.after || a.Deleted != int64(page) && (again.tries == 1 || a.Deleted != 0) {
+		// An earlier attempt may already have deleted the items.
+		if a.AckedThrough != t.after || a.Deleted != int64(page) && (!r.mayBeRepeat(again.tries) || a.Deleted != 0) {
 			r.faults.note(FaultAck, t.Name)
 		}
 		break

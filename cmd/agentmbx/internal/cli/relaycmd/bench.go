@@ -55,6 +55,7 @@ limited.`,
 	flags.Float64Var(&f.Rate, "rate", 0, "total `items` per second, on a fixed schedule; latency counts from when a push was due (default: push after each response)")
 	flags.IntVar(&f.Backlog, "backlog", 0, "maximum unacknowledged items per target (default 1000, or the relay's quota if lower)")
 	flags.BoolVar(&f.allowLimited, "allow-limited", false, "exit with 0 even if the relay's limits rejected part of the load")
+	flags.BoolVar(&f.ProxyRetries, "proxy-retries", false, "allow for a load balancer that resends a request when a replica fails")
 	flags.BoolVar(&f.Remote, "yes-i-run-this-relay", false, "allow a relay on another machine; confirms that you operate it and accept that it may go down")
 	flags.BoolVar(&f.json, "json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
