@@ -20,7 +20,7 @@ TORTURE_TIMEOUT ?= 30m
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race fuzz bench bench-relay bench-check bench-host bench-backup bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
+.PHONY: help run build test test-full test-minio integration compat race fuzz bench bench-relay bench-replicas bench-check bench-host bench-backup bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -82,8 +82,9 @@ race: ## run the tests under the race detector, but for the kill runs (needs a C
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s)
 	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz
 
-bench: ## run every benchmark: relay, host, backups, admin API, traces, accounts, metrics, alerts, evidence
+bench: ## run every benchmark: relay, replicas, host, backups, admin API, traces, accounts, metrics, alerts, evidence
 	$(MAKE) bench-relay
+	$(MAKE) bench-replicas
 	$(MAKE) bench-host
 	$(MAKE) bench-backup
 	$(MAKE) bench-desk
@@ -101,6 +102,9 @@ bench-relay: build ## compare the relay with the release, NATS JetStream and a b
 	$(if $(RELEASE_BINARY),$(MAKE) $(RELEASE_BINARY),@echo "git history does not have release $(RELEASE), so it is not measured" >&2)
 	$(GO) -C relay/bench/nats build -trimpath -o "$(CURDIR)/bin/bench" .
 	bin/bench -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
+
+bench-replicas: build ## compare replicas on PostgreSQL with SQLite (BENCH_FLAGS='-only one,wake'; needs PostgreSQL installed)
+	$(GO) run -trimpath ./relay/bench -replicas -bin bin/agentmbx $(BENCH_FLAGS)
 
 bin/release-%:
 	source=$$(mktemp -d) && trap 'rm -rf "$$source"' EXIT && git archive $* | tar -xf - -C "$$source" && \

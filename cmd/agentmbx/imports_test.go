@@ -79,7 +79,7 @@ var mayImport = map[string][]string{
 	"docs":                                 {}, // tests only
 	"tui/noquery":                          {},
 	"relay/bench":                          {"relay/bench/internal/harness"},
-	"relay/bench/internal/harness":         {"relay", "relay/authority", "relay/host/relayclient", "relay/internal/driver", "relay/load", "relay/server", "relay/store", "relay/store/sqlite", "relay/wire"},
+	"relay/bench/internal/harness":         {"relay", "relay/authority", "relay/evidence/postgres/postgrestest", "relay/host/relayclient", "relay/internal/driver", "relay/load", "relay/server", "relay/store", "relay/store/sqlite", "relay/wire"},
 }
 
 // layers orders the packages under cmd/agentmbx/internal. Each may import the

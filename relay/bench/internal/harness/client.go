@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"path/filepath"
 
+	_ "github.com/jackc/pgx/v5/stdlib" // the driver pgx
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
@@ -138,8 +139,7 @@ func (b *bench) connectRelay(ctx context.Context, p *process) (*relayClient, err
 	if err != nil {
 		return nil, err
 	}
-	path := filepath.Join(p.dir, sqlite.FileName)
-	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: "mode=ro&_pragma=busy_timeout(5000)"}).String())
+	db, err := p.openStore()
 	if err != nil {
 		return nil, err
 	}
@@ -150,13 +150,22 @@ func (b *bench) connectRelay(ctx context.Context, p *process) (*relayClient, err
 		return nil, err
 	}
 	c.key, c.epoch = info.RelayKey, info.Epoch
-	if c.counted, err = c.count(ctx); err != nil {
+	if c.counted, err = c.count(ctx, "items"); err != nil {
 		return nil, err
 	}
 	if err := c.enrol(ctx, b.from); err != nil {
 		return nil, err
 	}
 	return c, c.enrol(ctx, b.to)
+}
+
+// openStore opens the relay's store for reading.
+func (p *process) openStore() (*sql.DB, error) {
+	if p.postgres != nil {
+		return sql.Open("pgx", p.dsn+"&search_path=agentmbx_relay")
+	}
+	path := filepath.Join(p.dir, sqlite.FileName)
+	return sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: "mode=ro&_pragma=busy_timeout(5000)"}).String())
 }
 
 func (c *relayClient) Close() {
@@ -168,20 +177,22 @@ func (c *relayClient) enrol(ctx context.Context, hosts []*load.Host) error {
 	var g errgroup.Group
 	g.SetLimit(16)
 	for _, h := range hosts {
-		g.Go(func() error {
-			challenge, err := c.api.Challenge(ctx, caller(h))
-			if err != nil {
-				return err
-			}
-			return c.api.Enrol(ctx, caller(h), "", challenge, nil)
-		})
+		g.Go(func() error { return c.enrolOne(ctx, h) })
 	}
 	return g.Wait()
 }
 
-// count returns the number of items in the relay's store.
-func (c *relayClient) count(ctx context.Context) (n int64, err error) {
-	err = c.db.QueryRowContext(ctx, "SELECT value FROM totals WHERE name = 'items'").Scan(&n)
+func (c *relayClient) enrolOne(ctx context.Context, h *load.Host) error {
+	challenge, err := c.api.Challenge(ctx, caller(h))
+	if err != nil {
+		return err
+	}
+	return c.api.Enrol(ctx, caller(h), "", challenge, nil)
+}
+
+// count returns the number of items or enrolments in the relay's store.
+func (c *relayClient) count(ctx context.Context, what string) (n int64, err error) {
+	err = c.db.QueryRowContext(ctx, "SELECT value FROM totals WHERE name = $1", what).Scan(&n)
 	return n, err
 }
 
@@ -189,7 +200,7 @@ func (c *relayClient) count(ctx context.Context) (n int64, err error) {
 func (c *relayClient) Collect(ctx context.Context) (n int64, err error) {
 	if c.keep {
 		before := c.counted
-		c.counted, err = c.count(ctx)
+		c.counted, err = c.count(ctx, "items")
 		return c.counted - before, err
 	}
 	for _, h := range c.to {

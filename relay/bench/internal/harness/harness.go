@@ -9,6 +9,7 @@
 package harness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -70,6 +71,7 @@ func exit(f func(context.Context) error) {
 
 type options struct {
 	quick, json, presign bool
+	replicas             bool // compare PostgreSQL with SQLite
 	rounds               int
 	window, idle         time.Duration
 	only, dir            string
@@ -91,11 +93,12 @@ func parse(args []string) (options, error) {
 	f := flag.NewFlagSet("bench", flag.ExitOnError)
 	f.BoolVar(&o.quick, "quick", false, "check the benchmark in a few seconds, with sizes too small to measure anything")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of Markdown")
+	f.BoolVar(&o.replicas, "replicas", false, "compare replicas on PostgreSQL, which must be installed, with SQLite")
 	f.IntVar(&o.rounds, "rounds", 5, "rounds per row")
 	f.DurationVar(&o.window, "window", 1500*time.Millisecond, "measured load per server and round")
 	f.DurationVar(&o.idle, "idle", 10*time.Second, "how long to watch idle long polls")
-	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(), ", ")+" (default all)")
-	f.StringVar(&o.dir, "dir", "", "`directory` on the disk to measure (default: in the user's cache directory)")
+	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(rows), ", ")+"; with -replicas: "+strings.Join(rowNames(replicaRows), ", ")+" (default all)")
+	f.StringVar(&o.dir, "dir", "", "`directory` on the disk to measure (default: in the user's cache directory, or /var/tmp with -replicas)")
 	f.StringVar(&o.binary, "bin", "", "agentmbx `binary` to measure (default: build this tree)")
 	f.StringVar(&o.other, "other", "", "earlier agentmbx `binary` to measure in the same rounds")
 	f.BoolVar(&o.presign, "presign", false, "sign pushes before each round, leaving more CPU time for the server")
@@ -110,12 +113,25 @@ func parse(args []string) (options, error) {
 	if o.rounds < 1 || o.window <= 0 || o.idle <= 0 || o.body < 1 || o.profileBatch < 1 {
 		return o, errors.New("-rounds, -window, -idle, -body and -profile-batch must be positive")
 	}
+	if o.replicas {
+		if o.presign || o.other != "" || o.profile != "" {
+			return o, errors.New("-replicas cannot be combined with -presign, -other or -profile")
+		}
+		o.dir = cmp.Or(o.dir, "/var/tmp") // PostgreSQL may run as another user
+	}
 	for name := range strings.SplitSeq(o.only, ",") {
-		if name != "" && !slices.Contains(rowNames(), name) {
-			return o, fmt.Errorf("unknown row %q: choose from %s", name, strings.Join(rowNames(), ", "))
+		if name != "" && !slices.Contains(rowNames(o.rows()), name) {
+			return o, fmt.Errorf("unknown row %q: choose from %s", name, strings.Join(rowNames(o.rows()), ", "))
 		}
 	}
 	return o, nil
+}
+
+func (o options) rows() []row {
+	if o.replicas {
+		return replicaRows
+	}
+	return rows
 }
 
 // bench is the state of one run.
@@ -127,7 +143,10 @@ type bench struct {
 	from, to []*load.Host
 	mail     *load.Mail
 	running  []*process
+	postgres *database // nil without -replicas
 	report   Report
+
+	delayNoted bool
 }
 
 // Run measures the rows that args select and writes the report to out. The calling
@@ -140,7 +159,11 @@ func Run(ctx context.Context, args []string, out, progress io.Writer, peers ...P
 	if b.work, err = workDir(b.dir); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, b.stopAll(), os.RemoveAll(b.work)) }()
+	defer func() {
+		if err = errors.Join(err, b.stopAll(), os.RemoveAll(b.work)); b.postgres != nil {
+			err = errors.Join(err, b.postgres.Close())
+		}
+	}()
 	if err := b.prepare(ctx); err != nil {
 		return err
 	}
@@ -174,7 +197,12 @@ func (b *bench) prepare(ctx context.Context) error {
 	}
 	b.report = Report{
 		Machine: machine(disk), Senders: b.senders, ItemBytes: b.mail.Size(), Rounds: b.rounds,
-		WindowS: b.window.Seconds(), Presigned: b.presign, Quick: b.quick,
+		WindowS: b.window.Seconds(), Presigned: b.presign, Quick: b.quick, Replicas: b.replicas,
+	}
+	if b.replicas {
+		if err := b.startPostgres(); err != nil {
+			return err
+		}
 	}
 	if b.binary != "" {
 		return nil
@@ -198,7 +226,7 @@ func buildRelay(ctx context.Context, binary string) error {
 }
 
 func (b *bench) measureRows(ctx context.Context) error {
-	for _, row := range rows {
+	for _, row := range b.rows() {
 		if b.only != "" && !slices.Contains(strings.Split(b.only, ","), row.name) {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 )
 
 func TestMain(m *testing.M) {
@@ -64,13 +67,47 @@ func TestQuickRun(t *testing.T) {
 			"pull and ack, 5 per page | relay, short queues | 30",
 			"long poll, 100 items/s offered | relay | 6",
 		}, 12},
+		{"replicas", []string{"-replicas"}, []string{
+			"push, 1 per request | SQLite | 6",
+			"push, 1 per request | PostgreSQL | 6",
+			"push, 1 per request | PostgreSQL, 3 replicas | 6",
+			"push, 1 per request | PostgreSQL, +1 ms | 6",
+			"push, 5 per request | SQLite | 30",
+			"push, 5 per request | PostgreSQL | 30",
+			"push, 5 per request | PostgreSQL, 3 replicas | 30",
+			"push, 5 per request | PostgreSQL, +1 ms | 30",
+			"push, pull and ack | SQLite | 6",
+			"push, pull and ack | PostgreSQL | 6",
+			"push, pull and ack | PostgreSQL, +1 ms | 6",
+			"wake-up, one host | SQLite | 3",
+			"wake-up, one host | PostgreSQL, 2 replicas | 3",
+			"wake-up, 2 hosts | SQLite | 6",
+			"wake-up, 2 hosts | PostgreSQL, 2 replicas | 6",
+			"empty long poll | SQLite | 2",
+			"empty long poll | PostgreSQL | 2",
+			"enrolment | SQLite | 6",
+			"enrolment | PostgreSQL | 6",
+		}, 12},
 		{"presigned", []string{"-presign", "-only", "batch"}, []string{"push, 5 per request | relay | 30", "push, 5 per request | bare log | 30"}, 0},
 		{"profile", []string{"-profile", profile, "-profile-batch", "2"}, []string{"push, 2 per request | profiled relay | 12"}, 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
+			if tc.name == "replicas" && testing.Short() {
+				t.Skip("starts 25 relays: see make test-full")
+			}
 			var out bytes.Buffer
-			dir := t.TempDir()
-			if err := Run(t.Context(), append(tc.args, "-quick", "-json", "-bin", binary, "-dir", dir), &out, t.Output()); err != nil {
+			dir, err := os.MkdirTemp("", "bench-") // PostgreSQL's user cannot reach t.TempDir
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer os.RemoveAll(dir)
+			if err := os.Chmod(dir, 0o711); err != nil {
+				t.Fatal(err)
+			}
+			err = Run(t.Context(), append(tc.args, "-quick", "-json", "-bin", binary, "-dir", dir), &out, t.Output())
+			if errors.Is(err, postgrestest.ErrNotInstalled) && os.Getenv(postgrestest.Required) != "required" {
+				t.Skip(err)
+			} else if err != nil {
 				t.Fatal(err)
 			}
 			var report Report
@@ -144,6 +181,8 @@ func TestLostItemFailsTheRun(t *testing.T) {
 func TestBadArguments(t *testing.T) {
 	for args, want := range map[string]string{
 		"-only one,nonsense":       `unknown row "nonsense"`,
+		"-replicas -only full":     `unknown row "full"`,
+		"-replicas -presign":       "cannot be combined",
 		"-rounds 0":                "must be positive",
 		"-quick -bin false":        "relay did not start",
 		"-quick -bin /no/such/bin": "no such file",

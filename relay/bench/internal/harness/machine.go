@@ -86,22 +86,25 @@ func memoryOf(pid int) (now, most int64, err error) {
 // Linux that Go runs on.
 const clockTick = 10 * time.Millisecond
 
-// cpuOf returns the CPU time that a process has used.
+// cpuOf returns the CPU time that a process and its ended children have used.
 func cpuOf(pid int) (time.Duration, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, err
 	}
 	f := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // from field 3 on
-	if len(f) < 13 {
+	if len(f) < 15 {
 		return 0, fmt.Errorf("/proc/%d/stat is too short", pid)
 	}
-	user, err := strconv.ParseInt(f[11], 10, 64)
-	if err != nil {
-		return 0, err
+	var sum time.Duration
+	for _, field := range f[11:15] {
+		ticks, err := strconv.ParseInt(field, 10, 64)
+		if err != nil {
+			return 0, err
+		}
+		sum += time.Duration(ticks) * clockTick
 	}
-	system, err := strconv.ParseInt(f[12], 10, 64)
-	return time.Duration(user+system) * clockTick, err
+	return sum, nil
 }
 
 // ownCPU returns the CPU time that this process has used.

@@ -19,7 +19,15 @@ type sample struct {
 	rate                 float64 // items per second
 	p50, p99             float64 // milliseconds
 	serverCPU, clientCPU float64 // microseconds per item
-	acknowledged, stored int64   // including the warm-up
+	databaseCPU          float64
+	acknowledged, stored int64 // including the warm-up
+}
+
+// withCPU adds the CPU time per item.
+func (s sample) withCPU(before, after usage, client time.Duration, items float64) sample {
+	s.serverCPU, s.databaseCPU = micros(after.server-before.server)/items, micros(after.database-before.database)/items
+	s.clientCPU = micros(client) / items
+	return s
 }
 
 // entry is one line of the table.
@@ -49,14 +57,19 @@ func (b *bench) compare(ctx context.Context, row string, entries []entry) error 
 		}
 	}
 	for i, e := range entries {
-		_, peak, err := memoryOf(e.server.pid())
+		peak, err := e.server.peakMemory()
 		if err != nil {
 			return err
 		}
 		r := summarise(samples[i])
 		r.Load, r.Server, r.PeakMiB = row, e.name, peak>>20
 		if i > 0 {
-			r.Ratio = new(spread(len(samples[i]), func(round int) float64 { return samples[0][round].rate / samples[i][round].rate }))
+			r.Ratio = new(spread(len(samples[i]), func(round int) float64 {
+				if b.replicas {
+					return samples[i][round].rate / samples[0][round].rate
+				}
+				return samples[0][round].rate / samples[i][round].rate
+			}))
 		}
 		b.report.Rows = append(b.report.Rows, r)
 	}
@@ -67,19 +80,20 @@ func (b *bench) compare(ctx context.Context, row string, entries []entry) error 
 // each sender stops after that many requests.
 func drive(ctx context.Context, p *process, plan driver.Plan, limit, n int, request func(sender int) error) (sample, error) {
 	var (
-		latency              load.Histogram
-		done                 atomic.Int64
-		warm                 int64
-		began                time.Time
-		serverCPU, clientCPU time.Duration
-		cpuErr               error
-		errs                 = make([]error, plan.Senders)
-		sent                 = make([]int, plan.Senders)
+		latency   load.Histogram
+		done      atomic.Int64
+		warm      int64
+		began     time.Time
+		before    usage
+		clientCPU time.Duration
+		cpuErr    error
+		errs      = make([]error, plan.Senders)
+		sent      = make([]int, plan.Senders)
 	)
 	run := driver.Start(ctx, plan)
 	run.Drive(func() {
 		began, warm, clientCPU = time.Now(), done.Load(), ownCPU()
-		serverCPU, cpuErr = cpuOf(p.pid())
+		before, cpuErr = p.usage()
 	}, func(sender int, _ time.Time) bool {
 		start := time.Now()
 		if errs[sender] = request(sender); errs[sender] != nil {
@@ -94,11 +108,11 @@ func drive(ctx context.Context, p *process, plan driver.Plan, limit, n int, requ
 		return sent[sender] != limit
 	})
 	took, items := time.Since(began), float64(max(done.Load()-warm, 1))
-	cpu, err := cpuOf(p.pid())
+	after, err := p.usage()
 	return sample{
 		rate: items / took.Seconds(), p50: millis(latency.Quantile(0.5)), p99: millis(latency.Quantile(0.99)),
-		serverCPU: micros(cpu-serverCPU) / items, clientCPU: micros(ownCPU()-clientCPU) / items, acknowledged: done.Load(),
-	}, errors.Join(errors.Join(errs...), cpuErr, err, ctx.Err())
+		acknowledged: done.Load(),
+	}.withCPU(before, after, ownCPU()-clientCPU, items), errors.Join(errors.Join(errs...), cpuErr, err, ctx.Err())
 }
 
 func millis(d time.Duration) float64 { return d.Seconds() * 1e3 }
@@ -107,12 +121,17 @@ func micros(d time.Duration) float64 { return d.Seconds() * 1e6 }
 // quickRequests is the number of requests per sender and round with -quick.
 const quickRequests = 3
 
-// pushEntry measures pushes of n items. Each sender waits for a response before its next push.
-func (b *bench) pushEntry(p *process, senders, n int) entry {
-	plan, limit := driver.Plan{Senders: senders, Warmup: b.window / 5, Duration: b.window}, 0
+// closedLoop returns a round in which each sender waits for a response before its next request.
+func (b *bench) closedLoop(senders int) (plan driver.Plan, limit int) {
 	if b.quick {
-		plan, limit = driver.Plan{Senders: senders}, quickRequests
+		return driver.Plan{Senders: senders}, quickRequests
 	}
+	return driver.Plan{Senders: senders, Warmup: b.window / 5, Duration: b.window}, 0
+}
+
+// pushEntry measures pushes of n items.
+func (b *bench) pushEntry(p *process, senders, n int) entry {
+	plan, limit := b.closedLoop(senders)
 	var requests int // in the previous round
 	round := func(ctx context.Context) (sample, error) {
 		s, err := drive(ctx, p, plan, limit, n, func(sender int) error { return p.client.Push(ctx, sender, n) })
@@ -151,7 +170,7 @@ func (b *bench) commandEntry(name string, p *process, binary string, latency fun
 	}
 	args := strings.Fields(fmt.Sprintf("bench --json --url %s --size %d %s %s", p.url, b.body, length, flags))
 	return entry{name, p, func(ctx context.Context) (sample, error) {
-		before, err := cpuOf(p.pid())
+		before, err := p.usage()
 		if err != nil {
 			return sample{}, err
 		}
@@ -163,12 +182,11 @@ func (b *bench) commandEntry(name string, p *process, binary string, latency fun
 			return sample{}, fmt.Errorf("%s: %w\n%s", cmd, err, &stderr)
 		}
 		var r load.Report
-		after, err := cpuOf(p.pid())
+		after, err := p.usage()
 		err = errors.Join(err, json.Unmarshal(out, &r))
 		q, items := latency(r.Latency), float64(r.Totals.Accepted)
 		return sample{
 			rate: r.Measured.ItemsPerS, p50: q.P50, p99: q.P99, acknowledged: r.Totals.Accepted, stored: r.Totals.Pulled,
-			serverCPU: micros(after-before) / items, clientCPU: micros(cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime()) / items,
-		}, err
+		}.withCPU(before, after, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime(), items), err
 	}}
 }

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -34,7 +35,7 @@ const (
 
 // RunChild runs a server and exits if the harness started this process. Otherwise it returns.
 func RunChild(peers ...Peer) {
-	for _, p := range slices.Concat(peers, []Peer{{Name: bareName, Serve: serveBare}, {Name: profiledName, Serve: serveProfiled}}) {
+	for _, p := range slices.Concat(peers, []Peer{{Name: bareName, Serve: serveBare}, {Name: profiledName, Serve: serveProfiled}, {Name: delayName, Serve: serveDelay}}) {
 		if p.Name == os.Getenv(childEnv) {
 			exit(func(ctx context.Context) error {
 				return p.Serve(ctx, os.Getenv(dirEnv), func(url string) { fmt.Println(readyPrefix + url) })
@@ -49,7 +50,44 @@ type process struct {
 	cmd            *exec.Cmd
 	stderr         bytes.Buffer // read only after cmd.Wait
 	client         Client
+
+	// These are set for the first replica on PostgreSQL.
+	others   []*process // the other replicas
+	postgres *database
+	dsn      string
 }
+
+// usage is CPU time.
+type usage struct{ server, database time.Duration }
+
+// usage returns the CPU time of the server with all its replicas, and of its database.
+func (p *process) usage() (u usage, err error) {
+	for _, replica := range p.replicas() {
+		cpu, err := cpuOf(replica.pid())
+		if err != nil {
+			return u, err
+		}
+		u.server += cpu
+	}
+	if p.postgres != nil {
+		u.database, err = p.postgres.cpu()
+	}
+	return u, err
+}
+
+// peakMemory returns the peak resident memory of the largest replica, in bytes.
+func (p *process) peakMemory() (largest int64, err error) {
+	for _, replica := range p.replicas() {
+		_, peak, err := memoryOf(replica.pid())
+		if err != nil {
+			return 0, err
+		}
+		largest = max(largest, peak)
+	}
+	return largest, nil
+}
+
+func (p *process) replicas() []*process { return append([]*process{p}, p.others...) }
 
 func (p *process) pid() int { return p.cmd.Process.Pid }
 
@@ -57,12 +95,12 @@ func (p *process) pid() int { return p.cmd.Process.Pid }
 func (b *bench) newDir() string { return filepath.Join(b.work, strconv.Itoa(len(b.running))) }
 
 // startChild runs one of the servers that RunChild knows.
-func (b *bench) startChild(ctx context.Context, name, dir string) (*process, error) {
+func (b *bench) startChild(ctx context.Context, name, dir string, env ...string) (*process, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	return b.start(ctx, name, dir, []string{childEnv + "=" + name, dirEnv + "=" + dir, profileEnv + "=" + b.profile}, self)
+	return b.start(ctx, name, dir, append(env, childEnv+"="+name, dirEnv+"="+dir, profileEnv+"="+b.profile), self)
 }
 
 // start runs a server and waits until it prints its URL.
@@ -90,21 +128,34 @@ func (b *bench) start(ctx context.Context, name, dir string, env []string, progr
 }
 
 // stopAll stops every server and removes its data.
-func (b *bench) stopAll() (err error) {
-	for _, p := range b.running {
-		if p.client != nil {
-			p.client.Close()
+func (b *bench) stopAll() error {
+	errs := make([]error, len(b.running))
+	for _, forwarders := range []bool{false, true} { // replicas need theirs until they have stopped
+		var wg sync.WaitGroup
+		for i, p := range b.running {
+			if (p.name == delayName) == forwarders {
+				wg.Go(func() { errs[i] = p.stop() })
+			}
 		}
-		_ = p.cmd.Process.Signal(syscall.SIGTERM) // Wait reports a server that has already exited
-		kill := time.AfterFunc(time.Minute, func() { _ = p.cmd.Process.Kill() })
-		if failure := p.cmd.Wait(); failure != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w\n%s", p.name, failure, &p.stderr))
-		}
-		kill.Stop()
-		err = errors.Join(err, os.RemoveAll(p.dir))
+		wg.Wait()
 	}
 	b.running = nil
-	return err
+	if b.postgres != nil {
+		errs = append(errs, b.postgres.dropAll())
+	}
+	return errors.Join(errs...)
+}
+
+func (p *process) stop() (err error) {
+	if p.client != nil {
+		p.client.Close()
+	}
+	_ = p.cmd.Process.Signal(syscall.SIGTERM) // Wait reports a server that has already exited
+	defer time.AfterFunc(time.Minute, func() { _ = p.cmd.Process.Kill() }).Stop()
+	if failure := p.cmd.Wait(); failure != nil {
+		err = fmt.Errorf("%s: %w\n%s", p.name, failure, &p.stderr)
+	}
+	return errors.Join(err, os.RemoveAll(p.dir))
 }
 
 // liftedLimits returns the default limits with rates and quotas at their maximum, and

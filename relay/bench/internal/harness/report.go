@@ -17,6 +17,7 @@ type Report struct {
 	WindowS   float64  `json:"window_s"`
 	Presigned bool     `json:"presigned"`
 	Quick     bool     `json:"quick"`
+	Replicas  bool     `json:"replicas"` // PostgreSQL is compared with SQLite
 	Rows      []Row    `json:"rows"`
 	Idle      *Idle    `json:"idle,omitempty"`
 	Notes     []string `json:"notes"`
@@ -27,12 +28,13 @@ type Row struct {
 	Load         string  `json:"load"`
 	Server       string  `json:"server"`
 	ItemsPerS    Spread  `json:"items_per_s"`
-	Ratio        *Spread `json:"ratio,omitempty"` // items/s of the load's first row, divided by this row's
+	Ratio        *Spread `json:"ratio,omitempty"` // items/s of the load's first row, divided by this row's; the inverse with -replicas
 	P50          float64 `json:"p50_ms"`
 	P99          float64 `json:"p99_ms"`
 	ServerCPU    float64 `json:"server_cpu_us_per_item"`
 	ClientCPU    float64 `json:"client_cpu_us_per_item"`
-	PeakMiB      int64   `json:"peak_mib"`     // the server's resident memory
+	DatabaseCPU  float64 `json:"database_cpu_us_per_item,omitempty"`
+	PeakMiB      int64   `json:"peak_mib"`     // resident memory of the server, or of its largest replica
 	Acknowledged int64   `json:"acknowledged"` // items in all rounds
 	Stored       int64   `json:"stored"`
 }
@@ -50,6 +52,7 @@ type Idle struct {
 	Seconds    float64 `json:"seconds"`
 	CPUPercent float64 `json:"cpu_percent"` // of one core
 	MiB        int64   `json:"mib"`
+	WithoutMiB int64   `json:"without_mib"` // before the polls
 }
 
 func spread(rounds int, value func(round int) float64) Spread {
@@ -68,6 +71,8 @@ func summarise(s []sample) Row {
 		P99:       spread(len(s), func(i int) float64 { return s[i].p99 }).Median,
 		ServerCPU: spread(len(s), func(i int) float64 { return s[i].serverCPU }).Median,
 		ClientCPU: spread(len(s), func(i int) float64 { return s[i].clientCPU }).Median,
+
+		DatabaseCPU: spread(len(s), func(i int) float64 { return s[i].databaseCPU }).Median,
 	}
 	for _, round := range s {
 		r.Acknowledged += round.acknowledged
@@ -93,20 +98,29 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 	fmt.Fprintf(&b, "Measured on %s.\n", r.Machine)
 	fmt.Fprintf(&b, "%d senders, each with its own target, send items of %s bytes over loopback and share the cores with the server.\n", r.Senders, commas(r.ItemBytes))
 	fmt.Fprintf(&b, "Figures are medians (min–max) of %d interleaved rounds of %g s. Queues are emptied between rounds, except the deep ones.\n", r.Rounds, r.WindowS)
-	b.WriteString("A ratio is the items/s of the load's first row divided by this row's, in the same round: below 1, the first row is slower.\n\n")
-	b.WriteString("| Load | Server | Items/s | Ratio | p50 ms | p99 ms | Server CPU µs/item | Client CPU µs/item | Peak MiB |\n")
+	meaning, otherCPU := "the items/s of the load's first row divided by this row's, in the same round: below 1, the first row is slower", "Client"
+	if r.Replicas {
+		meaning, otherCPU = "this row's items/s divided by SQLite's, in the same round", "Database"
+	}
+	fmt.Fprintf(&b, "A ratio is %s.\n\n", meaning)
+	fmt.Fprintf(&b, "| Load | Server | Items/s | Ratio | p50 ms | p99 ms | Server CPU µs/item | %s CPU µs/item | Peak MiB |\n", otherCPU)
 	b.WriteString("|---|---|--:|--:|--:|--:|--:|--:|--:|\n")
 	for _, row := range r.Rows {
 		name, ratio, rate := row.Load, "", row.ItemsPerS
 		if s := row.Ratio; s != nil {
 			name, ratio = "", fmt.Sprintf("%.2f (%.2f–%.2f)", s.Median, s.Min, s.Max)
 		}
+		cpu := row.ClientCPU
+		if r.Replicas {
+			cpu = row.DatabaseCPU
+		}
 		fmt.Fprintf(&b, "| %s | %s | %s (%s–%s) | %s | %.1f | %.1f | %.0f | %.0f | %d |\n", name, row.Server,
-			commas(int(rate.Median)), commas(int(rate.Min)), commas(int(rate.Max)), ratio, row.P50, row.P99, row.ServerCPU, row.ClientCPU, row.PeakMiB)
+			commas(int(rate.Median)), commas(int(rate.Min)), commas(int(rate.Max)), ratio, row.P50, row.P99, row.ServerCPU, cpu, row.PeakMiB)
 	}
 	b.WriteString("\n")
 	if i := r.Idle; i != nil {
-		fmt.Fprintf(&b, "- With %s idle long polls, the relay uses %d MiB and %.1f%% of a core over %g s.\n", commas(i.Polls), i.MiB, i.CPUPercent, i.Seconds)
+		fmt.Fprintf(&b, "- With %s idle long polls, the relay uses %d MiB (%d KiB more per poll) and %.1f%% of a core over %g s.\n",
+			commas(i.Polls), i.MiB, (i.MiB-i.WithoutMiB)<<10/int64(i.Polls), i.CPUPercent, i.Seconds)
 	}
 	if r.Presigned {
 		b.WriteString("- Pushes were signed before each round.\n")

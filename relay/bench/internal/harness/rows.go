@@ -15,11 +15,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/load"
 )
 
-// rows lists the measurements in the order of the table, by their names for -only.
-var rows = []struct {
+// row is a measurement, with its name for -only.
+type row struct {
 	name    string
 	measure func(*bench, context.Context) error
-}{
+}
+
+// rows is in the order of the table.
+var rows = []row{
 	{"one", func(b *bench, ctx context.Context) error { return b.push(ctx, "push, 1 per request", b.senders, 1) }},
 	{"batch", func(b *bench, ctx context.Context) error {
 		return b.push(ctx, fmt.Sprintf("push, %d per request", b.batch), b.senders, b.batch)
@@ -30,10 +33,16 @@ var rows = []struct {
 	{"depth", (*bench).deepQueues},
 	{"pull", (*bench).pull},
 	{"poll", (*bench).pollLatency},
-	{"idle", (*bench).idlePolls},
+	{"idle", func(b *bench, ctx context.Context) error {
+		p, c, err := b.startRelay(ctx, "relay", b.binary)
+		if err != nil {
+			return err
+		}
+		return b.idlePolls(ctx, p, c)
+	}},
 }
 
-func rowNames() (names []string) {
+func rowNames(rows []row) (names []string) {
 	for _, r := range rows {
 		names = append(names, r.name)
 	}
@@ -45,13 +54,17 @@ func commas(n int) string { return humanize.Comma(int64(n)) }
 // startRelay runs "relay serve" on the store in b.newDir(), with default settings except
 // for rates and quotas.
 func (b *bench) startRelay(ctx context.Context, name, binary string) (*process, *relayClient, error) {
-	_, env := liftedLimits()
-	p, err := b.start(ctx, name, b.newDir(), env, binary, "relay", "serve", "--port", "0", "--store-dir", b.newDir())
+	p, err := b.serve(ctx, name, binary)
 	if err != nil {
 		return nil, nil, err
 	}
 	c, err := b.connectRelay(ctx, p)
 	return p, c, err
+}
+
+func (b *bench) serve(ctx context.Context, name, binary string, env ...string) (*process, error) {
+	_, limits := liftedLimits()
+	return b.start(ctx, name, b.newDir(), append(limits, env...), binary, "relay", "serve", "--port", "0", "--store-dir", b.newDir())
 }
 
 // startBinaries starts the relay and then the earlier binary, if there is one.
@@ -101,16 +114,19 @@ func (b *bench) cycle(ctx context.Context) error {
 	if err := b.startBinaries(ctx); err != nil {
 		return err
 	}
-	push := func(l load.Latency) load.Quantiles { return l.Push }
-	flags := fmt.Sprintf("--senders %d --targets %[1]d", b.senders)
-	entries := []entry{b.commandEntry("relay", b.running[0], b.binary, push, flags)}
+	entries := []entry{b.cycleEntry("relay", b.running[0], b.binary)}
 	if b.other != "" {
 		// The third entry separates changes in the relay from changes in the client.
 		p := b.running[1]
-		entries = append(entries, b.commandEntry(p.name, p, b.other, push, flags), b.commandEntry(p.name+", current client", p, b.binary, push, flags))
+		entries = append(entries, b.cycleEntry(p.name, p, b.other), b.cycleEntry(p.name+", current client", p, b.binary))
 	}
 	b.report.note("The push, pull and ack rows run each binary's own `agentmbx bench` and show the latency of a push.")
 	return b.compare(ctx, "push, pull and ack", entries)
+}
+
+func (b *bench) cycleEntry(name string, p *process, binary string) entry {
+	push := func(l load.Latency) load.Quantiles { return l.Push }
+	return b.commandEntry(name, p, binary, push, fmt.Sprintf("--senders %d --targets %[1]d", b.senders))
 }
 
 func (b *bench) fullStore(ctx context.Context) error {
@@ -203,17 +219,17 @@ func (b *bench) pollLatency(ctx context.Context) error {
 }
 
 // idlePolls measures the relay while it holds many long polls and receives nothing.
-func (b *bench) idlePolls(ctx context.Context) error {
+func (b *bench) idlePolls(ctx context.Context, p *process, c *relayClient) error {
 	const perHost = 4 // the relay's default limit
-	p, c, err := b.startRelay(ctx, "relay", b.binary)
-	if err != nil {
-		return err
-	}
 	hosts, err := load.NewHosts("waiting-", b.polls/perHost)
 	if err != nil {
 		return err
 	}
 	if err := c.enrol(ctx, hosts); err != nil {
+		return err
+	}
+	without, _, err := memoryOf(p.pid())
+	if err != nil {
 		return err
 	}
 	ramp := min(3*time.Second, b.idle)
@@ -242,6 +258,7 @@ func (b *bench) idlePolls(ctx context.Context) error {
 		if err := b.watchIdle(ctx, p, ramp*4/3); err != nil {
 			return err
 		}
+		b.report.Idle.WithoutMiB = without >> 20
 		for _, h := range hosts {
 			if err := c.pushTo(ctx, 0, h, 1); err != nil {
 				return err

@@ -71,25 +71,29 @@ func Start(t testing.TB) *Server {
 // have the form name=value, and may refer to an entry of files as ../NAME.
 func StartTCP(t testing.TB, files map[string]string, settings ...string) (s *Server, address string) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.Close()
-	s, err = start("", l.Addr().(*net.TCPAddr).Port, files, append([]string{"listen_addresses=127.0.0.1"}, settings...)...)
+	s, address, err := Launch("", files, settings...)
 	usable(t, err)
 	t.Cleanup(func() { s.process.input.Close() })
-	return s, l.Addr().String()
+	return s, address
 }
 
-// Launch starts a server for a program that is not a test. Its data is in a new folder in
+// Launch is [StartTCP] for a program that is not a test. The data is in a new folder in
 // parent, which the user postgres must be able to reach if the program runs as root.
-func Launch(parent string) (*Server, error) { return start(parent, defaultPort, nil) }
+func Launch(parent string, files map[string]string, settings ...string) (s *Server, address string, err error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, "", err
+	}
+	l.Close()
+	s, err = start(parent, l.Addr().(*net.TCPAddr).Port, files, append([]string{"listen_addresses=127.0.0.1"}, settings...)...)
+	return s, l.Addr().String(), err
+}
 
 // Close stops the server and waits until its folder is removed.
-func (s *Server) Close() {
+func (s *Server) Close() error {
 	s.process.input.Close()
 	<-s.process.ended
+	return os.RemoveAll(s.process.dir) // the server's user may not be able to
 }
 
 // ErrNotInstalled means that no PostgreSQL server was found.

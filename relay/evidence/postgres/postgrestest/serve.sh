@@ -19,4 +19,4 @@ shift
 read -r _
 kill $!
 wait
-cd / && rm -rf "$OLDPWD"
+cd / && rm -rf "$OLDPWD" 2>/dev/null
