@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -74,4 +75,39 @@ func rowsRead(t *testing.T, x *tx) (n int64) {
 		t.Error(err)
 	}
 	return n
+}
+
+// A prepared statement keeps the plan that was made when the table was almost empty.
+func TestPruningReadsOnlyWhatItDeletes(t *testing.T) {
+	t.Parallel()
+	server := postgrestest.Shared(t)
+	db := newDatabase(t, server)
+	s, at := open(t, db.direct), time.UnixMilli(1000)
+	add := func(from, to int64) {
+		update(t, s, func(x store.Tx) (err error) {
+			for n := from; n < to && err == nil; n++ {
+				err = errors.Join(
+					x.PutDelivery(store.Delivery{ID: fmt.Sprint(n), Channel: "c", Kind: "k", Alerts: 1, State: "delivered", CreatedAt: at, EndedAt: at}),
+					x.(*tx).InsertEvidence(store.Evidence{
+						ID: n, EventID: [16]byte{byte(n)}, Aggregate: "a", AggregateSeq: 1, Type: "t", Class: "metadata", Resource: "r", ResourceID: "r",
+						ResourceVersion: 1, At: at, AvailableAt: at, State: store.EvidenceDelivered, DeliveredAt: at,
+					}))
+			}
+			return err
+		})
+	}
+	prune := func(x store.Tx) error {
+		before := rowsRead(t, x.(*tx))
+		deliveries, err1 := x.PruneDeliveries(at.Add(time.Hour), 1)
+		events, err2 := x.PruneEvidence(at.Add(time.Hour), 1)
+		if n := rowsRead(t, x.(*tx)) - before; deliveries != 1 || events != 1 || n > 20 {
+			t.Errorf("pruned %d deliveries and %d events, and read %d rows; want 1, 1 and a few", deliveries, events, n)
+		}
+		return errors.Join(err1, err2)
+	}
+	add(1, 2)
+	server.Exec(t, db.direct, "VACUUM ANALYZE")
+	update(t, s, prune)
+	add(2, 100)
+	update(t, s, prune)
 }

@@ -153,8 +153,8 @@ func (t *Tx) PutDelivery(d store.Delivery) error {
 }
 
 func (t *Tx) PruneDeliveries(ended time.Time, limit int) (int64, error) {
-	return t.DropDeliveries(`id IN (SELECT id FROM deliveries INDEXED BY deliveries_ended
-		WHERE state IN ('delivered', 'discarded') AND ended_at < ? ORDER BY ended_at, id LIMIT ?)`, ended, limit)
+	return t.DropDeliveries(t.Conn.in("id", `SELECT id FROM deliveries INDEXED BY deliveries_ended
+		WHERE state IN ('delivered', 'discarded') AND ended_at < ? ORDER BY ended_at, id LIMIT ?`), ended, limit)
 }
 
 // DropDeliveries deletes the alert deliveries that match a condition.

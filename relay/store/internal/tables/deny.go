@@ -63,8 +63,8 @@ func (t *Tx) AddDenial(d store.Denial) error {
 }
 
 func (t *Tx) PruneDenials(ended, added time.Time, limit int) (int64, error) {
-	return t.Conn.Exec(`DELETE FROM deny WHERE id IN
-		(SELECT id FROM deny INDEXED BY deny_until WHERE until < ? AND added_at < ? ORDER BY until, id LIMIT ?)`, ended, added, limit)
+	return t.Conn.Exec("DELETE FROM deny WHERE "+t.Conn.in("id",
+		`SELECT id FROM deny INDEXED BY deny_until WHERE until < ? AND added_at < ? ORDER BY until, id LIMIT ?`), ended, added, limit)
 }
 
 // DenyListColumns are the columns that DenyListOf reads.

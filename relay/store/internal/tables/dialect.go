@@ -35,6 +35,12 @@ func matches(column, value string, args ...any) (string, []any) {
 	return column + " = ?", append(args, value)
 }
 
+// in returns a condition that an indexed column is in the result of a subquery. PostgreSQL
+// would plan IN as a join, which reads the whole table if it was small at the time.
+func (c *Conn) in(column, subquery string) string {
+	return column + c.pick(" IN ("+subquery+")", " = ANY (ARRAY("+subquery+"))")
+}
+
 // larger and smaller return an expression for the maximum and minimum of two others.
 func larger(a, b string) string {
 	return "CASE WHEN " + a + " > " + b + " THEN " + a + " ELSE " + b + " END"

@@ -320,7 +320,7 @@ func (t *Tx) DropEvidence(id int64) error {
 }
 
 func (t *Tx) PruneEvidence(delivered time.Time, limit int) (int64, error) {
-	return t.DropEvidenceWhere(`id IN (SELECT id FROM evidence_outbox WHERE state = 'delivered' AND delivered_at < ? ORDER BY delivered_at, id LIMIT ?)`, delivered, limit)
+	return t.DropEvidenceWhere(t.Conn.in("id", `SELECT id FROM evidence_outbox WHERE state = 'delivered' AND delivered_at < ? ORDER BY delivered_at, id LIMIT ?`), delivered, limit)
 }
 
 // DropEvidenceWhere deletes the events in the outbox that match a condition.

@@ -67,8 +67,8 @@ func (t *Tx) movePublished(from, to wire.PublicKey) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	_, err = t.Conn.Exec(`DELETE FROM published_rotations WHERE rowid IN
-		(SELECT rowid FROM published_rotations WHERE publisher = ? ORDER BY at, rowid LIMIT ? OFFSET ?)`, to, math.MaxInt32, store.MaxPublishedRotations)
+	_, err = t.Conn.Exec("DELETE FROM published_rotations WHERE "+t.Conn.in("rowid",
+		`SELECT rowid FROM published_rotations WHERE publisher = ? ORDER BY at, rowid LIMIT ? OFFSET ?`), to, math.MaxInt32, store.MaxPublishedRotations)
 	return err
 }
 
