@@ -174,3 +174,68 @@ func TestLostCommitsAreReportedOnce(t *testing.T) {
 		})
 	}
 }
+
+// A replica reaches the standby while the primary is down, and must not stay there.
+func TestReplicaLeavesAStandby(t *testing.T) {
+	t.Parallel()
+	primary, url := ownServer(t)
+	standby := primary.StartStandby(t)
+	first, second := primary.Forward(t), standby.Forward(t)
+	r := join(t, postgrestest.At(first.Address()+","+second.Address(), url))
+	primary.Stop(t)
+	eventually(t, "the standby", func() bool { return errors.Is(r.Problem(), errStandby) })
+	if err := readInfo(t.Context(), r); !errors.Is(err, errStandby) {
+		t.Fatalf("got %v; want %v", err, errStandby)
+	}
+	primary.Resume(t)
+	for range r.readerCount + 1 {
+		if err := readInfo(t.Context(), r); err != nil {
+			t.Fatalf("a read after the primary is back: %v", err)
+		}
+	}
+	eventually(t, "recovery", func() bool { return r.Problem() == nil })
+}
+
+// The caller wakes its long polls when Update returns, which is too early for this commit.
+func TestLateCommitWakesLongPolls(t *testing.T) {
+	t.Parallel()
+	server := postgrestest.Shared(t)
+	forwarder, url := server.Forward(t), newDatabase(t, server).direct
+	r := join(t, forwarder.Via(url))
+	pg, err := pgconn.Connect(t.Context(), url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hangUp(pg)
+	exec := func(sql string) (rows int) {
+		results, err := pg.Exec(t.Context(), sql).ReadAll()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return len(results[0].Rows)
+	}
+	// The COMMIT waits for a lock and ignores the driver's cancel request, as a slow disk does.
+	exec(`CREATE FUNCTION ` + schema + `.stall() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN LOOP BEGIN
+			PERFORM pg_advisory_xact_lock(1); RETURN NULL;
+		EXCEPTION WHEN query_canceled OR lock_not_available THEN END; END LOOP; END $$;
+		CREATE CONSTRAINT TRIGGER stall AFTER INSERT ON ` + schema + `.items INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION ` + schema + `.stall();
+		SELECT pg_advisory_lock(1)`)
+	result := make(chan error, 1)
+	go func() {
+		result <- r.Update(t.Context(), func(tx store.Tx) error { tx.(store.SharedTx).Wake(bob); return push("late")(tx) })
+	}()
+	eventually(t, "the COMMIT", func() bool {
+		return exec("SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'") > 0
+	})
+	forwarder.Cut()
+	if err := <-result; !errors.Is(err, store.ErrUnknownOutcome) {
+		t.Fatalf("got %v; want ErrUnknownOutcome", err)
+	}
+	eventually(t, "a new connection", func() bool { _, stable := r.HostVersion(); return stable })
+	exec("SELECT pg_advisory_unlock(1)")
+	eventually(t, "the item", func() bool { return len(queued(t, r)) == 1 })
+	r.HostVersion() // waits for a read of the wake-ups
+	if n, _ := r.wakeups(bob); n != 1 {
+		t.Errorf("got %d wake-ups; want 1", n)
+	}
+}

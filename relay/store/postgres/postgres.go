@@ -52,7 +52,7 @@ type Store struct {
 	config    *pgconn.Config
 	direct    *pgconn.Config
 	key       wire.PublicKey
-	id        int64 // of this process, in wake-ups
+	id        atomic.Int64 // marks the wake-ups that this process reports itself
 	log       *slog.Logger
 	committed func(sqlite.Commit)
 
@@ -123,9 +123,10 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		url: o.URL, config: &config.Config, direct: &direct.Config, key: o.Key, id: rand.Int64(), log: o.Log, committed: o.Committed,
+		url: o.URL, config: &config.Config, direct: &direct.Config, key: o.Key, log: o.Log, committed: o.Committed,
 		readers: sqlitefile.NewPool[*viewer](readers), readerCount: readers, calls: make(chan *call), retry: make(chan struct{}, 1),
 	}
+	s.id.Store(rand.Int64())
 	s.closing, s.stop = context.WithCancel(context.Background())
 	s.watcher = newWatcher(s)
 	for range readers {

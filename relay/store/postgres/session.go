@@ -181,6 +181,9 @@ func (s *session) roundTrip(queue []request, first bool) error {
 		atCommit, refused, err = s.pipeline(ctx, queue)
 	}
 	if err == nil {
+		if errors.Is(refused, errStandby) || errors.Is(refused, errRewound) {
+			s.close() // the URL may lead to another server by now
+		}
 		return refused
 	}
 	timedOut := ctx.Err() != nil && serverError(err) == nil

@@ -39,8 +39,8 @@ func (s *Store) sendWakeups(c *session, commit int64, t *tx) {
 		}
 	}
 	c.add(`INSERT INTO wakeups VALUES (?, ?, ?, ?) ON CONFLICT (slot) DO UPDATE SET n = excluded.n, stamp = excluded.stamp, hosts = excluded.hosts`,
-		[]driver.Value{commit % ringSize, commit, s.id, hosts}, nil)
-	c.add("SELECT pg_notify('"+channel+"', ?)", []driver.Value{s.id}, nil)
+		[]driver.Value{commit % ringSize, commit, s.id.Load(), hosts}, nil)
+	c.add("SELECT pg_notify('"+channel+"', ?)", []driver.Value{s.id.Load()}, nil)
 }
 
 // watcher reads the state and the wake-ups for a replica. Everything that asks for a read
@@ -144,17 +144,18 @@ func (w *watcher) run() {
 // read reports the wake-ups since the last read. A later commit overwrites a slot only
 // after ringSize others, so reading at most half of the ring misses nothing.
 func (w *watcher) read() (st state, err error) {
+	id := w.store.id.Load()
 	w.session.begin("")
 	w.store.readState(w.session, &st, func() error { return w.store.refuseRewound(st) })
 	results, err := w.session.Query(tables.Statement{
 		Query: `SELECT n, hosts FROM generate_series(CAST(?1 AS bigint) + 1, least((SELECT commits FROM writer WHERE one), ?1 + ?2 / 2)) g
 			JOIN wakeups ON slot = g % ?2 AND n = g WHERE stamp <> ?3`,
-		Args: []driver.Value{w.through, int64(ringSize), w.store.id},
+		Args: []driver.Value{w.through, int64(ringSize), id},
 	})
 	if err != nil {
 		return st, err
 	}
-	all := st.commits-w.through > ringSize/2 || st.commits < w.through
+	all := st.commits-w.through > ringSize/2 || st.commits < w.through || id != w.store.id.Load()
 	var hosts []wire.PublicKey
 	for _, r := range results[0] {
 		if r.Int(0) <= st.commits {
@@ -216,9 +217,9 @@ func (w *watcher) listen() {
 
 // receive listens until the connection fails.
 func (w *watcher) receive(ctx context.Context) error {
-	config, own := w.store.direct.Copy(), strconv.FormatInt(w.store.id, 10)
+	config := w.store.direct.Copy()
 	config.OnNotification = func(_ *pgconn.PgConn, n *pgconn.Notification) {
-		if n.Payload != own {
+		if n.Payload != strconv.FormatInt(w.store.id.Load(), 10) {
 			w.ask()
 		}
 	}

@@ -293,6 +293,11 @@ func (w *writer) commit() error {
 		w.store.sendWakeups(w.session, st.commits, w.tx)
 		began := time.Now()
 		err := w.session.commit()
+		if errors.Is(err, store.ErrUnknownOutcome) {
+			// It may commit after the callers have woken their polls, so the watcher must
+			// treat it as another process's.
+			w.store.id.Store(rand.Int64())
+		}
 		if w.synced = time.Since(began); err != nil {
 			return err
 		}
