@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -56,8 +57,20 @@ const beginWrite = "BEGIN ISOLATION LEVEL READ COMMITTED"
 
 // snapshot runs fn on one snapshot of the store, with its own connection.
 func (s *Store) snapshot(ctx context.Context, fn func(c *pgx.Conn) error) error {
+	return s.limitedSnapshot(ctx, idleCopy, fn)
+}
+
+// limitedSnapshot has the server end the snapshot if the process neither sends nor reads
+// for the given time. Every commit gets slower while an old snapshot is open.
+func (s *Store) limitedSnapshot(ctx context.Context, idle time.Duration, fn func(c *pgx.Conn) error) error {
 	return withConn(ctx, s.url, func(c *pgx.Conn) error {
-		return inTransaction(ctx, c, beginSnapshot, func() error { return fn(c) })
+		return inTransaction(ctx, c, beginSnapshot, func() error {
+			if _, err := c.Exec(ctx, fmt.Sprintf("SELECT set_config('idle_in_transaction_session_timeout', '%d', true), set_config('tcp_user_timeout', '%[1]d', true)",
+				idle.Milliseconds())); err != nil {
+				return err
+			}
+			return fn(c)
+		})
 	})
 }
 

@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
 func TestLostCommitResponse(t *testing.T) {
@@ -106,6 +108,23 @@ func TestWriterFrozenInARoundTripIsEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	update(t, other, push("other"))
+}
+
+func TestFrozenBackupLosesItsSnapshot(t *testing.T) {
+	t.Parallel()
+	s := open(t, sharedURL(t))
+	err := s.limitedSnapshot(t.Context(), 50*time.Millisecond, func(*pgx.Conn) error {
+		eventually(t, "the end of the snapshot", func() bool {
+			return !view(t, s, func(r store.Reader) (bool, error) {
+				return r.(reader).Conn.One(func(tables.Row) {}, `SELECT 1 FROM pg_stat_activity
+					WHERE datname = current_database() AND application_name = 'agentmbx relay copy'`)
+			})
+		})
+		return nil
+	})
+	if !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("got %v; want ErrUnavailable", err)
+	}
 }
 
 func rewinds(t *testing.T, s store.Store) int {

@@ -16,7 +16,9 @@ const (
 	// lockWait is how long a writer waits for the lock before it looks for such a process.
 	lockWait = 4 * time.Second
 	// idleReader is how long a frozen process can hold a snapshot, which delays vacuuming.
-	idleReader    = time.Minute
+	idleReader = time.Minute
+	// idleCopy is idleReader for a backup, which may pause to sync a large file.
+	idleCopy      = 5 * time.Minute
 	statementTime = 25 * time.Second
 	roundTripTime = statementTime + 5*time.Second
 )
