@@ -16,7 +16,8 @@ func source(c *pgx.Conn) dump.Source {
 		if t.Name == dump.Sequences {
 			return exportSequences(ctx, c, each)
 		}
-		rows, _ := c.Query(ctx, t.Query()) // rows.Err returns the error
+		// This mode gets binary values, half the size of hex. rows.Err returns any error.
+		rows, _ := c.Query(ctx, t.Query(), pgx.QueryExecModeDescribeExec)
 		defer rows.Close()
 		row := make(dump.Row, len(t.Columns))
 		for rows.Next() {

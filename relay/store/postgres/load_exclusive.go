@@ -95,9 +95,10 @@ func (t *Transfer) RestoredPaths(ctx context.Context) (map[string]time.Time, err
 }
 
 // Now returns the database's time.
-func (t *Transfer) Now(ctx context.Context) (now time.Time, err error) {
-	err = t.c.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&now)
-	return now, err
+func (t *Transfer) Now(ctx context.Context) (time.Time, error) {
+	var millis int64
+	err := t.c.QueryRow(ctx, "SELECT "+nowMillis).Scan(&millis)
+	return time.UnixMilli(millis), err
 }
 
 // Beat sets the heartbeat to the database's time, so that a start soon after the commit

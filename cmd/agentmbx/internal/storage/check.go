@@ -23,7 +23,7 @@ func Check(ctx context.Context, s config.Settings) error {
 		return err
 	}
 	key, keyErr := peekKey(s, exists || s.RestoreFrom != "")
-	switch {
+	switch migrated := checkMigrated(s.StoreDir); {
 	case exists:
 		var bound string
 		bound, err = peekFingerprint(ctx, s.StoreDir)
@@ -32,6 +32,8 @@ func Check(ctx context.Context, s config.Settings) error {
 		} else if !key.IsZero() && bound != "" && key.Fingerprint() != bound {
 			keyErr = fmt.Errorf("the store belongs to the relay key %s, not %s: check MBX_RELAY_KEY and relay.key", bound, key.Fingerprint())
 		}
+	case migrated != nil:
+		err = migrated
 	case s.RestoreFrom == "" && !s.RestoreIfEmpty:
 		err = errors.Join(sqlite.CutImport(s.StoreDir), backup.CutRestore(s.StoreDir), checkLostStore(ctx, s, key))
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -45,8 +46,11 @@ func inDatabase(ctx context.Context, s config.Settings, fn func(*database) error
 		defer func() { _ = db.lock.Release() }() // its file is removed anyway
 		return fn(db)
 	})
-	if errors.Is(err, postgres.ErrLive) {
+	switch {
+	case errors.Is(err, postgres.ErrLive):
 		return cmdutil.Refused(fmt.Errorf("RELAY_RUNNING: %w", err))
+	case errors.Is(err, store.ErrUnknownOutcome):
+		return fmt.Errorf("%w; the change was made in full or not at all: run the command again", err)
 	}
 	return err
 }

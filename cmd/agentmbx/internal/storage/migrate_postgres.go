@@ -32,9 +32,6 @@ func (m *migration) toPostgres(ctx context.Context) error {
 	if m.DryRun {
 		return nil
 	}
-	if err := m.Step("committed"); err != nil {
-		return err
-	}
 	if err := m.archiveMigrated(); err != nil {
 		return err
 	}
@@ -68,10 +65,8 @@ func (m *migration) findSource() (string, error) {
 
 // load copies source into the database and renames it. The caller commits.
 func (m *migration) load(ctx context.Context, db *database, source string, began time.Time) error {
-	resumed := source == m.path(outgoingFile)
-	notEmpty := cmdutil.Refused(fmt.Errorf("the PostgreSQL database already has a store: to migrate %s, set %s to an empty database", source, config.EnvDatabaseURL))
-	if db.Exists() && !resumed {
-		return notEmpty
+	if db.Exists() && source != m.path(outgoingFile) {
+		return cmdutil.Refused(fmt.Errorf("the PostgreSQL database already has a store: to migrate %s, set %s to an empty database", source, config.EnvDatabaseURL))
 	}
 	path, err := m.readable(db, source)
 	if sqlite.Damaged(err) {
@@ -86,7 +81,8 @@ func (m *migration) load(ctx context.Context, db *database, source string, began
 	if db.Exists() {
 		loaded, err := db.Info(ctx)
 		if err == nil && loaded.Epoch != in.Epoch {
-			return notEmpty
+			return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL has another epoch than %s, which an interrupted migration left: if the relay has run on PostgreSQL since, move that file away; if not, check %s",
+				source, config.EnvDatabaseURL))
 		}
 		m.result.Resumed, m.result.KeepsEpoch = true, relay.KeepsEpoch(loaded.Heartbeat, began)
 		return err

@@ -35,9 +35,6 @@ func (m *migration) toSQLite(ctx context.Context) error {
 	}); err != nil || m.DryRun {
 		return err
 	}
-	if err := m.Step("committed"); err != nil {
-		return err
-	}
 	if err := m.archiveMigrated(); err != nil {
 		return err
 	}

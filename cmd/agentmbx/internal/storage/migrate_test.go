@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
@@ -70,13 +71,22 @@ func TestMigrateDryRunChangesNothing(t *testing.T) {
 }
 
 func TestMigrateResumesAfterAnyStep(t *testing.T) {
-	for _, step := range []string{"copied", "renamed", "committed"} {
+	for _, step := range []string{"copied", "renamed", "lost commit"} {
 		t.Run(step, func(t *testing.T) {
 			r := newFixtureRelay(t)
 			want, stopped := r.upgradedRows(), errors.New("stopped")
+			network := postgrestest.Shared(t).Forward(t)
+			r.s.DatabaseURL = network.Via(r.s.DatabaseURL)
 			for _, to := range []string{ToPostgres, ToSQLite} {
-				err := r.tryMigrate(MigrateOptions{To: to, Step: func(name string) error { return map[string]error{step: stopped}[name] }})
-				if !errors.Is(err, stopped) {
+				err := r.tryMigrate(MigrateOptions{To: to, Step: func(name string) error {
+					if name == step {
+						return stopped
+					} else if name == "renamed" {
+						network.LoseResponse("COMMIT")
+					}
+					return nil
+				}})
+				if !errors.Is(err, stopped) && !errors.Is(err, store.ErrUnknownOutcome) {
 					t.Fatalf("to %s: got %v", to, err)
 				}
 				if r.hasDatabase() && r.startSQLite() == nil {
@@ -85,7 +95,7 @@ func TestMigrateResumesAfterAnyStep(t *testing.T) {
 				if step != "copied" {
 					r.wantError(r.startSQLite(), cmdutil.CodeRefused, "migrate --to")
 				}
-				if result := r.migrate(to); result.Resumed != (step == "committed") {
+				if result := r.migrate(to); result.Resumed != (step == "lost commit") {
 					t.Errorf("to %s: got %+v", to, result)
 				}
 			}
