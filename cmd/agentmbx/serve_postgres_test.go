@@ -211,6 +211,22 @@ func TestPostgresEmptyDatabaseIsRefused(t *testing.T) {
 	runProgram(t, d.env("RAILWAY_SERVICE_NAME=relay", "TMPDIR="+t.TempDir()), "relay", "serve", "--port", "0", "--bind", "127.0.0.1").want(t, 3, "MBX_RELAY_INIT")
 }
 
+func TestPostgresConcurrentStartsRestoreOnce(t *testing.T) {
+	t.Parallel()
+	d, old, dir := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir(), t.TempDir()
+	newClient("studio").enrol(t, serve(t, old, "MBX_RELAY_KEY="+d.key).url)
+	file := filepath.Join(t.TempDir(), "relay.backup")
+	runProgram(t, nil, "relay", "backup", file, "--store-dir", old).want(t, 0, "")
+	one, awaitOne := d.start(dir, "MBX_RELAY_RESTORE_FROM="+file)
+	two, awaitTwo := d.start(dir, "MBX_RELAY_RESTORE_FROM="+file)
+	awaitOne()
+	awaitTwo()
+	if log := d.run(dir, "relay", "log", "--op", "restore").out; one.epoch != two.epoch || strings.Count(log, "\n") != 1 {
+		t.Errorf("got epochs %s and %s, and\n%swant one epoch and one restore", one.epoch, two.epoch, log)
+	}
+	d.run(dir, "relay", "admin", "enrolments").want(t, 0, "studio")
+}
+
 // Consecutive requests go to different replicas, as they do behind a load balancer.
 func TestPostgresAdminAPIThroughAnyReplica(t *testing.T) {
 	t.Parallel()
