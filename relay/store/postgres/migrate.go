@@ -55,9 +55,11 @@ func lockMigration(ctx context.Context, c *pgx.Conn) error {
 // prepare checks the server and the store, and creates or upgrades the store.
 func prepare(ctx context.Context, c *pgx.Conn, o Options) error {
 	var version int
-	err := inTransaction(ctx, c, beginSnapshot, func() (err error) {
-		if err = checkServer(ctx, c, o); err == nil {
-			version, err = checkStore(ctx, c, o)
+	checking, cancel := context.WithTimeout(ctx, roundTripTime)
+	defer cancel()
+	err := inTransaction(checking, c, beginSnapshot, func() (err error) {
+		if err = checkServer(checking, c, o); err == nil {
+			version, err = checkStore(checking, c, o)
 		}
 		return err
 	})

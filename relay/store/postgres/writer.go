@@ -26,8 +26,11 @@ type call struct {
 	done  chan struct{}
 }
 
-// groupCalls is the most calls in one commit.
-const groupCalls = 256
+// A commit takes no more calls once it has this many, or this many bytes of mail.
+const (
+	groupCalls = 256
+	groupBytes = 4 << 20
+)
 
 // Update implements [store.Store].
 func (s *Store) Update(ctx context.Context, fn func(store.Tx) error) error {
@@ -137,56 +140,56 @@ func (w *writer) transact(calls []*call) error {
 	return w.finish(calls)
 }
 
-// finish runs calls in the open transaction, commits it and sets each call's result. It
-// returns the error of the database, if there was one.
+// finish runs calls in the open transaction, and in further ones if they do not fit. It
+// sets each call's result, and returns the error of the database, if there was one.
 func (w *writer) finish(calls []*call) error {
-	spoiler, err := w.runAll(calls)
-	if spoiler == nil && err == nil {
-		if err = w.commit(); err == nil {
-			return nil
-		}
+	ran, spoiled, err := w.runGroup(calls)
+	if !spoiled && err == nil {
+		err = w.commit()
 	}
-	w.abort()
+	if spoiled || err != nil {
+		w.abort()
+	}
+	group, rest := calls[:ran], calls[ran:]
 	switch {
+	case spoiled: // the last call keeps its error
+		rest = slices.Concat(group[:ran-1], rest)
 	case err == nil:
-		if rest := slices.DeleteFunc(slices.Clone(calls), func(c *call) bool { return c == spoiler }); len(rest) > 0 {
-			return w.transact(rest)
-		}
-	case isOutage(err) || len(calls) <= 1:
-		fail(calls, err)
+	case len(group) == 1 && errors.Is(group[0].err, err): // keep what the call added to it
+	case len(group) <= 1 || isOutage(err):
+		fail(group, err)
 	default: // writes are sent late, so the error may be any call's
-		for i := range calls {
-			if err = w.transact(calls[i : i+1]); isOutage(err) {
-				fail(calls[i+1:], fmt.Errorf("%w: an earlier write failed", store.ErrUnavailable))
-				break
-			}
+		for ; len(group) > 0 && !isOutage(err); group = group[1:] {
+			err = w.transact(group[:1])
 		}
+		rest = slices.Concat(group, rest)
+	}
+	switch {
+	case len(rest) == 0:
+	case isOutage(err):
+		fail(rest, unavailable("an earlier write failed"))
+	default:
+		return cmp.Or(w.transact(rest), err)
 	}
 	return err
 }
 
-// runAll stops at a statement that fails, or at a call that fails after writing.
-func (w *writer) runAll(calls []*call) (spoiler *call, err error) {
+// runGroup runs calls until the group is full, a statement fails, or a call spoils the
+// transaction by failing after a write. A failed prefetch counts as having run them all.
+func (w *writer) runGroup(calls []*call) (ran int, spoiled bool, err error) {
 	if err := w.prefetch(calls); err != nil {
-		return nil, err
+		return len(calls), false, err
 	}
-	for _, c := range calls {
+	for ; ran < len(calls) && !spoiled && w.conn.Failed == nil && w.tx.Inserted < groupBytes; ran++ {
+		c, writes := calls[ran], w.conn.Writes
 		if c.term != 0 && c.term != w.state.lease.Term {
 			c.err = store.ErrNotLeader
 			continue
 		}
-		writes := w.conn.Writes
 		c.err = w.tx.Call(func() error { return c.fn(w.tx) })
-		switch {
-		case w.conn.Failed != nil && errors.Is(c.err, w.conn.Failed):
-			return nil, c.err
-		case w.conn.Failed != nil: // the call ignored the error
-			return nil, w.conn.Failed
-		case c.err != nil && w.conn.Writes != writes:
-			return c, nil
-		}
+		spoiled = c.err != nil && w.conn.Writes != writes && w.conn.Failed == nil
 	}
-	return nil, nil
+	return ran, spoiled, w.conn.Failed
 }
 
 func (w *writer) prefetch(calls []*call) error {
@@ -210,6 +213,12 @@ func (w *writer) begin() error {
 		w.endFrozenHolder()
 		err = w.lock()
 	}
+	m := w.store.member.Load()
+	if err == nil && m != nil && w.state.rewound() != "" { // the connection may be to a former primary
+		w.abort()
+		w.session.close()
+		err = w.lock()
+	}
 	if err != nil {
 		return err
 	}
@@ -220,7 +229,7 @@ func (w *writer) begin() error {
 	w.tx.Begin()
 	w.conn.Failed, w.conn.Writes, w.tx.wokeAll = nil, 0, false
 	clear(w.tx.woken)
-	if m := w.store.member.Load(); m != nil && w.state.rewound() != "" {
+	if m != nil && w.state.rewound() != "" {
 		return w.recover(m)
 	}
 	return nil

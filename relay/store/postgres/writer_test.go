@@ -89,6 +89,25 @@ func TestFailingCallsDoNotAffectTheirGroup(t *testing.T) {
 	}
 }
 
+func TestLargeGroupsAreSplit(t *testing.T) {
+	t.Parallel()
+	s := open(t, sharedURL(t))
+	var group []*call
+	for i := range 5 {
+		group = append(group, &call{fn: func(tx store.Tx) error {
+			_, err := tx.Insert(storetest.Mail(bob, alice, fmt.Sprint(i), groupBytes/2))
+			return err
+		}})
+	}
+	w := newWriter(s, func() int64 { return 0 })
+	defer w.session.close()
+	queued(t, s)
+	before := s.seen.Load()
+	if err := w.transact(group); err != nil || s.seen.Load()-before != 3 || len(queued(t, s)) != 5 {
+		t.Errorf("got %v, %d commits and items %q; want 3 commits and 5 items", err, s.seen.Load()-before, queued(t, s))
+	}
+}
+
 func TestLongPagesAndLists(t *testing.T) {
 	t.Parallel()
 	s := open(t, sharedURL(t))
