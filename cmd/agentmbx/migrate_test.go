@@ -1,11 +1,13 @@
 package main
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 )
 
@@ -61,4 +63,45 @@ func TestMigrateAndLoseTheDatabase(t *testing.T) {
 	r.env = withoutDatabase
 	r.serve()
 	wantServed(2)
+}
+
+func TestPostgresConcurrentStartsRestoreFromTheBucketOnce(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.push()
+	r.backup()
+	r.revoke("alpha")
+	r.awaitRecord()
+	r.loseVolume()
+
+	d := databaseRelay{t: t, url: pgtest.URL(t)}
+	r.env = append(r.env, "MBX_RELAY_DATABASE_URL="+d.url)
+	var replicas []*process
+	var waits []func()
+	for _, dir := range []string{r.dir, r.dir, t.TempDir()} {
+		p, wait := d.start(dir, append(r.env, "MBX_RELAY_DIR="+dir)...)
+		replicas, waits = append(replicas, p), append(waits, wait)
+	}
+	for i, wait := range waits {
+		wait()
+		if r.process = replicas[i]; r.epoch != replicas[0].epoch {
+			t.Errorf("got epochs %s and %s; want one", replicas[0].epoch, r.epoch)
+		}
+		r.wantKeptOut(r.alpha)
+	}
+	if log, items := r.run("log", "--op", "restore").out, r.status().Totals.Items; strings.Count(log, "\n") != 1 || items != 1 {
+		t.Errorf("got %d items and\n%swant one item and one restore", items, log)
+	}
+}
+
+func TestPostgresNewerSchemaIsRefused(t *testing.T) {
+	t.Parallel()
+	d, dir := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir()
+	d.serve(dir)
+	file := filepath.Join(t.TempDir(), "relay.backup")
+	d.run(dir, "relay", "backup", file).want(t, 0, "")
+	postgrestest.Shared(t).Exec(t, d.url, "UPDATE agentmbx_relay.writer SET version = version + 1")
+	for _, command := range []string{"serve --port 0", "status", "admin queues", "backup", "rotate-epoch", "rekey", "migrate --to sqlite", "restore --force " + file} {
+		d.run(t.TempDir(), strings.Fields("relay "+command)...).want(t, cmdutil.CodeRefused, "run the newer binary")
+	}
 }

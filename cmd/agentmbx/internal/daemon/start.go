@@ -205,6 +205,11 @@ func holds(err error, platform bool) (why string, hold bool) {
 // bringUp opens the store and makes all that serves it. What it began is undone
 // when it fails.
 func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, err error) {
+	if b.s.DatabaseURL != "" && b.s.StoreDir != b.read.StoreDir {
+		if err := storage.CheckUnwritableFolder(ctx, b.read); err != nil {
+			return nil, err
+		}
+	}
 	st, key, source, err := storage.Open(ctx, b.env, b.s, b.front.Say, b.watching.committed(), log)
 	if err != nil {
 		return nil, err

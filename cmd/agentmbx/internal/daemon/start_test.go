@@ -23,6 +23,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -127,4 +128,26 @@ func TestOtherKeyIsToldOnce(t *testing.T) {
 			t.Errorf("got it told %d times in a minute; want once\n%s", n, out.String())
 		}
 	})
+}
+
+// A replica that cannot write to its folder uses a temporary one, which shows no sign of
+// the relay's earlier store.
+func TestTemporaryFolderDoesNotHideAStore(t *testing.T) {
+	key, err := wire.GenerateKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	url, log := pgtest.URL(t), slog.New(slog.DiscardHandler)
+	for file, want := range map[string]string{sqlite.FileName: "migrate --to postgres", "backups/relay.db": "there is a backup"} {
+		read := config.Settings{StoreDir: t.TempDir(), DatabaseURL: url, Key: key.Seed()}
+		path := filepath.Join(read.StoreDir, file)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("mail"), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		b := &starter{s: read, read: read, log: log, door: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
+		b.s.StoreDir = t.TempDir()
+		if _, err := b.bringUp(t.Context(), log); cmdutil.ExitCode(err) != cmdutil.CodeRefused || !strings.Contains(err.Error(), want) {
+			t.Errorf("with %s: got %v; want a refusal with %q", file, err, want)
+		}
+	}
 }

@@ -126,10 +126,9 @@ func (show showProgress) stage(name string) func(done, total int64) {
 // lost store with an empty one. Of several concurrent starts, only one restores. It
 // reports whether the caller may create a store.
 func prepareDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, key wire.PrivateKey, say func(string), log *slog.Logger) (create bool, err error) {
-	if s.RestoreFrom == "" {
-		if exists, err := postgres.Exists(ctx, s.DatabaseURL); exists || err != nil {
-			return false, err
-		}
+	// The lock below has no time limit, so a start that has nothing to do must not take it.
+	if ready, err := isPrepared(ctx, s, log); ready || err != nil {
+		return false, err
 	}
 	if err := sqlite.MakeFolder(s.StoreDir); err != nil {
 		return false, err
@@ -147,17 +146,21 @@ func prepareDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	if !errors.Is(err, postgres.ErrLive) {
 		return create, err
 	}
-	if s.RestoreFrom == "" { // another replica created the store meanwhile
-		return false, nil
-	}
-	var done map[string]time.Time
-	if err := viewDatabase(ctx, s, func(st *postgres.Store) (err error) { done, err = st.RestoredPaths(ctx); return err }); err != nil {
+	// Another replica may have created or restored the store meanwhile.
+	if ready, err := isPrepared(ctx, s, log); ready || err != nil {
 		return false, err
 	}
-	if restoredBefore(done, s.RestoreFrom, log) {
-		return false, nil
-	}
 	return false, fmt.Errorf("MBX_RELAY_RESTORE_FROM: %w", err)
+}
+
+// isPrepared reports whether the database has a store, and no restore is pending.
+func isPrepared(ctx context.Context, s config.Settings, log *slog.Logger) (bool, error) {
+	if exists, err := postgres.Exists(ctx, s.DatabaseURL); !exists || s.RestoreFrom == "" {
+		return exists, err
+	}
+	var done map[string]time.Time
+	err := viewDatabase(ctx, s, func(st *postgres.Store) (err error) { done, err = st.RestoredPaths(ctx); return err })
+	return err == nil && restoredBefore(done, s.RestoreFrom, log), err
 }
 
 // viewDatabase runs fn on the store in PostgreSQL, whatever its key.

@@ -129,12 +129,18 @@ func (r *fixtureRelay) hasDatabase() bool {
 	return exists
 }
 
-func (r *fixtureRelay) execSQL(query string) {
+// connect returns a connection that lasts until the end of the test.
+func (r *fixtureRelay) connect() *pgx.Conn {
 	r.t.Helper()
 	c, err := pgx.Connect(r.t.Context(), r.s.DatabaseURL)
 	r.check(err)
-	defer c.Close(r.t.Context())
-	_, err = c.Exec(r.t.Context(), query)
+	r.t.Cleanup(func() { _ = c.Close(r.t.Context()) })
+	return c
+}
+
+func (r *fixtureRelay) execSQL(query string) {
+	r.t.Helper()
+	_, err := r.connect().Exec(r.t.Context(), query)
 	r.check(err)
 }
 

@@ -151,3 +151,38 @@ func TestRekeyDatabase(t *testing.T) {
 		t.Errorf("restore a backup from before the rekey: got %v and %+v", err, r.info())
 	}
 }
+
+// A replica that froze with the write lock of a restore would stall all others.
+func TestStartAfterARestoreTakesNoLock(t *testing.T) {
+	r := newFixtureRelay(t)
+	r.s.RestoreFrom = r.backup()
+	_, err := r.start(t.TempDir())
+	r.check(err)
+	r.execSQL("DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET default_transaction_read_only = on', current_database()); END $$")
+	if create, err := r.start(t.TempDir()); create || err != nil {
+		t.Errorf("got %v, %v; want a start that only reads", create, err)
+	}
+}
+
+// Such a restore would not merge the revocations of the relay's real store.
+func TestRestoreRefusesTheUnusedBackend(t *testing.T) {
+	r := newFixtureRelay(t)
+	withoutURL := *r
+	withoutURL.s.DatabaseURL = ""
+	refused := func(r *fixtureRelay, text string) {
+		t.Helper()
+		_, err := r.restore(r.backup(), RestoreOptions{})
+		r.wantError(err, cmdutil.CodeRefused, text)
+		_, err = r.restore(r.backup(), RestoreOptions{Force: true, DryRun: true})
+		r.check(err)
+	}
+	refused(r, "migrate --to postgres")
+	r.migrate(ToPostgres)
+	refused(&withoutURL, "was migrated to PostgreSQL")
+	r.migrate(ToSQLite)
+	_, err := withoutURL.restore(r.backup(), RestoreOptions{DryRun: true})
+	r.check(err)
+	elsewhere := r.s
+	elsewhere.StoreDir, elsewhere.Key = t.TempDir(), r.key.Seed()
+	r.wantError(Restore(t.Context(), silent, elsewhere, r.backup(), RestoreOptions{}, func(backup.RestoreReceipt) error { return nil }), cmdutil.CodeRefused, "was migrated to SQLite")
+}

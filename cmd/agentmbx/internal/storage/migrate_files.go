@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -22,6 +24,9 @@ const (
 	outgoingFile = sqlite.FileName + ".to-postgres" // was relay.db, and becomes migratedFile
 	migratedFile = sqlite.FileName + ".migrated"
 	incomingFile = sqlite.FileName + ".from-postgres" // becomes relay.db
+	// incomingSource has the name that the run which wrote incomingFile gave the schema.
+	// Only if that schema exists did the run commit.
+	incomingSource = incomingFile + ".source"
 )
 
 // checkInterrupted refuses a folder that has the file of an unfinished migration, except
@@ -47,19 +52,72 @@ func checkMigrated(dir string) error {
 // checkEmptyDatabase refuses to create a store in PostgreSQL if the relay may have one
 // elsewhere.
 func checkEmptyDatabase(ctx context.Context, s config.Settings, db *database) error {
+	if err := checkOtherBackend(ctx, s, db); err != nil || s.RestoreIfEmpty || s.RestoreFrom != "" {
+		return err
+	}
+	return checkFirstStart(s)
+}
+
+// CheckUnwritableFolder refuses to fill an empty database if the store's folder shows that
+// the relay has had a store. It is for a replica that passes another folder to [Open].
+func CheckUnwritableFolder(ctx context.Context, s config.Settings) error {
+	if info, err := os.Stat(s.StoreDir); err != nil || !info.IsDir() {
+		return nil
+	}
+	if exists, err := postgres.Exists(ctx, s.DatabaseURL); err != nil {
+		return databaseError(err)
+	} else if exists {
+		return nil
+	}
+	if err := checkNoStoreFile(s); errors.Is(err, fs.ErrPermission) {
+		return cmdutil.Refused(fmt.Errorf("the PostgreSQL database has no store, and %s may have one: %w: give this user access to the folder, or set MBX_RELAY_DIR to another", s.StoreDir, err))
+	} else if err != nil || s.RestoreIfEmpty || s.RestoreFrom != "" {
+		return err
+	}
+	key, err := peekKey(s, true)
+	if err != nil {
+		return WithExitCode(err)
+	}
+	return cmp.Or(checkFirstStart(s), checkLostStore(ctx, s, key))
+}
+
+// checkOtherBackend refuses a backend without a store if the other one has the relay's
+// store. db is nil for SQLite.
+func checkOtherBackend(ctx context.Context, s config.Settings, db *database) error {
+	if db == nil {
+		if exists, err := sqlite.Exists(s.StoreDir); exists || err != nil {
+			return nil // the caller reports a store that cannot be examined
+		}
+		return checkMigrated(s.StoreDir)
+	}
+	if db.Exists() {
+		return nil
+	}
+	if err := checkNoStoreFile(s); err != nil {
+		return err
+	}
+	schema, err := db.SetAsideSchema(ctx)
+	if err != nil || schema == "" {
+		return err
+	}
+	return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL was migrated to SQLite: unset %s, or bring it back with agentmbx relay migrate --to postgres; to start another relay here, drop the schema %s",
+		config.EnvDatabaseURL, schema))
+}
+
+// checkNoStoreFile refuses an empty database if the folder has a store.
+func checkNoStoreFile(s config.Settings) error {
 	if exists, err := sqlite.Exists(s.StoreDir); err != nil {
 		return err
 	} else if exists {
 		return cmdutil.Refused(fmt.Errorf("the PostgreSQL database has no store, but %s has one: move it with agentmbx relay migrate --to postgres, or unset %s", s.StoreDir, config.EnvDatabaseURL))
 	}
-	if schema, err := db.SetAsideSchema(ctx); err != nil {
-		return err
-	} else if schema != "" {
-		return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL was migrated to SQLite: unset %s, or bring it back with agentmbx relay migrate --to postgres; to start another relay here, drop the schema %s",
-			config.EnvDatabaseURL, schema))
-	}
-	if err := checkInterrupted(s.StoreDir, ""); err != nil || s.Platform.Init || s.RestoreIfEmpty || s.RestoreFrom != "" {
-		return err
+	return checkInterrupted(s.StoreDir, "")
+}
+
+// checkFirstStart requires MBX_RELAY_INIT where an empty database may be a lost one.
+func checkFirstStart(s config.Settings) error {
+	if s.Platform.Init {
+		return nil
 	}
 	const next = "check " + config.EnvDatabaseURL + " or restore a backup"
 	if present(filepath.Join(s.StoreDir, migratedFile)) {

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -38,7 +41,10 @@ func (m *migration) toSQLite(ctx context.Context) error {
 	if err := m.archiveMigrated(); err != nil {
 		return err
 	}
-	return m.rename(m.path(incomingFile), target)
+	if err := m.rename(m.path(incomingFile), target); err != nil {
+		return err
+	}
+	return os.Remove(m.path(incomingSource))
 }
 
 // export copies the store to incomingFile and sets it aside. The caller commits.
@@ -90,6 +96,13 @@ func (m *migration) export(ctx context.Context, db *database) error {
 	if err := m.rename(db.file(), m.path(incomingFile)); err != nil {
 		return err
 	}
+	source, err := owner.CreateTemp(db.scratch, "source")
+	if err != nil {
+		return err
+	}
+	if err := safefile.WriteVia(source, m.path(incomingSource), []byte(schema), true); err != nil {
+		return err
+	}
 	return m.Step("renamed")
 }
 
@@ -101,7 +114,11 @@ func (m *migration) resumeExport(ctx context.Context, db *database) (err error) 
 	if m.result.SetAside == "" {
 		return errEmptyDatabase
 	}
-	if !m.has(incomingFile) {
+	source, err := os.ReadFile(m.path(incomingSource))
+	if err != nil && !isMissing(err) {
+		return err
+	}
+	if !m.has(incomingFile) || string(source) != m.result.SetAside {
 		return cmdutil.Refused(fmt.Errorf("%s was already migrated to SQLite, into another folder: serve that folder", storeInDatabase))
 	}
 	in, err := m.verify(ctx, m.path(incomingFile), m.path(incomingFile))

@@ -183,3 +183,53 @@ func TestMigrateRefusals(t *testing.T) {
 	_, err = Import(t.Context(), silent, r.s, ImportOptions{})
 	r.wantError(err, cmdutil.CodeRefused, "migrate --to postgres")
 }
+
+// The file of a run that never committed lacks what the relay has stored since.
+func TestMigrateDoesNotResumeWithAnOutdatedFile(t *testing.T) {
+	r := newFixtureRelay(t)
+	r.migrate(ToPostgres)
+	stopped := errors.New("stopped")
+	if err := r.tryMigrate(MigrateOptions{To: ToSQLite, Step: func(name string) error {
+		if name == "renamed" {
+			return stopped
+		}
+		return nil
+	}}); !errors.Is(err, stopped) {
+		t.Fatalf("got %v", err)
+	}
+	other := *r
+	other.s.StoreDir, other.s.Key = t.TempDir(), r.key.Seed()
+	other.migrate(ToSQLite)
+
+	r.wantError(r.tryMigrate(MigrateOptions{To: ToSQLite}), cmdutil.CodeRefused, "into another folder")
+	if r.startSQLite() == nil {
+		t.Error("two folders can be served with one epoch")
+	}
+}
+
+// A write that waited for the migration must not succeed in the schema that was set aside.
+func TestWriteDuringMigrateFails(t *testing.T) {
+	r := newFixtureRelay(t)
+	r.migrate(ToPostgres)
+	st, err := OpenForCommand(t.Context(), r.s)
+	r.check(err)
+	defer st.Close()
+	write := func() error {
+		return st.Update(t.Context(), func(tx store.Tx) error { return tx.SetHeartbeat(time.Now()) })
+	}
+	r.check(write()) // prepares the statements
+	c, result := r.connect(), make(chan error, 1)
+	r.check(r.tryMigrate(MigrateOptions{To: ToSQLite, Step: func(name string) (err error) {
+		if name != "renamed" {
+			return nil
+		}
+		go func() { result <- write() }()
+		for waiting := false; !waiting && err == nil && len(result) == 0; {
+			err = c.QueryRow(t.Context(), "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')").Scan(&waiting)
+		}
+		return err
+	}}))
+	if err := <-result; !errors.Is(err, store.ErrGone) {
+		t.Errorf("got %v; want %v", err, store.ErrGone)
+	}
+}

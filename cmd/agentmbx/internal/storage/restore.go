@@ -50,18 +50,25 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	defer finish()
 	r.o.Progress = show
 	var receipt backup.RestoreReceipt
+	restore := func(db *database) (err error) {
+		if r.db = db; !o.Force {
+			if err := checkOtherBackend(ctx, s, db); cmdutil.ExitCode(err) == cmdutil.CodeRefused {
+				return fmt.Errorf("%w; --force restores here without that store's revocations", err)
+			} else if err != nil {
+				return err
+			}
+		}
+		receipt, err = r.restore(ctx, source)
+		return err
+	}
 	var lock *sqlite.Lock
 	if s.DatabaseURL != "" {
-		err = inDatabase(ctx, s, func(db *database) (err error) {
-			r.db = db
-			receipt, err = r.restore(ctx, source)
-			return err
-		})
+		err = inDatabase(ctx, s, restore)
 	} else if lock, err = restoreLock(ctx, s.StoreDir); err != nil {
 		return errors.Join(err, made())
 	} else {
 		r.o.Lock, r.o.HadLock = lock, !lock.Made()
-		receipt, err = r.restore(ctx, source)
+		err = restore(nil)
 	}
 	finish()
 	if err != nil || o.DryRun {

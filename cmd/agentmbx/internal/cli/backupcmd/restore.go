@@ -35,8 +35,9 @@ are bound to the current key. The next start of the relay takes a backup at once
 
 --force is required if the current store is damaged: its readable rows are merged,
 and a warning names each table that could not be read in full. It is also required
-if the store has a fresh heartbeat but never had a lock file. It never overrides a
-running relay, or a store that is only unreachable (its owner, its device).
+if the store has a fresh heartbeat but never had a lock file, or if the relay's store
+is in the other backend (SQLite or PostgreSQL). It never overrides a running relay,
+or a store that is only unreachable (its owner, its device).
 
 With MBX_RELAY_DATABASE_URL, it replaces the store in PostgreSQL, in one transaction.
 Stop every replica first. The store's folder needs space for the backup and for a copy

@@ -33,7 +33,9 @@ store's present fingerprint, or give it with --confirm.
 With MBX_RELAY_DATABASE_URL, stop every replica first and put the new key in
 MBX_RELAY_KEY: none is generated. The store's folder needs space for a copy of the store.
 
-Earlier backups can still be restored. The next start takes a new one.`,
+An earlier backup can still be restored while this store or the bucket has the record
+of the rekey. Otherwise it requires the old key, so keep that as long as its backups.
+The next start takes a new backup.`,
 		Example: `  agentmbx relay rekey --store-dir ./data
   agentmbx relay rekey --store-dir ./data --confirm 1f3a-09bc-77d0-e214 --reason "relay.key was lost"`,
 	}
