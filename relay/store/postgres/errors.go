@@ -36,7 +36,7 @@ var (
 	errStandby  = unavailable("the server is a read-only standby: promote it, or connect to the primary server")
 	errRewound  = unavailable("it may have lost commits, and the epoch is being changed")
 	errLocked   = unavailable("another process has held its write lock for too long, as a restore or a migration does")
-	errGone     = tables.Tag(fmt.Errorf("%w: the schema %s was dropped or moved: put it back, or restore a backup", store.ErrUnavailable, schema), store.ErrGone)
+	errGone     = tables.Tag(fmt.Errorf("%w: the schema %s was dropped or moved: put it back, or stop all replicas and restore a backup", store.ErrUnavailable, schema), store.ErrGone)
 )
 
 func unavailable(why string) error { return fmt.Errorf("%w: %s", store.ErrUnavailable, why) }

@@ -20,7 +20,7 @@ const EnvDatabaseURL = "MBX_RELAY_DATABASE_URL"
 var (
 	// urlParts captures the hosts, the database and the query. net/url cannot parse every
 	// list of hosts.
-	urlParts  = regexp.MustCompile(`^postgres(?:ql)?://(?:[^/?#]*@)?([^/?#@]*)(?:/([^?#@]*))?(?:\?([^#]*))?$`)
+	urlParts  = regexp.MustCompile(`^postgres(?:ql)?://(?:[^/?#@]*@)?([^/?#@]*)(?:/([^?#@]*))?(?:\?([^#]*))?$`)
 	reference = regexp.MustCompile(`\$\{|^\$\w+$`)
 )
 

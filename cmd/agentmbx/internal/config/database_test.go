@@ -47,6 +47,7 @@ func TestDatabaseSettingsRefused(t *testing.T) {
 		{settingsCase{name: "another scheme", env: url("mysql://u:hunter2@db/mail")}, "want postgres://"},
 		{settingsCase{name: "keywords", env: url("host=db password=hunter2")}, "want postgres://"},
 		{settingsCase{name: "raw password", env: url("postgres://u:hunter2/#@db/mail")}, "percent-encoded"},
+		{settingsCase{name: "raw @ in the password", env: url("postgres://u:a@hunter2@db/mail")}, "percent-encoded"},
 		{settingsCase{name: "bad port", env: url("postgres://u:hunter2@db:port/mail")}, EnvDatabaseURL},
 		{settingsCase{name: "bad option", env: url(testDatabaseURL + "?sslmode=hunter2")}, EnvDatabaseURL + " is refused"},
 		{settingsCase{name: "typo", env: map[string]string{"MBX_RELAY_DATABSE_URL": testDatabaseURL}}, "did you mean " + EnvDatabaseURL + "?"},

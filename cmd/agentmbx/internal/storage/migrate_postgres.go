@@ -66,7 +66,7 @@ func (m *migration) findSource() (string, error) {
 // load copies source into the database and renames it. The caller commits.
 func (m *migration) load(ctx context.Context, db *database, source string, began time.Time) error {
 	if db.Exists() && source != m.path(outgoingFile) {
-		return cmdutil.Refused(fmt.Errorf("the PostgreSQL database already has a store: to migrate %s, set %s to an empty database", source, config.EnvDatabaseURL))
+		return cmdutil.Refused(fmt.Errorf("the PostgreSQL database already has a store: to migrate %s, set %s to an empty database; a replica creates a store when it starts, so migrate first", source, config.EnvDatabaseURL))
 	}
 	path, err := m.readable(db, source)
 	if sqlite.Damaged(err) {

@@ -139,7 +139,7 @@ func afterFailedRekey(st *sqlite.Store, dir string) error {
 	return err
 }
 
-var errSameSecret = errors.New("MBX_RELAY_KEY holds the store's present key, and a relay would go on taking that: set it to the new key (agentmbx relay keygen)")
+var errSameSecret = errors.New("MBX_RELAY_KEY holds the store's present key: set it to the new key, from agentmbx relay keygen")
 
 // nextKey finds the key to change to, and says where it is.
 func nextKey(dir, secret, file string, present wire.PublicKey) (key wire.PrivateKey, source string, err error) {
@@ -157,7 +157,7 @@ func nextKey(dir, secret, file string, present wire.PublicKey) (key wire.Private
 		}
 		source = path
 		if secret != "" && inEnv.Public() != key.Public() {
-			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY holds another key than --key, and a relay takes that of MBX_RELAY_KEY: unset one of them"))
+			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY and --key differ, and the relay would use MBX_RELAY_KEY: set it to the new key, or unset one of them"))
 		}
 		if secret != "" {
 			source = "MBX_RELAY_KEY"

@@ -102,7 +102,7 @@ They were refused and stay so.
 
 ` + deedCodes,
 		Example: `  agentmbx relay admin quarantine dismiss 3 4 --yes
-  agentmbx relay admin quarantine dismiss --all --reason "the host was mended" --yes`,
+  agentmbx relay admin quarantine dismiss --all --reason "the host was fixed" --yes`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			for _, a := range args {
 				if _, err := cmdutil.ParseID(a, "a refused push: see agentmbx relay admin quarantine"); err != nil {

@@ -83,7 +83,7 @@ func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
 	var limit int
 	cmd := &cobra.Command{
 		Use:   "show HOST",
-		Short: "Show one queue, and whose mail stands in it",
+		Short: "Show one queue and its senders",
 		Example: `  agentmbx relay admin queues show laptop
   agentmbx relay admin queues show 1f3a-09bc-77d0-e214 --json`,
 		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),

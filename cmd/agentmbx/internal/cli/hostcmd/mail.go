@@ -159,7 +159,7 @@ func NewAck(e cmdutil.Streams) *cobra.Command {
 		Use:   "ack ID",
 		Short: "Mark a message as done with",
 		Long: `Mark a message as done with. Its sender hears of it, with a note and what was
-done. A message is acked once: what was said first stands.`,
+done. A message is acked once: a second ack changes nothing.`,
 		Example: `  agentmbx ack 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB
   agentmbx ack 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --did merged --note "thanks"`,
 		Args: cmdutil.NArgs(1, 1, "the id of a message"),

@@ -99,7 +99,7 @@ func printMigration(out io.Writer, r storage.MigrateResult) error {
 	row("source", "set aside as %s", r.SetAside)
 	switch {
 	case r.To == storage.ToSQLite:
-		row("next", "unset %s and MBX_RELAY_DATABASE_DIRECT_URL, keep the relay key,", config.EnvDatabaseURL)
+		row("next", "unset %s and MBX_RELAY_DATABASE_DIRECT_URL, keep the key in %s,", config.EnvDatabaseURL, r.KeySource)
 		row("", "and run agentmbx relay serve --store-dir %s", r.Dir)
 	case r.KeySource == "MBX_RELAY_KEY":
 		row("next", "run agentmbx relay serve with %s and MBX_RELAY_KEY set", config.EnvDatabaseURL)

@@ -25,10 +25,9 @@ func NewRekey(e cmdutil.Streams) *cobra.Command {
 until its owner confirms the new key; mail waits and nothing is lost. The old key
 is not needed: this is the way on when it is lost.
 
-The new key is the one of MBX_RELAY_KEY when that is another than the store's, or
-of --key, else a new relay.key is made. A relay.key that stood there is kept as
-relay.key.FINGERPRINT.old. The relay has to be stopped. You are asked to type the
-store's present fingerprint, or give it with --confirm.
+The new key comes from MBX_RELAY_KEY or --key. If neither is set, a new relay.key is
+generated. An existing relay.key is kept as relay.key.FINGERPRINT.old. Stop the relay
+first. Type the store's current fingerprint when asked, or give it with --confirm.
 
 With MBX_RELAY_DATABASE_URL, stop every replica first and put the new key in
 MBX_RELAY_KEY: none is generated. The store's folder needs space for a copy of the store.

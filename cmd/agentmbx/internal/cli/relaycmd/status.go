@@ -49,6 +49,8 @@ type StatusFacts struct {
 	Relay   *admin.Status `json:"relay"`
 	// Replicas is omitted on SQLite.
 	Replicas []admin.Replica `json:"replicas,omitempty"`
+
+	noStore bool
 }
 
 // read fills f from a running relay or from a database.
@@ -79,6 +81,7 @@ func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f St
 	}
 	switch {
 	case errors.Is(err, sqlite.ErrNoStore):
+		f.noStore = true
 		return f, nil
 	case errors.Is(err, store.ErrUnavailable) && !errors.Is(err, postgres.ErrRejected):
 		return f, cmdutil.Unhealthy(err)
@@ -99,6 +102,9 @@ func runStatus(ctx context.Context, e cmdutil.Streams, s config.Settings, asJSON
 	switch {
 	case err != nil:
 		return err
+	case f.noStore && s.DatabaseURL != "":
+		return cmdutil.Unhealthy(errors.New("no replica is running on this database, and it has no store: check " + config.EnvDatabaseURL +
+			"; if the store was lost, stop all replicas and restore a backup; for a new relay, run agentmbx relay serve"))
 	case !f.Running && s.DatabaseURL != "":
 		return cmdutil.Unhealthy(errors.New("no replica is running on this database; start one with: agentmbx relay serve"))
 	case !f.Running:
