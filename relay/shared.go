@@ -35,6 +35,9 @@ func (r *Relay) rewound(tx store.Tx, reason string) error {
 	return nil
 }
 
+// Shared reports whether the relay's store is a [store.Shared].
+func (r *Relay) Shared() bool { return r.shared != nil }
+
 // StoreProblem returns why a shared store is down or read-only, or nil. It does not
 // block, and the error is safe to show in public.
 func (r *Relay) StoreProblem() error {

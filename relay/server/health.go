@@ -1,8 +1,13 @@
 package server
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -36,27 +41,88 @@ func (c *call) readyz() error {
 }
 
 func (c *call) readiness() (problems []string, ready bool) {
-	var st relay.Status
-	err := c.relay.StoreProblem()
-	outage := err != nil
-	if !outage { // a query could wait for longer than a health check does
-		st, err = c.relay.Status(c.ctx)
+	var h health
+	if !c.relay.Shared() {
+		c.readHealth(c.ctx, func(result health) { h = result })
+	} else if h.err = c.relay.StoreProblem(); h.err == nil {
+		h = c.sharedHealth()
 	}
 	switch {
-	case outage || errors.Is(err, store.ErrUnavailable):
-		c.logOutage(err)
-		return []string{err.Error()}, false
-	case err != nil:
-		c.log.Warn("not ready", "id", c.id, "err", err)
+	case errors.Is(h.err, store.ErrUnavailable):
+		c.logOutage(h.err)
+		return []string{h.err.Error()}, false
+	case h.err != nil:
+		c.log.Warn("not ready", "id", c.id, "err", h.err)
 		problems = append(problems, "the store does not answer")
 		if c.relay.Damaged() {
 			problems = append(problems, relay.DamageProblem)
 		}
 	default:
-		problems = st.ForAnyone()
+		problems = h.status.ForAnyone()
 	}
-	if c.problems != nil {
-		problems = append(problems, c.problems(c.ctx)...)
+	return append(problems, h.jobs...), h.err == nil && c.relay.Fresh()
+}
+
+// health is what /readyz reads from the store.
+type health struct {
+	status relay.Status
+	err    error    // of reading status
+	jobs   []string // from Options.Problems
+}
+
+// readHealth calls report after each of its steps, with the result so far.
+func (s *Server) readHealth(ctx context.Context, report func(health)) {
+	h := health{jobs: []string{"the jobs were not checked because the database is slow to respond"}}
+	h.status, h.err = s.relay.Status(ctx)
+	report(h)
+	if h.jobs = nil; s.problems != nil && !errors.Is(h.err, store.ErrUnavailable) {
+		h.jobs = s.problems(ctx)
 	}
-	return problems, err == nil && c.relay.Fresh()
+	report(h)
+}
+
+var errSlowStore = fmt.Errorf("%w: it is slow to respond", store.ErrUnavailable)
+
+// readyChecks lets concurrent requests share one read of a shared store. The read takes
+// many round trips and anyone can ask for it, so it must not occupy every connection.
+type readyChecks struct {
+	mu      sync.Mutex
+	running *readyCheck // nil between reads
+}
+
+type readyCheck struct {
+	result atomic.Pointer[health]
+	done   chan struct{}
+}
+
+// sharedHealth returns what is known after at most Times.Ready. A context cannot
+// interrupt a query, so the read has its own goroutine.
+func (s *Server) sharedHealth() health {
+	s.checks.mu.Lock()
+	check := s.checks.running
+	if check == nil {
+		check = &readyCheck{done: make(chan struct{})}
+		check.result.Store(&health{err: errSlowStore})
+		s.checks.running = check
+		go s.runCheck(check)
+	}
+	s.checks.mu.Unlock()
+	select {
+	case <-check.done:
+	case <-time.After(s.times.Ready):
+	}
+	return *check.result.Load()
+}
+
+func (s *Server) runCheck(check *readyCheck) {
+	defer func() {
+		if p := recover(); p != nil {
+			check.result.Store(&health{err: fmt.Errorf("panic: %v", p)})
+		}
+		s.checks.mu.Lock()
+		s.checks.running = nil
+		s.checks.mu.Unlock()
+		close(check.done)
+	}()
+	s.readHealth(context.Background(), func(h health) { check.result.Store(&h) })
 }

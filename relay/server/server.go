@@ -41,6 +41,7 @@ type Times struct {
 	Drain  time.Duration // to go on sending a body that was refused; 2 s
 	Share  time.Duration // to wait for a share of the memory for bodies or pages; 3 s
 	Stop   time.Duration // for requests to end when the server stops; 5 s
+	Ready  time.Duration // for /readyz to read a shared store; 3 s
 }
 
 const (
@@ -59,6 +60,7 @@ func (t Times) withDefaults(trust TrustMode) Times {
 	}{
 		{&t.Header, 10 * time.Second}, {&t.Body, 30 * time.Second}, {&t.Idle, idle}, {&t.Write, 30 * time.Second},
 		{&t.Answer, 30 * time.Minute}, {&t.Drain, 2 * time.Second}, {&t.Share, 3 * time.Second}, {&t.Stop, 5 * time.Second},
+		{&t.Ready, 3 * time.Second},
 	} {
 		if *d.v == 0 {
 			*d.v = d.zero
@@ -81,6 +83,7 @@ type Server struct {
 	ids      requestIDs
 	pages    *pages
 	outages  outageLog
+	checks   readyChecks
 
 	lastBudget atomic.Pointer[budget]
 	payloads   *share // of hops being verified
