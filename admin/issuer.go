@@ -31,6 +31,10 @@ type Issuer interface {
 // told.
 const denyAge = 10 * time.Minute
 
+// appliedList is the last deny list that this process applied to a shared store, which the
+// Issuer does not return again. Only the deny job uses it.
+type appliedList struct{ token, epoch string }
+
 // refreshKeys fetches the keys of the accounts issuer.
 func (l *Local) refreshKeys(ctx context.Context, _ *jobs.Task) (string, error) {
 	return l.o.Issuer.Refresh(ctx)
@@ -54,7 +58,14 @@ func (l *Local) pullDenials(ctx context.Context) (string, error) {
 	if l.o.Issuer == nil {
 		return "", nil
 	}
+	epoch, err := l.sharedEpoch(ctx)
+	if err != nil {
+		return "", err
+	}
 	token, err := l.o.Issuer.FetchDenials(ctx)
+	if token == "" && epoch != l.denials.epoch { // the store may have lost it
+		token = l.denials.token
+	}
 	if err != nil || token == "" {
 		return "", err
 	}
@@ -63,6 +74,9 @@ func (l *Local) pullDenials(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("the deny list was not taken: %w", err)
 	}
 	l.o.Issuer.Taken(token)
+	if l.shared {
+		l.denials = appliedList{token, epoch}
+	}
 	if r.Known {
 		return "the deny list is that of before", nil
 	}

@@ -93,6 +93,7 @@ type Local struct {
 	folder  chan struct{} // holds a token while somebody adds to the folder of the backups or takes from it
 	monitor folderMonitor
 	offsite offsiteState
+	denials appliedList
 	config  atomic.Pointer[[]byte] // after a reload, it replaces Backups.Config
 }
 

@@ -69,7 +69,11 @@ func (l *Local) runOffsite(ctx context.Context) {
 	tick := time.NewTicker(offsitePoll)
 	defer tick.Stop()
 	var auditAt, retryAt time.Time // by the monotonic clock
+	var epoch string
 	for failures := 0; ctx.Err() == nil; {
+		if current, err := l.sharedEpoch(ctx); err == nil && current != epoch { // the store may have lost revocations
+			epoch, auditAt = current, time.Time{}
+		}
 		change, _ := l.accessChange(ctx) // status reports an unreadable store
 		now := time.Now()
 		if audit := !now.Before(auditAt) || failures == 0 && l.changedByPeer(ctx); audit || change.Count > 0 && !now.Before(retryAt) {

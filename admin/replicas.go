@@ -174,6 +174,17 @@ func (l *Local) replicaStatus(r store.Reader, s *Status) (problems []string, err
 	return []string{"no replica is the leader, so backups, sweeps and alerts are not running"}, nil
 }
 
+// sharedEpoch returns the epoch of a shared store, or "" for any other. Only a shared store
+// can lose commits while this process runs, and it then has a new epoch.
+func (l *Local) sharedEpoch(ctx context.Context) (string, error) {
+	if !l.shared {
+		return "", nil
+	}
+	var in store.Info
+	err := l.o.Store.View(ctx, func(r store.Reader) (err error) { in, err = r.Info(); return err })
+	return in.Epoch, err
+}
+
 // reloadWarning returns a warning if a reload has left other replicas unchanged.
 func (l *Local) reloadWarning(ctx context.Context) string {
 	list, _ := l.Replicas(ctx) // the reload itself has succeeded

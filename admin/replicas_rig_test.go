@@ -12,6 +12,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -34,6 +36,16 @@ func newCluster(t *testing.T, url string) *cluster {
 	key, err := wire.GenerateKey()
 	check(t, err)
 	return &cluster{t: t, url: url, key: key}
+}
+
+// bucket starts an S3 server, and returns it with the option that uses it.
+func (c *cluster) bucket() (*s3test.Server, func(*admin.Options)) {
+	s3 := s3test.Start(c.t)
+	client := offsite.NewClient(offsite.Config{Endpoint: s3.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey})
+	return s3, func(o *admin.Options) {
+		o.AllowUnencrypted = true
+		o.Offsite = &admin.Offsite{Folder: client.Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, c.key.Public())}
+	}
 }
 
 func check(t *testing.T, err error) {

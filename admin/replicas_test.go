@@ -10,7 +10,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -149,12 +148,9 @@ func TestReplicasShareBackups(t *testing.T) {
 
 func TestReplicasShareBucket(t *testing.T) {
 	t.Parallel()
-	c, s3 := newCluster(t, pgtest.URL(t)), s3test.Start(t)
-	client := offsite.NewClient(offsite.Config{Endpoint: s3.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey})
-	c.change = func(o *admin.Options) {
-		o.LeaseTime, o.AllowUnencrypted = 0, true
-		o.Offsite = &admin.Offsite{Folder: client.Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, c.key.Public())}
-	}
+	c := newCluster(t, pgtest.URL(t))
+	s3, useBucket := c.bucket()
+	c.change = func(o *admin.Options) { useBucket(o); o.LeaseTime = 0 }
 	command := c.open("command")
 	block := func(host string) {
 		_, err := command.Block(t.Context(), admin.BlockAction{HostAction: admin.HostAction{Action: admin.Action{Actor: "op", Reason: "test"}, Key: key(host)}})
