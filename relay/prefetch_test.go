@@ -46,7 +46,10 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 	}
 	var page relay.Page
 	receiver := running.caller(hosts[1])
-	if n := roundTrips(func(r *relay.Relay) (err error) { page, err = r.Pull(t.Context(), receiver, relay.PullQuery{}); return err }); n > 3 || len(page.Items) != 24 {
+	if n := roundTrips(func(r *relay.Relay) (err error) {
+		page, err = r.Pull(t.Context(), receiver, relay.PullQuery{})
+		return err
+	}); n > 3 || len(page.Items) != 24 {
 		t.Errorf("a pull of %d items took %d round trips; want 24 items and at most 3", len(page.Items), n)
 	}
 	if n := roundTrips(func(r *relay.Relay) error {
