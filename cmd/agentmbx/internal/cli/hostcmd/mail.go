@@ -180,7 +180,7 @@ done. A message is acked once: a second ack changes nothing.`,
 				return err
 			}
 			if m.Note != *note || m.Did != *did {
-				fmt.Fprintln(e.Err, "it was acked before: what was said then stands")
+				fmt.Fprintln(e.Err, "it was acked before: nothing was changed")
 			}
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, ackFacts{m.ID, m.Mailbox, m.State, m.Note, m.Did})
