@@ -35,7 +35,7 @@ var (
 	errReadOnly = unavailable("it is read-only: connect to the primary server, and check default_transaction_read_only and the free disk space")
 	errStandby  = unavailable("the server is a read-only standby: promote it, or connect to the primary server")
 	errRewound  = unavailable("it may have lost commits, and the epoch is being changed")
-	errLocked   = unavailable("another process has held its write lock for too long, as a restore or a migration does")
+	errLocked   = unavailable("another session has held a lock for too long, as a restore, a migration or VACUUM FULL does")
 	errGone     = tables.Tag(fmt.Errorf("%w: the schema %s was dropped or moved: put it back, or stop all replicas and restore a backup", store.ErrUnavailable, schema), store.ErrGone)
 )
 

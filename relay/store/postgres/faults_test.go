@@ -68,6 +68,26 @@ func TestOutagesAndRecovery(t *testing.T) {
 	}
 }
 
+func TestUnusableTableIsAProblem(t *testing.T) {
+	t.Parallel()
+	server := postgrestest.Shared(t)
+	db := newDatabase(t, server)
+	r := join(t, db.url(t))
+	server.Exec(t, db.direct, "REVOKE INSERT ON "+schema+".items FROM CURRENT_USER")
+	if err := r.Update(t.Context(), push("m")); !errors.Is(err, store.ErrUnavailable) {
+		t.Fatalf("got %v; want ErrUnavailable", err)
+	}
+	update(t, r, func(tx store.Tx) error { return tx.SetHeartbeat(time.Now()) })
+	if r.Problem() == nil {
+		t.Error("a heartbeat cleared the problem")
+	}
+	server.Exec(t, db.direct, "GRANT INSERT ON "+schema+".items TO CURRENT_USER")
+	update(t, r, push("m"))
+	if err := r.Problem(); err != nil {
+		t.Errorf("after a push: %v", err)
+	}
+}
+
 func TestFrozenWriterIsEnded(t *testing.T) {
 	t.Parallel()
 	url := sharedURL(t)

@@ -68,6 +68,9 @@ type writer struct {
 
 	stamp, hostsStamp int64 // of the state that the caches hold
 	synced            time.Duration
+
+	blocked   error // see blockedFor
+	blockedAt time.Time
 }
 
 func newWriter(s *Store, seqNow func() int64) *writer {
@@ -101,6 +104,7 @@ func (w *writer) serve(group []*call) {
 	group = w.gather(group)
 	if err == nil {
 		err = w.finish(group)
+		w.noteStatement(err)
 	} else {
 		fail(group, err)
 	}
@@ -325,12 +329,26 @@ func (w *writer) abort() {
 	w.tx.Committed = false
 }
 
+// blockedFor is how long a locked or forbidden table counts as a problem, unless new mail
+// is stored sooner. Writes to other tables succeed meanwhile, and prove nothing.
+const blockedFor = 30 * time.Second
+
+// noteStatement records the result of a transaction that got the write lock.
+func (w *writer) noteStatement(err error) {
+	switch {
+	case errors.Is(err, errLocked), errors.Is(err, ErrRejected), errors.Is(err, store.ErrGone):
+		w.blocked, w.blockedAt = err, time.Now()
+	case err == nil && w.tx.Inserted > 0, time.Since(w.blockedAt) > blockedFor:
+		w.blocked = nil
+	}
+}
+
 // note records the result of a transaction for Problem and Size.
 func (w *writer) note(err error) {
 	if errors.Is(err, store.ErrFull) {
 		w.store.fullAt.Store(new(time.Now()))
 	}
-	if errors.Is(err, store.ErrUnavailable) {
+	if err = cmp.Or(err, w.blocked); errors.Is(err, store.ErrUnavailable) {
 		w.store.writeProblem.Store(&err)
 	} else {
 		w.store.writeProblem.Store(nil)
