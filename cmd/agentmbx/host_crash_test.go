@@ -386,12 +386,18 @@ func serveIn(t *testing.T, netns, dir, addr string) *process {
 	return p
 }
 
+// quietPorts has the ports that tests were given, which may not be listening yet.
+var quietPorts sync.Map
+
 // quietPort is a free port below those that the system gives to outgoing
 // connections, so that it is still free when a process comes back to it.
 func quietPort(t *testing.T) string {
 	t.Helper()
 	for range 100 {
 		port := strconv.Itoa(20000 + rand.IntN(10000))
+		if _, taken := quietPorts.LoadOrStore(port, true); taken {
+			continue
+		}
 		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", port))
 		if err == nil {
 			l.Close()

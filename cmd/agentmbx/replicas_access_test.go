@@ -73,7 +73,7 @@ func (c *testCluster) longPoll(n *clusterNode, host *client, after int64) <-chan
 		p, code, err := host.pull(n.url, after, "&wait=25")
 		result <- pollResult{p, code, err, time.Now()}
 	}()
-	c.await("the long poll waits", func() bool { return strings.Contains(c.admin(n, "overview", "--json").out, `"long_polls": 1`) })
+	c.await("the long poll waits", func() bool { return strings.Contains(scrape(c.t, n.url+"/metrics"), "\nagentmbx_long_polls 1\n") })
 	return result
 }
 

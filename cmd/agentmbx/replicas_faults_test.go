@@ -191,10 +191,13 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	if got := c.count(accepted); got > onPrimary-6 {
 		t.Fatalf("the standby has %d of %d items; want at least 6 lost", got, onPrimary)
 	}
-	c.awaitReady(c.nodes...)
-	after := infoEpoch(t, base)
+	var after string
+	c.await("a replica responds", func() bool {
+		after = infoEpoch(t, base)
+		return after != ""
+	})
 	if after == before {
-		t.Fatal("the epoch did not change")
+		t.Fatal("a replica served the old epoch from the promoted standby")
 	}
 	work.start("--no-lan")
 	send(home, work, "after")
@@ -207,6 +210,7 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	c.nodes[0].stop(t)
 	c.start(c.nodes[0])
 	c.awaitReady(c.nodes...)
+	c.awaitLeader(c.nodes...)
 	for _, n := range c.nodes {
 		if got := infoEpoch(t, n.url); got != after {
 			t.Errorf("%s has epoch %s; want %s", n.url, got, after)

@@ -39,6 +39,7 @@ const (
 var advice = map[string]string{
 	"25006": "the database is read-only: connect to the primary server, and check default_transaction_read_only",
 	"25P02": "an earlier statement aborted the transaction: roll it back",
+	"25P03": "the server ended an idle transaction: check whether this process was frozen or short of CPU time",
 	"28000": "the server rejected the login role: check that it exists and has LOGIN",
 	"28P01": "authentication failed: check the user name and password in the DSN",
 	"3D000": noDatabase,
