@@ -204,7 +204,7 @@ func (c *cluster) wakeEntry(hosts int) entry {
 // that an idle host sends. The hosts are new, so that they miss the relay's cache of
 // callers, as most do on a large relay.
 func (b *bench) emptyPolls(ctx context.Context) error {
-	plan, wait := driver.Plan{Senders: 800, Rate: 500}, time.Second
+	plan, wait := driver.Plan{Senders: 500, Rate: 400}, time.Second
 	if b.quick {
 		plan, wait = driver.Plan{Senders: b.senders}, 0
 	}

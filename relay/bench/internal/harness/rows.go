@@ -233,6 +233,9 @@ func (b *bench) idlePolls(ctx context.Context, p *process, c *relayClient) error
 		return err
 	}
 	ramp := min(3*time.Second, b.idle)
+	if b.replicas { // each poll starts with round trips to the database
+		ramp = min(9*time.Second, b.idle)
+	}
 	// A poll must end when, and only when, its host receives an item.
 	polls, ctx := errgroup.WithContext(ctx)
 	for i := range b.polls {
