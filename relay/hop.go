@@ -75,12 +75,8 @@ func (r *Relay) sessionOver(e store.Enrolment, now time.Time) bool {
 	return r.issuer != nil && !e.SessionEnds.After(now)
 }
 
-// welcome refuses a live host that is denied, whose account is blocked or whose session
+// welcomeAt refuses a live host that is denied, whose account is blocked or whose session
 // is over. Only a hosted relay has sessions; a host that enrolled earlier has none.
-func (r *Relay) welcome(v store.Reader, e store.Enrolment) error {
-	return r.welcomeAt(v, e, r.now())
-}
-
 func (r *Relay) welcomeAt(v store.Reader, e store.Enrolment, now time.Time) error {
 	if err := deniedAt(v, e.Key, e.ClientID, Unauthorized, now); err != nil {
 		return err

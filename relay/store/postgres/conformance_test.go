@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -38,7 +37,7 @@ func (d database) url(t testing.TB) string {
 }
 
 // used holds the databases of finished tests. Emptying one is much faster than creating one.
-var used sync.Pool
+var used = make(chan database, 64)
 
 const emptyStore = `DO $$ DECLARE t text; BEGIN
 	FOR t IN SELECT tablename FROM pg_tables WHERE schemaname = current_schema AND tablename NOT IN ('totals', 'writer') LOOP
@@ -51,20 +50,23 @@ END $$`
 
 // emptyURL returns a database that has no store, or an empty one for o.
 func emptyURL(t *testing.T, o Options) string {
-	d, ok := used.Get().(database)
-	if !ok {
+	var d database
+	select {
+	case d = <-used:
+		if err := withConn(t.Context(), d.direct, func(c *pgx.Conn) error {
+			return inTransaction(t.Context(), c, beginWrite, func() error {
+				_, err := c.Exec(t.Context(), emptyStore)
+				return errors.Join(err, initialize(t.Context(), c, o))
+			})
+		}); err != nil {
+			t.Fatal(err)
+		}
+	default:
 		d = newDatabase(t, postgrestest.Shared(t))
-	} else if err := withConn(t.Context(), d.direct, func(c *pgx.Conn) error {
-		return inTransaction(t.Context(), c, beginWrite, func() error {
-			_, err := c.Exec(t.Context(), emptyStore)
-			return errors.Join(err, initialize(t.Context(), c, o))
-		})
-	}); err != nil {
-		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if !t.Failed() {
-			used.Put(d)
+		if !t.Failed() && len(used) < cap(used)/2 {
+			used <- d
 		}
 	})
 	return d.url(t)
