@@ -32,12 +32,25 @@ var (
 // Candidates returns the hosts that may have signed a request: the host with the key in
 // h, or else every live host with the name in h. Call it before reading the request
 // body, so that the body of an unknown host is never read.
-func (r *Relay) Candidates(ctx context.Context, h Hop) (list []Candidate, err error) {
+func (r *Relay) Candidates(ctx context.Context, h Hop) ([]Candidate, error) {
+	return r.candidates(ctx, h, r.hostVersion)
+}
+
+// MailCandidates is [Relay.Candidates] for a push, pull or ack, which check their caller
+// again in their transaction. It may return a host that another replica has just revoked.
+func (r *Relay) MailCandidates(ctx context.Context, h Hop) ([]Candidate, error) {
+	if s, ok := r.store.(store.RecentHostVersioner); ok && h.Key != "" { // a name may have gained a host
+		return r.candidates(ctx, h, s.RecentHostVersion)
+	}
+	return r.Candidates(ctx, h)
+}
+
+func (r *Relay) candidates(ctx context.Context, h Hop, hostVersion func() (uint64, bool)) (list []Candidate, err error) {
 	now := r.now()
 	if wire.CheckHopTime(h.TS, now) != nil || h.Sig == "" {
 		return nil, errHop
 	}
-	version, stable := r.hostVersion()
+	version, stable := hostVersion()
 	if cached := r.callers.get(version, h.callerName(), now); stable && r.stillValid(h, cached, now) {
 		return slices.Clone(cached), nil
 	}

@@ -37,12 +37,12 @@ func (c *call) signedPath() string {
 
 // hop finds out who is calling. The key and the time are checked before the
 // body is read, the signature after.
-func (c *call) hop() error {
+func (c *call) hop(find findCandidates) error {
 	hop, ok := hopHeaders(c.r.Header)
 	if !ok {
 		return errHop
 	}
-	candidates, err := c.relay.Candidates(c.ctx, hop)
+	candidates, err := find(c.relay, c.ctx, hop)
 	if err != nil {
 		return err
 	}

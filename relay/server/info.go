@@ -14,7 +14,7 @@ import (
 func (c *call) info() error {
 	var who *relay.Caller
 	if len(c.r.Header["X-Mbx-Sig"]) > 0 {
-		switch err := c.hop(); {
+		switch err := c.hop((*relay.Relay).Candidates); {
 		case err == nil:
 			who = &c.who
 		case !isRefusal(err):

@@ -1,6 +1,11 @@
 package server
 
-import "net/http"
+import (
+	"context"
+	"net/http"
+
+	"github.com/agentmbx/agentmbx/relay"
+)
 
 // routes are the endpoints of protocol.md §3 and §7. One that is not here, or
 // is asked with another method, is any other path: 401 without a valid hop,
@@ -15,9 +20,9 @@ var routes = map[string]func(*call) error{
 	"POST /v2/relay/rotate":    (*call).rotate,
 	"POST /v2/relay/deny":      (*call).deny,
 
-	"POST /v2/relay/items":    signed((*call).push),
-	"GET /v2/relay/items":     signed((*call).pull),
-	"POST /v2/relay/ack":      signed((*call).ack),
+	"POST /v2/relay/items":    mail((*call).push),
+	"GET /v2/relay/items":     mail((*call).pull),
+	"POST /v2/relay/ack":      mail((*call).ack),
 	"POST /v2/relay/senders":  signed((*call).senders),
 	"POST /v2/relay/enc-key":  signed((*call).putEncAd),
 	"GET /v2/relay/enc-key":   signed((*call).encKey),
@@ -43,10 +48,18 @@ func (c *call) endpoint() func(*call) error {
 	return anyOther
 }
 
-// signed is an endpoint for hosts that prove who they are.
-func signed(e func(*call) error) func(*call) error {
+// findCandidates is relay.Relay.Candidates or MailCandidates.
+type findCandidates func(*relay.Relay, context.Context, relay.Hop) ([]relay.Candidate, error)
+
+// signed wraps an endpoint that requires a signed request.
+func signed(e func(*call) error) func(*call) error { return signedBy((*relay.Relay).Candidates, e) }
+
+// mail is signed for an endpoint that checks its caller again.
+func mail(e func(*call) error) func(*call) error { return signedBy((*relay.Relay).MailCandidates, e) }
+
+func signedBy(find findCandidates, e func(*call) error) func(*call) error {
 	return func(c *call) error {
-		if err := c.hop(); err != nil {
+		if err := c.hop(find); err != nil {
 			return err
 		}
 		c.relay.Came(len(c.r.Header["Cf-Connecting-Ip"]) > 0)

@@ -30,6 +30,12 @@ type Shared interface {
 	Problem() error
 }
 
+// RecentHostVersioner is a [HostVersioner] whose current version costs a round trip.
+type RecentHostVersioner interface {
+	// RecentHostVersion is HostVersion as of a fraction of a second ago. It does not block.
+	RecentHostVersion() (version uint64, stable bool)
+}
+
 // Member is what a [Shared] store calls in a replica.
 type Member struct {
 	// Rewound is called if the database may have lost commits, as after a failover. It

@@ -20,9 +20,9 @@
 //
 // # Wake-ups
 //
-// A commit stores the hosts that it woke in a ring, and notifies a channel. Each replica
-// reads the ring when it is notified, and several times a second in case it is not. A
-// replica that fell behind the ring wakes all hosts.
+// A commit stores the hosts that it woke in a ring, and lists them in a notification.
+// Each replica also reads the ring several times a second, for the notifications that it
+// missed. A replica that fell behind the ring wakes all hosts.
 //
 // # Lost commits
 //
