@@ -24,6 +24,7 @@ type session struct {
 
 	pg       *pgconn.PgConn // nil while closed
 	pooled   bool           // the server's session may change between transactions
+	server   []byte         // state.server once it is known, unless pooled: it is fixed for a connection
 	prepared map[string]string
 	texts    map[string]string // the results of rewrite
 	names    int               // of statements and cursors
@@ -36,11 +37,12 @@ var _ tables.Remote = (*session)(nil)
 
 // request is a queued statement.
 type request struct {
-	sql     string
-	values  [][]byte
-	formats []int16
-	once    bool // do not prepare it
-	commits bool
+	sql         string
+	values      [][]byte
+	formats     []int16
+	once        bool // do not prepare it
+	commits     bool
+	takesServer bool // its only argument is session.server
 	// done, if set, receives the result. Its error fails the round trip.
 	done func(rows []tables.Row, affected int64) error
 }
@@ -205,6 +207,9 @@ func (s *session) pipeline(ctx context.Context, queue []request) (atCommit bool,
 	p := s.pg.StartPipeline(ctx)
 	preparing := map[string]string{}
 	for _, r := range queue {
+		if r.takesServer {
+			r.values[0] = s.server
+		}
 		name := s.prepared[r.sql]
 		if name == "" {
 			name = preparing[r.sql]
@@ -279,7 +284,7 @@ func (s *session) connect(ctx context.Context) error {
 	if s.pooled, err = isPooled(ctx, pg); err == nil && !s.pooled {
 		_, err = pg.ExecParams(ctx, s.settings, [][]byte{[]byte("false")}, nil, nil, nil).Close()
 	}
-	s.pg, s.prepared = pg, map[string]string{}
+	s.pg, s.server, s.prepared = pg, nil, map[string]string{}
 	if err != nil {
 		s.close()
 	}

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"time"
@@ -16,7 +17,7 @@ const (
 	thisServer = `CASE WHEN NOT pg_is_in_recovery() THEN
 		(SELECT system_identifier FROM pg_control_system()) || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) END`
 	selectState = `SELECT version, commits, stamp, hosts_stamp, server, lease_holder, lease_term, lease_expires,
-		(SELECT v FROM meta WHERE k = 'relay_pubkey'), ` + nowMillis + ", " + thisServer + `,
+		(SELECT v FROM meta WHERE k = 'relay_pubkey'), ` + nowMillis + `, coalesce(?, ` + thisServer + `),
 		current_setting('default_transaction_read_only') = 'on' FROM writer WHERE one`
 	lockWriter = "SELECT FROM writer WHERE one FOR UPDATE"
 )
@@ -37,7 +38,7 @@ type state struct {
 // readState queues the read of st. The round trip fails if the store cannot be used.
 func (s *Store) readState(c *session, st *state, also func() error) {
 	seen := s.seen.Load()
-	c.add(selectState, nil, func(rows []tables.Row, _ int64) error {
+	c.add(selectState, []driver.Value{nil}, func(rows []tables.Row, _ int64) error {
 		if len(rows) == 0 {
 			return errGone
 		}
@@ -50,12 +51,14 @@ func (s *Store) readState(c *session, st *state, also func() error) {
 		if err := s.check(*st); err != nil {
 			return tables.Tag(err, store.ErrUnavailable)
 		}
-		s.saw(st.commits)
+		if s.saw(st.commits); !c.pooled {
+			c.server = []byte(st.server)
+		}
 		if also != nil {
 			return also()
 		}
 		return nil
-	})
+	}).takesServer = true
 }
 
 // check refuses a store that was upgraded or given another key.

@@ -5,12 +5,11 @@ import (
 	"fmt"
 	"math/bits"
 	"regexp"
-	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Limits of an insertBuffer. A statement inserts a power of two rows.
+// Limits of an insertBuffer.
 const (
 	BufferedRows  = 32
 	BufferedBytes = 256 << 10
@@ -69,7 +68,10 @@ var ErrBufferedInsert = errors.New("a buffered item could not be inserted")
 func (c *Conn) FlushInserts() (err error) {
 	items := c.DiscardInserts()
 	for len(items) > 0 && err == nil {
-		n := 1 << (bits.Len(uint(len(items))) - 1)
+		n := len(items)
+		if c.remote == nil { // a power of two, so that SQLite prepares few statements
+			n = 1 << (bits.Len(uint(n)) - 1)
+		}
 		err, items = c.insertRows(items[:n]), items[n:]
 	}
 	if err != nil {
@@ -87,13 +89,12 @@ func (c *Conn) DiscardInserts() (items []store.Item) {
 	return items
 }
 
-// insertItems holds the statement for 1<<i rows at index i.
-var insertItems = func() (list []string) {
-	for n := 1; n <= BufferedRows; n *= 2 {
-		list = append(list, "INSERT INTO items ("+ItemColumns+", wire) VALUES "+strings.Repeat(", (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", n)[2:])
-	}
-	return list
-}()
+const insertItem = "INSERT INTO items (" + ItemColumns + ", wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
+
+var (
+	insertItems       = forManyRows(insertItem)
+	insertRemoteItems = forManyRows("WITH new AS (" + insertItem + " RETURNING " + dedupColumns + ") INSERT INTO dedup (" + dedupColumns + ") SELECT * FROM new")
+)
 
 const (
 	dedupColumns = "sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at"
@@ -108,11 +109,10 @@ func (c *Conn) insertRows(items []store.Item) error {
 		it := &items[i]
 		args = append(args, it.Target[:], it.Seq, it.Kind, it.ID, it.Sender[:], it.SenderHost, it.Hash[:], it.Size, it.AcceptedAt, it.ExpiresAt, it.Wire)
 	}
-	insert := insertItems[bits.Len(uint(len(items)))-1]
 	if c.remote != nil {
-		return c.sendMaintained("WITH new AS ("+insert+" RETURNING "+dedupColumns+") INSERT INTO dedup ("+dedupColumns+") SELECT * FROM new", args...)
+		return c.sendMaintained(insertRemoteItems[len(items)-1], args...)
 	}
-	_, err := c.Exec(insert, args...)
+	_, err := c.Exec(insertItems[len(items)-1], args...)
 	if it := &items[0]; err == nil && len(items) == 1 {
 		_, err = c.Exec(insertDedup, it.Sender[:], it.ID, it.Target[:], it.Hash[:], it.Seq, it.AcceptedAt)
 	} else if err == nil {

@@ -1,0 +1,106 @@
+package tables
+
+import (
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var (
+	upsertQueues   = forManyRows(upsert("seqs", "target_pubkey", "target_pubkey, next_seq, items, bytes, mib, held_items, held_bytes, oldest"))
+	upsertShares   = forManyRows(upsert("shares", "target_pubkey, sender_pubkey", "target_pubkey, sender_pubkey, items, bytes"))
+	upsertAccounts = forManyRows(upsert("accounts", "account", "account, items, bytes"))
+	upsertTotals   = forManyRows(upsert("totals", "name", "name, value"))
+)
+
+// flush writes the changed counters. If a call flushes and then fails, revert also restores
+// the stored values. Empty shares and accounts have no row.
+func (c *counters) flush() error {
+	db := c.r.Conn
+	if err := db.Prefetch(func() {
+		for k, v := range c.queues {
+			_ = c.refresh(k, v)
+		}
+	}); err != nil {
+		return err
+	}
+	if err := flushAll(c, c.queues, upsertQueues, func(rows *rowBatch, k wire.PublicKey, v *counter[queueRow]) error {
+		if err := c.refresh(k, v); err != nil {
+			return err
+		}
+		return put(c, v, func(q queueRow) error { return putQueue(rows, k, q, v.stored) })
+	}); err != nil {
+		return err
+	}
+	if err := flushAll(c, c.shares, upsertShares, func(rows *rowBatch, k shareKey, v *counter[store.Usage]) error {
+		return put(c, v, func(u store.Usage) error {
+			if u.Items == 0 {
+				return db.Send("DELETE FROM shares WHERE target_pubkey = ? AND sender_pubkey = ?", k.target, k.sender)
+			}
+			return rows.add(k.target, k.sender, u.Items, u.Bytes)
+		})
+	}); err != nil {
+		return err
+	}
+	if err := flushAll(c, c.accounts, upsertAccounts, func(rows *rowBatch, k string, v *counter[store.Usage]) error {
+		return put(c, v, func(u store.Usage) error {
+			if u.Items == 0 {
+				return db.Send("DELETE FROM accounts WHERE account = ?", k)
+			}
+			return rows.add(k, u.Items, u.Bytes)
+		})
+	}); err != nil {
+		return err
+	}
+	return flushAll(c, c.totals, upsertTotals, func(rows *rowBatch, k string, v *counter[int64]) error {
+		return put(c, v, func(n int64) error {
+			if db.remote == nil {
+				return db.Send("UPDATE totals SET value = ? WHERE name = ?", n, k)
+			}
+			return rows.add(k, n)
+		})
+	})
+}
+
+// flushAll calls write for each counter of one table, and sends the rows that it added.
+func flushAll[K, T comparable](c *counters, all map[K]*counter[T], upserts manyRows, write func(*rowBatch, K, *counter[T]) error) error {
+	rows := &rowBatch{conn: c.r.Conn, statements: upserts}
+	for k, v := range all {
+		if err := write(rows, k, v); err != nil {
+			return err
+		}
+	}
+	return rows.send()
+}
+
+// putQueue writes a queue's row. On SQLite, assigning a column rewrites its indexes even
+// if the value is the same, so oldest and mib are assigned only when one of them changes.
+func putQueue(rows *rowBatch, target wire.PublicKey, q, was queueRow) (err error) {
+	var oldest any // NULL while nothing is queued
+	if q.queued() > 0 {
+		oldest = q.oldest
+	}
+	switch {
+	case was.nextSeq == 0 || rows.conn.remote != nil:
+		err = rows.add(target, q.nextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest)
+	case q.MiB() != was.MiB() || q.oldest != was.oldest || (q.queued() == 0) != (was.queued() == 0):
+		err = rows.conn.Send(`UPDATE seqs SET next_seq = ?, items = ?, bytes = ?, mib = ?, held_items = ?, held_bytes = ?, oldest = ?
+			WHERE target_pubkey = ?`, q.nextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest, target)
+	default:
+		err = rows.conn.Send("UPDATE seqs SET next_seq = ?, items = ?, bytes = ?, held_items = ?, held_bytes = ? WHERE target_pubkey = ?",
+			q.nextSeq, q.Items, q.Bytes, q.held.Items, q.held.Bytes, target)
+	}
+	return err
+}
+
+func put[T comparable](cs *counters, c *counter[T], write func(T) error) error {
+	if c.now == c.stored {
+		return nil
+	}
+	if err := write(c.now); err != nil {
+		return err
+	}
+	was := c.stored
+	cs.undo = append(cs.undo, func() { c.stored = was })
+	c.stored = c.now
+	return nil
+}
