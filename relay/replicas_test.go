@@ -1,6 +1,7 @@
 package relay_test
 
 import (
+	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -46,6 +47,23 @@ func TestReplicasWakeEachOther(t *testing.T) {
 		refused(t, account+": the next request", err, relay.Unauthorized, tt.code)
 		_, err = result()
 		refused(t, account+": the long poll", err, relay.Unauthorized, tt.code)
+	}
+}
+
+// MailCandidates may still list the host, so each of its requests must refuse by itself.
+func TestReplicasRefuseARevokedCaller(t *testing.T) {
+	a, b := twoReplicas(t)
+	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	who, epoch := b.caller(alpha), b.pull(alpha, relay.PullQuery{}).Epoch
+	a.revoke(alpha)
+	_, signed := b.hop(alpha)
+	_, push := b.relay.Push(t.Context(), who, []wire.PushItem{mail(alpha, beta)})
+	_, pull := b.relay.Pull(t.Context(), who, relay.PullQuery{})
+	_, ack := b.relay.Ack(t.Context(), who, epoch, 0)
+	for name, err := range map[string]error{"signed request": signed, "push": push, "pull": pull, "ack": ack} {
+		if e, ok := errors.AsType[*relay.Error](err); !ok || e.Kind != relay.Unauthorized {
+			t.Errorf("%s: got %v; want Unauthorized", name, err)
+		}
 	}
 }
 

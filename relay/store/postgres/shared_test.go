@@ -30,6 +30,16 @@ func TestWakeupsReachOtherReplicas(t *testing.T) {
 	if others, all := b.wakeups(alice); others != 0 || all != before {
 		t.Errorf("got %d wake-ups of alice and %d of all; want none", others, all-before)
 	}
+	update(t, a, shared(func(tx store.SharedTx) error { // too many for a notification
+		for i := range 2 * notifiedHosts {
+			tx.Wake(storetest.Key(fmt.Sprint(i)))
+		}
+		return nil
+	}))
+	eventually(t, "the wake-up of many", func() bool { n, _ := b.wakeups(storetest.Key("0")); return n == 1 })
+	if n, _ := b.wakeups(bob); n != 1 {
+		t.Errorf("bob was woken %d times after the ring was read; want once", n)
+	}
 	update(t, a, shared(func(tx store.SharedTx) error { tx.Wake(bob); tx.WakeAll(); return nil }))
 	eventually(t, "the wake-up of all", func() bool { _, all := b.wakeups(bob); return all == before+1 })
 
