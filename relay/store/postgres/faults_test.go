@@ -181,12 +181,23 @@ func TestFailoverIsReportedOnce(t *testing.T) {
 	update(t, a, push("kept"))
 	standby.Lag(t)
 	update(t, a, push("lost"))
+	startRun := func() (id int64) {
+		update(t, a, func(tx store.Tx) (err error) {
+			id, err = tx.StartRun(store.Run{Job: "job", StartedAt: time.Now()})
+			return err
+		})
+		return id
+	}
+	lostRun := startRun()
 	forwarder.Switch(standby.Server)
 	if err := readInfo(t.Context(), b); !errors.Is(err, errStandby) {
 		t.Errorf("a read of the standby: got %v; want %v", err, errStandby)
 	}
 	standby.Promote(t)
 	wantOneRewind(t, a, b)
+	if id := startRun(); id <= lostRun {
+		t.Errorf("a new run has ID %d; want more than the lost run's %d", id, lostRun)
+	}
 	update(t, a, push("new"))
 	if got := queued(t, b); !slices.Equal(got, []string{"kept", "new"}) {
 		t.Errorf("got %q; want kept and new", got)

@@ -3,7 +3,6 @@ package postgres
 import (
 	"database/sql/driver"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -77,26 +76,6 @@ func (s *Store) saw(commits int64) {
 	for seen := s.seen.Load(); commits > seen && !s.seen.CompareAndSwap(seen, commits); {
 		seen = s.seen.Load()
 	}
-}
-
-// rewound returns why commits may have been lost, or "".
-func (st state) rewound() string {
-	switch {
-	case st.server != st.lastServer:
-		return fmt.Sprintf("the database's system identifier or timeline changed from %s to %s, as in a failover or a restore", st.lastServer, st.server)
-	case st.commits < st.seen:
-		return "the database went back to an earlier state"
-	}
-	return ""
-}
-
-// refuseRewound keeps a replica from reading until the epoch has changed.
-func (s *Store) refuseRewound(st state) error {
-	if st.rewound() == "" || s.member.Load() == nil {
-		return nil
-	}
-	s.retryWrite()
-	return errRewound
 }
 
 // isOutage reports whether an error is the database's, and not that of one call.

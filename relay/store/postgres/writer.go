@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql/driver"
 	"errors"
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -266,26 +265,6 @@ func (w *writer) endFrozenHolder() {
 	if err == nil && len(ended[0]) > 0 {
 		w.store.log.Warn("ended the database session of an unresponsive replica that held the write lock")
 	}
-}
-
-// rewindGap is added to the count of commits after some were lost, so that it exceeds what
-// any replica has seen.
-const rewindGap = 1 << 32
-
-// recover commits Member.Rewound, and begins another transaction.
-func (w *writer) recover(m *store.Member) error {
-	reason := w.state.rewound()
-	w.state.commits, w.state.lastServer = max(w.state.commits, w.state.seen)+rewindGap, w.state.server
-	w.conn.Writes++
-	err := w.tx.Call(func() error { return m.Rewound(w.tx, reason) })
-	if err = cmp.Or(err, w.conn.Failed); err == nil {
-		err = w.commit()
-	}
-	if err != nil {
-		w.abort()
-		return fmt.Errorf("%w: %v", errRewound, err)
-	}
-	return w.begin()
 }
 
 // commit writes the counters, the wake-ups and the writer row, and commits.
