@@ -91,7 +91,12 @@ func (p *pair) Update(ctx context.Context, fn func(store.Tx) error) error {
 	return p.next().Update(ctx, fn)
 }
 
-func (p *pair) Close() error { return errors.Join(p.Store.Close(), p.other.Close()) }
+func (p *pair) Close() error {
+	if err := p.Store.Close(); err != nil {
+		return err
+	}
+	return p.other.Close()
+}
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
