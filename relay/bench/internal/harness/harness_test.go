@@ -92,9 +92,6 @@ func TestQuickRun(t *testing.T) {
 		{"profile", []string{"-profile", profile, "-profile-batch", "2"}, []string{"push, 2 per request | profiled relay | 12"}, 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			if tc.name == "replicas" && testing.Short() {
-				t.Skip("starts 25 relays: see make test-full")
-			}
 			var out bytes.Buffer
 			dir, err := os.MkdirTemp("", "bench-") // PostgreSQL's user cannot reach t.TempDir
 			if err != nil {
@@ -106,7 +103,7 @@ func TestQuickRun(t *testing.T) {
 			}
 			err = Run(t.Context(), append(tc.args, "-quick", "-json", "-bin", binary, "-dir", dir), &out, t.Output())
 			if errors.Is(err, postgrestest.ErrNotInstalled) && os.Getenv(postgrestest.Required) != "required" {
-				t.Skip(err)
+				t.Skipf("PostgreSQL is not installed, and make test needs only Go; CI sets %s=required", postgrestest.Required)
 			} else if err != nil {
 				t.Fatal(err)
 			}
