@@ -255,14 +255,12 @@ func (w *writer) lock() error {
 // endFrozenHolder ends the session of a writer that has the lock and has made the server
 // wait for idleWriter.
 func (w *writer) endFrozenHolder() {
-	ended, err := func() ([][]tables.Row, error) {
-		w.session.begin("")
-		return w.session.Query(tables.Statement{Query: `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-			WHERE backend_xid = (SELECT xmax FROM writer WHERE one) AND application_name = ? AND wait_event_type = 'Client'
-			AND greatest(state_change, query_start) < clock_timestamp() - ? * interval '1 millisecond'`,
-			Args: []driver.Value{writerName, idleWriter.Milliseconds()}})
-	}()
-	if err == nil && len(ended[0]) > 0 {
+	w.session.begin("")
+	ended, err := w.session.Exec(tables.Statement{Query: `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+		WHERE backend_xid = (SELECT xmax FROM writer WHERE one) AND application_name = ? AND wait_event_type = 'Client'
+		AND greatest(state_change, query_start) < clock_timestamp() - ? * interval '1 millisecond'`,
+		Args: []driver.Value{writerName, idleWriter.Milliseconds()}})
+	if err == nil && ended > 0 {
 		w.store.log.Warn("ended the database session of an unresponsive replica that held the write lock")
 	}
 }
