@@ -1,12 +1,12 @@
-# Targets of agentmbx. `make` alone lists them.
-# Pure Go: no cgo anywhere but under the race detector, which needs a C compiler.
+# Run `make` to list the targets.
+# Only the race detector needs cgo and a C compiler.
 
 GO         ?= go
 FUZZTIME   ?= 5s
 STORE      ?= ./data
 STATICCHECK = "$(CURDIR)/bin/staticcheck"
-# Without service discovery, which no rule needs, it is half as large to build; go tool
-# takes no tags.
+# Leaving out service discovery, which no rule needs, halves the build. "go tool" does not
+# accept build tags, so this uses "go run".
 PROMTOOL   = $(GO) run -modfile=.ci/promtool/go.mod -tags=remove_all_sd github.com/prometheus/prometheus/cmd/promtool
 TEST       = GO=$(GO) .ci/test
 CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go))) relay/bench/nats
@@ -20,12 +20,12 @@ TORTURE_TIMEOUT ?= 30m
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race fuzz bench bench-relay bench-replicas bench-check bench-host bench-backup bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
+.PHONY: help run build test test-full test-minio integration compat race fuzz bench bench-relay bench-replicas bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
 
-build: ## build the static binary bin/agentmbx (VERSION=1.2.3 gives it another version)
+build: ## build the static binary bin/agentmbx (VERSION=1.2.3 sets its version)
 	$(GO) build -trimpath $(if $(VERSION),-ldflags '-X main.version=$(VERSION)') -o bin/agentmbx ./cmd/agentmbx
 
 run: build ## build, then serve a relay on the store ./data (STORE=DIR)
@@ -40,17 +40,17 @@ PARALLEL = -p $$(($(CPUS) + 1)) -parallel $$(($(CPUS) + 2))
 
 # Compilers and short-lived commands cost less on one thread; -cpu gives the tests all
 # processors.
-test: ## run the tests, with samples of the largest and no long kill runs; needs only Go
+test: ## run the tests, with smaller inputs and without the long crash tests; needs only Go
 	GOMAXPROCS=1 $(TEST) -short -cpu $(CPUS) $(PARALLEL) -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) $(PACKAGES)
 
-test-full: ## run the tests at full size and on disk; make torture has the kill runs
+test-full: ## run the tests at full size and on disk; make torture runs the crash tests
 	$(TEST) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)
 
 # These tests run against gofakes3 in the other targets.
 BUCKET_TESTS = $(shell grep -ho '^func Test[A-Za-z0-9_]*' cmd/agentmbx/offsite*_test.go | cut -c6- | paste -sd '|' -)
 
 test-minio: export MBX_TEST_MINIO ?= $(shell command -v minio)
-test-minio: ## run the bucket tests, with their kill runs, against MinIO (minio on PATH, or MBX_TEST_MINIO)
+test-minio: ## run the bucket tests, including crash tests, against MinIO (minio on PATH, or MBX_TEST_MINIO)
 	@test -x "$$MBX_TEST_MINIO" || { echo "install MinIO, such as conda-forge's minio-server, or set MBX_TEST_MINIO to its path" >&2; exit 1; }
 	$(TEST) -timeout $(TEST_TIMEOUT) ./backup/offsite
 	$(TEST) $(PARALLEL) -run '^($(BUCKET_TESTS))$$' -timeout $(TEST_TIMEOUT) ./cmd/agentmbx
@@ -61,22 +61,20 @@ integration: ## install the outside services and test against them (SUITES=NAME 
 compat: ## check that the API, commands, protocol and stored data of the release still work (needs git history)
 	$(GO) -C .ci/compat test -count=1 -timeout 15m .
 
-# The detector watches our own packages, the standard library and what we import,
-# but for these: SQLite's C code turned into Go with the C library and memory under
-# it, and scrypt.
-# They took most of the time; a race on memory that only they touch is not found.
-# The driver modernc.org/sqlite has to stay: it holds copies of generic code of
-# the standard library (sync.Map, atomic.Pointer), of which the linker takes one for
-# all, so that without the detector in it there are races reported where none is.
-# Before a package joins the list, look at it with `go tool nm` for such copies: libc
-# has one, of os's pointer to a directory being read; the linker takes os's own.
+# The race detector instruments every package except these, which took most of the time:
+# SQLite's translated C code, its C library and allocator, and scrypt. A race on memory
+# that only they use is not detected.
+# Do not add the driver modernc.org/sqlite. It instantiates generic code of the standard
+# library (sync.Map, atomic.Pointer), and the linker keeps one copy for the whole program,
+# so an uninstrumented copy causes false reports. Check a package for such copies with
+# `go tool nm` before adding it. libc has one, but the linker keeps the copy from os.
 RACE_UNWATCHED = modernc.org/sqlite/lib modernc.org/libc modernc.org/memory golang.org/x/crypto/scrypt
 
-# Kill runs look at what a dead child left: they run without the detector, in
-# torture. A process that ends waits a tenth of a second for races, not the whole
-# one that is usual: scripts start hundreds.
+# Crash tests inspect the files of a killed process, so torture runs them without the
+# detector. The scripts start hundreds of processes, so each waits 0.1 s for race reports
+# at exit instead of the default 1 s.
 race: export GORACE ?= atexit_sleep_ms=100
-race: ## run the tests under the race detector, but for the kill runs (needs a C compiler)
+race: ## run the tests under the race detector, except the crash tests (needs a C compiler)
 	CGO_ENABLED=1 $(GO) test -race $(RACE_UNWATCHED:%=-gcflags=%=-race=false) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) ./...
 
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s)
@@ -87,7 +85,7 @@ bench: ## run every benchmark: relay, replicas, host, backups, admin API, traces
 	$(MAKE) bench-replicas
 	$(MAKE) bench-host
 	$(MAKE) bench-backup
-	$(MAKE) bench-desk
+	$(MAKE) bench-admin
 	$(MAKE) bench-trace
 	$(MAKE) bench-accounts
 	$(MAKE) bench-metrics
@@ -113,7 +111,7 @@ bin/release-%:
 bench-check: ## test the benchmark's NATS module
 	$(GO) -C relay/bench/nats test -trimpath -vet=off -count=1 .
 
-bench-host: ## measure a host: sealing, pushing, draining, its memory
+bench-host: ## measure a host's sealing, pushing, pulling and memory use
 	$(GO) test -run '^$$' -bench 'Host(Seal|Open|Row)' ./relay/host
 	$(GO) test -run '^$$' -bench 'Host(Push|Drain|Memory)' -benchtime 3x -timeout 30m ./relay/host
 
@@ -122,19 +120,21 @@ bench-backup: ## measure backup, verify, drill, restore and a bucket round trip 
 	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 30m ./backup/...
 	$(GO) test -run '^$$' -bench Offsite -benchtime 1x -timeout 30m ./cmd/agentmbx
 
-bench-desk: ## measure the desk's lists on a million items, and what a screen costs to draw
+bench-desk: bench-admin # the released name of this target
+
+bench-admin: ## measure admin lists with a million items, and the time to draw a TUI screen
 	$(GO) test -run '^$$' -bench Desk -benchtime 100x -timeout 30m ./admin
 	$(GO) test -run '^$$' -bench View ./tui
 
 bench-trace: ## measure a trace among a million dedup rows, and what tracing costs a push
 	$(GO) test -run '^$$' -bench Trace -benchtime 20x -timeout 30m ./admin
 
-bench-accounts: ## measure account tokens, the hop of an account's host, and the deny list
+bench-accounts: ## measure account tokens, signed requests from an account's host, and the deny list
 	$(GO) test -run '^$$' -bench Verify ./relay/authority/jwks
 	$(GO) test -run '^$$' -bench AccountsHop ./relay
 	$(GO) test -run '^$$' -bench Denied ./relay/store/sqlite
 
-# Where things go; a package is built with DESTDIR, which gets into no file.
+# Installation paths. DESTDIR, for packagers, is prepended to them but not written into any file.
 PREFIX    ?= /usr/local
 BINDIR    ?= $(PREFIX)/bin
 MANDIR    ?= $(PREFIX)/share/man
@@ -142,18 +142,17 @@ UNITDIR   ?= $(PREFIX)/lib/systemd/system
 BASHDIR   ?= $(PREFIX)/share/bash-completion/completions
 ZSHDIR    ?= $(PREFIX)/share/zsh/site-functions
 FISHDIR   ?= $(PREFIX)/share/fish/vendor_completions.d
-# In the unit a path with a space stands in quotes.
+# A systemd unit needs quotes around a path with a space.
 UNITPROGRAM = $(if $(word 2,$(BINDIR)),"$(BINDIR)/agentmbx",$(BINDIR)/agentmbx)
 
-# sudo often finds no go, so that install takes the program that make build left. It is
-# built first only where it is missing, older than what it is made of, or of another
-# version than the VERSION asked for.
+# go is often not on sudo's PATH, so install uses the binary from make build. It rebuilds
+# only if the binary is missing, older than its source, or not the requested VERSION.
 SOURCES = go.mod go.sum $(shell find admin backup cmd railway relay tui ! -path '*/testdata/*' ! -name '*_test.go' \( -name '*.go' -o -name '*.sql' \))
 other_version = $(and $(VERSION),$(filter-out $(VERSION:v%=%),$(word 2,$(shell bin/agentmbx version 2>/dev/null))),build)
 
-.SECONDEXPANSION: # both are looked at for install alone
+.SECONDEXPANSION: # evaluate both variables only for install
 bin/agentmbx: $$(SOURCES)
-	@command -v $(GO) >/dev/null || { echo "bin/agentmbx is missing or older than its source, and there is no $(GO) here: run make build as somebody who has it, then make install" >&2; exit 1; }
+	@command -v $(GO) >/dev/null || { echo "bin/agentmbx is missing or older than its source, and $(GO) is not on PATH: run make build as a user who has Go, then make install" >&2; exit 1; }
 	$(MAKE) build
 
 install: bin/agentmbx $$(other_version) ## install program, man pages, completions and systemd unit under PREFIX (default /usr/local)
@@ -165,26 +164,26 @@ install: bin/agentmbx $$(other_version) ## install program, man pages, completio
 	umask 022 && bin/agentmbx completion fish > "$(DESTDIR)$(FISHDIR)/agentmbx.fish"
 	umask 022 && sed 's|/usr/local/bin/agentmbx|$(UNITPROGRAM)|' docs/install/agentmbx-relay.service > "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service"
 
-uninstall: ## remove what install put there; stores, keys and settings stay
+uninstall: ## remove the installed files; keeps stores, keys and settings
 	rm -f "$(DESTDIR)$(BINDIR)/agentmbx" "$(DESTDIR)$(MANDIR)/man1/agentmbx.1" "$(DESTDIR)$(MANDIR)"/man1/agentmbx-*.1
 	rm -f "$(DESTDIR)$(BASHDIR)/agentmbx" "$(DESTDIR)$(ZSHDIR)/_agentmbx" "$(DESTDIR)$(FISHDIR)/agentmbx.fish"
 	rm -f "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service"
 
-install-check: ## install from a copy of the tree, and with go install from a module proxy of files
+install-check: ## test make install from a copy of the tree, and go install from a local module proxy
 	@GO=$(GO) .ci/install
 
 release-check: ## check .goreleaser.yaml against GoReleaser's own types
 	cd .ci/goreleaser && $(GO) run . ../../.goreleaser.yaml
 
-bench-metrics: ## measure a scrape beside few and many items, and what counting costs a push
+bench-metrics: ## measure a scrape of a small and a large store, and the cost of metrics per push
 	$(GO) test -run '^$$' -bench . ./admin/metrics
 
-bench-evidence: ## measure what evidence adds to a push, claims from few and many events, projections
+bench-evidence: ## measure the cost of evidence per push, claims from a small and a large outbox, and projections
 	$(GO) test -run '^$$' -bench PushEvidence -benchtime 5s ./relay/evidence/embedded
 	$(GO) test -run '^$$' -bench 'Claim|Evidence' -benchtime 300x -timeout 30m ./relay/evidence/file ./relay/evidence/postgres ./relay/store/sqlite
 	$(GO) test -run '^$$' -bench Projection -benchtime 1x ./relay/evidence/sink
 
-bench-alerts: ## measure pushes to a relay whose webhooks hang, beside one without
+bench-alerts: ## compare pushes with and without webhooks that hang
 	$(GO) test -run '^$$' -bench DeadChannels -benchtime 300x ./admin
 
 alerts: ## check docs/alerts.yaml with promtool, pinned in .ci/promtool, and run its tests (minutes to build, once)
@@ -197,15 +196,15 @@ torture: ## kill relays, hosts, backups and restores at every step, MBX_TORTURE_
 	$(TEST) -run '$(KILL_RUNS)' -timeout $(TORTURE_TIMEOUT) ./...
 	$(TEST) -run '^TestSimulation$$' -timeout 90m ./relay/host
 
-docs: docs-tui ## make what of docs is made from the program: commands, settings, screens
+docs: docs-tui ## regenerate the command, settings and TUI references, and the README's screen
 	rm -f docs/cli/*.md
 	$(GO) run ./cmd/agentmbx generate cli docs/cli
 	$(GO) run ./cmd/agentmbx generate settings docs/settings.md
 
-docs-tui: ## make docs/tui.md from the screens
+docs-tui: ## regenerate docs/tui.md and the README's screen
 	$(GO) test -run TestDocsAreFresh ./tui -update
 
-dockerfile: ## check railway/Dockerfile with BuildKit's own linter; needs no engine
+dockerfile: ## check railway/Dockerfile with BuildKit's own linter; does not need Docker
 	$(GO) -C .ci/dockerfile test ./...
 	$(GO) -C .ci/dockerfile run . ../../railway/Dockerfile
 
@@ -217,7 +216,7 @@ vet: ## go vet, also on integration tests, race-only files and the tool modules
 	for file in $(RACE_FILES); do $(GO) vet -trimpath $$file || exit; done
 	for module in $(CI_MODULES); do $(GO) -C $$module vet ./... || exit; done
 
-fmt: ## fail when a file is not gofmt's
+fmt: ## fail if gofmt would change a file
 	@out=$$(gofmt -l .); if [ -n "$$out" ]; then echo "run gofmt -w on:"; echo "$$out"; exit 1; fi
 
 staticcheck: ## staticcheck, at the version pinned in .ci/tools
@@ -227,4 +226,4 @@ staticcheck: ## staticcheck, at the version pinned in .ci/tools
 
 lint: vet fmt staticcheck ## vet, gofmt and staticcheck
 
-check: test-full lint race ## what a change must pass
+check: test-full lint race ## run the full tests, lint and the race detector
