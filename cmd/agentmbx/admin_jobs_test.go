@@ -102,7 +102,7 @@ func TestAdminJobs(t *testing.T) {
 			t.Errorf("run %s without a relay: got code %d, %q; want 3 and one line that says what to do", job, code, errw)
 		}
 	}
-	if out, _, _ = desktop(t, dir, "relay", "admin", "jobs"); !strings.Contains(out, "needs a relay") {
+	if out, _, _ = desktop(t, dir, "relay", "admin", "jobs"); !strings.Contains(out, "relay not running") {
 		t.Errorf("jobs without a relay: got %q; want it to say that none runs by itself", out)
 	}
 }

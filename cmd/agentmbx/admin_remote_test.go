@@ -117,11 +117,11 @@ func TestDeskElsewhere(t *testing.T) {
 		{"over plain HTTP to another machine", nil, []string{"jobs", "--url", "http://relay.example", "--token-file", full}, 2, "plain http"},
 		{"without a token", nil, []string{"jobs", "--url", url}, 2, "--token-file"},
 		{"with a token that others read", nil, []string{"jobs", "--url", url, "--token-file", world}, 3, "chmod 600 " + world},
-		{"with a token file that is not there", nil, []string{"jobs", "--url", url, "--token-file", world + "x"}, 4, "no token file"},
+		{"with a token file that is not there", nil, []string{"jobs", "--url", url, "--token-file", world + "x"}, 4, "token file " + world + "x does not exist"},
 		{"with a folder", nil, []string{"jobs", "--url", url, "--token-file", dir}, 2, "is not a regular file"},
-		{"and here", nil, []string{"jobs", "--url", url, "--token-file", full, "--store-dir", dir}, 2, "give one of the two"},
+		{"and here", nil, []string{"jobs", "--url", url, "--token-file", full, "--store-dir", dir}, 2, "choose a remote relay or a local store"},
 		{"a store by flag before a URL by environment", []string{"MBX_ADMIN_URL=http://127.0.0.1:1"}, []string{"jobs", "--store-dir", dir}, 0, "heartbeat"},
-		{"a token for a store here", nil, []string{"jobs", "--store-dir", dir, "--token-file", full}, 2, "give --url"},
+		{"a token for a store here", nil, []string{"jobs", "--store-dir", dir, "--token-file", full}, 2, "add --url"},
 		{"a token file that exists", nil, []string{"token", full}, 3, "exists"},
 		{"and the log says so", nil, []string{"jobs", "runs", "sweep", "--store-dir", dir, "--json"}, 0, "tcp:127.0.0.1 cli:"},
 	} {
@@ -244,7 +244,7 @@ func TestDeskWithoutAnAddress(t *testing.T) {
 		{"the relay has all of both", "::", taken, "127.0.0.1:" + taken, 2, "the relay itself"},
 		{"the desk wants all", "127.0.0.1", taken, "0.0.0.0:" + taken, 2, "the relay itself"},
 		{"the desk wants all of both", "127.0.0.1", taken, "[::]:" + taken, 2, "the relay itself"},
-		{"taken", "127.0.0.1", "0", "127.0.0.1:" + taken, 1, "stop what has it"},
+		{"taken", "127.0.0.1", "0", "127.0.0.1:" + taken, 1, "stop the process that is using it"},
 		{"not ours", "127.0.0.1", "0", "192.0.2.1:0", 1, "this machine has no such address"},
 		{"not ours, and a port", "127.0.0.1", "0", "192.0.2.1:" + taken, 1, "this machine has no such address"},
 	} {
@@ -255,7 +255,7 @@ func TestDeskWithoutAnAddress(t *testing.T) {
 			if code != tt.code || out != "" || strings.Count(errw, "\n") != 1 || !strings.Contains(errw, tt.says) || !strings.Contains(errw, "MBX_ADMIN_LISTEN") {
 				t.Errorf("got code %d, %q, %q; want %d and %q", code, out, errw, tt.code, tt.says)
 			}
-			if tt.code == 1 && strings.Contains(errw, "stop what") != (tt.name == "taken") {
+			if tt.code == 1 && strings.Contains(errw, "stop the process") != (tt.name == "taken") {
 				t.Errorf("got %q; want that nothing is to be stopped where nothing is in the way", errw)
 			}
 			if _, err := os.Stat(dir); !os.IsNotExist(err) {
@@ -269,11 +269,11 @@ func TestDeskWithoutAnAddress(t *testing.T) {
 	serve(t, dir).kill()
 	code, _, errw := command(t, []string{"MBX_ADMIN_LISTEN=127.0.0.1:" + taken, "MBX_ADMIN_TOKEN_SHA256=" + strings.Repeat("0a", 32)},
 		"relay", "serve", "--store-dir", dir, "--port", "0")
-	if code != 1 || !strings.Contains(errw, "stop what has it, or choose another MBX_ADMIN_LISTEN") {
+	if code != 1 || !strings.Contains(errw, "stop the process that is using it, or choose another MBX_ADMIN_LISTEN") {
 		t.Errorf("on a store: got code %d, %q; want 1 and what to stop", code, errw)
 	}
 	code, _, errw = command(t, nil, "relay", "serve", "--store-dir", dir, "--bind", "192.0.2.1", "--port", "0")
-	if code != 1 || !strings.Contains(errw, "this machine has no such address") || strings.Contains(errw, "stop what") {
+	if code != 1 || !strings.Contains(errw, "this machine has no such address") || strings.Contains(errw, "stop the process") {
 		t.Errorf("a relay at no address of ours: got code %d, %q; want 1 and what is wrong", code, errw)
 	}
 }

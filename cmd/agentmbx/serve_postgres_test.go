@@ -148,7 +148,7 @@ func TestPostgresCommandsWithoutASocket(t *testing.T) {
 	} {
 		d.run(away, append([]string{"relay"}, strings.Fields(command)...)...).want(t, 0, want)
 	}
-	if r := d.run(away, "relay", "admin", "jobs"); r.code != 0 || strings.Contains(r.out, "needs a relay") {
+	if r := d.run(away, "relay", "admin", "jobs"); r.code != 0 || strings.Contains(r.out, "relay not running") {
 		t.Errorf("jobs: got %+v; want the next runs", r)
 	}
 	d.run(away, "relay", "config", "reload").want(t, 4, "a reload applies to one replica")

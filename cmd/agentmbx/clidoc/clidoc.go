@@ -97,7 +97,7 @@ type option struct {
 var ownDefault = regexp.MustCompile(` \(default:? (.*)\)$`)
 
 // valueNames are what pflag calls a value that the help text gives no name.
-var valueNames = map[string]string{"string": "TEXT", "strings": "TEXT", "stringArray": "TEXT", "int": "NUMBER", "float": "NUMBER", "duration": "SPAN"}
+var valueNames = map[string]string{"string": "TEXT", "strings": "TEXT", "stringArray": "TEXT", "int": "NUMBER", "float": "NUMBER", "duration": "DURATION"}
 
 func readOption(f *pflag.Flag) option {
 	name, usage := pflag.UnquoteUsage(f)

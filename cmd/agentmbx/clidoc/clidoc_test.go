@@ -60,7 +60,7 @@ func TestMarkdown(t *testing.T) {
 	want := "# post send\n\n<!-- made -->\n\nSend a letter.\n\n```\npost send TO [options]\n```\n\n" +
 		`Send a \*letter\* to \<somebody>, with my\_file, or C:\\mail.` + "\n\\- is standard input.\n.dot begins a line, 'quote another.\n\n" +
 		"```\npost send a   # as it is\npost send b\n```\n\n" +
-		"## Options\n\n| option | default | does |\n|---|---|---|\n" +
+		"## Options\n\n| option | default | description |\n|---|---|---|\n" +
 		"| `--how[=WAY]` | `walk` | by way: walk or ride |\n" +
 		"| `-n, --note TEXT` | what it \\| says | a text for it |\n" +
 		"| `--stamps NUMBER` |  | how many |\n" +

@@ -12,8 +12,8 @@ import (
 func Markdown(root *cobra.Command, mark string) []Page {
 	var pages []Page
 	var index strings.Builder
-	fmt.Fprintf(&index, "# The commands\n\n<!-- %s -->\n\n", mark)
-	index.WriteString("Every command has `-h`, with the same text and an example.\n\n| command | does |\n|---|---|\n")
+	fmt.Fprintf(&index, "# Command reference\n\n<!-- %s -->\n\n", mark)
+	index.WriteString("Every command has `-h`, with the same text and an example.\n\n| command | description |\n|---|---|\n")
 	for _, cmd := range Commands(root) {
 		pages = append(pages, Page{fileName(cmd) + ".md", markdown(cmd, mark)})
 		fmt.Fprintf(&index, "| %s | %s |\n", link(cmd), cell(cmd.Short))
@@ -36,14 +36,14 @@ func markdown(cmd *cobra.Command, mark string) []byte {
 		}
 	}
 	if list := children(cmd); len(list) > 0 {
-		b.WriteString("## Commands\n\n| command | does |\n|---|---|\n")
+		b.WriteString("## Commands\n\n| command | description |\n|---|---|\n")
 		for _, c := range list {
 			fmt.Fprintf(&b, "| %s | %s |\n", link(c), cell(c.Short))
 		}
 		b.WriteString("\n")
 	}
 	if list := options(cmd); len(list) > 0 {
-		b.WriteString("## Options\n\n| option | default | does |\n|---|---|---|\n")
+		b.WriteString("## Options\n\n| option | default | description |\n|---|---|---|\n")
 		for _, o := range list {
 			name := o.names
 			if o.value != "" {

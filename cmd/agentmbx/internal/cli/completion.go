@@ -36,16 +36,16 @@ func newCompletion(e cmdutil.Streams) *cobra.Command {
 	}
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "completion",
-		Short: "Print the completion script of a shell",
-		Long: `Print the script that completes agentmbx's commands, options and their words in a
-shell. make install puts those of bash, zsh and fish in place. Nothing is opened
-to complete a word, so hosts and messages are not among them.`,
+		Short: "Print a shell completion script",
+		Long: `Print a shell script that completes agentmbx commands, flags and flag values.
+"make install" installs the scripts for bash, zsh and fish. Completion does not open
+a store, so it does not offer host names or message IDs.`,
 		Example: `  source <(agentmbx completion bash)
   agentmbx completion fish > ~/.config/fish/completions/agentmbx.fish`,
 	})
 	for _, s := range shells {
 		cmd.AddCommand(&cobra.Command{
-			Use: s.name, Short: "Print the completion script of " + s.name, Example: s.how,
+			Use: s.name, Short: "Print the completion script for " + s.name, Example: s.how,
 			RunE: func(cmd *cobra.Command, _ []string) error { return s.print(cmd.Root()) },
 		})
 	}

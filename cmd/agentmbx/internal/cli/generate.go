@@ -20,7 +20,7 @@ const manDate = "December 2026"
 func newGenerate(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:    "generate",
-		Short:  "Write pages about this program",
+		Short:  "Generate the reference documentation",
 		Hidden: true,
 		Example: `  agentmbx generate man ./man1
   agentmbx generate cli docs/cli`,
@@ -37,7 +37,7 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 		},
 		&cobra.Command{
 			Use:     "man FOLDER",
-			Short:   "Write a man page of section 1 for each command",
+			Short:   "Write a section 1 man page for each command",
 			Example: `  agentmbx generate man ./man1`,
 			Args:    cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error {
@@ -46,7 +46,7 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 		},
 		&cobra.Command{
 			Use:     "settings FILE",
-			Short:   "Write the page of a relay's settings",
+			Short:   "Write the reference page for the relay's settings",
 			Example: `  agentmbx generate settings docs/settings.md`,
 			Args:    cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error {

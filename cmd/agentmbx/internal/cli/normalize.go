@@ -39,7 +39,7 @@ func normalize(placeholder, value string) (string, error) {
 			return lower + clean[len(name):], nil
 		}
 		return clean, nil
-	case "account", "addr", "address", "channel", "code", "duration", "fingerprint", "host", "name", "number", "place", "seq", "target", "token", "url", "uuid":
+	case "account", "addr", "address", "channel", "code", "cursor", "duration", "fingerprint", "host", "name", "number", "seq", "target", "token", "url", "uuid":
 		return clean, nil
 	}
 	return value, nil
@@ -86,7 +86,7 @@ func normalizeArgs(cmd *cobra.Command, args []string) error {
 		clean, err := normalize(placeholder, value)
 		if url := input.Trim(value); placeholder == "FILE" && offsite.IsURL(url) {
 			if clean, err = url, nil; cmd.Annotations[cmdutil.AcceptsBucket] == "" {
-				err = errors.New("want a local path: backups go to the bucket in MBX_BACKUP_URL")
+				err = errors.New("must be a local path: to back up to a bucket, set MBX_BACKUP_URL")
 			}
 		}
 		if err != nil {

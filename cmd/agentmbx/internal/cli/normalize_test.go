@@ -28,7 +28,7 @@ func TestCommandLineForms(t *testing.T) {
 		"relay|admin|deny|remove|--yes|1|--reason|'x'":                 "remove [1] reason='x' yes=true",
 		"relay|backup|--plain|False":                                   "--plain false is ambiguous: write --plain=false, or put the argument before the flag",
 		"relay|backup|--plain|0":                                       "--plain 0 is ambiguous: write --plain=0, or put the argument before the flag",
-		"relay|backup|s3://bucket/x":                                   `FILE is "s3://bucket/x": want a local path: backups go to the bucket in MBX_BACKUP_URL`,
+		"relay|backup|s3://bucket/x":                                   `FILE is "s3://bucket/x": must be a local path: to back up to a bucket, set MBX_BACKUP_URL`,
 	} {
 		root, args := newRoot(cmdutil.Streams{}), strings.Split(line, "|")
 		cmd, _, _ := root.Find(args)

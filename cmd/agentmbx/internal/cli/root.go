@@ -22,8 +22,8 @@ import (
 func newRoot(e cmdutil.Streams) *cobra.Command {
 	root := cmdutil.NewGroup(&cobra.Command{
 		Use:   "agentmbx",
-		Short: "Mail between agents on different machines, and a relay for it",
-		Long: "agentmbx carries mail between agents on different machines: over the LAN, or over\na relay that sees sealed bodies only. It is a host, and the relay.\n\n" +
+		Short: "Send mail between agents on different machines, or run a relay",
+		Long: "agentmbx delivers mail between agents on different machines, over the LAN or through\na relay that cannot read message bodies. The same program runs a host or a relay.\n\n" +
 			cmdutil.ExitCodes,
 		Example: `  agentmbx init
   agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
@@ -54,8 +54,8 @@ func newRelay(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "relay",
 		Short: "Use a relay, or run one",
-		Long: `Use a relay, or run one. Using one is a matter of the host in --home; running one
-of the store in --store-dir. A machine may do both, one or neither.`,
+		Long: `Use a relay, or run one. The host commands work on the host in --home, and the
+operator commands on the store in --store-dir. One machine can have both.`,
 		Example: `  agentmbx relay set https://relay.example --key 1f3a-09bc-77d0-e214
   agentmbx relay serve --store-dir ./data
   agentmbx relay status --store-dir ./data`,
@@ -69,7 +69,7 @@ of the store in --store-dir. A machine may do both, one or neither.`,
 func newHelp() *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [COMMAND]",
-		Short: "Show what a command does",
+		Short: "Show help for a command",
 		Example: `  agentmbx help relay keygen
   agentmbx relay keygen -h`,
 		Args: cobra.ArbitraryArgs,
@@ -86,7 +86,7 @@ func newHelp() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			topic, rest, err := cmd.Root().Find(args)
 			if err != nil || len(rest) > 0 {
-				return cmdutil.Usage(fmt.Errorf("no command %q: see agentmbx -h", strings.Join(args, " ")))
+				return cmdutil.Usage(fmt.Errorf("unknown command %q: see agentmbx -h", strings.Join(args, " ")))
 			}
 			topic.InitDefaultHelpFlag()
 			return topic.Help()

@@ -27,8 +27,8 @@ type ActionFlags struct {
 // BindAction adds the flags of an admin action to a command.
 func BindAction(cmd *cobra.Command, wantsReason bool) *ActionFlags {
 	f := &ActionFlags{}
-	cmd.Flags().StringVar(&f.Reason, "reason", "", "why, for the relay log")
-	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do it, without asking")
+	cmd.Flags().StringVar(&f.Reason, "reason", "", "`reason` to record in the relay log")
+	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "show what would change without changing it")
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
@@ -40,13 +40,13 @@ func BindAction(cmd *cobra.Command, wantsReason bool) *ActionFlags {
 	return f
 }
 
-// CheckAction refuses what JSON would carry in other letters than were given.
+// CheckAction rejects invalid UTF-8, which JSON encoding would silently replace.
 func CheckAction(a admin.Action) error {
 	switch {
 	case !utf8.ValidString(a.Reason):
-		return Usage(errors.New("--reason is no text: want UTF-8"))
+		return Usage(errors.New("--reason must be valid UTF-8"))
 	case !utf8.ValidString(a.Actor):
-		return Usage(fmt.Errorf("the name of this user is no text, and the relay log could not tell it: %s", QuoteValue(a.Actor)))
+		return Usage(fmt.Errorf("cannot record the user name %s in the relay log: it is not valid UTF-8", QuoteValue(a.Actor)))
 	}
 	return nil
 }
@@ -69,16 +69,16 @@ func (f *ActionFlags) Agreed(e Streams, words ...string) error {
 		return nil
 	}
 	if !Interactive(e.In) && f.Untried {
-		return Usage(errors.New("nothing was done: add --yes to do it"))
+		return Usage(errors.New("nothing was done: add --yes to confirm"))
 	}
 	if !Interactive(e.In) {
-		return Usage(errors.New("nothing was done: add --yes to do it, or --dry-run to see what would come of it"))
+		return Usage(errors.New("nothing was done: add --yes to confirm, or --dry-run to see what would change"))
 	}
 	if len(words) == 0 {
-		fmt.Fprint(e.Err, "Do it? [y/N] ")
+		fmt.Fprint(e.Err, "Continue? [y/N] ")
 		words = []string{"y", "Y", "yes", "Yes", "YES"}
 	} else {
-		fmt.Fprintf(e.Err, "This cannot be undone. Type %s to go on: ", Printable(words[0]))
+		fmt.Fprintf(e.Err, "This cannot be undone. Type %s to confirm: ", Printable(words[0]))
 	}
 	line, err := bufio.NewReader(io.LimitReader(e.In, 1000)).ReadString('\n')
 	if err != nil {

@@ -20,8 +20,8 @@ const (
 )
 
 // ExitCodes is how the help describes them.
-const ExitCodes = `Exit codes: 0 done, 1 failed, 2 usage or a setting out of bounds,
-3 refused to protect something, 4 not found, 5 found unhealthy.`
+const ExitCodes = `Exit codes: 0 success, 1 failure, 2 invalid usage or setting,
+3 refused for safety, 4 not found, 5 a check found a problem.`
 
 // ExitError is an error that knows the exit code of the process.
 type ExitError struct {
@@ -87,7 +87,7 @@ func AddressError(err error, setting string) error {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("%w: this machine has no such address: choose another %s", err, setting)
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("%w: stop what has it, or choose another %s", err, setting)
+		return fmt.Errorf("%w: stop the process that is using it, or choose another %s", err, setting)
 	}
 	return fmt.Errorf("%w: choose another %s", err, setting)
 }

@@ -40,7 +40,7 @@ func RowID(text, what string) (int64, error) {
 	}
 	id, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || id < 1 {
-		return 0, Usage(fmt.Errorf("%s is %s: want a whole number from 1", what, QuoteValue(text)))
+		return 0, Usage(fmt.Errorf("%s is %s: must be a positive integer", what, QuoteValue(text)))
 	}
 	return id, nil
 }
@@ -48,7 +48,7 @@ func RowID(text, what string) (int64, error) {
 // LimitFlag checks a --limit.
 func LimitFlag(n int) error {
 	if n < 1 || n > maxLimit {
-		return Usage(fmt.Errorf("--limit is %d: want 1 to %d", n, maxLimit))
+		return Usage(fmt.Errorf("--limit is %d: must be from 1 to %d", n, maxLimit))
 	}
 	return nil
 }

@@ -25,14 +25,14 @@ type Listing struct {
 	JSONLines bool
 }
 
-// BindListing gives a command the flags of a list of the desk.
+// BindListing adds the paging and format flags of an admin list to a command.
 func BindListing(cmd *cobra.Command, cursor string) *Listing {
 	f := &Listing{Cursor: cursor}
-	cmd.Flags().IntVar(&f.Limit, "limit", 50, "how many at most")
-	cmd.Flags().BoolVar(&f.All, "all", false, "list to the end")
-	cmd.Flags().StringVar(&f.from, cursor, "", "go on where a list ended: the `place` it named")
+	cmd.Flags().IntVar(&f.Limit, "limit", 50, "maximum `number` of rows")
+	cmd.Flags().BoolVar(&f.All, "all", false, "list every row")
+	cmd.Flags().StringVar(&f.from, cursor, "", "continue from the `cursor` that the previous page printed")
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
-	cmd.Flags().BoolVar(&f.JSONLines, "json-lines", false, "print one JSON object a line")
+	cmd.Flags().BoolVar(&f.JSONLines, "json-lines", false, "print one JSON object per line")
 	cmd.MarkFlagsMutuallyExclusive("json", "json-lines")
 	cmd.MarkFlagsMutuallyExclusive("limit", "all")
 	return f
@@ -40,7 +40,7 @@ func BindListing(cmd *cobra.Command, cursor string) *Listing {
 
 func (f *Listing) Check() error {
 	if f.Limit < 1 || f.Limit > admin.MaxPage {
-		return Usage(fmt.Errorf("--limit is %d: want 1 to %d, or --all", f.Limit, admin.MaxPage))
+		return Usage(fmt.Errorf("--limit is %d: must be from 1 to %d, or use --all", f.Limit, admin.MaxPage))
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func BadValue(name, value string, err error) error {
 func Duration(flag, value string, allowZero bool) (time.Duration, error) {
 	d, err := input.Duration(value, 0)
 	if err == nil && (d < 0 || d == 0 && !allowZero) {
-		err = errors.New("want a positive duration")
+		err = errors.New("must be a positive duration")
 	}
 	if err != nil {
 		return 0, BadValue(flag, value, err)

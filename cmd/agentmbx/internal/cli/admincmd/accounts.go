@@ -62,7 +62,7 @@ func accountArg(cmd *cobra.Command, args []string) error {
 func newAccountShow(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show ACCOUNT",
-		Short: "Show an account, and what a purge has left of it",
+		Short: "Show an account and any data that remains after a purge",
 		Long: `Show an account. After a purge, this lists the backups that may still contain it.
 To list its hosts, run "agentmbx relay admin enrolments --account ACCOUNT".`,
 		Example: `  agentmbx relay admin accounts show acme`,
@@ -131,9 +131,9 @@ func accountCommand(e cmdutil.Streams, cmd *cobra.Command, needsReason bool,
 func newAccountBlock(e cmdutil.Streams) *cobra.Command {
 	return accountCommand(e, &cobra.Command{
 		Use:   "block ACCOUNT",
-		Short: "Refuse every host of an account",
-		Long: `Refuse every request of an account's hosts, end their long polls, and refuse new
-keys of the account. Mail for its hosts is still accepted and waits. The hosts
+		Short: "Block every host of an account",
+		Long: `Refuse all requests from an account's hosts, end their long polls, and refuse to enrol
+new keys for the account. Mail for its hosts is still accepted and queued. The hosts
 receive the reason. An account can be blocked before it has a host.`,
 		Example: `  agentmbx relay admin accounts block acme --reason "unpaid" --yes`,
 	}, true, func(ctx context.Context, w admin.AccountWriter, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
@@ -155,8 +155,8 @@ receive the reason. An account can be blocked before it has a host.`,
 func newAccountUnblock(e cmdutil.Streams) *cobra.Command {
 	return accountCommand(e, &cobra.Command{
 		Use:   "unblock ACCOUNT",
-		Short: "Admit the hosts of a blocked account again",
-		Long: `Admit the hosts of a blocked account again. A purged account can then enrol new
+		Short: "Unblock the hosts of an account",
+		Long: `Unblock the hosts of an account. A purged account can then enrol new
 keys; its old keys stay revoked. The exit code is 4 if the account is not blocked.`,
 		Example: `  agentmbx relay admin accounts unblock acme --yes`,
 	}, false, func(ctx context.Context, w admin.AccountWriter, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {

@@ -52,10 +52,10 @@ func TestSessionText(t *testing.T) {
 		e    admin.Enrolment
 		want string
 	}{
-		{admin.Enrolment{}, "does not end"},
-		{admin.Enrolment{SessionEnds: now.Add(90 * time.Second)}, "until 2026-10-02T12:01:30.000Z, for 1m30s"},
-		{admin.Enrolment{SessionEnds: now.Add(-time.Hour), SessionOver: true}, "over since 2026-10-02T11:00:00.000Z: it must enrol again"},
-		{admin.Enrolment{SessionOver: true}, "none: it must enrol with an account's token"},
+		{admin.Enrolment{}, "does not expire"},
+		{admin.Enrolment{SessionEnds: now.Add(90 * time.Second)}, "expires at 2026-10-02T12:01:30.000Z, in 1m30s"},
+		{admin.Enrolment{SessionEnds: now.Add(-time.Hour), SessionOver: true}, "expired at 2026-10-02T11:00:00.000Z: the host must enrol again"},
+		{admin.Enrolment{SessionOver: true}, "none: the host must enrol with an account token"},
 		{admin.Enrolment{RevokedAt: now, SessionEnds: now}, "-"},
 	} {
 		if got := sessionText(tt.e, now); got != tt.want {

@@ -26,8 +26,8 @@ func adminCommands(e cmdutil.Streams) []*cobra.Command {
 	}
 }
 
-// listCommand makes cmd a list of the desk. What can be said of its flags without
-// the desk is checked before it is reached, by check.
+// listCommand makes cmd print a list from the admin API. check, if not nil, validates the
+// flags before the command connects.
 func listCommand[T any](e cmdutil.Streams, cmd *cobra.Command, cursor string, check func() error, of func(ctx context.Context, svc admin.Service) (cmdutil.List[T], error)) {
 	at := connect.Bind(cmd)
 	f := cmdutil.BindListing(cmd, cursor)
@@ -66,12 +66,12 @@ wherever the replicas run.`,
 	}, adminCommands(e)...)
 	cmd.PersistentPreRunE = noEmptyFlags
 	at := connect.Bind(cmd)
-	cmd.Flags().BoolVar(&o.readOnly, "read-only", false, "change nothing")
-	cmd.Flags().BoolVar(&o.once, "once", false, "print every screen once as text, and end")
-	cmd.Flags().DurationVar(&o.refresh, "refresh", tui.DefaultRefresh, "how often the screens ask anew")
+	cmd.Flags().BoolVar(&o.readOnly, "read-only", false, "disable all admin actions in the TUI")
+	cmd.Flags().BoolVar(&o.once, "once", false, "print every screen once as text and exit")
+	cmd.Flags().DurationVar(&o.refresh, "refresh", tui.DefaultRefresh, "`duration` between screen refreshes")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.refresh < tui.MinRefresh || o.refresh > tui.MaxRefresh {
-			return cmdutil.Usage(fmt.Errorf("--refresh is %s: want %s to %s", o.refresh, tui.MinRefresh, tui.MaxRefresh))
+			return cmdutil.Usage(fmt.Errorf("--refresh is %s: must be from %s to %s", o.refresh, tui.MinRefresh, tui.MaxRefresh))
 		}
 		if o.once {
 			return o.snapshot(cmd.Context(), e, at)
@@ -86,7 +86,7 @@ wherever the replicas run.`,
 func noEmptyFlags(cmd *cobra.Command, _ []string) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) { // those that were given
 		if err == nil && strings.TrimSpace(f.Value.String()) == "" {
-			err = cmdutil.Usage(fmt.Errorf("--%s is empty: want a value; see %s -h", f.Name, cmd.CommandPath()))
+			err = cmdutil.Usage(fmt.Errorf("--%s is empty: give it a value or omit it; see %s -h", f.Name, cmd.CommandPath()))
 		}
 	})
 	return err

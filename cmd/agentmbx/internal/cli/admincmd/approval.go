@@ -31,7 +31,7 @@ enrolled yet.`,
   agentmbx relay admin enrolments pending --state rejected --json`,
 	}
 	var f admin.JoinFilter
-	cmd.Flags().StringVar(&f.State, "state", relay.StatePending, "list this `state`: pending, approved or rejected")
+	cmd.Flags().StringVar(&f.State, "state", relay.StatePending, "only hosts in this `state`: pending, approved or rejected")
 	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint or address contains this `text`")
 	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[relay.JoinRequest], error) {
 		reader, err := admin.Reading[admin.ApprovalReader](svc)
@@ -72,8 +72,8 @@ with --json. If one of them is unknown, nothing is changed.`
 func newEnrolmentsApprove(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "approve HOST...",
-		Short: "Let hosts enrol",
-		Long: `Let hosts enrol at their next attempt. HOST is the fingerprint or the name of a pending
+		Short: "Allow hosts to enrol",
+		Long: `Allow hosts to enrol at their next attempt. HOST is the fingerprint or the name of a pending
 host; a name is refused if several hosts have it. To approve a host in advance, give
 its key: host_pubkey in "agentmbx doctor --json" on that host.
 
@@ -87,8 +87,8 @@ Approval undoes a rejection, but not a block or a revocation.` + decisionStdinHe
 func newEnrolmentsReject(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reject HOST...",
-		Short: "Refuse hosts that have not enrolled",
-		Long: `Refuse hosts until you approve them. They leave the pending list, and an invite does
+		Short: "Reject hosts that have not enrolled",
+		Long: `Reject hosts until you approve them. They leave the pending list, and an invite does
 not let them in. HOST is the fingerprint or the name of a pending host, or any key.
 The reason is logged and is not sent to the host. For an enrolled host, use block or
 revoke.` + decisionStdinHelp,

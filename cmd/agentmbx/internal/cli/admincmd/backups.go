@@ -60,17 +60,18 @@ func newAdminBackupsVerify(e cmdutil.Streams) *cobra.Command {
 		Short: "Check a backup in full",
 		Long: `Check a backup in full, on the relay's machine. FILE is the name of a backup in the
 backup folder, an absolute path, or an s3:// URL in the relay's bucket. The exit code is
-5 for a bad file, 4 for a missing one, 2 for an encrypted one without its identity.`,
+5 if the file is damaged, 4 if it is missing, and 2 if it is encrypted and no age
+identity is given.`,
 		Example: `  agentmbx relay admin backups verify relay-20261130T031700Z-000017.db --store-dir ./data
   agentmbx relay admin backups verify /mnt/usb/relay.db --json`,
-		Args: cmdutil.NArgs(1, 1, "the name of a backup; see agentmbx relay admin backups"),
+		Args: cmdutil.NArgs(1, 1, "the name of a backup"),
 	}
 	at := connect.Bind(cmd, "backup-dir")
-	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` of an encrypted backup, by its absolute path")
+	cmd.Flags().StringVar(&identity, "identity", "", "absolute path of the age identity `file` that decrypts the backup")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if args[0] == "" {
-			return cmdutil.Usage(errors.New("FILE is empty"))
+			return cmdutil.Usage(errors.New("FILE is empty: give the name or path of a backup"))
 		}
 		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
 			return backupcmd.VerifyNow(cmd.Context(), e, svc, admin.VerifyArgs{File: args[0], Identity: identity}, *asJSON)

@@ -29,11 +29,11 @@ const (
 func refArgs(cmd *cobra.Command, args []string) error {
 	switch {
 	case len(args) == 0:
-		return fmt.Errorf("no item is named: want TARGET SEQ, or - to read them from stdin; see %s -h", cmd.CommandPath())
+		return fmt.Errorf("no items were given: pass TARGET SEQ pairs, or - to read items from stdin; see %s -h", cmd.CommandPath())
 	case len(args) == 1 && args[0] == "-":
 		return nil
 	case len(args)%2 == 1:
-		return fmt.Errorf("no SEQ follows %q: want TARGET SEQ pairs, or - alone; see %s -h", args[len(args)-1], cmd.CommandPath())
+		return fmt.Errorf("SEQ is missing after %q: pass TARGET SEQ pairs, or - alone; see %s -h", args[len(args)-1], cmd.CommandPath())
 	}
 	for i := 1; i < len(args); i += 2 {
 		if _, err := seqArg(args[i]); err != nil {
@@ -46,7 +46,7 @@ func refArgs(cmd *cobra.Command, args []string) error {
 func seqArg(text string) (int64, error) {
 	seq, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || seq < 1 {
-		return 0, cmdutil.Usage(fmt.Errorf("%s is no SEQ: want a whole number from 1, as agentmbx relay admin items shows it", cmdutil.QuoteValue(text)))
+		return 0, cmdutil.Usage(fmt.Errorf("SEQ is %s: must be a positive integer; see agentmbx relay admin items", cmdutil.QuoteValue(text)))
 	}
 	return seq, nil
 }
@@ -110,32 +110,32 @@ func readRefs(in io.Reader) (refs []relay.ItemRef, err error) {
 		}
 		ref, err := parseRef([]byte(line))
 		if err != nil {
-			return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin %w: nothing was done", n, err))
+			return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin %w; nothing was done", n, err))
 		}
 		place := store.ItemMark{Target: ref.Target, Seq: ref.Seq}
 		switch id, again := seen[place]; {
 		case again && id != ref.ID:
-			return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin names an item under another id than a line before: nothing was done", n))
+			return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin repeats an earlier target and seq with a different id: list the items again; nothing was done", n))
 		case again:
 			continue
 		}
 		if len(refs) == maxRefs {
-			return nil, cmdutil.Usage(fmt.Errorf("stdin names over %d items: nothing was done; do fewer at a time", maxRefs))
+			return nil, cmdutil.Usage(fmt.Errorf("stdin has more than %d items: pass fewer at a time; nothing was done", maxRefs))
 		}
 		seen[place] = ref.ID
 		refs = append(refs, ref)
 	}
 	if errors.Is(sc.Err(), bufio.ErrTooLong) {
-		return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin is over %d bytes: nothing was done", n+1, maxRefLine))
+		return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin is longer than %d bytes; nothing was done", n+1, maxRefLine))
 	}
 	if err := sc.Err(); err != nil || len(refs) > 0 {
 		return refs, err
 	}
 	// The list before the pipe may have failed: that is no success.
-	return nil, cmdutil.NotFound(errors.New("no items came in on stdin: nothing was done"))
+	return nil, cmdutil.NotFound(errors.New("no items on stdin: nothing was done"))
 }
 
-var errNoRef = errors.New("names no item: want target, seq and id, as agentmbx relay admin items list --json-lines prints them")
+var errNoRef = errors.New("is not an item: expected JSON with target, seq and id, as printed by agentmbx relay admin items list --json-lines")
 
 func parseRef(line []byte) (ref relay.ItemRef, err error) {
 	var l refLine
@@ -145,7 +145,7 @@ func parseRef(line []byte) (ref relay.ItemRef, err error) {
 	f := l.refFields
 	switch {
 	case l.Kind == admin.QuarantineRefused && l.Item == nil && f.Target == nil:
-		return ref, errors.New("is a refused push, which is no item: list with --kind held")
+		return ref, errors.New("is a refused push, not an item: list with --kind held")
 	case l.Item != nil:
 		f = *l.Item
 	}

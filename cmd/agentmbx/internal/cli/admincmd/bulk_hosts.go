@@ -30,7 +30,7 @@ const bulkHostsHelp = `
 With -, hosts are read from stdin: one name, fingerprint or key per line, or the output
 of "enrolments list" with --json or --json-lines. Malformed or ambiguous input changes
 nothing. Unknown hosts are reported and skipped. The exit code is 1 if only some hosts
-were changed; if none was, it is 4 when all were unknown and 3 otherwise.`
+were changed, 4 if all were unknown, and 3 if none was changed for another reason.`
 
 var hostsArg = cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host, or - to read hosts from stdin")
 
@@ -44,21 +44,21 @@ type hostList struct {
 // whose lock the command that writes the list may hold.
 func readHosts(e cmdutil.Streams) ([]string, error) {
 	if cmdutil.Interactive(e.In) {
-		return nil, cmdutil.Usage(errors.New("nothing is piped in: - reads one host per line, or the output of enrolments list --json"))
+		return nil, cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in one host per line, or the output of enrolments list --json"))
 	}
 	b, err := io.ReadAll(io.LimitReader(e.In, maxHostInput+1))
 	if err != nil {
 		return nil, fmt.Errorf("read stdin: %w", err)
 	}
 	if len(b) > maxHostInput {
-		return nil, cmdutil.Usage(fmt.Errorf("stdin is over %d MiB: nothing was done; pass fewer hosts at a time", maxHostInput>>20))
+		return nil, cmdutil.Usage(fmt.Errorf("stdin is larger than %d MiB: pass fewer hosts at a time; nothing was done", maxHostInput>>20))
 	}
 	list, err := parseHosts(b)
 	switch {
 	case err != nil:
 		return nil, cmdutil.Usage(fmt.Errorf("stdin: %w; nothing was done", err))
 	case len(list.hosts) == 0: // the command before the pipe may have failed
-		return nil, cmdutil.NotFound(errors.New("no hosts came in on stdin: nothing was done"))
+		return nil, cmdutil.NotFound(errors.New("no hosts on stdin: nothing was done"))
 	case list.partial:
 		fmt.Fprintln(e.Err, "agentmbx: warning: the list on stdin is only its first page; list with --all for the rest")
 	}

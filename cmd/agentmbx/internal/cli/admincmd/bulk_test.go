@@ -71,7 +71,7 @@ func TestReadRefs(t *testing.T) {
 func TestReadRefsNone(t *testing.T) {
 	for _, in := range []string{"", "\n", " \n\r\n\t"} {
 		refs, err := readRefs(strings.NewReader(in))
-		if err == nil || cmdutil.ExitCode(err) != cmdutil.CodeNotFound || refs != nil || !strings.Contains(err.Error(), "no items came in") {
+		if err == nil || cmdutil.ExitCode(err) != cmdutil.CodeNotFound || refs != nil || !strings.Contains(err.Error(), "no items on stdin") {
 			t.Errorf("%q: got %v, %v; want none, not found", in, refs, err)
 		}
 	}
@@ -82,17 +82,17 @@ func TestReadRefsBad(t *testing.T) {
 	good := refLines(someRefs(1))
 	key := someRefs(1)[0].Target
 	tests := []struct{ name, line, want string }{
-		{"no JSON", "laptop 17", "line 2 on stdin names no item"},
-		{"two values", strings.TrimSpace(good) + strings.TrimSpace(good), "line 2 on stdin names no item"},
-		{"no id", fmt.Sprintf(`{"target":"%s","seq":4}`, key), "line 2 on stdin names no item"},
-		{"no target", `{"seq":4,"id":"x"}`, "line 2 on stdin names no item"},
-		{"seq 0", fmt.Sprintf(`{"target":"%s","seq":0,"id":"x"}`, key), "line 2 on stdin names no item"},
-		{"seq too large", fmt.Sprintf(`{"target":"%s","seq":9223372036854775808,"id":"x"}`, key), "line 2 on stdin names no item"},
-		{"a key that is none", `{"target":"AAAA","seq":4,"id":"x"}`, "line 2 on stdin names no item"},
-		{"a member twice", fmt.Sprintf(`{"target":"%s","seq":4,"seq":5,"id":"x"}`, key), "line 2 on stdin names no item"},
+		{"no JSON", "laptop 17", "line 2 on stdin is not an item"},
+		{"two values", strings.TrimSpace(good) + strings.TrimSpace(good), "line 2 on stdin is not an item"},
+		{"no id", fmt.Sprintf(`{"target":"%s","seq":4}`, key), "line 2 on stdin is not an item"},
+		{"no target", `{"seq":4,"id":"x"}`, "line 2 on stdin is not an item"},
+		{"seq 0", fmt.Sprintf(`{"target":"%s","seq":0,"id":"x"}`, key), "line 2 on stdin is not an item"},
+		{"seq too large", fmt.Sprintf(`{"target":"%s","seq":9223372036854775808,"id":"x"}`, key), "line 2 on stdin is not an item"},
+		{"a key that is none", `{"target":"AAAA","seq":4,"id":"x"}`, "line 2 on stdin is not an item"},
+		{"a member twice", fmt.Sprintf(`{"target":"%s","seq":4,"seq":5,"id":"x"}`, key), "line 2 on stdin is not an item"},
 		{"a refused push", `{"kind":"refused","refusal":{"id":3}}`, "line 2 on stdin is a refused push"},
-		{"too long", `{"x":"` + strings.Repeat("x", maxRefLine) + `"}`, "line 2 on stdin is over 65536 bytes"},
-		{"another id", strings.Replace(good, "id-0", "id-1", 1), "line 2 on stdin names an item under another id"},
+		{"too long", `{"x":"` + strings.Repeat("x", maxRefLine) + `"}`, "line 2 on stdin is longer than 65536 bytes"},
+		{"another id", strings.Replace(good, "id-0", "id-1", 1), "line 2 on stdin repeats an earlier target and seq with a different id"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -180,7 +180,7 @@ func TestItemDeedInChunks(t *testing.T) {
 	}
 	fail = true
 	out, err = run()
-	if cmdutil.ExitCode(err) != cmdutil.CodeRefused || !strings.Contains(err.Error(), "500 of 1007 items were seen to before") || !strings.HasSuffix(out, "held 499 of 1007 items; 1 gone; 507 not tried\n") {
+	if cmdutil.ExitCode(err) != cmdutil.CodeRefused || !strings.Contains(err.Error(), "500 of 1007 items were processed before the error") || !strings.HasSuffix(out, "held 499 of 1007 items; 1 gone; 507 not tried\n") {
 		t.Errorf("cut short: got %v, %q; want code 3 and what was done before", err, out)
 	}
 }
@@ -233,7 +233,7 @@ func TestItemDeedKeepsTheOrder(t *testing.T) {
 func TestDryRunInParts(t *testing.T) {
 	for n, want := range map[int]bool{relay.MaxItems: false, relay.MaxItems + 1: true} {
 		_, errw, err := bulk(t, cmdutil.ActionFlags{DryRun: true}, someRefs(n), func(_ int, a admin.ItemAction) (admin.ItemResult, error) { return did(a, len(a.Items)), nil })
-		if got := strings.Contains(errw, "tried in 2 parts of at most 500 items and 8 MiB, each undone before the next: later parts may come out differently\n"); err != nil || got != want {
+		if got := strings.Contains(errw, "the dry run used 2 batches of at most 500 items and 8 MiB, each rolled back before the next: later batches may differ in a real run\n"); err != nil || got != want {
 			t.Errorf("%d items: got %q, %v; want it told %v", n, errw, err, want)
 		}
 	}
@@ -281,7 +281,7 @@ func TestDeedIsNotAgreed(t *testing.T) {
 	var out, errw bytes.Buffer
 	svc := deskStub{hold: func(admin.ItemAction) (r admin.ItemResult, err error) { return r, errors.New("it was done") }}
 	err := runItemDeed(t.Context(), cmdutil.Streams{In: strings.NewReader("y\n"), Out: &out, Err: &errw}, svc, deedHold, &cmdutil.ActionFlags{Reason: "x"}, someRefs(12), nil)
-	if cmdutil.ExitCode(err) != cmdutil.CodeUsage || out.Len() > 0 || !strings.HasPrefix(errw.String(), "hold 12 items of 2 queues, because: x\n") || !strings.HasSuffix(errw.String(), "  and 2 more\n") {
+	if cmdutil.ExitCode(err) != cmdutil.CodeUsage || out.Len() > 0 || !strings.HasPrefix(errw.String(), "hold 12 items in 2 queues, because: x\n") || !strings.HasSuffix(errw.String(), "  and 2 more\n") {
 		t.Errorf("got %v, %q, %q; want code 2 and what would be done", err, out.String(), errw.String())
 	}
 }

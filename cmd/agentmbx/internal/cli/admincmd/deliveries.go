@@ -25,9 +25,9 @@ func newAdminDeliveries(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "deliveries",
 		Short: "List and resolve alert deliveries, or test a channel",
-		Long: `List alert deliveries, newest first. An alert that certainly was not sent is retried for
-a day and then fails. One that may have arrived needs review: it is not sent again
-until you check the channel and run "resolve".`,
+		Long: `List alert deliveries, newest first. An alert that is known not to have been sent is
+retried for a day and then fails. One that may have arrived needs review: it is not
+sent again until you check the channel and run "resolve".`,
 		Example: `  agentmbx relay admin deliveries --store-dir ./data
   agentmbx relay admin deliveries --state needs-review
   agentmbx relay admin deliveries resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --yes
@@ -110,7 +110,7 @@ func printDelivery(e cmdutil.Streams, d admin.Delivery) error {
 	}
 	lines := [][2]string{
 		{"id", d.ID}, {"state", state}, {"channel", d.Channel}, {"to", d.To}, {"kind", strings.TrimSpace(d.Kind + " " + d.Subject)},
-		{"alerts", fmt.Sprint(d.Alerts)}, {"made", cmdutil.TimeOr(d.CreatedAt)}, {"tried", fmt.Sprintf("%s, %s", cmdutil.TimeOr(d.StartedAt), cmdutil.Counted(d.Attempts, "attempt", "attempts"))},
+		{"alerts", fmt.Sprint(d.Alerts)}, {"created", cmdutil.TimeOr(d.CreatedAt)}, {"tried", fmt.Sprintf("%s, %s", cmdutil.TimeOr(d.StartedAt), cmdutil.Counted(d.Attempts, "attempt", "attempts"))},
 		{"next", cmdutil.TimeOr(d.NextAt)}, {"confirmed", partsText(d)}, {"error", cmp.Or(d.Error, "-")},
 	}
 	for line := range strings.Lines(d.Text) {
@@ -158,7 +158,7 @@ keeps the changes made before it.`,
 	}
 	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, false)
-	cmd.Flags().StringVar(&as, "as", "", "how to resolve them, one `word` of: "+strings.Join(Verdicts, ", "))
+	cmd.Flags().StringVar(&as, "as", "", "the `resolution`, one of: "+strings.Join(Verdicts, ", "))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !slices.Contains(Verdicts, as) {
 			return cmdutil.Usage(fmt.Errorf("--as is %s: use delivered, resend or discard", cmdutil.QuoteValue(as)))
@@ -216,7 +216,7 @@ The exit code is 5 unless the channel accepted the test for every recipient.`,
 		Args: cmdutil.NArgs(1, 1, "the name of a channel"),
 	}
 	at := connect.Bind(cmd)
-	cmd.Flags().StringVar(&f.Reason, "reason", "", "reason to record in the relay log")
+	cmd.Flags().StringVar(&f.Reason, "reason", "", "`reason` to record in the relay log")
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "check that the channel exists without sending")
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	cmd.PreRunE = func(*cobra.Command, []string) error { return cmdutil.CheckAction(f.Action()) }

@@ -17,10 +17,10 @@ import (
 func newAdminDeny(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "deny",
-		Short: "List who is refused, and add or remove refusals",
-		Long: `List the refusals that need not be for ever, the last one first: those of an
-operator, and those of the accounts issuer (issuer, pushed; issuer-list, pulled). A
-revocation is for ever and is not among them.`,
+		Short: "List, add and remove denials of hosts and client IDs",
+		Long: `List denials, newest first. A denial is a reversible ban on a host or a client ID.
+BY shows its source: operator, issuer (pushed by the accounts issuer) or issuer-list
+(fetched from the issuer's deny list). Revocations are permanent and are not listed.`,
 		Example: `  agentmbx relay admin deny --store-dir ./data
   agentmbx relay admin deny --over --host laptop
   agentmbx relay admin deny add --client-id laptop-7 --for 24h --reason "stolen" --yes
@@ -33,7 +33,7 @@ revocation is for ever and is not among them.`,
 func newAdminDenyList(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List who is refused, the last one first",
+		Short: "List denials, newest first",
 		Example: `  agentmbx relay admin deny list --json
   agentmbx relay admin deny list --client-id laptop-7`,
 	}
@@ -45,9 +45,9 @@ func newAdminDenyList(e cmdutil.Streams) *cobra.Command {
 func listDenials(e cmdutil.Streams, cmd *cobra.Command) {
 	var f admin.DenialFilter
 	var host string
-	cmd.Flags().BoolVar(&f.All, "over", false, "those that are over, too")
-	cmd.Flags().StringVar(&host, "host", "", "only those that name this `host`")
-	cmd.Flags().StringVar(&f.ClientID, "client-id", "", "only those that name this account's credential, by its whole `id`")
+	cmd.Flags().BoolVar(&f.All, "over", false, "include expired denials")
+	cmd.Flags().StringVar(&host, "host", "", "only denials of this `host`")
+	cmd.Flags().StringVar(&f.ClientID, "client-id", "", "only denials of this exact client `ID` (an account's credential)")
 	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Denial], err error) {
 		if host != "" {
 			h, err := findRefused(ctx, svc, host)
@@ -75,23 +75,25 @@ func newAdminDenyAdd(e cmdutil.Streams) *cobra.Command {
 	var host, clientID, forSpan, until string
 	cmd := &cobra.Command{
 		Use:   "add",
-		Short: "Refuse a host, or whoever comes with an account's credential",
-		Long: `Refuse a host, or every host that comes with an account's credential, for a time
-or until the refusal is removed; with both only that host with that credential. Who
-is refused can neither enrol, push nor fetch, and open requests end at once. Mail
-waits. HOST is a name, a fingerprint or a key, and need not have come yet. Whoever is
-refused is told the reason.`,
+		Short: "Deny access to a host or a client ID",
+		Long: `Deny access to a host, or to every host that uses a client ID (an account's
+credential). With both flags, the host is denied only when it uses that client ID.
+The denial lasts until you remove it, unless you pass --for or --until.
+
+A denied host cannot enrol, push or pull, and its open requests end immediately. It
+receives the reason, and its mail stays queued. --host takes a name, a fingerprint or
+a key; use one of the last two for a host that has not enrolled yet.`,
 		Example: `  agentmbx relay admin deny add --client-id laptop-7 --for 24h --reason "stolen" --yes
-  agentmbx relay admin deny add --host 1f3a-09bc-77d0-e214 --reason "floods others" --dry-run`,
+  agentmbx relay admin deny add --host 1f3a-09bc-77d0-e214 --reason "flooding" --dry-run`,
 		Args: cmdutil.NArgs(0, 0, ""),
 	}
 	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, true)
-	cmd.Flags().Lookup("reason").Usage = "why, for the relay log and for who is refused, who is told"
-	cmd.Flags().StringVar(&host, "host", "", "refuse this `host`")
-	cmd.Flags().StringVar(&clientID, "client-id", "", "refuse whoever comes with this account's credential, by its whole `id`")
-	cmd.Flags().StringVar(&forSpan, "for", "", "how long: a `duration` such as 90m, 24h or 7d")
-	cmd.Flags().StringVar(&until, "until", "", "until this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
+	cmd.Flags().Lookup("reason").Usage = "`reason` to record in the relay log and send to denied hosts (required)"
+	cmd.Flags().StringVar(&host, "host", "", "deny this `host`")
+	cmd.Flags().StringVar(&clientID, "client-id", "", "deny every host that uses this exact client `ID` (an account's credential)")
+	cmd.Flags().StringVar(&forSpan, "for", "", "end the denial after this `duration`, such as 90m, 24h or 7d")
+	cmd.Flags().StringVar(&until, "until", "", "end the denial at this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
 	cmd.MarkFlagsMutuallyExclusive("for", "until")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
@@ -100,7 +102,7 @@ refused is told the reason.`,
 			return err
 		}
 		if host == "" && clientID == "" {
-			return cmdutil.Usage(errors.New("nobody is named: give --host, --client-id or both"))
+			return cmdutil.Usage(errors.New("nothing to deny: give --host, --client-id or both"))
 		}
 		return at.With(ctx, e, func(svc admin.Service, _ bool) error {
 			a := admin.DenyAction{Action: f.Action(), ClientID: clientID, Until: end, DryRun: f.DryRun}
@@ -128,7 +130,7 @@ refused is told the reason.`,
 			}
 			text := fmt.Sprintf("%s %s, %s", f.Would("denied", "deny"), refusedWho(h, clientID), denialText(r.Denial))
 			if !r.Changed {
-				text = fmt.Sprintf("%s was denied already, %s", refusedWho(h, clientID), denialText(r.Denial))
+				text = fmt.Sprintf("%s is already denied, %s", refusedWho(h, clientID), denialText(r.Denial))
 			}
 			_, err = fmt.Fprintln(e.Out, cmdutil.Printable(text))
 			return err
@@ -151,9 +153,9 @@ func refusedWho(h admin.Host, clientID string) string {
 func newAdminDenyRemove(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "remove ID",
-		Short:   "Remove a refusal",
-		Example: `  agentmbx relay admin deny remove 3 --reason "sorted out" --yes`,
-		Args:    cmdutil.NArgs(1, 1, "the number of a denial"),
+		Short:   "Remove a denial",
+		Example: `  agentmbx relay admin deny remove 3 --reason "resolved" --yes`,
+		Args:    cmdutil.NArgs(1, 1, "the ID of a denial"),
 	}
 	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, false)

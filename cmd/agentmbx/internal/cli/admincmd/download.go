@@ -34,14 +34,14 @@ Over TCP this requires the full token. The download is recorded in the relay log
     --url https://relay.example:7375 --token-file admin.token`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 2 {
-				return fmt.Errorf("got arguments %q: want the name of a backup and the file to write: see %s -h", args, cmd.CommandPath())
+				return fmt.Errorf("expected the name of a backup and the file to write, got %q: see %s -h", args, cmd.CommandPath())
 			}
 			return nil
 		},
 	}
 	at := connect.Bind(cmd, "backup-dir")
 	var reason string
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for the relay log")
+	cmd.Flags().StringVar(&reason, "reason", "", "`reason` to record in the relay log")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		a := admin.DownloadAction{Action: admin.Action{Actor: cmdutil.Actor(), Reason: reason}, Name: args[0]}
@@ -102,7 +102,7 @@ func downloadBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a
 		return m, err
 	}
 	if hex.EncodeToString(sum.Sum(nil)) != m.SHA256 {
-		return m, fmt.Errorf("%s: %w: its SHA-256 differs from its manifest; download another", entry.Path, backup.ErrBad)
+		return m, fmt.Errorf("%s: %w: its SHA-256 does not match its manifest; download a different backup", entry.Path, backup.ErrBad)
 	}
 	if filepath.Base(file) != filepath.Base(entry.Path) {
 		m.N = 0 // as for any backup under a name of the operator's choice

@@ -20,9 +20,9 @@ import (
 func newAdminDrills(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "drills",
-		Short: "List the drills, and run one",
-		Long: `List the drills, the last one first: what was drilled, whether it passed, the age of
-the backup (RPO) and how long a restore took (RTO). --json has every check of each.`,
+		Short: "List or run drills (trial restores)",
+		Long: `List drills (trial restores), newest first: the backup that was tested, the result, the
+backup's age (RPO) and the time the restore took (RTO). --json includes every check.`,
 		Example: `  agentmbx relay admin drills --store-dir ./data
   agentmbx relay admin drills run`,
 	}, newAdminDrillsList(e), newAdminDrillsRun(e))
@@ -33,7 +33,7 @@ the backup (RPO) and how long a restore took (RTO). --json has every check of ea
 func newAdminDrillsList(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List the drills, the last one first",
+		Short:   "List drills, newest first",
 		Example: `  agentmbx relay admin drills list --limit 1 --json`,
 	}
 	listDrills(e, cmd)
@@ -80,7 +80,7 @@ func drillsOf(ctx context.Context, svc admin.Service, before int64, limit int) (
 	for i, l := range lines {
 		found[i] = drilled{ID: l.ID, At: l.At}
 		if err := json.Unmarshal(l.Receipt, &found[i].Receipt); err != nil {
-			return nil, false, fmt.Errorf("line %d of the relay log is no drill's receipt: %w", l.ID, err)
+			return nil, false, fmt.Errorf("parse the drill report in relay log entry %d: %w", l.ID, err)
 		}
 	}
 	return found, more, nil
@@ -90,22 +90,21 @@ func newAdminDrillsRun(e cmdutil.Streams) *cobra.Command {
 	var identity string
 	cmd := &cobra.Command{
 		Use:   "run [FILE]",
-		Short: "Rehearse a restore of a backup now",
-		Long: `Rehearse a restore of the newest verified backup, or of FILE, which is a file of the
-machine that has the store. See agentmbx relay drill, which does the same. The exit
-code is 5 when a check fails.`,
+		Short: "Run a trial restore of a backup now",
+		Long: `Run a trial restore of the newest verified backup, or of FILE, as agentmbx relay drill
+does. FILE is a path on the relay's machine. The exit code is 5 if a check fails.`,
 		Example: `  agentmbx relay admin drills run --store-dir ./data
   agentmbx relay admin drills run data/backups/relay-20261130T031700Z-000017.db --json`,
-		Args: cmdutil.NArgs(0, 1, "the backup to drill; see agentmbx relay admin backups"),
+		Args: cmdutil.NArgs(0, 1, "the backup to test"),
 	}
 	at := connect.Bind(cmd, "backup-dir")
-	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` that opens an encrypted backup")
+	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` that decrypts the backup")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		a := admin.DrillArgs{Identity: identity}
 		if len(args) > 0 {
 			if args[0] == "" {
-				return cmdutil.Usage(fmt.Errorf("FILE is empty"))
+				return cmdutil.Usage(fmt.Errorf("FILE is empty: give the path of a backup, or omit it to test the newest"))
 			}
 			a.File = args[0]
 		}

@@ -19,12 +19,12 @@ import (
 func newAdminEnrolments(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "enrolments",
-		Short: "List the hosts that may use the relay, block, revoke and forget them",
-		Long: `List the hosts that use the relay, or did: by name, with their account, when they
-were last there, and how much waits for them. HOST is a name, a fingerprint or a key.`,
+		Short: "List, approve, block, revoke and forget hosts",
+		Long: `List enrolled and revoked hosts by name, with each host's account, the time it was
+last seen and its queued mail. In the subcommands, HOST is a name, fingerprint or key.`,
 		Example: `  agentmbx relay admin enrolments --text lap
   agentmbx relay admin enrolments --state blocked --json
-  agentmbx relay admin enrolments block laptop --for 24h --reason "floods others"`,
+  agentmbx relay admin enrolments block laptop --for 24h --reason "flooding"`,
 	}, newAdminEnrolmentsList(e), newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e), newAdminForget(e),
 		newEnrolmentsPending(e), newEnrolmentsApprove(e), newEnrolmentsReject(e))
 	listEnrolments(e, cmd)
@@ -34,7 +34,7 @@ were last there, and how much waits for them. HOST is a name, a fingerprint or a
 func newAdminEnrolmentsList(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the hosts that use the relay, or did",
+		Short: "List enrolled and revoked hosts",
 		Example: `  agentmbx relay admin enrolments list --state revoked --all --json-lines
   agentmbx relay admin enrolments list --not-seen 90d`,
 	}
@@ -45,9 +45,9 @@ func newAdminEnrolmentsList(e cmdutil.Streams) *cobra.Command {
 // listEnrolments makes cmd list them.
 func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) {
 	var f admin.EnrolmentFilter
-	cmd.Flags().StringVar(&f.Text, "text", "", "only those whose name, fingerprint, account, organization or client id has this `text`")
-	cmd.Flags().StringVar(&f.Account, "account", "", "only those of this `account`")
-	cmd.Flags().StringVar(&f.State, "state", admin.StateAll, "only those in this `state`: all, live, revoked or blocked")
+	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint, account, organization or client ID contains this `text`")
+	cmd.Flags().StringVar(&f.Account, "account", "", "only hosts of this `account`")
+	cmd.Flags().StringVar(&f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
 	notSeen := cmd.Flags().String("not-seen", "", "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d")
 	check := func() (err error) {
 		f.NotSeenSince, err = notSeenSince(*notSeen)
@@ -80,7 +80,7 @@ func sendersText(n *int) string {
 func newAdminEnrolmentsShow(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show HOST",
-		Short: "Show what is known of one host",
+		Short: "Show the details of a host",
 		Example: `  agentmbx relay admin enrolments show laptop
   agentmbx relay admin enrolments show 1f3a-09bc-77d0-e214 --json`,
 		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
@@ -104,10 +104,10 @@ func newAdminEnrolmentsShow(e cmdutil.Streams) *cobra.Command {
 
 func printEnrolment(e cmdutil.Streams, h admin.Enrolment) error {
 	lines := [][2]string{
-		{"host", named(h.Host)}, {"key", h.Key.String()}, {"state", enrolmentState(h)}, {"owner says", cmp.Or(h.OwnerFP, "-")},
+		{"host", named(h.Host)}, {"key", h.Key.String()}, {"state", enrolmentState(h)}, {"owner (claim)", cmp.Or(h.OwnerFP, "-")},
 		{"account", cmp.Or(h.Account, "-")}, {"organization", cmp.Or(h.Org, "-")}, {"client id", cmp.Or(h.ClientID, "-")},
-		{"let in by", h.AuthorizedBy}, {"enrolled", cmdutil.TimeOr(h.EnrolledAt)}, {"session", sessionText(h, time.Now())}, {"revoked", cmdutil.TimeOr(h.RevokedAt)}, {"last seen", cmdutil.TimeOr(h.LastSeen)},
-		{"takes mail from", sendersText(h.Senders)}, {"queue", fmt.Sprintf("%s, %d bytes", cmdutil.Counted(h.Items, "item", "items"), h.Bytes)},
+		{"authorized by", h.AuthorizedBy}, {"enrolled", cmdutil.TimeOr(h.EnrolledAt)}, {"session", sessionText(h, time.Now())}, {"revoked", cmdutil.TimeOr(h.RevokedAt)}, {"last seen", cmdutil.TimeOr(h.LastSeen)},
+		{"allowed senders", sendersText(h.Senders)}, {"queue", fmt.Sprintf("%s, %d bytes", cmdutil.Counted(h.Items, "item", "items"), h.Bytes)},
 	}
 	if d := h.Denial; d != nil {
 		lines = append(lines, [2]string{"blocked", denialText(*d)})
@@ -124,13 +124,13 @@ func sessionText(h admin.Enrolment, now time.Time) string {
 	case !h.RevokedAt.IsZero():
 		return "-"
 	case h.SessionOver && h.SessionEnds.IsZero():
-		return "none: it must enrol with an account's token"
+		return "none: the host must enrol with an account token"
 	case h.SessionOver:
-		return fmt.Sprintf("over since %s: it must enrol again", cmdutil.TimeOr(h.SessionEnds))
+		return fmt.Sprintf("expired at %s: the host must enrol again", cmdutil.TimeOr(h.SessionEnds))
 	case h.SessionEnds.IsZero():
-		return "does not end"
+		return "does not expire"
 	}
-	return fmt.Sprintf("until %s, for %s", cmdutil.TimeOr(h.SessionEnds), h.SessionEnds.Sub(now).Round(time.Second))
+	return fmt.Sprintf("expires at %s, in %s", cmdutil.TimeOr(h.SessionEnds), h.SessionEnds.Sub(now).Round(time.Second))
 }
 
 // denialText is a denial in a line.
@@ -149,11 +149,11 @@ func denialText(d admin.Denial) string {
 func newAdminRevoke(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke {HOST | -}",
-		Short: "End a host's use of the relay for ever",
-		Long: `End a host's use of the relay for ever: its key can never enrol again. What waits
-in its queue stays until it expires. To keep a host out for a time, block it.
+		Short: "Revoke a host's key permanently",
+		Long: `Revoke a host's key permanently: it can never enrol again. Mail in its queue stays
+until it expires. For a reversible ban, use "enrolments block".
 
-At a terminal you type the host's name to go on; a script says --yes.` + bulkHostsHelp,
+To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 		Example: `  agentmbx relay admin enrolments revoke laptop --reason "stolen" --dry-run
   agentmbx relay admin enrolments revoke 1f3a-09bc-77d0-e214 --reason "stolen" --yes
   agentmbx relay admin enrolments revoke - --reason "stolen" --yes < hosts.txt`,
@@ -174,7 +174,7 @@ At a terminal you type the host's name to go on; a script says --yes.` + bulkHos
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(e.Err, "revoke %s for ever, with %s in its queue%s\n", cmdutil.Printable(named(h.Host)), cmdutil.Counted(h.Items, "item", "items"), f.Because())
+			fmt.Fprintf(e.Err, "revoke %s permanently, with %s in its queue%s\n", cmdutil.Printable(named(h.Host)), cmdutil.Counted(h.Items, "item", "items"), f.Because())
 			if err := f.Agreed(e, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
 				return err
 			}
@@ -196,7 +196,7 @@ func printHostResult(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.HostResu
 	text := fmt.Sprintf("%s %s", f.Would(past, verb), named(r.Enrolment.Host))
 	switch d := r.Enrolment.Denial; {
 	case !r.Changed:
-		text = fmt.Sprintf("%s was %s already", named(r.Enrolment.Host), past)
+		text = fmt.Sprintf("%s is already %s", named(r.Enrolment.Host), past)
 	case verb == "block" && d != nil:
 		text += ", " + denialText(*d)
 	}
@@ -208,20 +208,20 @@ func newAdminBlock(e cmdutil.Streams) *cobra.Command {
 	var forSpan, until string
 	cmd := &cobra.Command{
 		Use:   "block {HOST | -}",
-		Short: "Refuse a host for a time",
-		Long: `Refuse a host for a time, or until it is unblocked: it can neither push nor fetch,
-and its open requests end at once. Its mail waits. Nothing is lost. A key can be
-blocked before its host comes. The host is told the reason, and shows it to its
-people.` + bulkHostsHelp,
-		Example: `  agentmbx relay admin enrolments block laptop --for 24h --reason "floods others" --yes
+		Short: "Block a host temporarily",
+		Long: `Block a host until you unblock it, or until the time set with --for or --until. It
+cannot push or pull, and its open requests end immediately. Its mail stays queued. The
+host receives the reason and shows it to its users. To block a host that has not
+enrolled yet, give its key.` + bulkHostsHelp,
+		Example: `  agentmbx relay admin enrolments block laptop --for 24h --reason "flooding" --yes
   agentmbx relay admin enrolments block laptop --until 2027-01-01T00:00:00Z --reason "on leave" --yes`,
 		Args: hostsArg,
 	}
 	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, true)
-	cmd.Flags().Lookup("reason").Usage = "why, for the relay log and for the host (required)"
-	cmd.Flags().StringVar(&forSpan, "for", "", "how long: a `duration` such as 90m, 24h or 7d")
-	cmd.Flags().StringVar(&until, "until", "", "until this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
+	cmd.Flags().Lookup("reason").Usage = "`reason` to record in the relay log and send to the host (required)"
+	cmd.Flags().StringVar(&forSpan, "for", "", "end the block after this `duration`, such as 90m, 24h or 7d")
+	cmd.Flags().StringVar(&until, "until", "", "end the block at this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
 	cmd.MarkFlagsMutuallyExclusive("for", "until")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx := cmd.Context()
@@ -279,7 +279,7 @@ func blockEnd(forSpan, until string, now time.Time) (end time.Time, err error) {
 			return end, cmdutil.BadValue("--until", until, err)
 		}
 		if !end.After(now) {
-			return end, cmdutil.BadValue("--until", until, errors.New("want a time in the future"))
+			return end, cmdutil.BadValue("--until", until, errors.New("must be in the future"))
 		}
 		return end.UTC(), nil
 	}
@@ -296,11 +296,12 @@ type unblocked struct {
 func newAdminUnblock(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unblock HOST",
-		Short: "Let a blocked host in again",
-		Long: `Let a blocked host in again: removes every denial in force that names it, also of
-a key whose host has not come yet. One that names its account's credential alone may
-be for other hosts, too, and stays: it is said, and agentmbx relay admin deny remove
-takes it. The exit code is 4 when there is none to remove.`,
+		Short: "Unblock a host",
+		Long: `Remove every active denial of a host, even if the host has not enrolled yet. The exit
+code is 4 if it has none.
+
+A denial of only the host's client ID can apply to other hosts too, so it is reported
+but not removed. Remove it with "agentmbx relay admin deny remove".`,
 		Example: `  agentmbx relay admin enrolments unblock laptop --yes`,
 		Args:    cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
@@ -321,7 +322,7 @@ takes it. The exit code is 4 when there is none to remove.`,
 				if d, err := clientDenial(ctx, svc, h); err != nil {
 					return err
 				} else if d != nil {
-					return cmdutil.NotFound(fmt.Errorf("%s is denied as client %s: to let in whoever comes with that, agentmbx relay admin deny remove %d", named(h), cmdutil.QuoteValue(d.ClientID), d.ID))
+					return cmdutil.NotFound(fmt.Errorf("%s is denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d", named(h), cmdutil.QuoteValue(d.ClientID), d.ID))
 				}
 				if host, err := svc.Enrolment(ctx, h.Key); err == nil && host.AccountBlocked {
 					return cmdutil.NotFound(fmt.Errorf("%s is blocked with its account %s: see agentmbx relay admin accounts unblock -h", named(h), cmdutil.QuoteValue(host.Account)))
@@ -334,7 +335,7 @@ takes it. The exit code is 4 when there is none to remove.`,
 			}
 			d, err := clientDenial(ctx, svc, h)
 			if err == nil && d != nil {
-				_, err = fmt.Fprintf(e.Err, "%s is still denied as client %s: see agentmbx relay admin deny remove %d\n", cmdutil.Printable(named(h)), cmdutil.Printable(d.ClientID), d.ID)
+				_, err = fmt.Fprintf(e.Err, "%s is still denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d\n", cmdutil.Printable(named(h)), cmdutil.Printable(d.ClientID), d.ID)
 			}
 			return err
 		})

@@ -57,7 +57,7 @@ func listAdminEvidence(e cmdutil.Streams, cmd *cobra.Command) {
 func newRebuildEvidence(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rebuild",
-		Short: "Project the last 7 days of events again, after the sink lost them",
+		Short: "Copy the last 7 days of events to the sink again after it lost them",
 		Long: `Queue the delivered events that are still in the store, those of the last 7 days,
 for projection again. A running relay projects them within seconds, and a stopped
 one at its next start.
@@ -105,7 +105,7 @@ func newResolveEvidence(e cmdutil.Streams, as, short string) *cobra.Command {
 		Short: short,
 		Long: short + `.
 
-Name them by the IDs that "list" shows, or pass --all. Each event gets its own
+Give the event IDs that "list" shows, or pass --all. Each event gets its own
 transaction and relay log entry. The command stops at the first error; earlier
 changes stay.`,
 		Example: fmt.Sprintf("  agentmbx relay admin evidence %[1]s 1790942400000 --reason \"reviewed\" --yes\n  agentmbx relay admin evidence %[1]s --all --reason \"the sink is back\" --dry-run", as),

@@ -16,7 +16,7 @@ import (
 // fingerprint none.
 func findHost(ctx context.Context, svc admin.Service, text string) (admin.Enrolment, error) {
 	if strings.TrimSpace(text) == "" {
-		return admin.Enrolment{}, cmdutil.Usage(fmt.Errorf("the host is empty: want a name, a fingerprint or a key"))
+		return admin.Enrolment{}, cmdutil.Usage(fmt.Errorf("the host is empty: give a name, a fingerprint or a key"))
 	}
 	found, err := svc.Resolve(ctx, text)
 	if err != nil {
@@ -30,7 +30,7 @@ func findHost(ctx context.Context, svc admin.Service, text string) (admin.Enrolm
 	}
 	switch {
 	case len(found) == 0:
-		return admin.Enrolment{}, cmdutil.NotFound(fmt.Errorf("no host is called %s: see agentmbx relay admin enrolments", cmdutil.QuoteValue(text)))
+		return admin.Enrolment{}, cmdutil.NotFound(fmt.Errorf("no host matches %s: see agentmbx relay admin enrolments", cmdutil.QuoteValue(text)))
 	case len(found) == 1 || live == 1 && !isFingerprint(text): // the live ones come first
 		return found[0], nil
 	}
@@ -38,7 +38,7 @@ func findHost(ctx context.Context, svc admin.Service, text string) (admin.Enrolm
 	for i, h := range found {
 		names[i] = fmt.Sprintf("%s %s %s (%s)", h.Name, h.Fingerprint, h.Key, enrolmentState(h))
 	}
-	return admin.Enrolment{}, cmdutil.Usage(fmt.Errorf("%s may be any of %s: say which by its fingerprint or its key", cmdutil.QuoteValue(text), strings.Join(names, ", ")))
+	return admin.Enrolment{}, cmdutil.Usage(fmt.Errorf("%s matches several hosts: %s; use a fingerprint or key to choose one", cmdutil.QuoteValue(text), strings.Join(names, ", ")))
 }
 
 func isFingerprint(text string) bool {

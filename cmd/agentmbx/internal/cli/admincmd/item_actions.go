@@ -26,34 +26,37 @@ type itemDeed struct {
 var (
 	deedHold = itemDeed{
 		verb: "hold", past: "held", reason: true,
-		short: "Take items out of their queues, into the quarantine",
-		long: `Take queued items out of their queues and into the quarantine: their hosts do not
-get them until they are released. They stay charged to the queue, and expire at
-their time like any other.`,
+		short: "Move queued items to the quarantine",
+		long: `Move queued items to the quarantine. Held items are not delivered until you release
+them. They still count against the quota and still expire.`,
 		do: admin.Service.Hold,
 	}
 	deedRelease = itemDeed{
 		verb: "release", past: "released",
-		short: "Put held items back, at the end of their queues",
-		long: `Put held items back into their queues: at the end, under a new SEQ, which is
+		short: "Return held items to the end of their queues",
+		long: `Return held items to the end of their queues. Each item gets a new SEQ, which is
 printed.`,
 		do: admin.Service.Release,
 	}
 	deedDiscard = itemDeed{
 		verb: "discard", past: "discarded", word: "discard", reason: true,
-		short: "Drop held items for good, and tell their senders",
-		long: `Drop held items for good. The sender of each message is told, with the signed
-notice of an expiry. Only held items can be discarded.`,
+		short: "Delete held items permanently and notify their senders",
+		long: `Delete held items permanently. The sender of each message receives a signed expiry
+notice. Only held items can be discarded.`,
 		do: admin.Service.Discard,
 	}
 )
 
-// deedCodes tells how the exit codes of what is done to several things count.
-const deedCodes = `What would be done is said first, and done with --yes; at a terminal you are asked.
-Exit codes: 0 all was done; 1 some were not done, or the work failed midway, as on a
-full disk or when the relay is gone: the last line says how many are done; 4 none,
-since all of them are gone; 3 none, for another reason. Without --yes and a terminal
-nothing is done, and it is 2.`
+// bulkExitHelp describes the confirmation and exit codes of a bulk action.
+const bulkExitHelp = `The command prints its plan and asks for confirmation, unless you pass --yes.
+Exit codes:
+
+  0  all were changed
+  1  only some were changed, or the command failed partway (for example, the disk
+     filled or the relay stopped); the last line of output has the count
+  2  nothing was changed, because of invalid input, or no terminal and no --yes
+  3  nothing was changed, because the relay refused
+  4  nothing was changed, because none of them exists`
 
 func newItemDeed(e cmdutil.Streams, parent string, d itemDeed) *cobra.Command {
 	line := fmt.Sprintf("  agentmbx relay admin %s %s", parent, d.verb)
@@ -66,15 +69,17 @@ func newItemDeed(e cmdutil.Streams, parent string, d itemDeed) *cobra.Command {
 		Short: d.short,
 		Long: d.long + `
 
-- reads the items from stdin, as lists print them with --json-lines: any number, at
-most 500 and 8 MiB in one transaction, in the order of their queues. A line that names
-no item is an error, and nothing is done. An item that is not there any more, under
-the id it had, is gone: the others are done. With --dry-run each such part is undone
-before the next, so that later parts may come out differently when it is done.
+With -, up to 100,000 items are read from stdin, as a list prints them with --json-lines.
+If a line is malformed, nothing is changed. An item that no longer exists under its ID
+is reported as gone and skipped.
 
-` + deedCodes,
-		Example: line + ` laptop 17 --reason "asked by its owner" --yes
-  agentmbx relay admin ` + source + ` --json-lines | ` + line[2:] + ` - --reason "a loop" --yes`,
+Items are processed in queue order, in transactions of at most 500 items and 8 MiB.
+--dry-run rolls back each batch before the next, so later batches may have a different
+result in a real run.
+
+` + bulkExitHelp,
+		Example: line + ` laptop 17 --reason "owner's request" --yes
+  agentmbx relay admin ` + source + ` --json-lines | ` + line[2:] + ` - --reason "mail loop" --yes`,
 		Args: refArgs,
 	}
 	at := connect.Bind(cmd)
@@ -84,7 +89,7 @@ before the next, so that later parts may come out differently when it is done.
 		fromStdin := args[0] == "-"
 		if fromStdin {
 			if cmdutil.Interactive(e.In) {
-				return cmdutil.Usage(errors.New("nothing is piped in: - reads what items list --json-lines prints"))
+				return cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in the output of items list --json-lines"))
 			}
 			var err error
 			if refs, err = readRefs(e.In); err != nil {
@@ -129,7 +134,7 @@ func runItemDeed(ctx context.Context, e cmdutil.Streams, svc admin.Service, d it
 		failed = doItems(ctx, e, svc, d, f, refs, &result)
 	}
 	if f.DryRun && result.parts > 1 {
-		fmt.Fprintf(e.Err, "tried in %d parts of at most %d items and %d MiB, each undone before the next: later parts may come out differently\n",
+		fmt.Fprintf(e.Err, "the dry run used %d batches of at most %d items and %d MiB, each rolled back before the next: later batches may differ in a real run\n",
 			result.parts, relay.MaxItems, relay.MaxDeedBytes>>20)
 	}
 	total := len(refs) + len(gone)
@@ -152,7 +157,7 @@ func planItems(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, refs []rel
 	for _, r := range refs {
 		targets[r.Target] = true
 	}
-	fmt.Fprintf(e.Err, "%s %s of %s%s\n", d.verb, cmdutil.Counted(len(refs), "item", "items"), cmdutil.Counted(len(targets), "queue", "queues"), f.Because())
+	fmt.Fprintf(e.Err, "%s %s in %s%s\n", d.verb, cmdutil.Counted(len(refs), "item", "items"), cmdutil.Counted(len(targets), "queue", "queues"), f.Because())
 	w := cmdutil.NewTable(e.Err)
 	for _, r := range refs[:min(len(refs), shown)] {
 		fmt.Fprintln(w, "  "+cmdutil.Tabbed(r.Target.Fingerprint(), fmt.Sprint(r.Seq), r.ID))
@@ -184,7 +189,7 @@ func doItems(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemDe
 			}
 			err = cmdutil.AdminError(err)
 			if done := total - len(refs); done > 0 {
-				err = cmdutil.WithCode(cmdutil.ExitCode(err), fmt.Errorf("%w; %d of %d items were seen to before", err, done, total))
+				err = cmdutil.WithCode(cmdutil.ExitCode(err), fmt.Errorf("%w; %d of %d items were processed before the error", err, done, total))
 			}
 			return err
 		}
@@ -264,7 +269,7 @@ func goneOf(r admin.ItemResult) (n int) {
 	return n
 }
 
-// judge turns what was not done into an error with its exit code (see deedCodes).
+// judge turns what was not done into an error with its exit code (see bulkExitHelp).
 func judge(r admin.ItemResult, past string) error {
 	gone := goneOf(r)
 	switch {
@@ -273,7 +278,7 @@ func judge(r admin.ItemResult, past string) error {
 	case r.Done > 0:
 		return fmt.Errorf("%d of %d items were not %s", r.Failed, r.Done+r.Failed, past)
 	case gone == r.Failed:
-		return cmdutil.NotFound(fmt.Errorf("%s gone: nothing was done; list them anew", cmdutil.Counted(gone, "item is", "items are")))
+		return cmdutil.NotFound(fmt.Errorf("%s gone: nothing was done; list the items again", cmdutil.Counted(gone, "item is", "items are")))
 	}
 	return cmdutil.Refused(fmt.Errorf("none of the items was %s: %s", past, firstProblem(r)))
 }

@@ -18,11 +18,11 @@ func newAdminItems(e cmdutil.Streams) *cobra.Command {
 	const parent = "items"
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   parent,
-		Short: "List items, hold, release and discard them",
-		Long: `List items: whose, from whom, of what kind, how large, since when. Their bodies are
-sealed, and not shown. An item is named by TARGET and SEQ, as the list has them.`,
+		Short: "List, hold, release and discard items",
+		Long: `List queued items with their target, sender, kind, size and time of acceptance. Bodies
+are encrypted and are not shown. The subcommands identify an item by its TARGET and SEQ.`,
 		Example: `  agentmbx relay admin items --target laptop
-  agentmbx relay admin items list --sender desktop --json-lines | agentmbx relay admin items hold - --reason "a loop" --yes`,
+  agentmbx relay admin items list --sender desktop --json-lines | agentmbx relay admin items hold - --reason "mail loop" --yes`,
 	}, newAdminItemsList(e), newAdminItemsShow(e), newItemDeed(e, parent, deedHold), newItemDeed(e, parent, deedRelease), newItemDeed(e, parent, deedDiscard))
 	listItems(e, cmd)
 	return cmd
@@ -31,11 +31,11 @@ sealed, and not shown. An item is named by TARGET and SEQ, as the list has them.
 func newAdminItemsList(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List queued items, by queue, the first to be fetched first",
-		Long: `List queued items, by queue, the first to be fetched first. Held ones are listed by
-agentmbx relay admin quarantine.
+		Short: "List queued items by queue, in delivery order",
+		Long: `List queued items by queue, in delivery order. To list held items, run
+"agentmbx relay admin quarantine".
 
-What --json-lines prints can be piped into items hold -.`,
+You can pipe the output of --json-lines into "items hold -".`,
 		Example: `  agentmbx relay admin items list --target laptop --older-than 7d
   agentmbx relay admin items list --kind receipt --all --json-lines`,
 	}
@@ -51,10 +51,10 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) {
 	var f itemFlags
 	var filter admin.ItemFilter
 	var found bool
-	cmd.Flags().StringVar(&f.target, "target", "", "only those for this `host`")
-	cmd.Flags().StringVar(&f.sender, "sender", "", "only those that this `host` pushed")
-	cmd.Flags().StringVar(&f.kind, "kind", "", "only those of this `kind`: envelope, receipt or expired")
-	cmd.Flags().StringVar(&f.id, "id", "", "only those with this item `id`")
+	cmd.Flags().StringVar(&f.target, "target", "", "only items for this `host`")
+	cmd.Flags().StringVar(&f.sender, "sender", "", "only items from this `host`")
+	cmd.Flags().StringVar(&f.kind, "kind", "", "only items of this `kind`: envelope, receipt or expired")
+	cmd.Flags().StringVar(&f.id, "id", "", "only items with this `ID`")
 	cmd.Flags().StringVar(&f.olderThan, "older-than", "", "only items older than this `duration`, such as 24h or 7d")
 	check := func() (err error) {
 		filter, err = f.filter(time.Now())
@@ -110,9 +110,9 @@ func itemSender(i admin.Item) string {
 func newAdminItemsShow(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show TARGET SEQ",
-		Short: "Show what is known of one item, queued or held",
-		Long: `Show what is known of one item, queued or held: never its body, which is sealed.
-The exit code is 4 when it is gone.`,
+		Short: "Show the details of a queued or held item",
+		Long: `Show the details of a queued or held item. Its body is encrypted and is not shown.
+The exit code is 4 if the item does not exist.`,
 		Example: `  agentmbx relay admin items show laptop 17
   agentmbx relay admin items show 1f3a-09bc-77d0-e214 17 --json`,
 		Args: refPair,
@@ -145,7 +145,7 @@ The exit code is 4 when it is gone.`,
 // refPair takes one TARGET and its SEQ.
 func refPair(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 {
-		return fmt.Errorf("no SEQ follows %q: see %s -h", args[0], cmd.CommandPath())
+		return fmt.Errorf("SEQ is missing after %q: see %s -h", args[0], cmd.CommandPath())
 	}
 	if err := cmdutil.NArgs(2, 2, "TARGET")(cmd, args); err != nil {
 		return err

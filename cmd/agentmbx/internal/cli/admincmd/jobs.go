@@ -20,9 +20,9 @@ import (
 func newAdminJobs(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "jobs",
-		Short: "List the periodic jobs, when each runs next and how it went",
-		Long: `List the periodic jobs: their schedules, when each runs next, and how its
-last run went. Without a running relay nothing runs by itself.`,
+		Short: "List and run scheduled jobs",
+		Long: `List each job with its schedule, its next run and the result of its last run. Jobs
+run on their schedule only while the relay is running.`,
 		Example: `  agentmbx relay admin jobs --store-dir ./data
   agentmbx relay admin jobs runs backup
   agentmbx relay admin jobs run backup`,
@@ -63,7 +63,7 @@ func printJobs(out io.Writer, list []jobs.State, running bool) error {
 			}
 		}
 		if j.Wanted != "" {
-			detail = fmt.Sprintf("wanted after %s; %s", j.Wanted, detail)
+			detail = fmt.Sprintf("requested after %s; %s", j.Wanted, detail)
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", j.Name, cmp.Or(j.Schedule, "on request"), nextRun(j, running), last, ended, cmdutil.Printable(detail))
 	}
@@ -74,9 +74,9 @@ func printJobs(out io.Writer, list []jobs.State, running bool) error {
 func nextRun(j jobs.State, running bool) string {
 	switch {
 	case j.Running != nil:
-		return "runs since " + wire.FormatTime(j.Running.StartedAt)
+		return "running since " + wire.FormatTime(j.Running.StartedAt)
 	case !running:
-		return "needs a relay"
+		return "relay not running"
 	case j.Next.IsZero():
 		return "-"
 	case j.Next.Before(time.Now()):
@@ -89,18 +89,18 @@ func newAdminJobsRun(e cmdutil.Streams) *cobra.Command {
 	var confirm bool
 	cmd := &cobra.Command{
 		Use:   "run NAME",
-		Short: "Run a job now and wait for its end",
-		Long: `Run a job now and wait for its end. A job that runs already is not started twice
-(exit code 3).
+		Short: "Run a job now and wait for it to finish",
+		Long: `Run a job now and wait for it to finish. The exit code is 3 if it is already running.
 
---confirm runs a sweep that is held after a jump of the clock: check the clock
-first, since what a sweep expires is gone.`,
+After a clock jump, the relay holds the sweep until you run it with --confirm. Check
+the clock first: a sweep deletes expired items permanently. For the backup job,
+--confirm accepts the loss of the backup folder and starts a new one.`,
 		Example: `  agentmbx relay admin jobs run backup --store-dir ./data
   agentmbx relay admin jobs run sweep --confirm`,
 		Args: cmdutil.NArgs(1, 1, "the name of a job"),
 	}
 	at := connect.Bind(cmd, "backup-dir")
-	cmd.Flags().BoolVar(&confirm, "confirm", false, "do what would otherwise be held")
+	cmd.Flags().BoolVar(&confirm, "confirm", false, "run the job even if a safety check is holding it")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
@@ -113,7 +113,7 @@ first, since what a sweep expires is gone.`,
 func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "runs [NAME]",
-		Short: "List the runs of the jobs, or of one, the last one first",
+		Short: "List the runs of all jobs or of one job, newest first",
 		Example: `  agentmbx relay admin jobs runs backup --limit 10
   agentmbx relay admin jobs runs --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
@@ -124,7 +124,7 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 			One: "run", Many: "runs",
 			Heading: "ID\tJOB\tSTARTED\tENDED\tOUTCOME\tASKED BY\tDETAIL",
 			Cells: func(r jobs.Run) []string {
-				return []string{fmt.Sprint(r.ID), r.Job, cmdutil.TimeOr(r.StartedAt), cmdutil.TimeOr(r.FinishedAt), cmp.Or(r.Outcome, "runs"), r.AskedBy, r.Detail}
+				return []string{fmt.Sprint(r.ID), r.Job, cmdutil.TimeOr(r.StartedAt), cmdutil.TimeOr(r.FinishedAt), cmp.Or(r.Outcome, "running"), r.AskedBy, r.Detail}
 			},
 			Page: func(p admin.Paging) (admin.Page[jobs.Run], error) {
 				return cmdutil.Backwards(p, func(r jobs.Run) int64 { return r.ID }, func(before int64, limit int) ([]jobs.Run, bool, error) {

@@ -17,10 +17,10 @@ import (
 func newAdminOverview(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "overview",
-		Short: "Show how the relay is, and what it has to do",
-		Long: `Show how the relay is: what is wrong first, then its health, its traffic, the
-fullest queues and those that wait longest. The exit code is 0 also when something
-is wrong; agentmbx relay status tells that by its code.`,
+		Short: "Show the relay's problems, health, traffic and queues",
+		Long: `Show the relay's problems, then its health, its traffic, and the fullest and
+longest-waiting queues. The exit code is 0 even if there are problems; for a health
+check, use "agentmbx relay status".`,
 		Example: `  agentmbx relay admin overview --store-dir ./data
   agentmbx relay admin overview --json`,
 	}
@@ -47,7 +47,7 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running bool) error {
 		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
 	}
 	// Uptime, long polls and traffic are those of one process, which is misleading for replicas.
-	up, polls := "does not run", fmt.Sprintf(", %d long polls", v.LongPolls)
+	up, polls := "not running", fmt.Sprintf(", %d long polls", v.LongPolls)
 	if v.Backend == admin.BackendPostgreSQL {
 		up, polls, running = v.ReplicaSummary(), "", false
 	} else if running {

@@ -21,32 +21,32 @@ func newAdminProfile(e cmdutil.Streams) *cobra.Command {
 	seconds := int(api.DefaultProfile / time.Second)
 	cmd := &cobra.Command{
 		Use:   "profile KIND FILE",
-		Short: "Have the running relay profile itself",
-		Long: `Have the relay that runs on the store profile itself, and write that into FILE (0600),
-for go tool pprof; a trace is for go tool trace, and stacks are text. KIND is one of
-` + strings.Join(api.ProfileKinds, ", ") + `. cpu and trace watch the relay for --seconds.
+		Short: "Capture a profile of the running relay",
+		Long: `Capture a profile of the running relay and write it to FILE (mode 0600). KIND is one of
+` + strings.Join(api.ProfileKinds, ", ") + `. cpu and trace record for --seconds.
+Open a trace with "go tool trace", stacks as text, and the rest with "go tool pprof".
 
-Only the socket in the store's folder has profiles: no port does. A profile holds
-names of functions and no mail. A file that exists is never written over.`,
+Profiles are available only over the socket in the store's folder, not over TCP. They
+contain function names but no mail. An existing file is never overwritten.`,
 		Example: `  agentmbx relay admin profile cpu cpu.pprof --seconds 30 --store-dir ./data
   agentmbx relay admin profile heap heap.pprof
   agentmbx relay admin profile stacks stacks.txt`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && !slices.Contains(api.ProfileKinds, args[0]) {
-				return fmt.Errorf("%.40q is no profile: want one of %s", args[0], strings.Join(api.ProfileKinds, ", "))
+				return fmt.Errorf("unknown profile kind %.40q: use one of %s", args[0], strings.Join(api.ProfileKinds, ", "))
 			}
-			return cmdutil.NArgs(2, 2, "a kind of profile or a new file for it")(cmd, args)
+			return cmdutil.NArgs(2, 2, "KIND or FILE")(cmd, args)
 		},
 	}
 	r := config.Bind(cmd, "store-dir")
-	cmd.Flags().IntVar(&seconds, "seconds", seconds, "how long cpu and trace watch the relay")
+	cmd.Flags().IntVar(&seconds, "seconds", seconds, "`number` of seconds to record a cpu or trace profile")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		kind, file := args[0], args[1]
 		if err := cmdutil.CheckOutputFile(file, "name a file for the profile"); err != nil {
 			return err
 		}
 		if most := int(api.MaxProfile / time.Second); seconds < 1 || seconds > most {
-			return cmdutil.Usage(fmt.Errorf("--seconds is %d: want 1 to %d", seconds, most))
+			return cmdutil.Usage(fmt.Errorf("--seconds is %d: must be from 1 to %d", seconds, most))
 		}
 		s, err := r.Read()
 		if err != nil {
@@ -74,6 +74,6 @@ func takeProfile(ctx context.Context, e cmdutil.Streams, dir, kind string, lengt
 	if err = errors.Join(cmdutil.AdminError(err), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(file))
 	}
-	_, err = fmt.Fprintf(e.Out, "%s profile in %s\n", kind, file)
+	_, err = fmt.Fprintf(e.Out, "wrote the %s profile to %s\n", kind, file)
 	return err
 }

@@ -18,14 +18,17 @@ func newAdminQuarantine(e cmdutil.Streams) *cobra.Command {
 	const parent = "quarantine"
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   parent,
-		Short: "List what needs a person: held items, refused pushes",
-		Long: `List what needs a person. Held items were taken out of their queues by an operator;
-release puts them back, discard drops them and tells their senders. Refused pushes
-are a sample of what hosts sent that was malformed or another item under a known id;
-dismiss takes them off the list.`,
+		Short: "List and resolve held items and refused pushes",
+		Long: `List held items and refused pushes.
+
+Held items were removed from their queues by an operator. "release" queues them again;
+"discard" deletes them and notifies their senders.
+
+Refused pushes are a sample of the pushes that were malformed or reused the ID of a
+different item. "dismiss" removes them from the list.`,
 		Example: `  agentmbx relay admin quarantine --store-dir ./data
   agentmbx relay admin quarantine --kind refused --sender laptop
-  agentmbx relay admin quarantine list --kind held --json-lines | agentmbx relay admin quarantine release - --reason "sorted out" --yes`,
+  agentmbx relay admin quarantine list --kind held --json-lines | agentmbx relay admin quarantine release - --reason "resolved" --yes`,
 	}, newAdminQuarantineList(e), newItemDeed(e, parent, deedRelease), newItemDeed(e, parent, deedDiscard), newAdminDismiss(e))
 	listAdminQuarantine(e, cmd)
 	return cmd
@@ -34,7 +37,7 @@ dismiss takes them off the list.`,
 func newAdminQuarantineList(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List held items, the last held first, then refused pushes",
+		Short:   "List held items, most recently held first, then refused pushes",
 		Example: `  agentmbx relay admin quarantine list --kind held --target laptop --json-lines`,
 	}
 	listAdminQuarantine(e, cmd)
@@ -45,9 +48,9 @@ func newAdminQuarantineList(e cmdutil.Streams) *cobra.Command {
 func listAdminQuarantine(e cmdutil.Streams, cmd *cobra.Command) {
 	var f admin.QuarantineFilter
 	var target, sender string
-	cmd.Flags().StringVar(&f.Kind, "kind", "", "only those of this `kind`: held or refused")
+	cmd.Flags().StringVar(&f.Kind, "kind", "", "only entries of this `kind`: held or refused")
 	cmd.Flags().StringVar(&target, "target", "", "only held items for this `host`")
-	cmd.Flags().StringVar(&sender, "sender", "", "only what this `host` pushed")
+	cmd.Flags().StringVar(&sender, "sender", "", "only entries from this `host`")
 	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Quarantined], err error) {
 		if f.Target, err = findKey(ctx, svc, target); err != nil {
 			return l, err
@@ -96,11 +99,11 @@ func newAdminDismiss(e cmdutil.Streams) *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
 		Use:   "dismiss {ID... | --all}",
-		Short: "Take refused pushes off the list",
-		Long: `Take refused pushes off the list, by the numbers it has them under, or all of them.
-They were refused and stay so.
+		Short: "Remove refused pushes from the list",
+		Long: `Remove refused pushes from the list. Give the numbers in its SEQ OR ID column, or pass
+--all. Dismissing a push does not accept it.
 
-` + deedCodes,
+` + bulkExitHelp,
 		Example: `  agentmbx relay admin quarantine dismiss 3 4 --yes
   agentmbx relay admin quarantine dismiss --all --reason "the host was fixed" --yes`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -114,10 +117,10 @@ They were refused and stay so.
 	}
 	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, false)
-	cmd.Flags().BoolVar(&all, "all", false, "all of them")
+	cmd.Flags().BoolVar(&all, "all", false, "dismiss every refused push")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if all == (len(args) > 0) {
-			return cmdutil.Usage(errors.New("say which: the numbers of refused pushes, or --all"))
+			return cmdutil.Usage(errors.New("pass either the IDs of refused pushes or --all"))
 		}
 		var ids []int64
 		for _, a := range args {
@@ -162,9 +165,9 @@ func runDismiss(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cm
 	case err != nil:
 		return err
 	case gone > 0 && r.Dismissed == 0:
-		return cmdutil.NotFound(fmt.Errorf("none of them is there: see agentmbx relay admin quarantine"))
+		return cmdutil.NotFound(fmt.Errorf("no such refused push: see agentmbx relay admin quarantine"))
 	case gone > 0:
-		return fmt.Errorf("%d of %d were not there", gone, len(ids))
+		return fmt.Errorf("%d of %d refused pushes were not found", gone, len(ids))
 	}
 	return nil
 }

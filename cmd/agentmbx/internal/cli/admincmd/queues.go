@@ -16,10 +16,10 @@ import (
 func newAdminQueues(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "queues",
-		Short: "List the queues that hold something, the fullest first",
-		Long: `List the queues that hold something: how many items and bytes, how many of the
-items are held in quarantine, and since when the first one waits, which its host
-gets next: after a release others behind it may have waited longer.`,
+		Short: "List non-empty queues, fullest first",
+		Long: `List non-empty queues with their items, bytes and held items. OLDEST is when the relay
+accepted the item that the host will pull next. A released item joins the end of its
+queue, so it may be older than that.`,
 		Example: `  agentmbx relay admin queues --store-dir ./data
   agentmbx relay admin queues --sort oldest --limit 10
   agentmbx relay admin queues show laptop`,
@@ -31,7 +31,7 @@ gets next: after a release others behind it may have waited longer.`,
 func newAdminQueuesList(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List the queues that hold something, the fullest first",
+		Short:   "List non-empty queues, fullest first",
 		Example: `  agentmbx relay admin queues list --sender desktop --json`,
 	}
 	listQueues(e, cmd)
@@ -42,9 +42,9 @@ func newAdminQueuesList(e cmdutil.Streams) *cobra.Command {
 func listQueues(e cmdutil.Streams, cmd *cobra.Command) {
 	var f admin.QueueFilter
 	var sender string
-	cmd.Flags().StringVar((*string)(&f.Sort), "sort", string(store.ByDepth), "the `order`: depth, oldest, or bytes: the largest first, to the MiB, without those below 1 MiB")
-	cmd.Flags().StringVar(&f.Text, "text", "", "only those whose host's name, fingerprint or account has this `text`")
-	cmd.Flags().StringVar(&sender, "sender", "", "only those that hold mail of this `host`, in the order of keys")
+	cmd.Flags().StringVar((*string)(&f.Sort), "sort", string(store.ByDepth), "sort `order`: depth (most items), oldest, or bytes (most MiB; omits queues below 1 MiB)")
+	cmd.Flags().StringVar(&f.Text, "text", "", "only queues whose host name, fingerprint or account contains this `text`")
+	cmd.Flags().StringVar(&sender, "sender", "", "only queues with mail from this `host`, sorted by key")
 	cmd.MarkFlagsMutuallyExclusive("sort", "sender")
 	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Queue], err error) {
 		if f.Sender, err = findKey(ctx, svc, sender); err != nil {
@@ -89,7 +89,7 @@ func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
 		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
 	at := connect.Bind(cmd)
-	cmd.Flags().IntVar(&limit, "limit", 50, "how many senders at most")
+	cmd.Flags().IntVar(&limit, "limit", 50, "maximum `number` of senders to list")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cmdutil.LimitFlag(limit); err != nil {
@@ -164,6 +164,6 @@ func printQueue(e cmdutil.Streams, f queueFacts) error {
 	if err := w.Flush(); err != nil || f.Next == "" {
 		return err
 	}
-	_, err = fmt.Fprintf(e.Err, "the first %d senders; more with --limit\n", len(f.Senders))
+	_, err = fmt.Fprintf(e.Err, "showing the first %d senders; raise --limit for more\n", len(f.Senders))
 	return err
 }

@@ -54,7 +54,7 @@ func quotaSubject(ctx context.Context, svc admin.Service, args []string, account
 
 // bindQuotaSubject adds --account, and checks that it is not combined with HOST.
 func bindQuotaSubject(cmd *cobra.Command) (account *string, check func(args []string, required bool) error) {
-	account = cmd.Flags().String("account", "", "an `account`, instead of a host")
+	account = cmd.Flags().String("account", "", "select this `account` instead of a host")
 	return account, func(args []string, required bool) error {
 		if len(args) > 0 && *account != "" || required && len(args) == 0 && *account == "" {
 			return cmdutil.Usage(fmt.Errorf("give either a HOST or --account: see %s -h", cmd.CommandPath()))

@@ -15,9 +15,9 @@ import (
 func newAdminSenders(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "senders",
-		Short: "List whom hosts take mail from",
-		Long: `List the sender lists that hosts have published: the relay takes mail for such a
-host from those in its list, and from nobody else.`,
+		Short: "List the senders that hosts accept mail from",
+		Long: `List the sender lists that hosts have published. If a host has a sender list, the
+relay accepts mail for it only from the senders on that list.`,
 		Example: `  agentmbx relay admin senders --store-dir ./data
   agentmbx relay admin senders show laptop`,
 	}, newAdminSendersList(e), newAdminSendersShow(e))
@@ -28,7 +28,7 @@ host from those in its list, and from nobody else.`,
 func newAdminSendersList(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List the sender lists that were published",
+		Short:   "List the published sender lists",
 		Example: `  agentmbx relay admin senders list --all --json-lines`,
 	}
 	listSenders(e, cmd)
@@ -51,9 +51,10 @@ func listSenders(e cmdutil.Streams, cmd *cobra.Command) {
 
 func newAdminSendersShow(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "show HOST",
-		Short:   "Show whom a host takes mail from",
-		Long:    `Show whom a host takes mail from. The exit code is 4 when it has published no list.`,
+		Use:   "show HOST",
+		Short: "Show the senders that a host accepts mail from",
+		Long: `Show the senders that a host accepts mail from. The exit code is 4 if the host has not
+published a sender list.`,
 		Example: `  agentmbx relay admin senders show laptop --json`,
 		Args:    cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}

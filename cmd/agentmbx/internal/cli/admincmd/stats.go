@@ -31,8 +31,8 @@ The store keeps 49 hours by the minute and 90 days by the hour.`,
 		Args: cmdutil.NoArgs,
 	}
 	at := connect.Bind(cmd)
-	cmd.Flags().StringVar(&since, "since", "24h", "the start: an age such as 24h or 30d, a date, or an RFC 3339 `time`")
-	cmd.Flags().StringVar(&step, "step", "", "the `duration` of a row, such as 5m, 1h or 1d (default: to suit the period)")
+	cmd.Flags().StringVar(&since, "since", "24h", "start `time`: an age such as 24h or 30d, a date, or an RFC 3339 timestamp")
+	cmd.Flags().StringVar(&step, "step", "", "the `duration` of a row, such as 5m, 1h or 1d (default: depends on --since)")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		f, err := statsFilter(since, step, time.Now())

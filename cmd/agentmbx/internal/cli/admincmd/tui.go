@@ -56,7 +56,7 @@ func (o tuiOptions) snapshot(ctx context.Context, e cmdutil.Streams, at *connect
 // screens opens the terminal screens.
 func (o tuiOptions) screens(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
 	if why := noScreens(e); why != "" {
-		return cmdutil.Usage(fmt.Errorf("the screens need a terminal, and %s: agentmbx relay admin overview says how the relay does, and agentmbx relay admin --once prints every screen as text", why))
+		return cmdutil.Usage(fmt.Errorf("cannot open the TUI because %s: run agentmbx relay admin overview for a summary, or agentmbx relay admin --once to print every screen as text", why))
 	}
 	return at.Session(ctx, e, func(d connect.Relay) error {
 		t := o.options(d.Service)
@@ -72,9 +72,9 @@ func noScreens(e cmdutil.Streams) string {
 	case os.Getenv("TERM") == "dumb":
 		return "TERM is dumb"
 	case !tui.IsTerminal(e.In):
-		return "stdin is none"
+		return "stdin is not a terminal"
 	case !tui.IsTerminal(e.Out):
-		return "stdout is none"
+		return "stdout is not a terminal"
 	}
 	return ""
 }

@@ -38,8 +38,8 @@ type Target struct {
 func Bind(cmd *cobra.Command, names ...string) *Target {
 	names = append([]string{"store-dir"}, names...)
 	d := &Target{cmd: cmd, Settings: config.Bind(cmd, names...), local: append(names, "config")}
-	cmd.Flags().StringVar(&d.url, "url", "", "`URL` of the admin API of a remote relay (else "+config.EnvAdminURL+"), instead of a store here")
-	cmd.Flags().StringVar(&d.tokenFile, "token-file", "", "`file` with the token for it (else "+config.EnvAdminTokenFile+")")
+	cmd.Flags().StringVar(&d.url, "url", "", "admin API `URL` of a remote relay, instead of a local store (or set "+config.EnvAdminURL+")")
+	cmd.Flags().StringVar(&d.tokenFile, "token-file", "", "`file` with the admin token for --url (or set "+config.EnvAdminTokenFile+")")
 	return d
 }
 
@@ -117,15 +117,15 @@ func (d *Target) remote() (*api.Client, error) {
 	here := slices.ContainsFunc(d.local, flags.Changed)
 	switch {
 	case url != "" && here:
-		return nil, cmdutil.Usage(fmt.Errorf("--url is a relay elsewhere, --%s a store here: give one of the two", strings.Join(d.local, " and --")))
+		return nil, cmdutil.Usage(fmt.Errorf("--url cannot be combined with --%s: choose a remote relay or a local store", strings.Join(d.local, " or --")))
 	case url == "" && flags.Changed("url"):
-		return nil, cmdutil.Usage(errors.New("--url is empty: want http://HOST:PORT or https://HOST:PORT"))
+		return nil, cmdutil.Usage(errors.New("--url is empty: use http://HOST:PORT or https://HOST:PORT"))
 	case url == "" && !here:
 		url, from = input.Trim(os.Getenv(config.EnvAdminURL)), config.EnvAdminURL
 	}
 	if url == "" {
 		if tokenFile != "" {
-			return nil, cmdutil.Usage(fmt.Errorf("--token-file is for a relay elsewhere: give --url or set %s, too", config.EnvAdminURL))
+			return nil, cmdutil.Usage(fmt.Errorf("--token-file applies only to a remote relay: add --url or set %s", config.EnvAdminURL))
 		}
 		return nil, nil
 	}
@@ -136,7 +136,7 @@ func (d *Target) remote() (*api.Client, error) {
 		}
 	}
 	if tokenFile == "" {
-		return nil, cmdutil.Usage(fmt.Errorf("a relay elsewhere wants a token: give --token-file or set %s", config.EnvAdminTokenFile))
+		return nil, cmdutil.Usage(fmt.Errorf("a remote relay requires a token: give --token-file or set %s", config.EnvAdminTokenFile))
 	}
 	token, err := readAdminToken(tokenFile)
 	if err != nil {
@@ -154,13 +154,13 @@ func (d *Target) remote() (*api.Client, error) {
 func readAdminToken(file string) (string, error) {
 	st, err := os.Stat(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", cmdutil.NotFound(fmt.Errorf("no token file %s", file))
+		return "", cmdutil.NotFound(fmt.Errorf("token file %s does not exist", file))
 	}
 	if err != nil {
 		return "", err
 	}
 	if st.Mode().IsRegular() && !safefile.Private(st) {
-		return "", cmdutil.Refused(fmt.Errorf("others may read the token in %s: chmod 600 %s", file, file))
+		return "", cmdutil.Refused(fmt.Errorf("other users can read the token file %s: run chmod 600 %s", file, file))
 	}
 	b, err := safefile.Read(file, maxTokenFile)
 	if err != nil {

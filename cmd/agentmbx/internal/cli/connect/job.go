@@ -35,9 +35,9 @@ func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs
 		select {
 		case <-ctx.Done():
 			if _, far := svc.(*api.Client); far {
-				return run, fmt.Errorf("interrupted: the %s goes on in the relay; see: agentmbx relay admin jobs", q.Job)
+				return run, fmt.Errorf("interrupted: the %s job is still running in the relay; see: agentmbx relay admin jobs", q.Job)
 			}
-			return run, fmt.Errorf("interrupted: the %s is ended and leaves nothing behind", q.Job)
+			return run, fmt.Errorf("interrupted: the %s job was cancelled and leaves nothing behind", q.Job)
 		case <-tick.C:
 		}
 		if run, err = svc.Run(ctx, run.ID); err != nil {
