@@ -85,7 +85,7 @@ func TestDenyIsChecked(t *testing.T) {
 		{"1f3a-09bc", "", "1h", "x", "enter a fingerprint such"},
 		{"", strings.Repeat("x", 201), "1h", "x", "at most 200"},
 		{"", "c", "soon", "x", "use 1h, 24h"},
-		{"", "c", "", "x", "required: duration"},
+		{"", "c", "", "x", "duration is required"},
 		{"", "c", "1h", " ", "enter a reason"},
 	} {
 		s := newStage(t, hosted()).show(atEnrolments).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types(tt.why)
@@ -118,7 +118,7 @@ func TestDenyAnswers(t *testing.T) {
 func TestDenialOfACredential(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, hosted()).show(atEnrolments).press("d", "/").types("client client-6").press("enter").sees("client client-6").lacks("floods archive")
-	s.press("u").sees("every host with this client ID").press("y").did("unblock 1 by cli:test: ").sees("unblocked client client-6")
+	s.press("u").sees("Every host with this client ID").press("y").did("unblock 1 by cli:test: ").sees("unblocked client client-6")
 	got := ""
 	newStage(t, hosted(), func(o *Options) { o.copy = func(s string) { got = s } }).show(atEnrolments).press("d", "y")
 	if got != "client-6" {

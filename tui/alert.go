@@ -82,7 +82,7 @@ func (m alert) lines(w int) []string {
 	d := m.is
 	raised := when(m.now, d.CreatedAt)
 	if d.Alerts > 1 {
-		raised += ", the first of " + count(d.Alerts)
+		raised += ", the first of " + count(d.Alerts) + " grouped alerts"
 	}
 	list := []fact{m.state()}
 	if !d.EndedAt.IsZero() {
@@ -110,7 +110,7 @@ func (m alert) lines(w int) []string {
 // state says where the alert stands, and what a person can do about it.
 func (m alert) state() fact {
 	if m.gone {
-		return fact{label: "state", text: "GONE: it was delivered or discarded, and its record has expired", alarm: true}
+		return fact{label: "state", text: "REMOVED: it was delivered or discarded, and its record has expired", alarm: true}
 	}
 	switch d := m.is; d.State {
 	case store.DeliveryReview:

@@ -144,7 +144,7 @@ func TestWholeAlert(t *testing.T) {
 	f.mu.Lock()
 	f.deliveries = nil
 	f.mu.Unlock()
-	s.later(3*time.Second).press("g").sees("GONE").press("s", "y").did()
+	s.later(3*time.Second).press("g").sees("REMOVED").press("s", "y").did()
 	if s.offers(keys.Resend) {
 		t.Error("got an alert that is gone to be sent again")
 	}
@@ -186,7 +186,7 @@ func TestJourneyAlertInDoubt(t *testing.T) {
 	r.show(atQuarantine).press("e").sees("no alerts yet").press("t").types("opps").press("enter", "y").sees("no such channel")
 	r.press("t").types("ops").press("enter", "y").sees("test queued for ops", "pending")
 	pass()
-	r.sees("needs-review").show(atOverview).sees("1 ALARM", "! 1 unconfirmed, for 1s: see Quarantine (4)")
+	r.sees("needs-review").show(atOverview).sees("1 ALARM", "! 1 unconfirmed, waiting 1s: see Quarantine (4)")
 	r.show(atQuarantine).press("esc").sees("alert", "needs-review").press("enter").sees("0 of 1 confirmed", "requested by cli:test")
 	pass()
 	if n := asked.Load(); n != 1 {

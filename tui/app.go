@@ -388,7 +388,7 @@ func (m app) copied(s string) (app, tea.Cmd) {
 	case put == nil:
 		return m.say("", errors.New("this terminal has no clipboard")), nil
 	case len(s) > maxCopied:
-		return m.say("", fmt.Errorf("too much to copy: %s of at most %s", size(int64(len(s))), size(maxCopied))), nil
+		return m.say("", fmt.Errorf("too much to copy: %s; the limit is %s", size(int64(len(s))), size(maxCopied))), nil
 	}
 	m = m.say("copied "+counted(int64(len(s)), "byte")+", if the terminal allows it", nil)
 	return m, func() tea.Msg { put(s); return nil }

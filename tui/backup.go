@@ -82,28 +82,28 @@ func (m backupFile) lines(w int) []string {
 	e, r := m.e, m.e.Receipt
 	list := []fact{
 		{label: "file", text: e.Path},
-		{label: "checked", text: checkedText(e), alarm: !e.Verified},
+		{label: "status", text: checkedText(e), alarm: !e.Verified},
 		{label: "taken", text: when(m.now, r.At)},
 		{label: "contents", text: counted(r.Items, "item") + " (" + size(r.ItemBytes) + "), " + counted(r.Enrolments, "live host")},
 		{label: "size", text: size(r.Bytes)},
 		{label: "sha256", text: r.SHA256},
 		{label: "relay key", text: r.Fingerprint + "  (required for a restore)"},
 		{label: "epoch", text: r.Epoch},
-		{label: "made by", text: "agentmbx " + r.Version},
+		{label: "created by", text: "agentmbx " + r.Version},
 	}
 	if r.Encrypted {
-		list = append(list, fact{label: "encrypted", text: "with age: a restore needs the identity"})
+		list = append(list, fact{label: "encrypted", text: "with age: a restore needs MBX_BACKUP_AGE_IDENTITY_FILE"})
 	}
 	lines := append(facts(m.look, list, w), "")
 	if !m.good() {
 		return append(lines, m.look.alarm(cut("Do not restore this file. Use a verified backup.", w)))
 	}
-	lines = append(lines, m.look.heading(cut("To restore it, stop the relay and run, as its user:", w)))
+	lines = append(lines, m.look.heading(cut("To restore, stop the relay and run this as the relay's user:", w)))
 	for _, l := range wrap(m.command(), max(1, w-4), 20) {
 		lines = append(lines, "    "+m.look.strong(l))
 	}
 	if m.storeDir == "" {
-		lines = append(lines, cut("on the relay's machine.", w))
+		lines = append(lines, cut("Run it on the relay's machine.", w))
 	}
 	for _, l := range wrap("Add --dry-run to preview it. Then start the relay. Senders resend mail that is newer than the backup, and revocations are preserved.", w, 4) {
 		lines = append(lines, m.look.faint(l))

@@ -44,7 +44,7 @@ func (m backupsMsg) failed() error { return m.err }
 func newBackups(d env) screen {
 	return backups{pane: pane{env: d}, table: table{look: d.look, flex: backupName, columns: []column{
 		{title: "TAKEN", width: 11, right: true},
-		{title: "CHECKED", width: 8},
+		{title: "STATUS", width: 8},
 		{title: "SIZE", width: 9, right: true},
 		{title: "ITEMS", width: 9, right: true, drop: 1},
 		{title: "HOSTS", width: 8, right: true, drop: 2},
@@ -210,7 +210,7 @@ func (m backups) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	case key.Matches(msg, keys.Receipt) && m.drill != nil:
 		m.open = drillList(m.inner(), *m.drill)
 	case key.Matches(msg, keys.Receipt):
-		cmd = tell("the log has no drill yet", nil)
+		cmd = tell("no drill has run yet", nil)
 	case key.Matches(msg, keys.Drill):
 		m.pane, cmd = m.ask(m.drillDialog(e, ok))
 	case key.Matches(msg, keys.Verify) && ok:
@@ -252,7 +252,7 @@ func (d env) backupDialog() dialog {
 
 func (d env) verifyDialog(e backup.Entry) dialog {
 	return dialog{
-		title: "Verify a backup?",
+		title: "Verify this backup?",
 		lines: []string{e.Path, "", "The whole file is read and checked. Nothing is changed."},
 		do: func(dialog) tea.Cmd {
 			return d.startJob(admin.JobVerify, map[string]string{"file": e.Path}, false)
@@ -271,8 +271,8 @@ func (m backups) drillDialog(e backup.Entry, ok bool) dialog {
 		job, args, what = admin.JobDrillFile, map[string]string{"file": e.Path}, e.Path
 	}
 	return dialog{
-		title: "Rehearse a restore?",
-		lines: []string{what, "", "It is restored into a scratch folder, served on loopback and checked there. The live store is not touched."},
+		title: "Run a drill (a trial restore)?",
+		lines: []string{what, "", "The backup is restored into a temporary folder, served on loopback and checked. The live store is not changed."},
 		do:    func(dialog) tea.Cmd { return d.startJob(job, args, false) },
 	}
 }
@@ -327,7 +327,7 @@ func (m backups) drillLine(w int) string {
 	case m.drill == nil:
 		return m.look.warn(cut("no drill yet: restores are untested", w))
 	case m.drill.Passed && m.drill.Source == drill.FromOffsiteHash:
-		return m.look.warn(cut("last drill "+ago(m.now, m.drill.At)+" checked only the off-site hash: no identity is set", w))
+		return m.look.warn(cut("last drill "+ago(m.now, m.drill.At)+" checked only the off-site hash: no age identity is set", w))
 	case m.drill.Passed:
 		return m.look.good(cut(fmt.Sprintf("last drill passed %s: %s, restored in %s", ago(m.now, m.drill.At), counted(int64(len(m.drill.Checks)), "check"), drill.Span(m.drill.RTO)), w))
 	}

@@ -33,7 +33,7 @@ func drillList(p pane, r drill.Receipt) screen {
 		return []fact{
 			{label: "backup", text: r.File},
 			{label: "taken", text: when(m.now, r.TakenAt)},
-			{label: "drilled", text: when(m.now, r.At) + ", from " + r.Source},
+			{label: "drill ran", text: when(m.now, r.At) + ", from " + r.Source},
 			{label: "age (RPO)", text: drill.Span(r.RPO)},
 			{label: "restore (RTO)", text: served},
 			{label: "contents", text: counted(r.Items, "item")},

@@ -64,7 +64,7 @@ func (d env) decisionDialog(msg tea.KeyMsg, list []admin.Delivery) dialog {
 	default:
 		as, did = "discard", "discarded"
 		g.title, g.word, g.reason = "Discard "+n+"?", "discard", true
-		says = theirs(list, "It will not be sent.", "They will not be sent.")
+		says = theirs(list, "The alert will never be sent.", "The alerts will never be sent.")
 	}
 	g.lines = append(g.lines, says)
 	g.do = func(g dialog) tea.Cmd {
@@ -113,9 +113,9 @@ const testedChannel = "channel"
 // testDialog asks whether a test is to be sent; channel is what is filled in.
 func (d env) testDialog(channel string) dialog {
 	return dialog{
-		title: "Send a test?",
+		title: "Send a test alert?",
 		lines: []string{"The test is sent now, ignoring rules and quiet periods. It appears in this list."},
-		extra: []field{{label: testedChannel, value: channel, hint: "as named in the settings", must: true}},
+		extra: []field{{label: testedChannel, value: channel, hint: "its name in the relay's settings", must: true}},
 		do: func(g dialog) tea.Cmd {
 			a := admin.ChannelAction{Action: d.action(""), Channel: g.value(testedChannel)}
 			return act(func(ctx context.Context) (string, error) {

@@ -22,7 +22,7 @@ func newDenials(p pane) screen {
 	return denials{listPane: newListPane(p, func(n admin.Denial) string { return fmt.Sprint(n.ID) },
 		column{title: "HOST OR CLIENT", width: 24, name: true},
 		column{title: "BY", width: 11, drop: 1},
-		column{title: "SINCE", width: 11, right: true, drop: 2},
+		column{title: "ADDED", width: 11, right: true, drop: 2},
 		column{title: "ENDS", width: 9, right: true},
 		column{title: "REASON"},
 	)}

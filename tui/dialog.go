@@ -129,7 +129,7 @@ func (d dialog) yes() (dialog, tea.Cmd, bool) {
 	}
 	for i, f := range d.extra {
 		if f.must && strings.TrimSpace(f.value) == "" {
-			d.at, d.note = i, "required: "+f.label
+			d.at, d.note = i, f.label+" is required"
 			return d, nil, false
 		}
 	}

@@ -166,7 +166,7 @@ func (p pane) hostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea.Cmd) 
 	case key.Matches(msg, keys.Block):
 		return p.ask(p.blockDialog(hosts))
 	case key.Matches(msg, keys.Unblock) && hosts[0].AccountBlocked && hosts[0].Denial == nil && len(hosts) == 1:
-		return p, tell("its account is blocked: see :accounts", nil)
+		return p, tell("the host's account is blocked: unblock it in :accounts", nil)
 	case key.Matches(msg, keys.Unblock):
 		return confirm(p.unblockHostsDialog, func(e admin.Enrolment) bool { return e.Denial == nil }, "not blocked")
 	}
@@ -203,7 +203,7 @@ func (m enrolments) view(w, h int) string {
 		caption += " (reversed)"
 	}
 	if state == admin.StateAll {
-		none = "no host has enrolled"
+		none = "no hosts are enrolled yet"
 	}
 	caption, none = m.notSeen.describe(caption, none)
 	return m.draw(m.list.view(w, h, caption, none, m.row), w, h)

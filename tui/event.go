@@ -92,7 +92,7 @@ const reasonRows = 20
 
 func (m event) lines(w int) []string {
 	e := m.is.Event
-	state := fact{label: "state", text: "poison: it cannot be projected. Fix the cause and resend it (s), or discard it (x).", alarm: true}
+	state := fact{label: "state", text: "poison: it cannot be projected (copied to the sink). Fix the cause and resend it (s), or discard it (x).", alarm: true}
 	if m.gone {
 		state = fact{label: "state", text: "resolved and removed from the list"}
 	}
@@ -101,14 +101,14 @@ func (m event) lines(w int) []string {
 		{label: "reason", text: orNone(m.is.Reason), rows: reasonRows},
 		{label: "attempts", text: count(int64(m.is.Attempts))},
 		{label: "last attempt", text: when(m.now, m.is.ClaimedAt)},
-		{label: "happened", text: when(m.now, e.At)},
+		{label: "occurred", text: when(m.now, e.At)},
 		{label: "type", text: e.Type},
-		{label: "about", text: fmt.Sprintf("%s, number %d", e.Aggregate, e.AggregateSeq)},
+		{label: "about", text: fmt.Sprintf("%s, sequence %d", e.Aggregate, e.AggregateSeq)},
 		{label: "deleted with", text: fenceText(e.Fence)},
 		{label: "class", text: string(e.Class)},
-		{label: "organization", text: e.OrgID.String()},
-		{label: "event", text: e.ID.String()},
-		{label: "id", text: eventID(m.is)},
+		{label: "organisation", text: e.OrgID.String()},
+		{label: "event ID", text: e.ID.String()},
+		{label: "outbox ID", text: eventID(m.is)},
 	}, w)
 	if len(e.Payload) == 0 || string(e.Payload) == "null" { // the admin API omits it
 		return lines
@@ -135,7 +135,7 @@ func (d env) eventDialog(msg tea.KeyMsg, list []evidence.Row) dialog {
 	as, did, says := admin.EvidenceRequeue, "queued again", theirs(list, "It is retried now, with its attempt count reset.", "They are retried now, with their attempt counts reset.")
 	g.title = "Send " + n + " again?"
 	if key.Matches(msg, keys.Discard) {
-		as, did, says = admin.EvidenceDiscard, "discarded", theirs(list, "It is deleted and never reaches the evidence store.", "They are deleted and never reach the evidence store.")
+		as, did, says = admin.EvidenceDiscard, "discarded", theirs(list, "The event is deleted and never reaches the evidence sink.", "The events are deleted and never reach the evidence sink.")
 		g.title, g.word, g.reason = "Discard "+n+"?", "discard", true
 	}
 	g.lines = append(g.lines, says)

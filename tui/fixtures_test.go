@@ -85,7 +85,7 @@ func full(names ...string) *fakeService {
 		r := jobs.Run{ID: int64(600 - i), Job: j.Name, AskedBy: jobs.BySchedule, StartedAt: clock.Add(-time.Duration(i+1) * 13 * time.Minute), Outcome: store.OutcomeOK, Detail: "well " + names[i%len(names)]}
 		r.FinishedAt = r.StartedAt.Add(3 * time.Second)
 		if i%7 == 6 {
-			r.Outcome, r.Detail = store.OutcomeFailed, "no room on the device: 3.2 MiB are missing"
+			r.Outcome, r.Detail = store.OutcomeFailed, "not enough disk space: 3.2 MiB more is needed"
 		}
 		f.runs = append(f.runs, r)
 	}
@@ -130,20 +130,20 @@ func aLine(f *fakeService, i int, at time.Time, why string) (op string, receipt 
 // could not be delivered.
 func fullDeliveries(names []string) (list []admin.Delivery) {
 	for i, v := range []admin.Delivery{
-		{State: store.DeliverySending, Channel: "ops", Kind: "epoch-rotated", Text: "the store has a new epoch, asked for by ", Attempts: 1, Parts: 1},
-		{State: store.DeliveryPending, Channel: "mail", Kind: "backup-failed", Subject: "backup", Text: "no backup was made: no room beside ", Attempts: 2, Parts: 1, Error: "dial: connection refused"},
-		{State: store.DeliveryReview, Channel: "ops", Kind: "quarantine-growing", Attempts: 1, Parts: 3, Confirmed: []int{1}, Alerts: 3, Error: "no answer within 15s of the request"},
+		{State: store.DeliverySending, Channel: "ops", Kind: "epoch-rotated", Text: "the store has a new epoch, requested by ", Attempts: 1, Parts: 1},
+		{State: store.DeliveryPending, Channel: "mail", Kind: "backup-failed", Subject: "backup", Text: "backup failed: not enough disk space on ", Attempts: 2, Parts: 1, Error: "dial: connection refused"},
+		{State: store.DeliveryReview, Channel: "ops", Kind: "quarantine-growing", Attempts: 1, Parts: 3, Confirmed: []int{1}, Alerts: 3, Error: "no response within 15s"},
 		{State: store.DeliveryDelivered, Channel: "mail", Kind: "quarantine-growing", Attempts: 1, Parts: 1, Confirmed: []int{1}, Alerts: 3},
-		{State: store.DeliveryReview, Channel: "ops", Kind: "deny-list", Text: "the accounts issuer denied ", Attempts: 1, Parts: 1, Error: "it was on its way when the relay ended"},
-		{State: store.DeliveryFailed, Channel: "chat", Kind: "drill-failed", Subject: "drill", Text: "a drill failed: counts, at ", Attempts: 1, Parts: 1, Error: "404 Not Found: chat not found"},
-		{State: store.DeliveryDiscarded, Channel: "chat", Kind: "test", Text: "This is a test, asked for by ", Attempts: 1, Parts: 1, Error: "404 Not Found: chat not found"},
+		{State: store.DeliveryReview, Channel: "ops", Kind: "deny-list", Text: "the accounts issuer denied ", Attempts: 1, Parts: 1, Error: "the relay stopped during the send"},
+		{State: store.DeliveryFailed, Channel: "chat", Kind: "drill-failed", Subject: "drill", Text: "drill failed: counts, on ", Attempts: 1, Parts: 1, Error: "404 Not Found: chat not found"},
+		{State: store.DeliveryDiscarded, Channel: "chat", Kind: "test", Text: "Test alert requested by ", Attempts: 1, Parts: 1, Error: "404 Not Found: chat not found"},
 	} {
 		name := names[i%len(names)]
 		v.ID, v.To = fmt.Sprintf(alertIDs+"%04d", 9000-i), "#"+name
 		v.CreatedAt = clock.Add(-time.Duration(i*i) * 23 * time.Minute)
 		v.Text += name
 		if v.Alerts = max(1, v.Alerts); v.Alerts > 1 {
-			v.Text = fmt.Sprintf("3 alerts since %s:\n12:10 20 items are held, the last one of %s\n12:40 40 items are held\n13:34 80 items are held", stamp(v.CreatedAt), name)
+			v.Text = fmt.Sprintf("3 alerts since %s:\n12:10 20 items are held, most recently from %s\n12:40 40 items are held\n13:34 80 items are held", stamp(v.CreatedAt), name)
 		}
 		v.StartedAt = v.CreatedAt.Add(2 * time.Second)
 		switch v.State {
@@ -194,7 +194,7 @@ func fullBackups() (list []backup.Entry) {
 				Fingerprint: hostNamed(999, "").Fingerprint, Epoch: "3f0c7f2e-0000-4000-8000-000000000001", Schema: 3, Version: "0.6.0", Items: 12345, ItemBytes: 41_000_000, Enrolments: 39, Took: 800 * time.Millisecond, Verified: i != 5,
 				Restore: "agentmbx relay restore " + path + " --store-dir /data"}}
 		if i == 5 {
-			e.Problem = "its file has 12 bytes; its receipt says 43000000"
+			e.Problem = "the file has 12 bytes, but its manifest says 43000000"
 		}
 		list = append(list, e)
 	}
@@ -205,7 +205,7 @@ func fullOverview(f *fakeService) admin.Overview {
 	var v admin.Overview
 	v.Status.Status = relay.Status{Version: "0.6.0", StartedAt: clock.Add(-53*time.Hour - 12*time.Minute), Epoch: "3f0c7f2e-0000-4000-8000-000000000001", Fingerprint: hostNamed(999, "").Fingerprint,
 		Heartbeat: clock.Add(-18 * time.Second), Totals: store.Totals{Enrolments: 39, Items: 12345, Bytes: 41_000_000, Held: 13}, Store: store.Size{Data: 52_000_000, Log: 3_100_000, Free: 18_000_000_000}, Schema: 3, LongPolls: 21,
-		Problems: []string{"the last drill failed: the drill of " + backupNamed(67) + " failed: counts: got 12000; want 12001", "the last good drill was 240h0m0s ago; run: agentmbx relay drill"}}
+		Problems: []string{"the last drill failed: the drill of " + backupNamed(67) + " failed: counts: found 12000, expected 12001", "the last good drill was 240h0m0s ago; run: agentmbx relay drill"}}
 	v.Jobs = f.jobs
 	v.Backup = &f.backups[0]
 	for i := range relay.ActivitySlots {
@@ -218,7 +218,7 @@ func fullOverview(f *fakeService) admin.Overview {
 	slices.Reverse(v.Longest)
 	v.Refused = 3
 	v.Drill = &drill.Receipt{V: 1, Type: "relay-drill", At: clock.Add(-3 * 24 * time.Hour), File: "/data/backups/" + backupNamed(67), Passed: false, RPO: 3600, RTO: 1.4, Took: 8, Items: 12000,
-		Checks: []backup.Check{{Name: "integrity", OK: true, Text: "ok"}, {Name: "counts", OK: false, Text: "got 12000; want 12001"}}}
+		Checks: []backup.Check{{Name: "integrity", OK: true, Text: "ok"}, {Name: "counts", OK: false, Text: "found 12000, expected 12001"}}}
 	return v
 }
 
@@ -254,5 +254,5 @@ func bare() *fakeService {
 
 // heldClock is a clock that has jumped.
 func heldClock() *relay.ClockStatus {
-	return &relay.ClockStatus{Why: "it moved by 960h", Since: clock.Add(-time.Hour), HeldUntil: clock.Add(23 * time.Hour), Expire: 1200, Of: 1250}
+	return &relay.ClockStatus{Why: "the clock moved by 960h", Since: clock.Add(-time.Hour), HeldUntil: clock.Add(23 * time.Hour), Expire: 1200, Of: 1250}
 }

@@ -43,7 +43,7 @@ func (d notSeenDays) describe(caption, empty string) (string, string) {
 func (p pane) forgetDialog(hosts []admin.Enrolment, idleSince time.Time) dialog {
 	return dialog{
 		title:  "Forget " + counted(int64(len(hosts)), "host") + "?",
-		lines:  append(hostLines(hosts), "", "A forgotten host can enrol again. Revoked hosts and hosts with mail are skipped."),
+		lines:  append(hostLines(hosts), "", "This removes a host's enrolment, approval and quota. It can enrol again. Revoked hosts and hosts with mail are skipped."),
 		reason: true,
 		do: p.submit(func(ctx context.Context, action admin.Action, _ dialog) (result, error) {
 			forgetter, err := admin.Writing[admin.Forgetter](p.svc)

@@ -51,7 +51,7 @@ func (m app) header() string {
 		version = " " + m.status.Version
 	}
 	if at := m.tabs[m.shown].loaded; !at.IsZero() {
-		right = append(right, age(m.now, at)+" old")
+		right = append(right, "updated "+ago(m.now, at))
 	}
 	end := strings.Join(right, " · ")
 	free := m.w - width(end) - 2
@@ -124,7 +124,7 @@ func (m app) body(w, h int) string {
 	case m.help:
 		return scrolled(m.look, m.helpLines(w), m.top, w, h)
 	case t.loaded.IsZero() && !m.gone.IsZero():
-		lines := []string{"", "  Waiting for a relay. None is responding at", "  " + m.o.Where}
+		lines := []string{"", "  Waiting for a relay to respond at", "  " + m.o.Where}
 		if m.storeDir != "" {
 			lines = append(lines, "", "  Start one with:", "  agentmbx relay serve --store-dir "+m.storeDir)
 		}
@@ -170,12 +170,12 @@ func (m app) statusLines() []string {
 			say, paint = "✗ "+say, m.look.alarm
 		}
 	case t.err != nil && !t.loaded.IsZero():
-		say, paint = fmt.Sprintf("✗ cannot refresh, shown as of %s: %v", ago(m.now, t.loaded), t.err), m.look.alarm
+		say, paint = fmt.Sprintf("✗ cannot refresh (last updated %s): %v", ago(m.now, t.loaded), t.err), m.look.alarm
 	case strings.Contains(t.title(), " › "):
 		say = t.title()
 	}
 	if say == "" {
-		hint := " : more screens and search ──"
+		hint := " press : for more screens and search ──"
 		if m.typing() || len(m.results) > 0 {
 			hint = ""
 		}

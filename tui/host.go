@@ -150,10 +150,10 @@ func (m host) lines(w int) []string {
 		m.state(),
 		m.session(),
 		{label: "account", text: orNone(e.Account)},
-		{label: "organization", text: orNone(e.Org)},
+		{label: "organisation", text: orNone(e.Org)},
 		{label: "client ID", text: e.ClientID},
-		{label: "authorized by", text: e.AuthorizedBy},
-		{label: "owner (claim)", text: orNone(e.OwnerFP)},
+		{label: "authorised by", text: e.AuthorizedBy},
+		{label: "claimed owner", text: orNone(e.OwnerFP)},
 		{label: "enrolled", text: when(m.now, e.EnrolledAt)},
 		{label: "last seen", text: when(m.now, e.LastSeen)},
 		m.queueFact(),
@@ -188,7 +188,7 @@ func (m host) state() fact {
 		}
 		return fact{label: "state", text: fmt.Sprintf("blocked%s %s by %s: %s", as, endOf(*e.Denial), e.Denial.Source, e.Denial.Reason), alarm: true}
 	case e.AccountBlocked:
-		return fact{label: "state", text: "blocked with its account: see :accounts", alarm: true}
+		return fact{label: "state", text: "blocked because its account is blocked: see :accounts", alarm: true}
 	}
 	return fact{label: "state", text: "live"}
 }

@@ -42,7 +42,7 @@ func (d env) revokeDialog(hosts []admin.Enrolment) dialog {
 	}
 	return dialog{
 		title:  "Revoke " + counted(int64(len(hosts)), "host") + " permanently?",
-		lines:  append(hostLines(hosts), "", "A revoked key can never enrol again. For a temporary ban, use block (b). Queued mail: "+counted(queued, "item")+"."),
+		lines:  append(hostLines(hosts), "", "A revoked key can never enrol again. Its queued mail ("+counted(queued, "item")+") stays until it expires. For a temporary ban, use block (b)."),
 		word:   theirs(hosts, typable(hosts[0].Host), fmt.Sprintf("revoke %d", len(hosts))),
 		reason: true,
 		do: func(g dialog) tea.Cmd {
@@ -79,7 +79,7 @@ type blockMsg struct {
 func (d env) blockDialog(hosts []admin.Enrolment) dialog {
 	return dialog{
 		title: "Block " + counted(int64(len(hosts)), "host") + "?",
-		lines: append(hostLines(hosts), "", "A blocked host is disconnected and refused until the block ends. Its mail stays queued."),
+		lines: append(hostLines(hosts), "", "A blocked host is disconnected and refused until the block ends or you unblock it (u). Its mail stays queued."),
 		extra: []field{{label: howLong, value: "24h", hint: "1h, 24h, 7d or " + unblocked, must: true}},
 		check: func(g dialog) error {
 			_, err := readBlock(g.value(howLong))
@@ -139,8 +139,8 @@ type denyMsg struct {
 func (d env) denyDialog() dialog {
 	return dialog{
 		title: "Add to the deny list?",
-		lines: []string{"Hosts that match every field are disconnected and denied. Their mail stays queued."},
-		extra: []field{{label: denyHost, hint: "or key; optional"}, {label: denyClient, hint: "exact; optional"},
+		lines: []string{"Hosts that match every field are disconnected and denied. Their mail stays queued. To undo this, use unblock (u)."},
+		extra: []field{{label: denyHost, hint: "or a key; optional"}, {label: denyClient, hint: "exact match; optional"},
 			{label: howLong, value: "24h", hint: "1h, 24h, 7d or " + unblocked, must: true}},
 		check:  func(g dialog) error { _, err := readDenial(g); return err },
 		reason: true,
@@ -171,7 +171,7 @@ func readDenial(g dialog) (m denyMsg, err error) {
 	case m.hostFP == "" && m.clientID == "":
 		return m, errors.New("enter a fingerprint, a client ID or both")
 	case m.clientID != "" && !relay.ValidClientID(m.clientID):
-		return m, fmt.Errorf("a client ID has at most %d printable characters", relay.MaxClientID)
+		return m, fmt.Errorf("a client ID must be at most %d printable characters", relay.MaxClientID)
 	}
 	m.for_, err = readBlock(g.value(howLong))
 	return m, err
@@ -216,13 +216,13 @@ func hostDone(r admin.HostResult, did, was string) string {
 // unblockDialog asks whether a denial is to be removed; who it names may be "".
 func (d env) unblockDialog(n admin.Denial, who string) dialog {
 	a := admin.UnblockAction{Action: d.action(""), ID: n.ID, HostFP: n.HostFP, AddedAt: n.AddedAt}
-	goes := "The denial is removed, and the host can connect again."
+	effect := "The host can connect again, unless another block applies."
 	if n.HostFP == "" {
-		goes = "The denial is removed, and every host with this client ID can connect again."
+		effect = "Every host with this client ID can connect again, unless another block applies."
 	}
 	return dialog{
-		title: "Unblock?",
-		lines: append(nonEmpty(who, whoIs(n)), "denied "+endOf(n)+" by "+n.Source+": "+n.Reason, "", goes),
+		title: "Remove this block?",
+		lines: append(nonEmpty(who, whoIs(n)), "denied "+endOf(n)+" by "+n.Source+": "+n.Reason, "", effect),
 		do: func(dialog) tea.Cmd {
 			return act(func(ctx context.Context) (string, error) {
 				n, err := d.svc.Unblock(ctx, a)
@@ -236,9 +236,9 @@ func (d env) unblockHostsDialog(hosts []admin.Enrolment) dialog {
 	if len(hosts) == 1 {
 		return d.unblockDialog(*hosts[0].Denial, hostName(hosts[0].Host))
 	}
-	lines := append(hostLines(hosts), "", "Their denials are removed.")
+	lines := append(hostLines(hosts), "", "These hosts can connect again, unless another block applies.")
 	if slices.ContainsFunc(hosts, func(e admin.Enrolment) bool { return e.Denial.HostFP == "" }) {
-		lines = append(lines, "Removing the denial of a client ID unblocks every host that uses it.")
+		lines = append(lines, "Unblocking a client ID unblocks every host that uses it.")
 	}
 	return dialog{title: "Unblock " + counted(int64(len(hosts)), "host") + "?", lines: lines, do: func(dialog) tea.Cmd {
 		removed := map[int64]bool{} // hosts can share a denial

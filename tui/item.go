@@ -116,7 +116,7 @@ func (m item) lines(w int) []string {
 func (m item) state() fact {
 	switch {
 	case m.gone:
-		return fact{label: "state", text: "GONE: acknowledged, expired, discarded, or released with a new sequence number; t traces it", alarm: true}
+		return fact{label: "state", text: "REMOVED: acknowledged, expired, discarded, or released with a new sequence number; press t to trace it", alarm: true}
 	case m.it.Held != nil:
 		return fact{label: "state", text: "held: not delivered until it is released"}
 	}

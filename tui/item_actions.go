@@ -18,7 +18,7 @@ const shownIDs = 6
 func (d env) holdDialog(list []admin.Item) dialog {
 	return dialog{
 		title:  "Hold " + counted(int64(len(list)), "item") + "?",
-		lines:  append(named(list), "", "Held items are not delivered. They still count against the quota and still expire."),
+		lines:  append(named(list), "", "Held items are not delivered. They still count against the quota and still expire. To undo this, release them in Quarantine (4)."),
 		reason: true,
 		do:     d.itemAction("held", list, d.svc.Hold),
 	}
@@ -27,7 +27,7 @@ func (d env) holdDialog(list []admin.Item) dialog {
 func (d env) releaseDialog(list []admin.Item) dialog {
 	return dialog{
 		title: "Release " + counted(int64(len(list)), "item") + "?",
-		lines: append(named(list), "", theirs(list, "It moves to the end of its queue with a new sequence number.", "They move to the end of their queues with new sequence numbers.")),
+		lines: append(named(list), "", theirs(list, "The item can be delivered again. It moves to the end of its queue with a new sequence number.", "The items can be delivered again. They move to the end of their queues with new sequence numbers.")),
 		do:    d.itemAction("released", list, d.svc.Release),
 	}
 }
@@ -35,7 +35,7 @@ func (d env) releaseDialog(list []admin.Item) dialog {
 func (d env) discardDialog(list []admin.Item) dialog {
 	return dialog{
 		title:  "Discard " + counted(int64(len(list)), "item") + "?",
-		lines:  append(named(list), "", theirs(list, "Its sender gets", "Their senders get")+" a signed expiry notice."),
+		lines:  append(named(list), "", theirs(list, "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed expiry notice."),
 		word:   "discard",
 		reason: true,
 		do:     d.itemAction("discarded", list, d.svc.Discard),
@@ -52,7 +52,7 @@ func theirs[T any](list []T, one, many string) string {
 // named lists the first items by what they are pinned to.
 func named(list []admin.Item) []string {
 	return firstOf(list, func(it admin.Item) string {
-		return fmt.Sprintf("%s  seq %d of %s", it.ID, it.Seq, hostName(it.TargetHost))
+		return fmt.Sprintf("%s  to %s, seq %d", it.ID, hostName(it.TargetHost), it.Seq)
 	})
 }
 
@@ -125,7 +125,7 @@ func outcome(did string, r admin.ItemResult, names map[relay.ItemRef]string) (st
 		}
 	}
 	if r.Later > 0 {
-		text += fmt.Sprintf(", %s left: press again for the rest", count(int64(r.Later)))
+		text += fmt.Sprintf(", %s left: repeat the action for the rest", count(int64(r.Later)))
 	}
 	if r.Failed == 0 {
 		return text, nil

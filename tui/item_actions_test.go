@@ -117,12 +117,12 @@ func TestWhatIsLeftStaysMarked(t *testing.T) {
 	f := full()
 	f.most = 2
 	s := newStage(t, f).show(atQueues).press("enter", " ", " ", " ", "h").types("loops").press("enter", "y")
-	s.did("hold 2 by cli:test: loops").sees("held 2 items, 1 left: press again for the rest", "1 marked")
+	s.did("hold 2 by cli:test: loops").sees("held 2 items, 1 left: repeat the action for the rest", "1 marked")
 	s.press("h").sees("Hold 1 item?", itemIDs+"0002").types("loops").press("enter", "y")
 	s.did("hold 2 by cli:test: loops", "hold 1 by cli:test: loops").sees("held 1 item").lacks("marked").lacks("left:")
 	f.most = 1
 	s.show(atQuarantine).press(heldAlone...).press(" ", " ", "l").sees("Release 2 items?").press("y")
-	s.did("hold 2 by cli:test: loops", "hold 1 by cli:test: loops", "release 1 by cli:test: ").sees("1 left: press again for the rest", "1 marked")
+	s.did("hold 2 by cli:test: loops", "hold 1 by cli:test: loops", "release 1 by cli:test: ").sees("1 left: repeat the action for the rest", "1 marked")
 }
 
 // Marks are bounded by what one action takes, and esc takes them away first.
@@ -149,11 +149,11 @@ func TestMarksAreBounded(t *testing.T) {
 func TestRowsMoveUnderDialog(t *testing.T) {
 	t.Parallel()
 	f := full()
-	s := newStage(t, f).show(atQueues).press("enter", "h").types("why").sees(itemIDs + "0000  seq 1772636000001")
+	s := newStage(t, f).show(atQueues).press("enter", "h").types("why").sees(itemIDs + "0000  to studio, seq 1772636000001")
 	f.mu.Lock()
 	f.items = slices.Clone(f.items[1:]) // it was pulled and acknowledged
 	f.mu.Unlock()
-	s.later(3*time.Second).sees(itemIDs+"0000  seq 1772636000001", "why").press("enter", "y")
+	s.later(3*time.Second).sees(itemIDs+"0000  to studio, seq 1772636000001", "why").press("enter", "y")
 	s.did("hold 0 by cli:test: why").sees("✗ gone: held 0 items of 1 · not done: " + itemIDs + "0000")
 
 	// The selection stays on its row when others come before it.
@@ -238,7 +238,7 @@ func TestItemGoes(t *testing.T) {
 	f.mu.Lock()
 	f.items = nil
 	f.mu.Unlock()
-	s.later(3 * time.Second).sees("GONE").press("h").did()
+	s.later(3 * time.Second).sees("REMOVED").press("h").did()
 	if s.offers(keys.Hold) || s.screen().typing() {
 		t.Error("got a gone item to hold")
 	}

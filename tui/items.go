@@ -300,14 +300,14 @@ func (m items) head(w int) []string {
 	if !q.Live {
 		a += "  NOT ENROLLED"
 	}
-	b := fmt.Sprintf("acked %d · %s, %s", q.Acked, counted(q.Items, "item"), size(q.Bytes))
+	b := fmt.Sprintf("acked #%d · %s, %s", q.Acked, counted(q.Items, "item"), size(q.Bytes))
 	if q.HeldItems > 0 {
 		b += fmt.Sprintf(", %s held", count(q.HeldItems))
 	}
 	if !q.Oldest.IsZero() {
 		b += ", oldest " + age(m.now, q.Oldest)
 	}
-	if head := fmt.Sprintf(" · head %d", q.Head); width(b+head) <= w { // half a number is none
+	if head := fmt.Sprintf(" · head #%d", q.Head); width(b+head) <= w { // omit it rather than cut the number
 		b += head
 	}
 	return []string{m.look.strong(cut(a, w)), cut(b, w)}

@@ -61,9 +61,9 @@ func jobColumns() []column {
 	return []column{
 		{title: "JOB", width: 11},
 		{title: "SCHEDULE", width: 11, drop: 1},
-		{title: "NEXT", width: 10},
-		{title: "LAST", width: 8},
-		{title: "ENDED", width: 11},
+		{title: "NEXT RUN", width: 10},
+		{title: "OUTCOME", width: 8},
+		{title: "LAST RUN", width: 11},
 		{title: "DETAIL"},
 	}
 }
@@ -276,7 +276,7 @@ func (m jobList) askRun() (screen, tea.Cmd) {
 	if held {
 		d.word = job
 		d.lines = []string{
-			fmt.Sprintf("The sweep is suspended: %s. It would expire %s of %s.", m.clock.Why, count(m.clock.Expire), counted(m.clock.Of, "item")),
+			fmt.Sprintf("The sweep is suspended: %s. Running it would expire %s of %s.", m.clock.Why, count(m.clock.Expire), counted(m.clock.Of, "item")),
 			"Check the relay's clock first: expired mail cannot be recovered.",
 		}
 	}

@@ -189,7 +189,7 @@ func TestJourneyStuckQueue(t *testing.T) {
 	r.acks(stuck, last)
 
 	r.show(atQuarantine).sees("held", "stops the host").press("enter").sees(poison, "held: not delivered", "stops the host")
-	r.press("l", "y").sees("released 1 item", "GONE").press("esc").sees("nothing needs attention")
+	r.press("l", "y").sees("released 1 item", "REMOVED").press("esc").sees("nothing needs attention")
 	ids, last2 := r.pulls(stuck, last)
 	if len(ids) != 1 || ids[0] != poison {
 		t.Fatalf("got %v; want the released item at the tail", ids)

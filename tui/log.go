@@ -287,7 +287,7 @@ func (m logList) view(w, h int) string {
 	case !m.loaded:
 		none = "loading …"
 	case m.filter.inForce() != "" && !m.end:
-		none = "nothing found yet: G searches older entries"
+		none = "nothing found yet: press G to search older entries"
 	case m.op != "":
 		none = m.filter.nothing("no entries of kind " + m.op)
 	default:

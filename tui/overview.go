@@ -116,7 +116,7 @@ func (m overview) alarms(w, n int) (lines []string) {
 			free-- // a line for the rest
 		}
 		if free < 1 {
-			return append(lines, m.look.alarm(cut(fmt.Sprintf("! %d more: agentmbx relay status", left), w)))
+			return append(lines, m.look.alarm(cut(fmt.Sprintf("! %d more: run agentmbx relay status", left), w)))
 		}
 		for j, r := range wrap(p, w-2, min(alarmLines, free)) {
 			lines = append(lines, m.look.alarm(cut([]string{"! ", "  "}[min(j, 1)]+r, w)))
@@ -135,8 +135,8 @@ func (m overview) facts(w int) []fact {
 	process := fmt.Sprintf("%s, up %s", v.Version, age(m.now, v.StartedAt))
 	polls := ", " + counted(int64(v.LongPolls), "long poll")
 	traffic := []fact{
-		{label: "accepts", text: m.activity(v.Activity.Accepted, v.Activity.TotalAccepted, w-overviewLabel)},
-		{label: "pulls", text: m.activity(v.Activity.Pulled, v.Activity.TotalPulled, w-overviewLabel)},
+		{label: "accepted", text: m.activity(v.Activity.Accepted, v.Activity.TotalAccepted, w-overviewLabel)},
+		{label: "pulled", text: m.activity(v.Activity.Pulled, v.Activity.TotalPulled, w-overviewLabel)},
 	}
 	if v.Backend == admin.BackendPostgreSQL { // the values above describe only the process that responded
 		process, polls = v.Version+" on PostgreSQL", ""
@@ -193,7 +193,7 @@ func (m overview) alerts(w int) string {
 		return cut(sent, w)
 	}
 	wait := strings.Join(nonEmpty(some(n[store.DeliveryReview], "unconfirmed"), some(n[store.DeliveryFailed], "failed")), ", ")
-	wait = fmt.Sprintf("! %s, for %s: see Quarantine (4)", wait, age(m.now, m.v.Waiting.EndedAt))
+	wait = fmt.Sprintf("! %s, waiting %s: see Quarantine (4)", wait, age(m.now, m.v.Waiting.EndedAt))
 	return m.look.alarm(cut(strings.Join(nonEmpty(wait, sent), "; "), w))
 }
 
@@ -262,11 +262,11 @@ func (m overview) drill(w int) string {
 	d := m.v.Drill
 	switch {
 	case d == nil:
-		return m.look.warn(cut("never"+m.next(admin.JobDrill), w))
+		return m.look.warn(cut("never run"+m.next(admin.JobDrill), w))
 	case !d.Passed:
 		return m.look.alarm(cut(fmt.Sprintf("! %s: %s%s", ago(m.now, d.At), d.Verdict(), m.next(admin.JobDrill)), w))
 	case d.Source == drill.FromOffsiteHash:
-		return m.look.warn(cut(fmt.Sprintf("hash only, %s%s", ago(m.now, d.At), m.next(admin.JobDrill)), w))
+		return m.look.warn(cut(fmt.Sprintf("only the hash was checked, %s%s", ago(m.now, d.At), m.next(admin.JobDrill)), w))
 	}
 	return cut(fmt.Sprintf("passed, %s, restored in %s%s", ago(m.now, d.At), drill.Span(d.RTO), m.next(admin.JobDrill)), w)
 }

@@ -200,7 +200,7 @@ func (l pages[T]) find(id string) (row T, ok bool) {
 func (l pages[T]) search() string {
 	switch {
 	case !l.loaded && l.scan.Next != "":
-		return "sorting: read " + count(l.scan.Looked) + " rows"
+		return "sorting: " + count(l.scan.Looked) + " rows read"
 	case !l.loaded:
 		return ""
 	case l.short():

@@ -26,14 +26,14 @@ type quarantine struct {
 
 func newQuarantine(d env) screen {
 	return quarantine{listPane: newListPane(pane{env: d}, waiting.id,
-		column{title: "WHAT", width: 7},
+		column{title: "KIND", width: 7},
 		column{title: "FROM", width: 16, name: true},
 		column{title: "TO", width: 16, drop: 2, name: true},
-		column{title: "SINCE", width: 7, right: true},
+		column{title: "AGE", width: 7, right: true},
 		column{title: "EXPIRES", width: 7, right: true, drop: 3},
-		column{title: "TIMES", width: 7, right: true, drop: 4},
+		column{title: "COUNT", width: 7, right: true, drop: 4},
 		column{title: "BY", width: 14, drop: 5},
-		column{title: "WHY"},
+		column{title: "REASON"},
 		column{title: "ID", width: 26, drop: 6},
 	)}
 }
@@ -160,7 +160,7 @@ func (d env) dismissDialog(list []relay.Refusal) dialog {
 		a.IDs = append(a.IDs, r.ID)
 	}
 	g.lines = firstOf(list, func(r relay.Refusal) string { return fmt.Sprintf("%s from %s: %s", r.ItemID, orNone(r.Name), r.Reason) })
-	g.lines = append(g.lines, "", "This only clears the list. New refusals still appear.")
+	g.lines = append(g.lines, "", "This deletes only the record of the refusal. No mail is affected, and new refusals still appear.")
 	g.do = func(dialog) tea.Cmd {
 		a := a
 		a.Action = d.action("")

@@ -70,7 +70,7 @@ func (m refusal) lines(w int) []string {
 	return facts(m.look, append(list, []fact{
 		{label: "refused", text: when(m.now, r.At)},
 		{label: "reason", text: r.Reason},
-		{label: "times", text: count(r.Count) + " by this sender for this reason; the last one is shown"},
+		{label: "count", text: count(r.Count) + " from this sender for this reason; the last one is shown"},
 		{label: "item", text: r.ItemID},
 		{label: "from", text: orNone(r.Name)},
 		{label: "fingerprint", text: r.Sender.Fingerprint()},

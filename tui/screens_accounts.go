@@ -98,13 +98,13 @@ func accountIs(state string) func(admin.Account) result {
 }
 
 func blockAccountDialog(p pane, rows []admin.Account) dialog {
-	return accountDialog(p, rows[0], dialog{title: "Block an account?", reads: "; sent to its hosts",
-		lines: []string{"Its hosts and new keys are refused. Its mail waits."}}, admin.AccountWriter.BlockAccount, accountIs("blocked"))
+	return accountDialog(p, rows[0], dialog{title: "Block this account?", reads: "; sent to its hosts",
+		lines: []string{"Its hosts are refused and new ones cannot enrol until you unblock it. Its mail stays queued."}}, admin.AccountWriter.BlockAccount, accountIs("blocked"))
 }
 
 func unblockAccountDialog(p pane, rows []admin.Account) dialog {
-	return accountDialog(p, rows[0], dialog{title: "Unblock an account?",
-		lines: []string{"Its hosts are admitted again. Revoked keys stay revoked."}}, admin.AccountWriter.UnblockAccount, accountIs("unblocked"))
+	return accountDialog(p, rows[0], dialog{title: "Unblock this account?",
+		lines: []string{"Its hosts can connect again. Revoked keys stay revoked."}}, admin.AccountWriter.UnblockAccount, accountIs("unblocked"))
 }
 
 func purgeAccountDialog(p pane, rows []admin.Account) dialog {
@@ -112,11 +112,11 @@ func purgeAccountDialog(p pane, rows []admin.Account) dialog {
 	if len(word) > 40 || word != typable(admin.Host{Name: word}) {
 		word = "purge"
 	}
-	return accountDialog(p, rows[0], dialog{title: "Purge an account permanently?", word: word,
+	return accountDialog(p, rows[0], dialog{title: "Purge this account permanently?", word: word,
 		lines: []string{"This revokes its keys and removes its mail and metadata."}}, admin.AccountWriter.PurgeAccount,
 		func(a admin.Account) result {
 			if a.Progress != nil || a.Purge == nil {
-				return accountIs("being purged; enter shows the progress")(a)
+				return accountIs("being purged; press enter to see the progress")(a)
 			}
 			r := accountIs("purged")(a)
 			r.lines = append([]string{"removed " + admin.PurgeSummary(a.Purge.PurgeCounts), ""}, a.Remains.Lines()...)

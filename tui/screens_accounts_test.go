@@ -22,11 +22,11 @@ func TestAccountsScreen(t *testing.T) {
 	ann, bob := r.enrol("ann"), r.enrol("bob")
 	r.send1(bob, ann)
 	r.command("accounts").sees("ann-inc", "bob-inc", "active", "b block").lacks("u unblock").fits()
-	r.press("b").sees("Block an account?", "1 host, 1 item queued").types("unpaid").press("enter", "y").sees("account ann-inc is blocked", "u unblock")
+	r.press("b").sees("Block this account?", "1 host, 1 item queued").types("unpaid").press("enter", "y").sees("account ann-inc is blocked", "u unblock")
 	r.press("1").command("enrolments ann").sees("blocked").command("accounts")
 	r.press("enter").sees("unpaid", "1 live").fits().press("u").types("paid").press("enter", "y").sees("active").press("esc")
 
-	r.press("x").types("closed").press("enter", "y", "enter").sees("Purge an account permanently?").fits()
+	r.press("x").types("closed").press("enter", "y", "enter").sees("Purge this account permanently?").fits()
 	r.press("backspace").types("ann-inc").press("enter").sees("account ann-inc is purged", "1 expiry notice sent", "no listed backup").fits()
 	r.press("esc").sees("purged").lacks("x purge").press("enter").sees("closed", "a purge also keeps")
 

@@ -109,9 +109,11 @@ func decideJoin(verb, on, state string, decide decideFunc) rowAction[relay.JoinR
 			for _, j := range rows {
 				hosts, d.lines = append(hosts, j.Key.String()), append(d.lines, j.Fingerprint+"  "+j.Name)
 			}
+			effect := "A rejected host cannot enrol until you approve it."
 			if state == relay.StateApproved {
-				d.lines = append(d.lines, "Compare with agentmbx doctor on the host.")
+				effect = "An approved host can enrol. First check that agentmbx doctor on the host shows the same fingerprint."
 			}
+			d.lines = append(d.lines, "", effect)
 			d.do = submitDecision(p, decide, func(dialog) []string { return hosts })
 			return d
 		},
@@ -120,7 +122,7 @@ func decideJoin(verb, on, state string, decide decideFunc) rowAction[relay.JoinR
 
 func approveKeyDialog(p pane, _ []relay.JoinRequest) dialog {
 	return dialog{title: "Approve a key in advance?", reason: true,
-		lines: []string{"The key is host_pubkey in agentmbx doctor --json on the host."},
+		lines: []string{"The host with this key can then enrol. To get the key, run agentmbx doctor --json on the host and copy host_pubkey."},
 		extra: []field{{label: "key", must: true}},
 		do:    submitDecision(p, admin.ApprovalWriter.Approve, func(d dialog) []string { return []string{d.value("key")} }),
 	}
@@ -184,6 +186,7 @@ func invitesScreen(p pane, filter string) screen {
 
 func createInviteDialog(p pane, _ []relay.Invite) dialog {
 	return dialog{title: "Create an invite?", reason: true,
+		lines: []string{"Anyone with its token can enrol a host until it is used up, expires or is revoked."},
 		extra: []field{{label: "uses", hint: "default 1"}, {label: "expires", hint: "default 24h"}},
 		check: func(d dialog) error { _, err := typedInvite(d); return err },
 		do: submitApproval(p, func(ctx context.Context, w admin.ApprovalWriter, a admin.Action, d dialog) (result, error) {
@@ -194,7 +197,7 @@ func createInviteDialog(p pane, _ []relay.Invite) dialog {
 				return result{}, err
 			}
 			return result{text: "created invite " + r.Invite.ID, value: r.Token,
-				lines: []string{"The token is shown only once. On the host, run this and paste it:", "agentmbx relay set URL --invite -"}}, nil
+				lines: []string{"The token is shown only once. On the host, run this and paste the token:", "agentmbx relay set URL --invite -"}}, nil
 		}),
 	}
 }
@@ -215,7 +218,7 @@ func typedInvite(d dialog) (a admin.CreateInviteAction, err error) {
 func revokeInviteDialog(p pane, rows []relay.Invite) dialog {
 	id := rows[0].ID
 	return dialog{title: "Revoke invite " + id + "?", reason: true,
-		lines: []string{"Hosts that enrolled with it stay enrolled."},
+		lines: []string{"Its token stops working permanently. Hosts that enrolled with it stay enrolled."},
 		do: submitApproval(p, func(ctx context.Context, w admin.ApprovalWriter, a admin.Action, _ dialog) (result, error) {
 			_, err := w.RevokeInvite(ctx, admin.RevokeInviteAction{Action: a, ID: id})
 			return result{text: "revoked invite " + id}, err

@@ -33,7 +33,11 @@ func switchMaintenance(on bool, word string) rowAction[admin.Status] {
 		key:     bind("turn "+word, "m"),
 		applies: func(s admin.Status) bool { return on == (s.Maintenance == nil) },
 		dialog: func(p pane, _ []admin.Status) dialog {
-			return dialog{title: "Turn maintenance mode " + word + "?", reason: true,
+			effect := "The relay accepts new mail again."
+			if on {
+				effect = "The relay refuses new mail until you turn this off, even after a restart. Senders retry later, and queued mail is still delivered."
+			}
+			return dialog{title: "Turn maintenance mode " + word + "?", lines: []string{effect}, reason: true,
 				do: p.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 					setter, err := admin.Writing[admin.MaintenanceSetter](p.svc)
 					if err == nil {

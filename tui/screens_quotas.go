@@ -120,7 +120,7 @@ func quotaFacts(_ time.Time, u relay.QuotaUsage) []fact {
 	if u.Kind == defaultQuota {
 		return []fact{
 			{label: "default", text: admin.QuotaText(u.Limit) + " " + u.Account},
-			{label: "to change it", text: "edit the relay's limits settings, then: agentmbx relay config reload"},
+			{label: "to change it", text: "edit the relay's limits.* settings, then run agentmbx relay config reload"},
 		}
 	}
 	limit := func(used, limit string, custom int64) string {
@@ -143,7 +143,7 @@ func quotaFacts(_ time.Time, u relay.QuotaUsage) []fact {
 	case relay.QuotaOfHost:
 		list = append(list, fact{label: "per sender", text: admin.QuotaText(u.SenderLimit)}, fact{label: "account", text: orNone(u.Account)})
 	case relay.QuotaOfSender:
-		list = append(list, fact{label: "to raise it", text: "raise the host's quota: the share grows in proportion"})
+		list = append(list, fact{label: "to raise it", text: "raise the host's quota: each sender's share grows in proportion"})
 	}
 	return list
 }
@@ -206,6 +206,7 @@ func changeQuota(p pane, change func(context.Context, admin.QuotaSetter, admin.Q
 func addQuota(p pane, _ []relay.QuotaUsage) dialog {
 	return setQuotaDialog(p, dialog{
 		title: "Set a quota?",
+		lines: []string{"It replaces the default limits until you unset it (u)."},
 		extra: []field{{label: "host", hint: "name, fingerprint or key"}, {label: "account", hint: "instead of a host"}},
 		check: func(d dialog) error {
 			if (d.value("host") == "") == (d.value("account") == "") {

@@ -47,7 +47,7 @@ func TestStatsScreen(t *testing.T) {
 	}
 	r.later(2 * time.Hour)
 	r.send1(alpha, beta)
-	r.command("stats").sees("last 24h · 30m per bar", "accepted         2", "max depth        2", "× not running").fits()
+	r.command("stats").sees("last 24h · 30m per bar", "accepted         2", "max depth        2", "× relay down").fits()
 	r.press("o").sees("last 30d · 12h per bar", "accepted         2").fits()
 	r.press("o").sees("last 1h · 1m per bar", "accepted         1").fits()
 	r.command("stats 7d").sees("must be 1h, 24h or 30d").command("stats 60m").sees("last 1h")

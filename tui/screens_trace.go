@@ -26,7 +26,7 @@ func newTrace(p pane, id string) screen {
 		title: strings.TrimSuffix("Trace › "+id, " › "),
 		fetch: func(ctx context.Context, _ string) (admin.Trace, error) {
 			if id == "" {
-				return admin.Trace{Diagnosis: "Type : and a message ID. agentmbx sent on the sender shows the ID."}, nil
+				return admin.Trace{Diagnosis: "Press : and enter a message ID. To find the ID, run agentmbx sent on the sending host."}, nil
 			}
 			tracer, err := admin.Reading[admin.Tracer](p.svc)
 			if err != nil {
@@ -57,7 +57,7 @@ func traceLines(p pane, t admin.Trace, w, h int) []string {
 		lines = append(append(lines, ""), facts(p.look, list, w)...)
 	}
 	if t.Truncated {
-		lines = append(lines, "", cut("More copies or receipts exist than are shown.", w))
+		lines = append(lines, "", cut("Some copies or receipts are not shown.", w))
 	}
 	return lines
 }
@@ -71,7 +71,7 @@ func targetText(r admin.Route) string {
 
 func newRejections(p pane, filter string) screen {
 	return newListScreen(p, listSpec[admin.Rejection]{
-		title: "Rejections", caption: "rejected items, last rejected first; counts include retries", empty: "no rejections", filter: filter,
+		title: "Rejections", caption: "rejected items, most recent first; counts include retries", empty: "no rejections", filter: filter,
 		columns: []column{
 			{title: "SENDER", width: 12}, {title: "TARGET", width: 12}, {title: "COUNT", width: 6, right: true},
 			{title: "LAST", width: 6, right: true, drop: 1}, {title: "REASON"},
@@ -98,7 +98,7 @@ func newRejections(p pane, filter string) screen {
 			}
 		},
 		actions: []rowAction[admin.Rejection]{{
-			key:     bind("trace the last", "t"),
+			key:     bind("trace last item", "t"),
 			applies: func(r admin.Rejection) bool { return r.LastID != "" },
 			run:     func(r admin.Rejection) tea.Cmd { return jump("trace", r.LastID) },
 		}},

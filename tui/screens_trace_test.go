@@ -17,7 +17,7 @@ func TestTraceScreen(t *testing.T) {
 	_, last := r.pulls(beta, 0)
 	r.acks(beta, last)
 	r.press("r").sees("The message was acked by beta").lacks("queued:")
-	r.command("trace").sees("Type : and a message ID").fits()
+	r.command("trace").sees("Press : and enter a message ID").fits()
 	r.command("trace nonsense").sees("no record of this ID").fits()
 }
 

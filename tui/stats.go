@@ -110,7 +110,7 @@ func statsLines(p pane, v statsView, w, h int) []string {
 	height := max(1, (h-3)/len(statsSeries))
 	caption := fmt.Sprintf("last %s · %s per bar · UTC", v.period.name, display.Duration(step))
 	if total := v.report.Total; total.UpMinutes < total.Minutes {
-		caption += " · × not running, ~ in part"
+		caption += " · × relay down, ~ partly down"
 	}
 	lines := []string{p.look.faint(cut(caption, w))}
 	for _, series := range statsSeries {
@@ -126,7 +126,7 @@ func statsLines(p pane, v statsView, w, h int) []string {
 		}
 		labels := []string{p.look.strong(statsLabel(series.name, figure))}
 		if peak := slices.Max(values); peak > 0 && !series.gauge {
-			labels = append(labels, p.look.faint(statsLabel("  top bar", series.format(peak))))
+			labels = append(labels, p.look.faint(statsLabel("  peak", series.format(peak))))
 		}
 		for i, bars := range barChart(values, height, repeat) {
 			label := strings.Repeat(" ", statsLabelWidth)

@@ -192,7 +192,7 @@ func TestBadBackupShows(t *testing.T) {
 func TestEmptyStates(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, bare())
-	s.show(atEnrolments).sees("no host has enrolled").press("o", "o").sees("no host is revoked").press("o").sees("no host is blocked").press("d").sees("no active denials")
+	s.show(atEnrolments).sees("no hosts are enrolled yet").press("o", "o").sees("no host is revoked").press("o").sees("no host is blocked").press("d").sees("no active denials")
 	s.show(atQuarantine).sees("nothing needs attention").press("o").sees("no alerts need attention").press("o").sees("no held items").press("o").sees("no refused pushes")
 	if refusesFilter(errors.New("x")) || !refusesFilter(admin.ErrNotFound) {
 		t.Error("want only what the Service refuses to undo a filter")

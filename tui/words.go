@@ -88,7 +88,7 @@ func (w *words) set(name, value string, now time.Time) error {
 	case "older":
 		d, err := input.Duration(value, 0)
 		if err != nil || d <= 0 {
-			return fmt.Errorf("not a duration: %.20q; try 90m, 24h or 7d", value)
+			return fmt.Errorf("invalid duration %.20q: use 90m, 24h or 7d", value)
 		}
 		w.before = now.Add(-d)
 	}
