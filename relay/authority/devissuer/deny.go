@@ -72,7 +72,7 @@ func (i *Issuer) Revoke(ctx context.Context, who, reason string) (Revoked, error
 	}
 	if r.Added, err = i.push(ctx, token); err != nil {
 		r.Trouble = err.Error()
-		i.o.Log.Warn("could not notify the relay of a revocation", "relay", i.o.Relay, "err", err)
+		i.o.Log.Warn("could not notify the relay of a revocation; it takes effect when the relay next fetches the deny list", "relay", i.o.Relay, "err", err)
 		return r, nil
 	}
 	r.Pushed = true
@@ -157,7 +157,7 @@ func (s *state) boundDenials(now time.Time) error {
 			return err
 		}
 		if s.Denials[0].Until > over { // the oldest
-			return refusal{ErrRefused, "too many revocations at once: try again in 15 minutes"}
+			return refusal{ErrRefused, "too many recent revocations: try again in 15 minutes"}
 		}
 		s.Denials = s.Denials[1:]
 	}

@@ -60,7 +60,7 @@ func (i *Issuer) deviceCode(r *request) (any, error) {
 	}
 	fp, err := wire.ParseFingerprint(v["host_fingerprint"])
 	if err != nil || !wire.ValidHostName(v["host"]) {
-		return nil, badRequest("host must be the host's name, and host_fingerprint the fingerprint of its key")
+		return nil, badRequest("host must be a valid host name, and host_fingerprint must be its key's fingerprint")
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -181,8 +181,8 @@ func (i *Issuer) forgetLogin(l *login) {
 	delete(i.codes, l.codeHash)
 }
 
-// servePage is where a login sends its person. Approving is for whoever has the
-// issuer's folder, so the page only says how.
+// servePage serves the verification URL of a login. Approval requires access to the
+// issuer's folder, so the page only shows the command.
 func (i *Issuer) servePage(w http.ResponseWriter, r *http.Request) {
 	code := userCode(r.URL.Query().Get("user_code"))
 	if code == "" {
@@ -190,7 +190,7 @@ func (i *Issuer) servePage(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
-	fmt.Fprintf(w, "A development issuer of AgentMBX accounts.\n\nTo approve the login, run this on the machine of the issuer, with its --dir:\n\n  agentmbx accounts approve %s\n", code)
+	fmt.Fprintf(w, "This is an agentmbx accounts issuer for development.\n\nTo approve the login, run this on the issuer's machine, where DIR is the issuer's folder:\n\n  agentmbx accounts approve %s --dir DIR\n", code)
 }
 
 // letters of user codes: no vowels, so that they form no words, and none that

@@ -126,7 +126,7 @@ func TestOtherPaths(t *testing.T) {
 		t.Errorf("got %d; want 405", a.status)
 	}
 	page := r.send("GET", "/device?user_code=wdjbmjht", "", "", "")
-	if page.status != 200 || !strings.Contains(string(page.body), "accounts approve WDJB-MJHT\n") {
+	if page.status != 200 || !strings.Contains(string(page.body), "accounts approve WDJB-MJHT --dir DIR\n") {
 		t.Errorf("got %s", page.body)
 	}
 	page = r.send("GET", "/device?user_code=%3Cscript%3E", "", "", "")

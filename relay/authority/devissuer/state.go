@@ -118,7 +118,7 @@ func (i *Issuer) open() error {
 // holds for this process.
 func takeFolder(dir string) (*flock.Flock, error) {
 	if dir == "" {
-		return nil, errors.New("an issuer needs a folder")
+		return nil, errors.New("the issuer's folder is not set: pass --dir")
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err

@@ -192,7 +192,7 @@ func (i *Issuer) timely(a assertion, now time.Time) error {
 	case a.IAT != nil && *a.IAT > at+leeway, a.NBF != nil && *a.NBF > at+leeway:
 		return badClient("the client_assertion is dated in the future: check the host's clock")
 	case a.JTI == "" || len(a.JTI) > 200:
-		return badClient("the client_assertion has no jti of 1 to 200 characters")
+		return badClient("the client_assertion needs a jti of 1 to 200 characters")
 	}
 	return nil
 }

@@ -164,7 +164,7 @@ func (s *keySet) failed(err error) {
 	since := s.fetchedAt
 	s.mu.Unlock()
 	if news {
-		s.log.Warn("cannot fetch the issuer's key set", "err", string(t), "last_good", since)
+		s.log.Warn("cannot fetch the issuer's key set; enrolments and renewals fail unless the cached keys are under an hour old", "err", string(t), "last_good", since)
 	}
 }
 
@@ -204,7 +204,7 @@ func (s *keySet) replace(keys map[string]publicKey, discovered string, at time.T
 		slices.Sort(kids)
 	}
 	s.log.Info("the issuer's keys changed", "added", added, "changed", changed, "gone", gone)
-	return fmt.Sprintf("%s: %d new, %d changed, %d gone", detail, len(added), len(changed), len(gone))
+	return fmt.Sprintf("%s: %d new, %d changed, %d removed", detail, len(added), len(changed), len(gone))
 }
 
 // saved is the row in the store.

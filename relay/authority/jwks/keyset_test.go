@@ -23,7 +23,7 @@ import (
 const noUsableKey = "the key set has no usable signing key: publish an Ed25519, P-256 or RSA key (2048 to 8192 bits) with a kid"
 
 const (
-	logTrouble = "cannot fetch the issuer's key set"
+	logTrouble = "cannot fetch the issuer's key set; enrolments and renewals fail unless the cached keys are under an hour old"
 	logGood    = "the issuer's key set is available again"
 	logFetch   = "fetching the key set for a token"
 )
@@ -206,7 +206,7 @@ func TestKidChangesItsKey(t *testing.T) {
 	r := newFreshRig(t)
 	again := jwkstest.NewKey("EdDSA", "ed-1")
 	r.issuer.Publish(again, r.es)
-	if detail, err := r.auth.Refresh(context.Background()); err != nil || detail != "2 keys: 0 new, 1 changed, 0 gone" {
+	if detail, err := r.auth.Refresh(context.Background()); err != nil || detail != "2 keys: 0 new, 1 changed, 0 removed" {
 		t.Errorf("refresh: got %q, %v", detail, err)
 	}
 	r.wants("the key of before", r.ed, "TOKEN_SIGNATURE")

@@ -30,7 +30,7 @@ name that you choose when you approve a login.`,
 type issuerDir struct{ dir *string }
 
 func bindIssuer(cmd *cobra.Command) issuerDir {
-	d := issuerDir{cmd.Flags().String("dir", "", "`folder` of the issuer")}
+	d := issuerDir{cmd.Flags().String("dir", "", "`folder` of the running issuer, as given to accounts dev")}
 	_ = cmd.MarkFlagRequired("dir") // fails only for a flag that is not there
 	return d
 }
@@ -63,7 +63,7 @@ func newAccountsApprove(e cmdutil.Streams) *cobra.Command {
 		Long: `Approve a host's login. CODE is the code that agentmbx login prints on the host.
 Check that the fingerprint this command prints matches the host's.`,
 		Example: `  agentmbx accounts approve WDJB-MJHT --dir ./issuer --account alice`,
-		Args:    cmdutil.NArgs(1, 1, "the code that the host shows"),
+		Args:    cmdutil.NArgs(1, 1, "the login code"),
 	}
 	at := bindIssuer(cmd)
 	account := cmd.Flags().String("account", "dev", "`name` of the account to add the host to")
@@ -170,14 +170,14 @@ func newAccountsRevoke(e cmdutil.Streams) *cobra.Command {
 		Use:   "revoke HOST|CLIENT_ID",
 		Short: "Revoke a host's credentials and notify the relay",
 		Long: `Revoke all credentials of a host (by name, fingerprint or ID), or one by its client ID.
-The host gets no more tokens, and the relay is notified at once. Exit code 5 means that
-the revocation is stored but the relay could not be notified: it learns of it when it
-next fetches the deny list, or when you run this command again.`,
+The host gets no more tokens, and the relay is notified immediately. Exit code 5 means
+that the revocation is stored but the relay could not be notified. The relay then applies
+it when it next fetches the deny list, or when you run this command again.`,
 		Example: `  agentmbx accounts revoke laptop --dir ./issuer --reason "lost on a train"`,
-		Args:    cmdutil.NArgs(1, 1, "a host or a client id"),
+		Args:    cmdutil.NArgs(1, 1, "a host or a client ID"),
 	}
 	at := bindIssuer(cmd)
-	reason := cmd.Flags().String("reason", "", "`text` for the host's owner, at most 200 characters")
+	reason := cmd.Flags().String("reason", "", "`text` shown to the host's owner, at most 200 characters")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return at.with(func(c *devissuer.Client) error { return runRevoke(cmd.Context(), e, c, args[0], *reason, *asJSON) })
