@@ -17,10 +17,10 @@ import (
 
 func (a Action) check() error {
 	if strings.TrimSpace(a.Actor) == "" || len(a.Actor) > 200 || len(a.Reason) > 1000 || !utf8.ValidString(a.Actor+a.Reason) {
-		return fmt.Errorf("%w: want an actor of at most 200 and a reason of at most 1000 bytes", ErrBadRequest)
+		return fmt.Errorf("%w: the actor must be 1 to 200 bytes and the reason at most 1000 bytes of UTF-8", ErrBadRequest)
 	}
 	if strings.ContainsFunc(a.Actor+a.Reason, control) {
-		return fmt.Errorf("%w: want an actor and a reason of one line, without control characters", ErrBadRequest)
+		return fmt.Errorf("%w: the actor and the reason must each be one line, without control characters", ErrBadRequest)
 	}
 	return nil
 }
@@ -37,7 +37,7 @@ func (a Action) checkWhy() error {
 		return err
 	}
 	if strings.TrimSpace(a.Reason) == "" {
-		return fmt.Errorf("%w: say why: this needs a reason", ErrBadRequest)
+		return fmt.Errorf("%w: this action requires a reason", ErrBadRequest)
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err err
 	if err := cmp.Or(a.checkWhy(), checkKey("key", a.Key)); err != nil {
 		return r, err
 	}
-	if err := l.checkEnd(a.Until, "a block until it is unblocked"); err != nil {
+	if err := l.checkEnd(a.Until, "block the host until you unblock it"); err != nil {
 		return r, err
 	}
 	changed, err := l.o.Relay.Block(ctx, a.Key, a.Until, a.forRelay(a.DryRun))
@@ -162,14 +162,14 @@ func (l *Local) Deny(ctx context.Context, a DenyAction) (r DenyResult, err error
 		return r, err
 	}
 	if a.HostFP == "" && a.ClientID == "" {
-		return r, fmt.Errorf("%w: want host_fp, client_id or both: nothing else says who is refused", ErrBadRequest)
+		return r, fmt.Errorf("%w: a denial requires host_fp, client_id or both", ErrBadRequest)
 	}
 	if a.HostFP != "" {
 		if a.HostFP, err = wire.ParseFingerprint(a.HostFP); err != nil {
 			return r, fmt.Errorf("%w: host_fp: %w", ErrBadRequest, err)
 		}
 	}
-	if err := l.checkEnd(a.Until, "a denial until it is removed"); err != nil {
+	if err := l.checkEnd(a.Until, "keep the denial until you remove it"); err != nil {
 		return r, err
 	}
 	d, changed, err := l.o.Relay.AddDenial(ctx, relay.DenialSpec{HostFP: a.HostFP, ClientID: a.ClientID, Until: a.Until}, a.forRelay(a.DryRun))
@@ -179,10 +179,10 @@ func (l *Local) Deny(ctx context.Context, a DenyAction) (r DenyResult, err error
 	return DenyResult{Denial: denialAt(d, true), Changed: changed, DryRun: a.DryRun}, nil
 }
 
-// checkEnd wants an end that is to come, or none.
+// checkEnd requires until to be zero or in the future.
 func (l *Local) checkEnd(until time.Time, orNone string) error {
 	if now := l.o.Now(); !until.IsZero() && (!until.After(now) || until.UnixMilli() > lastTime) {
-		return fmt.Errorf("%w: until: want a time to come, or none for %s; it is %s now", ErrBadRequest, orNone, wire.FormatTime(now))
+		return fmt.Errorf("%w: until must be in the future (it is now %s); omit it to %s", ErrBadRequest, wire.FormatTime(now), orNone)
 	}
 	return nil
 }
@@ -190,7 +190,7 @@ func (l *Local) checkEnd(until time.Time, orNone string) error {
 // checkClientID looks at the name of a credential; "" is none.
 func checkClientID(id string) error {
 	if id != "" && !relay.ValidClientID(id) {
-		return fmt.Errorf("%w: client_id: want at most %d printable characters", ErrBadRequest, relay.MaxClientID)
+		return fmt.Errorf("%w: client_id must be at most %d printable characters", ErrBadRequest, relay.MaxClientID)
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func (l *Local) hostResult(ctx context.Context, a HostAction, changed bool) (r H
 		return err
 	})
 	if err != nil && !a.DryRun {
-		l.o.Backups.Log.Warn("a host to which something was done cannot be looked at", "host", a.Key.Fingerprint(), "err", err)
+		l.o.Backups.Log.Warn("the action succeeded, but the host's details cannot be read", "host", a.Key.Fingerprint(), "err", err)
 		r.Enrolment, err = Enrolment{Host: hostOf(a.Key, nil)}, nil
 	}
 	return r, err
@@ -227,7 +227,7 @@ func (l *Local) Unblock(ctx context.Context, a UnblockAction) (d Denial, err err
 	}
 	was, err := l.o.Relay.Unblock(ctx, relay.DenialRef{ID: a.ID, HostFP: a.HostFP, AddedAt: a.AddedAt}, a.forRelay(a.DryRun))
 	if errors.Is(err, store.ErrNotFound) {
-		return d, fmt.Errorf("%w: there is no such denial %d", ErrNotFound, a.ID)
+		return d, fmt.Errorf("%w: there is no denial %d: see agentmbx relay admin deny", ErrNotFound, a.ID)
 	}
 	if err != nil {
 		return d, actionError(err)

@@ -60,7 +60,7 @@ func TestAlertsOfJobs(t *testing.T) {
 	if err := os.WriteFile(folder, nil, 0o600); err != nil { // no folder can be there
 		t.Fatal(err)
 	}
-	const failed = "backup-failed backup: the backup failed; for details, see run "
+	const failed = "backup-failed backup: the backup failed; recent data may not be backed up; for details, see run "
 	r.run(admin.JobBackup, nil)
 	r.heard(t, "a backup", failed)
 	r.later(23 * time.Hour)
@@ -123,7 +123,7 @@ func TestAlertsOfRunsThatWereCut(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Fatal(err)
 	}
-	r.heard(t, "after a crash", "backup-failed backup: the backup failed: its process ended before it did; for details, see run 1: agentmbx relay admin jobs runs backup")
+	r.heard(t, "after a crash", "backup-failed backup: the backup failed: the process exited before the job finished; recent data may not be backed up; for details, see run 1: agentmbx relay admin jobs runs backup")
 }
 
 func TestAlertOfAHeldSweep(t *testing.T) {
@@ -181,7 +181,7 @@ func TestAlertsOfTheDisk(t *testing.T) {
 	r.heard(t, "room")
 	look(99, false)
 	look(98, false)
-	r.heard(t, "a tenth", "disk-low: the disk is nearly full: free some space or enlarge the disk; 99 of 1000 MiB are free")
+	r.heard(t, "a tenth", "disk-low: the disk is nearly full: free some space or enlarge the disk before new mail is refused; 99 of 1000 MiB are free")
 	look(120, false)
 	look(90, false)
 	r.heard(t, "room that comes and goes")
@@ -207,12 +207,12 @@ func TestAlertsOfALook(t *testing.T) {
 	r.later(27 * time.Hour)
 	look()
 	look()
-	r.heard(t, "overdue", "backup-overdue backup: there was no good backup yet, and the store is 27h0m0s old")
+	r.heard(t, "overdue", "backup-overdue backup: no backup has succeeded yet, and the store is 27h0m0s old")
 	r.run(admin.JobBackup, nil)
 	look()
 	r.later(9 * 24 * time.Hour)
 	look()
-	r.heard(t, "both", "backup-overdue backup: the last good backup was 216h0m0s ago", "drill-overdue drill: there was no good drill yet")
+	r.heard(t, "both", "backup-overdue backup: the last successful backup was 216h0m0s ago", "drill-overdue drill: no drill has succeeded yet")
 	r.run(admin.JobBackup, nil)
 	r.run(admin.JobDrill, nil)
 	look()

@@ -125,5 +125,5 @@ func crashText(r store.Reader) (string, error) {
 	} else if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return "", err
 	}
-	return text + "; the relay is running again", nil
+	return text + "; the relay is running again; check its log for the cause", nil
 }

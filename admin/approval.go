@@ -128,7 +128,7 @@ func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction,
 	decide func(context.Context, []wire.PublicKey, relay.Deed) ([]relay.Decision, error),
 ) (ApprovalResult, error) {
 	if len(a.Hosts) == 0 || len(a.Hosts) > relay.MaxItems {
-		return ApprovalResult{}, fmt.Errorf("%w: name 1 to %d hosts, not %d", ErrBadRequest, relay.MaxItems, len(a.Hosts))
+		return ApprovalResult{}, fmt.Errorf("%w: specify 1 to %d hosts, not %d", ErrBadRequest, relay.MaxItems, len(a.Hosts))
 	}
 	var keys []wire.PublicKey
 	err := l.o.Store.View(ctx, func(v store.Reader) error {

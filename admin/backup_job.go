@@ -26,7 +26,7 @@ func (l *Local) backupFile(ctx context.Context, t *jobs.Task) (string, error) {
 		return "", err
 	}
 	if !filepath.IsAbs(a.File) {
-		return "", fmt.Errorf("%w: file: want an absolute path", ErrBadRequest)
+		return "", fmt.Errorf("%w: file must be an absolute path", ErrBadRequest)
 	}
 	folder, err := l.folderFor(ctx, a.Plain)
 	if err != nil {
@@ -76,7 +76,7 @@ func (l *Local) create(ctx context.Context, folder *backup.Folder, a BackupArgs,
 	t.Result = r
 	detail = fmt.Sprintf("%d items, %d hosts, %d bytes", r.Items, r.Enrolments, r.Bytes)
 	if err := l.log(ctx, "backup", backupLine{r, t.AskedBy}); err != nil {
-		detail += troubled + "the relay log does not have it: " + err.Error()
+		detail += troubled + "not recorded in the relay log: " + err.Error()
 	}
 	return r, detail, nil
 }
@@ -89,7 +89,7 @@ func (l *Local) backup(ctx context.Context, t *jobs.Task) (string, error) {
 		return "", err
 	}
 	if a.File != "" {
-		return "", fmt.Errorf("%w: a backup to a file is taken by the job %s", ErrBadRequest, JobBackupFile)
+		return "", fmt.Errorf("%w: to back up to a file, use the job %s", ErrBadRequest, JobBackupFile)
 	}
 	folder, err := l.folderFor(ctx, a.Plain)
 	if err != nil {
@@ -99,7 +99,7 @@ func (l *Local) backup(ctx context.Context, t *jobs.Task) (string, error) {
 		if err := folder.Forget(); err != nil {
 			return "", fmt.Errorf("accept the new backup folder: %w", err)
 		}
-		folder.Log.Warn("a new backup folder was accepted", "dir", folder.Dir, "asked_by", t.AskedBy)
+		folder.Log.Warn("a new backup folder was accepted; backups in the previous one are no longer listed", "dir", folder.Dir, "asked_by", t.AskedBy)
 	}
 	r, detail, err := l.create(ctx, folder, a, t)
 	if err != nil {
@@ -108,11 +108,11 @@ func (l *Local) backup(ctx context.Context, t *jobs.Task) (string, error) {
 	l.rememberFolder()
 	detail = fmt.Sprintf("%s: %s", filepath.Base(r.File), detail)
 	if err := l.recordBackup(ctx, r); err != nil {
-		detail += troubled + "other replicas do not list it: " + err.Error()
+		detail += troubled + "other replicas cannot list this backup: " + err.Error()
 	}
 	done, err := l.backupFolder().PruneAfter(ctx, r)
 	if err = errors.Join(err, l.logPrune(ctx, done, Action{Actor: t.AskedBy, Reason: "after a backup"})); err != nil {
-		detail += troubled + "older ones could not be removed: " + err.Error()
+		detail += troubled + "older backups could not be removed: " + err.Error()
 	}
 	if list, err := folder.List(ctx); err == nil {
 		r.Warning = l.shortfallProblem(l.measure(list))

@@ -33,7 +33,7 @@ func damagedItemAlert(e relay.Effect) store.Alert {
 // the copy is good.
 func (l *Local) quarantineDamaged(ctx context.Context) {
 	if err := l.o.Relay.QuarantineDamaged(ctx); err != nil && ctx.Err() == nil && l.o.Backups.Log != nil {
-		l.o.Backups.Log.Error("cannot check stored mail before copying the store", "err", err)
+		l.o.Backups.Log.Error("cannot check stored mail before copying the store; the copy may fail verification", "err", err)
 	}
 }
 

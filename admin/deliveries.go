@@ -71,7 +71,7 @@ func (l *Local) Delivery(ctx context.Context, id string) (Delivery, error) {
 }
 
 func noDelivery(id string) error {
-	return fmt.Errorf("%w: there is no delivery %.80q", ErrNotFound, id)
+	return fmt.Errorf("%w: there is no alert delivery %.80q: see agentmbx relay admin deliveries", ErrNotFound, id)
 }
 
 func deliveryOf(d store.Delivery) Delivery {
@@ -88,8 +88,8 @@ func deliveryOf(d store.Delivery) Delivery {
 	return v
 }
 
-// errDry undoes the transaction of a deed that was only to be shown.
-var errDry = errors.New("a dry run")
+// errDry rolls back the transaction of a dry run.
+var errDry = errors.New("dry run")
 
 // deliveryLine is what the relay log says of what a person did about an alert.
 type deliveryLine struct {

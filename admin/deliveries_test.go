@@ -225,7 +225,7 @@ func TestStatusOfDeliveries(t *testing.T) {
 	if err != nil || s.Deliveries[store.DeliveryReview] != 1 || s.Waiting == nil || s.Waiting.ID != "a" || !slices.Equal(s.Problems, []string{want}) {
 		t.Errorf("got %+v, %v; want both, the failed one first", s, err)
 	}
-	if got := r.Problems(t.Context()); !slices.Equal(got, []string{"alerts wait for a person"}) {
+	if got := r.Problems(t.Context()); !slices.Equal(got, []string{"some alert deliveries are unresolved"}) {
 		t.Errorf("for anyone: got %q", got)
 	}
 }

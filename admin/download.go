@@ -64,7 +64,7 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 	}
 	if err := l.log(ctx, "backup-download", downloadLine{1, "relay-backup-download", wire.FormatTime(l.now()), a.Action, e.Path}); err != nil {
 		// A full or damaged store is a reason to download a backup.
-		l.o.Backups.Log.Error("write a download to the relay log", "actor", a.Actor, "file", e.Path, "err", err)
+		l.o.Backups.Log.Error("cannot record the download in the relay log; downloading anyway", "actor", a.Actor, "file", e.Path, "err", err)
 	}
 	if offsite.IsURL(e.Path) {
 		b, err := l.findOffsite(ctx, e.Path)

@@ -32,7 +32,7 @@ func (l *Local) drill(ctx context.Context, t *jobs.Task) (string, error) {
 		return "", err
 	}
 	if a.File != "" {
-		return "", fmt.Errorf("%w: a file is drilled by the job %s", ErrBadRequest, JobDrillFile)
+		return "", fmt.Errorf("%w: to drill a file, use the job %s", ErrBadRequest, JobDrillFile)
 	}
 	rehearse := func(ctx context.Context, t *jobs.Task) (string, error) { return l.rehearse(ctx, t, a) }
 	detail, err := l.inFolder(func(ctx context.Context, t *jobs.Task) (string, error) {
@@ -60,7 +60,7 @@ func (l *Local) drillFile(ctx context.Context, t *jobs.Task) (string, error) {
 		return "", err
 	}
 	if a.File == "" {
-		return "", fmt.Errorf("%w: file: want an absolute path", ErrBadRequest)
+		return "", fmt.Errorf("%w: file must be an absolute path", ErrBadRequest)
 	}
 	return l.rehearse(ctx, t, a)
 }
@@ -68,7 +68,7 @@ func (l *Local) drillFile(ctx context.Context, t *jobs.Task) (string, error) {
 // rehearse rehearses a restore and logs how it went.
 func (l *Local) rehearse(ctx context.Context, t *jobs.Task, a DrillArgs) (string, error) {
 	if a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File) || a.Identity != "" && !filepath.IsAbs(a.Identity) {
-		return "", fmt.Errorf("%w: want absolute paths", ErrBadRequest)
+		return "", fmt.Errorf("%w: file and identity must be absolute paths", ErrBadRequest)
 	}
 	if (l.o.Key == wire.PrivateKey{}) {
 		return "", fmt.Errorf("%w: a drill needs the relay's key: put relay.key back or set MBX_RELAY_KEY", ErrRefused)

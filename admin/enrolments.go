@@ -27,7 +27,7 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 	case StateBlocked:
 		lists = []string{listBlocked, listByAccount}
 	default:
-		return page, fmt.Errorf("%w: state: want %s, %s, %s or %s", ErrBadRequest, StateAll, StateLive, StateRevoked, StateBlocked)
+		return page, fmt.Errorf("%w: state must be %s, %s, %s or %s", ErrBadRequest, StateAll, StateLive, StateRevoked, StateBlocked)
 	}
 	at, err := f.open(lists...)
 	if err != nil {
@@ -239,5 +239,5 @@ func (l *Local) Enrolment(ctx context.Context, key wire.PublicKey) (e Enrolment,
 }
 
 func noHost(key wire.PublicKey) error {
-	return fmt.Errorf("%w: no host is enrolled under the key %s", ErrNotFound, key)
+	return fmt.Errorf("%w: no host is enrolled with the key %s", ErrNotFound, key)
 }

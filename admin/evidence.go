@@ -149,7 +149,7 @@ func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (Evidence
 		return EvidenceResult{}, err
 	}
 	if a.As != EvidenceRequeue && a.As != EvidenceDiscard {
-		return EvidenceResult{}, fmt.Errorf("%w: as must be %s or %s", ErrBadRequest, EvidenceRequeue, EvidenceDiscard)
+		return EvidenceResult{}, fmt.Errorf("%w: \"as\" must be %s or %s", ErrBadRequest, EvidenceRequeue, EvidenceDiscard)
 	}
 	now := l.now()
 	var was store.Evidence

@@ -179,13 +179,13 @@ func (l *Local) tidyFolder() {
 		l.rememberFolder()
 	}
 	if err := l.moveVerdicts(ctx, list); err != nil {
-		f.Log.Warn("failed backups may be listed as verified", "err", err)
+		f.Log.Warn("cannot migrate earlier verification results; failed backups may be listed as verified", "err", err)
 	}
 }
 
 func (l *Local) sweepFolder(f *backup.Folder) {
 	if err := f.SweepPartials(); err != nil {
-		f.Log.Warn("leftovers of an earlier backup or drill were not removed", "err", err)
+		f.Log.Warn("cannot remove the temporary files of an earlier backup or drill; they still use disk space", "err", err)
 	}
 }
 
@@ -210,7 +210,7 @@ func (l *Local) retest() {
 // rememberFolder records that the folder holds backups. The caller holds l.folder.
 func (l *Local) rememberFolder() {
 	if err := l.o.Backups.Remember(); err != nil {
-		l.o.Backups.Log.Warn("the backup folder was not marked: an unmounted disk will not be noticed", "err", err)
+		l.o.Backups.Log.Warn("cannot mark the backup folder; an unmounted disk will not be detected", "err", err)
 	}
 }
 
@@ -247,7 +247,7 @@ func (l *Local) watchFolder(ctx context.Context) error {
 				why = known.Error()
 			}
 		}
-		problem, troubles[0].text = err.Error(), "the backup folder "+why+"; see: agentmbx relay status"
+		problem, troubles[0].text = err.Error(), "the backup folder "+why+", so backups will fail; see: agentmbx relay status"
 	} else {
 		troubles = append(troubles, trouble{kind: alertBackupSpace, text: l.shortfallProblem(v.shortfall)})
 	}
@@ -286,7 +286,7 @@ func (l *Local) startWatching(ctx context.Context) {
 		l.logFolder(v.err.Error())
 	}
 	if err := l.o.Backups.ForgetOthers(); err != nil { // the setting has changed
-		l.o.Backups.Log.Warn("an earlier backup folder was not forgotten", "err", err)
+		l.o.Backups.Log.Warn("cannot remove the record of a previous backup folder; will retry at the next start", "err", err)
 	}
 	_ = l.watchFolder(ctx) // the disk job repeats it, and reports errors
 }

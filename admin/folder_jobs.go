@@ -62,7 +62,7 @@ func abandonable[T any](ctx context.Context, l *Local, watch bool, fn func(conte
 	var value, zero T
 	done := make(chan error, 1)
 	go func() {
-		err := errors.New("it ended without a result")
+		err := errors.New("the job exited without a result")
 		defer func() {
 			if p := recover(); p != nil {
 				err = fmt.Errorf("panic: %v", p)

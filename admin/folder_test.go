@@ -203,7 +203,7 @@ func TestDrillSkipsAFailedBackup(t *testing.T) {
 	if run := r.run(admin.JobDrill, nil); run.Code != "UNHEALTHY" {
 		t.Fatalf("got %+v; want a failed drill", run)
 	}
-	if run := r.mustRun(admin.JobDrill, nil); !strings.HasPrefix(run.Detail, filepath.Base(list[1].Path)) || !strings.Contains(r.problems(), "found bad") {
+	if run := r.mustRun(admin.JobDrill, nil); !strings.HasPrefix(run.Detail, filepath.Base(list[1].Path)) || !strings.Contains(r.problems(), "failed a verification or drill") {
 		t.Errorf("got %q, problems %q; want the older backup drilled, and a problem", run.Detail, r.problems())
 	}
 	r.later(time.Minute)
@@ -222,7 +222,7 @@ func TestVerdictsOfEarlierVersionsAreKept(t *testing.T) {
 	row := fmt.Sprintf(`{%q:{"sha256":%q,"at":"2026-10-02T12:00:00Z","fault":"items: wrong"}}`, filepath.Base(list[0].Path), list[0].Receipt.SHA256)
 	r.write(func(tx store.Tx) error { return tx.SetState("bad-backups", []byte(row)) })
 	r.Begin()
-	if !strings.Contains(r.problems(), "found bad") {
+	if !strings.Contains(r.problems(), "failed a verification or drill") {
 		t.Errorf("got %q; want the backup reported", r.problems())
 	}
 	r.mustRun(admin.JobVerify, admin.VerifyArgs{File: list[0].Path})

@@ -27,8 +27,8 @@ type Issuer interface {
 	State() relay.IssuerState
 }
 
-// denyAge is how old the last good look at the deny list may be before a person is
-// told.
+// denyAge is how old the last successful fetch of the deny list may be before it is
+// reported as a problem.
 const denyAge = 10 * time.Minute
 
 // appliedList is the last deny list that this process applied to a shared store, which the
@@ -49,7 +49,7 @@ func (l *Local) deny(ctx context.Context, _ *jobs.Task) (string, error) {
 		return "", err
 	}
 	if pruned > 0 {
-		detail = strings.TrimPrefix(fmt.Sprintf("%s; %d that were over removed", detail, pruned), "; ")
+		detail = strings.TrimPrefix(fmt.Sprintf("%s; %d expired denials removed", detail, pruned), "; ")
 	}
 	return detail, nil
 }
@@ -71,16 +71,16 @@ func (l *Local) pullDenials(ctx context.Context) (string, error) {
 	}
 	r, err := l.o.Relay.Deny(ctx, relay.SourceIssuerList, token)
 	if err != nil {
-		return "", fmt.Errorf("the deny list was not taken: %w", err)
+		return "", fmt.Errorf("apply the deny list: %w", err)
 	}
 	l.o.Issuer.Taken(token)
 	if l.shared {
 		l.denials = appliedList{token, epoch}
 	}
 	if r.Known {
-		return "the deny list is that of before", nil
+		return "deny list unchanged", nil
 	}
-	return fmt.Sprintf("a deny list: %d added", r.Added), nil
+	return fmt.Sprintf("deny list applied: %d added", r.Added), nil
 }
 
 // issuerState is how the issuer's keys stand, nil without an issuer.
@@ -122,15 +122,15 @@ func (l *Local) issuerProblems(s Status) (whole, short []string) {
 		whole = append(whole, text+"; "+cmp.Or(bad, "check that the relay can reach "+st.URL))
 		short = append(short, "new hosts are refused: the keys of the accounts issuer are too old")
 	case bad != "":
-		whole = append(whole, fmt.Sprintf("the keys of the accounts issuer were not fetched since %s: %s", wire.FormatTime(st.TroubleAt), st.Trouble))
-		short = append(short, "the last answer of the accounts issuer was bad")
+		whole = append(whole, fmt.Sprintf("cannot fetch the keys of the accounts issuer since %s: %s", wire.FormatTime(st.TroubleAt), st.Trouble))
+		short = append(short, "the last fetch of the accounts issuer's keys failed")
 	}
 	if age, why := l.denyListAge(s); age > denyAge {
-		text := fmt.Sprintf("the deny list was not fetched for %s", age.Round(time.Minute))
+		text := fmt.Sprintf("the deny list has not been fetched for %s", age.Round(time.Minute))
 		if why != "" {
 			text += ": " + why
 		}
-		whole, short = append(whole, text), append(short, "the deny list was not fetched for a while")
+		whole, short = append(whole, text), append(short, "the deny list has not been fetched for over 10 minutes")
 	}
 	return whole, short
 }

@@ -83,12 +83,12 @@ func TestDenyJob(t *testing.T) {
 	}
 	step("ok", "")
 	f.list = "jti-1 c1 c2"
-	step("ok", "a deny list: 2 added")
+	step("ok", "deny list applied: 2 added")
 	step("ok", "")
 	f.taken = nil // the relay was started again
-	step("ok", "the deny list is that of before")
+	step("ok", "deny list unchanged")
 	f.list = "forged c3"
-	step("failed", "the deny list was not taken: its signature is bad")
+	step("failed", "apply the deny list: its signature is bad")
 	f.err = errors.New("the issuer answers 500")
 	step("failed", "the issuer answers 500")
 	p, err := r.Denials(t.Context(), admin.DenialFilter{Paging: firstPage})
@@ -110,7 +110,7 @@ func TestDenyJob(t *testing.T) {
 		return tx.AddDenial(store.Denial{ClientID: "c", Source: "operator", AddedAt: plain.clock(), Until: plain.clock().Add(time.Hour)})
 	})
 	plain.now.Add(26 * time.Hour.Milliseconds())
-	if run := plain.run(admin.JobDeny, nil); run.Outcome != "ok" || run.Detail != "1 that were over removed" {
+	if run := plain.run(admin.JobDeny, nil); run.Outcome != "ok" || run.Detail != "1 expired denials removed" {
 		t.Errorf("without an issuer: got %+v; want one removed", run)
 	}
 }
@@ -138,8 +138,8 @@ func TestIssuerProblems(t *testing.T) {
 	t.Parallel()
 	const (
 		tooOld = "new hosts are refused: the keys of the accounts issuer are too old"
-		bad    = "the last answer of the accounts issuer was bad"
-		noList = "the deny list was not fetched for a while"
+		bad    = "the last fetch of the accounts issuer's keys failed"
+		noList = "the deny list has not been fetched for over 10 minutes"
 	)
 	for _, tt := range []struct {
 		name   string
@@ -150,7 +150,7 @@ func TestIssuerProblems(t *testing.T) {
 		{"well", func(*rig, *fakeIssuer) {}, nil, nil},
 		{"the last answer bad", func(r *rig, f *fakeIssuer) {
 			f.state.Trouble, f.state.TroubleAt = "500 Internal Server Error", r.clock()
-		}, []string{"the keys of the accounts issuer were not fetched since 2026-10-02T12:00:00.000Z: 500 Internal Server Error"}, []string{bad}},
+		}, []string{"cannot fetch the keys of the accounts issuer since 2026-10-02T12:00:00.000Z: 500 Internal Server Error"}, []string{bad}},
 		{"never fetched", func(_ *rig, f *fakeIssuer) { f.state = relay.IssuerState{URL: "https://x"} },
 			[]string{"new hosts are refused: the keys of the accounts issuer were never fetched; check that the relay can reach https://x"}, []string{tooOld}},
 		{"fetched too long ago", func(r *rig, f *fakeIssuer) {
@@ -160,7 +160,7 @@ func TestIssuerProblems(t *testing.T) {
 		{"fetched in the future", func(r *rig, f *fakeIssuer) { f.state.Usable, f.state.FetchedAt = false, r.clock().Add(time.Hour) },
 			[]string{"new hosts are refused: the keys of the accounts issuer have a fetch time in the future"}, []string{tooOld}},
 		{"no deny list since the start", func(r *rig, _ *fakeIssuer) { r.now.Add(11 * time.Minute.Milliseconds()) },
-			[]string{"the deny list was not fetched for 11m0s"}, []string{noList}},
+			[]string{"the deny list has not been fetched for 11m0s"}, []string{noList}},
 		{"just started", func(r *rig, _ *fakeIssuer) { r.now.Add(9 * time.Minute.Milliseconds()) }, nil, nil},
 		{"a deny list of late", func(r *rig, _ *fakeIssuer) {
 			r.now.Add(11 * time.Minute.Milliseconds())
@@ -172,7 +172,7 @@ func TestIssuerProblems(t *testing.T) {
 			r.now.Add(11 * time.Minute.Milliseconds())
 			f.list = "forged c"
 			r.run(admin.JobDeny, nil)
-		}, []string{"the deny list was not fetched for 11m0s: the deny list was not taken: its signature is bad"}, []string{noList}},
+		}, []string{"the deny list has not been fetched for 11m0s: apply the deny list: its signature is bad"}, []string{noList}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r, f := hostedRig(t)

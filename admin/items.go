@@ -24,13 +24,13 @@ func (l *Local) Items(ctx context.Context, f ItemFilter) (page Page[Item], err e
 	switch f.Kind {
 	case "", store.KindEnvelope, store.KindReceipt, store.KindExpired:
 	default:
-		return page, fmt.Errorf("%w: kind: want %s, %s or %s", ErrBadRequest, store.KindEnvelope, store.KindReceipt, store.KindExpired)
+		return page, fmt.Errorf("%w: kind must be %s, %s or %s", ErrBadRequest, store.KindEnvelope, store.KindReceipt, store.KindExpired)
 	}
 	if f.ID != "" && !wire.ValidItemID(f.ID) {
-		return page, fmt.Errorf("%w: id: want a whole item id, of 1 to %d characters", ErrBadRequest, wire.MaxItemID)
+		return page, fmt.Errorf("%w: id must be a complete item ID of 1 to %d characters", ErrBadRequest, wire.MaxItemID)
 	}
 	if at != nil && !f.Target.IsZero() && at.Key != f.Target {
-		return page, fmt.Errorf("%w: after: it is of the queue of another target", ErrBadRequest)
+		return page, fmt.Errorf("%w: after is a cursor for another target's queue", ErrBadRequest)
 	}
 	p := newPager[Item](ctx, f.Paging)
 	err = l.look(ctx, func(v *look) error { return v.itemsAfter(p, f, at) })
@@ -189,7 +189,7 @@ func (l *Local) Item(ctx context.Context, ref relay.ItemRef) (it Item, err error
 		return it, err
 	}
 	if ref.Seq < 1 {
-		return it, fmt.Errorf("%w: seq: want a number from 1", ErrBadRequest)
+		return it, fmt.Errorf("%w: seq must be at least 1", ErrBadRequest)
 	}
 	err = l.look(ctx, func(v *look) error {
 		it, err = v.standing(ref)
@@ -213,5 +213,5 @@ func (v *look) standing(ref relay.ItemRef) (Item, error) {
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return Item{}, err
 	}
-	return Item{}, fmt.Errorf("%w: no such item stands at %d for %s: it was fetched, moved or has expired", ErrNotFound, ref.Seq, ref.Target.Fingerprint())
+	return Item{}, fmt.Errorf("%w: no such item at position %d in the queue of %s: it was fetched or moved, or has expired", ErrNotFound, ref.Seq, ref.Target.Fingerprint())
 }

@@ -252,7 +252,7 @@ func (l *Local) resign(ctx context.Context) {
 func (l *Local) release(ctx context.Context) {
 	err := l.updateShared(context.WithoutCancel(ctx), func(_ store.Tx, tx store.SharedTx) error { return l.releaseLease(tx) })
 	if err != nil {
-		l.o.Backups.Log.Warn("the leader's lease was not released; it expires by itself", "err", err)
+		l.o.Backups.Log.Warn("cannot release the leader's lease; another replica can take over when it expires", "err", err)
 	}
 }
 

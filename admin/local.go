@@ -130,7 +130,7 @@ func (l *Local) Close() error {
 
 func checkLimit(n int) error {
 	if n < 1 || n > MaxLog {
-		return fmt.Errorf("%w: limit: want 1 to %d", ErrBadRequest, MaxLog)
+		return fmt.Errorf("%w: limit must be 1 to %d", ErrBadRequest, MaxLog)
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 		return jobs.Run{}, err
 	}
 	if q.By == jobs.BySchedule {
-		return jobs.Run{}, fmt.Errorf("%w: nobody is called %q", ErrBadRequest, q.By)
+		return jobs.Run{}, fmt.Errorf("%w: the actor name %q is reserved", ErrBadRequest, q.By)
 	}
 	// A run would make a refused request count as a failed backup.
 	var a BackupArgs

@@ -61,10 +61,10 @@ func hostOf(key wire.PublicKey, e *store.Enrolment) Host {
 	return h
 }
 
-// checkKey wants a key where a call needs one.
+// checkKey returns an error if a required key is missing.
 func checkKey(what string, key wire.PublicKey) error {
 	if key.IsZero() {
-		return fmt.Errorf("%w: %s: want a key", ErrBadRequest, what)
+		return fmt.Errorf("%w: %s must be a host's public key", ErrBadRequest, what)
 	}
 	return nil
 }

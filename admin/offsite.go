@@ -141,7 +141,7 @@ func (l *Local) accessChange(ctx context.Context) (change relay.AccessChange, er
 func (l *Local) checkUpload(encrypted bool) error {
 	switch {
 	case l.o.Key.IsZero():
-		return fmt.Errorf("%w: an upload is signed with the relay's key: put relay.key back or set MBX_RELAY_KEY", ErrRefused)
+		return fmt.Errorf("%w: uploads require the relay's key: put relay.key back or set MBX_RELAY_KEY", ErrRefused)
 	case !encrypted && !l.o.AllowUnencrypted:
 		return fmt.Errorf("%w: %s requires encryption: set MBX_BACKUP_AGE_RECIPIENT, or name a FILE for an unencrypted backup", ErrRefused, l.o.Offsite.Folder.URL())
 	}
@@ -233,10 +233,10 @@ func (l *Local) noteSync(ctx context.Context, err error) (failures int) {
 		noteErr = errors.Join(noteErr, l.wantBackup(ctx, "the bucket is available again"))
 	}
 	if noteErr == nil && failures != 1 { // one failure is not worth an alert
-		noteErr = l.alertOn(ctx, v.troubles())
+		noteErr = l.alertOn(ctx, v.alerts())
 	}
 	if noteErr != nil && ctx.Err() == nil {
-		log.Error("record the state of the bucket", "err", noteErr)
+		log.Error("cannot record the state of the bucket; status and alerts may be out of date", "err", noteErr)
 	}
 	return failures
 }

@@ -117,7 +117,7 @@ func (l *Local) upload(ctx context.Context, r backup.Receipt, t *jobs.Task) (det
 	r.Offsite = b.Path
 	t.Result, detail = r, "; uploaded and checked"
 	if err := l.log(ctx, "backup-upload", backupLine{b.Receipt, t.AskedBy}); err != nil {
-		detail += troubled + "the relay log does not have the upload: " + err.Error()
+		detail += troubled + "the upload was not recorded in the relay log: " + err.Error()
 	}
 	var done []backup.Decision
 	if err = t.Check(ctx); err == nil {

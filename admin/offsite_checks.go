@@ -73,7 +73,7 @@ func (l *Local) markOffsite(ctx context.Context, b offsite.Backup, r backup.Repo
 		_, err = l.listOffsite(ctx, 0)
 	}
 	if err != nil && ctx.Err() == nil {
-		l.o.Backups.Log.Warn("the result of a verification was not recorded", "backup", b.Path, "err", err)
+		l.o.Backups.Log.Warn("cannot record the result of the verification; the list of backups will not show it", "backup", b.Path, "err", err)
 	}
 	l.offsite.requestAudit()
 }

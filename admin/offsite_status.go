@@ -69,9 +69,20 @@ func (v offsiteView) troubles() []trouble {
 		when(v.late && v.Error == "", "lag", "a revocation has waited over 10 seconds for its upload to the bucket"),
 		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing)),
 		when(v.earlierStore, "earlier store", earlierStoreText),
-		when(v.wrongID, "identity", "the age identity does not match the recipient, so a restore would fail: correct one of them"),
+		when(v.wrongID, "identity", "the age identity does not match the recipient, so a restore would fail: correct MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_RECIPIENT"),
 		when(v.damaged, "damaged", "the newest off-site backup is damaged: take another with agentmbx relay backup"),
 	}
+}
+
+// alerts is troubles, with a next step added to the problems whose cause is in the status.
+func (v offsiteView) alerts() []trouble {
+	list := v.troubles()
+	for i, t := range list {
+		if t.text != "" && (t.subject == "bucket" || t.subject == "lag") {
+			list[i].text += "; see: agentmbx relay status"
+		}
+	}
+	return list
 }
 
 // offsiteStatus returns nil if there is no bucket. Public problems omit the details.
@@ -81,7 +92,7 @@ func (l *Local) offsiteStatus(ctx context.Context, backupJob *jobs.State) (statu
 	}
 	v, err := l.viewOffsite(ctx)
 	if err != nil {
-		return nil, []string{"read the state of the bucket: " + err.Error()}, nil
+		return nil, []string{"cannot read the state of the bucket: " + err.Error()}, nil
 	}
 	for _, t := range v.troubles() {
 		if t.text == "" {

@@ -44,7 +44,7 @@ func parseCursor(text string, lists ...string) (*cursor, error) {
 	if text == "" {
 		return nil, nil
 	}
-	bad := fmt.Errorf("%w: after: want Next of an earlier page of this list, in this order, or nothing", ErrBadRequest)
+	bad := fmt.Errorf("%w: after must be the cursor from an earlier page of the same list, in the same sort order", ErrBadRequest)
 	if len(text) > maxCursor {
 		return nil, bad
 	}
@@ -69,7 +69,7 @@ func parseCursor(text string, lists ...string) (*cursor, error) {
 // open looks at what a caller wants of one of these lists.
 func (p Paging) open(lists ...string) (*cursor, error) {
 	if p.Limit < 1 || p.Limit > MaxPage {
-		return nil, fmt.Errorf("%w: limit: want 1 to %d", ErrBadRequest, MaxPage)
+		return nil, fmt.Errorf("%w: limit must be 1 to %d", ErrBadRequest, MaxPage)
 	}
 	return parseCursor(p.After, lists...)
 }
@@ -80,7 +80,7 @@ const maxText = 200
 // checkText looks at a text to search for.
 func checkText(what, text string) error {
 	if len(text) > maxText || !utf8.ValidString(text) {
-		return fmt.Errorf("%w: %s: want at most %d bytes of text", ErrBadRequest, what, maxText)
+		return fmt.Errorf("%w: %s must be at most %d bytes of UTF-8", ErrBadRequest, what, maxText)
 	}
 	return nil
 }

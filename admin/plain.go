@@ -23,11 +23,11 @@ func (l *Local) recordEncryption(ctx context.Context) {
 	was, err := l.encrypted(ctx)
 	if err == nil && was != encrypts && (encrypts || l.o.AllowUnencrypted) {
 		if err = l.setEncrypted(ctx, encrypts); was {
-			l.o.Backups.Log.Warn("backups of this store are no longer encrypted, as MBX_BACKUP_ALLOW_UNENCRYPTED allows")
+			l.o.Backups.Log.Warn("backups of this store are no longer encrypted, because MBX_BACKUP_ALLOW_UNENCRYPTED is set")
 		}
 	}
 	if err != nil && ctx.Err() == nil { // the next backup tries again
-		l.o.Backups.Log.Warn("record whether backups are encrypted", "err", err)
+		l.o.Backups.Log.Warn("cannot record whether backups are encrypted; will retry at the next backup", "err", err)
 	}
 }
 

@@ -21,7 +21,7 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 	switch f.Kind {
 	case "", QuarantineHeld, QuarantineRefused:
 	default:
-		return page, fmt.Errorf("%w: kind: want %s or %s", ErrBadRequest, QuarantineHeld, QuarantineRefused)
+		return page, fmt.Errorf("%w: kind must be %s or %s", ErrBadRequest, QuarantineHeld, QuarantineRefused)
 	}
 	// A push was refused as a whole, and for no target.
 	lists := []string{listHeld, listRefused}

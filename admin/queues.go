@@ -41,7 +41,7 @@ func (l *Local) Queues(ctx context.Context, f QueueFilter) (page Page[Queue], er
 		f.Sort = store.ByDepth
 	case store.ByDepth, store.ByBytes, store.ByOldest:
 	default:
-		return page, fmt.Errorf("%w: sort: want %s, %s or %s", ErrBadRequest, store.ByDepth, store.ByBytes, store.ByOldest)
+		return page, fmt.Errorf("%w: sort must be %s, %s or %s", ErrBadRequest, store.ByDepth, store.ByBytes, store.ByOldest)
 	}
 	list := listQueues + string(f.Sort)
 	if !f.Sender.IsZero() {

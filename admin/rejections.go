@@ -75,7 +75,7 @@ func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Re
 		return page, err
 	}
 	if f.Kind != "" && !slices.Contains(relay.RefusedReasons, f.Kind) {
-		return page, fmt.Errorf("%w: kind: use one of %s", ErrBadRequest, strings.Join(relay.RefusedReasons, ", "))
+		return page, fmt.Errorf("%w: kind must be one of %s", ErrBadRequest, strings.Join(relay.RefusedReasons, ", "))
 	}
 	totals, err := l.o.Relay.Rejections(ctx)
 	if err != nil {

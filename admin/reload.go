@@ -54,8 +54,8 @@ func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
 	// The entry is written last, so that a full disk cannot prevent revoking a token.
 	line := reloadLine{V: 1, Type: "relay-config-reload", At: wire.FormatTime(l.now()), Action: a, OK: err == nil, Applied: applied, NeedRestart: needRestart}
 	if err := l.log(ctx, "config-reload", line); err != nil {
-		log.Error("write the reload to the relay log", "err", err)
-		res.Warning = fmt.Sprintf("the reload is not in the relay log: %v", err)
+		log.Error("cannot record the reload in the relay log", "err", err)
+		res.Warning = fmt.Sprintf("the reload was not recorded in the relay log: %v", err)
 	}
 	if err != nil {
 		log.Error("configuration not reloaded", "err", err)

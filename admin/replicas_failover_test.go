@@ -50,7 +50,7 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	standby := primary.StartStandby(t)
 	standby.Lag(t)
 	issuer.list = "list-1 client"
-	deny("a deny list: 1 added")
+	deny("deny list applied: 1 added")
 	before := awaitStatus("the denial is off-site", func(s admin.Status) bool { return s.Offsite.Lag == 0 })
 
 	standby.Promote(t)
@@ -59,6 +59,6 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	awaitStatus("the lost denial is reported", func(s admin.Status) bool {
 		return slices.ContainsFunc(s.Problems, func(p string) bool { return strings.Contains(p, "the store lacks") })
 	})
-	deny("a deny list: 1 added")
+	deny("deny list applied: 1 added")
 	deny("")
 }

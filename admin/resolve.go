@@ -14,7 +14,7 @@ import (
 // Resolve implements [Service].
 func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err error) {
 	if text = strings.TrimSpace(text); text == "" {
-		return nil, fmt.Errorf("%w: want a key, a fingerprint or a name", ErrBadRequest)
+		return nil, fmt.Errorf("%w: specify a host by its name, fingerprint or key", ErrBadRequest)
 	}
 	if err := checkText("host", text); err != nil {
 		return nil, err

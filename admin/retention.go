@@ -33,7 +33,7 @@ func (l *Local) measure(list []backup.Entry) backup.Shortfall {
 func (l *Local) evict(ctx context.Context, actor, reason string, free func(context.Context) ([]backup.Decision, error)) (removed bool) {
 	done, err := free(ctx)
 	if err = errors.Join(err, l.logPrune(ctx, done, Action{Actor: actor, Reason: reason})); err != nil && ctx.Err() == nil {
-		l.o.Backups.Log.Warn("remove old backups for disk space", "err", err)
+		l.o.Backups.Log.Warn("cannot remove old backups to free disk space; the disk may fill up", "err", err)
 	}
 	return len(done) > 0
 }

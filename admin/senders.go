@@ -48,7 +48,7 @@ func (l *Local) SenderList(ctx context.Context, key wire.PublicKey) (list Sender
 	err = l.look(ctx, func(v *look) error {
 		s, err := v.SenderList(key)
 		if errors.Is(err, store.ErrNotFound) {
-			return fmt.Errorf("%w: %s has published no list of senders", ErrNotFound, key.Fingerprint())
+			return fmt.Errorf("%w: %s has not published a sender list", ErrNotFound, key.Fingerprint())
 		}
 		if err != nil {
 			return err

@@ -168,15 +168,19 @@ func (l *Local) jobProblems(s Status, listed bool) (list []string) {
 	for _, name := range []string{JobBackup, JobDrill} {
 		if j := s.Job(name); j != nil {
 			if age, over := l.overdue(*j, s.CreatedAt); over {
-				what := fmt.Sprintf("the last good %s was %s ago", name, age.Round(time.Hour))
-				if j.LastOK == nil {
-					what = fmt.Sprintf("there was no good %s yet, and the store is %s old", name, age.Round(time.Hour))
-				}
-				list = append(list, fmt.Sprintf("%s; run: agentmbx relay %s", what, name))
+				list = append(list, fmt.Sprintf("%s; run: agentmbx relay %s", lastSuccessText(*j, age), name))
 			}
 		}
 	}
 	return list
+}
+
+// lastSuccessText describes an overdue job, given the age that overdue returned.
+func lastSuccessText(j jobs.State, age time.Duration) string {
+	if j.LastOK == nil {
+		return fmt.Sprintf("no %s has succeeded yet, and the store is %s old", j.Name, age.Round(time.Hour))
+	}
+	return fmt.Sprintf("the last successful %s was %s ago", j.Name, age.Round(time.Hour))
 }
 
 // overdue reports whether a job's last success, or the store's beginning where
@@ -207,7 +211,7 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 	s := Status{}
 	var err error
 	if s.Jobs, err = l.jobs.States(ctx); err != nil {
-		return []string{"the jobs do not answer"}
+		return []string{"the state of the scheduled jobs cannot be read"}
 	}
 	for _, j := range s.Jobs {
 		if failed(j) && !l.restoredDuring(j) {
@@ -217,7 +221,7 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 	for _, name := range []string{JobBackup, JobDrill} {
 		if j := s.Job(name); j != nil && j.LastOK != nil {
 			if _, over := l.overdue(*j, time.Time{}); over {
-				list = append(list, fmt.Sprintf("the last good %s is too long ago", name))
+				list = append(list, fmt.Sprintf("the scheduled %s is overdue", name))
 			}
 		}
 	}
@@ -232,7 +236,7 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 		return err
 	})
 	if err == nil && s.Deliveries[store.DeliveryReview]+s.Deliveries[store.DeliveryFailed] > 0 {
-		list = append(list, "alerts wait for a person")
+		list = append(list, "some alert deliveries are unresolved")
 	}
 	s.Issuer = l.issuerState()
 	_, accounts := l.issuerProblems(s)

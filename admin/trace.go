@@ -92,7 +92,7 @@ func (l *Local) Trace(ctx context.Context, q TraceQuery) (t Trace, err error) {
 		t.ID = upper
 	}
 	if !wire.ValidItemID(t.ID) {
-		return Trace{}, fmt.Errorf("%w: id: give a whole message ID, of at most %d characters", ErrBadRequest, wire.MaxItemID)
+		return Trace{}, fmt.Errorf("%w: id must be a complete message ID of at most %d characters", ErrBadRequest, wire.MaxItemID)
 	}
 	rejections, err := l.o.Relay.RejectedItems(ctx, func(id string) bool { return id == t.ID || recipientOf(id, t.ID) != "" })
 	if err != nil {

@@ -29,12 +29,12 @@ func (l *Local) verify(ctx context.Context, t *jobs.Task) (string, error) {
 	path := a.File
 	if !filepath.IsAbs(path) && !offsite.IsURL(path) {
 		if filepath.Base(path) != path || path == "." || path == ".." {
-			return "", fmt.Errorf("%w: file: want the name of a backup in %s, or an absolute path", ErrBadRequest, l.o.Backups.Dir)
+			return "", fmt.Errorf("%w: file must be the name of a backup in %s, or an absolute path", ErrBadRequest, l.o.Backups.Dir)
 		}
 		path = filepath.Join(l.o.Backups.Dir, path)
 	}
 	if a.Identity != "" && !filepath.IsAbs(a.Identity) {
-		return "", fmt.Errorf("%w: identity: want an absolute path", ErrBadRequest)
+		return "", fmt.Errorf("%w: identity must be an absolute path", ErrBadRequest)
 	}
 	ids, err := l.identities(a.Identity)
 	if err != nil {
@@ -62,7 +62,7 @@ func (l *Local) verifyFile(ctx context.Context, path string, w backup.Want) (bac
 	w.Scratch = l.scratch(path)
 	report, err := backup.Verify(ctx, path, w)
 	if err := l.o.Backups.Record(report, err); err != nil {
-		l.o.Backups.Log.Warn("the result of a verification was not recorded", "err", err)
+		l.o.Backups.Log.Warn("cannot record the result of the verification; the list of backups will not show it", "err", err)
 	}
 	return report, err
 }

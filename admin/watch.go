@@ -56,7 +56,7 @@ func notBegun(err error) bool {
 		(errors.Is(err, relay.ErrDetached) || errors.Is(err, ErrRefused) || errors.Is(err, ErrNotFound))
 }
 
-// failureText says why a run failed in words that hold no path: the run has the rest.
+// failureText returns the alert for a failed run. It omits paths, which are in the run's detail.
 func failureText(r jobs.Run, err error) string {
 	var held *relay.HeldSweepError
 	if errors.As(err, &held) {
@@ -75,7 +75,14 @@ func failureText(r jobs.Run, err error) string {
 	case errors.Is(err, backup.ErrBad), errors.Is(err, ErrUnhealthy):
 		why = ": a check did not pass"
 	}
-	return fmt.Sprintf("the %s failed%s; for details, see run %d: agentmbx relay admin jobs runs %s", r.Job, why, r.ID, r.Job)
+	return fmt.Sprintf("the %s failed%s; %s; for details, see run %d: agentmbx relay admin jobs runs %s", r.Job, why, consequences[r.Job], r.ID, r.Job)
+}
+
+// consequences says, for alerts, what is at risk while a job fails or is overdue.
+var consequences = map[string]string{
+	JobBackup: "recent data may not be backed up",
+	JobDrill:  "backups may not be restorable",
+	JobSweep:  "expired mail is not being removed",
 }
 
 // The disk is low below a tenth of it, and below twice the room that new mail is
@@ -111,7 +118,7 @@ func diskTroubles(z store.Size, toldLow bool) []trouble {
 		z.Free -= z.Free / 5
 	}
 	if z.Disk > 0 && diskLow(z) { // 0 means unknown
-		low.text = "the disk is nearly full: free some space or enlarge the disk; " + left
+		low.text = "the disk is nearly full: free some space or enlarge the disk before new mail is refused; " + left
 	}
 	return []trouble{full, low}
 }
@@ -229,7 +236,7 @@ func (l *Local) watch(r store.Reader, now time.Time) (alerts []store.Alert, next
 	return alerts, next, changed, nil
 }
 
-// overdueText says that a job's last success is too long ago, "" when it is not.
+// overdueText returns the alert for an overdue job, or "" if it is not overdue.
 func (l *Local) overdueText(r store.Reader, job, schedule string, created, now time.Time) (string, error) {
 	s := jobs.State{Name: job, Schedule: schedule}
 	last, err := r.LastRun(job, store.OutcomeOK)
@@ -239,13 +246,10 @@ func (l *Local) overdueText(r store.Reader, job, schedule string, created, now t
 		return "", err
 	}
 	age, over := l.overdue(s, created)
-	switch {
-	case !over:
+	if !over {
 		return "", nil
-	case s.LastOK == nil:
-		return fmt.Sprintf("there was no good %s yet, and the store is %s old", job, age.Round(time.Hour)), nil
 	}
-	return fmt.Sprintf("the last good %s was %s ago", job, age.Round(time.Hour)), nil
+	return fmt.Sprintf("%s; %s; run: agentmbx relay %s", lastSuccessText(s, age), consequences[job], job), nil
 }
 
 // A quarantine grows when manyWait wait for a person, or fewWait that are twice as

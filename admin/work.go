@@ -56,7 +56,7 @@ func NewLocal(o Options) (*Local, error) {
 		Store: o.Store, Code: Kind, Asked: logAsked, Recorded: l.recorded, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Backups.Log, LeaseTime: o.LeaseTime,
 		Jumped: func(ctx context.Context, by time.Duration) {
 			// What it cannot write it has logged; the next jump, or start, says it again.
-			_ = o.Relay.SuspectClock(ctx, fmt.Sprintf("the clock moved by %s while the relay ran", by.Round(time.Second)))
+			_ = o.Relay.SuspectClock(ctx, fmt.Sprintf("the clock jumped by %s while the relay was running", by.Round(time.Second)))
 		},
 		Jobs: l.work(),
 	})
@@ -153,7 +153,7 @@ func (l *Local) disk(ctx context.Context, _ *jobs.Task) (string, error) {
 		return "", err
 	}
 	untold := errors.Join(l.watchDisk(ctx, z), l.watchFolder(ctx))
-	detail := fmt.Sprintf("%d bytes free, %d of data, %d of log", z.Free, z.Data, z.Log)
+	detail := fmt.Sprintf("%d bytes free, %d of data, %d of write-ahead log", z.Free, z.Data, z.Log)
 	if z.Disk == 0 {
 		detail = fmt.Sprintf("%d bytes of data; free space is unknown", z.Data)
 	}

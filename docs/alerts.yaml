@@ -1,8 +1,8 @@
-# Alert rules for a relay, for Prometheus (docs/watching.md says how to use them).
-# The scrape's job is called agentmbx. Numbers to change are thresholds, for a
-# relay that backs up daily and drills weekly, as it does unless told otherwise.
+# Prometheus alert rules for a relay; see docs/watching.md. They expect a scrape job
+# named agentmbx. The thresholds assume the default schedules: a daily backup and a
+# weekly drill.
 #
-# make alerts checks them with promtool; docs/alerts_test.yaml is their test.
+# make alerts checks the rules with promtool and runs docs/alerts_test.yaml.
 
 groups:
   - name: agentmbx
@@ -12,31 +12,31 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: The relay at {{ $labels.instance }} answers no scrape.
-          do: See whether its process runs and what /readyz says; a start that waits for its store says why.
+          summary: The relay at {{ $labels.instance }} cannot be scraped, and may not be delivering mail.
+          do: Check that the process is running, and check /readyz. A relay that is waiting for its store reports why.
 
       - alert: AgentmbxNotReady
         expr: agentmbx_ready == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: The relay at {{ $labels.instance }} runs and cannot serve hosts.
-          do: Its store does not answer, or has taken no heartbeat for a while. See agentmbx relay status, its log and the disk.
+          summary: The relay at {{ $labels.instance }} is running but cannot serve hosts.
+          do: Its store is not responding or has no recent heartbeat. Run agentmbx relay status, and check the log and the disk.
 
       - alert: AgentmbxRestarting
         expr: changes(agentmbx_start_timestamp_seconds[1h]) > 3
         labels: {severity: warning}
         annotations:
-          summary: The relay at {{ $labels.instance }} has started {{ $value }} times within an hour.
-          do: See how its process ends, in its log and in the platform's.
+          summary: The relay at {{ $labels.instance }} has restarted {{ $value }} times in the last hour.
+          do: Check the relay's log and the platform's log for the reason it exits.
 
       - alert: AgentmbxProblems
         expr: agentmbx_problems > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: The relay at {{ $labels.instance }} has told of {{ $value }} problems for half an hour.
-          do: agentmbx relay status lists them.
+          summary: The relay at {{ $labels.instance }} has reported problems for 30 minutes (currently {{ $value }}).
+          do: Run agentmbx relay status to list them.
 
       # Mail
 
@@ -44,31 +44,31 @@ groups:
         expr: increase(agentmbx_refusals_total{code="STORE_FULL"}[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: The relay at {{ $labels.instance }} refuses mail, since its disk is full.
-          do: Make room, or a larger disk. Nothing is lost; senders try again. No restart is needed.
+          summary: The relay at {{ $labels.instance }} is refusing mail because its disk is full.
+          do: Free disk space or enlarge the disk; no restart is needed. No mail is lost, because senders retry.
 
       - alert: AgentmbxDiskLow
         expr: agentmbx_disk_low == 1
         labels: {severity: critical}
         annotations:
-          summary: The disk of the relay at {{ $labels.instance }} is nearly full; new mail is refused.
-          do: Make room, or a larger disk. Pulls and acks go on.
+          summary: The disk of the relay at {{ $labels.instance }} is nearly full, so new mail is refused.
+          do: Free disk space or enlarge the disk. Hosts can still pull and ack queued mail.
 
       - alert: AgentmbxDiskFilling
         expr: agentmbx_disk_free_bytes / agentmbx_disk_size_bytes < 0.15
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The disk of the relay at {{ $labels.instance }} has {{ $value | humanizePercentage }} of its room left.
-          do: See what grows, queues or backups, and make room.
+          summary: The disk of the relay at {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. New mail is refused when it fills up.
+          do: Check what is growing with agentmbx relay admin queues and agentmbx relay backups, then free space or enlarge the disk.
 
       - alert: AgentmbxMailNearExpiry
         expr: time() - agentmbx_oldest_item_timestamp_seconds > 0.8 * agentmbx_retention_seconds
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Mail at {{ $labels.instance }} has waited for {{ $value | humanizeDuration }}, and will expire unread.
-          do: agentmbx relay admin queues --sort oldest names the host. Mail of a v1 sender never expires, and may wait so long.
+          summary: Mail at {{ $labels.instance }} has been queued for {{ $value | humanizeDuration }} and will soon expire undelivered.
+          do: Run agentmbx relay admin queues --sort oldest to find the host. Mail from v1 senders never expires, but also triggers this alert.
 
       - alert: AgentmbxServerErrors
         expr: >-
@@ -77,8 +77,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The relay at {{ $labels.instance }} answers {{ $value | humanizePercentage }} of its requests with an error of its own.
-          do: agentmbx_refusals_total tells by code which; INTERNAL has a line in the log.
+          summary: The relay at {{ $labels.instance }} is failing {{ $value | humanizePercentage }} of requests with a 5xx status.
+          do: Check agentmbx_refusals_total for the error code. Each INTERNAL error is in the relay's log.
 
       # The store
 
@@ -86,24 +86,24 @@ groups:
         expr: increase(agentmbx_commit_errors_total[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: Writes to the store of the relay at {{ $labels.instance }} fail.
-          do: See its log, and the disk.
+          summary: The relay at {{ $labels.instance }} cannot write to its store, so requests are failing.
+          do: Check the relay's log and its disk.
 
       - alert: AgentmbxCommitSlow
         expr: histogram_quantile(0.99, sum by (instance, job, le) (rate(agentmbx_commit_sync_seconds_bucket[10m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: One commit in a hundred takes {{ $value | humanizeDuration }} or more at {{ $labels.instance }}.
-          do: The time is the disk's. See what else writes to it.
+          summary: Commits at {{ $labels.instance }} are slow (p99 is {{ $value | humanizeDuration }}), which delays mail.
+          do: Commit time depends on the disk. Check what else is writing to it.
 
       - alert: AgentmbxWALLarge
         expr: agentmbx_store_wal_bytes > 64 * 1024 * 1024
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The write-ahead log at {{ $labels.instance }} stays at {{ $value | humanize1024 }}B.
-          do: Something reads the store for long, or the checkpoint job fails. See agentmbx relay admin jobs.
+          summary: The write-ahead log at {{ $labels.instance }} has grown to {{ $value | humanize1024 }}B and is not shrinking.
+          do: A long-running read is blocking checkpoints, or the checkpoint job is failing. Run agentmbx relay admin jobs.
 
       # Backups
 
@@ -113,15 +113,15 @@ groups:
           and on (instance, job) agentmbx_job_scheduled{job_name="backup"} == 1
         labels: {severity: critical}
         annotations:
-          summary: The newest verified backup at {{ $labels.instance }} is {{ $value | humanizeDuration }} old, or there is none.
-          do: See agentmbx relay admin jobs runs backup, then run agentmbx relay backup.
+          summary: The relay at {{ $labels.instance }} has had no verified backup for {{ $value | humanizeDuration }}, so newer data could be lost.
+          do: Find the cause with agentmbx relay admin jobs runs backup, then run agentmbx relay backup.
 
       - alert: AgentmbxBackupFailed
         expr: agentmbx_job_last_failed{job_name=~"backup|drill"} == 1
         labels: {severity: warning}
         annotations:
-          summary: The last {{ $labels.job_name }} at {{ $labels.instance }} failed.
-          do: agentmbx relay admin jobs runs {{ $labels.job_name }} says why.
+          summary: The last {{ $labels.job_name }} at {{ $labels.instance }} failed, so there may be no recent backup that can be restored.
+          do: Run agentmbx relay admin jobs runs {{ $labels.job_name }} to see the error.
 
       - alert: AgentmbxOffsiteBehind
         expr: agentmbx_offsite_revocation_lag_seconds > 60 or agentmbx_offsite_failing == 1
@@ -129,7 +129,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The bucket of {{ $labels.instance }} is not up to date, so revocations could be lost with the volume.
-          do: agentmbx relay status says why.
+          do: Run agentmbx relay status to see the cause.
 
       - alert: AgentmbxDrillOld
         expr: >-
@@ -138,7 +138,7 @@ groups:
           and on (instance, job) agentmbx_job_scheduled{job_name="drill"} == 1
         labels: {severity: warning}
         annotations:
-          summary: No backup at {{ $labels.instance }} was restored in a drill for {{ $value | humanizeDuration }}.
+          summary: No restore drill has succeeded at {{ $labels.instance }} for {{ $value | humanizeDuration }}, so its backups may not be restorable.
           do: Run agentmbx relay drill.
 
       # Alerts that the relay itself sends
@@ -148,8 +148,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Of the alerts that the relay at {{ $labels.instance }} sent itself, {{ $value }} may have arrived or not, or could not be delivered.
-          do: agentmbx relay admin deliveries lists them. Somebody has to say of each what is to become of it.
+          summary: The relay at {{ $labels.instance }} has alert deliveries that failed or may not have arrived ({{ $value }}), so you may have missed an alert.
+          do: List them with agentmbx relay admin deliveries, then run agentmbx relay admin deliveries resolve for each.
 
       # The clock
 
@@ -157,66 +157,66 @@ groups:
         expr: agentmbx_clock_suspected == 1
         labels: {severity: warning}
         annotations:
-          summary: The clock at {{ $labels.instance }} has jumped, or was wrong before.
-          do: Check the time of the machine. The next sweep that finds it plausible ends this.
+          summary: The clock at {{ $labels.instance }} has jumped or was wrong earlier, so mail could expire at the wrong time.
+          do: Check the system time. This alert clears at the next sweep that finds the time plausible.
 
       - alert: AgentmbxSweepHeld
         expr: agentmbx_sweep_held == 1
         labels: {severity: critical}
         annotations:
-          summary: The relay at {{ $labels.instance }} holds a sweep that would expire most of its mail.
-          do: "Within the hour: check the clock. agentmbx relay status says how much would go, and how to let it."
+          summary: The relay at {{ $labels.instance }} has held a sweep after a clock jump. Most of its mail will expire within an hour.
+          do: Check the system time now, and correct it if it is wrong. Run agentmbx relay status to see how much mail would expire and how to confirm the sweep.
 
-      # Accounts: on a hosted relay alone
+      # Accounts (hosted relays only)
 
       - alert: AgentmbxKeysUnusable
         expr: agentmbx_jwks_usable == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The relay at {{ $labels.instance }} lets no new host enrol; it has no keys of its issuer that are new enough.
-          do: See that the issuer answers, in agentmbx relay status.
+          summary: The relay at {{ $labels.instance }} is refusing new hosts because it has no recent keys from the accounts issuer.
+          do: Run agentmbx relay status to see the error, and check that the relay can reach the issuer.
 
       - alert: AgentmbxKeysStale
         expr: time() - agentmbx_jwks_fetched_timestamp_seconds > 1800
         labels: {severity: warning}
         annotations:
-          summary: The keys of the accounts issuer were last fetched {{ $value | humanizeDuration }} ago; after an hour enrolments end.
-          do: See that the issuer answers, in agentmbx relay status.
+          summary: The relay at {{ $labels.instance }} last fetched the accounts issuer's keys {{ $value | humanizeDuration }} ago. After an hour, it refuses new hosts.
+          do: Run agentmbx relay status to see the error, and check that the relay can reach the issuer.
 
       - alert: AgentmbxDenyListFailing
         expr: agentmbx_job_last_failed{job_name="deny"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The relay at {{ $labels.instance }} has not got the deny list for a quarter of an hour.
-          do: agentmbx relay admin jobs runs deny says why.
+          summary: The relay at {{ $labels.instance }} has failed to fetch the deny list for 15 minutes, so newly denied hosts may still have access.
+          do: Run agentmbx relay admin jobs runs deny to see the error.
 
-  # An evidence relay (docs/evidence.md), one that is enabled: one that is not ends at
-  # once and has no metrics.
+  # The evidence relay (docs/evidence.md). A disabled one exits immediately and has no
+  # metrics.
   - name: agentmbx-evidence
     rules:
       - alert: AgentmbxEvidencePoison
         expr: increase(ibex_relay_dead_letter_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: The evidence relay at {{ $labels.instance }} has given up on events in the last quarter of an hour.
-          do: agentmbx evidence poison list says why. They are kept; requeue or discard them.
+          summary: The evidence relay at {{ $labels.instance }} marked events as poison in the last 15 minutes, and will not retry them.
+          do: Run agentmbx evidence poison list to see why. The events are kept until you requeue or discard them.
 
       - alert: AgentmbxEvidenceClaimsStale
         expr: time() - ibex_relay_oldest_claim_timestamp_seconds > 3 * ibex_relay_recover_after_seconds
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: An event was claimed {{ $value | humanizeDuration }} ago, and nobody has taken it back, says {{ $labels.instance }}.
-          do: See the log of the relays, and whether their clocks agree. Claims are taken back before each batch.
+          summary: The evidence relay at {{ $labels.instance }} reports an event that was claimed {{ $value | humanizeDuration }} ago and is still not delivered or recovered.
+          do: Stale claims are normally recovered before each batch. Check the evidence relays' logs, and that their clocks agree.
 
       - alert: AgentmbxEvidenceDatabaseErrors
         expr: increase(ibex_relay_batches_total{result="database_error"}[10m]) > 3
         labels: {severity: critical}
         annotations:
-          summary: The outbox has failed the evidence relay at {{ $labels.instance }} again and again.
-          do: See its log and the database. Nothing is lost; events wait.
+          summary: The evidence relay at {{ $labels.instance }} has repeated errors from the outbox database, so events are delayed.
+          do: Check its log and the database. No events are lost; they stay in the outbox.
 
       - alert: AgentmbxEvidenceStalled
         expr: >-
@@ -225,5 +225,5 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The evidence relay at {{ $labels.instance }} runs, and no batch went well for a quarter of an hour.
-          do: /ready says what is missing, the outbox or the sink; its log says more.
+          summary: The evidence relay at {{ $labels.instance }} is running, but no batch has succeeded for 15 minutes, so events are delayed.
+          do: Check /ready to see whether the outbox or the sink is unavailable, then read its log.

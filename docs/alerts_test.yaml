@@ -1,6 +1,5 @@
-# Unit tests of alerts.yaml, for promtool: make alerts. Each says which alerts fire,
-# and that no other does. Time begins at 0, so that a timestamp of 0 is when the
-# test begins.
+# Unit tests of alerts.yaml; make alerts runs them with promtool. Each test lists all the
+# alerts that fire. Time starts at 0, so a timestamp of 0 is the start of the test.
 
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
@@ -40,9 +39,8 @@ tests:
       - {expr: 'ALERTS', eval_time: 90m}
       - {expr: 'ALERTS', eval_time: 2h}
 
-  # 26 hours are over at 30m for the store a, which is 25h30m old at the beginning and
-  # never had a backup; at 60m for b, whose last one is 25h old; never for c, which has
-  # no schedule, and d, which has a new one.
+  # Store a starts 25h30m old with no backup, and reaches 26 hours at 30m. The last backup
+  # of b is 25h old, so b reaches it at 60m. c has no schedule, and d has a recent backup.
   - name: backups that do not come
     interval: 1m
     input_series:
@@ -73,10 +71,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: agentmbx, instance: a}
             exp_annotations:
-              summary: The newest verified backup at a is 1d 2h 10m 0s old, or there is none.
-              do: See agentmbx relay admin jobs runs backup, then run agentmbx relay backup.
+              summary: The relay at a has had no verified backup for 1d 2h 10m 0s, so newer data could be lost.
+              do: Find the cause with agentmbx relay admin jobs runs backup, then run agentmbx relay backup.
 
-  # As above, for 8 days: a never had a drill, b had one; a backup is no drill.
+  # As above, for 8 days: a never had a drill, and b had one. Backups do not count as drills.
   - name: drills that do not come
     interval: 1m
     input_series:
@@ -179,7 +177,7 @@ tests:
           - {labels: '{alertname="AgentmbxStoreFull"}', value: 1}
       - {expr: 'ALERTS', eval_time: 65m}
 
-  # Four fifths of 14 days are over at 10m; then it is waited for an hour.
+  # The item reaches 80% of 14 days at 10m, and the alert fires an hour later.
   - name: mail that nobody pulls
     interval: 1m
     input_series:
@@ -275,7 +273,7 @@ tests:
           - {labels: '{alertname="AgentmbxKeysStale"}', value: 1}
           - {labels: '{alertname="AgentmbxKeysUnusable"}', value: 1}
 
-  # a has work and a claim that is new each minute; b has nothing to do.
+  # a is busy and makes a new claim each minute; b is idle.
   - name: evidence relays that are well
     interval: 1m
     input_series:
@@ -293,7 +291,7 @@ tests:
       - {expr: 'ALERTS', eval_time: 25m}
       - {expr: 'ALERTS', eval_time: 1h}
 
-  # A claim of minute 0 is stale at 4m, and told of after ten more.
+  # A claim made at 0m is stale at 4m, and the alert fires ten minutes later.
   - name: evidence that a person has to look at
     interval: 1m
     input_series:
@@ -316,7 +314,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="AgentmbxEvidenceClaimsStale"}', value: 1}
 
-  # The database goes away after ten minutes.
+  # The database becomes unavailable after ten minutes.
   - name: an evidence relay whose database is away
     interval: 1m
     input_series:

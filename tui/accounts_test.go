@@ -19,7 +19,7 @@ func TestViewsOfAccounts(t *testing.T) {
 		st.FetchedAt, st.Usable, st.Trouble, st.TroubleAt = clock.Add(-95*time.Minute), false, "503 Service Unavailable", clock.Add(-85*time.Minute)
 		f.overview.Issuer = &st
 		f.overview.Problems = append([]string{"new hosts are refused: the keys of the accounts issuer were fetched 1h35m0s ago, and hold for an hour; its last answer was bad: 503 Service Unavailable; see that " + st.URL + " answers",
-			"the deny list was not fetched for 25m0s: 503 Service Unavailable"}, f.overview.Problems...)
+			"the deny list has not been fetched for 25m0s: 503 Service Unavailable"}, f.overview.Problems...)
 	}
 	for _, tt := range []struct {
 		name   string

@@ -205,7 +205,7 @@ func fullOverview(f *fakeService) admin.Overview {
 	var v admin.Overview
 	v.Status.Status = relay.Status{Version: "0.6.0", StartedAt: clock.Add(-53*time.Hour - 12*time.Minute), Epoch: "3f0c7f2e-0000-4000-8000-000000000001", Fingerprint: hostNamed(999, "").Fingerprint,
 		Heartbeat: clock.Add(-18 * time.Second), Totals: store.Totals{Enrolments: 39, Items: 12345, Bytes: 41_000_000, Held: 13}, Store: store.Size{Data: 52_000_000, Log: 3_100_000, Free: 18_000_000_000}, Schema: 3, LongPolls: 21,
-		Problems: []string{"the last drill failed: the drill of " + backupNamed(67) + " failed: counts: found 12000, expected 12001", "the last good drill was 240h0m0s ago; run: agentmbx relay drill"}}
+		Problems: []string{"the last drill failed: the drill of " + backupNamed(67) + " failed: counts: found 12000, expected 12001", "the last successful drill was 240h0m0s ago; run: agentmbx relay drill"}}
 	v.Jobs = f.jobs
 	v.Backup = &f.backups[0]
 	for i := range relay.ActivitySlots {
@@ -238,7 +238,7 @@ func hosted() *fakeService {
 	f.denials = append([]admin.Denial{d}, f.denials...)
 	f.denials = append(f.denials, admin.Denial{ID: 2, HostFP: hostNamed(77, "").Fingerprint, ClientID: "client-77", Reason: "both", Source: relay.SourceIssuer, AddedAt: clock.Add(-time.Hour), Until: clock.Add(time.Hour), InForce: true})
 	f.overview.Issuer = &relay.IssuerState{Issuer: "https://accounts.example", URL: "https://accounts.example/.well-known/jwks.json", Keys: []string{"2026-02", "2026-03"}, FetchedAt: clock.Add(-4 * time.Minute), Usable: true}
-	f.jobs = append(f.jobs, jobs.State{Name: "deny", Schedule: "every 1m", Next: clock.Add(40 * time.Second), Last: &jobs.Run{ID: 602, Job: "deny", StartedAt: clock.Add(-20 * time.Second), FinishedAt: clock.Add(-19 * time.Second), Outcome: store.OutcomeOK, Detail: "a deny list: 1 added"}},
+	f.jobs = append(f.jobs, jobs.State{Name: "deny", Schedule: "every 1m", Next: clock.Add(40 * time.Second), Last: &jobs.Run{ID: 602, Job: "deny", StartedAt: clock.Add(-20 * time.Second), FinishedAt: clock.Add(-19 * time.Second), Outcome: store.OutcomeOK, Detail: "deny list applied: 1 added"}},
 		jobs.State{Name: "jwks", Schedule: "every 10m", Next: clock.Add(6 * time.Minute), Last: &jobs.Run{ID: 603, Job: "jwks", StartedAt: clock.Add(-4 * time.Minute), FinishedAt: clock.Add(-4 * time.Minute), Outcome: store.OutcomeOK, Detail: "2 keys"}})
 	return f
 }

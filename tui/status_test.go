@@ -159,7 +159,7 @@ func TestNameThatSaysState(t *testing.T) {
 func TestAlarmsAreWhole(t *testing.T) {
 	t.Parallel()
 	f := full()
-	f.overview.Problems = []string{"no verified backup stands in " + strings.Repeat("/long", 20) + " any more; run: agentmbx relay backup", "the last good drill was 240h0m0s ago; run: agentmbx relay drill"}
+	f.overview.Problems = []string{"no verified backup stands in " + strings.Repeat("/long", 20) + " any more; run: agentmbx relay backup", "the last successful drill was 240h0m0s ago; run: agentmbx relay drill"}
 	s := newStage(t, f).show(atOverview)
 	text := strings.Join(strings.Fields(s.view()), " ")
 	for _, want := range []string{"run: agentmbx relay backup", "run: agentmbx relay drill"} {

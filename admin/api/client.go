@@ -75,7 +75,7 @@ func ask[Q, A any](ctx context.Context, c *Client, rt route[Q, A], q Q) (a A, er
 	if rt.write {
 		body, err = encode(q)
 		if err == nil && int64(len(body)) > rt.body {
-			err = fmt.Errorf("%w: too much for one call", admin.ErrBadRequest)
+			err = fmt.Errorf("%w: the request is too large: split it into smaller ones", admin.ErrBadRequest)
 		}
 	} else if query, failed := encodeQuery(q); failed != nil {
 		err = failed
@@ -106,11 +106,11 @@ func (c *Client) call(ctx, caller context.Context, method, path string, body []b
 		return c.failed(caller, err)
 	}
 	if len(b) > maxAnswer {
-		return fmt.Errorf("%w: the answer is too large: ask for fewer", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the response is too large: use a lower limit", admin.ErrBadRequest)
 	}
 	if resp.StatusCode == http.StatusOK {
 		if json.Unmarshal(b, out) != nil {
-			return fmt.Errorf("%s is not a relay's admin API, or is another version of it", c.place)
+			return fmt.Errorf("%s is not a relay's admin API, or runs an incompatible version of agentmbx", c.place)
 		}
 		return nil
 	}
@@ -158,7 +158,7 @@ func hungUp(err error) bool {
 	return strings.HasSuffix(err.Error(), "server closed idle connection")
 }
 
-// failed says why no answer came.
+// failed describes why a request got no response.
 func (c *Client) failed(caller context.Context, err error) error {
 	var wrapped *url.Error
 	if errors.As(err, &wrapped) {
@@ -169,20 +169,20 @@ func (c *Client) failed(caller context.Context, err error) error {
 	case caller.Err() != nil:
 		return caller.Err()
 	case proxyErr != nil:
-		return &gone{fmt.Sprintf("no relay can be reached at %s: %s", c.place, proxyErr)}
+		return &gone{fmt.Sprintf("cannot reach the relay at %s: %s", c.place, proxyErr)}
 	case errors.Is(err, ErrNotRunning), admin.Kind(err) != "":
 		return err
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("the relay did not answer within %s", callAnswer)
+		return fmt.Errorf("the relay did not respond within %s", callAnswer)
 	case hungUp(err) && c.token == "":
-		return &gone{"the relay went away before it answered: see what it did before you ask again"}
+		return &gone{"the relay closed the connection before responding: check whether the request took effect before you retry"}
 	case hungUp(err):
 		// Over TCP a relay that is there hangs up, too; whether one is, the next call shows.
-		return fmt.Errorf("%s hung up before its answer was whole: see what it did before you ask again (it listens to nobody at an address for a minute after failed tries, and takes few connections at once)", c.place)
+		return fmt.Errorf("%s closed the connection early: check whether the request took effect before you retry (the relay limits concurrent connections, and blocks an address for a minute after repeated wrong tokens)", c.place)
 	}
 	var cert *tls.CertificateVerificationError
 	if errors.As(err, &cert) {
-		return fmt.Errorf("%s: its certificate is not trusted here: %w (SSL_CERT_FILE may name the one to trust)", c.place, cert.Err)
+		return fmt.Errorf("%s: the TLS certificate is not trusted: %w (for a private CA, set SSL_CERT_FILE)", c.place, cert.Err)
 	}
 	return fmt.Errorf("%s: %w", c.place, err)
 }

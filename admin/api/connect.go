@@ -55,9 +55,9 @@ func checkOwners(c net.Conn, dir, path string) error {
 	for _, f := range []struct {
 		what string
 		uid  int
-	}{{dir, store}, {filepath.Dir(path), folder}, {path, socket}, {"the process behind " + path, peer}} {
+	}{{dir, store}, {filepath.Dir(path), folder}, {path, socket}, {"the process listening on " + path, peer}} {
 		if !trusted(f.uid, os.Getuid(), store) {
-			return admin.OfKind("REFUSED", fmt.Sprintf("%s belongs to uid %d, which is neither yours nor root: it may be no relay", f.what, f.uid))
+			return admin.OfKind("REFUSED", fmt.Sprintf("%s belongs to uid %d, not to you or root, so the admin socket is not trusted: if that user runs the relay, run this command as that user", f.what, f.uid))
 		}
 	}
 	return nil
@@ -81,7 +81,7 @@ func owner(stat func(string) (os.FileInfo, error), path string) (uid int, err er
 	}
 	sys, ok := st.Sys().(*syscall.Stat_t)
 	if !ok {
-		return 0, fmt.Errorf("admin socket: %s: its owner cannot be read here", path)
+		return 0, fmt.Errorf("admin socket: cannot read the owner of %s", path)
 	}
 	return int(sys.Uid), nil
 }

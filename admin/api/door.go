@@ -75,7 +75,7 @@ var noHashes = []TokenHash{{}, sha256.Sum256(nil), sha256.Sum256([]byte("\n"))}
 func ParseTokenHash(s string) (h TokenHash, err error) {
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != len(h) || slices.Contains(noHashes, TokenHash(b)) {
-		return h, errors.New("not the SHA-256 of a token: want 64 hexadecimal digits")
+		return h, errors.New("must be the SHA-256 of a token, as 64 hexadecimal digits")
 	}
 	return TokenHash(b), nil
 }
@@ -90,11 +90,11 @@ func (d *Door) Check() error {
 func (d *Door) prepare() (at *net.TCPAddr, c *certfile.Pair, err error) {
 	switch {
 	case d.Token == TokenHash{} && d.ReadOnlyToken == TokenHash{}:
-		err = errors.New("no token opens it: make one with `agentmbx relay admin token FILE`, and set MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 to its hash")
+		err = errors.New("the admin API requires a token: create one with agentmbx relay admin token FILE, and set MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 to its hash")
 	case d.Token == d.ReadOnlyToken:
-		err = errors.New("MBX_ADMIN_TOKEN_SHA256 and MBX_ADMIN_READONLY_TOKEN_SHA256 are the same: make a token of its own for reading")
+		err = errors.New("MBX_ADMIN_TOKEN_SHA256 and MBX_ADMIN_READONLY_TOKEN_SHA256 are the same: create a separate token for read-only access")
 	case (d.CertFile == "") != (d.KeyFile == ""):
-		err = errors.New("MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY belong together: set both or none")
+		err = errors.New("set both MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or neither")
 	}
 	if err != nil {
 		return nil, nil, err
@@ -105,7 +105,7 @@ func (d *Door) prepare() (at *net.TCPAddr, c *certfile.Pair, err error) {
 	if d.CertFile != "" {
 		c, err = certfile.Load(d.CertFile, d.KeyFile, d.Log, d.now)
 	} else if !at.IP.IsLoopback() {
-		err = errors.New("other machines reach this address, and without TLS a token could be read on the way: set MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or listen on 127.0.0.1")
+		err = errors.New("a non-loopback address requires TLS to protect the token: set MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or listen on 127.0.0.1")
 	}
 	return at, c, err
 }

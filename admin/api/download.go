@@ -22,7 +22,7 @@ func (h *handler) download(w http.ResponseWriter, r *http.Request) {
 	}
 	d, ok := h.service.(admin.Downloader)
 	if !ok {
-		h.reply(w, nil, fmt.Errorf("%w: this relay cannot send backups", admin.ErrRefused))
+		h.reply(w, nil, fmt.Errorf("%w: this relay does not support backup downloads", admin.ErrRefused))
 		return
 	}
 	if strings.TrimSpace(a.Actor) != "" {
@@ -35,7 +35,7 @@ func (h *handler) download(w http.ResponseWriter, r *http.Request) {
 	case !out.began:
 		h.reply(w, nil, err)
 	default:
-		h.log.Warn("a download of a backup failed", "err", err)
+		h.log.Warn("backup download failed; the client must download it again", "err", err)
 		panic(http.ErrAbortHandler) // so that the client does not take the part for the whole
 	}
 }

@@ -45,14 +45,14 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case limited:
 		w.Header().Set("Retry-After", "60")
-		send(w, http.StatusTooManyRequests, problem{"too many failed tries from this address: wait a minute", "REFUSED"})
+		send(w, http.StatusTooManyRequests, problem{"too many failed attempts from this address: wait a minute", "REFUSED"})
 	case inURL:
-		g.failed(at, "a token in a URL")
-		send(w, http.StatusBadRequest, problem{"a token in a URL is refused, whatever it is: replace that token, since URLs get into logs and histories, and send one as a bearer token only", "BAD_REQUEST"})
+		g.failed(at, "token in the URL")
+		send(w, http.StatusBadRequest, problem{"tokens in URLs are not accepted, because URLs get logged: replace that token, and send the new one as a bearer token", "BAD_REQUEST"})
 	default:
-		g.failed(at, "no token or a wrong one")
+		g.failed(at, "missing or wrong token")
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		send(w, http.StatusUnauthorized, problem{"the relay does not take this token", "REFUSED"})
+		send(w, http.StatusUnauthorized, problem{"missing or wrong admin token: its hash must match MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 on the relay", "REFUSED"})
 	}
 }
 
@@ -83,7 +83,7 @@ func (g *guard) failed(at, what string) {
 	now := g.now()
 	g.failures.Allow(at, now)
 	if g.lines.Allow("", now) {
-		g.log.Warn("refused at the admin listener", "from", at, "why", what)
+		g.log.Warn("admin API request refused", "from", at, "why", what)
 	}
 }
 

@@ -166,7 +166,7 @@ func TestSpentAddressIsShutOut(t *testing.T) {
 	_, address := open(t, func(d *Door) { d.Now = func() time.Time { return now } })
 	for i := range maxFailures {
 		_, err := remote(t, "http://"+address, "a-guess-that-is-wrong").Status(t.Context())
-		if err == nil || !strings.Contains(err.Error(), "does not take this token") {
+		if err == nil || !strings.Contains(err.Error(), "missing or wrong admin token") {
 			t.Fatalf("try %d: got %v; want a refusal", i, err)
 		}
 	}
@@ -179,7 +179,7 @@ func TestSpentAddressIsShutOut(t *testing.T) {
 		t.Errorf("got %q, %v; want it closed without a word", b, err)
 	}
 	_, err = remote(t, "http://"+address, fullToken).Status(t.Context())
-	if err == nil || errors.Is(err, ErrNotRunning) || !strings.Contains(err.Error(), "failed tries") {
+	if err == nil || errors.Is(err, ErrNotRunning) || !strings.Contains(err.Error(), "repeated wrong tokens") {
 		t.Errorf("got %v; want a word of what may be why", err)
 	}
 }

@@ -40,7 +40,7 @@ func (h *handler) serveMore(w http.ResponseWriter, r *http.Request) bool {
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.times.answer))
 		h.metrics.ServeHTTP(w, r)
 	case reads && r.URL.Path == metricsPath:
-		send(w, http.StatusNotFound, problem{Error: "metrics are off: MBX_METRICS says so", Code: "NOT_FOUND"})
+		send(w, http.StatusNotFound, problem{Error: "metrics are off: set MBX_METRICS to admin or open", Code: "NOT_FOUND"})
 	case r.Method == http.MethodPost && r.URL.Path == downloadPath:
 		h.download(w, r)
 	case r.Method == http.MethodGet && profile && h.profiles:
@@ -60,7 +60,7 @@ func (h *handler) profile(w http.ResponseWriter, r *http.Request, kind string) {
 	if s := r.URL.Query().Get("seconds"); s != "" {
 		n, err := strconv.ParseUint(s, 10, 16)
 		if length = time.Duration(n) * time.Second; err != nil || length == 0 || length > MaxProfile {
-			h.reply(w, nil, fmt.Errorf("%w: seconds: want 1 to %d", admin.ErrBadRequest, MaxProfile/time.Second))
+			h.reply(w, nil, fmt.Errorf("%w: seconds must be 1 to %d", admin.ErrBadRequest, MaxProfile/time.Second))
 			return
 		}
 	}
@@ -82,7 +82,7 @@ func (h *handler) profile(w http.ResponseWriter, r *http.Request, kind string) {
 	case "allocs", "goroutine", "threadcreate":
 		_ = pprof.Lookup(kind).WriteTo(w, 0)
 	default:
-		h.reply(w, nil, fmt.Errorf("%w: no such profile: want one of %s", admin.ErrBadRequest, strings.Join(ProfileKinds, ", ")))
+		h.reply(w, nil, fmt.Errorf("%w: unknown profile: use one of %s", admin.ErrBadRequest, strings.Join(ProfileKinds, ", ")))
 	}
 }
 
@@ -90,7 +90,7 @@ func (h *handler) profile(w http.ResponseWriter, r *http.Request, kind string) {
 // may at a time.
 func (h *handler) watch(w http.ResponseWriter, r *http.Request, length time.Duration, start func(io.Writer) error, stop func()) {
 	if err := start(w); err != nil {
-		h.reply(w, nil, fmt.Errorf("%w: another such profile is being taken", admin.ErrRefused))
+		h.reply(w, nil, fmt.Errorf("%w: a profile of this kind is already running: try again when it has finished", admin.ErrRefused))
 		return
 	}
 	defer stop()

@@ -46,7 +46,7 @@ func encodeQuery(q any) (string, error) {
 func decodeQuery(raw string, to any) error {
 	values, err := url.ParseQuery(raw)
 	if err != nil || len(raw) > maxQuery {
-		return fmt.Errorf("%w: the query is not readable", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the query string is malformed or too long", admin.ErrBadRequest)
 	}
 	var failed error
 	eachParam(reflect.ValueOf(to).Elem(), func(name string, f reflect.Value) {
@@ -55,7 +55,7 @@ func decodeQuery(raw string, to any) error {
 		switch {
 		case len(given) == 0 || failed != nil:
 		case len(given) > 1:
-			failed = badParam(name, "is given more than once")
+			failed = badParam(name, "given more than once")
 		default:
 			if err := setParam(f, given[0]); err != nil {
 				failed = badParam(name, err.Error())
@@ -64,7 +64,7 @@ func decodeQuery(raw string, to any) error {
 	})
 	for name := range values {
 		if failed == nil {
-			failed = fmt.Errorf("%w: no parameter %.40q", admin.ErrBadRequest, name)
+			failed = fmt.Errorf("%w: unknown parameter %.40q", admin.ErrBadRequest, name)
 		}
 	}
 	return failed
@@ -98,29 +98,29 @@ func paramText(f reflect.Value) (string, error) {
 func setParam(f reflect.Value, text string) error {
 	if u, ok := f.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		if u.UnmarshalText([]byte(text)) != nil {
-			return errors.New("not a value of this parameter")
+			return errors.New("invalid value")
 		}
 		return nil
 	}
 	switch f.Kind() {
 	case reflect.String:
 		if !utf8.ValidString(text) {
-			return errors.New("want text in UTF-8")
+			return errors.New("must be valid UTF-8")
 		}
 		f.SetString(text)
 	case reflect.Bool:
 		if text != "true" && text != "false" {
-			return errors.New("want true or false")
+			return errors.New("must be true or false")
 		}
 		f.SetBool(text == "true")
 	case reflect.Int, reflect.Int64:
 		n, err := strconv.ParseInt(text, 10, f.Type().Bits())
 		if err != nil {
-			return errors.New("want a number")
+			return errors.New("must be an integer")
 		}
 		f.SetInt(n)
 	default:
-		panic("no parameter can be a " + f.Type().String()) // a test reads each route's query
+		panic("unsupported parameter type " + f.Type().String()) // a test reads each route's query
 	}
 	return nil
 }

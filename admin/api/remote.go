@@ -20,19 +20,19 @@ import (
 func Remote(at, token string) (*Client, error) {
 	u, err := url.Parse(at)
 	if err != nil {
-		return nil, errors.New("the URL is not readable: want https://HOST:PORT")
+		return nil, errors.New("invalid URL: use https://HOST:PORT")
 	}
 	if u.User != nil || u.RawQuery != "" || u.ForceQuery || strings.Contains(at, "#") {
-		return nil, errors.New("a URL with a user, a query or a fragment is refused, since it gets into logs: put the token into a file, and replace it if it stood in the URL")
+		return nil, errors.New("the URL must not have a user name, query or fragment, because URLs get logged: use --token-file, and replace the token if it was in the URL")
 	}
 	if u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.Opaque != "" {
-		return nil, errors.New("not the URL of an admin API: want https://HOST:PORT")
+		return nil, errors.New("invalid admin API URL: use https://HOST:PORT")
 	}
 	if u.Scheme == "http" && !loopback.Is(u.Hostname()) {
-		return nil, errors.New("plain http to another machine would show the token on the way: want https, or a tunnel to a port of this machine")
+		return nil, errors.New("http:// would send the token unencrypted: use https://, or a tunnel to a local port")
 	}
 	if !validToken(token) {
-		return nil, errors.New("the token is no token: want 16 to 512 visible characters on one line")
+		return nil, errors.New("invalid token: must be 16 to 512 printable ASCII characters on one line, without spaces")
 	}
 	base := strings.TrimRight(u.String(), "/")
 	d := net.Dialer{Timeout: 10 * time.Second}
@@ -45,7 +45,7 @@ func Remote(at, token string) (*Client, error) {
 			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 				c, err := d.DialContext(ctx, network, address)
 				if err != nil && ctx.Err() == nil {
-					err = &gone{fmt.Sprintf("no relay can be reached at %s: %v", base, err)}
+					err = &gone{fmt.Sprintf("cannot reach the relay at %s: %v", base, err)}
 				}
 				return c, err
 			},

@@ -19,21 +19,21 @@ func TestRemoteURL(t *testing.T) {
 		{"http://127.0.0.1:7375", fullToken, ""},
 		{"http://[::1]:7375", fullToken, ""},
 		{"http://localhost:7375", fullToken, ""},
-		{"http://relay.example:7375", fullToken, "plain http"},
-		{"http://127.0.0.1.example:7375", fullToken, "plain http"},
-		{"https://" + fullToken + "@relay.example", fullToken, "is refused"},
-		{"https://me:" + fullToken + "@relay.example", fullToken, "is refused"},
-		{"https://relay.example?token=" + fullToken, fullToken, "is refused"},
-		{"https://relay.example#" + fullToken, fullToken, "is refused"},
-		{"https://relay.example?", fullToken, "is refused"},
-		{"ftp://relay.example", fullToken, "not the URL of an admin API"},
-		{"relay.example:7375", fullToken, "not the URL of an admin API"},
-		{"https://", fullToken, "not the URL of an admin API"},
-		{"https://relay.example/%zz" + fullToken, fullToken, "not readable"},
-		{"https://relay.example", "short", "no token"},
-		{"https://relay.example", fullToken + "\n" + fullToken, "no token"},
-		{"https://relay.example", strings.Repeat("x", 513), "no token"},
-		{"https://relay.example", "", "no token"},
+		{"http://relay.example:7375", fullToken, "token unencrypted"},
+		{"http://127.0.0.1.example:7375", fullToken, "token unencrypted"},
+		{"https://" + fullToken + "@relay.example", fullToken, "must not have a user name, query or fragment"},
+		{"https://me:" + fullToken + "@relay.example", fullToken, "must not have a user name, query or fragment"},
+		{"https://relay.example?token=" + fullToken, fullToken, "must not have a user name, query or fragment"},
+		{"https://relay.example#" + fullToken, fullToken, "must not have a user name, query or fragment"},
+		{"https://relay.example?", fullToken, "must not have a user name, query or fragment"},
+		{"ftp://relay.example", fullToken, "invalid admin API URL"},
+		{"relay.example:7375", fullToken, "invalid admin API URL"},
+		{"https://", fullToken, "invalid admin API URL"},
+		{"https://relay.example/%zz" + fullToken, fullToken, "invalid URL"},
+		{"https://relay.example", "short", "invalid token"},
+		{"https://relay.example", fullToken + "\n" + fullToken, "invalid token"},
+		{"https://relay.example", strings.Repeat("x", 513), "invalid token"},
+		{"https://relay.example", "", "invalid token"},
 	} {
 		c, err := Remote(tt.url, tt.token)
 		if (tt.want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), tt.want) {
@@ -65,11 +65,11 @@ func TestRemoteIsNoDesk(t *testing.T) {
 		}, "not a relay's admin API: it responded with 307"},
 		{"is a web site", func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte("<html>")) }, "not a relay's admin API"},
 		{"fails", func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusBadGateway) }, "502 Bad Gateway"},
-		{"hangs up", func(w http.ResponseWriter, r *http.Request) { panic(http.ErrAbortHandler) }, "hung up"},
+		{"hangs up", func(w http.ResponseWriter, r *http.Request) { panic(http.ErrAbortHandler) }, "closed the connection early"},
 		{"hangs up in the middle", func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Length", "1000")
 			_, _ = w.Write([]byte("{"))
-		}, "hung up"},
+		}, "closed the connection early"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := httptest.NewServer(http.HandlerFunc(tt.answer))
@@ -112,7 +112,7 @@ func TestRemoteHangsUpAtOnce(t *testing.T) {
 				func() error { _, err := c.Status(t.Context()); return err },
 				func() error { _, err := c.RotateEpoch(t.Context(), admin.Action{Actor: "me"}); return err },
 			} {
-				if err := ask(); err == nil || errors.Is(err, ErrNotRunning) || !strings.Contains(err.Error(), "hung up before") {
+				if err := ask(); err == nil || errors.Is(err, ErrNotRunning) || !strings.Contains(err.Error(), "closed the connection early") {
 					t.Fatalf("%s: got %v; want that it hung up", scheme, err)
 				}
 			}

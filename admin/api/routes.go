@@ -168,7 +168,7 @@ func (rt route[Q, A]) answer(w http.ResponseWriter, r *http.Request, s admin.Ser
 		return rt.serve(s, r.Context(), q)
 	}
 	if r.URL.RawQuery != "" {
-		return nil, fmt.Errorf("%w: a call that changes something takes no query", admin.ErrBadRequest)
+		return nil, fmt.Errorf("%w: a POST request must not have a query string", admin.ErrBadRequest)
 	}
 	if err := decodeBody(w, r, rt.body, &q); err != nil {
 		return nil, err

@@ -141,7 +141,7 @@ func TestManyItemsCross(t *testing.T) {
 func TestPanicIsAnswered(t *testing.T) {
 	t.Parallel()
 	c := over(&panics{})
-	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "see its log") {
+	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "see the relay's log") {
 		t.Errorf("got %v; want an error that tells where to look", err)
 	}
 }

@@ -100,8 +100,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			h.log.Error("an admin call panicked", "call", rt.name(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			h.reply(w, nil, errors.New("the relay failed inside: see its log"))
+			h.log.Error("admin API request panicked", "call", rt.name(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			h.reply(w, nil, errors.New("internal error: see the relay's log"))
 		}
 	}()
 	v, err := rt.answer(w, r, h.service, h.from(r))
@@ -113,11 +113,11 @@ func refuseCall(w http.ResponseWriter, r *http.Request) {
 	for _, method := range []string{http.MethodGet, http.MethodPost} {
 		if _, known := endpoints[method+" "+r.URL.Path]; known {
 			w.Header().Set("Allow", method)
-			send(w, http.StatusMethodNotAllowed, problem{Error: "this call wants " + method})
+			send(w, http.StatusMethodNotAllowed, problem{Error: "this endpoint requires " + method})
 			return
 		}
 	}
-	send(w, http.StatusNotFound, problem{Error: "this relay has no such call: run the same version of agentmbx on both sides"})
+	send(w, http.StatusNotFound, problem{Error: "this relay has no such admin API endpoint: run the same version of agentmbx on both sides"})
 }
 
 // decodeBody takes over a call's body: one JSON object, strictly, with no member
@@ -127,13 +127,13 @@ func decodeBody(w http.ResponseWriter, r *http.Request, most int64, to any) erro
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
-		return fmt.Errorf("%w: a body of more than %d bytes", admin.ErrBadRequest, most)
+		return fmt.Errorf("%w: the request body exceeds %d bytes", admin.ErrBadRequest, most)
 	case err != nil:
-		return fmt.Errorf("%w: the body did not come whole", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the request body is incomplete", admin.ErrBadRequest)
 	}
 	b = bytes.TrimSpace(b)
 	if len(b) == 0 || b[0] != '{' || wire.CheckJSON(b) != nil || wire.HasLoneSurrogate(b) {
-		return fmt.Errorf("%w: want one JSON object", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the request body must be one JSON object", admin.ErrBadRequest)
 	}
 	if err := exact.Unmarshal(b, to, exact.RejectUnknownMembers(true)); err != nil {
 		return fmt.Errorf("%w: %.300s", admin.ErrBadRequest, err.Error())
@@ -186,10 +186,10 @@ func encode(v any) ([]byte, error) {
 func send(w http.ResponseWriter, status int, v any) {
 	doc, err := encode(v)
 	if err != nil {
-		doc, status = []byte(`{"error":"the answer cannot be written as JSON"}`), http.StatusInternalServerError
+		doc, status = []byte(`{"error":"cannot encode the response as JSON"}`), http.StatusInternalServerError
 	}
 	if len(doc) > maxAnswer {
-		doc, status = []byte(`{"error":"the answer is too large: ask for fewer","code":"BAD_REQUEST"}`), http.StatusBadRequest
+		doc, status = []byte(`{"error":"the response is too large: use a lower limit","code":"BAD_REQUEST"}`), http.StatusBadRequest
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")

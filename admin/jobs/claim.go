@@ -20,7 +20,7 @@ const (
 )
 
 // errClaimLost ends a run that another process has recorded as crashed.
-var errClaimLost = fmt.Errorf("%w: it was unresponsive, and another process has taken over the job", ErrStopped)
+var errClaimLost = fmt.Errorf("%w: this process was unresponsive, and another has taken over the job", ErrStopped)
 
 type claim struct {
 	run         Run

@@ -54,7 +54,7 @@ func (c *clocks) compare(jumped func(by time.Duration)) (wall time.Time, mono ti
 // clock, so there is nothing to correct: each look works it out anew.
 func (r *Runner) watch(ctx context.Context) (wall time.Time, mono time.Duration) {
 	return r.clocks.compare(func(by time.Duration) {
-		r.log.Warn("the clock jumped", "by", by.Round(time.Second).String())
+		r.log.Warn("the clock jumped; check the system time", "by", by.Round(time.Second).String())
 		if r.o.Jumped != nil {
 			r.o.Jumped(context.WithoutCancel(ctx), by)
 		}

@@ -84,7 +84,7 @@ func TestAsNeededWithoutAnAnswer(t *testing.T) {
 	r.see()
 	same(t, "silent", w.times(), "")
 	same(t, "the other", other.times(), "27T12:00")
-	contains(t, "complaint", r.trouble, "whether there is work for silent: a row that can't be read")
+	contains(t, "complaint", r.trouble, "check whether job silent is due: a row that can't be read")
 	r.want("silent", "a test")
 	r.see()
 	same(t, "silent, but wanted", w.times(), "27T12:00")
@@ -154,7 +154,7 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 	}))
 	r.restart(time.Minute)
 	r.see()
-	same(t, "of a crash", told()[0], "backup crashed true its process ended before it did")
+	same(t, "of a crash", told()[0], "backup crashed true the process exited before the job finished")
 }
 
 // A crash is told of though the store does not take it at once, and the job runs again
@@ -190,7 +190,7 @@ func TestCrashIsToldWhenTheStoreTakesIt(t *testing.T) {
 		refusals.Store(n)
 		for range n {
 			r.see()
-			contains(t, "complaint", r.trouble, "record the end of runs that a crash left: the disk does not answer")
+			contains(t, "complaint", r.trouble, "record job runs interrupted by a crash: the disk does not answer")
 		}
 		r.started(Request{Job: "backup", By: "op"})
 		r.see()

@@ -34,7 +34,7 @@ func (r *Runner) bury(ctx context.Context) error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.left = append(left, r.left...)
-		return fmt.Errorf("record the end of runs that a crash left: %w", err)
+		return fmt.Errorf("record job runs interrupted by a crash: %w", err)
 	}
 	for _, l := range left {
 		r.notifyEnded(new(crashed(l, wall)))

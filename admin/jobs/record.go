@@ -12,7 +12,7 @@ import (
 // How runs get into the store, and what is done when it does not take them.
 
 const (
-	crashedText = "its process ended before it did"
+	crashedText = "the process exited before the job finished"
 	finishWait  = 10 * time.Second
 )
 
@@ -28,7 +28,7 @@ func (r *Runner) begin(ctx context.Context, l *live) error {
 		// whose beginning we were not told of: the guard says that nothing runs.
 		left, err := tx.LastRun(l.job.Name, "")
 		if err == nil && left.Holder == r.holder {
-			left.FinishedAt, left.Outcome, left.Detail = row.StartedAt, store.OutcomeFailed, "its end was not recorded"
+			left.FinishedAt, left.Outcome, left.Detail = row.StartedAt, store.OutcomeFailed, "the result of this run was not recorded"
 			err = tx.FinishRun(left, l.job.keep())
 		}
 		if err != nil && !errors.Is(err, store.ErrNotFound) {

@@ -77,7 +77,7 @@ func (r *Runner) drop(l *live, err error) {
 	r.mu.Lock()
 	l.job.running, l.job.seen = nil, newestRun{}
 	if r.shared && errors.Is(err, store.ErrUnknownOutcome) { // a row that is left would count as a crash
-		l.run.FinishedAt, l.run.Outcome, l.run.Detail = l.run.StartedAt, store.OutcomeFailed, "it did not start: "+store.ErrUnknownOutcome.Error()
+		l.run.FinishedAt, l.run.Outcome, l.run.Detail = l.run.StartedAt, store.OutcomeFailed, "the job did not start: "+store.ErrUnknownOutcome.Error()
 		l.err = ErrStopped
 		r.owed = append(r.owed, l)
 	}
@@ -124,7 +124,7 @@ func (r *Runner) Start(ctx context.Context, q Request) (Run, error) {
 		return Run{}, err
 	}
 	if err := r.begin(ctx, l); errors.Is(err, store.ErrFull) && !r.shared {
-		r.log.Error("the beginning of a run could not be recorded; it runs all the same", "job", j.Name, "err", err)
+		r.log.Error("cannot record the start of a job; running it anyway", "job", j.Name, "err", err)
 	} else if err != nil {
 		r.drop(l, err)
 		return Run{}, fmt.Errorf("start %s: %w", j.Name, err)
@@ -161,7 +161,7 @@ func (r *Runner) execute(l *live) {
 	detail, err := r.do(l)
 	result, bad := marshalResult(l.task.Result)
 	if bad != nil {
-		r.log.Error("the result of a run cannot be kept", "job", l.job.Name, "err", bad)
+		r.log.Error("cannot encode the result of a job; the run is recorded without it", "job", l.job.Name, "err", bad)
 	}
 	code := ""
 	if err != nil && r.o.Code != nil {
@@ -181,7 +181,7 @@ func (r *Runner) execute(l *live) {
 	r.mu.Unlock()
 	// The row first: whoever is let in by the guard finds the store as it is.
 	if err := r.finish(l); err != nil {
-		r.log.Error("the end of a run could not be recorded; it is tried again", "job", l.job.Name, "outcome", end.Outcome, "err", err)
+		r.log.Error("cannot record the end of a job; will retry", "job", l.job.Name, "outcome", end.Outcome, "err", err)
 		r.mu.Lock()
 		r.owed = append(r.owed, l)
 		r.owed = r.owed[max(0, len(r.owed)-maxLives):]
@@ -236,7 +236,7 @@ func (r *Runner) do(l *live) (detail string, err error) {
 	if timeout <= 0 {
 		timeout = noTimeout
 	}
-	ctx, cancel := context.WithTimeoutCause(l.ctx, timeout, fmt.Errorf("it took longer than %s", timeout))
+	ctx, cancel := context.WithTimeoutCause(l.ctx, timeout, fmt.Errorf("timed out after %s", timeout))
 	defer cancel()
 	type outcome struct {
 		detail string
@@ -244,7 +244,7 @@ func (r *Runner) do(l *live) (detail string, err error) {
 	}
 	ended := make(chan outcome, 1)
 	go func() { // its own, so that even runtime.Goexit ends no more than the run
-		o := outcome{err: errors.New("it ended without an answer")}
+		o := outcome{err: errors.New("the job exited without a result")}
 		defer func() {
 			if p := recover(); p != nil {
 				o = outcome{err: fmt.Errorf("panic: %v", p)}
@@ -279,7 +279,7 @@ func failure(err error) string {
 	if text := err.Error(); text != "" {
 		return text
 	}
-	return "it failed without saying why"
+	return "unknown error"
 }
 
 // report logs the end of a run. What runs all the time says only what went wrong.
@@ -287,7 +287,7 @@ func (r *Runner) report(l *live, end Run, err error) {
 	facts := []any{"job", end.Job, "asked_by", end.AskedBy, "took", end.FinishedAt.Sub(end.StartedAt).String()}
 	switch {
 	case errors.Is(err, ErrStopped):
-		r.log.Info("job ended by the stop", append(facts, "err", err)...)
+		r.log.Info("job interrupted by shutdown", append(facts, "err", err)...)
 	case errors.Is(err, store.ErrNotLeader):
 		r.log.Warn("job interrupted by a change of leader", facts...)
 	case err != nil:

@@ -97,11 +97,11 @@ func New(o Options) (*Runner, error) {
 		j := &job{Job: spec}
 		switch {
 		case j.Name == "" || j.Do == nil:
-			return nil, fmt.Errorf("job %q: a job needs a name and something to do", j.Name)
+			return nil, fmt.Errorf("job %q: Name and Do are required", j.Name)
 		case r.job(j.Name) != nil:
-			return nil, fmt.Errorf("job %q: there are two of that name", j.Name)
+			return nil, fmt.Errorf("job %q: duplicate name", j.Name)
 		case j.Cron != "" && j.Every != 0 || j.Due != nil && (j.Cron != "" || j.Every != 0) || j.Every < 0:
-			return nil, fmt.Errorf("job %q: want a schedule, an interval or what tells when it is due", j.Name)
+			return nil, fmt.Errorf("job %q: set at most one of Cron, Every and Due; Every must not be negative", j.Name)
 		case j.Cron != "":
 			var err error
 			if j.cron, err = parseSchedule(j.Cron); err != nil {
@@ -193,7 +193,7 @@ func (r *Runner) look(ctx context.Context) {
 		go func() {
 			if !l.job.short() && !l.unstored {
 				if err := r.begin(r.base, l); err != nil && r.base.Err() == nil {
-					r.log.Error("the beginning of a run could not be recorded; it runs all the same", "job", l.job.Name, "err", err)
+					r.log.Error("cannot record the start of a job; running it anyway", "job", l.job.Name, "err", err)
 				}
 			}
 			r.execute(l)
@@ -242,7 +242,7 @@ func (r *Runner) isDue(j *job, wall time.Time, mono time.Duration, a asked) bool
 	return !at.IsZero() && !at.After(wall)
 }
 
-// complain logs what a look could not read, once.
+// complain logs a scheduler error, unless it repeats the previous one.
 func (r *Runner) complain(err error) {
 	text := ""
 	if err != nil {
@@ -251,7 +251,7 @@ func (r *Runner) complain(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if text != r.trouble && text != "" {
-		r.log.Error("the scheduler cannot read the store, or write to it; it tries again", "err", err)
+		r.log.Error("the scheduler cannot read or write the store; will retry", "err", err)
 	}
 	r.trouble = text
 }
@@ -300,7 +300,7 @@ func (r *Runner) readWork(rd store.Reader, wall time.Time) (found map[string]ask
 		}
 		work, err := j.Due(rd, wall)
 		if err != nil {
-			dueErr = fmt.Errorf("whether there is work for %s: %w", j.Name, err)
+			dueErr = fmt.Errorf("check whether job %s is due: %w", j.Name, err)
 		}
 		found[j.Name] = asked{wanted: found[j.Name].wanted, work: work && err == nil}
 	}

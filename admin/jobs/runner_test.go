@@ -164,7 +164,7 @@ func TestAPanicIsAFailedRun(t *testing.T) {
 	}{
 		{"text", func() { panic("no such thing") }, "panic: no such thing"},
 		{"an error of the runtime", func() { _ = []int{}[len(r.dir)] }, "panic: runtime error: index out of range"},
-		{"Goexit", runtime.Goexit, "it ended without an answer"},
+		{"Goexit", runtime.Goexit, "the job exited without a result"},
 	} {
 		how = tt.how
 		run := r.started(Request{Job: "job", By: "op"})
@@ -198,7 +198,7 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 	}))
 	run, err := r.Find(ctx, left)
 	ok(t, "find", err)
-	same(t, "shown", brief(&run), `op crashed "its process ended before it did"`)
+	same(t, "shown", brief(&run), `op crashed "the process exited before the job finished"`)
 	same(t, "last", brief(r.stateOf("backup").Last), brief(&run))
 	same(t, "running", brief(r.stateOf("backup").Running), "none")
 	next, err := r.Start(ctx, Request{Job: "backup", By: "op"})
@@ -442,7 +442,7 @@ func TestTimeoutsAndStops(t *testing.T) {
 	g := newGate()
 	r := newRig(t, Job{Name: "hasty", Timeout: time.Millisecond, Do: g.do}, Job{Name: "patient", Do: g.do})
 	run := r.started(Request{Job: "hasty", By: "op"})
-	same(t, "too long", brief(&run), `op failed "it took longer than 1ms"`)
+	same(t, "too long", brief(&run), `op failed "timed out after 1ms"`)
 	<-g.began
 	run, err := r.Start(ctx, Request{Job: "patient", By: "op"})
 	ok(t, "start", err)

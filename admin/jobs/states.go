@@ -19,7 +19,7 @@ func (r *Runner) Wait(ctx context.Context, id int64, each func(Run)) (Run, error
 		l := r.live(id)
 		if l == nil {
 			r.mu.Unlock()
-			return Run{}, fmt.Errorf("%w of this process: %d", ErrNoRun, id)
+			return Run{}, fmt.Errorf("%w in this process: %d", ErrNoRun, id)
 		}
 		run, done := l.show(), l.done
 		if l.changed == nil && !done {

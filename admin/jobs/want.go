@@ -42,7 +42,7 @@ func readWanted(r store.Reader, job string) (w wanted, err error) {
 		return w, nil
 	}
 	if err != nil {
-		return w, fmt.Errorf("read whether %s is wanted: %w", job, err)
+		return w, fmt.Errorf("read the pending request for job %s: %w", job, err)
 	}
 	if json.Unmarshal(value, &w) == nil && w.ID != "" {
 		return w, nil
@@ -50,7 +50,7 @@ func readWanted(r store.Reader, job string) (w wanted, err error) {
 	// Who writes it without this package (a restore) says only why.
 	w = wanted{ID: string(value)}
 	if json.Unmarshal(value, &w.Why) != nil || w.Why == "" {
-		w.Why = "a reason that can't be read"
+		w.Why = "unknown reason"
 	}
 	return w, nil
 }

@@ -31,7 +31,7 @@ type sample struct {
 	err    error
 }
 
-var errNone = errors.New("no relay serves yet")
+var errNone = errors.New("the relay is not serving yet")
 
 // status asks the relay, and waits for an answer for a bounded time.
 func (m *Metrics) status(a *attached) (admin.Status, error) {
@@ -66,7 +66,7 @@ func (m *Metrics) status(a *attached) (admin.Status, error) {
 	case <-s.done:
 		return s.status, s.err
 	case <-patience.C:
-		return admin.Status{}, errors.New("the relay did not answer in time")
+		return admin.Status{}, errors.New("timed out reading the relay's status")
 	}
 }
 
@@ -91,7 +91,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	if err != nil {
 		if !errors.Is(err, errNone) {
-			c.m.o.Log.Warn("a scrape got no status", "err", err)
+			c.m.o.Log.Warn("cannot read the relay's status; the scrape reports agentmbx_up 0", "err", err)
 		}
 		out.flag(descReady, false)
 		return

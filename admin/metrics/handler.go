@@ -54,7 +54,7 @@ func (m *Metrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if m.page.waiting.Add(1) > maxWaiting {
 			m.page.waiting.Add(-1)
 			h.Set("Retry-After", "1")
-			refuse(w, http.StatusServiceUnavailable, "BUSY", "too many scrapes at once; try again")
+			refuse(w, http.StatusServiceUnavailable, "BUSY", "too many concurrent scrapes; try again")
 			return
 		}
 		text, ok = m.render(r)
@@ -115,7 +115,7 @@ func Guarded(h http.Handler, token [sha256.Size]byte) http.Handler {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			w.Header().Set("Cache-Control", "no-store")
 			w.Header().Set("X-Content-Type-Options", "nosniff")
-			refuse(w, http.StatusUnauthorized, "REFUSED", "a scrape wants the token of the metrics, as a bearer token")
+			refuse(w, http.StatusUnauthorized, "REFUSED", "missing or wrong metrics token: send it as a bearer token")
 			return
 		}
 		h.ServeHTTP(w, r)

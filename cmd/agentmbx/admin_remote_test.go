@@ -109,12 +109,12 @@ func TestDeskElsewhere(t *testing.T) {
 		{"to read", []string{trust}, []string{"jobs", "--url", url, "--token-file", reading}, 0, "heartbeat"},
 		{"to read only", []string{trust}, []string{"jobs", "run", "sweep", "--url", url, "--token-file", reading}, 3, "read-only"},
 		{"to change", []string{trust}, []string{"jobs", "run", "sweep", "--url", url, "--token-file", full}, 0, "sweep: run"},
-		{"with another token", []string{trust}, []string{"jobs", "--url", url, "--token-file", other}, 3, "does not take this token"},
+		{"with another token", []string{trust}, []string{"jobs", "--url", url, "--token-file", other}, 3, "missing or wrong admin token"},
 		{"with a certificate that nobody trusts", nil, []string{"jobs", "--url", url, "--token-file", full}, 1, "not trusted"},
 		{"over plain HTTP", []string{trust}, []string{"jobs", "--url", strings.Replace(url, "https", "http", 1), "--token-file", full}, 1, "400"},
-		{"with the token in the URL", []string{trust}, []string{"jobs", "--url", url + "?token=" + secret, "--token-file", full}, 2, "is refused"},
+		{"with the token in the URL", []string{trust}, []string{"jobs", "--url", url + "?token=" + secret, "--token-file", full}, 2, "must not have a user name, query or fragment"},
 		{"with the token as user", []string{trust, "MBX_ADMIN_URL=https://" + secret + "@127.0.0.1:1", "MBX_ADMIN_TOKEN_FILE=" + full}, []string{"jobs"}, 2, "MBX_ADMIN_URL"},
-		{"over plain HTTP to another machine", nil, []string{"jobs", "--url", "http://relay.example", "--token-file", full}, 2, "plain http"},
+		{"over plain HTTP to another machine", nil, []string{"jobs", "--url", "http://relay.example", "--token-file", full}, 2, "token unencrypted"},
 		{"without a token", nil, []string{"jobs", "--url", url}, 2, "--token-file"},
 		{"with a token that others read", nil, []string{"jobs", "--url", url, "--token-file", world}, 3, "chmod 600 " + world},
 		{"with a token file that is not there", nil, []string{"jobs", "--url", url, "--token-file", world + "x"}, 4, "token file " + world + "x does not exist"},
@@ -140,7 +140,7 @@ func TestDeskElsewhere(t *testing.T) {
 		t.Errorf("the log holds a token or its hash:\n%s", p.stderr)
 	}
 	code, _, errw := command(t, []string{trust}, "relay", "admin", "jobs", "--url", url, "--token-file", full)
-	if code != 1 || !strings.Contains(errw, "no relay can be reached at "+url) {
+	if code != 1 || !strings.Contains(errw, "cannot reach the relay at "+url) {
 		t.Errorf("without a relay: got code %d, %q; want 1 and where none is", code, errw)
 	}
 }
@@ -291,7 +291,7 @@ func TestDeskThatMayNotOpen(t *testing.T) {
 		{"without a token", []string{"MBX_ADMIN_LISTEN=127.0.0.1:0"}, "agentmbx relay admin token"},
 		{"to other machines without TLS", []string{"MBX_ADMIN_LISTEN=0.0.0.0:0", hash}, "MBX_ADMIN_TLS_CERT"},
 		{"with one token for both", []string{"MBX_ADMIN_LISTEN=127.0.0.1:0", hash, other}, "are the same"},
-		{"with half a certificate", []string{"MBX_ADMIN_LISTEN=127.0.0.1:0", hash, "MBX_ADMIN_TLS_CERT=/c.pem"}, "belong together"},
+		{"with half a certificate", []string{"MBX_ADMIN_LISTEN=127.0.0.1:0", hash, "MBX_ADMIN_TLS_CERT=/c.pem"}, "set both MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or neither"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "store")

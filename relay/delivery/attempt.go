@@ -102,7 +102,7 @@ func (c *Courier) sendParts(ctx context.Context, over func() bool, ch Channel, m
 			return worse(fault, notSent("sending was interrupted before the last part")), nil
 		}
 		if c.stillSending(ctx, *sent) != nil {
-			return worse(fault, notSent("sending stopped because this replica lost the database or the leadership")), nil
+			return worse(fault, notSent("sending stopped because this replica lost the database connection or is no longer the leader")), nil
 		}
 		e := c.send(ctx, ch, m, i, text)
 		if fault = worse(fault, e); !took(e) {

@@ -133,7 +133,7 @@ func misfit(err error) error {
 		}
 		switch t.Kind() {
 		case reflect.Int:
-			what = "a whole number"
+			what = "an integer"
 		case reflect.Bool:
 			what = "true or false"
 		case reflect.Slice:

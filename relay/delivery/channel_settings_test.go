@@ -64,7 +64,7 @@ func TestChannelSettings(t *testing.T) {
 		{`{` + telegram + `,"chat_id":{"a":1}}`, "chat_id must be a numeric chat ID or a channel's @name"},
 		{`{"type":"ntfy","url":"https://ntfy.sh/"}`, "url must end with the topic, as in https://HOST/TOPIC"},
 		{`{"type":"ntfy","url":"https://ntfy.sh/t","priority":6}`, "priority must be 1 to 5"},
-		{`{"type":"ntfy","url":"https://ntfy.sh/t","priority":"high"}`, "priority requires a whole number"},
+		{`{"type":"ntfy","url":"https://ntfy.sh/t","priority":"high"}`, "priority requires an integer"},
 		{`{"type":"ntfy","url":"https://ntfy.sh/t","token":"` + marker + `\r\nX: y"}`, "token must be an ntfy access token, which starts with tk_"},
 		{`{"type":"ntfy","url":"https://ntfy.sh/t","user":"ann","password_file":"` + good + `"}`, ""},
 		{`{"type":"ntfy","url":"https://ntfy.sh/t","password":"` + marker + `"}`, "set both user and password, or neither"},
