@@ -81,7 +81,7 @@ func TestDeskElsewhere(t *testing.T) {
 	p := serve(t, dir, "MBX_ADMIN_LISTEN=127.0.0.1:0", "MBX_ADMIN_TOKEN_SHA256="+fullHash, "MBX_ADMIN_READONLY_TOKEN_SHA256="+readingHash,
 		"MBX_ADMIN_TLS_CERT="+cert, "MBX_ADMIN_TLS_KEY="+key)
 	m := saidDesk.FindStringSubmatch(p.says)
-	if m == nil || !strings.HasPrefix(m[1], "https://127.0.0.1:") || m[2] != "full and read-only token" || strings.Contains(p.says, fullHash) {
+	if m == nil || !strings.HasPrefix(m[1], "https://127.0.0.1:") || m[2] != "full and read-only tokens" || strings.Contains(p.says, fullHash) {
 		t.Fatalf("got %q; want where the desk is, and no hash", p.says)
 	}
 	awaitSweep(t, dir, time.Time{})
@@ -238,12 +238,12 @@ func TestDeskWithoutAnAddress(t *testing.T) {
 		code                   int
 		says                   string
 	}{
-		{"the relay's own", "127.0.0.1", taken, "127.0.0.1:" + taken, 2, "the relay itself"},
-		{"the relay's own, by name", "localhost", taken, "127.0.0.1:" + taken, 2, "the relay itself"},
-		{"the relay has all", "0.0.0.0", taken, "127.0.0.1:" + taken, 2, "the relay itself"},
-		{"the relay has all of both", "::", taken, "127.0.0.1:" + taken, 2, "the relay itself"},
-		{"the desk wants all", "127.0.0.1", taken, "0.0.0.0:" + taken, 2, "the relay itself"},
-		{"the desk wants all of both", "127.0.0.1", taken, "[::]:" + taken, 2, "the relay itself"},
+		{"the relay's own", "127.0.0.1", taken, "127.0.0.1:" + taken, 2, "the relay already uses that address"},
+		{"the relay's own, by name", "localhost", taken, "127.0.0.1:" + taken, 2, "the relay already uses that address"},
+		{"the relay has all", "0.0.0.0", taken, "127.0.0.1:" + taken, 2, "the relay already uses that address"},
+		{"the relay has all of both", "::", taken, "127.0.0.1:" + taken, 2, "the relay already uses that address"},
+		{"the desk wants all", "127.0.0.1", taken, "0.0.0.0:" + taken, 2, "the relay already uses that address"},
+		{"the desk wants all of both", "127.0.0.1", taken, "[::]:" + taken, 2, "the relay already uses that address"},
 		{"taken", "127.0.0.1", "0", "127.0.0.1:" + taken, 1, "stop the process that is using it"},
 		{"not ours", "127.0.0.1", "0", "192.0.2.1:0", 1, "this machine has no such address"},
 		{"not ours, and a port", "127.0.0.1", "0", "192.0.2.1:" + taken, 1, "this machine has no such address"},

@@ -155,7 +155,7 @@ func TestDemoKillsInFlight(t *testing.T) {
 	if err := d.cmd.Wait(); err != nil {
 		t.Fatalf("got %v; want exit 0\n%s%s", err, out, d.errw)
 	}
-	kills := regexp.MustCompile(`kill -9 of .*; on their way: (\d+)`).FindAllStringSubmatch(string(out), -1)
+	kills := regexp.MustCompile(`kill -9 of .*; in flight: (\d+)`).FindAllStringSubmatch(string(out), -1)
 	if len(kills) != 3 {
 		t.Errorf("got %d kills; want 3\n%s", len(kills), out)
 	}
@@ -180,7 +180,7 @@ func TestDemoWithoutAReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = d.cmd.Wait()
-	if code := d.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(d.errw.String(), "the story could not be printed") {
+	if code := d.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(d.errw.String(), "print the demo's output") {
 		t.Errorf("got %s, stderr %q; want code 1 and why", d.cmd.ProcessState, d.errw)
 	}
 	clitest.WantEmptyDir(t, d.tmp)

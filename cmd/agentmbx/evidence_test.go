@@ -181,7 +181,7 @@ func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 	run(0, app, "", "session", "delete", "gone", "--org", evidenceOrg.String(), "--yes")
 	// encoding/json writes the zero time, which is none of ours
 	events := strings.ReplaceAll(lines.String(), `,"occurred_at":"0001-01-01T00:00:00Z"`, "")
-	if got := run(0, app, events, "put"); got != "wrote 1003 events; 0 there already\n" {
+	if got := run(0, app, events, "put"); got != "wrote 1003 events; skipped 0 already stored\n" {
 		t.Errorf("got %s", got)
 	}
 	if got := run(1, map[string]string{"IBEX_APP_POSTGRES_DSN": relayDSN}, events, "put"); strings.Contains(got, "secret") {

@@ -46,7 +46,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "send|--subject|x", want: "a recipient is missing: see agentmbx send -h"},
 		{args: "send|owner|--body|x", want: `"subject" not set: see agentmbx send -h`},
 		{args: "send|owner|--subject|x|--body|y|--body-file|z", want: "[body body-file]"},
-		{args: "send|owner|--subject|x|--body|y|--kind|letter", want: `--kind is "letter": want one of message, request, reply, status, decision, alert, task`},
+		{args: "send|owner|--subject|x|--body|y|--kind|letter", want: `--kind is "letter": expected one of message, request, reply, status, decision, alert, task`},
 		{args: "send|owner|--subject|x|--body|y|--from|Not A Name", want: "not a mailbox name"},
 		{args: "send|owner|--subject|two\nlines|--body|y", want: "or has a control character: put the rest in the body"},
 		{args: "send|owner|--subject|" + strings.Repeat("x", 201) + "|--body|y", want: "--subject is over 200 characters"},
@@ -92,14 +92,14 @@ func TestHostUsage(t *testing.T) {
 		{args: "peers|remov|x", want: "did you mean remove?"},
 		{args: "peers|remove|beta", want: "beta: not paired", code: 4},
 
-		{args: "daemon|--lan-port|65536", want: `--lan-port is "65536": want 0 to 65535`},
+		{args: "daemon|--lan-port|65536", want: `--lan-port is "65536": expected 0 to 65535`},
 		{args: "daemon|--lan-bind|127.0.0.1:80", want: `--lan-bind is "127.0.0.1:80"`},
 		{args: "daemon|--once|--lan-port|1", want: "[once lan-port]"},
 		{args: "daemon|--no-lan|--lan-bind|::1", want: "[no-lan lan-bind]"},
 		{args: "daemon|--json", want: "--json is for --once"},
 
 		{args: "prune", want: `"older-than" not set: see agentmbx prune -h`},
-		{args: "prune|--older-than|soon", want: `--older-than is "soon": want a duration such as 90m, 12h or 14d`},
+		{args: "prune|--older-than|soon", want: `--older-than is "soon": expected a duration such as 90m, 12h or 14d`},
 		{args: "prune|--older-than|-1h", want: "--older-than"},
 
 		{args: "relay|set", want: "the URL of a relay is missing, and no sign-in names one: see agentmbx relay set -h"},
@@ -163,7 +163,7 @@ func TestHostUsage(t *testing.T) {
 func TestHostVariables(t *testing.T) {
 	home := filepath.Join(t.TempDir(), "home")
 	for name, tt := range map[string]struct{ value, want string }{
-		"MBX_LOG_FORMAT": {"xml", `MBX_LOG_FORMAT is "xml": want text or json`},
+		"MBX_LOG_FORMAT": {"xml", `MBX_LOG_FORMAT is "xml": expected text or json`},
 		"MBX_RELAY_URL":  {"relay.example", "MBX_RELAY_URL is not a relay URL: want https://HOST"},
 		"MBX_RELAY_ULR":  {"https://relay.example", `"MBX_RELAY_ULR" is not a known setting`},
 	} {

@@ -101,8 +101,8 @@ func TestImportServed(t *testing.T) {
 		t.Errorf("--dry-run: got %v; want no folder made", err)
 	}
 	did := runProgram(t, nil, args...)
-	did.want(t, 0, "epoch      "+want.Epoch+", as it was\nhosts      3, 1 of them revoked\nqueued     6 items, 4292 bytes\n")
-	did.want(t, 0, "within 10 minutes, or the epoch is new")
+	did.want(t, 0, "epoch      "+want.Epoch+", unchanged\nhosts      3, 1 of them revoked\nqueued     6 items, 4292 bytes\n")
+	did.want(t, 0, "start it within 10 minutes to keep the epoch")
 	runProgram(t, nil, args...).want(t, 3, "an import never overwrites one")
 
 	p := serve(t, dir)

@@ -82,7 +82,7 @@ func TestCheckOfSettings(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for variable, want := range map[string]string{
-		"PORT=banana":                     `PORT is "banana": want 0 to 65535`,
+		"PORT=banana":                     `PORT is "banana": expected 0 to 65535`,
 		"MBX_RELAY_PUSHES=1":              `"MBX_RELAY_PUSHES" is not a known setting`,
 		"MBX_RELAY_AUTHORITY=jwks":        "set MBX_RELAY_ISSUER",
 		"MBX_ADMIN_LISTEN=0.0.0.0:7375":   "MBX_ADMIN_LISTEN is 0.0.0.0:7375",

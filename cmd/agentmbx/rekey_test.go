@@ -79,7 +79,7 @@ func TestRekeyEndToEnd(t *testing.T) {
 	runProgram(t, nil, "relay", "serve", "--store-dir", dir, "--port", "0").want(t, 3, "its key is not")
 	runProgram(t, nil, rekey...).want(t, 2, "--confirm "+old)
 	runProgram(t, nil, append(rekey, "--confirm", "junk")...).want(t, 2, "not a fingerprint")
-	runProgram(t, nil, append(rekey, "--confirm", "0000-0000-0000-0000")...).want(t, 3, "the store's present key is "+old)
+	runProgram(t, nil, append(rekey, "--confirm", "0000-0000-0000-0000")...).want(t, 3, "the store's current fingerprint is "+old)
 	did := runProgram(t, nil, append(rekey, "--confirm", old)...)
 	did.want(t, 0, `"confirm_on_hosts": "agentmbx relay set URL --key `)
 	var facts storage.RekeyResult

@@ -135,7 +135,7 @@ func TestBadKeyOnPlatform(t *testing.T) {
 	}
 	platform := []string{"RAILWAY_ENVIRONMENT_NAME=production", "RAILWAY_SERVICE_NAME=relay", "RAILWAY_VOLUME_NAME=data",
 		"RAILWAY_VOLUME_MOUNT_PATH=" + dir, "MBX_LOG_FORMAT=text"}
-	for secret, why := range map[string]string{"no key at all": "not a key", other.Seed(): "another relay key"} {
+	for secret, why := range map[string]string{"no key at all": "key is invalid", other.Seed(): "another relay key"} {
 		held, stdout := start(t, dir, append(platform, "MBX_RELAY_KEY="+secret)...)
 		go held.drain(stdout)
 		base := regexp.MustCompile(`^http://\[::\]`).ReplaceAllString(held.awaitHold(), "http://127.0.0.1")
@@ -181,17 +181,17 @@ func TestBadRestoreOnPlatform(t *testing.T) {
 	}
 	mistyped := filepath.Join(elsewhere, "mistyped.db")
 	for _, tt := range []struct{ name, dir, file, why string }{
-		{"corrupt", dir, put("corrupt.db", strings.Repeat("junk", 4000)), "is not a good one"},
+		{"corrupt", dir, put("corrupt.db", strings.Repeat("junk", 4000)), "failed verification"},
 		{"encrypted", dir, put("sealed.db.age", "age-encryption.org/v1\n-> X25519 sealed to somebody\n"), "is encrypted"},
 		{"without a key", t.TempDir(), file, "the relay key is missing"},
-		{"mistyped", dir, mistyped, "is not there"},
+		{"mistyped", dir, mistyped, "does not exist"},
 	} {
 		held, stdout := start(t, tt.dir, onVolume(tt.dir, "0", "MBX_RELAY_RESTORE_FROM="+tt.file)...)
 		base := regexp.MustCompile(`^http://\[::\]`).ReplaceAllString(held.awaitHold(), "http://127.0.0.1")
 		if status, problems := readiness(t, base); status != 503 || len(problems) != 1 || !strings.Contains(problems[0], tt.why) || strings.Contains(problems[0], "/") {
 			t.Errorf("%s: got %d, %q; want 503, %q and no path", tt.name, status, problems, tt.why)
 		}
-		if strings.Contains(held.stderr.String(), "a relay key is made on the volume") {
+		if strings.Contains(held.stderr.String(), "the relay key is generated on the volume") {
 			t.Errorf("%s: got %s; want no word of a key that is not made", tt.name, held.stderr)
 		}
 		if tt.file != mistyped {

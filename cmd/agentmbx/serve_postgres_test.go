@@ -152,7 +152,7 @@ func TestPostgresCommandsWithoutASocket(t *testing.T) {
 		t.Errorf("jobs: got %+v; want the next runs", r)
 	}
 	d.run(away, "relay", "config", "reload").want(t, 4, "a reload applies to one replica")
-	d.run(away, "relay", "admin", "jobs", "run", "sweep").want(t, 3, "on the machine of one")
+	d.run(away, "relay", "admin", "jobs", "run", "sweep").want(t, 3, "on a replica's machine")
 	d.run(away, "relay", "rotate-epoch", "--reason", "a snapshot").want(t, 0, "epoch ")
 	d.run(away, "relay", "log").want(t, 0, "a snapshot")
 	if pg, _, err := to.pull(p.url, 0, ""); err != nil || pg.Epoch == p.epoch || len(pg.Items) != 1 {

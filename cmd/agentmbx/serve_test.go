@@ -325,7 +325,7 @@ func TestLockFileRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, _, errw := command(t, nil, "relay", "serve", "--port", "0", "--store-dir", dir)
-	if code != 3 || !strings.Contains(errw, "still runs") {
+	if code != 3 || !strings.Contains(errw, "is still running") {
 		t.Errorf("got code %d, %q; want 3", code, errw)
 	}
 	if code, _, errw := command(t, nil, "relay", "status", "--store-dir", dir); code != 0 {

@@ -50,7 +50,7 @@ func TestChannelSettings(t *testing.T) {
 		{`{"type":"slack","url":"http://hooks.example.org/` + marker + `"}`, "url requires https:// (http:// on loopback only)"},
 		{`{"type":"slack","url":"http://10.0.0.7/","insecure":true}`, `unknown key "insecure"`},
 		{`{` + hook + `,"url_file":"` + good + `"}`, "set url or url_file, not both"},
-		{`{"type":"webhook","url_file":"https://hooks.example.org/` + marker + `"}`, "url_file requires a readable one-line file: want a local path, not a URL"},
+		{`{"type":"webhook","url_file":"https://hooks.example.org/` + marker + `"}`, "url_file requires a readable one-line file: expected a local path, not a URL"},
 		{`{"type":"webhook","url_file":"/` + marker + `"}`, "url_file requires a readable one-line file: no such file or directory"},
 		{`{"type":"webhook","url_file":"` + dir + `"}`, "url_file requires a readable one-line file: not a regular file"},
 		{`{"type":"webhook","url_file":"` + long + `"}`, "url_file requires a readable one-line file: the file has several lines or exceeds 4 KiB"},

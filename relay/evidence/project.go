@@ -203,7 +203,7 @@ func (p *projection) fences(ctx context.Context, places []int) map[int]Fencing {
 			known[of] = a
 		}
 		if a.err != nil {
-			err := fmt.Errorf("check a fence: %w", a.err)
+			err := fmt.Errorf("check the session: %w", a.err)
 			if p.database == nil {
 				p.database = err
 			}
@@ -231,7 +231,7 @@ func (p *projection) bury(ctx context.Context) (outcomes []Outcome) {
 		for _, i := range places {
 			why := error(&FenceError{p.dead[i]})
 			if slices.Contains(p.written, i) {
-				why = fmt.Errorf("%w: the session was deleted during projection, and the sink hides the event", why)
+				why = fmt.Errorf("%w after projection began, so the sink hides the event", why)
 			}
 			p.poison(i, why)
 		}
@@ -242,10 +242,19 @@ func (p *projection) bury(ctx context.Context) (outcomes []Outcome) {
 	return outcomes
 }
 
-// FenceError says that what an event is about is not there any more.
+// FenceError reports that an event's session is not alive at the event's version.
 type FenceError struct{ Found Fencing }
 
-func (e *FenceError) Error() string { return "its fence is " + string(e.Found) }
+func (e *FenceError) Error() string {
+	cause := "its session was not found"
+	switch e.Found {
+	case Tombstoned:
+		cause = "its session was deleted"
+	case StaleVersion:
+		cause = "its session has a different version"
+	}
+	return fmt.Sprintf("%s (fence %s)", cause, e.Found)
+}
 
 func sinkFailure(err error) error { return fmt.Errorf("the sink failed: %w", err) }
 
@@ -271,7 +280,7 @@ func (p *projection) poison(i int, why error) {
 func (p *projection) retry(i int, why error) {
 	o := &p.outcomes[i]
 	if o.Attempts >= p.o.MaxAttempts {
-		p.poison(i, fmt.Errorf("%d attempts failed, the last: %w", o.Attempts, why))
+		p.poison(i, fmt.Errorf("%d attempts failed; last error: %w", o.Attempts, why))
 		return
 	}
 	p.again(i, Failed, why)

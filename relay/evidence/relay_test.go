@@ -33,14 +33,14 @@ func TestFences(t *testing.T) {
 		buried int64 // in which version and earlier ones; 0: not at all
 	}{
 		{"alive", evidence.Alive, first, evidence.Delivered, "", 1, 0},
-		{"tombstoned", evidence.Tombstoned, first, evidence.Poison, "its fence is tombstoned", 0, math.MaxInt64},
-		{"another version", evidence.StaleVersion, first, evidence.Poison, "its fence is stale_version", 0, 0},
-		{"not found", evidence.NotFound, first, evidence.Poison, "its fence is not_found", 0, 0},
-		{"database error", "", first, evidence.Failed, "check a fence: it is down", 0, 0},
-		{"tombstoned on its way", evidence.Tombstoned, again, evidence.Poison, "its fence is tombstoned: the session was deleted during projection, and the sink hides the event", 1, math.MaxInt64},
+		{"tombstoned", evidence.Tombstoned, first, evidence.Poison, "its session was deleted (fence tombstoned)", 0, math.MaxInt64},
+		{"another version", evidence.StaleVersion, first, evidence.Poison, "its session has a different version (fence stale_version)", 0, 0},
+		{"not found", evidence.NotFound, first, evidence.Poison, "its session was not found (fence not_found)", 0, 0},
+		{"database error", "", first, evidence.Failed, "check the session: it is down", 0, 0},
+		{"tombstoned on its way", evidence.Tombstoned, again, evidence.Poison, "its session was deleted (fence tombstoned) after projection began, so the sink hides the event", 1, math.MaxInt64},
 		{"another version on its way", evidence.StaleVersion, again, evidence.Delivered, "", 1, 0},
-		{"gone on its way", evidence.NotFound, again, evidence.Poison, "its fence is not_found: the session was deleted during projection, and the sink hides the event", 1, 1},
-		{"database error on its way", "", again, evidence.Failed, "check a fence: it is down", 1, 0},
+		{"gone on its way", evidence.NotFound, again, evidence.Poison, "its session was not found (fence not_found) after projection began, so the sink hides the event", 1, 1},
+		{"database error on its way", "", again, evidence.Failed, "check the session: it is down", 1, 0},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestFencedSink(t *testing.T) {
 	if want := (evidence.Batch{Claimed: 5, Delivered: 2, Poisoned: 3}); err != nil || b != want {
 		t.Errorf("got %+v, %v; want %+v", b, err, want)
 	}
-	if got := l.row(2); got.State != evidence.Poison || got.Reason != "its fence is tombstoned" {
+	if got := l.row(2); got.State != evidence.Poison || got.Reason != "its session was deleted (fence tombstoned)" {
 		t.Errorf("got %s, %q; want poison for its fence", got.State, got.Reason)
 	}
 }
@@ -167,7 +167,7 @@ func TestAttempts(t *testing.T) {
 				t.Errorf("got %d attempts; want %d", row.Attempts, try)
 			}
 			if try == 3 {
-				if want := "3 attempts failed, the last: the sink failed: it is down"; row.State != evidence.Poison || row.Reason != want {
+				if want := "3 attempts failed; last error: the sink failed: it is down"; row.State != evidence.Poison || row.Reason != want {
 					t.Errorf("got %s, %q; want poison, %q", row.State, row.Reason, want)
 				}
 				break
@@ -240,7 +240,7 @@ func TestSlowBury(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 		}
-		if row := l.row(1); row.State != evidence.Poison || row.Attempts != 3 || row.Reason != "its fence is tombstoned" {
+		if row := l.row(1); row.State != evidence.Poison || row.Attempts != 3 || row.Reason != "its session was deleted (fence tombstoned)" {
 			t.Errorf("got %s after %d attempts, %q; want it hidden by the third", row.State, row.Attempts, row.Reason)
 		}
 	})

@@ -59,7 +59,7 @@ func Int(s string) (int64, error) {
 	if n, ok := sum(s, 1, func(unit string) int64 { return map[string]int64{"": 1}[unit] }); ok {
 		return n, nil
 	}
-	return 0, errors.New("want a whole number such as 1500")
+	return 0, errors.New("expected a whole number such as 1500")
 }
 
 // Bytes parses a size. MB and M are 1,000,000 bytes; MiB and Mi are 1,048,576.
@@ -76,7 +76,7 @@ func Bytes(s string, bare int64) (int64, error) {
 		return int64(n)
 	})
 	if !ok {
-		return 0, errors.New("want a size such as 50MB or 1.5GiB")
+		return 0, errors.New("expected a size such as 50MB or 1.5GiB")
 	}
 	return n, nil
 }
@@ -96,7 +96,7 @@ func Duration(s string, bare time.Duration) (time.Duration, error) {
 		return int64(timeUnit(strings.ToLower(unit)))
 	})
 	if !ok && Trim(s) != "0" {
-		return 0, errors.New("want a duration such as 90m, 12h or 14d")
+		return 0, errors.New("expected a duration such as 90m, 12h or 14d")
 	}
 	return time.Duration(n), nil
 }

@@ -14,14 +14,14 @@ var pathMistakes = []struct {
 	pattern *regexp.Regexp
 	err     string
 }{
-	{regexp.MustCompile(`^$`), "want a path"},
-	{regexp.MustCompile(`AGE-SECRET-KEY-|PRIVATE KEY-`), "want the path of a file, not the key itself"},
-	{regexp.MustCompile(`^[A-Za-z]:\\|^\\\\|^[\w.-]+@[\w.-]+:|^[\w.-]+:/[^/]`), "want a local path, not a Windows or remote one"},
-	{regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]*://`), "want a local path, not a URL"},
-	{regexp.MustCompile(`^[~$]|^%\w+%|\$[{(]`), "want the full path: only ~/ and $HOME/ are expanded"},
-	{regexp.MustCompile(`^["'“‘]|["”]$`), "want a path without an unmatched quote"},
-	{regexp.MustCompile(`\s#(\s|$|[^\d./][^./]*$)`), "want a path without a comment after it"},
-	{regexp.MustCompile(`\p{Cc}`), "want a path without control characters"},
+	{regexp.MustCompile(`^$`), "expected a path"},
+	{regexp.MustCompile(`AGE-SECRET-KEY-|PRIVATE KEY-`), "expected the path of a file, not the key itself"},
+	{regexp.MustCompile(`^[A-Za-z]:\\|^\\\\|^[\w.-]+@[\w.-]+:|^[\w.-]+:/[^/]`), "expected a local path, not a Windows or remote one"},
+	{regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]*://`), "expected a local path, not a URL"},
+	{regexp.MustCompile(`^[~$]|^%\w+%|\$[{(]`), "expected the full path: only ~/ and $HOME/ are expanded"},
+	{regexp.MustCompile(`^["'“‘]|["”]$`), "expected a path without an unmatched quote"},
+	{regexp.MustCompile(`\s#(\s|$|[^\d./][^./]*$)`), "expected a path without a comment after it"},
+	{regexp.MustCompile(`\p{Cc}`), "expected a path without control characters"},
 }
 
 // Path applies [Trim] to a path and expands a leading ~ or $HOME. If s literally
@@ -38,7 +38,7 @@ func Path(s string) (string, error) {
 		}
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return "", errors.New("want the full path: HOME is not set")
+			return "", errors.New("expected the full path: HOME is not set")
 		}
 		clean = filepath.Clean(home) + "/" + rest
 	}

@@ -53,7 +53,7 @@ func Bool(s string) (bool, error) {
 	case "0", "f", "false", "n", "no", "off", "disable", "disabled", "none":
 		return false, nil
 	}
-	return false, errors.New("want true or false")
+	return false, errors.New("expected true or false")
 }
 
 // Choice returns the choice that s names. It ignores case and treats "_" as "-".
@@ -61,7 +61,7 @@ func Choice(s string, choices ...string) (string, error) {
 	s = strings.ReplaceAll(Trim(s), "_", "-")
 	i := slices.IndexFunc(choices, func(c string) bool { return strings.EqualFold(s, strings.ReplaceAll(c, "_", "-")) })
 	if i < 0 {
-		return "", errors.New("want one of " + strings.Join(choices, ", "))
+		return "", errors.New("expected one of " + strings.Join(choices, ", "))
 	}
 	return choices[i], nil
 }

@@ -9,10 +9,10 @@ import (
 
 // ErrDateOrder is returned for a date such as 01/02/2026. Dates such as 25/12/2026
 // return it too, so that a script does not work on some days and fail on others.
-var ErrDateOrder = errors.New("the order of day and month is ambiguous: want YYYY-MM-DD")
+var ErrDateOrder = errors.New("the order of day and month is ambiguous: use YYYY-MM-DD")
 
 var (
-	errTime  = errors.New("want a time such as 2026-12-01 or 2026-12-01T09:30:00Z")
+	errTime  = errors.New("expected a time such as 2026-12-01 or 2026-12-01T09:30:00Z")
 	yearLast = regexp.MustCompile(`^\d\d?[-/.]\d\d?[-/.]\d\d`)
 
 	dateLayouts  = []string{"2006-1-2", "2006/1/2", "2 Jan 2006", "2 January 2006", "Jan 2 2006", "January 2 2006"}

@@ -107,7 +107,7 @@ func (r *run) refusedCall(what string, s *relayclient.StatusError) bool {
 	r.refused.call(code)
 	switch {
 	case s.Status == http.StatusTooManyRequests:
-		r.refused.limit("a rate, by " + code)
+		r.refused.limit("rate limit (" + code + ")")
 		return true
 	case s.Code == "BUSY":
 		r.refused.limit("body_bytes_in_flight")
@@ -201,7 +201,7 @@ func (f *refusals) item(why string) bool {
 	case limit != "":
 		count(&f.limits, limit)
 	case quota:
-		count(&f.limits, "a quota, by "+which)
+		count(&f.limits, "quota ("+which+")")
 	default:
 		return false
 	}

@@ -122,7 +122,7 @@ func TestRefusedItem(t *testing.T) {
 		}
 	}
 	var f refusals
-	if !f.item("quota:of its own") || f.limits["a quota, by of its own"] != 1 {
+	if !f.item("quota:of its own") || f.limits["quota (of its own)"] != 1 {
 		t.Errorf("got %v; want a quota of its own", f.limits)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // Errors about the file, each with what to do.
 var (
-	ErrForeign = errors.New("is another program's database: name another file")
+	ErrForeign = errors.New("is another program's database: choose another path")
 	ErrNewer   = errors.New("was written by a newer agentmbx: use that version")
 	ErrDamaged = errors.New("is damaged: move it away with its -wal and -shm files, and restore a copy")
 )

@@ -128,7 +128,7 @@ type ClickHouseError struct {
 
 const (
 	adviceColumns  = "a table or a view that depends on it lacks a column; restore the column"
-	adviceSettings = "the settings that this user may change are different now; the next attempt checks them again"
+	adviceSettings = "the user's permission to change settings has changed; the next attempt checks them again"
 )
 
 // misconfigurations explains the errors about the schema and about settings.

@@ -18,7 +18,7 @@ import (
 
 const (
 	wantHost = "an IP address or a host name, without a port"
-	wantURL  = "an http or https URL without user, query and fragment"
+	wantURL  = "an http or https URL without a user, query or fragment"
 )
 
 // hostName requires a letter: digits and dots alone are a mistyped IP address.
@@ -31,7 +31,7 @@ func ParseHost(s string) (string, error) {
 		s = s[1 : len(s)-1]
 	}
 	if _, err := netip.ParseAddr(s); err != nil && (len(s) > 254 || !hostName.MatchString(s)) {
-		return "", errors.New("want " + wantHost)
+		return "", errors.New("expected " + wantHost)
 	}
 	return s, nil
 }
@@ -47,16 +47,16 @@ func ParseURL(s string) (string, error) {
 	s = input.Trim(s)
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(s, "?#") {
-		return "", errors.New("want " + wantURL)
+		return "", errors.New("expected " + wantURL)
 	}
 	return strings.TrimRight(s, "/"), nil
 }
 
 // trustedURL is a URL whose responses cannot be altered in transit.
 func trustedURL(to *string, query bool) value {
-	want := "an https URL without user, query and fragment, or http on loopback"
+	want := "an https URL without a user, query or fragment, or http on loopback"
 	if query {
-		want = "an https URL without user and fragment, or http on loopback"
+		want = "an https URL without a user or fragment, or http on loopback"
 	}
 	return checked(to, want, func(s string) error {
 		u, err := url.Parse(s)

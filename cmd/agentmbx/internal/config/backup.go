@@ -31,7 +31,7 @@ func backupFolder(to *string) value {
 	parsePath := f.parse
 	f.parse = func(s string) (string, error) {
 		if offsite.IsURL(input.Trim(s)) {
-			return "", errors.New("want a local path, not a URL: a bucket goes in MBX_BACKUP_URL")
+			return "", errors.New("expected a local path, not a URL: a bucket goes in MBX_BACKUP_URL")
 		}
 		return parsePath(s)
 	}

@@ -34,14 +34,14 @@ func databaseURL(to *string) value {
 		}
 		parts := urlParts.FindStringSubmatch(s)
 		if parts == nil || strings.ContainsAny(s, " \t\r\n") {
-			return "", errors.New("want " + want + ", with special characters in the password percent-encoded")
+			return "", errors.New("expected " + want + ", with special characters in the password percent-encoded")
 		}
 		query, _ := url.ParseQuery(parts[3]) // the driver reports its errors
 		if host, _, _ := strings.Cut(parts[1], ":"); host == "" && query.Get("host") == "" {
-			return "", errors.New("it names no host: want " + want)
+			return "", errors.New("it names no host: expected " + want)
 		}
 		if parts[2] == "" && query.Get("dbname") == "" {
-			return "", errors.New("it names no database: want " + want)
+			return "", errors.New("it names no database: expected " + want)
 		}
 		return s, postgres.CheckURL(s)
 	})

@@ -47,7 +47,7 @@ func (s *EvidenceSettings) Missing() (err error) {
 		{"IBEX_RELAY_SINK", s.Sink, InSQLite, "IBEX_RELAY_SQLITE_PATH", s.SQLitePath},
 	} {
 		if n.chosen == n.when && n.value == "" {
-			err = errors.Join(err, fmt.Errorf("%s is missing: %s is %s", n.name, n.choice, n.when))
+			err = errors.Join(err, fmt.Errorf("%s is missing: set it, because %s is %s", n.name, n.choice, n.when))
 		}
 	}
 	return err

@@ -84,20 +84,20 @@ func TestOrdinaryFiles(t *testing.T) {
 
 func TestFileErrorsNameTheLine(t *testing.T) {
 	for file, want := range map[string]string{
-		"backup:\n\tkeep: 3\n":                                          ":2: not YAML: indent with spaces",
-		"backup:\n  schedule: */30 * * * *\nport: 1":                    ":2: not YAML: put the value in quotes",
-		"backup.schedule: @daily\nport: 1":                              ":1: not YAML: put the value in quotes",
-		"port: 1\nbackup:\n  keep: 3\n dir: x\n":                        ":4: not YAML",
-		"port: 1\n# caf\xe9\nbind: x":                                   ":2: not YAML: save the file as UTF-8",
+		"backup:\n\tkeep: 3\n":                                          ":2: invalid YAML: indent with spaces",
+		"backup:\n  schedule: */30 * * * *\nport: 1":                    ":2: invalid YAML: put the value in quotes",
+		"backup.schedule: @daily\nport: 1":                              ":1: invalid YAML: put the value in quotes",
+		"port: 1\nbackup:\n  keep: 3\n dir: x\n":                        ":4: invalid YAML",
+		"port: 1\n# caf\xe9\nbind: x":                                   ":2: invalid YAML: save the file as UTF-8",
 		"backup.age_recipient:":                                         ":1: backup.age_recipient is empty",
-		"backup.dir: off":                                               `:1 is "off": want a path`,
+		"backup.dir: off":                                               `:1 is "off": expected a path`,
 		"evidence_keep: none":                                           ":1 is invalid",
 		"admin.tls_key: -----BEGIN PRIVATE KEY----- x":                  ":1 is refused (not shown",
 		"alerts: {channels: {a: {url:hunter2}}}":                        ":1: alerts: a key in { } has no value",
 		"backup:\nkeep: 3":                                              `:2: unknown key "keep": did you mean backup.keep?`,
 		"backup.keep: 3\nbackup:\n  keep: 4":                            ":3: backup.keep is set twice, also on line 1",
 		"backup:\n  dir: ~":                                             ":2: backup.dir: ~ means no value",
-		"\nlimits.retention_days: 36h":                                  ":2 is invalid: want 1 to 3650 whole days",
+		"\nlimits.retention_days: 36h":                                  ":2 is invalid: expected 1 to 3650 whole days",
 		"\nlimits.polls: 10.000":                                        `:2 is "10.000"`,
 		"alerts:\n  channels:\n    a: " + hook + "\n    b: {type: fax}": ":4: channel b:",
 	} {

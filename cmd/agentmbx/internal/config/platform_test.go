@@ -64,7 +64,7 @@ func TestSettingsInitRefused(t *testing.T) {
 		{name: "MBX_RELAY_INIT is", env: map[string]string{"MBX_RELAY_INIT": "maybe"}},
 		{name: "MBX_RELAY_INIT is", env: map[string]string{"MBX_RELAY_INIT": "2"}},
 		{name: "--init is", args: []string{"--init=new"}},
-		{name: "is invalid: want true or false", file: "init: yes please"},
+		{name: "is invalid: expected true or false", file: "init: yes please"},
 		{name: "init in ", file: "init: 2"},
 	} {
 		_, _, err := tt.read(t)

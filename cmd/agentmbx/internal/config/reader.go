@@ -70,7 +70,7 @@ func joinFaults(faults []Fault) error {
 // Bind adds --config and the named settings' flags to a command.
 func Bind(cmd *cobra.Command, names ...string) *Reader {
 	flags := cmd.Flags()
-	flags.String("config", "", "settings `file`, instead of "+settingsFile+" in the store dir")
+	flags.String("config", "", "settings `file`, instead of "+settingsFile+" in the store's folder")
 	for _, st := range declared() {
 		if slices.Contains(names, st.flag) {
 			flags.String(st.flag, st.def, st.doc)
@@ -112,10 +112,10 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	faults = append(faults, r.readFile(s.StoreDir)...)
 	faults = append(faults, r.fill(table)...)
 	if s.StoreDir == "" {
-		faults = append(faults, Fault{error: errors.New("no folder for the store: set --store-dir or MBX_RELAY_DIR")})
+		faults = append(faults, Fault{error: errors.New("the store's folder is not set: set --store-dir or MBX_RELAY_DIR")})
 	}
 	if s.Evidence.On && s.Evidence.Sink == ToClickHouse && s.Evidence.ClickHouse == "" {
-		faults = append(faults, Fault{error: fmt.Errorf("MBX_EVIDENCE_CLICKHOUSE_DSN is missing: %s is clickhouse", r.sources["evidence_sink"])})
+		faults = append(faults, Fault{error: fmt.Errorf("MBX_EVIDENCE_CLICKHOUSE_DSN is missing: set it, because %s is clickhouse", r.sources["evidence_sink"])})
 	}
 	if s.DatabaseDirectURL != "" && r.sources[EnvDatabaseURL].kind == "default" {
 		faults = append(faults, Fault{error: errors.New("MBX_RELAY_DATABASE_DIRECT_URL requires " + EnvDatabaseURL + ": set both, or only the latter")})

@@ -56,7 +56,7 @@ func (f field[T]) set(text string) error {
 	}
 	v, err := f.parse(text)
 	if errors.Is(err, errValue) {
-		return errors.New("want " + f.form.want)
+		return errors.New("expected " + f.form.want)
 	}
 	if err == nil {
 		*f.to = v
@@ -98,7 +98,7 @@ func checked(to *string, want string, check func(string) error) value {
 }
 
 func word(to *string) value {
-	return checked(to, "a word of 64 characters at most", func(s string) error {
+	return checked(to, "a word of at most 64 characters", func(s string) error {
 		return require(len(s) <= 64 && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }))
 	})
 }
@@ -141,7 +141,7 @@ func optionalPath(to *string) field[string] {
 	return field[string]{to, form{want: "a path", path: true}, func(s string) (string, error) {
 		if word, err := input.Choice(s, "off", "none", "null", "false", "disabled"); err == nil {
 			if _, err := os.Lstat(s); err != nil {
-				return "", fmt.Errorf("want a path: unset it, or write ./%s", word)
+				return "", fmt.Errorf("expected a path: unset it, or write ./%s if that is the name", word)
 			}
 		}
 		return ParsePath(s)
@@ -212,7 +212,7 @@ func schedule(to *string) value {
 			s = "@" + s // daily
 		}
 		if err := jobs.CheckSchedule(s); err != nil {
-			return "", fmt.Errorf("want %s: %w", want, errors.Unwrap(err)) // without the quoted input
+			return "", fmt.Errorf("expected %s: %w", want, errors.Unwrap(err)) // without the quoted input
 		}
 		return strings.Join(strings.Fields(s), " "), nil
 	})

@@ -10,13 +10,13 @@ type variable struct {
 
 // otherVariables lists them; docs/settings.md is made from it, too.
 var otherVariables = []variable{
-	{EnvAdminURL, "relay admin", "admin API of a remote relay, as --url"},
-	{EnvAdminTokenFile, "relay admin", "file with the token for it, as --token-file"},
-	{"MBX_HOME", "host", "folder of the host, as --home (default ~/.agentmbx)"},
-	{"MBX_RELAY_URL", "host", "the relay to use, instead of the one of agentmbx relay set"},
-	{EnvTokenCommand, "host", "command that prints a token of an account, instead of agentmbx login"},
-	{EnvTokenFile, "host", "file with such a token, read again for each"},
-	{"NO_COLOR", "screens", "any text: no colour"},
+	{EnvAdminURL, "relay admin", "URL of a remote relay's admin API; same as --url"},
+	{EnvAdminTokenFile, "relay admin", "file with the admin token; same as --token-file"},
+	{"MBX_HOME", "host", "the host's folder; same as --home (default ~/.agentmbx)"},
+	{"MBX_RELAY_URL", "host", "relay URL; overrides the one saved by agentmbx relay set"},
+	{EnvTokenCommand, "host", "command that prints an account token; replaces agentmbx login"},
+	{EnvTokenFile, "host", "file with an account token, read each time one is needed"},
+	{"NO_COLOR", "TUI", "any non-empty value turns colour off"},
 }
 
 // Where a relay elsewhere is reached, unless flags say otherwise.

@@ -37,7 +37,7 @@ func parseFile(path string, b []byte) *parsedFile {
 	case err != nil:
 		f.syntaxError(b, err)
 	case len(docs) > 1:
-		f.errorf(docs[1], "want one YAML document, not more")
+		f.errorf(docs[1], "the file has more than one YAML document: merge them")
 	case len(docs) == 1:
 		f.section(docs[0], "")
 	}
@@ -92,7 +92,7 @@ func (f *parsedFile) syntaxError(b []byte, err error) {
 	case needsQuotes.Match(line) || strings.HasPrefix(problem, "unknown anchor"): // that text quotes the file
 		problem = "put the value in quotes"
 	}
-	f.errorf(&yaml.Node{Line: i + 1}, "not YAML: %s", problem)
+	f.errorf(&yaml.Node{Line: i + 1}, "invalid YAML: %s", problem)
 }
 
 // section reads a mapping whose keys start with prefix.
@@ -100,7 +100,7 @@ func (f *parsedFile) section(n *yaml.Node, prefix string) {
 	if n.Kind != yaml.MappingNode {
 		if !isNull(n) {
 			example, _ := lookup(func(st Setting) bool { return strings.HasPrefix(st.Key, prefix) })
-			f.errorf(n, "want settings as key: value, such as %q", example.Key+": "+cmp.Or(example.def, "VALUE"))
+			f.errorf(n, "expected settings as key: value, such as %q", example.Key+": "+cmp.Or(example.def, "VALUE"))
 		}
 		return
 	}
@@ -177,7 +177,7 @@ func nodeText(n *yaml.Node, form form) (string, error) {
 	case form.list && n.Kind == yaml.SequenceNode && n.Decode(&list) == nil:
 		return strings.Join(list, ","), nil
 	case n.Kind != yaml.ScalarNode:
-		return "", errors.New("want " + form.want)
+		return "", errors.New("expected " + form.want)
 	case !strings.HasPrefix(n.ShortTag(), "!!"):
 		return "", errors.New("YAML tags are not supported")
 	case !form.path && n.ShortTag() == "!!int" && strings.ContainsAny(n.Value, "xXoObB") && n.Decode(&number) == nil:
@@ -192,11 +192,11 @@ func toJSON(n *yaml.Node) (string, error) {
 	}
 	var v any
 	if n.Decode(&v) != nil { // its text may quote the file
-		return "", errors.New("want each key once")
+		return "", errors.New("a key appears more than once: remove the duplicate")
 	}
 	b, err := json.Marshal(v)
 	if err != nil {
-		return "", errors.New("want text as keys: put numbers in quotes")
+		return "", errors.New("keys must be text: put numbers in quotes")
 	}
 	return string(b), nil
 }

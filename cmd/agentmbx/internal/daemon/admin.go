@@ -46,7 +46,7 @@ func adminListener(s config.Settings, log *slog.Logger) (*api.Door, error) {
 		return nil, cmdutil.Usage(fmt.Errorf("MBX_ADMIN_LISTEN is %s: %w", a.Listen, err))
 	}
 	if clashes(s) {
-		return nil, cmdutil.Usage(fmt.Errorf("MBX_ADMIN_LISTEN is %s: the relay itself listens there (--bind %s, --port %d): choose another port for one of the two", a.Listen, s.Bind, s.Port))
+		return nil, cmdutil.Usage(fmt.Errorf("MBX_ADMIN_LISTEN is %s: the relay already uses that address for mail (--bind %s, --port %d): change one of the ports", a.Listen, s.Bind, s.Port))
 	}
 	return door, nil
 }
@@ -134,7 +134,7 @@ func (d *adminServer) place() string {
 		tokens = "read-only token only"
 	case d.door.ReadOnlyToken:
 	default:
-		tokens = "full and read-only token"
+		tokens = "full and read-only tokens"
 	}
 	return fmt.Sprintf("%s://%s (%s)", scheme, d.l.Addr(), tokens)
 }

@@ -75,7 +75,7 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 func checkBackupDir(s config.Settings) error {
 	_, err := safefile.Within(5*time.Second, func() (any, error) {
 		if target, err := os.Readlink(s.BackupDir); err == nil {
-			return nil, fmt.Errorf("%s is a symbolic link: name its target, %s", s.BackupDir, target)
+			return nil, fmt.Errorf("%s is a symbolic link: use its target, %s", s.BackupDir, target)
 		}
 		if err := checkWritable(s.BackupDir); err != nil {
 			return nil, err

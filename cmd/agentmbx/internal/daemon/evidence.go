@@ -84,7 +84,7 @@ func evidenceFileProblem(setting embedded.Setting, st store.Store, dir string) f
 		case err != nil:
 			return fmt.Sprintf("cannot check %s: %s; if the file is damaged, move it away and %s", evidenceFile, err, rebuild)
 		case lost:
-			return path + " was deleted, emptied or replaced, and events are missing; put back a copy if you have one, then " + rebuild
+			return path + " was deleted, emptied or replaced, and events are missing; restore a copy if you have one, then " + rebuild
 		}
 		return ""
 	}

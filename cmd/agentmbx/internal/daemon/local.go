@@ -74,7 +74,7 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 	return local, func() error {
 		err := local.Close()
 		if err := flushRevocations(local); err != nil {
-			fmt.Fprintf(e.Err, "agentmbx: warning: revocations are not in the bucket until the relay starts: %s\n", cmdutil.Printable(err.Error()))
+			fmt.Fprintf(e.Err, "agentmbx: warning: cannot upload revocations to the bucket; the relay will retry at its next start: %s\n", cmdutil.Printable(err.Error()))
 		}
 		return errors.Join(err, st.Close())
 	}, nil
@@ -151,7 +151,7 @@ func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn f
 		err := fn(local, false)
 		// A job's error arrives as text.
 		if err != nil && s.DatabaseURL != "" && strings.Contains(err.Error(), relay.ErrDetached.Error()) {
-			return fmt.Errorf("%w; if replicas are running, use this command on the machine of one, or with its --url", err)
+			return fmt.Errorf("%w; if replicas are running, run this command on a replica's machine, or pass its --url", err)
 		}
 		return err
 	})

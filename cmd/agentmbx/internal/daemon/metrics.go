@@ -29,7 +29,7 @@ type watching struct {
 func newWatching(s config.Settings, log *slog.Logger) watching {
 	w := watching{s: s.Metrics, token: new(atomic.Pointer[api.TokenHash])}
 	if w.s.Serve != config.MetricsOpen && w.s.Token != (api.TokenHash{}) {
-		log.Warn("MBX_METRICS_TOKEN_SHA256 has no effect: the relay's own port serves no metrics", "MBX_METRICS", w.s.Serve)
+		log.Warn("MBX_METRICS_TOKEN_SHA256 has no effect: metrics are not served on the relay's port; set MBX_METRICS=open, or unset the token", "MBX_METRICS", w.s.Serve)
 	}
 	if w.s.Serve != config.MetricsOff {
 		w.m = metrics.New(metrics.Options{Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Log: log})

@@ -30,7 +30,7 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 		return nil
 	}
 	for _, f := range p.Faults {
-		log.Warn("a variable of the platform is not used", "variable", f.Name, "want", f.Want)
+		log.Warn("ignoring an invalid Railway variable", "variable", f.Name, "want", f.Want)
 	}
 	if s.DatabaseURL != "" { // needs no volume
 		return nil
@@ -55,16 +55,16 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 
 func warnPlatform(s config.Settings, p railway.Platform, exists bool, log *slog.Logger) {
 	if !railway.LookAt(p.Volume).Mount {
-		log.Warn("nothing is mounted where the volume should be; is one attached to this service? without it the store is gone after the next deploy", "path", p.Volume)
+		log.Warn("no volume is mounted, so the next deploy will delete the store; attach a volume to this service", "path", p.Volume)
 	}
 	inside, err := safefile.Within(time.Second/4, func() (bool, error) { return railway.Inside(s.BackupDir, p.Volume) })
 	if !inside && s.BackupURL == "" && !errors.Is(err, safefile.ErrNotResponding) { // a hung folder is reported once the relay runs
-		log.Warn("the backups are not on the volume: they are gone after the next deploy; set MBX_BACKUP_DIR to a folder in it, or unset it", "backups", s.BackupDir, "volume", p.Volume)
+		log.Warn("backups are not on the volume, so the next deploy will delete them; set MBX_BACKUP_DIR to a folder on the volume, or unset it", "backups", s.BackupDir, "volume", p.Volume)
 	}
 	if exists || s.RestoreFrom != "" || s.Key != "" { // a restore makes no key
 		return
 	}
 	if _, err := os.Lstat(filepath.Join(s.StoreDir, relay.KeyFile)); err != nil {
-		log.Warn("MBX_RELAY_KEY is not set: a relay key is made on the volume, and is lost with it; keep a copy elsewhere", "file", filepath.Join(s.StoreDir, relay.KeyFile))
+		log.Warn("MBX_RELAY_KEY is not set, so the relay key is generated on the volume and would be lost with it; keep a copy elsewhere", "file", filepath.Join(s.StoreDir, relay.KeyFile))
 	}
 }

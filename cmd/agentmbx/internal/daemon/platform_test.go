@@ -30,7 +30,7 @@ func TestCheckPlatform(t *testing.T) {
 		{"asked for", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, nil, ""},
 		{"restore", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume, BackupDir: volume + "/backups", RestoreFrom: "/b.db"}, nil, ""},
 		{"key to be made", func(*testing.T) {}, config.Settings{StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, []string{"MBX_RELAY_KEY is not set"}, ""},
-		{"backups elsewhere", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume, BackupDir: "/tmp/backups", Platform: config.PlatformSettings{Init: true}}, []string{"the backups are not on the volume"}, ""},
+		{"backups elsewhere", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume, BackupDir: "/tmp/backups", Platform: config.PlatformSettings{Init: true}}, []string{"backups are not on the volume"}, ""},
 		{"a hostile variable", func(t *testing.T) { t.Setenv("RAILWAY_PUBLIC_DOMAIN", "evil\nlevel=error") },
 			config.Settings{Key: "a key", StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, []string{"variable=RAILWAY_PUBLIC_DOMAIN"}, ""},
 	}
@@ -50,7 +50,7 @@ func TestCheckPlatform(t *testing.T) {
 			}
 			want := tt.want
 			if err == nil && tt.name != "elsewhere" {
-				want = append(want, "nothing is mounted") // a folder plays the volume
+				want = append(want, "no volume is mounted") // a folder plays the volume
 			}
 			if got := strings.Count(out.String(), "\n"); got != len(want) {
 				t.Errorf("got %d warnings, %s; want %d", got, out.String(), len(want))

@@ -86,7 +86,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		log.Warn(warning)
 	}
 	for _, warning := range s.CheckRecovery() {
-		log.Warn("the relay cannot recover from a lost volume by itself", "why", warning)
+		log.Warn("the relay cannot recover automatically if its volume is lost", "why", warning)
 	}
 	options := server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log}
 	st := &starter{env: e, s: s, read: s, reader: reader, hangups: hangups, alerts: alerts, log: log, door: door, cert: cert, watching: newWatching(s, log)}
@@ -134,7 +134,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 			up.noteStop()
 		}
 		if err := flushRevocations(up.admin); err != nil {
-			log.Error("revocations are not in the bucket until the relay starts again", "err", err)
+			log.Error("cannot upload revocations to the bucket; the relay will retry at its next start", "err", err)
 		}
 		err = errors.Join(err, up.projector.Close(), up.store.Close())
 	}
@@ -196,10 +196,10 @@ func (x *liveRelay) announce(addr net.Addr) {
 		log.Info("serving", "address", addr.String(), "scheme", s.Scheme(), "store", where, "epoch", in.Epoch,
 			"fingerprint", in.Key.Fingerprint(), "key_source", source, "version", cmdutil.Version)
 		if s.Accounts.Hosted() {
-			log.Info("accounts let hosts in", "issuer", s.Accounts.Issuer, "audience", s.PublicURL)
+			log.Info("enrolment requires an account token", "issuer", s.Accounts.Issuer, "audience", s.PublicURL)
 		}
 		if adminURL != "" {
-			log.Info("desk over TCP", "address", adminURL)
+			log.Info("admin API listening", "address", adminURL)
 		}
 		return
 	}
@@ -208,10 +208,10 @@ func (x *liveRelay) announce(addr net.Addr) {
 	}
 	accounts := ""
 	if s.Accounts.Hosted() {
-		accounts = fmt.Sprintf("accounts     of %s, for %s\n", s.Accounts.Issuer, s.PublicURL)
+		accounts = fmt.Sprintf("accounts     issuer %s, audience %s\n", s.Accounts.Issuer, s.PublicURL)
 	}
 	if _, err := fmt.Fprintf(x.env.Out, "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
 		cmdutil.Version, s.Scheme(), addr, adminURL, where, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
-		log.Warn("the relay serves, and could not say so on stdout", "address", addr.String(), "err", err)
+		log.Warn("cannot print the start-up lines to stdout; the relay is serving anyway", "address", addr.String(), "err", err)
 	}
 }

@@ -90,12 +90,12 @@ func (b *starter) untilServing(ctx context.Context) (*liveRelay, error) {
 		if err == nil {
 			off.Store(false)
 			if said != "" {
-				log.Info("what kept the relay from starting is gone")
+				log.Info("the start-up error is resolved")
 			}
 			return up, nil
 		}
 		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
-			b.log.Info("stopped before the relay served")
+			b.log.Info("stopped during start-up")
 			return nil, nil
 		}
 		text := cmdutil.OneLine(err)
@@ -119,11 +119,11 @@ func (b *starter) untilServing(ctx context.Context) (*liveRelay, error) {
 		}
 		if news {
 			said = butForNumbers(text)
-			b.log.Error("the relay cannot start; health checks are answered, and it is tried again", "err", text, "every", pause.Round(time.Second).String(), "address", b.address)
+			b.log.Error("the relay cannot start; it keeps retrying, and serves only health checks until the error is fixed", "err", text, "every", pause.Round(time.Second).String(), "address", b.address)
 		}
 		select {
 		case <-ctx.Done():
-			b.log.Info("stopped before the relay served")
+			b.log.Info("stopped during start-up")
 			return nil, nil
 		case <-time.After(pause):
 		}
@@ -150,7 +150,7 @@ func butForNumbers(text string) string {
 // instead would take mail that the restore, once it can be, leaves behind.
 func holds(err error, platform bool) (why string, hold bool) {
 	if errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return "the disk is full: the store cannot be opened until there is room", true
+		return "the disk is full: free some space so that the store can be opened", true
 	}
 	if errors.Is(err, postgres.ErrRejected) { // which may also match ErrUnavailable
 		return "the database rejects the relay's credentials or is not supported", platform
@@ -170,16 +170,16 @@ func holds(err error, platform bool) (why string, hold bool) {
 	}
 	if errors.As(err, new(storage.RestoreError)) {
 		for _, k := range []known{
-			{storage.ErrIdentity, "the age identity that opens backups cannot be read"},
+			{storage.ErrIdentity, "the age identity that decrypts backups cannot be read"},
 			{offsite.ErrRejected, "the bucket rejects the relay's requests, and the store must be restored from it"},
-			{backup.ErrOtherIdentity, "the backup that is to be restored is encrypted to another identity"},
-			{backup.ErrNoKey, "the relay key is missing, and a backup is restored beside its key only"},
-			{sqlite.ErrOtherKey, "the backup that is to be restored belongs to another relay key"},
-			{backup.ErrEncrypted, "the backup that is to be restored is encrypted, and nothing here opens it"},
-			{backup.ErrNoRoom, "there is not enough room to restore the backup"},
-			{backup.ErrBad, "the backup that is to be restored is not a good one"},
-			{sqlite.ErrDamaged, "the store that a backup is to replace is damaged"},
-			{fs.ErrNotExist, "the backup that is to be restored is not there"},
+			{backup.ErrOtherIdentity, "the backup to restore is encrypted to a different age identity"},
+			{backup.ErrNoKey, "the relay key is missing, and a backup cannot be restored without it"},
+			{sqlite.ErrOtherKey, "the backup to restore belongs to another relay key"},
+			{backup.ErrEncrypted, "the backup to restore is encrypted, and no age identity is set"},
+			{backup.ErrNoRoom, "there is not enough disk space to restore the backup"},
+			{backup.ErrBad, "the backup to restore failed verification"},
+			{sqlite.ErrDamaged, "the store that the backup would replace is damaged"},
+			{fs.ErrNotExist, "the backup to restore does not exist"},
 		} {
 			if errors.Is(err, k.kind) {
 				return k.why, platform
@@ -188,7 +188,7 @@ func holds(err error, platform bool) (why string, hold bool) {
 		return "the backup cannot be restored", platform
 	}
 	for _, k := range []known{
-		{relay.ErrKeyFile, "the relay key that is set is not a key"},
+		{relay.ErrKeyFile, "the configured relay key is invalid"},
 		{relay.ErrKeyLost, "the relay key is missing"},
 		{sqlite.ErrOtherKey, "the store belongs to another relay key"},
 		{sqlite.ErrNewerSchema, "the store was written by a newer version"},
@@ -220,7 +220,7 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 		}
 	}()
 	if _, err := api.Dial(ctx, b.s.StoreDir); err == nil && b.s.DatabaseURL == "" {
-		return nil, cmdutil.Refused(fmt.Errorf("a relay still runs on %s, though its lock file is gone: stop it first", b.s.StoreDir))
+		return nil, cmdutil.Refused(fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", b.s.StoreDir))
 	}
 	who, issuer, err := newAuthority(ctx, b.s, st, log)
 	if err != nil {

@@ -20,7 +20,7 @@ func loadCertificate(s config.Settings, log *slog.Logger) (*certfile.Pair, error
 		return nil, nil
 	}
 	if s.TLSCert == "" || s.TLSKey == "" {
-		return nil, cmdutil.Usage(errors.New("MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY belong together: set both or neither"))
+		return nil, cmdutil.Usage(errors.New("only one of MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY is set: set both or neither"))
 	}
 	cert, err := certfile.Load(s.TLSCert, s.TLSKey, log, time.Now)
 	if err != nil {

@@ -54,8 +54,8 @@ func (d *demo) breakThings(ctx context.Context) error {
 		}
 	}
 	open, err := d.onTheWay(ctx)
-	d.note("All %d are sent, %d not confirmed yet. A host keeps what it could not give to the\nrelay and tries again, after 5 seconds, 10, 20 and so on; so it does with receipts.", n, open)
-	d.note("What the relay had stored when its answer was lost comes twice and is stored once.")
+	d.note("All %d are sent; %d are not confirmed yet. A host keeps the messages and receipts\nthat it could not push, and retries after 5 seconds, then 10, 20 and so on.", n, open)
+	d.note("If the relay's response is lost, the host resends the message. It is stored once.")
 	return err
 }
 
@@ -87,7 +87,7 @@ func (d *demo) killRelay(ctx context.Context, sent int) error {
 	d.relay.kill()
 	d.facts.RelayKills++
 	n, err := d.onTheWay(ctx)
-	d.note("%4d sent   kill -9 of the relay; on their way: %d", sent, n)
+	d.note("%4d sent   kill -9 of the relay; in flight: %d", sent, n)
 	return err
 }
 
@@ -96,7 +96,7 @@ func (d *demo) reviveRelay(ctx context.Context, sent int) error {
 	if err != nil {
 		return err
 	}
-	d.note("%4d sent   the relay starts again on its store; on their way: %d", sent, n)
+	d.note("%4d sent   the relay restarts on the same store; in flight: %d", sent, n)
 	return d.serve(ctx)
 }
 
@@ -104,11 +104,11 @@ func (d *demo) killWork(ctx context.Context, sent int) error {
 	d.work.kill()
 	d.facts.HostKills++
 	n, err := d.onTheWay(ctx)
-	d.note("%4d sent   kill -9 of work's daemon; on their way: %d", sent, n)
+	d.note("%4d sent   kill -9 of work's daemon; in flight: %d", sent, n)
 	return err
 }
 
 func (d *demo) reviveWork(ctx context.Context, sent int) error {
-	d.note("%4d sent   work's daemon starts again; what work has sent meanwhile was on its disk", sent)
+	d.note("%4d sent   work's daemon restarts and pushes the mail queued on its disk", sent)
 	return d.daemon(ctx, d.work, false)
 }

@@ -74,7 +74,7 @@ func (d *demo) childEnv() []string {
 
 // ended says how a child ended that should not have.
 func (c *child) ended() error {
-	return fmt.Errorf("the process %s ended by itself (%s): %s", c.name, c.cmd.ProcessState, c.log.last())
+	return fmt.Errorf("the %s process exited unexpectedly (%s): %s", c.name, c.cmd.ProcessState, c.log.last())
 }
 
 // check returns an error when the child has ended. A nil child is none.
@@ -116,7 +116,7 @@ func (c *child) stop() error {
 		return nil
 	case <-time.After(10 * time.Second):
 		c.kill()
-		return fmt.Errorf("the process %s did not end within 10 seconds of SIGTERM", c.name)
+		return fmt.Errorf("the %s process did not exit within 10 seconds of SIGTERM", c.name)
 	}
 }
 
@@ -183,11 +183,11 @@ func (d *demo) until(ctx context.Context, limit time.Duration, what string, is f
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-deadline:
-			return fmt.Errorf("%w: waited %s until %s: %s", errSlow, limit, what, d.why(ctx))
+			return fmt.Errorf("%w: waited %s for %s: %s", errSlow, limit, what, d.why(ctx))
 		case <-tick.C:
 		}
 	}
 }
 
 // errSlow is returned by until when the time is over.
-var errSlow = errors.New("too slow")
+var errSlow = errors.New("timed out")

@@ -31,7 +31,7 @@ type Result struct {
 // Counts is what became of letters.
 type Counts struct {
 	Sent       int `json:"sent"`
-	Delivered  int `json:"delivered"` // stand in the mailbox they are for
+	Delivered  int `json:"delivered"` // stand in the recipient's mailbox
 	Lost       int `json:"lost"`      // do not
 	Duplicated int `json:"duplicated"`
 	Confirmed  int `json:"confirmed"` // their sender knows, by a signed receipt
@@ -87,20 +87,20 @@ func (c Counts) err() error {
 	if c.Lost == 0 && c.Duplicated == 0 && c.settled() {
 		return nil
 	}
-	return cmdutil.Unhealthy(fmt.Errorf("of %d messages %d were lost, %d duplicated and %d not confirmed: run agentmbx demo --keep and read the logs in its folder",
+	return cmdutil.Unhealthy(fmt.Errorf("of %d messages, %d were lost, %d duplicated and %d not confirmed: run agentmbx demo --keep and read the logs in its folder",
 		c.Sent, c.Lost, c.Duplicated, c.Sent-c.Confirmed))
 }
 
 // String is the end of the story.
 func (f Result) String() string {
 	return fmt.Sprintf(`   sent       %5d
-   delivered  %5d   in the mailbox they are for
-   confirmed  %5d   their senders have the other host's signed receipt
+   delivered  %5d   in the recipient's mailbox
+   confirmed  %5d   the sender has the receiving host's signed receipt
    lost       %5d
    duplicated %5d
 
 The relay was killed %s, a host %s, one host changed its keys, and the relay's
-store was lost and restored from a backup. %.0f seconds.
+store was lost and restored from a backup. The demo took %.0f seconds.
 `, f.Sent, f.Delivered, f.Confirmed, f.Lost, f.Duplicated, times(f.RelayKills), times(f.HostKills), f.Seconds)
 }
 
@@ -164,7 +164,7 @@ func (d *demo) why(ctx context.Context) string {
 			continue
 		}
 		r := m.Routes[0]
-		text := fmt.Sprintf("%q of %s is %s after %d attempts", w.subject, w.from, r.State, r.Attempts)
+		text := fmt.Sprintf("%q from %s is %s after %d attempts", w.subject, w.from, r.State, r.Attempts)
 		if r.Error != "" {
 			text += ": " + r.Error
 		}

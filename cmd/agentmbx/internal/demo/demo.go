@@ -41,25 +41,25 @@ func New(e cmdutil.Streams) *cobra.Command {
 	var o demoOptions
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Watch a relay and two hosts lose nothing while they are killed",
-		Long: `Run a relay and two hosts on this machine, in a temporary folder and on
-loopback only: mail both ways, the relay and a host killed in mid-flight, a key
-rotation, a backup, a store that is lost and restored, and the count of what was
-lost and duplicated.
+		Short: "Run a local relay and two hosts through crashes and a restore",
+		Long: `Run a relay and two hosts on this machine, in a temporary folder and on loopback
+only. The demo sends mail both ways, kills the relay and a host while mail is in
+flight, rotates a host's keys, takes a backup, deletes the store and restores it.
+It then counts lost and duplicated messages.
 
-It takes about half a minute, uses nothing of a host that is set up here, and
-leaves nothing behind. Exit 5 when a message was lost, duplicated or not
-confirmed, 1 when the demo could not run to its end.`,
+It takes about half a minute, does not touch any host set up on this machine, and
+leaves nothing behind. The exit code is 5 if a message was lost, duplicated or not
+confirmed, and 1 if the demo could not finish.`,
 		Example: `  agentmbx demo
   agentmbx demo --messages 1000 --keep
   agentmbx demo --json`,
 	}
-	cmd.Flags().IntVar(&o.messages, "messages", demoDefault, fmt.Sprintf("how many messages, %d to %d", demoMin, demoMax))
-	cmd.Flags().BoolVar(&o.keep, "keep", false, "keep the folder and say where it is")
-	cmd.Flags().BoolVar(&o.json, "json", false, "print only the facts, as JSON")
+	cmd.Flags().IntVar(&o.messages, "messages", demoDefault, fmt.Sprintf("number of messages to send, %d to %d", demoMin, demoMax))
+	cmd.Flags().BoolVar(&o.keep, "keep", false, "keep the temporary folder and print its path")
+	cmd.Flags().BoolVar(&o.json, "json", false, "print only the results, as JSON")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.messages < demoMin || o.messages > demoMax {
-			return cmdutil.Usage(fmt.Errorf("--messages %d: want %d to %d", o.messages, demoMin, demoMax))
+			return cmdutil.Usage(fmt.Errorf("--messages is %d: expected %d to %d", o.messages, demoMin, demoMax))
 		}
 		return runDemo(cmd.Context(), e, o)
 	}
@@ -90,13 +90,13 @@ type demoStep struct {
 
 var demoSteps = []demoStep{
 	{"A relay starts.", (*demo).startRelay},
-	{"Two hosts, home and work, meet on one network and pair.", (*demo).pairHosts},
-	{"They part. Only the relay is between them now.", (*demo).partHosts},
-	{"Mail goes both ways while things break.", (*demo).breakThings},
-	{"home takes new keys.", (*demo).rotateKeys},
-	{"The operator takes a backup while mail goes on.", (*demo).takeBackup},
+	{"Two hosts, home and work, pair on the local network.", (*demo).pairHosts},
+	{"The hosts leave that network. All mail now goes through the relay.", (*demo).partHosts},
+	{"Both hosts send mail while the relay and a host are killed.", (*demo).breakThings},
+	{"home rotates its keys.", (*demo).rotateKeys},
+	{"The operator backs up the running relay.", (*demo).takeBackup},
 	{"The relay's store is lost. The backup is restored.", (*demo).loseStore},
-	{"The count, read from both hosts' databases.", (*demo).count},
+	{"The results, read from both hosts' databases.", (*demo).count},
 }
 
 func runDemo(ctx context.Context, e cmdutil.Streams, o demoOptions) (err error) {
@@ -131,7 +131,7 @@ func (d *demo) tell(ctx context.Context) error {
 	defer stop()
 	ctx, d.cut = context.WithCancelCause(ctx)
 	defer d.cut(nil)
-	d.say("A relay and two hosts, each a process of its own, in %s.", d.dir)
+	d.say("A relay and two hosts run as separate processes in %s.", d.dir)
 	d.say("Nothing outside this folder is used; everything stays on this machine.")
 	for i, s := range demoSteps {
 		d.say("\n%d. %s", i+1, s.title)
@@ -144,7 +144,7 @@ func (d *demo) tell(ctx context.Context) error {
 			case errors.Is(ctx.Err(), context.Canceled):
 				return errors.New("interrupted: nothing is left running")
 			case errors.Is(ctx.Err(), context.DeadlineExceeded):
-				err = fmt.Errorf("it took over %s: is the machine very busy? try fewer --messages", demoLimit)
+				err = fmt.Errorf("timed out after %s: the machine may be busy; try fewer --messages", demoLimit)
 			}
 			return fmt.Errorf("demo step %d: %w", i+1, err)
 		}
@@ -168,7 +168,7 @@ func (d *demo) end() (err error) {
 		}
 	}
 	if d.keep {
-		d.say("\nKept in %s: the relay's store, two homes, three logs.\nLook around with: agentmbx inbox --all --home %s", d.dir, filepath.Join(d.dir, "work"))
+		d.say("\nKept in %s: the relay's store, both hosts' folders and three logs.\nRead the mail with: agentmbx inbox --all --home %s", d.dir, filepath.Join(d.dir, "work"))
 		if d.json {
 			fmt.Fprintln(d.Err, "kept in", d.dir) // the facts name it, too, if it came to them
 		}
@@ -209,7 +209,7 @@ func (d *demo) say(format string, args ...any) {
 type unheardError struct{ err error }
 
 func (e *unheardError) Error() string {
-	return "the story could not be printed: " + e.err.Error() + ": nothing is left running"
+	return "print the demo's output: " + e.err.Error() + "; nothing is left running"
 }
 func (e *unheardError) Unwrap() error { return e.err }
 

@@ -27,8 +27,8 @@ func TestDemoFolder(t *testing.T) {
 		free      int64
 		want      string
 	}{
-		{"missing", filepath.Join(tmp, "none"), 1 << 40, "no such file or directory): set TMPDIR to a folder"},
-		{"small", tmp, demoRoom - 1, "has 199 MB free, the demo wants 200: make room, or set TMPDIR"},
+		{"missing", filepath.Join(tmp, "none"), 1 << 40, "no such file or directory): set TMPDIR to a writable folder"},
+		{"small", tmp, demoRoom - 1, "has 199 MB free, but the demo needs 200 MB: free some space, or set TMPDIR"},
 	} {
 		if dir, err := makeDemoDir(tt.tmp, free(tt.free)); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got %q, %v; want %q", tt.name, dir, err, tt.want)
@@ -56,8 +56,8 @@ func TestDemoSaysWhy(t *testing.T) {
 		defer s.close()
 		*to = s
 	}
-	err := d.until(t.Context(), time.Millisecond, "it was so", func() (bool, error) { return false, nil })
-	if !errors.Is(err, errSlow) || !strings.Contains(err.Error(), "until it was so: home: relay none is set") || !strings.Contains(err.Error(), "work: relay none is set") {
+	err := d.until(t.Context(), time.Millisecond, "the condition", func() (bool, error) { return false, nil })
+	if !errors.Is(err, errSlow) || !strings.Contains(err.Error(), "for the condition: home: relay none is set") || !strings.Contains(err.Error(), "work: relay none is set") {
 		t.Errorf("got %v; want that it was too slow, and each host's word of the relay", err)
 	}
 }

@@ -20,10 +20,10 @@ func makeDemoDir(tmp string, free func(dir string) (int64, error)) (string, erro
 		if errors.As(err, &cause) {
 			err = cause.Err
 		}
-		return "", fmt.Errorf("no folder can be made in %s (%w): set TMPDIR to a folder you may write in, with %d MB free", tmp, err, demoRoom>>20)
+		return "", fmt.Errorf("cannot create a folder in %s (%w): set TMPDIR to a writable folder with %d MB free", tmp, err, demoRoom>>20)
 	}
 	if n, err := free(dir); err == nil && n < demoRoom {
-		err = fmt.Errorf("%s has %d MB free, the demo wants %d: make room, or set TMPDIR to another folder", tmp, n>>20, demoRoom>>20)
+		err = fmt.Errorf("%s has %d MB free, but the demo needs %d MB: free some space, or set TMPDIR to another folder", tmp, n>>20, demoRoom>>20)
 		return "", errors.Join(err, os.Remove(dir))
 	}
 	return dir, nil

@@ -23,7 +23,7 @@ const demoCommandLimit = time.Minute
 // and lets mail go on that the backup knows nothing of.
 func (d *demo) takeBackup(ctx context.Context) error {
 	// What was pulled a moment ago may not be acknowledged yet, and would be in it, too.
-	if err := d.until(ctx, quick, "the relay's queues were empty", func() (bool, error) {
+	if err := d.until(ctx, quick, "the relay's queues to empty", func() (bool, error) {
 		c, err := api.Dial(ctx, d.relay.dir)
 		if err != nil {
 			return false, err
@@ -49,9 +49,9 @@ func (d *demo) takeBackup(ctx context.Context) error {
 	}
 	d.relay.backup = r.File
 	d.facts.Backups++
-	d.note("agentmbx relay backup      while the relay serves: verified, with a waiting message\n%s", filepath.Base(r.File))
+	d.note("agentmbx relay backup      taken online and verified; it contains a queued message\n%s", filepath.Base(r.File))
 	if r.Items == 0 { // it may also hold receipts that hosts repeat after an outage
-		return errors.New("the backup does not hold the waiting message")
+		return errors.New("the backup does not contain the queued message")
 	}
 	if err := d.daemon(ctx, d.work, false); err != nil {
 		return err
@@ -74,7 +74,7 @@ func (d *demo) takeBackup(ctx context.Context) error {
 	if err := d.reaches(ctx, d.home, id, "relay-accepted"); err != nil {
 		return err
 	}
-	d.note("Mail goes on: one more is delivered, and one waits in the relay that no backup has.")
+	d.note("After the backup, one more message is delivered and another is queued at the relay.")
 	return nil
 }
 
@@ -93,7 +93,7 @@ func (d *demo) loseStore(ctx context.Context) error {
 		return err
 	}
 	d.facts.Restores++
-	d.note("agentmbx relay restore     a new epoch: senders push again what is not confirmed,\nreceivers read from the start, and what they have already they know by its id.")
+	d.note("agentmbx relay restore     starts a new epoch. Senders resend unconfirmed mail.\nReceivers pull from the start and skip the message IDs they already have.")
 	if err := d.serve(ctx); err != nil {
 		return err
 	}

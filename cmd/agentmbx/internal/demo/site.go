@@ -121,10 +121,10 @@ func (d *demo) serve(ctx context.Context) error {
 	r.proc = p
 	m := demoServing.FindStringSubmatch(text)
 	if m == nil {
-		return errors.New("the relay did not say where it listens")
+		return errors.New("the relay did not print its address")
 	}
 	if r.key != "" && m[2] != r.key {
-		return fmt.Errorf("the relay came back with the key %s, not %s", m[2], r.key)
+		return fmt.Errorf("the relay restarted with key %s, expected %s", m[2], r.key)
 	}
 	r.url, r.key = m[1], m[2]
 	return nil

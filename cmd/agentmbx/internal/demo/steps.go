@@ -24,7 +24,7 @@ func (d *demo) startRelay(ctx context.Context) (err error) {
 		return err
 	}
 	d.note("It listens at %s; its key has the fingerprint %s.", d.relay.url, d.relay.key)
-	d.note("It keeps sealed mail for a host until that host has fetched it, and can't read any.")
+	d.note("It stores encrypted mail until the receiving host fetches it, and cannot read it.")
 	return nil
 }
 
@@ -50,9 +50,9 @@ func (d *demo) pairHosts(ctx context.Context) (err error) {
 	if _, err := d.work.host.JoinPeer(ctx, d.home.addr(), token, d.work.addr()); err != nil {
 		return err
 	}
-	d.note("home: agentmbx pair                    prints %s, good once and for 10 minutes", token)
+	d.note("home: agentmbx pair                    prints %s, valid for one use within 10 minutes", token)
 	d.note("work: agentmbx join %s %s", d.home.addr(), token)
-	d.note("Each has pinned the other's key, and the relay's: nobody can pose as them later.")
+	d.note("Each host pins the other's key and the relay's key, which prevents impersonation.")
 	return nil
 }
 
@@ -65,7 +65,7 @@ func (d *demo) partHosts(ctx context.Context) error {
 	if err := d.daemon(ctx, d.home, false); err != nil {
 		return err
 	}
-	d.note("Neither has to be on when the other sends: work's daemon does not even run.\nhome sends a message:")
+	d.note("The receiver does not need to be online: work's daemon is stopped.\nhome sends a message:")
 	sent := time.Now()
 	id, err := d.send(ctx, d.home, d.work, "the first message")
 	if err != nil {
@@ -76,11 +76,11 @@ func (d *demo) partHosts(ctx context.Context) error {
 	if err := d.reaches(ctx, d.home, id, "relay-accepted"); err != nil {
 		return err
 	}
-	stage("relay-accepted", "the relay has it on disk and signed for it; home's part is done")
+	stage("relay-accepted", "on the relay's disk; home has the relay's signed accept")
 	if err := d.daemon(ctx, d.work, false); err != nil {
 		return err
 	}
-	d.note("work's daemon starts and fetches what waits for it:")
+	d.note("work's daemon starts and fetches its queued mail:")
 	if err := d.reaches(ctx, d.home, id, host.StateDelivered); err != nil {
 		return err
 	}
@@ -91,14 +91,14 @@ func (d *demo) partHosts(ctx context.Context) error {
 	if err := d.reaches(ctx, d.home, id, host.StateAcked); err != nil {
 		return err
 	}
-	stage("acked", "work's owner is done with it; a second receipt says so")
-	if id, err = d.send(ctx, d.work, d.home, "the answer"); err != nil {
+	stage("acked", "work's owner marked it as done; home has a second receipt")
+	if id, err = d.send(ctx, d.work, d.home, "the reply"); err != nil {
 		return err
 	}
 	if err := d.reaches(ctx, d.work, id, host.StateDelivered); err != nil {
 		return err
 	}
-	d.note("work's answer goes the same way back and is confirmed, too.")
+	d.note("work replies through the relay, and the reply is confirmed too.")
 	return nil
 }
 
@@ -106,7 +106,7 @@ func (d *demo) partHosts(ctx context.Context) error {
 // way (relay-accepted), or of what the other host says of it.
 func (d *demo) reaches(ctx context.Context, from *site, id, state string) error {
 	d.show("waiting for %s", state)
-	return d.until(ctx, quick, "a message was "+state, func() (bool, error) {
+	return d.until(ctx, quick, "a message to be "+state, func() (bool, error) {
 		m, err := from.host.SentMail(ctx, id)
 		if err != nil {
 			return false, err
@@ -127,11 +127,11 @@ func (d *demo) rotateKeys(ctx context.Context) error {
 	}
 	d.facts.Rotations++
 	d.note("The LAN is still off. home: agentmbx rotate-key")
-	d.note("home gives the relay a record signed by its old and new keys. work fetches it and\nverifies it against the key it has pinned. home is %s now.", r.Fingerprint)
+	d.note("home gives the relay a record signed by its old and new keys. work fetches it and\nverifies it against the key it has pinned. home's fingerprint is now %s.", r.Fingerprint)
 	for _, s := range []struct {
 		from, to *site
 		subject  string
-	}{{d.home, d.work, "the first message under the new key"}, {d.work, d.home, "the answer to the new key"}} {
+	}{{d.home, d.work, "the first message under the new key"}, {d.work, d.home, "the reply to the new key"}} {
 		id, err := d.send(ctx, s.from, s.to, s.subject)
 		if err != nil {
 			return err
@@ -140,7 +140,7 @@ func (d *demo) rotateKeys(ctx context.Context) error {
 			return err
 		}
 		// The receipt may arrive before the relay's response to the push.
-		if err := d.until(ctx, patience, s.subject+" went over the relay", func() (bool, error) {
+		if err := d.until(ctx, patience, s.subject+" to pass through the relay", func() (bool, error) {
 			m, err := s.from.host.SentMail(ctx, id)
 			return err == nil && m.Routes[0].Relay == "settled", err
 		}); err != nil {
@@ -156,7 +156,7 @@ func (d *demo) rotateKeys(ctx context.Context) error {
 const patience = 40 * time.Second
 
 func (d *demo) count(ctx context.Context) error {
-	err := d.until(ctx, patience, "all was confirmed", func() (bool, error) {
+	err := d.until(ctx, patience, "all messages to be confirmed", func() (bool, error) {
 		c, err := d.tallyNow(ctx)
 		d.show("%d of %d delivered, %d confirmed", c.Delivered, c.Sent, c.Confirmed)
 		return c.settled(), err

@@ -168,7 +168,7 @@ func (p *putting) report(e cmdutil.Streams, asJSON bool) error {
 	case p.DryRun:
 		_, err = fmt.Fprintf(e.Out, "would write %s\n", cmdutil.Counted(p.Lines-p.Refused, "event", "events"))
 	default:
-		_, err = fmt.Fprintf(e.Out, "wrote %s; %d there already\n", cmdutil.Counted(p.Written, "event", "events"), p.Known)
+		_, err = fmt.Fprintf(e.Out, "wrote %s; skipped %d already stored\n", cmdutil.Counted(p.Written, "event", "events"), p.Known)
 	}
 	if err == nil && p.Refused > 0 {
 		err = fmt.Errorf("%d of %s refused", p.Refused, cmdutil.Counted(p.Lines, "line was", "lines were"))
@@ -194,7 +194,7 @@ func newEvidenceTouch() *cobra.Command {
 		Long: `Mark a session as alive at a version. This has no effect if the session already has a
 newer version or was deleted.`,
 		Example: `  agentmbx evidence session touch s-1 --org 0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001 --version 2`,
-		Args:    cmdutil.NArgs(1, 1, "the id of a session"),
+		Args:    cmdutil.NArgs(1, 1, "the session ID"),
 	}
 	at, org := bindOutbox(cmd), bindOrg(cmd)
 	version := cmd.Flags().Int64("version", 1, "the session's version `number`, starting at 1")
@@ -217,7 +217,7 @@ func newEvidenceTombstone(e cmdutil.Streams) *cobra.Command {
 		Long: `Mark a session as permanently deleted. The relay stops delivering its events. When the
 relay next processes an event of this session, the sink also hides the ones it already has.`,
 		Example: `  agentmbx evidence session delete s-1 --org 0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001 --yes`,
-		Args:    cmdutil.NArgs(1, 1, "the id of a session"),
+		Args:    cmdutil.NArgs(1, 1, "the session ID"),
 	}
 	at, org := bindOutbox(cmd), bindOrg(cmd)
 	f := &cmdutil.ActionFlags{Untried: true}

@@ -25,9 +25,9 @@ import (
 func newEvidenceRelay(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "relay",
-		Short: "Project events from the outbox into the sink",
-		Long: `Project events from the outbox into the sink until stopped. Several relays can share
-one outbox.
+		Short: "Copy events from the outbox to the sink",
+		Long: `Project (copy) events from the outbox to the sink until stopped. Several relays can
+share one outbox.
 
 All settings are environment variables; see docs/evidence.md. Unless IBEX_RELAY_ENABLED
 is true, the command only checks them and exits with 0. It exits with 1 if IBEX_ENV is

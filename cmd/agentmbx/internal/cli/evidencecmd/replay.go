@@ -15,7 +15,7 @@ import (
 func newEvidenceReplay(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replay",
-		Short: "Project delivered events again, to rebuild a sink",
+		Short: "Rebuild a sink by resending delivered events",
 		Long: `Rebuild a lost or outdated sink from the delivered events that "evidence prune" has not
 removed. They become pending, and a relay projects them before new events. The sink
 shows each event once. An event becomes poison if its session has since been deleted
@@ -57,7 +57,7 @@ func runEvidenceReplay(ctx context.Context, e cmdutil.Streams, o outbox, f *cmdu
 	now, replayed := time.Now(), 0 // one time for all: what a relay delivers meanwhile stays
 	for n := atOnce; n == atOnce; {
 		if n, err = o.Replay(ctx, since, now, atOnce); err != nil {
-			return fmt.Errorf("after %s: %w", cmdutil.Counted(replayed, "event", "events"), err)
+			return fmt.Errorf("replay failed after %s: %w", cmdutil.Counted(replayed, "event", "events"), err)
 		}
 		replayed += n
 	}

@@ -15,18 +15,20 @@ func NewRotateEpoch(e cmdutil.Streams) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   "rotate-epoch",
-		Short: "Give the store a new epoch after a restore that agentmbx did not make",
-		Long: `Give the store a new epoch: senders push again what is unconfirmed, receivers
-pull from the start, and dedup keeps both harmless. It must follow any restore
-that agentmbx did not make itself (a volume snapshot, a file copy). Alerts that were to
-be sent wait for a person from then on, since they may have been sent after the copy.
+		Short: "Start a new epoch after restoring the store without agentmbx",
+		Long: `Give the store a new epoch. Run this after any restore that agentmbx did not perform,
+such as from a volume snapshot or a file copy. Senders resend unconfirmed mail and
+receivers pull from the start; duplicates are discarded.
 
-A running relay does it itself; otherwise the command opens the store. On PostgreSQL
-the new epoch applies to every replica.`,
+Unsent alerts may have been sent after the copy was taken, so they wait for you to
+resolve them: see "relay admin deliveries".
+
+The command uses the running relay if there is one, and otherwise opens the store.
+On PostgreSQL the new epoch applies to every replica.`,
 		Example: `  agentmbx relay rotate-epoch --store-dir ./data --reason "restored the volume of 3 March"`,
 	}
 	r := config.Bind(cmd, "store-dir")
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for the relay log")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the relay log")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: reason})
 	}

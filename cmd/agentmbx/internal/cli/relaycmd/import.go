@@ -15,27 +15,27 @@ func NewImport(e cmdutil.Streams) *cobra.Command {
 	var o storage.ImportOptions
 	cmd := &cobra.Command{
 		Use:   "import FILE",
-		Short: "Take over the store of a TypeScript AgentMBX relay",
-		Long: `Make a new store out of the relay.db of a TypeScript AgentMBX relay (schema 1 or
-2), which has to be stopped: the same relay key, epoch and sequence numbers, every
-queued item byte for byte, who is enrolled and revoked, sender lists, sealing keys,
-dedup and log. No host notices. FILE is only read; with a log beside it (a relay
-that was killed leaves FILE-wal) both are read from a private copy.
+		Short: "Import the store of a TypeScript AgentMBX relay",
+		Long: `Create a store from the relay.db of a TypeScript AgentMBX relay (schema 1 or 2).
+Stop that relay first. The import preserves the relay key, epoch, sequence numbers,
+queued items (byte for byte), enrolments, revocations, sender lists, encryption keys,
+dedup records and log, so hosts need no change. FILE is never modified. If a killed
+relay left FILE-wal beside it, both are read from a private copy.
 
-The relay's key is that of --key, else MBX_RELAY_KEY, else relay.key in the store's
-folder, else relay.key beside FILE. It has to be the store's own; out of a file it
-is written to the new store's relay.key.
+The relay key comes from the first of --key, MBX_RELAY_KEY, relay.key in the store's
+folder, and relay.key beside FILE. It must be the key of the imported store. A key
+read from a file is copied to the new store's relay.key.
 
-Nothing is overwritten: a folder that has a store is refused. What cannot be taken
-over is refused with the name of its table and row, and leaves nothing.`,
+The command refuses a folder that already has a store. If a row cannot be imported,
+the error names its table and row, and nothing is left behind.`,
 		Example: `  agentmbx relay import /data/relay.db --key /data/relay.key --store-dir ./data --dry-run
   agentmbx relay import /data/relay.db --key /data/relay.key --store-dir ./data`,
 		Args: cmdutil.NArgs(1, 1, "the relay.db to import"),
 	}
 	r := config.Bind(cmd, "store-dir")
-	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with that relay's private key")
-	cmd.Flags().BoolVar(&o.Force, "force", false, "go on though that relay gave a sign of life in the last 90 seconds")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would come over, change nothing")
+	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with the old relay's private key")
+	cmd.Flags().BoolVar(&o.Force, "force", false, "import even if the old relay was active in the last 90 seconds")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be imported without changing anything")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, args []string) (err error) {
 		if o.File, err = filepath.Abs(args[0]); err != nil {
@@ -61,11 +61,11 @@ func printImport(e cmdutil.Streams, f storage.ImportResult) error {
 	}
 	fmt.Fprintf(w, "%s\t%s (schema %d) into %s\n", did, f.Source, f.Schema, f.Dir)
 	fmt.Fprintf(w, "relay key\t%s (from %s)\n", f.Fingerprint, f.KeySource)
-	fmt.Fprintf(w, "epoch\t%s, as it was\n", f.Epoch)
+	fmt.Fprintf(w, "epoch\t%s, unchanged\n", f.Epoch)
 	fmt.Fprintf(w, "hosts\t%d, %d of them revoked\n", f.Enrolments, f.Revoked)
 	fmt.Fprintf(w, "queued\t%d items, %d bytes\n", f.Items, f.ItemBytes)
 	fmt.Fprintf(w, "dedup\t%d rows, %d added\n", f.Dedup, f.DedupAdded)
-	fmt.Fprintf(w, "records\t%d sender lists, %d and %d sealing keys (v1 and v2), %d not signed by their host\n",
+	fmt.Fprintf(w, "records\t%d sender lists, %d v1 and %d v2 encryption keys, %d skipped as not signed by their host\n",
 		f.SenderLists, f.EncAds, f.EncAdRecords, f.Unsigned)
 	fmt.Fprintf(w, "log\t%d lines, %d restored paths\n", f.LogLines, f.RestoredPaths)
 	for _, warning := range f.Warnings {
@@ -73,11 +73,11 @@ func printImport(e cmdutil.Streams, f storage.ImportResult) error {
 	}
 	next := "agentmbx relay serve --store-dir " + f.Dir
 	if f.DryRun {
-		next = "the same without --dry-run"
+		next = "run the command without --dry-run"
 	}
 	fmt.Fprintf(w, "next\t%s\n", next)
 	if !f.DryRun {
-		fmt.Fprintf(w, "\twithin 10 minutes, or the epoch is new: harmless, hosts push and pull again\n")
+		fmt.Fprintf(w, "\tstart it within 10 minutes to keep the epoch; otherwise hosts resend unconfirmed mail, which is harmless\n")
 	}
 	return w.Flush()
 }

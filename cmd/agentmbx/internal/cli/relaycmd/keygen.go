@@ -50,7 +50,7 @@ func runAgeKeygen(e cmdutil.Streams) error {
 func runKeygen(e cmdutil.Streams) error {
 	key, err := wire.GenerateKey()
 	if err != nil {
-		return fmt.Errorf("make a relay key: %w", err)
+		return fmt.Errorf("generate a relay key: %w", err)
 	}
 	if _, err := fmt.Fprintln(e.Out, key.Seed()); err != nil {
 		return fmt.Errorf("print the relay key: %w", err)

@@ -26,11 +26,11 @@ func NewLog(e cmdutil.Streams) *cobra.Command {
 	}
 	r := config.Bind(cmd, "store-dir")
 	f := connect.BindLog(cmd)
-	cmd.Flags().IntVar(&f.Limit, "limit", 50, "how many, newest first")
+	cmd.Flags().IntVar(&f.Limit, "limit", 50, "maximum number of entries, newest first")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, _ []string) (err error) {
 		if f.Limit < 1 || f.Limit > admin.MaxLog {
-			return cmdutil.Usage(fmt.Errorf("--limit is %d: want 1 to %d", f.Limit, admin.MaxLog))
+			return cmdutil.Usage(fmt.Errorf("--limit is %d: expected 1 to %d", f.Limit, admin.MaxLog))
 		}
 		if err := f.Parse(time.Now()); err != nil {
 			return err

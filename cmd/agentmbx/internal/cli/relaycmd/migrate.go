@@ -44,7 +44,7 @@ minutes of its end. Otherwise the epoch changes, and hosts resend unconfirmed ma
 	r.Run(func(s config.Settings, _ []string) error {
 		switch o.To {
 		case "":
-			return cmdutil.Usage(errors.New("--to is required: want postgres or sqlite"))
+			return cmdutil.Usage(errors.New("--to is required: use postgres or sqlite"))
 		case "postgresql":
 			o.To = storage.ToPostgres
 		}

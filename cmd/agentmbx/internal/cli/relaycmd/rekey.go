@@ -20,10 +20,10 @@ func NewRekey(e cmdutil.Streams) *cobra.Command {
 	var o storage.RekeyOptions
 	cmd := &cobra.Command{
 		Use:   "rekey",
-		Short: "Give the store a new relay key, when the old one is lost or stolen",
+		Short: "Replace a lost or stolen relay key",
 		Long: `Give the store a new relay key and a new epoch. Every host stops using the relay
 until its owner confirms the new key; mail waits and nothing is lost. The old key
-is not needed: this is the way on when it is lost.
+is not needed, so you can use this command after losing it.
 
 The new key comes from MBX_RELAY_KEY or --key. If neither is set, a new relay.key is
 generated. An existing relay.key is kept as relay.key.FINGERPRINT.old. Stop the relay
@@ -40,8 +40,8 @@ The next start takes a new backup.`,
 	}
 	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with the new key")
-	confirm := cmd.Flags().String("confirm", "", "the store's present `fingerprint`, instead of typing it")
-	cmd.Flags().StringVar(&o.Reason, "reason", "", "why, for the relay log")
+	confirm := cmd.Flags().String("confirm", "", "the store's current `fingerprint`; skips the confirmation prompt")
+	cmd.Flags().StringVar(&o.Reason, "reason", "", "reason to record in the relay log")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: o.Reason})
 	}
@@ -61,15 +61,15 @@ The next start takes a new backup.`,
 func confirmRekey(e cmdutil.Streams, given, present string) error {
 	where := "--confirm"
 	if given == "" {
-		where = "what you typed"
+		where = "the fingerprint you typed"
 		if !cmdutil.Interactive(e.In) {
-			return cmdutil.Usage(fmt.Errorf("a rekey has to be confirmed: type the store's present fingerprint at a terminal, or say --confirm %s", present))
+			return cmdutil.Usage(fmt.Errorf("a rekey requires confirmation: run it in a terminal, or pass the store's current fingerprint with --confirm %s", present))
 		}
-		fmt.Fprintf(e.Err, "Every host stops using this relay until its owner confirms the new key.\nThe store's present key is %s. Type it to go on: ", present)
+		fmt.Fprintf(e.Err, "Every host stops using this relay until its owner confirms the new key.\nThe store's current fingerprint is %s. Type it to continue: ", present)
 		line, err := bufio.NewReader(io.LimitReader(e.In, 200)).ReadString('\n')
 		if given = input.Trim(line); given == "" {
 			fmt.Fprintln(e.Err)
-			return cmdutil.Usage(errors.Join(errors.New("nothing was typed, nothing was changed; in a script say --confirm FINGERPRINT"), ignoreEOF(err)))
+			return cmdutil.Usage(errors.Join(errors.New("no fingerprint was entered, so nothing was changed; in a script, pass --confirm FINGERPRINT"), ignoreEOF(err)))
 		}
 	}
 	fp, err := wire.ParseFingerprint(given)
@@ -77,7 +77,7 @@ func confirmRekey(e cmdutil.Streams, given, present string) error {
 		return cmdutil.Usage(fmt.Errorf("%s: %w; nothing was changed", where, err))
 	}
 	if fp != present {
-		return cmdutil.Refused(fmt.Errorf("%s is %s, the store's present key is %s: nothing was changed", where, fp, present))
+		return cmdutil.Refused(fmt.Errorf("%s is %s, but the store's current fingerprint is %s: nothing was changed", where, fp, present))
 	}
 	return nil
 }
@@ -100,10 +100,10 @@ func printRekey(e cmdutil.Streams, s config.Settings, f storage.RekeyResult, asJ
 	}
 	fmt.Fprintf(w, "epoch\t%s\n", f.Epoch)
 	if f.Notices > 0 {
-		fmt.Fprintf(w, "notices\t%d signed again\n", f.Notices)
+		fmt.Fprintf(w, "notices\t%d expiry notices signed with the new key\n", f.Notices)
 	}
 	if f.NoticesLeft > 0 {
-		fmt.Fprintf(w, "notices\t%d could not be read and stay as they are: hosts put them into quarantine\n", f.NoticesLeft)
+		fmt.Fprintf(w, "notices\t%d unreadable expiry notices were left unchanged: hosts will quarantine them\n", f.NoticesLeft)
 	}
 	fmt.Fprintf(w, "next\tagentmbx relay serve --store-dir %s\n", s.StoreDir)
 	fmt.Fprintf(w, "on each host\t%s\n", f.Confirm)

@@ -13,12 +13,12 @@ func NewServe(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run the relay",
-		Long: `Run the relay on one store until it is told to stop.
+		Long: `Run the relay on one store until it is stopped.
 
-The relay's key comes from MBX_RELAY_KEY, else from relay.key in the store's
-folder; the first start makes one. SIGTERM or an interrupt ends long polls,
-answers what is at hand and exits 0; a second one exits at once. SIGHUP reloads
-the settings: see "relay config reload".
+The relay key comes from MBX_RELAY_KEY, or else from relay.key in the store's folder,
+which the first start generates. On SIGTERM or an interrupt, the relay ends long polls,
+finishes the requests in progress and exits with 0; a second signal ends it immediately.
+SIGHUP reloads the settings: see "relay config reload".
 
 With MBX_RELAY_DATABASE_URL and MBX_RELAY_KEY, the store is a PostgreSQL database,
 and any number of replicas can serve it. The store's folder then holds only the admin

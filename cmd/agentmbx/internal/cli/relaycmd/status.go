@@ -26,10 +26,10 @@ import (
 func NewStatus(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Say whether the relay is up, and how it is",
-		Long: `Say whether a relay runs on the store, and how it is. The exit code is 5 when
-none runs or it is not well. With MBX_RELAY_DATABASE_URL set, it reports on the
-replicas wherever they run.`,
+		Short: "Show whether the relay is running and healthy",
+		Long: `Show whether a relay is running on the store, and its health. The exit code is 5 if
+no relay is running or it reports a problem. With MBX_RELAY_DATABASE_URL set, the
+command reports on all replicas, wherever they run.`,
 		Example: `  agentmbx relay status --store-dir ./data
   agentmbx relay status --json`,
 	}
@@ -61,7 +61,7 @@ func (f *StatusFacts) read(ctx context.Context, svc admin.Service) error {
 		f.Replicas, err = admin.ListReplicas(ctx, svc)
 	}
 	if err != nil {
-		return cmdutil.Unhealthy(fmt.Errorf("the relay does not answer: %w", err))
+		return cmdutil.Unhealthy(fmt.Errorf("read the relay's status: %w", err))
 	}
 	if !shared || st.Replicas > 0 {
 		f.Running, f.Relay, f.Healthy = true, &st, len(st.Problems) == 0
@@ -109,7 +109,7 @@ func runStatus(ctx context.Context, e cmdutil.Streams, s config.Settings, asJSON
 		return cmdutil.Unhealthy(errors.New("no replica is running on this database; start one with: agentmbx relay serve"))
 	case !f.Running:
 		if h, held, err := sqlite.ReadHolder(s.StoreDir); err == nil && held {
-			return cmdutil.Unhealthy(fmt.Errorf("a process has the store but does not answer on its socket: %s; it may be starting, or its admin.sock was removed", h))
+			return cmdutil.Unhealthy(fmt.Errorf("the store is locked by a process that does not respond on the admin socket: %s; wait if it is starting, or restart it if admin.sock was removed", h))
 		}
 		return cmdutil.Unhealthy(fmt.Errorf("%w: %s; start one with: agentmbx relay serve --store-dir %s", api.ErrNotRunning, s.StoreDir, s.StoreDir))
 	case !f.Healthy:
@@ -141,7 +141,7 @@ func printStatus(out io.Writer, f StatusFacts) error {
 	fmt.Fprintf(w, "queued\t%d items, %d bytes\n", st.Totals.Items, st.Totals.Bytes)
 	PrintDisk(w, st)
 	if st.Edge != nil {
-		fmt.Fprintf(w, "cloudflare\t%d of %d calls of hosts came with its header\n", st.Edge.Cloudflare, st.Edge.Calls)
+		fmt.Fprintf(w, "cloudflare\t%d of %d host requests had the CF-Connecting-IP header\n", st.Edge.Cloudflare, st.Edge.Calls)
 	}
 	if st.Maintenance != nil {
 		fmt.Fprintf(w, "maintenance\t%s\n", cmdutil.Printable(st.Maintenance.String()))
