@@ -51,7 +51,7 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	} else {
 		l, err := net.Listen(lanNetwork(o.Listen), o.Listen)
 		if err != nil {
-			return fmt.Errorf("listen for the LAN: %w: is another daemon running, or use --lan-port", err)
+			return fmt.Errorf("listen on the LAN: %w: stop any other daemon, or change --lan-port or --lan-bind", err)
 		}
 		addr = l.Addr().String()
 		h.listensAt(l.Addr())
@@ -59,7 +59,7 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 		g.Go(func() error { return srv.Serve(ctx, l) })
 	}
 	if err := h.noteLANAddr(ctx, addr); err != nil {
-		h.log.Warn("where the LAN is served was not stored", "err", err)
+		h.log.Warn("cannot save the LAN address: agentmbx pair and join may use the wrong port", "err", err)
 	}
 	if o.Ready != nil {
 		o.Ready(addr)
@@ -178,7 +178,7 @@ func (h *Host) tickLoop(ctx context.Context) error {
 			pushed = time.Now()
 		}
 		if err != nil {
-			h.log.Error("a tick failed", "err", err)
+			h.log.Error("mail processing failed; will retry", "err", err)
 		}
 		if err == nil && (report.More && report.news() || report.Relay.Received > 0) { // receipts are owed for what was received
 			timer.Reset(0)
@@ -239,11 +239,11 @@ func (h *Host) pollLoop(ctx context.Context) error {
 				h.wake() // the next tick enrols again
 			}
 			if err := h.noteState(ctx, s.url, tr.state, tr); err != nil && ctx.Err() == nil {
-				h.log.Error("the relay's state was not stored", "err", err)
+				h.log.Error("cannot save the relay's state: agentmbx doctor may be out of date", "err", err)
 			}
 			_ = backoff.Sleep(ctx, pollPause)
 		case err != nil:
-			h.log.Error("receiving failed", "err", err)
+			h.log.Error("receiving mail failed; will retry", "err", err)
 			_ = backoff.Sleep(ctx, pollPause)
 		case h.now().Sub(started) < lookEvery && report.Received == 0:
 			_ = backoff.Sleep(ctx, lookEvery) // a relay that answers an empty queue at once
@@ -268,7 +268,7 @@ func (h *Host) probeLoop(ctx context.Context) error {
 			return nil
 		}
 		if err := h.probe(ctx); err != nil && ctx.Err() == nil {
-			h.log.Warn("looking for peers failed", "err", err)
+			h.log.Warn("checking peers on the LAN failed; will retry", "err", err)
 		}
 	}
 	return nil

@@ -32,8 +32,8 @@ const (
 var (
 	ErrForeignDB = errors.New("host.db is not an agentmbx host database: move it away, or set MBX_HOME to the right folder")
 	ErrNewerDB   = errors.New("host.db was written by a newer agentmbx: use that version")
-	ErrNoDB      = errors.New("host.db is missing: put back a copy of it; to start over without its mail and its peers, move config.json away and run agentmbx init")
-	ErrDamagedDB = errors.New("host.db is damaged: move host.db, host.db-wal and host.db-shm away together and put back a copy of them")
+	ErrNoDB      = errors.New("host.db is missing: restore it from a backup; to start over without its mail and peers, move config.json away and run agentmbx init")
+	ErrDamagedDB = errors.New("host.db is damaged: move host.db, host.db-wal and host.db-shm away together and restore them from a backup")
 )
 
 // db is host.db: one connection that writes and two that read, with their

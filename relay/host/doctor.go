@@ -163,7 +163,7 @@ func (e *examiner) at(ms int64) time.Time { return time.UnixMilli(ms) }
 func (e *examiner) ago(ms int64) string {
 	switch d := e.now.Sub(e.at(ms)); {
 	case d < -time.Minute:
-		return display.Approx(-d) + " ahead of the clock"
+		return display.Approx(-d) + " in the future"
 	case d < 2*time.Second:
 		return "just now"
 	default:

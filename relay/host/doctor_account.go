@@ -103,7 +103,7 @@ func (e *examiner) tokenFix(relay string, source account.Kind, reason string) st
 		}
 		switch source {
 		case account.ByCommand:
-			return "run the command of MBX_ACCOUNT_TOKEN_CMD by hand, as the daemon's user: it must print a new token within 30 seconds"
+			return "run the command in MBX_ACCOUNT_TOKEN_CMD by hand, as the daemon's user: it must print a new token within 30 seconds"
 		case account.ByFile:
 			return "write a new token to the file in MBX_ACCOUNT_TOKEN_FILE before the current one expires"
 		}

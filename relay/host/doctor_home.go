@@ -33,10 +33,10 @@ func (e *examiner) checkHome() bool {
 	dir := e.o.Home
 	switch err := checkHome(dir); {
 	case errors.Is(err, ErrNoHome):
-		e.fail("home", dir+" is not there", "make a host with agentmbx init, or set MBX_HOME to its home")
+		e.fail("home", dir+" does not exist", "run agentmbx init, or set MBX_HOME to the folder of an existing host")
 		return false
 	case err != nil && notOurs(err):
-		e.fail("home", oneLine(err), "run agentmbx as the user who owns the home")
+		e.fail("home", oneLine(err), "run agentmbx as the user who owns the host's folder")
 		return false
 	case err != nil:
 		e.failed("home", err, "set MBX_HOME to the folder of a host")
@@ -44,10 +44,10 @@ func (e *examiner) checkHome() bool {
 	}
 	if _, err := os.Lstat(filepath.Join(dir, configFile)); errors.Is(err, os.ErrNotExist) {
 		if !e.remains() {
-			e.fail("home", dir+" has no host", "make one with agentmbx init, or set MBX_HOME to its home")
+			e.fail("home", dir+" has no host", "run agentmbx init, or set MBX_HOME to the folder of an existing host")
 			return false
 		}
-		e.fail("home", dir+" has no "+configFile, "put back a copy of it; or run agentmbx init with the host's name, which keeps the keys and the mail that are there")
+		e.fail("home", dir+" has no "+configFile, "restore it from a backup, or run agentmbx init --name with this host's name, which keeps the existing keys and mail")
 		return true
 	}
 	if !e.mayWrite("home", dir) {
@@ -72,10 +72,10 @@ func (e *examiner) mayWrite(name, path string) bool {
 	case err == nil:
 		return true
 	case errors.Is(err, unix.EROFS):
-		e.fail(name, path+" is on a file system that can't be written", "mount it for writing")
+		e.fail(name, path+" is on a read-only file system", "remount it read-write")
 	default:
-		e.fail(name, fmt.Sprintf("%s can't be written by uid %d", path, os.Getuid()),
-			"run agentmbx as the user who owns the home, or give it to this one: chown -R "+fmt.Sprint(os.Getuid())+" "+e.o.Home)
+		e.fail(name, fmt.Sprintf("%s is not writable by uid %d", path, os.Getuid()),
+			"run agentmbx as the user who owns the host's folder, or change its owner: chown -R "+fmt.Sprint(os.Getuid())+" "+e.o.Home)
 	}
 	return false
 }
@@ -88,10 +88,10 @@ func notOurs(err error) bool {
 
 func (e *examiner) failedFile(name string, err error) {
 	if notOurs(err) {
-		e.fail(name, oneLine(err), "check the owner and the modes of what is in the home")
+		e.fail(name, oneLine(err), "check the owner and permissions of the files in the host's folder")
 		return
 	}
-	e.failed(name, err, "move it away and put back a copy of the right file")
+	e.failed(name, err, "move the file away and restore it from a backup")
 }
 
 func (e *examiner) checkConfig() {
@@ -124,11 +124,11 @@ func (e *examiner) checkDisk() {
 	free, err := e.free(e.o.Home)
 	switch {
 	case err != nil:
-		e.warn("disk", "its free space can't be told: "+oneLine(err), "look at it with df")
+		e.warn("disk", "cannot measure free disk space: "+oneLine(err), "check it with df")
 	case free < diskFull:
-		e.fail("disk", "the disk is full: nothing can be stored", "make room on the device of "+e.o.Home)
+		e.fail("disk", "the disk is full: nothing can be stored", "free up space on the disk that holds "+e.o.Home)
 	case free < diskLow:
-		e.warn("disk", fmt.Sprintf("%d MiB are free", free>>20), "make room on the device of "+e.o.Home)
+		e.warn("disk", fmt.Sprintf("only %d MiB free", free>>20), "free up space on the disk that holds "+e.o.Home)
 	}
 }
 
@@ -136,7 +136,7 @@ func (e *examiner) checkLock() {
 	running, err := daemonRuns(e.o.Home)
 	if err != nil {
 		text, _, _ := strings.Cut(oneLine(err), ": ")
-		e.fail("daemon", text, "remove "+lockFile+" while no daemon runs")
+		e.fail("daemon", text, "remove "+lockFile+" while the daemon is stopped")
 	}
 	e.running, e.lockBad = running, err != nil
 }
@@ -154,7 +154,7 @@ func (e *examiner) checkDatabase(ctx context.Context) {
 			return err
 		}
 		if e.mayWrite("database", path) {
-			e.ok("database", dbFile+" is sound")
+			e.ok("database", dbFile+" passed the integrity check")
 		}
 		return d.read(ctx, e.checkContents)
 	})

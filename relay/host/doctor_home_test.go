@@ -141,7 +141,7 @@ func TestDoctorChangesNothingOfAnOpenHome(t *testing.T) {
 	alpha.send(alpha, "to itself")
 	before, commits := dump(alpha), must(alpha.db.changes())
 	names := listing(t, alpha.opts.Home, false)
-	hasCheck(t, alpha.doctor(), LevelInfo, "relay-mail", "1 message taken by the relay")
+	hasCheck(t, alpha.doctor(), LevelInfo, "relay-mail", "1 message accepted by the relay")
 	same(t, "database", dump(alpha), before)
 	same(t, "commits", must(alpha.db.changes()), commits)
 	same(t, "files", listing(t, alpha.opts.Home, false), names)
@@ -229,7 +229,7 @@ func TestDoctorChangesNoByte(t *testing.T) {
 	for _, o := range []Options{closed, crashed, noIndex} {
 		before := listing(t, o.Home, true)
 		d := Doctor(context.Background(), o)
-		hasCheck(t, d, LevelInfo, "relay-mail", "1 message taken by the relay")
+		hasCheck(t, d, LevelInfo, "relay-mail", "1 message accepted by the relay")
 		hasCheck(t, d, LevelOK, "database")
 		if after := listing(t, o.Home, true); after != before {
 			t.Errorf("%s: the home has changed: got\n%.2000s\nwant\n%.2000s", filepath.Base(o.Home), after, before)

@@ -19,8 +19,8 @@ func (e *examiner) checkClock(t *tx) error {
 		(SELECT coalesce(max(queued_at), 0) FROM outbox), (SELECT coalesce(max(max(seen_at, paired_at)), 0) FROM peers),
 		(SELECT coalesce(max(max(state_at, ok_at)), 0) FROM relays), (SELECT coalesce(max(state_at), 0) FROM relay_sent))`, nil, &latest)
 	if ahead := e.at(latest).Sub(e.now); err == nil && ahead > wire.MaxAhead {
-		e.warn("clock", "the clock went back: host.db has entries from "+display.Approx(ahead)+" ahead of it",
-			fmt.Sprintf("look at the clock, which says %s; if it is right, what waits goes on by %s", wire.FormatTime(e.now), wire.FormatTime(e.at(latest))))
+		e.warn("clock", "the clock has moved backwards: host.db has entries dated "+display.Approx(ahead)+" in the future",
+			fmt.Sprintf("check the clock, which reads %s; if it is correct, queued mail resumes by %s", wire.FormatTime(e.now), wire.FormatTime(e.at(latest))))
 	}
 	return err
 }
@@ -33,11 +33,11 @@ func (e *examiner) checkDaemon(t *tx) error {
 	switch {
 	case err != nil || e.lockBad:
 	case e.running:
-		e.ok("daemon", "one runs on this home")
+		e.ok("daemon", "running")
 	case needed:
-		e.warn("daemon", "none runs on this home: nothing is sent or received", runDaemon)
+		e.warn("daemon", "not running: mail is not sent or received", runDaemon)
 	default:
-		e.info("daemon", "none runs on this home", runDaemon)
+		e.info("daemon", "not running", runDaemon)
 	}
 	return err
 }
@@ -52,13 +52,13 @@ func (e *examiner) checkPeers(t *tx) error {
 		return err
 	}
 	if len(peers) == 0 {
-		e.info("peers", "no host is paired", "agentmbx pair prints a token, which the other machine gives to agentmbx join")
+		e.info("peers", "no host is paired", "run agentmbx pair here, then agentmbx join on the other machine")
 		return nil
 	}
 	e.ok("peers", display.Plural(int64(len(peers)), "host")+" paired")
 	if len(peers) > wire.MaxSenders && relayURL(e.o, e.config) != "" {
-		e.warn("peers", fmt.Sprintf("over %d hosts are paired: no sender list is published, and the relay takes mail for this host from everyone enrolled", wire.MaxSenders),
-			"remove those that are gone: agentmbx peers remove NAME")
+		e.warn("peers", fmt.Sprintf("over %d hosts are paired: no sender list is published, so any host enrolled at the relay can send mail to this one", wire.MaxSenders),
+			"remove unused peers: agentmbx peers remove NAME")
 	}
 	var idle []string
 	shown, more := 0, int64(0)
@@ -68,8 +68,8 @@ func (e *examiner) checkPeers(t *tx) error {
 				more++
 				continue
 			}
-			e.warn("sealing-key", fmt.Sprintf("the relay's sealing key of %s is refused: %s", p.name, p.adRefused),
-				"mail for "+p.name+" waits until its daemon publishes a good one, or is on the same LAN once")
+			e.warn("sealing-key", fmt.Sprintf("rejected the encryption key that the relay has for %s: %s", p.name, p.adRefused),
+				"mail for "+p.name+" stays queued until its daemon publishes a valid key or connects over the LAN")
 			continue
 		}
 		if !p.enc.IsZero() || !p.adKey.IsZero() {
@@ -87,23 +87,23 @@ func (e *examiner) checkPeers(t *tx) error {
 			more++
 			continue
 		}
-		e.warn("sealing-key", fmt.Sprintf("no sealing key of %s is known, and %s for it", p.name, waits(n, "message")),
-			"start a daemon there, on the same LAN or enrolled at the same relay")
+		e.warn("sealing-key", fmt.Sprintf("%s for %s, whose encryption key is not known yet", waits(n, "message"), p.name),
+			"start the daemon on that host; it must be on the same LAN or use the same relay")
 	}
 	if more > 0 {
-		e.warn("sealing-key", "the same with "+display.Plural(more, "more peer"), "agentmbx peers shows which")
+		e.warn("sealing-key", "no usable encryption key for "+display.Plural(more, "more peer"), "run agentmbx peers --json and check enc_key and enc_ad_refused")
 	}
 	if len(idle) > 0 {
-		e.info("sealing-key", "not known yet of "+few(idle)+": the first mail asks for it", "")
+		e.info("sealing-key", "no encryption key yet for "+few(idle)+": it is fetched when mail is first sent", "")
 	}
 	return nil
 }
 
 func waits(n int64, what string) string {
 	if n == 1 {
-		return "1 " + what + " waits"
+		return "1 " + what + " is queued"
 	}
-	return display.Plural(n, what) + " wait"
+	return display.Plural(n, what) + " are queued"
 }
 
 func (e *examiner) checkTokens(t *tx) error {
@@ -111,7 +111,7 @@ func (e *examiner) checkTokens(t *tx) error {
 	_, err := t.get("SELECT count(*), coalesce(max(expires_at), 0) FROM pair_tokens WHERE expires_at > ?1 AND expires_at <= ?1 + ?2 AND failures < ?3",
 		[]any{t.now, MaxTokenLife.Milliseconds(), tokenTries}, &n, &last)
 	if err == nil && n > 0 {
-		e.info("pairing", fmt.Sprintf("%s open, the last one for %s", display.Plural(n, "token"), display.Approx(e.at(last).Sub(e.now))), "")
+		e.info("pairing", fmt.Sprintf("%s; the last expires in %s", display.Plural(n, "unused token"), display.Approx(e.at(last).Sub(e.now))), "")
 	}
 	return err
 }
@@ -122,7 +122,7 @@ func (e *examiner) checkOutbox(t *tx) error {
 		return err
 	}
 	if n == 0 {
-		e.ok("outbox", "nothing waits")
+		e.ok("outbox", "empty")
 		return nil
 	}
 	var queued int64
@@ -133,11 +133,11 @@ func (e *examiner) checkOutbox(t *tx) error {
 	}
 	text := waits(n, "message")
 	if again > 0 {
-		text += fmt.Sprintf(" (%d to go to the relay again)", again)
+		text += fmt.Sprintf(" (%d to be resent to the relay)", again)
 	}
 	text += ", the oldest " + e.lasts(queued)
 	if reason != "" {
-		text += ", for " + fold + ": " + reason
+		text += "; last error for " + fold + ": " + reason
 	}
 	e.info("outbox", text, "")
 	return nil
@@ -157,10 +157,10 @@ func (e *examiner) checkReceipts(t *tx) error {
 		return err
 	})
 	if err == nil && n-old > 0 {
-		e.info("receipts", display.Plural(n-old, "receipt")+" owed to other hosts", "")
+		e.info("receipts", display.Plural(n-old, "receipt")+" waiting to be sent to other hosts", "")
 	}
 	if err == nil && old > 0 {
-		e.info("receipts", fmt.Sprintf("%s for hosts too old to take them: %s", display.Plural(old, "receipt"), few(hosts)), "they are dropped after 72 hours; a newer agentmbx there takes them")
+		e.info("receipts", fmt.Sprintf("%s for hosts whose version does not support receipts: %s", display.Plural(old, "receipt"), few(hosts)), "upgrade agentmbx on those hosts; unsent receipts are dropped after 72 hours")
 	}
 	return err
 }
@@ -181,7 +181,7 @@ func (e *examiner) checkRotations(t *tx) error {
 				return err
 			}
 			if !known {
-				e.warn("rotation", "this host's key was rotated, and nobody is told yet", e.nextPass())
+				e.warn("rotation", "this host's key was rotated, but the new key has not been announced yet", e.nextPass())
 			}
 		}
 	}
@@ -194,9 +194,9 @@ func (e *examiner) checkRotations(t *tx) error {
 		case err != nil:
 			return err
 		case refused != "":
-			e.warn("rotation", "the relay refuses this host's new key: "+refused, "ask the relay's operator; if the new key itself is refused, rotate again: agentmbx rotate-key")
+			e.warn("rotation", "the relay rejected this host's new key: "+refused, "contact the relay's operator; if the new key itself is the cause, rotate again: agentmbx rotate-key")
 		case n > 0:
-			e.warn("rotation", "the relay has not taken this host's new key yet", e.nextPass())
+			e.warn("rotation", "the relay has not accepted this host's new key yet", e.nextPass())
 		}
 	}
 	var names, refusing []string
@@ -212,7 +212,7 @@ func (e *examiner) checkRotations(t *tx) error {
 		return err
 	}
 	if len(refusing) > 0 {
-		e.warn("rotation", "this host's new key is refused by "+few(refusing), "pair again: remove the peer on both sides with agentmbx peers remove, then agentmbx pair and join")
+		e.warn("rotation", "this host's new key was rejected by "+few(refusing), "pair again: remove the peer on both sides with agentmbx peers remove, then agentmbx pair and join")
 	}
 	err = t.each(`SELECT coalesce(p.name, q.fold), min(r.at) FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key LEFT JOIN peers p ON p.fold = q.fold
 		WHERE q.refused = '' GROUP BY q.fold ORDER BY q.fold`, nil, func(scan func(...any) error) error {
@@ -227,7 +227,7 @@ func (e *examiner) checkRotations(t *tx) error {
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	text := "the new key is not confirmed yet by " + few(names) + ", rotated " + e.ago(oldest)
+	text := "this host's new key is not confirmed yet by " + few(names) + " (rotated " + e.ago(oldest) + ")"
 	fix := "peers learn it from the relay or over the LAN (older versions only over the LAN); send each a message to check"
 	if e.now.Sub(e.at(oldest)) > 24*time.Hour {
 		e.warn("rotation", text, fix)
@@ -243,8 +243,8 @@ func (e *examiner) checkStaged() {
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 	case err == nil && (e.keys == nil || staged.follows(e.keys)):
-		e.warn("rotation", "a rotation of this host's key was begun and not completed", "complete it: agentmbx rotate-key")
+		e.warn("rotation", "a key rotation was interrupted", "run agentmbx rotate-key to finish it")
 	default:
-		e.warn("rotation", nextKeys+" does not follow from "+keysFile, "move it away; then rotate with agentmbx rotate-key")
+		e.warn("rotation", nextKeys+" is not a valid rotation of "+keysFile, "move "+nextKeys+" away, then run agentmbx rotate-key")
 	}
 }

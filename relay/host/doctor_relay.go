@@ -10,14 +10,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// How old the last good pass may be: a daemon makes one every few seconds, and
+// How old the last successful sync may be: a daemon makes one every few seconds, and
 // without one somebody should now and then.
 const (
 	passAge     = 10 * time.Minute
 	passAgeOnce = 24 * time.Hour
 )
 
-const runDaemon = "start a daemon: agentmbx daemon; or call agentmbx daemon --once now and then"
+const runDaemon = "run agentmbx daemon, or run agentmbx daemon --once regularly"
 
 // checkRelay tells how the relay and this host stand, as far as is stored.
 func (e *examiner) checkRelay(t *tx) error {
@@ -26,11 +26,11 @@ func (e *examiner) checkRelay(t *tx) error {
 		return nil // the configuration that would name it can't be read
 	}
 	if url == "" {
-		e.info("relay", "none is set: mail goes over the LAN only", "to use one: agentmbx relay set URL")
+		e.info("relay", "not set: mail is sent over the LAN only", "to use one: agentmbx relay set URL")
 		return nil
 	}
 	if _, err := relayclient.ParseURL(url); err != nil {
-		e.fail("relay", "what is set is "+err.Error(), "set it again: agentmbx relay set URL; or look at MBX_RELAY_URL")
+		e.fail("relay", "the saved setting is "+err.Error(), "run agentmbx relay set URL, or correct MBX_RELAY_URL if it is set")
 		return nil
 	}
 	r, err := loadRelay(t, url)
@@ -47,12 +47,12 @@ func (e *examiner) checkRelay(t *tx) error {
 	case r.state == "":
 		e.info("relay", url+" is not in use yet: "+pinned(r), e.nextPass())
 	case r.state == relayMismatch, r.expected != "" && worked(r.state): // the owner has said since which key it is
-		e.warn("relay", fmt.Sprintf("%s had no pass since agentmbx relay set: %s", url, pinned(r)), e.nextPass())
+		e.warn("relay", fmt.Sprintf("no sync with %s since agentmbx relay set: %s", url, pinned(r)), e.nextPass())
 	case r.state == relayOK:
 		e.inUse(r)
 	case r.state == relayV1:
-		e.info("relay", fmt.Sprintf("%s is from before v2 and signs nothing: mail that it loses is not sent again; last pass %s", url, e.ago(r.okAt)),
-			"ask its operator to run a newer relay")
+		e.info("relay", fmt.Sprintf("%s supports only protocol v1, which has no signed accepts: mail that it loses is not resent; last sync %s", url, e.ago(r.okAt)),
+			"ask the relay's operator to upgrade it")
 	case refusesUs(r.state):
 		row, err := e.session(t, url)
 		if err != nil {
@@ -65,9 +65,9 @@ func (e *examiner) checkRelay(t *tx) error {
 	switch age := e.now.Sub(e.at(r.okAt)); {
 	case !worked(r.state):
 	case e.running && age > passAge:
-		e.warn("relay-pass", "a daemon runs, and its last pass over the relay was "+e.ago(r.okAt), "look at the daemon's log, and start it again")
+		e.warn("relay-pass", "the daemon is running, but its last sync with the relay was "+e.ago(r.okAt), "check the daemon's log, then restart it")
 	case !e.running && age > passAgeOnce:
-		e.warn("relay-pass", "the last pass over the relay was "+e.ago(r.okAt), runDaemon)
+		e.warn("relay-pass", "the last sync with the relay was "+e.ago(r.okAt), runDaemon)
 	}
 	return nil
 }
@@ -78,48 +78,48 @@ func worked(state string) bool { return state == relayOK || state == relayV1 }
 // nextPass is the fix of what the next pass puts right.
 func (e *examiner) nextPass() string {
 	if e.running {
-		return "wait a minute: the daemon's next pass does it; else look at its log"
+		return "wait a minute for the daemon's next sync; if nothing changes, check its log"
 	}
-	return "the next pass does it: " + runDaemon
+	return runDaemon
 }
 
 // pinned says which key a relay must have.
 func pinned(r *relayRow) string {
 	switch {
 	case r.expected != "":
-		return "only the key " + r.expected + " will be pinned, as the owner said"
+		return "only the key " + r.expected + ", given with --key, will be pinned"
 	case r.key.IsZero():
-		return "no key is pinned, the first one that it shows will be"
+		return "the first key that the relay presents will be pinned"
 	}
 	return "its key " + r.key.Fingerprint() + " is " + pinnedBy(r)
 }
 
 func pinnedBy(r *relayRow) string {
 	if r.pinSource == "owner" {
-		return "pinned by the owner"
+		return "pinned with --key"
 	}
 	return "pinned on first use"
 }
 
 func (e *examiner) keyMismatch(r *relayRow) {
-	want := r.expected + ", which the owner expects"
+	want := r.expected + ", which was given with --key"
 	if r.expected == "" {
 		want = r.key.Fingerprint() + ", which was " + pinnedBy(r)
 	}
-	e.fail("relay", fmt.Sprintf("%s shows the key %s, not %s: it is not used", r.url, r.served, want),
-		fmt.Sprintf("if its operator confirms the key it shows: agentmbx relay set %s --key %s", r.url, r.served))
+	e.fail("relay", fmt.Sprintf("%s presents the key %s, not %s: the relay is not being used", r.url, r.served, want),
+		fmt.Sprintf("if the relay's operator confirms the new key, run agentmbx relay set %s --key %s", r.url, r.served))
 }
 
 // inUse is a relay whose last pass went well. The enrolment must be for the key
 // that is pinned, the epoch of now and this host's key of now.
 func (e *examiner) inUse(r *relayRow) {
-	facts := fmt.Sprintf("%s, epoch %s, last pass %s", pinned(r), r.epoch, e.ago(r.okAt))
+	facts := fmt.Sprintf("%s, epoch %s, last sync %s", pinned(r), r.epoch, e.ago(r.okAt))
 	if e.keys == nil {
 		e.info("relay", r.url+": "+facts, "")
 		return
 	}
 	if r.enrolled != r.key.String()+" "+r.epoch+" "+e.keys.key.Public().String() {
-		e.warn("relay", fmt.Sprintf("not enrolled at %s with the keys and the epoch of now: %s", r.url, facts), e.nextPass())
+		e.warn("relay", fmt.Sprintf("not enrolled at %s with the current keys and epoch: %s", r.url, facts), e.nextPass())
 		return
 	}
 	e.ok("relay", "enrolled at "+r.url+": "+facts)
@@ -139,16 +139,16 @@ func (e *examiner) refused(r *relayRow, row sessionRow, waiting int64) {
 	if e.keys != nil {
 		own = " (key " + e.keys.key.Public().Fingerprint() + ")"
 	}
-	fix := "ask its operator to take this host" + own + ", or use another relay: agentmbx relay set URL"
+	fix := "ask the relay's operator to allow this host" + own + ", or use another relay: agentmbx relay set URL"
 	switch {
 	case r.state == relaySkew:
-		fix = "set the clock that is wrong: this host's says " + wire.FormatTime(e.now)
+		fix = "correct this host's clock or the relay's; this host's reads " + wire.FormatTime(e.now)
 	case strings.Contains(r.detail, "REVOKED"):
-		fix = "if this home was restored from before a rotate-key, put back the newest keys.json; otherwise " + fix
+		fix = "if this host was restored from a backup made before agentmbx rotate-key, restore the newest keys.json; otherwise " + fix
 	case row.reason == wire.ReasonRejected:
 		fix = "ask the relay's operator to approve this host" + own + "; an invite does not undo a rejection"
 	case r.state == relayDenied:
-		fix = "ask the relay's operator, or whoever manages the account, to let this host" + own + " in again; mail over the LAN goes on"
+		fix = "ask the relay's operator or the account's administrator to unblock this host" + own + "; mail over the LAN is not affected"
 	case r.state == relayNoToken || r.state == relayKeyless || row.reason != "" && r.state == relayEnrolFailed:
 		fix = e.tokenFix(r.url, row.source, row.reason)
 	}
@@ -156,19 +156,19 @@ func (e *examiner) refused(r *relayRow, row sessionRow, waiting int64) {
 	if r.state == relayPending {
 		text, fix = e.waitingForApproval(r, row.reason)
 	} else if left := e.at(r.holdUntil).Sub(e.now); left > 0 {
-		text += "; tried again in " + display.Approx(left)
+		text += "; next attempt in " + display.Approx(left)
 	}
 	e.warn("relay", text, fix)
 	if waiting > 0 {
-		e.fail("relay-mail", waits(waiting, "message")+" for the relay, which does not take this host", fix)
+		e.fail("relay-mail", waits(waiting, "message")+" for the relay, but this host is not enrolled", fix)
 	}
 }
 
 // outOfUse is a relay whose last pass went wrong on its side or on the way.
 func (e *examiner) outOfUse(r *relayRow) {
-	last := "no good pass yet"
+	last := "no successful sync yet"
 	if r.okAt > 0 {
-		last = "last good pass " + e.ago(r.okAt)
+		last = "last successful sync " + e.ago(r.okAt)
 	}
 	text := fmt.Sprintf("%s: %s %s (%s): %s", r.url, r.state, e.lasts(r.stateAt), last, r.detail)
 	if r.expected != "" {
@@ -180,18 +180,18 @@ func (e *examiner) outOfUse(r *relayRow) {
 	}
 	switch r.state {
 	case relayFull:
-		e.fail("relay", "nothing is received "+e.lasts(r.stateAt)+": "+r.detail,
-			"agentmbx relay quarantine shows them; agentmbx relay quarantine discard ID... drops them")
+		e.fail("relay", "no mail received from the relay "+e.lasts(r.stateAt)+": "+r.detail,
+			"list the items with agentmbx relay quarantine, then delete them with agentmbx relay quarantine discard ID...")
 	case relayDown:
-		e.warn("relay", text, "look at the network and at the URL; mail waits, or goes over the LAN")
+		e.warn("relay", text, "check the network and the relay's URL; until then mail stays queued or is sent over the LAN")
 	case relayBadAnswer:
-		e.warn("relay", text, "look whether the URL is a relay's: agentmbx relay set URL; if it is, tell its operator")
+		e.warn("relay", text, "if the URL is wrong, run agentmbx relay set URL; otherwise report this to the relay's operator")
 	case relayRotationLimit:
 		e.fail("relay", text, "wait up to 24 hours, or ask the relay's operator to raise MBX_RELAY_LIMIT_ROTATIONS_PER_DAY")
 	case relayOver:
 		e.info("relay", text, e.nextPass())
 	default:
-		e.warn("relay", text, "it is tried again by itself; if it lasts, tell the relay's operator")
+		e.warn("relay", text, "the host retries automatically; if the error persists, contact the relay's operator")
 	}
 }
 
@@ -224,20 +224,20 @@ func (e *examiner) checkHeld(t *tx) error {
 		return err
 	}
 	if c := byState["relay-accepted"]; c.n > 0 {
-		e.info("relay-mail", fmt.Sprintf("%s taken by the relay and not confirmed yet, the oldest %s", display.Plural(c.n, "message"), e.ago(c.oldest)), "")
+		e.info("relay-mail", fmt.Sprintf("%s accepted by the relay and not confirmed yet, the oldest %s", display.Plural(c.n, "message"), e.ago(c.oldest)), "")
 	}
 	if c := byState["repush"]; c.n > 0 {
-		e.info("relay-mail", display.Plural(c.n, "re-push")+": unconfirmed mail is being sent again", "")
+		e.info("relay-mail", "resending "+display.Plural(c.n, "unconfirmed message"), "")
 	}
 	const days = " in the last 30 days"
 	if c := byState["expired"]; c.n > 0 {
-		e.warn("relay-mail", display.Plural(c.n, "message")+" expired at the relay"+days+": the host did not come for it", "agentmbx sent shows which; send it again when the host is back")
+		e.warn("relay-mail", display.Plural(c.n, "message")+" expired at the relay"+days+": the recipient's host did not fetch the mail in time", "list the mail with agentmbx sent, and send it again when that host is online")
 	}
 	if c := byState["rejected"]; c.n > 0 {
-		e.warn("relay-mail", display.Plural(c.n, "rejected re-push")+days+": the host refused it, or is no longer paired", "agentmbx sent shows which; pair again if the host is a new one, then send it again")
+		e.warn("relay-mail", display.Plural(c.n, "resent message")+" rejected"+days+": the recipient's host refused the mail or is no longer paired", "list the mail with agentmbx sent; pair again if that host was replaced, then send it again")
 	}
 	if c := byState["unconfirmed"]; c.n > 0 {
-		e.warn("relay-mail", display.Plural(c.n, "message")+" unconfirmed"+days+": the relay took it, and the host never confirmed it", "agentmbx sent shows which; ask there whether it arrived, else send it again")
+		e.warn("relay-mail", display.Plural(c.n, "message")+" unconfirmed"+days+": the relay accepted the mail, but the recipient's host never confirmed it", "list the mail with agentmbx sent; check whether it arrived, and if not, send it again")
 	}
 	return nil
 }
@@ -258,7 +258,7 @@ func (e *examiner) checkQuarantine(t *tx) error {
 	})
 	if err == nil && total > 0 {
 		e.warn("quarantine", fmt.Sprintf("%s from the relay could not be accepted: %s", display.Plural(total, "item"), few(reasons)),
-			"agentmbx relay quarantine shows them; retry ID tries one again, discard ID drops it")
+			"list the items with agentmbx relay quarantine, then use its retry ID or discard ID command")
 	}
 	return err
 }

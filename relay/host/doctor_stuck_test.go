@@ -22,7 +22,7 @@ func TestDoctorFailsWhileMailIsStuck(t *testing.T) {
 		}},
 		{"sender share", "quota", func(_ *world, alpha, beta *testHost) { alpha.sendByRelay(beta, "fills it") }},
 		{"REVOKED", "relay line", func(w *world, alpha, _ *testHost) { w.relay.revoke(alpha) }},
-		{"no sealing key", "enrolled", func(w *world, _, beta *testHost) { w.relay.revoke(beta) }},
+		{"no encryption key", "enrolled", func(w *world, _, beta *testHost) { w.relay.revoke(beta) }},
 		{"sender not accepted", "paired", func(w *world, _, beta *testHost) {
 			must(beta.RemovePeer(w.t.Context(), "alpha"))
 			beta.tick()

@@ -92,7 +92,7 @@ func TestD11_DoctorOnAnEnrolledHost(t *testing.T) {
 	quarantined(alpha, "rejected:undecryptable body", 1)
 	d := alpha.doctor()
 	hasCheck(t, d, LevelOK, "relay", "enrolled at "+w.relay.url, w.relay.key.Public().Fingerprint(), alpha.relayRow().epoch)
-	hasCheck(t, d, LevelInfo, "relay-mail", "1 message taken by the relay")
+	hasCheck(t, d, LevelInfo, "relay-mail", "1 message accepted by the relay")
 	hasCheck(t, d, LevelWarn, "quarantine", "1 item", "undecryptable body", "agentmbx relay quarantine")
 	same(t, "healthy", d.Healthy, true)
 }
@@ -134,7 +134,7 @@ func TestG7_DoctorOnAHostThatTheRelayRevoked(t *testing.T) {
 	same(t, "state", alpha.relayRow().state, relayEnrolFailed)
 	d := alpha.doctor()
 	hasCheck(t, d, LevelWarn, "relay", "not enrolled", "403", "revoked")
-	hasCheck(t, d, LevelFail, "relay-mail", "1 message waits")
+	hasCheck(t, d, LevelFail, "relay-mail", "1 message is queued")
 	noCheck(t, d, LevelOK, "relay")
 	same(t, "healthy", d.Healthy, false)
 }
@@ -145,7 +145,7 @@ func TestG9_DoctorAndThePinnedKey(t *testing.T) {
 	first := w.relay.key.Public().Fingerprint()
 	setRelay(alpha, strings.ToUpper(strings.ReplaceAll(first, "-", "")))
 	alpha.tick()
-	hasCheck(t, alpha.doctor(), LevelOK, "relay", "its key "+first+" is pinned by the owner")
+	hasCheck(t, alpha.doctor(), LevelOK, "relay", "its key "+first+" is pinned with --key")
 
 	otherKey(w)
 	second := w.relay.key.Public().Fingerprint()
@@ -159,7 +159,7 @@ func TestG9_DoctorAndThePinnedKey(t *testing.T) {
 	alpha.tick()
 	d = alpha.doctor()
 	noCheck(t, d, LevelFail, "relay")
-	hasCheck(t, d, LevelOK, "relay", "its key "+second+" is pinned by the owner")
+	hasCheck(t, d, LevelOK, "relay", "its key "+second+" is pinned with --key")
 }
 
 func TestG10_DoctorAndAKeyExpectedUnseen(t *testing.T) {
@@ -183,7 +183,7 @@ func TestG10_DoctorAndAKeyExpectedUnseen(t *testing.T) {
 	noCheck(t, alpha.doctor(), LevelFail, "relay")
 	w.relay.start()
 	alpha.tick()
-	hasCheck(t, alpha.doctor(), LevelOK, "relay", served+" is pinned by the owner")
+	hasCheck(t, alpha.doctor(), LevelOK, "relay", served+" is pinned with --key")
 }
 
 func TestE9c_DoctorWarnsAboutARejectedRePush(t *testing.T) {
@@ -196,14 +196,14 @@ func TestE9c_DoctorWarnsAboutARejectedRePush(t *testing.T) {
 		return errors.Join(err, alpha.undelivered(t, msg, p, "the host refused it"))
 	}))
 	same(t, "state", alpha.sentState(msg), "rejected")
-	hasCheck(t, alpha.doctor(), LevelWarn, "relay-mail", "1 rejected re-push")
+	hasCheck(t, alpha.doctor(), LevelWarn, "relay-mail", "1 resent message rejected")
 }
 
 func TestDiagnosisAsJSON(t *testing.T) {
 	t.Parallel()
-	d := Diagnosis{Home: "/h", Host: "alpha", Fingerprint: "f", Healthy: true, Checks: []Check{{LevelInfo, "relay", "none is set", ""}, {LevelWarn, "disk", "low", "make room"}}}
+	d := Diagnosis{Home: "/h", Host: "alpha", Fingerprint: "f", Healthy: true, Checks: []Check{{LevelInfo, "relay", "not set", ""}, {LevelWarn, "disk", "low", "make room"}}}
 	same(t, "json", string(must(json.Marshal(d))), `{"home":"/h","host":"alpha","fingerprint":"f","healthy":true,"checks":[`+
-		`{"level":"info","name":"relay","text":"none is set"},{"level":"warn","name":"disk","text":"low","fix":"make room"}]}`)
+		`{"level":"info","name":"relay","text":"not set"},{"level":"warn","name":"disk","text":"low","fix":"make room"}]}`)
 }
 
 // However the environment spells a relay's URL, it is the relay that was set.

@@ -24,14 +24,14 @@ const (
 )
 
 // ErrNoHome is returned for a folder that Init has not made a home of.
-var ErrNoHome = errors.New("no host here: make one with agentmbx init, or set MBX_HOME")
+var ErrNoHome = errors.New("no host here: run agentmbx init, or set MBX_HOME")
 
 // ErrUnsafe matches the error for a home, or a file in it, that others may have
 // placed, or may read.
 var ErrUnsafe = homefile.ErrUnsafe
 
 // ErrExists is returned by Init for a folder that is a home already.
-var ErrExists = errors.New("this home has a host already")
+var ErrExists = errors.New("a host already exists in this folder")
 
 // Config is what config.json says.
 type Config struct {
@@ -53,7 +53,7 @@ func checkHome(dir string) error {
 		return fmt.Errorf("%s is not a folder", dir)
 	}
 	if !safefile.Private(fi) {
-		return homefile.Unsafe("%s can be entered by others (mode %04o): run chmod 700 %s", dir, fi.Mode().Perm(), dir)
+		return homefile.Unsafe("%s is accessible to other users (mode %04o): run chmod 700 %s", dir, fi.Mode().Perm(), dir)
 	}
 	return nil
 }
@@ -69,11 +69,11 @@ func readConfig(home string) (Config, error) {
 	data = input.Text(data)
 	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(data, new(any))); ok {
 		line := 1 + bytes.Count(data[:max(syntax.Offset-1, 0)], []byte("\n"))
-		return Config{}, fmt.Errorf("%s has invalid JSON on line %d: correct it or put back a copy of it", configFile, line)
+		return Config{}, fmt.Errorf("%s has invalid JSON on line %d: correct it or restore it from a backup", configFile, line)
 	}
 	var c Config
 	if err := wire.Decode(data, &c); err != nil || c.V != 1 || !wire.ValidHostName(c.Host) {
-		return Config{}, fmt.Errorf("%s is not a host's configuration: put back a copy of it", configFile)
+		return Config{}, fmt.Errorf("%s is not a valid host configuration: restore it from a backup", configFile)
 	}
 	return c, nil
 }

@@ -87,7 +87,7 @@ type Host struct {
 // Init makes a host of this name in a folder that has none.
 func Init(ctx context.Context, o Options, name string) error {
 	if !wire.ValidHostName(name) {
-		return fmt.Errorf("%q can't name a host: want 1 to 63 letters, digits, dots, dashes or underscores", name)
+		return fmt.Errorf("invalid host name %q: use 1 to 63 letters, digits, dots, dashes or underscores", name)
 	}
 	if err := os.MkdirAll(o.Home, 0o700); err != nil {
 		return err

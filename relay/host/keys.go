@@ -31,9 +31,9 @@ type keysDoc struct {
 	Rotations []string `json:"rotations"`
 }
 
-var errBadKeys = errors.New("keys.json is not a host's key file: put back a copy of it; a new key would make every peer refuse this host")
+var errBadKeys = errors.New("keys.json is not a valid key file: restore it from a backup; with a new key, every peer would reject this host")
 
-var errNoKeys = errors.New("keys.json is missing: put back a copy of it; a new key would make every peer refuse this host")
+var errNoKeys = errors.New("keys.json is missing: restore it from a backup; with a new key, every peer would reject this host")
 
 // newKeyring makes fresh keys.
 func newKeyring() (*keyring, error) {
@@ -134,7 +134,7 @@ func rotateKeys(home, host string, now time.Time, at func(string)) (k *keyring, 
 	case err == nil && k.follows(cur):
 		resumed = true
 	case err == nil || errors.Is(err, errBadKeys):
-		return nil, false, fmt.Errorf("%s does not follow from %s: move it away and run this again", nextKeys, keysFile)
+		return nil, false, fmt.Errorf("%[1]s is not a valid rotation of %[2]s: move %[1]s away and run agentmbx rotate-key again", nextKeys, keysFile)
 	case errors.Is(err, os.ErrNotExist):
 		if k, err = cur.next(host, now); err != nil {
 			return nil, false, err

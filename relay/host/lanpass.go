@@ -28,7 +28,7 @@ const (
 	probeAfter  = time.Minute
 )
 
-var errLANOff = errors.New("the LAN is switched off here")
+var errLANOff = errors.New("the LAN is disabled by --no-lan")
 
 // caller is who signs this host's LAN calls.
 func (h *Host) caller() lan.Caller {
@@ -194,7 +194,7 @@ func (h *Host) sealBatch(ctx context.Context, letters []letter, enc wire.EncPubl
 	return batch, sealed, nil, nil
 }
 
-var errSeal = errors.New("it can't be sealed")
+var errSeal = errors.New("cannot encrypt the message")
 
 func sealError(err error) error { return fmt.Errorf("%w: %w", errSeal, err) }
 
@@ -225,7 +225,7 @@ func (h *Host) takeResults(ctx context.Context, p *peer, letters []letter, resul
 				continue
 			}
 			rejected++
-			reason := "the host gave no result for it"
+			reason := "the host's response has no result for this message"
 			if after, ok := strings.CutPrefix(result, "rejected:"); ok {
 				reason = "the host refused it: " + display.Line(after)
 			}
@@ -252,7 +252,7 @@ func (h *Host) pinnedEnc(ctx context.Context, p *peer) (wire.EncPublicKey, error
 	return h.refreshEnc(ctx, p)
 }
 
-var errBadEncKey = errors.New("its sealing key is not signed by the paired host")
+var errBadEncKey = errors.New("the peer's encryption key is not signed by its paired key")
 
 // RefreshEncKey asks a peer for its sealing key and pins it, if the paired host
 // signed it.
@@ -301,7 +301,7 @@ func lanReason(cause error) string {
 	case errors.Is(cause, lan.ErrUnreachable):
 		return "the host can't be reached on the LAN"
 	case errors.As(cause, &status) && tooOld(status.Status):
-		return "the host is too old for sealed mail"
+		return "the host's version does not support encrypted mail: upgrade agentmbx there"
 	}
 	return cause.Error()
 }
@@ -383,7 +383,7 @@ func (h *Host) probe(ctx context.Context) error {
 		}
 		if p.enc.IsZero() {
 			if _, err := h.refreshEnc(ctx, p); err != nil {
-				h.log.Info("no sealing key", "peer", p.name, "err", err)
+				h.log.Info("cannot fetch the peer's encryption key", "peer", p.name, "err", err)
 			}
 		}
 		return h.reached(ctx, p)

@@ -30,7 +30,7 @@ func (h *Host) lock() (*flock.Flock, error) {
 }
 
 // ErrDaemonRuns is returned when another process is the home's daemon.
-var ErrDaemonRuns = errors.New("a daemon runs on this home already: stop it first, or use it")
+var ErrDaemonRuns = errors.New("a daemon is already running for this host: stop it before starting another")
 
 // DaemonRuns says whether a daemon has this home, and where the last one served
 // the LAN: "" when it did not, or when none has run yet.

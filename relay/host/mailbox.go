@@ -14,8 +14,8 @@ import (
 // Errors of the mailbox.
 var (
 	ErrNoMessage = errors.New("no such message")
-	ErrBadName   = errors.New("not a mailbox name: want 2 to 40 lower-case letters, digits or dashes, or owner")
-	ErrBadMail   = errors.New("not mail")
+	ErrBadName   = errors.New("invalid name: use 2 to 40 lower-case letters, digits or dashes, or owner")
+	ErrBadMail   = errors.New("invalid message")
 )
 
 // States of a delivery, rising.
@@ -200,7 +200,7 @@ func (h *Host) Notify(ctx context.Context, mailbox, id string) error {
 // Ack marks a message as done with, with a note and what was done ("" for none).
 func (h *Host) Ack(ctx context.Context, mailbox, id, note, did string) (m Message, err error) {
 	if wire.UTF16Len(note) > 500 || wire.UTF16Len(did) > 200 {
-		return Message{}, fmt.Errorf("%w: a note has at most 500 characters, what was done 200", ErrBadMail)
+		return Message{}, fmt.Errorf("%w: --note must be at most 500 characters, and --did at most 200", ErrBadMail)
 	}
 	err = h.db.write(ctx, func(t *tx) (err error) {
 		m, err = h.advance(t, mailbox, id, StateAcked, note, did)

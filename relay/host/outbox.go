@@ -169,7 +169,7 @@ func peerOrGone(t *tx, fold string) (*peer, error) {
 
 // errUnreadable is a stored message that can't be read: its own trouble, which
 // must not become that of all others.
-var errUnreadable = errors.New("the stored message can't be read")
+var errUnreadable = errors.New("cannot read the message from host.db")
 
 // loadEnvelope reads a message that was written here, or returns errUnreadable.
 func loadEnvelope(t *tx, msg string) (wire.Envelope, error) {

@@ -25,14 +25,14 @@ const (
 
 // Errors of pairing.
 var (
-	ErrBadTokenLife = errors.New("a pairing token lives a second to an hour")
-	ErrTooManyOpen  = errors.New("too many pairing tokens are open: wait for some to end")
-	ErrPairRefused  = errors.New("the other host does not know this token: it may be mistyped, used or over")
+	ErrBadTokenLife = errors.New("a pairing token's lifetime must be between 1s and 1h")
+	ErrTooManyOpen  = errors.New("too many unused pairing tokens: use one, or wait for one to expire")
+	ErrPairRefused  = errors.New("the other host rejected the token, which may be mistyped, used or expired")
 )
 
 // ErrUnproven is returned by JoinPeer when the host that answered does not know
 // the token: nothing was paired.
-var ErrUnproven = errors.New("the host that answered does not know the token: nothing was paired; someone may be in between")
+var ErrUnproven = errors.New("not paired: the host at this address could not prove that it issued the token; check the address, as the connection may be intercepted")
 
 // NewPairToken makes a single-use token that lets one host pair with this one.
 // Only what is stretched from it is kept.
@@ -119,7 +119,7 @@ func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Tim
 		return err
 	})
 	if err != nil {
-		h.log.Warn("a peer's address was not stored", "peer", p.name, "err", err)
+		h.log.Warn("cannot save a peer's address: its previous address stays in use", "peer", p.name, "err", err)
 	}
 }
 
@@ -270,7 +270,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 		return "", ErrPairRefused
 	}
 	if errors.As(err, &status) && status.Status == 409 {
-		return "", fmt.Errorf("%w at the other host: remove it there first with agentmbx peers remove %s", ErrTaken, me.Host)
+		return "", fmt.Errorf("%w at the other host: run agentmbx peers remove %s there first", ErrTaken, me.Host)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", addr, err)

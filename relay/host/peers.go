@@ -96,7 +96,7 @@ func keysOf(t *tx, p *peer) (keys []wire.PublicKey, err error) {
 }
 
 // ErrTaken is returned when the name or the key of a host to pair is another's.
-var ErrTaken = errors.New("this name, or this key, is paired already")
+var ErrTaken = errors.New("the host name or key is already in use")
 
 // addPeer pairs a host. To pair again with the same name and key renews the
 // address; anything else that collides is ErrTaken.
@@ -129,7 +129,7 @@ func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr st
 // it is already, nil for none.
 func (h *Host) mayPair(t *tx, fold string, key wire.PublicKey) (*peer, error) {
 	if fold == h.fold() || key == h.Key() {
-		return nil, fmt.Errorf("%w: it is this host's own", ErrTaken)
+		return nil, fmt.Errorf("%w by this host: pair with a host that has a different name and key", ErrTaken)
 	}
 	var other, retired string
 	if _, err := t.get("SELECT fold FROM peers WHERE key = ?", []any{key[:]}, &other); err != nil {
@@ -182,7 +182,7 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 	}
 	if p.addr != "" {
 		if err := h.lan.Unpair(ctx, h.caller(), p.addr); err != nil {
-			h.log.Info("the peer was not told that it is removed", "peer", p.name, "err", err)
+			h.log.Info("could not notify the removed peer: run agentmbx peers remove there too", "peer", p.name, "err", err)
 		}
 	}
 	err = h.db.write(ctx, func(t *tx) (err error) {
@@ -248,14 +248,14 @@ func (h *Host) dropPeer(t *tx, p *peer, event string) (undelivered int, err erro
 			continue // each was told of by itself
 		}
 		err := h.alert(t, box, fmt.Sprintf("Undelivered to %s: %s", p.name, display.Plural(int64(n), "message")),
-			"The host is no longer paired. What was waiting for it is marked undelivered: see agentmbx sent.\n")
+			"The host is no longer paired. Mail queued for it is marked undelivered: see agentmbx sent.\n")
 		if err != nil {
 			return 0, err
 		}
 	}
 	for box, n := range held {
 		err := h.alert(t, box, fmt.Sprintf("Undelivered/unconfirmed to %s: %s", p.name, display.Plural(int64(n), "message")),
-			"The host is no longer paired. A relay has taken this mail for it, and whether it arrives can't be told any more.\n")
+			"The host is no longer paired. A relay had already accepted this mail, so it may still arrive, but delivery can no longer be confirmed.\n")
 		if err != nil {
 			return 0, err
 		}

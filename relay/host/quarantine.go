@@ -87,7 +87,7 @@ func (h *Host) roomInQuarantine(ctx context.Context) error {
 		return err
 	}
 	if n >= maxQuarantine || bytes >= maxQuarantineBytes {
-		return &trouble{state: relayFull, detail: fmt.Sprintf("%s, %d bytes are in quarantine: look at them and discard what is junk; until then nothing is received", display.Plural(n, "item"), bytes)}
+		return &trouble{state: relayFull, detail: fmt.Sprintf("quarantine is full (%s, %d bytes): discard items with agentmbx relay quarantine discard to receive mail again", display.Plural(n, "item"), bytes)}
 	}
 	return nil
 }

@@ -130,7 +130,7 @@ func (h *Host) bring(ctx context.Context, fold string, all []owed) (sent, deferr
 				deferred++
 				err := cause
 				if err == nil {
-					err = errors.New("the host gave no result for it")
+					err = errors.New("the host's response has no result for this receipt")
 				}
 				if err := o.postpone(t, err); err != nil {
 					return err

@@ -246,5 +246,5 @@ func expireReceipts(t *tx, started int64) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	return audit(t, "receipt.expired", display.Plural(n, "receipt")+" could not be given to their host for 72 hours")
+	return audit(t, "receipt.expired", display.Plural(n, "receipt")+" dropped after 72 hours of failed delivery")
 }

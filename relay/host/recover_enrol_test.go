@@ -151,7 +151,7 @@ func TestG7_OwnKeyRevoked(t *testing.T) {
 	same(t, "at the relay", w.relay.queued(beta), 0)
 	d := alpha.doctor()
 	hasCheck(t, d, LevelWarn, "relay", "not enrolled", "403", "revoked")
-	hasCheck(t, d, LevelFail, "relay-mail", "1 message waits")
+	hasCheck(t, d, LevelFail, "relay-mail", "1 message is queued")
 }
 
 func TestG9_PinningTheRelaysKey(t *testing.T) {
@@ -183,7 +183,7 @@ func TestG9_PinningTheRelaysKey(t *testing.T) {
 	same(t, "pinned", alpha.relayRow().key, w.relay.key.Public())
 	same(t, "state", alpha.relayOnly().State, "ok")
 	same(t, "enrolments", alpha.audited("relay.enrolled"), 1)
-	hasCheck(t, alpha.doctor(), LevelOK, "relay", right, "pinned by the owner")
+	hasCheck(t, alpha.doctor(), LevelOK, "relay", right, "pinned with --key")
 
 	// The relay has another key now.
 	old := w.relay.key.Public()

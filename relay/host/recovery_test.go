@@ -239,7 +239,7 @@ func TestE9_RepushRowsOnTheLAN(t *testing.T) {
 
 	var warned []string
 	for _, c := range Doctor(context.Background(), alpha.opts).Checks {
-		if c.Level == LevelWarn && strings.Contains(c.Text, "1 rejected re-push") {
+		if c.Level == LevelWarn && strings.Contains(c.Text, "1 resent message rejected") {
 			warned = append(warned, c.Fix)
 		}
 	}

@@ -73,12 +73,12 @@ func (h *Host) takeResult(t *tx, s *session, p parcel, r relayclient.PushResult,
 	}
 	if r.Status != resultAccepted && r.Status != resultDuplicate {
 		report.Failed++
-		return "", h.noAccept(t, p, "the relay gave no result for it")
+		return "", h.noAccept(t, p, "the relay's response has no result for this item")
 	}
 	a, target, err := checkAccept(r, s.key, own, p)
 	if err != nil {
 		report.Failed++
-		return "", h.noAccept(t, p, "the relay's accept does not hold: "+err.Error())
+		return "", h.noAccept(t, p, "the relay's signed accept is invalid: "+err.Error())
 	}
 	if p.receipt != nil {
 		report.ReceiptsSent++
@@ -95,17 +95,17 @@ func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p parcel) 
 		return a, wire.AcceptTarget{}, err
 	}
 	if a.SenderPubkey != own || a.ItemID != p.item.ID {
-		return a, wire.AcceptTarget{}, errors.New("it is about another item")
+		return a, wire.AcceptTarget{}, errors.New("wrong item ID or sender")
 	}
 	for _, target := range a.Targets {
 		if target.HostPubkey == p.item.Target {
 			if target.WireHash != p.hash {
-				return a, target, errors.New("it is about other bytes")
+				return a, target, errors.New("wrong content hash")
 			}
 			return a, target, nil
 		}
 	}
-	return a, wire.AcceptTarget{}, errors.New("it is about another target")
+	return a, wire.AcceptTarget{}, errors.New("wrong target host")
 }
 
 // noAccept leaves a parcel where it is and notes why.

@@ -261,7 +261,7 @@ func (h *Host) renew(ctx context.Context, s *session) error {
 	}
 	if row.trouble != "" {
 		row.renewAt = now.Add(pause).UnixMilli()
-		h.log.Warn("the session with the relay was not renewed", "relay", s.url, "reason", row.trouble)
+		h.log.Warn("cannot renew the relay session; will retry", "relay", s.url, "reason", row.trouble)
 	}
 	s.renewAt = time.UnixMilli(row.renewAt)
 	return h.db.write(ctx, func(t *tx) error { return row.store(t, s.url) })

@@ -15,7 +15,7 @@ func connectionFix(failure string) string {
 	case has("x509: certificate signed by unknown authority"):
 		return "this host does not trust the relay's certificate: install its authority's certificate, or on Linux set SSL_CERT_FILE"
 	case has("x509: "):
-		return "the relay's certificate is not valid for this name or date: check the URL and this host's clock, or tell the relay's operator"
+		return "the relay's certificate is not valid for this name or date: check the URL and this host's clock, or contact the relay's operator"
 	case has("_PROXY"), has("the proxy variable"):
 		return "check the address and password in HTTPS_PROXY or HTTP_PROXY, or add the relay to NO_PROXY; restart the daemon after a change"
 	}

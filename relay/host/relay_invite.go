@@ -105,7 +105,7 @@ func (h *Host) dropInvite(url string) {
 		return
 	}
 	if err := os.Remove(filepath.Join(h.opts.Home, inviteFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		h.log.Warn("delete the used invite", "err", err)
+		h.log.Warn("cannot delete the used invite: remove invite.json from the host's folder", "err", err)
 	}
 }
 

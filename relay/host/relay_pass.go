@@ -95,7 +95,7 @@ func (h *Host) blame(ctx context.Context, rows []row, receipts []owed, kind faul
 func (h *Host) useSession(ctx context.Context, s *session, rows []row, receipts []owed, pull bool, report *RelayReport) (more bool, err error) {
 	if s.v1 {
 		for i := range receipts {
-			receipts[i].fail(noFault, "a v1 relay does not carry receipts")
+			receipts[i].fail(noFault, "a v1 relay does not support receipts")
 		}
 		if err := h.useV1(ctx, s, rows, report); err != nil {
 			return false, err

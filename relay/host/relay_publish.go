@@ -55,7 +55,7 @@ func (h *Host) ensureAd(ctx context.Context, s *session, you *relayclient.You) e
 	}
 	// For older senders; a relay that does not take it still has the record.
 	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
-		h.log.Info("the relay did not take the v1 sealing key", "relay", s.url, "err", err)
+		h.log.Info("cannot publish the v1 encryption key", "relay", s.url, "err", err)
 	}
 	return h.db.write(ctx, func(t *tx) error {
 		if drift {
@@ -112,7 +112,7 @@ func (h *Host) ensureSenders(ctx context.Context, s *session) error {
 		return nil
 	}
 	if len(keys) > wire.MaxSenders {
-		h.log.Warn("too many peers for a sender list: the relay takes mail for this host from everyone enrolled", "peers", len(keys))
+		h.log.Warn("too many peers for a sender list: any host enrolled at the relay can send mail to this one", "peers", len(keys))
 		return nil
 	}
 	// Past the last one, also when the clock was set back, but never so far ahead
@@ -129,7 +129,7 @@ func (h *Host) ensureSenders(ctx context.Context, s *session) error {
 		if status.Status == http.StatusBadRequest {
 			next = 1
 		}
-		h.log.Warn("the relay did not take the sender list", "relay", s.url, "err", err)
+		h.log.Warn("the relay rejected the sender list; will retry", "relay", s.url, "err", err)
 		return h.db.write(ctx, func(t *tx) error {
 			_, err := t.exec("UPDATE relays SET senders_iat = ? WHERE url = ?", next, s.url)
 			return err

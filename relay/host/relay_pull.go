@@ -20,9 +20,9 @@ const (
 )
 
 // errMoved is a page that no longer fits: the position changed while it was on its way.
-var errMoved = errors.New("the receive position moved meanwhile")
+var errMoved = errors.New("the receive cursor changed during the pull")
 
-var errRestarted = errors.New("receiving starts over in the next pass")
+var errRestarted = errors.New("receiving restarts at the next sync")
 
 // receive reads the relay's queue from the stored position, a page at a time:
 // every item is processed, in order, and the position stored; only then is the
@@ -90,7 +90,7 @@ func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, re
 			return false, cmp.Or(h.timeTravel(ctx, s.url, page.Epoch, ""), errRestarted)
 		}
 		if page.HeadSeq < r.position {
-			err := h.timeTravel(ctx, s.url, s.epoch, fmt.Sprintf("its head %d is below %d, received before", page.HeadSeq, r.position))
+			err := h.timeTravel(ctx, s.url, s.epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", page.HeadSeq, r.position))
 			if err != nil || rewound {
 				return false, cmp.Or(err, errRestarted)
 			}
@@ -161,17 +161,17 @@ func checkPage(p relayclient.Page, after int64) error {
 	last := after
 	for _, it := range p.Items {
 		if it.Seq <= last {
-			return &trouble{state: relayBadAnswer, detail: fmt.Sprintf("a page after %d has %d after %d", after, it.Seq, last)}
+			return &trouble{state: relayBadAnswer, detail: fmt.Sprintf("pull after item %d: item %d is out of order after %d", after, it.Seq, last)}
 		}
 		last = it.Seq
 	}
 	switch {
 	case p.LastSeq != last:
-		return &trouble{state: relayBadAnswer, detail: fmt.Sprintf("a page says it ends at %d and ends at %d", p.LastSeq, last)}
+		return &trouble{state: relayBadAnswer, detail: fmt.Sprintf("pull: last_seq is %d, but the page ends at %d", p.LastSeq, last)}
 	case p.HeadSeq < last:
-		return &trouble{state: relayBadAnswer, detail: fmt.Sprintf("a page has %d beyond the head %d", last, p.HeadSeq)}
+		return &trouble{state: relayBadAnswer, detail: fmt.Sprintf("pull: item %d is beyond head_seq %d", last, p.HeadSeq)}
 	case p.More && len(p.Items) == 0:
-		return &trouble{state: relayBadAnswer, detail: "an empty page says that there is more"}
+		return &trouble{state: relayBadAnswer, detail: "pull: more is set on an empty page"}
 	}
 	return nil
 }
@@ -276,7 +276,7 @@ func (h *Host) ack(ctx context.Context, s *session, through int64) (back bool, e
 	case errors.As(err, &status) && status.Status == http.StatusConflict && status.Epoch != "" && status.Epoch != s.epoch:
 		return true, h.timeTravel(ctx, s.url, status.Epoch, "")
 	case errors.As(err, &status) && status.Code == "BAD_ACK":
-		return true, h.timeTravel(ctx, s.url, s.epoch, fmt.Sprintf("it does not know %d, received before", through))
+		return true, h.timeTravel(ctx, s.url, s.epoch, fmt.Sprintf("the relay has no record of item %d, which this host already received", through))
 	case err != nil:
 		return false, h.failed(err, s)
 	}

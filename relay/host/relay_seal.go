@@ -51,7 +51,7 @@ func (h *Host) wireFor(ctx context.Context, s *session, p *parcel, ads map[strin
 		}
 		if answer.refused != "" {
 			h.lookUpSoon()
-			p.fail(faultTarget, "no sealing key: "+answer.refused)
+			p.fail(faultTarget, "no encryption key for the peer: "+answer.refused)
 			return nil, nil
 		}
 		enc = answer.enc
@@ -79,10 +79,10 @@ func (h *Host) lookUpAd(ctx context.Context, s *session, p *peer) (adAnswer, err
 	got, err := s.client.EncKey(ctx, h.relayCaller(), p.key)
 	var status *relayclient.StatusError
 	if errors.As(err, &status) && status.Status == http.StatusNotFound {
-		return adAnswer{refused: "the relay has none of it"}, nil
+		return adAnswer{refused: "none is published at the relay"}, nil
 	}
 	if err != nil && ownTrouble(err) {
-		return adAnswer{refused: "the relay's answer about it can't be used: " + err.Error()}, nil
+		return adAnswer{refused: "the lookup at the relay failed: " + err.Error()}, nil
 	}
 	if err != nil {
 		return adAnswer{}, h.failed(err, s)

@@ -56,7 +56,7 @@ func (h *Host) unconfirmed(t *tx, r row, recipients []byte) error {
 	}
 	if p.confirms {
 		return h.tellSender(t, r.msg, p.name, "Undelivered/unconfirmed",
-			"the relay took it, and the host never confirmed it; it may be lost")
+			"the relay accepted it, but the host never confirmed it; it may be lost")
 	}
 	return h.tellSender(t, r.msg, p.name, "Undelivered/unconfirmed",
 		"there is no delivery confirmation; no receipt has ever come from this host: the peer may be older than 0.5.3, and the message may have arrived")

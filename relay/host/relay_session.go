@@ -142,15 +142,15 @@ func (h *Host) failed(err error, s *session) error {
 		case status.Code == codeDenied:
 			return &trouble{state: relayDenied, hold: true, detail: status.Error()}
 		case status.Code == codeOver && !s.enrolled:
-			return &trouble{state: relayOver, detail: "the account's token that it took has ended"}
+			return &trouble{state: relayOver, detail: "the account token for this session has expired"}
 		case !s.enrolled:
-			return &trouble{state: relayUnavailable, detail: "it refused a signed call: " + status.Error()}
+			return &trouble{state: relayUnavailable, detail: "a signed request was rejected: " + status.Error()}
 		}
 		if d := h.now().Sub(status.Date); !status.Date.IsZero() && (d > wire.HopSkew || d < -wire.HopSkew) {
 			return &trouble{state: relaySkew, hold: true,
-				detail: fmt.Sprintf("its clock is %s from this host's: set the clock of the one that is wrong", d.Abs().Round(time.Second))}
+				detail: fmt.Sprintf("the relay's clock differs from this host's by %s: correct the clock that is wrong", d.Abs().Round(time.Second))}
 		}
-		return &trouble{state: relayRefused, hold: true, detail: "it enrolled this host and then refused its signed call: " + status.Error()}
+		return &trouble{state: relayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error()}
 	case errors.As(err, &status):
 		return &trouble{state: relayUnavailable, detail: status.Error()}
 	case errors.Is(err, relayclient.ErrUnreachable):
@@ -193,14 +193,14 @@ func (h *Host) checkRelayKey(ctx context.Context, r *relayRow, served wire.Publi
 			_, err := pinRelay(t, r, served, r.expected != "")
 			return err
 		}
-		mismatch = fmt.Sprintf("it shows the key %s, not %s", fp, want)
+		mismatch = fmt.Sprintf("the relay presents the key %s, not %s", fp, want)
 		if r.served == fp {
 			return nil
 		}
 		if _, err := t.exec("UPDATE relays SET served = ? WHERE url = ?", fp, r.url); err != nil {
 			return err
 		}
-		return audit(t, "relay.key_changed", fmt.Sprintf("%s shows %s, not %s", r.url, fp, want))
+		return audit(t, "relay.key_changed", fmt.Sprintf("%s presents the key %s, not %s", r.url, fp, want))
 	})
 	if err == nil && mismatch != "" {
 		err = &trouble{state: relayMismatch, detail: mismatch}
@@ -241,7 +241,7 @@ func (h *Host) ensureRotated(ctx context.Context, s *session, state string, you 
 	if err != nil || !restored {
 		return nil, err
 	}
-	if err := h.timeTravel(ctx, s.url, s.epoch, "it no longer knows this host"); err != nil {
+	if err := h.timeTravel(ctx, s.url, s.epoch, "the relay lost this host's enrolment"); err != nil {
 		return nil, err
 	}
 	return h.ensureRotated(ctx, s, state, nil) // once: timeTravel has cleared link.enrolled

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrBadRelayKey is returned for a fingerprint or key that is none.
-var ErrBadRelayKey = errors.New("not a relay key: want its fingerprint, 16 hex digits, or the key itself, 44 characters")
+var ErrBadRelayKey = errors.New("not a relay key: use its fingerprint (16 hex digits) or the full key (44 characters)")
 
 // KeyMismatchError is a relay that shows another key than it should.
 type KeyMismatchError struct {
@@ -21,7 +21,7 @@ type KeyMismatchError struct {
 }
 
 func (e *KeyMismatchError) Error() string {
-	return fmt.Sprintf("the relay at %s shows the key %s, not %s: nothing was changed; if its owner confirms the new key, run agentmbx relay set %s --key %s",
+	return fmt.Sprintf("the relay at %s presents the key %s, not %s: nothing was changed; if its operator confirms the new key, run agentmbx relay set %s --key %s",
 		e.URL, e.Served, e.Want, e.URL, e.Served)
 }
 

@@ -76,13 +76,13 @@ func (h *Host) pushV1(ctx context.Context, s *session, p parcel, report *RelayRe
 		var status *relayclient.StatusError
 		switch {
 		case errors.As(err, &status) && status.Status == http.StatusNotFound:
-			return held(faultTarget, "no sealing key: the relay has none of it")
+			return held(faultTarget, "no encryption key for the peer: none is published at the relay")
 		case err != nil:
 			return h.failed(err, s)
 		}
 		enc, err = wire.ParseEncPublicKey(got.EncPub)
 		if err != nil || !p.peer.key.Verify(wire.EncKeyV1Payload(p.peer.name, enc), got.Sig) {
-			return held(faultTarget, "no sealing key: the relay's is not signed by the paired host")
+			return held(faultTarget, "no encryption key for the peer: the one at the relay is not signed by its paired key")
 		}
 	}
 	var env wire.Envelope
@@ -102,7 +102,7 @@ func (h *Host) pushV1(ctx context.Context, s *session, p parcel, report *RelayRe
 	}
 	env.To = onlyFor(env.To, p.peer.name)          // v1 routes by the recipients' hosts
 	if len(env.To) == 0 || !allNamed(recipients) { // the others would be left out without a word
-		return held(faultPush, "a v1 relay takes mail for named recipients only")
+		return held(faultPush, "a v1 relay accepts only name@host recipients")
 	}
 	wired, err := wire.Seal(env, enc, h.keyring().key, h.Name())
 	if err != nil {

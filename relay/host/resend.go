@@ -119,7 +119,7 @@ func (h *Host) followRelay(ctx context.Context) error {
 		if err != nil || n == 0 {
 			return err
 		}
-		return audit(t, "relay.changed", fmt.Sprintf("%s: %s again", cmp.Or(url, "no relay"), display.Plural(n, "message")))
+		return audit(t, "relay.changed", fmt.Sprintf("%s: %s queued for resending", cmp.Or(url, "no relay"), display.Plural(n, "message")))
 	})
 }
 
@@ -153,10 +153,10 @@ func (h *Host) noteEpoch(ctx context.Context, s *session, before *relayRow, info
 		return h.timeTravel(ctx, s.url, info.Epoch, "")
 	case you == nil || you.Key != h.Key():
 	case you.HeadSeq < min(before.position, r.position):
-		return h.timeTravel(ctx, s.url, info.Epoch, fmt.Sprintf("its head %d is below %d, received before", you.HeadSeq, r.position))
+		return h.timeTravel(ctx, s.url, info.Epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", you.HeadSeq, r.position))
 	case r.enrolled != h.enrolmentFor(s): // the position may be that of an earlier key
 	case you.AckedThrough < min(before.acked, r.acked):
-		return h.timeTravel(ctx, s.url, info.Epoch, fmt.Sprintf("it has lost the ack of %d", r.acked))
+		return h.timeTravel(ctx, s.url, info.Epoch, fmt.Sprintf("the relay lost this host's ack of item %d", r.acked))
 	case 0 < r.position && r.position < you.AckedThrough && you.AckedThrough <= you.HeadSeq:
 		// This host acked items that it no longer has, and receipts may be among them.
 		return h.db.write(ctx, func(t *tx) error {
@@ -167,7 +167,7 @@ func (h *Host) noteEpoch(ctx context.Context, s *session, before *relayRow, info
 			if err != nil {
 				return err
 			}
-			return audit(t, "host.restored", "host.db is older than this host's last ack at the relay; "+display.Plural(n, "message")+" again")
+			return audit(t, "host.restored", "host.db is older than this host's last ack at the relay; "+display.Plural(n, "message")+" queued for resending")
 		})
 	}
 	return nil
@@ -192,8 +192,8 @@ func (h *Host) timeTravel(ctx context.Context, url, epoch, rewind string) error 
 			return err
 		}
 		if rewind != "" {
-			return audit(t, "relay.rewind", fmt.Sprintf("%s: %s; %s again", url, rewind, display.Plural(n, "message")))
+			return audit(t, "relay.rewind", fmt.Sprintf("%s: %s; %s queued for resending", url, rewind, display.Plural(n, "message")))
 		}
-		return audit(t, "relay.epoch_changed", fmt.Sprintf("%s: %s, then %s; %s again", url, r.epoch, epoch, display.Plural(n, "message")))
+		return audit(t, "relay.epoch_changed", fmt.Sprintf("%s: epoch changed from %s to %s; %s queued for resending", url, r.epoch, epoch, display.Plural(n, "message")))
 	})
 }

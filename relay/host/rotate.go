@@ -179,7 +179,7 @@ func (h *Host) publishRotations(ctx context.Context, s *session) error {
 		case status != http.StatusRequestEntityTooLarge && status != http.StatusBadRequest:
 			return h.failed(err, s)
 		}
-		h.log.Warn("the relay refused this host's key rotations", "relay", s.url, "records", len(records), "err", err)
+		h.log.Warn("the relay rejected this host's key rotations: some peers may learn the new key only over the LAN", "relay", s.url, "records", len(records), "err", err)
 		records = records[(len(records)+1)/2:] // most peers need only the newest
 	}
 	return nil

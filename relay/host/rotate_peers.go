@@ -42,7 +42,7 @@ func (h *Host) lookUpRotations(ctx context.Context, s *session, force bool) erro
 		}
 		records, more, err := s.client.Rotations(ctx, h.relayCaller(), keys)
 		if err != nil { // mail for other peers does not depend on it
-			h.log.Warn("cannot look up key rotations", "relay", s.url, "err", err)
+			h.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
 			return ctx.Err()
 		}
 		if len(records) > 0 {

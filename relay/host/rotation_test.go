@@ -216,7 +216,7 @@ func TestStagedKeysOfAnotherRotation(t *testing.T) {
 	if err == nil {
 		t.Fatal("got no error; want it refused")
 	}
-	hasPart(t, "what to do", err.Error(), "move it away")
+	hasPart(t, "what to do", err.Error(), "move keys.next.json away")
 	same(t, "the key", alpha.Key(), before)
 	noError(t, os.Remove(path))
 	_, err = alpha.RotateKey(t.Context())

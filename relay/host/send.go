@@ -50,7 +50,7 @@ func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 		return Sent{}, fmt.Errorf("%w: from %q: %w", ErrBadMail, d.From, ErrBadName)
 	}
 	if len(d.To) == 0 {
-		return Sent{}, fmt.Errorf("%w: it is for nobody", ErrBadMail)
+		return Sent{}, fmt.Errorf("%w: no recipients", ErrBadMail)
 	}
 	if len(d.Body) > wire.MaxPlainBody {
 		return Sent{}, fmt.Errorf("%w: %w", ErrBadMail, wire.ErrBodyTooLarge)
@@ -80,7 +80,7 @@ func (h *Host) send(t *tx, d Draft) (Sent, error) {
 	opened, err := wire.SignEnvelope(e, h.keyring().key, h.Name())
 	var shape *wire.ShapeError
 	if errors.As(err, &shape) {
-		return Sent{}, fmt.Errorf("%w: its %s is over a limit or has a form that mail can't have", ErrBadMail, shape.What)
+		return Sent{}, fmt.Errorf("%w: its %s is too large or malformed", ErrBadMail, shape.What)
 	}
 	if err != nil {
 		return Sent{}, err
@@ -224,14 +224,14 @@ func (h *Host) route(t *tx, d Draft) (plan, error) {
 				err = everyPeer(to)
 			}
 		default:
-			err = fmt.Errorf("%w: %q is not a recipient: want name@host, a name, role:NAME or *", ErrBadMail, display.Line(to))
+			err = fmt.Errorf("%w: %q is not a recipient: use name@host, a name, role:NAME or *", ErrBadMail, display.Line(to))
 		}
 		if err != nil {
 			return plan{}, err
 		}
 	}
 	if len(p.local) == 0 && len(p.hosts) == 0 {
-		return plan{}, fmt.Errorf("%w: nobody here or at a paired host can be meant by %s", ErrNoPeer, display.Line(strings.Join(d.To, ", ")))
+		return plan{}, fmt.Errorf("no mailbox here matches %s, and this host is %w", display.Line(strings.Join(d.To, ", ")), ErrNoPeer)
 	}
 	return p, nil
 }
@@ -239,7 +239,7 @@ func (h *Host) route(t *tx, d Draft) (plan, error) {
 // routeTo resolves name@host.
 func (h *Host) routeTo(t *tx, p *plan, to, name, host string) error {
 	if !wire.ValidAgentName(name) || !wire.ValidHostName(host) {
-		return fmt.Errorf("%w: %q is not an address: want name@host", ErrBadMail, display.Line(to))
+		return fmt.Errorf("%w: %q is not an address: use name@host", ErrBadMail, display.Line(to))
 	}
 	if wire.FoldName(host) == h.fold() {
 		if !slices.Contains(p.local, name) {

@@ -38,7 +38,7 @@ func Check(path string) error {
 	}
 	name := filepath.Base(path)
 	if fi.Mode()&fs.ModeSymlink != 0 {
-		return Unsafe("%s is a symbolic link: put the file itself into the home", name)
+		return Unsafe("%s is a symbolic link: replace the link with the file itself", name)
 	}
 	if err := safefile.Check(fi, path, name); err != nil {
 		return Unsafe("%v", err)

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-var errAddr = errors.New("not an address: want host:port")
+var errAddr = errors.New("not an address: use HOST or HOST:PORT")
 
 // NormalizeAddr reads an address as people type it, a name or an IP with or
 // without a port, and returns it as host:port in one spelling. Its error repeats

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func unreadable(text string) error { return errors.New("unreadable answer: " + text) }
+func unreadable(text string) error { return errors.New("invalid response: " + text) }
 
 // Status asks whether an AgentMBX host answers at addr, and which.
 func (c *Client) Status(ctx context.Context, addr string) (Status, error) {

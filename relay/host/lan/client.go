@@ -72,7 +72,7 @@ func (c *Client) Close() { c.transport.CloseIdleConnections() }
 
 // Error is the status and what the other host said.
 func (e *StatusError) Error() string {
-	s := "answered " + strconv.Itoa(e.Status)
+	s := "the host returned " + strconv.Itoa(e.Status)
 	if e.Reason != "" {
 		s += ": " + e.Reason
 	}
@@ -123,13 +123,13 @@ func (c *Client) do(ctx context.Context, who *Caller, method, addr, path string,
 		return &callError{what, err}
 	}
 	if len(b) > MaxBody {
-		return fmt.Errorf("%s: unreadable answer: over %d bytes", what, MaxBody)
+		return fmt.Errorf("%s: invalid response: over %d bytes", what, MaxBody)
 	}
 	if into == nil {
 		return nil
 	}
 	if err := wire.Decode(b, into); err != nil {
-		return fmt.Errorf("%s: unreadable answer: %w", what, err)
+		return fmt.Errorf("%s: invalid response: %w", what, err)
 	}
 	return nil
 }

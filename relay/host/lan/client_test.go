@@ -134,7 +134,7 @@ func TestStatusErrorText(t *testing.T) {
 	if !errors.As(err, &status) || status.Reason != strings.Repeat("é", 200) {
 		t.Errorf("got %v; want a reason of 200 characters", err)
 	}
-	if got := (&StatusError{Status: 404}).Error(); got != "answered 404" {
+	if got := (&StatusError{Status: 404}).Error(); got != "the host returned 404" {
 		t.Errorf("got %q", got)
 	}
 }

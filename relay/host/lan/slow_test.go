@@ -23,8 +23,8 @@ func TestBatchOverSlowLink(t *testing.T) {
 	}{
 		{"longer than the timestamp is valid", 9000, 16 << 10, false, "12 <nil>"},
 		{"buffered whole", 16_000, MaxBody, false, "12 <nil>"},
-		{"below the minimum rate", 4000, MaxBody, false, "0 answered 400: the body took too long"},
-		{"unpaired meanwhile", 16_000, MaxBody, true, "0 answered 401: bad hop"},
+		{"below the minimum rate", 4000, MaxBody, false, "0 the host returned 400: the body took too long"},
+		{"unpaired meanwhile", 16_000, MaxBody, true, "0 the host returned 401: bad hop"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			link := slowlink.New(tc.rate, tc.buffer)

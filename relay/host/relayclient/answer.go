@@ -20,8 +20,8 @@ import (
 func bad(why string) error { return fmt.Errorf("%w: %s", ErrBadAnswer, why) }
 
 var (
-	errOverBound = bad("it is too large")
-	errMembers   = bad("a member is missing or of another type")
+	errOverBound = bad("too large")
+	errMembers   = bad("a field is missing or has the wrong type")
 )
 
 // named puts the call's name before an error.
@@ -102,7 +102,7 @@ func (e *StatusError) Error() string {
 	case e.Reason != "":
 		b = append(append(b, ": "...), e.Reason...)
 	case e.Status/100 == 3:
-		b = append(b, ": a redirect, which is not followed"...)
+		b = append(b, ": redirects are not followed: use the relay's final URL"...)
 	case text != "":
 		b = append(append(b, ": "...), text...)
 	}
@@ -194,7 +194,7 @@ func (q *call) quiet(s string) string {
 	const piece = 12
 	for i := 0; i+piece <= len(s) && len(q.secret) > 0; i++ {
 		if bytes.Contains(q.secret, []byte(s[i:i+piece])) {
-			return "(withheld: it repeats the proof)"
+			return "(text withheld because it contains a credential)"
 		}
 	}
 	return s

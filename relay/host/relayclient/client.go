@@ -162,7 +162,7 @@ func (c *Client) request(ctx context.Context, q call) (*http.Request, error) {
 	}
 	r, err := http.NewRequestWithContext(ctx, q.method, c.base+q.target, body)
 	if err != nil {
-		return nil, errors.New("no such request") // not reached: base is parsed and targets are ours
+		return nil, errors.New("invalid request URL") // not reached: base is parsed and targets are ours
 	}
 	r.Header.Set("Accept", "application/json")
 	r.Header.Set("User-Agent", "agentmbx")

@@ -67,7 +67,7 @@ func (c *Client) tell(ctx context.Context, q call) error {
 // wait for the new key.
 func (c *Client) Rotate(ctx context.Context, record []byte) (moved int64, err error) {
 	b := append([]byte(`{"rotation":`), record...)
-	q := call{what: "rotate at the relay", method: "POST", target: "/v2/relay/rotate", body: append(b, '}'), bound: smallAnswer}
+	q := call{what: "send a key rotation", method: "POST", target: "/v2/relay/rotate", body: append(b, '}'), bound: smallAnswer}
 	body, err := c.do(ctx, q)
 	if err != nil {
 		return 0, err

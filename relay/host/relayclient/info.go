@@ -64,13 +64,13 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		return in, nil
 	}
 	if caller == nil {
-		return Info{}, bad("it knows a caller who did not sign")
+		return Info{}, bad("the you field is set for an unsigned request")
 	}
 	if in.You, err = a.You.parse(); err != nil {
 		return Info{}, err
 	}
 	if in.You.Key != caller.Key.Public() {
-		return Info{}, bad("it takes the caller for another")
+		return Info{}, bad("the you field has another host's key")
 	}
 	return in, nil
 }
@@ -101,7 +101,7 @@ func parseYouAd(v jsontext.Value) (*YouAd, error) {
 			continue
 		}
 		if _, err := wire.ParseEncPublicKey(*key); err != nil {
-			return nil, bad("enc_ad holds what is not a key")
+			return nil, bad("enc_ad contains an invalid key")
 		}
 	}
 	var exp time.Time
@@ -111,7 +111,7 @@ func parseYouAd(v jsontext.Value) (*YouAd, error) {
 		}
 		var err error
 		if exp, err = wire.ParseTime(*a.Exp); err != nil {
-			return nil, bad("enc_ad expires at no time")
+			return nil, bad("enc_ad has an invalid expiry time")
 		}
 	}
 	return &YouAd{EncPub: orNone(a.EncPub), Exp: exp, V1: orNone(a.V1)}, nil

@@ -276,7 +276,7 @@ func TestRefused(t *testing.T) {
 	for e, want := range map[StatusError]string{
 		{Status: 404}:                 "relay answered 404: Not Found",
 		{Status: 777}:                 "relay answered 777",
-		{Status: 308}:                 "relay answered 308: a redirect, which is not followed",
+		{Status: 308}:                 "relay answered 308: redirects are not followed: use the relay's final URL",
 		{Status: 401, Code: "DENIED"}: "relay answered 401 DENIED: Unauthorized",
 		{Status: 409, Code: "EPOCH", Reason: "old"}: "relay answered 409 EPOCH: old",
 	} {

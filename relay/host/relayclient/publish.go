@@ -17,12 +17,12 @@ func (c *Client) PublishSenders(ctx context.Context, caller Caller, list []byte,
 
 // PublishEncAd publishes the caller's sealing key as a signed advertisement.
 func (c *Client) PublishEncAd(ctx context.Context, caller Caller, ad []byte, sig string) error {
-	return c.publish(ctx, caller, "publish the sealing key", "/v2/relay/enc-key", "ad", ad, sig)
+	return c.publish(ctx, caller, "publish the encryption key", "/v2/relay/enc-key", "ad", ad, sig)
 }
 
 // PublishEncKeyV1 publishes the caller's sealing key for older senders.
 func (c *Client) PublishEncKeyV1(ctx context.Context, caller Caller, pub wire.EncPublicKey, sig string) error {
-	return c.publish(ctx, caller, "publish the v1 sealing key", "/v1/relay/enc-key", "enc_pub", wire.AppendString(nil, pub.String()), sig)
+	return c.publish(ctx, caller, "publish the v1 encryption key", "/v1/relay/enc-key", "enc_pub", wire.AppendString(nil, pub.String()), sig)
 }
 
 // publish sends {member: record, "sig": sig}. The record goes as it is: its
@@ -42,7 +42,7 @@ func (c *Client) EncKey(ctx context.Context, caller Caller, key wire.PublicKey) 
 }
 
 func (c *Client) encKey(ctx context.Context, q call) (EncKey, error) {
-	q.what, q.method, q.bound = "look up a sealing key", "GET", smallAnswer
+	q.what, q.method, q.bound = "look up an encryption key", "GET", smallAnswer
 	body, err := c.do(ctx, q)
 	if err != nil {
 		return EncKey{}, err

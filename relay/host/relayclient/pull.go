@@ -85,7 +85,7 @@ func parsePage(body []byte, limit int) (Page, error) {
 	err := decode(body, &a)
 	switch {
 	case a.Items.over:
-		return Page{}, bad("more items than were asked for")
+		return Page{}, bad("more items than requested")
 	case err != nil:
 		return Page{}, err
 	case !label(a.Epoch) || !counts(a.HeadSeq, a.LastSeq) || !a.Items.given || a.More == nil:

@@ -146,5 +146,5 @@ type StatusError struct {
 // Errors that a caller tells apart; everything else is a relay that can't be used now.
 var (
 	ErrUnreachable = errors.New("relay unreachable") // no connection, or no answer in time
-	ErrBadAnswer   = errors.New("relay answered what the protocol does not allow")
+	ErrBadAnswer   = errors.New("invalid response from the relay")
 )

@@ -10,8 +10,8 @@ import (
 
 // Errors of ParseURL. None repeats its input, which may hold a password.
 var (
-	errURL     = errors.New("not a relay URL: want https://HOST or http://HOST, with :PORT if needed")
-	errURLUser = errors.New("not a relay URL: it must not hold a user name or password")
+	errURL     = errors.New("not a relay URL: use https://HOST or http://HOST, with :PORT if needed")
+	errURLUser = errors.New("not a relay URL: it must not contain a user name or password")
 	errURLTail = errors.New("not a relay URL: it must not have a query or a fragment")
 	errURLPath = errors.New("not a relay URL: its path must be a prefix such as /mbx, without empty or dot segments or unescaped special characters")
 )

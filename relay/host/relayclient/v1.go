@@ -54,7 +54,7 @@ func parseStored(body []byte, pushed int) (stored int, reason string, err error)
 		return 0, "", errMembers
 	}
 	if *a.Stored > int64(pushed) {
-		return 0, "", bad("more stored than was pushed")
+		return 0, "", bad("more items stored than were pushed")
 	}
 	return int(*a.Stored), printable(orNone(a.Error)), nil
 }

@@ -57,7 +57,7 @@ func TestDemoSaysWhy(t *testing.T) {
 		*to = s
 	}
 	err := d.until(t.Context(), time.Millisecond, "the condition", func() (bool, error) { return false, nil })
-	if !errors.Is(err, errSlow) || !strings.Contains(err.Error(), "for the condition: home: relay none is set") || !strings.Contains(err.Error(), "work: relay none is set") {
+	if !errors.Is(err, errSlow) || !strings.Contains(err.Error(), "for the condition: home: relay not set") || !strings.Contains(err.Error(), "work: relay not set") {
 		t.Errorf("got %v; want that it was too slow, and each host's word of the relay", err)
 	}
 }

@@ -21,22 +21,22 @@ func NewDaemon(e cmdutil.Streams) *cobra.Command {
 	var noLAN, once bool
 	cmd := &cobra.Command{
 		Use:   "daemon",
-		Short: "Send and receive mail until told to stop",
-		Long: `Serve the LAN, send what waits and receive what comes, until SIGTERM or an
-interrupt. One daemon runs on a home; other commands work beside it.
+		Short: "Send and receive mail until stopped",
+		Long: `Send queued mail and receive new mail, over the LAN and the relay, until SIGTERM or
+Ctrl-C. Each host can have one daemon. Other commands work while it runs.
 
---once does what is due now and exits, for hosts that are not always on. It exits
-0 also when the relay or a host could not be reached: what it prints says so.`,
+With --once it sends and receives once and exits, for hosts that are not always on.
+The exit code is 0 even if the relay or a peer is unreachable, so check the output.`,
 		Example: `  agentmbx daemon
   agentmbx daemon --lan-bind 192.168.1.9
   agentmbx daemon --once --json`,
 	}
 	at := bindHome(cmd)
 	f := cmd.Flags()
-	f.StringVar(&port, "lan-port", strconv.Itoa(lan.DefaultPort), "TCP `port` to serve the LAN on, 0 for any free one")
-	f.StringVar(&bind, "lan-bind", "0.0.0.0", "`address` to serve the LAN on")
-	f.BoolVar(&noLAN, "no-lan", false, "serve and call nobody on the LAN: mail goes over the relay only")
-	f.BoolVar(&once, "once", false, "do what is due now, then exit")
+	f.StringVar(&port, "lan-port", strconv.Itoa(lan.DefaultPort), "TCP `port` to listen on for LAN peers, 0 for any free port")
+	f.StringVar(&bind, "lan-bind", "0.0.0.0", "`address` to listen on for LAN peers")
+	f.BoolVar(&noLAN, "no-lan", false, "disable the LAN and use only the relay")
+	f.BoolVar(&once, "once", false, "send and receive once, then exit")
 	asJSON := f.Bool("json", false, "with --once, print JSON")
 	for _, pair := range [][2]string{{"once", "lan-port"}, {"once", "lan-bind"}, {"no-lan", "lan-port"}, {"no-lan", "lan-bind"}} {
 		cmd.MarkFlagsMutuallyExclusive(pair[0], pair[1])
@@ -51,7 +51,7 @@ interrupt. One daemon runs on a home; other commands work beside it.
 			return cmdutil.Usage(fmt.Errorf("--lan-bind is %s: %w", cmdutil.QuoteValue(bind), err))
 		}
 		if *asJSON && !once {
-			return cmdutil.Usage(fmt.Errorf("--json is for --once: see %s -h", cmd.CommandPath()))
+			return cmdutil.Usage(fmt.Errorf("--json requires --once: see %s -h", cmd.CommandPath()))
 		}
 		format, err := config.LogFormat()
 		if err != nil {
@@ -101,7 +101,7 @@ type onceFacts struct {
 func runOnce(ctx context.Context, e cmdutil.Streams, here *host.Host, asJSON bool) error {
 	report, err := here.Once(ctx)
 	if errors.Is(err, host.ErrDaemonRuns) {
-		return cmdutil.Refused(errors.New("a daemon runs on this home already: it does by itself what --once does"))
+		return cmdutil.Refused(errors.New("a daemon is already running for this host: it sends and receives mail, so --once is not needed"))
 	}
 	if err != nil {
 		return err
@@ -136,6 +136,6 @@ func printOnce(out io.Writer, f onceFacts) error {
 	fmt.Fprintf(w, "to try again\t%d over the LAN, %d to the relay\n", f.LAN.Failed, f.Relay.Failed+f.Relay.Rejected)
 	fmt.Fprintf(w, "ended\t%d refused, %d given up, %d unconfirmed\n", f.LAN.Rejected, f.GivenUp, f.Unconfirmed)
 	fmt.Fprintf(w, "receipts sent\t%d over the LAN, %d to the relay\n", f.Receipts.Sent, f.Relay.ReceiptsSent)
-	fmt.Fprintf(w, "received\t%d, %d known already, %d receipts, %d quarantined\n", f.Relay.Received+f.Retried, f.Relay.Duplicates, f.Relay.Receipts, f.Relay.Quarantined)
+	fmt.Fprintf(w, "received\t%d, %d duplicates, %d receipts, %d quarantined\n", f.Relay.Received+f.Retried, f.Relay.Duplicates, f.Relay.Receipts, f.Relay.Quarantined)
 	return w.Flush()
 }

@@ -16,7 +16,7 @@ func NewDoctor(e cmdutil.Streams) *cobra.Command {
 		Use:   "doctor",
 		Short: "Check this host and suggest fixes",
 		Long: `Check this host and suggest fixes. Each check prints ok, info, warn or fail.
-doctor only reads what is stored in the home, even a damaged one: it changes
+doctor only reads the host's files, even if they are damaged: it changes
 nothing and makes no network requests.
 
 The exit code is 5 when a check fails, for example when mail keeps failing for a

@@ -44,14 +44,14 @@ func (h *home) options() (host.Options, error) {
 	var err error
 	if h.cmd.Flags().Changed("home") {
 		if dir == "" {
-			return o, cmdutil.Usage(errors.New("--home is empty: want a folder"))
+			return o, cmdutil.Usage(errors.New("--home is empty: expected a folder"))
 		}
 	} else if dir, err = cmdutil.EnvPath("MBX_HOME"); err != nil {
 		return o, err
 	} else if dir == "" {
 		user, err := os.UserHomeDir()
 		if err != nil {
-			return o, cmdutil.Usage(errors.New("no folder for the host: set --home or MBX_HOME"))
+			return o, cmdutil.Usage(errors.New("cannot find your home folder: set --home or MBX_HOME"))
 		}
 		dir = filepath.Join(user, ".agentmbx")
 	}

@@ -24,15 +24,15 @@ type hostFacts struct {
 func NewInit(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init",
-		Short: "Make this machine a host: keys, a database and the mailbox owner",
-		Long: `Make a host in a folder that has none: its keys, its database and the mailbox
-owner. The fingerprint is what other hosts know it by. Keep a copy of keys.json:
-without it every paired host has to be paired again.`,
+		Short: "Set up this machine as a host",
+		Long: `Create a host: its keys, its database and a mailbox named owner. Other hosts identify
+it by the fingerprint that this command prints. Back up keys.json: if you lose it, you
+must pair with every host again.`,
 		Example: `  agentmbx init
   agentmbx init --name laptop --home /srv/agentmbx`,
 	}
 	at := bindHome(cmd)
-	name := cmd.Flags().String("name", "", "`name` of the host (default the machine's)")
+	name := cmd.Flags().String("name", "", "`name` of the host (default this machine's hostname)")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := at.options()
@@ -42,15 +42,15 @@ without it every paired host has to be paired again.`,
 		if *name == "" && !cmd.Flags().Changed("name") {
 			machine, err := os.Hostname()
 			if *name = hostNameOf(machine); err != nil || *name == "" {
-				return cmdutil.Usage(errors.New("this machine's own name can't name a host: use --name"))
+				return cmdutil.Usage(errors.New("cannot derive a host name from this machine's hostname: set --name"))
 			}
 		}
 		if !wire.ValidHostName(*name) {
-			return cmdutil.Usage(fmt.Errorf("--name is %s: want 1 to 63 letters, digits, dots, dashes or underscores, a letter or digit first", cmdutil.QuoteValue(*name)))
+			return cmdutil.Usage(fmt.Errorf("--name is %s: use 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit", cmdutil.QuoteValue(*name)))
 		}
 		err = host.Init(cmd.Context(), o, *name)
 		if errors.Is(err, host.ErrExists) {
-			return cmdutil.Refused(fmt.Errorf("%w: %s: use it, or choose another folder with --home", err, o.Home))
+			return cmdutil.Refused(fmt.Errorf("%s: %w: use it, or choose another folder with --home", o.Home, err))
 		}
 		if err != nil {
 			return hostError(err)

@@ -12,8 +12,8 @@ import (
 func NewRotateKey(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rotate-key",
-		Short: "Give this host new keys",
-		Long: `Give this host new keys. Mail sealed for the old keys can still be opened. Paired
+		Short: "Replace this host's keys",
+		Long: `Replace this host's keys. Mail encrypted for the old keys can still be read. Paired
 hosts learn the new key from the relay or over the LAN; older versions learn it
 only over the LAN. Back up keys.json afterwards: earlier copies stop working.`,
 		Example: `  agentmbx rotate-key`,
@@ -33,9 +33,9 @@ only over the LAN. Back up keys.json afterwards: earlier copies stop working.`,
 				return cmdutil.PrintJSON(e.Out, r)
 			}
 			if r.Resumed {
-				fmt.Fprintln(e.Err, "a rotation that was begun before is complete now")
+				fmt.Fprintln(e.Err, "finished a rotation that was interrupted earlier")
 			}
-			_, err = fmt.Fprintf(e.Out, "fingerprint  %s\npeers        %d to be told\n", r.Fingerprint, r.Peers)
+			_, err = fmt.Fprintf(e.Out, "fingerprint  %s\npeers        %d to notify\n", r.Fingerprint, r.Peers)
 			return err
 		})
 	}
@@ -52,7 +52,7 @@ rewrites host.db and requires free space of up to twice the remaining mail.`,
 		Example: `  agentmbx prune --older-than 30d`,
 	}
 	at := bindHome(cmd)
-	older := cmd.Flags().String("older-than", "", "`age`, such as 30d or 12h")
+	older := cmd.Flags().String("older-than", "", "remove mail older than this `age`, such as 30d or 12h")
 	asJSON := cmdutil.JSONFlag(cmd)
 	_ = cmd.MarkFlagRequired("older-than") // fails only for a flag that is not there
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -68,7 +68,7 @@ rewrites host.db and requires free space of up to twice the remaining mail.`,
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, p)
 			}
-			_, err = fmt.Fprintf(e.Out, "removed %d; kept %d on their way, %d not acked\n", p.Removed, p.Kept.Outbox, p.Kept.Open)
+			_, err = fmt.Fprintf(e.Out, "removed %d; kept %d in transit, %d not acked\n", p.Removed, p.Kept.Outbox, p.Kept.Open)
 			return err
 		})
 	}

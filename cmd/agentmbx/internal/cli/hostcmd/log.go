@@ -28,16 +28,16 @@ var logEvents = []string{
 func NewLog(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
-		Short: "Show what happened to this host's keys, peers and mail",
-		Long: `Show what happened that nobody asked for just then: pairings, rotations, a relay's
-new epoch, enrolments, refusals, what left quarantine. The newest 10,000 entries
-are kept.`,
+		Short: "Show this host's event log",
+		Long: `Show this host's event log, newest first: pairings, key rotations, enrolments, changes
+of the relay's epoch, rejections, and items released or discarded from quarantine.
+The newest 10,000 entries are kept.`,
 		Example: `  agentmbx log
   agentmbx log --event relay.push_rejected --json`,
 	}
 	at := bindHome(cmd)
-	event := cmd.Flags().String("event", "", "only entries of this `kind`")
-	limit := cmd.Flags().Int("limit", 20, "how many at most, newest first")
+	event := cmd.Flags().String("event", "", "show only entries of this `kind`")
+	limit := cmd.Flags().Int("limit", 20, "maximum number of entries to show")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := cmdutil.LimitFlag(*limit); err != nil {

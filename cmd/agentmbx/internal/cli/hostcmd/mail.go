@@ -27,19 +27,19 @@ func NewInbox(e cmdutil.Streams) *cobra.Command {
 	var limit int
 	cmd := &cobra.Command{
 		Use:   "inbox [MAILBOX]",
-		Short: "List the mail of a mailbox that is not acked yet",
-		Long: `List the mail of a mailbox (owner by default) that is not acked yet, oldest first,
-without bodies. --notify marks what is listed as notified, which the sender hears.`,
+		Short: "List a mailbox's messages that are not acked yet",
+		Long: `List the messages in a mailbox (owner by default) that are not acked yet, oldest first,
+without bodies. --notify marks them as notified, which their senders can see.`,
 		Example: `  agentmbx inbox
   agentmbx inbox reviewer --notify --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
 	at := bindHome(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&all, "all", false, "list mail that is acked, too")
-	f.StringVar(&after, "after", "", "list what comes after the message of this `id`")
-	f.IntVar(&limit, "limit", 50, "how many at most")
-	f.BoolVar(&notify, "notify", false, "mark what is listed as notified")
+	f.BoolVar(&all, "all", false, "include acked messages")
+	f.StringVar(&after, "after", "", "start after the message with this `id`")
+	f.IntVar(&limit, "limit", 50, "maximum number of messages to list")
+	f.BoolVar(&notify, "notify", false, "mark the listed messages as notified")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cmdutil.LimitFlag(limit); err != nil {
@@ -96,7 +96,7 @@ func mustHaveMailbox(ctx context.Context, here *host.Host, name string) error {
 
 func printInbox(e cmdutil.Streams, page inboxPage) error {
 	if len(page.Messages) == 0 {
-		_, err := fmt.Fprintf(e.Err, "nothing for %s\n", page.Mailbox)
+		_, err := fmt.Fprintf(e.Err, "no messages for %s\n", page.Mailbox)
 		return err
 	}
 	w := cmdutil.NewTable(e.Out)
@@ -111,7 +111,7 @@ func printInbox(e cmdutil.Streams, page inboxPage) error {
 	if err := w.Flush(); err != nil || !page.More {
 		return err
 	}
-	_, err := fmt.Fprintf(e.Err, "there is more: --after %s\n", page.Messages[len(page.Messages)-1].ID)
+	_, err := fmt.Fprintf(e.Err, "more messages: continue with --after %s\n", page.Messages[len(page.Messages)-1].ID)
 	return err
 }
 
@@ -157,9 +157,9 @@ type ackFacts struct {
 func NewAck(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ack ID",
-		Short: "Mark a message as done with",
-		Long: `Mark a message as done with. Its sender hears of it, with a note and what was
-done. A message is acked once: a second ack changes nothing.`,
+		Short: "Mark a message as done",
+		Long: `Mark a message as done. The sender gets a receipt, which includes --note and --did.
+A message can be acked only once: a second ack changes nothing.`,
 		Example: `  agentmbx ack 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB
   agentmbx ack 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --did merged --note "thanks"`,
 		Args: cmdutil.NArgs(1, 1, "the id of a message"),
@@ -167,7 +167,7 @@ done. A message is acked once: a second ack changes nothing.`,
 	at := bindHome(cmd)
 	mailbox := mailboxFlag(cmd)
 	note := cmd.Flags().String("note", "", "a note for the sender, up to 500 characters")
-	did := cmd.Flags().String("did", "", "what was done, up to 200 characters")
+	did := cmd.Flags().String("did", "", "summary of what you did, up to 200 characters")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return at.with(cmd.Context(), func(here *host.Host) error {
@@ -180,7 +180,7 @@ done. A message is acked once: a second ack changes nothing.`,
 				return err
 			}
 			if m.Note != *note || m.Did != *did {
-				fmt.Fprintln(e.Err, "it was acked before: nothing was changed")
+				fmt.Fprintln(e.Err, "the message was already acked: nothing was changed")
 			}
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, ackFacts{m.ID, m.Mailbox, m.State, m.Note, m.Did})
@@ -210,7 +210,7 @@ func whoseMail(ctx context.Context, here *host.Host, id, mailbox string) (string
 	case slices.Contains(boxes, "owner"):
 		return "owner", nil
 	case len(boxes) > 1:
-		return "", cmdutil.Usage(fmt.Errorf("%s is in %s: say whose with --mailbox", id, strings.Join(boxes, " and ")))
+		return "", cmdutil.Usage(fmt.Errorf("%s is in %s: choose one with --mailbox", id, strings.Join(boxes, " and ")))
 	}
 	return boxes[0], nil
 }
@@ -228,9 +228,9 @@ func printMessage(out io.Writer, m host.Message) error {
 	line("subject", m.Subject)
 	line("kind", m.Kind)
 	if m.NeedsReply {
-		line("reply", "wanted")
+		line("reply", "requested")
 	}
-	line("answers", m.ReplyTo)
+	line("reply to", m.ReplyTo)
 	line("thread", m.Thread)
 	line("refs", strings.Join(m.Refs, ", "))
 	line("sent", m.SentAt)

@@ -47,18 +47,18 @@ func NewMailbox(e cmdutil.Streams) *cobra.Command {
 func newMailboxAdd(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NAME",
-		Short: "Make a mailbox, or give one other roles",
-		Long: `Make a mailbox, or give one that is there other roles. Mail for its bare name,
-from here or from paired hosts, then reaches it, and mail for role:NAME of its
-roles. Mail for name@thishost makes a mailbox by itself.
+		Short: "Create a mailbox or change its roles",
+		Long: `Create a mailbox, or change the roles of an existing one. It then receives mail that
+this host or a paired host sends to its bare name, or to role:NAME for one of its
+roles. Mail sent to name@thishost creates the mailbox automatically.
 
-The roles given replace those it had. Without --role it keeps them: there is no
-way back to none.`,
+--role replaces the mailbox's roles. Without --role they are kept, so you cannot
+remove the last role.`,
 		Example: `  agentmbx mailbox add reviewer --role review --role triage`,
 		Args:    cmdutil.NArgs(1, 1, "the name of a mailbox"),
 	}
 	at := bindHome(cmd)
-	roles := cmd.Flags().StringArray("role", nil, "a role; may be repeated")
+	roles := cmd.Flags().StringArray("role", nil, "role to give the mailbox; may be repeated")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return at.with(cmd.Context(), func(here *host.Host) error {

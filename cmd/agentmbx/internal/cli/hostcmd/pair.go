@@ -33,15 +33,15 @@ type pairFacts struct {
 func NewPair(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pair",
-		Short: "Make a token with which another host pairs with this one",
-		Long: `Make a single-use token and print it with the command to type on the other
-machine, which then asks for the token. The daemon has to run here: it is what
-the other machine talks to.`,
+		Short: "Create a token for pairing another host with this one",
+		Long: `Print a single-use token and the agentmbx join command to run on the other machine,
+which prompts for the token. The daemon must be running on this host, because the
+other machine connects to it.`,
 		Example: `  agentmbx pair
   agentmbx pair --ttl 1h --json`,
 	}
 	at := bindHome(cmd)
-	ttl := cmd.Flags().Duration("ttl", host.TokenLife, "how long the token lives, up to 1h")
+	ttl := cmd.Flags().Duration("ttl", host.TokenLife, "how long the token is valid, from 1s to 1h")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return at.with(cmd.Context(), func(here *host.Host) error {
@@ -60,9 +60,9 @@ the other machine talks to.`,
 			}
 			switch {
 			case !runs:
-				fmt.Fprintln(e.Err, "no daemon runs here: start one with agentmbx daemon, or the other machine can't join")
+				fmt.Fprintln(e.Err, "the daemon is not running: start agentmbx daemon so that the other machine can join")
 			case served == "":
-				fmt.Fprintln(e.Err, "the daemon here runs with --no-lan: the other machine can't join")
+				fmt.Fprintln(e.Err, "the daemon is running with --no-lan: restart it without that flag so that the other machine can join")
 			}
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, f)
@@ -124,17 +124,17 @@ func NewJoin(e cmdutil.Streams) *cobra.Command {
 		Use:   "join ADDR [TOKEN]",
 		Short: "Pair with the host that printed a token",
 		Long: `Pair this host with the one at ADDR that printed the token with agentmbx pair.
-Without TOKEN, or with -, it is read from standard input, so that no list of
-processes shows it. Case and dashes of a token don't matter.
+If TOKEN is omitted or is -, it is read from standard input, which keeps it out of
+the process list. Case and dashes in the token are ignored.
 
-The other host is told where this one listens: the address on the way to it with
-the port of the daemon here. --addr says otherwise.`,
+The other host will reach this one at the local IP address of the connection and
+this daemon's port. Use --addr to give it a different address.`,
 		Example: `  agentmbx join 192.168.1.5
   agentmbx join studio.local:7373 ABCD-EFGH-JKMN --addr 192.168.1.9:7373`,
 		Args: cmdutil.NArgs(1, 2, "the address of the other host"),
 	}
 	at := bindHome(cmd)
-	own := cmd.Flags().String("addr", "", "`address` of this host, as the other one reaches it")
+	own := cmd.Flags().String("addr", "", "`address` at which the other host can reach this one")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := lan.NormalizeAddr(args[0]); err != nil {
@@ -178,7 +178,7 @@ the port of the daemon here. --addr says otherwise.`,
 	return cmd
 }
 
-// joinError says of a host that could not be reached what to look at there.
+// joinError adds the next step to the error for an unreachable host.
 func joinError(addr string, err error) error {
 	var op *net.OpError
 	if !errors.Is(err, lan.ErrUnreachable) || !errors.As(err, &op) {
@@ -187,7 +187,7 @@ func joinError(addr string, err error) error {
 	if whole, bad := lan.NormalizeAddr(addr); bad == nil {
 		addr = whole
 	}
-	return fmt.Errorf("%s: nobody answers (%w): is the address right, and does agentmbx daemon run there?", addr, op.Err)
+	return fmt.Errorf("cannot reach %s: %w: check the address, and that agentmbx daemon is running there", addr, op.Err)
 }
 
 // readToken reads a token's line from the input.
@@ -261,9 +261,9 @@ type removedFacts struct {
 func newPeersRemove(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
-		Short: "Drop a paired host",
-		Long: `Drop a paired host and tell it, if it can be reached. Mail that waits for it
-comes back to its senders as alerts.`,
+		Short: "Remove a paired host",
+		Long: `Remove a paired host, and notify it if it is reachable. Mail queued for it is marked
+undelivered, and the sending mailboxes get an alert.`,
 		Example: `  agentmbx peers remove studio`,
 		Args:    cmdutil.NArgs(1, 1, "the name of a host"),
 	}

@@ -18,10 +18,10 @@ const quarantinedItem = "an item in quarantine: see agentmbx relay quarantine"
 func NewQuarantine(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "quarantine",
-		Short: "See to what a relay delivered and this host could not accept",
-		Long: `See to what a relay delivered and this host could not accept: nothing of it is
-dropped. What came from a host that was not paired is tried again by itself once
-that host is paired.`,
+		Short: "Manage items from the relay that this host could not accept",
+		Long: `List, retry or discard items from the relay that this host could not accept. They are
+never deleted automatically. Items from a host that was not paired are retried
+automatically once you pair with it.`,
 		Example: `  agentmbx relay quarantine
   agentmbx relay quarantine show 3
   agentmbx relay quarantine retry 3`,
@@ -33,7 +33,7 @@ that host is paired.`,
 func newQuarantineList(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List what is in quarantine, oldest first",
+		Short:   "List quarantined items, oldest first",
 		Example: `  agentmbx relay quarantine list --after 20 --json`,
 	}
 	listQuarantine(e, cmd)
@@ -49,8 +49,8 @@ type quarantinePage struct {
 // listQuarantine makes cmd list it.
 func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) {
 	at := bindHome(cmd)
-	after := cmd.Flags().Int64("after", 0, "list what comes after this `number`")
-	limit := cmd.Flags().Int("limit", 50, "how many at most")
+	after := cmd.Flags().Int64("after", 0, "start after the item with this `number`")
+	limit := cmd.Flags().Int("limit", 50, "maximum number of items to list")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := cmdutil.LimitFlag(*limit); err != nil {
@@ -83,20 +83,20 @@ func printQuarantine(e cmdutil.Streams, page quarantinePage) error {
 	if err := w.Flush(); err != nil || !page.More {
 		return err
 	}
-	_, err := fmt.Fprintf(e.Err, "there is more: --after %d\n", page.Items[len(page.Items)-1].ID)
+	_, err := fmt.Fprintf(e.Err, "more items: continue with --after %d\n", page.Items[len(page.Items)-1].ID)
 	return err
 }
 
 func newQuarantineShow(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show ID",
-		Short: "Show an item in quarantine, with its bytes",
+		Short: "Show a quarantined item and its raw content",
 		Example: `  agentmbx relay quarantine show 3
   agentmbx relay quarantine show 3 --raw > item.json`,
 		Args: cmdutil.NArgs(1, 1, "the number of an item"),
 	}
 	at := bindHome(cmd)
-	raw := cmd.Flags().Bool("raw", false, "write the bytes alone, as they came")
+	raw := cmd.Flags().Bool("raw", false, "write only the item's bytes, exactly as received")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("raw", "json")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -141,9 +141,9 @@ type retryFacts struct {
 func newQuarantineRetry(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retry ID",
-		Short: "Judge an item again, now",
-		Long: `Judge an item again. It is delivered and leaves quarantine; or it stays, with the
-reason of now, and the exit code is 1.`,
+		Short: "Try again to accept a quarantined item",
+		Long: `Check a quarantined item again. If it passes, it is delivered and leaves quarantine.
+Otherwise it stays, its reason is updated, and the exit code is 1.`,
 		Example: `  agentmbx relay quarantine retry 3`,
 		Args:    cmdutil.NArgs(1, 1, "the number of an item"),
 	}
@@ -166,7 +166,7 @@ reason of now, and the exit code is 1.`,
 				_, err = fmt.Fprintf(e.Out, "%d  %s\n", f.ID, result)
 			}
 			if err == nil && !f.Gone {
-				err = fmt.Errorf("%d stays in quarantine: %s", f.ID, result)
+				err = fmt.Errorf("item %d stays in quarantine: %s", f.ID, result)
 			}
 			return err
 		})
@@ -182,7 +182,7 @@ type discardedFacts struct {
 func newQuarantineDiscard(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "discard ID...",
-		Short:   "Drop items for good",
+		Short:   "Delete quarantined items permanently",
 		Example: `  agentmbx relay quarantine discard 3 4`,
 		Args:    cmdutil.NArgs(1, -1, "the number of an item"),
 	}

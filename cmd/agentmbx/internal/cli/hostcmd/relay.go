@@ -21,20 +21,20 @@ func NewRelaySet(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set [URL]",
 		Short: "Use a relay, and pin its key",
-		Long: `Make the relay at URL the one of this host and pin its key. With --key only that
-key is pinned: have its owner tell it to you. Without, the key that the relay
-shows first is. A relay that shows another key than the pinned one is not used
-until its owner confirms the new key and it is set with --key.
+		Long: `Use the relay at URL and pin its key. Get the key's fingerprint from the relay's
+operator and pass it with --key; otherwise the first key that the relay presents is
+pinned. If the key later changes, this host stops using the relay until you confirm
+the new key with the operator and set it with --key.
 
-A relay that can't be reached now is set all the same; with --key only that key
-will be pinned when it can.
+The relay is set even if it is unreachable. Its key is then pinned at the first
+contact, and must match --key if you gave one.
 
 If the relay requires approval, the host's daemon asks to enrol and waits until the
-operator approves it. With an invite from the operator it enrols at once; the exit code
-is 3 if the relay refuses it. "--invite -" reads the token from standard input, which
-keeps it out of the process list.
+operator approves it. With an invite from the operator it enrols immediately; the exit
+code is 3 if the relay refuses it. "--invite -" reads the token from standard input,
+which keeps it out of the process list.
 
-Without URL it is the relay that the sign-in names (agentmbx login).`,
+Without URL, the command uses the relay that the issuer provided at agentmbx login.`,
 		Example: `  agentmbx relay set https://relay.example --key 1f3a-09bc-77d0-e214
   agentmbx relay set https://relay.example --invite - < invite.txt
   agentmbx relay set`,
@@ -72,7 +72,7 @@ Without URL it is the relay that the sign-in names (agentmbx login).`,
 			if len(args) == 0 {
 				named, err := here.AccountRelay()
 				if errors.Is(err, account.ErrNoRecord) {
-					return cmdutil.Usage(errors.New("the URL of a relay is missing, and no sign-in names one: see agentmbx relay set -h"))
+					return cmdutil.Usage(errors.New("missing the relay's URL: run agentmbx relay set URL, or sign in first with agentmbx login"))
 				}
 				if err != nil {
 					return err
@@ -84,7 +84,7 @@ Without URL it is the relay that the sign-in names (agentmbx login).`,
 				return err
 			}
 			if used := here.RelayURL(); used != s.URL {
-				fmt.Fprintf(e.Err, "MBX_RELAY_URL wins while it is set: %s\n", used)
+				fmt.Fprintf(e.Err, "MBX_RELAY_URL overrides this setting: the relay in use is %s\n", used)
 			}
 			if s.Fix != "" {
 				fmt.Fprintln(e.Err, "warning: "+s.Fix)
@@ -143,13 +143,13 @@ func pinned(s host.RelaySet) string {
 	words := ""
 	switch {
 	case s.Pinned && s.Source == "owner":
-		words = s.Fingerprint + " (pinned on its owner's word)"
+		words = s.Fingerprint + " (pinned with --key)"
 	case s.Pinned:
-		words = s.Fingerprint + " (pinned at first use: have its owner confirm it)"
+		words = s.Fingerprint + " (pinned on first use: confirm it with the relay's operator)"
 	case s.Fingerprint != "":
-		words = s.Fingerprint + " (expected: no other one will be pinned)"
+		words = s.Fingerprint + " (expected: no other key will be accepted)"
 	default:
-		words = "not known yet: the one that it shows first will be pinned"
+		words = "not known yet: the first key that the relay presents will be pinned"
 	}
 	if !s.Reachable {
 		words += "; the relay can't be reached now"
@@ -165,9 +165,9 @@ type relayURLFacts struct {
 func NewRelayUnset(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unset",
-		Short: "Use no relay any more",
-		Long: `Use no relay any more. What is known of it stays: its pinned key first of all, so
-that setting it again does not trust another one.`,
+		Short: "Stop using the relay",
+		Long: `Stop using the relay. The host keeps its state for that relay, including the pinned
+key, so a different key is still refused if you set the same relay again.`,
 		Example: `  agentmbx relay unset`,
 	}
 	at := bindHome(cmd)
@@ -179,7 +179,7 @@ that setting it again does not trust another one.`,
 			}
 			used := here.RelayURL()
 			if used != "" {
-				fmt.Fprintf(e.Err, "MBX_RELAY_URL wins while it is set: %s\n", used)
+				fmt.Fprintf(e.Err, "MBX_RELAY_URL overrides this setting: the relay in use is %s\n", used)
 			}
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, relayURLFacts{orNull(used)})

@@ -32,21 +32,21 @@ Exit code 0 means that the mail is stored. The daemon then delivers it over the
 LAN or the relay; agentmbx sent shows its progress. If delivery fails, or no host
 has the name, the sending mailbox gets an alert.`,
 		Example: `  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
-  git diff | agentmbx send role:reviewer --subject "Have a look" --kind request --needs-reply`,
+  git diff | agentmbx send role:reviewer --subject "Please review" --kind request --needs-reply`,
 		Args: cmdutil.NArgs(1, -1, "a recipient"),
 	}
 	at := bindHome(cmd)
 	f := cmd.Flags()
 	f.StringVar(&d.Subject, "subject", "", "subject, up to 200 characters")
-	f.StringVar(&d.From, "from", "owner", "`mailbox` here that sends")
-	f.StringVar(&body, "body", "", "the body")
+	f.StringVar(&d.From, "from", "owner", "`mailbox` on this host to send from")
+	f.StringVar(&body, "body", "", "message body")
 	f.StringVar(&bodyFile, "body-file", "", "`file` with the body, - for standard input")
 	f.StringVar(&d.Kind, "kind", "message", "one of "+strings.Join(MailKinds, ", "))
 	f.StringVar(&d.Thread, "thread", "", "`id` of the thread (default that of --reply-to, else a new one)")
-	f.StringVar(&d.ReplyTo, "reply-to", "", "`id` of the message that this one answers")
-	f.BoolVar(&d.NeedsReply, "needs-reply", false, "ask for an answer")
-	f.StringArrayVar(&d.Refs, "ref", nil, "something that it is about, such as a URL; may be repeated")
-	f.StringArrayVar(&d.Tags, "tag", nil, "a tag; may be repeated")
+	f.StringVar(&d.ReplyTo, "reply-to", "", "`id` of the message to reply to")
+	f.BoolVar(&d.NeedsReply, "needs-reply", false, "ask for a reply")
+	f.StringArrayVar(&d.Refs, "ref", nil, "reference to related material, such as a URL; may be repeated")
+	f.StringArrayVar(&d.Tags, "tag", nil, "tag to add to the message; may be repeated")
 	asJSON := cmdutil.JSONFlag(cmd)
 	_ = cmd.MarkFlagRequired("subject") // fails only for a flag that is not there
 	cmd.MarkFlagsMutuallyExclusive("body", "body-file")
@@ -59,7 +59,7 @@ has the name, the sending mailbox gets an alert.`,
 				}
 			}
 			if !utf8.ValidString(d.Subject) || !utf8.ValidString(d.Body) {
-				return cmdutil.Usage(errors.New("subject and body have to be UTF-8 text: send anything else another way, and mention it with --ref"))
+				return cmdutil.Usage(errors.New("subject and body must be UTF-8 text: share other data another way, and mention it with --ref"))
 			}
 			s, err := here.Send(cmd.Context(), d)
 			if err != nil {
@@ -119,7 +119,7 @@ func readBody(e cmdutil.Streams, path string) (string, error) {
 		defer func() { _ = f.Close() }()
 		in = f
 	} else if cmdutil.Interactive(in) {
-		fmt.Fprintln(e.Err, "the body, then Ctrl-D:")
+		fmt.Fprintln(e.Err, "type the body, then press Ctrl-D:")
 	}
 	b, err := io.ReadAll(io.LimitReader(in, 2*wire.MaxPlainBody+4)) // UTF-16 may be twice as long
 	b = fromUTF16(b)

@@ -20,11 +20,11 @@ type sentList struct {
 func NewSent(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sent [ID]",
-		Short: "Show where the mail sent from here is",
+		Short: "Show the delivery status of sent mail",
 		Long: `List the newest mail sent to other hosts, or show one message in full. Mail that
 is waiting or has failed is shown with the cause.
 
-A message starts as queued. It becomes handed-over when the host takes it over
+A message starts as queued. It becomes handed-over when the host accepts it over
 the LAN, or relay-accepted when the relay stores it, and confirmed when the host's
 receipt arrives. It ends as undelivered if delivery failed, or as unconfirmed if
 no receipt arrived in time.`,
@@ -33,7 +33,7 @@ no receipt arrived in time.`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
 	at := bindHome(cmd)
-	limit := cmd.Flags().Int("limit", 20, "how many at most, newest first")
+	limit := cmd.Flags().Int("limit", 20, "maximum number of messages to list, newest first")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cmdutil.LimitFlag(*limit); err != nil {
