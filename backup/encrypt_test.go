@@ -77,7 +77,7 @@ func TestEncrypted(t *testing.T) {
 			if _, err := encrypt(t.Context(), p, plain, sum.hex(), f.Recipients, func(int64, int64) {}); err != nil {
 				t.Fatal(err)
 			}
-		}, "store", "what it decrypts to: not a store"},
+		}, "store", "what it decrypts to: not an agentmbx relay store"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.spoil != nil {

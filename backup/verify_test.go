@@ -126,17 +126,17 @@ var badFiles = []struct {
 	says          string
 }{
 	{"a zero-byte file", func(t *testing.T, p string) { cut(t, p, 0) }, "file", "file", "it is empty"},
-	{"a header and no more", func(t *testing.T, p string) { cut(t, p, 100) }, "sha256, store", "store", "it is cut off"},
+	{"a header and no more", func(t *testing.T, p string) { cut(t, p, 100) }, "sha256, store", "store", "it is truncated"},
 	{"half a header", func(t *testing.T, p string) { cut(t, p, 50) }, "sha256, store", "store", "not an SQLite database"},
-	{"the first page", func(t *testing.T, p string) { cut(t, p, 8192) }, "sha256, store", "store", "it is cut off"},
+	{"the first page", func(t *testing.T, p string) { cut(t, p, 8192) }, "sha256, store", "store", "it is truncated"},
 	{"half of its pages", func(t *testing.T, p string) {
 		st, err := os.Stat(p)
 		if err != nil {
 			t.Fatal(err)
 		}
 		cut(t, p, st.Size()/2/8192*8192)
-	}, "sha256, store", "store", "it is cut off"},
-	{"its last byte is gone", func(t *testing.T, p string) { cut(t, p, int64(len(mustRead(t, p))-1)) }, "sha256, store", "store", "it is cut off"},
+	}, "sha256, store", "store", "it is truncated"},
+	{"its last byte is gone", func(t *testing.T, p string) { cut(t, p, int64(len(mustRead(t, p))-1)) }, "sha256, store", "store", "it is truncated"},
 	{"something after its end", func(t *testing.T, p string) { mustWrite(t, p, append(mustRead(t, p), "more"...)) }, "sha256, checksum", "checksum", "something was added"},
 	{"20 flipped bytes in the header", func(t *testing.T, p string) { flip(t, p, 20, 20) }, "sha256, store", "store", "changed"},
 	{"20 flipped bytes in the name of the format", func(t *testing.T, p string) { flip(t, p, 0, 20) }, "sha256, store", "store", "not an SQLite database"},
@@ -155,13 +155,13 @@ var badFiles = []struct {
 	{"another program's database with our number in it", func(t *testing.T, p string) {
 		_ = os.Remove(p)
 		run(t, p, "CREATE TABLE cats (name TEXT)", fmt.Sprintf("PRAGMA application_id = %d", 0x4d425852))
-	}, "sha256, store", "store", "it holds no store"},
+	}, "sha256, store", "store", "it is empty or another program's database"},
 	{"a view in the place of a table", func(t *testing.T, p string) {
 		run(t, p, "DROP TABLE meta", "CREATE VIEW meta AS WITH RECURSIVE n(k) AS (SELECT 1 UNION ALL SELECT k FROM n) SELECT k, k AS v FROM n")
-	}, "sha256, store", "store", "it holds no store"},
+	}, "sha256, store", "store", "it is empty or another program's database"},
 	{"a trigger of somebody's", func(t *testing.T, p string) {
 		run(t, p, "CREATE TRIGGER evil AFTER INSERT ON items BEGIN DELETE FROM enrolments; END")
-	}, "sha256, store", "store", "not those of schema"},
+	}, "sha256, store", "store", "do not match schema"},
 	{"another relay's store", func(t *testing.T, p string) {
 		_ = os.Remove(p)
 		if err := otherStore(t, secret("another").Public()).Copy(t.Context(), p, sqlite.CopyOptions{}); err != nil {

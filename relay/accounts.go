@@ -21,10 +21,10 @@ const (
 	accountBatch  = 200 // enrolments or items in one read or transaction
 )
 
-// AccountState is what the operator has decided about an account.
+// AccountState records whether an account is blocked or was purged.
 type AccountState struct {
 	Block *AccountBlock `json:"block,omitempty"`
-	Purge *Purge        `json:"purge,omitempty"` // the latest; it stays after an unblock
+	Purge *Purge        `json:"purge,omitempty"` // the latest purge; kept after an unblock
 }
 
 // AccountBlock refuses every host of an account.
@@ -43,7 +43,7 @@ type accountLine struct {
 // CheckAccount returns [ErrBadDeed] unless account is 1 to 200 printable characters.
 func CheckAccount(account string) error {
 	if account == "" || wire.UTF16Len(account) > maxAccount || !utf8.ValidString(account) || !display.Printable(account) {
-		return fmt.Errorf("%w: an account is 1 to %d printable characters", ErrBadDeed, maxAccount)
+		return fmt.Errorf("%w: an account must be 1 to %d printable characters", ErrBadDeed, maxAccount)
 	}
 	return nil
 }

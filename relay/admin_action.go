@@ -65,7 +65,7 @@ const MaxDeedBytes = 8 << 20
 var ErrBadDeed = errors.New("bad request")
 
 // errDry rolls back a dry run.
-var errDry = errors.New("a dry run")
+var errDry = errors.New("dry run")
 
 // actionLine is the relay log entry of an admin action.
 type actionLine struct {
@@ -157,7 +157,7 @@ func (r *Relay) adminAction(ctx context.Context, op string, d Deed, fn func(c *c
 		return nil
 	}
 	if err == nil && done {
-		r.log.Info("an operator changed the store", "op", op, "actor", d.Actor, "reason", d.Reason)
+		r.log.Info("admin action applied", "op", op, "actor", d.Actor, "reason", d.Reason)
 	}
 	return err
 }
@@ -240,18 +240,18 @@ func inOrder(refs []ItemRef) []int {
 func checkRefs(refs []ItemRef) error {
 	switch {
 	case len(refs) == 0:
-		return fmt.Errorf("%w: name the items", ErrBadDeed)
+		return fmt.Errorf("%w: no items given", ErrBadDeed)
 	case len(refs) > MaxItems:
-		return fmt.Errorf("%w: at most %d items in one call, not %d", ErrBadDeed, MaxItems, len(refs))
+		return fmt.Errorf("%w: too many items: the limit is %d per request, got %d", ErrBadDeed, MaxItems, len(refs))
 	}
 	seen := make(map[store.ItemMark]bool, len(refs))
 	for _, ref := range refs {
 		at := store.ItemMark{Target: ref.Target, Seq: ref.Seq}
 		switch {
 		case ref.Target.IsZero() || ref.Seq <= 0 || ref.ID == "":
-			return fmt.Errorf("%w: an item is named by its target, seq and id", ErrBadDeed)
+			return fmt.Errorf("%w: each item requires a target, seq and id", ErrBadDeed)
 		case seen[at]:
-			return fmt.Errorf("%w: item %d of %s is named twice", ErrBadDeed, ref.Seq, ref.Target.Fingerprint())
+			return fmt.Errorf("%w: item %d of %s is listed twice", ErrBadDeed, ref.Seq, ref.Target.Fingerprint())
 		}
 		seen[at] = true
 	}

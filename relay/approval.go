@@ -43,7 +43,7 @@ func (a admission) authorizedBy() string {
 	return "approval"
 }
 
-// JoinRequest is a host that waits for approval, or the operator's decision about one.
+// JoinRequest is a host that is waiting for approval, or the operator's decision about one.
 type JoinRequest struct {
 	Key         wire.PublicKey `json:"key"`
 	Fingerprint string         `json:"fingerprint"`
@@ -216,7 +216,7 @@ func (r *Relay) Reject(ctx context.Context, keys []wire.PublicKey, d Deed) ([]De
 
 func (r *Relay) decide(ctx context.Context, op, state string, keys []wire.PublicKey, d Deed) (list []Decision, err error) {
 	if len(keys) == 0 || len(keys) > MaxItems || slices.ContainsFunc(keys, wire.PublicKey.IsZero) {
-		return nil, fmt.Errorf("%w: name 1 to %d hosts", ErrBadDeed, MaxItems)
+		return nil, fmt.Errorf("%w: specify 1 to %d hosts", ErrBadDeed, MaxItems)
 	}
 	waiting, err := r.pendingNames(ctx)
 	if err != nil {
@@ -324,10 +324,10 @@ func (r *Relay) startApproval(ctx context.Context) {
 		return
 	}
 	if err := r.store.View(ctx, r.loadPending); err != nil {
-		r.log.Warn("read the pending hosts", "err", err)
+		r.log.Warn("cannot read the pending hosts; each is listed again when it retries", "err", err)
 	}
 	if err := r.approveEnrolled(ctx); err != nil {
-		r.log.Warn("store approvals for enrolled hosts; the next start tries again", "err", err)
+		r.log.Warn("cannot save approvals for enrolled hosts; the next start tries again", "err", err)
 	}
 }
 

@@ -171,7 +171,7 @@ func (r *Relay) beatShared(ctx context.Context) error {
 		r.mergePending, r.mergeRefusals, r.mergeRejections, r.mergeFullQueues, r.mergeSeen, r.publishActivity,
 	} {
 		if err := save(ctx); err != nil {
-			r.log.Warn("save this replica's samples; the next heartbeat retries", "err", err)
+			r.log.Warn("cannot save this replica's samples; the next heartbeat retries", "err", err)
 			if errors.Is(err, store.ErrUnavailable) || ctx.Err() != nil {
 				break
 			}

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// MaxRotationKeys is how many keys one call of [Relay.Rotations] may name.
+// MaxRotationKeys is the maximum number of keys in one call of [Relay.Rotations].
 const MaxRotationKeys = 100
 
 const (
@@ -26,9 +26,9 @@ type chainCursor struct {
 	records [][]byte
 }
 
-// Rotations returns the signed rotation records that lead on from each key,
-// grouped by key and oldest first. If more is true, the caller asks again from
-// the keys it has reached.
+// Rotations returns the chain of signed rotation records that starts at each key,
+// grouped by key and oldest first. If more is true, the result is incomplete; call
+// again with the last keys returned.
 func (r *Relay) Rotations(ctx context.Context, keys []wire.PublicKey) (records [][]byte, more bool, err error) {
 	if len(keys) > MaxRotationKeys {
 		return nil, false, refuse(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys", MaxRotationKeys))
@@ -102,9 +102,9 @@ func (r *Relay) knowsKey(v store.Reader, key wire.PublicKey) (bool, error) {
 	return err == nil, present(err)
 }
 
-// PublishRotations verifies the caller's rotation chain, oldest first, and keeps
-// the links from keys that this relay does not know. They are served by
-// [Relay.Rotations] and grant nothing. A call counts against the push rate.
+// PublishRotations verifies the caller's rotation chain, given oldest first, and stores
+// the records whose old keys this relay does not know. [Relay.Rotations] returns them,
+// but they grant no access. A call counts against the push rate limit.
 func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]byte) error {
 	if len(records) == 0 || len(records) > store.MaxPublishedRotations {
 		return refuse(BadRequest, "BAD_BATCH", fmt.Sprintf("a chain has 1 to %d rotations", store.MaxPublishedRotations))

@@ -177,14 +177,14 @@ func TestDeedsCheckWhatTheyAreAsked(t *testing.T) {
 			refs []relay.ItemRef
 			want string
 		}{
-			{"none", nil, "name the items"},
-			{"too many", many, "at most 500 items in one call, not 501"},
-			{"one twice", []relay.ItemRef{good, good}, "named twice"},
-			{"one twice, under two ids", []relay.ItemRef{good, {Target: good.Target, Seq: 1, ID: "x"}}, "named twice"},
-			{"no id", []relay.ItemRef{{Target: good.Target, Seq: 1}}, "by its target, seq and id"},
-			{"no seq", []relay.ItemRef{{Target: good.Target, ID: it.ID}}, "by its target, seq and id"},
-			{"a seq below any", []relay.ItemRef{{Target: good.Target, Seq: -1, ID: it.ID}}, "by its target, seq and id"},
-			{"no target", []relay.ItemRef{{Seq: 1, ID: it.ID}}, "by its target, seq and id"},
+			{"none", nil, "no items given"},
+			{"too many", many, "the limit is 500 per request, got 501"},
+			{"one twice", []relay.ItemRef{good, good}, "listed twice"},
+			{"one twice, under two ids", []relay.ItemRef{good, {Target: good.Target, Seq: 1, ID: "x"}}, "listed twice"},
+			{"no id", []relay.ItemRef{{Target: good.Target, Seq: 1}}, "requires a target, seq and id"},
+			{"no seq", []relay.ItemRef{{Target: good.Target, ID: it.ID}}, "requires a target, seq and id"},
+			{"a seq below any", []relay.ItemRef{{Target: good.Target, Seq: -1, ID: it.ID}}, "requires a target, seq and id"},
+			{"no target", []relay.ItemRef{{Seq: 1, ID: it.ID}}, "requires a target, seq and id"},
 		} {
 			_, err := do(t.Context(), tt.refs, operator)
 			if !errors.Is(err, relay.ErrBadDeed) {

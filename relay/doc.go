@@ -15,7 +15,7 @@
 // The transport calls [Relay.Candidates] with a request's headers, reads the body,
 // and calls [Relay.Verify] to get the [Caller]. The enrolment, the deny list and the
 // session end are read from one snapshot on every request and never cached, so a
-// revocation or denial applies at once.
+// revocation or denial applies immediately.
 //
 // This package does not parse account tokens. An [EnrolmentAuthority] returns a
 // [Grant], which is stored in the enrolment. A session is only the end time in that

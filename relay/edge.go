@@ -13,8 +13,8 @@ type EdgeStatus struct {
 	Cloudflare int64 `json:"cloudflare"`
 }
 
-// Came counts an authenticated request for [EdgeStatus]. cloudflare says whether it had
-// Cloudflare's client address header.
+// Came counts an authenticated request for [EdgeStatus]. cloudflare is true if the
+// request had Cloudflare's client address header.
 func (r *Relay) Came(cloudflare bool) {
 	r.edge.calls.Add(1)
 	if cloudflare {

@@ -159,7 +159,7 @@ func TestLostStoreIsNotFresh(t *testing.T) {
 		same(t, "after "+name, r.relay.Fresh(), false)
 		s, err := r.relay.Status(t.Context())
 		ok(t, "status", err)
-		same(t, "problems", strings.Join(s.Problems, "; "), "the relay has lost its store: it was moved away or replaced")
+		same(t, "problems", strings.Join(s.Problems, "; "), "the store was moved, deleted or replaced: stop the relay, then put the store back or restore a backup")
 		ok(t, "move back", os.Rename(path+".away", path))
 		ok(t, name+" with the store back", look())
 		same(t, "fresh after "+name, r.relay.Fresh(), true)

@@ -27,7 +27,7 @@ const (
 	ProblemSeen        = "it has been seen since"
 )
 
-// HostOutcome says whether an action was applied to a host.
+// HostOutcome reports whether an action was applied to a host.
 type HostOutcome struct {
 	Key     wire.PublicKey `json:"key,omitzero"`
 	Name    string         `json:"name"`
@@ -40,7 +40,7 @@ type HostOutcome struct {
 // Unless idleSince is zero, it skips the hosts that were seen since then.
 func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, d Deed) (list []HostOutcome, err error) {
 	if len(keys) == 0 || len(keys) > MaxForget {
-		return nil, fmt.Errorf("%w: name 1 to %d hosts in one call, not %d", ErrBadDeed, MaxForget, len(keys))
+		return nil, fmt.Errorf("%w: specify 1 to %d hosts per request, got %d", ErrBadDeed, MaxForget, len(keys))
 	}
 	err = r.adminAction(ctx, "forget", d, func(c *change, line *actionLine) (bool, error) {
 		list = make([]HostOutcome, len(keys))

@@ -42,7 +42,7 @@ func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, d Deed) (was
 		was = false
 		e, err := c.Enrolment(key)
 		if err != nil {
-			return false, fmt.Errorf("the enrolment of %s: %w", key.Fingerprint(), err)
+			return false, fmt.Errorf("look up host %s: %w", key.Fingerprint(), err)
 		}
 		if was, err = c.Revoke(key, line.at); err != nil || !was {
 			return false, err
@@ -64,7 +64,7 @@ type DenialSpec struct {
 // and ends its long polls. changed is false if the same block already exists.
 func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, d Deed) (changed bool, err error) {
 	if key.IsZero() {
-		return false, fmt.Errorf("%w: name the host's key", ErrBadDeed)
+		return false, fmt.Errorf("%w: a host key is required", ErrBadDeed)
 	}
 	_, changed, err = r.refuseHosts(ctx, "block", DenialSpec{HostFP: key.Fingerprint(), Until: until}, key, d)
 	return changed, err
@@ -74,7 +74,7 @@ func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, 
 // if the same denial already exists.
 func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Deed) (added store.Denial, changed bool, err error) {
 	if s.HostFP == "" && s.ClientID == "" {
-		return added, false, fmt.Errorf("%w: name a host's fingerprint or a client id", ErrBadDeed)
+		return added, false, fmt.Errorf("%w: a host fingerprint or a client id is required", ErrBadDeed)
 	}
 	if s.HostFP != "" {
 		if s.HostFP, err = wire.ParseFingerprint(s.HostFP); err != nil {
@@ -82,7 +82,7 @@ func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Deed) (added stor
 		}
 	}
 	if !ValidClientID(s.ClientID) && s.ClientID != "" {
-		return added, false, fmt.Errorf("%w: a client id is 1 to %d printable characters", ErrBadDeed, MaxClientID)
+		return added, false, fmt.Errorf("%w: a client id must be 1 to %d printable characters", ErrBadDeed, MaxClientID)
 	}
 	return r.refuseHosts(ctx, "deny", s, wire.PublicKey{}, d)
 }
@@ -95,7 +95,7 @@ func (r *Relay) refuseHosts(ctx context.Context, op string, s DenialSpec, key wi
 	if !s.Until.IsZero() {
 		s.Until = s.Until.UTC().Truncate(time.Millisecond)
 		if !s.Until.After(r.now()) {
-			return put, false, fmt.Errorf("%w: a block can't end in the past", ErrBadDeed)
+			return put, false, fmt.Errorf("%w: a block must end in the future", ErrBadDeed)
 		}
 	}
 	err = r.adminAction(ctx, op, d, func(c *change, line *actionLine) (bool, error) {

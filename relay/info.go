@@ -148,7 +148,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	if err != nil && !lost {
 		return s, storeError(err)
 	}
-	r.lost.Store(lost) // readers go on with a file that was deleted, and would tell nothing of it
+	r.lost.Store(lost) // reads of a deleted file still succeed, so they cannot detect this
 	s.Problems = []string{}
 	if r.Damaged() {
 		s.Problems = append(s.Problems, DamageProblem)
@@ -157,9 +157,9 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	case problem != nil:
 		s.Problems = append(s.Problems, problem.Error())
 	case lost:
-		s.Problems = append(s.Problems, "the relay has lost its store: it was moved away or replaced")
+		s.Problems = append(s.Problems, "the store was moved, deleted or replaced: stop the relay, then put the store back or restore a backup")
 	case !r.Fresh():
-		s.Problems = append(s.Problems, "the store has not taken a heartbeat for a while")
+		s.Problems = append(s.Problems, "no recent heartbeat was written to the store: check the relay's log and the disk")
 	}
 	if problem := r.skewProblem(); problem != "" {
 		s.Problems = append(s.Problems, problem)
@@ -184,7 +184,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 func (s Status) ForAnyone() []string {
 	list := slices.Clone(s.Problems)
 	if s.Clock != nil && !s.Clock.HeldUntil.IsZero() && len(list) > 0 {
-		list[len(list)-1] = "a sweep is held after a jump of the clock"
+		list[len(list)-1] = "the sweep is held after a clock jump: check the clock"
 	}
 	return list
 }

@@ -24,7 +24,7 @@ const KeyFile = "relay.key"
 var (
 	// ErrKeyLost means that the store exists but its key is missing. No new key is
 	// generated, because hosts would refuse it.
-	ErrKeyLost = errors.New("the store is there but its key is not")
+	ErrKeyLost = errors.New("the store exists but its key is missing")
 	// ErrKeyFile means that a file or value is not a valid relay key.
 	ErrKeyFile = errors.New("not a relay key")
 )
@@ -86,7 +86,7 @@ func readSmall(path string, ours bool) ([]byte, error) {
 	}
 	if ours && st.Mode().Perm()&0o077 != 0 {
 		if err := os.Chmod(path, 0o600); err != nil && !safefile.Private(st) {
-			return nil, fmt.Errorf("others may read the relay's key, and its mode cannot be changed: %w; make it 0600", err)
+			return nil, fmt.Errorf("the relay's key can be read by other users: %w; run chmod 600 on it as its owner", err)
 		}
 	}
 	return os.ReadFile(path)

@@ -16,7 +16,7 @@ import (
 const keyNext = KeyFile + ".next"
 
 // ErrKeyThere means that the folder already contains a different relay key.
-var ErrKeyThere = errors.New("another relay key is there")
+var ErrKeyThere = errors.New("the file holds another relay key")
 
 // ReadKey reads a key file without changing the file or its permissions.
 func ReadKey(path string) (key wire.PrivateKey, err error) {
@@ -113,8 +113,9 @@ func FinishRekey(dir string, bound wire.PublicKey) (finished bool, kept string, 
 }
 
 // KeepOldKey saves [KeyFile] under a unique name and returns that path. It returns ""
-// if the file is missing or holds the key now. It never overwrites a file, which may be
-// the only copy of a key. On file systems with hard links, KeyFile also stays in place.
+// if the file is missing or already holds the new key, whose public key is now. It
+// never overwrites a file, which may be the only copy of a key. On file systems with
+// hard links, KeyFile also stays in place.
 func KeepOldKey(dir string, now wire.PublicKey) (kept string, err error) {
 	path := filepath.Join(dir, KeyFile)
 	data, err := readSmall(path, true)

@@ -15,10 +15,10 @@ const (
 // Limits bounds what the relay accepts, stores and serves. See [DefaultLimits] for the
 // defaults and [LimitFields] for the valid ranges.
 type Limits struct {
-	MaxItemBytes      int64 // wire bytes of one item
+	MaxItemBytes      int64 // size of one encoded item
 	MaxBatch          int64 // items in one push
 	MaxPull           int64 // items in one page of a pull
-	MaxPullBytes      int64 // wire bytes in one page of a pull
+	MaxPullBytes      int64 // bytes of encoded items in one page of a pull
 	MaxTargets        int64 // targets of one item
 	RetentionDays     int64 // days until an undelivered v2 item expires
 	MaxQueueItems     int64 // items waiting for one target
@@ -27,13 +27,13 @@ type Limits struct {
 	MaxSenderBytes    int64 // of those, bytes from one sender
 	MaxOwnerItems     int64 // items waiting for all hosts of one owner
 	MaxOwnerBytes     int64 // bytes waiting for all hosts of one owner
-	PushesPerMinute   int64 // push requests of one host
-	EnrolPerMinute    int64 // challenge, enrol and rotate calls of one client address
-	OpenChallenges    int64 // challenges waiting for their enrolment
+	PushesPerMinute   int64 // push requests from one host
+	EnrolPerMinute    int64 // challenge, enrol and rotate requests from one client address
+	OpenChallenges    int64 // challenges issued and not yet used
 	Enrolments        int64 // live enrolments
-	PerName           int64 // live enrolments of one name before requests signed by name are refused
-	RateKeys          int64 // keys in one rate table
-	BodyBytesInFlight int64 // bytes of request bodies being read at once
+	PerName           int64 // live enrolments with one name; above this, requests signed by name are refused
+	RateKeys          int64 // hosts or addresses tracked by one rate limiter
+	BodyBytesInFlight int64 // bytes of request bodies being read concurrently
 	PollsPerKey       int64 // long polls waiting for one key
 	Polls             int64 // long polls waiting in total
 	MaxWaitS          int64 // longest wait of one long poll, in seconds; 0 disables waiting
@@ -57,10 +57,10 @@ func LimitFields(l *Limits) []LimitField {
 	const served, unserved = true, false
 	const many = 10_000_000
 	return []LimitField{
-		{"max_item_bytes", &l.MaxItemBytes, 1, 4 * mib, 1 * mib, served, "wire bytes of one item"},
+		{"max_item_bytes", &l.MaxItemBytes, 1, 4 * mib, 1 * mib, served, "size of one encoded item in bytes"},
 		{"max_batch", &l.MaxBatch, 1, 10_000, 200, served, "items in one push"},
 		{"max_pull", &l.MaxPull, 1, 10_000, 500, served, "items in one page of a pull"},
-		{"max_pull_bytes", &l.MaxPullBytes, 1, 64 * mib, 8 * mib, served, "wire bytes in one page of a pull"},
+		{"max_pull_bytes", &l.MaxPullBytes, 1, 64 * mib, 8 * mib, served, "bytes of encoded items in one page of a pull"},
 		{"max_targets", &l.MaxTargets, 1, 1024, 64, served, "targets of one item"},
 		{"retention_days", &l.RetentionDays, 1, 3650, 14, served, "days until an undelivered item expires"},
 		{"max_queue_items", &l.MaxQueueItems, 1, maxQuotaItems, 10_000, served, "items waiting for one target"},
@@ -69,16 +69,16 @@ func LimitFields(l *Limits) []LimitField {
 		{"max_sender_bytes", &l.MaxSenderBytes, 1, maxQuotaBytes, 20 * mib, served, "bytes from one sender waiting for one target"},
 		{"max_owner_items", &l.MaxOwnerItems, 1, maxQuotaItems, 10_000, served, "items waiting for all hosts of one owner"},
 		{"max_owner_bytes", &l.MaxOwnerBytes, 1, maxQuotaBytes, 50 * mib, served, "bytes waiting for all hosts of one owner"},
-		{"pushes_per_minute", &l.PushesPerMinute, 1, 1_000_000, 120, unserved, "push requests a minute of one host"},
-		{"enrol_per_minute", &l.EnrolPerMinute, 1, 1_000_000, 30, unserved, "challenge, enrol and rotate calls a minute of one client address"},
+		{"pushes_per_minute", &l.PushesPerMinute, 1, 1_000_000, 120, unserved, "push requests per minute from one host"},
+		{"enrol_per_minute", &l.EnrolPerMinute, 1, 1_000_000, 30, unserved, "challenge, enrol and rotate requests per minute from one client address"},
 		{"open_challenges", &l.OpenChallenges, 1, 1_000_000, 10_000, unserved, "open enrolment challenges"},
 		{"enrolments", &l.Enrolments, 1, many, 100_000, unserved, "live enrolments"},
-		{"per_name", &l.PerName, 1, 1_000, 16, unserved, "live enrolments of one name"},
-		{"rate_keys", &l.RateKeys, 1, many, 50_000, unserved, "keys in one rate table"},
-		{"body_bytes_in_flight", &l.BodyBytesInFlight, maxBody, 64 * gib, 256 * mib, unserved, "bytes of request bodies being read at once"},
-		{"polls_per_key", &l.PollsPerKey, 1, 1_000, 4, unserved, "long polls of one key"},
-		{"polls", &l.Polls, 1, 1_000_000, 20_000, unserved, "long polls in all"},
-		{"max_wait_s", &l.MaxWaitS, 0, 120, 25, served, "seconds a long poll may wait (0: none)"},
+		{"per_name", &l.PerName, 1, 1_000, 16, unserved, "live enrolments with the same name"},
+		{"rate_keys", &l.RateKeys, 1, many, 50_000, unserved, "hosts or addresses tracked by one rate limiter"},
+		{"body_bytes_in_flight", &l.BodyBytesInFlight, maxBody, 64 * gib, 256 * mib, unserved, "bytes of request bodies being read concurrently"},
+		{"polls_per_key", &l.PollsPerKey, 1, 1_000, 4, unserved, "concurrent long polls per host key"},
+		{"polls", &l.Polls, 1, 1_000_000, 20_000, unserved, "concurrent long polls in total"},
+		{"max_wait_s", &l.MaxWaitS, 0, 120, 25, served, "seconds a long poll may wait (0 disables waiting)"},
 		{"rotations_per_day", &l.RotationsPerDay, 1, 10_000, 24, served, "key rotations of one host in any 24 hours"},
 	}
 }

@@ -110,7 +110,7 @@ func (p *pendingList) takeUnsaved(now time.Time) ([]pendingHost, bool) {
 func (r *Relay) savePending(ctx context.Context) {
 	if r.shared != nil {
 		if err := r.mergePending(ctx); err != nil && !errors.Is(err, store.ErrUnavailable) {
-			r.log.Warn("store the pending hosts", "err", err)
+			r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
 		}
 		return
 	}
@@ -131,7 +131,7 @@ func (r *Relay) savePending(ctx context.Context) {
 		})
 	}
 	if err != nil {
-		r.log.Warn("store the pending hosts", "err", err)
+		r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
 		p.mu.Lock()
 		p.dirty = true
 		p.mu.Unlock()
@@ -200,13 +200,13 @@ func (r *Relay) pendingNames(ctx context.Context) (map[wire.PublicKey]string, er
 	})
 }
 
-// AnyPending reports whether a host waits for approval.
+// AnyPending reports whether any host is waiting for approval.
 func (r *Relay) AnyPending(v store.Reader) (bool, error) {
 	hosts, err := r.waitingHosts(v, 1)
 	return len(hosts) > 0, err
 }
 
-// Pending lists the hosts that wait for approval, oldest first.
+// Pending returns the hosts that are waiting for approval, oldest first.
 func (r *Relay) Pending(v store.Reader) ([]JoinRequest, error) {
 	hosts, err := r.waitingHosts(v, maxPending)
 	if err != nil {

@@ -217,6 +217,6 @@ func (r *Relay) Ack(ctx context.Context, who Caller, epoch string, through float
 	})
 }
 
-// StopPolls ends all long polls and makes later pulls return at once. It is the first
-// step of a shutdown.
+// StopPolls ends all long polls and makes later pulls return immediately. It is the
+// first step of a shutdown.
 func (r *Relay) StopPolls() { r.polls.close() }

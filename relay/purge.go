@@ -116,8 +116,8 @@ func ReadPurgeProgress(v store.Reader, account string) (*PurgeProgress, error) {
 	return &PurgeProgress{purgeStages[cur.Stage].name, cur.Stage, len(purgeStages), cur.Counts}, err
 }
 
-// NextPurge returns an account for which ContinuePurge has work. It may be "": see
-// store.AccountReader.
+// NextPurge returns an account for which [Relay.ContinuePurge] has work. The account
+// may be empty even if ok is true; see [store.AccountReader].
 func NextPurge(v store.Reader) (account string, ok bool, err error) {
 	err = listPolicies(v, policyPurging, "", func(subject string, _ struct{}) bool {
 		account, ok = strings.TrimPrefix(subject, accountPrefix), true

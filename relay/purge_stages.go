@@ -169,7 +169,7 @@ func (p *purger) removeSent() (bool, error) {
 			return 0, err
 		}
 		if len(items) == 0 { // items only ever move to a higher seq
-			return 0, fmt.Errorf("the counters of the queue of %s are wrong: restore a backup", target.Fingerprint())
+			return 0, fmt.Errorf("the queue counters of %s are inconsistent: restore a backup", target.Fingerprint())
 		}
 		for _, it := range items {
 			if p.Scan.Seq = it.Seq; it.Sender == sender {

@@ -157,8 +157,8 @@ func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
 	}))
 }
 
-// Quotas returns the hosts and accounts that have a quota of their own, and all that
-// FullQueues finds nearly full, the fullest first.
+// Quotas returns the hosts and accounts that have a custom quota, and the nearly full
+// entries of [Relay.FullQueues], fullest first.
 func (r *Relay) Quotas(v store.Reader) ([]QuotaUsage, error) {
 	list, err := r.FullQueues(v)
 	if err != nil {
@@ -180,10 +180,10 @@ func (r *Relay) Quotas(v store.Reader) ([]QuotaUsage, error) {
 	return list, nil
 }
 
-// Check returns ErrBadDeed unless s names one host or one valid account.
+// Check returns [ErrBadDeed] unless s names one host or one valid account.
 func (s QuotaSubject) Check() error {
 	if s.Host.IsZero() == (s.Account == "") {
-		return fmt.Errorf("%w: name either a host or an account", ErrBadDeed)
+		return fmt.Errorf("%w: specify either a host or an account", ErrBadDeed)
 	}
 	if s.Account != "" {
 		return CheckAccount(s.Account)

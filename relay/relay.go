@@ -110,7 +110,7 @@ func New(ctx context.Context, o Options) (*Relay, error) {
 
 // ErrDetached means that an operation requires a running relay, or the relay's key, and
 // was called on a relay from [Detached].
-var ErrDetached = errors.New("only a running relay does this: start it with: agentmbx relay serve")
+var ErrDetached = errors.New("this requires a running relay: start one with agentmbx relay serve")
 
 // Detached returns a Relay for admin commands on a store that no relay is serving.
 // Without o.Key, it supports only operations that sign nothing. It writes no heartbeat,

@@ -151,8 +151,9 @@ func (r *Relay) LastSeen(v store.Reader, key wire.PublicKey) (time.Time, error) 
 	return stored, nil
 }
 
-// IdleSince reports whether a host has neither enrolled nor been seen since a time.
-// On a shared store it allows for the hour in which only another replica may know.
+// IdleSince reports whether a host has neither enrolled nor made a request since the
+// given time. On a shared store it adds a margin of an hour, because another replica
+// may not have saved the host's last-seen time yet.
 func (r *Relay) IdleSince(v store.Reader, e store.Enrolment, since time.Time) (bool, error) {
 	at, err := r.LastSeen(v, e.Key)
 	if r.shared != nil && !at.IsZero() {

@@ -64,7 +64,7 @@ func (r *Relay) skewProblem() string {
 	if skew <= beatAhead {
 		return ""
 	}
-	return fmt.Sprintf("this replica's clock differs from the database's by %s: correct the one that is wrong", skew.Round(time.Second))
+	return fmt.Sprintf("this replica's clock differs from the database's by %s: correct the wrong clock", skew.Round(time.Second))
 }
 
 // batchSize returns how many rows one bulk transaction handles, at most n.

@@ -113,9 +113,9 @@ func (r *Relay) putStatsCursor(tx store.Tx, n int64) error {
 	return tx.SetState(statsCursorState, b)
 }
 
-// RecordStats adds the traffic since its last call to the store's rollups. What it
-// cannot store, because of an error or a full disk, it keeps for the next call.
-// It does nothing if no relay is running.
+// RecordStats adds the traffic since its last call to the store's rollups. Samples that
+// cannot be stored, because of an error or a full disk, are kept for the next call. It
+// does nothing on a detached relay.
 func (r *Relay) RecordStats(ctx context.Context) error {
 	if r.detached() {
 		return nil
@@ -191,9 +191,10 @@ func (b *StatsBucket) Add(next StatsBucket) {
 	b.Values = &sum
 }
 
-// Stats reports the history from since until now in buckets of a step, including what
-// RecordStats has yet to store. A step of 0 selects one that gives at most about 30
-// buckets. It returns ErrBadDeed for a range or step that it cannot report.
+// Stats returns the history from since until now in buckets of length step, including
+// samples that [Relay.RecordStats] has not stored yet. If step is 0, Stats picks one
+// that gives at most about 30 buckets. It returns [ErrBadDeed] for an invalid range or
+// step.
 func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) (StatsReport, error) {
 	// Samples are copied before the snapshot, whose cursor then shows which of them it has.
 	var samples []statsSample

@@ -25,7 +25,7 @@ const (
 
 	clockName = "clock" // of the state in the store
 
-	unreadableJump = "a jump whose record can't be read"
+	unreadableJump = "the stored clock-jump state is unreadable"
 )
 
 // Kinds of lines in the relay log.
@@ -149,7 +149,7 @@ func (r *Relay) SuspectClock(ctx context.Context, why string) error {
 }
 
 func (r *Relay) logClockJump(why string) {
-	r.log.Warn("the clock is suspected: a sweep that would expire most of the mail will be held", "why", why)
+	r.log.Warn("clock jump detected; a sweep that would expire most of the mail will be held", "why", why)
 }
 
 // putSuspicion stores a suspicion, with a log entry unless op is "".
@@ -171,10 +171,10 @@ func (r *Relay) keepUnsaved(s *suspicion, err error) {
 	case err == nil:
 		r.watch.keep(nil)
 	case r.shared != nil:
-		r.log.Error("store clock-jump state", "err", err)
+		r.log.Error("cannot save the clock-jump state; check the clock before the next sweep", "err", err)
 	default:
 		r.watch.keep(s)
-		r.log.Error("the suspicion of the clock could not be stored; it holds until this process ends", "err", err)
+		r.log.Error("cannot save the clock-jump state; it applies only until this process exits", "err", err)
 	}
 }
 
@@ -202,9 +202,9 @@ func (r *Relay) settle(ctx context.Context, s *suspicion, now time.Time, op, rea
 		return c.logClock(now, op, s, reason)
 	})
 	if err != nil {
-		r.log.Error("the end of the suspicion of the clock could not be stored", "err", err)
+		r.log.Error("cannot clear the stored clock-jump state; a later sweep may be held", "err", err)
 	}
-	r.log.Warn("the clock is no longer suspected", "why", s.Why, "reason", reason)
+	r.log.Warn("clock jump cleared; sweeps run normally", "why", s.Why, "reason", reason)
 }
 
 func (c *change) logClock(now time.Time, op string, s *suspicion, reason string) error {
@@ -247,18 +247,18 @@ func (r *Relay) mayExpire(ctx context.Context, now time.Time) (sure bool, err er
 		if of <= holdOver && now.Sub(s.Since).Abs() < holdFor {
 			return false, nil
 		}
-		r.settle(ctx, s, now, opClockSettled, fmt.Sprintf("%d of %d items are over", expire, of))
+		r.settle(ctx, s, now, opClockSettled, fmt.Sprintf("only %d of %d items have expired", expire, of))
 		return true, nil
 	}
 	before := *s
 	s.Expire, s.Of = expire, of
 	op := ""
-	if s.HeldSince.IsZero() || s.HeldSince.After(now) { // a time to come is none that was
+	if s.HeldSince.IsZero() || s.HeldSince.After(now) { // reset a timestamp that is in the future
 		s.HeldSince, op = now, opSweepHeld
 	}
 	held := s.held()
 	if !now.Before(held.Until) {
-		r.settle(ctx, s, now, opClockSettled, fmt.Sprintf("the sweep was held for %s and nobody stopped it", holdFor))
+		r.settle(ctx, s, now, opClockSettled, fmt.Sprintf("the hold on the sweep ended after %s", holdFor))
 		return true, nil
 	}
 	if *s != before || r.watch.kept() != nil {
@@ -304,7 +304,7 @@ func (r *Relay) confirm(ctx context.Context, now time.Time) error {
 	var s *suspicion
 	err := r.store.View(ctx, func(v store.Reader) (err error) { s, err = r.suspicion(v); return err })
 	if err == nil && s != nil {
-		r.settle(ctx, s, now, opConfirmed, "a person confirmed the sweep")
+		r.settle(ctx, s, now, opConfirmed, "the operator confirmed the sweep")
 	}
 	return err
 }

@@ -209,7 +209,7 @@ func TestAHoldBeginsAnewWhereItsTimeMakesNoSense(t *testing.T) {
 	ok(t, "spoil the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("clock", []byte(`["?"]`)) }))
 	held := r.held()
 	same(t, "a record that can't be read", held.Until, r.clock.Now().Add(time.Hour))
-	contains(t, "why", held.Why, "can't be read")
+	contains(t, "why", held.Why, "is unreadable")
 }
 
 // Dedup rows past their horizon wait with the mail: a clock far ahead must not

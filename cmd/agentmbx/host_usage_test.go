@@ -84,7 +84,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "join", want: "the address of the other host is missing"},
 		{args: "join|not an address|" + token, want: `ADDR is "not an address": not an address: use HOST or HOST:PORT`},
 		{args: "join|127.0.0.1:1|" + token + "|--addr|a:b:c", want: `--addr is "a:b:c"`},
-		{args: "join|127.0.0.1:1|nonsense", want: "not a pairing token: want XXXX-XXXX-XXXX"},
+		{args: "join|127.0.0.1:1|nonsense", want: "not a pairing token: expected XXXX-XXXX-XXXX"},
 		{args: "join|127.0.0.1:1", want: "no token: give it on standard input, or after the address"},
 		{args: "join|127.0.0.1:1|-", in: "nonsense\n", want: "not a pairing token"},
 		{args: "join|127.0.0.1:1|" + token, want: "agentmbx: cannot reach 127.0.0.1:1: connect: connection refused: check the address, and that agentmbx daemon is running there", code: 1},

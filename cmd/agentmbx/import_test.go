@@ -207,13 +207,13 @@ func TestImportRefusals(t *testing.T) {
 		{"no argument", nil, nil, 2, "the relay.db to import is missing"},
 		{"no key", nil, []string{lonely}, 3, "give its file with --key"},
 		{"another key", nil, []string{lonely, "--key", otherFile}, 3,
-			"it belongs to 2241-28fe-77cd-67ad, the key given is " + other.Public().Fingerprint()},
+			"it belongs to 2241-28fe-77cd-67ad, but the given key is " + other.Public().Fingerprint()},
 		{"another key in the environment", []string{"MBX_RELAY_KEY=" + other.Seed()}, []string{good}, 3, "it belongs to 2241-28fe-77cd-67ad"},
 		{"two keys", []string{"MBX_RELAY_KEY=" + other.Seed()}, []string{good, "--key", filepath.Join(from, "relay.key")}, 2, "unset one of them"},
 		{"a key file that is none", nil, []string{good, "--key", "import_test.go"}, 2, "not a relay key"},
 		{"no key file", nil, []string{good, "--key", otherFile + ".none"}, 4, "--key"},
 		{"text", nil, []string{filepath.Join(from, "relay.key"), "--key", filepath.Join(from, "relay.key")}, 5, "not a relay store that can be imported"},
-		{"a fresh heartbeat", nil, []string{filepath.Join(tsRelay(t, fmt.Sprintf("UPDATE meta SET v = '%d' WHERE k = 'heartbeat'", time.Now().Add(time.Hour).UnixMilli())), "relay.db")}, 3, "stop that relay first"},
+		{"a fresh heartbeat", nil, []string{filepath.Join(tsRelay(t, fmt.Sprintf("UPDATE meta SET v = '%d' WHERE k = 'heartbeat'", time.Now().Add(time.Hour).UnixMilli())), "relay.db")}, 3, "stop that relay and check both clocks"},
 		{"a newer schema", nil, []string{filepath.Join(tsRelay(t, "UPDATE meta SET v = '9' WHERE k = 'schema_version'"), "relay.db")}, 5, "it has schema 9"},
 		{"hostile rows", nil, []string{filepath.Join(tsRelay(t, "UPDATE items SET kind = char(27) || '[2J'"), "relay.db")}, 5, "table items, row 1"},
 	}
@@ -236,7 +236,7 @@ func TestImportRefusals(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := runProgram(t, nil, "relay", "import", good, "--key", filepath.Join(from, "relay.key"), "--store-dir", dir)
-		got.want(t, 3, "another relay key is there")
+		got.want(t, 3, "the file holds another relay key")
 	})
 	t.Run("a store that is being served", func(t *testing.T) {
 		dir := t.TempDir()

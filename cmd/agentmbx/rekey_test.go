@@ -76,7 +76,7 @@ func TestRekeyEndToEnd(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, relay.KeyFile)); err != nil {
 		t.Fatal(err)
 	}
-	runProgram(t, nil, "relay", "serve", "--store-dir", dir, "--port", "0").want(t, 3, "its key is not")
+	runProgram(t, nil, "relay", "serve", "--store-dir", dir, "--port", "0").want(t, 3, "its key is missing")
 	runProgram(t, nil, rekey...).want(t, 2, "--confirm "+old)
 	runProgram(t, nil, append(rekey, "--confirm", "junk")...).want(t, 2, "not a fingerprint")
 	runProgram(t, nil, append(rekey, "--confirm", "0000-0000-0000-0000")...).want(t, 3, "the store's current fingerprint is "+old)

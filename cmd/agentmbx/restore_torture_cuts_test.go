@@ -154,7 +154,7 @@ func (x *torture) serveAfterCut() {
 	if _, err := os.Lstat(work); err == nil && !exists {
 		p, stdout := start(x.t, x.dir)
 		go p.drain(stdout)
-		if code := p.wait(); code != cmdutil.CodeRefused || !strings.Contains(p.stderr.String(), "it was cut off") {
+		if code := p.wait(); code != cmdutil.CodeRefused || !strings.Contains(p.stderr.String(), "it was interrupted") {
 			x.t.Errorf("round %d: serve: got %d, %q; want 3", x.round, code, p.stderr)
 		}
 		x.did["refused to serve"]++

@@ -378,7 +378,7 @@ func TestStoreTakenAway(t *testing.T) {
 			if err := take(dir); err != nil {
 				t.Fatal(err)
 			}
-			if status, problems := readiness(t, p.url); status != 503 || !strings.Contains(strings.Join(problems, "; "), "has lost its store") {
+			if status, problems := readiness(t, p.url); status != 503 || !strings.Contains(strings.Join(problems, "; "), "was moved, deleted or replaced") {
 				t.Errorf("health: got %d, %q; want 503 and the reason", status, problems)
 			}
 			var answer struct{ Code string }

@@ -21,7 +21,7 @@ func Run(ctx context.Context, srv *http.Server, l net.Listener, grace time.Durat
 		defer cancel()
 		err := srv.Shutdown(bounded)
 		if errors.Is(err, context.DeadlineExceeded) {
-			log.Warn("requests cut off by the stop", "after", grace)
+			log.Warn("shutdown grace period expired; closing active requests", "after", grace)
 			err = srv.Close()
 		}
 		if err != nil && !errors.Is(err, net.ErrClosed) {
@@ -29,7 +29,7 @@ func Run(ctx context.Context, srv *http.Server, l net.Listener, grace time.Durat
 		}
 	})
 	if err := srv.Serve(l); ctx.Err() == nil && cancelStop() {
-		return errors.Join(fmt.Errorf("serving ended unasked: %w", err), srv.Close())
+		return errors.Join(fmt.Errorf("the HTTP server stopped unexpectedly: %w", err), srv.Close())
 	}
 	<-stopped
 	return nil

@@ -52,8 +52,8 @@ func (c *call) readiness() (problems []string, ready bool) {
 		c.logOutage(h.err)
 		return []string{h.err.Error()}, false
 	case h.err != nil:
-		c.log.Warn("not ready", "id", c.id, "err", h.err)
-		problems = append(problems, "the store does not answer")
+		c.log.Warn("not ready: cannot read the store", "id", c.id, "err", h.err)
+		problems = append(problems, "the store cannot be read: check the relay's log")
 		if c.relay.Damaged() {
 			problems = append(problems, relay.DamageProblem)
 		}

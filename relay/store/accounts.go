@@ -19,8 +19,8 @@ func (e Enrolment) Purged() bool {
 	return !e.Live() && (e.AuthorizedBy == AuthorizedPurging || e.AuthorizedBy == AuthorizedPurged)
 }
 
-// PolicyForgotten is the kind of policy that a forgotten host key has until it enrols
-// again. A restore removes the live enrolment of such a key.
+// PolicyForgotten is the kind of the policy that marks a host key as forgotten until it
+// enrols again. A restore removes the live enrolment of such a key.
 const PolicyForgotten = "forgotten"
 
 // AccountReader finds the enrolments of accounts. It is optional.
@@ -41,7 +41,7 @@ type AccountReader interface {
 	QueueItems(target wire.PublicKey, after int64, limit int) ([]Item, error)
 }
 
-// AccountTx removes what a store knows about hosts. Its methods work when the disk is
+// AccountTx removes the stored data of hosts. Its methods work when the disk is
 // too full for new mail.
 type AccountTx interface {
 	AccountReader
@@ -52,7 +52,8 @@ type AccountTx interface {
 	// MarkPurging revokes a key, enrolled or not, and replaces its enrolment with one
 	// that is AuthorizedPurging and names only the account.
 	MarkPurging(key wire.PublicKey, account string, at time.Time) error
-	// FinishPurge makes a key AuthorizedPurged. It deletes its account, its rotation,
-	// its sequence numbers and all that RemoveEnrolment does. Its queue must be empty.
+	// FinishPurge marks a key as AuthorizedPurged. It deletes the key's account,
+	// rotation and sequence numbers, and everything that RemoveEnrolment deletes. The
+	// key's queue must be empty.
 	FinishPurge(key wire.PublicKey) error
 }

@@ -29,12 +29,13 @@ type ItemScanner interface {
 	ScanItems(ctx context.Context, damaged func(Item) error) error
 }
 
-// DamageTx is a Tx that can set damaged items aside. It is optional.
+// DamageTx is a Tx that can quarantine damaged items. It is optional.
 type DamageTx interface {
-	// QuarantineDamaged reads an item again, queued or held as Held says, and reports
-	// whether it is damaged. If so, the item is then held by ActorIntegrity, even on a
-	// nearly full disk. Its hash becomes that of the damaged bytes, so that backups
-	// verify and further damage shows. It returns ErrNotFound if the item is gone.
+	// QuarantineDamaged rereads an item, from quarantine if it.Held is set, and reports
+	// whether it is damaged. A damaged item is held by ActorIntegrity, even on a nearly
+	// full disk. Its hash is replaced with that of the damaged bytes, so that backups
+	// pass verification and further damage is detected. It returns ErrNotFound if the
+	// item is gone.
 	QuarantineDamaged(it Item, at time.Time) (damaged bool, err error)
 	// ForgetItem removes the item's dedup row, so that it can be pushed again.
 	ForgetItem(Item) error

@@ -28,7 +28,7 @@ type Evidence struct {
 	ResourceID      string
 	ResourceVersion int64
 	At              time.Time
-	Digest          [32]byte // of Payload
+	Digest          [32]byte // SHA-256 of Payload
 	Payload         string   // JSON
 
 	State       string
@@ -36,7 +36,7 @@ type Evidence struct {
 	AvailableAt time.Time // the earliest time of the next claim
 	ClaimedAt   time.Time // the latest claim, or zero
 	DeliveredAt time.Time // zero unless it is delivered
-	Reason      string    // of the last failure
+	Reason      string    // why the last attempt failed
 }
 
 // EvidenceCounts counts events by state. A zero time means that there is no such event.
@@ -66,15 +66,16 @@ type EvidenceReader interface {
 	// PoisonEvidence returns up to limit poison events with IDs below before, newest first.
 	// Zero starts at the newest.
 	PoisonEvidence(before int64, limit int) ([]Evidence, error)
-	// EvidenceCounts costs the same however many events there are.
+	// EvidenceCounts returns the number of events in each state. It takes constant time.
 	EvidenceCounts() (EvidenceCounts, error)
 }
 
 // EvidenceTx is the part of a Tx that changes the evidence outbox. Its methods work on a
 // full store, because acks, which free space, also write events.
 type EvidenceTx interface {
-	// AddEvidence stores a pending event under a new ID. It is available from AvailableAt, or
-	// at once if it has no EventID, which is cheapest. A duplicate EventID is an error.
+	// AddEvidence stores a pending event under a new ID. The event is available from
+	// AvailableAt. An event without an EventID is available immediately, and is cheaper
+	// to add. A duplicate EventID is an error.
 	AddEvidence(Evidence) error
 	// MoveEvidence updates only the delivery state of the event with the same ID. It returns
 	// an error if the times do not match the state.

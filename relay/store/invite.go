@@ -8,7 +8,7 @@ const PolicyInvite = "invite"
 // Invite lets hosts enrol without the operator's approval. Its JSON is a stored format.
 // It is declared here because a restore has to close invites.
 type Invite struct {
-	Hash      string    `json:"sha256"` // of the token
+	Hash      string    `json:"sha256"` // SHA-256 of the token
 	MaxUses   int       `json:"max_uses"`
 	Uses      int       `json:"uses"`
 	CreatedAt time.Time `json:"created_at"`

@@ -8,7 +8,7 @@ import (
 // interface on both its Reader and its Tx, and the matching Tx interface with
 // it. The relay advertises only the features that its backend supports.
 
-// MaxPublishedRotations is how many published rotations a store keeps per host.
+// MaxPublishedRotations is the maximum number of published rotations stored per host.
 const MaxPublishedRotations = 1000
 
 // RotationReader finds rotations by their old key. Both methods return
@@ -20,7 +20,7 @@ type RotationReader interface {
 	PublishedRotation(old wire.PublicKey) (Rotation, error)
 }
 
-// RotationTx stores rotations that the relay did not carry out itself.
+// RotationTx stores rotations that the relay did not perform itself.
 type RotationTx interface {
 	// PublishRotations stores links for PublishedRotation and changes nothing
 	// else. It skips a link whose old key already has one, and the first links
@@ -52,10 +52,10 @@ type LineageReader interface {
 	FormerShareUsage(target, sender wire.PublicKey) (Usage, error)
 }
 
-// HostVersioner is a Store that lets callers cache what they read about hosts.
+// HostVersioner is a Store that lets callers cache enrolments, denials and policies.
 type HostVersioner interface {
-	// HostVersion returns a number that changes with any enrolment, denial or policy.
-	// What a later View reads of them is current for as long as HostVersion returns
+	// HostVersion returns a number that changes whenever an enrolment, denial or policy
+	// does. Values read by a later View stay current for as long as HostVersion returns
 	// the same number. Nothing may be cached while stable is false.
 	HostVersion() (version uint64, stable bool)
 }

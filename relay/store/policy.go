@@ -13,7 +13,7 @@ type Policy struct {
 
 // PolicyReader reads the policies that have not been removed.
 type PolicyReader interface {
-	// Policy returns ErrNotFound if there is none.
+	// Policy returns the policy with the given kind and subject, or ErrNotFound.
 	Policy(kind, subject string) (Policy, error)
 	// Policies calls each for the policies of a kind whose subject is greater
 	// than after, in order, until each returns false.

@@ -17,13 +17,13 @@ var (
 	ErrNotLeader = errors.New("this replica is no longer the leader")
 )
 
-// Shared is a Store that several relay processes, the replicas, use at once. Updates
-// still run one at a time across all of them. Its Reader is a [SharedReader], and its Tx
-// is a [SharedTx].
+// Shared is a Store that several relay processes, the replicas, use concurrently.
+// Updates still run one at a time across all of them. Its Reader is a [SharedReader],
+// and its Tx is a [SharedTx].
 type Shared interface {
 	Store
 	// Join makes this process a replica. Call it once, before serving. Until then the
-	// store reports no wake-ups and leaves lost commits for a replica to notice.
+	// store delivers no wake-ups and does not handle lost commits; a replica does that.
 	Join(Member)
 	// Problem returns why the database was last found unusable or read-only, or nil. It
 	// does not block, and is at most a few seconds old.
@@ -36,7 +36,7 @@ type RecentHostVersioner interface {
 	RecentHostVersion() (version uint64, stable bool)
 }
 
-// Member is what a [Shared] store calls in a replica.
+// Member holds the callbacks through which a [Shared] store notifies a replica.
 type Member struct {
 	// Rewound is called if the database may have lost commits, as after a failover. It
 	// runs like a function passed to Update. It commits for exactly one replica, and no
@@ -47,7 +47,8 @@ type Member struct {
 	Wake func(hosts []wire.PublicKey)
 }
 
-// Lease names the replica that runs the jobs. The zero value means that none ever did.
+// Lease identifies the leader, the replica that runs the jobs. The zero value means
+// that there has never been one.
 type Lease struct {
 	Holder  string
 	Term    int64     // increases whenever a replica takes the lease
@@ -93,8 +94,8 @@ type SharedTx interface {
 	RemoveEntry(kind, key string) error
 	// PruneEntries removes up to limit entries of a kind that expired before the given time.
 	PruneEntries(kind string, before time.Time, limit int) (pruned int64, err error)
-	// Wake has the other replicas end a host's long polls after the commit. WakeAll does
-	// so for all hosts. Neither adds a round trip.
+	// Wake notifies the other replicas, after the commit, to end a host's long polls.
+	// WakeAll does so for all hosts. Neither adds a round trip.
 	Wake(host wire.PublicKey)
 	WakeAll()
 }

@@ -24,7 +24,7 @@ var (
 	// ErrClosed means that the store was closed before the call started.
 	ErrClosed = errors.New("the store is closed")
 	// ErrNameTaken means that another live host of the same account has the name.
-	ErrNameTaken = errors.New("name taken in the account")
+	ErrNameTaken = errors.New("another host of the account has that name")
 	// ErrRunning means that an earlier run of the job has not finished.
 	ErrRunning = errors.New("the job is running")
 )

@@ -16,8 +16,8 @@ const (
 	CopyUnknown   = "unknown" // it left the queue, and the store has no record of how
 )
 
-// Copy is an accepted item for one target. Its keys are those that it is stored
-// under, which may since have been rotated.
+// Copy describes an accepted item for one target. It has the keys that the item is
+// stored under, which may since have been rotated.
 type Copy struct {
 	DedupKey
 	Seq        int64
@@ -38,7 +38,7 @@ type TraceReader interface {
 	QueuedBefore(target wire.PublicKey, seq int64, limit int) (int, error)
 }
 
-// TraceTx maintains what TraceReader reads. It is optional.
+// TraceTx updates the records that a [TraceReader] reads. It is optional.
 type TraceTx interface {
 	// DropAs is like Tx.Drop and records the reason: CopyExpired or CopyDiscarded.
 	DropAs(it Item, state string, at time.Time) error

@@ -7,8 +7,8 @@ import (
 
 // Errors of ParseKeyFile. None repeats any of the input.
 var (
-	ErrKeyFile     = errors.New(`not a key file: want {"publicKey":…,"privateKey":…} or the bare base64 seed`)
-	ErrKeyMismatch = errors.New("key file: the public key does not belong to the private key")
+	ErrKeyFile     = errors.New(`not a key file: expected {"publicKey":…,"privateKey":…} or the bare base64 seed`)
+	ErrKeyMismatch = errors.New("key file: the public key does not match the private key")
 )
 
 // ParseKeyFile reads relay.key, host.key or MBX_RELAY_KEY: the JSON form or the

@@ -15,8 +15,8 @@ import (
 
 // Errors of the key parsers. None of them repeats any of its input.
 var (
-	ErrBadKey         = errors.New("not a key: want 44 characters of base64")
-	ErrBadFingerprint = errors.New("not a fingerprint: want 16 hex digits")
+	ErrBadKey         = errors.New("not a key: expected 44 characters of base64")
+	ErrBadFingerprint = errors.New("not a fingerprint: expected 16 hex digits")
 )
 
 // PublicKey is an Ed25519 public key: what a host or a relay is known by.

@@ -21,7 +21,7 @@ const (
 )
 
 // ErrBadToken is returned for text that cannot be a pairing token.
-var ErrBadToken = errors.New("not a pairing token: want XXXX-XXXX-XXXX")
+var ErrBadToken = errors.New("not a pairing token: expected XXXX-XXXX-XXXX")
 
 // NewToken makes a pairing token of 60 random bits, as it is shown to people.
 func NewToken() (string, error) {

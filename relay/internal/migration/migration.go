@@ -15,7 +15,7 @@ func Load(files fs.FS) (steps []string, err error) {
 	for i, e := range entries {
 		var n int
 		if _, err := fmt.Sscanf(e.Name(), "%03d_", &n); err != nil || n != i+1 {
-			return nil, fmt.Errorf("schema file %s is out of order: want number %03d", e.Name(), i+1)
+			return nil, fmt.Errorf("schema file %s is out of order: expected number %03d", e.Name(), i+1)
 		}
 		b, err := fs.ReadFile(files, "schema/"+e.Name())
 		if err != nil {

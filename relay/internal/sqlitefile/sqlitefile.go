@@ -71,11 +71,11 @@ func Explain(name string, err error) error {
 	case sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED:
 		return fmt.Errorf("%s is busy: another process has been writing for ten seconds: %w", name, err)
 	case sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM:
-		return fmt.Errorf("%s can't be opened for writing by uid %d: check the owner of it and of its folder: %w", name, os.Getuid(), err)
+		return fmt.Errorf("%s cannot be opened for writing by uid %d: check the owner of the file and its folder: %w", name, os.Getuid(), err)
 	case sqlite3.SQLITE_FULL:
 		return fmt.Errorf("%s: the disk is full, nothing was stored: %w", name, err)
 	case sqlite3.SQLITE_IOERR:
-		return fmt.Errorf("%s: the disk failed a read or a write: %w", name, err)
+		return fmt.Errorf("%s: I/O error, check the disk: %w", name, err)
 	}
 	return fmt.Errorf("%s: %w", name, err)
 }

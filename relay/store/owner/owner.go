@@ -171,5 +171,5 @@ func Explain(err error) error {
 		return err
 	}
 	p, _ := nearest(at.Path)
-	return fmt.Errorf("%w%s: run this as its owner, or give it to us: chown %d %s", err, Whose(at.Path), os.Geteuid(), p)
+	return fmt.Errorf("%w%s: run the command as its owner, or run chown %d %s", err, Whose(at.Path), os.Geteuid(), p)
 }

@@ -85,7 +85,7 @@ func excludeReplicas(ctx context.Context, c *pgx.Conn) error {
 		return err
 	}
 	if live > 0 {
-		return fmt.Errorf("%w: stop all replicas (%d now) and try again; one that was killed counts for a few seconds more", ErrLive, live)
+		return fmt.Errorf("%w: stop all replicas (%d running) and try again; after killing one, wait a few seconds", ErrLive, live)
 	}
 	return nil
 }

@@ -137,11 +137,11 @@ func checkKey(stored, given wire.PublicKey) error {
 	if given.IsZero() || stored == given {
 		return nil
 	}
-	return fmt.Errorf("%w: it belongs to %s, the key given is %s", sqlite.ErrOtherKey, stored.Fingerprint(), given.Fingerprint())
+	return fmt.Errorf("%w: it belongs to %s, but the configured key is %s", sqlite.ErrOtherKey, stored.Fingerprint(), given.Fingerprint())
 }
 
 func newerSchema(version int) error {
-	return fmt.Errorf("%w: it has PostgreSQL schema %d, and this binary knows %d: run the newer binary", sqlite.ErrNewerSchema, version, len(migrations))
+	return fmt.Errorf("%w: it has PostgreSQL schema %d, but this binary supports up to %d: run the newer binary", sqlite.ErrNewerSchema, version, len(migrations))
 }
 
 // create makes the schema in the current transaction. The table meta is left empty.

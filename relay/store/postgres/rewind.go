@@ -38,7 +38,7 @@ func (st state) rewound() string {
 	case st.server != st.lastServer:
 		return fmt.Sprintf("the database's system identifier or timeline changed from %s to %s, as in a failover or a restore", st.lastServer, st.server)
 	case st.commits < st.seen:
-		return "the database went back to an earlier state"
+		return "the database was rolled back to an earlier state"
 	}
 	return ""
 }

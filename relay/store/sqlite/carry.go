@@ -73,10 +73,10 @@ type Carried struct {
 // ErrReplaced marks an error of Renew that is of the store which is replaced, and
 // not of the one that is made. When it is Damaged too, that store holds what
 // cannot be carried; a Renew without it goes through.
-var ErrReplaced = errors.New("of the store that is replaced")
+var ErrReplaced = errors.New("error in the replaced store")
 
 // errBackup marks an error of what the backup holds.
-var errBackup = errors.New("of the backup")
+var errBackup = errors.New("error in the backup")
 
 // Names of what the state table keeps for a restore.
 const (
@@ -183,7 +183,7 @@ func (c *carry) checksAfterCommit() bool { return c.r.Disposable && c.r.Salvage 
 // finish sets the heartbeat if the check of the merged store found nothing.
 func (c *carry) finish(ctx context.Context, checkErr error) error {
 	if checkErr != nil {
-		err := fmt.Errorf("the restored store does not agree with itself: %w", checkErr)
+		err := fmt.Errorf("the restored store failed its integrity check: %w", checkErr)
 		if c.schema > 0 && errors.Is(err, ErrDamaged) { // the backup was consistent before the merge
 			err = tables.Tag(err, ErrReplaced)
 		}
@@ -245,8 +245,8 @@ var carriers = []struct {
 	{"approvals", 0, (*carry).approvals},
 	{"invites", 0, (*carry).invites},
 	{"sender lists", 1, (*carry).senderLists},
-	{"v1 enc keys", 1, (*carry).encKeys},
-	{"v2 enc ads", 1, (*carry).encAds},
+	{"v1 encryption keys", 1, (*carry).encKeys},
+	{"v2 encryption keys", 1, (*carry).encAds},
 	{"held items", 2, (*carry).held},
 	{"discarded items", 3, (*carry).discarded},
 	{"newer mail", 1, (*carry).newerMail},

@@ -127,7 +127,7 @@ func (c *carry) discards(keys func(wire.PublicKey) ([]wire.PublicKey, error)) (m
 		}
 	}
 	if bad > 0 {
-		c.warn("%d lines of the replaced store's log tell of discarded or released items and cannot be read: what was discarded there may be queued again", bad)
+		c.warn("cannot read %d discard or release entries in the replaced store's log: discarded items may be queued again", bad)
 	}
 	return list, nil
 }
@@ -138,19 +138,19 @@ func readDeed(op string, receipt []byte) (d *deedReceipt, err error) {
 		return d, err
 	}
 	if d.V != 1 || d.Type != "relay-"+op {
-		return d, fmt.Errorf("a %q of version %d", d.Type, d.V)
+		return d, fmt.Errorf("unexpected type %q or version %d", d.Type, d.V)
 	}
 	n := 0
 	for _, g := range d.Groups {
 		for _, it := range g.Items {
 			if it.ID == "" || g.Target.IsZero() || g.Sender.IsZero() {
-				return d, fmt.Errorf("an item without its name")
+				return d, fmt.Errorf("an item has no id, target or sender")
 			}
 		}
 		n += len(g.Items)
 	}
 	if n != d.Items {
-		return d, fmt.Errorf("it names %d items of %d", n, d.Items)
+		return d, fmt.Errorf("the entry lists %d items, expected %d", n, d.Items)
 	}
 	return d, nil
 }

@@ -126,7 +126,7 @@ func (c *carry) rotate(r store.Rotation) error {
 	}
 	err = c.attempt(func() error { _, err := c.t.Rotate(r); return err })
 	if errors.Is(err, store.ErrNameTaken) {
-		c.warn("the rotation of %s to %s is kept and its mail follows, but its name %q is taken in its account: the host must enrol anew",
+		c.warn("kept the rotation of %s to %s and moved its mail, but the name %q is taken in its account: the host must enrol again",
 			r.Old.Fingerprint(), r.New.Fingerprint(), was.Name)
 		err = c.followUnenrolled(r, was)
 	}

@@ -155,7 +155,7 @@ func (c *carry) runs() error {
 	return nil
 }
 
-const endedEarly = "its process ended before it did"
+const endedEarly = "the process exited before the job finished"
 
 // crashed ends a run that nobody runs any more.
 func (c *carry) crashed(r *store.Run) {

@@ -88,7 +88,7 @@ func openAddress(addr, path string) (*conn, error) {
 func readPragma(r reader, name string) (n int64, err error) {
 	ok, err := r.Conn.One(func(row row) { n = row.Int(0) }, "PRAGMA "+name)
 	if err == nil && !ok {
-		err = fmt.Errorf("pragma %s answered nothing", name)
+		err = fmt.Errorf("pragma %s returned no value", name)
 	}
 	return n, err
 }

@@ -17,11 +17,11 @@ import (
 var (
 	ErrOtherKey    = errors.New("the store belongs to another relay key")
 	ErrNewerSchema = errors.New("the store was written by a newer agentmbx")
-	ErrNotAStore   = errors.New("not a store of this relay")
+	ErrNotAStore   = errors.New("not an agentmbx relay store")
 	ErrNoStore     = errors.New("there is no store")
-	ErrNotAtRest   = errors.New("not a finished file")
+	ErrNotAtRest   = errors.New("not a self-contained database file")
 	ErrDamaged     = tables.ErrDamaged
-	ErrBusy        = errors.New("another program holds it open for writing")
+	ErrBusy        = errors.New("another program has locked it for writing")
 )
 
 // code is the primary result code of a driver error, or 0.
@@ -59,7 +59,7 @@ func plain(err error, path string) error {
 	case sqlite3.SQLITE_CORRUPT:
 		return fmt.Errorf("%s: %w: %w", path, ErrDamaged, err)
 	case sqlite3.SQLITE_IOERR:
-		what = "the device failed a read or a write (or is full)"
+		what = "I/O error, check whether the disk is failing or full"
 	case sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED:
 		return fmt.Errorf("%s: %w: %w", path, ErrBusy, err)
 	default:

@@ -34,7 +34,7 @@ func OpenFile(path string) (_ *File, err error) {
 	}
 	for _, suffix := range []string{"-wal", "-journal"} {
 		if log, err := os.Lstat(path + suffix); err == nil && log.Size() > 0 {
-			return nil, fmt.Errorf("%s: %w: a live store's database, whose newest changes are in %s; take a backup of that store instead",
+			return nil, fmt.Errorf("%s: %w: it belongs to a live store whose newest changes are in %s; back up that store with agentmbx relay backup instead",
 				path, ErrNotAtRest, path+suffix)
 		}
 	}
@@ -73,7 +73,7 @@ func OpenFile(path string) (_ *File, err error) {
 		return nil, err
 	}
 	if tables == 0 || id != applicationID || !meta {
-		return nil, fmt.Errorf("%w: it holds no store", ErrNotAStore)
+		return nil, fmt.Errorf("%w: it is empty or another program's database", ErrNotAStore)
 	}
 	if f.info, err = (reader{Conn: c}).Info(); err != nil {
 		return nil, err
@@ -84,9 +84,9 @@ func OpenFile(path string) (_ *File, err error) {
 	}
 	switch {
 	case f.info.Schema > len(steps):
-		return nil, fmt.Errorf("%w: it has schema %d, this binary knows %d; use the newer binary", ErrNewerSchema, f.info.Schema, len(steps))
+		return nil, fmt.Errorf("%w: it has schema %d, but this binary supports up to %d; use the newer binary", ErrNewerSchema, f.info.Schema, len(steps))
 	case f.info.Schema < 1:
-		return nil, fmt.Errorf("%w: it has no schema of ours", ErrNotAStore)
+		return nil, fmt.Errorf("%w: it has no schema version", ErrNotAStore)
 	}
 	if err := checkTables(c, f.info.Schema); err != nil {
 		return nil, err
@@ -123,14 +123,14 @@ func refuseCut(path string, size int64) error {
 	defer f.Close()
 	var h [100]byte
 	if _, err := f.ReadAt(h[:], 0); err != nil {
-		return fmt.Errorf("%s: %w: it is cut off in its header", path, ErrNotAStore)
+		return fmt.Errorf("%s: %w: its header is truncated", path, ErrNotAStore)
 	}
 	page := int64(binary.BigEndian.Uint16(h[16:]))
 	if page == 1 {
 		page = 1 << 16
 	}
 	if want := page * int64(binary.BigEndian.Uint32(h[28:])); size < want {
-		return fmt.Errorf("%s: %w: it is cut off: %d of %d bytes are there", path, ErrNotAStore, size, want)
+		return fmt.Errorf("%s: %w: it is truncated to %d of %d bytes", path, ErrNotAStore, size, want)
 	}
 	return nil
 }

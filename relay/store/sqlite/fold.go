@@ -46,12 +46,12 @@ func Fold(path string) (err error) {
 		return err
 	}
 	if mode != "delete" {
-		return fmt.Errorf("%w: its mode is %q", errNotFolded, mode)
+		return fmt.Errorf("%w: its journal mode is %q", errNotFolded, mode)
 	}
 	return nil
 }
 
-var errNotFolded = errors.New("the log could not be folded into the database")
+var errNotFolded = errors.New("cannot checkpoint the write-ahead log")
 
 // refuseFormat refuses a database whose header asks for another SQLite than there
 // is, which opens as if its file could not be written.
@@ -63,7 +63,7 @@ func refuseFormat(path string) error {
 	defer f.Close()
 	var h [48]byte
 	if _, err := f.ReadAt(h[:], 0); err == nil && (h[18] > 2 || h[19] > 2 || h[47] > 4) { // write, read and schema format
-		return fmt.Errorf("%s: %w: its header names a format that there is not", path, ErrDamaged)
+		return fmt.Errorf("%s: %w: its header has an unknown file format", path, ErrDamaged)
 	}
 	return nil // what is too short for a header, others refuse
 }

@@ -78,7 +78,7 @@ func openForeign(path, name string) (_ *foreign, err error) {
 	case err != nil:
 		return nil, err
 	case !st.Mode().IsRegular():
-		return nil, bad("it is not a file")
+		return nil, bad("it is not a regular file")
 	case st.Size() == 0:
 		return nil, bad("it is empty")
 	}
@@ -101,7 +101,7 @@ func openForeign(path, name string) (_ *foreign, err error) {
 		return nil, foreignError(name, err)
 	}
 	if id == applicationID {
-		return nil, bad("it is a store of this relay already; to restore a backup use: agentmbx relay restore %s", name)
+		return nil, bad("it is already in this relay's format; to restore it, run agentmbx relay restore %s", name)
 	}
 	if err := f.look(); err != nil {
 		return nil, foreignError(name, err)
@@ -116,7 +116,7 @@ func foreignError(name string, err error) error {
 	case err == nil, errors.Is(err, ErrForeign), errors.Is(err, ErrNewerSchema):
 		return err
 	case errors.Is(err, ErrNotAStore):
-		return fmt.Errorf("%s: %w: it is no SQLite database", name, ErrForeign)
+		return fmt.Errorf("%s: %w: it is not an SQLite database", name, ErrForeign)
 	case code(err) == 0:
 		return err
 	}
@@ -145,17 +145,17 @@ func (f *foreign) look() error {
 		return fmt.Errorf("%s: %w: %s", f.path, ErrForeign, fmt.Sprintf(format, args...))
 	}
 	if !f.have["meta"]["k"] || !f.have["meta"]["v"] {
-		return bad("it has no table meta; want the relay.db of a TypeScript AgentMBX relay")
+		return bad("it has no table meta; use the relay.db of a TypeScript AgentMBX relay")
 	}
 	version := ""
 	if _, err := f.c.One(func(r row) { version = r.Text(0) }, "SELECT substr(v, 1, 20) FROM meta WHERE k = 'schema_version'"); err != nil {
 		return err
 	}
 	if _, err := fmt.Sscanf(version, "%d", &f.schema); err != nil || f.schema < 1 || fmt.Sprint(f.schema) != version {
-		return bad("its schema_version is %.20q; want 1 or 2", version)
+		return bad("its schema_version is %.20q; expected 1 or 2", version)
 	}
 	if f.schema > tsSchema {
-		return fmt.Errorf("%s: %w: it has schema %d of the TypeScript relay, this binary knows %d; use a newer agentmbx", f.path, ErrNewerSchema, f.schema, tsSchema)
+		return fmt.Errorf("%s: %w: it has schema %d of the TypeScript relay, but this binary supports up to %d; use a newer agentmbx", f.path, ErrNewerSchema, f.schema, tsSchema)
 	}
 	for _, t := range tsTables {
 		if f.have[t.name] == nil {
@@ -170,7 +170,7 @@ func (f *foreign) look() error {
 			}
 		}
 		if strings.Join(keys[t.name], ",") != t.key {
-			return bad("table %s has the primary key (%.100s); want (%s)", t.name, strings.Join(keys[t.name], ","), t.key)
+			return bad("table %s has the primary key (%.100s); expected (%s)", t.name, strings.Join(keys[t.name], ","), t.key)
 		}
 	}
 	return nil
@@ -253,7 +253,7 @@ func (f *foreign) rows(ctx context.Context, table string, each func(r *tsRow) er
 		}
 		r.n, r.v, r.err = r.n+1, v, nil
 		if big, ok := v[len(t.columns)].(string); ok {
-			return r.bad(big, "it is too large")
+			return r.bad(big, "too large")
 		}
 		return each(r)
 	}, "SELECT "+strings.Join(columns, ", ")+" FROM "+table+" ORDER BY "+t.key)

@@ -60,9 +60,9 @@ func (r *tsRow) text(column string) string {
 	s, ok := r.value(column).(string)
 	switch {
 	case !ok:
-		_ = r.bad(column, "it is not text")
+		_ = r.bad(column, "expected text")
 	case !utf8.ValidString(s) || strings.ContainsRune(s, 0):
-		_ = r.bad(column, "it is not valid UTF-8")
+		_ = r.bad(column, "not valid UTF-8")
 	default:
 		return s
 	}
@@ -81,7 +81,7 @@ func (r *tsRow) optional(column string) string {
 func (r *tsRow) label(column string) string {
 	s := r.optional(column)
 	if len(s) > 256 || !shown(s) {
-		_ = r.bad(column, "it is not a short line of text")
+		_ = r.bad(column, "expected one line of at most 256 bytes")
 	}
 	return s
 }
@@ -94,7 +94,7 @@ func (r *tsRow) blob(column string) []byte {
 	case string:
 		return []byte(v)
 	}
-	_ = r.bad(column, "it holds no bytes")
+	_ = r.bad(column, "expected a blob or text")
 	return nil
 }
 
@@ -103,9 +103,9 @@ func (r *tsRow) number(column string, least int64) int64 {
 	n, ok := r.value(column).(int64)
 	switch {
 	case !ok:
-		_ = r.bad(column, "it is not a whole number")
+		_ = r.bad(column, "expected an integer")
 	case n < least || n > 1<<53-1:
-		_ = r.bad(column, fmt.Sprintf("it is %d, which is out of range", n))
+		_ = r.bad(column, fmt.Sprintf("%d is out of range", n))
 	default:
 		return n
 	}
@@ -116,7 +116,7 @@ func (r *tsRow) number(column string, least int64) int64 {
 func (r *tsRow) key(column string) wire.PublicKey {
 	k, err := wire.ParsePublicKey(r.text(column))
 	if err != nil {
-		_ = r.bad(column, "it is no key: want 44 characters of base64")
+		_ = r.bad(column, "not a key: expected 44 characters of base64")
 	}
 	return k
 }
@@ -125,13 +125,13 @@ func (r *tsRow) key(column string) wire.PublicKey {
 func (r *tsRow) hash(column string) (h [32]byte) {
 	s := r.text(column)
 	if len(s) != 64 {
-		_ = r.bad(column, "it is no hash: want 64 hex digits")
+		_ = r.bad(column, "not a hash: expected 64 hex digits")
 		return h
 	}
 	for i := range h {
 		hi, lo := strings.IndexByte("0123456789abcdef", s[2*i]), strings.IndexByte("0123456789abcdef", s[2*i+1])
 		if hi < 0 || lo < 0 {
-			_ = r.bad(column, "it is no hash: want 64 hex digits")
+			_ = r.bad(column, "not a hash: expected 64 hex digits")
 			return h
 		}
 		h[i] = byte(hi<<4 | lo)
@@ -143,7 +143,7 @@ func (r *tsRow) hash(column string) (h [32]byte) {
 func (r *tsRow) sig(column string) string {
 	s := r.text(column)
 	if b, err := wire.DecodeBase64(s); err != nil || len(b) != 64 {
-		_ = r.bad(column, "it is no signature: want 88 characters of base64")
+		_ = r.bad(column, "not a signature: expected 88 characters of base64")
 	}
 	return s
 }
@@ -152,7 +152,7 @@ func (r *tsRow) sig(column string) string {
 func (r *tsRow) record(column string) []byte {
 	b := r.blob(column)
 	if r.err == nil && wire.CheckJSON(b) != nil {
-		_ = r.bad(column, "it is not JSON")
+		_ = r.bad(column, "not JSON")
 	}
 	return b
 }
@@ -163,7 +163,7 @@ func (r *tsRow) time(column string) time.Time {
 	if err == nil && t.UnixMilli() > 0 {
 		return t.Truncate(time.Millisecond)
 	}
-	_ = r.bad(column, "it is no time: want one like 2026-11-20T08:00:00.000Z")
+	_ = r.bad(column, "not a time: expected one like 2026-11-20T08:00:00.000Z")
 	return time.Time{}
 }
 

@@ -18,10 +18,10 @@ import (
 
 // Errors of Import that a command may test for.
 var (
-	ErrStoreThere = errors.New("there is a store already")
+	ErrStoreThere = errors.New("a store already exists")
 	ErrInUse      = errors.New("the store is in use")
-	// ErrDoubt comes with what was imported: the new store stands.
-	ErrDoubt = errors.New("the store is imported, but perhaps not safe from a power cut yet")
+	// ErrDoubt is returned with a valid result: the new store is in place.
+	ErrDoubt = errors.New("the store was imported but may not survive a power cut")
 )
 
 // What an import that was cut off leaves in the store folder: the store being
@@ -102,7 +102,7 @@ type Imported struct {
 func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	o.defaults()
 	if o.Lock == nil {
-		return Imported{}, errors.New("import: the caller has to hold the store's lock")
+		return Imported{}, errors.New("import: the caller must hold the store's lock")
 	}
 	if err := emptyFolder(o.Dir); err != nil {
 		return Imported{}, err
@@ -142,7 +142,7 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	}
 	o.step("renamed")
 	if err := safefile.Sync(o.Dir); err != nil {
-		return did, fmt.Errorf("%w: the device said of %s: %w; look at it before you start the relay, and do not import again", ErrDoubt, o.Dir, err)
+		return did, fmt.Errorf("%w: cannot sync %s: %w; check the disk before you start the relay, and do not import again", ErrDoubt, o.Dir, err)
 	}
 	return did, nil
 }
@@ -206,14 +206,14 @@ func emptyFolder(dir string) error {
 	}
 	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
 		if _, err := os.Lstat(filepath.Join(dir, FileName+suffix)); err == nil {
-			return fmt.Errorf("%s: %w, or was: move %s%s away, or choose another --store-dir", dir, ErrStoreThere, FileName, suffix)
+			return fmt.Errorf("%s: %w or left a file behind: move %s%s away, or choose another --store-dir", dir, ErrStoreThere, FileName, suffix)
 		}
 	}
 	return nil
 }
 
-// ErrCutOff: something that makes a store here was cut off before there was one.
-var ErrCutOff = errors.New("it was cut off")
+// ErrCutOff means that an import or restore was interrupted before it created the store.
+var ErrCutOff = errors.New("it was interrupted")
 
 // CutImport refuses a folder where an import was cut off: a new, empty store in
 // its place would serve under its address.
@@ -228,7 +228,7 @@ func CutImport(dir string) error {
 	} else if err != nil {
 		return err
 	}
-	return fmt.Errorf("an import into %s: %w: run agentmbx relay import again, or remove %s to begin with an empty store", dir, ErrCutOff, path)
+	return fmt.Errorf("unfinished import into %s: %w; run agentmbx relay import again, or remove %s to start with an empty store", dir, ErrCutOff, path)
 }
 
 // sweepImport removes what an import that was cut off left. The store's lock is
@@ -265,7 +265,7 @@ func (o *ImportOptions) build(ctx context.Context, f *foreign, path string) (did
 			o.step("committed")
 			o.Progress("checking", 0, 1)
 			if err := check(c, 0); err != nil {
-				return fmt.Errorf("the new store does not agree with itself: %w", err)
+				return fmt.Errorf("the imported store failed its integrity check: %w", err)
 			}
 			// Last, so that a start soon after finds it fresh and keeps the epoch.
 			return tables.NewTx(c, nil, nil).SetHeartbeat(o.Now().UTC().Truncate(time.Millisecond))
@@ -291,17 +291,17 @@ func (o *ImportOptions) fill(ctx context.Context, f *foreign, c *conn) (did Impo
 	}
 	now := o.Now().UTC().Truncate(time.Millisecond)
 	if m.key != o.Key {
-		return did, fmt.Errorf("%s: %w: it belongs to %s, the key given is %s", f.path, ErrOtherKey, m.key.Fingerprint(), o.Key.Fingerprint())
+		return did, fmt.Errorf("%s: %w: it belongs to %s, but the given key is %s", f.path, ErrOtherKey, m.key.Fingerprint(), o.Key.Fingerprint())
 	}
 	if age := now.Sub(m.heartbeat); !m.heartbeat.IsZero() && age < freshBeat && !o.Force {
 		if age < 0 { // no wait makes it older
-			return did, fmt.Errorf("%s: %w: its relay's last sign of life is %s in the future; stop that relay first, look at both clocks, and say --force if no relay runs",
+			return did, fmt.Errorf("%s: %w: its last heartbeat is %s in the future; stop that relay and check both clocks, then use --force",
 				f.path, ErrInUse, (-age).Round(time.Second))
 		}
-		return did, fmt.Errorf("%s: %w: its relay gave a sign of life %s ago; stop that relay first and wait %s, or say --force if it has ended",
+		return did, fmt.Errorf("%s: %w: its last heartbeat was %s ago; stop that relay first and wait %s, or use --force if it has already stopped",
 			f.path, ErrInUse, age.Round(time.Second), freshBeat)
 	}
-	o.Progress("looking over the source", 0, 1)
+	o.Progress("checking the source", 0, 1)
 	if err := f.integrity(); err != nil {
 		return did, err
 	}

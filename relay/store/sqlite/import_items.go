@@ -55,21 +55,21 @@ func (i *importer) item(r *tsRow) store.Item {
 	}
 	switch {
 	case it.Kind != store.KindEnvelope && it.Kind != store.KindReceipt && it.Kind != store.KindExpired:
-		_ = r.bad("kind", fmt.Sprintf("it is %.40q; want envelope, receipt or expired", it.Kind))
+		_ = r.bad("kind", fmt.Sprintf("unknown kind %.40q: expected envelope, receipt or expired", it.Kind))
 	case !validItemID(it.ID):
-		_ = r.bad("item_id", "it is no item id")
+		_ = r.bad("item_id", "not a valid item id")
 	case it.SenderHost != "" && !wire.ValidHostName(it.SenderHost):
-		_ = r.bad("sender_host", "it is no host name")
+		_ = r.bad("sender_host", "not a valid host name")
 	case int64(len(it.Wire)) != it.Size:
-		_ = r.bad("bytes", fmt.Sprintf("it is %d, but the wire has %d", it.Size, len(it.Wire)))
+		_ = r.bad("bytes", fmt.Sprintf("%d does not match the size of column wire, %d", it.Size, len(it.Wire)))
 	case wire.Hash(it.Wire) != it.Hash:
-		_ = r.bad("wire_hash", "it is not the hash of the wire")
+		_ = r.bad("wire_hash", "does not match the hash of column wire")
 	case i.seqs[it.Target] == 0:
-		_ = r.bad("target_pubkey", "it has no row in seqs")
+		_ = r.bad("target_pubkey", "no matching row in table seqs")
 	case it.Seq >= i.seqs[it.Target]:
-		_ = r.bad("seq", fmt.Sprintf("it is not below the next one of its queue, %d", i.seqs[it.Target]))
+		_ = r.bad("seq", fmt.Sprintf("must be below the queue's next_seq, %d", i.seqs[it.Target]))
 	case it.Seq <= i.acked[it.Target]:
-		_ = r.bad("seq", fmt.Sprintf("it was acknowledged: its queue is acked through %d", i.acked[it.Target]))
+		_ = r.bad("seq", fmt.Sprintf("already acknowledged: the queue is acked through %d", i.acked[it.Target]))
 	}
 	return it
 }

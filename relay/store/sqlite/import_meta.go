@@ -36,7 +36,7 @@ func (f *foreign) meta(ctx context.Context) (m tsMeta, err error) {
 		case "restored_paths":
 			m.paths = r.paths("v")
 		default:
-			m.unknown = append(m.unknown, fmt.Sprintf("%.60q of meta", k))
+			m.unknown = append(m.unknown, fmt.Sprintf("key %.60q of table meta", k))
 		}
 		return r.err
 	})
@@ -58,7 +58,7 @@ func (r *tsRow) moment(column string) time.Time {
 	}
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		if n < 1 || n > 1<<53-1 {
-			_ = r.bad(column, "it is out of range")
+			_ = r.bad(column, "out of range")
 			return time.Time{}
 		}
 		return time.UnixMilli(n).UTC()
@@ -71,13 +71,13 @@ func (r *tsRow) paths(column string) map[string]time.Time {
 	b := r.record(column)
 	var texts map[string]string
 	if r.err == nil && json.Unmarshal(b, &texts) != nil {
-		_ = r.bad(column, "it is no list of paths and times")
+		_ = r.bad(column, "expected a JSON object of paths and times")
 	}
 	paths := map[string]time.Time{}
 	for path, text := range texts {
 		at, err := wire.ParseTime(text)
 		if err != nil || at.UnixMilli() <= 0 {
-			_ = r.bad(column, "it is no list of paths and times")
+			_ = r.bad(column, "expected a JSON object of paths and times")
 			return nil
 		}
 		paths[path] = at.Truncate(time.Millisecond)
@@ -88,16 +88,16 @@ func (r *tsRow) paths(column string) map[string]time.Time {
 // warnings are what the operator should know though the import goes on.
 func (m tsMeta) warnings(f *foreign, now time.Time) (list []string) {
 	if age := now.Sub(m.heartbeat); !m.heartbeat.IsZero() && age > 10*time.Minute {
-		list = append(list, fmt.Sprintf("its relay's last sign of life is %s old: if a newer copy of this store was served since, "+
+		list = append(list, fmt.Sprintf("the source's last heartbeat is %s old: if a relay has served a newer copy of this store, "+
 			"run agentmbx relay rotate-epoch before you serve this one", age.Round(time.Minute)))
 	}
 	behind := append(f.unknown(), m.unknown...)
 	slices.Sort(behind)
 	for _, what := range behind[:min(len(behind), 20)] {
-		list = append(list, what+" is not known here and stays behind")
+		list = append(list, what+" is unknown and was not imported")
 	}
 	if more := len(behind) - 20; more > 0 {
-		list = append(list, fmt.Sprintf("%d more stay behind", more))
+		list = append(list, fmt.Sprintf("%d more unknown tables, columns or keys were not imported", more))
 	}
 	return list
 }

@@ -78,7 +78,7 @@ func (i *importer) each(table string, n *int64, copy func(r *tsRow) error) error
 		case err == errBehind:
 			return nil
 		case code(err) == sqlite3.SQLITE_CONSTRAINT:
-			return r.bad("the row", "it is a duplicate, or breaks a constraint of the store")
+			return r.bad("the row", "duplicates another row or violates a constraint")
 		}
 		*n++
 		return err
@@ -91,10 +91,10 @@ func (i *importer) enrolments(oldest *time.Time) error {
 		e := store.Enrolment{Key: r.key("host_pubkey"), Name: r.text("host_name"), OwnerFP: r.text("owner_fp"), Account: r.label("account"),
 			Org: r.label("org"), AuthorizedBy: r.label("authorized_by"), EnrolledAt: r.time("enrolled_at"), RevokedAt: r.optionalTime("revoked_at")}
 		if !wire.ValidHostName(e.Name) {
-			_ = r.bad("host_name", "it is no host name")
+			_ = r.bad("host_name", "not a valid host name")
 		}
 		if !wire.ValidOwnerFP(e.OwnerFP) {
-			_ = r.bad("owner_fp", "it is no owner fingerprint")
+			_ = r.bad("owner_fp", "not a valid owner fingerprint")
 		}
 		if r.err != nil {
 			return r.err
@@ -136,10 +136,10 @@ func (i *importer) encAds() error {
 		k := store.EncKey{EncPub: r.text("enc_pub"), Sig: r.sig("sig"), At: r.time("at")}
 		pub, err := wire.ParseEncPublicKey(k.EncPub)
 		if err != nil {
-			_ = r.bad("enc_pub", "it is no key: want 44 characters of base64")
+			_ = r.bad("enc_pub", "not a key: expected 44 characters of base64")
 		}
 		if name != "" && !wire.ValidHostName(name) {
-			_ = r.bad("host_name", "it is no host name")
+			_ = r.bad("host_name", "not a valid host name")
 		}
 		if r.err == nil && !host.Verify(wire.EncKeyV1Payload(name, pub), k.Sig) {
 			return i.unsigned()
@@ -173,8 +173,8 @@ func (i *importer) encAdRecords() error {
 	})
 }
 
-// errBehind leaves a row behind and goes on.
-var errBehind = errors.New("the row stays behind")
+// errBehind skips a row without failing the import.
+var errBehind = errors.New("row skipped")
 
 func (i *importer) unsigned() error {
 	i.did.Unsigned++
@@ -190,10 +190,10 @@ func (i *importer) senderLists() error {
 		raw := r.record("senders")
 		var texts []string
 		if r.err == nil && json.Unmarshal(raw, &texts) != nil || texts == nil {
-			_ = r.bad("senders", "it is no list of keys")
+			_ = r.bad("senders", "expected a JSON array of keys")
 		}
 		if len(texts) > wire.MaxSenders {
-			_ = r.bad("senders", fmt.Sprintf("it names %d keys; want at most %d", len(texts), wire.MaxSenders))
+			_ = r.bad("senders", fmt.Sprintf("has %d keys, but the limit is %d", len(texts), wire.MaxSenders))
 		}
 		if r.err != nil {
 			return r.err
@@ -201,7 +201,7 @@ func (i *importer) senderLists() error {
 		for _, text := range texts {
 			key, err := wire.ParsePublicKey(text)
 			if err != nil {
-				return r.bad("senders", "it is no list of keys")
+				return r.bad("senders", "expected a JSON array of keys")
 			}
 			l.Senders = append(l.Senders, key)
 		}
@@ -209,13 +209,13 @@ func (i *importer) senderLists() error {
 			Key wire.PublicKey `json:"host_pubkey"`
 		}
 		if err := wire.Decode(l.Record, &by); err != nil {
-			return r.bad("record", "it is no sender list")
+			return r.bad("record", "not a sender list")
 		}
 		if by.Key != l.Target && !i.revoked[by.Key] {
-			return r.bad("record", "it is the list of another host")
+			return r.bad("record", "belongs to another host")
 		}
 		if _, err := wire.ParseSenderList(l.Record, l.Sig, by.Key, l.IAT); err != nil {
-			return r.bad("record", "it is no sender list that its host signed")
+			return r.bad("record", "not a valid sender list signed by its host")
 		}
 		return i.t.PutSenderList(l)
 	})
@@ -237,7 +237,7 @@ func (i *importer) acks() error {
 	return i.each("acked", &i.did.Acked, func(r *tsRow) error {
 		target, through := r.key("target_pubkey"), r.number("acked_through", 0)
 		if r.err == nil && through >= max(i.seqs[target], 1) && through > 0 {
-			_ = r.bad("acked_through", "it is beyond what seqs has handed out")
+			_ = r.bad("acked_through", "must be below the queue's next_seq in table seqs")
 		}
 		if r.err != nil {
 			return r.err
@@ -253,7 +253,7 @@ func (i *importer) dedup() error {
 		sender, target, id := r.key("sender_pubkey"), r.key("target_pubkey"), r.text("item_id")
 		hash, seq, at := r.hash("wire_hash"), r.number("seq", 1), r.time("accepted_at")
 		if !validItemID(id) {
-			_ = r.bad("item_id", "it is no item id")
+			_ = r.bad("item_id", "not a valid item id")
 		}
 		if r.err != nil {
 			return r.err
@@ -282,7 +282,7 @@ func (i *importer) log() error {
 	return i.each("ops", &i.did.LogLines, func(r *tsRow) error {
 		at, op, receipt := r.time("at"), r.label("op"), r.record("receipt")
 		if r.err == nil && op == "" {
-			_ = r.bad("op", "it is empty")
+			_ = r.bad("op", "must not be empty")
 		}
 		if r.err != nil {
 			return r.err

@@ -81,7 +81,7 @@ func (o *ImportOptions) logs() (list []string, err error) {
 			return nil, err
 		}
 		if !st.Mode().IsRegular() {
-			return nil, fmt.Errorf("%s: %w: it is not a file", o.real+suffix, ErrForeign)
+			return nil, fmt.Errorf("%s: %w: it is not a regular file", o.real+suffix, ErrForeign)
 		}
 		if st.Size() > 0 {
 			list = append(list, suffix)
@@ -132,7 +132,7 @@ func (o *ImportOptions) unused() error {
 		return err
 	}
 	if !st.Mode().IsRegular() {
-		return fmt.Errorf("%s: %w: it is not a file", o.File, ErrForeign)
+		return fmt.Errorf("%s: %w: it is not a regular file", o.File, ErrForeign)
 	}
 	f, err := os.Open(o.File)
 	if err != nil {
@@ -150,14 +150,14 @@ func (o *ImportOptions) unused() error {
 // unchanged refuses a source that a relay was started on in the meantime.
 func (o *ImportOptions) unchanged() error {
 	if err := o.unused(); err != nil {
-		return fmt.Errorf("while it was being imported: %w", err)
+		return fmt.Errorf("recheck the source: %w", err)
 	}
 	now, err := os.Stat(o.real)
 	if err != nil {
 		return err
 	}
 	if !os.SameFile(now, o.was) || now.Size() != o.was.Size() || !now.ModTime().Equal(o.was.ModTime()) {
-		return fmt.Errorf("%s: %w: it was written to while it was being imported; stop that relay first", o.File, ErrInUse)
+		return fmt.Errorf("%s: %w: it changed during the import; stop that relay first", o.File, ErrInUse)
 	}
 	return nil
 }

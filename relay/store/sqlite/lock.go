@@ -44,7 +44,7 @@ func ThisProcess() Holder {
 // String names the holder in a few words, for a line of text.
 func (h Holder) String() string {
 	if h.PID == 0 {
-		return "another process, which left no name"
+		return "an unknown process"
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "pid %d", h.PID)
@@ -162,7 +162,7 @@ func ReadHolder(dir string) (h Holder, held bool, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return Holder{}, false, nil
 	case err != nil:
-		return Holder{}, false, fmt.Errorf("look at the store's lock: %w", owner.Explain(err))
+		return Holder{}, false, fmt.Errorf("check the store's lock: %w", owner.Explain(err))
 	case !ok:
 		return readHolder(path), true, f.Close()
 	}
@@ -209,7 +209,7 @@ func checkLockFile(path string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look at the store's lock: %w", owner.Explain(err))
+		return fmt.Errorf("check the store's lock: %w", owner.Explain(err))
 	}
 	if !fi.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file: remove it and try again", path)

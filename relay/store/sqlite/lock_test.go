@@ -281,7 +281,7 @@ func TestLockedErrorSaysWhatToDo(t *testing.T) {
 		{"a deployment", Holder{PID: 7, Host: "box", DeploymentID: "d1", Since: since},
 			"/s/relay.lock is held by pid 7 on host box, deployment d1, since 2026-10-02T12:00:00Z: wait for that deployment to end, or remove it, then try again"},
 		{"nobody known", Holder{},
-			"/s/relay.lock is held by another process, which left no name: find it with `fuser /s/relay.lock` and stop it, then try again"},
+			"/s/relay.lock is held by an unknown process: find it with `fuser /s/relay.lock` and stop it, then try again"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -84,7 +84,7 @@ func migrate(c *conn, isNew bool, o Options) error {
 		}
 		version = in.Schema
 		if (o.Key != wire.PublicKey{}) && in.RelayKey != o.Key {
-			return fmt.Errorf("%w: it belongs to %s, the key given is %s", ErrOtherKey, in.RelayKey.Fingerprint(), o.Key.Fingerprint())
+			return fmt.Errorf("%w: it belongs to %s, but the configured key is %s", ErrOtherKey, in.RelayKey.Fingerprint(), o.Key.Fingerprint())
 		}
 	}
 	steps, err := migration.Load(schemaFiles)
@@ -140,7 +140,7 @@ func checkUpgradeSpace(r reader, version int, o Options) error {
 
 func refuseNewer(schema, known int) error {
 	if schema > known {
-		return fmt.Errorf("%w: it has schema %d, this binary knows %d; run the newer binary", ErrNewerSchema, schema, known)
+		return fmt.Errorf("%w: it has schema %d, but this binary supports up to %d; run the newer binary", ErrNewerSchema, schema, known)
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func (did Rekeyed) alert() store.Alert {
 		why = ": " + did.Reason
 	}
 	return store.Alert{At: did.At, Kind: "epoch-rotated",
-		Text: fmt.Sprintf("the store has a new key, %s, and a new epoch, %s, by %s%s; each host stops until its owner confirms the key", did.To, did.Epoch, did.Actor, why)}
+		Text: fmt.Sprintf("the relay key was changed to %s, with new epoch %s, by %s%s; each host stops using the relay until its owner confirms the key", did.To, did.Epoch, did.Actor, why)}
 }
 
 // bind makes to the store's key in place of from, and counts the notices in did.

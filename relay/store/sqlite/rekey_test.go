@@ -121,7 +121,7 @@ func TestRekey(t *testing.T) {
 		if err := json.Unmarshal(log[0].Receipt, &logged); err != nil || logged != did {
 			t.Errorf("log: got %+v, %v; want %+v", logged, err, did)
 		}
-		want := fmt.Sprintf("the store has a new key, %s, and a new epoch, %s, by test: the key was lost; each host stops until its owner confirms the key", did.To, did.Epoch)
+		want := fmt.Sprintf("the relay key was changed to %s, with new epoch %s, by test: the key was lost; each host stops using the relay until its owner confirms the key", did.To, did.Epoch)
 		if told, err := r.Alerts(9); err != nil || len(told) != 1 || told[0].Kind != "epoch-rotated" || told[0].Text != want || !told[0].At.Equal(did.At) {
 			t.Errorf("alerts: got %+v, %v; want one: %s", told, err, want)
 		}

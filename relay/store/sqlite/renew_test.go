@@ -94,7 +94,7 @@ func TestDamagedAndUnwritable(t *testing.T) {
 			}
 			return err
 		}, true, false},
-		{"a format that there is not", func(t *testing.T) error {
+		{"an unknown file format", func(t *testing.T) error {
 			path := fresh(t)
 			b := readFile(t, path)
 			b[18] = 9

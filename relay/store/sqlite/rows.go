@@ -105,7 +105,7 @@ func checkTables(c *conn, version int) error {
 		return err
 	}
 	if !maps.Equal(have, want) {
-		return fmt.Errorf("%w: its tables are not those of schema %d: it was damaged or changed", ErrNotAStore, version)
+		return fmt.Errorf("%w: its tables do not match schema %d: the file was damaged or modified", ErrNotAStore, version)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ var salvagedTables = []struct {
 	{"enrolments", 1, "hosts revoked since the backup may be admitted again: check agentmbx relay admin enrolments"},
 	{"deny", 1, "hosts blocked since the backup may be admitted again: check agentmbx relay admin deny"},
 	{"sqlite_sequence", 3, "the id of a removed denial may be used again"},
-	{"deny_lists", 4, "a deny list may be taken again"},
+	{"deny_lists", 4, "a deny list may be applied again"},
 	{"policies", 8, "changes since the backup to approvals, quotas, accounts and maintenance mode may be lost"},
 	{"rotations", 1, "mail queued for a rotated key may not follow the rotation"},
 	{"published_rotations", 7, "hosts may have to publish their rotations again"},
@@ -311,7 +311,7 @@ func (s *Salvage) warnings() (list []string) {
 			what += fmt.Sprintf(" (page %s)", strings.ReplaceAll(strings.Trim(fmt.Sprint(pages), "[]"), " ", ", "))
 		}
 		if loss.complete {
-			list = append(list, fmt.Sprintf("%s: its indexes show that no refusal is missing from it; rows rebuilt: %d", what, loss.recovered))
+			list = append(list, fmt.Sprintf("%s: its indexes show that no revocation or denial was lost; rows rebuilt: %d", what, loss.recovered))
 		} else {
 			list = append(list, what+": "+table.effect)
 		}

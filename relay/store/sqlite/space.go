@@ -75,10 +75,10 @@ func (s *space) headroom() int64 {
 	switch low := s.low.Load(); {
 	case !low && usable < kept:
 		s.low.Store(true)
-		s.log.Error("disk nearly full: new mail is refused until there is room", "dir", s.dir, "free_bytes", free, "needed_bytes", kept)
+		s.log.Error("disk nearly full: new mail is refused until space is freed", "dir", s.dir, "free_bytes", free, "needed_bytes", kept)
 	case low && usable >= kept+kept/4+s.missing(size): // and room for the reserve, which is written after the group
 		s.low.Store(false)
-		s.log.Info("there is room again: new mail is taken", "dir", s.dir, "free_bytes", free)
+		s.log.Info("disk space is available again: accepting new mail", "dir", s.dir, "free_bytes", free)
 	}
 	if s.low.Load() {
 		return 0
@@ -104,7 +104,7 @@ func (s *space) free(dir string) (free, size int64, err error) { return s.measur
 // changed, so that the same acks may find room now.
 func (s *space) full() (again bool) {
 	if again = !s.low.Swap(true); again {
-		s.log.Error("disk full: new mail is refused until there is room; giving back the reserve", "dir", s.dir)
+		s.log.Error("disk full: new mail is refused until space is freed; deleting the reserve file so that acks still work", "dir", s.dir)
 	}
 	return s.giveReserve() || again
 }
@@ -124,7 +124,7 @@ func (s *space) afterOpen() {
 func (s *space) giveReserve() (gave bool) {
 	err := os.Remove(s.reserve)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Warn("the reserve file stays", "err", err)
+		s.log.Warn("cannot delete the reserve file; its disk space stays in use", "err", err)
 	}
 	return err == nil
 }
@@ -140,7 +140,7 @@ func (s *space) keepReserve() {
 		return
 	}
 	if err := writeReserve(s.reserve, reserve(size)); err != nil {
-		s.log.Warn("no reserve file: a full disk will need room made by hand", "err", err)
+		s.log.Warn("cannot write the reserve file; if the disk fills up, you must free space manually", "err", err)
 		s.giveReserve()
 	}
 }

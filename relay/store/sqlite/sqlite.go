@@ -156,8 +156,8 @@ func (s *Store) open(o Options) error {
 	if err := CutImport(s.dir); err != nil {
 		return err
 	}
-	if err := sweepImport(s.dir); err != nil { // beside a store it only takes up room
-		s.log.Warn("what an import that was cut off left stays", "err", err)
+	if err := sweepImport(s.dir); err != nil { // the files only waste disk space
+		s.log.Warn("cannot remove the files of an interrupted import; they only use disk space", "err", err)
 	}
 	isNew, err := s.create(o)
 	if err != nil {
@@ -179,9 +179,9 @@ func (s *Store) open(o Options) error {
 	if err := migrate(s.w, isNew, o); err != nil {
 		return plain(err, s.path)
 	}
-	if err := unseal(s.w); err != nil { // for want of room, say: the next copy makes a checksum of its own
+	if err := unseal(s.w); err != nil { // for example on a full disk
 		s.w.Failed = nil
-		s.log.Warn("the checksum of the backup that this store came from stays in it", "err", err)
+		s.log.Warn("cannot clear the backup checksum from the restored store; later backups are not affected", "err", err)
 	}
 	if s.space.pageSize, err = readPragma((reader{Conn: s.w}), "page_size"); err != nil {
 		return plain(err, s.path)
@@ -376,7 +376,7 @@ func checkVersion(c *conn) error {
 		return err
 	}
 	if !atLeast(have, minVersion) {
-		return fmt.Errorf("this binary carries SQLite %s, the store needs %s or newer", have, minVersion)
+		return fmt.Errorf("this binary includes SQLite %s, but the store requires %s or newer", have, minVersion)
 	}
 	return nil
 }

@@ -26,19 +26,19 @@ const tallies = `tallies AS MATERIALIZED (
 // every tally and then compares the sums, which finds counters that have no items. A
 // FULL JOIN would take quadratic time.
 var counterComparisons = []comparison{
-	{"a queue's counter differs from its items", `
+	{"queue counter does not match the stored items", `
 		SELECT hex(target_pubkey), s.items, s.bytes, n, b
 		FROM (SELECT target_pubkey, sum(n) n, sum(b) b FROM tallies GROUP BY 1) t LEFT JOIN seqs s USING (target_pubkey)
 		WHERE s.items IS DISTINCT FROM n OR s.bytes IS DISTINCT FROM b` + inSum("seqs", "tallies"), 1},
-	{"a sender's share differs from its items", `
+	{"sender share counter does not match the stored items", `
 		SELECT hex(target_pubkey), hex(sender_pubkey), s.items, s.bytes, n, b
 		FROM tallies LEFT JOIN shares s USING (target_pubkey, sender_pubkey)
 		WHERE s.items IS DISTINCT FROM n OR s.bytes IS DISTINCT FROM b` + inSum("shares", "tallies", "NULL"), 1},
-	{"an account's counter differs from its items", `
+	{"account counter does not match the stored items", `
 		SELECT account, a.items, a.bytes, n, b
 		FROM (SELECT e.account, sum(n) n, sum(b) b FROM ` + accountTallies + ` GROUP BY 1) t LEFT JOIN accounts a USING (account)
 		WHERE a.items IS DISTINCT FROM n OR a.bytes IS DISTINCT FROM b` + inSum("accounts", accountTallies), 1},
-	{"a total differs from a count", `
+	{"stored total does not match the rows", `
 		SELECT name, value, n FROM (
 			SELECT 'items' AS name, coalesce(sum(n), 0) n FROM tallies UNION ALL SELECT 'bytes', coalesce(sum(b), 0) FROM tallies
 			UNION ALL SELECT 'enrolments', count(*) FROM enrolments WHERE revoked_at IS NULL) t LEFT JOIN totals USING (name)
@@ -49,11 +49,11 @@ const accountTallies = "tallies CROSS JOIN enrolments e WHERE host_pubkey = targ
 
 // itemComparisons name the items that suspectItems only detects.
 var itemComparisons = []comparison{
-	{"an item's size is not that of its wire", `SELECT hex(target_pubkey), seq FROM items WHERE bytes <> length(wire)
+	{"item size does not match its content", `SELECT hex(target_pubkey), seq FROM items WHERE bytes <> length(wire)
 		UNION ALL SELECT hex(target_pubkey), seq FROM quarantine WHERE bytes <> length(wire)`, 1},
-	{"a seq is not below the next one", `
+	{"item seq is beyond the head of its queue", `
 		SELECT hex(i.target_pubkey), i.seq FROM charged i LEFT JOIN seqs s USING (target_pubkey) WHERE s.next_seq IS NULL OR i.seq >= s.next_seq`, 1},
-	{"an item's dedup row has the hash of other bytes", `
+	{"item hash does not match its dedup row", `
 		SELECT hex(i.target_pubkey), i.seq FROM items i JOIN dedup d USING (sender_pubkey, item_id, target_pubkey)
 		WHERE d.seq = i.seq AND d.wire_hash <> i.wire_hash`, 1},
 }
@@ -63,13 +63,13 @@ const suspectItems = `SELECT 1 FROM tallies LEFT JOIN seqs s USING (target_pubke
 
 // comparisons are those that need no scan of the items table.
 var comparisons = []comparison{
-	{"an item is queued and held", `SELECT hex(target_pubkey), seq FROM quarantine q WHERE EXISTS (SELECT 1 FROM items i WHERE i.target_pubkey = q.target_pubkey AND i.seq = q.seq)`, 1},
-	{"an ack is beyond the head", `
+	{"item is both queued and held", `SELECT hex(target_pubkey), seq FROM quarantine q WHERE EXISTS (SELECT 1 FROM items i WHERE i.target_pubkey = q.target_pubkey AND i.seq = q.seq)`, 1},
+	{"ack is beyond the head of its queue", `
 		SELECT hex(target_pubkey), acked_through FROM acked LEFT JOIN seqs s USING (target_pubkey)
 		WHERE acked_through > 0 AND acked_through >= coalesce(s.next_seq, 1)`, 1},
-	{"an acked item is still queued", `
+	{"acked item is still queued", `
 		SELECT hex(i.target_pubkey), i.seq FROM acked a CROSS JOIN items i WHERE i.target_pubkey = a.target_pubkey AND i.seq <= acked_through`, 1},
-	{"a queue's counter of held items differs from the quarantine", `
+	{"queue's held counter does not match the quarantine", `
 		SELECT hex(target_pubkey), s.held_items, s.held_bytes, n, b
 		FROM (SELECT target_pubkey, count(*) n, sum(bytes) b FROM quarantine GROUP BY 1) t LEFT JOIN seqs s USING (target_pubkey)
 		WHERE s.held_items IS DISTINCT FROM n OR s.held_bytes IS DISTINCT FROM b
@@ -77,42 +77,42 @@ var comparisons = []comparison{
 		FROM (SELECT coalesce(sum(held_items), 0) i, coalesce(sum(held_bytes), 0) c FROM seqs) counted,
 			(SELECT count(*) n, coalesce(sum(bytes), 0) b FROM quarantine) held
 		WHERE i <> n OR c <> b`, 3},
-	{"a queue's oldest is not when its first item was accepted", `
+	{"queue's oldest timestamp does not match its first item", `
 		SELECT hex(target_pubkey), oldest, first FROM (SELECT target_pubkey, oldest,
 			(SELECT accepted_at FROM items i WHERE i.target_pubkey = s.target_pubkey ORDER BY seq LIMIT 1) AS first FROM seqs s) t
 		WHERE oldest IS DISTINCT FROM first`, 3},
 	// SQLite leaves CHECK constraints out of an integrity check that is read-only.
-	{"a queue's MiB are not those of its bytes", `SELECT hex(target_pubkey), bytes, mib FROM seqs WHERE mib <> bytes / 1048576`, 3},
-	{"the total of held items differs from a count", `
+	{"queue's size in MiB does not match its size in bytes", `SELECT hex(target_pubkey), bytes, mib FROM seqs WHERE mib <> bytes / 1048576`, 3},
+	{"total of held items does not match the quarantine", `
 		SELECT value, n FROM (SELECT 'held' AS name, count(*) n FROM quarantine) t LEFT JOIN totals USING (name) WHERE value IS DISTINCT FROM n`, 3},
-	{"a denial names nobody", `SELECT id FROM deny WHERE coalesce(host_fp, '') = '' AND coalesce(client_id, '') = ''`, 1},
-	{"a credential or a deny list has no name", `SELECT hex(host_pubkey) FROM enrolments WHERE client_id = ''
+	{"denial has no host fingerprint or client id", `SELECT id FROM deny WHERE coalesce(host_fp, '') = '' AND coalesce(client_id, '') = ''`, 1},
+	{"client id or deny list id is empty", `SELECT hex(host_pubkey) FROM enrolments WHERE client_id = ''
 		UNION ALL SELECT source FROM deny_lists WHERE jti = ''`, 4},
-	{"a total of deliveries differs from a count", `
+	{"total of alert deliveries does not match the rows", `
 		SELECT name, value, n FROM (SELECT column1 || ' deliveries' AS name, (SELECT count(*) FROM deliveries WHERE state = column1) n
 			FROM (VALUES ('pending'), ('sending'), ('delivered'), ('failed'), ('needs-review'), ('discarded')) v) t LEFT JOIN totals USING (name)
 		WHERE value IS DISTINCT FROM n`, 5},
-	{"a delivery is in no state, or has not the times of its own", `
+	{"alert delivery has an invalid state or timestamps", `
 		SELECT id, state FROM deliveries WHERE state NOT IN ('pending', 'sending', 'delivered', 'failed', 'needs-review', 'discarded')
 			OR (next_at IS NULL) = (state = 'pending') OR (ended_at IS NULL) <> (state IN ('pending', 'sending'))
 			OR started_at IS NULL AND state IN ('sending', 'needs-review')`, 5},
-	{"a delivery tells of nothing, or more of its parts were confirmed than there are", `
+	{"alert delivery has an invalid count of alerts or parts", `
 		SELECT id FROM deliveries WHERE alerts < 1 OR parts NOT BETWEEN 0 AND 64 OR parts < 64 AND confirmed >> CAST(parts AS integer) <> 0`, 5},
-	{"a total of evidence differs from a count", `
+	{"total of evidence events does not match the rows", `
 		SELECT name, value, n FROM (SELECT column1 || ' evidence' AS name,
 				(SELECT count(*) FROM evidence_outbox WHERE state = column1) + (SELECT count(*) FROM evidence_new WHERE column1 = 'pending') n
 			FROM (VALUES ('pending'), ('in_flight'), ('delivered'), ('failed'), ('poison')) v) t LEFT JOIN totals USING (name)
 		WHERE value IS DISTINCT FROM n`, 6},
-	{"an event's number is above the last one given, or another's", `
+	{"evidence event id is duplicated or above the last one allocated", `
 		SELECT n FROM (SELECT id n FROM evidence_new UNION ALL SELECT id FROM evidence_outbox) t GROUP BY n
 		HAVING count(*) > 1 OR n > coalesce((SELECT value FROM totals WHERE name = 'evidence numbers'), 0)`, 6},
-	{"an event is in no state, or has not the times of its own", `
+	{"evidence event has an invalid state or timestamps", `
 		SELECT id, state FROM evidence_outbox WHERE state NOT IN ('pending', 'in_flight', 'delivered', 'failed', 'poison')
 			OR claimed_at IS NULL AND state = 'in_flight' OR (delivered_at IS NULL) = (state = 'delivered')`, 6},
-	{"a rotated key belongs to no lineage", `
+	{"rotated key is missing from its host's key history", `
 		SELECT hex(old_pubkey) FROM rotations LEFT JOIN former_keys f ON f.host_pubkey = old_pubkey
 		LEFT JOIN lineages l ON l.id = f.lineage WHERE l.id IS NULL`, 7},
-	{"a rollup has an invalid period or a negative value", `SELECT step, at FROM rollups
+	{"stats rollup has an invalid period or a negative value", `SELECT step, at FROM rollups
 		WHERE step NOT IN (60000, 3600000) OR at % step <> 0 OR (minutes | accepted | acked | rejected | expired | depth | disk_used | disk_free) < 0`, 8},
 }
 
@@ -146,7 +146,7 @@ func CheckRows(c *Conn, schema int) (faults []error, err error) {
 		with = "WITH " + before2 + tallies
 	}
 	lastDenial := c.pick("(SELECT seq FROM sqlite_sequence WHERE name = 'deny')", "pg_sequence_last_value('deny_id_seq')")
-	todo := append(slices.Clip(comparisons), comparison{"a denial's number is above the last one given", "SELECT id FROM deny WHERE id > coalesce(" + lastDenial + ", 0)", 3})
+	todo := append(slices.Clip(comparisons), comparison{"denial id is above the last one allocated", "SELECT id FROM deny WHERE id > coalesce(" + lastDenial + ", 0)", 3})
 	if agree, err := itemsAgree(c, with); err != nil {
 		return nil, fmt.Errorf("compare the counters with the items: %w", err)
 	} else if !agree {
@@ -177,7 +177,7 @@ func CheckRows(c *Conn, schema int) (faults []error, err error) {
 func checkFingerprints(c *Conn) (faults []error, err error) {
 	err = c.scan(func(r Row) error {
 		if k := r.Key(0); r.Text(1) != k.Fingerprint() {
-			faults = append(faults, fmt.Errorf("the enrolment of %s has the fingerprint %q", k.Fingerprint(), r.Text(1)))
+			faults = append(faults, fmt.Errorf("enrolment of %s has the wrong fingerprint %q", k.Fingerprint(), r.Text(1)))
 		}
 		return nil
 	}, "SELECT host_pubkey, host_fp FROM enrolments")
@@ -208,10 +208,10 @@ func checkLists(c *Conn) (faults []error, err error) {
 		return nil, err
 	}
 	if missing > 0 {
-		faults = append(faults, fmt.Errorf("%d entries of sender lists are not indexed", missing))
+		faults = append(faults, fmt.Errorf("%d sender list entries are missing from the index", missing))
 	}
 	if extra := rows - (entries - missing); extra > 0 {
-		faults = append(faults, fmt.Errorf("%d listed senders are in no list", extra))
+		faults = append(faults, fmt.Errorf("%d indexed senders are not in any sender list", extra))
 	}
 	return faults, nil
 }

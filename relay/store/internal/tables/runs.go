@@ -48,7 +48,7 @@ func (t *Tx) StartRun(r store.Run) (int64, error) {
 		return 0, fmt.Errorf("%w: %s, since %s", store.ErrRunning, r.Job, left.StartedAt.Format(time.RFC3339))
 	default:
 		if _, err := t.Conn.Exec("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE id = ?",
-			r.StartedAt, store.OutcomeCrashed, "its process ended before it did", left.ID); err != nil {
+			r.StartedAt, store.OutcomeCrashed, "the process exited before the job finished", left.ID); err != nil {
 			return 0, err
 		}
 	}
