@@ -117,7 +117,7 @@ func TestUnusableFolderIsReportedAtStart(t *testing.T) {
 	noErrors(t, os.WriteFile(filepath.Join(dir, "theirs"), nil, 0o600), os.Chmod(dir, 0o777))
 	r := newRig(t, func(o *admin.Options) { o.Backups.Dir, o.FolderTimeout = dir, time.Minute })
 	r.Begin()
-	if got := r.problems(); !strings.Contains(got, "others may write") {
+	if got := r.problems(); !strings.Contains(got, "other users can write") {
 		t.Errorf("got %q; want the folder's mode", got)
 	}
 	noErrors(t, os.Chmod(dir, 0o700))

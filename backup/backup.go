@@ -12,11 +12,11 @@ var (
 	ErrExists = errors.New("the file exists")
 	// ErrNoRoom means that there is not enough free disk space. No partial result is
 	// kept.
-	ErrNoRoom = errors.New("not enough room")
+	ErrNoRoom = errors.New("not enough disk space")
 	// ErrEncrypted means that the backup is encrypted and no identity was given.
-	ErrEncrypted = errors.New("the backup is encrypted: give the age identity that opens it")
+	ErrEncrypted = errors.New("the backup is encrypted: provide its age identity")
 	// ErrNoKey means that a restore requires the relay's key, which is missing.
-	ErrNoKey = errors.New("a store cannot be served without its key, which is not here")
+	ErrNoKey = errors.New("a restore requires the relay key, which is missing")
 	// ErrRefused means that a safety check stopped the operation.
 	ErrRefused = errors.New("refused")
 )

@@ -102,7 +102,7 @@ func (f *Folder) evict(ctx context.Context, d deficit, why string) (done []Decis
 		if err := f.remove(e); err != nil {
 			return done, fmt.Errorf("remove %s: %w", e.Path, err)
 		}
-		f.log().Warn("backup removed early", "file", e.Path, "bytes", e.size, "why", why)
+		f.log().Warn("backup removed early to free disk space", "file", e.Path, "bytes", e.size, "why", why)
 		done = append(done, Decision{Path: e.Path, N: e.Receipt.N, Remove: true, Why: why})
 	}
 	return done, nil

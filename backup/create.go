@@ -111,7 +111,7 @@ func (m *making) inFolder(ctx context.Context) error {
 // toFile looks at the place that the operator chose.
 func (m *making) toFile(ctx context.Context, file string) error {
 	if !filepath.IsAbs(file) {
-		return fmt.Errorf("%w: %s is no absolute path", ErrRefused, file)
+		return fmt.Errorf("%w: %s is not an absolute path", ErrRefused, file)
 	}
 	if strings.HasSuffix(file, "/") {
 		file += "relay-" + m.r.At.Format("20060102T150405.000Z") + ".db"
@@ -125,7 +125,7 @@ func (m *making) toFile(ctx context.Context, file string) error {
 	st, err := os.Stat(dir)
 	switch {
 	case err != nil:
-		return fmt.Errorf("the folder of the backup: %w", err)
+		return fmt.Errorf("check the destination folder: %w", err)
 	case !st.IsDir():
 		return fmt.Errorf("%w: %s is not a folder", ErrRefused, dir)
 	}
@@ -174,7 +174,7 @@ func (m *making) write(ctx context.Context) error {
 		return err
 	}
 	if !report.Good {
-		return fmt.Errorf("the copy of the store does not verify, so the store itself may be damaged: %w: %s", ErrBad, report.Fault())
+		return fmt.Errorf("the new copy failed verification, so the store itself may be damaged: %w: %s", ErrBad, report.Fault())
 	}
 	m.r.Epoch, m.r.Schema, m.r.Contents = report.Info.Epoch, report.Info.Schema, report.Contents
 	m.r.Items, m.r.ItemBytes, m.r.Enrolments = report.Totals.Items, report.Totals.Bytes, report.Totals.Enrolments
@@ -308,10 +308,10 @@ func rename(from, to string, remove func(string) error) (named bool, err error) 
 	case err == nil:
 		return true, remove(from)
 	case errors.Is(err, fs.ErrExist):
-		return false, fmt.Errorf("%w: %s: it came while the backup was taken", ErrExists, to)
+		return false, fmt.Errorf("%w: %s: another process created it during the backup; choose another name", ErrExists, to)
 	}
 	if _, err := os.Lstat(to); !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("%w: %s: it came while the backup was taken", ErrExists, to)
+		return false, fmt.Errorf("%w: %s: another process created it during the backup; choose another name", ErrExists, to)
 	}
 	err = os.Rename(from, to)
 	return err == nil, err

@@ -135,7 +135,7 @@ func TestCreateFolder(t *testing.T) {
 	}{
 		{"a file", "file", "is not a folder"},
 		{"a link", "link", "is a symbolic link"},
-		{"others may write and it holds their files", "open", "others may write"},
+		{"others may write and it holds their files", "open", "other users can write"},
 	} {
 		if _, err := at(filepath.Join(base, c.dir)).Create(t.Context(), s, "", nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: got %v; want a refusal with %q", c.name, err, c.says)
@@ -187,10 +187,10 @@ func TestCreateFails(t *testing.T) {
 		want error
 		says string
 	}{
-		{"the disk is full", func(string) error { return syscall.ENOSPC }, ErrNoRoom, "it filled up"},
-		{"the disk is full, as the store says it", func(string) error { return store.ErrFull }, ErrNoRoom, "it filled up"},
+		{"the disk is full", func(string) error { return syscall.ENOSPC }, ErrNoRoom, "the disk filled up"},
+		{"the disk is full, as the store says it", func(string) error { return store.ErrFull }, ErrNoRoom, "the disk filled up"},
 		{"a read-only disk", func(string) error { return syscall.EROFS }, syscall.EROFS, ""},
-		{"the copy is damaged", copied(func(path string) { flip(t, path, 20_000, 20) }), ErrBad, "does not verify"},
+		{"the copy is damaged", copied(func(path string) { flip(t, path, 20_000, 20) }), ErrBad, "failed verification"},
 		{"the copy is of another store", func(path string) error {
 			return otherStore(t, secret("another").Public()).Copy(t.Context(), path, sqlite.CopyOptions{})
 		}, ErrBad, "another relay's store"},
@@ -271,7 +271,7 @@ func TestCreateNoRoom(t *testing.T) {
 	free := int64(0)
 	f.Free = func(string) (int64, error) { return free, nil }
 
-	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), mebibytes(need)) || !strings.Contains(err.Error(), "0 MiB are free") {
+	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), mebibytes(need)) || !strings.Contains(err.Error(), "0 MiB free") {
 		t.Errorf("nothing free: got %v; want what is needed and what is free", err)
 	}
 	if _, err := f.Create(t.Context(), s, filepath.Join(t.TempDir(), "x.db"), nil); !errors.Is(err, ErrNoRoom) {

@@ -24,5 +24,5 @@ func CutRestore(storeDir string) error {
 	} else if err != nil {
 		return err
 	}
-	return fmt.Errorf("a restore into %s: %w: run agentmbx relay restore again, or remove %s to begin with an empty store", storeDir, sqlite.ErrCutOff, work)
+	return fmt.Errorf("restore into %s: %w: run agentmbx relay restore again, or remove %s to start with an empty store", storeDir, sqlite.ErrCutOff, work)
 }

@@ -100,7 +100,7 @@ func encrypt(ctx context.Context, path, plain, sum string, to []age.Recipient, t
 		return nil, err
 	}
 	if read.hex() != sum {
-		return nil, fmt.Errorf("%s changed while it was encrypted", plain)
+		return nil, fmt.Errorf("%s changed during encryption", plain)
 	}
 	// Nobody here can open it. What can be known is that all of it was written.
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
@@ -111,7 +111,7 @@ func encrypt(ctx context.Context, path, plain, sum string, to []age.Recipient, t
 		return nil, err
 	}
 	if back.n != written.n || back.hex() != written.hex() {
-		return nil, fmt.Errorf("%s was not written whole: %d of %d bytes read back", path, back.n, written.n)
+		return nil, fmt.Errorf("%s was not written correctly: %d of %d bytes read back; check the disk", path, back.n, written.n)
 	}
 	return back, nil
 }
@@ -212,9 +212,9 @@ func (e *decryptError) others() bool {
 func (e *decryptError) Error() string {
 	switch {
 	case e.others():
-		return "none of the identities given opens it: it was encrypted to others"
+		return "none of the given age identities can decrypt it"
 	case errors.Is(e.err, io.ErrUnexpectedEOF) || errors.Is(e.err, io.EOF):
-		return "the age file is cut off"
+		return "the age file is truncated"
 	}
 	return "the age file is damaged: " + e.err.Error()
 }

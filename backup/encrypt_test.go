@@ -61,7 +61,7 @@ func TestEncrypted(t *testing.T) {
 		"its identity":                   {[]age.Identity{stranger, mine}, r.File, nil, "", ""},
 		"the second identity":            {[]age.Identity{second}, r.File, nil, "", ""},
 		"alone, under another name":      {[]age.Identity{mine}, bare, func(string) {}, "", ""},
-		"another identity":               {[]age.Identity{stranger}, r.File, nil, "decrypt", "none of the identities"},
+		"another identity":               {[]age.Identity{stranger}, r.File, nil, "decrypt", "none of the given age identities"},
 		"cut off":                        {[]age.Identity{mine}, bare, func(p string) { cut(t, p, r.Bytes-70_000) }, "decrypt", ""},
 		"cut off at a chunk":             {[]age.Identity{mine}, bare, func(p string) { cut(t, p, r.Bytes-r.Bytes%65552) }, "decrypt", ""},
 		"cut off in its header":          {[]age.Identity{mine}, bare, func(p string) { cut(t, p, 60) }, "decrypt", ""},
@@ -77,7 +77,7 @@ func TestEncrypted(t *testing.T) {
 			if _, err := encrypt(t.Context(), p, plain, sum.hex(), f.Recipients, func(int64, int64) {}); err != nil {
 				t.Fatal(err)
 			}
-		}, "store", "what it decrypts to: not an agentmbx relay store"},
+		}, "store", "after decryption: not an agentmbx relay store"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.spoil != nil {
@@ -154,8 +154,8 @@ func TestParseRecipients(t *testing.T) {
 		{pq.Recipient().String() + " " + a.Recipient().String(), 0, "cannot be used together"},
 		{a.String(), 0, "is a secret key"},
 		{strings.ToLower(a.String()), 0, "is a secret key"},
-		{a.Recipient().String()[:30], 0, "recipient 1 is none"},
-		{a.Recipient().String() + " ssh-ed25519", 0, "recipient 2 is none"},
+		{a.Recipient().String()[:30], 0, "recipient 1 is invalid"},
+		{a.Recipient().String() + " ssh-ed25519", 0, "recipient 2 is invalid"},
 		{"# comment", 0, "only a comment"},
 	} {
 		got, err := ParseRecipients(c.text)

@@ -166,7 +166,7 @@ func (f *Folder) entry(name string) (e Entry, ok bool) {
 		if !ownName.MatchString(name) {
 			return Entry{}, false
 		}
-		e = Entry{Path: path, Problem: "its receipt cannot be used: " + err.Error()}
+		e = Entry{Path: path, Problem: "its manifest cannot be used: " + err.Error()}
 		e.Receipt.File, e.Receipt.N = path, numberIn(name)
 		return e, true
 	}
@@ -174,11 +174,11 @@ func (f *Folder) entry(name string) (e Entry, ok bool) {
 	st, err := os.Lstat(path)
 	switch {
 	case filepath.Base(r.File) != name:
-		e.Problem = fmt.Sprintf("its receipt is that of another file, %.100q", filepath.Base(r.File))
+		e.Problem = fmt.Sprintf("its manifest describes another file, %.100q", filepath.Base(r.File))
 	case r.key != f.Key:
 		e.Problem = "not ours: it belongs to the relay " + r.Fingerprint
 	case r.N != numberIn(name):
-		e.Problem = fmt.Sprintf("its receipt gives it the number %d, which is not that of its name", r.N)
+		e.Problem = fmt.Sprintf("its manifest has the number %d, which differs from its name", r.N)
 	case errors.Is(err, fs.ErrNotExist):
 		e.Ours, e.Problem = true, "its file is missing"
 	case err != nil:
@@ -186,7 +186,7 @@ func (f *Folder) entry(name string) (e Entry, ok bool) {
 	case !st.Mode().IsRegular():
 		e.Problem = "it is not a regular file"
 	case st.Size() != r.Bytes:
-		e.Ours, e.Problem = true, fmt.Sprintf("it has %d bytes, its receipt says %d", st.Size(), r.Bytes)
+		e.Ours, e.Problem = true, fmt.Sprintf("it has %d bytes, its manifest says %d", st.Size(), r.Bytes)
 	case !r.Verified:
 		e.Ours, e.Problem = true, "not verified"
 	default:
@@ -236,7 +236,7 @@ func (f *Folder) next(list []Entry) (int64, error) {
 		}
 	}
 	if n >= maxN {
-		return 0, fmt.Errorf("%w: %s has the highest number there is, so that no backup can be newer: somebody gave it that; move it out of the folder with its receipt",
+		return 0, fmt.Errorf("%w: %s has the highest possible backup number, so no backup can follow it: move it and its manifest out of the folder",
 			ErrRefused, last)
 	}
 	return n + 1, nil

@@ -23,11 +23,11 @@ func (f *Folder) Fresh(ctx context.Context, src Source, progress func(stage stri
 	scratch := f.Scratch(2 * size)
 	free, disk, err := f.free(scratch)
 	if need := size + DrillSpace(size, disk); err == nil && free < need {
-		return "", nil, fmt.Errorf("%w; make room there, or set MBX_BACKUP_AGE_IDENTITY_FILE to drill a backup instead", noRoom(scratch, need, free, "to drill a fresh copy"))
+		return "", nil, fmt.Errorf("%w; free up space there, or set MBX_BACKUP_AGE_IDENTITY_FILE to drill a backup instead", noRoom(scratch, need, free, "to drill a fresh copy"))
 	}
 	dir, err := owner.MkdirTemp(scratch, DrillPrefix(f.Key))
 	if err != nil {
-		return "", nil, fmt.Errorf("take a copy to drill: %w", err)
+		return "", nil, fmt.Errorf("copy the store for the drill: %w", err)
 	}
 	done = func() error { return os.RemoveAll(dir) }
 	path = filepath.Join(dir, "copy.db")

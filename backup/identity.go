@@ -21,16 +21,16 @@ func ParseRecipients(s string) ([]age.Recipient, error) {
 	var list []age.Recipient
 	words := recipientWords(s)
 	if len(words) == 0 && strings.Contains(s, "#") { // never turn encryption off silently
-		return nil, errors.New("the age recipients are only a comment: want age1…")
+		return nil, errors.New("the age recipients contain only a comment: expected a public key, age1…")
 	}
 	for i, word := range words {
 		// The words stay out of the error: one may be a secret key, by mistake.
 		if strings.HasPrefix(strings.ToUpper(word), "AGE-SECRET-KEY-") {
-			return nil, fmt.Errorf("age recipient %d is a secret key: give the public one, age1…", i+1)
+			return nil, fmt.Errorf("age recipient %d is a secret key: use its public key, age1…", i+1)
 		}
 		r, err := age.ParseRecipients(strings.NewReader(strings.ToLower(word)))
 		if err != nil {
-			return nil, fmt.Errorf("age recipient %d is none: want age1…", i+1)
+			return nil, fmt.Errorf("age recipient %d is invalid: expected a public key, age1…", i+1)
 		}
 		list = append(list, r...)
 	}
@@ -67,7 +67,7 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 		return nil, fmt.Errorf("read the age identities: %w", err)
 	}
 	if len(b) > maxIdentities {
-		return nil, fmt.Errorf("%s is no file of age identities: it is over %d bytes", path, maxIdentities)
+		return nil, fmt.Errorf("%s is not an age identity file: it is larger than %d bytes", path, maxIdentities)
 	}
 	return ParseIdentities(path, b)
 }
@@ -76,7 +76,7 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 func ParseIdentities(path string, b []byte) ([]age.Identity, error) {
 	b = input.Text(b)
 	if bytes.HasPrefix(b, []byte(ageIntro)) || bytes.HasPrefix(b, []byte("-----BEGIN AGE")) {
-		return nil, fmt.Errorf("%s is encrypted itself: decrypt it with age -d into a private file and give that", path)
+		return nil, fmt.Errorf("the identity file %s is encrypted: decrypt it with age -d into a private file and use that file", path)
 	}
 	var ids []age.Identity
 	for i, line := range strings.Split(strings.ReplaceAll(string(b), "\r", "\n"), "\n") {
@@ -85,12 +85,12 @@ func ParseIdentities(path string, b []byte) ([]age.Identity, error) {
 		}
 		id, err := age.ParseIdentities(strings.NewReader(strings.ToUpper(line)))
 		if err != nil { // its text may quote the secret
-			return nil, fmt.Errorf("%s: line %d is not an age identity: want AGE-SECRET-KEY-1…, as age-keygen writes it", path, i+1)
+			return nil, fmt.Errorf("%s: line %d is not an age identity: expected AGE-SECRET-KEY-1…, as written by age-keygen", path, i+1)
 		}
 		ids = append(ids, id...)
 	}
 	if len(ids) == 0 {
-		return nil, fmt.Errorf("%s contains no age identity: want AGE-SECRET-KEY-1…, as age-keygen writes it", path)
+		return nil, fmt.Errorf("%s contains no age identity: expected AGE-SECRET-KEY-1…, as written by age-keygen", path)
 	}
 	return ids, nil
 }

@@ -34,7 +34,7 @@ var ErrFolderGone = errors.New("is not the one that held this store's backups")
 func (f *Folder) Check() error {
 	_, _, err := safefile.Space(f.Dir) // unlike stat, statfs is not answered from a cache
 	if err != nil && !absent(err) {
-		return fmt.Errorf("reach the backup folder %s: %w; check its disk and its permissions", f.Dir, err)
+		return fmt.Errorf("access the backup folder %s: %w; check its disk and its permissions", f.Dir, err)
 	}
 	marker := f.knownFolders()[f.Dir]
 	if marker == "" {
@@ -44,7 +44,7 @@ func (f *Folder) Check() error {
 		return fmt.Errorf("%w: the backup folder %s %w: mount its disk, or start a new folder there with: agentmbx relay backup --new-folder",
 			ErrRefused, f.Dir, ErrFolderGone)
 	} else if err != nil {
-		return fmt.Errorf("reach the backup folder: %w; check its disk and its permissions", err)
+		return fmt.Errorf("access the backup folder: %w; check its disk and its permissions", err)
 	}
 	return nil
 }

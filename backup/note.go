@@ -32,7 +32,7 @@ func (m *making) note() {
 	err := m.prepare()
 	if err == nil {
 		if err := m.sweepNoted(); err != nil {
-			m.log().Warn("what a crash left of an earlier backup stays", "err", err)
+			m.log().Warn("cannot remove the unfinished file of an interrupted backup; delete it to free its space", "err", err)
 		}
 		if err = os.Remove(path); errors.Is(err, fs.ErrNotExist) {
 			err = nil
@@ -45,7 +45,7 @@ func (m *making) note() {
 		}
 	}
 	if err != nil {
-		m.log().Warn("if the process is killed now, an unfinished file stays: the backup folder takes no note of it",
+		m.log().Warn("cannot record this backup in the backup folder; if it is interrupted, delete its unfinished file yourself",
 			"file", m.path+m.suffix(), "err", err)
 	}
 }
@@ -76,7 +76,7 @@ func (f *Folder) sweepNoted() error {
 	path, whole := strings.CutSuffix(string(b), "\n")
 	if whole && filepath.IsAbs(path) && filepath.Clean(path) == path && f.partial().MatchString(filepath.Base(path)) && !strings.ContainsRune(path, 0) {
 		if err := f.sweepOne(strings.TrimSuffix(path, f.suffix())); err != nil {
-			return fmt.Errorf("sweep what %s names: %w", note, err)
+			return fmt.Errorf("remove the unfinished backup named in %s: %w", note, err)
 		}
 	}
 	return f.removeOurs(note)

@@ -59,7 +59,7 @@ func TestNumberIsOurs(t *testing.T) {
 	f := planted(t, 1)
 	f.plantAt(t, filepath.Join(f.Dir, f.name(day0, maxN)), maxN, nil)
 	was := names(t, f.Dir)
-	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "move it out") {
+	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "move it and its manifest out") {
 		t.Errorf("no number left: got %v; want a refusal that says what to do", err)
 	}
 	if got := names(t, f.Dir); !reflect.DeepEqual(got, was) {
@@ -280,7 +280,7 @@ func TestCreateNotWritable(t *testing.T) {
 	f := folder(t, s)
 	for _, errno := range []syscall.Errno{syscall.EROFS, syscall.EACCES, syscall.EPERM} {
 		src := failing{s, func(path string) error { return &fs.PathError{Op: "open", Path: path, Err: errno} }}
-		for file, says := range map[string]string{"": "set MBX_BACKUP_DIR to another folder", filepath.Join(t.TempDir(), "x.db"): "name a file elsewhere"} {
+		for file, says := range map[string]string{"": "set MBX_BACKUP_DIR to another folder", filepath.Join(t.TempDir(), "x.db"): "choose another folder"} {
 			if _, err := f.Create(t.Context(), src, file, nil); !errors.Is(err, errno) || !strings.Contains(err.Error(), says) {
 				t.Errorf("%v, to %q: got %v; want %q", errno, file, err, says)
 			}

@@ -29,11 +29,11 @@ func (f *Folder) SweepPartials() error {
 		return nil // prepare says so when somebody wants to write there
 	}
 	if err != nil {
-		return fmt.Errorf("sweep the backup folder: %w", err)
+		return fmt.Errorf("clean up the backup folder: %w", err)
 	}
 	entries, err := os.ReadDir(f.Dir)
 	if err != nil {
-		return fmt.Errorf("sweep the backup folder: %w", err)
+		return fmt.Errorf("clean up the backup folder: %w", err)
 	}
 	// A receipt decides what becomes of its backup, so receipts come first.
 	partial := f.partial()
@@ -54,7 +54,7 @@ func (f *Folder) SweepPartials() error {
 			errs = append(errs, f.removeOurs(path))
 		case strings.HasPrefix(e.Name(), DrillPrefix(f.Key)):
 			if st, err := os.Lstat(path); err == nil && st.IsDir() && f.ours(path, st) {
-				f.log().Info("removing what a drill left", "folder", path)
+				f.log().Info("removing the scratch folder of an interrupted drill", "folder", path)
 				errs = append(errs, os.RemoveAll(path)) // which follows no link
 			}
 		}
@@ -75,7 +75,7 @@ func (f *Folder) sweepOne(path string) error {
 		r, err := parseReceipt(b)
 		backup, statErr := os.Lstat(path)
 		if err == nil && statErr == nil && backup.Mode().IsRegular() && backup.Size() == r.Bytes && r.key == f.Key && filepath.Base(r.File) == filepath.Base(path) {
-			f.log().Info("a backup that was cut off after its last byte is whole: its receipt gets its name", "file", path)
+			f.log().Info("an interrupted backup is complete; keeping it", "file", path)
 			if _, err := rename(aside, receipt, f.removeFile); err != nil && !errors.Is(err, ErrExists) {
 				return err
 			}

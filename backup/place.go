@@ -23,13 +23,13 @@ func (m *making) mayBeCalled(dir, base string) error {
 		slices.Contains([]string{"reserve", rollbackFolder, "agentmbx.yaml"}, low)
 	switch {
 	case !utf8.ValidString(m.path):
-		return fmt.Errorf("%w: %q is not UTF-8, and no receipt could name it: choose another", ErrRefused, m.path)
+		return fmt.Errorf("%w: the path %q is not valid UTF-8, which the manifest requires: choose another", ErrRefused, m.path)
 	case sameFolder(dir, m.StoreDir) && own || sameFolder(dir, filepath.Dir(m.Dir)) && base == filepath.Base(m.Dir):
-		return fmt.Errorf("%w: %s is a name of the store's own: choose another", ErrRefused, m.path)
+		return fmt.Errorf("%w: the name %s is reserved for the store: choose another", ErrRefused, m.path)
 	case sameFolder(dir, filepath.Join(m.StoreDir, rollbackFolder)):
-		return fmt.Errorf("%w: %s is where replaced stores are kept: choose another folder", ErrRefused, dir)
+		return fmt.Errorf("%w: %s is reserved for stores that a restore replaced: choose another folder", ErrRefused, dir)
 	case sameFolder(dir, m.Dir) && (ownName.MatchString(base) || strings.HasPrefix(base, notePrefix)):
-		return fmt.Errorf("%w: %s is how the folder's own backups are called: choose another name, or give none", ErrRefused, base)
+		return fmt.Errorf("%w: names like %s are reserved for numbered backups: choose another name, or omit FILE", ErrRefused, base)
 	}
 	return nil
 }

@@ -95,7 +95,7 @@ func (f *Folder) prepare() error {
 	st, err := os.Lstat(f.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := owner.MkdirAll(f.Dir, 0o700); err != nil {
-			return fmt.Errorf("make the backup folder: %w", err)
+			return fmt.Errorf("create the backup folder: %w", err)
 		}
 		if err := safefile.Sync(filepath.Dir(f.Dir)); err != nil {
 			return err
@@ -107,7 +107,7 @@ func (f *Folder) prepare() error {
 	}
 	switch {
 	case st.Mode()&fs.ModeSymlink != 0:
-		return fmt.Errorf("%w: the backup folder %s is a symbolic link: name the folder it leads to", ErrRefused, f.Dir)
+		return fmt.Errorf("%w: the backup folder %s is a symbolic link: set MBX_BACKUP_DIR to its target", ErrRefused, f.Dir)
 	case !st.IsDir():
 		return f.noFolder()
 	case st.Mode().Perm()&0o077 == 0:
@@ -125,7 +125,7 @@ func (f *Folder) prepare() error {
 	if made, _ := f.probeFile(f.Dir); made != nil && made.Mode().Perm()&0o077 != 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: others may write to the backup folder %s (mode %04o): run chmod 700 on it, or set MBX_BACKUP_DIR to a new folder inside it",
+	return fmt.Errorf("%w: other users can write to the backup folder %s (mode %04o): run chmod 700 on it, or set MBX_BACKUP_DIR to a new folder inside it",
 		ErrRefused, f.Dir, st.Mode().Perm())
 }
 
@@ -156,7 +156,7 @@ func (f *Folder) notWritable(err error, dir string) error {
 	if dir == f.Dir {
 		return f.folderNotWritable(err)
 	}
-	return fmt.Errorf("the folder %s cannot be written to: %w; make it writable for uid %d, or name a file elsewhere", dir, err, os.Getuid())
+	return fmt.Errorf("the folder %s cannot be written to: %w; make it writable for uid %d, or choose another folder", dir, err, os.Getuid())
 }
 
 func (f *Folder) folderNotWritable(err error) error {

@@ -61,18 +61,18 @@ func (f *Folder) proven(ctx context.Context, list []Entry, record bool) ([]Entry
 		case err != nil:
 			e.Problem = "it cannot be read: " + err.Error()
 		case sum != e.Receipt.SHA256:
-			e.Problem = "its bytes are not those that were verified: its SHA-256 is not the receipt's"
+			e.Problem = "the file changed after it was verified: its SHA-256 differs from its manifest"
 			e.FailedAt = f.now().UTC()
 			if record {
 				if err := f.RecordFailure(e.Path, Failure{e.Receipt.SHA256, e.FailedAt, CheckSHA256 + ": " + e.Problem}); err != nil {
-					f.log().Warn("a damaged backup was not marked", "err", err)
+					f.log().Warn("cannot mark a damaged backup; it may still be listed as verified", "err", err)
 				}
 			}
 		default:
 			return list, nil
 		}
 		e.Verified = false
-		f.log().Error("a backup is damaged", "file", e.Path, "problem", e.Problem)
+		f.log().Error("a backup is damaged; take a new one with agentmbx relay backup", "file", e.Path, "problem", e.Problem)
 	}
 	return list, nil
 }
@@ -90,7 +90,7 @@ func hashFile(ctx context.Context, path string) (string, error) {
 
 func (f *Folder) plan(list []Entry) (plan []Decision, err error) {
 	if f.Keep < 1 {
-		return nil, fmt.Errorf("%w: to keep %d backups is to keep none", ErrRefused, f.Keep)
+		return nil, fmt.Errorf("%w: cannot keep %d backups: MBX_BACKUP_KEEP must be at least 1", ErrRefused, f.Keep)
 	}
 	rank, ours := 0, 0
 	for _, e := range list {
@@ -99,14 +99,14 @@ func (f *Folder) plan(list []Entry) (plan []Decision, err error) {
 		case !e.Ours:
 			d.Why = e.Problem + ": never pruned"
 		case e.Receipt.N == 0:
-			d.Why = "made to a file of your choosing: never pruned"
+			d.Why = "written to a file that you named: never pruned"
 		case e.failed() && rank >= f.Keep:
 			d.Remove, d.Why = true, fmt.Sprintf("failed, and older than the last %d verified", f.Keep)
 		case !e.Verified && e.Receipt.Verified:
-			d.Why = e.Problem + ": kept, look at it"
+			d.Why = e.Problem + ": kept; check it with agentmbx relay verify"
 			ours++
 		case !e.Verified:
-			d.Why = "not verified: kept, look at it"
+			d.Why = "not verified: kept; check it with agentmbx relay verify"
 			ours++
 		default:
 			rank++
@@ -123,7 +123,7 @@ func (f *Folder) plan(list []Entry) (plan []Decision, err error) {
 		plan = append(plan, d)
 	}
 	if ours > 0 && rank == 0 {
-		return plan, fmt.Errorf("%w: %s holds no verified backup, so nothing is pruned: take one with agentmbx relay backup", ErrRefused, f.Dir)
+		return plan, fmt.Errorf("%w: %s has no verified backup, so nothing was pruned: take one with agentmbx relay backup", ErrRefused, f.Dir)
 	}
 	if rank > 0 {
 		f.planSpace(plan)
@@ -193,13 +193,13 @@ func (f *Folder) prune(ctx context.Context, good int64) (done []Decision, err er
 //	NAME.json.partial         swept
 func (f *Folder) remove(e Entry) error {
 	if e.Receipt.N == 0 || !e.Ours {
-		return fmt.Errorf("%w: it is not one of the folder's own", ErrRefused)
+		return fmt.Errorf("%w: it is not one of this relay's numbered backups", ErrRefused)
 	}
 	// Once more: what stands there must be what was listed.
 	if st, err := os.Lstat(e.Path); err != nil {
 		return err
 	} else if !st.Mode().IsRegular() || st.Size() != e.size || filepath.Dir(e.Path) != f.Dir {
-		return fmt.Errorf("%w: it is not what it was", ErrRefused)
+		return fmt.Errorf("%w: the file changed after it was listed", ErrRefused)
 	}
 	receipt := e.Path + receiptSuffix
 	aside := receipt + f.suffix()

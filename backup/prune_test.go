@@ -90,18 +90,18 @@ func TestPlan(t *testing.T) {
 			mustWrite(t, f.plant(t, 8, nil)+".json", []byte("{"))
 			f.plant(t, 9, func(r *Receipt) { r.File = "/elsewhere/" + f.name(day0, 1) })
 		}, []string{
-			fmt.Sprintf("9 keep: its receipt is that of another file, %q: never pruned", "relay-20261130T031700Z-000001.db"),
-			"8 keep: its receipt cannot be used: PATH/relay-20261130T111700Z-000008.db.json: not a backup's receipt: it is not readable: never pruned",
+			fmt.Sprintf("9 keep: its manifest describes another file, %q: never pruned", "relay-20261130T031700Z-000001.db"),
+			"8 keep: its manifest cannot be used: PATH/relay-20261130T111700Z-000008.db.json: invalid backup manifest: malformed JSON: never pruned",
 			"7 keep: not ours: it belongs to the relay " + another.Fingerprint() + ": never pruned",
-			"6 keep: its file is missing: kept, look at it",
-			"5 keep: it has 4 bytes, its receipt says 5: kept, look at it",
-			"4 keep: not verified: kept, look at it",
+			"6 keep: its file is missing: kept; check it with agentmbx relay verify",
+			"5 keep: it has 4 bytes, its manifest says 5: kept; check it with agentmbx relay verify",
+			"4 keep: not verified: kept; check it with agentmbx relay verify",
 			"3 keep: newest verified", "2 keep: one of the last 2", "1 remove: older than the last 2 verified"}, nil},
 		{"files of the operator's choosing", 1, func(t *testing.T, f *Folder) {
 			f.plant(t, 1, nil)
 			f.plant(t, 2, nil)
 			f.plantAt(t, filepath.Join(f.Dir, "mine.db"), 0, nil)
-		}, []string{"2 keep: newest verified", "1 remove: older than the last 1 verified", "0 keep: made to a file of your choosing: never pruned"}, nil},
+		}, []string{"2 keep: newest verified", "1 remove: older than the last 1 verified", "0 keep: written to a file that you named: never pruned"}, nil},
 		{"numbers that are not those of their names", 1, func(t *testing.T, f *Folder) {
 			f.plant(t, 1, nil)
 			f.plant(t, 2, nil)
@@ -109,10 +109,10 @@ func TestPlan(t *testing.T) {
 			f.plant(t, 4, func(r *Receipt) { r.N = maxN })
 			f.plantAt(t, filepath.Join(f.Dir, "mine.db"), 5, nil)
 		}, []string{
-			"999999999999999 keep: its receipt gives it the number 999999999999999, which is not that of its name: never pruned",
-			"5 keep: its receipt gives it the number 5, which is not that of its name: never pruned",
+			"999999999999999 keep: its manifest has the number 999999999999999, which differs from its name: never pruned",
+			"5 keep: its manifest has the number 5, which differs from its name: never pruned",
 			"2 keep: newest verified", "1 remove: older than the last 1 verified",
-			"0 keep: its receipt gives it the number 0, which is not that of its name: never pruned"}, nil},
+			"0 keep: its manifest has the number 0, which differs from its name: never pruned"}, nil},
 		{"the newest was overwritten", 2, func(t *testing.T, f *Folder) {
 			for n := range int64(3) {
 				f.plant(t, n+1, nil)
@@ -120,18 +120,18 @@ func TestPlan(t *testing.T) {
 			mustWrite(t, f.plant(t, 4, nil), make([]byte, 4))
 			mustWrite(t, f.plant(t, 5, nil), []byte("MAIL"))
 		}, []string{
-			"5 keep: its bytes are not those that were verified: its SHA-256 is not the receipt's: kept, look at it",
-			"4 keep: its bytes are not those that were verified: its SHA-256 is not the receipt's: kept, look at it",
+			"5 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
+			"4 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
 			"3 keep: newest verified", "2 keep: one of the last 2", "1 remove: older than the last 2 verified"}, nil},
 		{"all were overwritten", 1, func(t *testing.T, f *Folder) {
 			mustWrite(t, f.plant(t, 1, nil), make([]byte, 4))
 			mustWrite(t, f.plant(t, 2, nil), make([]byte, 4))
 		}, []string{
-			"2 keep: its bytes are not those that were verified: its SHA-256 is not the receipt's: kept, look at it",
-			"1 keep: its bytes are not those that were verified: its SHA-256 is not the receipt's: kept, look at it"}, ErrRefused},
+			"2 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
+			"1 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify"}, ErrRefused},
 		{"no verified one would be left", 1, func(t *testing.T, f *Folder) {
 			f.plant(t, 1, func(r *Receipt) { r.Verified = false })
-		}, []string{"1 keep: not verified: kept, look at it"}, ErrRefused},
+		}, []string{"1 keep: not verified: kept; check it with agentmbx relay verify"}, ErrRefused},
 		{"to keep none", 0, func(t *testing.T, f *Folder) { f.plant(t, 1, nil) }, nil, ErrRefused},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -87,28 +87,28 @@ func ReadReceipt(path string) (Receipt, error) {
 
 // parseReceipt reads a receipt that anybody may have written.
 func parseReceipt(b []byte) (r Receipt, err error) {
-	bad := func(what string) (Receipt, error) { return Receipt{}, errors.New("not a backup's receipt: " + what) }
+	bad := func(what string) (Receipt, error) { return Receipt{}, errors.New("invalid backup manifest: " + what) }
 	if len(b) > maxReceipt {
 		return bad("it is too large")
 	}
 	if wire.CheckJSON(b) != nil || json.Unmarshal(b, &r) != nil {
-		return bad("it is not readable")
+		return bad("malformed JSON")
 	}
 	if r.Type != receiptType || r.V != 1 {
-		return bad("it is of another kind, or of a newer agentmbx")
+		return bad("unknown type or version; a newer agentmbx may have written it")
 	}
 	if r.key, err = wire.ParsePublicKey(r.RelayKey); err != nil || r.key.IsZero() || r.Fingerprint != r.key.Fingerprint() {
-		return bad("it names no relay key")
+		return bad("the relay key is missing or invalid")
 	}
 	switch name := filepath.Base(r.File); {
 	case r.N < 0 || r.N > maxN || r.Bytes < 1 || r.PlainBytes < 0 || r.Items < 0 || r.ItemBytes < 0 || r.Enrolments < 0 || r.Schema < 1:
 		return bad("a number is out of range")
 	case name == "." || name == "/" || strings.ContainsRune(r.File, 0):
-		return bad("it names no file")
+		return bad("the file name is missing or invalid")
 	case !isSHA256(r.SHA256) || r.PlainSHA256 != "" && !isSHA256(r.PlainSHA256) || r.Contents != "" && !isSHA256(r.Contents):
-		return bad("a hash is none")
+		return bad("a hash is malformed")
 	case r.Encrypted != (r.PlainSHA256 != ""):
-		return bad("it does not say what it encrypts")
+		return bad("encrypted and plain_sha256 must be set together")
 	}
 	return r, nil
 }
@@ -134,9 +134,9 @@ func (r Receipt) readBack(b []byte, path string) error {
 	was, err := parseReceipt(b)
 	switch base := filepath.Base(path); {
 	case err != nil:
-		return fmt.Errorf("%w: the receipt of %s could not be read again: %w", ErrRefused, path, err)
+		return fmt.Errorf("%w: read back the manifest of %s: %w", ErrRefused, path, err)
 	case filepath.Base(was.File) != base || was.N != r.N || was.N != numberIn(base) && was.N > 0 || was.RelayKey != r.RelayKey || was.SHA256 != r.SHA256 || was.Bytes != r.Bytes:
-		return fmt.Errorf("%w: the receipt of %s would be that of another file", ErrRefused, path)
+		return fmt.Errorf("%w: the new manifest of %s does not match the backup", ErrRefused, path)
 	}
 	return nil
 }

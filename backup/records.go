@@ -28,10 +28,10 @@ func (v *verification) records(ctx context.Context, f *sqlite.File) error {
 		return err
 	}
 	if bad > 0 {
-		_ = v.fail(CheckRecords, "%d of %d signed records do not verify, the first is the %s", bad, n, first)
+		_ = v.fail(CheckRecords, "%d of %d signed records are invalid; the first is the %s", bad, n, first)
 		return nil
 	}
-	v.ok(CheckRecords, "%d signed records verify", n)
+	v.ok(CheckRecords, "%d signed records are valid", n)
 	return nil
 }
 
@@ -70,9 +70,9 @@ func checkRecord(s sqlite.Signed) (err error) {
 	case sqlite.SignedRotation:
 		r, err := wire.ParseRotation(s.Record)
 		if err == nil && (r.OldPub != s.Host || r.NewPub != s.New) {
-			err = errors.New("it is of other keys")
+			err = errors.New("it names different keys")
 		}
 		return err
 	}
-	return fmt.Errorf("a record of a kind that nobody checks: %s", s.What)
+	return fmt.Errorf("unknown kind of signed record: %s", s.What)
 }

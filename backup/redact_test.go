@@ -91,7 +91,7 @@ func TestRestoreTellsOfItself(t *testing.T) {
 			into, carried string
 			deliveries    int64
 		}{
-			{dir, fmt.Sprintf("merged from the replaced store: 0 revocations, 0 denials, 0 held items, 1 alerts and %d deliveries", map[bool]int{false: 3, true: 6}[redact]), 6},
+			{dir, fmt.Sprintf("merged from the replaced store: 0 revocations, 0 denials, 0 held items, 1 alerts and %d alert deliveries", map[bool]int{false: 3, true: 6}[redact]), 6},
 			{t.TempDir(), "nothing was merged", map[bool]int64{false: 3}[redact]},
 		} {
 			r, err := restoreInto(t, c.into, file, nil)

@@ -123,7 +123,7 @@ func Preview(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {
 }
 
 // ErrRestored means that the store was replaced, but a later step failed.
-var ErrRestored = errors.New("the backup is restored")
+var ErrRestored = errors.New("the backup was restored")
 
 // Names in a store's folder.
 const (
@@ -131,6 +131,9 @@ const (
 	rollbackFolder = "rollback"
 	asideFolder    = "aside" // in the work folder: the parts of a store that a folded copy of it is kept of
 )
+
+// tryAnother ends the error for a backup that cannot be restored.
+const tryAnother = "nothing was restored: choose another backup from agentmbx relay backups"
 
 // restoring is the work of one restore. All of it stands in one folder in the
 // store's own until the rename.
@@ -168,7 +171,7 @@ func restore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt,
 		return RestoreReceipt{}, err
 	}
 	if err := SweepRestore(w.currentDir()); err != nil {
-		return RestoreReceipt{}, fmt.Errorf("sweep what an earlier restore left: %w", err)
+		return RestoreReceipt{}, fmt.Errorf("clean up after an earlier restore: %w", err)
 	}
 	if err := w.source(); err != nil {
 		return RestoreReceipt{}, err
@@ -241,15 +244,15 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 	if err := w.report.Err(); errors.Is(err, ErrOtherIdentity) {
 		return err
 	} else if err != nil {
-		return fmt.Errorf("%w; try another: agentmbx relay backups", err)
+		return fmt.Errorf("%w; %s", err, tryAnother)
 	}
-	if y := in.Heartbeat.Year(); y < 0 || y > 9999 { // no receipt could tell it
-		return fmt.Errorf("%s: %w: its last sign of life is dated in the year %d; try another: agentmbx relay backups", w.File, ErrBad, y)
+	if y := in.Heartbeat.Year(); y < 0 || y > 9999 { // JSON cannot encode such a time
+		return fmt.Errorf("%s: %w: its last heartbeat is dated in the year %d; %s", w.File, ErrBad, y, tryAnother)
 	}
 	w.r.SHA256, w.r.BackupEpoch, w.r.TakenAt = w.report.SHA256, in.Epoch, w.report.TakenAt()
 	w.r.AgeSeconds = int64(w.at.Sub(w.r.TakenAt) / time.Second)
 	if ahead := in.Heartbeat.Sub(w.at); ahead > wire.MaxAhead {
-		w.warn("the backup is dated in the future: its last sign of life is %s ahead of this clock; one of the two is or was wrong", ahead.Round(time.Second))
+		w.warn("the backup is dated in the future: its last heartbeat is %s ahead of this machine's clock; check the clock", ahead.Round(time.Second))
 	}
 	if err := w.room(); err != nil {
 		return err
@@ -269,7 +272,7 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 	if err := w.readyCopy(ctx); err != nil {
 		return err
 	}
-	w.Progress("carry", 0, 0)
+	w.Progress("merge", 0, 0)
 	w.told = w.r.Warnings
 	if err := w.do("renew", func() error { return w.renew(ctx) }); err != nil {
 		return err
@@ -334,7 +337,7 @@ func (w *restoring) renew(ctx context.Context) error {
 		c, err = sqlite.Renew(ctx, w.new, "", r)
 	}
 	if err != nil {
-		return fmt.Errorf("make the backup the next store: %w", err)
+		return fmt.Errorf("prepare the restored store: %w", err)
 	}
 	w.r.Carried, w.r.After = c, c.After
 	return nil
@@ -358,10 +361,10 @@ func (w *restoring) finish(c sqlite.Carried) ([]byte, error) {
 		w.warn("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
 	}
 	if c.NewerMail > 0 {
-		w.warn("mail accepted after the backup must come back from its senders: %d items that the replaced store has queued are not in the backup", c.NewerMail)
+		w.warn("%d items that were queued in the replaced store are not in the backup: their senders must resend them", c.NewerMail)
 	}
 	if c.HeldAgain > 0 {
-		w.warn("%d items are held again that were held when the backup was taken, and were released or discarded since", c.HeldAgain)
+		w.warn("%d items that were released or discarded after the backup are held again: release or discard them again", c.HeldAgain)
 	}
 	if c.Discarded > 0 {
 		w.warn("%d items that were discarded after the backup are held: discard them again, or release them", c.Discarded)
@@ -383,11 +386,11 @@ func (w *restoring) asItWas(err error) error {
 	case interrupted(err):
 		return interruption{err}
 	case filledUp(err):
-		return fmt.Errorf("%w in %s: it filled up during the restore; the store is as it was: make room there and try again", ErrNoRoom, w.StoreDir)
+		return fmt.Errorf("%w in %s: the disk filled up during the restore; the store was not changed: free up space there and try again", ErrNoRoom, w.StoreDir)
 	case !w.began:
 		return err
 	}
-	return fmt.Errorf("%w; the store is as it was", err)
+	return fmt.Errorf("%w; the store was not changed", err)
 }
 
 func filledUp(err error) bool {
@@ -401,7 +404,7 @@ func interrupted(err error) bool {
 // interruption is an end of the context, in words.
 type interruption struct{ err error }
 
-func (interruption) Error() string   { return "interrupted; the store is as it was" }
+func (interruption) Error() string   { return "interrupted; the store was not changed" }
 func (i interruption) Unwrap() error { return i.err }
 
 func (w *restoring) warn(format string, args ...any) {
@@ -420,7 +423,7 @@ func (w *restoring) replace(ctx context.Context) error {
 		}
 	}
 	if err := w.do("rollback", func() error { return w.keepOld(ctx) }); err != nil {
-		return fmt.Errorf("keep the replaced store: %w", err)
+		return fmt.Errorf("save the current store for rollback: %w", err)
 	}
 	if w.Remote != nil {
 		return w.replaceRemote(ctx)
@@ -438,11 +441,11 @@ func (w *restoring) replace(ctx context.Context) error {
 	}
 	w.swapped = true
 	if err := errors.Join(err, safefile.Sync(w.StoreDir)); err != nil {
-		doubt = fmt.Errorf("%w, but the device said of it: %w; look at the device before you start the relay", ErrRestored, err)
+		doubt = fmt.Errorf("%w, but the disk reported an error: %w; check the disk before you start the relay", ErrRestored, err)
 	}
 	w.Log.Info("store restored", "from", w.Source, "epoch", w.r.To, "rollback", w.r.Rollback)
 	if err := errors.Join(w.do("keep", func() error { return finishRestore(w.work, w.StoreDir) }), w.do("prune", w.pruneRollbacks)); err != nil {
-		doubt = errors.Join(doubt, fmt.Errorf("%w, but not all is tidy: %w; the next start of the relay sees to it", ErrRestored, err))
+		doubt = errors.Join(doubt, fmt.Errorf("%w, but the cleanup failed: %w; the relay finishes it at its next start", ErrRestored, err))
 	}
 	if doubt != nil && w.r.Undo != "" {
 		doubt = fmt.Errorf("%w; to go back: %s", doubt, w.r.Undo)

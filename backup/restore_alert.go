@@ -25,7 +25,7 @@ func (w *restoring) alert(c sqlite.Carried) store.Alert {
 		if len(w.records) > 0 {
 			from += " and the access record"
 		}
-		merged = fmt.Sprintf("merged from %s: %d revocations, %d denials, %d held items, %d alerts and %d deliveries",
+		merged = fmt.Sprintf("merged from %s: %d revocations, %d denials, %d held items, %d alerts and %d alert deliveries",
 			from, c.Revocations, c.Denials, c.Held, c.Alerts, c.Deliveries)
 	case len(w.records) > 0:
 		merged = fmt.Sprintf("merged from the access record: %d revocations, %d denials and %d rotations", c.Revocations, c.Denials, c.Rotations)

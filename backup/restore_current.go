@@ -82,10 +82,10 @@ func (w *restoring) judge(ctx context.Context, err error, path string) error {
 		w.current.fault = err
 		return w.salvage(ctx, path)
 	case sqlite.Damaged(err):
-		return fmt.Errorf("%w: the current store cannot be read in full, so revocations and denials since the backup may be lost: %w; --dry-run --force shows what can be merged; %s",
-			ErrRefused, err, w.force("to restore all the same"))
+		return fmt.Errorf("%w: the current store cannot be read in full, so revocations and denials since the backup may be lost: %w; nothing was restored; --dry-run --force shows what can be merged; %s",
+			ErrRefused, err, w.force("to restore anyway"))
 	case sqlite.Unwritable(err):
-		return fmt.Errorf("%w: the current store was not reached, and may be whole: %w%s; look at its device and its owner: --force gives up damaged stores only",
+		return fmt.Errorf("%w: the current store cannot be accessed, but may be intact: %w%s; nothing was restored: check its disk and its owner (--force only replaces a damaged store)",
 			ErrRefused, err, whose)
 	}
 	return err
@@ -109,7 +109,7 @@ func (w *restoring) salvage(ctx context.Context, path string) (err error) {
 // force is what to do in order to go on in spite of what err says.
 func (w *restoring) force(what string) string {
 	if !w.Consume {
-		return what + ": --force"
+		return what + ", use --force"
 	}
 	return what + ", unset MBX_RELAY_RESTORE_FROM and run: " + RestoreCommand(w.Source, w.StoreDir, w.report.Encrypted) + " --force"
 }
@@ -141,7 +141,7 @@ func (w *restoring) fold(ctx context.Context) (string, error) {
 	}
 	path, err := w.copyCurrent(ctx)
 	if err != nil {
-		return path, fmt.Errorf("copy the current store to look at it: %w", err)
+		return path, fmt.Errorf("copy the current store to check it: %w", err)
 	}
 	return path, w.do("fold the copy", func() error { return sqlite.Fold(path) })
 }
@@ -174,10 +174,10 @@ func (w *restoring) open(ctx context.Context, path string) (err error) {
 	}
 	switch {
 	case in.RelayKey.IsZero():
-		return fmt.Errorf("%s: %w: it names no relay key", path, sqlite.ErrNotAStore)
+		return fmt.Errorf("%s: %w: it has no relay key", path, sqlite.ErrNotAStore)
 	case !w.HadLock && !w.Force && w.at.Sub(in.Heartbeat).Abs() < freshBeat:
-		return fmt.Errorf("%w: the store in %s has a heartbeat of %s and never had a lock file: a relay may be serving it; stop it, or wait %s, or %s",
-			ErrRefused, w.StoreDir, wire.FormatTime(in.Heartbeat), freshBeat, w.force("if none runs"))
+		return fmt.Errorf("%w: the store in %s was in use at %s and has no lock file, so a relay may still be serving it: stop that relay or wait %s; %s",
+			ErrRefused, w.StoreDir, wire.FormatTime(in.Heartbeat), freshBeat, w.force("if no relay is running"))
 	}
 	w.current.info, w.r.From = in, in.Epoch
 	if err := f.View(func(r store.Reader) error {
@@ -244,7 +244,7 @@ func (w *restoring) copyFile(ctx context.Context, from, to string) (_ *digest, e
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	sum := newDigest()
-	if _, err := stream(ctx, io.MultiWriter(out, sum), in, func(n int64) { w.Progress("keep the current store", n, st.Size()) }); err != nil {
+	if _, err := stream(ctx, io.MultiWriter(out, sum), in, func(n int64) { w.Progress("copy the current store", n, st.Size()) }); err != nil {
 		return nil, err
 	}
 	return sum, out.Sync()

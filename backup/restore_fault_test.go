@@ -60,13 +60,13 @@ func TestRestoreFaults(t *testing.T) {
 					switch {
 					case isNew && (now.contents != want.contents || now.epoch != r.To):
 						t.Errorf("got %+v, %v; want the new store: %+v", now, err, want)
-					case isNew && err != nil && !strings.Contains(err.Error(), "is restored"):
+					case isNew && err != nil && !strings.Contains(err.Error(), "was restored"):
 						t.Errorf("got %v; want it to say that the backup is restored", err)
 					case errors.Is(err, ErrRestored) != (isNew && err != nil):
 						t.Errorf("got %v; want ErrRestored %v", err, isNew)
 					case !isNew && now != old:
 						t.Errorf("got %+v, %v; want the old store: %+v", now, err, old)
-					case !isNew && s.name != "fold" && !strings.Contains(err.Error(), "as it was"):
+					case !isNew && s.name != "fold" && !strings.Contains(err.Error(), "the store was not changed"):
 						t.Errorf("got %v; want it to say that the store is as it was", err)
 					}
 					if !isNew && fault == store.ErrFull && s.name != "fold" && !errors.Is(err, ErrNoRoom) {

@@ -15,7 +15,7 @@ import (
 func (w *restoring) checkKey(ctx context.Context) error {
 	key := w.report.Info.RelayKey
 	if !w.PrivateKey.IsZero() && w.PrivateKey.Public() != w.Key {
-		return fmt.Errorf("%w: the private key is not that of the relay %s", ErrRefused, w.Key.Fingerprint())
+		return fmt.Errorf("%w: the private key does not belong to the relay %s", ErrRefused, w.Key.Fingerprint())
 	}
 	if key.IsZero() || w.Key.IsZero() || key == w.Key {
 		return nil
@@ -25,7 +25,7 @@ func (w *restoring) checkKey(ctx context.Context) error {
 	case err != nil:
 		return err
 	case !former:
-		return fmt.Errorf("%s: %w: it is of the relay %s, and this relay's key is %s; no rekey of the store in %s links the two: restore it with its own key",
+		return fmt.Errorf("%s: %w: the backup's key is %s, this relay's key is %s, and the store in %s has no rekey that links them: restore the backup with its own key",
 			w.File, sqlite.ErrOtherKey, key.Fingerprint(), w.Key.Fingerprint(), w.StoreDir)
 	case w.PrivateKey.IsZero():
 		return w.keyRequired(w.Key)
@@ -47,7 +47,7 @@ func (w *restoring) checkCurrentKey(ctx context.Context, key wire.PublicKey) err
 			return w.keyRequired(key)
 		}
 	}
-	return fmt.Errorf("%w: the store in %s is of the relay %s, the backup of %s; restore with the store's key, or give the store another with agentmbx relay rekey",
+	return fmt.Errorf("%w: the store in %s has the key %s, and the backup has %s; restore with the store's key, or change it with agentmbx relay rekey",
 		sqlite.ErrOtherKey, w.StoreDir, key.Fingerprint(), backup.Fingerprint())
 }
 

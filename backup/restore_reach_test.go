@@ -191,7 +191,7 @@ func TestForceGivesUpDamagedStoresOnly(t *testing.T) {
 						})(o)
 						o.Force = true
 					})
-					if err == nil || strings.Contains(err.Error(), "restore all the same") || !errors.Is(err, fault) && !errors.Is(err, ErrNoRoom) {
+					if err == nil || strings.Contains(err.Error(), "restore anyway") || !errors.Is(err, fault) && !errors.Is(err, ErrNoRoom) {
 						t.Errorf("got %v; want the fault, and no advice to go on", err)
 					}
 				}
@@ -231,7 +231,7 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 	}
 	run(t, path, "INSERT OR REPLACE INTO state (name, value) VALUES ('restored_paths', '[1]')")
 	was := string(mustRead(t, path))
-	if _, err := restoreInto(t, dir, file, nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "to restore all the same: --force") {
+	if _, err := restoreInto(t, dir, file, nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "to restore anyway, use --force") {
 		t.Errorf("got %v; want a refusal", err)
 	}
 	// A relay that starts has no --force.
@@ -260,7 +260,7 @@ func TestRestoreThatIsDoneTellsTheWayBack(t *testing.T) {
 			return nil
 		}
 	})
-	if err == nil || !strings.Contains(err.Error(), "is restored") || !strings.Contains(err.Error(), r.Undo) || r.Undo == "" {
+	if err == nil || !strings.Contains(err.Error(), "was restored") || !strings.Contains(err.Error(), r.Undo) || r.Undo == "" {
 		t.Errorf("got %v; want it to say that it is restored, and the way back", err)
 	}
 }

@@ -31,7 +31,7 @@ func (w *restoring) replaceRemote(ctx context.Context) error {
 		return err
 	}
 	if err := errors.Join(finishRestore(w.work, w.StoreDir), w.pruneRollbacks()); err != nil {
-		return fmt.Errorf("keep the replaced store: %w", err)
+		return fmt.Errorf("save the current store for rollback: %w", err)
 	}
 	return nil
 }

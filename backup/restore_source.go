@@ -31,10 +31,10 @@ func (w *restoring) folders() error {
 	}
 	old := filepath.Join(w.StoreDir, rollbackFolder)
 	if st, err = os.Lstat(old); err == nil && !st.IsDir() {
-		return fmt.Errorf("%w: %s is not a folder, and replaced stores are kept there: move it away", ErrRefused, old)
+		return fmt.Errorf("%w: %s must be a folder, to keep the replaced store in: move it away", ErrRefused, old)
 	}
 	if st, err = os.Lstat(w.db); err == nil && !st.Mode().IsRegular() {
-		return fmt.Errorf("%w: %s is not a regular file: restore into the folder that has the store itself", ErrRefused, w.db)
+		return fmt.Errorf("%w: %s is not a regular file: set --store-dir to the folder that contains the real file", ErrRefused, w.db)
 	}
 	return nil
 }
@@ -44,18 +44,18 @@ func (w *restoring) source() error {
 	st, err := os.Lstat(w.File)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("no backup at %s: %w; see: agentmbx relay backups", w.File, fs.ErrNotExist)
+		return fmt.Errorf("no backup at %s: %w; list the backups with agentmbx relay backups", w.File, fs.ErrNotExist)
 	case err != nil:
 		return err
 	case st.Mode()&fs.ModeSymlink != 0:
-		return fmt.Errorf("%s: %w: it is a symbolic link: name the file it leads to", w.File, ErrBad)
+		return fmt.Errorf("%s: %w: it is a symbolic link: use the path of its target", w.File, ErrBad)
 	case st.IsDir():
-		return fmt.Errorf("%s: %w: it is a folder: name the file in it", w.File, ErrBad)
+		return fmt.Errorf("%s: %w: it is a folder: use the path of a backup file in it", w.File, ErrBad)
 	case !st.Mode().IsRegular():
 		return fmt.Errorf("%s: %w: it is not a regular file", w.File, ErrBad)
 	}
 	if live, err := os.Lstat(w.db); err == nil && os.SameFile(live, st) {
-		return fmt.Errorf("%w: %s is the store itself: name a backup of it", ErrRefused, w.File)
+		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", ErrRefused, w.File)
 	}
 	return nil
 }
@@ -85,10 +85,10 @@ const journalEstimate = 1 << 20
 func (w *restoring) requireFree(need int64) error {
 	free, err := w.Free(w.StoreDir)
 	if err != nil {
-		return fmt.Errorf("look at the room in %s: %w", w.StoreDir, err)
+		return fmt.Errorf("check the free space in %s: %w", w.StoreDir, err)
 	}
 	if free < need {
-		return fmt.Errorf("%w; make room there and try again", noRoom(w.StoreDir, need, free, "for a restore"))
+		return fmt.Errorf("%w; free up space there and try again", noRoom(w.StoreDir, need, free, "for a restore"))
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (w *restoring) readSource(ctx context.Context, r Report, out io.Writer) err
 		return err
 	}
 	if read.hex() != r.SHA256 {
-		return fmt.Errorf("%s: %w: it changed while it was restored", w.File, ErrBad)
+		return fmt.Errorf("%s: %w: the file changed during the restore", w.File, ErrBad)
 	}
 	return nil
 }

@@ -187,7 +187,7 @@ func TestRestoreRefuses(t *testing.T) {
 		{"encrypted, no identity", sealed, nil, ErrEncrypted, "identity"},
 		{"encrypted, another identity", sealed, func(o *RestoreOptions) { o.Identities = []age.Identity{identity(t)} }, ErrBad, "with these identities"},
 		{"no lock", file, func(o *RestoreOptions) { o.Lock = nil }, ErrRefused, "lock"},
-		{"no room", file, func(o *RestoreOptions) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, ErrNoRoom, "make room"},
+		{"no room", file, func(o *RestoreOptions) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, ErrNoRoom, "free up space"},
 		{"another relay's key", file, func(o *RestoreOptions) { o.Key = secret("another relay").Public() }, sqlite.ErrOtherKey, relayKey.Fingerprint()},
 		{"ended early", file, func(o *RestoreOptions) {
 			o.Progress = func(string, int64, int64) {}
@@ -197,7 +197,7 @@ func TestRestoreRefuses(t *testing.T) {
 				}
 				return nil
 			}
-		}, context.Canceled, "interrupted; the store is as it was"},
+		}, context.Canceled, "interrupted; the store was not changed"},
 		{"no date", undated, nil, ErrBad, "times: "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -271,7 +271,7 @@ func TestRestoreOverWhatStands(t *testing.T) {
 		}, nil, ErrRefused, nil, "--force", false},
 		{"a wrong counter", damaged, nil, ErrRefused, nil, "--force", true},
 		{"holes", holed, nil, ErrRefused, nil, "--force", true},
-		{"a fresh heartbeat, no lock file", func(*testing.T, string) {}, fresh, ErrRefused, nil, "may be serving", true},
+		{"a fresh heartbeat, no lock file", func(*testing.T, string) {}, fresh, ErrRefused, nil, "may still be serving", true},
 		{"another relay's store", func(t *testing.T, dir string) {
 			o := otherStore(t, secret("another relay").Public())
 			mustWrite(t, filepath.Join(dir, "relay.db-wal"), nil)
@@ -433,7 +433,7 @@ func TestRestoreOfAFileThatChanges(t *testing.T) {
 			}
 		})
 		if !afterCopy {
-			if !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "bytes of the file have changed") || whatStands(t, dir) != before {
+			if !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "the file has changed") || whatStands(t, dir) != before {
 				t.Errorf("changed before the copy: got %v; want ErrBad, and the store unchanged", err)
 			}
 			continue

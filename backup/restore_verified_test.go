@@ -31,7 +31,7 @@ func TestRestoreOfAVerifiedBackup(t *testing.T) {
 		t.Errorf("got %v after the stages %q; want a restore without a second verification", err, stages)
 	}
 	flip(t, file, freeSpace(t, file), 1)
-	if err := restore(good); !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "changed while it was restored") {
+	if err := restore(good); !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "changed during the restore") {
 		t.Errorf("changed after the report: got %v; want ErrBad", err)
 	}
 	if err := restore(verify()); !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), CheckSHA256) {

@@ -97,7 +97,7 @@ func (w *restoring) keepOld(ctx context.Context) error {
 				return err
 			}
 			if w.r.RollbackSHA != "" && sum.hex() != w.r.RollbackSHA {
-				return fmt.Errorf("%s changed while it was kept: another program writes to the store", w.db)
+				return fmt.Errorf("%s changed while it was being copied: stop the other program that is writing to it", w.db)
 			}
 		}
 	}
@@ -176,7 +176,7 @@ func SweepRestore(storeDir string) error {
 		return err
 	}
 	if !st.IsDir() {
-		return fmt.Errorf("%w: %s is not a folder of ours: move it away", ErrRefused, work)
+		return fmt.Errorf("%w: %s is not a folder, and restores need that name: move it away", ErrRefused, work)
 	}
 	// The rename takes the new database out of the work folder, and the replaced
 	// store is not there before the new one.

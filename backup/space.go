@@ -35,7 +35,7 @@ func (f *Folder) free(dir string) (free, size int64, err error) {
 }
 
 func noRoom(dir string, need, free int64, what string) error {
-	return fmt.Errorf("%w in %s %s: it needs %s, %s are free", ErrNoRoom, dir, what, mebibytes(need), mebibytes(free))
+	return fmt.Errorf("%w in %s %s: %s needed, %s free", ErrNoRoom, dir, what, mebibytes(need), mebibytes(free))
 }
 
 // mebibytes rounds up, so that what is asked for is enough.
@@ -53,7 +53,7 @@ func (f *Folder) makeRoom(ctx context.Context, src Source) (removed []string, er
 		removed = append(removed, d.Path)
 	}
 	if err == nil && len(done) == 0 {
-		err = fmt.Errorf("%w; make room there, or set MBX_BACKUP_DIR to a folder on a larger disk", short)
+		err = fmt.Errorf("%w; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", short)
 		if replaced := filepath.Join(f.StoreDir, rollbackFolder); sameDevice(replaced, f.Dir) {
 			err = fmt.Errorf("%w; the stores in %s can be removed once you no longer need to undo a restore", err, replaced)
 		}
@@ -68,11 +68,11 @@ func (f *Folder) roomFor(ctx context.Context, src Source, dir string) error {
 		if sameDevice(dir, f.Dir) {
 			copies = 2
 		} else if _, err := f.missing(ctx, src, f.Dir, 1); err != nil {
-			return fmt.Errorf("%w; a plain copy is made there first: make room there, or set MBX_BACKUP_DIR to a folder on a larger disk", err)
+			return fmt.Errorf("%w; an unencrypted copy is written there first: free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", err)
 		}
 	}
 	if _, err := f.missing(ctx, src, dir, copies); err != nil {
-		return fmt.Errorf("%w; name a file on a larger disk", err)
+		return fmt.Errorf("%w; choose a file on a larger disk", err)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (f *Folder) missing(ctx context.Context, src Source, dir string, copies int
 	}
 	free, size, err := f.free(dir)
 	if err != nil {
-		return 0, fmt.Errorf("look at the room in %s: %w", dir, err)
+		return 0, fmt.Errorf("check the free space in %s: %w", dir, err)
 	}
 	need := copies*(z.Data+z.Log-z.Reusable) + margin(size) // the log may hold as many new pages
 	if free >= need {
@@ -104,7 +104,7 @@ func sameDevice(a, b string) bool {
 // cannot be taken for the store's own disk.
 func full(err error, dir string) error {
 	if errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return fmt.Errorf("%w in %s: it filled up while the backup was written, and nothing of that was kept; make room there, or set MBX_BACKUP_DIR to a folder on a larger disk", ErrNoRoom, dir)
+		return fmt.Errorf("%w in %s: the disk filled up during the backup, and the unfinished file was removed; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", ErrNoRoom, dir)
 	}
 	return err
 }

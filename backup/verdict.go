@@ -143,7 +143,7 @@ func (f *Folder) failure(path, sum string) (Failure, bool) {
 		}
 		var failure Failure
 		if b, err := readSmall(name, maxReceipt); err != nil || json.Unmarshal(b, &failure) != nil || failure.At.IsZero() {
-			return Failure{sum, st.ModTime().UTC(), "verify it for details"}, true
+			return Failure{sum, st.ModTime().UTC(), "run agentmbx relay verify for details"}, true
 		}
 		if failure.SHA256 == sum {
 			return failure, true

@@ -118,7 +118,7 @@ func (r Report) Verdict() string {
 	case r.Good:
 		return "a good backup"
 	case r.OnlyUnopened():
-		return "cannot be opened with these identities, so nothing is known of what it holds"
+		return "cannot be decrypted with these identities, so its contents were not checked"
 	case r.Fault() != "":
 		return "NOT a good backup"
 	}
@@ -138,7 +138,7 @@ type unopenedError struct{ file string }
 
 func (e *unopenedError) Unwrap() error { return ErrBad }
 func (e *unopenedError) Error() string {
-	return e.file + " cannot be opened with these identities: none of the identities given is one it was encrypted to; it may be good: give another"
+	return e.file + " cannot be decrypted with these identities, but may be intact: use the age identity that it was encrypted to"
 }
 
 // Verify reads all of the backup at path and runs the checks from [CheckFile] to
@@ -240,13 +240,13 @@ func (v *verification) file() error {
 	case st.IsDir():
 		return v.fail(CheckFile, "it is a folder")
 	case st.Mode()&fs.ModeSymlink != 0:
-		return v.fail(CheckFile, "it is a symbolic link: name the file it leads to")
+		return v.fail(CheckFile, "it is a symbolic link: use the path of its target")
 	case !st.Mode().IsRegular():
 		return v.fail(CheckFile, "it is not a regular file")
 	}
 	for _, log := range []string{"-wal", "-shm", "-journal"} {
 		if beside, err := os.Lstat(v.path + log); err == nil && (log == "-shm" || beside.Size() > 0) {
-			return v.fail(CheckFile, "it is not at rest but a live store's database, or was one: %s exists; take a backup with agentmbx relay backup", v.path+log)
+			return v.fail(CheckFile, "it is a store that is in use or was not closed cleanly: %s exists; take a backup with agentmbx relay backup", v.path+log)
 		}
 	}
 	if st.Size() == 0 {
@@ -261,7 +261,7 @@ func (v *verification) receipt() error {
 	switch {
 	case err == nil:
 		v.r.Receipt = &r
-		v.ok(CheckReceipt, "of %s, number %d", wire.FormatTime(r.At), r.N)
+		v.ok(CheckReceipt, "the manifest is dated %s, backup number %d", wire.FormatTime(r.At), r.N)
 	case errors.Is(err, fs.ErrNotExist):
 		v.ok(CheckReceipt, "the file has no manifest")
 	default:
@@ -306,23 +306,23 @@ func (v *verification) bytes(ctx context.Context) error {
 	case r == nil:
 		v.ok(CheckSHA256, "%s", v.r.SHA256)
 	case r.Bytes != sum.n:
-		_ = v.fail(CheckSHA256, "%d bytes; the receipt says %d: %s", sum.n, r.Bytes, cutOrGrown(sum.n, r.Bytes))
+		_ = v.fail(CheckSHA256, "%d bytes; the manifest says %d: %s", sum.n, r.Bytes, cutOrGrown(sum.n, r.Bytes))
 	case r.SHA256 != v.r.SHA256:
-		_ = v.fail(CheckSHA256, "%s; the receipt says %s: bytes of the file have changed", v.r.SHA256, r.SHA256)
+		_ = v.fail(CheckSHA256, "%s; the manifest says %s: the file has changed", v.r.SHA256, r.SHA256)
 	default:
-		v.ok(CheckSHA256, "%s, as the receipt says", v.r.SHA256)
+		v.ok(CheckSHA256, "%s, as the manifest says", v.r.SHA256)
 	}
 	if r != nil && r.Encrypted != v.age {
-		_ = v.fail(CheckReceipt, "it says encrypted %v, the file is %v", r.Encrypted, v.age)
+		_ = v.fail(CheckReceipt, "encrypted is %v in the manifest, but %v for the file", r.Encrypted, v.age)
 	}
 	return nil
 }
 
 func cutOrGrown(have, said int64) string {
 	if have < said {
-		return "the file is cut off"
+		return "the file is truncated"
 	}
-	return "something was added to the file"
+	return "the file has extra bytes"
 }
 
 // decrypt checks the plain bytes that open writes.
@@ -342,7 +342,7 @@ func (v *verification) decrypt(open func(plain io.Writer) error) error {
 		return err
 	}
 	if r := v.r.Receipt; r != nil && r.Encrypted && r.PlainSHA256 != sum.hex() {
-		_ = v.fail(CheckDecrypt, "it holds %s; the receipt says %s", sum.hex(), r.PlainSHA256)
+		_ = v.fail(CheckDecrypt, "the decrypted file has SHA-256 %s; the manifest says %s", sum.hex(), r.PlainSHA256)
 	} else {
 		v.ok(CheckDecrypt, "%d bytes", sum.n)
 	}
@@ -362,9 +362,9 @@ func (v *verification) open(ctx context.Context, plain string, opened func()) er
 // refused says why a file was not opened as a store.
 func (v *verification) refused(err error, plain string) error {
 	text := strings.ReplaceAll(firstLine(err), plain+": ", "")
-	text = strings.Replace(text, "is damaged; restore a backup", "it is damaged", 1)
+	text = strings.Replace(text, sqlite.ErrDamaged.Error(), "it is damaged", 1)
 	if v.age {
-		text = "what it decrypts to: " + strings.ReplaceAll(text, plain, "it")
+		text = "after decryption: " + strings.ReplaceAll(text, plain, "it")
 	}
 	return v.fail(CheckStore, "%s", text)
 }

@@ -21,22 +21,22 @@ import (
 func (v *verification) store(ctx context.Context, f *sqlite.File, opened func()) error {
 	in := f.Info()
 	v.r.Info = in
-	v.ok(CheckStore, "a relay's, schema %d", in.Schema)
+	v.ok(CheckStore, "a relay store, schema %d", in.Schema)
 	switch sealed, whole := v.seal.Whole(); {
 	case !sealed:
-		v.ok(CheckChecksum, "it carries none: it was not made by agentmbx relay backup")
+		v.ok(CheckChecksum, "none: the file was not written by agentmbx relay backup")
 	case !whole:
-		_ = v.fail(CheckChecksum, "bytes of the file have changed since it was made")
+		_ = v.fail(CheckChecksum, "the file has changed since it was written")
 	default:
-		v.ok(CheckChecksum, "every byte is as it was made")
+		v.ok(CheckChecksum, "the file is unchanged since it was written")
 	}
 	switch {
 	case in.RelayKey.IsZero():
-		_ = v.fail(CheckKey, "it names none")
+		_ = v.fail(CheckKey, "the backup has no relay key")
 	case in.RelayKey != v.Key && slices.Contains(v.FormerKeys, in.RelayKey.Fingerprint()):
 		v.ok(CheckKey, "%s, this relay's key before a rekey; a restore binds it to %s", in.RelayKey.Fingerprint(), v.Key.Fingerprint())
 	case !v.Key.IsZero() && in.RelayKey != v.Key:
-		_ = v.fail(CheckKey, "it is another relay's store: it belongs to %s, this relay is %s", in.RelayKey.Fingerprint(), v.Key.Fingerprint())
+		_ = v.fail(CheckKey, "it is another relay's store: its key is %s, and this relay's is %s", in.RelayKey.Fingerprint(), v.Key.Fingerprint())
 	case v.Key.IsZero():
 		v.ok(CheckKey, "%s; no key was given to compare it with", in.RelayKey.Fingerprint())
 	default:
@@ -120,9 +120,9 @@ func (v *verification) times(ctx context.Context, f *sqlite.File) error {
 		first = table
 	}
 	if n > 0 {
-		return v.fail(CheckTimes, "%d times are before 1970 or after the year 9999, one of them in %s", n, first)
+		return v.fail(CheckTimes, "%d timestamps are before 1970 or after the year 9999, including one in %s", n, first)
 	}
-	v.ok(CheckTimes, "every time is one")
+	v.ok(CheckTimes, "all timestamps are valid")
 	return nil
 }
 
@@ -159,13 +159,13 @@ func (v *verification) facts(f *sqlite.File) (err error) {
 	counted := fmt.Sprintf("epoch %s, %d items, %d hosts", in.Epoch, t.Items, t.Enrolments)
 	switch {
 	case in.Epoch == "" || in.Heartbeat.IsZero() || v.r.Rows["totals"] == 0:
-		_ = v.fail(CheckFacts, "it has no epoch, no heartbeat or no totals")
+		_ = v.fail(CheckFacts, "its epoch, heartbeat or totals are missing")
 	case r == nil:
 		v.ok(CheckFacts, "%s", counted)
 	case r.key != in.RelayKey || r.Epoch != in.Epoch || r.Schema != in.Schema || r.Items != t.Items || r.ItemBytes != t.Bytes || r.Enrolments != t.Enrolments:
-		_ = v.fail(CheckFacts, "%s; the receipt says epoch %.100q, %d items, %d hosts of the relay %s, schema %d", counted, r.Epoch, r.Items, r.Enrolments, r.Fingerprint, r.Schema)
+		_ = v.fail(CheckFacts, "%s; the manifest says epoch %.100q, %d items, %d hosts of the relay %s, schema %d", counted, r.Epoch, r.Items, r.Enrolments, r.Fingerprint, r.Schema)
 	default:
-		v.ok(CheckFacts, "%s, as the receipt says", counted)
+		v.ok(CheckFacts, "%s, as the manifest says", counted)
 	}
 	return nil
 }
@@ -187,11 +187,11 @@ func (v *verification) items(ctx context.Context, f *sqlite.File) error {
 	items := c.Parts[sqlite.PartItems].Rows + c.Parts[sqlite.PartHeld].Rows
 	switch r := v.r.Receipt; {
 	case c.BadWires > 0:
-		_ = v.fail(CheckItems, "%d of %d items are not what was accepted, the first is %s", c.BadWires, items, c.BadWire)
+		_ = v.fail(CheckItems, "%d of %d items do not match their stored hashes; the first is %s", c.BadWires, items, c.BadWire)
 	case r != nil && r.Contents != "" && r.Contents != v.r.Contents:
-		_ = v.fail(CheckItems, "the rows sum up to %s; the receipt says %s", v.r.Contents, r.Contents)
+		_ = v.fail(CheckItems, "the rows have the digest %s; the manifest says %s", v.r.Contents, r.Contents)
 	default:
-		v.ok(CheckItems, "%d items read, every one has the hash it was accepted with", items)
+		v.ok(CheckItems, "all %d items match their stored hashes", items)
 	}
 	return nil
 }

@@ -137,7 +137,7 @@ var badFiles = []struct {
 		cut(t, p, st.Size()/2/8192*8192)
 	}, "sha256, store", "store", "it is truncated"},
 	{"its last byte is gone", func(t *testing.T, p string) { cut(t, p, int64(len(mustRead(t, p))-1)) }, "sha256, store", "store", "it is truncated"},
-	{"something after its end", func(t *testing.T, p string) { mustWrite(t, p, append(mustRead(t, p), "more"...)) }, "sha256, checksum", "checksum", "something was added"},
+	{"something after its end", func(t *testing.T, p string) { mustWrite(t, p, append(mustRead(t, p), "more"...)) }, "sha256, checksum", "checksum", "extra bytes"},
 	{"20 flipped bytes in the header", func(t *testing.T, p string) { flip(t, p, 20, 20) }, "sha256, store", "store", "changed"},
 	{"20 flipped bytes in the name of the format", func(t *testing.T, p string) { flip(t, p, 0, 20) }, "sha256, store", "store", "not an SQLite database"},
 	{"20 flipped bytes in the table of tables", func(t *testing.T, p string) { flip(t, p, findLast(t, p, "CREATE TABLE items"), 20) }, "sha256, store", "store", "it is damaged"},
@@ -173,18 +173,18 @@ var badFiles = []struct {
 		if err := otherStore(t, relayKey).Copy(t.Context(), p, sqlite.CopyOptions{}); err != nil {
 			t.Fatal(err)
 		}
-	}, "sha256, facts, items", "", "the receipt says"},
+	}, "sha256, facts, items", "", "the manifest says"},
 	{"a newer schema", func(t *testing.T, p string) { run(t, p, "UPDATE meta SET v = 99 WHERE k = 'schema_version'") }, "sha256, store", "store", "newer agentmbx"},
 	{"no schema", func(t *testing.T, p string) { run(t, p, "DELETE FROM meta WHERE k = 'schema_version'") }, "sha256, store", "store", "no schema"},
 	{"no epoch", func(t *testing.T, p string) {
 		run(t, p, "PRAGMA user_version = 0", "DELETE FROM meta WHERE k = 'epoch'")
-	}, "sha256, facts", "facts", "no epoch"},
+	}, "sha256, facts", "facts", "epoch, heartbeat or totals are missing"},
 	{"an item that was deleted", func(t *testing.T, p string) {
 		run(t, p, "PRAGMA user_version = 0", "DELETE FROM items WHERE seq = (SELECT max(seq) FROM items)")
 	}, "sha256, integrity", "integrity", "counter"},
 	{"an item that was changed", func(t *testing.T, p string) {
 		run(t, p, "PRAGMA user_version = 0", "UPDATE items SET wire = CAST(zeroblob(bytes) AS BLOB) WHERE seq = (SELECT max(seq) FROM items)")
-	}, "sha256, items", "items", "not what was accepted"},
+	}, "sha256, items", "items", "do not match their stored hashes"},
 	{"a sender list that nobody signed", func(t *testing.T, p string) {
 		run(t, p, "PRAGMA user_version = 0", "UPDATE sender_lists SET sig = (SELECT sig FROM enc_ad_records)")
 	}, "sha256, items, records", "records", "sender list"},
@@ -224,8 +224,8 @@ var badFiles = []struct {
 	{"a host that was seen in the future", func(t *testing.T, p string) {
 		run(t, p, "PRAGMA user_version = 0", "INSERT INTO last_seen VALUES (zeroblob(32), 253402300800000)")
 	}, "sha256, times", "times", "in last_seen"},
-	{"a log beside it", func(t *testing.T, p string) { mustWrite(t, p+"-wal", []byte("x")) }, "file", "file", "a live store's database"},
-	{"a journal beside it", func(t *testing.T, p string) { mustWrite(t, p+"-journal", []byte("x")) }, "file", "file", "a live store's database"},
+	{"a log beside it", func(t *testing.T, p string) { mustWrite(t, p+"-wal", []byte("x")) }, "file", "file", "a store that is in use"},
+	{"a journal beside it", func(t *testing.T, p string) { mustWrite(t, p+"-journal", []byte("x")) }, "file", "file", "a store that is in use"},
 	{"a folder", func(t *testing.T, p string) {
 		if err := errors.Join(os.Remove(p), os.Mkdir(p, 0o700)); err != nil {
 			t.Fatal(err)
@@ -382,7 +382,7 @@ func TestVerifyGoodFile(t *testing.T) {
 func TestVerifyLiveStore(t *testing.T) {
 	s := filled(t, t.TempDir())
 	r, err := Verify(t.Context(), filepath.Join(s.Dir(), sqlite.FileName), Want{Key: relayKey})
-	if err != nil || failures(r) != "file" || r.SHA256 != "" || !strings.Contains(r.Fault(), "live store") {
+	if err != nil || failures(r) != "file" || r.SHA256 != "" || !strings.Contains(r.Fault(), "store that is in use") {
 		t.Errorf("got %+v, %v; want it refused unread", r, err)
 	}
 	put(t, s, secret("beta").Public(), "after", 100)
@@ -390,7 +390,7 @@ func TestVerifyLiveStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	r, err = Verify(t.Context(), filepath.Join(s.Dir(), sqlite.FileName), Want{Key: relayKey})
-	if err != nil || !r.Good || !strings.Contains(fmt.Sprint(r.Checks), "it carries none") {
+	if err != nil || !r.Good || !strings.Contains(fmt.Sprint(r.Checks), "none: the file was not written by") {
 		t.Errorf("at rest: got %+v, %v; want it good, without a checksum", r, err)
 	}
 }

@@ -45,7 +45,7 @@ func LookAt(path string) Folder {
 	f := Folder{Path: path, Owner: -1, Uid: os.Geteuid()}
 	st, err := os.Stat(path)
 	if err == nil && !st.IsDir() {
-		err = &fs.PathError{Op: "look at", Path: path, Err: syscall.ENOTDIR}
+		err = &fs.PathError{Op: "stat", Path: path, Err: syscall.ENOTDIR}
 	}
 	if err == nil {
 		f.Real, err = filepath.EvalSymlinks(path)

@@ -14,7 +14,7 @@ func TestSummary(t *testing.T) {
 		Checks: []backup.Check{{Name: "hash", OK: true, Text: strings.Repeat("long ", 2000)}}}
 	const none = "no summary: press enter to read the entry"
 	for _, tt := range []struct{ in, by, text string }{
-		{string(mustJSON(longDrill)), "", "passed: 1 checks; the backup is 1m0s old and served again after 2s · a.db"},
+		{string(mustJSON(longDrill)), "", "passed: 1 checks; the backup is 1m0s old and took 2s to restore · a.db"},
 		{`{"type":"relay-drill","file":"a.db","checks":[{"name":"hash"}]}`, "", "failed: 1 of 1 checks: hash · a.db"},
 		{`{"type":"relay-backup","file":"/b/a.db","bytes":2048,"items":3,"sha256":"cd34"}`, "", "2.0 KiB, 3 items · a.db"},
 		{`{"v":1,"type":"relay-hold","at":"2026-03-04T15:06:07.000Z","actor":"cli:ann","reason":"","items":[{},{}]}`, "cli:ann", "items: 2"},

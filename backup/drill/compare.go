@@ -21,7 +21,7 @@ func (d *drill) integrity(ctx context.Context) error {
 	if err := d.st.Check(ctx); err != nil {
 		return err
 	}
-	d.passed("integrity", "the restored store agrees with itself, counters included")
+	d.passed("integrity", "the restored store is consistent, including its counters")
 	return nil
 }
 
@@ -39,9 +39,9 @@ func (d *drill) compare(ctx context.Context) error {
 	d.check("revoked stay revoked", got.Revoked == d.report.Read.Revoked, "%d revoked and %d live hosts; the backup has %d and %d",
 		got.Revoked, got.Live, d.report.Read.Revoked, d.report.Read.Live)
 	if got.BadWires > 0 {
-		d.failed("wire bytes", "%d items are not what was accepted, the first is %s", got.BadWires, got.BadWire)
+		d.failed("wire bytes", "%d items do not match their stored hashes; the first is %s", got.BadWires, got.BadWire)
 	} else {
-		d.passed("wire bytes", "every item has the hash it was accepted with")
+		d.passed("wire bytes", "every item matches its stored hash")
 	}
 	if len(d.r.Failed()) > 0 {
 		return errStop
@@ -56,7 +56,7 @@ func samePart(want, got sqlite.Part) (same bool, text string) {
 	case want.Rows != got.Rows:
 		return false, fmt.Sprintf("%d rows in the backup, %d in the restored store", want.Rows, got.Rows)
 	}
-	return false, fmt.Sprintf("%d rows in both, but not the same", want.Rows)
+	return false, fmt.Sprintf("%d rows in both, but their contents differ", want.Rows)
 }
 
 // contents is what the restored store holds of real hosts.
@@ -82,8 +82,8 @@ func (d *drill) untouched(ctx context.Context) error {
 		}
 	}
 	if len(differ) > 0 {
-		return d.failed("untouched", "the drill's own mail changed what is of others: %s", strings.Join(differ, ", "))
+		return d.failed("untouched", "the test mail changed the data of real hosts: %s", strings.Join(differ, ", "))
 	}
-	d.passed("untouched", "what is of real hosts is as before the drill's own mail")
+	d.passed("untouched", "the test mail did not change the data of real hosts")
 	return nil
 }

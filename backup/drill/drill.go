@@ -91,7 +91,7 @@ func (r Receipt) Verdict() string {
 	if r.Source == FromOffsiteHash {
 		return "checked only the hash of the off-site copy: set MBX_BACKUP_AGE_IDENTITY to rehearse its restore"
 	}
-	return fmt.Sprintf("passed: %d checks; the backup is %s old and served again after %s", len(r.Checks), Span(r.RPO), Span(r.RTO))
+	return fmt.Sprintf("passed: %d checks; the backup is %s old and took %s to restore", len(r.Checks), Span(r.RPO), Span(r.RTO))
 }
 
 // Span is a number of seconds for people.
@@ -232,7 +232,7 @@ func (d *drill) record(done bool, err error) {
 		return
 	}
 	if err := d.Record(d.report, err); err != nil {
-		d.Log.Warn("the result of a drill was not recorded", "err", err)
+		d.Log.Warn("drill result not recorded; the backup list may be out of date", "err", err)
 	}
 }
 
@@ -278,7 +278,7 @@ func (d *drill) prepare() error {
 	if left, err := d.Free(d.Scratch); err != nil {
 		return fmt.Errorf("check the free space in %s: %w", d.Scratch, err)
 	} else if left < need {
-		return fmt.Errorf("%w: %s has %d MiB free, a drill of this backup needs %d MiB; make room there and drill again",
+		return fmt.Errorf("%w: %s has %d MiB free, a drill of this backup needs %d MiB; free up space there and run the drill again",
 			backup.ErrNoRoom, d.Scratch, left>>20, (need+1<<20-1)>>20)
 	}
 	d.dir, err = owner.MkdirTemp(d.Scratch, backup.DrillPrefix(d.Key.Public())) // mode 0700

@@ -73,12 +73,12 @@ func (d *drill) enrol(ctx context.Context) error {
 	}
 	ad, err := wire.ParseEncAd(k.Ad, k.AdSig, b.caller.Host, b.key(), d.Now())
 	if err == nil && ad.EncPub != b.enc.Public() {
-		err = errors.New("it is another")
+		err = errors.New("it differs from the published key")
 	}
 	if err != nil {
-		return fmt.Errorf("the sealing key that is served for %s: %w", b.caller.Host, err)
+		return fmt.Errorf("check the encryption key served for %s: %w", b.caller.Host, err)
 	}
-	d.passed("enrol", "%d hosts of the drill's own enrolled and published their keys", len(d.hosts))
+	d.passed("enrol", "%d test hosts enrolled and published their keys", len(d.hosts))
 	return nil
 }
 
@@ -88,7 +88,7 @@ func (d *drill) write() error {
 	a, b, c := d.hosts[0], d.hosts[1], d.hosts[2]
 	for _, route := range [][2]*host{{a, b}, {a, c}, {b, c}} {
 		for i := range lettersEach {
-			l, err := d.letter(route[0], route[1], fmt.Sprintf("letter %d of a restore drill", i+1))
+			l, err := d.letter(route[0], route[1], fmt.Sprintf("message %d of a restore drill", i+1))
 			if err != nil {
 				return err
 			}
@@ -145,11 +145,11 @@ func (d *drill) send(ctx context.Context, letters []*letter, each func(*letter, 
 func (d *drill) accepted(l *letter, res relayclient.PushResult) (seq int64, err error) {
 	acc, err := wire.VerifyAccept(res.Accept, res.Sig, d.Key.Public())
 	if err != nil {
-		return 0, fmt.Errorf("%s was answered %q, and the relay's word for it does not hold: %w", l.item.ID, res.Status, err)
+		return 0, fmt.Errorf("push of %s returned %q with an invalid accept statement: %w", l.item.ID, res.Status, err)
 	}
 	if acc.Epoch != d.restored.To || acc.ItemID != l.item.ID || acc.SenderPubkey != l.from.key() || len(acc.Targets) != 1 ||
 		acc.Targets[0].HostPubkey != l.to.key() || acc.Targets[0].WireHash != wire.HashHex(l.item.Wire) {
-		return 0, fmt.Errorf("the relay's word for %s is about something else", l.item.ID)
+		return 0, fmt.Errorf("the accept statement for %s does not match the pushed item", l.item.ID)
 	}
 	return acc.Targets[0].Seq, nil
 }
@@ -173,19 +173,19 @@ func (d *drill) queue(ctx context.Context, h *host, after int64) (items []relayc
 		}
 		for _, it := range p.Items {
 			if it.Seq <= after {
-				return nil, fmt.Errorf("%s was served seq %d after %d", h.caller.Host, it.Seq, after)
+				return nil, fmt.Errorf("%s received seq %d out of order, after %d", h.caller.Host, it.Seq, after)
 			}
 			after = it.Seq
 		}
 		items = append(items, p.Items...)
 		if p.LastSeq != after {
-			return nil, fmt.Errorf("a page for %s says it ends at seq %d and ends at %d", h.caller.Host, p.LastSeq, after)
+			return nil, fmt.Errorf("a page for %s reports last seq %d, but ends at %d", h.caller.Host, p.LastSeq, after)
 		}
 		if !p.More {
 			return items, nil
 		}
 		if len(p.Items) == 0 {
-			return nil, fmt.Errorf("a page for %s is empty and says there is more", h.caller.Host)
+			return nil, fmt.Errorf("a page for %s is empty, but reports more items", h.caller.Host)
 		}
 	}
 }
@@ -197,9 +197,9 @@ func (d *drill) stale(call string, err error) error {
 	case code == 0 && err != nil:
 		return err
 	case code != http.StatusConflict:
-		return fmt.Errorf("a %s in the backup's epoch was not answered 409 (%v): hosts would not notice the restore", call, err)
+		return fmt.Errorf("%s with the backup's epoch did not return 409 (%v): hosts would not notice the restore", call, err)
 	case e.Epoch != d.restored.To:
-		return fmt.Errorf("a %s in the backup's epoch was told epoch %q; it is %s", call, e.Epoch, d.restored.To)
+		return fmt.Errorf("%s with the backup's epoch returned epoch %q, expected %s", call, e.Epoch, d.restored.To)
 	}
 	return nil
 }

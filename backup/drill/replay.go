@@ -19,17 +19,17 @@ func (d *drill) push(ctx context.Context) error {
 	last := map[*host]int64{}
 	if err := d.send(ctx, d.mail, func(l *letter, res relayclient.PushResult) (err error) {
 		if res.Status != "accepted" {
-			return fmt.Errorf("%s from %s to %s was answered %q", l.item.Kind, l.from.caller.Host, l.to.caller.Host, res.Status)
+			return fmt.Errorf("push of %s from %s to %s returned %q", l.item.Kind, l.from.caller.Host, l.to.caller.Host, res.Status)
 		}
 		if l.seq, err = d.accepted(l, res); err == nil && l.seq <= last[l.to] {
-			err = fmt.Errorf("%s was given seq %d after %d", l.item.ID, l.seq, last[l.to])
+			err = fmt.Errorf("%s was assigned seq %d out of order, after %d", l.item.ID, l.seq, last[l.to])
 		}
 		last[l.to] = l.seq
 		return err
 	}); err != nil {
 		return err
 	}
-	d.passed("push", "%d items accepted, each with the relay's signed word", len(d.mail))
+	d.passed("push", "%d items accepted, each with a signed accept statement", len(d.mail))
 
 	stranger, err := d.letter(d.hosts[2], d.hosts[1], "from a host that is not on the list")
 	if err != nil {
@@ -37,7 +37,7 @@ func (d *drill) push(ctx context.Context) error {
 	}
 	if err := d.send(ctx, []*letter{stranger}, func(_ *letter, res relayclient.PushResult) error {
 		if res.Status != "rejected:sender not accepted by target" {
-			return fmt.Errorf("a push from outside the sender list was answered %q", res.Status)
+			return fmt.Errorf("a push from outside the sender list returned %q, expected a rejection", res.Status)
 		}
 		return nil
 	}); err != nil {
@@ -51,17 +51,17 @@ func (d *drill) push(ctx context.Context) error {
 func (d *drill) again(ctx context.Context, check string) error {
 	if err := d.send(ctx, d.mail, func(l *letter, res relayclient.PushResult) error {
 		if res.Status != "duplicate" {
-			return fmt.Errorf("%s, sent again, was answered %q", l.item.ID, res.Status)
+			return fmt.Errorf("second push of %s returned %q, expected a duplicate", l.item.ID, res.Status)
 		}
 		seq, err := d.accepted(l, res)
 		if err == nil && seq != l.seq {
-			err = fmt.Errorf("%s, sent again, has seq %d; it had %d", l.item.ID, seq, l.seq)
+			err = fmt.Errorf("second push of %s returned seq %d, expected %d", l.item.ID, seq, l.seq)
 		}
 		return err
 	}); err != nil {
 		return d.ends(ctx, check, err)
 	}
-	d.passed(check, "%d duplicates of %d, each under the number it has", len(d.mail), len(d.mail))
+	d.passed(check, "%d of %d items recognised as duplicates, with their original sequence numbers", len(d.mail), len(d.mail))
 	return nil
 }
 
@@ -80,11 +80,11 @@ func (d *drill) pull(ctx context.Context) error {
 	if err := d.pullAll(ctx); err != nil {
 		return err
 	}
-	d.passed("pull", "%d items of %d, none lost, none doubled, byte for byte", len(d.mail), len(d.mail))
+	d.passed("pull", "%d of %d items received unchanged, without duplicates", len(d.mail), len(d.mail))
 	if err := d.pullAll(ctx); err != nil {
 		return d.ends(ctx, "pull again", err)
 	}
-	d.passed("pull again", "from position 0 the same items come again")
+	d.passed("pull again", "a second pull from the start returns the same items")
 	return nil
 }
 
@@ -103,7 +103,7 @@ func (d *drill) pullAll(ctx context.Context) error {
 		for _, it := range items {
 			l := want[it.ID]
 			if l == nil {
-				return fmt.Errorf("%s was served %s, which was not sent to it or came before", h.caller.Host, it.ID)
+				return fmt.Errorf("%s received %s, which is a duplicate or was not sent to it", h.caller.Host, it.ID)
 			}
 			delete(want, it.ID)
 			if err := l.arrived(it); err != nil {
@@ -111,7 +111,7 @@ func (d *drill) pullAll(ctx context.Context) error {
 			}
 		}
 		if len(want) > 0 {
-			return fmt.Errorf("%d of %d items for %s did not come", len(want), len(want)+len(items), h.caller.Host)
+			return fmt.Errorf("%d of %d items for %s did not arrive", len(want), len(want)+len(items), h.caller.Host)
 		}
 	}
 	return nil
@@ -121,18 +121,18 @@ func (d *drill) pullAll(ctx context.Context) error {
 func (l *letter) arrived(it relayclient.PulledItem) error {
 	switch {
 	case it.Seq != l.seq || it.Kind != l.item.Kind || it.Sender != l.from.key().String():
-		return fmt.Errorf("%s came as %s %d from %s; sent was %s %d from %s", it.ID, it.Kind, it.Seq, it.Sender, l.item.Kind, l.seq, l.from.key())
+		return fmt.Errorf("%s arrived as %s %d from %s, expected %s %d from %s", it.ID, it.Kind, it.Seq, it.Sender, l.item.Kind, l.seq, l.from.key())
 	case !it.WireOK || wire.Hash(it.Wire) != wire.Hash(l.item.Wire):
-		return fmt.Errorf("%s did not come byte for byte", it.ID)
+		return fmt.Errorf("%s arrived with changed bytes", it.ID)
 	case l.text == "":
 		return nil
 	}
 	body, err := wire.Open(it.Wire, l.to.enc)
 	if err == nil && string(body) != l.text {
-		err = errors.New("it says something else")
+		err = errors.New("the body differs from the one sent")
 	}
 	if err != nil {
-		return fmt.Errorf("%s, opened by the host it was sealed for: %w", it.ID, err)
+		return fmt.Errorf("decrypt %s as its recipient: %w", it.ID, err)
 	}
 	return nil
 }
@@ -152,7 +152,7 @@ func (d *drill) ack(ctx context.Context) error {
 			return err
 		}
 		if a.AckedThrough != through || a.Deleted != n {
-			return fmt.Errorf("%s acknowledged %d items through seq %d and was answered %d through %d", h.caller.Host, n, through, a.Deleted, a.AckedThrough)
+			return fmt.Errorf("%s acknowledged %d items through seq %d, but the relay reported %d through %d", h.caller.Host, n, through, a.Deleted, a.AckedThrough)
 		}
 	}
 	if err := d.nothingWaits(ctx); err != nil {
@@ -165,7 +165,7 @@ func (d *drill) ack(ctx context.Context) error {
 	if err := d.nothingWaits(ctx); err != nil {
 		return d.ends(ctx, "not again", err)
 	}
-	d.passed("not again", "what was acknowledged is not delivered again")
+	d.passed("not again", "acknowledged items are not delivered again")
 	return nil
 }
 
@@ -176,7 +176,7 @@ func (d *drill) nothingWaits(ctx context.Context) error {
 			return err
 		}
 		if len(items) > 0 {
-			return fmt.Errorf("%d items wait for %s, which acknowledged all of them", len(items), h.caller.Host)
+			return fmt.Errorf("%d items are still queued for %s after it acknowledged all of them", len(items), h.caller.Host)
 		}
 	}
 	return nil
@@ -193,7 +193,7 @@ func (d *drill) staleEpoch(ctx context.Context) error {
 	if err := d.stale("ack", err); err != nil {
 		return err
 	}
-	d.passed("stale epoch", "a host in the backup's epoch is told the new one")
+	d.passed("stale epoch", "a host that uses the backup's epoch receives the new one")
 	return nil
 }
 
@@ -214,7 +214,7 @@ func (d *drill) sequence(ctx context.Context) error {
 	if err := d.send(ctx, []*letter{l}, func(l *letter, res relayclient.PushResult) (err error) {
 		l.seq, err = d.accepted(l, res)
 		if err == nil && l.seq <= before {
-			err = fmt.Errorf("a new item has seq %d, its queue was at %d", l.seq, before)
+			err = fmt.Errorf("a new item has seq %d, expected more than %d", l.seq, before)
 		}
 		return err
 	}); err != nil {
@@ -224,10 +224,10 @@ func (d *drill) sequence(ctx context.Context) error {
 		return err
 	}
 	if l.seq <= d.report.Read.Head { // the floor of numbers is the clock
-		d.passed("sequence", "%d queues go on above their heads; the clock is behind the newest number of the backup", len(d.report.Read.Queues))
+		d.passed("sequence", "sequence numbers keep increasing in %d queues; the clock is behind the backup's highest number", len(d.report.Read.Queues))
 		return nil
 	}
-	d.passed("sequence", "%d queues go on above their heads, and new ones above every number of the backup", len(d.report.Read.Queues))
+	d.passed("sequence", "sequence numbers keep increasing in %d queues, and new queues start above the backup's highest number", len(d.report.Read.Queues))
 	return nil
 }
 
@@ -252,7 +252,7 @@ func (d *drill) realSequence(ctx context.Context) error {
 			return err
 		}
 		if seq <= head {
-			return fmt.Errorf("the next item for %s would have seq %d, its queue is at %d", q.Fingerprint(), seq, head)
+			return fmt.Errorf("the next item for %s would have seq %d, expected more than %d", q.Fingerprint(), seq, head)
 		}
 	}
 	return nil

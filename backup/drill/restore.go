@@ -34,7 +34,7 @@ func (d *drill) verify(ctx context.Context) error {
 		if pub := rep.Info.RelayKey; !pub.IsZero() {
 			needs = "the relay key " + pub.Fingerprint()
 		}
-		return d.failed("relay key", "a restore needs %s, which is not here: set MBX_RELAY_KEY or put relay.key back", needs)
+		return d.failed("relay key", "a restore needs %s, which is missing: set MBX_RELAY_KEY or put relay.key back", needs)
 	}
 	if !rep.Good {
 		return errStop
@@ -73,7 +73,7 @@ func (d *drill) restore(ctx context.Context) (err error) {
 	if age < -time.Minute {
 		d.passed("age", "the backup is dated %s in the future: a clock was or is wrong", Span(-age.Seconds()))
 	} else {
-		d.passed("age", "%s: mail that came since then would have to come back from its senders", Span(d.r.RPO))
+		d.passed("age", "%s: senders would have to resend newer mail", Span(d.r.RPO))
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (d *drill) open(ctx context.Context) (err error) {
 	case in.Epoch == "" || in.Epoch == d.report.Info.Epoch:
 		return d.failed("new epoch", "the restored store has the backup's epoch %s: hosts would not notice the restore", in.Epoch)
 	case in.Epoch != d.restored.To:
-		return d.failed("new epoch", "the restored store has epoch %s, the restore said %s", in.Epoch, d.restored.To)
+		return d.failed("new epoch", "the restored store has epoch %s, but the restore reported %s", in.Epoch, d.restored.To)
 	}
 	d.passed("new epoch", "%s, in place of %s", in.Epoch, d.report.Info.Epoch)
 	return nil

@@ -40,10 +40,10 @@ func (d *drill) serve(ctx context.Context) (err error) {
 	}
 	d.r.RTO = time.Since(d.began).Seconds()
 	if in.RelayKey != d.Key.Public() || in.Epoch != d.restored.To {
-		return d.failed("serve", "it says key %s and epoch %s; restored were %s and %s",
+		return d.failed("serve", "the restored relay reports key %s and epoch %s, expected %s and %s",
 			in.RelayKey.Fingerprint(), in.Epoch, d.Key.Public().Fingerprint(), d.restored.To)
 	}
-	d.passed("serve", "it answered %s after the beginning", Span(d.r.RTO))
+	d.passed("serve", "the restored relay responded %s after the drill started", Span(d.r.RTO))
 	return nil
 }
 

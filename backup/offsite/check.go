@@ -122,7 +122,7 @@ func (f *Folder) checkRecords(ctx context.Context, b Backup, o drill.Options) (b
 	}
 	for _, r := range records {
 		err = errors.Join(err, r.Access.Validate())
-		check.Text = fmt.Sprintf("the newest record opens: %d revoked keys, %d denials", len(r.Access.Revoked), len(r.Access.Denials))
+		check.Text = fmt.Sprintf("the newest record is readable: %d revoked keys, %d denials", len(r.Access.Revoked), len(r.Access.Denials))
 	}
 	switch {
 	case err != nil:

@@ -35,21 +35,21 @@ func IsURL(s string) bool { return len(s) >= 5 && strings.EqualFold(s[:5], "s3:/
 // not repeat the input, which may contain credentials.
 func ParseURL(s string) (Location, error) {
 	if !IsURL(s) {
-		return Location{}, errors.New("want s3://BUCKET/PREFIX; the server's address goes in AWS_ENDPOINT_URL")
+		return Location{}, errors.New("expected s3://BUCKET/PREFIX; the server's address goes in AWS_ENDPOINT_URL")
 	}
 	bucket, key, _ := strings.Cut(s[len("s3://"):], "/")
 	parts := strings.FieldsFunc(key, func(r rune) bool { return r == '/' })
 	l := Location{bucket, strings.Join(parts, "/")}
 	switch {
 	case strings.ContainsAny(s, "@?#") || strings.Contains(bucket, ":"):
-		return Location{}, errors.New("want only s3://BUCKET/PREFIX; the server and credentials go in the AWS_ variables")
+		return Location{}, errors.New("expected only s3://BUCKET/PREFIX; the server and credentials go in the AWS_ variables")
 	case strings.Contains(s, "${"):
 		return Location{}, errors.New("the URL contains a variable reference that was not replaced")
 	case s3utils.CheckValidBucketName(bucket) != nil:
-		return Location{}, errors.New("want s3://BUCKET/PREFIX, with a bucket name of 3 to 63 letters, digits, dots and hyphens")
+		return Location{}, errors.New("expected s3://BUCKET/PREFIX, with a bucket name of 3 to 63 letters, digits, dots and hyphens")
 	case slices.Contains(parts, ".") || slices.Contains(parts, "..") || len(l.Key) > 800 || s3utils.CheckValidObjectNamePrefix(l.Key) != nil ||
 		strings.ContainsFunc(l.Key, func(r rune) bool { return r < ' ' || r == '\\' || r == 0x7f }):
-		return Location{}, errors.New("want a prefix of at most 800 bytes, without control characters, backslashes, or . and .. as folder names")
+		return Location{}, errors.New("the prefix must be at most 800 bytes, without control characters, backslashes, or . and .. as folder names")
 	}
 	return l, nil
 }
@@ -89,7 +89,7 @@ func (c Config) endpoint() (*url.URL, error) {
 	}
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
-		return nil, errors.New("AWS_ENDPOINT_URL is invalid: want https://HOST[:PORT], without credentials or a bucket name")
+		return nil, errors.New("AWS_ENDPOINT_URL is invalid: expected https://HOST[:PORT], without credentials or a bucket name")
 	}
 	return u, nil
 }
@@ -109,7 +109,7 @@ func (c Config) usesPaths(endpoint *url.URL) (func(bucket string) bool, error) {
 			return isIP || !strings.Contains(endpoint.Hostname(), ".") || strings.Contains(bucket, ".")
 		}, nil
 	}
-	return nil, fmt.Errorf("AWS_S3_URL_STYLE is %.40q: want path or virtual", c.URLStyle)
+	return nil, fmt.Errorf("AWS_S3_URL_STYLE is %.40q: use path or virtual", c.URLStyle)
 }
 
 func lookupType(paths bool) minio.BucketLookupType {

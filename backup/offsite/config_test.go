@@ -51,7 +51,7 @@ func TestInvalidConfig(t *testing.T) {
 		"AWS_ENDPOINT_URL is not set": {Region: "auto"},
 		"without credentials":         {Endpoint: "https://user:hunter2@s3.example"},
 		"or a bucket name":            {Endpoint: "https://s3.example/backups"},
-		"want path or virtual":        {URLStyle: "dns"},
+		"use path or virtual":         {URLStyle: "dns"},
 	} {
 		_, err := NewClient(c).Folders(t.Context(), prefix)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {

@@ -84,7 +84,7 @@ func (e envelope) open(ids []age.Identity) (r Record, err error) {
 	var in io.Reader = bytes.NewReader(e.Payload)
 	switch {
 	case e.V != 1:
-		return r, errors.New("a newer version of agentmbx wrote it")
+		return r, errors.New("it was written by a newer version of agentmbx")
 	case e.Encrypted && len(ids) == 0:
 		return r, backup.ErrEncrypted
 	case e.Encrypted:

@@ -141,7 +141,7 @@ func (f writerFunc) Write(p []byte) (int, error) {
 // returns the backup's path. It returns the errors of Download, and backup.ErrNoRoom.
 func (f *Folder) Fetch(ctx context.Context, b Backup, dir string, progress Progress) (string, error) {
 	if free, size, err := safefile.Space(dir); err == nil && free < b.Receipt.Bytes+store.LeastFree(size) {
-		return "", fmt.Errorf("%w in %s to download %s: it needs %d MiB, and %d MiB are free",
+		return "", fmt.Errorf("%w in %s to download %s: %d MiB needed, %d MiB free",
 			backup.ErrNoRoom, filepath.Dir(dir), b.Path, (b.Receipt.Bytes+store.LeastFree(size))>>20+1, free>>20)
 	}
 	path := filepath.Join(dir, b.Name)

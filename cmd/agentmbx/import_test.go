@@ -203,9 +203,9 @@ func TestImportRefusals(t *testing.T) {
 		code int
 		says string
 	}{
-		{"no file", nil, []string{good + ".none"}, 4, "there is no " + good + ".none"},
+		{"no file", nil, []string{good + ".none"}, 4, good + ".none does not exist"},
 		{"no argument", nil, nil, 2, "the relay.db to import is missing"},
-		{"no key", nil, []string{lonely}, 3, "give its file with --key"},
+		{"no key", nil, []string{lonely}, 3, "pass its file with --key"},
 		{"another key", nil, []string{lonely, "--key", otherFile}, 3,
 			"it belongs to 2241-28fe-77cd-67ad, but the given key is " + other.Public().Fingerprint()},
 		{"another key in the environment", []string{"MBX_RELAY_KEY=" + other.Seed()}, []string{good}, 3, "it belongs to 2241-28fe-77cd-67ad"},

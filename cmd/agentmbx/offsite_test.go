@@ -195,7 +195,7 @@ func TestDownloadBackup(t *testing.T) {
 	download(full, name, "").want(t, 3, "exists")
 	download(full, m.Offsite, "off-site.age").want(t, 0, "")
 	for _, file := range []string{name, "off-site.age"} {
-		r.run("verify", filepath.Join(dir, file)).want(t, 0, "as the receipt says")
+		r.run("verify", filepath.Join(dir, file)).want(t, 0, "as the manifest says")
 	}
 	r.run("log", "--op", "backup-download", "--json").want(t, 0, "tcp:127.0.0.1")
 

@@ -204,7 +204,7 @@ func TestRekeyKeys(t *testing.T) {
 		if agree(t, dir) != next.Public() {
 			t.Error("the store has another key than the file")
 		}
-		rekey(dir, nil, "--confirm", next.Public().Fingerprint(), "--key", file).want(t, 3, "is the store's present one")
+		rekey(dir, nil, "--confirm", next.Public().Fingerprint(), "--key", file).want(t, 3, "is already the store's key")
 		rekey(dir, nil, "--confirm", next.Public().Fingerprint(), "--key", file+".none").want(t, 4, "--key")
 		rekey(dir, nil, "--confirm", next.Public().Fingerprint(), "--key", "rekey_test.go").want(t, 2, "not a relay key")
 	})
@@ -218,7 +218,7 @@ func TestRekeyKeys(t *testing.T) {
 		if got := oldKeys(t, dir); len(got) != 1 {
 			t.Errorf("got %v; want the old key", got)
 		}
-		rekey(dir, secret, "--confirm", next.Public().Fingerprint()).want(t, 2, "MBX_RELAY_KEY holds the store's present key")
+		rekey(dir, secret, "--confirm", next.Public().Fingerprint()).want(t, 2, "MBX_RELAY_KEY is the store's current key")
 		rekey(dir, []string{"MBX_RELAY_KEY=" + strings.Repeat("secret", 9)}, "--confirm", old.Fingerprint()).want(t, 2, "MBX_RELAY_KEY: ")
 		if out := rekey(dir, []string{"MBX_RELAY_KEY=" + strings.Repeat("secret", 9)}); strings.Contains(out.errw, "secret") {
 			t.Errorf("got %s; want nothing of the key", out.errw)

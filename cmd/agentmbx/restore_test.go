@@ -105,7 +105,7 @@ func TestE1_RestoreCommand(t *testing.T) {
 		}
 	}
 	code, stdout, stderr := restore(nil, "--dry-run", file)
-	if code != 0 || !strings.Contains(stdout, "nothing was changed") || !strings.Contains(stdout, "1 queued items must come back") || strings.Contains(stdout, "to go back") {
+	if code != 0 || !strings.Contains(stdout, "nothing was changed") || !strings.Contains(stdout, "1 queued items are not in the backup") || strings.Contains(stdout, "to go back") {
 		t.Errorf("dry run: got %d, %q, %q; want what would happen", code, stdout, stderr)
 	}
 	if now, err := os.ReadFile(db); err != nil || !bytes.Equal(now, was) {
@@ -128,7 +128,7 @@ func TestE1_RestoreCommand(t *testing.T) {
 
 	// The command that goes back is one that a shell takes.
 	undo := exec.Command("sh", "-c", strings.Replace(r.Undo, "agentmbx", binary(t), 1))
-	if out, err := undo.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("it takes a backup at once")) {
+	if out, err := undo.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("takes a backup immediately")) {
 		t.Fatalf("%s: %v\n%s", r.Undo, err, out)
 	}
 	p = serve(t, dir)
@@ -155,7 +155,7 @@ func TestRestoreOnANewBox(t *testing.T) {
 		t.Fatal(err)
 	}
 	secret := "MBX_RELAY_KEY=" + string(key)
-	if code, stdout, stderr := command(t, []string{secret}, "relay", "restore", "--store-dir", fresh, file); code != 0 || !strings.Contains(stdout, "no store that could be read") {
+	if code, stdout, stderr := command(t, []string{secret}, "relay", "restore", "--store-dir", fresh, file); code != 0 || !strings.Contains(stdout, "no readable store") {
 		t.Fatalf("got %d, %q, %q; want it restored", code, stdout, stderr)
 	}
 	wantPull(t, beta, serve(t, fresh, secret), 1)
@@ -181,7 +181,7 @@ func TestRestoreOverAFreshHeartbeat(t *testing.T) {
 	}
 	for _, args := range [][]string{{file}, {"--dry-run", file}, {file}} {
 		code, _, stderr := command(t, nil, append([]string{"relay", "restore", "--store-dir", dir}, args...)...)
-		if code != cmdutil.CodeRefused || !strings.Contains(stderr, "never had a lock file") {
+		if code != cmdutil.CodeRefused || !strings.Contains(stderr, "has no lock file") {
 			t.Errorf("got %d, %q; want 3", code, stderr)
 		}
 		if _, err := os.Lstat(lock); !os.IsNotExist(err) {
@@ -217,7 +217,7 @@ func TestRestoreFromIsConsumed(t *testing.T) {
 		t.Errorf("got epoch %s; want %s: the path is consumed", second.epoch, first.epoch)
 	}
 	second.stop(t) // all that it said is here
-	if !strings.Contains(second.stderr.String(), "was restored before") {
+	if !strings.Contains(second.stderr.String(), "was already restored") {
 		t.Errorf("got %q; want it said", second.stderr)
 	}
 }
@@ -274,7 +274,7 @@ func TestRestoreWhoseOutputFails(t *testing.T) {
 			if err := cmd.Run(); cmd.ProcessState.ExitCode() != cmdutil.CodeFailed {
 				t.Errorf("%s: got %v; want 1", name, err)
 			}
-			if said := stderr.String(); !strings.Contains(said, "is restored") || !strings.Contains(said, "to go back: agentmbx relay restore") {
+			if said := stderr.String(); !strings.Contains(said, "was restored with the new epoch") || !strings.Contains(said, "to go back: agentmbx relay restore") {
 				t.Errorf("%s: got %q; want it said that it is restored, and the way back", name, said)
 			}
 		}

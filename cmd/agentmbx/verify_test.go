@@ -37,7 +37,7 @@ func TestVerifyEncrypted(t *testing.T) {
 	if code, out, errw := verify("--identity", files[0]); code != 0 || errw != "" || !strings.HasSuffix(out, ": a good backup\n") {
 		t.Errorf("its identity: got code %d, %q, %q; want it good", code, out, errw)
 	}
-	const says = "cannot be opened with these identities"
+	const says = "cannot be decrypted with these identities"
 	if code, out, errw := verify("--identity", files[1]); code != 5 || !strings.Contains(out, says) || !strings.Contains(errw, says) || strings.Contains(strings.ToLower(out+errw), "not a good") {
 		t.Errorf("another identity: got code %d, %q, %q; want 5 and %q", code, out, errw, says)
 	}

@@ -98,7 +98,7 @@ func (db *database) prepareRestore(ctx context.Context, o *backup.RestoreOptions
 			err = db.export(ctx, o.Progress)
 		}
 		if sqlite.Damaged(err) {
-			return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL cannot be read, so nothing can be merged from it: %w into a new, empty database", err))
+			return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL cannot be read, so nothing was restored: %w; to restore without merging from it, set MBX_RELAY_DATABASE_URL to a new, empty database", err))
 		} else if err != nil {
 			return err
 		}

@@ -38,7 +38,7 @@ func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportO
 	secret := s.Key
 	if _, err := os.Stat(o.File); err != nil {
 		if isMissing(err) {
-			return f, cmdutil.NotFound(fmt.Errorf("there is no %s: want the relay.db of a TypeScript relay", o.File))
+			return f, cmdutil.NotFound(fmt.Errorf("%s does not exist: expected the relay.db of a TypeScript relay", o.File))
 		}
 		return f, err
 	}
@@ -98,7 +98,7 @@ func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source
 		case source == "":
 			return inEnv, "MBX_RELAY_KEY", nil
 		case inEnv.Public() != key.Public():
-			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY holds another key than --key, and a relay takes that of MBX_RELAY_KEY: unset one of them"))
+			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY and --key differ, and the relay would use MBX_RELAY_KEY: unset one of them"))
 		}
 	}
 	for _, path := range []string{here, filepath.Join(filepath.Dir(o.File), relay.KeyFile)} {
@@ -110,7 +110,7 @@ func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source
 		case source != "" && path != here:
 			return key, source, nil
 		case err != nil:
-			return key, "", cmdutil.Refused(fmt.Errorf("%w; move it away, or give the relay's key with --key", err))
+			return key, "", cmdutil.Refused(fmt.Errorf("%w; move it away, or pass the relay's key file with --key", err))
 		case source == "":
 			return there, path, nil
 		case there.Public() != key.Public():
@@ -119,7 +119,7 @@ func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source
 		}
 	}
 	if source == "" {
-		return key, "", cmdutil.Refused(errors.New("the relay's key is needed: give its file with --key, or set MBX_RELAY_KEY; without the key every host would stop"))
+		return key, "", cmdutil.Refused(errors.New("an import requires the relay's key, because hosts reject any other: pass its file with --key, or set MBX_RELAY_KEY"))
 	}
 	return key, source, nil
 }

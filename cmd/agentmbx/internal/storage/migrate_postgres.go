@@ -81,7 +81,7 @@ func (m *migration) load(ctx context.Context, db *database, source string, began
 	if db.Exists() {
 		loaded, err := db.Info(ctx)
 		if err == nil && loaded.Epoch != in.Epoch {
-			return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL has another epoch than %s, which an interrupted migration left: if the relay has run on PostgreSQL since, move that file away; if not, check %s",
+			return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL has a different epoch from %s, left by an interrupted migration: if the relay has run on PostgreSQL since, move that file away; if not, check %s",
 				source, config.EnvDatabaseURL))
 		}
 		m.result.Resumed, m.result.KeepsEpoch = true, relay.KeepsEpoch(loaded.Heartbeat, began)

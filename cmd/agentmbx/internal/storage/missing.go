@@ -61,7 +61,7 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 		}
 	}
 	if info, err := os.Stat(wal); err == nil && info.Size() > 0 {
-		return refuseEmpty(s, "its write-ahead log is there, "+wal, next)
+		return refuseEmpty(s, "there is a write-ahead log, "+wal, next)
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreRe
 	}
 	others = slices.DeleteFunc(others, func(f *offsite.Folder) bool { return f.Fingerprint() == r.o.Key.Fingerprint() })
 	if len(others) > 0 && !r.s.Platform.Init {
-		return receipt, false, cmdutil.Refused(fmt.Errorf("%w: %s has nothing for this relay's key, but has the key %s: set MBX_RELAY_KEY to that key, or MBX_RELAY_INIT=true to start a new relay",
+		return receipt, false, cmdutil.Refused(fmt.Errorf("%w: %s has no backups for this relay's key, only for the key %s: set MBX_RELAY_KEY to that key, or MBX_RELAY_INIT=true to start a new relay",
 			sqlite.ErrOtherKey, at, others[0].Fingerprint()))
 	}
 	return receipt, false, client.Probe(ctx, at)

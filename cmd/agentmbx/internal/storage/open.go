@@ -48,7 +48,7 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, say f
 		return nil, key, "", err
 	}
 	o := sqlite.Options{Dir: s.StoreDir, LockWait: lockWait, Log: log, Waiting: func(h sqlite.Holder) {
-		say("another process has the store; waiting for it to end")
+		say("another process has the store locked; waiting for it to exit")
 		waiting(log, s.StoreDir, h)
 	}}
 	if o.Lock, err = lockStore(ctx, o, s.RestoreFrom == "" && !s.RestoreIfEmpty); err != nil {
@@ -90,7 +90,7 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, say f
 		return nil, key, "", WithExitCode(err)
 	}
 	if !exists && !restored && !strings.HasSuffix(source, relay.NewKey) {
-		log.Warn("there was no store; a new, empty one was made for this key", "store", s.StoreDir)
+		log.Warn("no store found for this key; created an empty one", "store", s.StoreDir)
 	}
 	return st, key, source, nil
 }
@@ -175,15 +175,15 @@ func settleKey(dir string, log *slog.Logger) error {
 	}
 	finished, kept, err := relay.FinishRekey(dir, in.RelayKey)
 	if finished {
-		log.Warn("a rekey that was cut off is finished", "fingerprint", in.RelayKey.Fingerprint(), "old_key", kept)
+		log.Warn("finished an interrupted rekey", "fingerprint", in.RelayKey.Fingerprint(), "old_key", kept)
 	} else if kept != "" {
-		log.Warn("a key that this store is not bound to was set aside; keep it if a newer store may be", "file", kept)
+		log.Warn("moved aside a key that does not match this store; keep it if a newer store or backup may need it", "file", kept)
 	}
 	return err
 }
 
 func waiting(log *slog.Logger, dir string, h sqlite.Holder) {
-	log.Warn("another process has the store; waiting for it to end", "store", dir,
+	log.Warn("another process has the store locked; waiting for it to exit", "store", dir,
 		"pid", h.PID, "host", h.Host, "deployment", h.DeploymentID, "wait", lockWait.String())
 }
 

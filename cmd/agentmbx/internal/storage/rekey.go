@@ -43,13 +43,13 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 		o.Step = func(string) {}
 	}
 	if len(o.Reason) > 1000 {
-		return f, cmdutil.Usage(errors.New("--reason is too long: want at most 1000 bytes"))
+		return f, cmdutil.Usage(errors.New("--reason is too long: use at most 1000 bytes"))
 	}
 	if s.DatabaseURL != "" {
 		return rekeyDatabase(ctx, e, s, o)
 	}
 	if _, err := api.Dial(ctx, s.StoreDir); err == nil {
-		return f, cmdutil.Refused(fmt.Errorf("a relay runs on %s: stop it first", s.StoreDir))
+		return f, cmdutil.Refused(fmt.Errorf("a relay is running on %s: stop it first", s.StoreDir))
 	}
 	st, err := OpenExisting(ctx, s.StoreDir)
 	if err != nil {
@@ -64,7 +64,7 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 		return f, err
 	}
 	if f.Recovered {
-		fmt.Fprintf(e.Err, "an earlier rekey was cut off and is finished now: the store's key is %s\n", present.Fingerprint())
+		fmt.Fprintf(e.Err, "finished an interrupted rekey: the store's key is %s\n", present.Fingerprint())
 	}
 	next, source, err := nextKey(s.StoreDir, secret, o.KeyFile, present)
 	if err != nil {
@@ -86,7 +86,7 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	}
 	o.Step("bound")
 	if f.OldKey, err = relay.KeepOldKey(s.StoreDir, next.Public()); err != nil {
-		return f, fmt.Errorf("the store has its new key, %s, but the old file could not be kept: %w; run agentmbx relay serve once that is put right",
+		return f, fmt.Errorf("the store now has the key %s, but the old key file could not be saved: %w; fix that, then run agentmbx relay serve",
 			f.To, err)
 	}
 	o.Step("kept")
@@ -139,7 +139,7 @@ func afterFailedRekey(st *sqlite.Store, dir string) error {
 	return err
 }
 
-var errSameSecret = errors.New("MBX_RELAY_KEY holds the store's present key: set it to the new key, from agentmbx relay keygen")
+var errSameSecret = errors.New("MBX_RELAY_KEY is the store's current key: set it to the new key, from agentmbx relay keygen")
 
 // nextKey finds the key to change to, and says where it is.
 func nextKey(dir, secret, file string, present wire.PublicKey) (key wire.PrivateKey, source string, err error) {
@@ -165,7 +165,7 @@ func nextKey(dir, secret, file string, present wire.PublicKey) (key wire.Private
 	case secret != "":
 		key, source = inEnv, "MBX_RELAY_KEY"
 		if key.Public() == present {
-			return key, "", cmdutil.Usage(fmt.Errorf("%w, or unset it to have a relay.key made", errSameSecret))
+			return key, "", cmdutil.Usage(fmt.Errorf("%w, or unset it to generate a new relay.key", errSameSecret))
 		}
 	default:
 		if key, err = wire.GenerateKey(); err != nil {
@@ -174,7 +174,7 @@ func nextKey(dir, secret, file string, present wire.PublicKey) (key wire.Private
 		return key, path, nil
 	}
 	if key.Public() == present {
-		return key, "", cmdutil.Refused(fmt.Errorf("the key given is the store's present one, %s: nothing was changed", present.Fingerprint()))
+		return key, "", cmdutil.Refused(fmt.Errorf("--key is already the store's key, %s: nothing was changed", present.Fingerprint()))
 	}
 	return key, source, nil
 }

@@ -105,7 +105,7 @@ func giveBack(lock *sqlite.Lock, err error) error {
 
 // didRestore says in an error of what came after a restore that it is done.
 func didRestore(r backup.RestoreReceipt, err error) error {
-	err = fmt.Errorf("%s is restored, under the epoch %s, but: %w", r.Source, r.To, err)
+	err = fmt.Errorf("%s was restored with the new epoch %s, but a later step failed: %w", r.Source, r.To, err)
 	if r.Undo != "" {
 		err = fmt.Errorf("%w; to go back: %s", err, r.Undo)
 	}
@@ -139,7 +139,7 @@ func restoreLock(ctx context.Context, dir string) (*sqlite.Lock, error) {
 		return nil, cmdutil.Refused(fmt.Errorf("RELAY_RUNNING: %w", err))
 	}
 	if err != nil && ctx.Err() != nil {
-		return nil, errors.New("interrupted; the store is as it was")
+		return nil, errors.New("interrupted; the store was not changed")
 	}
 	if err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func makeFolder(dir string) (undo func() error, err error) {
 func restoreExit(err error, identity string) error {
 	switch {
 	case errors.Is(err, backup.ErrEncrypted):
-		return cmdutil.Usage(fmt.Errorf("%w, with %s", err, identity))
+		return cmdutil.Usage(fmt.Errorf("%w with %s", err, identity))
 	case errors.Is(err, sqlite.ErrBusy):
 		return cmdutil.Refused(err)
 	}

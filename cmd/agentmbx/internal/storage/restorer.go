@@ -89,7 +89,7 @@ func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (b
 			return receipt, err
 		}
 	}
-	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: all %d backups in it are damaged; see each with agentmbx relay verify", folder.URL(), backup.ErrBad, len(list))
+	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: all %d backups in it are damaged; nothing was restored: run agentmbx relay verify on each for details", folder.URL(), backup.ErrBad, len(list))
 }
 
 // skipped reports whether err says that a backup is damaged, and if so warns about it.
@@ -107,7 +107,7 @@ func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
 	folder := &backup.Folder{Dir: r.s.BackupDir, StoreDir: r.s.StoreDir, Key: r.o.Key}
 	list, err := safefile.Within(lostStoreWait, func() ([]backup.Entry, error) { return folder.List(ctx) })
 	if err != nil {
-		r.o.Log.Warn("the backup folder was not searched", "err", err)
+		r.o.Log.Warn("cannot list the backup folder; ignoring local backups", "err", err)
 	}
 	return slices.DeleteFunc(list, func(e backup.Entry) bool { return !e.Verified })
 }
@@ -223,7 +223,7 @@ func (r *restorer) access(ctx context.Context, in store.Info) (list []sqlite.Acc
 		records, warnings, err := f.Records(ctx, in.CreatedAt, r.o.Identities)
 		switch {
 		case err != nil && (ctx.Err() != nil || !r.hadStore && !r.o.Force):
-			return nil, fmt.Errorf("%w; without them revoked hosts would be admitted again, which agentmbx relay restore --force accepts", err)
+			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, run agentmbx relay restore with --force", err)
 		case err != nil:
 			warnings = append(warnings, "the revocations in the bucket were not merged: "+err.Error())
 		}

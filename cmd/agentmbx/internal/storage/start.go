@@ -138,7 +138,7 @@ func (r *restorer) restoreOnce(ctx context.Context) (receipt backup.RestoreRecei
 	// Restore refuses to replace a damaged store. One that is only unreachable may have
 	// restored the backup already.
 	if err != nil && !sqlite.Damaged(err) {
-		return receipt, false, fmt.Errorf("whether it was restored before is not known: %w", err)
+		return receipt, false, fmt.Errorf("check whether the backup was already restored: %w", err)
 	}
 	r.o.Consume = true
 	receipt, err = r.restore(ctx, r.s.RestoreFrom)
@@ -149,7 +149,7 @@ func (r *restorer) restoreOnce(ctx context.Context) (receipt backup.RestoreRecei
 func restoredBefore(done map[string]time.Time, source string, log *slog.Logger) bool {
 	at, ok := done[source]
 	if ok {
-		log.Info("MBX_RELAY_RESTORE_FROM was restored before and is left alone; unset it, or name another file to restore that",
+		log.Info("MBX_RELAY_RESTORE_FROM was already restored, so it is skipped; unset it, or set it to another backup",
 			"file", source, "restored_at", wire.FormatTime(at))
 	}
 	return ok

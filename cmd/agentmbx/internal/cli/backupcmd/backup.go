@@ -32,7 +32,7 @@ func NewBackup(e cmdutil.Streams) *cobra.Command {
 
 Without FILE, the backup goes into the backup folder, where old backups are pruned.
 If MBX_BACKUP_URL is set, it is also uploaded, and the command fails if the upload does.
-With FILE, it is written there and never pruned. If FILE is a directory, the backup
+With FILE, it is written there and never pruned. If FILE is a folder, the backup
 goes into it and is named after the current time.
 
 A backup is one file and a manifest, FILE.json. It does not contain the relay's key.
@@ -53,9 +53,9 @@ backup that you share.`,
 	}
 	r := config.Bind(cmd, "store-dir", "backup-dir")
 	var a admin.BackupArgs
-	cmd.Flags().BoolVar(&a.Redact, "redact", false, "leave out all alerts and what became of them")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the receipt")
-	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt it, whatever is set")
+	cmd.Flags().BoolVar(&a.Redact, "redact", false, "omit all alerts and alert deliveries")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the manifest as JSON")
+	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt this backup, even if encryption is configured")
 	cmd.Flags().BoolVar(&newFolder, "new-folder", false, "accept a backup folder that is missing or was replaced")
 	r.Run(func(s config.Settings, args []string) (err error) {
 		if len(args) == 1 && newFolder {
@@ -112,7 +112,7 @@ func BackupNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs
 	}
 	var r backup.Receipt
 	if err := json.Unmarshal(run.Result, &r); err != nil {
-		return fmt.Errorf("the backup was taken, but its receipt cannot be read here: %s", run.Detail)
+		return fmt.Errorf("the backup was taken, but its manifest cannot be parsed: %s", run.Detail)
 	}
 	if asJSON {
 		return cmdutil.PrintJSON(e.Out, r)
@@ -128,7 +128,7 @@ func printReceipt(out io.Writer, r backup.Receipt) error {
 	}
 	fmt.Fprintf(w, "size\t%d bytes\n", r.Bytes)
 	fmt.Fprintf(w, "sha256\t%s\n", cmdutil.Printable(r.SHA256))
-	fmt.Fprintf(w, "holds\t%d items (%d bytes), %d hosts\n", r.Items, r.ItemBytes, r.Enrolments)
+	fmt.Fprintf(w, "contains\t%d items (%d bytes), %d hosts\n", r.Items, r.ItemBytes, r.Enrolments)
 	fmt.Fprintf(w, "epoch\t%s\n", cmdutil.Printable(r.Epoch))
 	fmt.Fprintf(w, "relay key\t%s (not in the backup: keep it elsewhere)\n", cmdutil.Printable(r.Fingerprint))
 	fmt.Fprintf(w, "taken\t%s, verified\n", wire.FormatTime(r.At))
@@ -136,7 +136,7 @@ func printReceipt(out io.Writer, r backup.Receipt) error {
 		fmt.Fprintf(w, "encrypted\tyes, with age\n")
 	}
 	if r.Redacted {
-		fmt.Fprintf(w, "redacted\tyes: no alert is in it\n")
+		fmt.Fprintf(w, "redacted\tyes: alerts were omitted\n")
 	}
 	fmt.Fprintf(w, "restore with\t%s\n", cmdutil.Printable(r.Restore))
 	if r.Warning != "" {

@@ -20,7 +20,7 @@ import (
 func NewBackups(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backups",
-		Short: "List the backups that are kept",
+		Short: "List local and off-site backups",
 		Long: `List the backups in the backup folder, then those in the bucket, each newest first.
 The order follows their numbers, not the clock. This also works when the store is lost.`,
 		Example: `  agentmbx relay backups --store-dir ./data
@@ -74,7 +74,7 @@ func showEntries(e cmdutil.Streams, list []backup.Entry, asJSON bool) (err error
 // OwnSettings says that a relay which does the work has settings of its own.
 func OwnSettings(e cmdutil.Streams, running bool, given []string) {
 	if running && len(given) > 0 {
-		fmt.Fprintf(e.Err, "agentmbx: a relay runs on this store: its own settings apply, not the %s given here\n", strings.Join(given, " and "))
+		fmt.Fprintf(e.Err, "agentmbx: ignoring %s: a relay is running on this store and uses its own settings\n", strings.Join(given, " and "))
 	}
 }
 
@@ -113,17 +113,17 @@ func newPruneBackups(e cmdutil.Streams) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   "prune",
-		Short: "Remove backups beyond those that are kept",
-		Long: `Remove the backups beyond the number that is kept (MBX_BACKUP_KEEP), as every
-backup does by itself, and show why each is kept or removed. Older backups are also
+		Short: "Remove old backups",
+		Long: `Remove all but the newest MBX_BACKUP_KEEP verified backups, and show why each is
+kept or removed. This also happens after every backup. Older backups are also
 removed if the newest could not be drilled or restored for lack of disk space. Only
 this relay's backups are removed, and never the newest verified one.`,
 		Example: `  agentmbx relay backups prune --dry-run
   agentmbx relay backups prune --store-dir ./data --json`,
 	}
 	r := config.Bind(cmd, "store-dir", "backup-dir")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for the relay log")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be removed without removing it")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the relay log")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: reason})
 	}

@@ -32,27 +32,27 @@ func NewDrill(e cmdutil.Streams) *cobra.Command {
 		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
 
 		Use:   "drill [FILE]",
-		Short: "Rehearse a restore of a backup, beside the live store",
-		Long: `Rehearse a restore: verify a backup, restore it into a scratch folder, serve it on
-a loopback port, compare every queue with the backup, and let hosts of the drill's
-own send, fetch and acknowledge mail as hosts do after a restore. The live store
-and its port are not touched; the scratch folder is removed in the end.
+		Short: "Test a restore without changing the live store",
+		Long: `Test a restore. The drill verifies a backup, restores it into a scratch folder, serves
+it on a loopback port and compares every queue with the backup. Test hosts then send,
+fetch and acknowledge mail, as real hosts do after a restore. The live store and its
+port are not affected, and the scratch folder is removed afterwards.
 
 Without FILE, the newest verified backup is drilled: the off-site copy, if there is a
 bucket. FILE may be an s3:// URL. Without the identity of an encrypted off-site copy, only
 its hash is checked. The result is recorded in the relay log, with the age of the backup
 (RPO) and the time a restore takes (RTO).
 
-A running relay does it itself; otherwise the store is opened under its lock. Where
-there is no store at all, FILE is drilled with the key in MBX_RELAY_KEY, and no log
-is kept. The exit code is 5 when a check fails.`,
+If the relay is running, it runs the drill. Otherwise this command locks and opens the
+store. If there is no store, FILE is drilled with the key in MBX_RELAY_KEY, and the
+result is not logged. The exit code is 5 if a check fails.`,
 		Example: `  agentmbx relay drill --store-dir ./data
   agentmbx relay drill data/backups/relay-20261130T031700Z-000017.db --json
   agentmbx relay drill FILE.db.age --identity ~/relay-backup.key`,
 		Args: cmdutil.NArgs(0, 1, "the backup to drill; see agentmbx relay backups"),
 	}
 	r := config.Bind(cmd, "store-dir", "backup-dir")
-	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` that opens an encrypted backup")
+	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, args []string) (err error) {
 		a := admin.DrillArgs{Identity: identity}
@@ -111,7 +111,7 @@ func DrillNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin
 	}
 	var receipt drill.Receipt
 	if err := json.Unmarshal(run.Result, &receipt); err != nil {
-		return errors.Join(failed, fmt.Errorf("the relay answered no drill's receipt: %w", err))
+		return errors.Join(failed, fmt.Errorf("parse the relay's drill report: %w", err))
 	}
 	if err := printDrill(e.Out, receipt, asJSON); err != nil {
 		return err
@@ -144,7 +144,7 @@ func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a adm
 	}
 	finish()
 	if errors.Is(err, backup.ErrEncrypted) {
-		return cmdutil.Usage(fmt.Errorf("%w, with --identity", err))
+		return cmdutil.Usage(fmt.Errorf("%w with --identity", err))
 	}
 	if err != nil {
 		return cmdutil.AdminError(err)
@@ -152,7 +152,7 @@ func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a adm
 	if err := printDrill(e.Out, receipt, asJSON); err != nil {
 		return err
 	}
-	fmt.Fprintf(e.Err, "agentmbx: this drill is not in the relay log: no relay in %s ran it\n", s.StoreDir)
+	fmt.Fprintf(e.Err, "agentmbx: this drill is not in the relay log, because it ran without the store in %s\n", s.StoreDir)
 	if !receipt.Passed {
 		return cmdutil.Unhealthy(fmt.Errorf("the drill of %s failed: %s", filepath.Base(receipt.File), receipt.FirstFault()))
 	}
@@ -177,10 +177,10 @@ func printDrill(out io.Writer, r drill.Receipt, asJSON bool) error {
 		return err
 	}
 	if !r.TakenAt.IsZero() {
-		fmt.Fprintf(out, "RPO %s: the age of the backup; newer mail would have to come back from its senders\n", drill.Span(r.RPO))
+		fmt.Fprintf(out, "RPO %s: the age of the backup; senders would have to resend newer mail\n", drill.Span(r.RPO))
 	}
 	if r.RTO > 0 {
-		fmt.Fprintf(out, "RTO %s: from the beginning until the restored relay answered\n", drill.Span(r.RTO))
+		fmt.Fprintf(out, "RTO %s: the time until the restored relay responded\n", drill.Span(r.RTO))
 	}
 	_, err := fmt.Fprintf(out, "drill %s\n", r.Verdict())
 	return err

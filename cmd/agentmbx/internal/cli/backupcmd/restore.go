@@ -19,37 +19,41 @@ func NewRestore(e cmdutil.Streams) *cobra.Command {
 		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
 
 		Use:   "restore FILE",
-		Short: "Make the store what a backup holds; the relay is stopped for it",
-		Long: `Make the store what the backup in FILE holds, under a new epoch: senders push again
-what is not confirmed, receivers read from the start, and dedup keeps both harmless.
+		Short: "Restore a stopped relay's store from a backup",
+		Long: `Replace the store with the backup in FILE. Stop the relay first. FILE may be an s3://
+URL; a URL without a backup's name means the newest undamaged backup there.
 
-What was taken away since the backup stays taken away: revoked and denied hosts,
-keys that were rotated, items that are held. Sequence numbers go on above both
-stores, newer sender lists and sealing keys and the log come along; enrolments do
-not, those hosts enrol anew by themselves.
+The restored store gets a new epoch. Senders then resend unconfirmed mail, receivers
+read their queues from the start, and duplicates are dropped.
 
-It is all or nothing. The replaced store is kept in the folder rollback of the
-store's, the last three of them, and the command that goes back is printed. A
-store restores only its own backups, including those from before a rekey, which
-are bound to the current key. The next start of the relay takes a backup at once.
+Revocations, denials, key rotations and held items are merged from the current store,
+as are newer sender lists, encryption keys and the relay log. Sequence numbers continue
+above those of both stores. Enrolments are not merged: hosts that enrolled after the
+backup enrol again automatically.
+
+The restore is atomic. The last three replaced stores are kept in the rollback folder
+inside the store's folder, and the command prints how to undo the restore. The backup
+must be this relay's own; one from before a rekey is bound to the current key. The
+relay takes a new backup as soon as it starts.
 
 --force is required if the current store is damaged: its readable rows are merged,
 and a warning names each table that could not be read in full. It is also required
-if the store has a fresh heartbeat but never had a lock file, or if the relay's store
+if the store has a recent heartbeat but no lock file, or if the relay's store
 is in the other backend (SQLite or PostgreSQL). It never overrides a running relay,
-or a store that is only unreachable (its owner, its device).
+or a store that cannot be accessed because of its owner or its disk.
 
 With MBX_RELAY_DATABASE_URL, it replaces the store in PostgreSQL, in one transaction.
 Stop every replica first. The store's folder needs space for the backup and for a copy
 of the replaced store.`,
 		Example: `  agentmbx relay restore ./data/backups/FILE.db --store-dir ./data --dry-run
-  agentmbx relay restore ./data/backups/FILE.db --store-dir ./data`,
+  agentmbx relay restore ./data/backups/FILE.db --store-dir ./data
+  agentmbx relay restore s3://BUCKET/PREFIX --store-dir ./data --identity backup.key`,
 		Args: cmdutil.NArgs(1, 1, "the backup to restore"),
 	}
 	r := config.Bind(cmd, "store-dir")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would happen, change nothing")
-	cmd.Flags().BoolVar(&o.Force, "force", false, "go on though the current store is damaged or may be in use")
-	cmd.Flags().StringVar(&o.Identity, "identity", "", "`file` of age identities that opens an encrypted backup")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would change without changing it")
+	cmd.Flags().BoolVar(&o.Force, "force", false, "restore even if the current store is damaged or may be in use")
+	cmd.Flags().StringVar(&o.Identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, args []string) error {
 		file, err := locate(args[0])
@@ -86,12 +90,12 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 	if r.Before != nil {
 		fmt.Fprintf(w, "before\t%d hosts, %d items, %d bytes\n", r.Before.Enrolments, r.Before.Items, r.Before.Bytes)
 	} else {
-		fmt.Fprintf(w, "before\tno store that could be read\n")
+		fmt.Fprintf(w, "before\tno readable store\n")
 	}
 	fmt.Fprintf(w, "after\t%d hosts, %d items, %d bytes\n", r.After.Enrolments, r.After.Items, r.After.Bytes)
-	fmt.Fprintf(w, "newer mail\t%d queued items must come back from their senders\n", r.NewerMail)
+	fmt.Fprintf(w, "newer mail\t%d queued items are not in the backup and must be resent by their senders\n", r.NewerMail)
 	c := r.Carried
-	fmt.Fprintf(w, "carried\t%d revocations, %d denials, %d rotations, %d sender lists, %d v1 keys, %d enc ads,\n", c.Revocations, c.Denials, c.Rotations, c.SenderLists, c.EncAds, c.EncAdRecords)
+	fmt.Fprintf(w, "merged\t%d revocations, %d denials, %d rotations, %d sender lists, %d v1 and %d v2 encryption keys,\n", c.Revocations, c.Denials, c.Rotations, c.SenderLists, c.EncAds, c.EncAdRecords)
 	fmt.Fprintf(w, "\t%d sequence floors, %d held items, %d discarded items (held now), %d log lines, %d restored paths\n", c.SeqFloors, c.Held, c.Discarded, c.LogLines, c.RestoredPaths)
 	for _, warning := range r.Warnings {
 		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
@@ -105,7 +109,7 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 	if r.Undo != "" {
 		fmt.Fprintf(w, "to go back\t%s\n", cmdutil.Printable(r.Undo))
 	}
-	fmt.Fprintf(w, "next\tstart the relay; it takes a backup at once: agentmbx relay serve --store-dir %s\n", cmdutil.Printable(s.StoreDir))
+	fmt.Fprintf(w, "next\tstart the relay, which takes a backup immediately: agentmbx relay serve --store-dir %s\n", cmdutil.Printable(s.StoreDir))
 	return w.Flush()
 }
 

@@ -35,10 +35,10 @@ func NewVerify(e cmdutil.Streams) *cobra.Command {
 		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
 
 		Use:   "verify FILE",
-		Short: "Check a backup in full",
-		Long: `Check a backup in full: that it is a finished store of this relay, whole, agreeing
-with itself and with the receipt beside it, with every row of it readable. The
-store in --store-dir is not touched; only whose it is is read, to compare.
+		Short: "Check that a backup is complete and undamaged",
+		Long: `Check that a backup is complete, belongs to this relay, is internally consistent and
+matches its manifest, and that every row is readable. The store in --store-dir is not
+changed: it is read only to find the relay's key.
 
 FILE may be an s3:// URL, as agentmbx relay backups lists it. A URL without a backup's
 name means the newest verified one.
@@ -53,7 +53,7 @@ without its identity.`,
 		Args: cmdutil.NArgs(1, 1, "the backup to verify; see agentmbx relay backups"),
 	}
 	r := config.Bind(cmd, "store-dir", "backup-dir")
-	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` of an encrypted backup")
+	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, args []string) error {
 		path, err := locate(args[0])
@@ -83,7 +83,7 @@ func VerifyNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admi
 	}
 	var report backup.Report
 	if err := json.Unmarshal(run.Result, &report); err != nil {
-		return errors.Join(failed, fmt.Errorf("the relay answered no report of a verification: %w", err))
+		return errors.Join(failed, fmt.Errorf("parse the relay's verification report: %w", err))
 	}
 	if asJSON {
 		err = cmdutil.PrintJSON(e.Out, report)
@@ -132,7 +132,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	case report.Fault() != "": // bad, whatever it holds
 		return cmdutil.Unhealthy(fmt.Errorf("%s: %w: %s", path, backup.ErrBad, report.Fault()))
 	case errors.Is(err, backup.ErrEncrypted):
-		return cmdutil.Usage(fmt.Errorf("%w, with --identity", err))
+		return cmdutil.Usage(fmt.Errorf("%w with --identity", err))
 	}
 	return err
 }
@@ -169,7 +169,7 @@ func expectedKey(ctx context.Context, e cmdutil.Streams, s config.Settings) (pub
 	if _, err := os.Stat(filepath.Join(s.StoreDir, relay.KeyFile)); err == nil || secret != "" {
 		key, _, err := relay.LoadKey(s.StoreDir, secret, true)
 		if err != nil {
-			return pub, storage.BadSecret(secret, fmt.Errorf("the key to compare with: %w", err))
+			return pub, storage.BadSecret(secret, fmt.Errorf("load the relay key: %w", err))
 		}
 		return key.Public(), nil
 	}
@@ -178,7 +178,7 @@ func expectedKey(ctx context.Context, e cmdutil.Streams, s config.Settings) (pub
 		pub, err = keyOfStore(ctx, s.StoreDir)
 	}
 	if err != nil {
-		fmt.Fprintf(e.Err, "agentmbx: whose store %s is cannot be told, and the backup is compared with no key: %s; set MBX_RELAY_KEY\n",
+		fmt.Fprintf(e.Err, "agentmbx: warning: cannot read the relay key of the store in %s: %s; set MBX_RELAY_KEY to check that the backup belongs to this relay\n",
 			cmdutil.Printable(s.StoreDir), cmdutil.Printable(err.Error()))
 	}
 	return pub, nil
