@@ -132,7 +132,7 @@ func outcome(did string, r admin.ItemResult, names map[relay.ItemRef]string) (st
 	}
 	why, which := "not done", ""
 	if at := slices.IndexFunc(r.Outcomes, func(o relay.Outcome) bool { return !o.Done && o.Problem != relay.ProblemLater }); at >= 0 {
-		why, which = r.Outcomes[at].Problem, names[r.Outcomes[at].ItemRef]
+		why, which = admin.OutcomeText(r.Outcomes[at].Problem), names[r.Outcomes[at].ItemRef]
 	}
 	if r.Failed > 1 {
 		which += fmt.Sprintf(" and %d more", r.Failed-1)

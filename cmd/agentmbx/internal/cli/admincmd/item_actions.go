@@ -247,15 +247,15 @@ func printItemResult(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, r it
 	return err
 }
 
-// outcomeText is what became of one item.
+// outcomeText describes the result for one item.
 func outcomeText(d itemDeed, f *cmdutil.ActionFlags, o relay.Outcome) string {
 	switch {
 	case !o.Done:
-		return "not " + d.past + ": " + o.Problem
+		return "not " + d.past + ": " + admin.OutcomeText(o.Problem)
 	case o.NewSeq > 0:
 		return fmt.Sprintf("%s as %d", f.Would(d.past, d.verb), o.NewSeq)
 	case o.Notice != "":
-		return fmt.Sprintf("%s, notice: %s", f.Would(d.past, d.verb), o.Notice)
+		return fmt.Sprintf("%s, notice: %s", f.Would(d.past, d.verb), admin.OutcomeText(o.Notice))
 	}
 	return f.Would(d.past, d.verb)
 }
@@ -286,7 +286,7 @@ func judge(r admin.ItemResult, past string) error {
 func firstProblem(r admin.ItemResult) string {
 	for _, o := range r.Outcomes {
 		if !o.Done && o.Problem != relay.ProblemGone {
-			return o.Problem
+			return admin.OutcomeText(o.Problem)
 		}
 	}
 	return relay.ProblemGone
