@@ -51,10 +51,24 @@ func says(source, message string) bool {
 	return strings.Contains(source, message) || strings.Contains(source, strings.Trim(message, "… "))
 }
 
-// programText is the program's own source, each verb of fmt as ….
+// programText returns the program's source, with each fmt verb replaced by ….
 func programText(t *testing.T) string {
 	t.Helper()
 	var b strings.Builder
+	for _, name := range programFiles(t) {
+		src, err := os.ReadFile(filepath.Join(root, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Write(src)
+	}
+	return verb.ReplaceAllString(b.String(), "…")
+}
+
+// programFiles lists the program's Go files, except tests, relative to root.
+func programFiles(t *testing.T) []string {
+	t.Helper()
+	var names []string
 	err := fs.WalkDir(os.DirFS(root), ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -62,15 +76,13 @@ func programText(t *testing.T) string {
 		if d.IsDir() && (strings.HasPrefix(d.Name(), ".") && path != "." || path == "docs" || d.Name() == "testdata") {
 			return fs.SkipDir
 		}
-		if d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-			return nil
+		if !d.IsDir() && strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
+			names = append(names, path)
 		}
-		src, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(path)))
-		b.Write(src)
-		return err
+		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || len(names) == 0 {
+		t.Fatalf("found %d source files: %v", len(names), err)
 	}
-	return verb.ReplaceAllString(b.String(), "…")
+	return names
 }

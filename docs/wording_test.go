@@ -1,0 +1,98 @@
+package docs_test
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+// jargon matches words that users would have to guess at. The glossary has the
+// terms to use.
+var jargon = regexp.MustCompile(`(?i)\b(desks?|deeds?|mend(s|ed|ing)?|stands|doors?|couriers?|misfits?|patience|whoever|a person|enough room|no room)\b`)
+
+// releasedText lists strings that contain jargon and must stay, because programs read them.
+var releasedText = []string{
+	"desk         ",         // the label of the admin API's address in the start-up lines
+	relay.ProblemSenderFull, // a JSON value; admin.OutcomeText rewords it for display
+}
+
+// releasedNames matches exported Go names, which doc comments have to mention.
+var releasedNames = regexp.MustCompile(`\b(Deed|Courier|Door)\b`)
+
+// documentedPackages are the packages whose exported doc comments are checked. Every
+// package's own doc comment is.
+var documentedPackages = []string{"relay", "relay/store", "admin", "backup"}
+
+func TestDocsHaveNoJargon(t *testing.T) {
+	t.Parallel()
+	all := pages(t)
+	for _, name := range []string{"docs/alerts.yaml", "docs/grafana.json", "docs/install/agentmbx-relay.service", "railway/entrypoint.sh", ".railway/railway.ts"} {
+		all = append(all, read(t, name))
+	}
+	for _, p := range all {
+		for i, line := range strings.Split(p.text, "\n") {
+			if word := jargon.FindString(line); word != "" {
+				t.Errorf("%s:%d: replace %q with a standard term", p.name, i+1, word)
+			}
+		}
+	}
+	for line := range strings.Lines(read(t, "Makefile").text) {
+		if strings.Contains(line, "## ") && jargon.MatchString(line) {
+			t.Errorf("Makefile: replace %q in the help of %s", jargon.FindString(line), line)
+		}
+	}
+}
+
+// TestProgramHasNoJargon checks string literals and the comments that go doc shows.
+func TestProgramHasNoJargon(t *testing.T) {
+	t.Parallel()
+	files := token.NewFileSet()
+	check := func(at token.Pos, text string) {
+		if word := jargon.FindString(text); word != "" && !slices.Contains(releasedText, text) {
+			t.Errorf("%s: replace %q with a standard term", files.Position(at), word)
+		}
+	}
+	checkComment := func(c *ast.CommentGroup) {
+		if c != nil {
+			check(c.Pos(), releasedNames.ReplaceAllString(c.Text(), ""))
+		}
+	}
+	for _, name := range programFiles(t) {
+		file, err := parser.ParseFile(files, filepath.Join(root, name), nil, parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		checkComment(file.Doc)
+		if strings.HasSuffix(file.Name.Name, "test") {
+			continue // a test helper's strings are test names and data
+		}
+		ast.Inspect(file, func(n ast.Node) bool {
+			if lit, ok := n.(*ast.BasicLit); ok && lit.Kind == token.STRING {
+				text, err := strconv.Unquote(lit.Value)
+				if err != nil {
+					t.Fatal(err)
+				}
+				check(lit.Pos(), text)
+			}
+			return true
+		})
+		if slices.Contains(documentedPackages, path.Dir(name)) {
+			ast.FileExports(file)
+			ast.Inspect(file, func(n ast.Node) bool {
+				if comment, ok := n.(*ast.CommentGroup); ok {
+					checkComment(comment)
+				}
+				return true
+			})
+		}
+	}
+}
