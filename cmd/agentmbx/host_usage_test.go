@@ -45,7 +45,7 @@ func TestHostUsage(t *testing.T) {
 
 		{args: "send|--subject|x", want: "a recipient is missing: see agentmbx send -h"},
 		{args: "send|owner|--body|x", want: `"subject" not set: see agentmbx send -h`},
-		{args: "send|owner|--subject|x|--body|y|--body-file|z", want: "[body body-file]"},
+		{args: "send|owner|--subject|x|--body|y|--body-file|z", want: "--body cannot be combined with --body-file"},
 		{args: "send|owner|--subject|x|--body|y|--kind|letter", want: `--kind is "letter": expected one of message, request, reply, status, decision, alert, task`},
 		{args: "send|owner|--subject|x|--body|y|--from|Not A Name", want: "invalid name"},
 		{args: "send|owner|--subject|two\nlines|--body|y", want: "or has a control character: put the rest in the body"},
@@ -94,8 +94,8 @@ func TestHostUsage(t *testing.T) {
 
 		{args: "daemon|--lan-port|65536", want: `--lan-port is "65536": expected 0 to 65535`},
 		{args: "daemon|--lan-bind|127.0.0.1:80", want: `--lan-bind is "127.0.0.1:80"`},
-		{args: "daemon|--once|--lan-port|1", want: "[once lan-port]"},
-		{args: "daemon|--no-lan|--lan-bind|::1", want: "[no-lan lan-bind]"},
+		{args: "daemon|--once|--lan-port|1", want: "--once cannot be combined with --lan-port"},
+		{args: "daemon|--no-lan|--lan-bind|::1", want: "--no-lan cannot be combined with --lan-bind"},
 		{args: "daemon|--json", want: "--json requires --once"},
 
 		{args: "prune", want: `"older-than" not set: see agentmbx prune -h`},
@@ -119,7 +119,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "relay|quarantine|show", want: "the number of an item is missing"},
 		{args: "relay|quarantine|show|one", want: `"one" is not the number of an item in quarantine: see agentmbx relay quarantine`},
 		{args: "relay|quarantine|show|1", want: "1: not in quarantine: see agentmbx relay quarantine", code: 4},
-		{args: "relay|quarantine|show|1|--raw|--json", want: "[raw json]"},
+		{args: "relay|quarantine|show|1|--raw|--json", want: "--raw cannot be combined with --json"},
 		{args: "relay|quarantine|retry|0", want: `"0" is not the number`},
 		{args: "relay|quarantine|retry|1", want: "1: not in quarantine", code: 4},
 		{args: "relay|quarantine|discard|1|x", want: `"x" is not the number`},

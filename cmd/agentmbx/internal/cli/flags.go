@@ -75,3 +75,23 @@ func rejectDetachedBool(root *cobra.Command, line []string) {
 		}
 	}
 }
+
+// exclusiveFlags is the annotation in which cobra records mutually exclusive flags.
+const exclusiveFlags = "cobra_annotation_mutually_exclusive"
+
+// checkFlagGroups is cmd.ValidateFlagGroups, with a plainer error for flags that conflict.
+func checkFlagGroups(cmd *cobra.Command) error {
+	err := cmd.ValidateFlagGroups()
+	if err == nil {
+		return nil
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		for _, group := range f.Annotations[exclusiveFlags] {
+			given := slices.DeleteFunc(strings.Fields(group), func(name string) bool { return !cmd.Flags().Changed(name) })
+			if len(given) > 1 {
+				err = fmt.Errorf("--%s cannot be combined with --%s", given[0], given[1])
+			}
+		}
+	})
+	return err
+}

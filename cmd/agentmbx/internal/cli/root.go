@@ -118,7 +118,7 @@ func finish(cmd *cobra.Command) {
 		if err := normalizeFlags(cmd); err != nil {
 			return err
 		}
-		err := errors.Join(cmd.ValidateRequiredFlags(), cmd.ValidateFlagGroups())
+		err := errors.Join(cmd.ValidateRequiredFlags(), checkFlagGroups(cmd))
 		if err == nil && pre != nil {
 			return pre(cmd, a)
 		}
