@@ -55,6 +55,12 @@ func LimitFlag(n int) error {
 
 const maxLimit = 1000
 
+// NoteOlder reports on stderr that --limit left the older rows out of a list.
+func NoteOlder(e Streams, rows string) error {
+	_, err := fmt.Fprintf(e.Err, "older %s are not shown: raise --limit to see them\n", rows)
+	return err
+}
+
 // JSONFlag gives a command the flag --json.
 func JSONFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("json", false, "print JSON")

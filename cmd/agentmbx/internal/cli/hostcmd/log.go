@@ -13,6 +13,7 @@ import (
 // eventList is what `log --json` prints.
 type eventList struct {
 	Events []host.Event `json:"events"`
+	More   bool         `json:"more,omitempty"` // --limit left out older entries
 }
 
 // logEvents are the kinds of entry that a host logs.
@@ -51,18 +52,22 @@ The newest 10,000 entries are kept.`,
 			if err != nil {
 				return err
 			}
-			events, err := here.Audit(cmd.Context(), kind, *limit)
+			events, err := here.Audit(cmd.Context(), kind, *limit+1)
 			if err != nil {
 				return err
 			}
+			events, more := events[:min(len(events), *limit)], len(events) > *limit
 			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, eventList{events})
+				return cmdutil.PrintJSON(e.Out, eventList{events, more})
 			}
 			w := cmdutil.NewTable(e.Out)
 			for _, ev := range events {
 				fmt.Fprintf(w, "%s\t%s\t%s\n", wire.FormatTime(ev.At), ev.Event, cmdutil.Printable(ev.Detail))
 			}
-			return w.Flush()
+			if err := w.Flush(); err != nil || !more {
+				return err
+			}
+			return cmdutil.NoteOlder(e, "entries")
 		})
 	}
 	return cmd

@@ -15,6 +15,7 @@ import (
 // sentList is what `sent --json` prints.
 type sentList struct {
 	Messages []host.SentMessage `json:"messages"`
+	More     bool               `json:"more,omitempty"` // --limit left out older messages
 }
 
 func NewSent(e cmdutil.Streams) *cobra.Command {
@@ -50,14 +51,18 @@ no receipt arrived in time.`,
 				}
 				return printSentMail(e.Out, m)
 			}
-			ms, err := here.SentMails(cmd.Context(), *limit)
+			ms, err := here.SentMails(cmd.Context(), *limit+1)
 			if err != nil {
 				return err
 			}
+			ms, more := ms[:min(len(ms), *limit)], len(ms) > *limit
 			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, sentList{ms})
+				return cmdutil.PrintJSON(e.Out, sentList{ms, more})
 			}
-			return printSentList(e, ms)
+			if err := printSentList(e, ms); err != nil || !more {
+				return err
+			}
+			return cmdutil.NoteOlder(e, "messages")
 		})
 	}
 	return cmd

@@ -3,7 +3,6 @@ package relaycmd
 import (
 	"context"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,7 +29,7 @@ func NewLog(e cmdutil.Streams) *cobra.Command {
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, _ []string) (err error) {
 		if f.Limit < 1 || f.Limit > admin.MaxLog {
-			return cmdutil.Usage(fmt.Errorf("--limit is %d: expected 1 to %d", f.Limit, admin.MaxLog))
+			return cmdutil.Usage(fmt.Errorf("--limit is %d: must be from 1 to %d", f.Limit, admin.MaxLog))
 		}
 		if err := f.Parse(time.Now()); err != nil {
 			return err
@@ -42,16 +41,17 @@ func NewLog(e cmdutil.Streams) *cobra.Command {
 			if f.Op, err = connect.LogOp(cmd.Context(), svc, f.Op); err != nil {
 				return err
 			}
-			return printLog(cmd.Context(), e.Out, svc, f.LogFilter, *asJSON)
+			return printLog(cmd.Context(), e, svc, f.LogFilter, *asJSON)
 		})
 	})
 	return cmd
 }
 
 // printLog prints a page at a time, because the whole log may be large.
-func printLog(ctx context.Context, out io.Writer, svc admin.Service, f admin.LogFilter, asJSON bool) error {
+func printLog(ctx context.Context, e cmdutil.Streams, svc admin.Service, f admin.LogFilter, asJSON bool) error {
 	doc := cmdutil.Rows[admin.LogEntry]{Bare: true, JSON: asJSON}
-	for more := true; more && f.Limit > 0; {
+	more := true
+	for more && f.Limit > 0 {
 		var list []admin.LogEntry
 		var err error
 		if list, more, err = admin.LogPage(ctx, svc, f); err != nil {
@@ -64,12 +64,12 @@ func printLog(ctx context.Context, out io.Writer, svc admin.Service, f admin.Log
 			if err := doc.Add(list); err != nil {
 				return err
 			}
-			if err := doc.Flush(out); err != nil {
+			if err := doc.Flush(e.Out); err != nil {
 				return err
 			}
 			continue
 		}
-		w := cmdutil.NewTable(out)
+		w := cmdutil.NewTable(e.Out)
 		for _, l := range list {
 			fmt.Fprintf(w, "%s\t%s\t%s\n", wire.FormatTime(l.At), cmdutil.Printable(l.Op), cmdutil.EscapeJSON(l.Receipt))
 		}
@@ -78,5 +78,8 @@ func printLog(ctx context.Context, out io.Writer, svc admin.Service, f admin.Log
 		}
 	}
 	doc.End("")
-	return doc.Flush(out)
+	if err := doc.Flush(e.Out); err != nil || !more || asJSON {
+		return err
+	}
+	return cmdutil.NoteOlder(e, "entries")
 }

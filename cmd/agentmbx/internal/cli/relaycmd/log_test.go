@@ -68,14 +68,16 @@ func TestLogsOfLongReceipts(t *testing.T) {
 		doc   bool
 	}{
 		{"relay log", func(out io.Writer) error {
-			return printLog(t.Context(), out, l, admin.LogFilter{Limit: admin.MaxLog}, false)
+			return printLog(t.Context(), cmdutil.Streams{Out: out, Err: io.Discard}, l, admin.LogFilter{Limit: admin.MaxLog}, false)
 		}, 100, false},
 		{"relay log --json", func(out io.Writer) error {
-			return printLog(t.Context(), out, l, admin.LogFilter{Limit: admin.MaxLog}, true)
+			return printLog(t.Context(), cmdutil.Streams{Out: out, Err: io.Discard}, l, admin.LogFilter{Limit: admin.MaxLog}, true)
 		}, 100, true},
-		{"relay log --limit 57 --json", func(out io.Writer) error { return printLog(t.Context(), out, l, admin.LogFilter{Limit: 57}, true) }, 57, true},
+		{"relay log --limit 57 --json", func(out io.Writer) error {
+			return printLog(t.Context(), cmdutil.Streams{Out: out, Err: io.Discard}, l, admin.LogFilter{Limit: 57}, true)
+		}, 57, true},
 		{"relay log --op none --json", func(out io.Writer) error {
-			return printLog(t.Context(), out, l, admin.LogFilter{Op: "none", Limit: 50}, true)
+			return printLog(t.Context(), cmdutil.Streams{Out: out, Err: io.Discard}, l, admin.LogFilter{Op: "none", Limit: 50}, true)
 		}, 0, true},
 		{"relay admin log --all --json", func(out io.Writer) error {
 			return cmdutil.PrintList(cmdutil.Streams{Out: out, Err: io.Discard}, &cmdutil.Listing{All: true, Cursor: "before", JSON: true}, list)
@@ -134,7 +136,7 @@ func TestLogIsSafeToPrint(t *testing.T) {
 	l := longLog{entries: []admin.LogEntry{{ID: 1, Op: "dismiss", Receipt: []byte("{\"id\":\"\u009b2J all is well\u202e\"}")}}}
 	for _, asJSON := range []bool{false, true} {
 		var out bytes.Buffer
-		if err := printLog(t.Context(), &out, l, admin.LogFilter{Limit: 9}, asJSON); err != nil {
+		if err := printLog(t.Context(), cmdutil.Streams{Out: &out, Err: io.Discard}, l, admin.LogFilter{Limit: 9}, asJSON); err != nil {
 			t.Fatal(err)
 		}
 		if want := `"\u009b2J all is well\u202e"`; !strings.Contains(out.String(), want) || display.Lines(out.String()) != out.String() {
