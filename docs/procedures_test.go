@@ -182,8 +182,7 @@ systemctl start agentmbx-relay`},
 		{"Restore by hand", "the relay has lost its volume and restored itself", loseStore + `
 systemctl start agentmbx-relay
 [[ $(agentmbx relay log --op restore --json) == *s3://* ]]
-systemctl stop agentmbx-relay
-while read -r line; do export "$line"; done <"$env_file"`},
+systemctl stop agentmbx-relay`},
 	}},
 }
 

@@ -108,6 +108,10 @@ func newSession(t *testing.T) *session {
 			t.Fatal(err)
 		}
 	}
+	// The installation guide creates this file.
+	if err := os.WriteFile(filepath.Join(dir, "etc/agentmbx/relay.env"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	port := freePorts(t, 4)
 	stubs, err := filepath.Abs(filepath.Join("testdata", "bin"))
 	if err != nil {
