@@ -25,37 +25,94 @@ func CheckHostVariables() error {
 
 // unknownVariables finds mistyped variables, which would otherwise be ignored.
 func unknownVariables(table []Setting, prefixes []string) (faults []Fault) {
-	var known []string
-	for _, v := range otherVariables {
-		known = append(known, v.name)
-	}
-	for _, st := range table {
-		known = append(known, st.variables()...)
-	}
-	for _, v := range os.Environ() {
-		name, text, _ := strings.Cut(v, "=")
-		// The first name in an environment file may start with a byte order mark.
-		ours := slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(input.Trim(name), p) })
-		if ours && input.Trim(text) != "" && !slices.Contains(known, name) && !serviceLink(name, text) {
-			faults = append(faults, Fault{error: fmt.Errorf("%.100q is not a known setting: did you mean %s? See docs/settings.md, or unset it", name, closest(input.Trim(name), known))})
+	known := knownVariables(table)
+	for _, name := range variablesExcept(known) {
+		if hasPrefix(name, prefixes) {
+			meant, _ := suggest(input.Trim(name), known)
+			faults = append(faults, Fault{error: fmt.Errorf("%.100q is not a known setting: did you mean %s? See docs/settings.md, or unset it", name, meant)})
 		}
 	}
 	return faults
 }
 
+// VariableWarnings returns a warning for each unknown MBX_ variable that resembles a
+// relay's setting. It omits those that [Reader.Read] refuses.
+func VariableWarnings() (warnings []string) {
+	settings := settingVariables(declared())
+	for _, name := range variablesExcept(knownVariables(declared())) {
+		typed := strings.ToUpper(input.Trim(name))
+		if !strings.HasPrefix(typed, "MBX_") || hasPrefix(name, checkedPrefixes) {
+			continue
+		}
+		if meant, near := suggest(typed, settings); near {
+			warnings = append(warnings, fmt.Sprintf("%.100q is not a known setting and is ignored: did you mean %s?", name, meant))
+		}
+	}
+	return warnings
+}
+
+func settingVariables(table []Setting) (names []string) {
+	for _, st := range table {
+		names = append(names, st.variables()...)
+	}
+	return names
+}
+
+func knownVariables(table []Setting) (names []string) {
+	for _, v := range otherVariables {
+		names = append(names, v.name)
+	}
+	return append(names, settingVariables(table)...)
+}
+
+// variablesExcept returns the variables that are not known, blank or service links.
+func variablesExcept(known []string) (names []string) {
+	for _, v := range os.Environ() {
+		name, text, _ := strings.Cut(v, "=")
+		if input.Trim(text) != "" && !slices.Contains(known, name) && !serviceLink(name, text) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func hasPrefix(name string, prefixes []string) bool {
+	// The first name in an environment file may start with a byte order mark.
+	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(input.Trim(name), p) })
+}
+
+// suggest returns the known name that typed most likely means, and whether it resembles typed.
+func suggest(typed string, known []string) (meant string, near bool) {
+	similar := slices.DeleteFunc(slices.Clone(known), func(name string) bool { return !resembles(typed, name) })
+	if len(similar) == 0 {
+		return closest(typed, known), false
+	}
+	return closest(typed, similar), true
+}
+
+// resembles reports whether two names differ only by RELAY_ and up to two adjacent
+// characters. Short names must be closer, or MBX_BIN would resemble MBX_RELAY_BIND.
+func resembles(typed, known string) bool {
+	bare := func(name string) string { return strings.TrimPrefix(strings.TrimPrefix(name, "MBX_"), "RELAY_") }
+	difference := func(a, b string) int { return max(len(a), len(b)) - sharedEnds(a, b) }
+	return min(difference(typed, known), difference(bare(typed), bare(known))) <= min(2, len(bare(typed))/4)
+}
+
 // closest returns the known name that shares the longest prefix and suffix with name.
 func closest(name string, known []string) string {
-	shared := func(other string) int {
-		n, prefix, suffix := min(len(name), len(other)), 0, 0
-		for prefix < n && name[prefix] == other[prefix] {
-			prefix++
-		}
-		for prefix+suffix < n && name[len(name)-1-suffix] == other[len(other)-1-suffix] {
-			suffix++
-		}
-		return prefix + suffix
+	return slices.MaxFunc(known, func(a, b string) int { return sharedEnds(name, a) - sharedEnds(name, b) })
+}
+
+// sharedEnds returns the total length of the common prefix and suffix of a and b.
+func sharedEnds(a, b string) int {
+	n, prefix, suffix := min(len(a), len(b)), 0, 0
+	for prefix < n && a[prefix] == b[prefix] {
+		prefix++
 	}
-	return slices.MaxFunc(known, func(a, b string) int { return shared(a) - shared(b) })
+	for prefix+suffix < n && a[len(a)-1-suffix] == b[len(b)-1-suffix] {
+		suffix++
+	}
+	return prefix + suffix
 }
 
 var serviceLinkForm = regexp.MustCompile(`^\w+_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)`)

@@ -63,6 +63,9 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
 	log := cmdutil.NewLog(s.LogFormat, e.Out, e.Err)
+	for _, warning := range config.VariableWarnings() {
+		log.Warn(warning)
+	}
 	if err := checkPlatform(s, log); err != nil {
 		return err
 	}

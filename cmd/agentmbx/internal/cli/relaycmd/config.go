@@ -2,12 +2,14 @@ package relaycmd
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
@@ -34,6 +36,7 @@ and the settings file. A running relay may have been started with others.`,
 	}
 	r, asJSON := bindServeFlags(cmd), cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, _ []string) error {
+		defer noteRunningRelay(cmd.Context(), e, s) // last, where the long table does not hide it
 		if *asJSON {
 			return cmdutil.PrintJSON(e.Out, r.Describe(s))
 		}
@@ -45,6 +48,16 @@ and the settings file. A running relay may have been started with others.`,
 		return w.Flush()
 	})
 	return cmd
+}
+
+// noteRunningRelay says that a running relay may have other settings. It does not look
+// for replicas, so that "config show" never waits for a database.
+func noteRunningRelay(ctx context.Context, e cmdutil.Streams, s config.Settings) {
+	if s.DatabaseURL != "" {
+		fmt.Fprintln(e.Err, "note: these are this shell's settings; any running replica may have been started with others")
+	} else if _, err := api.Dial(ctx, s.StoreDir); err == nil {
+		fmt.Fprintln(e.Err, "note: these are this shell's settings; the running relay may have been started with others")
+	}
 }
 
 // checkResult is the output of "relay config check --json".
@@ -76,8 +89,11 @@ it can run beside the relay.`,
 			result = checkResult{Errors: strings.Split(text, "\n")}
 			err = cmdutil.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))
 		}
+		result.Warnings = config.VariableWarnings()
 		if warning := s.OpenEnrolmentWarning(); warning != "" && result.OK {
 			result.Warnings = append(result.Warnings, warning)
+		}
+		for _, warning := range result.Warnings {
 			fmt.Fprintln(e.Err, "warning:", display.Line(warning))
 		}
 		if *asJSON {

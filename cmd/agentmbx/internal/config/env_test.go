@@ -1,0 +1,47 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestMisspeltVariables(t *testing.T) {
+	for _, tt := range []struct {
+		variable, want string // want is "" if there is no suggestion
+		refused        bool
+	}{
+		{"MBX_AUTHORITY=hunter2", "MBX_RELAY_AUTHORITY", false},
+		{"MBX_AUTHORTY=hunter2", "MBX_RELAY_AUTHORITY", false},
+		{"MBX_REALY_AUTHORITY=hunter2", "MBX_RELAY_AUTHORITY", false},
+		{"mbx_relay_authority=hunter2", "MBX_RELAY_AUTHORITY", false},
+		{"MBX_RESTORE_IF_EMPTY=hunter2", "MBX_RELAY_RESTORE_IF_EMPTY", false},
+		{"MBX_BACKUPS_URL=hunter2", "MBX_BACKUP_URL", false},
+		{"MBX_KEY_FILE=hunter2", "MBX_RELAY_KEY_FILE", false},
+		{"MBX_PORT=80", "MBX_RELAY_PORT", false},
+		{"MBX_RELAY_BACKUP_URL=hunter2", "MBX_BACKUP_URL", true},
+		{"MBX_AUTHORITY=", "", false},
+		{"MBX_PORT=tcp://127.0.0.1:80", "", false},
+		{"MBX_SERVICE_HOST=127.0.0.1", "", false},
+		{"MBX_TEST_KEY=x", "", false},
+		{"MBX_TEST_POSTGRES=x", "", false},
+		{"MBX_HOME=x", "", false},
+		{"MBX_HOST=x", "", false},
+		{"MBX_ACCOUNT_TOKEN_FILE=x", "", false},
+		{"MBX_BIN=x", "", false},
+	} {
+		t.Run(tt.variable, func(t *testing.T) {
+			name, text, _ := strings.Cut(tt.variable, "=")
+			_, _, err := settingsCase{env: map[string]string{name: text}}.read(t)
+			got := strings.Join(VariableWarnings(), "\n")
+			if (err != nil) != tt.refused || tt.refused && got != "" {
+				t.Fatalf("got error %v and warnings %q; want refused = %v", err, got, tt.refused)
+			}
+			if tt.refused {
+				got = err.Error()
+			}
+			if tt.want == "" && got != "" || tt.want != "" && !strings.Contains(got, "did you mean "+tt.want+"?") || strings.Contains(got, "hunter2") {
+				t.Errorf("got %q; want the suggestion %q and no value", got, tt.want)
+			}
+		})
+	}
+}
