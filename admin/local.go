@@ -76,8 +76,11 @@ type Options struct {
 	// CertificateProblem describes what is wrong with the TLS certificate of the mail port,
 	// or returns "". It is nil without TLS.
 	CertificateProblem func() string
-	Now                func() time.Time // nil means time.Now
-	Since              func() time.Duration
+	// EnrolmentProblem describes what is wrong with who may enrol, or returns "". Public
+	// health checks never show it. It is nil unless this process serves the relay.
+	EnrolmentProblem func() string
+	Now              func() time.Time // nil means time.Now
+	Since            func() time.Duration
 }
 
 // Local implements [Service] in the process that has the store open.

@@ -72,6 +72,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	if s.Status, err = l.o.Relay.Status(ctx); err != nil {
 		return s, err
 	}
+	s.Problems = append(s.Problems, optionalProblem(l.o.EnrolmentProblem)...)
 	if s.Backend = BackendSQLite; l.shared {
 		s.Backend = BackendPostgreSQL
 	}
@@ -244,9 +245,12 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 	return slices.Concat(list, leaderless, l.certificateProblems(), bucket, accounts)
 }
 
-func (l *Local) certificateProblems() []string {
-	if l.o.CertificateProblem != nil {
-		if p := l.o.CertificateProblem(); p != "" {
+func (l *Local) certificateProblems() []string { return optionalProblem(l.o.CertificateProblem) }
+
+// optionalProblem returns the problem that describe reports, if any. describe may be nil.
+func optionalProblem(describe func() string) []string {
+	if describe != nil {
+		if p := describe(); p != "" {
 			return []string{p}
 		}
 	}

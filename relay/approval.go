@@ -331,6 +331,25 @@ func (r *Relay) startApproval(ctx context.Context) {
 	}
 }
 
+// HasApprovals reports whether the store has an approval or an invite, as that of a relay
+// that required approval does. Rejections do not count, because an open relay enforces
+// them too. It reads at most MaxItems decisions and one invite.
+func (r *Relay) HasApprovals(ctx context.Context) (found bool, err error) {
+	err = r.store.View(ctx, func(v store.Reader) error {
+		read := 0
+		err := listPolicies(v, store.PolicyAdmission, "", func(_ string, a admission) bool {
+			read++
+			found = a.State == StateApproved
+			return !found && read < MaxItems
+		})
+		if err != nil || found {
+			return err
+		}
+		return listPolicies(v, store.PolicyInvite, "", func(string, store.Invite) bool { found = true; return false })
+	})
+	return found, storeError(err)
+}
+
 // Values of Status.Enrolment.
 const (
 	EnrolOpen       = "open"     // any host that can reach the relay

@@ -31,6 +31,9 @@ func (a AccountSettings) Hosted() bool { return a.Authority == authorityJWKS }
 // Approval reports whether hosts need the operator's approval or an invite to enrol.
 func (a AccountSettings) Approval() bool { return a.Authority == authorityApproval }
 
+// AuthorityIsSet reports whether the last read found an authority, instead of using the default.
+func (r *Reader) AuthorityIsSet() bool { return r.sources["authority"].kind != "default" }
+
 // OpenEnrolmentWarning returns a warning if other machines can reach the relay and
 // any of them may enrol, and otherwise "".
 func (s Settings) OpenEnrolmentWarning() string {

@@ -97,7 +97,8 @@ type serving struct {
 	reload  func() (applied, needRestart []string, err error)
 
 	certificate func() string // nil without TLS
-	name        string        // in the list of replicas
+	enrolment   func() string
+	name        string // in the list of replicas
 }
 
 // newLocal makes the desk of a store that this process has.
@@ -112,7 +113,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: with.issuer, Courier: with.courier, Evidence: setting.On, Projector: with.project,
 		BackupSchedule: schedule(s.BackupSchedule), DrillSchedule: schedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: with.ended, Reload: with.reload}
 	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, with.certificate, with.name
-	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)
+	o.EvidenceProblem, o.EnrolmentProblem = evidenceFileProblem(setting, st, s.StoreDir), with.enrolment
 	if s.AgeIdentityFile == "" { // a file is read when it is needed
 		if o.Identities, err = s.Identities(""); err != nil {
 			return nil, err

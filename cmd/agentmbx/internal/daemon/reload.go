@@ -32,6 +32,9 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 	x.courier.SetSettings(alerts)
 	x.door.setTokens(s.Admin)
 	x.watching.apply(next)
+	if x.reader.AuthorityIsSet() && next.Accounts.Authority == s.Accounts.Authority {
+		x.leftOpen.Store(false) // host-key is confirmed; another authority needs a restart
+	}
 	x.current = s
 	return applied, needRestart, nil
 }

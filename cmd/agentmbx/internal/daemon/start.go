@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -74,6 +75,8 @@ type liveRelay struct {
 
 	key  string     // where the relay's key is from
 	info relay.Info // at the start
+
+	leftOpen atomic.Bool // see checkLeftOpen
 
 	reloading sync.Mutex      // guards reader and current
 	current   config.Settings // read, with the reloads applied
@@ -241,7 +244,7 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	}
 	courier := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
 	x := &liveRelay{starter: b, store: st, relay: r, courier: courier, key: source, info: info, current: b.read}
-	with := serving{issuer: issuer, courier: courier, ended: b.watching.ended(), reload: x.reload, name: replicaName(b.address)}
+	with := serving{issuer: issuer, courier: courier, ended: b.watching.ended(), reload: x.reload, enrolment: x.enrolmentProblem, name: replicaName(b.address)}
 	if b.cert != nil {
 		with.certificate = b.cert.Problem
 	}
@@ -290,6 +293,7 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 		}
 	}
 	x.noteStart(ctx)
+	x.checkLeftOpen(ctx)
 	select {
 	case <-x.hangups: // before serving, so that a removed token is never accepted
 		x.handleHangup(ctx)

@@ -137,6 +137,7 @@ func printStatus(out io.Writer, f StatusFacts) error {
 	fmt.Fprintf(w, "relay key\t%s\n", st.Fingerprint)
 	fmt.Fprintf(w, "heartbeat\t%s\n", wire.FormatTime(st.Heartbeat))
 	fmt.Fprintf(w, "hosts\t%d enrolled, %d long polls\n", st.Totals.Enrolments, polls)
+	printAuthority(w, st)
 	PrintEnrolment(w, st)
 	fmt.Fprintf(w, "queued\t%d items, %d bytes\n", st.Totals.Items, st.Totals.Bytes)
 	PrintDisk(w, st)
@@ -153,6 +154,16 @@ func printStatus(out io.Writer, f StatusFacts) error {
 		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
 	}
 	return w.Flush()
+}
+
+// printAuthority prints who may enrol, unless the approval or issuer row implies it.
+func printAuthority(w io.Writer, st *admin.Status) {
+	switch {
+	case st.Enrolment == relay.EnrolOpen:
+		fmt.Fprintln(w, "enrolment\topen: any host that can reach the relay may enrol")
+	case st.Enrolment == "" && st.Backend == admin.BackendPostgreSQL:
+		fmt.Fprintln(w, "enrolment\tunknown: only a replica can report who may enrol; run this command on a replica's machine")
+	}
 }
 
 // PrintDisk prints the store's size and, unless it is a database server's, the free space.
