@@ -39,6 +39,9 @@ type RestoreOptions struct {
 	// Key is the relay's public key; a backup of another relay is refused. If Key is
 	// zero, the current store's key is used, and that store must be readable.
 	Key wire.PublicKey
+	// KeyLost allows a restore with a zero Key and no readable store. The restored store
+	// keeps the backup's key, and must be rekeyed before a relay can serve it.
+	KeyLost bool
 	// PrivateKey is the private half of Key. Only a backup from before a rekey
 	// requires it, to sign its expiry notices again.
 	PrivateKey wire.PrivateKey
@@ -261,9 +264,12 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 	if err := w.look(ctx); err != nil {
 		return err
 	}
-	if w.Key.IsZero() && w.current.path == "" {
+	if w.Key.IsZero() && w.current.path == "" && !w.KeyLost {
 		return fmt.Errorf("%w: %w: put the relay.key whose fingerprint is %s into %s, or set MBX_RELAY_KEY to it",
 			ErrRefused, ErrNoKey, in.RelayKey.Fingerprint(), w.StoreDir)
+	}
+	if w.KeyLost {
+		w.warn("the store keeps the lost relay key: replace it with agentmbx relay rekey --confirm %s", in.RelayKey.Fingerprint())
 	}
 	if err := w.nameRollback(); err != nil {
 		return err

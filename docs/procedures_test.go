@@ -72,10 +72,11 @@ relay_key() { agentmbx relay status | awk '/^relay key/ { print $3 }'; }
 "$DOCS_BINARY" relay set https://relay.example
 OLD_KEY=$(relay_key)
 rm "$DATA/relay.key"`}}},
-	{page: "docs/relay-key.md", sections: []string{"If both key and store are lost"}, scenes: []scene{{"If both key and store are lost", "the host confirms the new key; then the store is lost", `
+	{page: "docs/relay-key.md", sections: []string{"Rekey the store"}, scenes: []scene{{"Rekey the store", "the host confirms the new key; then key and store are lost, and a copied file is restored", `
 [ "$(relay_key)" != "$OLD_KEY" ]
-"$DOCS_BINARY" relay set https://relay.example --key "$(relay_key)"` + loseStore}}},
-	{page: "docs/relay-key.md", sections: []string{"Rekey the store"}},
+"$DOCS_BINARY" relay set https://relay.example --key "$(relay_key)"` + loseStore + `
+configure
+agentmbx relay restore "$COPY" --identity "$IDENTITY" --key-lost`}}},
 	{page: "docs/upgrade.md", scenes: []scene{
 		{"Roll back", "a newer release has served the store", `
 check_kind "$BEFORE"
@@ -184,6 +185,12 @@ systemctl start agentmbx-relay
 [[ $(agentmbx relay log --op restore --json) == *s3://* ]]
 systemctl stop agentmbx-relay`},
 	}},
+	{page: "docs/relay-key.md", sections: []string{"If both key and store are lost"}, scenes: []scene{{"If both key and store are lost", "the volume and the relay key are lost", `
+rm -r "$DATA"
+others=$(grep -v '^MBX_RELAY_KEY=' "$env_file")
+printf '%s\n' "$others" "MBX_RELAY_KEY=$("$DOCS_BINARY" relay keygen)" >"$env_file"
+OLD_KEY=$(agentmbx relay backups | grep -oE '[0-9a-f]{4}(-[0-9a-f]{4}){3}' | sed -n 1p)`}}},
+	{page: "docs/relay-key.md", sections: []string{"Rekey the store"}},
 }
 
 func (s *session) follow(procedures []procedure) {

@@ -80,6 +80,12 @@ func newEnvelope(key wire.PrivateKey, r Record, to []age.Recipient, now time.Tim
 	return e, err
 }
 
+// errOtherIdentity is backup.ErrOtherIdentity for a record.
+type errOtherIdentity struct{}
+
+func (errOtherIdentity) Error() string { return "it is encrypted to another age identity" }
+func (errOtherIdentity) Unwrap() error { return backup.ErrOtherIdentity }
+
 func (e envelope) open(ids []age.Identity) (r Record, err error) {
 	var in io.Reader = bytes.NewReader(e.Payload)
 	switch {
@@ -89,7 +95,7 @@ func (e envelope) open(ids []age.Identity) (r Record, err error) {
 		return r, backup.ErrEncrypted
 	case e.Encrypted:
 		if in, err = age.Decrypt(in, ids...); err != nil {
-			return r, errors.New("it is encrypted to another age identity")
+			return r, errOtherIdentity{}
 		}
 	}
 	return unzip[Record](in)

@@ -75,7 +75,7 @@ func (c *Client) Resolve(ctx context.Context, at Location, key wire.PublicKey) (
 	case len(folders) == 0:
 		return nil, "", notFound(fmt.Sprintf("there are no backups in %s", at))
 	case len(folders) > 1:
-		return nil, "", fmt.Errorf("%w: %s has the backups of %d relays: set MBX_RELAY_KEY to choose one", backup.ErrRefused, at, len(folders))
+		return nil, "", fmt.Errorf("%w: %s has the backups of %d relays: set MBX_RELAY_KEY to choose one, or use a URL from agentmbx relay backups", backup.ErrRefused, at, len(folders))
 	}
 	return folders[0], name, nil
 }

@@ -24,6 +24,9 @@ const (
 	maxRecord    = 64 << 20 // some hundred thousand revocations
 )
 
+// ErrNoIntactRecord means that a folder has revocation records, and all are damaged.
+var ErrNoIntactRecord = errors.New("no older one is intact")
+
 // Access is a store's revocations, denials, key rotations and policies.
 type Access = sqlite.Access
 
@@ -173,8 +176,8 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 
 // Records returns, oldest first, the records to merge into a backup of the store that
 // was created at the given time: that store's newest, the newest of all, and those that
-// they pin. It passes over a damaged record with a warning, and returns an error if
-// there is no intact one.
+// they pin. It passes over a damaged record with a warning, and returns
+// [ErrNoIntactRecord] if there is no intact one.
 func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.Identity) (records []Record, warnings []string, err error) {
 	all, err := f.listRecords(ctx)
 	if err != nil || len(all) == 0 {
@@ -189,7 +192,7 @@ func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.
 	case err != nil:
 		return nil, nil, err
 	case len(list) == 0:
-		return nil, nil, errors.New(damaged[0] + ", and no older one is intact")
+		return nil, nil, fmt.Errorf("%s, and %w", damaged[0], ErrNoIntactRecord)
 	}
 	slices.SortFunc(list, func(a, b envelope) int { return cmp.Compare(a.Name, b.Name) })
 	for _, e := range slices.CompactFunc(list, func(a, b envelope) bool { return a.Name == b.Name }) {

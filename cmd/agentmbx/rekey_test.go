@@ -218,7 +218,7 @@ func TestRekeyKeys(t *testing.T) {
 		if got := oldKeys(t, dir); len(got) != 1 {
 			t.Errorf("got %v; want the old key", got)
 		}
-		rekey(dir, secret, "--confirm", next.Public().Fingerprint()).want(t, 2, "MBX_RELAY_KEY is the store's current key")
+		rekey(dir, secret, "--confirm", next.Public().Fingerprint()).want(t, 2, "the store already has the key in MBX_RELAY_KEY")
 		rekey(dir, []string{"MBX_RELAY_KEY=" + strings.Repeat("secret", 9)}, "--confirm", old.Fingerprint()).want(t, 2, "MBX_RELAY_KEY: ")
 		if out := rekey(dir, []string{"MBX_RELAY_KEY=" + strings.Repeat("secret", 9)}); strings.Contains(out.errw, "secret") {
 			t.Errorf("got %s; want nothing of the key", out.errw)

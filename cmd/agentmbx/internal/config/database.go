@@ -54,7 +54,7 @@ func (s Settings) CheckDatabase() error {
 	}
 	var errs []error
 	if s.Key == "" {
-		errs = append(errs, errors.New(EnvDatabaseURL+" requires MBX_RELAY_KEY, the same on every replica: set it to the contents of relay.key or, for a new relay, to a key from agentmbx relay keygen"))
+		errs = append(errs, errors.New(EnvDatabaseURL+" requires MBX_RELAY_KEY, the same on every replica: set it to the contents of relay.key or, for a new relay, to a key from agentmbx relay keygen; if the key is lost, see agentmbx relay rekey -h"))
 	}
 	if s.Evidence.On && s.Evidence.Sink != ToClickHouse {
 		errs = append(errs, fmt.Errorf("MBX_EVIDENCE_SINK is %s, a local file that replicas cannot share: with %s, set it to clickhouse or turn MBX_EVIDENCE off", s.Evidence.Sink, EnvDatabaseURL))

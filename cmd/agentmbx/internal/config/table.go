@@ -56,7 +56,7 @@ func (s *Settings) Table() []Setting {
 		{Key: "public_url", Env: []string{"MBX_RELAY_PUBLIC_URL"}, flag: "public-url", value: text(&s.PublicURL, wantURL, ParseURL),
 			doc: "`URL` where hosts reach this relay"},
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
-			doc: "create a store on an empty Railway volume, or despite the files or backups of an earlier one; no effect if there is a store"},
+			doc: "create a store on an empty Railway volume, or despite the files or backups of an earlier one; no effect if there is a store, or a backup is being restored"},
 		logFormat(&s.LogFormat),
 
 		{Env: []string{EnvDatabaseURL}, value: databaseURL(&s.DatabaseURL), secret: true,

@@ -67,6 +67,9 @@ func (x *liveRelay) noteStop() {
 func (b *starter) tellOtherKey(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, noteWait)
 	defer cancel()
+	if exists, err := storage.Available(ctx, b.s); err == nil && !exists {
+		return // the other key is a backup's
+	}
 	if err := b.leaveWord(ctx); err != nil {
 		b.log.Warn("cannot store a key-mismatch alert", "err", err)
 		return

@@ -32,7 +32,51 @@ func location(s config.Settings) string {
 }
 
 func refuseEmpty(s config.Settings, why, next string) error {
-	return cmdutil.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty", location(s), why, next))
+	return cmdutil.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty, %s", location(s), why, next, lostIfEmpty))
+}
+
+const lostIfEmpty = "without the earlier revocations, approvals and queued mail"
+
+// startEmpty tells how to give up the restore of a lost store. MBX_RELAY_INIT alone does
+// not: it may be left over from the first start.
+func startEmpty(s config.Settings) string {
+	var set []string
+	if s.RestoreIfEmpty {
+		set = append(set, "MBX_RELAY_RESTORE_IF_EMPTY")
+	}
+	if s.RestoreFrom != "" {
+		set = append(set, "MBX_RELAY_RESTORE_FROM")
+	}
+	return "unset " + strings.Join(set, " and ") + " and set MBX_RELAY_INIT=true to start empty, " + lostIfEmpty
+}
+
+// ifKeyLost tells how to recover from source without its relay key.
+func ifKeyLost(source string) string {
+	return "if that key is lost, run agentmbx relay restore " + source + " --key-lost, then agentmbx relay rekey"
+}
+
+// noKeyError is backup.ErrNoKey with a complete message.
+type noKeyError string
+
+func (e noKeyError) Error() string { return string(e) }
+func (noKeyError) Unwrap() error   { return backup.ErrNoKey }
+
+// refuseOtherKeys refuses to create a store beside the backups of other relay keys.
+func refuseOtherKeys(at offsite.Location, key wire.PublicKey, others []*offsite.Folder) error {
+	what := "the relay key is missing"
+	if !key.IsZero() {
+		what = "the relay key " + key.Fingerprint() + " has no backups"
+	}
+	whose, source := "the key "+others[0].Fingerprint(), others[0].URL()
+	if len(others) > 1 { // a rekey leaves the folder of each earlier key
+		var list []string
+		for _, f := range others {
+			list = append(list, f.Fingerprint())
+		}
+		whose, source = "the keys "+strings.Join(list, ", ")+" (agentmbx relay backups shows which is the latest)", at.String()+"/FINGERPRINT"
+	}
+	return cmdutil.Refused(noKeyError(fmt.Sprintf("%s, and %s has backups for %s: set MBX_RELAY_KEY to that key; %s; or set MBX_RELAY_INIT=true to start a new relay, %s",
+		what, at, whose, ifKeyLost(source), lostIfEmpty)))
 }
 
 // checkLostStore refuses to create a store where files show that there was one. The
@@ -88,7 +132,9 @@ func checkBucket(ctx context.Context, s config.Settings, key wire.PublicKey, log
 			list, listErr := f.List(ctx)
 			ours, err = len(list) > 0 && takenFrom(list[0].Receipt, s.StoreDir), errors.Join(err, listErr)
 		}
-		if ours {
+		if ours && key.IsZero() {
+			return refuseEmpty(s, f.URL()+" has its backups", "the relay key is missing, so set MBX_RELAY_KEY to it and MBX_RELAY_RESTORE_IF_EMPTY=true; "+ifKeyLost(f.URL()))
+		} else if ours {
 			return refuseEmpty(s, f.URL()+" has its backups or revocations", "restore them with MBX_RELAY_RESTORE_IF_EMPTY=true and the same MBX_RELAY_KEY")
 		}
 	}
@@ -130,8 +176,7 @@ func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreRe
 	}
 	others = slices.DeleteFunc(others, func(f *offsite.Folder) bool { return f.Fingerprint() == r.o.Key.Fingerprint() })
 	if len(others) > 0 && !r.s.Platform.Init {
-		return receipt, false, cmdutil.Refused(fmt.Errorf("%w: %s has no backups for this relay's key, only for the key %s: set MBX_RELAY_KEY to that key, or MBX_RELAY_INIT=true to start a new relay",
-			sqlite.ErrOtherKey, at, others[0].Fingerprint()))
+		return receipt, false, refuseOtherKeys(at, r.o.Key, others)
 	}
 	return receipt, false, client.Probe(ctx, at)
 }

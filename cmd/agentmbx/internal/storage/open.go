@@ -4,6 +4,7 @@ package storage
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -69,7 +70,9 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, say f
 	}
 	// A new key is made only once it is certain that the store is new.
 	key, _, err = relay.LoadKey(s.StoreDir, s.Key, true)
-	if err != nil && (exists || !errors.Is(err, relay.ErrKeyLost)) {
+	if lost := errors.Is(err, relay.ErrKeyLost); lost && exists {
+		return nil, key, "", WithExitCode(fmt.Errorf("%w; if the key is lost, run agentmbx relay rekey", err))
+	} else if err != nil && !lost {
 		return nil, key, "", WithExitCode(err)
 	}
 	restored, err := startup{e: e, s: s, key: key, lock: o.Lock, say: say, log: log}.prepare(ctx, exists)
@@ -107,6 +110,9 @@ func migrating(say func(string), log *slog.Logger) func(from, to int) {
 func OpenForCommand(ctx context.Context, s config.Settings) (Store, error) {
 	if s.DatabaseURL != "" {
 		st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL})
+		if errors.Is(err, sqlite.ErrNoStore) {
+			err = fmt.Errorf("%w; %s", err, ifStoreLost)
+		}
 		if err != nil {
 			return nil, databaseError(err)
 		}
@@ -131,8 +137,13 @@ func OpenExisting(ctx context.Context, dir string) (*sqlite.Store, error) {
 		return nil, WithExitCode(err)
 	}
 	st, err := sqlite.Open(ctx, o)
+	if errors.Is(err, sqlite.ErrNoStore) {
+		err = fmt.Errorf("%s: %w; %s; for a new relay, run: agentmbx relay serve --store-dir %s", dir, sqlite.ErrNoStore, ifStoreLost, dir)
+	}
 	return st, WithExitCode(err)
 }
+
+const ifStoreLost = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and run agentmbx relay restore"
 
 // lockStore takes the lock of the store in o.Dir, and ends what a crash left of a
 // restore, before anybody opens the store. Where there is no store yet and a

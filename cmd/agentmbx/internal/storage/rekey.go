@@ -33,12 +33,13 @@ type RekeyResult struct {
 	OldKey    string `json:"old_key,omitempty"`   // where the old one is kept
 	Confirm   string `json:"confirm_on_hosts"`    // the command for each host's owner
 	Recovered bool   `json:"recovered,omitempty"` // an earlier rekey was finished first
+
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Rekey binds a stopped relay's store to a new key. The result's Confirm is set
 // once that is complete, even if closing the store then fails.
 func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOptions) (f RekeyResult, err error) {
-	secret := s.Key
 	if o.Step == nil {
 		o.Step = func(string) {}
 	}
@@ -66,7 +67,7 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	if f.Recovered {
 		fmt.Fprintf(e.Err, "finished an interrupted rekey: the store's key is %s\n", present.Fingerprint())
 	}
-	next, source, err := nextKey(s.StoreDir, secret, o.KeyFile, present)
+	next, source, err := nextKey(s, o.KeyFile, present)
 	if err != nil {
 		return f, err
 	}
@@ -102,6 +103,11 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 		}
 	}
 	f.Confirm = confirmCommand(s, f.To)
+	if have, err := st.Access(ctx); err != nil {
+		f.Warnings = []string{"cannot read the store's revocations, so it may be damaged: " + cmdutil.OneLine(err)}
+	} else {
+		f.Warnings = checkOldRecord(ctx, s, present, have)
+	}
 	return f, nil
 }
 
@@ -139,10 +145,20 @@ func afterFailedRekey(st *sqlite.Store, dir string) error {
 	return err
 }
 
-var errSameSecret = errors.New("MBX_RELAY_KEY is the store's current key: set it to the new key, from agentmbx relay keygen")
+// sameSecret is the error for an MBX_RELAY_KEY that the store has. Either the operator has
+// not set the new key yet, or is repeating a rekey that succeeded.
+func sameSecret(s config.Settings, key wire.PublicKey) error {
+	generate := ", or unset it to generate a new relay.key"
+	if s.DatabaseURL != "" {
+		generate = ""
+	}
+	return cmdutil.Usage(fmt.Errorf("the store already has the key in MBX_RELAY_KEY, %s, so nothing was changed; if that is the new key, the rekey is done: start the relay, and on each host run %s; if not, set MBX_RELAY_KEY to a new key from agentmbx relay keygen%s",
+		key.Fingerprint(), confirmCommand(s, key.Fingerprint()), generate))
+}
 
 // nextKey finds the key to change to, and says where it is.
-func nextKey(dir, secret, file string, present wire.PublicKey) (key wire.PrivateKey, source string, err error) {
+func nextKey(s config.Settings, file string, present wire.PublicKey) (key wire.PrivateKey, source string, err error) {
+	dir, secret := s.StoreDir, s.Key
 	var inEnv wire.PrivateKey
 	if secret != "" {
 		if inEnv, err = wire.ParseKeyFile([]byte(secret)); err != nil {
@@ -165,7 +181,7 @@ func nextKey(dir, secret, file string, present wire.PublicKey) (key wire.Private
 	case secret != "":
 		key, source = inEnv, "MBX_RELAY_KEY"
 		if key.Public() == present {
-			return key, "", cmdutil.Usage(fmt.Errorf("%w, or unset it to generate a new relay.key", errSameSecret))
+			return key, "", sameSecret(s, present)
 		}
 	default:
 		if key, err = wire.GenerateKey(); err != nil {

@@ -9,9 +9,10 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s", sqlite.ErrNoStore, config.EnvDatabaseURL)
+var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", sqlite.ErrNoStore, config.EnvDatabaseURL, ifStoreLost)
 
 // rekeyDatabase is Rekey for PostgreSQL. It never generates the key: this machine's disk
 // may be temporary, and every replica needs the key.
@@ -23,6 +24,8 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 	if err != nil {
 		return f, err
 	}
+	var old wire.PublicKey
+	var have sqlite.Access
 	err = inDatabase(ctx, s, func(db *database) error {
 		if !db.Exists() {
 			return errEmptyDatabase
@@ -31,10 +34,8 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 		if err != nil {
 			return err
 		}
-		next, source, err := nextKey(s.StoreDir, s.Key, o.KeyFile, in.RelayKey)
-		if errors.Is(err, errSameSecret) {
-			return cmdutil.Usage(errSameSecret)
-		} else if err != nil {
+		next, source, err := nextKey(s, o.KeyFile, in.RelayKey)
+		if err != nil {
 			return err
 		}
 		if f.KeySource = source; s.Key == "" {
@@ -49,6 +50,10 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 			return err
 		}
 		if err := db.editCopy(ctx, func(st *sqlite.Store) (err error) {
+			old = in.RelayKey
+			if have, err = st.Access(ctx); err != nil {
+				return err
+			}
 			f.Rekeyed, err = st.RekeyThen(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s))
 			return err
 		}); err != nil {
@@ -57,7 +62,7 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 		return db.replace(ctx, db.file(), show)
 	})
 	if err == nil {
-		f.Confirm = confirmCommand(s, f.To)
+		f.Confirm, f.Warnings = confirmCommand(s, f.To), checkOldRecord(ctx, s, old, have)
 	}
 	return f, errors.Join(WithExitCode(err), removeFolder())
 }

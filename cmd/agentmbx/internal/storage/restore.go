@@ -27,21 +27,24 @@ import (
 // RestoreOptions configures Restore.
 type RestoreOptions struct {
 	DryRun, Force bool
+	KeyLost       bool   // ignore the configured relay key; a rekey must follow
 	Identity      string // file of age identities; "" uses the configured one
 }
 
 // Restore replaces a stopped relay's store with source, an absolute path or an s3:// URL,
 // and passes the result to report. If report fails, the error says that the restore took place.
 func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source string, o RestoreOptions, report func(backup.RestoreReceipt) error) (err error) {
-	key, err := restoreKey(s.StoreDir, s.Key)
-	if err != nil {
-		return err
+	var key wire.PrivateKey
+	if !o.KeyLost {
+		if key, err = restoreKey(s.StoreDir, s.Key); err != nil {
+			return err
+		}
 	}
 	r, err := newRestorer(s, key, o.Identity, cmdutil.Actor(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
 	}
-	r.dryRun, r.o.Force = o.DryRun, o.Force
+	r.dryRun, r.o.Force, r.o.KeyLost = o.DryRun, o.Force, o.KeyLost
 	made, err := makeFolder(s.StoreDir)
 	if err != nil {
 		return err

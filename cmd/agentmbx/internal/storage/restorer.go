@@ -82,7 +82,7 @@ func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (b
 		return backup.RestoreReceipt{}, err
 	}
 	if len(list) == 0 {
-		return backup.RestoreReceipt{}, fmt.Errorf("no backups in %s: %w", folder.URL(), fs.ErrNotExist)
+		return backup.RestoreReceipt{}, fmt.Errorf("no backups in %s: %w; agentmbx relay backups shows those of other relay keys if the store is lost", folder.URL(), fs.ErrNotExist)
 	}
 	for _, b := range list {
 		if receipt, err := r.restoreObject(ctx, folder, b); !r.skipped(b.Path, err) {
@@ -170,7 +170,12 @@ func (r *restorer) restoreTemporary(ctx context.Context, source string, write fu
 	return r.restoreFile(ctx, path, source)
 }
 
-func (r *restorer) restoreFile(ctx context.Context, path, source string) (backup.RestoreReceipt, error) {
+func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ backup.RestoreReceipt, err error) {
+	defer func() {
+		if !r.hadStore && (errors.Is(err, backup.ErrNoKey) || errors.Is(err, sqlite.ErrOtherKey)) {
+			err = fmt.Errorf("%w; %s", err, ifKeyLost(source))
+		}
+	}()
 	o := r.o
 	o.File, o.Source, o.Access, o.Warnings = path, source, r.access, func() []string { return r.warnings }
 	if o.Consume {

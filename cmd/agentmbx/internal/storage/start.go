@@ -106,9 +106,9 @@ func (u startup) restore(ctx context.Context, setting string, do func(*restorer,
 	finish()
 	switch {
 	case errors.Is(err, backup.ErrEncrypted) && identityErr != nil:
-		return false, RestoreError{fmt.Errorf("%w: %w", ErrIdentity, identityErr), time.Since(began)}
+		return false, RestoreError{r.withWayOut(fmt.Errorf("%w: %w", ErrIdentity, identityErr)), time.Since(began)}
 	case err != nil:
-		return false, RestoreError{restoreExit(fmt.Errorf("%s: %w", setting, err), "MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE"), time.Since(began)}
+		return false, RestoreError{r.withWayOut(restoreExit(fmt.Errorf("%s: %w", setting, err), "MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE")), time.Since(began)}
 	case !restored:
 		return false, nil
 	}
@@ -121,6 +121,23 @@ func (u startup) restore(ctx context.Context, setting string, do func(*restorer,
 		return true, ErrConfigRestored
 	}
 	return true, nil
+}
+
+// withWayOut adds how to start without the restore, if err may be beyond repair.
+func (r *restorer) withWayOut(err error) error {
+	var when string
+	switch {
+	case errors.Is(err, ErrIdentity), errors.Is(err, backup.ErrEncrypted), errors.Is(err, backup.ErrOtherIdentity):
+		when = "if the identity is lost, set a new one and its recipient (agentmbx relay keygen --age), then"
+	case errors.Is(err, backup.ErrBad), errors.Is(err, offsite.ErrNoIntactRecord):
+		when = "if there is no intact copy,"
+	default:
+		return err
+	}
+	if r.hadStore {
+		return fmt.Errorf("%w; %s unset MBX_RELAY_RESTORE_FROM to keep the current store", err, when)
+	}
+	return fmt.Errorf("%w; %s %s", err, when, startEmpty(r.s))
 }
 
 // restoreOnce restores what MBX_RELAY_RESTORE_FROM names, once for each value: a service

@@ -22,7 +22,9 @@ func NewBackups(e cmdutil.Streams) *cobra.Command {
 		Use:   "backups",
 		Short: "List local and off-site backups",
 		Long: `List the backups in the backup folder, then those in the bucket, each newest first.
-The order follows their numbers, not the clock. This also works when the store is lost.`,
+The order follows their numbers, not the clock. The folder and the bucket number their
+backups separately, so one backup may have two numbers. This also works when the store
+or the relay key is lost.`,
 		Example: `  agentmbx relay backups --store-dir ./data
   agentmbx relay backups prune --dry-run`,
 	}
@@ -92,12 +94,29 @@ func printBackups(out io.Writer, list []backup.Entry) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", n, taken, age, b.Receipt.Bytes, b.Receipt.Items,
 			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), displayName(b.Path), cmdutil.Printable(b.Problem))
 	}
+	if numbersDiffer(list) {
+		fmt.Fprintln(w, "The folder and the bucket number their backups separately: compare them by TAKEN, not by N.")
+	}
 	for _, b := range list {
 		if b.Receipt.Warning != "" {
 			fmt.Fprintf(w, "WARNING: %s\n", cmdutil.Printable(b.Receipt.Warning))
 		}
 	}
 	return w.Flush()
+}
+
+// numbersDiffer reports whether a backup is listed under two numbers.
+func numbersDiffer(list []backup.Entry) bool {
+	numbers := map[string]int64{}
+	for _, b := range list {
+		if r := b.Receipt; r.SHA256 != "" && r.N > 0 {
+			if n, ok := numbers[r.SHA256]; ok && n != r.N {
+				return true
+			}
+			numbers[r.SHA256] = r.N
+		}
+	}
+	return false
 }
 
 // pruned is what `relay backups prune --json` prints.

@@ -36,6 +36,9 @@ inside the store's folder, and the command prints how to undo the restore. The b
 must be this relay's own; one from before a rekey is bound to the current key. The
 relay takes a new backup as soon as it starts.
 
+If the relay key is lost, use --key-lost, and then run agentmbx relay rekey.
+MBX_RELAY_KEY and relay.key are then ignored, so they may already hold the new key.
+
 --force is required if the current store is damaged: its readable rows are merged,
 and a warning names each table that could not be read in full. It is also required
 if the store has a recent heartbeat but no lock file, or if the relay's store
@@ -47,12 +50,14 @@ Stop every replica first. The store's folder needs space for the backup and for 
 of the replaced store.`,
 		Example: `  agentmbx relay restore ./data/backups/FILE.db --store-dir ./data --dry-run
   agentmbx relay restore ./data/backups/FILE.db --store-dir ./data
-  agentmbx relay restore s3://BUCKET/PREFIX --store-dir ./data --identity backup.key`,
+  agentmbx relay restore s3://BUCKET/PREFIX --store-dir ./data --identity backup.key
+  agentmbx relay restore s3://BUCKET/PREFIX/OLD_FINGERPRINT --store-dir ./data --key-lost`,
 		Args: cmdutil.NArgs(1, 1, "the backup to restore"),
 	}
 	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would change without changing it")
 	cmd.Flags().BoolVar(&o.Force, "force", false, "restore even if the current store is damaged or may be in use")
+	cmd.Flags().BoolVar(&o.KeyLost, "key-lost", false, "restore without the relay key; run agentmbx relay rekey afterwards")
 	cmd.Flags().StringVar(&o.Identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	r.Run(func(s config.Settings, args []string) error {
@@ -64,13 +69,14 @@ of the replaced store.`,
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, receipt)
 			}
-			return printRestore(e, s, receipt, o.DryRun)
+			return printRestore(e, s, receipt, o)
 		})
 	})
 	return cmd
 }
 
-func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt, dry bool) error {
+func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt, o storage.RestoreOptions) error {
+	dry := o.DryRun
 	w := cmdutil.NewTable(e.Out)
 	heading := "restored"
 	if dry {
@@ -93,10 +99,21 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 		fmt.Fprintf(w, "before\tno readable store\n")
 	}
 	fmt.Fprintf(w, "after\t%d hosts, %d items, %d bytes\n", r.After.Enrolments, r.After.Items, r.After.Bytes)
-	fmt.Fprintf(w, "newer mail\t%d queued items are not in the backup and must be resent by their senders\n", r.NewerMail)
+	switch {
+	case r.Before != nil:
+		fmt.Fprintf(w, "newer mail\t%d queued items are not in the backup and must be resent by their senders\n", r.NewerMail)
+	case r.NewerMail > 0: // counted in the readable rows of a damaged store
+		fmt.Fprintf(w, "newer mail\tat least %d queued items are not in the backup and must be resent by their senders\n", r.NewerMail)
+	default:
+		fmt.Fprintf(w, "newer mail\tunknown: senders resend any mail that was queued after the backup\n")
+	}
 	c := r.Carried
-	fmt.Fprintf(w, "merged\t%d revocations, %d denials, %d rotations, %d sender lists, %d v1 and %d v2 encryption keys,\n", c.Revocations, c.Denials, c.Rotations, c.SenderLists, c.EncAds, c.EncAdRecords)
-	fmt.Fprintf(w, "\t%d sequence floors, %d held items, %d discarded items (held now), %d log lines, %d restored paths\n", c.SeqFloors, c.Held, c.Discarded, c.LogLines, c.RestoredPaths)
+	if r.Before == nil && r.From == "" { // the rest can only come from a replaced store
+		fmt.Fprintf(w, "merged\t%d revocations, %d denials, %d rotations; later changes to sender lists and held items are unknown\n", c.Revocations, c.Denials, c.Rotations)
+	} else {
+		fmt.Fprintf(w, "merged\t%d revocations, %d denials, %d rotations, %d sender lists, %d v1 and %d v2 encryption keys,\n", c.Revocations, c.Denials, c.Rotations, c.SenderLists, c.EncAds, c.EncAdRecords)
+		fmt.Fprintf(w, "\t%d sequence floors, %d held items, %d discarded items (held now), %d log lines, %d restored paths\n", c.SeqFloors, c.Held, c.Discarded, c.LogLines, c.RestoredPaths)
+	}
 	for _, warning := range r.Warnings {
 		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
 	}
@@ -109,7 +126,11 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 	if r.Undo != "" {
 		fmt.Fprintf(w, "to go back\t%s\n", cmdutil.Printable(r.Undo))
 	}
-	fmt.Fprintf(w, "next\tstart the relay, which takes a backup immediately: agentmbx relay serve --store-dir %s\n", cmdutil.Printable(s.StoreDir))
+	next := "start the relay, which takes a backup immediately: agentmbx relay serve"
+	if o.KeyLost {
+		next = "replace the lost key: agentmbx relay rekey"
+	}
+	fmt.Fprintf(w, "next\t%s --store-dir %s\n", next, cmdutil.Printable(s.StoreDir))
 	return w.Flush()
 }
 

@@ -32,6 +32,9 @@ first. Type the store's current fingerprint when asked, or give it with --confir
 With MBX_RELAY_DATABASE_URL, stop every replica first and put the new key in
 MBX_RELAY_KEY: none is generated. The store's folder needs space for a copy of the store.
 
+If the store is lost too, first run agentmbx relay restore with --key-lost. With
+MBX_BACKUP_URL, the command warns if the bucket has revocations that the store lacks.
+
 An earlier backup can still be restored while this store or the bucket has the record
 of the rekey. Otherwise it requires the old key, so keep that as long as its backups.
 The next start takes a new backup.`,
@@ -104,6 +107,10 @@ func printRekey(e cmdutil.Streams, s config.Settings, f storage.RekeyResult, asJ
 	}
 	if f.NoticesLeft > 0 {
 		fmt.Fprintf(w, "notices\t%d unreadable expiry notices were left unchanged: hosts will quarantine them\n", f.NoticesLeft)
+	}
+
+	for _, warning := range f.Warnings {
+		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
 	}
 	fmt.Fprintf(w, "next\tagentmbx relay serve --store-dir %s\n", s.StoreDir)
 	fmt.Fprintf(w, "on each host\t%s\n", f.Confirm)

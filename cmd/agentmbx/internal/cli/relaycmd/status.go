@@ -111,6 +111,9 @@ func runStatus(ctx context.Context, e cmdutil.Streams, s config.Settings, asJSON
 		if h, held, err := sqlite.ReadHolder(s.StoreDir); err == nil && held {
 			return cmdutil.Unhealthy(fmt.Errorf("the store is locked by a process that does not respond on the admin socket: %s; wait if it is starting, or restart it if admin.sock was removed", h))
 		}
+		if exists, err := sqlite.Exists(s.StoreDir); err == nil && !exists {
+			return cmdutil.Unhealthy(fmt.Errorf("%w: %s has no store; if it was lost, see agentmbx relay restore -h; otherwise start one with: agentmbx relay serve --store-dir %[2]s", api.ErrNotRunning, s.StoreDir))
+		}
 		return cmdutil.Unhealthy(fmt.Errorf("%w: %s; start one with: agentmbx relay serve --store-dir %s", api.ErrNotRunning, s.StoreDir, s.StoreDir))
 	case !f.Healthy:
 		return cmdutil.Unhealthy(errors.New(f.Relay.Problems[0]))
