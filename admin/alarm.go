@@ -69,7 +69,7 @@ func (Alarm) Observe(tx store.Tx, e relay.Effect) error {
 			how = "pulled"
 		}
 		return tx.AddAlert(store.Alert{At: e.At, Kind: alertDenyList, Subject: e.Actor,
-			Text: fmt.Sprintf("the token issuer's deny list was applied (%s): %d entries are new; see: agentmbx relay admin deny", how, e.Count)})
+			Text: fmt.Sprintf("the accounts issuer's deny list was applied (%s): %d entries are new; see: agentmbx relay admin deny", how, e.Count)})
 	}
 	return nil
 }

@@ -157,7 +157,7 @@ func TestAlertsOfEffects(t *testing.T) {
 			admin.Alarm{}.Observe(tx, relay.Effect{Kind: relay.DenyListed, At: r.clock(), Actor: relay.SourceIssuerList, Count: 3}),
 			admin.Alarm{}.Observe(tx, relay.Effect{Kind: relay.Accepted, At: r.clock()}))
 	})
-	r.heard(t, "effects", "epoch-rotated: the store has a new epoch", "deny-list issuer-list: the token issuer's deny list was applied (pulled): 3 entries are new")
+	r.heard(t, "effects", "epoch-rotated: the store has a new epoch", "deny-list issuer-list: the accounts issuer's deny list was applied (pulled): 3 entries are new")
 }
 
 // device is a store on a device of another size.

@@ -71,7 +71,7 @@ func (l *Local) rehearse(ctx context.Context, t *jobs.Task, a DrillArgs) (string
 		return "", fmt.Errorf("%w: file and identity must be absolute paths", ErrBadRequest)
 	}
 	if (l.o.Key == wire.PrivateKey{}) {
-		return "", fmt.Errorf("%w: a drill needs the relay's key: put relay.key back or set MBX_RELAY_KEY", ErrRefused)
+		return "", fmt.Errorf("%w: a drill requires the relay's key: put relay.key back or set MBX_RELAY_KEY", ErrRefused)
 	}
 	ids, err := l.identities(a.Identity)
 	if err != nil {
@@ -99,7 +99,7 @@ func (l *Local) rehearse(ctx context.Context, t *jobs.Task, a DrillArgs) (string
 	if r.Source == drill.FromOffsiteHash {
 		return filepath.Base(r.File) + ": " + r.Verdict(), nil
 	}
-	return fmt.Sprintf("%s: %d checks passed, served after %.1f s", filepath.Base(r.File), len(r.Checks), r.RTO), nil
+	return fmt.Sprintf("%s: %d checks passed, restored in %.1f s", filepath.Base(r.File), len(r.Checks), r.RTO), nil
 }
 
 // drillLocal drills file, or what toDrill finds for "".

@@ -109,7 +109,7 @@ func (l *Local) viewFolder(ctx context.Context, timeout time.Duration) folderVie
 	if done := s.wait(ctx, s.done, timeout); !done && ctx.Err() == nil && (!responded || time.Since(s.began) >= limit) {
 		l.monitor.mu.Lock()
 		if l.monitor.scan == s {
-			l.monitor.view.err = fmt.Errorf("the backup folder %s %w: check its disk or share; backups resume by themselves", l.o.Backups.Dir, safefile.ErrNotResponding)
+			l.monitor.view.err = fmt.Errorf("the backup folder %s %w: check its disk or share; backups resume automatically", l.o.Backups.Dir, safefile.ErrNotResponding)
 		}
 		l.monitor.mu.Unlock()
 	}

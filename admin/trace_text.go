@@ -144,12 +144,12 @@ func (it TracedItem) diagnosis(receipt *TracedItem, now time.Time) string {
 		}
 		return fmt.Sprintf("is queued at %s for %s (%s): if it stays there, run agentmbx doctor on %s", it.position(), to, it.lastSeen(now), to)
 	case store.CopyExpired:
-		return fmt.Sprintf("expired before %s acked it: %s has to send it again", to, from)
+		return fmt.Sprintf("expired before %s acked it: %s must send it again", to, from)
 	case store.CopyDiscarded:
-		return fmt.Sprintf("for %s was discarded by an operator: %s has to send it again", to, from)
+		return fmt.Sprintf("for %s was discarded by an operator: %s must send it again", to, from)
 	case store.CopyUnknown:
 		if it.Dropped {
-			return fmt.Sprintf("for %s expired or was discarded, and older data does not say which: %s has to send it again", to, from)
+			return fmt.Sprintf("for %s expired or was discarded, and older data does not say which: %s must send it again", to, from)
 		}
 		return fmt.Sprintf("left the queue of %s, but older data does not say whether it was delivered: run agentmbx sent on %s", to, from)
 	}
@@ -169,7 +169,7 @@ func (it TracedItem) rejectedBecause() string {
 	case x.Cause != nil:
 		return fmt.Sprintf("was rejected for all targets because of %s (%s)", x.causeName(), x.Reason)
 	case kind == "rate":
-		return fmt.Sprintf("was rejected because %s exceeded the rate limit: it retries, or raise MBX_RELAY_LIMIT_PUSHES_PER_MINUTE", from)
+		return fmt.Sprintf("was rejected because %s exceeded the rate limit: wait for it to retry, or raise MBX_RELAY_LIMIT_PUSHES_PER_MINUTE", from)
 	case kind == "quota":
 		return fmt.Sprintf("was rejected (%s): let the queue drain, or raise the quota", x.Reason)
 	case kind == "sender-not-accepted":
@@ -179,7 +179,7 @@ func (it TracedItem) rejectedBecause() string {
 	case kind == "target-unknown" && it.TargetState == StateRevoked:
 		return fmt.Sprintf("was rejected because %s is revoked", to)
 	case kind == "target-unknown" && it.TargetState == StateLive:
-		return fmt.Sprintf("was rejected (%s), but %s is enrolled now: %s has to push it again", x.Reason, to, from)
+		return fmt.Sprintf("was rejected (%s), but %s is enrolled now: %s must push it again", x.Reason, to, from)
 	case kind == "target-unknown":
 		return fmt.Sprintf("was rejected (%s): check the enrolment of %s", x.Reason, to)
 	}

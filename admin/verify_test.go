@@ -132,7 +132,7 @@ func TestBadVerdictIsRemembered(t *testing.T) {
 		t.Fatalf("got %+v; want it found bad", run)
 	}
 	bad, alarms, good := newest()
-	if bad.Verified || !strings.Contains(bad.Problem, "found bad 20") || !strings.Contains(alarms, name) || good == nil || good.Path == e.Path {
+	if bad.Verified || !strings.Contains(bad.Problem, "failed a check at 20") || !strings.Contains(alarms, name) || good == nil || good.Path == e.Path {
 		t.Errorf("found bad: got %+v, alarms %q, the newest good one %+v", bad, alarms, good)
 	}
 	rot(len(b) / 2) // as it was

@@ -176,7 +176,7 @@ func (f *Folder) entry(name string) (e Entry, ok bool) {
 	case filepath.Base(r.File) != name:
 		e.Problem = fmt.Sprintf("its manifest describes another file, %.100q", filepath.Base(r.File))
 	case r.key != f.Key:
-		e.Problem = "not ours: it belongs to the relay " + r.Fingerprint
+		e.Problem = "it belongs to another relay, " + r.Fingerprint
 	case r.N != numberIn(name):
 		e.Problem = fmt.Sprintf("its manifest has the number %d, which differs from its name", r.N)
 	case errors.Is(err, fs.ErrNotExist):
@@ -196,7 +196,7 @@ func (f *Folder) entry(name string) (e Entry, ok bool) {
 		e.size = st.Size()
 		if failure, ok := f.failure(path, r.SHA256); ok {
 			e.Verified, e.FailedAt = false, failure.At
-			e.Problem = "found bad " + failure.At.Format(time.RFC3339) + ": " + failure.Fault
+			e.Problem = "failed a check at " + failure.At.Format(time.RFC3339) + ": " + failure.Fault
 		}
 	}
 	return e, true

@@ -92,7 +92,7 @@ func TestPlan(t *testing.T) {
 		}, []string{
 			fmt.Sprintf("9 keep: its manifest describes another file, %q: never pruned", "relay-20261130T031700Z-000001.db"),
 			"8 keep: its manifest cannot be used: PATH/relay-20261130T111700Z-000008.db.json: invalid backup manifest: malformed JSON: never pruned",
-			"7 keep: not ours: it belongs to the relay " + another.Fingerprint() + ": never pruned",
+			"7 keep: it belongs to another relay, " + another.Fingerprint() + ": never pruned",
 			"6 keep: its file is missing: kept; check it with agentmbx relay verify",
 			"5 keep: it has 4 bytes, its manifest says 5: kept; check it with agentmbx relay verify",
 			"4 keep: not verified: kept; check it with agentmbx relay verify",

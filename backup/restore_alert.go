@@ -23,12 +23,12 @@ func (w *restoring) alert(c sqlite.Carried) store.Alert {
 			from = "the readable rows of the damaged store"
 		}
 		if len(w.records) > 0 {
-			from += " and the access record"
+			from += " and the revocation record"
 		}
 		merged = fmt.Sprintf("merged from %s: %d revocations, %d denials, %d held items, %d alerts and %d alert deliveries",
 			from, c.Revocations, c.Denials, c.Held, c.Alerts, c.Deliveries)
 	case len(w.records) > 0:
-		merged = fmt.Sprintf("merged from the access record: %d revocations, %d denials and %d rotations", c.Revocations, c.Denials, c.Rotations)
+		merged = fmt.Sprintf("merged from the revocation record: %d revocations, %d denials and %d rotations", c.Revocations, c.Denials, c.Rotations)
 	}
 	text := fmt.Sprintf("restored from a backup of %s, %s old; the new epoch is %s; %s",
 		wire.FormatTime(w.r.TakenAt), max(time.Duration(w.r.AgeSeconds)*time.Second, 0), w.r.To, merged)

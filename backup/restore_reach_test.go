@@ -291,9 +291,9 @@ func TestRestoreOverFilesWithoutPermission(t *testing.T) {
 	}{
 		{"relay.db", "false", "", 0o400},
 		{"relay.db-wal", "false", "", 0o400},
-		{"relay.db", "false", "our uid", 0},
-		{"relay.db", "true", "our uid", 0},
-		{"relay.db-wal", "true", "our uid", 0},
+		{"relay.db", "false", "running as uid", 0},
+		{"relay.db", "true", "running as uid", 0},
+		{"relay.db-wal", "true", "running as uid", 0},
 	} {
 		t.Run(fmt.Sprintf("%s %o force %s", c.file, c.mode, c.force), func(t *testing.T) {
 			dir := copyDir(t, base)

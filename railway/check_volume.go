@@ -20,7 +20,7 @@ func (c *checker) volume() {
 		c.refused("volume", r)
 		return
 	}
-	text := fmt.Sprintf("%s is writable: owner uid %d, mode %s, our uid %d", c.Platform.volumeCalled(), c.Volume.Owner, c.Volume.Mode, c.Volume.Uid)
+	text := fmt.Sprintf("%s is writable: owner uid %d, mode %s, running as uid %d", c.Platform.volumeCalled(), c.Volume.Owner, c.Volume.Mode, c.Volume.Uid)
 	if !c.Volume.Mount {
 		c.warn("volume", text+"; but nothing is mounted there", "attach a volume to this service, and unset "+EnvVolume+" if you set it yourself")
 		return

@@ -57,5 +57,5 @@ func opens(uid int, f File, mode fs.FileMode) bool {
 // refuse says whose a file is.
 func (c Closed) refuse() *Refusal {
 	return refusal(giveUs(c.Uid, filepath.Dir(c.Path)),
-		"%s cannot be opened: owner uid %d, mode %s, our uid %d", c.Path, c.Owner, c.Mode, c.Uid)
+		"%s cannot be opened: owner uid %d, mode %s, running as uid %d", c.Path, c.Owner, c.Mode, c.Uid)
 }

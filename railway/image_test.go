@@ -156,7 +156,7 @@ func TestImage(t *testing.T) {
 			t.Fatal(err)
 		}
 		cmd, out := inImage(t.Context(), "relay", "serve", "--init")
-		if err := cmd.Run(); cmd.ProcessState == nil || cmd.ProcessState.ExitCode() != 3 || !strings.Contains(out.String(), "owner uid 0") || !strings.Contains(out.String(), "our uid 10001") {
+		if err := cmd.Run(); cmd.ProcessState == nil || cmd.ProcessState.ExitCode() != 3 || !strings.Contains(out.String(), "owner uid 0") || !strings.Contains(out.String(), "running as uid 10001") {
 			t.Fatalf("on root's volume of mode %s: got %v, %s; want exit code 3, and both owners", mode, err, out)
 		}
 	}

@@ -104,11 +104,11 @@ func (f Folder) refuse(what string) *Refusal {
 	case errors.Is(f.Err, syscall.ENOTDIR):
 		return refusal("choose a mount path that the image does not use, such as /data", "%s is not a folder", what)
 	case f.Err != nil:
-		return refusal(ours, "%s cannot be accessed: %v, our uid %d", what, bare(f.Err), f.Uid)
+		return refusal(ours, "%s cannot be accessed: %v, running as uid %d", what, bare(f.Err), f.Uid)
 	case errors.Is(f.Write, syscall.EROFS):
 		return refusal("check Railway's status page, then redeploy", "%s is mounted read-only", what)
 	case f.Write != nil:
-		return refusal(ours, "%s cannot be written: owner uid %d, mode %s, our uid %d", what, f.Owner, f.Mode, f.Uid)
+		return refusal(ours, "%s cannot be written: owner uid %d, mode %s, running as uid %d", what, f.Owner, f.Mode, f.Uid)
 	}
 	return nil
 }

@@ -30,14 +30,14 @@ func Vars(o VarOptions) []Var {
 	whyKey, whyWait := "a key generated on the volume is lost with the volume", "wait a minute for the store's lock and then migrate the store"
 	store := Var{Name: EnvOverlap, Value: "0", Why: "only one deployment can open the store at a time"}
 	if o.Database != "" {
-		place, whyKey, whyWait = "database", "every replica needs the same one", "restore or migrate the store"
+		place, whyKey, whyWait = "database", "every replica requires the same key", "restore or migrate the store"
 		store = Var{Name: "MBX_RELAY_DATABASE_URL", Value: "${{" + o.Database + ".DATABASE_URL}}", Why: "stores mail in PostgreSQL, so the service needs no volume and can have replicas"}
 	}
 	list := []Var{
 		{Name: EnvDockerfile, Value: "railway/Dockerfile", Why: "builds the image from this file; otherwise Railway guesses how to build"},
 		{Name: "MBX_RELAY_KEY", File: o.KeyFile, Why: "the relay's private key; " + whyKey},
 		{Name: "MBX_RELAY_INIT", Value: "1", Why: "lets the first start create a store; unset it afterwards, so that the relay never starts empty after losing its " + place},
-		{Name: "MBX_RELAY_AUTHORITY", Value: "approval", Why: "only hosts that you approve or invite may enrol; without it, anyone on the internet may"},
+		{Name: "MBX_RELAY_AUTHORITY", Value: "approval", Why: "only hosts that you approve or invite may enrol; without it, enrolment is open to anyone"},
 		{Name: EnvDraining, Value: "30", Why: "gives the relay time to shut down before Railway kills it"},
 		store,
 		{Name: EnvHealthcheck, Value: "300", Why: "a start may " + whyWait},

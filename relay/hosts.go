@@ -74,7 +74,7 @@ func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, 
 // if the same denial already exists.
 func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Deed) (added store.Denial, changed bool, err error) {
 	if s.HostFP == "" && s.ClientID == "" {
-		return added, false, fmt.Errorf("%w: a host fingerprint or a client id is required", ErrBadDeed)
+		return added, false, fmt.Errorf("%w: a host fingerprint or a client ID is required", ErrBadDeed)
 	}
 	if s.HostFP != "" {
 		if s.HostFP, err = wire.ParseFingerprint(s.HostFP); err != nil {
@@ -82,7 +82,7 @@ func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Deed) (added stor
 		}
 	}
 	if !ValidClientID(s.ClientID) && s.ClientID != "" {
-		return added, false, fmt.Errorf("%w: a client id must be 1 to %d printable characters", ErrBadDeed, MaxClientID)
+		return added, false, fmt.Errorf("%w: a client ID must be 1 to %d printable characters", ErrBadDeed, MaxClientID)
 	}
 	return r.refuseHosts(ctx, "deny", s, wire.PublicKey{}, d)
 }

@@ -248,11 +248,11 @@ func (r *Relay) removeRefusals(chosen func(Refusal) bool, dry bool, inTx func(re
 
 func checkIDs(ids []int64) error {
 	if len(ids) > MaxItems {
-		return fmt.Errorf("%w: too many ids: the limit is %d per request, got %d", ErrBadDeed, MaxItems, len(ids))
+		return fmt.Errorf("%w: too many IDs: the limit is %d per request, got %d", ErrBadDeed, MaxItems, len(ids))
 	}
 	sorted := slices.Sorted(slices.Values(ids))
 	if len(slices.Compact(sorted)) != len(ids) {
-		return fmt.Errorf("%w: an id is listed twice", ErrBadDeed)
+		return fmt.Errorf("%w: an ID is listed twice", ErrBadDeed)
 	}
 	return nil
 }

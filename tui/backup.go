@@ -92,7 +92,7 @@ func (m backupFile) lines(w int) []string {
 		{label: "created by", text: "agentmbx " + r.Version},
 	}
 	if r.Encrypted {
-		list = append(list, fact{label: "encrypted", text: "with age: a restore needs MBX_BACKUP_AGE_IDENTITY_FILE"})
+		list = append(list, fact{label: "encrypted", text: "with age: a restore needs its age identity (--identity)"})
 	}
 	lines := append(facts(m.look, list, w), "")
 	if !m.good() {

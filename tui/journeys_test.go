@@ -277,7 +277,7 @@ func TestJourneyBackupAndDrill(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.resize(80, 24)
-	r.press("v", "y").sees("NOT a good backup").press("esc").sees("INVALID", filepath.Base(files[0]), "found bad 2026-03-04")
+	r.press("v", "y").sees("NOT a good backup").press("esc").sees("INVALID", filepath.Base(files[0]), "failed a check at 2026-03-04")
 	r.press("t").sees("INVALID", "Do not restore this file").lacks("agentmbx relay restore")
 	r.show(atOverview).sees("2 ALARMS", "! the backup "+filepath.Base(files[0]), "agentmbx relay backup", "none verified yet")
 	r.show(atLog).sees("run-job", "cli:test", "job=verify · relay-2026").press("enter").sees(`"job": "verify"`, `"file": "`)

@@ -17,7 +17,7 @@ import (
 )
 
 // ErrLost: the terminal went away, as it does when an ssh connection ends.
-var ErrLost = errors.New("the terminal is gone")
+var ErrLost = errors.New("the terminal was closed")
 
 // Terminal says from the environment how a terminal is drawn to: with colour
 // unless NO_COLOR holds anything, and in ASCII unless the locale has UTF-8.

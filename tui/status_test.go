@@ -183,9 +183,9 @@ func TestDismissedRefusal(t *testing.T) {
 func TestBadBackupShows(t *testing.T) {
 	t.Parallel()
 	f := full()
-	f.backups[0].Verified, f.backups[0].Problem = false, "found bad 2026-03-04T15:06:07Z: sha256: another"
-	s := newStage(t, f).show(atBackups).sees("INVALID", backupNamed(70), "! found bad 2026-03-04T15:06:07Z: sha256")
-	s.press("t").sees("INVALID: found bad").lacks("agentmbx relay restore")
+	f.backups[0].Verified, f.backups[0].Problem = false, "failed a check at 2026-03-04T15:06:07Z: sha256: another"
+	s := newStage(t, f).show(atBackups).sees("INVALID", backupNamed(70), "! failed a check at 2026-03-04T15:06:07Z: sha256")
+	s.press("t").sees("INVALID: failed a check").lacks("agentmbx relay restore")
 }
 
 // Lists say what is empty about them.

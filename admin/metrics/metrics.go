@@ -133,7 +133,7 @@ func buildInfo(version string) prometheus.Collector {
 			}
 		}
 	}
-	g := prometheus.NewGauge(prometheus.GaugeOpts{Name: "agentmbx_build_info", Help: "Always 1; the labels say what runs.",
+	g := prometheus.NewGauge(prometheus.GaugeOpts{Name: "agentmbx_build_info", Help: "Always 1; the labels identify the build.",
 		ConstLabels: prometheus.Labels{"version": version, "goversion": runtime.Version(), "revision": revision}})
 	g.Set(1)
 	return g

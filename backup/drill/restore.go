@@ -106,6 +106,6 @@ func (d *drill) open(ctx context.Context) (err error) {
 	case in.Epoch != d.restored.To:
 		return d.failed("new epoch", "the restored store has epoch %s, but the restore reported %s", in.Epoch, d.restored.To)
 	}
-	d.passed("new epoch", "%s, in place of %s", in.Epoch, d.report.Info.Epoch)
+	d.passed("new epoch", "%s, replacing %s", in.Epoch, d.report.Info.Epoch)
 	return nil
 }

@@ -108,7 +108,7 @@ func TestCheckOfAVolumeOfRoot(t *testing.T) {
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: relayUser}
 	out, _ := cmd.CombinedOutput()
-	if code := cmd.ProcessState.ExitCode(); code != 5 || !strings.Contains(string(out), "owner uid 0, mode drwx------, our uid 10001") {
+	if code := cmd.ProcessState.ExitCode(); code != 5 || !strings.Contains(string(out), "owner uid 0, mode drwx------, running as uid 10001") {
 		t.Errorf("got exit code %d, %s; want 5 and whose the volume is", code, out)
 	}
 	for _, wrong := range []string{"there is no store", "MBX_RELAY_INIT", "relay key", "backups"} {

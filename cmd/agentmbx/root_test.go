@@ -119,7 +119,7 @@ func TestFilesOfAnother(t *testing.T) {
 			refused, stdout := startAs(t, relayUser, dir, env...)
 			go refused.drain(stdout)
 			code := refused.wait()
-			for _, want := range []string{path, "owner uid 0", "our uid 10001", "chown"} {
+			for _, want := range []string{path, "owner uid 0", "running as uid 10001", "chown"} {
 				if code == 0 || !strings.Contains(refused.stderr.String(), want) {
 					t.Errorf("%s on %s: got exit code %d, %s; want %q", name, where, code, refused.stderr, want)
 				}

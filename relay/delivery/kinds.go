@@ -35,7 +35,7 @@ var Kinds = []Kind{
 	{"restored", "the store was restored from a backup", false},
 	{"epoch-rotated", "the epoch or relay key changed", false},
 	{"enrolment-pending", "a host is waiting for approval", false},
-	{"deny-list", "the token issuer's deny list was applied", false},
+	{"deny-list", "the accounts issuer's deny list was applied", false},
 	{"quarantine-growing", "many held items or alerts need review", false},
 	{"evidence-poison", "an evidence event cannot be delivered", false},
 	{"crashed", "the previous run did not stop cleanly", false},

@@ -67,7 +67,7 @@ func Check(e Event, now time.Time) (Event, error) {
 	e.At = e.At.UTC().Truncate(time.Millisecond)
 	switch {
 	case e.OrgID == uuid.Nil:
-		return e, refuse(CodeBadEvent, "org_id must be the organization's UUID")
+		return e, refuse(CodeBadEvent, "org_id must be the organisation's UUID")
 	case e.Schema != Schema:
 		return e, refuse(CodeBadEvent, "schema must be %s", Schema)
 	case !slices.Contains(Types, e.Type):
@@ -131,7 +131,7 @@ func checkFence(f Fence) error {
 // CheckSession refuses what no event can be fenced by. Its errors are *RefusedError.
 func CheckSession(org uuid.UUID, session string, version int64) error {
 	if org == uuid.Nil || !isName(session) || version < 1 {
-		return refuse(CodeBadEvent, "a session requires an organization, an ID of 1 to %d characters without control characters, and a version of at least 1", MaxName)
+		return refuse(CodeBadEvent, "a session requires an organisation, an ID of 1 to %d characters without control characters, and a version of at least 1", MaxName)
 	}
 	return nil
 }
@@ -192,7 +192,7 @@ func checkMembers(canonical []byte) error {
 func Projectable(e Event) error {
 	switch {
 	case e.OrgID == uuid.Nil || e.ID == uuid.Nil || !isName(e.Aggregate) || e.AggregateSeq < 1 || e.Schema != Schema || e.Type == "":
-		return errors.New("its organization, ID, aggregate, schema or type is missing or invalid")
+		return errors.New("its organisation, ID, aggregate, schema or type is missing or invalid")
 	case e.Class != Metadata:
 		return fmt.Errorf("its redaction class is %.40q: only %s is projected", e.Class, Metadata)
 	}

@@ -112,7 +112,7 @@ func TestProjectableOrder(t *testing.T) {
 		spoil func(*evidence.Event)
 		want  string
 	}{
-		{"identity", func(e *evidence.Event) { e.ID = uuid.Nil }, "its organization, ID, aggregate, schema or type is missing or invalid"},
+		{"identity", func(e *evidence.Event) { e.ID = uuid.Nil }, "its organisation, ID, aggregate, schema or type is missing or invalid"},
 		{"class", func(e *evidence.Event) { e.Class = evidence.Redacted }, `its redaction class is "redacted": only metadata is projected`},
 		{"fence", func(e *evidence.Event) { e.Fence.Version = 0 }, "its fence is invalid: version must be at least 1"},
 		{"fence of another kind", func(e *evidence.Event) { e.Fence = evidence.Fence{Resource: "team", ID: "a", Version: 1} }, `its fence has the resource type "team": only session is supported`},

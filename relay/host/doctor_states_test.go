@@ -142,7 +142,7 @@ var states = []struct {
 		w.pass(2 * time.Hour)
 		alpha.send(beta, "two")
 		alpha.relayOnly()
-		alpha.sql("UPDATE outbox SET error = 'the host can''t be reached on the LAN'")
+		alpha.sql("UPDATE outbox SET error = 'the host cannot be reached on the LAN'")
 	}},
 	{"at-the-relay", true, func(w *world, alpha *testHost) {
 		atRelay(w, alpha, "one")
@@ -242,7 +242,7 @@ var states = []struct {
 		alpha.tick()
 	}},
 	{"receipts", false, func(w *world, alpha *testHost) {
-		for i, reason := range []string{"", "the host can't be reached on the LAN", receiptsUnknown} {
+		for i, reason := range []string{"", "the host cannot be reached on the LAN", receiptsUnknown} {
 			alpha.sql("INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, error) VALUES (?, 'a', 1, ?, x'00', ?, 0, ?)",
 				fmt.Sprint(i), fmt.Sprint("host", i), w.now.Load(), reason)
 		}

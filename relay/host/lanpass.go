@@ -299,7 +299,7 @@ func lanReason(cause error) string {
 	var status *lan.StatusError
 	switch {
 	case errors.Is(cause, lan.ErrUnreachable):
-		return "the host can't be reached on the LAN"
+		return "the host cannot be reached on the LAN"
 	case errors.As(cause, &status) && tooOld(status.Status):
 		return "the host's version does not support encrypted mail: upgrade agentmbx there"
 	}

@@ -59,7 +59,7 @@ func (h *Host) unconfirmed(t *tx, r row, recipients []byte) error {
 			"the relay accepted it, but the host never confirmed it; it may be lost")
 	}
 	return h.tellSender(t, r.msg, p.name, "Undelivered/unconfirmed",
-		"there is no delivery confirmation; no receipt has ever come from this host: the peer may be older than 0.5.3, and the message may have arrived")
+		"there is no delivery confirmation, but this peer has never sent a receipt: it may be older than 0.5.3, and the message may have arrived")
 }
 
 // takeNotice ends a row that the relay says it dropped unread. Only the pinned

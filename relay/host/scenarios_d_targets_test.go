@@ -184,7 +184,7 @@ func TestMailOverTheRelaysLimitWaitsForTheLAN(t *testing.T) {
 	same(t, "outbox", alpha.outbox(), 1)
 	reason := must(alpha.SentMail(context.Background(), s.ID)).Routes[0].Error
 	hasPart(t, "reason", reason, "over the relay's limit of 2000 bytes")
-	hasPart(t, "reason", reason, "can't be reached on the LAN")
+	hasPart(t, "reason", reason, "cannot be reached on the LAN")
 
 	alpha.sql("UPDATE peers SET addr = ?", beta.addr)
 	w.pass(maxBackoff)

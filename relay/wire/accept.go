@@ -87,10 +87,10 @@ func VerifyAccept(raw []byte, sig string, relay PublicKey) (Accept, error) {
 		return Accept{}, malformed("not an accept")
 	}
 	if a.RelayPubkey != relay {
-		return Accept{}, malformed("an accept of another relay")
+		return Accept{}, malformed("the accept names another relay")
 	}
 	if a.SenderPubkey.IsZero() || a.Epoch == "" || !ValidItemID(a.ItemID) || len(a.Targets) == 0 {
-		return Accept{}, malformed("an accept of nothing")
+		return Accept{}, malformed("the accept has no valid sender, epoch, item ID or targets")
 	}
 	for _, t := range a.Targets {
 		if t.HostPubkey.IsZero() || t.Seq < 0 || t.Seq > maxSafeInteger || !validHash(t.WireHash) {

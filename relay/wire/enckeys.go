@@ -61,7 +61,7 @@ func ParseEncPrivateKey(s string) (EncPrivateKey, error) {
 func GenerateEncKey() (EncPrivateKey, error) {
 	k, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
-		return EncPrivateKey{}, fmt.Errorf("generate sealing key: %w", err)
+		return EncPrivateKey{}, fmt.Errorf("generate an encryption key: %w", err)
 	}
 	return EncPrivateKey{&k}, nil
 }

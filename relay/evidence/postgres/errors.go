@@ -63,7 +63,7 @@ func plain(err error) error {
 	case pg.Code == refusedEvent:
 		return &evidence.RefusedError{Code: pg.Detail, Text: pg.Message}
 	case pg.Code == untranslatable:
-		return &evidence.RefusedError{Code: evidence.CodeBadPayload, Text: "payload: PostgreSQL can't store the character \\u0000"}
+		return &evidence.RefusedError{Code: evidence.CodeBadPayload, Text: "payload: PostgreSQL cannot store the character \\u0000"}
 	case advice[pg.Code] != "":
 		return &Error{advice[pg.Code], pg.Code}
 	}

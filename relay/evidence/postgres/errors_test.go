@@ -37,9 +37,9 @@ func TestErrorsKeepTheDSN(t *testing.T) {
 		{"connect_timeout", fmt.Sprintf("postgres://marked_role:%s@%s/marked_database?connect_timeout=1", secret, silent.Addr()), "timed out"},
 		{"unknown setting", good + "&marked_setting=1", "rejected a setting"},
 		{"no such host", fmt.Sprintf("postgres://marked_role:%s@marked..host/marked_database", secret), "cannot resolve the host name"},
-		{"no address", "postgres://marked_role:" + secret + "@host:port/marked_database", "the DSN is invalid"},
-		{"words", "host=/marked user=marked_role password='" + secret, "the DSN is invalid"},
-		{"an unknown word", "postgres://marked_role:" + secret + "@127.0.0.1/marked_database?sslmode=" + secret, "the DSN is invalid"},
+		{"no address", "postgres://marked_role:" + secret + "@host:port/marked_database", "the database URL is invalid"},
+		{"words", "host=/marked user=marked_role password='" + secret, "the database URL is invalid"},
+		{"an unknown word", "postgres://marked_role:" + secret + "@127.0.0.1/marked_database?sslmode=" + secret, "the database URL is invalid"},
 	} {
 		wait := time.Minute
 		if tt.name == "somebody who does not answer" {

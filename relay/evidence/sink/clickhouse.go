@@ -39,7 +39,7 @@ type serverInfo struct {
 
 var _ evidence.Sink = (*ClickHouse)(nil)
 
-var errClickHouseDSN = errors.New("invalid ClickHouse address: use http://USER:PASSWORD@HOST:8123/DATABASE, or https:// or clickhouse://")
+var errClickHouseDSN = errors.New("invalid ClickHouse URL: use http://USER:PASSWORD@HOST:8123/DATABASE, or https:// or clickhouse://")
 
 // NewClickHouse returns a sink for the server at http://user:password@host:8123/database.
 // The scheme may also be https, or clickhouse, which means http. It does not connect, and

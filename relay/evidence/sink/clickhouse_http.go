@@ -147,16 +147,16 @@ var advice = map[int]string{
 	62:  "syntax error; check that the server is version 18.16 or newer",
 	81:  "the database does not exist; create it",
 	164: "the user is read-only; use one with readonly=0",
-	192: "unknown user; check the user name in the address",
-	193: "wrong password; check the password in the address",
-	194: "a password is required; add it to the address",
+	192: "unknown user; check the user name in the URL",
+	193: "wrong password; check the password in the URL",
+	194: "a password is required; add it to the URL",
 	195: "the user may not connect from this IP address; allow it on the server",
 	241: "the server is out of memory; raise its limit or send smaller batches",
 	243: "the server's disk is full; free some space",
 	252: "the table has too many parts; inserts resume when the server has merged them",
 	291: "the user may not use the database; grant access to it",
 	497: "the user lacks a privilege; grant CREATE TABLE, CREATE VIEW, DROP VIEW, INSERT and SELECT on the database",
-	516: "wrong user name or password; check them in the address",
+	516: "wrong user name or password; check them in the URL",
 }
 
 // dataErrors are the codes for a value that cannot be parsed, is out of range, or fails a
@@ -206,7 +206,7 @@ func withoutAddress(err error) error {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return context.DeadlineExceeded
 	case errors.As(err, &dns):
-		return errors.New("cannot resolve its host name; check the address")
+		return errors.New("cannot resolve its host name; check the URL")
 	case errors.As(err, &number):
 		return number
 	case errors.As(err, &certificate):

@@ -114,11 +114,11 @@ func TestClickHouseRefusals(t *testing.T) {
 	t.Parallel()
 	server := clickhousetest.Start(t)
 	with := func(old, new string) string { return strings.Replace(server.DSN("default"), old, new, 1) }
-	wrongPassword := "ClickHouse returned HTTP 403, code 516: wrong user name or password; check them in the address"
+	wrongPassword := "ClickHouse returned HTTP 403, code 516: wrong user name or password; check them in the URL"
 	unknownUser := wrongPassword
 	if is18(server) {
-		wrongPassword = "ClickHouse returned HTTP 401, code 193: wrong password; check the password in the address"
-		unknownUser = "ClickHouse returned HTTP 401, code 192: unknown user; check the user name in the address"
+		wrongPassword = "ClickHouse returned HTTP 401, code 193: wrong password; check the password in the URL"
+		unknownUser = "ClickHouse returned HTTP 401, code 192: unknown user; check the user name in the URL"
 	}
 	tests := []struct{ name, dsn, want string }{
 		{"another password", with("s%2Fe", "x"), wrongPassword},

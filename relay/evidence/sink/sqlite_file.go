@@ -139,7 +139,7 @@ func (s *SQLite) Close() error {
 // plain names the file, and says what to do about the usual.
 func (s *SQLite) plain(err error) error {
 	if sqlitefile.Code(err) == sqlite3.SQLITE_NOTADB {
-		return fmt.Errorf("%s is not a SQLite database: choose another path", s.path)
+		return fmt.Errorf("%s is not an SQLite database: choose another path", s.path)
 	}
 	return sqlitefile.Explain(s.path, err)
 }

@@ -86,7 +86,7 @@ func TestSQLiteForeign(t *testing.T) {
 	}{
 		{"text", func(t *testing.T, path string) {
 			must(t, os.WriteFile(path, []byte("this is no database, however long it may be"), 0o600))
-		}, "%s is not a SQLite database: choose another path"},
+		}, "%s is not an SQLite database: choose another path"},
 		{"another program's tables", func(t *testing.T, path string) { execute(t, path, "CREATE TABLE notes (text)") },
 			"%s is another program's database: choose another path"},
 		{"another program's version", func(t *testing.T, path string) { execute(t, path, "PRAGMA user_version = 3") },
@@ -128,7 +128,7 @@ func TestSQLiteForeign(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "notes.txt")
 	must(t, os.WriteFile(path, []byte("this is no database, however long it may be"), 0o600))
-	if _, err := sink.ReadSQLite(t.Context(), path); err == nil || err.Error() != path+" is not a SQLite database: choose another path" {
+	if _, err := sink.ReadSQLite(t.Context(), path); err == nil || err.Error() != path+" is not an SQLite database: choose another path" {
 		t.Errorf("got %v from a read; want that it is no database", err)
 	}
 }

@@ -94,7 +94,7 @@ func parseOK(body []byte) error {
 
 // Error is a line for people.
 func (e *StatusError) Error() string {
-	b := append([]byte("relay answered "), strconv.Itoa(e.Status)...)
+	b := append([]byte("the relay returned "), strconv.Itoa(e.Status)...)
 	if e.Code != "" {
 		b = append(append(b, ' '), e.Code...)
 	}

@@ -274,11 +274,11 @@ func TestRefused(t *testing.T) {
 		}
 	}
 	for e, want := range map[StatusError]string{
-		{Status: 404}:                 "relay answered 404: Not Found",
-		{Status: 777}:                 "relay answered 777",
-		{Status: 308}:                 "relay answered 308: redirects are not followed: use the relay's final URL",
-		{Status: 401, Code: "DENIED"}: "relay answered 401 DENIED: Unauthorized",
-		{Status: 409, Code: "EPOCH", Reason: "old"}: "relay answered 409 EPOCH: old",
+		{Status: 404}:                 "the relay returned 404: Not Found",
+		{Status: 777}:                 "the relay returned 777",
+		{Status: 308}:                 "the relay returned 308: redirects are not followed: use the relay's final URL",
+		{Status: 401, Code: "DENIED"}: "the relay returned 401 DENIED: Unauthorized",
+		{Status: 409, Code: "EPOCH", Reason: "old"}: "the relay returned 409 EPOCH: old",
 	} {
 		if got := e.Error(); got != want {
 			t.Errorf("error: got %q; want %q", got, want)

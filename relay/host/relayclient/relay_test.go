@@ -88,7 +88,7 @@ func TestEnrolRefusals(t *testing.T) {
 	_, err = r.client.Pull(ctx, caller(alpha), 0, 10, "", 0)
 	e = status(t, "a pull of a revoked key", err, 401, "")
 	same(t, "its reason", e.Reason, "bad relay hop")
-	same(t, "the error", err.Error(), "pull: relay answered 401: bad relay hop")
+	same(t, "the error", err.Error(), "pull: the relay returned 401: bad relay hop")
 }
 
 func TestMailThroughARelay(t *testing.T) {

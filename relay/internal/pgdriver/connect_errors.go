@@ -28,9 +28,9 @@ func connectError(err *pgconn.ConnectError) error {
 		switch {
 		case !errors.As(attempt, &pg):
 		case pg.Code == invalidAuthorization && strings.HasSuffix(pg.Message, ", no encryption"):
-			needsTLS = &Error{"pg_hba.conf does not allow this connection without TLS: set sslmode=verify-full or sslmode=require in the DSN, or add a rule for this client", pg.Code}
+			needsTLS = &Error{"pg_hba.conf does not allow this connection without TLS: set sslmode=verify-full or sslmode=require in the database URL, or add a rule for this client", pg.Code}
 		case pg.Code == protocolViolation && pg.Message == "SSL required":
-			needsTLS = &Error{"PgBouncer requires TLS: set sslmode=verify-full or sslmode=require in the DSN", pg.Code}
+			needsTLS = &Error{"PgBouncer requires TLS: set sslmode=verify-full or sslmode=require in the database URL", pg.Code}
 		default:
 			return loginError(pg)
 		}
@@ -44,7 +44,7 @@ func connectError(err *pgconn.ConnectError) error {
 	case !tlsOptional && strings.Contains(text, "server refused TLS connection"):
 		return &Error{What: "the server refused TLS, which sslmode requires: enable TLS on the server or pooler, or set sslmode=disable on a trusted network"}
 	case strings.Contains(text, "channel binding"), strings.Contains(text, "require_auth"):
-		return &Error{What: "the server does not offer the authentication that the DSN requires: check channel_binding and require_auth"}
+		return &Error{What: "the server does not offer the authentication that the database URL requires: check channel_binding and require_auth"}
 	}
 	return networkError(err)
 }
@@ -55,20 +55,20 @@ func loginError(pg *pgconn.PgError) error {
 	case pg.Code == invalidAuthorization && pg.Routine == "ClientAuthentication":
 		return &Error{"pg_hba.conf does not allow this connection: add a rule for this client, role and database, or set the sslmode and sslcert that its rule requires", pg.Code}
 	case pg.Code == insufficientPrivilege:
-		return &Error{"the login role may not connect: GRANT CONNECT on the database to it, and remove settings that it may not change from the DSN", pg.Code}
+		return &Error{"the login role may not connect: GRANT CONNECT on the database to it, and remove settings that it may not change from the database URL", pg.Code}
 	case pg.Code == undefinedObject, pg.Code == invalidParameter:
-		return &Error{"the server rejected a setting: check the parameters in the DSN and in PGOPTIONS", pg.Code}
+		return &Error{"the server rejected a setting: check the parameters in the database URL and in PGOPTIONS", pg.Code}
 	}
 	return serverError(pg)
 }
 
 // PgBouncer reports an unknown database as a failed login when it looks users up with auth_query.
-const poolerLogin = "PgBouncer rejected the login: check the user name, password and database in the DSN, and PgBouncer's auth_file or auth_query"
+const poolerLogin = "PgBouncer rejected the login: check the user name, password and database in the URL, and PgBouncer's auth_file or auth_query"
 
 // poolerErrors matches PgBouncer's errors by text, because they share one SQLSTATE.
 var poolerErrors = []struct{ text, advice string }{
-	{"unsupported startup parameter", "PgBouncer rejected a setting in the DSN or PGOPTIONS, such as options, search_path or statement_timeout: remove it, and set it with ALTER ROLE instead"},
-	{"no such database", "no such database in PgBouncer: check its name in the DSN and in PgBouncer's [databases] section"},
+	{"unsupported startup parameter", "PgBouncer rejected a setting in the database URL or PGOPTIONS, such as options, search_path or statement_timeout: remove it, and set it with ALTER ROLE instead"},
+	{"no such database", "no such database in PgBouncer: check its name in the URL and in PgBouncer's [databases] section"},
 	{"no such user", poolerLogin},
 	{"authentication failed", poolerLogin},
 	{"no more connections allowed", "PgBouncer has too many clients: close some, or raise max_client_conn"},
@@ -100,24 +100,24 @@ func networkError(err error) error {
 	var op *net.OpError
 	var timeout net.Error
 	var errno syscall.Errno
-	what := "the connection was closed or the response was invalid: check the host and port in the DSN, and the server's log"
+	what := "the connection was closed or the response was invalid: check the host and port in the database URL, and the server's log"
 	switch {
 	case outbound.Failure(err) != nil:
 		what = outbound.Failure(err).Error()
 	case errors.As(err, &authority):
-		what = "the server's certificate is not trusted: set sslrootcert in the DSN to the file of the CA that signed it"
+		what = "the server's certificate is not trusted: set sslrootcert in the database URL to the file of the CA that signed it"
 	case errors.As(err, &name):
-		what = "the server's certificate is for another host name: use that name in the DSN, or set sslmode=verify-ca"
+		what = "the server's certificate is for another host name: use that name in the database URL, or set sslmode=verify-ca"
 	case errors.As(err, &invalid):
 		what = "the server's certificate is expired or invalid: renew it, and check this machine's clock"
 	case errors.As(err, &dns):
-		what = "cannot resolve the host name: check it in the DSN, and check DNS"
+		what = "cannot resolve the host name: check it in the database URL, and check DNS"
 	case errors.As(err, &timeout) && timeout.Timeout(), pgconn.Timeout(err):
-		return fmt.Errorf("PostgreSQL: timed out: check the host and port in the DSN, the firewall, and the log of the server or pooler (%w)", context.DeadlineExceeded)
+		return fmt.Errorf("PostgreSQL: timed out: check the host and port in the database URL, the firewall, and the log of the server or pooler (%w)", context.DeadlineExceeded)
 	case errors.As(err, &op) && op.Op == "remote error": // a TLS alert
-		what = "the server ended the TLS handshake: check sslcert and sslkey in the DSN, and the server's log"
+		what = "the server ended the TLS handshake: check sslcert and sslkey in the database URL, and the server's log"
 	case errors.As(err, &op) && op.Op == "dial" && errors.As(op, &errno):
-		what = "cannot connect: " + errno.Error() + ": check that the server is running, and the host and port in the DSN"
+		what = "cannot connect: " + errno.Error() + ": check that the server is running, and the host and port in the database URL"
 	}
 	return &Error{What: what}
 }

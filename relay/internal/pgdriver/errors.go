@@ -30,7 +30,7 @@ const (
 )
 
 const (
-	noDatabase = "no such database: check its name in the DSN, or create it"
+	noDatabase = "no such database: check its name in the URL, or create it"
 	conflict   = "the transaction conflicted with another one: retry it"
 	restarting = "the server is stopping or starting: try again when it is up"
 )
@@ -41,7 +41,7 @@ var advice = map[string]string{
 	"25P02": "an earlier statement aborted the transaction: roll it back",
 	"25P03": "the server ended an idle transaction: check whether this process was frozen or short of CPU time",
 	"28000": "the server rejected the login role: check that it exists and has LOGIN",
-	"28P01": "authentication failed: check the user name and password in the DSN",
+	"28P01": "authentication failed: check the user name and password in the database URL",
 	"3D000": noDatabase,
 	"40001": conflict,
 	"40P01": conflict,

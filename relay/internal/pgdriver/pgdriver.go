@@ -16,7 +16,7 @@ import (
 )
 
 // ErrDSN means that a DSN cannot be parsed.
-var ErrDSN = errors.New("the DSN is invalid: use postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode special characters in the password")
+var ErrDSN = errors.New("the database URL is invalid: use postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode special characters in the password")
 
 // connectTimeout applies when the DSN has no connect_timeout.
 const connectTimeout = 20 * time.Second
@@ -26,7 +26,7 @@ const connectTimeout = 20 * time.Second
 func ParseDSN(dsn string) (*pgxpool.Config, error) {
 	c, err := pgxpool.ParseConfig(dsn) // its errors quote the DSN
 	if file := (*fs.PathError)(nil); errors.As(err, &file) {
-		return nil, fmt.Errorf("cannot read a file that the DSN names (%w): check sslrootcert, sslcert and sslkey", file.Err)
+		return nil, fmt.Errorf("cannot read a file named in the database URL (%w): check sslrootcert, sslcert and sslkey", file.Err)
 	}
 	if err != nil {
 		return nil, ErrDSN

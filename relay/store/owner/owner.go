@@ -151,7 +151,7 @@ func Whose(path string) string {
 	if st == nil {
 		return fmt.Sprintf(" (%s does not exist)", filepath.Dir(path))
 	}
-	return fmt.Sprintf(" (%s: mode %s, owner uid %d, our uid %d)", p, st.Mode(), sys(st).Uid, os.Geteuid())
+	return fmt.Sprintf(" (%s: mode %s, owner uid %d, running as uid %d)", p, st.Mode(), sys(st).Uid, os.Geteuid())
 }
 
 func nearest(path string) (string, fs.FileInfo) {

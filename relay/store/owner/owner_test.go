@@ -131,7 +131,7 @@ func TestExplain(t *testing.T) {
 	}
 	err := owner.Explain(fmt.Errorf("lock: %w", &fs.PathError{Op: "open", Path: path, Err: syscall.EACCES}))
 	me := os.Geteuid()
-	want := fmt.Sprintf("permission denied (%s: mode -rw-------, owner uid %d, our uid %d): run the command as its owner, or run chown %d %s", path, me, me, me, path)
+	want := fmt.Sprintf("permission denied (%s: mode -rw-------, owner uid %d, running as uid %d): run the command as its owner, or run chown %d %s", path, me, me, me, path)
 	if !errors.Is(err, fs.ErrPermission) || !strings.HasSuffix(err.Error(), want) {
 		t.Errorf("got %v; want it to end in %q", err, want)
 	}

@@ -184,7 +184,7 @@ func TestMalformedAccessChangesNothing(t *testing.T) {
 		}
 		change(&a)
 		_, err := Renew(t.Context(), backups[0], backups[1], Renewal{Epoch: "e", At: restored, Access: []Access{records[1], a}})
-		if err == nil || !strings.Contains(err.Error(), "access record 2 of 2") || errors.Is(err, ErrReplaced) || !slices.Equal(was, readFile(t, backups[0])) {
+		if err == nil || !strings.Contains(err.Error(), "revocation record 2 of 2") || errors.Is(err, ErrReplaced) || !slices.Equal(was, readFile(t, backups[0])) {
 			t.Errorf("%s: got %v; want an error about the record and an unchanged file", name, err)
 		}
 	}

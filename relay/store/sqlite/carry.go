@@ -96,7 +96,7 @@ const (
 func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, err error) {
 	for i, a := range r.Access {
 		if err := a.Validate(); err != nil {
-			return done, fmt.Errorf("access record %d of %d is malformed: %w; remove it or restore without it", i+1, len(r.Access), err)
+			return done, fmt.Errorf("revocation record %d of %d is malformed: %w; remove it or restore without it", i+1, len(r.Access), err)
 		}
 	}
 	var from *File

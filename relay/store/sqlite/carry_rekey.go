@@ -46,7 +46,7 @@ func (c *carry) formerKeys() error {
 			continue
 		}
 		known = append(known, from)
-		receipt, err := json.Marshal(Rekeyed{V: 1, Type: "relay-rekey", At: c.r.At, Actor: "restore", Reason: "an earlier rekey whose log line was lost",
+		receipt, err := json.Marshal(Rekeyed{V: 1, Type: "relay-rekey", At: c.r.At, Actor: "restore", Reason: "an earlier rekey whose log entry was lost",
 			From: from, To: in.RelayKey.Fingerprint(), ToKey: in.RelayKey.String(), FromEpoch: in.Epoch, Epoch: c.r.Epoch})
 		if err != nil {
 			return err

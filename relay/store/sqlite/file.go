@@ -84,7 +84,7 @@ func OpenFile(path string) (_ *File, err error) {
 	}
 	switch {
 	case f.info.Schema > len(steps):
-		return nil, fmt.Errorf("%w: it has schema %d, but this binary supports up to %d; use the newer binary", ErrNewerSchema, f.info.Schema, len(steps))
+		return nil, fmt.Errorf("%w: it has schema %d, but this binary supports up to %d; run the newer binary", ErrNewerSchema, f.info.Schema, len(steps))
 	case f.info.Schema < 1:
 		return nil, fmt.Errorf("%w: it has no schema version", ErrNotAStore)
 	}

@@ -57,7 +57,7 @@ func (i *importer) item(r *tsRow) store.Item {
 	case it.Kind != store.KindEnvelope && it.Kind != store.KindReceipt && it.Kind != store.KindExpired:
 		_ = r.bad("kind", fmt.Sprintf("unknown kind %.40q: expected envelope, receipt or expired", it.Kind))
 	case !validItemID(it.ID):
-		_ = r.bad("item_id", "not a valid item id")
+		_ = r.bad("item_id", "not a valid item ID")
 	case it.SenderHost != "" && !wire.ValidHostName(it.SenderHost):
 		_ = r.bad("sender_host", "not a valid host name")
 	case int64(len(it.Wire)) != it.Size:

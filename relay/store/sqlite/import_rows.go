@@ -253,7 +253,7 @@ func (i *importer) dedup() error {
 		sender, target, id := r.key("sender_pubkey"), r.key("target_pubkey"), r.text("item_id")
 		hash, seq, at := r.hash("wire_hash"), r.number("seq", 1), r.time("accepted_at")
 		if !validItemID(id) {
-			_ = r.bad("item_id", "not a valid item id")
+			_ = r.bad("item_id", "not a valid item ID")
 		}
 		if r.err != nil {
 			return r.err

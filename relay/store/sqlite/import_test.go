@@ -361,7 +361,7 @@ func TestImportRefuses(t *testing.T) {
 		{"a negative size", []string{"UPDATE items SET bytes = -1"}, ErrForeign, "bytes: -1 is out of range"},
 		{"a huge wire", []string{"UPDATE items SET wire = zeroblob(70000000) WHERE seq = 1795161603000"}, ErrForeign, "wire: too large"},
 		{"a huge id", []string{"UPDATE items SET item_id = hex(zeroblob(4000)) WHERE seq = 1795161603000"}, ErrForeign, "item_id: too large"},
-		{"an empty id", []string{"UPDATE items SET item_id = '' WHERE seq = 1795161603000"}, ErrForeign, "item_id: not a valid item id"},
+		{"an empty id", []string{"UPDATE items SET item_id = '' WHERE seq = 1795161603000"}, ErrForeign, "item_id: not a valid item ID"},
 		{"a kind that is none", []string{"UPDATE items SET kind = 'virus'"}, ErrForeign, `kind: unknown kind "virus": expected envelope, receipt or expired`},
 		{"a seq of text", []string{"UPDATE items SET seq = 'x' WHERE seq = 1795161603000"}, ErrForeign, "seq: expected an integer"},
 		{"a seq of 0", []string{"UPDATE items SET seq = 0 WHERE seq = 1795161603000"}, ErrForeign, "seq: 0 is out of range"},

@@ -44,7 +44,7 @@ var salvagedTables = []struct {
 	{"meta", 1, "items discarded since the backup may be queued again"},
 	{"enrolments", 1, "hosts revoked since the backup may be admitted again: check agentmbx relay admin enrolments"},
 	{"deny", 1, "hosts blocked since the backup may be admitted again: check agentmbx relay admin deny"},
-	{"sqlite_sequence", 3, "the id of a removed denial may be used again"},
+	{"sqlite_sequence", 3, "the ID of a removed denial may be used again"},
 	{"deny_lists", 4, "a deny list may be applied again"},
 	{"policies", 8, "changes since the backup to approvals, quotas, accounts and maintenance mode may be lost"},
 	{"rotations", 1, "mail queued for a rotated key may not follow the rotation"},
@@ -63,7 +63,7 @@ var salvagedTables = []struct {
 	{"rollups", 8, "stats since the backup may be lost"},
 	{"job_runs", 2, "job history may be lost"},
 	{"state", 2, "MBX_RELAY_RESTORE_FROM may restore its backup again: unset it"},
-	{"ops", 1, "log lines may be lost, and items discarded since the backup may be queued again"},
+	{"ops", 1, "log entries may be lost, and items discarded since the backup may be queued again"},
 }
 
 // OpenSalvage reads what it can of the damaged store at path and of its WAL, and

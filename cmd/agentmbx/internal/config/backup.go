@@ -54,7 +54,7 @@ func backupSource(to *string) value {
 }
 
 func identities(to *string) value {
-	return checked(to, "AGE-SECRET-KEY-1…, as agentmbx relay keygen --age prints it", func(s string) error {
+	return checked(to, "AGE-SECRET-KEY-1…, as printed by agentmbx relay keygen --age", func(s string) error {
 		_, err := backup.ParseIdentities("", []byte(s))
 		return err
 	})

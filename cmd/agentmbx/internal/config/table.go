@@ -41,7 +41,7 @@ func (s *Settings) Table() []Setting {
 	return append([]Setting{
 		{Key: "store_dir", Env: []string{"MBX_RELAY_DIR"}, flag: "store-dir", value: path(&s.StoreDir), def: "~/.local/share/agentmbx-relay",
 			doc: "`folder` of the store"},
-		{Env: []string{"MBX_RELAY_KEY"}, value: checked(&s.Key, "base64 or JSON, as agentmbx relay keygen prints it", nil), secret: true,
+		{Env: []string{"MBX_RELAY_KEY"}, value: checked(&s.Key, "base64 or JSON, as printed by agentmbx relay keygen", nil), secret: true,
 			doc: "the relay's private key (default relay.key in the store's folder)"},
 		{Key: "port", Env: []string{"MBX_RELAY_PORT", "PORT"}, flag: "port", value: integer(&s.Port, 0, 65535), def: "7374",
 			doc: "TCP `port` to listen on, 0 for any free one"},
@@ -103,7 +103,7 @@ func (s *Settings) Table() []Setting {
 		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityApproval, authorityJWKS), def: authorityHostKey, protects: true,
 			doc: "host-key: any host that can reach the relay may enrol; approval: a host needs the operator's approval or an invite; jwks: a host needs an account token"},
 		{Key: "issuer", Env: []string{"MBX_RELAY_ISSUER"}, value: trustedURL(&s.Accounts.Issuer, false),
-			doc: "token issuer, spelled exactly as in its tokens"},
+			doc: "URL of the accounts issuer, spelled exactly as in its tokens"},
 		{Key: "jwks_url", Env: []string{"MBX_RELAY_JWKS_URL"}, value: trustedURL(&s.Accounts.JWKSURL, true),
 			doc: "the issuer's public keys (default /.well-known/jwks.json at the issuer, then discovery); setting it turns discovery off"},
 		{Key: "extra_audiences", Env: []string{"MBX_RELAY_EXTRA_AUDIENCES"}, value: audiences(&s.Accounts.ExtraAudiences),

@@ -169,7 +169,7 @@ func nodeText(n *yaml.Node, form form) (string, error) {
 	var list []string
 	switch {
 	case isNull(n) && n.Value == "~" && form.path:
-		return "", errors.New("~ means no value in YAML: write ~/ for the home directory, or remove the line")
+		return "", errors.New("~ means no value in YAML: write ~/ for your home folder, or remove the line")
 	case isNull(n):
 		return "", nil
 	case form.section && n.Kind == yaml.MappingNode:

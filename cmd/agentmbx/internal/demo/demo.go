@@ -59,7 +59,7 @@ confirmed, and 1 if the demo could not finish.`,
 	cmd.Flags().BoolVar(&o.json, "json", false, "print only the results, as JSON")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.messages < demoMin || o.messages > demoMax {
-			return cmdutil.Usage(fmt.Errorf("--messages is %d: expected %d to %d", o.messages, demoMin, demoMax))
+			return cmdutil.Usage(fmt.Errorf("--messages is %d: must be from %d to %d", o.messages, demoMin, demoMax))
 		}
 		return runDemo(cmd.Context(), e, o)
 	}

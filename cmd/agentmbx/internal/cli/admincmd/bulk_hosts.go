@@ -294,7 +294,7 @@ func newAdminForget(e cmdutil.Streams) *cobra.Command {
 		Use:   "forget {HOST | -}",
 		Short: "Remove an idle enrolment without banning its key",
 		Long: `Remove an enrolment with its name, published keys, sender list, approval and quota.
-The key is not banned: the host enrols again by itself when it returns, and its
+The key is not banned: the host enrols again automatically when it returns, and its
 sequence numbers continue. Denials and account blocks still apply to it. A revoked
 host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
 		Example: `  agentmbx relay admin enrolments forget old-laptop --reason "retired" --yes

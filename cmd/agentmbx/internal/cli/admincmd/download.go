@@ -26,7 +26,7 @@ func newAdminBackupsDownload(e cmdutil.Streams) *cobra.Command {
 		Use:   "download NAME FILE",
 		Short: "Copy a backup to this machine",
 		Long: `Copy a backup from the relay's backup folder or bucket to FILE, and its manifest to
-FILE.json. If FILE is a directory, the backup keeps its name. An encrypted backup stays
+FILE.json. If FILE is a folder, the backup keeps its name. An encrypted backup stays
 encrypted. The file appears only once its SHA-256 has been checked.
 
 Over TCP this requires the full token. The download is recorded in the relay log.`,

@@ -45,7 +45,7 @@ func newAdminEnrolmentsList(e cmdutil.Streams) *cobra.Command {
 // listEnrolments makes cmd list them.
 func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) {
 	var f admin.EnrolmentFilter
-	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint, account, organization or client ID contains this `text`")
+	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint, account, organisation or client ID contains this `text`")
 	cmd.Flags().StringVar(&f.Account, "account", "", "only hosts of this `account`")
 	cmd.Flags().StringVar(&f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
 	notSeen := cmd.Flags().String("not-seen", "", "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d")
@@ -105,7 +105,7 @@ func newAdminEnrolmentsShow(e cmdutil.Streams) *cobra.Command {
 func printEnrolment(e cmdutil.Streams, h admin.Enrolment) error {
 	lines := [][2]string{
 		{"host", named(h.Host)}, {"key", h.Key.String()}, {"state", enrolmentState(h)}, {"owner (claim)", cmp.Or(h.OwnerFP, "-")},
-		{"account", cmp.Or(h.Account, "-")}, {"organization", cmp.Or(h.Org, "-")}, {"client id", cmp.Or(h.ClientID, "-")},
+		{"account", cmp.Or(h.Account, "-")}, {"organisation", cmp.Or(h.Org, "-")}, {"client id", cmp.Or(h.ClientID, "-")},
 		{"authorized by", h.AuthorizedBy}, {"enrolled", cmdutil.TimeOr(h.EnrolledAt)}, {"session", sessionText(h, time.Now())}, {"revoked", cmdutil.TimeOr(h.RevokedAt)}, {"last seen", cmdutil.TimeOr(h.LastSeen)},
 		{"allowed senders", sendersText(h.Senders)}, {"queue", fmt.Sprintf("%s, %d bytes", cmdutil.Counted(h.Items, "item", "items"), h.Bytes)},
 	}

@@ -65,7 +65,7 @@ spent, expires or is revoked.`,
 	}
 	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, false)
-	cmd.Flags().Lookup("yes").Usage = "accepted for scripts; this command does not ask"
+	cmd.Flags().Lookup("yes").Usage = "has no effect: this command does not ask for confirmation"
 	uses := cmd.Flags().String("uses", "1", "`number` of hosts that may enrol with it")
 	expires := cmd.Flags().String("expires", "24h", "`duration` after which it expires, such as 30m or 7d")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

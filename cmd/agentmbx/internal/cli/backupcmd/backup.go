@@ -76,7 +76,7 @@ func destination(file string) (string, error) {
 	if file == "" {
 		return "", cmdutil.Usage(errors.New("FILE is empty"))
 	}
-	if err := cmdutil.CheckOutputFile(file, "omit it to take a backup, run agentmbx relay backups to list them"); err != nil {
+	if err := cmdutil.CheckOutputFile(file, "omit it to take a backup, list backups with agentmbx relay backups"); err != nil {
 		return "", err
 	}
 	path, err := filepath.Abs(file)

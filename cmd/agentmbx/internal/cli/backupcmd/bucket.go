@@ -120,7 +120,7 @@ func listWithoutStore(ctx context.Context, s config.Settings) ([]backup.Entry, e
 		}
 		for _, e := range offsite.Entries(remote, time.Now()) {
 			if !key.IsZero() && f.Fingerprint() != key.Public().Fingerprint() {
-				e.Ours, e.Verified, e.Problem = false, false, "not ours: it belongs to the relay "+f.Fingerprint()
+				e.Ours, e.Verified, e.Problem = false, false, "it belongs to another relay, "+f.Fingerprint()
 			}
 			list = append(list, e)
 		}

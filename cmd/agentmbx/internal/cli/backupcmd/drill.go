@@ -124,7 +124,7 @@ func DrillNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin
 func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
 	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
 	if errors.Is(err, relay.ErrKeyLost) {
-		return cmdutil.Refused(errors.New("a drill needs the relay's key: set MBX_RELAY_KEY, or --store-dir to the folder of relay.key"))
+		return cmdutil.Refused(errors.New("a drill requires the relay's key: set MBX_RELAY_KEY, or set --store-dir to the folder that contains relay.key"))
 	}
 	if err != nil {
 		return storage.WithExitCode(err)

@@ -112,7 +112,7 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 		fmt.Fprintf(w, "merged\t%d revocations, %d denials, %d rotations; later changes to sender lists and held items are unknown\n", c.Revocations, c.Denials, c.Rotations)
 	} else {
 		fmt.Fprintf(w, "merged\t%d revocations, %d denials, %d rotations, %d sender lists, %d v1 and %d v2 encryption keys,\n", c.Revocations, c.Denials, c.Rotations, c.SenderLists, c.EncAds, c.EncAdRecords)
-		fmt.Fprintf(w, "\t%d sequence floors, %d held items, %d discarded items (held now), %d log lines, %d restored paths\n", c.SeqFloors, c.Held, c.Discarded, c.LogLines, c.RestoredPaths)
+		fmt.Fprintf(w, "\t%d sequence floors, %d held items, %d discarded items (held now), %d log entries, %d restored paths\n", c.SeqFloors, c.Held, c.Discarded, c.LogLines, c.RestoredPaths)
 	}
 	for _, warning := range r.Warnings {
 		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))

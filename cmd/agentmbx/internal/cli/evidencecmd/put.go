@@ -240,7 +240,7 @@ relay next processes an event of this session, the sink also hides the ones it a
 
 // bindOrg gives a command --org, which is required.
 func bindOrg(cmd *cobra.Command) func() (uuid.UUID, error) {
-	text := cmd.Flags().String("org", "", "`UUID` of the organization")
+	text := cmd.Flags().String("org", "", "`UUID` of the organisation")
 	_ = cmd.MarkFlagRequired("org") // fails only for a flag that is not there
 	return func() (uuid.UUID, error) { return parseOrg(*text) }
 }
@@ -248,7 +248,7 @@ func bindOrg(cmd *cobra.Command) func() (uuid.UUID, error) {
 func parseOrg(text string) (uuid.UUID, error) {
 	id, err := uuid.Parse(text)
 	if err != nil || id == uuid.Nil {
-		return id, cmdutil.Usage(fmt.Errorf("--org is %s: use the organization's UUID", cmdutil.QuoteValue(text)))
+		return id, cmdutil.Usage(fmt.Errorf("--org is %s: use the organisation's UUID", cmdutil.QuoteValue(text)))
 	}
 	return id, nil
 }

@@ -121,7 +121,7 @@ func NewRead(e cmdutil.Streams) *cobra.Command {
 		Short: "Show a message and mark it read",
 		Example: `  agentmbx read 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB
   agentmbx read 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --mailbox reviewer --json`,
-		Args: cmdutil.NArgs(1, 1, "the id of a message"),
+		Args: cmdutil.NArgs(1, 1, "the ID of a message"),
 	}
 	at := bindHome(cmd)
 	mailbox := mailboxFlag(cmd)
@@ -162,7 +162,7 @@ func NewAck(e cmdutil.Streams) *cobra.Command {
 A message can be acked only once: a second ack changes nothing.`,
 		Example: `  agentmbx ack 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB
   agentmbx ack 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --did merged --note "thanks"`,
-		Args: cmdutil.NArgs(1, 1, "the id of a message"),
+		Args: cmdutil.NArgs(1, 1, "the ID of a message"),
 	}
 	at := bindHome(cmd)
 	mailbox := mailboxFlag(cmd)

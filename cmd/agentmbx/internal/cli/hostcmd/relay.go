@@ -152,7 +152,7 @@ func pinned(s host.RelaySet) string {
 		words = "not known yet: the first key that the relay presents will be pinned"
 	}
 	if !s.Reachable {
-		words += "; the relay can't be reached now"
+		words += "; the relay is unreachable"
 	}
 	return words
 }

@@ -81,7 +81,7 @@ the key has changed.`,
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if wait < 0 || wait > 24*time.Hour {
-			return cmdutil.Usage(fmt.Errorf("--wait is %s: it must be between 0 and 24h", wait))
+			return cmdutil.Usage(fmt.Errorf("--wait is %s: must be from 0 to 24h", wait))
 		}
 		if err := relayURL(args[1]); err != nil {
 			return err

@@ -67,7 +67,7 @@ func printImport(e cmdutil.Streams, f storage.ImportResult) error {
 	fmt.Fprintf(w, "dedup\t%d rows, %d added\n", f.Dedup, f.DedupAdded)
 	fmt.Fprintf(w, "records\t%d sender lists, %d v1 and %d v2 encryption keys, %d skipped as not signed by their host\n",
 		f.SenderLists, f.EncAds, f.EncAdRecords, f.Unsigned)
-	fmt.Fprintf(w, "log\t%d lines, %d restored paths\n", f.LogLines, f.RestoredPaths)
+	fmt.Fprintf(w, "log\t%d entries, %d restored paths\n", f.LogLines, f.RestoredPaths)
 	for _, warning := range f.Warnings {
 		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
 	}
