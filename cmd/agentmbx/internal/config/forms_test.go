@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func mustRead(t *testing.T, c settingsCase) Settings {
@@ -156,4 +158,22 @@ func FuzzParseFile(f *testing.F) {
 			}
 		}
 	})
+}
+
+// A shell that reads MBX_RELAY_KEY={"publicKey":…} from a file removes the quotes.
+func TestKeyFileWithoutItsQuotes(t *testing.T) {
+	key, err := wire.GenerateKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := string(wire.FormatKeyFile(key))
+	for _, typed := range []string{key.Seed(), file, strings.ReplaceAll(file, `"`, "")} {
+		s, _, err := settingsCase{env: map[string]string{"MBX_RELAY_KEY": typed}}.read(t)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := wire.ParseKeyFile([]byte(s.Key)); err != nil || got.Public() != key.Public() {
+			t.Errorf("a value of %d bytes: got another key, or %v", len(typed), err)
+		}
+	}
 }

@@ -41,7 +41,7 @@ func (s *Settings) Table() []Setting {
 	return append([]Setting{
 		{Key: "store_dir", Env: []string{"MBX_RELAY_DIR"}, flag: "store-dir", value: path(&s.StoreDir), def: "~/.local/share/agentmbx-relay",
 			doc: "`folder` of the store"},
-		{Env: []string{"MBX_RELAY_KEY"}, value: checked(&s.Key, "base64 or JSON, as printed by agentmbx relay keygen", nil), secret: true,
+		{Env: []string{"MBX_RELAY_KEY"}, value: text(&s.Key, "the output of agentmbx relay keygen, or the contents of relay.key", requoteKey), secret: true,
 			doc: "the relay's private key (default relay.key in the store's folder)"},
 		{Key: "port", Env: []string{"MBX_RELAY_PORT", "PORT"}, flag: "port", value: integer(&s.Port, 0, 65535), def: "7374",
 			doc: "TCP `port` to listen on, 0 for any free one"},
@@ -88,7 +88,7 @@ func (s *Settings) Table() []Setting {
 		{Key: "backup.url", Env: []string{"MBX_BACKUP_URL"}, value: bucketURL(&s.BackupURL), protects: true,
 			doc: "bucket for off-site backups and revocations"},
 		{Key: "s3.endpoint", Env: []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"}, value: checked(&s.S3.Endpoint, "https://HOST[:PORT]", nil),
-			doc: "the bucket's server (default Amazon S3)"},
+			doc: "the bucket's server (default Amazon S3); `http://` also works, without TLS"},
 		{Key: "s3.region", Env: []string{"AWS_REGION", "AWS_DEFAULT_REGION"}, value: checked(&s.S3.Region, "a region, or auto", nil),
 			doc: "the bucket's region (default detected on Amazon S3, us-east-1 elsewhere)"},
 		{Key: "s3.url_style", Env: []string{"AWS_S3_URL_STYLE"}, value: checked(&s.S3.URLStyle, "path or virtual", nil),

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -95,6 +96,14 @@ func text(to *string, want string, parse func(string) (string, error)) value {
 // checked is a text that check, unless it is nil, accepts. The error of check is not shown.
 func checked(to *string, want string, check func(string) error) value {
 	return text(to, want, func(s string) (string, error) { return s, require(check == nil || check(s) == nil) })
+}
+
+// unquotedKey matches the contents of relay.key after a shell has removed their quotes, as
+// it does when it reads an environment file.
+var unquotedKey = regexp.MustCompile(`^\{publicKey:([A-Za-z0-9+/=]+),privateKey:([A-Za-z0-9+/=]+)\}$`)
+
+func requoteKey(s string) (string, error) {
+	return unquotedKey.ReplaceAllString(s, `{"publicKey":"$1","privateKey":"$2"}`), nil
 }
 
 func word(to *string) value {
