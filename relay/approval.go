@@ -314,6 +314,7 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		r.log.Warn("hosts that enrolled without approval stay enrolled; review them with agentmbx relay admin enrolments, and revoke strangers", "hosts", len(missing))
 	}
 }
 

@@ -197,7 +197,7 @@ func createInviteDialog(p pane, _ []relay.Invite) dialog {
 				return result{}, err
 			}
 			return result{text: "created invite " + r.Invite.ID, value: r.Token,
-				lines: []string{"The token is shown only once. On the host, run this and paste the token:", "agentmbx relay set URL --invite -"}}, nil
+				lines: []string{"The token is shown only once. On the host, run this and paste the token:", "agentmbx relay set URL --key KEY --invite -", "KEY is this relay's fingerprint."}}, nil
 		}),
 	}
 }

@@ -160,7 +160,7 @@ func explainPending(ctx context.Context, svc admin.Service, host string, err err
 	page, _ := reader.JoinRequests(ctx, admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, Text: host}) // on failure, err still applies
 	for _, j := range page.Items {
 		if strings.EqualFold(j.Name, host) || strings.EqualFold(j.Fingerprint, host) {
-			return cmdutil.NotFound(fmt.Errorf("%s is waiting for approval: see agentmbx relay admin enrolments pending", cmdutil.QuoteValue(host)))
+			return cmdutil.NotFound(fmt.Errorf("%s is waiting for approval and has not enrolled: see agentmbx relay admin enrolments pending, or refuse it with enrolments reject", cmdutil.QuoteValue(host)))
 		}
 	}
 	return err

@@ -93,7 +93,7 @@ spent, expires or is revoked.`,
 				_, err = fmt.Fprintln(e.Out, "would create an invite", terms)
 				return err
 			}
-			fmt.Fprintf(e.Err, "created invite %s %s\nThe token is shown only once. On the host, run this and paste it:\n  agentmbx relay set URL --invite -\n", cmdutil.Printable(r.Invite.ID), terms)
+			fmt.Fprintf(e.Err, "created invite %s %s\nThe token is shown only once. On the host, run this and paste it:\n  agentmbx relay set URL --key KEY --invite -\nKEY is the relay key that agentmbx relay status shows.\n", cmdutil.Printable(r.Invite.ID), terms)
 			_, err = fmt.Fprintln(e.Out, cmdutil.Printable(r.Token))
 			return err
 		})
