@@ -362,7 +362,7 @@ func (w *restoring) finish(c sqlite.Carried) ([]byte, error) {
 		w.warn("the replaced store is damaged (%s): its readable rows were merged", firstLine(w.current.fault))
 	case w.current.good():
 	case len(w.records) > 0:
-		w.warn("%s: revocations, denials and rotations were merged from the revocation record; holds and sender lists are those of the backup", why)
+		w.warn("%s: any revocations, denials and rotations newer than the backup were merged from the revocation record; holds and sender lists are those of the backup", why)
 	default:
 		w.warn("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
 	}

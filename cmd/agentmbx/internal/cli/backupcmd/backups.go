@@ -73,10 +73,10 @@ func showEntries(e cmdutil.Streams, list []backup.Entry, asJSON bool) (err error
 	return err
 }
 
-// OwnSettings says that a relay which does the work has settings of its own.
+// OwnSettings notes that the given settings do not apply, if a running relay does the work.
 func OwnSettings(e cmdutil.Streams, running bool, given []string) {
 	if running && len(given) > 0 {
-		fmt.Fprintf(e.Err, "agentmbx: ignoring %s: a relay is running on this store and uses its own settings\n", strings.Join(given, " and "))
+		fmt.Fprintf(e.Err, "note: the running relay uses its own settings, not this command's %s\n", strings.Join(given, " and "))
 	}
 }
 
