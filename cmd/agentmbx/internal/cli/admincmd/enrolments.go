@@ -172,8 +172,8 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 			}
 			h, err := findHost(ctx, svc, args[0])
 			if err != nil {
-return explainPending(ctx, svc, args[0], err)
-}
+				return explainPending(ctx, svc, args[0], err)
+			}
 			fmt.Fprintf(e.Err, "revoke %s permanently, with %s in its queue%s\n", cmdutil.Printable(named(h.Host)), cmdutil.Counted(h.Items, "item", "items"), f.Because())
 			if err := f.Agreed(e, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
 				return err
