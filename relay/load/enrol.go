@@ -37,7 +37,7 @@ func (r *run) enrolAll(ctx context.Context) error {
 		list = append(list, t.Host)
 	}
 	began := time.Now()
-	r.showEnrol(began, len(list))
+	r.countEnrolled(0, len(list), began)
 	g, each := errgroup.WithContext(ctx)
 	g.SetLimit(enrolAtOnce)
 	for i, h := range list {
@@ -53,10 +53,7 @@ func (r *run) enrolAll(ctx context.Context) error {
 					return err
 				}
 			}
-			r.took.mu.Lock()
-			r.took.hosts++
-			r.took.mu.Unlock()
-			r.showEnrol(began, len(list))
+			r.countEnrolled(1, len(list), began)
 			return nil
 		})
 	}
@@ -73,13 +70,14 @@ func (r *run) enrolAll(ctx context.Context) error {
 	return err
 }
 
-func (r *run) showEnrol(began time.Time, of int) {
-	if r.Show == nil {
-		return
-	}
-	r.took.mu.Lock() // Show is called by one at a time
+// countEnrolled adds n hosts and shows the total under one lock, so that each total is shown once.
+func (r *run) countEnrolled(n, of int, began time.Time) {
+	r.took.mu.Lock()
 	defer r.took.mu.Unlock()
-	r.Show(Progress{Phase: "enrol", Hosts: r.took.hosts, Of: of, Elapsed: time.Since(began)})
+	r.took.hosts += n
+	if r.Show != nil {
+		r.Show(Progress{Phase: "enrol", Hosts: r.took.hosts, Of: of, Elapsed: time.Since(began)})
+	}
 }
 
 // enrolOne enrols a host. A rate of the relay is waited for.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/load"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // The numbers of a report are those of what went over the wire, and add up.
@@ -114,6 +115,29 @@ func TestInterrupted(t *testing.T) {
 	same(t, "verdict", p.Verdict, load.VerdictInterrupted)
 	same(t, "totals", p.Totals, load.Totals{Pushed: n, Accepted: n, Pulled: n, Acked: n})
 	same(t, "queues empty", p.Left.Empty, true)
+}
+
+func TestEnrolmentShowsEachCountOnce(t *testing.T) {
+	c := small(newRig(t).url, 1)
+	c.Senders = 20
+	next := 0
+	c.Show = func(p load.Progress) {
+		if p.Phase != "enrol" {
+			return
+		}
+		if p.Hosts != next {
+			t.Errorf("got %d hosts; want %d", p.Hosts, next)
+		}
+		next++
+		for range 100 { // a slow terminal: other hosts finish meanwhile
+			if _, err := wire.GenerateKey(); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+	if _, err := load.Run(t.Context(), c); err != nil || next != c.Senders+c.Targets+1 {
+		t.Errorf("got %d reports, %v; want one for each host and one at the start", next, err)
+	}
 }
 
 func TestInterruptedEnrolment(t *testing.T) {
