@@ -67,7 +67,7 @@ var mayImport = map[string][]string{
 	"relay/store":                          {"relay/wire"},
 	"relay/store/owner":                    {},
 	"relay/store/storetest":                {"relay/store", "relay/wire"},
-	"relay/store/sqlite":                   {"relay/internal/walvfs", "relay/store", "relay/store/internal/dump", "relay/store/internal/tables", "relay/store/owner", "relay/wire"},
+	"relay/store/sqlite":                   {"relay/store", "relay/store/internal/dump", "relay/store/internal/tables", "relay/store/owner", "relay/wire"},
 	"relay/store/internal/dump":            {},
 	"relay/store/internal/tables":          {"relay/store", "relay/wire"},
 	"relay/store/postgres":                 {"relay/internal/pgdriver", "relay/store", "relay/store/internal/dump", "relay/store/internal/tables", "relay/store/sqlite", "relay/wire"},
@@ -96,7 +96,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitefile", "relay/loopback", "relay/outbound", "relay/safefile"}
+var utilities = []string{"relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitefile", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 )
 
 // Bound is what a setting of a relay may be, and what it is when nobody says.
@@ -105,13 +106,16 @@ func orDefault[T comparable](v *T, b Bound[T]) {
 // errStopped ends a batch that outlived the time for a stop.
 var errStopped = errors.New("the relay was stopped")
 
-// Run projects until ctx ends, and then lets the batch at hand end, as Once has it.
+// Run projects until ctx ends, and then lets the current batch finish as Once does. It
+// retries every error but a failed sync of an SQLite file, which must be opened again.
 func (r *Relay) Run(ctx context.Context) error {
 	pause := r.o.ErrorBackoff
 	for ctx.Err() == nil {
 		b, err := r.Once(ctx)
 		wait := r.o.PollInterval
 		switch {
+		case errors.Is(err, walvfs.ErrSyncFailed):
+			return err
 		case errors.Is(err, errStopped):
 			r.o.Log.Warn("evidence: the current batch did not finish before shutdown; the next relay will retry its events", "events", b.Claimed)
 		case err != nil:

@@ -34,7 +34,8 @@ type DaemonOptions struct {
 }
 
 // Daemon serves the LAN, and sends and receives until ctx ends. It returns nil
-// then; ErrDaemonRuns when another one has this home.
+// then, ErrDaemonRuns if another daemon has this home, and an error as soon as the disk
+// fails a sync of host.db. Close the Host then: the next Open recovers the file.
 func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	lock, err := h.lock()
 	if err != nil {
@@ -64,6 +65,7 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	if o.Ready != nil {
 		o.Ready(addr)
 	}
+	g.Go(func() error { return h.db.pool.Guard.Wait(ctx) })
 	g.Go(func() error { return h.tickLoop(ctx) })
 	g.Go(func() error { return h.pollLoop(ctx) })
 	g.Go(func() error { return h.probeLoop(ctx) })

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"embed"
@@ -40,7 +41,7 @@ var (
 // prepared statements. Other processes may write at the same time; each waits
 // up to ten seconds for its turn. Safe for concurrent use.
 type db struct {
-	pool    *sql.DB
+	pool    *sqlitefile.DB
 	writer  *conn
 	writing sync.Mutex
 	readers *sqlitefile.Pool[*conn]
@@ -155,16 +156,16 @@ func (d *db) close() error {
 	}
 }
 
-// write runs fn in a transaction of its own and returns after its commit. When
-// it returns an error, nothing of fn is stored. No caller's context reaches
-// into it: half a transaction is no use to anyone.
+// write runs fn in a transaction of its own and returns after its commit. After an
+// error nothing of fn is stored, except that a commit whose sync failed may be recovered
+// whole. Cancelling ctx does not interrupt the transaction.
 func (d *db) write(ctx context.Context, fn func(t *tx) error) error {
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), d.pool.Guard.Err()); err != nil {
 		return err
 	}
 	d.writing.Lock()
 	defer d.writing.Unlock()
-	return dbError(d.writer.in("BEGIN IMMEDIATE", d.now(), fn))
+	return dbError(d.pool.Guard.Explain(d.writer.in("BEGIN IMMEDIATE", d.now(), fn)))
 }
 
 // read runs fn over one snapshot.

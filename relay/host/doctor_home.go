@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -215,7 +214,7 @@ func openReading(ctx context.Context, path string, immutable bool, now time.Time
 	if immutable {
 		q.Set("immutable", "1")
 	}
-	pool, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode()}).String())
+	pool, err := sqlitefile.OpenURI(path, q)
 	if err != nil {
 		return err
 	}

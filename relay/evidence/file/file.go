@@ -22,7 +22,7 @@ type Outbox struct {
 	Now func() time.Time // nil means time.Now; set before the first call
 
 	path string
-	db   *sql.DB
+	db   *sqlitefile.DB
 	turn chan struct{} // taken by the call of this process that writes
 }
 

@@ -22,7 +22,7 @@ type SQLite struct {
 	shared bool // an outbox stands in the file, too
 
 	mu    sync.RWMutex // held by whoever uses db
-	db    *sql.DB
+	db    *sqlitefile.DB
 	file  fs.FileInfo // what db has open
 	fixed bool        // it is only read, or closed: db stays as it is
 }
@@ -60,7 +60,7 @@ func (s *SQLite) insert(ctx context.Context, t *sql.Tx, events []evidence.Event)
 
 // write runs fn in a transaction. When it returns an error, nothing of fn is stored.
 func (s *SQLite) write(ctx context.Context, fn func(t *sql.Tx) error) error {
-	return s.on(ctx, func(db *sql.DB) error { return sqlitefile.Write(ctx, db, fn) })
+	return s.on(ctx, func(db *sqlitefile.DB) error { return sqlitefile.Write(ctx, db, fn) })
 }
 
 // Bury hides resources from Query, remembers them, and deletes what is there of them. When
@@ -112,7 +112,7 @@ const removeAtOnce = 1000
 // removePiece deletes what is there of a resource from an id on, and answers how far it
 // came; 0 when there was nothing more. Other organizations' sessions may have its name.
 func (s *SQLite) removePiece(ctx context.Context, r resourceRow, after int64) (last int64, err error) {
-	err = s.on(ctx, func(db *sql.DB) error {
+	err = s.on(ctx, func(db *sqlitefile.DB) error {
 		err := db.QueryRowContext(ctx, "SELECT ifnull(max(id), 0) FROM (SELECT id FROM projected WHERE resource_id = ? AND id > ? ORDER BY id LIMIT ?)", r.ID, after, removeAtOnce).Scan(&last)
 		if err != nil || last == 0 {
 			return err
@@ -128,7 +128,7 @@ func (s *SQLite) removePiece(ctx context.Context, r resourceRow, after int64) (l
 // first, in one transaction. Their room in the file is used again. What was buried stays
 // so.
 func (s *SQLite) Prune(ctx context.Context, before time.Time, limit int) (n int, err error) {
-	err = s.on(ctx, func(db *sql.DB) error {
+	err = s.on(ctx, func(db *sqlitefile.DB) error {
 		r, err := db.ExecContext(ctx, "DELETE FROM projected WHERE id IN (SELECT id FROM projected WHERE projected_at < ? ORDER BY projected_at LIMIT ?)", before.UnixMilli(), limit)
 		if err != nil {
 			return err
@@ -142,7 +142,7 @@ func (s *SQLite) Prune(ctx context.Context, before time.Time, limit int) (n int,
 
 // Ready reads from the file.
 func (s *SQLite) Ready(ctx context.Context) error {
-	return s.on(ctx, func(db *sql.DB) error {
+	return s.on(ctx, func(db *sqlitefile.DB) error {
 		n := 0
 		return db.QueryRowContext(ctx, "SELECT count(*) FROM (SELECT 1 FROM projected LIMIT 1)").Scan(&n)
 	})

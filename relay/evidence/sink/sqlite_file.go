@@ -2,7 +2,6 @@ package sink
 
 import (
 	"context"
-	"database/sql"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -61,7 +60,7 @@ func ReadSQLite(ctx context.Context, path string) (*SQLite, error) {
 	return s, nil
 }
 
-func connect(path, mode string) (*sql.DB, error) {
+func connect(path, mode string) (*sqlitefile.DB, error) {
 	db, err := sqlitefile.Open(path, mode, "secure_delete(on)")
 	if err != nil {
 		return nil, err
@@ -90,7 +89,7 @@ func (s *SQLite) open(ctx context.Context) error {
 
 // on runs fn on the database. A file that was moved away or removed is begun anew before:
 // what is written to one without a name is lost.
-func (s *SQLite) on(ctx context.Context, fn func(db *sql.DB) error) error {
+func (s *SQLite) on(ctx context.Context, fn func(db *sqlitefile.DB) error) error {
 	s.mu.RLock()
 	for s.moved() {
 		s.mu.RUnlock()
@@ -100,6 +99,9 @@ func (s *SQLite) on(ctx context.Context, fn func(db *sql.DB) error) error {
 		s.mu.RLock()
 	}
 	defer s.mu.RUnlock()
+	if err := s.db.Guard.Err(); err != nil {
+		return err
+	}
 	return s.plain(fn(s.db))
 }
 

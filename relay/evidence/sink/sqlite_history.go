@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
 // Last returns the event of a session that was projected last and is not tombstoned, or
@@ -21,7 +22,7 @@ func (s *SQLite) Last(ctx context.Context, session string) (evidence.Event, erro
 
 // Received reports whether the file has an event, or a tombstone for its session.
 func (s *SQLite) Received(ctx context.Context, event uuid.UUID, session string) (found bool, err error) {
-	err = s.on(ctx, func(db *sql.DB) error {
+	err = s.on(ctx, func(db *sqlitefile.DB) error {
 		return db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM projected WHERE event_id = ?) OR EXISTS (SELECT 1 FROM buried WHERE resource_id = ?)`,
 			event[:], session).Scan(&found)
 	})
@@ -42,7 +43,7 @@ func (s *SQLite) Sessions(ctx context.Context) (sessions []string, err error) {
 }
 
 func (s *SQLite) listSessions(ctx context.Context, query string) (sessions []string, err error) {
-	err = s.on(ctx, func(db *sql.DB) error {
+	err = s.on(ctx, func(db *sqlitefile.DB) error {
 		rows, err := db.QueryContext(ctx, query)
 		if err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
 // Projected is an event as it stands in a SQLite sink.
@@ -49,7 +50,7 @@ func (s *SQLite) Query(ctx context.Context, f Filter, n int) (list []Projected, 
 	and(f.Session != "", "resource_id = ?", f.Session)
 	and(!f.Since.IsZero(), "occurred_at >= ?", f.Since.UnixMilli())
 	and(!f.Until.IsZero(), "occurred_at < ?", f.Until.UnixMilli())
-	err = s.on(ctx, func(db *sql.DB) error {
+	err = s.on(ctx, func(db *sqlitefile.DB) error {
 		rows, err := db.QueryContext(ctx, `SELECT id, event_id, org_id, aggregate_id, aggregate_seq, schema, event_type, payload, digest_scheme, payload_sha256,
 			redaction_class, resource_type, resource_id, resource_version, occurred_at, projected_at
 			FROM projected p WHERE `+strings.Join(where, " AND ")+" ORDER BY id DESC LIMIT ?", append(args, n)...)

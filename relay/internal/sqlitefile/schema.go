@@ -38,7 +38,7 @@ func (s Schema) Stamp(version int) string {
 
 // Migrate reads the version and runs the script that plan returns for it, if any, in one
 // transaction. Only then does it enable WAL mode, so a refused file is left unchanged.
-func (s Schema) Migrate(ctx context.Context, db *sql.DB, plan func(version int) (script string, err error)) error {
+func (s Schema) Migrate(ctx context.Context, db *DB, plan func(version int) (script string, err error)) error {
 	if err := Write(ctx, db, func(t *sql.Tx) error {
 		version, err := s.Version(ctx, t.QueryRowContext)
 		if err != nil {

@@ -10,10 +10,12 @@ import (
 	"io/fs"
 	"net/url"
 	"os"
+	"sync"
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -34,16 +36,44 @@ func Create(path string) (fs.FileInfo, error) {
 	return fi, safefile.Check(fi, path, path)
 }
 
-// Open opens an existing file in mode "ro" or "rw". Pragmas apply to every connection.
-func Open(path, mode string, pragmas ...string) (*sql.DB, error) {
-	q := url.Values{"mode": {mode}, "_txlock": {"immediate"}, "_pragma": append([]string{
-		"busy_timeout(10000)", "synchronous(full)", "foreign_keys(on)", "trusted_schema(off)", "temp_store(memory)", "journal_size_limit(16777216)",
-	}, pragmas...)}
-	return sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode()}).String())
+// DB is an open file. After a failed sync it refuses writes until it is opened again.
+type DB struct {
+	*sql.DB
+	Guard   *walvfs.Guard
+	release func() error
 }
 
+// Open opens an existing file in mode "ro" or "rw". Pragmas apply to every connection.
+func Open(path, mode string, pragmas ...string) (*DB, error) {
+	return OpenURI(path, url.Values{"mode": {mode}, "_txlock": {"immediate"}, "_pragma": append([]string{
+		"busy_timeout(10000)", "synchronous(full)", "foreign_keys(on)", "trusted_schema(off)", "temp_store(memory)", "journal_size_limit(16777216)",
+	}, pragmas...)})
+}
+
+// OpenURI is Open with the caller's URI parameters.
+func OpenURI(path string, q url.Values) (*DB, error) {
+	if err := walvfs.Register(); err != nil {
+		return nil, err
+	}
+	guard, err := walvfs.Watch(path)
+	if err != nil {
+		return nil, err
+	}
+	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode() + "&vfs=" + walvfs.Durable}).String())
+	if err != nil {
+		return nil, errors.Join(err, guard.Release())
+	}
+	return &DB{DB: db, Guard: guard, release: sync.OnceValue(guard.Release)}, nil
+}
+
+// Close closes the file. It returns an error if any sync failed while the file was open.
+func (db *DB) Close() error { return errors.Join(db.DB.Close(), db.release()) }
+
 // Write runs fn in a transaction and commits it if fn returns nil.
-func Write(ctx context.Context, db *sql.DB, fn func(*sql.Tx) error) error {
+func Write(ctx context.Context, db *DB, fn func(*sql.Tx) error) error {
+	if err := db.Guard.Err(); err != nil {
+		return err
+	}
 	t, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -52,7 +82,7 @@ func Write(ctx context.Context, db *sql.DB, fn func(*sql.Tx) error) error {
 		_ = t.Rollback() // SQLite may have rolled back already
 		return err
 	}
-	return t.Commit()
+	return db.Guard.Explain(t.Commit())
 }
 
 // Code returns the primary SQLite result code in err, or 0 if it has none.

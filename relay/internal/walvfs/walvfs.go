@@ -1,8 +1,26 @@
-// Package walvfs registers a SQLite VFS that writes the WAL in large blocks.
+// Package walvfs registers the SQLite VFSs through which every database is opened.
+// Neither changes the format of any file.
+//
+// # Durable
+//
+// When fsync fails, Linux marks the unwritten pages as clean. They can still be read
+// for a while, and the next fsync succeeds without writing them. SQLite does not allow
+// for that, so [Durable] adds these rules to the default VFS:
+//
+//   - After a failed sync, this process writes nothing more to the database and keeps
+//     its WAL. A [Guard] reports the failure. It lasts until every connection and Guard
+//     of the database is closed.
+//   - A WAL frame counts as checkpointed only once the database is synced. That record
+//     is in shared memory, so other processes also copy the frame again.
+//   - Before recovery reads a WAL, the WAL is written again and synced. Otherwise new
+//     commits could follow frames that never reach the disk, and be lost with them.
+//   - The folder is synced before a journal or WAL is relied on and after a journal is
+//     deleted, and an error there is a failed sync.
+//
+// # Joined
 //
 // SQLite writes each WAL frame with two system calls, one for its header and one for
-// its page. This VFS wraps the default one and joins adjacent writes. It changes no
-// byte of any file, and syncs are passed on unchanged.
+// its page. [Joined] is Durable with adjacent writes joined into large blocks.
 //
 // Only frames of an unfinished transaction are ever buffered. The commit frame, and
 // everything before it, is written before SQLite's write of it returns. Another
@@ -16,7 +34,6 @@
 package walvfs
 
 import (
-	"encoding/binary"
 	"errors"
 	"sync"
 	"unsafe"
@@ -25,62 +42,60 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 )
 
-// Name is the value of the vfs parameter in a database URI.
-const Name = "joined-wal"
-
+// Values of the vfs parameter in a database URI.
 const (
-	frameHeaderSize = 24
-	writeLock       = 0 // its index in the shared memory
+	Durable = "durable"
+	Joined  = "joined-wal"
 )
 
-// walFile is the state of one open WAL. It is in SQLite's memory. The method pointers of
-// the WAL and of its database point into it.
-type walFile struct {
-	methods, parent     sqlite3.Tsqlite3_io_methods // methods must be the first field
-	dbMethods, dbParent sqlite3.Tsqlite3_io_methods
-	db, dbOriginal      uintptr // the database file and its own method pointer
-
-	committing bool  // the last frame header was that of a commit
-	offset     int64 // of buf in the file
-	n          int32
-	buf        [127 << 10]byte // the unix VFS writes less than 128 KiB at a time
-}
+// The locks in a database's shared memory: https://sqlite.org/walformat.html.
+const (
+	writeLock   = 0
+	recoverLock = 2
+	copyLock    = 3 // WAL_READ_LOCK(0), which a checkpoint holds while it copies frames
+)
 
 // parent is the default VFS.
 var parent *sqlite3.Tsqlite3_vfs
 
-// Register makes the VFS available under Name. It may be called more than once.
+// Register makes both VFSs available. It may be called more than once.
 func Register() error { return registered() }
 
 var registered = sync.OnceValue(func() error {
 	tls := libc.NewTLS()
 	defer tls.Close()
-	name, err := libc.CString(Name)
-	if err != nil {
-		return err
+	if parent = at[sqlite3.Tsqlite3_vfs](sqlite3.Xsqlite3_vfs_find(tls, 0)); parent == nil {
+		return errors.New("register the SQLite VFS: SQLite could not be initialised")
 	}
-	parent = at[sqlite3.Tsqlite3_vfs](sqlite3.Xsqlite3_vfs_find(tls, 0))
+	return errors.Join(register(tls, Durable, openDurable), register(tls, Joined, openJoined))
+})
+
+func register(tls *libc.TLS, name string, open openFunc) error {
+	cName, err := libc.CString(name)
 	p := sqlite3.Xsqlite3_malloc(tls, int32(unsafe.Sizeof(*parent)))
-	if parent == nil || p == 0 {
+	if err != nil || p == 0 {
 		return errors.New("register the SQLite VFS: out of memory")
 	}
 	vfs := at[sqlite3.Tsqlite3_vfs](p)
 	*vfs = *parent
-	vfs.FzName, vfs.FxOpen = name, toC[openFunc](open)
+	vfs.FzName, vfs.FxOpen, vfs.FxDelete = cName, toC(open), toC[deleteFunc](deleteDurably)
 	if sqlite3.Xsqlite3_vfs_register(tls, p, 0) != sqlite3.SQLITE_OK {
-		return errors.New("register the SQLite VFS: SQLite could not be initialised")
+		return errors.New("register the SQLite VFS: SQLite refused it")
 	}
 	return nil
-})
+}
 
-// The signatures of the methods that are wrapped.
+// The signatures of the methods that are wrapped or called.
 type (
 	openFunc     = func(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags uintptr) int32
+	deleteFunc   = func(tls *libc.TLS, vfs, name uintptr, syncFolder int32) int32
 	ioFunc       = func(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32
 	syncFunc     = func(tls *libc.TLS, file uintptr, flags int32) int32
 	truncateFunc = func(tls *libc.TLS, file uintptr, size int64) int32
 	sizeFunc     = func(tls *libc.TLS, file, outSize uintptr) int32
+	controlFunc  = func(tls *libc.TLS, file uintptr, op int32, arg uintptr) int32
 	lockFunc     = func(tls *libc.TLS, file uintptr, first, n, flags int32) int32
+	mapFunc      = func(tls *libc.TLS, file uintptr, region, size, extend int32, out uintptr) int32
 	closeFunc    = func(tls *libc.TLS, file uintptr) int32
 )
 
@@ -93,108 +108,3 @@ func toC[F any](f F) uintptr  { return *(*uintptr)(unsafe.Pointer(&f)) }
 func toGo[F any](p uintptr) F { return *(*F)(unsafe.Pointer(&p)) }
 
 func methodsOf(file uintptr) *uintptr { return &at[sqlite3.Tsqlite3_file](file).FpMethods }
-func walOf(file uintptr) *walFile     { return at[walFile](*methodsOf(file)) }
-
-func open(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags uintptr) int32 {
-	rc := toGo[openFunc](parent.FxOpen)(tls, vfs, name, file, flags, outFlags)
-	if rc != sqlite3.SQLITE_OK || flags&sqlite3.SQLITE_OPEN_WAL == 0 {
-		return rc
-	}
-	p := sqlite3.Xsqlite3_malloc(tls, int32(unsafe.Sizeof(walFile{})))
-	if p == 0 {
-		return rc // the file works without a buffer
-	}
-	w, m := at[walFile](p), *at[sqlite3.Tsqlite3_io_methods](*methodsOf(file))
-	*w = walFile{parent: m}
-	m.FxWrite, m.FxRead, m.FxSync = toC[ioFunc](write), toC[ioFunc](read), toC[syncFunc](syncFile)
-	m.FxTruncate, m.FxFileSize, m.FxClose = toC[truncateFunc](truncate), toC[sizeFunc](fileSize), toC[closeFunc](closeFile)
-	w.methods, *methodsOf(file) = m, p
-
-	w.db = sqlite3.Xsqlite3_database_file_object(tls, name)
-	w.dbOriginal = *methodsOf(w.db)
-	w.dbParent = *at[sqlite3.Tsqlite3_io_methods](w.dbOriginal)
-	w.dbMethods = w.dbParent
-	w.dbMethods.FxShmLock = toC[lockFunc](shmLock)
-	*methodsOf(w.db) = p + unsafe.Offsetof(w.dbMethods)
-	return rc
-}
-
-// shmLock is a method of the database file.
-func shmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
-	w := at[walFile](*methodsOf(db) - unsafe.Offsetof(walFile{}.dbMethods))
-	if first == writeLock && flags&sqlite3.SQLITE_SHM_UNLOCK != 0 {
-		w.n = 0
-	}
-	return toGo[lockFunc](w.dbParent.FxShmLock)(tls, db, first, n, flags)
-}
-
-// flush writes the buffer. After an error its frames are lost; see the package comment.
-func (w *walFile) flush(tls *libc.TLS, file uintptr) int32 {
-	n := w.n
-	if w.n = 0; n == 0 {
-		return sqlite3.SQLITE_OK
-	}
-	return toGo[ioFunc](w.parent.FxWrite)(tls, file, uintptr(unsafe.Pointer(&w.buf)), n, w.offset)
-}
-
-// write receives a header or a page, which is at most 64 KiB.
-func write(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
-	w, b := walOf(file), unsafe.Slice(at[byte](data), n)
-	if offset != w.offset+int64(w.n) || len(b) > len(w.buf[w.n:]) {
-		if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
-			return rc
-		}
-	}
-	if w.n == 0 {
-		w.offset = offset
-	}
-	w.n += int32(copy(w.buf[w.n:], b))
-	if n == frameHeaderSize {
-		w.committing = binary.BigEndian.Uint32(b[4:]) != 0 // the database size after a commit
-	}
-	if w.committing {
-		return w.flush(tls, file)
-	}
-	return sqlite3.SQLITE_OK
-}
-
-func read(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
-	w := walOf(file)
-	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
-		return rc
-	}
-	return toGo[ioFunc](w.parent.FxRead)(tls, file, data, n, offset)
-}
-
-func syncFile(tls *libc.TLS, file uintptr, flags int32) int32 {
-	w := walOf(file)
-	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
-		return rc
-	}
-	return toGo[syncFunc](w.parent.FxSync)(tls, file, flags)
-}
-
-func truncate(tls *libc.TLS, file uintptr, size int64) int32 {
-	w := walOf(file)
-	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
-		return rc
-	}
-	return toGo[truncateFunc](w.parent.FxTruncate)(tls, file, size)
-}
-
-func fileSize(tls *libc.TLS, file, outSize uintptr) int32 {
-	w := walOf(file)
-	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
-		return rc
-	}
-	return toGo[sizeFunc](w.parent.FxFileSize)(tls, file, outSize)
-}
-
-// closeFile closes the WAL, which SQLite does before it closes the database.
-func closeFile(tls *libc.TLS, file uintptr) int32 {
-	p, w := *methodsOf(file), walOf(file)
-	rc := toGo[closeFunc](w.parent.FxClose)(tls, file)
-	*methodsOf(file), *methodsOf(w.db) = 0, w.dbOriginal
-	sqlite3.Xsqlite3_free(tls, p)
-	return rc
-}

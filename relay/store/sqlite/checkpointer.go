@@ -21,7 +21,9 @@ func (k *checkpointer) start() {
 	}
 	go func() {
 		defer k.running.Unlock()
-		_, _ = checkpoint(k.c, "PASSIVE") // the writer's next checkpoint repeats what failed
+		// A failed sync stops the store through its guard. After any other error the frames
+		// do not count as copied, so the writer's next checkpoint copies them.
+		_, _ = checkpoint(k.c, "PASSIVE")
 	}()
 }
 

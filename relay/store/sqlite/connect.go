@@ -1,7 +1,6 @@
 package sqlite
 
 import (
-	"errors"
 	"fmt"
 	"net/url"
 	"path/filepath"
@@ -64,18 +63,26 @@ func openConn(path, mode string, pragmas []string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return openAddress(addr, path)
+	return openThrough(walvfs.Durable, addr, path)
 }
 
 // openWriter opens a store's writing connection.
 func openWriter(path string, logPages int64) (*conn, error) {
 	addr, err := address(path, "rw", writerPragmas(logPages))
-	if err := errors.Join(err, walvfs.Register()); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	return openAddress(addr+"&vfs="+walvfs.Name, path)
+	return openThrough(walvfs.Joined, addr, path)
 }
 
+func openThrough(vfs, addr, path string) (*conn, error) {
+	if err := walvfs.Register(); err != nil {
+		return nil, err
+	}
+	return openAddress(addr+"&vfs="+vfs, path)
+}
+
+// openAddress uses SQLite's default VFS. It is for immutable files and temporary databases.
 func openAddress(addr, path string) (*conn, error) {
 	c, err := (&driverpkg.Driver{}).Open(addr)
 	if err != nil {

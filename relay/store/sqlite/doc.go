@@ -75,6 +75,13 @@
 // shrinks the file, so on a nearly full disk every step makes one. The writer also
 // resets an oversized WAL, waiting up to 100 ms for readers.
 //
+// # Failed sync
+//
+// After the disk fails a sync of the database or its WAL, no later sync can be trusted.
+// The store refuses every write with [store.ErrClosed], [Store.WaitForFailure] returns,
+// and [Store.Close] keeps the WAL. The next [Open] makes the WAL durable and copies all
+// of it again. The internal package walvfs enforces this on every connection.
+//
 // # Damage
 //
 // The store records any corruption error; see [Store.Damage]. It then runs the calls

@@ -37,7 +37,7 @@ func openStill(t *testing.T, o Options) *Store {
 	close(s.closing)
 	<-s.written
 	still := &Store{
-		dir: s.dir, path: s.path, lock: s.lock, log: s.log, space: s.space, seqNow: s.seqNow, fault: s.fault,
+		dir: s.dir, path: s.path, guard: s.guard, lock: s.lock, log: s.log, space: s.space, seqNow: s.seqNow, fault: s.fault,
 		calls: make(chan *call, 64), closing: make(chan struct{}), written: make(chan struct{}),
 		checkpointer: checkpointer{c: s.checkpointer.c},
 		w:            s.w, tx: s.tx, readers: s.readers, opened: s.opened, file: s.file, groupTime: time.Hour,

@@ -13,6 +13,7 @@ import (
 	driverpkg "modernc.org/sqlite"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -61,6 +62,7 @@ type Options struct {
 type Store struct {
 	dir, path string
 	file      os.FileInfo // of the database as it was opened
+	guard     *walvfs.Guard
 	lock      *Lock
 	log       *slog.Logger
 	space     *space
@@ -147,6 +149,9 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	if err := s.recheckDamage(ctx); err != nil {
 		return nil, err
 	}
+	if err := s.guard.Err(); err != nil { // from a step whose error is only logged
+		return nil, err
+	}
 	go s.write()
 	return s, nil
 }
@@ -164,6 +169,9 @@ func (s *Store) open(o Options) error {
 		return err
 	}
 	if err := refuseForeign(s.path); err != nil {
+		return err
+	}
+	if s.guard, err = walvfs.Watch(s.path); err != nil {
 		return err
 	}
 	if s.w, err = openWriter(s.path, s.space.logPages()); err != nil {
@@ -334,8 +342,12 @@ func (s *Store) gone() bool {
 // Dir is the store's folder.
 func (s *Store) Dir() string { return s.dir }
 
-// Close answers whoever is being served, then closes the database and gives
-// the lock back.
+// WaitForFailure returns an error as soon as the disk fails a sync, or nil when ctx ends.
+// The store refuses every write from then on. Close it: the next Open recovers it.
+func (s *Store) WaitForFailure(ctx context.Context) error { return s.guard.Wait(ctx) }
+
+// Close finishes the running calls, closes the database and releases the lock. It returns
+// an error if any sync failed while the store was open.
 func (s *Store) Close() error {
 	if s.closed.Swap(true) {
 		return store.ErrClosed
@@ -362,6 +374,9 @@ func (s *Store) release() error {
 	if s.w != nil {
 		errs = append(errs, s.w.Close())
 		s.w = nil
+	}
+	if s.guard != nil {
+		errs = append(errs, s.guard.Release())
 	}
 	return errors.Join(append(errs, s.lock.Release())...)
 }

@@ -98,6 +98,10 @@ func (s *Store) write() {
 }
 
 func (s *Store) serve(first *call) {
+	if err := s.guard.Err(); err != nil {
+		s.finish([]*call{first}, tables.Tag(err, store.ErrClosed))
+		return
+	}
 	if s.w == nil { // a reopen failed earlier
 		if err := s.reopen(); err != nil {
 			s.finish([]*call{first}, err)

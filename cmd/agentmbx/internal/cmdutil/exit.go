@@ -3,6 +3,7 @@ package cmdutil
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -66,7 +67,7 @@ func OneLine(err error) string {
 	for i, l := range lines {
 		lines[i] = strings.TrimSpace(l)
 	}
-	return strings.Join(lines, "; ")
+	return strings.Join(slices.Compact(lines), "; ") // a call and the Close after it may report the same failure
 }
 
 // ExitCode returns the code for err, 0 for nil.

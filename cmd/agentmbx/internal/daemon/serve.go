@@ -6,6 +6,9 @@
 // fix a key, a store or a failed restore. It releases the store's lock between attempts, so
 // that admin commands work.
 //
+// A failed sync of an SQLite store ends the relay with an error, so that the next start
+// recovers the store.
+//
 // Shutdown ends long polls, then requests, then the admin API, and closes the store last.
 // A replica first fails /readyz for a second while it still serves. No data depends on a
 // clean shutdown.
@@ -128,6 +131,9 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		if err != nil || up == nil {
 			st.acceptConnections()
 			return err
+		}
+		if file, ok := up.store.(*sqlite.Store); ok {
+			g.Go(func() error { return file.WaitForFailure(ctx) })
 		}
 		return up.run(ctx, l)
 	})

@@ -76,7 +76,7 @@ func TestEveryConnectionSeesExactlyTheCommits(t *testing.T) {
 	for _, synchronous := range []string{"off", "full"} {
 		t.Run(synchronous, func(t *testing.T) {
 			path, pragma := filepath.Join(t.TempDir(), "a.db"), "&_pragma=synchronous("+synchronous+")"
-			joined, plain := openDB(t, path, pragma+"&vfs="+Name), openDB(t, path, pragma)
+			joined, plain := openDB(t, path, pragma+"&vfs="+Joined), openDB(t, path, pragma)
 			random, want := rand.New(rand.NewPCG(1, 2)), map[int]byte{}
 			for round := range 120 {
 				writer, changed := []*sql.DB{joined, joined, plain}[random.IntN(3)], map[int]byte{}
@@ -107,7 +107,7 @@ func TestEveryConnectionSeesExactlyTheCommits(t *testing.T) {
 
 func TestRolledBackFramesDoNotOverwriteAnotherWriter(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.db")
-	joined, plain := openDB(t, path, "&vfs="+Name), openDB(t, path, "")
+	joined, plain := openDB(t, path, "&vfs="+Joined), openDB(t, path, "")
 	run(t, joined, "PRAGMA wal_checkpoint(TRUNCATE)")
 	run(t, joined, "BEGIN; INSERT INTO t VALUES (1, zeroblob(90000)); ROLLBACK")
 	run(t, plain, "INSERT INTO t VALUES (2, ?)", bytes.Repeat([]byte{7}, 90_000))
@@ -117,7 +117,7 @@ func TestRolledBackFramesDoNotOverwriteAnotherWriter(t *testing.T) {
 
 func TestWritesAreJoined(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.db")
-	db := openDB(t, path, "&vfs="+Name)
+	db := openDB(t, path, "&vfs="+Joined)
 	run(t, db, "PRAGMA wal_checkpoint(TRUNCATE)")
 	walSize := func() int64 {
 		st, err := os.Stat(path + "-wal")

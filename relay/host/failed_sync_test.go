@@ -1,0 +1,35 @@
+package host
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+)
+
+func TestDaemonEndsAfterAFailedSync(t *testing.T) {
+	w := newWorld(t)
+	a, b := w.host("alpha"), w.host("beta")
+	pair(a, b, false)
+	id := a.send(b, "before the failure")
+	path := filepath.Join(a.opts.Home, dbFile)
+
+	err := a.Daemon(t.Context(), DaemonOptions{Ready: func(string) { a.db.pool.Guard.Fail(path, syscall.EIO) }})
+	if !errors.Is(err, syscall.EIO) {
+		t.Errorf("Daemon: got %v; want the cause", err)
+	}
+	if err := a.db.write(t.Context(), func(*tx) error { return nil }); !errors.Is(err, syscall.EIO) {
+		t.Errorf("a later write: got %v; want the cause", err)
+	}
+	if err := a.Close(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("Close: got %v; want the cause", err)
+	}
+	if _, err := os.Stat(path + "-wal"); err != nil {
+		t.Errorf("Close did not keep the WAL: %v", err)
+	}
+
+	a.open()
+	same(t, "messages kept", ask[int64](a, "SELECT count(*) FROM messages WHERE id = ?", id), 1)
+	a.send(b, "after the restart")
+}

@@ -1,0 +1,130 @@
+package walvfs
+
+import (
+	"encoding/binary"
+	"unsafe"
+
+	"modernc.org/libc"
+	sqlite3 "modernc.org/sqlite/lib"
+)
+
+const frameHeaderSize = 24
+
+// walFile is the state of one open WAL. It is in SQLite's memory. The method pointers of
+// the WAL and of its database point into it.
+type walFile struct {
+	methods, parent     sqlite3.Tsqlite3_io_methods // methods must be the first field
+	dbMethods, dbParent sqlite3.Tsqlite3_io_methods
+	db, dbOriginal      uintptr // the database file and its own method pointer
+
+	committing bool  // the last frame header was that of a commit
+	offset     int64 // of buf in the file
+	n          int32
+	buf        [127 << 10]byte // the unix VFS writes less than 128 KiB at a time
+}
+
+func walOf(file uintptr) *walFile { return at[walFile](*methodsOf(file)) }
+
+func openJoined(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags uintptr) int32 {
+	rc := openDurable(tls, vfs, name, file, flags, outFlags)
+	if rc != sqlite3.SQLITE_OK || flags&sqlite3.SQLITE_OPEN_WAL == 0 {
+		return rc
+	}
+	p := sqlite3.Xsqlite3_malloc(tls, int32(unsafe.Sizeof(walFile{})))
+	if p == 0 {
+		return rc // the file works without a buffer
+	}
+	w, m := at[walFile](p), *at[sqlite3.Tsqlite3_io_methods](*methodsOf(file))
+	*w = walFile{parent: m}
+	m.FxWrite, m.FxRead, m.FxSync = toC[ioFunc](write), toC[ioFunc](read), toC[syncFunc](syncFile)
+	m.FxTruncate, m.FxFileSize, m.FxClose = toC[truncateFunc](truncate), toC[sizeFunc](fileSize), toC[closeFunc](closeFile)
+	w.methods, *methodsOf(file) = m, p
+
+	w.db = sqlite3.Xsqlite3_database_file_object(tls, name)
+	w.dbOriginal = *methodsOf(w.db)
+	w.dbParent = *at[sqlite3.Tsqlite3_io_methods](w.dbOriginal)
+	w.dbMethods = w.dbParent
+	w.dbMethods.FxShmLock = toC[lockFunc](shmLock)
+	*methodsOf(w.db) = p + unsafe.Offsetof(w.dbMethods)
+	return rc
+}
+
+// shmLock is a method of the database file.
+func shmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
+	w := at[walFile](*methodsOf(db) - unsafe.Offsetof(walFile{}.dbMethods))
+	if first == writeLock && flags&sqlite3.SQLITE_SHM_UNLOCK != 0 {
+		w.n = 0
+	}
+	return toGo[lockFunc](w.dbParent.FxShmLock)(tls, db, first, n, flags)
+}
+
+// flush writes the buffer. After an error its frames are lost; see the package comment.
+func (w *walFile) flush(tls *libc.TLS, file uintptr) int32 {
+	n := w.n
+	if w.n = 0; n == 0 {
+		return sqlite3.SQLITE_OK
+	}
+	return toGo[ioFunc](w.parent.FxWrite)(tls, file, uintptr(unsafe.Pointer(&w.buf)), n, w.offset)
+}
+
+// write receives a header or a page, which is at most 64 KiB.
+func write(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
+	w, b := walOf(file), unsafe.Slice(at[byte](data), n)
+	if offset != w.offset+int64(w.n) || len(b) > len(w.buf[w.n:]) {
+		if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
+			return rc
+		}
+	}
+	if w.n == 0 {
+		w.offset = offset
+	}
+	w.n += int32(copy(w.buf[w.n:], b))
+	if n == frameHeaderSize {
+		w.committing = binary.BigEndian.Uint32(b[4:]) != 0 // the database size after a commit
+	}
+	if w.committing {
+		return w.flush(tls, file)
+	}
+	return sqlite3.SQLITE_OK
+}
+
+func read(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
+	w := walOf(file)
+	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
+		return rc
+	}
+	return toGo[ioFunc](w.parent.FxRead)(tls, file, data, n, offset)
+}
+
+func syncFile(tls *libc.TLS, file uintptr, flags int32) int32 {
+	w := walOf(file)
+	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
+		return rc
+	}
+	return toGo[syncFunc](w.parent.FxSync)(tls, file, flags)
+}
+
+func truncate(tls *libc.TLS, file uintptr, size int64) int32 {
+	w := walOf(file)
+	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
+		return rc
+	}
+	return toGo[truncateFunc](w.parent.FxTruncate)(tls, file, size)
+}
+
+func fileSize(tls *libc.TLS, file, outSize uintptr) int32 {
+	w := walOf(file)
+	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
+		return rc
+	}
+	return toGo[sizeFunc](w.parent.FxFileSize)(tls, file, outSize)
+}
+
+// closeFile closes the WAL, which SQLite does before it closes the database.
+func closeFile(tls *libc.TLS, file uintptr) int32 {
+	p, w := *methodsOf(file), walOf(file)
+	rc := toGo[closeFunc](w.parent.FxClose)(tls, file)
+	*methodsOf(file), *methodsOf(w.db) = 0, w.dbOriginal
+	sqlite3.Xsqlite3_free(tls, p)
+	return rc
+}
