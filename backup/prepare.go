@@ -97,9 +97,6 @@ func (f *Folder) prepare() error {
 		if err := owner.MkdirAll(f.Dir, 0o700); err != nil {
 			return fmt.Errorf("create the backup folder: %w", err)
 		}
-		if err := safefile.Sync(filepath.Dir(f.Dir)); err != nil {
-			return err
-		}
 		st, err = os.Lstat(f.Dir)
 	}
 	if err != nil {
@@ -110,8 +107,9 @@ func (f *Folder) prepare() error {
 		return fmt.Errorf("%w: the backup folder %s is a symbolic link: set MBX_BACKUP_DIR to its target", ErrRefused, f.Dir)
 	case !st.IsDir():
 		return f.noFolder()
-	case st.Mode().Perm()&0o077 == 0:
-		return nil
+	}
+	if err := safefile.SyncParents(f.Dir); err != nil || st.Mode().Perm()&0o077 == 0 {
+		return err
 	}
 	if exclusive, err := f.onlyOurs(); err != nil {
 		return err

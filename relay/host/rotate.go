@@ -12,6 +12,7 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -95,6 +96,11 @@ func (h *Host) noteRotations(ctx context.Context) error {
 		}
 		if known {
 			continue
+		}
+		// rotate-key may have been killed before it synced. Nobody may learn of a key that a
+		// power cut could still take back.
+		if err := homefile.SyncDir(h.opts.Home); err != nil {
+			return err
 		}
 		err = h.db.write(ctx, func(t *tx) error {
 			// They follow one another, also when the clock went back between them.

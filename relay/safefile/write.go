@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // Sync flushes a file, or the entries of a directory, to disk. Some network file
@@ -24,6 +26,32 @@ func Sync(path string) error {
 		}
 	}
 	return errors.Join(err, f.Close())
+}
+
+// SyncParents makes the folder dir itself durable, by syncing each folder above it on the
+// same device. Call it before storing data in dir, even if dir exists: mkdir does not sync,
+// whether this program or the operator ran it. Folders that cannot be read are skipped.
+func SyncParents(dir string) error {
+	dir, err := filepath.Abs(dir)
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	if err != nil {
+		return err
+	}
+	var own, above unix.Stat_t
+	if err := unix.Stat(dir, &own); err != nil {
+		return &fs.PathError{Op: "stat", Path: dir, Err: err}
+	}
+	for parent := filepath.Dir(dir); parent != dir; dir, parent = parent, filepath.Dir(parent) {
+		if unix.Stat(parent, &above) == nil && above.Dev != own.Dev {
+			break
+		}
+		if err := Sync(parent); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EROFS) {
+			return err
+		}
+	}
+	return nil
 }
 
 // Fill writes data to the new file f, syncs it and closes it. On error it removes f.
@@ -50,12 +78,13 @@ func WriteVia(tmp *os.File, path string, data []byte, replace bool) error {
 	if err := Fill(tmp, data); err != nil {
 		return err
 	}
-	defer os.Remove(tmp.Name())
 	publish := Link
 	if replace {
 		publish = os.Rename
 	}
-	if err := publish(tmp.Name(), path); err != nil {
+	err := publish(tmp.Name(), path)
+	_ = os.Remove(tmp.Name()) // before the sync, so that a power cut leaves no second copy; a rename has removed it
+	if err != nil {
 		return err
 	}
 	return Sync(filepath.Dir(path))

@@ -123,6 +123,9 @@ func takeFolder(dir string) (*flock.Flock, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
+	if err := safefile.SyncParents(dir); err != nil {
+		return nil, err
+	}
 	l := flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(0o600))
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond) // one that is about to end
 	defer cancel()

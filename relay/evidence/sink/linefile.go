@@ -54,7 +54,7 @@ func (l *lineFile) open() error {
 			return l.open()
 		}
 	default:
-		err = safefile.Sync(filepath.Dir(l.path))
+		err = errors.Join(l.writeAgain(f, end), safefile.Sync(filepath.Dir(l.path)))
 	}
 	if err != nil { // the old file, if there is one, stays open: the next call comes here again
 		return errors.Join(err, f.Close())
@@ -64,6 +64,21 @@ func (l *lineFile) open() error {
 	}
 	l.f, l.size, l.dirty = f, end, true
 	return l.mend()
+}
+
+// writeAgain writes the first n bytes of f over themselves and syncs them. After a failed
+// sync, lines can be read although they are not on disk, and a later sync skips them.
+func (l *lineFile) writeAgain(f *os.File, n int64) error {
+	to, err := os.OpenFile(l.path, os.O_WRONLY, 0) // f only appends
+	if err != nil {
+		return err
+	}
+	mine, err1 := f.Stat()
+	there, err2 := to.Stat()
+	if err = errors.Join(err1, err2); err == nil && os.SameFile(mine, there) {
+		_, err = io.Copy(to, io.NewSectionReader(f, 0, n))
+	}
+	return errors.Join(err, to.Sync(), to.Close())
 }
 
 // rewrite puts a file with the whole lines of f in its place.

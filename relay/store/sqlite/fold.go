@@ -146,26 +146,13 @@ func stopped(dir string, fn func(reader) error) (err error) {
 	return fn(reader{Conn: c})
 }
 
-// MakeFolder makes a store's folder, with what is missing of the way to it, and
-// makes each of them durable: a store in a folder that a power cut takes is lost.
+// MakeFolder creates a store's folder and its missing parents, and makes them durable. A
+// store is lost with its folder if a power cut undoes the mkdir.
 func MakeFolder(dir string) error {
-	st, err := os.Stat(dir)
-	if err == nil && st.IsDir() {
-		return nil
-	}
-	parent := filepath.Dir(dir)
-	if errors.Is(err, fs.ErrNotExist) && parent != dir {
-		if err := MakeFolder(parent); err != nil {
-			return err
-		}
-	}
-	if err := owner.MkdirAll(dir, 0o700); err != nil { // it has the words for what is no folder
+	if err := owner.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if err := safefile.Sync(parent); !errors.Is(err, fs.ErrPermission) { // one that only lets us write
-		return err
-	}
-	return nil
+	return safefile.SyncParents(dir)
 }
 
 // Sidecars are the files that may stand beside a database and belong to it.

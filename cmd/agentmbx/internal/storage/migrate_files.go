@@ -129,8 +129,12 @@ func checkFirstStart(s config.Settings) error {
 	return nil
 }
 
-// rename durably moves a file within the store's folder.
+// rename durably moves a file within the store's folder. It syncs first too, so that a
+// power cut can neither take a new target folder nor bring back another store's WAL.
 func (m *migration) rename(from, to string) error {
+	if err := safefile.Sync(m.s.StoreDir); err != nil {
+		return err
+	}
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 func newAdminProfile(e cmdutil.Streams) *cobra.Command {
@@ -71,7 +73,7 @@ func takeProfile(ctx context.Context, e cmdutil.Streams, dir, kind string, lengt
 	if errors.Is(err, api.ErrNotRunning) {
 		err = cmdutil.NotFound(fmt.Errorf("%w: only a running relay can be profiled, on its own machine", err))
 	}
-	if err = errors.Join(cmdutil.AdminError(err), f.Close()); err != nil {
+	if err = errors.Join(cmdutil.AdminError(err), f.Sync(), f.Close(), safefile.Sync(filepath.Dir(file))); err != nil {
 		return errors.Join(err, os.Remove(file))
 	}
 	_, err = fmt.Fprintf(e.Out, "wrote the %s profile to %s\n", kind, file)

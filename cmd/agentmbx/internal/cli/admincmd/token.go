@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -56,15 +55,12 @@ func makeToken(file string) (hash string, err error) {
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // never fails
 	token := api.TokenPrefix + hex.EncodeToString(secret)
-	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	err = safefile.Write(file, []byte(token+"\n"), false)
 	if errors.Is(err, fs.ErrExist) {
 		return "", cmdutil.Refused(fmt.Errorf("%s exists: name a new file", file))
 	}
-	if err == nil {
-		err = safefile.Fill(f, []byte(token+"\n"))
-	}
 	if err != nil {
-		return "", err
+		return "", fmt.Errorf("write the token to %s: %w", file, err)
 	}
 	sum := sha256.Sum256([]byte(token))
 	return hex.EncodeToString(sum[:]), nil
