@@ -99,7 +99,14 @@ func TestDenyJob(t *testing.T) {
 		t.Error("got a forged list taken")
 	}
 	// An issuer that is away keeps nothing that is over.
-	r.now.Add(26 * time.Hour.Milliseconds())
+	aDayLater := func(r *rig) {
+		r.later(26 * time.Hour)
+		r.run(admin.JobHeartbeat, nil) // the scheduler sees a clock jump
+		if _, err := r.relay.SweepConfirmed(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	aDayLater(r)
 	step("failed", "the issuer answers 500")
 	if p, err = r.Denials(t.Context(), admin.DenialFilter{Paging: firstPage, All: true}); err != nil || len(p.Items) != 0 {
 		t.Errorf("a day later: got %+v, %v; want none", p.Items, err)
@@ -109,7 +116,7 @@ func TestDenyJob(t *testing.T) {
 	plain.write(func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{ClientID: "c", Source: "operator", AddedAt: plain.clock(), Until: plain.clock().Add(time.Hour)})
 	})
-	plain.now.Add(26 * time.Hour.Milliseconds())
+	aDayLater(plain)
 	if run := plain.run(admin.JobDeny, nil); run.Outcome != "ok" || run.Detail != "1 expired denials removed" {
 		t.Errorf("without an issuer: got %+v; want one removed", run)
 	}

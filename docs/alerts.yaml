@@ -158,13 +158,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The clock at {{ $labels.instance }} has jumped or was wrong earlier, so mail could expire at the wrong time.
-          do: Check the system time. This alert clears at the next sweep that finds the time plausible.
+          do: Check the system time. This alert clears after an hour, or when a held sweep runs.
 
       - alert: AgentmbxSweepHeld
         expr: agentmbx_sweep_held == 1
         labels: {severity: critical}
         annotations:
-          summary: The relay at {{ $labels.instance }} has held a sweep after a clock jump. Most of its mail will expire within an hour.
+          summary: The relay at {{ $labels.instance }} has held a sweep after a clock jump. Mail will expire within an hour.
           do: Check the system time now, and correct it if it is wrong. Run agentmbx relay status to see how much mail would expire and how to confirm the sweep.
 
       # Accounts (hosted relays only)

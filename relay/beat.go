@@ -34,7 +34,7 @@ type beatResult struct {
 	at        time.Time // on the store's clock
 	epoch     string    // set if it rotated the epoch
 	reason    string    // of the rotation
-	clockJump bool      // it also recorded a clock jump
+	clockJump string    // set if it also recorded a clock jump
 }
 
 // staleReason returns why a heartbeat requires a new epoch, or "".
@@ -56,9 +56,10 @@ func KeepsEpoch(heartbeat, now time.Time) bool { return staleReason(heartbeat, n
 
 // clockJumped reports whether the age of a heartbeat suggests that the store's clock is
 // or was wrong. A running relay knows how much time has passed since its own heartbeat.
+// With a short retention period, a jump of less than clockStale can expire all mail.
 func (r *Relay) clockJumped(age time.Duration) bool {
 	own := r.heartbeat.Load()
-	return age > clockStale || age < -clockAhead || own != 0 && age > beatStale+r.now().Sub(time.UnixMilli(own)).Abs()
+	return age > min(clockStale, r.retention()/2) || age < -clockAhead || own != 0 && age > beatStale+r.now().Sub(time.UnixMilli(own)).Abs()
 }
 
 // beat writes a heartbeat. It rotates the epoch if reason is set or the last heartbeat
@@ -71,17 +72,37 @@ func (c *change) beat(actor, reason string) (b beatResult, err error) {
 	if b.at, err = c.r.storeTime(c); err != nil {
 		return b, err
 	}
-	stale := staleReason(in.Heartbeat, b.at)
-	if b.clockJump = !in.Heartbeat.IsZero() && c.r.clockJumped(b.at.Sub(in.Heartbeat)); b.clockJump {
-		if err := c.putSuspicion(&suspicion{Why: stale, Since: b.at}, b.at, opClockJump, stale); err != nil {
-			return b, err
-		}
+	if b.clockJump, err = c.checkClock(in, b.at); err != nil {
+		return b, err
 	}
-	if b.reason = cmp.Or(reason, stale); b.reason == "" {
+	if b.reason = cmp.Or(reason, staleReason(in.Heartbeat, b.at)); b.reason == "" {
 		return b, c.SetHeartbeat(b.at)
 	}
 	b.epoch, err = c.rotateEpoch(b.at, actor, b.reason)
 	return b, err
+}
+
+// checkClock compares now with the time at which the store was last served. If the clock
+// may have jumped, it records that and returns the reason.
+func (c *change) checkClock(in store.Info, now time.Time) (why string, err error) {
+	last, err := store.LastServed(c, in)
+	if err != nil {
+		return "", err
+	}
+	if !last.Equal(in.Heartbeat) {
+		if err := c.SetState(store.StateLastServed, nil); err != nil {
+			return "", err
+		}
+	}
+	if why = staleReason(last, now); why == "" || last.IsZero() {
+		return "", nil
+	}
+	// Downtime does not count towards a hold, because no alert could reach the operator.
+	suspected, err := store.ClockSuspected(c)
+	if err != nil || !suspected && !c.r.clockJumped(now.Sub(last)) {
+		return "", err
+	}
+	return why, c.putSuspicion(&suspicion{Why: why, Since: now}, now, opClockJump, why)
 }
 
 // checkedBeat runs beat in its own transaction and returns the store's time.
@@ -100,8 +121,8 @@ func (r *Relay) checkedBeat(ctx context.Context, actor string) (time.Time, error
 	if r.shared != nil {
 		r.skew.Store(int64(local.Sub(b.at)))
 	}
-	if b.clockJump {
-		r.logClockJump(b.reason)
+	if b.clockJump != "" {
+		r.logClockJump(b.clockJump)
 	}
 	if b.epoch != "" {
 		r.logRotation(b.epoch, actor, b.reason)
@@ -128,7 +149,16 @@ func (r *Relay) Beat(ctx context.Context) error {
 	refused, version, changed := r.refusals.now()
 	hosts := r.seen.batch()
 	var room bool
-	err := r.update(ctx, func(c *change) error {
+	var jump *suspicion
+	err := r.update(ctx, func(c *change) (err error) {
+		if jump, err = r.suspicion(c); err != nil {
+			return err
+		}
+		if unsaved := r.watch.kept(); unsaved != nil { // the heartbeat would hide it from the next start
+			if err := c.putSuspicion(unsaved, now, "", ""); err != nil {
+				return err
+			}
+		}
 		if err := c.SetHeartbeat(now); err != nil {
 			return err
 		}
@@ -151,7 +181,9 @@ func (r *Relay) Beat(ctx context.Context) error {
 	}
 	r.refusals.isStored(version)
 	r.seen.stored(hosts)
-	r.rejections.find(r.pastHorizon(now), true)
+	if jump == nil {
+		r.rejections.find(r.pastHorizon(now), true)
+	}
 	if err := r.rejections.save(ctx, r); err != nil { // the heartbeat itself is stored
 		r.log.Warn("rejections were not saved; the next heartbeat retries", "err", err)
 	}
@@ -194,6 +226,9 @@ func (r *Relay) Fresh() bool {
 func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
 	err = r.update(ctx, func(c *change) error {
 		now, err := r.storeTime(c)
+		if err == nil && (r.detached() || r.shared != nil) { // otherwise the scheduler detects a jump
+			err = store.AdvanceHeartbeat(c, now)
+		}
 		if err == nil {
 			epoch, err = c.rotateEpoch(now, actor, reason)
 		}

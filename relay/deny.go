@@ -250,13 +250,17 @@ func (c *change) namedBy(d store.Denial, limit int) (hosts []store.Enrolment, mo
 }
 
 // PruneDenials removes the denials that expired more than a day ago, and the records of
-// deny lists that are too old to be applied again.
+// deny lists that are too old to be applied again. It removes nothing after a clock jump,
+// so that a denial applies again once the clock is corrected.
 func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
+	now, err := r.sweepTime(ctx)
+	if err != nil {
+		return 0, err
+	}
 	for {
 		var n int64
 		err := r.update(ctx, func(c *change) (err error) {
-			now, err := r.storeTime(c)
-			if err != nil {
+			if jump, err := r.suspicion(c); jump != nil || err != nil {
 				return err
 			}
 			if n, err = c.PruneDenials(now.Add(-denialShown), now.Add(-denialLife), denyChunk); err != nil {

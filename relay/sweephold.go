@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,18 +13,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A clock that is far ahead makes a sweep expire nearly everything at once, and
-// nothing brings it back. So a jump of the clock is remembered, and the first
-// sweep after it that would expire more than half of all items, and more than
-// holdOver, waits for holdFor or for a person. One that would expire less shows
-// that the clock is plausible, and ends the suspicion.
+// A clock that is ahead makes a sweep expire mail early, and nothing brings it back. So
+// a clock jump is stored, and nothing is deleted because of its age for holdFor. If a sweep
+// would expire any item in that time, it is held for holdFor or until the operator confirms.
 const (
 	holdFor    = time.Hour
-	holdOver   = 100
-	clockStale = 7 * 24 * time.Hour // a start on an older heartbeat is a jump
+	clockStale = 7 * 24 * time.Hour // a start on an older heartbeat is a jump; see clockJumped
 	clockAhead = 10 * time.Minute   // and so is one on a heartbeat this far ahead
-
-	clockName = "clock" // of the state in the store
 
 	unreadableJump = "the stored clock-jump state is unreadable"
 )
@@ -36,8 +32,8 @@ const (
 	opConfirmed    = "sweep-confirmed"
 )
 
-// HeldSweepError means that a sweep was postponed because it would have expired too
-// many items after a clock jump. See [Relay.SuspectClock].
+// HeldSweepError means that a sweep was postponed because it would have expired
+// items after a clock jump. See [Relay.SuspectClock].
 type HeldSweepError struct {
 	Until  time.Time // when sweeps resume without confirmation
 	Expire int64     // number of items that would expire
@@ -110,7 +106,7 @@ func (r *Relay) suspicion(v store.Reader) (*suspicion, error) {
 	if s := r.watch.kept(); s != nil {
 		return s, nil
 	}
-	value, err := v.State(clockName)
+	value, err := v.State(store.StateClockJump)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	}
@@ -124,10 +120,11 @@ func (r *Relay) suspicion(v store.Reader) (*suspicion, error) {
 	return &s, nil
 }
 
-// SuspectClock records a clock jump. A following sweep that would expire more than 100
-// items and more than half of all items is held for an hour, or until
-// [Relay.SweepConfirmed]. Another jump restarts that hour. [New] records a jump if the
-// last heartbeat is more than a week old or more than 10 minutes in the future.
+// SuspectClock records a clock jump. For an hour, nothing is deleted because of its age.
+// A sweep that would expire any item in that time is held for an hour, or until
+// [Relay.SweepConfirmed]. Another jump, or 10 minutes of downtime, restarts that hour.
+// [New] records a jump if the last heartbeat is more than 10 minutes in the future, or
+// older than a week or half the retention period.
 //
 // If the record cannot be stored, SuspectClock logs and returns the error, and the jump
 // still applies until the process ends, unless the store is shared.
@@ -149,7 +146,7 @@ func (r *Relay) SuspectClock(ctx context.Context, why string) error {
 }
 
 func (r *Relay) logClockJump(why string) {
-	r.log.Warn("clock jump detected; a sweep that would expire most of the mail will be held", "why", why)
+	r.log.Warn("clock jump detected; expiry is postponed", "why", why)
 }
 
 // putSuspicion stores a suspicion, with a log entry unless op is "".
@@ -158,7 +155,7 @@ func (c *change) putSuspicion(s *suspicion, now time.Time, op, reason string) er
 	if err != nil {
 		return err
 	}
-	if err := c.SetState(clockName, value); err != nil || op == "" {
+	if err := c.SetState(store.StateClockJump, value); err != nil || op == "" {
 		return err
 	}
 	return c.logClock(now, op, s, reason)
@@ -196,7 +193,7 @@ func (r *Relay) updateSuspicion(ctx context.Context, s *suspicion, fn func(*chan
 func (r *Relay) settle(ctx context.Context, s *suspicion, now time.Time, op, reason string) {
 	r.watch.keep(nil)
 	err := r.updateSuspicion(ctx, s, func(c *change) error {
-		if err := c.SetState(clockName, nil); err != nil {
+		if err := c.SetState(store.StateClockJump, nil); err != nil {
 			return err
 		}
 		return c.logClock(now, op, s, reason)
@@ -219,9 +216,8 @@ func (c *change) logClock(now time.Time, op string, s *suspicion, reason string)
 	return c.AppendLog(now, op, receipt)
 }
 
-// mayExpire answers a *HeldSweepError while a sweep must not run, and whether the
-// clock is sure. A sweep that expires little says nothing of the clock where there
-// is little to expire: the suspicion lasts for holdFor then.
+// mayExpire returns a *HeldSweepError while a sweep must not run, and reports whether
+// the clock is trusted. Having nothing to expire does not show that the clock is right.
 func (r *Relay) mayExpire(ctx context.Context, now time.Time) (sure bool, err error) {
 	if r.detached() {
 		return true, nil
@@ -243,28 +239,28 @@ func (r *Relay) mayExpire(ctx context.Context, now time.Time) (sure bool, err er
 	if s == nil {
 		return true, nil
 	}
-	if expire <= holdOver || 2*expire <= of {
-		if of <= holdOver && now.Sub(s.Since).Abs() < holdFor {
-			return false, nil
-		}
-		r.settle(ctx, s, now, opClockSettled, fmt.Sprintf("only %d of %d items have expired", expire, of))
+	// Since is in the future in a backup that was taken while the clock was ahead.
+	if now.Sub(cmp.Or(s.HeldSince, s.Since)).Abs() >= holdFor && !s.HeldSince.After(now) {
+		r.settle(ctx, s, now, opClockSettled, fmt.Sprintf("the hold on the sweep ended after %s", holdFor))
 		return true, nil
 	}
 	before := *s
 	s.Expire, s.Of = expire, of
 	op := ""
-	if s.HeldSince.IsZero() || s.HeldSince.After(now) { // reset a timestamp that is in the future
+	switch {
+	case expire == 0:
+		s.HeldSince, s.Of = time.Time{}, 0
+	case s.HeldSince.IsZero() || s.HeldSince.After(now): // reset a timestamp that is in the future
 		s.HeldSince, op = now, opSweepHeld
 	}
-	held := s.held()
-	if !now.Before(held.Until) {
-		r.settle(ctx, s, now, opClockSettled, fmt.Sprintf("the hold on the sweep ended after %s", holdFor))
-		return true, nil
-	}
-	if *s != before || r.watch.kept() != nil {
+	if *s != before || r.watch.kept() != nil || s.Why == unreadableJump {
 		// The sweep is held even if this fails.
 		r.keepUnsaved(s, r.updateSuspicion(ctx, s, func(c *change) error { return c.putSuspicion(s, now, op, "") }))
 	}
+	if expire == 0 {
+		return false, nil
+	}
+	held := s.held()
 	r.log.Error("the sweep is held", "would_expire", expire, "of", of, "until", held.Until.Format(time.RFC3339), "why", s.Why,
 		"check", "the clock, then run: agentmbx relay admin jobs run sweep --confirm")
 	return false, held

@@ -72,9 +72,8 @@ func (r *rig) ops() string {
 	return strings.Join(kinds, " ")
 }
 
-// The first sweep after a jump waits when it would expire more than half of all
-// items and more than 100, and only then.
-func TestASweepAfterAClockJumpIsHeldWhenItIsBig(t *testing.T) {
+// A sweep after a jump is held if it would expire any item.
+func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name              string
@@ -84,8 +83,11 @@ func TestASweepAfterAClockJumpIsHeldWhenItIsBig(t *testing.T) {
 	}{
 		{"101 of 200", true, 101, 99, true},
 		{"all of 101", true, 101, 0, true},
-		{"exactly half", true, 110, 110, false},
-		{"exactly 100", true, 100, 20, false},
+		{"exactly half", true, 110, 110, true},
+		{"the only item", true, 1, 0, true},
+		{"1 of 151", true, 1, 150, true},
+		{"none of 150", true, 0, 150, false},
+		{"no jump, one item", false, 1, 0, false},
 		{"nothing at all", true, 0, 0, false},
 		{"no jump", false, 150, 0, false},
 	} {
@@ -103,7 +105,7 @@ func TestASweepAfterAClockJumpIsHeldWhenItIsBig(t *testing.T) {
 			}
 			if !tt.held {
 				same(t, "expired", r.sweep().Expired.Envelopes, int64(tt.expiring))
-				if tt.expiring+tt.lasting <= 100 && tt.suspect { // too little to judge a clock by
+				if tt.suspect {
 					same(t, "suspected after", r.status().Clock != nil, true)
 					r.clock.Add(time.Hour)
 					r.sweep()
@@ -178,6 +180,9 @@ func TestAHeldSweepIsHarmlessAfterTheClockIsSetBack(t *testing.T) {
 	r.suspect()
 	same(t, "sweep", r.sweep().Expired, relay.ExpiredCounts{})
 	same(t, "left", len(r.queue(beta)), 170)
+	same(t, "problems", len(r.status().Problems), 0)
+	r.clock.Add(time.Hour)
+	r.sweep()
 	same(t, "suspected", r.status().Clock != nil, false)
 	same(t, "log", r.ops(), "clock-jump sweep-held clock-jump clock-settled")
 }

@@ -39,7 +39,7 @@ var (
 	descLow  = desc("disk_low", "1 while new mail is refused for lack of disk space.")
 
 	descClock = desc("clock_suspected", "1 while the clock is not trusted because it jumped.")
-	descSweep = desc("sweep_held", "1 while the sweep is held because it would expire most mail after a clock jump.")
+	descSweep = desc("sweep_held", "1 while the sweep is held because it would expire mail after a clock jump.")
 
 	descAccepted   = desc("items_accepted_total", "Items queued, counting one per target and including the relay's own notices.")
 	descDuplicates = desc("items_duplicate_total", "Pushed items that were duplicates of accepted items.")

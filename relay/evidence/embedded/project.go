@@ -86,7 +86,8 @@ func (p *Projector) Due(r store.Reader, at time.Time) (bool, error) {
 		return false, err
 	}
 	over := func(since time.Time, after time.Duration) bool { return !since.IsZero() && at.Sub(since) > after }
-	return over(c.Claimed, evidence.RecoverAfters.Default) || over(c.Delivered, keepDelivered), nil
+	suspected, err := store.ClockSuspected(r)
+	return over(c.Claimed, evidence.RecoverAfters.Default) || !suspected && over(c.Delivered, keepDelivered), err
 }
 
 // Pass projects what is due and prunes what was delivered long ago, here and at the sink.
@@ -142,6 +143,9 @@ func (p *Projector) closeFile() error {
 func (p *Projector) prune(ctx context.Context, now time.Time, over func() bool) (pruned int, err error) {
 	var first time.Time // most of the time none is that old, and nothing is written
 	if err := p.o.Store.View(ctx, func(r store.Reader) error {
+		if suspected, err := store.ClockSuspected(r); suspected || err != nil {
+			return err
+		}
 		c, err := r.EvidenceCounts()
 		first = c.Delivered
 		return err
@@ -179,6 +183,11 @@ func (p *Projector) forget(ctx context.Context, now time.Time) (forgotten int, e
 	from, can := p.sink.(evidence.Pruner)
 	if !can || p.o.Keep == 0 {
 		return 0, nil
+	}
+	var suspected bool
+	err = p.o.Store.View(ctx, func(r store.Reader) (err error) { suspected, err = store.ClockSuspected(r); return err })
+	if suspected || err != nil {
+		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, forgetTime)
 	defer cancel()

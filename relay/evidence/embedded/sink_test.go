@@ -239,3 +239,22 @@ func TestForget(t *testing.T) {
 		}
 	}
 }
+
+func TestClockJumpKeepsOldEvents(t *testing.T) {
+	t.Parallel()
+	d := newDesk(t, func(o *embedded.Options) { o.Keep = time.Hour })
+	pass := func(jump []byte, want string) {
+		t.Helper()
+		if err := d.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState(store.StateClockJump, jump) }); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := d.Pass(t.Context()); got != want || err != nil {
+			t.Errorf("clock-jump state %q: got %q, %v; want %q", jump, got, err, want)
+		}
+	}
+	d.mails(1)
+	pass(nil, "1 delivered")
+	d.now, d.tray.old = d.now.AddDate(1, 0, 0), 5
+	pass([]byte("{}"), "")
+	pass(nil, "1 pruned, 5 expired from the sink")
+}

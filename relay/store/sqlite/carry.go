@@ -81,7 +81,6 @@ var errBackup = errors.New("error in the backup")
 // Names of what the state table keeps for a restore.
 const (
 	stateRestored = "restored_paths" // path -> time
-	stateClock    = "clock"          // a suspicion about the clock, of the process that had it
 	stateKeys     = "jwks"           // the issuer's keys: one that has left them stays away
 	stateWanted   = "job-wanted:"    // then a job: it is due, whatever its schedule says
 )
@@ -193,7 +192,7 @@ func (c *carry) finish(ctx context.Context, checkErr error) error {
 	if c.r.Now != nil {
 		now = c.r.Now()
 	}
-	return errors.Join(c.t.SetHeartbeat(now), ctx.Err())
+	return errors.Join(store.AdvanceHeartbeat(c.t, now), ctx.Err())
 }
 
 // renewPragmas are for a private file, which is synced once, when it is complete.
@@ -359,8 +358,8 @@ func (c *carry) begin() error {
 			return err
 		}
 	}
-	if c.schema < 2 { // what the process suspected and trusted that took the backup is long over
-		if err := errors.Join(c.t.SetState(stateClock, nil), c.t.SetState(stateKeys, nil)); err != nil {
+	if c.schema < 2 { // the issuer's keys may be out of date, but a clock jump may still apply
+		if err := c.t.SetState(stateKeys, nil); err != nil {
 			return err
 		}
 	}

@@ -189,7 +189,7 @@ func (c *carry) state() error {
 		}
 		mine[path] = at
 	}
-	if _, err := c.t.Conn.Exec("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", stateClock, stateKeys, len(stateWanted), stateWanted); err != nil {
+	if _, err := c.t.Conn.Exec("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", store.StateClockJump, stateKeys, len(stateWanted), stateWanted); err != nil {
 		return err
 	}
 	if err := c.from.Conn.Query(func(r row) error {

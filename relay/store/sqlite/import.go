@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -268,7 +269,7 @@ func (o *ImportOptions) build(ctx context.Context, f *foreign, path string) (did
 				return fmt.Errorf("the imported store failed its integrity check: %w", err)
 			}
 			// Last, so that a start soon after finds it fresh and keeps the epoch.
-			return tables.NewTx(c, nil, nil).SetHeartbeat(o.Now().UTC().Truncate(time.Millisecond))
+			return store.AdvanceHeartbeat(tables.NewTx(c, nil, nil), o.Now().UTC().Truncate(time.Millisecond))
 		})
 	})
 	if code(err) != 0 && !errors.Is(err, ErrForeign) { // the new file's; the foreign one's says so itself

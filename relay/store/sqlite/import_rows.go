@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -50,7 +51,7 @@ func (i *importer) all(m tsMeta) error {
 	if m.expiryFrom.IsZero() { // as that relay's own step to schema 2 does
 		m.expiryFrom = i.now
 	}
-	for k, v := range map[string]any{"epoch": m.epoch, "heartbeat": i.now, "expiry_from": m.expiryFrom, "created_at": oldest} {
+	for k, v := range map[string]any{"epoch": m.epoch, "heartbeat": cmp.Or(m.heartbeat, i.now), "expiry_from": m.expiryFrom, "created_at": oldest} {
 		if err := i.t.SetMeta(k, v); err != nil {
 			return err
 		}

@@ -502,3 +502,24 @@ func TestPreviewImportChangesNothing(t *testing.T) {
 	}
 	wantOnly(t, fixtureDir, "expected.json", "relay.db", "relay.key")
 }
+
+// The first start must be able to detect a clock that is ahead.
+func TestImportKeepsTheLastHeartbeat(t *testing.T) {
+	t.Parallel()
+	dir, want := t.TempDir(), fixtureNow.AddDate(-1, 0, 0)
+	file := tsStore(t, fmt.Sprintf("UPDATE meta SET v = '%d' WHERE k = 'heartbeat'", want.UnixMilli()))
+	if _, err := importInto(t, importOptions(t, file, dir)); err != nil {
+		t.Fatal(err)
+	}
+	o := testOptions(dir)
+	o.Key = fixtureKey(t)
+	s := mustOpen(t, o)
+	defer checkedClose(t, s)
+	looks(t, s, func(r store.Reader) error {
+		got, err := store.LastServed(r, store.Info{Heartbeat: fixtureNow})
+		if !got.Equal(want) {
+			t.Errorf("last served: got %s; want %s", got, want)
+		}
+		return err
+	})
+}

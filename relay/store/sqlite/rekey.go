@@ -64,7 +64,7 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 		for _, set := range []func() error{
 			func() error { return bind(t, from, to, &did) },
 			func() error { return t.SetEpoch(did.Epoch) },
-			func() error { return t.SetHeartbeat(at) },
+			func() error { return store.AdvanceHeartbeat(t, at) },
 			func() error { return t.SetJSON(stateWanted+"backup", "a rekey") }, // older ones are of the old key
 		} {
 			if err := set(); err != nil {

@@ -92,7 +92,7 @@ func newAdminJobsRun(e cmdutil.Streams) *cobra.Command {
 		Short: "Run a job now and wait for it to finish",
 		Long: `Run a job now and wait for it to finish. The exit code is 3 if it is already running.
 
-After a clock jump, the relay holds the sweep until you run it with --confirm. Check
+After a clock jump, the relay holds the sweep for an hour; --confirm runs it now. Check
 the clock first: a sweep deletes expired items permanently. For the backup job,
 --confirm accepts the loss of the backup folder and starts a new one.`,
 		Example: `  agentmbx relay admin jobs run backup --store-dir ./data

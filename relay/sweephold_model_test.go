@@ -1,0 +1,196 @@
+package relay_test
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// serve runs the jobs that delete by age, as often as the scheduler sweeps.
+func (r *rig) serve(span time.Duration) {
+	r.t.Helper()
+	for end := r.clock.Now().Add(span); ; r.clock.Add(relay.SweepEvery) {
+		ok(r.t, "beat", r.relay.Beat(r.t.Context()))
+		must(r.relay.PruneDenials(r.t.Context()))
+		if _, err := r.relay.Sweep(r.t.Context()); !errors.As(err, new(*relay.HeldSweepError)) {
+			ok(r.t, "sweep", err)
+		}
+		if !r.clock.Now().Before(end) {
+			return
+		}
+	}
+}
+
+// restoreInPlace replaces a stopped relay's store with a restored copy of itself.
+func (r *rig) restoreInPlace(keepReplaced bool) {
+	r.t.Helper()
+	r.close()
+	path, replaced := filepath.Join(r.dir, "relay.db"), ""
+	if keepReplaced {
+		replaced = filepath.Join(r.t.TempDir(), "relay.db")
+		ok(r.t, "copy the store", os.WriteFile(replaced, must(os.ReadFile(path)), 0o600))
+	}
+	must(sqlite.Renew(r.t.Context(), path, replaced, sqlite.Renewal{Epoch: "5c1e0f0a-3b52-4f6e-8d1c-7a9b2e4d6f80", At: r.clock.Now()}))
+	r.open()
+}
+
+// afterJump lists what can be the first to use a store after the clock has moved.
+var afterJump = []struct {
+	name string
+	do   func(*rig)
+}{
+	{"running relay", (*rig).suspect},
+	{"start", (*rig).restart},
+	{"restore", func(r *rig) { r.restoreInPlace(true) }},
+	{"restore of a lost store", func(r *rig) { r.restoreInPlace(false) }},
+	{"rekey", func(r *rig) {
+		key := must(wire.GenerateKey())
+		must(r.store.Rekey(r.t.Context(), r.key.Public(), key, r.clock.Now(), "ann", "a test"))
+		r.key, r.setup.Key = key, key
+		r.restart()
+	}},
+	{"epoch rotation", func(r *rig) {
+		stopped := relay.Detached(relay.Options{Store: r.store, Limits: r.setup.Limits, Now: r.clock.Now})
+		must(stopped.RotateEpoch(r.t.Context(), "ann", "a test"))
+		r.restart()
+	}},
+}
+
+// After a jump, nothing is deleted until the relay has run for an hour without a break.
+// Expiry then resumes by itself.
+func TestClockJumpsPostponeDeletion(t *testing.T) {
+	t.Parallel()
+	for seed := range 48 {
+		rnd := rand.New(rand.NewPCG(uint64(seed), 0))
+		pick := func(choices ...int) int { return choices[rnd.IntN(len(choices))] }
+		days, expiring, lasting := pick(1, 3, 14, 90), pick(0, 1, 2, 50, 100, 101), pick(0, 0, 1, 120)
+		retention := time.Duration(days) * day
+		// The shortest jump expires nothing in the first sweep, and everything in the third.
+		jump := retention + []time.Duration{-15 * time.Minute, time.Second, 8 * day, 3650 * day}[rnd.IntN(4)]
+		first, second := afterJump[seed%len(afterJump)], afterJump[rnd.IntN(len(afterJump))]
+		downtime, hold, corrected := time.Duration(pick(0, 11, 120))*time.Minute, rnd.IntN(2) == 0, rnd.IntN(2) == 0
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			t.Logf("%d+%d items, retention %s, jump %s, %s, downtime %s, %s", expiring, lasting, retention, jump, first.name, downtime, second.name)
+			r := newRig(t, limits(func(l *relay.Limits) { l.RetentionDays = int64(days) }))
+			alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
+			delivered := mail(alpha, gamma)
+			r.pushed(alpha, delivered, "accepted")
+			r.ack(gamma, 1)
+			r.mailbag(alpha, beta, expiring, lasting)
+			if hold && expiring > 0 {
+				ok(t, "hold", r.store.Update(t.Context(), func(tx store.Tx) error {
+					return tx.Hold(beta.Pub(), 1, r.clock.Now(), "ann", "a test")
+				}))
+			}
+			must(r.relay.Block(t.Context(), gamma.Pub(), t0.Add(5*time.Hour), operator))
+			wantKept := func(when string) {
+				t.Helper()
+				same(t, when+": items", r.totals().Items, int64(expiring+lasting))
+				same(t, when+": dedup row", r.dedup(alpha, delivered), true)
+				ok(t, when+": block", r.store.View(t.Context(), func(v store.Reader) error {
+					_, err := v.Denied(gamma.Pub().Fingerprint(), "", t0)
+					return err
+				}))
+			}
+
+			r.clock.Add(jump)
+			first.do(r)
+			r.serve(50 * time.Minute)
+			wantKept("after the jump")
+			if downtime > 0 {
+				r.clock.Add(downtime)
+				second.do(r)
+				r.serve(50 * time.Minute)
+				wantKept("after downtime")
+			}
+			if corrected {
+				r.clock.Set(t0.Add(4 * time.Hour))
+				r.restart()
+			}
+			r.serve(80 * time.Minute)
+			same(t, "suspected in the end", r.status().Clock != nil, false)
+			if corrected {
+				wantKept("with a corrected clock")
+			} else {
+				same(t, "mail left", len(r.queue(beta)), lasting)
+			}
+			r.restart()
+			same(t, "suspected at the next start", r.status().Clock != nil, false)
+		})
+	}
+}
+
+// Downtime of less than half the retention period is not a jump, whatever follows it.
+func TestCorrectClockExpiresMailOnTime(t *testing.T) {
+	t.Parallel()
+	for _, start := range afterJump[1:] {
+		t.Run(start.name, func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t)
+			alpha, beta := r.enrol("alpha"), r.enrol("beta")
+			r.mailbag(alpha, beta, 1, 0)
+			r.clock.Add(10 * day)
+			ok(t, "beat", r.relay.Beat(t.Context()))
+			r.clock.Add(4 * day)
+			start.do(r)
+			same(t, "expired", r.sweep().Expired.Envelopes, 1)
+		})
+	}
+}
+
+func TestHeartbeatSavesAnUnsavedClockJump(t *testing.T) {
+	t.Parallel()
+	hook := &hookStore{}
+	r := newRig(t, func(s *setup) { s.Wrap = hook.wrap })
+	r.mailbag(r.enrol("alpha"), r.enrol("beta"), 1, 0)
+	r.clock.Add(40 * day)
+	hook.failing.Store(true)
+	same(t, "stored", r.relay.SuspectClock(t.Context(), "it moved") == nil, false)
+	hook.failing.Store(false)
+	ok(t, "beat", r.relay.Beat(t.Context()))
+	r.restart()
+	r.held()
+}
+
+func TestReplicasKeepMailAndDenialsAfterAClockJump(t *testing.T) {
+	a, b := twoReplicas(t, func(s *setup) { s.Birth = time.Now().Add(-41 * day) })
+	must(a.relay.SweepConfirmed(t.Context())) // the start on an old store counted as a jump
+	a.clock.Add(-40 * day)
+	then, beta := a.clock.Now(), a.enrol("beta")
+	a.mailbag(a.enrol("alpha"), beta, 1, 0)
+	ok(t, "deny", a.shared.Update(t.Context(), func(tx store.Tx) error {
+		return tx.AddDenial(store.Denial{HostFP: beta.Pub().Fingerprint(), Reason: "a test", Source: "operator", AddedAt: then, Until: then.Add(day)})
+	}))
+	a.ageHeartbeat(40 * day)
+	a.clock.Add(40 * day)
+
+	same(t, "denials pruned before a heartbeat", must(b.relay.PruneDenials(t.Context())), 0)
+	same(t, "held until", b.held().Until, a.held().Until)
+	same(t, "expired", must(a.relay.SweepConfirmed(t.Context())).Expired.Envelopes, 1)
+	same(t, "denials pruned after confirmation", must(b.relay.PruneDenials(t.Context())), 1)
+}
+
+// A scheduled backup is due right after a jump, so it has a heartbeat from the wrong clock.
+func TestBackupTakenDuringAHoldIsStillHeld(t *testing.T) {
+	t.Parallel()
+	r, _ := bigHold(t)
+	r.clock.Add(2 * time.Hour)
+	r.restoreInPlace(false)
+	r.held()
+
+	r.clock.Set(t0)
+	r.restoreInPlace(false)
+	r.serve(relay.SweepEvery)
+	same(t, "suspected with a corrected clock", r.status().Clock != nil, false)
+	same(t, "items", r.totals().Items, 170)
+}
