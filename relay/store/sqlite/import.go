@@ -137,6 +137,10 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 			return did, err
 		}
 	}
+	// A power cut must not bring back the WAL of a store that was just deleted from here.
+	if err := safefile.Sync(o.Dir); err != nil {
+		return did, err
+	}
 	o.step("before rename")
 	if err := os.Rename(path, filepath.Join(o.Dir, FileName)); err != nil {
 		return did, err
