@@ -59,9 +59,11 @@ func TestGoAPI(t *testing.T) {
 		}
 		return m
 	}
-	for _, c := range apidiff.ModuleChanges(api(release), api(current)).Changes {
-		if !c.Compatible && !versionChange.MatchString(c.Message) {
-			t.Error(c.Message)
+	for _, release := range releases {
+		for _, c := range apidiff.ModuleChanges(api(release), api(current)).Changes {
+			if !c.Compatible && !versionChange.MatchString(c.Message) {
+				t.Errorf("since %s: %s", release.name, c.Message)
+			}
 		}
 	}
 }

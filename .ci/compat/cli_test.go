@@ -96,13 +96,49 @@ func TestCommandOutput(t *testing.T) {
 			"relay verify client-keys.json",
 			"relay rotate-epoch",
 		} {
-			cmd := f.command(line + " --json")
-			out, _ := cmd.Output() // a failure is recorded as its exit status
-			found[line+": "+cmd.ProcessState.String()] = true
-			if len(out) > 0 {
-				found.addFields(line+": JSON ", decode(t, string(out)))
-			}
+			f.recordOutput(found, line)
 		}
 		return found
 	})
+}
+
+// TestPolicyCommandOutput is like TestCommandOutput, for the commands that 0.7.0 added.
+func TestPolicyCommandOutput(t *testing.T) {
+	requireKeptFrom(t, releases[1:], 220, func(b build) set {
+		f, found := unpack(t, b, fixture070), set{}
+		f.useBucket()
+		f.enrol(f.startRelay(), "waiting", "")
+		for _, line := range []string{
+			"relay admin enrolments pending",
+			"relay admin enrolments approve waiting --yes",
+			"relay admin enrolments reject unknown --reason test --yes",
+			"relay admin enrolments forget stolen --reason test --dry-run",
+			"relay admin invites list",
+			"relay admin invites create",
+			"relay admin quotas list",
+			"relay admin quotas set beta --items 9 --reason test --yes",
+			"relay admin quotas unset beta --reason test --yes",
+			"relay admin rejections list",
+			"relay admin trace " + textAt(f.expected, "store.lists.items.0.id"),
+			"relay admin replicas",
+			"relay admin accounts list",
+			"relay admin maintenance on --reason test --yes",
+			"relay admin maintenance off --reason test --yes",
+			"relay backup",
+			"relay config check",
+		} {
+			f.recordOutput(found, line)
+		}
+		return found
+	})
+}
+
+// recordOutput adds the exit status and JSON fields of a command to found.
+func (s *sandbox) recordOutput(found set, line string) {
+	cmd := s.command(line + " --json")
+	out, _ := cmd.Output() // a failure is recorded as its exit status
+	found[line+": "+cmd.ProcessState.String()] = true
+	if len(out) > 0 {
+		found.addFields(line+": JSON ", decode(s.t, string(out)))
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"go/constant"
 	"go/types"
 	"maps"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -87,6 +88,12 @@ var parsersAndTools = regexp.MustCompile(`/(wire|server|relayclient|lan|load|ben
 // TestPrivateJSONFields covers types that may be renamed or moved, such as those behind
 // --json. Each needs a successor with all its fields, in the same package or a new one.
 func TestPrivateJSONFields(t *testing.T) {
+	for _, release := range releases {
+		checkPrivateFields(t, release)
+	}
+}
+
+func checkPrivateFields(t *testing.T, release build) {
 	released := set{}
 	for _, p := range load(t, release) {
 		released[p.PkgPath] = true
@@ -109,7 +116,7 @@ func TestPrivateJSONFields(t *testing.T) {
 				}
 			}
 			if len(missing) > 0 {
-				where := strings.TrimPrefix(old.Fset.Position(expr.Pos()).String(), release.source+"/")
+				where := strings.TrimPrefix(old.Fset.Position(expr.Pos()).String(), filepath.Dir(release.source)+"/")
 				t.Errorf("removed or changed: JSON fields %q, released in %s", missing, where)
 			}
 		}

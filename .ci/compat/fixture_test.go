@@ -13,22 +13,32 @@ import (
 	"testing"
 )
 
-const fixtureDir = "testdata/release-74d8a63"
+const (
+	fixture060 = "testdata/release-74d8a63"
+	fixture070 = "testdata/release-5955e4d"
+)
 
-// A fixture is a sandbox with a copy of the data that the release wrote.
+// A fixture is a sandbox with a copy of the data that a release wrote.
 type fixture struct {
 	*sandbox
 	expected any
 	keys     map[string]clientKey
+	backend  string // "postgres", or empty for SQLite
 }
 
 func digest(data string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(data))) }
 
-func newFixture(t *testing.T, b build) *fixture {
-	f := &fixture{sandbox: newSandbox(t, b), expected: decode(t, readFile(t, fixtureDir, "expected.json"))}
-	f.expect("archive_sha256", digest(readFile(t, fixtureDir, "data.tar.gz")))
-	check(t, tool(fixtureDir, "tar", "-xzf", "data.tar.gz", "-C", f.dir))
+func unpack(t *testing.T, b build, dir string) *fixture {
+	f := &fixture{sandbox: newSandbox(t, b), expected: decode(t, readFile(t, dir, "expected.json"))}
+	f.expect("archive_sha256", digest(readFile(t, dir, "data.tar.gz")))
+	check(t, tool(dir, "tar", "-xzf", "data.tar.gz", "-C", f.dir))
 	check(t, json.Unmarshal([]byte(readFile(t, f.dir, "client-keys.json")), &f.keys))
+	return f
+}
+
+// newFixture unpacks the data of 0.6.0, which every build can open.
+func newFixture(t *testing.T, b build) *fixture {
+	f := unpack(t, b, fixture060)
 	// The stored settings send alerts to a fixed port, which the test does not own.
 	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(webhook.Close)

@@ -7,6 +7,12 @@ import (
 
 // TestInterop exchanges mail and receipts between released and current processes.
 func TestInterop(t *testing.T) {
+	for _, release := range releases {
+		t.Run(release.name, func(t *testing.T) { checkInterop(t, release) })
+	}
+}
+
+func checkInterop(t *testing.T, release build) {
 	for _, tt := range []struct {
 		name        string
 		alpha, beta build
@@ -39,6 +45,11 @@ func TestInterop(t *testing.T) {
 			}
 			exchange(t, alpha, beta, sync)
 			exchange(t, beta, alpha, sync)
+			for _, h := range []host{alpha, beta} {
+				if got := listAt(h.json("inbox --all owner"), "messages"); len(got) > 0 {
+					t.Errorf("alerts at %s: got %v; want none", h.name, got)
+				}
+			}
 		})
 	}
 }
@@ -61,13 +72,14 @@ func newHost(t *testing.T, b build, name string) host {
 func exchange(t *testing.T, from, to host, sync func()) {
 	const subject, body = "Grüße ✓ 🚀", "first line\n\"second\" <line>"
 	address := to.mailbox + "@" + to.name
+	before := len(listAt(to.json("inbox --all", to.mailbox), "messages"))
 	var ids []string
 	for _, recipient := range []string{address, to.mailbox} {
 		ids = append(ids, textAt(from.json("send", recipient, "--subject", subject, "--body", body), "id"))
 	}
 	awaitReceipts := func(state string, did any) {
 		want := map[string]any{"confirmations.0.recipient": address, "confirmations.0.state": state, "confirmations.0.did": did}
-		// Over the LAN, the release can still show handed-over after the first receipt.
+		// Over the LAN, 0.6.0 can still show handed-over after the first receipt.
 		if state == "acked" {
 			want["routes.0.state"] = "confirmed"
 		}
@@ -90,12 +102,7 @@ func exchange(t *testing.T, from, to host, sync func()) {
 		to.run("ack --did merged", id)
 	}
 	awaitReceipts("acked", "merged")
-	if got := listAt(to.json("inbox --all", to.mailbox), "messages"); len(got) != len(ids) {
-		t.Errorf("inbox at %s: got %v; want %v", to.name, got, ids)
-	}
-	for _, h := range []host{from, to} {
-		if got := listAt(h.json("inbox --all owner"), "messages"); len(got) > 0 {
-			t.Errorf("alerts at %s: got %v; want none", h.name, got)
-		}
+	if got := listAt(to.json("inbox --all", to.mailbox), "messages"); len(got) != before+len(ids) {
+		t.Errorf("inbox at %s: got %v; want %d earlier messages and %v", to.name, got, before, ids)
 	}
 }

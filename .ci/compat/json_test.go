@@ -3,6 +3,7 @@ package compat
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -57,4 +58,31 @@ func (s set) addFields(path string, v any) {
 			s.addFields(path+"[]", child)
 		}
 	}
+}
+
+// differences lists where got lacks a value of want. Objects may have more fields, and
+// lists may be in another order.
+func differences(path string, got, want any) (list []string) {
+	switch want := want.(type) {
+	case map[string]any:
+		object, _ := got.(map[string]any)
+		for key, value := range want {
+			list = append(list, differences(path+"."+key, object[key], value)...)
+		}
+	case []any:
+		rows, _ := got.([]any)
+		if len(rows) != len(want) {
+			list = append(list, fmt.Sprintf("%s: got %d rows; want %d", path, len(rows), len(want)))
+		}
+		for _, w := range want {
+			if !slices.ContainsFunc(rows, func(row any) bool { return differences(path, row, w) == nil }) {
+				list = append(list, fmt.Sprintf("%s: got %v; want a row with %v", path, rows, w))
+			}
+		}
+	default:
+		if fmt.Sprint(got) != fmt.Sprint(want) {
+			list = append(list, fmt.Sprintf("%s: got %v; want %v", path, got, want))
+		}
+	}
+	return list
 }

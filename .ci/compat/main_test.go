@@ -1,5 +1,5 @@
-// Package compat checks that the working tree is compatible with the last release.
-// It builds both and compares their types and their behaviour. Run it with make compat.
+// Package compat checks that the working tree is compatible with every release.
+// It builds them all and compares their types and their behaviour. Run it with make compat.
 package compat
 
 import (
@@ -12,17 +12,23 @@ import (
 	"testing"
 )
 
-const releaseCommit = "74d8a6326e1cc60fba6088fe65dbd98c26e75ad4"
+// releaseCommit is the latest release. The Makefile reads this line.
+const releaseCommit = "5955e4d21025156c0e492d14fb749c489f84226a"
+
+var earlierCommits = []string{"74d8a6326e1cc60fba6088fe65dbd98c26e75ad4"}
 
 // A build is one version of agentmbx: its source tree and its binary.
 type build struct{ name, source, binary string }
 
-var release, current build
+var (
+	releases        []build // oldest first
+	latest, current build
+)
 
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "compat")
 	if err == nil {
-		err = buildBoth(dir)
+		err = buildAll(dir)
 	}
 	code := 1
 	if err != nil {
@@ -34,17 +40,21 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-func buildBoth(dir string) error {
-	release = build{"release", filepath.Join(dir, "source"), filepath.Join(dir, "release")}
+func buildAll(dir string) error {
 	current = build{"current", "../..", filepath.Join(dir, "current")}
-	archive := filepath.Join(dir, "source.tar")
-	if err := tool(current.source, "git", "archive", "--prefix=source/", "-o", archive, releaseCommit); err != nil {
-		return fmt.Errorf("read the release from git history (in a shallow clone, run git fetch --unshallow): %w", err)
+	for _, commit := range append(earlierCommits, releaseCommit) {
+		name := commit[:7]
+		latest = build{name, filepath.Join(dir, name), filepath.Join(dir, name+".bin")}
+		releases = append(releases, latest)
+		archive := filepath.Join(dir, name+".tar")
+		if err := tool(current.source, "git", "archive", "--prefix="+name+"/", "-o", archive, commit); err != nil {
+			return fmt.Errorf("read release %s from git history (in a shallow clone, run git fetch --unshallow): %w", name, err)
+		}
+		if err := tool(dir, "tar", "-xf", archive); err != nil {
+			return err
+		}
 	}
-	if err := tool(dir, "tar", "-xf", archive); err != nil {
-		return err
-	}
-	for _, b := range []build{release, current} {
+	for _, b := range append(releases, current) {
 		// With -trimpath, the build cache does not depend on the temporary directory.
 		if err := tool(b.source, "go", "build", "-trimpath", "-buildvcs=false", "-o", b.binary, "./cmd/agentmbx"); err != nil {
 			return err
@@ -83,14 +93,24 @@ func (s set) without(other set) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), func(name string) bool { return other[name] })
 }
 
-// requireKept reports everything that list finds in the release but not in the current
-// build. The release must have at least minimum entries, so a broken list cannot pass.
+// requireKept reports everything that list finds in one of the releases but not in the
+// current build. Each must have at least minimum entries, so a broken list cannot pass.
 func requireKept(t *testing.T, minimum int, list func(build) set) {
 	t.Helper()
-	released := list(release)
-	t.Logf("the release has %d entries", len(released))
-	if len(released) < minimum {
-		t.Fatalf("want at least %d", minimum)
+	requireKeptFrom(t, releases, minimum, list)
+}
+
+// requireKeptFrom is like requireKept, for a list that only some releases support.
+func requireKeptFrom(t *testing.T, from []build, minimum int, list func(build) set) {
+	t.Helper()
+	released := set{}
+	for _, b := range from {
+		found := list(b)
+		t.Logf("release %s has %d entries", b.name, len(found))
+		if len(found) < minimum {
+			t.Fatalf("want at least %d", minimum)
+		}
+		maps.Copy(released, found)
 	}
 	for _, name := range released.without(list(current)) {
 		t.Errorf("removed or changed: %s", name)

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"strings"
 	"testing"
@@ -15,26 +16,43 @@ var (
 	documented = regexp.MustCompile("(?m)^\\| `((?:agentmbx|ibex_relay|ibex_process)_\\w+)")
 )
 
-// TestMetrics compares the metric and label names that a relay with mail, a hosted relay
-// and an evidence relay serve.
+// TestMetrics compares the metric and label names that a relay with mail, a hosted relay,
+// an evidence relay and a replica with a bucket serve.
 func TestMetrics(t *testing.T) {
 	requireKept(t, 3, func(b build) set { return constants(t, b, "^"+transient.String()+"$") })
 
-	docs := readFile(t, release.source, "docs/watching.md") + readFile(t, release.source, "docs/evidence.md")
-	want := set{}
-	for _, m := range documented.FindAllStringSubmatch(docs, -1) {
-		if !transient.MatchString(m[1]) {
-			want[m[1]] = true
-		}
-	}
+	released := set{}
 	requireKept(t, 100, func(b build) set {
+		want := released
+		if b != current {
+			want = documentedMetrics(t, b)
+		}
 		f := newFixture(t, b)
 		relay := f.startRelay()
 		relay.call("GET /v2/relay/items", "") // counts as a refusal
 		f.run("relay backup")
-		want = scrapeUntil(t, want, relay, newSandbox(t, b).startHosted(f.startIssuer()), newSandbox(t, b).startEvidence())
-		return want
+		servers := []server{relay, newSandbox(t, b).startHosted(f.startIssuer()), newSandbox(t, b).startEvidence()}
+		if b != releases[0] { // 0.6.0 has no replicas and no bucket
+			replica := unpack(t, b, fixture070)
+			replica.usePostgres()
+			replica.useBucket()
+			servers = append(servers, replica.startRelay())
+			replica.run("relay backup")
+		}
+		found := scrapeUntil(t, want, servers...)
+		maps.Copy(released, found)
+		return found
 	})
+}
+
+func documentedMetrics(t *testing.T, b build) set {
+	docs, names := readFile(t, b.source, "docs/watching.md")+readFile(t, b.source, "docs/evidence.md"), set{}
+	for _, m := range documented.FindAllStringSubmatch(docs, -1) {
+		if !transient.MatchString(m[1]) {
+			names[m[1]] = true
+		}
+	}
+	return names
 }
 
 // scrapeUntil returns what the servers serve once that includes all of want. Some

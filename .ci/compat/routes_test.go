@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// TestRoutes calls every route in testdata/routes.txt. A route exists if its response
-// differs from the response to an unknown path.
+// TestRoutes calls every route of every release, as listed in testdata/routes.txt. A route
+// exists if its response differs from the response to an unknown path.
 func TestRoutes(t *testing.T) {
 	routes := strings.Split(strings.TrimSpace(readFile(t, "testdata/routes.txt")), "\n")
-	requireKept(t, len(routes), func(b build) set {
+	requireKeptFrom(t, []build{latest}, len(routes), func(b build) set {
 		f, found := newFixture(t, b), set{}
 		f.run("init --name fresh")
 		issuer := f.startIssuer()

@@ -1,0 +1,139 @@
+package compat
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+)
+
+const bucketURL = "s3://" + s3test.Bucket + "/relay"
+
+// usePostgres loads the fixture's dump into a new database, and selects it as the store.
+func (f *fixture) usePostgres() {
+	server := postgrestest.Start(f.t)
+	_, dsn, err := server.OwnedDatabase(f.t.Context())
+	check(f.t, err)
+	server.Exec(f.t, dsn, readFile(f.t, f.dir, "postgres.sql"))
+	f.backend = "postgres"
+	f.env = append(f.env, "MBX_RELAY_DIR=replica", "MBX_RELAY_KEY_FILE=replica.key", "MBX_RELAY_DATABASE_URL="+dsn)
+}
+
+// useBucket uploads the fixture's objects to a new bucket, and selects it for backups.
+func (f *fixture) useBucket() *s3test.Server {
+	bucket := s3test.Start(f.t)
+	check(f.t, fs.WalkDir(os.DirFS(filepath.Join(f.dir, "bucket")), ".", func(key string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() {
+			bucket.Put(key, []byte(readFile(f.t, f.dir, "bucket", key)))
+		}
+		return err
+	}))
+	f.env = slices.Concat(f.env, bucket.Env(), []string{"MBX_BACKUP_URL=" + bucketURL, "MBX_BACKUP_AGE_IDENTITY_FILE=age-identity.txt"})
+	return bucket
+}
+
+// loseVolume leaves only the relay's key and the bucket.
+func (f *fixture) loseVolume() {
+	f.env = append(f.env, "MBX_RELAY_KEY="+strings.TrimSpace(readFile(f.t, f.dir, "relay/relay.key")))
+	check(f.t, os.RemoveAll(filepath.Join(f.dir, "relay")))
+	check(f.t, os.Mkdir(filepath.Join(f.dir, "relay"), 0o700))
+}
+
+// backends select a store of the 0.7.0 fixture, by its section of expected.json.
+var backends = map[string]func(*fixture){"store": func(*fixture) {}, "postgres": (*fixture).usePostgres}
+
+func TestStoredPolicies(t *testing.T) {
+	for section, use := range backends {
+		open := func(t *testing.T, b build) *fixture {
+			t.Parallel()
+			f := unpack(t, b, fixture070)
+			use(f)
+			return f
+		}
+		t.Run(section+"/stopped", func(t *testing.T) {
+			f := open(t, current)
+			f.expectObserved(section+".lists", f.observeLists())
+		})
+		t.Run(section+"/served", func(t *testing.T) {
+			f := open(t, current)
+			f.expectObserved(section, f.observeRelay())
+		})
+		// A pending host is listed for only a day, so it first asks the release again.
+		t.Run(section+"/pending host", func(t *testing.T) {
+			f := open(t, latest)
+			relay := f.startRelay()
+			f.enrol(relay, "waiting", "")
+			want := listAt(f.json("relay admin enrolments pending"), "items")
+			relay.stop()
+
+			f.binary = current.binary
+			relay = f.startRelay()
+			if got := listAt(f.json("relay admin enrolments pending"), "items"); len(want) != 1 || differences("", got, want) != nil {
+				t.Errorf("pending hosts: got %v; want the one in %v", got, want)
+			}
+			f.run("relay admin enrolments approve waiting --yes")
+			if got := f.enrol(relay, "waiting", ""); got != "200" {
+				t.Errorf("enrolment after approval: got %s; want 200", got)
+			}
+		})
+	}
+}
+
+// The host named late was revoked after the backup, so only a revocation record has that.
+func TestRestoreFromStoredBucket(t *testing.T) {
+	for name, restore := range map[string]func(*fixture){
+		"at start": func(f *fixture) { f.env = append(f.env, "MBX_RELAY_RESTORE_IF_EMPTY=true") },
+		"by hand":  func(f *fixture) { f.run("relay restore", bucketURL) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := unpack(t, current, fixture070)
+			f.useBucket()
+			f.loseVolume()
+			restore(f)
+			f.expectObserved("restored", f.observeRelay())
+		})
+	}
+}
+
+// An upgraded relay continues in the bucket that the release wrote to.
+func TestUpgradeWithStoredBucket(t *testing.T) {
+	t.Parallel()
+	f := unpack(t, current, fixture070)
+	bucket := f.useBucket()
+	released := bucket.Keys()
+	relay := f.startRelay()
+	f.run("relay drill")
+	f.run("relay admin enrolments revoke alpha --reason test --yes")
+	f.run("relay backup")
+	relay.stop()
+	for _, key := range released {
+		if string(bucket.Get(key)) != readFile(t, f.dir, "bucket", key) {
+			t.Errorf("the object %s changed", key)
+		}
+	}
+
+	f.loseVolume()
+	f.run("relay restore", bucketURL)
+	relay = f.startRelay()
+	for _, host := range []string{"alpha", "stolen", "late"} {
+		f.expect("store.enrolments.stolen", f.enrol(relay, host, ""))
+	}
+	f.expect("store.pulls.beta", f.pull(relay, "beta"))
+}
+
+func TestStoredHostsExchangeMail(t *testing.T) {
+	t.Parallel()
+	f := unpack(t, current, fixture070)
+	f.expectObserved("homes", f.observeHomes())
+	inbox, sync := f.observeDelivery()
+	f.expectObserved("studio_after_delivery", inbox)
+	homes := f.homes()
+	exchange(t, homes[0], homes[1], sync)
+	exchange(t, homes[1], homes[0], sync)
+}
