@@ -37,6 +37,7 @@ func (l *Local) verifyOffsite(ctx context.Context, source string, w backup.Want)
 	w.Scratch = l.o.Backups.Scratch(2 * b.Receipt.Bytes)
 	report, err := l.o.Offsite.Folder.Verify(ctx, b, w)
 	l.markOffsite(ctx, b, report, err)
+	report.MarkCleared = report.Good && l.o.Offsite.Folder.Cleared(ctx, b)
 	return report, err
 }
 

@@ -70,7 +70,7 @@ func (v offsiteView) troubles() []trouble {
 		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing)),
 		when(v.earlierStore, "earlier store", earlierStoreText),
 		when(v.wrongID, "identity", "the age identity does not match the recipient, so a restore would fail: correct MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_RECIPIENT"),
-		when(v.damaged, "damaged", "the newest off-site backup is damaged: take another with agentmbx relay backup"),
+		when(v.damaged, "damaged", "the newest off-site backup is damaged: check it again with agentmbx relay verify, or take another with agentmbx relay backup"),
 	}
 }
 

@@ -18,7 +18,7 @@ func failedProblems(list []backup.Entry) (problems []string) {
 	good := newest(list)
 	for _, e := range list {
 		if !e.FailedAt.IsZero() && (good == nil || !good.Receipt.At.After(e.FailedAt)) {
-			problems = append(problems, fmt.Sprintf("the backup %s failed a verification or drill; run: agentmbx relay backup", filepath.Base(e.Path)))
+			problems = append(problems, fmt.Sprintf("the backup %s failed a verification or drill; check it again with agentmbx relay verify, or run: agentmbx relay backup", filepath.Base(e.Path)))
 		}
 	}
 	return problems

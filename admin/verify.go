@@ -46,7 +46,7 @@ func (l *Local) verify(ctx context.Context, t *jobs.Task) (string, error) {
 	}
 	access, _ := l.access(ctx) // without it, only the current key is accepted
 	report, err := verify(ctx, path, backup.Want{Key: l.o.Backups.Key, FormerKeys: access.FormerKeys, Identities: ids, Progress: t.Progress, Now: l.o.Now})
-	if len(report.Checks) > 0 {
+	if len(report.Checks) > 0 && !errors.Is(err, backup.ErrUnchecked) {
 		t.Result = report
 	}
 	if err == nil || errors.Is(err, backup.ErrEncrypted) && report.Fault() != "" { // bad, whatever it holds
@@ -55,13 +55,17 @@ func (l *Local) verify(ctx context.Context, t *jobs.Task) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%s: %s: %d checks passed", filepath.Base(path), report.Verdict(), len(report.Checks)), nil
+	detail := fmt.Sprintf("%s: %s: %d checks passed", filepath.Base(path), report.Verdict(), len(report.Checks))
+	if report.MarkCleared {
+		detail += "; its failure mark was cleared"
+	}
+	return detail, nil
 }
 
 func (l *Local) verifyFile(ctx context.Context, path string, w backup.Want) (backup.Report, error) {
 	w.Scratch = l.scratch(path)
 	report, err := backup.Verify(ctx, path, w)
-	if err := l.o.Backups.Record(report, err); err != nil {
+	if err := l.o.Backups.RecordVerification(&report, err); err != nil {
 		l.o.Backups.Log.Warn("cannot record the result of the verification; the list of backups will not show it", "err", err)
 	}
 	return report, err

@@ -8,6 +8,9 @@ import (
 var (
 	// ErrBad means that a file is not a restorable backup. Its Report says why.
 	ErrBad = errors.New("not a good backup")
+	// ErrUnchecked means that a backup could not be checked, and may be intact. The
+	// error names the cause.
+	ErrUnchecked = errors.New("could not be checked")
 	// ErrExists means that the destination file already exists.
 	ErrExists = errors.New("the file exists")
 	// ErrNoRoom means that there is not enough free disk space. No partial result is
@@ -20,3 +23,9 @@ var (
 	// ErrRefused means that a safety check stopped the operation.
 	ErrRefused = errors.New("refused")
 )
+
+// Damaged reports whether err shows that a backup itself is at fault. It is false for an
+// [ErrBad] that only says that this program cannot restore the file as it is.
+func Damaged(err error) bool {
+	return errors.Is(err, ErrBad) && !errors.Is(err, ErrUnchecked) && !errors.Is(err, ErrOtherIdentity)
+}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,6 +19,17 @@ import (
 
 // workSpace is for the journal of a restore and the write-ahead log of a drill.
 const workSpace = 4 << 20
+
+// sortSpace estimates the temporary files that checking a store with these rows needs.
+// Smaller sorts than SQLite's cache stay in memory.
+func sortSpace(rows map[string]int64) int64 {
+	const dedupBytes, itemBytes, cache = 170, 100, 4 << 20
+	n := rows["dedup"]*dedupBytes + (rows["items"]+rows["quarantine"])*itemBytes
+	if n < cache {
+		return 0
+	}
+	return n
+}
 
 // restoreSpace is the free space required to restore a backup of size bytes.
 func restoreSpace(size int64) int64 { return size + workSpace }
@@ -33,19 +46,23 @@ func MailSpace(disk int64) int64 { return 2 * margin(disk) }
 // spare. Old backups are removed to reach goal, but only if need can be reached.
 type deficit struct{ need, goal int64 }
 
-// drillDeficit is what the folder's device lacks to drill a backup of size bytes.
-func (f *Folder) drillDeficit(size int64) (deficit, error) {
+// drillDeficit is what the folder's device lacks to drill a backup of size bytes. The
+// sort bytes are only a goal, because a sort may find space on another device.
+func (f *Folder) drillDeficit(size, sort int64) (deficit, error) {
 	free, disk, err := f.free(f.Dir)
 	need := DrillSpace(size, disk)
 	switch {
 	case err != nil:
 		return deficit{}, err
 	case sameDevice(f.Dir, f.StoreDir):
-		return deficit{need - free, restoreSpace(size) + MailSpace(disk) - free}, nil
+		return deficit{need - free, restoreSpace(size) + sort + MailSpace(disk) - free}, nil
 	case f.storeFits(size): // drills run there
 		need = margin(disk)
 	}
-	return deficit{need - free, need - free}, nil
+	if f.storeFits(size + sort) {
+		sort = 0
+	}
+	return deficit{need - free, need + sort - free}, nil
 }
 
 // storeFits reports whether the store's device has space to drill a backup of size bytes.
@@ -67,7 +84,7 @@ func (f *Folder) FreeForDrill(ctx context.Context, haveIdentity bool) ([]Decisio
 	if good[0].Receipt.Encrypted && !haveIdentity {
 		size *= 2
 	}
-	d, err := f.drillDeficit(size)
+	d, err := f.drillDeficit(size, good[0].Receipt.SortBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +167,7 @@ func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
 		return s
 	}
 	newest := good[0]
-	d, err := f.drillDeficit(newest.size)
+	d, err := f.drillDeficit(newest.size, newest.Receipt.SortBytes)
 	if err != nil {
 		return s
 	}
@@ -200,6 +217,18 @@ func (f *Folder) Scratch(size int64) string {
 		return dir
 	case hasStore:
 		return f.StoreDir
+	}
+	// A new volume has no store yet, and may not have its folder either.
+	return tempDir(f.StoreDir, filepath.Dir(f.StoreDir))
+}
+
+// tempDir returns the first writable one of the system's temporary folder, others and
+// the remaining [safefile.TempDirs].
+func tempDir(others ...string) string {
+	for _, dir := range slices.Concat([]string{os.TempDir()}, others, safefile.TempDirs()) {
+		if abs, err := filepath.Abs(dir); dir != "" && err == nil && writable(abs) {
+			return abs
+		}
 	}
 	return os.TempDir()
 }

@@ -165,10 +165,11 @@ func (m *making) write(ctx context.Context) error {
 		return err
 	}
 	m.at("verify")
-	v := &verification{path: m.plain, oneCore: true, Want: Want{Key: m.Key, Now: m.now, Progress: func(stage string, done, total int64) {
+	v := &verification{path: m.plain, oneCore: true, Want: Want{Key: m.Key, Scratch: m.StoreDir, Now: m.now, Progress: func(stage string, done, total int64) {
 		m.at("verify " + stage)
 		m.progress("verify: "+stage, done, total)
 	}}}
+	v.beforeSorting = func(size int64) error { return m.freeForSorting(ctx, size) }
 	report, err := v.report(ctx)
 	if err != nil {
 		return err

@@ -169,11 +169,12 @@ func decrypt(ctx context.Context, path, dir, prefix string, ids []age.Identity, 
 	}
 	defer in.Close()
 	if dir == "" {
-		dir = os.TempDir()
+		dir = tempDir()
 	}
-	r, err := age.Decrypt(in, ids...)
+	file := &errorReader{r: in}
+	r, err := age.Decrypt(file, ids...)
 	if err != nil {
-		return nil, &decryptError{err}
+		return nil, file.blame(err)
 	}
 	if free, disk, err := safefile.Space(dir); err == nil && free < st.Size()+margin(disk)/2 {
 		return nil, noRoom(dir, st.Size()+margin(disk)/2, free, "to decrypt the backup")
@@ -186,7 +187,7 @@ func decrypt(ctx context.Context, path, dir, prefix string, ids []age.Identity, 
 	src := &errorReader{r: r}
 	_, err = stream(ctx, io.MultiWriter(f, w), src, func(n int64) { told(n, st.Size()) })
 	if src.err != nil {
-		err = &decryptError{src.err}
+		err = file.blame(src.err)
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(f.Name()), f.Close())
@@ -223,6 +224,14 @@ func (e *decryptError) Error() string {
 type errorReader struct {
 	r   io.Reader
 	err error
+}
+
+// blame returns the read error behind an error of decryption, or else a decryptError.
+func (a *errorReader) blame(err error) error {
+	if a.err != nil {
+		return a.err
+	}
+	return &decryptError{err}
 }
 
 func (a *errorReader) Read(p []byte) (int, error) {

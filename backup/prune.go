@@ -59,7 +59,9 @@ func (f *Folder) proven(ctx context.Context, list []Entry, record bool) ([]Entry
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		case err != nil:
-			e.Problem = "it cannot be read: " + err.Error()
+			e.Verified, e.Problem = false, "it could not be checked: "+err.Error()
+			f.log().Error("a backup could not be checked; it is kept, but does not count", "file", e.Path, "err", err)
+			continue
 		case sum != e.Receipt.SHA256:
 			e.Problem = "the file changed after it was verified: its SHA-256 differs from its manifest"
 			e.FailedAt = f.now().UTC()
@@ -143,7 +145,8 @@ func (f *Folder) planSpace(plan []Decision) {
 			kept = append(kept, d.entry)
 		}
 	}
-	d, err := f.drillDeficit(verified(kept)[0].size)
+	newest := verified(kept)[0]
+	d, err := f.drillDeficit(newest.size, newest.Receipt.SortBytes)
 	if err != nil {
 		return
 	}

@@ -34,7 +34,8 @@ type Receipt struct {
 	Encrypted   bool   `json:"encrypted,omitempty"`
 	PlainBytes  int64  `json:"plain_bytes,omitempty"`
 	PlainSHA256 string `json:"plain_sha256,omitempty"`
-	Redacted    bool   `json:"redacted,omitempty"` // alerts and alert deliveries were omitted
+	SortBytes   int64  `json:"sort_bytes,omitempty"` // temporary disk space that a verification needs
+	Redacted    bool   `json:"redacted,omitempty"`   // alerts and alert deliveries were omitted
 
 	RelayKey    string        `json:"relay_pubkey"`
 	Fingerprint string        `json:"relay_fingerprint"` // of the key that a restore requires
@@ -85,6 +86,8 @@ func ReadReceipt(path string) (Receipt, error) {
 	return r, nil
 }
 
+var errNewerManifest = errors.New("invalid backup manifest: unknown type or version; a newer agentmbx may have written it")
+
 // parseReceipt reads a receipt that anybody may have written.
 func parseReceipt(b []byte) (r Receipt, err error) {
 	bad := func(what string) (Receipt, error) { return Receipt{}, errors.New("invalid backup manifest: " + what) }
@@ -95,13 +98,13 @@ func parseReceipt(b []byte) (r Receipt, err error) {
 		return bad("malformed JSON")
 	}
 	if r.Type != receiptType || r.V != 1 {
-		return bad("unknown type or version; a newer agentmbx may have written it")
+		return Receipt{}, errNewerManifest
 	}
 	if r.key, err = wire.ParsePublicKey(r.RelayKey); err != nil || r.key.IsZero() || r.Fingerprint != r.key.Fingerprint() {
 		return bad("the relay key is missing or invalid")
 	}
 	switch name := filepath.Base(r.File); {
-	case r.N < 0 || r.N > maxN || r.Bytes < 1 || r.PlainBytes < 0 || r.Items < 0 || r.ItemBytes < 0 || r.Enrolments < 0 || r.Schema < 1:
+	case r.N < 0 || r.N > maxN || r.Bytes < 1 || r.PlainBytes < 0 || r.SortBytes < 0 || r.Items < 0 || r.ItemBytes < 0 || r.Enrolments < 0 || r.Schema < 1:
 		return bad("a number is out of range")
 	case name == "." || name == "/" || strings.ContainsRune(r.File, 0):
 		return bad("the file name is missing or invalid")

@@ -106,7 +106,7 @@ func (w *restoring) verify(ctx context.Context) (err error) {
 		w.report = *w.Verified
 		return nil
 	}
-	v := &verification{Want: Want{Identities: w.Identities, Progress: w.Progress, Now: w.Now}, path: w.File}
+	v := &verification{Want: Want{Identities: w.Identities, Scratch: w.work, Progress: w.Progress, Now: w.Now}, path: w.File}
 	v.decryptTo = func(plain io.Writer) (string, error) {
 		if err := w.requireFree(v.r.Bytes); err != nil {
 			return "", err
@@ -145,15 +145,15 @@ func (w *restoring) readSource(ctx context.Context, r Report, out io.Writer) err
 	}
 	defer in.Close()
 	read := newDigest()
-	tee := io.TeeReader(in, read)
+	tee := &errorReader{r: io.TeeReader(in, read)}
 	from := &errorReader{r: tee}
 	if r.Encrypted {
 		if from.r, err = age.Decrypt(tee, w.Identities...); err != nil {
-			return fmt.Errorf("%s: %w", w.File, &decryptError{err})
+			return fmt.Errorf("%s: %w", w.File, tee.blame(err))
 		}
 	}
 	if _, err := stream(ctx, out, from, func(n int64) { w.Progress("copy", n, st.Size()) }); r.Encrypted && from.err != nil {
-		return fmt.Errorf("%s: %w", w.File, &decryptError{from.err})
+		return fmt.Errorf("%s: %w", w.File, tee.blame(from.err))
 	} else if err != nil {
 		return fmt.Errorf("copy %s: %w", w.File, err)
 	}

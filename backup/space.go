@@ -61,6 +61,24 @@ func (f *Folder) makeRoom(ctx context.Context, src Source) (removed []string, er
 	return removed, err
 }
 
+// freeForSorting removes older backups if neither the store's device nor the folder's has
+// size bytes to spare for verifying a new one.
+func (m *making) freeForSorting(ctx context.Context, size int64) error {
+	if m.r.SortBytes = size; size == 0 || m.r.N == 0 || m.storeFits(size) {
+		return nil
+	}
+	free, disk, err := m.free(m.Dir)
+	if err != nil {
+		return fmt.Errorf("check the free space in %s: %w", m.Dir, err)
+	}
+	missing := size + margin(disk) - free
+	done, err := m.evict(ctx, deficit{missing, missing}, "its space is needed to verify the next backup")
+	for _, d := range done {
+		m.r.Removed = append(m.r.Removed, d.Path)
+	}
+	return err
+}
+
 // roomFor is makeRoom for a backup to a file in dir. Nothing is removed for it.
 func (f *Folder) roomFor(ctx context.Context, src Source, dir string) error {
 	copies := int64(1)

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 // A manifest says that a backup was good when it was taken. A later failure is recorded
@@ -30,18 +30,11 @@ type Failure struct {
 }
 
 // Damage returns the first failed check that shows the file itself to be damaged, or
-// "". A wrong key or identity is not damage. Neither is a schema newer than this
-// program's, or a decrypted copy that has the manifest's hash but cannot be opened on
-// this machine.
+// "". A wrong key or identity is not damage, and neither is an inconclusive check.
 func (r Report) Damage() string {
-	known, _ := sqlite.NewestSchema()
-	excused := map[string]bool{
-		CheckKey:     true,
-		CheckDecrypt: r.Unopened,
-		CheckStore:   r.Receipt != nil && (r.Receipt.Schema > known || r.Encrypted),
-	}
+	excused := map[string]bool{CheckKey: true, CheckDecrypt: r.Unopened}
 	for _, c := range r.Checks {
-		if !c.OK && !excused[c.Name] {
+		if !c.OK && !excused[c.Name] && !slices.Contains(r.Inconclusive, c) {
 			return c.Name + ": " + c.Text
 		}
 	}
@@ -65,6 +58,17 @@ func (f *Folder) Record(r Report, verifyErr error) error {
 		return nil // List does not count it anyway
 	}
 	return f.RecordFailure(path, Failure{m.SHA256, f.now().UTC(), fault})
+}
+
+// RecordVerification is like [Folder.Record], and sets r.MarkCleared.
+func (f *Folder) RecordVerification(r *Report, verifyErr error) error {
+	marked := false
+	if r.Good && r.Receipt != nil {
+		_, marked = f.failure(f.original(r.File), r.Receipt.SHA256)
+	}
+	err := f.Record(*r, verifyErr)
+	r.MarkCleared = marked && err == nil
+	return err
 }
 
 // original returns the name that the file at path has in a backup folder of the store,
@@ -129,6 +133,9 @@ func (f *Folder) clearFailure(path string) error {
 		}
 		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("clear the earlier failure of %s: %w; it is still listed as failed", filepath.Base(path), err)
+		}
+		if err := safefile.Sync(filepath.Dir(name)); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -30,8 +30,8 @@ type Want struct {
 	FormerKeys []string
 	// Identities decrypt an encrypted backup.
 	Identities []age.Identity
-	// Scratch is a private directory with space for a decrypted copy. If empty, the
-	// system's temporary directory is used.
+	// Scratch is a private directory with space for a decrypted copy and for sorting.
+	// If empty, the copy goes to the system's temporary directory.
 	Scratch  string
 	Progress func(stage string, done, total int64) // may be nil
 	Now      func() time.Time                      // nil means time.Now
@@ -78,6 +78,10 @@ type Report struct {
 	Contents  string           `json:"contents_sha256,omitempty"`
 	Read      sqlite.Contents  `json:"-"`                 // row counts and digests of the content, by part
 	Receipt   *Receipt         `json:"receipt,omitempty"` // the backup's manifest, if any
+	// MarkCleared is set by the caller that removed an earlier failure mark.
+	MarkCleared bool `json:"mark_cleared,omitempty"`
+	// Inconclusive lists the failed checks that found no fault in the backup's bytes.
+	Inconclusive []Check `json:"inconclusive,omitempty"`
 }
 
 // TakenAt returns when the backup was taken: the later of the manifest's time and the
@@ -109,8 +113,19 @@ func (r Report) Err() error {
 	if r.OnlyUnopened() {
 		return &unopenedError{r.File}
 	}
+	if r.inconclusive() {
+		return inconclusiveError{fmt.Errorf("%s %w: %s", r.File, ErrUnchecked, r.Fault())}
+	}
 	return fmt.Errorf("%s: %w: %s", r.File, ErrBad, r.Fault())
 }
+
+func (r Report) inconclusive() bool { return len(r.Inconclusive) > 0 && r.Damage() == "" }
+
+// inconclusiveError is an ErrUnchecked that also matches ErrBad, as released callers and
+// exit codes expect of a file that cannot be restored.
+type inconclusiveError struct{ error }
+
+func (e inconclusiveError) Unwrap() []error { return []error{e.error, ErrBad} }
 
 // Verdict summarises the report in one line.
 func (r Report) Verdict() string {
@@ -119,6 +134,8 @@ func (r Report) Verdict() string {
 		return "a good backup"
 	case r.OnlyUnopened():
 		return "cannot be decrypted with these identities, so its contents were not checked"
+	case r.inconclusive():
+		return "could not be checked"
 	case r.Fault() != "":
 		return "NOT a good backup"
 	}
@@ -144,9 +161,10 @@ func (e *unopenedError) Error() string {
 // Verify reads all of the backup at path and runs the checks from [CheckFile] to
 // [CheckDate]. A bad backup is not an error: it yields a report whose Good is false. If
 // the backup is encrypted and w has no identities, Verify returns [ErrEncrypted] and
-// the checks it could run.
+// the checks it could run. Any other error is [ErrUnchecked] and says nothing about the
+// backup.
 //
-// Verify does not change the file or create files next to it. Its memory use does not
+// Verify does not change the file or leave files next to it. Its memory use does not
 // grow with the size of the backup.
 func Verify(ctx context.Context, path string, w Want) (Report, error) {
 	return (&verification{Want: w, path: path}).report(ctx)
@@ -161,8 +179,14 @@ func (v *verification) report(ctx context.Context) (Report, error) {
 	}
 	v.r.File = v.path
 	err := v.run(ctx)
-	if errors.Is(err, errFailed) {
+	switch {
+	case errors.Is(err, errFailed):
 		err = nil
+	case err == nil, errors.Is(err, ErrEncrypted), errors.Is(err, ErrBad):
+	case v.r.Damage() != "" && ctx.Err() == nil: // what was read already settles it
+		err = nil
+	default:
+		err = fmt.Errorf("%s %w: %w", v.path, ErrUnchecked, err)
 	}
 	v.r.Good = err == nil && !slices.ContainsFunc(v.r.Checks, func(c Check) bool { return !c.OK })
 	return v.r, err
@@ -183,6 +207,8 @@ type verification struct {
 	copy   string
 	// oneCore runs the checks one after another, to leave CPU time to a relay.
 	oneCore bool
+	// beforeSorting, if set, is called with the disk space that the remaining checks need.
+	beforeSorting func(size int64) error
 }
 
 // errFailed ends a verification after a check without which the others make no sense.
@@ -192,9 +218,16 @@ func (v *verification) ok(name, format string, args ...any) {
 	v.r.Checks = append(v.r.Checks, Check{name, true, fmt.Sprintf(format, args...)})
 }
 
+// fail records that bytes of the backup were read and found wrong.
 func (v *verification) fail(name, format string, args ...any) error {
 	v.r.Checks = append(v.r.Checks, Check{name, false, fmt.Sprintf(format, args...)})
 	return errFailed
+}
+
+// refuse records a failed check that does not show the backup to be damaged.
+func (v *verification) refuse(name, format string, args ...any) error {
+	v.r.Inconclusive = append(v.r.Inconclusive, Check{name, false, fmt.Sprintf(format, args...)})
+	return v.fail(name, format, args...)
 }
 
 func (v *verification) run(ctx context.Context) error {
@@ -236,7 +269,7 @@ func (v *verification) file() error {
 	st, err := os.Lstat(v.path)
 	switch {
 	case err != nil:
-		return fmt.Errorf("verify: %w", err)
+		return err
 	case st.IsDir():
 		return v.fail(CheckFile, "it is a folder")
 	case st.Mode()&fs.ModeSymlink != 0:
@@ -246,7 +279,7 @@ func (v *verification) file() error {
 	}
 	for _, log := range []string{"-wal", "-shm", "-journal"} {
 		if beside, err := os.Lstat(v.path + log); err == nil && (log == "-shm" || beside.Size() > 0) {
-			return v.fail(CheckFile, "it is a store that is in use or was not closed cleanly: %s exists; take a backup with agentmbx relay backup", v.path+log)
+			return v.refuse(CheckFile, "it is a store that is in use or was not closed cleanly: %s exists; take a backup with agentmbx relay backup", v.path+log)
 		}
 	}
 	if st.Size() == 0 {
@@ -264,6 +297,10 @@ func (v *verification) receipt() error {
 		v.ok(CheckReceipt, "the manifest is dated %s, backup number %d", wire.FormatTime(r.At), r.N)
 	case errors.Is(err, fs.ErrNotExist):
 		v.ok(CheckReceipt, "the file has no manifest")
+	case errors.As(err, new(*fs.PathError)):
+		return err
+	case errors.Is(err, errNewerManifest):
+		_ = v.refuse(CheckReceipt, "%v", err)
 	default:
 		_ = v.fail(CheckReceipt, "%v", err)
 	}
@@ -279,13 +316,13 @@ func (v *verification) bytes(ctx context.Context) error {
 	defer f.Close()
 	intro := make([]byte, len(ageIntro))
 	if n, err := f.ReadAt(intro, 0); err != nil && err != io.EOF {
-		return v.fail(CheckFile, "it cannot be read: %v", err)
+		return err
 	} else {
 		v.age = bytes.HasPrefix(intro[:n], []byte(ageIntro))
 	}
-	sum, from := newDigest(), &errorReader{r: f}
+	sum := newDigest()
 	read := func(to io.Writer) error {
-		_, err := stream(ctx, io.MultiWriter(sum, &v.seal, to), from, func(n int64) { v.Progress("read", n, st.Size()) })
+		_, err := stream(ctx, io.MultiWriter(sum, &v.seal, to), f, func(n int64) { v.Progress("read", n, st.Size()) })
 		return err
 	}
 	if v.copyTo != nil && !v.age {
@@ -293,16 +330,14 @@ func (v *verification) bytes(ctx context.Context) error {
 	} else {
 		err = read(io.Discard)
 	}
-	if from.err != nil {
-		return v.fail(CheckFile, "it cannot be read: %v", from.err)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	v.r.Bytes, v.r.SHA256, v.r.Encrypted = sum.n, sum.hex(), v.age
 	r := v.r.Receipt
 	switch {
 	case sum.n != st.Size():
-		return v.fail(CheckFile, "it changed while it was read: %d bytes, then %d", st.Size(), sum.n)
+		return v.refuse(CheckFile, "it changed while it was read: %d bytes, then %d", st.Size(), sum.n)
 	case r == nil:
 		v.ok(CheckSHA256, "%s", v.r.SHA256)
 	case r.Bytes != sum.n:
@@ -352,7 +387,7 @@ func (v *verification) decrypt(open func(plain io.Writer) error) error {
 // open checks the store in the file plain. It calls opened once it no longer needs the
 // file's name.
 func (v *verification) open(ctx context.Context, plain string, opened func()) error {
-	f, err := sqlite.OpenFile(plain)
+	f, err := sqlite.OpenFileWithScratch(plain, v.Scratch)
 	if err != nil {
 		return v.refused(err, plain)
 	}
@@ -366,5 +401,11 @@ func (v *verification) refused(err error, plain string) error {
 	if v.age {
 		text = "after decryption: " + strings.ReplaceAll(text, plain, "it")
 	}
-	return v.fail(CheckStore, "%s", text)
+	switch {
+	case sqlite.Damaged(err):
+		return v.fail(CheckStore, "%s", text)
+	case errors.Is(err, sqlite.ErrNewerSchema), errors.Is(err, sqlite.ErrNotAtRest):
+		return v.refuse(CheckStore, "%s", text)
+	}
+	return err
 }

@@ -126,16 +126,18 @@ func (v *verification) times(ctx context.Context, f *sqlite.File) error {
 	return nil
 }
 
-// broken turns an error of reading the file into a failed check, unless somebody
-// stopped the reading.
+// broken turns an error into a failed check if it shows damage, and returns any other.
 func (v *verification) broken(ctx context.Context, check string, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if errors.Is(err, errFailed) || filledUp(err) { // no space for temporary files says nothing about the backup
-		return err
+	switch {
+	case sqlite.Damaged(err):
+		return v.fail(check, "%s", firstLine(err))
+	case errors.Is(err, store.ErrFull): // checks write only temporary files
+		return fmt.Errorf("%w for the %s of temporary files that sorting it needs", ErrNoRoom, mebibytes(max(sortSpace(v.r.Rows), 1)))
 	}
-	return v.fail(check, "%s", firstLine(err))
+	return err
 }
 
 // firstLine keeps a long list of faults short.
@@ -151,6 +153,11 @@ func firstLine(err error) string {
 func (v *verification) facts(f *sqlite.File) (err error) {
 	if v.r.Rows, err = f.Rows(); err != nil {
 		return err
+	}
+	if v.beforeSorting != nil {
+		if err := v.beforeSorting(sortSpace(v.r.Rows)); err != nil {
+			return err
+		}
 	}
 	if err := f.View(func(r store.Reader) (err error) { v.r.Totals, err = r.Totals(); return err }); err != nil {
 		return err

@@ -20,8 +20,15 @@ func connect(ctx context.Context, dir string) (net.Conn, error) {
 	if other, err := address(filepath.Join(dir, addressName)); err == nil {
 		path = other
 	}
+	target := path
+	if len(path) > maxPath && filepath.Dir(path) == filepath.Clean(dir) {
+		if folder, err := os.Open(dir); err == nil { // otherwise the dial reports the cause
+			defer folder.Close()
+			target = shortAddress(folder)
+		}
+	}
 	var d net.Dialer
-	c, err := d.DialContext(ctx, "unix", path)
+	c, err := d.DialContext(ctx, "unix", target)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED), len(path) > maxPath && errors.Is(err, syscall.EINVAL):
 		return nil, ErrNotRunning

@@ -29,7 +29,11 @@ func Listen(dir string) (net.Listener, error) {
 	if len(path) > maxPath {
 		var err error
 		if private, err = os.MkdirTemp("", "agentmbx-"); err != nil { // mode 0700
-			return nil, err
+			l, inPlace := listenInPlace(dir)
+			if inPlace != nil {
+				return nil, fmt.Errorf("admin socket: %w", errors.Join(err, inPlace))
+			}
+			return l, nil
 		}
 		path = filepath.Join(private, socketName)
 		if err := os.WriteFile(addrFile, []byte(path+"\n"), 0o600); err != nil {
@@ -46,7 +50,29 @@ func Listen(dir string) (net.Listener, error) {
 	if err := os.Chmod(path, 0o600); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	return &listener{l, addrFile, private}, nil
+	return &listener{Listener: l, addrFile: addrFile, private: private}, nil
+}
+
+// listenInPlace makes the socket in a folder whose path is too long for an address.
+func listenInPlace(dir string) (net.Listener, error) {
+	folder, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	l, err := net.Listen("unix", shortAddress(folder))
+	if err != nil {
+		return nil, errors.Join(err, folder.Close())
+	}
+	own := &listener{Listener: l, folder: folder}
+	if err := os.Chmod(shortAddress(folder), 0o600); err != nil {
+		return nil, errors.Join(err, own.Close())
+	}
+	return own, nil
+}
+
+// shortAddress names the socket in an open folder. It works only on Linux.
+func shortAddress(folder *os.File) string {
+	return fmt.Sprintf("/proc/self/fd/%d/%s", folder.Fd(), socketName)
 }
 
 // clear removes what an earlier process left.
@@ -77,6 +103,7 @@ func address(addrFile string) (string, error) {
 type listener struct {
 	net.Listener
 	addrFile, private string
+	folder            *os.File // see listenInPlace
 }
 
 func (l *listener) Accept() (net.Conn, error) {
@@ -95,6 +122,9 @@ func (l *listener) Accept() (net.Conn, error) {
 
 func (l *listener) Close() error {
 	err := l.Listener.Close()
+	if l.folder != nil {
+		_ = l.folder.Close() // it was only read
+	}
 	if l.private != "" {
 		_ = os.Remove(l.addrFile)
 		_ = os.Remove(l.private)

@@ -25,7 +25,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -46,8 +45,9 @@ type Options struct {
 	Progress   func(stage string, done, total int64)
 	// Free tells the bytes left on a device; nil asks the system.
 	Free func(dir string) (int64, error)
-	// Record receives what the drill learned about the file: its verification, failed
-	// if the restored store was inconsistent. It may be nil. See backup.Folder.Record.
+	// Record receives what the drill learned about the file: its verification. Later
+	// steps test a copy, so their failure says nothing about the file. It may be nil.
+	// See backup.Folder.Record.
 	Record func(r backup.Report, err error) error
 
 	step func(name string) error // for tests: asked as each step begins
@@ -154,7 +154,7 @@ type drill struct {
 
 // Run drills. A drill that fails is no error but a receipt that says so; an error
 // means that the drill could not be done: no such file, no room, an encrypted
-// backup without an identity that opens it, or the end of ctx. Whatever happens,
+// backup without an identity, a system error ([backup.ErrUnchecked]), or the end of ctx. Whatever happens,
 // nothing is left of it; what a crash leaves, backup.Folder.SweepPartials removes.
 func Run(ctx context.Context, o Options) (Receipt, error) {
 	d := &drill{Options: o.withDefaults(), began: time.Now()}
@@ -210,14 +210,12 @@ func (d *drill) runAll(ctx context.Context) (done bool, err error) {
 		case errors.Is(err, errStop):
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
-		case errors.Is(err, backup.ErrNoRoom), errors.Is(err, backup.ErrEncrypted), errors.Is(err, syscall.ENOSPC), errors.Is(err, store.ErrFull):
-			return false, err // says nothing about the backup
+		case errors.Is(err, backup.ErrUnchecked), errors.Is(err, backup.ErrEncrypted):
+			return false, err
+		case errors.Is(err, backup.ErrNoRoom), sqlite.Unwritable(err), errors.As(err, new(syscall.Errno)):
+			return false, fmt.Errorf("the backup %w: %s: %w", backup.ErrUnchecked, s.name, err)
 		default:
 			d.failed(s.name, "%v", err)
-		}
-		if s.name == "integrity" || s.name == "compare" { // the other steps also fail for reasons of this machine
-			d.report.Good = false
-			d.report.Checks = append(d.report.Checks, backup.Check{Name: "drill", Text: d.r.FirstFault()})
 		}
 		return false, nil
 	}

@@ -1,37 +1,59 @@
 package drill
 
 import (
+	"context"
 	"errors"
+	"os"
 	"syscall"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// Only a failure of the backup's data is a verdict. Each drill starts from the last one's.
-func TestDrillRecordsItsVerdict(t *testing.T) {
+// No error at any step marks an intact backup, and a system error is not a failed drill.
+func TestErrorsDoNotMarkTheBackup(t *testing.T) {
 	s := newSite(t)
 	file, folder := s.backup(), s.folder()
-	for _, c := range []struct {
-		step     string
-		err      error
-		verified bool
-	}{
-		{"serve", errors.New("no port"), true},
-		{"integrity", syscall.ENOSPC, true},
-		{"integrity", errors.New("a counter is wrong"), false},
-		{"restore", errors.New("no locks"), false},
-		{"", nil, true},
-	} {
+	causes := []error{syscall.EIO, syscall.ENOSPC, syscall.EROFS, syscall.EACCES, syscall.EMFILE, syscall.ENOMEM, syscall.EADDRNOTAVAIL,
+		context.DeadlineExceeded, sqlite.ErrDamaged, errors.New("unknown")}
+	for _, step := range steps {
+		for _, cause := range causes {
+			t.Run(step.name+" "+cause.Error(), func(t *testing.T) {
+				storetest.SampleIfShort(t)
+				o := s.options(file)
+				o.Record = folder.Record
+				o.step = func(name string) error {
+					if name == step.name {
+						return cause
+					}
+					return nil
+				}
+				r, err := Run(t.Context(), o)
+				if _, system := cause.(syscall.Errno); system && (!errors.Is(err, backup.ErrUnchecked) || !errors.Is(err, cause)) {
+					t.Errorf("got %v; want that it could not be checked, and why", err)
+				}
+				if e := must(folder.List(t.Context()))[0]; r.Passed || !e.Verified {
+					t.Errorf("got passed %v, problem %q; want no pass and no mark", r.Passed, e.Problem)
+				}
+			})
+		}
+	}
+}
+
+func TestDrillMarksDamageAndClearsTheMark(t *testing.T) {
+	s := newSite(t)
+	file, folder := s.backup(), s.folder()
+	b := must(os.ReadFile(file))
+	for _, intact := range []bool{false, true} {
+		b[len(b)/2] ^= 1
+		write(t, file, b)
 		o := s.options(file)
 		o.Record = folder.Record
-		o.step = func(name string) error {
-			if name == c.step {
-				return c.err
-			}
-			return nil
-		}
-		_, _ = Run(t.Context(), o)
-		if e := must(folder.List(t.Context()))[0]; e.Verified != c.verified {
-			t.Errorf("%s: %v: got verified %v (%s); want %v", c.step, c.err, e.Verified, e.Problem, c.verified)
+		r, err := Run(t.Context(), o)
+		if e := must(folder.List(t.Context()))[0]; err != nil || r.Passed != intact || e.Verified != intact {
+			t.Errorf("got %v, passed %v, verified %v; want both %v", err, r.Passed, e.Verified, intact)
 		}
 	}
 }

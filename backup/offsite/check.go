@@ -135,6 +135,15 @@ func (f *Folder) checkRecords(ctx context.Context, b Backup, o drill.Options) (b
 	return check, nil
 }
 
+// Cleared reports whether b was marked as failed when it was listed, and no longer is.
+func (f *Folder) Cleared(ctx context.Context, b Backup) bool {
+	if b.Verified {
+		return false
+	}
+	now, err := f.Find(ctx, b.Name)
+	return err == nil && now.Verified
+}
+
 // Mark records the result of Verify in the backup's manifest, so that List shows it. It
 // does nothing if the result says nothing about the backup, or key is not its key.
 func (f *Folder) Mark(ctx context.Context, key wire.PrivateKey, b Backup, r backup.Report, verifyErr error) error {

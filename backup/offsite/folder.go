@@ -134,7 +134,7 @@ func (f *Folder) Find(ctx context.Context, name string) (Backup, error) {
 			return b, nil
 		}
 	}
-	return Backup{}, notFound(fmt.Sprintf("there is no %s in %s: list the backups with agentmbx relay backups", cmp.Or(name, "verified backup"), f.at))
+	return Backup{}, notFound(fmt.Sprintf("there is no %s in %s: list the backups with agentmbx relay backups; agentmbx relay verify URL clears a wrong failure mark", cmp.Or(name, "verified backup"), f.at))
 }
 
 // scan is List. It also returns the names of unfinished backups, which have no manifest.

@@ -1,6 +1,7 @@
 package offsite
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -107,8 +108,20 @@ func (f *Folder) Download(ctx context.Context, b Backup, w io.Writer, progress P
 	if !b.Ours {
 		return fmt.Errorf("%s: %w: %s", b.Path, backup.ErrBad, b.Problem)
 	}
-	return f.copy(ctx, b.Name, b.Receipt, w, "download", progress)
+	err := f.copy(ctx, b.Name, b.Receipt, w, "download", progress)
+	if !errors.Is(err, errIncomplete) {
+		return err
+	}
+	// A proxy may answer 404 or end a response early, so the listing has to agree.
+	objects, listErr := f.client.list(ctx, f.at)
+	if listErr == nil && slices.ContainsFunc(objects, func(o object) bool { return o.name == b.Name && o.size == b.Receipt.Bytes }) {
+		listErr = fmt.Errorf("download %s: %w: the object is listed with its full size, but did not arrive in full", b.Path, ErrUnavailable)
+	}
+	return cmp.Or(listErr, err)
 }
+
+// errIncomplete is the backup.ErrBad of an object that is missing or short.
+var errIncomplete = fmt.Errorf("%w", backup.ErrBad)
 
 func (f *Folder) copy(ctx context.Context, name string, m backup.Receipt, w io.Writer, stage string, progress Progress) error {
 	at, sum := f.at.join(name), sha256.New()
@@ -119,11 +132,11 @@ func (f *Folder) copy(ctx context.Context, name string, m backup.Receipt, w io.W
 	})
 	switch err := f.client.get(ctx, at, io.MultiWriter(w, sum, count), m.Bytes); {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%s: %w: its object is missing", at, backup.ErrBad)
+		return fmt.Errorf("%s: %w: its object is missing", at, errIncomplete)
 	case err != nil:
 		return err
 	case n < m.Bytes:
-		return fmt.Errorf("%s: %w: it has %d bytes, its manifest says %d", at, backup.ErrBad, n, m.Bytes)
+		return fmt.Errorf("%s: %w: it has %d bytes, its manifest says %d", at, errIncomplete, n, m.Bytes)
 	case hex.EncodeToString(sum.Sum(nil)) != m.SHA256:
 		return fmt.Errorf("%s: %w: its SHA-256 differs from its manifest", at, backup.ErrBad)
 	}

@@ -58,6 +58,7 @@ var mayImport = map[string][]string{
 	"relay/safefile":                       {},
 	"relay/internal/migration":             {},
 	"relay/internal/sqlitefile":            {},
+	"relay/internal/sqliteos":              {},
 	"relay/internal/walvfs":                {},
 	"relay/certfile":                       {},
 	"relay/certfile/certtest":              {}, // for tests
@@ -96,7 +97,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitefile", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
+var utilities = []string{"relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()

@@ -15,6 +15,7 @@ import (
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
@@ -55,11 +56,15 @@ func OpenURI(path string, q url.Values) (*DB, error) {
 	if err := walvfs.Register(); err != nil {
 		return nil, err
 	}
+	uri, err := sqliteos.WithScratch((&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode() + "&vfs=" + walvfs.Durable}).String())
+	if err != nil {
+		return nil, err
+	}
 	guard, err := walvfs.Watch(path)
 	if err != nil {
 		return nil, err
 	}
-	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode() + "&vfs=" + walvfs.Durable}).String())
+	db, err := sql.Open("sqlite", uri)
 	if err != nil {
 		return nil, errors.Join(err, guard.Release())
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"syscall"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
@@ -73,20 +75,25 @@ func background(fn func() error) (wait func() error) {
 
 // joinFaults returns the result of a check that found faults and ended with err.
 func joinFaults(faults []error, err error) error {
-	if err != nil {
-		return errors.Join(append(faults, err)...)
-	}
-	return tables.Tag(errors.Join(faults...), ErrDamaged)
+	return errors.Join(tables.Tag(errors.Join(faults...), ErrDamaged), err)
 }
+
+// errUnreadPages replaces the result of an integrity check during which a read failed.
+var errUnreadPages = fmt.Errorf("read the database: %w; check the disk", syscall.EIO)
 
 // checkPages runs SQLite's own checks.
 func checkPages(c *conn) (faults []error, err error) {
-	if err := c.Query(func(r row) error {
+	failedReads := sqliteos.FailedReads()
+	err = c.Query(func(r row) error {
 		if r.Text(0) != "ok" {
 			faults = append(faults, fmt.Errorf("integrity: %s", r.Text(0)))
 		}
 		return nil
-	}, "PRAGMA integrity_check"); err != nil {
+	}, "PRAGMA integrity_check")
+	if (len(faults) > 0 || err != nil) && sqliteos.FailedReads() != failedReads {
+		return nil, errUnreadPages
+	}
+	if err != nil {
 		return nil, err
 	}
 	err = c.Query(func(r row) error {

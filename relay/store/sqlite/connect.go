@@ -8,6 +8,7 @@ import (
 
 	driverpkg "modernc.org/sqlite"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
@@ -82,8 +83,13 @@ func openThrough(vfs, addr, path string) (*conn, error) {
 	return openAddress(addr+"&vfs="+vfs, path)
 }
 
-// openAddress uses SQLite's default VFS. It is for immutable files and temporary databases.
+// openAddress adds only the place for temporary files to addr. Call it directly only for
+// immutable files and temporary databases.
 func openAddress(addr, path string) (*conn, error) {
+	addr, err := sqliteos.WithScratch(addr)
+	if err != nil {
+		return nil, err
+	}
 	c, err := (&driverpkg.Driver{}).Open(addr)
 	if err != nil {
 		return nil, plain(err, path)

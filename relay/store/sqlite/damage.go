@@ -3,6 +3,7 @@ package sqlite
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -58,7 +59,10 @@ func (s *Store) recheckDamage(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		s.noteError(tables.Tag(err, ErrDamaged)) // also if the check could not finish
+		if !Damaged(err) { // the earlier finding stands until a check refutes it
+			err = fmt.Errorf("damage was found earlier, and the database could not be checked again; fix this and restart before you restore: %w", plain(err, s.path))
+		}
+		s.noteError(tables.Tag(err, ErrDamaged))
 		return nil
 	}
 	if err := os.Remove(marker); err != nil {

@@ -60,6 +60,9 @@ func plain(err error, path string) error {
 		return fmt.Errorf("%s: %w: %w", path, ErrDamaged, err)
 	case sqlite3.SQLITE_IOERR:
 		what = "I/O error, check whether the disk is failing or full"
+		if e, _ := errors.AsType[*driverpkg.Error](err); e.Code() == sqlite3.SQLITE_IOERR_GETTEMPPATH {
+			what = "no folder for temporary files is writable; set TMPDIR to one that is"
+		}
 	case sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED:
 		return fmt.Errorf("%s: %w: %w", path, ErrBusy, err)
 	default:

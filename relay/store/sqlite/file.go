@@ -5,9 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
+	"net/url"
 	"os"
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -15,16 +18,21 @@ import (
 // backup. It is opened for reading only and leaves nothing beside it. Not safe
 // for concurrent use.
 type File struct {
-	path string
-	c    *conn
-	info store.Info
+	path    string
+	scratch string
+	c       *conn
+	info    store.Info
 }
 
 // OpenFile opens the store file at path. It refuses, and names, what is none:
 // ErrNotAStore for another program's database, an empty file or a copy that was
 // abandoned, ErrNewerSchema, and a file that has a write-ahead log beside it,
 // which is a live store or a part of one.
-func OpenFile(path string) (_ *File, err error) {
+func OpenFile(path string) (*File, error) { return OpenFileWithScratch(path, "") }
+
+// OpenFileWithScratch is like [OpenFile], but prefers the folder scratch to the file's
+// own for large sorts.
+func OpenFileWithScratch(path, scratch string) (_ *File, err error) {
 	st, err := os.Lstat(path)
 	if err != nil {
 		return nil, err
@@ -50,7 +58,7 @@ func OpenFile(path string) (_ *File, err error) {
 	if err := refuseCut(path, st.Size()); err != nil {
 		return nil, err
 	}
-	c, err := openImmutable(path)
+	c, err := openImmutable(path, scratch)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +67,7 @@ func OpenFile(path string) (_ *File, err error) {
 			err = errors.Join(plain(err, path), c.Close())
 		}
 	}()
-	f := &File{path: path, c: c}
+	f := &File{path: path, scratch: scratch, c: c}
 	tables, err := readPragma(reader{Conn: c}, "schema_version")
 	if err != nil {
 		return nil, err
@@ -98,12 +106,17 @@ func OpenFile(path string) (_ *File, err error) {
 }
 
 // openImmutable opens a file that nothing writes to. It takes no lock and creates no files.
-func openImmutable(path string) (*conn, error) {
+func openImmutable(path string, scratch ...string) (*conn, error) {
 	addr, err := address(path, "ro", filePragmas())
 	if err != nil {
 		return nil, err
 	}
-	return openAddress(addr+"&immutable=1", path)
+	return openAddress(addr+"&immutable=1"+scratchOption(scratch...), path)
+}
+
+// scratchOption is the part of an address that prefers dirs for temporary files.
+func scratchOption(dirs ...string) string {
+	return "&" + url.Values{sqliteos.ScratchParameter: dirs}.Encode()
 }
 
 // filePragmas are for a file that may be damaged or made to harm: pages are looked
@@ -122,8 +135,10 @@ func refuseCut(path string, size int64) error {
 	}
 	defer f.Close()
 	var h [100]byte
-	if _, err := f.ReadAt(h[:], 0); err != nil {
+	if _, err := f.ReadAt(h[:], 0); err == io.EOF {
 		return fmt.Errorf("%s: %w: its header is truncated", path, ErrNotAStore)
+	} else if err != nil {
+		return err
 	}
 	page := int64(binary.BigEndian.Uint16(h[16:]))
 	if page == 1 {
@@ -148,7 +163,15 @@ func (f *File) View(fn func(store.Reader) error) error {
 // Check is Store.Check for a file at rest.
 func (f *File) Check(ctx context.Context) error {
 	f.c.Failed = nil
-	return f.c.During(ctx, func() error { return check(f.c, f.info.Schema) })
+	return f.explain(f.c.During(ctx, func() error { return check(f.c, f.info.Schema) }))
+}
+
+// explain adds the cause to an error that kept a check from finishing.
+func (f *File) explain(err error) error {
+	if Damaged(err) || code(err) == 0 {
+		return err
+	}
+	return plain(err, f.path)
 }
 
 // CheckWhile is like [File.Check], but uses two cores and calls fn meanwhile. fn may use
@@ -156,7 +179,7 @@ func (f *File) Check(ctx context.Context) error {
 func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err error) {
 	var conns [2]*conn
 	for i := range conns {
-		if conns[i], err = openImmutable(f.path); err != nil {
+		if conns[i], err = openImmutable(f.path, f.scratch); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, conns[i].Close()) }()
@@ -171,7 +194,7 @@ func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err er
 	})
 	defer func() { cancel(); _ = wait() }() // if fn panics
 	fn(ctx)
-	return wait()
+	return f.explain(wait())
 }
 
 // Rows counts the rows of every table.

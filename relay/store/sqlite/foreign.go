@@ -6,6 +6,10 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 )
 
 // ErrForeign: a file is no store of a TypeScript relay that could be taken over.
@@ -119,6 +123,8 @@ func foreignError(name string, err error) error {
 		return fmt.Errorf("%s: %w: it is not an SQLite database", name, ErrForeign)
 	case code(err) == 0:
 		return err
+	case Unwritable(err), code(err) == sqlite3.SQLITE_NOMEM:
+		return plain(err, name)
 	}
 	return fmt.Errorf("%s: %w: it is damaged: %w", name, ErrForeign, err)
 }
@@ -200,6 +206,7 @@ func (f *foreign) unknown() (list []string) {
 // integrity has SQLite look over the file.
 func (f *foreign) integrity() error {
 	var faults []string
+	failedReads := sqliteos.FailedReads()
 	if err := f.c.Query(func(r row) error {
 		if r.Text(0) != "ok" {
 			faults = append(faults, r.Text(0))
@@ -208,7 +215,9 @@ func (f *foreign) integrity() error {
 	}, "PRAGMA integrity_check(3)"); err != nil {
 		return foreignError(f.path, err)
 	}
-	if len(faults) > 0 {
+	if len(faults) > 0 && sqliteos.FailedReads() != failedReads {
+		return errUnreadPages
+	} else if len(faults) > 0 {
 		return fmt.Errorf("%s: %w: it is damaged: %.300s", f.path, ErrForeign, strings.Join(faults, "; "))
 	}
 	return nil

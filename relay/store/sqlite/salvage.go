@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -72,7 +73,7 @@ var salvagedTables = []struct {
 func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Signed) error) (_ *Salvage, err error) {
 	// An empty file name is a database that SQLite keeps in its cache, spills to a
 	// temporary file and deletes on close.
-	c, err := openAddress("file:?_pragma=temp_store(file)&_pragma=cache_size(-16384)", "a temporary database")
+	c, err := openAddress("file:?_pragma=temp_store(file)&_pragma=cache_size(-16384)"+scratchOption(filepath.Dir(path)), "a temporary database")
 	if err != nil {
 		return nil, err
 	}

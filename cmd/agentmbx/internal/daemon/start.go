@@ -180,6 +180,7 @@ func holds(err error, platform bool) (why string, hold bool) {
 			{sqlite.ErrOtherKey, "the backup to restore belongs to another relay key"},
 			{backup.ErrEncrypted, "the backup to restore is encrypted, and no age identity is set"},
 			{backup.ErrNoRoom, "there is not enough disk space to restore the backup"},
+			{backup.ErrUnchecked, "the backup to restore could not be checked, and may be intact"},
 			{backup.ErrBad, "the backup to restore failed verification"},
 			{sqlite.ErrDamaged, "the store that the backup would replace is damaged"},
 			{fs.ErrNotExist, "the backup to restore does not exist"},

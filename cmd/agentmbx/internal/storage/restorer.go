@@ -94,7 +94,7 @@ func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (b
 
 // skipped reports whether err says that a backup is damaged, and if so warns about it.
 func (r *restorer) skipped(path string, err error) bool {
-	if !errors.Is(err, backup.ErrBad) || errors.Is(err, backup.ErrOtherIdentity) {
+	if !backup.Damaged(err) {
 		return false
 	}
 	r.o.Log.Error("skipping a damaged backup", "backup", path, "err", err)
@@ -102,14 +102,15 @@ func (r *restorer) skipped(path string, err error) bool {
 	return true
 }
 
-// localBackups returns the relay's verified backups in the backup folder, newest first.
+// localBackups returns the relay's backups in the backup folder, newest first. It includes
+// those with a failure mark, which may be wrong: a restore checks the file itself.
 func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
 	folder := &backup.Folder{Dir: r.s.BackupDir, StoreDir: r.s.StoreDir, Key: r.o.Key}
 	list, err := safefile.Within(lostStoreWait, func() ([]backup.Entry, error) { return folder.List(ctx) })
 	if err != nil {
 		r.o.Log.Warn("cannot list the backup folder; ignoring local backups", "err", err)
 	}
-	return slices.DeleteFunc(list, func(e backup.Entry) bool { return !e.Verified })
+	return slices.DeleteFunc(list, func(e backup.Entry) bool { return !e.Verified && e.FailedAt.IsZero() })
 }
 
 func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (backup.RestoreReceipt, error) {

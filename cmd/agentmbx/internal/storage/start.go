@@ -59,7 +59,7 @@ func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err e
 		// Only the newest backup knows whether the setting is left over from an earlier restore.
 		if !exists && u.s.RestoreIfEmpty {
 			restored, err = u.restore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty)
-			if errors.Is(err, ErrConfigRestored) || errors.Is(err, offsite.ErrUnavailable) || ctx.Err() != nil {
+			if errors.Is(err, ErrConfigRestored) || errors.Is(err, offsite.ErrUnavailable) || errors.Is(err, backup.ErrUnchecked) || ctx.Err() != nil {
 				return restored, cmp.Or(err, ctx.Err())
 			} else if err != nil {
 				u.log.Warn("the newest backup was not restored; trying MBX_RELAY_RESTORE_FROM", "err", err)
@@ -129,7 +129,7 @@ func (r *restorer) withWayOut(err error) error {
 	switch {
 	case errors.Is(err, ErrIdentity), errors.Is(err, backup.ErrEncrypted), errors.Is(err, backup.ErrOtherIdentity):
 		when = "if the identity is lost, set a new one and its recipient (agentmbx relay keygen --age), then"
-	case errors.Is(err, backup.ErrBad), errors.Is(err, offsite.ErrNoIntactRecord):
+	case backup.Damaged(err), errors.Is(err, offsite.ErrNoIntactRecord):
 		when = "if there is no intact copy,"
 	default:
 		return err

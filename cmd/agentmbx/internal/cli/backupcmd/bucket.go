@@ -87,6 +87,10 @@ func verifyRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, url
 	want.Scratch = b.scratch(s)
 	report, err := b.folder.Verify(ctx, b.Backup, want)
 	b.record(ctx, e, report, err)
+	report.MarkCleared = report.Good && b.folder.Cleared(ctx, b.Backup)
+	if report.Good && !b.Verified && b.key.IsZero() {
+		fmt.Fprintln(e.Err, "agentmbx: warning: the backup stays marked as failed: set MBX_RELAY_KEY and verify it again")
+	}
 	return report, err
 }
 

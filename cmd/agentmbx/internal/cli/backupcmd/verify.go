@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
@@ -43,11 +44,12 @@ changed: it is read only to find the relay's key.
 FILE may be an s3:// URL, as agentmbx relay backups lists it. A URL without a backup's
 name means the newest verified one.
 
-A backup that fails is marked, locally with the file FILE.failed. It is no longer listed as
-verified, kept as a good backup or drilled, until it passes again.
+A damaged backup is marked, locally with the file FILE.failed. It is no longer listed as
+verified, kept as a good backup or drilled. A backup that passes loses its mark. One that
+could not be checked, for example because of a disk error, is not marked.
 
 The exit code is 5 for a bad file, 4 for a missing one, 2 for an encrypted one
-without its identity.`,
+without its identity, and 1 if an error kept it from being checked.`,
 		Example: `  agentmbx relay verify /mnt/usb/relay.db --store-dir ./data
   agentmbx relay verify backups/relay-20261130T031700Z-000017.db.age --identity key.txt`,
 		Args: cmdutil.NArgs(1, 1, "the backup to verify; see agentmbx relay backups"),
@@ -94,7 +96,7 @@ func VerifyNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admi
 }
 
 func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, identity string, asJSON bool) (err error) {
-	want := backup.Want{Scratch: os.TempDir()}
+	want := backup.Want{Scratch: s.StoreDir}
 	if want.Key, err = expectedKey(ctx, e, s); err != nil {
 		return err
 	}
@@ -102,8 +104,12 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	if want.Identities, err = s.Identities(identity); err != nil {
 		return err
 	}
-	if !want.Key.IsZero() && len(want.Identities) > 0 { // scratch folders are swept by key
-		want.Scratch = scratch(s, path)
+	if len(want.Identities) > 0 { // it may have to be decrypted
+		want.Scratch = os.TempDir()
+		// The relay's folders are swept by key, so without one they are the second choice.
+		if !want.Key.IsZero() || unix.Access(want.Scratch, unix.W_OK) != nil {
+			want.Scratch = scratch(s, path)
+		}
 	}
 	show, finish := cmdutil.ProgressBar(e, "verify")
 	defer finish()
@@ -113,7 +119,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 		report, err = verifyRemote(ctx, e, s, path, want)
 	} else {
 		report, err = backup.Verify(ctx, path, want)
-		_ = recorder(e, s)(report, err)
+		report.MarkCleared = record(e, s, report, err)
 	}
 	finish()
 	switch {
@@ -146,20 +152,27 @@ func scratch(s config.Settings, path string) string {
 	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(size)
 }
 
-// recorder returns a function that records the result of a verification. If that fails,
-// as on read-only media, it prints a warning and leaves the exit code to the result.
+// recorder returns record as a drill's callback.
 func recorder(e cmdutil.Streams, s config.Settings) func(backup.Report, error) error {
+	return func(r backup.Report, verifyErr error) error { record(e, s, r, verifyErr); return nil }
+}
+
+// record records the result of a verification, and reports whether that cleared a mark.
+// If it fails, as on read-only media, it prints a warning and leaves the exit code to
+// the result.
+func record(e cmdutil.Streams, s config.Settings, r backup.Report, verifyErr error) bool {
 	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}
-	return func(r backup.Report, verifyErr error) error {
-		_, err := safefile.Within(10*time.Second, func() (any, error) { return nil, folder.Record(r, verifyErr) })
-		if errors.Is(err, safefile.ErrNotResponding) {
-			err = fmt.Errorf("the result was not recorded: the backup folder %w", err)
-		}
-		if err != nil {
-			fmt.Fprintf(e.Err, "agentmbx: warning: %s\n", cmdutil.Printable(err.Error()))
-		}
-		return nil
+	cleared, err := safefile.Within(10*time.Second, func() (bool, error) {
+		err := folder.RecordVerification(&r, verifyErr)
+		return r.MarkCleared, err
+	})
+	if errors.Is(err, safefile.ErrNotResponding) {
+		err = fmt.Errorf("the result was not recorded: the backup folder %w", err)
 	}
+	if err != nil {
+		fmt.Fprintf(e.Err, "agentmbx: warning: %s\n", cmdutil.Printable(err.Error()))
+	}
+	return cleared
 }
 
 // expectedKey is the key of the store in the settings, zero where there is none.
@@ -221,6 +234,9 @@ func PrintReport(out io.Writer, r backup.Report) error {
 	}
 	if err := w.Flush(); err != nil {
 		return err
+	}
+	if r.MarkCleared {
+		fmt.Fprintln(out, "its failure mark was cleared; if a drill had failed, run agentmbx relay drill again")
 	}
 	_, err := fmt.Fprintf(out, "%s: %s\n", cmdutil.Printable(r.File), r.Verdict())
 	return err

@@ -1,0 +1,89 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+func TestUnusableBackupIsNotDamaged(t *testing.T) {
+	s := filled(t, t.TempDir())
+	for name, change := range map[string]func(file string){
+		"a program has it open": func(file string) { mustWrite(t, file+"-shm", nil) },
+		"newer manifest": func(file string) {
+			mustWrite(t, file+".json", bytes.Replace(mustRead(t, file+".json"), []byte(`"v": 1`), []byte(`"v": 2`), 1))
+		},
+		"newer schema": func(file string) {
+			run(t, file, "UPDATE meta SET v = 999 WHERE k = 'schema_version'")
+			if err := os.Remove(file + ".json"); err != nil {
+				t.Fatal(err)
+			}
+		},
+	} {
+		f := folder(t, s)
+		f.Dir = t.TempDir()
+		file := take(t, f, s).File
+		change(file)
+		r, err := Verify(t.Context(), file, Want{})
+		if err != nil || r.Good || r.Damage() != "" || r.Verdict() != "could not be checked" {
+			t.Errorf("%s: got %v, damage %q, %q; want that it could not be checked", name, err, r.Damage(), r.Verdict())
+		}
+		if _, err := restoreInto(t, t.TempDir(), file, nil); !errors.Is(err, ErrUnchecked) || Damaged(err) {
+			t.Errorf("%s: restore: got %v; want that it could not be checked", name, err)
+		}
+	}
+}
+
+func TestVerificationReportsAClearedMark(t *testing.T) {
+	s := filled(t, t.TempDir())
+	f := folder(t, s)
+	m := take(t, f, s)
+	if err := f.RecordFailure(m.File, Failure{m.SHA256, day0, "items: disk I/O error (6410)"}); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []bool{true, false} {
+		r, err := Verify(t.Context(), m.File, Want{})
+		if err := f.RecordVerification(&r, err); err != nil || r.MarkCleared != want {
+			t.Errorf("got cleared %v, %v; want %v", r.MarkCleared, err, want)
+		}
+	}
+}
+
+// padded returns a store whose verification needs more than SQLite's cache for sorting.
+func padded(t *testing.T, rows int) *sqlite.Store {
+	dir := t.TempDir()
+	if err := filled(t, dir).Close(); err != nil {
+		t.Fatal(err)
+	}
+	run(t, dir+"/"+sqlite.FileName, fmt.Sprintf(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d)
+		INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
+		SELECT randomblob(32), printf('%%026d', i), zeroblob(32), zeroblob(32), i, 1 FROM n`, rows))
+	return openStore(t, dir)
+}
+
+func TestOldBackupsGiveWayToSorting(t *testing.T) {
+	s := padded(t, 30_000)
+	f := folder(t, s)
+	first := take(t, f, s)
+	take(t, f, s)
+	if first.SortBytes < 30_000*140 {
+		t.Fatalf("got %d bytes to sort; want at least the rows' size", first.SortBytes)
+	}
+	// The disk holds a third backup, but not its sort too.
+	used, err := folderBytes(f.Dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Free = func(string) (int64, error) {
+		now, err := folderBytes(f.Dir)
+		return used + first.Bytes + margin(0) + first.SortBytes/2 - now, err
+	}
+	if third := take(t, f, s); !slices.Equal(third.Removed, []string{first.File}) {
+		t.Errorf("got %v removed; want the oldest backup", third.Removed)
+	}
+}

@@ -1,0 +1,265 @@
+// Package sqliteos changes two things in SQLite's use of the operating system: where
+// temporary files go, and how a failed read is reported.
+package sqliteos
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"unsafe"
+
+	"modernc.org/libc"
+	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
+)
+
+// ScratchParameter, in a database URI, names the preferred folder for temporary files.
+const ScratchParameter = "scratch"
+
+// WithScratch returns uri with a VFS that puts sorts, temporary tables and statement
+// journals into the first usable folder of: [ScratchParameter], the database's own, and
+// [safefile.TempDirs]. Other files go to the VFS that uri named.
+//
+// The files have no name, so a crash leaves nothing behind. A file that would take the
+// space that a relay needs for mail moves to the next folder. If there is none, the
+// statement fails with SQLITE_FULL, or SQLITE_IOERR_GETTEMPPATH if no folder is writable.
+func WithScratch(uri string) (string, error) {
+	u, err := url.Parse(uri)
+	if err != nil {
+		return "", err
+	}
+	q := u.Query()
+	dirs := slices.DeleteFunc(q[ScratchParameter], func(dir string) bool { return dir == "" })
+	if u.Path != "" {
+		dirs = append(dirs, filepath.Dir(u.Path))
+	}
+	name, err := register(q.Get("vfs"), append(dirs, safefile.TempDirs()...))
+	q.Set("vfs", name)
+	file, _, _ := strings.Cut(uri, "?")
+	return file + "?" + q.Encode(), err
+}
+
+// vfs is what a registered VFS adds to its parent.
+type vfs struct {
+	parent uintptr
+	dirs   []string
+}
+
+var (
+	mu      sync.Mutex // guards names and methods
+	names   = map[string]string{}
+	methods uintptr  // of temporary files
+	objects sync.Map // *vfs and *tempFile, by their address in SQLite's memory
+)
+
+// register returns the name of a VFS for dirs. parent is "" for the default VFS.
+func register(parent string, dirs []string) (string, error) {
+	mu.Lock()
+	defer mu.Unlock()
+	key := parent + "\x00" + strings.Join(dirs, "\x00")
+	if name, ok := names[key]; ok {
+		return name, nil
+	}
+	tls := libc.NewTLS()
+	defer tls.Close()
+	var parentName uintptr
+	name := fmt.Sprint("scratch-", len(names))
+	ownName, err := libc.CString(name)
+	if err == nil && parent != "" {
+		parentName, err = libc.CString(parent)
+		defer libc.Xfree(tls, parentName)
+	}
+	if methods == 0 {
+		methods = alloc(tls, tempMethods())
+	}
+	base := sqlite3.Xsqlite3_vfs_find(tls, parentName)
+	if err == nil && methods != 0 && base != 0 {
+		v := *at[sqlite3.Tsqlite3_vfs](base)
+		v.FzName, v.FxOpen = ownName, toC(open)
+		if p := alloc(tls, v); p != 0 && sqlite3.Xsqlite3_vfs_register(tls, p, 0) == sqlite3.SQLITE_OK {
+			objects.Store(p, &vfs{base, dirs})
+			names[key] = name
+			return name, nil
+		}
+	}
+	return "", errors.Join(errors.New("register the SQLite VFS for temporary files"), err)
+}
+
+// alloc copies v into SQLite's memory. It returns 0 if there is none left.
+func alloc[T any](tls *libc.TLS, v T) uintptr {
+	p := sqlite3.Xsqlite3_malloc(tls, int32(unsafe.Sizeof(v)))
+	if p != 0 {
+		*at[T](p) = v
+	}
+	return p
+}
+
+// at converts a pointer into SQLite's memory.
+func at[T any](p uintptr) *T { return *(**T)(unsafe.Pointer(&p)) }
+
+// toC and toGo convert function pointers of the translated C code. f must not be a closure.
+func toC[F any](f F) uintptr  { return *(*uintptr)(unsafe.Pointer(&f)) }
+func toGo[F any](p uintptr) F { return *(*F)(unsafe.Pointer(&p)) }
+
+func object[T any](p uintptr) *T {
+	v, _ := objects.Load(p)
+	return v.(*T)
+}
+
+func open(tls *libc.TLS, self, name, file uintptr, flags int32, outFlags uintptr) int32 {
+	v := object[vfs](self)
+	if name != 0 {
+		parentOpen := toGo[func(*libc.TLS, uintptr, uintptr, uintptr, int32, uintptr) int32](at[sqlite3.Tsqlite3_vfs](v.parent).FxOpen)
+		return parentOpen(tls, v.parent, name, file, flags, outFlags)
+	}
+	at[sqlite3.Tsqlite3_file](file).FpMethods = 0
+	t := &tempFile{dirs: v.dirs}
+	if rc := t.move(0); rc != sqlite3.SQLITE_OK {
+		return rc
+	}
+	objects.Store(file, t)
+	at[sqlite3.Tsqlite3_file](file).FpMethods = methods
+	if outFlags != 0 {
+		*at[int32](outFlags) = flags
+	}
+	return sqlite3.SQLITE_OK
+}
+
+// tempFile is a temporary file of one connection.
+type tempFile struct {
+	file          *os.File
+	dir           string
+	dirs          []string // not tried yet
+	size, allowed int64    // it may grow to allowed before the free space is checked again
+}
+
+// growth is how much a file grows between two checks of the free space.
+const growth = 256 << 10
+
+// space is replaced in tests.
+var space = safefile.Space
+
+// leastFree equals store.LeastFree. Hosts do not import that package.
+func leastFree(disk int64) int64 { return min(32<<20, disk/10) }
+
+// fits reports whether dir has n bytes to spare, or does not report its space.
+func fits(dir string, n int64) bool {
+	free, disk, err := space(dir)
+	return err != nil || disk == 0 || free-n >= leastFree(disk)
+}
+
+// move copies the file to the next folder in which it can grow to size.
+func (t *tempFile) move(size int64) int32 {
+	rc := int32(sqlite3.SQLITE_IOERR_GETTEMPPATH)
+	if t.file != nil {
+		rc = sqlite3.SQLITE_FULL
+	}
+	for len(t.dirs) > 0 {
+		dir := t.dirs[0]
+		t.dirs = t.dirs[1:]
+		f, err := createUnnamed(dir)
+		if err == nil && !fits(dir, size+growth) {
+			err = syscall.ENOSPC
+		}
+		if err == nil && t.file != nil {
+			_, err = io.Copy(f, io.NewSectionReader(t.file, 0, t.size))
+		}
+		if err == nil {
+			f, t.file, t.dir, t.allowed = t.file, f, dir, size+growth
+		}
+		_ = f.Close() // the old or the unusable file, if any; its content is not needed
+		if err == nil {
+			return sqlite3.SQLITE_OK
+		} else if isFull(err) {
+			rc = sqlite3.SQLITE_FULL
+		}
+	}
+	return rc
+}
+
+func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+
+func createUnnamed(dir string) (*os.File, error) {
+	if f, err := os.OpenFile(dir, os.O_RDWR|openUnnamed, 0o600); err == nil {
+		return f, nil
+	}
+	f, err := os.CreateTemp(dir, ".sort-*.partial")
+	if err != nil {
+		return nil, err
+	}
+	return f, os.Remove(f.Name())
+}
+
+func (t *tempFile) write(b []byte, offset int64) int32 {
+	end := max(offset+int64(len(b)), t.size)
+	if end > t.allowed && fits(t.dir, end-t.size+growth) {
+		t.allowed = end + growth
+	}
+	for {
+		if end <= t.allowed {
+			if _, err := t.file.WriteAt(b, offset); err == nil {
+				t.size = end
+				return sqlite3.SQLITE_OK
+			} else if !isFull(err) {
+				return sqlite3.SQLITE_IOERR_WRITE
+			}
+		}
+		if rc := t.move(end); rc != sqlite3.SQLITE_OK {
+			return rc
+		}
+	}
+}
+
+// tempMethods has no syncs or locks: no other connection or process sees the file.
+func tempMethods() sqlite3.Tsqlite3_io_methods {
+	skip := toC(func(*libc.TLS, uintptr, int32) int32 { return sqlite3.SQLITE_OK })
+	zero := toC(func(*libc.TLS, uintptr) int32 { return 0 })
+	return sqlite3.Tsqlite3_io_methods{
+		FiVersion: 1, FxSync: skip, FxLock: skip, FxUnlock: skip, FxSectorSize: zero, FxDeviceCharacteristics: zero,
+		FxFileControl: toC(func(*libc.TLS, uintptr, int32, uintptr) int32 { return sqlite3.SQLITE_NOTFOUND }),
+		FxCheckReservedLock: toC(func(_ *libc.TLS, _, out uintptr) int32 {
+			*at[int32](out) = 0
+			return sqlite3.SQLITE_OK
+		}),
+		FxWrite: toC(func(_ *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
+			return object[tempFile](file).write(unsafe.Slice(at[byte](data), n), offset)
+		}),
+		FxRead: toC(func(_ *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
+			b := unsafe.Slice(at[byte](data), n)
+			got, err := object[tempFile](file).file.ReadAt(b, offset)
+			if err == io.EOF {
+				clear(b[got:])
+				return sqlite3.SQLITE_IOERR_SHORT_READ
+			}
+			return result(err, sqlite3.SQLITE_IOERR_READ)
+		}),
+		FxTruncate: toC(func(_ *libc.TLS, file uintptr, size int64) int32 {
+			t := object[tempFile](file)
+			t.size, t.allowed = size, size
+			return result(t.file.Truncate(size), sqlite3.SQLITE_IOERR_TRUNCATE)
+		}),
+		FxFileSize: toC(func(_ *libc.TLS, file, out uintptr) int32 {
+			*at[int64](out) = object[tempFile](file).size
+			return sqlite3.SQLITE_OK
+		}),
+		FxClose: toC(func(_ *libc.TLS, file uintptr) int32 {
+			defer objects.Delete(file)
+			return result(object[tempFile](file).file.Close(), sqlite3.SQLITE_IOERR_CLOSE)
+		}),
+	}
+}
+
+func result(err error, failure int32) int32 {
+	if err != nil {
+		return failure
+	}
+	return sqlite3.SQLITE_OK
+}
