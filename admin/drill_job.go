@@ -20,7 +20,7 @@ import (
 // DrillArgs are the arguments of [JobDrill] and [JobDrillFile]. File is an absolute
 // path or an s3:// URL for JobDrillFile. It is empty for JobDrill, which uses the
 // newest verified backup, off-site if there is a bucket. Identity is the path of an age
-// identity file.
+// identity file, whose content may be sent in [jobs.Request.Secret] instead of being read.
 type DrillArgs struct {
 	File     string `json:"file"`
 	Identity string `json:"identity"`
@@ -73,7 +73,7 @@ func (l *Local) rehearse(ctx context.Context, t *jobs.Task, a DrillArgs) (string
 	if (l.o.Key == wire.PrivateKey{}) {
 		return "", fmt.Errorf("%w: a drill requires the relay's key: put relay.key back or set MBX_RELAY_KEY", ErrRefused)
 	}
-	ids, err := l.identities(a.Identity)
+	ids, err := l.jobIdentities(t, a.Identity)
 	if err != nil {
 		return "", err
 	}
@@ -114,6 +114,14 @@ func (l *Local) drillLocal(ctx context.Context, file string, o drill.Options, t 
 	o.File, o.Source, o.Scratch, o.Record = file, source, l.scratch(file), l.o.Backups.Record
 	r, err := drill.Run(ctx, o)
 	return r, errors.Join(err, done())
+}
+
+// jobIdentities is like identities, but uses the file's content if the caller sent it.
+func (l *Local) jobIdentities(t *jobs.Task, file string) ([]age.Identity, error) {
+	if len(t.Secret) > 0 {
+		return backup.ParseIdentities(file, t.Secret)
+	}
+	return l.identities(file)
 }
 
 // identities reads what opens an encrypted backup, when it is needed: mail does not

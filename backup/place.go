@@ -11,6 +11,16 @@ import (
 	"unicode/utf8"
 )
 
+// CheckDestination returns [ErrRefused] or [ErrExists] if [Folder.Create] would refuse
+// to write a backup to the absolute path file because of its name.
+func (f *Folder) CheckDestination(file string) error {
+	m := &making{Folder: f, path: file}
+	if err := m.mayBeCalled(filepath.Dir(file), filepath.Base(file)); err != nil {
+		return err
+	}
+	return m.absent()
+}
+
 // mayBeCalled refuses names under which a file would be taken for something else.
 func (m *making) mayBeCalled(dir, base string) error {
 	low := strings.ToLower(base)

@@ -43,7 +43,9 @@ func (h *handler) serveMore(w http.ResponseWriter, r *http.Request) bool {
 		send(w, http.StatusNotFound, problem{Error: "metrics are off: set MBX_METRICS to admin or open", Code: "NOT_FOUND"})
 	case r.Method == http.MethodPost && r.URL.Path == downloadPath:
 		h.download(w, r)
-	case r.Method == http.MethodGet && profile && h.profiles:
+	case r.Method == http.MethodPost && r.URL.Path == sameFilePath && h.onSocket:
+		h.sameFile(w, r)
+	case r.Method == http.MethodGet && profile && h.onSocket:
 		h.profile(w, r, kind)
 	default:
 		return false

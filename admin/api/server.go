@@ -44,7 +44,7 @@ const maxHeaderBytes = 16 << 10
 // may use the socket may take profiles of the process, too.
 func Serve(ctx context.Context, l net.Listener, s admin.Service, metrics http.Handler, log *slog.Logger) error {
 	h := newHandler(s, log, usualTimes)
-	h.metrics, h.profiles = metrics, true
+	h.metrics, h.onSocket = metrics, true
 	return serve(ctx, l, h, log, slog.LevelWarn, usualTimes)
 }
 
@@ -72,7 +72,7 @@ type handler struct {
 	from func(*http.Request) string
 
 	metrics  http.Handler // nil: none
-	profiles bool         // are to be had
+	onSocket bool         // also serve profiles, and compare files with the caller
 }
 
 func newHandler(s admin.Service, log *slog.Logger, t times) *handler {

@@ -48,6 +48,7 @@ type Task struct {
 	ID      int64
 	AskedBy string          // BySchedule, or who
 	Args    json.RawMessage // of a request, or nil
+	Secret  []byte          // of a request, or nil
 	Confirm bool            // of a request: do what would otherwise be held
 	Started time.Time
 
@@ -120,6 +121,7 @@ type Request struct {
 	Job     string          `json:"job"`
 	By      string          `json:"by"`
 	Args    json.RawMessage `json:"args,omitempty"`
+	Secret  []byte          `json:"secret,omitempty"` // reaches the job like Args, but is never stored or logged
 	Confirm bool            `json:"confirm,omitempty"`
 }
 

@@ -53,7 +53,7 @@ func (r *Runner) take(j *job, q Request, wall time.Time, lead *leadership) (*liv
 	}
 	r.locals--
 	l := &live{job: j, local: r.locals, run: Run{ID: r.locals, Job: j.Name, AskedBy: q.By, StartedAt: wall}}
-	l.task = &Task{ID: l.local, AskedBy: q.By, Args: q.Args, Confirm: q.Confirm, Started: wall,
+	l.task = &Task{ID: l.local, AskedBy: q.By, Args: q.Args, Secret: q.Secret, Confirm: q.Confirm, Started: wall,
 		progress: func(p Progress) { r.moved(l, p) }}
 	parent := r.base
 	if l.lead = lead; lead != nil {

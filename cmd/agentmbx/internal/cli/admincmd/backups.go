@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -45,7 +44,7 @@ does.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return at.With(cmd.Context(), e, func(svc admin.Service, running bool) error {
 			backupcmd.OwnSettings(e, running, at.Settings.Given("backup.dir", "backup.age_recipient"))
-			return backupcmd.BackupNow(cmd.Context(), e, svc, jobs.Request{Job: admin.JobBackup}, *asJSON)
+			return backupcmd.BackupNow(cmd.Context(), e, svc, *asJSON)
 		})
 	}
 	return cmd
@@ -58,10 +57,10 @@ func newAdminBackupsVerify(e cmdutil.Streams) *cobra.Command {
 
 		Use:   "verify FILE",
 		Short: "Check a backup in full",
-		Long: `Check a backup in full, on the relay's machine. FILE is the name of a backup in the
-backup folder, an absolute path, or an s3:// URL in the relay's bucket. The exit code is
-5 if the file is damaged, 4 if it is missing, and 2 if it is encrypted and no age
-identity is given.`,
+		Long: `Check a backup in full. FILE is the name of a backup in the backup folder, an absolute
+path, or an s3:// URL in the relay's bucket. With --url, paths name files on the relay's
+machine. The exit code is 5 if the file is damaged, 4 if it is missing, and 2 if it is
+encrypted and no age identity is given.`,
 		Example: `  agentmbx relay admin backups verify relay-20261130T031700Z-000017.db --store-dir ./data
   agentmbx relay admin backups verify /mnt/usb/relay.db --json`,
 		Args: cmdutil.NArgs(1, 1, "the name of a backup"),
@@ -74,7 +73,7 @@ identity is given.`,
 			return cmdutil.Usage(errors.New("FILE is empty: give the name or path of a backup"))
 		}
 		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			return backupcmd.VerifyNow(cmd.Context(), e, svc, admin.VerifyArgs{File: args[0], Identity: identity}, *asJSON)
+			return backupcmd.VerifyFile(cmd.Context(), e, at.Settings.Read, svc, admin.VerifyArgs{File: args[0], Identity: identity}, *asJSON)
 		})
 	}
 	return cmd

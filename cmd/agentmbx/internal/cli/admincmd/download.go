@@ -2,9 +2,6 @@ package admincmd
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,10 +12,10 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 func newAdminBackupsDownload(e cmdutil.Streams) *cobra.Command {
@@ -80,42 +77,18 @@ func downloadBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a
 	if info, err := os.Stat(file); err == nil && info.IsDir() {
 		file = filepath.Join(file, filepath.Base(entry.Path))
 	}
-	for _, path := range []string{file, file + ".json"} {
-		if _, err := os.Lstat(path); err == nil {
-			return m, fmt.Errorf("%w: %s: choose another name", backup.ErrExists, path)
-		}
-	}
-	tmp, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".*.partial")
-	if err != nil {
-		return m, err
-	}
-	defer os.Remove(tmp.Name())
-	defer tmp.Close()
-
 	m, a.Name = entry.Receipt, entry.Path
-	show, finish := cmdutil.ProgressBar(e, "download")
-	sum, progress := sha256.New(), &progressWriter{show: show, total: m.Bytes}
-	err = svc.(admin.Downloader).DownloadBackup(ctx, a, io.MultiWriter(tmp, sum, progress))
-	if finish(); err != nil && progress.done > 0 {
-		return m, fmt.Errorf("the download did not finish: %w; if it fails again, run agentmbx relay admin backups verify %s", err, entry.Path)
-	} else if err != nil {
-		return m, err
-	}
-	if hex.EncodeToString(sum.Sum(nil)) != m.SHA256 {
-		return m, fmt.Errorf("%s: %w: its SHA-256 does not match its manifest; download a different backup", entry.Path, backup.ErrBad)
-	}
-	if filepath.Base(file) != filepath.Base(entry.Path) {
-		m.N = 0 // as for any backup under a name of the operator's choice
-	}
-	m.File, m.Warning, m.Restore = file, "", backup.RestoreCommand(file, "DIR", m.Encrypted)
-	manifest, err := json.MarshalIndent(m, "", "  ")
-	if err = errors.Join(err, tmp.Sync()); err != nil {
-		return m, err
-	}
-	if err := safefile.Link(tmp.Name(), file); err != nil {
-		return m, err
-	}
-	return m, safefile.Write(file+".json", append(manifest, '\n'), false)
+	m.File = entry.Path
+	return backupcmd.SaveBackup(m, file, "DIR", func(w io.Writer) error {
+		show, finish := cmdutil.ProgressBar(e, "download")
+		defer finish()
+		progress := &progressWriter{show: show, total: m.Bytes}
+		err := svc.(admin.Downloader).DownloadBackup(ctx, a, io.MultiWriter(w, progress))
+		if err != nil && progress.done > 0 {
+			return fmt.Errorf("the download did not finish: %w; if it fails again, run agentmbx relay admin backups verify %s", err, entry.Path)
+		}
+		return err
+	})
 }
 
 type progressWriter struct {

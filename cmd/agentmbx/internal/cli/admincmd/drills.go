@@ -92,7 +92,8 @@ func newAdminDrillsRun(e cmdutil.Streams) *cobra.Command {
 		Use:   "run [FILE]",
 		Short: "Run a trial restore of a backup now",
 		Long: `Run a trial restore of the newest verified backup, or of FILE, as agentmbx relay drill
-does. FILE is a path on the relay's machine. The exit code is 5 if a check fails.`,
+does. With --url, paths name files on the relay's machine. The exit code is 5 if a
+check fails.`,
 		Example: `  agentmbx relay admin drills run --store-dir ./data
   agentmbx relay admin drills run data/backups/relay-20261130T031700Z-000017.db --json`,
 		Args: cmdutil.NArgs(0, 1, "the backup to test"),
@@ -117,7 +118,7 @@ does. FILE is a path on the relay's machine. The exit code is 5 if a check fails
 			}
 		}
 		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			return backupcmd.DrillNow(cmd.Context(), e, svc, a, *asJSON)
+			return backupcmd.DrillFile(cmd.Context(), e, at.Settings.Read, svc, a, *asJSON)
 		})
 	}
 	return cmd

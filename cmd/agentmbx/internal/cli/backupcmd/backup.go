@@ -33,7 +33,8 @@ func NewBackup(e cmdutil.Streams) *cobra.Command {
 Without FILE, the backup goes into the backup folder, where old backups are pruned.
 If MBX_BACKUP_URL is set, it is also uploaded, and the command fails if the upload does.
 With FILE, it is written there and never pruned. If FILE is a folder, the backup
-goes into it and is named after the current time.
+goes into it and is named after the current time. If a running relay cannot write to
+FILE, as under systemd's PrivateTmp, the backup passes through the store's folder.
 
 A backup is one file and a manifest, FILE.json. It does not contain the relay's key.
 Keep the key elsewhere: a restore needs it.
@@ -89,38 +90,51 @@ func destination(file string) (string, error) {
 func runBackup(ctx context.Context, e cmdutil.Streams, s config.Settings, given []string, a admin.BackupArgs, newFolder, asJSON bool) error {
 	return daemon.WithService(ctx, e, s, func(svc admin.Service, running bool) error {
 		OwnSettings(e, running, given)
-		q := jobs.Request{Job: admin.JobBackup, Confirm: newFolder}
-		if a.File != "" {
-			q.Job = admin.JobBackupFile
+		var r backup.Receipt
+		var err error
+		if c, ok := connect.Socket(svc); ok && a.File != "" {
+			r, err = backupToFile(ctx, e, s, c, a)
+		} else {
+			r, err = takeBackup(ctx, e, svc, a, newFolder)
 		}
-		if a != (admin.BackupArgs{}) {
-			asked, err := json.Marshal(a)
-			if err != nil {
-				return err
-			}
-			q.Args = asked
+		if err != nil {
+			return cmdutil.AdminError(err)
 		}
-		return BackupNow(ctx, e, svc, q, asJSON)
+		return printReceipt(e.Out, r, asJSON)
 	})
 }
 
-// BackupNow has a backup taken and prints its receipt.
-func BackupNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs.Request, asJSON bool) error {
-	run, err := connect.FollowJob(ctx, e, svc, q)
+// BackupNow has a backup taken into the backup folder and prints its manifest.
+func BackupNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, asJSON bool) error {
+	r, err := takeBackup(ctx, e, svc, admin.BackupArgs{}, false)
 	if err != nil {
 		return err
 	}
-	var r backup.Receipt
-	if err := json.Unmarshal(run.Result, &r); err != nil {
-		return fmt.Errorf("the backup was taken, but its manifest cannot be parsed: %s", run.Detail)
-	}
-	if asJSON {
-		return cmdutil.PrintJSON(e.Out, r)
-	}
-	return printReceipt(e.Out, r)
+	return printReceipt(e.Out, r, asJSON)
 }
 
-func printReceipt(out io.Writer, r backup.Receipt) error {
+// takeBackup runs a backup job. a.File is a path as svc sees it.
+func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.BackupArgs, newFolder bool) (r backup.Receipt, err error) {
+	q := jobs.Request{Job: admin.JobBackup, Confirm: newFolder}
+	if a.File != "" {
+		q.Job = admin.JobBackupFile
+	}
+	if a != (admin.BackupArgs{}) {
+		if q.Args, err = json.Marshal(a); err != nil {
+			return r, err
+		}
+	}
+	run, err := connect.FollowJob(ctx, e, svc, q)
+	if err == nil && json.Unmarshal(run.Result, &r) != nil {
+		err = fmt.Errorf("the backup was taken, but its manifest cannot be parsed: %s", run.Detail)
+	}
+	return r, err
+}
+
+func printReceipt(out io.Writer, r backup.Receipt, asJSON bool) error {
+	if asJSON {
+		return cmdutil.PrintJSON(out, r)
+	}
 	w := cmdutil.NewTable(out)
 	fmt.Fprintf(w, "backup\t%s\n", cmdutil.Printable(r.File))
 	if r.Offsite != "" {

@@ -44,8 +44,9 @@ its hash is checked. The result is recorded in the relay log, with the age of th
 (RPO) and the time a restore takes (RTO).
 
 If the relay is running, it runs the drill. Otherwise this command locks and opens the
-store. If there is no store, FILE is drilled with the key in MBX_RELAY_KEY, and the
-result is not logged. The exit code is 5 if a check fails.`,
+store. If there is no store, or the relay cannot read FILE, this command drills FILE with
+relay.key or MBX_RELAY_KEY, and the result is not logged. The exit code is 5 if a check
+fails.`,
 		Example: `  agentmbx relay drill --store-dir ./data
   agentmbx relay drill data/backups/relay-20261130T031700Z-000017.db --json
   agentmbx relay drill FILE.db.age --identity ~/relay-backup.key`,
@@ -93,11 +94,13 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 	if _, owned := owningRelay(ctx, s, a.File); !exists && a.File != "" || offsite.IsURL(a.File) && !owned {
 		return drillAlone(ctx, e, s, a, asJSON)
 	}
-	return daemon.WithService(ctx, e, s, func(svc admin.Service, _ bool) error { return DrillNow(ctx, e, svc, a, asJSON) })
+	return daemon.WithService(ctx, e, s, func(svc admin.Service, _ bool) error {
+		return DrillFile(ctx, e, func() (config.Settings, error) { return s, nil }, svc, a, asJSON)
+	})
 }
 
-// DrillNow has a backup drilled and prints how it went.
-func DrillNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DrillArgs, asJSON bool) (err error) {
+// drillNow has a backup drilled and prints how it went.
+func drillNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DrillArgs, asJSON bool) (err error) {
 	q := jobs.Request{Job: admin.JobDrill}
 	if a.File != "" {
 		q.Job = admin.JobDrillFile
@@ -119,8 +122,7 @@ func DrillNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin
 	return failed
 }
 
-// drillAlone drills a backup on a machine that has no store, as one that was kept
-// elsewhere. What it needs besides is the relay's key.
+// drillAlone drills a backup without the store. It requires only the relay's key.
 func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
 	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
 	if errors.Is(err, relay.ErrKeyLost) {

@@ -20,6 +20,9 @@ const FollowEvery = 100 * time.Millisecond
 // the run goes on where it is, unless that is in this process.
 func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs.Request) (jobs.Run, error) {
 	q.By = cmdutil.Actor()
+	if err := attachIdentity(ctx, svc, &q); err != nil {
+		return jobs.Run{}, err
+	}
 	run, err := svc.StartJob(ctx, q)
 	if err != nil {
 		return run, cmdutil.AdminError(err)

@@ -1,0 +1,88 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// sameFilePath is served only on the socket, where the caller and the relay share a kernel.
+const sameFilePath = "/v1/files/same"
+
+// fileQuery describes the file that the caller has at Path.
+type fileQuery struct {
+	Path   string `json:"path"`
+	ID     string `json:"id"`
+	Access uint32 `json:"access"` // as for access(2)
+}
+
+// fileID is the same for one file in every mount namespace.
+func fileID(info fs.FileInfo) string {
+	st := info.Sys().(*syscall.Stat_t)
+	return fmt.Sprintf("%d:%d", st.Dev, st.Ino)
+}
+
+func (h *handler) sameFile(w http.ResponseWriter, r *http.Request) {
+	var q fileQuery
+	if err := decodeBody(w, r, maxBody, &q); err != nil {
+		h.reply(w, nil, err)
+		return
+	}
+	info, err := os.Stat(q.Path)
+	h.reply(w, err == nil && fileID(info) == q.ID && unix.Access(q.Path, q.Access) == nil, nil)
+}
+
+// OverSocket reports whether c uses the admin socket, and not TCP.
+func (c *Client) OverSocket() bool { return c.token == "" }
+
+// SharesPath reports whether path names the same file or folder for the relay as for this
+// process, and the relay may read that file or write to that folder. That is not so if
+// it has a private /tmp, runs in a container or lacks the permission. The error is
+// [errors.ErrUnsupported] over TCP, and for a relay older than 0.8.0.
+func (c *Client) SharesPath(ctx context.Context, path string) (shared bool, err error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return false, err
+	}
+	q := fileQuery{path, fileID(info), unix.R_OK}
+	if info.IsDir() {
+		q.Access |= unix.W_OK | unix.X_OK
+	}
+	body, err := encode(q)
+	if err != nil {
+		return false, err
+	}
+	bounded, stop := context.WithTimeout(ctx, callAnswer)
+	defer stop()
+	resp, err := c.send(bounded, http.MethodPost, sameFilePath, body)
+	if err != nil {
+		return false, c.failed(ctx, err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return false, errors.ErrUnsupported
+	}
+	err = json.NewDecoder(resp.Body).Decode(&shared)
+	return shared, err
+}
+
+// RelayFolder returns the path by which the relay on the socket knows the store's
+// folder. In a container it may differ from [Client.Place].
+func (c *Client) RelayFolder(ctx context.Context) (string, error) {
+	if _, err := address(filepath.Join(c.place, addressName)); err == nil { // the socket is elsewhere
+		return c.place, nil
+	}
+	conn, err := connect(ctx, c.place)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Dir(conn.RemoteAddr().String()), conn.Close()
+}
