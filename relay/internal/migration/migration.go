@@ -1,10 +1,21 @@
-// Package migration loads numbered schema scripts.
+// Package migration loads numbered schema scripts, and reports how to undo them.
 package migration
 
 import (
 	"fmt"
 	"io/fs"
+	"log/slog"
+	"os"
 )
+
+// Log returns log or, if that is nil, a logger for standard error. A migration cannot be
+// undone by the previous release, so it is never silent.
+func Log(log *slog.Logger) *slog.Logger {
+	if log == nil {
+		return slog.New(slog.NewTextHandler(os.Stderr, nil))
+	}
+	return log
+}
 
 // Load returns the scripts schema/001_*, schema/002_* and so on. Script n leads to version n.
 func Load(files fs.FS) (steps []string, err error) {

@@ -71,7 +71,7 @@ func (t *Transfer) lock(ctx context.Context) error {
 	if err := excludeReplicas(ctx, t.c); err != nil {
 		return err
 	}
-	return upgrade(ctx, t.c, version)
+	return upgradeStore(ctx, t.c, version, nil)
 }
 
 // Rewound reports whether the database may have lost commits since a replica last ran,

@@ -3,7 +3,10 @@ package postgres
 import (
 	"context"
 	"embed"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 
 	"github.com/google/uuid"
@@ -82,13 +85,34 @@ func prepare(ctx context.Context, c *pgx.Conn, o Options) error {
 			if o.Migrating != nil {
 				o.Migrating(version, len(migrations))
 			}
-			return upgrade(ctx, c, version)
+			return upgradeStore(ctx, c, version, o.UpgradeLog)
 		}
 		if err := create(ctx, c); err != nil {
 			return err
 		}
 		return initialize(ctx, c, o)
 	})
+}
+
+// upgradeStore upgrades an existing store, and first logs the backup to roll back to: the
+// newest numbered one, which is also in the bucket, or else the newest of any kind.
+func upgradeStore(ctx context.Context, c *pgx.Conn, version int, log *slog.Logger) error {
+	if version < len(migrations) {
+		log = migration.Log(log).With("from_schema", version, "to_schema", len(migrations))
+		var manifest []byte
+		var backup struct{ File, At string }
+		err := c.QueryRow(ctx, `SELECT receipt FROM `+schema+`.ops WHERE op = 'backup' ORDER BY receipt LIKE '%"n":0,%', id DESC LIMIT 1`).Scan(&manifest)
+		switch {
+		case err != nil && !errors.Is(err, pgx.ErrNoRows):
+			return err
+		case json.Unmarshal(manifest, &backup) != nil:
+			log.Warn("migrating the database, which the previous release cannot undo; the relay log lists no backup to roll back to")
+		default:
+			log.Warn("migrating the database, which the previous release cannot undo; to roll back, restore this backup into an empty database, so copy it before it is pruned (see docs/upgrade.md)",
+				"backup", backup.File, "taken_at", backup.At)
+		}
+	}
+	return upgrade(ctx, c, version)
 }
 
 func checkServer(ctx context.Context, c *pgx.Conn, o Options) error {

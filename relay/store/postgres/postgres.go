@@ -37,6 +37,9 @@ type Options struct {
 
 	// Migrating is called before an older schema is upgraded.
 	Migrating func(from, to int)
+	// UpgradeLog reports which backup to roll back to after an upgrade. If nil, standard
+	// error is used.
+	UpgradeLog *slog.Logger
 	// Committed is called after each group of calls, before they return. It must not block.
 	Committed func(sqlite.Commit)
 
