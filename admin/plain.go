@@ -11,13 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// stateEncrypted names the state row that records that a store's backups are encrypted.
-// It outlives a lost configuration file, and applies to commands that lack the
-// relay's settings.
-const stateEncrypted = "backups_encrypted"
-
-// recordEncryption updates that row for the relay that serves the store. Only
-// AllowUnencrypted clears it.
+// recordEncryption updates store.StateBackupsEncrypted for the relay that serves the
+// store. Only AllowUnencrypted clears it.
 func (l *Local) recordEncryption(ctx context.Context) {
 	encrypts := len(l.o.Backups.Recipients) > 0
 	was, err := l.encrypted(ctx)
@@ -33,7 +28,7 @@ func (l *Local) recordEncryption(ctx context.Context) {
 
 func (l *Local) encrypted(ctx context.Context) (is bool, err error) {
 	err = l.o.Store.View(ctx, func(r store.Reader) error {
-		_, err := r.State(stateEncrypted)
+		_, err := r.State(store.StateBackupsEncrypted)
 		is = err == nil
 		return err
 	})
@@ -50,7 +45,7 @@ func (l *Local) setEncrypted(ctx context.Context, is bool) error {
 	}
 	ctx, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
-	return l.o.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(stateEncrypted, value) })
+	return l.o.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(store.StateBackupsEncrypted, value) })
 }
 
 // checkEncryption returns ErrRefused if the store's backups were encrypted, and the next

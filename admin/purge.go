@@ -159,6 +159,8 @@ func (l *Local) remains(ctx context.Context, finished time.Time) *Remains {
 	}
 	local := l.viewFolder(ctx, listTimeouts*l.o.FolderTimeout)
 	l.addRemaining(r, local.list, local.err, finished)
+	copies, err := l.o.Backups.UpgradeCopies()
+	l.addRemaining(r, copies, err, finished)
 	if l.o.Offsite != nil {
 		list, err := l.bucketBackups(ctx)
 		l.addRemaining(r, list, err, finished)

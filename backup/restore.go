@@ -366,6 +366,10 @@ func (w *restoring) finish(c sqlite.Carried) ([]byte, error) {
 	default:
 		w.warn("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
 	}
+	if w.r.Undo != "" && outdated(w.current.info.Schema) {
+		w.warn("the restored store is migrated to a newer schema than the replaced one, schema %d: to roll back, move relay.db* away and restore %s with the previous release",
+			w.current.info.Schema, w.r.Rollback)
+	}
 	if c.NewerMail > 0 {
 		w.warn("%d items that were queued in the replaced store are not in the backup: their senders must resend them", c.NewerMail)
 	}

@@ -293,7 +293,7 @@ func rollbacks(storeDir string) (list []Receipt, err error) {
 }
 
 // pruneRollbacks removes the oldest replaced stores beyond those that are kept,
-// and never the one that was just restored.
+// but never the one that was just restored, or one that undoes an upgrade.
 func (w *restoring) pruneRollbacks() error {
 	list, err := rollbacks(w.StoreDir)
 	if err != nil || len(list) <= keepRollbacks {
@@ -304,7 +304,7 @@ func (w *restoring) pruneRollbacks() error {
 		return err
 	}
 	for _, r := range list[keepRollbacks:] {
-		if st, err := os.Stat(r.File); err != nil || source != nil && os.SameFile(st, source) {
+		if st, err := os.Stat(r.File); err != nil || outdated(r.Schema) || source != nil && os.SameFile(st, source) {
 			continue
 		}
 		w.Log.Info("removing an old rollback copy", "file", r.File, "bytes", r.Bytes)

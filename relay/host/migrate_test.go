@@ -72,3 +72,35 @@ func TestNegativeSchemaVersionIsRefused(t *testing.T) {
 		t.Errorf("got %v; want %v", err, ErrForeignDB)
 	}
 }
+
+func TestMigrationSavesACopy(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := apart(w)
+	queued := alpha.send(beta, "queued")
+	path := filepath.Join(alpha.opts.Home, "before-upgrade-schema2-host.db")
+	noError(t, os.WriteFile(path+".partial", []byte("torn by a crash"), 0o600))
+	alpha.downgrade(2)
+	alpha.wantHealthy()
+	same(t, "files", len(must(filepath.Glob(path+"*"))), 1)
+	same(t, "mode", must(os.Stat(path)).Mode().Perm(), 0o600)
+	saved := must(sql.Open("sqlite", path))
+	defer saved.Close()
+	var version, messages int
+	noError(t, saved.QueryRow("SELECT user_version, (SELECT count(*) FROM messages WHERE id = ?) FROM pragma_user_version", queued).Scan(&version, &messages))
+	same(t, "schema of the copy", version, 2)
+	same(t, "messages in the copy", messages, 1)
+}
+
+func TestNoMigrationWithoutACopy(t *testing.T) {
+	home := t.TempDir()
+	path := filepath.Join(home, dbFile)
+	noError(t, os.WriteFile(path, nil, 0o600))
+	old := must(sql.Open("sqlite", path))
+	defer old.Close()
+	must(old.Exec(must(migration.Load(schemaFiles))[0] + hostSchema.Stamp(1)))
+	noError(t, os.MkdirAll(filepath.Join(home, "before-upgrade-schema1-host.db", "in the way"), 0o700))
+	if _, err := openDB(t.Context(), home, false, time.Now); err == nil {
+		t.Error("got no error; want one about the copy")
+	}
+	same(t, "schema", must(hostSchema.Version(t.Context(), old.QueryRowContext)), 1)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"strings"
 
 	sqlite3 "modernc.org/sqlite/lib"
 )
@@ -33,11 +34,14 @@ func (s Schema) Version(ctx context.Context, query func(context.Context, string,
 
 // Stamp returns the SQL that marks a database as being at version.
 func (s Schema) Stamp(version int) string {
-	return fmt.Sprintf("\nPRAGMA application_id = %d; PRAGMA user_version = %d", s.ID, version)
+	return fmt.Sprintf("\nPRAGMA application_id = %d; %s%d", s.ID, setVersion, version)
 }
+
+const setVersion = "PRAGMA user_version = "
 
 // Migrate reads the version and runs the script that plan returns for it, if any, in one
 // transaction. Only then does it enable WAL mode, so a refused file is left unchanged.
+// Before a script stamps an existing database with a new version, Migrate saves a copy.
 func (s Schema) Migrate(ctx context.Context, db *DB, plan func(version int) (script string, err error)) error {
 	if err := Write(ctx, db, func(t *sql.Tx) error {
 		version, err := s.Version(ctx, t.QueryRowContext)
@@ -45,9 +49,15 @@ func (s Schema) Migrate(ctx context.Context, db *DB, plan func(version int) (scr
 			return err
 		}
 		script, err := plan(version)
-		if err == nil && script != "" {
-			_, err = t.ExecContext(ctx, script)
+		if err != nil || script == "" {
+			return err
 		}
+		if version > 0 && strings.Contains(script, setVersion) {
+			if err := saveCopy(ctx, db, version); err != nil {
+				return fmt.Errorf("save a copy before migrating from schema %d, which the previous release can still open: %w", version, err)
+			}
+		}
+		_, err = t.ExecContext(ctx, script)
 		return err
 	}); err != nil {
 		return err

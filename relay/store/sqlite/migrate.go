@@ -58,54 +58,66 @@ func NewestSchema() (int, error) {
 	return len(steps), err
 }
 
-// migrate brings the database to the newest schema, one transaction a step,
-// and binds a new one to its relay key. The epoch stays what it is.
-func migrate(c *conn, isNew bool, o Options) error {
+// checkStore refuses a database that is not a store of this key, or that has a newer
+// schema. It returns the store's Info, which is zero for a new one, and all schema steps.
+func checkStore(c *conn, key wire.PublicKey) (in store.Info, steps []string, err error) {
 	r := reader{Conn: c}
 	tables, err := readPragma(r, "schema_version") // SQLite's own: 0 while nothing was ever created
 	if err != nil {
-		return err
+		return in, nil, err
 	}
 	id, err := readPragma(r, "application_id")
 	if err != nil {
-		return err
+		return in, nil, err
 	}
-	version := 0
 	switch {
-	case tables == 0 && (o.Key == wire.PublicKey{}):
-		return ErrNoStore
+	case tables == 0 && key.IsZero():
+		return in, nil, ErrNoStore
 	case tables == 0:
 	case id != applicationID:
-		return fmt.Errorf("%w: it is another program's database", ErrNotAStore)
+		return in, nil, fmt.Errorf("%w: it is another program's database", ErrNotAStore)
 	default:
-		in, err := r.Info()
+		if in, err = r.Info(); err != nil {
+			return in, nil, err
+		}
+		if !key.IsZero() && in.RelayKey != key {
+			return in, nil, fmt.Errorf("%w: it belongs to %s, but the configured key is %s", ErrOtherKey, in.RelayKey.Fingerprint(), key.Fingerprint())
+		}
+	}
+	if steps, err = migration.Load(schemaFiles); err != nil {
+		return in, nil, err
+	}
+	return in, steps, refuseNewer(in.Schema, len(steps))
+}
+
+// migrate brings the database to the newest schema in one transaction, and binds a new
+// one to its relay key. The epoch is kept. Unless the file is itself a temporary copy,
+// saveBeforeUpgrade must run first.
+func migrate(c *conn, isNew bool, o Options) (err error) {
+	in, steps, err := checkStore(c, o.Key)
+	if err != nil || in.Schema == len(steps) {
+		return err
+	}
+	if in.Schema > 0 && o.Migrating != nil {
+		o.Migrating(in.Schema, len(steps))
+	}
+	defer func() {
 		if err != nil {
+			c.Failed = nil
+			_, e := c.Exec("ROLLBACK")
+			err = fmt.Errorf("migrate to schema %d: %w", len(steps), errors.Join(err, e))
+		}
+	}()
+	if _, err := c.Exec("BEGIN IMMEDIATE"); err != nil {
+		return err
+	}
+	for version := in.Schema; version < len(steps); version++ {
+		if err := step(c, steps[version], version+1, o); err != nil {
 			return err
 		}
-		version = in.Schema
-		if (o.Key != wire.PublicKey{}) && in.RelayKey != o.Key {
-			return fmt.Errorf("%w: it belongs to %s, but the configured key is %s", ErrOtherKey, in.RelayKey.Fingerprint(), o.Key.Fingerprint())
-		}
 	}
-	steps, err := migration.Load(schemaFiles)
-	if err != nil {
-		return err
-	}
-	if err := refuseNewer(version, len(steps)); err != nil {
-		return err
-	}
-	if err := checkUpgradeSpace(r, version, o); err != nil {
-		return err
-	}
-	if version > 0 && version < len(steps) && o.Migrating != nil {
-		o.Migrating(version, len(steps))
-	}
-	for ; version < len(steps); version++ {
-		if err := step(c, steps[version], version+1, o); err != nil {
-			return fmt.Errorf("migrate to schema %d: %w", version+1, err)
-		}
-	}
-	return nil
+	_, err = c.Exec("COMMIT")
+	return err
 }
 
 // dedupRewriteBytes is the disk space that schema 8 requires for each dedup row: the
@@ -121,23 +133,6 @@ func RenewSpace(schema int, rows map[string]int64) int64 {
 	return rows["dedup"] * dedupRewriteBytes / 2 // Renew writes no WAL
 }
 
-// checkUpgradeSpace refuses an upgrade that would run out of space after its first steps,
-// when the previous release could no longer open the store.
-func checkUpgradeSpace(r reader, version int, o Options) error {
-	if version == 0 || version >= 8 || o.Free == nil {
-		return nil
-	}
-	var rows int64
-	if _, err := r.Conn.One(func(row row) { rows = row.Int(0) }, "SELECT count(*) FROM dedup"); err != nil {
-		return err
-	}
-	if free, _, err := o.Free(o.Dir); err == nil && free < rows*dedupRewriteBytes {
-		return fmt.Errorf("%w: the upgrade from schema %d requires %d MiB more: free some space, enlarge the volume, or run the previous release",
-			store.ErrFull, version, (rows*dedupRewriteBytes-free)>>20+1)
-	}
-	return nil
-}
-
 func refuseNewer(schema, known int) error {
 	if schema > known {
 		return fmt.Errorf("%w: it has schema %d, but this binary supports up to %d; run the newer binary", ErrNewerSchema, schema, known)
@@ -145,18 +140,8 @@ func refuseNewer(schema, known int) error {
 	return nil
 }
 
-// step runs one schema file and what belongs to its version, all or nothing.
-func step(c *conn, sql string, version int, o Options) (err error) {
-	defer func() {
-		if err != nil {
-			c.Failed = nil
-			_, e := c.Exec("ROLLBACK")
-			err = errors.Join(err, e)
-		}
-	}()
-	if _, err := c.Exec("BEGIN IMMEDIATE"); err != nil {
-		return err
-	}
+// step runs one schema file and what belongs to its version, in the caller's transaction.
+func step(c *conn, sql string, version int, o Options) error {
 	if _, err := c.Exec(sql); err != nil {
 		return err
 	}
@@ -191,11 +176,7 @@ func step(c *conn, sql string, version int, o Options) (err error) {
 			return err
 		}
 	}
-	if err := t.SetMeta("schema_version", version); err != nil {
-		return err
-	}
-	_, err = c.Exec("COMMIT")
-	return err
+	return t.SetMeta("schema_version", version)
 }
 
 var _ store.Tx = (*tx)(nil)

@@ -43,6 +43,8 @@ type Options struct {
 
 	// Migrating is called before an older schema is brought to the newest.
 	Migrating func(from, to int)
+	// Upgrade configures the copy that is saved before that.
+	Upgrade UpgradeOptions
 
 	// Committed is called by the writer after each group, before its callers are
 	// answered. It must not wait for anything.
@@ -143,7 +145,7 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 			err = errors.Join(err, s.release())
 		}
 	}()
-	if err := s.open(o); err != nil {
+	if err := s.open(ctx, o); err != nil {
 		return nil, err
 	}
 	if err := s.recheckDamage(ctx); err != nil {
@@ -156,7 +158,7 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	return s, nil
 }
 
-func (s *Store) open(o Options) error {
+func (s *Store) open(ctx context.Context, o Options) error {
 	s.space.beforeOpen()
 	if err := CutImport(s.dir); err != nil {
 		return err
@@ -183,7 +185,9 @@ func (s *Store) open(o Options) error {
 	if err := checkVersion(s.w); err != nil {
 		return err
 	}
-	o.Free = s.space.free
+	if err := s.saveBeforeUpgrade(ctx, o); err != nil {
+		return err
+	}
 	if err := migrate(s.w, isNew, o); err != nil {
 		return plain(err, s.path)
 	}

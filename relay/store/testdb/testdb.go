@@ -18,8 +18,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Open is like sqlite.Open. The reserve file is small unless o.Free is set.
+// Open is like sqlite.Open. The reserve file is small unless o.Free is set, and an older
+// store is migrated even without o.Upgrade.Recipients.
 func Open(ctx context.Context, o sqlite.Options) (*sqlite.Store, error) {
+	o.Upgrade.AllowUnencrypted = true
 	if o.Free == nil {
 		o.Free = smallDisk
 	}

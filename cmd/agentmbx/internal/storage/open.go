@@ -87,7 +87,11 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, say f
 	}
 	with := o
 	with.Key, with.Committed, with.Migrating = key.Public(), committed, migrating(say, log)
-	o.Lock = nil // it is the store's
+	if with.Upgrade, err = upgradeOptions(s); err != nil {
+		return nil, key, "", err
+	}
+	with.Upgrade.Log = cmdutil.NewLog(s.LogFormat, e.Out, e.Err) // log is muted while a start is retried
+	o.Lock = nil                                                 // it is the store's
 	st, err := sqlite.Open(ctx, with)
 	if err != nil {
 		return nil, key, "", WithExitCode(err)
@@ -118,7 +122,7 @@ func OpenForCommand(ctx context.Context, s config.Settings) (Store, error) {
 		}
 		return st, nil
 	}
-	st, err := OpenExisting(ctx, s.StoreDir)
+	st, err := OpenExisting(ctx, s)
 	if err != nil {
 		return nil, err
 	}
@@ -127,8 +131,13 @@ func OpenForCommand(ctx context.Context, s config.Settings) (Store, error) {
 
 // OpenExisting opens the store in a folder whatever its key is, for a command that
 // does not wait long for it.
-func OpenExisting(ctx context.Context, dir string) (*sqlite.Store, error) {
-	o := sqlite.Options{Dir: dir, LockWait: time.Second}
+func OpenExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error) {
+	upgrade, err := upgradeOptions(s)
+	if err != nil {
+		return nil, err
+	}
+	dir := s.StoreDir
+	o := sqlite.Options{Dir: dir, LockWait: time.Second, Upgrade: upgrade}
 	exists, err := sqlite.Exists(dir)
 	if err == nil && exists { // else Open says what is missing, and makes no lock file there
 		o.Lock, err = lockStore(ctx, o, true)
@@ -201,7 +210,7 @@ func waiting(log *slog.Logger, dir string, h sqlite.Holder) {
 // WithExitCode gives an error the exit code of a refusal that protects something.
 func WithExitCode(err error) error {
 	var locked *sqlite.LockedError
-	for _, target := range []error{sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrCutOff, postgres.ErrRejected, relay.ErrKeyLost, backup.ErrRefused} {
+	for _, target := range []error{sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrCutOff, sqlite.ErrNoRecipient, postgres.ErrRejected, relay.ErrKeyLost, backup.ErrRefused} {
 		if errors.Is(err, target) {
 			return cmdutil.Refused(err)
 		}

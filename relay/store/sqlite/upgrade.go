@@ -1,0 +1,174 @@
+package sqlite
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+)
+
+// UpgradeCopyPrefix begins the path, within a store's folder, of each copy that [Open]
+// saves before it migrates an older schema. Nothing prunes these copies.
+const UpgradeCopyPrefix = "rollback/before-upgrade-"
+
+// ErrNoRecipient means that a store was not migrated because its copy must be encrypted.
+var ErrNoRecipient = errors.New("this store requires encrypted backups: set MBX_BACKUP_AGE_RECIPIENT, or MBX_BACKUP_ALLOW_UNENCRYPTED=true")
+
+// UpgradeOptions configures the copy that [Open] saves before it migrates an older schema.
+type UpgradeOptions struct {
+	// Recipients encrypt the copy. A store that requires encrypted backups is refused
+	// without them, unless AllowUnencrypted is set.
+	Recipients       []age.Recipient
+	AllowUnencrypted bool
+	// Verify checks the file that is to be copied. If nil, [File.Check] does.
+	Verify func(ctx context.Context, path string) error
+	// Log reports the copy. If nil, standard error is used.
+	Log *slog.Logger
+}
+
+// saveBeforeUpgrade copies a store that is about to be migrated, and reopens the writer.
+// The migration is one transaction, so a store with an older schema is never half
+// migrated, and an attempt that follows a crash may replace the earlier copy.
+func (s *Store) saveBeforeUpgrade(ctx context.Context, o Options) error {
+	in, steps, err := checkStore(s.w, o.Key)
+	if err != nil || in.Schema == 0 || in.Schema == len(steps) {
+		return plain(err, s.path)
+	}
+	// A rollback gives the store a new epoch, so the next upgrade keeps this copy too.
+	base := filepath.Join(s.dir, fmt.Sprintf("%sschema%d-%08x.db", UpgradeCopyPrefix, in.Schema, crc32.ChecksumIEEE([]byte(in.Epoch))))
+	path, err := s.saveCopy(ctx, base, in.Schema, o.Upgrade)
+	if err != nil {
+		return fmt.Errorf("the store was not migrated from schema %d, because no copy could be saved first: %w; until then, run the previous release", in.Schema, err)
+	}
+	migration.Log(o.Upgrade.Log).Warn("saved a verified copy of the store before migrating it; to roll back, move relay.db* away and run the previous release's agentmbx relay restore on the copy (see docs/upgrade.md)",
+		"copy", path, "encrypted", path != base, "from_schema", in.Schema, "to_schema", len(steps))
+	s.w, err = openWriter(s.path, s.space.logPages())
+	return err
+}
+
+// saveCopy closes the writer and copies the store to base, or to base.age, which it returns.
+func (s *Store) saveCopy(ctx context.Context, base string, schema int, o UpgradeOptions) (path string, err error) {
+	if path = base; len(o.Recipients) > 0 {
+		path += ".age"
+	} else if schema >= 2 && !o.AllowUnencrypted {
+		if _, err := (reader{Conn: s.w}).State(store.StateBackupsEncrypted); !errors.Is(err, store.ErrNotFound) {
+			return "", cmp.Or(err, ErrNoRecipient)
+		}
+	}
+	partial := filepath.Join(s.dir, UpgradeCopyPrefix+"copy.partial")
+	leftovers := []string{partial, base, base + ".age"}
+	if err := cmp.Or(s.checkUpgradeSpace(schema, leftovers), unseal(s.w)); err != nil {
+		return "", plain(err, s.path)
+	}
+	// Reading the file directly would drop the locks of a connection that has it open.
+	err = s.w.Close()
+	if s.w = nil; err != nil {
+		return "", err
+	}
+	if err := Fold(s.path); err != nil {
+		return "", err
+	}
+	if o.Verify == nil {
+		o.Verify = checkFile
+	}
+	if err := o.Verify(ctx, s.path); err != nil {
+		return "", err
+	}
+	if err := MakeFolder(filepath.Dir(path)); err != nil {
+		return "", err
+	}
+	for _, name := range leftovers {
+		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return "", err
+		}
+	}
+	defer os.Remove(partial)
+	if err := copySealed(s.path, partial, o.Recipients); err != nil {
+		return "", err
+	}
+	if err := os.Rename(partial, path); err != nil {
+		return "", err
+	}
+	return path, errors.Join(safefile.Sync(filepath.Dir(path)), safefile.Sync(s.dir))
+}
+
+// checkUpgradeSpace returns store.ErrFull unless the copy and the migration both fit
+// once the leftovers are removed.
+func (s *Store) checkUpgradeSpace(schema int, leftovers []string) error {
+	var need int64
+	if _, err := s.w.One(func(r row) { need = r.Int(0) + 2*RenewSpace(schema, map[string]int64{"dedup": r.Int(1)}) },
+		"SELECT page_count * page_size, (SELECT count(*) FROM dedup) FROM pragma_page_count, pragma_page_size"); err != nil {
+		return err
+	}
+	for _, name := range leftovers {
+		if info, err := os.Lstat(name); err == nil {
+			need -= info.Size()
+		}
+	}
+	if free, _, err := s.space.free(s.dir); err == nil && free < need {
+		return fmt.Errorf("%w: the upgrade requires %d MiB more: free some space or enlarge the volume", store.ErrFull, (need-free)>>20+1)
+	}
+	return nil
+}
+
+func checkFile(ctx context.Context, path string) error {
+	f, err := OpenFile(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Check(ctx), f.Close())
+}
+
+// copySealed copies a file at rest with its checksum added, syncs the copy and reads it
+// back. With recipients, it writes nothing unencrypted.
+func copySealed(from, to string, recipients []age.Recipient) (err error) {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	var checksum Seal
+	size, err := io.Copy(&checksum, in)
+	if err != nil {
+		return err
+	}
+	sealed := io.MultiReader(io.NewSectionReader(in, 0, sealAt), bytes.NewReader(binary.BigEndian.AppendUint32(nil, checksum.want())), io.NewSectionReader(in, sealAt+4, size))
+	if len(recipients) > 0 {
+		if sealed, err = age.EncryptReader(sealed, recipients...); err != nil {
+			return err
+		}
+	}
+	out, err := owner.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, out.Close()) }()
+	written, read := sha256.New(), sha256.New()
+	n, err := io.Copy(io.MultiWriter(out, written), sealed)
+	if err := errors.Join(err, out.Sync()); err != nil {
+		return err
+	}
+	if _, err := io.Copy(read, io.NewSectionReader(out, 0, n)); err != nil {
+		return err
+	}
+	if !bytes.Equal(read.Sum(nil), written.Sum(nil)) {
+		return fmt.Errorf("%s was not written correctly: check the disk", to)
+	}
+	return nil
+}
