@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 )
 
 //go:embed schema/*.sql
@@ -371,10 +372,13 @@ func (t *tx) savepoint(fn func() error) error {
 func (d *db) check(ctx context.Context) error {
 	return d.read(ctx, func(t *tx) error {
 		var word string
+		failedReads := sqliteos.FailedReads()
 		if _, err := t.get("PRAGMA quick_check(1)", nil, &word); err != nil {
 			return err
 		}
-		if word != "ok" {
+		if word != "ok" && sqliteos.FailedReads() != failedReads {
+			return errors.New("host.db could not be checked: I/O error, check the disk")
+		} else if word != "ok" {
 			return ErrDamagedDB
 		}
 		return nil

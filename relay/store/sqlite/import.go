@@ -30,6 +30,7 @@ var (
 const (
 	importPartial = FileName + ".import.partial"
 	importSource  = FileName + ".import.source.partial"
+	importPreview = FileName + ".import.preview.partial"
 )
 
 // freshBeat is how old the last heartbeat is of a relay that has surely ended:
@@ -160,8 +161,14 @@ func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error)
 		return Imported{}, err
 	}
 	scratch, err := os.MkdirTemp("", "agentmbx-import-")
-	if err != nil {
-		return Imported{}, err
+	if err != nil { // only the store's volume may be writable
+		if os.Mkdir(o.Dir, 0o700) == nil {
+			defer os.Remove(o.Dir) // it stays if another process has used it meanwhile
+		}
+		scratch = filepath.Join(o.Dir, importPreview)
+		if e := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); e != nil {
+			return Imported{}, errors.Join(err, e)
+		}
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
 	o.Dir = scratch
@@ -242,7 +249,7 @@ func sweepImport(dir string) error {
 	if err := os.Remove(filepath.Join(dir, importPartial)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return os.RemoveAll(filepath.Join(dir, importSource))
+	return errors.Join(os.RemoveAll(filepath.Join(dir, importSource)), os.RemoveAll(filepath.Join(dir, importPreview)))
 }
 
 // build writes the new store to path: every row in one transaction, then the

@@ -110,7 +110,13 @@ func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
 	if err != nil {
 		r.o.Log.Warn("cannot list the backup folder; ignoring local backups", "err", err)
 	}
-	return slices.DeleteFunc(list, func(e backup.Entry) bool { return !e.Verified && e.FailedAt.IsZero() })
+	return slices.DeleteFunc(list, func(e backup.Entry) bool {
+		unusable := !e.Verified && e.FailedAt.IsZero()
+		if unusable && (e.Ours || e.Receipt.Key().IsZero()) {
+			r.o.Log.Warn("ignoring a local backup", "backup", e.Path, "problem", e.Problem)
+		}
+		return unusable
+	})
 }
 
 func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (backup.RestoreReceipt, error) {
