@@ -139,6 +139,11 @@ func (w *restoring) foldedCopy() bool { return w.current.copied && w.current.goo
 // it: left there, SQLite would lay it over the restored one. What a folded copy
 // has taken in goes with the work folder, once the new store stands.
 func (w *restoring) moveSidecars() error {
+	// A power cut must neither bring back a side file that was deleted, by SQLite or by the
+	// operator, nor take the work folder with those that move there.
+	if err := safefile.Sync(filepath.Dir(w.db)); err != nil {
+		return err
+	}
 	beside, err := sqlite.Sidecars(w.db)
 	if err != nil || len(beside) == 0 {
 		return err
@@ -237,7 +242,10 @@ func (w *restoring) putBack(dir string) error {
 			}
 		}
 	}
-	return errors.Join(safefile.Sync(filepath.Dir(w.db)), os.RemoveAll(dir), safefile.Sync(w.work))
+	if err := safefile.Sync(filepath.Dir(w.db)); err != nil {
+		return err
+	}
+	return errors.Join(os.RemoveAll(dir), safefile.Sync(w.work))
 }
 
 // finishRestore gives the replaced store its place and takes the work folder away.

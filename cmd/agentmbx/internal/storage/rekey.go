@@ -82,7 +82,10 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 		}
 		o.Step("staged")
 	}
-	if f.Rekeyed, err = st.RekeyThen(ctx, present, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s)); err != nil {
+	if f.Rekeyed, err = st.RekeyThen(ctx, present, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s)); errors.Is(err, store.ErrUnknownOutcome) {
+		// The open store still shows the old key, but recovery may find the commit in the WAL.
+		return f, fmt.Errorf("%w; keep both keys: the next agentmbx relay serve or rekey shows which one the store has", err)
+	} else if err != nil {
 		return f, errors.Join(err, afterFailedRekey(st, s.StoreDir))
 	}
 	o.Step("bound")
