@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -101,6 +102,9 @@ func Init(ctx context.Context, o Options, name string) error {
 		} else if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
+	}
+	if err := safefile.SyncParents(o.Home); err != nil {
+		return err
 	}
 	// The configuration comes last: without it there is no host, and a call that
 	// was cut short is simply made again.
