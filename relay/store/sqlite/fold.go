@@ -42,7 +42,8 @@ func Fold(path string) (err error) {
 		return err
 	}
 	mode := ""
-	if _, err := c.One(func(r row) { mode = r.Text(0) }, "PRAGMA journal_mode = delete"); err != nil {
+	// The change is committed after its row is returned, so One would miss a failure.
+	if err := c.Query(func(r row) error { mode = r.Text(0); return nil }, "PRAGMA journal_mode = delete"); err != nil {
 		return err
 	}
 	if mode != "delete" {
