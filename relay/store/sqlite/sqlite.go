@@ -226,15 +226,19 @@ func Files(dir string) []string {
 	return []string{filepath.Join(dir, lockName), path, path + "-wal", path + "-shm"}
 }
 
-// Exists reports whether a store stands in dir. An empty file is what a crash
-// left of a store that never began.
+// Exists reports whether dir has a store. A first start that was interrupted leaves none:
+// its file is empty, or is one page, possibly torn, beside the journal that undoes it.
 func Exists(dir string) (bool, error) {
-	st, err := os.Stat(filepath.Join(dir, FileName))
+	path := filepath.Join(dir, FileName)
+	st, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
+	}
+	if st.Size() <= pageSize && fileSize(path+"-journal") > 0 && fileSize(path+"-wal") == 0 {
+		return false, nil
 	}
 	return st.Size() > 0, nil
 }
