@@ -18,6 +18,9 @@ type BackupArgs struct {
 	File   string `json:"file,omitempty"`
 	Plain  bool   `json:"plain,omitempty"` // do not encrypt, even if the settings or the store require it
 	Redact bool   `json:"redact,omitempty"`
+	// TakeOver makes this relay the one that a recovery restores, if two have used the
+	// bucket. It applies only to JobBackup.
+	TakeOver bool `json:"take_over,omitempty"`
 }
 
 func (l *Local) backupFile(ctx context.Context, t *jobs.Task) (string, error) {

@@ -41,6 +41,8 @@ type Options struct {
 	AllowUnencrypted bool
 	// Offsite is nil if backups are only local.
 	Offsite *Offsite
+	// ReadOnlyBucket is the URL of a bucket that is only restored from. Offsite is then nil.
+	ReadOnlyBucket string
 	// FolderTimeout is how long Status waits for the backup folder; zero means a second.
 	// Lists and jobs wait a multiple of it.
 	FolderTimeout time.Duration
@@ -172,7 +174,11 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 	}
 	// A run would make a refused request count as a failed backup.
 	var a BackupArgs
-	if q.Job == JobBackup && l.o.Offsite != nil && json.Unmarshal(q.Args, &a) == nil && a.Plain {
+	switch {
+	case q.Job != JobBackup || json.Unmarshal(q.Args, &a) != nil:
+	case l.o.Offsite == nil && a.TakeOver:
+		return jobs.Run{}, fmt.Errorf("%w: this relay writes to no bucket, so there is nothing to take over: check MBX_BACKUP_URL and MBX_BACKUP_READ_ONLY", ErrBadRequest)
+	case l.o.Offsite != nil && a.Plain:
 		if err := l.checkUpload(false); err != nil {
 			return jobs.Run{}, err
 		}

@@ -44,6 +44,7 @@ const (
 	offsitePoll  = time.Second
 	offsiteAudit = time.Hour
 	maxLag       = 10 * time.Second
+	checkInPause = 5 * time.Second // keeps two relays from responding to each other without end
 )
 
 // offsiteState is what this process knows about the bucket.
@@ -58,6 +59,10 @@ type offsiteState struct {
 	err      error           // of the last sync
 	failures int             // of syncs in a row
 	unsent   *backup.Receipt // the local backup whose upload failed
+
+	checkedIn    bool   // in this term; only for runOffsite
+	conflict     string // as last logged
+	rivalRunning bool
 }
 
 // requestAudit makes the relay compare the bucket with the store soon.
@@ -68,7 +73,7 @@ func (s *offsiteState) requestAudit() { signal(s.wake) }
 func (l *Local) runOffsite(ctx context.Context) {
 	tick := time.NewTicker(offsitePoll)
 	defer tick.Stop()
-	var auditAt, retryAt time.Time // by the monotonic clock
+	var auditAt, retryAt, watchAt, checkedAt time.Time // by the monotonic clock
 	var epoch string
 	for failures := 0; ctx.Err() == nil; {
 		if current, err := l.sharedEpoch(ctx); err == nil && current != epoch { // the store may have lost revocations
@@ -76,6 +81,15 @@ func (l *Local) runOffsite(ctx context.Context) {
 		}
 		change, _ := l.accessChange(ctx) // status reports an unreadable store
 		now := time.Now()
+		if failures == 0 && now.Before(auditAt) {
+			due := false
+			if !now.Before(watchAt) {
+				watchAt, due = now.Add(offsite.PollEvery), l.watchBucket(ctx)
+			}
+			if due || l.o.Offsite.Folder.Changed() && now.Sub(checkedAt) >= checkInPause {
+				auditAt = now
+			}
+		}
 		if audit := !now.Before(auditAt) || failures == 0 && l.changedByPeer(ctx); audit || change.Count > 0 && !now.Before(retryAt) {
 			attempt, cancel := context.WithTimeout(ctx, backoff.Double(maxLag, 5*time.Minute, failures))
 			audit = audit || failures > 0
@@ -90,7 +104,7 @@ func (l *Local) runOffsite(ctx context.Context) {
 				retryAt = time.Now().Add(backoff.Double(time.Second, 4*time.Second, failures-1))
 				auditAt = time.Now().Add(backoff.Double(time.Second, 15*time.Second, failures-1))
 			} else if audit {
-				auditAt = now.Add(offsiteAudit)
+				auditAt, watchAt, checkedAt = now.Add(offsiteAudit), now.Add(offsite.PollEvery), now
 			}
 		}
 		select {
@@ -148,7 +162,8 @@ func (l *Local) checkUpload(encrypted bool) error {
 	return l.o.Offsite.Folder.Client().Err()
 }
 
-// syncOffsite uploads the revocation record if it changed. An audit also lists the backups.
+// syncOffsite uploads the revocation record if it changed. An audit also checks
+// for other relays and lists the backups.
 func (l *Local) syncOffsite(ctx context.Context, audit bool) error {
 	folder := l.backupFolder()
 	if err := l.checkUpload(len(folder.Recipients) > 0); err != nil {
@@ -182,6 +197,10 @@ func (l *Local) syncOffsite(ctx context.Context, audit bool) error {
 	if !audit {
 		return nil
 	}
+	if err := l.o.Offsite.Folder.CheckIn(ctx, l.now(), !l.offsite.checkedIn); err != nil {
+		return err
+	}
+	l.offsite.checkedIn = true
 	if _, err := l.listOffsite(ctx, 0); err != nil {
 		return err
 	}
@@ -228,6 +247,9 @@ func (l *Local) noteSync(ctx context.Context, err error) (failures int) {
 	}
 	noteErr := l.publishSync(ctx)
 	v, viewErr := l.viewOffsite(ctx)
+	if viewErr == nil {
+		l.logConflict(v)
+	}
 	noteErr = errors.Join(noteErr, viewErr)
 	if retryUpload {
 		noteErr = errors.Join(noteErr, l.wantBackup(ctx, "the bucket is available again"))
@@ -250,7 +272,7 @@ func (l *Local) listOffsite(ctx context.Context, maxAge time.Duration) ([]offsit
 	if 0 <= age && age < maxAge && !failing {
 		return list, nil
 	}
-	list, err := l.o.Offsite.Folder.List(ctx)
+	list, err := l.o.Offsite.Folder.ListAll(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,9 @@ func (l *Local) backupAndUpload(ctx context.Context, t *jobs.Task) (detail strin
 			return "", err
 		}
 	}
+	if err := l.joinBucket(ctx, a.TakeOver, t.AskedBy); err != nil {
+		return "", err
+	}
 	r, retry := l.unsentBackup(t)
 	if retry && l.shared { // another replica may have uploaded a newer one
 		j, err := l.backupJob(ctx)
@@ -63,6 +67,21 @@ func (l *Local) backupAndUpload(ctx context.Context, t *jobs.Task) (detail strin
 		err = errors.Join(err, l.wantBackup(context.WithoutCancel(ctx), "an upload failed"))
 	}
 	return "", fmt.Errorf("the backup is in %s, but not off-site: %w", r.File, err)
+}
+
+// joinBucket precedes a backup, so that the store in it names the writer that uploads it.
+func (l *Local) joinBucket(ctx context.Context, takeOver bool, actor string) error {
+	if !takeOver {
+		ctx, cancel := context.WithTimeout(ctx, listingTimeout)
+		defer cancel()
+		_ = l.o.Offsite.Folder.Join(ctx) // the upload reports a failure
+		return nil
+	}
+	if err := l.o.Offsite.Folder.TakeOver(ctx); err != nil {
+		return fmt.Errorf("take over the bucket: %w", err)
+	}
+	l.o.Backups.Log.Warn("this relay took over the bucket; a recovery now restores it", "asked_by", actor)
+	return nil
 }
 
 // checkNotReplaced refuses to let a store that started empty by accident become the
@@ -157,7 +176,7 @@ func (l *Local) pruneOffsite(ctx context.Context, dryRun bool, a Action) ([]back
 	}
 	defer release()
 	if !dryRun {
-		if err := l.checkNoUpload(ctx); err != nil {
+		if err := cmp.Or(l.checkUpload(true), l.checkNoUpload(ctx)); err != nil {
 			return nil, err
 		}
 	}

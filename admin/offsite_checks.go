@@ -47,6 +47,9 @@ func (l *Local) drillOffsite(ctx context.Context, source string, o drill.Options
 	if err != nil {
 		return drill.Receipt{}, err
 	}
+	if b.Foreign {
+		return drill.Receipt{}, fmt.Errorf("%w: another relay with this key wrote %s: drill it on that relay", ErrBadRequest, b.Path)
+	}
 	for _, e := range l.viewFolder(ctx, l.o.FolderTimeout).list {
 		if e.Verified && e.Receipt.SHA256 == b.Receipt.SHA256 {
 			o.File = e.Path

@@ -40,6 +40,7 @@ type bucketSync struct {
 func summarize(list []offsite.Backup, storeCreated time.Time) (c bucketContents) {
 	for _, b := range list {
 		switch {
+		case b.Foreign:
 		case b.Ours && !b.StoreCreated.Equal(storeCreated):
 			c.Others = true
 		case b.Verified:
@@ -75,7 +76,7 @@ func (s *offsiteState) lastSync() bucketSync {
 func (s *offsiteState) forgetFailures() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.err, s.failures, s.unsent, s.record = nil, 0, nil, offsite.Stored{}
+	s.err, s.failures, s.unsent, s.record, s.checkedIn = nil, 0, nil, offsite.Stored{}, false
 }
 
 // readBucket returns the last known state of the bucket.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -18,6 +19,8 @@ type offsiteView struct {
 	earlierStore bool // the bucket has backups only of another store with this key
 	wrongID      bool // see Offsite.WrongIdentity
 	damaged      bool // this store's newest backup is not good
+	rival        offsite.Conflict
+	conflict     string // describes rival, or is empty
 }
 
 // viewOffsite makes no request, so that a failing bucket cannot delay status.
@@ -33,6 +36,11 @@ func (l *Local) viewOffsite(ctx context.Context) (v offsiteView, err error) {
 		if change, err = relay.PendingAccessChange(r); err != nil {
 			return err
 		}
+		state, err := readMembership(r)
+		if err != nil {
+			return err
+		}
+		v.rival = offsite.ConflictIn(state)
 		listing, sync, err = l.readBucket(r, in.CreatedAt)
 		return err
 	}); err != nil {
@@ -48,7 +56,7 @@ func (l *Local) viewOffsite(ctx context.Context) (v offsiteView, err error) {
 	if v.Backup != nil {
 		v.Backup.Age = now.Sub(v.Backup.Receipt.At)
 	}
-	v.wrongID = l.o.Offsite.WrongIdentity
+	v.wrongID, v.conflict = l.o.Offsite.WrongIdentity, conflictText(v.rival, now)
 	v.earlierStore = contents.Others && v.Backup == nil && !l.o.Offsite.Init
 	return v, nil
 }
@@ -68,6 +76,7 @@ func (v offsiteView) troubles() []trouble {
 		when(v.Error != "", "bucket", "the bucket cannot be updated, so new revocations and backups would be lost with the volume"),
 		when(v.late && v.Error == "", "lag", "a revocation has waited over 10 seconds for its upload to the bucket"),
 		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing)),
+		when(v.conflict != "", "two relays", v.conflict),
 		when(v.earlierStore, "earlier store", earlierStoreText),
 		when(v.wrongID, "identity", "the age identity does not match the recipient, so a restore would fail: correct MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_RECIPIENT"),
 		when(v.damaged, "damaged", "the newest off-site backup is damaged: check it again with agentmbx relay verify, or take another with agentmbx relay backup"),
@@ -101,6 +110,9 @@ func (l *Local) offsiteStatus(ctx context.Context, backupJob *jobs.State) (statu
 		public = append(public, t.text)
 		if t.subject == "bucket" {
 			t.text += ": " + v.Error
+		}
+		if t.subject == "two relays" && v.rival.Host != "" {
+			t.text += fmt.Sprintf(" (the other was last seen on the machine %q)", v.rival.Host)
 		}
 		problems = append(problems, t.text)
 	}

@@ -158,8 +158,8 @@ func TestReplicasShareBucket(t *testing.T) {
 		check(t, command.FlushRevocations(t.Context()))
 	}
 	block("first")
-	if keys, lease := s3.Keys(), command.lease(); len(keys) != 1 || lease.Holder != "" {
-		t.Fatalf("without a leader: got %q and %+v; want a record and a free lease", keys, lease)
+	if keys, lease := s3.Keys(), command.lease(); len(keys) != 2 || lease.Holder != "" {
+		t.Fatalf("without a leader: got %q and %+v; want a record, its writer and a free lease", keys, lease)
 	}
 
 	a := c.start("a")

@@ -44,6 +44,8 @@ type Status struct {
 	Backup *backup.Entry `json:"backup"`
 	// Offsite is the state of the bucket, nil without one.
 	Offsite *OffsiteStatus `json:"offsite,omitempty"`
+	// ReadOnlyBucket is the URL of a bucket that the relay may restore from, but never writes to.
+	ReadOnlyBucket string `json:"read_only_bucket,omitempty"`
 	// Issuer is the state of the token issuer's keys, or nil without an issuer.
 	Issuer *relay.IssuerState `json:"issuer,omitempty"`
 }
@@ -133,6 +135,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	s.Ready = l.o.Relay.Fresh()
 	s.Issuer = l.issuerState()
 	accounts, _ := l.issuerProblems(s)
+	s.ReadOnlyBucket = l.o.ReadOnlyBucket
 	var bucket []string
 	s.Offsite, bucket, _ = l.offsiteStatus(ctx, s.Job(JobBackup))
 	if err := l.checkEncryption(ctx); err != nil && l.serves.Load() && l.policy.Load().backup.spec != "" {

@@ -46,6 +46,11 @@ func NewLocal(o Options) (*Local, error) {
 		o.ReplicaName, _ = os.Hostname() // the ID identifies a replica without a name
 	}
 	o.LeaseTime = cmp.Or(o.LeaseTime, jobs.DefaultLeaseTime)
+	if o.Offsite != nil {
+		bucket := *o.Offsite
+		bucket.Folder = bucket.Folder.As(bucketMember{o.Store, o.Backups.StoreDir}, o.Key)
+		o.Offsite = &bucket
+	}
 	l := &Local{o: o, id: uuid.NewString(), started: o.Now(), folder: make(chan struct{}, 1)}
 	_, l.shared = o.Store.(store.Shared)
 	l.member.elected, l.member.wake = make(chan *term, 1), make(chan struct{}, 1)

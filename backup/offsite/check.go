@@ -146,9 +146,13 @@ func (f *Folder) Cleared(ctx context.Context, b Backup) bool {
 
 // Mark records the result of Verify in the backup's manifest, so that List shows it. It
 // does nothing if the result says nothing about the backup, or key is not its key.
+// It never marks a foreign backup, nor as failed one that a running relay may have written.
 func (f *Folder) Mark(ctx context.Context, key wire.PrivateKey, b Backup, r backup.Report, verifyErr error) error {
 	problem := r.Damage()
 	if verifyErr != nil && !errors.Is(verifyErr, backup.ErrEncrypted) || !r.Good && problem == "" {
+		return nil
+	}
+	if b.Foreign || b.protected && !r.Good {
 		return nil
 	}
 	m, err := parseSigned[manifest](f, manifestContext, b.manifest)

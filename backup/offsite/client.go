@@ -26,6 +26,8 @@ var (
 	ErrUnavailable = errors.New("the bucket is unavailable")
 	// ErrRejected is a failure that needs other settings or permissions.
 	ErrRejected = errors.New("the bucket rejected the request")
+	// ErrReadOnly is the error of every write if [Config.ReadOnly] is set.
+	ErrReadOnly = errors.New("MBX_BACKUP_READ_ONLY forbids writing to the bucket")
 )
 
 const (
@@ -74,17 +76,34 @@ func newClient(c Config) (*Client, error) {
 	client := &Client{stall: stallTimeout}
 	client.transport = outbound.Transport(&http.Transport{
 		DialContext: client.dial, TLSHandshakeTimeout: 10 * time.Second,
-		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: manifestReaders, DisableCompression: true,
+		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: readers, DisableCompression: true,
 	})
+	var transport http.RoundTripper = client.transport
+	if c.ReadOnly {
+		transport = readOnlyTransport{transport}
+	}
 	client.s3.Client, err = minio.New(endpoint.Host, &minio.Options{
 		Creds:  credentials.NewStaticV4(c.AccessKeyID, c.SecretAccessKey, c.SessionToken),
-		Secure: endpoint.Scheme == "https", Region: c.Region, Transport: client.transport, MaxRetries: attempts,
+		Secure: endpoint.Scheme == "https", Region: c.Region, Transport: transport, MaxRetries: attempts,
 		BucketLookupViaURL: func(_ url.URL, bucket string) minio.BucketLookupType { return lookupType(usesPaths(bucket)) },
 	})
 	if err != nil {
 		return nil, fmt.Errorf("AWS_ENDPOINT_URL is invalid: %w", err)
 	}
 	return client, nil
+}
+
+// readOnlyTransport refuses writes below the S3 library, so that no code path can send one.
+type readOnlyTransport struct{ next http.RoundTripper }
+
+func (t readOnlyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		return t.next.RoundTrip(r)
+	}
+	if r.Body != nil {
+		return nil, errors.Join(ErrReadOnly, r.Body.Close())
+	}
+	return nil, ErrReadOnly
 }
 
 func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, error) {
@@ -126,6 +145,8 @@ func explain(ctx context.Context, op string, at Location, err error) error {
 	kind, cause := ErrUnavailable, err.Error()
 	proxyErr := outbound.Failure(err)
 	switch {
+	case errors.Is(err, ErrReadOnly):
+		return fmt.Errorf("%s %s: %w", op, at, ErrReadOnly)
 	case proxyErr != nil:
 		cause = proxyErr.Error()
 	case errors.As(err, &response) && response.Code == minio.NoSuchKey:
@@ -148,9 +169,10 @@ func explain(ctx context.Context, op string, at Location, err error) error {
 
 // object is an entry of a listing. A folder's name ends in a slash.
 type object struct {
-	name string
-	size int64
-	etag string
+	name     string
+	size     int64
+	etag     string
+	modified time.Time
 }
 
 // list returns everything directly below dir, or an error: never a part.
@@ -164,7 +186,7 @@ func (c *Client) list(ctx context.Context, dir Location) (list []object, err err
 			return nil, explain(ctx, "list", dir, o.Err)
 		}
 		if name, ok := strings.CutPrefix(o.Key, prefix); ok {
-			list = append(list, object{name, o.Size, o.ETag})
+			list = append(list, object{name, o.Size, o.ETag, o.LastModified.UTC()})
 		}
 	}
 	return list, explain(ctx, "list", dir, ctx.Err())

@@ -5,9 +5,10 @@
 //	relay-TIME-N.db.age          a backup
 //	relay-TIME-N.db.age.json     its manifest, signed by the relay key
 //	access/N-STORE.json          a signed record of revocations; see [Record]
+//	writer-ID                    a store that writes there, and its lineage; see [Folder.As]
 //
 // A backup counts only once its manifest exists. The package uses no conditional
-// writes, versioning or lifecycle rules, and expects one writer per relay key.
+// writes, versioning or lifecycle rules.
 package offsite
 
 import (
@@ -66,7 +67,7 @@ func (l Location) split() (Location, string) {
 	return Location{l.Bucket, l.Key[:max(i, 0)]}, l.Key[i+1:]
 }
 
-// Config holds the values of the AWS_ variables.
+// Config holds the values of the AWS_ variables and MBX_BACKUP_READ_ONLY.
 type Config struct {
 	Endpoint        string // "" is Amazon S3
 	Region          string
@@ -74,6 +75,7 @@ type Config struct {
 	AccessKeyID     string
 	SecretAccessKey string
 	SessionToken    string
+	ReadOnly        bool // every write fails with ErrReadOnly, and is not sent
 }
 
 // endpoint returns the server's URL.

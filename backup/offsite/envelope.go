@@ -27,6 +27,7 @@ type envelope struct {
 	At        time.Time      `json:"at"`
 	RelayKey  wire.PublicKey `json:"relay_pubkey"`
 	Encrypted bool           `json:"encrypted"`
+	Writer    string         `json:"writer,omitempty"`
 	// Pinned names the older records with entries that this one lacks. They are kept,
 	// and merged with it.
 	Pinned []string `json:"pinned,omitempty"`

@@ -10,16 +10,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const manifestReaders = 8
+const foreignProblem = "written by another relay with this key"
 
 var (
 	backupName      = regexp.MustCompile(`^relay-\d{8}T\d{6}Z-(\d{6,15})\.db(\.age)?$`)
@@ -34,8 +32,14 @@ type Folder struct {
 	fingerprint string
 	key         wire.PublicKey // zero if only the fingerprint is known
 
-	mu        sync.Mutex
-	manifests map[object][]byte // of the last listing
+	member     Member // nil if the folder is not used as a store's own; see As
+	signer     wire.PrivateKey
+	announcing chan struct{} // holds a token during an upload of the member's beat
+	reader     membership    // whose lineage is shown without a member
+	changed    atomic.Bool
+
+	signed  objectCache[[]byte] // manifests and writers
+	records objectCache[recordRef]
 }
 
 // Folder returns the folder of a relay below prefix.
@@ -101,8 +105,12 @@ type Backup struct {
 	backup.Entry
 	Name         string
 	StoreCreated time.Time
+	// Foreign is set if a copy of the store wrote it, or the original did after the copy was made.
+	Foreign bool
 
-	manifest []byte
+	manifest  []byte
+	origin    origin
+	protected bool // its writer may be another running relay
 }
 
 // Entries returns list in the form of a folder's list, with ages as of now.
@@ -111,95 +119,49 @@ func Entries(list []Backup, now time.Time) (entries []backup.Entry) {
 		if b.Ours {
 			b.Age = now.Sub(b.Receipt.At)
 		}
+		if b.Foreign {
+			b.Ours, b.Verified, b.Problem = false, false, foreignProblem
+		}
 		entries = append(entries, b.Entry)
 	}
 	return entries
 }
 
-// List returns the backups that have a manifest, newest first by number.
+// List returns the backups that have a manifest and are not foreign, newest first by number.
 func (f *Folder) List(ctx context.Context) ([]Backup, error) {
-	list, _, err := f.scan(ctx)
-	return list, err
+	list, err := f.ListAll(ctx)
+	return slices.DeleteFunc(list, func(b Backup) bool { return b.Foreign }), err
 }
 
-// Find returns the named backup, or the newest verified one if name is "". The error
-// is fs.ErrNotExist if there is none.
+// ListAll is List with the foreign backups.
+func (f *Folder) ListAll(ctx context.Context) ([]Backup, error) {
+	s, err := f.survey(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	f.changed.Store(s.changed())
+	return s.backups, nil
+}
+
+// Find returns the named backup, or the newest verified one in List if name is "". The
+// error is fs.ErrNotExist if there is none.
 func (f *Folder) Find(ctx context.Context, name string) (Backup, error) {
-	list, err := f.List(ctx)
+	list, err := f.ListAll(ctx)
 	if err != nil {
 		return Backup{}, err
 	}
 	for _, b := range list {
-		if b.Name == name || name == "" && b.Verified {
+		if b.Name == name || name == "" && b.Verified && !b.Foreign {
 			return b, nil
 		}
 	}
 	return Backup{}, notFound(fmt.Sprintf("there is no %s in %s: list the backups with agentmbx relay backups; agentmbx relay verify URL clears a wrong failure mark", cmp.Or(name, "verified backup"), f.at))
 }
 
-// scan is List. It also returns the names of unfinished backups, which have no manifest.
-func (f *Folder) scan(ctx context.Context) (list []Backup, unfinished []string, err error) {
-	objects, err := f.client.list(ctx, f.at)
-	if err != nil {
-		return nil, nil, err
-	}
-	sizes := map[string]int64{}
-	var manifests []object
-	for _, o := range objects {
-		sizes[o.name] = o.size
-		if name, ok := strings.CutSuffix(o.name, manifestSuffix); ok && backupName.MatchString(name) {
-			manifests = append(manifests, o)
-		}
-	}
-	for _, o := range objects {
-		if _, finished := sizes[o.name+manifestSuffix]; !finished && backupName.MatchString(o.name) {
-			unfinished = append(unfinished, o.name)
-		}
-	}
-	contents, err := f.readManifests(ctx, manifests)
-	if err != nil {
-		return nil, nil, err
-	}
-	for o, b := range contents {
-		list = append(list, f.describe(strings.TrimSuffix(o.name, manifestSuffix), b, sizes))
-	}
-	slices.SortFunc(list, func(a, b Backup) int {
-		return cmp.Or(cmp.Compare(b.Receipt.N, a.Receipt.N), cmp.Compare(b.Name, a.Name))
-	})
-	return list, unfinished, nil
-}
-
-// readManifests downloads the manifests that changed since the last call.
-func (f *Folder) readManifests(ctx context.Context, manifests []object) (map[object][]byte, error) {
-	f.mu.Lock()
-	cached := f.manifests
-	f.mu.Unlock()
-	var mu sync.Mutex
-	contents := map[object][]byte{}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(manifestReaders)
-	for _, o := range manifests {
-		g.Go(func() (err error) {
-			b, ok := cached[o]
-			if !ok || o.etag == "" {
-				b, err = f.client.getSmall(ctx, f.at.join(o.name), maxManifest)
-			}
-			if errors.Is(err, fs.ErrNotExist) { // pruned since the listing
-				return nil
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			contents[o] = b
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.manifests = contents
-	return contents, nil
+// numberOf returns the number in a name that matches backupName.
+func numberOf(name string) int64 {
+	n, _ := strconv.ParseInt(backupName.FindStringSubmatch(name)[1], 10, 64) // digits, by the pattern
+	return n
 }
 
 func (f *Folder) describe(name string, signed []byte, sizes map[string]int64) Backup {
@@ -211,10 +173,11 @@ func (f *Folder) describe(name string, signed []byte, sizes map[string]int64) Ba
 	}
 	if err != nil {
 		b.Receipt.File, b.Problem = b.Path, "its manifest "+err.Error()
-		b.Receipt.N, _ = strconv.ParseInt(backupName.FindStringSubmatch(name)[1], 10, 64) // digits, by the pattern
+		b.Receipt.N = numberOf(name)
 		return b
 	}
 	b.Receipt, b.StoreCreated, b.Ours = m.Receipt, m.StoreCreated, true
+	b.origin = origin{writer: m.Writer, number: numbers{Backup: m.N}}
 	switch size, ok := sizes[name]; {
 	case !ok:
 		b.Problem = "its object is missing"

@@ -17,6 +17,7 @@ const (
 	// The prefixes keep a signature from being valid for another kind of message.
 	manifestContext = "agentmbx off-site manifest v1\n"
 	recordContext   = "agentmbx off-site access record v1\n"
+	writerContext   = "agentmbx off-site writer v1\n"
 )
 
 // manifest extends the manifest of a local backup, so that a backup and its manifest
@@ -26,6 +27,7 @@ type manifest struct {
 	// StoreCreated tells apart stores that were started with the same key.
 	StoreCreated time.Time `json:"store_created"`
 	Problem      string    `json:"problem,omitempty"` // why a later check failed
+	Writer       string    `json:"writer,omitempty"`
 }
 
 // document is a JSON object. Its signature covers the compact encoding of all other

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -22,15 +23,25 @@ type Retention struct {
 	DryRun  bool
 }
 
-// Prune keeps the newest good backups of a store and removes its older ones. It also
-// removes unfinished backups and multipart uploads, so no upload may be running. It
-// returns the decisions that it has applied.
-func (f *Folder) Prune(ctx context.Context, r Retention) ([]backup.Decision, error) {
-	list, unfinished, err := f.scan(ctx)
+// uploadLifetime is longer than any upload. See [survey.isLeftover].
+const uploadLifetime = 24 * time.Hour
+
+// Prune keeps the newest good backups of a store and removes its older ones. It removes
+// another writer's objects only once they are abandoned. It also removes unfinished backups
+// and multipart uploads, so this store must not be uploading. It returns the decisions
+// that it has applied.
+func (f *Folder) Prune(ctx context.Context, r Retention) (_ []backup.Decision, err error) {
+	var s survey
+	if r.DryRun {
+		s, err = f.survey(ctx, true)
+	} else {
+		s, err = f.announce(ctx, func(*survey) {})
+	}
 	if err != nil {
 		return nil, err
 	}
-	plan, err := f.plan(ctx, list, r)
+	list := s.backups
+	plan, err := f.plan(ctx, s, r)
 	if err != nil || r.DryRun {
 		return plan, err
 	}
@@ -45,24 +56,86 @@ func (f *Folder) Prune(ctx context.Context, r Retention) ([]backup.Decision, err
 			}
 		}
 	}
-	for _, name := range unfinished {
-		if err := f.client.remove(ctx, f.at.join(name)); err != nil {
+	for _, at := range f.leftovers(s, r.StoreCreated) {
+		if err := f.client.remove(ctx, at); err != nil {
 			return plan, err
 		}
 	}
-	return plan, f.abortUploads(ctx)
+	return plan, f.abortUploads(ctx, s)
 }
 
-// plan returns one decision for each backup in list.
-func (f *Folder) plan(ctx context.Context, list []Backup, r Retention) (plan []backup.Decision, err error) {
+// leftovers returns the unfinished backups, and the abandoned records and writers.
+func (f *Folder) leftovers(s survey, storeCreated time.Time) (list []Location) {
+	for _, o := range s.unfinished {
+		if s.isLeftover(o.name, o.modified) {
+			list = append(list, f.at.join(o.name))
+		}
+	}
+	keep := map[string]bool{}
+	for _, r := range s.records {
+		for _, name := range r.pinned {
+			keep[name] = true
+		}
+	}
+	own := ofStore(s.ownRecords(), storeCreated)
+	for _, r := range own[:min(keepRecords, len(own))] {
+		keep[r.name()] = true
+	}
+	for _, r := range ofStore(s.records, storeCreated) {
+		if r.writer != s.self.ID && s.mayChange(r.writer) && !keep[r.name()] {
+			list = append(list, f.recordAt(r.name()))
+		}
+	}
+	for _, w := range s.others() {
+		if s.mayChange(w.ID) && !s.hasObjects(w.ID) {
+			list = append(list, f.at.join(writerPrefix+w.ID))
+		}
+	}
+	return list
+}
+
+// isLeftover reports whether no other relay can be uploading an unfinished backup. One that
+// appeared after the survey uses a higher number than any in it.
+func (s survey) isLeftover(name string, began time.Time) bool {
+	n := numberOf(name)
+	if !began.IsZero() && s.now.Sub(began) > uploadLifetime || s.self.ID == "" {
+		return true
+	}
+	return n <= s.self.Claimed.Backup && !slices.ContainsFunc(s.others(), func(w writer) bool { return w.Claimed.Backup >= n && !s.abandoned(w.modified) })
+}
+
+// neededByOthers returns the backups that other writers keep, if they are still running.
+func (s survey) neededByOthers(keep int) map[string]bool {
+	needed := map[string]bool{}
+	for _, w := range s.others() {
+		good := 0
+		for _, b := range s.backups {
+			if good < keep && b.Verified && !s.abandoned(w.modified) && s.inLineage(w, b.origin) {
+				good, needed[b.Name] = good+1, true
+			}
+		}
+	}
+	return needed
+}
+
+// plan returns one decision for each backup in s.
+func (f *Folder) plan(ctx context.Context, s survey, r Retention) (plan []backup.Decision, err error) {
 	keep, good, newest := max(r.Keep, 1), 0, Backup{}
-	for _, b := range list {
+	needed := s.neededByOthers(keep)
+	for _, b := range s.backups {
+		removable := b.origin.writer == s.self.ID || s.mayChange(b.origin.writer) && !needed[b.Name]
 		d := backup.Decision{Path: b.Path, N: b.Receipt.N}
 		switch {
 		case !b.Ours:
 			d.Why = b.Problem + ": never pruned"
 		case !b.StoreCreated.Equal(r.StoreCreated):
 			d.Why = "belongs to another store with this key: never pruned"
+		case b.Foreign && (!removable || good == 0):
+			d.Why = foreignProblem
+		case b.Foreign:
+			d.Remove, d.Why = true, "written by another relay that has not returned"
+		case good >= keep && !removable:
+			d.Why = "kept in case the relay that wrote it returns"
 		case good >= keep:
 			d.Remove, d.Why = true, fmt.Sprintf("older than the last %d verified", keep)
 		case !b.Verified:
@@ -86,16 +159,16 @@ func (f *Folder) plan(ctx context.Context, list []Backup, r Retention) (plan []b
 
 // abortUploads aborts the folder's multipart uploads, whose parts are billed but are not
 // in any listing of objects.
-func (f *Folder) abortUploads(ctx context.Context) error {
+func (f *Folder) abortUploads(ctx context.Context, s survey) error {
 	// MinIO matches a prefix only if it is a whole key or empty. The credentials may not
 	// allow the empty one.
-	_ = f.abortBelow(ctx, "")
-	return explain(ctx, "abort the unfinished uploads in", f.at, f.abortBelow(ctx, f.at.Key+"/"))
+	_ = f.abortBelow(ctx, s, "")
+	return explain(ctx, "abort the unfinished uploads in", f.at, f.abortBelow(ctx, s, f.at.Key+"/"))
 }
 
-func (f *Folder) abortBelow(ctx context.Context, prefix string) (err error) {
+func (f *Folder) abortBelow(ctx context.Context, s survey, prefix string) (err error) {
 	for u := range f.client.s3.ListIncompleteUploads(ctx, f.at.Bucket, prefix, true) { // drained, to end its goroutine
-		if dir, name := (Location{f.at.Bucket, u.Key}).split(); u.Err == nil && dir == f.at && backupName.MatchString(name) {
+		if dir, name := (Location{f.at.Bucket, u.Key}).split(); u.Err == nil && dir == f.at && backupName.MatchString(name) && s.isLeftover(name, u.Initiated) {
 			u.Err = f.client.s3.AbortMultipartUpload(ctx, f.at.Bucket, u.Key, u.UploadID)
 		}
 		if code := minio.ToErrorResponse(u.Err).Code; code != minio.NoSuchUpload && code != minio.NotImplemented {

@@ -39,27 +39,46 @@ type Record struct {
 
 var recordName = regexp.MustCompile(`^(\d{9,15})-(\d{1,15})\.json$`)
 
-// recordRef is what a record's name says.
+// recordRef is a record without its contents.
 type recordRef struct {
 	n     int64 // grows with each record in the folder
 	store int64 // when the store was created, in Unix milliseconds
+	origin
+	pinned []string
 }
 
 func (r recordRef) name() string { return fmt.Sprintf("%09d-%d.json", r.n, r.store) }
 
 func (f *Folder) recordAt(name string) Location { return f.at.join(recordFolder).join(name) }
 
-// listRecords returns the records of all stores, newest first.
-func (f *Folder) listRecords(ctx context.Context) (refs []recordRef, err error) {
+// scanRecords adds the records of all stores and writers to s.
+func (f *Folder) scanRecords(ctx context.Context, s *survey) error {
 	list, err := f.client.list(ctx, f.at.join(recordFolder))
-	for _, o := range list {
-		if m := recordName.FindStringSubmatch(o.name); m != nil {
-			number := func(i int) int64 { n, _ := strconv.ParseInt(m[i], 10, 64); return n } // digits, by the pattern
-			refs = append(refs, recordRef{number(1), number(2)})
-		}
+	if err != nil {
+		return err
 	}
-	slices.SortFunc(refs, func(a, b recordRef) int { return cmp.Compare(b.n, a.n) })
-	return refs, err
+	list = slices.DeleteFunc(list, func(o object) bool { return !recordName.MatchString(o.name) })
+	refs, err := f.records.read(ctx, list, func(ctx context.Context, name string) (recordRef, error) {
+		m := recordName.FindStringSubmatch(name)
+		number := func(i int) int64 { n, _ := strconv.ParseInt(m[i], 10, 64); return n } // digits, by the pattern
+		ref := recordRef{n: number(1), store: number(2)}
+		b, err := f.client.getSmall(ctx, f.recordAt(name), maxRecord)
+		if e, damage := parseSigned[envelope](f, recordContext, b); damage == nil && e.Name == name { // current reports damage
+			ref.writer, ref.number.Record, ref.pinned = e.Writer, ref.n, e.Pinned
+		}
+		return ref, err
+	})
+	for o, ref := range refs {
+		ref.modified = o.modified
+		s.records, s.origins = append(s.records, ref), append(s.origins, ref.origin)
+	}
+	slices.SortFunc(s.records, func(a, b recordRef) int { return cmp.Or(cmp.Compare(b.n, a.n), cmp.Compare(b.store, a.store)) })
+	return err
+}
+
+// ownRecords returns the records that the store wrote or inherited.
+func (s survey) ownRecords() []recordRef {
+	return slices.DeleteFunc(slices.Clone(s.records), func(r recordRef) bool { return !s.inLineage(s.self.writer, r.origin) })
 }
 
 func ofStore(refs []recordRef, created time.Time) []recordRef {
@@ -120,10 +139,11 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 	if err != nil {
 		return Stored{}, err
 	}
-	all, err := f.listRecords(ctx)
+	s, number, err := f.claim(ctx, 1, func(n *numbers) *int64 { return &n.Record })
 	if err != nil {
 		return Stored{}, err
 	}
+	all := s.ownRecords()
 	own, before := ofStore(all, r.Access.StoreCreated), all
 	if o.NewStore {
 		before = own
@@ -131,6 +151,9 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 	previous, damaged, err := f.current(ctx, before)
 	if err != nil {
 		return Stored{}, err
+	}
+	if f.member != nil {
+		e.Writer = s.self.ID
 	}
 	stored := Stored{At: o.Now}
 	for _, p := range previous {
@@ -143,16 +166,15 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 		}
 	}
 	if n := len(previous); n > 0 && len(damaged) == 0 {
-		if last := previous[n-1]; last.Name == all[0].name() && bytes.Equal(last.Digest, e.Digest) && slices.Equal(last.Pinned, e.Pinned) {
+		// The original keeps its record the newest of all, because that is what 0.7.0 restores.
+		last := previous[n-1]
+		newest := last.Name == s.records[0].name() || last.Name == all[0].name() && s.isCopy()
+		if newest && last.Writer == e.Writer && bytes.Equal(last.Digest, e.Digest) && slices.Equal(last.Pinned, e.Pinned) {
 			stored.At = last.At
 			return stored, nil
 		}
 	}
-	next := recordRef{1, r.Access.StoreCreated.UnixMilli()}
-	if len(all) > 0 {
-		next.n = all[0].n + 1
-	}
-	e.Name = next.name()
+	e.Name = recordRef{n: number, store: r.Access.StoreCreated.UnixMilli()}.name()
 	signed, err := sign(o.Key, recordContext, e)
 	if err != nil {
 		return Stored{}, err
@@ -164,8 +186,10 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 		return Stored{}, err
 	}
 	// A few deletes at a time keep up without delaying the next record. Prune reports a
-	// bucket that refuses them.
-	old := slices.DeleteFunc(own[min(keepRecords-1, len(own)):], func(r recordRef) bool { return slices.Contains(e.Pinned, r.name()) })
+	// bucket that refuses them, and removes those of other writers.
+	old := slices.DeleteFunc(own[min(keepRecords-1, len(own)):], func(r recordRef) bool {
+		return r.writer != s.self.ID || slices.Contains(e.Pinned, r.name())
+	})
 	for _, r := range old[:min(3, len(old))] {
 		if f.client.remove(ctx, f.recordAt(r.name())) != nil {
 			break
@@ -175,16 +199,17 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 }
 
 // Records returns, oldest first, the records to merge into a backup of the store that
-// was created at the given time: that store's newest, the newest of all, and those that
-// they pin. It passes over a damaged record with a warning, and returns
+// was created at the given time: that store's newest, the newest of the lineage, and those
+// that they pin. It passes over a damaged record with a warning, and returns
 // [ErrNoIntactRecord] if there is no intact one.
 func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.Identity) (records []Record, warnings []string, err error) {
-	all, err := f.listRecords(ctx)
+	s, err := f.survey(ctx, true)
+	all := s.ownRecords()
 	if err != nil || len(all) == 0 {
 		return nil, nil, err
 	}
 	list, damaged, err := f.current(ctx, all)
-	if own := ofStore(all, storeCreated); err == nil && len(own) > 0 && own[0] != all[0] {
+	if own := ofStore(all, storeCreated); err == nil && len(own) > 0 && own[0].name() != all[0].name() {
 		more, moreDamaged, moreErr := f.current(ctx, own)
 		list, damaged, err = append(list, more...), append(damaged, moreDamaged...), moreErr
 	}
@@ -202,9 +227,34 @@ func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.
 		}
 		records = append(records, r)
 	}
+	legacy, err := f.legacyRefusals(ctx, s, ids)
+	if err != nil {
+		return nil, nil, err
+	}
+	records = append(legacy, records...)
 	slices.Sort(damaged)
 	for _, text := range slices.Compact(damaged) {
 		warnings = append(warnings, text+" and was skipped: check the latest revocations and blocks")
 	}
 	return records, warnings, nil
+}
+
+// legacyRefusals returns what 0.7.0 has revoked and denied, if it wrote both before and
+// beside this lineage. It may be the original or the copy, so nothing that it lifted or
+// approved is returned.
+func (f *Folder) legacyRefusals(ctx context.Context, s survey, ids []age.Identity) (records []Record, err error) {
+	refs := slices.DeleteFunc(slices.Clone(s.records), func(r recordRef) bool {
+		_, known := s.writer(r.writer)
+		return known || s.inLineage(s.self.writer, r.origin) || r.writer == "" && s.self.Legacy == numbers{}
+	})
+	list, _, err := f.current(ctx, refs) // these are intact
+	for _, e := range list {
+		r, err := e.open(ids)
+		if err != nil {
+			return nil, fmt.Errorf("open the revocation record %s: %w", f.recordAt(e.Name), err)
+		}
+		r.Access.Lifted, r.Access.Policies = nil, nil
+		records = append(records, Record{Access: r.Access})
+	}
+	return records, err
 }

@@ -42,17 +42,17 @@ type Local struct {
 // number continues the bucket's sequence, which outlives the local one. Prune removes
 // what a failed upload leaves.
 func (f *Folder) Upload(ctx context.Context, key wire.PrivateKey, l Local, progress Progress) (Backup, error) {
-	list, err := f.List(ctx)
+	s, n, err := f.claim(ctx, l.Manifest.N, func(n *numbers) *int64 { return &n.Backup })
 	if err != nil {
 		return Backup{}, err
 	}
-	m := manifest{Receipt: l.Manifest, StoreCreated: l.StoreCreated}
+	list, m := s.backups, manifest{Receipt: l.Manifest, StoreCreated: l.StoreCreated}
+	if m.N = n; f.member != nil {
+		m.Writer = s.self.ID
+	}
 	for _, b := range list {
-		if b.Verified && b.Receipt.SHA256 == m.SHA256 && f.Download(ctx, b, io.Discard, progress) == nil {
+		if b.Verified && b.origin.writer == m.Writer && b.Receipt.SHA256 == m.SHA256 && f.Download(ctx, b, io.Discard, progress) == nil {
 			return b, nil // a retry after a lost response
-		}
-		if b.Ours {
-			m.N = max(m.N, b.Receipt.N+1)
 		}
 	}
 	name := m.name()

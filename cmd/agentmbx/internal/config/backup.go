@@ -108,7 +108,7 @@ func (s Settings) CheckBackups() error {
 
 // CheckEncryption returns a usage error if backups would reach a bucket unencrypted.
 func (s Settings) CheckEncryption() error {
-	if s.BackupURL == "" || s.AgeRecipient != "" || s.AllowUnencrypted {
+	if s.BackupURL == "" || s.S3.ReadOnly || s.AgeRecipient != "" || s.AllowUnencrypted {
 		return nil
 	}
 	return cmdutil.Usage(errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
@@ -133,6 +133,9 @@ func (r *Reader) onVolume(s Settings) string {
 func (s Settings) CheckRecovery() (warnings []string) {
 	if s.BackupURL == "" {
 		return nil
+	}
+	if s.S3.ReadOnly {
+		return []string{"MBX_BACKUP_READ_ONLY is set, so backups and revocations are not uploaded"}
 	}
 	if s.Key == "" && s.DatabaseURL == "" {
 		warnings = append(warnings, fmt.Sprintf("MBX_RELAY_KEY is not set, and backups do not contain the relay key: keep a copy of relay.key outside %s", s.StoreDir))

@@ -119,7 +119,9 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 			return nil, err
 		}
 	}
-	if bucket := s.Offsite(pub); bucket != nil {
+	if bucket := s.Offsite(pub); bucket != nil && s.S3.ReadOnly {
+		o.ReadOnlyBucket = bucket.URL()
+	} else if bucket != nil {
 		o.Offsite = &admin.Offsite{Folder: bucket, Init: s.Platform.Init, WrongIdentity: s.CheckIdentity() != nil}
 	}
 	return admin.NewLocal(o)

@@ -178,7 +178,13 @@ func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreRe
 	if len(others) > 0 && !r.s.Platform.Init {
 		return receipt, false, refuseOtherKeys(at, r.o.Key, others)
 	}
-	return receipt, false, client.Probe(ctx, at)
+	switch {
+	case !r.s.S3.ReadOnly:
+		err = client.Probe(ctx, at)
+	case !r.s.Platform.Init: // without a write, an empty listing proves nothing
+		err = refuseEmpty(r.s, "the read-only bucket "+at.String()+" lists nothing to restore", "check MBX_BACKUP_URL and AWS_ENDPOINT_URL")
+	}
+	return receipt, false, err
 }
 
 // restoreNewerLocal restores a local backup that is newer than all in the bucket. If its

@@ -36,6 +36,7 @@ type restorer struct {
 	folders  []*offsite.Folder // that may have revocation records
 	newest   *offsite.Record   // of the backup's store, which has the latest configuration
 	noBackup bool              // only records are restored
+	lineage  []byte            // the replaced store's offsite.StateName, or nil
 	warnings []string
 
 	configActive bool // a restored configuration file now applies
@@ -56,6 +57,7 @@ func (r *restorer) restore(ctx context.Context, source string) (_ backup.Restore
 	} else if r.hadStore, err = sqlite.Exists(r.s.StoreDir); err != nil {
 		return backup.RestoreReceipt{}, err
 	}
+	r.readLineage(ctx)
 	if !offsite.IsURL(source) {
 		return r.restoreFile(ctx, source, source)
 	}
@@ -63,6 +65,7 @@ func (r *restorer) restore(ctx context.Context, source string) (_ backup.Restore
 	if err != nil {
 		return backup.RestoreReceipt{}, err
 	}
+	folder.ReadAs(r.lineage)
 	r.folders = append(r.folders, folder)
 	if name == "" {
 		return r.restoreNewest(ctx, folder)
@@ -71,7 +74,24 @@ func (r *restorer) restore(ctx context.Context, source string) (_ backup.Restore
 	if err != nil {
 		return backup.RestoreReceipt{}, err
 	}
+	if b.Foreign { // the operator chose the other relay
+		folder.ReadAsWriterOf(b)
+	}
 	return r.restoreObject(ctx, folder, b)
+}
+
+// readLineage makes a restore in place use the replaced store's own backups and revocations
+// in the bucket, and not those of a copy that ran while it was stopped.
+func (r *restorer) readLineage(ctx context.Context) {
+	var err error
+	if r.hadStore && r.db != nil {
+		r.lineage, err = r.db.State(ctx, offsite.StateName)
+	} else if r.hadStore {
+		r.lineage, err = sqlite.StateAtRest(r.s.StoreDir, offsite.StateName)
+	}
+	if err != nil && !errors.Is(err, store.ErrNotFound) { // the restore reports what is wrong with the store
+		r.o.Log.Warn("cannot read which relay this store is; reading the bucket as after a lost volume", "err", err)
+	}
 }
 
 // restoreNewest falls back only past backups that are damaged. Any other failure, such
@@ -229,10 +249,16 @@ func (r *restorer) access(ctx context.Context, in store.Info) (list []sqlite.Acc
 		key = in.RelayKey
 	}
 	if own := r.s.Offsite(key); own != nil && (len(folders) == 0 || folders[0].URL() != own.URL()) {
+		own.ReadAs(r.lineage)
 		folders = append(folders, own)
 	}
 	for _, f := range folders {
 		records, warnings, err := f.Records(ctx, in.CreatedAt, r.o.Identities)
+		if err == nil {
+			var more []string
+			more, err = f.LineageWarnings(ctx)
+			warnings = append(warnings, more...)
+		}
 		switch {
 		case err != nil && (ctx.Err() != nil || !r.hadStore && !r.o.Force):
 			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, run agentmbx relay restore with --force", err)

@@ -45,6 +45,9 @@ exits with code 3.
 If the folder that held this store's backups is missing or was replaced, as when its
 disk is not mounted, the command exits with code 3. Use --new-folder to start again there.
 
+If two relays have used the bucket with one key, --take-over makes this the one that a
+recovery restores. Stop the other first. Its revocations are not merged.
+
 A backup contains the text of unresolved alerts. Use --redact to omit them from a
 backup that you share.`,
 		Example: `  agentmbx relay backup --store-dir ./data
@@ -58,7 +61,11 @@ backup that you share.`,
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the manifest as JSON")
 	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt this backup, even if encryption is configured")
 	cmd.Flags().BoolVar(&newFolder, "new-folder", false, "accept a backup folder that is missing or was replaced")
+	cmd.Flags().BoolVar(&a.TakeOver, "take-over", false, "make this the relay that a recovery restores from the bucket")
 	r.Run(func(s config.Settings, args []string) (err error) {
+		if len(args) == 1 && a.TakeOver {
+			return cmdutil.Usage(errors.New("--take-over applies to the bucket: omit FILE"))
+		}
 		if len(args) == 1 && newFolder {
 			return cmdutil.Usage(errors.New("--new-folder applies to the backup folder: omit FILE"))
 		}

@@ -118,7 +118,7 @@ func listWithoutStore(ctx context.Context, s config.Settings) ([]backup.Entry, e
 		return nil, err
 	}
 	for _, f := range folders {
-		remote, err := f.List(ctx)
+		remote, err := f.ListAll(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -213,6 +213,9 @@ func PrintWork(w io.Writer, st *admin.Status) {
 		fmt.Fprintf(w, "%s\t%s; %s\n", name, cmdutil.Printable(last), next)
 	}
 	printOffsite(w, st.Offsite)
+	if st.ReadOnlyBucket != "" {
+		fmt.Fprintf(w, "off-site\t%s: read-only (MBX_BACKUP_READ_ONLY); backups and revocations are not uploaded\n", cmdutil.Printable(st.ReadOnlyBucket))
+	}
 }
 
 func printOffsite(w io.Writer, o *admin.OffsiteStatus) {

@@ -1,0 +1,111 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// bucketMember keeps in the store which writer of the bucket it is.
+type bucketMember struct {
+	store Store
+	dir   string
+}
+
+func readMembership(r store.Reader) ([]byte, error) {
+	state, err := r.State(offsite.StateName)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	}
+	return state, err
+}
+
+// Load implements [offsite.Member].
+func (m bucketMember) Load(ctx context.Context) (state []byte, place string, err error) {
+	err = m.store.View(ctx, func(r store.Reader) (err error) {
+		if database, ok := r.(interface{ Place() (string, error) }); ok {
+			place, err = database.Place()
+		} else {
+			place, err = placeOfFolder(m.dir)
+		}
+		if err == nil {
+			state, err = readMembership(r)
+		}
+		return err
+	})
+	return state, place, err
+}
+
+// placeOfFolder differs for a copy of dir, and for a snapshot on another machine. A change
+// without a copy is harmless: it only postpones the pruning of earlier backups.
+func placeOfFolder(dir string) (string, error) {
+	host, hostErr := os.Hostname()
+	path, pathErr := filepath.EvalSymlinks(dir)
+	info, statErr := os.Stat(dir)
+	if err := errors.Join(hostErr, pathErr, statErr); err != nil {
+		return "", fmt.Errorf("identify the store's folder: %w", err)
+	}
+	return fmt.Sprintf("%s %d %q", host, info.Sys().(*syscall.Stat_t).Ino, path), nil
+}
+
+// Swap implements [offsite.Member].
+func (m bucketMember) Swap(ctx context.Context, old, next []byte) (swapped bool, err error) {
+	err = m.store.Update(ctx, func(tx store.Tx) error {
+		state, err := readMembership(tx)
+		if swapped = err == nil && bytes.Equal(state, old); !swapped {
+			return err
+		}
+		return tx.SetState(offsite.StateName, next)
+	})
+	return swapped, err
+}
+
+// conflictText describes another relay in the bucket's folder, or returns "".
+func conflictText(c offsite.Conflict, now time.Time) string {
+	const stopTheCopy = "stop the copy, or give it MBX_BACKUP_READ_ONLY=true or another MBX_BACKUP_URL"
+	switch {
+	case c.Copy:
+		return "this relay is a copy of another relay that uses the same key and bucket, so a recovery would ignore this one's backups and revocations: " +
+			stopTheCopy + "; if this is the real relay, stop the other and run agentmbx relay backup --take-over"
+	case !now.Before(c.Until):
+		return ""
+	case c.Host == "":
+		return "another relay that uses the same key and bucket runs 0.7.0, so it may remove this one's backups: " +
+			stopTheCopy + ", then run agentmbx relay backup --take-over on the real relay"
+	}
+	return "another relay, a copy of this one, uses the same key and bucket: " + stopTheCopy
+}
+
+// watchBucket lists the bucket, so that another relay's writes are noticed. It reports
+// whether an audit is due: to report a failure, or to keep a conflict's state current.
+func (l *Local) watchBucket(ctx context.Context) (audit bool) {
+	ctx, cancel := context.WithTimeout(ctx, maxLag)
+	defer cancel()
+	_, err := l.listOffsite(ctx, 0)
+	l.offsite.mu.Lock()
+	defer l.offsite.mu.Unlock()
+	return err != nil || l.offsite.rivalRunning
+}
+
+// logConflict logs a conflict when it begins, changes or ends.
+func (l *Local) logConflict(v offsiteView) {
+	s := &l.offsite
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case v.conflict == s.conflict:
+	case v.conflict == "":
+		l.o.Backups.Log.Info("no other relay uses the bucket any more")
+	default:
+		l.o.Backups.Log.Error("two relays use the bucket", "problem", v.conflict, "other_machine", v.rival.Host)
+	}
+	s.conflict, s.rivalRunning = v.conflict, l.now().Before(v.rival.Until)
+}

@@ -1,0 +1,224 @@
+package offsite
+
+import (
+	"cmp"
+	"crypto/rand"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// abandonedAfter is how long a writer must be silent, by the bucket's clock, before
+// another may remove its objects. Until then it may be a relay that is only stopped.
+const abandonedAfter = 14 * 24 * time.Hour
+
+// numbers is a position in a folder's two sequences.
+type numbers struct {
+	Backup int64 `json:"backup"`
+	Record int64 `json:"record"`
+}
+
+func (n numbers) within(limit numbers) bool {
+	return n.Backup <= limit.Backup && n.Record <= limit.Record
+}
+
+func (n numbers) max(other numbers) numbers {
+	return numbers{max(n.Backup, other.Backup), max(n.Record, other.Record)}
+}
+
+// writer is one store in one place. It is a stored format, which only that store rewrites.
+// A store that was restored, copied or moved becomes a new writer, which inherits the
+// objects that its ancestors have written so far. See docs/adr/0019-copies.md.
+type writer struct {
+	RelayKey  wire.PublicKey `json:"relay_pubkey"`
+	ID        string         `json:"id"` // sorts by time of creation
+	Host      string         `json:"host"`
+	Beat      int64          `json:"beat"`    // grows with each rewrite
+	Claimed   numbers        `json:"claimed"` // the last that it reserved for its objects
+	Listed    numbers        `json:"listed"`  // the highest that it has seen
+	Ancestors []ancestor     `json:"ancestors,omitempty"`
+	TakeOvers int            `json:"take_overs,omitempty"`
+	// Legacy limits the inherited objects that name no writer, as those of 0.7.0 do.
+	// LegacySince is when they were inherited, by the bucket's clock.
+	Legacy      numbers   `json:"legacy"`
+	LegacySince time.Time `json:"legacy_since,omitzero"`
+
+	modified time.Time
+}
+
+// ancestor is a writer as it was when the next in the line began. The oldest comes first.
+type ancestor struct {
+	ID      string  `json:"id"`
+	Beat    int64   `json:"beat"`
+	Claimed numbers `json:"claimed"`
+	Moved   bool    `json:"moved,omitempty"` // the next had its latest store, not a backup
+}
+
+// origin says who wrote an object. A damaged object has no writer and no number, so every
+// writer inherits it.
+type origin struct {
+	writer   string
+	number   numbers
+	modified time.Time
+}
+
+func (w writer) line() []ancestor {
+	return append(slices.Clone(w.Ancestors), ancestor{ID: w.ID, Beat: w.Beat, Claimed: w.Claimed})
+}
+
+func indexOf(line []ancestor, id string) int {
+	return slices.IndexFunc(line, func(a ancestor) bool { return a.ID == id })
+}
+
+// succeeds reports whether w descends from old, and old has been silent since.
+func (w writer) succeeds(old writer) bool {
+	i := indexOf(w.Ancestors, old.ID)
+	return i >= 0 && w.Ancestors[i].Beat >= old.Beat
+}
+
+// byPrecedence puts the original before its copy: where two lines part, the original is
+// the one that went on from the later state, or else the older one.
+func byPrecedence(a, b writer) int {
+	order, lineA, lineB := cmp.Compare(b.TakeOvers, a.TakeOvers), a.line(), b.line()
+	progress := func(x ancestor) int64 {
+		if x.Moved {
+			return 2*x.Beat + 1
+		}
+		return 2 * x.Beat
+	}
+	for i, shared := range slices.Backward(lineA) {
+		if j := indexOf(lineB, shared.ID); j >= 0 {
+			order = cmp.Or(order, cmp.Compare(progress(lineB[j]), progress(shared)))
+			lineA, lineB = lineA[i+1:], lineB[j+1:]
+			break
+		}
+	}
+	return cmp.Or(order, slices.CompareFunc(lineA, lineB, func(x, y ancestor) int { return cmp.Compare(x.ID, y.ID) }))
+}
+
+func (s survey) writer(id string) (writer, bool) {
+	if i := slices.IndexFunc(s.writers, func(w writer) bool { return w.ID == id }); i >= 0 {
+		return s.writers[i], true
+	}
+	return writer{}, false
+}
+
+// heads returns the writers without a successor, the original first. More than one means
+// that two relays have used the folder.
+func (s survey) heads() []writer {
+	all := append(s.others(), s.self.writer)
+	heads := slices.DeleteFunc(slices.Clone(all), func(w writer) bool {
+		return w.ID == "" || slices.ContainsFunc(all, func(next writer) bool { return next.succeeds(w) })
+	})
+	slices.SortFunc(heads, byPrecedence)
+	return heads
+}
+
+func (s survey) others() []writer {
+	return slices.DeleteFunc(slices.Clone(s.writers), func(w writer) bool { return w.ID == s.self.ID })
+}
+
+// isCopy reports whether a recovery would pass over this store for another.
+func (s survey) isCopy() bool {
+	heads := s.heads()
+	return len(heads) > 0 && heads[0].ID != s.self.ID && !heads[0].succeeds(s.self.writer)
+}
+
+// inLineage reports whether w wrote or inherited an object.
+func (s survey) inLineage(w writer, o origin) bool {
+	if i := indexOf(w.Ancestors, o.writer); i >= 0 {
+		return o.number.within(w.Ancestors[i].Claimed)
+	}
+	_, known := s.writer(o.writer)
+	return o.writer == w.ID || !known && o.number.within(w.Legacy)
+}
+
+// legacy returns the highest numbers and the latest time of the objects of no known writer.
+func (s survey) legacy() (highest numbers, modified time.Time) {
+	for _, o := range s.origins {
+		if _, known := s.writer(o.writer); !known && indexOf(s.self.line(), o.writer) < 0 || o.writer == "" {
+			if highest = highest.max(o.number); o.modified.After(modified) {
+				modified = o.modified
+			}
+		}
+	}
+	return highest, modified
+}
+
+// mayChange reports whether this store may remove or mark the objects of a writer.
+func (s survey) mayChange(id string) bool {
+	if id == s.self.ID {
+		return true
+	}
+	w, known := s.writer(id)
+	if !known {
+		_, w.modified = s.legacy()
+	}
+	return s.abandoned(w.modified) && (known || s.abandoned(s.self.LegacySince)) && !s.isCopy()
+}
+
+func (s survey) abandoned(since time.Time) bool {
+	return !since.IsZero() && s.now.Sub(since) > abandonedAfter
+}
+
+// continues reports whether the store in place is still the writer that it has saved:
+// it has not moved, and no other store has written under that ID.
+func (s survey) continues(saved membership, place string) bool {
+	if place == "" || saved.Place != place {
+		return false
+	}
+	if own, ok := s.writer(saved.ID); ok {
+		return own.Beat <= saved.Beat
+	}
+	return saved.Beat == 1 || s.hasObjects(saved.ID) // not uploaded yet, or damaged
+}
+
+func (s survey) hasObjects(id string) bool {
+	return slices.ContainsFunc(s.origins, func(o origin) bool { return o.writer == id })
+}
+
+// parentOf returns the writer that a store descends from: the one that it was, if that
+// has not written since; otherwise the latest in that line, or in the original's.
+func (s survey) parentOf(saved writer) (parent writer, moved bool) {
+	if own, ok := s.writer(saved.ID); ok && own.Beat <= saved.Beat {
+		return own, true
+	}
+	heads := s.heads()
+	for _, a := range slices.Backward(saved.line()) {
+		for _, head := range heads {
+			if indexOf(head.line(), a.ID) >= 0 {
+				return head, false
+			}
+		}
+	}
+	if len(heads) > 0 {
+		parent = heads[0]
+	}
+	return parent, false
+}
+
+// fork returns the new writer that a store becomes.
+func (s survey) fork(saved writer) membership {
+	parent, moved := s.parentOf(saved)
+	m := membership{Beats: s.beats()}
+	m.ID = time.Now().UTC().Format("20060102T150405.000Z-") + rand.Text()[:8]
+	m.TakeOvers, m.Legacy, m.LegacySince = parent.TakeOvers, parent.Legacy, parent.LegacySince
+	if parent.ID != "" {
+		m.Ancestors = parent.line()
+		m.Ancestors[len(m.Ancestors)-1].Moved = moved
+	}
+	// What 0.7.0 wrote after the parent's last beat is the parent's own work after a rollback.
+	if m.LegacySeen, _ = s.legacy(); !moved && !m.LegacySeen.within(parent.Listed) {
+		m.Legacy, m.LegacySince = m.LegacySeen, time.Time{}
+	}
+	return m
+}
+
+func (s survey) beats() map[string]int64 {
+	beats := map[string]int64{}
+	for _, w := range s.others() {
+		beats[w.ID] = w.Beat
+	}
+	return beats
+}

@@ -1,0 +1,264 @@
+package offsite
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// StateName is the row of a store's state that holds what [Member] saves.
+const StateName = "offsite-writer"
+
+// How long another relay is reported after its last sign of life. Relays that have noticed
+// each other write at least every [PollEvery]; 0.7.0 may write only once a day.
+const (
+	PollEvery      = 15 * time.Second
+	rivalFor       = 6 * PollEvery
+	legacyRivalFor = 25 * time.Hour
+)
+
+// Member is the store that writes to a folder. It must be safe for concurrent use.
+type Member interface {
+	// Load returns what Swap saved last, or nil, and a text that tells this store from a
+	// copy of it, such as its machine and path.
+	Load(ctx context.Context) (state []byte, place string, err error)
+	// Swap durably saves next, if old is still saved.
+	Swap(ctx context.Context, old, next []byte) (swapped bool, err error)
+}
+
+// membership is what a Member saves.
+type membership struct {
+	writer
+	Place      string           `json:"place"`
+	Beats      map[string]int64 `json:"beats,omitempty"` // of the other writers, at the last check-in
+	LegacySeen numbers          `json:"legacy_seen"`
+	Conflict   Conflict         `json:"conflict,omitzero"`
+}
+
+// parseMembership returns the zero value for a missing or malformed state, which makes the
+// store a new writer.
+func parseMembership(state []byte) (m membership) {
+	if json.Unmarshal(state, &m) != nil {
+		return membership{}
+	}
+	return m
+}
+
+// Conflict describes another relay that uses the folder.
+type Conflict struct {
+	Host  string    `json:"host,omitempty"` // its machine; "" if it runs 0.7.0
+	Until time.Time `json:"until,omitzero"` // it counts as running until then
+	// Copy is set if a recovery would restore the other relay instead of this one.
+	Copy bool `json:"copy,omitempty"`
+}
+
+// ConflictIn returns what the last [Folder.CheckIn] found, given the Member's state.
+func ConflictIn(state []byte) Conflict { return parseMembership(state).Conflict }
+
+// As returns the folder as m uses it: it lists, prunes and merges only the objects that m
+// wrote or inherited, so that a copy of the store can share the folder safely.
+func (f *Folder) As(m Member, key wire.PrivateKey) *Folder {
+	return &Folder{client: f.client, at: f.at, fingerprint: f.fingerprint, key: f.key, member: m, signer: key, announcing: make(chan struct{}, 1)}
+}
+
+// ReadAs makes a folder without a Member show the lineage of the store that saved state,
+// instead of the original's. It must not overlap with other calls.
+func (f *Folder) ReadAs(state []byte) { f.reader = parseMembership(state) }
+
+// ReadAsWriterOf is ReadAs for the store that wrote b.
+func (f *Folder) ReadAsWriterOf(b Backup) { f.reader = membership{writer: writer{ID: b.origin.writer}} }
+
+// announce uploads the member's next beat, after edit has changed s.self, and returns the
+// folder as it is afterwards. It precedes every write, which proves to a copy that this
+// store is alive. Without a Member it writes nothing.
+func (f *Folder) announce(ctx context.Context, edit func(s *survey)) (survey, error) {
+	if f.member == nil {
+		s, err := f.survey(ctx, true)
+		edit(&s)
+		return s, err
+	}
+	select {
+	case f.announcing <- struct{}{}:
+		defer func() { <-f.announcing }()
+	case <-ctx.Done():
+		return survey{}, explain(ctx, "update", f.at, ctx.Err())
+	}
+	var next writer
+	for swapped := false; !swapped; { // only another replica's progress repeats this
+		before, _, err := f.member.Load(ctx)
+		if err != nil {
+			return survey{}, err
+		}
+		s, err := f.survey(ctx, true)
+		if err != nil {
+			return s, err
+		}
+		s.advance(f.signer.Public())
+		edit(&s)
+		state, err := json.Marshal(s.self)
+		if err != nil {
+			return s, err
+		}
+		if swapped, err = f.member.Swap(ctx, before, state); err != nil {
+			return s, err
+		}
+		next = s.self.writer
+	}
+	signed, err := sign(f.signer, writerContext, next)
+	if err != nil {
+		return survey{}, err
+	}
+	// Replicas may overwrite each other's beats, so the listing is the check, not the bytes.
+	if err := f.client.put(ctx, f.at.join(writerPrefix+next.ID), io.NewSectionReader(bytes.NewReader(signed), 0, int64(len(signed)))); err != nil {
+		return survey{}, err
+	}
+	s, err := f.survey(ctx, true)
+	if _, listed := s.writer(next.ID); err == nil && (!listed || s.self.ID != next.ID) {
+		err = notListed(f.at)
+	}
+	return s, err
+}
+
+// advance makes s.self the next beat. Failed uploads leave it at most one ahead of the bucket.
+func (s *survey) advance(key wire.PublicKey) {
+	own, _ := s.writer(s.self.ID)
+	m := &s.self
+	m.RelayKey, m.Beat, m.Listed = key, max(m.Beat, own.Beat+1), s.highest()
+	m.Host, _ = os.Hostname() // only a hint for the operator
+	if m.LegacySince.IsZero() {
+		m.LegacySince = own.modified
+	}
+	if len(s.heads()) == 1 { // otherwise precedence depends on them
+		m.Ancestors = slices.DeleteFunc(m.Ancestors, func(a ancestor) bool {
+			_, exists := s.writer(a.ID)
+			return !exists && !s.hasObjects(a.ID)
+		})
+	}
+}
+
+func (s survey) highest() (n numbers) {
+	for _, o := range s.origins {
+		n = n.max(o.number)
+	}
+	if len(s.records) > 0 { // even if it is damaged
+		n.Record = s.records[0].n
+	}
+	return n
+}
+
+// claim reserves the next number of the sequence that of selects, so that two writers
+// never use one name. Each uploads its claim before it reads the others', so at least one
+// of two rivals sees the collision.
+func (f *Folder) claim(ctx context.Context, atLeast int64, of func(*numbers) *int64) (s survey, n int64, err error) {
+	for range attempts {
+		s, err = f.announce(ctx, func(s *survey) {
+			taken := s.highest().max(s.self.Claimed).max(s.claimedByOthers())
+			n = max(atLeast, *of(&taken)+1)
+			*of(&s.self.Claimed) = n
+		})
+		if taken := s.claimedByOthers(); err != nil || *of(&taken) < n {
+			return s, n, err
+		}
+	}
+	return s, 0, fmt.Errorf("upload to %s: %w: another relay keeps writing there", f.at, ErrUnavailable)
+}
+
+func (s survey) claimedByOthers() (n numbers) {
+	for _, w := range s.others() {
+		n = n.max(w.Claimed)
+	}
+	return n
+}
+
+// CheckIn records in the Member's state whether another relay has written since the last
+// check-in; see [ConflictIn]. Pass resumed if 0.7.0 may have served this store since then.
+func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error {
+	_, err := f.announce(ctx, func(s *survey) {
+		m := &s.self
+		report := func(host string, d time.Duration) {
+			if until := now.Add(d); until.After(m.Conflict.Until) || m.Conflict.Host != "" {
+				m.Conflict = Conflict{Host: host, Until: until}
+			}
+		}
+		for _, w := range s.heads() {
+			if w.ID != m.ID && w.Beat != m.Beats[w.ID] {
+				report(w.Host, rivalFor)
+			}
+		}
+		legacy, _ := s.legacy()
+		if !resumed && !legacy.within(m.LegacySeen) {
+			report("", legacyRivalFor)
+		}
+		m.Beats, m.LegacySeen, m.Conflict.Copy = s.beats(), legacy.max(m.LegacySeen), s.isCopy()
+	})
+	if err == nil {
+		f.changed.Store(false)
+	}
+	return err
+}
+
+// Join makes the Member a writer of the folder now, if it is not one yet. Every write does.
+func (f *Folder) Join(ctx context.Context) error {
+	s, err := f.survey(ctx, false)
+	if err == nil && s.self.Beat == 0 {
+		_, err = f.announce(ctx, func(*survey) {})
+	}
+	return err
+}
+
+// TakeOver makes the Member the relay that a recovery restores, and dismisses the others
+// until they write again. It removes and merges nothing.
+func (f *Folder) TakeOver(ctx context.Context) error {
+	_, err := f.announce(ctx, func(s *survey) {
+		for _, w := range s.others() {
+			s.self.TakeOvers = max(s.self.TakeOvers, w.TakeOvers+1)
+		}
+		s.self.Beats, s.self.Conflict = s.beats(), Conflict{}
+		s.self.LegacySeen, _ = s.legacy()
+	})
+	return err
+}
+
+// Changed reports whether the last listing showed a write that calls for a CheckIn.
+func (f *Folder) Changed() bool { return f.changed.Load() }
+
+func (s survey) changed() bool {
+	legacy, _ := s.legacy()
+	return s.self.Beat == 0 || !legacy.within(s.self.LegacySeen) ||
+		slices.ContainsFunc(s.others(), func(w writer) bool { return w.Beat != s.self.Beats[w.ID] })
+}
+
+// LineageWarnings returns what the operator must know about a restore from a folder that
+// more than one relay has written to.
+func (f *Folder) LineageWarnings(ctx context.Context) (warnings []string, err error) {
+	s, err := f.survey(ctx, true)
+	if err != nil || len(s.self.Ancestors) == 0 {
+		return nil, err
+	}
+	line := s.self.Ancestors
+	parent, _ := s.writer(line[len(line)-1].ID)
+	for _, w := range s.heads() {
+		if w.ID != s.self.ID {
+			warnings = append(warnings, fmt.Sprintf("two relays wrote to the bucket: this restores the one on %q (last seen %s), without the backups and revocations of the one on %q (last seen %s); "+
+				"if that is the wrong one, restore one of the other's backups by name", parent.Host, wire.FormatTime(parent.modified), w.Host, wire.FormatTime(w.modified)))
+		}
+	}
+	for _, a := range line[:len(line)-1] {
+		if old, ok := s.writer(a.ID); ok && !a.Moved && !s.abandoned(old.modified) {
+			warnings = append(warnings, fmt.Sprintf("the relay on %q was replaced after %s by one that started from a backup, and this restores the replacement; "+
+				"if that was only a test copy, check the revocations and blocks", old.Host, wire.FormatTime(old.modified)))
+			break
+		}
+	}
+	if legacy, _ := s.legacy(); !legacy.within(parent.Legacy) {
+		warnings = append(warnings, "agentmbx 0.7.0 wrote to the bucket after a later version had; if two relays used it, check the revocations and blocks")
+	}
+	return warnings, nil
+}

@@ -1,0 +1,151 @@
+package offsite
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	writerPrefix = "writer-"
+	maxWriter    = 1 << 20
+	readers      = 8
+)
+
+// survey is a folder's contents as one store sees them.
+type survey struct {
+	writers    []writer
+	backups    []Backup    // with a manifest, newest first by number
+	records    []recordRef // newest first
+	unfinished []object    // backups without a manifest
+	origins    []origin    // of the backups and records
+	now        time.Time   // by the bucket's clock: the time of the latest write
+
+	self  membership // what the store is, or becomes with its next write
+	saved []byte     // what the store holds
+}
+
+// survey reads the folder. Only a survey with the records is complete enough for a write.
+func (f *Folder) survey(ctx context.Context, withRecords bool) (s survey, err error) {
+	if withRecords { // first, so that the writer of each is listed too
+		if err := f.scanRecords(ctx, &s); err != nil {
+			return s, err
+		}
+	}
+	if err := f.scan(ctx, &s); err != nil {
+		return s, err
+	}
+	// The store is read last. It saves a beat before uploading it, so the listing is not
+	// ahead of it even if a replica is writing.
+	saved, place := f.reader, ""
+	if f.member != nil {
+		if s.saved, place, err = f.member.Load(ctx); err != nil {
+			return s, err
+		}
+		saved = parseMembership(s.saved)
+	}
+	if s.continues(saved, place) {
+		s.self = saved
+	} else {
+		s.self = s.fork(saved.writer)
+		if s.self.Place = place; f.member == nil && len(s.writers) == 0 {
+			s.self.ID = "" // the only writer, as in 0.7.0
+		}
+	}
+	for i := range s.backups {
+		b := &s.backups[i]
+		b.Foreign = !s.inLineage(s.self.writer, b.origin)
+		b.protected = b.Foreign || f.member != nil && !s.mayChange(b.origin.writer)
+	}
+	return s, nil
+}
+
+// scan adds the writers and backups to s.
+func (f *Folder) scan(ctx context.Context, s *survey) error {
+	objects, err := f.client.list(ctx, f.at)
+	if err != nil {
+		return err
+	}
+	sizes := map[string]int64{}
+	var signed []object
+	for _, o := range objects {
+		if sizes[o.name] = o.size; o.modified.After(s.now) {
+			s.now = o.modified
+		}
+		if name, ok := strings.CutSuffix(o.name, manifestSuffix); ok && backupName.MatchString(name) || strings.HasPrefix(name, writerPrefix) {
+			signed = append(signed, o)
+		}
+	}
+	for _, o := range objects {
+		if _, finished := sizes[o.name+manifestSuffix]; !finished && backupName.MatchString(o.name) {
+			s.unfinished = append(s.unfinished, o)
+		}
+	}
+	contents, err := f.signed.read(ctx, signed, func(ctx context.Context, name string) ([]byte, error) {
+		if strings.HasPrefix(name, writerPrefix) {
+			return f.client.getSmall(ctx, f.at.join(name), maxWriter)
+		}
+		return f.client.getSmall(ctx, f.at.join(name), maxManifest)
+	})
+	for o, content := range contents {
+		if id, ok := strings.CutPrefix(o.name, writerPrefix); !ok {
+			b := f.describe(strings.TrimSuffix(o.name, manifestSuffix), content, sizes)
+			b.origin.modified = o.modified
+			s.backups, s.origins = append(s.backups, b), append(s.origins, b.origin)
+		} else if w, err := parseSigned[writer](f, writerContext, content); err == nil && w.ID == id {
+			// The objects of a damaged writer count as legacy ones until it is rewritten.
+			w.modified = o.modified
+			s.writers = append(s.writers, w)
+		}
+	}
+	slices.SortFunc(s.backups, func(a, b Backup) int {
+		return cmp.Or(cmp.Compare(b.Receipt.N, a.Receipt.N), cmp.Compare(b.Name, a.Name))
+	})
+	return err
+}
+
+// objectCache holds what was read from the objects of the last listing.
+type objectCache[T any] struct {
+	mu   sync.Mutex
+	last map[object]T
+}
+
+// read calls get for the objects that changed since the last call.
+func (c *objectCache[T]) read(ctx context.Context, objects []object, get func(ctx context.Context, name string) (T, error)) (map[object]T, error) {
+	c.mu.Lock()
+	cached := c.last
+	c.mu.Unlock()
+	var mu sync.Mutex
+	contents := map[object]T{}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(readers)
+	for _, o := range objects {
+		g.Go(func() (err error) {
+			v, ok := cached[o]
+			if !ok || o.etag == "" {
+				v, err = get(ctx, o.name)
+			}
+			if errors.Is(err, fs.ErrNotExist) { // pruned since the listing
+				return nil
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			contents[o] = v
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.last = contents
+	return contents, nil
+}
