@@ -36,7 +36,7 @@ func (l *Local) verify(ctx context.Context, t *jobs.Task) (string, error) {
 	if a.Identity != "" && !filepath.IsAbs(a.Identity) {
 		return "", fmt.Errorf("%w: identity must be an absolute path", ErrBadRequest)
 	}
-	ids, err := l.identities(a.Identity)
+	ids, err := l.jobIdentities(t, a.Identity)
 	if err != nil {
 		return "", err
 	}

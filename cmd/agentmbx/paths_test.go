@@ -12,17 +12,22 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 )
 
 // serveInNamespace serves dir in a mount namespace of its own, after running the shell
 // commands in mounts there.
 func serveInNamespace(t *testing.T, mounts, dir string, env ...string) *process {
 	t.Helper()
-	if out, err := exec.Command("unshare", "-rm", "true").CombinedOutput(); err != nil {
+	flags := "-rm"
+	if os.Geteuid() == 0 { // in a user namespace, root could not reach the database's socket
+		flags = "-m"
+	}
+	if out, err := exec.Command("unshare", flags, "true").CombinedOutput(); err != nil {
 		t.Skipf("no mount namespace: %v: %s", err, out)
 	}
 	p := &process{t: t, stderr: &lockedBuffer{}, done: make(chan struct{})}
-	p.cmd = exec.Command("unshare", "-rm", "sh", "-ec", mounts+`; exec "$@"`, "sh", binary(t), "relay", "serve", "--store-dir", dir, "--port", "0")
+	p.cmd = exec.Command("unshare", flags, "sh", "-ec", mounts+`; exec "$@"`, "sh", binary(t), "relay", "serve", "--store-dir", dir, "--port", "0")
 	p.cmd.Env, p.cmd.Stderr = append(os.Environ(), env...), p.stderr
 	stdout, err := p.cmd.StdoutPipe()
 	if err == nil {
@@ -98,6 +103,7 @@ func TestPathsAreTheCallers(t *testing.T) {
 				t.Fatal(err)
 			}
 			relay("drill", "--identity", identity).want(t, 0, filepath.Base(own.File))
+			relay("admin", "backups", "verify", own.File, "--identity", identity).want(t, 0, ": a good backup")
 			log := relay("log", "--json")
 			log.want(t, 0, "relay-run-job")
 			if said := log.out + p.stderr.String(); strings.Contains(said, id.String()) || strings.Contains(said, `"secret"`) {
@@ -118,4 +124,14 @@ func TestBackupToAFullFolderLeavesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	clitest.WantEmptyDir(t, mine)
+}
+
+func TestBackupFromAReplicaWithAPrivateFolder(t *testing.T) {
+	t.Parallel()
+	d, dir, mine := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir(), t.TempDir()
+	serveInNamespace(t, "mount -t tmpfs tmpfs "+mine, dir, d.env()...)
+	d.serve(t.TempDir())
+	file := filepath.Join(mine, "a.db")
+	d.run(dir, "relay", "backup", file).want(t, 0, file)
+	d.run(dir, "relay", "drill", file).want(t, 0, "drill passed")
 }

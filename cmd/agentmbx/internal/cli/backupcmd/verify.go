@@ -66,7 +66,10 @@ without its identity, and 1 if an error kept it from being checked.`,
 			return err
 		}
 		if c, ok := owningRelay(cmd.Context(), s, path); ok {
-			return VerifyNow(cmd.Context(), e, c, admin.VerifyArgs{File: path, Identity: cmp.Or(identity, s.AgeIdentityFile)}, *asJSON)
+			if _, err := os.Stat(s.AgeIdentityFile); err == nil { // otherwise the relay uses its own setting
+				identity = cmp.Or(identity, s.AgeIdentityFile)
+			}
+			return VerifyNow(cmd.Context(), e, c, admin.VerifyArgs{File: path, Identity: identity}, *asJSON)
 		}
 		return runVerify(cmd.Context(), e, s, path, identity, *asJSON)
 	})

@@ -1,0 +1,113 @@
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// upgradeCopy runs a command of the current build that migrates something, and returns the
+// one new file that matches pattern. The command must name it on standard error.
+func (f *fixture) upgradeCopy(pattern, line string, args ...string) string {
+	f.t.Helper()
+	files := func() set {
+		paths, err := filepath.Glob(filepath.Join(f.dir, pattern))
+		check(f.t, err)
+		found := set{}
+		for _, path := range paths {
+			found[path] = true
+		}
+		return found
+	}
+	before := files()
+	f.binary = current.binary
+	var stderr strings.Builder
+	cmd := f.command(line, args...)
+	cmd.Stderr = &stderr
+	err := cmd.Run()
+	added := files().without(before)
+	if err != nil || len(added) != 1 || !strings.Contains(stderr.String(), filepath.Base(added[0])) {
+		f.t.Fatalf("%s: got %v, the new files %q and\n%s\nwant one copy, named there", cmd, err, added, &stderr)
+	}
+	return added[0]
+}
+
+// rollBack follows docs/upgrade.md, and leaves the oldest release installed.
+func (f *fixture) rollBack(file string) {
+	f.t.Helper()
+	f.binary = releases[0].binary
+	check(f.t, tool(filepath.Join(f.dir, "relay"), "sh", "-c", `mv relay.db* "$(mktemp -d newer.XXXX)"`))
+	f.run("relay restore --identity age-identity.txt", file)
+	f.checkLists()
+}
+
+func TestOldestReleaseRestoresTheUpgradeCopy(t *testing.T) {
+	for _, command := range []string{"relay log", "relay admin enrolments", "relay backup", "relay backups prune"} {
+		t.Run(command, func(t *testing.T) {
+			f := newFixture(t, current)
+			f.rollBack(f.upgradeCopy("relay/rollback/*.age", command))
+		})
+	}
+}
+
+func TestSecondUpgradeSavesAFreshCopy(t *testing.T) {
+	f := newFixture(t, current)
+	first := f.upgradeCopy("relay/rollback/*.age", "relay log")
+	f.binary = releases[0].binary
+	check(t, tool(f.dir, "sh", "-c", "rm relay/relay.db*"))
+	f.run("relay restore --identity age-identity.txt", first) // and never opened by that release
+	f.rollBack(f.upgradeCopy("relay/rollback/*.age", "relay log"))
+}
+
+func TestUpgradeWithoutTheRecipientIsRefused(t *testing.T) {
+	f := newFixture(t, current)
+	check(t, os.Remove(filepath.Join(f.dir, "relay/agentmbx.yaml")))
+	for _, line := range []string{"relay log", "relay serve --bind 127.0.0.1 --port 0"} {
+		cmd := f.command(line)
+		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 3 || !strings.Contains(string(out), "MBX_BACKUP_AGE_RECIPIENT") {
+			t.Errorf("%s: got %s and %s; want exit code 3 and the setting", line, cmd.ProcessState, out)
+		}
+	}
+	f.binary = releases[0].binary
+	f.checkLists()
+	check(t, os.WriteFile(filepath.Join(f.dir, "relay/agentmbx.yaml"), []byte("backup: {allow_unencrypted: true}"), 0o600))
+	plain := f.upgradeCopy("relay/rollback/*.db", "relay log")
+	check(t, os.Remove(filepath.Join(f.dir, "relay/agentmbx.yaml"))) // that release does not know the setting
+	f.rollBack(plain)
+}
+
+func TestRestoreOverAnOldStoreKeepsIt(t *testing.T) {
+	f := newFixture(t, current)
+	restore := func() any { return f.json("relay restore", "relay/backups/"+textAt(f.expected, "backups.0.file")) }
+	receipt := restore()
+	replaced := textAt(receipt, "rollback")
+	if warnings := textAt(receipt, "warnings"); !strings.Contains(warnings, replaced) {
+		t.Errorf("got the warnings %s; want them to name %s", warnings, replaced)
+	}
+	for range 4 { // three replaced stores are kept
+		restore()
+	}
+	f.rollBack(replaced)
+}
+
+func TestOldestReleaseOpensTheCopyOfAHost(t *testing.T) {
+	f := newFixture(t, current)
+	file := f.upgradeCopy("studio/before-upgrade-*", "peers --home studio")
+	f.binary = releases[0].binary
+	check(t, tool(f.dir, "sh", "-c", `rm studio/host.db* && mv "$0" studio/host.db`, file))
+	f.expectRows("studio_peers", listAt(f.json("peers --home studio"), "peers"))
+	f.expectRows("studio_inbox_reviewer", f.inbox("studio", "reviewer"))
+}
+
+func TestBackupToAFileAcrossVersions(t *testing.T) {
+	for _, b := range []struct{ relay, command build }{{latest, current}, {current, latest}} {
+		s := newSandbox(t, b.relay)
+		s.startRelay()
+		s.binary = b.command.binary
+		s.run("relay backup mine.db")
+		s.run("relay drill mine.db")
+		s.run("relay admin backups verify", filepath.Join(s.dir, "mine.db"))
+		s.run("relay drill", textAt(s.json("relay backup"), "file"))
+	}
+}
