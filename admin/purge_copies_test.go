@@ -13,7 +13,9 @@ import (
 func TestPurgeNamesTheUpgradeCopies(t *testing.T) {
 	t.Parallel()
 	var path string
-	r := newRig(t, func(o *admin.Options) { path = filepath.Join(o.Backups.StoreDir, sqlite.UpgradeCopyPrefix+"schema6-0.db") })
+	r := newRig(t, func(o *admin.Options) {
+		path = filepath.Join(o.Backups.StoreDir, sqlite.UpgradeCopyPrefix+"schema6-0.db")
+	})
 	r.enrolIn("acme", "a1")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600), os.Chtimes(path, r.clock(), r.clock())); err != nil {
 		t.Fatal(err)
