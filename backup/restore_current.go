@@ -133,7 +133,7 @@ func (w *restoring) fold(ctx context.Context) (string, error) {
 		if err == nil || !sqlite.Unwritable(err) {
 			return w.db, err
 		}
-		w.Log.Warn("cannot checkpoint the current store in place; using a copy", "error", err)
+		w.warn("the replaced store could not be written, so it was read from a copy: %v", err)
 		w.current.copied = true
 		if err := w.room(); err != nil {
 			return "", err
