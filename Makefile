@@ -20,7 +20,7 @@ TORTURE_TIMEOUT ?= 30m
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race fuzz bench bench-relay bench-replicas bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
+.PHONY: help run build test test-full test-minio integration compat race fuzz bench bench-relay bench-replicas bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -192,9 +192,13 @@ alerts: ## check docs/alerts.yaml with promtool, pinned in .ci/promtool, and run
 
 torture: export MBX_TORTURE_ROUNDS ?= 20
 torture: export MBX_SIM_SEEDS ?= 1000
-torture: ## kill relays, hosts, backups and restores at every step, MBX_TORTURE_ROUNDS times (default 20); simulate MBX_SIM_SEEDS networks (default 1000)
+torture: powercut ## make powercut; kill relays, hosts, backups and restores at every step, MBX_TORTURE_ROUNDS times (default 20); simulate MBX_SIM_SEEDS networks (default 1000)
 	$(TEST) -run '$(KILL_RUNS)' -timeout $(TORTURE_TIMEOUT) ./...
 	$(TEST) -run '^TestSimulation$$' -timeout 90m ./relay/host
+
+powercut: export MBX_TORTURE_ROUNDS ?= 20
+powercut: ## cut the power and fail disk calls under relays and hosts, for MBX_TORTURE_ROUNDS (default 20); needs Linux and FUSE
+	$(GO) -C .ci/powercut test -trimpath -vet=off -count=1 $(PARALLEL) -timeout $(TORTURE_TIMEOUT) -v .
 
 docs: docs-tui ## regenerate the command, settings and TUI references, and the README's screen
 	rm -f docs/cli/*.md

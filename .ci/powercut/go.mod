@@ -1,0 +1,21 @@
+module github.com/agentmbx/agentmbx/ci/powercut
+
+go 1.26.0
+
+require (
+	github.com/agentmbx/agentmbx v0.0.0
+	github.com/hanwen/go-fuse/v2 v2.12.1
+)
+
+require (
+	github.com/go-json-experiment/json v1.27.2 // indirect
+	github.com/oasisprotocol/curve25519-voi v0.0.0-20230904125328-1f23a7beb09a // indirect
+	github.com/oklog/ulid/v2 v2.1.2 // indirect
+	github.com/segmentio/asm v1.2.1 // indirect
+	golang.org/x/crypto v0.59.0 // indirect
+	golang.org/x/net v0.62.0 // indirect
+	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/text v0.44.0 // indirect
+)
+
+replace github.com/agentmbx/agentmbx => ../..

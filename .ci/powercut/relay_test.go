@@ -1,0 +1,279 @@
+//go:build linux
+
+package powercut
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// sweepRelay sweeps a command. check returns the relay that it started. Mail that this
+// relay accepts after a failed attempt must survive a power cut.
+func (m *machine) sweepRelay(run func() string, check func(reported string) *relay) {
+	m.sweep(procedure{
+		rewind: true,
+		run:    run,
+		check:  func(reported string) { check(reported) },
+		resume: func(reported string) func() {
+			r := check(reported)
+			l := newLedger(r)
+			l.mustPush(r, oneMessage)
+			return func() { l.checkMail(check(reported)) }
+		},
+	})
+}
+
+// report runs a command and returns a field of its JSON output.
+func (m *machine) report(field, line string, args ...string) string {
+	p := m.start(line, append(args, "--json")...)
+	p.wait()
+	return p.field(field)
+}
+
+var epochLine = regexp.MustCompile(`(?m)^epoch +(\S+)\n`)
+
+// serveAndStop returns the epoch that the relay announced.
+func (m *machine) serveAndStop() string {
+	p := m.start(serve)
+	m.await("the relay to start", func() bool { return !p.running() || p.find(epochLine) != "" })
+	p.stop()
+	return p.find(epochLine)
+}
+
+// fillStore starts a relay that has mail and a revoked host.
+func (m *machine) fillStore() (*relay, *ledger) {
+	r := m.startRelay()
+	l := newLedger(r)
+	l.addHistory(r)
+	return r, l
+}
+
+func (l *ledger) addHistory(r *relay) {
+	l.mustPush(r, batch{8, 3000})
+	before := len(l.revoked)
+	if l.revoke(r.m, r.enrol()); len(l.revoked) == before {
+		r.m.Fatalf("the host was not revoked")
+	}
+}
+
+// stopOrKill leaves the store with or without a WAL.
+func (r *relay) stopOrKill() {
+	if r.m.random.IntN(2) == 0 {
+		r.stop()
+	}
+	r.m.crash()
+}
+
+// verifyRollbackCopy requires a good copy of the store as it was before a restore or migration.
+func (m *machine) verifyRollbackCopy(pattern string, args ...string) {
+	m.Helper()
+	copies := m.disk.glob(storeDir + "/rollback/" + pattern)
+	if len(copies) == 0 {
+		m.Fatalf("the earlier store was not kept")
+	}
+	for _, path := range copies {
+		m.run("relay verify", append(args, m.path(path))...)
+	}
+}
+
+func TestFirstStart(t *testing.T) {
+	t.Parallel()
+	repeat(t, "sweep", func(m *machine) {
+		m.sweepRelay(m.serveAndStop, func(epoch string) *relay {
+			r := m.startRelay()
+			if epoch != "" && r.info.Epoch != epoch {
+				m.Fatalf("the store of epoch %s was replaced: %s", epoch, r.process)
+			}
+			m.checkStore()
+			return r
+		})
+	})
+}
+
+func TestRecovery(t *testing.T) {
+	t.Parallel()
+	repeat(t, "sweep", func(m *machine) {
+		_, l := m.fillStore() // the sweep kills the relay
+		m.sweepRelay(m.serveAndStop, func(string) *relay { return l.restart(m) })
+	})
+}
+
+func TestBackup(t *testing.T) {
+	t.Parallel()
+	repeat(t, "sweep", func(m *machine) {
+		r, l := m.fillStore()
+		r.stopOrKill()
+		served := m.random.IntN(2) == 0
+		m.sweep(procedure{
+			rewind: true,
+			prepare: func() {
+				if served {
+					m.startRelay()
+				}
+			},
+			run: func() string { return m.report("file", "relay backup") },
+			check: func(file string) {
+				var backups []struct {
+					Path     string
+					Verified bool
+				}
+				m.run("relay backups --json").decode(&backups)
+				found := file == ""
+				for _, b := range backups {
+					m.run("relay verify", b.Path)
+					found = found || b.Path == file && b.Verified
+				}
+				if !found {
+					m.Fatalf("got backups %v; want %s, verified", backups, file)
+				}
+				l.restart(m)
+				m.run("relay backup")
+			},
+		})
+	})
+}
+
+// A restore leaves the old store, or the new one with later revocations and a way back.
+func TestRestore(t *testing.T) {
+	t.Parallel()
+	repeat(t, "sweep", func(m *machine) {
+		r, old := m.fillStore()
+		file := m.run("relay backup --json").field("file")
+		restored := &ledger{idle: old.idle, reader: old.reader, items: maps.Clone(old.items)}
+		old.addHistory(r)
+		restored.revoked = old.revoked
+		r.stopOrKill()
+		m.sweepRelay(func() string { return m.report("to", "relay restore", file) }, func(epoch string) *relay {
+			r := m.startRelay()
+			if epoch == "" && r.info.Epoch == old.epoch {
+				old.audit(r)
+				return r
+			}
+			if restored.epoch = r.info.Epoch; epoch != "" && epoch != r.info.Epoch {
+				m.Fatalf("the restore to epoch %s was undone: %s", epoch, r.process)
+			}
+			restored.audit(r)
+			m.verifyRollbackCopy("*.db")
+			return r
+		})
+	})
+}
+
+func TestRekey(t *testing.T) {
+	t.Parallel()
+	repeat(t, "sweep", func(m *machine) {
+		r, l := m.fillStore()
+		r.stopOrKill()
+		old := r.info
+		m.sweepRelay(func() string {
+			return m.report("to", "relay rekey --confirm", old.RelayKey.Fingerprint())
+		}, func(fingerprint string) *relay {
+			r := m.startRelay()
+			if fingerprint != "" && r.info.RelayKey.Fingerprint() != fingerprint {
+				m.Fatalf("the rekey to %s was undone: %s", fingerprint, r.process)
+			}
+			if (r.info.RelayKey == old.RelayKey) != (r.info.Epoch == old.Epoch) {
+				m.Fatalf("only one of key and epoch has changed: %s", r.process)
+			}
+			l.epoch = r.info.Epoch
+			l.audit(r)
+			return r
+		})
+	})
+}
+
+// An interrupted import is complete, or can be repeated.
+func TestImport(t *testing.T) {
+	t.Parallel()
+	repeat(t, "sweep", func(m *machine) {
+		const fixture = "../../relay/store/sqlite/testdata/typescript-relay"
+		source := filepath.Join(m.dir, "source")
+		m.startProgram("cp", "-r", fixture, source).succeed()
+		m.startProgram("chmod", "-R", "go=", source).succeed()
+		source = filepath.Join(source, "relay.db")
+		var want struct{ Items []any }
+		m.readJSON(fixture+"/expected.json", &want)
+		complete := func(reported string) {
+			if reported == "" && !m.exists(storeDir+"/relay.db") {
+				m.run("relay import", source)
+			}
+			var got struct{ Items int } // counted before a relay expires the old mail
+			if m.checkStore().decode(&got); got.Items != len(want.Items) {
+				m.Fatalf("got %d items; want %d", got.Items, len(want.Items))
+			}
+		}
+		m.sweep(procedure{
+			rewind: true,
+			run:    func() string { return m.report("epoch", "relay import", source) },
+			check: func(reported string) {
+				complete(reported)
+				m.startRelay()
+			},
+			resume: func(reported string) func() {
+				complete(reported)
+				r := m.startRelay()
+				l := newLedger(r)
+				l.mustPush(r, oneMessage)
+				return func() { l.restart(m) }
+			},
+		})
+	})
+}
+
+func (m *machine) readJSON(path string, v any) {
+	data, err := os.ReadFile(path)
+	m.check(err)
+	m.check(json.Unmarshal(data, v))
+}
+
+func TestMigration(t *testing.T) {
+	t.Parallel()
+	repeat(t, "sweep", func(m *machine) {
+		const fixture = "../compat/testdata/release-74d8a63"
+		// The fixture's settings name ports that the test does not own.
+		m.startProgram("tar", "--no-same-owner", "--exclude=agentmbx.yaml", "-xzf", fixture+"/data.tar.gz", "-C", m.dir).succeed()
+		m.startProgram("mkdir", "-p", filepath.Dir(m.path(storeDir))).succeed()
+		m.startProgram("cp", "-r", filepath.Join(m.dir, "relay"), m.path(storeDir)).succeed()
+		identity := filepath.Join(m.dir, "age-identity.txt")
+		key, err := os.ReadFile(identity)
+		m.check(err)
+		m.env = append(m.env, "MBX_BACKUP_AGE_RECIPIENT="+regexp.MustCompile(`age1\w+`).FindString(string(key)))
+		var want struct{ Pulls map[string]any } // each host's hashes, or the status that refuses it
+		m.readJSON(fixture+"/expected.json", &want)
+		var hosts map[string]struct{ Name, Seed string }
+		m.readJSON(filepath.Join(m.dir, "client-keys.json"), &hosts)
+
+		m.sweepRelay(m.serveAndStop, func(string) *relay {
+			r := m.startRelay()
+			for _, name := range slices.Sorted(maps.Keys(want.Pulls)) {
+				key, err := wire.ParsePrivateKey(hosts[name].Seed)
+				m.check(err)
+				items, err := r.queue(relayclient.Caller{Host: hosts[name].Name, Key: key})
+				var hashes []string
+				for _, item := range items {
+					hashes = append(hashes, fmt.Sprintf("%x", sha256.Sum256(item.Wire)))
+				}
+				got := fmt.Sprint(hashes)
+				if unauthorised(err) {
+					got, err = "401", nil
+				}
+				if err != nil || got != fmt.Sprint(want.Pulls[name]) {
+					m.Fatalf("pull of %s: got %s, %v; want %v", name, got, err, want.Pulls[name])
+				}
+			}
+			m.verifyRollbackCopy("*.db.age", "--identity", identity)
+			m.checkStore()
+			return r
+		})
+	})
+}

@@ -1,0 +1,104 @@
+//go:build linux
+
+package powercut
+
+import (
+	"strings"
+	"syscall"
+)
+
+// Any state that a cut can leave between two syncs, a cut just before the second can
+// leave too. So the syncs are the steps of a command.
+const anySync = "^fsync"
+
+// A procedure is a command that must be safe to interrupt at any step.
+type procedure struct {
+	// rewind starts every attempt from the disk as it was before the first. It suits
+	// commands whose only effects are on the disk.
+	rewind bool
+	// prepare, if set, runs before each attempt.
+	prepare func()
+	// run runs the command to its end, and returns what it reported, or "".
+	run func() string
+	// check verifies the disk after an attempt, including whatever was reported.
+	check func(reported string)
+	// resume, if set, continues after a failed attempt without a reboot. It returns a
+	// check of its own work, which runs after a power cut.
+	resume func(reported string) (check func())
+}
+
+// sweep cuts the power at every step of a procedure and after its end. It then fails each
+// sync of a folder or database, and fails or kills the procedure at a sample of all steps.
+func (m *machine) sweep(p procedure) {
+	var start *disk
+	if p.rewind {
+		start = m.powerOff()
+	}
+	attempt := func(f *fault) string {
+		if m.Failed() {
+			m.FailNow()
+		}
+		if p.rewind {
+			m.boot(start.afterCut(keepAll))
+		}
+		if p.prepare != nil {
+			p.prepare()
+		}
+		m.inject(f)
+		reported := p.run()
+		f.disarm()
+		if f.hit() {
+			m.note("the fault hit %q; reported: %q", f.calls()[f.skip], reported)
+		}
+		return reported
+	}
+
+	var steps []call
+	for step := 0; steps == nil; step++ {
+		f := &fault{pattern: anySync, skip: step, errno: errKilled}
+		reported := attempt(f)
+		if !f.hit() {
+			if steps = f.calls(); reported == "" || len(steps) == 0 {
+				m.Fatalf("without a fault, the command reported %q after %d syncs: %s", reported, len(steps), m.lastProcess())
+			}
+		}
+		cut, outcomes := m.powerOff(), []outcome{keepSome(m.random)}
+		if !f.hit() || reported != "" && m.random.IntN(2) == 0 {
+			outcomes[0] = keepNothing
+		}
+		if p.rewind {
+			outcomes = append(outcomes, cut.reorderings()...)
+		}
+		for _, o := range outcomes {
+			m.bootAfterCut(cut, o)
+			p.check(reported)
+		}
+	}
+	m.Logf("%d steps", len(steps))
+
+	for _, f := range m.faultsFor(steps) {
+		reported := attempt(f)
+		if f.hit() {
+			m.requireExit(f)
+		}
+		check := func() { p.check(reported) }
+		if p.resume != nil {
+			m.crash()
+			check = p.resume(reported)
+		}
+		m.cutPower(keepNothing)
+		check()
+	}
+}
+
+func (m *machine) faultsFor(steps []call) (faults []*fault) {
+	for i, step := range steps {
+		if step.verb == "fsyncdir" || strings.HasSuffix(step.path, ".db") {
+			faults = append(faults, &fault{pattern: anySync, skip: i, errno: m.diskError()})
+		}
+	}
+	for _, errno := range []syscall.Errno{m.diskError(), errKilled} {
+		faults = append(faults, &fault{pattern: anySync, skip: m.random.IntN(len(steps)), errno: errno})
+	}
+	return faults
+}
