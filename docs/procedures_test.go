@@ -51,7 +51,7 @@ var definitions = procedure{page: "docs/admin.md", sections: []string{"On the re
 // files are of that run's kind.
 var recovery = []procedure{
 	definitions,
-	{page: "docs/backups.md", scenes: []scene{{"Take a backup", "the relay is running", `
+	{page: "docs/backups.md", sections: []string{"Take a backup", "Encrypt backups", "Verify and drill"}, scenes: []scene{{"Take a backup", "the relay is running", `
 IDENTITY=$DOCS_IDENTITY
 configure() {
 	[ -n "$IDENTITY" ] || return 0
@@ -191,6 +191,8 @@ others=$(grep -v '^MBX_RELAY_KEY=' "$env_file")
 printf '%s\n' "$others" "MBX_RELAY_KEY=$("$DOCS_BINARY" relay keygen)" >"$env_file"
 OLD_KEY=$(agentmbx relay backups | grep -oE '[0-9a-f]{4}(-[0-9a-f]{4}){3}' | sed -n 1p)`}}},
 	{page: "docs/relay-key.md", sections: []string{"Rekey the store"}},
+	{page: "docs/backups.md", sections: []string{"Rehearse a recovery"}, scenes: []scene{{"Rehearse a recovery", "a spare machine has only the variables", `
+agentmbx relay backup` + loseStore}}},
 }
 
 func (s *session) follow(procedures []procedure) {
