@@ -102,7 +102,7 @@ var (
 	databaseSync   = regexp.MustCompile(`^fsync .*/(relay|host)\.db(-wal)?$`)
 	startRetried   = regexp.MustCompile(`(the relay cannot start; it keeps retrying)`)
 	storeAbandoned = regexp.MustCompile(`(the replaced store could not be written)`)
-	syncMessage    = regexp.MustCompile(`(input/output error|no space left on device|I/O error)`)
+	syncMessage    = regexp.MustCompile(`(input/output error|I/O error|no space left on device|not enough disk space|disk is full)`)
 )
 
 // requireExit checks the rule for a failed sync of a database or its WAL: the process
