@@ -135,12 +135,12 @@ func (f *fixture) observeDelivery() (inbox []any, sync func()) {
 	// Once the fixture is old, the mail in the outbox takes more rounds.
 	eventually(f.t, func() error {
 		sync()
-		if inbox = f.inbox(homes[1].name, homes[1].mailbox); len(inbox) < len(listAt(f.expected, "studio_after_delivery")) {
+		if inbox = listAt(homes[1].json("inbox --all", homes[1].mailbox), "messages"); len(inbox) < len(listAt(f.expected, "studio_after_delivery")) {
 			return fmt.Errorf("mail is missing from %v", inbox)
 		}
 		return nil
 	})
-	return inbox, sync
+	return f.inbox(homes[1].name, homes[1].mailbox), sync
 }
 
 func (f *fixture) homes() (homes []host) {
