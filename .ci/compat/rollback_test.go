@@ -60,17 +60,16 @@ func TestSecondUpgradeSavesAFreshCopy(t *testing.T) {
 	f.rollBack(f.upgradeCopy("relay/rollback/*.age", "relay log"))
 }
 
-func TestUpgradeWithoutTheRecipientIsRefused(t *testing.T) {
+func TestUpgradeWithoutTheRecipient(t *testing.T) {
 	f := newFixture(t, current)
 	check(t, os.Remove(filepath.Join(f.dir, "relay/agentmbx.yaml")))
-	for _, line := range []string{"relay log", "relay serve --bind 127.0.0.1 --port 0"} {
-		cmd := f.command(line)
-		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 3 || !strings.Contains(string(out), "MBX_BACKUP_AGE_RECIPIENT") {
-			t.Errorf("%s: got %s and %s; want exit code 3 and the setting", line, cmd.ProcessState, out)
-		}
-	}
-	f.binary = releases[0].binary
-	f.checkLists()
+	file := f.upgradeCopy("relay/rollback/*.age", "relay log")
+	check(t, tool(f.dir, "sh", "-c", "mv relay/rollback/identity-*.txt age-identity.txt"))
+	f.rollBack(file)
+}
+
+func TestUpgradeWithEncryptionTurnedOff(t *testing.T) {
+	f := newFixture(t, current)
 	check(t, os.WriteFile(filepath.Join(f.dir, "relay/agentmbx.yaml"), []byte("backup: {allow_unencrypted: true}"), 0o600))
 	plain := f.upgradeCopy("relay/rollback/*.db", "relay log")
 	check(t, os.Remove(filepath.Join(f.dir, "relay/agentmbx.yaml"))) // that release does not know the setting

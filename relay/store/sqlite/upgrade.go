@@ -27,13 +27,12 @@ import (
 // saves before it migrates an older schema. Nothing prunes these copies.
 const UpgradeCopyPrefix = "rollback/before-upgrade-"
 
-// ErrNoRecipient means that a store was not migrated because its copy must be encrypted.
-var ErrNoRecipient = errors.New("this store requires encrypted backups: set MBX_BACKUP_AGE_RECIPIENT, or MBX_BACKUP_ALLOW_UNENCRYPTED=true")
+const upgradeIdentityPrefix = "rollback/identity-"
 
 // UpgradeOptions configures the copy that [Open] saves before it migrates an older schema.
 type UpgradeOptions struct {
-	// Recipients encrypt the copy. A store that requires encrypted backups is refused
-	// without them, unless AllowUnencrypted is set.
+	// Recipients encrypt the copy. Without them, the copy of a store that requires encrypted
+	// backups is encrypted to a new identity, saved beside it, unless AllowUnencrypted is set.
 	Recipients       []age.Recipient
 	AllowUnencrypted bool
 	// Verify checks the file that is to be copied. If nil, [File.Check] does.
@@ -51,28 +50,51 @@ func (s *Store) saveBeforeUpgrade(ctx context.Context, o Options) error {
 		return plain(err, s.path)
 	}
 	// A rollback gives the store a new epoch, so the next upgrade keeps this copy too.
-	base := filepath.Join(s.dir, fmt.Sprintf("%sschema%d-%08x.db", UpgradeCopyPrefix, in.Schema, crc32.ChecksumIEEE([]byte(in.Epoch))))
-	path, err := s.saveCopy(ctx, base, in.Schema, o.Upgrade)
+	name := fmt.Sprintf("schema%d-%08x", in.Schema, crc32.ChecksumIEEE([]byte(in.Epoch)))
+	base, identityPath := filepath.Join(s.dir, UpgradeCopyPrefix+name+".db"), filepath.Join(s.dir, upgradeIdentityPrefix+name+".txt")
+	identity, err := s.identityForCopy(in.Schema, o.Upgrade)
+	if err != nil {
+		return plain(err, s.path)
+	}
+	path, err := s.saveCopy(ctx, base, identityPath, identity, in.Schema, o.Upgrade)
 	if err != nil {
 		return fmt.Errorf("the store was not migrated from schema %d, because no copy could be saved first: %w; until then, run the previous release", in.Schema, err)
 	}
 	migration.Log(o.Upgrade.Log).Warn("saved a verified copy of the store before migrating it; to roll back, move relay.db* away and run the previous release's agentmbx relay restore on the copy (see docs/upgrade.md)",
 		"copy", path, "encrypted", path != base, "from_schema", in.Schema, "to_schema", len(steps))
+	if identity != nil {
+		migration.Log(o.Upgrade.Log).Warn("this store requires encrypted backups and MBX_BACKUP_AGE_RECIPIENT is not set, so the copy has its own age identity; move that off the volume, and pass it to restore with --identity",
+			"identity", identityPath)
+	}
 	s.w, err = openWriter(s.path, s.space.logPages())
 	return err
 }
 
+// identityForCopy returns a new identity if the copy must be encrypted and there is no
+// recipient. Refusing instead would stop a relay that has only lost a setting.
+func (s *Store) identityForCopy(schema int, o UpgradeOptions) (*age.X25519Identity, error) {
+	if len(o.Recipients) > 0 || o.AllowUnencrypted || schema < 2 {
+		return nil, nil
+	}
+	if _, err := (reader{Conn: s.w}).State(store.StateBackupsEncrypted); errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return age.GenerateX25519Identity()
+}
+
 // saveCopy closes the writer and copies the store to base, or to base.age, which it returns.
-func (s *Store) saveCopy(ctx context.Context, base string, schema int, o UpgradeOptions) (path string, err error) {
+// If identity is not nil, it is saved at identityPath first and encrypts the copy.
+func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identity *age.X25519Identity, schema int, o UpgradeOptions) (path string, err error) {
+	if identity != nil {
+		o.Recipients = []age.Recipient{identity.Recipient()}
+	}
 	if path = base; len(o.Recipients) > 0 {
 		path += ".age"
-	} else if schema >= 2 && !o.AllowUnencrypted {
-		if _, err := (reader{Conn: s.w}).State(store.StateBackupsEncrypted); !errors.Is(err, store.ErrNotFound) {
-			return "", cmp.Or(err, ErrNoRecipient)
-		}
 	}
 	partial := filepath.Join(s.dir, UpgradeCopyPrefix+"copy.partial")
-	leftovers := []string{partial, base, base + ".age"}
+	leftovers := []string{partial, base, base + ".age", identityPath}
 	if err := cmp.Or(s.checkUpgradeSpace(schema, leftovers), unseal(s.w)); err != nil {
 		return "", plain(err, s.path)
 	}
@@ -99,6 +121,15 @@ func (s *Store) saveCopy(ctx context.Context, base string, schema int, o Upgrade
 		}
 	}
 	defer os.Remove(partial)
+	if identity != nil {
+		f, err := owner.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err == nil {
+			err = safefile.WriteVia(f, identityPath, []byte(identity.String()+"\n"), true)
+		}
+		if err != nil {
+			return "", err
+		}
+	}
 	if err := copySealed(s.path, partial, o.Recipients); err != nil {
 		return "", err
 	}

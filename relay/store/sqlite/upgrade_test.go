@@ -102,25 +102,38 @@ func TestUpgradeCopyFollowsTheEncryptionRule(t *testing.T) {
 		t.Fatal(err)
 	}
 	const require = "INSERT INTO state (name, value) VALUES ('backups_encrypted', 'true')"
-	o := testOptions(storeWithWAL(t, schema6, require))
-	if _, err := Open(t.Context(), o); !errors.Is(err, ErrNoRecipient) {
-		t.Fatalf("without a recipient: got %v; want ErrNoRecipient", err)
+	before := contentAt(t, storeWithWAL(t, schema6, require), nil)
+	wantEncrypted := func(path string, id age.Identity) {
+		t.Helper()
+		plain, err := age.Decrypt(bytes.NewReader(readFile(t, path)), id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		data, err := io.ReadAll(plain)
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantCopyOf(t, data, 6, before)
 	}
-	wantSchema(t, o.Dir, 6)
-	upgradeCopies(t, o.Dir, 0)
 
-	before := contentAt(t, o.Dir, nil)
+	o := testOptions(storeWithWAL(t, schema6, require))
 	o.Upgrade.Recipients = []age.Recipient{id.Recipient()}
 	checkedClose(t, mustOpen(t, o))
-	plain, err := age.Decrypt(bytes.NewReader(readFile(t, upgradeCopies(t, o.Dir, 1)[0])), id)
+	wantEncrypted(upgradeCopies(t, o.Dir, 1)[0], id)
+
+	var log strings.Builder
+	o = testOptions(storeWithWAL(t, schema6, require))
+	o.Upgrade.Log = slog.New(slog.NewTextHandler(&log, nil))
+	checkedClose(t, mustOpen(t, o))
+	files := upgradeCopies(t, o.Dir, 2)
+	own, err := age.ParseIdentities(bytes.NewReader(readFile(t, files[1])))
 	if err != nil {
 		t.Fatal(err)
 	}
-	data, err := io.ReadAll(plain)
-	if err != nil {
-		t.Fatal(err)
+	wantEncrypted(files[0], own[0])
+	if !strings.Contains(log.String(), files[1]) || strings.Contains(log.String(), "AGE-SECRET") {
+		t.Errorf("without a recipient: got the log %q; want the identity's path, and not the identity", &log)
 	}
-	wantCopyOf(t, data, 6, before)
 
 	o = testOptions(storeWithWAL(t, schema6, require))
 	o.Upgrade.AllowUnencrypted = true

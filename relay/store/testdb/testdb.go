@@ -18,10 +18,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Open is like sqlite.Open. The reserve file is small unless o.Free is set, and an older
-// store is migrated even without o.Upgrade.Recipients.
+// Open is like sqlite.Open. The reserve file is small unless o.Free is set.
 func Open(ctx context.Context, o sqlite.Options) (*sqlite.Store, error) {
-	o.Upgrade.AllowUnencrypted = true
 	if o.Free == nil {
 		o.Free = smallDisk
 	}

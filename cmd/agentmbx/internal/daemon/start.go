@@ -196,7 +196,6 @@ func holds(err error, platform bool) (why string, hold bool) {
 		{relay.ErrKeyLost, "the relay key is missing"},
 		{sqlite.ErrOtherKey, "the store belongs to another relay key"},
 		{sqlite.ErrNewerSchema, "the store was written by a newer version"},
-		{sqlite.ErrNoRecipient, "the store's upgrade requires an age recipient to encrypt its copy"},
 		{sqlite.ErrNotAStore, "the store's file is not a relay store"},
 		{sqlite.ErrDamaged, "the store is damaged"},
 	} {

@@ -210,7 +210,7 @@ func waiting(log *slog.Logger, dir string, h sqlite.Holder) {
 // WithExitCode gives an error the exit code of a refusal that protects something.
 func WithExitCode(err error) error {
 	var locked *sqlite.LockedError
-	for _, target := range []error{sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrCutOff, sqlite.ErrNoRecipient, postgres.ErrRejected, relay.ErrKeyLost, backup.ErrRefused} {
+	for _, target := range []error{sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrCutOff, postgres.ErrRejected, relay.ErrKeyLost, backup.ErrRefused} {
 		if errors.Is(err, target) {
 			return cmdutil.Refused(err)
 		}
