@@ -120,7 +120,7 @@ func (f *Folder) RecordFailure(path string, failure Failure) error {
 		if file, err = owner.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0o600); err == nil {
 			_, _ = file.Write(append(b, '\n')) // on a full disk the empty file is the record
 			_ = errors.Join(file.Sync(), file.Close())
-			return nil
+			return safefile.Sync(filepath.Dir(name))
 		}
 	}
 	return fmt.Errorf("record that %s failed: %w; it may still be listed as verified", filepath.Base(path), err)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -40,7 +41,7 @@ func (s *Store) noteError(err error) {
 	s.log.Error("the database is damaged: stop the relay and run agentmbx relay restore", "file", s.path, "err", err)
 	f, err := owner.OpenFile(filepath.Join(s.dir, damageMarker), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {
-		err = f.Close()
+		err = errors.Join(f.Close(), safefile.Sync(s.dir))
 	}
 	if err != nil {
 		s.log.Warn("cannot record the damage; a restart clears it until it is found again", "err", err)
