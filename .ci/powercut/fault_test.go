@@ -101,7 +101,7 @@ func walOf(path string) string { return strings.TrimSuffix(path, "-wal") + "-wal
 var (
 	databaseSync   = regexp.MustCompile(`^fsync .*/(relay|host)\.db(-wal)?$`)
 	startRetried   = regexp.MustCompile(`(the relay cannot start; it keeps retrying)`)
-	storeAbandoned = regexp.MustCompile(`(the replaced store could not be written)`)
+	storeAbandoned = regexp.MustCompile(`(the replaced store could not be (read|written))`)
 	syncMessage    = regexp.MustCompile(`(input/output error|I/O error|no space left on device|not enough disk space|disk is full)`)
 )
 
@@ -118,7 +118,7 @@ func (m *machine) requireExit(f *fault) {
 		return // a start that meets a full disk closes the store and starts again by itself
 	}
 	if f.victim.find(storeAbandoned) != "" {
-		return // a restore replaces the failing store without writing to it again
+		return // a restore closes the failing store, warns and goes on to replace it
 	}
 	if code <= 0 || f.victim.find(syncMessage) == "" {
 		m.Errorf("after a failed %s: want an error exit that names the cause; got %s", failed, f.victim)

@@ -12,6 +12,7 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -139,6 +140,11 @@ func stopped(dir string, fn func(reader) error) (err error) {
 	if err := refuseForeign(path); err != nil {
 		return err
 	}
+	guard, err := walvfs.Watch(path)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, guard.Release()) }()                                              // closing checkpoints the WAL
 	c, err := openConn(path, "rw", []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)"}) // rw: a log is read only with an index beside it
 	if err != nil {
 		return err

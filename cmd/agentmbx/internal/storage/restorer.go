@@ -89,7 +89,9 @@ func (r *restorer) readLineage(ctx context.Context) {
 	} else if r.hadStore {
 		r.lineage, err = sqlite.StateAtRest(r.s.StoreDir, offsite.StateName)
 	}
-	if err != nil && !errors.Is(err, store.ErrNotFound) { // the restore reports what is wrong with the store
+	if sqlite.Unwritable(err) { // the restore may not meet this error again
+		r.warnings = append(r.warnings, "the replaced store could not be read at first, so any bucket was read as after a lost volume: "+cmdutil.OneLine(err))
+	} else if err != nil && !errors.Is(err, store.ErrNotFound) { // the restore reports what is wrong with the store
 		r.o.Log.Warn("cannot read which relay this store is; reading the bucket as after a lost volume", "err", err)
 	}
 }
