@@ -267,7 +267,10 @@ func finishRestore(work, storeDir string) error {
 				return err
 			}
 		}
-		if err := errors.Join(safefile.Sync(to), safefile.Sync(from)); err != nil {
+	}
+	// An interrupted run may have moved the files without syncing them.
+	for _, dir := range []string{to, from} {
+		if err := safefile.Sync(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
