@@ -20,7 +20,7 @@ var Kinds = []Kind{
 	{"backup-overdue", "a scheduled backup is overdue", false},
 	{"backup-folder", "the backup folder is missing, not responding or not writable", false},
 	{"backup-space", "disk space is too low to keep backups or restore the newest", false},
-	{"offsite-failed", "the bucket cannot be updated, or does not match the store", false},
+	{"offsite-failed", "the bucket cannot be updated, does not match the store, or is used by a second relay", false},
 	{"drill-failed", "a restore drill failed", false},
 	{"drill-overdue", "a scheduled restore drill is overdue", false},
 	{"sweep-stopped", "nothing expires: the sweep failed, or paused after a clock jump", false},

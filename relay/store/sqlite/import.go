@@ -162,11 +162,11 @@ func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error)
 	}
 	scratch, err := os.MkdirTemp("", "agentmbx-import-")
 	if err != nil { // only the store's volume may be writable
-		if os.Mkdir(o.Dir, 0o700) == nil {
+		if owner.Mkdir(o.Dir, 0o700) == nil {
 			defer os.Remove(o.Dir) // it stays if another process has used it meanwhile
 		}
 		scratch = filepath.Join(o.Dir, importPreview)
-		if e := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); e != nil {
+		if e := errors.Join(os.RemoveAll(scratch), owner.Mkdir(scratch, 0o700)); e != nil {
 			return Imported{}, errors.Join(err, e)
 		}
 	}
