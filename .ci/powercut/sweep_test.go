@@ -28,7 +28,8 @@ type procedure struct {
 }
 
 // sweep cuts the power at every step of a procedure and after its end. It then fails each
-// sync of a folder or database, and fails or kills the procedure at a sample of all steps.
+// sync of a folder, a database or the store's WAL, and fails or kills the procedure at a
+// sample of all steps.
 func (m *machine) sweep(p procedure) {
 	var start *disk
 	if p.rewind {
@@ -93,7 +94,7 @@ func (m *machine) sweep(p procedure) {
 
 func (m *machine) faultsFor(steps []call) (faults []*fault) {
 	for i, step := range steps {
-		if step.verb == "fsyncdir" || strings.HasSuffix(step.path, ".db") {
+		if step.verb == "fsyncdir" || strings.HasSuffix(step.path, ".db") || strings.HasSuffix(step.path, "relay.db-wal") {
 			faults = append(faults, &fault{pattern: anySync, skip: i, errno: m.diskError()})
 		}
 	}
