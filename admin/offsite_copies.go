@@ -3,6 +3,7 @@ package admin
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -66,6 +67,21 @@ func (m bucketMember) Swap(ctx context.Context, old, next []byte) (swapped bool,
 		return tx.SetState(offsite.StateName, next)
 	})
 	return swapped, err
+}
+
+// RecentBackups implements [offsite.Member].
+func (m bucketMember) RecentBackups(ctx context.Context) (sums []string, err error) {
+	err = m.store.View(ctx, func(r store.Reader) error {
+		entries, err := r.Log("backup", 0, logAhead)
+		for _, e := range entries {
+			var line backupLine
+			if json.Unmarshal(e.Receipt, &line) == nil { // an imported entry may have another form
+				sums = append(sums, line.SHA256)
+			}
+		}
+		return err
+	})
+	return sums, err
 }
 
 // conflictText describes another relay in the bucket's folder, or returns "".

@@ -127,6 +127,26 @@ func TestUpgradeWithStoredBucket(t *testing.T) {
 	f.expect("store.pulls.beta", f.pull(relay, "beta"))
 }
 
+// The backup that the release took between two upgrades is the newest.
+func TestRecoveryAfterARollbackAndASecondUpgrade(t *testing.T) {
+	t.Parallel()
+	f := unpack(t, current, fixture070)
+	f.useBucket()
+	f.run("relay backup")
+	f.binary = latest.binary
+	want := textAt(f.json("relay backup"), "sha256")
+	f.binary = current.binary
+	relay := f.startRelay()
+	f.run("relay admin enrolments revoke alpha --reason test --yes")
+	relay.stop()
+
+	f.loseVolume()
+	if got := textAt(f.json("relay restore", bucketURL), "sha256"); got != want || want == "" {
+		t.Errorf("restored the backup with SHA-256 %q; want %q", got, want)
+	}
+	f.expect("store.enrolments.stolen", f.enrol(f.startRelay(), "alpha", ""))
+}
+
 func TestStoredHostsExchangeMail(t *testing.T) {
 	t.Parallel()
 	f := unpack(t, current, fixture070)

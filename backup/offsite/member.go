@@ -31,6 +31,8 @@ type Member interface {
 	Load(ctx context.Context) (state []byte, place string, err error)
 	// Swap durably saves next, if old is still saved.
 	Swap(ctx context.Context, old, next []byte) (swapped bool, err error)
+	// RecentBackups returns the SHA-256 of the latest backups that any version took of the store.
+	RecentBackups(ctx context.Context) ([]string, error)
 }
 
 // membership is what a Member saves.

@@ -27,7 +27,10 @@ type memoryMember struct {
 	mu    sync.Mutex
 	state []byte
 	place string
+	taken []string
 }
+
+func (m *memoryMember) RecentBackups(context.Context) ([]string, error) { return m.taken, nil }
 
 func (m *memoryMember) Load(context.Context) ([]byte, string, error) {
 	m.mu.Lock()
@@ -200,6 +203,19 @@ func TestRecoveryAfterARollbackToTheEarlierVersion(t *testing.T) {
 	r.record(2, "ab", 0)
 	r.wantVerified(2, 1)
 	r.wantRecords(0, 2)
+}
+
+func TestRecoveryAfterARollbackAndASecondUpgrade(t *testing.T) {
+	r := newRig(t)
+	member := &memoryMember{place: "a"}
+	upgraded := r.as(member)
+	upgraded.upload(100)
+	own, _ := r.upload(100)
+	member.taken = []string{own.Receipt.SHA256}
+	r.upload(100) // by a copy that also runs the earlier version
+	upgraded.checkIn(created, true)
+	upgraded.wantVerified(2, 1)
+	r.wantVerified(2, 1)
 }
 
 func TestDamagedWriterLosesNoRevocation(t *testing.T) {

@@ -59,12 +59,36 @@ func (f *Folder) survey(ctx context.Context, withRecords bool) (s survey, err er
 			s.self.ID = "" // the only writer, as in 0.7.0
 		}
 	}
+	if err := f.adoptOwnBackups(ctx, &s); err != nil {
+		return s, err
+	}
 	for i := range s.backups {
 		b := &s.backups[i]
 		b.Foreign = !s.inLineage(s.self.writer, b.origin)
 		b.protected = b.Foreign || f.member != nil && !s.mayChange(b.origin.writer)
 	}
 	return s, nil
+}
+
+// adoptOwnBackups extends the store's lineage to the backups that it took while it ran
+// 0.7.0, as after a rollback. They name no writer, and a recovery would pass over them.
+func (f *Folder) adoptOwnBackups(ctx context.Context, s *survey) error {
+	var taken []string
+	for _, b := range s.backups {
+		if f.member == nil || !b.Ours || b.origin.writer != "" || b.Receipt.N <= s.self.Legacy.Backup {
+			continue
+		}
+		if taken == nil {
+			var err error
+			if taken, err = f.member.RecentBackups(ctx); err != nil || len(taken) == 0 {
+				return err
+			}
+		}
+		if slices.Contains(taken, b.Receipt.SHA256) {
+			s.self.Legacy.Backup, s.self.LegacySince = b.Receipt.N, time.Time{}
+		}
+	}
+	return nil
 }
 
 // scan adds the writers and backups to s.
