@@ -1,11 +1,13 @@
 package main
 
 import (
+	"database/sql"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -138,9 +140,19 @@ func TestTwoNetworks(t *testing.T) {
 	converge(t, 3*time.Minute, home, work)
 	t.Logf("%d messages from home and %d from work, each once; %d were waiting when the relay came back", len(home.sent), len(work.sent), waiting)
 
+	// Only the relay knows all that it carried. If it was killed between a commit and its
+	// response, the sender may get the receipt before it pushes again.
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "relay.db")+"?mode=ro&_pragma=busy_timeout(5000)")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	carried := column[string](&homeDir{t: t, name: "relay", db: db}, "SELECT item_id FROM dedup")
 	for _, h := range []*homeDir{home, work} {
-		if n := column[int64](h, "SELECT count(*) FROM routes r WHERE NOT EXISTS (SELECT 1 FROM relay_sent s WHERE s.msg = r.msg AND s.fold = r.fold)")[0]; n > 0 {
-			t.Errorf("%s has %d messages that did not go over the relay", h.name, n)
+		for _, id := range column[string](h, "SELECT msg FROM routes") {
+			if !slices.Contains(carried, id) {
+				t.Errorf("the message %s of %s did not go over the relay", id, h.name)
+			}
 		}
 		if n := column[int64](h, "SELECT lan_failures FROM peers")[0]; n < 2 {
 			t.Errorf("%s: got %d attempts over the LAN that reached nobody; want 2 or more", h.name, n)
