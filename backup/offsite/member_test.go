@@ -272,8 +272,11 @@ func TestReadOnlyClientSendsNoWrite(t *testing.T) {
 	_, upload := r.Upload(ctx, r.key, l, nil)
 	_, record := r.PutRecord(ctx, Record{}, PutOptions{Key: r.key})
 	_, prune := r.Prune(ctx, Retention{Keep: 1, StoreCreated: created})
-	_, abort := r.Prune(ctx, Retention{Keep: 2, StoreCreated: created})
-	for name, err := range map[string]error{"upload": upload, "record": record, "prune": prune, "abort": abort,
+	// This only has the upload to abort. MinIO lists it in a pass whose errors do not count.
+	if _, err := r.Prune(ctx, Retention{Keep: 2, StoreCreated: created}); err != nil && !errors.Is(err, ErrReadOnly) || len(r.server.Uploads()) != 1 {
+		t.Errorf("abort: got %v and the uploads %q; want the upload kept", err, r.server.Uploads())
+	}
+	for name, err := range map[string]error{"upload": upload, "record": record, "prune": prune,
 		"probe": r.Client().Probe(ctx, prefix), "mark": r.Mark(ctx, r.key, b, damageReport(b), nil),
 		"check-in": r.As(&memoryMember{place: "a"}, r.key).CheckIn(ctx, created, false),
 	} {
