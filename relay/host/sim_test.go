@@ -171,7 +171,11 @@ func (s *sim) step() {
 }
 
 func (s *sim) round() {
-	must(s.relay.relay.Sweep(s.t.Context()))
+	_, err := s.relay.relay.Sweep(s.t.Context())
+	if _, held := errors.AsType[*relay.HeldSweepError](err); held { // after long downtime; the operator confirms the clock
+		_, err = s.relay.relay.SweepConfirmed(s.t.Context())
+	}
+	noError(s.t, err)
 	for _, i := range s.rand.Perm(len(s.hosts)) {
 		s.tick(s.hosts[i])
 	}
