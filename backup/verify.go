@@ -183,7 +183,7 @@ func (v *verification) report(ctx context.Context) (Report, error) {
 	case errors.Is(err, errFailed):
 		err = nil
 	case err == nil, errors.Is(err, ErrEncrypted), errors.Is(err, ErrBad):
-	case v.r.Damage() != "" && ctx.Err() == nil: // what was read already settles it
+	case v.r.Damage() != "" && ctx.Err() == nil: // the bytes read so far already show damage
 		err = nil
 	default:
 		err = fmt.Errorf("%s %w: %w", v.path, ErrUnchecked, err)

@@ -28,8 +28,8 @@ type survey struct {
 	origins    []origin    // of the backups and records
 	now        time.Time   // by the bucket's clock: the time of the latest write
 
-	self  membership // what the store is, or becomes with its next write
-	saved []byte     // what the store holds
+	self  membership // the store's writer, or the new one that its next write creates
+	saved []byte     // the state that the store has saved
 }
 
 // survey reads the folder. Only a survey with the records is complete enough for a write.

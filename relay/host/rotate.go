@@ -97,7 +97,7 @@ func (h *Host) noteRotations(ctx context.Context) error {
 		if known {
 			continue
 		}
-		// rotate-key may have been killed before it synced. Nobody may learn of a key that a
+		// rotate-key may have been killed before it synced. Do not announce a key that a
 		// power cut could still take back.
 		if err := homefile.SyncDir(h.opts.Home); err != nil {
 			return err

@@ -60,7 +60,7 @@ func (s *Store) recheckDamage(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if !Damaged(err) { // the earlier finding stands until a check refutes it
+		if !Damaged(err) { // keep the earlier finding until a check refutes it
 			err = fmt.Errorf("damage was found earlier, and the database could not be checked again; fix this and restart before you restore: %w", plain(err, s.path))
 		}
 		s.noteError(tables.Tag(err, ErrDamaged))

@@ -9,7 +9,7 @@ import (
 )
 
 // StateAtRest returns a row of the state of the store in dir, or store.ErrNotFound. The
-// caller holds the store's lock, and nobody has the store open.
+// caller must hold the store's lock, and the store must be closed.
 func StateAtRest(dir, name string) (value []byte, err error) {
 	err = stopped(dir, func(r reader) error {
 		in, err := r.Info()
