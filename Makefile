@@ -34,7 +34,7 @@ run: build ## build, then serve a relay on the store ./data (STORE=DIR)
 
 # Slow packages start first, so that no processor is idle at the end.
 # An empty TEST_SKIP skips nothing.
-PACKAGES = ./cmd/agentmbx ./docs ./relay/host ./relay/store/sqlite ./tui ./relay/evidence/... ./relay/server ./...
+PACKAGES = ./cmd/agentmbx/internal/e2e ./docs ./relay/host ./relay/store/sqlite ./tui ./relay/evidence/... ./relay/server ./...
 CPUS    ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 PARALLEL = -p $$(($(CPUS) + 1)) -parallel $$(($(CPUS) + 2))
 
@@ -47,13 +47,13 @@ test-full: ## run the tests at full size and on disk; make torture runs the cras
 	$(TEST) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)
 
 # These tests run against gofakes3 in the other targets.
-BUCKET_TESTS = $(shell grep -ho '^func Test[A-Za-z0-9_]*' cmd/agentmbx/offsite*_test.go | cut -c6- | paste -sd '|' -)
+BUCKET_TESTS = $(shell grep -ho '^func Test[A-Za-z0-9_]*' cmd/agentmbx/internal/e2e/offsite*_test.go | cut -c6- | paste -sd '|' -)
 
 test-minio: export MBX_TEST_MINIO ?= $(shell command -v minio)
 test-minio: ## run the bucket tests, including crash tests, against MinIO (minio on PATH, or MBX_TEST_MINIO)
 	@test -x "$$MBX_TEST_MINIO" || { echo "install MinIO, such as conda-forge's minio-server, or set MBX_TEST_MINIO to its path" >&2; exit 1; }
 	$(TEST) -timeout $(TEST_TIMEOUT) ./backup/offsite
-	$(TEST) $(PARALLEL) -run '^($(BUCKET_TESTS))$$' -timeout $(TEST_TIMEOUT) ./cmd/agentmbx
+	$(TEST) $(PARALLEL) -run '^($(BUCKET_TESTS))$$' -timeout $(TEST_TIMEOUT) ./cmd/agentmbx/internal/e2e
 
 integration: ## install the outside services and test against them (SUITES=NAME picks some; needs apt-get and micromamba)
 	@GO=$(GO) .ci/integration $(SUITES)
@@ -118,7 +118,7 @@ bench-host: ## measure a host's sealing, pushing, pulling and memory use
 bench-backup: export MBX_BENCH_MIB ?= 1024
 bench-backup: ## measure backup, verify, drill, restore and a bucket round trip of a store of MBX_BENCH_MIB (default 1024)
 	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 30m ./backup/...
-	$(GO) test -run '^$$' -bench Offsite -benchtime 1x -timeout 30m ./cmd/agentmbx
+	$(GO) test -run '^$$' -bench Offsite -benchtime 1x -timeout 30m ./cmd/agentmbx/internal/e2e
 
 bench-desk: bench-admin # the released name of this target
 

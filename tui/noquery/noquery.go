@@ -4,7 +4,7 @@
 //
 // This package must be initialised before bubbletea. Go initialises independent
 // packages in import path order, so its path must sort before
-// github.com/charmbracelet. The tests of cmd/agentmbx check that no query is sent.
+// github.com/charmbracelet. The end-to-end tests check that no query is sent.
 package noquery
 
 import "github.com/charmbracelet/lipgloss"

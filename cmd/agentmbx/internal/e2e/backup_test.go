@@ -1,0 +1,37 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"filippo.io/age"
+)
+
+// The runbook's way with a stopped relay: what only its service was told no command
+// knows, and none writes a plain backup for that. What stands in the store's own
+// settings file both know.
+func TestBackupBesideAnEncryptingRelay(t *testing.T) {
+	t.Parallel()
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, elsewhere := t.TempDir(), filepath.Join(t.TempDir(), "backups")
+	take := func(code int, says string, more ...string) {
+		t.Helper()
+		runProgram(t, nil, append([]string{"relay", "backup", "--store-dir", dir}, more...)...).want(t, code, says)
+	}
+	p := serve(t, dir, "MBX_BACKUP_AGE_RECIPIENT="+id.Recipient().String())
+	take(0, "encrypted     yes") // the relay's work
+	p.stop(t)
+	take(3, filepath.Join(dir, "agentmbx.yaml"))
+	take(3, "--plain", filepath.Join(t.TempDir(), "mine.db"))
+	take(0, filepath.Join(dir, "backups"), "--plain")
+	settings := "backup:\n  age_recipient: " + id.Recipient().String() + "\n  dir: " + elsewhere + "\n"
+	if err := os.WriteFile(filepath.Join(dir, "agentmbx.yaml"), []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	take(0, "encrypted     yes")
+	take(0, elsewhere)
+}

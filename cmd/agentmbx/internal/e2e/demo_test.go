@@ -1,0 +1,197 @@
+package e2e
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/demo"
+)
+
+// demoRun is a running demo whose user has a host and a relay of their own.
+type demoRun struct {
+	cmd          *exec.Cmd
+	out          io.Reader
+	errw         *lockedBuffer
+	tmp, userDir string
+}
+
+func startDemo(t *testing.T, args ...string) *demoRun {
+	t.Helper()
+	// This length moves the relay's socket out of its store, where it is easily left behind.
+	tmp, err := os.MkdirTemp("", strings.Repeat("d", max(1, 58-len(os.TempDir()))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(tmp) })
+	d := &demoRun{cmd: exec.Command(binary(t), append([]string{"demo"}, args...)...), errw: &lockedBuffer{}, tmp: tmp, userDir: t.TempDir()}
+	d.cmd.Env = append(os.Environ(),
+		"TMPDIR="+d.tmp, "HOME="+d.userDir, "MBX_HOME="+filepath.Join(d.userDir, "other"), "MBX_RELAY_URL=http://127.0.0.1:1",
+		"MBX_RELAY_DIR="+filepath.Join(d.userDir, "store"), "MBX_RELAY_KEY=not a key", "MBX_RELAY_PORT=1", "MBX_RELAY_NO_SUCH=1", "MBX_LOG_FORMAT=json")
+	d.cmd.Stderr = d.errw
+	out, err := d.cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.out = out
+	if err := d.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = d.cmd.Process.Kill()
+		_ = d.cmd.Wait()
+	})
+	return d
+}
+
+func TestDemo(t *testing.T) {
+	t.Parallel()
+	const n = 24
+	d := startDemo(t, "--messages", "24", "--json")
+	out, err := io.ReadAll(d.out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := d.cmd.Wait(); err != nil {
+		t.Fatalf("got %v; want exit 0\n%s%s", err, out, d.errw)
+	}
+	var got demo.Result
+	dec := json.NewDecoder(bytes.NewReader(out))
+	dec.DisallowUnknownFields()
+	if err := dec.Decode(&got); err != nil {
+		t.Fatalf("stdout %q: %v", out, err)
+	}
+	want := demo.Result{Counts: demo.Counts{Sent: n, Delivered: n, Confirmed: n}, RelayKills: 3, HostKills: 1, Rotations: 1, Backups: 1, Restores: 1, Seconds: got.Seconds}
+	if got != want {
+		t.Errorf("got %+v; want %+v", got, want)
+	}
+	if got.Seconds <= 0 || got.Seconds > 60 {
+		t.Errorf("got %.1f seconds; want under a minute", got.Seconds)
+	}
+	if dec.More() || d.errw.String() != "" {
+		t.Errorf("got stdout %q, stderr %q; want one value and silence", out, d.errw)
+	}
+	clitest.WantEmptyDir(t, d.tmp)
+	clitest.WantEmptyDir(t, d.userDir)
+}
+
+// The relay of a demo that ends at any moment ends with it.
+func TestDemoEndsItsChildren(t *testing.T) {
+	t.Parallel()
+	tests := []struct {
+		name   string
+		signal syscall.Signal
+		clean  bool // the folder, too
+	}{
+		{"interrupt", syscall.SIGINT, true},
+		{"SIGTERM", syscall.SIGTERM, true},
+		{"SIGKILL", syscall.SIGKILL, false},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			if tt.signal == syscall.SIGKILL && runtime.GOOS != "linux" {
+				t.Skip("only Linux ends the children of a process that was killed")
+			}
+			d := startDemo(t, "--messages", "2000")
+			said := regexp.MustCompile(`http://(127\.0\.0\.1:\d+)`)
+			relay, story := "", ""
+			for sc := bufio.NewScanner(d.out); sc.Scan(); {
+				story += sc.Text() + "\n"
+				if m := said.FindStringSubmatch(sc.Text()); m != nil {
+					relay = m[1]
+				}
+				if strings.HasPrefix(sc.Text(), "4. ") { // both daemons run
+					if err := d.cmd.Process.Signal(tt.signal); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			err := d.cmd.Wait()
+			if !strings.Contains(story, "\n4. ") || relay == "" {
+				t.Fatalf("got %v\n%s%s; want step 4 with a relay", err, story, d.errw)
+			}
+			if tt.clean {
+				if code := d.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(d.errw.String(), "interrupted") {
+					t.Errorf("got code %d, stderr %q; want 1 and that it was interrupted", code, d.errw)
+				}
+				clitest.WantEmptyDir(t, d.tmp)
+			}
+			await(t, "the relay is gone", func() bool {
+				c, err := net.Dial("tcp", relay)
+				if err == nil {
+					c.Close()
+				}
+				return err != nil
+			})
+		})
+	}
+}
+
+// With the fewest messages, too, all that is killed is killed with mail on its
+// way; and what is no terminal gets lines, and nothing written over.
+func TestDemoKillsInFlight(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long kill run: see make test-full")
+	}
+	t.Parallel()
+	d := startDemo(t, "--messages", "14")
+	out, err := io.ReadAll(d.out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := d.cmd.Wait(); err != nil {
+		t.Fatalf("got %v; want exit 0\n%s%s", err, out, d.errw)
+	}
+	kills := regexp.MustCompile(`kill -9 of .*; in flight: (\d+)`).FindAllStringSubmatch(string(out), -1)
+	if len(kills) != 3 {
+		t.Errorf("got %d kills; want 3\n%s", len(kills), out)
+	}
+	for _, k := range kills {
+		if k[1] == "0" {
+			t.Errorf("got %q; want mail on its way", k[0])
+		}
+	}
+	if bytes.ContainsRune(out, '\r') || d.errw.String() != "" {
+		t.Errorf("got stdout %q, stderr %q; want lines and silence", out, d.errw)
+	}
+}
+
+// A reader that goes away ends the demo in order: it leaves nothing behind.
+func TestDemoWithoutAReader(t *testing.T) {
+	t.Parallel()
+	d := startDemo(t)
+	if _, err := bufio.NewReader(d.out).ReadString('\n'); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.out.(io.Closer).Close(); err != nil {
+		t.Fatal(err)
+	}
+	_ = d.cmd.Wait()
+	if code := d.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(d.errw.String(), "print the demo's output") {
+		t.Errorf("got %s, stderr %q; want code 1 and why", d.cmd.ProcessState, d.errw)
+	}
+	clitest.WantEmptyDir(t, d.tmp)
+}
+
+func TestDemoFlags(t *testing.T) {
+	t.Parallel()
+	for _, bad := range []string{"13", "2001", "-1"} {
+		var out, errw bytes.Buffer
+		if code := cli.Main([]string{"demo", "--messages", bad}, strings.NewReader(""), &out, &errw); code != 2 {
+			t.Errorf("--messages %s: got code %d, stderr %q; want 2", bad, code, errw.String())
+		}
+	}
+}

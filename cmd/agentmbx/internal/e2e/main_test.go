@@ -1,0 +1,82 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
+)
+
+func TestMain(m *testing.M) {
+	testscript.Main(suite{m}, map[string]func(){"agentmbx": func() {
+		cli.SetVersion("")
+		os.Exit(cli.Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	}})
+}
+
+// suite removes the program that the tests built, because testscript.Main never returns.
+type suite struct{ *testing.M }
+
+func (s suite) Run() int {
+	code := s.M.Run()
+	if build.path != "" {
+		_ = os.RemoveAll(filepath.Dir(build.path))
+	}
+	return code
+}
+
+// TestScripts runs the real Main in a process of its own, under the scripts of
+// testdata/script. They may say `exits CODE COMMAND...` and what
+// host_script_test.go, admin_script_test.go and alerts_script_test.go add, and ask whether [race] the race
+// detector is at work. Scripts that prove a situation of the scenarios
+// begin with its letter and number.
+func TestScripts(t *testing.T) {
+	t.Parallel()
+	testscript.Run(t, testscript.Params{
+		Dir: "testdata/script",
+		Condition: func(cond string) (bool, error) {
+			if cond != "race" {
+				return false, fmt.Errorf("unknown condition %s", cond)
+			}
+			return raceDetector, nil
+		},
+		// Scripts get an environment of their own, without the Go runtime's settings.
+		Setup: func(env *testscript.Env) error {
+			for _, name := range []string{"GORACE", "GOGC", "GOMAXPROCS"} {
+				env.Setenv(name, os.Getenv(name))
+			}
+			return nil
+		},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){
+			"exits": exits, "start": startScript, "end": endScript, "until": untilScript, "capture": captureScript,
+			"mail": mailScript, "spoil": spoilScript, "fetch": fetchScript, "accept": acceptScript, "scrape": scrapeScript,
+			"hook": hookScript, "answer": answerScript, "heard": heardScript, "utf16": utf16Script,
+			"certificate": certificateScript, "get": getScript,
+		},
+	})
+}
+
+func exits(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 2 {
+		ts.Fatalf("usage: exits CODE COMMAND [ARG...]")
+	}
+	want, err := strconv.Atoi(args[0])
+	ts.Check(err)
+	got := 0
+	var exit *exec.ExitError
+	if err := ts.Exec(args[1], args[2:]...); errors.As(err, &exit) {
+		got = exit.ExitCode()
+	} else if err != nil {
+		ts.Fatalf("%v", err)
+	}
+	if got != want {
+		ts.Fatalf("got exit code %d; want %d", got, want)
+	}
+}

@@ -1,0 +1,202 @@
+package e2e
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// useNewKey configures a new relay key, and returns the old one's fingerprint.
+func (r *bucketRelay) useNewKey() (old string) {
+	key, err := wire.GenerateKey()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	old, r.key, r.env = r.key.Fingerprint(), key.Public(), append(r.env, "MBX_RELAY_KEY="+key.Seed())
+	return old
+}
+
+// install makes a backup in the bucket the store, without a restore.
+func (r *bucketRelay) install(object string) {
+	r.t.Helper()
+	plain, err := age.Decrypt(bytes.NewReader(r.bucket.Get(object)), r.identity)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	db, err := io.ReadAll(plain)
+	if err == nil {
+		err = os.MkdirAll(r.dir, 0o700)
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	writeFile(r.t, filepath.Join(r.dir, "relay.db"), string(db))
+}
+
+// onBothBackends runs test with a relay on each. lose deletes its folder and its store.
+func onBothBackends(t *testing.T, test func(t *testing.T, r *bucketRelay, lose func())) {
+	t.Parallel()
+	t.Run("sqlite", func(t *testing.T) {
+		r := newBucketRelay(t)
+		test(t, r, r.loseVolume)
+	})
+	t.Run("postgres", func(t *testing.T) {
+		r := newBucketRelay(t, "MBX_RELAY_DATABASE_URL="+pgtest.URL(t))
+		test(t, r, func() {
+			r.loseVolume()
+			r.env = append(r.env, "MBX_RELAY_DATABASE_URL="+pgtest.URL(t))
+		})
+	})
+}
+
+func TestLostKeyAndStoreAreRecoveredFromTheBucket(t *testing.T) {
+	onBothBackends(t, func(t *testing.T, r *bucketRelay, lose func()) {
+		r.serveHosts()
+		r.push()
+		r.backup()
+		m, _ := r.backup()
+		r.revoke("alpha")
+		r.awaitRecord()
+		lose()
+		old := r.useNewKey()
+		folder := bucketURL + "/" + old
+		r.runWith([]string{"MBX_RELAY_KEY="}, "backups").want(t, 0, folder)
+		r.run("rekey", "--confirm", old).want(t, 4, "agentmbx relay restore")
+		r.run("restore", folder).want(t, 3, "--key-lost")
+		for _, env := range []string{"MBX_RELAY_RESTORE_FROM=", "MBX_RELAY_RESTORE_FROM=" + m.Offsite} {
+			refused := r.runWith([]string{env}, "serve")
+			refused.want(t, 3, " --key-lost")
+			wantSubstrings(t, refused.errw, "agentmbx relay restore "+folder)
+			if strings.Contains(refused.errw, "key-mismatch") {
+				t.Errorf("a start without a store logged a key mismatch:\n%s", refused.errw)
+			}
+		}
+
+		restored := r.run("restore", folder, "--key-lost")
+		restored.want(t, 0, "agentmbx relay rekey --confirm "+old)
+		wantSubstrings(t, restored.out, "1 revocations", "unknown: senders resend")
+		if !strings.HasSuffix(t.Name(), "postgres") {
+			r.runWith([]string{"MBX_RELAY_KEY="}, "serve").want(t, 3, "agentmbx relay rekey")
+		}
+		if did := decode[storage.RekeyResult](t, r.run("rekey", "--confirm", old, "--json")); len(did.Warnings) > 0 {
+			t.Errorf("got the warnings %q; want none", did.Warnings)
+		}
+		r.run("rekey", "--confirm", old).want(t, 2, "the store already has the key in MBX_RELAY_KEY")
+		r.serve()
+		r.wantKeptOut(r.alpha)
+		wantPull(t, r.beta, r.process, 1)
+	})
+}
+
+func TestRekeyWarnsOfMissingRevocations(t *testing.T) {
+	onBothBackends(t, func(t *testing.T, r *bucketRelay, lose func()) {
+		r.serveHosts()
+		r.push()
+		m, object := r.backup()
+		r.revoke("alpha")
+		r.awaitRecord()
+		lose()
+		if strings.HasSuffix(t.Name(), "sqlite") {
+			r.install(object)
+		} else { // a restore that does not know of the bucket
+			file := filepath.Join(t.TempDir(), filepath.Base(m.File))
+			writeFile(t, file, string(r.bucket.Get(object)))
+			r.runWith([]string{"MBX_BACKUP_URL="}, "restore", file).want(t, 0, "")
+		}
+
+		old := r.useNewKey()
+		folder := bucketURL + "/" + old
+		got := r.run("rekey", "--confirm", old)
+		got.want(t, 0, "that this store lacks")
+		wantSubstrings(t, got.out, "agentmbx relay restore "+folder)
+		r.run("restore", folder).want(t, 0, "1 revocations")
+		r.serve()
+		r.wantKeptOut(r.alpha)
+		wantPull(t, r.beta, r.process, 1)
+	})
+}
+
+func TestRekeyWarnsOfAnUnreadableRecord(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	_, object := r.backup()
+	r.revoke("alpha")
+	r.awaitRecord()
+	r.loseVolume()
+	old := r.useNewKey()
+	folder := bucketURL + "/" + old
+	for env, says := range map[string]string{
+		"MBX_BACKUP_AGE_IDENTITY=":                           "MBX_BACKUP_AGE_IDENTITY",
+		"MBX_BACKUP_AGE_IDENTITY=" + newIdentity(t).String(): "another age identity",
+		"AWS_ACCESS_KEY_ID=mistyped":                         "InvalidAccessKeyId",
+		"AWS_SECRET_ACCESS_KEY=":                             "credentials",
+	} {
+		if err := os.RemoveAll(r.dir); err != nil {
+			t.Fatal(err)
+		}
+		r.install(object)
+		got := r.runWith([]string{env}, "rekey", "--confirm", old)
+		got.want(t, 0, says)
+		wantSubstrings(t, got.out, "cannot read the revocations in the bucket", "agentmbx relay restore "+folder)
+	}
+	r.run("restore", folder).want(t, 0, "1 revocations")
+	r.serve()
+	r.wantKeptOut(r.alpha)
+}
+
+func TestStartWithoutASecretNamesAWayOut(t *testing.T) {
+	const wayOut = "unset MBX_RELAY_RESTORE_IF_EMPTY and set MBX_RELAY_INIT=true"
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.revoke("alpha")
+	r.awaitRecord()
+	r.loseVolume()
+	id := newIdentity(t)
+	lost := []string{"MBX_BACKUP_AGE_IDENTITY=" + id.String(), "MBX_BACKUP_AGE_RECIPIENT=" + id.Recipient().String(), "MBX_RELAY_INIT=true"}
+	r.runWith(lost, "serve").want(t, 1, wayOut) // the bucket has only a record
+	r.serve()
+	r.awaitBackup()
+	m, _ := r.backup()
+	r.loseVolume()
+	for _, c := range []struct {
+		env  string
+		code int
+		says string
+	}{
+		{strings.Join(lost, " "), 5, wayOut},
+		{"MBX_BACKUP_AGE_IDENTITY=", 2, wayOut},
+		{"MBX_BACKUP_AGE_IDENTITY= MBX_RELAY_RESTORE_FROM=" + m.Offsite, 2, "unset MBX_RELAY_RESTORE_IF_EMPTY and MBX_RELAY_RESTORE_FROM and set"},
+		{"MBX_RELAY_KEY=", 3, "the relay key is missing"},
+		{"MBX_RELAY_KEY= MBX_RELAY_RESTORE_IF_EMPTY=false", 3, "--key-lost"},
+	} {
+		r.runWith(strings.Fields(c.env), "serve").want(t, c.code, c.says)
+		r.wantNoStore()
+	}
+
+	// The new store can be recovered in its turn.
+	original := r.env
+	r.env = append(r.env, lost...)
+	r.serveHosts("MBX_RELAY_RESTORE_IF_EMPTY=")
+	r.push()
+	r.backup()
+	r.awaitRecord()
+	r.loseVolume()
+	r.serve("MBX_RELAY_INIT=")
+	wantPull(t, r.beta, r.process, 1)
+	r.awaitBackup()
+	r.run("backups").want(t, 0, "number their backups separately")
+	r.loseVolume()
+
+	// Without the relay key there is nothing to restore, so MBX_RELAY_INIT is enough.
+	r.env = original
+	r.serve("MBX_RELAY_KEY=", "MBX_RELAY_INIT=true")
+}

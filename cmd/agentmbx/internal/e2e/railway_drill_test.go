@@ -1,0 +1,270 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// railwayService plays the platform for one service: its volume, its variables, its
+// deployments. Containers have an address each, as behind the edge.
+type railwayService struct {
+	t      *testing.T
+	volume string
+	vars   []string
+}
+
+func newRailwayService(t *testing.T) *railwayService {
+	t.Helper()
+	key, err := wire.GenerateKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &railwayService{t: t, volume: filepath.Join(t.TempDir(), "data")}
+	if err := os.MkdirAll(filepath.Join(s.volume, "lost+found"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	s.vars = []string{
+		"RAILWAY_ENVIRONMENT_NAME=production", "RAILWAY_SERVICE_NAME=relay", "RAILWAY_VOLUME_MOUNT_PATH=" + s.volume, "RAILWAY_VOLUME_NAME=relay-volume",
+		"RAILWAY_PUBLIC_DOMAIN=relay.up.railway.app", "MBX_RELAY_KEY=" + key.Seed(), "MBX_RELAY_DIR=", "MBX_LOG_FORMAT=",
+	}
+	return s
+}
+
+// deployment is a container of the service.
+type deployment struct {
+	*process
+	env []string
+}
+
+// container is the start command with what Railway sets in a deployment.
+func (s *railwayService) container(id string, vars ...string) (*exec.Cmd, []string, string) {
+	port := quietPort(s.t)
+	env := append(append([]string{"PORT=" + port, "RAILWAY_DEPLOYMENT_ID=" + id}, s.vars...), vars...)
+	cmd := program(s.t, "", "relay", "serve")
+	cmd.Env = append(cmd.Env, env...)
+	return cmd, env, "http://127.0.0.1:" + port
+}
+
+// deploy starts a deployment and waits for a line of its log.
+func (s *railwayService) deploy(id, line string, vars ...string) *deployment {
+	s.t.Helper()
+	cmd, env, url := s.container(id, vars...)
+	p, _ := spawn(s.t, cmd, regexp.MustCompile(line))
+	p.url = url
+	return &deployment{p, env}
+}
+
+// remove ends a deployment as Railway does without draining: it is told to stop, and
+// killed at once.
+func (d *deployment) remove() {
+	_ = d.cmd.Process.Signal(syscall.SIGTERM)
+	d.kill()
+}
+
+// ssh runs a command in the deployment.
+func (d *deployment) ssh(want int, args ...string) string {
+	d.t.Helper()
+	code, out, errw := command(d.t, d.env, args...)
+	if code != want {
+		d.t.Fatalf("%q: got code %d, %s%s; want %d", args, code, out, errw, want)
+	}
+	return out + errw
+}
+
+func ready(t *testing.T, url string) (int, string) {
+	t.Helper()
+	resp, err := http.Get(url + "/readyz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode, string(b)
+}
+
+// The hosted restore drill of the runbook, on a platform that is played: the first
+// start, mail, snapshot, backup, the end of a container without mercy, the next one
+// that restores, and the comparison. An old container that still has the volume is
+// waited for.
+func TestHostedRestoreDrill(t *testing.T) {
+	t.Parallel()
+	s := newRailwayService(t)
+	const serving = `"message":"serving"`
+
+	// An empty volume is not begun on by itself, and nothing is left on it.
+	cmd, env, _ := s.container("dep-0")
+	out, _ := cmd.CombinedOutput()
+	if code := cmd.ProcessState.ExitCode(); code != cmdutil.CodeRefused || !strings.Contains(string(out), "MBX_RELAY_INIT=1") || !strings.Contains(string(out), s.volume) {
+		t.Fatalf("on an empty volume: got code %d, %s; want 3, the path and what to set", code, out)
+	}
+	if left, err := os.ReadDir(s.volume); err != nil || len(left) != 1 || left[0].Name() != "lost+found" {
+		t.Fatalf("got %v, %v on the volume; want it as it was", left, err)
+	}
+	if code, said, _ := command(t, env, "railway", "check"); code != cmdutil.CodeUnhealthy || !strings.Contains(said, "which is empty") {
+		t.Fatalf("check: got code %d, %s; want 5 for the empty volume", code, said)
+	}
+
+	first := s.deploy("dep-1", serving, "MBX_RELAY_INIT=1")
+	a, b := newClient("a"), newClient("b")
+	a.enrol(t, first.url)
+	b.enrol(t, first.url)
+	pub := relayKey(t, first.url)
+	early, late := a.item(b), a.item(b)
+	push := func(url string, items ...pushItem) (statuses string) {
+		t.Helper()
+		results, err := a.push(url, pub, items...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range results {
+			statuses += r.Status + " "
+		}
+		return statuses
+	}
+	if got := push(first.url, early); got != "accepted " {
+		t.Fatalf("got %q; want the mail accepted", got)
+	}
+	before := filepath.Join(t.TempDir(), "before.json")
+	code, snapshot, errw := command(t, nil, "railway", "snapshot", first.url)
+	if code != 0 {
+		t.Fatalf("snapshot: got code %d, %s", code, errw)
+	}
+	writeFile(t, before, snapshot)
+	var receipt backup.Receipt
+	if err := json.Unmarshal([]byte(first.ssh(0, "relay", "backup", "--json")), &receipt); err != nil {
+		t.Fatal(err)
+	}
+	if got := push(first.url, late); got != "accepted " { // in no backup: its sender has it
+		t.Fatalf("got %q; want the mail accepted", got)
+	}
+	if said := first.ssh(0, "railway", "check"); !strings.Contains(said, "railway check: healthy") || !regexp.MustCompile(`backup +last succeeded less than a minute ago`).MatchString(said) {
+		t.Errorf("check beside the relay: got %s; want a healthy service with a backup", said)
+	}
+
+	// The next deployment comes while the old container still has the volume.
+	restoring := []string{"MBX_RELAY_INIT=1", "MBX_RELAY_RESTORE_FROM=" + receipt.File}
+	second := s.deploy("dep-2", `another process has the store`, restoring...)
+	if said := second.stderr.String(); !strings.Contains(said, `"deployment":"dep-1"`) {
+		t.Errorf("got %s; want the deployment that has the store", said)
+	}
+	if code, body := ready(t, second.url); code != http.StatusServiceUnavailable || !strings.Contains(body, "another process has the store") {
+		t.Errorf("readyz of the waiting one: got %d, %s; want 503 and why", code, body)
+	}
+	if said := second.ssh(cmdutil.CodeUnhealthy, "railway", "check"); !strings.Contains(said, "another deployment holds the store's lock") || !strings.Contains(said, "deployment dep-1") {
+		t.Errorf("check beside the old one: got %s; want that dep-1 has the store", said)
+	}
+	first.remove()
+	code, said, errw := command(t, nil, "railway", "compare", before, second.url, "--wait", "60s")
+	if code != 0 || !strings.Contains(said, "restored: the same relay key "+pub.Fingerprint()) {
+		t.Fatalf("compare: got code %d, %s%s; want 0", code, said, errw)
+	}
+
+	// What the backup has is there, what it has not is pushed again, nothing is twice.
+	if got := push(second.url, early, late); got != "duplicate accepted " {
+		t.Errorf("pushed again: got %q; want the one known and the other taken", got)
+	}
+	p, _, err := b.pull(second.url, 0, "")
+	if err != nil || len(p.Items) != 2 || p.Items[0].ID == p.Items[1].ID {
+		t.Errorf("got %d items, %v; want both once", len(p.Items), err)
+	}
+	if err := b.ack(second.url, p.Epoch, p.LastSeq); err != nil {
+		t.Error(err)
+	}
+
+	// Variables stay set, a redeploy restores nothing a second time.
+	code, snapshot, errw = command(t, nil, "railway", "snapshot", second.url)
+	if code != 0 {
+		t.Fatalf("snapshot: got code %d, %s", code, errw)
+	}
+	writeFile(t, before, snapshot)
+	second.remove()
+	atRest(t, s, second)
+	third := s.deploy("dep-3", serving, restoring...)
+	if code, _, errw := command(t, nil, "railway", "compare", before, third.url, "--wait", "0"); code != cmdutil.CodeUnhealthy || !strings.Contains(errw, "nothing was restored") {
+		t.Errorf("compare after a redeploy: got code %d, %s; want 5, the same epoch", code, errw)
+	}
+	if p, _, err := b.pull(third.url, 0, ""); err != nil || len(p.Items) != 0 {
+		t.Errorf("got %d items, %v; want those acknowledged gone", len(p.Items), err)
+	}
+	compareOtherKey(t, third.url, snapshot)
+}
+
+// atRest: the check of a store that a killed relay left reads it, and leaves no file
+// behind.
+func atRest(t *testing.T, s *railwayService, d *deployment) {
+	t.Helper()
+	files := func() (list []string) {
+		left, err := os.ReadDir(s.volume)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range left {
+			if !strings.HasPrefix(f.Name(), "relay.db-") { // who opens a store folds its log
+				list = append(list, f.Name())
+			}
+		}
+		return list
+	}
+	before := files()
+	said := d.ssh(0, "railway", "check")
+	for _, want := range []string{`relay key +MBX_RELAY_KEY matches the store`, `backup +last succeeded`, `lock +the store is not locked`, `warn +relay +the relay is not running`} {
+		if !regexp.MustCompile(want).MatchString(said) {
+			t.Errorf("check of a store at rest: got %s; want %q", said, want)
+		}
+	}
+	if after := files(); !slices.Equal(after, before) {
+		t.Errorf("got %v; want the files of before: %v", after, before)
+	}
+}
+
+// compareOtherKey: a snapshot of another relay ends the wait at once.
+func compareOtherKey(t *testing.T, url, snapshot string) {
+	t.Helper()
+	key, err := wire.GenerateKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var other railway.Snapshot
+	if err := json.Unmarshal([]byte(snapshot), &other); err != nil {
+		t.Fatal(err)
+	}
+	other.RelayKey, other.Fingerprint = key.Public().String(), key.Public().Fingerprint()
+	doc, err := json.Marshal(other)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(t.TempDir(), "other.json")
+	writeFile(t, file, string(doc))
+	began := time.Now()
+	code, out, errw := command(t, nil, "railway", "compare", file, url, "--json")
+	var c railway.Comparison
+	if err := json.Unmarshal([]byte(out), &c); err != nil || code != cmdutil.CodeUnhealthy || c.Verdict != railway.OtherKey || c.Tries != 1 {
+		t.Errorf("another key: got code %d, %s%s after %s; want 5 at the first try", code, out, errw, time.Since(began))
+	}
+}
+
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(fmt.Errorf("write: %w", err))
+	}
+}

@@ -1,0 +1,270 @@
+package e2e
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay/load"
+)
+
+// configured is a relay with a settings file in its store directory.
+type configured struct {
+	*process
+	dir string
+}
+
+func serveConfigured(t *testing.T, yaml string) configured {
+	t.Helper()
+	c := configured{&process{t: t}, t.TempDir()}
+	c.write("agentmbx.yaml", yaml)
+	c.process = serve(t, c.dir)
+	return c
+}
+
+func (c configured) write(name, text string) (path string) {
+	c.t.Helper()
+	path = filepath.Join(c.dir, name)
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	return path
+}
+
+// command runs agentmbx relay, checks its exit code and returns its output.
+func (c configured) command(code int, args ...string) string {
+	c.t.Helper()
+	cmd := exec.Command(binary(c.t), append([]string{"relay"}, args...)...)
+	cmd.Env = append(os.Environ(), "MBX_RELAY_DIR="+c.dir)
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != code {
+		c.t.Fatalf("%s: got %v; want exit code %d\n%s", args, err, code, out)
+	}
+	return string(out)
+}
+
+// reload replaces the settings file, reloads it and checks the reported keys.
+func (c configured) reload(yaml, applied, needRestart string) {
+	c.t.Helper()
+	c.write("agentmbx.yaml", yaml)
+	out := c.command(0, "config", "reload", "--json")
+	var res admin.ReloadResult
+	err := json.Unmarshal([]byte(out), &res)
+	sorted := func(keys []string) string { return strings.Join(slices.Sorted(slices.Values(keys)), " ") }
+	if err != nil || sorted(res.Applied) != applied || sorted(res.NeedRestart) != needRestart || strings.Contains(out, "null") {
+		c.t.Fatalf("got %s; want %q applied and a restart for %q", out, applied, needRestart)
+	}
+}
+
+// awaitLogged waits until the process has logged text n times.
+func (p *process) awaitLogged(text string, n int) {
+	p.t.Helper()
+	late := time.After(time.Minute)
+	for tick := time.Tick(2 * time.Millisecond); strings.Count(p.stderr.String(), text) < n; {
+		select {
+		case <-tick:
+		case <-late:
+			p.t.Fatalf("%q was not logged %d times:\n%s", text, n, p.stderr)
+		}
+	}
+}
+
+// hangUp sends SIGHUP and waits until the process logs text once more.
+func (p *process) hangUp(text string) {
+	p.t.Helper()
+	n := strings.Count(p.stderr.String(), text)
+	if err := p.cmd.Process.Signal(syscall.SIGHUP); err != nil {
+		p.t.Fatal(err)
+	}
+	p.awaitLogged(text, n+1)
+}
+
+func wantResponse(t *testing.T, url, token string, status int, text string) {
+	t.Helper()
+	req, err := http.NewRequest("GET", url, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Authorization", "Bearer "+token)
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if body, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != status || !strings.Contains(string(body), text) {
+		t.Errorf("%s with token %q: got %d, %v, %.500s; want %d and %q", url, token, resp.StatusCode, err, body, status, text)
+	}
+}
+
+func wantSubstrings(t *testing.T, got string, want ...string) {
+	t.Helper()
+	for _, text := range want {
+		if !strings.Contains(got, text) {
+			t.Errorf("got %s; want %q in it", got, text)
+		}
+	}
+}
+
+func TestReloadSettings(t *testing.T) {
+	t.Parallel()
+	c := serveConfigured(t, "")
+	const changed = "limits: {retention_days: 1}\nbackup: {schedule: '@yearly', keep: 3}\ndrill: {schedule: '@monthly'}\n"
+	c.reload(changed+"trust_proxy: xff", "backup.keep backup.schedule drill.schedule limits.retention_days", "trust_proxy")
+	wantSubstrings(t, c.command(0, "config", "reload"), "applied: none\nneeds a restart: trust_proxy\n")
+
+	for i, bad := range []string{"{", "backup: {keep: many}", "alerts: {channels: {ops: {type: pigeon}}}", "admin: {listen: '127.0.0.1:0'}"} {
+		c.write("agentmbx.yaml", "limits: {retention_days: 2}\n"+bad)
+		wantSubstrings(t, c.command(2, "config", "reload"), "configuration not reloaded")
+		c.awaitLogged("configuration not reloaded", 2*i+1)
+		c.hangUp("configuration not reloaded")
+	}
+	wantResponse(t, c.url+"/v2/relay/info", "", 200, `"retention_days":1,`)
+	wantResponse(t, c.url+"/metrics", "", 200, "retention_seconds 86400\n")
+
+	c.reload(changed, "", "")
+	wantSubstrings(t, c.command(0, "admin", "jobs"), "@yearly", "@monthly")
+	wantSubstrings(t, c.command(0, "log", "--op", "config-reload", "--json"), "cli:", "signal:SIGHUP", "backup.keep")
+	c.kill()
+	wantSubstrings(t, c.command(4, "config", "reload"), "no relay is running")
+}
+
+func TestReloadTokens(t *testing.T) {
+	t.Parallel()
+	hash := func(token string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(token))) }
+	settings := func(prefix string) string {
+		return fmt.Sprintf("admin: {listen: '127.0.0.1:0', token_sha256: %s, readonly_token_sha256: %s}\nmetrics: {token_sha256: %s}",
+			hash(prefix+"full"), hash(prefix+"read"), hash(prefix+"metrics"))
+	}
+	const old, next = "the-old-token-for-", "the-new-token-for-"
+	const keys = "admin.readonly_token_sha256 admin.token_sha256 metrics.token_sha256"
+	c := serveConfigured(t, settings(old))
+	url := regexp.MustCompile(`(http://\S+) \(full`).FindStringSubmatch(c.says)[1]
+	wantStatus := func(prefix string, status int) {
+		t.Helper()
+		wantResponse(t, url+"/v1/status", prefix+"full", status, "")
+		wantResponse(t, url+"/v1/status", prefix+"read", status, "")
+		wantResponse(t, c.url+"/metrics", prefix+"metrics", status, "")
+	}
+	c.write("agentmbx.yaml", settings(next))
+	c.command(3, "config", "reload", "--url", url, "--token-file", c.write("token", old+"read"))
+	wantStatus(old, 200) // leaves connections open
+	c.command(0, "config", "reload", "--url", url, "--token-file", c.write("token", old+"full"))
+	wantStatus(old, 401)
+	wantStatus(next, 200)
+
+	// Both listeners stay until a restart, and must not be left open.
+	c.reload("metrics: {serve: 'off'}", keys, "admin.listen metrics.serve")
+	wantStatus(next, 401)
+	c.reload("", "", "admin.listen")
+	wantResponse(t, c.url+"/metrics", "", 200, "")
+
+	logs := c.command(0, "log", "--json") + c.stderr.String()
+	if !strings.Contains(logs, "tcp:127.0.0.1 cli:") || strings.Contains(logs, hash(next+"full")) {
+		t.Errorf("got %s; want the remote caller and no hash", logs)
+	}
+}
+
+func TestReloadAlertChannels(t *testing.T) {
+	t.Parallel()
+	var paths lockedBuffer
+	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { fmt.Fprint(&paths, r.URL.Path) }))
+	defer hook.Close()
+	c := serveConfigured(t, "")
+	svc := api.At(c.dir)
+	test := admin.ChannelAction{Action: admin.Action{Actor: "test"}, Channel: "ops"}
+	for i, applied := range []string{"alerts", ""} { // the second time, only url_file's content changes
+		file := c.write("url", fmt.Sprintf("%s/%d", hook.URL, i))
+		c.reload(fmt.Sprintf("alerts: {channels: {ops: {type: webhook, url_file: %q}}, rules: [{kinds: [crashed]}]}", file), applied, "")
+		if _, err := svc.TestChannel(t.Context(), test); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = svc.StartJob(t.Context(), jobs.Request{Job: admin.JobAlerts, By: "test"}) // only saves waiting for the scheduler
+		c.awaitLogged("alert delivered", i+1)
+	}
+	c.reload("", "alerts", "")
+	if _, err := svc.TestChannel(t.Context(), test); !errors.Is(err, admin.ErrNotFound) || paths.String() != "/0/1" {
+		t.Errorf("got %v after requests for %s; want no such channel after /0/1", err, &paths)
+	}
+}
+
+func TestReloadUnderLoad(t *testing.T) {
+	t.Parallel()
+	c := serveConfigured(t, "")
+	done := make(chan struct{})
+	var report load.Report
+	var err error
+	go func() {
+		defer close(done)
+		report, err = load.Run(t.Context(), load.Config{URL: c.url, Senders: 4, Targets: 2, Size: 500, Batch: 2, Items: 600})
+	}()
+	for n, running := 0, true; running; n++ {
+		c.write("agentmbx.yaml", fmt.Sprintf("limits: {max_pull: %d, polls: %[1]d, rate_keys: %[1]d, body_bytes_in_flight: %d}", 20+n%50, 64<<20+n))
+		c.hangUp("configuration reloaded")
+		select {
+		case <-done:
+			running = false
+			t.Logf("%d reloads", n+1)
+		default:
+		}
+	}
+	if err != nil || report.Verdict != load.VerdictOK || report.Totals.Accepted != 600 || len(report.RefusedCalls) > 0 || report.Outages != (load.Outages{}) {
+		t.Errorf("got %v, %+v; want no failed request", err, report)
+	}
+}
+
+func TestHangupWhileWaitingForStore(t *testing.T) {
+	t.Parallel()
+	first := serveConfigured(t, "")
+	second, stdout := start(t, first.dir)
+	second.awaitLogged("wait", 1)
+	first.write("agentmbx.yaml", "limits: {max_batch: 7}")
+	second.hangUp("reload deferred")
+	first.kill()
+	second.awaitServing(stdout)
+	wantResponse(t, second.url+"/v2/relay/info", "", 200, `"max_batch":7,`)
+}
+
+func TestHangupDoesNotStopOtherServers(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	command := func(line string) *exec.Cmd {
+		cmd := exec.Command(binary(t), strings.Fields(line)...)
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "MBX_HOME="+filepath.Join(dir, "home"), "IBEX_ENV=test", "IBEX_RELAY_ENABLED=true", "IBEX_RELAY_LISTEN=127.0.0.1:0",
+			"IBEX_RELAY_SOURCE=sqlite", "IBEX_RELAY_SINK=sqlite", "IBEX_RELAY_SQLITE_PATH=evidence.db")
+		return cmd
+	}
+	if out, err := command("init").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for line, ready := range map[string]string{"daemon --no-lan": "ready", "evidence relay": "127.0.0.1"} {
+		p := &process{t: t, cmd: command(line), stderr: &lockedBuffer{}, done: make(chan struct{})}
+		p.cmd.Stdout, p.cmd.Stderr = p.stderr, p.stderr
+		if err := p.cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		go p.drain(http.NoBody)
+		t.Cleanup(p.kill)
+		p.awaitLogged(ready, 1)
+		p.hangUp("SIGHUP ignored")
+		if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil || p.wait() != 0 {
+			t.Errorf("%s: got %v; want exit code 0 after SIGTERM\n%s", line, err, p.stderr)
+		}
+	}
+}

@@ -1,0 +1,324 @@
+//go:build integration
+
+package e2e
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/load"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// testCluster is a relay of several processes on a PostgreSQL server of its own. At the
+// end of the test, it checks that no process has printed the database's URL or password.
+type testCluster struct {
+	t        *testing.T
+	db       *postgrestest.Server
+	network  *postgrestest.Forwarder
+	database string
+	ownerDSN string // over db's Unix socket
+	dsn      string // through network
+	key      wire.PrivateKey
+	env      []string
+	webhook  *hooked
+	nodes    []*clusterNode
+	started  []*process // including those that have ended
+}
+
+// clusterNode is a replica that keeps its port across restarts.
+type clusterNode struct {
+	*process
+	port string
+	dir  string // new at each start, as in a container without a volume
+}
+
+func newTestCluster(t *testing.T, replicas int, env ...string) *testCluster {
+	t.Helper()
+	c := &testCluster{t: t, db: postgrestest.Start(t), webhook: &hooked{status: http.StatusOK}}
+	var err error
+	if c.database, c.ownerDSN, err = c.db.OwnedDatabase(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if c.key, err = wire.GenerateKey(); err != nil {
+		t.Fatal(err)
+	}
+	c.network = c.db.Forward(t)
+	c.dsn = c.network.Via(c.ownerDSN)
+	webhook := httptest.NewServer(c.webhook)
+	t.Cleanup(webhook.Close)
+	c.env = append([]string{
+		"MBX_RELAY_DATABASE_URL=" + c.dsn, "MBX_RELAY_KEY=" + c.key.Seed(),
+		fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, webhook.URL),
+	}, env...)
+	for range replicas {
+		c.nodes = append(c.nodes, &clusterNode{port: quietPort(t)})
+	}
+	t.Cleanup(func() {
+		for _, p := range c.started {
+			c.wantNoSecrets(p.stderr.String())
+			if t.Failed() {
+				t.Logf("output of %s, pid %d:\n%s", p.url, p.cmd.Process.Pid, p.stderr)
+			}
+		}
+	})
+	return c
+}
+
+func (c *testCluster) wantNoSecrets(text string) {
+	c.t.Helper()
+	for _, secret := range []string{postgrestest.OwnerPassword, "postgres://" + c.database, c.network.Address(), c.key.Seed()} {
+		if i := strings.Index(text, secret); i >= 0 {
+			c.t.Errorf("output contains %q:\n%s", secret, text[max(0, i-300):min(len(text), i+300)])
+		}
+	}
+}
+
+// launch starts a replica and does not wait for it.
+func (c *testCluster) launch(n *clusterNode, env ...string) {
+	c.t.Helper()
+	n.dir = filepath.Join(c.t.TempDir(), "store")
+	cmd := program(c.t, "", "relay", "serve", "--store-dir", n.dir, "--port", n.port)
+	cmd.Env = append(append(cmd.Env, c.env...), env...)
+	n.process, _ = spawn(c.t, cmd, regexp.MustCompile(""))
+	n.url = "http://127.0.0.1:" + n.port
+	c.started = append(c.started, n.process)
+}
+
+// start starts replicas at the same time and waits until they are ready.
+func (c *testCluster) start(nodes ...*clusterNode) {
+	c.t.Helper()
+	for _, n := range nodes {
+		c.launch(n)
+	}
+	c.awaitReady(nodes...)
+}
+
+func (c *testCluster) awaitReady(nodes ...*clusterNode) {
+	c.t.Helper()
+	for _, n := range nodes {
+		c.await(n.url+" is ready", func() bool {
+			select {
+			case <-n.done:
+				c.t.Fatalf("%s exited: %v", n.url, n.err)
+			default:
+			}
+			return statusOf(n.url+"/readyz") == http.StatusOK
+		})
+	}
+}
+
+// statusOf returns 0 if there is no response.
+func statusOf(url string) int {
+	res, err := (&http.Client{Timeout: 20 * time.Second}).Get(url)
+	if err != nil {
+		return 0
+	}
+	res.Body.Close()
+	return res.StatusCode
+}
+
+// clusterTimeout is long enough for a lease to expire and a cron minute to begin.
+const clusterTimeout = 2 * time.Minute
+
+// await polls slowly, because some conditions start a process.
+func (c *testCluster) await(what string, ok func() bool) {
+	c.t.Helper()
+	for deadline := time.Now().Add(clusterTimeout); !ok(); <-time.After(200 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			c.t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+func (n *clusterNode) signal(s syscall.Signal) {
+	n.t.Helper()
+	if err := n.cmd.Process.Signal(s); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// admin runs an admin command through a replica's socket. It cannot reach the database itself.
+func (c *testCluster) admin(n *clusterNode, args ...string) ran {
+	c.t.Helper()
+	got := runProgram(c.t, nil, append(append([]string{"relay", "admin"}, args...), "--store-dir", n.dir)...)
+	c.wantNoSecrets(got.out + got.errw)
+	return got
+}
+
+// awaitLeader waits until the replicas agree that one of them leads and no other is live.
+func (c *testCluster) awaitLeader(nodes ...*clusterNode) (leader *clusterNode, followers []*clusterNode) {
+	c.t.Helper()
+	c.await("one replica leads", func() bool {
+		leader, followers = nil, nil
+		for _, n := range nodes {
+			got := c.admin(n, "replicas", "--json")
+			if got.code != 0 {
+				return false
+			}
+			live, leads := 0, false
+			for _, r := range decode[[]admin.Replica](c.t, got) {
+				leads = leads || r.Self && r.Leader
+				if r.Live {
+					live++
+				}
+			}
+			switch {
+			case live != len(nodes):
+				return false
+			case leads:
+				leader = n
+			default:
+				followers = append(followers, n)
+			}
+		}
+		return len(followers) == len(nodes)-1
+	})
+	return leader, followers
+}
+
+// count selects one number from the relay's tables.
+func (c *testCluster) count(query string) (n int) {
+	c.t.Helper()
+	ctx := c.t.Context()
+	conn, err := pgx.Connect(ctx, c.dsn+"&search_path=agentmbx_relay")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer conn.Close(ctx)
+	if err := conn.QueryRow(ctx, query).Scan(&n); err != nil {
+		c.t.Fatalf("%s: %v", query, err)
+	}
+	return n
+}
+
+// heldDelivery matches alerts that wait for an hour because one of their kind was just sent.
+const heldDelivery = "(state = 'pending' AND attempts = 0 AND next_at > created_at + 30 * 60000)"
+
+// settledAlerts waits until no alert is left to send, except for held ones. It returns the
+// number that the webhook has received, by kind, and fails the test if one arrived twice.
+func (c *testCluster) settledAlerts() map[string]int {
+	c.t.Helper()
+	c.await("every alert is sent", func() bool {
+		return c.count("SELECT (SELECT count(*) FROM alerts) + (SELECT count(*) FROM deliveries WHERE state IN ('pending', 'sending') AND NOT "+heldDelivery+")") == 0
+	})
+	kinds, seen := map[string]int{}, map[string]bool{}
+	for line := range strings.Lines(c.webhook.heard()) {
+		c.wantNoSecrets(line)
+		var alert struct {
+			ID, Kind string
+			Alerts   int
+		}
+		if err := json.Unmarshal([]byte(line), &alert); err != nil || seen[alert.ID] {
+			c.t.Errorf("a repeated or malformed alert: %s", line)
+		}
+		seen[alert.ID] = true
+		kinds[alert.Kind] += alert.Alerts
+	}
+	return kinds
+}
+
+const clusterNginx = `daemon off; master_process off; pid nginx.pid; %s
+events {}
+http {
+	log_format upstreams '$upstream_addr $status';
+	access_log access.log upstreams;
+	client_body_temp_path t1; proxy_temp_path t2; fastcgi_temp_path t3; uwsgi_temp_path t4; scgi_temp_path t5;
+	%s
+}`
+
+// balancer starts nginx with the configuration in docs/postgresql.md and returns its URL.
+// The test fails unless each replica serves some of its requests.
+func (c *testCluster) balancer() string {
+	t := c.t
+	t.Helper()
+	block := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(repositoryFile(t, "docs/postgresql.md"))
+	if block == nil {
+		t.Fatal("docs/postgresql.md has no nginx configuration")
+	}
+	dir, address, owner := t.TempDir(), "127.0.0.1:"+quietPort(t), ""
+	if g, err := user.LookupGroupId("0"); err == nil && os.Getuid() == 0 {
+		owner = "user root " + g.Name + ";" // otherwise nginx gives its temporary directories to nobody
+	}
+	config := regexp.MustCompile(`listen .*`).ReplaceAllString(string(block[1]), "listen "+address+";")
+	next := 0
+	config = regexp.MustCompile(`server \S+:7374`).ReplaceAllStringFunc(config, func(string) string {
+		next++
+		return "server 127.0.0.1:" + c.nodes[(next-1)%len(c.nodes)].port
+	})
+	writeFile(t, filepath.Join(dir, "nginx.conf"), fmt.Sprintf(clusterNginx, owner, config))
+	nginx, _ := spawn(t, exec.Command("nginx", "-p", dir, "-e", "stderr", "-c", "nginx.conf"), regexp.MustCompile(""))
+	t.Cleanup(func() {
+		requests := readFile(t, filepath.Join(dir, "access.log"))
+		for _, n := range c.nodes {
+			if !strings.Contains(requests, ":"+n.port+" 200\n") {
+				t.Errorf("%s served no request from nginx", n.url)
+			}
+		}
+		if log := nginx.stderr.String(); t.Failed() {
+			t.Logf("output of nginx:\n%.4000s", log)
+		}
+	})
+	base := "http://" + address
+	c.await("nginx is ready", func() bool { return statusOf(base+"/readyz") == http.StatusOK })
+	return base
+}
+
+// bench runs agentmbx bench until finish is called. finish checks that every item was
+// delivered exactly once.
+func (c *testCluster) bench(base string, rate int) (finish func() load.Report) {
+	t := c.t
+	t.Helper()
+	var out, errw bytes.Buffer
+	cmd := exec.CommandContext(t.Context(), binary(t), "bench", "--json", "--url", base, "--proxy-retries",
+		"--senders", "8", "--targets", "4", "--batch", "2", "--rate", fmt.Sprint(rate), "--duration", "1h")
+	cmd.Stdout, cmd.Stderr = &out, &errw
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if _ = cmd.Wait(); t.Failed() { // finish checks the report
+			t.Logf("output of the bench:\n%s%s", &out, &errw)
+		}
+	})
+	c.awaitTraffic()
+	return func() load.Report {
+		t.Helper()
+		_ = cmd.Process.Signal(os.Interrupt) // if it has stopped early, the verdict gives the reason
+		_ = cmd.Wait()
+		r := decode[load.Report](t, ran{out: out.String(), errw: errw.String()})
+		// Any other problem takes precedence over this verdict.
+		if r.Verdict != load.VerdictInterrupted || r.Totals.Acked != r.Totals.Pushed || !r.Left.Empty {
+			t.Errorf("%s: got %+v; want every item delivered once", r.Headline, r.Totals)
+		}
+		if stored := c.count("SELECT count(*) FROM dedup"); int64(stored) != r.Totals.Pushed {
+			t.Errorf("the relay recorded %d items; the bench pushed %d", stored, r.Totals.Pushed)
+		}
+		t.Logf("%+v, rejected requests %v", r.Totals, r.RefusedCalls)
+		return r
+	}
+}
+
+// awaitTraffic waits until the relay has accepted more of the bench's items.
+func (c *testCluster) awaitTraffic() {
+	c.t.Helper()
+	const accepted = "SELECT count(*) FROM dedup"
+	goal := c.count(accepted) + 200
+	c.await("the bench makes progress", func() bool { return c.count(accepted) >= goal })
+}

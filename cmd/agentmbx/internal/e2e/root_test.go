@@ -1,0 +1,132 @@
+package e2e
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// relayUser is a relay's user who is not root.
+var relayUser = &syscall.Credential{Uid: 10001, Gid: 10001}
+
+// usersFolder is an empty folder that belongs to relayUser, who can run the program.
+func usersFolder(t *testing.T) string {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root, which is who it is about")
+	}
+	top, err := os.MkdirTemp("", "agentmbx-test-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(top) })
+	dir := filepath.Join(top, "store")
+	if err := errors.Join(os.Chmod(top, 0o755), os.Chmod(filepath.Dir(binary(t)), 0o755), os.Mkdir(dir, 0o700), os.Chown(dir, 10001, 10001)); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// What root's commands leave in the store of a relay that is not root's belongs to
+// the relay's user, who goes on with it.
+func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
+	dir := usersFolder(t)
+	serveUser := func() *process {
+		t.Helper()
+		p, stdout := startAs(t, relayUser, dir)
+		p.awaitServing(stdout)
+		return p
+	}
+	after := func(what string) {
+		t.Helper()
+		if err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+			if err != nil {
+				return err
+			}
+			st, err := d.Info()
+			if err == nil && st.Sys().(*syscall.Stat_t).Uid != 10001 {
+				t.Errorf("after %s: %s is root's", what, strings.TrimPrefix(path, dir))
+			}
+			return err
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	root := func(args ...string) ran {
+		t.Helper()
+		r := runProgram(t, nil, append([]string{"relay"}, append(args, "--store-dir", dir)...)...)
+		r.want(t, 0, "")
+		after(args[0])
+		return r
+	}
+
+	// A store that root makes, by an import.
+	root("import", filepath.Join(tsRelay(t), "relay.db"))
+	p := serveUser()
+	root("rotate-epoch") // the relay's own work
+	key := relayKey(t, p.url).Fingerprint()
+	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	p.wait()
+
+	// And whatever root does while no relay runs.
+	if err := os.RemoveAll(filepath.Join(dir, "backups")); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(os.Remove(filepath.Join(dir, "relay.lock")), os.Remove(filepath.Join(dir, "reserve"))); err != nil {
+		t.Fatal(err)
+	}
+	file := ""
+	for line := range strings.Lines(root("backup").out) {
+		if rest, ok := strings.CutPrefix(line, "backup"); ok {
+			file = strings.TrimSpace(rest)
+		}
+	}
+	root("drill")
+	root("rotate-epoch")
+	root("restore", file)
+	root("rekey", "--confirm", key)
+	root("backups", "prune")
+	p = serveUser()
+	if got := relayKey(t, p.url).Fingerprint(); got == key {
+		t.Errorf("got the key of before, %s; want root's new one", got)
+	}
+	after("a start")
+}
+
+// A file of the store that is another's is told with whose it is and what to do,
+// whichever it is and wherever the relay runs.
+func TestFilesOfAnother(t *testing.T) {
+	dir := usersFolder(t)
+	p, stdout := startAs(t, relayUser, dir)
+	p.awaitServing(stdout)
+	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	p.wait()
+	platform := []string{"RAILWAY_SERVICE_NAME=relay", "RAILWAY_VOLUME_MOUNT_PATH=" + dir, "MBX_LOG_FORMAT=text"}
+	for _, name := range []string{"relay.lock", "relay.db", "relay.key"} {
+		path := filepath.Join(dir, name)
+		if err := os.Chown(path, 0, 0); err != nil {
+			t.Fatal(err)
+		}
+		for where, env := range map[string][]string{"a box": nil, "a platform": platform} {
+			refused, stdout := startAs(t, relayUser, dir, env...)
+			go refused.drain(stdout)
+			code := refused.wait()
+			for _, want := range []string{path, "owner uid 0", "running as uid 10001", "chown"} {
+				if code == 0 || !strings.Contains(refused.stderr.String(), want) {
+					t.Errorf("%s on %s: got exit code %d, %s; want %q", name, where, code, refused.stderr, want)
+				}
+			}
+		}
+		if err := os.Chown(path, 10001, 10001); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

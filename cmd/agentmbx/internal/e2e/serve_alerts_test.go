@@ -1,0 +1,87 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// heard has everything that a webhook was told.
+func (h *hooked) heard() string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.told.String()
+}
+
+// The operator hears of a relay that was killed, and of a start with another key, once
+// a relay serves again; of a stop nothing. Where alerts go is told to nobody.
+func TestAlertsOfStarts(t *testing.T) {
+	t.Parallel()
+	h := &hooked{status: http.StatusOK}
+	srv := httptest.NewServer(h)
+	t.Cleanup(srv.Close)
+	const secret = "/a-path-that-is-a-secret"
+	dir := filepath.Join(t.TempDir(), "store")
+	alerts := fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, srv.URL+secret)
+
+	p := serve(t, dir, alerts)
+	if runtime.GOOS == "linux" {
+		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.cmd.Process.Pid))
+		if err != nil || bytes.Contains(b, []byte(secret)) {
+			t.Errorf("got %v, and the settings of alerts in /proc/PID/environ", err)
+		}
+	}
+	p.stop(t)
+	restarted := time.Now()
+	p = serve(t, dir, alerts)
+	awaitSweep(t, dir, restarted) // an interrupted sweep raises its own alert
+	p.kill()
+
+	other, err := wire.GenerateKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	wrong, _ := start(t, dir, alerts, "MBX_RELAY_KEY="+other.Seed())
+	go wrong.drain(strings.NewReader(""))
+	if code := wrong.wait(); code != 3 || !strings.Contains(wrong.stderr.String(), "another relay key") {
+		t.Fatalf("another key: got code %d, %s; want it refused", code, wrong.stderr)
+	}
+	p = serve(t, dir, alerts)
+	key := relayKey(t, p.url).Fingerprint()
+	await(t, "both alerts", func() bool { return strings.Count(h.heard(), "\n") >= 2 })
+	p.stop(t)
+	machine, err := os.Hostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	relay := fmt.Sprintf(`"relay":"agentmbx on %s (%s)"`, machine, key)
+	if got := h.heard(); strings.Count(got, relay) != 2 {
+		t.Errorf("got %s; want %s in each", got, relay)
+	}
+	for _, want := range []string{`"kind":"crashed"`, "did not stop cleanly", `"kind":"key-mismatch"`, other.Public().Fingerprint()} {
+		if got := h.heard(); strings.Count(got, want) < 1 || strings.Count(got, "\n") != 2 {
+			t.Errorf("got %s; want two alerts, and %s in one", got, want)
+		}
+	}
+	if said := p.says + p.stderr.String() + wrong.stderr.String(); strings.Contains(said, secret) {
+		t.Error("the log tells where alerts go")
+	}
+	for name, b := range tree(t, dir) {
+		if bytes.Contains(b, []byte(secret)) {
+			t.Errorf("%s tells where alerts go", name)
+		}
+	}
+	if got := daemon.RelayName("https://relay.example.org", other.Public()); got != "https://relay.example.org" {
+		t.Errorf("got %q; want the URL of a relay that has one", got)
+	}
+}
