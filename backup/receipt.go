@@ -153,6 +153,12 @@ func RestoreCommand(path, storeDir string, encrypted bool) string {
 	return c
 }
 
+// TakenFrom reports whether the backup is of a store in storeDir. Manifests record the
+// folder only as the --store-dir argument of their restore command.
+func (r Receipt) TakenFrom(storeDir string) bool {
+	return strings.Contains(r.Restore+" ", " --store-dir "+quoted(storeDir)+" ")
+}
+
 // quoted is a word as a shell takes it.
 func quoted(s string) string {
 	if s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./-+=:,@%") == "" {

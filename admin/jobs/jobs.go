@@ -100,6 +100,7 @@ type Run struct {
 	Progress   *Progress       `json:"progress,omitempty"`
 	Result     json.RawMessage `json:"result,omitempty"`
 	Code       string          `json:"code,omitempty"` // of a failed run: what Options.Code says
+	Err        error           `json:"-"`              // why it failed; set only in the process that ran it
 }
 
 // State is how a job stands.

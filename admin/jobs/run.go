@@ -145,7 +145,7 @@ func (r *Runner) snapshot(l *live) Run {
 func (l *live) show() Run {
 	run := l.run
 	if !l.done {
-		run.FinishedAt, run.Outcome, run.Detail, run.Result, run.Code = time.Time{}, "", "", nil, ""
+		run.FinishedAt, run.Outcome, run.Detail, run.Result, run.Code, run.Err = time.Time{}, "", "", nil, "", nil
 	}
 	return run
 }
@@ -171,7 +171,7 @@ func (r *Runner) execute(l *live) {
 	end := r.snapshot(l)
 	end.FinishedAt, end.Outcome, end.Detail, end.Result, end.Code = wall, store.OutcomeOK, detail, result, code
 	if err != nil {
-		end.Outcome, end.Detail = store.OutcomeFailed, failure(err)
+		end.Outcome, end.Detail, end.Err = store.OutcomeFailed, failure(err), err
 	}
 	end.Detail = bounded(end.Detail)
 	r.report(l, end, err)

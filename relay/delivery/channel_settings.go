@@ -88,7 +88,7 @@ func parseChannels(settings []byte, o ChannelOptions) (all []Channel, names []st
 		if !wire.ValidHostName(name) {
 			errs = append(errs, fmt.Errorf("channel %.100q: a name must be at most 63 letters, digits, dots, dashes and underscores", name))
 		} else if c, err := newChannel(name, named[name], o); err != nil {
-			errs = append(errs, fmt.Errorf("channel %s: %w", name, err))
+			errs = append(errs, &EntryError{Channel: name, Err: err})
 		} else {
 			all = append(all, c)
 		}

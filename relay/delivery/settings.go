@@ -20,6 +20,22 @@ type Settings struct {
 	BestEffort bool
 }
 
+// EntryError is an error in the settings of one channel or rule.
+type EntryError struct {
+	Channel string // the channel's name, or "" for a rule
+	Rule    int    // the rule's position, counted from 1, or 0 for a channel
+	Err     error
+}
+
+func (e *EntryError) Error() string {
+	if e.Rule > 0 {
+		return fmt.Sprintf("rule %d: %v", e.Rule, e.Err)
+	}
+	return fmt.Sprintf("channel %s: %v", e.Channel, e.Err)
+}
+
+func (e *EntryError) Unwrap() error { return e.Err }
+
 // ParseSettings reads the settings, a JSON object, and makes the channels; nil is the
 // zero value. It joins one error for each invalid channel and rule, which starts with
 // "channel NAME: " or "rule N: ". Errors name the key but never its value, which may
@@ -54,7 +70,7 @@ func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
 	for i, value := range rules {
 		r, err := parseRule(value, names)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("rule %d: %w", i+1, err))
+			errs = append(errs, &EntryError{Rule: i + 1, Err: err})
 		}
 		s.Rules = append(s.Rules, r)
 	}

@@ -17,6 +17,14 @@ var (
 	ErrNotLeader = errors.New("this replica is no longer the leader")
 )
 
+// UnavailableError is [ErrUnavailable] with its reason.
+type UnavailableError struct {
+	Reason string // contains no address or credential
+}
+
+func (e *UnavailableError) Error() string { return ErrUnavailable.Error() + ": " + e.Reason }
+func (e *UnavailableError) Unwrap() error { return ErrUnavailable }
+
 // Shared is a Store that several relay processes, the replicas, use concurrently.
 // Updates still run one at a time across all of them. Its Reader is a [SharedReader],
 // and its Tx is a [SharedTx].

@@ -36,10 +36,10 @@ var (
 	errStandby  = unavailable("the server is a read-only standby: promote it, or connect to the primary server")
 	errRewound  = unavailable("it may have lost commits, and the epoch is being changed")
 	errLocked   = unavailable("another session has held a lock for too long, as a restore, a migration or VACUUM FULL does")
-	errGone     = tables.Tag(fmt.Errorf("%w: the schema %s was dropped or moved: put it back, or stop all replicas and restore a backup", store.ErrUnavailable, schema), store.ErrGone)
+	errGone     = tables.Tag(unavailable("the schema "+schema+" was dropped or moved: put it back, or stop all replicas and restore a backup"), store.ErrGone)
 )
 
-func unavailable(why string) error { return fmt.Errorf("%w: %s", store.ErrUnavailable, why) }
+func unavailable(why string) error { return &store.UnavailableError{Reason: why} }
 
 // serverError returns the server's error in err, or nil.
 func serverError(err error) (pg *pgconn.PgError) {
@@ -57,7 +57,7 @@ func plain(err error) error {
 		return context.Canceled
 	}
 	pg, explained := serverError(err), pgdriver.Explain(err)
-	temporary := fmt.Errorf("%w: %v", store.ErrUnavailable, explained) // not a context's error
+	temporary := unavailable(explained.Error()) // not a context's error
 	connecting := errors.As(err, new(*pgconn.ConnectError))
 	switch {
 	case pg == nil:

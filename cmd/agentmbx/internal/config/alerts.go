@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -25,27 +24,32 @@ func (a AlertSettings) Delivery() (delivery.Settings, error) {
 	if err == nil {
 		return s, nil
 	}
+	problems := []error{err}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		problems = joined.Unwrap()
+	}
 	var errs []error
-	for problem := range strings.SplitSeq(err.Error(), "\n") {
-		errs = append(errs, fmt.Errorf("%s: %s", a.locate(problem), problem))
+	for _, problem := range problems {
+		errs = append(errs, fmt.Errorf("%s: %w", a.locate(problem), problem))
 	}
 	return s, cmdutil.Usage(errors.Join(errs...))
 }
 
-// locate returns the position of the channel or rule that problem starts with.
-func (a AlertSettings) locate(problem string) source {
+// locate returns the position of the channel or rule that problem is about.
+func (a AlertSettings) locate(problem error) source {
 	var parts struct{ Channels, Rules yaml.Node }
 	at := a.from
-	if at.node == nil || at.node.Decode(&parts) != nil {
+	entry, ok := errors.AsType[*delivery.EntryError](problem)
+	if !ok || at.node == nil || at.node.Decode(&parts) != nil {
 		return at
 	}
 	for pair := range slices.Chunk(parts.Channels.Content, 2) {
-		if strings.HasPrefix(problem, "channel "+pair[0].Value+":") {
+		if entry.Rule == 0 && pair[0].Value == entry.Channel {
 			at.key = pair[0]
 		}
 	}
 	for i, rule := range parts.Rules.Content {
-		if strings.HasPrefix(problem, fmt.Sprintf("rule %d:", i+1)) {
+		if entry.Rule == i+1 {
 			at.key = rule
 		}
 	}

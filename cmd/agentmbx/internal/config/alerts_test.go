@@ -68,6 +68,8 @@ func TestAlertSettingsRefused(t *testing.T) {
 		{settingsCase{name: "an unknown key", file: "alerts: {chanels: {a: hunter2}}"}, `alerts in $STORE/agentmbx.yaml:1: unknown key "chanels"`, true},
 		{settingsCase{name: "an unknown key of a channel", env: map[string]string{"MBX_ALERTS": `{"channels":{"ops":{"type":"slack","hunter":"hunter2"}}}`}},
 			`MBX_ALERTS: channel ops: unknown key "hunter"`, true},
+		{settingsCase{name: "the line of a channel", file: "alerts:\n  channels:\n    a: " + hook + "\n    b: {type: hunter2}"}, "agentmbx.yaml:4: channel b: type must be", true},
+		{settingsCase{name: "the line of a rule", file: "alerts:\n  channels: {a: " + hook + "}\n  rules:\n    - channels: [a]\n    - repeat: hunter2"}, "agentmbx.yaml:5: rule 2: repeat must be", true},
 		{settingsCase{name: "an unknown channel", file: "alerts: {channels: {a: " + hook + "}, rules: [{channels: [hunter2]}]}"}, "rule 1: channels entry 1 is not a name", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

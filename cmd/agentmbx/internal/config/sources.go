@@ -58,7 +58,8 @@ func (r *Reader) Describe(s Settings) (list []Effective) {
 var variableName = regexp.MustCompile(`\bMBX_\w+`)
 
 // Locate adds to each line of err where its settings come from, if that is a file.
-// A line names a setting by its variable, or by starting with its key.
+// A line names a setting by its variable, or by starting with its key. Only these
+// released names are matched, never the wording around them.
 func (r *Reader) Locate(err error) error {
 	if err == nil {
 		return nil

@@ -71,7 +71,8 @@ var (
 )
 
 // syntaxError reports the first line with which the file fails in the same way. The
-// parser's own line number is often missing, or that of the enclosing section.
+// parser's own line number is often missing, or that of the enclosing section. This
+// compares message text because the YAML library has no type for syntax errors.
 func (f *parsedFile) syntaxError(b []byte, err error) {
 	lines := bytes.SplitAfter(b, []byte("\n"))
 	problem := linePrefix.ReplaceAllString(err.Error(), "")

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -152,8 +151,7 @@ func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn f
 			return fn(c, true)
 		}
 		err := fn(local, false)
-		// A job's error arrives as text.
-		if err != nil && s.DatabaseURL != "" && strings.Contains(err.Error(), relay.ErrDetached.Error()) {
+		if s.DatabaseURL != "" && errors.Is(err, relay.ErrDetached) {
 			return fmt.Errorf("%w; if replicas are running, run this command on a replica's machine, or pass its --url", err)
 		}
 		return err

@@ -158,11 +158,13 @@ func holds(err error, platform bool) (why string, hold bool) {
 	if errors.Is(err, postgres.ErrRejected) { // which may also match ErrUnavailable
 		return "the database rejects the relay's credentials or is not supported", platform
 	}
+	if unavailable, ok := errors.AsType[*store.UnavailableError](err); ok {
+		// The store's own text has no address or credential, unlike the errors that wrap it.
+		why, _, _ = strings.Cut(unavailable.Error(), "\n")
+		return why, true
+	}
 	if errors.Is(err, store.ErrUnavailable) {
-		// The store's own text has no address or credential, unlike what may precede it.
-		_, reason, _ := strings.Cut(err.Error(), store.ErrUnavailable.Error())
-		reason, _, _ = strings.Cut(reason, "\n")
-		return store.ErrUnavailable.Error() + reason, true
+		return store.ErrUnavailable.Error(), true
 	}
 	if errors.Is(err, offsite.ErrUnavailable) {
 		return "the bucket is unavailable, and the store must be restored from it", true

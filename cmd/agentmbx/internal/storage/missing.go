@@ -80,7 +80,8 @@ func refuseOtherKeys(at offsite.Location, key wire.PublicKey, others []*offsite.
 }
 
 // checkLostStore refuses to create a store where files show that there was one. The
-// key is zero if there is none yet.
+// key is zero if there is none yet. In that case only the store's folder tells this relay's
+// backups from those of other relays that share a backup folder or a bucket.
 func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) error {
 	if s.Platform.Init {
 		return nil
@@ -100,7 +101,7 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 		return refuseEmpty(s, "the backup folder "+s.BackupDir+" does not respond and may have its backups", "check the folder and restore one")
 	}
 	for _, e := range list {
-		if e.Ours || key.IsZero() && takenFrom(e.Receipt, s.StoreDir) {
+		if e.Ours || key.IsZero() && e.Receipt.TakenFrom(s.StoreDir) {
 			return refuseEmpty(s, "there is a backup, "+e.Path, next)
 		}
 	}
@@ -108,12 +109,6 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 		return refuseEmpty(s, "there is a write-ahead log, "+wal, next)
 	}
 	return nil
-}
-
-// takenFrom reports whether a backup is of a store in dir. It identifies a store that
-// was lost together with its key, where several relays share a folder or a bucket.
-func takenFrom(m backup.Receipt, dir string) bool {
-	return m.Restore == backup.RestoreCommand(m.File, dir, m.Encrypted)
 }
 
 // checkBucket refuses to create a store if the bucket has the backups or revocations of
@@ -130,7 +125,7 @@ func checkBucket(ctx context.Context, s config.Settings, key wire.PublicKey, log
 		ours := !key.IsZero() && f.Fingerprint() == key.Fingerprint()
 		if key.IsZero() {
 			list, listErr := f.List(ctx)
-			ours, err = len(list) > 0 && takenFrom(list[0].Receipt, s.StoreDir), errors.Join(err, listErr)
+			ours, err = len(list) > 0 && list[0].Receipt.TakenFrom(s.StoreDir), errors.Join(err, listErr)
 		}
 		if ours && key.IsZero() {
 			return refuseEmpty(s, f.URL()+" has its backups", "the relay key is missing, so set MBX_RELAY_KEY to it and MBX_RELAY_RESTORE_IF_EMPTY=true; "+ifKeyLost(f.URL()))

@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -49,7 +50,14 @@ func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs
 	}
 	finish()
 	if run.Outcome != "ok" {
-		return run, cmdutil.AdminError(admin.OfKind(run.Code, run.Detail))
+		return run, cmdutil.AdminError(runError{admin.OfKind(run.Code, run.Detail), run.Err})
 	}
 	return run, nil
 }
+
+// runError is the error of a failed run. It has the text and kind that the run records,
+// and also matches the job's own error if the job ran in this process.
+type runError struct{ recorded, cause error }
+
+func (e runError) Error() string { return e.recorded.Error() }
+func (e runError) Unwrap() error { return errors.Join(e.recorded, e.cause) }
