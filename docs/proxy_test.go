@@ -176,7 +176,8 @@ func (r proxyRig) exchangeMail(sizes []int) {
 	}
 	r.sync("aa", "bb", "aa", "bb", "aa")
 	got := jsonStrings(r.host("bb", "inbox", "--json"), "subject")
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		r.Errorf("inbox: got %v; want %v", got, want)
 	}
 	states := jsonStrings(r.host("aa", "sent", "--json"), "state")

@@ -101,7 +101,8 @@ func TestFailedSyncInWritersCheckpoint(t *testing.T) {
 func TestFailedSyncAtShutdown(t *testing.T) {
 	repeatBothOrders(t, func(r *relay, _ *ledger) {
 		f := r.m.inject(&fault{pattern: storeSync, errno: r.m.diskError()})
-		if r.stop(); !f.hit() {
+		r.stop()
+		if !f.hit() {
 			r.m.Fatalf("the relay stopped without a checkpoint: %s", r.process)
 		}
 		r.m.requireExit(f)

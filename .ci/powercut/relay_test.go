@@ -61,7 +61,8 @@ func (m *machine) fillStore() (*relay, *ledger) {
 func (l *ledger) addHistory(r *relay) {
 	l.mustPush(r, batch{8, 3000})
 	before := len(l.revoked)
-	if l.revoke(r.m, r.enrol()); len(l.revoked) == before {
+	l.revoke(r.m, r.enrol())
+	if len(l.revoked) == before {
 		r.m.Fatalf("the host was not revoked")
 	}
 }
@@ -159,7 +160,8 @@ func TestRestore(t *testing.T) {
 				old.audit(r)
 				return r
 			}
-			if restored.epoch = r.info.Epoch; epoch != "" && epoch != r.info.Epoch {
+			restored.epoch = r.info.Epoch
+			if epoch != "" && epoch != r.info.Epoch {
 				m.Fatalf("the restore to epoch %s was undone: %s", epoch, r.process)
 			}
 			restored.audit(r)
@@ -208,7 +210,8 @@ func TestImport(t *testing.T) {
 				m.run("relay import", source)
 			}
 			var got struct{ Items int } // counted before a relay expires the old mail
-			if m.checkStore().decode(&got); got.Items != len(want.Items) {
+			m.checkStore().decode(&got)
+			if got.Items != len(want.Items) {
 				m.Fatalf("got %d items; want %d", got.Items, len(want.Items))
 			}
 		}

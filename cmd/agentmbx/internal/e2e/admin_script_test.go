@@ -125,7 +125,8 @@ func fetchScript(ts *testscript.TestScript, neg bool, args []string) {
 			after = it.Seq
 			n++
 		}
-		if more = p.More; len(p.Items) > 0 {
+		more = p.More
+		if len(p.Items) > 0 {
 			ts.Check(host.ack(args[0], p.Epoch, after))
 		}
 	}

@@ -84,7 +84,8 @@ func TestPostgresConcurrentStartsRestoreFromTheBucketOnce(t *testing.T) {
 	}
 	for i, wait := range waits {
 		wait()
-		if r.process = replicas[i]; r.epoch != replicas[0].epoch {
+		r.process = replicas[i]
+		if r.epoch != replicas[0].epoch {
 			t.Errorf("got epochs %s and %s; want one", replicas[0].epoch, r.epoch)
 		}
 		r.wantKeptOut(r.alpha)

@@ -202,11 +202,10 @@ func newNetworks(t *testing.T) *networks {
 		if err == nil { // processes can be started there, too
 			out, err = exec.Command("ip", "netns", "exec", ns, "true").CombinedOutput()
 		}
-		switch {
-		case err == nil:
-		case os.Getenv("MBX_TEST_NETNS") == "required":
-			t.Fatalf("network namespaces: %v: %s", err, out)
-		default:
+		if err != nil {
+			if os.Getenv("MBX_TEST_NETNS") == "required" {
+				t.Fatalf("network namespaces: %v: %s", err, out)
+			}
 			t.Skipf("no network namespaces here: %v: %s", err, strings.TrimSpace(string(out)))
 		}
 	}

@@ -82,7 +82,8 @@ func TestCrashDuringUpload(t *testing.T) {
 			r.kill()
 			<-ended
 		case err := <-ended:
-			if finished = true; err != nil {
+			finished = true
+			if err != nil {
 				t.Fatalf("request %d: backup: %v", n, err)
 			}
 			r.stop(t)
@@ -128,7 +129,8 @@ func TestCrashDuringDownload(t *testing.T) {
 		case <-p.done:
 			t.Fatalf("request %d: the relay ended:\n%s", n, p.stderr)
 		}
-		if p.kill(); strings.Contains(p.stderr.String(), "store restored") {
+		p.kill()
+		if strings.Contains(p.stderr.String(), "store restored") {
 			break
 		}
 		r.wantNoStore()

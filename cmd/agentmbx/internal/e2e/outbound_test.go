@@ -185,7 +185,8 @@ func TestTransportsUseOutbound(t *testing.T) {
 			got = append(got, file)
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, direct) {
+	slices.Sort(got)
+	if !slices.Equal(got, direct) {
 		t.Errorf("transports without outbound.Transport: got %q; want %q", got, direct)
 	}
 }

@@ -68,7 +68,8 @@ func (r readOnlyRoot) run(args ...string) ran {
 	var out, errw bytes.Buffer
 	cmd := r.command(args...)
 	cmd.Stdout, cmd.Stderr = &out, &errw
-	if err := cmd.Run(); cmd.ProcessState == nil {
+	err := cmd.Run()
+	if cmd.ProcessState == nil {
 		r.t.Fatal(err)
 	}
 	return ran{out.String(), errw.String(), cmd.ProcessState.ExitCode()}

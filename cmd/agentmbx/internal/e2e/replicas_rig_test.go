@@ -271,8 +271,8 @@ func (c *testCluster) balancer() string {
 				t.Errorf("%s served no request from nginx", n.url)
 			}
 		}
-		if log := nginx.stderr.String(); t.Failed() {
-			t.Logf("output of nginx:\n%.4000s", log)
+		if t.Failed() {
+			t.Logf("output of nginx:\n%.4000s", nginx.stderr.String())
 		}
 	})
 	base := "http://" + address
@@ -293,7 +293,8 @@ func (c *testCluster) bench(base string, rate int) (finish func() load.Report) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if _ = cmd.Wait(); t.Failed() { // finish checks the report
+		_ = cmd.Wait() // finish checks the report
+		if t.Failed() {
 			t.Logf("output of the bench:\n%s%s", &out, &errw)
 		}
 	})

@@ -271,8 +271,9 @@ func TestRestoreWhoseOutputFails(t *testing.T) {
 			cmd := exec.Command(binary(t), append([]string{"relay", "restore", "--store-dir", dir, file}, more...)...)
 			var stderr bytes.Buffer
 			cmd.Stdout, cmd.Stderr = out, &stderr
-			if err := cmd.Run(); cmd.ProcessState.ExitCode() != cmdutil.CodeFailed {
-				t.Errorf("%s: got %v; want 1", name, err)
+			runErr := cmd.Run()
+			if cmd.ProcessState.ExitCode() != cmdutil.CodeFailed {
+				t.Errorf("%s: got %v; want 1", name, runErr)
 			}
 			if said := stderr.String(); !strings.Contains(said, "was restored with the new epoch") || !strings.Contains(said, "to go back: agentmbx relay restore") {
 				t.Errorf("%s: got %q; want it said that it is restored, and the way back", name, said)

@@ -166,7 +166,8 @@ func (x *torture) everyMessageOnce() {
 				if l.to != to.name {
 					continue
 				}
-				if total++; there[id] != 1 {
+				total++
+				if there[id] != 1 {
 					x.t.Errorf("%s from %s is %d times in the mailbox at %s; want once", id, from.name, there[id], to.name)
 				}
 				delete(there, id)

@@ -52,7 +52,8 @@ func TestServeUnheard(t *testing.T) {
 				if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 					t.Fatal(err)
 				}
-				if <-ended; cmd.ProcessState.ExitCode() != 0 {
+				<-ended
+				if cmd.ProcessState.ExitCode() != 0 {
 					t.Errorf("got %s; want a clean stop", cmd.ProcessState)
 				}
 			})

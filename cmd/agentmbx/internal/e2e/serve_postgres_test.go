@@ -296,7 +296,8 @@ func TestPostgresStartWaitsForTheDatabase(t *testing.T) {
 	dir := t.TempDir()
 	p, awaitServing := d.start(dir)
 	status, why := readiness(t, p.awaitHold())
-	if d.wantNoURL(why[0]); status != 503 || !strings.HasPrefix(why[0], "the database is unavailable") {
+	d.wantNoURL(why[0])
+	if status != 503 || !strings.HasPrefix(why[0], "the database is unavailable") {
 		t.Errorf("got %d, %q; want 503 and the reason", status, why)
 	}
 	d.run(dir, "relay", "status").want(t, 5, "the database is unavailable")
