@@ -105,7 +105,7 @@ func TestReplacedIsListed(t *testing.T) {
 
 func TestREADMECommands(t *testing.T) {
 	t.Parallel()
-	need(t, "bash", "curl", "make", "awk")
+	requireProgram(t, "bash", "curl", "make", "awk")
 	s := newSession(t)
 	s.add(read(t, "README.md"))
 	s.run()

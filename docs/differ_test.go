@@ -46,7 +46,7 @@ func differ(got, want []string, open bool) string {
 			if w == len(want)-1 {
 				return ""
 			}
-			for g < len(got) && !same(got[g], want[w+1]) {
+			for g < len(got) && !linesMatch(got[g], want[w+1]) {
 				g++
 			}
 			continue
@@ -54,7 +54,7 @@ func differ(got, want []string, open bool) string {
 		if g == len(got) {
 			return fmt.Sprintf("shown, not printed: %q", want[w])
 		}
-		if !same(got[g], want[w]) {
+		if !linesMatch(got[g], want[w]) {
 			return fmt.Sprintf("printed %q, shown %q", masked(got[g]), masked(want[w]))
 		}
 		g++
@@ -65,7 +65,7 @@ func differ(got, want []string, open bool) string {
 	return ""
 }
 
-func same(got, want string) bool {
+func linesMatch(got, want string) bool {
 	parts := strings.Split(want, "…")
 	if len(parts) == 1 {
 		return masked(got) == masked(want)

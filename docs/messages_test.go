@@ -30,7 +30,7 @@ func TestQuotedMessages(t *testing.T) {
 				continue // a path, a command, a name
 			}
 			found++
-			if !says(source, message) {
+			if !sourceHasMessage(source, message) {
 				t.Errorf("the program says nothing like %q", message)
 			}
 		}
@@ -40,9 +40,9 @@ func TestQuotedMessages(t *testing.T) {
 	}
 }
 
-// says finds a message, or a tail of it that begins with a word, where the rest is
+// sourceHasMessage finds a message, or a tail of it that begins with a word, where the rest is
 // put before it by a verb.
-func says(source, message string) bool {
+func sourceHasMessage(source, message string) bool {
 	for _, known := range []string{"backup", "drill"} { // a job's name, which is a verb's
 		if strings.Contains(source, strings.ReplaceAll(message, known, "…")) {
 			return true

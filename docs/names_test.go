@@ -48,7 +48,7 @@ var secretFile = regexp.MustCompile(`(?:^|[\s>])([\w-]+\.(?:token|key))\b`)
 // TestSecretsAreIgnored: whoever follows the documents in a clone commits no secret.
 func TestSecretsAreIgnored(t *testing.T) {
 	t.Parallel()
-	need(t, "git")
+	requireProgram(t, "git")
 	dir := t.TempDir()
 	b, err := os.ReadFile(filepath.Join(root, ".gitignore"))
 	if err == nil {

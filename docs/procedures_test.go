@@ -217,11 +217,11 @@ func TestRecoveryCommands(t *testing.T) {
 	for _, kind := range []string{"plain", "encrypted"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			need(t, "bash", "curl", "awk", "sed", "install")
+			requireProgram(t, "bash", "curl", "awk", "sed", "install")
 			s := newSession(t)
 			var file, recipient string
 			if kind == "encrypted" {
-				need(t, "age")
+				requireProgram(t, "age")
 				id, err := age.GenerateX25519Identity()
 				if err != nil {
 					t.Fatal(err)
@@ -239,13 +239,13 @@ func TestRecoveryCommands(t *testing.T) {
 
 func TestAdministrationCommands(t *testing.T) {
 	t.Parallel()
-	need(t, "bash", "curl", "awk", "sed", "sha256sum")
+	requireProgram(t, "bash", "curl", "awk", "sed", "sha256sum")
 	newSession(t).follow(administration)
 }
 
 func TestOffsiteCommands(t *testing.T) {
 	t.Parallel()
-	need(t, "bash", "curl", "sed")
+	requireProgram(t, "bash", "curl", "sed")
 	s := newSession(t)
 	s.env = append(s.env, "DOCS_AWS_ENDPOINT_URL="+s3test.Start(t).URL,
 		"DOCS_AWS_ACCESS_KEY_ID="+s3test.AccessKeyID, "DOCS_AWS_SECRET_ACCESS_KEY="+s3test.SecretAccessKey)

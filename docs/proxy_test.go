@@ -55,7 +55,7 @@ func TestProxies(t *testing.T) {
 // skipped unless MBX_TEST_NGINX or MBX_TEST_CADDY is "required".
 func findProxy(t *testing.T, name string) string {
 	t.Helper()
-	need(t)
+	requireProgram(t)
 	for _, candidate := range []string{name, "/usr/sbin/" + name} {
 		if path, err := exec.LookPath(candidate); err == nil {
 			return path

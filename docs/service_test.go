@@ -27,8 +27,8 @@ var unitKeys = map[string][]string{
 	"Install": {"WantedBy"},
 }
 
-// unitWants are the values that matter.
-var unitWants = map[string]string{
+// requiredUnitSettings are the values that matter.
+var requiredUnitSettings = map[string]string{
 	"Service.ExecStart": "/usr/local/bin/agentmbx relay serve", "Service.Type": "exec", "Service.Restart": "on-failure", "Service.KillMode": "mixed",
 	"Service.User": "agentmbx-relay", "Service.Group": "agentmbx-relay", "Service.UMask": "0077",
 	"Service.StateDirectory": "agentmbx-relay", "Service.StateDirectoryMode": "0700", "Service.Environment": "MBX_RELAY_DIR=%S/agentmbx-relay",
@@ -86,7 +86,7 @@ func unit(t *testing.T) map[string]string {
 
 func TestSystemdUnit(t *testing.T) {
 	t.Parallel()
-	got, wants := unit(t), maps.Clone(unitWants)
+	got, wants := unit(t), maps.Clone(requiredUnitSettings)
 	for _, key := range unitYes {
 		wants["Service."+key] = "yes"
 	}

@@ -21,9 +21,9 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 )
 
-// need says whether a program that the commands of a page use is here. A test
+// requireProgram says whether a program that the commands of a page use is here. A test
 // without it is skipped, but not where MBX_TEST_DOCS says that it is required.
-func need(t *testing.T, programs ...string) {
+func requireProgram(t *testing.T, programs ...string) {
 	t.Helper()
 	if raceDetector {
 		t.Skip("runs the real program, which the race detector does not see: it runs without")
@@ -92,9 +92,9 @@ type shown struct {
 	server         bool   // it goes on: lines after the shown ones do not count
 }
 
-// places are the folders of a machine that a page names, and that stand in the
+// machinePaths are the folders of a machine that a page names, and that stand in the
 // session's folder.
-var places = regexp.MustCompile(`(^|[\s"'=(:])/(var|etc|mnt|old|root)/`)
+var machinePaths = regexp.MustCompile(`(^|[\s"'=(:])/(var|etc|mnt|old|root)/`)
 
 func newSession(t *testing.T) *session {
 	t.Helper()
@@ -182,7 +182,7 @@ func freePorts(t *testing.T, n int) (ports []string) {
 
 // local is a line of a page as it runs here: other ports, other folders.
 func (s *session) local(line string) string {
-	return places.ReplaceAllString(s.rewrite.Replace(line), "${1}"+s.dir+"/$2/")
+	return machinePaths.ReplaceAllString(s.rewrite.Replace(line), "${1}"+s.dir+"/$2/")
 }
 
 var server = regexp.MustCompile(`^\s*(\S+ )*?((bin/)?agentmbx relay serve\b|make run\b)`)
@@ -226,15 +226,15 @@ func (s *session) addShell(name string, b block) {
 // serve begins a relay. One that the page leaves in the foreground, for a terminal
 // of its own, goes into the background here.
 func (s *session) serve(where, line string) (file string) {
-	command := bare(line)
+	command := stripCommand(line)
 	file = filepath.Join(s.out, fmt.Sprintf("server-%d", len(s.servers)))
 	s.servers = append(s.servers, command)
 	fmt.Fprintf(&s.script, "__at %s\n%s >'%s' 2>&1 &\n__ready\n", where, s.local(command), file)
 	return file
 }
 
-// bare is a command without its comment and its &.
-func bare(line string) string {
+// stripCommand is a command without its comment and its &.
+func stripCommand(line string) string {
 	command, _, _ := strings.Cut(strings.TrimSpace(line), " #")
 	return strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(command), "&"))
 }
@@ -250,7 +250,7 @@ func (s *session) addConsole(name string, b block) {
 		}
 		where := fmt.Sprintf("%s:%d", name, b.line+i)
 		i++
-		for goesOn(command) && i < len(lines) {
+		for continuesOnNextLine(command) && i < len(lines) {
 			command += "\n" + lines[i]
 			i++
 		}
@@ -263,14 +263,14 @@ func (s *session) addConsole(name string, b block) {
 	}
 }
 
-func goesOn(command string) bool {
+func continuesOnNextLine(command string) bool {
 	return strings.HasSuffix(command, `\`) || strings.HasSuffix(command, "|")
 }
 
 func (s *session) show(sh shown) {
-	if server.MatchString(sh.command) && !refused(sh.want) {
+	if server.MatchString(sh.command) && !showsError(sh.want) {
 		sh.server = true
-		if i := slices.Index(s.servers, bare(sh.command)); i >= 0 { // it runs: what it said is shown
+		if i := slices.Index(s.servers, stripCommand(sh.command)); i >= 0 { // it runs: what it said is shown
 			sh.file = filepath.Join(s.out, fmt.Sprintf("server-%d", i))
 		} else {
 			sh.file = s.serve(sh.where, sh.command)
@@ -287,8 +287,8 @@ func (s *session) show(sh shown) {
 	s.shown = append(s.shown, sh)
 }
 
-// refused reports whether a page shows that a command ends with an error.
-func refused(want []string) bool { return len(want) > 0 && strings.HasPrefix(want[0], "agentmbx: ") }
+// showsError reports whether a page shows that a command ends with an error.
+func showsError(want []string) bool { return len(want) > 0 && strings.HasPrefix(want[0], "agentmbx: ") }
 
 // run runs all that was added, and compares what the page shows.
 func (s *session) run() {
@@ -313,15 +313,15 @@ func (s *session) run() {
 	// The relays that it began are of its group, and end with it.
 	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	if err != nil {
-		s.t.Fatalf("%v\n%s\n%s", err, tail(log.Name(), 60), s.said())
+		s.t.Fatalf("%v\n%s\n%s", err, tail(log.Name(), 60), s.recentOutput())
 	}
 	for _, sh := range s.shown {
 		s.compare(sh)
 	}
 }
 
-// said is the end of what relays and shown commands printed, for a failure.
-func (s *session) said() string {
+// recentOutput is the end of what relays and shown commands printed, for a failure.
+func (s *session) recentOutput() string {
 	var b strings.Builder
 	files, _ := filepath.Glob(filepath.Join(s.out, "*-*"))
 	newest := files[max(0, len(files)-4):]

@@ -10,7 +10,7 @@ import (
 
 // A relay dies with an alert on its way. Whoever looks before the next start finds it in
 // doubt, and can decide.
-func TestAlertThatADeadRelayLeft(t *testing.T) {
+func TestResolveDeliveryLeftByKilledRelay(t *testing.T) {
 	t.Parallel()
 	dir, _ := keyedStore(t)
 	st, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir})
@@ -28,7 +28,7 @@ func TestAlertThatADeadRelayLeft(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	deliveries := func(args ...string) ran {
+	deliveries := func(args ...string) commandResult {
 		return runProgram(t, []string{"MBX_RELAY_DIR=" + dir}, append([]string{"relay", "admin", "deliveries"}, args...)...)
 	}
 	list := deliveries("--state", "needs-review")

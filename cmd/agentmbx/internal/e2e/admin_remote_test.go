@@ -68,11 +68,11 @@ func newCertificate(t *testing.T) (certFile, keyFile string) {
 	return certFile, keyFile
 }
 
-var saidDesk = regexp.MustCompile(`desk +(https?://\S+) \((.*)\)`)
+var adminAddressLine = regexp.MustCompile(`desk +(https?://\S+) \((.*)\)`)
 
 // A relay's desk is used from elsewhere, over TLS, by who has a token, and the
 // relay log says that it came from there.
-func TestDeskElsewhere(t *testing.T) {
+func TestRemoteAdminAPI(t *testing.T) {
 	t.Parallel()
 	full, fullHash := newToken(t)
 	reading, readingHash := newToken(t)
@@ -80,9 +80,9 @@ func TestDeskElsewhere(t *testing.T) {
 	dir := t.TempDir()
 	p := serve(t, dir, "MBX_ADMIN_LISTEN=127.0.0.1:0", "MBX_ADMIN_TOKEN_SHA256="+fullHash, "MBX_ADMIN_READONLY_TOKEN_SHA256="+readingHash,
 		"MBX_ADMIN_TLS_CERT="+cert, "MBX_ADMIN_TLS_KEY="+key)
-	m := saidDesk.FindStringSubmatch(p.says)
-	if m == nil || !strings.HasPrefix(m[1], "https://127.0.0.1:") || m[2] != "full and read-only tokens" || strings.Contains(p.says, fullHash) {
-		t.Fatalf("got %q; want where the desk is, and no hash", p.says)
+	m := adminAddressLine.FindStringSubmatch(p.stdout)
+	if m == nil || !strings.HasPrefix(m[1], "https://127.0.0.1:") || m[2] != "full and read-only tokens" || strings.Contains(p.stdout, fullHash) {
+		t.Fatalf("got %q; want where the desk is, and no hash", p.stdout)
 	}
 	awaitSweep(t, dir, time.Time{})
 	url := m[1]
@@ -182,7 +182,7 @@ func TestTokenInPlaceOfItsHash(t *testing.T) {
 
 // What is set for a desk that is off has no effect, and the start says so in one
 // line; a desk that is on, or of which nothing is set, is no news.
-func TestDeskSettingsWithoutADesk(t *testing.T) {
+func TestAdminSettingsWithoutAdminAddress(t *testing.T) {
 	t.Parallel()
 	hash := strings.Repeat("0a", 32)
 	for _, tt := range []struct {
@@ -220,7 +220,7 @@ func TestDeskSettingsWithoutADesk(t *testing.T) {
 
 // An address that the desk cannot have stops the start before a store is made, and
 // the line says what is wrong with it.
-func TestDeskWithoutAnAddress(t *testing.T) {
+func TestUnusableAdminAddressStopsStart(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -280,7 +280,7 @@ func TestDeskWithoutAnAddress(t *testing.T) {
 
 // A desk that would be open to anybody, or to nobody, keeps the relay from
 // starting, before the store is touched.
-func TestDeskThatMayNotOpen(t *testing.T) {
+func TestUnsafeAdminListenerIsRefused(t *testing.T) {
 	t.Parallel()
 	hash, other := "MBX_ADMIN_TOKEN_SHA256="+strings.Repeat("0a", 32), "MBX_ADMIN_READONLY_TOKEN_SHA256="+strings.Repeat("0a", 32)
 	for _, tt := range []struct {

@@ -16,7 +16,7 @@ import (
 // host is enrolled when it is first named; its fingerprint is $NAME_fp.
 //
 //	mail URL FROM TO N      pushes N messages
-//	spoil URL FROM TO       pushes a message that is refused as malformed
+//	malformed URL FROM TO   pushes a message that is refused as malformed
 //	accept URL HOST FROM... publishes whom HOST takes mail from
 //	fetch URL HOST          pulls all that waits for HOST and acks it; stdout has a
 //	                        line an item (its seq, kind, id and the sender's
@@ -48,27 +48,27 @@ func mailScript(ts *testscript.TestScript, neg bool, args []string) {
 	for i := range items {
 		items[i] = from.item(to)
 	}
-	for _, status := range pushed(ts, args[0], from, items) {
+	for _, status := range pushStatuses(ts, args[0], from, items) {
 		if status != "accepted" {
 			ts.Fatalf("got %s; want accepted", status)
 		}
 	}
 }
 
-func spoilScript(ts *testscript.TestScript, neg bool, args []string) {
+func malformedScript(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
-		ts.Fatalf("usage: spoil URL FROM TO")
+		ts.Fatalf("usage: malformed URL FROM TO")
 	}
 	from, to := scriptHost(ts, args[0], args[1]), scriptHost(ts, args[0], args[2])
 	it := from.item(to)
 	it.Targets[0].Wire = wire.EncodeBase64([]byte("no envelope"))
-	if status := pushed(ts, args[0], from, []pushItem{it}); len(status) != 1 || status[0] == "accepted" {
+	if status := pushStatuses(ts, args[0], from, []pushItem{it}); len(status) != 1 || status[0] == "accepted" {
 		ts.Fatalf("got %v; want it refused", status)
 	}
 }
 
-// pushed pushes items and answers what became of each.
-func pushed(ts *testscript.TestScript, base string, from *client, items []pushItem) (status []string) {
+// pushStatuses pushes items and answers what became of each.
+func pushStatuses(ts *testscript.TestScript, base string, from *client, items []pushItem) (status []string) {
 	var out struct{ Results []pushResult }
 	code, err := from.call(base, "POST", "/v2/relay/items", map[string]any{"items": items}, &out)
 	ts.Check(err)

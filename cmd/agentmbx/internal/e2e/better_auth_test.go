@@ -160,8 +160,8 @@ func TestBetterAuthLoginToFirstMessage(t *testing.T) {
 				t.Errorf("accounts: got %s; want the user %s", out, a.userID)
 			}
 
-			first := a.sessionEnds("home")
-			await(t, "home has renewed its token", func() bool { return a.sessionEnds("home").After(first) })
+			first := a.sessionExpiry("home")
+			await(t, "home has renewed its token", func() bool { return a.sessionExpiry("home").After(first) })
 			deliver(work, home, "a message after the renewal")
 		})
 	}

@@ -36,7 +36,7 @@ func TestCrashDuringPushes(t *testing.T) {
 	dir := t.TempDir()
 	p := serve(t, dir)
 	epoch, key := p.epoch, relayKey(t, p.url)
-	c := &crash{t: t, key: key, byID: map[string]*mail{}, acked: map[*client]int64{}}
+	c := &crashTest{t: t, key: key, byID: map[string]*mail{}, acked: map[*client]int64{}}
 	for i := range 8 {
 		c.senders = append(c.senders, newClient(fmt.Sprintf("sender%d", i)))
 		c.senders[i].enrol(t, p.url)
@@ -48,12 +48,12 @@ func TestCrashDuringPushes(t *testing.T) {
 	highest := map[*client]int64{}
 	for round := range rounds {
 		c.round = round
-		c.load(p, 50+rnd.IntN(250), rnd)
+		c.generateLoad(p, 50+rnd.IntN(250), rnd)
 		p = serve(t, dir)
 		if p.epoch != epoch {
 			t.Fatalf("round %d: got epoch %s; want %s as before the crash", round, p.epoch, epoch)
 		}
-		c.retry(p)
+		c.retryOpenPushes(p)
 		c.drain(p)
 		for _, m := range c.byID {
 			if m.seq <= highest[m.target] && m.round == round {
@@ -63,7 +63,7 @@ func TestCrashDuringPushes(t *testing.T) {
 		for _, m := range c.byID {
 			highest[m.target] = max(highest[m.target], m.seq)
 		}
-		c.everythingOnce(round)
+		c.wantEachItemOnce(round)
 	}
 }
 
@@ -79,7 +79,7 @@ func envInt(t *testing.T, name string, def int) int {
 	return def
 }
 
-type crash struct {
+type crashTest struct {
 	t                *testing.T
 	key              wire.PublicKey
 	senders, targets []*client
@@ -95,9 +95,9 @@ type openMail struct {
 	m    *mail
 }
 
-// load lets all hosts work until so many items were accepted, then kills the
+// generateLoad lets all hosts work until so many items were accepted, then kills the
 // relay in the middle of it.
-func (c *crash) load(p *process, accepts int, rnd *rand.Rand) {
+func (c *crashTest) generateLoad(p *process, accepts int, rnd *rand.Rand) {
 	var accepted atomic.Int64
 	var once sync.Once
 	var wg sync.WaitGroup
@@ -123,7 +123,7 @@ func (c *crash) load(p *process, accepts int, rnd *rand.Rand) {
 
 // pushSome pushes a batch of new items and notes the answer; it is false once
 // the relay is gone.
-func (c *crash) pushSome(p *process, s *client, r *rand.Rand, accepted *atomic.Int64) bool {
+func (c *crashTest) pushSome(p *process, s *client, r *rand.Rand, accepted *atomic.Int64) bool {
 	var items []pushItem
 	var mails []*mail
 	for range 1 + r.IntN(5) {
@@ -157,7 +157,7 @@ func (c *crash) pushSome(p *process, s *client, r *rand.Rand, accepted *atomic.I
 }
 
 // pullSome pulls from what the target last acked, then acks.
-func (c *crash) pullSome(p *process, target *client) error {
+func (c *crashTest) pullSome(p *process, target *client) error {
 	c.mu.Lock()
 	after := c.acked[target]
 	c.mu.Unlock()
@@ -165,7 +165,7 @@ func (c *crash) pullSome(p *process, target *client) error {
 	if err != nil || code != 200 {
 		return fmt.Errorf("pull: status %d: %w", code, err)
 	}
-	c.note(target, pg, after)
+	c.recordPull(target, pg, after)
 	if len(pg.Items) == 0 {
 		return nil
 	}
@@ -178,9 +178,9 @@ func (c *crash) pullSome(p *process, target *client) error {
 	return nil
 }
 
-// note records what a pull brought: each item always under the same seq, in
+// recordPull records what a pull brought: each item always under the same seq, in
 // order, and never again once it was acked.
-func (c *crash) note(target *client, pg page, after int64) {
+func (c *crashTest) recordPull(target *client, pg page, after int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := after
@@ -201,8 +201,8 @@ func (c *crash) note(target *client, pg page, after int64) {
 	}
 }
 
-// retry pushes again, byte for byte, what the crash left unanswered.
-func (c *crash) retry(p *process) {
+// retryOpenPushes pushes again, byte for byte, what the crash left unanswered.
+func (c *crashTest) retryOpenPushes(p *process) {
 	for _, o := range c.open {
 		results, err := o.from.push(p.url, c.key, o.m.item)
 		if err != nil {
@@ -218,14 +218,14 @@ func (c *crash) retry(p *process) {
 }
 
 // drain pulls and acks until every queue is empty.
-func (c *crash) drain(p *process) {
+func (c *crashTest) drain(p *process) {
 	for _, target := range c.targets {
 		for {
 			pg, code, err := target.pull(p.url, c.acked[target], "")
 			if err != nil || code != 200 {
 				c.t.Fatalf("pull: status %d: %v", code, err)
 			}
-			c.note(target, pg, c.acked[target])
+			c.recordPull(target, pg, c.acked[target])
 			if len(pg.Items) == 0 {
 				break
 			}
@@ -237,7 +237,7 @@ func (c *crash) drain(p *process) {
 	}
 }
 
-func (c *crash) everythingOnce(round int) {
+func (c *crashTest) wantEachItemOnce(round int) {
 	var lost []string
 	for id, m := range c.byID {
 		if m.pulled == 0 {

@@ -106,11 +106,11 @@ func TestDemoEndsItsChildren(t *testing.T) {
 				t.Skip("only Linux ends the children of a process that was killed")
 			}
 			d := startDemo(t, "--messages", "2000")
-			said := regexp.MustCompile(`http://(127\.0\.0\.1:\d+)`)
+			output := regexp.MustCompile(`http://(127\.0\.0\.1:\d+)`)
 			relay, story := "", ""
 			for sc := bufio.NewScanner(d.out); sc.Scan(); {
 				story += sc.Text() + "\n"
-				if m := said.FindStringSubmatch(sc.Text()); m != nil {
+				if m := output.FindStringSubmatch(sc.Text()); m != nil {
 					relay = m[1]
 				}
 				if strings.HasPrefix(sc.Text(), "4. ") { // both daemons run

@@ -43,23 +43,23 @@ func evidenceEvents(session string, from, n int) []evidence.Event {
 
 // evidenceRelay is a running `evidence relay`.
 type evidenceRelay struct {
-	t    *testing.T
-	cmd  *exec.Cmd
-	said *lockedBuffer
-	url  string
+	t      *testing.T
+	cmd    *exec.Cmd
+	output *lockedBuffer
+	url    string
 }
 
 func startEvidenceRelay(t *testing.T, env ...string) *evidenceRelay {
 	t.Helper()
-	r := &evidenceRelay{t: t, cmd: exec.Command(binary(t), "evidence", "relay"), said: &lockedBuffer{}}
+	r := &evidenceRelay{t: t, cmd: exec.Command(binary(t), "evidence", "relay"), output: &lockedBuffer{}}
 	r.cmd.Env = append(append(os.Environ(), "IBEX_ENV=test", "IBEX_RELAY_ENABLED=true", "IBEX_RELAY_LISTEN=127.0.0.1:0", "IBEX_RELAY_POLL_INTERVAL=500ms", "IBEX_RELAY_RECOVER_AFTER=1s"), env...)
-	r.cmd.Stdout, r.cmd.Stderr = r.said, r.said
+	r.cmd.Stdout, r.cmd.Stderr = r.output, r.output
 	if err := r.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = r.cmd.Process.Kill(); _ = r.cmd.Wait() })
 	await(t, "the relay serves", func() bool {
-		m := regexp.MustCompile(`listening on (http://\S+)`).FindStringSubmatch(r.said.String())
+		m := regexp.MustCompile(`listening on (http://\S+)`).FindStringSubmatch(r.output.String())
 		if m != nil {
 			r.url = m[1]
 		}
@@ -75,7 +75,7 @@ func (r *evidenceRelay) stop() {
 		r.t.Fatal(err)
 	}
 	if err := r.cmd.Wait(); err != nil {
-		r.t.Errorf("got %v; want exit code 0\n%s", err, r.said)
+		r.t.Errorf("got %v; want exit code 0\n%s", err, r.output)
 	}
 }
 
@@ -213,14 +213,14 @@ func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 	})
 	r.stop()
 	for _, secret := range []string{"secret-of", clickhousetest.Password, "postgres://"} {
-		if strings.Contains(r.said.String(), secret) {
-			t.Errorf("the relay told %s:\n%s", secret, r.said)
+		if strings.Contains(r.output.String(), secret) {
+			t.Errorf("the relay told %s:\n%s", secret, r.output)
 		}
 	}
 }
 
 // While a sink answers and takes nothing, the relay is not ready, and status says so.
-func TestEvidenceRelayWithASinkThatTakesNothing(t *testing.T) {
+func TestEvidenceRelayWithAFailingSink(t *testing.T) {
 	var takes atomic.Bool
 	ch := clickhousetest.Mock(t, func(w http.ResponseWriter, _ *http.Request) {
 		if !takes.Load() {
@@ -256,8 +256,8 @@ func TestEvidenceRelayWithASinkThatTakesNothing(t *testing.T) {
 	put(2)
 	await(t, "it is ready again", func() bool { return scrape(t, r.url+"/ready") == `{"ok":true,"problems":[]}` })
 	r.stop()
-	if strings.Contains(r.said.String(), "secret") {
-		t.Errorf("the relay told a secret:\n%s", r.said)
+	if strings.Contains(r.output.String(), "secret") {
+		t.Errorf("the relay told a secret:\n%s", r.output)
 	}
 }
 

@@ -83,7 +83,7 @@ func TestCrashOfHostsAndRelay(t *testing.T) {
 		if len(h.sent) == 0 {
 			t.Errorf("%s has sent nothing", h.name)
 		}
-		h.end()
+		h.stopDaemon()
 	}
 }
 
@@ -155,8 +155,8 @@ func (h *homeDir) start(args ...string) string {
 	return ready[0]
 }
 
-// end asks the daemon to end, which it does by itself.
-func (h *homeDir) end() {
+// stopDaemon asks the daemon to end, which it does by itself.
+func (h *homeDir) stopDaemon() {
 	h.t.Helper()
 	if err := h.daemon.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		h.t.Error(err)
@@ -228,9 +228,9 @@ func column[T any](h *homeDir, query string, args ...any) (all []T) {
 	return all
 }
 
-// onTheWay says what a host still has to do: "" when all that it sent is
+// pendingWork says what a host still has to do: "" when all that it sent is
 // settled and all that it owes was sent.
-func (h *homeDir) onTheWay() string {
+func (h *homeDir) pendingWork() string {
 	h.t.Helper()
 	for _, q := range []struct{ what, query string }{
 		{"rows in the outbox", "SELECT count(*) FROM outbox"},
@@ -254,7 +254,7 @@ func converge(t *testing.T, limit time.Duration, a, b *homeDir) {
 	deadline := time.Now().Add(limit)
 	left := func() string {
 		for _, side := range [][2]*homeDir{{a, b}, {b, a}} {
-			if what := side[0].onTheWay(); what != "" {
+			if what := side[0].pendingWork(); what != "" {
 				return what
 			}
 			for id := range side[1].acked {
@@ -310,7 +310,7 @@ func pairHomes(t *testing.T, printed, joins *homeDir) {
 		t.Fatalf("got %q; want the LAN address in it", ready)
 	}
 	joinHomes(t, printed, joins, addr[1], "127.0.0.1:1")
-	printed.end()
+	printed.stopDaemon()
 }
 
 // joinHomes joins one host to another whose daemon listens at addr; own is
@@ -336,7 +336,7 @@ func program(t testing.TB, netns string, args ...string) *exec.Cmd {
 		argv = append([]string{"ip", "netns", "exec", netns}, argv...)
 	}
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Env = append(os.Environ(), lifted...)
+	cmd.Env = append(os.Environ(), highRateLimits...)
 	return cmd
 }
 
@@ -381,7 +381,7 @@ func serveIn(t *testing.T, netns, dir, addr string) *process {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, m := spawn(t, program(t, netns, "relay", "serve", "--store-dir", dir, "--bind", ip, "--port", port), said)
+	p, m := spawn(t, program(t, netns, "relay", "serve", "--store-dir", dir, "--bind", ip, "--port", port), startupLines)
 	p.url, p.epoch = m[1], m[2]
 	return p
 }

@@ -24,8 +24,8 @@ import (
 //	until REGEXP COMMAND... repeats a command until its stdout matches
 //	capture VAR REGEXP      sets $VAR to the first group found in the last stdout
 
-// scripted is a process of a script.
-type scripted struct {
+// scriptProcess is a process of a script.
+type scriptProcess struct {
 	cmd  *exec.Cmd
 	out  *lockedBuffer
 	done chan struct{} // closed when it has ended
@@ -39,9 +39,9 @@ type runningKey struct {
 	name string
 }
 
-var serves = regexp.MustCompile(`(?m)^listening on (\S+)|^ready: .*, LAN (\S+), relay |"msg":"ready"|"message":"ready"`)
+var readyLine = regexp.MustCompile(`(?m)^listening on (\S+)|^ready: .*, LAN (\S+), relay |"msg":"ready"|"message":"ready"`)
 
-var servesAdmin = regexp.MustCompile(`(?m)^listening on .*\n\w+ +(https?://[^\s,]+)`)
+var adminReadyLine = regexp.MustCompile(`(?m)^listening on .*\n\w+ +(https?://[^\s,]+)`)
 
 func startScript(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
@@ -49,7 +49,7 @@ func startScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	path, err := exec.LookPath("agentmbx")
 	ts.Check(err)
-	p := &scripted{cmd: exec.Command(path, args[1:]...), out: &lockedBuffer{}, done: make(chan struct{})}
+	p := &scriptProcess{cmd: exec.Command(path, args[1:]...), out: &lockedBuffer{}, done: make(chan struct{})}
 	p.cmd.Dir = ts.MkAbs(".")
 	for _, name := range []string{"HOME", "PATH", "MBX_HOME", "MBX_RELAY_URL", "MBX_RELAY_KEY_FILE", "MBX_LOG_FORMAT", "GORACE", config.EnvTokenCommand, config.EnvTokenFile} {
 		if v := ts.Getenv(name); v != "" {
@@ -73,10 +73,10 @@ func startScript(ts *testscript.TestScript, neg bool, args []string) {
 			ts.Fatalf("it ended: %s", p.out)
 		default:
 		}
-		m := serves.FindStringSubmatch(p.out.String())
+		m := readyLine.FindStringSubmatch(p.out.String())
 		if m != nil {
 			ts.Setenv(args[0], m[1]+m[2])
-			if admin := servesAdmin.FindStringSubmatch(p.out.String()); admin != nil {
+			if admin := adminReadyLine.FindStringSubmatch(p.out.String()); admin != nil {
 				ts.Setenv(args[0]+"_admin", admin[1])
 			}
 		}
@@ -92,7 +92,7 @@ func endScript(ts *testscript.TestScript, neg bool, args []string) {
 	if !ok {
 		ts.Fatalf("%s was not started", args[0])
 	}
-	p := v.(*scripted)
+	p := v.(*scriptProcess)
 	ts.Check(p.cmd.Process.Signal(syscall.SIGTERM))
 	select {
 	case <-p.done:

@@ -35,15 +35,15 @@ func newHosted(t *testing.T) *hosted {
 	return h
 }
 
-var issuing = regexp.MustCompile(`(?m)listening on (http://\S+)`)
+var issuerReadyLine = regexp.MustCompile(`(?m)listening on (http://\S+)`)
 
 func (h *hosted) startIssuer() {
 	h.issuer, _ = spawn(h.t, program(h.t, "", "accounts", "dev", "--dir", h.accounts, "--relay", h.relayURL,
-		"--listen", "127.0.0.1:"+h.basePort, "--ttl", sessionLife.String(), "--auto-approve", "--strict"), issuing)
+		"--listen", "127.0.0.1:"+h.basePort, "--ttl", sessionLife.String(), "--auto-approve", "--strict"), issuerReadyLine)
 }
 
 func (h *hosted) startRelay(more ...string) {
-	h.relay, _ = spawn(h.t, h.serve(more...), said)
+	h.relay, _ = spawn(h.t, h.serve(more...), startupLines)
 }
 
 func (h *hosted) serve(more ...string) *exec.Cmd {
@@ -78,8 +78,8 @@ func (h *hosted) admin(args ...string) string {
 	return out
 }
 
-// polls is how many long polls are open.
-func (h *hosted) polls() int {
+// openPolls is how many long polls are open.
+func (h *hosted) openPolls() int {
 	h.t.Helper()
 	_, out, _ := command(h.t, nil, "relay", "status", "--json", "--store-dir", h.dir)
 	var s struct {
@@ -93,8 +93,8 @@ func (h *hosted) polls() int {
 	return s.Relay.LongPolls
 }
 
-// sessionEnds tells when the session of a host ends, as the relay has it.
-func (h *hosted) sessionEnds(name string) (at time.Time) {
+// sessionExpiry tells when the session of a host ends, as the relay has it.
+func (h *hosted) sessionExpiry(name string) (at time.Time) {
 	h.t.Helper()
 	var list struct {
 		Items []struct {
@@ -132,7 +132,7 @@ func TestHostedRelay(t *testing.T) {
 
 	// Mail goes both ways over two sessions.
 	first := time.Time{}
-	await(t, "home has a session", func() bool { first = h.sessionEnds("home"); return !first.IsZero() })
+	await(t, "home has a session", func() bool { first = h.sessionExpiry("home"); return !first.IsZero() })
 	n := 0
 	both := func() {
 		n++
@@ -145,12 +145,12 @@ func TestHostedRelay(t *testing.T) {
 	for until := first.Add(sessionLife / 2); time.Now().Before(until); {
 		both()
 	}
-	await(t, "home has enrolled again", func() bool { return h.sessionEnds("home").After(first) })
+	await(t, "home has enrolled again", func() bool { return h.sessionExpiry("home").After(first) })
 	both()
 
 	// The issuer is away for longer than a session lasts: mail waits, none is lost.
 	h.issuer.kill()
-	await(t, "the session is over and nothing renews it", func() bool { return time.Now().After(h.sessionEnds("home").Add(time.Second)) })
+	await(t, "the session is over and nothing renews it", func() bool { return time.Now().After(h.sessionExpiry("home").Add(time.Second)) })
 	both()
 	if out, _ := home.try("doctor"); !strings.Contains(out, "session") {
 		t.Errorf("doctor without an issuer: got %q; want what became of the session", out)
@@ -166,10 +166,10 @@ func TestHostedRelay(t *testing.T) {
 	}
 
 	// One host is revoked by the issuer, while its daemon waits in a long poll.
-	await(t, "both wait in long polls", func() bool { return h.polls() == 2 })
+	await(t, "both wait in long polls", func() bool { return h.openPolls() == 2 })
 	began := time.Now()
 	h.account("revoke", "work", "--reason", "it was stolen")
-	await(t, "its long poll has ended", func() bool { return h.polls() == 1 })
+	await(t, "its long poll has ended", func() bool { return h.openPolls() == 1 })
 	t.Logf("its long poll ended within %s of the command's start", time.Since(began).Round(time.Millisecond))
 	refused := func() {
 		t.Helper()
@@ -195,12 +195,12 @@ func TestHostedRelay(t *testing.T) {
 		t.Errorf("after the restore: got %q; want the denial", out)
 	}
 	refused()
-	await(t, "the other host is served", func() bool { return h.polls() == 1 })
+	await(t, "the other host is served", func() bool { return h.openPolls() == 1 })
 	if resp, err := http.Get(h.relayURL + "/readyz"); err != nil || resp.StatusCode != 200 {
 		t.Errorf("readyz: got %v, %v; want 200", resp, err)
 	} else {
 		resp.Body.Close()
 	}
-	home.end()
-	work.end()
+	home.stopDaemon()
+	work.stopDaemon()
 }

@@ -34,7 +34,7 @@ func startWithTokens(h *hosted, host *homeDir, source string) {
 
 func awaitSession(h *hosted, host *homeDir) {
 	h.t.Helper()
-	await(h.t, host.name+" has a session", func() bool { return !h.sessionEnds(host.name).IsZero() })
+	await(h.t, host.name+" has a session", func() bool { return !h.sessionExpiry(host.name).IsZero() })
 }
 
 func awaitLog(t *testing.T, p *process, text string) {
@@ -103,7 +103,7 @@ func TestIssuerTokenShapes(t *testing.T) {
 			h.startRelay()
 			startWithTokens(h, host, source)
 			awaitLog(t, h.relay, "add it to MBX_RELAY_EXTRA_AUDIENCES")
-			host.end()
+			host.stopDaemon()
 			h.relay.kill()
 
 			// The issuer is down, so the restarted relay must use the RSA key that it saved.

@@ -120,5 +120,5 @@ func TestLoginAtAStrictIssuer(t *testing.T) {
 	}
 	home.run("relay", "set")
 	home.start("--no-lan")
-	await(t, "home has a session", func() bool { return !h.sessionEnds("home").IsZero() })
+	await(t, "home has a session", func() bool { return !h.sessionExpiry("home").IsZero() })
 }

@@ -76,7 +76,7 @@ func TestEncryptedBackupRestoresTheConfiguration(t *testing.T) {
 	writeFile(t, filepath.Join(dir, backup.ConfigFile), config)
 	serve(t, dir).stop(t)
 	env := []string{"MBX_BACKUP_AGE_IDENTITY=" + id.String(), "MBX_RELAY_KEY=" + readFile(t, filepath.Join(dir, "relay.key"))}
-	relay := func(dir string, args ...string) ran {
+	relay := func(dir string, args ...string) commandResult {
 		return runProgram(t, env, append(append([]string{"relay"}, args...), "--store-dir", dir)...)
 	}
 	relay(dir, "backup", kept+"/full").want(t, 0, "")

@@ -56,8 +56,8 @@ func TestScripts(t *testing.T) {
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"exits": exits, "start": startScript, "end": endScript, "until": untilScript, "capture": captureScript,
-			"mail": mailScript, "spoil": spoilScript, "fetch": fetchScript, "accept": acceptScript, "scrape": scrapeScript,
-			"hook": hookScript, "answer": answerScript, "heard": heardScript, "utf16": utf16Script,
+			"mail": mailScript, "malformed": malformedScript, "fetch": fetchScript, "accept": acceptScript, "scrape": scrapeScript,
+			"hook": hookScript, "hook-status": hookStatusScript, "hook-received": hookReceivedScript, "utf16": utf16Script,
 			"certificate": certificateScript, "get": getScript,
 		},
 	})

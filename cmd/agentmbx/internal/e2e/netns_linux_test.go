@@ -48,7 +48,7 @@ func TestTwoNetworks(t *testing.T) {
 	n.ip("-n", n.relay, "address", "add", homeAddr+"/32", "dev", "lo")
 	home.start("--lan-bind", homeAddr, "--lan-port", lanPort)
 	joinHomes(t, home, work, homeAddr+":"+lanPort, workAddr+":"+lanPort)
-	home.end()
+	home.stopDaemon()
 	n.ip("-n", n.relay, "address", "del", homeAddr+"/32", "dev", "lo")
 
 	n.connect()
@@ -86,8 +86,8 @@ func TestTwoNetworks(t *testing.T) {
 	// The first mail tries the LAN twice before it goes to the relay.
 	began := time.Now()
 	first := []string{send(home, work, "home first"), send(work, home, "work first")}
-	arrives(t, home, work, first[0])
-	arrives(t, work, home, first[1])
+	awaitDelivery(t, home, work, first[0])
+	awaitDelivery(t, work, home, first[1])
 	t.Logf("the first messages took %s: two attempts over the LAN come before the relay", time.Since(began).Round(time.Millisecond))
 
 	for _, side := range [][2]*homeDir{{home, work}, {work, home}} {
@@ -95,7 +95,7 @@ func TestTwoNetworks(t *testing.T) {
 		for i := range 10 {
 			began := time.Now()
 			id := send(side[0], side[1], fmt.Sprintf("%s timed %d", side[0].name, i))
-			arrives(t, side[0], side[1], id)
+			awaitDelivery(t, side[0], side[1], id)
 			whole = append(whole, time.Since(began))
 			at := func(h *homeDir) int64 { return column[int64](h, "SELECT at FROM messages WHERE id = ?", id)[0] }
 			stored = append(stored, time.Duration(at(side[1])-at(side[0]))*time.Millisecond)
@@ -157,12 +157,12 @@ func TestTwoNetworks(t *testing.T) {
 		if n := column[int64](h, "SELECT lan_failures FROM peers")[0]; n < 2 {
 			t.Errorf("%s: got %d attempts over the LAN that reached nobody; want 2 or more", h.name, n)
 		}
-		h.end()
+		h.stopDaemon()
 	}
 }
 
-// arrives waits until a message is in the mailbox of the other host.
-func arrives(t *testing.T, from, to *homeDir, id string) {
+// awaitDelivery waits until a message is in the mailbox of the other host.
+func awaitDelivery(t *testing.T, from, to *homeDir, id string) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for len(column[string](to, "SELECT msg FROM deliveries WHERE msg = ?", id)) == 0 {

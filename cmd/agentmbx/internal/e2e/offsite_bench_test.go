@@ -46,7 +46,7 @@ func BenchmarkOffsite(b *testing.B) {
 		return cmd
 	}
 	for b.Loop() {
-		p, m := spawn(b, relay("serve"), said)
+		p, m := spawn(b, relay("serve"), startupLines)
 		pushes := func(during func()) []time.Duration { return timePushes(b, m[1], key.Public(), during) }
 		idle := func() { <-time.After(10 * time.Second) }
 		alone := pushes(idle)
@@ -71,7 +71,7 @@ func BenchmarkOffsite(b *testing.B) {
 		}
 		began := time.Now()
 		p, _ = spawn(b, relay("serve"), regexp.MustCompile(""))
-		for !said.MatchString(p.stderr.String()) { // longer than spawn waits
+		for !startupLines.MatchString(p.stderr.String()) { // longer than spawn waits
 			select {
 			case <-p.done:
 				b.Fatalf("the relay ended:\n%s", p.stderr)

@@ -57,7 +57,7 @@ func (r *bucketRelay) wantObjects(keys ...string) {
 
 // Production stays idle, and has to notice the copy by itself.
 func TestStagingCopyBesideProduction(t *testing.T) {
-	hook := &hooked{status: http.StatusOK}
+	hook := &webhook{status: http.StatusOK}
 	alerts := httptest.NewServer(hook)
 	t.Cleanup(alerts.Close)
 	r := newBucketRelay(t, "MBX_BACKUP_KEEP=1", fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, alerts.URL))
@@ -78,7 +78,7 @@ func TestStagingCopyBesideProduction(t *testing.T) {
 	r.awaitProblem("a copy of this one")
 	c.awaitProblem("this relay is a copy")
 	await(t, "both have sent an alert", func() bool {
-		return strings.Contains(hook.heard(), "a copy of this one") && strings.Contains(hook.heard(), "this relay is a copy")
+		return strings.Contains(hook.awaitAlerts(), "a copy of this one") && strings.Contains(hook.awaitAlerts(), "this relay is a copy")
 	})
 	for _, relay := range []*bucketRelay{r, c} {
 		relay.run("status").want(t, 5, "MBX_BACKUP_READ_ONLY")
@@ -144,7 +144,7 @@ func TestCopyOfAStoppedRelay(t *testing.T) {
 	}
 }
 
-func TestOneRelayIsNeverTakenForTwo(t *testing.T) {
+func TestOneRelayIsNeverMistakenForTwo(t *testing.T) {
 	r := newBucketRelay(t, "MBX_BACKUP_KEEP=1")
 	r.serveHosts()
 	r.backup()

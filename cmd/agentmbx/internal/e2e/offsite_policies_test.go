@@ -11,7 +11,7 @@ import (
 )
 
 // change runs an admin command that must succeed.
-func (r *bucketRelay) change(args ...string) ran {
+func (r *bucketRelay) change(args ...string) commandResult {
 	r.t.Helper()
 	got := r.run(append(append([]string{"admin"}, args...), "--reason", "a test", "--yes")...)
 	got.want(r.t, 0, "")

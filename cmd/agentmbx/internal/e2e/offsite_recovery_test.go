@@ -29,7 +29,7 @@ func TestLostVolumeEndToEnd(t *testing.T) {
 	}
 	stolen.start("--no-lan")
 	await(t, "the host has enrolled", func() bool { return r.status().Totals.Enrolments == 1 })
-	stolen.end()
+	stolen.stopDaemon()
 	home.start("--no-lan")
 	send := func(from, to *homeDir, n int) {
 		for range n {
@@ -43,13 +43,13 @@ func TestLostVolumeEndToEnd(t *testing.T) {
 	send(home, work, 2) // delivered before the backup
 	send(work, home, 2)
 	converge(t, time.Minute, home, work)
-	work.end()
+	work.stopDaemon()
 	send(home, work, 3) // queued in the backup
 	r.backup()
 	r.revoke("stolen")
 	send(home, work, 3) // only in the lost store
 	r.awaitRecord()
-	home.end()
+	home.stopDaemon()
 	epoch := r.epoch
 
 	r.loseVolume()

@@ -75,7 +75,7 @@ func (r *bucketRelay) serve(env ...string) {
 func (r *bucketRelay) awaitUp() {
 	r.t.Helper()
 	r.awaitLogged("\nrelay key ", 1)
-	m := said.FindStringSubmatch(r.stderr.String())
+	m := startupLines.FindStringSubmatch(r.stderr.String())
 	r.url, r.epoch = m[1], m[2]
 }
 
@@ -96,12 +96,12 @@ func (r *bucketRelay) loseVolume() {
 	}
 }
 
-func (r *bucketRelay) run(args ...string) ran {
+func (r *bucketRelay) run(args ...string) commandResult {
 	r.t.Helper()
 	return r.runWith(nil, args...)
 }
 
-func (r *bucketRelay) runWith(env []string, args ...string) ran {
+func (r *bucketRelay) runWith(env []string, args ...string) commandResult {
 	r.t.Helper()
 	got := runProgram(r.t, slices.Concat(r.env, env), append([]string{"relay"}, args...)...)
 	if all := got.out + got.errw; strings.Contains(all, s3test.SecretAccessKey) || strings.Contains(all, r.identity.String()) {
@@ -110,7 +110,7 @@ func (r *bucketRelay) runWith(env []string, args ...string) ran {
 	return got
 }
 
-func decode[T any](t *testing.T, got ran) (v T) {
+func decode[T any](t *testing.T, got commandResult) (v T) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(got.out), &v); err != nil {
 		t.Fatalf("exit code %d: %v\n%s%s", got.code, err, got.out, got.errw)

@@ -21,7 +21,7 @@ func startOIDCProvider(h *hosted, path, alg string) {
 	if _, err := cmd.StdinPipe(); err != nil { // the provider exits when this process does
 		h.t.Fatal(err)
 	}
-	h.issuer, _ = spawn(h.t, cmd, issuing)
+	h.issuer, _ = spawn(h.t, cmd, issuerReadyLine)
 }
 
 func oidcScript(t *testing.T, name string) string {
@@ -64,7 +64,7 @@ func TestOIDCProvider(t *testing.T) {
 			unbound := newHome(t, "unbound")
 			startWithTokens(h, unbound, oidcTokenCommand(h, "home", ""))
 			awaitLog(t, h.relay, "no cnf.jkt claim")
-			if !h.sessionEnds(unbound.name).IsZero() {
+			if !h.sessionExpiry(unbound.name).IsZero() {
 				t.Error("a token without key binding started a session")
 			}
 		})

@@ -55,7 +55,7 @@ func TestPlainHTTPErrorsNameTheProxy(t *testing.T) {
 		"MBX_EVIDENCE=on", "MBX_EVIDENCE_SINK=clickhouse", "MBX_EVIDENCE_CLICKHOUSE_DSN=http://clickhouse.mbx.invalid/db"}
 	cmd := program(t, "", "relay", "serve", "--port", "0")
 	cmd.Env = append(cmd.Env, env...)
-	spawn(t, cmd, said)
+	spawn(t, cmd, startupLines)
 	wantOutput(t, env, "relay-", "relay", "backup") // a backup is an event
 	wantOutput(t, env, want, "relay", "admin", "deliveries", "test", "ops")
 	await(t, "a ClickHouse error that names the proxy", func() bool {

@@ -114,7 +114,7 @@ func callOutside(t *testing.T, o *outside, proxyURL string, check func(t *testin
 				started = append(started, p)
 			}
 			if tt.serve {
-				start(said, "relay", "serve", "--port", "0")
+				start(startupLines, "relay", "serve", "--port", "0")
 			}
 			if tt.args != nil {
 				start(regexp.MustCompile(""), tt.args...) // some retry, so do not wait for the exit

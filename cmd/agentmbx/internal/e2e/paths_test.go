@@ -61,7 +61,7 @@ func TestPathsAreTheCallers(t *testing.T) {
 				t.Fatal(err)
 			}
 			p := serveInNamespace(t, mounts, served, "STORE="+dir, "SERVED="+served, "MINE="+mine, "MBX_BACKUP_AGE_RECIPIENT="+id.Recipient().String())
-			relay := func(args ...string) ran {
+			relay := func(args ...string) commandResult {
 				return runProgram(t, nil, append(append([]string{"relay"}, args...), "--store-dir", dir)...)
 			}
 
@@ -106,8 +106,8 @@ func TestPathsAreTheCallers(t *testing.T) {
 			relay("admin", "backups", "verify", own.File, "--identity", identity).want(t, 0, ": a good backup")
 			log := relay("log", "--json")
 			log.want(t, 0, "relay-run-job")
-			if said := log.out + p.stderr.String(); strings.Contains(said, id.String()) || strings.Contains(said, `"secret"`) {
-				t.Errorf("the identity is in a log:\n%s", said)
+			if output := log.out + p.stderr.String(); strings.Contains(output, id.String()) || strings.Contains(output, `"secret"`) {
+				t.Errorf("the identity is in a log:\n%s", output)
 			}
 		})
 	}

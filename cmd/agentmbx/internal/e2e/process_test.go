@@ -62,7 +62,7 @@ type process struct {
 	cmd    *exec.Cmd
 	url    string
 	epoch  string
-	says   string // at its start
+	stdout string // at its start
 	stderr *lockedBuffer
 	done   chan struct{} // closed when it has ended
 	err    error         // of the end
@@ -86,7 +86,7 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-var lifted = []string{"MBX_RELAY_LIMIT_PUSHES_PER_MINUTE=1000000", "MBX_RELAY_LIMIT_ENROL_PER_MINUTE=1000000"}
+var highRateLimits = []string{"MBX_RELAY_LIMIT_PUSHES_PER_MINUTE=1000000", "MBX_RELAY_LIMIT_ENROL_PER_MINUTE=1000000"}
 
 // start runs the program on a store. It does not wait for it to serve.
 func start(t *testing.T, dir string, env ...string) (*process, io.Reader) {
@@ -99,7 +99,7 @@ func startAs(t *testing.T, who *syscall.Credential, dir string, env ...string) (
 	t.Helper()
 	p := &process{t: t, stderr: &lockedBuffer{}, done: make(chan struct{})}
 	p.cmd = exec.Command(binary(t), "relay", "serve", "--store-dir", dir, "--port", "0")
-	p.cmd.Env = append(append(os.Environ(), lifted...), env...)
+	p.cmd.Env = append(append(os.Environ(), highRateLimits...), env...)
 	p.cmd.Stderr = p.stderr
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: who}
 	stdout, err := p.cmd.StdoutPipe()
@@ -121,7 +121,7 @@ func serve(t *testing.T, dir string, env ...string) *process {
 	return p
 }
 
-var said = regexp.MustCompile(`(?s)listening on (http://\S+).*epoch\s+(\S+).*relay key`)
+var startupLines = regexp.MustCompile(`(?s)listening on (http://\S+).*epoch\s+(\S+).*relay key`)
 
 func (p *process) awaitServing(stdout io.Reader) {
 	p.t.Helper()
@@ -131,7 +131,7 @@ func (p *process) awaitServing(stdout io.Reader) {
 		sc := bufio.NewScanner(stdout)
 		for sc.Scan() {
 			seen.WriteString(sc.Text() + "\n")
-			if said.MatchString(seen.String()) {
+			if startupLines.MatchString(seen.String()) {
 				serving <- seen.String()
 				break
 			}
@@ -140,8 +140,8 @@ func (p *process) awaitServing(stdout io.Reader) {
 	}()
 	select {
 	case s := <-serving:
-		m := said.FindStringSubmatch(s)
-		p.url, p.epoch, p.says = m[1], m[2], s
+		m := startupLines.FindStringSubmatch(s)
+		p.url, p.epoch, p.stdout = m[1], m[2], s
 	case <-p.done:
 		p.t.Fatalf("serve ended: %v\n%s", p.err, p.stderr)
 	case <-time.After(90 * time.Second):

@@ -17,7 +17,7 @@ func onVolume(dir, port string, more ...string) []string {
 		"RAILWAY_VOLUME_MOUNT_PATH=" + dir, "RAILWAY_PUBLIC_DOMAIN=relay.up.railway.app", "MBX_LOG_FORMAT=text", "PORT=" + port}, more...)
 }
 
-var startsPort = regexp.MustCompile(`:(\d+)$`)
+var startPortPattern = regexp.MustCompile(`:(\d+)$`)
 
 // No store that a relay cannot open is healthy to railway check: not while a start
 // waits for somebody to mend it, and not when nothing runs.
@@ -72,7 +72,7 @@ func TestCheckOfAStoreThatCannotStart(t *testing.T) {
 			check(quietPort(t))
 			held, stdout := start(t, dir, onVolume(dir, "0")...)
 			go held.drain(stdout)
-			check(startsPort.FindStringSubmatch(held.awaitHold())[1], "fail  ready ", "/readyz returns 503")
+			check(startPortPattern.FindStringSubmatch(held.awaitHold())[1], "fail  ready ", "/readyz returns 503")
 		})
 	}
 }
@@ -99,7 +99,7 @@ func TestCheckOfSettings(t *testing.T) {
 // As the relay's user, before a volume that only root reads: what is wrong is its
 // owner, and nothing is said of a store that nobody could look at.
 func TestCheckOfAVolumeOfRoot(t *testing.T) {
-	dir := usersFolder(t)
+	dir := relayUserFolder(t)
 	if err := os.Chown(dir, 0, 0); err != nil {
 		t.Fatal(err)
 	}

@@ -119,8 +119,8 @@ func TestHostedRestoreDrill(t *testing.T) {
 	if left, err := os.ReadDir(s.volume); err != nil || len(left) != 1 || left[0].Name() != "lost+found" {
 		t.Fatalf("got %v, %v on the volume; want it as it was", left, err)
 	}
-	if code, said, _ := command(t, env, "railway", "check"); code != cmdutil.CodeUnhealthy || !strings.Contains(said, "which is empty") {
-		t.Fatalf("check: got code %d, %s; want 5 for the empty volume", code, said)
+	if code, output, _ := command(t, env, "railway", "check"); code != cmdutil.CodeUnhealthy || !strings.Contains(output, "which is empty") {
+		t.Fatalf("check: got code %d, %s; want 5 for the empty volume", code, output)
 	}
 
 	first := s.deploy("dep-1", serving, "MBX_RELAY_INIT=1")
@@ -156,26 +156,26 @@ func TestHostedRestoreDrill(t *testing.T) {
 	if got := push(first.url, late); got != "accepted " { // in no backup: its sender has it
 		t.Fatalf("got %q; want the mail accepted", got)
 	}
-	if said := first.ssh(0, "railway", "check"); !strings.Contains(said, "railway check: healthy") || !regexp.MustCompile(`backup +last succeeded less than a minute ago`).MatchString(said) {
-		t.Errorf("check beside the relay: got %s; want a healthy service with a backup", said)
+	if output := first.ssh(0, "railway", "check"); !strings.Contains(output, "railway check: healthy") || !regexp.MustCompile(`backup +last succeeded less than a minute ago`).MatchString(output) {
+		t.Errorf("check beside the relay: got %s; want a healthy service with a backup", output)
 	}
 
 	// The next deployment comes while the old container still has the volume.
 	restoring := []string{"MBX_RELAY_INIT=1", "MBX_RELAY_RESTORE_FROM=" + receipt.File}
 	second := s.deploy("dep-2", `another process has the store`, restoring...)
-	if said := second.stderr.String(); !strings.Contains(said, `"deployment":"dep-1"`) {
-		t.Errorf("got %s; want the deployment that has the store", said)
+	if output := second.stderr.String(); !strings.Contains(output, `"deployment":"dep-1"`) {
+		t.Errorf("got %s; want the deployment that has the store", output)
 	}
 	if code, body := ready(t, second.url); code != http.StatusServiceUnavailable || !strings.Contains(body, "another process has the store") {
 		t.Errorf("readyz of the waiting one: got %d, %s; want 503 and why", code, body)
 	}
-	if said := second.ssh(cmdutil.CodeUnhealthy, "railway", "check"); !strings.Contains(said, "another deployment holds the store's lock") || !strings.Contains(said, "deployment dep-1") {
-		t.Errorf("check beside the old one: got %s; want that dep-1 has the store", said)
+	if output := second.ssh(cmdutil.CodeUnhealthy, "railway", "check"); !strings.Contains(output, "another deployment holds the store's lock") || !strings.Contains(output, "deployment dep-1") {
+		t.Errorf("check beside the old one: got %s; want that dep-1 has the store", output)
 	}
 	first.remove()
-	code, said, errw := command(t, nil, "railway", "compare", before, second.url, "--wait", "60s")
-	if code != 0 || !strings.Contains(said, "restored: the same relay key "+pub.Fingerprint()) {
-		t.Fatalf("compare: got code %d, %s%s; want 0", code, said, errw)
+	code, output, errw := command(t, nil, "railway", "compare", before, second.url, "--wait", "60s")
+	if code != 0 || !strings.Contains(output, "restored: the same relay key "+pub.Fingerprint()) {
+		t.Fatalf("compare: got code %d, %s%s; want 0", code, output, errw)
 	}
 
 	// What the backup has is there, what it has not is pushed again, nothing is twice.
@@ -197,7 +197,7 @@ func TestHostedRestoreDrill(t *testing.T) {
 	}
 	writeFile(t, before, snapshot)
 	second.remove()
-	atRest(t, s, second)
+	checkStoppedStore(t, s, second)
 	third := s.deploy("dep-3", serving, restoring...)
 	if code, _, errw := command(t, nil, "railway", "compare", before, third.url, "--wait", "0"); code != cmdutil.CodeUnhealthy || !strings.Contains(errw, "nothing was restored") {
 		t.Errorf("compare after a redeploy: got code %d, %s; want 5, the same epoch", code, errw)
@@ -208,9 +208,9 @@ func TestHostedRestoreDrill(t *testing.T) {
 	compareOtherKey(t, third.url, snapshot)
 }
 
-// atRest: the check of a store that a killed relay left reads it, and leaves no file
+// checkStoppedStore: the check of a store that a killed relay left reads it, and leaves no file
 // behind.
-func atRest(t *testing.T, s *railwayService, d *deployment) {
+func checkStoppedStore(t *testing.T, s *railwayService, d *deployment) {
 	t.Helper()
 	files := func() (list []string) {
 		left, err := os.ReadDir(s.volume)
@@ -225,10 +225,10 @@ func atRest(t *testing.T, s *railwayService, d *deployment) {
 		return list
 	}
 	before := files()
-	said := d.ssh(0, "railway", "check")
+	output := d.ssh(0, "railway", "check")
 	for _, want := range []string{`relay key +MBX_RELAY_KEY matches the store`, `backup +last succeeded`, `lock +the store is not locked`, `warn +relay +the relay is not running`} {
-		if !regexp.MustCompile(want).MatchString(said) {
-			t.Errorf("check of a store at rest: got %s; want %q", said, want)
+		if !regexp.MustCompile(want).MatchString(output) {
+			t.Errorf("check of a store at rest: got %s; want %q", output, want)
 		}
 	}
 	if after := files(); !slices.Equal(after, before) {

@@ -64,7 +64,7 @@ func (r readOnlyRoot) serve() {
 	r.awaitUp()
 }
 
-func (r readOnlyRoot) run(args ...string) ran {
+func (r readOnlyRoot) run(args ...string) commandResult {
 	var out, errw bytes.Buffer
 	cmd := r.command(args...)
 	cmd.Stdout, cmd.Stderr = &out, &errw
@@ -72,7 +72,7 @@ func (r readOnlyRoot) run(args ...string) ran {
 	if cmd.ProcessState == nil {
 		r.t.Fatal(err)
 	}
-	return ran{out.String(), errw.String(), cmd.ProcessState.ExitCode()}
+	return commandResult{out.String(), errw.String(), cmd.ProcessState.ExitCode()}
 }
 
 // deliver adds the rows of 40,000 delivered messages, too many to sort in SQLite's cache.

@@ -23,14 +23,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// ran is what a command printed, and its exit code.
-type ran struct {
+// commandResult is what a command printed, and its exit code.
+type commandResult struct {
 	out, errw string
 	code      int
 }
 
 // runProgram runs the real program to its end.
-func runProgram(t *testing.T, env []string, args ...string) ran {
+func runProgram(t *testing.T, env []string, args ...string) commandResult {
 	t.Helper()
 	cmd := program(t, "", args...)
 	cmd.Env = append(cmd.Env, env...)
@@ -41,10 +41,10 @@ func runProgram(t *testing.T, env []string, args ...string) ran {
 	if err != nil && !errors.As(err, &exit) {
 		t.Fatal(err)
 	}
-	return ran{out.String(), errw.String(), cmd.ProcessState.ExitCode()}
+	return commandResult{out.String(), errw.String(), cmd.ProcessState.ExitCode()}
 }
 
-func (r ran) want(t *testing.T, code int, says string) {
+func (r commandResult) want(t *testing.T, code int, says string) {
 	t.Helper()
 	if r.code != code || !strings.Contains(r.out+r.errw, says) {
 		t.Fatalf("got exit code %d and\n%s%s\nwant %d and %q", r.code, r.out, r.errw, code, says)
@@ -107,7 +107,7 @@ func TestRekeyEndToEnd(t *testing.T) {
 	}
 	converge(t, time.Minute, home, work)
 	for _, h := range []*homeDir{home, work} {
-		h.end()
+		h.stopDaemon()
 	}
 }
 
@@ -129,9 +129,9 @@ func keyedStore(t *testing.T) (dir string, key wire.PublicKey) {
 	return dir, k.Public()
 }
 
-// agree fails unless the store in dir, and the key that a start would take, are
+// wantKeyMatchesStore fails unless the store in dir, and the key that a start would take, are
 // of one another, and nothing of a change is left.
-func agree(t *testing.T, dir string) wire.PublicKey {
+func wantKeyMatchesStore(t *testing.T, dir string) wire.PublicKey {
 	t.Helper()
 	st, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir})
 	if err != nil {
@@ -176,7 +176,7 @@ func TestRekeyKeys(t *testing.T) {
 	if err := os.WriteFile(file, wire.FormatKeyFile(next), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	rekey := func(dir string, env []string, args ...string) ran {
+	rekey := func(dir string, env []string, args ...string) commandResult {
 		return runProgram(t, env, append([]string{"relay", "rekey", "--store-dir", dir}, args...)...)
 	}
 	t.Run("a new file", func(t *testing.T) {
@@ -186,7 +186,7 @@ func TestRekeyKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		rekey(dir, nil, "--confirm", old.Fingerprint()).want(t, 0, "on each host  agentmbx relay set URL --key ")
-		if agree(t, dir) == old {
+		if wantKeyMatchesStore(t, dir) == old {
 			t.Error("the key is the same")
 		}
 		kept := filepath.Join(dir, "relay.key."+old.Fingerprint()+".old")
@@ -201,7 +201,7 @@ func TestRekeyKeys(t *testing.T) {
 	t.Run("a file given", func(t *testing.T) {
 		dir, old := keyedStore(t)
 		rekey(dir, nil, "--confirm", old.Fingerprint(), "--key", file).want(t, 0, next.Public().Fingerprint())
-		if agree(t, dir) != next.Public() {
+		if wantKeyMatchesStore(t, dir) != next.Public() {
 			t.Error("the store has another key than the file")
 		}
 		rekey(dir, nil, "--confirm", next.Public().Fingerprint(), "--key", file).want(t, 3, "is already the store's key")
@@ -231,7 +231,7 @@ func TestRekeyKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		rekey(dir, []string{"MBX_RELAY_KEY=" + other.Seed()}, "--confirm", old.Fingerprint(), "--key", file).want(t, 2, "unset one of them")
-		if agree(t, dir) != old {
+		if wantKeyMatchesStore(t, dir) != old {
 			t.Error("a refusal changed the key")
 		}
 	})
@@ -282,19 +282,19 @@ func TestCrashRekey(t *testing.T) {
 				if err := cmd.Start(); err != nil {
 					t.Fatal(err)
 				}
-				var said [11]byte
-				_, err = io.ReadFull(out, said[:])
+				var output [11]byte
+				_, err = io.ReadFull(out, output[:])
 				_ = cmd.Process.Kill()
 				_ = cmd.Wait()
-				if err != nil || string(said[:]) != "at the step" {
-					t.Fatalf("%s: the child said %q, %v", step, said, err)
+				if err != nil || string(output[:]) != "at the step" {
+					t.Fatalf("%s: the child said %q, %v", step, output, err)
 				}
 				if next == "serve" {
 					serve(t, dir).kill()
 				} else { // the confirmation is refused: what stands in the store by now may be the new key
 					runProgram(t, nil, "relay", "rekey", "--store-dir", dir, "--confirm", "0000-0000-0000-0000").want(t, 3, "nothing was changed")
 				}
-				bound := agree(t, dir)
+				bound := wantKeyMatchesStore(t, dir)
 				if changed := bound != old; changed != (step != "staged") {
 					t.Errorf("killed at %q, then %s: the key changed: %t", step, next, changed)
 				}

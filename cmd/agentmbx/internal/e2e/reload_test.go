@@ -154,7 +154,7 @@ func TestReloadTokens(t *testing.T) {
 	const old, next = "the-old-token-for-", "the-new-token-for-"
 	const keys = "admin.readonly_token_sha256 admin.token_sha256 metrics.token_sha256"
 	c := serveConfigured(t, settings(old))
-	url := regexp.MustCompile(`(http://\S+) \(full`).FindStringSubmatch(c.says)[1]
+	url := regexp.MustCompile(`(http://\S+) \(full`).FindStringSubmatch(c.stdout)[1]
 	wantStatus := func(prefix string, status int) {
 		t.Helper()
 		wantResponse(t, url+"/v1/status", prefix+"full", status, "")

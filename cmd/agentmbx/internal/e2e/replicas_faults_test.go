@@ -172,14 +172,14 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	converge(t, clusterTimeout, home, work)
 
 	// The standby keeps mail whose ack it misses, and misses mail that is never delivered.
-	work.end()
+	work.stopDaemon()
 	send(home, work, "ack lost")
 	awaitAccepted()
 	standby.Lag(t)
 	work.start("--no-lan")
 	send(work, home, "push and ack lost")
 	converge(t, clusterTimeout, home, work)
-	work.end()
+	work.stopDaemon()
 	send(home, work, "push lost")
 	awaitAccepted()
 

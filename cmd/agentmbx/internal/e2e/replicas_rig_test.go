@@ -37,7 +37,7 @@ type testCluster struct {
 	dsn      string // through network
 	key      wire.PrivateKey
 	env      []string
-	webhook  *hooked
+	webhook  *webhook
 	nodes    []*clusterNode
 	started  []*process // including those that have ended
 }
@@ -51,7 +51,7 @@ type clusterNode struct {
 
 func newTestCluster(t *testing.T, replicas int, env ...string) *testCluster {
 	t.Helper()
-	c := &testCluster{t: t, db: postgrestest.Start(t), webhook: &hooked{status: http.StatusOK}}
+	c := &testCluster{t: t, db: postgrestest.Start(t), webhook: &webhook{status: http.StatusOK}}
 	var err error
 	if c.database, c.ownerDSN, err = c.db.OwnedDatabase(t.Context()); err != nil {
 		t.Fatal(err)
@@ -155,7 +155,7 @@ func (n *clusterNode) signal(s syscall.Signal) {
 }
 
 // admin runs an admin command through a replica's socket. It cannot reach the database itself.
-func (c *testCluster) admin(n *clusterNode, args ...string) ran {
+func (c *testCluster) admin(n *clusterNode, args ...string) commandResult {
 	c.t.Helper()
 	got := runProgram(c.t, nil, append(append([]string{"relay", "admin"}, args...), "--store-dir", n.dir)...)
 	c.wantNoSecrets(got.out + got.errw)
@@ -219,7 +219,7 @@ func (c *testCluster) settledAlerts() map[string]int {
 		return c.count("SELECT (SELECT count(*) FROM alerts) + (SELECT count(*) FROM deliveries WHERE state IN ('pending', 'sending') AND NOT "+heldDelivery+")") == 0
 	})
 	kinds, seen := map[string]int{}, map[string]bool{}
-	for line := range strings.Lines(c.webhook.heard()) {
+	for line := range strings.Lines(c.webhook.awaitAlerts()) {
 		c.wantNoSecrets(line)
 		var alert struct {
 			ID, Kind string
@@ -303,7 +303,7 @@ func (c *testCluster) bench(base string, rate int) (finish func() load.Report) {
 		t.Helper()
 		_ = cmd.Process.Signal(os.Interrupt) // if it has stopped early, the verdict gives the reason
 		_ = cmd.Wait()
-		r := decode[load.Report](t, ran{out: out.String(), errw: errw.String()})
+		r := decode[load.Report](t, commandResult{out: out.String(), errw: errw.String()})
 		// Any other problem takes precedence over this verdict.
 		if r.Verdict != load.VerdictInterrupted || r.Totals.Acked != r.Totals.Pushed || !r.Left.Empty {
 			t.Errorf("%s: got %+v; want every item delivered once", r.Headline, r.Totals)

@@ -13,9 +13,9 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// backedUp is a relay that runs, with a backup that holds one of the two messages
+// serveWithBackup is a relay that runs, with a backup that holds one of the two messages
 // in beta's queue.
-func backedUp(t *testing.T) (p *process, dir, file string, beta *client) {
+func serveWithBackup(t *testing.T) (p *process, dir, file string, beta *client) {
 	t.Helper()
 	dir, file = t.TempDir(), filepath.Join(t.TempDir(), "it's a backup.db")
 	p = serve(t, dir)
@@ -53,8 +53,8 @@ func wantPull(t *testing.T, c *client, p *process, want int) {
 	}
 }
 
-func TestE1_RestoreCommand(t *testing.T) {
-	p, dir, file, beta := backedUp(t)
+func TestRestoreCommand(t *testing.T) {
+	p, dir, file, beta := serveWithBackup(t)
 	db := filepath.Join(dir, "relay.db")
 	restore := func(env []string, args ...string) (int, string, string) {
 		return command(t, env, append([]string{"relay", "restore", "--store-dir", dir}, args...)...)
@@ -136,8 +136,8 @@ func TestE1_RestoreCommand(t *testing.T) {
 }
 
 // A box that has nothing but the backup and the relay's key.
-func TestRestoreOnANewBox(t *testing.T) {
-	p, dir, file, beta := backedUp(t)
+func TestRestoreOnANewMachine(t *testing.T) {
+	p, dir, file, beta := serveWithBackup(t)
 	p.kill()
 	fingerprint := relayFingerprint(t, file)
 	fresh := filepath.Join(t.TempDir(), "new", "data")
@@ -173,7 +173,7 @@ func relayFingerprint(t *testing.T, file string) string {
 // A heartbeat of just now in a folder that never had a lock file may be that of a
 // relay which knows no lock. A refusal does not make the file it missed.
 func TestRestoreOverAFreshHeartbeat(t *testing.T) {
-	p, dir, file, _ := backedUp(t)
+	p, dir, file, _ := serveWithBackup(t)
 	p.stop(t)
 	lock := filepath.Join(dir, "relay.lock")
 	if err := os.Remove(lock); err != nil {
@@ -196,7 +196,7 @@ func TestRestoreOverAFreshHeartbeat(t *testing.T) {
 // MBX_RELAY_RESTORE_FROM restores once for each path, however often the service
 // starts.
 func TestRestoreFromIsConsumed(t *testing.T) {
-	p, dir, file, beta := backedUp(t)
+	p, dir, file, beta := serveWithBackup(t)
 	p.kill() // its log stays beside the store
 	bad, stdout := start(t, dir, "MBX_RELAY_RESTORE_FROM="+file+".none")
 	bad.drain(stdout)
@@ -223,8 +223,8 @@ func TestRestoreFromIsConsumed(t *testing.T) {
 }
 
 // What stands in the way of a restore's own work is refused.
-func TestRestoreBesideOthersFiles(t *testing.T) {
-	p, dir, file, _ := backedUp(t)
+func TestRestoreBesideUnrelatedFiles(t *testing.T) {
+	p, dir, file, _ := serveWithBackup(t)
 	p.stop(t)
 	work := filepath.Join(dir, "restore.partial")
 	for name, make := range map[string]func() error{
@@ -251,7 +251,7 @@ func TestRestoreBesideOthersFiles(t *testing.T) {
 // A restore that is done says so and how to go back, though nobody takes its
 // output.
 func TestRestoreWhoseOutputFails(t *testing.T) {
-	p, dir, file, _ := backedUp(t)
+	p, dir, file, _ := serveWithBackup(t)
 	p.stop(t)
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
@@ -275,16 +275,16 @@ func TestRestoreWhoseOutputFails(t *testing.T) {
 			if cmd.ProcessState.ExitCode() != cmdutil.CodeFailed {
 				t.Errorf("%s: got %v; want 1", name, runErr)
 			}
-			if said := stderr.String(); !strings.Contains(said, "was restored with the new epoch") || !strings.Contains(said, "to go back: agentmbx relay restore") {
-				t.Errorf("%s: got %q; want it said that it is restored, and the way back", name, said)
+			if output := stderr.String(); !strings.Contains(output, "was restored with the new epoch") || !strings.Contains(output, "to go back: agentmbx relay restore") {
+				t.Errorf("%s: got %q; want it said that it is restored, and the way back", name, output)
 			}
 		}
 	}
 }
 
 // MBX_RELAY_RESTORE_FROM tells what is missing in words of its own settings.
-func TestRestoreFromTellsWhatIsMissing(t *testing.T) {
-	p, dir, file, _ := backedUp(t)
+func TestRestoreFromReportsWhatIsMissing(t *testing.T) {
+	p, dir, file, _ := serveWithBackup(t)
 	p.kill()
 	sealed, identities := filepath.Join(t.TempDir(), "sealed.db.age"), filepath.Join(t.TempDir(), "none.txt")
 	if err := os.WriteFile(sealed, []byte("age-encryption.org/v1\n-> X25519 sealed to somebody\n"), 0o600); err != nil {
@@ -309,10 +309,10 @@ func TestRestoreFromTellsWhatIsMissing(t *testing.T) {
 	} {
 		p, stdout := start(t, c.dir, c.env...)
 		p.drain(stdout)
-		code, said := p.wait(), p.stderr.String()
+		code, output := p.wait(), p.stderr.String()
 		for _, text := range c.texts {
-			if code != c.code || !strings.Contains(said, text) {
-				t.Errorf("%s: got %d, %q; want %d and %q", c.name, code, said, c.code, text)
+			if code != c.code || !strings.Contains(output, text) {
+				t.Errorf("%s: got %d, %q; want %d and %q", c.name, code, output, c.code, text)
 			}
 		}
 	}

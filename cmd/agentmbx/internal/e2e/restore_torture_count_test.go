@@ -20,14 +20,14 @@ import (
 // comes next, as it would over the LAN.
 func (x *torture) rotate() {
 	x.t.Helper()
-	x.tellRotation()
+	x.announceRotation()
 	h := x.hosts[x.rnd.IntN(len(x.hosts))]
 	if _, err := h.host.RotateKey(x.t.Context()); err != nil {
 		x.t.Fatal(err)
 	}
-	x.did["rotated"]++
+	x.counts["rotated"]++
 	record := column[[]byte](h.homeDir, "SELECT record FROM rotations ORDER BY at DESC LIMIT 1")
-	x.late = func() {
+	x.pendingAnnouncement = func() {
 		for _, other := range x.hosts {
 			if other == h {
 				continue
@@ -38,26 +38,26 @@ func (x *torture) rotate() {
 		}
 	}
 	if x.rnd.IntN(2) == 0 {
-		x.tellRotation()
+		x.announceRotation()
 	}
 }
 
-func (x *torture) tellRotation() {
+func (x *torture) announceRotation() {
 	x.t.Helper()
-	if tell := x.late; tell != nil {
-		x.late = nil
+	if tell := x.pendingAnnouncement; tell != nil {
+		x.pendingAnnouncement = nil
 		tell()
 	}
 }
 
-// settle waits until nothing is on its way.
-func (x *torture) settle(limit time.Duration) {
+// awaitIdle waits until nothing is on its way.
+func (x *torture) awaitIdle(limit time.Duration) {
 	x.t.Helper()
-	x.tellRotation()
+	x.announceRotation()
 	began, hurried := time.Now(), time.Now()
 	left := func() string {
 		for _, h := range x.hosts {
-			if what := x.onTheWay(h); what != "" {
+			if what := x.pendingWork(h); what != "" {
 				return what
 			}
 		}
@@ -69,11 +69,11 @@ func (x *torture) settle(limit time.Duration) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for _, h := range x.hosts {
-		h.hurry()
+		h.skipBackoff()
 	}
 	tell := sync.OnceFunc(func() {
 		for _, h := range x.hosts {
-			x.t.Logf("%s\n%s\n%s", h.name, h.daemon.stderr, x.why(h))
+			x.t.Logf("%s\n%s\n%s", h.name, h.daemon.stderr, x.describePendingWork(h))
 		}
 	})
 	for what := left(); what != ""; what = left() {
@@ -85,7 +85,7 @@ func (x *torture) settle(limit time.Duration) {
 		}
 		if time.Since(hurried) > 2*time.Second {
 			for _, h := range x.hosts {
-				h.hurry()
+				h.skipBackoff()
 			}
 			hurried = time.Now()
 		}
@@ -113,10 +113,10 @@ func (x *torture) queued() (n int) {
 	return n
 }
 
-// onTheWay is what a host still has to do. It keeps waiting for the receipt of a
+// pendingWork is what a host still has to do. It keeps waiting for the receipt of a
 // message that was delivered and acked before a backup: when the receipt is in
 // none, it is lost, and the relay knows the message to be done (scenario E1, h).
-func (x *torture) onTheWay(h *tortured) string {
+func (x *torture) pendingWork(h *tortureHost) string {
 	x.t.Helper()
 	for _, q := range []struct{ what, query string }{
 		{"rows in the outbox", "SELECT count(*) FROM outbox"},
@@ -137,8 +137,8 @@ func (x *torture) onTheWay(h *tortured) string {
 	return ""
 }
 
-// why says what a host knows of what it still has to do.
-func (x *torture) why(h *tortured) string {
+// describePendingWork says what a host knows of what it still has to do.
+func (x *torture) describePendingWork(h *tortureHost) string {
 	var all []string
 	for _, q := range []string{
 		"SELECT 'outbox ' || msg || ' ' || fold || ' ' || state || ' ' || attempts || ' ' || coalesce(error, '') FROM outbox LIMIT 5",
@@ -153,7 +153,7 @@ func (x *torture) why(h *tortured) string {
 	return strings.Join(all, "\n")
 }
 
-func (x *torture) everyMessageOnce() {
+func (x *torture) wantEachMessageOnce() {
 	x.t.Helper()
 	total, waits := 0, 0
 	for _, to := range x.hosts {
@@ -197,13 +197,13 @@ func (x *torture) everyMessageOnce() {
 	x.t.Logf("%d messages, each once; the receipts of %d went with a store", total, waits)
 }
 
-// leavesGoodBackupsOnly ends everything and looks at what is left.
-func (x *torture) leavesGoodBackupsOnly() {
+// wantOnlyGoodBackups ends everything and looks at what is left.
+func (x *torture) wantOnlyGoodBackups() {
 	x.t.Helper()
 	for _, h := range x.hosts {
-		h.end()
+		h.stopDaemon()
 	}
-	x.backup(filepath.Join(x.apart, "last.db"))
+	x.backup(filepath.Join(x.unprunedDir, "last.db"))
 	x.relay.stop(x.t)
 	files := x.backups()
 	for _, file := range files {
@@ -212,7 +212,7 @@ func (x *torture) leavesGoodBackupsOnly() {
 		}
 	}
 	x.t.Logf("%d backups and rollback copies are good", len(files))
-	for _, dir := range []string{x.dir, x.apart} {
+	for _, dir := range []string{x.dir, x.unprunedDir} {
 		if err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 			name := d.Name()
 			if strings.Contains(name, ".partial") || strings.HasPrefix(name, ".drill-") || strings.HasPrefix(name, "restore.") {

@@ -40,7 +40,7 @@ func TestTortureRestores(t *testing.T) {
 	t.Parallel()
 	seed := uint64(envInt(t, "MBX_TORTURE_SEED", int(time.Now().UnixNano()&0x7fffffff)))
 	x := newTorture(t, rand.New(rand.NewPCG(seed, 5)))
-	rounds := max(envInt(t, "MBX_TORTURE_ROUNDS", 1), len(x.deck())) // every scenario at least once
+	rounds := max(envInt(t, "MBX_TORTURE_ROUNDS", 1), len(x.recoveryScenarios())) // every scenario at least once
 	t.Logf("MBX_TORTURE_SEED=%d MBX_TORTURE_ROUNDS=%d", seed, rounds)
 
 	stop := make(chan struct{})
@@ -55,75 +55,75 @@ func TestTortureRestores(t *testing.T) {
 	var deck []func()
 	for round := range rounds {
 		if len(deck) == 0 { // each of them once before any of them twice
-			deck = x.deck()
+			deck = x.recoveryScenarios()
 			x.rnd.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 		}
 		x.round = round
-		x.whileItServes()
+		x.backUpAndRotate()
 		x.stop()
 		deck[0]()
 		deck = deck[1:]
-		x.tellRotation()
+		x.announceRotation()
 		if t.Failed() {
 			break
 		}
 	}
 	stopSenders()
-	x.settle(3 * time.Minute)
-	x.everyMessageOnce()
-	x.leavesGoodBackupsOnly()
-	t.Logf("did %v", x.did)
+	x.awaitIdle(3 * time.Minute)
+	x.wantEachMessageOnce()
+	x.wantOnlyGoodBackups()
+	t.Logf("did %v", x.counts)
 }
 
 // torture is a relay with its hosts, and what must be true of them.
 type torture struct {
-	t     *testing.T
-	rnd   *rand.Rand
-	round int
-	hosts []*tortured
-	gone  *client // a host that was revoked
+	t           *testing.T
+	rnd         *rand.Rand
+	round       int
+	hosts       []*tortureHost
+	revokedHost *client // a host that was revoked
 
-	dir, at string
-	apart   string // a folder for backups to a file, which are never pruned
-	oldest  string // a backup that does not know that gone is revoked
-	relay   *process
+	dir, at     string
+	unprunedDir string // a folder for backups to a file, which are never pruned
+	oldest      string // a backup that does not know that gone is revoked
+	relay       *process
 
-	epoch   string            // of the store; "" when there is none
-	since   time.Time         // when it was found
-	epochs  map[string]bool   // all that ever were
-	revoked bool              // the store knows that gone is revoked
-	cut     string            // the file of a restore that was killed and may have taken place
-	used    map[string]string // paths given to MBX_RELAY_RESTORE_FROM: done, or in doubt since the store was lost
-	late    func()            // tells the hosts of a rotation that not all know of
-	did     map[string]int
+	epoch               string            // of the store; "" when there is none
+	since               time.Time         // when it was found
+	epochs              map[string]bool   // all that ever were
+	revoked             bool              // the store knows that gone is revoked
+	interruptedRestore  string            // the file of a restore that was killed and may have taken place
+	used                map[string]string // paths given to MBX_RELAY_RESTORE_FROM: done, or in doubt since the store was lost
+	pendingAnnouncement func()            // tells the hosts of a rotation that not all know of
+	counts              map[string]int
 }
 
-// tortured is a host: its daemon is a process of its own.
-type tortured struct {
+// tortureHost is a host: its daemon is a process of its own.
+type tortureHost struct {
 	*homeDir
 	host *host.Host // beside the daemon, as any command is
 	rw   *sql.DB
-	sent map[string]letterOut
+	sent map[string]sentMessage
 }
 
-// letterOut is a message that a host took to be sent.
-type letterOut struct {
+// sentMessage is a message that a host took to be sent.
+type sentMessage struct {
 	to string // a host
 	at time.Time
 }
 
 func newTorture(t *testing.T, rnd *rand.Rand) *torture {
-	x := &torture{t: t, rnd: rnd, dir: t.TempDir(), apart: t.TempDir(), at: net.JoinHostPort("127.0.0.1", quietPort(t)),
-		gone: newClient("gone"), epochs: map[string]bool{}, used: map[string]string{}, did: map[string]int{}}
+	x := &torture{t: t, rnd: rnd, dir: t.TempDir(), unprunedDir: t.TempDir(), at: net.JoinHostPort("127.0.0.1", quietPort(t)),
+		revokedHost: newClient("gone"), epochs: map[string]bool{}, used: map[string]string{}, counts: map[string]int{}}
 	for _, name := range []string{"home", "work", "shed"} {
-		x.hosts = append(x.hosts, newTortured(t, name))
+		x.hosts = append(x.hosts, newTortureHost(t, name))
 	}
 	for i, printed := range x.hosts[:2] {
 		addr := lanAddr.FindStringSubmatch(printed.start("--lan-bind", "127.0.0.1", "--lan-port", quietPort(t)))
 		for _, joins := range x.hosts[i+1:] {
 			joinHomes(t, printed.homeDir, joins.homeDir, addr[1], "127.0.0.1:1")
 		}
-		printed.end()
+		printed.stopDaemon()
 	}
 	x.serve() // where gone enrols
 	for _, h := range x.hosts {
@@ -132,15 +132,15 @@ func newTorture(t *testing.T, rnd *rand.Rand) *torture {
 		}
 		h.start("--no-lan")
 	}
-	x.oldest = filepath.Join(x.apart, "oldest.db")
+	x.oldest = filepath.Join(x.unprunedDir, "oldest.db")
 	x.backup(x.oldest)
 	x.stop()
 	x.serve()
 	return x
 }
 
-func newTortured(t *testing.T, name string) *tortured {
-	h := &tortured{homeDir: newHome(t, name), sent: map[string]letterOut{}}
+func newTortureHost(t *testing.T, name string) *tortureHost {
+	h := &tortureHost{homeDir: newHome(t, name), sent: map[string]sentMessage{}}
 	var err error
 	if h.host, err = host.Open(t.Context(), host.Options{Home: h.dir, Version: cmdutil.Version}); err != nil {
 		t.Fatal(err)
@@ -154,7 +154,7 @@ func newTortured(t *testing.T, name string) *tortured {
 }
 
 // sendAll sends to the others, steadily, until stop.
-func (h *tortured) sendAll(others []*tortured, r *rand.Rand, stop <-chan struct{}) {
+func (h *tortureHost) sendAll(others []*tortureHost, r *rand.Rand, stop <-chan struct{}) {
 	pace := time.NewTicker(100 * time.Millisecond)
 	defer pace.Stop()
 	for n := 0; ; n++ {
@@ -170,13 +170,13 @@ func (h *tortured) sendAll(others []*tortured, r *rand.Rand, stop <-chan struct{
 			h.t.Errorf("%s sends: %v", h.name, err)
 			return
 		}
-		h.sent[m.ID] = letterOut{to.name, time.Now()}
+		h.sent[m.ID] = sentMessage{to.name, time.Now()}
 	}
 }
 
-// hurry lets pass the time that a host waits after an attempt that failed: it
+// skipBackoff lets pass the time that a host waits after an attempt that failed: it
 // doubles, and a relay that is gone half of the time would have it wait for hours.
-func (h *tortured) hurry() {
+func (h *tortureHost) skipBackoff() {
 	h.t.Helper()
 	for _, table := range []string{"outbox", "receipts_out"} {
 		if _, err := h.rw.Exec("UPDATE " + table + " SET next_at = 0 WHERE next_at > 0"); err != nil {
@@ -185,9 +185,9 @@ func (h *tortured) hurry() {
 	}
 }
 
-// deck are the ways to go on from a relay that was stopped. Each ends with a
+// recoveryScenarios are the ways to go on from a relay that was stopped. Each ends with a
 // relay that serves.
-func (x *torture) deck() []func() {
+func (x *torture) recoveryScenarios() []func() {
 	named := func(name string, do func()) func() {
 		return func() {
 			x.t.Logf("round %d: %s", x.round, name)
@@ -199,33 +199,33 @@ func (x *torture) deck() []func() {
 		named("restore the oldest", func() { x.restore(x.oldest); x.serve() }),
 		named("restore, killed, then serve", func() { x.killedRestore(x.pick()); x.serve() }),
 		named("restore, killed, then another", func() { x.killedRestore(x.pick()); x.restore(x.pick()); x.serve() }),
-		named("restore, and go back", x.goBack),
-		named("lose the store, restore", func() { x.lose(); x.restore(x.pick()); x.serve() }),
-		named("lose the store, restore, killed, then serve", func() { x.lose(); x.killedRestore(x.pick()); x.serveAfterCut() }),
+		named("restore, and go back", x.undoRestore),
+		named("lose the store, restore", func() { x.loseStore(); x.restore(x.pick()); x.serve() }),
+		named("lose the store, restore, killed, then serve", func() { x.loseStore(); x.killedRestore(x.pick()); x.serveAfterCut() }),
 		named("lose the store, restore, killed, then another", func() {
-			x.lose()
+			x.loseStore()
 			x.killedRestore(x.pick())
 			x.restore(x.pick())
 			x.serve()
 		}),
 		named("MBX_RELAY_RESTORE_FROM", func() { x.restoreFrom(false) }),
 		named("MBX_RELAY_RESTORE_FROM, killed", func() { x.restoreFrom(true) }),
-		named("lose the store, MBX_RELAY_RESTORE_FROM", func() { x.lose(); x.restoreFrom(x.rnd.IntN(2) == 0) }),
+		named("lose the store, MBX_RELAY_RESTORE_FROM", func() { x.loseStore(); x.restoreFrom(x.rnd.IntN(2) == 0) }),
 	}
 }
 
-// whileItServes takes backups, to their end or not, and now and then changes a
+// backUpAndRotate takes backups, to their end or not, and now and then changes a
 // host's key.
-func (x *torture) whileItServes() {
+func (x *torture) backUpAndRotate() {
 	x.t.Helper()
 	for _, h := range x.hosts {
-		h.hurry()
+		h.skipBackoff()
 	}
 	if x.rnd.IntN(3) == 0 {
 		x.rotate()
 	}
 	if x.rnd.IntN(3) == 0 {
-		x.backup(filepath.Join(x.apart, fmt.Sprintf("round %d.db", x.round)))
+		x.backup(filepath.Join(x.unprunedDir, fmt.Sprintf("round %d.db", x.round)))
 	}
 	if x.rnd.IntN(2) == 0 {
 		x.killedBackup()
@@ -255,7 +255,7 @@ func (x *torture) revoke() {
 		x.t.Fatal(err)
 	}
 	err = s.Update(x.t.Context(), func(tx store.Tx) (err error) {
-		_, err = tx.Revoke(x.gone.Pub(), time.Now())
+		_, err = tx.Revoke(x.revokedHost.Pub(), time.Now())
 		return err
 	})
 	if err := errors.Join(err, s.Close()); err != nil {
@@ -271,31 +271,31 @@ func (x *torture) serve(env ...string) {
 	ip, port, _ := net.SplitHostPort(x.at)
 	cmd := program(x.t, "", "relay", "serve", "--store-dir", x.dir, "--bind", ip, "--port", port)
 	cmd.Env = append(cmd.Env, env...)
-	p, m := spawn(x.t, cmd, said)
+	p, m := spawn(x.t, cmd, startupLines)
 	p.url, p.epoch = m[1], m[2]
 	x.relay = p
-	x.found(p.epoch)
+	x.recordEpoch(p.epoch)
 	want := 200
 	if x.revoked {
 		want = 403
 	}
-	if code := x.goneEnrols(); code != want {
+	if code := x.enrolRevokedHost(); code != want {
 		x.t.Errorf("round %d: the host that was revoked %v enrols: got %d; want %d", x.round, x.revoked, code, want)
 	}
-	if _, code, err := x.gone.pull(p.url, 0, ""); err != nil || (code == 200) == x.revoked {
+	if _, code, err := x.revokedHost.pull(p.url, 0, ""); err != nil || (code == 200) == x.revoked {
 		x.t.Errorf("round %d: the host that was revoked %v pulls: got %d, %v", x.round, x.revoked, code, err)
 	}
 	for _, h := range x.hosts {
 		if h.daemon != nil {
-			h.hurry()
+			h.skipBackoff()
 		}
 	}
 }
 
-// goneEnrols lets the host that was revoked try to enrol.
-func (x *torture) goneEnrols() int {
+// enrolRevokedHost lets the host that was revoked try to enrol.
+func (x *torture) enrolRevokedHost() int {
 	x.t.Helper()
-	g := x.gone
+	g := x.revokedHost
 	var ch struct{ Challenge string }
 	if code, err := g.call(x.relay.url, "POST", "/v1/relay/challenge", map[string]any{"host": g.Name, "pubkey": g.Pub()}, &ch); err != nil || code != 200 {
 		x.t.Fatalf("challenge: got %d, %v; want 200", code, err)
@@ -308,33 +308,33 @@ func (x *torture) goneEnrols() int {
 	return code
 }
 
-// found takes in the epoch that the store turns out to have: its own, or a new
+// recordEpoch takes in the epoch that the store turns out to have: its own, or a new
 // one where a restore was killed or no store stood.
-func (x *torture) found(epoch string) {
+func (x *torture) recordEpoch(epoch string) {
 	x.t.Helper()
 	if epoch == x.epoch && epoch != "" {
-		if x.cut != "" {
-			x.did["cut off before the swap"]++
+		if x.interruptedRestore != "" {
+			x.counts["cut off before the swap"]++
 		}
-		x.cut = ""
+		x.interruptedRestore = ""
 		return
 	}
 	switch {
-	case x.epoch != "" && x.cut == "":
+	case x.epoch != "" && x.interruptedRestore == "":
 		x.t.Fatalf("round %d: got epoch %q; want %q, nothing was restored", x.round, epoch, x.epoch)
 	case x.epochs[epoch]:
 		x.t.Fatalf("round %d: the epoch %q is back", x.round, epoch)
 	}
-	x.revoked = x.revoked && x.epoch != "" || x.cut != "" && x.knowsRevoked(x.cut)
+	x.revoked = x.revoked && x.epoch != "" || x.interruptedRestore != "" && x.backupHasRevocation(x.interruptedRestore)
 	if x.epoch != "" {
-		x.did["replaced"]++
+		x.counts["replaced"]++
 	}
-	x.epoch, x.cut, x.since = epoch, "", time.Now()
+	x.epoch, x.interruptedRestore, x.since = epoch, "", time.Now()
 	x.epochs[epoch] = true
 }
 
-// knowsRevoked reports whether the backup itself has gone revoked.
-func (x *torture) knowsRevoked(file string) bool {
+// backupHasRevocation reports whether the backup itself has gone revoked.
+func (x *torture) backupHasRevocation(file string) bool {
 	x.t.Helper()
 	f, err := sqlite.OpenFile(file)
 	if err != nil {
@@ -342,7 +342,7 @@ func (x *torture) knowsRevoked(file string) bool {
 	}
 	defer f.Close()
 	var e store.Enrolment
-	err = f.View(func(r store.Reader) (err error) { e, err = r.Enrolment(x.gone.Pub()); return err })
+	err = f.View(func(r store.Reader) (err error) { e, err = r.Enrolment(x.revokedHost.Pub()); return err })
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		x.t.Fatal(err)
 	}
@@ -352,7 +352,7 @@ func (x *torture) knowsRevoked(file string) bool {
 // backups are all that can be restored now, rollback copies too.
 func (x *torture) backups() (files []string) {
 	x.t.Helper()
-	for _, dir := range []string{filepath.Join(x.dir, "backups"), filepath.Join(x.dir, "rollback"), x.apart} {
+	for _, dir := range []string{filepath.Join(x.dir, "backups"), filepath.Join(x.dir, "rollback"), x.unprunedDir} {
 		receipts, err := filepath.Glob(filepath.Join(dir, "*.db.json"))
 		if err != nil {
 			x.t.Fatal(err)

@@ -13,8 +13,8 @@ import (
 // relayUser is a relay's user who is not root.
 var relayUser = &syscall.Credential{Uid: 10001, Gid: 10001}
 
-// usersFolder is an empty folder that belongs to relayUser, who can run the program.
-func usersFolder(t *testing.T) string {
+// relayUserFolder is an empty folder that belongs to relayUser, who can run the program.
+func relayUserFolder(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, which is who it is about")
@@ -34,7 +34,7 @@ func usersFolder(t *testing.T) string {
 // What root's commands leave in the store of a relay that is not root's belongs to
 // the relay's user, who goes on with it.
 func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
-	dir := usersFolder(t)
+	dir := relayUserFolder(t)
 	serveUser := func() *process {
 		t.Helper()
 		p, stdout := startAs(t, relayUser, dir)
@@ -56,7 +56,7 @@ func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	root := func(args ...string) ran {
+	root := func(args ...string) commandResult {
 		t.Helper()
 		r := runProgram(t, nil, append([]string{"relay"}, append(args, "--store-dir", dir)...)...)
 		r.want(t, 0, "")
@@ -101,8 +101,8 @@ func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
 
 // A file of the store that is another's is told with whose it is and what to do,
 // whichever it is and wherever the relay runs.
-func TestFilesOfAnother(t *testing.T) {
-	dir := usersFolder(t)
+func TestStoreFileOfAnotherUser(t *testing.T) {
+	dir := relayUserFolder(t)
 	p, stdout := startAs(t, relayUser, dir)
 	p.awaitServing(stdout)
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {

@@ -42,7 +42,7 @@ func TestSecretsAreNowhereElse(t *testing.T) {
 	if code, _, errw := command(t, nil, "relay", "backup", "--store-dir", dir); code != 0 {
 		t.Fatalf("backup: got code %d, %s", code, errw)
 	}
-	said := p.says + p.stderr.String()
+	output := p.stdout + p.stderr.String()
 
 	raw, err := wire.DecodeBase64(key.Seed())
 	if err != nil {
@@ -53,7 +53,7 @@ func TestSecretsAreNowhereElse(t *testing.T) {
 		"the desk's token": bytes.TrimSpace(secret), "a body": []byte(body),
 	}
 	found := 0
-	for name, b := range tree(t, dir) {
+	for name, b := range readTree(t, dir) {
 		if bytes.Contains(b, []byte(subject)) {
 			found++
 		}
@@ -67,17 +67,17 @@ func TestSecretsAreNowhereElse(t *testing.T) {
 		t.Errorf("got the subject in %d files; want it in the store and in the backup", found)
 	}
 	for what, s := range secrets {
-		if strings.Contains(said, string(s)) {
+		if strings.Contains(output, string(s)) {
 			t.Errorf("the log tells %s", what)
 		}
 	}
-	if strings.Contains(said, subject) {
+	if strings.Contains(output, subject) {
 		t.Error("the log tells a subject")
 	}
 }
 
-// tree reads every file below a folder.
-func tree(t *testing.T, dir string) map[string][]byte {
+// readTree reads every file below a folder.
+func readTree(t *testing.T, dir string) map[string][]byte {
 	t.Helper()
 	files := make(map[string][]byte)
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {

@@ -16,18 +16,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// heard has everything that a webhook was told.
-func (h *hooked) heard() string {
+// awaitAlerts has everything that a webhook was told.
+func (h *webhook) awaitAlerts() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.told.String()
+	return h.bodies.String()
 }
 
 // The operator hears of a relay that was killed, and of a start with another key, once
 // a relay serves again; of a stop nothing. Where alerts go is told to nobody.
 func TestAlertsOfStarts(t *testing.T) {
 	t.Parallel()
-	h := &hooked{status: http.StatusOK}
+	h := &webhook{status: http.StatusOK}
 	srv := httptest.NewServer(h)
 	t.Cleanup(srv.Close)
 	const secret = "/a-path-that-is-a-secret"
@@ -58,25 +58,25 @@ func TestAlertsOfStarts(t *testing.T) {
 	}
 	p = serve(t, dir, alerts)
 	key := relayKey(t, p.url).Fingerprint()
-	await(t, "both alerts", func() bool { return strings.Count(h.heard(), "\n") >= 2 })
+	await(t, "both alerts", func() bool { return strings.Count(h.awaitAlerts(), "\n") >= 2 })
 	p.stop(t)
 	machine, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
 	relay := fmt.Sprintf(`"relay":"agentmbx on %s (%s)"`, machine, key)
-	if got := h.heard(); strings.Count(got, relay) != 2 {
+	if got := h.awaitAlerts(); strings.Count(got, relay) != 2 {
 		t.Errorf("got %s; want %s in each", got, relay)
 	}
 	for _, want := range []string{`"kind":"crashed"`, "did not stop cleanly", `"kind":"key-mismatch"`, other.Public().Fingerprint()} {
-		if got := h.heard(); strings.Count(got, want) < 1 || strings.Count(got, "\n") != 2 {
+		if got := h.awaitAlerts(); strings.Count(got, want) < 1 || strings.Count(got, "\n") != 2 {
 			t.Errorf("got %s; want two alerts, and %s in one", got, want)
 		}
 	}
-	if said := p.says + p.stderr.String() + wrong.stderr.String(); strings.Contains(said, secret) {
+	if output := p.stdout + p.stderr.String() + wrong.stderr.String(); strings.Contains(output, secret) {
 		t.Error("the log tells where alerts go")
 	}
-	for name, b := range tree(t, dir) {
+	for name, b := range readTree(t, dir) {
 		if bytes.Contains(b, []byte(secret)) {
 			t.Errorf("%s tells where alerts go", name)
 		}

@@ -29,14 +29,14 @@ func readiness(t *testing.T, base string) (status int, problems []string) {
 	return resp.StatusCode, doc.Problems
 }
 
-var holdsAt = regexp.MustCompile(`cannot start.*address=(\S+)`)
+var heldStartLine = regexp.MustCompile(`cannot start.*address=(\S+)`)
 
 // awaitHold waits until a process says that it cannot start yet, and answers where
 // it answers.
 func (p *process) awaitHold() (base string) {
 	p.t.Helper()
-	await(p.t, "it says that it cannot start", func() bool { return holdsAt.MatchString(p.stderr.String()) })
-	return "http://" + holdsAt.FindStringSubmatch(p.stderr.String())[1]
+	await(p.t, "it says that it cannot start", func() bool { return heldStartLine.MatchString(p.stderr.String()) })
+	return "http://" + heldStartLine.FindStringSubmatch(p.stderr.String())[1]
 }
 
 // A relay on a small volume that is full: while it runs it says so, refuses mail,
@@ -164,7 +164,7 @@ func TestBadKeyOnPlatform(t *testing.T) {
 // process stays, says why to whoever looks, and goes on once the backup is right.
 func TestBadRestoreOnPlatform(t *testing.T) {
 	t.Parallel()
-	p, dir, file, _ := backedUp(t)
+	p, dir, file, _ := serveWithBackup(t)
 	p.stop(t)
 	key, err := os.ReadFile(filepath.Join(dir, "relay.key"))
 	if err != nil {

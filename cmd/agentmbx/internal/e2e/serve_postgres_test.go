@@ -48,7 +48,7 @@ func (d databaseRelay) wantNoURL(text string) {
 // start starts a replica, and returns a function that waits until it serves.
 func (d databaseRelay) start(dir string, env ...string) (*process, func()) {
 	p, stdout := start(d.t, dir, d.env(env...)...)
-	d.t.Cleanup(func() { d.wantNoURL(p.says + p.stderr.String()) })
+	d.t.Cleanup(func() { d.wantNoURL(p.stdout + p.stderr.String()) })
 	return p, func() { p.awaitServing(stdout) }
 }
 
@@ -59,7 +59,7 @@ func (d databaseRelay) serve(dir string, env ...string) *process {
 }
 
 // run runs a command with dir as the store's folder.
-func (d databaseRelay) run(dir string, args ...string) ran {
+func (d databaseRelay) run(dir string, args ...string) commandResult {
 	d.t.Helper()
 	r := runProgram(d.t, d.env("MBX_RELAY_DIR="+dir), args...)
 	d.wantNoURL(r.out + r.errw)
@@ -89,8 +89,8 @@ func TestPostgresReplicasShareAFolder(t *testing.T) {
 	one := d.serve(dir, "RAILWAY_REPLICA_ID=one")
 	two := d.serve(dir)
 	name := strings.TrimPrefix(two.url, "http://127.0.0.1")
-	if !strings.Contains(one.says, "store        PostgreSQL, replica one\n") || !strings.Contains(two.says, name+"\nepoch") || one.epoch != two.epoch {
-		t.Errorf("got\n%s%swant each replica's name and one epoch", one.says, two.says)
+	if !strings.Contains(one.stdout, "store        PostgreSQL, replica one\n") || !strings.Contains(two.stdout, name+"\nepoch") || one.epoch != two.epoch {
+		t.Errorf("got\n%s%swant each replica's name and one epoch", one.stdout, two.stdout)
 	}
 	one.awaitLogged("set MBX_BACKUP_URL", 1)
 	for _, file := range []string{"relay.db", "relay.lock", "relay.key"} {
@@ -171,11 +171,11 @@ func TestPostgresScreensWithoutASocket(t *testing.T) {
 	d := newDatabaseRelay(t, pgtest.URL(t))
 	d.serve(t.TempDir(), "RAILWAY_REPLICA_ID=far")
 	screen := newTmux(t, 100, 30, d.env(), binary(t), "relay", "admin", "--store-dir", t.TempDir())
-	screen.sees("on PostgreSQL", "1 replica")
+	screen.awaitText("on PostgreSQL", "1 replica")
 	screen.keys(":", "replicas", "Enter")
-	screen.sees("ROLE", "far", "leader")
+	screen.awaitText("ROLE", "far", "leader")
 	screen.keys("C-c")
-	screen.sees("ended with 0")
+	screen.awaitText("ended with 0")
 }
 
 func TestPostgresStartIsRefused(t *testing.T) {
@@ -236,7 +236,7 @@ func TestPostgresAdminAPIThroughAnyReplica(t *testing.T) {
 	for _, name := range []string{"one", "two"} {
 		p := d.serve(t.TempDir(), "MBX_ADMIN_LISTEN=127.0.0.1:0", "MBX_ADMIN_TOKEN_SHA256="+hash)
 		newClient(name).enrol(t, p.url)
-		at, err := url.Parse(regexp.MustCompile(`desk +(\S+)`).FindStringSubmatch(p.says)[1])
+		at, err := url.Parse(regexp.MustCompile(`desk +(\S+)`).FindStringSubmatch(p.stdout)[1])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -245,7 +245,7 @@ func TestPostgresAdminAPIThroughAnyReplica(t *testing.T) {
 	var requests atomic.Int64
 	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(backends[requests.Add(1)%2]) }})
 	defer proxy.Close()
-	run := func(args ...string) ran {
+	run := func(args ...string) commandResult {
 		return runProgram(t, []string{"MBX_ADMIN_URL=" + proxy.URL, "MBX_ADMIN_TOKEN_FILE=" + token}, append([]string{"relay", "admin"}, args...)...)
 	}
 	run("backups", "run", "--json").want(t, 0, `"verified": true`)

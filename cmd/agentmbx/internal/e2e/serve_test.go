@@ -61,9 +61,9 @@ func TestSecondServeTakesOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	await(t, "the second says that it waits, and for whom", func() bool {
-		said := second.stderr.String()
-		return strings.Contains(said, fmt.Sprintf("pid=%d", first.cmd.Process.Pid)) &&
-			strings.Contains(said, "host="+host) && strings.Contains(said, "deployment=dep-1")
+		output := second.stderr.String()
+		return strings.Contains(output, fmt.Sprintf("pid=%d", first.cmd.Process.Pid)) &&
+			strings.Contains(output, "host="+host) && strings.Contains(output, "deployment=dep-1")
 	})
 	first.kill()
 	killed := time.Now()
@@ -179,7 +179,7 @@ func TestKeyFromEnvironment(t *testing.T) {
 
 // The operator's commands speak to the relay that runs, and do the work
 // themselves under the lock when none does.
-func TestDeskCommands(t *testing.T) {
+func TestOperatorCommands(t *testing.T) {
 	dir := t.TempDir()
 	if code, _, errw := command(t, nil, "relay", "status", "--store-dir", dir); code != 5 || !strings.Contains(errw, "no relay is running") {
 		t.Errorf("status without a store: got code %d, %q; want 5", code, errw)
@@ -352,7 +352,7 @@ func TestStatusWithoutSocket(t *testing.T) {
 // What a relay cannot keep it does not accept: not into a store that was
 // deleted or replaced under it. It says so to whoever looks, at once, and goes on when
 // the same store is back.
-func TestStoreTakenAway(t *testing.T) {
+func TestStoreRemovedWhileServing(t *testing.T) {
 	for name, take := range map[string]func(dir string) error{
 		"deleted":          os.RemoveAll,
 		"its file deleted": func(dir string) error { return os.Remove(filepath.Join(dir, "relay.db")) },
@@ -435,7 +435,7 @@ func TestKeyFileIsMadePrivate(t *testing.T) {
 
 // The hop of a body of control characters takes six times its size to verify;
 // many at once must not take many times that.
-func TestHopsOfHostileBodies(t *testing.T) {
+func TestSignatureCheckOfHostileBodiesIsBounded(t *testing.T) {
 	p := serve(t, t.TempDir(), "GOGC=", "GOMAXPROCS=") // measure with the runtime's defaults
 	host := newClient("host")
 	host.enrol(t, p.url)

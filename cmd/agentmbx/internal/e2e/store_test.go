@@ -11,7 +11,7 @@ import (
 
 // Where something that makes a store was cut off, a start makes neither a key nor
 // an empty store: under the same address that would silence every host.
-func TestCutOffStoreIsNotBegunAnew(t *testing.T) {
+func TestTruncatedStoreIsNotRecreated(t *testing.T) {
 	for _, tt := range []struct{ name, left, again string }{
 		{"an import", "relay.db.import.partial", "relay import again"},
 		{"a restore", "restore.partial/relay.db", "relay restore again"},

@@ -65,8 +65,8 @@ func (m *tmux) screen(codes bool) string {
 	return m.run(args...)
 }
 
-// sees waits until the terminal shows all of the texts.
-func (m *tmux) sees(texts ...string) {
+// awaitText waits until the terminal shows all of the texts.
+func (m *tmux) awaitText(texts ...string) {
 	m.t.Helper()
 	m.await(fmt.Sprintf("%q", texts), func(s string) bool {
 		for _, text := range texts {
@@ -102,44 +102,44 @@ func TestScreensInATerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := newTmux(t, 100, 30, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8", "NO_COLOR="}, binary(t), "relay", "admin", "--store-dir", dir, "--refresh", "300ms")
-	m.sees("[1 Overview]", "no alarms", p.epoch, "2 enrolled", "2 items", "reviewer")
+	m.awaitText("[1 Overview]", "no alarms", p.epoch, "2 enrolled", "2 items", "reviewer")
 	if s := m.screen(true); !strings.Contains(s, "\x1b[") {
 		t.Errorf("got no colour in\n%s", s)
 	}
 	for i, want := range [][]string{2: {"[2 Queues]", "reviewer"}, 3: {"[3 Enrolments]", "reviewer", "studio"}, 4: {"[4 Quarantine]"}, 5: {"[5 Backups & drills]"}, 6: {"[6 Jobs]", "17 3 * * *"}, 7: {"[7 Log]"}} {
 		if want != nil {
 			m.keys(strconv.Itoa(i))
-			m.sees(want...)
+			m.awaitText(want...)
 		}
 	}
 	m.keys("2")
-	m.sees("[2 Queues]")
+	m.awaitText("[2 Queues]")
 	m.keys("Enter")
-	m.sees("Queues › ", "envelope")
+	m.awaitText("Queues › ", "envelope")
 	m.keys("?")
-	m.sees("Everywhere", "ctrl+c")
+	m.awaitText("Everywhere", "ctrl+c")
 	m.keys("q")
-	m.sees("Queues › ", "envelope")
+	m.awaitText("Queues › ", "envelope")
 	for _, size := range [][2]int{{80, 23}, {30, 5}, {1, 1}, {200, 60}, {59, 24}, {60, 16}, {100, 30}} {
 		m.resize(size[0], size[1])
 		switch {
 		case size[0] >= 60:
-			m.sees("[2 Queues]", "studio", "q quit")
+			m.awaitText("[2 Queues]", "studio", "q quit")
 		case size[0] > 20:
-			m.sees("60×16")
+			m.awaitText("60×16")
 		}
 	}
 	m.keys("q", "1")
-	m.sees("[1 Overview]")
+	m.awaitText("[1 Overview]")
 
 	p.kill()
-	m.sees("disconnected since", "retrying", "DISCONNECTED", p.epoch)
+	m.awaitText("disconnected since", "retrying", "DISCONNECTED", p.epoch)
 	again := serve(t, dir)
 	m.await("the relay that is back", func(s string) bool {
 		return !strings.Contains(s, "disconnected since") && strings.Contains(s, again.epoch) && strings.Contains(s, "healthy")
 	})
 	m.keys("q")
-	m.sees("ended with 0")
+	m.awaitText("ended with 0")
 }
 
 // In tmux on an 80×24 terminal the status line leaves a pane of 80×23.
@@ -151,21 +151,21 @@ func TestKeyboardIn80x23(t *testing.T) {
 		newClient(name).enrol(t, p.url)
 	}
 	m := newTmux(t, 80, 23, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8"}, binary(t), "relay", "admin", "--store-dir", dir, "--refresh", "300ms")
-	m.sees("[1 Overview]", "no alarms", "3 enrolled")
+	m.awaitText("[1 Overview]", "no alarms", "3 enrolled")
 	if size := m.run("display-message", "-p", "#{pane_width}x#{pane_height}"); strings.TrimSpace(size) != "80x23" {
 		t.Fatalf("got a pane of %s; want 80x23", size)
 	}
 	m.keys(":", "stdio", "Home", "Right", "Right", "u", "Enter")
-	m.sees("[studio]", "fingerprint")
+	m.awaitText("[studio]", "fingerprint")
 	m.keys(":", "enr", "Tab", " build", "Enter")
-	m.sees("[3 Enrolments]", "filter: build", "west-01", "west-02")
+	m.awaitText("[3 Enrolments]", "filter: build", "west-01", "west-02")
 	m.resize(60, 16)
 	m.keys("Space", "Space", "b")
-	m.sees("Block 2 hosts?", "duration: 24h", "reason:", "y/N")
+	m.awaitText("Block 2 hosts?", "duration: 24h", "reason:", "y/N")
 	m.keys("Enter", "noisy", "Enter", "y")
-	m.sees("blocked 2 hosts")
+	m.awaitText("blocked 2 hosts")
 	m.keys(":", "q", "Enter")
-	m.sees("ended with 0")
+	m.awaitText("ended with 0")
 }
 
 // Without colour, and where the terminal shows no UTF-8.
@@ -173,14 +173,14 @@ func TestScreensWithoutColourOrUTF8(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	m := newTmux(t, 80, 24, []string{"LANG=C", "LC_ALL=C", "NO_COLOR=yes"}, binary(t), "relay", "admin", "--store-dir", dir, "--read-only")
-	m.sees("Waiting for a relay", "agentmbx relay serve --store-dir", "read-only")
+	m.awaitText("Waiting for a relay", "agentmbx relay serve --store-dir", "read-only")
 	serve(t, dir)
-	m.sees("[1 Overview]", "no alarms", "healthy")
+	m.awaitText("[1 Overview]", "no alarms", "healthy")
 	for _, r := range m.screen(true) {
 		if r != '\n' && (r < ' ' || r > '~') {
 			t.Fatalf("got %q; want neither colour nor UTF-8 in\n%s", r, m.screen(true))
 		}
 	}
 	m.keys("C-c")
-	m.sees("ended with 0")
+	m.awaitText("ended with 0")
 }

@@ -142,7 +142,7 @@ func TestSignalEndsTheScreens(t *testing.T) {
 
 // No command asks the terminal for its colours: an answer would be taken for keys.
 // The mouse stays off, and the colours are the sixteen.
-func TestTerminalIsNotAsked(t *testing.T) {
+func TestTerminalIsNotQueried(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	serve(t, dir)
@@ -161,9 +161,9 @@ func TestTerminalIsNotAsked(t *testing.T) {
 	_, _, version, done := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "version")
 	<-done
 	await(t, "a version", func() bool { return strings.Contains(version.String(), "agentmbx") })
-	for _, said := range []string{out.String(), version.String()} {
+	for _, output := range []string{out.String(), version.String()} {
 		for _, never := range []string{"\x1b]11;", "\x1b]10;", "\x1b[6n", "\x1b[c", "\x1b[?1000h", "\x1b[?1002h", "\x1b[?1003h", "38;5", "38;2", "48;5", "48;2"} {
-			if strings.Contains(said, never) {
+			if strings.Contains(output, never) {
 				t.Errorf("got %q written to the terminal; want it never", never)
 			}
 		}

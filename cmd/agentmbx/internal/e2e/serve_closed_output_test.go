@@ -9,7 +9,7 @@ import (
 )
 
 // A relay serves though nobody can read what it says: mail does not depend on it.
-func TestServeUnheard(t *testing.T) {
+func TestServeWithClosedOutput(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]func() (*os.File, error){
 		"a full disk": func() (*os.File, error) { return os.OpenFile("/dev/full", os.O_WRONLY, 0) },

@@ -30,7 +30,7 @@ func (x *torture) backup(file string) {
 		}
 		return code == 0
 	})
-	x.did["backup"]++
+	x.counts["backup"]++
 }
 
 // killedBackup kills the command of a backup, which goes on in the relay, or the
@@ -44,17 +44,17 @@ func (x *torture) killedBackup() {
 		return len(partial) > 0
 	}
 	if x.rnd.IntN(3) == 0 {
-		x.killIt(cmd, begun, func() { _ = cmd.Process.Kill() })
+		x.killMidway(cmd, begun, func() { _ = cmd.Process.Kill() })
 		return
 	}
-	x.killIt(cmd, begun, x.relay.kill)
+	x.killMidway(cmd, begun, x.relay.kill)
 	x.serve()
 }
 
-// killIt runs a command and kills at a random moment: from its start on, or from
+// killMidway runs a command and kills at a random moment: from its start on, or from
 // the moment on when it is in the middle of its work. It reports whether the
 // command did all of it before.
-func (x *torture) killIt(cmd *exec.Cmd, begun func() bool, kill func()) (done bool) {
+func (x *torture) killMidway(cmd *exec.Cmd, begun func() bool, kill func()) (done bool) {
 	x.t.Helper()
 	var out lockedBuffer
 	cmd.Stdout, cmd.Stderr = &out, &out
@@ -68,7 +68,7 @@ func (x *torture) killIt(cmd *exec.Cmd, begun func() bool, kill func()) (done bo
 		within = 60 * time.Millisecond
 		look := time.NewTicker(time.Millisecond)
 		defer look.Stop()
-		for !begun() && !said.MatchString(out.String()) { // a relay serves before it is seen at work, or instead
+		for !begun() && !startupLines.MatchString(out.String()) { // a relay serves before it is seen at work, or instead
 			select {
 			case err := <-ended:
 				kill()
@@ -84,7 +84,7 @@ func (x *torture) killIt(cmd *exec.Cmd, begun func() bool, kill func()) (done bo
 	case <-time.After(time.Duration(x.rnd.Int64N(int64(within)))):
 	}
 	kill()
-	x.did["killed"]++
+	x.counts["killed"]++
 	err := <-ended
 	if err != nil && cmd.ProcessState.Exited() && cmd.ProcessState.ExitCode() == 2 {
 		x.t.Errorf("%q: %v: %s", cmd.Args, err, &out)
@@ -92,8 +92,8 @@ func (x *torture) killIt(cmd *exec.Cmd, begun func() bool, kill func()) (done bo
 	return err == nil
 }
 
-// lose deletes the store, and sometimes leaves what stands beside it.
-func (x *torture) lose() {
+// loseStore deletes the store, and sometimes leaves what stands beside it.
+func (x *torture) loseStore() {
 	x.t.Helper()
 	names := []string{"relay.db", "relay.db-wal", "relay.db-shm"}
 	if x.rnd.IntN(3) == 0 {
@@ -115,12 +115,12 @@ func (x *torture) restore(file string) (r backup.RestoreReceipt) {
 	x.t.Helper()
 	x.run(&r, "restore", file)
 	if r.From != "" {
-		x.found(r.From)
-	} else if x.epoch != "" || x.cut != "" {
+		x.recordEpoch(r.From)
+	} else if x.epoch != "" || x.interruptedRestore != "" {
 		x.t.Errorf("round %d: restore found no store; want that of epoch %q", x.round, x.epoch)
 	}
-	x.cut = file
-	x.found(r.To)
+	x.interruptedRestore = file
+	x.recordEpoch(r.To)
 	return r
 }
 
@@ -132,12 +132,12 @@ func (x *torture) killedRestore(file string) {
 		_, err := os.Lstat(filepath.Join(x.dir, "restore.partial"))
 		return err == nil
 	}
-	done := x.killIt(cmd, begun, func() { _ = cmd.Process.Kill() })
-	x.cut = file
+	done := x.killMidway(cmd, begun, func() { _ = cmd.Process.Kill() })
+	x.interruptedRestore = file
 	if exists, err := sqlite.Exists(x.dir); err != nil || done && !exists {
 		x.t.Fatalf("the store: %v, %v", exists, err)
 	} else if !exists {
-		x.cut = "" // it did not
+		x.interruptedRestore = "" // it did not
 	}
 }
 
@@ -157,7 +157,7 @@ func (x *torture) serveAfterCut() {
 		if code := p.wait(); code != cmdutil.CodeRefused || !strings.Contains(p.stderr.String(), "it was interrupted") {
 			x.t.Errorf("round %d: serve: got %d, %q; want 3", x.round, code, p.stderr)
 		}
-		x.did["refused to serve"]++
+		x.counts["refused to serve"]++
 		if x.rnd.IntN(2) == 0 {
 			x.restore(x.pick())
 		} else if err := os.RemoveAll(work); err != nil {
@@ -165,16 +165,16 @@ func (x *torture) serveAfterCut() {
 		}
 	}
 	if x.epoch == "" && !exists { // starting empty beside backups requires the operator's consent
-		x.did["started empty"]++
+		x.counts["started empty"]++
 		x.serve("MBX_RELAY_INIT=true")
 		return
 	}
 	x.serve()
 }
 
-// goBack restores, serves for a while perhaps, and then restores what the first
+// undoRestore restores, serves for a while perhaps, and then restores what the first
 // one replaced.
-func (x *torture) goBack() {
+func (x *torture) undoRestore() {
 	x.t.Helper()
 	first := x.restore(x.pick())
 	if x.rnd.IntN(2) == 0 {
@@ -202,13 +202,13 @@ func (x *torture) restoreFrom(killed bool) {
 		ip, port, _ := net.SplitHostPort(x.at)
 		cmd := program(x.t, "", "relay", "serve", "--store-dir", x.dir, "--bind", ip, "--port", port)
 		cmd.Env = append(cmd.Env, env)
-		x.killIt(cmd, func() bool {
+		x.killMidway(cmd, func() bool {
 			_, err := os.Lstat(filepath.Join(x.dir, "restore.partial"))
 			return err == nil
 		}, func() { _ = cmd.Process.Kill() })
 	}
 	if was == "" || x.used[file] != "done" {
-		x.cut = file
+		x.interruptedRestore = file
 	}
 	x.serve(env)
 	if was == x.epoch && x.used[file] == "" {
