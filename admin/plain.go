@@ -17,7 +17,8 @@ func (l *Local) recordEncryption(ctx context.Context) {
 	encrypts := len(l.o.Backups.Recipients) > 0
 	was, err := l.encrypted(ctx)
 	if err == nil && was != encrypts && (encrypts || l.o.AllowUnencrypted) {
-		if err = l.setEncrypted(ctx, encrypts); was {
+		err = l.setEncrypted(ctx, encrypts)
+		if err == nil && was {
 			l.o.Backups.Log.Warn("backups of this store are no longer encrypted, because MBX_BACKUP_ALLOW_UNENCRYPTED is set")
 		}
 	}

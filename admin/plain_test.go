@@ -3,6 +3,7 @@ package admin_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // What a relay encrypts no command writes down in the clear, unless it is told to. What
@@ -99,4 +101,26 @@ func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
 		t.Errorf("a relay that allows unencrypted backups: got %s, %s; want plain, and a warning", got, &said)
 	}
 	ask(admin.JobBackup, admin.BackupArgs{}, "plain")
+}
+
+// unwritable is a store that refuses every write.
+type unwritable struct{ admin.Store }
+
+func (unwritable) Update(context.Context, func(store.Tx) error) error { return store.ErrFull }
+
+// The relay reports the end of encrypted backups only once it has stored that decision.
+func TestEndOfEncryptionIsLoggedOnlyOnceStored(t *testing.T) {
+	t.Parallel()
+	var logged bytes.Buffer
+	r := newRig(t, func(o *admin.Options) {
+		o.Store, o.AllowUnencrypted = unwritable{o.Store}, true
+		o.Backups.Log = slog.New(slog.NewTextHandler(&logged, nil))
+	})
+	r.write(func(tx store.Tx) error { return tx.SetState(store.StateBackupsEncrypted, []byte("true")) })
+	if err := r.Started(t.Context()); !errors.Is(err, store.ErrFull) {
+		t.Fatalf("got %v; want the store's error", err)
+	}
+	if got := logged.String(); strings.Contains(got, "no longer encrypted") || !strings.Contains(got, "cannot record whether backups are encrypted") {
+		t.Errorf("got %s; want only the failure to record the change", got)
+	}
 }
