@@ -10,8 +10,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
-	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -117,7 +118,15 @@ func (c *Client) call(ctx, caller context.Context, method, path string, body []b
 	return c.refusal(resp, b)
 }
 
+// send returns io.ErrUnexpectedEOF if the connection closes before the response begins.
+// net/http reports some of those cases with unexported errors, so a trace detects them.
 func (c *Client) send(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+	var waiting atomic.Bool // connected, and no byte of the response has arrived
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn:              func(string) { waiting.Store(false) },
+		GotConn:              func(httptrace.GotConnInfo) { waiting.Store(true) },
+		GotFirstResponseByte: func() { waiting.Store(false) },
+	})
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -125,7 +134,11 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (*h
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
-	return c.http.Do(req)
+	resp, err := c.http.Do(req)
+	if err != nil && waiting.Load() && ctx.Err() == nil && !errors.As(err, new(*net.OpError)) {
+		return nil, io.ErrUnexpectedEOF
+	}
+	return resp, err
 }
 
 // refusal is the error that an answer tells of.
@@ -134,8 +147,11 @@ func (c *Client) refusal(resp *http.Response, body []byte) error {
 	if json.Unmarshal(body, &p) != nil || p.Error == "" {
 		return fmt.Errorf("%s is not a relay's admin API: it responded with %d %s", c.place, resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
-	// These are the mail listener's responses to an unsigned request and an unknown path.
-	if (p.Error == "bad relay hop" || p.Error == "not found") && resp.Header.Get("X-Request-Id") != "" {
+	// The mail listener rejects an unsigned request without a code, and an unknown path with
+	// one. The admin API does the opposite.
+	unsigned := resp.StatusCode == http.StatusUnauthorized && p.Code == ""
+	unknown := resp.StatusCode == http.StatusNotFound && p.Code == "NOT_FOUND"
+	if (unsigned || unknown) && resp.Header.Get("X-Request-Id") != "" {
 		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN", c.place)
 	}
 	return admin.OfKind(p.Code, p.Error)
@@ -147,15 +163,9 @@ type gone struct{ text string }
 func (g *gone) Error() string { return g.text }
 func (g *gone) Unwrap() error { return ErrNotRunning }
 
-// hungUp reports whether the other end closed the connection. What net/http says
-// of one that was closed before it was used is an error without a name.
+// hungUp reports whether the other end closed the connection.
 func hungUp(err error) bool {
-	for _, end := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {
-		if errors.Is(err, end) {
-			return true
-		}
-	}
-	return strings.HasSuffix(err.Error(), "server closed idle connection")
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // failed describes why a request got no response.

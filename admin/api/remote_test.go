@@ -1,10 +1,13 @@
 package api
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"testing"
 
@@ -139,5 +142,54 @@ func TestWrongTokenOverTCP(t *testing.T) {
 	_, err := remote(t, "http://"+address, "a-guess-that-is-wrong").Status(t.Context())
 	if !errors.Is(err, admin.ErrRefused) || errors.Is(err, ErrNotRunning) {
 		t.Errorf("got %v; want a refusal", err)
+	}
+}
+
+// closeSignal is a connection that reports when it is closed.
+type closeSignal struct {
+	net.Conn
+	closed func()
+}
+
+func (c closeSignal) Close() error {
+	defer c.closed()
+	return c.Conn.Close()
+}
+
+// net/http returns an unexported error if it notices the close before it sends the request.
+func TestConnectionClosedBeforeTheRequest(t *testing.T) {
+	t.Parallel()
+	closed, signal := context.WithCancel(t.Context())
+	defer signal()
+	c := At("nowhere")
+	c.http.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+		ours, theirs := net.Pipe()
+		return closeSignal{ours, signal}, theirs.Close()
+	}}
+	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { <-closed.Done() }})
+	if _, err := c.Status(ctx); !errors.Is(err, ErrNotRunning) || Unsent(err) {
+		t.Errorf("got %v; want a closed connection", err)
+	}
+}
+
+// The client recognises the mail port by the status and code of its response.
+func TestMailPortIsRecognised(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		status   int
+		code     string
+		mailPort bool
+	}{
+		{http.StatusUnauthorized, "", true},
+		{http.StatusNotFound, "NOT_FOUND", true},
+		{http.StatusUnauthorized, "REFUSED", false},
+		{http.StatusNotFound, "", false},
+		{http.StatusConflict, "NOT_FOUND", false},
+	} {
+		resp := &http.Response{StatusCode: tt.status, Header: http.Header{"X-Request-Id": {"1"}}}
+		err := At("nowhere").refusal(resp, fmt.Appendf(nil, `{"error":"any text","code":%q}`, tt.code))
+		if strings.Contains(err.Error(), "mail port") != tt.mailPort {
+			t.Errorf("%d %q: got %v; want mail port %v", tt.status, tt.code, err, tt.mailPort)
+		}
 	}
 }
