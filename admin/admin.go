@@ -22,6 +22,12 @@ import (
 // reason. The cost of a page does not depend on the size of the store. No method
 // returns the body of an item.
 type Service interface {
+	ServiceReader
+	ServiceWriter
+}
+
+// ServiceReader has the methods of [Service] that change nothing.
+type ServiceReader interface {
 	// Status returns the relay's health, counters and job states.
 	Status(ctx context.Context) (Status, error)
 	// Overview returns the status with recent traffic and the largest and oldest
@@ -30,8 +36,6 @@ type Service interface {
 	// Log returns relay log entries, newest first. It stops early once their receipts
 	// exceed MaxLogBytes, so only an empty result marks the end. See LogPage.
 	Log(ctx context.Context, f LogFilter) ([]LogEntry, error)
-	// RotateEpoch gives the store a new epoch; see relay.Relay.RotateEpoch.
-	RotateEpoch(ctx context.Context, a Action) (epoch string, err error)
 
 	// Queues lists queues and their usage.
 	Queues(ctx context.Context, f QueueFilter) (Page[Queue], error)
@@ -63,6 +67,23 @@ type Service interface {
 	// Evidence lists the events that cannot be projected, newest first.
 	Evidence(ctx context.Context, p Paging) (Page[evidence.Row], error)
 
+	// Jobs returns the state of every job.
+	Jobs(ctx context.Context) ([]jobs.State, error)
+	// Runs lists runs of jobs, newest first.
+	Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error)
+	// Run returns the current state of a run.
+	Run(ctx context.Context, id int64) (jobs.Run, error)
+
+	// Backups lists the backups in the folder, then those in the bucket, each newest
+	// first.
+	Backups(ctx context.Context) ([]backup.Entry, error)
+}
+
+// ServiceWriter has the methods of [Service] that may change the relay.
+type ServiceWriter interface {
+	// RotateEpoch gives the store a new epoch; see relay.Relay.RotateEpoch.
+	RotateEpoch(ctx context.Context, a Action) (epoch string, err error)
+
 	// Hold moves queued items into quarantine. It requires a reason.
 	Hold(ctx context.Context, a ItemAction) (ItemResult, error)
 	// Release moves held items to the end of their queues.
@@ -87,19 +108,8 @@ type Service interface {
 	TestChannel(ctx context.Context, a ChannelAction) (DeliveryResult, error)
 	// ResolveEvidence requeues or discards an event that cannot be projected.
 	ResolveEvidence(ctx context.Context, a EvidenceAction) (EvidenceResult, error)
-
-	// Jobs returns the state of every job.
-	Jobs(ctx context.Context) ([]jobs.State, error)
-	// Runs lists runs of jobs, newest first.
-	Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error)
 	// StartJob starts a run and returns without waiting for it.
 	StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error)
-	// Run returns the current state of a run.
-	Run(ctx context.Context, id int64) (jobs.Run, error)
-
-	// Backups lists the backups in the folder, then those in the bucket, each newest
-	// first.
-	Backups(ctx context.Context) ([]backup.Entry, error)
 	// PruneBackups removes the backups that retention does not keep. With dryRun, it
 	// only reports them.
 	PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error)

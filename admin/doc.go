@@ -13,7 +13,8 @@
 //
 // Service is released and gains no methods. Later features are separate interfaces,
 // such as [MaintenanceSetter] and [Tracer]. Obtain one with [Reading] or [Writing],
-// which respect ReadOnly.
+// which respect ReadOnly. The interface that declares a call decides its access; see
+// [AccessFor].
 //
 // # Lists
 //

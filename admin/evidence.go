@@ -181,10 +181,6 @@ func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (Evidence
 	return EvidenceResult{Event: shownEvent(was), DryRun: a.DryRun}, nil
 }
 
-func (readOnly) ResolveEvidence(context.Context, EvidenceAction) (EvidenceResult, error) {
-	return EvidenceResult{}, refuseWrite("resolve evidence")
-}
-
 // evidenceCounts says how many events stand where, nil for a store that never had any
 // and gets none.
 func (l *Local) evidenceCounts(r store.Reader) (*evidence.Counts, error) {

@@ -11,22 +11,29 @@ import (
 
 // ReadOnly returns a Service that passes reads to s and refuses every change, including
 // dry runs, with ErrRefused.
-func ReadOnly(s Service) Service { return readOnly{s} }
+func ReadOnly(s Service) Service {
+	if _, ok := s.(readOnly); ok {
+		return s
+	}
+	return readOnly{s}
+}
 
-type readOnly struct{ Service }
+// readOnly holds only the reads of a Service, so it cannot forward a write. The methods
+// below supply the text of each refusal.
+type readOnly struct{ ServiceReader }
 
 func refuseWrite(what string) error {
 	return fmt.Errorf("%w: read-only access may not %s", ErrRefused, what)
 }
 
 func (r readOnly) Status(ctx context.Context) (Status, error) {
-	s, err := r.Service.Status(ctx)
+	s, err := r.ServiceReader.Status(ctx)
 	s.ReadOnly = err == nil
 	return s, err
 }
 
 func (r readOnly) Overview(ctx context.Context) (Overview, error) {
-	o, err := r.Service.Overview(ctx)
+	o, err := r.ServiceReader.Overview(ctx)
 	o.ReadOnly = err == nil
 	return o, err
 }
@@ -73,6 +80,10 @@ func (readOnly) ResolveDelivery(context.Context, DeliveryAction) (DeliveryResult
 
 func (readOnly) TestChannel(context.Context, ChannelAction) (DeliveryResult, error) {
 	return DeliveryResult{}, refuseWrite("test a channel")
+}
+
+func (readOnly) ResolveEvidence(context.Context, EvidenceAction) (EvidenceResult, error) {
+	return EvidenceResult{}, refuseWrite("resolve evidence")
 }
 
 func (readOnly) StartJob(context.Context, jobs.Request) (jobs.Run, error) {

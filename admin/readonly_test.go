@@ -3,27 +3,92 @@ package admin
 import (
 	"context"
 	"errors"
+	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/admin/jobs"
 )
 
-// Every call of the Service is tagged, and there is no tag for one that is none.
-func TestEachCallIsTagged(t *testing.T) {
-	service := reflect.TypeFor[interface {
-		Service
-		Reloader
-	}]()
-	for i := range service.NumMethod() {
-		if a := AccessOf(service.Method(i).Name); a != Reads && a != Writes {
-			t.Errorf("%s is tagged %q; want %s or %s", service.Method(i).Name, a, Reads, Writes)
+// Every exported method of Local is a call with an access, or belongs to its life cycle.
+// A call that names an actor is never a read.
+func TestEveryCallHasAnAccess(t *testing.T) {
+	lifeCycle := []string{"Begin", "Close", "FlushRevocations", "Problems", "RunJobs", "SetBackupPolicy", "SetConfigFile", "Started", "Stopped"}
+	for method := range reflect.TypeFor[*Local]().Methods() {
+		want := Reads
+		for in := range method.Type.Ins() {
+			if in == reflect.TypeFor[jobs.Request]() || in.Implements(reflect.TypeFor[interface{ check() error }]()) {
+				want = Writes
+			}
+		}
+		if slices.Contains(lifeCycle, method.Name) {
+			want = ""
+		}
+		if got := AccessOf(method.Name); got != want {
+			t.Errorf("%s: got access %q; want %q", method.Name, got, want)
 		}
 	}
-	for name := range calls {
-		if _, ok := service.MethodByName(name); !ok {
-			t.Errorf("%s is tagged, and is no call", name)
+}
+
+// checkAccess checks one interface against a read-only service, and returns its methods.
+func checkAccess[T any](t *testing.T, want Access) (methods []string) {
+	t.Helper()
+	name, service := reflect.TypeFor[T]().String(), ReadOnly(ReadOnly(&Local{}))
+	if got := AccessFor[T](); got != want {
+		t.Errorf("%s: got access %q; want %q", name, got, want)
+	}
+	if _, err := Writing[T](service); !errors.Is(err, ErrRefused) {
+		t.Errorf("Writing[%s]: got %v; want a refusal", name, err)
+	}
+	got, err := Reading[T](service)
+	if want == Writes && !errors.Is(err, ErrRefused) || want == Reads && err != nil {
+		t.Errorf("Reading[%s]: got %v; want a refusal only for a write", name, err)
+	}
+	if err == nil {
+		for method := range reflect.TypeOf(got).Methods() {
+			if AccessOf(method.Name) != Reads {
+				t.Errorf("Reading[%s]: the result has the method %s", name, method.Name)
+			}
 		}
 	}
+	for method := range reflect.TypeFor[T]().Methods() {
+		methods = append(methods, method.Name)
+	}
+	return methods
+}
+
+// A read-only service yields every read interface, and no way to reach any other method.
+func TestReadingYieldsOnlyReads(t *testing.T) {
+	covered := slices.Concat(
+		checkAccess[ServiceReader](t, Reads), checkAccess[AccountReader](t, Reads), checkAccess[ApprovalReader](t, Reads),
+		checkAccess[QuotaLister](t, Reads), checkAccess[RejectionLister](t, Reads), checkAccess[ReplicaLister](t, Reads),
+		checkAccess[StatsReader](t, Reads), checkAccess[Tracer](t, Reads),
+
+		checkAccess[ServiceWriter](t, Writes), checkAccess[AccountWriter](t, Writes), checkAccess[ApprovalWriter](t, Writes),
+		checkAccess[Downloader](t, Writes), checkAccess[EvidenceRebuilder](t, Writes), checkAccess[Forgetter](t, Writes),
+		checkAccess[MaintenanceSetter](t, Writes), checkAccess[QuotaSetter](t, Writes), checkAccess[Reloader](t, Writes),
+	)
+	for method := range reflect.TypeFor[*Local]().Methods() {
+		if (AccessOf(method.Name) != "") != slices.Contains(covered, method.Name) {
+			t.Errorf("%s: add its interface to this test", method.Name)
+		}
+	}
+
+	// Types that a caller may choose.
+	checkAccess[any](t, Reads)
+	checkAccess[interface {
+		Tracer
+		StatsReader
+	}](t, Reads)
+	checkAccess[interface {
+		Tracer
+		Forgetter
+	}](t, Writes)
+	checkAccess[io.Closer](t, Writes)
+	checkAccess[Service](t, Writes)
+	checkAccess[*Local](t, Writes)
 }
 
 // A read-only desk lets exactly the reads through: what is refused never reaches

@@ -7,10 +7,11 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Every call of the Service, asked of the relay.
+// This file implements admin.Service and the optional interfaces for Client.
 
 func (c *Client) Status(ctx context.Context) (admin.Status, error) {
 	return ask(ctx, c, status, none{})
@@ -143,4 +144,122 @@ func (c *Client) Backups(ctx context.Context) ([]backup.Entry, error) {
 
 func (c *Client) PruneBackups(ctx context.Context, dryRun bool, a admin.Action) ([]backup.Decision, error) {
 	return ask(ctx, c, pruneBackups, pruneRequest{a, dryRun})
+}
+
+func (c *Client) Evidence(ctx context.Context, p admin.Paging) (admin.Page[evidence.Row], error) {
+	return ask(ctx, c, poison, p)
+}
+
+func (c *Client) ResolveEvidence(ctx context.Context, a admin.EvidenceAction) (admin.EvidenceResult, error) {
+	return ask(ctx, c, resolveEvidence, a)
+}
+
+// RebuildEvidence implements admin.EvidenceRebuilder.
+func (c *Client) RebuildEvidence(ctx context.Context, a admin.RebuildAction) (admin.RebuildResult, error) {
+	return ask(ctx, c, rebuildEvidence, a)
+}
+
+// Reload implements admin.Reloader.
+func (c *Client) Reload(ctx context.Context, a admin.Action) (admin.ReloadResult, error) {
+	return ask(ctx, c, reload, a)
+}
+
+// SetMaintenance implements admin.MaintenanceSetter.
+func (c *Client) SetMaintenance(ctx context.Context, a admin.MaintenanceAction) (admin.MaintenanceResult, error) {
+	return ask(ctx, c, setMaintenance, a)
+}
+
+// Accounts implements admin.AccountReader.
+func (c *Client) Accounts(ctx context.Context, f admin.AccountFilter) (admin.Page[admin.Account], error) {
+	return ask(ctx, c, accounts, f)
+}
+
+// Account implements admin.AccountReader.
+func (c *Client) Account(ctx context.Context, name string) (admin.Account, error) {
+	return ask(ctx, c, account, accountQuery{name})
+}
+
+// BlockAccount implements admin.AccountWriter.
+func (c *Client) BlockAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
+	return ask(ctx, c, blockAccount, a)
+}
+
+// UnblockAccount implements admin.AccountWriter.
+func (c *Client) UnblockAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
+	return ask(ctx, c, unblockAccount, a)
+}
+
+// PurgeAccount implements admin.AccountWriter.
+func (c *Client) PurgeAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
+	return ask(ctx, c, purgeAccount, a)
+}
+
+// Forget implements admin.Forgetter.
+func (c *Client) Forget(ctx context.Context, a admin.ForgetAction) (admin.HostsResult, error) {
+	return ask(ctx, c, forget, a)
+}
+
+// JoinRequests implements admin.ApprovalReader.
+func (c *Client) JoinRequests(ctx context.Context, f admin.JoinFilter) (admin.Page[relay.JoinRequest], error) {
+	return ask(ctx, c, joinRequests, f)
+}
+
+// Invites implements admin.ApprovalReader.
+func (c *Client) Invites(ctx context.Context, p admin.Paging) (admin.Page[relay.Invite], error) {
+	return ask(ctx, c, invites, p)
+}
+
+// Approve implements admin.ApprovalWriter.
+func (c *Client) Approve(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
+	return ask(ctx, c, approve, a)
+}
+
+// Reject implements admin.ApprovalWriter.
+func (c *Client) Reject(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
+	return ask(ctx, c, reject, a)
+}
+
+// CreateInvite implements admin.ApprovalWriter.
+func (c *Client) CreateInvite(ctx context.Context, a admin.CreateInviteAction) (admin.InviteResult, error) {
+	return ask(ctx, c, createInvite, a)
+}
+
+// RevokeInvite implements admin.ApprovalWriter.
+func (c *Client) RevokeInvite(ctx context.Context, a admin.RevokeInviteAction) (admin.InviteResult, error) {
+	return ask(ctx, c, revokeInvite, a)
+}
+
+// Quotas implements admin.QuotaLister.
+func (c *Client) Quotas(ctx context.Context, s relay.QuotaSubject) (admin.Quotas, error) {
+	return ask(ctx, c, quotas, s)
+}
+
+// SetQuota implements admin.QuotaSetter.
+func (c *Client) SetQuota(ctx context.Context, a admin.SetQuotaAction) (admin.QuotaResult, error) {
+	return ask(ctx, c, setQuota, a)
+}
+
+// UnsetQuota implements admin.QuotaSetter.
+func (c *Client) UnsetQuota(ctx context.Context, a admin.QuotaAction) (admin.QuotaResult, error) {
+	return ask(ctx, c, unsetQuota, a)
+}
+
+// Stats implements admin.StatsReader.
+func (c *Client) Stats(ctx context.Context, f admin.StatsFilter) (relay.StatsReport, error) {
+	return ask(ctx, c, stats, f)
+}
+
+// Trace implements admin.Tracer.
+func (c *Client) Trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, error) {
+	return ask(ctx, c, traceRoute, q)
+}
+
+// Rejections implements admin.RejectionLister.
+func (c *Client) Rejections(ctx context.Context, f admin.RejectionFilter) (admin.Page[admin.Rejection], error) {
+	return ask(ctx, c, rejections, f)
+}
+
+// Replicas implements admin.ReplicaLister.
+func (c *Client) Replicas(ctx context.Context) ([]admin.Replica, error) {
+	return ask(ctx, c, replicas, none{})
 }

@@ -69,29 +69,20 @@ const (
 	callAnswer = 30 * time.Second
 )
 
-// ask has the relay answer one call.
-func ask[Q, A any](ctx context.Context, c *Client, rt route[Q, A], q Q) (a A, err error) {
-	method, path := rt.pattern()
-	var body []byte
-	if rt.write {
-		body, err = encode(q)
-		if err == nil && int64(len(body)) > rt.body {
-			err = fmt.Errorf("%w: the request is too large: split it into smaller ones", admin.ErrBadRequest)
-		}
-	} else if query, failed := encodeQuery(q); failed != nil {
-		err = failed
-	} else if query != "" {
-		path += "?" + query
-	}
+// ask sends one call to the relay and returns its response.
+func ask[Q, A any](ctx context.Context, c *Client, rt *route[Q, A], q Q) (a A, err error) {
+	path, body, err := rt.encodeRequest(q)
 	if err != nil {
 		return a, err
 	}
-	if !rt.patient {
-		bounded, stop := context.WithTimeout(ctx, callAnswer)
+	bounded := ctx
+	if !rt.noTimeout {
+		var stop context.CancelFunc
+		bounded, stop = context.WithTimeout(ctx, callAnswer)
 		defer stop()
-		return a, c.call(bounded, ctx, method, path, body, &a)
 	}
-	return a, c.call(ctx, ctx, method, path, body, &a)
+	err = c.call(bounded, ctx, rt.method, path, body, &a)
+	return a, err
 }
 
 // call asks within ctx; the caller's own context says whether it was the caller

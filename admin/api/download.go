@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -25,9 +24,7 @@ func (h *handler) download(w http.ResponseWriter, r *http.Request) {
 		h.reply(w, nil, fmt.Errorf("%w: this relay does not support backup downloads", admin.ErrRefused))
 		return
 	}
-	if strings.TrimSpace(a.Actor) != "" {
-		a.Actor = h.from(r) + a.Actor
-	}
+	prefixActor(&a, h.from(r))
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // it would cancel a long download
 	out := &download{w: w, timeout: h.times.answer}
 	switch err := d.DownloadBackup(r.Context(), a, out); {

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -233,4 +234,12 @@ func filled(t reflect.Type) reflect.Value {
 
 func (f *fake) Reload(ctx context.Context, a admin.Action) (admin.ReloadResult, error) {
 	return said[admin.ReloadResult](ctx, f, "Reload", a)
+}
+
+func (f *fake) Evidence(ctx context.Context, p admin.Paging) (admin.Page[evidence.Row], error) {
+	return said[admin.Page[evidence.Row]](ctx, f, "Evidence", p)
+}
+
+func (f *fake) ResolveEvidence(ctx context.Context, a admin.EvidenceAction) (admin.EvidenceResult, error) {
+	return said[admin.EvidenceResult](ctx, f, "ResolveEvidence", a)
 }

@@ -87,20 +87,44 @@ func TestErrorsCross(t *testing.T) {
 	}
 }
 
-// The routes are the Service, and read what its own table says they read.
-func TestRoutesAgreeWithTheService(t *testing.T) {
+// Every call of the client, including the optional ones, has its own route with the HTTP
+// method that its access requires. A read-only service refuses exactly the writes.
+func TestRoutesFollowAccess(t *testing.T) {
 	t.Parallel()
-	seen, paths := map[string]bool{}, map[string]bool{}
-	for _, rt := range routes {
-		method, path := rt.pattern()
-		want := map[string]admin.Access{http.MethodGet: admin.Reads, http.MethodPost: admin.Writes}[method]
-		if got := admin.AccessOf(rt.name()); got != want || seen[rt.name()] || paths[method+path] {
-			t.Errorf("%s: %s %s, which admin says is %q; want it once, and the same", rt.name(), method, path, got)
+	c := over(admin.ReadOnly(&fake{}))
+	server, requested := c.http.Transport, ""
+	c.http.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
+		requested = r.Method + " " + r.URL.Path
+		return server.RoundTrip(r)
+	})
+	calls := 0
+	for method, call := range reflect.ValueOf(c).Methods() {
+		access := admin.AccessOf(method.Name)
+		if access == "" || method.Name == "DownloadBackup" {
+			continue
 		}
-		seen[rt.name()], paths[method+path] = true, true
+		calls++
+		in := []reflect.Value{reflect.ValueOf(t.Context())}
+		for i := 1; i < call.Type().NumIn(); i++ {
+			in = append(in, filled(call.Type().In(i)))
+		}
+		err, _ := call.Call(in)[1].Interface().(error)
+		if rt := endpoints[requested]; rt == nil || rt.name() != method.Name || strings.HasPrefix(requested, "POST ") != (access == admin.Writes) {
+			t.Errorf("%s: got %s; want its own route for a %s", method.Name, requested, access)
+		}
+		want := "" // the fake implements no optional interface
+		_, required := reflect.TypeFor[admin.Service]().MethodByName(method.Name)
+		if access == admin.Writes {
+			want = "read-only"
+		} else if !required {
+			want = "does not support"
+		}
+		if (err == nil) != (want == "") || err != nil && (!errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%s: got %v; want %q", method.Name, err, want)
+		}
 	}
-	if service := reflect.TypeFor[fullService](); len(seen) != service.NumMethod() {
-		t.Errorf("got %d routes; want the %d calls of the Service", len(seen), service.NumMethod())
+	if calls != len(endpoints) {
+		t.Errorf("got %d routes; want one for each of the %d calls", len(endpoints), calls)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
-	"slices"
 	"time"
 
 	exact "github.com/go-json-experiment/json"
@@ -79,16 +78,6 @@ func newHandler(s admin.Service, log *slog.Logger, t times) *handler {
 	return &handler{service: s, log: log, times: t, from: func(*http.Request) string { return "" }}
 }
 
-// endpoints has the routes by method and path.
-var endpoints = func() map[string]endpoint {
-	m := make(map[string]endpoint, len(routes))
-	for _, rt := range slices.Concat(routes, optionalRoutes) {
-		method, path := rt.pattern()
-		m[method+" "+path] = rt
-	}
-	return m
-}()
-
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rt, known := endpoints[r.Method+" "+r.URL.Path]
 	if !known && h.serveMore(w, r) {
@@ -104,7 +93,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			h.reply(w, nil, errors.New("internal error: see the relay's log"))
 		}
 	}()
-	v, err := rt.answer(w, r, h.service, h.from(r))
+	v, err := rt.handle(w, r, h.service, h.from(r))
 	h.reply(w, v, err)
 }
 

@@ -1,0 +1,122 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"reflect"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+)
+
+// route describes one call for both the client and the server. A read is a GET with its
+// arguments in the query. A write is a POST of one JSON object.
+type route[Q, A any] struct {
+	call      string // the name of the method
+	method    string // http.MethodGet or http.MethodPost
+	path      string
+	bodyLimit int64
+	noTimeout bool // the client waits for as long as the call takes
+	serve     func(admin.Service, context.Context, Q) (A, error)
+}
+
+// endpoint is the server's side of a route of any type.
+type endpoint interface {
+	name() string
+	// handle decodes a request, prefixes its actor with from, and calls s.
+	handle(w http.ResponseWriter, r *http.Request, s admin.Service, from string) (any, error)
+}
+
+// endpoints holds every route by "METHOD path". It does not change after initialisation.
+var endpoints = map[string]endpoint{}
+
+const (
+	maxBody = 64 << 10
+	// maxItemsBody fits relay.MaxItems of the longest IDs, with every character escaped.
+	maxItemsBody = 2 << 20
+)
+
+// newRoute registers the route for a method of the interface S. The access that S
+// requires decides whether the route is a read or a write.
+func newRoute[S, Q, A any](call, path string, serve func(S, context.Context, Q) (A, error)) *route[Q, A] {
+	rt := &route[Q, A]{call: call, method: http.MethodGet, path: path, bodyLimit: maxBody}
+	convert := admin.Reading[S]
+	if admin.AccessFor[S]() == admin.Writes {
+		rt.method, convert = http.MethodPost, admin.Writing[S]
+	}
+	rt.serve = func(svc admin.Service, ctx context.Context, q Q) (a A, err error) {
+		s, ok := svc.(S) // a read-only Service refuses its own writes, with a specific message
+		if !ok {
+			if s, err = convert(svc); err != nil {
+				return a, err
+			}
+		}
+		return serve(s, ctx, q)
+	}
+	endpoints[rt.method+" "+path] = rt
+	return rt
+}
+
+func (rt *route[Q, A]) withBodyLimit(n int64) *route[Q, A] {
+	rt.bodyLimit = n
+	return rt
+}
+
+func (rt *route[Q, A]) withoutTimeout() *route[Q, A] {
+	rt.noTimeout = true
+	return rt
+}
+
+// bare adapts a method that has no arguments to newRoute.
+func bare[S, A any](serve func(S, context.Context) (A, error)) func(S, context.Context, none) (A, error) {
+	return func(s S, ctx context.Context, _ none) (A, error) { return serve(s, ctx) }
+}
+
+func (rt *route[Q, A]) name() string { return rt.call }
+
+func (rt *route[Q, A]) handle(w http.ResponseWriter, r *http.Request, s admin.Service, from string) (any, error) {
+	var q Q
+	if rt.method == http.MethodGet {
+		if err := decodeQuery(r.URL.RawQuery, &q); err != nil {
+			return nil, err
+		}
+		return rt.serve(s, r.Context(), q)
+	}
+	if r.URL.RawQuery != "" {
+		return nil, fmt.Errorf("%w: a POST request must not have a query string", admin.ErrBadRequest)
+	}
+	if err := decodeBody(w, r, rt.bodyLimit, &q); err != nil {
+		return nil, err
+	}
+	prefixActor(&q, from)
+	return rt.serve(s, r.Context(), q)
+}
+
+// prefixActor puts the caller's address before the actor of a write. request points to a
+// jobs.Request or to a struct that embeds admin.Action. A blank actor stays blank, so
+// that the Service rejects it.
+func prefixActor(request any, from string) {
+	field := "Actor"
+	if _, ok := request.(*jobs.Request); ok {
+		field = "By"
+	}
+	actor := reflect.ValueOf(request).Elem().FieldByName(field)
+	if strings.TrimSpace(actor.String()) != "" {
+		actor.SetString(from + actor.String())
+	}
+}
+
+// encodeRequest returns the path, with its query, and the body of a request.
+func (rt *route[Q, A]) encodeRequest(q Q) (path string, body []byte, err error) {
+	if rt.method == http.MethodGet {
+		query, err := encodeQuery(q)
+		return strings.TrimSuffix(rt.path+"?"+query, "?"), nil, err
+	}
+	body, err = encode(q)
+	if err == nil && int64(len(body)) > rt.bodyLimit {
+		err = fmt.Errorf("%w: the request is too large: split it into smaller ones", admin.ErrBadRequest)
+	}
+	return rt.path, body, err
+}
