@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -73,9 +74,9 @@ func (c *change) setAccountState(account string, s AccountState) error {
 // NextAccount returns the first account greater than after that has an enrolment or
 // an AccountState, or "".
 func NextAccount(v store.Reader, after string) (next string, err error) {
-	accounts, ok := backend(v).(store.AccountReader)
-	if !ok {
-		return "", errUnsupported
+	accounts, err := capability.Require[store.AccountReader](v)
+	if err != nil {
+		return "", err
 	}
 	if next, err = accounts.NextAccount(after); present(err) != nil {
 		return "", err
@@ -92,9 +93,9 @@ func NextAccount(v store.Reader, after string) (next string, err error) {
 // AccountEnrolments calls each for the enrolments of an account, including revoked and
 // former keys, until it returns an error. each may read the store.
 func AccountEnrolments(v store.Reader, account string, each func(store.Enrolment) error) error {
-	accounts, ok := backend(v).(store.AccountReader)
-	if !ok {
-		return errUnsupported
+	accounts, err := capability.Require[store.AccountReader](v)
+	if err != nil {
+		return err
 	}
 	for after := (wire.PublicKey{}); ; {
 		list, err := accounts.AccountEnrolments(account, after, accountBatch)
@@ -193,9 +194,9 @@ func (r *Relay) changeAccount(ctx context.Context, op, account string, d Deed, e
 
 // reportBlocked notifies the observers and long polls of an account's hosts.
 func (c *change) reportBlocked(account string) error {
-	accounts, ok := c.Tx.(store.AccountReader)
-	if !ok {
-		return errUnsupported
+	accounts, err := capability.Require[store.AccountReader](c)
+	if err != nil {
+		return err
 	}
 	list, err := accounts.AccountEnrolments(account, wire.PublicKey{}, deniedHosts+1)
 	if len(list) > deniedHosts {

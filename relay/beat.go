@@ -118,7 +118,7 @@ func (r *Relay) checkedBeat(ctx context.Context, actor string) (time.Time, error
 		return r.now(), fmt.Errorf("heartbeat: %w", err)
 	}
 	r.heartbeat.Store(local.UnixMilli())
-	if r.shared != nil {
+	if r.Shared() {
 		r.skew.Store(int64(local.Sub(b.at)))
 	}
 	if b.clockJump != "" {
@@ -142,7 +142,7 @@ func (r *Relay) Beat(ctx context.Context) error {
 	}
 	r.refusals.storing.Lock()
 	defer r.refusals.storing.Unlock()
-	if r.shared != nil {
+	if r.Shared() {
 		return r.beatShared(ctx)
 	}
 	now := r.now()
@@ -226,7 +226,7 @@ func (r *Relay) Fresh() bool {
 func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
 	err = r.update(ctx, func(c *change) error {
 		now, err := r.storeTime(c)
-		if err == nil && (r.detached() || r.shared != nil) { // otherwise the scheduler detects a jump
+		if err == nil && (r.detached() || r.Shared()) { // otherwise the scheduler detects a jump
 			err = store.AdvanceHeartbeat(c, now)
 		}
 		if err == nil {

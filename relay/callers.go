@@ -3,8 +3,6 @@ package relay
 import (
 	"sync"
 	"time"
-
-	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // callerCache holds the hosts that request headers name, so that most requests are
@@ -36,8 +34,8 @@ func (h Hop) callerName() callerName {
 
 // hostVersion is [store.HostVersioner]. A store without it is never stable.
 func (r *Relay) hostVersion() (version uint64, stable bool) {
-	if s, ok := r.store.(store.HostVersioner); ok {
-		return s.HostVersion()
+	if r.store.Versions != nil {
+		return r.store.Versions.HostVersion()
 	}
 	return 0, false
 }

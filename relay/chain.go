@@ -1,11 +1,13 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -73,9 +75,9 @@ func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, 
 
 // nextLink returns the rotation to serve for a key, or store.ErrNotFound.
 func (r *Relay) nextLink(v store.Reader, key wire.PublicKey) (store.Rotation, error) {
-	links, ok := v.(store.RotationReader)
-	if !ok {
-		return store.Rotation{}, errNoChains
+	links, err := capability.Optional[store.RotationReader](v)
+	if links == nil {
+		return store.Rotation{}, cmp.Or[error](err, errNoChains)
 	}
 	link, err := links.RecordedRotation(key)
 	if !errors.Is(err, store.ErrNotFound) {
@@ -117,9 +119,9 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		return refuse(BadRequest, "BAD_ROTATION", err.Error())
 	}
 	return r.update(ctx, func(c *change) error {
-		tx, ok := c.Tx.(store.RotationTx)
-		if !ok {
-			return errNoChains
+		tx, err := capability.Optional[store.RotationTx](c)
+		if tx == nil {
+			return cmp.Or[error](err, errNoChains)
 		}
 		if err := r.stillWelcome(c, from.Key); err != nil {
 			return err

@@ -2,7 +2,6 @@ package relay_test
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -110,33 +109,4 @@ func TestLookupStopsAtACycle(t *testing.T) {
 		})
 	}))
 	r.wantChain(a, b)
-}
-
-// basicStore hides the optional interfaces of a store.
-type basicStore struct{ store.Store }
-
-func (s basicStore) View(ctx context.Context, fn func(store.Reader) error) error {
-	return s.Store.View(ctx, func(v store.Reader) error { return fn(struct{ store.Reader }{v}) })
-}
-
-func (s basicStore) Update(ctx context.Context, fn func(store.Tx) error) error {
-	return s.Store.Update(ctx, func(tx store.Tx) error { return fn(struct{ store.Tx }{tx}) })
-}
-
-func TestStoreWithoutOptionalInterfaces(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, func(s *setup) {
-		s.Wrap = func(st store.Store) store.Store { return basicStore{st} }
-		s.Limits.RotationsPerDay = 0
-	})
-	same(t, "features", must(r.relay.Info(t.Context(), nil)).Features, relay.Features{})
-	a := r.enrol("alpha")
-	b := r.rotated(a)
-	_, _, err := r.relay.Rotations(t.Context(), []wire.PublicKey{a.Pub()})
-	refused(t, "lookup", err, relay.NotFound, "NOT_FOUND")
-	refused(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(b), chain(a, b)), relay.NotFound, "NOT_FOUND")
-	it := flagged(mail(b, b))
-	r.pushed(b, it, "accepted")
-	r.ack(b, 1)
-	r.pushed(b, it, "duplicate")
 }

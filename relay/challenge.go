@@ -17,7 +17,7 @@ var (
 
 // useChallenge removes and returns the key's open challenge if signed accepts it.
 func (r *Relay) useChallenge(ctx context.Context, key wire.PublicKey, signed func(challenge string) bool) (string, error) {
-	if r.shared != nil {
+	if r.Shared() {
 		return r.useSharedChallenge(ctx, key, signed)
 	}
 	ch, open := r.challenges.find(key, r.now())

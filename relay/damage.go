@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -14,18 +15,16 @@ const DamageProblem = "the database is damaged: stop the relay and restore a bac
 
 // Damaged reports whether a read or write has found the database corrupt.
 func (r *Relay) Damaged() bool {
-	d, ok := r.store.(store.DamageReporter)
-	return ok && d.Damage() != nil
+	return r.store.Damage != nil && r.store.Damage.Damage() != nil
 }
 
 // QuarantineDamaged checks every queued and held item against its hash and
 // quarantines those that differ. It reads all mail, without delaying other calls.
 func (r *Relay) QuarantineDamaged(ctx context.Context) error {
-	scanner, ok := r.store.(store.ItemScanner)
-	if !ok {
+	if r.store.Scanner == nil {
 		return nil
 	}
-	return scanner.ScanItems(ctx, func(it store.Item) error { return r.quarantine(ctx, []store.Item{it}) })
+	return r.store.Scanner.ScanItems(ctx, func(it store.Item) error { return r.quarantine(ctx, []store.Item{it}) })
 }
 
 // quarantine sets aside items that a read found damaged, in one transaction.
@@ -65,9 +64,9 @@ func (r *Relay) quarantine(ctx context.Context, items []store.Item) error {
 // quarantineIfDamaged checks the stored copy of an item and reports whether it has
 // just been quarantined as damaged.
 func (c *change) quarantineIfDamaged(it store.Item, now time.Time) (bool, error) {
-	tx, ok := c.Tx.(store.DamageTx)
-	if !ok {
-		return false, nil
+	tx, err := capability.Optional[store.DamageTx](c)
+	if tx == nil {
+		return false, err
 	}
 	if damaged, err := tx.QuarantineDamaged(it, now); err != nil || !damaged {
 		return false, err
@@ -81,13 +80,12 @@ func (c *change) quarantineIfDamaged(it store.Item, now time.Time) (bool, error)
 // returns one of the Notice constants, or "" if the notice has to wait until the item
 // is discarded or expires.
 func (c *change) returnToSender(it store.Item, now time.Time) (string, error) {
-	if tx, ok := c.Tx.(store.DamageTx); ok {
-		if err := tx.ForgetItem(it); err != nil {
-			return "", err
-		}
+	tx, err := capability.Optional[store.DamageTx](c)
+	if tx != nil {
+		err = tx.ForgetItem(it)
 	}
-	if c.r.keyless() {
-		return "", nil
+	if err != nil || c.r.keyless() {
+		return "", err
 	}
 	it.Held = true
 	notice, result, err := c.notice(it, now, now)

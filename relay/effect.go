@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -64,6 +65,9 @@ type change struct {
 	effects []Effect
 }
 
+// UnwrapReader implements [capability.Wrapper].
+func (c *change) UnwrapReader() store.Reader { return c.Tx }
+
 // did reports an effect to the observers and to the long polls of other replicas.
 func (c *change) did(e Effect) error {
 	if e.At.IsZero() {
@@ -71,11 +75,11 @@ func (c *change) did(e Effect) error {
 	}
 	e.Item.Wire = nil
 	c.effects = append(c.effects, e)
-	if replicas, ok := c.Tx.(store.SharedTx); ok {
+	if replicas := sharedTx(c); replicas != nil {
 		e.wake(replicas)
 	}
 	for _, o := range c.r.observers {
-		if err := o.Observe(c.Tx, e); err != nil {
+		if err := o.Observe(capability.BackendTx(c.Tx), e); err != nil {
 			return err
 		}
 	}

@@ -52,7 +52,7 @@ func (r *Relay) ChallengeContext(ctx context.Context, host, key string) (string,
 	if err != nil {
 		return "", err
 	}
-	if r.shared != nil {
+	if r.Shared() {
 		return r.issueSharedChallenge(ctx, k)
 	}
 	text, ok := r.challenges.issue(k, r.now())

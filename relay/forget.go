@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -66,9 +67,9 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 }
 
 func (c *change) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome, err error) {
-	tx, ok := c.Tx.(store.AccountTx)
-	if !ok {
-		return o, errUnsupported
+	tx, err := capability.Require[store.AccountTx](c)
+	if err != nil {
+		return o, err
 	}
 	e, err := c.Enrolment(key)
 	o = HostOutcome{Key: key, Name: e.Name}
@@ -112,9 +113,9 @@ func (c *change) whyNotForget(e store.Enrolment, idleSince time.Time) (problem s
 
 // removePolicies removes the policies of a host.
 func (c *change) removePolicies(key wire.PublicKey) error {
-	tx, ok := c.Tx.(store.PolicyTx)
-	if !ok {
-		return errUnsupported
+	tx, err := capability.Require[store.PolicyTx](c)
+	if err != nil {
+		return err
 	}
 	list, err := tx.PoliciesOf(key.String())
 	for _, p := range list {

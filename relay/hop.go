@@ -39,8 +39,8 @@ func (r *Relay) Candidates(ctx context.Context, h Hop) ([]Candidate, error) {
 // MailCandidates is [Relay.Candidates] for a push, pull or ack, which check their caller
 // again in their transaction. It may return a host that another replica has just revoked.
 func (r *Relay) MailCandidates(ctx context.Context, h Hop) ([]Candidate, error) {
-	if s, ok := r.store.(store.RecentHostVersioner); ok && h.Key != "" { // a name may have gained a host
-		return r.candidates(ctx, h, s.RecentHostVersion)
+	if r.store.RecentVersions != nil && h.Key != "" { // a name may have gained a host
+		return r.candidates(ctx, h, r.store.RecentVersions.RecentHostVersion)
 	}
 	return r.Candidates(ctx, h)
 }

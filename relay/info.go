@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -51,10 +52,8 @@ func (r *Relay) Info(ctx context.Context, who *Caller) (in Info, err error) {
 			return err
 		}
 		in.Epoch = si.Epoch
-		_, in.Features.Rotations = v.(store.RotationReader)
-		_, in.Features.Redeliver = v.(store.RedeliveryReader)
-		if who == nil {
-			return nil
+		if in.Features, err = readFeatures(v); err != nil || who == nil {
+			return err
 		}
 		you := &You{Host: who.Name, Key: who.Key}
 		if you.HeadSeq, err = v.Head(who.Key); err != nil {
@@ -70,6 +69,12 @@ func (r *Relay) Info(ctx context.Context, who *Caller) (in Info, err error) {
 		return nil
 	})
 	return in, storeError(err)
+}
+
+func readFeatures(v store.Reader) (Features, error) {
+	rotations, errRotations := capability.Optional[store.RotationReader](v)
+	redelivery, errRedelivery := capability.Optional[store.RedeliveryReader](v)
+	return Features{Rotations: rotations != nil, Redeliver: redelivery != nil}, errors.Join(errRotations, errRedelivery)
 }
 
 func adInfo(v store.Reader, e store.Enrolment, now time.Time) (*AdInfo, error) {
@@ -124,7 +129,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 			return err
 		}
 		s.Epoch, s.Heartbeat, s.Schema = in.Epoch, in.Heartbeat, in.Schema
-		if r.detached() && r.shared != nil { // the replicas write the heartbeat, on the database's clock
+		if r.detached() && r.Shared() { // the replicas write the heartbeat, on the database's clock
 			now, err := r.storeTime(v)
 			if err != nil {
 				return err
@@ -143,7 +148,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	if err != nil {
 		return s, storeError(err)
 	}
-	s.Store, err = r.store.Size(ctx)
+	s.Store, err = r.backend.Size(ctx)
 	lost := errors.Is(err, store.ErrGone)
 	if err != nil && !lost {
 		return s, storeError(err)

@@ -108,7 +108,7 @@ func (p *pendingList) takeUnsaved(now time.Time) ([]pendingHost, bool) {
 // savePending copies the pending list to the store if it has changed. A failure is
 // only logged, and the next request tries again.
 func (r *Relay) savePending(ctx context.Context) {
-	if r.shared != nil {
+	if r.Shared() {
 		if err := r.mergePending(ctx); err != nil && !errors.Is(err, store.ErrUnavailable) {
 			r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
 		}

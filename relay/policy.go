@@ -5,18 +5,16 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// errUnsupported is returned for a feature that requires an optional store interface.
-var errUnsupported = fmt.Errorf("%w: this store does not support the operation", errors.ErrUnsupported)
-
 // readPolicy decodes a policy into a T. It returns false if there is none.
 func readPolicy[T any](v store.Reader, kind, subject string) (value T, ok bool, err error) {
-	policies, ok := backend(v).(store.PolicyReader)
-	if !ok {
-		return value, false, nil
+	policies, err := capability.Policies(v)
+	if policies == nil {
+		return value, false, err
 	}
 	p, err := policies.Policy(kind, subject)
 	if err != nil {
@@ -29,12 +27,12 @@ func readPolicy[T any](v store.Reader, kind, subject string) (value T, ok bool, 
 // listPolicies calls each for the policies of a kind whose subject is greater than
 // after, in order, until each returns false.
 func listPolicies[T any](v store.Reader, kind, after string, each func(subject string, value T) bool) error {
-	policies, ok := backend(v).(store.PolicyReader)
-	if !ok {
-		return nil
+	policies, err := capability.Policies(v)
+	if policies == nil {
+		return err
 	}
 	var malformed error
-	err := policies.Policies(kind, after, func(p store.Policy) bool {
+	err = policies.Policies(kind, after, func(p store.Policy) bool {
 		var value T
 		value, malformed = decodePolicy[T](p)
 		return malformed == nil && each(p.Subject, value)
@@ -49,17 +47,6 @@ func decodePolicy[T any](p store.Policy) (value T, err error) {
 	return value, nil
 }
 
-// backend returns the store's own reader, which has its optional interfaces.
-func backend(v store.Reader) store.Reader {
-	switch v := v.(type) {
-	case *change:
-		return v.Tx
-	case *batch:
-		return v.Tx
-	}
-	return v
-}
-
 // setPolicy stores value as JSON.
 func (c *change) setPolicy(kind, subject string, value any) error {
 	b, err := json.Marshal(value)
@@ -72,9 +59,9 @@ func (c *change) setPolicy(kind, subject string, value any) error {
 func (c *change) removePolicy(kind, subject string) error { return c.putPolicy(kind, subject, nil) }
 
 func (c *change) putPolicy(kind, subject string, value []byte) error {
-	tx, ok := c.Tx.(store.PolicyTx)
-	if !ok {
-		return errUnsupported
+	tx, err := capability.Require[store.PolicyTx](c)
+	if err != nil {
+		return err
 	}
 	return c.accessChanged(tx.SetPolicy(store.Policy{Kind: kind, Subject: subject, Value: value, ChangedAt: c.r.now()}))
 }
@@ -82,16 +69,16 @@ func (c *change) putPolicy(kind, subject string, value []byte) error {
 // movePolicies gives a rotated host's policies to its new key. A policy that the new
 // key already has is kept.
 func (c *change) movePolicies(from, to wire.PublicKey) error {
-	tx, ok := c.Tx.(store.PolicyTx)
-	if !ok {
-		return nil
+	policies, err := capability.Policies(c)
+	if policies == nil {
+		return err
 	}
-	list, err := tx.PoliciesOf(from.String())
+	list, err := policies.PoliciesOf(from.String())
 	if err != nil {
 		return err
 	}
 	for _, p := range list {
-		_, err := tx.Policy(p.Kind, to.String())
+		_, err := policies.Policy(p.Kind, to.String())
 		if errors.Is(err, store.ErrNotFound) {
 			err = c.putPolicy(p.Kind, to.String(), p.Value)
 		}

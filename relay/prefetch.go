@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -12,7 +13,7 @@ import (
 // [store.WithPrefetch]. They decide nothing, and so ignore every result.
 
 func (r *Relay) prefetchPush(ctx context.Context, from Caller, items []prepared) context.Context {
-	if r.shared == nil {
+	if !r.Shared() {
 		return ctx
 	}
 	now := r.now()
@@ -48,20 +49,20 @@ func (r *Relay) prefetchTarget(v store.Reader, sender, target wire.PublicKey) {
 }
 
 func (r *Relay) prefetchAck(ctx context.Context, who Caller, through float64) context.Context {
-	if r.shared == nil {
+	if !r.Shared() {
 		return ctx
 	}
 	now := r.now()
 	return store.WithPrefetch(ctx, func(v store.Reader) {
 		r.prefetchCaller(v, who, now)
-		if acks, ok := v.(store.AckPrefetcher); ok {
+		if acks, _ := capability.Optional[store.AckPrefetcher](v); acks != nil {
 			acks.PrefetchAck(who.Key, int64(through))
 		}
 	})
 }
 
 func (r *Relay) prefetchPage(ctx context.Context, who Caller, after int64, limit int, now time.Time) context.Context {
-	if r.shared == nil {
+	if !r.Shared() {
 		return ctx
 	}
 	return store.WithPrefetch(ctx, func(v store.Reader) {

@@ -161,7 +161,7 @@ func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery, budget Pa
 // cachedWelcome reports whether the caller cache shows that stillWelcome would pass.
 // It is false on a shared store, where the version would take a second connection.
 func (r *Relay) cachedWelcome(key wire.PublicKey) bool {
-	if r.shared != nil {
+	if r.Shared() {
 		return false
 	}
 	version, stable := r.hostVersion()

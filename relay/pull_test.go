@@ -145,11 +145,12 @@ type brokenReads struct {
 func (b *brokenReads) wrap(s store.Store) store.Store { b.Store = s; return b }
 
 func (b *brokenReads) View(ctx context.Context, fn func(store.Reader) error) error {
-	return b.Store.View(ctx, func(v store.Reader) error { return fn(brokenReader{v, b.err}) })
+	return b.Store.View(ctx, func(v store.Reader) error { return fn(brokenReader{v, v.(store.PolicyReader), b.err}) })
 }
 
 type brokenReader struct {
 	store.Reader
+	store.PolicyReader
 	err error
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -95,12 +96,12 @@ func readPurgeCursor(v store.Reader, account string) (cur purgeCursor, err error
 // purgePending reports whether an account has data to purge, and whether its purge
 // has never finished. Only then may the purge revoke further keys.
 func purgePending(v store.Reader, account string) (pending, unfinished bool, err error) {
-	accounts, ok := backend(v).(store.AccountReader)
-	if !ok {
-		return false, false, nil
-	}
 	if _, unfinished, err = readPolicy[struct{}](v, policyPurging, accountPrefix+account); unfinished || err != nil {
 		return unfinished, unfinished, err
+	}
+	accounts, err := capability.Optional[store.AccountReader](v)
+	if accounts == nil {
+		return false, false, err
 	}
 	keys, err := accounts.PurgingKeys(account, wire.PublicKey{}, 1)
 	return len(keys) > 0, false, err
@@ -123,9 +124,12 @@ func NextPurge(v store.Reader) (account string, ok bool, err error) {
 		account, ok = strings.TrimPrefix(subject, accountPrefix), true
 		return false
 	})
-	accounts, supported := backend(v).(store.AccountReader)
-	if ok || err != nil || !supported {
+	if ok || err != nil {
 		return account, ok, err
+	}
+	accounts, err := capability.Optional[store.AccountReader](v)
+	if accounts == nil {
+		return "", false, err
 	}
 	account, err = accounts.PurgingAccount()
 	return account, err == nil, present(err)
@@ -208,12 +212,12 @@ func (r *Relay) ContinuePurge(ctx context.Context, account string) (finished boo
 
 // batch runs the next batch and stores the cursor.
 func (p *purger) batch(c *change) (finished bool, err error) {
-	var pending, ok bool
+	var pending bool
 	if pending, p.unfinished, err = purgePending(c, p.account); err != nil || !pending {
 		return err == nil, err
 	}
-	if p.tx, ok = c.Tx.(store.AccountTx); !ok {
-		return false, errUnsupported
+	if p.tx, err = capability.Require[store.AccountTx](c); err != nil {
+		return false, err
 	}
 	if p.purgeCursor, err = readPurgeCursor(c, p.account); err != nil {
 		return false, err

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -246,9 +247,9 @@ func (p *purger) readKeys() error {
 }
 
 func (p *purger) removeDedup() (bool, error) {
-	tx, ok := p.Tx.(store.TraceTx)
-	if !ok {
-		return false, errUnsupported
+	tx, err := capability.Require[store.TraceTx](p.Tx)
+	if err != nil {
+		return false, err
 	}
 	if err := p.readKeys(); err != nil {
 		return false, err

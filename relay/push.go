@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -345,21 +346,31 @@ func (b *batch) push(p *prepared) (outcome, error) {
 // target, or store.ErrNotFound.
 func (b *batch) earlierCopy(p *prepared, target wire.PublicKey) (store.Dedup, error) {
 	d, err := b.Dedup(b.from.Key, p.id, target)
-	tx, ok := b.Tx.(store.RedeliveryTx)
-	if err != nil || !p.redeliver || !ok {
+	if err != nil || !p.redeliver {
 		return d, err
 	}
-	acked, err := tx.WasAcked(store.DedupKey{Sender: b.from.Key, ItemID: p.id, Target: target})
-	if err == nil && acked {
-		return store.Dedup{}, store.ErrNotFound
+	acks, err := capability.Optional[store.RedeliveryReader](b)
+	if acks == nil {
+		return d, err
 	}
-	return d, err
+	acked, err := acks.WasAcked(store.DedupKey{Sender: b.from.Key, ItemID: p.id, Target: target})
+	if err != nil || !acked {
+		return d, err
+	}
+	if _, err := capability.Require[store.RedeliveryTx](b); err != nil {
+		return d, err
+	}
+	return store.Dedup{}, store.ErrNotFound
 }
 
 // insert queues one copy. A redelivery replaces the dedup row of the acked copy.
 func (b *batch) insert(it store.Item, redeliver bool) (seq int64, err error) {
-	if tx, ok := b.Tx.(store.RedeliveryTx); ok && redeliver {
-		if err := tx.ForgetAcked(store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}); err != nil {
+	if redeliver {
+		tx, err := capability.Optional[store.RedeliveryTx](b)
+		if tx != nil {
+			err = tx.ForgetAcked(store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target})
+		}
+		if err != nil {
 			return 0, err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/big"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -195,10 +196,11 @@ func (b *batch) share(t *target) (store.Usage, error) {
 }
 
 func formerShare(v store.Reader, target, sender wire.PublicKey) (store.Usage, error) {
-	if lineages, ok := backend(v).(store.LineageReader); ok {
-		return lineages.FormerShareUsage(target, sender)
+	lineages, err := capability.Optional[store.LineageReader](v)
+	if lineages == nil {
+		return store.Usage{}, err
 	}
-	return store.Usage{}, nil
+	return lineages.FormerShareUsage(target, sender)
 }
 
 // overCap reports whether one more item of a size would exceed the quota of a host or

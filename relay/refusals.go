@@ -167,7 +167,7 @@ func (c *change) storeRefusals(s sample) error {
 // Refusals returns the recorded refusals, newest first. Those of other replicas are
 // included up to their last heartbeat.
 func (r *Relay) Refusals(ctx context.Context) ([]Refusal, error) {
-	if r.shared != nil {
+	if r.Shared() {
 		_ = r.mergeRefusals(ctx) // The stored ones are still worth listing; Beat retries and logs.
 	}
 	s, _, _ := r.refusals.now()
@@ -187,7 +187,7 @@ func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Deed) (int, error) {
 	if err := checkIDs(ids); err != nil {
 		return 0, err
 	}
-	if r.shared != nil {
+	if r.Shared() {
 		if err := r.mergeRefusals(ctx); err != nil {
 			return 0, err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -34,9 +35,9 @@ type Options struct {
 
 // Relay applies the protocol's rules to one store. It is safe for concurrent use.
 type Relay struct {
-	store     store.Store
-	shared    store.Shared // the store, if replicas share it; otherwise nil
-	process   string       // identifies this relay's own records in the store
+	store     *capability.Store // runs every transaction
+	backend   store.Store
+	process   string // identifies this relay's own records in the store
 	key       wire.PrivateKey
 	pub       wire.PublicKey
 	runs      bool // it is a running relay, and no Detached one
@@ -78,12 +79,16 @@ type Relay struct {
 // unnecessary rotation costs only repeated pushes and pulls, which are deduplicated; a
 // missed one would lose mail.
 //
-// If o.Store is a [store.Shared], the relay joins it as a replica.
+// If o.Store is a [store.Shared], the relay joins it as a replica. New refuses a wrapper
+// that hides the store's policies or replica state; see package store.
 func New(ctx context.Context, o Options) (*Relay, error) {
 	r := Detached(o)
 	r.runs = true
 	var in store.Info
-	err := o.Store.View(ctx, func(v store.Reader) (err error) {
+	err := r.store.View(ctx, func(v store.Reader) (err error) {
+		if err := r.checkCapabilities(v); err != nil {
+			return err
+		}
 		if in, err = v.Info(); err != nil || !r.ownsSamples() {
 			return err
 		}
@@ -98,14 +103,29 @@ func New(ctx context.Context, o Options) (*Relay, error) {
 	if in.RelayKey != r.pub {
 		return nil, fmt.Errorf("the store belongs to relay key %s, not %s", in.RelayKey.Fingerprint(), r.pub.Fingerprint())
 	}
-	if r.shared != nil {
+	if r.Shared() {
 		r.join()
 	}
 	if _, err := r.checkedBeat(ctx, ActorStart); err != nil {
 		return r, err
 	}
+	// The heartbeat was the first Update, which may have shown that the Views hide something.
+	if err := r.store.View(ctx, r.checkCapabilities); err != nil {
+		return r, err
+	}
 	r.startApproval(ctx)
 	return r, nil
+}
+
+// checkCapabilities refuses a store whose wrapper hides its policies, or hides that it is
+// shared. The relay would then admit blocked hosts, or miss a failover.
+func (r *Relay) checkCapabilities(v store.Reader) error {
+	shared, errShared := r.sharedReader(v)
+	if shared != nil && !r.Shared() {
+		return fmt.Errorf("store %T lacks store.Shared: %w", r.backend, capability.ErrHidden)
+	}
+	_, err := capability.Policies(v)
+	return errors.Join(errShared, err)
 }
 
 // ErrDetached means that an operation requires a running relay, or the relay's key, and
@@ -131,9 +151,8 @@ func Detached(o Options) *Relay {
 		pub = o.Key.Public()
 	}
 	issuer, _ := o.Authority.(Issuer)
-	shared, _ := o.Store.(store.Shared)
 	r := &Relay{
-		key: o.Key, pub: pub, store: o.Store, shared: shared, process: uuid.NewString(), version: o.Version,
+		key: o.Key, pub: pub, store: capability.Open(o.Store), backend: o.Store, process: uuid.NewString(), version: o.Version,
 		authority: o.Authority, issuer: issuer, observers: o.Observers, log: o.Log, clock: o.Now,
 		approval: o.RequireApproval, pending: newPendingList(),
 		challenges: newChallenges(int(o.Limits.OpenChallenges), o.ChallengeLife),

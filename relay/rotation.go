@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -47,7 +48,7 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		if err != nil {
 			return err
 		}
-		if r.shared != nil {
+		if r.Shared() {
 			if err := c.moveStoredSamples(rot.OldPub, rot.NewPub); err != nil {
 				return err
 			}
@@ -120,7 +121,11 @@ const maxRotations = 1000
 
 // currentKey returns the last key that key was rotated to, or key itself.
 func currentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
-	if lineages, ok := backend(v).(store.LineageReader); ok {
+	lineages, err := capability.Optional[store.LineageReader](v)
+	if err != nil {
+		return key, err
+	}
+	if lineages != nil {
 		return lineages.CurrentKey(key)
 	}
 	later, err := v.RotatedTo(key, maxRotations)

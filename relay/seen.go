@@ -156,7 +156,7 @@ func (r *Relay) LastSeen(v store.Reader, key wire.PublicKey) (time.Time, error) 
 // may not have saved the host's last-seen time yet.
 func (r *Relay) IdleSince(v store.Reader, e store.Enrolment, since time.Time) (bool, error) {
 	at, err := r.LastSeen(v, e.Key)
-	if r.shared != nil && !at.IsZero() {
+	if r.Shared() && !at.IsZero() {
 		at = at.Add(seenEvery)
 	}
 	return err == nil && at.Before(since) && e.EnrolledAt.Before(since), err

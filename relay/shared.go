@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -14,7 +15,7 @@ const sharedBatch = 32
 
 // join makes the relay a replica of its shared store.
 func (r *Relay) join() {
-	r.shared.Join(store.Member{Rewound: r.rewound, Wake: func(hosts []wire.PublicKey) {
+	r.store.Shared.Join(store.Member{Rewound: r.rewound, Wake: func(hosts []wire.PublicKey) {
 		if hosts == nil {
 			r.polls.WakeAll()
 		}
@@ -26,7 +27,11 @@ func (r *Relay) join() {
 
 // rewound rotates the epoch of a database that may have lost commits.
 func (r *Relay) rewound(tx store.Tx, reason string) error {
-	if _, err := (&change{Tx: tx, r: r}).beat(actorDatabase, reason); err != nil {
+	err := r.store.Run(tx, func(tx store.Tx) error {
+		_, err := (&change{Tx: tx, r: r}).beat(actorDatabase, reason)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	r.log.Warn("rotating the epoch", "actor", actorDatabase, "reason", reason)
@@ -36,23 +41,23 @@ func (r *Relay) rewound(tx store.Tx, reason string) error {
 }
 
 // Shared reports whether the relay's store is a [store.Shared].
-func (r *Relay) Shared() bool { return r.shared != nil }
+func (r *Relay) Shared() bool { return r.store.Shared != nil }
 
 // StoreProblem returns why a shared store is down or read-only, or nil. It does not
 // block, and the error is safe to show in public.
 func (r *Relay) StoreProblem() error {
-	if r.shared == nil {
+	if !r.Shared() {
 		return nil
 	}
-	return r.shared.Problem()
+	return r.store.Shared.Problem()
 }
 
 // storeTime returns the database's time on a shared store, and otherwise the relay's.
 // Whatever expires or removes shared data uses it, so that one replica's clock cannot.
 func (r *Relay) storeTime(v store.Reader) (time.Time, error) {
-	shared, ok := backend(v).(store.SharedReader)
-	if !ok {
-		return r.now(), nil
+	shared, err := r.sharedReader(v)
+	if shared == nil {
+		return r.now(), err
 	}
 	now, err := shared.Now()
 	return now.UTC().Truncate(time.Millisecond), err
@@ -69,7 +74,7 @@ func (r *Relay) skewProblem() string {
 
 // batchSize returns how many rows one bulk transaction handles, at most n.
 func (r *Relay) batchSize(n int) int {
-	if r.shared != nil {
+	if r.Shared() {
 		return min(n, sharedBatch)
 	}
 	return n
@@ -77,7 +82,18 @@ func (r *Relay) batchSize(n int) int {
 
 // ownsSamples reports whether this process has the complete refusals, rejections and
 // pending list in memory. Otherwise the store has them, and memory has only additions.
-func (r *Relay) ownsSamples() bool { return r.runs && r.shared == nil }
+func (r *Relay) ownsSamples() bool { return r.runs && !r.Shared() }
 
-// sharedTx returns the transaction of a shared store. It panics for any other.
-func (c *change) sharedTx() store.SharedTx { return c.Tx.(store.SharedTx) }
+// sharedReader returns the replica state of a transaction, or nil if the store is not shared.
+func (r *Relay) sharedReader(v store.Reader) (store.SharedReader, error) {
+	if r.Shared() {
+		return capability.Require[store.SharedReader](v)
+	}
+	return capability.Optional[store.SharedReader](v)
+}
+
+// sharedTx returns the transaction of a shared store. It is nil for any other.
+func sharedTx(tx store.Tx) store.SharedTx {
+	shared, _ := capability.Optional[store.SharedTx](tx) // Update has checked it on a shared store
+	return shared
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -19,7 +20,7 @@ func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (s
 	text, limit := newChallengeText(), int(r.limits.Load().OpenChallenges)
 	var full bool
 	err := r.update(ctx, func(c *change) error {
-		tx := c.sharedTx()
+		tx := sharedTx(c)
 		now, err := tx.Now()
 		if err != nil {
 			return err
@@ -50,7 +51,7 @@ func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (s
 // before it takes the write lock.
 func (r *Relay) useSharedChallenge(ctx context.Context, key wire.PublicKey, signed func(challenge string) bool) (text string, err error) {
 	err = r.store.View(ctx, func(v store.Reader) (err error) {
-		text, err = openChallenge(v.(store.SharedReader), key)
+		text, err = openChallenge(v, key)
 		return err
 	})
 	if err != nil {
@@ -60,24 +61,28 @@ func (r *Relay) useSharedChallenge(ctx context.Context, key wire.PublicKey, sign
 		return "", errBadChallenge
 	}
 	return text, r.update(ctx, func(c *change) error {
-		current, err := openChallenge(c.sharedTx(), key)
+		current, err := openChallenge(c, key)
 		if err != nil {
 			return err
 		}
 		if current != text {
 			return errBadChallenge
 		}
-		return c.sharedTx().RemoveEntry(entryChallenge, key.String())
+		return sharedTx(c).RemoveEntry(entryChallenge, key.String())
 	})
 }
 
 // openChallenge returns the key's unexpired challenge, or errBadChallenge.
-func openChallenge(v store.SharedReader, key wire.PublicKey) (string, error) {
-	now, err := v.Now()
+func openChallenge(v store.Reader, key wire.PublicKey) (string, error) {
+	shared, err := capability.Require[store.SharedReader](v)
 	if err != nil {
 		return "", err
 	}
-	e, err := v.Entry(entryChallenge, key.String())
+	now, err := shared.Now()
+	if err != nil {
+		return "", err
+	}
+	e, err := shared.Entry(entryChallenge, key.String())
 	if errors.Is(err, store.ErrNotFound) || err == nil && !e.Expires.After(now) {
 		return "", errBadChallenge
 	}

@@ -91,13 +91,13 @@ func (q *mergeQueue[T]) drain(ctx context.Context, r *Relay, steps mergeSteps[T]
 			return storeError(err)
 		}
 		err = r.update(ctx, func(c *change) error {
-			if stored, err := r.readCursor(c.sharedTx(), steps.series); err != nil || stored > q.merged {
+			if stored, err := r.readCursor(sharedTx(c), steps.series); err != nil || stored > q.merged {
 				return err
 			}
 			if err := steps.merge(c, batch); err != nil {
 				return err
 			}
-			return r.putCursor(c.sharedTx(), steps.series, q.merged+1)
+			return r.putCursor(sharedTx(c), steps.series, q.merged+1)
 		})
 		if err != nil {
 			return err

@@ -239,7 +239,7 @@ func (r *Relay) mergePending(ctx context.Context) error {
 
 // removePending removes hosts from the pending list of a shared store.
 func (c *change) removePending(keys ...wire.PublicKey) error {
-	if c.r.shared == nil {
+	if !c.r.Shared() {
 		return nil
 	}
 	return c.editPending(func(stored *pendingList) { stored.remove(keys...) })

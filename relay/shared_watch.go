@@ -46,9 +46,9 @@ func (f *fullQueues) addHints(list []queueHint) {
 
 // readQueueHints adds the other replicas' hints to the watched queues.
 func (r *Relay) readQueueHints(v store.Reader) error {
-	shared, ok := backend(v).(store.SharedReader)
-	if !ok {
-		return nil
+	shared, err := r.sharedReader(v)
+	if shared == nil {
+		return err
 	}
 	e, err := shared.Entry(entryFullQueues, entryFullQueues)
 	if err != nil {
@@ -80,7 +80,7 @@ func (r *Relay) mergeFullQueues(ctx context.Context) error {
 		f.mu.Lock()
 		list := slices.DeleteFunc(f.hints(), func(h queueHint) bool { return now.Sub(h.NotedAt) >= rejectionLasts })
 		f.mu.Unlock()
-		return putEntry(c.sharedTx(), entryFullQueues, entryFullQueues, list, rejectionLasts)
+		return putEntry(sharedTx(c), entryFullQueues, entryFullQueues, list, rejectionLasts)
 	})
 	if err != nil {
 		f.noted.Store(true)
@@ -107,7 +107,7 @@ func (r *Relay) publishActivity(ctx context.Context) error {
 		return nil
 	}
 	return r.update(ctx, func(c *change) error {
-		return putEntry(c.sharedTx(), entryActivity, r.process, report, ActivitySlots*ActivitySlot)
+		return putEntry(sharedTx(c), entryActivity, r.process, report, ActivitySlots*ActivitySlot)
 	})
 }
 
@@ -116,9 +116,9 @@ func (r *Relay) publishActivity(ctx context.Context) error {
 func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
 	now := r.clock()
 	sum := r.activity.at(now)
-	shared, ok := backend(v).(store.SharedReader)
-	if !ok {
-		return sum, nil
+	shared, err := r.sharedReader(v)
+	if shared == nil {
+		return sum, err
 	}
 	storeNow, errNow := shared.Now()
 	entries, err := shared.Entries(entryActivity, "", maxActivityReports)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -52,7 +53,7 @@ type sampler struct {
 // unstoredSamples returns the pending samples, followed by a new one.
 // With keep, the new sample becomes pending too.
 func (r *Relay) unstoredSamples(ctx context.Context, keep bool) (list []statsSample, err error) {
-	size, err := r.store.Size(ctx)
+	size, err := r.backend.Size(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +91,11 @@ func samplesAfter(n int64, list []statsSample) []statsSample {
 
 // readStatsCursor returns the number of this process's last sample in the rollups, or 0.
 func (r *Relay) readStatsCursor(v store.Reader) (int64, error) {
-	if shared, ok := v.(store.SharedReader); ok {
+	shared, err := r.sharedReader(v)
+	if err != nil {
+		return 0, err
+	}
+	if shared != nil {
 		return r.readCursor(shared, statsCursorState)
 	}
 	var c statsCursor
@@ -103,7 +108,7 @@ func (r *Relay) readStatsCursor(v store.Reader) (int64, error) {
 }
 
 func (r *Relay) putStatsCursor(tx store.Tx, n int64) error {
-	if shared, ok := tx.(store.SharedTx); ok {
+	if shared := sharedTx(tx); shared != nil {
 		return r.putCursor(shared, statsCursorState, n)
 	}
 	b, err := json.Marshal(statsCursor{r.process, n})
@@ -127,9 +132,12 @@ func (r *Relay) RecordStats(ctx context.Context) error {
 	newest := list[len(list)-1].n
 	var deferred bool
 	err = r.store.Update(ctx, func(tx store.Tx) error {
-		rollups, ok := tx.(store.RollupTx)
+		rollups, err := capability.Optional[store.RollupTx](tx)
+		if rollups == nil {
+			return err
+		}
 		// The last free space is reserved for acks.
-		if deferred = ok && !tx.Room(); deferred || !ok {
+		if deferred = !tx.Room(); deferred {
 			return nil
 		}
 		cursor, err := r.readStatsCursor(tx)
@@ -212,9 +220,9 @@ func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) 
 	end := now.Truncate(time.Minute).Add(time.Minute)
 	var rollups []store.Rollup
 	err = r.store.View(ctx, func(v store.Reader) error {
-		history, ok := v.(store.RollupReader)
-		if !ok {
-			return errUnsupported
+		history, err := capability.Require[store.RollupReader](v)
+		if err != nil {
+			return err
 		}
 		cursor, err := r.readStatsCursor(v)
 		if err != nil {

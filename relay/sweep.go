@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -64,7 +65,7 @@ func (r *Relay) Sweep(ctx context.Context) (SweepReceipt, error) {
 // sweepTime returns the time at which a sweep expires items. On a shared store it is the
 // database's, taken from a heartbeat so that a jump of that clock is recorded first.
 func (r *Relay) sweepTime(ctx context.Context) (time.Time, error) {
-	if r.shared == nil || r.detached() {
+	if !r.Shared() || r.detached() {
 		return r.now(), nil
 	}
 	return r.checkedBeat(ctx, actorDatabase)
@@ -97,7 +98,7 @@ func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepRecei
 			return total, fmt.Errorf("prune dedup rows: %w", err)
 		}
 	}
-	if sure && r.shared != nil {
+	if sure && r.Shared() {
 		if err := r.removeStoredRejections(ctx, r.pastHorizon(now)); err != nil {
 			return total, fmt.Errorf("prune rejections: %w", err)
 		}
@@ -226,9 +227,10 @@ func (c *change) notice(it store.Item, now, end time.Time) (n store.Item, fate s
 
 // drop removes an item as expired or discarded, and queues its notice if there is one.
 func (c *change) drop(it store.Item, state string, now time.Time, notice store.Item, fate string) (err error) {
-	if tx, ok := c.Tx.(store.TraceTx); ok {
+	tx, err := capability.Optional[store.TraceTx](c)
+	if tx != nil {
 		err = tx.DropAs(it, state, now)
-	} else {
+	} else if err == nil {
 		err = c.Drop(it)
 	}
 	if err != nil || fate != NoticeQueued {

@@ -167,7 +167,7 @@ func (r *Relay) keepUnsaved(s *suspicion, err error) {
 	switch {
 	case err == nil:
 		r.watch.keep(nil)
-	case r.shared != nil:
+	case r.Shared():
 		r.log.Error("cannot save the clock-jump state; check the clock before the next sweep", "err", err)
 	default:
 		r.watch.keep(s)
@@ -179,7 +179,7 @@ func (r *Relay) keepUnsaved(s *suspicion, err error) {
 // store since it was read.
 func (r *Relay) updateSuspicion(ctx context.Context, s *suspicion, fn func(*change) error) error {
 	return r.update(ctx, func(c *change) error {
-		if r.shared != nil && s.Why != unreadableJump {
+		if r.Shared() && s.Why != unreadableJump {
 			if stored, err := r.suspicion(c); err != nil || stored == nil || !stored.Since.Equal(s.Since) {
 				return err
 			}

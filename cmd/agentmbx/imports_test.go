@@ -23,6 +23,7 @@ var mayImport = map[string][]string{
 	"backup/drill":                         {"backup", "relay", "relay/authority", "relay/host/relayclient", "relay/server", "relay/store", "relay/store/owner", "relay/store/sqlite", "relay/wire"},
 	"backup/offsite":                       {"backup", "backup/drill", "relay/store", "relay/store/owner", "relay/store/sqlite", "relay/wire"},
 	"backup/offsite/s3test":                {}, // for tests
+	"internal/capability":                  {"relay/store"},
 	"railway":                              {"relay/host/relayclient", "relay/store", "relay/wire"},
 	"relay":                                {"relay/ratelimit", "relay/store", "relay/store/owner", "relay/wire"},
 	"relay/authority":                      {"relay"},
@@ -97,7 +98,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
+var utilities = []string{"internal/capability", "relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -58,7 +59,7 @@ func New(o Options) *Courier {
 	}
 	c := &Courier{o: o, log: o.Log, passing: make(chan struct{}, 1), health: map[string]health{}}
 	c.settings.Store(&o.Settings)
-	_, c.shared = o.Store.(store.Shared)
+	c.shared = capability.Open(o.Store).Shared != nil
 	return c
 }
 

@@ -12,6 +12,11 @@
 // # Optional interfaces
 //
 // Store, Reader and Tx are released and gain no methods. Later features are separate
-// interfaces, such as [PolicyReader] and [PolicyTx], which callers detect with a type
-// assertion.
+// interfaces, such as [PolicyReader] and [PolicyTx], which a backend may omit.
+//
+// The relay decides what a store supports from the store itself and from its first View
+// and first Update. A later transaction that lacks one of those interfaces is an error.
+// A wrapper must therefore forward every optional interface of the Store, Reader and Tx
+// that it wraps. If it hides policies from every transaction, it works only for as long
+// as no policy exists; see [StateHasPolicies].
 package store

@@ -1,5 +1,11 @@
 package store
 
+// StateHasPolicies names a state value that is computed, not stored. A backend with
+// policies should return JSON true for it while any policy exists, and otherwise
+// ErrNotFound. Every wrapper forwards Reader.State, so the relay can use it to detect one
+// that hides [PolicyReader].
+const StateHasPolicies = "has_policies"
+
 // StateBackupsEncrypted names the state row that a store has if it requires encrypted
 // backups. It outlives a lost configuration file, and applies to commands that lack the
 // relay's settings.

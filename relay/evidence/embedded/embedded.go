@@ -17,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -33,7 +34,8 @@ type Store interface {
 type Outbox struct {
 	Now func() time.Time // nil means time.Now; set before the first call
 
-	store Store
+	store   *capability.Store // runs every transaction
+	backend Store
 }
 
 var (
@@ -42,7 +44,7 @@ var (
 )
 
 // New is the outbox in a store, which stays its opener's to close.
-func New(s Store) *Outbox { return &Outbox{store: s} }
+func New(s Store) *Outbox { return &Outbox{store: capability.Open(s), backend: s} }
 
 func (o *Outbox) now() time.Time {
 	if o.Now != nil {

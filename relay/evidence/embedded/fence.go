@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -48,9 +49,9 @@ func fencing(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) {
 // hasPolicy reports whether the store has a policy about a key. That is all that remains
 // of a host that was forgotten, or whose rejection a restore merged.
 func hasPolicy(r store.Reader, key wire.PublicKey) (bool, error) {
-	policies, ok := r.(store.PolicyReader)
-	if !ok {
-		return false, nil
+	policies, err := capability.Policies(r)
+	if policies == nil {
+		return false, err
 	}
 	list, err := policies.PoliciesOf(key.String())
 	return len(list) > 0, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -60,8 +61,11 @@ func (m marker) put(tx store.Tx) error {
 // that was delivered under the current setting.
 func currentMarker(r store.Reader) (marker, error) {
 	m, err := storedMarker(r)
-	history, ok := r.(store.EvidenceHistory)
-	if err != nil || m != (marker{}) || !ok {
+	if err != nil || m != (marker{}) {
+		return m, err
+	}
+	history, err := capability.Optional[store.EvidenceHistory](r)
+	if history == nil {
 		return m, err
 	}
 	s, _, err := ReadSetting(r)

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -18,9 +19,9 @@ const replayAtOnce = 1000
 type eventLister func(r store.Reader, before int64, limit int) ([]store.Evidence, error)
 
 func deliveredEvents(r store.Reader, before int64, limit int) ([]store.Evidence, error) {
-	history, ok := r.(store.EvidenceHistory)
-	if !ok {
-		return nil, errors.ErrUnsupported
+	history, err := capability.Require[store.EvidenceHistory](r)
+	if err != nil {
+		return nil, err
 	}
 	return history.DeliveredEvidence(before, limit)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -23,9 +24,12 @@ type Setting struct {
 // ReadSetting returns the store's setting. If the store has none, as when version 0.6
 // wrote it, found is false and On reports whether the store has ever recorded an event.
 func ReadSetting(r store.Reader) (s Setting, found bool, err error) {
-	history, ok := r.(store.EvidenceHistory)
-	if !ok {
-		return s, false, nil
+	if _, err := capability.Policies(r); err != nil {
+		return s, false, err
+	}
+	history, err := capability.Optional[store.EvidenceHistory](r)
+	if history == nil {
+		return s, false, err
 	}
 	p, err := history.Policy(store.PolicyEvidence, "")
 	if errors.Is(err, store.ErrNotFound) {
@@ -59,9 +63,9 @@ func SaveSetting(ctx context.Context, st Store, s Setting, now time.Time) error 
 		return err
 	}
 	if err := st.Update(ctx, func(tx store.Tx) error {
-		policies, ok := tx.(store.PolicyTx)
-		if !ok {
-			return errors.ErrUnsupported
+		policies, err := capability.Require[store.PolicyTx](tx)
+		if err != nil {
+			return err
 		}
 		return policies.SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: value, ChangedAt: millis(now)})
 	}); err != nil {

@@ -4,11 +4,25 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 func (r Reader) State(name string) (value []byte, err error) {
+	if name == store.StateHasPolicies {
+		return r.anyPolicy()
+	}
 	ok, err := r.Conn.One(func(row Row) { value = []byte(row.Text(0)) }, "SELECT value FROM state WHERE name = ?", name)
 	return value, found(ok, err)
+}
+
+// anyPolicy computes the value of [store.StateHasPolicies].
+func (r Reader) anyPolicy() ([]byte, error) {
+	if !r.hasPolicies() {
+		return nil, store.ErrNotFound
+	}
+	ok, err := r.Conn.One(func(Row) {}, "SELECT kind FROM policies WHERE value IS NOT NULL LIMIT 1")
+	return []byte("true"), found(ok, err)
 }
 
 func (t *Tx) SetState(name string, value []byte) (err error) {
