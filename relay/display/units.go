@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // Duration formats d exactly, without trailing zero units: 10m, not 10m0s.
@@ -33,12 +35,38 @@ func Millis(d time.Duration) string {
 	return fmt.Sprintf("%.3g ms", ms)
 }
 
-// Plural formats a count of a regular noun: "1 item", "2 items".
-func Plural[N ~int | ~int64](n N, noun string) string {
-	if n == 1 {
-		return "1 " + noun
+// Age formats how long ago something happened: to the second below two days, and then
+// like Approx.
+func Age(d time.Duration) string {
+	switch {
+	case d < 0:
+		return "in the future"
+	case d >= 48*time.Hour:
+		return Approx(d)
 	}
-	return fmt.Sprintf("%d %ss", n, noun)
+	return d.Round(time.Second).String()
+}
+
+// Ago formats an exact age: "1m30s ago", or "5s in the future" if d is negative.
+func Ago(d time.Duration) string {
+	if d < 0 {
+		return (-d).String() + " in the future"
+	}
+	return d.String() + " ago"
+}
+
+// Size formats a number of bytes in binary units: "1.5 MiB".
+func Size(n int64) string { return humanize.IBytes(uint64(n)) }
+
+// Plural formats a count of a regular noun: "1 item", "2 items".
+func Plural[N ~int | ~int64](n N, noun string) string { return PluralOf(n, noun, noun+"s") }
+
+// PluralOf formats a count with the given singular or plural: "1 push", "2 pushes".
+func PluralOf[N ~int | ~int64](n N, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
 }
 
 // Count formats n with thousands separators.

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -215,14 +216,7 @@ func (r *Rows[T]) count() string {
 	if r.n == 0 {
 		return "no " + r.Many
 	}
-	return Counted(r.n, r.One, r.Many)
-}
-
-func Counted[N int | int64](n N, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
+	return display.PluralOf(r.n, r.One, r.Many)
 }
 
 // TimeOr is a time for people, "-" when there is none.

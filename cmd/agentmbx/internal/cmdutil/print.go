@@ -8,24 +8,12 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
-	"time"
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// AgeText is how long ago something was, in its largest units.
-func AgeText(d time.Duration) string {
-	switch {
-	case d < 0:
-		return "in the future"
-	case d >= 48*time.Hour:
-		return display.Approx(d)
-	}
-	return d.Round(time.Second).String()
-}
 
 // YesNo formats a boolean for a table.
 func YesNo(b bool) string {

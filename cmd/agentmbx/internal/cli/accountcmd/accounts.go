@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/authority/devissuer"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func New(e cmdutil.Streams) *cobra.Command {
@@ -157,7 +158,7 @@ A relay rejects their tokens after it next fetches the key set.`,
 				}
 			}
 			if *drop {
-				_, err = fmt.Fprintf(e.Err, "dropped %s\n", cmdutil.Counted(r.Dropped, "key", "keys"))
+				_, err = fmt.Fprintf(e.Err, "dropped %s\n", display.Plural(r.Dropped, "key"))
 			}
 			return err
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminAccounts(e cmdutil.Streams) *cobra.Command {
@@ -142,7 +143,7 @@ receive the reason. An account can be blocked before it has a host.`,
 			return r, nil, err
 		}
 		r, err = w.BlockAccount(ctx, a)
-		line := fmt.Sprintf("%s account %s with %s", f.Would("blocked", "block"), a.Account, cmdutil.Counted(r.Account.Hosts, "host", "hosts"))
+		line := fmt.Sprintf("%s account %s with %s", f.Would("blocked", "block"), a.Account, display.Plural(r.Account.Hosts, "host"))
 		if !r.Changed {
 			line = fmt.Sprintf("account %s is already blocked", a.Account)
 		} else if r.Account.Hosts == 0 {

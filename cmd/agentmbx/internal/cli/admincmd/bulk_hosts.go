@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -115,7 +116,7 @@ func (l *hostList) addJSON(text []byte) error {
 		if err := d.Decode(&value); err == io.EOF {
 			return nil
 		} else if err != nil {
-			return fmt.Errorf("malformed JSON after %s: %w", cmdutil.Counted(len(l.hosts), "host", "hosts"), err)
+			return fmt.Errorf("malformed JSON after %s: %w", display.Plural(len(l.hosts), "host"), err)
 		}
 		var page struct {
 			Items []json.RawMessage `json:"items"` // an enrolment has a number here
@@ -215,7 +216,7 @@ func (a hostsAction) resolve(ctx context.Context, e cmdutil.Streams, svc admin.S
 
 func (a hostsAction) confirm(e cmdutil.Streams, f *cmdutil.ActionFlags, hosts []admin.Host) error {
 	const shown = 10
-	fmt.Fprintf(e.Err, "%s %s%s\n", a.verb, cmdutil.Counted(len(hosts), "host", "hosts"), f.Because())
+	fmt.Fprintf(e.Err, "%s %s%s\n", a.verb, display.Plural(len(hosts), "host"), f.Because())
 	if !f.Yes && !f.DryRun { // otherwise the result lists them
 		for _, h := range hosts[:min(len(hosts), shown)] {
 			fmt.Fprintln(e.Err, "  "+cmdutil.Printable(named(h)))
@@ -263,7 +264,7 @@ func (a hostsAction) print(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.Ho
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(e.Out, "%d of %s %s\n", r.Done, cmdutil.Counted(total, "host", "hosts"), f.Would(a.past, "be "+a.past))
+	_, err := fmt.Fprintf(e.Out, "%d of %s %s\n", r.Done, display.Plural(total, "host"), f.Would(a.past, "be "+a.past))
 	return err
 }
 

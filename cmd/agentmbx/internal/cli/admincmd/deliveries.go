@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -106,11 +107,11 @@ check whether the recipient received it at about the time of the last attempt.`,
 func printDelivery(e cmdutil.Streams, d admin.Delivery) error {
 	state := d.State
 	if !d.EndedAt.IsZero() {
-		state += fmt.Sprintf(" since %s (%s)", cmdutil.TimeOr(d.EndedAt), cmdutil.AgeText(time.Since(d.EndedAt)))
+		state += fmt.Sprintf(" since %s (%s)", cmdutil.TimeOr(d.EndedAt), display.Age(time.Since(d.EndedAt)))
 	}
 	lines := [][2]string{
 		{"id", d.ID}, {"state", state}, {"channel", d.Channel}, {"to", d.To}, {"kind", strings.TrimSpace(d.Kind + " " + d.Subject)},
-		{"alerts", fmt.Sprint(d.Alerts)}, {"created", cmdutil.TimeOr(d.CreatedAt)}, {"tried", fmt.Sprintf("%s, %s", cmdutil.TimeOr(d.StartedAt), cmdutil.Counted(d.Attempts, "attempt", "attempts"))},
+		{"alerts", fmt.Sprint(d.Alerts)}, {"created", cmdutil.TimeOr(d.CreatedAt)}, {"tried", fmt.Sprintf("%s, %s", cmdutil.TimeOr(d.StartedAt), display.Plural(d.Attempts, "attempt"))},
 		{"next", cmdutil.TimeOr(d.NextAt)}, {"confirmed", partsText(d)}, {"error", cmp.Or(d.Error, "-")},
 	}
 	for line := range strings.Lines(d.Text) {
@@ -171,7 +172,7 @@ keeps the changes made before it.`,
 }
 
 func resolveDeliveries(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, ids []string, as string) error {
-	fmt.Fprintf(e.Err, "resolve %s as %s%s\n", cmdutil.Counted(len(ids), "delivery", "deliveries"), as, f.Because())
+	fmt.Fprintf(e.Err, "resolve %s as %s%s\n", display.PluralOf(len(ids), "delivery", "deliveries"), as, f.Because())
 	if err := f.Agreed(e); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -107,7 +108,7 @@ func printEnrolment(e cmdutil.Streams, h admin.Enrolment) error {
 		{"host", named(h.Host)}, {"key", h.Key.String()}, {"state", enrolmentState(h)}, {"owner (claim)", cmp.Or(h.OwnerFP, "-")},
 		{"account", cmp.Or(h.Account, "-")}, {"organisation", cmp.Or(h.Org, "-")}, {"client id", cmp.Or(h.ClientID, "-")},
 		{"authorized by", h.AuthorizedBy}, {"enrolled", cmdutil.TimeOr(h.EnrolledAt)}, {"session", sessionText(h, time.Now())}, {"revoked", cmdutil.TimeOr(h.RevokedAt)}, {"last seen", cmdutil.TimeOr(h.LastSeen)},
-		{"allowed senders", sendersText(h.Senders)}, {"queue", fmt.Sprintf("%s, %d bytes", cmdutil.Counted(h.Items, "item", "items"), h.Bytes)},
+		{"allowed senders", sendersText(h.Senders)}, {"queue", fmt.Sprintf("%s, %d bytes", display.Plural(h.Items, "item"), h.Bytes)},
 	}
 	if d := h.Denial; d != nil {
 		lines = append(lines, [2]string{"blocked", denialText(*d)})
@@ -174,7 +175,7 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 			if err != nil {
 				return explainPending(ctx, svc, args[0], err)
 			}
-			fmt.Fprintf(e.Err, "revoke %s permanently, with %s in its queue%s\n", cmdutil.Printable(named(h.Host)), cmdutil.Counted(h.Items, "item", "items"), f.Because())
+			fmt.Fprintf(e.Err, "revoke %s permanently, with %s in its queue%s\n", cmdutil.Printable(named(h.Host)), display.Plural(h.Items, "item"), f.Because())
 			if err := f.Agreed(e, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
 				return err
 			}

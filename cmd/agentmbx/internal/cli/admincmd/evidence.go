@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
@@ -86,7 +87,7 @@ the relay and put it back first.`,
 			if f.JSON {
 				return cmdutil.PrintJSON(e.Out, r)
 			}
-			_, err = fmt.Fprintf(e.Out, "%s %s\n", f.Would("queued", "queue"), cmdutil.Counted(r.Replayed, "event", "events"))
+			_, err = fmt.Fprintf(e.Out, "%s %s\n", f.Would("queued", "queue"), display.Plural(r.Replayed, "event"))
 			return err
 		})
 	}
@@ -154,7 +155,7 @@ func allEvents(ctx context.Context, svc admin.Service) (ids []int64, err error) 
 }
 
 func settleEvidence(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, ids []int64, as string) error {
-	fmt.Fprintf(e.Err, "%s %s%s\n", as, cmdutil.Counted(len(ids), "event", "events"), f.Because())
+	fmt.Fprintf(e.Err, "%s %s%s\n", as, display.Plural(len(ids), "event"), f.Because())
 	if err := f.Agreed(e); err != nil {
 		return err
 	}
@@ -174,6 +175,6 @@ func settleEvidence(ctx context.Context, e cmdutil.Streams, svc admin.Service, f
 		return errors.Join(failed, cmdutil.PrintJSON(e.Out, done))
 	}
 	past := map[string]string{admin.EvidenceRequeue: "requeued", admin.EvidenceDiscard: "discarded"}[as]
-	_, err := fmt.Fprintf(e.Out, "%s %s\n", f.Would(past, as), cmdutil.Counted(len(done.Events), "event", "events"))
+	_, err := fmt.Fprintf(e.Out, "%s %s\n", f.Would(past, as), display.Plural(len(done.Events), "event"))
 	return errors.Join(failed, err)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // itemDeed is something that is done to items.
@@ -157,7 +158,7 @@ func planItems(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, refs []rel
 	for _, r := range refs {
 		targets[r.Target] = true
 	}
-	fmt.Fprintf(e.Err, "%s %s in %s%s\n", d.verb, cmdutil.Counted(len(refs), "item", "items"), cmdutil.Counted(len(targets), "queue", "queues"), f.Because())
+	fmt.Fprintf(e.Err, "%s %s in %s%s\n", d.verb, display.Plural(len(refs), "item"), display.Plural(len(targets), "queue"), f.Because())
 	w := cmdutil.NewTable(e.Err)
 	for _, r := range refs[:min(len(refs), shown)] {
 		fmt.Fprintln(w, "  "+cmdutil.Tabbed(r.Target.Fingerprint(), fmt.Sprint(r.Seq), r.ID))
@@ -233,7 +234,7 @@ func printItemResult(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, r it
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("%s %d of %s", f.Would(d.past, d.verb), r.Done, cmdutil.Counted(total, "item", "items"))
+	text := fmt.Sprintf("%s %d of %s", f.Would(d.past, d.verb), r.Done, display.Plural(total, "item"))
 	gone := goneOf(r.ItemResult)
 	for _, c := range []struct {
 		n    int
@@ -278,7 +279,7 @@ func judge(r admin.ItemResult, past string) error {
 	case r.Done > 0:
 		return fmt.Errorf("%d of %d items were not %s", r.Failed, r.Done+r.Failed, past)
 	case gone == r.Failed:
-		return cmdutil.NotFound(fmt.Errorf("%s gone: nothing was done; list the items again", cmdutil.Counted(gone, "item is", "items are")))
+		return cmdutil.NotFound(fmt.Errorf("%s gone: nothing was done; list the items again", display.PluralOf(gone, "item is", "items are")))
 	}
 	return cmdutil.Refused(fmt.Errorf("none of the items was %s: %s", past, firstProblem(r)))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // maintenanceFacts is the output of "maintenance --json".
@@ -54,7 +55,7 @@ with 5. The mode stays on across restarts and restores until you turn it off.`,
 			if f.Maintenance != nil {
 				state = f.Maintenance.String()
 			}
-			return cmdutil.Facts(e.Out, [2]string{"maintenance", state}, [2]string{"queued", cmdutil.Counted(f.Queued, "item", "items")})
+			return cmdutil.Facts(e.Out, [2]string{"maintenance", state}, [2]string{"queued", display.Plural(f.Queued, "item")})
 		})
 	}
 	return cmd

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminOverview(e cmdutil.Streams) *cobra.Command {
@@ -59,10 +60,10 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running bool) error {
 	fmt.Fprintf(w, "heartbeat\t%s\n", cmdutil.TimeOr(v.Heartbeat))
 	fmt.Fprintf(w, "hosts\t%d enrolled%s\n", v.Totals.Enrolments, polls)
 	relaycmd.PrintEnrolment(w, &v.Status)
-	fmt.Fprintf(w, "queued\t%s, %d bytes; %d of them held\n", cmdutil.Counted(v.Totals.Items, "item", "items"), v.Totals.Bytes, v.Totals.Held)
-	fmt.Fprintf(w, "refused\t%s in the sample\n", cmdutil.Counted(v.Refused, "push", "pushes"))
+	fmt.Fprintf(w, "queued\t%s, %d bytes; %d of them held\n", display.Plural(v.Totals.Items, "item"), v.Totals.Bytes, v.Totals.Held)
+	fmt.Fprintf(w, "refused\t%s in the sample\n", display.PluralOf(v.Refused, "push", "pushes"))
 	if r := v.Rejected; r.Count > 0 {
-		fmt.Fprintf(w, "rejected\t%s, the last at %s; see agentmbx relay admin rejections\n", cmdutil.Counted(r.Count, "item", "items"), cmdutil.TimeOr(r.LastAt))
+		fmt.Fprintf(w, "rejected\t%s, the last at %s; see agentmbx relay admin rejections\n", display.Plural(r.Count, "item"), cmdutil.TimeOr(r.LastAt))
 	}
 	if running {
 		fmt.Fprintf(w, "traffic\t%d accepted, %d pulled in the last %s; %d and %d since the start\n", sum(v.Activity.Accepted), sum(v.Activity.Pulled),

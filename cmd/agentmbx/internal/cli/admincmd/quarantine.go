@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminQuarantine(e cmdutil.Streams) *cobra.Command {
@@ -84,7 +85,7 @@ func quarantineCells(q admin.Quarantined) []string {
 	case q.Refusal != nil:
 		r := q.Refusal
 		return []string{q.Kind, "-", "-", fmt.Sprint(r.ID), cmp.Or(r.ItemID, "-"), fmt.Sprintf("%s (%s)", cmp.Or(r.Name, "-"), r.Sender.Fingerprint()),
-			cmdutil.TimeOr(r.At), "-", fmt.Sprintf("%s (%s)", r.Reason, cmdutil.Counted(r.Count, "push", "pushes"))}
+			cmdutil.TimeOr(r.At), "-", fmt.Sprintf("%s (%s)", r.Reason, display.PluralOf(r.Count, "push", "pushes"))}
 	}
 	return []string{q.Kind, "-", "-", "-", "-", "-", "-", "-", ""}
 }
@@ -142,7 +143,7 @@ func newAdminDismiss(e cmdutil.Streams) *cobra.Command {
 func runDismiss(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, ids []int64) error {
 	what := "all refused pushes"
 	if len(ids) > 0 {
-		what = cmdutil.Counted(len(ids), "refused push", "refused pushes")
+		what = display.PluralOf(len(ids), "refused push", "refused pushes")
 	}
 	fmt.Fprintf(e.Err, "dismiss %s%s\n", what, f.Because())
 	if err := f.Agreed(e); err != nil {

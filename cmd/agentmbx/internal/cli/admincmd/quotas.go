@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -93,8 +92,6 @@ func listQuotas(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-func sizeText(n int64) string { return humanize.IBytes(uint64(n)) }
-
 func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
 	err := cmdutil.Facts(e.Out, [2]string{"default per host", admin.QuotaText(q.Defaults.Host)},
 		[2]string{"  from one sender", admin.QuotaText(q.Defaults.Sender)}, [2]string{"default per account", admin.QuotaText(q.Defaults.Account)})
@@ -118,7 +115,7 @@ func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
 			name += " (gone)"
 		}
 		fmt.Fprintln(w, cmdutil.Tabbed(u.Kind, name, cmp.Or(u.Host.Fingerprint, "-"),
-			usedOf(display.Count, u.Items, u.Limit.Items, u.Custom.Items), usedOf(sizeText, u.Bytes, u.Limit.Bytes, u.Custom.Bytes), percentText(u)))
+			usedOf(display.Count, u.Items, u.Limit.Items, u.Custom.Items), usedOf(display.Size, u.Bytes, u.Limit.Bytes, u.Custom.Bytes), percentText(u)))
 	}
 	if err := w.Flush(); err != nil {
 		return err
@@ -244,9 +241,9 @@ func limitsText(q relay.Quota) string {
 	case q == relay.Quota{}:
 		return ""
 	case q.Items == 0:
-		return " to " + sizeText(q.Bytes)
+		return " to " + display.Size(q.Bytes)
 	case q.Bytes == 0:
-		return " to " + cmdutil.Counted(q.Items, "item", "items")
+		return " to " + display.Plural(q.Items, "item")
 	}
 	return " to " + admin.QuotaText(q)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminStats(e cmdutil.Streams) *cobra.Command {
@@ -82,7 +83,7 @@ func printStats(out io.Writer, report relay.StatsReport) error {
 		if v == nil {
 			return row(label, "-", "-", "-", "-", "-", "-", "0%")
 		}
-		return row(label, v.Accepted, v.Acked, v.Rejected, v.Expired, v.Depth, sizeText(v.DiskUsed), fmt.Sprintf("%d%%", max(1, 100*b.UpMinutes/max(1, b.Minutes))))
+		return row(label, v.Accepted, v.Acked, v.Rejected, v.Expired, v.Depth, display.Size(v.DiskUsed), fmt.Sprintf("%d%%", max(1, 100*b.UpMinutes/max(1, b.Minutes))))
 	}
 	err := row("FROM (UTC)", "ACCEPTED", "ACKED", "REJECTED", "EXPIRED", "DEPTH", "DISK", "UP")
 	for rest := report.Buckets; err == nil && len(rest) > 0; {

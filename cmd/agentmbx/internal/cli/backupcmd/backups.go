@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -89,7 +90,7 @@ func printBackups(out io.Writer, list []backup.Entry) error {
 			n = fmt.Sprint(b.Receipt.N)
 		}
 		if !b.Receipt.At.IsZero() {
-			taken, age = wire.FormatTime(b.Receipt.At), cmdutil.AgeText(b.Age)
+			taken, age = wire.FormatTime(b.Receipt.At), display.Age(b.Age)
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", n, taken, age, b.Receipt.Bytes, b.Receipt.Items,
 			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), displayName(b.Path), cmdutil.Printable(b.Problem))

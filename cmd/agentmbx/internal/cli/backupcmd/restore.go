@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -83,7 +84,7 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 		heading = "would restore (nothing was changed)"
 	}
 	fmt.Fprintf(w, "%s\t%s\n", heading, cmdutil.Printable(r.Source))
-	fmt.Fprintf(w, "taken\t%s, %s\n", wire.FormatTime(r.TakenAt), ago(r.AgeSeconds))
+	fmt.Fprintf(w, "taken\t%s, %s\n", wire.FormatTime(r.TakenAt), display.Ago(time.Duration(r.AgeSeconds)*time.Second))
 	from := r.From
 	if from == "" {
 		from = "none"
@@ -132,12 +133,4 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 	}
 	fmt.Fprintf(w, "next\t%s --store-dir %s\n", next, cmdutil.Printable(s.StoreDir))
 	return w.Flush()
-}
-
-func ago(seconds int64) string {
-	d := time.Duration(seconds) * time.Second
-	if d < 0 {
-		return (-d).String() + " in the future"
-	}
-	return d.String() + " ago"
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
@@ -129,7 +130,7 @@ func runPoisonAction(ctx context.Context, e cmdutil.Streams, o outbox, d poisonA
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(e.Err, "%s %s\n", d.verb, cmdutil.Counted(len(ids), "event", "events"))
+	fmt.Fprintf(e.Err, "%s %s\n", d.verb, display.Plural(len(ids), "event"))
 	if err := f.Agreed(e); err != nil {
 		return err
 	}
@@ -149,7 +150,7 @@ func runPoisonAction(ctx context.Context, e cmdutil.Streams, o outbox, d poisonA
 	if f.JSON {
 		err = cmdutil.PrintJSON(e.Out, map[string]any{d.past: n, "dry_run": f.DryRun})
 	} else {
-		_, err = fmt.Fprintf(e.Out, "%s %s\n", f.Would(d.past, d.verb), cmdutil.Counted(n, "event", "events"))
+		_, err = fmt.Fprintf(e.Out, "%s %s\n", f.Would(d.past, d.verb), display.Plural(n, "event"))
 	}
 	if gone := len(args) - n; err == nil && gone > 0 {
 		err = cmdutil.NotFound(fmt.Errorf("%d of %d are not poison: see agentmbx evidence poison list", gone, len(args)))

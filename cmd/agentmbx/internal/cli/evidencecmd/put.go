@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
@@ -157,7 +158,7 @@ func (p *putting) sofar() error {
 	if p.Written == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s before the error: run put again with the same input; only events without an event_id will be duplicated", cmdutil.Counted(p.Written, "event was written", "events were written"))
+	return fmt.Errorf("%s before the error: run put again with the same input; only events without an event_id will be duplicated", display.PluralOf(p.Written, "event was written", "events were written"))
 }
 
 func (p *putting) report(e cmdutil.Streams, asJSON bool) error {
@@ -166,12 +167,12 @@ func (p *putting) report(e cmdutil.Streams, asJSON bool) error {
 	case asJSON:
 		err = cmdutil.PrintJSON(e.Out, p)
 	case p.DryRun:
-		_, err = fmt.Fprintf(e.Out, "would write %s\n", cmdutil.Counted(p.Lines-p.Refused, "event", "events"))
+		_, err = fmt.Fprintf(e.Out, "would write %s\n", display.Plural(p.Lines-p.Refused, "event"))
 	default:
-		_, err = fmt.Fprintf(e.Out, "wrote %s; skipped %d already stored\n", cmdutil.Counted(p.Written, "event", "events"), p.Known)
+		_, err = fmt.Fprintf(e.Out, "wrote %s; skipped %d already stored\n", display.Plural(p.Written, "event"), p.Known)
 	}
 	if err == nil && p.Refused > 0 {
-		err = fmt.Errorf("%d of %s refused", p.Refused, cmdutil.Counted(p.Lines, "line was", "lines were"))
+		err = fmt.Errorf("%d of %s refused", p.Refused, display.PluralOf(p.Lines, "line was", "lines were"))
 	}
 	return err
 }

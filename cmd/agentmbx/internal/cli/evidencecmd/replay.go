@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
@@ -45,7 +46,7 @@ func runEvidenceReplay(ctx context.Context, e cmdutil.Streams, o outbox, f *cmdu
 	if err != nil {
 		return err
 	}
-	which := cmdutil.Counted(c.ByState[evidence.Delivered], "delivered event", "delivered events")
+	which := display.Plural(c.ByState[evidence.Delivered], "delivered event")
 	if !since.IsZero() {
 		which = fmt.Sprintf("up to %s: those delivered since %s", which, cmdutil.TimeOr(since))
 	}
@@ -57,13 +58,13 @@ func runEvidenceReplay(ctx context.Context, e cmdutil.Streams, o outbox, f *cmdu
 	now, replayed := time.Now(), 0 // one time for all: what a relay delivers meanwhile stays
 	for n := atOnce; n == atOnce; {
 		if n, err = o.Replay(ctx, since, now, atOnce); err != nil {
-			return fmt.Errorf("replay failed after %s: %w", cmdutil.Counted(replayed, "event", "events"), err)
+			return fmt.Errorf("replay failed after %s: %w", display.Plural(replayed, "event"), err)
 		}
 		replayed += n
 	}
 	if f.JSON {
 		return cmdutil.PrintJSON(e.Out, map[string]int{"replayed": replayed})
 	}
-	_, err = fmt.Fprintf(e.Out, "replayed %s\n", cmdutil.Counted(replayed, "event", "events"))
+	_, err = fmt.Fprintf(e.Out, "replayed %s\n", display.Plural(replayed, "event"))
 	return err
 }

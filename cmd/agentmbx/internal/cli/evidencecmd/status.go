@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
@@ -80,10 +81,10 @@ func runEvidenceStatus(ctx context.Context, e cmdutil.Streams, s config.Evidence
 	}
 	waiting := st.ByState[evidence.Pending] + st.ByState[evidence.Failed] + st.ByState[evidence.InFlight]
 	if st.Relay == noAnswer && waiting > 0 {
-		problem("%s, and no relay responds at %s: start agentmbx evidence relay", cmdutil.Counted(waiting, "event is waiting", "events are waiting"), s.Listen)
+		problem("%s, and no relay responds at %s: start agentmbx evidence relay", display.PluralOf(waiting, "event is waiting", "events are waiting"), s.Listen)
 	}
 	if n := st.ByState[evidence.Poison]; n > 0 {
-		problem("%s poison: see agentmbx evidence poison list", cmdutil.Counted(n, "event is", "events are"))
+		problem("%s poison: see agentmbx evidence poison list", display.PluralOf(n, "event is", "events are"))
 	}
 	if c := st.Claimed; !c.IsZero() && time.Since(c) > 3*s.Relay.RecoverAfter {
 		problem("a claim from %s was never recovered: start agentmbx evidence relay on this outbox", cmdutil.TimeOr(c))
@@ -169,7 +170,7 @@ func newEvidencePrune(e cmdutil.Streams) *cobra.Command {
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, map[string]int{"removed": removed})
 			}
-			_, err := fmt.Fprintf(e.Out, "removed %s\n", cmdutil.Counted(removed, "event", "events"))
+			_, err := fmt.Fprintf(e.Out, "removed %s\n", display.Plural(removed, "event"))
 			return err
 		})
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -185,7 +186,7 @@ func PrintIssuer(w io.Writer, st *relay.IssuerState) {
 	}
 	keys := "no keys yet"
 	if !st.FetchedAt.IsZero() {
-		keys = fmt.Sprintf("%s, fetched %s ago", cmdutil.Counted(len(st.Keys), "key", "keys"), time.Since(st.FetchedAt).Round(time.Second))
+		keys = fmt.Sprintf("%s, fetched %s ago", display.Plural(len(st.Keys), "key"), time.Since(st.FetchedAt).Round(time.Second))
 	}
 	if !st.Usable {
 		keys += "; new hosts are refused"
@@ -227,7 +228,7 @@ func printOffsite(w io.Writer, o *admin.OffsiteStatus) {
 	case o.CheckedAt.IsZero():
 		backups = "not listed yet"
 	case o.Backup != nil:
-		backups = fmt.Sprintf("%s, the newest %s old", cmdutil.Counted(o.Backups, "backup", "backups"), o.Backup.Age.Round(time.Second))
+		backups = fmt.Sprintf("%s, the newest %s old", display.Plural(o.Backups, "backup"), o.Backup.Age.Round(time.Second))
 	}
 	switch {
 	case o.Lag > 0:
