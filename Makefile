@@ -5,9 +5,7 @@ GO         ?= go
 FUZZTIME   ?= 5s
 STORE      ?= ./data
 STATICCHECK = "$(CURDIR)/bin/staticcheck"
-# Leaving out service discovery, which no rule needs, halves the build. "go tool" does not
-# accept build tags, so this uses "go run".
-PROMTOOL   = $(GO) run -modfile=.ci/promtool/go.mod -tags=remove_all_sd github.com/prometheus/prometheus/cmd/promtool
+PROMTOOL   ?= promtool
 TEST       = GO=$(GO) .ci/test
 CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go))) relay/bench/nats
 KILL_RUNS  = Crash|Torture
@@ -186,7 +184,7 @@ bench-evidence: ## measure the cost of evidence per push, claims from a small an
 bench-alerts: ## compare pushes with and without webhooks that hang
 	$(GO) test -run '^$$' -bench DeadChannels -benchtime 300x ./admin
 
-alerts: ## check docs/alerts.yaml with promtool, pinned in .ci/promtool, and run its tests (minutes to build, once)
+alerts: ## check docs/alerts.yaml and run its tests (needs promtool, from Debian's prometheus package)
 	$(PROMTOOL) check rules docs/alerts.yaml
 	$(PROMTOOL) test rules docs/alerts_test.yaml
 
