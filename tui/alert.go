@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -11,80 +12,40 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// alert is all there is to know of an alert on its way to a channel, with the
-// whole text below.
-type alert struct {
-	textPane
-	is    admin.Delivery
-	whole bool // the text is: a list has its beginning alone
-	gone  bool
+// newAlert shows one alert delivery. Lists carry only the start of its text, so the
+// screen loads the rest.
+func newAlert(p pane, d admin.Delivery) screen {
+	return newDetailScreen(p, detailSpec[admin.Delivery]{
+		title: "alert " + d.ID, initial: &d, removable: true, lines: alertLines,
+		fetch:   func(ctx context.Context, _ string) (admin.Delivery, error) { return p.svc.Delivery(ctx, d.ID) },
+		actions: []rowAction[admin.Delivery]{copyAction(alertID)},
+		onKey: func(m detailScreen[admin.Delivery], msg tea.KeyMsg) (pane, tea.Cmd) {
+			if m.removed {
+				return m.pane, nil
+			}
+			return m.decide(msg, m.value)
+		},
+		footer: func(m detailScreen[admin.Delivery]) (list []key.Binding) {
+			if !m.removed {
+				list = m.offAll(decisions(m.value)...)
+			}
+			return append(append(list, keys.Copy, keys.Back), moving()...)
+		},
+	})
 }
 
-func newAlert(p pane, d admin.Delivery) screen { return alert{textPane: textPane{pane: p}, is: d} }
-
-func (m alert) load() tea.Cmd { return find(m.is.ID, m.svc.Delivery) }
-
-func (m alert) update(msg tea.Msg) (screen, tea.Cmd) {
-	m.pane = m.hear(msg)
-	switch msg := msg.(type) {
-	case foundMsg[string, admin.Delivery]:
-		switch {
-		case msg.id != m.is.ID: // about one that was open before
-		case msg.gone():
-			m.gone = true
-		case msg.err == nil:
-			m.is, m.whole, m.gone = msg.is, true, false
-		}
-	case tea.KeyMsg:
-		return m.key(msg)
-	}
-	return m, nil
-}
-
-func (m alert) key(msg tea.KeyMsg) (screen, tea.Cmd) {
-	p, cmd, handled := m.press(msg, len(m.lines(m.w)))
-	if m.textPane = p; handled {
-		return m, cmd
-	}
-	switch {
-	case key.Matches(msg, keys.Copy):
-		cmd = copyText(m.is.ID)
-	case !m.gone:
-		m.pane, cmd = m.decide(msg, []admin.Delivery{m.is})
-	}
-	return m, cmd
-}
-
-func (m alert) back() (screen, bool) {
-	p, was := m.leave()
-	m.pane = p
-	return m, was
-}
-
-func (m alert) title() string { return "alert " + clean(m.is.ID) }
-
-func (m alert) bindings() (list []key.Binding) {
-	if now := m.keysNow(); now != nil {
-		return now
-	}
-	if !m.gone {
-		list = m.offAll(decisions(m.is)...)
-	}
-	return append(append(list, keys.Copy, keys.Back), moving()...)
-}
-
-func (m alert) view(w, h int) string { return m.show(m.lines(w), w, h) }
+func alertID(d admin.Delivery) string { return d.ID }
 
 // errorRows is as much as the longest error takes in the narrowest window.
 const errorRows = 9
 
-func (m alert) lines(w int) []string {
-	d := m.is
+func alertLines(m detailScreen[admin.Delivery], w, _ int) []string {
+	d := m.value
 	raised := when(m.now, d.CreatedAt)
 	if d.Alerts > 1 {
 		raised += ", the first of " + count(d.Alerts) + " grouped alerts"
 	}
-	list := []fact{m.state()}
+	list := []fact{alertState(m)}
 	if !d.EndedAt.IsZero() {
 		list = append(list, fact{label: "since", text: when(m.now, d.EndedAt)})
 	}
@@ -93,26 +54,26 @@ func (m alert) lines(w int) []string {
 		fact{label: "channel", text: d.Channel},
 		fact{label: "to", text: orNone(d.To)},
 		fact{label: "send started", text: when(m.now, d.StartedAt)},
-		fact{label: "attempts", text: count(int64(d.Attempts))},
+		fact{label: "attempts", text: count(d.Attempts)},
 		fact{label: "parts", text: partsText(d)},
-		fact{label: "kind", text: strings.Join(nonEmpty(d.Kind, d.Subject), ", ")},
+		fact{label: "kind", text: joinNonEmpty(", ", d.Kind, d.Subject)},
 		fact{label: "raised", text: raised},
 		fact{label: "id", text: d.ID},
 	)
 	lines := append(facts(m.look, list, w), "", m.look.heading(cut("Text", w)))
 	lines = append(lines, wrapLines(strings.Split(d.Text, "\n"), w)...)
-	if !m.whole && !m.gone {
+	if !m.loaded && !m.removed {
 		lines = append(lines, m.look.faint(cut("loading the rest …", w)))
 	}
 	return lines
 }
 
-// state says where the alert stands, and what a person can do about it.
-func (m alert) state() fact {
-	if m.gone {
+// alertState describes the alert's state and what the operator can do about it.
+func alertState(m detailScreen[admin.Delivery]) fact {
+	if m.removed {
 		return fact{label: "state", text: "REMOVED: it was delivered or discarded, and its record has expired", alarm: true}
 	}
-	switch d := m.is; d.State {
+	switch d := m.value; d.State {
 	case store.DeliveryReview:
 		return fact{label: "state", text: d.State + ": it may have arrived. Check the channel around the time the send started, then mark it delivered (a) or resend it (s).", alarm: true}
 	case store.DeliveryFailed:
@@ -123,7 +84,7 @@ func (m alert) state() fact {
 		}
 		return fact{label: "state", text: d.State + ": it will be sent as soon as the channel is free"}
 	}
-	return fact{label: "state", text: m.is.State}
+	return fact{label: "state", text: m.value.State}
 }
 
 // partsText is how many parts of an alert arrived, and which.

@@ -60,7 +60,7 @@ func TestWhatWaitsIsOneList(t *testing.T) {
 		f.deliveries = append(f.deliveries, d)
 	}
 	s := newStage(t, f).show(atQuarantine).press("G", "G", "G")
-	rows := s.screen().(quarantine).list.rows
+	rows := s.screen().(listScreen[waiting]).list.rows
 	got := ""
 	for i, q := range rows {
 		kind := q.Kind

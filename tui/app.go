@@ -90,9 +90,8 @@ func newApp(o Options) app {
 		d.look = &look{}
 	}
 	m := app{env: d, o: o, now: o.Now()}
-	for _, s := range []screen{newOverview(d), newQueues(d), newEnrolments(d), newQuarantine(d), newBackups(d), newJobs(d), newLog(d)} {
-		next, _ := s.update(tickMsg(m.now))
-		m.tabs = append(m.tabs, tab{screen: next, id: len(m.tabs)})
+	for id, open := range []func(pane) screen{newOverview, newQueues, newEnrolments, newQuarantine, newBackups, newJobs, newLog} {
+		m.tabs = append(m.tabs, tab{screen: open(m.newPane()), id: id})
 	}
 	m.lastID = len(m.tabs)
 	return m
@@ -232,7 +231,7 @@ func (m app) load(i int) (app, tea.Cmd) {
 // relay, so that it need not be asked for as well.
 func tellsStatus(s screen) bool {
 	switch s.(type) {
-	case overview, jobList:
+	case detailScreen[admin.Overview], jobList:
 		return true
 	}
 	return false
@@ -262,8 +261,8 @@ func (m app) loadedTab(msg loadMsg) (app, tea.Cmd) {
 	var known, cmd, again tea.Cmd
 	if err == nil {
 		switch v := msg.msg.(type) {
-		case overviewMsg:
-			m, known = m.know(v.v.Status)
+		case detailMsg[admin.Overview]:
+			m, known = m.know(v.value.Status)
 		case jobsMsg:
 			m, known = m.know(v.s)
 		}
@@ -390,7 +389,7 @@ func (m app) copied(s string) (app, tea.Cmd) {
 	case len(s) > maxCopied:
 		return m.say("", fmt.Errorf("too much to copy: %s; the limit is %s", size(int64(len(s))), size(maxCopied))), nil
 	}
-	m = m.say("copied "+counted(int64(len(s)), "byte")+", if the terminal allows it", nil)
+	m = m.say("copied "+counted(len(s), "byte")+", if the terminal allows it", nil)
 	return m, func() tea.Msg { put(s); return nil }
 }
 

@@ -1,85 +1,39 @@
 package tui
 
 import (
+	"cmp"
 	"path/filepath"
-
-	"github.com/charmbracelet/bubbles/key"
-	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/backup"
 )
 
-// backupFile is one backup by its receipt, and how it is restored.
-type backupFile struct {
-	textPane
-	e backup.Entry
+// newBackup shows a backup's manifest and the command that restores it.
+func newBackup(p pane, e backup.Entry) screen {
+	copier := copyAction(func(e backup.Entry) string { return e.Path })
+	if restorable(e) {
+		copier = copyAction(p.restoreCommand)
+		copier.key.SetHelp("y", "copy the command")
+	}
+	return newDetailScreen(p, detailSpec[backup.Entry]{
+		title: filepath.Base(e.Path), initial: &e, lines: backupLines,
+		actions: []rowAction[backup.Entry]{copier, {key: keys.Verify, dialog: func(p pane, _ []backup.Entry) dialog { return p.verifyDialog(e) }}},
+	})
 }
 
-func newBackup(p pane, e backup.Entry) screen { return backupFile{textPane: textPane{pane: p}, e: e} }
+// restorable reports whether e is a verified backup of this relay.
+func restorable(e backup.Entry) bool { return e.Verified && e.Ours }
 
-func (m backupFile) load() tea.Cmd { return nil }
-
-func (m backupFile) update(msg tea.Msg) (screen, tea.Cmd) {
-	m.pane = m.hear(msg)
-	k, is := msg.(tea.KeyMsg)
-	if !is {
-		return m, nil
+// restoreCommand returns the command that restores e. For a remote relay, only the
+// manifest knows the store's folder.
+func (d env) restoreCommand(e backup.Entry) string {
+	if d.storeDir == "" && e.Receipt.Restore != "" {
+		return e.Receipt.Restore
 	}
-	p, cmd, handled := m.press(k, len(m.lines(m.w)))
-	if m.textPane = p; handled {
-		return m, cmd
-	}
-	switch {
-	case key.Matches(k, keys.Copy):
-		cmd = copyText(m.command())
-		if !m.good() {
-			cmd = copyText(m.e.Path)
-		}
-	case key.Matches(k, keys.Verify):
-		m.pane, cmd = m.ask(m.verifyDialog(m.e))
-	}
-	return m, cmd
+	return backup.RestoreCommand(e.Path, cmp.Or(d.storeDir, "DIR"), e.Receipt.Encrypted)
 }
 
-func (m backupFile) back() (screen, bool) {
-	p, was := m.leave()
-	m.pane = p
-	return m, was
-}
-
-func (m backupFile) title() string { return clean(filepath.Base(m.e.Path)) }
-
-func (m backupFile) bindings() []key.Binding {
-	if m.dialog != nil {
-		return m.dialog.bindings()
-	}
-	copies := keys.Copy
-	if m.good() {
-		copies.SetHelp("y", "copy the command")
-	}
-	return []key.Binding{copies, m.off(keys.Verify), keys.Back, keys.Up, keys.Down}
-}
-
-func (m backupFile) view(w, h int) string { return m.show(m.lines(w), w, h) }
-
-// good reports whether this relay may be restored from it, as far as is known.
-func (m backupFile) good() bool { return m.e.Verified && m.e.Ours }
-
-// command is what restores this backup. A relay elsewhere has its store where its
-// own receipt says.
-func (m backupFile) command() string {
-	if m.storeDir == "" && m.e.Receipt.Restore != "" {
-		return m.e.Receipt.Restore
-	}
-	dir := m.storeDir
-	if dir == "" {
-		dir = "DIR"
-	}
-	return backup.RestoreCommand(m.e.Path, dir, m.e.Receipt.Encrypted)
-}
-
-func (m backupFile) lines(w int) []string {
-	e, r := m.e, m.e.Receipt
+func backupLines(m detailScreen[backup.Entry], w, _ int) []string {
+	e, r := m.value, m.value.Receipt
 	list := []fact{
 		{label: "file", text: e.Path},
 		{label: "status", text: checkedText(e), alarm: !e.Verified},
@@ -95,11 +49,11 @@ func (m backupFile) lines(w int) []string {
 		list = append(list, fact{label: "encrypted", text: "with age: a restore needs its age identity (--identity)"})
 	}
 	lines := append(facts(m.look, list, w), "")
-	if !m.good() {
+	if !restorable(e) {
 		return append(lines, m.look.alarm(cut("Do not restore this file. Use a verified backup.", w)))
 	}
 	lines = append(lines, m.look.heading(cut("To restore, stop the relay and run this as the relay's user:", w)))
-	for _, l := range wrap(m.command(), max(1, w-4), 20) {
+	for _, l := range wrap(m.restoreCommand(e), max(1, w-4), 20) {
 		lines = append(lines, "    "+m.look.strong(l))
 	}
 	if m.storeDir == "" {

@@ -41,8 +41,8 @@ type backupsMsg struct {
 
 func (m backupsMsg) failed() error { return m.err }
 
-func newBackups(d env) screen {
-	return backups{pane: pane{env: d}, table: table{look: d.look, flex: backupName, columns: []column{
+func newBackups(p pane) screen {
+	return backups{pane: p, table: table{look: p.look, flex: backupName, columns: []column{
 		{title: "TAKEN", width: 11, right: true},
 		{title: "STATUS", width: 8},
 		{title: "SIZE", width: 9, right: true},
@@ -165,7 +165,7 @@ func (m backups) ran(msg runMsg) (screen, tea.Cmd) {
 
 // busy reports whether something is open that must not be taken away.
 func (m backups) busy() bool {
-	if b, is := m.open.(backupFile); is {
+	if b, is := m.open.(detailScreen[backup.Entry]); is {
 		return b.dialog != nil
 	}
 	return m.typing() || m.open != nil
@@ -280,7 +280,7 @@ func (m backups) drillDialog(e backup.Entry, ok bool) dialog {
 func (m backups) back() (screen, bool) {
 	p, was := m.leave()
 	if m.pane = p; !was {
-		m.filter, _, was = m.filter.back()
+		m.filter, was = m.filter.back()
 	}
 	return m.filtered(), was
 }
@@ -329,7 +329,7 @@ func (m backups) drillLine(w int) string {
 	case m.drill.Passed && m.drill.Source == drill.FromOffsiteHash:
 		return m.look.warn(cut("last drill "+ago(m.now, m.drill.At)+" checked only the off-site hash: no age identity is set", w))
 	case m.drill.Passed:
-		return m.look.good(cut(fmt.Sprintf("last drill passed %s: %s, restored in %s", ago(m.now, m.drill.At), counted(int64(len(m.drill.Checks)), "check"), drill.Span(m.drill.RTO)), w))
+		return m.look.good(cut(fmt.Sprintf("last drill passed %s: %s, restored in %s", ago(m.now, m.drill.At), counted(len(m.drill.Checks), "check"), drill.Span(m.drill.RTO)), w))
 	}
 	return m.look.alarm(cut("LAST DRILL "+ago(m.now, m.drill.At)+" "+m.drill.Verdict(), w))
 }

@@ -1,9 +1,9 @@
 package tui
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
@@ -24,33 +24,24 @@ func decisions(d admin.Delivery) []key.Binding {
 	return nil
 }
 
-// decide asks before something is done to alerts; msg is one of the keys for it.
-func (p pane) decide(msg tea.KeyMsg, list []admin.Delivery) (pane, tea.Cmd) {
-	if !key.Matches(msg, keys.Delivered, keys.Resend, keys.Discard) {
+// decide handles the keys that resolve an alert. It explains a key that does not apply.
+func (p pane) decide(msg tea.KeyMsg, d admin.Delivery) (pane, tea.Cmd) {
+	switch {
+	case key.Matches(msg, decisions(d)...):
+		return p.ask(p.decisionDialog(msg, []admin.Delivery{d}))
+	case !key.Matches(msg, keys.Delivered, keys.Resend, keys.Discard):
 		return p, nil
+	case d.State == store.DeliveryPending:
+		return p, tell("it will be sent automatically: send it now (s) or discard it (x)", nil)
+	case d.State == store.DeliverySending:
+		return p, tell("it is being sent: check again in a minute", nil)
 	}
-	for _, d := range list {
-		if !key.Matches(msg, decisions(d)...) {
-			return p, tell(undecided(d.State), nil)
-		}
-	}
-	return p.ask(p.decisionDialog(msg, list))
-}
-
-// undecided says why nothing is to be decided that way.
-func undecided(state string) string {
-	switch state {
-	case store.DeliveryPending:
-		return "it will be sent automatically: send it now (s) or discard it (x)"
-	case store.DeliverySending:
-		return "it is being sent: check again in a minute"
-	}
-	return "it is " + state + ": no action is needed"
+	return p, tell("it is "+d.State+": no action is needed", nil)
 }
 
 func (d env) decisionDialog(msg tea.KeyMsg, list []admin.Delivery) dialog {
-	g := dialog{lines: append(firstOf(list, func(v admin.Delivery) string { return fmt.Sprintf("%s  %s to %s", v.ID, v.Kind, v.Channel) }), "")}
-	n := counted(int64(len(list)), "alert")
+	var g dialog
+	n := counted(len(list), "alert")
 	as, did, says := "", "", ""
 	switch {
 	case key.Matches(msg, keys.Delivered):
@@ -66,24 +57,19 @@ func (d env) decisionDialog(msg tea.KeyMsg, list []admin.Delivery) dialog {
 		g.title, g.word, g.reason = "Discard "+n+"?", "discard", true
 		says = theirs(list, "The alert will never be sent.", "The alerts will never be sent.")
 	}
-	g.lines = append(g.lines, says)
-	g.do = func(g dialog) tea.Cmd {
-		a := admin.DeliveryAction{Action: d.action(strings.TrimSpace(g.why)), As: as}
-		return act(func(ctx context.Context) (string, error) {
-			return oneByOne(list, did, "alert", func(v admin.Delivery) error {
-				a := a
-				a.ID = v.ID
-				_, err := d.svc.ResolveDelivery(ctx, a)
-				return err
-			})
+	g.lines = dialogText(list, func(v admin.Delivery) string { return fmt.Sprintf("%s  %s to %s", v.ID, v.Kind, v.Channel) }, says)
+	g.do = d.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+		return oneByOne(list, did, "alert", func(v admin.Delivery) error {
+			_, err := d.svc.ResolveDelivery(ctx, admin.DeliveryAction{Action: a, ID: v.ID, As: as})
+			return err
 		})
-	}
+	})
 	return g
 }
 
 // oneByOne does the same to all of a list, each by itself: one that somebody else
 // settled meanwhile keeps none of the others back. one is what each of them is called.
-func oneByOne[T any](list []T, did, one string, do func(T) error) (string, error) {
+func oneByOne[T any](list []T, did, one string, do func(T) error) (result, error) {
 	done, why := 0, error(nil)
 	for _, v := range list {
 		err := do(v)
@@ -91,37 +77,30 @@ func oneByOne[T any](list []T, did, one string, do func(T) error) (string, error
 			done++
 			continue
 		}
-		if why == nil {
-			why = err
-		}
+		why = cmp.Or(why, err)
 		if admin.Kind(err) == "" { // no answer about this one: there is none about the next
 			break
 		}
 	}
-	text := did + " " + counted(int64(done), one)
+	text := did + " " + counted(done, one)
 	switch {
 	case why == nil:
-		return text, nil
+		return result{text: text}, nil
 	case done == 0:
-		return "", why
+		return result{}, why
 	}
-	return "", fmt.Errorf("%v: %s of %d", why, text, len(list))
+	return result{}, fmt.Errorf("%v: %s of %d", why, text, len(list))
 }
-
-const testedChannel = "channel"
 
 // testDialog asks whether a test is to be sent; channel is what is filled in.
 func (d env) testDialog(channel string) dialog {
 	return dialog{
 		title: "Send a test alert?",
 		lines: []string{"The test is sent now, ignoring rules and quiet periods. It appears in this list."},
-		extra: []field{{label: testedChannel, value: channel, hint: "its name in the relay's settings", must: true}},
-		do: func(g dialog) tea.Cmd {
-			a := admin.ChannelAction{Action: d.action(""), Channel: g.value(testedChannel)}
-			return act(func(ctx context.Context) (string, error) {
-				r, err := d.svc.TestChannel(ctx, a)
-				return "test queued for " + strings.Join(nonEmpty(r.Delivery.Channel, r.Delivery.To), ", "), err
-			})
-		},
+		extra: []field{{label: "channel", value: channel, hint: "its name in the relay's settings", must: true}},
+		do: d.submit(func(ctx context.Context, a admin.Action, g dialog) (result, error) {
+			r, err := d.svc.TestChannel(ctx, admin.ChannelAction{Action: a, Channel: g.value("channel")})
+			return result{text: "test queued for " + joinNonEmpty(", ", r.Delivery.Channel, r.Delivery.To)}, err
+		}),
 	}
 }

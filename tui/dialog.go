@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
@@ -29,7 +30,9 @@ type dialog struct {
 	after      int  // runes after the cursor in that line
 	note       string
 	top        int // first visible line of the text
-	w, h       int // of the window; the pane sets them before each key
+	// The pane sets the window size and the time before each key.
+	w, h int
+	now  time.Time
 }
 
 // field is one line to fill in. One that must be is refused while empty.

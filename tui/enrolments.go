@@ -3,6 +3,7 @@ package tui
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -13,16 +14,13 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// enrolments lists the enrolled hosts. Enter opens one, and d opens the deny list.
+// enrolments is the operator's choice of which enrolled hosts to list, and in what order.
 type enrolments struct {
-	listPane[admin.Enrolment]
-	state    int // index in enrolmentStates
+	state    string
 	order    int // index in enrolmentOrders
 	reversed bool
-	notSeen  notSeenDays
+	idleDays int // lists only hosts that have not been seen for this long; 0 is no filter
 }
-
-var enrolmentStates = []string{admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked}
 
 var enrolmentColumns = []column{
 	{title: "HOST", name: true},
@@ -54,8 +52,100 @@ func byHostName(a, b admin.Enrolment) int {
 	return cmp.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name))
 }
 
-func newEnrolments(d env) screen {
-	return enrolments{listPane: newListPane(pane{env: d}, func(e admin.Enrolment) string { return e.Key.String() }, enrolmentColumns...)}
+func hostID(e admin.Enrolment) string { return e.Key.String() }
+
+// newEnrolments lists the enrolled hosts. Enter opens one, and d opens the deny list.
+func newEnrolments(p pane) screen { return newListScreen(p, enrolments{state: admin.StateAll}.spec(p)) }
+
+func (v enrolments) spec(pane) listSpec[admin.Enrolment] {
+	nextState, nextOrder, reversed, nextIdle := v, v, v, v
+	nextState.state = nextAfter(v.state, admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked)
+	nextOrder.order, nextOrder.reversed = (v.order+1)%len(enrolmentOrders), false
+	reversed.reversed = !v.reversed
+	nextIdle.idleDays = nextAfter(v.idleDays, 0, 7, 30, 90, 365)
+	caption, empty := v.captions()
+	return listSpec[admin.Enrolment]{
+		title: "Enrolments", caption: caption, empty: empty, columns: v.columns(), order: v.compareFunc(),
+		id: hostID, row: enrolmentRow, open: newHost, footer: v.footer,
+		search: func(m listScreen[admin.Enrolment]) fetch[admin.Enrolment] {
+			return enrolmentsMatching(m.svc, v.state, m.filterText(), v.idleSince(m.now))
+		},
+		actions: []rowAction[admin.Enrolment]{
+			{key: keys.Forget, many: true, dialog: func(p pane, hosts []admin.Enrolment) dialog { return p.forgetDialog(hosts, v.idleSince(p.now)) }},
+			copyAction(hostID),
+		},
+		views: []listView[admin.Enrolment]{
+			{key: keys.State, spec: nextState.spec},
+			{key: keys.Sort, spec: nextOrder.spec},
+			{key: keys.Reverse, spec: reversed.spec},
+			{key: keys.NotSeen, spec: nextIdle.spec, clearMarks: true},
+		},
+		onKey: func(m listScreen[admin.Enrolment], msg tea.KeyMsg) (pane, tea.Cmd) {
+			switch hosts := m.list.chosen(); {
+			case key.Matches(msg, keys.Denials):
+				return m.openChild(newListScreen(m.pane, denialsSpec(false)))
+			case len(hosts) > 0:
+				return m.hostKey(msg, hosts...)
+			}
+			return m.pane, nil
+		},
+	}
+}
+
+func (v enrolments) idleSince(now time.Time) time.Time {
+	if v.idleDays == 0 {
+		return time.Time{}
+	}
+	return now.UTC().AddDate(0, 0, -v.idleDays)
+}
+
+func (v enrolments) captions() (caption, empty string) {
+	caption = v.state + " hosts by " + enrolmentOrders[v.order].caption
+	if v.reversed {
+		caption += " (reversed)"
+	}
+	switch {
+	case v.idleDays != 0:
+		return fmt.Sprintf("not seen for %dd: %s", v.idleDays, caption), fmt.Sprintf("no matching host has been idle for %d days", v.idleDays)
+	case v.state == admin.StateAll:
+		return caption, "no hosts are enrolled yet"
+	}
+	return caption, "no host is " + v.state
+}
+
+// compareFunc returns the sort order, or nil if the admin API already lists the hosts in
+// it. The API lists hosts by name, but blocked hosts by the time of the block.
+func (v enrolments) compareFunc() func(a, b admin.Enrolment) int {
+	if v.order == 0 && !v.reversed && v.state != admin.StateBlocked {
+		return nil
+	}
+	return func(a, b admin.Enrolment) int {
+		if v.reversed {
+			a, b = b, a
+		}
+		return cmp.Or(enrolmentOrders[v.order].compare(a, b), byHostName(a, b))
+	}
+}
+
+// columns keeps the sort column visible in a narrow window, at the cost of LAST SEEN.
+func (v enrolments) columns() []column {
+	columns := slices.Clone(enrolmentColumns)
+	titled := func(title string) *column {
+		return &columns[slices.IndexFunc(columns, func(c column) bool { return c.title == title })]
+	}
+	if c := titled(enrolmentOrders[v.order].column); c.drop > 0 {
+		c.drop, titled("LAST SEEN").drop = 0, 1
+	}
+	return columns
+}
+
+func (v enrolments) footer(m listScreen[admin.Enrolment]) []key.Binding {
+	actions := append(m.offAll(keys.Block, keys.Unblock, keys.Revoke), keys.Sort, keys.Filter)
+	cleanup := []key.Binding{keys.NotSeen, m.off(keys.Forget)}
+	if v.idleDays != 0 { // the footer shows only the first keys
+		actions, cleanup = cleanup, actions
+	}
+	return slices.Concat([]key.Binding{keys.Open, m.off(keys.Mark)}, actions, cleanup, []key.Binding{keys.Reverse, keys.Denials, keys.State, keys.Copy})
 }
 
 // enrolmentsMatching lists the enrolments in a state that match a filter text.
@@ -63,87 +153,6 @@ func enrolmentsMatching(svc admin.Service, state, text string, notSeenSince time
 	return searching(text, func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Enrolment], error) {
 		return svc.Enrolments(ctx, admin.EnrolmentFilter{Paging: p, Text: text, State: state, NotSeenSince: notSeenSince})
 	}, func(e admin.Enrolment) []string { return []string{e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID} })
-}
-
-func (m enrolments) load() tea.Cmd {
-	return m.read(enrolmentsMatching(m.svc, enrolmentStates[m.state], m.list.filter.inForce(), m.notSeen.since(m.now)))
-}
-
-func (m enrolments) update(msg tea.Msg) (screen, tea.Cmd) {
-	switch msg := msg.(type) {
-	case blockMsg:
-		if m.open == nil {
-			return m, msg.act(m.pane)
-		}
-	case tea.KeyMsg:
-		if m.open == nil {
-			return m.key(msg)
-		}
-	}
-	var cmd tea.Cmd
-	m.listPane, cmd = m.told(msg)
-	return m, cmd
-}
-
-func (m enrolments) key(msg tea.KeyMsg) (screen, tea.Cmd) {
-	p, cmd, handled := m.press(msg)
-	if m.listPane = p; handled {
-		return m, cmd
-	}
-	e, ok := m.list.current()
-	switch {
-	case key.Matches(msg, keys.State):
-		m.state = (m.state + 1) % len(enrolmentStates)
-		return m.restart()
-	case key.Matches(msg, keys.Sort):
-		m.order, m.reversed = (m.order+1)%len(enrolmentOrders), false
-		return m.restart()
-	case key.Matches(msg, keys.Reverse):
-		m.reversed = !m.reversed
-		return m.restart()
-	case key.Matches(msg, notSeenKey):
-		m.notSeen, m.list.marks = m.notSeen.next(), nil
-		return m.restart()
-	case key.Matches(msg, forgetKey) && len(m.list.chosen()) > 0:
-		m.pane, cmd = m.ask(m.forgetDialog(m.list.chosen(), m.notSeen.since(m.now)))
-	case key.Matches(msg, keys.Denials):
-		m.open, cmd = newDenials(m.pane), reload
-	case key.Matches(msg, m.off(keys.Mark)):
-		m.list, cmd = m.list.toggleMark()
-	case key.Matches(msg, keys.Open) && ok:
-		m.open, cmd = newHost(m.pane, e), reload
-	case key.Matches(msg, keys.Copy) && ok:
-		cmd = copyText(e.Key.String())
-	case len(m.list.chosen()) > 0:
-		m.pane, cmd = m.hostKey(msg, m.list.chosen()...)
-	}
-	return m, cmd
-}
-
-// restart reloads the list in the current order, and keeps the sort column visible.
-func (m enrolments) restart() (screen, tea.Cmd) {
-	order, reversed := enrolmentOrders[m.order], m.reversed
-	m.list.order = nil
-	// The admin API lists blocked hosts by the time of the block.
-	if m.order != 0 || reversed || enrolmentStates[m.state] == admin.StateBlocked {
-		m.list.order = func(a, b admin.Enrolment) int {
-			if reversed {
-				a, b = b, a
-			}
-			return cmp.Or(order.compare(a, b), byHostName(a, b))
-		}
-	}
-	columns := slices.Clone(enrolmentColumns)
-	titled := func(title string) *column {
-		return &columns[slices.IndexFunc(columns, func(c column) bool { return c.title == title })]
-	}
-	if c := titled(order.column); c.drop > 0 {
-		c.drop, titled("LAST SEEN").drop = 0, 1
-	}
-	m.list.table.columns = columns
-	var cmd tea.Cmd
-	m.list, cmd = m.list.start()
-	return m, cmd
 }
 
 // hostKey handles the keys that change one or more hosts. Hosts to which the action
@@ -156,7 +165,7 @@ func (p pane) hostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea.Cmd) 
 		}
 		g := d(list)
 		if n := len(hosts) - len(list); n > 0 {
-			g.lines = append(g.lines, "Skipped: "+counted(int64(n), "marked host")+" ("+skipped+").")
+			g.lines = append(g.lines, "Skipped: "+counted(n, "marked host")+" ("+skipped+").")
 		}
 		return p.ask(g)
 	}
@@ -173,49 +182,13 @@ func (p pane) hostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea.Cmd) 
 	return p, nil
 }
 
-func (m enrolments) back() (screen, bool) {
-	var was bool
-	m.listPane, was = m.leave()
-	return m, was
-}
-
-func (m enrolments) title() string { return m.titled("Enrolments") }
-
-func (m enrolments) bindings() []key.Binding {
-	if now := m.keysNow(); now != nil {
-		return now
-	}
-	actions := slices.Concat(m.offAll(keys.Block, keys.Unblock, keys.Revoke), []key.Binding{keys.Sort, keys.Filter})
-	cleanup := append([]key.Binding{notSeenKey}, m.offAll(forgetKey)...)
-	if m.notSeen != 0 { // the footer shows only the first keys
-		actions, cleanup = cleanup, actions
-	}
-	return slices.Concat([]key.Binding{keys.Open}, m.offAll(keys.Mark), actions, cleanup, []key.Binding{keys.Reverse, keys.Denials, keys.State, keys.Copy}, moving())
-}
-
-func (m enrolments) view(w, h int) string {
-	if m.open != nil {
-		return m.open.view(w, h)
-	}
-	state := enrolmentStates[m.state]
-	caption, none := state+" hosts by "+enrolmentOrders[m.order].caption, "no host is "+state
-	if m.reversed {
-		caption += " (reversed)"
-	}
-	if state == admin.StateAll {
-		none = "no hosts are enrolled yet"
-	}
-	caption, none = m.notSeen.describe(caption, none)
-	return m.draw(m.list.view(w, h, caption, none, m.row), w, h)
-}
-
-func (m enrolments) row(e admin.Enrolment) tableRow {
+func enrolmentRow(now time.Time, e admin.Enrolment) tableRow {
 	senders := "any"
 	if e.Senders != nil {
-		senders = count(int64(*e.Senders))
+		senders = count(*e.Senders)
 	}
 	return tableRow{faint: !e.RevokedAt.IsZero(), alarm: hostState(e) == "blocked", cells: []string{hostName(e.Host), e.Fingerprint, e.Account, e.Org, hostState(e),
-		count(e.Items), size(e.Bytes), senders, ago(m.now, e.LastSeen), ago(m.now, e.EnrolledAt)}}
+		count(e.Items), size(e.Bytes), senders, ago(now, e.LastSeen), ago(now, e.EnrolledAt)}}
 }
 
 // hostState is a host's state in one word.

@@ -107,7 +107,7 @@ func TestShortenedNamesStayDistinct(t *testing.T) {
 				t.Fatalf("got %q twice in\n%s", short, r.view())
 			}
 			r.press("/").types(short).press("enter")
-			if rows := r.screen().(enrolments).list.rows; !slices.ContainsFunc(rows, func(e admin.Enrolment) bool { return e.Name == names[i] }) {
+			if rows := r.screen().(listScreen[admin.Enrolment]).list.rows; !slices.ContainsFunc(rows, func(e admin.Enrolment) bool { return e.Name == names[i] }) {
 				t.Errorf("filter %q: got %d rows without %s", short, len(rows), names[i])
 			}
 			r.press("esc", "g")

@@ -63,7 +63,7 @@ func TestEventsAmongWhatWaits(t *testing.T) {
 	t.Parallel()
 	kinds := func(s *stage) string {
 		var list []string
-		for _, q := range s.screen().(quarantine).list.rows {
+		for _, q := range s.screen().(listScreen[waiting]).list.rows {
 			if n := len(list); n == 0 || list[n-1] != q.Kind {
 				list = append(list, q.Kind)
 			}

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/charmbracelet/bubbles/key"
+
+	"github.com/agentmbx/agentmbx/admin"
 )
 
 // View draws the frame and the screen in it.
@@ -136,7 +138,7 @@ func (m app) body(w, h int) string {
 		}
 		return block(append(lines, "", "  Retrying automatically. Press r to retry now."), w, h)
 	}
-	if o, is := t.screen.(overview); is {
+	if o, is := t.screen.(detailScreen[admin.Overview]); is {
 		o.stale = m.staleness()
 		t.screen = o
 	}

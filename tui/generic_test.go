@@ -35,7 +35,9 @@ func (w *widgets) register(o *Options) {
 			return newDetailScreen(p, detailSpec[string]{
 				title: "Trace › " + id, modes: []string{"short", "long"},
 				fetch: func(_ context.Context, mode string) (string, error) { return mode + " trace of " + id, nil },
-				lines: func(p pane, v string, w, _ int) []string { return facts(p.look, []fact{{label: "found", text: v}}, w) },
+				lines: func(m detailScreen[string], w, _ int) []string {
+					return facts(m.look, []fact{{label: "found", text: m.value}}, w)
+				},
 			})
 		}},
 	}
@@ -47,7 +49,7 @@ func (w *widgets) list(p pane, arg string) screen {
 		columns: []column{{title: "NAME"}},
 		id:      func(name string) string { return name },
 		row:     func(_ time.Time, name string) tableRow { return tableRow{cells: []string{name}} },
-		fetch: func(_ context.Context, _ string, p admin.Paging) (page admin.Page[string], err error) {
+		fetch: func(_ context.Context, p admin.Paging) (page admin.Page[string], err error) {
 			from, _ := strconv.Atoi(p.After)
 			to := min(len(w.names), from+p.Limit)
 			if page.Items = slices.Clone(w.names[from:to]); to < len(w.names) {
@@ -59,7 +61,7 @@ func (w *widgets) list(p pane, arg string) screen {
 		actions: []rowAction[string]{
 			{key: bind("trace", "t"), run: func(name string) tea.Cmd { return jump("trace", name) }},
 			{key: bind("delete", "x"), many: true, dialog: func(p pane, rows []string) dialog {
-				return dialog{title: "Delete " + counted(int64(len(rows)), "widget") + "?", reason: true,
+				return dialog{title: "Delete " + counted(len(rows), "widget") + "?", reason: true,
 					do: p.submit(func(_ context.Context, a admin.Action, _ dialog) (result, error) {
 						w.names, w.last = slices.DeleteFunc(w.names, func(n string) bool { return slices.Contains(rows, n) }), a
 						return result{text: "deleted " + strings.Join(rows, ", ")}, nil

@@ -40,7 +40,7 @@ func (m app) badges() (list []string) {
 	case why != "" && why != "paused":
 		list = append(list, m.look.alarm(strings.ToUpper(why)))
 	case len(m.status.Problems) > 0:
-		list = append(list, m.look.alarm(strings.ToUpper(counted(int64(len(m.status.Problems)), "alarm"))))
+		list = append(list, m.look.alarm(strings.ToUpper(counted(len(m.status.Problems), "alarm"))))
 	case why == "":
 		list = append(list, m.look.good("healthy"))
 	}

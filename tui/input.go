@@ -119,16 +119,12 @@ func (f filter) key(msg tea.KeyMsg) (next filter, changed bool) {
 	return f, false
 }
 
-// back closes an open filter or clears an applied one. changed reports whether the list
-// must be reloaded, and was whether there was a filter.
-func (f filter) back() (next filter, changed, was bool) {
-	switch {
-	case f.open:
-		return f.undone(), false, true
-	case f.text != "":
-		return filter{}, true, true
+// back closes an open filter or clears an applied one. It reports whether there was either.
+func (f filter) back() (next filter, was bool) {
+	if f.open {
+		return f.undone(), true
 	}
-	return f, false, false
+	return filter{}, f.text != ""
 }
 
 // view returns the filter line, or "" if there is no filter.

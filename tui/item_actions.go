@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	tea "github.com/charmbracelet/bubbletea"
 
@@ -17,8 +16,8 @@ const shownIDs = 6
 
 func (d env) holdDialog(list []admin.Item) dialog {
 	return dialog{
-		title:  "Hold " + counted(int64(len(list)), "item") + "?",
-		lines:  append(named(list), "", "Held items are not delivered. They still count against the quota and still expire. To undo this, release them in Quarantine (4)."),
+		title:  "Hold " + counted(len(list), "item") + "?",
+		lines:  dialogText(list, itemLine, "Held items are not delivered. They still count against the quota and still expire. To undo this, release them in Quarantine (4)."),
 		reason: true,
 		do:     d.itemAction("held", list, d.svc.Hold),
 	}
@@ -26,16 +25,16 @@ func (d env) holdDialog(list []admin.Item) dialog {
 
 func (d env) releaseDialog(list []admin.Item) dialog {
 	return dialog{
-		title: "Release " + counted(int64(len(list)), "item") + "?",
-		lines: append(named(list), "", theirs(list, "The item can be delivered again. It moves to the end of its queue with a new sequence number.", "The items can be delivered again. They move to the end of their queues with new sequence numbers.")),
+		title: "Release " + counted(len(list), "item") + "?",
+		lines: dialogText(list, itemLine, theirs(list, "The item can be delivered again. It moves to the end of its queue with a new sequence number.", "The items can be delivered again. They move to the end of their queues with new sequence numbers.")),
 		do:    d.itemAction("released", list, d.svc.Release),
 	}
 }
 
 func (d env) discardDialog(list []admin.Item) dialog {
 	return dialog{
-		title:  "Discard " + counted(int64(len(list)), "item") + "?",
-		lines:  append(named(list), "", theirs(list, "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed expiry notice."),
+		title:  "Discard " + counted(len(list), "item") + "?",
+		lines:  dialogText(list, itemLine, theirs(list, "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed expiry notice."),
 		word:   "discard",
 		reason: true,
 		do:     d.itemAction("discarded", list, d.svc.Discard),
@@ -49,22 +48,19 @@ func theirs[T any](list []T, one, many string) string {
 	return many
 }
 
-// named lists the first items by what they are pinned to.
-func named(list []admin.Item) []string {
-	return firstOf(list, func(it admin.Item) string {
-		return fmt.Sprintf("%s  to %s, seq %d", it.ID, hostName(it.TargetHost), it.Seq)
-	})
+func itemLine(it admin.Item) string {
+	return fmt.Sprintf("%s  to %s, seq %d", it.ID, hostName(it.TargetHost), it.Seq)
 }
 
-// firstOf is a line for each of the first things of a list, and one for the rest.
-func firstOf[T any](list []T, line func(T) string) (lines []string) {
+// dialogText lists the first rows of an action, counts the rest, and ends with the action's effect.
+func dialogText[T any](list []T, line func(T) string, effect string) (lines []string) {
 	for _, v := range list[:min(len(list), shownIDs)] {
 		lines = append(lines, line(v))
 	}
 	if n := len(list) - shownIDs; n > 0 {
-		lines = append(lines, "… and "+count(int64(n))+" more")
+		lines = append(lines, "… and "+count(n)+" more")
 	}
-	return lines
+	return append(lines, "", effect)
 }
 
 // itemAction does something to items that are pinned by where they stand.
@@ -75,35 +71,25 @@ func (d env) itemAction(did string, list []admin.Item, call func(context.Context
 		refs[i] = it.ItemRef
 		names[it.ItemRef] = fmt.Sprintf("%s to %s, seq %d", it.ID, hostName(it.TargetHost), it.Seq)
 	}
-	return func(g dialog) tea.Cmd {
-		a := admin.ItemAction{Action: d.action(strings.TrimSpace(g.why)), Items: refs}
-		return func() tea.Msg {
-			var left []relay.ItemRef
-			msg := act(func(ctx context.Context) (string, error) {
-				r, err := call(ctx, a)
-				if err != nil {
-					return "", err
-				}
-				for _, o := range r.Outcomes {
-					if o.Problem == relay.ProblemLater {
-						left = append(left, o.ItemRef)
-					}
-				}
-				return outcome(did, r, names)
-			})()
-			if done, ok := msg.(doneMsg); ok {
-				done.left = left
-				return done
-			}
-			return msg
+	return d.submit(func(ctx context.Context, a admin.Action, _ dialog) (done result, err error) {
+		r, err := call(ctx, admin.ItemAction{Action: a, Items: refs})
+		if err != nil {
+			return done, err
 		}
-	}
+		for _, o := range r.Outcomes {
+			if o.Problem == relay.ProblemLater {
+				done.left = append(done.left, refID(o.ItemRef))
+			}
+		}
+		done.text, err = outcome(did, r, names)
+		return done, err
+	})
 }
 
 // outcome says what became of items in one line; that not all of them were done is
 // an error, with the reason first: the line may be cut.
 func outcome(did string, r admin.ItemResult, names map[relay.ItemRef]string) (string, error) {
-	text := did + " " + counted(int64(r.Done), "item")
+	text := did + " " + counted(r.Done, "item")
 	told, notices := 0, map[string]int{}
 	for _, o := range r.Outcomes {
 		if o.Done && o.Notice != "" {
@@ -125,7 +111,7 @@ func outcome(did string, r admin.ItemResult, names map[relay.ItemRef]string) (st
 		}
 	}
 	if r.Later > 0 {
-		text += fmt.Sprintf(", %s left: repeat the action for the rest", count(int64(r.Later)))
+		text += fmt.Sprintf(", %s left: repeat the action for the rest", count(r.Later))
 	}
 	if r.Failed == 0 {
 		return text, nil

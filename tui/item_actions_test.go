@@ -136,7 +136,7 @@ func TestMarksAreBounded(t *testing.T) {
 	s := newStage(t, f).show(atQueues).press("enter")
 	for range relay.MaxItems + 10 {
 		s.press(" ")
-		if s.app.tabs[atQueues].screen.(queues).open.(items).list.table.atEnd() {
+		if s.app.tabs[atQueues].screen.(listScreen[admin.Queue]).open.(items).list.table.atEnd() {
 			s.press("down") // the next page
 		}
 	}
@@ -286,18 +286,18 @@ func TestRestoreCommand(t *testing.T) {
 	t.Parallel()
 	e := fullBackups()[0]
 	e.Path = "/data/it's here/b.db"
-	here := backupFile{textPane: textPane{pane: pane{env: env{storeDir: "/data"}}}, e: e}
-	if got, want := here.command(), `agentmbx relay restore '/data/it'\''s here/b.db' --store-dir /data`; got != want {
+	here := env{storeDir: "/data"}
+	if got, want := here.restoreCommand(e), `agentmbx relay restore '/data/it'\''s here/b.db' --store-dir /data`; got != want {
 		t.Errorf("got %s; want %s", got, want)
 	}
-	there := backupFile{e: e}
-	if got := there.command(); got != e.Receipt.Restore {
+	there := env{}
+	if got := there.restoreCommand(e); got != e.Receipt.Restore {
 		t.Errorf("elsewhere: got %s; want %s", got, e.Receipt.Restore)
 	}
 	foreign := e
 	foreign.Ours = false
-	for _, bad := range []backupFile{{e: fullBackups()[5]}, {e: foreign}} {
-		if text := strings.Join(bad.lines(80), "\n"); strings.Contains(text, "agentmbx relay restore") || !strings.Contains(text, "Do not restore") {
+	for _, bad := range []backup.Entry{fullBackups()[5], foreign} {
+		if text := newBackup(pane{}, bad).view(80, 40); strings.Contains(text, "agentmbx relay restore") || !strings.Contains(text, "Do not restore") {
 			t.Errorf("got\n%s\nwant no way to restore it", text)
 		}
 	}
@@ -314,7 +314,7 @@ func TestRunIsRefused(t *testing.T) {
 // What somebody else started is shown at work, too.
 func TestRunOfAnotherIsShown(t *testing.T) {
 	t.Parallel()
-	m := newBackups(env{svc: full()})
+	m := newBackups(pane{env: env{svc: full()}})
 	run := jobs.Run{ID: 7, Job: admin.JobBackup, StartedAt: clock.Add(-time.Minute), Progress: &jobs.Progress{Stage: "copy", Done: 1, Total: 2}}
 	m, _ = m.update(tickMsg(clock))
 	m, cmd := m.update(backupsMsg{running: &run})

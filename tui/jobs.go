@@ -46,8 +46,8 @@ type jobsMsg struct {
 
 func (m jobsMsg) failed() error { return m.err }
 
-func newJobs(d env) screen {
-	return jobList{pane: pane{env: d}, table: table{look: d.look, columns: jobColumns()}, runTab: table{look: d.look, columns: []column{
+func newJobs(p pane) screen {
+	return jobList{pane: p, table: table{look: p.look, columns: jobColumns()}, runTab: table{look: p.look, columns: []column{
 		{title: "RUN", width: 7, right: true},
 		{title: "STARTED", width: 20},
 		{title: "TOOK", width: 7, right: true, drop: 1},
@@ -305,7 +305,7 @@ func (m jobList) back() (screen, bool) {
 	case m.run != 0:
 		m.run = 0
 	case m.filter.open, m.filter.text != "":
-		m.filter, _, _ = m.filter.back()
+		m.filter, _ = m.filter.back()
 	case m.job != "":
 		m.job = ""
 	default:
@@ -371,7 +371,7 @@ func (m jobList) says() string {
 	case !m.loaded:
 		return ""
 	}
-	text := counted(int64(len(m.states)), "job") + "; schedules are in UTC"
+	text := counted(len(m.states), "job") + "; schedules are in UTC"
 	if slices.ContainsFunc(m.states, func(j jobs.State) bool { return strings.Contains(j.Schedule, "=") }) {
 		text += " unless they name a zone"
 	}

@@ -13,7 +13,7 @@ var keys = struct {
 	// alerts
 	Delivered, Resend, Alerts, Test key.Binding
 	// enrolments
-	Revoke, Block, Unblock, Denials, Deny, State key.Binding
+	Revoke, Block, Unblock, Denials, Deny, State, Forget, NotSeen key.Binding
 	// backups and drills
 	Backup, Verify, Drill, Restore, Receipt key.Binding
 	// jobs and log
@@ -61,6 +61,8 @@ var keys = struct {
 	Denials: bind("deny list", "d"),
 	Deny:    bind("add", "a"),
 	State:   bind("state", "o"),
+	Forget:  bind("forget", "f"),
+	NotSeen: bind("not seen for", "n"),
 
 	Backup:  bind("back up now", "b"),
 	Verify:  bind("verify", "v"),

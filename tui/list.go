@@ -21,10 +21,6 @@ type list[T any] struct {
 	marks  []T // in the order in which they were marked
 }
 
-func newList[T any](l *look, id func(T) string, columns ...column) list[T] {
-	return list[T]{pages: newPages(id), table: table{look: l, columns: columns}}
-}
-
 // take takes what load brought; cmd asks on. A filter that is refused is undone,
 // and why is said.
 func (l list[T]) take(m pageMsg[T]) (list[T], tea.Cmd) {
@@ -95,25 +91,25 @@ func (l list[T]) key(msg tea.KeyMsg, page int) (next list[T], cmd tea.Cmd, handl
 	return l, nil, true
 }
 
-// back leaves the filter, ends a search or takes the marks away, one at a time;
-// changed is true when the list must be asked anew.
-func (l list[T]) back() (next list[T], changed, was bool) {
+// back does the first of these that applies: close the filter, stop a search, clear the
+// marks, clear the filter. It reports whether any did.
+func (l list[T]) back() (next list[T], was bool) {
 	if l.filter.open {
-		l.filter, _, _ = l.filter.back()
-		return l, false, true
+		l.filter, _ = l.filter.back()
+		return l, true
 	}
 	if stopped, did := l.stop(); did {
 		l.pages = stopped
-		return l, false, true
+		return l, true
 	}
 	if len(l.marks) > 0 {
 		l.marks = nil
-		return l, false, true
+		return l, true
 	}
-	if l.filter, changed, was = l.filter.back(); changed {
+	if l.filter, was = l.filter.back(); was {
 		l, _ = l.start()
 	}
-	return l, changed, was
+	return l, was
 }
 
 // current is the selected row.
@@ -138,10 +134,10 @@ func (l list[T]) toggleMark() (list[T], tea.Cmd) {
 	return l, nil
 }
 
-// markLeft marks the rows that an action left for another one.
-func (l list[T]) markLeft(left func(T) bool) list[T] {
+// markLeft marks the rows with these IDs.
+func (l list[T]) markLeft(ids []string) list[T] {
 	for _, r := range l.rows {
-		if left(r) {
+		if slices.Contains(ids, l.id(r)) {
 			l.marks = append(slices.Clip(l.marks), r)
 		}
 	}
@@ -169,11 +165,7 @@ func (l list[T]) view(w, h int, says, none string, row func(T) tableRow) string 
 	if h < 1 || w < 1 {
 		return block(nil, w, h)
 	}
-	for _, s := range []string{l.search(), l.markedText()} {
-		if s != "" { // before the rest: it may be cut
-			says = joinNonEmpty(s, says)
-		}
-	}
+	says = joinNonEmpty(" · ", some(int64(len(l.marks)), "marked"), l.search(), says) // the caption is cut first
 	head := l.table.look.faint(cut(says, w))
 	if f := l.filter.view(l.table.look, w); f != "" {
 		head += "\n" + f
@@ -197,86 +189,5 @@ func (l list[T]) view(w, h int, says, none string, row func(T) tableRow) string 
 	return head + "\n" + t.view(w, h-1, l.empty(l.filter.nothing(none)))
 }
 
-func (l list[T]) markedText() string {
-	if len(l.marks) == 0 {
-		return ""
-	}
-	return count(int64(len(l.marks))) + " marked"
-}
-
-func joinNonEmpty(a, b string) string {
-	if a == "" || b == "" {
-		return a + b
-	}
-	return a + " · " + b
-}
-
-// listPane is a pane with one list.
-type listPane[T any] struct {
-	pane
-	list list[T]
-}
-
-func newListPane[T any](p pane, id func(T) string, columns ...column) listPane[T] {
-	return listPane[T]{pane: p, list: newList(p.look, id, columns...)}
-}
-
-// read asks anew for what is shown: for the list, or for what is open.
-func (p listPane[T]) read(f fetch[T]) tea.Cmd {
-	if p.open != nil {
-		return p.open.load()
-	}
-	return p.list.load(f)
-}
-
-// told takes what is no key of its own: a part of the list, or what is open has it.
-func (p listPane[T]) told(msg tea.Msg) (next listPane[T], cmd tea.Cmd) {
-	p.pane = p.hear(msg)
-	if part, is := msg.(pageMsg[T]); is {
-		p.list, cmd = p.list.take(part)
-		return p, cmd
-	}
-	p.pane, cmd = p.pass(msg)
-	return p, cmd
-}
-
-// press takes the keys of the dialog and of every list. What was marked is done with
-// when the dialog ends with a yes.
-func (p listPane[T]) press(msg tea.KeyMsg) (next listPane[T], cmd tea.Cmd, handled bool) {
-	if p.dialog == nil {
-		p.list, cmd, handled = p.list.key(msg, p.page())
-		return p, cmd, handled
-	}
-	var done bool
-	if p.pane, cmd, done = p.answer(msg); done {
-		p.list.marks = nil
-	}
-	return p, cmd, true
-}
-
-// leave leaves what is open, the dialog, or what the list has to leave.
-func (p listPane[T]) leave() (left listPane[T], was bool) {
-	if p.pane, was = p.pane.leave(); !was {
-		p.list, _, was = p.list.back()
-	}
-	return p, was
-}
-
-func (p listPane[T]) typing() bool { return p.pane.typing() || p.list.filter.open }
-
-// keysNow are the keys of what is open, of the dialog or of the filter that is typed;
-// nil when they are the list's own.
-func (p listPane[T]) keysNow() []key.Binding {
-	if now := p.pane.keysNow(); now != nil || !p.list.filter.open {
-		return now
-	}
-	return filtering()
-}
-
-// filtering are the keys while a filter is typed.
-func filtering() []key.Binding {
-	return []key.Binding{
-		key.NewBinding(key.WithKeys("enter"), key.WithHelp("enter", "apply")),
-		key.NewBinding(key.WithKeys("esc"), key.WithHelp("esc", "cancel")),
-	}
-}
+// filtering returns the keys that work while a filter is being typed.
+func filtering() []key.Binding { return []key.Binding{bind("apply", "enter"), bind("cancel", "esc")} }

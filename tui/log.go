@@ -38,9 +38,6 @@ type logList struct {
 	older   bool // older ones are to be loaded next
 	table   table
 	filter  filter
-	open    int64    // id of the line that is open, 0 for none
-	text    []string // of the open entry
-	top     int      // its first visible line
 }
 
 // logMsg is part of the log: the newest lines, or those before an id.
@@ -59,8 +56,8 @@ type logPart struct {
 
 func (m logMsg) failed() error { return m.err }
 
-func newLog(d env) screen {
-	return logList{pane: pane{env: d}, table: table{look: d.look, flex: 24}}
+func newLog(p pane) screen {
+	return logList{pane: p, table: table{look: p.look, flex: 24}}
 }
 
 // load asks for the newest line alone, and for more only when it is a new one:
@@ -87,7 +84,7 @@ func (m logList) load() tea.Cmd {
 	}, func(p logPart, err error) tea.Msg { return logMsg{f.Op, f.Before, p, err} })
 }
 
-func (m logList) update(msg tea.Msg) (screen, tea.Cmd) {
+func (m logList) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
 	m.pane = m.hear(msg)
 	switch msg := msg.(type) {
 	case logMsg:
@@ -100,9 +97,12 @@ func (m logList) update(msg tea.Msg) (screen, tea.Cmd) {
 		}
 		return m.take(msg).rows(), nil
 	case tea.KeyMsg:
-		return m.key(msg)
+		if m.open == nil {
+			return m.key(msg)
+		}
 	}
-	return m, nil
+	m.pane, cmd = m.pass(msg)
+	return m, cmd
 }
 
 // take takes a part of the log: older lines go behind those that are held, the
@@ -175,16 +175,9 @@ func (m logList) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 		}
 		return m, nil
 	}
-	if m.open != 0 {
-		if key.Matches(msg, keys.Copy) {
-			return m, m.copied()
-		}
-		m.top, _ = scroll(m.top, msg, len(wrapLines(m.text, m.w)), m.h)
-		return m, nil
-	}
 	moved, handled := m.table.move(msg, tableRows(m.h-2))
 	m.table = moved
-	switch {
+	switch e, ok := m.current(); {
 	case handled:
 		down := key.Matches(msg, keys.Down, keys.PageDown, keys.Bottom)
 		if down && (m.table.atEnd() || len(m.table.rows) == 0) && !m.end && !m.full {
@@ -194,26 +187,18 @@ func (m logList) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	case key.Matches(msg, keys.Filter):
 		m.filter = m.filter.start()
 	case key.Matches(msg, keys.Op):
-		return m.nextOp(), reload
-	case key.Matches(msg, keys.Open):
-		if e, ok := m.current(); ok {
-			_, text := summary(e.Receipt)
-			m.open, m.top = e.ID, 0
-			m.text = append([]string{fmt.Sprintf("%s  %s  entry %d", stamp(e.At), e.Op, e.ID), cut(text, maxTyped), ""}, prettyJSON(e.Receipt)...)
-		}
-	case key.Matches(msg, keys.Copy):
-		return m, m.copied()
+		return m.withOp(nextAfter(m.op, append([]string{""}, m.ops...)...)), reload
+	case key.Matches(msg, keys.Open) && ok:
+		m.open = newLogEntry(m.pane, e)
+	case key.Matches(msg, keys.Copy) && ok:
+		return m, copyText(entryJSON(e))
 	}
 	return m, nil
 }
 
-// nextOp goes on to the next kind that was seen, and after the last one to all.
-func (m logList) nextOp() logList {
-	at := slices.Index(m.ops, m.op) + 1
-	if m.op = ""; at < len(m.ops) {
-		m.op = m.ops[at]
-	}
-	m.entries, m.loaded, m.end, m.full, m.older = nil, false, false, false, false
+// withOp discards the loaded entries and switches to one kind, or to all kinds for "".
+func (m logList) withOp(op string) logList {
+	m.op, m.entries, m.loaded, m.end, m.full, m.older = op, nil, false, false, false, false
 	return m.rows()
 }
 
@@ -224,49 +209,39 @@ func (m logList) current() (admin.LogEntry, bool) {
 	return admin.LogEntry{}, false
 }
 
-func (m logList) copied() tea.Cmd {
-	id := m.open
-	for _, e := range m.entries {
-		if strconv.FormatInt(e.ID, 10) == m.table.selected && id == 0 || e.ID == id {
-			return copyText(strings.Join(prettyJSON(e.Receipt), "\n"))
-		}
-	}
-	return nil
+func entryJSON(e admin.LogEntry) string { return strings.Join(prettyJSON(e.Receipt), "\n") }
+
+// newLogEntry shows one log entry in full.
+func newLogEntry(p pane, e admin.LogEntry) screen {
+	_, about := summary(e.Receipt)
+	text := append([]string{fmt.Sprintf("%s  %s  entry %d", stamp(e.At), e.Op, e.ID), cut(about, maxTyped), ""}, prettyJSON(e.Receipt)...)
+	return newDetailScreen(p, detailSpec[admin.LogEntry]{
+		title: fmt.Sprint("entry ", e.ID), initial: &e, actions: []rowAction[admin.LogEntry]{copyAction(entryJSON)},
+		lines:  func(_ detailScreen[admin.LogEntry], w, _ int) []string { return wrapLines(text, w) },
+		footer: func(m detailScreen[admin.LogEntry]) []key.Binding { return m.actionKeys(moving()...) },
+	})
 }
 
-func (m logList) title() string {
-	if m.open != 0 {
-		return fmt.Sprintf("Log › entry %d", m.open)
-	}
-	return "Log"
-}
+func (m logList) title() string { return m.titled("Log") }
 
 func (m logList) typing() bool { return m.filter.open }
 
-func (m logList) back() (screen, bool) {
-	was := true
-	switch {
-	case m.filter.open:
-		m.filter, _, _ = m.filter.back()
-	case m.open != 0:
-		m.open = 0
-	case m.filter.text != "":
-		m.filter, _, _ = m.filter.back()
-	case m.op != "":
-		m.op = ""
-		m.entries, m.loaded, m.end, m.full, m.older = nil, false, false, false, false
-	default:
-		was = false
+func (m logList) back() (_ screen, closed bool) {
+	if m.pane, closed = m.leave(); !closed {
+		m.filter, closed = m.filter.back()
 	}
-	return m.rows(), was
+	if !closed && m.op != "" {
+		return m.withOp(""), true
+	}
+	return m.rows(), closed
 }
 
 func (m logList) bindings() []key.Binding {
 	if m.filter.open {
 		return filtering()
 	}
-	if m.open != 0 {
-		return append([]key.Binding{keys.Copy}, moving()...)
+	if m.open != nil {
+		return m.open.bindings()
 	}
 	return append([]key.Binding{keys.Open, keys.Filter, keys.Op, keys.Copy}, moving()...)
 }
@@ -275,14 +250,11 @@ func (m logList) view(w, h int) string {
 	if h < 3 {
 		return block(nil, w, h)
 	}
-	if m.open != 0 {
-		return scrolled(m.look, wrapLines(m.text, w), m.top, w, h)
+	if m.open != nil {
+		return m.open.view(w, h)
 	}
-	lines := []string{m.look.faint(cut(m.says(), w))}
-	if f := m.filter.view(m.look, w); f != "" {
-		lines = append(lines, f)
-	}
-	none := "the log is empty"
+	lines := append([]string{m.look.faint(cut(m.says(), w))}, nonEmpty(m.filter.view(m.look, w))...)
+	none := m.filter.nothing("the log is empty")
 	switch {
 	case !m.loaded:
 		none = "loading …"
@@ -290,8 +262,6 @@ func (m logList) view(w, h int) string {
 		none = "nothing found yet: press G to search older entries"
 	case m.op != "":
 		none = m.filter.nothing("no entries of kind " + m.op)
-	default:
-		none = m.filter.nothing(none)
 	}
 	t := m.table
 	t.columns = m.columns(w)
@@ -345,7 +315,7 @@ func (m logList) says() string {
 		s = "newest first · older: agentmbx relay log · " + kind
 	}
 	if n := len(m.entries); n > 0 {
-		s += fmt.Sprintf(" · %s loaded, back to %s", count(int64(n)), stamp(m.entries[n-1].At))
+		s += fmt.Sprintf(" · %s loaded, back to %s", count(n), stamp(m.entries[n-1].At))
 	}
 	return s
 }

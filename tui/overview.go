@@ -1,13 +1,13 @@
 package tui
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/charmbracelet/bubbles/key"
-	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -17,57 +17,30 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// overview is what an operator wants to see first: alarms, then how the relay
-// does, then where mail piles up.
+// overview draws the first tab: the alarms, the relay's state and the largest queues.
 type overview struct {
-	textPane
-	v      admin.Overview
-	loaded bool
-	stale  string // why v may be out of date; the root sets it before drawing
+	pane
+	v admin.Overview
 }
 
-// overviewMsg is the answer to its load.
-type overviewMsg struct {
-	v   admin.Overview
-	err error
+func newOverview(p pane) screen {
+	copier := copyAction(func(v admin.Overview) string { return v.Fingerprint })
+	copier.applies = func(v admin.Overview) bool { return v.Fingerprint != "" }
+	return newDetailScreen(p, detailSpec[admin.Overview]{
+		title: "Overview", initial: &admin.Overview{}, actions: []rowAction[admin.Overview]{copier},
+		fetch: func(ctx context.Context, _ string) (admin.Overview, error) { return p.svc.Overview(ctx) },
+		lines: func(m detailScreen[admin.Overview], w, h int) []string {
+			if !m.loaded {
+				return []string{"", "  loading …"}
+			}
+			return overview{m.pane, m.value}.lines(w, h)
+		},
+		footer: func(detailScreen[admin.Overview]) []key.Binding { return []key.Binding{keys.Copy, keys.Up, keys.Down} },
+	})
 }
-
-func (m overviewMsg) failed() error { return m.err }
-
-func newOverview(d env) screen { return overview{textPane: textPane{pane: pane{env: d}}} }
-
-func (m overview) load() tea.Cmd {
-	return ask(m.svc.Overview, func(v admin.Overview, err error) tea.Msg { return overviewMsg{v, err} })
-}
-
-func (m overview) update(msg tea.Msg) (screen, tea.Cmd) {
-	m.pane = m.hear(msg)
-	switch msg := msg.(type) {
-	case overviewMsg:
-		if msg.err == nil {
-			m.v, m.loaded = msg.v, true
-		}
-	case tea.KeyMsg:
-		if key.Matches(msg, keys.Copy) && m.loaded {
-			return m, copyText(m.v.Fingerprint)
-		}
-		m.textPane, _, _ = m.press(msg, len(m.lines(m.w, m.h)))
-	}
-	return m, nil
-}
-
-func (m overview) title() string           { return "Overview" }
-func (m overview) typing() bool            { return false }
-func (m overview) back() (screen, bool)    { return m, false }
-func (m overview) bindings() []key.Binding { return []key.Binding{keys.Copy, keys.Up, keys.Down} }
-
-func (m overview) view(w, h int) string { return m.show(m.lines(w, h), w, h) }
 
 // lines fills a window of w×h cells. In a low window the lines scroll.
 func (m overview) lines(w, h int) []string {
-	if !m.loaded {
-		return []string{"", "  loading …"}
-	}
 	var known []string
 	for _, f := range m.facts(w) {
 		for _, l := range wrapDrawn(f.text, w-overviewLabel, overviewRows) {
@@ -128,12 +101,12 @@ func (m overview) alarms(w, n int) (lines []string) {
 func (m overview) facts(w int) []fact {
 	v, free := m.v, overviewRows*(w-overviewLabel)
 	line := func(label, text string) fact { return fact{label: label, text: cut(text, free)} }
-	refused := ", " + counted(int64(v.Refused), "refused push")
+	refused := ", " + counted(v.Refused, "refused push")
 	if v.Refused == 0 && v.Rejected.Count > 0 { // it counts only malformed pushes, and would mislead
 		refused = ""
 	}
 	process := fmt.Sprintf("%s, up %s", v.Version, age(m.now, v.StartedAt))
-	polls := ", " + counted(int64(v.LongPolls), "long poll")
+	polls := ", " + counted(v.LongPolls, "long poll")
 	traffic := []fact{
 		{label: "accepted", text: m.activity(v.Activity.Accepted, v.Activity.TotalAccepted, w-overviewLabel)},
 		{label: "pulled", text: m.activity(v.Activity.Pulled, v.Activity.TotalPulled, w-overviewLabel)},
@@ -173,7 +146,7 @@ func (m overview) issuer(w int) string {
 	st := m.v.Issuer
 	keys := "no keys yet"
 	if !st.FetchedAt.IsZero() {
-		keys = fmt.Sprintf("%s, fetched %s", counted(int64(len(st.Keys)), "key"), ago(m.now, st.FetchedAt))
+		keys = fmt.Sprintf("%s, fetched %s", counted(len(st.Keys), "key"), ago(m.now, st.FetchedAt))
 	}
 	switch {
 	case !st.Usable:
@@ -192,9 +165,9 @@ func (m overview) alerts(w int) string {
 	if m.v.Waiting == nil {
 		return cut(sent, w)
 	}
-	wait := strings.Join(nonEmpty(some(n[store.DeliveryReview], "unconfirmed"), some(n[store.DeliveryFailed], "failed")), ", ")
+	wait := joinNonEmpty(", ", some(n[store.DeliveryReview], "unconfirmed"), some(n[store.DeliveryFailed], "failed"))
 	wait = fmt.Sprintf("! %s, waiting %s: see Quarantine (4)", wait, age(m.now, m.v.Waiting.EndedAt))
-	return m.look.alarm(cut(strings.Join(nonEmpty(wait, sent), "; "), w))
+	return m.look.alarm(cut(joinNonEmpty("; ", wait, sent), w))
 }
 
 // evidence says how many events need a person, and how many are on their way; "" when
@@ -209,7 +182,7 @@ func (m overview) evidence(w int) string {
 		return cut(due, w)
 	}
 	wait := fmt.Sprintf("! %s cannot be projected: see Quarantine (4)", counted(n[evidence.Poison], "event"))
-	return m.look.alarm(cut(strings.Join(nonEmpty(wait, due), "; "), w))
+	return m.look.alarm(cut(joinNonEmpty("; ", wait, due), w))
 }
 
 // some is how many there are of something, "" for none.

@@ -202,7 +202,7 @@ func (d *sifting) Queues(context.Context, admin.QueueFilter) (p admin.Page[admin
 // second esc takes the filter away.
 func TestSearchOnScreen(t *testing.T) {
 	t.Parallel()
-	var m screen = newQueues(env{svc: &sifting{fakeService: bare()}})
+	var m screen = newQueues(pane{env: env{svc: &sifting{fakeService: bare()}}})
 	m, _ = m.update(tea.WindowSizeMsg{Width: 80, Height: 20})
 	m, _ = m.update(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("/")})
 	m, _ = m.update(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("x")})

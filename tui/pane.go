@@ -2,8 +2,6 @@ package tui
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"strings"
 	"time"
 
@@ -15,11 +13,13 @@ import (
 // dialog or child screen.
 type pane struct {
 	env
-	now    time.Time
-	w, h   int
-	gone   bool // the relay is
-	dialog *dialog
-	open   screen // what was opened, and stands in the place of the screen
+	now      time.Time
+	w, h     int
+	gone     bool   // the relay is unreachable
+	evidence bool   // the relay records evidence
+	stale    string // why the relay's status may be out of date; set only for the overview
+	dialog   *dialog
+	open     screen // what was opened, and stands in the place of the screen
 }
 
 // hear takes what every screen is told.
@@ -31,6 +31,8 @@ func (p pane) hear(msg tea.Msg) pane {
 		p.w, p.h = msg.Width, msg.Height
 	case readOnlyMsg:
 		p.readOnly = bool(msg)
+	case evidenceMsg:
+		p.evidence = bool(msg)
 	case goneMsg:
 		if p.gone = bool(msg); p.dialog != nil {
 			d := *p.dialog
@@ -39,6 +41,12 @@ func (p pane) hear(msg tea.Msg) pane {
 		}
 	}
 	return p
+}
+
+// openChild shows s in place of the screen and loads it.
+func (p pane) openChild(s screen) (pane, tea.Cmd) {
+	p.open = s
+	return p, reload
 }
 
 // pass gives a message to what is open.
@@ -109,7 +117,7 @@ func (p pane) ask(d dialog) (pane, tea.Cmd) {
 // answer gives a key to the dialog; done is true when it is over with a yes.
 func (p pane) answer(msg tea.KeyMsg) (next pane, cmd tea.Cmd, done bool) {
 	asked := *p.dialog
-	asked.gone, asked.w, asked.h = p.gone, p.w, p.h
+	asked.gone, asked.now, asked.w, asked.h = p.gone, p.now, p.w, p.h
 	d, cmd, closed := asked.update(msg)
 	if p.dialog = &d; closed {
 		p.dialog = nil
@@ -130,29 +138,6 @@ func tell(text string, err error) tea.Cmd {
 	return func() tea.Msg { return doneMsg{result: result{text: text}, err: err} }
 }
 
-// act runs a write in the background and reports its outcome in the status bar.
-func act(do func(ctx context.Context) (string, error)) tea.Cmd {
-	return actWithResult(func(ctx context.Context) (result, error) {
-		text, err := do(ctx)
-		return result{text: text}, err
-	})
-}
-
-// writeTimeout limits a write. Writes that work in batches take longer than reads.
-const writeTimeout = time.Minute
-
-func actWithResult(do func(ctx context.Context) (result, error)) tea.Cmd {
-	return func() tea.Msg {
-		ctx, stop := context.WithTimeout(context.Background(), writeTimeout)
-		defer stop()
-		r, err := do(ctx)
-		if errors.Is(err, context.DeadlineExceeded) {
-			err = errors.New("the request timed out and may have been applied; check before you retry")
-		}
-		return doneMsg{result: r, err: err}
-	}
-}
-
 // fact is one line about something: a label and what there is to say.
 type fact struct {
 	label, text string
@@ -165,21 +150,25 @@ const (
 	factRows  = 12
 )
 
-// facts draws lines about something, in w columns. Long texts go on below.
+// facts draws labelled values in w columns, wrapping long ones.
 func facts(l *look, list []fact, w int) (lines []string) {
 	for _, f := range list {
-		label := l.faint(fit(f.label, factLabel))
 		rows := wrap(f.text, max(1, w-factLabel), cmp.Or(f.rows, factRows))
-		if len(rows) == 0 {
-			rows = []string{""}
+		for i := 0; f.alarm && i < len(rows); i++ {
+			rows[i] = l.alarm(rows[i])
 		}
-		for _, r := range rows {
-			if f.alarm {
-				r = l.alarm(r)
-			}
-			lines = append(lines, label+r)
-			label = strings.Repeat(" ", factLabel)
-		}
+		lines = append(lines, hangingIndent(l.faint(fit(f.label, factLabel)), rows)...)
+	}
+	return lines
+}
+
+// hangingIndent puts label before the first row and aligns the other rows with it.
+func hangingIndent(label string, rows []string) (lines []string) {
+	if len(rows) == 0 {
+		return []string{label}
+	}
+	for _, r := range rows {
+		lines, label = append(lines, label+r), strings.Repeat(" ", width(label))
 	}
 	return lines
 }

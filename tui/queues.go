@@ -1,101 +1,57 @@
 package tui
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"time"
 
 	"github.com/charmbracelet/bubbles/key"
-	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// queues lists the queues that hold something; one opens to its items.
-type queues struct {
-	listPane[admin.Queue]
-	sort store.QueueOrder
-}
+// newQueues lists the queues that are not empty. Enter opens a queue's items.
+func newQueues(p pane) screen { return newListScreen(p, queuesSpec(store.ByDepth)) }
 
-func newQueues(d env) screen {
-	m := queues{sort: store.ByDepth, listPane: newListPane(pane{env: d}, queueID,
-		column{title: "TARGET", name: true},
-		column{title: "FINGERPRINT", width: 19, drop: 1},
-		column{title: "STATE", width: 7},
-		column{title: "ACCOUNT", width: 16, drop: 3, name: true},
-		column{title: "ITEMS", width: 7, right: true},
-		column{title: "HELD", width: 6, right: true, drop: 2},
-		column{title: "SIZE", width: 9, right: true},
-		column{title: "OLDEST", width: 7, right: true},
-		column{title: "HEAD", width: 17, right: true, drop: 5},
-		column{title: "ACKED", width: 17, right: true, drop: 4},
-	)}
-	m.list.table.flex = 10 // keeps every count in 80 columns
-	return m
+func queuesSpec(order store.QueueOrder) listSpec[admin.Queue] {
+	empty := "all queues are empty"
+	if order == store.ByBytes {
+		empty = "no queue has 1 MiB or more"
+	}
+	return listSpec[admin.Queue]{
+		title: "Queues", caption: queueOrders[order], empty: empty, id: queueID, row: queueRow, open: newItems,
+		flex: 10, // keeps every count in 80 columns
+		columns: []column{
+			{title: "TARGET", name: true},
+			{title: "FINGERPRINT", width: 19, drop: 1},
+			{title: "STATE", width: 7},
+			{title: "ACCOUNT", width: 16, drop: 3, name: true},
+			{title: "ITEMS", width: 7, right: true},
+			{title: "HELD", width: 6, right: true, drop: 2},
+			{title: "SIZE", width: 9, right: true},
+			{title: "OLDEST", width: 7, right: true},
+			{title: "HEAD", width: 17, right: true, drop: 5},
+			{title: "ACKED", width: 17, right: true, drop: 4},
+		},
+		search: func(m listScreen[admin.Queue]) fetch[admin.Queue] {
+			return searching(m.filterText(), func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Queue], error) {
+				return m.svc.Queues(ctx, admin.QueueFilter{Paging: p, Text: text, Sort: order})
+			}, func(q admin.Queue) []string { return []string{q.Target.Name, q.Target.Fingerprint, q.Account} })
+		},
+		actions: []rowAction[admin.Queue]{copyAction(queueID)},
+		views: []listView[admin.Queue]{{key: keys.Sort, spec: func(pane) listSpec[admin.Queue] {
+			return queuesSpec(nextAfter(order, store.ByDepth, store.ByBytes, store.ByOldest))
+		}}},
+		footer: func(listScreen[admin.Queue]) []key.Binding {
+			return []key.Binding{keys.Open, keys.Filter, keys.Sort, keys.Copy}
+		},
+	}
 }
 
 func queueID(q admin.Queue) string { return q.Target.Key.String() }
-
-func (m queues) fetch() fetch[admin.Queue] {
-	svc, order := m.svc, m.sort
-	return searching(m.list.filter.inForce(), func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Queue], error) {
-		return svc.Queues(ctx, admin.QueueFilter{Paging: p, Text: text, Sort: order})
-	}, func(q admin.Queue) []string { return []string{q.Target.Name, q.Target.Fingerprint, q.Account} })
-}
-
-func (m queues) load() tea.Cmd { return m.read(m.fetch()) }
-
-func (m queues) update(msg tea.Msg) (screen, tea.Cmd) {
-	if k, is := msg.(tea.KeyMsg); is && m.open == nil {
-		return m.key(k)
-	}
-	var cmd tea.Cmd
-	m.listPane, cmd = m.told(msg)
-	return m, cmd
-}
-
-func (m queues) key(msg tea.KeyMsg) (screen, tea.Cmd) {
-	p, cmd, handled := m.press(msg)
-	if m.listPane = p; handled {
-		return m, cmd
-	}
-	q, ok := m.list.current()
-	switch {
-	case key.Matches(msg, keys.Sort):
-		m.sort = map[store.QueueOrder]store.QueueOrder{store.ByDepth: store.ByBytes, store.ByBytes: store.ByOldest, store.ByOldest: store.ByDepth}[m.sort]
-		m.list, cmd = m.list.start()
-	case key.Matches(msg, keys.Open) && ok:
-		m.open, cmd = newItems(m.pane, q), reload
-	case key.Matches(msg, keys.Copy) && ok:
-		cmd = copyText(q.Target.Key.String())
-	}
-	return m, cmd
-}
-
-func (m queues) back() (screen, bool) {
-	var was bool
-	m.listPane, was = m.leave()
-	return m, was
-}
-
-func (m queues) title() string { return m.titled("Queues") }
-
-func (m queues) bindings() []key.Binding {
-	if now := m.keysNow(); now != nil {
-		return now
-	}
-	return append([]key.Binding{keys.Open, keys.Filter, keys.Sort, keys.Copy}, moving()...)
-}
-
-func (m queues) view(w, h int) string {
-	if m.open != nil {
-		return m.open.view(w, h)
-	}
-	none := "all queues are empty"
-	if m.sort == store.ByBytes {
-		none = "no queue has 1 MiB or more"
-	}
-	return m.list.view(w, h, queueOrders[m.sort], none, m.row)
-}
 
 var queueOrders = map[store.QueueOrder]string{
 	store.ByDepth:  "queues by item count",
@@ -103,7 +59,7 @@ var queueOrders = map[store.QueueOrder]string{
 	store.ByOldest: "queues by oldest item",
 }
 
-func (m queues) row(q admin.Queue) tableRow {
+func queueRow(now time.Time, q admin.Queue) tableRow {
 	name, state, held := hostName(q.Target), "live", ""
 	if !q.Live {
 		state = "REVOKED"
@@ -112,13 +68,31 @@ func (m queues) row(q admin.Queue) tableRow {
 		held = count(q.HeldItems)
 	}
 	return tableRow{alarm: !q.Live, cells: []string{name, q.Target.Fingerprint, state, q.Account, count(q.Items), held, size(q.Bytes),
-		age(m.now, q.Oldest), count(q.Head), count(q.Acked)}}
+		age(now, q.Oldest), count(q.Head), count(q.Acked)}}
 }
 
-// hostName is the name of a host, or a word where it has none.
-func hostName(h admin.Host) string {
-	if h.Name == "" {
-		return "(no name)"
+func hostName(h admin.Host) string { return cmp.Or(h.Name, "(no name)") }
+
+// fetchQueue returns a host's queue, or nil if it is empty.
+func fetchQueue(ctx context.Context, svc admin.Service, target wire.PublicKey) (*admin.Queue, error) {
+	p, err := svc.Queues(ctx, admin.QueueFilter{Paging: admin.Paging{Limit: 1}, Target: target})
+	if len(p.Items) == 0 {
+		return nil, err
 	}
-	return h.Name
+	return &p.Items[0], err
+}
+
+// queueSummary describes the contents of a queue in one line.
+func queueSummary(now time.Time, q admin.Queue, withQuota bool) string {
+	text := counted(q.Items, "item") + ", " + size(q.Bytes)
+	if withQuota {
+		text += fmt.Sprintf(", %d%% of its quota", q.Percent)
+	}
+	if q.HeldItems > 0 {
+		text += ", " + count(q.HeldItems) + " held"
+	}
+	if !q.Oldest.IsZero() {
+		text += ", oldest " + age(now, q.Oldest)
+	}
+	return text
 }

@@ -1,70 +1,29 @@
 package tui
 
 import (
-	"github.com/charmbracelet/bubbles/key"
-	tea "github.com/charmbracelet/bubbletea"
+	"context"
+	"fmt"
 
+	"github.com/charmbracelet/bubbles/key"
+
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// refusal is one refused push: what is known of it fits on a page, and does not
-// change.
-type refusal struct {
-	textPane
-	of        relay.Refusal
-	asked     bool // to be dismissed
-	dismissed bool
+// newRefusal shows one refused push.
+func newRefusal(p pane, r relay.Refusal) screen {
+	itemID := func(r relay.Refusal) string { return r.ItemID }
+	return newDetailScreen(p, detailSpec[relay.Refusal]{
+		title: "refused push", initial: &r, removable: true, lines: refusalLines,
+		actions: []rowAction[relay.Refusal]{{key: keys.Dismiss, dialog: pane.dismissDialog}, traceAction(itemID), copyAction(itemID)},
+		footer:  func(m detailScreen[relay.Refusal]) []key.Binding { return m.actionKeys(keys.Back) },
+	})
 }
 
-func (m refusal) load() tea.Cmd { return nil }
-
-func (m refusal) update(msg tea.Msg) (screen, tea.Cmd) {
-	m.pane = m.hear(msg)
-	if done, is := msg.(doneMsg); is && m.asked {
-		m.asked, m.dismissed = false, done.err == nil
-	}
-	k, is := msg.(tea.KeyMsg)
-	if !is {
-		return m, nil
-	}
-	p, cmd, handled := m.press(k, len(m.lines(m.w)))
-	switch m.textPane = p; {
-	case handled:
-		m.asked = m.asked || cmd != nil
-	case key.Matches(k, keys.Trace):
-		cmd = jump("trace", m.of.ItemID)
-	case key.Matches(k, keys.Copy):
-		cmd = copyText(m.of.ItemID)
-	case key.Matches(k, keys.Dismiss) && !m.dismissed:
-		m.pane, cmd = m.ask(m.dismissDialog([]relay.Refusal{m.of}))
-	}
-	return m, cmd
-}
-
-func (m refusal) back() (screen, bool) {
-	p, was := m.leave()
-	m.pane = p
-	return m, was
-}
-
-func (m refusal) title() string { return "refused push" }
-
-func (m refusal) bindings() []key.Binding {
-	if m.dialog != nil {
-		return m.dialog.bindings()
-	}
-	if m.dismissed {
-		return []key.Binding{keys.Trace, keys.Copy, keys.Back}
-	}
-	return []key.Binding{m.off(keys.Dismiss), keys.Trace, keys.Copy, keys.Back}
-}
-
-func (m refusal) view(w, h int) string { return m.show(m.lines(w), w, h) }
-
-func (m refusal) lines(w int) []string {
-	r := m.of
+func refusalLines(m detailScreen[relay.Refusal], w, _ int) []string {
+	r := m.value
 	var list []fact
-	if m.dismissed {
+	if m.removed {
 		list = append(list, fact{label: "state", text: "dismissed and removed from the list"})
 	}
 	return facts(m.look, append(list, []fact{
@@ -78,4 +37,24 @@ func (m refusal) lines(w int) []string {
 		{},
 		{label: "next step", text: "The sender received the error, and the item was not stored. To block the host, find it in Enrolments (3)."},
 	}...), w)
+}
+
+func (d env) dismissDialog(list []relay.Refusal) dialog {
+	var ids []int64
+	for _, r := range list {
+		ids = append(ids, r.ID)
+	}
+	line := func(r relay.Refusal) string { return fmt.Sprintf("%s from %s: %s", r.ItemID, orNone(r.Name), r.Reason) }
+	return dialog{
+		title: "Dismiss " + counted(len(list), "refused push") + "?",
+		lines: dialogText(list, line, "This deletes only the record of the refusal. No mail is affected, and new refusals still appear."),
+		do: d.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+			r, err := d.svc.Dismiss(ctx, admin.DismissAction{Action: a, IDs: ids})
+			text := fmt.Sprintf("dismissed %d of %d", r.Dismissed, len(ids))
+			if r.Dismissed < len(ids) {
+				text += ": the others no longer exist"
+			}
+			return result{text: text}, err
+		}),
+	}
 }

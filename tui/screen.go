@@ -2,14 +2,12 @@ package tui
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay"
 )
 
 // screen is a tab or a registered screen. Values, not pointers: update answers the screen
@@ -49,9 +47,6 @@ type env struct {
 	after func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
 }
 
-// action says who does something, and why.
-func (d env) action(reason string) admin.Action { return admin.Action{Actor: d.actor, Reason: reason} }
-
 // tickMsg tells the time. Every screen gets it, each second.
 type tickMsg time.Time
 
@@ -67,29 +62,6 @@ func ask[T any](call func(ctx context.Context) (T, error), then func(T, error) t
 		v, err := call(ctx)
 		return then(v, err)
 	}
-}
-
-// foundMsg is one thing as it is now; err says ErrNotFound when it does not stand
-// there any more.
-type foundMsg[K comparable, T any] struct {
-	id  K
-	is  T
-	err error
-}
-
-func (m foundMsg[K, T]) gone() bool { return errors.Is(m.err, admin.ErrNotFound) }
-
-func (m foundMsg[K, T]) failed() error {
-	if m.gone() { // an answer, too
-		return nil
-	}
-	return m.err
-}
-
-// find asks for one thing by its id; a foundMsg answers.
-func find[K comparable, T any](id K, call func(context.Context, K) (T, error)) tea.Cmd {
-	return ask(func(ctx context.Context) (T, error) { return call(ctx, id) },
-		func(v T, err error) tea.Msg { return foundMsg[K, T]{id, v, err} })
 }
 
 // failing is an answer that may be an error: nil when it is none. The root draws
@@ -117,8 +89,7 @@ type evidenceMsg bool
 // screen gets it, too.
 type doneMsg struct {
 	result
-	err  error
-	left []relay.ItemRef // items that the action left for another one
+	err error
 }
 
 // reloadMsg has the root load the screen anew: at once, or as soon as the load in

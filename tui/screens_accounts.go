@@ -28,14 +28,10 @@ func newAccounts(p pane, filter string) screen {
 		id: func(a admin.Account) string { return a.Name },
 		row: func(now time.Time, a admin.Account) tableRow {
 			return tableRow{faint: a.State == admin.AccountPurged, alarm: a.State == admin.AccountBlocked || a.State == admin.AccountPurging,
-				cells: []string{a.Name, a.State, count(int64(a.Hosts)), count(a.Items), size(a.Bytes), ago(now, a.LastSeen)}}
+				cells: []string{a.Name, a.State, count(a.Hosts), count(a.Items), size(a.Bytes), ago(now, a.LastSeen)}}
 		},
-		fetch: func(ctx context.Context, _ string, paging admin.Paging) (page admin.Page[admin.Account], err error) {
-			reader, err := admin.Reading[admin.AccountReader](p.svc)
-			if err != nil {
-				return page, err
-			}
-			return reader.Accounts(ctx, admin.AccountFilter{Paging: paging})
+		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Account], error) {
+			return callReader(ctx, p.svc, admin.AccountReader.Accounts, admin.AccountFilter{Paging: paging})
 		},
 		open:    newAccount,
 		actions: accountActions(),
@@ -46,19 +42,15 @@ func newAccount(p pane, a admin.Account) screen {
 	return newDetailScreen(p, detailSpec[admin.Account]{
 		title: a.Name,
 		fetch: func(ctx context.Context, _ string) (admin.Account, error) {
-			reader, err := admin.Reading[admin.AccountReader](p.svc)
-			if err != nil {
-				return admin.Account{}, err
-			}
-			return reader.Account(ctx, a.Name)
+			return callReader(ctx, p.svc, admin.AccountReader.Account, a.Name)
 		},
-		lines: func(p pane, a admin.Account, w, h int) []string {
+		lines: func(m detailScreen[admin.Account], w, h int) []string {
 			var list []fact
-			for _, f := range a.Facts(func(t time.Time) string { return ago(p.now, t) }) {
+			for _, f := range m.value.Facts(func(t time.Time) string { return ago(m.now, t) }) {
 				list = append(list, fact{label: f[0], text: f[1]})
 			}
-			lines := append(facts(p.look, list, w), "")
-			for _, line := range a.Remains.Lines() {
+			lines := append(facts(m.look, list, w), "")
+			for _, line := range m.value.Remains.Lines() {
 				lines = append(lines, wrap(line, w, h)...)
 			}
 			return lines
@@ -81,13 +73,9 @@ func accountDialog(p pane, a admin.Account, d dialog,
 	change func(admin.AccountWriter, context.Context, admin.AccountAction) (admin.AccountResult, error), report func(admin.Account) result,
 ) dialog {
 	d.reason = true
-	d.lines = append([]string{a.Name, counted(int64(a.Hosts), "host") + ", " + counted(a.Items, "item") + " queued", ""}, d.lines...)
+	d.lines = append([]string{a.Name, counted(a.Hosts, "host") + ", " + counted(a.Items, "item") + " queued", ""}, d.lines...)
 	d.do = p.submit(func(ctx context.Context, action admin.Action, _ dialog) (result, error) {
-		w, err := admin.Writing[admin.AccountWriter](p.svc)
-		if err != nil {
-			return result{}, err
-		}
-		r, err := change(w, ctx, admin.AccountAction{Action: action, Account: a.Name})
+		r, err := callWriter(ctx, p.svc, change, admin.AccountAction{Action: action, Account: a.Name})
 		return report(r.Account), err
 	})
 	return d

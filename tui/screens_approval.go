@@ -27,9 +27,16 @@ func approvalScreens() []screenSpec {
 }
 
 func pendingScreen(p pane, filter string) screen {
-	return newListScreen(p, listSpec[relay.JoinRequest]{
-		title: "Pending", caption: "hosts that are not enrolled", empty: "no hosts", filter: filter,
-		modes: []string{relay.StatePending, relay.StateRejected, relay.StateApproved},
+	return newListScreen(p, pendingSpec(p, relay.StatePending, filter))
+}
+
+// pendingSpec lists the join requests in a state.
+func pendingSpec(p pane, state, filter string) listSpec[relay.JoinRequest] {
+	next := nextAfter(state, relay.StatePending, relay.StateRejected, relay.StateApproved)
+	return listSpec[relay.JoinRequest]{
+		title: "Pending", caption: state + " · hosts that are not enrolled", empty: "no hosts", filter: filter,
+		views: []listView[relay.JoinRequest]{{key: bind(next, keys.State.Keys()...), clearMarks: true,
+			spec: func(p pane) listSpec[relay.JoinRequest] { return pendingSpec(p, next, filter) }}},
 		columns: []column{
 			{title: "HOST"}, {title: "FINGERPRINT", width: 19}, {title: "ADDRESS", width: 15, drop: 1},
 			{title: "AGE", width: 6, right: true}, {title: "NOTE", width: 11},
@@ -43,12 +50,8 @@ func pendingScreen(p pane, filter string) screen {
 			return tableRow{id: j.Key.String(), alarm: j.NameInUse,
 				cells: []string{cmp.Or(j.Name, "-"), j.Fingerprint, cmp.Or(j.Address, "-"), age(now, j.Since), note}}
 		},
-		fetch: func(ctx context.Context, state string, paging admin.Paging) (admin.Page[relay.JoinRequest], error) {
-			reader, err := admin.Reading[admin.ApprovalReader](p.svc)
-			if err != nil {
-				return admin.Page[relay.JoinRequest]{}, err
-			}
-			return reader.JoinRequests(ctx, admin.JoinFilter{Paging: paging, State: state})
+		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[relay.JoinRequest], error) {
+			return callReader(ctx, p.svc, admin.ApprovalReader.JoinRequests, admin.JoinFilter{Paging: paging, State: state})
 		},
 		detail: joinRequestFacts,
 		actions: []rowAction[relay.JoinRequest]{
@@ -57,14 +60,13 @@ func pendingScreen(p pane, filter string) screen {
 			{key: bind("approve a key", "n"), noRow: true, dialog: approveKeyDialog},
 			{key: bind("invites", "i"), noRow: true, run: func(relay.JoinRequest) tea.Cmd { return jump("invites", "") }},
 		},
-	})
+	}
 }
 
 // findPending returns a filter for the pending hosts that text names, or "". With inPart,
 // part of a name or fingerprint is enough. A relay that cannot list them has none.
 func findPending(ctx context.Context, svc admin.Service, text string, inPart bool) string {
-	reader, err := admin.Reading[admin.ApprovalReader](svc)
-	if err != nil || len(text) > maxFilter || isMessageID(text) {
+	if len(text) > maxFilter || isMessageID(text) {
 		return ""
 	}
 	if key, err := wire.ParsePublicKey(text); err == nil {
@@ -72,7 +74,7 @@ func findPending(ctx context.Context, svc admin.Service, text string, inPart boo
 	} else if fp, err := wire.ParseFingerprint(text); err == nil {
 		text = fp
 	}
-	page, err := reader.JoinRequests(ctx, admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, Text: text})
+	page, err := callReader(ctx, svc, admin.ApprovalReader.JoinRequests, admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, Text: text})
 	if err != nil || !slices.ContainsFunc(page.Items, func(j relay.JoinRequest) bool { return inPart || strings.EqualFold(j.Name, text) }) {
 		return ""
 	}
@@ -104,7 +106,7 @@ func decideJoin(verb, on, state string, decide decideFunc) rowAction[relay.JoinR
 		key: bind(strings.ToLower(verb), on), many: true,
 		applies: func(j relay.JoinRequest) bool { return j.State != state },
 		dialog: func(p pane, rows []relay.JoinRequest) dialog {
-			d := dialog{title: fmt.Sprintf("%s %s?", verb, counted(int64(len(rows)), "host")), reason: true}
+			d := dialog{title: fmt.Sprintf("%s %s?", verb, counted(len(rows), "host")), reason: true}
 			var hosts []string
 			for _, j := range rows {
 				hosts, d.lines = append(hosts, j.Key.String()), append(d.lines, j.Fingerprint+"  "+j.Name)
@@ -129,26 +131,15 @@ func approveKeyDialog(p pane, _ []relay.JoinRequest) dialog {
 }
 
 func submitDecision(p pane, decide decideFunc, hosts func(dialog) []string) func(dialog) tea.Cmd {
-	return submitApproval(p, func(ctx context.Context, w admin.ApprovalWriter, a admin.Action, d dialog) (result, error) {
-		r, err := decide(w, ctx, admin.ApprovalAction{Action: a, Hosts: hosts(d)})
+	return p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
+		r, err := callWriter(ctx, p.svc, decide, admin.ApprovalAction{Action: a, Hosts: hosts(d)})
 		if err != nil || len(r.Hosts) == 0 {
 			return result{}, err
 		}
 		if len(r.Hosts) == 1 {
 			return result{text: r.Hosts[0].Fingerprint + " is " + r.Hosts[0].State}, nil
 		}
-		return result{text: r.Hosts[0].State + " " + counted(int64(len(r.Hosts)), "host")}, nil
-	})
-}
-
-// submitApproval is pane.submit for a call of admin.ApprovalWriter.
-func submitApproval(p pane, write func(context.Context, admin.ApprovalWriter, admin.Action, dialog) (result, error)) func(dialog) tea.Cmd {
-	return p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
-		w, err := admin.Writing[admin.ApprovalWriter](p.svc)
-		if err != nil {
-			return result{}, err
-		}
-		return write(ctx, w, a, d)
+		return result{text: r.Hosts[0].State + " " + counted(len(r.Hosts), "host")}, nil
 	})
 }
 
@@ -165,12 +156,8 @@ func invitesScreen(p pane, filter string) screen {
 			}
 			return tableRow{id: i.ID, faint: i.State != store.InviteOpen, cells: []string{i.ID, i.State, uses(i), expires, i.Reason}}
 		},
-		fetch: func(ctx context.Context, _ string, paging admin.Paging) (admin.Page[relay.Invite], error) {
-			reader, err := admin.Reading[admin.ApprovalReader](p.svc)
-			if err != nil {
-				return admin.Page[relay.Invite]{}, err
-			}
-			return reader.Invites(ctx, paging)
+		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[relay.Invite], error) {
+			return callReader(ctx, p.svc, admin.ApprovalReader.Invites, paging)
 		},
 		detail: func(now time.Time, i relay.Invite) []fact {
 			return []fact{{label: "invite", text: i.ID}, {label: "state", text: i.State}, {label: "uses", text: uses(i)},
@@ -189,10 +176,10 @@ func createInviteDialog(p pane, _ []relay.Invite) dialog {
 		lines: []string{"Anyone with its token can enrol a host until it is used up, expires or is revoked."},
 		extra: []field{{label: "uses", hint: "default 1"}, {label: "expires", hint: "default 24h"}},
 		check: func(d dialog) error { _, err := typedInvite(d); return err },
-		do: submitApproval(p, func(ctx context.Context, w admin.ApprovalWriter, a admin.Action, d dialog) (result, error) {
+		do: p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
 			create, _ := typedInvite(d) // check has accepted it
 			create.Action = a
-			r, err := w.CreateInvite(ctx, create)
+			r, err := callWriter(ctx, p.svc, admin.ApprovalWriter.CreateInvite, create)
 			if err != nil {
 				return result{}, err
 			}
@@ -219,8 +206,8 @@ func revokeInviteDialog(p pane, rows []relay.Invite) dialog {
 	id := rows[0].ID
 	return dialog{title: "Revoke invite " + id + "?", reason: true,
 		lines: []string{"Its token stops working permanently. Hosts that enrolled with it stay enrolled."},
-		do: submitApproval(p, func(ctx context.Context, w admin.ApprovalWriter, a admin.Action, _ dialog) (result, error) {
-			_, err := w.RevokeInvite(ctx, admin.RevokeInviteAction{Action: a, ID: id})
+		do: p.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+			_, err := callWriter(ctx, p.svc, admin.ApprovalWriter.RevokeInvite, admin.RevokeInviteAction{Action: a, ID: id})
 			return result{text: "revoked invite " + id}, err
 		}),
 	}

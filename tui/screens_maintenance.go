@@ -12,12 +12,12 @@ func maintenanceScreens() []screenSpec {
 		return newDetailScreen(p, detailSpec[admin.Status]{
 			title: "Maintenance",
 			fetch: func(ctx context.Context, _ string) (admin.Status, error) { return p.svc.Status(ctx) },
-			lines: func(p pane, s admin.Status, w, _ int) []string {
-				state, effect := "off", "the relay accepts new mail"
+			lines: func(m detailScreen[admin.Status], w, _ int) []string {
+				s, state, effect := m.value, "off", "the relay accepts new mail"
 				if s.Maintenance != nil {
 					state, effect = s.Maintenance.String(), "pushes get a 503 and are retried; pulls and acks continue"
 				}
-				return facts(p.look, []fact{
+				return facts(m.look, []fact{
 					{label: "maintenance", text: state},
 					{label: "effect", text: effect},
 					{label: "queued", text: counted(s.Totals.Items-s.Totals.Held, "item")},
@@ -39,10 +39,7 @@ func switchMaintenance(on bool, word string) rowAction[admin.Status] {
 			}
 			return dialog{title: "Turn maintenance mode " + word + "?", lines: []string{effect}, reason: true,
 				do: p.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-					setter, err := admin.Writing[admin.MaintenanceSetter](p.svc)
-					if err == nil {
-						_, err = setter.SetMaintenance(ctx, admin.MaintenanceAction{Action: a, On: on})
-					}
+					_, err := callWriter(ctx, p.svc, admin.MaintenanceSetter.SetMaintenance, admin.MaintenanceAction{Action: a, On: on})
 					return result{text: "maintenance mode is " + word}, err
 				})}
 		},

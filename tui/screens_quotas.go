@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	tea "github.com/charmbracelet/bubbletea"
-
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -35,7 +33,7 @@ func newQuotas(p pane, arg string) screen {
 			{title: "SIZE", width: 9, right: true, drop: 2}, {title: "MAX SIZE", width: 10, right: true}, {title: "USED", width: 5, right: true},
 		},
 		id: quotaID, row: quotaRow, detail: quotaFacts,
-		fetch: func(ctx context.Context, _ string, _ admin.Paging) (admin.Page[relay.QuotaUsage], error) {
+		fetch: func(ctx context.Context, _ admin.Paging) (admin.Page[relay.QuotaUsage], error) {
 			rows, err := fetchQuotas(ctx, p.svc, arg)
 			return admin.Page[relay.QuotaUsage]{Items: rows}, err
 		},
@@ -178,29 +176,19 @@ func setQuotaDialog(p pane, d dialog, subject func(context.Context, dialog) (rel
 		}
 		return err
 	}
-	d.do = changeQuota(p, func(ctx context.Context, setter admin.QuotaSetter, a admin.QuotaAction, d dialog) (r admin.QuotaResult, err error) {
+	d.do = p.submit(func(ctx context.Context, action admin.Action, d dialog) (_ result, err error) {
+		a := admin.QuotaAction{Action: action}
 		if a.QuotaSubject, err = subject(ctx, d); err != nil {
-			return r, err
+			return result{}, err
 		}
 		q, _ := typedQuota(d) // checked by the dialog
-		return setter.SetQuota(ctx, admin.SetQuotaAction{QuotaAction: a, Quota: q})
+		return describeQuotaChange(callWriter(ctx, p.svc, admin.QuotaSetter.SetQuota, admin.SetQuotaAction{QuotaAction: a, Quota: q}))
 	})
 	return d
 }
 
-func changeQuota(p pane, change func(context.Context, admin.QuotaSetter, admin.QuotaAction, dialog) (admin.QuotaResult, error)) func(dialog) tea.Cmd {
-	return p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
-		setter, err := admin.Writing[admin.QuotaSetter](p.svc)
-		if err != nil {
-			return result{}, err
-		}
-		r, err := change(ctx, setter, admin.QuotaAction{Action: a}, d)
-		done := result{text: "the limit is " + admin.QuotaText(r.Quota.Limit) + " for " + r.Quota.Name()}
-		if len(r.Warnings) > 0 {
-			done.lines = r.Warnings
-		}
-		return done, err
-	})
+func describeQuotaChange(r admin.QuotaResult, err error) (result, error) {
+	return result{text: "the limit is " + admin.QuotaText(r.Quota.Limit) + " for " + r.Quota.Name(), lines: r.Warnings}, err
 }
 
 func addQuota(p pane, _ []relay.QuotaUsage) dialog {
@@ -242,9 +230,8 @@ func editQuota(p pane, rows []relay.QuotaUsage) dialog {
 func unsetQuota(p pane, rows []relay.QuotaUsage) dialog {
 	return dialog{
 		title: "Unset the quota?", lines: []string{rows[0].Name() + " returns to the default limits."}, reason: true,
-		do: changeQuota(p, func(ctx context.Context, setter admin.QuotaSetter, a admin.QuotaAction, _ dialog) (admin.QuotaResult, error) {
-			a.QuotaSubject = rows[0].Subject()
-			return setter.UnsetQuota(ctx, a)
+		do: p.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+			return describeQuotaChange(callWriter(ctx, p.svc, admin.QuotaSetter.UnsetQuota, admin.QuotaAction{Action: a, QuotaSubject: rows[0].Subject()}))
 		}),
 	}
 }

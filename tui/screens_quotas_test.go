@@ -72,7 +72,7 @@ func TestStatsCharts(t *testing.T) {
 	var drawn []string
 	for _, size := range [][2]int{{80, 23}, {60, 16}} {
 		w, h := size[0], size[1]-frameLines
-		view := strings.Join(statsLines(pane{}, v, w, h), "\n")
+		view := strings.Join(statsLines(detailScreen[statsView]{value: v}, w, h), "\n")
 		holds(t, "charts", view, w, h)
 		drawn = append(drawn, view, ascii(view))
 	}

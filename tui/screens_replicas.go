@@ -26,7 +26,7 @@ func newReplicas(p pane, filter string) screen {
 		id: func(r admin.Replica) string { return r.ID },
 		row: func(now time.Time, r admin.Replica) tableRow {
 			return tableRow{alarm: !r.Live,
-				cells: []string{r.Name, r.Role(), r.Version, age(now, r.StartedAt), ago(now, r.LastSeen), count(int64(r.LongPolls))}}
+				cells: []string{r.Name, r.Role(), r.Version, age(now, r.StartedAt), ago(now, r.LastSeen), count(r.LongPolls)}}
 		},
 		detail: func(now time.Time, r admin.Replica) []fact {
 			return []fact{
@@ -36,10 +36,10 @@ func newReplicas(p pane, filter string) screen {
 				{label: "version", text: r.Version},
 				{label: "started", text: when(now, r.StartedAt)},
 				{label: "last seen", text: when(now, r.LastSeen)},
-				{label: "long polls", text: count(int64(r.LongPolls))},
+				{label: "long polls", text: count(r.LongPolls)},
 			}
 		},
-		fetch: func(ctx context.Context, _ string, _ admin.Paging) (page admin.Page[admin.Replica], err error) {
+		fetch: func(ctx context.Context, _ admin.Paging) (page admin.Page[admin.Replica], err error) {
 			page.Items, err = admin.ListReplicas(ctx, p.svc)
 			return page, err
 		},

@@ -28,11 +28,7 @@ func newTrace(p pane, id string) screen {
 			if id == "" {
 				return admin.Trace{Diagnosis: "Press : and enter a message ID. To find the ID, run agentmbx sent on the sending host."}, nil
 			}
-			tracer, err := admin.Reading[admin.Tracer](p.svc)
-			if err != nil {
-				return admin.Trace{}, err
-			}
-			return tracer.Trace(ctx, admin.TraceQuery{ID: id})
+			return callReader(ctx, p.svc, admin.Tracer.Trace, admin.TraceQuery{ID: id})
 		},
 		lines: traceLines,
 		actions: []rowAction[admin.Trace]{{
@@ -42,7 +38,8 @@ func newTrace(p pane, id string) screen {
 }
 
 // traceLines puts the diagnosis first, so that it is visible in a small window.
-func traceLines(p pane, t admin.Trace, w, h int) []string {
+func traceLines(m detailScreen[admin.Trace], w, h int) []string {
+	t := m.value
 	lines := wrap(t.Diagnosis, w, h)
 	for _, it := range append(t.Targets[:len(t.Targets):len(t.Targets)], t.Receipts...) {
 		list := []fact{{label: "target", text: targetText(it.Route)}, {label: "sender", text: hostText(it.Sender)}}
@@ -50,11 +47,11 @@ func traceLines(p pane, t admin.Trace, w, h int) []string {
 			list = []fact{{label: "receipt", text: fmt.Sprintf("for %s, from %s to %s", it.Recipient, it.From(), it.To())}}
 		}
 		if !it.AcceptedAt.IsZero() {
-			list = append(list, fact{label: "accepted", text: when(p.now, it.AcceptedAt)})
+			list = append(list, fact{label: "accepted", text: when(m.now, it.AcceptedAt)})
 		}
 		list = append(list, fact{label: "state", text: strings.TrimSuffix(it.State+": "+it.Detail, ": "), rows: 8,
 			alarm: it.Dropped || it.State == admin.StateRejected || it.State == store.CopyHeld})
-		lines = append(append(lines, ""), facts(p.look, list, w)...)
+		lines = append(append(lines, ""), facts(m.look, list, w)...)
 	}
 	if t.Truncated {
 		lines = append(lines, "", cut("Some copies or receipts are not shown.", w))
@@ -82,12 +79,8 @@ func newRejections(p pane, filter string) screen {
 		row: func(now time.Time, r admin.Rejection) tableRow {
 			return tableRow{cells: []string{r.From(), r.To(), count(r.Count), age(now, r.LastAt), r.Reason}}
 		},
-		fetch: func(ctx context.Context, _ string, paging admin.Paging) (admin.Page[admin.Rejection], error) {
-			lister, err := admin.Reading[admin.RejectionLister](p.svc)
-			if err != nil {
-				return admin.Page[admin.Rejection]{}, err
-			}
-			return lister.Rejections(ctx, admin.RejectionFilter{Paging: paging})
+		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Rejection], error) {
+			return callReader(ctx, p.svc, admin.RejectionLister.Rejections, admin.RejectionFilter{Paging: paging})
 		},
 		detail: func(now time.Time, r admin.Rejection) []fact {
 			return []fact{

@@ -55,12 +55,8 @@ func newStats(p pane, arg string) screen {
 	return newDetailScreen(p, detailSpec[statsView]{
 		title: "Stats", modes: modes, lines: statsLines,
 		fetch: func(ctx context.Context, mode string) (v statsView, err error) {
-			reader, err := admin.Reading[admin.StatsReader](p.svc)
-			if err != nil {
-				return v, err
-			}
 			v.period = statsPeriods[statsPeriodIndex(mode)]
-			v.report, err = reader.Stats(ctx, admin.StatsFilter{LastSeconds: int64(v.period.length.Seconds()), StepSeconds: int64(v.period.step.Seconds())})
+			v.report, err = callReader(ctx, p.svc, admin.StatsReader.Stats, admin.StatsFilter{LastSeconds: int64(v.period.length.Seconds()), StepSeconds: int64(v.period.step.Seconds())})
 			return v, err
 		},
 	})
@@ -100,8 +96,8 @@ func statsLabel(name, figure string) string {
 }
 
 // statsLines draws a caption, the six charts and their common time axis.
-func statsLines(p pane, v statsView, w, h int) []string {
-	cells := max(1, w-statsLabelWidth)
+func statsLines(m detailScreen[statsView], w, h int) []string {
+	v, cells := m.value, max(1, w-statsLabelWidth)
 	columns, step := chartColumns(v.report.Buckets, v.period.step, cells)
 	if len(columns) == 0 {
 		return []string{"no data"}
@@ -112,7 +108,7 @@ func statsLines(p pane, v statsView, w, h int) []string {
 	if total := v.report.Total; total.UpMinutes < total.Minutes {
 		caption += " · × relay down, ~ partly down"
 	}
-	lines := []string{p.look.faint(cut(caption, w))}
+	lines := []string{m.look.faint(cut(caption, w))}
 	for _, series := range statsSeries {
 		values := make([]int64, len(columns))
 		for i, b := range columns {
@@ -124,20 +120,20 @@ func statsLines(p pane, v statsView, w, h int) []string {
 		if total := v.report.Total.Values; total != nil {
 			figure = series.format(series.value(*total))
 		}
-		labels := []string{p.look.strong(statsLabel(series.name, figure))}
+		labels := []string{m.look.strong(statsLabel(series.name, figure))}
 		if peak := slices.Max(values); peak > 0 && !series.gauge {
-			labels = append(labels, p.look.faint(statsLabel("  peak", series.format(peak))))
+			labels = append(labels, m.look.faint(statsLabel("  peak", series.format(peak))))
 		}
 		for i, bars := range barChart(values, height, repeat) {
 			label := strings.Repeat(" ", statsLabelWidth)
 			if i < len(labels) {
 				label = labels[i]
 			}
-			lines = append(lines, cutDrawn(label+p.look.spark(bars), w))
+			lines = append(lines, cutDrawn(label+m.look.spark(bars), w))
 		}
 	}
 	for _, line := range timeAxis(columns, repeat, v.period.layout) {
-		lines = append(lines, p.look.faint(cut(strings.Repeat(" ", statsLabelWidth)+line, w)))
+		lines = append(lines, m.look.faint(cut(strings.Repeat(" ", statsLabelWidth)+line, w)))
 	}
 	return lines
 }

@@ -112,33 +112,28 @@ func TestFilters(t *testing.T) {
 		s.press("/", "ctrl+u")
 		s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune(strings.Repeat("x", 500)), Paste: true})
 		s.sees("x▏")
-		if f, ok := filterOf(s); !ok || len(f) != maxFilter {
+		if f := filterOf(s.screen()); len(f) != maxFilter {
 			t.Errorf("%s: got a filter of %d bytes; want at most %d", tt.name, len(f), maxFilter)
 		}
 	}
 }
 
-func filterOf(s *stage) (string, bool) {
-	switch m := s.screen().(type) {
-	case queues:
-		if in, is := m.open.(items); is {
-			return in.list.filter.text, true
-		}
-		return m.list.filter.text, true
-	case enrolments:
-		if in, is := m.open.(denials); is {
-			return in.list.filter.text, true
-		}
-		return m.list.filter.text, true
-	case quarantine:
-		if in, is := m.open.(alerts); is {
-			return in.list.filter.text, true
-		}
-		return m.list.filter.text, true
+// filterOf returns the filter text of the innermost open list.
+func filterOf(s screen) string {
+	switch m := s.(type) {
+	case items:
+		return m.list.filter.text
 	case logList:
-		return m.filter.text, true
+		return m.filter.text
 	}
-	return "", false
+	return s.(interface{ innermostFilter() string }).innermostFilter()
+}
+
+func (m listScreen[T]) innermostFilter() string {
+	if m.open != nil {
+		return filterOf(m.open)
+	}
+	return m.list.filter.text
 }
 
 // A name is a name, whatever it says of its host.

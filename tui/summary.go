@@ -47,7 +47,7 @@ func summary(raw json.RawMessage) (by, text string) {
 	if parts == nil {
 		parts = describeFields(fields, 0)
 	}
-	return by, strings.Join(nonEmpty(append([]string{reason}, parts...)...), " · ")
+	return by, joinNonEmpty(" · ", append([]string{reason}, parts...)...)
 }
 
 // knownSummary describes drills and backups, whose fields are mostly details. It returns
@@ -152,7 +152,7 @@ func describeArray(f jsonField) []string {
 	if len(names) == len(list) {
 		return []string{f.name + ": " + strings.Join(names, ", ")}
 	}
-	return []string{f.name + ": " + count(int64(len(list)))}
+	return []string{f.name + ": " + count(len(list))}
 }
 
 // describeObject flattens "change", names a host or file, adds up counters, and lists
@@ -202,5 +202,5 @@ func subjectOf(v json.RawMessage) string {
 		File        string `json:"file"`
 	}
 	_ = json.Unmarshal(v, &who) // other values name nothing
-	return strings.Join(nonEmpty(who.Name, who.Fingerprint, who.HostFP, who.ClientID, strings.TrimPrefix(path.Base(who.File), ".")), " ")
+	return joinNonEmpty(" ", who.Name, who.Fingerprint, who.HostFP, who.ClientID, strings.TrimPrefix(path.Base(who.File), "."))
 }

@@ -21,7 +21,7 @@
 //			columns: []column{{title: "NAME", name: true}, {title: "AGE", width: 7, right: true}},
 //			id:      func(w Widget) string { return w.ID },
 //			row:     func(now time.Time, w Widget) tableRow { return tableRow{cells: []string{w.Name, age(now, w.At)}} },
-//			fetch:   fetchWidgets, // uses admin.Reading[WidgetReader](p.svc)
+//			fetch:   fetchWidgets, // uses callReader(ctx, p.svc, WidgetReader.Widgets, paging)
 //			actions: []rowAction[Widget]{{key: bind("delete", "x"), dialog: func(p pane, rows []Widget) dialog {
 //				return dialog{title: "Delete " + rows[0].Name + "?", reason: true,
 //					do: p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
@@ -120,8 +120,8 @@ func Once(ctx context.Context, o Options, w int) (string, error) {
 		if err != nil {
 			return b.String(), fmt.Errorf("%s: %w", t.title(), err)
 		}
-		if first, is := s.(overview); is { // the screens after it learn from it
-			m, _ = m.know(first.v.Status)
+		if first, is := s.(detailScreen[admin.Overview]); is { // the screens after it learn from it
+			m, _ = m.know(first.value.Status)
 		}
 		fmt.Fprintf(&b, "== %d %s ==\n", i+1, t.title())
 		lines := strings.Split(exactly(s.view(m.w, onceLines), m.w, onceLines), "\n")

@@ -2,6 +2,7 @@ package tui
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,10 +21,10 @@ func size(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", f, "KMGTPE"[unit])
 }
 
-func count(n int64) string { return display.Count(n) }
+func count[N int | int64](n N) string { return display.Count(n) }
 
 // counted is a number of things: "1 item", "2 items", "2 pushes".
-func counted(n int64, one string) string {
+func counted[N int | int64](n N, one string) string {
 	switch {
 	case n == 1:
 		return "1 " + one
@@ -78,3 +79,9 @@ func stamp(at time.Time) string {
 	}
 	return at.UTC().Format("2006-01-02 15:04:05Z")
 }
+
+func nonEmpty(list ...string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return s == "" })
+}
+
+func joinNonEmpty(sep string, list ...string) string { return strings.Join(nonEmpty(list...), sep) }

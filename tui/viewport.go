@@ -68,23 +68,3 @@ func wrapLines(text []string, w int) (lines []string) {
 	}
 	return lines
 }
-
-// textPane is a pane of scrollable lines.
-type textPane struct {
-	pane
-	top int // first visible line
-}
-
-// press handles the keys of the dialog and those that scroll through n lines.
-func (p textPane) press(msg tea.KeyMsg, n int) (next textPane, cmd tea.Cmd, handled bool) {
-	if p.dialog == nil {
-		p.top, handled = scroll(p.top, msg, n, p.h)
-		return p, nil, handled
-	}
-	p.pane, cmd, _ = p.answer(msg)
-	return p, cmd, true
-}
-
-func (p textPane) show(lines []string, w, h int) string {
-	return p.draw(scrolled(p.look, lines, p.top, w, h), w, h)
-}

@@ -1,11 +1,11 @@
 package tui
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/charmbracelet/bubbles/key"
 
@@ -29,14 +29,6 @@ const (
 	waitingEvent = "event"
 )
 
-func alertWaits(d admin.Delivery) waiting {
-	return waiting{Quarantined: admin.Quarantined{Kind: waitingAlert}, alert: &d}
-}
-
-func eventWaits(e evidence.Row) waiting {
-	return waiting{Quarantined: admin.Quarantined{Kind: waitingEvent}, event: &e}
-}
-
 func (q waiting) id() string {
 	switch {
 	case q.alert != nil:
@@ -44,7 +36,7 @@ func (q waiting) id() string {
 	case q.event != nil:
 		return "event " + eventID(*q.event)
 	case q.Item != nil:
-		return "held " + refID(q.Item.ItemRef)
+		return refID(q.Item.ItemRef) // the form that result.left uses
 	case q.Refusal != nil:
 		return fmt.Sprintf("refused %d", q.Refusal.ID)
 	}
@@ -94,44 +86,37 @@ func (q waiting) hint() string {
 	return "a refused push is not stored, so it can only be dismissed (d)"
 }
 
-// fetch reads what waits: alerts that may have arrived, those that failed, events that
-// can't be projected, and what stands in the relay's quarantine. Hosts have to do with
-// the last alone.
-func (m quarantine) fetch() fetch[waiting] {
-	svc, w, f := m.svc, m.words, admin.QuarantineFilter{Kind: cmp.Or(m.words.kind, m.state)}
+// fetchQuarantine reads unconfirmed alerts, failed alerts, poison events and the relay's
+// quarantine, in that order. Only the last can match a filter by host.
+func fetchQuarantine(m listScreen[waiting], kind string) fetch[waiting] {
+	includes := func(k string) bool { return (kind == "" || kind == k) && m.words.from == "" && m.words.to == "" }
 	var parts []fetch[waiting]
-	anyHost := w.from == "" && w.to == ""
-	if (f.Kind == "" || f.Kind == waitingAlert) && anyHost {
+	if includes(waitingAlert) {
 		for _, state := range []string{store.DeliveryReview, store.DeliveryFailed} {
 			parts = append(parts, func(ctx context.Context, p admin.Paging) (admin.Page[waiting], error) {
-				page, err := svc.Deliveries(ctx, admin.DeliveryFilter{Paging: p, State: state})
-				return pageAs(page, alertWaits), err
+				page, err := m.svc.Deliveries(ctx, admin.DeliveryFilter{Paging: p, State: state})
+				return pageAs(page, func(d admin.Delivery) waiting { return waiting{admin.Quarantined{Kind: waitingAlert}, &d, nil} }), err
 			})
 		}
 	}
-	if (f.Kind == "" || f.Kind == waitingEvent) && anyHost && m.evidence {
+	if includes(waitingEvent) && m.evidence {
 		parts = append(parts, func(ctx context.Context, p admin.Paging) (admin.Page[waiting], error) {
-			page, err := svc.Evidence(ctx, p)
-			return pageAs(page, eventWaits), err
+			page, err := m.svc.Evidence(ctx, p)
+			return pageAs(page, func(e evidence.Row) waiting { return waiting{admin.Quarantined{Kind: waitingEvent}, nil, &e} }), err
 		})
 	}
-	if f.Kind == waitingAlert || f.Kind == waitingEvent {
+	if kind == waitingAlert || kind == waitingEvent {
 		return inTurn(parts)
 	}
-	return inTurn(append(parts, func(ctx context.Context, p admin.Paging) (_ admin.Page[waiting], err error) {
-		f := f
-		f.Paging = p
-		if w.from != "" {
-			if f.Sender, err = theHost(ctx, svc, w.from); err != nil {
-				return admin.Page[waiting]{}, err
-			}
+	return inTurn(append(parts, func(ctx context.Context, p admin.Paging) (none admin.Page[waiting], err error) {
+		f := admin.QuarantineFilter{Paging: p, Kind: kind}
+		if f.Sender, err = theHost(ctx, m.svc, m.words.from); err != nil {
+			return none, err
 		}
-		if w.to != "" {
-			if f.Target, err = theHost(ctx, svc, w.to); err != nil {
-				return admin.Page[waiting]{}, err
-			}
+		if f.Target, err = theHost(ctx, m.svc, m.words.to); err != nil {
+			return none, err
 		}
-		page, err := svc.Quarantine(ctx, f)
+		page, err := m.svc.Quarantine(ctx, f)
 		return pageAs(page, func(q admin.Quarantined) waiting { return waiting{Quarantined: q} }), err
 	}))
 }
@@ -175,8 +160,8 @@ func (q waiting) isMessage() bool { return q.Item != nil || q.Refusal != nil }
 
 // searchable returns the texts that the filter searches: the cells, and the IDs in the
 // detail view.
-func (m quarantine) searchable(q waiting) []string {
-	texts := m.row(q).cells
+func (q waiting) searchable(now time.Time) []string {
+	texts := quarantineRow(now, q).cells
 	switch {
 	case q.event != nil:
 		return append(texts, q.event.Event.ID.String())
@@ -188,21 +173,24 @@ func (m quarantine) searchable(q waiting) []string {
 	return texts
 }
 
-func (m quarantine) row(q waiting) tableRow {
+func quarantineRow(now time.Time, q waiting) tableRow {
 	r := tableRow{cells: []string{q.Kind}}
 	switch {
 	case q.alert != nil:
 		d := q.alert
-		r.cells = []string{q.Kind, d.Kind, d.Channel, age(m.now, d.EndedAt), "", count(int64(d.Attempts)), "", d.State + ": " + d.Error, d.ID}
+		r.cells = []string{q.Kind, d.Kind, d.Channel, age(now, d.EndedAt), "", count(d.Attempts), "", d.State + ": " + d.Error, d.ID}
 	case q.event != nil:
-		e := q.event
-		r.cells = []string{q.Kind, e.Event.Type, e.Event.Aggregate, age(m.now, eventSince(*e)), "", count(int64(e.Attempts)), "", e.Reason, eventID(*e)}
+		e, since := q.event, q.event.ClaimedAt
+		if since.IsZero() { // no attempt has started
+			since = e.Event.At
+		}
+		r.cells = []string{q.Kind, e.Event.Type, e.Event.Aggregate, age(now, since), "", count(e.Attempts), "", e.Reason, eventID(*e)}
 	case q.Item != nil && q.Item.Held != nil:
 		it, held := q.Item, q.Item.Held
-		r.cells = []string{q.Kind, hostName(it.Sender), hostName(it.TargetHost), age(m.now, held.At), due(m.now, it.ExpiresAt), "", held.Actor, held.Reason, it.ID}
+		r.cells = []string{q.Kind, hostName(it.Sender), hostName(it.TargetHost), age(now, held.At), due(now, it.ExpiresAt), "", held.Actor, held.Reason, it.ID}
 	case q.Refusal != nil:
 		f := q.Refusal
-		r.cells = []string{q.Kind, orNone(f.Name), "", age(m.now, f.At), "", count(f.Count), "", f.Reason, f.ItemID}
+		r.cells = []string{q.Kind, orNone(f.Name), "", age(now, f.At), "", count(f.Count), "", f.Reason, f.ItemID}
 	}
 	return r
 }

@@ -23,7 +23,7 @@ func TestOpenScreensPinNothing(t *testing.T) {
 	for range 3 {
 		r.send1(sender, target)
 	}
-	d := env{svc: r.local, actor: "cli:test", storeDir: r.dir}
+	d := pane{env: env{svc: r.local, actor: "cli:test", storeDir: r.dir}}
 	screens := []screen{newOverview(d), newQueues(d), newEnrolments(d), newQuarantine(d), newBackups(d), newJobs(d), newLog(d)}
 	// The items of a queue and one host are open, too.
 	for _, open := range []screen{newQueues(d), newEnrolments(d)} {

@@ -59,18 +59,6 @@ func readWords(text string, now time.Time, may ...string) (w words, err error) {
 	return w, nil
 }
 
-// follow reads the words anew where the filter is another one: it was undone.
-func (w words) follow(f filter, now time.Time, may ...string) words {
-	if f.inForce() == w.text {
-		return w
-	}
-	again, err := readWords(f.inForce(), now, may...)
-	if err != nil { // it was read before
-		return w
-	}
-	return again
-}
-
 func (w *words) set(name, value string, now time.Time) error {
 	switch name {
 	case "from":
@@ -95,8 +83,11 @@ func (w *words) set(name, value string, now time.Time) error {
 	return nil
 }
 
-// theHost is the one host that a text means.
+// theHost returns the key of the one host that text matches, or the zero key if text is empty.
 func theHost(ctx context.Context, svc admin.Service, text string) (wire.PublicKey, error) {
+	if text == "" {
+		return wire.PublicKey{}, nil
+	}
 	list, err := findHosts(ctx, svc, text)
 	switch {
 	case err != nil:

@@ -1,0 +1,193 @@
+package tui
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/charmbracelet/bubbles/key"
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
+
+// detailSpec describes a detailScreen.
+type detailSpec[T any] struct {
+	// The title and the ID must identify the value, so that a late response for another
+	// value is dropped. The ID is optional.
+	title, id string
+	titleOf   func(m detailScreen[T]) string // replaces title if the title can change
+	initial   *T                             // displayed until the first response, or always if fetch is nil
+	modes     []string                       // optional views that "o" cycles through; fetch gets the current one
+	fetch     func(ctx context.Context, mode string) (T, error)
+	// A removable value stays on screen with removed set once fetch returns ErrNotFound
+	// or, if there is no fetch, once a write has succeeded. Further writes are not offered.
+	removable bool
+	// lines draws m.value for a window of w×h cells; further lines scroll. It must
+	// sanitise text, with facts, cut, fit or wrap.
+	lines   func(m detailScreen[T], w, h int) []string
+	actions []rowAction[T] // they get the value as their one row
+	// onKey handles the keys that are not actions. It may be nil.
+	onKey func(m detailScreen[T], msg tea.KeyMsg) (pane, tea.Cmd)
+	// footer replaces the default choice and order of the screen's keys. It may be nil.
+	footer func(m detailScreen[T]) []key.Binding
+}
+
+// detailScreen displays one value as scrollable text and refreshes it.
+type detailScreen[T any] struct {
+	pane
+	spec    *detailSpec[T]
+	mode    string
+	value   T
+	loaded  bool  // value came from fetch
+	removed bool  // the value no longer exists on the relay
+	writing bool  // a confirmed write has not finished
+	err     error // of the last load
+	top     int   // first visible line
+}
+
+// detailMsg is the response to the load of a detailScreen.
+type detailMsg[T any] struct {
+	request [3]string
+	value   T
+	removed bool
+	err     error
+}
+
+func (m detailMsg[T]) failed() error { return m.err }
+
+func newDetailScreen[T any](p pane, spec detailSpec[T]) detailScreen[T] {
+	m := detailScreen[T]{pane: p, spec: &spec, mode: cmp.Or(spec.modes...)}
+	if spec.initial != nil {
+		m.value = *spec.initial
+	}
+	return m
+}
+
+// request identifies what the screen displays.
+func (m detailScreen[T]) request() [3]string { return [3]string{m.spec.title, m.spec.id, m.mode} }
+
+func (m detailScreen[T]) hasValue() bool { return m.loaded || m.spec.initial != nil }
+
+func (m detailScreen[T]) load() tea.Cmd {
+	switch {
+	case m.open != nil:
+		return m.open.load()
+	case m.spec.fetch == nil:
+		return nil
+	}
+	return ask(func(ctx context.Context) (T, error) { return m.spec.fetch(ctx, m.mode) }, func(v T, err error) tea.Msg {
+		if m.spec.removable && errors.Is(err, admin.ErrNotFound) {
+			return detailMsg[T]{request: m.request(), removed: true}
+		}
+		return detailMsg[T]{request: m.request(), value: v, err: err}
+	})
+}
+
+func (m detailScreen[T]) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
+	m.pane = m.hear(msg)
+	switch msg := msg.(type) {
+	case detailMsg[T]:
+		if msg.request != m.request() {
+			return m, nil
+		}
+		m.err = msg.err
+		if msg.removed {
+			m.removed = true
+		} else if msg.err == nil {
+			m.value, m.loaded, m.removed = msg.value, true, false
+		}
+		return m, nil
+	case doneMsg:
+		if m.writing && m.spec.removable && m.spec.fetch == nil {
+			m.removed = msg.err == nil || errors.Is(msg.err, admin.ErrNotFound)
+		}
+		m.writing = false
+	case tea.KeyMsg:
+		if m.open == nil {
+			return m.key(msg)
+		}
+	}
+	m.pane, cmd = m.pass(msg)
+	return m, cmd
+}
+
+func (m detailScreen[T]) key(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
+	if m.dialog != nil {
+		var confirmed bool
+		m.pane, cmd, confirmed = m.answer(msg)
+		m.writing = m.writing || confirmed
+		return m, cmd
+	}
+	var handled bool
+	if m.top, handled = scroll(m.top, msg, len(m.lines(m.w, m.h)), m.h); handled {
+		return m, nil
+	}
+	if key.Matches(msg, m.modeKeys()...) {
+		m.mode, m.loaded, m.err = nextAfter(m.mode, m.spec.modes...), false, nil
+		return m, reload
+	}
+	if m.pane, cmd, handled = runAction(m.pane, msg, m.availableActions(), []T{m.value}, nil); !handled && m.spec.onKey != nil {
+		m.pane, cmd = m.spec.onKey(m, msg)
+	}
+	return m, cmd
+}
+
+// availableActions returns no actions until there is a value, and no writes once it is removed.
+func (m detailScreen[T]) availableActions() []rowAction[T] {
+	return slices.DeleteFunc(slices.Clone(m.spec.actions), func(a rowAction[T]) bool { return !m.hasValue() || m.removed && a.dialog != nil })
+}
+
+// actionKeys returns the keys of the actions that can run now, followed by more.
+func (m detailScreen[T]) actionKeys(more ...key.Binding) []key.Binding {
+	return append(actionBindings(m.pane, m.availableActions(), []T{m.value}, nil), more...)
+}
+
+// modeKeys returns the key that switches to the next mode, if there are modes.
+func (m detailScreen[T]) modeKeys() []key.Binding {
+	if len(m.spec.modes) < 2 {
+		return nil
+	}
+	return []key.Binding{bind(nextAfter(m.mode, m.spec.modes...), keys.State.Keys()...)}
+}
+
+func (m detailScreen[T]) lines(w, h int) []string {
+	switch {
+	case m.hasValue():
+		return m.spec.lines(m, w, h)
+	case m.err != nil:
+		return wrap("Cannot load: "+m.err.Error(), w, h)
+	}
+	return []string{"loading …"}
+}
+
+func (m detailScreen[T]) view(w, h int) string {
+	if m.open != nil {
+		return m.open.view(w, h)
+	}
+	return m.draw(scrolled(m.look, m.lines(w, h), m.top, w, h), w, h)
+}
+
+func (m detailScreen[T]) title() string {
+	title := m.spec.title
+	if m.spec.titleOf != nil {
+		title = m.spec.titleOf(m)
+	}
+	return clean(title)
+}
+
+func (m detailScreen[T]) back() (_ screen, closed bool) {
+	m.pane, closed = m.leave()
+	return m, closed
+}
+
+func (m detailScreen[T]) bindings() []key.Binding {
+	switch modal := m.keysNow(); {
+	case modal != nil:
+		return modal
+	case m.spec.footer != nil:
+		return m.spec.footer(m)
+	}
+	return m.actionKeys(append(m.modeKeys(), keys.Back, keys.Up, keys.Down)...)
+}
