@@ -9,6 +9,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -43,7 +44,7 @@ func alertLines(m detailScreen[admin.Delivery], w, _ int) []string {
 	d := m.value
 	raised := when(m.now, d.CreatedAt)
 	if d.Alerts > 1 {
-		raised += ", the first of " + count(d.Alerts) + " grouped alerts"
+		raised += ", the first of " + display.Count(d.Alerts) + " grouped alerts"
 	}
 	list := []fact{alertState(m)}
 	if !d.EndedAt.IsZero() {
@@ -54,7 +55,7 @@ func alertLines(m detailScreen[admin.Delivery], w, _ int) []string {
 		fact{label: "channel", text: d.Channel},
 		fact{label: "to", text: orNone(d.To)},
 		fact{label: "send started", text: when(m.now, d.StartedAt)},
-		fact{label: "attempts", text: count(d.Attempts)},
+		fact{label: "attempts", text: display.Count(d.Attempts)},
 		fact{label: "parts", text: partsText(d)},
 		fact{label: "kind", text: joinNonEmpty(", ", d.Kind, d.Subject)},
 		fact{label: "raised", text: raised},

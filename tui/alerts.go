@@ -9,6 +9,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -35,7 +36,7 @@ func alertsSpec(p pane, state string) listSpec[admin.Delivery] {
 		},
 		row: func(now time.Time, d admin.Delivery) tableRow {
 			return tableRow{alarm: d.State == store.DeliveryReview || d.State == store.DeliveryFailed,
-				cells: []string{age(now, d.CreatedAt), d.State, d.Channel, d.Kind, count(d.Attempts), d.Text, d.Error, d.ID}}
+				cells: []string{age(now, d.CreatedAt), d.State, d.Channel, d.Kind, display.Count(d.Attempts), d.Text, d.Error, d.ID}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Delivery], error) {
 			return p.svc.Deliveries(ctx, admin.DeliveryFilter{Paging: paging, State: state})

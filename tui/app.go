@@ -51,12 +51,8 @@ type tab struct {
 	err    error     // of the last load, nil when it was good
 }
 
-// loadMsg is the answer to a load of a tab.
-type loadMsg struct {
-	tab int // its id
-	at  time.Time
-	msg tea.Msg
-}
+// loadMsg is a tabMsg that carries the response to the screen's load.
+type loadMsg tabMsg
 
 // tabMsg is what a command of a tab's screen answered.
 type tabMsg struct {
@@ -112,8 +108,7 @@ func (m app) Init() tea.Cmd {
 
 // Update takes a message.
 func (m app) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
-	next, cmd := m.take(msg)
-	return next, cmd
+	return m.take(msg)
 }
 
 func (m app) take(msg tea.Msg) (app, tea.Cmd) {

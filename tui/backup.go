@@ -9,7 +9,7 @@ import (
 
 // newBackup shows a backup's manifest and the command that restores it.
 func newBackup(p pane, e backup.Entry) screen {
-	copier := copyAction(func(e backup.Entry) string { return e.Path })
+	copier := copyAction(backupID)
 	if restorable(e) {
 		copier = copyAction(p.restoreCommand)
 		copier.key.SetHelp("y", "copy the command")

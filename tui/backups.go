@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // backups lists the backups in the folder and how they were verified, takes new
@@ -101,17 +103,15 @@ func (m backups) update(msg tea.Msg) (screen, tea.Cmd) {
 	switch msg := msg.(type) {
 	case backupsMsg:
 		return m.take(msg)
+	case tea.WindowSizeMsg:
+		msg.Height-- // as in inner
+		m.pane, cmd = m.pass(msg)
+		return m, cmd
 	case runMsg:
 		return m.ran(msg)
 	case tea.KeyMsg:
 		if m.open == nil {
 			return m.key(msg)
-		}
-	}
-	if m.open != nil {
-		if size, is := msg.(tea.WindowSizeMsg); is {
-			size.Height--
-			msg = size
 		}
 	}
 	m.pane, cmd = m.pass(msg)
@@ -201,7 +201,7 @@ func (m backups) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 		m.table = t
 		return m, nil
 	}
-	e, ok := m.current()
+	e, ok := findByID(m.rows, m.table.selected, backupID)
 	switch {
 	case key.Matches(msg, keys.Filter):
 		m.filter = m.filter.start()
@@ -223,14 +223,7 @@ func (m backups) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 	return m, cmd
 }
 
-func (m backups) current() (backup.Entry, bool) {
-	for _, e := range m.rows {
-		if e.Path == m.table.selected {
-			return e, true
-		}
-	}
-	return backup.Entry{}, false
-}
+func backupID(e backup.Entry) string { return e.Path }
 
 // newest is the backup that the drill of no file in particular takes.
 func (m backups) newest() (newest backup.Entry, ok bool) {
@@ -246,7 +239,7 @@ func (d env) backupDialog() dialog {
 	return dialog{
 		title: "Back up now?",
 		lines: []string{"A verified copy of the store is written to the backup folder. Older backups are then pruned by the retention policy."},
-		do:    func(dialog) tea.Cmd { return d.startJob(admin.JobBackup, nil, false) },
+		do:    func(dialog) tea.Cmd { return d.startJob(admin.JobBackup, "", false) },
 	}
 }
 
@@ -254,9 +247,7 @@ func (d env) verifyDialog(e backup.Entry) dialog {
 	return dialog{
 		title: "Verify this backup?",
 		lines: []string{e.Path, "", "The whole file is read and checked. Nothing is changed."},
-		do: func(dialog) tea.Cmd {
-			return d.startJob(admin.JobVerify, map[string]string{"file": e.Path}, false)
-		},
+		do:    func(dialog) tea.Cmd { return d.startJob(admin.JobVerify, e.Path, false) },
 	}
 }
 
@@ -264,16 +255,15 @@ func (d env) verifyDialog(e backup.Entry) dialog {
 // the drill of the schedule, too, and is named by no file: it may be another one
 // by then.
 func (m backups) drillDialog(e backup.Entry, ok bool) dialog {
-	d := m.env
 	newest, is := m.newest()
-	job, args, what := admin.JobDrill, any(nil), "the newest verified backup"
+	job, file := admin.JobDrill, ""
 	if ok && (!is || e.Path != newest.Path) {
-		job, args, what = admin.JobDrillFile, map[string]string{"file": e.Path}, e.Path
+		job, file = admin.JobDrillFile, e.Path
 	}
 	return dialog{
 		title: "Run a drill (a trial restore)?",
-		lines: []string{what, "", "The backup is restored into a temporary folder, served on loopback and checked. The live store is not changed."},
-		do:    func(dialog) tea.Cmd { return d.startJob(job, args, false) },
+		lines: []string{cmp.Or(file, "the newest verified backup"), "", "The backup is restored into a temporary folder, served on loopback and checked. The live store is not changed."},
+		do:    func(dialog) tea.Cmd { return m.startJob(job, file, false) },
 	}
 }
 
@@ -302,17 +292,14 @@ func (m backups) bindings() []key.Binding {
 
 func (m backups) view(w, h int) string {
 	foot := []string{m.watch.view(m.look, m.now, w)}
-	if e, ok := m.current(); ok && m.open == nil && e.Problem != "" && !m.watch.on() { // there is no room for it in its row
+	if e, ok := findByID(m.rows, m.table.selected, backupID); ok && m.open == nil && e.Problem != "" && !m.watch.on() { // there is no room for it in its row
 		foot[0] = m.look.alarm(cut("! "+e.Problem, w))
 	}
 	rest := max(0, h-len(foot))
 	if m.open != nil {
 		return block(append(strings.Split(m.open.view(w, rest), "\n"), foot...), w, h)
 	}
-	empty := "loading …"
-	if m.loaded {
-		empty = m.filter.nothing("no backups yet")
-	}
+	empty := m.filter.nothing(m.loaded, "no backups yet")
 	t := m.filtered().table // with current ages
 	lines := append([]string{cutDrawn(m.drillLine(w), w)}, nonEmpty(m.filter.view(m.look, w))...)
 	lines = append(lines, strings.Split(t.view(w, max(1, rest-len(lines)), empty), "\n")...)
@@ -336,7 +323,7 @@ func (m backups) drillLine(w int) string {
 
 func (m backups) row(e backup.Entry) tableRow {
 	r := e.Receipt
-	return tableRow{id: e.Path, alarm: !e.Verified && e.Ours, faint: !e.Ours, cells: []string{ago(m.now, r.At), checked(e), size(r.Bytes), count(r.Items), count(r.Enrolments), r.Epoch, filepath.Base(e.Path)}}
+	return tableRow{id: e.Path, alarm: !e.Verified && e.Ours, faint: !e.Ours, cells: []string{ago(m.now, r.At), checked(e), size(r.Bytes), display.Count(r.Items), display.Count(r.Enrolments), r.Epoch, filepath.Base(e.Path)}}
 }
 
 func checked(e backup.Entry) string {

@@ -12,6 +12,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // enrolments is the operator's choice of which enrolled hosts to list, and in what order.
@@ -185,10 +186,10 @@ func (p pane) hostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea.Cmd) 
 func enrolmentRow(now time.Time, e admin.Enrolment) tableRow {
 	senders := "any"
 	if e.Senders != nil {
-		senders = count(*e.Senders)
+		senders = display.Count(*e.Senders)
 	}
 	return tableRow{faint: !e.RevokedAt.IsZero(), alarm: hostState(e) == "blocked", cells: []string{hostName(e.Host), e.Fingerprint, e.Account, e.Org, hostState(e),
-		count(e.Items), size(e.Bytes), senders, ago(now, e.LastSeen), ago(now, e.EnrolledAt)}}
+		display.Count(e.Items), size(e.Bytes), senders, ago(now, e.LastSeen), ago(now, e.EnrolledAt)}}
 }
 
 // hostState is a host's state in one word.

@@ -9,6 +9,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
@@ -37,7 +38,7 @@ func eventLines(m detailScreen[evidence.Row], w, _ int) []string {
 	lines := facts(m.look, []fact{
 		state,
 		{label: "reason", text: orNone(m.value.Reason), rows: reasonRows},
-		{label: "attempts", text: count(m.value.Attempts)},
+		{label: "attempts", text: display.Count(m.value.Attempts)},
 		{label: "last attempt", text: when(m.now, m.value.ClaimedAt)},
 		{label: "occurred", text: when(m.now, e.At)},
 		{label: "type", text: e.Type},

@@ -92,10 +92,14 @@ func newFilter(text string) filter { return filter{lineInput: lineInput{text: te
 // undone returns the filter as it was before the last edit.
 func (f filter) undone() filter { return newFilter(f.was) }
 
-// nothing returns the text for an empty list: none, unless a filter applies.
-func (f filter) nothing(none string) string {
-	if text := f.inForce(); text != "" {
-		return "nothing found for " + text
+// nothing returns the text for an empty list. That is none once the list has loaded,
+// unless a filter applies.
+func (f filter) nothing(loaded bool, none string) string {
+	switch {
+	case !loaded:
+		return "loading …"
+	case f.inForce() != "":
+		return "nothing found for " + f.inForce()
 	}
 	return none
 }

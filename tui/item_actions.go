@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // shownIDs is how many of those that an action is for are named in its dialog.
@@ -58,7 +59,7 @@ func dialogText[T any](list []T, line func(T) string, effect string) (lines []st
 		lines = append(lines, line(v))
 	}
 	if n := len(list) - shownIDs; n > 0 {
-		lines = append(lines, "… and "+count(n)+" more")
+		lines = append(lines, "… and "+display.Count(n)+" more")
 	}
 	return append(lines, "", effect)
 }
@@ -111,7 +112,7 @@ func outcome(did string, r admin.ItemResult, names map[relay.ItemRef]string) (st
 		}
 	}
 	if r.Later > 0 {
-		text += fmt.Sprintf(", %s left: repeat the action for the rest", count(r.Later))
+		text += fmt.Sprintf(", %s left: repeat the action for the rest", display.Count(r.Later))
 	}
 	if r.Failed == 0 {
 		return text, nil

@@ -136,7 +136,7 @@ func TestMarksAreBounded(t *testing.T) {
 	s := newStage(t, f).show(atQueues).press("enter")
 	for range relay.MaxItems + 10 {
 		s.press(" ")
-		if s.app.tabs[atQueues].screen.(listScreen[admin.Queue]).open.(items).list.table.atEnd() {
+		if s.app.tabs[atQueues].screen.(listScreen[admin.Queue]).open.(items).list.table.wantsMore(keyNamed("down")) {
 			s.press("down") // the next page
 		}
 	}

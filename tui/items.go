@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -40,7 +41,7 @@ func newItems(p pane, q admin.Queue) screen {
 		columns: []column{{title: "SENDER", name: true}, {title: "FINGERPRINT", width: 19}, {title: "ITEMS", width: 9, right: true}, {title: "SIZE", width: 10, right: true}},
 		id:      func(s admin.Share) string { return s.Sender.Key.String() },
 		row: func(_ time.Time, s admin.Share) tableRow {
-			return tableRow{cells: []string{hostName(s.Sender), s.Sender.Fingerprint, count(s.Items), size(s.Bytes)}}
+			return tableRow{cells: []string{hostName(s.Sender), s.Sender.Fingerprint, display.Count(s.Items), size(s.Bytes)}}
 		},
 		search: func(m listScreen[admin.Share]) fetch[admin.Share] {
 			return matching(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Share], error) {

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // jobList lists the jobs; one opens to its last runs, and a run to all that is
@@ -47,7 +49,7 @@ type jobsMsg struct {
 func (m jobsMsg) failed() error { return m.err }
 
 func newJobs(p pane) screen {
-	return jobList{pane: p, table: table{look: p.look, columns: jobColumns()}, runTab: table{look: p.look, columns: []column{
+	return jobList{pane: p, table: table{look: p.look, columns: jobColumns}, runTab: table{look: p.look, columns: []column{
 		{title: "RUN", width: 7, right: true},
 		{title: "STARTED", width: 20},
 		{title: "TOOK", width: 7, right: true, drop: 1},
@@ -57,24 +59,19 @@ func newJobs(p pane) screen {
 	}}}
 }
 
-func jobColumns() []column {
-	return []column{
-		{title: "JOB", width: 11},
-		{title: "SCHEDULE", width: 11, drop: 1},
-		{title: "NEXT RUN", width: 10},
-		{title: "OUTCOME", width: 8},
-		{title: "LAST RUN", width: 11},
-		{title: "DETAIL"},
-	}
+var jobColumns = []column{
+	{title: "JOB", width: 11},
+	{title: "SCHEDULE", width: 11, drop: 1},
+	{title: "NEXT RUN", width: 10},
+	{title: "OUTCOME", width: 8},
+	{title: "LAST RUN", width: 11},
+	{title: "DETAIL"},
 }
 
 // jobRow says how a job stands.
 func jobRow(p pane, j jobs.State) tableRow {
 	r := tableRow{id: j.Name}
-	schedule, next, last, ended, detail := j.Schedule, "-", "-", "-", ""
-	if schedule == "" {
-		schedule = "on request"
-	}
+	schedule, next, last, ended, detail := cmp.Or(j.Schedule, "on request"), "-", "-", "-", ""
 	switch {
 	case j.Running != nil:
 		next = "running"
@@ -123,7 +120,10 @@ func (m jobList) update(msg tea.Msg) (screen, tea.Cmd) {
 	switch msg := msg.(type) {
 	case jobsMsg:
 		if msg.err == nil {
-			m = m.take(msg)
+			m.states, m.clock, m.loaded = msg.s.Jobs, msg.s.Clock, true
+		}
+		if msg.err == nil && msg.job == m.job && msg.job != "" {
+			m.runs, m.runsFor = msg.runs, msg.job
 		}
 	case runMsg:
 		var cmd tea.Cmd
@@ -133,14 +133,6 @@ func (m jobList) update(msg tea.Msg) (screen, tea.Cmd) {
 		return m.key(msg)
 	}
 	return m.rows(), nil
-}
-
-func (m jobList) take(msg jobsMsg) jobList {
-	m.states, m.clock, m.loaded = msg.s.Jobs, msg.s.Clock, true
-	if msg.job == m.job && msg.job != "" {
-		m.runs, m.runsFor = msg.runs, msg.job
-	}
-	return m
 }
 
 // rows makes the rows anew from what is known and the time.
@@ -163,17 +155,16 @@ func (m jobList) rows() jobList {
 		if r.Outcome == "" {
 			outcome, detail = "running", progressText(r.Progress)
 		}
-		rows = append(rows, tableRow{id: strconv.FormatInt(r.ID, 10), alarm: outcome != r.Outcome && r.Outcome != "",
-			cells: []string{strconv.FormatInt(r.ID, 10), stamp(r.StartedAt), took, outcome, r.AskedBy, detail}})
+		rows = append(rows, tableRow{id: runID(r), alarm: outcome != r.Outcome && r.Outcome != "",
+			cells: []string{runID(r), stamp(r.StartedAt), took, outcome, r.AskedBy, detail}})
 	}
 	m.runTab = m.runTab.setRows(matchingRows(rows, m.filter.inForce()))
 	m.runTab.more = len(m.runs) == runsShown
 	return m
 }
 
-func (m jobList) key(msg tea.KeyMsg) (screen, tea.Cmd) {
+func (m jobList) key(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 	if m.dialog != nil {
-		var cmd tea.Cmd
 		m.pane, cmd, _ = m.answer(msg)
 		return m, cmd
 	}
@@ -181,36 +172,29 @@ func (m jobList) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 		m.filter, _ = m.filter.key(msg)
 		return m.rows(), nil
 	}
-	handled := false
 	switch {
 	case m.run != 0:
-		m.top, handled = scroll(m.top, msg, len(wrapLines(m.text, m.w)), m.h-1)
+		m.top, _ = scroll(m.top, msg, len(wrapLines(m.text, m.w)), m.h-1)
 	case m.job != "":
-		m.runTab, handled = m.runTab.move(msg, tableRows(m.h-1))
+		m.runTab, _ = m.runTab.move(msg, tableRows(m.h-1))
 	default:
-		m.table, handled = m.table.move(msg, tableRows(m.h-2))
+		m.table, _ = m.table.move(msg, m.page())
 	}
 	switch {
-	case handled:
 	case key.Matches(msg, keys.Filter) && m.run == 0:
 		m.filter = m.filter.start()
 	case key.Matches(msg, keys.Open):
 		return m.opened()
 	case key.Matches(msg, m.off(keys.RunNow)) && m.chosen() != "":
-		return m.askRun()
+		m.pane, cmd = m.ask(m.runDialog())
 	case key.Matches(msg, keys.Copy):
-		return m, m.copied()
+		cmd = m.copied()
 	}
-	return m, nil
+	return m, cmd
 }
 
-// chosen is the job that is open or selected.
-func (m jobList) chosen() string {
-	if m.job != "" {
-		return m.job
-	}
-	return m.table.selected
-}
+// chosen returns the open job, or else the selected one.
+func (m jobList) chosen() string { return cmp.Or(m.job, m.table.selected) }
 
 func (m jobList) opened() (screen, tea.Cmd) {
 	switch {
@@ -220,19 +204,14 @@ func (m jobList) opened() (screen, tea.Cmd) {
 		m.runTab.top = 0
 		return m, reload
 	case m.job != "" && m.run == 0:
-		if r, ok := m.selectedRun(); ok {
+		if r, ok := findByID(m.runs, m.runTab.selected, runID); ok {
 			m.run, m.text, m.top = r.ID, runFacts(r), 0
 		}
 	}
 	return m, nil
 }
 
-func (m jobList) selectedRun() (jobs.Run, bool) {
-	if i := slices.IndexFunc(m.runs, func(r jobs.Run) bool { return strconv.FormatInt(r.ID, 10) == m.runTab.selected }); i >= 0 {
-		return m.runs[i], true
-	}
-	return jobs.Run{}, false
-}
+func runID(r jobs.Run) string { return strconv.FormatInt(r.ID, 10) }
 
 // runFacts is all that is known of a run.
 func runFacts(r jobs.Run) []string {
@@ -242,7 +221,7 @@ func runFacts(r jobs.Run) []string {
 	}
 	lines := []string{
 		"job       " + r.Job,
-		"run       " + strconv.FormatInt(r.ID, 10),
+		"run       " + runID(r),
 		"actor     " + r.AskedBy,
 		"started   " + stamp(r.StartedAt),
 		"finished  " + stamp(r.FinishedAt),
@@ -256,7 +235,7 @@ func runFacts(r jobs.Run) []string {
 }
 
 func (m jobList) copied() tea.Cmd {
-	r, ok := m.selectedRun()
+	r, ok := findByID(m.runs, m.runTab.selected, runID)
 	if m.job == "" || !ok {
 		return copyText(m.chosen())
 	}
@@ -267,23 +246,21 @@ func (m jobList) copied() tea.Cmd {
 	return copyText(string(b))
 }
 
-// askRun asks whether a job is to run now. One that is held after a jump of the
-// clock wants its name in full: what a sweep expires is gone.
-func (m jobList) askRun() (screen, tea.Cmd) {
+// runDialog confirms running the chosen job now. While the sweep is suspended after a
+// clock jump, the operator must type its name, because expired mail cannot be recovered.
+func (m jobList) runDialog() dialog {
 	job := m.chosen()
 	d := dialog{title: "Run " + job + " now?", lines: []string{"The " + job + " job runs once now. The request is recorded in the relay log."}}
 	held := job == admin.JobSweep && m.clock != nil && !m.clock.HeldUntil.IsZero()
 	if held {
 		d.word = job
 		d.lines = []string{
-			fmt.Sprintf("The sweep is suspended: %s. Running it would expire %s of %s.", m.clock.Why, count(m.clock.Expire), counted(m.clock.Of, "item")),
+			fmt.Sprintf("The sweep is suspended: %s. Running it would expire %s of %s.", m.clock.Why, display.Count(m.clock.Expire), counted(m.clock.Of, "item")),
 			"Check the relay's clock first: expired mail cannot be recovered.",
 		}
 	}
-	d.do = func(dialog) tea.Cmd { return m.startJob(job, nil, held) }
-	var cmd tea.Cmd
-	m.pane, cmd = m.ask(d)
-	return m, cmd
+	d.do = func(dialog) tea.Cmd { return m.startJob(job, "", held) }
+	return d
 }
 
 func (m jobList) title() string {
@@ -332,10 +309,7 @@ func (m jobList) view(w, h int) string {
 	if h < 2 {
 		return block(nil, w, h)
 	}
-	head := m.watch.view(m.look, m.now, w)
-	if head == "" {
-		head = m.look.faint(cut(m.says(), w))
-	}
+	head := cmp.Or(m.watch.view(m.look, m.now, w), m.look.faint(cut(m.says(), w)))
 	if f := m.filter.view(m.look, w); f != "" && m.run == 0 {
 		head = f
 	}
@@ -344,17 +318,9 @@ func (m jobList) view(w, h int) string {
 	case m.run != 0:
 		base = scrolled(m.look, wrapLines(m.text, w), m.top, w, h-1)
 	case m.job != "":
-		none := m.filter.nothing("no runs yet")
-		if m.runsFor != m.job {
-			none = "loading …"
-		}
-		base = m.runTab.view(w, h-1, none)
+		base = m.runTab.view(w, h-1, m.filter.nothing(m.runsFor == m.job, "no runs yet"))
 	default:
-		none := m.filter.nothing("no jobs")
-		if !m.loaded {
-			none = "loading …"
-		}
-		base = m.table.view(w, h-1, none)
+		base = m.table.view(w, h-1, m.filter.nothing(m.loaded, "no jobs"))
 	}
 	return m.draw(head+"\n"+base, w, h)
 }

@@ -1,6 +1,11 @@
 package tui
 
-import "github.com/charmbracelet/bubbles/key"
+import (
+	"cmp"
+	"strings"
+
+	"github.com/charmbracelet/bubbles/key"
+)
 
 // keys is every key that does something. Footer, help and docs are made of it.
 var keys = struct {
@@ -78,27 +83,19 @@ func bind(does string, on ...string) key.Binding {
 	return key.NewBinding(key.WithKeys(on...), key.WithHelp(shown(on), does))
 }
 
-// shown is how a person reads keys.
+// keyLabels holds the keys that the help shows as a word or an arrow.
+var keyLabels = map[string]string{" ": "space", "up": "↑", "down": "↓"}
+
+// shown formats a binding's keys for the help. More than three are shown as a range.
 func shown(on []string) string {
-	s := ""
 	if len(on) > 3 {
 		return on[0] + "-" + on[len(on)-1]
 	}
-	for i, k := range on {
-		if i > 0 {
-			s += "/"
-		}
-		switch k {
-		case " ":
-			k = "space"
-		case "up":
-			k = "↑"
-		case "down":
-			k = "↓"
-		}
-		s += k
+	var labels []string
+	for _, k := range on {
+		labels = append(labels, cmp.Or(keyLabels[k], k))
 	}
-	return s
+	return strings.Join(labels, "/")
 }
 
 // moving are the keys of every list.

@@ -76,19 +76,13 @@ func (l list[T]) key(msg tea.KeyMsg, page int) (next list[T], cmd tea.Cmd, handl
 		l.filter = l.filter.start()
 		return l, nil, true
 	}
-	moved, handled := l.table.move(msg, page)
-	if !handled {
-		return l, nil, false
-	}
-	l.table = moved
-	down := key.Matches(msg, keys.Down, keys.PageDown, keys.Bottom)
-	if down && (l.table.atEnd() || len(l.rows) == 0) {
+	if l.table, handled = l.table.move(msg, page); handled && l.table.wantsMore(msg) {
 		var wanted bool
 		if l.pages, wanted = l.pages.more(); wanted {
-			return l, reload, true
+			cmd = reload
 		}
 	}
-	return l, nil, true
+	return l, cmd, handled
 }
 
 // back does the first of these that applies: close the filter, stop a search, clear the
@@ -113,7 +107,7 @@ func (l list[T]) back() (next list[T], was bool) {
 }
 
 // current is the selected row.
-func (l list[T]) current() (T, bool) { return l.find(l.table.selected) }
+func (l list[T]) current() (T, bool) { return findByID(l.rows, l.table.selected, l.id) }
 
 // toggleMark marks or unmarks the selected row and selects the next one.
 func (l list[T]) toggleMark() (list[T], tea.Cmd) {
@@ -121,7 +115,7 @@ func (l list[T]) toggleMark() (list[T], tea.Cmd) {
 	if !ok {
 		return l, nil
 	}
-	if at := l.marked(l.id(row)); at >= 0 {
+	if at := slices.IndexFunc(l.marks, func(r T) bool { return l.id(r) == l.table.selected }); at >= 0 {
 		l.marks = slices.Delete(slices.Clone(l.marks), at, at+1)
 	} else if len(l.marks) >= relay.MaxItems {
 		return l, tell("", fmt.Errorf("at most %d rows can be marked at once", relay.MaxItems))
@@ -142,10 +136,6 @@ func (l list[T]) markLeft(ids []string) list[T] {
 		}
 	}
 	return l
-}
-
-func (l list[T]) marked(id string) int {
-	return slices.IndexFunc(l.marks, func(r T) bool { return l.id(r) == id })
 }
 
 // chosen is what an action is for: what is marked, or else the selected row.
@@ -186,7 +176,7 @@ func (l list[T]) view(w, h int, says, none string, row func(T) tableRow) string 
 	if h < 2 {
 		return block([]string{head}, w, h)
 	}
-	return head + "\n" + t.view(w, h-1, l.empty(l.filter.nothing(none)))
+	return head + "\n" + t.view(w, h-1, l.empty(l.filter.nothing(true, none)))
 }
 
 // filtering returns the keys that work while a filter is being typed.

@@ -105,7 +105,7 @@ func (m listScreen[T]) updateList(msg tea.Msg) (_ listScreen[T], cmd tea.Cmd) {
 	} else {
 		m.pane, cmd = m.pass(msg)
 	}
-	if _, ok := m.list.find(m.detailID); !ok {
+	if _, ok := findByID(m.list.rows, m.detailID, m.spec.id); !ok {
 		m.detailID = ""
 	}
 	m, report := m.parseFilter()
@@ -242,7 +242,7 @@ func (m listScreen[T]) bindings() (list []key.Binding) {
 }
 
 func (m listScreen[T]) detailLines(w int) []string {
-	v, _ := m.list.find(m.detailID)
+	v, _ := findByID(m.list.rows, m.detailID, m.spec.id)
 	return facts(m.look, m.spec.detail(m.now, v), w)
 }
 

@@ -13,6 +13,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // logPage is how many lines of the log are asked for at once, logMost how many
@@ -42,16 +43,12 @@ type logList struct {
 
 // logMsg is part of the log: the newest lines, or those before an id.
 type logMsg struct {
-	op     string
-	before int64
-	logPart
-	err error
-}
-
-type logPart struct {
+	op      string
+	before  int64
 	entries []admin.LogEntry
-	more    bool // there are older ones
-	same    bool // the newest line is the one that was
+	more    bool // older entries exist
+	same    bool // no entry has been added since the last load
+	err     error
 }
 
 func (m logMsg) failed() error { return m.err }
@@ -71,17 +68,16 @@ func (m logList) load() tea.Cmd {
 	default:
 		newest = m.entries[0].ID
 	}
-	svc := m.svc
-	return ask(func(ctx context.Context) (p logPart, err error) {
+	return ask(func(ctx context.Context) (p logMsg, err error) {
 		if newest != 0 {
-			last, err := svc.Log(ctx, admin.LogFilter{Op: f.Op, Limit: 1})
+			last, err := m.svc.Log(ctx, admin.LogFilter{Op: f.Op, Limit: 1})
 			if err != nil || len(last) > 0 && last[0].ID == newest {
-				return logPart{same: err == nil}, err
+				return logMsg{same: err == nil}, err
 			}
 		}
-		p.entries, p.more, err = admin.LogPage(ctx, svc, f)
+		p.entries, p.more, err = admin.LogPage(ctx, m.svc, f)
 		return p, err
-	}, func(p logPart, err error) tea.Msg { return logMsg{f.Op, f.Before, p, err} })
+	}, func(p logMsg, err error) tea.Msg { return logMsg{f.Op, f.Before, p.entries, p.more, p.same, err} })
 }
 
 func (m logList) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
@@ -175,15 +171,11 @@ func (m logList) key(msg tea.KeyMsg) (screen, tea.Cmd) {
 		}
 		return m, nil
 	}
-	moved, handled := m.table.move(msg, tableRows(m.h-2))
-	m.table = moved
+	m.table, _ = m.table.move(msg, m.page())
 	switch e, ok := m.current(); {
-	case handled:
-		down := key.Matches(msg, keys.Down, keys.PageDown, keys.Bottom)
-		if down && (m.table.atEnd() || len(m.table.rows) == 0) && !m.end && !m.full {
-			m.older = true
-			return m, reload
-		}
+	case m.table.wantsMore(msg) && !m.end && !m.full:
+		m.older = true
+		return m, reload
 	case key.Matches(msg, keys.Filter):
 		m.filter = m.filter.start()
 	case key.Matches(msg, keys.Op):
@@ -254,14 +246,12 @@ func (m logList) view(w, h int) string {
 		return m.open.view(w, h)
 	}
 	lines := append([]string{m.look.faint(cut(m.says(), w))}, nonEmpty(m.filter.view(m.look, w))...)
-	none := m.filter.nothing("the log is empty")
+	none := m.filter.nothing(m.loaded, "the log is empty")
 	switch {
-	case !m.loaded:
-		none = "loading …"
-	case m.filter.inForce() != "" && !m.end:
+	case m.loaded && m.filter.inForce() != "" && !m.end:
 		none = "nothing found yet: press G to search older entries"
 	case m.op != "":
-		none = m.filter.nothing("no entries of kind " + m.op)
+		none = m.filter.nothing(m.loaded, "no entries of kind "+m.op)
 	}
 	t := m.table
 	t.columns = m.columns(w)
@@ -315,7 +305,7 @@ func (m logList) says() string {
 		s = "newest first · older: agentmbx relay log · " + kind
 	}
 	if n := len(m.entries); n > 0 {
-		s += fmt.Sprintf(" · %s loaded, back to %s", count(n), stamp(m.entries[n-1].At))
+		s += fmt.Sprintf(" · %s loaded, back to %s", display.Count(n), stamp(m.entries[n-1].At))
 	}
 	return s
 }

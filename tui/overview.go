@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -119,8 +120,8 @@ func (m overview) facts(w int) []fact {
 		line("relay", process+", heartbeat "+ago(m.now, v.Heartbeat)),
 		line("epoch", v.Epoch),
 		line("key", v.Fingerprint),
-		line("hosts", waitingHosts(v.Pending)+count(v.Totals.Enrolments)+" enrolled"+polls),
-		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held%s", counted(v.Totals.Items, "item"), size(v.Totals.Bytes), count(v.Totals.Held), refused)),
+		line("hosts", waitingHosts(v.Pending)+display.Count(v.Totals.Enrolments)+" enrolled"+polls),
+		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held%s", counted(v.Totals.Items, "item"), size(v.Totals.Bytes), display.Count(v.Totals.Held), refused)),
 	}, traffic, []fact{
 		{label: "backup", text: m.backup(free)},
 		{label: "drill", text: m.drill(free)},
@@ -190,7 +191,7 @@ func some(n int64, what string) string {
 	if n == 0 {
 		return ""
 	}
-	return count(n) + " " + what
+	return display.Count(n) + " " + what
 }
 
 // activity draws a sparkline and what it adds up to.
@@ -201,7 +202,7 @@ func (m overview) activity(slots []int64, total int64, w int) string {
 	}
 	const cells = relay.ActivitySlots / 2 // two slots a column
 	const minutes = relay.ActivitySlots * relay.ActivitySlot / time.Minute
-	said := fmt.Sprintf("  %s in %dm, %s since start", count(lately), minutes, count(total))
+	said := fmt.Sprintf("  %s in %dm, %s since start", display.Count(lately), minutes, display.Count(total))
 	n := max(0, min(cells, w-width(said))) // a narrow window shows only the latest slots
 	return m.look.spark(spark(paired(slots), n)) + cut(said, w-n)
 }
@@ -322,14 +323,14 @@ func (m overview) queueTable(title string, list []admin.Queue, optional int) tab
 	t.columns[optional].drop = 1
 	var rows []tableRow
 	for _, q := range list {
-		rows = append(rows, tableRow{id: q.Target.Key.String(), cells: []string{hostName(q.Target), count(q.Items), age(m.now, q.Oldest)}, alarm: !q.Live})
+		rows = append(rows, tableRow{id: q.Target.Key.String(), cells: []string{hostName(q.Target), display.Count(q.Items), age(m.now, q.Oldest)}, alarm: !q.Live})
 	}
 	return t.setRows(rows)
 }
 
 // jobTable lists the jobs if the window is high enough.
 func (m overview) jobTable(w, h int) string {
-	t := table{look: m.look, plain: true, columns: jobColumns()}
+	t := table{look: m.look, plain: true, columns: jobColumns}
 	var rows []tableRow
 	for _, j := range m.v.Jobs {
 		rows = append(rows, jobRow(m.pane, j))

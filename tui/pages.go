@@ -7,6 +7,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // A list loads pageSize rows at a time and shows up to maxRows. A refresh reads
@@ -186,10 +187,10 @@ func (l pages[T]) joined(a, b []T) []T {
 	return all[:min(len(all), maxRows)]
 }
 
-// find is the row of an id.
-func (l pages[T]) find(id string) (row T, ok bool) {
-	for _, r := range l.rows {
-		if l.id(r) == id {
+// findByID returns the row with the wanted ID.
+func findByID[T any](rows []T, want string, id func(T) string) (row T, ok bool) {
+	for _, r := range rows {
+		if id(r) == want {
 			return r, true
 		}
 	}
@@ -200,13 +201,13 @@ func (l pages[T]) find(id string) (row T, ok bool) {
 func (l pages[T]) search() string {
 	switch {
 	case !l.loaded && l.scan.Next != "":
-		return "sorting: " + count(l.scan.Looked) + " rows read"
+		return "sorting: " + display.Count(l.scan.Looked) + " rows read"
 	case !l.loaded:
 		return ""
 	case l.short():
-		return "searching: " + count(l.looked) + " rows scanned (esc stops)"
+		return "searching: " + display.Count(l.looked) + " rows scanned (esc stops)"
 	case l.stopped:
-		return "stopped after " + count(l.looked) + " rows (G continues)"
+		return "stopped after " + display.Count(l.looked) + " rows (G continues)"
 	case l.capped, len(l.rows) >= maxRows && l.next != "":
 		return "more rows exist: filter with /"
 	}

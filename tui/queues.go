@@ -9,6 +9,7 @@ import (
 	"github.com/charmbracelet/bubbles/key"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -65,10 +66,10 @@ func queueRow(now time.Time, q admin.Queue) tableRow {
 		state = "REVOKED"
 	}
 	if q.HeldItems > 0 {
-		held = count(q.HeldItems)
+		held = display.Count(q.HeldItems)
 	}
-	return tableRow{alarm: !q.Live, cells: []string{name, q.Target.Fingerprint, state, q.Account, count(q.Items), held, size(q.Bytes),
-		age(now, q.Oldest), count(q.Head), count(q.Acked)}}
+	return tableRow{alarm: !q.Live, cells: []string{name, q.Target.Fingerprint, state, q.Account, display.Count(q.Items), held, size(q.Bytes),
+		age(now, q.Oldest), display.Count(q.Head), display.Count(q.Acked)}}
 }
 
 func hostName(h admin.Host) string { return cmp.Or(h.Name, "(no name)") }
@@ -89,7 +90,7 @@ func queueSummary(now time.Time, q admin.Queue, withQuota bool) string {
 		text += fmt.Sprintf(", %d%% of its quota", q.Percent)
 	}
 	if q.HeldItems > 0 {
-		text += ", " + count(q.HeldItems) + " held"
+		text += ", " + display.Count(q.HeldItems) + " held"
 	}
 	if !q.Oldest.IsZero() {
 		text += ", oldest " + age(now, q.Oldest)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // newRefusal shows one refused push.
@@ -29,7 +30,7 @@ func refusalLines(m detailScreen[relay.Refusal], w, _ int) []string {
 	return facts(m.look, append(list, []fact{
 		{label: "refused", text: when(m.now, r.At)},
 		{label: "reason", text: r.Reason},
-		{label: "count", text: count(r.Count) + " from this sender for this reason; the last one is shown"},
+		{label: "count", text: display.Count(r.Count) + " from this sender for this reason; the last one is shown"},
 		{label: "item", text: r.ItemID},
 		{label: "from", text: orNone(r.Name)},
 		{label: "fingerprint", text: r.Sender.Fingerprint()},

@@ -1,10 +1,6 @@
 package tui
 
-import (
-	"slices"
-
-	tea "github.com/charmbracelet/bubbletea"
-)
+import tea "github.com/charmbracelet/bubbletea"
 
 // screenSpec registers a screen that the operator opens with ":name" or ":name ARG".
 type screenSpec struct {
@@ -19,7 +15,17 @@ type screenSpec struct {
 
 // registeredScreens lists the screens that have no numbered tab.
 func registeredScreens() []screenSpec {
-	return slices.Concat(traceScreens(), approvalScreens(), quotaScreens(), accountScreens(), maintenanceScreens(), replicaScreens())
+	return []screenSpec{
+		{name: "trace", arg: "ID", about: "what happened to a message", open: newTrace},
+		{name: "rejections", arg: "TEXT", about: "rejected pushes by sender and target", open: newRejections},
+		{name: "pending", about: "approve or reject new hosts", open: pendingScreen},
+		{name: "invites", about: "create and revoke invites", open: invitesScreen},
+		{name: "quotas", arg: "[HOST]", about: "limits of hosts and accounts", open: newQuotas},
+		{name: "stats", arg: "[1h|24h|30d]", about: "charts of traffic, depth and disk", open: newStats, check: checkStatsPeriod},
+		{name: "accounts", about: "block and purge accounts", open: newAccounts},
+		{name: "maintenance", about: "refuse new mail while queues drain", open: newMaintenance},
+		{name: "replicas", about: "the processes that serve the store", open: newReplicas},
+	}
 }
 
 // jumpMsg asks the root to run ":name arg".

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -22,13 +23,7 @@ var ErrLost = errors.New("the terminal was closed")
 // Terminal says from the environment how a terminal is drawn to: with colour
 // unless NO_COLOR holds anything, and in ASCII unless the locale has UTF-8.
 func Terminal(getenv func(string) string) (colour, ascii bool) {
-	locale := ""
-	for _, name := range []string{"LC_ALL", "LC_CTYPE", "LANG"} {
-		if locale = getenv(name); locale != "" {
-			break
-		}
-	}
-	locale = strings.ToLower(locale)
+	locale := strings.ToLower(cmp.Or(getenv("LC_ALL"), getenv("LC_CTYPE"), getenv("LANG")))
 	return getenv("NO_COLOR") == "", !strings.Contains(locale, "utf-8") && !strings.Contains(locale, "utf8")
 }
 

@@ -7,12 +7,8 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
-
-// accountScreens registers the accounts screen.
-func accountScreens() []screenSpec {
-	return []screenSpec{{name: "accounts", about: "block and purge accounts", open: newAccounts}}
-}
 
 func newAccounts(p pane, filter string) screen {
 	return newListScreen(p, listSpec[admin.Account]{
@@ -28,7 +24,7 @@ func newAccounts(p pane, filter string) screen {
 		id: func(a admin.Account) string { return a.Name },
 		row: func(now time.Time, a admin.Account) tableRow {
 			return tableRow{faint: a.State == admin.AccountPurged, alarm: a.State == admin.AccountBlocked || a.State == admin.AccountPurging,
-				cells: []string{a.Name, a.State, count(a.Hosts), count(a.Items), size(a.Bytes), ago(now, a.LastSeen)}}
+				cells: []string{a.Name, a.State, display.Count(a.Hosts), display.Count(a.Items), size(a.Bytes), ago(now, a.LastSeen)}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Account], error) {
 			return callReader(ctx, p.svc, admin.AccountReader.Accounts, admin.AccountFilter{Paging: paging})

@@ -18,14 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// approvalScreens registers the pending and invites screens.
-func approvalScreens() []screenSpec {
-	return []screenSpec{
-		{name: "pending", about: "approve or reject new hosts", open: pendingScreen},
-		{name: "invites", about: "create and revoke invites", open: invitesScreen},
-	}
-}
-
 func pendingScreen(p pane, filter string) screen {
 	return newListScreen(p, pendingSpec(p, relay.StatePending, filter))
 }

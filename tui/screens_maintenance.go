@@ -6,26 +6,23 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// maintenanceScreens registers the maintenance screen.
-func maintenanceScreens() []screenSpec {
-	return []screenSpec{{name: "maintenance", about: "refuse new mail while queues drain", open: func(p pane, _ string) screen {
-		return newDetailScreen(p, detailSpec[admin.Status]{
-			title: "Maintenance",
-			fetch: func(ctx context.Context, _ string) (admin.Status, error) { return p.svc.Status(ctx) },
-			lines: func(m detailScreen[admin.Status], w, _ int) []string {
-				s, state, effect := m.value, "off", "the relay accepts new mail"
-				if s.Maintenance != nil {
-					state, effect = s.Maintenance.String(), "pushes get a 503 and are retried; pulls and acks continue"
-				}
-				return facts(m.look, []fact{
-					{label: "maintenance", text: state},
-					{label: "effect", text: effect},
-					{label: "queued", text: counted(s.Totals.Items-s.Totals.Held, "item")},
-				}, w)
-			},
-			actions: []rowAction[admin.Status]{switchMaintenance(true, "on"), switchMaintenance(false, "off")},
-		})
-	}}}
+func newMaintenance(p pane, _ string) screen {
+	return newDetailScreen(p, detailSpec[admin.Status]{
+		title: "Maintenance",
+		fetch: func(ctx context.Context, _ string) (admin.Status, error) { return p.svc.Status(ctx) },
+		lines: func(m detailScreen[admin.Status], w, _ int) []string {
+			s, state, effect := m.value, "off", "the relay accepts new mail"
+			if s.Maintenance != nil {
+				state, effect = s.Maintenance.String(), "pushes get a 503 and are retried; pulls and acks continue"
+			}
+			return facts(m.look, []fact{
+				{label: "maintenance", text: state},
+				{label: "effect", text: effect},
+				{label: "queued", text: counted(s.Totals.Items-s.Totals.Held, "item")},
+			}, w)
+		},
+		actions: []rowAction[admin.Status]{switchMaintenance(true, "on"), switchMaintenance(false, "off")},
+	})
 }
 
 func switchMaintenance(on bool, word string) rowAction[admin.Status] {

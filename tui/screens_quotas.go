@@ -10,16 +10,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
-
-// quotaScreens registers the quotas and stats screens.
-func quotaScreens() []screenSpec {
-	return []screenSpec{
-		{name: "quotas", arg: "[HOST]", about: "limits of hosts and accounts", open: newQuotas},
-		{name: "stats", arg: "[1h|24h|30d]", about: "charts of traffic, depth and disk", open: newStats, check: checkStatsPeriod},
-	}
-}
 
 // defaultQuota is the kind of the rows that show the default limits. Their name is in Account.
 const defaultQuota = "default"
@@ -98,7 +91,7 @@ func quotaRow(_ time.Time, u relay.QuotaUsage) tableRow {
 		}
 		return " "
 	}
-	maxItems, maxSize := count(u.Limit.Items)+mark(u.Custom.Items), size(u.Limit.Bytes)+mark(u.Custom.Bytes)
+	maxItems, maxSize := display.Count(u.Limit.Items)+mark(u.Custom.Items), size(u.Limit.Bytes)+mark(u.Custom.Bytes)
 	name, used := cmp.Or(u.Host.Name, "(no name)"), fmt.Sprintf("%d%%", u.Percent)
 	switch u.Kind {
 	case defaultQuota:
@@ -111,7 +104,7 @@ func quotaRow(_ time.Time, u relay.QuotaUsage) tableRow {
 	if u.Full {
 		used = "FULL"
 	}
-	return tableRow{alarm: u.NearlyFull(), cells: []string{u.Kind, name, u.Host.Fingerprint, count(u.Items), maxItems, size(u.Bytes), maxSize, used}}
+	return tableRow{alarm: u.NearlyFull(), cells: []string{u.Kind, name, u.Host.Fingerprint, display.Count(u.Items), maxItems, size(u.Bytes), maxSize, used}}
 }
 
 func quotaFacts(_ time.Time, u relay.QuotaUsage) []fact {
@@ -133,7 +126,7 @@ func quotaFacts(_ time.Time, u relay.QuotaUsage) []fact {
 	}
 	list := []fact{
 		{label: "quota of", text: u.Name()},
-		{label: "items", text: limit(count(u.Items), count(u.Limit.Items), u.Custom.Items)},
+		{label: "items", text: limit(display.Count(u.Items), display.Count(u.Limit.Items), u.Custom.Items)},
 		{label: "size", text: limit(size(u.Bytes), size(u.Limit.Bytes), u.Custom.Bytes)},
 		{label: "used", text: used, alarm: u.NearlyFull()},
 	}

@@ -5,12 +5,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
-
-// replicaScreens registers the replicas screen.
-func replicaScreens() []screenSpec {
-	return []screenSpec{{name: "replicas", about: "the processes that serve the store", open: newReplicas}}
-}
 
 func newReplicas(p pane, filter string) screen {
 	return newListScreen(p, listSpec[admin.Replica]{
@@ -26,7 +22,7 @@ func newReplicas(p pane, filter string) screen {
 		id: func(r admin.Replica) string { return r.ID },
 		row: func(now time.Time, r admin.Replica) tableRow {
 			return tableRow{alarm: !r.Live,
-				cells: []string{r.Name, r.Role(), r.Version, age(now, r.StartedAt), ago(now, r.LastSeen), count(r.LongPolls)}}
+				cells: []string{r.Name, r.Role(), r.Version, age(now, r.StartedAt), ago(now, r.LastSeen), display.Count(r.LongPolls)}}
 		},
 		detail: func(now time.Time, r admin.Replica) []fact {
 			return []fact{
@@ -36,7 +32,7 @@ func newReplicas(p pane, filter string) screen {
 				{label: "version", text: r.Version},
 				{label: "started", text: when(now, r.StartedAt)},
 				{label: "last seen", text: when(now, r.LastSeen)},
-				{label: "long polls", text: count(r.LongPolls)},
+				{label: "long polls", text: display.Count(r.LongPolls)},
 			}
 		},
 		fetch: func(ctx context.Context, _ admin.Paging) (page admin.Page[admin.Replica], err error) {

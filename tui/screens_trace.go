@@ -10,16 +10,9 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
-
-// traceScreens registers the trace and rejections screens.
-func traceScreens() []screenSpec {
-	return []screenSpec{
-		{name: "trace", arg: "ID", about: "what happened to a message", open: newTrace},
-		{name: "rejections", arg: "TEXT", about: "rejected pushes by sender and target", open: newRejections},
-	}
-}
 
 func newTrace(p pane, id string) screen {
 	return newDetailScreen(p, detailSpec[admin.Trace]{
@@ -77,7 +70,7 @@ func newRejections(p pane, filter string) screen {
 			return fmt.Sprint(r.Sender.Fingerprint, " ", cmp.Or(r.Target.Fingerprint, r.TargetName), " ", r.Kind, " ", r.Reason)
 		},
 		row: func(now time.Time, r admin.Rejection) tableRow {
-			return tableRow{cells: []string{r.From(), r.To(), count(r.Count), age(now, r.LastAt), r.Reason}}
+			return tableRow{cells: []string{r.From(), r.To(), display.Count(r.Count), age(now, r.LastAt), r.Reason}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Rejection], error) {
 			return callReader(ctx, p.svc, admin.RejectionLister.Rejections, admin.RejectionFilter{Paging: paging})
@@ -85,7 +78,7 @@ func newRejections(p pane, filter string) screen {
 		detail: func(now time.Time, r admin.Rejection) []fact {
 			return []fact{
 				{label: "sender", text: hostText(r.Sender)}, {label: "target", text: targetText(r.Route)},
-				{label: "reason", text: r.Reason}, {label: "count", text: count(r.Count)},
+				{label: "reason", text: r.Reason}, {label: "count", text: display.Count(r.Count)},
 				{label: "first", text: when(now, r.FirstAt)}, {label: "last", text: when(now, r.LastAt)},
 				{label: "last ID", text: cmp.Or(r.LastID, "-")},
 			}

@@ -88,7 +88,7 @@ func shortCount(n int64) string {
 	case n >= 1e6:
 		return fmt.Sprintf("%.1fM", float64(n)/1e6)
 	}
-	return count(n)
+	return display.Count(n)
 }
 
 func statsLabel(name, figure string) string {

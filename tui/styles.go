@@ -33,20 +33,13 @@ func (l *look) grey(view string) string {
 	return strings.Join(lines, "\n")
 }
 
-// undrawn is a drawn text without its colours. There are no other codes in it.
+// undrawn removes the colour codes from s, which must contain no other escape codes.
 func undrawn(s string) string {
 	var b strings.Builder
-	for {
-		at := strings.IndexByte(s, '\x1b')
-		if at < 0 {
-			b.WriteString(s)
-			return b.String()
-		}
-		b.WriteString(s[:at])
-		end := strings.IndexByte(s[at:], 'm')
-		if end < 0 {
-			return b.String()
-		}
-		s = s[at+end+1:]
+	for s != "" {
+		text, rest, _ := strings.Cut(s, "\x1b")
+		b.WriteString(text)
+		_, s, _ = strings.Cut(rest, "m")
 	}
+	return b.String()
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -152,7 +153,7 @@ func describeArray(f jsonField) []string {
 	if len(names) == len(list) {
 		return []string{f.name + ": " + strings.Join(names, ", ")}
 	}
-	return []string{f.name + ": " + count(len(list))}
+	return []string{f.name + ": " + display.Count(len(list))}
 }
 
 // describeObject flattens "change", names a host or file, adds up counters, and lists
@@ -172,7 +173,7 @@ func describeObject(f jsonField, depth int) []string {
 		if sum == 0 {
 			return nil
 		}
-		return []string{f.name + ": " + count(sum)}
+		return []string{f.name + ": " + display.Count(sum)}
 	}
 	if parts := describeFields(fields, depth+1); len(parts) > 0 {
 		return []string{f.name + ": " + strings.Join(parts, ", ")}

@@ -62,34 +62,17 @@ func (t table) setRows(rows []tableRow) table {
 	return t
 }
 
-// index is the place of the selected row, -1 for none.
+// index returns the position of the selected row, or -1.
 func (t table) index() int {
-	for i, r := range t.rows {
-		if r.id == t.selected {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(t.rows, func(r tableRow) bool { return r.id == t.selected })
 }
 
 // tableRows is how many rows a table of h lines surely shows: the page of move.
 func tableRows(h int) int { return max(1, h-2) }
 
-// move handles the keys that move the selection: j k, arrows, g G, home end, page
-// keys. page is how many rows are shown. handled is false for any other.
+// move handles the keys that move the selection. page is the number of visible rows.
 func (t table) move(msg tea.KeyMsg, page int) (moved table, handled bool) {
-	page = max(1, page)
-	at, handled := navigate(max(0, t.index()), msg, page, len(t.rows)-1)
-	if !handled || len(t.rows) == 0 {
-		return t, handled
-	}
-	t.selected = t.rows[at].id
-	t.top = window(t.top, at, len(t.rows), page)
-	return t, true
-}
-
-// navigate applies a movement key to a position from 0 to last.
-func navigate(at int, msg tea.KeyMsg, page, last int) (moved int, handled bool) {
+	at, last, page := max(0, t.index()), len(t.rows)-1, max(1, page)
 	switch {
 	case key.Matches(msg, keys.Up):
 		at--
@@ -104,9 +87,19 @@ func navigate(at int, msg tea.KeyMsg, page, last int) (moved int, handled bool) 
 	case key.Matches(msg, keys.Bottom):
 		at = last
 	default:
-		return at, false
+		return t, false
 	}
-	return max(0, min(at, last)), true
+	if last >= 0 {
+		at = max(0, min(at, last))
+		t.selected, t.top = t.rows[at].id, window(t.top, at, len(t.rows), page)
+	}
+	return t, true
+}
+
+// wantsMore reports whether msg moves down while the last row is selected or there are
+// no rows. The screen should then load the next page.
+func (t table) wantsMore(msg tea.KeyMsg) bool {
+	return key.Matches(msg, keys.Down, keys.PageDown, keys.Bottom) && t.index() == len(t.rows)-1
 }
 
 // window is the first of n rows that are shown, page of them, so that at is among
@@ -115,10 +108,6 @@ func window(top, at, n, page int) int {
 	top = min(top, at, n-page)
 	return max(0, top, at-page+1)
 }
-
-// atEnd reports whether the selection stands at the last row: the screen may load
-// the next page.
-func (t table) atEnd() bool { return len(t.rows) > 0 && t.index() == len(t.rows)-1 }
 
 // view draws heading and rows into w columns and h lines; empty is said where
 // there is no row.
@@ -281,5 +270,5 @@ func (t table) without(columns []int) (rest []int, ok bool) {
 	if first < 0 {
 		return columns, false
 	}
-	return append(append([]int{}, columns[:first]...), columns[first+1:]...), true
+	return slices.Delete(slices.Clone(columns), first, first+1), true
 }

@@ -7,6 +7,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/charmbracelet/x/ansi"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func TestClean(t *testing.T) {
@@ -131,7 +133,7 @@ func TestSparkAndUnits(t *testing.T) {
 		{"the last ones", spark([]int64{9, 9, 0, 5}, 2), "▁█"},
 		{"few", spark([]int64{1}, 3), "  █"},
 		{"bytes", size(1023), "1023 B"}, {"KiB", size(1024), "1.0 KiB"}, {"near MiB", size(1<<20 - 1), "1.0 MiB"}, {"most", size(1<<63 - 1), "8.0 EiB"}, {"less than none", size(-5000), "-4.9 KiB"},
-		{"thousands", count(1234567), "1,234,567"}, {"hundreds", count(999), "999"}, {"below zero", count(-1234), "-1,234"},
+		{"thousands", display.Count(1234567), "1,234,567"}, {"hundreds", display.Count(999), "999"}, {"below zero", display.Count(-1234), "-1,234"},
 		{"one", counted(1, "item"), "1 item"}, {"pushes", counted(2, "push"), "2 pushes"},
 		{"seconds", span(59e9), "59s"}, {"minutes", span(61e9), "1m01s"}, {"hours", span(3700e9), "1h01m"}, {"days", span(90000e9), "1d01h"},
 		{"ahead", ago(clock, clock.Add(90e9)), "in 1m30s"}, {"before", ago(clock, clock.Add(-90e9)), "1m30s ago"},

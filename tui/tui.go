@@ -11,9 +11,9 @@
 // # Adding a screen
 //
 // Seven screens are numbered tabs. Any other is opened with ":name" and closed with esc.
-// Return a screenSpec from a function that registeredScreens calls; the help, the command
-// line's completion and the size tests then include it. Build the screen with
-// newListScreen (a table) or newDetailScreen (one value as text):
+// Add a screenSpec to registeredScreens. The help, the command line's completion and the
+// size tests then include it. Build the screen with newListScreen (a table) or
+// newDetailScreen (one value as text):
 //
 //	screenSpec{name: "widgets", about: "list and delete widgets", open: func(p pane, arg string) screen {
 //		return newListScreen(p, listSpec[Widget]{
@@ -39,6 +39,7 @@
 package tui
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -92,10 +93,7 @@ func (o Options) whole() Options {
 	if o.Unsent == nil {
 		o.Unsent = func(error) bool { return false }
 	}
-	if o.Refresh == 0 {
-		o.Refresh = DefaultRefresh
-	}
-	o.Refresh = max(MinRefresh, min(MaxRefresh, o.Refresh))
+	o.Refresh = max(MinRefresh, min(MaxRefresh, cmp.Or(o.Refresh, DefaultRefresh)))
 	return o
 }
 

@@ -21,8 +21,6 @@ func size(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", f, "KMGTPE"[unit])
 }
 
-func count[N int | int64](n N) string { return display.Count(n) }
-
 // counted is a number of things: "1 item", "2 items", "2 pushes".
 func counted[N int | int64](n N, one string) string {
 	switch {
@@ -31,7 +29,7 @@ func counted[N int | int64](n N, one string) string {
 	case strings.HasSuffix(one, "h"):
 		one += "e"
 	}
-	return count(n) + " " + one + "s"
+	return display.Count(n) + " " + one + "s"
 }
 
 // span is a duration for people, of two units at most.

@@ -10,6 +10,7 @@ import (
 	"github.com/charmbracelet/bubbles/key"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -178,19 +179,19 @@ func quarantineRow(now time.Time, q waiting) tableRow {
 	switch {
 	case q.alert != nil:
 		d := q.alert
-		r.cells = []string{q.Kind, d.Kind, d.Channel, age(now, d.EndedAt), "", count(d.Attempts), "", d.State + ": " + d.Error, d.ID}
+		r.cells = []string{q.Kind, d.Kind, d.Channel, age(now, d.EndedAt), "", display.Count(d.Attempts), "", d.State + ": " + d.Error, d.ID}
 	case q.event != nil:
 		e, since := q.event, q.event.ClaimedAt
 		if since.IsZero() { // no attempt has started
 			since = e.Event.At
 		}
-		r.cells = []string{q.Kind, e.Event.Type, e.Event.Aggregate, age(now, since), "", count(e.Attempts), "", e.Reason, eventID(*e)}
+		r.cells = []string{q.Kind, e.Event.Type, e.Event.Aggregate, age(now, since), "", display.Count(e.Attempts), "", e.Reason, eventID(*e)}
 	case q.Item != nil && q.Item.Held != nil:
 		it, held := q.Item, q.Item.Held
 		r.cells = []string{q.Kind, hostName(it.Sender), hostName(it.TargetHost), age(now, held.At), due(now, it.ExpiresAt), "", held.Actor, held.Reason, it.ID}
 	case q.Refusal != nil:
 		f := q.Refusal
-		r.cells = []string{q.Kind, orNone(f.Name), "", age(now, f.At), "", count(f.Count), "", f.Reason, f.ItemID}
+		r.cells = []string{q.Kind, orNone(f.Name), "", age(now, f.At), "", display.Count(f.Count), "", f.Reason, f.ItemID}
 	}
 	return r
 }

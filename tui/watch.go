@@ -11,13 +11,13 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // watch follows a run that was started from a screen until it has ended.
 type watch struct {
 	run jobs.Run // ID 0: none
-	err error    // of the last look; the next one may find it
 }
 
 // runMsg is how a run that a screen follows stands.
@@ -36,16 +36,14 @@ var kindNotFound = admin.Kind(admin.ErrNotFound)
 // watchEvery is how often a run is looked at.
 const watchEvery = 400 * time.Millisecond
 
-// startJob begins a run. args may be nil. Its answer is a runMsg.
-func (d env) startJob(job string, args any, confirm bool) tea.Cmd {
-	return ask(func(ctx context.Context) (jobs.Run, error) {
+// startJob starts a run, on a backup file unless file is empty. It responds with a runMsg.
+func (d env) startJob(job, file string, confirm bool) tea.Cmd {
+	return ask(func(ctx context.Context) (r jobs.Run, err error) {
 		q := jobs.Request{Job: job, By: d.actor, Confirm: confirm}
-		if args != nil {
-			b, err := json.Marshal(args)
-			if err != nil {
-				return jobs.Run{}, err
+		if file != "" {
+			if q.Args, err = json.Marshal(map[string]string{"file": file}); err != nil {
+				return r, err
 			}
-			q.Args = b
 		}
 		return d.svc.StartJob(ctx, q)
 	}, func(r jobs.Run, err error) tea.Msg { return runMsg{run: r, err: err, fresh: err == nil} })
@@ -72,7 +70,6 @@ func (w watch) take(d env, m runMsg) (watch, tea.Cmd) {
 	case m.id == 0 || m.id != w.run.ID: // it did not start, or another is followed now
 		return w, nil
 	case m.err != nil && admin.Kind(m.err) != kindNotFound: // the relay may come back
-		w.err = m.err
 		return w, d.lookAt(w.run.ID)
 	case m.err != nil:
 		w.run.Outcome, w.run.Detail = store.OutcomeCrashed, "the relay has no record of this run; see the job's recent runs"
@@ -125,7 +122,7 @@ func progressText(p *jobs.Progress) string {
 	case p.Total <= 0 && p.Done <= 0:
 		return p.Stage
 	case p.Total <= 0:
-		return fmt.Sprintf("%s: %s", p.Stage, count(p.Done))
+		return fmt.Sprintf("%s: %s", p.Stage, display.Count(p.Done))
 	}
 	const cells = 20
 	part := max(0, min(1, float64(p.Done)/float64(p.Total)))
