@@ -165,11 +165,6 @@ func restore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt,
 	}
 	w.new = filepath.Join(w.work, sqlite.FileName)
 	w.defaults()
-	defer func() {
-		if err != nil && w.Source != w.File {
-			err = &elsewhere{err, w.File, w.Source}
-		}
-	}()
 	if err := w.folders(); err != nil {
 		return RestoreReceipt{}, err
 	}
@@ -250,7 +245,7 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 		return fmt.Errorf("%w; %s", err, tryAnother)
 	}
 	if y := in.Heartbeat.Year(); y < 0 || y > 9999 { // JSON cannot encode such a time
-		return fmt.Errorf("%s: %w: its last heartbeat is dated in the year %d; %s", w.File, ErrBad, y, tryAnother)
+		return fmt.Errorf("%s: %w: its last heartbeat is dated in the year %d; %s", w.Source, ErrBad, y, tryAnother)
 	}
 	w.r.SHA256, w.r.BackupEpoch, w.r.TakenAt = w.report.SHA256, in.Epoch, w.report.TakenAt()
 	w.r.AgeSeconds = int64(w.at.Sub(w.r.TakenAt) / time.Second)

@@ -26,7 +26,7 @@ func (w *restoring) checkKey(ctx context.Context) error {
 		return err
 	case !former:
 		return fmt.Errorf("%s: %w: the backup's key is %s, this relay's key is %s, and the store in %s has no rekey that links them: restore the backup with its own key",
-			w.File, sqlite.ErrOtherKey, key.Fingerprint(), w.Key.Fingerprint(), w.StoreDir)
+			w.Source, sqlite.ErrOtherKey, key.Fingerprint(), w.Key.Fingerprint(), w.StoreDir)
 	case w.PrivateKey.IsZero():
 		return w.keyRequired(w.Key)
 	}
@@ -62,5 +62,5 @@ func (w *restoring) precedes(ctx context.Context, key wire.PublicKey) (bool, err
 
 func (w *restoring) keyRequired(key wire.PublicKey) error {
 	return fmt.Errorf("%w: %w: %s predates a rekey and must be bound to the current key: put the relay.key whose fingerprint is %s into %s, or set MBX_RELAY_KEY to it",
-		ErrRefused, ErrNoKey, w.File, key.Fingerprint(), w.StoreDir)
+		ErrRefused, ErrNoKey, w.Source, key.Fingerprint(), w.StoreDir)
 }

@@ -44,18 +44,18 @@ func (w *restoring) source() error {
 	st, err := os.Lstat(w.File)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("no backup at %s: %w; list the backups with agentmbx relay backups", w.File, fs.ErrNotExist)
+		return fmt.Errorf("no backup at %s: %w; list the backups with agentmbx relay backups", w.Source, fs.ErrNotExist)
 	case err != nil:
 		return err
 	case st.Mode()&fs.ModeSymlink != 0:
-		return fmt.Errorf("%s: %w: it is a symbolic link: use the path of its target", w.File, ErrBad)
+		return fmt.Errorf("%s: %w: it is a symbolic link: use the path of its target", w.Source, ErrBad)
 	case st.IsDir():
-		return fmt.Errorf("%s: %w: it is a folder: use the path of a backup file in it", w.File, ErrBad)
+		return fmt.Errorf("%s: %w: it is a folder: use the path of a backup file in it", w.Source, ErrBad)
 	case !st.Mode().IsRegular():
-		return fmt.Errorf("%s: %w: it is not a regular file", w.File, ErrBad)
+		return fmt.Errorf("%s: %w: it is not a regular file", w.Source, ErrBad)
 	}
 	if live, err := os.Lstat(w.db); err == nil && os.SameFile(live, st) {
-		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", ErrRefused, w.File)
+		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", ErrRefused, w.Source)
 	}
 	return nil
 }
@@ -104,9 +104,10 @@ func (w *restoring) canLink() bool {
 func (w *restoring) verify(ctx context.Context) (err error) {
 	if w.Verified != nil {
 		w.report = *w.Verified
+		w.report.File = w.Source
 		return nil
 	}
-	v := &verification{Want: Want{Identities: w.Identities, Scratch: w.work, Progress: w.Progress, Now: w.Now}, path: w.File}
+	v := &verification{Want: Want{Name: w.Source, Identities: w.Identities, Scratch: w.work, Progress: w.Progress, Now: w.Now}, path: w.File}
 	v.decryptTo = func(plain io.Writer) (string, error) {
 		if err := w.requireFree(v.r.Bytes); err != nil {
 			return "", err
@@ -126,8 +127,11 @@ func (w *restoring) verify(ctx context.Context) (err error) {
 		return w.new, err
 	}
 	w.report, err = v.report(ctx)
+	w.report.File = w.Source
+	// Package sqlite puts the path of the file that it checked into its messages.
+	showSource := strings.NewReplacer(w.new, w.Source, w.File, w.Source)
 	for i, c := range w.report.Checks {
-		w.report.Checks[i].Text = strings.ReplaceAll(c.Text, w.new, w.File)
+		w.report.Checks[i].Text = showSource.Replace(c.Text)
 	}
 	return err
 }
@@ -149,19 +153,19 @@ func (w *restoring) readSource(ctx context.Context, r Report, out io.Writer) err
 	from := &errorReader{r: tee}
 	if r.Encrypted {
 		if from.r, err = age.Decrypt(tee, w.Identities...); err != nil {
-			return fmt.Errorf("%s: %w", w.File, tee.blame(err))
+			return fmt.Errorf("%s: %w", w.Source, tee.blame(err))
 		}
 	}
 	if _, err := stream(ctx, out, from, func(n int64) { w.Progress("copy", n, st.Size()) }); r.Encrypted && from.err != nil {
-		return fmt.Errorf("%s: %w", w.File, tee.blame(from.err))
+		return fmt.Errorf("%s: %w", w.Source, tee.blame(from.err))
 	} else if err != nil {
-		return fmt.Errorf("copy %s: %w", w.File, err)
+		return fmt.Errorf("copy %s: %w", w.Source, err)
 	}
 	if _, err := stream(ctx, io.Discard, tee, nil); err != nil { // what an age file has after its end
 		return err
 	}
 	if read.hex() != r.SHA256 {
-		return fmt.Errorf("%s: %w: the file changed during the restore", w.File, ErrBad)
+		return fmt.Errorf("%s: %w: the file changed during the restore", w.Source, ErrBad)
 	}
 	return nil
 }

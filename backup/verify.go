@@ -30,6 +30,8 @@ type Want struct {
 	FormerKeys []string
 	// Identities decrypt an encrypted backup.
 	Identities []age.Identity
+	// Name replaces the backup's path in errors, for a temporary copy of a backup.
+	Name string
 	// Scratch is a private directory with space for a decrypted copy and for sorting.
 	// If empty, the copy goes to the system's temporary directory.
 	Scratch  string
@@ -177,6 +179,7 @@ func (v *verification) report(ctx context.Context) (Report, error) {
 	if v.Now == nil {
 		v.Now = time.Now
 	}
+	v.Name = cmp.Or(v.Name, v.path)
 	v.r.File = v.path
 	err := v.run(ctx)
 	switch {
@@ -186,7 +189,7 @@ func (v *verification) report(ctx context.Context) (Report, error) {
 	case v.r.Damage() != "" && ctx.Err() == nil: // the bytes read so far already show damage
 		err = nil
 	default:
-		err = fmt.Errorf("%s %w: %w", v.path, ErrUnchecked, err)
+		err = fmt.Errorf("%s %w: %w", v.Name, ErrUnchecked, err)
 	}
 	v.r.Good = err == nil && !slices.ContainsFunc(v.r.Checks, func(c Check) bool { return !c.OK })
 	return v.r, err
@@ -363,7 +366,7 @@ func cutOrGrown(have, said int64) string {
 // decrypt checks the plain bytes that open writes.
 func (v *verification) decrypt(open func(plain io.Writer) error) error {
 	if len(v.Identities) == 0 {
-		return fmt.Errorf("%s: %w", v.path, ErrEncrypted)
+		return fmt.Errorf("%s: %w", v.Name, ErrEncrypted)
 	}
 	v.seal = sqlite.Seal{}
 	sum := newDigest()

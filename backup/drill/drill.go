@@ -8,6 +8,7 @@
 package drill
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,7 @@ import (
 // Options say what is drilled.
 type Options struct {
 	File       string    // the backup, absolute
+	Name       string    // replaces File in errors, if File is a temporary copy
 	Source     string    // what File is: FromFile (also ""), FromBackup or FromFresh
 	TakenAt    time.Time // of a copy without a receipt; zero: what the file says
 	Scratch    string    // a folder of ours to make the scratch folder in
@@ -169,15 +171,14 @@ func Run(ctx context.Context, o Options) (Receipt, error) {
 	d.r.Took = time.Since(d.began).Seconds()
 	d.r.Passed = done && err == nil && len(d.r.Failed()) == 0
 	if err != nil {
-		return d.r, fmt.Errorf("drill %s: %w", d.File, err)
+		return d.r, fmt.Errorf("drill %s: %w", d.Name, err)
 	}
 	return d.r, nil
 }
 
 func (o Options) withDefaults() Options {
-	if o.Source == "" {
-		o.Source = FromFile
-	}
+	o.Name = cmp.Or(o.Name, o.File)
+	o.Source = cmp.Or(o.Source, FromFile)
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}

@@ -20,7 +20,7 @@ func (d *drill) verify(ctx context.Context) error {
 		key = d.Key.Public()
 	}
 	rep, err := backup.Verify(ctx, d.File, backup.Want{
-		Key: key, Identities: d.Identities, Scratch: d.dir, Progress: d.Progress, Now: d.Now,
+		Name: d.Name, Key: key, Identities: d.Identities, Scratch: d.dir, Progress: d.Progress, Now: d.Now,
 	})
 	if err != nil {
 		return err
@@ -52,7 +52,7 @@ func (d *drill) restore(ctx context.Context) (err error) {
 		return err
 	}
 	d.restored, err = backup.Restore(ctx, backup.RestoreOptions{
-		File: d.File, Verified: &d.report, StoreDir: dir, Key: d.Key.Public(), Lock: d.lock, Identities: d.Identities, Actor: "drill",
+		File: d.File, Source: d.Name, Verified: &d.report, StoreDir: dir, Key: d.Key.Public(), Lock: d.lock, Identities: d.Identities, Actor: "drill",
 		Version: d.Version, Log: slog.New(slog.DiscardHandler), // a log that says "restored" would frighten its reader
 		Now: d.Now, Progress: d.Progress, Free: d.Free,
 	})

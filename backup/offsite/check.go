@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
@@ -32,38 +31,26 @@ func (f *Folder) withCopy(ctx context.Context, b Backup, scratch string, progres
 	if err != nil {
 		return err
 	}
-	if err = use(path); err != nil {
-		return &renamed{err, path, b.Path}
-	}
-	return nil
+	return use(path)
 }
 
-// renamed shows a backup's URL in place of its temporary path.
-type renamed struct {
-	err       error
-	path, url string
-}
-
-func (r *renamed) Error() string { return strings.ReplaceAll(r.err.Error(), r.path, r.url) }
-func (r *renamed) Unwrap() error { return r.err }
-
-// failedDownload is the report of a backup whose download returned backup.ErrBad.
-func failedDownload(b Backup, err error) backup.Report {
-	_, why, _ := strings.Cut(err.Error(), backup.ErrBad.Error()+": ")
-	return backup.Report{File: b.Path, Encrypted: b.Receipt.Encrypted, Checks: []backup.Check{{Name: "download", Text: why}}}
+// failedDownload returns the report for a backup whose object failed for the given reason.
+func failedDownload(b Backup, reason string) backup.Report {
+	return backup.Report{File: b.Path, Encrypted: b.Receipt.Encrypted, Checks: []backup.Check{{Name: "download", Text: reason}}}
 }
 
 var passedDownload = backup.Check{Name: "download", OK: true, Text: "the object has the size and SHA-256 in its signed manifest"}
 
 // Verify is backup.Verify for a backup in the bucket. w.Scratch must be set.
 func (f *Folder) Verify(ctx context.Context, b Backup, w backup.Want) (r backup.Report, err error) {
+	w.Name = b.Path
 	err = f.withCopy(ctx, b, w.Scratch, w.Progress, func(path string) (err error) {
 		r, err = backup.Verify(ctx, path, w)
 		r.File, r.Checks = b.Path, append([]backup.Check{passedDownload}, r.Checks...)
 		return err
 	})
-	if errors.Is(err, backup.ErrBad) {
-		return failedDownload(b, err), nil
+	if bad, ok := errors.AsType[*badObjectError](err); ok {
+		return failedDownload(b, bad.reason), nil
 	}
 	return r, err
 }
@@ -94,11 +81,12 @@ func (f *Folder) Drill(ctx context.Context, b Backup, o drill.Options) (r drill.
 			err = run(o.File)
 		}
 	default:
+		o.Name = b.Path
 		err = f.withCopy(ctx, b, o.Scratch, o.Progress, run)
 	}
 	download := passedDownload
-	if errors.Is(err, backup.ErrBad) {
-		report := failedDownload(b, err)
+	if bad, ok := errors.AsType[*badObjectError](err); ok {
+		report := failedDownload(b, bad.reason)
 		if download, r.Passed, err = report.Checks[0], false, nil; o.Record != nil {
 			err = o.Record(report, nil)
 		}

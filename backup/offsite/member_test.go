@@ -287,5 +287,5 @@ func TestReadOnlyClientSendsNoWrite(t *testing.T) {
 }
 
 func damageReport(b Backup) backup.Report {
-	return failedDownload(b, errors.New(backup.ErrBad.Error()+": its SHA-256 differs from its manifest"))
+	return failedDownload(b, "its SHA-256 differs from its manifest")
 }

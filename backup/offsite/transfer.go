@@ -106,10 +106,10 @@ func (r uploadReader) ReadAt(p []byte, offset int64) (int, error) {
 // or the object is missing or differs from it. A broken connection is never that.
 func (f *Folder) Download(ctx context.Context, b Backup, w io.Writer, progress Progress) error {
 	if !b.Ours {
-		return fmt.Errorf("%s: %w: %s", b.Path, backup.ErrBad, b.Problem)
+		return &badObjectError{url: b.Path, reason: b.Problem}
 	}
 	err := f.copy(ctx, b.Name, b.Receipt, w, "download", progress)
-	if !errors.Is(err, errIncomplete) {
+	if bad, ok := errors.AsType[*badObjectError](err); !ok || !bad.incomplete {
 		return err
 	}
 	// A proxy may answer 404 or end a response early, so the listing has to agree.
@@ -120,8 +120,16 @@ func (f *Folder) Download(ctx context.Context, b Backup, w io.Writer, progress P
 	return cmp.Or(listErr, err)
 }
 
-// errIncomplete is the backup.ErrBad of an object that is missing or short.
-var errIncomplete = fmt.Errorf("%w", backup.ErrBad)
+// badObjectError is a [backup.ErrBad] for an object that does not match a valid manifest.
+type badObjectError struct {
+	url, reason string
+	incomplete  bool // the object is missing or too short
+}
+
+func (e *badObjectError) Error() string {
+	return fmt.Sprintf("%s: %v: %s", e.url, backup.ErrBad, e.reason)
+}
+func (e *badObjectError) Unwrap() error { return backup.ErrBad }
 
 func (f *Folder) copy(ctx context.Context, name string, m backup.Receipt, w io.Writer, stage string, progress Progress) error {
 	at, sum := f.at.join(name), sha256.New()
@@ -132,13 +140,13 @@ func (f *Folder) copy(ctx context.Context, name string, m backup.Receipt, w io.W
 	})
 	switch err := f.client.get(ctx, at, io.MultiWriter(w, sum, count), m.Bytes); {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%s: %w: its object is missing", at, errIncomplete)
+		return &badObjectError{url: at.String(), reason: "its object is missing", incomplete: true}
 	case err != nil:
 		return err
 	case n < m.Bytes:
-		return fmt.Errorf("%s: %w: it has %d bytes, its manifest says %d", at, errIncomplete, n, m.Bytes)
+		return &badObjectError{url: at.String(), reason: fmt.Sprintf("it has %d bytes, its manifest says %d", n, m.Bytes), incomplete: true}
 	case hex.EncodeToString(sum.Sum(nil)) != m.SHA256:
-		return fmt.Errorf("%s: %w: its SHA-256 differs from its manifest", at, backup.ErrBad)
+		return &badObjectError{url: at.String(), reason: "its SHA-256 differs from its manifest"}
 	}
 	return nil
 }
