@@ -1,7 +1,7 @@
 package wire
 
 import (
-	"strconv"
+	"fmt"
 	"time"
 )
 
@@ -26,17 +26,9 @@ type cloudRecord struct {
 
 // MakeCloudCertificate certifies cloud for use at the relay of this URL.
 func MakeCloudCertificate(host PrivateKey, cloud PublicKey, aud string, iat time.Time) (payload []byte, sig string) {
-	b := make([]byte, 0, 256)
-	b = append(b, `{"aud":`...)
-	b = AppendString(b, aud)
-	b = append(b, `,"cloud_pub":"`...)
-	b = append(b, cloud.String()...)
-	b = append(b, `","host_pub":"`...)
-	b = append(b, host.Public().String()...)
-	b = append(b, `","iat":`...)
-	b = strconv.AppendInt(b, iat.Unix(), 10)
-	b = append(b, `,"type":"cloud-key","v":1}`...)
-	return b, host.Sign(b)
+	payload = fmt.Appendf(nil, `{"aud":%s,"cloud_pub":"%s","host_pub":"%s","iat":%d,"type":"cloud-key","v":1}`,
+		quote(aud), cloud, host.Public(), iat.Unix())
+	return payload, host.Sign(payload)
 }
 
 // VerifyCloudCertificate checks a certificate that host is said to have signed.

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"fmt"
 	"time"
 )
 
@@ -91,17 +92,7 @@ func ParseEncAd(ad []byte, sig string, host string, key PublicKey, now time.Time
 
 // MakeEncAd signs an advertisement that lives from iat to exp.
 func MakeEncAd(key PrivateKey, host string, encPub EncPublicKey, iat, exp time.Time) (ad []byte, sig string) {
-	b := make([]byte, 0, 320)
-	b = append(b, `{"enc_pub":"`...)
-	b = append(b, encPub.String()...)
-	b = append(b, `","exp":"`...)
-	b = append(b, FormatTime(exp)...)
-	b = append(b, `","host":`...)
-	b = AppendString(b, host)
-	b = append(b, `,"host_pubkey":"`...)
-	b = append(b, key.Public().String()...)
-	b = append(b, `","iat":"`...)
-	b = append(b, FormatTime(iat)...)
-	b = append(b, `","type":"enc-ad","v":2}`...)
-	return b, key.Sign(b)
+	ad = fmt.Appendf(nil, `{"enc_pub":"%s","exp":"%s","host":%s,"host_pubkey":"%s","iat":"%s","type":"enc-ad","v":2}`,
+		encPub, FormatTime(exp), quote(host), key.Public(), FormatTime(iat))
+	return ad, key.Sign(ad)
 }

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -33,23 +34,9 @@ type noticeRecord struct {
 
 // MakeExpiryNotice signs a notice and returns it as an item: its id and its wire bytes.
 func MakeExpiryNotice(relay PrivateKey, itemID string, target PublicKey, acceptedAt, expiredAt time.Time) (id string, wire []byte) {
-	b := make([]byte, 0, 512)
-	b = append(b, `{"accepted_at":"`...)
-	b = append(b, FormatTime(acceptedAt)...)
-	b = append(b, `","expired_at":"`...)
-	b = append(b, FormatTime(expiredAt)...)
-	b = append(b, `","item_id":`...)
-	b = AppendString(b, itemID)
-	b = append(b, `,"target_pubkey":"`...)
-	b = append(b, target.String()...)
-	b = append(b, `","type":"relay-expired","v":1}`...)
-
-	wire = make([]byte, 0, len(b)+128)
-	wire = append(wire, `{"notice":`...)
-	wire = append(wire, b...)
-	wire = append(wire, `,"sig":"`...)
-	wire = append(wire, relay.Sign(b)...)
-	wire = append(wire, `"}`...)
+	notice := fmt.Appendf(nil, `{"accepted_at":"%s","expired_at":"%s","item_id":%s,"target_pubkey":"%s","type":"relay-expired","v":1}`,
+		FormatTime(acceptedAt), FormatTime(expiredAt), quote(itemID), target)
+	wire = fmt.Appendf(nil, `{"notice":%s,"sig":"%s"}`, notice, relay.Sign(notice))
 	return ExpiryNotice{ItemID: itemID, Target: target}.ID(), wire
 }
 

@@ -89,28 +89,15 @@ type PairSide struct {
 // Transcript is what both MACs cover: canonical JSON of the host that printed
 // the token (a) and the one that typed it (b).
 func Transcript(a, b PairSide) []byte {
-	out := make([]byte, 0, 512)
-	out = append(out, `{"a":{`...)
-	out = a.append(out)
-	out = append(out, `},"b":{"addr":`...)
-	out = AppendString(out, b.Addr)
-	out = append(out, ',')
-	out = b.append(out)
-	return append(out, `},"proto":"`+pairProto+`"}`...)
+	return fmt.Appendf(nil, `{"a":{%s},"b":{"addr":%s,%s},"proto":"%s"}`, a.encodeMembers(), quote(b.Addr), b.encodeMembers(), pairProto)
 }
 
-func (s PairSide) append(out []byte) []byte {
-	out = append(out, `"host":`...)
-	out = AppendString(out, s.Host)
-	out = append(out, `,"host_pubkey":"`...)
-	out = append(out, s.HostKey.String()...)
-	out = append(out, `","nonce":`...)
-	out = AppendString(out, s.Nonce)
-	out = append(out, `,"owner_pubkey":`...)
-	if s.OwnerKey == "" {
-		return append(out, `null`...)
+func (s PairSide) encodeMembers() []byte {
+	owner := []byte("null")
+	if s.OwnerKey != "" {
+		owner = quote(s.OwnerKey)
 	}
-	return AppendString(out, s.OwnerKey)
+	return fmt.Appendf(nil, `"host":%s,"host_pubkey":"%s","nonce":%s,"owner_pubkey":%s`, quote(s.Host), s.HostKey, quote(s.Nonce), owner)
 }
 
 // PairingMAC is the unpadded base64url MAC of a transcript under one of the two labels.

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
 	"time"
 )
@@ -161,32 +162,15 @@ func (c *cursor) integer() (int64, error) {
 // MakeReceipt signs r with the recipient host's key and returns the wire bytes:
 // canonical {rec, sig}. Note and Did are left out when empty.
 func MakeReceipt(key PrivateKey, r Receipt) (wire []byte) {
-	b := make([]byte, 0, 256+len(r.Note)+len(r.Did))
-	b = append(b, `{"at":"`...)
-	b = append(b, FormatTime(r.At)...)
-	b = append(b, '"')
-	if r.Did != "" {
-		b = append(b, `,"did":`...)
-		b = AppendString(b, r.Did)
-	}
-	b = append(b, `,"msg":`...)
-	b = AppendString(b, r.Msg)
-	if r.Note != "" {
-		b = append(b, `,"note":`...)
-		b = AppendString(b, r.Note)
-	}
-	b = append(b, `,"recipient":`...)
-	b = AppendString(b, r.Recipient)
-	b = append(b, `,"seq":`...)
-	b = strconv.AppendInt(b, r.Seq, 10)
-	b = append(b, `,"state":`...)
-	b = AppendString(b, r.State)
-	b = append(b, `,"type":"receipt","v":1}`...)
+	rec := fmt.Appendf(nil, `{"at":"%s"%s,"msg":%s%s,"recipient":%s,"seq":%d,"state":%s,"type":"receipt","v":1}`,
+		FormatTime(r.At), optionalMember("did", r.Did), quote(r.Msg), optionalMember("note", r.Note), quote(r.Recipient), r.Seq, quote(r.State))
+	return fmt.Appendf(nil, `{"rec":%s,"sig":"%s"}`, rec, key.Sign(rec))
+}
 
-	wire = make([]byte, 0, len(b)+128)
-	wire = append(wire, `{"rec":`...)
-	wire = append(wire, b...)
-	wire = append(wire, `,"sig":"`...)
-	wire = append(wire, key.Sign(b)...)
-	return append(wire, `"}`...)
+// optionalMember returns a string member with a leading comma, or nil if value is empty.
+func optionalMember(name, value string) []byte {
+	if value == "" {
+		return nil
+	}
+	return AppendString([]byte(`,"`+name+`":`), value)
 }

@@ -39,24 +39,14 @@ func readRecord(raw []byte, into any) (canonical []byte, err error) {
 
 // EnrolPayload is what a host signs to answer an enrolment challenge.
 func EnrolPayload(challenge, host string, key PublicKey, ownerFP string) []byte {
-	b := make([]byte, 0, 192)
-	b = append(b, `{"challenge":`...)
-	b = AppendString(b, challenge)
-	b = append(b, `,"host":`...)
-	b = AppendString(b, host)
-	b = append(b, `,"owner_fp":`...)
-	b = AppendString(b, ownerFP)
-	b = append(b, `,"pubkey":"`...)
-	b = append(b, key.String()...)
-	return append(b, `","v":1}`...)
+	return fmt.Appendf(nil, `{"challenge":%s,"host":%s,"owner_fp":%s,"pubkey":"%s","v":1}`, quote(challenge), quote(host), quote(ownerFP), key)
 }
 
 // EncKeyV1Payload is what a host signs to publish its sealing key the v1 way.
 func EncKeyV1Payload(host string, encPub EncPublicKey) []byte {
-	b := make([]byte, 0, 128)
-	b = append(b, `{"enc_pub":"`...)
-	b = append(b, encPub.String()...)
-	b = append(b, `","host":`...)
-	b = AppendString(b, host)
-	return append(b, `,"v":1}`...)
+	return fmt.Appendf(nil, `{"enc_pub":"%s","host":%s,"v":1}`, encPub, quote(host))
 }
+
+// quote returns s as a canonical JSON string. The record templates that use it list their
+// members in sorted order, which makes the whole record canonical.
+func quote(s string) []byte { return AppendString(nil, s) }

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -81,28 +82,11 @@ func ParseRotation(doc []byte) (Rotation, error) {
 
 // MakeRotation signs the change from oldKey to newKey with both.
 func MakeRotation(oldKey, newKey PrivateKey, host string, newEnc EncPublicKey, iat time.Time) (doc []byte) {
-	b := make([]byte, 0, 320)
-	b = append(b, `{"host":`...)
-	b = AppendString(b, host)
-	b = append(b, `,"iat":"`...)
-	b = append(b, FormatTime(iat)...)
-	b = append(b, `","new_enc_pub":"`...)
-	b = append(b, newEnc.String()...)
-	b = append(b, `","new_pub":"`...)
-	b = append(b, newKey.Public().String()...)
-	b = append(b, `","old_pub":"`...)
-	b = append(b, oldKey.Public().String()...)
-	b = append(b, `","type":"host-rotation","v":1}`...)
-	return rotationBytes(b, oldKey.Sign(b), newKey.Sign(b))
+	rec := fmt.Appendf(nil, `{"host":%s,"iat":"%s","new_enc_pub":"%s","new_pub":"%s","old_pub":"%s","type":"host-rotation","v":1}`,
+		quote(host), FormatTime(iat), newEnc, newKey.Public(), oldKey.Public())
+	return rotationBytes(rec, oldKey.Sign(rec), newKey.Sign(rec))
 }
 
 func rotationBytes(rec []byte, oldSig, newSig string) []byte {
-	b := make([]byte, 0, len(rec)+256)
-	b = append(b, `{"new_sig":`...)
-	b = AppendString(b, newSig)
-	b = append(b, `,"old_sig":`...)
-	b = AppendString(b, oldSig)
-	b = append(b, `,"rec":`...)
-	b = append(b, rec...)
-	return append(b, '}')
+	return fmt.Appendf(nil, `{"new_sig":%s,"old_sig":%s,"rec":%s}`, quote(newSig), quote(oldSig), rec)
 }

@@ -1,6 +1,8 @@
 package wire
 
 import (
+	"bytes"
+	"fmt"
 	"time"
 )
 
@@ -68,20 +70,11 @@ func ParseSenderList(list []byte, sig string, target PublicKey, now time.Time) (
 
 // MakeSenderList signs the list of senders that the host of key accepts.
 func MakeSenderList(key PrivateKey, senders []PublicKey, iat time.Time) (list []byte, sig string) {
-	b := make([]byte, 0, 160+48*len(senders))
-	b = append(b, `{"host_pubkey":"`...)
-	b = append(b, key.Public().String()...)
-	b = append(b, `","iat":"`...)
-	b = append(b, FormatTime(iat)...)
-	b = append(b, `","senders":[`...)
+	keys := make([][]byte, len(senders))
 	for i, s := range senders {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = append(b, '"')
-		b = append(b, s.String()...)
-		b = append(b, '"')
+		keys[i] = quote(s.String())
 	}
-	b = append(b, `],"type":"relay-senders","v":1}`...)
-	return b, key.Sign(b)
+	list = fmt.Appendf(nil, `{"host_pubkey":"%s","iat":"%s","senders":[%s],"type":"relay-senders","v":1}`,
+		key.Public(), FormatTime(iat), bytes.Join(keys, []byte(",")))
+	return list, key.Sign(list)
 }
