@@ -128,12 +128,11 @@ func (f *Folder) evict(ctx context.Context, d deficit, why string) (done []Decis
 // expendable picks the backups to remove for d: failed ones first, then the oldest. It
 // never picks the newest good one, and picks nothing if there is no good one.
 func expendable(list []Entry, d deficit) (picked []Entry) {
-	var order []Entry
 	good := verified(list)
 	if len(good) == 0 {
 		return nil
 	}
-	order = append(order, good[1:]...)
+	order := good[1:]
 	for _, e := range list {
 		if e.failed() {
 			order = append(order, e)

@@ -118,7 +118,7 @@ func TestEncryptedBackupNeedsSpaceForOneCopy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.Free = func(string) (int64, error) { return z.Data + z.Log + mostLeft, nil }
+	f.Free = func(string) (int64, error) { return z.Data + z.Log + margin(0), nil }
 	f.step = func(name string) {
 		if got := names(t, f.Dir); name == "encrypting" && len(got) != 1 {
 			t.Errorf("got %v while encrypting; want one file", got)

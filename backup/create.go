@@ -183,9 +183,7 @@ func (m *making) write(ctx context.Context) error {
 	m.r.File = m.path
 	m.r.Restore = RestoreCommand(m.path, m.StoreDir, m.r.Encrypted)
 	if m.r.Encrypted {
-		if err := m.encrypt(ctx, m.plain); err != nil {
-			return err
-		}
+		return m.encrypt(ctx, m.plain)
 	}
 	return nil
 }
@@ -305,13 +303,10 @@ func writeNew(path string, b []byte) error {
 // named reports whether the file has its name, error or not.
 func rename(from, to string, remove func(string) error) (named bool, err error) {
 	err = os.Link(from, to)
-	switch {
-	case err == nil:
+	if err == nil {
 		return true, remove(from)
-	case errors.Is(err, fs.ErrExist):
-		return false, fmt.Errorf("%w: %s: another process created it during the backup; choose another name", ErrExists, to)
 	}
-	if _, err := os.Lstat(to); !errors.Is(err, fs.ErrNotExist) {
+	if _, statErr := os.Lstat(to); errors.Is(err, fs.ErrExist) || !errors.Is(statErr, fs.ErrNotExist) {
 		return false, fmt.Errorf("%w: %s: another process created it during the backup; choose another name", ErrExists, to)
 	}
 	err = os.Rename(from, to)

@@ -267,7 +267,7 @@ func TestCreateNoRoom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	need := z.Data + z.Log - z.Reusable + mostLeft
+	need := z.Data + z.Log - z.Reusable + margin(0)
 	free := int64(0)
 	f.Free = func(string) (int64, error) { return free, nil }
 

@@ -63,6 +63,18 @@ func stream(ctx context.Context, w io.Writer, r io.Reader, told func(done int64)
 	}
 }
 
+// hashFile copies the regular file at path to w and returns its digest.
+func hashFile(ctx context.Context, path string, w io.Writer, progress func(done, total int64)) (*digest, error) {
+	in, st, err := openRegular(path)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	sum := newDigest()
+	_, err = stream(ctx, io.MultiWriter(w, sum), in, func(n int64) { progress(n, st.Size()) })
+	return sum, err
+}
+
 // encrypt writes the file plain to path as an age file, durably, and returns the digest
 // of what is on disk. The plain bytes must be those that were verified. If path is plain,
 // the file is encrypted in place and needs no space for a second copy. On error the file
@@ -206,8 +218,7 @@ func (e *decryptError) Unwrap() error { return e.err }
 // others reports whether the file is for other identities, as far as anybody
 // without them can tell.
 func (e *decryptError) others() bool {
-	var none *age.NoIdentityMatchError
-	return errors.As(e.err, &none)
+	return errors.As(e.err, new(*age.NoIdentityMatchError))
 }
 
 func (e *decryptError) Error() string {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,9 +88,10 @@ func shortKey(key wire.PublicKey) string {
 // suffix marks what this relay writes until it is whole.
 func (f *Folder) suffix() string { return "." + shortKey(f.Key) + ".partial" }
 
-// partial matches the unfinished files of this relay in its folder.
-func (f *Folder) partial() *regexp.Regexp {
-	return regexp.MustCompile(`^.+` + regexp.QuoteMeta(f.suffix()) + `$`)
+// isPartial reports whether name is one of this relay's unfinished files.
+func (f *Folder) isPartial(name string) bool {
+	base, ok := strings.CutSuffix(name, f.suffix())
+	return ok && base != "" && !strings.Contains(base, "\n")
 }
 
 // Entry describes a backup in a listing.
@@ -146,13 +148,7 @@ func (f *Folder) List(ctx context.Context) ([]Entry, error) {
 		}
 	}
 	slices.SortStableFunc(list, func(a, b Entry) int {
-		switch {
-		case a.Receipt.N != b.Receipt.N:
-			return int(min(max(b.Receipt.N-a.Receipt.N, -1), 1))
-		case !a.Receipt.At.Equal(b.Receipt.At):
-			return b.Receipt.At.Compare(a.Receipt.At)
-		}
-		return strings.Compare(b.Path, a.Path)
+		return cmp.Or(cmp.Compare(b.Receipt.N, a.Receipt.N), b.Receipt.At.Compare(a.Receipt.At), cmp.Compare(b.Path, a.Path))
 	})
 	return list, nil
 }

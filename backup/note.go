@@ -74,7 +74,7 @@ func (f *Folder) sweepNoted() error {
 		return err
 	}
 	path, whole := strings.CutSuffix(string(b), "\n")
-	if whole && filepath.IsAbs(path) && filepath.Clean(path) == path && f.partial().MatchString(filepath.Base(path)) && !strings.ContainsRune(path, 0) {
+	if whole && filepath.IsAbs(path) && filepath.Clean(path) == path && f.isPartial(filepath.Base(path)) && !strings.ContainsRune(path, 0) {
 		if err := f.sweepOne(strings.TrimSuffix(path, f.suffix())); err != nil {
 			return fmt.Errorf("remove the unfinished backup named in %s: %w", note, err)
 		}

@@ -301,7 +301,7 @@ func TestRoomIsNotMadeOnTheWordOfAReceipt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	need := z.Data + z.Log - z.Reusable + mostLeft
+	need := z.Data + z.Log - z.Reusable + margin(0)
 	f.Free = func(string) (int64, error) { return need - 2*last.Bytes, nil } // two must go
 	r := take(t, f, s)
 	list, err := f.List(t.Context())

@@ -36,10 +36,9 @@ func (f *Folder) SweepPartials() error {
 		return fmt.Errorf("clean up the backup folder: %w", err)
 	}
 	// A receipt decides what becomes of its backup, so receipts come first.
-	partial := f.partial()
 	var errs []error
 	for _, e := range entries {
-		if name, ok := strings.CutSuffix(e.Name(), receiptSuffix+f.suffix()); ok && partial.MatchString(e.Name()) {
+		if name, ok := strings.CutSuffix(e.Name(), receiptSuffix+f.suffix()); ok && f.isPartial(e.Name()) {
 			errs = append(errs, f.sweepOne(filepath.Join(f.Dir, name)))
 		}
 	}
@@ -50,7 +49,7 @@ func (f *Folder) SweepPartials() error {
 		scratch := decrypted.MatchString(e.Name())
 		switch {
 		case scratch && inUse(path):
-		case scratch || partial.MatchString(e.Name()):
+		case scratch || f.isPartial(e.Name()):
 			errs = append(errs, f.removeOurs(path))
 		case strings.HasPrefix(e.Name(), DrillPrefix(f.Key)):
 			if st, err := os.Lstat(path); err == nil && st.IsDir() && f.ours(path, st) {
@@ -81,11 +80,7 @@ func (f *Folder) sweepOne(path string) error {
 			}
 		}
 	}
-	var errs []error
-	for _, p := range []string{path, receipt} {
-		errs = append(errs, f.removeOurs(p+f.suffix()))
-	}
-	return errors.Join(errs...)
+	return errors.Join(f.removeOurs(path+f.suffix()), f.removeOurs(aside))
 }
 
 // removeOurs removes a plain file of ours, when it is there.

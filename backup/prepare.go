@@ -139,7 +139,7 @@ func (f *Folder) onlyOurs() (bool, error) {
 	}
 	for _, e := range entries {
 		name := strings.TrimSuffix(e.Name(), failedSuffix)
-		if name != "lost+found" && name != f.noteName() && !ownName.MatchString(name) && !f.partial().MatchString(name) && !strings.HasPrefix(name, markerPrefix) {
+		if name != "lost+found" && name != f.noteName() && !ownName.MatchString(name) && !f.isPartial(name) && !strings.HasPrefix(name, markerPrefix) {
 			return false, nil
 		}
 	}

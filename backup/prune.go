@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -54,7 +55,7 @@ func (f *Folder) proven(ctx context.Context, list []Entry, record bool) ([]Entry
 		if !e.pruned() {
 			continue
 		}
-		sum, err := hashFile(ctx, e.Path)
+		sum, err := hashFile(ctx, e.Path, io.Discard, func(int64, int64) {})
 		switch {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
@@ -62,7 +63,7 @@ func (f *Folder) proven(ctx context.Context, list []Entry, record bool) ([]Entry
 			e.Verified, e.Problem = false, "it could not be checked: "+err.Error()
 			f.log().Error("a backup could not be checked; it is kept, but does not count", "file", e.Path, "err", err)
 			continue
-		case sum != e.Receipt.SHA256:
+		case sum.hex() != e.Receipt.SHA256:
 			e.Problem = "the file changed after it was verified: its SHA-256 differs from its manifest"
 			e.FailedAt = f.now().UTC()
 			if record {
@@ -77,17 +78,6 @@ func (f *Folder) proven(ctx context.Context, list []Entry, record bool) ([]Entry
 		f.log().Error("a backup is damaged; take a new one with agentmbx relay backup", "file", e.Path, "problem", e.Problem)
 	}
 	return list, nil
-}
-
-func hashFile(ctx context.Context, path string) (string, error) {
-	in, _, err := openRegular(path)
-	if err != nil {
-		return "", err
-	}
-	defer in.Close()
-	sum := newDigest()
-	_, err = stream(ctx, sum, in, nil)
-	return sum.hex(), err
 }
 
 func (f *Folder) plan(list []Entry) (plan []Decision, err error) {

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -116,10 +116,7 @@ func parseReceipt(b []byte) (r Receipt, err error) {
 	return r, nil
 }
 
-func isSHA256(s string) bool {
-	b, err := hex.DecodeString(s)
-	return err == nil && len(b) == 32 && s == strings.ToLower(s)
-}
+func isSHA256(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }
 
 // encode is the receipt as its file holds it.
 func (r Receipt) encode() ([]byte, error) {
@@ -146,7 +143,7 @@ func (r Receipt) readBack(b []byte, path string) error {
 
 // RestoreCommand returns the shell command that restores the backup at path.
 func RestoreCommand(path, storeDir string, encrypted bool) string {
-	c := "agentmbx relay restore " + quoted(path) + " --store-dir " + quoted(storeDir)
+	c := "agentmbx relay restore " + input.ShellQuote(path) + " --store-dir " + input.ShellQuote(storeDir)
 	if encrypted {
 		c += " --identity IDENTITY_FILE"
 	}
@@ -156,15 +153,7 @@ func RestoreCommand(path, storeDir string, encrypted bool) string {
 // TakenFrom reports whether the backup is of a store in storeDir. Manifests record the
 // folder only as the --store-dir argument of their restore command.
 func (r Receipt) TakenFrom(storeDir string) bool {
-	return strings.Contains(r.Restore+" ", " --store-dir "+quoted(storeDir)+" ")
-}
-
-// quoted is a word as a shell takes it.
-func quoted(s string) string {
-	if s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./-+=:,@%") == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	return strings.Contains(r.Restore+" ", " --store-dir "+input.ShellQuote(storeDir)+" ")
 }
 
 // openRegular opens a regular file for reading. A link is not followed, and

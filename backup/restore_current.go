@@ -191,7 +191,7 @@ func (w *restoring) open(ctx context.Context, path string) (err error) {
 	w.current.path = path
 	if err := f.CheckWhile(ctx, func(ctx context.Context) {
 		if !w.dry {
-			w.current.sum, w.current.sumErr = w.hashCurrent(ctx)
+			w.current.sum, w.current.sumErr = hashFile(ctx, path, io.Discard, func(done, total int64) { w.Progress("read the current store", done, total) })
 		}
 		w.Progress("check the current store", 0, 0)
 	}); err != nil {
@@ -205,18 +205,6 @@ func (w *restoring) open(ctx context.Context, path string) (err error) {
 		return err
 	}
 	return w.salvage(ctx, path)
-}
-
-// hashCurrent hashes the current store for the manifest of its rollback copy.
-func (w *restoring) hashCurrent(ctx context.Context) (*digest, error) {
-	in, st, err := openRegular(w.current.path)
-	if err != nil {
-		return nil, err
-	}
-	defer in.Close()
-	sum := newDigest()
-	_, err = stream(ctx, sum, in, func(n int64) { w.Progress("read the current store", n, st.Size()) })
-	return sum, err
 }
 
 // copyCurrent copies the current store with its log, to fold the copy. Nobody has the store open: we hold its lock.

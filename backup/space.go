@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -12,17 +11,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// mostLeft is what margin asks for at most.
-var mostLeft = store.LeastFree(math.MaxInt64)
-
 // margin is what stays free on a device besides a backup: as much as the store itself
 // wants before it takes new mail. A backup that stops the mail is no help. size 0 is
 // not known.
 func margin(size int64) int64 {
-	if size > 0 {
-		return store.LeastFree(size)
+	if size <= 0 {
+		size = math.MaxInt64
 	}
-	return mostLeft
+	return store.LeastFree(size)
 }
 
 // free tells the room in dir, and the size of its device where that is known.
@@ -121,7 +117,7 @@ func sameDevice(a, b string) bool {
 // full puts a disk that filled up while a backup was written into words that
 // cannot be taken for the store's own disk.
 func full(err error, dir string) error {
-	if errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+	if filledUp(err) {
 		return fmt.Errorf("%w in %s: the disk filled up during the backup, and the unfinished file was removed; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", ErrNoRoom, dir)
 	}
 	return err

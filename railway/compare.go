@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -176,7 +175,7 @@ func (c *Comparison) look(after Snapshot, err error) {
 	c.Error = ""
 	switch {
 	case err != nil:
-		c.Error = strings.Join(strings.Fields(err.Error()), " ")
+		c.Error = oneLine(err.Error())
 		return // what it was when it last answered stays
 	case after.RelayKey != c.Before.RelayKey:
 		c.Verdict = OtherKey

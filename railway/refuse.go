@@ -122,8 +122,7 @@ func chown(uid int, path string) string { return fmt.Sprintf("chown -R %d %s", u
 
 // bare is an error of the file system without the path, which is said already.
 func bare(err error) error {
-	var p *fs.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		return p.Err
 	}
 	return err

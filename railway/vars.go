@@ -1,6 +1,10 @@
 package railway
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/input"
+)
 
 // Var is a service variable to set on Railway.
 type Var struct {
@@ -73,10 +77,10 @@ func Shell(list []Var) string {
 	for _, v := range list {
 		switch {
 		case v.File != "":
-			checks = append(checks, "grep -q '[^[:space:]]' < "+quote(v.File))
-			secrets = append(secrets, "railway variable set "+quote(v.Name)+" --stdin --skip-deploys < "+quote(v.File))
+			checks = append(checks, "grep -q '[^[:space:]]' < "+input.ShellQuote(v.File))
+			secrets = append(secrets, "railway variable set "+input.ShellQuote(v.Name)+" --stdin --skip-deploys < "+input.ShellQuote(v.File))
 		case v.Value != "":
-			pairs = append(pairs, "  "+quote(v.Name+"="+v.Value)+" \\\n")
+			pairs = append(pairs, "  "+input.ShellQuote(v.Name+"="+v.Value)+" \\\n")
 		}
 	}
 	// Secrets come first: with MBX_RELAY_INIT but no key, a deploy would generate a new key.
@@ -85,13 +89,4 @@ func Shell(list []Var) string {
 		steps = append(steps, "railway variable set \\\n"+strings.Join(pairs, "")+"  --skip-deploys")
 	}
 	return strings.Join(steps, " &&\n") + "\n"
-}
-
-// quote returns s as one shell word.
-func quote(s string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=./:@%+,"
-	if s != "" && strings.Trim(s, plain) == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

@@ -136,7 +136,7 @@ func Inside(path, folder string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return rel != ".." && !strings.HasPrefix(rel, "../"), nil
+	return filepath.IsLocal(rel), nil
 }
 
 // resolve follows the links of a path whose end may be missing.

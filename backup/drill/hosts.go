@@ -154,15 +154,6 @@ func (d *drill) accepted(l *letter, res relayclient.PushResult) (seq int64, err 
 	return acc.Targets[0].Seq, nil
 }
 
-// status is the status of an answer that is an error, 0 for none.
-func status(err error) (int, *relayclient.StatusError) {
-	var e *relayclient.StatusError
-	if errors.As(err, &e) {
-		return e.Status, e
-	}
-	return 0, nil
-}
-
 // queue pulls all that waits for a host, page by page from a position on, and
 // checks that sequence numbers only grow.
 func (d *drill) queue(ctx context.Context, h *host, after int64) (items []relayclient.PulledItem, err error) {
@@ -192,11 +183,11 @@ func (d *drill) queue(ctx context.Context, h *host, after int64) (items []relayc
 
 // stale reports what is wrong with the answer to a call in the backup's epoch.
 func (d *drill) stale(call string, err error) error {
-	code, e := status(err)
+	e, isStatus := errors.AsType[*relayclient.StatusError](err)
 	switch {
-	case code == 0 && err != nil:
+	case !isStatus && err != nil:
 		return err
-	case code != http.StatusConflict:
+	case !isStatus || e.Status != http.StatusConflict:
 		return fmt.Errorf("%s with the backup's epoch did not return 409 (%v): hosts would not notice the restore", call, err)
 	case e.Epoch != d.restored.To:
 		return fmt.Errorf("%s with the backup's epoch returned epoch %q, expected %s", call, e.Epoch, d.restored.To)

@@ -10,15 +10,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // verify checks the backup as it lies there, for this relay.
 func (d *drill) verify(ctx context.Context) error {
-	var key wire.PublicKey
-	if !d.Key.IsZero() {
-		key = d.Key.Public()
-	}
+	key := d.Key.Public()
 	rep, err := backup.Verify(ctx, d.File, backup.Want{
 		Name: d.Name, Key: key, Identities: d.Identities, Scratch: d.dir, Progress: d.Progress, Now: d.Now,
 	})

@@ -1,5 +1,7 @@
 package drill
 
+import "github.com/agentmbx/agentmbx/backup"
+
 // What a drill was of.
 const (
 	FromFile   = "a file that was named"
@@ -13,11 +15,4 @@ const (
 )
 
 // FirstFault is the first check that failed, in words; "" when none did.
-func (r Receipt) FirstFault() string {
-	for _, c := range r.Checks {
-		if !c.OK {
-			return c.Name + ": " + c.Text
-		}
-	}
-	return ""
-}
+func (r Receipt) FirstFault() string { return backup.Report{Checks: r.Checks}.Fault() }

@@ -65,3 +65,13 @@ func Choice(s string, choices ...string) (string, error) {
 	}
 	return choices[i], nil
 }
+
+// ShellQuote returns s as one word of an sh command, for commands that the user is
+// asked to run.
+func ShellQuote(s string) string {
+	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=./:@%+,"
+	if s != "" && strings.Trim(s, safe) == "" {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

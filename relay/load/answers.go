@@ -267,24 +267,3 @@ func (o *outages) now() bool {
 	defer o.mu.Unlock()
 	return !o.since.IsZero()
 }
-
-// reasons are why a run ended before its time.
-type reasons struct {
-	interrupted bool
-	mu          sync.Mutex
-	fatal       string
-}
-
-func (w *reasons) set(why string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.fatal == "" {
-		w.fatal = why
-	}
-}
-
-func (w *reasons) get() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.fatal
-}

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"time"
@@ -87,17 +88,11 @@ func (c Config) checked() (Config, error) {
 	case c.Backlog > 0 && c.Backlog < c.Batch:
 		return c, ask("--backlog %d is less than --batch %d", c.Backlog, c.Batch)
 	}
-	for _, d := range []struct {
-		v    *time.Duration
-		zero time.Duration
-	}{
-		{&c.Timeout, 15 * time.Second}, {&c.Drain, 30 * time.Second}, {&c.GiveUp, time.Minute},
-		{&c.Enrol, 15 * time.Minute}, {&c.Interval, time.Second},
-	} {
-		if *d.v == 0 {
-			*d.v = d.zero
-		}
-	}
+	c.Timeout = cmp.Or(c.Timeout, 15*time.Second)
+	c.Drain = cmp.Or(c.Drain, 30*time.Second)
+	c.GiveUp = cmp.Or(c.GiveUp, time.Minute)
+	c.Enrol = cmp.Or(c.Enrol, 15*time.Minute)
+	c.Interval = cmp.Or(c.Interval, time.Second)
 	if c.Say == nil {
 		c.Say = func(string) {}
 	}

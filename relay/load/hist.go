@@ -1,6 +1,7 @@
 package load
 
 import (
+	"math"
 	"math/bits"
 	"sync/atomic"
 	"time"
@@ -61,11 +62,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	if count == 0 {
 		return 0
 	}
-	rank := int64(q * float64(count))
-	if float64(rank) < q*float64(count) {
-		rank++
-	}
-	rank = min(max(rank, 1), count)
+	rank := min(max(int64(math.Ceil(q*float64(count))), 1), count)
 	seen := int64(0)
 	for b := range h.buckets {
 		if seen += h.buckets[b].Load(); seen >= rank {

@@ -76,8 +76,10 @@ type run struct {
 	times   latencies
 	faults  faults
 	outages outages
-	why     reasons
 	refused refusals
+
+	interrupted bool         // the caller's context ended while senders were active
+	stopReason  atomic.Value // a string: the first problem that ended the run early
 }
 
 // counts only grow.
@@ -204,7 +206,7 @@ func (r *run) drive(ctx context.Context) Report {
 
 	// No push begins after this; those under way have the time of the drain.
 	<-r.schedule.Sending.Done()
-	r.why.interrupted = ctx.Err() != nil
+	r.interrupted = ctx.Err() != nil
 	limit := time.AfterFunc(r.Drain, r.end)
 	defer limit.Stop()
 	pushing.Wait()
@@ -236,7 +238,7 @@ func (r *run) measured(at time.Time) bool { return !at.Before(r.schedule.Measure
 
 // fatal ends the run at once: what comes after it would mean nothing.
 func (r *run) fatal(why string) {
-	r.why.set(why)
+	r.stopReason.CompareAndSwap(nil, why)
 	r.schedule.Stop()
 	r.end()
 }

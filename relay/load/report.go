@@ -220,7 +220,7 @@ func (r *run) verdict(p Report) (verdict, headline string) {
 	for _, n := range p.RefusedItems {
 		refusedItems += n
 	}
-	why := r.why.get()
+	why, _ := r.stopReason.Load().(string)
 	switch {
 	case len(p.Faults) > 0:
 		headline = fmt.Sprintf("FAULTY: %d lost, %d duplicated, %d other faults", t.Lost, t.Duplicated, r.faults.total()-t.Lost-t.Duplicated)
@@ -236,7 +236,7 @@ func (r *run) verdict(p Report) (verdict, headline string) {
 		return VerdictLimited, "LIMITED: the relay's limits rejected part of the load, so the figures do not show its capacity"
 	case refusedItems > 0:
 		return VerdictRefused, fmt.Sprintf("REFUSED: the relay rejected %d items", refusedItems)
-	case r.why.interrupted:
+	case r.interrupted:
 		return VerdictInterrupted, "interrupted: the report is partial; nothing lost, nothing duplicated"
 	}
 	return VerdictOK, "ok: every accept verified, nothing lost, nothing duplicated"

@@ -2,8 +2,8 @@ package wire
 
 import (
 	"encoding/base64"
-	"encoding/hex"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -106,15 +106,4 @@ func VerifyAccept(raw []byte, sig string, relay PublicKey) (Accept, error) {
 	return a, nil
 }
 
-func validHash(s string) bool {
-	if len(s) != 64 {
-		return false
-	}
-	for i := range len(s) {
-		if 'A' <= s[i] && s[i] <= 'F' {
-			return false
-		}
-	}
-	_, err := hex.DecodeString(s)
-	return err == nil
-}
+func validHash(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }

@@ -221,7 +221,7 @@ func integer(raw []byte) (int64, bool) {
 		}
 	}
 	f, err := strconv.ParseFloat(string(raw), 64)
-	if err != nil || f != math.Trunc(f) || math.Abs(f) > 1<<53-1 {
+	if err != nil || f != math.Trunc(f) || math.Abs(f) > maxSafeInteger {
 		return 0, false
 	}
 	return int64(f), true

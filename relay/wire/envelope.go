@@ -32,7 +32,7 @@ type EnvelopeHead struct {
 // wrong with it; any other fault is a *ShapeError.
 func CheckEnvelope(wire []byte) (EnvelopeHead, error) {
 	c := envelopeCheck{cursor: newCursor(wire)}
-	if err := c.document(c.envelope); err != nil {
+	if err := c.document(func() error { return c.checkObject("not an object", c.member) }); err != nil {
 		return EnvelopeHead{}, err
 	}
 	if c.fault == "" {
@@ -82,12 +82,27 @@ func (c *envelopeCheck) require(ok bool, fault string) {
 	}
 }
 
-func (c *envelopeCheck) envelope() error {
+// checkObject calls member for each member of an object. Any other value is a fault.
+func (c *envelopeCheck) checkObject(fault string, member func(name []byte) error) error {
 	if c.peek() != '{' {
-		c.require(false, "not an object")
+		c.require(false, fault)
 		return c.skip()
 	}
-	return c.object(c.member)
+	return c.object(member)
+}
+
+// checkArray calls element for each element of an array. Any other value is a fault, and
+// so are more than limit elements.
+func (c *envelopeCheck) checkArray(limit int, fault string, element func() error) error {
+	if c.peek() != '[' {
+		c.require(false, fault)
+		return c.skip()
+	}
+	return c.array(func() error {
+		limit--
+		c.require(limit >= 0, fault)
+		return element()
+	})
 }
 
 func (c *envelopeCheck) member(name []byte) error {
@@ -226,35 +241,21 @@ func (c *envelopeCheck) whole(fault string) (int64, error) {
 
 // strings reads an array of at most count strings of at most limit units.
 func (c *envelopeCheck) strings(count, limit int, fault string) error {
-	if c.peek() != '[' {
-		c.require(false, fault)
-		return c.skip()
-	}
-	n := 0
-	return c.array(func() error {
-		n++
-		c.require(n <= count, fault)
+	return c.checkArray(count, fault, func() error {
 		_, err := c.short(limit, fault)
 		return err
 	})
 }
 
 func (c *envelopeCheck) recipients() error {
-	if c.peek() != '[' {
-		c.require(false, "to")
-		return c.skip()
-	}
-	n := 0
-	err := c.array(func() error {
-		n++
-		c.require(n <= 100, "to")
+	err := c.checkArray(100, "to", func() error {
 		s, err := c.short(300, "to")
 		if c.fault == "" && err == nil {
 			c.head.To = append(c.head.To, string(s))
 		}
 		return err
 	})
-	c.require(n >= 1, "to")
+	c.require(len(c.head.To) > 0, "to")
 	return err
 }
 

@@ -5,12 +5,8 @@ package wire
 const noLimit = 1 << 30
 
 func (c *envelopeCheck) meta() error {
-	if c.peek() != '{' {
-		c.require(false, "meta")
-		return c.skip()
-	}
 	lists := 0
-	err := c.object(func(name []byte) error {
+	err := c.checkObject("meta", func(name []byte) error {
 		switch string(name) {
 		case "mentions":
 			lists++
@@ -52,30 +48,19 @@ func (c *envelopeCheck) meta() error {
 }
 
 func (c *envelopeCheck) localNames() error {
-	if c.peek() != '[' {
-		c.require(false, "meta.local_names")
-		return c.skip()
-	}
-	n := 0
-	return c.array(func() error {
-		n++
+	return c.checkArray(100, "meta.local_names", func() error {
 		s, err := c.str("meta.local_names")
-		c.require(n <= 100 && ValidAgentName(s), "meta.local_names")
+		c.require(ValidAgentName(s), "meta.local_names")
 		return err
 	})
 }
 
 func (c *envelopeCheck) authority() error {
-	switch c.peek() {
-	case 'n':
-		return c.skip()
-	case '{':
-	default:
-		c.require(false, "authority")
+	if c.peek() == 'n' {
 		return c.skip()
 	}
 	var ownerSig, ownerFP, grant, sessionSig bool
-	err := c.object(func(name []byte) (err error) {
+	err := c.checkObject("authority", func(name []byte) (err error) {
 		switch string(name) {
 		case "owner_sig":
 			ownerSig = true
@@ -102,12 +87,8 @@ func (c *envelopeCheck) authority() error {
 
 func (c *envelopeCheck) grant() error {
 	const fault = "authority.grant"
-	if c.peek() != '{' {
-		c.require(false, fault)
-		return c.skip()
-	}
 	members := 0
-	err := c.object(func(name []byte) error {
+	err := c.checkObject(fault, func(name []byte) error {
 		switch string(name) {
 		case "v":
 			members++
@@ -127,17 +108,12 @@ func (c *envelopeCheck) grant() error {
 }
 
 func (c *envelopeCheck) enc() error {
-	switch c.peek() {
-	case 'n':
-		return c.skip()
-	case '{':
-	default:
-		c.require(false, "enc")
+	if c.peek() == 'n' {
 		return c.skip()
 	}
 	c.head.Sealed = true
 	members := 0
-	err := c.object(func(name []byte) error {
+	err := c.checkObject("enc", func(name []byte) error {
 		switch string(name) {
 		case "v":
 			members++
@@ -173,12 +149,8 @@ func (c *envelopeCheck) enc() error {
 }
 
 func (c *envelopeCheck) sig() error {
-	if c.peek() != '{' {
-		c.require(false, "sig")
-		return c.skip()
-	}
 	members := 0
-	err := c.object(func(name []byte) error {
+	err := c.checkObject("sig", func(name []byte) error {
 		switch string(name) {
 		case "alg", "host", "key", "value":
 			members++

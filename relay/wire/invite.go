@@ -2,7 +2,6 @@ package wire
 
 import (
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"strings"
@@ -49,10 +48,7 @@ func ParseInvite(token string) (Invite, error) {
 func (i Invite) Token() string { return InvitePrefix + hex.EncodeToString(i.secret[:]) }
 
 // Hash returns the SHA-256 of the token in hex, which is all that a relay stores.
-func (i Invite) Hash() string {
-	sum := sha256.Sum256([]byte(i.Token()))
-	return hex.EncodeToString(sum[:])
-}
+func (i Invite) Hash() string { return HashHex([]byte(i.Token())) }
 
 // ID returns the invite's public name.
 func (i Invite) ID() string { return i.Hash()[:12] }

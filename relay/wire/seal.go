@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"crypto/cipher"
 	"crypto/ecdh"
 	"crypto/hkdf"
 	"crypto/rand"
@@ -182,15 +183,9 @@ func Open(wire []byte, enc EncPrivateKey) (body []byte, err error) {
 }
 
 // sealCipher derives the cipher that one body of one envelope is sealed with.
-func sealCipher(own EncPrivateKey, other, epk EncPublicKey, id string) (aead interface {
-	Seal(dst, nonce, plain, extra []byte) []byte
-	Open(dst, nonce, sealed, extra []byte) ([]byte, error)
-}, err error) {
+func sealCipher(own EncPrivateKey, other, epk EncPublicKey, id string) (cipher.AEAD, error) {
 	pub, err := ecdh.X25519().NewPublicKey(other[:])
-	if err != nil {
-		return nil, ErrBadKey
-	}
-	if own.IsZero() {
+	if err != nil || own.IsZero() {
 		return nil, ErrBadKey
 	}
 	shared, err := (*own.k).ECDH(pub)

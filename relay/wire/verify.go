@@ -34,17 +34,8 @@ func OpenedForm(wire, body []byte) ([]byte, error) {
 	if err := CheckJSON(wire); err != nil {
 		return nil, err
 	}
-	c := newCursor(wire)
-	from, to := 0, 0
-	err := c.object(func(name []byte) error {
-		isBody := string(name) == "body"
-		value, err := c.raw()
-		if isBody {
-			from, to = c.pos-len(value), c.pos
-		}
-		return err
-	})
-	if err != nil || to == 0 {
+	from, to, ok := findBody(wire)
+	if !ok {
 		return nil, &ShapeError{"body"}
 	}
 	out := make([]byte, 0, len(wire)+len(body))
@@ -89,24 +80,29 @@ func signedEnvelope(wire []byte) (signed []byte, sig EnvelopeSig, err error) {
 	if err := Decode(sigRaw, &sig); err != nil {
 		return nil, sig, ErrBadSignature
 	}
-	if encRaw != nil && bytes.HasPrefix(encRaw, []byte("{")) {
-		bodyRaw = nil
-		e := newCursor(encRaw)
-		err := e.object(func(name []byte) error {
-			isBody := string(name) == "body"
-			value, err := e.raw()
-			if isBody {
-				bodyRaw = value
-			}
-			return err
-		})
-		if err != nil || bodyRaw == nil {
+	if bytes.HasPrefix(encRaw, []byte("{")) {
+		from, to, ok := findBody(encRaw)
+		if !ok {
 			return nil, sig, ErrBadSignature
 		}
+		bodyRaw = encRaw[from:to]
 	}
 	members = append(members, `"body":`...)
 	members = append(members, bodyRaw...)
 	members = append(members, '}')
 	signed, err = Canonical(members)
 	return signed, sig, err
+}
+
+// findBody returns the offsets of the value of an object's body member.
+func findBody(object []byte) (from, to int, ok bool) {
+	c := newCursor(object)
+	err := c.object(func(name []byte) error {
+		value, err := c.raw()
+		if string(name) == "body" {
+			from, to = c.pos-len(value), c.pos
+		}
+		return err
+	})
+	return from, to, err == nil && to > 0
 }

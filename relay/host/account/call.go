@@ -238,12 +238,7 @@ func (c *caller) responseError(q request, res *http.Response, body []byte) error
 
 // validCode takes what RFC 6749 lets an error be called, short.
 func validCode(s string) bool {
-	for i := range len(s) {
-		if ch := s[i]; ch != '_' && ch != '-' && (ch < 'a' || ch > 'z') {
-			return false
-		}
-	}
-	return len(s) <= 64
+	return len(s) <= 64 && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_-") == ""
 }
 
 var errAnswer = errors.New("the response is not in the expected format: check the issuer's URL")

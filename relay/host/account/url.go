@@ -15,7 +15,7 @@ var errBase = errors.New("not a valid issuer URL: use https://HOST[/PATH] withou
 // error repeats nothing of s.
 func ParseBase(s string) (string, error) {
 	s = strings.TrimRight(s, "/")
-	if u, ok := parseURL(s); !ok || strings.Contains(s, "?") || u.Scheme != "https" && !loopback.Is(u.Hostname()) {
+	if !Private(s) || strings.Contains(s, "?") {
 		return "", errBase
 	}
 	return s, nil

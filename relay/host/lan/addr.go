@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -40,30 +41,18 @@ func NormalizeAddr(addr string) (string, error) {
 	if ip, err := netip.ParseAddr(host); err == nil && ip.Is4() {
 		return joinIP(ip, port)
 	}
-	if !nameChars(host) {
+	if !validName.MatchString(host) {
 		return "", errAddr
 	}
 	return net.JoinHostPort(strings.ToLower(host), strconv.Itoa(int(port))), nil
 }
 
 func joinIP(ip netip.Addr, port uint16) (string, error) {
-	if z := ip.Zone(); z != "" && !nameChars(z) {
+	if z := ip.Zone(); z != "" && !validName.MatchString(z) {
 		return "", errAddr
 	}
 	return netip.AddrPortFrom(ip.Unmap(), port).String(), nil
 }
 
-// nameChars reports whether s could be a DNS name or the name of an interface.
-func nameChars(s string) bool {
-	if s == "" || len(s) > 253 || s[0] == '-' || s[0] == '.' {
-		return false
-	}
-	for i := range len(s) {
-		switch ch := s[i]; {
-		case '0' <= ch && ch <= '9', 'a' <= ch && ch <= 'z', 'A' <= ch && ch <= 'Z', ch == '.', ch == '-', ch == '_':
-		default:
-			return false
-		}
-	}
-	return true
-}
+// validName matches what could be a DNS name or the name of a network interface.
+var validName = regexp.MustCompile(`^[0-9A-Za-z_][0-9A-Za-z._-]{0,252}$`)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"unicode"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -139,16 +140,11 @@ func (q *call) refused(a answer) error {
 	} else {
 		e.Reason = a.hint
 	}
-	return fmt.Errorf("%s: %w", q.what, e)
+	return q.named(e)
 }
 
 func validCode(s string) bool {
-	for i := range len(s) {
-		if ch := s[i]; ch != '_' && (ch < 'A' || ch > 'Z') && (ch < '0' || ch > '9') {
-			return false
-		}
-	}
-	return len(s) <= 64
+	return len(s) <= 64 && strings.Trim(s, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_") == ""
 }
 
 // text reads a string, "" for anything else. The document around it is strict.

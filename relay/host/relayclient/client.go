@@ -109,16 +109,18 @@ type answer struct {
 	hint   string // a next step, if an outbound proxy may have sent it
 }
 
-// do makes a call that has to succeed and returns its answer.
-func (c *Client) do(ctx context.Context, q call) ([]byte, error) {
+// fetch sends a request that must succeed, and returns the result of parse for the
+// response body.
+func fetch[T any](ctx context.Context, c *Client, q call, parse func(body []byte) (T, error)) (v T, err error) {
 	a, err := c.exchange(ctx, q)
 	if err != nil {
-		return nil, err
+		return v, err
 	}
 	if a.status != http.StatusOK {
-		return nil, q.refused(a)
+		return v, q.refused(a)
 	}
-	return a.body, nil
+	v, err = parse(a.body)
+	return v, q.named(err)
 }
 
 // exchange makes a call and reads its answer, whatever its status.

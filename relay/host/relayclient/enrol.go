@@ -14,12 +14,7 @@ func (c *Client) Challenge(ctx context.Context, caller Caller) (string, error) {
 	b := wire.AppendString([]byte(`{"host":`), caller.Host)
 	b = wire.AppendString(append(b, `,"pubkey":`...), caller.Key.Public().String())
 	q := call{what: "enrolment challenge", method: "POST", target: "/v1/relay/challenge", body: append(b, '}'), bound: smallAnswer}
-	body, err := c.do(ctx, q)
-	if err != nil {
-		return "", err
-	}
-	s, err := parseChallenge(body)
-	return s, q.named(err)
+	return fetch(ctx, c, q, parseChallenge)
 }
 
 func parseChallenge(body []byte) (string, error) {
@@ -56,11 +51,8 @@ func (c *Client) Enrol(ctx context.Context, caller Caller, ownerFP, challenge st
 // tell makes a call that is answered {"ok":true}.
 func (c *Client) tell(ctx context.Context, q call) error {
 	q.bound = smallAnswer
-	body, err := c.do(ctx, q)
-	if err != nil {
-		return err
-	}
-	return q.named(parseOK(body))
+	_, err := fetch(ctx, c, q, func(body []byte) (struct{}, error) { return struct{}{}, parseOK(body) })
+	return err
 }
 
 // Rotate tells the relay of a signed rotation and returns how many items now
@@ -68,12 +60,7 @@ func (c *Client) tell(ctx context.Context, q call) error {
 func (c *Client) Rotate(ctx context.Context, record []byte) (moved int64, err error) {
 	b := append([]byte(`{"rotation":`), record...)
 	q := call{what: "send a key rotation", method: "POST", target: "/v2/relay/rotate", body: append(b, '}'), bound: smallAnswer}
-	body, err := c.do(ctx, q)
-	if err != nil {
-		return 0, err
-	}
-	moved, err = parseMoved(body)
-	return moved, q.named(err)
+	return fetch(ctx, c, q, parseMoved)
 }
 
 func parseMoved(body []byte) (int64, error) {

@@ -16,12 +16,7 @@ import (
 // whose You is another key is ErrBadAnswer.
 func (c *Client) Info(ctx context.Context, caller *Caller) (Info, error) {
 	q := call{what: "relay info", method: "GET", target: "/v2/relay/info", caller: caller, bound: smallAnswer}
-	body, err := c.do(ctx, q)
-	if err != nil {
-		return Info{}, err
-	}
-	in, err := parseInfo(body, caller)
-	return in, q.named(err)
+	return fetch(ctx, c, q, func(body []byte) (Info, error) { return parseInfo(body, caller) })
 }
 
 type youAnswer struct {

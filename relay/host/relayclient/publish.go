@@ -43,12 +43,7 @@ func (c *Client) EncKey(ctx context.Context, caller Caller, key wire.PublicKey) 
 
 func (c *Client) encKey(ctx context.Context, q call) (EncKey, error) {
 	q.what, q.method, q.bound = "look up an encryption key", "GET", smallAnswer
-	body, err := c.do(ctx, q)
-	if err != nil {
-		return EncKey{}, err
-	}
-	k, err := parseEncKey(body)
-	return k, q.named(err)
+	return fetch(ctx, c, q, parseEncKey)
 }
 
 func parseEncKey(body []byte) (EncKey, error) {
@@ -56,9 +51,9 @@ func parseEncKey(body []byte) (EncKey, error) {
 		Host    *string        `json:"host"`
 		HostKey *string        `json:"host_pubkey"`
 		EncPub  *string        `json:"enc_pub"`
-		Sig     *string        `json:"sig"`
+		Sig     string         `json:"sig"`
 		Ad      jsontext.Value `json:"ad"`
-		AdSig   *string        `json:"ad_sig"`
+		AdSig   string         `json:"ad_sig"`
 	}
 	if err := decode(body, &a); err != nil {
 		return EncKey{}, err
@@ -67,6 +62,6 @@ func parseEncKey(body []byte) (EncKey, error) {
 		return EncKey{}, errMembers
 	}
 	return EncKey{
-		Host: *a.Host, HostKey: *a.HostKey, EncPub: *a.EncPub, Sig: orNone(a.Sig), Ad: valueOrNone(a.Ad), AdSig: orNone(a.AdSig),
+		Host: *a.Host, HostKey: *a.HostKey, EncPub: *a.EncPub, Sig: a.Sig, Ad: valueOrNone(a.Ad), AdSig: a.AdSig,
 	}, nil
 }

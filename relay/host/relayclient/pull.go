@@ -66,12 +66,7 @@ func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page
 		what: "pull", method: "GET", target: target, caller: &caller, wait: time.Duration(seconds) * time.Second,
 		bound: pageBound(limit),
 	}
-	body, err := c.do(ctx, pull)
-	if err != nil {
-		return Page{}, err
-	}
-	p, err := parsePage(body, limit)
-	return p, pull.named(err)
+	return fetch(ctx, c, pull, func(body []byte) (Page, error) { return parsePage(body, limit) })
 }
 
 func parsePage(body []byte, limit int) (Page, error) {
@@ -168,12 +163,7 @@ func (c *Client) Ack(ctx context.Context, caller Caller, epoch string, through i
 	b := wire.AppendString([]byte(`{"epoch":`), epoch)
 	b = strconv.AppendInt(append(b, `,"through":`...), through, 10)
 	q := call{what: "ack", method: "POST", target: "/v2/relay/ack", body: append(b, '}'), caller: &caller, bound: smallAnswer}
-	body, err := c.do(ctx, q)
-	if err != nil {
-		return Acked{}, err
-	}
-	a, err := parseAcked(body)
-	return a, q.named(err)
+	return fetch(ctx, c, q, parseAcked)
 }
 
 func parseAcked(body []byte) (Acked, error) {

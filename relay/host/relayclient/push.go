@@ -24,12 +24,7 @@ func (c *Client) Push(ctx context.Context, caller Caller, items []Item) ([]PushR
 		what: "push", method: "POST", target: "/v2/relay/items", body: pushBody(items), caller: &caller,
 		bound: max(pushAnswer, int64(len(items))*resultAnswer),
 	}
-	body, err := c.do(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	results, err := parseResults(body, items)
-	return results, q.named(err)
+	return fetch(ctx, c, q, func(body []byte) ([]PushResult, error) { return parseResults(body, items) })
 }
 
 // pushBody is written by hand, into a buffer that is made once.
@@ -99,7 +94,7 @@ func readResult(dec *jsontext.Decoder) (PushResult, error) {
 		Status  *string        `json:"status"`
 		Targets array          `json:"targets"`
 		Accept  jsontext.Value `json:"accept"`
-		Sig     *string        `json:"sig"`
+		Sig     string         `json:"sig"`
 	}
 	if err := json.UnmarshalDecode(dec, &a); err != nil {
 		return PushResult{}, err
@@ -108,7 +103,7 @@ func readResult(dec *jsontext.Decoder) (PushResult, error) {
 		return PushResult{}, errMembers
 	}
 	return PushResult{
-		ItemID: *a.ItemID, Status: printable(*a.Status), Accept: valueOrNone(a.Accept), Sig: orNone(a.Sig),
+		ItemID: *a.ItemID, Status: printable(*a.Status), Accept: valueOrNone(a.Accept), Sig: a.Sig,
 	}, nil
 }
 

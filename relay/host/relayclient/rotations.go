@@ -34,12 +34,11 @@ func (c *Client) Rotations(ctx context.Context, caller Caller, keys []wire.Publi
 		quoted[i] = wire.AppendString(nil, key.String())
 	}
 	q.body = fmt.Appendf(nil, `{"keys":[%s]}`, bytes.Join(quoted, []byte{','}))
-	body, err := c.do(ctx, q)
-	if err != nil {
-		return nil, false, err
-	}
-	records, more, err = parseRotations(body)
-	return records, more, q.named(err)
+	records, err = fetch(ctx, c, q, func(body []byte) (list [][]byte, err error) {
+		list, more, err = parseRotations(body)
+		return list, err
+	})
+	return records, more, err
 }
 
 func parseRotations(body []byte) (records [][]byte, more bool, err error) {

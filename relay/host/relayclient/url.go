@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -66,15 +67,7 @@ func validHost(h string) bool {
 	if _, err := netip.ParseAddr(h); err == nil {
 		return true
 	}
-	if h == "" || len(h) > 253 {
-		return false
-	}
-	for i := range len(h) {
-		switch ch := h[i]; {
-		case '0' <= ch && ch <= '9', 'a' <= ch && ch <= 'z', 'A' <= ch && ch <= 'Z', ch == '.', ch == '-', ch == '_':
-		default:
-			return false
-		}
-	}
-	return true
+	return hostName.MatchString(h)
 }
+
+var hostName = regexp.MustCompile(`^[0-9A-Za-z._-]{1,253}$`)

@@ -44,8 +44,8 @@ func (c *Client) V1Push(ctx context.Context, caller Caller, envelopes [][]byte) 
 
 func parseStored(body []byte, pushed int) (stored int, reason string, err error) {
 	var a struct {
-		Stored *int64  `json:"stored"`
-		Error  *string `json:"error"`
+		Stored *int64 `json:"stored"`
+		Error  string `json:"error"`
 	}
 	if err := decode(body, &a); err != nil {
 		return 0, "", err
@@ -56,7 +56,7 @@ func parseStored(body []byte, pushed int) (stored int, reason string, err error)
 	if *a.Stored > int64(pushed) {
 		return 0, "", bad("more items stored than were pushed")
 	}
-	return int(*a.Stored), printable(orNone(a.Error)), nil
+	return int(*a.Stored), printable(a.Error), nil
 }
 
 // V1Pull reads one page of the caller's mail after a cursor, and the cursor to
@@ -67,12 +67,11 @@ func (c *Client) V1Pull(ctx context.Context, caller Caller, after int64) (items 
 		what: "v1 pull", method: "GET", target: "/v1/relay/messages?after=" + strconv.FormatInt(after, 10),
 		caller: &caller, noKey: true, bound: pageAnswer,
 	}
-	body, err := c.do(ctx, q)
-	if err != nil {
-		return nil, 0, err
-	}
-	items, cursor, err = parseV1Page(body)
-	return items, cursor, q.named(err)
+	items, err = fetch(ctx, c, q, func(body []byte) (list []V1Item, err error) {
+		list, cursor, err = parseV1Page(body)
+		return list, err
+	})
+	return items, cursor, err
 }
 
 func parseV1Page(body []byte) ([]V1Item, int64, error) {

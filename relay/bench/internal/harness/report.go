@@ -6,6 +6,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Report is the result of a run, as -json prints it.
@@ -96,7 +98,7 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "Measured on %s.\n", r.Machine)
-	fmt.Fprintf(&b, "%d senders, each with its own target, send items of %s bytes over loopback and share the cores with the server.\n", r.Senders, commas(r.ItemBytes))
+	fmt.Fprintf(&b, "%d senders, each with its own target, send items of %s bytes over loopback and share the cores with the server.\n", r.Senders, display.Count(r.ItemBytes))
 	fmt.Fprintf(&b, "Figures are medians (min–max) of %d interleaved rounds of %g s. Queues are emptied between rounds, except the deep ones.\n", r.Rounds, r.WindowS)
 	meaning, otherCPU := "the items/s of the load's first row divided by this row's, in the same round: below 1, the first row is slower", "Client"
 	if r.Replicas {
@@ -115,12 +117,12 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 			cpu = row.DatabaseCPU
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s (%s–%s) | %s | %.1f | %.1f | %.0f | %.0f | %d |\n", name, row.Server,
-			commas(int(rate.Median)), commas(int(rate.Min)), commas(int(rate.Max)), ratio, row.P50, row.P99, row.ServerCPU, cpu, row.PeakMiB)
+			display.Count(int(rate.Median)), display.Count(int(rate.Min)), display.Count(int(rate.Max)), ratio, row.P50, row.P99, row.ServerCPU, cpu, row.PeakMiB)
 	}
 	b.WriteString("\n")
 	if i := r.Idle; i != nil {
 		fmt.Fprintf(&b, "- With %s idle long polls, the relay uses %d MiB (%d KiB more per poll) and %.1f%% of a core over %g s.\n",
-			commas(i.Polls), i.MiB, (i.MiB-i.WithoutMiB)<<10/int64(i.Polls), i.CPUPercent, i.Seconds)
+			display.Count(i.Polls), i.MiB, (i.MiB-i.WithoutMiB)<<10/int64(i.Polls), i.CPUPercent, i.Seconds)
 	}
 	if r.Presigned {
 		b.WriteString("- Pushes were signed before each round.\n")

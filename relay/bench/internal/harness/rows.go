@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/driver"
 	"github.com/agentmbx/agentmbx/relay/load"
 )
@@ -48,8 +48,6 @@ func rowNames(rows []row) (names []string) {
 	}
 	return names
 }
-
-func commas(n int) string { return humanize.Comma(int64(n)) }
 
 // startRelay runs "relay serve" on the store in b.newDir(), with default settings except
 // for rates and quotas.
@@ -133,7 +131,7 @@ func (b *bench) fullStore(ctx context.Context) error {
 	if err := b.createFullStore(ctx, b.newDir()); err != nil {
 		return err
 	}
-	_, full, err := b.startRelay(ctx, fmt.Sprintf("relay, %s items stored", commas(b.storedItems)), b.binary)
+	_, full, err := b.startRelay(ctx, fmt.Sprintf("relay, %s items stored", display.Count(b.storedItems)), b.binary)
 	if err != nil {
 		return err
 	}
@@ -143,7 +141,7 @@ func (b *bench) fullStore(ctx context.Context) error {
 	if _, _, err := b.startRelay(ctx, "relay, empty store", b.binary); err != nil {
 		return err
 	}
-	b.report.note(fmt.Sprintf("The full store also has %s enrolled hosts.", commas(b.storedHosts)))
+	b.report.note(fmt.Sprintf("The full store also has %s enrolled hosts.", display.Count(b.storedHosts)))
 	if err := b.comparePushes(ctx, "full store, 1 per request", b.senders, 1); err != nil {
 		return err
 	}
@@ -152,7 +150,7 @@ func (b *bench) fullStore(ctx context.Context) error {
 
 // startDeepAndEmpty starts a relay with b.depth items in some queues, then an empty one.
 func (b *bench) startDeepAndEmpty(ctx context.Context, queues int) error {
-	_, deep, err := b.startRelay(ctx, fmt.Sprintf("relay, %s or more per queue", commas(b.depth)), b.binary)
+	_, deep, err := b.startRelay(ctx, fmt.Sprintf("relay, %s or more per queue", display.Count(b.depth)), b.binary)
 	if err != nil {
 		return err
 	}
