@@ -91,7 +91,8 @@ func TestOldBackupsGiveWayToMail(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := volume(t, 4, 4*mib, c.free)
-			if list, _ := listed(t, f); c.damaged >= 0 {
+			list, _ := listed(t, f)
+			if c.damaged >= 0 {
 				mustWrite(t, list[c.damaged].Path, bytes.Repeat([]byte{1}, 4*mib))
 			}
 			if _, err := f.FreeForMail(t.Context(), c.reusable); err != nil {

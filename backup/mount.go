@@ -80,7 +80,8 @@ func (f *Folder) ForgetOthers() error {
 func (f *Folder) forget(drop func(dir, marker string) bool) error {
 	known := f.knownFolders()
 	before := len(known)
-	if maps.DeleteFunc(known, drop); len(known) == before {
+	maps.DeleteFunc(known, drop)
+	if len(known) == before {
 		return nil
 	}
 	return f.saveKnownFolders(known)

@@ -49,6 +49,7 @@ func (f *Folder) SweepPartials() error {
 		scratch := decrypted.MatchString(e.Name())
 		switch {
 		case scratch && inUse(path):
+			continue
 		case scratch || f.isPartial(e.Name()):
 			errs = append(errs, f.removeOurs(path))
 		case strings.HasPrefix(e.Name(), DrillPrefix(f.Key)):

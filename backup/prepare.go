@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -67,10 +68,8 @@ func (f *Folder) probeFile(dir string) (fs.FileInfo, error) {
 			path = renamed
 		}
 	}
-	if e := os.Remove(path); err == nil {
-		err = e
-	}
-	return st, err
+	removeErr := os.Remove(path)
+	return st, cmp.Or(err, removeErr)
 }
 
 // ours reports whether this process could have made the file at path. A share may

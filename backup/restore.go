@@ -185,7 +185,8 @@ func restore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt,
 	if err := w.prepare(ctx); err != nil || dry {
 		return w.r, err
 	}
-	return w.r, w.replace(ctx)
+	err = w.replace(ctx)
+	return w.r, err
 }
 
 func (w *restoring) defaults() {
@@ -355,10 +356,9 @@ func (w *restoring) finish(c sqlite.Carried) ([]byte, error) {
 	switch {
 	case w.current.salvage != nil && w.current.fault != nil:
 		w.warn("the replaced store is damaged (%s): its readable rows were merged", firstLine(w.current.fault))
-	case w.current.good():
-	case len(w.records) > 0:
+	case !w.current.good() && len(w.records) > 0:
 		w.warn("%s: any revocations, denials and rotations newer than the backup were merged from the revocation record; holds and sender lists are those of the backup", why)
-	default:
+	case !w.current.good():
 		w.warn("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
 	}
 	if w.r.Undo != "" && outdated(w.current.info.Schema) {

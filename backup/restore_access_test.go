@@ -43,7 +43,8 @@ func TestRestoreMergesAccessRecords(t *testing.T) {
 			o.Source, o.Consume = url, true
 			o.Warnings = func() []string { return []string{skipped} }
 			o.Access = func(_ context.Context, in store.Info) ([]sqlite.Access, error) {
-				if calls++; !in.CreatedAt.Equal(record.StoreCreated) {
+				calls++
+				if !in.CreatedAt.Equal(record.StoreCreated) {
 					t.Errorf("got %+v; want the backup's info", in)
 				}
 				return []sqlite.Access{record}, nil

@@ -403,7 +403,8 @@ func TestRollbacksAreBounded(t *testing.T) {
 		}
 	}
 	want := slices.Sorted(slices.Values(made[2:]))
-	if slices.Sort(kept); !slices.Equal(kept, want) {
+	slices.Sort(kept)
+	if !slices.Equal(kept, want) {
 		t.Errorf("kept: got %q; want the newest: %q", kept, want)
 	}
 	if n := len(names(t, filepath.Join(dir, rollbackFolder))); n != 3+2*keepRollbacks {

@@ -60,7 +60,8 @@ func (f *Folder) makeRoom(ctx context.Context, src Source) (removed []string, er
 // freeForSorting removes older backups if neither the store's device nor the folder's has
 // size bytes to spare for verifying a new one.
 func (m *making) freeForSorting(ctx context.Context, size int64) error {
-	if m.r.SortBytes = size; size == 0 || m.r.N == 0 || m.storeFits(size) {
+	m.r.SortBytes = size
+	if size == 0 || m.r.N == 0 || m.storeFits(size) {
 		return nil
 	}
 	free, disk, err := m.free(m.Dir)

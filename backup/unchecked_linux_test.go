@@ -54,7 +54,8 @@ func TestSystemErrorsAreNotDamage(t *testing.T) {
 		s := filled(t, t.TempDir())
 		put(t, s, relayKey, "large", 600<<10) // no page of its body is read before the integrity check
 		f, id := folder(t, s), identity(t)
-		if f.Dir = filepath.Join(t.TempDir(), "backups"); encrypted {
+		f.Dir = filepath.Join(t.TempDir(), "backups")
+		if encrypted {
 			f.Recipients = []age.Recipient{id.Recipient()}
 		}
 		file := take(t, f, s).File
@@ -78,7 +79,8 @@ func TestSystemErrorsAreNotDamage(t *testing.T) {
 				r, err := v.report(ctx)
 				undo()
 				cancel()
-				if last = max(last, calls); err != nil {
+				last = max(last, calls)
+				if err != nil {
 					unchecked++
 				}
 				what := fmt.Sprintf("encrypted %v, %s at point %d", encrypted, name, point)

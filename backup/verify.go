@@ -182,13 +182,13 @@ func (v *verification) report(ctx context.Context) (Report, error) {
 	v.Name = cmp.Or(v.Name, v.path)
 	v.r.File = v.path
 	err := v.run(ctx)
+	unexpected := err != nil && !errors.Is(err, ErrEncrypted) && !errors.Is(err, ErrBad)
 	switch {
 	case errors.Is(err, errFailed):
 		err = nil
-	case err == nil, errors.Is(err, ErrEncrypted), errors.Is(err, ErrBad):
-	case v.r.Damage() != "" && ctx.Err() == nil: // the bytes read so far already show damage
+	case unexpected && v.r.Damage() != "" && ctx.Err() == nil: // the bytes read so far already show damage
 		err = nil
-	default:
+	case unexpected:
 		err = fmt.Errorf("%s %w: %w", v.Name, ErrUnchecked, err)
 	}
 	v.r.Good = err == nil && !slices.ContainsFunc(v.r.Checks, func(c Check) bool { return !c.OK })

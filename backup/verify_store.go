@@ -1,7 +1,7 @@
 package backup
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -116,9 +117,7 @@ func (v *verification) times(ctx context.Context, f *sqlite.File) error {
 	if err != nil {
 		return err
 	}
-	if n += more; first == "" {
-		first = table
-	}
+	n, first = n+more, cmp.Or(first, table)
 	if n > 0 {
 		return v.fail(CheckTimes, "%d timestamps are before 1970 or after the year 9999, including one in %s", n, first)
 	}
@@ -142,9 +141,9 @@ func (v *verification) broken(ctx context.Context, check string, err error) erro
 
 // firstLine keeps a long list of faults short.
 func firstLine(err error) string {
-	text, more, cut := bytes.Cut([]byte(err.Error()), []byte("\n"))
-	if n := bytes.Count(more, []byte("\n")) + 1; cut {
-		return fmt.Sprintf("%.500s; and %d more", text, n)
+	text, more, cut := strings.Cut(err.Error(), "\n")
+	if cut {
+		return fmt.Sprintf("%.500s; and %d more", text, strings.Count(more, "\n")+1)
 	}
 	return fmt.Sprintf("%.500s", text)
 }

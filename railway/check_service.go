@@ -70,8 +70,10 @@ func (c *checker) trust() {
 	default:
 		c.warn("trust proxy", "none: all clients appear with the address of Railway's proxy and share one limit", unsetT)
 	}
+	if !c.Relay.Running {
+		return
+	}
 	switch {
-	case !c.Relay.Running:
 	case mode != "cloudflare" && cf > 0 && 2*cf >= calls:
 		c.warn("cloudflare", came+", but the mode is "+cmp.Or(mode, "none")+", so hosts behind one Cloudflare address share a limit", useCF)
 	case mode != "cloudflare" && cf > 0:
@@ -153,9 +155,11 @@ func (c *checker) replica() {
 }
 
 func (c *checker) runUID() {
+	if !c.usable() {
+		return
+	}
 	uid := strconv.Itoa(c.Volume.Uid)
 	switch said := c.Platform.RunUID; {
-	case !c.usable():
 	case said == "":
 		c.ok("user", "this command runs as uid "+uid+"; the image runs the relay as uid 10001, which owns the volume")
 	case said == "0":
@@ -178,8 +182,10 @@ func (c *checker) build() {
 
 func (c *checker) lock() {
 	l := c.Lock
+	if l.Err != nil && (c.Store.unread() || len(c.Store.Closed) > 0) { // already reported
+		return
+	}
 	switch {
-	case l.Err != nil && (c.Store.unread() || len(c.Store.Closed) > 0): // already reported
 	case l.Err != nil:
 		c.warn("lock", fmt.Sprintf("the store's lock cannot be read: %v", l.Err), "check that the relay's user owns the store's folder")
 	case !l.Held:
@@ -212,12 +218,14 @@ func (c *checker) relay() {
 
 func (c *checker) ready() {
 	r := c.Ready
+	if r.Status == 0 && !c.Relay.Running && !c.Lock.Held { // no relay is running
+		return
+	}
 	why := ""
 	if len(r.Problems) > 0 {
 		why = ": " + strings.Join(r.Problems, "; ")
 	}
 	switch {
-	case r.Status == 0 && !c.Relay.Running && !c.Lock.Held: // no relay is running
 	case r.Status == 0:
 		c.fail("ready", fmt.Sprintf("/readyz on port %d does not respond: %v", c.Settings.Port, r.Err), "see the port and bind checks above, and the deployment's log")
 	case r.Status != 200:

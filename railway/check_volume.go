@@ -59,12 +59,12 @@ func (c *checker) storeDir() {
 }
 
 func (c *checker) store() {
-	if !c.usable() || !c.Store.Inside {
+	// The volume check or the folder check reports a permission error.
+	if !c.usable() || !c.Store.Inside || errors.Is(c.Store.ExistsErr, fs.ErrPermission) {
 		return
 	}
 	s := c.Settings
 	switch {
-	case errors.Is(c.Store.ExistsErr, fs.ErrPermission): // the finding of the folder, or of the volume
 	case c.Store.ExistsErr != nil:
 		c.fail("store", fmt.Sprintf("cannot check whether a store exists: %v", bare(c.Store.ExistsErr)), "check the volume's status in Railway, then redeploy")
 	case len(c.Store.Closed) > 0 && c.Store.Closed[0].Uid != c.Store.Folder.Uid:
@@ -114,7 +114,8 @@ func (c *checker) key() {
 		c.ok("relay key", fmt.Sprintf("MBX_RELAY_KEY is %s", k.Env))
 	case k.Env != "":
 		c.ok("relay key", fmt.Sprintf("MBX_RELAY_KEY is %s; there is no store yet", k.Env))
-	case c.Store.unread(): // and so is relay.key
+	case c.Store.unread():
+		return // relay.key is in the store's folder, which cannot be read
 	case k.FileBad != nil:
 		c.fail("relay key", fmt.Sprintf("relay.key cannot be used: %v", k.FileBad), "restore relay.key from your copy, or set MBX_RELAY_KEY")
 	case k.File != "" && k.Store != "" && k.File != k.Store:

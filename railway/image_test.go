@@ -71,6 +71,7 @@ func buildContext(t *testing.T, to string) {
 		line = strings.TrimSpace(line)
 		switch {
 		case line == "" || line == "*" || strings.HasPrefix(line, "#"):
+			continue
 		case strings.HasPrefix(line, "!"):
 			only = append(only, line[1:])
 		case strings.HasPrefix(line, "**/") && !strings.Contains(line[3:], "/"):
@@ -156,7 +157,8 @@ func TestImage(t *testing.T) {
 			t.Fatal(err)
 		}
 		cmd, out := inImage(t.Context(), "relay", "serve", "--init")
-		if err := cmd.Run(); cmd.ProcessState == nil || cmd.ProcessState.ExitCode() != 3 || !strings.Contains(out.String(), "owner uid 0") || !strings.Contains(out.String(), "running as uid 10001") {
+		err := cmd.Run()
+		if cmd.ProcessState == nil || cmd.ProcessState.ExitCode() != 3 || !strings.Contains(out.String(), "owner uid 0") || !strings.Contains(out.String(), "running as uid 10001") {
 			t.Fatalf("on root's volume of mode %s: got %v, %s; want exit code 3, and both owners", mode, err, out)
 		}
 	}

@@ -32,6 +32,7 @@ func TestRailwayTOML(t *testing.T) {
 		m := entry.FindStringSubmatch(line)
 		switch {
 		case line == "" || strings.HasPrefix(line, "#"):
+			continue
 		case strings.HasPrefix(line, "["):
 			table = strings.Trim(line, "[]")
 		case m == nil:

@@ -50,7 +50,8 @@ func LookAt(path string) Folder {
 	if err == nil {
 		f.Real, err = filepath.EvalSymlinks(path)
 	}
-	if f.Err = err; err != nil {
+	if err != nil {
+		f.Err = err
 		return f
 	}
 	f.Mode = st.Mode().String()

@@ -92,7 +92,8 @@ func child(t testing.TB, key wire.PrivateKey, file, stay, killAt string) (lines 
 	}
 	killed := false
 	for sc := bufio.NewScanner(out); sc.Scan(); {
-		if lines = append(lines, sc.Text()); !killed && sc.Text() == "step "+killAt {
+		lines = append(lines, sc.Text())
+		if !killed && sc.Text() == "step "+killAt {
 			killed = true
 			if err := c.Process.Kill(); err != nil { // SIGKILL: no defers, nothing removed
 				t.Error(err)

@@ -209,15 +209,15 @@ func (d *drill) runAll(ctx context.Context) (done bool, err error) {
 		case err == nil:
 			continue
 		case errors.Is(err, errStop):
+			return false, nil
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
 		case errors.Is(err, backup.ErrUnchecked), errors.Is(err, backup.ErrEncrypted):
 			return false, err
 		case errors.Is(err, backup.ErrNoRoom), sqlite.Unwritable(err), errors.As(err, new(syscall.Errno)):
 			return false, fmt.Errorf("the backup %w: %s: %w", backup.ErrUnchecked, s.name, err)
-		default:
-			d.failed(s.name, "%v", err)
 		}
+		d.failed(s.name, "%v", err)
 		return false, nil
 	}
 	d.Progress("done", int64(len(steps)), int64(len(steps)))

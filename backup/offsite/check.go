@@ -87,7 +87,8 @@ func (f *Folder) Drill(ctx context.Context, b Backup, o drill.Options) (r drill.
 	download := passedDownload
 	if bad, ok := errors.AsType[*badObjectError](err); ok {
 		report := failedDownload(b, bad.reason)
-		if download, r.Passed, err = report.Checks[0], false, nil; o.Record != nil {
+		download, r.Passed, err = report.Checks[0], false, nil
+		if o.Record != nil {
 			err = o.Record(report, nil)
 		}
 	}

@@ -248,7 +248,8 @@ func (c *Client) get(ctx context.Context, at Location, w io.Writer, limit int64)
 		}
 		n, err := io.Copy(w, io.LimitReader(src, limit+1-offset))
 		_ = body.Close()
-		if offset += n; n > 0 {
+		offset += n
+		if n > 0 {
 			failures = 0
 		}
 		switch {

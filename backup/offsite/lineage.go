@@ -138,7 +138,8 @@ func (s survey) inLineage(w writer, o origin) bool {
 func (s survey) legacy() (highest numbers, modified time.Time) {
 	for _, o := range s.origins {
 		if _, known := s.writer(o.writer); !known && indexOf(s.self.line(), o.writer) < 0 || o.writer == "" {
-			if highest = highest.max(o.number); o.modified.After(modified) {
+			highest = highest.max(o.number)
+			if o.modified.After(modified) {
 				modified = o.modified
 			}
 		}

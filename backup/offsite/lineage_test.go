@@ -66,7 +66,8 @@ func TestTwoRelaysInOneFolder(t *testing.T) {
 			m.backup(m.production)
 			for step := range 60 {
 				t.Logf("%d: %s", step, m.step())
-				if m.check(); t.Failed() {
+				m.check()
+				if t.Failed() {
 					return
 				}
 			}
@@ -76,7 +77,8 @@ func TestTwoRelaysInOneFolder(t *testing.T) {
 }
 
 func (m *model) start(s modelStore, backups []string, place string) *modelRelay {
-	if m.serial++; place == "" {
+	m.serial++
+	if place == "" {
 		place = fmt.Sprint("machine ", m.serial)
 	}
 	saved := &memoryMember{state: s.State, place: place}
@@ -191,7 +193,8 @@ func (m *model) makeCopy() string {
 	m.sync(p)
 	volume := modelStore{State: p.saved.state, Revoked: p.revoked}
 	kind := m.random.IntN(3)
-	switch m.restored = kind == 0; kind {
+	m.restored = kind == 0
+	switch kind {
 	case 0:
 		m.copy = m.restore()
 	case 1:
@@ -205,13 +208,15 @@ func (m *model) makeCopy() string {
 }
 
 func (m *model) checkWrite(method, name string) {
-	if m.actor.lastWrite = m.clock.now; m.actor != m.copy {
+	m.actor.lastWrite = m.clock.now
+	if m.actor != m.copy {
 		m.unnoticed = -1
 	}
 	if author := m.authors[name]; author != nil && author != m.actor && (method != http.MethodDelete || m.clock.now.Sub(author.lastWrite) <= abandonedAfter) {
 		m.Errorf("got %s %s; want another relay's object left alone", method, name)
 	}
-	if m.authors[name] = m.actor; method == http.MethodDelete {
+	m.authors[name] = m.actor
+	if method == http.MethodDelete {
 		delete(m.authors, name)
 	}
 }

@@ -55,7 +55,8 @@ func (f *Folder) survey(ctx context.Context, withRecords bool) (s survey, err er
 		s.self = saved
 	} else {
 		s.self = s.fork(saved.writer)
-		if s.self.Place = place; f.member == nil && len(s.writers) == 0 {
+		s.self.Place = place
+		if f.member == nil && len(s.writers) == 0 {
 			s.self.ID = "" // the only writer, as in 0.7.0
 		}
 	}
@@ -100,7 +101,8 @@ func (f *Folder) scan(ctx context.Context, s *survey) error {
 	sizes := map[string]int64{}
 	var signed []object
 	for _, o := range objects {
-		if sizes[o.name] = o.size; o.modified.After(s.now) {
+		sizes[o.name] = o.size
+		if o.modified.After(s.now) {
 			s.now = o.modified
 		}
 		if name, ok := strings.CutSuffix(o.name, manifestSuffix); ok && backupName.MatchString(name) || strings.HasPrefix(name, writerPrefix) {

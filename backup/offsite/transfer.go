@@ -47,7 +47,8 @@ func (f *Folder) Upload(ctx context.Context, key wire.PrivateKey, l Local, progr
 		return Backup{}, err
 	}
 	list, m := s.backups, manifest{Receipt: l.Manifest, StoreCreated: l.StoreCreated}
-	if m.N = n; f.member != nil {
+	m.N = n
+	if f.member != nil {
 		m.Writer = s.self.ID
 	}
 	for _, b := range list {

@@ -65,7 +65,8 @@ func (c *Pair) Config() *tls.Config {
 // lifetime, by when it should have been renewed. Otherwise it returns "".
 func (c *Pair) Problem() string {
 	leaf, now := c.get().Leaf, c.now()
-	switch end := leaf.NotAfter.UTC().Format(time.RFC3339); {
+	end := leaf.NotAfter.UTC().Format(time.RFC3339)
+	switch {
 	case now.After(leaf.NotAfter):
 		return "the TLS certificate expired at " + end + ": hosts cannot connect until it is renewed"
 	case now.Before(leaf.NotBefore):
@@ -83,11 +84,11 @@ func (c *Pair) get() *tls.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	files, err := c.stat()
-	switch now := c.now(); {
-	case err != nil, files == c.read:
-	case files == c.bad && now.Sub(c.tried) < retry && !now.Before(c.tried):
-		return c.pair
-	default:
+	if err == nil && files != c.read {
+		now := c.now()
+		if files == c.bad && now.Sub(c.tried) < retry && !now.Before(c.tried) {
+			return c.pair
+		}
 		if err = c.load(files); err != nil {
 			c.bad, c.tried = files, now
 		}

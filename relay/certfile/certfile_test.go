@@ -77,11 +77,13 @@ func TestBadCertificateIsLoggedOnce(t *testing.T) {
 	if err := write(files.Key, key, 3e9)(); err != nil {
 		t.Fatal(err)
 	}
-	if c.get(); c.said == "" {
+	c.get()
+	if c.said == "" {
 		t.Error("within a second: got the files read again")
 	}
 	now = now.Add(time.Second)
-	if c.get(); c.said != "" {
+	c.get()
+	if c.said != "" {
 		t.Errorf("a second later: got %s; want them read again", c.said)
 	}
 }
@@ -125,7 +127,8 @@ func TestProblem(t *testing.T) {
 		}
 	}
 	now = issued.Add(24 * time.Hour)
-	if files.RenewAround(t, 3, now); c.Problem() != "" {
+	files.RenewAround(t, 3, now)
+	if c.Problem() != "" {
 		t.Errorf("renewed: got %q; want no problem", c.Problem())
 	}
 }

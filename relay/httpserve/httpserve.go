@@ -28,7 +28,8 @@ func Run(ctx context.Context, srv *http.Server, l net.Listener, grace time.Durat
 			log.Warn("server stopped with an error", "err", err)
 		}
 	})
-	if err := srv.Serve(l); ctx.Err() == nil && cancelStop() {
+	err := srv.Serve(l)
+	if ctx.Err() == nil && cancelStop() {
 		return errors.Join(fmt.Errorf("the HTTP server stopped unexpectedly: %w", err), srv.Close())
 	}
 	<-stopped

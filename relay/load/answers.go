@@ -127,8 +127,10 @@ func (r *run) sameRelay() {
 	ctx, cancel := context.WithTimeout(r.calls, r.Timeout)
 	defer cancel()
 	in, err := r.client.Info(ctx, nil)
+	if err != nil {
+		return // the relay is still down, which the retried request will report
+	}
 	switch {
-	case err != nil: // still away: the call itself finds out
 	case in.RelayKey != r.key:
 		r.faults.note(FaultKey, in.RelayKey.Fingerprint())
 		r.fatal(fmt.Sprintf("the relay restarted with a different key, %s", in.RelayKey.Fingerprint()))

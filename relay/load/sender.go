@@ -36,7 +36,8 @@ func (r *run) send(sender int, due time.Time) bool {
 		return false
 	}
 	b := r.fill(s, t, n)
-	if b.due = due; due.IsZero() {
+	b.due = due
+	if due.IsZero() {
 		b.due = time.Now()
 	}
 	t.expect(b)

@@ -97,7 +97,8 @@ func wantGreeting(t *testing.T, address, want string) {
 		t.Errorf("remote address: got %s; want %s", got, address)
 	}
 	got := make([]byte, len(want))
-	if _, err := io.ReadFull(conn, got); string(got) != want {
+	_, err = io.ReadFull(conn, got)
+	if string(got) != want {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }

@@ -27,7 +27,8 @@ func TestLimiter(t *testing.T) {
 		t.Error("want a window of one minute")
 	}
 	l = New(1, 3)
-	if l.Allow("a", day); !l.Allow("a", day.Add(-time.Hour)) {
+	l.Allow("a", day)
+	if !l.Allow("a", day.Add(-time.Hour)) {
 		t.Error("a clock set back shuts out")
 	}
 }

@@ -112,7 +112,8 @@ func escapedLen(s []byte) (n int) {
 		switch ch := s[i]; {
 		case ch >= 0x80:
 			size, ok := runeAt(s[i:])
-			if i += size; !ok {
+			i += size
+			if !ok {
 				size = len("\uFFFD")
 			}
 			n += size

@@ -27,8 +27,10 @@ func (w *canonicalWriter) writeValue() error {
 		return err
 	}
 	raw, err := w.raw()
+	if err != nil {
+		return err
+	}
 	switch {
-	case err != nil:
 	case kind == '"' && bytes.IndexByte(raw, '\\') >= 0:
 		w.out = appendExact(w.out, unescape(raw[1:len(raw)-1], appendWTF8))
 	case kind == '0' && (len(raw) > 15 || bytes.ContainsAny(raw, "-.eE")):

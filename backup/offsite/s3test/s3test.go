@@ -112,7 +112,8 @@ func startMinIO(t testing.TB, program string) (address string) {
 	t.Cleanup(func() { _ = cmd.Process.Kill(); <-ended })
 	for timeout := time.After(time.Minute); ; {
 		if res, err := http.Get("http://" + address + "/minio/health/cluster"); err == nil {
-			if _ = res.Body.Close(); res.StatusCode == http.StatusOK {
+			_ = res.Body.Close()
+			if res.StatusCode == http.StatusOK {
 				return address
 			}
 		}

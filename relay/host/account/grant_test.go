@@ -41,7 +41,8 @@ func readProof(proof string) (q tokenRequest, err error) {
 		return q, err
 	}
 	q.jkt = base64.RawURLEncoding.EncodeToString(must(header.JWK().Thumbprint(crypto.SHA256)))
-	return q, json.Unmarshal(payload, &q)
+	err = json.Unmarshal(payload, &q)
+	return q, err
 }
 
 // issue responds with an RS256-shaped token that has two audiences and is bound to jkt.

@@ -170,7 +170,8 @@ func TestPanic(t *testing.T) {
 	if body := r.want(http.StatusInternalServerError, r.signedRequest("POST", "/v2/envelopes", `{"envelopes":[{}]}`)); strings.Contains(body, "s3cr3t") {
 		t.Errorf("got %s; want no text of the panic", body)
 	}
-	if r.http.Close(); !strings.Contains(log.String(), "s3cr3t") { // closed: the request is at its end
+	r.http.Close()
+	if !strings.Contains(log.String(), "s3cr3t") { // closed: the request is at its end
 		t.Error("the log does not tell of the panic")
 	}
 	if r.server.bodies.used != 0 || len(r.server.bodies.by) != 0 {
@@ -260,7 +261,8 @@ func (r *rig) joinBody(change map[string]any) string {
 		m["nonce_a"] = r.server.nonces.issue(r.clock.now())
 	}
 	for k, v := range change {
-		if m[k] = v; v == nil {
+		m[k] = v
+		if v == nil {
 			delete(m, k)
 		}
 	}

@@ -74,7 +74,8 @@ func (p *Pool) Body(rc *http.ResponseController, r io.Reader, grace time.Duratio
 // Read returns an error matching os.ErrDeadlineExceeded if the client is too slow.
 func (b *Body) Read(p []byte) (int, error) {
 	n, err := b.r.Read(p[:min(len(p), maxRead)])
-	switch left := b.add(n); {
+	left := b.add(n)
+	switch {
 	case err == io.EOF:
 		// net/http keeps reading to detect a disconnect, so a deadline would
 		// cancel the request while it is being handled.
@@ -112,7 +113,8 @@ func (r *Response) Write(p []byte) (written int, err error) {
 		if err != nil {
 			return written, err
 		}
-		if left := min(r.add(n), r.total-time.Since(r.start)); r.reserve(r.held) {
+		left := min(r.add(n), r.total-time.Since(r.start))
+		if r.reserve(r.held) {
 			_ = r.rc.SetWriteDeadline(time.Now().Add(left))
 		}
 	}

@@ -160,7 +160,8 @@ func Run(ctx context.Context, args []string, out, progress io.Writer, peers ...P
 		return err
 	}
 	defer func() {
-		if err = errors.Join(err, b.stopAll(), os.RemoveAll(b.work)); b.postgres != nil {
+		err = errors.Join(err, b.stopAll(), os.RemoveAll(b.work))
+		if b.postgres != nil {
 			err = errors.Join(err, b.postgres.Close())
 		}
 	}()
