@@ -111,20 +111,23 @@ func TestRestoreOverEachDamagedPage(t *testing.T) {
 			b[i] = byte(random.Uint32())
 		}
 	}
-	for name, damage := range map[string]func(page []byte, random *rand.Rand){
-		"random":       fill,
-		"zeroed":       func(page []byte, _ *rand.Rand) { clear(page) },
-		"one sector":   func(page []byte, random *rand.Rand) { fill(page[512*random.IntN(16):][:512], random) },
-		"a header bit": func(page []byte, random *rand.Rand) { page[random.IntN(24)] ^= 1 << random.IntN(8) },
+	for i, damage := range []struct {
+		name  string
+		apply func(page []byte, random *rand.Rand)
+	}{
+		{"random", fill},
+		{"zeroed", func(page []byte, _ *rand.Rand) { clear(page) }},
+		{"one sector", func(page []byte, random *rand.Rand) { fill(page[512*random.IntN(16):][:512], random) }},
+		{"a header bit", func(page []byte, random *rand.Rand) { page[random.IntN(24)] ^= 1 << random.IntN(8) }},
 	} {
 		for n := range len(r.db) / pageBytes {
-			t.Run(fmt.Sprintf("page %d %s", n+1, name), func(t *testing.T) {
-				if n > 6 || name != "random" { // always the header, meta, enrolments and deny
-					storetest.SampleIfShort(t)
-				}
+			t.Run(fmt.Sprintf("page %d %s", n+1, damage.name), func(t *testing.T) {
+				// The quick cases damage each page in one way, and always randomise the first
+				// seven, which hold the header, meta, enrolments and deny.
+				storetest.SkipUnlessQuick(t, n%4 == i || n < 7 && damage.name == "random")
 				t.Parallel()
 				db := slices.Clone(r.db)
-				damage(db[n*pageBytes:][:pageBytes], rand.New(rand.NewPCG(1, uint64(n))))
+				damage.apply(db[n*pageBytes:][:pageBytes], rand.New(rand.NewPCG(1, uint64(n))))
 				receipt, got, dir := r.restore(t, db)
 				rotationLost := slices.ContainsFunc(receipt.Warnings, func(w string) bool { return strings.HasPrefix(w, "table rotations ") })
 				if list := r.readmitted(got); len(list) > 0 || len(got.Revoked) != len(r.want.Revoked) || !rotationLost && receipt.After.Enrolments != r.live {

@@ -41,7 +41,7 @@ func TestRestoreFaults(t *testing.T) {
 					continue
 				}
 				t.Run(fmt.Sprintf("%s done %v %v", s.name, done, fault), func(t *testing.T) {
-					storetest.SampleIfShort(t)
+					storetest.SkipUnlessQuick(t, s.name == "swap" || s.name == "renew" && done || s.name == "keep" && !done)
 					dir := copyDir(t, base)
 					r, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 						o.step = func(name string, d bool) error {

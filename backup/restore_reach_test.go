@@ -87,7 +87,7 @@ func TestRestoreOfAnUnfoldedStoreFaults(t *testing.T) {
 	for _, at := range unfoldedSteps {
 		for _, links := range []bool{true, false} {
 			t.Run(fmt.Sprint(at, " links ", links), func(t *testing.T) {
-				storetest.SampleIfShort(t)
+				storetest.SkipUnlessQuick(t, strings.HasPrefix(at, "swap") || at == "aside true")
 				t.Parallel()
 				dir := copyDir(t, base)
 				_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {

@@ -105,41 +105,42 @@ func TestEveryCheckCanFail(t *testing.T) {
 		return "(SELECT host_pubkey FROM enrolments WHERE host_name = '" + name + "')"
 	}
 	for _, c := range []struct {
+		quick           bool
 		at, fails, text string
 		sql             []string
 	}{
-		{"open", "open", "another relay key", []string{"UPDATE meta SET v = zeroblob(32) WHERE k = 'relay_pubkey'"}},
-		{"integrity", "integrity", "counter", []string{"DELETE FROM items WHERE rowid = " + first}},
-		{"compare", "same items", "231 in the restored", []string{"DELETE FROM items WHERE rowid = " + first}},
-		{"compare", "same items", "their contents differ", []string{"UPDATE items SET sender_pubkey = zeroblob(32) WHERE rowid = " + first}},
-		{"compare", "same held", "2 in the restored", []string{"DELETE FROM quarantine WHERE seq = (SELECT min(seq) FROM quarantine)"}},
-		{"compare", "same dedup", "", []string{"DELETE FROM dedup WHERE seq = (SELECT min(seq) FROM dedup)"}},
-		{"compare", "same enrolments", "", []string{"UPDATE enrolments SET revoked_at = NULL WHERE host_name = 'host-04'"}},
-		{"compare", "revoked stay revoked", "", []string{"UPDATE enrolments SET revoked_at = NULL WHERE host_name = 'host-04'"}},
-		{"compare", "same denials", "0 in the restored", []string{"DELETE FROM deny"}},
-		{"compare", "same deny lists", "0 in the restored", []string{"DELETE FROM deny_lists"}},
-		{"compare", "same deliveries", "0 in the restored", []string{"DELETE FROM deliveries"}},
-		{"compare", "same evidence", "0 in the restored", []string{"DELETE FROM evidence_outbox"}},
-		{"compare", "same new evidence", "0 in the restored", []string{"DELETE FROM evidence_new"}},
-		{"compare", "same sender lists", "", []string{"DELETE FROM sender_lists"}},
-		{"compare", "same v1 sealing keys", "", []string{"UPDATE enc_ads SET sig = 'x'"}},
-		{"compare", "same v2 sealing keys", "", []string{"UPDATE enc_ad_records SET sig = 'x'"}},
-		{"compare", "same rotations", "", []string{"DELETE FROM rotations"}},
-		{"compare", "same acks", "", []string{"UPDATE acked SET acked_through = 0"}},
-		{"compare", "same heads", "", []string{"UPDATE seqs SET next_seq = next_seq - 1"}},
-		{"compare", "wire bytes", "1 items", []string{"UPDATE items SET wire = zeroblob(bytes) WHERE rowid = " + first}},
-		{"pull", "pull", "did not arrive", []string{"DELETE FROM items WHERE seq = (SELECT max(seq) FROM items WHERE target_pubkey = " + own("drill-b") + ")"}},
-		{"pull", "pull", "changed bytes", []string{ // With the hash of the new bytes, or the relay would not serve them.
+		{true, "open", "open", "another relay key", []string{"UPDATE meta SET v = zeroblob(32) WHERE k = 'relay_pubkey'"}},
+		{false, "integrity", "integrity", "counter", []string{"DELETE FROM items WHERE rowid = " + first}},
+		{true, "compare", "same items", "231 in the restored", []string{"DELETE FROM items WHERE rowid = " + first}},
+		{false, "compare", "same items", "their contents differ", []string{"UPDATE items SET sender_pubkey = zeroblob(32) WHERE rowid = " + first}},
+		{false, "compare", "same held", "2 in the restored", []string{"DELETE FROM quarantine WHERE seq = (SELECT min(seq) FROM quarantine)"}},
+		{false, "compare", "same dedup", "", []string{"DELETE FROM dedup WHERE seq = (SELECT min(seq) FROM dedup)"}},
+		{false, "compare", "same enrolments", "", []string{"UPDATE enrolments SET revoked_at = NULL WHERE host_name = 'host-04'"}},
+		{true, "compare", "revoked stay revoked", "", []string{"UPDATE enrolments SET revoked_at = NULL WHERE host_name = 'host-04'"}},
+		{false, "compare", "same denials", "0 in the restored", []string{"DELETE FROM deny"}},
+		{false, "compare", "same deny lists", "0 in the restored", []string{"DELETE FROM deny_lists"}},
+		{false, "compare", "same deliveries", "0 in the restored", []string{"DELETE FROM deliveries"}},
+		{false, "compare", "same evidence", "0 in the restored", []string{"DELETE FROM evidence_outbox"}},
+		{false, "compare", "same new evidence", "0 in the restored", []string{"DELETE FROM evidence_new"}},
+		{false, "compare", "same sender lists", "", []string{"DELETE FROM sender_lists"}},
+		{false, "compare", "same v1 sealing keys", "", []string{"UPDATE enc_ads SET sig = 'x'"}},
+		{false, "compare", "same v2 sealing keys", "", []string{"UPDATE enc_ad_records SET sig = 'x'"}},
+		{false, "compare", "same rotations", "", []string{"DELETE FROM rotations"}},
+		{false, "compare", "same acks", "", []string{"UPDATE acked SET acked_through = 0"}},
+		{false, "compare", "same heads", "", []string{"UPDATE seqs SET next_seq = next_seq - 1"}},
+		{true, "compare", "wire bytes", "1 items", []string{"UPDATE items SET wire = zeroblob(bytes) WHERE rowid = " + first}},
+		{true, "pull", "pull", "did not arrive", []string{"DELETE FROM items WHERE seq = (SELECT max(seq) FROM items WHERE target_pubkey = " + own("drill-b") + ")"}},
+		{false, "pull", "pull", "changed bytes", []string{ // With the hash of the new bytes, or the relay would not serve them.
 			fmt.Sprintf("UPDATE items SET wire = x'00', bytes = 1, wire_hash = x'%x' WHERE target_pubkey = %s", wire.Hash([]byte{0}), own("drill-c"))}},
-		{"pull", "pull", "arrived as", []string{"UPDATE items SET sender_pubkey = zeroblob(32) WHERE target_pubkey = " + own("drill-a")}},
-		{"ack", "ack", "the relay reported 79", []string{"DELETE FROM items WHERE seq = (SELECT max(seq) FROM items WHERE target_pubkey = " + own("drill-c") + ")"}},
-		{"ack", "push after ack", "accepted", []string{"DELETE FROM dedup WHERE target_pubkey = " + own("drill-c")}},
-		{"epoch", "epoch", "hosts would not notice", []string{"UPDATE meta SET v = 'EPOCH' WHERE k = 'epoch'"}},
-		{"untouched", "untouched", "items", []string{"DELETE FROM items WHERE rowid = " + first}},
-		{"untouched", "untouched", "enrolments", []string{"UPDATE enrolments SET owner_fp = 'x' WHERE host_name = 'host-08'"}},
+		{false, "pull", "pull", "arrived as", []string{"UPDATE items SET sender_pubkey = zeroblob(32) WHERE target_pubkey = " + own("drill-a")}},
+		{false, "ack", "ack", "the relay reported 79", []string{"DELETE FROM items WHERE seq = (SELECT max(seq) FROM items WHERE target_pubkey = " + own("drill-c") + ")"}},
+		{true, "ack", "push after ack", "accepted", []string{"DELETE FROM dedup WHERE target_pubkey = " + own("drill-c")}},
+		{true, "epoch", "epoch", "hosts would not notice", []string{"UPDATE meta SET v = 'EPOCH' WHERE k = 'epoch'"}},
+		{true, "untouched", "untouched", "items", []string{"DELETE FROM items WHERE rowid = " + first}},
+		{false, "untouched", "untouched", "enrolments", []string{"UPDATE enrolments SET owner_fp = 'x' WHERE host_name = 'host-08'"}},
 	} {
 		t.Run(c.at+" "+c.fails+" "+c.text, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			storetest.SkipUnlessQuick(t, c.quick)
 			o := s.options(file)
 			epoch := ""
 			if err := s.store.View(t.Context(), func(r store.Reader) error { in, err := r.Info(); epoch = in.Epoch; return err }); err != nil {

@@ -235,7 +235,7 @@ func TestDrillEndedAtEachStep(t *testing.T) {
 	file := s.backup()
 	for _, st := range steps {
 		t.Run(st.name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			storetest.SkipUnlessQuick(t, slices.Contains([]string{"verify", "serve", "pull"}, st.name))
 			goroutines := runtime.NumGoroutine()
 			ctx, stop := context.WithCancelCause(t.Context())
 			why := errors.New("the relay stops")

@@ -18,10 +18,10 @@ func TestErrorsDoNotMarkTheBackup(t *testing.T) {
 	file, folder := s.backup(), s.folder()
 	causes := []error{syscall.EIO, syscall.ENOSPC, syscall.EROFS, syscall.EACCES, syscall.EMFILE, syscall.ENOMEM, syscall.EADDRNOTAVAIL,
 		context.DeadlineExceeded, sqlite.ErrDamaged, errors.New("unknown")}
-	for _, step := range steps {
-		for _, cause := range causes {
+	for i, step := range steps {
+		for j, cause := range causes {
 			t.Run(step.name+" "+cause.Error(), func(t *testing.T) {
-				storetest.SampleIfShort(t)
+				storetest.SkipUnlessQuick(t, (i+j)%4 == 0) // covers every step and every cause
 				o := s.options(file)
 				o.Record = folder.Record
 				o.step = func(name string) error {

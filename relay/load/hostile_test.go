@@ -18,6 +18,7 @@ func TestLies(t *testing.T) {
 	dropped := ""
 	tests := []struct {
 		name    string
+		quick   bool
 		lie     lie
 		change  func(c *load.Config)
 		verdict string
@@ -25,8 +26,8 @@ func TestLies(t *testing.T) {
 		line    string // what the headline says
 		check   func(t *testing.T, p load.Report)
 	}{
-		{name: "truth", verdict: load.VerdictOK, lie: func(*exchange) bool { return false }},
-		{name: "accept signed by a stranger", verdict: load.VerdictFaulty, fault: load.FaultForged,
+		{name: "truth", quick: true, verdict: load.VerdictOK, lie: func(*exchange) bool { return false }},
+		{name: "accept signed by a stranger", quick: true, verdict: load.VerdictFaulty, fault: load.FaultForged,
 			lie: once(result(func(_ *exchange, res map[string]any) { res["sig"] = stranger.Sign([]byte("x")) }))},
 		{name: "no signature", verdict: load.VerdictFaulty, fault: load.FaultForged,
 			lie: once(result(func(_ *exchange, res map[string]any) { delete(res, "sig") }))},
@@ -36,7 +37,7 @@ func TestLies(t *testing.T) {
 		{name: "accept of another item", verdict: load.VerdictFaulty, fault: load.FaultAccept, lie: once(accept(func(a *wire.Accept) { a.ItemID = "another" }))},
 		{name: "accept of another sender", verdict: load.VerdictFaulty, fault: load.FaultAccept, lie: once(accept(func(a *wire.Accept) { a.SenderPubkey = stranger.Public() }))},
 		{name: "accept for another target", verdict: load.VerdictFaulty, fault: load.FaultAccept, lie: once(accept(func(a *wire.Accept) { a.Targets[0].HostPubkey = stranger.Public() }))},
-		{name: "accept of other bytes", verdict: load.VerdictFaulty, fault: load.FaultAccept,
+		{name: "accept of other bytes", quick: true, verdict: load.VerdictFaulty, fault: load.FaultAccept,
 			lie: once(accept(func(a *wire.Accept) { a.Targets[0].WireHash = strings.Repeat("0", 64) }))},
 		{name: "accept of two targets", verdict: load.VerdictFaulty, fault: load.FaultAccept, lie: once(accept(func(a *wire.Accept) { a.Targets = append(a.Targets, a.Targets[0]) }))},
 		{name: "accept with another seq", verdict: load.VerdictFaulty, fault: load.FaultSeqDiffers, lie: once(accept(func(a *wire.Accept) { a.Targets[0].Seq-- }))},
@@ -51,7 +52,7 @@ func TestLies(t *testing.T) {
 			check: func(t *testing.T, p load.Report) {
 				same(t, "refused", p.RefusedItems["conflict"], 1)
 			}},
-		{name: "item dropped", verdict: load.VerdictFaulty, fault: load.FaultLost, lie: page(func(_ *exchange, items []any) []any {
+		{name: "item dropped", quick: true, verdict: load.VerdictFaulty, fault: load.FaultLost, lie: page(func(_ *exchange, items []any) []any {
 			if dropped == "" {
 				dropped = items[0].(map[string]any)["item_id"].(string)
 			}
@@ -66,10 +67,10 @@ func TestLies(t *testing.T) {
 			same(t, "lost", p.Totals.Lost, 1)
 			same(t, "pulled", p.Totals.Pulled, 11)
 		}},
-		{name: "item doubled", verdict: load.VerdictFaulty, fault: load.FaultDuplicated,
+		{name: "item doubled", quick: true, verdict: load.VerdictFaulty, fault: load.FaultDuplicated,
 			lie:   once(page(func(_ *exchange, items []any) []any { return append(items, items[0]) })),
 			check: func(t *testing.T, p load.Report) { same(t, "duplicated", p.Totals.Duplicated, 1) }},
-		{name: "bytes changed", verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: once(first(func(it map[string]any) { it["wire_b64"] = "QUJD" }))},
+		{name: "bytes changed", quick: true, verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: once(first(func(it map[string]any) { it["wire_b64"] = "QUJD" }))},
 		{name: "no base64", verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: once(first(func(it map[string]any) { it["wire_b64"] = "!" }))},
 		{name: "another kind", verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: once(first(func(it map[string]any) { it["kind"] = "receipt" }))},
 		{name: "another sender", verdict: load.VerdictFaulty, fault: load.FaultSender, lie: once(first(func(it map[string]any) { it["sender_pubkey"] = stranger.Public().String() }))},
@@ -87,8 +88,8 @@ func TestLies(t *testing.T) {
 		{name: "huge answer to a push, once", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, lie: once(huge(push)),
 			check: func(t *testing.T, p load.Report) { same(t, "duplicates", p.Totals.Duplicates, 1) }},
 		{name: "huge pages", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, line: "invalid responses", lie: huge(pull)},
-		{name: "no JSON", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, lie: once(answer(push, 200, "<html>"))},
-		{name: "answer lost", verdict: load.VerdictOK, lie: once(cut(push)), check: func(t *testing.T, p load.Report) {
+		{name: "no JSON", quick: true, verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, lie: once(answer(push, 200, "<html>"))},
+		{name: "answer lost", quick: true, verdict: load.VerdictOK, lie: once(cut(push)), check: func(t *testing.T, p load.Report) {
 			same(t, "duplicates, retries", [2]int64{p.Totals.Duplicates, p.Totals.Retries}, [2]int64{1, 1})
 			same(t, "calls without an answer", p.Outages.CallsLost, 1)
 		}},
@@ -105,14 +106,14 @@ func TestLies(t *testing.T) {
 			change: func(c *load.Config) { c.GiveUp = moment }},
 		{name: "full for good", verdict: load.VerdictStopped, line: "STORE_FULL", lie: answer(push, 503, `{"error":"full","code":"STORE_FULL"}`),
 			change: func(c *load.Config) { c.GiveUp = moment }},
-		{name: "busy", verdict: load.VerdictLimited, lie: once(answer(push, 503, `{"error":"busy","code":"BUSY"}`)),
+		{name: "busy", quick: true, verdict: load.VerdictLimited, lie: once(answer(push, 503, `{"error":"busy","code":"BUSY"}`)),
 			check: func(t *testing.T, p load.Report) {
 				same(t, "limited", p.Limited[0].Variable, "MBX_RELAY_LIMIT_BODY_BYTES_IN_FLIGHT")
 			}},
 		{name: "a proxy's rate", verdict: load.VerdictLimited, lie: once(answer(push, 429, `slow down`))},
 		{name: "host not known any more", verdict: load.VerdictStopped, line: "rejected the push", lie: answer(push, 401, `{"error":"bad relay hop"}`)},
-		{name: "new epoch", verdict: load.VerdictStopped, line: "new epoch", lie: answer(pull, 409, `{"error":"x","epoch":"another"}`)},
-		{name: "another key after an outage", verdict: load.VerdictFaulty, fault: load.FaultKey, line: "different key", lie: func(x *exchange) bool {
+		{name: "new epoch", quick: true, verdict: load.VerdictStopped, line: "new epoch", lie: answer(pull, 409, `{"error":"x","epoch":"another"}`)},
+		{name: "another key after an outage", quick: true, verdict: load.VerdictFaulty, fault: load.FaultKey, line: "different key", lie: func(x *exchange) bool {
 			if x.path == info && x.l.seen > 0 {
 				x.doc["relay_pubkey"] = stranger.Public().String()
 				return true
@@ -122,7 +123,7 @@ func TestLies(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			storetest.SkipUnlessQuick(t, tt.quick)
 			t.Parallel()
 			c := small(newLiar(t, r, tt.lie), 12)
 			if tt.change != nil {
