@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -157,33 +158,47 @@ func BenchmarkBackupOnline(b *testing.B) {
 	b.ReportMetric(float64(len(during))/backups.Seconds(), "writes/s")
 }
 
-// BenchmarkBackupVerify verifies a big backup in a process of its own and tells
-// the most memory that took.
+// BenchmarkBackupVerify measures the time and peak memory of verifying a large backup.
 func BenchmarkBackupVerify(b *testing.B) {
-	dir := b.TempDir()
+	_, file := bigBackup(b)
+	benchmarkChild(b, "verify and measure", file)
+}
+
+// BenchmarkBackupRestore measures the time and peak memory of restoring a large backup
+// over a large store.
+func BenchmarkBackupRestore(b *testing.B) {
+	dir, file := bigBackup(b)
+	benchmarkChild(b, "restore and measure", dir, file)
+}
+
+// bigBackup returns the folder of a large, closed store and the path of a backup of it.
+func bigBackup(b *testing.B) (dir, file string) {
+	dir, file = b.TempDir(), filepath.Join(b.TempDir(), "big.db")
 	s, _ := bigStore(b, dir, benchMiB())
-	path := filepath.Join(b.TempDir(), "big.db")
-	if err := s.Copy(b.Context(), path, sqlite.CopyOptions{}); err != nil {
+	if err := errors.Join(s.Copy(b.Context(), file, sqlite.CopyOptions{}), s.Close()); err != nil {
 		b.Fatal(err)
 	}
-	st, err := os.Stat(path)
+	st, err := os.Stat(file)
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.SetBytes(st.Size())
+	return dir, file
+}
+
+// benchmarkChild runs a child process in each iteration and reports its peak memory.
+func benchmarkChild(b *testing.B, args ...string) {
 	peak := 0
 	for b.Loop() {
 		child := exec.CommandContext(b.Context(), os.Args[0])
-		child.Env = append(os.Environ(), childVar+"=verify and measure\n"+path)
+		child.Env = append(os.Environ(), childVar+"="+strings.Join(args, "\n"))
 		out, err := child.CombinedOutput()
 		if err != nil {
 			b.Fatalf("%v: %s", err, out)
 		}
-		kib, err := strconv.Atoi(strings.TrimSpace(string(out)))
-		if err != nil {
-			b.Skip("the peak of a process's memory is read from /proc")
+		if kib, err := strconv.Atoi(strings.TrimSpace(string(out))); err == nil { // only Linux reports it
+			peak = max(peak, kib)
 		}
-		peak = max(peak, kib)
 	}
 	b.ReportMetric(float64(peak)/1024, "peak-RSS-MiB")
 }
@@ -196,9 +211,21 @@ func measureChild(args []string) error {
 	if err != nil || !r.Good {
 		return fmt.Errorf("%w: %s", err, r.Fault())
 	}
-	status, _ := os.ReadFile("/proc/self/status") // elsewhere there is none
+	printPeakMemory()
+	return nil
+}
+
+func measuredRestore(args []string) error {
+	if err := childRestores(args[0], args[1], true, false, nil); err != nil {
+		return err
+	}
+	printPeakMemory()
+	return nil
+}
+
+func printPeakMemory() {
+	status, _ := os.ReadFile("/proc/self/status") // exists only on Linux
 	if m := highWater.FindSubmatch(status); m != nil {
 		fmt.Printf("%s\n", m[1])
 	}
-	return nil
 }

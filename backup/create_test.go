@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"reflect"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -301,9 +299,7 @@ func TestCreateNoRoom(t *testing.T) {
 // limitedChild is createChild in a process that may write no file longer than so
 // many bytes: dir, limit, recipient. A disk that is full fails the same calls.
 func limitedChild(args []string) error {
-	limit, _ := strconv.ParseUint(args[1], 10, 63)
-	signal.Ignore(syscall.SIGXFSZ) // the write's error tells
-	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: limit, Max: limit}); err != nil {
+	if err := limitFileSize(args[1]); err != nil {
 		return err
 	}
 	if err := createChild([]string{args[0], "", "", "0", args[2]}); err == nil {

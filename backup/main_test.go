@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strconv"
 	"strings"
 	"syscall"
@@ -78,4 +79,15 @@ func rounds() int {
 		return n
 	}
 	return 2
+}
+
+// limitFileSize makes this process's writes fail beyond the given number of bytes. A full
+// disk fails the same calls.
+func limitFileSize(bytes string) error {
+	limit, err := strconv.ParseUint(bytes, 10, 63)
+	if err != nil {
+		return err
+	}
+	signal.Ignore(syscall.SIGXFSZ) // so that the write returns an error instead
+	return syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: limit, Max: limit})
 }

@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -45,9 +42,7 @@ func childRestores(dir, file string, links, force bool, step func(name string, d
 // limitedRestore restores in a process that may write no file longer than so many
 // bytes; a disk that is full fails the same calls. It tells whether it restored.
 func limitedRestore(args []string) error {
-	limit, _ := strconv.ParseUint(args[2], 10, 63)
-	signal.Ignore(syscall.SIGXFSZ) // the write's error tells
-	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: limit, Max: limit}); err != nil {
+	if err := limitFileSize(args[2]); err != nil {
 		return err
 	}
 	_ = childRestores(args[0], args[1], false, false, nil) // what it left is looked at
@@ -70,12 +65,7 @@ func TestCrashRestore(t *testing.T) {
 	killsChildren(t)
 	t.Parallel()
 	base, file := lostMail(t)
-	old := whatStands(t, base)
-	reference := copyDir(t, base)
-	if _, err := restoreInto(t, reference, file, nil); err != nil {
-		t.Fatal(err)
-	}
-	want := whatStands(t, reference)
+	old, want := whatStands(t, base), stateAfterRestore(t, base, file)
 	for i, s := range restoreSteps {
 		for _, done := range []bool{false, true} {
 			if done && (s.name == "copying" || s.name == "renewing") {
@@ -121,12 +111,7 @@ func TestCrashRestore(t *testing.T) {
 func TestRestoreWritesFail(t *testing.T) {
 	t.Parallel()
 	base, file := lostMail(t)
-	old := whatStands(t, base)
-	reference := copyDir(t, base)
-	if _, err := restoreInto(t, reference, file, nil); err != nil {
-		t.Fatal(err)
-	}
-	want := whatStands(t, reference)
+	old, want := whatStands(t, base), stateAfterRestore(t, base, file)
 	size := len(mustRead(t, file))
 	failed := 0
 	for _, limit := range []int{100, 8192, size / 2, size - 1, size, size + 8192, 4 * size} {

@@ -24,12 +24,7 @@ var restoreSteps = []struct {
 func TestRestoreFaults(t *testing.T) {
 	t.Parallel()
 	base, file := lostMail(t)
-	old := whatStands(t, base)
-	reference := copyDir(t, base)
-	if _, err := restoreInto(t, reference, file, nil); err != nil {
-		t.Fatal(err)
-	}
-	want := whatStands(t, reference)
+	old, want := whatStands(t, base), stateAfterRestore(t, base, file)
 	boom := errors.New("the device failed")
 	for i, s := range restoreSteps {
 		for _, done := range []bool{false, true} {

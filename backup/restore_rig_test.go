@@ -162,3 +162,13 @@ func whatStands(t testing.TB, dir string) (st stands) {
 	}
 	return st
 }
+
+// stateAfterRestore returns the state that restoring file over a copy of dir produces.
+func stateAfterRestore(t testing.TB, dir, file string) stands {
+	t.Helper()
+	dir = copyDir(t, dir)
+	if _, err := restoreInto(t, dir, file, nil); err != nil {
+		t.Fatal(err)
+	}
+	return whatStands(t, dir)
+}
