@@ -22,7 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// benchMiB is how large the store of a benchmark is.
+// benchMiB returns the size of a benchmark's store.
 func benchMiB() int {
 	if n, err := strconv.Atoi(os.Getenv("MBX_BENCH_MIB")); err == nil && n > 0 {
 		return n
@@ -36,14 +36,14 @@ const (
 	benchWriters = 8
 )
 
-// mail is an item that nobody else has.
+// mail returns an item with a unique ID and body.
 func mail(queue, n int) store.Item {
 	body := bytes.Repeat([]byte(fmt.Sprintf("%08d ", n)), benchItem/9+1)[:benchItem]
 	return store.Item{Target: secret(fmt.Sprint("queue ", queue%benchQueues)).Public(), Kind: store.KindEnvelope, ID: fmt.Sprint("bench-", n),
 		Sender: secret("alpha").Public(), SenderHost: "alpha", Hash: wire.Hash(body), AcceptedAt: day0, ExpiresAt: day0.AddDate(0, 0, 14), Wire: body}
 }
 
-// bigStore is a store of about so many MiB; n is how many items it has.
+// bigStore returns a store of about mib MiB and its number of items.
 func bigStore(b *testing.B, dir string, mib int) (s *sqlite.Store, n int) {
 	b.Helper()
 	s, err := sqlite.Open(b.Context(), sqlite.Options{Dir: dir, Key: relayKey})
@@ -67,8 +67,7 @@ func bigStore(b *testing.B, dir string, mib int) (s *sqlite.Store, n int) {
 	return s, n
 }
 
-// load writes to a store as hosts do that push and pull, until ctx ends, and
-// answers how long each write took.
+// load simulates hosts that push and pull until ctx ends. It returns the duration of each write.
 func load(ctx context.Context, b *testing.B, s *sqlite.Store, first int) (took []time.Duration, n int) {
 	var mu sync.Mutex
 	var writers sync.WaitGroup
@@ -90,7 +89,7 @@ func load(ctx context.Context, b *testing.B, s *sqlite.Store, first int) (took [
 						return err
 					}
 					return tx.Page(it.Target, acked, 1, func(old store.Item) bool {
-						_, err = tx.AckThrough(it.Target, old.Seq) // the store stays as large as it is
+						_, err = tx.AckThrough(it.Target, old.Seq) // keeps the store's size constant
 						return false
 					})
 				})
@@ -113,8 +112,8 @@ func p99(took []time.Duration) time.Duration {
 	return took[len(took)*99/100]
 }
 
-// BenchmarkBackupOnline takes backups of a big store while hosts write to it: how
-// long one takes, and what it does to the writers.
+// BenchmarkBackupOnline measures how long a backup of a large store takes, and how much it
+// slows concurrent writers.
 func BenchmarkBackupOnline(b *testing.B) {
 	s, n := bigStore(b, b.TempDir(), benchMiB())
 	f := &Folder{Dir: b.TempDir(), StoreDir: s.Dir(), Key: relayKey, Keep: 1, Log: slog.New(slog.DiscardHandler), Now: time.Now}
@@ -138,7 +137,7 @@ func BenchmarkBackupOnline(b *testing.B) {
 		}
 		backups += time.Since(began)
 		during = append(during, took...)
-		// As long without one: the same disk, the same store.
+		// Measure the same store for a similar time without a backup, as a baseline.
 		b.StopTimer()
 		ctx, stop = context.WithTimeout(b.Context(), min(max(time.Since(began), 2*time.Second), 20*time.Second))
 		took, n = load(ctx, b, s, n)
@@ -205,7 +204,7 @@ func benchmarkChild(b *testing.B, args ...string) {
 
 var highWater = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
 
-// measureChild verifies a file and prints the most memory this process had, in KiB.
+// measureChild verifies a file and prints this process's peak memory in KiB.
 func measureChild(args []string) error {
 	r, err := Verify(context.Background(), args[0], Want{Key: relayKey})
 	if err != nil || !r.Good {

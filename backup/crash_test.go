@@ -18,17 +18,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Every step at which a backup can be killed; "copying" and the like come again
-// and again.
+// The steps at which a test can kill a backup. Steps such as "copying" occur repeatedly.
 var (
 	createSteps = []string{"copy", "copying", "verify", "verify read", "verify check", "verify items", "write receipt", "name file", "sync file",
 		"name receipt", "sync receipt"}
-	fileSteps    = []string{"remove note"} // of a backup to a file
+	fileSteps    = []string{"remove note"} // only for a backup to a named file
 	encryptSteps = []string{"encrypt", "encrypting", "remove plain copy"}
 	pruneSteps   = []string{"set receipt aside", "sync receipt aside", "remove file", "sync removal", "remove receipt"}
 )
 
-// crashFolder is the folder as a child has it.
+// crashFolder returns a Folder that kills the process when it reaches step for the nth time.
 func crashFolder(dir, step string, n int, recipient string) (*Folder, error) {
 	f := &Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: relayKey, Keep: 2, Version: "test", Now: time.Now, step: killAt(step, n)}
 	var err error
@@ -36,7 +35,8 @@ func crashFolder(dir, step string, n int, recipient string) (*Folder, error) {
 	return f, err
 }
 
-// createChild takes one backup: dir, file, step, its time, recipient.
+// createChild takes one backup. Its arguments are the store's folder, the file, the step to
+// die at, the occurrence of that step, and the recipient.
 func createChild(args []string) error {
 	n, _ := strconv.Atoi(args[3])
 	f, err := crashFolder(args[0], args[2], n, args[4])
@@ -51,7 +51,8 @@ func createChild(args []string) error {
 	return err
 }
 
-// pruneChild prunes: dir, step, its time.
+// pruneChild prunes backups. Its arguments are the store's folder, the step to die at, and
+// the occurrence of that step.
 func pruneChild(args []string) error {
 	n, _ := strconv.Atoi(args[2])
 	f, err := crashFolder(args[0], args[1], n, "")
@@ -62,15 +63,15 @@ func pruneChild(args []string) error {
 	return err
 }
 
-// crashed is a store with backups whose process was killed.
+// crashed inspects a backup folder after a process was killed.
 type crashed struct {
 	f    *Folder
 	ids  []age.Identity
-	good map[string]bool // hashes of files that verified: what has the same bytes is as good
+	good map[string]bool // hashes of verified files, which need no second verification
 }
 
-// counts checks, from outside, that each backup that counts is whole and the
-// newest one is there, and answers their numbers, newest first.
+// counts checks that every listed backup is intact and that the newest has at least the
+// given number. It returns their numbers, newest first.
 func (c crashed) counts(t *testing.T, newest int64) (numbers []int64) {
 	t.Helper()
 	list, err := c.f.List(t.Context())
@@ -98,8 +99,7 @@ func (c crashed) counts(t *testing.T, newest int64) (numbers []int64) {
 	return numbers
 }
 
-// swept checks that after a sweep nothing stands in the folder but backups that
-// count and their receipts.
+// swept sweeps the folder and checks that only listed backups and their manifests remain.
 func (c crashed) swept(t *testing.T) {
 	t.Helper()
 	if err := c.f.SweepPartials(); err != nil {
@@ -119,8 +119,8 @@ func (c crashed) swept(t *testing.T) {
 	}
 }
 
-// killsChildren leaves a test that kills one child after the other to the runs
-// without the race detector: it sees nothing of a child, and makes it slow.
+// killsChildren skips a test that kills child processes under -short and under the race
+// detector, which only slows the children down.
 func killsChildren(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
@@ -131,9 +131,9 @@ func killsChildren(t *testing.T) {
 	}
 }
 
-// TestCrashCreate kills a process at each step of a backup, plain and encrypted,
-// into the folder. The newest verified backup stays whole, nothing counts that is
-// not whole, and the next backup works.
+// TestCrashCreate kills a process at each step of a numbered backup, with and without
+// encryption. The newest verified backup must stay intact, no incomplete backup may be
+// listed, and the next backup must succeed.
 func TestCrashCreate(t *testing.T) {
 	killsChildren(t)
 	t.Parallel()
@@ -168,7 +168,7 @@ func TestCrashCreate(t *testing.T) {
 				}
 				numbers := c.counts(t, newest)
 				c.swept(t)
-				// Killed after the backup had its name, it counts from the sweep on.
+				// If the backup already had its final name, the sweep completes it.
 				after := c.counts(t, newest)
 				if got := after[0] - numbers[0]; got < 0 || got > 1 {
 					t.Errorf("%s: got numbers %v, then %v; want at most one more", when, numbers, after)
@@ -192,8 +192,8 @@ func TestCrashCreate(t *testing.T) {
 	}
 }
 
-// TestCrashCreateToAFile kills a process at each step of a backup to a file of the
-// operator's choosing. The same command works again, or finds the backup there.
+// TestCrashCreateToAFile kills a process at each step of a backup to a named file.
+// Repeating the command must either succeed or find a complete backup.
 func TestCrashCreateToAFile(t *testing.T) {
 	killsChildren(t)
 	t.Parallel()
@@ -218,7 +218,7 @@ func TestCrashCreateToAFile(t *testing.T) {
 				if recipient != "" {
 					noPlain(t, out)
 				}
-				if round%2 == 0 { // the next start comes before the next backup
+				if round%2 == 0 { // simulate a relay start before the next backup
 					f, err := crashFolder(dir, "", 0, "")
 					if err != nil {
 						t.Fatal(err)
@@ -235,7 +235,7 @@ func TestCrashCreateToAFile(t *testing.T) {
 				}
 				if _, err := os.Lstat(file); os.IsNotExist(err) {
 					runChild(t, "create", dir, file, "", "0", recipient)
-				} else { // its receipt is put right by whoever wants the name
+				} else { // the next backup to this name completes the manifest
 					f, err := crashFolder(dir, "", 0, "")
 					if err != nil {
 						t.Fatal(err)
@@ -256,7 +256,7 @@ func TestCrashCreateToAFile(t *testing.T) {
 	}
 }
 
-// noPlain checks that nothing in a folder is a store that anybody can read.
+// noPlain checks that dir contains no unencrypted store data.
 func noPlain(t *testing.T, dir string) {
 	t.Helper()
 	for _, name := range names(t, dir) {
@@ -266,8 +266,7 @@ func noPlain(t *testing.T, dir string) {
 	}
 }
 
-// TestCrashPrune kills a process at each step of a prune, at the first backup it
-// removes and at the second.
+// TestCrashPrune kills a process at each step of removing the first and the second backup.
 func TestCrashPrune(t *testing.T) {
 	killsChildren(t)
 	t.Parallel()
@@ -314,8 +313,8 @@ func TestCrashPrune(t *testing.T) {
 	}
 }
 
-// TestCrashVerify kills a process while it looks at an encrypted backup: what it
-// decrypted is swept, and the backup is as it was.
+// TestCrashVerify kills a process while it verifies an encrypted backup. The sweep must
+// remove the decrypted copy, and the backup must be unchanged.
 func TestCrashVerify(t *testing.T) {
 	killsChildren(t)
 	t.Parallel()
@@ -346,7 +345,8 @@ func TestCrashVerify(t *testing.T) {
 	}
 }
 
-// verifyChild verifies: file, identities, scratch folder, stage to be killed at.
+// verifyChild verifies a backup. Its arguments are the file, the identity file, the scratch
+// folder and the stage to die at.
 func verifyChild(args []string) error {
 	ids, err := ReadIdentities(args[1])
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A backup is one file of its own with a receipt that tells the truth.
+// A backup is one self-contained file with an accurate manifest.
 func TestCreate(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -59,7 +59,7 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// A backup to a file of the operator's choosing has no number, and takes nobody's place.
+// A backup to a named file has no number and never overwrites a file.
 func TestCreateToAFile(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -107,7 +107,7 @@ func TestCreateToAFile(t *testing.T) {
 	}
 }
 
-// The folder is private, and is no link that could lead anywhere.
+// The backup folder must be private and must not be a symbolic link.
 func TestCreateFolder(t *testing.T) {
 	s := filled(t, t.TempDir())
 	at := func(dir string) *Folder { f := folder(t, s); f.Dir = dir; return f }
@@ -153,7 +153,7 @@ func TestCreateFolder(t *testing.T) {
 	}
 }
 
-// failing is a store whose copy goes wrong.
+// failing is a Source whose Copy method the test replaces.
 type failing struct {
 	Source
 	copy func(path string) error
@@ -163,7 +163,7 @@ func (f failing) Copy(_ context.Context, path string, _ sqlite.CopyOptions) erro
 	return f.copy(path)
 }
 
-// Whatever fails, only what is whole stays, and what stood there stays as it was.
+// A failed backup leaves no files behind and does not change earlier backups.
 func TestCreateFails(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -202,7 +202,7 @@ func TestCreateFails(t *testing.T) {
 			t.Errorf("%s: got %v; want %v", c.name, got, want)
 		}
 	}
-	// Each step after the copy: a folder stands where the next file would.
+	// Fail each step after the copy by putting a folder at the path that it needs.
 	for _, obstacle := range []string{".json", ".json" + f.suffix(), ""} {
 		path := filepath.Join(f.Dir, f.name(day0, 2))
 		f.step = func(step string) {
@@ -228,7 +228,7 @@ func TestCreateFails(t *testing.T) {
 	}
 }
 
-// The number decides which backup is newer, whatever the clock says.
+// Backups are ordered by number, even if the clock is wrong.
 func TestCreateWithTheClockBack(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -252,8 +252,8 @@ func TestCreateWithTheClockBack(t *testing.T) {
 	}
 }
 
-// Room is looked at before anything is written; older backups go when that helps,
-// and never the newest.
+// Free space is checked before anything is written. Older backups are removed if that frees
+// enough, but never the newest.
 func TestCreateNoRoom(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -282,7 +282,7 @@ func TestCreateNoRoom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	free = need - list[2].Receipt.Bytes - 1 // one is a byte too little, two are enough
+	free = need - list[2].Receipt.Bytes - 1 // removing one backup frees one byte too little
 	r, err := f.Create(t.Context(), s, "", nil)
 	if err != nil || r.N != 4 {
 		t.Fatalf("got %+v, %v; want number 4", r, err)
@@ -296,8 +296,8 @@ func TestCreateNoRoom(t *testing.T) {
 	}
 }
 
-// limitedChild is createChild in a process that may write no file longer than so
-// many bytes: dir, limit, recipient. A disk that is full fails the same calls.
+// limitedChild runs createChild with a file size limit and expects it to fail. Its
+// arguments are the store's folder, the limit and the recipient.
 func limitedChild(args []string) error {
 	if err := limitFileSize(args[1]); err != nil {
 		return err
@@ -308,8 +308,7 @@ func limitedChild(args []string) error {
 	return nil // as it should be
 }
 
-// Whichever write finds no room, of a plain backup or an encrypted one, nothing
-// of the backup stays and those before it do.
+// If any write runs out of space, the new backup is removed and earlier ones are kept.
 func TestCreateWritesFail(t *testing.T) {
 	dir := t.TempDir()
 	s := filled(t, dir)

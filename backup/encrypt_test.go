@@ -22,8 +22,8 @@ func identity(t testing.TB) *age.X25519Identity {
 	return id
 }
 
-// An encrypted backup was verified before, says so without its identity, and is
-// verified again with it; what was decrypted for that is gone afterwards.
+// A backup is verified before it is encrypted, so it is listed as verified without an
+// identity. Verifying it with an identity leaves no decrypted copy.
 func TestEncrypted(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -50,7 +50,7 @@ func TestEncrypted(t *testing.T) {
 	if !errors.Is(err, ErrEncrypted) || report.Good || report.SHA256 != r.SHA256 || failures(report) != "" || len(report.Checks) != 3 {
 		t.Errorf("without an identity: got %+v, %v; want ErrEncrypted, and size and hash looked at", report, err)
 	}
-	bare := filepath.Join(t.TempDir(), "renamed.bin") // known by its header, not its name
+	bare := filepath.Join(t.TempDir(), "renamed.bin") // encryption is detected by the header, not the name
 	for name, c := range map[string]struct {
 		ids   []age.Identity
 		path  string
@@ -88,7 +88,8 @@ func TestEncrypted(t *testing.T) {
 			if err != nil || failures(report) != c.want || report.Good != (c.want == "") || !strings.Contains(report.Fault(), c.says) {
 				t.Errorf("got %+v, %v; want failures %q with %q", report, err, c.want, c.says)
 			}
-			// Only what is for others may be good for all that is known.
+			// Only a backup for another identity may still be intact, so only its error omits
+			// "not a good backup".
 			if lockedOut := name == "another identity"; report.OnlyUnopened() != lockedOut || err == nil && !report.Good && strings.Contains(report.Err().Error(), ErrBad.Error()) == lockedOut {
 				t.Errorf("got unopened %v, %v; want %v", report.OnlyUnopened(), report.Err(), lockedOut)
 			}
@@ -120,7 +121,7 @@ func TestEncrypted(t *testing.T) {
 	}
 }
 
-// An encrypted backup to a file of the operator's choosing is under exactly that name.
+// An encrypted backup to a named file gets exactly that name.
 func TestEncryptedToAFile(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)

@@ -18,7 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// secret is a key that is the same in every run and process.
+// secret derives a key from label, so that every run and process gets the same one.
 func secret(label string) wire.PrivateKey {
 	sum := sha256.Sum256([]byte("backup test " + label))
 	k, err := wire.ParsePrivateKey(wire.EncodeBase64(sum[:]))
@@ -32,7 +32,7 @@ var relayKey = secret("relay").Public()
 
 var day0 = time.Date(2026, 11, 30, 3, 17, 0, 0, time.UTC)
 
-// openStore opens the store in dir, or makes one.
+// openStore opens or creates the store in dir.
 func openStore(t testing.TB, dir string) *sqlite.Store {
 	t.Helper()
 	s, err := testdb.Open(context.Background(), sqlite.Options{Dir: dir, Key: relayKey, LockWait: 10 * time.Second, Free: smallDisk, Now: func() time.Time { return day0 }})
@@ -47,7 +47,7 @@ func openStore(t testing.TB, dir string) *sqlite.Store {
 	return s
 }
 
-// put queues an item of so many bytes.
+// put queues an item of size bytes.
 func put(t testing.TB, s *sqlite.Store, target wire.PublicKey, id string, size int) {
 	t.Helper()
 	body := bytes.Repeat([]byte(id+" "), size/(len(id)+1)+1)[:size]
@@ -65,7 +65,7 @@ func update(t testing.TB, s *sqlite.Store, fn func(tx store.Tx) error) {
 	}
 }
 
-// filled is a store with some of everything that a backup holds.
+// filled returns a store with hosts, keys, mail, a rotation, a revocation and a held item.
 func filled(t testing.TB, dir string) *sqlite.Store {
 	t.Helper()
 	s := openStore(t, dir)
@@ -117,14 +117,14 @@ func filled(t testing.TB, dir string) *sqlite.Store {
 	return s
 }
 
-// folder is the backup folder of a store, with a clock that stands.
+// folder returns the backup folder of s, with a fixed clock.
 func folder(t testing.TB, s *sqlite.Store) *Folder {
 	t.Helper()
 	return &Folder{Dir: filepath.Join(s.Dir(), "backups"), StoreDir: s.Dir(), Key: relayKey, Keep: 7, Version: "test",
 		Log: slog.New(slog.DiscardHandler), Now: func() time.Time { return day0 }}
 }
 
-// take makes a backup in the folder.
+// take creates a numbered backup.
 func take(t testing.TB, f *Folder, s Source) Receipt {
 	t.Helper()
 	r, err := f.Create(t.Context(), s, "", nil)
@@ -134,7 +134,7 @@ func take(t testing.TB, f *Folder, s Source) Receipt {
 	return r
 }
 
-// names lists what stands in a folder, sorted.
+// names returns the sorted names in dir.
 func names(t testing.TB, dir string) (list []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -163,7 +163,7 @@ func mustRead(t testing.TB, path string) []byte {
 	return b
 }
 
-// failures are the names of the checks that failed.
+// failures returns the names of the failed checks, separated by commas.
 func failures(r Report) string {
 	var list []string
 	for _, c := range r.Checks {

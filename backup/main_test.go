@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// childVar tells this binary that it is a child of a crash test: the name of what
-// it does and its arguments, with newlines between them.
+// childVar makes the test binary run as a child process. Its value is a name from children
+// and the arguments, separated by newlines.
 const childVar = "MBX_BACKUP_CHILD"
 
-// children are what a child may do.
+// children maps names to the functions that a child process can run.
 var children = map[string]func(args []string) error{
 	"create":              createChild,
 	"limited":             limitedChild,
@@ -43,8 +43,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// runChild runs this binary as a child and reports whether it was killed; an end of
-// its own with an error is a failure.
+// runChild runs the test binary as a child and reports whether it was killed. Any other
+// unsuccessful exit fails the test.
 func runChild(t testing.TB, args ...string) (killed bool) {
 	t.Helper()
 	child := exec.CommandContext(t.Context(), os.Args[0])
@@ -60,7 +60,8 @@ func runChild(t testing.TB, args ...string) (killed bool) {
 	return false
 }
 
-// killAt kills this process, with SIGKILL, at the n-th time of a step.
+// killAt returns a hook that kills this process with SIGKILL when it reaches step for the
+// nth time.
 func killAt(step string, n int) func(string) {
 	return func(name string) {
 		if name != step {
@@ -68,12 +69,12 @@ func killAt(step string, n int) func(string) {
 		}
 		if n--; n == 0 {
 			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
-			time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
+			time.Sleep(time.Hour) // wait to be killed; an empty select would exit with a deadlock error
 		}
 	}
 }
 
-// rounds is how often a crash test does its work.
+// rounds returns how many times a crash test repeats.
 func rounds() int {
 	if n, err := strconv.Atoi(os.Getenv("MBX_TORTURE_ROUNDS")); err == nil && n > 0 {
 		return n

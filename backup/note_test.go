@@ -14,8 +14,8 @@ import (
 	"filippo.io/age"
 )
 
-// Whatever receipts others put into the folder, or somebody edited, the next
-// backup gets the number after the newest of ours, counts, and is pruned in turn.
+// Foreign or edited manifests do not affect numbering. A new backup follows this relay's
+// newest one, is listed as verified and is pruned as usual.
 func TestNumberIsOurs(t *testing.T) {
 	s := filled(t, t.TempDir())
 	another := secret("another").Public()
@@ -67,7 +67,7 @@ func TestNumberIsOurs(t *testing.T) {
 	}
 }
 
-// A backup whose receipt would not be accepted when it is read is not taken.
+// A backup fails if its manifest would be rejected when read.
 func TestCreateReadsItsReceiptBack(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -86,8 +86,8 @@ func TestCreateReadsItsReceiptBack(t *testing.T) {
 	}
 }
 
-// What is in the way of a backup's last steps never leaves half of it, and never
-// takes away what somebody else put there.
+// A failure in the last steps of a backup leaves no partial backup, and never removes a
+// file that another process created.
 func TestCreateRemoveFails(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -96,7 +96,7 @@ func TestCreateRemoveFails(t *testing.T) {
 	want := names(t, f.Dir)
 	for _, sealed := range []bool{false, true} {
 		f.Recipients = nil
-		calls := 2 // from the file's unfinished name and the receipt's
+		calls := 2 // the temporary names of the backup and its manifest
 		if sealed {
 			f.Recipients, calls = []age.Recipient{identity(t).Recipient()}, 3
 		}
@@ -117,7 +117,7 @@ func TestCreateRemoveFails(t *testing.T) {
 					t.Errorf("%s: got %v and %v; want %v and nothing", when, got, names(t, out), want)
 				}
 			}
-			// A device that removes nothing at all: the next start sees to it.
+			// If no file can be removed, the next sweep cleans up.
 			f.unlink = func(path string) error { return &fs.PathError{Op: "remove", Path: path, Err: syscall.EIO} }
 			if _, err := f.Create(t.Context(), s, file, nil); !errors.Is(err, syscall.EIO) {
 				t.Errorf("encrypted %v, to %q: got %v; want what the device said", sealed, file, err)
@@ -155,7 +155,7 @@ func TestCreateRemoveFails(t *testing.T) {
 	}
 }
 
-// The note of a backup to a file is followed only to what can be ours.
+// The sweep follows the marker of a backup to a named file only to this relay's unfinished files.
 func TestSweepNoted(t *testing.T) {
 	f := planted(t, 1)
 	out := t.TempDir()
@@ -206,7 +206,7 @@ func TestSweepNoted(t *testing.T) {
 			t.Errorf("%s: got %v and %v; want %v and no note", name, got, names(t, f.Dir), want)
 		}
 	}
-	// A link in the note's place, and what is too long for one, are not followed.
+	// A marker that is a symbolic link is not followed.
 	real := filepath.Join(out, "note")
 	mustWrite(t, real, []byte(half+"\n"))
 	mustWrite(t, half, []byte("half"))
@@ -218,8 +218,8 @@ func TestSweepNoted(t *testing.T) {
 	}
 }
 
-// A folder that takes no note is in nobody's way: it may be why the operator wants
-// the backup elsewhere.
+// An unusable backup folder must not prevent a backup to a named file, since it may be the
+// reason for that backup.
 func TestCreateWithoutANote(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -236,8 +236,7 @@ func TestCreateWithoutANote(t *testing.T) {
 	}
 }
 
-// Names under which a backup would be taken for something else are refused, by
-// whatever way the folder is named.
+// Reserved names are refused, even if the path reaches the folder through a link.
 func TestCreateRefusesNames(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -274,7 +273,7 @@ func TestCreateRefusesNames(t *testing.T) {
 	}
 }
 
-// Where nothing can be written the operator reads what to do.
+// The error for an unwritable folder says how to fix it.
 func TestCreateNotWritable(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -288,7 +287,7 @@ func TestCreateNotWritable(t *testing.T) {
 	}
 }
 
-// Older backups do not make room for the sake of a newest one that is none.
+// If the newest backup is damaged, the newest intact one must not be removed to free space.
 func TestRoomIsNotMadeOnTheWordOfAReceipt(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)

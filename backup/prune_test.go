@@ -15,14 +15,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// planted is a folder with made-up backups: retention looks at receipts and sizes.
+// planted returns an empty folder for fake backups, which are enough to test retention.
 func planted(t testing.TB, keep int) *Folder {
 	t.Helper()
 	return &Folder{Dir: t.TempDir(), StoreDir: t.TempDir(), Key: relayKey, Keep: keep, Version: "test",
 		Log: slog.New(slog.DiscardHandler), Now: func() time.Time { return day0 }}
 }
 
-// plant puts a backup with number n into the folder, as change makes it.
+// plant adds a fake backup with number n. change, if not nil, edits its manifest.
 func (f *Folder) plant(t testing.TB, n int64, change func(r *Receipt)) string {
 	t.Helper()
 	return f.plantAt(t, filepath.Join(f.Dir, f.name(day0.Add(time.Duration(n)*time.Hour), n)), n, change)
@@ -55,7 +55,6 @@ func decided(list []Decision) (out []string) {
 	return out
 }
 
-// Retention's table: who stays, and why.
 func TestPlan(t *testing.T) {
 	another := secret("another").Public()
 	for _, c := range []struct {
@@ -172,8 +171,8 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// What others put into the folder is never touched, listed or followed, whatever
-// it is called.
+// Files that others put into the folder are never changed, counted or followed, whatever
+// their names.
 func TestFolderOfOthers(t *testing.T) {
 	f := planted(t, 1)
 	outside := t.TempDir()
@@ -208,7 +207,7 @@ func TestFolderOfOthers(t *testing.T) {
 	must(os.Symlink(outside, path(DrillPrefix(f.Key)+"link")))
 	must(os.Symlink(filepath.Join(outside, "precious"), path(decryptedPrefix(f.Key)+"1.partial")))
 	must(os.Symlink(filepath.Join(outside, "precious"), path(f.noteName())))
-	for _, n := range []string{"3", "5"} { // receipts of ours for what is no file of ours
+	for _, n := range []string{"3", "5"} { // our manifests, next to a folder and a link
 		name := "relay-20261130T041700Z-00000" + n + ".db"
 		b := strings.ReplaceAll(string(receipt), f.name(day0.Add(time.Hour), 1), name)
 		mustWrite(t, path(name+".json"), []byte(strings.Replace(b, `"n": 1`, `"n": `+n, 1)))
@@ -253,7 +252,6 @@ func TestFolderOfOthers(t *testing.T) {
 	}
 }
 
-// What a crash left of ours goes, and only that.
 func TestSweepPartials(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -276,7 +274,7 @@ func TestSweepPartials(t *testing.T) {
 	if got := names(t, f.Dir); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v; want %v", got, want)
 	}
-	// A receipt aside that is not this file's never makes it a backup.
+	// A temporary manifest of another backup must not turn this file into a backup.
 	mustWrite(t, filepath.Join(f.Dir, "relay-20261201T031700Z-000002.db"), []byte("mail"))
 	mustWrite(t, filepath.Join(f.Dir, "relay-20261201T031700Z-000002.db.json"+f.suffix()), mustRead(t, r.File+".json"))
 	if err := f.SweepPartials(); err != nil {
@@ -287,7 +285,7 @@ func TestSweepPartials(t *testing.T) {
 	}
 }
 
-// A prune that cannot remove a file takes nothing from it.
+// Pruning does not remove a file that changed after it was listed.
 func TestPruneRefusesWhatChanged(t *testing.T) {
 	f := planted(t, 1)
 	old := f.plant(t, 1, nil)

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// told puts an alert and a delivery in each state into a store. Their texts name it.
+// told adds an alert and one alert delivery in each state to s. Each text names its state.
 func told(t testing.TB, s *sqlite.Store) {
 	t.Helper()
 	update(t, s, func(tx store.Tx) error {
@@ -33,8 +33,9 @@ func told(t testing.TB, s *sqlite.Store) {
 	})
 }
 
-// A backup has what a person has to look at and nothing else of what was told, to the
-// last byte. A redacted one has nothing of it, says so, and is as good as any.
+// A backup contains only the alert deliveries that need the operator's attention, with no
+// trace of the others. A redacted backup contains none, is marked as redacted and still
+// verifies.
 func TestCreateRedacted(t *testing.T) {
 	t.Parallel()
 	s := filled(t, t.TempDir())
@@ -70,8 +71,8 @@ func TestCreateRedacted(t *testing.T) {
 	}
 }
 
-// Restored over the store that went on, any backup leaves what a person has to look
-// at as it is; the operator is told of the restore.
+// A restore keeps the replaced store's alert deliveries, even from a redacted backup, and
+// raises an alert.
 func TestRestoreTellsOfItself(t *testing.T) {
 	t.Parallel()
 	for _, redact := range []bool{false, true} {

@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// restoreChild restores until it reaches a step, where it is killed: args are the
-// folder, the file, the step, and whether the file system has links.
+// restoreChild runs a restore and dies at a step. Its arguments are the store's folder, the
+// backup, the step, and whether hard links work.
 func restoreChild(args []string) error {
 	kill := killAt(args[2], 1)
 	err := childRestores(args[0], args[1], args[3] == "true", true, func(name string, done bool) error {
@@ -39,8 +39,8 @@ func childRestores(dir, file string, links, force bool, step func(name string, d
 	return errors.Join(err, lock.Release())
 }
 
-// limitedRestore restores in a process that may write no file longer than so many
-// bytes; a disk that is full fails the same calls. It tells whether it restored.
+// limitedRestore runs a restore with a file size limit. Its arguments are the store's
+// folder, the backup and the limit.
 func limitedRestore(args []string) error {
 	if err := limitFileSize(args[2]); err != nil {
 		return err
@@ -51,7 +51,7 @@ func limitedRestore(args []string) error {
 
 func noLinks(string, string) error { return errors.ErrUnsupported }
 
-// killRestore runs a restore in a process of its own and kills it at a step.
+// killRestore runs a restore in a child process that dies at the given step.
 func killRestore(t *testing.T, dir, file, at string, links bool) {
 	t.Helper()
 	if !runChild(t, "restore", dir, file, at, fmt.Sprint(links)) {
@@ -59,8 +59,8 @@ func killRestore(t *testing.T, dir, file, at string, links bool) {
 	}
 }
 
-// A restore that is killed at any step leaves the old store or the new one,
-// whole; the sweep leaves nothing else, and the next restore goes through.
+// A restore that is killed at any step leaves either the old or the new store intact. The
+// sweep removes its temporary files, and the next restore succeeds.
 func TestCrashRestore(t *testing.T) {
 	killsChildren(t)
 	t.Parallel()
@@ -85,7 +85,7 @@ func TestCrashRestore(t *testing.T) {
 						}
 					}
 					looked()
-					if round%2 == 1 { // somebody opens the store before anybody sweeps
+					if round%2 == 1 { // open the store before the sweep
 						s := openStore(t, dir)
 						if err := s.Check(t.Context()); err != nil {
 							t.Error(err)
@@ -107,7 +107,7 @@ func TestCrashRestore(t *testing.T) {
 	}
 }
 
-// Whichever write finds no room, the store is the old one or the new one.
+// If any write runs out of space, either the old or the new store remains intact.
 func TestRestoreWritesFail(t *testing.T) {
 	t.Parallel()
 	base, file := lostMail(t)
@@ -132,8 +132,8 @@ func TestRestoreWritesFail(t *testing.T) {
 	}
 }
 
-// A store that cannot be read is set aside with what stands beside it: a kill in
-// the middle of that leaves all of it together, before or after.
+// An unreadable store is moved to the rollback folder with its side files. After a kill and
+// a sweep, either all of them have moved or none has.
 func TestCrashRestoreSetsAside(t *testing.T) {
 	killsChildren(t)
 	t.Parallel()
@@ -168,7 +168,7 @@ func TestCrashRestoreSetsAside(t *testing.T) {
 					t.Errorf("got %+v; want the new store", st)
 				}
 				kept := names(t, filepath.Join(dir, rollbackFolder))
-				if len(kept) != 3 || len(now) != len(was)+1 { // both names and the log's; relay.db is the new one
+				if len(kept) != 3 || len(now) != len(was)+1 { // the database and its two side files; relay.db is the new store
 					t.Errorf("got %q; want the three files set aside together", sorted(now))
 				}
 				for i, suffix := range []string{"", "-shm", "-wal"} {
@@ -181,7 +181,7 @@ func TestCrashRestoreSetsAside(t *testing.T) {
 	}
 }
 
-// What is no work of ours is never swept.
+// The sweep does not follow a symbolic link that has the work folder's name.
 func TestSweepRestoreLeavesOthersAlone(t *testing.T) {
 	t.Parallel()
 	dir, elsewhere := t.TempDir(), t.TempDir()

@@ -11,16 +11,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// restoreSteps are the steps of a restore, in order, and what a failure of each
-// leaves when it took place but was reported as failed.
+// restoreSteps lists the steps of a restore in order.
 var restoreSteps = []struct {
 	name string
-	new  bool // from here on the new store stands
+	new  bool // the new store is in place once the step has run
 }{{"fold", false}, {"copying", false}, {"copy", false}, {"renewing", false}, {"renew", false}, {"rollback", false}, {"aside", false},
 	{"swap", true}, {"keep", true}, {"prune", true}}
 
-// Each step fails twice: it was not done, and it was done but reported as failed.
-// The store is wholly the old one or wholly the new, and the error says which.
+// Each step fails twice: once before it runs, and once after it has taken effect. The store
+// must be entirely the old or the new one, and the error must say which.
 func TestRestoreFaults(t *testing.T) {
 	t.Parallel()
 	base, file := lostMail(t)
@@ -77,8 +76,7 @@ func TestRestoreFaults(t *testing.T) {
 	}
 }
 
-// wantRestorable sweeps a folder, finds nothing of ours in it but what belongs
-// there, and restores again.
+// wantRestorable sweeps dir, checks that no temporary file remains, and restores again.
 func wantRestorable(t *testing.T, dir, file string, want stands, isNew bool) {
 	t.Helper()
 	if err := SweepRestore(dir); err != nil {

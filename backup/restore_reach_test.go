@@ -17,7 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// notFolded fails the fold of a store where it stands, as a device or an owner does.
+// notFolded makes the in-place checkpoint of the current store fail with err, as a bad disk
+// or missing permission would. Other steps go to then, which may be nil.
 func notFolded(err error, then func(name string, done bool) error) func(*RestoreOptions) {
 	return func(o *RestoreOptions) {
 		o.step = func(name string, done bool) error {
@@ -34,8 +35,8 @@ func notFolded(err error, then func(name string, done bool) error) func(*Restore
 
 var unreached = []error{syscall.EIO, syscall.EROFS, syscall.ENOSPC, store.ErrFull, &fs.PathError{Op: "open", Path: "relay.db", Err: syscall.EACCES}}
 
-// A store that cannot be written is still read: all that is to be carried comes
-// from a copy, which is kept and leads back.
+// If the current store cannot be written, the restore merges from a copy and keeps that
+// copy for a rollback.
 func TestRestoreOverAStoreThatCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	base, file := lostMail(t)
@@ -61,7 +62,7 @@ func TestRestoreOverAStoreThatCannotBeWritten(t *testing.T) {
 	}
 }
 
-// wantWayBack looks at the replaced store that was kept, and goes back to it.
+// wantWayBack verifies the rollback copy and restores it.
 func wantWayBack(t *testing.T, dir string, r RestoreReceipt, old stands) {
 	t.Helper()
 	name := rollbackFolder + "/" + filepath.Base(r.Rollback)
@@ -78,8 +79,8 @@ func wantWayBack(t *testing.T, dir string, r RestoreReceipt, old stands) {
 	}
 }
 
-// Each step fails after the store was folded in a copy: it stands as it was, with
-// its log, or the new one does.
+// A step fails after a copy of the store was checkpointed. Either the old store and its WAL
+// are unchanged, or the new store is in place.
 func TestRestoreOfAnUnfoldedStoreFaults(t *testing.T) {
 	t.Parallel()
 	base, file := lostMail(t)
@@ -116,7 +117,8 @@ var (
 	unfoldedNew = unfoldedSteps[10:]
 )
 
-// wantUnfolded sweeps a folder, and wants the old store to the byte or the new one.
+// wantUnfolded sweeps dir and checks that it has the new store if isNew is set, and
+// otherwise the old one byte for byte.
 func wantUnfolded(t *testing.T, dir string, was map[string]string, isNew bool) {
 	t.Helper()
 	for range 2 {
@@ -142,7 +144,7 @@ func wantUnfolded(t *testing.T, dir string, was map[string]string, isNew bool) {
 	}
 }
 
-// unfoldedRestore is restoreChild over a store that cannot be written.
+// unfoldedRestore is like restoreChild, for a store that cannot be written.
 func unfoldedRestore(args []string) error {
 	kill := killAt(args[2], 1)
 	o := RestoreOptions{}
@@ -150,7 +152,7 @@ func unfoldedRestore(args []string) error {
 	return fmt.Errorf("the restore ended: %w", childRestores(args[0], args[1], args[3] == "true", false, o.step))
 }
 
-// A kill at any of these steps leaves the same.
+// A kill must have the same outcome as a failure of the same step.
 func TestCrashRestoreOfAnUnfoldedStore(t *testing.T) {
 	killsChildren(t)
 	t.Parallel()
@@ -170,8 +172,8 @@ func TestCrashRestoreOfAnUnfoldedStore(t *testing.T) {
 	}
 }
 
-// A store that was not even read is never given up, whoever forces it; nor is
-// anything lost of it by an error of the file that is made.
+// Force never replaces a store that could not be read for a reason other than damage. An
+// error in the new file must not cost the current store either.
 func TestForceGivesUpDamagedStoresOnly(t *testing.T) {
 	t.Parallel()
 	base, file := lostMail(t)
@@ -199,7 +201,7 @@ func TestForceGivesUpDamagedStoresOnly(t *testing.T) {
 			})
 		}
 	}
-	// The current store is damaged, and what fails is the new one.
+	// The current store is damaged, but the error comes from the new one.
 	dir := copyDir(t, base)
 	if err := sqlite.Fold(filepath.Join(dir, "relay.db")); err != nil {
 		t.Fatal(err)
@@ -221,7 +223,7 @@ func TestForceGivesUpDamagedStoresOnly(t *testing.T) {
 	}
 }
 
-// What a store holds beside its mail may be what cannot be decoded.
+// A state row that cannot be decoded counts as damage.
 func TestRestoreOverAnUndecodableState(t *testing.T) {
 	t.Parallel()
 	dir, file := lostMail(t)
@@ -234,7 +236,7 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 	if _, err := restoreInto(t, dir, file, nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "to restore anyway, use --force") {
 		t.Errorf("got %v; want a refusal", err)
 	}
-	// A relay that starts has no --force.
+	// A restore at start-up has no --force flag, so the error gives the full command.
 	_, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Consume = true })
 	if want := "agentmbx relay restore " + file + " --store-dir " + dir + " --force"; !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), want) {
 		t.Errorf("at a start: got %v; want the command that goes on: %s", err, want)
@@ -248,7 +250,7 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 	}
 }
 
-// A restore that is done says so whatever follows, and how to go back.
+// An error after the swap says that the backup was restored, and how to undo that.
 func TestRestoreThatIsDoneTellsTheWayBack(t *testing.T) {
 	t.Parallel()
 	dir, file := lostMail(t)
@@ -265,8 +267,8 @@ func TestRestoreThatIsDoneTellsTheWayBack(t *testing.T) {
 	}
 }
 
-// strangersRestore restores as a user who is not root: args are the folder, the
-// file, whether it is forced, and what its error must say ("" for none).
+// strangersRestore runs a restore as a user other than root. Its arguments are the store's
+// folder, the backup, whether to force, and the expected error text, or "".
 func strangersRestore(args []string) error {
 	if os.Getuid() == 0 {
 		if err := errors.Join(syscall.Setgid(65534), syscall.Setuid(65534)); err != nil {
@@ -280,7 +282,6 @@ func strangersRestore(args []string) error {
 	return nil
 }
 
-// Files that their owner may not write, or not read.
 func TestRestoreOverFilesWithoutPermission(t *testing.T) {
 	t.Parallel()
 	base, file := lostMail(t)
@@ -322,7 +323,7 @@ func TestRestoreOverFilesWithoutPermission(t *testing.T) {
 	}
 }
 
-// giveAway gives folders of a test to the user that a child becomes.
+// giveAway makes the child's unprivileged user the owner of dirs, if the test runs as root.
 func giveAway(t *testing.T, dirs ...string) {
 	t.Helper()
 	if os.Getuid() != 0 {

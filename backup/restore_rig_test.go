@@ -16,9 +16,8 @@ import (
 
 var day2 = day0.Add(48 * time.Hour)
 
-// lostMail makes a folder with a store as a kill leaves it, with its log beside
-// it, and the backup file from before its last changes: a message nobody pulled, a
-// revocation, a longer sender list and a held item.
+// lostMail returns a store as a kill leaves it, with its WAL, and an earlier backup. The
+// backup lacks a queued message, a revocation, a longer sender list and a held item.
 func lostMail(t testing.TB) (dir, file string) {
 	t.Helper()
 	dir, live := t.TempDir(), t.TempDir()
@@ -56,7 +55,7 @@ func lostMail(t testing.TB) (dir, file string) {
 	return dir, file
 }
 
-// copyDir copies a folder of plain files.
+// copyDir copies a folder of regular files into a new temporary folder.
 func copyDir(t testing.TB, from string) (to string) {
 	t.Helper()
 	to = t.TempDir()
@@ -69,7 +68,7 @@ func copyDir(t testing.TB, from string) (to string) {
 	return to
 }
 
-// snapshot is all that stands in a folder, by its path there.
+// snapshot returns the contents of the files below dir, by relative path.
 func snapshot(t testing.TB, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
@@ -94,7 +93,7 @@ func sorted(files map[string]string) (list []string) {
 	return list
 }
 
-// restoreInto restores under the lock of the folder.
+// restoreInto runs Restore while it holds the lock of dir.
 func restoreInto(t testing.TB, dir, file string, change func(*RestoreOptions)) (RestoreReceipt, error) {
 	t.Helper()
 	return withLock(t, dir, file, Restore, change)
@@ -118,8 +117,7 @@ func withLock(t testing.TB, dir, file string, do func(context.Context, RestoreOp
 	return do(t.Context(), o)
 }
 
-// stands is what a store is: all that it holds, and its epoch. It opens a copy,
-// as the files lie there.
+// stands summarises a store's contents and epoch, for comparisons.
 type stands struct {
 	contents, epoch string
 	restores        int

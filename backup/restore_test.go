@@ -18,8 +18,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The store becomes the backup with what must not be lost, the replaced one is
-// kept, and the command that goes back works.
+// A restore merges the changes that must not be undone and keeps the replaced store, which
+// can be restored in turn.
 func TestE1_RestoreAndRollback(t *testing.T) {
 	t.Parallel()
 	dir, file := lostMail(t)
@@ -54,7 +54,7 @@ func TestE1_RestoreAndRollback(t *testing.T) {
 	if want := "agentmbx relay restore " + r.Rollback + " --store-dir " + dir; r.Undo != want {
 		t.Errorf("undo: got %q; want %q", r.Undo, want)
 	}
-	// The relay opens it, serves, and takes its backup; then the way back.
+	// Use the restored store as a relay would, then roll back.
 	s := openStore(t, dir)
 	update(t, s, func(tx store.Tx) error { return tx.AppendLog(day2, "backup", []byte("{}")) })
 	if err := s.Close(); err != nil {
@@ -106,7 +106,7 @@ func TestRestoreIntoANewFolder(t *testing.T) {
 	}
 }
 
-// A preview tells the same and leaves every byte.
+// A preview reports what a restore would, and changes no file.
 func TestPreviewChangesNothing(t *testing.T) {
 	t.Parallel()
 	dir, file := lostMail(t)
@@ -116,7 +116,7 @@ func TestPreviewChangesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := snapshot(t, dir)
-	now["relay.lock"] = was["relay.lock"] // who has it now
+	now["relay.lock"] = was["relay.lock"] // the lock file names its current holder
 	if !slices.Equal(names(t, dir), entries) {
 		t.Errorf("got %q in the folder; want %q", names(t, dir), entries)
 	}
@@ -137,8 +137,7 @@ func TestPreviewChangesNothing(t *testing.T) {
 	}
 }
 
-// What is no backup, or not of this store, is refused in one line that says what
-// to do, and nothing changes.
+// A bad backup, or one of another relay, is refused with a one-line error and changes nothing.
 func TestRestoreRefuses(t *testing.T) {
 	t.Parallel()
 	dir, file := lostMail(t)
@@ -212,7 +211,7 @@ func TestRestoreRefuses(t *testing.T) {
 				}
 				now := snapshot(t, dir)
 				if _, folded := was["relay.db-wal"]; folded && now["relay.db-wal"] == "" {
-					delete(was, "relay.db-wal") // it may be one file now
+					delete(was, "relay.db-wal") // the WAL may have been checkpointed
 				}
 				if !slices.Equal(sorted(was), sorted(now)) || whatStands(t, dir) != stood {
 					t.Errorf("%s: got %q; want the folder as it was: %q", mode, sorted(now), sorted(was))
@@ -225,8 +224,8 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 }
 
-// A current store of another key is never replaced; one that cannot be read, or
-// that a relay without our lock may have, only with force.
+// A store with another key is never replaced. Replacing an unreadable store, or one that a
+// relay may be serving without the lock, requires Force.
 func TestRestoreOverWhatStands(t *testing.T) {
 	t.Parallel()
 	base, file := lostMail(t)
@@ -235,14 +234,14 @@ func TestRestoreOverWhatStands(t *testing.T) {
 		mustWrite(t, filepath.Join(dir, "relay.db"), []byte(strings.Repeat("junk", 4000)))
 		mustWrite(t, filepath.Join(dir, "relay.db-shm"), []byte("index"))
 	}
-	damaged := func(t *testing.T, dir string) { // a counter that is wrong
+	damaged := func(t *testing.T, dir string) { // makes a counter wrong
 		path := filepath.Join(dir, "relay.db")
 		if err := sqlite.Fold(path); err != nil {
 			t.Fatal(err)
 		}
 		run(t, path, "UPDATE totals SET value = value + 7 WHERE name = 'items'")
 	}
-	holed := func(t *testing.T, dir string) { // pages of nothing
+	holed := func(t *testing.T, dir string) { // overwrites pages with junk
 		path := filepath.Join(dir, "relay.db")
 		if err := sqlite.Fold(path); err != nil {
 			t.Fatal(err)
@@ -257,10 +256,10 @@ func TestRestoreOverWhatStands(t *testing.T) {
 		name    string
 		make    func(t *testing.T, dir string)
 		change  func(o *RestoreOptions)
-		want    error // without force
+		want    error // the error without Force
 		forced  error
 		text    string
-		carried bool // with force
+		carried bool // whether the revocation is merged with Force
 	}{
 		{"junk beside a log that has the revocation", junk, nil, ErrRefused, nil, "--force", true},
 		{"junk alone", func(t *testing.T, dir string) {
@@ -306,7 +305,7 @@ func TestRestoreOverWhatStands(t *testing.T) {
 				}
 			}
 			now := snapshot(t, dir)
-			if now["relay.db"] != was["relay.db"] && c.name != "a fresh heartbeat, no lock file" { // which may be folded
+			if now["relay.db"] != was["relay.db"] && c.name != "a fresh heartbeat, no lock file" { // that store may be checkpointed
 				t.Error("relay.db has changed")
 			}
 			r, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
@@ -342,7 +341,7 @@ func TestRestoreOverWhatStands(t *testing.T) {
 	}
 }
 
-// Without a key of its own the current store says whose it is.
+// If no key is given, the restore uses the current store's.
 func TestRestoreByTheCurrentKey(t *testing.T) {
 	t.Parallel()
 	dir, file := lostMail(t)
@@ -362,7 +361,7 @@ func TestRestoreConsumesItsPath(t *testing.T) {
 	if _, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Consume = true }); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := restoreInto(t, dir, file, nil); err != nil { // carried by the next restore, too
+	if _, err := restoreInto(t, dir, file, nil); err != nil { // a later restore must preserve the path
 		t.Fatal(err)
 	}
 	paths, err := sqlite.RestoredPaths(dir)
@@ -380,7 +379,7 @@ func TestRestoreFromTheFuture(t *testing.T) {
 	}
 }
 
-// The last replaced stores stay, and nothing that we do not know goes.
+// Only the newest rollback copies are kept, and unknown files are never removed.
 func TestRollbacksAreBounded(t *testing.T) {
 	t.Parallel()
 	dir, file := lostMail(t)
@@ -390,7 +389,7 @@ func TestRollbacksAreBounded(t *testing.T) {
 		mustWrite(t, filepath.Join(dir, rollbackFolder, name), []byte("of others"))
 	}
 	for range keepRollbacks + 2 {
-		r, err := restoreInto(t, dir, file, nil) // the clock stands: names must differ all the same
+		r, err := restoreInto(t, dir, file, nil) // names must differ although the clock is fixed
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -419,7 +418,7 @@ func mustMkdir(t testing.TB, dir string) {
 	}
 }
 
-// What was verified is what is restored: a file that changes in between is not.
+// A restore uses exactly the bytes that it verified, even if the file changes meanwhile.
 func TestRestoreOfAFileThatChanges(t *testing.T) {
 	t.Parallel()
 	for _, afterCopy := range []bool{false, true} {
@@ -446,7 +445,7 @@ func TestRestoreOfAFileThatChanges(t *testing.T) {
 	}
 }
 
-// Where the file system gives a file no second name, the replaced store is copied.
+// On a file system without hard links, the replaced store is copied.
 func TestRestoreWithoutLinks(t *testing.T) {
 	t.Parallel()
 	dir, file := lostMail(t)
@@ -458,7 +457,7 @@ func TestRestoreWithoutLinks(t *testing.T) {
 	if rep, err := Verify(t.Context(), r.Rollback, Want{Key: relayKey}); err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Info.Epoch != was.epoch {
 		t.Errorf("got %v, %s; want the replaced store", err, rep.Fault())
 	}
-	// A restored store that no relay opened yet is a good rollback, too.
+	// A restored store that no relay has opened also yields a good rollback copy.
 	if r, err = restoreInto(t, dir, file, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -467,7 +466,7 @@ func TestRestoreWithoutLinks(t *testing.T) {
 	}
 }
 
-// A restore that takes long ends with a heartbeat of its end.
+// The restored store's heartbeat is the time at which the restore ended.
 func TestRestoreBeatsAtItsEnd(t *testing.T) {
 	t.Parallel()
 	dir, file := lostMail(t)
@@ -490,7 +489,7 @@ func TestRestoreBeatsAtItsEnd(t *testing.T) {
 	}
 }
 
-// The replaced store that was restored stays, by whatever path it was named.
+// The rollback copy that was just restored is kept, even if it was reached through a link.
 func TestRollbackByAnotherPathIsKept(t *testing.T) {
 	t.Parallel()
 	dir, file := lostMail(t)

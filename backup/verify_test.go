@@ -20,7 +20,7 @@ import (
 	driver "modernc.org/sqlite"
 )
 
-// flip turns n bytes of a file around, from an offset on.
+// flip inverts n bytes of a file, starting at the given offset.
 func flip(t testing.TB, path string, at int64, n int) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
@@ -50,7 +50,7 @@ func otherStore(t testing.TB, key wire.PublicKey) *sqlite.Store {
 	return s
 }
 
-// run has SQLite run statements on a file, as somebody with a shell would.
+// run executes SQL statements directly on a file.
 func run(t testing.TB, path string, statements ...string) {
 	t.Helper()
 	c, err := (&driver.Driver{}).Open(path)
@@ -77,7 +77,7 @@ func cut(t testing.TB, path string, size int64) {
 	}
 }
 
-// find answers where in the file some bytes stand.
+// find returns the offset of the first occurrence of text in a file.
 func find(t testing.TB, path, text string) int64 {
 	t.Helper()
 	at := bytes.Index(mustRead(t, path), []byte(text))
@@ -87,7 +87,8 @@ func find(t testing.TB, path, text string) int64 {
 	return int64(at)
 }
 
-// findLast is for what migrations left older copies of.
+// findLast returns the offset of the last occurrence, because migrations leave stale copies
+// earlier in the file.
 func findLast(t testing.TB, path, text string) int64 {
 	t.Helper()
 	at := bytes.LastIndex(mustRead(t, path), []byte(text))
@@ -97,7 +98,7 @@ func findLast(t testing.TB, path, text string) int64 {
 	return int64(at)
 }
 
-// root is the number of the page at which a table begins.
+// root returns the number of a table's root page.
 func root(t testing.TB, path, table string) (page int64) {
 	t.Helper()
 	c, err := (&driver.Driver{}).Open("file:" + path + "?mode=ro")
@@ -117,8 +118,8 @@ func root(t testing.TB, path, table string) (page int64) {
 	return row[0].(int64)
 }
 
-// badFiles lists what can be wrong with a backup: what is done to a good one, the
-// checks that fail with its receipt beside it and without, and what is said.
+// badFiles lists ways to damage a backup, the checks that fail with and without its
+// manifest, and the expected text.
 var badFiles = []struct {
 	name          string
 	spoil         func(t *testing.T, path string)
@@ -243,12 +244,12 @@ var badFiles = []struct {
 	}, "file", "file", "it is a symbolic link"},
 }
 
-// freeSpace finds zeroes within a page, which SQLite's own check never looks at.
+// freeSpace returns the offset of unused bytes in a page, which SQLite's integrity check ignores.
 func freeSpace(t testing.TB, path string) int64 {
 	t.Helper()
 	b := mustRead(t, path)
 	for at := len(b) - 8192; at > 8192; at -= 8192 {
-		if b[at] == 13 { // a leaf of a table
+		if b[at] == 13 { // a table leaf page
 			if free := at + 8 + 2*int(binary.BigEndian.Uint16(b[at+3:])) + 100; bytes.Equal(b[free:free+40], make([]byte, 40)) {
 				return int64(free)
 			}
@@ -258,8 +259,7 @@ func freeSpace(t testing.TB, path string) int64 {
 	return 0
 }
 
-// Verification's table of bad files: each named for what it is, with its receipt
-// beside it and without.
+// Each kind of bad file fails the expected checks, with and without its manifest.
 func TestVerifyBadFiles(t *testing.T) {
 	s := filled(t, t.TempDir())
 	good := take(t, folder(t, s), s)
@@ -298,8 +298,7 @@ func TestVerifyBadFiles(t *testing.T) {
 	}
 }
 
-// SQLite's integrity check, which is content with most of the table above, never
-// passes anything alone: without our own checks these would be good.
+// These files pass SQLite's integrity check, so only the additional checks can reject them.
 func TestVerifyIntegrityCheckAloneSeesNothing(t *testing.T) {
 	s := filled(t, t.TempDir())
 	good := take(t, folder(t, s), s)
@@ -346,8 +345,8 @@ func sqliteSays(t testing.TB, path string) string {
 	return fmt.Sprint(said[0])
 }
 
-// A good file passes every check, as it lies in the folder, alone, and with no key
-// to compare with; a missing one is an error.
+// A good backup passes every check, with or without its manifest and an expected key. A
+// missing file is an error.
 func TestVerifyGoodFile(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -377,8 +376,8 @@ func TestVerifyGoodFile(t *testing.T) {
 	}
 }
 
-// The database of a store that is in use is refused before a byte of it is read:
-// to open and close it would take the locks from whoever has it.
+// A live store's database is refused before it is opened, because closing the file would
+// release the process's locks on it.
 func TestVerifyLiveStore(t *testing.T) {
 	s := filled(t, t.TempDir())
 	r, err := Verify(t.Context(), filepath.Join(s.Dir(), sqlite.FileName), Want{Key: relayKey})
@@ -395,7 +394,7 @@ func TestVerifyLiveStore(t *testing.T) {
 	}
 }
 
-// A store that grew out of a backup does not carry the backup's checksum.
+// A store that was started from a backup must not keep the backup's checksum.
 func TestVerifyStoreFromABackup(t *testing.T) {
 	s := filled(t, t.TempDir())
 	good := take(t, folder(t, s), s)
@@ -411,7 +410,7 @@ func TestVerifyStoreFromABackup(t *testing.T) {
 	}
 }
 
-// A backup from the future is told and not refused: it may be the only one.
+// A backup dated in the future gets a warning but is not refused, because it may be the only one.
 func TestVerifyFutureIsAWarning(t *testing.T) {
 	s := filled(t, t.TempDir())
 	f := folder(t, s)
@@ -424,8 +423,7 @@ func TestVerifyFutureIsAWarning(t *testing.T) {
 	}
 }
 
-// A receipt that cannot be used is a fault of its own; the file is looked at all
-// the same.
+// An invalid manifest fails its own check, and the backup is still verified.
 func TestVerifyBadReceipt(t *testing.T) {
 	s := filled(t, t.TempDir())
 	good := take(t, folder(t, s), s)
@@ -461,7 +459,7 @@ func TestVerifyBadReceipt(t *testing.T) {
 	}
 }
 
-// A receipt that lies about one thing is found out, and by which check.
+// Each wrong field of a manifest fails the expected check.
 func TestVerifyLyingReceipt(t *testing.T) {
 	s := filled(t, t.TempDir())
 	good := take(t, folder(t, s), s)
@@ -527,8 +525,8 @@ func FuzzReceipt(f *testing.F) {
 	})
 }
 
-// A store that no relay served for days has an old heartbeat, and its backup is of
-// today all the same.
+// A store that has not been served for days has an old heartbeat, so the manifest's later
+// time takes precedence.
 func TestTakenAt(t *testing.T) {
 	beat := day0
 	for _, tt := range []struct {

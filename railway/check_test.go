@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "write the golden files anew")
 
 var checkTime = time.Date(2027, 3, 5, 12, 0, 0, 0, time.UTC)
 
-// good are the facts of a service that is as it should be.
+// good returns the facts of a healthy service.
 func good() railway.Facts {
 	volume := railway.Folder{Path: "/data", Real: "/data", Mode: "drwx------", Owner: 10001, Uid: 10001, Free: 4 << 30, Size: 5 << 30, Mount: true, Holds: []string{`"relay.db"`}}
 	return railway.Facts{
@@ -45,7 +45,7 @@ func good() railway.Facts {
 	}
 }
 
-// still is good, but no relay runs.
+// still returns a change that stops the relay and then applies change.
 func still(change func(*railway.Facts)) func(*railway.Facts) {
 	return func(f *railway.Facts) {
 		f.Lock, f.Relay, f.Ready = railway.LockFacts{}, railway.RelayFacts{}, railway.ReadyFacts{}
@@ -53,7 +53,7 @@ func still(change func(*railway.Facts)) func(*railway.Facts) {
 	}
 }
 
-// empty is still, and there is no store.
+// empty returns a change that stops the relay, removes the store and then applies change.
 func empty(change func(*railway.Facts)) func(*railway.Facts) {
 	return still(func(f *railway.Facts) {
 		f.Store.Exists, f.Key.Store, f.Backup, f.Drill = false, "", railway.AgeFacts{}, railway.AgeFacts{}
@@ -240,7 +240,7 @@ var checkCases = []struct {
 	{"text of many lines", func(f *railway.Facts) { f.Relay.Err = errors.New("one\n\ttwo\rthree") }},
 }
 
-// Every state of every finding, as it reads: what differs from a good service.
+// The golden file shows, for each case, the findings that differ from a healthy service's.
 func TestCheckGolden(t *testing.T) {
 	var b strings.Builder
 	base := railway.Check(good())

@@ -41,7 +41,7 @@ func TestCompare(t *testing.T) {
 	same, new, away, gone := answer{s: before}, answer{s: restored}, answer{err: down}, answer{s: other}
 	tests := []struct {
 		name    string
-		answers []answer // the last one is given for ever
+		answers []answer // the last one repeats
 		wait    time.Duration
 		want    railway.Verdict
 		took    time.Duration
@@ -78,7 +78,7 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// Progress is told when it changes, and an interrupt ends the wait.
+// Progress is reported only when it changes, and cancellation ends the wait.
 func TestCompareProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before := snapshotOf(t, "epoch-1")
@@ -99,13 +99,13 @@ func TestCompareProgress(t *testing.T) {
 	})
 }
 
-// The wait is the wait, also for a relay that takes a call and never answers.
+// The time limit applies even if the relay accepts a request and never responds.
 func TestCompareHanging(t *testing.T) {
 	before := snapshotOf(t, "epoch-1")
 	for _, tt := range []struct {
 		name       string
 		wait, took time.Duration
-		answers    int // before it hangs
+		answers    int // number of responses before the relay hangs
 		want       railway.Verdict
 	}{
 		{"at once", time.Minute, time.Minute, 0, railway.NoAnswer},
@@ -185,7 +185,7 @@ func TestParseSnapshot(t *testing.T) {
 	}
 }
 
-// Take asks one relay, once, and follows nobody elsewhere.
+// Take rejects invalid responses and does not follow redirects.
 func TestTake(t *testing.T) {
 	want := snapshotOf(t, "epoch-1")
 	info := fmt.Sprintf(`{"v":2,"relay_pubkey":%q,"epoch":"epoch-1","version":"0.6.0","limits":{}}`, want.RelayKey)

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// shells are those that the entrypoint has to be right under: this machine's, and
-// busybox, with its own tools, as the image has it.
+// shells returns the PATH for each shell that must run the entrypoint: this machine's, and
+// busybox with its own tools, as in the image.
 func shells(t *testing.T) map[string]string {
 	list := map[string]string{"sh": os.Getenv("PATH")}
 	box, err := exec.LookPath("busybox")
@@ -27,7 +27,7 @@ func shells(t *testing.T) map[string]string {
 	return list
 }
 
-// openDir is a folder that other users reach, too.
+// openDir returns a temporary folder that other users can enter.
 func openDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "agentmbx-test-")
@@ -41,8 +41,8 @@ func openDir(t *testing.T) string {
 	return dir
 }
 
-// The entrypoint gives the volume away, to the relay's user and nobody else's files,
-// and goes on as that user.
+// The entrypoint makes the relay's user the owner of the volume, changes no file outside
+// it, and runs the command as that user.
 func TestEntrypoint(t *testing.T) {
 	chroot(t)
 	setpriv, err := exec.LookPath("setpriv")
@@ -67,7 +67,7 @@ func TestEntrypoint(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var more []string // of the environment
+			var more []string // additional environment variables
 			run := func(uid uint32, volume string, args ...string) (string, error) {
 				cmd := exec.Command(sh, append([]string{entrypoint}, args...)...)
 				cmd.Env = append([]string{"PATH=" + fake + ":" + path, "RAILWAY_VOLUME_MOUNT_PATH=" + volume}, more...)
@@ -108,12 +108,12 @@ func TestEntrypoint(t *testing.T) {
 			owned(10001, volume, volume+"/relay.db", volume+"/backups", volume+"/backups/b.db", volume+"/link")
 			owned(0, volume+"/lost+found", outside, base)
 
-			// An argument stays one, and the exit code is the command's.
+			// Arguments are not split, and the command's exit code is passed on.
 			out, err := run(0, volume, "sh", "-c", `echo "$1"; exit 3`, "sh", "a  b")
 			if code, ok := err.(*exec.ExitError); out != "a  b\n" || !ok || code.ExitCode() != 3 {
 				t.Errorf("got %q, %v; want the argument and exit code 3", out, err)
 			}
-			// As somebody else it only runs the command.
+			// If it is not root, the entrypoint only runs the command.
 			if err := os.Chown(volume+"/relay.db", 0, 0); err != nil {
 				t.Fatal(err)
 			}
@@ -121,7 +121,7 @@ func TestEntrypoint(t *testing.T) {
 				t.Errorf("as 1234: got %q, %v; want the command", out, err)
 			}
 			owned(0, volume+"/relay.db")
-			// Paths that are no volume give nothing away.
+			// An invalid volume path changes no owner.
 			for _, bad := range []string{"", "/", "//", "/.", volume + "/../../../../../../..", "data", volume + "/none", "-x"} {
 				if out, err := run(0, bad, "id", "-u"); err != nil || out != "10001\n" {
 					t.Errorf("%q: got %q, %v; want to go on", bad, out, err)
@@ -129,7 +129,7 @@ func TestEntrypoint(t *testing.T) {
 			}
 			owned(0, "/", volume+"/relay.db")
 
-			// Away from Railway the volume is where the store is; there it is not asked.
+			// MBX_RELAY_DIR is used only if Railway's volume variable is empty.
 			store := filepath.Join(base, "store")
 			mkdir(t, store)
 			more = []string{"MBX_RELAY_DIR=" + store}

@@ -8,7 +8,6 @@ import (
 	"github.com/agentmbx/agentmbx/railway"
 )
 
-// Which files a relay's user cannot open, whoever asks.
 func TestLookAtFiles(t *testing.T) {
 	me := os.Geteuid()
 	for _, tt := range []struct {
@@ -31,7 +30,7 @@ func TestLookAtFiles(t *testing.T) {
 			if err := os.WriteFile(path, nil, tt.mode); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.Chmod(path, tt.mode); err != nil { // whatever the umask
+			if err := os.Chmod(path, tt.mode); err != nil { // override the umask
 				t.Fatal(err)
 			}
 			list := railway.LookAtFiles(tt.uid, []railway.File{{Path: path + "-none", Write: true}, {Path: path, Write: tt.write}})

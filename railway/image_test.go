@@ -22,7 +22,7 @@ import (
 
 const imageUID = 10001
 
-// chroot skips a test that needs root, unless that is required.
+// chroot skips a test that needs root, or fails it if MBX_TEST_CHROOT is "required".
 func chroot(t *testing.T) {
 	t.Helper()
 	if raceDetector {
@@ -37,7 +37,7 @@ func chroot(t *testing.T) {
 	t.Skip("needs root, to run in a root folder of its own")
 }
 
-// buildRuns are the commands of the image's build stage.
+// buildRuns returns the RUN commands of the Dockerfile's build stage.
 func buildRuns(t *testing.T) (runs []string) {
 	t.Helper()
 	b, err := os.ReadFile("Dockerfile")
@@ -59,7 +59,7 @@ func buildRuns(t *testing.T) (runs []string) {
 	return runs
 }
 
-// buildContext copies what .dockerignore lets into a build.
+// buildContext copies the files that .dockerignore includes in a build.
 func buildContext(t *testing.T, to string) {
 	t.Helper()
 	b, err := os.ReadFile("../.dockerignore")
@@ -109,9 +109,8 @@ func buildContext(t *testing.T, to string) {
 	}
 }
 
-// TestImage builds the program with the commands of the image, from what the image
-// is built from, and runs it as the image does in a root folder that holds nothing
-// else: as uid 10001, with what Railway sets.
+// TestImage builds the program with the Dockerfile's commands and build context. It then
+// runs the program in an otherwise empty chroot, as uid 10001 and with Railway's variables.
 func TestImage(t *testing.T) {
 	chroot(t)
 	src, root := t.TempDir(), t.TempDir()
@@ -120,7 +119,7 @@ func TestImage(t *testing.T) {
 	if len(runs) != 2 || runs[0] != "go mod download" || !strings.Contains(runs[1], "go build ") || !strings.Contains(runs[1], " -o /out/agentmbx ") {
 		t.Fatalf("got the commands %q; want the modules' and the program's", runs)
 	}
-	build := exec.Command("sh", "-c", strings.Replace(runs[1], "/out/agentmbx", root+"/agentmbx", 1)) // the modules are there: this was built with them
+	build := exec.Command("sh", "-c", strings.Replace(runs[1], "/out/agentmbx", root+"/agentmbx", 1)) // building this test has already downloaded the modules
 	build.Dir = src
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", runs[1], err, out)
@@ -191,7 +190,7 @@ func TestImage(t *testing.T) {
 	}
 }
 
-// The image's own health check asks where the relay listens.
+// The image's health check uses the port that the relay listens on.
 func TestImageHealthcheck(t *testing.T) {
 	b, err := os.ReadFile("Dockerfile")
 	if err != nil {

@@ -69,7 +69,7 @@ func TestDetectReads(t *testing.T) {
 	}
 }
 
-// What cannot be Railway's is not used, is named, and is never repeated.
+// An invalid value is ignored and reported, and the report does not quote it.
 func TestDetectHostileValues(t *testing.T) {
 	long := strings.Repeat("a", 5000)
 	tests := map[string][]string{
@@ -105,7 +105,6 @@ func TestDetectHostileValues(t *testing.T) {
 	}
 }
 
-// A volume that is spelled in another way is the same volume.
 func TestDetectCleansThePath(t *testing.T) {
 	for _, v := range []string{"/data", "/data/", "/data//", "//data", "/x/../data", "/./data/."} {
 		if p, _ := railway.Detect(from(map[string]string{"RAILWAY_VOLUME_MOUNT_PATH": v})); p.Volume != "/data" || len(p.Faults) > 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/railway"
 )
 
-// volumeOf makes a platform whose volume is a new folder.
+// volumeOf returns a platform whose volume is a new folder.
 func volumeOf(t *testing.T) (p railway.Platform, dir string) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "data")
@@ -36,9 +36,9 @@ func link(t *testing.T, to, at string) {
 func TestRefuse(t *testing.T) {
 	tests := []struct {
 		name string
-		// make prepares what stands around the volume and answers the start.
+		// make prepares the files and returns the Start to check.
 		make func(t *testing.T, p *railway.Platform, dir string) railway.Start
-		want string // "" for a start that may be
+		want string // "" if the start is allowed
 	}{
 		{"a store is there", func(t *testing.T, _ *railway.Platform, dir string) railway.Start {
 			return railway.Start{StoreDir: dir, Exists: true}
@@ -145,7 +145,7 @@ func TestRefuse(t *testing.T) {
 	}
 }
 
-// A volume of another, and one mounted for reading only, as they are told.
+// The refusal explains that the volume is not writable or is mounted read-only.
 func TestRefuseNotWritable(t *testing.T) {
 	if os.Getuid() != 0 {
 		p, dir := volumeOf(t)

@@ -10,16 +10,16 @@ import (
 	"github.com/agentmbx/agentmbx/railway"
 )
 
-// tomlKeys are those that Railway documents, by their table.
+// tomlKeys maps the keys that Railway documents to their tables.
 var tomlKeys = map[string]string{
 	"builder": "build", "dockerfilePath": "build",
 	"healthcheckPath": "deploy", "healthcheckTimeout": "deploy", "restartPolicyType": "deploy", "restartPolicyMaxRetries": "deploy",
 	"numReplicas": "deploy", "requiredMountPath": "deploy", "overlapSeconds": "deploy", "drainingSeconds": "deploy",
 }
 
-// railway.toml says what the variables say, and nothing that would hurt: a start
-// command takes the place of the entrypoint, a schedule makes the relay run and exit,
-// and a service that sleeps answers nobody.
+// railway.toml must agree with Vars and contain no harmful key. A start command would
+// replace the entrypoint, a schedule expects the relay to exit, and a sleeping service does
+// not respond.
 func TestRailwayTOML(t *testing.T) {
 	b, err := os.ReadFile("../railway.toml")
 	if err != nil {

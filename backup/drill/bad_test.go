@@ -15,8 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A backup that somebody or something changed does not pass, and the receipt says
-// what is wrong with it.
+// A modified backup fails the drill, and the receipt names the problem.
 func TestDrillOfATamperedBackup(t *testing.T) {
 	s := newSite(t)
 	good := must(os.ReadFile(s.backup()))
@@ -78,7 +77,7 @@ func write(t *testing.T, path string, b []byte) {
 	}
 }
 
-// Without the relay's key there is no restore: the drill names the key it needs.
+// A restore requires the relay's key, so the drill reports which key is missing.
 func TestDrillWithoutTheKey(t *testing.T) {
 	s := newSite(t)
 	o := s.options(s.backup())
@@ -95,8 +94,8 @@ func TestDrillWithoutTheKey(t *testing.T) {
 	}
 }
 
-// Each check notices what it is there for: the restored store is changed under
-// the drill, as a restore with a fault in it would have left it.
+// Each check must detect the fault that it covers. The test modifies the restored store
+// during the drill to simulate a faulty restore.
 func TestEveryCheckCanFail(t *testing.T) {
 	s := newSite(t)
 	file := s.backup()

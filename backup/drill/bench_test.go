@@ -16,9 +16,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// BenchmarkDrill drills a backup of MBX_BENCH_MIB (64) in a process of its own and
-// reports its time, the time until the restored relay answered, and the most
-// memory that it held.
+// BenchmarkDrill drills a backup of MBX_BENCH_MIB (default 64) in a child process. It
+// reports the total time, the time until the restored relay responds, and peak memory.
 func BenchmarkDrill(b *testing.B) {
 	mib := 64
 	if n, err := strconv.Atoi(os.Getenv("MBX_BENCH_MIB")); err == nil && n > 0 {
@@ -48,8 +47,8 @@ func BenchmarkDrill(b *testing.B) {
 	}
 }
 
-// bigSite is a store of a size: envelopes of three KiB between a thousand hosts,
-// in the order in which they would come.
+// bigSite returns a store of about size bytes, with 3 KiB envelopes between 1,000 hosts in
+// random order.
 func bigSite(b *testing.B, size int64) *site {
 	s := &site{t: b, now: t0, key: must(wire.GenerateKey()), dir: filepath.Join(b.TempDir(), "store")}
 	s.open()
@@ -68,7 +67,7 @@ func bigSite(b *testing.B, size int64) *site {
 	for done := int64(0); done < size; {
 		s.write(func(tx store.Tx) error {
 			for range 500 {
-				// One sealed body for all, each with bytes of its own.
+				// Reuse one sealed envelope, with a unique suffix for each item.
 				body := append([]byte(nil), w...)
 				id := wire.NewID(s.now)
 				copy(body[len(body)-len(id):], id)

@@ -17,11 +17,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The test binary runs itself as a process that drills, to be killed or measured.
+// These variables make the test binary run a drill as a child process.
 const (
-	childFile = "MBX_DRILL_CHILD" // the backup
-	childKey  = "MBX_DRILL_KEY"   // of the relay
-	childStep = "MBX_DRILL_STEP"  // where to stop and wait to be killed; "" for nowhere
+	childFile = "MBX_DRILL_CHILD" // the backup's path
+	childKey  = "MBX_DRILL_KEY"   // the relay's key
+	childStep = "MBX_DRILL_STEP"  // the step at which to wait to be killed, or ""
 )
 
 func TestMain(m *testing.M) {
@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// drillAsChild says each step as it begins. At the one it was told it either stays
-// ("NAME") or goes on ("NAME+"): it is killed in both.
+// drillAsChild runs a drill and prints each step as it begins. It blocks at the step named
+// in childStep.
 func drillAsChild(file string) error {
 	key, err := wire.ParsePrivateKey(os.Getenv(childKey))
 	if err != nil {
@@ -47,7 +47,7 @@ func drillAsChild(file string) error {
 		step: func(name string) error {
 			fmt.Println("step", name)
 			if name == os.Getenv(childStep) {
-				time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
+				time.Sleep(time.Hour) // wait to be killed; an empty select would exit with a deadlock error
 			}
 			return nil
 		},
@@ -59,7 +59,7 @@ func drillAsChild(file string) error {
 	return err
 }
 
-// peakRSS is the most memory that this process held, in MiB; 0 where nobody tells.
+// peakRSS returns this process's peak memory in MiB, or 0 if the system does not report it.
 func peakRSS() int64 {
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
@@ -74,7 +74,8 @@ func peakRSS() int64 {
 	return 0
 }
 
-// child runs a drill in a process of its own, which is killed once it says so.
+// child runs a drill in a child process, which blocks at the step stay and is killed when
+// it prints the step killAt. It returns the child's output.
 func child(t testing.TB, key wire.PrivateKey, file, stay, killAt string) (lines []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
@@ -95,7 +96,7 @@ func child(t testing.TB, key wire.PrivateKey, file, stay, killAt string) (lines 
 		lines = append(lines, sc.Text())
 		if !killed && sc.Text() == "step "+killAt {
 			killed = true
-			if err := c.Process.Kill(); err != nil { // SIGKILL: no defers, nothing removed
+			if err := c.Process.Kill(); err != nil { // SIGKILL, so the child cannot clean up
 				t.Error(err)
 			}
 		}
@@ -107,9 +108,8 @@ func child(t testing.TB, key wire.PrivateKey, file, stay, killAt string) (lines 
 	return lines
 }
 
-// TestCrashDrill kills a drill at the beginning of each step and in the middle of
-// it: the live store is untouched, what is left is swept away, and the next drill
-// passes.
+// TestCrashDrill kills a drill at the start and in the middle of each step. The live store
+// must be unchanged, the sweep must remove the drill's files, and the next drill must pass.
 func TestCrashDrill(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")
@@ -129,7 +129,7 @@ func TestCrashDrill(t *testing.T) {
 		for round := range rounds {
 			stay := st.name
 			if round%2 == 1 {
-				stay = "" // it goes on until the kill reaches it
+				stay = "" // the step keeps running until the signal arrives
 			}
 			child(t, s.key, file, stay, st.name)
 			left := scratchIn(filepath.Dir(file))

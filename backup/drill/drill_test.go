@@ -24,7 +24,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// afterVerify are the checks of a drill after those of the verification, in order.
+// afterVerify lists, in order, the checks that follow the verification.
 var afterVerify = []string{
 	"restore", "age", "new epoch", "serve", "integrity",
 	"same items", "same held", "same dedup", "same enrolments", "same denials", "same deny lists", "same sender lists", "same v1 sealing keys",
@@ -42,8 +42,8 @@ func names(r Receipt) (list []string) {
 	return list
 }
 
-// A drill of a real backup passes every check, and leaves the live store, its
-// backups and the machine as they were.
+// A drill of a good backup passes every check, changes neither the live store nor its
+// backups, and leaks no goroutines.
 func TestDrillOfARealBackup(t *testing.T) {
 	s := newSite(t)
 	file := s.backup()
@@ -87,7 +87,7 @@ func text(r Receipt) string {
 	return b.String()
 }
 
-// A drill runs beside a relay that takes mail all the while, in its own process.
+// A drill can run in the process of a relay that is accepting mail.
 func TestDrillBesideTheLiveStore(t *testing.T) {
 	s := newSite(t)
 	file := s.backup()
@@ -115,7 +115,7 @@ func TestDrillBesideTheLiveStore(t *testing.T) {
 	}
 }
 
-// A clock that is wrong by days or hours fails no drill: it is told.
+// A wrong clock is reported, but does not fail a drill.
 func TestDrillUnderAWrongClock(t *testing.T) {
 	for name, off := range map[string]time.Duration{"40 days ahead": 40 * 24 * time.Hour, "2 hours behind": -2 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
@@ -136,8 +136,7 @@ func TestDrillUnderAWrongClock(t *testing.T) {
 	}
 }
 
-// The limits of a relay that is full, or that is set as tight as it can be, do
-// not fail its drills.
+// A drill passes even if all of the relay's limits are at their minimum.
 func TestDrillUnderTightLimits(t *testing.T) {
 	s := newSite(t)
 	o := s.options(s.backup())
@@ -149,7 +148,6 @@ func TestDrillUnderTightLimits(t *testing.T) {
 	}
 }
 
-// A store in which nobody ever enrolled is drilled like any other.
 func TestDrillOfAnEmptyStore(t *testing.T) {
 	s := &site{t: t, now: t0, key: must(wire.GenerateKey()), dir: filepath.Join(t.TempDir(), "store")}
 	s.open()
@@ -159,8 +157,8 @@ func TestDrillOfAnEmptyStore(t *testing.T) {
 	}
 }
 
-// An encrypted backup is drilled with an identity that opens it; without one the
-// drill cannot be done, which says nothing about the backup.
+// A drill of an encrypted backup needs a matching identity. Without any identity it returns
+// an error, not a failed check.
 func TestDrillOfAnEncryptedBackup(t *testing.T) {
 	s := newSite(t)
 	id, other := must(age.GenerateX25519Identity()), must(age.GenerateX25519Identity())
@@ -181,7 +179,7 @@ func TestDrillOfAnEncryptedBackup(t *testing.T) {
 	}
 }
 
-// What says nothing about the backup is an error, and no failed check.
+// A problem that is unrelated to the backup is an error, not a failed check.
 func TestDrillThatCannotBeDone(t *testing.T) {
 	s := newSite(t)
 	file := s.backup()
@@ -229,7 +227,7 @@ func TestDrillThatCannotBeDone(t *testing.T) {
 	})
 }
 
-// Ended at any step, a drill leaves nothing behind and says why it ended.
+// A drill that is cancelled at any step cleans up and returns the cause.
 func TestDrillEndedAtEachStep(t *testing.T) {
 	s := newSite(t)
 	file := s.backup()
@@ -258,7 +256,7 @@ func TestDrillEndedAtEachStep(t *testing.T) {
 	}
 }
 
-// A panic is a failed check of the step it was in.
+// A panic is reported as a failed check named after the step.
 func TestPanicInAStep(t *testing.T) {
 	s := newSite(t)
 	file := s.backup()

@@ -27,21 +27,21 @@ import (
 
 var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
-// site is a relay's store with real mail in it, its backups and a clock.
+// site is a relay's store with mail, a backup folder and a fake clock.
 type site struct {
 	t     testing.TB
 	now   time.Time
 	key   wire.PrivateKey
-	dir   string // of the store
+	dir   string // the store's folder
 	store *sqlite.Store
 	hosts []*wiretest.Host
 }
 
 func smallDisk(string) (free, size int64, err error) { return 40 << 20, 40 << 20, nil }
 
-// newSite makes a store as months of use leave one: many queues, some of them
-// acknowledged in part, items on hold, hosts that rotated, hosts that were
-// revoked, lists, keys and denials.
+// newSite creates a store that resembles one after months of use. It has partly
+// acknowledged queues, held items, rotated and revoked hosts, sender lists, keys and
+// denials.
 func newSite(t testing.TB) *site {
 	t.Helper()
 	s := &site{t: t, now: t0, key: must(wire.GenerateKey()), dir: filepath.Join(t.TempDir(), "store")}
@@ -68,7 +68,7 @@ func newSite(t testing.TB) *site {
 	return s
 }
 
-// grow does to the hosts what the years do.
+// grow adds acks, holds, rotations, revocations and the other records that accumulate over time.
 func (s *site) grow(tx store.Tx) error {
 	var errs []error
 	pub := func(i int) wire.PublicKey { return s.hosts[i].Pub() }
@@ -77,7 +77,7 @@ func (s *site) grow(tx store.Tx) error {
 	for _, seq := range firstSeqs(tx, pub(1), 3) {
 		errs = append(errs, tx.Hold(pub(1), seq, s.now, "test", "looked odd"))
 	}
-	for _, i := range []int{2, 3} { // two rotations, one after the other
+	for _, i := range []int{2, 3} { // each of these hosts rotates its key twice
 		for range 2 {
 			next := wiretest.NewHost(s.hosts[i].Name)
 			rec := wire.MakeRotation(s.hosts[i].Key, next.Key, next.Name, next.Enc.Public(), s.now)
@@ -132,7 +132,7 @@ func (s *site) open() {
 	s.write(func(tx store.Tx) error { return tx.SetHeartbeat(s.now) })
 }
 
-// close closes the live store; it may be called twice.
+// close checks and closes the live store. It may be called twice.
 func (s *site) close() {
 	if s.store == nil {
 		return
@@ -154,7 +154,7 @@ func (s *site) folder() *backup.Folder {
 	return &backup.Folder{Dir: filepath.Join(s.dir, "backups"), StoreDir: s.dir, Key: s.key.Public(), Keep: 7, Version: "test", Now: s.clock}
 }
 
-// backup takes a backup and answers its path.
+// backup takes a backup and returns its path.
 func (s *site) backup() string {
 	s.t.Helper()
 	r, err := s.folder().Create(context.Background(), s.store, "", func(string, int64, int64) {})
@@ -170,7 +170,7 @@ func (s *site) options(file string) Options {
 	}
 }
 
-// drill drills and checks that nothing is left of it.
+// drill runs a drill and checks that it leaves no scratch folder.
 func (s *site) drill(ctx context.Context, o Options) (Receipt, error) {
 	s.t.Helper()
 	r, err := Run(ctx, o)
@@ -180,10 +180,10 @@ func (s *site) drill(ctx context.Context, o Options) (Receipt, error) {
 	return r, err
 }
 
-// scratchIn lists the folders of drills.
+// scratchIn lists the drill scratch folders in dir.
 func scratchIn(dir string) []string { return must(filepath.Glob(filepath.Join(dir, ".drill-*"))) }
 
-// fingerprint is all that can be seen of a folder and what is in it.
+// fingerprint describes the path, mode, time and hash of everything in dir except scratch folders.
 func fingerprint(t testing.TB, dir string) (lines []string) {
 	t.Helper()
 	if err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
@@ -197,7 +197,7 @@ func fingerprint(t testing.TB, dir string) (lines []string) {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() { // whose time the scratch folder in it changes
+		if d.IsDir() { // creating a scratch folder changes its parent's time
 			lines = append(lines, fmt.Sprintf("%s %v", path, st.Mode()))
 			return nil
 		}
@@ -217,8 +217,7 @@ func wantSame(t testing.TB, what string, before, after []string) {
 	}
 }
 
-// wantGoroutines waits for those of a drill to be gone: the last of them end a
-// moment after what they served.
+// wantGoroutines waits for a drill's goroutines to exit. Some outlive their connections briefly.
 func wantGoroutines(t testing.TB, before int) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); ; runtime.Gosched() {
@@ -233,7 +232,7 @@ func wantGoroutines(t testing.TB, before int) {
 	}
 }
 
-// change runs statements on a store's file.
+// change runs SQL statements on a store's file.
 func change(t testing.TB, path string, statements ...string) {
 	t.Helper()
 	db := must(sql.Open("sqlite", "file:"+path+"?_pragma=busy_timeout(5000)"))

@@ -37,7 +37,7 @@ func TestBadCertificateIsLoggedOnce(t *testing.T) {
 		name   string
 		change func() error
 		reads  int
-		says   string // "" for nothing
+		says   string // the expected log text, or ""
 	}{
 		{"as it is", func() error { return nil }, 0, ""},
 		{"no key", remove(files.Key), 0, "no such file"},

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Each flag is taken up to its bounds, and named beyond them.
+// Each flag is accepted up to its limits. Beyond them, the error names the flag.
 func TestConfigBounds(t *testing.T) {
 	tests := []struct {
 		flag   string

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// docs/bench.md names every member of the JSON, every verdict and every fault.
+// docs/bench.md must mention every JSON field, verdict and fault.
 func TestDocumented(t *testing.T) {
 	page := string(must(os.ReadFile("../../docs/bench.md")))
 	names := []string{VerdictOK, VerdictInterrupted, VerdictLimited, VerdictRefused, VerdictUnanswered, VerdictStopped, VerdictFaulty}

@@ -13,7 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/load"
 )
 
-// names answer each question with the next list of addresses; the last one stays.
+// names is a resolver that returns the next list of addresses for each lookup, and repeats
+// the last.
 type names struct {
 	answers [][]string
 	asked   atomic.Int64
@@ -27,14 +28,14 @@ func (n *names) LookupNetIP(context.Context, string, string) ([]netip.Addr, erro
 	return list, nil
 }
 
-// Nothing leaves this machine unless whoever asks runs the relay. Nobody listens on
-// port 1: what may be called answers that there is no relay.
+// Without Config.Remote, no connection may leave this machine. Nothing listens on port 1,
+// so an allowed URL yields NoRelayError.
 func TestGuard(t *testing.T) {
 	t.Parallel()
 	const called, refused, asked = "called", "refused", "asked wrongly"
 	tests := []struct {
 		url     string
-		answers []string // of the resolver
+		answers []string // the resolver's addresses
 		want    string
 	}{
 		{"http://127.0.0.1:1", nil, called},
@@ -83,11 +84,11 @@ func TestGuard(t *testing.T) {
 	}
 }
 
-// A name that comes to mean another machine ends the load before a byte goes there.
+// If the name starts to resolve to another machine, the load stops before it connects there.
 func TestGuardRebinding(t *testing.T) {
 	r := newRig(t)
 	url := newLiar(t, r, cut(push))        // every push needs a new connection
-	for _, home := range []int{1, 2, 20} { // how often it means this machine: for the first look, the first call, the first pushes
+	for _, home := range []int{1, 2, 20} { // lookups that return loopback: the initial check, the first request, the first pushes
 		n := &names{}
 		for range home {
 			n.answers = append(n.answers, []string{"127.0.0.1"})
@@ -115,7 +116,7 @@ func TestGuardFollowsNoRedirect(t *testing.T) {
 	}
 }
 
-// Whoever runs the relay may call it by any name, and is told what http shows.
+// With Config.Remote any host name is allowed, and plain HTTP causes a warning.
 func TestGuardRemote(t *testing.T) {
 	r := newRig(t)
 	c := small("http://relay.example"+r.addr[strings.LastIndex(r.addr, ":"):], 10)

@@ -12,7 +12,7 @@ func TestHistogramEmpty(t *testing.T) {
 	}
 }
 
-// Up to 256 ns every duration has a bucket of its own.
+// Below 256 ns, every duration has its own bucket.
 func TestHistogramExact(t *testing.T) {
 	var h Histogram
 	for n := time.Duration(1); n <= 100; n++ {
@@ -32,7 +32,7 @@ func TestHistogramExact(t *testing.T) {
 	}
 }
 
-// Above that a bucket ends less than one part in 128 after what it counts.
+// Above 256 ns, a bucket's upper bound exceeds its values by less than one part in 128.
 func TestHistogramBuckets(t *testing.T) {
 	tests := []struct{ in, want int64 }{
 		{255, 255}, {256, 257}, {257, 257}, {258, 259}, {511, 511}, {512, 515}, {515, 515}, {516, 519}, {1000, 1003},

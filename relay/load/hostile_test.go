@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Whatever a relay lies about has a name of its own in the report.
+// The report names each kind of protocol violation.
 func TestLies(t *testing.T) {
 	r := newRig(t)
 	stranger := must(wire.GenerateKey())

@@ -15,37 +15,38 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// liar stands before a real relay, whose key it has, and tells lies.
+// liar is a proxy that modifies a real relay's responses. It has the relay's key, so it can
+// sign them again.
 type liar struct {
 	to   string
-	key  wire.PrivateKey // the relay's
+	key  wire.PrivateKey // the relay's key
 	lie  lie
 	mu   sync.Mutex
-	lies int // told
-	seen int // pushes
+	lies int // number of responses modified
+	seen int // number of pushes
 }
 
-// exchange is a call and its answer, which a lie may change.
+// exchange is a request and its response, which a test may modify.
 type exchange struct {
 	l      *liar
 	r      *http.Request
 	path   string
 	status int
-	doc    map[string]any // nil when it is no object
-	raw    []byte         // sent instead of doc unless nil
-	length int            // announced, unless 0
-	cut    bool           // the connection ends without an answer
+	doc    map[string]any // nil if the body is not a JSON object
+	raw    []byte         // replaces doc if not nil
+	length int            // overrides Content-Length if not 0
+	cut    bool           // close the connection without a response
 }
 
-// lie changes an answer and reports whether it did.
+// lie may modify a response, and reports whether it did.
 type lie func(x *exchange) bool
 
-// once is a lie that is told once.
+// once applies f until it has modified one response.
 func once(f lie) lie {
 	return func(x *exchange) bool { return x.l.lies == 0 && f(x) }
 }
 
-// newLiar returns the URL of one.
+// newLiar starts a proxy in front of r that applies f, and returns its URL.
 func newLiar(t *testing.T, r *rig, f lie) string {
 	s := httptest.NewServer(&liar{to: r.url, key: r.options.Key, lie: f})
 	t.Cleanup(s.Close)
@@ -58,7 +59,7 @@ func (l *liar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fwd.Header = r.Header.Clone()
 	resp, err := http.DefaultTransport.RoundTrip(fwd)
 	if err != nil {
-		panic(http.ErrAbortHandler) // the load ended its poll
+		panic(http.ErrAbortHandler) // the client cancelled its poll
 	}
 	defer resp.Body.Close()
 	raw, _ := io.ReadAll(resp.Body)
@@ -96,7 +97,7 @@ const (
 	info = "GET /v2/relay/info"
 )
 
-// result changes the first result of a push.
+// result modifies the first result of a push.
 func result(f func(x *exchange, res map[string]any)) lie {
 	return func(x *exchange) bool {
 		list, _ := x.doc["results"].([]any)
@@ -108,7 +109,7 @@ func result(f func(x *exchange, res map[string]any)) lie {
 	}
 }
 
-// accept changes the first accept of a push, and signs it with the relay's key.
+// accept modifies the first accept of a push, and signs it with the relay's key.
 func accept(f func(a *wire.Accept)) lie {
 	return result(func(x *exchange, res map[string]any) {
 		var a wire.Accept
@@ -121,7 +122,7 @@ func accept(f func(a *wire.Accept)) lie {
 	})
 }
 
-// page changes the items of a page that has some.
+// page modifies the items of a page that is not empty.
 func page(f func(x *exchange, items []any) []any) lie {
 	return func(x *exchange) bool {
 		list, _ := x.doc["items"].([]any)
@@ -133,7 +134,7 @@ func page(f func(x *exchange, items []any) []any) lie {
 	}
 }
 
-// first changes the first item of a page.
+// first modifies the first item of a page.
 func first(f func(it map[string]any)) lie {
 	return page(func(_ *exchange, items []any) []any {
 		f(items[0].(map[string]any))
@@ -141,7 +142,7 @@ func first(f func(it map[string]any)) lie {
 	})
 }
 
-// answer replaces the answer to one kind of call.
+// answer replaces the response for one route.
 func answer(path string, status int, doc string) lie {
 	return func(x *exchange) bool {
 		if x.path != path {
@@ -152,7 +153,7 @@ func answer(path string, status int, doc string) lie {
 	}
 }
 
-// huge announces more than anybody should read.
+// huge announces a Content-Length above the client's limit.
 func huge(path string) lie {
 	return func(x *exchange) bool {
 		if x.path == path {
@@ -166,5 +167,5 @@ func cut(path string) lie {
 	return func(x *exchange) bool { x.cut = x.path == path; return x.cut }
 }
 
-// moment is a time that is over at once.
+// moment is a timeout that expires at once.
 const moment = time.Nanosecond

@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The numbers of a report are those of what went over the wire, and add up.
+// The report's figures match the actual requests and are consistent with each other.
 func TestReport(t *testing.T) {
 	const items, batch, pushes = 200, 7, 29
 	r := newRig(t)
@@ -59,7 +59,8 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// With a rate, pushes are due whatever the relay answers, and each waits from then.
+// With a rate, pushes fall due regardless of the relay's speed, and latency is measured
+// from the due time.
 func TestRate(t *testing.T) {
 	r := newRig(t)
 	tests := []struct {
@@ -97,7 +98,7 @@ func TestRate(t *testing.T) {
 	}
 }
 
-// What was pushed before an interrupt is answered, pulled and reported.
+// Items that were pushed before an interrupt are still pulled, acknowledged and reported.
 func TestInterrupted(t *testing.T) {
 	r := newRig(t)
 	ctx, interrupt := context.WithCancel(t.Context())
@@ -156,8 +157,7 @@ func TestInterruptedEnrolment(t *testing.T) {
 	}
 }
 
-// A relay that ends under the load and comes back with its store has lost and
-// doubled nothing, and was away.
+// A relay that restarts under load loses and duplicates nothing, and the report shows an outage.
 func TestRestart(t *testing.T) {
 	r := newRig(t)
 	c := small(r.url, 200)
@@ -178,7 +178,7 @@ func TestRestart(t *testing.T) {
 		restarted = true
 		r.stop()
 		select {
-		case <-failed: // of a moment ago
+		case <-failed: // discard an earlier signal
 		default:
 		}
 		<-failed
@@ -195,7 +195,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// What the relay does not tell beforehand is reported as what limited the load.
+// If an unpublished limit rejects part of the load, the report names it.
 func TestLimited(t *testing.T) {
 	r := newRig(t, func(o *relay.Options) { o.Limits.PushesPerMinute = 5 })
 	p, err := load.Run(t.Context(), small(r.url, 150))
@@ -209,7 +209,7 @@ func TestLimited(t *testing.T) {
 	}
 }
 
-// A relay that is started with what a load says it needs lets it through.
+// A relay with the settings that NoRelayError lists accepts the load.
 func TestSettings(t *testing.T) {
 	c := small("http://127.0.0.1:1", 500)
 	c.Batch, c.Backlog = 250, 2500
@@ -259,7 +259,7 @@ func TestEnrolment(t *testing.T) {
 	}
 }
 
-// nobody may enrol.
+// nobody is an authority that denies every enrolment.
 type nobody struct{}
 
 func (nobody) Authorize(context.Context, relay.Applicant) (relay.Grant, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// served are the limits of a relay with the default settings.
+// served returns the limits that a relay with default settings publishes.
 func served() map[string]int64 {
 	m := map[string]int64{}
 	var l relay.Limits
@@ -24,10 +24,10 @@ func served() map[string]int64 {
 	return m
 }
 
-// A load says what has to be set where no relay tells, and is refused where one
-// tells that it is too much: with the settings that let it through.
+// A load that exceeds a published limit is refused with the settings that it needs. For
+// unpublished limits, the settings are only reported.
 func TestNeeds(t *testing.T) {
-	item := func(size int) int { // sealed
+	item := func(size int) int { // the sealed size of a body
 		r := must(newRun(t.Context(), Config{URL: DefaultURL, Senders: 1, Targets: 1, Size: size, Items: 1, Batch: 1}))
 		return r.mail.Size()
 	}
@@ -35,9 +35,9 @@ func TestNeeds(t *testing.T) {
 	tests := []struct {
 		name    string
 		change  func(c *Config)
-		served  map[string]int64 // beside the default
-		untold  string           // settings, without what all begin with
-		refused string           // as well; "" when it fits
+		served  map[string]int64 // overrides the default limits
+		untold  string           // expected unpublished settings, without their common prefix
+		refused string           // the settings in the refusal, likewise; "" if the load fits
 		backlog int
 	}{
 		{name: "closed loop", untold: " PUSHES_PER_MINUTE=1000000" + enrol, backlog: 1000},
@@ -82,7 +82,7 @@ func TestNeeds(t *testing.T) {
 	}
 }
 
-// No setting lifts the bound of a request.
+// No setting raises the size limit of a request.
 func TestNeedsBody(t *testing.T) {
 	r := must(newRun(t.Context(), Config{URL: DefaultURL, Senders: 1, Targets: 1, Size: 20_000, Items: 1000, Batch: 200}))
 	_, err := r.fit(served())
@@ -98,7 +98,7 @@ func TestNeedsBody(t *testing.T) {
 	}
 }
 
-// Each reason for which a relay refuses an item over a limit names that limit.
+// Each rejection that a limit causes is attributed to that limit.
 func TestRefusedItem(t *testing.T) {
 	var l relay.Limits
 	var known []string
@@ -127,7 +127,7 @@ func TestRefusedItem(t *testing.T) {
 	}
 }
 
-// A relay may make up what it likes: what is counted by name stays bounded.
+// A relay can send arbitrary reasons, so the number of distinct ones is limited.
 func TestRefusalsAreBounded(t *testing.T) {
 	var f refusals
 	for i := range 1000 {

@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// rig is a real relay over a real store, served on loopback.
+// rig is a real relay and store, served on loopback.
 type rig struct {
 	t       testing.TB
 	dir     string
@@ -26,7 +26,8 @@ type rig struct {
 	stop    func()
 }
 
-// newRig starts a relay whose rates let a load through, unless changed.
+// newRig starts a relay with rate limits high enough for a load test. change may override
+// its options.
 func newRig(t *testing.T, change ...func(*relay.Options)) *rig {
 	t.Helper()
 	t.Parallel()
@@ -41,7 +42,7 @@ func newRig(t *testing.T, change ...func(*relay.Options)) *rig {
 	return r
 }
 
-// start serves the store, again where it was served before.
+// start serves the store. After a stop, it uses the same address again.
 func (r *rig) start() {
 	store := must(testdb.Open(context.Background(), sqlite.Options{Dir: r.dir, Key: r.options.Key.Public()}))
 	o := r.options
@@ -61,12 +62,12 @@ func (r *rig) start() {
 	}
 }
 
-// small is a load of so many items, two senders to two targets.
+// small returns a load with two senders and two targets.
 func small(url string, items int64) load.Config {
 	return load.Config{URL: url, Senders: 2, Targets: 2, Size: 200, Items: items, Batch: 1, Pause: quick}
 }
 
-// quick is a pause that is over soon.
+// quick is a Config.Pause that waits at most a millisecond.
 func quick(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(min(d, time.Millisecond)):

@@ -14,7 +14,7 @@ func TestLimiter(t *testing.T) {
 			t.Errorf("call %d: got %v; want %v", i, got, want)
 		}
 	}
-	for _, key := range []string{"b", "c", "d"} { // d takes the place of a
+	for _, key := range []string{"b", "c", "d"} { // d evicts a
 		if !l.Allow(key, day) {
 			t.Errorf("%s was refused", key)
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// wire3K is a sealed envelope of about 3 KiB.
+// wire3K returns a sealed envelope of about 3 KiB.
 func wire3K(b *testing.B) []byte {
 	b.Helper()
 	home, work := wiretest.NewHost("home"), wiretest.NewHost("work")
@@ -37,8 +37,8 @@ func BenchmarkCheckEnvelope(b *testing.B) {
 	}
 }
 
-// The two ways that CheckEnvelope did not take, without a single rule checked:
-// what reading alone costs there.
+// This benchmark and the next measure the standard library's alternatives to
+// CheckEnvelope's cursor. They only read the envelope and check no rule.
 func BenchmarkEnvelopeByDecoder(b *testing.B) {
 	w := wire3K(b)
 	b.SetBytes(int64(len(w)))

@@ -101,7 +101,7 @@ func TestHopTime(t *testing.T) {
 	}
 }
 
-// The body counts as a JavaScript text decoder reads it: one U+FFFD for each
+// The body is signed as a JavaScript text decoder reads it, with one U+FFFD for each
 // maximal subpart of invalid UTF-8.
 func TestHopBodyText(t *testing.T) {
 	const x = "\uFFFD"

@@ -17,8 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// documents is every string and every object in the vector files, decoded or
-// not: enough of each kind for any parser to start from.
+// documents returns every string and object in the vector files, and the decoded form of
+// long base64 strings, as seeds for any parser.
 func documents(f *testing.F) [][]byte {
 	f.Helper()
 	files, err := filepath.Glob("testdata/vectors/*.json")
@@ -181,7 +181,7 @@ func FuzzCanonical(f *testing.F) {
 	})
 }
 
-// AppendString is the canonical form of the text it is given.
+// The output of AppendString is already canonical.
 func FuzzAppendString(f *testing.F) {
 	for _, d := range documents(f) {
 		f.Add(string(d))
@@ -491,7 +491,7 @@ func checkRecordError(t *testing.T, err error) {
 	}
 }
 
-// FuzzHopPayload: what is signed is canonical, and as long as it was said to be.
+// The signed payload is canonical, and HopPayloadSize predicts its length.
 func FuzzHopPayload(f *testing.F) {
 	for _, doc := range documents(f) {
 		f.Add("POST", "/v2/relay/items", "1790000000000", doc)

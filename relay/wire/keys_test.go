@@ -65,7 +65,7 @@ func TestVerifyIsStrict(t *testing.T) {
 	}
 }
 
-// No way of printing, logging or encoding a private key shows it.
+// Printing, logging or encoding a private key never reveals it.
 func TestPrivateKeysStayHidden(t *testing.T) {
 	h := wiretest.NewHost("x")
 	type nested struct {

@@ -22,7 +22,7 @@ func resign(t *testing.T, rec []byte, path string, value any, key wire.PrivateKe
 	return c, key.Sign(c)
 }
 
-func TestSenderListRefusals(t *testing.T) { // scenario J1
+func TestSenderListRefusals(t *testing.T) {
 	home, work := wiretest.NewHost("home"), wiretest.NewHost("work")
 	list, sig := wire.MakeSenderList(home.Key, []wire.PublicKey{work.Pub(), work.Pub()}, day)
 	l, err := wire.ParseSenderList(list, sig, home.Pub(), day)
@@ -116,7 +116,7 @@ func TestRotationRefusals(t *testing.T) {
 	}
 }
 
-func TestEncAd(t *testing.T) { // scenario G1
+func TestEncAd(t *testing.T) {
 	home, other := wiretest.NewHost("home"), wiretest.NewHost("other")
 	const days = 24 * time.Hour
 	ad := func(iat, exp time.Time) ([]byte, string) {
@@ -236,7 +236,7 @@ func TestReceiptSignature(t *testing.T) {
 	if full.SignedBy(home.Pub()) {
 		t.Error("a receipt that nobody signed says it is signed")
 	}
-	// An empty note is part of what was signed.
+	// The signature covers an empty note.
 	rec := []byte(`{"at":"2026-10-02T12:34:57.000Z","msg":"0123456789","note":"","recipient":"owner@home","seq":3,"state":"read","type":"receipt","v":1}`)
 	r, err = wire.CheckReceipt([]byte(`{ "sig":"` + home.Key.Sign(rec) + `", "rec": ` + string(rec) + `}`))
 	if err != nil || !r.SignedBy(home.Pub()) {

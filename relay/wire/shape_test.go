@@ -10,14 +10,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The values no member takes unless its rule says so.
+// anyTypes has a value of each JSON type, to try in every member.
 var anyTypes = map[string]any{
 	"null": nil, "true": true, "number": 7, "fraction": 1.5, "string": "x", "array": []any{}, "object": map[string]any{},
 	"array of null": []any{nil}, "array of arrays": []any{[]any{}},
 }
 
-// with returns doc with the value at a path of member names changed; the value
-// absent removes it.
+// with returns doc with the member at a dotted path set to value, or removed if value is absent.
 func with(t *testing.T, doc []byte, path string, value any) []byte {
 	t.Helper()
 	var root map[string]any
@@ -68,7 +67,7 @@ func TestEnvelopeWrongTypes(t *testing.T) {
 	tests := []struct {
 		doc      []byte
 		path     string
-		allowed  string // types that pass
+		allowed  string // the types that are accepted
 		optional bool
 	}{
 		{base, "v", "", false}, {base, "id", "", false}, {base, "ts", "", false}, {base, "from", "", false},
@@ -218,7 +217,7 @@ func TestEnvelopeBounds(t *testing.T) {
 	}
 }
 
-// What is no JSON is told from a bad shape, wherever it stands.
+// Invalid JSON anywhere in a document is ErrNotJSON, even after a fault in the envelope's shape.
 func TestEnvelopeNotJSON(t *testing.T) {
 	good := string(loadEnvelope(t).WireB64)
 	bad := strings.Replace(good, `"v":3`, `"v":2`, 1)

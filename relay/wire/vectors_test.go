@@ -160,7 +160,7 @@ func recordVectors(t testing.TB) map[string]recordVector {
 	return m
 }
 
-// Every record verifies and is made again to the byte.
+// Every example record verifies and can be rebuilt byte for byte.
 func TestRecordVectors(t *testing.T) {
 	keys := wiretest.Keys(t)
 	home, work, relay := keys["home"], keys["work"], keys["relay"]

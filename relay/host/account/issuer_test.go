@@ -21,8 +21,8 @@ import (
 
 var t0 = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 
-// issuer is a small accounts issuer: it checks what a host sends, and answers
-// what a test tells it to.
+// issuer is a fake accounts issuer. It validates a host's requests, and tests can override
+// its responses.
 type issuer struct {
 	t   testing.TB
 	url string
@@ -30,10 +30,10 @@ type issuer struct {
 	mu      sync.Mutex
 	now     time.Time
 	calls   []string
-	token   []func(http.ResponseWriter) // answers to device/token, the last one again and again
+	token   []func(http.ResponseWriter) // responses to /device/token; the last one repeats
 	instead map[string]func(http.ResponseWriter, *http.Request)
 	cloud   wire.PublicKey
-	given   []string // tokens for the relay
+	given   []string // relay tokens issued so far
 }
 
 const (
@@ -60,12 +60,12 @@ func say(w http.ResponseWriter, status int, v any) {
 	_ = json.NewEncoder(w).Encode(v)
 }
 
-// refuses is an OAuth error.
+// refuses responds with an OAuth error.
 func refuses(status int, code string) func(http.ResponseWriter) {
 	return func(w http.ResponseWriter) { say(w, status, map[string]string{"error": code}) }
 }
 
-// breaks ends a connection without an answer.
+// breaks closes the connection without a response.
 func breaks(w http.ResponseWriter) {
 	if c, _, err := w.(http.Hijacker).Hijack(); err == nil {
 		c.Close()
@@ -133,7 +133,7 @@ func (i *issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// fields reads a form, or a document with its members as text.
+// fields returns the fields of a form or JSON request body as strings.
 func fields(r *http.Request) map[string]string {
 	out := map[string]string{}
 	if strings.HasPrefix(r.Header.Get("Content-Type"), "application/json") {
@@ -155,7 +155,7 @@ func fields(r *http.Request) map[string]string {
 	return out
 }
 
-// enrol checks certificate and proof as the protocol says.
+// enrol verifies the certificate and the proof as the protocol specifies.
 func (i *issuer) enrol(w http.ResponseWriter, v map[string]string) {
 	var c struct {
 		Payload json.RawMessage `json:"payload"`
@@ -182,7 +182,7 @@ func (i *issuer) enrol(w http.ResponseWriter, v map[string]string) {
 	}
 }
 
-// give checks a client assertion and gives a token of ten minutes.
+// give verifies a client assertion and issues a token that is valid for ten minutes.
 func (i *issuer) give(w http.ResponseWriter, v map[string]string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -209,13 +209,13 @@ func (i *issuer) give(w http.ResponseWriter, v map[string]string) {
 	say(w, 200, map[string]any{"access_token": t, "token_type": "Bearer", "expires_in": 600})
 }
 
-// jwt has the shape of a token, and nobody's signature.
+// jwt returns a well-formed token with an invalid signature.
 func jwt(iat, exp time.Time, jti string) string {
 	b := base64.RawURLEncoding.EncodeToString
 	return b([]byte(`{"alg":"EdDSA"}`)) + "." + b(fmt.Appendf(nil, `{"iat":%d,"exp":%d,"jti":%q}`, iat.Unix(), exp.Unix(), jti)) + "." + b([]byte("signature"))
 }
 
-// login signs alpha in; waiting for the person moves the clock.
+// login signs in the host alpha. Each wait advances the issuer's clock.
 func (i *issuer) login(ctx context.Context, home string, change func(*LoginOptions)) (Record, []Prompt, []time.Duration, error) {
 	var shown []Prompt
 	var waits []time.Duration
@@ -235,7 +235,7 @@ func (i *issuer) login(ctx context.Context, home string, change func(*LoginOptio
 	return r, shown, waits, err
 }
 
-// home is a folder of a host.
+// newHome creates an empty home folder for a host.
 func newHome(t testing.TB) string {
 	dir := filepath.Join(t.TempDir(), "home")
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -244,7 +244,7 @@ func newHome(t testing.TB) string {
 	return dir
 }
 
-// noSecrets fails when a file of a home holds a bearer or a token.
+// noSecrets fails the test if a file in home contains a token or is not private.
 func (i *issuer) noSecrets(home string) {
 	i.t.Helper()
 	for _, e := range must(os.ReadDir(home)) {

@@ -31,8 +31,8 @@ func TestLogin(t *testing.T) {
 	if len(shown) != 1 || shown[0] != (Prompt{i.url + "/device", "", "ABCD-EFGH", t0.Add(10 * time.Minute)}) {
 		t.Errorf("shown: got %+v", shown)
 	}
-	// The interval, once more, five seconds longer, and twice as long after each
-	// answer that did not come.
+	// The first two waits are the interval. slow_down adds five seconds, and each temporary
+	// failure doubles the wait.
 	if got, want := fmt.Sprint(waits), "[2s 2s 7s 14s 28s 56s]"; got != want {
 		t.Errorf("waits: got %s; want %s", got, want)
 	}
@@ -41,7 +41,7 @@ func TestLogin(t *testing.T) {
 	}
 	i.noSecrets(home)
 
-	// The key is made once, the record every time.
+	// A second sign-in rewrites the record but keeps the key.
 	key := must(os.ReadFile(filepath.Join(home, KeyFile)))
 	if _, _, _, err := i.login(t.Context(), home, nil); err != nil {
 		t.Fatal(err)
@@ -60,7 +60,8 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-// An issuer that takes no forms is asked once more as JSON, and then at once.
+// If the issuer rejects a form, the request is repeated as JSON, and later requests use
+// JSON directly.
 func TestLoginAsJSON(t *testing.T) {
 	t.Parallel()
 	for name, refuse := range map[string]func(http.ResponseWriter){
@@ -98,8 +99,8 @@ func TestLoginAsJSON(t *testing.T) {
 	}
 }
 
-// What goes wrong is one line without a secret, stores nothing and ends the
-// session if there is one.
+// A failed sign-in returns a one-line error without secrets, stores nothing, and revokes
+// any session.
 func TestLoginFails(t *testing.T) {
 	t.Parallel()
 	const secret = "the-issuer-repeats-" + testBearer
@@ -176,8 +177,7 @@ func TestLoginFails(t *testing.T) {
 	}
 }
 
-// A sign-in that is broken off ends the session all the same; an issuer that
-// does not do it is no failure of the sign-in.
+// A cancelled sign-in still revokes its session. A failure to revoke does not fail the sign-in.
 func TestLoginEndsItsSession(t *testing.T) {
 	t.Parallel()
 	i, home := newIssuer(t), newHome(t)
@@ -227,7 +227,7 @@ func TestParseBase(t *testing.T) {
 	}
 }
 
-// A lost or readable key is told, and none is made in its place.
+// A missing, damaged or world-readable key is an error, and is never replaced by a new one.
 func TestCloudKey(t *testing.T) {
 	t.Parallel()
 	i, home := newIssuer(t), newHome(t)

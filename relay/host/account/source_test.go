@@ -18,7 +18,7 @@ import (
 
 const patient = time.Minute
 
-// source is one of a home, at the issuer's clock.
+// source returns a Source that uses the issuer's clock.
 func (i *issuer) source(o SourceOptions) *Source {
 	o.Now = i.clock
 	s := NewSource(o)
@@ -67,7 +67,7 @@ func TestTokenByLogin(t *testing.T) {
 	}
 }
 
-// A source that has nothing new is asked every 30 seconds.
+// A source that has no new token is read at most every 30 seconds.
 func TestTokenByFile(t *testing.T) {
 	t.Parallel()
 	i, home := newIssuer(t), newHome(t)
@@ -95,7 +95,7 @@ func TestTokenByFile(t *testing.T) {
 	if err != nil || token.text != first {
 		t.Fatalf("got %v; want the first token", err)
 	}
-	i.pass(25 * time.Second) // nearly over
+	i.pass(25 * time.Second) // the token is about to expire
 	second := jwt(t0, t0.Add(5*time.Minute), "second")
 	if token, err = ask(); err != nil || token.text != first {
 		t.Fatalf("got %v; want the first token still", err)
@@ -120,7 +120,7 @@ func TestTokenByFile(t *testing.T) {
 			t.Errorf("got %v; want %q", err, want)
 		}
 	}
-	// What is no token of ours to read is the relay's to judge.
+	// A token that is not a JWT is passed on for the relay to check.
 	put("opaque")
 	i.pass(AskEvery)
 	if token, err = ask(); err != nil || !token.Expires.IsZero() || !token.Renew().IsZero() {
@@ -157,8 +157,8 @@ func TestTokenByCommand(t *testing.T) {
 	}
 }
 
-// One that hangs keeps a pass as long as it has patience, and ends with the home:
-// all of it, also what its shell has started.
+// A command that hangs blocks Token only until its timeout. Close kills the command and all
+// of its children.
 func TestTokenByCommandThatHangs(t *testing.T) {
 	t.Parallel()
 	i, home := newIssuer(t), newHome(t)
@@ -181,7 +181,7 @@ func TestTokenByCommandThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Close()
-	if _, err := io.ReadAll(up); err != nil { // to its end, which comes when nobody has it open
+	if _, err := io.ReadAll(up); err != nil { // EOF arrives only when every child has exited
 		t.Error(err)
 	}
 	if _, _, err := s.Token(t.Context(), testRelay, patient); err == nil || errors.Is(err, ErrWaiting) {
@@ -198,8 +198,8 @@ func TestTokenInTheClear(t *testing.T) {
 	}
 }
 
-// A proof is what the relay checks: certificate and signature by the keys, over
-// this challenge and for this relay.
+// A proof contains the token, the certificate, and the cloud key's signature over this
+// challenge and relay.
 func TestProof(t *testing.T) {
 	t.Parallel()
 	host, cloud := must(wire.GenerateKey()), must(wire.GenerateKey())

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The tests of relay/host hold what Check and Read refuse, in a whole home.
+// The tests in relay/host cover the files that Check and Read refuse.
 
 func TestMakeKeepsWhatIsThere(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "cloud.key")

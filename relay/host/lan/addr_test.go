@@ -43,7 +43,7 @@ func TestNormalizeAddr(t *testing.T) {
 	}
 }
 
-// Over IPv6, with and without a zone.
+// A client reaches an IPv6 address, with and without a zone.
 func TestIPv6(t *testing.T) {
 	l, err := net.Listen("tcp", "[::1]:0")
 	if err != nil {

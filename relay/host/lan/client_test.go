@@ -15,7 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// answering is a client, a caller and the address of a host that answers with h.
+// answering starts a server with the handler h, and returns a client, a caller and the
+// server's address.
 func answering(t *testing.T, h http.HandlerFunc) (*Client, Caller, string) {
 	t.Helper()
 	hs := httptest.NewServer(h)
@@ -32,7 +33,7 @@ func saying(status int, text string) http.HandlerFunc {
 	}
 }
 
-// everyCall makes each call of the client.
+// everyCall calls each method of the client and returns the errors by name.
 func everyCall(c *Client, who Caller, addr string) map[string]error {
 	ctx := context.Background()
 	errs := map[string]error{}
@@ -51,7 +52,7 @@ func TestClientRefusesHostileAnswers(t *testing.T) {
 	dirty := "\x1b[2J\u202e\n" + strings.Repeat("é", 10000)
 	for name, tc := range map[string]struct {
 		h      http.HandlerFunc
-		status int // of a *StatusError; 0 for a plain error
+		status int // the status of a *StatusError, or 0 for another error
 	}{
 		"redirect": {func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "/elsewhere", http.StatusTemporaryRedirect)
@@ -89,7 +90,7 @@ func TestClientRefusesHostileAnswers(t *testing.T) {
 			})
 			for call, err := range everyCall(c, who, addr) {
 				if call == "unpair" && err == nil && tc.status == 0 {
-					continue // takes any 200
+					continue // Unpair accepts any 200 response
 				}
 				if err == nil {
 					t.Errorf("%s: got no error", call)
@@ -110,8 +111,8 @@ func TestClientRefusesHostileAnswers(t *testing.T) {
 	}
 }
 
-// hijack says text on the bare connection and closes it. For a 101 it leaves it
-// open until the client closes it.
+// hijack writes text to the raw connection and closes it. After a 101 response, it waits
+// for the client to close.
 func hijack(text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -193,7 +194,7 @@ func TestReceiptResults(t *testing.T) {
 	}
 }
 
-// What the client sends arrives as it was given.
+// The client sends each document byte for byte.
 func TestListsArriveRaw(t *testing.T) {
 	r := newRig(t)
 	list := [][]byte{[]byte(`{ "id":"a" }`), []byte(`{"id":"b","x":"\u00fc"}`)}
@@ -255,7 +256,7 @@ func TestUnreachable(t *testing.T) {
 	}
 }
 
-// A host that was there for the call before and is gone now is unreachable.
+// A host that stops between two calls is unreachable, although a connection was cached.
 func TestUnreachableAfterACall(t *testing.T) {
 	r := newRig(t)
 	if _, err := r.client.Status(t.Context(), r.addr); err != nil {
@@ -271,7 +272,7 @@ func TestHang(t *testing.T) {
 	inside, done := make(chan struct{}, 10), make(chan struct{})
 	c, who, addr := answering(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
-		if r.URL.Path == "/v1/enc-key" { // hangs in the middle of the answer
+		if r.URL.Path == "/v1/enc-key" { // hang in the middle of the response
 			_, _ = io.WriteString(w, `{"v":1`)
 			_ = http.NewResponseController(w).Flush()
 		}
@@ -298,7 +299,7 @@ func TestHang(t *testing.T) {
 	}
 }
 
-// The refusal of a large body is read, though the host stops listening to it.
+// The client receives the rejection of a large body, although the server stops reading it.
 func TestRefusedWhileSending(t *testing.T) {
 	r := newRig(t)
 	delete(r.node.peers, "work")

@@ -27,7 +27,7 @@ func FuzzBodies(f *testing.F) {
 					t.Fatalf("%q: got element %q", body, doc)
 				}
 			}
-			// The same elements in a body of their own are the same list.
+			// Parsing the elements again must give the same list.
 			again := []byte(`{"envelopes":[` + string(bytes.Join(list, []byte{','})) + `]}`)
 			if got, err := parseList(again, "envelopes", 8); err != nil || !equalLists(got, list) {
 				t.Fatalf("%q: got %q, %v; want %q", again, got, err, list)

@@ -20,7 +20,7 @@ func TestI3_EncKeyNeedsAHop(t *testing.T) {
 	if _, _, _, err := r.client.EncKey(t.Context(), stranger, r.addr); !hasStatus(err, http.StatusUnauthorized) {
 		t.Errorf("an unpaired host: got %v; want 401", err)
 	}
-	stranger.Host = "work" // a peer's name, with another key
+	stranger.Host = "work" // a peer's name with another key
 	if _, _, _, err := r.client.EncKey(t.Context(), stranger, r.addr); !hasStatus(err, http.StatusUnauthorized) {
 		t.Errorf("a stranger under a peer's name: got %v; want 401", err)
 	}
@@ -83,7 +83,7 @@ func (r *rig) sign(q *http.Request, key, method, path, body string) {
 	q.Header.Set(wire.HeaderSig, sig)
 }
 
-// signWhole signs the path with its query, as a hop to a relay does.
+// signWhole signs the path including its query, as for a request to a relay.
 func (r *rig) signWhole(q *http.Request, method, target, body string) {
 	payload := method + "\n" + target + "\n" + wire.FormatTime(day) + "\n" + wire.HashHex([]byte(body))
 	q.Header.Set(wire.HeaderSig, r.work.Key.Sign([]byte(payload)))
@@ -114,8 +114,8 @@ func TestHopTimeIsFiveMinutesEitherWay(t *testing.T) {
 	}
 }
 
-// A hop that fails by name or time is answered with none of its body sent; one
-// that does not is answered only when the body is there.
+// A request with an unknown name or a bad time is rejected before its body is read. The
+// signature is checked only after the body.
 func TestHopOrder(t *testing.T) {
 	r := newRig(t)
 	head := func(host, ts string) string {
@@ -141,12 +141,12 @@ func TestHopOrder(t *testing.T) {
 		t.Errorf("got %q looked up; want %q", r.node.asked, want)
 	}
 
-	// An unknown peer is not even told that its body is too large, nor is an old hop.
+	// An unknown peer gets 401, not 413, for a body that is too large.
 	big := strings.Repeat(" ", MaxBody+1)
 	req := r.signedRequest("POST", "/v2/envelopes", big)
 	req.Header.Set(wire.HeaderHost, "elsewhere")
 	r.want(http.StatusUnauthorized, req)
-	// A bad signature is found after the body.
+	// The size limit is checked before the signature.
 	req = r.signedRequest("POST", "/v2/envelopes", big)
 	req.Header.Set(wire.HeaderSig, strings.Repeat("A", 88))
 	r.want(http.StatusRequestEntityTooLarge, req)

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// padded is a good body of n bytes.
+// padded returns a valid body of n bytes.
 func padded(n int) string {
 	const doc = `{"envelopes":[]}`
 	return doc + strings.Repeat(" ", n-len(doc))
@@ -27,7 +27,7 @@ func TestBodyCap(t *testing.T) {
 		chunked.ContentLength = -1
 		r.want(status, chunked)
 	}
-	// The cap is of calls without a hop, too.
+	// The limit also applies to unsigned requests.
 	for path, body := range map[string]string{"/v1/pair/join": r.joinBody(nil), "/v1/rotate": `{"records":[]}`} {
 		r.want(http.StatusOK, r.request("POST", path, body+strings.Repeat(" ", MaxBody-len(body))))
 		r.want(http.StatusRequestEntityTooLarge, r.request("POST", path, body+strings.Repeat(" ", MaxBody+1-len(body))))
@@ -38,12 +38,12 @@ func (r *rig) head(length string) string {
 	return fmt.Sprintf("POST /v2/envelopes HTTP/1.1\r\nHost: h\r\n%s\r\nx-mbx-host: work\r\nx-mbx-ts: %s\r\nx-mbx-sig: x\r\n\r\n", length, wire.FormatTime(day))
 }
 
-// The refusal comes while the client is still sending.
+// The server rejects a body that is too large while the client is still sending it.
 func TestBodyCapWhileStreaming(t *testing.T) {
 	r := newRig(t)
 	conn := r.dial(r.head("Transfer-Encoding: chunked"))
 	chunk := fmt.Sprintf("%x\r\n%s\r\n", 64<<10, strings.Repeat(" ", 64<<10))
-	for range MaxBody/(64<<10) + 1 { // and no last chunk
+	for range MaxBody/(64<<10) + 1 { // the final chunk is never sent
 		if _, err := io.WriteString(conn, chunk); err != nil {
 			t.Fatal(err)
 		}
@@ -54,7 +54,7 @@ func TestBodyCapWhileStreaming(t *testing.T) {
 	}
 }
 
-// A body that ends before its announced length is none.
+// A body that is shorter than its Content-Length is rejected.
 func TestBodyCut(t *testing.T) {
 	r := newRig(t)
 	conn := r.dial(r.head("Content-Length: 100") + `{"envelopes":[]}`)
@@ -67,7 +67,7 @@ func TestBodyCut(t *testing.T) {
 	}
 }
 
-// Bytes after the announced length are not of the body.
+// Bytes beyond Content-Length are not part of the body.
 func TestBodyLongerThanAnnounced(t *testing.T) {
 	r := newRig(t)
 	req := r.signedRequest("POST", "/v2/envelopes", `{"envelopes":[]}`)
@@ -95,10 +95,10 @@ func TestBodyBudget(t *testing.T) {
 	}
 	r.want(http.StatusServiceUnavailable, r.signedRequest("POST", "/v2/envelopes", `{"envelopes":[]}`))
 	r.want(http.StatusServiceUnavailable, r.request("POST", "/v1/rotate", `{"records":[]}`))
-	r.want(http.StatusOK, r.signedRequest("GET", "/v1/enc-key", "")) // holds nothing
+	r.want(http.StatusOK, r.signedRequest("GET", "/v1/enc-key", "")) // has no body
 	r.server.bodies.give("another", 80<<10)
 	r.want(http.StatusOK, r.signedRequest("POST", "/v2/envelopes", `{"envelopes":[]}`))
-	r.want(http.StatusServiceUnavailable, r.signedRequest("POST", "/v2/envelopes", padded(200<<10))) // when it grew too large
+	r.want(http.StatusServiceUnavailable, r.signedRequest("POST", "/v2/envelopes", padded(200<<10))) // outgrows the budget
 	r.http.Close()
 	if r.server.bodies.used != 0 || len(r.server.bodies.by) != 0 {
 		t.Errorf("%d bytes are still held", r.server.bodies.used)
@@ -119,7 +119,7 @@ func TestBudgetOfOne(t *testing.T) {
 func TestPeerRate(t *testing.T) {
 	r := newRig(t)
 	r.node.peers["stranger"] = Peer{"stranger", r.keys["stranger"].Public()}
-	// What is not of the peer does not count against it.
+	// Requests with a forged signature do not count against the peer's limit.
 	for range peerCalls + 10 {
 		r.call(http.StatusUnauthorized, "GET", "/v1/enc-key", "", "work", "stranger")
 	}
@@ -127,7 +127,7 @@ func TestPeerRate(t *testing.T) {
 		r.call(http.StatusOK, "GET", "/v1/enc-key", "", "work", "work")
 	}
 	r.call(http.StatusTooManyRequests, "GET", "/v1/enc-key", "", "work", "work")
-	r.call(http.StatusTooManyRequests, "POST", "/v1/receipts", `{"receipts":[]}`, "Work", "work") // under any spelling
+	r.call(http.StatusTooManyRequests, "POST", "/v1/receipts", `{"receipts":[]}`, "Work", "work") // the name's case does not matter
 	r.call(http.StatusOK, "GET", "/v1/enc-key", "", "stranger", "stranger")
 	if len(r.node.seen) != peerCalls+1 {
 		t.Errorf("got %d seen; want %d", len(r.node.seen), peerCalls+1)
@@ -136,7 +136,7 @@ func TestPeerRate(t *testing.T) {
 	r.call(http.StatusOK, "GET", "/v1/enc-key", "", "work", "work")
 }
 
-// call makes a call under a name with a key.
+// call sends a request with the given host name and key, and checks its status.
 func (r *rig) call(status int, method, path, body, name, key string) {
 	r.Helper()
 	req := r.request(method, path, body)
@@ -156,14 +156,14 @@ func TestStrangerRates(t *testing.T) {
 	} {
 		status := http.StatusOK
 		if tc.path == "/v1/pair/join" {
-			status = http.StatusBadRequest // counts as any other
+			status = http.StatusBadRequest // a rejected request counts too
 		}
 		for range 30 {
 			r.want(status, r.request(tc.method, tc.path, tc.body))
 		}
 		r.want(http.StatusTooManyRequests, r.request(tc.method, tc.path, tc.body))
 	}
-	r.want(http.StatusOK, r.request("GET", "/v1/status", "")) // liveness has no rate
+	r.want(http.StatusOK, r.request("GET", "/v1/status", "")) // the status route has no rate limit
 	r.clock.add(time.Minute)
 	r.want(http.StatusOK, r.request("GET", "/v1/pair/hello", ""))
 }

@@ -123,7 +123,7 @@ func TestNonceSingleUse(t *testing.T) {
 	r.want(http.StatusOK, r.request("POST", "/v1/pair/join", body))
 	r.want(http.StatusUnauthorized, r.request("POST", "/v1/pair/join", body))
 
-	// A wrong token uses the nonce up, too; a bad shape does not.
+	// A wrong token consumes the nonce, but a malformed request does not.
 	body = r.joinBody(nil)
 	r.want(http.StatusBadRequest, r.request("POST", "/v1/pair/join", strings.Replace(body, `"mac":"cccc"`, `"mac":""`, 1)))
 	r.node.err = ErrRefused

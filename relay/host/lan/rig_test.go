@@ -19,7 +19,7 @@ import (
 
 var day = time.Date(2026, 10, 2, 12, 34, 57, 0, time.UTC)
 
-// clock is a time that tests set.
+// clock is a fake clock.
 type clock struct {
 	mu sync.Mutex
 	t  time.Time
@@ -37,24 +37,24 @@ func (c *clock) add(d time.Duration) {
 	c.t = c.t.Add(d)
 }
 
-// fakeNode is home, which knows work. What it is asked it notes; what a test
-// sets it answers, and else it accepts everything.
+// fakeNode is the host "home", which is paired with "work". It records its calls and
+// accepts everything, unless a test sets other results.
 type fakeNode struct {
 	mu       sync.Mutex
 	id       Identity
-	peers    map[string]Peer // by folded name
-	asked    []string        // names looked up
-	seen     []string        // name and address
+	peers    map[string]Peer // by lower-case name
+	asked    []string        // names passed to Peer
+	seen     []string        // names and addresses passed to Seen
 	lists    [][][]byte
 	joins    []Join
 	unpaired []string
 
-	err    error // of every call but Peer
-	peer   error // of Peer
+	err    error // returned by every method except Peer
+	peer   error // returned by Peer
 	texts  []string
-	boom   bool          // panic
-	block  chan struct{} // wait in Envelopes until closed
-	inside chan struct{} // told that Envelopes waits
+	boom   bool          // makes calls panic
+	block  chan struct{} // Envelopes waits until it is closed
+	inside chan struct{} // signalled when Envelopes starts to wait
 	encPub wire.EncPublicKey
 }
 
@@ -152,7 +152,7 @@ func (n *fakeNode) Unpair(_ context.Context, p Peer) error {
 	return n.err
 }
 
-// rig is a server on loopback, home, and one peer of it, work.
+// rig is the server "home" on loopback and a client for its peer "work".
 type rig struct {
 	*testing.T
 	clock  *clock
@@ -181,7 +181,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// signedRequest is a request of work, with a good hop.
+// signedRequest returns a request with a valid signature from the peer.
 func (r *rig) signedRequest(method, path, body string) *http.Request {
 	r.Helper()
 	req := r.request(method, path, body)
@@ -201,7 +201,7 @@ func (r *rig) request(method, path, body string) *http.Request {
 	return req
 }
 
-// send sends a request and returns status, header and body of the answer.
+// send sends a request and returns the response's status, header and body.
 func (r *rig) send(req *http.Request) (int, http.Header, string) {
 	r.Helper()
 	res, err := http.DefaultTransport.RoundTrip(req)
@@ -216,8 +216,8 @@ func (r *rig) send(req *http.Request) (int, http.Header, string) {
 	return res.StatusCode, res.Header, string(b)
 }
 
-// want sends a request and checks the status; a refusal must be an error
-// document, one line of plain text.
+// want sends a request, checks its status and returns the body. An error response must be a
+// JSON object with only an error member.
 func (r *rig) want(status int, req *http.Request) string {
 	r.Helper()
 	got, header, body := r.send(req)
@@ -236,7 +236,7 @@ func (r *rig) want(status int, req *http.Request) string {
 	return body
 }
 
-// dial sends raw text and returns the connection, which the test closes.
+// dial sends raw text and returns the connection, which is closed when the test ends.
 func (r *rig) dial(text string) net.Conn {
 	r.Helper()
 	conn, err := net.Dial("tcp", r.addr)

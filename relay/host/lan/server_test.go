@@ -53,7 +53,7 @@ func TestPathsAndMethods(t *testing.T) {
 	}
 }
 
-// What is handed on is what was sent, to the byte, spaces and escapes included.
+// The node receives each document byte for byte, including spaces and escapes.
 func TestListsAreRaw(t *testing.T) {
 	r := newRig(t)
 	docs := []string{`{ "id" : "a",  "b":1.0}`, `{"id":"\u0062","c":"<ü>"}`, `7`, `null`, `[ ]`}
@@ -152,7 +152,7 @@ func TestNodeErrors(t *testing.T) {
 	}
 }
 
-// A list with too few results would make the peer give up what has none.
+// A wrong number of results is a 500, because the peer would give up on items without a result.
 func TestNodeAnswersForTooFew(t *testing.T) {
 	r := newRig(t)
 	for _, texts := range [][]string{{}, {"accepted"}, {"accepted", "accepted", "accepted"}} {
@@ -170,8 +170,8 @@ func TestPanic(t *testing.T) {
 	if body := r.want(http.StatusInternalServerError, r.signedRequest("POST", "/v2/envelopes", `{"envelopes":[{}]}`)); strings.Contains(body, "s3cr3t") {
 		t.Errorf("got %s; want no text of the panic", body)
 	}
-	r.http.Close()
-	if !strings.Contains(log.String(), "s3cr3t") { // closed: the request is at its end
+	r.http.Close() // waits for the request to finish
+	if !strings.Contains(log.String(), "s3cr3t") {
 		t.Error("the log does not tell of the panic")
 	}
 	if r.server.bodies.used != 0 || len(r.server.bodies.by) != 0 {
@@ -184,7 +184,7 @@ func TestUnpair(t *testing.T) {
 	if err := r.client.Unpair(t.Context(), r.work, r.addr); err != nil {
 		t.Error(err)
 	}
-	r.want(http.StatusOK, r.signedRequest("POST", "/v1/unpair", `{}`)) // any body is as good
+	r.want(http.StatusOK, r.signedRequest("POST", "/v1/unpair", `{}`)) // the body is ignored
 	if len(r.node.unpaired) != 2 || r.node.unpaired[0] != "work" {
 		t.Errorf("got %q unpaired; want work", r.node.unpaired)
 	}
@@ -249,8 +249,8 @@ func TestServeEndsUnasked(t *testing.T) {
 	}
 }
 
-// joinBody is a join of work that is right in everything that a test does not
-// change. A nil value takes the member away.
+// joinBody returns a valid join request from the peer, with the given members changed. A
+// nil value removes a member.
 func (r *rig) joinBody(change map[string]any) string {
 	r.Helper()
 	m := map[string]any{

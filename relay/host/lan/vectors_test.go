@@ -20,7 +20,7 @@ func TestHopVectorsAtTheServer(t *testing.T) {
 		t.Fatal("no examples")
 	}
 	for _, e := range list {
-		for _, query := range []string{"", "?q=1"} { // a query is not signed
+		for _, query := range []string{"", "?q=1"} { // the query is not signed
 			req := r.request(e.Method, e.Path+query, e.Body)
 			req.Header.Set(wire.HeaderHost, e.Key)
 			req.Header.Set(wire.HeaderTS, e.TS)
@@ -46,7 +46,7 @@ func TestHopVectorsOfTheClient(t *testing.T) {
 		who := Caller{Host: e.Key, Key: keys[e.Key], Port: 7373}
 		addr := hs.Listener.Addr().String()
 		if e.Path == "/v1/enc-key" {
-			_, _, _, _ = c.EncKey(context.Background(), who, addr) // the answer is not one
+			_, _, _, _ = c.EncKey(context.Background(), who, addr) // the response is invalid, but only the request matters
 		} else if _, err := c.Envelopes(context.Background(), who, addr, nil); err != nil {
 			t.Error(err)
 		}
@@ -91,7 +91,7 @@ func TestPairingVector(t *testing.T) {
 	}
 }
 
-// pairingNode knows the pairing key.
+// pairingNode is a fakeNode that knows the pairing key.
 type pairingNode struct {
 	*fakeNode
 	key        [32]byte

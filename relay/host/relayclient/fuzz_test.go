@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The targets of this file read anything as an answer: no panic, ErrBadAnswer
-// or something that keeps the parser's promises, and only of strict JSON.
+// These fuzz targets parse arbitrary bytes as a response. A parser must not panic, and must
+// return either ErrBadAnswer or a valid result for strict JSON.
 
 func seeds(f *testing.F, docs ...string) {
 	for _, d := range append(docs, "", "null", "[]", "{}", `{"error":"no","code":"X"}`, "<html>", strings.Repeat("[", 100), `{"a":1,"a":1}`) {
@@ -18,7 +18,8 @@ func seeds(f *testing.F, docs ...string) {
 	}
 }
 
-// taken checks what came of a document, and reports whether it was taken.
+// taken reports whether a parser accepted doc. It checks that any error is a printable
+// ErrBadAnswer, and that an accepted document is strict JSON.
 func taken(t *testing.T, doc []byte, err error) bool {
 	t.Helper()
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The tests of this file call relays that lie, stall or break off.
+// These tests call relays that send invalid responses, stall or disconnect.
 
 func TestEveryCallTakesItsGoodAnswer(t *testing.T) {
 	t.Parallel()
@@ -37,7 +37,7 @@ func TestEveryCallAgainstHostileAnswers(t *testing.T) {
 	type hostile struct {
 		name   string
 		answer func(good string) http.HandlerFunc
-		want   error // nil: a StatusError of status
+		want   error // nil means a StatusError with the status below
 		status int
 	}
 	body := func(f func(good string) string) func(string) http.HandlerFunc {
@@ -126,7 +126,7 @@ func TestEveryCallAgainstHostileAnswers(t *testing.T) {
 	}
 }
 
-// fit checks that an error may be shown and logged.
+// fit checks that err is short, printable and free of secrets.
 func fit(t *testing.T, what string, err error) {
 	t.Helper()
 	for ; err != nil; err = errors.Unwrap(err) {
@@ -163,7 +163,7 @@ func TestRelayThatHangs(t *testing.T) {
 			if !errors.Is(err, relayclient.ErrUnreachable) || !errors.Is(err, context.Canceled) {
 				t.Errorf("%s, %s, cancelled: got %v; want it unreachable and cancelled", m.name, name, err)
 			}
-			if m.name != "Pull" { // which adds its wait of a second
+			if m.name != "Pull" { // Pull adds its one-second wait to the timeout
 				c = must(relayclient.New(s.URL, relayclient.Options{Timeout: 20 * time.Millisecond}))
 				err = m.call(t.Context(), c)
 				if !errors.Is(err, relayclient.ErrUnreachable) || !errors.Is(err, context.DeadlineExceeded) {

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
-// liar is a server and a client of it.
+// liar starts a server with the handler h and returns a client for it.
 func liar(t testing.TB, h http.HandlerFunc) (*relayclient.Client, *httptest.Server) {
 	s := httptest.NewServer(h)
 	c := must(relayclient.New(s.URL, relayclient.Options{}))
@@ -27,7 +27,7 @@ func says(status int, body string) http.HandlerFunc {
 	}
 }
 
-// raw answers with these bytes and closes the connection.
+// raw responds with exactly these bytes and closes the connection.
 func raw(b string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
@@ -40,7 +40,7 @@ func raw(b string) http.HandlerFunc {
 	}
 }
 
-// megabytes answers with a JSON string of that many, sent in pieces.
+// megabytes responds with a JSON string of n MiB, sent in pieces.
 func megabytes(n int, length bool) http.HandlerFunc {
 	piece := bytes.Repeat([]byte("x"), 1<<20)
 	return func(w http.ResponseWriter, r *http.Request) {

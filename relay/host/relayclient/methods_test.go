@@ -16,7 +16,7 @@ var us = wiretest.NewHost("alpha")
 // proof is a secret that no error may repeat.
 const proof = `{"token":"eyJhbGciOiJFZERTQSJ9.very-secret-account-token.c2lnbmF0dXJl"}`
 
-// A method is one call, with an answer that it takes.
+// method is a call of one client method, with a valid response for it.
 type method struct {
 	name string
 	good string

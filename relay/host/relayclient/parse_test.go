@@ -201,7 +201,7 @@ func TestParsePage(t *testing.T) {
 	}
 }
 
-// One bad envelope must not hold up the rest of a queue.
+// One bad envelope must not block the rest of a queue.
 func TestV1PageWithABadEnvelope(t *testing.T) {
 	for _, env := range []string{`{"x":1,"x":2}`, `"\ud800"`, `null`, `7`, "{\"x\":\"\xff\"}", strings.Repeat("[", 20_000) + strings.Repeat("]", 20_000), `{ "a" : 1e999 }`} {
 		items, cursor, err := parseV1Page([]byte(`{"items":[{"seq":1,"envelope":` + env + `,"from":"a"},{"from":"b","envelope":{},"seq":2}],"cursor":2}`))

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// The tests of this file call a real relay.
+// These tests call a real relay.
 
 func TestInfo(t *testing.T) {
 	r := newRig(t)
@@ -119,7 +119,7 @@ func TestMailThroughARelay(t *testing.T) {
 	it := p.Items[0]
 	same(t, "item", fmt.Sprintln(it.Seq, it.Kind, it.ID, it.Sender, it.WireOK, string(it.Wire), it.Raw),
 		fmt.Sprintln(1, "envelope", items[0].ID, alpha.Pub(), true, string(items[0].Wire), []byte(nil)))
-	p = must(r.client.Pull(ctx, caller(beta), 1, 500, "", 25*time.Second)) // no wait with mail there
+	p = must(r.client.Pull(ctx, caller(beta), 1, 500, "", 25*time.Second)) // does not wait, because mail is queued
 	same(t, "page 2", fmt.Sprint(p.LastSeq, p.More, len(p.Items), p.Items[0].ID), fmt.Sprint(2, false, 1, rid))
 	p = must(r.client.Pull(ctx, caller(beta), 2, 500, in.Epoch, 0))
 	same(t, "an empty page", fmt.Sprint(p.LastSeq, p.More, len(p.Items)), "2 false 0")
@@ -164,7 +164,7 @@ func TestLongPoll(t *testing.T) {
 	}
 	done := make(chan pulled, 1)
 	poll := func(ctx context.Context) {
-		p, err := r.client.Pull(ctx, caller(beta), 0, 10, "", time.Hour) // as long as there is
+		p, err := r.client.Pull(ctx, caller(beta), 0, 10, "", time.Hour) // the longest possible wait
 		done <- pulled{p, err}
 	}
 	waits := func(polls int) {
@@ -256,7 +256,7 @@ func TestV1(t *testing.T) {
 	_, _, err := r.client.V1Push(ctx, caller(alpha), [][]byte{bytes.Repeat([]byte(" "), 9<<20)})
 	status(t, "a body over the cap", err, 413, "TOO_LARGE")
 
-	// As deep as an envelope may be: deeper than a document once it is in a page.
+	// An envelope at the depth limit exceeds it once it is nested in a page.
 	env := alpha.Draft(beta, "hello", "hi")
 	deep := must(wire.Seal(env, beta.Enc.Public(), alpha.Key, "alpha"))
 	deep = append(bytes.TrimSuffix(deep, []byte("}")), (`,"x":` + nest(wire.MaxDepth-1) + `}`)...)

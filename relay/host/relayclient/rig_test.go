@@ -20,12 +20,12 @@ import (
 
 var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
-// rig is a real relay over a real store, served on loopback, and a client of
-// it. Both clocks are the test's and sequence numbers run 1, 2, 3.
+// rig is a real relay and store on loopback, and a client for it. The test controls both
+// clocks, and sequence numbers start at 1.
 type rig struct {
 	t      testing.TB
-	now    atomic.Int64 // of the relay, Unix milliseconds
-	ahead  atomic.Int64 // of the client's clock, milliseconds
+	now    atomic.Int64 // the relay's clock, in Unix milliseconds
+	ahead  atomic.Int64 // how far the client's clock is ahead, in milliseconds
 	relay  *relay.Relay
 	client *relayclient.Client
 }
@@ -69,7 +69,7 @@ func caller(h *wiretest.Host) relayclient.Caller {
 	return relayclient.Caller{Host: h.Name, Key: h.Key}
 }
 
-// enrol makes a host and enrols it with the client.
+// enrol creates a host and enrols it through the client.
 func (r *rig) enrol(name string) *wiretest.Host {
 	r.t.Helper()
 	h := wiretest.NewHost(name)
@@ -80,13 +80,13 @@ func (r *rig) enrol(name string) *wiretest.Host {
 	return h
 }
 
-// mail is a fresh sealed envelope as an item.
+// mail returns an item with a new sealed envelope.
 func mail(from, to *wiretest.Host) relayclient.Item {
 	id, w := from.Envelope(to, "hello", "the build is green")
 	return relayclient.Item{Kind: wire.KindEnvelope, ID: id, Target: to.Pub(), Wire: w}
 }
 
-// status checks that err is an answer with this status and code.
+// status checks that err is a StatusError with the given status and code.
 func status(t testing.TB, what string, err error, want int, code string) *relayclient.StatusError {
 	t.Helper()
 	var e *relayclient.StatusError
