@@ -36,11 +36,11 @@ const (
 	benchWriters = 8
 )
 
-// mail returns an item with a unique ID and body.
-func mail(queue, n int) store.Item {
+// benchMail returns an item with a unique ID and body.
+func benchMail(queue, n int) store.Item {
 	body := bytes.Repeat([]byte(fmt.Sprintf("%08d ", n)), benchItem/9+1)[:benchItem]
-	return store.Item{Target: secret(fmt.Sprint("queue ", queue%benchQueues)).Public(), Kind: store.KindEnvelope, ID: fmt.Sprint("bench-", n),
-		Sender: secret("alpha").Public(), SenderHost: "alpha", Hash: wire.Hash(body), AcceptedAt: day0, ExpiresAt: day0.AddDate(0, 0, 14), Wire: body}
+	return store.Item{Target: testKey(fmt.Sprint("queue ", queue%benchQueues)).Public(), Kind: store.KindEnvelope, ID: fmt.Sprint("bench-", n),
+		Sender: testKey("alpha").Public(), SenderHost: "alpha", Hash: wire.Hash(body), AcceptedAt: day0, ExpiresAt: day0.AddDate(0, 0, 14), Wire: body}
 }
 
 // bigStore returns a store of about mib MiB and its number of items.
@@ -55,7 +55,7 @@ func bigStore(b *testing.B, dir string, mib int) (s *sqlite.Store, n int) {
 		first := n
 		if err := s.Update(b.Context(), func(tx store.Tx) error {
 			for n = first; n < min(first+1000, total); n++ {
-				if _, err := tx.Insert(mail(n, n)); err != nil {
+				if _, err := tx.Insert(benchMail(n, n)); err != nil {
 					return err
 				}
 			}
@@ -67,8 +67,8 @@ func bigStore(b *testing.B, dir string, mib int) (s *sqlite.Store, n int) {
 	return s, n
 }
 
-// load simulates hosts that push and pull until ctx ends. It returns the duration of each write.
-func load(ctx context.Context, b *testing.B, s *sqlite.Store, first int) (took []time.Duration, n int) {
+// writeUntilDone simulates hosts that push and pull until ctx ends. It returns the duration of each write.
+func writeUntilDone(ctx context.Context, b *testing.B, s *sqlite.Store, first int) (took []time.Duration, n int) {
 	var mu sync.Mutex
 	var writers sync.WaitGroup
 	n = first
@@ -76,7 +76,7 @@ func load(ctx context.Context, b *testing.B, s *sqlite.Store, first int) (took [
 		writers.Go(func() {
 			for ctx.Err() == nil {
 				mu.Lock()
-				it := mail(n, n)
+				it := benchMail(n, n)
 				n++
 				mu.Unlock()
 				began := time.Now()
@@ -130,7 +130,7 @@ func BenchmarkBackupOnline(b *testing.B) {
 			_, err = f.Create(ctx, s, "", nil)
 		})
 		var took []time.Duration
-		took, n = load(ctx, b, s, n)
+		took, n = writeUntilDone(ctx, b, s, n)
 		done.Wait()
 		if err != nil {
 			b.Fatal(err)
@@ -140,7 +140,7 @@ func BenchmarkBackupOnline(b *testing.B) {
 		// Measure the same store for a similar time without a backup, as a baseline.
 		b.StopTimer()
 		ctx, stop = context.WithTimeout(b.Context(), min(max(time.Since(began), 2*time.Second), 20*time.Second))
-		took, n = load(ctx, b, s, n)
+		took, n = writeUntilDone(ctx, b, s, n)
 		stop()
 		alone = append(alone, took...)
 		if _, err := f.Prune(b.Context()); err != nil {

@@ -17,8 +17,8 @@ import (
 // Free disk space goes first to the newest good backup, then to mail, then to drilling
 // or restoring that backup, and last to older backups.
 
-// workSpace is for the journal of a restore and the write-ahead log of a drill.
-const workSpace = 4 << 20
+// journalAllowance is for the journal of a restore and the write-ahead log of a drill.
+const journalAllowance = 4 << 20
 
 // sortSpace estimates the temporary files that checking a store with these rows needs.
 // Smaller sorts than SQLite's cache stay in memory.
@@ -32,42 +32,42 @@ func sortSpace(rows map[string]int64) int64 {
 }
 
 // restoreSpace is the free space required to restore a backup of size bytes.
-func restoreSpace(size int64) int64 { return size + workSpace }
+func restoreSpace(size int64) int64 { return size + journalAllowance }
 
 // DrillSpace is the free space required to drill a backup of size bytes without mail
 // being refused meanwhile. disk is the size of the device, 0 if unknown.
-func DrillSpace(size, disk int64) int64 { return restoreSpace(size) + margin(disk) }
+func DrillSpace(size, disk int64) int64 { return restoreSpace(size) + reservedSpace(disk) }
 
 // MailSpace is the free space below which old backups on the store's device are
 // removed: twice the level at which mail is refused.
-func MailSpace(disk int64) int64 { return 2 * margin(disk) }
+func MailSpace(disk int64) int64 { return 2 * reservedSpace(disk) }
 
-// deficit is the number of bytes that the folder's device lacks, negative if it has
+// spaceDeficit is the number of bytes that the folder's device lacks, negative if it has
 // spare. Old backups are removed to reach goal, but only if need can be reached.
-type deficit struct{ need, goal int64 }
+type spaceDeficit struct{ need, goal int64 }
 
 // drillDeficit is what the folder's device lacks to drill a backup of size bytes. The
 // sort bytes are only a goal, because a sort may find space on another device.
-func (f *Folder) drillDeficit(size, sort int64) (deficit, error) {
-	free, disk, err := f.free(f.Dir)
+func (f *Folder) drillDeficit(size, sort int64) (spaceDeficit, error) {
+	free, disk, err := f.freeSpace(f.Dir)
 	need := DrillSpace(size, disk)
 	switch {
 	case err != nil:
-		return deficit{}, err
+		return spaceDeficit{}, err
 	case sameDevice(f.Dir, f.StoreDir):
-		return deficit{need - free, restoreSpace(size) + sort + MailSpace(disk) - free}, nil
-	case f.storeFits(size): // drills run there
-		need = margin(disk)
+		return spaceDeficit{need - free, restoreSpace(size) + sort + MailSpace(disk) - free}, nil
+	case f.storeDeviceFits(size): // drills run there
+		need = reservedSpace(disk)
 	}
-	if f.storeFits(size + sort) {
+	if f.storeDeviceFits(size + sort) {
 		sort = 0
 	}
-	return deficit{need - free, need + sort - free}, nil
+	return spaceDeficit{need - free, need + sort - free}, nil
 }
 
-// storeFits reports whether the store's device has space to drill a backup of size bytes.
-func (f *Folder) storeFits(size int64) bool {
-	free, disk, err := f.free(f.StoreDir)
+// storeDeviceFits reports whether the store's device has space to drill a backup of size bytes.
+func (f *Folder) storeDeviceFits(size int64) bool {
+	free, disk, err := f.freeSpace(f.StoreDir)
 	return err == nil && free >= restoreSpace(size)+MailSpace(disk)
 }
 
@@ -76,7 +76,7 @@ func (f *Folder) storeFits(size int64) bool {
 // copy from [Folder.Fresh].
 func (f *Folder) FreeForDrill(ctx context.Context, haveIdentity bool) ([]Decision, error) {
 	list, err := f.List(ctx)
-	good := verified(list)
+	good := countedBackups(list)
 	if err != nil || len(good) == 0 {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (f *Folder) FreeForDrill(ctx context.Context, haveIdentity bool) ([]Decisio
 	if err != nil {
 		return nil, err
 	}
-	return f.evict(ctx, d, whyDrill)
+	return f.evictBackups(ctx, d, reasonDrillSpace)
 }
 
 // FreeForMail removes old backups from the store's device until MailSpace is free, if
@@ -97,44 +97,44 @@ func (f *Folder) FreeForMail(ctx context.Context, reusable int64) ([]Decision, e
 	if !sameDevice(f.Dir, f.StoreDir) {
 		return nil, nil
 	}
-	free, disk, err := f.free(f.Dir)
+	free, disk, err := f.freeSpace(f.Dir)
 	if err != nil {
 		return nil, err
 	}
-	return f.evict(ctx, deficit{margin(disk) - free - reusable, MailSpace(disk) - free - reusable}, "its space is needed for mail")
+	return f.evictBackups(ctx, spaceDeficit{reservedSpace(disk) - free - reusable, MailSpace(disk) - free - reusable}, "its space is needed for mail")
 }
 
-const whyDrill = "its space is needed to drill or restore the newest backup"
+const reasonDrillSpace = "its space is needed to drill or restore the newest backup"
 
-// evict removes the backups that expendable picks, once the newest good one is proven.
-func (f *Folder) evict(ctx context.Context, d deficit, why string) (done []Decision, err error) {
+// evictBackups removes the backups that expendable picks, once the newest good one is proven.
+func (f *Folder) evictBackups(ctx context.Context, d spaceDeficit, why string) (done []Decision, err error) {
 	list, err := f.List(ctx)
-	if err != nil || len(expendable(list, d)) == 0 {
+	if err != nil || len(pickForEviction(list, d)) == 0 {
 		return nil, err
 	}
-	if list, err = f.proven(ctx, list, true); err != nil {
+	if list, err = f.checkNewest(ctx, list, true); err != nil {
 		return nil, err
 	}
-	for _, e := range expendable(list, d) {
-		if err := f.remove(e); err != nil {
+	for _, e := range pickForEviction(list, d) {
+		if err := f.removeBackup(e); err != nil {
 			return done, fmt.Errorf("remove %s: %w", e.Path, err)
 		}
-		f.log().Warn("backup removed early to free disk space", "file", e.Path, "bytes", e.size, "why", why)
+		f.logger().Warn("backup removed early to free disk space", "file", e.Path, "bytes", e.size, "why", why)
 		done = append(done, Decision{Path: e.Path, N: e.Receipt.N, Remove: true, Why: why})
 	}
 	return done, nil
 }
 
-// expendable picks the backups to remove for d: failed ones first, then the oldest. It
+// pickForEviction picks the backups to remove for d: failed ones first, then the oldest. It
 // never picks the newest good one, and picks nothing if there is no good one.
-func expendable(list []Entry, d deficit) (picked []Entry) {
-	good := verified(list)
+func pickForEviction(list []Entry, d spaceDeficit) (picked []Entry) {
+	good := countedBackups(list)
 	if len(good) == 0 {
 		return nil
 	}
 	order := good[1:]
 	for _, e := range list {
-		if e.failed() {
+		if e.isFailed() {
 			order = append(order, e)
 		}
 	}
@@ -161,7 +161,7 @@ type Shortfall struct {
 // Shortfall compares the backups in list with the free space. A folder that is still
 // filling up and has lost no backup has no shortfall yet.
 func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
-	good := verified(list)
+	good := countedBackups(list)
 	if len(good) == 0 {
 		return s
 	}
@@ -172,14 +172,14 @@ func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
 	}
 	s.Missing = d.need
 	for _, e := range list {
-		if e.failed() {
+		if e.isFailed() {
 			d.goal -= e.size
 		}
-		if e.failed() || e.pruned() && e.Path != newest.Path {
+		if e.isFailed() || e.isCounted() && e.Path != newest.Path {
 			s.Missing -= e.size
 		}
 	}
-	if free, _, err := f.free(f.StoreDir); err == nil && !sameDevice(f.Dir, f.StoreDir) {
+	if free, _, err := f.freeSpace(f.StoreDir); err == nil && !sameDevice(f.Dir, f.StoreDir) {
 		s.Missing = max(s.Missing, restoreSpace(newest.size)-free)
 	}
 	s.Missing = max(s.Missing, 0)
@@ -201,12 +201,12 @@ func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
 // a share may hang or lack file locks. SweepPartials covers both.
 func (f *Folder) Scratch(size int64) string {
 	hasStore, _ := sqlite.Exists(f.StoreDir)
-	hasStore = hasStore && writable(f.StoreDir)
-	if hasStore && f.storeFits(size) && !f.insideStore() {
+	hasStore = hasStore && isWritable(f.StoreDir)
+	if hasStore && f.storeDeviceFits(size) && !f.insideStore() {
 		return f.StoreDir
 	}
 	dir, _ := safefile.Within(5*time.Second, func() (string, error) {
-		if f.Check() != nil || !writable(f.Dir) || hasStore && f.storeFits(size) && !sameDevice(f.Dir, f.StoreDir) {
+		if f.Check() != nil || !isWritable(f.Dir) || hasStore && f.storeDeviceFits(size) && !sameDevice(f.Dir, f.StoreDir) {
 			return "", nil
 		}
 		return f.Dir, nil
@@ -225,14 +225,14 @@ func (f *Folder) Scratch(size int64) string {
 // the remaining [safefile.TempDirs].
 func tempDir(others ...string) string {
 	for _, dir := range slices.Concat([]string{os.TempDir()}, others, safefile.TempDirs()) {
-		if abs, err := filepath.Abs(dir); dir != "" && err == nil && writable(abs) {
+		if abs, err := filepath.Abs(dir); dir != "" && err == nil && isWritable(abs) {
 			return abs
 		}
 	}
 	return os.TempDir()
 }
 
-func writable(dir string) bool { return unix.Access(dir+"/.", unix.W_OK|unix.X_OK) == nil }
+func isWritable(dir string) bool { return unix.Access(dir+"/.", unix.W_OK|unix.X_OK) == nil }
 
 // InStore returns a copy of f that keeps its temporary files in the store's folder.
 func (f *Folder) InStore() *Folder {

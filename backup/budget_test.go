@@ -20,10 +20,10 @@ const mib = 1 << 20
 // with other data. The device has free bytes left when the folder is empty.
 func volume(t *testing.T, n, size, free int64) *Folder {
 	t.Helper()
-	f := planted(t, 7)
+	f := fakeFolder(t, 7)
 	sum := wire.HashHex(make([]byte, size))
 	for i := range n {
-		path := f.plant(t, i+1, func(r *Receipt) { r.Bytes, r.SHA256 = size, sum })
+		path := f.addFake(t, i+1, func(r *Receipt) { r.Bytes, r.SHA256 = size, sum })
 		mustWrite(t, path, nil)
 		if err := os.Truncate(path, size); err != nil {
 			t.Fatal(err)
@@ -112,20 +112,20 @@ func TestDrillSpaceSuitsSmallVolumes(t *testing.T) {
 }
 
 func TestEncryptedBackupNeedsSpaceForOneCopy(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
 	f.Recipients = []age.Recipient{identity(t).Recipient()}
 	z, err := s.Size(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.Free = func(string) (int64, error) { return z.Data + z.Log + margin(0), nil }
-	f.step = func(name string) {
-		if got := names(t, f.Dir); name == "encrypting" && len(got) != 1 {
+	f.Free = func(string) (int64, error) { return z.Data + z.Log + reservedSpace(0), nil }
+	f.onStep = func(name string) {
+		if got := namesIn(t, f.Dir); name == "encrypting" && len(got) != 1 {
 			t.Errorf("got %v while encrypting; want one file", got)
 		}
 	}
-	take(t, f, s)
+	takeBackup(t, f, s)
 }
 
 func TestEncryptInPlace(t *testing.T) {
@@ -135,7 +135,7 @@ func TestEncryptInPlace(t *testing.T) {
 		rand.Read(plain)
 		path := filepath.Join(t.TempDir(), "backup")
 		mustWrite(t, path, plain)
-		if _, err := encrypt(t.Context(), path, path, wire.HashHex(plain), []age.Recipient{id.Recipient()}, func(int64, int64) {}); err != nil {
+		if _, err := encryptFile(t.Context(), path, path, wire.HashHex(plain), []age.Recipient{id.Recipient()}, func(int64, int64) {}); err != nil {
 			t.Fatal(err)
 		}
 		r, err := age.Decrypt(bytes.NewReader(mustRead(t, path)), id)

@@ -29,7 +29,7 @@ var (
 
 // crashFolder returns a Folder that kills the process when it reaches step for the nth time.
 func crashFolder(dir, step string, n int, recipient string) (*Folder, error) {
-	f := &Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: relayKey, Keep: 2, Version: "test", Now: time.Now, step: killAt(step, n)}
+	f := &Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: relayKey, Keep: 2, Version: "test", Now: time.Now, onStep: killAt(step, n)}
 	var err error
 	f.Recipients, err = ParseRecipients(recipient)
 	return f, err
@@ -63,16 +63,16 @@ func pruneChild(args []string) error {
 	return err
 }
 
-// crashed inspects a backup folder after a process was killed.
-type crashed struct {
+// crashedFolder inspects a backup folder after a process was killed.
+type crashedFolder struct {
 	f    *Folder
 	ids  []age.Identity
 	good map[string]bool // hashes of verified files, which need no second verification
 }
 
-// counts checks that every listed backup is intact and that the newest has at least the
+// checkListed checks that every listed backup is intact and that the newest has at least the
 // given number. It returns their numbers, newest first.
-func (c crashed) counts(t *testing.T, newest int64) (numbers []int64) {
+func (c crashedFolder) checkListed(t *testing.T, newest int64) (numbers []int64) {
 	t.Helper()
 	list, err := c.f.List(t.Context())
 	if err != nil {
@@ -99,8 +99,8 @@ func (c crashed) counts(t *testing.T, newest int64) (numbers []int64) {
 	return numbers
 }
 
-// swept sweeps the folder and checks that only listed backups and their manifests remain.
-func (c crashed) swept(t *testing.T) {
+// checkSwept sweeps the folder and checks that only listed backups and their manifests remain.
+func (c crashedFolder) checkSwept(t *testing.T) {
 	t.Helper()
 	if err := c.f.SweepPartials(); err != nil {
 		t.Fatal(err)
@@ -114,14 +114,14 @@ func (c crashed) swept(t *testing.T) {
 		want = append(want, filepath.Base(e.Path), filepath.Base(e.Path)+".json")
 	}
 	slices.Sort(want)
-	if got := names(t, c.f.Dir); !slices.Equal(got, want) {
+	if got := namesIn(t, c.f.Dir); !slices.Equal(got, want) {
 		t.Errorf("got %v; want %v: nothing half-done", got, want)
 	}
 }
 
-// killsChildren skips a test that kills child processes under -short and under the race
+// skipUnlessCrashRun skips a test that kills child processes under -short and under the race
 // detector, which only slows the children down.
-func killsChildren(t *testing.T) {
+func skipUnlessCrashRun(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")
@@ -135,7 +135,7 @@ func killsChildren(t *testing.T) {
 // encryption. The newest verified backup must stay intact, no incomplete backup may be
 // listed, and the next backup must succeed.
 func TestCrashCreate(t *testing.T) {
-	killsChildren(t)
+	skipUnlessCrashRun(t)
 	t.Parallel()
 	id := identity(t)
 	for _, recipient := range []string{"", id.Recipient().String()} {
@@ -144,16 +144,16 @@ func TestCrashCreate(t *testing.T) {
 			steps = slices.Concat(createSteps, encryptSteps)
 		}
 		dir := t.TempDir()
-		if err := filled(t, dir).Close(); err != nil {
+		if err := filledStore(t, dir).Close(); err != nil {
 			t.Fatal(err)
 		}
 		f, err := crashFolder(dir, "", 0, recipient)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := crashed{f, []age.Identity{id}, map[string]bool{}}
+		c := crashedFolder{f, []age.Identity{id}, map[string]bool{}}
 		runChild(t, "create", dir, "", "", "0", recipient)
-		newest := c.counts(t, 1)[0]
+		newest := c.checkListed(t, 1)[0]
 		for round := range rounds() {
 			for _, step := range steps {
 				n := 1
@@ -166,24 +166,24 @@ func TestCrashCreate(t *testing.T) {
 						t.Fatalf("%s: it was not killed", when)
 					}
 				}
-				numbers := c.counts(t, newest)
-				c.swept(t)
+				numbers := c.checkListed(t, newest)
+				c.checkSwept(t)
 				// If the backup already had its final name, the sweep completes it.
-				after := c.counts(t, newest)
+				after := c.checkListed(t, newest)
 				if got := after[0] - numbers[0]; got < 0 || got > 1 {
 					t.Errorf("%s: got numbers %v, then %v; want at most one more", when, numbers, after)
 				}
 				if runChild(t, "create", dir, "", "", "0", recipient) {
 					t.Fatalf("%s: the next backup was killed", when)
 				}
-				if numbers = c.counts(t, after[0]+1); numbers[0] != after[0]+1 {
+				if numbers = c.checkListed(t, after[0]+1); numbers[0] != after[0]+1 {
 					t.Errorf("%s: got number %d; want %d", when, numbers[0], after[0]+1)
 				}
 				newest = numbers[0]
 				if _, err := c.f.Prune(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				c.swept(t)
+				c.checkSwept(t)
 				if t.Failed() {
 					t.Fatal(when)
 				}
@@ -195,10 +195,10 @@ func TestCrashCreate(t *testing.T) {
 // TestCrashCreateToAFile kills a process at each step of a backup to a named file.
 // Repeating the command must either succeed or find a complete backup.
 func TestCrashCreateToAFile(t *testing.T) {
-	killsChildren(t)
+	skipUnlessCrashRun(t)
 	t.Parallel()
 	dir := t.TempDir()
-	if err := filled(t, dir).Close(); err != nil {
+	if err := filledStore(t, dir).Close(); err != nil {
 		t.Fatal(err)
 	}
 	id := identity(t)
@@ -216,7 +216,7 @@ func TestCrashCreateToAFile(t *testing.T) {
 					t.Fatalf("%s: it was not killed", when)
 				}
 				if recipient != "" {
-					noPlain(t, out)
+					wantNoPlaintext(t, out)
 				}
 				if round%2 == 0 { // simulate a relay start before the next backup
 					f, err := crashFolder(dir, "", 0, "")
@@ -226,10 +226,10 @@ func TestCrashCreateToAFile(t *testing.T) {
 					if err := f.SweepPartials(); err != nil {
 						t.Errorf("%s: sweep: %v", when, err)
 					}
-					if got := names(t, out); len(got) > 0 && !slices.Equal(got, []string{"mine.age", "mine.age.json"}) {
+					if got := namesIn(t, out); len(got) > 0 && !slices.Equal(got, []string{"mine.age", "mine.age.json"}) {
 						t.Errorf("%s: got %v after the sweep; want nothing, or a backup", when, got)
 					}
-					if got := names(t, f.Dir); len(got) > 0 {
+					if got := namesIn(t, f.Dir); len(got) > 0 {
 						t.Errorf("%s: got %v in the folder after the sweep; want nothing", when, got)
 					}
 				}
@@ -248,7 +248,7 @@ func TestCrashCreateToAFile(t *testing.T) {
 				if err != nil || !r.Good || r.Receipt == nil {
 					t.Errorf("%s: got %+v, %v; want it good, with its receipt", when, r, err)
 				}
-				if got := names(t, out); !slices.Equal(got, []string{"mine.age", "mine.age.json"}) {
+				if got := namesIn(t, out); !slices.Equal(got, []string{"mine.age", "mine.age.json"}) {
 					t.Errorf("%s: got %v; want the file and its receipt", when, got)
 				}
 			}
@@ -256,10 +256,10 @@ func TestCrashCreateToAFile(t *testing.T) {
 	}
 }
 
-// noPlain checks that dir contains no unencrypted store data.
-func noPlain(t *testing.T, dir string) {
+// wantNoPlaintext checks that dir contains no unencrypted store data.
+func wantNoPlaintext(t *testing.T, dir string) {
 	t.Helper()
-	for _, name := range names(t, dir) {
+	for _, name := range namesIn(t, dir) {
 		if b := string(mustRead(t, filepath.Join(dir, name))); strings.Contains(b, "SQLite format") || strings.Contains(b, "item-") {
 			t.Errorf("%s holds what was to be encrypted", name)
 		}
@@ -268,15 +268,15 @@ func noPlain(t *testing.T, dir string) {
 
 // TestCrashPrune kills a process at each step of removing the first and the second backup.
 func TestCrashPrune(t *testing.T) {
-	killsChildren(t)
+	skipUnlessCrashRun(t)
 	t.Parallel()
 	dir := t.TempDir()
-	s := filled(t, dir)
+	s := filledStore(t, dir)
 	f, err := crashFolder(dir, "", 0, "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := crashed{f, nil, map[string]bool{}}
+	c := crashedFolder{f, nil, map[string]bool{}}
 	for round := range rounds() {
 		for _, step := range pruneSteps {
 			for n := range 2 {
@@ -285,7 +285,7 @@ func TestCrashPrune(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					take(t, f, s)
+					takeBackup(t, f, s)
 				}
 				list, err := f.List(t.Context())
 				if err != nil {
@@ -295,16 +295,16 @@ func TestCrashPrune(t *testing.T) {
 				if !runChild(t, "prune", dir, step, fmt.Sprint(n+1)) {
 					t.Fatalf("%s: it was not killed", when)
 				}
-				c.counts(t, newest)
-				c.swept(t)
-				if numbers := c.counts(t, newest); len(numbers) < 2 || numbers[1] != newest-1 {
+				c.checkListed(t, newest)
+				c.checkSwept(t)
+				if numbers := c.checkListed(t, newest); len(numbers) < 2 || numbers[1] != newest-1 {
 					t.Errorf("%s: got %v; want the two newest at least", when, numbers)
 				}
 				runChild(t, "prune", dir, "", "0")
-				if numbers := c.counts(t, newest); len(numbers) != 2 {
+				if numbers := c.checkListed(t, newest); len(numbers) != 2 {
 					t.Errorf("%s: got %v; want two after the next prune", when, numbers)
 				}
-				c.swept(t)
+				c.checkSwept(t)
 				if t.Failed() {
 					t.Fatal(when)
 				}
@@ -316,14 +316,14 @@ func TestCrashPrune(t *testing.T) {
 // TestCrashVerify kills a process while it verifies an encrypted backup. The sweep must
 // remove the decrypted copy, and the backup must be unchanged.
 func TestCrashVerify(t *testing.T) {
-	killsChildren(t)
+	skipUnlessCrashRun(t)
 	t.Parallel()
 	dir := t.TempDir()
-	s := filled(t, dir)
+	s := filledStore(t, dir)
 	id := identity(t)
-	f := folder(t, s)
+	f := folderOf(t, s)
 	f.Recipients = []age.Recipient{id.Recipient()}
-	r := take(t, f, s)
+	r := takeBackup(t, f, s)
 	ids := filepath.Join(dir, "id.txt")
 	mustWrite(t, ids, []byte(id.String()))
 	for range rounds() {
@@ -331,13 +331,13 @@ func TestCrashVerify(t *testing.T) {
 			if !runChild(t, "verify", r.File, ids, f.Dir, step) {
 				t.Fatalf("at %s: it was not killed", step)
 			}
-			if left := len(names(t, f.Dir)) > 2; left != (step == "decrypt") {
-				t.Errorf("at %s: got %v; want a decrypted copy only while it is written", step, names(t, f.Dir))
+			if left := len(namesIn(t, f.Dir)) > 2; left != (step == "decrypt") {
+				t.Errorf("at %s: got %v; want a decrypted copy only while it is written", step, namesIn(t, f.Dir))
 			}
 			if list, err := f.List(t.Context()); err != nil || len(list) != 1 || !list[0].Verified {
 				t.Errorf("at %s: got %+v, %v; want the one backup", step, list, err)
 			}
-			crashed{f: f}.swept(t)
+			crashedFolder{f: f}.checkSwept(t)
 		}
 	}
 	if report, err := Verify(t.Context(), r.File, Want{Key: relayKey, Identities: []age.Identity{id}}); err != nil || !report.Good {

@@ -38,90 +38,90 @@ func (f *Folder) Create(ctx context.Context, src Source, file string, progress f
 		progress = func(string, int64, int64) {}
 	}
 	began := f.now()
-	m := &making{Folder: f, src: src, progress: progress, dir: f.Dir}
-	m.r = Receipt{V: 1, Type: receiptType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
+	m := &createJob{Folder: f, src: src, progress: progress, writeDir: f.Dir}
+	m.manifest = Receipt{V: 1, Type: manifestType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
 		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact}
 	defer func() {
 		if err != nil {
-			err = full(errors.Join(f.notWritable(err, m.dir), m.undo()), m.dir)
+			err = explainDiskFull(errors.Join(f.explainNotWritable(err, m.writeDir), m.removeCreated()), m.writeDir)
 		}
 	}()
 	if file == "" {
-		err = m.inFolder(ctx)
+		err = m.prepareNumbered(ctx)
 	} else {
-		err = m.toFile(ctx, file)
+		err = m.prepareNamed(ctx, file)
 	}
 	if err != nil {
 		return Receipt{}, err
 	}
-	if err := m.write(ctx); err != nil {
+	if err := m.writeVerified(ctx); err != nil {
 		return Receipt{}, err
 	}
-	m.r.Took = max(f.now().Sub(began), 0)
-	m.r.Verified = true
-	if err := m.name(); err != nil {
+	m.manifest.Took = max(f.now().Sub(began), 0)
+	m.manifest.Verified = true
+	if err := m.publishFiles(); err != nil {
 		return Receipt{}, err
 	}
-	f.log().Info("backup taken", "file", m.path, "bytes", m.r.Bytes, "items", m.r.Items, "encrypted", m.r.Encrypted, "took", m.r.Took.String())
-	return m.r, nil
+	f.logger().Info("backup taken", "file", m.path, "bytes", m.manifest.Bytes, "items", m.manifest.Items, "encrypted", m.manifest.Encrypted, "took", m.manifest.Took.String())
+	return m.manifest, nil
 }
 
-// making is a backup on its way.
-type making struct {
+// createJob is a backup on its way.
+type createJob struct {
 	*Folder
-	src      Source
-	progress func(stage string, done, total int64)
-	path     string   // its final name
-	plain    string   // where what is not encrypted goes first
-	dir      string   // what is written to now
-	made     []string // what was written for it and is to go when it fails
-	noted    bool     // the note in the folder is ours
-	r        Receipt
+	src          Source
+	progress     func(stage string, done, total int64)
+	path         string   // its final name
+	plainPath    string   // where what is not encrypted goes first
+	writeDir     string   // what is written to now
+	createdFiles []string // what was written for it and is to go when it fails
+	hasMarker    bool     // the note in the folder is ours
+	manifest     Receipt
 }
 
-// inFolder settles where the folder's next backup goes.
-func (m *making) inFolder(ctx context.Context) error {
-	if err := m.prepare(); err != nil {
+// prepareNumbered settles where the folder's next backup goes.
+func (m *createJob) prepareNumbered(ctx context.Context) error {
+	if err := m.prepareDir(); err != nil {
 		return err
 	}
 	list, err := m.List(ctx)
 	if err != nil {
 		return err
 	}
-	if m.r.N, err = m.next(list); err != nil {
+	if m.manifest.N, err = m.nextNumber(list); err != nil {
 		return err
 	}
-	if m.r.Removed, err = m.makeRoom(ctx, m.src); err != nil {
+	if m.manifest.Removed, err = m.freeForBackup(ctx, m.src); err != nil {
 		return err
 	}
 	// Another relay in the same folder may have used this number in this second.
-	for ; ; m.r.N++ {
-		m.path = filepath.Join(m.Dir, m.Folder.name(m.r.At, m.r.N))
+	for ; ; m.manifest.N++ {
+		m.path = filepath.Join(m.Dir, m.Folder.backupName(m.manifest.At, m.manifest.N))
 		if !slices.ContainsFunc(list, func(e Entry) bool { return e.Path == m.path && !e.Receipt.key.IsZero() && e.Receipt.key != m.Key }) {
 			break
 		}
 	}
-	m.plain = strings.TrimSuffix(m.path, ".age") + m.suffix()
-	if err := m.sweepOne(m.path); err != nil { // of a run that was killed in this very second
+	m.plainPath = strings.TrimSuffix(m.path, ".age") + m.partialSuffix()
+	if err := m.sweepBackup(m.path); err != nil { // of a run that was killed in this very second
 		return err
 	}
-	return m.absent()
+	return m.checkAbsent()
 }
 
-// toFile looks at the place that the operator chose.
-func (m *making) toFile(ctx context.Context, file string) error {
+// prepareNamed looks at the place that the operator chose.
+func (m *createJob) prepareNamed(ctx context.Context, file string) error {
 	if !filepath.IsAbs(file) {
 		return fmt.Errorf("%w: %s is not an absolute path", ErrRefused, file)
 	}
 	if strings.HasSuffix(file, "/") {
-		file += "relay-" + m.r.At.Format("20060102T150405.000Z") + ".db"
-		if m.r.Encrypted {
+		file += "relay-" + m.manifest.At.Format("20060102T150405.000Z") + ".db"
+		if m.manifest.Encrypted {
 			file += ".age"
 		}
 	}
 	m.path = filepath.Clean(file)
 	dir := filepath.Dir(m.path)
-	m.dir = dir
+	m.writeDir = dir
 	st, err := os.Stat(dir)
 	switch {
 	case err != nil:
@@ -129,162 +129,162 @@ func (m *making) toFile(ctx context.Context, file string) error {
 	case !st.IsDir():
 		return fmt.Errorf("%w: %s is not a folder", ErrRefused, dir)
 	}
-	if err := m.mayBeCalled(dir, filepath.Base(m.path)); err != nil {
+	if err := m.checkName(dir, filepath.Base(m.path)); err != nil {
 		return err
 	}
 	// What a crash left of an earlier run to this file.
-	if err := m.sweepOne(m.path); err != nil {
+	if err := m.sweepBackup(m.path); err != nil {
 		return err
 	}
-	if err := m.absent(); err != nil {
+	if err := m.checkAbsent(); err != nil {
 		return err
 	}
-	m.plain = m.path + m.suffix()
-	if m.r.Encrypted {
-		m.dir = m.Dir
-		if err := m.prepare(); err != nil {
+	m.plainPath = m.path + m.partialSuffix()
+	if m.manifest.Encrypted {
+		m.writeDir = m.Dir
+		if err := m.prepareDir(); err != nil {
 			return err
 		}
-		m.plain = m.plainCopy()
-		if err := m.removeOurs(m.plain); err != nil { // of a run that was killed
+		m.plainPath = m.plainCopyPath()
+		if err := m.removeOwnFile(m.plainPath); err != nil { // of a run that was killed
 			return err
 		}
 	}
-	if err := m.roomFor(ctx, m.src, dir); err != nil {
+	if err := m.checkSpaceForFile(ctx, m.src, dir); err != nil {
 		return err
 	}
-	m.note()
+	m.writeMarker()
 	return nil
 }
 
-// write makes the finished, verified file and its receipt, both under the names
+// writeVerified makes the finished, verified file and its receipt, both under the names
 // of unfinished ones.
-func (m *making) write(ctx context.Context) error {
-	m.at("copy")
-	if err := m.copy(ctx, m.plain); err != nil {
+func (m *createJob) writeVerified(ctx context.Context) error {
+	m.reachStep("copy")
+	if err := m.copyStore(ctx, m.plainPath); err != nil {
 		return err
 	}
-	m.at("verify")
-	v := &verification{path: m.plain, oneCore: true, Want: Want{Key: m.Key, Scratch: m.StoreDir, Now: m.now, Progress: func(stage string, done, total int64) {
-		m.at("verify " + stage)
+	m.reachStep("verify")
+	v := &verification{path: m.plainPath, oneCore: true, Want: Want{Key: m.Key, Scratch: m.StoreDir, Now: m.now, Progress: func(stage string, done, total int64) {
+		m.reachStep("verify " + stage)
 		m.progress("verify: "+stage, done, total)
 	}}}
 	v.beforeSorting = func(size int64) error { return m.freeForSorting(ctx, size) }
-	report, err := v.report(ctx)
+	report, err := v.runAndReport(ctx)
 	if err != nil {
 		return err
 	}
 	if !report.Good {
 		return fmt.Errorf("the new copy failed verification, so the store itself may be damaged: %w: %s", ErrBad, report.Fault())
 	}
-	m.r.Epoch, m.r.Schema, m.r.Contents = report.Info.Epoch, report.Info.Schema, report.Contents
-	m.r.Items, m.r.ItemBytes, m.r.Enrolments = report.Totals.Items, report.Totals.Bytes, report.Totals.Enrolments
-	m.r.Bytes, m.r.SHA256 = report.Bytes, report.SHA256
-	m.r.File = m.path
-	m.r.Restore = RestoreCommand(m.path, m.StoreDir, m.r.Encrypted)
-	if m.r.Encrypted {
-		return m.encrypt(ctx, m.plain)
+	m.manifest.Epoch, m.manifest.Schema, m.manifest.Contents = report.Info.Epoch, report.Info.Schema, report.Contents
+	m.manifest.Items, m.manifest.ItemBytes, m.manifest.Enrolments = report.Totals.Items, report.Totals.Bytes, report.Totals.Enrolments
+	m.manifest.Bytes, m.manifest.SHA256 = report.Bytes, report.SHA256
+	m.manifest.File = m.path
+	m.manifest.Restore = RestoreCommand(m.path, m.StoreDir, m.manifest.Encrypted)
+	if m.manifest.Encrypted {
+		return m.encryptCopy(ctx, m.plainPath)
 	}
 	return nil
 }
 
-func (m *making) copy(ctx context.Context, plain string) error {
+func (m *createJob) copyStore(ctx context.Context, plain string) error {
 	// Copy removes what it made when it fails, and what it did not make must stay.
-	if err := m.src.Copy(ctx, plain, sqlite.CopyOptions{Redact: m.Redact, Config: m.config(), Progress: func(done, total int64) {
-		m.at("copying")
+	if err := m.src.Copy(ctx, plain, sqlite.CopyOptions{Redact: m.Redact, Config: m.configToInclude(), Progress: func(done, total int64) {
+		m.reachStep("copying")
 		m.progress("copy", done, total)
 	}}); err != nil {
 		return err
 	}
-	m.made = append(m.made, plain)
+	m.createdFiles = append(m.createdFiles, plain)
 	return safefile.Sync(filepath.Dir(plain))
 }
 
-func (m *making) encrypt(ctx context.Context, plain string) error {
-	m.at("encrypt")
-	m.r.PlainBytes, m.r.PlainSHA256 = m.r.Bytes, m.r.SHA256
-	m.dir = filepath.Dir(m.path)
-	to := m.path + m.suffix()
-	inPlace := m.r.N > 0
+func (m *createJob) encryptCopy(ctx context.Context, plain string) error {
+	m.reachStep("encrypt")
+	m.manifest.PlainBytes, m.manifest.PlainSHA256 = m.manifest.Bytes, m.manifest.SHA256
+	m.writeDir = filepath.Dir(m.path)
+	to := m.path + m.partialSuffix()
+	inPlace := m.manifest.N > 0
 	if inPlace {
 		to = plain
 	}
-	out, err := encrypt(ctx, to, plain, m.r.SHA256, m.Recipients, func(done, total int64) {
-		m.at("encrypting")
+	out, err := encryptFile(ctx, to, plain, m.manifest.SHA256, m.Recipients, func(done, total int64) {
+		m.reachStep("encrypting")
 		m.progress("encrypt", done, total)
 	})
 	if err != nil {
 		return err
 	}
-	m.r.Bytes, m.r.SHA256 = out.n, out.hex()
-	m.at("remove plain copy")
+	m.manifest.Bytes, m.manifest.SHA256 = out.n, out.hex()
+	m.reachStep("remove plain copy")
 	if inPlace {
-		return m.rename(plain, m.path+m.suffix())
+		return m.renameCreated(plain, m.path+m.partialSuffix())
 	}
-	m.made = append(m.made, to)
+	m.createdFiles = append(m.createdFiles, to)
 	return m.removeFile(plain)
 }
 
-// name writes the receipt and gives both files their names; see Create.
-func (m *making) name() error {
-	b, err := m.r.encode()
+// publishFiles writes the receipt and gives both files their names; see Create.
+func (m *createJob) publishFiles() error {
+	b, err := m.manifest.encode()
 	if err != nil {
 		return err
 	}
-	if err := m.r.readBack(b, m.path); err != nil {
+	if err := m.manifest.checkEncoded(b, m.path); err != nil {
 		return err
 	}
-	receipt, suffix := m.path+receiptSuffix, m.suffix()
-	m.at("write receipt")
+	receipt, suffix := m.path+manifestSuffix, m.partialSuffix()
+	m.reachStep("write receipt")
 	if err := writeNew(receipt+suffix, b); err != nil {
 		return err
 	}
-	m.made = append(m.made, receipt+suffix)
+	m.createdFiles = append(m.createdFiles, receipt+suffix)
 	dir := filepath.Dir(m.path)
 	if err := safefile.Sync(dir); err != nil {
 		return err
 	}
-	m.at("name file")
-	if err := m.rename(m.path+suffix, m.path); err != nil {
+	m.reachStep("name file")
+	if err := m.renameCreated(m.path+suffix, m.path); err != nil {
 		return err
 	}
-	m.at("sync file")
+	m.reachStep("sync file")
 	if err := safefile.Sync(dir); err != nil {
 		return err
 	}
-	m.at("name receipt")
-	if err := m.rename(receipt+suffix, receipt); err != nil {
+	m.reachStep("name receipt")
+	if err := m.renameCreated(receipt+suffix, receipt); err != nil {
 		return err
 	}
-	m.at("sync receipt")
+	m.reachStep("sync receipt")
 	if err := safefile.Sync(dir); err != nil {
 		return err
 	}
-	m.at("remove note")
-	m.unnote()
+	m.reachStep("remove note")
+	m.removeMarker()
 	return nil
 }
 
-// rename is the rename of something that was made. A name that it has by now is
+// renameCreated is the rename of something that was made. A name that it has by now is
 // one more to take away, also when the old one could not be taken from it.
-func (m *making) rename(from, to string) error {
-	named, err := rename(from, to, m.removeFile)
+func (m *createJob) renameCreated(from, to string) error {
+	named, err := renameNoReplace(from, to, m.removeFile)
 	if named {
-		m.made = append(m.made, to)
+		m.createdFiles = append(m.createdFiles, to)
 	}
 	return err
 }
 
-// undo removes what was made, the last first: a receipt goes before its file.
+// removeCreated removes what was made, the last first: a receipt goes before its file.
 // What it cannot remove the next sweep finds.
-func (m *making) undo() (err error) {
-	for i := len(m.made) - 1; i >= 0; i-- {
-		if e := m.removeFile(m.made[i]); e != nil && !errors.Is(e, fs.ErrNotExist) {
+func (m *createJob) removeCreated() (err error) {
+	for i := len(m.createdFiles) - 1; i >= 0; i-- {
+		if e := m.removeFile(m.createdFiles[i]); e != nil && !errors.Is(e, fs.ErrNotExist) {
 			err = errors.Join(err, e)
 		}
 	}
 	if err == nil {
-		m.unnote()
+		m.removeMarker()
 	}
 	return err
 }
@@ -298,10 +298,10 @@ func writeNew(path string, b []byte) error {
 	return safefile.Fill(f, b)
 }
 
-// rename gives a file its name unless something has it by now. A link cannot
+// renameNoReplace gives a file its name unless something has it by now. A link cannot
 // replace what is there; a file system without links gets a look and a rename.
 // named reports whether the file has its name, error or not.
-func rename(from, to string, remove func(string) error) (named bool, err error) {
+func renameNoReplace(from, to string, remove func(string) error) (named bool, err error) {
 	err = os.Link(from, to)
 	if err == nil {
 		return true, remove(from)

@@ -20,15 +20,15 @@ import (
 
 // A backup is one self-contained file with an accurate manifest.
 func TestCreate(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
 	stages := map[string]bool{}
 	r, err := f.Create(t.Context(), s, "", func(stage string, done, total int64) { stages[stage] = true })
 	if err != nil {
 		t.Fatal(err)
 	}
 	const name = "relay-20261130T031700Z-000001.db"
-	if got := names(t, f.Dir); !reflect.DeepEqual(got, []string{name, name + ".json"}) {
+	if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, []string{name, name + ".json"}) {
 		t.Errorf("got %v in the folder; want the backup and its receipt", got)
 	}
 	for path, mode := range map[string]fs.FileMode{f.Dir: 0o700 | fs.ModeDir, r.File: 0o600, r.File + ".json": 0o600} {
@@ -54,22 +54,22 @@ func TestCreate(t *testing.T) {
 			t.Errorf("got stages %v; want %s among them", stages, stage)
 		}
 	}
-	if next := take(t, f, s); next.N != 2 || next.Contents != r.Contents {
+	if next := takeBackup(t, f, s); next.N != 2 || next.Contents != r.Contents {
 		t.Errorf("got number %d, contents %s; want 2 and the same contents", next.N, next.Contents)
 	}
 }
 
 // A backup to a named file has no number and never overwrites a file.
 func TestCreateToAFile(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "it's mine.db")
 	r, err := f.Create(t.Context(), s, file, nil)
 	if err != nil || r.N != 0 || r.File != file || !strings.Contains(r.Restore, `it'\''s mine.db' --store-dir`) {
 		t.Errorf("got %+v, %v; want number 0 at %s and a quoted command", r, err, file)
 	}
-	if got := names(t, dir); len(got) != 2 {
+	if got := namesIn(t, dir); len(got) != 2 {
 		t.Errorf("got %v; want the file and its receipt", got)
 	}
 	before := mustRead(t, file)
@@ -94,11 +94,11 @@ func TestCreateToAFile(t *testing.T) {
 		{"the store's database", filepath.Join(s.Dir(), "relay.db"), ErrRefused},
 		{"the store's log", filepath.Join(s.Dir(), "relay.db-journal"), ErrRefused},
 	} {
-		was := names(t, dir)
+		was := namesIn(t, dir)
 		if _, err := f.Create(t.Context(), s, c.file, nil); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v; want %v", c.name, err, c.want)
 		}
-		if got := names(t, dir); !reflect.DeepEqual(got, was) {
+		if got := namesIn(t, dir); !reflect.DeepEqual(got, was) {
 			t.Errorf("%s: got %v; want %v, as before", c.name, got, was)
 		}
 	}
@@ -109,8 +109,8 @@ func TestCreateToAFile(t *testing.T) {
 
 // The backup folder must be private and must not be a symbolic link.
 func TestCreateFolder(t *testing.T) {
-	s := filled(t, t.TempDir())
-	at := func(dir string) *Folder { f := folder(t, s); f.Dir = dir; return f }
+	s := filledStore(t, t.TempDir())
+	at := func(dir string) *Folder { f := folderOf(t, s); f.Dir = dir; return f }
 	base := t.TempDir()
 	mustWrite(t, filepath.Join(base, "file"), nil)
 	for _, dir := range []string{"real", "open", "ours", "readable"} {
@@ -139,7 +139,7 @@ func TestCreateFolder(t *testing.T) {
 			t.Errorf("%s: got %v; want a refusal with %q", c.name, err, c.says)
 		}
 	}
-	if got := names(t, filepath.Join(base, "real")); got != nil {
+	if got := namesIn(t, filepath.Join(base, "real")); got != nil {
 		t.Errorf("got %v behind the link; want nothing", got)
 	}
 	for dir, mode := range map[string]fs.FileMode{"ours": 0o700, "readable": 0o755, "new/deep": 0o700} {
@@ -153,22 +153,22 @@ func TestCreateFolder(t *testing.T) {
 	}
 }
 
-// failing is a Source whose Copy method the test replaces.
-type failing struct {
+// failingSource is a Source whose Copy method the test replaces.
+type failingSource struct {
 	Source
 	copy func(path string) error
 }
 
-func (f failing) Copy(_ context.Context, path string, _ sqlite.CopyOptions) error {
+func (f failingSource) Copy(_ context.Context, path string, _ sqlite.CopyOptions) error {
 	return f.copy(path)
 }
 
 // A failed backup leaves no files behind and does not change earlier backups.
 func TestCreateFails(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
-	first := take(t, f, s)
-	want := names(t, f.Dir)
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
+	first := takeBackup(t, f, s)
+	want := namesIn(t, f.Dir)
 	ctx, stop := context.WithCancel(t.Context())
 	copied := func(change func(path string)) func(string) error {
 		return func(path string) error {
@@ -190,22 +190,22 @@ func TestCreateFails(t *testing.T) {
 		{"a read-only disk", func(string) error { return syscall.EROFS }, syscall.EROFS, ""},
 		{"the copy is damaged", copied(func(path string) { flip(t, path, 20_000, 20) }), ErrBad, "failed verification"},
 		{"the copy is of another store", func(path string) error {
-			return otherStore(t, secret("another").Public()).Copy(t.Context(), path, sqlite.CopyOptions{})
+			return otherStore(t, testKey("another").Public()).Copy(t.Context(), path, sqlite.CopyOptions{})
 		}, ErrBad, "another relay's store"},
 		{"it is stopped", copied(func(string) { stop() }), context.Canceled, ""},
 	} {
-		_, err := f.Create(ctx, failing{s, c.copy}, "", nil)
+		_, err := f.Create(ctx, failingSource{s, c.copy}, "", nil)
 		if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: got %v; want %v with %q", c.name, err, c.want, c.says)
 		}
-		if got := names(t, f.Dir); !reflect.DeepEqual(got, want) {
+		if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %v; want %v", c.name, got, want)
 		}
 	}
 	// Fail each step after the copy by putting a folder at the path that it needs.
-	for _, obstacle := range []string{".json", ".json" + f.suffix(), ""} {
-		path := filepath.Join(f.Dir, f.name(day0, 2))
-		f.step = func(step string) {
+	for _, obstacle := range []string{".json", ".json" + f.partialSuffix(), ""} {
+		path := filepath.Join(f.Dir, f.backupName(day0, 2))
+		f.onStep = func(step string) {
 			if step == "verify" {
 				if err := os.Mkdir(path+obstacle, 0o700); err != nil {
 					t.Fatal(err)
@@ -218,28 +218,28 @@ func TestCreateFails(t *testing.T) {
 		if err := os.Remove(path + obstacle); err != nil {
 			t.Error(err)
 		}
-		if got := names(t, f.Dir); !reflect.DeepEqual(got, want) {
+		if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 			t.Errorf("a folder at %q: got %v; want %v", obstacle, got, want)
 		}
 	}
-	f.step = nil
-	if r := take(t, f, s); r.N != 2 || r.N <= first.N {
+	f.onStep = nil
+	if r := takeBackup(t, f, s); r.N != 2 || r.N <= first.N {
 		t.Errorf("got number %d; want 2", r.N)
 	}
 }
 
 // Backups are ordered by number, even if the clock is wrong.
 func TestCreateWithTheClockBack(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
 	f.Keep = 1
-	take(t, f, s)
+	takeBackup(t, f, s)
 	f.Now = func() time.Time { return day0.Add(-2 * time.Hour) }
-	back := take(t, f, s)
+	back := takeBackup(t, f, s)
 	f.Now = func() time.Time { return day0.AddDate(0, 0, 40) }
-	ahead := take(t, f, s)
+	ahead := takeBackup(t, f, s)
 	f.Now = func() time.Time { return day0 }
-	last := take(t, f, s)
+	last := takeBackup(t, f, s)
 	if back.N != 2 || ahead.N != 3 || last.N != 4 {
 		t.Errorf("got numbers %d, %d, %d; want 2, 3, 4", back.N, ahead.N, last.N)
 	}
@@ -254,18 +254,18 @@ func TestCreateWithTheClockBack(t *testing.T) {
 
 // Free space is checked before anything is written. Older backups are removed if that frees
 // enough, but never the newest.
-func TestCreateNoRoom(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
+func TestCreateWithoutFreeSpace(t *testing.T) {
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
 	for range 3 {
-		take(t, f, s)
+		takeBackup(t, f, s)
 	}
-	want := names(t, f.Dir)
+	want := namesIn(t, f.Dir)
 	z, err := s.Size(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	need := z.Data + z.Log - z.Reusable + margin(0)
+	need := z.Data + z.Log - z.Reusable + reservedSpace(0)
 	free := int64(0)
 	f.Free = func(string) (int64, error) { return free, nil }
 
@@ -275,7 +275,7 @@ func TestCreateNoRoom(t *testing.T) {
 	if _, err := f.Create(t.Context(), s, filepath.Join(t.TempDir(), "x.db"), nil); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("to a file: got %v; want ErrNoRoom", err)
 	}
-	if got := names(t, f.Dir); !reflect.DeepEqual(got, want) {
+	if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v; want %v: what cannot help is not removed", got, want)
 	}
 	list, err := f.List(t.Context())
@@ -311,10 +311,10 @@ func limitedChild(args []string) error {
 // If any write runs out of space, the new backup is removed and earlier ones are kept.
 func TestCreateWritesFail(t *testing.T) {
 	dir := t.TempDir()
-	s := filled(t, dir)
-	f := folder(t, s)
-	r := take(t, f, s)
-	want := names(t, f.Dir)
+	s := filledStore(t, dir)
+	f := folderOf(t, s)
+	r := takeBackup(t, f, s)
+	want := namesIn(t, f.Dir)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -325,7 +325,7 @@ func TestCreateWritesFail(t *testing.T) {
 				continue // it fits
 			}
 			runChild(t, "limited", dir, fmt.Sprint(limit), recipient)
-			if got := names(t, f.Dir); !reflect.DeepEqual(got, want) {
+			if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 				t.Errorf("no file over %d bytes, encrypted %v: got %v; want %v", limit, recipient != "", got, want)
 			}
 		}

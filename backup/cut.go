@@ -18,7 +18,7 @@ func CutRestore(storeDir string) error {
 	if err != nil || exists {
 		return err
 	}
-	work := filepath.Join(storeDir, restoreWork)
+	work := filepath.Join(storeDir, restoreWorkDir)
 	if _, err := os.Lstat(work); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// ageIntro is how every age file begins. A file is known by it, not by its name.
-const ageIntro = "age-encryption.org/v1\n"
+// ageHeader is how every age file begins. A file is known by it, not by its name.
+const ageHeader = "age-encryption.org/v1\n"
 
 // digest is what was seen of a stream.
 type digest struct {
@@ -37,8 +37,8 @@ func (d *digest) Write(p []byte) (int, error) {
 
 func (d *digest) hex() string { return hex.EncodeToString(d.h.Sum(nil)) }
 
-// stream copies r to w until ctx ends, and tells how far it is.
-func stream(ctx context.Context, w io.Writer, r io.Reader, told func(done int64)) (n int64, err error) {
+// copyStream copies r to w until ctx ends, and tells how far it is.
+func copyStream(ctx context.Context, w io.Writer, r io.Reader, progress func(done int64)) (n int64, err error) {
 	buf := make([]byte, 256<<10)
 	for {
 		if err := ctx.Err(); err != nil {
@@ -50,8 +50,8 @@ func stream(ctx context.Context, w io.Writer, r io.Reader, told func(done int64)
 				return n, err
 			}
 			n += int64(m)
-			if told != nil {
-				told(n)
+			if progress != nil {
+				progress(n)
 			}
 		}
 		if err == io.EOF {
@@ -71,15 +71,15 @@ func hashFile(ctx context.Context, path string, w io.Writer, progress func(done,
 	}
 	defer in.Close()
 	sum := newDigest()
-	_, err = stream(ctx, io.MultiWriter(w, sum), in, func(n int64) { progress(n, st.Size()) })
+	_, err = copyStream(ctx, io.MultiWriter(w, sum), in, func(n int64) { progress(n, st.Size()) })
 	return sum, err
 }
 
-// encrypt writes the file plain to path as an age file, durably, and returns the digest
+// encryptFile writes the file plain to path as an age file, durably, and returns the digest
 // of what is on disk. The plain bytes must be those that were verified. If path is plain,
 // the file is encrypted in place and needs no space for a second copy. On error the file
 // at path is removed.
-func encrypt(ctx context.Context, path, plain, sum string, to []age.Recipient, told func(done, total int64)) (out *digest, err error) {
+func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipient, progress func(done, total int64)) (out *digest, err error) {
 	in, st, err := openRegular(plain)
 	if err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func encrypt(ctx context.Context, path, plain, sum string, to []age.Recipient, t
 		return nil, err
 	}
 	total := 2 * st.Size()
-	if _, err := stream(ctx, w, io.TeeReader(in, read), func(n int64) { told(n, total) }); err != nil {
+	if _, err := copyStream(ctx, w, io.TeeReader(in, read), func(n int64) { progress(n, total) }); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(w.Close(), behind.flush(), f.Sync()); err != nil {
@@ -119,7 +119,7 @@ func encrypt(ctx context.Context, path, plain, sum string, to []age.Recipient, t
 		return nil, err
 	}
 	back := newDigest()
-	if _, err := stream(ctx, back, f, func(n int64) { told(total/2+n, total) }); err != nil {
+	if _, err := copyStream(ctx, back, f, func(n int64) { progress(total/2+n, total) }); err != nil {
 		return nil, err
 	}
 	if back.n != written.n || back.hex() != written.hex() {
@@ -169,12 +169,12 @@ func (s *syncingWriter) Write(p []byte) (int, error) {
 // this relay is opened into; SweepPartials knows it.
 func decryptedPrefix(key wire.PublicKey) string { return ".decrypted-" + shortKey(key) + "-" }
 
-// decrypt opens the age file at path into a private file in dir whose name begins
+// decryptToTemp opens the age file at path into a private file in dir whose name begins
 // with prefix. It stays locked
 // while it is open, so that no sweep takes it away; whoever gets it removes and
 // closes it. w sees the plain bytes too. An age file is never smaller than what it
 // holds, so the room it needs is known.
-func decrypt(ctx context.Context, path, dir, prefix string, ids []age.Identity, w io.Writer, told func(done, total int64)) (plain *os.File, err error) {
+func decryptToTemp(ctx context.Context, path, dir, prefix string, ids []age.Identity, w io.Writer, progress func(done, total int64)) (plain *os.File, err error) {
 	in, st, err := openRegular(path)
 	if err != nil {
 		return nil, err
@@ -186,10 +186,10 @@ func decrypt(ctx context.Context, path, dir, prefix string, ids []age.Identity, 
 	file := &errorReader{r: in}
 	r, err := age.Decrypt(file, ids...)
 	if err != nil {
-		return nil, file.blame(err)
+		return nil, file.classifyError(err)
 	}
-	if free, disk, err := safefile.Space(dir); err == nil && free < st.Size()+margin(disk)/2 {
-		return nil, noRoom(dir, st.Size()+margin(disk)/2, free, "to decrypt the backup")
+	if free, disk, err := safefile.Space(dir); err == nil && free < st.Size()+reservedSpace(disk)/2 {
+		return nil, noSpaceError(dir, st.Size()+reservedSpace(disk)/2, free, "to decrypt the backup")
 	}
 	f, err := owner.CreateTemp(dir, prefix+"*.partial") // 0600, and new
 	if err != nil {
@@ -197,9 +197,9 @@ func decrypt(ctx context.Context, path, dir, prefix string, ids []age.Identity, 
 	}
 	_ = lockFile(f) // nobody else has it; where files cannot be locked, nobody sweeps
 	src := &errorReader{r: r}
-	_, err = stream(ctx, io.MultiWriter(f, w), src, func(n int64) { told(n, st.Size()) })
+	_, err = copyStream(ctx, io.MultiWriter(f, w), src, func(n int64) { progress(n, st.Size()) })
 	if src.err != nil {
-		err = file.blame(src.err)
+		err = file.classifyError(src.err)
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(f.Name()), f.Close())
@@ -215,15 +215,15 @@ type decryptError struct{ err error }
 
 func (e *decryptError) Unwrap() error { return e.err }
 
-// others reports whether the file is for other identities, as far as anybody
+// forOtherIdentity reports whether the file is for other identities, as far as anybody
 // without them can tell.
-func (e *decryptError) others() bool {
+func (e *decryptError) forOtherIdentity() bool {
 	return errors.As(e.err, new(*age.NoIdentityMatchError))
 }
 
 func (e *decryptError) Error() string {
 	switch {
-	case e.others():
+	case e.forOtherIdentity():
 		return "none of the given age identities can decrypt it"
 	case errors.Is(e.err, io.ErrUnexpectedEOF) || errors.Is(e.err, io.EOF):
 		return "the age file is truncated"
@@ -237,8 +237,8 @@ type errorReader struct {
 	err error
 }
 
-// blame returns the read error behind an error of decryption, or else a decryptError.
-func (a *errorReader) blame(err error) error {
+// classifyError returns the read error behind an error of decryption, or else a decryptError.
+func (a *errorReader) classifyError(err error) error {
 	if a.err != nil {
 		return a.err
 	}

@@ -25,19 +25,19 @@ func identity(t testing.TB) *age.X25519Identity {
 // A backup is verified before it is encrypted, so it is listed as verified without an
 // identity. Verifying it with an identity leaves no decrypted copy.
 func TestEncrypted(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
 	mine, second, stranger := identity(t), identity(t), identity(t)
 	f.Recipients = []age.Recipient{mine.Recipient(), second.Recipient()}
-	r := take(t, f, s)
-	if want := []string{"relay-20261130T031700Z-000001.db.age", "relay-20261130T031700Z-000001.db.age.json"}; !reflect.DeepEqual(names(t, f.Dir), want) {
-		t.Errorf("got %v; want %v", names(t, f.Dir), want)
+	r := takeBackup(t, f, s)
+	if want := []string{"relay-20261130T031700Z-000001.db.age", "relay-20261130T031700Z-000001.db.age.json"}; !reflect.DeepEqual(namesIn(t, f.Dir), want) {
+		t.Errorf("got %v; want %v", namesIn(t, f.Dir), want)
 	}
 	if !r.Encrypted || r.PlainSHA256 == r.SHA256 || r.PlainBytes >= r.Bytes || !strings.Contains(r.Restore, "--identity") {
 		t.Errorf("got %+v; want both hashes and a command with an identity", r)
 	}
 	b := string(mustRead(t, r.File))
-	if !strings.HasPrefix(b, ageIntro) || strings.Contains(b, "SQLite") || strings.Contains(b, "item-") {
+	if !strings.HasPrefix(b, ageHeader) || strings.Contains(b, "SQLite") || strings.Contains(b, "item-") {
 		t.Error("the file is not encrypted")
 	}
 	list, err := f.List(t.Context())
@@ -47,7 +47,7 @@ func TestEncrypted(t *testing.T) {
 
 	scratch := t.TempDir()
 	report, err := Verify(t.Context(), r.File, Want{Key: relayKey, Scratch: scratch})
-	if !errors.Is(err, ErrEncrypted) || report.Good || report.SHA256 != r.SHA256 || failures(report) != "" || len(report.Checks) != 3 {
+	if !errors.Is(err, ErrEncrypted) || report.Good || report.SHA256 != r.SHA256 || failedChecks(report) != "" || len(report.Checks) != 3 {
 		t.Errorf("without an identity: got %+v, %v; want ErrEncrypted, and size and hash looked at", report, err)
 	}
 	bare := filepath.Join(t.TempDir(), "renamed.bin") // encryption is detected by the header, not the name
@@ -62,9 +62,9 @@ func TestEncrypted(t *testing.T) {
 		"the second identity":            {[]age.Identity{second}, r.File, nil, "", ""},
 		"alone, under another name":      {[]age.Identity{mine}, bare, func(string) {}, "", ""},
 		"another identity":               {[]age.Identity{stranger}, r.File, nil, "decrypt", "none of the given age identities"},
-		"cut off":                        {[]age.Identity{mine}, bare, func(p string) { cut(t, p, r.Bytes-70_000) }, "decrypt", ""},
-		"cut off at a chunk":             {[]age.Identity{mine}, bare, func(p string) { cut(t, p, r.Bytes-r.Bytes%65552) }, "decrypt", ""},
-		"cut off in its header":          {[]age.Identity{mine}, bare, func(p string) { cut(t, p, 60) }, "decrypt", ""},
+		"cut off":                        {[]age.Identity{mine}, bare, func(p string) { truncateFile(t, p, r.Bytes-70_000) }, "decrypt", ""},
+		"cut off at a chunk":             {[]age.Identity{mine}, bare, func(p string) { truncateFile(t, p, r.Bytes-r.Bytes%65552) }, "decrypt", ""},
+		"cut off in its header":          {[]age.Identity{mine}, bare, func(p string) { truncateFile(t, p, 60) }, "decrypt", ""},
 		"one byte of it changed":         {[]age.Identity{mine}, bare, func(p string) { flip(t, p, 100_000, 1) }, "decrypt", "damaged"},
 		"one byte of its header changed": {[]age.Identity{mine}, bare, func(p string) { flip(t, p, 60, 1) }, "decrypt", ""},
 		"something after its end":        {[]age.Identity{mine}, bare, func(p string) { mustWrite(t, p, append(mustRead(t, p), 1)) }, "decrypt", "damaged"},
@@ -74,7 +74,7 @@ func TestEncrypted(t *testing.T) {
 			sum := newDigest()
 			_, _ = sum.Write(mustRead(t, plain))
 			_ = os.Remove(p)
-			if _, err := encrypt(t.Context(), p, plain, sum.hex(), f.Recipients, func(int64, int64) {}); err != nil {
+			if _, err := encryptFile(t.Context(), p, plain, sum.hex(), f.Recipients, func(int64, int64) {}); err != nil {
 				t.Fatal(err)
 			}
 		}, "store", "after decryption: not an agentmbx relay store"},
@@ -85,7 +85,7 @@ func TestEncrypted(t *testing.T) {
 				c.spoil(bare)
 			}
 			report, err := Verify(t.Context(), c.path, Want{Key: relayKey, Identities: c.ids, Scratch: scratch})
-			if err != nil || failures(report) != c.want || report.Good != (c.want == "") || !strings.Contains(report.Fault(), c.says) {
+			if err != nil || failedChecks(report) != c.want || report.Good != (c.want == "") || !strings.Contains(report.Fault(), c.says) {
 				t.Errorf("got %+v, %v; want failures %q with %q", report, err, c.want, c.says)
 			}
 			// Only a backup for another identity may still be intact, so only its error omits
@@ -96,7 +96,7 @@ func TestEncrypted(t *testing.T) {
 			if strings.Contains(report.Fault(), scratch) {
 				t.Errorf("got %q; want no word of the scratch copy", report.Fault())
 			}
-			if got := names(t, scratch); got != nil {
+			if got := namesIn(t, scratch); got != nil {
 				t.Errorf("got %v in the scratch folder; want nothing", got)
 			}
 		})
@@ -107,14 +107,14 @@ func TestEncrypted(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	_, err = Verify(ctx, r.File, Want{Key: relayKey, Identities: []age.Identity{mine}, Scratch: scratch, Progress: func(stage string, _, _ int64) {
 		if stage == "decrypt" {
-			if err := swept.SweepPartials(); err != nil || len(names(t, scratch)) != 1 {
-				t.Errorf("swept while it is used: got %v, %v; want it to stay", names(t, scratch), err)
+			if err := swept.SweepPartials(); err != nil || len(namesIn(t, scratch)) != 1 {
+				t.Errorf("swept while it is used: got %v, %v; want it to stay", namesIn(t, scratch), err)
 			}
 			stop()
 		}
 	}})
-	if !errors.Is(err, context.Canceled) || names(t, scratch) != nil {
-		t.Errorf("stopped: got %v, %v left; want nothing left", err, names(t, scratch))
+	if !errors.Is(err, context.Canceled) || namesIn(t, scratch) != nil {
+		t.Errorf("stopped: got %v, %v left; want nothing left", err, namesIn(t, scratch))
 	}
 	if _, err := Verify(t.Context(), r.File, Want{Identities: []age.Identity{mine}, Scratch: filepath.Join(scratch, "none")}); err == nil {
 		t.Error("no scratch folder: got nil; want an error")
@@ -123,14 +123,14 @@ func TestEncrypted(t *testing.T) {
 
 // An encrypted backup to a named file gets exactly that name.
 func TestEncryptedToAFile(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
 	id := identity(t)
 	f.Recipients = []age.Recipient{id.Recipient()}
 	dir := t.TempDir()
 	r, err := f.Create(t.Context(), s, filepath.Join(dir, "mine.age"), nil)
-	if err != nil || !reflect.DeepEqual(names(t, dir), []string{"mine.age", "mine.age.json"}) {
-		t.Errorf("got %+v, %v, %v; want one file and its receipt", r, err, names(t, dir))
+	if err != nil || !reflect.DeepEqual(namesIn(t, dir), []string{"mine.age", "mine.age.json"}) {
+		t.Errorf("got %+v, %v, %v; want one file and its receipt", r, err, namesIn(t, dir))
 	}
 	if report, err := Verify(t.Context(), r.File, Want{Key: relayKey, Identities: []age.Identity{id}}); err != nil || !report.Good {
 		t.Errorf("got %+v, %v; want it good", report, err)
@@ -178,8 +178,8 @@ func TestReadIdentities(t *testing.T) {
 		t.Errorf("got %v, %v; want one", ids, err)
 	}
 	for name, text := range map[string]string{
-		"empty": "", "a public key": id.Recipient().String(), "half a key": id.String()[:40], "huge": strings.Repeat("#", maxIdentities+1),
-		"encrypted": ageIntro + "x", "armoured": "-----BEGIN AGE ENCRYPTED FILE-----\n",
+		"empty": "", "a public key": id.Recipient().String(), "half a key": id.String()[:40], "huge": strings.Repeat("#", maxIdentityFileBytes+1),
+		"encrypted": ageHeader + "x", "armoured": "-----BEGIN AGE ENCRYPTED FILE-----\n",
 	} {
 		mustWrite(t, path, []byte(text))
 		if ids, err := ReadIdentities(path); err == nil || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), id.String()[16:40]) {

@@ -49,7 +49,7 @@ type Folder struct {
 	// Free returns the free bytes on the device of dir. If nil, the system is asked.
 	Free func(dir string) (int64, error)
 
-	step   func(name string)       // for tests: told as each step begins
+	onStep func(name string)       // for tests: told as each step begins
 	unlink func(path string) error // os.Remove, but in tests of devices that fail
 }
 
@@ -60,18 +60,18 @@ func (f *Folder) removeFile(path string) error {
 	return os.Remove(path)
 }
 
-// at tells a test how far the work is.
-func (f *Folder) at(name string) {
-	if f.step != nil {
-		f.step(name)
+// reachStep tells a test how far the work is.
+func (f *Folder) reachStep(name string) {
+	if f.onStep != nil {
+		f.onStep(name)
 	}
 }
 
-// ownName is how the folder's own backups and their receipts are called.
-var ownName = regexp.MustCompile(`^relay-\d{8}T\d{6}Z-(\d{6,15})\.db(\.age)?(\.json)?$`)
+// numberedName is how the folder's own backups and their receipts are called.
+var numberedName = regexp.MustCompile(`^relay-\d{8}T\d{6}Z-(\d{6,15})\.db(\.age)?(\.json)?$`)
 
-// name is that of the n-th backup.
-func (f *Folder) name(at time.Time, n int64) string {
+// backupName is that of the n-th backup.
+func (f *Folder) backupName(at time.Time, n int64) string {
 	name := fmt.Sprintf("relay-%s-%06d.db", at.UTC().Format("20060102T150405Z"), n)
 	if len(f.Recipients) > 0 {
 		name += ".age"
@@ -85,12 +85,12 @@ func shortKey(key wire.PublicKey) string {
 	return strings.ReplaceAll(key.Fingerprint(), "-", "")[:8]
 }
 
-// suffix marks what this relay writes until it is whole.
-func (f *Folder) suffix() string { return "." + shortKey(f.Key) + ".partial" }
+// partialSuffix marks what this relay writes until it is whole.
+func (f *Folder) partialSuffix() string { return "." + shortKey(f.Key) + ".partial" }
 
 // isPartial reports whether name is one of this relay's unfinished files.
 func (f *Folder) isPartial(name string) bool {
-	base, ok := strings.CutSuffix(name, f.suffix())
+	base, ok := strings.CutSuffix(name, f.partialSuffix())
 	return ok && base != "" && !strings.Contains(base, "\n")
 }
 
@@ -108,16 +108,16 @@ type Entry struct {
 	size int64 // of the file
 }
 
-// failed reports whether it is one of the folder's own backups and has failed.
-func (e Entry) failed() bool { return e.Ours && e.Receipt.N > 0 && !e.FailedAt.IsZero() }
+// isFailed reports whether it is one of the folder's own backups and has failed.
+func (e Entry) isFailed() bool { return e.Ours && e.Receipt.N > 0 && !e.FailedAt.IsZero() }
 
-// pruned reports whether retention may ever remove it.
-func (e Entry) pruned() bool { return e.Ours && e.Verified && e.Receipt.N > 0 }
+// isCounted reports whether retention may ever remove it.
+func (e Entry) isCounted() bool { return e.Ours && e.Verified && e.Receipt.N > 0 }
 
-// verified picks the backups that count, in the order of list.
-func verified(list []Entry) (kept []Entry) {
+// countedBackups picks the backups that count, in the order of list.
+func countedBackups(list []Entry) (kept []Entry) {
 	for _, e := range list {
-		if e.pruned() {
+		if e.isCounted() {
 			kept = append(kept, e)
 		}
 	}
@@ -132,7 +132,7 @@ func (f *Folder) List(ctx context.Context) ([]Entry, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
 	case errors.Is(err, unix.ENOTDIR):
-		return nil, f.noFolder()
+		return nil, f.notAFolderError()
 	case err != nil:
 		return nil, fmt.Errorf("list the backups: %w", err)
 	}
@@ -141,8 +141,8 @@ func (f *Folder) List(ctx context.Context) ([]Entry, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		if name, ok := strings.CutSuffix(file.Name(), receiptSuffix); ok && file.Type().IsRegular() {
-			if e, ok := f.entry(name); ok {
+		if name, ok := strings.CutSuffix(file.Name(), manifestSuffix); ok && file.Type().IsRegular() {
+			if e, ok := f.readEntry(name); ok {
 				list = append(list, e)
 			}
 		}
@@ -153,17 +153,17 @@ func (f *Folder) List(ctx context.Context) ([]Entry, error) {
 	return list, nil
 }
 
-// entry looks at the file of this name and at its receipt. ok is false for a
+// readEntry looks at the file of this name and at its receipt. ok is false for a
 // receipt of something else, which is nobody's business here.
-func (f *Folder) entry(name string) (e Entry, ok bool) {
+func (f *Folder) readEntry(name string) (e Entry, ok bool) {
 	path := filepath.Join(f.Dir, name)
 	r, err := ReadReceipt(path)
 	if err != nil {
-		if !ownName.MatchString(name) {
+		if !numberedName.MatchString(name) {
 			return Entry{}, false
 		}
 		e = Entry{Path: path, Problem: "its manifest cannot be used: " + err.Error()}
-		e.Receipt.File, e.Receipt.N = path, numberIn(name)
+		e.Receipt.File, e.Receipt.N = path, numberInName(name)
 		return e, true
 	}
 	e = Entry{Receipt: r, Path: path, Age: f.now().Sub(r.At)}
@@ -173,7 +173,7 @@ func (f *Folder) entry(name string) (e Entry, ok bool) {
 		e.Problem = fmt.Sprintf("its manifest describes another file, %.100q", filepath.Base(r.File))
 	case r.key != f.Key:
 		e.Problem = "it belongs to another relay, " + r.Fingerprint
-	case r.N != numberIn(name):
+	case r.N != numberInName(name):
 		e.Problem = fmt.Sprintf("its manifest has the number %d, which differs from its name", r.N)
 	case errors.Is(err, fs.ErrNotExist):
 		e.Ours, e.Problem = true, "its file is missing"
@@ -190,7 +190,7 @@ func (f *Folder) entry(name string) (e Entry, ok bool) {
 	}
 	if e.Ours && err == nil {
 		e.size = st.Size()
-		if failure, ok := f.failure(path, r.SHA256); ok {
+		if failure, ok := f.readFailure(path, r.SHA256); ok {
 			e.Verified, e.FailedAt = false, failure.At
 			e.Problem = "failed a check at " + failure.At.Format(time.RFC3339) + ": " + failure.Fault
 		}
@@ -198,7 +198,7 @@ func (f *Folder) entry(name string) (e Entry, ok bool) {
 	return e, true
 }
 
-func (f *Folder) log() *slog.Logger {
+func (f *Folder) logger() *slog.Logger {
 	if f.Log == nil {
 		return slog.New(slog.DiscardHandler)
 	}
@@ -212,26 +212,26 @@ func (f *Folder) now() time.Time {
 	return f.Now()
 }
 
-// numberIn is the number in the name of one of a folder's own backups, 0 in any
+// numberInName is the number in the name of one of a folder's own backups, 0 in any
 // other name.
-func numberIn(name string) (n int64) {
-	if m := ownName.FindStringSubmatch(name); m != nil {
+func numberInName(name string) (n int64) {
+	if m := numberedName.FindStringSubmatch(name); m != nil {
 		n, _ = strconv.ParseInt(m[1], 10, 64) // digits, by the pattern
 	}
 	return n
 }
 
-// next is the number of the next backup: above that of each of ours. What others
+// nextNumber is the number of the next backup: above that of each of ours. What others
 // say of theirs is their business, and so is what a receipt says that nobody of
 // us could have written.
-func (f *Folder) next(list []Entry) (int64, error) {
+func (f *Folder) nextNumber(list []Entry) (int64, error) {
 	n, last := int64(0), ""
 	for _, e := range list {
 		if e.Ours && e.Receipt.N > n {
 			n, last = e.Receipt.N, e.Path
 		}
 	}
-	if n >= maxN {
+	if n >= maxBackupNumber {
 		return 0, fmt.Errorf("%w: %s has the highest possible backup number, so no backup can follow it: move it and its manifest out of the folder",
 			ErrRefused, last)
 	}

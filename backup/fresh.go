@@ -21,9 +21,9 @@ func (f *Folder) Fresh(ctx context.Context, src Source, progress func(stage stri
 	// The copy must fit beside the drill's own.
 	size := z.Data + z.Log - z.Reusable
 	scratch := f.Scratch(2 * size)
-	free, disk, err := f.free(scratch)
+	free, disk, err := f.freeSpace(scratch)
 	if need := size + DrillSpace(size, disk); err == nil && free < need {
-		return "", nil, fmt.Errorf("%w; free up space there, or set MBX_BACKUP_AGE_IDENTITY_FILE to drill a backup instead", noRoom(scratch, need, free, "to drill a fresh copy"))
+		return "", nil, fmt.Errorf("%w; free up space there, or set MBX_BACKUP_AGE_IDENTITY_FILE to drill a backup instead", noSpaceError(scratch, need, free, "to drill a fresh copy"))
 	}
 	dir, err := owner.MkdirTemp(scratch, DrillPrefix(f.Key))
 	if err != nil {

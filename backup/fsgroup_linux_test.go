@@ -18,7 +18,7 @@ func TestFolderOnFSGroupVolume(t *testing.T) {
 		if err := os.Chmod(f.Dir, fs.ModeSetgid|mode); err != nil {
 			t.Fatal(err)
 		}
-		if err := f.prepare(); !errors.Is(err, want) {
+		if err := f.prepareDir(); !errors.Is(err, want) {
 			t.Errorf("%v: got %v; want %v", mode, err, want)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
-const maxIdentities = 64 << 10 // of a file of identities
+const maxIdentityFileBytes = 64 << 10 // of a file of identities
 
 // ParseRecipients reads age recipients separated by commas or white space. The identity
 // of any one of them decrypts the backups. It returns nil for an empty list.
@@ -62,12 +62,12 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 		return nil, fmt.Errorf("read the age identities: %w", err)
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxIdentities+1))
+	b, err := io.ReadAll(io.LimitReader(f, maxIdentityFileBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("read the age identities: %w", err)
 	}
-	if len(b) > maxIdentities {
-		return nil, fmt.Errorf("%s is not an age identity file: it is larger than %d bytes", path, maxIdentities)
+	if len(b) > maxIdentityFileBytes {
+		return nil, fmt.Errorf("%s is not an age identity file: it is larger than %d bytes", path, maxIdentityFileBytes)
 	}
 	return ParseIdentities(path, b)
 }
@@ -75,7 +75,7 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 // ParseIdentities reads the contents of an identity file. Errors name it as path.
 func ParseIdentities(path string, b []byte) ([]age.Identity, error) {
 	b = input.Text(b)
-	if bytes.HasPrefix(b, []byte(ageIntro)) || bytes.HasPrefix(b, []byte("-----BEGIN AGE")) {
+	if bytes.HasPrefix(b, []byte(ageHeader)) || bytes.HasPrefix(b, []byte("-----BEGIN AGE")) {
 		return nil, fmt.Errorf("the identity file %s is encrypted: decrypt it with age -d into a private file and use that file", path)
 	}
 	var ids []age.Identity
@@ -110,4 +110,4 @@ func Decrypts(ids []age.Identity, recipients []age.Recipient) bool {
 // may still be good. Such an error also matches [ErrBad].
 var ErrOtherIdentity = errors.New("the backup is encrypted to another identity")
 
-func (*unopenedError) Is(target error) bool { return target == ErrOtherIdentity }
+func (*otherIdentityError) Is(target error) bool { return target == ErrOtherIdentity }

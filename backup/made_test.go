@@ -18,8 +18,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// secret derives a key from label, so that every run and process gets the same one.
-func secret(label string) wire.PrivateKey {
+// testKey derives a key from label, so that every run and process gets the same one.
+func testKey(label string) wire.PrivateKey {
 	sum := sha256.Sum256([]byte("backup test " + label))
 	k, err := wire.ParsePrivateKey(wire.EncodeBase64(sum[:]))
 	if err != nil {
@@ -28,7 +28,7 @@ func secret(label string) wire.PrivateKey {
 	return k
 }
 
-var relayKey = secret("relay").Public()
+var relayKey = testKey("relay").Public()
 
 var day0 = time.Date(2026, 11, 30, 3, 17, 0, 0, time.UTC)
 
@@ -47,12 +47,12 @@ func openStore(t testing.TB, dir string) *sqlite.Store {
 	return s
 }
 
-// put queues an item of size bytes.
-func put(t testing.TB, s *sqlite.Store, target wire.PublicKey, id string, size int) {
+// putItem queues an item of size bytes.
+func putItem(t testing.TB, s *sqlite.Store, target wire.PublicKey, id string, size int) {
 	t.Helper()
 	body := bytes.Repeat([]byte(id+" "), size/(len(id)+1)+1)[:size]
 	update(t, s, func(tx store.Tx) error {
-		_, err := tx.Insert(store.Item{Target: target, Kind: store.KindEnvelope, ID: id, Sender: secret("alpha").Public(), SenderHost: "alpha",
+		_, err := tx.Insert(store.Item{Target: target, Kind: store.KindEnvelope, ID: id, Sender: testKey("alpha").Public(), SenderHost: "alpha",
 			Hash: wire.Hash(body), AcceptedAt: day0, ExpiresAt: day0.AddDate(0, 0, 14), Wire: body})
 		return err
 	})
@@ -65,11 +65,11 @@ func update(t testing.TB, s *sqlite.Store, fn func(tx store.Tx) error) {
 	}
 }
 
-// filled returns a store with hosts, keys, mail, a rotation, a revocation and a held item.
-func filled(t testing.TB, dir string) *sqlite.Store {
+// filledStore returns a store with hosts, keys, mail, a rotation, a revocation and a held item.
+func filledStore(t testing.TB, dir string) *sqlite.Store {
 	t.Helper()
 	s := openStore(t, dir)
-	alpha, beta, gamma, old := secret("alpha"), secret("beta"), secret("gamma"), secret("old beta")
+	alpha, beta, gamma, old := testKey("alpha"), testKey("beta"), testKey("gamma"), testKey("old beta")
 	enc, err := wire.GenerateEncKey()
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func filled(t testing.TB, dir string) *sqlite.Store {
 		return tx.PutEncKey(alpha.Public(), "alpha", store.EncKey{EncPub: pub.String(), Sig: alpha.Sign(wire.EncKeyV1Payload("alpha", pub)), At: day0})
 	})
 	for i := range 40 {
-		put(t, s, old.Public(), fmt.Sprintf("item-%02d", i), 200+i*300)
+		putItem(t, s, old.Public(), fmt.Sprintf("item-%02d", i), 200+i*300)
 	}
 	update(t, s, func(tx store.Tx) error {
 		doc := wire.MakeRotation(old, beta, "beta", pub, day0)
@@ -117,15 +117,15 @@ func filled(t testing.TB, dir string) *sqlite.Store {
 	return s
 }
 
-// folder returns the backup folder of s, with a fixed clock.
-func folder(t testing.TB, s *sqlite.Store) *Folder {
+// folderOf returns the backup folder of s, with a fixed clock.
+func folderOf(t testing.TB, s *sqlite.Store) *Folder {
 	t.Helper()
 	return &Folder{Dir: filepath.Join(s.Dir(), "backups"), StoreDir: s.Dir(), Key: relayKey, Keep: 7, Version: "test",
 		Log: slog.New(slog.DiscardHandler), Now: func() time.Time { return day0 }}
 }
 
-// take creates a numbered backup.
-func take(t testing.TB, f *Folder, s Source) Receipt {
+// takeBackup creates a numbered backup.
+func takeBackup(t testing.TB, f *Folder, s Source) Receipt {
 	t.Helper()
 	r, err := f.Create(t.Context(), s, "", nil)
 	if err != nil {
@@ -134,8 +134,8 @@ func take(t testing.TB, f *Folder, s Source) Receipt {
 	return r
 }
 
-// names returns the sorted names in dir.
-func names(t testing.TB, dir string) (list []string) {
+// namesIn returns the sorted names in dir.
+func namesIn(t testing.TB, dir string) (list []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil && !os.IsNotExist(err) {
@@ -163,8 +163,8 @@ func mustRead(t testing.TB, path string) []byte {
 	return b
 }
 
-// failures returns the names of the failed checks, separated by commas.
-func failures(r Report) string {
+// failedChecks returns the names of the failed checks, separated by commas.
+func failedChecks(r Report) string {
 	var list []string
 	for _, c := range r.Checks {
 		if !c.OK {

@@ -19,8 +19,8 @@ import (
 // a file in the store's folder maps the folder's path to the marker's name. That file
 // is in no backup, so a store restored on another machine accepts any folder.
 const (
-	knownFoldersFile = "backup-folders.json"
-	markerPrefix     = ".store-"
+	knownFoldersFile  = "backup-folders.json"
+	mountMarkerPrefix = ".store-"
 )
 
 // ErrFolderGone means that the backup folder is not the one that held this store's
@@ -33,14 +33,14 @@ var ErrFolderGone = errors.New("is not the one that held this store's backups")
 // never used need not exist.
 func (f *Folder) Check() error {
 	_, _, err := safefile.Space(f.Dir) // unlike stat, statfs is not answered from a cache
-	if err != nil && !absent(err) {
+	if err != nil && !isNotExist(err) {
 		return fmt.Errorf("access the backup folder %s: %w; check its disk and its permissions", f.Dir, err)
 	}
 	marker := f.knownFolders()[f.Dir]
 	if marker == "" {
 		return nil
 	}
-	if _, err = os.Lstat(filepath.Join(f.Dir, marker)); absent(err) {
+	if _, err = os.Lstat(filepath.Join(f.Dir, marker)); isNotExist(err) {
 		return fmt.Errorf("%w: the backup folder %s %w: mount its disk, or start a new folder there with: agentmbx relay backup --new-folder",
 			ErrRefused, f.Dir, ErrFolderGone)
 	} else if err != nil {
@@ -56,7 +56,7 @@ func (f *Folder) Remember() error {
 	if known[f.Dir] != "" || f.insideStore() && sameDevice(f.Dir, f.StoreDir) {
 		return nil
 	}
-	known[f.Dir] = markerPrefix + strings.ToLower(rand.Text())
+	known[f.Dir] = mountMarkerPrefix + strings.ToLower(rand.Text())
 	if err := writeNew(filepath.Join(f.Dir, known[f.Dir]), nil); err != nil {
 		return err
 	}
@@ -70,14 +70,16 @@ func (f *Folder) Remember() error {
 }
 
 // Forget undoes Remember, so that whatever is at Dir becomes the backup folder.
-func (f *Folder) Forget() error { return f.forget(func(dir, _ string) bool { return dir == f.Dir }) }
+func (f *Folder) Forget() error {
+	return f.forgetFolders(func(dir, _ string) bool { return dir == f.Dir })
+}
 
 // ForgetOthers undoes Remember for every folder but this one.
 func (f *Folder) ForgetOthers() error {
-	return f.forget(func(dir, _ string) bool { return dir != f.Dir })
+	return f.forgetFolders(func(dir, _ string) bool { return dir != f.Dir })
 }
 
-func (f *Folder) forget(drop func(dir, marker string) bool) error {
+func (f *Folder) forgetFolders(drop func(dir, marker string) bool) error {
 	known := f.knownFolders()
 	before := len(known)
 	maps.DeleteFunc(known, drop)
@@ -91,7 +93,7 @@ func (f *Folder) forget(drop func(dir, marker string) bool) error {
 // so it counts as empty.
 func (f *Folder) knownFolders() map[string]string {
 	var known map[string]string
-	b, err := readSmall(filepath.Join(f.StoreDir, knownFoldersFile), maxReceipt)
+	b, err := readSmall(filepath.Join(f.StoreDir, knownFoldersFile), maxManifestBytes)
 	if err != nil || json.Unmarshal(b, &known) != nil || known == nil {
 		return map[string]string{}
 	}
@@ -107,7 +109,7 @@ func (f *Folder) saveKnownFolders(known map[string]string) error {
 	if err != nil {
 		return err
 	}
-	tmp, err := owner.CreateTemp(f.StoreDir, knownFoldersFile+".*"+f.suffix())
+	tmp, err := owner.CreateTemp(f.StoreDir, knownFoldersFile+".*"+f.partialSuffix())
 	if err != nil {
 		return err
 	}

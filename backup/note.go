@@ -15,69 +15,69 @@ import (
 // So a note stands in the folder meanwhile: one line, the path of the unfinished
 // file.
 const (
-	notePrefix = ".making-"
-	maxNote    = 16 << 10
+	pendingMarkerPrefix = ".making-"
+	maxMarkerBytes      = 16 << 10
 )
 
-func (f *Folder) noteName() string { return notePrefix + shortKey(f.Key) }
+func (f *Folder) markerName() string { return pendingMarkerPrefix + shortKey(f.Key) }
 
-// plainCopy is where what goes to such a file encrypted stands before.
-func (f *Folder) plainCopy() string { return filepath.Join(f.Dir, "plain-copy"+f.suffix()) }
+// plainCopyPath is where what goes to such a file encrypted stands before.
+func (f *Folder) plainCopyPath() string { return filepath.Join(f.Dir, "plain-copy"+f.partialSuffix()) }
 
-// note writes down where the backup is made, before it is. A folder that cannot
+// writeMarker writes down where the backup is made, before it is. A folder that cannot
 // take the note must not be in the way of a backup to another disk: it may be why
 // the operator wants one there.
-func (m *making) note() {
-	path := filepath.Join(m.Dir, m.noteName())
-	err := m.prepare()
+func (m *createJob) writeMarker() {
+	path := filepath.Join(m.Dir, m.markerName())
+	err := m.prepareDir()
 	if err == nil {
-		if err := m.sweepNoted(); err != nil {
-			m.log().Warn("cannot remove the unfinished file of an interrupted backup; delete it to free its space", "err", err)
+		if err := m.sweepMarkedBackup(); err != nil {
+			m.logger().Warn("cannot remove the unfinished file of an interrupted backup; delete it to free its space", "err", err)
 		}
 		if err = os.Remove(path); errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
 	}
 	if err == nil {
-		if err = writeNew(path, []byte(m.path+m.suffix()+"\n")); err == nil {
-			m.noted = true
+		if err = writeNew(path, []byte(m.path+m.partialSuffix()+"\n")); err == nil {
+			m.hasMarker = true
 			err = safefile.Sync(m.Dir)
 		}
 	}
 	if err != nil {
-		m.log().Warn("cannot record this backup in the backup folder; if it is interrupted, delete its unfinished file yourself",
-			"file", m.path+m.suffix(), "err", err)
+		m.logger().Warn("cannot record this backup in the backup folder; if it is interrupted, delete its unfinished file yourself",
+			"file", m.path+m.partialSuffix(), "err", err)
 	}
 }
 
-// unnote removes the note; one that stays does no harm.
-func (m *making) unnote() {
-	if m.noted {
-		m.noted = false
-		_ = os.Remove(filepath.Join(m.Dir, m.noteName()))
+// removeMarker removes the note; one that stays does no harm.
+func (m *createJob) removeMarker() {
+	if m.hasMarker {
+		m.hasMarker = false
+		_ = os.Remove(filepath.Join(m.Dir, m.markerName()))
 	}
 }
 
-// sweepNoted settles what a crash left of a backup to a file elsewhere. The note
+// sweepMarkedBackup settles what a crash left of a backup to a file elsewhere. The note
 // is believed only as far as it names what we call our unfinished files.
-func (f *Folder) sweepNoted() error {
-	note := filepath.Join(f.Dir, f.noteName())
+func (f *Folder) sweepMarkedBackup() error {
+	note := filepath.Join(f.Dir, f.markerName())
 	st, err := os.Lstat(note)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil || !st.Mode().IsRegular() || !f.ours(note, st) {
+	if err != nil || !st.Mode().IsRegular() || !f.ownsFile(note, st) {
 		return err
 	}
-	b, err := readSmall(note, maxNote)
+	b, err := readSmall(note, maxMarkerBytes)
 	if err != nil {
 		return err
 	}
 	path, whole := strings.CutSuffix(string(b), "\n")
 	if whole && filepath.IsAbs(path) && filepath.Clean(path) == path && f.isPartial(filepath.Base(path)) && !strings.ContainsRune(path, 0) {
-		if err := f.sweepOne(strings.TrimSuffix(path, f.suffix())); err != nil {
+		if err := f.sweepBackup(strings.TrimSuffix(path, f.partialSuffix())); err != nil {
 			return fmt.Errorf("remove the unfinished backup named in %s: %w", note, err)
 		}
 	}
-	return f.removeOurs(note)
+	return f.removeOwnFile(note)
 }

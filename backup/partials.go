@@ -38,23 +38,23 @@ func (f *Folder) SweepPartials() error {
 	// A receipt decides what becomes of its backup, so receipts come first.
 	var errs []error
 	for _, e := range entries {
-		if name, ok := strings.CutSuffix(e.Name(), receiptSuffix+f.suffix()); ok && f.isPartial(e.Name()) {
-			errs = append(errs, f.sweepOne(filepath.Join(f.Dir, name)))
+		if name, ok := strings.CutSuffix(e.Name(), manifestSuffix+f.partialSuffix()); ok && f.isPartial(e.Name()) {
+			errs = append(errs, f.sweepBackup(filepath.Join(f.Dir, name)))
 		}
 	}
-	errs = append(errs, f.sweepNoted())
+	errs = append(errs, f.sweepMarkedBackup())
 	decrypted := regexp.MustCompile(`^` + regexp.QuoteMeta(decryptedPrefix(f.Key)) + `\d+\.partial$`)
 	for _, e := range entries {
 		path := filepath.Join(f.Dir, e.Name())
 		scratch := decrypted.MatchString(e.Name())
 		switch {
-		case scratch && inUse(path):
+		case scratch && isLocked(path):
 			continue
 		case scratch || f.isPartial(e.Name()):
-			errs = append(errs, f.removeOurs(path))
+			errs = append(errs, f.removeOwnFile(path))
 		case strings.HasPrefix(e.Name(), DrillPrefix(f.Key)):
-			if st, err := os.Lstat(path); err == nil && st.IsDir() && f.ours(path, st) {
-				f.log().Info("removing the scratch folder of an interrupted drill", "folder", path)
+			if st, err := os.Lstat(path); err == nil && st.IsDir() && f.ownsFile(path, st) {
+				f.logger().Info("removing the scratch folder of an interrupted drill", "folder", path)
 				errs = append(errs, os.RemoveAll(path)) // which follows no link
 			}
 		}
@@ -62,47 +62,47 @@ func (f *Folder) SweepPartials() error {
 	return errors.Join(append(errs, safefile.Sync(f.Dir))...)
 }
 
-// sweepOne settles what a crash left of the backup to path. Where the backup has
+// sweepBackup settles what a crash left of the backup to path. Where the backup has
 // its name already its receipt gets it too; see Create.
-func (f *Folder) sweepOne(path string) error {
-	receipt := path + receiptSuffix
-	aside := receipt + f.suffix()
-	if st, err := os.Lstat(aside); err == nil && st.Mode().IsRegular() && f.ours(aside, st) {
-		b, err := readSmall(aside, maxReceipt)
+func (f *Folder) sweepBackup(path string) error {
+	receipt := path + manifestSuffix
+	aside := receipt + f.partialSuffix()
+	if st, err := os.Lstat(aside); err == nil && st.Mode().IsRegular() && f.ownsFile(aside, st) {
+		b, err := readSmall(aside, maxManifestBytes)
 		if err != nil {
 			return err
 		}
-		r, err := parseReceipt(b)
+		r, err := parseManifest(b)
 		backup, statErr := os.Lstat(path)
 		if err == nil && statErr == nil && backup.Mode().IsRegular() && backup.Size() == r.Bytes && r.key == f.Key && filepath.Base(r.File) == filepath.Base(path) {
-			f.log().Info("an interrupted backup is complete; keeping it", "file", path)
-			if _, err := rename(aside, receipt, f.removeFile); err != nil && !errors.Is(err, ErrExists) {
+			f.logger().Info("an interrupted backup is complete; keeping it", "file", path)
+			if _, err := renameNoReplace(aside, receipt, f.removeFile); err != nil && !errors.Is(err, ErrExists) {
 				return err
 			}
 		}
 	}
-	return errors.Join(f.removeOurs(path+f.suffix()), f.removeOurs(aside))
+	return errors.Join(f.removeOwnFile(path+f.partialSuffix()), f.removeOwnFile(aside))
 }
 
-// removeOurs removes a plain file of ours, when it is there.
-func (f *Folder) removeOurs(path string) error {
+// removeOwnFile removes a plain file of ours, when it is there.
+func (f *Folder) removeOwnFile(path string) error {
 	st, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil || !st.Mode().IsRegular() || !f.ours(path, st) {
+	if err != nil || !st.Mode().IsRegular() || !f.ownsFile(path, st) {
 		return err
 	}
-	f.log().Info("removing an unfinished file", "file", path, "bytes", st.Size())
+	f.logger().Info("removing an unfinished file", "file", path, "bytes", st.Size())
 	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// inUse reports whether a process has the decrypted copy at path: to verify a
+// isLocked reports whether a process has the decrypted copy at path: to verify a
 // backup takes no lock of the store.
-func inUse(path string) bool {
+func isLocked(path string) bool {
 	f, _, err := openRegular(path)
 	if err != nil {
 		return false

@@ -14,17 +14,17 @@ import (
 // CheckDestination returns [ErrRefused] or [ErrExists] if [Folder.Create] would refuse
 // to write a backup to the absolute path file because of its name.
 func (f *Folder) CheckDestination(file string) error {
-	m := &making{Folder: f, path: file}
-	if err := m.mayBeCalled(filepath.Dir(file), filepath.Base(file)); err != nil {
+	m := &createJob{Folder: f, path: file}
+	if err := m.checkName(filepath.Dir(file), filepath.Base(file)); err != nil {
 		return err
 	}
-	return m.absent()
+	return m.checkAbsent()
 }
 
-// mayBeCalled refuses names under which a file would be taken for something else.
-func (m *making) mayBeCalled(dir, base string) error {
+// checkName refuses names under which a file would be taken for something else.
+func (m *createJob) checkName(dir, base string) error {
 	low := strings.ToLower(base)
-	for _, end := range []string{".partial", receiptSuffix, failedSuffix, "-wal", "-shm", "-journal"} {
+	for _, end := range []string{".partial", manifestSuffix, failedSuffix, "-wal", "-shm", "-journal"} {
 		if strings.HasSuffix(low, end) {
 			return fmt.Errorf("%w: names that end in %s are reserved for unfinished files, manifests and SQLite's side files: choose another", ErrRefused, end)
 		}
@@ -38,7 +38,7 @@ func (m *making) mayBeCalled(dir, base string) error {
 		return fmt.Errorf("%w: the name %s is reserved for the store: choose another", ErrRefused, m.path)
 	case sameFolder(dir, filepath.Join(m.StoreDir, rollbackFolder)):
 		return fmt.Errorf("%w: %s is reserved for stores that a restore replaced: choose another folder", ErrRefused, dir)
-	case sameFolder(dir, m.Dir) && (ownName.MatchString(base) || strings.HasPrefix(base, notePrefix)):
+	case sameFolder(dir, m.Dir) && (numberedName.MatchString(base) || strings.HasPrefix(base, pendingMarkerPrefix)):
 		return fmt.Errorf("%w: names like %s are reserved for numbered backups: choose another name, or omit FILE", ErrRefused, base)
 	}
 	return nil
@@ -54,10 +54,10 @@ func sameFolder(a, b string) bool {
 	return err == nil && os.SameFile(sa, sb)
 }
 
-// absent refuses a place where something stands, or beside which something does
+// checkAbsent refuses a place where something stands, or beside which something does
 // that would make it a live store's database.
-func (m *making) absent() error {
-	for _, end := range []string{"", receiptSuffix, "-wal", "-shm", "-journal"} {
+func (m *createJob) checkAbsent() error {
+	for _, end := range []string{"", manifestSuffix, "-wal", "-shm", "-journal"} {
 		p := m.path + end
 		if _, err := os.Lstat(p); err == nil {
 			return fmt.Errorf("%w: %s: move it away, or choose another name", ErrExists, p)

@@ -25,24 +25,24 @@ func (f *Folder) Probe() (shared bool, err error) {
 		return false, err
 	}
 	dir := f.Dir
-	for _, err := os.Lstat(dir); absent(err) && dir != filepath.Dir(dir); _, err = os.Lstat(dir) {
+	for _, err := os.Lstat(dir); isNotExist(err) && dir != filepath.Dir(dir); _, err = os.Lstat(dir) {
 		dir = filepath.Dir(dir)
 	}
 	if dir == f.Dir {
-		if err := f.prepare(); err != nil {
-			return false, f.notWritable(err, f.Dir)
+		if err := f.prepareDir(); err != nil {
+			return false, f.explainNotWritable(err, f.Dir)
 		}
 	}
 	st, err := f.probeFile(dir)
 	switch {
 	case err == nil:
 		return !safefile.Private(st), nil
-	case filledUp(err):
+	case isDiskFull(err):
 		return false, nil
 	case errors.Is(err, errNoLocks):
 		return false, fmt.Errorf("the backup folder %s %w; mount it with local locks (nolock for NFS, nobrl for SMB), or set MBX_BACKUP_DIR to another folder", f.Dir, err)
 	}
-	return false, f.folderNotWritable(err)
+	return false, f.notWritableError(err)
 }
 
 var errNoLocks = errors.New("does not support the file locks that SQLite needs")
@@ -51,7 +51,7 @@ var errNoLocks = errors.New("does not support the file locks that SQLite needs")
 // owner that the file system gave it. Its names are fixed, so that a share which
 // forbids deleting does not collect such files.
 func (f *Folder) probeFile(dir string) (fs.FileInfo, error) {
-	path, renamed := filepath.Join(dir, ".probe"+f.suffix()), filepath.Join(dir, ".probed"+f.suffix())
+	path, renamed := filepath.Join(dir, ".probe"+f.partialSuffix()), filepath.Join(dir, ".probed"+f.partialSuffix())
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -72,9 +72,9 @@ func (f *Folder) probeFile(dir string) (fs.FileInfo, error) {
 	return st, cmp.Or(err, removeErr)
 }
 
-// ours reports whether this process could have made the file at path. A share may
+// ownsFile reports whether this process could have made the file at path. A share may
 // give every new file a fixed owner.
-func (f *Folder) ours(path string, st fs.FileInfo) bool {
+func (f *Folder) ownsFile(path string, st fs.FileInfo) bool {
 	if owner.Ours(path, st) {
 		return true
 	}
@@ -82,9 +82,9 @@ func (f *Folder) ours(path string, st fs.FileInfo) bool {
 	return made != nil && owner.Same(made, st)
 }
 
-// prepare makes the folder. It refuses one that has replaced ours, and one that other
+// prepareDir makes the folder. It refuses one that has replaced ours, and one that other
 // users could put files into.
-func (f *Folder) prepare() error {
+func (f *Folder) prepareDir() error {
 	if !filepath.IsAbs(f.Dir) {
 		return fmt.Errorf("%w: the backup folder %s is not an absolute path", ErrRefused, f.Dir)
 	}
@@ -105,12 +105,12 @@ func (f *Folder) prepare() error {
 	case st.Mode()&fs.ModeSymlink != 0:
 		return fmt.Errorf("%w: the backup folder %s is a symbolic link: set MBX_BACKUP_DIR to its target", ErrRefused, f.Dir)
 	case !st.IsDir():
-		return f.noFolder()
+		return f.notAFolderError()
 	}
 	if err := safefile.SyncParents(f.Dir); err != nil || st.Mode().Perm()&0o077 == 0 {
 		return err
 	}
-	if exclusive, err := f.onlyOurs(); err != nil {
+	if exclusive, err := f.hasOnlyRelayFiles(); err != nil {
 		return err
 	} else if exclusive && owner.Ours(f.Dir, st) && os.Chmod(f.Dir, 0o700) == nil {
 		return nil
@@ -126,41 +126,41 @@ func (f *Folder) prepare() error {
 		ErrRefused, f.Dir, st.Mode().Perm())
 }
 
-func (f *Folder) noFolder() error {
+func (f *Folder) notAFolderError() error {
 	return fmt.Errorf("%w: the backup folder %s is not a folder: move it away, or set MBX_BACKUP_DIR", ErrRefused, f.Dir)
 }
 
-// onlyOurs reports whether the folder holds nothing but what a relay puts there.
-func (f *Folder) onlyOurs() (bool, error) {
+// hasOnlyRelayFiles reports whether the folder holds nothing but what a relay puts there.
+func (f *Folder) hasOnlyRelayFiles() (bool, error) {
 	entries, err := os.ReadDir(f.Dir)
 	if err != nil {
 		return false, fmt.Errorf("check the backup folder: %w", err)
 	}
 	for _, e := range entries {
 		name := strings.TrimSuffix(e.Name(), failedSuffix)
-		if name != "lost+found" && name != f.noteName() && !ownName.MatchString(name) && !f.isPartial(name) && !strings.HasPrefix(name, markerPrefix) {
+		if name != "lost+found" && name != f.markerName() && !numberedName.MatchString(name) && !f.isPartial(name) && !strings.HasPrefix(name, mountMarkerPrefix) {
 			return false, nil
 		}
 	}
 	return true, nil
 }
 
-// notWritable adds the next step to a permission error in dir.
-func (f *Folder) notWritable(err error, dir string) error {
+// explainNotWritable adds the next step to a permission error in dir.
+func (f *Folder) explainNotWritable(err error, dir string) error {
 	if err == nil || errors.Is(err, ErrRefused) || !errors.Is(err, syscall.EROFS) && !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
 	if dir == f.Dir {
-		return f.folderNotWritable(err)
+		return f.notWritableError(err)
 	}
 	return fmt.Errorf("the folder %s cannot be written to: %w; make it writable for uid %d, or choose another folder", dir, err, os.Getuid())
 }
 
-func (f *Folder) folderNotWritable(err error) error {
+func (f *Folder) notWritableError(err error) error {
 	return fmt.Errorf("the backup folder %s cannot be written to: %w; make it writable for uid %d, or set MBX_BACKUP_DIR to another folder", f.Dir, err, os.Getuid())
 }
 
-// absent reports whether err says that nothing is at a path.
-func absent(err error) bool {
+// isNotExist reports whether err says that nothing is at a path.
+func isNotExist(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }

@@ -25,34 +25,34 @@ type Decision struct {
 
 // Plan returns what [Folder.Prune] would do. It returns [ErrRefused] if no verified
 // backup would remain.
-func (f *Folder) Plan(ctx context.Context) ([]Decision, error) { return f.planned(ctx, 0, false) }
+func (f *Folder) Plan(ctx context.Context) ([]Decision, error) { return f.planWithCheck(ctx, 0, false) }
 
-// planned is Plan where the backup with the number good is known to be good.
+// planWithCheck is Plan where the backup with the number good is known to be good.
 // With record, damage that it finds is recorded.
-func (f *Folder) planned(ctx context.Context, good int64, record bool) ([]Decision, error) {
+func (f *Folder) planWithCheck(ctx context.Context, good int64, record bool) ([]Decision, error) {
 	list, err := f.List(ctx)
 	if err != nil {
 		return nil, err
 	}
-	plan, err := f.plan(list)
+	plan, err := f.planRetention(list)
 	removes := slices.ContainsFunc(plan, func(d Decision) bool { return d.Remove })
-	if kept := verified(list); err != nil || !removes || kept[0].Receipt.N == good {
+	if kept := countedBackups(list); err != nil || !removes || kept[0].Receipt.N == good {
 		return plan, err
 	}
-	if list, err = f.proven(ctx, list, record); err != nil {
+	if list, err = f.checkNewest(ctx, list, record); err != nil {
 		return nil, err
 	}
-	return f.plan(list)
+	return f.planRetention(list)
 }
 
-// proven reads the newest verified backups of list until one is what its receipt
+// checkNewest reads the newest verified backups of list until one is what its receipt
 // says: those before it do not count any more. Older ones are removed for the sake
 // of the newest, and a receipt does not know what became of its file.
-func (f *Folder) proven(ctx context.Context, list []Entry, record bool) ([]Entry, error) {
+func (f *Folder) checkNewest(ctx context.Context, list []Entry, record bool) ([]Entry, error) {
 	list = slices.Clone(list)
 	for i := range list {
 		e := &list[i]
-		if !e.pruned() {
+		if !e.isCounted() {
 			continue
 		}
 		sum, err := hashFile(ctx, e.Path, io.Discard, func(int64, int64) {})
@@ -61,26 +61,26 @@ func (f *Folder) proven(ctx context.Context, list []Entry, record bool) ([]Entry
 			return nil, ctx.Err()
 		case err != nil:
 			e.Verified, e.Problem = false, "it could not be checked: "+err.Error()
-			f.log().Error("a backup could not be checked; it is kept, but does not count", "file", e.Path, "err", err)
+			f.logger().Error("a backup could not be checked; it is kept, but does not count", "file", e.Path, "err", err)
 			continue
 		case sum.hex() != e.Receipt.SHA256:
 			e.Problem = "the file changed after it was verified: its SHA-256 differs from its manifest"
 			e.FailedAt = f.now().UTC()
 			if record {
 				if err := f.RecordFailure(e.Path, Failure{e.Receipt.SHA256, e.FailedAt, CheckSHA256 + ": " + e.Problem}); err != nil {
-					f.log().Warn("cannot mark a damaged backup; it may still be listed as verified", "err", err)
+					f.logger().Warn("cannot mark a damaged backup; it may still be listed as verified", "err", err)
 				}
 			}
 		default:
 			return list, nil
 		}
 		e.Verified = false
-		f.log().Error("a backup is damaged; take a new one with agentmbx relay backup", "file", e.Path, "problem", e.Problem)
+		f.logger().Error("a backup is damaged; take a new one with agentmbx relay backup", "file", e.Path, "problem", e.Problem)
 	}
 	return list, nil
 }
 
-func (f *Folder) plan(list []Entry) (plan []Decision, err error) {
+func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 	if f.Keep < 1 {
 		return nil, fmt.Errorf("%w: cannot keep %d backups: MBX_BACKUP_KEEP must be at least 1", ErrRefused, f.Keep)
 	}
@@ -92,7 +92,7 @@ func (f *Folder) plan(list []Entry) (plan []Decision, err error) {
 			d.Why = e.Problem + ": never pruned"
 		case e.Receipt.N == 0:
 			d.Why = "written to a file that you named: never pruned"
-		case e.failed() && rank >= f.Keep:
+		case e.isFailed() && rank >= f.Keep:
 			d.Remove, d.Why = true, fmt.Sprintf("failed, and older than the last %d verified", f.Keep)
 		case !e.Verified && e.Receipt.Verified:
 			d.Why = e.Problem + ": kept; check it with agentmbx relay verify"
@@ -118,14 +118,14 @@ func (f *Folder) plan(list []Entry) (plan []Decision, err error) {
 		return plan, fmt.Errorf("%w: %s has no verified backup, so nothing was pruned: take one with agentmbx relay backup", ErrRefused, f.Dir)
 	}
 	if rank > 0 {
-		f.planSpace(plan)
+		f.planEvictions(plan)
 	}
 	return plan, nil
 }
 
-// planSpace also removes those kept backups whose space is needed to drill or restore
+// planEvictions also removes those kept backups whose space is needed to drill or restore
 // the newest. The plan keeps at least one good backup.
-func (f *Folder) planSpace(plan []Decision) {
+func (f *Folder) planEvictions(plan []Decision) {
 	var kept []Entry
 	var freed int64
 	for _, d := range plan {
@@ -135,33 +135,33 @@ func (f *Folder) planSpace(plan []Decision) {
 			kept = append(kept, d.entry)
 		}
 	}
-	newest := verified(kept)[0]
+	newest := countedBackups(kept)[0]
 	d, err := f.drillDeficit(newest.size, newest.Receipt.SortBytes)
 	if err != nil {
 		return
 	}
-	for _, e := range expendable(kept, deficit{d.need - freed, d.goal - freed}) {
+	for _, e := range pickForEviction(kept, spaceDeficit{d.need - freed, d.goal - freed}) {
 		i := slices.IndexFunc(plan, func(d Decision) bool { return d.Path == e.Path })
-		plan[i].Remove, plan[i].Why = true, whyDrill
+		plan[i].Remove, plan[i].Why = true, reasonDrillSpace
 	}
 }
 
 // Prune removes the backups that [Folder.Plan] selects and returns the decisions it
 // applied.
-func (f *Folder) Prune(ctx context.Context) (done []Decision, err error) { return f.prune(ctx, 0) }
+func (f *Folder) Prune(ctx context.Context) (done []Decision, err error) { return f.applyPlan(ctx, 0) }
 
 // PruneAfter is like [Folder.Prune], but does not hash the backup r again, which
 // [Folder.Create] has just verified.
 func (f *Folder) PruneAfter(ctx context.Context, r Receipt) (done []Decision, err error) {
-	return f.prune(ctx, r.N)
+	return f.applyPlan(ctx, r.N)
 }
 
-func (f *Folder) prune(ctx context.Context, good int64) (done []Decision, err error) {
-	plan, err := f.planned(ctx, good, true)
+func (f *Folder) applyPlan(ctx context.Context, good int64) (done []Decision, err error) {
+	plan, err := f.planWithCheck(ctx, good, true)
 	if err != nil || len(plan) == 0 {
 		return plan, err
 	}
-	if err := f.prepare(); err != nil {
+	if err := f.prepareDir(); err != nil {
 		return nil, err
 	}
 	for i, d := range plan {
@@ -171,20 +171,20 @@ func (f *Folder) prune(ctx context.Context, good int64) (done []Decision, err er
 		if err := ctx.Err(); err != nil {
 			return plan[:i], err
 		}
-		if err := f.remove(d.entry); err != nil {
+		if err := f.removeBackup(d.entry); err != nil {
 			return plan[:i], fmt.Errorf("prune %s: %w", d.Path, err)
 		}
-		f.log().Info("backup removed", "file", d.Path, "why", d.Why)
+		f.logger().Info("backup removed", "file", d.Path, "why", d.Why)
 	}
 	return plan, nil
 }
 
-// remove takes a backup away, the way it came: its receipt stops to count first,
+// removeBackup takes a backup away, the way it came: its receipt stops to count first,
 // and goes last.
 //
 //	NAME, NAME.json.partial   the sweep gives the receipt its name again: whole
 //	NAME.json.partial         swept
-func (f *Folder) remove(e Entry) error {
+func (f *Folder) removeBackup(e Entry) error {
 	if e.Receipt.N == 0 || !e.Ours {
 		return fmt.Errorf("%w: it is not one of this relay's numbered backups", ErrRefused)
 	}
@@ -194,24 +194,24 @@ func (f *Folder) remove(e Entry) error {
 	} else if !st.Mode().IsRegular() || st.Size() != e.size || filepath.Dir(e.Path) != f.Dir {
 		return fmt.Errorf("%w: the file changed after it was listed", ErrRefused)
 	}
-	receipt := e.Path + receiptSuffix
-	aside := receipt + f.suffix()
-	f.at("set receipt aside")
+	receipt := e.Path + manifestSuffix
+	aside := receipt + f.partialSuffix()
+	f.reachStep("set receipt aside")
 	if err := os.Rename(receipt, aside); err != nil {
 		return err
 	}
-	f.at("sync receipt aside")
+	f.reachStep("sync receipt aside")
 	if err := safefile.Sync(f.Dir); err != nil {
 		return err
 	}
-	f.at("remove file")
+	f.reachStep("remove file")
 	if err := os.Remove(e.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(err, os.Rename(aside, receipt))
 	}
-	f.at("sync removal")
+	f.reachStep("sync removal")
 	if err := safefile.Sync(f.Dir); err != nil {
 		return err
 	}
-	f.at("remove receipt")
+	f.reachStep("remove receipt")
 	return errors.Join(os.Remove(aside), f.clearFailure(e.Path))
 }

@@ -15,22 +15,22 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// planted returns an empty folder for fake backups, which are enough to test retention.
-func planted(t testing.TB, keep int) *Folder {
+// fakeFolder returns an empty folder for fake backups, which are enough to test retention.
+func fakeFolder(t testing.TB, keep int) *Folder {
 	t.Helper()
 	return &Folder{Dir: t.TempDir(), StoreDir: t.TempDir(), Key: relayKey, Keep: keep, Version: "test",
 		Log: slog.New(slog.DiscardHandler), Now: func() time.Time { return day0 }}
 }
 
-// plant adds a fake backup with number n. change, if not nil, edits its manifest.
-func (f *Folder) plant(t testing.TB, n int64, change func(r *Receipt)) string {
+// addFake adds a fake backup with number n. change, if not nil, edits its manifest.
+func (f *Folder) addFake(t testing.TB, n int64, change func(r *Receipt)) string {
 	t.Helper()
-	return f.plantAt(t, filepath.Join(f.Dir, f.name(day0.Add(time.Duration(n)*time.Hour), n)), n, change)
+	return f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(day0.Add(time.Duration(n)*time.Hour), n)), n, change)
 }
 
-func (f *Folder) plantAt(t testing.TB, path string, n int64, change func(r *Receipt)) string {
+func (f *Folder) addFakeAt(t testing.TB, path string, n int64, change func(r *Receipt)) string {
 	t.Helper()
-	r := Receipt{V: 1, Type: receiptType, At: day0, File: path, N: n, Bytes: 4, SHA256: wire.HashHex([]byte("mail")), Schema: 2, Verified: true,
+	r := Receipt{V: 1, Type: manifestType, At: day0, File: path, N: n, Bytes: 4, SHA256: wire.HashHex([]byte("mail")), Schema: 2, Verified: true,
 		RelayKey: relayKey.String(), Fingerprint: relayKey.Fingerprint()}
 	if change != nil {
 		change(&r)
@@ -44,7 +44,7 @@ func (f *Folder) plantAt(t testing.TB, path string, n int64, change func(r *Rece
 	return path
 }
 
-func decided(list []Decision) (out []string) {
+func describePlan(list []Decision) (out []string) {
 	for _, d := range list {
 		verb := "keep"
 		if d.Remove {
@@ -56,7 +56,7 @@ func decided(list []Decision) (out []string) {
 }
 
 func TestPlan(t *testing.T) {
-	another := secret("another").Public()
+	another := testKey("another").Public()
 	for _, c := range []struct {
 		name  string
 		keep  int
@@ -65,29 +65,29 @@ func TestPlan(t *testing.T) {
 		err   error
 	}{
 		{"nothing", 7, func(*testing.T, *Folder) {}, nil, nil},
-		{"one", 1, func(t *testing.T, f *Folder) { f.plant(t, 1, nil) }, []string{"1 keep: newest verified"}, nil},
+		{"one", 1, func(t *testing.T, f *Folder) { f.addFake(t, 1, nil) }, []string{"1 keep: newest verified"}, nil},
 		{"nine of which seven are kept", 7, func(t *testing.T, f *Folder) {
 			for n := range int64(9) {
-				f.plant(t, n+1, nil)
+				f.addFake(t, n+1, nil)
 			}
 		}, []string{"9 keep: newest verified", "8 keep: one of the last 7", "7 keep: one of the last 7", "6 keep: one of the last 7", "5 keep: one of the last 7",
 			"4 keep: one of the last 7", "3 keep: one of the last 7", "2 remove: older than the last 7 verified", "1 remove: older than the last 7 verified"}, nil},
 		{"the number decides, not the clock", 1, func(t *testing.T, f *Folder) {
-			f.plant(t, 1, func(r *Receipt) { r.At = day0.AddDate(10, 0, 0) })
-			f.plant(t, 2, func(r *Receipt) { r.At = day0.AddDate(-10, 0, 0) })
+			f.addFake(t, 1, func(r *Receipt) { r.At = day0.AddDate(10, 0, 0) })
+			f.addFake(t, 2, func(r *Receipt) { r.At = day0.AddDate(-10, 0, 0) })
 		}, []string{"2 keep: newest verified", "1 remove: older than the last 1 verified"}, nil},
 		{"what does not count takes no place", 2, func(t *testing.T, f *Folder) {
-			f.plant(t, 1, nil)
-			f.plant(t, 2, nil)
-			f.plant(t, 3, nil)
-			f.plant(t, 4, func(r *Receipt) { r.Verified = false })
-			f.plant(t, 5, func(r *Receipt) { r.Bytes = 5 })
-			if err := os.Remove(f.plant(t, 6, nil)); err != nil {
+			f.addFake(t, 1, nil)
+			f.addFake(t, 2, nil)
+			f.addFake(t, 3, nil)
+			f.addFake(t, 4, func(r *Receipt) { r.Verified = false })
+			f.addFake(t, 5, func(r *Receipt) { r.Bytes = 5 })
+			if err := os.Remove(f.addFake(t, 6, nil)); err != nil {
 				t.Fatal(err)
 			}
-			f.plant(t, 7, func(r *Receipt) { r.RelayKey, r.Fingerprint = another.String(), another.Fingerprint() })
-			mustWrite(t, f.plant(t, 8, nil)+".json", []byte("{"))
-			f.plant(t, 9, func(r *Receipt) { r.File = "/elsewhere/" + f.name(day0, 1) })
+			f.addFake(t, 7, func(r *Receipt) { r.RelayKey, r.Fingerprint = another.String(), another.Fingerprint() })
+			mustWrite(t, f.addFake(t, 8, nil)+".json", []byte("{"))
+			f.addFake(t, 9, func(r *Receipt) { r.File = "/elsewhere/" + f.backupName(day0, 1) })
 		}, []string{
 			fmt.Sprintf("9 keep: its manifest describes another file, %q: never pruned", "relay-20261130T031700Z-000001.db"),
 			"8 keep: its manifest cannot be used: PATH/relay-20261130T111700Z-000008.db.json: invalid backup manifest: malformed JSON: never pruned",
@@ -97,16 +97,16 @@ func TestPlan(t *testing.T) {
 			"4 keep: not verified: kept; check it with agentmbx relay verify",
 			"3 keep: newest verified", "2 keep: one of the last 2", "1 remove: older than the last 2 verified"}, nil},
 		{"files of the operator's choosing", 1, func(t *testing.T, f *Folder) {
-			f.plant(t, 1, nil)
-			f.plant(t, 2, nil)
-			f.plantAt(t, filepath.Join(f.Dir, "mine.db"), 0, nil)
+			f.addFake(t, 1, nil)
+			f.addFake(t, 2, nil)
+			f.addFakeAt(t, filepath.Join(f.Dir, "mine.db"), 0, nil)
 		}, []string{"2 keep: newest verified", "1 remove: older than the last 1 verified", "0 keep: written to a file that you named: never pruned"}, nil},
 		{"numbers that are not those of their names", 1, func(t *testing.T, f *Folder) {
-			f.plant(t, 1, nil)
-			f.plant(t, 2, nil)
-			f.plant(t, 3, func(r *Receipt) { r.N = 0 })
-			f.plant(t, 4, func(r *Receipt) { r.N = maxN })
-			f.plantAt(t, filepath.Join(f.Dir, "mine.db"), 5, nil)
+			f.addFake(t, 1, nil)
+			f.addFake(t, 2, nil)
+			f.addFake(t, 3, func(r *Receipt) { r.N = 0 })
+			f.addFake(t, 4, func(r *Receipt) { r.N = maxBackupNumber })
+			f.addFakeAt(t, filepath.Join(f.Dir, "mine.db"), 5, nil)
 		}, []string{
 			"999999999999999 keep: its manifest has the number 999999999999999, which differs from its name: never pruned",
 			"5 keep: its manifest has the number 5, which differs from its name: never pruned",
@@ -114,38 +114,38 @@ func TestPlan(t *testing.T) {
 			"0 keep: its manifest has the number 0, which differs from its name: never pruned"}, nil},
 		{"the newest was overwritten", 2, func(t *testing.T, f *Folder) {
 			for n := range int64(3) {
-				f.plant(t, n+1, nil)
+				f.addFake(t, n+1, nil)
 			}
-			mustWrite(t, f.plant(t, 4, nil), make([]byte, 4))
-			mustWrite(t, f.plant(t, 5, nil), []byte("MAIL"))
+			mustWrite(t, f.addFake(t, 4, nil), make([]byte, 4))
+			mustWrite(t, f.addFake(t, 5, nil), []byte("MAIL"))
 		}, []string{
 			"5 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
 			"4 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
 			"3 keep: newest verified", "2 keep: one of the last 2", "1 remove: older than the last 2 verified"}, nil},
 		{"all were overwritten", 1, func(t *testing.T, f *Folder) {
-			mustWrite(t, f.plant(t, 1, nil), make([]byte, 4))
-			mustWrite(t, f.plant(t, 2, nil), make([]byte, 4))
+			mustWrite(t, f.addFake(t, 1, nil), make([]byte, 4))
+			mustWrite(t, f.addFake(t, 2, nil), make([]byte, 4))
 		}, []string{
 			"2 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
 			"1 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify"}, ErrRefused},
 		{"no verified one would be left", 1, func(t *testing.T, f *Folder) {
-			f.plant(t, 1, func(r *Receipt) { r.Verified = false })
+			f.addFake(t, 1, func(r *Receipt) { r.Verified = false })
 		}, []string{"1 keep: not verified: kept; check it with agentmbx relay verify"}, ErrRefused},
-		{"to keep none", 0, func(t *testing.T, f *Folder) { f.plant(t, 1, nil) }, nil, ErrRefused},
+		{"to keep none", 0, func(t *testing.T, f *Folder) { f.addFake(t, 1, nil) }, nil, ErrRefused},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := planted(t, c.keep)
+			f := fakeFolder(t, c.keep)
 			c.plant(t, f)
-			was := names(t, f.Dir)
+			was := namesIn(t, f.Dir)
 			plan, err := f.Plan(t.Context())
-			got := decided(plan)
+			got := describePlan(plan)
 			for i := range got {
 				got[i] = strings.ReplaceAll(got[i], f.Dir, "PATH")
 			}
 			if !errors.Is(err, c.err) || !reflect.DeepEqual(got, c.want) {
 				t.Errorf("got %v,\n%s; want %v,\n%s", err, strings.Join(got, "\n"), c.err, strings.Join(c.want, "\n"))
 			}
-			if now := names(t, f.Dir); !reflect.DeepEqual(now, was) {
+			if now := namesIn(t, f.Dir); !reflect.DeepEqual(now, was) {
 				t.Errorf("got %v; want %v: a plan changes nothing", now, was)
 			}
 			gone := map[string]bool{}
@@ -163,7 +163,7 @@ func TestPlan(t *testing.T) {
 			if _, err := f.Prune(t.Context()); !errors.Is(err, c.err) {
 				t.Errorf("prune: got %v; want %v", err, c.err)
 			}
-			now := slices.DeleteFunc(names(t, f.Dir), func(name string) bool { return strings.HasSuffix(name, failedSuffix) })
+			now := slices.DeleteFunc(namesIn(t, f.Dir), func(name string) bool { return strings.HasSuffix(name, failedSuffix) })
 			if !reflect.DeepEqual(now, want) {
 				t.Errorf("after the prune: got %v; want %v", now, want)
 			}
@@ -174,45 +174,45 @@ func TestPlan(t *testing.T) {
 // Files that others put into the folder are never changed, counted or followed, whatever
 // their names.
 func TestFolderOfOthers(t *testing.T) {
-	f := planted(t, 1)
+	f := fakeFolder(t, 1)
 	outside := t.TempDir()
 	mustWrite(t, filepath.Join(outside, "precious"), []byte("mail"))
 	path := func(name string) string { return filepath.Join(f.Dir, name) }
-	f.plant(t, 1, nil)
-	f.plant(t, 2, nil)
+	f.addFake(t, 1, nil)
+	f.addFake(t, 2, nil)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	receipt := mustRead(t, filepath.Join(f.Dir, f.name(day0.Add(time.Hour), 1)+".json"))
+	receipt := mustRead(t, filepath.Join(f.Dir, f.backupName(day0.Add(time.Hour), 1)+".json"))
 	for name, b := range map[string]string{
 		"holiday.jpg": "x", "holiday.json": `{"at":"the sea"}`, "relay-notes.txt": "x", "relay-20261130T031700Z-000009.db": "no receipt",
 		"somebody.partial": "x", "relay-20261130T031700Z-000009.db.partial": "x", ".hidden": "x",
 		"relay-20261130T031700Z-000009.db.00000000.partial": "another relay's", "copied.db.json": string(receipt), "copied.db": "mail",
 		"..json": string(receipt), ".json": "{}", ".decrypted-mine.partial": "x", ".decrypted-123.partial": "x",
-		decryptedPrefix(secret("another").Public()) + "123.partial": "another relay's", decryptedPrefix(f.Key) + "mine.partial": "x",
-		(&Folder{Key: secret("another").Public()}).noteName(): path("x.partial") + "\n",
+		decryptedPrefix(testKey("another").Public()) + "123.partial": "another relay's", decryptedPrefix(f.Key) + "mine.partial": "x",
+		(&Folder{Key: testKey("another").Public()}).markerName(): path("x.partial") + "\n",
 	} {
 		mustWrite(t, path(name), []byte(b))
 	}
 	must(os.Mkdir(path("lost+found"), 0o700))
 	must(os.Mkdir(path("relay-20261130T041700Z-000003.db"), 0o700))
 	must(os.Mkdir(path("relay-20261130T041700Z-000004.db.json"), 0o700))
-	must(os.Mkdir(path("x"+f.suffix()), 0o700))
+	must(os.Mkdir(path("x"+f.partialSuffix()), 0o700))
 	must(os.Symlink(filepath.Join(outside, "precious"), path("relay-20261130T041700Z-000005.db")))
 	must(os.Symlink(path("relay-20261130T041700Z-000001.db.json"), path("relay-20261130T041700Z-000006.db.json")))
-	must(os.Symlink(filepath.Join(outside, "precious"), path("linked"+f.suffix())))
+	must(os.Symlink(filepath.Join(outside, "precious"), path("linked"+f.partialSuffix())))
 	must(os.Symlink(outside, path(DrillPrefix(f.Key)+"link")))
 	must(os.Symlink(filepath.Join(outside, "precious"), path(decryptedPrefix(f.Key)+"1.partial")))
-	must(os.Symlink(filepath.Join(outside, "precious"), path(f.noteName())))
+	must(os.Symlink(filepath.Join(outside, "precious"), path(f.markerName())))
 	for _, n := range []string{"3", "5"} { // our manifests, next to a folder and a link
 		name := "relay-20261130T041700Z-00000" + n + ".db"
-		b := strings.ReplaceAll(string(receipt), f.name(day0.Add(time.Hour), 1), name)
+		b := strings.ReplaceAll(string(receipt), f.backupName(day0.Add(time.Hour), 1), name)
 		mustWrite(t, path(name+".json"), []byte(strings.Replace(b, `"n": 1`, `"n": `+n, 1)))
 	}
-	was := names(t, f.Dir)
+	was := namesIn(t, f.Dir)
 
 	list, err := f.List(t.Context())
 	if err != nil {
@@ -231,20 +231,20 @@ func TestFolderOfOthers(t *testing.T) {
 		t.Errorf("got %d backups that count, %+v; want the 2 of ours", count, list)
 	}
 	must(f.SweepPartials())
-	if now := names(t, f.Dir); !reflect.DeepEqual(now, was) {
+	if now := namesIn(t, f.Dir); !reflect.DeepEqual(now, was) {
 		t.Errorf("after a sweep: got %v; want %v", now, was)
 	}
 	if _, err := f.Prune(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	gone := f.name(day0.Add(time.Hour), 1)
+	gone := f.backupName(day0.Add(time.Hour), 1)
 	var want []string
 	for _, n := range was {
 		if n != gone && n != gone+".json" {
 			want = append(want, n)
 		}
 	}
-	if now := names(t, f.Dir); !reflect.DeepEqual(now, want) {
+	if now := namesIn(t, f.Dir); !reflect.DeepEqual(now, want) {
 		t.Errorf("after a prune: got %v; want %v", now, want)
 	}
 	if string(mustRead(t, filepath.Join(outside, "precious"))) != "mail" {
@@ -253,15 +253,15 @@ func TestFolderOfOthers(t *testing.T) {
 }
 
 func TestSweepPartials(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
-	if err := f.SweepPartials(); err != nil || names(t, s.Dir()) == nil {
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
+	if err := f.SweepPartials(); err != nil || namesIn(t, s.Dir()) == nil {
 		t.Errorf("no folder: got %v; want nothing done", err)
 	}
-	r := take(t, f, s)
-	want := names(t, f.Dir)
+	r := takeBackup(t, f, s)
+	want := namesIn(t, f.Dir)
 	for _, name := range []string{"relay-20261201T031700Z-000002.db", "relay-20261201T031700Z-000002.db.age", "relay-20261201T031700Z-000002.db.json"} {
-		mustWrite(t, filepath.Join(f.Dir, name+f.suffix()), []byte("half"))
+		mustWrite(t, filepath.Join(f.Dir, name+f.partialSuffix()), []byte("half"))
 	}
 	mustWrite(t, filepath.Join(f.Dir, decryptedPrefix(f.Key)+"123.partial"), []byte("half"))
 	drill := filepath.Join(f.Dir, DrillPrefix(f.Key)+"123")
@@ -271,12 +271,12 @@ func TestSweepPartials(t *testing.T) {
 	if err := f.SweepPartials(); err != nil {
 		t.Fatal(err)
 	}
-	if got := names(t, f.Dir); !reflect.DeepEqual(got, want) {
+	if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v; want %v", got, want)
 	}
 	// A temporary manifest of another backup must not turn this file into a backup.
 	mustWrite(t, filepath.Join(f.Dir, "relay-20261201T031700Z-000002.db"), []byte("mail"))
-	mustWrite(t, filepath.Join(f.Dir, "relay-20261201T031700Z-000002.db.json"+f.suffix()), mustRead(t, r.File+".json"))
+	mustWrite(t, filepath.Join(f.Dir, "relay-20261201T031700Z-000002.db.json"+f.partialSuffix()), mustRead(t, r.File+".json"))
 	if err := f.SweepPartials(); err != nil {
 		t.Fatal(err)
 	}
@@ -287,15 +287,15 @@ func TestSweepPartials(t *testing.T) {
 
 // Pruning does not remove a file that changed after it was listed.
 func TestPruneRefusesWhatChanged(t *testing.T) {
-	f := planted(t, 1)
-	old := f.plant(t, 1, nil)
-	f.plant(t, 2, nil)
+	f := fakeFolder(t, 1)
+	old := f.addFake(t, 1, nil)
+	f.addFake(t, 2, nil)
 	list, err := f.List(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	mustWrite(t, old, []byte("somebody else's by now"))
-	if err := f.remove(list[1]); !errors.Is(err, ErrRefused) {
+	if err := f.removeBackup(list[1]); !errors.Is(err, ErrRefused) {
 		t.Errorf("got %v; want a refusal", err)
 	}
 	if string(mustRead(t, old)) != "somebody else's by now" {

@@ -61,10 +61,10 @@ type Receipt struct {
 }
 
 const (
-	receiptType   = "relay-backup"
-	receiptSuffix = ".json"
-	maxReceipt    = 64 << 10
-	maxN          = 999_999_999_999_999 // as far as ownName goes; a receipt that says more is none
+	manifestType     = "relay-backup"
+	manifestSuffix   = ".json"
+	maxManifestBytes = 64 << 10
+	maxBackupNumber  = 999_999_999_999_999 // as far as numberedName goes; a receipt that says more is none
 )
 
 // Key returns the relay key that the backup belongs to. It is zero unless the manifest
@@ -74,12 +74,12 @@ func (r Receipt) Key() wire.PublicKey { return r.key }
 // ReadReceipt reads the manifest of the backup at path. The error wraps
 // [fs.ErrNotExist] if there is none.
 func ReadReceipt(path string) (Receipt, error) {
-	name := path + receiptSuffix
-	b, err := readSmall(name, maxReceipt)
+	name := path + manifestSuffix
+	b, err := readSmall(name, maxManifestBytes)
 	if err != nil {
 		return Receipt{}, err
 	}
-	r, err := parseReceipt(b)
+	r, err := parseManifest(b)
 	if err != nil {
 		return r, fmt.Errorf("%s: %w", name, err)
 	}
@@ -88,23 +88,23 @@ func ReadReceipt(path string) (Receipt, error) {
 
 var errNewerManifest = errors.New("invalid backup manifest: unknown type or version; a newer agentmbx may have written it")
 
-// parseReceipt reads a receipt that anybody may have written.
-func parseReceipt(b []byte) (r Receipt, err error) {
+// parseManifest reads a receipt that anybody may have written.
+func parseManifest(b []byte) (r Receipt, err error) {
 	bad := func(what string) (Receipt, error) { return Receipt{}, errors.New("invalid backup manifest: " + what) }
-	if len(b) > maxReceipt {
+	if len(b) > maxManifestBytes {
 		return bad("it is too large")
 	}
 	if wire.CheckJSON(b) != nil || json.Unmarshal(b, &r) != nil {
 		return bad("malformed JSON")
 	}
-	if r.Type != receiptType || r.V != 1 {
+	if r.Type != manifestType || r.V != 1 {
 		return Receipt{}, errNewerManifest
 	}
 	if r.key, err = wire.ParsePublicKey(r.RelayKey); err != nil || r.key.IsZero() || r.Fingerprint != r.key.Fingerprint() {
 		return bad("the relay key is missing or invalid")
 	}
 	switch name := filepath.Base(r.File); {
-	case r.N < 0 || r.N > maxN || r.Bytes < 1 || r.PlainBytes < 0 || r.SortBytes < 0 || r.Items < 0 || r.ItemBytes < 0 || r.Enrolments < 0 || r.Schema < 1:
+	case r.N < 0 || r.N > maxBackupNumber || r.Bytes < 1 || r.PlainBytes < 0 || r.SortBytes < 0 || r.Items < 0 || r.ItemBytes < 0 || r.Enrolments < 0 || r.Schema < 1:
 		return bad("a number is out of range")
 	case name == "." || name == "/" || strings.ContainsRune(r.File, 0):
 		return bad("the file name is missing or invalid")
@@ -128,14 +128,14 @@ func (r Receipt) encode() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// readBack makes sure that what is going to be written as the receipt of the
+// checkEncoded makes sure that what is going to be written as the receipt of the
 // backup at path will be taken for that when it is read.
-func (r Receipt) readBack(b []byte, path string) error {
-	was, err := parseReceipt(b)
+func (r Receipt) checkEncoded(b []byte, path string) error {
+	was, err := parseManifest(b)
 	switch base := filepath.Base(path); {
 	case err != nil:
 		return fmt.Errorf("%w: read back the manifest of %s: %w", ErrRefused, path, err)
-	case filepath.Base(was.File) != base || was.N != r.N || was.N != numberIn(base) && was.N > 0 || was.RelayKey != r.RelayKey || was.SHA256 != r.SHA256 || was.Bytes != r.Bytes:
+	case filepath.Base(was.File) != base || was.N != r.N || was.N != numberInName(base) && was.N > 0 || was.RelayKey != r.RelayKey || was.SHA256 != r.SHA256 || was.Bytes != r.Bytes:
 		return fmt.Errorf("%w: the new manifest of %s does not match the backup", ErrRefused, path)
 	}
 	return nil

@@ -11,9 +11,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// records checks the signature of every record that hosts signed: a restore hands
+// checkRecords checks the signature of every record that hosts signed: a restore hands
 // them out again, and to carry on it compares what they say.
-func (v *verification) records(ctx context.Context, f *sqlite.File) error {
+func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
 	n, bad, first := 0, 0, ""
 	err := f.Signed(ctx, func(s sqlite.Signed) error {
 		n++
@@ -28,10 +28,10 @@ func (v *verification) records(ctx context.Context, f *sqlite.File) error {
 		return err
 	}
 	if bad > 0 {
-		_ = v.fail(CheckRecords, "%d of %d signed records are invalid; the first is the %s", bad, n, first)
+		_ = v.failCheck(CheckRecords, "%d of %d signed records are invalid; the first is the %s", bad, n, first)
 		return nil
 	}
-	v.ok(CheckRecords, "%d signed records are valid", n)
+	v.passCheck(CheckRecords, "%d signed records are valid", n)
 	return nil
 }
 
@@ -55,16 +55,16 @@ func checkRecord(s sqlite.Signed) (err error) {
 		}
 		return nil
 	case sqlite.SignedEncAd:
-		var said struct {
+		var claimed struct {
 			Host string `json:"host"`
 			IAT  string `json:"iat"`
 		}
-		if err := json.Unmarshal(s.Record, &said); err != nil {
+		if err := json.Unmarshal(s.Record, &claimed); err != nil {
 			return wire.ErrMalformed
 		}
 		var iat time.Time
-		if iat, err = wire.ParseTime(said.IAT); err == nil {
-			_, err = wire.ParseEncAd(s.Record, s.Sig, said.Host, s.Host, iat)
+		if iat, err = wire.ParseTime(claimed.IAT); err == nil {
+			_, err = wire.ParseEncAd(s.Record, s.Sig, claimed.Host, s.Host, iat)
 		}
 		return err
 	case sqlite.SignedRotation:

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// told adds an alert and one alert delivery in each state to s. Each text names its state.
-func told(t testing.TB, s *sqlite.Store) {
+// addAlerts adds an alert and one alert delivery in each state to s. Each text names its state.
+func addAlerts(t testing.TB, s *sqlite.Store) {
 	t.Helper()
 	update(t, s, func(tx store.Tx) error {
 		for _, state := range store.DeliveryStates {
@@ -38,9 +38,9 @@ func told(t testing.TB, s *sqlite.Store) {
 // verifies.
 func TestCreateRedacted(t *testing.T) {
 	t.Parallel()
-	s := filled(t, t.TempDir())
-	told(t, s)
-	f := folder(t, s)
+	s := filledStore(t, t.TempDir())
+	addAlerts(t, s)
+	f := folderOf(t, s)
 	redacting := *f
 	redacting.Redact = true
 	for _, c := range []struct {
@@ -50,7 +50,7 @@ func TestCreateRedacted(t *testing.T) {
 		{f, "sending failed needs-review"},
 		{&redacting, ""},
 	} {
-		r := take(t, c.folder, s)
+		r := takeBackup(t, c.folder, s)
 		if was, err := ReadReceipt(r.File); err != nil || was.Redacted != c.folder.Redact || r.Redacted != c.folder.Redact {
 			t.Errorf("redact %v: got the receipt %+v, %v; want it to say so", c.folder.Redact, was, err)
 		}
@@ -73,13 +73,13 @@ func TestCreateRedacted(t *testing.T) {
 
 // A restore keeps the replaced store's alert deliveries, even from a redacted backup, and
 // raises an alert.
-func TestRestoreTellsOfItself(t *testing.T) {
+func TestRestoreRaisesAlert(t *testing.T) {
 	t.Parallel()
 	for _, redact := range []bool{false, true} {
 		dir := t.TempDir()
-		s := filled(t, dir)
-		told(t, s)
-		f := folder(t, s)
+		s := filledStore(t, dir)
+		addAlerts(t, s)
+		f := folderOf(t, s)
 		f.Redact = redact
 		file := filepath.Join(t.TempDir(), "backup.db")
 		if _, err := f.Create(t.Context(), s, file, nil); err != nil {

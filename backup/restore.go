@@ -76,10 +76,10 @@ type RestoreOptions struct {
 	// Free returns the free bytes on the device of dir. If nil, the system is asked.
 	Free func(dir string) (int64, error)
 
-	// step, for tests, is told of each step before and after it is done; its
+	// onStep, for tests, is told of each step before and after it is done; its
 	// error is the step's.
-	step func(name string, done bool) error
-	link func(old, new string) error // os.Link, but in tests of file systems without
+	onStep func(name string, done bool) error
+	link   func(old, new string) error // os.Link, but in tests of file systems without
 }
 
 // RestoreReceipt describes what a restore did, or would do. It is stored in the relay
@@ -116,13 +116,13 @@ type RestoreReceipt struct {
 // [ErrRefused] and [sqlite.ErrOtherKey] protect the current store. An error after the
 // rename is [ErrRestored], and the receipt is then valid.
 func Restore(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {
-	return restore(ctx, o, false)
+	return runRestore(ctx, o, false)
 }
 
 // Preview runs [Restore] up to the rename and reports what would happen. It leaves the
 // store unchanged.
 func Preview(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {
-	return restore(ctx, o, true)
+	return runRestore(ctx, o, true)
 }
 
 // ErrRestored means that the store was replaced, but a later step failed.
@@ -130,66 +130,66 @@ var ErrRestored = errors.New("the backup was restored")
 
 // Names in a store's folder.
 const (
-	restoreWork    = "restore.partial" // what is being restored; see SweepRestore
+	restoreWorkDir = "restore.partial" // what is being restored; see SweepRestore
 	rollbackFolder = "rollback"
 	asideFolder    = "aside" // in the work folder: the parts of a store that a folded copy of it is kept of
 )
 
-// tryAnother ends the error for a backup that cannot be restored.
-const tryAnother = "nothing was restored: choose another backup from agentmbx relay backups"
+// tryAnotherHint ends the error for a backup that cannot be restored.
+const tryAnotherHint = "nothing was restored: choose another backup from agentmbx relay backups"
 
-// restoring is the work of one restore. All of it stands in one folder in the
+// restoreJob is the work of one restore. All of it stands in one folder in the
 // store's own until the rename.
-type restoring struct {
+type restoreJob struct {
 	RestoreOptions
-	dry     bool
-	work    string // the folder
-	db, new string // the store's database, and what will replace it
-	report  Report // of the backup
-	current current
-	records []sqlite.Access
-	config  []byte   // the backup's configuration file
-	notes   []string // from RestoreOptions.Warnings
-	r       RestoreReceipt
-	at      time.Time
-	told    []string     // warnings from before the new store's transaction
-	copied  bool         // the backup is in the work folder
-	synced  func() error // waits until that copy is on disk
-	began   bool         // something was written that a failure leaves out again
-	swapped bool         // the new store is in place
+	dryRun          bool
+	workDir         string // the folder
+	dbPath, newPath string // the store's database, and what will replace it
+	report          Report // of the backup
+	current         currentStore
+	accessRecords   []sqlite.Access
+	config          []byte   // the backup's configuration file
+	callerWarnings  []string // from RestoreOptions.Warnings
+	receipt         RestoreReceipt
+	startedAt       time.Time
+	earlyWarnings   []string     // warnings from before the new store's transaction
+	copied          bool         // the backup is in the work folder
+	waitForSync     func() error // waits until that copy is on disk
+	beganWriting    bool         // something was written that a failure leaves out again
+	swapped         bool         // the new store is in place
 }
 
-func restore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt, err error) {
-	w := &restoring{
-		RestoreOptions: o, dry: dry, work: filepath.Join(o.currentDir(), restoreWork), db: filepath.Join(o.currentDir(), sqlite.FileName),
+func runRestore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt, err error) {
+	w := &restoreJob{
+		RestoreOptions: o, dryRun: dry, workDir: filepath.Join(o.currentDir(), restoreWorkDir), dbPath: filepath.Join(o.currentDir(), sqlite.FileName),
 	}
-	w.new = filepath.Join(w.work, sqlite.FileName)
-	w.defaults()
-	if err := w.folders(); err != nil {
+	w.newPath = filepath.Join(w.workDir, sqlite.FileName)
+	w.setDefaults()
+	if err := w.checkStoreDir(); err != nil {
 		return RestoreReceipt{}, err
 	}
 	if err := SweepRestore(w.currentDir()); err != nil {
 		return RestoreReceipt{}, fmt.Errorf("clean up after an earlier restore: %w", err)
 	}
-	if err := w.source(); err != nil {
+	if err := w.checkSource(); err != nil {
 		return RestoreReceipt{}, err
 	}
-	if err := owner.Mkdir(w.work, 0o700); err != nil {
+	if err := owner.Mkdir(w.workDir, 0o700); err != nil {
 		return RestoreReceipt{}, err
 	}
 	defer func() {
 		if !w.swapped {
-			err = errors.Join(w.asItWas(err), w.discard())
+			err = errors.Join(w.explainFailure(err), w.discardWork())
 		}
 	}()
-	if err := w.prepare(ctx); err != nil || dry {
-		return w.r, err
+	if err := w.buildNewStore(ctx); err != nil || dry {
+		return w.receipt, err
 	}
-	err = w.replace(ctx)
-	return w.r, err
+	err = w.replaceStore(ctx)
+	return w.receipt, err
 }
 
-func (w *restoring) defaults() {
+func (w *restoreJob) setDefaults() {
 	if w.Log == nil {
 		w.Log = slog.New(slog.DiscardHandler)
 	}
@@ -206,29 +206,29 @@ func (w *restoring) defaults() {
 		w.link = os.Link
 	}
 	w.Source = cmp.Or(w.Source, w.File)
-	w.at = w.Now().UTC().Truncate(time.Millisecond)
-	w.r = RestoreReceipt{V: 1, Type: "relay-restore", At: w.at, Actor: w.Actor, Version: w.Version, Source: w.Source, To: uuid.NewString()}
+	w.startedAt = w.Now().UTC().Truncate(time.Millisecond)
+	w.receipt = RestoreReceipt{V: 1, Type: "relay-restore", At: w.startedAt, Actor: w.Actor, Version: w.Version, Source: w.Source, To: uuid.NewString()}
 }
 
-// do is one step, by the name that tests know.
-func (w *restoring) do(name string, fn func() error) error {
-	if w.step == nil {
+// runStep is one step, by the name that tests know.
+func (w *restoreJob) runStep(name string, fn func() error) error {
+	if w.onStep == nil {
 		return fn()
 	}
-	if err := w.step(name, false); err != nil {
+	if err := w.onStep(name, false); err != nil {
 		return err
 	}
 	if err := fn(); err != nil {
 		return err
 	}
-	return w.step(name, true)
+	return w.onStep(name, true)
 }
 
-// prepare builds the new store in the work folder and leaves the current one unchanged.
-func (w *restoring) prepare(ctx context.Context) (err error) {
-	w.synced = func() error { return nil }
-	defer func() { err = cmp.Or(err, w.synced()) }()
-	if err := w.verify(ctx); err != nil {
+// buildNewStore builds the new store in the work folder and leaves the current one unchanged.
+func (w *restoreJob) buildNewStore(ctx context.Context) (err error) {
+	w.waitForSync = func() error { return nil }
+	defer func() { err = cmp.Or(err, w.waitForSync()) }()
+	if err := w.verifySource(ctx); err != nil {
 		return err
 	}
 	in := w.report.Info
@@ -243,21 +243,21 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 	if err := w.report.Err(); errors.Is(err, ErrOtherIdentity) {
 		return err
 	} else if err != nil {
-		return fmt.Errorf("%w; %s", err, tryAnother)
+		return fmt.Errorf("%w; %s", err, tryAnotherHint)
 	}
 	if y := in.Heartbeat.Year(); y < 0 || y > 9999 { // JSON cannot encode such a time
-		return fmt.Errorf("%s: %w: its last heartbeat is dated in the year %d; %s", w.Source, ErrBad, y, tryAnother)
+		return fmt.Errorf("%s: %w: its last heartbeat is dated in the year %d; %s", w.Source, ErrBad, y, tryAnotherHint)
 	}
-	w.r.SHA256, w.r.BackupEpoch, w.r.TakenAt = w.report.SHA256, in.Epoch, w.report.TakenAt()
-	w.r.AgeSeconds = int64(w.at.Sub(w.r.TakenAt) / time.Second)
-	if ahead := in.Heartbeat.Sub(w.at); ahead > wire.MaxAhead {
-		w.warn("the backup is dated in the future: its last heartbeat is %s ahead of this machine's clock; check the clock", ahead.Round(time.Second))
+	w.receipt.SHA256, w.receipt.BackupEpoch, w.receipt.TakenAt = w.report.SHA256, in.Epoch, w.report.TakenAt()
+	w.receipt.AgeSeconds = int64(w.startedAt.Sub(w.receipt.TakenAt) / time.Second)
+	if ahead := in.Heartbeat.Sub(w.startedAt); ahead > wire.MaxAhead {
+		w.addWarning("the backup is dated in the future: its last heartbeat is %s ahead of this machine's clock; check the clock", ahead.Round(time.Second))
 	}
-	if err := w.room(); err != nil {
+	if err := w.checkSpace(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.current.close()) }()
-	if err := w.look(ctx); err != nil {
+	if err := w.inspectCurrent(ctx); err != nil {
 		return err
 	}
 	if w.Key.IsZero() && w.current.path == "" && !w.KeyLost {
@@ -265,63 +265,63 @@ func (w *restoring) prepare(ctx context.Context) (err error) {
 			ErrRefused, ErrNoKey, in.RelayKey.Fingerprint(), w.StoreDir)
 	}
 	if w.KeyLost {
-		w.warn("the store keeps the lost relay key: replace it with agentmbx relay rekey --confirm %s", in.RelayKey.Fingerprint())
+		w.addWarning("the store keeps the lost relay key: replace it with agentmbx relay rekey --confirm %s", in.RelayKey.Fingerprint())
 	}
 	if err := w.nameRollback(); err != nil {
 		return err
 	}
-	w.began = true
-	if err := w.readyCopy(ctx); err != nil {
+	w.beganWriting = true
+	if err := w.prepareCopy(ctx); err != nil {
 		return err
 	}
 	w.Progress("merge", 0, 0)
-	w.told = w.r.Warnings
-	if err := w.do("renew", func() error { return w.renew(ctx) }); err != nil {
+	w.earlyWarnings = w.receipt.Warnings
+	if err := w.runStep("renew", func() error { return w.mergeIntoCopy(ctx) }); err != nil {
 		return err
 	}
-	return safefile.Sync(w.work)
+	return safefile.Sync(w.workDir)
 }
 
-// readyCopy copies the backup, unless that is done, and takes its configuration file out.
-func (w *restoring) readyCopy(ctx context.Context) (err error) {
+// prepareCopy copies the backup, unless that is done, and takes its configuration file out.
+func (w *restoreJob) prepareCopy(ctx context.Context) (err error) {
 	if !w.copied {
 		if err := w.copySource(ctx, w.report, io.Discard); err != nil {
 			return err
 		}
 	}
-	w.config, err = sqlite.TakeConfig(w.new, w.report.Info.Schema)
+	w.config, err = sqlite.TakeConfig(w.newPath, w.report.Info.Schema)
 	return err
 }
 
 // loadAccess asks the caller for access records and warnings.
-func (w *restoring) loadAccess(ctx context.Context) (err error) {
+func (w *restoreJob) loadAccess(ctx context.Context) (err error) {
 	if w.Access != nil {
-		if w.records, err = w.Access(ctx, w.report.Info); err != nil {
+		if w.accessRecords, err = w.Access(ctx, w.report.Info); err != nil {
 			return fmt.Errorf("read the revocation records: %w", err)
 		}
 	}
 	if w.Warnings != nil {
-		w.notes = w.Warnings()
-		w.r.Warnings = append(w.r.Warnings, w.notes...)
+		w.callerWarnings = w.Warnings()
+		w.receipt.Warnings = append(w.receipt.Warnings, w.callerWarnings...)
 	}
 	return nil
 }
 
-// renew makes the copy the successor of the current store. With Force, a store that
+// mergeIntoCopy makes the copy the successor of the current store. With Force, a store that
 // turns out to be damaged is salvaged. An error of the new file is never taken for
 // one of the current store.
-func (w *restoring) renew(ctx context.Context) error {
-	r := sqlite.Renewal{Epoch: w.r.To, At: w.at, Now: w.Now, Access: w.records, Salvage: w.current.salvage, Key: w.PrivateKey,
-		Finish: w.finish, Alert: w.alert, EvidenceIfOn: w.EvidenceIfOn, Disposable: true}
+func (w *restoreJob) mergeIntoCopy(ctx context.Context) error {
+	r := sqlite.Renewal{Epoch: w.receipt.To, At: w.startedAt, Now: w.Now, Access: w.accessRecords, Salvage: w.current.salvage, Key: w.PrivateKey,
+		Finish: w.finishReceipt, Alert: w.restoreAlert, EvidenceIfOn: w.EvidenceIfOn, Disposable: true}
 	if w.Evidence != nil {
-		r.Evidence = func(key wire.PublicKey, _ sqlite.Carried) (store.Evidence, error) { return w.Evidence(key, w.r) }
+		r.Evidence = func(key wire.PublicKey, _ sqlite.Carried) (store.Evidence, error) { return w.Evidence(key, w.receipt) }
 	}
 	if w.Consume {
 		r.Consume = w.Source
 	}
-	c, err := sqlite.Renew(ctx, w.new, w.current.path, r)
+	c, err := sqlite.Renew(ctx, w.newPath, w.current.path, r)
 	if errors.Is(err, sqlite.ErrReplaced) && r.Salvage == nil {
-		if err = w.judge(ctx, err, w.current.path); err != nil {
+		if err = w.handleCurrentError(ctx, err, w.current.path); err != nil {
 			return err
 		}
 		w.current.path, r.Salvage = "", w.current.salvage
@@ -329,96 +329,96 @@ func (w *restoring) renew(ctx context.Context) error {
 			return err
 		}
 		// The failed merge may be committed, so start from a fresh copy.
-		if err = errors.Join(w.synced(), os.Remove(w.new)); err != nil {
+		if err = errors.Join(w.waitForSync(), os.Remove(w.newPath)); err != nil {
 			return err
 		}
 		w.copied = false
-		if err = w.readyCopy(ctx); err != nil {
+		if err = w.prepareCopy(ctx); err != nil {
 			return err
 		}
-		c, err = sqlite.Renew(ctx, w.new, "", r)
+		c, err = sqlite.Renew(ctx, w.newPath, "", r)
 	}
 	if err != nil {
 		return fmt.Errorf("prepare the restored store: %w", err)
 	}
-	w.r.Carried, w.r.After = c, c.After
+	w.receipt.Carried, w.receipt.After = c, c.After
 	return nil
 }
 
-// finish completes the receipt for the log, inside the new store's transaction.
-func (w *restoring) finish(c sqlite.Carried) ([]byte, error) {
-	w.r.Warnings = slices.Clone(w.told) // it is called again when a merge is retried
-	w.r.Carried, w.r.After, w.r.NewerMail = c, c.After, c.NewerMail
+// finishReceipt completes the receipt for the log, inside the new store's transaction.
+func (w *restoreJob) finishReceipt(c sqlite.Carried) ([]byte, error) {
+	w.receipt.Warnings = slices.Clone(w.earlyWarnings) // it is called again when a merge is retried
+	w.receipt.Carried, w.receipt.After, w.receipt.NewerMail = c, c.After, c.NewerMail
 	why := "there was no current store to merge from"
-	if w.current.fault != nil {
-		why = fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(w.current.fault))
+	if w.current.damage != nil {
+		why = fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(w.current.damage))
 	}
 	switch {
-	case w.current.salvage != nil && w.current.fault != nil:
-		w.warn("the replaced store is damaged (%s): its readable rows were merged", firstLine(w.current.fault))
-	case !w.current.good() && len(w.records) > 0:
-		w.warn("%s: any revocations, denials and rotations newer than the backup were merged from the revocation record; holds and sender lists are those of the backup", why)
-	case !w.current.good():
-		w.warn("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
+	case w.current.salvage != nil && w.current.damage != nil:
+		w.addWarning("the replaced store is damaged (%s): its readable rows were merged", firstLine(w.current.damage))
+	case !w.current.isIntact() && len(w.accessRecords) > 0:
+		w.addWarning("%s: any revocations, denials and rotations newer than the backup were merged from the revocation record; holds and sender lists are those of the backup", why)
+	case !w.current.isIntact():
+		w.addWarning("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
 	}
-	if w.r.Undo != "" && outdated(w.current.info.Schema) {
-		w.warn("the restored store is migrated to a newer schema than the replaced one, schema %d: to roll back, move relay.db* away and restore %s with the previous release",
-			w.current.info.Schema, w.r.Rollback)
+	if w.receipt.Undo != "" && needsMigration(w.current.info.Schema) {
+		w.addWarning("the restored store is migrated to a newer schema than the replaced one, schema %d: to roll back, move relay.db* away and restore %s with the previous release",
+			w.current.info.Schema, w.receipt.Rollback)
 	}
 	if c.NewerMail > 0 {
-		w.warn("%d items that were queued in the replaced store are not in the backup: their senders must resend them", c.NewerMail)
+		w.addWarning("%d items that were queued in the replaced store are not in the backup: their senders must resend them", c.NewerMail)
 	}
 	if c.HeldAgain > 0 {
-		w.warn("%d items that were released or discarded after the backup are held again: release or discard them again", c.HeldAgain)
+		w.addWarning("%d items that were released or discarded after the backup are held again: release or discard them again", c.HeldAgain)
 	}
 	if c.Discarded > 0 {
-		w.warn("%d items that were discarded after the backup are held: discard them again, or release them", c.Discarded)
+		w.addWarning("%d items that were discarded after the backup are held: discard them again, or release them", c.Discarded)
 	}
-	w.r.Warnings = append(w.r.Warnings, c.Warnings...)
-	if w.step != nil { // in the middle of the transaction
-		if err := w.step("renewing", false); err != nil {
+	w.receipt.Warnings = append(w.receipt.Warnings, c.Warnings...)
+	if w.onStep != nil { // in the middle of the transaction
+		if err := w.onStep("renewing", false); err != nil {
 			return nil, err
 		}
 	}
-	return json.Marshal(w.r)
+	return json.Marshal(w.receipt)
 }
 
-// asItWas says of a failure before the rename what it left: nothing.
-func (w *restoring) asItWas(err error) error {
+// explainFailure says of a failure before the rename what it left: nothing.
+func (w *restoreJob) explainFailure(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case interrupted(err):
-		return interruption{err}
-	case filledUp(err):
+	case isInterrupted(err):
+		return interruptedError{err}
+	case isDiskFull(err):
 		return fmt.Errorf("%w in %s: the disk filled up during the restore; the store was not changed: free up space there and try again", ErrNoRoom, w.StoreDir)
-	case !w.began:
+	case !w.beganWriting:
 		return err
 	}
 	return fmt.Errorf("%w; the store was not changed", err)
 }
 
-func filledUp(err error) bool {
+func isDiskFull(err error) bool {
 	return errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-func interrupted(err error) bool {
+func isInterrupted(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// interruption is an end of the context, in words.
-type interruption struct{ err error }
+// interruptedError is an end of the context, in words.
+type interruptedError struct{ err error }
 
-func (interruption) Error() string   { return "interrupted; the store was not changed" }
-func (i interruption) Unwrap() error { return i.err }
+func (interruptedError) Error() string   { return "interrupted; the store was not changed" }
+func (i interruptedError) Unwrap() error { return i.err }
 
-func (w *restoring) warn(format string, args ...any) {
-	w.r.Warnings = append(w.r.Warnings, fmt.Sprintf(format, args...))
+func (w *restoreJob) addWarning(format string, args ...any) {
+	w.receipt.Warnings = append(w.receipt.Warnings, fmt.Sprintf(format, args...))
 }
 
-// replace puts the new store in the old one's place. From the rename on there is
+// replaceStore puts the new store in the old one's place. From the rename on there is
 // no way back but forward: what is left to do, SweepRestore does as well.
-func (w *restoring) replace(ctx context.Context) error {
+func (w *restoreJob) replaceStore(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -427,18 +427,18 @@ func (w *restoring) replace(ctx context.Context) error {
 			return fmt.Errorf("restore the configuration file: %w", err)
 		}
 	}
-	if err := w.do("rollback", func() error { return w.keepOld(ctx) }); err != nil {
+	if err := w.runStep("rollback", func() error { return w.saveRollback(ctx) }); err != nil {
 		return fmt.Errorf("save the current store for rollback: %w", err)
 	}
 	if w.Remote != nil {
 		return w.replaceRemote(ctx)
 	}
-	if err := w.do("aside", w.moveSidecars); err != nil {
+	if err := w.runStep("aside", w.moveSidecars); err != nil {
 		return fmt.Errorf("move the replaced store's side files: %w", err)
 	}
-	var doubt error
-	err := w.do("swap", func() error { return os.Rename(w.new, w.db) })
-	if _, e := os.Lstat(w.new); e == nil {
+	var lateErr error
+	err := w.runStep("swap", func() error { return os.Rename(w.newPath, w.dbPath) })
+	if _, e := os.Lstat(w.newPath); e == nil {
 		if err == nil {
 			err = errors.New("the rename did not take place")
 		}
@@ -446,14 +446,14 @@ func (w *restoring) replace(ctx context.Context) error {
 	}
 	w.swapped = true
 	if err := errors.Join(err, safefile.Sync(w.StoreDir)); err != nil {
-		doubt = fmt.Errorf("%w, but the disk reported an error: %w; check the disk before you start the relay", ErrRestored, err)
+		lateErr = fmt.Errorf("%w, but the disk reported an error: %w; check the disk before you start the relay", ErrRestored, err)
 	}
-	w.Log.Info("store restored", "from", w.Source, "epoch", w.r.To, "rollback", w.r.Rollback)
-	if err := errors.Join(w.do("keep", func() error { return finishRestore(w.work, w.StoreDir) }), w.do("prune", w.pruneRollbacks)); err != nil {
-		doubt = errors.Join(doubt, fmt.Errorf("%w, but the cleanup failed: %w; the relay finishes it at its next start", ErrRestored, err))
+	w.Log.Info("store restored", "from", w.Source, "epoch", w.receipt.To, "rollback", w.receipt.Rollback)
+	if err := errors.Join(w.runStep("keep", func() error { return finishRestore(w.workDir, w.StoreDir) }), w.runStep("prune", w.pruneRollbacks)); err != nil {
+		lateErr = errors.Join(lateErr, fmt.Errorf("%w, but the cleanup failed: %w; the relay finishes it at its next start", ErrRestored, err))
 	}
-	if doubt != nil && w.r.Undo != "" {
-		doubt = fmt.Errorf("%w; to go back: %s", doubt, w.r.Undo)
+	if lateErr != nil && w.receipt.Undo != "" {
+		lateErr = fmt.Errorf("%w; to go back: %s", lateErr, w.receipt.Undo)
 	}
-	return doubt
+	return lateErr
 }

@@ -35,7 +35,7 @@ func restoredStore(t *testing.T, dir string) (a sqlite.Access, alert string) {
 func TestRestoreMergesAccessRecords(t *testing.T) {
 	t.Parallel()
 	const url, skipped = "s3://bucket/backup.db", "a newer backup is corrupt"
-	lost, file := lostMail(t)
+	lost, file := storeWithNewerChanges(t)
 	record, _ := restoredStore(t, lost)
 	for _, junk := range []bool{false, true} {
 		dir, calls := t.TempDir(), 0
@@ -75,14 +75,14 @@ func TestRestoreMergesAccessRecords(t *testing.T) {
 
 func TestRestoreStopsWithoutItsAccessRecords(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
-	was, unreachable := whatStands(t, dir), errors.New("unreachable")
+	dir, file := storeWithNewerChanges(t)
+	was, unreachable := readState(t, dir), errors.New("unreachable")
 	for _, fail := range []error{unreachable, nil} { // nil: a malformed record
 		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 			o.Force = true
 			o.Access = func(context.Context, store.Info) ([]sqlite.Access, error) { return []sqlite.Access{{}}, fail }
 		})
-		if err == nil || fail != nil && !errors.Is(err, fail) || whatStands(t, dir) != was {
+		if err == nil || fail != nil && !errors.Is(err, fail) || readState(t, dir) != was {
 			t.Errorf("got %v; want an error and an unchanged store", err)
 		}
 	}

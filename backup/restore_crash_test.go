@@ -31,7 +31,7 @@ func childRestores(dir, file string, links, force bool, step func(name string, d
 		return err
 	}
 	o := RestoreOptions{File: file, StoreDir: dir, Key: relayKey, Lock: lock, HadLock: true, Force: force, Actor: "child", Version: "test",
-		Now: func() time.Time { return day2 }, step: step}
+		Now: func() time.Time { return day2 }, onStep: step}
 	if !links {
 		o.link = noLinks
 	}
@@ -62,10 +62,10 @@ func killRestore(t *testing.T, dir, file, at string, links bool) {
 // A restore that is killed at any step leaves either the old or the new store intact. The
 // sweep removes its temporary files, and the next restore succeeds.
 func TestCrashRestore(t *testing.T) {
-	killsChildren(t)
+	skipUnlessCrashRun(t)
 	t.Parallel()
-	base, file := lostMail(t)
-	old, want := whatStands(t, base), stateAfterRestore(t, base, file)
+	base, file := storeWithNewerChanges(t)
+	old, want := readState(t, base), stateAfterRestore(t, base, file)
 	for i, s := range restoreSteps {
 		for _, done := range []bool{false, true} {
 			if done && (s.name == "copying" || s.name == "renewing") {
@@ -79,7 +79,7 @@ func TestCrashRestore(t *testing.T) {
 					killRestore(t, dir, file, at, round%2 == 0)
 					isNew := i > 7 || s.name == "swap" && done
 					looked := func() {
-						now := whatStands(t, dir)
+						now := readState(t, dir)
 						if isNew && (now.contents != want.contents || now.epoch == old.epoch || now.restores != 1) || !isNew && now != old {
 							t.Errorf("round %d: got %+v; want new %v: %+v or %+v", round, now, isNew, old, want)
 						}
@@ -97,7 +97,7 @@ func TestCrashRestore(t *testing.T) {
 					}
 					wantRestorable(t, dir, file, want, isNew)
 					if isNew {
-						if list, err := rollbacks(dir); err != nil || len(list) != 2 {
+						if list, err := listRollbacks(dir); err != nil || len(list) != 2 {
 							t.Errorf("round %d: got %v, %v; want both replaced stores", round, list, err)
 						}
 					}
@@ -110,14 +110,14 @@ func TestCrashRestore(t *testing.T) {
 // If any write runs out of space, either the old or the new store remains intact.
 func TestRestoreWritesFail(t *testing.T) {
 	t.Parallel()
-	base, file := lostMail(t)
-	old, want := whatStands(t, base), stateAfterRestore(t, base, file)
+	base, file := storeWithNewerChanges(t)
+	old, want := readState(t, base), stateAfterRestore(t, base, file)
 	size := len(mustRead(t, file))
 	failed := 0
 	for _, limit := range []int{100, 8192, size / 2, size - 1, size, size + 8192, 4 * size} {
 		dir := copyDir(t, base)
 		runChild(t, "restore, limited", dir, file, fmt.Sprint(limit))
-		now := whatStands(t, dir)
+		now := readState(t, dir)
 		isNew := now.epoch != old.epoch
 		if isNew && now.contents != want.contents || !isNew && now != old {
 			t.Errorf("limit %d: got %+v; want %+v or %+v", limit, now, old, want)
@@ -135,9 +135,9 @@ func TestRestoreWritesFail(t *testing.T) {
 // An unreadable store is moved to the rollback folder with its side files. After a kill and
 // a sweep, either all of them have moved or none has.
 func TestCrashRestoreSetsAside(t *testing.T) {
-	killsChildren(t)
+	skipUnlessCrashRun(t)
 	t.Parallel()
-	base, file := lostMail(t)
+	base, file := storeWithNewerChanges(t)
 	mustWrite(t, filepath.Join(base, "relay.db"), []byte(strings.Repeat("junk", 4000)))
 	mustWrite(t, filepath.Join(base, "relay.db-shm"), []byte("index"))
 	was := snapshot(t, base)
@@ -160,16 +160,16 @@ func TestCrashRestoreSetsAside(t *testing.T) {
 						}
 					}
 					if len(now) != len(was) {
-						t.Errorf("got %q; want %q", sorted(now), sorted(was))
+						t.Errorf("got %q; want %q", sortedNames(now), sortedNames(was))
 					}
 					continue
 				}
-				if st := whatStands(t, dir); st.restores != 1 {
+				if st := readState(t, dir); st.restores != 1 {
 					t.Errorf("got %+v; want the new store", st)
 				}
-				kept := names(t, filepath.Join(dir, rollbackFolder))
+				kept := namesIn(t, filepath.Join(dir, rollbackFolder))
 				if len(kept) != 3 || len(now) != len(was)+1 { // the database and its two side files; relay.db is the new store
-					t.Errorf("got %q; want the three files set aside together", sorted(now))
+					t.Errorf("got %q; want the three files set aside together", sortedNames(now))
 				}
 				for i, suffix := range []string{"", "-shm", "-wal"} {
 					if i < len(kept) && string(mustRead(t, filepath.Join(dir, rollbackFolder, kept[i]))) != was["relay.db"+suffix] {
@@ -189,13 +189,13 @@ func TestSweepRestoreLeavesOthersAlone(t *testing.T) {
 		t.Errorf("nothing there: %v", err)
 	}
 	mustWrite(t, filepath.Join(elsewhere, "mine"), []byte("mine"))
-	if err := os.Symlink(elsewhere, filepath.Join(dir, restoreWork)); err != nil {
+	if err := os.Symlink(elsewhere, filepath.Join(dir, restoreWorkDir)); err != nil {
 		t.Fatal(err)
 	}
 	if err := SweepRestore(dir); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "move it away") {
 		t.Errorf("a link: got %v; want a refusal", err)
 	}
-	if names(t, elsewhere)[0] != "mine" {
+	if namesIn(t, elsewhere)[0] != "mine" {
 		t.Error("the file behind the link is gone")
 	}
 }

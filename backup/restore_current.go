@@ -18,36 +18,36 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// current is the store that is to be replaced.
-type current struct {
+// currentStore is the store that is to be replaced.
+type currentStore struct {
 	exists  bool
 	path    string // where it can be read, as one file at rest; "" where it cannot
 	info    store.Info
-	fault   error   // why it cannot be read, or not be trusted
+	damage  error   // why it cannot be read, or not be trusted
 	copied  bool    // path is a copy: its own file could not be made one at rest
 	sum     *digest // of the file at path; nil in a dry run
 	sumErr  error
 	salvage *sqlite.Salvage // its readable rows if it is damaged; nil if there are none
 }
 
-func (c *current) close() error {
+func (c *currentStore) close() error {
 	if c.salvage == nil {
 		return nil
 	}
 	return c.salvage.Close()
 }
 
-// good reports whether the store could be restored again.
-func (c current) good() bool { return c.path != "" && c.fault == nil }
+// isIntact reports whether the store could be restored again.
+func (c currentStore) isIntact() bool { return c.path != "" && c.damage == nil }
 
-// freshBeat is how young the last heartbeat is of a relay that may still run.
-const freshBeat = 90 * time.Second
+// recentHeartbeat is how young the last heartbeat is of a relay that may still run.
+const recentHeartbeat = 90 * time.Second
 
-// look finds out what the store that is to be replaced is. It refuses another
+// inspectCurrent finds out what the store that is to be replaced is. It refuses another
 // relay's store always, and without Force one that tells nothing of what was
 // revoked, or that a relay without our lock may be serving.
-func (w *restoring) look(ctx context.Context) error {
-	st, err := os.Lstat(w.db)
+func (w *restoreJob) inspectCurrent(ctx context.Context) error {
+	st, err := os.Lstat(w.dbPath)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 { // empty: one that never began
 		return nil
 	}
@@ -56,86 +56,86 @@ func (w *restoring) look(ctx context.Context) error {
 	}
 	w.current.exists = true
 	w.Progress("check the current store", 0, 0)
-	path, err := w.fold(ctx)
+	path, err := w.checkpointCurrent(ctx)
 	if err == nil {
-		err = w.open(ctx, path)
+		err = w.checkCurrent(ctx, path)
 	}
-	return w.judge(ctx, err, path)
+	return w.handleCurrentError(ctx, err, path)
 }
 
-// judge decides whether the restore continues after an error of the current store,
+// handleCurrentError decides whether the restore continues after an error of the current store,
 // which was read at path. Force overrides damage only: a store that could not be
 // reached may still list every revocation.
-func (w *restoring) judge(ctx context.Context, err error, path string) error {
-	err = w.named(err, path)
+func (w *restoreJob) handleCurrentError(ctx context.Context, err error, path string) error {
+	err = w.attributeToStore(err, path)
 	var at *fs.PathError
-	whose := ""
+	ownerHint := ""
 	if errors.Is(err, fs.ErrPermission) && errors.As(err, &at) {
-		whose = owner.Whose(at.Path)
+		ownerHint = owner.Whose(at.Path)
 	}
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, ErrNoRoom), filledUp(err), interrupted(err):
+	case errors.Is(err, ErrNoRoom), isDiskFull(err), isInterrupted(err):
 		return err
 	case sqlite.Damaged(err) && w.Force:
-		w.current.fault = err
-		return w.salvage(ctx, path)
+		w.current.damage = err
+		return w.salvageCurrent(ctx, path)
 	case sqlite.Damaged(err):
 		return fmt.Errorf("%w: the current store cannot be read in full, so revocations and denials since the backup may be lost: %w; nothing was restored; --dry-run --force shows what can be merged; %s",
-			ErrRefused, err, w.force("to restore anyway"))
+			ErrRefused, err, w.forceHint("to restore anyway"))
 	case sqlite.Unwritable(err):
 		return fmt.Errorf("%w: the current store cannot be accessed, but may be intact: %w%s; nothing was restored: check its disk and its owner (--force only replaces a damaged store)",
-			ErrRefused, err, whose)
+			ErrRefused, err, ownerHint)
 	}
 	return err
 }
 
-// salvage reads what it can of the damaged current store.
-func (w *restoring) salvage(ctx context.Context, path string) (err error) {
+// salvageCurrent reads what it can of the damaged current store.
+func (w *restoreJob) salvageCurrent(ctx context.Context, path string) (err error) {
 	w.Progress("salvage the current store", 0, 0)
-	w.current.salvage, err = sqlite.OpenSalvage(ctx, path, w.at, checkRecord)
+	w.current.salvage, err = sqlite.OpenSalvage(ctx, path, w.startedAt, checkRecord)
 	if errors.Is(err, sqlite.ErrNotAStore) {
 		return nil
 	}
 	if err != nil {
-		return w.named(err, path)
+		return w.attributeToStore(err, path)
 	}
 	in := w.current.salvage.Info()
-	w.r.From = cmp.Or(w.r.From, in.Epoch)
+	w.receipt.From = cmp.Or(w.receipt.From, in.Epoch)
 	return w.checkCurrentKey(ctx, in.RelayKey)
 }
 
-// force is what to do in order to go on in spite of what err says.
-func (w *restoring) force(what string) string {
+// forceHint is what to do in order to go on in spite of what err says.
+func (w *restoreJob) forceHint(what string) string {
 	if !w.Consume {
 		return what + ", use --force"
 	}
 	return what + ", unset MBX_RELAY_RESTORE_FROM and run: " + RestoreCommand(w.Source, w.StoreDir, w.report.Encrypted) + " --force"
 }
 
-// named tells an error of a copy by the name of what was copied.
-func (w *restoring) named(err error, path string) error {
-	if err == nil || path == "" || path == w.db {
+// attributeToStore tells an error of a copy by the name of what was copied.
+func (w *restoreJob) attributeToStore(err error, path string) error {
+	if err == nil || path == "" || path == w.dbPath {
 		return err
 	}
-	return &elsewhere{err, path, w.db}
+	return &copyError{err, path, w.dbPath}
 }
 
-// fold makes the current store one file at rest and answers where: the store's
+// checkpointCurrent makes the current store one file at rest and answers where: the store's
 // own, or a copy of it when nothing may change or its file cannot be written.
-func (w *restoring) fold(ctx context.Context) (string, error) {
-	if w.dry && w.atRest() {
-		return w.db, nil
+func (w *restoreJob) checkpointCurrent(ctx context.Context) (string, error) {
+	if w.dryRun && w.hasNoSidecars() {
+		return w.dbPath, nil
 	}
-	if !w.dry {
-		err := w.do("fold", func() error { return sqlite.Fold(w.db) })
+	if !w.dryRun {
+		err := w.runStep("fold", func() error { return sqlite.Fold(w.dbPath) })
 		if err == nil || !sqlite.Unwritable(err) {
-			return w.db, err
+			return w.dbPath, err
 		}
-		w.warn("the replaced store could not be written, so it was read from a copy: %v", err)
+		w.addWarning("the replaced store could not be written, so it was read from a copy: %v", err)
 		w.current.copied = true
-		if err := w.room(); err != nil {
+		if err := w.checkSpace(); err != nil {
 			return "", err
 		}
 	}
@@ -143,26 +143,26 @@ func (w *restoring) fold(ctx context.Context) (string, error) {
 	if err != nil {
 		return path, fmt.Errorf("copy the current store to check it: %w", err)
 	}
-	return path, w.do("fold the copy", func() error { return sqlite.Fold(path) })
+	return path, w.runStep("fold the copy", func() error { return sqlite.Fold(path) })
 }
 
-// atRest reports whether the current store can be read in place without changing it.
-func (w *restoring) atRest() bool {
-	beside, err := sqlite.Sidecars(w.db)
-	return err == nil && len(beside) == 0
+// hasNoSidecars reports whether the current store can be read in place without changing it.
+func (w *restoreJob) hasNoSidecars() bool {
+	sidecars, err := sqlite.Sidecars(w.dbPath)
+	return err == nil && len(sidecars) == 0
 }
 
-// elsewhere tells of a copy's error by the name of what was copied.
-type elsewhere struct {
-	err      error
-	path, of string
+// copyError tells of a copy's error by the name of what was copied.
+type copyError struct {
+	err                 error
+	copyPath, storePath string
 }
 
-func (e *elsewhere) Error() string { return strings.ReplaceAll(e.err.Error(), e.path, e.of) }
-func (e *elsewhere) Unwrap() error { return e.err }
+func (e *copyError) Error() string { return strings.ReplaceAll(e.err.Error(), e.copyPath, e.storePath) }
+func (e *copyError) Unwrap() error { return e.err }
 
-// open reads the current store.
-func (w *restoring) open(ctx context.Context, path string) (err error) {
+// checkCurrent reads the current store.
+func (w *restoreJob) checkCurrent(ctx context.Context, path string) (err error) {
 	f, err := sqlite.OpenFile(path)
 	if err != nil {
 		return err
@@ -175,22 +175,22 @@ func (w *restoring) open(ctx context.Context, path string) (err error) {
 	switch {
 	case in.RelayKey.IsZero():
 		return fmt.Errorf("%s: %w: it has no relay key", path, sqlite.ErrNotAStore)
-	case !w.HadLock && !w.Force && w.at.Sub(in.Heartbeat).Abs() < freshBeat:
+	case !w.HadLock && !w.Force && w.startedAt.Sub(in.Heartbeat).Abs() < recentHeartbeat:
 		return fmt.Errorf("%w: the store in %s was in use at %s and has no lock file, so a relay may still be serving it: stop that relay or wait %s; %s",
-			ErrRefused, w.StoreDir, wire.FormatTime(in.Heartbeat), freshBeat, w.force("if no relay is running"))
+			ErrRefused, w.StoreDir, wire.FormatTime(in.Heartbeat), recentHeartbeat, w.forceHint("if no relay is running"))
 	}
-	w.current.info, w.r.From = in, in.Epoch
+	w.current.info, w.receipt.From = in, in.Epoch
 	if err := f.View(func(r store.Reader) error {
 		t, err := r.Totals()
-		w.r.Before = &t
+		w.receipt.Before = &t
 		return err
 	}); err != nil {
-		w.r.Before = nil
+		w.receipt.Before = nil
 		return err
 	}
 	w.current.path = path
 	if err := f.CheckWhile(ctx, func(ctx context.Context) {
-		if !w.dry {
+		if !w.dryRun {
 			w.current.sum, w.current.sumErr = hashFile(ctx, path, io.Discard, func(done, total int64) { w.Progress("read the current store", done, total) })
 		}
 		w.Progress("check the current store", 0, 0)
@@ -204,14 +204,14 @@ func (w *restoring) open(ctx context.Context, path string) (err error) {
 	if err != nil || verified {
 		return err
 	}
-	return w.salvage(ctx, path)
+	return w.salvageCurrent(ctx, path)
 }
 
 // copyCurrent copies the current store with its log, to fold the copy. Nobody has the store open: we hold its lock.
-func (w *restoring) copyCurrent(ctx context.Context) (string, error) {
-	path := filepath.Join(w.work, "current.db")
+func (w *restoreJob) copyCurrent(ctx context.Context) (string, error) {
+	path := filepath.Join(w.workDir, "current.db")
 	for _, suffix := range []string{"", "-wal", "-journal"} {
-		_, err := w.copyFile(ctx, w.db+suffix, path+suffix)
+		_, err := w.copyFile(ctx, w.dbPath+suffix, path+suffix)
 		if err != nil && !(suffix != "" && errors.Is(err, fs.ErrNotExist)) {
 			return path, err
 		}
@@ -220,7 +220,7 @@ func (w *restoring) copyCurrent(ctx context.Context) (string, error) {
 }
 
 // copyFile copies a file durably and answers what it read.
-func (w *restoring) copyFile(ctx context.Context, from, to string) (_ *digest, err error) {
+func (w *restoreJob) copyFile(ctx context.Context, from, to string) (_ *digest, err error) {
 	in, st, err := openRegular(from)
 	if err != nil {
 		return nil, err
@@ -232,7 +232,7 @@ func (w *restoring) copyFile(ctx context.Context, from, to string) (_ *digest, e
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	sum := newDigest()
-	if _, err := stream(ctx, io.MultiWriter(out, sum), in, func(n int64) { w.Progress("copy the current store", n, st.Size()) }); err != nil {
+	if _, err := copyStream(ctx, io.MultiWriter(out, sum), in, func(n int64) { w.Progress("copy the current store", n, st.Size()) }); err != nil {
 		return nil, err
 	}
 	return sum, out.Sync()

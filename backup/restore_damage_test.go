@@ -31,7 +31,7 @@ type refusals struct {
 func manyRefusals(t *testing.T) refusals {
 	t.Helper()
 	dir := t.TempDir()
-	s := filled(t, dir)
+	s := filledStore(t, dir)
 	host := func(i int) wire.PublicKey { return storetest.Key(fmt.Sprint("host", i)) }
 	update(t, s, func(tx store.Tx) (err error) {
 		for i := range 150 {
@@ -40,11 +40,11 @@ func manyRefusals(t *testing.T) refusals {
 		return errors.Join(err, tx.AddDenial(store.Denial{HostFP: host(1).Fingerprint(), Reason: "before", Source: "operator", AddedAt: day0}))
 	})
 	r := refusals{backup: filepath.Join(t.TempDir(), "backup.db")}
-	if _, err := folder(t, s).Create(t.Context(), s, r.backup, nil); err != nil {
+	if _, err := folderOf(t, s).Create(t.Context(), s, r.backup, nil); err != nil {
 		t.Fatal(err)
 	}
-	alpha, beta, later := secret("alpha").Public(), secret("beta"), day0.Add(time.Hour)
-	put(t, s, beta.Public(), "newer", 20000)
+	alpha, beta, later := testKey("alpha").Public(), testKey("beta"), day0.Add(time.Hour)
+	putItem(t, s, beta.Public(), "newer", 20000)
 	enc, err := wire.GenerateEncKey()
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func manyRefusals(t *testing.T) refusals {
 				tx.AddDenial(store.Denial{HostFP: host(i + 2).Fingerprint(), Reason: strings.Repeat("why", 40), Source: "operator", AddedAt: later}),
 				tx.AddDenial(store.Denial{ClientID: fmt.Sprint("client", i), Reason: "listed", Source: "issuer", AddedAt: later, Until: day2.Add(time.Hour)}))
 		}
-		next := secret("new beta")
+		next := testKey("new beta")
 		_, e := tx.Rotate(store.Rotation{Old: beta.Public(), New: next.Public(), Name: "beta", Record: wire.MakeRotation(beta, next, "beta", enc.Public(), later), At: later})
 		totals, e2 := tx.Totals()
 		r.live = totals.Enrolments
@@ -153,7 +153,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 	without := func(names ...string) []byte {
 		db := slices.Clone(r.db)
 		for _, name := range names {
-			clear(db[(root(t, path, name)-1)*pageBytes:][:pageBytes])
+			clear(db[(rootPage(t, path, name)-1)*pageBytes:][:pageBytes])
 		}
 		return db
 	}
@@ -166,7 +166,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 		}
 		preview, err := withLock(t, dir, r.backup, Preview, func(o *RestoreOptions) { o.Force = true })
 		receipt, got, _ := r.restore(t, without("items"))
-		want := fmt.Sprintf("table items of the replaced store could not be read in full (page %d)", root(t, path, "items"))
+		want := fmt.Sprintf("table items of the replaced store could not be read in full (page %d)", rootPage(t, path, "items"))
 		for _, w := range [][]string{preview.Warnings, receipt.Warnings} {
 			if err != nil || len(w) != 2 || !strings.HasPrefix(w[1], want) {
 				t.Errorf("got %q, %v; want the damage and %q", w, err, want)
@@ -203,7 +203,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 		}
 	})
 	t.Run("a revocation in the log alone", func(t *testing.T) {
-		db, alpha := without("enrolments_name", "enrolments_fp"), secret("alpha").Public()
+		db, alpha := without("enrolments_name", "enrolments_fp"), testKey("alpha").Public()
 		for page := range slices.Chunk(db, pageBytes) {
 			if strings.Contains(string(page), string(alpha[:])+"alphaowner") {
 				clear(page)

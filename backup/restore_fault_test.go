@@ -22,8 +22,8 @@ var restoreSteps = []struct {
 // must be entirely the old or the new one, and the error must say which.
 func TestRestoreFaults(t *testing.T) {
 	t.Parallel()
-	base, file := lostMail(t)
-	old, want := whatStands(t, base), stateAfterRestore(t, base, file)
+	base, file := storeWithNewerChanges(t)
+	old, want := readState(t, base), stateAfterRestore(t, base, file)
 	boom := errors.New("the device failed")
 	for i, s := range restoreSteps {
 		for _, done := range []bool{false, true} {
@@ -38,7 +38,7 @@ func TestRestoreFaults(t *testing.T) {
 					storetest.SkipUnlessQuick(t, s.name == "swap" || s.name == "renew" && done || s.name == "keep" && !done)
 					dir := copyDir(t, base)
 					r, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
-						o.step = func(name string, d bool) error {
+						o.onStep = func(name string, d bool) error {
 							if name == s.name && d == done {
 								return fault
 							}
@@ -50,7 +50,7 @@ func TestRestoreFaults(t *testing.T) {
 					if reported && err == nil {
 						t.Fatal("got nil; want the fault told")
 					}
-					now := whatStands(t, dir)
+					now := readState(t, dir)
 					switch {
 					case isNew && (now.contents != want.contents || now.epoch != r.To):
 						t.Errorf("got %+v, %v; want the new store: %+v", now, err, want)
@@ -66,8 +66,8 @@ func TestRestoreFaults(t *testing.T) {
 					if !isNew && fault == store.ErrFull && s.name != "fold" && !errors.Is(err, ErrNoRoom) {
 						t.Errorf("got %v; want ErrNoRoom", err)
 					}
-					if !isNew && slices.ContainsFunc(sorted(snapshot(t, dir)), func(n string) bool { return strings.Contains(n, "/") }) {
-						t.Errorf("got %q; want nothing left", sorted(snapshot(t, dir)))
+					if !isNew && slices.ContainsFunc(sortedNames(snapshot(t, dir)), func(n string) bool { return strings.Contains(n, "/") }) {
+						t.Errorf("got %q; want nothing left", sortedNames(snapshot(t, dir)))
 					}
 					wantRestorable(t, dir, file, want, isNew)
 				})
@@ -77,12 +77,12 @@ func TestRestoreFaults(t *testing.T) {
 }
 
 // wantRestorable sweeps dir, checks that no temporary file remains, and restores again.
-func wantRestorable(t *testing.T, dir, file string, want stands, isNew bool) {
+func wantRestorable(t *testing.T, dir, file string, want storeState, isNew bool) {
 	t.Helper()
 	if err := SweepRestore(dir); err != nil {
 		t.Fatalf("sweep: %v", err)
 	}
-	files, rolled := sorted(snapshot(t, dir)), 0
+	files, rolled := sortedNames(snapshot(t, dir)), 0
 	for _, name := range files {
 		switch {
 		case strings.HasPrefix(name, rollbackFolder+"/"):
@@ -94,7 +94,7 @@ func wantRestorable(t *testing.T, dir, file string, want stands, isNew bool) {
 	if isNew && rolled != 2 || !isNew && rolled != 0 {
 		t.Errorf("got %q; want the replaced store and its receipt %v", files, isNew)
 	}
-	for _, name := range names(t, dir) {
+	for _, name := range namesIn(t, dir) {
 		if strings.Contains(name, "partial") {
 			t.Errorf("%s was left", name)
 		}
@@ -103,7 +103,7 @@ func wantRestorable(t *testing.T, dir, file string, want stands, isNew bool) {
 	if err != nil {
 		t.Fatalf("again: %v", err)
 	}
-	if now := whatStands(t, dir); now.contents != want.contents || now.epoch != r.To {
+	if now := readState(t, dir); now.contents != want.contents || now.epoch != r.To {
 		t.Errorf("again: got %+v; want %+v", now, want)
 	}
 }

@@ -21,8 +21,8 @@ func withKey(key wire.PrivateKey) func(*RestoreOptions) {
 func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
 	t.Helper()
 	dir, file = t.TempDir(), filepath.Join(t.TempDir(), "backup.db")
-	first, second, alpha := secret("first key"), secret("second key"), secret("alpha").Public()
-	s := filled(t, dir)
+	first, second, alpha := testKey("first key"), testKey("second key"), testKey("alpha").Public()
+	s := filledStore(t, dir)
 	rekey := func(from wire.PublicKey, to wire.PrivateKey) {
 		if _, err := s.Rekey(t.Context(), from, to, day0, "test", ""); err != nil {
 			t.Fatal(err)
@@ -32,7 +32,7 @@ func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
 	var seq int64
 	update(t, s, func(tx store.Tx) (err error) {
 		for _, id := range []string{"queued", "held"} {
-			id, body := wire.MakeExpiryNotice(first, id, secret("beta").Public(), day0, day0)
+			id, body := wire.MakeExpiryNotice(first, id, testKey("beta").Public(), day0, day0)
 			if seq, err = tx.Insert(store.Item{Target: alpha, Kind: store.KindExpired, ID: id, Sender: first.Public(),
 				Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: day0, Wire: body}); err != nil {
 				return err
@@ -57,7 +57,7 @@ func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
 
 func TestRestoreFromBeforeARekey(t *testing.T) {
 	t.Parallel()
-	key := secret("current key")
+	key := testKey("current key")
 	base, file := rekeyedTwice(t, key)
 	record, _ := restoredStore(t, base)
 	damaged := copyDir(t, base)
@@ -84,7 +84,7 @@ func TestRestoreFromBeforeARekey(t *testing.T) {
 			}
 			signed := 0
 			err = s.View(t.Context(), func(r store.Reader) error {
-				return r.Page(secret("alpha").Public(), 0, 10, func(it store.Item) bool {
+				return r.Page(testKey("alpha").Public(), 0, 10, func(it store.Item) bool {
 					if _, err := wire.ParseExpiryNotice(it.Wire, key.Public()); err == nil {
 						signed++
 					}
@@ -103,13 +103,13 @@ func TestRestoreFromBeforeARekey(t *testing.T) {
 
 func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
 	t.Parallel()
-	key := secret("current key")
+	key := testKey("current key")
 	dir, file := rekeyedTwice(t, key)
 	other := filepath.Join(t.TempDir(), "other.db")
-	if err := otherStore(t, secret("another relay").Public()).Copy(t.Context(), other, sqlite.CopyOptions{}); err != nil {
+	if err := otherStore(t, testKey("another relay").Public()).Copy(t.Context(), other, sqlite.CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	was := whatStands(t, dir)
+	was := readState(t, dir)
 	for _, tt := range []struct {
 		name, dir, file string
 		key             wire.PrivateKey
@@ -117,16 +117,16 @@ func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
 	}{
 		{"another relay's backup", dir, other, key, sqlite.ErrOtherKey},
 		{"no store to prove the rekey", t.TempDir(), file, key, sqlite.ErrOtherKey},
-		{"the backup's own key", dir, file, secret("first key"), sqlite.ErrOtherKey},
-		{"a key between the two", dir, file, secret("second key"), sqlite.ErrOtherKey},
-		{"another relay's key", dir, file, secret("another relay"), sqlite.ErrOtherKey},
+		{"the backup's own key", dir, file, testKey("first key"), sqlite.ErrOtherKey},
+		{"a key between the two", dir, file, testKey("second key"), sqlite.ErrOtherKey},
+		{"another relay's key", dir, file, testKey("another relay"), sqlite.ErrOtherKey},
 		{"no key", dir, file, wire.PrivateKey{}, ErrNoKey},
 	} {
 		if _, err := restoreInto(t, tt.dir, tt.file, func(o *RestoreOptions) { withKey(tt.key)(o); o.Force = true }); !errors.Is(err, tt.want) {
 			t.Errorf("%s: got %v; want %v", tt.name, err, tt.want)
 		}
 	}
-	if whatStands(t, dir) != was {
+	if readState(t, dir) != was {
 		t.Error("the store has changed")
 	}
 	former, err := sqlite.FormerKeys(t.Context(), dir, key.Public())

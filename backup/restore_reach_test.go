@@ -17,11 +17,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// notFolded makes the in-place checkpoint of the current store fail with err, as a bad disk
+// failCheckpoint makes the in-place checkpoint of the current store fail with err, as a bad disk
 // or missing permission would. Other steps go to then, which may be nil.
-func notFolded(err error, then func(name string, done bool) error) func(*RestoreOptions) {
+func failCheckpoint(err error, then func(name string, done bool) error) func(*RestoreOptions) {
 	return func(o *RestoreOptions) {
-		o.step = func(name string, done bool) error {
+		o.onStep = func(name string, done bool) error {
 			if name == "fold" && !done {
 				return err
 			}
@@ -33,20 +33,20 @@ func notFolded(err error, then func(name string, done bool) error) func(*Restore
 	}
 }
 
-var unreached = []error{syscall.EIO, syscall.EROFS, syscall.ENOSPC, store.ErrFull, &fs.PathError{Op: "open", Path: "relay.db", Err: syscall.EACCES}}
+var accessErrors = []error{syscall.EIO, syscall.EROFS, syscall.ENOSPC, store.ErrFull, &fs.PathError{Op: "open", Path: "relay.db", Err: syscall.EACCES}}
 
 // If the current store cannot be written, the restore merges from a copy and keeps that
 // copy for a rollback.
 func TestRestoreOverAStoreThatCannotBeWritten(t *testing.T) {
 	t.Parallel()
-	base, file := lostMail(t)
-	old := whatStands(t, base)
-	for i, fault := range unreached {
+	base, file := storeWithNewerChanges(t)
+	old := readState(t, base)
+	for i, fault := range accessErrors {
 		t.Run(fault.Error(), func(t *testing.T) {
 			t.Parallel()
 			dir := copyDir(t, base)
 			r, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
-				notFolded(fault, nil)(o)
+				failCheckpoint(fault, nil)(o)
 				if i%2 == 1 {
 					o.link = noLinks
 				}
@@ -57,16 +57,16 @@ func TestRestoreOverAStoreThatCannotBeWritten(t *testing.T) {
 			if c := r.Carried; c.Revocations != 1 || c.SenderLists != 1 || c.Held != 1 || r.NewerMail != 1 || r.From != old.epoch {
 				t.Errorf("got %+v; want all of it carried", c)
 			}
-			wantWayBack(t, dir, r, old)
+			wantRollback(t, dir, r, old)
 		})
 	}
 }
 
-// wantWayBack verifies the rollback copy and restores it.
-func wantWayBack(t *testing.T, dir string, r RestoreReceipt, old stands) {
+// wantRollback verifies the rollback copy and restores it.
+func wantRollback(t *testing.T, dir string, r RestoreReceipt, old storeState) {
 	t.Helper()
 	name := rollbackFolder + "/" + filepath.Base(r.Rollback)
-	if got := sorted(snapshot(t, dir)); !slices.Equal(got, []string{"relay.db", "relay.key", "relay.lock", "reserve", name, name + receiptSuffix}) {
+	if got := sortedNames(snapshot(t, dir)); !slices.Equal(got, []string{"relay.db", "relay.key", "relay.lock", "reserve", name, name + manifestSuffix}) {
 		t.Errorf("got %q in the folder; want the store and the replaced one", got)
 	}
 	rep, err := Verify(t.Context(), r.Rollback, Want{Key: relayKey})
@@ -74,25 +74,25 @@ func wantWayBack(t *testing.T, dir string, r RestoreReceipt, old stands) {
 		t.Errorf("rollback: got %v, %s; want the replaced store, whole", err, rep.Fault())
 	}
 	back, err := restoreInto(t, dir, r.Rollback, nil)
-	if now := whatStands(t, dir); err != nil || now.contents != old.contents || back.Carried.Revocations != 0 {
+	if now := readState(t, dir); err != nil || now.contents != old.contents || back.Carried.Revocations != 0 {
 		t.Errorf("the way back: got %v, %+v; want what stood before", err, now)
 	}
 }
 
 // A step fails after a copy of the store was checkpointed. Either the old store and its WAL
 // are unchanged, or the new store is in place.
-func TestRestoreOfAnUnfoldedStoreFaults(t *testing.T) {
+func TestRestoreOverUnwritableStoreFaults(t *testing.T) {
 	t.Parallel()
-	base, file := lostMail(t)
+	base, file := storeWithNewerChanges(t)
 	was := snapshot(t, base)
-	for _, at := range unfoldedSteps {
+	for _, at := range unwritableSteps {
 		for _, links := range []bool{true, false} {
 			t.Run(fmt.Sprint(at, " links ", links), func(t *testing.T) {
 				storetest.SkipUnlessQuick(t, strings.HasPrefix(at, "swap") || at == "aside true")
 				t.Parallel()
 				dir := copyDir(t, base)
 				_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
-					notFolded(syscall.EIO, func(name string, done bool) error {
+					failCheckpoint(syscall.EIO, func(name string, done bool) error {
 						if fmt.Sprint(name, " ", done) == at {
 							return errors.New("the device failed")
 						}
@@ -105,21 +105,21 @@ func TestRestoreOfAnUnfoldedStoreFaults(t *testing.T) {
 				if err == nil && at != "swap true" {
 					t.Error("got nil; want the fault told")
 				}
-				wantUnfolded(t, dir, was, slices.Contains(unfoldedNew, at))
+				wantOldOrNewStore(t, dir, was, slices.Contains(unwritableStepsAfterSwap, at))
 			})
 		}
 	}
 }
 
 var (
-	unfoldedSteps = []string{"fold the copy false", "fold the copy true", "copy true", "renewing false", "renew true", "rollback false", "rollback true",
+	unwritableSteps = []string{"fold the copy false", "fold the copy true", "copy true", "renewing false", "renew true", "rollback false", "rollback true",
 		"aside false", "aside true", "swap false", "swap true", "keep false", "keep true"}
-	unfoldedNew = unfoldedSteps[10:]
+	unwritableStepsAfterSwap = unwritableSteps[10:]
 )
 
-// wantUnfolded sweeps dir and checks that it has the new store if isNew is set, and
+// wantOldOrNewStore sweeps dir and checks that it has the new store if isNew is set, and
 // otherwise the old one byte for byte.
-func wantUnfolded(t *testing.T, dir string, was map[string]string, isNew bool) {
+func wantOldOrNewStore(t *testing.T, dir string, was map[string]string, isNew bool) {
 	t.Helper()
 	for range 2 {
 		if err := SweepRestore(dir); err != nil {
@@ -129,8 +129,8 @@ func wantUnfolded(t *testing.T, dir string, was map[string]string, isNew bool) {
 	now := snapshot(t, dir)
 	delete(now, "relay.lock")
 	if isNew {
-		if st := whatStands(t, dir); st.restores != 1 || len(now) != 5 || now["relay.db-wal"] != "" {
-			t.Errorf("got %+v, %q; want the new store, and the replaced one with its receipt", st, sorted(now))
+		if st := readState(t, dir); st.restores != 1 || len(now) != 5 || now["relay.db-wal"] != "" {
+			t.Errorf("got %+v, %q; want the new store, and the replaced one with its receipt", st, sortedNames(now))
 		}
 		return
 	}
@@ -140,25 +140,25 @@ func wantUnfolded(t *testing.T, dir string, was map[string]string, isNew bool) {
 		}
 	}
 	if len(now) != len(was)-1 {
-		t.Errorf("got %q; want %q", sorted(now), sorted(was))
+		t.Errorf("got %q; want %q", sortedNames(now), sortedNames(was))
 	}
 }
 
-// unfoldedRestore is like restoreChild, for a store that cannot be written.
-func unfoldedRestore(args []string) error {
+// unwritableRestoreChild is like restoreChild, for a store that cannot be written.
+func unwritableRestoreChild(args []string) error {
 	kill := killAt(args[2], 1)
 	o := RestoreOptions{}
-	notFolded(syscall.EIO, func(name string, done bool) error { kill(fmt.Sprint(name, " ", done)); return nil })(&o)
-	return fmt.Errorf("the restore ended: %w", childRestores(args[0], args[1], args[3] == "true", false, o.step))
+	failCheckpoint(syscall.EIO, func(name string, done bool) error { kill(fmt.Sprint(name, " ", done)); return nil })(&o)
+	return fmt.Errorf("the restore ended: %w", childRestores(args[0], args[1], args[3] == "true", false, o.onStep))
 }
 
 // A kill must have the same outcome as a failure of the same step.
-func TestCrashRestoreOfAnUnfoldedStore(t *testing.T) {
-	killsChildren(t)
+func TestCrashRestoreOverUnwritableStore(t *testing.T) {
+	skipUnlessCrashRun(t)
 	t.Parallel()
-	base, file := lostMail(t)
+	base, file := storeWithNewerChanges(t)
 	was := snapshot(t, base)
-	for _, at := range unfoldedSteps {
+	for _, at := range unwritableSteps {
 		t.Run(at, func(t *testing.T) {
 			t.Parallel()
 			for round := range rounds() {
@@ -166,7 +166,7 @@ func TestCrashRestoreOfAnUnfoldedStore(t *testing.T) {
 				if !runChild(t, "restore, unfolded", dir, file, at, fmt.Sprint(round%2 == 0)) {
 					t.Fatal("the child was not killed")
 				}
-				wantUnfolded(t, dir, was, slices.Contains(unfoldedNew, at))
+				wantOldOrNewStore(t, dir, was, slices.Contains(unwritableStepsAfterSwap, at))
 			}
 		})
 	}
@@ -174,18 +174,18 @@ func TestCrashRestoreOfAnUnfoldedStore(t *testing.T) {
 
 // Force never replaces a store that could not be read for a reason other than damage. An
 // error in the new file must not cost the current store either.
-func TestForceGivesUpDamagedStoresOnly(t *testing.T) {
+func TestForceReplacesOnlyDamagedStores(t *testing.T) {
 	t.Parallel()
-	base, file := lostMail(t)
+	base, file := storeWithNewerChanges(t)
 	was := snapshot(t, base)
-	for _, fault := range append(unreached, context.Canceled, errors.New("an error that nobody knows")) {
+	for _, fault := range append(accessErrors, context.Canceled, errors.New("an error that nobody knows")) {
 		for _, at := range []string{"fold the copy", "renewing"} {
 			t.Run(at+" "+fault.Error(), func(t *testing.T) {
 				t.Parallel()
 				dir := copyDir(t, base)
 				for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){Preview, Restore} {
 					_, err := withLock(t, dir, file, do, func(o *RestoreOptions) {
-						notFolded(syscall.EIO, func(name string, done bool) error {
+						failCheckpoint(syscall.EIO, func(name string, done bool) error {
 							if name == at && !done {
 								return fault
 							}
@@ -197,7 +197,7 @@ func TestForceGivesUpDamagedStoresOnly(t *testing.T) {
 						t.Errorf("got %v; want the fault, and no advice to go on", err)
 					}
 				}
-				wantUnfolded(t, dir, was, false)
+				wantOldOrNewStore(t, dir, was, false)
 			})
 		}
 	}
@@ -206,11 +206,11 @@ func TestForceGivesUpDamagedStoresOnly(t *testing.T) {
 	if err := sqlite.Fold(filepath.Join(dir, "relay.db")); err != nil {
 		t.Fatal(err)
 	}
-	run(t, filepath.Join(dir, "relay.db"), "UPDATE totals SET value = value + 7 WHERE name = 'items'")
+	execSQL(t, filepath.Join(dir, "relay.db"), "UPDATE totals SET value = value + 7 WHERE name = 'items'")
 	stood, tries := snapshot(t, dir), 0
 	_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 		o.Force = true
-		o.step = func(name string, _ bool) error {
+		o.onStep = func(name string, _ bool) error {
 			if name == "renewing" {
 				tries++
 				return syscall.EIO
@@ -226,12 +226,12 @@ func TestForceGivesUpDamagedStoresOnly(t *testing.T) {
 // A state row that cannot be decoded counts as damage.
 func TestRestoreOverAnUndecodableState(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
+	dir, file := storeWithNewerChanges(t)
 	path := filepath.Join(dir, "relay.db")
 	if err := sqlite.Fold(path); err != nil {
 		t.Fatal(err)
 	}
-	run(t, path, "INSERT OR REPLACE INTO state (name, value) VALUES ('restored_paths', '[1]')")
+	execSQL(t, path, "INSERT OR REPLACE INTO state (name, value) VALUES ('restored_paths', '[1]')")
 	was := string(mustRead(t, path))
 	if _, err := restoreInto(t, dir, file, nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "to restore anyway, use --force") {
 		t.Errorf("got %v; want a refusal", err)
@@ -251,11 +251,11 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 }
 
 // An error after the swap says that the backup was restored, and how to undo that.
-func TestRestoreThatIsDoneTellsTheWayBack(t *testing.T) {
+func TestErrorAfterSwapNamesUndoCommand(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
+	dir, file := storeWithNewerChanges(t)
 	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
-		o.step = func(name string, _ bool) error {
+		o.onStep = func(name string, _ bool) error {
 			if name == "prune" {
 				return syscall.EIO
 			}
@@ -267,16 +267,16 @@ func TestRestoreThatIsDoneTellsTheWayBack(t *testing.T) {
 	}
 }
 
-// strangersRestore runs a restore as a user other than root. Its arguments are the store's
+// unprivilegedRestoreChild runs a restore as a user other than root. Its arguments are the store's
 // folder, the backup, whether to force, and the expected error text, or "".
-func strangersRestore(args []string) error {
+func unprivilegedRestoreChild(args []string) error {
 	if os.Getuid() == 0 {
 		if err := errors.Join(syscall.Setgid(65534), syscall.Setuid(65534)); err != nil {
 			return err
 		}
 	}
 	err := childRestores(args[0], args[1], true, args[2] == "true", nil)
-	if said := fmt.Sprint(err); args[3] != "" && !strings.Contains(said, args[3]) || args[3] == "" && err != nil {
+	if claimed := fmt.Sprint(err); args[3] != "" && !strings.Contains(claimed, args[3]) || args[3] == "" && err != nil {
 		return fmt.Errorf("got %v; want %q", err, args[3])
 	}
 	return nil
@@ -284,8 +284,8 @@ func strangersRestore(args []string) error {
 
 func TestRestoreOverFilesWithoutPermission(t *testing.T) {
 	t.Parallel()
-	base, file := lostMail(t)
-	old := whatStands(t, base)
+	base, file := storeWithNewerChanges(t)
+	old := readState(t, base)
 	for _, c := range []struct {
 		file, force, says string
 		mode              fs.FileMode
@@ -303,28 +303,28 @@ func TestRestoreOverFilesWithoutPermission(t *testing.T) {
 			if err := os.Chmod(filepath.Join(dir, c.file), c.mode); err != nil {
 				t.Fatal(err)
 			}
-			giveAway(t, dir, filepath.Dir(from))
+			chownToChild(t, dir, filepath.Dir(from))
 			runChild(t, "restore, as another", dir, from, c.force, c.says)
 			if c.says != "" {
 				if err := os.Chmod(filepath.Join(dir, c.file), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				if now := whatStands(t, dir); now != old {
+				if now := readState(t, dir); now != old {
 					t.Errorf("got %+v; want the store as it was", now)
 				}
 				return
 			}
-			list, err := rollbacks(dir)
+			list, err := listRollbacks(dir)
 			if err != nil || len(list) != 1 {
 				t.Fatalf("got %v, %v; want one replaced store", list, err)
 			}
-			wantWayBack(t, dir, RestoreReceipt{Rollback: list[0].File, RollbackSHA: list[0].SHA256}, old)
+			wantRollback(t, dir, RestoreReceipt{Rollback: list[0].File, RollbackSHA: list[0].SHA256}, old)
 		})
 	}
 }
 
-// giveAway makes the child's unprivileged user the owner of dirs, if the test runs as root.
-func giveAway(t *testing.T, dirs ...string) {
+// chownToChild makes the child's unprivileged user the owner of dirs, if the test runs as root.
+func chownToChild(t *testing.T, dirs ...string) {
 	t.Helper()
 	if os.Getuid() != 0 {
 		return

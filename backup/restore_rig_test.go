@@ -16,19 +16,19 @@ import (
 
 var day2 = day0.Add(48 * time.Hour)
 
-// lostMail returns a store as a kill leaves it, with its WAL, and an earlier backup. The
+// storeWithNewerChanges returns a store as a kill leaves it, with its WAL, and an earlier backup. The
 // backup lacks a queued message, a revocation, a longer sender list and a held item.
-func lostMail(t testing.TB) (dir, file string) {
+func storeWithNewerChanges(t testing.TB) (dir, file string) {
 	t.Helper()
 	dir, live := t.TempDir(), t.TempDir()
-	s := filled(t, live)
+	s := filledStore(t, live)
 	file = filepath.Join(t.TempDir(), "backup.db")
-	if _, err := folder(t, s).Create(t.Context(), s, file, nil); err != nil {
+	if _, err := folderOf(t, s).Create(t.Context(), s, file, nil); err != nil {
 		t.Fatal(err)
 	}
-	beta, alpha := secret("beta").Public(), secret("alpha")
-	put(t, s, beta, "m4", 500)
-	put(t, s, beta, "m5", 500)
+	beta, alpha := testKey("beta").Public(), testKey("alpha")
+	putItem(t, s, beta, "m4", 500)
+	putItem(t, s, beta, "m5", 500)
 	update(t, s, func(tx store.Tx) error {
 		head, err := tx.Head(beta)
 		if err != nil {
@@ -40,8 +40,8 @@ func lostMail(t testing.TB) (dir, file string) {
 		if _, err := tx.Revoke(alpha.Public(), day0.Add(time.Hour)); err != nil {
 			return err
 		}
-		senders := []wire.PublicKey{alpha.Public(), secret("delta").Public()}
-		record, sig := wire.MakeSenderList(secret("beta"), senders, day0.Add(time.Hour))
+		senders := []wire.PublicKey{alpha.Public(), testKey("delta").Public()}
+		record, sig := wire.MakeSenderList(testKey("beta"), senders, day0.Add(time.Hour))
 		if err := tx.PutSenderList(store.SenderList{Target: beta, Senders: senders, IAT: day0.Add(time.Hour), Record: record, Sig: sig}); err != nil {
 			return err
 		}
@@ -85,7 +85,7 @@ func snapshot(t testing.TB, dir string) map[string]string {
 	return files
 }
 
-func sorted(files map[string]string) (list []string) {
+func sortedNames(files map[string]string) (list []string) {
 	for name := range files {
 		list = append(list, name)
 	}
@@ -117,14 +117,14 @@ func withLock(t testing.TB, dir, file string, do func(context.Context, RestoreOp
 	return do(t.Context(), o)
 }
 
-// stands summarises a store's contents and epoch, for comparisons.
-type stands struct {
+// storeState summarises a store's contents and epoch, for comparisons.
+type storeState struct {
 	contents, epoch string
 	restores        int
 	held            int64
 }
 
-func whatStands(t testing.TB, dir string) (st stands) {
+func readState(t testing.TB, dir string) (st storeState) {
 	t.Helper()
 	scratch := t.TempDir()
 	for _, suffix := range []string{"", "-wal", "-journal"} {
@@ -150,7 +150,7 @@ func whatStands(t testing.TB, dir string) (st stands) {
 	if err != nil {
 		t.Error(err)
 	}
-	st = stands{contents: Contents(c), epoch: f.Info().Epoch, held: c.Parts[sqlite.PartHeld].Rows}
+	st = storeState{contents: Contents(c), epoch: f.Info().Epoch, held: c.Parts[sqlite.PartHeld].Rows}
 	if err := f.View(func(r store.Reader) error {
 		lines, err := r.Log("restore", 0, 100)
 		st.restores = len(lines)
@@ -162,11 +162,11 @@ func whatStands(t testing.TB, dir string) (st stands) {
 }
 
 // stateAfterRestore returns the state that restoring file over a copy of dir produces.
-func stateAfterRestore(t testing.TB, dir, file string) stands {
+func stateAfterRestore(t testing.TB, dir, file string) storeState {
 	t.Helper()
 	dir = copyDir(t, dir)
 	if _, err := restoreInto(t, dir, file, nil); err != nil {
 		t.Fatal(err)
 	}
-	return whatStands(t, dir)
+	return readState(t, dir)
 }

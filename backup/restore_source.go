@@ -17,8 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// folders looks at where the work is to be done.
-func (w *restoring) folders() error {
+// checkStoreDir looks at where the work is to be done.
+func (w *restoreJob) checkStoreDir() error {
 	if w.Lock == nil {
 		return fmt.Errorf("%w: a restore needs the store's lock", ErrRefused)
 	}
@@ -33,14 +33,14 @@ func (w *restoring) folders() error {
 	if st, err = os.Lstat(old); err == nil && !st.IsDir() {
 		return fmt.Errorf("%w: %s must be a folder, to keep the replaced store in: move it away", ErrRefused, old)
 	}
-	if st, err = os.Lstat(w.db); err == nil && !st.Mode().IsRegular() {
-		return fmt.Errorf("%w: %s is not a regular file: set --store-dir to the folder that contains the real file", ErrRefused, w.db)
+	if st, err = os.Lstat(w.dbPath); err == nil && !st.Mode().IsRegular() {
+		return fmt.Errorf("%w: %s is not a regular file: set --store-dir to the folder that contains the real file", ErrRefused, w.dbPath)
 	}
 	return nil
 }
 
-// source refuses, at a glance, what cannot be a backup or is the store itself.
-func (w *restoring) source() error {
+// checkSource refuses, at a glance, what cannot be a backup or is the store itself.
+func (w *restoreJob) checkSource() error {
 	st, err := os.Lstat(w.File)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -54,26 +54,26 @@ func (w *restoring) source() error {
 	case !st.Mode().IsRegular():
 		return fmt.Errorf("%s: %w: it is not a regular file", w.Source, ErrBad)
 	}
-	if live, err := os.Lstat(w.db); err == nil && os.SameFile(live, st) {
+	if live, err := os.Lstat(w.dbPath); err == nil && os.SameFile(live, st) {
 		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", ErrRefused, w.Source)
 	}
 	return nil
 }
 
-// room checks that what remains to be written fits. The size of the merge's journal
+// checkSpace checks that what remains to be written fits. The size of the merge's journal
 // is an estimate; if the disk fills after all, the store is unchanged.
-func (w *restoring) room() error {
+func (w *restoreJob) checkSpace() error {
 	need := min(w.report.Bytes, journalEstimate) + sqlite.RenewSpace(w.report.Info.Schema, w.report.Rows)
 	if !w.copied {
 		need += w.report.Bytes
 	}
 	var old int64
 	for _, suffix := range []string{"", "-wal"} {
-		if st, err := os.Lstat(w.db + suffix); err == nil {
+		if st, err := os.Lstat(w.dbPath + suffix); err == nil {
 			old += st.Size()
 		}
 	}
-	if old > 0 && (w.dry && !w.atRest() || w.current.copied || !w.canLink()) {
+	if old > 0 && (w.dryRun && !w.hasNoSidecars() || w.current.copied || !w.canLink()) {
 		need += old // a copy of the current store
 	}
 	return w.requireFree(need)
@@ -82,54 +82,54 @@ func (w *restoring) room() error {
 // journalEstimate covers the pages that a typical merge changes.
 const journalEstimate = 1 << 20
 
-func (w *restoring) requireFree(need int64) error {
+func (w *restoreJob) requireFree(need int64) error {
 	free, err := w.Free(w.StoreDir)
 	if err != nil {
 		return fmt.Errorf("check the free space in %s: %w", w.StoreDir, err)
 	}
 	if free < need {
-		return fmt.Errorf("%w; free up space there and try again", noRoom(w.StoreDir, need, free, "for a restore"))
+		return fmt.Errorf("%w; free up space there and try again", noSpaceError(w.StoreDir, need, free, "for a restore"))
 	}
 	return nil
 }
 
 // canLink reports whether the file system gives a file a second name.
-func (w *restoring) canLink() bool {
-	probe := filepath.Join(w.work, "probe")
-	return w.link(w.db, probe) == nil && os.Remove(probe) == nil
+func (w *restoreJob) canLink() bool {
+	probe := filepath.Join(w.workDir, "probe")
+	return w.link(w.dbPath, probe) == nil && os.Remove(probe) == nil
 }
 
-// verify verifies the backup. It copies or decrypts it into the file that becomes the
+// verifySource verifies the backup. It copies or decrypts it into the file that becomes the
 // new store, and checks that file.
-func (w *restoring) verify(ctx context.Context) (err error) {
+func (w *restoreJob) verifySource(ctx context.Context) (err error) {
 	if w.Verified != nil {
 		w.report = *w.Verified
 		w.report.File = w.Source
 		return nil
 	}
-	v := &verification{Want: Want{Name: w.Source, Identities: w.Identities, Scratch: w.work, Progress: w.Progress, Now: w.Now}, path: w.File}
+	v := &verification{Want: Want{Name: w.Source, Identities: w.Identities, Scratch: w.workDir, Progress: w.Progress, Now: w.Now}, path: w.File}
 	v.decryptTo = func(plain io.Writer) (string, error) {
-		if err := w.requireFree(v.r.Bytes); err != nil {
+		if err := w.requireFree(v.result.Bytes); err != nil {
 			return "", err
 		}
-		return w.new, w.copySource(ctx, v.r, plain)
+		return w.newPath, w.copySource(ctx, v.result, plain)
 	}
 	v.copyTo = func(size int64, read func(io.Writer) error) (string, error) {
 		need := size + journalEstimate
-		if wal, err := os.Lstat(w.db + "-wal"); err == nil { // not checkpointed yet
+		if wal, err := os.Lstat(w.dbPath + "-wal"); err == nil { // not checkpointed yet
 			need += wal.Size()
 		}
 		if w.requireFree(need) != nil { // report a bad backup before a full disk
 			return "", read(io.Discard)
 		}
 		err := w.createCopy(read)
-		w.began = err != nil
-		return w.new, err
+		w.beganWriting = err != nil
+		return w.newPath, err
 	}
-	w.report, err = v.report(ctx)
+	w.report, err = v.runAndReport(ctx)
 	w.report.File = w.Source
 	// Package sqlite puts the path of the file that it checked into its messages.
-	showSource := strings.NewReplacer(w.new, w.Source, w.File, w.Source)
+	showSource := strings.NewReplacer(w.newPath, w.Source, w.File, w.Source)
 	for i, c := range w.report.Checks {
 		w.report.Checks[i].Text = showSource.Replace(c.Text)
 	}
@@ -138,11 +138,11 @@ func (w *restoring) verify(ctx context.Context) (err error) {
 
 // copySource copies or decrypts the backup into the work folder, and to plain as
 // well. The file must still have the hash in r.
-func (w *restoring) copySource(ctx context.Context, r Report, plain io.Writer) error {
+func (w *restoreJob) copySource(ctx context.Context, r Report, plain io.Writer) error {
 	return w.createCopy(func(out io.Writer) error { return w.readSource(ctx, r, io.MultiWriter(out, plain)) })
 }
 
-func (w *restoring) readSource(ctx context.Context, r Report, out io.Writer) error {
+func (w *restoreJob) readSource(ctx context.Context, r Report, out io.Writer) error {
 	in, st, err := openRegular(w.File)
 	if err != nil {
 		return err
@@ -153,15 +153,15 @@ func (w *restoring) readSource(ctx context.Context, r Report, out io.Writer) err
 	from := &errorReader{r: tee}
 	if r.Encrypted {
 		if from.r, err = age.Decrypt(tee, w.Identities...); err != nil {
-			return fmt.Errorf("%s: %w", w.Source, tee.blame(err))
+			return fmt.Errorf("%s: %w", w.Source, tee.classifyError(err))
 		}
 	}
-	if _, err := stream(ctx, out, from, func(n int64) { w.Progress("copy", n, st.Size()) }); r.Encrypted && from.err != nil {
-		return fmt.Errorf("%s: %w", w.Source, tee.blame(from.err))
+	if _, err := copyStream(ctx, out, from, func(n int64) { w.Progress("copy", n, st.Size()) }); r.Encrypted && from.err != nil {
+		return fmt.Errorf("%s: %w", w.Source, tee.classifyError(from.err))
 	} else if err != nil {
 		return fmt.Errorf("copy %s: %w", w.Source, err)
 	}
-	if _, err := stream(ctx, io.Discard, tee, nil); err != nil { // what an age file has after its end
+	if _, err := copyStream(ctx, io.Discard, tee, nil); err != nil { // what an age file has after its end
 		return err
 	}
 	if read.hex() != r.SHA256 {
@@ -171,41 +171,41 @@ func (w *restoring) readSource(ctx context.Context, r Report, out io.Writer) err
 }
 
 // createCopy creates the file that becomes the new store, and has fill write its content.
-func (w *restoring) createCopy(fill func(io.Writer) error) error {
-	return w.do("copy", func() error {
-		out, err := owner.OpenFile(w.new, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+func (w *restoreJob) createCopy(fill func(io.Writer) error) error {
+	return w.runStep("copy", func() error {
+		out, err := owner.OpenFile(w.newPath, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
 			return err
 		}
-		if err := fill(copyWriter{out, w.step}); err != nil {
+		if err := fill(copyWriter{out, w.onStep}); err != nil {
 			return errors.Join(err, out.Close())
 		}
 		// Flush in the background: the checks that follow need the CPU, not the disk.
-		w.copied, w.synced = true, sync.OnceValue(func() error { return errors.Join(out.Sync(), out.Close()) })
-		go w.synced()
-		return sqliteRest(w.new)
+		w.copied, w.waitForSync = true, sync.OnceValue(func() error { return errors.Join(out.Sync(), out.Close()) })
+		go w.waitForSync()
+		return checkNoSidecars(w.newPath)
 	})
 }
 
 // copyWriter lets tests fail or kill a restore in the middle of its copy.
 type copyWriter struct {
-	file *os.File
-	step func(name string, done bool) error
+	file   *os.File
+	onStep func(name string, done bool) error
 }
 
 func (c copyWriter) Write(p []byte) (int, error) {
 	n, err := c.file.Write(p)
-	if err == nil && c.step != nil {
-		err = c.step("copying", false)
+	if err == nil && c.onStep != nil {
+		err = c.onStep("copying", false)
 	}
 	return n, err
 }
 
-// sqliteRest makes sure that nothing stands beside a database.
-func sqliteRest(path string) error {
-	beside, err := sqlite.Sidecars(path)
-	if err == nil && len(beside) > 0 {
-		err = fmt.Errorf("unexpected file %s beside the new copy", beside[0])
+// checkNoSidecars makes sure that nothing stands beside a database.
+func checkNoSidecars(path string) error {
+	sidecars, err := sqlite.Sidecars(path)
+	if err == nil && len(sidecars) > 0 {
+		err = fmt.Errorf("unexpected file %s beside the new copy", sidecars[0])
 	}
 	return err
 }

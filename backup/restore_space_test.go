@@ -36,13 +36,13 @@ func folderBytes(dir string) (n int64, err error) {
 func TestRestoreRequiresOneCopy(t *testing.T) {
 	t.Parallel()
 	base, id := t.TempDir(), identity(t)
-	s := filled(t, base)
-	f := folder(t, s)
+	s := filledStore(t, base)
+	f := folderOf(t, s)
 	f.Dir = filepath.Join(t.TempDir(), "backups")
-	plain := take(t, f, s)
+	plain := takeBackup(t, f, s)
 	f.Recipients = []age.Recipient{id.Recipient()}
-	encrypted := take(t, f, s)
-	put(t, s, secret("beta").Public(), "large", 4<<20)
+	encrypted := takeBackup(t, f, s)
+	putItem(t, s, testKey("beta").Public(), "large", 4<<20)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 				_, err = withLock(t, dir, backup.File, do, func(o *RestoreOptions) {
 					o.Identities, o.Free = []age.Identity{id}, left
 					o.Progress = func(stage string, _, _ int64) { stages = append(stages, stage) }
-					o.step = func(string, bool) error { _, err := left(dir); return err }
+					o.onStep = func(string, bool) error { _, err := left(dir); return err }
 				})
 				if !errors.Is(err, want) || want == nil && used > free {
 					t.Errorf("%s with %d bytes free: got %v after using %d; want %v", backup.File, free, err, used, want)
@@ -81,7 +81,7 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 func TestRestoreRequiresSpaceForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "old.db")
-	run(t, file, string(mustRead(t, "../relay/store/sqlite/testdata/schema_006.sql")), "PRAGMA application_id = 0x4d425852",
+	execSQL(t, file, string(mustRead(t, "../relay/store/sqlite/testdata/schema_006.sql")), "PRAGMA application_id = 0x4d425852",
 		`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10000)
 		INSERT INTO dedup SELECT zeroblob(32), format('%026d', i), zeroblob(32), zeroblob(32), i, i FROM n`,
 		"DELETE FROM sender_lists; DELETE FROM listed_senders; DELETE FROM enc_ads; DELETE FROM enc_ad_records; DELETE FROM rotations") // unsigned

@@ -20,10 +20,10 @@ import (
 
 // A restore merges the changes that must not be undone and keeps the replaced store, which
 // can be restored in turn.
-func TestE1_RestoreAndRollback(t *testing.T) {
+func TestRestoreAndRollback(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
-	old := whatStands(t, dir)
+	dir, file := storeWithNewerChanges(t)
+	old := readState(t, dir)
 	r, err := restoreInto(t, dir, file, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -34,11 +34,11 @@ func TestE1_RestoreAndRollback(t *testing.T) {
 	if r.From != old.epoch || r.To == old.epoch || r.BackupEpoch != old.epoch || r.AgeSeconds != 48*3600 || r.Before == nil || r.Before.Items != 22 || r.After.Items != 21 {
 		t.Errorf("got %+v; want the epochs, the age and the counts of both", r)
 	}
-	now := whatStands(t, dir)
+	now := readState(t, dir)
 	if now.epoch != r.To || now.restores != 1 || now.held != 2 || now.contents == old.contents {
 		t.Errorf("got %+v; want the receipt's epoch, the restore in the log, both held items", now)
 	}
-	if got := sorted(snapshot(t, dir)); !slices.Equal(got, []string{"relay.db", "relay.key", "relay.lock", "reserve",
+	if got := sortedNames(snapshot(t, dir)); !slices.Equal(got, []string{"relay.db", "relay.key", "relay.lock", "reserve",
 		"rollback/" + filepath.Base(r.Rollback), "rollback/" + filepath.Base(r.Rollback) + ".json"}) {
 		t.Errorf("got %q in the folder; want the store, the replaced one and nothing else", got)
 	}
@@ -67,14 +67,14 @@ func TestE1_RestoreAndRollback(t *testing.T) {
 	if back.From != r.To || back.Carried.Revocations != 0 || back.NewerMail != 0 {
 		t.Errorf("rollback: got from %s, %+v; want %s and no revocation", back.From, back.Carried, r.To)
 	}
-	if again := whatStands(t, dir); again.held != old.held || again.restores != 2 || again.epoch == old.epoch {
+	if again := readState(t, dir); again.held != old.held || again.restores != 2 || again.epoch == old.epoch {
 		t.Errorf("got %+v; want what stood before, under a third epoch", again)
 	}
 }
 
 func TestRestoreIntoANewFolder(t *testing.T) {
 	t.Parallel()
-	_, file := lostMail(t)
+	_, file := storeWithNewerChanges(t)
 	for name, make := range map[string]func(dir string){
 		"empty":             func(string) {},
 		"a store not begun": func(dir string) { mustWrite(t, filepath.Join(dir, "relay.db"), nil) },
@@ -91,7 +91,7 @@ func TestRestoreIntoANewFolder(t *testing.T) {
 			if r.From != "" || r.Before != nil || r.Undo != "" || len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], "no current store to merge") {
 				t.Errorf("got %+v; want a receipt without an old store, and a warning", r)
 			}
-			if now := whatStands(t, dir); now.epoch != r.To {
+			if now := readState(t, dir); now.epoch != r.To {
 				t.Errorf("got %+v; want the receipt's epoch", now)
 			}
 			if name == "a log alone" {
@@ -109,16 +109,16 @@ func TestRestoreIntoANewFolder(t *testing.T) {
 // A preview reports what a restore would, and changes no file.
 func TestPreviewChangesNothing(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
-	was, entries := snapshot(t, dir), names(t, dir)
+	dir, file := storeWithNewerChanges(t)
+	was, entries := snapshot(t, dir), namesIn(t, dir)
 	r, err := withLock(t, dir, file, Preview, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	now := snapshot(t, dir)
 	now["relay.lock"] = was["relay.lock"] // the lock file names its current holder
-	if !slices.Equal(names(t, dir), entries) {
-		t.Errorf("got %q in the folder; want %q", names(t, dir), entries)
+	if !slices.Equal(namesIn(t, dir), entries) {
+		t.Errorf("got %q in the folder; want %q", namesIn(t, dir), entries)
 	}
 	for name, b := range was {
 		if now[name] != b {
@@ -140,7 +140,7 @@ func TestPreviewChangesNothing(t *testing.T) {
 // A bad backup, or one of another relay, is refused with a one-line error and changes nothing.
 func TestRestoreRefuses(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
+	dir, file := storeWithNewerChanges(t)
 	bad := t.TempDir()
 	at := func(name string, b []byte) string {
 		path := filepath.Join(bad, name)
@@ -151,20 +151,20 @@ func TestRestoreRefuses(t *testing.T) {
 	if err := os.Symlink(file, filepath.Join(bad, "link")); err != nil {
 		t.Fatal(err)
 	}
-	other := otherStore(t, secret("another relay").Public())
+	other := otherStore(t, testKey("another relay").Public())
 	otherFile := filepath.Join(bad, "other.db")
 	if err := other.Copy(t.Context(), otherFile, sqlite.CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	newer := at("newer.db", good)
-	run(t, newer, "PRAGMA user_version = 0", "UPDATE meta SET v = 99 WHERE k = 'schema_version'")
+	execSQL(t, newer, "PRAGMA user_version = 0", "UPDATE meta SET v = 99 WHERE k = 'schema_version'")
 	undated := at("undated.db", good)
-	run(t, undated, "PRAGMA user_version = 0", "UPDATE meta SET v = 999999999999999 WHERE k = 'heartbeat'")
+	execSQL(t, undated, "PRAGMA user_version = 0", "UPDATE meta SET v = 999999999999999 WHERE k = 'heartbeat'")
 	sealed := filepath.Join(bad, "sealed.age")
-	f := folder(t, openStore(t, t.TempDir()))
+	f := folderOf(t, openStore(t, t.TempDir()))
 	id := identity(t)
 	f.Recipients = []age.Recipient{id.Recipient()}
-	enc := filled(t, t.TempDir())
+	enc := filledStore(t, t.TempDir())
 	if _, err := f.Create(t.Context(), enc, sealed, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -180,17 +180,17 @@ func TestRestoreRefuses(t *testing.T) {
 		{"empty", at("empty.db", nil), nil, ErrBad, "empty"},
 		{"cut off", at("cut.db", good[:len(good)/2]), nil, ErrBad, ""},
 		{"junk", at("junk.db", []byte(strings.Repeat("junk", 4000))), nil, ErrBad, "not an SQLite database"},
-		{"another relay's", otherFile, nil, sqlite.ErrOtherKey, secret("another relay").Public().Fingerprint()},
+		{"another relay's", otherFile, nil, sqlite.ErrOtherKey, testKey("another relay").Public().Fingerprint()},
 		{"a newer schema", newer, nil, ErrBad, "newer"},
 		{"the store itself", filepath.Join(dir, "relay.db"), nil, ErrRefused, "the store itself"},
 		{"encrypted, no identity", sealed, nil, ErrEncrypted, "identity"},
 		{"encrypted, another identity", sealed, func(o *RestoreOptions) { o.Identities = []age.Identity{identity(t)} }, ErrBad, "with these identities"},
 		{"no lock", file, func(o *RestoreOptions) { o.Lock = nil }, ErrRefused, "lock"},
 		{"no room", file, func(o *RestoreOptions) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, ErrNoRoom, "free up space"},
-		{"another relay's key", file, func(o *RestoreOptions) { o.Key = secret("another relay").Public() }, sqlite.ErrOtherKey, relayKey.Fingerprint()},
+		{"another relay's key", file, func(o *RestoreOptions) { o.Key = testKey("another relay").Public() }, sqlite.ErrOtherKey, relayKey.Fingerprint()},
 		{"ended early", file, func(o *RestoreOptions) {
 			o.Progress = func(string, int64, int64) {}
-			o.step = func(name string, done bool) error {
+			o.onStep = func(name string, done bool) error {
 				if name == "copying" {
 					return context.Canceled
 				}
@@ -201,7 +201,7 @@ func TestRestoreRefuses(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for mode, do := range map[string]func(context.Context, RestoreOptions) (RestoreReceipt, error){"restore": Restore, "preview": Preview} {
-				was, stood := snapshot(t, dir), whatStands(t, dir)
+				was, stood := snapshot(t, dir), readState(t, dir)
 				_, err := withLock(t, dir, c.file, do, c.change)
 				if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) {
 					t.Errorf("%s: got %v; want %v with %q", mode, err, c.want, c.text)
@@ -213,8 +213,8 @@ func TestRestoreRefuses(t *testing.T) {
 				if _, folded := was["relay.db-wal"]; folded && now["relay.db-wal"] == "" {
 					delete(was, "relay.db-wal") // the WAL may have been checkpointed
 				}
-				if !slices.Equal(sorted(was), sorted(now)) || whatStands(t, dir) != stood {
-					t.Errorf("%s: got %q; want the folder as it was: %q", mode, sorted(now), sorted(was))
+				if !slices.Equal(sortedNames(was), sortedNames(now)) || readState(t, dir) != stood {
+					t.Errorf("%s: got %q; want the folder as it was: %q", mode, sortedNames(now), sortedNames(was))
 				}
 			}
 		})
@@ -226,9 +226,9 @@ func TestRestoreRefuses(t *testing.T) {
 
 // A store with another key is never replaced. Replacing an unreadable store, or one that a
 // relay may be serving without the lock, requires Force.
-func TestRestoreOverWhatStands(t *testing.T) {
+func TestRestoreChecksCurrentStore(t *testing.T) {
 	t.Parallel()
-	base, file := lostMail(t)
+	base, file := storeWithNewerChanges(t)
 	fresh := func(o *RestoreOptions) { o.HadLock, o.Now = false, func() time.Time { return day0.Add(time.Minute) } }
 	junk := func(t *testing.T, dir string) {
 		mustWrite(t, filepath.Join(dir, "relay.db"), []byte(strings.Repeat("junk", 4000)))
@@ -239,7 +239,7 @@ func TestRestoreOverWhatStands(t *testing.T) {
 		if err := sqlite.Fold(path); err != nil {
 			t.Fatal(err)
 		}
-		run(t, path, "UPDATE totals SET value = value + 7 WHERE name = 'items'")
+		execSQL(t, path, "UPDATE totals SET value = value + 7 WHERE name = 'items'")
 	}
 	holed := func(t *testing.T, dir string) { // overwrites pages with junk
 		path := filepath.Join(dir, "relay.db")
@@ -272,7 +272,7 @@ func TestRestoreOverWhatStands(t *testing.T) {
 		{"holes", holed, nil, ErrRefused, nil, "--force", true},
 		{"a fresh heartbeat, no lock file", func(*testing.T, string) {}, fresh, ErrRefused, nil, "may still be serving", true},
 		{"another relay's store", func(t *testing.T, dir string) {
-			o := otherStore(t, secret("another relay").Public())
+			o := otherStore(t, testKey("another relay").Public())
 			mustWrite(t, filepath.Join(dir, "relay.db-wal"), nil)
 			if err := os.Remove(filepath.Join(dir, "relay.db")); err != nil {
 				t.Fatal(err)
@@ -285,7 +285,7 @@ func TestRestoreOverWhatStands(t *testing.T) {
 			if err := sqlite.Fold(filepath.Join(dir, "relay.db")); err != nil {
 				t.Fatal(err)
 			}
-			run(t, filepath.Join(dir, "relay.db"), "UPDATE meta SET v = 99 WHERE k = 'schema_version'")
+			execSQL(t, filepath.Join(dir, "relay.db"), "UPDATE meta SET v = 99 WHERE k = 'schema_version'")
 		}, nil, sqlite.ErrNewerSchema, sqlite.ErrNewerSchema, "newer binary", false},
 		{"a link", func(t *testing.T, dir string) {
 			if err := errors.Join(os.Remove(filepath.Join(dir, "relay.db")), os.Symlink(file, filepath.Join(dir, "relay.db"))); err != nil {
@@ -300,7 +300,7 @@ func TestRestoreOverWhatStands(t *testing.T) {
 			was := snapshot(t, dir)
 			for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){Preview, Restore} {
 				_, err := withLock(t, dir, file, do, c.change)
-				if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) || strings.Contains(err.Error(), restoreWork) {
+				if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) || strings.Contains(err.Error(), restoreWorkDir) {
 					t.Errorf("got %v; want %v with %q", err, c.want, c.text)
 				}
 			}
@@ -323,7 +323,7 @@ func TestRestoreOverWhatStands(t *testing.T) {
 			if carried := r.Carried.Revocations == 1; carried != c.carried {
 				t.Errorf("with force: got %+v; want carried %v", r.Carried, c.carried)
 			}
-			if st := whatStands(t, dir); st.epoch != r.To || st.restores != 1 {
+			if st := readState(t, dir); st.epoch != r.To || st.restores != 1 {
 				t.Errorf("with force: got %+v; want the restored store", st)
 			}
 			if left, err := sqlite.Sidecars(filepath.Join(dir, "relay.db")); err != nil || len(left) > 0 {
@@ -344,7 +344,7 @@ func TestRestoreOverWhatStands(t *testing.T) {
 // If no key is given, the restore uses the current store's.
 func TestRestoreByTheCurrentKey(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
+	dir, file := storeWithNewerChanges(t)
 	noKey := func(o *RestoreOptions) { o.Key = wire.PublicKey{} }
 	if r, err := restoreInto(t, dir, file, noKey); err != nil || r.Carried.Revocations != 1 {
 		t.Errorf("got %+v, %v; want it restored", r.Carried, err)
@@ -357,7 +357,7 @@ func TestRestoreByTheCurrentKey(t *testing.T) {
 
 func TestRestoreConsumesItsPath(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
+	dir, file := storeWithNewerChanges(t)
 	if _, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Consume = true }); err != nil {
 		t.Fatal(err)
 	}
@@ -372,7 +372,7 @@ func TestRestoreConsumesItsPath(t *testing.T) {
 
 func TestRestoreFromTheFuture(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
+	dir, file := storeWithNewerChanges(t)
 	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Now = func() time.Time { return day0.Add(-2 * time.Hour) } })
 	if err != nil || !slices.ContainsFunc(r.Warnings, func(w string) bool { return strings.Contains(w, "in the future") }) {
 		t.Errorf("got %v, %v; want a warning and no more", r.Warnings, err)
@@ -382,7 +382,7 @@ func TestRestoreFromTheFuture(t *testing.T) {
 // Only the newest rollback copies are kept, and unknown files are never removed.
 func TestRollbacksAreBounded(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
+	dir, file := storeWithNewerChanges(t)
 	var made []string
 	mustMkdir(t, filepath.Join(dir, rollbackFolder))
 	for _, name := range []string{"relay-20200101T000000Z-abcdef01.db", "mine.db", "relay-20200101T000000Z-abcdef01.db.txt"} {
@@ -396,7 +396,7 @@ func TestRollbacksAreBounded(t *testing.T) {
 		made = append(made, filepath.Base(r.Rollback))
 	}
 	var kept []string
-	for _, name := range names(t, filepath.Join(dir, rollbackFolder)) {
+	for _, name := range namesIn(t, filepath.Join(dir, rollbackFolder)) {
 		if slices.Contains(made, name) {
 			kept = append(kept, name)
 		}
@@ -406,7 +406,7 @@ func TestRollbacksAreBounded(t *testing.T) {
 	if !slices.Equal(kept, want) {
 		t.Errorf("kept: got %q; want the newest: %q", kept, want)
 	}
-	if n := len(names(t, filepath.Join(dir, rollbackFolder))); n != 3+2*keepRollbacks {
+	if n := len(namesIn(t, filepath.Join(dir, rollbackFolder))); n != 3+2*keepRollbacks {
 		t.Errorf("got %d files; want those of others too", n)
 	}
 }
@@ -422,10 +422,10 @@ func mustMkdir(t testing.TB, dir string) {
 func TestRestoreOfAFileThatChanges(t *testing.T) {
 	t.Parallel()
 	for _, afterCopy := range []bool{false, true} {
-		dir, file := lostMail(t)
-		before := whatStands(t, dir)
+		dir, file := storeWithNewerChanges(t)
+		before := readState(t, dir)
 		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
-			o.step = func(name string, done bool) error {
+			o.onStep = func(name string, done bool) error {
 				if name == "copy" && done == afterCopy {
 					flip(t, file, find(t, file, "item-30 item-30 item-30 item-30"), 1)
 				}
@@ -433,7 +433,7 @@ func TestRestoreOfAFileThatChanges(t *testing.T) {
 			}
 		})
 		if !afterCopy {
-			if !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "the file has changed") || whatStands(t, dir) != before {
+			if !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "the file has changed") || readState(t, dir) != before {
 				t.Errorf("changed before the copy: got %v; want ErrBad, and the store unchanged", err)
 			}
 			continue
@@ -448,8 +448,8 @@ func TestRestoreOfAFileThatChanges(t *testing.T) {
 // On a file system without hard links, the replaced store is copied.
 func TestRestoreWithoutLinks(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
-	was := whatStands(t, dir)
+	dir, file := storeWithNewerChanges(t)
+	was := readState(t, dir)
 	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.link = noLinks })
 	if err != nil {
 		t.Fatal(err)
@@ -467,13 +467,13 @@ func TestRestoreWithoutLinks(t *testing.T) {
 }
 
 // The restored store's heartbeat is the time at which the restore ended.
-func TestRestoreBeatsAtItsEnd(t *testing.T) {
+func TestRestoreSetsHeartbeatAtItsEnd(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
+	dir, file := storeWithNewerChanges(t)
 	now := day2
 	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 		o.Now = func() time.Time { return now }
-		o.step = func(name string, _ bool) error {
+		o.onStep = func(name string, _ bool) error {
 			if name == "renewing" {
 				now = day2.Add(time.Hour)
 			}
@@ -492,7 +492,7 @@ func TestRestoreBeatsAtItsEnd(t *testing.T) {
 // The rollback copy that was just restored is kept, even if it was reached through a link.
 func TestRollbackByAnotherPathIsKept(t *testing.T) {
 	t.Parallel()
-	dir, file := lostMail(t)
+	dir, file := storeWithNewerChanges(t)
 	var oldest string
 	for range keepRollbacks {
 		r, err := restoreInto(t, dir, file, nil)

@@ -11,7 +11,7 @@ import (
 // A report replaces the verification only if it is good and the file is unchanged.
 func TestRestoreOfAVerifiedBackup(t *testing.T) {
 	t.Parallel()
-	_, file := lostMail(t)
+	_, file := storeWithNewerChanges(t)
 	verify := func() *Report {
 		report, err := Verify(t.Context(), file, Want{})
 		if err != nil {
@@ -42,8 +42,8 @@ func TestRestoreOfAVerifiedBackup(t *testing.T) {
 // Restore verifies its copy of a backup, and must refuse it as Verify refuses the original.
 func TestRestoreRefusesEachBadFile(t *testing.T) {
 	t.Parallel()
-	s := filled(t, t.TempDir())
-	good := take(t, folder(t, s), s)
+	s := filledStore(t, t.TempDir())
+	good := takeBackup(t, folderOf(t, s), s)
 	for _, c := range badFiles {
 		if c.without == "" || c.without == "file" || c.without == "relay key" { // not the content's fault
 			continue
@@ -60,7 +60,7 @@ func TestRestoreRefusesEachBadFile(t *testing.T) {
 				dir := t.TempDir()
 				_, err := restoreInto(t, dir, path, func(o *RestoreOptions) { o.Free = func(string) (int64, error) { return free, nil } })
 				if !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), report.Fault()) || len(snapshot(t, dir)) != 1 {
-					t.Errorf("with %d bytes free: got %v and %q; want %q and only the lock file", free, err, names(t, dir), report.Fault())
+					t.Errorf("with %d bytes free: got %v and %q; want %q and only the lock file", free, err, namesIn(t, dir), report.Fault())
 				}
 			}
 		})
@@ -71,19 +71,19 @@ func TestRestoreRefusesEachBadFile(t *testing.T) {
 // from the backup.
 func TestRestoreRetriesFromAFreshCopy(t *testing.T) {
 	t.Parallel()
-	base, file := lostMail(t)
+	base, file := storeWithNewerChanges(t)
 	for _, force := range []bool{false, true} {
 		dir := copyDir(t, base)
-		before := whatStands(t, dir)
+		before := readState(t, dir)
 		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
-			o.Force, o.step = force, func(name string, done bool) error {
+			o.Force, o.onStep = force, func(name string, done bool) error {
 				if name == "renew" && !done {
-					run(t, filepath.Join(dir, restoreWork, "relay.db"), "UPDATE shares SET bytes = bytes + 1")
+					execSQL(t, filepath.Join(dir, restoreWorkDir, "relay.db"), "UPDATE shares SET bytes = bytes + 1")
 				}
 				return nil
 			}
 		})
-		after := whatStands(t, dir)
+		after := readState(t, dir)
 		if force && (err != nil || after.restores != 1) || !force && (!errors.Is(err, ErrRefused) || after != before) {
 			t.Errorf("force %v: got %v and %+v; want one restore if forced, and otherwise a refusal", force, err, after)
 		}

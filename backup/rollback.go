@@ -21,146 +21,146 @@ import (
 // restore, known by the receipt beside them; what was set aside unread stays.
 const keepRollbacks = 3
 
-// rollbackName is how replaced stores are called; onlySafe makes the piece of the
+// rollbackName is how replaced stores are called; nonAlphanumeric makes the piece of the
 // epoch in it.
 var (
-	rollbackName = regexp.MustCompile(`^relay-\d{8}T\d{6}Z-[0-9A-Za-z]{1,8}(-\d+)?\.db$`)
-	onlySafe     = regexp.MustCompile(`[^0-9A-Za-z]`)
+	rollbackName    = regexp.MustCompile(`^relay-\d{8}T\d{6}Z-[0-9A-Za-z]{1,8}(-\d+)?\.db$`)
+	nonAlphanumeric = regexp.MustCompile(`[^0-9A-Za-z]`)
 )
 
 // nameRollback chooses the path of the replaced store and the command that undoes the
 // restore. It runs before the merge, which logs both.
-func (w *restoring) nameRollback() error {
-	w.r.Undo, w.r.RollbackBytes, w.r.RollbackSHA = "", 0, ""
-	beside, err := sqlite.Sidecars(w.db)
-	if err != nil || !w.current.exists && len(beside) == 0 {
+func (w *restoreJob) nameRollback() error {
+	w.receipt.Undo, w.receipt.RollbackBytes, w.receipt.RollbackSHA = "", 0, ""
+	sidecars, err := sqlite.Sidecars(w.dbPath)
+	if err != nil || !w.current.exists && len(sidecars) == 0 {
 		return err
 	}
 	epoch := "unread"
 	if w.current.path != "" {
-		epoch = cmp.Or(onlySafe.ReplaceAllString(w.current.info.Epoch, ""), epoch)
+		epoch = cmp.Or(nonAlphanumeric.ReplaceAllString(w.current.info.Epoch, ""), epoch)
 	}
-	base := fmt.Sprintf("relay-%s-%.8s", w.at.Format("20060102T150405Z"), epoch)
+	base := fmt.Sprintf("relay-%s-%.8s", w.startedAt.Format("20060102T150405Z"), epoch)
 	dir := filepath.Join(w.StoreDir, rollbackFolder)
 	for i := 1; ; i++ {
 		name := base
 		if i > 1 {
 			name += fmt.Sprintf("-%d", i)
 		}
-		w.r.Rollback = filepath.Join(dir, name+".db")
-		taken, err := sqlite.Sidecars(w.r.Rollback)
+		w.receipt.Rollback = filepath.Join(dir, name+".db")
+		taken, err := sqlite.Sidecars(w.receipt.Rollback)
 		if err != nil {
 			return err
 		}
-		if _, err := os.Lstat(w.r.Rollback); errors.Is(err, fs.ErrNotExist) && len(taken) == 0 {
+		if _, err := os.Lstat(w.receipt.Rollback); errors.Is(err, fs.ErrNotExist) && len(taken) == 0 {
 			break
 		}
 	}
-	if !w.current.good() { // it is set aside, and no way back
-		if st, err := os.Lstat(w.db); err == nil {
-			w.r.RollbackBytes = st.Size()
+	if !w.current.isIntact() { // it is set aside, and no way back
+		if st, err := os.Lstat(w.dbPath); err == nil {
+			w.receipt.RollbackBytes = st.Size()
 		}
 		return nil
 	}
-	w.r.Undo = RestoreCommand(w.r.Rollback, w.StoreDir, false)
-	if w.dry || w.current.sumErr != nil {
+	w.receipt.Undo = RestoreCommand(w.receipt.Rollback, w.StoreDir, false)
+	if w.dryRun || w.current.sumErr != nil {
 		return w.current.sumErr
 	}
-	w.r.RollbackBytes, w.r.RollbackSHA = w.current.sum.n, w.current.sum.hex()
+	w.receipt.RollbackBytes, w.receipt.RollbackSHA = w.current.sum.n, w.current.sum.hex()
 	return nil
 }
 
-// keepOld readies the replaced store for its place among the others: by a second
+// saveRollback readies the replaced store for its place among the others: by a second
 // name, or a copy where the file system has none. Where it was folded in a copy
 // that one is kept, at rest and with all that its log held.
-func (w *restoring) keepOld(ctx context.Context) error {
-	if w.r.Rollback == "" {
+func (w *restoreJob) saveRollback(ctx context.Context) error {
+	if w.receipt.Rollback == "" {
 		return nil
 	}
-	dir := filepath.Join(w.work, rollbackFolder)
+	dir := filepath.Join(w.workDir, rollbackFolder)
 	if err := owner.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
-	path := filepath.Join(dir, filepath.Base(w.r.Rollback))
+	path := filepath.Join(dir, filepath.Base(w.receipt.Rollback))
 	switch {
-	case w.foldedCopy():
+	case w.keepsCheckpointedCopy():
 		if err := os.Rename(w.current.path, path); err != nil {
 			return err
 		}
 	case w.current.exists:
 		// Another's file is not ours to change; a copy of it is.
-		if err := os.Chmod(w.db, 0o600); err != nil && !errors.Is(err, fs.ErrPermission) {
+		if err := os.Chmod(w.dbPath, 0o600); err != nil && !errors.Is(err, fs.ErrPermission) {
 			return err
-		} else if err != nil || w.link(w.db, path) != nil {
-			sum, err := w.copyFile(ctx, w.db, path)
+		} else if err != nil || w.link(w.dbPath, path) != nil {
+			sum, err := w.copyFile(ctx, w.dbPath, path)
 			if err != nil {
 				return err
 			}
-			if w.r.RollbackSHA != "" && sum.hex() != w.r.RollbackSHA {
-				return fmt.Errorf("%s changed while it was being copied: stop the other program that is writing to it", w.db)
+			if w.receipt.RollbackSHA != "" && sum.hex() != w.receipt.RollbackSHA {
+				return fmt.Errorf("%s changed while it was being copied: stop the other program that is writing to it", w.dbPath)
 			}
 		}
 	}
-	if w.current.good() {
-		if err := w.writeReceipt(path); err != nil {
+	if w.current.isIntact() {
+		if err := w.writeRollbackManifest(path); err != nil {
 			return err
 		}
 	}
-	return errors.Join(safefile.Sync(dir), safefile.Sync(w.work))
+	return errors.Join(safefile.Sync(dir), safefile.Sync(w.workDir))
 }
 
-// writeReceipt writes the receipt of the replaced store: it can be restored like
+// writeRollbackManifest writes the receipt of the replaced store: it can be restored like
 // any backup, though nothing but its counters and its integrity was looked at.
-func (w *restoring) writeReceipt(path string) error {
+func (w *restoreJob) writeRollbackManifest(path string) error {
 	in := w.current.info
 	r := Receipt{
-		V: 1, Type: receiptType, At: w.at, File: w.r.Rollback, Bytes: w.r.RollbackBytes, SHA256: w.r.RollbackSHA,
+		V: 1, Type: manifestType, At: w.startedAt, File: w.receipt.Rollback, Bytes: w.receipt.RollbackBytes, SHA256: w.receipt.RollbackSHA,
 		RelayKey: in.RelayKey.String(), Fingerprint: in.RelayKey.Fingerprint(), Epoch: in.Epoch, Schema: in.Schema, Version: w.Version,
-		Items: w.r.Before.Items, ItemBytes: w.r.Before.Bytes, Enrolments: w.r.Before.Enrolments, Restore: w.r.Undo, N: 1,
+		Items: w.receipt.Before.Items, ItemBytes: w.receipt.Before.Bytes, Enrolments: w.receipt.Before.Enrolments, Restore: w.receipt.Undo, N: 1,
 	}
-	list, err := rollbacks(w.StoreDir)
+	list, err := listRollbacks(w.StoreDir)
 	if err != nil {
 		return err
 	}
 	if len(list) > 0 {
-		r.N = min(list[0].N, maxN-1) + 1
+		r.N = min(list[0].N, maxBackupNumber-1) + 1
 	}
 	b, err := r.encode()
 	if err != nil {
 		return err
 	}
-	return writeNew(path+receiptSuffix, b)
+	return writeNew(path+manifestSuffix, b)
 }
 
-// foldedCopy reports whether a copy of the replaced store stands for it.
-func (w *restoring) foldedCopy() bool { return w.current.copied && w.current.good() }
+// keepsCheckpointedCopy reports whether a copy of the replaced store stands for it.
+func (w *restoreJob) keepsCheckpointedCopy() bool { return w.current.copied && w.current.isIntact() }
 
 // moveSidecars takes what stands beside a store that was not folded along with
 // it: left there, SQLite would lay it over the restored one. What a folded copy
 // has taken in goes with the work folder, once the new store stands.
-func (w *restoring) moveSidecars() error {
+func (w *restoreJob) moveSidecars() error {
 	// A power cut must neither bring back a side file that was deleted, by SQLite or by the
 	// operator, nor take the work folder with those that move there.
-	if err := safefile.Sync(filepath.Dir(w.db)); err != nil {
+	if err := safefile.Sync(filepath.Dir(w.dbPath)); err != nil {
 		return err
 	}
-	beside, err := sqlite.Sidecars(w.db)
-	if err != nil || len(beside) == 0 {
+	sidecars, err := sqlite.Sidecars(w.dbPath)
+	if err != nil || len(sidecars) == 0 {
 		return err
 	}
-	dir, name := filepath.Join(w.work, rollbackFolder), filepath.Base(w.r.Rollback)
-	if w.foldedCopy() {
-		dir, name = filepath.Join(w.work, asideFolder), sqlite.FileName
+	dir, name := filepath.Join(w.workDir, rollbackFolder), filepath.Base(w.receipt.Rollback)
+	if w.keepsCheckpointedCopy() {
+		dir, name = filepath.Join(w.workDir, asideFolder), sqlite.FileName
 		if err := owner.Mkdir(dir, 0o700); err != nil {
 			return err
 		}
-		_ = w.link(w.db, filepath.Join(dir, name)) // for oldStands, where there are links
-		if err := safefile.Sync(w.work); err != nil {
+		_ = w.link(w.dbPath, filepath.Join(dir, name)) // for oldStoreInPlace, where there are links
+		if err := safefile.Sync(w.workDir); err != nil {
 			return err
 		}
 	}
-	for _, path := range beside {
-		to := filepath.Join(dir, name+strings.TrimPrefix(path, w.db))
+	for _, path := range sidecars {
+		to := filepath.Join(dir, name+strings.TrimPrefix(path, w.dbPath))
 		if err := os.Rename(path, to); err != nil {
 			return err
 		}
@@ -172,7 +172,7 @@ func (w *restoring) moveSidecars() error {
 // put the new store in place, and undoes any other. Call it with the store's lock held,
 // before opening the store.
 func SweepRestore(storeDir string) error {
-	work := filepath.Join(storeDir, restoreWork)
+	work := filepath.Join(storeDir, restoreWorkDir)
 	st, err := os.Lstat(work)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -190,15 +190,15 @@ func SweepRestore(storeDir string) error {
 		return err
 	}
 	db := filepath.Join(storeDir, sqlite.FileName)
-	if err == nil || oldStands(work, db) {
-		return (&restoring{work: work, db: db}).discard()
+	if err == nil || oldStoreInPlace(work, db) {
+		return (&restoreJob{workDir: work, dbPath: db}).discardWork()
 	}
 	return finishRestore(work, storeDir)
 }
 
-// oldStands reports whether what was kept of the old store is the store itself,
+// oldStoreInPlace reports whether what was kept of the old store is the store itself,
 // as after a power cut on a file system that forgets one half of a rename.
-func oldStands(work, db string) bool {
+func oldStoreInPlace(work, db string) bool {
 	st, err := os.Lstat(db)
 	if err != nil {
 		return false
@@ -212,22 +212,22 @@ func oldStands(work, db string) bool {
 	})
 }
 
-// discard leaves the store as it was: the old one's log goes back beside it, and
+// discardWork leaves the store as it was: the old one's log goes back beside it, and
 // the new database goes last, since it is what tells that it never took its place.
-func (w *restoring) discard() error {
+func (w *restoreJob) discardWork() error {
 	for _, name := range []string{asideFolder, rollbackFolder} {
-		if err := w.putBack(filepath.Join(w.work, name)); err != nil {
+		if err := w.restoreSidecars(filepath.Join(w.workDir, name)); err != nil {
 			return err
 		}
 	}
-	if err := os.RemoveAll(w.work); err != nil {
+	if err := os.RemoveAll(w.workDir); err != nil {
 		return err
 	}
-	return safefile.Sync(filepath.Dir(w.db))
+	return safefile.Sync(filepath.Dir(w.dbPath))
 }
 
-// putBack takes a folder away after what stood beside the store is there again.
-func (w *restoring) putBack(dir string) error {
+// restoreSidecars takes a folder away after what stood beside the store is there again.
+func (w *restoreJob) restoreSidecars(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -237,15 +237,15 @@ func (w *restoring) putBack(dir string) error {
 	}
 	for _, e := range entries {
 		if i := strings.LastIndex(e.Name(), ".db-"); i >= 0 {
-			if err := os.Rename(filepath.Join(dir, e.Name()), w.db+e.Name()[i+len(".db"):]); err != nil {
+			if err := os.Rename(filepath.Join(dir, e.Name()), w.dbPath+e.Name()[i+len(".db"):]); err != nil {
 				return err
 			}
 		}
 	}
-	if err := safefile.Sync(filepath.Dir(w.db)); err != nil {
+	if err := safefile.Sync(filepath.Dir(w.dbPath)); err != nil {
 		return err
 	}
-	return errors.Join(os.RemoveAll(dir), safefile.Sync(w.work))
+	return errors.Join(os.RemoveAll(dir), safefile.Sync(w.workDir))
 }
 
 // finishRestore gives the replaced store its place and takes the work folder away.
@@ -280,9 +280,9 @@ func finishRestore(work, storeDir string) error {
 	return safefile.Sync(storeDir)
 }
 
-// rollbacks lists the replaced stores of a folder that we know by their receipts,
+// listRollbacks lists the replaced stores of a folder that we know by their receipts,
 // the newest first.
-func rollbacks(storeDir string) (list []Receipt, err error) {
+func listRollbacks(storeDir string) (list []Receipt, err error) {
 	dir := filepath.Join(storeDir, rollbackFolder)
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -305,8 +305,8 @@ func rollbacks(storeDir string) (list []Receipt, err error) {
 
 // pruneRollbacks removes the oldest replaced stores beyond those that are kept,
 // but never the one that was just restored, or one that undoes an upgrade.
-func (w *restoring) pruneRollbacks() error {
-	list, err := rollbacks(w.StoreDir)
+func (w *restoreJob) pruneRollbacks() error {
+	list, err := listRollbacks(w.StoreDir)
 	if err != nil || len(list) <= keepRollbacks {
 		return err
 	}
@@ -315,11 +315,11 @@ func (w *restoring) pruneRollbacks() error {
 		return err
 	}
 	for _, r := range list[keepRollbacks:] {
-		if st, err := os.Stat(r.File); err != nil || outdated(r.Schema) || source != nil && os.SameFile(st, source) {
+		if st, err := os.Stat(r.File); err != nil || needsMigration(r.Schema) || source != nil && os.SameFile(st, source) {
 			continue
 		}
 		w.Log.Info("removing an old rollback copy", "file", r.File, "bytes", r.Bytes)
-		if err := errors.Join(os.Remove(r.File), os.Remove(r.File+receiptSuffix)); err != nil {
+		if err := errors.Join(os.Remove(r.File), os.Remove(r.File+manifestSuffix)); err != nil {
 			return err
 		}
 	}

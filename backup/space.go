@@ -11,18 +11,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// margin is what stays free on a device besides a backup: as much as the store itself
+// reservedSpace is what stays free on a device besides a backup: as much as the store itself
 // wants before it takes new mail. A backup that stops the mail is no help. size 0 is
 // not known.
-func margin(size int64) int64 {
+func reservedSpace(size int64) int64 {
 	if size <= 0 {
 		size = math.MaxInt64
 	}
 	return store.LeastFree(size)
 }
 
-// free tells the room in dir, and the size of its device where that is known.
-func (f *Folder) free(dir string) (free, size int64, err error) {
+// freeSpace tells the room in dir, and the size of its device where that is known.
+func (f *Folder) freeSpace(dir string) (free, size int64, err error) {
 	if f.Free != nil {
 		free, err = f.Free(dir)
 		return free, 0, err
@@ -30,21 +30,21 @@ func (f *Folder) free(dir string) (free, size int64, err error) {
 	return safefile.Space(dir)
 }
 
-func noRoom(dir string, need, free int64, what string) error {
+func noSpaceError(dir string, need, free int64, what string) error {
 	return fmt.Errorf("%w in %s %s: %s needed, %s free", ErrNoRoom, dir, what, mebibytes(need), mebibytes(free))
 }
 
 // mebibytes rounds up, so that what is asked for is enough.
 func mebibytes(n int64) string { return fmt.Sprintf("%d MiB", (n+1<<20-1)>>20) }
 
-// makeRoom checks, before anything is written, that a backup of src fits into the
+// freeForBackup checks, before anything is written, that a backup of src fits into the
 // folder. It removes older backups if that is enough, but never the newest good one.
-func (f *Folder) makeRoom(ctx context.Context, src Source) (removed []string, err error) {
-	missing, short := f.missing(ctx, src, f.Dir, 1)
+func (f *Folder) freeForBackup(ctx context.Context, src Source) (removed []string, err error) {
+	missing, short := f.missingSpace(ctx, src, f.Dir, 1)
 	if missing == 0 {
 		return nil, short
 	}
-	done, err := f.evict(ctx, deficit{missing, missing}, "its space is needed for the next backup")
+	done, err := f.evictBackups(ctx, spaceDeficit{missing, missing}, "its space is needed for the next backup")
 	for _, d := range done {
 		removed = append(removed, d.Path)
 	}
@@ -59,55 +59,55 @@ func (f *Folder) makeRoom(ctx context.Context, src Source) (removed []string, er
 
 // freeForSorting removes older backups if neither the store's device nor the folder's has
 // size bytes to spare for verifying a new one.
-func (m *making) freeForSorting(ctx context.Context, size int64) error {
-	m.r.SortBytes = size
-	if size == 0 || m.r.N == 0 || m.storeFits(size) {
+func (m *createJob) freeForSorting(ctx context.Context, size int64) error {
+	m.manifest.SortBytes = size
+	if size == 0 || m.manifest.N == 0 || m.storeDeviceFits(size) {
 		return nil
 	}
-	free, disk, err := m.free(m.Dir)
+	free, disk, err := m.freeSpace(m.Dir)
 	if err != nil {
 		return fmt.Errorf("check the free space in %s: %w", m.Dir, err)
 	}
-	missing := size + margin(disk) - free
-	done, err := m.evict(ctx, deficit{missing, missing}, "its space is needed to verify the next backup")
+	missing := size + reservedSpace(disk) - free
+	done, err := m.evictBackups(ctx, spaceDeficit{missing, missing}, "its space is needed to verify the next backup")
 	for _, d := range done {
-		m.r.Removed = append(m.r.Removed, d.Path)
+		m.manifest.Removed = append(m.manifest.Removed, d.Path)
 	}
 	return err
 }
 
-// roomFor is makeRoom for a backup to a file in dir. Nothing is removed for it.
-func (f *Folder) roomFor(ctx context.Context, src Source, dir string) error {
+// checkSpaceForFile is freeForBackup for a backup to a file in dir. Nothing is removed for it.
+func (f *Folder) checkSpaceForFile(ctx context.Context, src Source, dir string) error {
 	copies := int64(1)
 	if len(f.Recipients) > 0 { // the plain copy is made in the folder
 		if sameDevice(dir, f.Dir) {
 			copies = 2
-		} else if _, err := f.missing(ctx, src, f.Dir, 1); err != nil {
+		} else if _, err := f.missingSpace(ctx, src, f.Dir, 1); err != nil {
 			return fmt.Errorf("%w; an unencrypted copy is written there first: free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", err)
 		}
 	}
-	if _, err := f.missing(ctx, src, dir, copies); err != nil {
+	if _, err := f.missingSpace(ctx, src, dir, copies); err != nil {
 		return fmt.Errorf("%w; choose a file on a larger disk", err)
 	}
 	return nil
 }
 
-// missing tells the bytes that dir lacks for so many copies of src, with ErrNoRoom;
+// missingSpace tells the bytes that dir lacks for so many copies of src, with ErrNoRoom;
 // 0 and nil when they fit.
-func (f *Folder) missing(ctx context.Context, src Source, dir string, copies int64) (int64, error) {
+func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copies int64) (int64, error) {
 	z, err := src.Size(ctx)
 	if err != nil {
 		return 0, err
 	}
-	free, size, err := f.free(dir)
+	free, size, err := f.freeSpace(dir)
 	if err != nil {
 		return 0, fmt.Errorf("check the free space in %s: %w", dir, err)
 	}
-	need := copies*(z.Data+z.Log-z.Reusable) + margin(size) // the log may hold as many new pages
+	need := copies*(z.Data+z.Log-z.Reusable) + reservedSpace(size) // the log may hold as many new pages
 	if free >= need {
 		return 0, nil
 	}
-	return need - free, noRoom(dir, need, free, "for a backup")
+	return need - free, noSpaceError(dir, need, free, "for a backup")
 }
 
 func sameDevice(a, b string) bool {
@@ -115,10 +115,10 @@ func sameDevice(a, b string) bool {
 	return syscall.Stat(a, &sa) == nil && syscall.Stat(b, &sb) == nil && sa.Dev == sb.Dev
 }
 
-// full puts a disk that filled up while a backup was written into words that
+// explainDiskFull puts a disk that filled up while a backup was written into words that
 // cannot be taken for the store's own disk.
-func full(err error, dir string) error {
-	if filledUp(err) {
+func explainDiskFull(err error, dir string) error {
+	if isDiskFull(err) {
 		return fmt.Errorf("%w in %s: the disk filled up during the backup, and the unfinished file was removed; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", ErrNoRoom, dir)
 	}
 	return err

@@ -25,7 +25,7 @@ func failReads(t *testing.T, dir string) {
 		t.Skip(err)
 	}
 	defer mem.Close()
-	for _, name := range names(t, "/proc/self/fd") {
+	for _, name := range namesIn(t, "/proc/self/fd") {
 		fd, _ := strconv.Atoi(name)
 		if target, _ := os.Readlink("/proc/self/fd/" + name); strings.HasPrefix(target, dir+"/") && !strings.HasSuffix(target, ".lock") {
 			if err := unix.Dup3(int(mem.Fd()), fd, unix.O_CLOEXEC); err != nil {
@@ -51,14 +51,14 @@ func exhaustDescriptors(t *testing.T) (undo func()) {
 // Each fault strikes at each point at which a verification reports progress.
 func TestSystemErrorsAreNotDamage(t *testing.T) {
 	for _, encrypted := range []bool{false, true} {
-		s := filled(t, t.TempDir())
-		put(t, s, relayKey, "large", 600<<10) // no page of its body is read before the integrity check
-		f, id := folder(t, s), identity(t)
+		s := filledStore(t, t.TempDir())
+		putItem(t, s, relayKey, "large", 600<<10) // no page of its body is read before the integrity check
+		f, id := folderOf(t, s), identity(t)
 		f.Dir = filepath.Join(t.TempDir(), "backups")
 		if encrypted {
 			f.Recipients = []age.Recipient{id.Recipient()}
 		}
-		file := take(t, f, s).File
+		file := takeBackup(t, f, s).File
 		for name, strike := range map[string]func(cancel func()) (undo func()){
 			"EIO":       func(func()) func() { failReads(t, f.Dir); return func() {} },
 			"EMFILE":    func(func()) func() { return exhaustDescriptors(t) },
@@ -76,7 +76,7 @@ func TestSystemErrorsAreNotDamage(t *testing.T) {
 						undo = strike(cancel)
 					}
 				}}}
-				r, err := v.report(ctx)
+				r, err := v.runAndReport(ctx)
 				undo()
 				cancel()
 				last = max(last, calls)
@@ -103,9 +103,9 @@ func TestSystemErrorsAreNotDamage(t *testing.T) {
 
 // SQLite calls an unread page malformed, both in a query and in its integrity check.
 func TestUnreadPagesAreNotDamage(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
-	file := take(t, f, s).File
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
+	file := takeBackup(t, f, s).File
 	for name, read := range map[string]func(*sqlite.File) error{
 		"check":    func(f *sqlite.File) error { return f.Check(t.Context()) },
 		"contents": func(f *sqlite.File) error { _, err := f.Contents(t.Context(), sqlite.Look{Wires: true}); return err },

@@ -12,22 +12,22 @@ import (
 )
 
 func TestUnusableBackupIsNotDamaged(t *testing.T) {
-	s := filled(t, t.TempDir())
+	s := filledStore(t, t.TempDir())
 	for name, change := range map[string]func(file string){
 		"a program has it open": func(file string) { mustWrite(t, file+"-shm", nil) },
 		"newer manifest": func(file string) {
 			mustWrite(t, file+".json", bytes.Replace(mustRead(t, file+".json"), []byte(`"v": 1`), []byte(`"v": 2`), 1))
 		},
 		"newer schema": func(file string) {
-			run(t, file, "UPDATE meta SET v = 999 WHERE k = 'schema_version'")
+			execSQL(t, file, "UPDATE meta SET v = 999 WHERE k = 'schema_version'")
 			if err := os.Remove(file + ".json"); err != nil {
 				t.Fatal(err)
 			}
 		},
 	} {
-		f := folder(t, s)
+		f := folderOf(t, s)
 		f.Dir = t.TempDir()
-		file := take(t, f, s).File
+		file := takeBackup(t, f, s).File
 		change(file)
 		r, err := Verify(t.Context(), file, Want{})
 		if err != nil || r.Good || r.Damage() != "" || r.Verdict() != "could not be checked" {
@@ -40,9 +40,9 @@ func TestUnusableBackupIsNotDamaged(t *testing.T) {
 }
 
 func TestVerificationReportsAClearedMark(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
-	m := take(t, f, s)
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
+	m := takeBackup(t, f, s)
 	if err := f.RecordFailure(m.File, Failure{m.SHA256, day0, "items: disk I/O error (6410)"}); err != nil {
 		t.Fatal(err)
 	}
@@ -57,10 +57,10 @@ func TestVerificationReportsAClearedMark(t *testing.T) {
 // padded returns a store whose verification needs more than SQLite's cache for sorting.
 func padded(t *testing.T, rows int) *sqlite.Store {
 	dir := t.TempDir()
-	if err := filled(t, dir).Close(); err != nil {
+	if err := filledStore(t, dir).Close(); err != nil {
 		t.Fatal(err)
 	}
-	run(t, dir+"/"+sqlite.FileName, fmt.Sprintf(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d)
+	execSQL(t, dir+"/"+sqlite.FileName, fmt.Sprintf(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d)
 		INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
 		SELECT randomblob(32), printf('%%026d', i), zeroblob(32), zeroblob(32), i, 1 FROM n`, rows))
 	return openStore(t, dir)
@@ -68,9 +68,9 @@ func padded(t *testing.T, rows int) *sqlite.Store {
 
 func TestOldBackupsGiveWayToSorting(t *testing.T) {
 	s := padded(t, 30_000)
-	f := folder(t, s)
-	first := take(t, f, s)
-	take(t, f, s)
+	f := folderOf(t, s)
+	first := takeBackup(t, f, s)
+	takeBackup(t, f, s)
 	if first.SortBytes < 30_000*140 {
 		t.Fatalf("got %d bytes to sort; want at least the rows' size", first.SortBytes)
 	}
@@ -81,9 +81,9 @@ func TestOldBackupsGiveWayToSorting(t *testing.T) {
 	}
 	f.Free = func(string) (int64, error) {
 		now, err := folderBytes(f.Dir)
-		return used + first.Bytes + margin(0) + first.SortBytes/2 - now, err
+		return used + first.Bytes + reservedSpace(0) + first.SortBytes/2 - now, err
 	}
-	if third := take(t, f, s); !slices.Equal(third.Removed, []string{first.File}) {
+	if third := takeBackup(t, f, s); !slices.Equal(third.Removed, []string{first.File}) {
 		t.Errorf("got %v removed; want the oldest backup", third.Removed)
 	}
 }

@@ -13,7 +13,7 @@ import (
 func (f *Folder) UpgradeCopies() (list []Entry, err error) {
 	dir, prefix := filepath.Split(filepath.Join(f.StoreDir, sqlite.UpgradeCopyPrefix))
 	files, err := os.ReadDir(dir)
-	if absent(err) {
+	if isNotExist(err) {
 		return nil, nil
 	}
 	for _, file := range files {
@@ -24,8 +24,8 @@ func (f *Folder) UpgradeCopies() (list []Entry, err error) {
 	return list, err
 }
 
-// outdated reports whether this version migrates a store that has schema.
-func outdated(schema int) bool {
+// needsMigration reports whether this version migrates a store that has schema.
+func needsMigration(schema int) bool {
 	newest, err := sqlite.NewestSchema()
 	return err == nil && schema < newest
 }

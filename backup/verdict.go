@@ -49,7 +49,7 @@ func (f *Folder) Record(r Report, verifyErr error) error {
 	if verifyErr != nil && !errors.Is(verifyErr, ErrEncrypted) || !r.Good && fault == "" {
 		return nil
 	}
-	path := f.original(r.File)
+	path := f.originalPath(r.File)
 	if r.Good {
 		return f.clearFailure(path)
 	}
@@ -64,17 +64,17 @@ func (f *Folder) Record(r Report, verifyErr error) error {
 func (f *Folder) RecordVerification(r *Report, verifyErr error) error {
 	marked := false
 	if r.Good && r.Receipt != nil {
-		_, marked = f.failure(f.original(r.File), r.Receipt.SHA256)
+		_, marked = f.readFailure(f.originalPath(r.File), r.Receipt.SHA256)
 	}
 	err := f.Record(*r, verifyErr)
 	r.MarkCleared = marked && err == nil
 	return err
 }
 
-// original returns the name that the file at path has in a backup folder of the store,
+// originalPath returns the name that the file at path has in a backup folder of the store,
 // which it may have been reached from by a hard link or a second mount. It returns path
 // for any other file.
-func (f *Folder) original(path string) string {
+func (f *Folder) originalPath(path string) string {
 	st, err := os.Lstat(path)
 	if err != nil {
 		return path
@@ -83,10 +83,10 @@ func (f *Folder) original(path string) string {
 	if !linked && unix.Access(filepath.Dir(path), unix.W_OK) == nil {
 		return path // and a backup folder that hangs is not touched
 	}
-	for _, dir := range f.folders() {
+	for _, dir := range f.backupDirs() {
 		entries, _ := os.ReadDir(dir)
 		for _, e := range entries {
-			if other, err := e.Info(); err == nil && os.SameFile(st, other) && (!linked || ownName.MatchString(e.Name())) {
+			if other, err := e.Info(); err == nil && os.SameFile(st, other) && (!linked || numberedName.MatchString(e.Name())) {
 				return filepath.Join(dir, e.Name())
 			}
 		}
@@ -94,16 +94,16 @@ func (f *Folder) original(path string) string {
 	return path
 }
 
-// folders lists Dir and the folders that the store remembers: a command may not have
+// backupDirs lists Dir and the folders that the store remembers: a command may not have
 // the settings of the relay.
-func (f *Folder) folders() []string {
+func (f *Folder) backupDirs() []string {
 	return slices.AppendSeq([]string{f.Dir}, maps.Keys(f.knownFolders()))
 }
 
 // failureFiles lists where a failure of the backup at path may be recorded.
 func (f *Folder) failureFiles(path string) []string {
 	files := []string{path + failedSuffix}
-	if f.StoreDir != "" && slices.Contains(f.folders(), filepath.Dir(path)) {
+	if f.StoreDir != "" && slices.Contains(f.backupDirs(), filepath.Dir(path)) {
 		files = append(files, filepath.Join(f.StoreDir, filepath.Base(path)+failedSuffix))
 	}
 	return files
@@ -141,15 +141,15 @@ func (f *Folder) clearFailure(path string) error {
 	return nil
 }
 
-// failure returns the recorded failure of the backup at path, whose manifest has sum.
-func (f *Folder) failure(path, sum string) (Failure, bool) {
+// readFailure returns the recorded failure of the backup at path, whose manifest has sum.
+func (f *Folder) readFailure(path, sum string) (Failure, bool) {
 	for _, name := range f.failureFiles(path) {
 		st, err := os.Lstat(name)
 		if err != nil {
 			continue
 		}
 		var failure Failure
-		if b, err := readSmall(name, maxReceipt); err != nil || json.Unmarshal(b, &failure) != nil || failure.At.IsZero() {
+		if b, err := readSmall(name, maxManifestBytes); err != nil || json.Unmarshal(b, &failure) != nil || failure.At.IsZero() {
 			return Failure{sum, st.ModTime().UTC(), "run agentmbx relay verify for details"}, true
 		}
 		if failure.SHA256 == sum {

@@ -30,9 +30,9 @@ func verifyAndRecord(ctx context.Context, t *testing.T, f *Folder, path string, 
 }
 
 func TestFailureIsRecordedByAnyPath(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
-	file := take(t, f, s).File
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
+	file := takeBackup(t, f, s).File
 	other := t.TempDir()
 	if err := errors.Join(os.Symlink(f.Dir, other+"/link"), os.Link(file, other+"/hard.db")); err != nil {
 		t.Fatal(err)
@@ -49,12 +49,12 @@ func TestFailureIsRecordedByAnyPath(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoVerdict(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
+func TestInconclusiveVerificationMarksNothing(t *testing.T) {
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
 	id := identity(t)
 	f.Recipients = []age.Recipient{id.Recipient()}
-	file := take(t, f, s).File
+	file := takeBackup(t, f, s).File
 	damagedCopy := filepath.Join(t.TempDir(), filepath.Base(file))
 	mustWrite(t, damagedCopy, mustRead(t, file)[:999])
 	mustWrite(t, damagedCopy+".json", mustRead(t, file+".json"))
@@ -69,7 +69,7 @@ func TestWhatIsNoVerdict(t *testing.T) {
 	}{
 		{"no identity", t.Context(), file, Want{}},
 		{"another identity", t.Context(), file, Want{Identities: []age.Identity{identity(t)}}},
-		{"another relay's key", t.Context(), file, Want{Identities: ids, Key: secret("another").Public()}},
+		{"another relay's key", t.Context(), file, Want{Identities: ids, Key: testKey("another").Public()}},
 		{"no scratch folder", t.Context(), file, Want{Identities: ids, Scratch: file}},
 		{"interrupted", cancelled, file, Want{Identities: ids}},
 		{"a damaged copy", t.Context(), damagedCopy, Want{Identities: ids}},
@@ -89,10 +89,10 @@ func TestWhatIsNoVerdict(t *testing.T) {
 }
 
 func TestFailedBackupDoesNotCountForRetention(t *testing.T) {
-	f := planted(t, 2)
-	f.plant(t, 1, nil)
-	f.plant(t, 2, nil)
-	mustWrite(t, f.plant(t, 3, nil)+failedSuffix, nil) // as a full disk leaves it
+	f := fakeFolder(t, 2)
+	f.addFake(t, 1, nil)
+	f.addFake(t, 2, nil)
+	mustWrite(t, f.addFake(t, 3, nil)+failedSuffix, nil) // as a full disk leaves it
 	for next, want := range [][]int64{{3, 2, 1}, {4, 3, 2}, {5, 4}} {
 		if _, err := f.Prune(t.Context()); err != nil {
 			t.Fatal(err)
@@ -100,9 +100,9 @@ func TestFailedBackupDoesNotCountForRetention(t *testing.T) {
 		if _, got := listed(t, f); !slices.Equal(got, want) {
 			t.Errorf("got %v; want %v", got, want)
 		}
-		f.plant(t, int64(next+4), nil)
+		f.addFake(t, int64(next+4), nil)
 	}
-	if got := names(t, f.Dir); len(got) != 6 {
+	if got := namesIn(t, f.Dir); len(got) != 6 {
 		t.Errorf("got %v; want three backups and no failure record", got)
 	}
 }

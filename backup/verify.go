@@ -113,15 +113,15 @@ func (r Report) Err() error {
 		return nil
 	}
 	if r.OnlyUnopened() {
-		return &unopenedError{r.File}
+		return &otherIdentityError{r.File}
 	}
-	if r.inconclusive() {
+	if r.isInconclusive() {
 		return inconclusiveError{fmt.Errorf("%s %w: %s", r.File, ErrUnchecked, r.Fault())}
 	}
 	return fmt.Errorf("%s: %w: %s", r.File, ErrBad, r.Fault())
 }
 
-func (r Report) inconclusive() bool { return len(r.Inconclusive) > 0 && r.Damage() == "" }
+func (r Report) isInconclusive() bool { return len(r.Inconclusive) > 0 && r.Damage() == "" }
 
 // inconclusiveError is an ErrUnchecked that also matches ErrBad, as released callers and
 // exit codes expect of a file that cannot be restored.
@@ -136,7 +136,7 @@ func (r Report) Verdict() string {
 		return "a good backup"
 	case r.OnlyUnopened():
 		return "cannot be decrypted with these identities, so its contents were not checked"
-	case r.inconclusive():
+	case r.isInconclusive():
 		return "could not be checked"
 	case r.Fault() != "":
 		return "NOT a good backup"
@@ -151,12 +151,12 @@ func (r Report) OnlyUnopened() bool {
 	return r.Unopened && len(failed) == 1
 }
 
-// unopenedError is ErrBad for who wanted to restore the file, and does not call it
+// otherIdentityError is ErrBad for who wanted to restore the file, and does not call it
 // bad: it may be perfect.
-type unopenedError struct{ file string }
+type otherIdentityError struct{ file string }
 
-func (e *unopenedError) Unwrap() error { return ErrBad }
-func (e *unopenedError) Error() string {
+func (e *otherIdentityError) Unwrap() error { return ErrBad }
+func (e *otherIdentityError) Error() string {
 	return e.file + " cannot be decrypted with these identities, but may be intact: use the age identity that it was encrypted to"
 }
 
@@ -169,10 +169,10 @@ func (e *unopenedError) Error() string {
 // Verify does not change the file or leave files next to it. Its memory use does not
 // grow with the size of the backup.
 func Verify(ctx context.Context, path string, w Want) (Report, error) {
-	return (&verification{Want: w, path: path}).report(ctx)
+	return (&verification{Want: w, path: path}).runAndReport(ctx)
 }
 
-func (v *verification) report(ctx context.Context) (Report, error) {
+func (v *verification) runAndReport(ctx context.Context) (Report, error) {
 	if v.Progress == nil {
 		v.Progress = func(string, int64, int64) {}
 	}
@@ -180,235 +180,235 @@ func (v *verification) report(ctx context.Context) (Report, error) {
 		v.Now = time.Now
 	}
 	v.Name = cmp.Or(v.Name, v.path)
-	v.r.File = v.path
-	err := v.run(ctx)
+	v.result.File = v.path
+	err := v.runChecks(ctx)
 	unexpected := err != nil && !errors.Is(err, ErrEncrypted) && !errors.Is(err, ErrBad)
 	switch {
-	case errors.Is(err, errFailed):
+	case errors.Is(err, errStopChecks):
 		err = nil
-	case unexpected && v.r.Damage() != "" && ctx.Err() == nil: // the bytes read so far already show damage
+	case unexpected && v.result.Damage() != "" && ctx.Err() == nil: // the bytes read so far already show damage
 		err = nil
 	case unexpected:
 		err = fmt.Errorf("%s %w: %w", v.Name, ErrUnchecked, err)
 	}
-	v.r.Good = err == nil && !slices.ContainsFunc(v.r.Checks, func(c Check) bool { return !c.OK })
-	return v.r, err
+	v.result.Good = err == nil && !slices.ContainsFunc(v.result.Checks, func(c Check) bool { return !c.OK })
+	return v.result, err
 }
 
 type verification struct {
 	Want
-	path string // the file as it was named
-	r    Report
-	age  bool
-	seal sqlite.Seal // of the plain bytes
+	path      string // the file as it was named
+	result    Report
+	encrypted bool
+	checksum  sqlite.Seal // of the plain bytes
 	// decryptTo, if set, decrypts the backup into a file that it keeps, and to plain
 	// as well. It returns the file's path.
 	decryptTo func(plain io.Writer) (string, error)
 	// copyTo, if set, calls read once to read an unencrypted backup of size bytes. If it
 	// keeps a copy, it returns the copy's path, and the remaining checks read that.
-	copyTo func(size int64, read func(io.Writer) error) (string, error)
-	copy   string
+	copyTo   func(size int64, read func(io.Writer) error) (string, error)
+	copyPath string
 	// oneCore runs the checks one after another, to leave CPU time to a relay.
 	oneCore bool
 	// beforeSorting, if set, is called with the disk space that the remaining checks need.
 	beforeSorting func(size int64) error
 }
 
-// errFailed ends a verification after a check without which the others make no sense.
-var errFailed = errors.New("a check failed")
+// errStopChecks ends a verification after a check without which the others make no sense.
+var errStopChecks = errors.New("a check failed")
 
-func (v *verification) ok(name, format string, args ...any) {
-	v.r.Checks = append(v.r.Checks, Check{name, true, fmt.Sprintf(format, args...)})
+func (v *verification) passCheck(name, format string, args ...any) {
+	v.result.Checks = append(v.result.Checks, Check{name, true, fmt.Sprintf(format, args...)})
 }
 
-// fail records that bytes of the backup were read and found wrong.
-func (v *verification) fail(name, format string, args ...any) error {
-	v.r.Checks = append(v.r.Checks, Check{name, false, fmt.Sprintf(format, args...)})
-	return errFailed
+// failCheck records that bytes of the backup were read and found wrong.
+func (v *verification) failCheck(name, format string, args ...any) error {
+	v.result.Checks = append(v.result.Checks, Check{name, false, fmt.Sprintf(format, args...)})
+	return errStopChecks
 }
 
-// refuse records a failed check that does not show the backup to be damaged.
-func (v *verification) refuse(name, format string, args ...any) error {
-	v.r.Inconclusive = append(v.r.Inconclusive, Check{name, false, fmt.Sprintf(format, args...)})
-	return v.fail(name, format, args...)
+// failInconclusive records a failed check that does not show the backup to be damaged.
+func (v *verification) failInconclusive(name, format string, args ...any) error {
+	v.result.Inconclusive = append(v.result.Inconclusive, Check{name, false, fmt.Sprintf(format, args...)})
+	return v.failCheck(name, format, args...)
 }
 
-func (v *verification) run(ctx context.Context) error {
-	if err := v.file(); err != nil {
+func (v *verification) runChecks(ctx context.Context) error {
+	if err := v.checkFile(); err != nil {
 		return err
 	}
-	if err := v.receipt(); err != nil {
+	if err := v.checkManifest(); err != nil {
 		return err
 	}
-	if err := v.bytes(ctx); err != nil {
+	if err := v.checkHash(ctx); err != nil {
 		return err
 	}
-	if !v.age {
-		return v.open(ctx, cmp.Or(v.copy, v.path), func() {})
+	if !v.encrypted {
+		return v.openStore(ctx, cmp.Or(v.copyPath, v.path), func() {})
 	}
 	if v.decryptTo != nil {
 		var kept string
-		if err := v.decrypt(func(w io.Writer) (err error) { kept, err = v.decryptTo(w); return err }); err != nil {
+		if err := v.checkDecryption(func(w io.Writer) (err error) { kept, err = v.decryptTo(w); return err }); err != nil {
 			return err
 		}
-		return v.open(ctx, kept, func() {})
+		return v.openStore(ctx, kept, func() {})
 	}
 	var plain *os.File
-	if err := v.decrypt(func(w io.Writer) (err error) {
-		plain, err = decrypt(ctx, v.path, v.Scratch, decryptedPrefix(v.Key), v.Identities, w, func(done, total int64) { v.Progress("decrypt", done, total) })
+	if err := v.checkDecryption(func(w io.Writer) (err error) {
+		plain, err = decryptToTemp(ctx, v.path, v.Scratch, decryptedPrefix(v.Key), v.Identities, w, func(done, total int64) { v.Progress("decrypt", done, total) })
 		return err
 	}); err != nil {
 		return err
 	}
 	// Unlink the decrypted copy as soon as it is open, so that a crash leaves nothing.
 	unlink := sync.OnceValue(func() error { return os.Remove(plain.Name()) })
-	err := v.open(ctx, plain.Name(), func() { _ = unlink() })
+	err := v.openStore(ctx, plain.Name(), func() { _ = unlink() })
 	return errors.Join(cmp.Or(unlink(), err), plain.Close())
 }
 
-// file looks at what stands at the path before anything of it is read: to open
+// checkFile looks at what stands at the path before anything of it is read: to open
 // and close a live store's database would take the locks from whoever has it.
-func (v *verification) file() error {
+func (v *verification) checkFile() error {
 	st, err := os.Lstat(v.path)
 	switch {
 	case err != nil:
 		return err
 	case st.IsDir():
-		return v.fail(CheckFile, "it is a folder")
+		return v.failCheck(CheckFile, "it is a folder")
 	case st.Mode()&fs.ModeSymlink != 0:
-		return v.fail(CheckFile, "it is a symbolic link: use the path of its target")
+		return v.failCheck(CheckFile, "it is a symbolic link: use the path of its target")
 	case !st.Mode().IsRegular():
-		return v.fail(CheckFile, "it is not a regular file")
+		return v.failCheck(CheckFile, "it is not a regular file")
 	}
 	for _, log := range []string{"-wal", "-shm", "-journal"} {
-		if beside, err := os.Lstat(v.path + log); err == nil && (log == "-shm" || beside.Size() > 0) {
-			return v.refuse(CheckFile, "it is a store that is in use or was not closed cleanly: %s exists; take a backup with agentmbx relay backup", v.path+log)
+		if sidecars, err := os.Lstat(v.path + log); err == nil && (log == "-shm" || sidecars.Size() > 0) {
+			return v.failInconclusive(CheckFile, "it is a store that is in use or was not closed cleanly: %s exists; take a backup with agentmbx relay backup", v.path+log)
 		}
 	}
 	if st.Size() == 0 {
-		return v.fail(CheckFile, "it is empty")
+		return v.failCheck(CheckFile, "it is empty")
 	}
-	v.ok(CheckFile, "%d bytes", st.Size())
+	v.passCheck(CheckFile, "%d bytes", st.Size())
 	return nil
 }
 
-func (v *verification) receipt() error {
+func (v *verification) checkManifest() error {
 	r, err := ReadReceipt(v.path)
 	switch {
 	case err == nil:
-		v.r.Receipt = &r
-		v.ok(CheckReceipt, "the manifest is dated %s, backup number %d", wire.FormatTime(r.At), r.N)
+		v.result.Receipt = &r
+		v.passCheck(CheckReceipt, "the manifest is dated %s, backup number %d", wire.FormatTime(r.At), r.N)
 	case errors.Is(err, fs.ErrNotExist):
-		v.ok(CheckReceipt, "the file has no manifest")
+		v.passCheck(CheckReceipt, "the file has no manifest")
 	case errors.As(err, new(*fs.PathError)):
 		return err
 	case errors.Is(err, errNewerManifest):
-		_ = v.refuse(CheckReceipt, "%v", err)
+		_ = v.failInconclusive(CheckReceipt, "%v", err)
 	default:
-		_ = v.fail(CheckReceipt, "%v", err)
+		_ = v.failCheck(CheckReceipt, "%v", err)
 	}
 	return nil
 }
 
-// bytes hashes the file as it is stored and compares it with the manifest.
-func (v *verification) bytes(ctx context.Context) error {
+// checkHash hashes the file as it is stored and compares it with the manifest.
+func (v *verification) checkHash(ctx context.Context) error {
 	f, st, err := openRegular(v.path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	intro := make([]byte, len(ageIntro))
+	intro := make([]byte, len(ageHeader))
 	if n, err := f.ReadAt(intro, 0); err != nil && err != io.EOF {
 		return err
 	} else {
-		v.age = bytes.HasPrefix(intro[:n], []byte(ageIntro))
+		v.encrypted = bytes.HasPrefix(intro[:n], []byte(ageHeader))
 	}
 	sum := newDigest()
 	read := func(to io.Writer) error {
-		_, err := stream(ctx, io.MultiWriter(sum, &v.seal, to), f, func(n int64) { v.Progress("read", n, st.Size()) })
+		_, err := copyStream(ctx, io.MultiWriter(sum, &v.checksum, to), f, func(n int64) { v.Progress("read", n, st.Size()) })
 		return err
 	}
-	if v.copyTo != nil && !v.age {
-		v.copy, err = v.copyTo(st.Size(), read)
+	if v.copyTo != nil && !v.encrypted {
+		v.copyPath, err = v.copyTo(st.Size(), read)
 	} else {
 		err = read(io.Discard)
 	}
 	if err != nil {
 		return err
 	}
-	v.r.Bytes, v.r.SHA256, v.r.Encrypted = sum.n, sum.hex(), v.age
-	r := v.r.Receipt
+	v.result.Bytes, v.result.SHA256, v.result.Encrypted = sum.n, sum.hex(), v.encrypted
+	r := v.result.Receipt
 	switch {
 	case sum.n != st.Size():
-		return v.refuse(CheckFile, "it changed while it was read: %d bytes, then %d", st.Size(), sum.n)
+		return v.failInconclusive(CheckFile, "it changed while it was read: %d bytes, then %d", st.Size(), sum.n)
 	case r == nil:
-		v.ok(CheckSHA256, "%s", v.r.SHA256)
+		v.passCheck(CheckSHA256, "%s", v.result.SHA256)
 	case r.Bytes != sum.n:
-		_ = v.fail(CheckSHA256, "%d bytes; the manifest says %d: %s", sum.n, r.Bytes, cutOrGrown(sum.n, r.Bytes))
-	case r.SHA256 != v.r.SHA256:
-		_ = v.fail(CheckSHA256, "%s; the manifest says %s: the file has changed", v.r.SHA256, r.SHA256)
+		_ = v.failCheck(CheckSHA256, "%d bytes; the manifest says %d: %s", sum.n, r.Bytes, describeSizeChange(sum.n, r.Bytes))
+	case r.SHA256 != v.result.SHA256:
+		_ = v.failCheck(CheckSHA256, "%s; the manifest says %s: the file has changed", v.result.SHA256, r.SHA256)
 	default:
-		v.ok(CheckSHA256, "%s, as the manifest says", v.r.SHA256)
+		v.passCheck(CheckSHA256, "%s, as the manifest says", v.result.SHA256)
 	}
-	if r != nil && r.Encrypted != v.age {
-		_ = v.fail(CheckReceipt, "encrypted is %v in the manifest, but %v for the file", r.Encrypted, v.age)
+	if r != nil && r.Encrypted != v.encrypted {
+		_ = v.failCheck(CheckReceipt, "encrypted is %v in the manifest, but %v for the file", r.Encrypted, v.encrypted)
 	}
 	return nil
 }
 
-func cutOrGrown(have, said int64) string {
-	if have < said {
+func describeSizeChange(have, claimed int64) string {
+	if have < claimed {
 		return "the file is truncated"
 	}
 	return "the file has extra bytes"
 }
 
-// decrypt checks the plain bytes that open writes.
-func (v *verification) decrypt(open func(plain io.Writer) error) error {
+// checkDecryption checks the plain bytes that open writes.
+func (v *verification) checkDecryption(open func(plain io.Writer) error) error {
 	if len(v.Identities) == 0 {
 		return fmt.Errorf("%s: %w", v.Name, ErrEncrypted)
 	}
-	v.seal = sqlite.Seal{}
+	v.checksum = sqlite.Seal{}
 	sum := newDigest()
-	err := open(io.MultiWriter(sum, &v.seal))
+	err := open(io.MultiWriter(sum, &v.checksum))
 	var bad *decryptError
 	switch {
 	case errors.As(err, &bad):
-		v.r.Unopened = bad.others()
-		return v.fail(CheckDecrypt, "%v", bad)
+		v.result.Unopened = bad.forOtherIdentity()
+		return v.failCheck(CheckDecrypt, "%v", bad)
 	case err != nil:
 		return err
 	}
-	if r := v.r.Receipt; r != nil && r.Encrypted && r.PlainSHA256 != sum.hex() {
-		_ = v.fail(CheckDecrypt, "the decrypted file has SHA-256 %s; the manifest says %s", sum.hex(), r.PlainSHA256)
+	if r := v.result.Receipt; r != nil && r.Encrypted && r.PlainSHA256 != sum.hex() {
+		_ = v.failCheck(CheckDecrypt, "the decrypted file has SHA-256 %s; the manifest says %s", sum.hex(), r.PlainSHA256)
 	} else {
-		v.ok(CheckDecrypt, "%d bytes", sum.n)
+		v.passCheck(CheckDecrypt, "%d bytes", sum.n)
 	}
 	return nil
 }
 
-// open checks the store in the file plain. It calls opened once it no longer needs the
+// openStore checks the store in the file plain. It calls opened once it no longer needs the
 // file's name.
-func (v *verification) open(ctx context.Context, plain string, opened func()) error {
+func (v *verification) openStore(ctx context.Context, plain string, opened func()) error {
 	f, err := sqlite.OpenFileWithScratch(plain, v.Scratch)
 	if err != nil {
-		return v.refused(err, plain)
+		return v.reportOpenError(err, plain)
 	}
-	return errors.Join(v.store(ctx, f, opened), f.Close())
+	return errors.Join(v.checkStore(ctx, f, opened), f.Close())
 }
 
-// refused says why a file was not opened as a store.
-func (v *verification) refused(err error, plain string) error {
+// reportOpenError says why a file was not opened as a store.
+func (v *verification) reportOpenError(err error, plain string) error {
 	text := strings.ReplaceAll(firstLine(err), plain+": ", "")
 	text = strings.Replace(text, sqlite.ErrDamaged.Error(), "it is damaged", 1)
-	if v.age {
+	if v.encrypted {
 		text = "after decryption: " + strings.ReplaceAll(text, plain, "it")
 	}
 	switch {
 	case sqlite.Damaged(err):
-		return v.fail(CheckStore, "%s", text)
+		return v.failCheck(CheckStore, "%s", text)
 	case errors.Is(err, sqlite.ErrNewerSchema), errors.Is(err, sqlite.ErrNotAtRest):
-		return v.refuse(CheckStore, "%s", text)
+		return v.failInconclusive(CheckStore, "%s", text)
 	}
 	return err
 }

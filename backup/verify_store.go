@@ -18,49 +18,49 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// store runs the checks from [CheckStore] on.
-func (v *verification) store(ctx context.Context, f *sqlite.File, opened func()) error {
+// checkStore runs the checks from [CheckStore] on.
+func (v *verification) checkStore(ctx context.Context, f *sqlite.File, opened func()) error {
 	in := f.Info()
-	v.r.Info = in
-	v.ok(CheckStore, "a relay store, schema %d", in.Schema)
-	switch sealed, whole := v.seal.Whole(); {
+	v.result.Info = in
+	v.passCheck(CheckStore, "a relay store, schema %d", in.Schema)
+	switch sealed, whole := v.checksum.Whole(); {
 	case !sealed:
-		v.ok(CheckChecksum, "none: the file was not written by agentmbx relay backup")
+		v.passCheck(CheckChecksum, "none: the file was not written by agentmbx relay backup")
 	case !whole:
-		_ = v.fail(CheckChecksum, "the file has changed since it was written")
+		_ = v.failCheck(CheckChecksum, "the file has changed since it was written")
 	default:
-		v.ok(CheckChecksum, "the file is unchanged since it was written")
+		v.passCheck(CheckChecksum, "the file is unchanged since it was written")
 	}
 	switch {
 	case in.RelayKey.IsZero():
-		_ = v.fail(CheckKey, "the backup has no relay key")
+		_ = v.failCheck(CheckKey, "the backup has no relay key")
 	case in.RelayKey != v.Key && slices.Contains(v.FormerKeys, in.RelayKey.Fingerprint()):
-		v.ok(CheckKey, "%s, this relay's key before a rekey; a restore binds it to %s", in.RelayKey.Fingerprint(), v.Key.Fingerprint())
+		v.passCheck(CheckKey, "%s, this relay's key before a rekey; a restore binds it to %s", in.RelayKey.Fingerprint(), v.Key.Fingerprint())
 	case !v.Key.IsZero() && in.RelayKey != v.Key:
-		_ = v.fail(CheckKey, "it is another relay's store: its key is %s, and this relay's is %s", in.RelayKey.Fingerprint(), v.Key.Fingerprint())
+		_ = v.failCheck(CheckKey, "it is another relay's store: its key is %s, and this relay's is %s", in.RelayKey.Fingerprint(), v.Key.Fingerprint())
 	case v.Key.IsZero():
-		v.ok(CheckKey, "%s; no key was given to compare it with", in.RelayKey.Fingerprint())
+		v.passCheck(CheckKey, "%s; no key was given to compare it with", in.RelayKey.Fingerprint())
 	default:
-		v.ok(CheckKey, "%s", in.RelayKey.Fingerprint())
+		v.passCheck(CheckKey, "%s", in.RelayKey.Fingerprint())
 	}
-	return v.contents(ctx, f, opened)
+	return v.checkContents(ctx, f, opened)
 }
 
-// contents runs the checks from [CheckFacts] on. It calls opened as soon as every
+// checkContents runs the checks from [CheckFacts] on. It calls opened as soon as every
 // connection is open. The rows may be read during the integrity check, but count only
 // if it passes.
-func (v *verification) contents(ctx context.Context, f *sqlite.File, opened func()) error {
+func (v *verification) checkContents(ctx context.Context, f *sqlite.File, opened func()) error {
 	var factsErr, integrityErr, rowsErr error
-	before := v.r
+	before := v.result
 	facts := func() bool {
 		opened()
-		factsErr = v.facts(f)
-		before = v.r
+		factsErr = v.checkFacts(f)
+		before = v.result
 		return factsErr == nil
 	}
 	rows := func(ctx context.Context) {
-		v.ok(CheckIntegrity, "the pages, the indexes and every counter agree")
-		rowsErr = v.rows(ctx, f)
+		v.passCheck(CheckIntegrity, "the pages, the indexes and every counter agree")
+		rowsErr = v.checkRows(ctx, f)
 	}
 	if !v.oneCore {
 		integrityErr = f.CheckWhile(ctx, func(ctx context.Context) {
@@ -77,34 +77,34 @@ func (v *verification) contents(ctx context.Context, f *sqlite.File, opened func
 	}
 	switch {
 	case factsErr != nil:
-		return v.broken(ctx, CheckFacts, factsErr)
+		return v.failIfDamaged(ctx, CheckFacts, factsErr)
 	case integrityErr != nil:
-		v.r = before
-		return v.broken(ctx, CheckIntegrity, integrityErr)
+		v.result = before
+		return v.failIfDamaged(ctx, CheckIntegrity, integrityErr)
 	}
 	return rowsErr
 }
 
-// rows runs the checks from [CheckItems] on.
-func (v *verification) rows(ctx context.Context, f *sqlite.File) error {
-	if err := v.items(ctx, f); err != nil {
-		return v.broken(ctx, CheckItems, err)
+// checkRows runs the checks from [CheckItems] on.
+func (v *verification) checkRows(ctx context.Context, f *sqlite.File) error {
+	if err := v.checkItems(ctx, f); err != nil {
+		return v.failIfDamaged(ctx, CheckItems, err)
 	}
-	if err := v.records(ctx, f); err != nil {
-		return v.broken(ctx, CheckRecords, err)
+	if err := v.checkRecords(ctx, f); err != nil {
+		return v.failIfDamaged(ctx, CheckRecords, err)
 	}
-	if err := v.times(ctx, f); err != nil {
-		return v.broken(ctx, CheckTimes, err)
+	if err := v.checkTimes(ctx, f); err != nil {
+		return v.failIfDamaged(ctx, CheckTimes, err)
 	}
-	v.date()
+	v.reportAge()
 	return nil
 }
 
-// times fails a store with a time that nobody could have given it: neither a
+// checkTimes fails a store with a time that nobody could have given it: neither a
 // receipt nor an answer of the relay can name it.
-func (v *verification) times(ctx context.Context, f *sqlite.File) error {
-	n, first := v.r.Read.BadTimes, v.r.Read.BadTime
-	in := v.r.Info
+func (v *verification) checkTimes(ctx context.Context, f *sqlite.File) error {
+	n, first := v.result.Read.BadTimes, v.result.Read.BadTime
+	in := v.result.Info
 	for _, t := range []struct {
 		name string
 		at   time.Time
@@ -119,22 +119,22 @@ func (v *verification) times(ctx context.Context, f *sqlite.File) error {
 	}
 	n, first = n+more, cmp.Or(first, table)
 	if n > 0 {
-		return v.fail(CheckTimes, "%d timestamps are before 1970 or after the year 9999, including one in %s", n, first)
+		return v.failCheck(CheckTimes, "%d timestamps are before 1970 or after the year 9999, including one in %s", n, first)
 	}
-	v.ok(CheckTimes, "all timestamps are valid")
+	v.passCheck(CheckTimes, "all timestamps are valid")
 	return nil
 }
 
-// broken turns an error into a failed check if it shows damage, and returns any other.
-func (v *verification) broken(ctx context.Context, check string, err error) error {
+// failIfDamaged turns an error into a failed check if it shows damage, and returns any other.
+func (v *verification) failIfDamaged(ctx context.Context, check string, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	switch {
 	case sqlite.Damaged(err):
-		return v.fail(check, "%s", firstLine(err))
+		return v.failCheck(check, "%s", firstLine(err))
 	case errors.Is(err, store.ErrFull): // checks write only temporary files
-		return fmt.Errorf("%w for the %s of temporary files that sorting it needs", ErrNoRoom, mebibytes(max(sortSpace(v.r.Rows), 1)))
+		return fmt.Errorf("%w for the %s of temporary files that sorting it needs", ErrNoRoom, mebibytes(max(sortSpace(v.result.Rows), 1)))
 	}
 	return err
 }
@@ -148,38 +148,38 @@ func firstLine(err error) string {
 	return fmt.Sprintf("%.500s", text)
 }
 
-// facts counts, and compares with the receipt.
-func (v *verification) facts(f *sqlite.File) (err error) {
-	if v.r.Rows, err = f.Rows(); err != nil {
+// checkFacts counts, and compares with the receipt.
+func (v *verification) checkFacts(f *sqlite.File) (err error) {
+	if v.result.Rows, err = f.Rows(); err != nil {
 		return err
 	}
 	if v.beforeSorting != nil {
-		if err := v.beforeSorting(sortSpace(v.r.Rows)); err != nil {
+		if err := v.beforeSorting(sortSpace(v.result.Rows)); err != nil {
 			return err
 		}
 	}
-	if err := f.View(func(r store.Reader) (err error) { v.r.Totals, err = r.Totals(); return err }); err != nil {
+	if err := f.View(func(r store.Reader) (err error) { v.result.Totals, err = r.Totals(); return err }); err != nil {
 		return err
 	}
-	in, t, r := v.r.Info, v.r.Totals, v.r.Receipt
+	in, t, r := v.result.Info, v.result.Totals, v.result.Receipt
 	counted := fmt.Sprintf("epoch %s, %d items, %d hosts", in.Epoch, t.Items, t.Enrolments)
 	switch {
-	case in.Epoch == "" || in.Heartbeat.IsZero() || v.r.Rows["totals"] == 0:
-		_ = v.fail(CheckFacts, "its epoch, heartbeat or totals are missing")
+	case in.Epoch == "" || in.Heartbeat.IsZero() || v.result.Rows["totals"] == 0:
+		_ = v.failCheck(CheckFacts, "its epoch, heartbeat or totals are missing")
 	case r == nil:
-		v.ok(CheckFacts, "%s", counted)
+		v.passCheck(CheckFacts, "%s", counted)
 	case r.key != in.RelayKey || r.Epoch != in.Epoch || r.Schema != in.Schema || r.Items != t.Items || r.ItemBytes != t.Bytes || r.Enrolments != t.Enrolments:
-		_ = v.fail(CheckFacts, "%s; the manifest says epoch %.100q, %d items, %d hosts of the relay %s, schema %d", counted, r.Epoch, r.Items, r.Enrolments, r.Fingerprint, r.Schema)
+		_ = v.failCheck(CheckFacts, "%s; the manifest says epoch %.100q, %d items, %d hosts of the relay %s, schema %d", counted, r.Epoch, r.Items, r.Enrolments, r.Fingerprint, r.Schema)
 	default:
-		v.ok(CheckFacts, "%s, as the manifest says", counted)
+		v.passCheck(CheckFacts, "%s, as the manifest says", counted)
 	}
 	return nil
 }
 
-// items reads every row of mail and compares it with its hash.
-func (v *verification) items(ctx context.Context, f *sqlite.File) error {
+// checkItems reads every row of mail and compares it with its hash.
+func (v *verification) checkItems(ctx context.Context, f *sqlite.File) error {
 	total := int64(0)
-	for table, n := range v.r.Rows {
+	for table, n := range v.result.Rows {
 		if table != "ops" && table != "job_runs" {
 			total += n
 		}
@@ -189,15 +189,15 @@ func (v *verification) items(ctx context.Context, f *sqlite.File) error {
 	if err != nil {
 		return err
 	}
-	v.r.Contents, v.r.Read = Contents(c), c
+	v.result.Contents, v.result.Read = Contents(c), c
 	items := c.Parts[sqlite.PartItems].Rows + c.Parts[sqlite.PartHeld].Rows
-	switch r := v.r.Receipt; {
+	switch r := v.result.Receipt; {
 	case c.BadWires > 0:
-		_ = v.fail(CheckItems, "%d of %d items do not match their stored hashes; the first is %s", c.BadWires, items, c.BadWire)
-	case r != nil && r.Contents != "" && r.Contents != v.r.Contents:
-		_ = v.fail(CheckItems, "the rows have the digest %s; the manifest says %s", v.r.Contents, r.Contents)
+		_ = v.failCheck(CheckItems, "%d of %d items do not match their stored hashes; the first is %s", c.BadWires, items, c.BadWire)
+	case r != nil && r.Contents != "" && r.Contents != v.result.Contents:
+		_ = v.failCheck(CheckItems, "the rows have the digest %s; the manifest says %s", v.result.Contents, r.Contents)
 	default:
-		v.ok(CheckItems, "all %d items match their stored hashes", items)
+		v.passCheck(CheckItems, "all %d items match their stored hashes", items)
 	}
 	return nil
 }
@@ -214,17 +214,17 @@ func Contents(c sqlite.Contents) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// date says how old the backup is. Clocks lie: one from the future is told, and
+// reportAge says how old the backup is. Clocks lie: one from the future is told, and
 // no reason to refuse what may be the only one.
-func (v *verification) date() {
-	at := v.r.Info.Heartbeat
-	if r := v.r.Receipt; r != nil {
+func (v *verification) reportAge() {
+	at := v.result.Info.Heartbeat
+	if r := v.result.Receipt; r != nil {
 		at = r.At
 	}
 	age := v.Now().Sub(at)
 	if age < -wire.MaxAhead {
-		v.ok(CheckDate, "WARNING: %s is in the future: a clock was or is wrong", wire.FormatTime(at))
+		v.passCheck(CheckDate, "WARNING: %s is in the future: a clock was or is wrong", wire.FormatTime(at))
 		return
 	}
-	v.ok(CheckDate, "%s, %s ago", wire.FormatTime(at), max(age, 0).Round(time.Second))
+	v.passCheck(CheckDate, "%s, %s ago", wire.FormatTime(at), max(age, 0).Round(time.Second))
 }

@@ -50,8 +50,8 @@ func otherStore(t testing.TB, key wire.PublicKey) *sqlite.Store {
 	return s
 }
 
-// run executes SQL statements directly on a file.
-func run(t testing.TB, path string, statements ...string) {
+// execSQL executes SQL statements directly on a file.
+func execSQL(t testing.TB, path string, statements ...string) {
 	t.Helper()
 	c, err := (&driver.Driver{}).Open(path)
 	if err != nil {
@@ -70,7 +70,7 @@ func run(t testing.TB, path string, statements ...string) {
 	}
 }
 
-func cut(t testing.TB, path string, size int64) {
+func truncateFile(t testing.TB, path string, size int64) {
 	t.Helper()
 	if err := os.Truncate(path, size); err != nil {
 		t.Fatal(err)
@@ -98,8 +98,8 @@ func findLast(t testing.TB, path, text string) int64 {
 	return int64(at)
 }
 
-// root returns the number of a table's root page.
-func root(t testing.TB, path, table string) (page int64) {
+// rootPage returns the number of a table's root page.
+func rootPage(t testing.TB, path, table string) (page int64) {
 	t.Helper()
 	c, err := (&driver.Driver{}).Open("file:" + path + "?mode=ro")
 	if err != nil {
@@ -126,23 +126,23 @@ var badFiles = []struct {
 	with, without string
 	says          string
 }{
-	{"a zero-byte file", func(t *testing.T, p string) { cut(t, p, 0) }, "file", "file", "it is empty"},
-	{"a header and no more", func(t *testing.T, p string) { cut(t, p, 100) }, "sha256, store", "store", "it is truncated"},
-	{"half a header", func(t *testing.T, p string) { cut(t, p, 50) }, "sha256, store", "store", "not an SQLite database"},
-	{"the first page", func(t *testing.T, p string) { cut(t, p, 8192) }, "sha256, store", "store", "it is truncated"},
+	{"a zero-byte file", func(t *testing.T, p string) { truncateFile(t, p, 0) }, "file", "file", "it is empty"},
+	{"a header and no more", func(t *testing.T, p string) { truncateFile(t, p, 100) }, "sha256, store", "store", "it is truncated"},
+	{"half a header", func(t *testing.T, p string) { truncateFile(t, p, 50) }, "sha256, store", "store", "not an SQLite database"},
+	{"the first page", func(t *testing.T, p string) { truncateFile(t, p, 8192) }, "sha256, store", "store", "it is truncated"},
 	{"half of its pages", func(t *testing.T, p string) {
 		st, err := os.Stat(p)
 		if err != nil {
 			t.Fatal(err)
 		}
-		cut(t, p, st.Size()/2/8192*8192)
+		truncateFile(t, p, st.Size()/2/8192*8192)
 	}, "sha256, store", "store", "it is truncated"},
-	{"its last byte is gone", func(t *testing.T, p string) { cut(t, p, int64(len(mustRead(t, p))-1)) }, "sha256, store", "store", "it is truncated"},
+	{"its last byte is gone", func(t *testing.T, p string) { truncateFile(t, p, int64(len(mustRead(t, p))-1)) }, "sha256, store", "store", "it is truncated"},
 	{"something after its end", func(t *testing.T, p string) { mustWrite(t, p, append(mustRead(t, p), "more"...)) }, "sha256, checksum", "checksum", "extra bytes"},
 	{"20 flipped bytes in the header", func(t *testing.T, p string) { flip(t, p, 20, 20) }, "sha256, store", "store", "changed"},
 	{"20 flipped bytes in the name of the format", func(t *testing.T, p string) { flip(t, p, 0, 20) }, "sha256, store", "store", "not an SQLite database"},
 	{"20 flipped bytes in the table of tables", func(t *testing.T, p string) { flip(t, p, findLast(t, p, "CREATE TABLE items"), 20) }, "sha256, store", "store", "it is damaged"},
-	{"20 flipped bytes in a page of a tree", func(t *testing.T, p string) { flip(t, p, 8192*(root(t, p, "totals")-1), 20) }, "sha256, checksum, facts", "checksum, facts", "changed"},
+	{"20 flipped bytes in a page of a tree", func(t *testing.T, p string) { flip(t, p, 8192*(rootPage(t, p, "totals")-1), 20) }, "sha256, checksum, facts", "checksum, facts", "changed"},
 	{"20 flipped bytes in an item's body", func(t *testing.T, p string) { flip(t, p, find(t, p, "item-30 item-30 item-30 item-30")+40, 20) },
 		"sha256, checksum, items", "checksum, items", "changed"},
 	{"20 flipped bytes in the log", func(t *testing.T, p string) { flip(t, p, find(t, p, "nothing but a log line"), 20) }, "sha256, checksum", "checksum", "changed"},
@@ -151,21 +151,21 @@ var badFiles = []struct {
 	{"a text file", func(t *testing.T, p string) { mustWrite(t, p, bytes.Repeat([]byte("no database\n"), 2000)) }, "sha256, store", "store", "not an SQLite database"},
 	{"another program's database", func(t *testing.T, p string) {
 		_ = os.Remove(p)
-		run(t, p, "CREATE TABLE cats (name TEXT)", "INSERT INTO cats VALUES ('Tom')")
+		execSQL(t, p, "CREATE TABLE cats (name TEXT)", "INSERT INTO cats VALUES ('Tom')")
 	}, "sha256, store", "store", "another program's database"},
 	{"another program's database with our number in it", func(t *testing.T, p string) {
 		_ = os.Remove(p)
-		run(t, p, "CREATE TABLE cats (name TEXT)", fmt.Sprintf("PRAGMA application_id = %d", 0x4d425852))
+		execSQL(t, p, "CREATE TABLE cats (name TEXT)", fmt.Sprintf("PRAGMA application_id = %d", 0x4d425852))
 	}, "sha256, store", "store", "it is empty or another program's database"},
 	{"a view in the place of a table", func(t *testing.T, p string) {
-		run(t, p, "DROP TABLE meta", "CREATE VIEW meta AS WITH RECURSIVE n(k) AS (SELECT 1 UNION ALL SELECT k FROM n) SELECT k, k AS v FROM n")
+		execSQL(t, p, "DROP TABLE meta", "CREATE VIEW meta AS WITH RECURSIVE n(k) AS (SELECT 1 UNION ALL SELECT k FROM n) SELECT k, k AS v FROM n")
 	}, "sha256, store", "store", "it is empty or another program's database"},
 	{"a trigger of somebody's", func(t *testing.T, p string) {
-		run(t, p, "CREATE TRIGGER evil AFTER INSERT ON items BEGIN DELETE FROM enrolments; END")
+		execSQL(t, p, "CREATE TRIGGER evil AFTER INSERT ON items BEGIN DELETE FROM enrolments; END")
 	}, "sha256, store", "store", "do not match schema"},
 	{"another relay's store", func(t *testing.T, p string) {
 		_ = os.Remove(p)
-		if err := otherStore(t, secret("another").Public()).Copy(t.Context(), p, sqlite.CopyOptions{}); err != nil {
+		if err := otherStore(t, testKey("another").Public()).Copy(t.Context(), p, sqlite.CopyOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}, "sha256, relay key, facts, items", "relay key", "it is another relay's store"},
@@ -175,55 +175,55 @@ var badFiles = []struct {
 			t.Fatal(err)
 		}
 	}, "sha256, facts, items", "", "the manifest says"},
-	{"a newer schema", func(t *testing.T, p string) { run(t, p, "UPDATE meta SET v = 99 WHERE k = 'schema_version'") }, "sha256, store", "store", "newer agentmbx"},
-	{"no schema", func(t *testing.T, p string) { run(t, p, "DELETE FROM meta WHERE k = 'schema_version'") }, "sha256, store", "store", "no schema"},
+	{"a newer schema", func(t *testing.T, p string) { execSQL(t, p, "UPDATE meta SET v = 99 WHERE k = 'schema_version'") }, "sha256, store", "store", "newer agentmbx"},
+	{"no schema", func(t *testing.T, p string) { execSQL(t, p, "DELETE FROM meta WHERE k = 'schema_version'") }, "sha256, store", "store", "no schema"},
 	{"no epoch", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "DELETE FROM meta WHERE k = 'epoch'")
+		execSQL(t, p, "PRAGMA user_version = 0", "DELETE FROM meta WHERE k = 'epoch'")
 	}, "sha256, facts", "facts", "epoch, heartbeat or totals are missing"},
 	{"an item that was deleted", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "DELETE FROM items WHERE seq = (SELECT max(seq) FROM items)")
+		execSQL(t, p, "PRAGMA user_version = 0", "DELETE FROM items WHERE seq = (SELECT max(seq) FROM items)")
 	}, "sha256, integrity", "integrity", "counter"},
 	{"an item that was changed", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE items SET wire = CAST(zeroblob(bytes) AS BLOB) WHERE seq = (SELECT max(seq) FROM items)")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE items SET wire = CAST(zeroblob(bytes) AS BLOB) WHERE seq = (SELECT max(seq) FROM items)")
 	}, "sha256, items", "items", "do not match their stored hashes"},
 	{"a sender list that nobody signed", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE sender_lists SET sig = (SELECT sig FROM enc_ad_records)")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE sender_lists SET sig = (SELECT sig FROM enc_ad_records)")
 	}, "sha256, items, records", "records", "sender list"},
 	{"a rotation of another key", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "DELETE FROM listed_senders", "DELETE FROM sender_lists", "UPDATE rotations SET new_pubkey = zeroblob(32)")
+		execSQL(t, p, "PRAGMA user_version = 0", "DELETE FROM listed_senders", "DELETE FROM sender_lists", "UPDATE rotations SET new_pubkey = zeroblob(32)")
 	}, "sha256, items, records", "records", "key rotation"},
 	{"a last sign of life after the year 9999", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE meta SET v = 9223372036854775807 WHERE k = 'heartbeat'")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE meta SET v = 9223372036854775807 WHERE k = 'heartbeat'")
 	}, "sha256, times", "times", "in heartbeat"},
 	{"a last sign of life before 1970", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE meta SET v = -1 WHERE k = 'heartbeat'")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE meta SET v = -1 WHERE k = 'heartbeat'")
 	}, "sha256, times", "times", "in heartbeat"},
 	{"a birth after the year 9999", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE meta SET v = 253402300800000 WHERE k = 'created_at'")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE meta SET v = 253402300800000 WHERE k = 'created_at'")
 	}, "sha256, times", "times", "in created_at"},
 	{"an expiry clock after the year 9999", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE meta SET v = 253402300800000 WHERE k = 'expiry_from'")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE meta SET v = 253402300800000 WHERE k = 'expiry_from'")
 	}, "sha256, times", "times", "in expiry_from"},
 	{"items from before 1970", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE items SET accepted_at = -1", "UPDATE seqs SET oldest = -1 WHERE oldest IS NOT NULL")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE items SET accepted_at = -1", "UPDATE seqs SET oldest = -1 WHERE oldest IS NOT NULL")
 	}, "sha256, items, times", "times", "19 times"},
 	{"an item that expires after the year 9999", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE items SET expires_at = 253402300800000 WHERE seq = (SELECT max(seq) FROM items)")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE items SET expires_at = 253402300800000 WHERE seq = (SELECT max(seq) FROM items)")
 	}, "sha256, items, times", "times", "1 times"},
 	{"an item that was held in the year 292 million", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE quarantine SET held_at = 9223372036854775807")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE quarantine SET held_at = 9223372036854775807")
 	}, "sha256, items, times", "times", "in held"},
 	{"a host that enrolled before 1970", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE enrolments SET enrolled_at = -9223372036854775808 WHERE revoked_at IS NULL")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE enrolments SET enrolled_at = -9223372036854775808 WHERE revoked_at IS NULL")
 	}, "sha256, items, times", "times", "in enrolments"},
 	{"a log of the future", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "UPDATE ops SET at = 9223372036854775807")
+		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE ops SET at = 9223372036854775807")
 	}, "sha256, times", "times", "in ops"},
 	{"a run of the future", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "INSERT INTO job_runs VALUES (1, 'x', 'x', 'x', 1, 9223372036854775807, 'ok', '')")
+		execSQL(t, p, "PRAGMA user_version = 0", "INSERT INTO job_runs VALUES (1, 'x', 'x', 'x', 1, 9223372036854775807, 'ok', '')")
 	}, "sha256, times", "times", "in job_runs"},
 	{"a host that was seen in the future", func(t *testing.T, p string) {
-		run(t, p, "PRAGMA user_version = 0", "INSERT INTO last_seen VALUES (zeroblob(32), 253402300800000)")
+		execSQL(t, p, "PRAGMA user_version = 0", "INSERT INTO last_seen VALUES (zeroblob(32), 253402300800000)")
 	}, "sha256, times", "times", "in last_seen"},
 	{"a log beside it", func(t *testing.T, p string) { mustWrite(t, p+"-wal", []byte("x")) }, "file", "file", "a store that is in use"},
 	{"a journal beside it", func(t *testing.T, p string) { mustWrite(t, p+"-journal", []byte("x")) }, "file", "file", "a store that is in use"},
@@ -261,8 +261,8 @@ func freeSpace(t testing.TB, path string) int64 {
 
 // Each kind of bad file fails the expected checks, with and without its manifest.
 func TestVerifyBadFiles(t *testing.T) {
-	s := filled(t, t.TempDir())
-	good := take(t, folder(t, s), s)
+	s := filledStore(t, t.TempDir())
+	good := takeBackup(t, folderOf(t, s), s)
 	for _, c := range badFiles {
 		for _, receipt := range []bool{true, false} {
 			name, want := c.name+" with its receipt", c.with
@@ -276,12 +276,12 @@ func TestVerifyBadFiles(t *testing.T) {
 					mustWrite(t, path+".json", mustRead(t, good.File+".json"))
 				}
 				c.spoil(t, path)
-				before := names(t, filepath.Dir(path))
+				before := namesIn(t, filepath.Dir(path))
 				r, err := Verify(t.Context(), path, Want{Key: relayKey, Now: func() time.Time { return day0 }})
 				if err != nil {
 					t.Fatal(err)
 				}
-				if got := failures(r); got != want || r.Good != (want == "") {
+				if got := failedChecks(r); got != want || r.Good != (want == "") {
 					t.Errorf("got failures %q, good %v; want %q: %+v", got, r.Good, want, r.Checks)
 				}
 				if texts := fmt.Sprint(r.Checks); want != "" && !strings.Contains(texts, c.says) && receipt {
@@ -290,7 +290,7 @@ func TestVerifyBadFiles(t *testing.T) {
 				if (r.Err() == nil) != r.Good || !r.Good && !errors.Is(r.Err(), ErrBad) {
 					t.Errorf("got %v; want ErrBad for a bad file", r.Err())
 				}
-				if got := names(t, filepath.Dir(path)); fmt.Sprint(got) != fmt.Sprint(before) {
+				if got := namesIn(t, filepath.Dir(path)); fmt.Sprint(got) != fmt.Sprint(before) {
 					t.Errorf("got %v beside the file; want %v", got, before)
 				}
 			})
@@ -299,9 +299,9 @@ func TestVerifyBadFiles(t *testing.T) {
 }
 
 // These files pass SQLite's integrity check, so only the additional checks can reject them.
-func TestVerifyIntegrityCheckAloneSeesNothing(t *testing.T) {
-	s := filled(t, t.TempDir())
-	good := take(t, folder(t, s), s)
+func TestVerifyFindsWhatIntegrityCheckMisses(t *testing.T) {
+	s := filledStore(t, t.TempDir())
+	good := takeBackup(t, folderOf(t, s), s)
 	for _, c := range badFiles {
 		switch c.name {
 		case "20 flipped bytes in free space", "20 flipped bytes in an item's body", "a newer schema", "another program's database",
@@ -312,7 +312,7 @@ func TestVerifyIntegrityCheckAloneSeesNothing(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "backup.db")
 		mustWrite(t, path, mustRead(t, good.File))
 		c.spoil(t, path)
-		if got := sqliteSays(t, path); got != "ok" {
+		if got := integrityCheck(t, path); got != "ok" {
 			t.Errorf("%s: got %q from integrity_check; want ok, or this shows nothing", c.name, got)
 		}
 		if r, err := Verify(t.Context(), path, Want{Key: relayKey}); err != nil || r.Good {
@@ -321,7 +321,7 @@ func TestVerifyIntegrityCheckAloneSeesNothing(t *testing.T) {
 	}
 }
 
-func sqliteSays(t testing.TB, path string) string {
+func integrityCheck(t testing.TB, path string) string {
 	t.Helper()
 	c, err := (&driver.Driver{}).Open("file:" + path + "?immutable=1")
 	if err != nil {
@@ -338,19 +338,19 @@ func sqliteSays(t testing.TB, path string) string {
 		t.Fatal(err)
 	}
 	defer rows.Close()
-	said := make([]sqldriver.Value, 1)
-	if err := rows.Next(said); err != nil && err != io.EOF {
+	claimed := make([]sqldriver.Value, 1)
+	if err := rows.Next(claimed); err != nil && err != io.EOF {
 		t.Fatal(err)
 	}
-	return fmt.Sprint(said[0])
+	return fmt.Sprint(claimed[0])
 }
 
 // A good backup passes every check, with or without its manifest and an expected key. A
 // missing file is an error.
 func TestVerifyGoodFile(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
-	good := take(t, f, s)
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
+	good := takeBackup(t, f, s)
 	all := "file, receipt, sha256, store, checksum, relay key, facts, integrity, items, records, times, date"
 	alone := filepath.Join(t.TempDir(), "elsewhere.db")
 	mustWrite(t, alone, mustRead(t, good.File))
@@ -379,12 +379,12 @@ func TestVerifyGoodFile(t *testing.T) {
 // A live store's database is refused before it is opened, because closing the file would
 // release the process's locks on it.
 func TestVerifyLiveStore(t *testing.T) {
-	s := filled(t, t.TempDir())
+	s := filledStore(t, t.TempDir())
 	r, err := Verify(t.Context(), filepath.Join(s.Dir(), sqlite.FileName), Want{Key: relayKey})
-	if err != nil || failures(r) != "file" || r.SHA256 != "" || !strings.Contains(r.Fault(), "store that is in use") {
+	if err != nil || failedChecks(r) != "file" || r.SHA256 != "" || !strings.Contains(r.Fault(), "store that is in use") {
 		t.Errorf("got %+v, %v; want it refused unread", r, err)
 	}
-	put(t, s, secret("beta").Public(), "after", 100)
+	putItem(t, s, testKey("beta").Public(), "after", 100)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -396,12 +396,12 @@ func TestVerifyLiveStore(t *testing.T) {
 
 // A store that was started from a backup must not keep the backup's checksum.
 func TestVerifyStoreFromABackup(t *testing.T) {
-	s := filled(t, t.TempDir())
-	good := take(t, folder(t, s), s)
+	s := filledStore(t, t.TempDir())
+	good := takeBackup(t, folderOf(t, s), s)
 	dir := t.TempDir()
 	mustWrite(t, filepath.Join(dir, sqlite.FileName), mustRead(t, good.File))
 	grown := openStore(t, dir)
-	put(t, grown, secret("beta").Public(), "newer", 5000)
+	putItem(t, grown, testKey("beta").Public(), "newer", 5000)
 	if err := grown.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -412,10 +412,10 @@ func TestVerifyStoreFromABackup(t *testing.T) {
 
 // A backup dated in the future gets a warning but is not refused, because it may be the only one.
 func TestVerifyFutureIsAWarning(t *testing.T) {
-	s := filled(t, t.TempDir())
-	f := folder(t, s)
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
 	f.Now = func() time.Time { return day0.AddDate(0, 0, 40) }
-	good := take(t, f, s)
+	good := takeBackup(t, f, s)
 	r, err := Verify(t.Context(), good.File, Want{Key: relayKey, Now: func() time.Time { return day0 }})
 	last := r.Checks[len(r.Checks)-1]
 	if err != nil || !r.Good || last.Name != CheckDate || !strings.Contains(last.Text, "WARNING") {
@@ -424,29 +424,29 @@ func TestVerifyFutureIsAWarning(t *testing.T) {
 }
 
 // An invalid manifest fails its own check, and the backup is still verified.
-func TestVerifyBadReceipt(t *testing.T) {
-	s := filled(t, t.TempDir())
-	good := take(t, folder(t, s), s)
+func TestVerifyBadManifest(t *testing.T) {
+	s := filledStore(t, t.TempDir())
+	good := takeBackup(t, folderOf(t, s), s)
 	text := string(mustRead(t, good.File+".json"))
 	for name, receipt := range map[string]string{
 		"empty":             "",
 		"no JSON":           "relay backup",
-		"huge":              text + strings.Repeat(" ", maxReceipt),
+		"huge":              text + strings.Repeat(" ", maxManifestBytes),
 		"another type":      strings.Replace(text, "relay-backup", "relay-restore", 1),
 		"a newer one":       strings.Replace(text, `"v": 1`, `"v": 2`, 1),
 		"a member twice":    strings.Replace(text, `"v": 1,`, `"v": 1, "v": 1,`, 1),
 		"a number too big":  strings.Replace(text, `"n": 1`, `"n": 9223372036854775807`, 1),
 		"a negative number": strings.Replace(text, `"n": 1`, `"n": -1`, 1),
 		"a hash in capital": strings.Replace(text, good.SHA256, strings.ToUpper(good.SHA256), 1),
-		"another key's":     strings.Replace(text, good.Fingerprint, secret("x").Public().Fingerprint(), 1),
+		"another key's":     strings.Replace(text, good.Fingerprint, testKey("x").Public().Fingerprint(), 1),
 		"no file":           strings.Replace(text, good.File, "", 1),
 	} {
 		path := filepath.Join(t.TempDir(), "backup.db")
 		mustWrite(t, path, mustRead(t, good.File))
 		mustWrite(t, path+".json", []byte(receipt))
 		r, err := Verify(t.Context(), path, Want{Key: relayKey})
-		if err != nil || failures(r) != "receipt" {
-			t.Errorf("%s: got %q, %v; want a bad receipt alone: %+v", name, failures(r), err, r.Checks)
+		if err != nil || failedChecks(r) != "receipt" {
+			t.Errorf("%s: got %q, %v; want a bad receipt alone: %+v", name, failedChecks(r), err, r.Checks)
 		}
 	}
 	path := filepath.Join(t.TempDir(), "backup.db")
@@ -454,15 +454,15 @@ func TestVerifyBadReceipt(t *testing.T) {
 	if err := os.Mkdir(path+".json", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := Verify(t.Context(), path, Want{Key: relayKey}); err != nil || failures(r) != "receipt" {
-		t.Errorf("a folder: got %q, %v; want a bad receipt", failures(r), err)
+	if r, err := Verify(t.Context(), path, Want{Key: relayKey}); err != nil || failedChecks(r) != "receipt" {
+		t.Errorf("a folder: got %q, %v; want a bad receipt", failedChecks(r), err)
 	}
 }
 
 // Each wrong field of a manifest fails the expected check.
 func TestVerifyLyingReceipt(t *testing.T) {
-	s := filled(t, t.TempDir())
-	good := take(t, folder(t, s), s)
+	s := filledStore(t, t.TempDir())
+	good := takeBackup(t, folderOf(t, s), s)
 	for name, c := range map[string]struct {
 		lie  func(*Receipt)
 		want string
@@ -475,7 +475,7 @@ func TestVerifyLyingReceipt(t *testing.T) {
 		"the schema":   {func(r *Receipt) { r.Schema = 1 }, "facts"},
 		"the contents": {func(r *Receipt) { r.Contents = r.SHA256 }, "items"},
 		"the key": {func(r *Receipt) {
-			k := secret("another").Public()
+			k := testKey("another").Public()
 			r.RelayKey, r.Fingerprint = k.String(), k.Fingerprint()
 		}, "facts"},
 		"encryption": {func(r *Receipt) { r.Encrypted, r.PlainSHA256 = true, r.SHA256 }, "receipt"},
@@ -489,14 +489,14 @@ func TestVerifyLyingReceipt(t *testing.T) {
 			t.Fatal(err)
 		}
 		mustWrite(t, path+".json", b)
-		if r, err := Verify(t.Context(), path, Want{Key: relayKey}); err != nil || failures(r) != c.want {
-			t.Errorf("%s: got %q, %v; want %s", name, failures(r), err, c.want)
+		if r, err := Verify(t.Context(), path, Want{Key: relayKey}); err != nil || failedChecks(r) != c.want {
+			t.Errorf("%s: got %q, %v; want %s", name, failedChecks(r), err, c.want)
 		}
 	}
 }
 
 func FuzzReceipt(f *testing.F) {
-	r := Receipt{V: 1, Type: receiptType, At: day0, File: "/b/relay-20261130T031700Z-000001.db", N: 1, Bytes: 1, SHA256: strings.Repeat("0a", 32),
+	r := Receipt{V: 1, Type: manifestType, At: day0, File: "/b/relay-20261130T031700Z-000001.db", N: 1, Bytes: 1, SHA256: strings.Repeat("0a", 32),
 		RelayKey: relayKey.String(), Fingerprint: relayKey.Fingerprint(), Schema: 2, Verified: true}
 	b, err := r.encode()
 	if err != nil {
@@ -505,21 +505,21 @@ func FuzzReceipt(f *testing.F) {
 	f.Add(b)
 	f.Add([]byte(`{"v":1,"type":"relay-backup","file":"../../etc/passwd"}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := parseReceipt(b)
+		r, err := parseManifest(b)
 		if err != nil {
 			return
 		}
-		if r.N < 0 || r.N > maxN || r.Bytes < 1 || r.Fingerprint != r.key.Fingerprint() || filepath.Base(r.File) == "/" {
+		if r.N < 0 || r.N > maxBackupNumber || r.Bytes < 1 || r.Fingerprint != r.key.Fingerprint() || filepath.Base(r.File) == "/" {
 			t.Errorf("got %+v; want it refused", r)
 		}
 		again, err := r.encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(again) > maxReceipt {
+		if len(again) > maxManifestBytes {
 			return
 		}
-		if r2, err := parseReceipt(again); err != nil || r2.N != r.N || r2.key != r.key || r2.SHA256 != r.SHA256 {
+		if r2, err := parseManifest(again); err != nil || r2.N != r.N || r2.key != r.key || r2.SHA256 != r.SHA256 {
 			t.Errorf("got %+v, %v; want what was written", r2, err)
 		}
 	})

@@ -80,9 +80,9 @@ type StoreFacts struct {
 	BackupsClosed []Closed
 }
 
-// unread reports whether the store's place is out of our reach: then nothing can be
+// isUnreadable reports whether the store's place is out of our reach: then nothing can be
 // said of what is in it.
-func (s StoreFacts) unread() bool {
+func (s StoreFacts) isUnreadable() bool {
 	return s.ExistsErr != nil || errors.Is(s.InsideErr, fs.ErrPermission)
 }
 
@@ -135,9 +135,9 @@ func Check(f Facts) []Finding {
 	if !f.On {
 		c.fail("platform", fmt.Sprintf("this is not Railway: none of %s, %s and %s is set", EnvEnvironment, EnvService, EnvVolume),
 			"register a key with railway ssh keys add, then run railway ssh -- agentmbx railway check; outside Railway, use agentmbx relay status")
-		return c.list
+		return c.findings
 	}
-	c.ok("platform", c.where())
+	c.ok("platform", c.describeDeployment())
 	for _, fault := range f.Platform.Faults {
 		if fault.Name != EnvVolume { // the volume's own finding
 			c.warn("variables", fault.Error()+", so it is ignored", "correct the variable or unset it")
@@ -146,21 +146,21 @@ func Check(f Facts) []Finding {
 	for _, fault := range f.Settings.Faults {
 		c.fail("settings", fault, "correct the setting or unset it; the relay cannot start until you do")
 	}
-	store := []func(){c.volume, c.room, c.storeDir, c.store, c.key, c.backups}
-	deployment := []func(){c.overlap, c.healthcheck, c.replica, c.runUID, c.build, c.lock}
+	store := []func(){c.checkVolume, c.checkFreeSpace, c.checkStoreDir, c.checkStore, c.checkKey, c.checkBackupDir}
+	deployment := []func(){c.checkOverlap, c.checkHealthTimeout, c.reportReplica, c.checkRunUID, c.checkDockerfile, c.checkLock}
 	if f.Settings.Database {
-		store = []func(){c.noVolume, c.database, c.databaseKey, c.databaseBackups}
-		deployment = []func(){c.healthcheck, c.replicas, c.build}
+		store = []func(){c.checkNoVolume, c.checkDatabase, c.checkDatabaseKey, c.checkDatabaseBackups}
+		deployment = []func(){c.checkHealthTimeout, c.checkReplicaCount, c.checkDockerfile}
 	}
-	service := []func(){c.backup, c.drill, c.port, c.bind, c.publicURL, c.trust, c.logs, c.smtp, c.draining}
-	for _, check := range slices.Concat(store, service, deployment, []func(){c.relay, c.ready}) {
+	service := []func(){c.checkBackupAge, c.checkDrillAge, c.checkPort, c.checkBind, c.checkPublicURL, c.checkTrustProxy, c.checkLogFormat, c.checkSMTP, c.checkDraining}
+	for _, check := range slices.Concat(store, service, deployment, []func(){c.checkRelay, c.checkReady}) {
 		check()
 	}
-	return c.list
+	return c.findings
 }
 
-// where names the deployment.
-func (c *checker) where() string {
+// describeDeployment names the deployment.
+func (c *checker) describeDeployment() string {
 	p := c.Platform
 	var parts []string
 	for _, part := range []struct{ what, name string }{
@@ -179,15 +179,15 @@ func (c *checker) where() string {
 // checker collects the findings.
 type checker struct {
 	Facts
-	list []Finding
+	findings []Finding
 }
 
-func (c *checker) ok(name, text string)        { c.add(LevelOK, name, text, "") }
-func (c *checker) warn(name, text, fix string) { c.add(LevelWarn, name, text, fix) }
-func (c *checker) fail(name, text, fix string) { c.add(LevelFail, name, text, fix) }
+func (c *checker) ok(name, text string)        { c.addFinding(LevelOK, name, text, "") }
+func (c *checker) warn(name, text, fix string) { c.addFinding(LevelWarn, name, text, fix) }
+func (c *checker) fail(name, text, fix string) { c.addFinding(LevelFail, name, text, fix) }
 
-func (c *checker) add(level Level, name, text, fix string) {
-	c.list = append(c.list, Finding{level, name, oneLine(text), oneLine(fix)})
+func (c *checker) addFinding(level Level, name, text, fix string) {
+	c.findings = append(c.findings, Finding{level, name, oneLine(text), oneLine(fix)})
 }
 
 func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }

@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-func (c *checker) port() {
-	said, ours := c.Platform.Port, c.Settings.Port
+func (c *checker) checkPort() {
+	value, ours := c.Platform.Port, c.Settings.Port
 	switch {
-	case said == "" && c.Platform.Fault(EnvPort) == nil:
+	case value == "" && c.Platform.Fault(EnvPort) == nil:
 		c.warn("port", fmt.Sprintf("PORT is not set: the relay listens on %d", ours), fmt.Sprintf("set PORT=%d, so that the health check and the domain use that port", ours))
-	case said != strconv.Itoa(ours):
+	case value != strconv.Itoa(ours):
 		c.fail("port", fmt.Sprintf("the relay listens on %d, but the health check uses PORT", ours), "unset MBX_RELAY_PORT (or port in the settings file)")
 	default:
-		c.ok("port", "PORT is "+said)
+		c.ok("port", "PORT is "+value)
 	}
 }
 
-func (c *checker) bind() {
+func (c *checker) checkBind() {
 	const fix = "unset MBX_RELAY_BIND to listen on all interfaces"
 	switch a, err := netip.ParseAddr(c.Settings.Bind); {
 	case err == nil && a == netip.IPv6Unspecified():
@@ -34,7 +34,7 @@ func (c *checker) bind() {
 	}
 }
 
-func (c *checker) publicURL() {
+func (c *checker) checkPublicURL() {
 	u, err := url.Parse(c.Settings.PublicURL)
 	domain := c.Platform.PublicDomain
 	switch {
@@ -51,11 +51,11 @@ func (c *checker) publicURL() {
 	}
 }
 
-// trust compares the proxy mode with the headers of hosts' requests.
-func (c *checker) trust() {
+// checkTrustProxy compares the proxy mode with the headers of hosts' requests.
+func (c *checker) checkTrustProxy() {
 	mode := c.Settings.TrustProxy
 	calls, cf := c.Relay.Calls, c.Relay.Cloudflare
-	came := fmt.Sprintf("%d of %d host requests had Cloudflare's header", cf, calls)
+	summary := fmt.Sprintf("%d of %d host requests had Cloudflare's header", cf, calls)
 	const (
 		useCF  = `if Cloudflare proxies the domain, set MBX_RELAY_TRUST_PROXY=cloudflare, and set Cloudflare's SSL/TLS mode to "Full"`
 		unsetT = "unset MBX_RELAY_TRUST_PROXY to use real-ip, the default on Railway"
@@ -75,19 +75,19 @@ func (c *checker) trust() {
 	}
 	switch {
 	case mode != "cloudflare" && cf > 0 && 2*cf >= calls:
-		c.warn("cloudflare", came+", but the mode is "+cmp.Or(mode, "none")+", so hosts behind one Cloudflare address share a limit", useCF)
+		c.warn("cloudflare", summary+", but the mode is "+cmp.Or(mode, "none")+", so hosts behind one Cloudflare address share a limit", useCF)
 	case mode != "cloudflare" && cf > 0:
-		c.ok("cloudflare", came+", too few to indicate a proxy")
+		c.ok("cloudflare", summary+", too few to indicate a proxy")
 	case mode == "cloudflare" && cf == 0:
 		c.warn("cloudflare", "no host request has had Cloudflare's header since the relay started; without Cloudflare, clients can forge their address", "check that Cloudflare proxies the domain; if it does not, unset MBX_RELAY_TRUST_PROXY")
 	case mode == "cloudflare" && cf < calls:
-		c.warn("cloudflare", came+"; the others bypassed Cloudflare and could forge their address", "point all hosts at the proxied domain, and remove Railway's own domain from the service")
+		c.warn("cloudflare", summary+"; the others bypassed Cloudflare and could forge their address", "point all hosts at the proxied domain, and remove Railway's own domain from the service")
 	case mode == "cloudflare":
-		c.ok("cloudflare", came)
+		c.ok("cloudflare", summary)
 	}
 }
 
-func (c *checker) logs() {
+func (c *checker) checkLogFormat() {
 	if c.Settings.LogFormat != "json" {
 		c.warn("logs", c.Settings.LogFormat+" on stderr: Railway shows every line as an error", "unset MBX_LOG_FORMAT to log JSON on stdout")
 		return
@@ -95,8 +95,8 @@ func (c *checker) logs() {
 	c.ok("logs", "json on stdout")
 }
 
-// smtp warns on every plan, because a service cannot see which plan it is on.
-func (c *checker) smtp() {
+// checkSMTP warns on every plan, because a service cannot see which plan it is on.
+func (c *checker) checkSMTP() {
 	if names := c.Settings.SMTPChannels; len(names) > 0 {
 		c.warn("smtp", "Railway blocks SMTP below the Pro plan, and these alert channels use it: "+strings.Join(names, ", "),
 			"on the Free, Trial or Hobby plan, use a webhook, Slack, Discord, Telegram or ntfy channel instead")
@@ -104,21 +104,21 @@ func (c *checker) smtp() {
 }
 
 // A stop takes up to five seconds for requests, and some for the store.
-const leastDraining = 10 * time.Second
+const minDraining = 10 * time.Second
 
-func (c *checker) draining() {
+func (c *checker) checkDraining() {
 	fix := fmt.Sprintf("set %s=30", EnvDraining)
 	switch d := c.Platform.Draining; {
 	case d < 0:
 		c.warn("draining", "not set: Railway kills the relay immediately on a deploy, which interrupts requests but loses no stored mail", fix)
-	case d < leastDraining:
+	case d < minDraining:
 		c.warn("draining", fmt.Sprintf("%s, but a shutdown may take 10s", d), fix)
 	default:
 		c.ok("draining", fmt.Sprintf("the relay has %s to shut down", d))
 	}
 }
 
-func (c *checker) overlap() {
+func (c *checker) checkOverlap() {
 	switch d := c.Platform.Overlap; {
 	case d > 0:
 		c.warn("overlap", fmt.Sprintf("%s: a new deployment has to wait until the old one releases the store", d), fmt.Sprintf("set %s=0", EnvOverlap))
@@ -130,48 +130,48 @@ func (c *checker) overlap() {
 }
 
 // A start may wait a minute for the store, and migrate it then.
-const leastHealthcheck = 2 * time.Minute
+const minHealthcheck = 2 * time.Minute
 
-func (c *checker) healthcheck() {
+func (c *checker) checkHealthTimeout() {
 	const path = "its path in the service's settings must be /readyz"
 	fix := fmt.Sprintf("set %s=300", EnvHealthcheck)
 	switch d := c.Platform.Healthcheck; {
 	case d < 0:
 		c.ok("health check", "Railway waits 300s, its default; "+path)
-	case d < leastHealthcheck && c.Settings.Database:
+	case d < minHealthcheck && c.Settings.Database:
 		c.warn("health check", fmt.Sprintf("Railway waits only %s, but a start may restore or migrate the store; %s", d, path), fix)
-	case d < leastHealthcheck:
+	case d < minHealthcheck:
 		c.warn("health check", fmt.Sprintf("Railway waits only %s, but a start may wait a minute for the store's lock and then migrate the store; %s", d, path), fix)
 	default:
 		c.ok("health check", fmt.Sprintf("Railway waits %s; %s", d, path))
 	}
 }
 
-func (c *checker) replica() {
+func (c *checker) reportReplica() {
 	if c.Platform.Replica == "" {
 		return
 	}
 	c.ok("replicas", "this is replica "+c.Platform.Replica+"; a service with a volume has only one")
 }
 
-func (c *checker) runUID() {
-	if !c.usable() {
+func (c *checker) checkRunUID() {
+	if !c.hasUsableVolume() {
 		return
 	}
 	uid := strconv.Itoa(c.Volume.Uid)
-	switch said := c.Platform.RunUID; {
-	case said == "":
+	switch value := c.Platform.RunUID; {
+	case value == "":
 		c.ok("user", "this command runs as uid "+uid+"; the image runs the relay as uid 10001, which owns the volume")
-	case said == "0":
+	case value == "0":
 		c.ok("user", "RAILWAY_RUN_UID is 0 and this command runs as uid "+uid+"; the image still runs the relay as uid 10001")
-	case said == uid:
-		c.ok("user", "RAILWAY_RUN_UID is "+said+", and this command runs as that user")
+	case value == uid:
+		c.ok("user", "RAILWAY_RUN_UID is "+value+", and this command runs as that user")
 	default:
-		c.warn("user", "RAILWAY_RUN_UID is "+said+", but this command runs as uid "+uid, "run commands as the relay's user, or they may create files that the relay cannot open")
+		c.warn("user", "RAILWAY_RUN_UID is "+value+", but this command runs as uid "+uid, "run commands as the relay's user, or they may create files that the relay cannot open")
 	}
 }
 
-func (c *checker) build() {
+func (c *checker) checkDockerfile() {
 	if c.Platform.Dockerfile == "" {
 		c.warn("build", EnvDockerfile+" is not set, and Railway does not read railway.toml after 2026-12-01",
 			"set it to railway/Dockerfile, or apply .railway/railway.ts as described in docs/railway.md")
@@ -180,9 +180,9 @@ func (c *checker) build() {
 	c.ok("build", EnvDockerfile+" is "+c.Platform.Dockerfile)
 }
 
-func (c *checker) lock() {
+func (c *checker) checkLock() {
 	l := c.Lock
-	if l.Err != nil && (c.Store.unread() || len(c.Store.Closed) > 0) { // already reported
+	if l.Err != nil && (c.Store.isUnreadable() || len(c.Store.Closed) > 0) { // already reported
 		return
 	}
 	switch {
@@ -199,7 +199,7 @@ func (c *checker) lock() {
 	}
 }
 
-func (c *checker) relay() {
+func (c *checker) checkRelay() {
 	switch {
 	case c.Relay.Err != nil && c.Settings.Database:
 		c.fail("relay", fmt.Sprintf("its status cannot be read: %v", c.Relay.Err), "check the database service and the deployment's log")
@@ -216,7 +216,7 @@ func (c *checker) relay() {
 	}
 }
 
-func (c *checker) ready() {
+func (c *checker) checkReady() {
 	r := c.Ready
 	if r.Status == 0 && !c.Relay.Running && !c.Lock.Held { // no relay is running
 		return

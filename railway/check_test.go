@@ -20,8 +20,8 @@ var update = flag.Bool("update", false, "write the golden files anew")
 
 var checkTime = time.Date(2027, 3, 5, 12, 0, 0, 0, time.UTC)
 
-// good returns the facts of a healthy service.
-func good() railway.Facts {
+// healthyFacts returns the facts of a healthy service.
+func healthyFacts() railway.Facts {
 	volume := railway.Folder{Path: "/data", Real: "/data", Mode: "drwx------", Owner: 10001, Uid: 10001, Free: 4 << 30, Size: 5 << 30, Mount: true, Holds: []string{`"relay.db"`}}
 	return railway.Facts{
 		Now: checkTime, On: true,
@@ -45,17 +45,17 @@ func good() railway.Facts {
 	}
 }
 
-// still returns a change that stops the relay and then applies change.
-func still(change func(*railway.Facts)) func(*railway.Facts) {
+// withStoppedRelay returns a change that stops the relay and then applies change.
+func withStoppedRelay(change func(*railway.Facts)) func(*railway.Facts) {
 	return func(f *railway.Facts) {
 		f.Lock, f.Relay, f.Ready = railway.LockFacts{}, railway.RelayFacts{}, railway.ReadyFacts{}
 		change(f)
 	}
 }
 
-// empty returns a change that stops the relay, removes the store and then applies change.
-func empty(change func(*railway.Facts)) func(*railway.Facts) {
-	return still(func(f *railway.Facts) {
+// withoutStore returns a change that stops the relay, removes the store and then applies change.
+func withoutStore(change func(*railway.Facts)) func(*railway.Facts) {
+	return withStoppedRelay(func(f *railway.Facts) {
 		f.Store.Exists, f.Key.Store, f.Backup, f.Drill = false, "", railway.AgeFacts{}, railway.AgeFacts{}
 		f.Store.Folder.Holds, f.Volume.Holds = nil, nil
 		change(f)
@@ -100,9 +100,9 @@ var checkCases = []struct {
 		f.Platform.Volume, f.Relay.Replicas, f.Settings.BackupURL, f.Platform.Healthcheck = "/data", 1, "", time.Minute
 	})},
 	{"database of another key", onDatabase(func(f *railway.Facts) { f.Key.Env = "0000-0000-0000-0000" })},
-	{"database down", onDatabase(empty(func(f *railway.Facts) { f.Store.Fault = errors.New("the database is unavailable") }))},
-	{"empty database", onDatabase(empty(func(f *railway.Facts) { f.Settings.RestoreIfEmpty = false }))},
-	{"empty database with init", onDatabase(empty(func(f *railway.Facts) { f.Settings.RestoreIfEmpty, f.Settings.Init = false, true }))},
+	{"database down", onDatabase(withoutStore(func(f *railway.Facts) { f.Store.Fault = errors.New("the database is unavailable") }))},
+	{"empty database", onDatabase(withoutStore(func(f *railway.Facts) { f.Settings.RestoreIfEmpty = false }))},
+	{"empty database with init", onDatabase(withoutStore(func(f *railway.Facts) { f.Settings.RestoreIfEmpty, f.Settings.Init = false, true }))},
 	{"no volume", func(f *railway.Facts) { f.Platform.Volume = "" }},
 	{"volume not there", func(f *railway.Facts) { f.Volume = railway.Folder{Path: "/data", Err: fs.ErrNotExist} }},
 	{"volume is a file", func(f *railway.Facts) { f.Volume = railway.Folder{Path: "/data", Err: syscall.ENOTDIR} }},
@@ -150,13 +150,13 @@ var checkCases = []struct {
 		f.Volume.Uid, f.Store.Folder.Uid = 0, 0
 		f.Store.Closed = []railway.Closed{{Path: "/data/relay.key", Mode: "-rw-------", Uid: 10001}}
 	}},
-	{"first start, let", empty(func(f *railway.Facts) { f.Settings.Init = true })},
-	{"first start, not let", empty(func(*railway.Facts) {})},
-	{"another volume", empty(func(f *railway.Facts) { f.Store.Folder.Holds = []string{`"backups"`, `"relay.key"`} })},
-	{"a folder not yet there", empty(func(f *railway.Facts) { f.Settings.StoreDir = "/data/store" })},
-	{"a volume not to be read", empty(func(f *railway.Facts) { f.Store.Folder.Unread = syscall.EACCES })},
-	{"restore to come", empty(func(f *railway.Facts) { f.Settings.RestoreFrom = "/data/backups/b.db" })},
-	{"cut off", empty(func(f *railway.Facts) { f.Store.CutOff = true })},
+	{"first start, let", withoutStore(func(f *railway.Facts) { f.Settings.Init = true })},
+	{"first start, not let", withoutStore(func(*railway.Facts) {})},
+	{"another volume", withoutStore(func(f *railway.Facts) { f.Store.Folder.Holds = []string{`"backups"`, `"relay.key"`} })},
+	{"a folder not yet there", withoutStore(func(f *railway.Facts) { f.Settings.StoreDir = "/data/store" })},
+	{"a volume not to be read", withoutStore(func(f *railway.Facts) { f.Store.Folder.Unread = syscall.EACCES })},
+	{"restore to come", withoutStore(func(f *railway.Facts) { f.Settings.RestoreFrom = "/data/backups/b.db" })},
+	{"cut off", withoutStore(func(f *railway.Facts) { f.Store.CutOff = true })},
 	{"init stays set", func(f *railway.Facts) { f.Settings.Init = true }},
 	{"key is none", func(f *railway.Facts) { f.Key = railway.KeyFacts{EnvBad: true} }},
 	{"key of another", func(f *railway.Facts) { f.Key.Env = "aaaa-bbbb-cccc-dddd" }},
@@ -164,7 +164,7 @@ var checkCases = []struct {
 		f.Key.Store, f.Store.Fault = "", errors.New("/data/relay.db: the store was written by a newer agentmbx")
 	}},
 	{"key set, store not looked at", func(f *railway.Facts) { f.Key.Store = "" }},
-	{"key for a store to come", empty(func(f *railway.Facts) { f.Settings.Init = true })},
+	{"key for a store to come", withoutStore(func(f *railway.Facts) { f.Settings.Init = true })},
 	{"key file", func(f *railway.Facts) {
 		f.Key = railway.KeyFacts{File: "1f3a-09bc-77d0-e214", Store: "1f3a-09bc-77d0-e214"}
 	}},
@@ -173,10 +173,10 @@ var checkCases = []struct {
 	}},
 	{"key file is none", func(f *railway.Facts) { f.Key = railway.KeyFacts{FileBad: errors.New("not a relay key")} }},
 	{"key lost", func(f *railway.Facts) { f.Key = railway.KeyFacts{} }},
-	{"restore to come, without a key", empty(func(f *railway.Facts) {
+	{"restore to come, without a key", withoutStore(func(f *railway.Facts) {
 		f.Key, f.Settings.RestoreFrom = railway.KeyFacts{}, "/data/backups/b.db"
 	})},
-	{"key to be made", empty(func(f *railway.Facts) { f.Key, f.Settings.Init = railway.KeyFacts{}, true })},
+	{"key to be made", withoutStore(func(f *railway.Facts) { f.Key, f.Settings.Init = railway.KeyFacts{}, true })},
 	{"backups off the volume", func(f *railway.Facts) { f.Settings.BackupDir, f.Store.Backups = "/tmp/backups", false }},
 	{"backups of another", func(f *railway.Facts) {
 		f.Store.BackupsClosed = []railway.Closed{{Path: "/data/backups", Mode: "drwx------", Uid: 10001}}
@@ -221,14 +221,14 @@ var checkCases = []struct {
 	{"run as another", func(f *railway.Facts) { f.Platform.RunUID, f.Volume.Uid = "10001", 0 }},
 	{"no Dockerfile path", func(f *railway.Facts) { f.Platform.Dockerfile = "" }},
 	{"settings that stop a start", func(f *railway.Facts) { f.Settings.Faults = []string{`PORT is "banana": want 0 to 65535`} }},
-	{"a start that waits", still(func(f *railway.Facts) {
+	{"a start that waits", withStoppedRelay(func(f *railway.Facts) {
 		f.Ready = railway.ReadyFacts{Status: 503, Problems: []string{"the store is damaged"}}
 	})},
-	{"nobody there", still(func(*railway.Facts) {})},
+	{"nobody there", withStoppedRelay(func(*railway.Facts) {})},
 	{"another deployment has the store", func(f *railway.Facts) {
 		f.Lock = railway.LockFacts{Held: true, Holder: "pid 1 on host beef, deployment dep-1", Deployment: "dep-1"}
 	}},
-	{"lock out of reach", still(func(f *railway.Facts) { f.Lock.Err = errors.New("open /data/relay.lock: permission denied") })},
+	{"lock out of reach", withStoppedRelay(func(f *railway.Facts) { f.Lock.Err = errors.New("open /data/relay.lock: permission denied") })},
 	{"socket dead", func(f *railway.Facts) {
 		f.Relay, f.Ready = railway.RelayFacts{Err: errors.New("no answer")}, railway.ReadyFacts{Err: errors.New("connection refused")}
 	}},
@@ -243,10 +243,10 @@ var checkCases = []struct {
 // The golden file shows, for each case, the findings that differ from a healthy service's.
 func TestCheckGolden(t *testing.T) {
 	var b strings.Builder
-	base := railway.Check(good())
+	base := railway.Check(healthyFacts())
 	fmt.Fprintf(&b, "== good\n%s", railway.NewReport("5c1e09d2", checkTime, base))
 	for _, tt := range checkCases {
-		f := good()
+		f := healthyFacts()
 		tt.change(&f)
 		fmt.Fprintf(&b, "\n== %s\n", tt.name)
 		list := railway.Check(f)
@@ -271,7 +271,7 @@ func TestCheckGolden(t *testing.T) {
 }
 
 func TestReportJSON(t *testing.T) {
-	f := good()
+	f := healthyFacts()
 	f.Settings.TrustProxy, f.Ready = "xff", railway.ReadyFacts{Status: 503}
 	list := slices.DeleteFunc(railway.Check(f), func(x railway.Finding) bool { return x.Name != "trust proxy" && x.Name != "ready" && x.Name != "lock" })
 	doc, err := json.MarshalIndent(railway.NewReport("5c1e09d2", checkTime, list), "", "  ")

@@ -11,16 +11,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-func (c *checker) volume() {
+func (c *checker) checkVolume() {
 	if r := c.Platform.refuseVolume(c.Settings.StoreDir); r != nil {
-		c.refused("volume", r)
+		c.failWithRefusal("volume", r)
 		return
 	}
-	if r := c.Volume.refuse(c.Platform.volumeCalled()); r != nil {
-		c.refused("volume", r)
+	if r := c.Volume.refuseUnusable(c.Platform.describeVolume()); r != nil {
+		c.failWithRefusal("volume", r)
 		return
 	}
-	text := fmt.Sprintf("%s is writable: owner uid %d, mode %s, running as uid %d", c.Platform.volumeCalled(), c.Volume.Owner, c.Volume.Mode, c.Volume.Uid)
+	text := fmt.Sprintf("%s is writable: owner uid %d, mode %s, running as uid %d", c.Platform.describeVolume(), c.Volume.Owner, c.Volume.Mode, c.Volume.Uid)
 	if !c.Volume.Mount {
 		c.warn("volume", text+"; but nothing is mounted there", "attach a volume to this service, and unset "+EnvVolume+" if you set it yourself")
 		return
@@ -28,11 +28,11 @@ func (c *checker) volume() {
 	c.ok("volume", text)
 }
 
-// usable reports whether there is a volume to look into.
-func (c *checker) usable() bool { return c.Platform.Volume != "" && c.Volume.Err == nil }
+// hasUsableVolume reports whether there is a volume to look into.
+func (c *checker) hasUsableVolume() bool { return c.Platform.Volume != "" && c.Volume.Err == nil }
 
-func (c *checker) room() {
-	if !c.usable() {
+func (c *checker) checkFreeSpace() {
+	if !c.hasUsableVolume() {
 		return
 	}
 	text := fmt.Sprintf("%d MiB free on %s", c.Volume.Free>>20, c.Platform.Volume)
@@ -47,45 +47,45 @@ func (c *checker) room() {
 	}
 }
 
-func (c *checker) storeDir() {
-	if !c.usable() || errors.Is(c.Store.InsideErr, fs.ErrPermission) && c.Volume.Write != nil { // the volume's own finding
+func (c *checker) checkStoreDir() {
+	if !c.hasUsableVolume() || errors.Is(c.Store.InsideErr, fs.ErrPermission) && c.Volume.Write != nil { // the volume's own finding
 		return
 	}
 	if r := c.Platform.refuseDir(c.Settings.StoreDir, c.Store.Inside, c.Store.InsideErr, c.Store.Folder, c.Volume); r != nil {
-		c.refused("store folder", r)
+		c.failWithRefusal("store folder", r)
 		return
 	}
 	c.ok("store folder", c.Settings.StoreDir+" is in the volume")
 }
 
-func (c *checker) store() {
+func (c *checker) checkStore() {
 	// The volume check or the folder check reports a permission error.
-	if !c.usable() || !c.Store.Inside || errors.Is(c.Store.ExistsErr, fs.ErrPermission) {
+	if !c.hasUsableVolume() || !c.Store.Inside || errors.Is(c.Store.ExistsErr, fs.ErrPermission) {
 		return
 	}
 	s := c.Settings
 	switch {
 	case c.Store.ExistsErr != nil:
-		c.fail("store", fmt.Sprintf("cannot check whether a store exists: %v", bare(c.Store.ExistsErr)), "check the volume's status in Railway, then redeploy")
+		c.fail("store", fmt.Sprintf("cannot check whether a store exists: %v", withoutPath(c.Store.ExistsErr)), "check the volume's status in Railway, then redeploy")
 	case len(c.Store.Closed) > 0 && c.Store.Closed[0].Uid != c.Store.Folder.Uid:
 		f := c.Store.Closed[0]
 		c.warn("store", fmt.Sprintf("%s (owner uid %d, mode %s) cannot be opened by the relay's user, uid %d", f.Path, f.Owner, f.Mode, f.Uid),
-			"redeploy, which corrects the owner, or run "+chown(f.Uid, s.StoreDir))
+			"redeploy, which corrects the owner, or run "+chownCommand(f.Uid, s.StoreDir))
 	case len(c.Store.Closed) > 0:
-		c.refused("store", c.Store.Closed[0].refuse())
+		c.failWithRefusal("store", c.Store.Closed[0].toRefusal())
 	case c.Store.Fault != nil:
 		c.fail("store", fmt.Sprintf("the store exists but cannot be opened: %v", c.Store.Fault), `see "The relay does not start" in docs/runbook.md`)
 	case !c.Store.Exists && c.Store.CutOff:
 		c.fail("store", "there is no store, because a restore or import was interrupted", "repeat the restore or import named in the deployment's log")
 	case !c.Store.Exists && s.RestoreFrom == "" && !s.RestoreIfEmpty && !s.Init:
-		c.refused("store", Start{StoreDir: s.StoreDir}.refuseEmpty(c.Store.Folder))
+		c.failWithRefusal("store", Start{StoreDir: s.StoreDir}.refuseEmpty(c.Store.Folder))
 	default:
-		c.storeState("volume")
+		c.reportStoreState("volume")
 	}
 }
 
-// storeState reports a store that exists, or that the next start puts into the place.
-func (c *checker) storeState(place string) {
+// reportStoreState reports a store that exists, or that the next start puts into the place.
+func (c *checker) reportStoreState(place string) {
 	switch s := c.Settings; {
 	case c.Store.Exists && s.Init:
 		c.ok("store", "the store exists; unset MBX_RELAY_INIT, so that the relay never starts empty after losing its "+place)
@@ -100,7 +100,7 @@ func (c *checker) storeState(place string) {
 	}
 }
 
-func (c *checker) key() {
+func (c *checker) checkKey() {
 	k := c.Key
 	const keep = "keep a copy outside Railway; replacing a lost key requires agentmbx relay rekey"
 	switch {
@@ -110,11 +110,11 @@ func (c *checker) key() {
 		c.fail("relay key", fmt.Sprintf("MBX_RELAY_KEY is %s, but the store's key is %s", k.Env, k.Store), "set MBX_RELAY_KEY to the store's key, or attach the volume that matches this key")
 	case k.Env != "" && k.Store != "":
 		c.ok("relay key", fmt.Sprintf("MBX_RELAY_KEY matches the store: %s", k.Env))
-	case k.Env != "" && (c.Store.Exists || c.Store.unread()):
+	case k.Env != "" && (c.Store.Exists || c.Store.isUnreadable()):
 		c.ok("relay key", fmt.Sprintf("MBX_RELAY_KEY is %s", k.Env))
 	case k.Env != "":
 		c.ok("relay key", fmt.Sprintf("MBX_RELAY_KEY is %s; there is no store yet", k.Env))
-	case c.Store.unread():
+	case c.Store.isUnreadable():
 		return // relay.key is in the store's folder, which cannot be read
 	case k.FileBad != nil:
 		c.fail("relay key", fmt.Sprintf("relay.key cannot be used: %v", k.FileBad), "restore relay.key from your copy, or set MBX_RELAY_KEY")
@@ -131,8 +131,8 @@ func (c *checker) key() {
 	}
 }
 
-func (c *checker) backups() {
-	if !c.usable() || c.Store.unread() || errors.Is(c.Store.BackupsErr, fs.ErrPermission) {
+func (c *checker) checkBackupDir() {
+	if !c.hasUsableVolume() || c.Store.isUnreadable() || errors.Is(c.Store.BackupsErr, fs.ErrPermission) {
 		return
 	}
 	if err := c.Store.BackupsErr; err != nil {
@@ -140,11 +140,11 @@ func (c *checker) backups() {
 		return
 	}
 	if list := c.Store.BackupsClosed; len(list) > 0 {
-		c.fail("backups", fmt.Sprintf("%s (owner uid %d, mode %s) cannot be written by uid %d, so backups fail", list[0].Path, list[0].Owner, list[0].Mode, list[0].Uid), "run "+chown(list[0].Uid, list[0].Path))
+		c.fail("backups", fmt.Sprintf("%s (owner uid %d, mode %s) cannot be written by uid %d, so backups fail", list[0].Path, list[0].Owner, list[0].Mode, list[0].Uid), "run "+chownCommand(list[0].Uid, list[0].Path))
 		return
 	}
 	if c.Settings.BackupURL != "" {
-		c.bucket("volume")
+		c.checkBucket("volume")
 		return
 	}
 	if !c.Store.Backups {
@@ -154,8 +154,8 @@ func (c *checker) backups() {
 	c.ok("backups", c.Settings.BackupDir+" is on the volume and would be lost with it; to use a bucket, see agentmbx railway vars --bucket")
 }
 
-// bucket reports whether the relay recovers from the bucket after losing the place of its store.
-func (c *checker) bucket(place string) {
+// checkBucket reports whether the relay recovers from the bucket after losing the place of its store.
+func (c *checker) checkBucket(place string) {
 	switch s := c.Settings; {
 	case len(s.Recovery) > 0:
 		c.warn("backups", strings.Join(s.Recovery, "; "), "set the variables that agentmbx railway vars --bucket prints")
@@ -168,19 +168,19 @@ func (c *checker) bucket(place string) {
 
 // A daily backup and a weekly drill are late after these.
 const (
-	backupAge = 26 * time.Hour
-	drillAge  = 8 * 24 * time.Hour
+	maxBackupAge = 26 * time.Hour
+	maxDrillAge  = 8 * 24 * time.Hour
 )
 
-func (c *checker) backup() {
-	c.age("backup", c.Backup, backupAge, "agentmbx relay backup", "MBX_BACKUP_SCHEDULE")
+func (c *checker) checkBackupAge() {
+	c.checkAge("backup", c.Backup, maxBackupAge, "agentmbx relay backup", "MBX_BACKUP_SCHEDULE")
 }
 
-func (c *checker) drill() {
-	c.age("drill", c.Drill, drillAge, "agentmbx relay drill", "MBX_DRILL_SCHEDULE")
+func (c *checker) checkDrillAge() {
+	c.checkAge("drill", c.Drill, maxDrillAge, "agentmbx relay drill", "MBX_DRILL_SCHEDULE")
 }
 
-func (c *checker) age(what string, a AgeFacts, late time.Duration, command, schedule string) {
+func (c *checker) checkAge(what string, a AgeFacts, late time.Duration, command, schedule string) {
 	if !c.Store.Exists || !a.Known {
 		return
 	}
@@ -210,5 +210,5 @@ func (c *checker) age(what string, a AgeFacts, late time.Duration, command, sche
 	}
 }
 
-// refused adds the finding of what a start is refused for.
-func (c *checker) refused(name string, r *Refusal) { c.fail(name, r.What, r.Fix) }
+// failWithRefusal adds the finding of what a start is refused for.
+func (c *checker) failWithRefusal(name string, r *Refusal) { c.fail(name, r.What, r.Fix) }

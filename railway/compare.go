@@ -32,9 +32,9 @@ const (
 	// MaxSnapshot bounds the file of a snapshot, in bytes.
 	MaxSnapshot = 16 << 10
 
-	askTime  = 10 * time.Second // for one answer
-	askEvery = 2 * time.Second
-	askLeast = time.Second // that the first answer gets, however short the wait
+	requestTimeout  = 10 * time.Second // for one answer
+	pollInterval    = 2 * time.Second
+	minFirstTimeout = time.Second // that the first answer gets, however short the wait
 )
 
 // ErrSnapshot means that a file is not a snapshot of a supported version.
@@ -53,7 +53,7 @@ func Take(ctx context.Context, url string, now time.Time) (Snapshot, error) {
 	if err != nil {
 		return Snapshot{}, err
 	}
-	c, err := relayclient.New(base, relayclient.Options{Timeout: askTime})
+	c, err := relayclient.New(base, relayclient.Options{Timeout: requestTimeout})
 	if err != nil {
 		return Snapshot{}, err
 	}
@@ -83,7 +83,7 @@ func ParseSnapshot(b []byte) (s Snapshot, err error) {
 		return Snapshot{}, fmt.Errorf("%w: relay_pubkey is not a valid key", ErrSnapshot)
 	case key.Fingerprint() != s.Fingerprint:
 		return Snapshot{}, fmt.Errorf("%w: the fingerprint does not match the key", ErrSnapshot)
-	case s.Epoch == "" || !line(s.Epoch) || !line(s.Version) || !line(s.URL):
+	case s.Epoch == "" || !isOneLine(s.Epoch) || !isOneLine(s.Version) || !isOneLine(s.URL):
 		return Snapshot{}, fmt.Errorf("%w: a field is missing or not printable", ErrSnapshot)
 	}
 	return s, nil
@@ -129,26 +129,26 @@ func (c Comparison) Text() string {
 
 // Compare calls ask, at least once, until the epoch changes or wait has passed. It stops
 // at once if the key differs. progress, which may be nil, receives each change of status.
-func Compare(ctx context.Context, before Snapshot, wait time.Duration, ask func(context.Context) (Snapshot, error), progress func(string)) (Comparison, error) {
+func Compare(ctx context.Context, before Snapshot, wait time.Duration, fetch func(context.Context) (Snapshot, error), progress func(string)) (Comparison, error) {
 	began := time.Now()
 	end := time.NewTimer(wait)
 	defer end.Stop()
-	again := time.NewTicker(askEvery)
+	again := time.NewTicker(pollInterval)
 	defer again.Stop()
 	c := Comparison{Verdict: NoAnswer, Before: before}
-	said := ""
-	for left := max(wait, askLeast); ; left = wait - time.Since(began) {
+	value := ""
+	for left := max(wait, minFirstTimeout); ; left = wait - time.Since(began) {
 		if wait == 0 {
-			left = askTime
+			left = requestTimeout
 		}
 		trying, stop := context.WithTimeout(ctx, left)
-		after, err := ask(trying)
-		over := err != nil && trying.Err() != nil
+		after, err := fetch(trying)
+		timedOut := err != nil && trying.Err() != nil
 		stop()
 		c.Tries++
 		c.Took = time.Since(began)
-		if c.Tries == 1 || !over { // else the time was up before an answer, and what was before counts
-			c.look(after, err)
+		if c.Tries == 1 || !timedOut { // else the time was up before an answer, and what was before counts
+			c.applyResult(after, err)
 		}
 		if err := ctx.Err(); err != nil {
 			return c, err
@@ -156,8 +156,8 @@ func Compare(ctx context.Context, before Snapshot, wait time.Duration, ask func(
 		if c.Verdict == Restored || c.Verdict == OtherKey || c.Took >= wait {
 			return c, nil
 		}
-		if text := c.waiting(); progress != nil && text != said {
-			said = text
+		if text := c.progressText(); progress != nil && text != value {
+			value = text
 			progress(text)
 		}
 		select {
@@ -170,8 +170,8 @@ func Compare(ctx context.Context, before Snapshot, wait time.Duration, ask func(
 	}
 }
 
-// look judges one answer.
-func (c *Comparison) look(after Snapshot, err error) {
+// applyResult judges one answer.
+func (c *Comparison) applyResult(after Snapshot, err error) {
 	c.Error = ""
 	switch {
 	case err != nil:
@@ -187,7 +187,7 @@ func (c *Comparison) look(after Snapshot, err error) {
 	c.After = &after
 }
 
-func (c *Comparison) waiting() string {
+func (c *Comparison) progressText() string {
 	if c.Error != "" {
 		return "no response yet: " + c.Error
 	}

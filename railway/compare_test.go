@@ -60,13 +60,13 @@ func TestCompare(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := 0
-				ask := func(context.Context) (railway.Snapshot, error) {
+				fetch := func(context.Context) (railway.Snapshot, error) {
 					a := tt.answers[min(n, len(tt.answers)-1)]
 					n++
 					return a.s, a.err
 				}
 				began := time.Now()
-				c, err := railway.Compare(t.Context(), before, tt.wait, ask, nil)
+				c, err := railway.Compare(t.Context(), before, tt.wait, fetch, nil)
 				if err != nil || c.Verdict != tt.want || time.Since(began) != tt.took || n != tt.tries || c.Tries != n {
 					t.Errorf("got %q after %s and %d tries, %v; want %q after %s and %d", c.Verdict, time.Since(began), n, err, tt.want, tt.took, tt.tries)
 				}
@@ -85,16 +85,16 @@ func TestCompareProgress(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second)
 		defer cancel()
 		n := 0
-		ask := func(context.Context) (railway.Snapshot, error) {
+		fetch := func(context.Context) (railway.Snapshot, error) {
 			if n++; n > 2 {
 				return railway.Snapshot{}, errors.New("502")
 			}
 			return before, nil
 		}
-		var said []string
-		_, err := railway.Compare(ctx, before, time.Hour, ask, func(s string) { said = append(said, s) })
-		if want := []string{"the epoch has not changed yet", "no response yet: 502"}; !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(said, want) {
-			t.Errorf("got %q, %v; want %q and the end of ctx", said, err, want)
+		var value []string
+		_, err := railway.Compare(ctx, before, time.Hour, fetch, func(s string) { value = append(value, s) })
+		if want := []string{"the epoch has not changed yet", "no response yet: 502"}; !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(value, want) {
+			t.Errorf("got %q, %v; want %q and the end of ctx", value, err, want)
 		}
 	})
 }

@@ -44,7 +44,7 @@ func openDir(t *testing.T) string {
 // The entrypoint makes the relay's user the owner of the volume, changes no file outside
 // it, and runs the command as that user.
 func TestEntrypoint(t *testing.T) {
-	chroot(t)
+	requireRoot(t)
 	setpriv, err := exec.LookPath("setpriv")
 	if err != nil {
 		t.Skip("needs setpriv, in the place of the image's su-exec")

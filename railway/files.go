@@ -34,28 +34,28 @@ func LookAtFiles(uid int, files []File) (list []Closed) {
 			continue
 		}
 		sys, ok := st.Sys().(*syscall.Stat_t)
-		if ok && int(sys.Uid) != uid && !opens(uid, f, st.Mode()) {
+		if ok && int(sys.Uid) != uid && !canOpen(uid, f, st.Mode()) {
 			list = append(list, Closed{f.Path, st.Mode().String(), int64(sys.Uid), uid})
 		}
 	}
 	return list
 }
 
-// opens asks the system for this process, and goes by what a file lets everybody do
+// canOpen asks the system for this process, and goes by what a file lets everybody do
 // for another user, whose groups are not known.
-func opens(uid int, f File, mode fs.FileMode) bool {
-	ask, bits := uint32(unix.R_OK), fs.FileMode(0o004)
+func canOpen(uid int, f File, mode fs.FileMode) bool {
+	fetch, bits := uint32(unix.R_OK), fs.FileMode(0o004)
 	if f.Write {
-		ask, bits = ask|unix.W_OK, bits|0o002
+		fetch, bits = fetch|unix.W_OK, bits|0o002
 	}
 	if uid == os.Geteuid() {
-		return unix.Access(f.Path, ask) == nil
+		return unix.Access(f.Path, fetch) == nil
 	}
 	return uid == 0 || mode&bits == bits
 }
 
-// refuse says whose a file is.
-func (c Closed) refuse() *Refusal {
-	return refusal(giveUs(c.Uid, filepath.Dir(c.Path)),
+// toRefusal says whose a file is.
+func (c Closed) toRefusal() *Refusal {
+	return newRefusal(ownershipFix(c.Uid, filepath.Dir(c.Path)),
 		"%s cannot be opened: owner uid %d, mode %s, running as uid %d", c.Path, c.Owner, c.Mode, c.Uid)
 }

@@ -22,8 +22,8 @@ import (
 
 const imageUID = 10001
 
-// chroot skips a test that needs root, or fails it if MBX_TEST_CHROOT is "required".
-func chroot(t *testing.T) {
+// requireRoot skips a test that needs root, or fails it if MBX_TEST_CHROOT is "required".
+func requireRoot(t *testing.T) {
 	t.Helper()
 	if raceDetector {
 		t.Skip("runs other programs, which the race detector does not see: it runs without")
@@ -112,7 +112,7 @@ func buildContext(t *testing.T, to string) {
 // TestImage builds the program with the Dockerfile's commands and build context. It then
 // runs the program in an otherwise empty chroot, as uid 10001 and with Railway's variables.
 func TestImage(t *testing.T) {
-	chroot(t)
+	requireRoot(t)
 	src, root := t.TempDir(), t.TempDir()
 	buildContext(t, src)
 	runs := buildRuns(t)
@@ -173,9 +173,9 @@ func TestImage(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	awaitReady(t, "http://127.0.0.1:"+port+"/readyz", ended, out)
-	check, said := inImage(t.Context(), "railway", "check")
-	if err := check.Run(); err != nil || !strings.Contains(said.String(), "railway check: healthy") {
-		t.Errorf("railway check: got %v\n%s\nwant a healthy service", err, said)
+	check, value := inImage(t.Context(), "railway", "check")
+	if err := check.Run(); err != nil || !strings.Contains(value.String(), "railway check: healthy") {
+		t.Errorf("railway check: got %v\n%s\nwant a healthy service", err, value)
 	}
 	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)

@@ -33,7 +33,7 @@ const (
 	EnvHealthcheck = "RAILWAY_HEALTHCHECK_TIMEOUT_SEC"
 	EnvRunUID      = "RAILWAY_RUN_UID"
 	EnvDockerfile  = "RAILWAY_DOCKERFILE_PATH"
-	maxValue       = 1024 // bytes of a variable that are looked at
+	maxValueBytes  = 1024 // bytes of a variable that are looked at
 	maxSeconds     = 24 * 60 * 60
 	maxDomain      = 253
 	largestUID     = 1<<32 - 2
@@ -80,25 +80,25 @@ func (f Fault) Error() string { return f.Name + " is not " + f.Want }
 // of the store's lock anywhere. A false positive listens on all interfaces but creates
 // no store without a volume; a false negative fails the deploy's health check.
 func Detect(getenv func(string) string) (Platform, bool) {
-	r := reader{getenv: getenv}
+	r := envReader{getenv: getenv}
 	on := slices.ContainsFunc([]string{EnvEnvironment, EnvService, EnvVolume}, func(name string) bool { return getenv(name) != "" })
 	if !on {
 		return Platform{}, false
 	}
 	p := Platform{
-		Environment:  r.text(EnvEnvironment),
-		Service:      r.text(EnvService),
-		Deployment:   r.text(EnvDeployment),
-		Replica:      r.text(EnvReplica),
-		Volume:       r.mount(EnvVolume),
-		VolumeName:   r.text(EnvVolumeName),
-		PublicDomain: r.domain(EnvDomain),
-		Port:         r.number(EnvPort, 1, 65535, "a port, 1 to 65535"),
-		Draining:     r.seconds(EnvDraining),
-		Overlap:      r.seconds(EnvOverlap),
-		Healthcheck:  r.seconds(EnvHealthcheck),
-		RunUID:       r.number(EnvRunUID, 0, largestUID, "a numeric user ID"),
-		Dockerfile:   r.text(EnvDockerfile),
+		Environment:  r.readText(EnvEnvironment),
+		Service:      r.readText(EnvService),
+		Deployment:   r.readText(EnvDeployment),
+		Replica:      r.readText(EnvReplica),
+		Volume:       r.readMountPath(EnvVolume),
+		VolumeName:   r.readText(EnvVolumeName),
+		PublicDomain: r.readDomain(EnvDomain),
+		Port:         r.readNumber(EnvPort, 1, 65535, "a port, 1 to 65535"),
+		Draining:     r.readSeconds(EnvDraining),
+		Overlap:      r.readSeconds(EnvOverlap),
+		Healthcheck:  r.readSeconds(EnvHealthcheck),
+		RunUID:       r.readNumber(EnvRunUID, 0, largestUID, "a numeric user ID"),
+		Dockerfile:   r.readText(EnvDockerfile),
 	}
 	p.Faults = r.faults
 	return p, true
@@ -140,67 +140,67 @@ func (p Platform) Defaults() []Default {
 	return list
 }
 
-// reader reads variables and notes those it cannot use.
-type reader struct {
+// envReader reads variables and notes those it cannot use.
+type envReader struct {
 	getenv func(string) string
 	faults []Fault
 }
 
-func (r *reader) fault(name, want string) string {
+func (r *envReader) addFault(name, want string) string {
 	r.faults = append(r.faults, Fault{name, want})
 	return ""
 }
 
-// text is a value that may stand in a line of text.
-func (r *reader) text(name string) string {
+// readText is a value that may stand in a line of text.
+func (r *envReader) readText(name string) string {
 	v := r.getenv(name)
-	if !line(v) {
-		return r.fault(name, "one line of text")
+	if !isOneLine(v) {
+		return r.addFault(name, "one line of text")
 	}
 	return v
 }
 
-func line(v string) bool {
-	return len(v) <= maxValue && display.Printable(v)
+func isOneLine(v string) bool {
+	return len(v) <= maxValueBytes && display.Printable(v)
 }
 
-// mount is a folder that a volume can be mounted on. A volume on / would be the
+// readMountPath is a folder that a volume can be mounted on. A volume on / would be the
 // container's own file system, and a relative path another place for each command.
-func (r *reader) mount(name string) string {
+func (r *envReader) readMountPath(name string) string {
 	v := r.getenv(name)
 	switch {
 	case v == "":
 		return ""
-	case !line(v) || !path.IsAbs(v) || path.Clean(v) == "/":
-		return r.fault(name, wantMount)
+	case !isOneLine(v) || !path.IsAbs(v) || path.Clean(v) == "/":
+		return r.addFault(name, wantMount)
 	}
 	return path.Clean(v)
 }
 
 var hostName = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?\.)+[A-Za-z]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?$`)
 
-func (r *reader) domain(name string) string {
+func (r *envReader) readDomain(name string) string {
 	v := r.getenv(name)
 	if v != "" && (len(v) > maxDomain || !hostName.MatchString(v)) {
-		return r.fault(name, "a domain name without a scheme, port or path")
+		return r.addFault(name, "a domain name without a scheme, port or path")
 	}
 	return strings.ToLower(v)
 }
 
-func (r *reader) number(name string, low, high int64, want string) string {
+func (r *envReader) readNumber(name string, low, high int64, want string) string {
 	v := r.getenv(name)
 	if v == "" {
 		return ""
 	}
 	n, err := strconv.ParseInt(v, 10, 64)
 	if err != nil || n < low || n > high {
-		return r.fault(name, want)
+		return r.addFault(name, want)
 	}
 	return strconv.FormatInt(n, 10)
 }
 
-func (r *reader) seconds(name string) time.Duration {
-	v := r.number(name, 0, maxSeconds, wantWholeNumber)
+func (r *envReader) readSeconds(name string) time.Duration {
+	v := r.readNumber(name, 0, maxSeconds, wantWholeNumber)
 	if v == "" {
 		return notSet
 	}

@@ -15,7 +15,7 @@ type Refusal struct{ What, Fix string }
 
 func (r *Refusal) Error() string { return r.What + "; " + r.Fix }
 
-func refusal(fix, format string, args ...any) *Refusal {
+func newRefusal(fix, format string, args ...any) *Refusal {
 	return &Refusal{fmt.Sprintf(format, args...), fix}
 }
 
@@ -39,7 +39,7 @@ func (p Platform) Refuse(s Start) error {
 		return r
 	}
 	volume := LookAt(p.Volume)
-	if r := volume.refuse(p.volumeCalled()); r != nil {
+	if r := volume.refuseUnusable(p.describeVolume()); r != nil {
 		return r
 	}
 	inside, err := Inside(s.StoreDir, p.Volume)
@@ -51,7 +51,7 @@ func (p Platform) Refuse(s Start) error {
 		return r
 	}
 	if list := LookAtFiles(folder.Uid, s.Files); len(list) > 0 {
-		return list[0].refuse()
+		return list[0].toRefusal()
 	}
 	return nil
 }
@@ -59,17 +59,17 @@ func (p Platform) Refuse(s Start) error {
 // refuseVolume is for a service that has no volume to look at.
 func (p Platform) refuseVolume(dir string) *Refusal {
 	if f := p.Fault(EnvVolume); f != nil {
-		return refusal("unset it if you set it yourself, and attach a volume to the service", "%s", f.Error())
+		return newRefusal("unset it if you set it yourself, and attach a volume to the service", "%s", f.Error())
 	}
 	if p.Volume == "" {
-		return refusal("attach a volume to the service (mount path /data) and redeploy; to use PostgreSQL instead, set MBX_RELAY_DATABASE_URL, and check that its reference is not empty",
+		return newRefusal("attach a volume to the service (mount path /data) and redeploy; to use PostgreSQL instead, set MBX_RELAY_DATABASE_URL, and check that its reference is not empty",
 			"this Railway service has no volume: the next deploy would delete a store in %s", dir)
 	}
 	return nil
 }
 
-// volumeCalled names the volume.
-func (p Platform) volumeCalled() string {
+// describeVolume names the volume.
+func (p Platform) describeVolume() string {
 	if p.VolumeName != "" {
 		return fmt.Sprintf("the volume %s (%s)", p.Volume, p.VolumeName)
 	}
@@ -80,48 +80,48 @@ func (p Platform) volumeCalled() string {
 // the nearest that is there.
 func (p Platform) refuseDir(dir string, inside bool, err error, folder, volume Folder) *Refusal {
 	fix := fmt.Sprintf("set MBX_RELAY_DIR to a folder in %s, or unset it", p.Volume)
-	closed := folder.refuse("the store's folder " + folder.Path)
+	closed := folder.refuseUnusable("the store's folder " + folder.Path)
 	switch {
 	case errors.Is(err, fs.ErrPermission) && closed != nil:
 		return closed
 	case err != nil:
-		return refusal(fix, "the store's folder %s cannot be resolved: %v", dir, err)
+		return newRefusal(fix, "the store's folder %s cannot be resolved: %v", dir, err)
 	case !inside:
-		return refusal(fix, "the store's folder %s is not in the volume %s, so the next deploy would delete it", dir, p.Volume)
+		return newRefusal(fix, "the store's folder %s is not in the volume %s, so the next deploy would delete it", dir, p.Volume)
 	case folder.Real != volume.Real: // which was looked at already
 		return closed
 	}
 	return nil
 }
 
-// refuse says why a store cannot be in a folder, which is called what.
-func (f Folder) refuse(what string) *Refusal {
-	ours := giveUs(f.Uid, f.Path)
+// refuseUnusable says why a store cannot be in a folder, which is called what.
+func (f Folder) refuseUnusable(what string) *Refusal {
+	ours := ownershipFix(f.Uid, f.Path)
 	switch {
 	case errors.Is(f.Err, fs.ErrNotExist):
-		return refusal("check that the volume is attached to this service, and redeploy",
+		return newRefusal("check that the volume is attached to this service, and redeploy",
 			"%s does not exist: Railway does not mount volumes during a build or a pre-deploy command", what)
 	case errors.Is(f.Err, syscall.ENOTDIR):
-		return refusal("choose a mount path that the image does not use, such as /data", "%s is not a folder", what)
+		return newRefusal("choose a mount path that the image does not use, such as /data", "%s is not a folder", what)
 	case f.Err != nil:
-		return refusal(ours, "%s cannot be accessed: %v, running as uid %d", what, bare(f.Err), f.Uid)
+		return newRefusal(ours, "%s cannot be accessed: %v, running as uid %d", what, withoutPath(f.Err), f.Uid)
 	case errors.Is(f.Write, syscall.EROFS):
-		return refusal("check Railway's status page, then redeploy", "%s is mounted read-only", what)
+		return newRefusal("check Railway's status page, then redeploy", "%s is mounted read-only", what)
 	case f.Write != nil:
-		return refusal(ours, "%s cannot be written: owner uid %d, mode %s, running as uid %d", what, f.Owner, f.Mode, f.Uid)
+		return newRefusal(ours, "%s cannot be written: owner uid %d, mode %s, running as uid %d", what, f.Owner, f.Mode, f.Uid)
 	}
 	return nil
 }
 
-// giveUs is what to do about a folder of which something is another's.
-func giveUs(uid int, path string) string {
-	return "set RAILWAY_RUN_UID=0, or change the owner: " + chown(uid, path)
+// ownershipFix is what to do about a folder of which something is another's.
+func ownershipFix(uid int, path string) string {
+	return "set RAILWAY_RUN_UID=0, or change the owner: " + chownCommand(uid, path)
 }
 
-func chown(uid int, path string) string { return fmt.Sprintf("chown -R %d %s", uid, path) }
+func chownCommand(uid int, path string) string { return fmt.Sprintf("chown -R %d %s", uid, path) }
 
-// bare is an error of the file system without the path, which is said already.
-func bare(err error) error {
+// withoutPath is an error of the file system without the path, which is said already.
+func withoutPath(err error) error {
 	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		return p.Err
 	}
@@ -143,12 +143,12 @@ func (s Start) refuseEmpty(folder Folder) *Refusal {
 	if s.Exists || s.CutOff || s.Init || s.Restore {
 		return nil
 	}
-	return refusal("if this is the first start, set MBX_RELAY_INIT=1 (or --init); otherwise the volume is the wrong one or was wiped: attach the right one, or restore a backup with MBX_RELAY_RESTORE_FROM or MBX_RELAY_RESTORE_IF_EMPTY",
-		"there is no store in %s, %s", s.StoreDir, holds(folder, s.StoreDir))
+	return newRefusal("if this is the first start, set MBX_RELAY_INIT=1 (or --init); otherwise the volume is the wrong one or was wiped: attach the right one, or restore a backup with MBX_RELAY_RESTORE_FROM or MBX_RELAY_RESTORE_IF_EMPTY",
+		"there is no store in %s, %s", s.StoreDir, describeContents(folder, s.StoreDir))
 }
 
-// holds says what stands in the place of a store.
-func holds(f Folder, dir string) string {
+// describeContents says what stands in the place of a store.
+func describeContents(f Folder, dir string) string {
 	switch {
 	case filepath.Clean(f.Path) != filepath.Clean(dir):
 		return "which does not exist yet"

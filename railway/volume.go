@@ -58,21 +58,21 @@ func LookAt(path string) Folder {
 	if sys, ok := st.Sys().(*syscall.Stat_t); ok {
 		f.Owner = int64(sys.Uid)
 	}
-	f.Write = mayMake(path)
+	f.Write = checkWritable(path)
 	if free, size, err := safefile.Space(path); err == nil {
 		f.Free, f.Size = free, size
 	}
-	f.Mount = mounted(f.Real)
-	f.Holds, f.Unread = names(path)
+	f.Mount = isMountPoint(f.Real)
+	f.Holds, f.Unread = listNames(path)
 	return f
 }
 
-// mayMake asks whether files can be made in a folder, without making one.
-func mayMake(path string) error { return unix.Access(path, unix.W_OK|unix.X_OK) }
+// checkWritable asks whether files can be made in a folder, without making one.
+func checkWritable(path string) error { return unix.Access(path, unix.W_OK|unix.X_OK) }
 
-// names lists what stands in a folder but lost+found, sorted, at most maxNames of
+// listNames lists what stands in a folder but lost+found, sorted, at most maxNames of
 // it. A folder of many files is not read to its end.
-func names(path string) (list []string, err error) {
+func listNames(path string) (list []string, err error) {
 	d, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -90,14 +90,14 @@ func names(path string) (list []string, err error) {
 	return all[:min(len(all), maxNames)], err
 }
 
-// mounted tells whether a file system is mounted on a folder: by the system's list
+// isMountPoint tells whether a file system is mounted on a folder: by the system's list
 // where there is one, else by whether its device is its parent's.
-func mounted(path string) bool {
+func isMountPoint(path string) bool {
 	if f, err := os.Open("/proc/self/mountinfo"); err == nil {
 		defer f.Close()
 		sc := bufio.NewScanner(f)
 		for sc.Scan() {
-			if fields := strings.Fields(sc.Text()); len(fields) > 4 && unescape(fields[4]) == path {
+			if fields := strings.Fields(sc.Text()); len(fields) > 4 && unescapeMountPath(fields[4]) == path {
 				return true
 			}
 		}
@@ -112,9 +112,9 @@ func mounted(path string) bool {
 	return here.Dev != above.Dev
 }
 
-// unescape reads a path as the list of mounts spells it: spaces and the like as
+// unescapeMountPath reads a path as the list of mounts spells it: spaces and the like as
 // octal numbers.
-func unescape(s string) string {
+func unescapeMountPath(s string) string {
 	for _, c := range []string{" ", "\t", "\n", "\\"} {
 		s = strings.ReplaceAll(s, fmt.Sprintf(`\%03o`, c[0]), c)
 	}
@@ -129,7 +129,7 @@ func Inside(path, folder string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	real, err := resolve(path)
+	real, err := resolvePath(path)
 	if err != nil {
 		return false, err
 	}
@@ -140,8 +140,8 @@ func Inside(path, folder string) (bool, error) {
 	return filepath.IsLocal(rel), nil
 }
 
-// resolve follows the links of a path whose end may be missing.
-func resolve(path string) (string, error) {
+// resolvePath follows the links of a path whose end may be missing.
+func resolvePath(path string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return "", err
@@ -152,7 +152,7 @@ func resolve(path string) (string, error) {
 		if err == nil {
 			return filepath.Join(real, missing), nil
 		}
-		if _, there := os.Lstat(p); there == nil || !errors.Is(err, fs.ErrNotExist) || p == "/" {
+		if _, statErr := os.Lstat(p); statErr == nil || !errors.Is(err, fs.ErrNotExist) || p == "/" {
 			return "", err // a link to nowhere, a ring of them, or not for us to look at
 		}
 		missing = filepath.Join(filepath.Base(p), missing)

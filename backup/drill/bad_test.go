@@ -145,7 +145,7 @@ func TestEveryCheckCanFail(t *testing.T) {
 			if err := s.store.View(t.Context(), func(r store.Reader) error { in, err := r.Info(); epoch = in.Epoch; return err }); err != nil {
 				t.Fatal(err)
 			}
-			o.step = func(name string) error {
+			o.onStep = func(name string) error {
 				if name == c.at {
 					for _, q := range c.sql {
 						change(t, filepath.Join(scratchIn(o.Scratch)[0], "store", sqlite.FileName), strings.ReplaceAll(q, "EPOCH", epoch))

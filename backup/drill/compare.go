@@ -8,42 +8,42 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// compared are the parts of a store that a restore brings back as they were, in
+// comparedParts are the parts of a store that a restore brings back as they were, in
 // the order of the receipt.
-var compared = []string{
+var comparedParts = []string{
 	sqlite.PartItems, sqlite.PartHeld, sqlite.PartDedup, sqlite.PartEnrolments, sqlite.PartDenials, sqlite.PartDenyLists, sqlite.PartSenderLists,
 	sqlite.PartEncKeys, sqlite.PartEncAds, sqlite.PartRotations, sqlite.PartAcks, sqlite.PartHeads, sqlite.PartDeliveries,
 	sqlite.PartEvidence, sqlite.PartNewEvidence, sqlite.PartPublishedRotations,
 }
 
-// integrity checks the restored store as the relay opened it.
-func (d *drill) integrity(ctx context.Context) error {
+// checkIntegrity checks the restored store as the relay opened it.
+func (d *drill) checkIntegrity(ctx context.Context) error {
 	if err := d.st.Check(ctx); err != nil {
 		return err
 	}
-	d.passed("integrity", "the restored store is consistent, including its counters")
+	d.passCheck("integrity", "the restored store is consistent, including its counters")
 	return nil
 }
 
-// compare compares the restored store with what the verification read of the
+// compareContents compares the restored store with what the verification read of the
 // backup, every row of every queue.
-func (d *drill) compare(ctx context.Context) error {
-	got, err := d.contents(ctx, true)
+func (d *drill) compareContents(ctx context.Context) error {
+	got, err := d.readContents(ctx, true)
 	if err != nil {
 		return err
 	}
-	for _, part := range compared {
+	for _, part := range comparedParts {
 		same, text := samePart(d.report.Read.Parts[part], got.Parts[part])
-		d.check("same "+part, same, "%s", text)
+		d.addCheck("same "+part, same, "%s", text)
 	}
-	d.check("revoked stay revoked", got.Revoked == d.report.Read.Revoked, "%d revoked and %d live hosts; the backup has %d and %d",
+	d.addCheck("revoked stay revoked", got.Revoked == d.report.Read.Revoked, "%d revoked and %d live hosts; the backup has %d and %d",
 		got.Revoked, got.Live, d.report.Read.Revoked, d.report.Read.Live)
 	if got.BadWires > 0 {
-		d.failed("wire bytes", "%d items do not match their stored hashes; the first is %s", got.BadWires, got.BadWire)
+		d.failCheck("wire bytes", "%d items do not match their stored hashes; the first is %s", got.BadWires, got.BadWire)
 	} else {
-		d.passed("wire bytes", "every item matches its stored hash")
+		d.passCheck("wire bytes", "every item matches its stored hash")
 	}
-	if len(d.r.Failed()) > 0 {
+	if len(d.receipt.Failed()) > 0 {
 		return errStop
 	}
 	return nil
@@ -59,31 +59,31 @@ func samePart(want, got sqlite.Part) (same bool, text string) {
 	return false, fmt.Sprintf("%d rows in both, but their contents differ", want.Rows)
 }
 
-// contents is what the restored store holds of real hosts.
-func (d *drill) contents(ctx context.Context, wires bool) (sqlite.Contents, error) {
-	return d.st.Contents(ctx, sqlite.Look{Wires: wires, Except: d.keys(), Progress: d.rows("compare")})
+// readContents is what the restored store holds of real hosts.
+func (d *drill) readContents(ctx context.Context, wires bool) (sqlite.Contents, error) {
+	return d.st.Contents(ctx, sqlite.Look{Wires: wires, Except: d.testHostKeys(), Progress: d.rowProgress("compare")})
 }
 
-// rows tells of rows as progress: how many there will be, nobody knows.
-func (d *drill) rows(stage string) func(int64) {
+// rowProgress tells of rows as progress: how many there will be, nobody knows.
+func (d *drill) rowProgress(stage string) func(int64) {
 	return func(n int64) { d.Progress(stage, n, 0) }
 }
 
-// untouched looks at the real queues again: the drill's own mail went past them.
-func (d *drill) untouched(ctx context.Context) error {
-	got, err := d.contents(ctx, false)
+// checkUntouched looks at the real queues again: the drill's own mail went past them.
+func (d *drill) checkUntouched(ctx context.Context) error {
+	got, err := d.readContents(ctx, false)
 	if err != nil {
 		return err
 	}
 	var differ []string
-	for _, part := range compared {
+	for _, part := range comparedParts {
 		if same, _ := samePart(d.report.Read.Parts[part], got.Parts[part]); !same {
 			differ = append(differ, part)
 		}
 	}
 	if len(differ) > 0 {
-		return d.failed("untouched", "the test mail changed the data of real hosts: %s", strings.Join(differ, ", "))
+		return d.failCheck("untouched", "the test mail changed the data of real hosts: %s", strings.Join(differ, ", "))
 	}
-	d.passed("untouched", "the test mail did not change the data of real hosts")
+	d.passCheck("untouched", "the test mail did not change the data of real hosts")
 	return nil
 }

@@ -44,7 +44,7 @@ func drillAsChild(file string) error {
 	}
 	r, err := Run(context.Background(), Options{
 		File: file, Scratch: filepath.Dir(file), Key: key, Limits: relay.DefaultLimits(), Version: "test", Now: func() time.Time { return t0 },
-		step: func(name string) error {
+		onStep: func(name string) error {
 			fmt.Println("step", name)
 			if name == os.Getenv(childStep) {
 				time.Sleep(time.Hour) // wait to be killed; an empty select would exit with a deadlock error

@@ -52,7 +52,7 @@ type Options struct {
 	// See backup.Folder.Record.
 	Record func(r backup.Report, err error) error
 
-	step func(name string) error // for tests: asked as each step begins
+	onStep func(name string) error // for tests: asked as each step begins
 }
 
 // Receipt says how a drill went. It stands in the relay log under "drill".
@@ -119,39 +119,39 @@ type step struct {
 var errStop = errors.New("a check failed")
 
 var steps = []step{
-	{"verify", (*drill).verify},
-	{"restore", (*drill).restore},
-	{"open", (*drill).open},
-	{"serve", (*drill).serve},
-	{"integrity", (*drill).integrity},
-	{"compare", (*drill).compare},
-	{"enrol", (*drill).enrol},
-	{"push", (*drill).push},
-	{"pull", (*drill).pull},
-	{"ack", (*drill).ack},
-	{"epoch", (*drill).staleEpoch},
-	{"sequence", (*drill).sequence},
-	{"untouched", (*drill).untouched},
+	{"verify", (*drill).verifyBackup},
+	{"restore", (*drill).restoreBackup},
+	{"open", (*drill).openStore},
+	{"serve", (*drill).startRelay},
+	{"integrity", (*drill).checkIntegrity},
+	{"compare", (*drill).compareContents},
+	{"enrol", (*drill).enrolHosts},
+	{"push", (*drill).checkPush},
+	{"pull", (*drill).checkPull},
+	{"ack", (*drill).checkAck},
+	{"epoch", (*drill).checkStaleEpoch},
+	{"sequence", (*drill).checkSequence},
+	{"untouched", (*drill).checkUntouched},
 }
 
 // drill is one drill while it runs.
 type drill struct {
 	Options
-	r     Receipt
-	began time.Time // by the monotonic clock: Now may jump
-	dir   string    // the scratch folder
+	receipt    Receipt
+	began      time.Time // by the monotonic clock: Now may jump
+	scratchDir string    // the scratch folder
 
 	report   backup.Report // of the verification
 	restored backup.RestoreReceipt
 
-	lock   *sqlite.Lock // until the store has it
-	st     *sqlite.Store
-	relay  *relay.Relay
-	client *relayclient.Client
-	stop   func() error // ends the server
+	lock      *sqlite.Lock // until the store has it
+	st        *sqlite.Store
+	relay     *relay.Relay
+	client    *relayclient.Client
+	stopRelay func() error // ends the server
 
-	hosts []*host
-	mail  []*letter
+	hosts []*testHost
+	mail  []*testMessage
 }
 
 // Run drills. A drill that fails is no error but a receipt that says so; an error
@@ -160,20 +160,20 @@ type drill struct {
 // nothing is left of it; what a crash leaves, backup.Folder.SweepPartials removes.
 func Run(ctx context.Context, o Options) (Receipt, error) {
 	d := &drill{Options: o.withDefaults(), began: time.Now()}
-	d.r = Receipt{V: 1, Type: "relay-drill", At: d.Now().UTC().Truncate(time.Millisecond), File: d.File, Source: d.Source, Checks: []backup.Check{}}
-	err := d.prepare()
+	d.receipt = Receipt{V: 1, Type: "relay-drill", At: d.Now().UTC().Truncate(time.Millisecond), File: d.File, Source: d.Source, Checks: []backup.Check{}}
+	err := d.createScratch()
 	done := false
 	if err == nil {
 		done, err = d.runAll(ctx)
-		d.record(done, err)
-		err = errors.Join(err, d.end())
+		d.recordResult(done, err)
+		err = errors.Join(err, d.cleanUp())
 	}
-	d.r.Took = time.Since(d.began).Seconds()
-	d.r.Passed = done && err == nil && len(d.r.Failed()) == 0
+	d.receipt.Took = time.Since(d.began).Seconds()
+	d.receipt.Passed = done && err == nil && len(d.receipt.Failed()) == 0
 	if err != nil {
-		return d.r, fmt.Errorf("drill %s: %w", d.Name, err)
+		return d.receipt, fmt.Errorf("drill %s: %w", d.Name, err)
 	}
-	return d.r, nil
+	return d.receipt, nil
 }
 
 func (o Options) withDefaults() Options {
@@ -191,8 +191,8 @@ func (o Options) withDefaults() Options {
 	if o.Free == nil {
 		o.Free = safefile.Free
 	}
-	if o.step == nil {
-		o.step = func(string) error { return nil }
+	if o.onStep == nil {
+		o.onStep = func(string) error { return nil }
 	}
 	return o
 }
@@ -204,7 +204,7 @@ func (d *drill) runAll(ctx context.Context) (done bool, err error) {
 			return false, context.Cause(ctx)
 		}
 		d.Progress(s.name, int64(i), int64(len(steps)))
-		err := d.guarded(ctx, s)
+		err := d.runStep(ctx, s)
 		switch {
 		case err == nil:
 			continue
@@ -217,16 +217,16 @@ func (d *drill) runAll(ctx context.Context) (done bool, err error) {
 		case errors.Is(err, backup.ErrNoRoom), sqlite.Unwritable(err), errors.As(err, new(syscall.Errno)):
 			return false, fmt.Errorf("the backup %w: %s: %w", backup.ErrUnchecked, s.name, err)
 		}
-		d.failed(s.name, "%v", err)
+		d.failCheck(s.name, "%v", err)
 		return false, nil
 	}
 	d.Progress("done", int64(len(steps)), int64(len(steps)))
 	return true, nil
 }
 
-// record passes the verdict on the file to Record. Only a finished drill clears an
+// recordResult passes the verdict on the file to Record. Only a finished drill clears an
 // earlier failure.
-func (d *drill) record(done bool, err error) {
+func (d *drill) recordResult(done bool, err error) {
 	if d.Record == nil || d.report.Good && !done {
 		return
 	}
@@ -235,36 +235,36 @@ func (d *drill) record(done bool, err error) {
 	}
 }
 
-// guarded runs a step. A panic in it is a failed check like any other, and what
+// runStep runs a step. A panic in it is a failed check like any other, and what
 // was begun is still cleaned up.
-func (d *drill) guarded(ctx context.Context, s step) (err error) {
+func (d *drill) runStep(ctx context.Context, s step) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			d.Log.Error("panic in a drill", "step", s.name, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
-	if err := d.step(s.name); err != nil {
+	if err := d.onStep(s.name); err != nil {
 		return err
 	}
 	return s.run(d, ctx)
 }
 
-// check notes what was looked at.
-func (d *drill) check(name string, ok bool, format string, args ...any) {
-	d.r.Checks = append(d.r.Checks, backup.Check{Name: name, OK: ok, Text: fmt.Sprintf(format, args...)})
+// addCheck notes what was looked at.
+func (d *drill) addCheck(name string, ok bool, format string, args ...any) {
+	d.receipt.Checks = append(d.receipt.Checks, backup.Check{Name: name, OK: ok, Text: fmt.Sprintf(format, args...)})
 }
 
-// passed and failed are check; failed answers what ends a step.
-func (d *drill) passed(name, format string, args ...any) { d.check(name, true, format, args...) }
+// passCheck and failed are check; failed answers what ends a step.
+func (d *drill) passCheck(name, format string, args ...any) { d.addCheck(name, true, format, args...) }
 
-func (d *drill) failed(name, format string, args ...any) error {
-	d.check(name, false, format, args...)
+func (d *drill) failCheck(name, format string, args ...any) error {
+	d.addCheck(name, false, format, args...)
 	return errStop
 }
 
-// prepare makes the scratch folder, if there is room for what will stand in it.
-func (d *drill) prepare() error {
+// createScratch makes the scratch folder, if there is room for what will stand in it.
+func (d *drill) createScratch() error {
 	st, err := os.Stat(d.File)
 	if err != nil {
 		return err
@@ -280,18 +280,18 @@ func (d *drill) prepare() error {
 		return fmt.Errorf("%w: %s has %d MiB free, a drill of this backup needs %d MiB; free up space there and run the drill again",
 			backup.ErrNoRoom, d.Scratch, left>>20, (need+1<<20-1)>>20)
 	}
-	d.dir, err = owner.MkdirTemp(d.Scratch, backup.DrillPrefix(d.Key.Public())) // mode 0700
+	d.scratchDir, err = owner.MkdirTemp(d.Scratch, backup.DrillPrefix(d.Key.Public())) // mode 0700
 	return err
 }
 
-// end stops what runs and removes what was made.
-func (d *drill) end() error {
+// cleanUp stops what runs and removes what was made.
+func (d *drill) cleanUp() error {
 	var errs []error
 	if d.client != nil {
 		d.client.Close()
 	}
-	if d.stop != nil {
-		errs = append(errs, d.stop())
+	if d.stopRelay != nil {
+		errs = append(errs, d.stopRelay())
 	}
 	if d.st != nil {
 		errs = append(errs, d.st.Close())
@@ -299,11 +299,11 @@ func (d *drill) end() error {
 	if d.lock != nil {
 		errs = append(errs, d.lock.Release())
 	}
-	return errors.Join(append(errs, os.RemoveAll(d.dir))...)
+	return errors.Join(append(errs, os.RemoveAll(d.scratchDir))...)
 }
 
-// keys are those of the drill's own hosts.
-func (d *drill) keys() (keys []wire.PublicKey) {
+// testHostKeys are those of the drill's own hosts.
+func (d *drill) testHostKeys() (keys []wire.PublicKey) {
 	for _, h := range d.hosts {
 		keys = append(keys, h.caller.Key.Public())
 	}

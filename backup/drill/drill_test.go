@@ -180,7 +180,7 @@ func TestDrillOfAnEncryptedBackup(t *testing.T) {
 }
 
 // A problem that is unrelated to the backup is an error, not a failed check.
-func TestDrillThatCannotBeDone(t *testing.T) {
+func TestDrillReturnsErrorForUnrelatedProblems(t *testing.T) {
 	s := newSite(t)
 	file := s.backup()
 	t.Run("no such file", func(t *testing.T) {
@@ -198,7 +198,7 @@ func TestDrillThatCannotBeDone(t *testing.T) {
 	})
 	t.Run("the disk fills up in the middle", func(t *testing.T) {
 		o := s.options(file)
-		o.step = func(name string) error {
+		o.onStep = func(name string) error {
 			if name == "push" {
 				return fmt.Errorf("write: %w", syscall.ENOSPC)
 			}
@@ -238,7 +238,7 @@ func TestDrillEndedAtEachStep(t *testing.T) {
 			ctx, stop := context.WithCancelCause(t.Context())
 			why := errors.New("the relay stops")
 			o := s.options(file)
-			o.step = func(name string) error {
+			o.onStep = func(name string) error {
 				if name == st.name {
 					stop(why)
 				}
@@ -263,7 +263,7 @@ func TestPanicInAStep(t *testing.T) {
 	for _, st := range []string{"verify", "serve", "ack"} {
 		goroutines := runtime.NumGoroutine()
 		o := s.options(file)
-		o.step = func(name string) error {
+		o.onStep = func(name string) error {
 			if name == st {
 				panic("a fault of ours")
 			}

@@ -10,42 +10,42 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// host is one of the drill's own. Its keys were made for the drill and are gone
+// testHost is one of the drill's own. Its keys were made for the drill and are gone
 // after it: no mail of a real host can be meant for it, or come from it.
-type host struct {
+type testHost struct {
 	caller relayclient.Caller
-	enc    wire.EncPrivateKey
+	encKey wire.EncPrivateKey
 }
 
-func (h *host) key() wire.PublicKey { return h.caller.Key.Public() }
+func (h *testHost) publicKey() wire.PublicKey { return h.caller.Key.Public() }
 
-// letter is one item that a host of the drill sends.
-type letter struct {
+// testMessage is one item that a host of the drill sends.
+type testMessage struct {
 	item     relayclient.Item
-	from, to *host
+	from, to *testHost
 	text     string // what a sealed one says, "" for a receipt
 	seq      int64  // once it was accepted
 }
 
 // Letters of a drill: enough for several pages and batches.
 const (
-	lettersEach = 40 // from each host that may write to another
-	receipts    = 8
-	pageSize    = 25
+	messagesPerRoute = 40 // from each host that may write to another
+	receiptCount     = 8
+	pageSize         = 25
 )
 
-// enrol makes the drill's hosts known to the relay, as hosts do it: by
+// enrolHosts makes the drill's hosts known to the relay, as hosts do it: by
 // challenge, with a sealing key for mail to them, and one with a list of whom it
 // takes mail from.
-func (d *drill) enrol(ctx context.Context) error {
+func (d *drill) enrolHosts(ctx context.Context) error {
 	for _, name := range []string{"drill-a", "drill-b", "drill-c"} {
-		h := &host{}
+		h := &testHost{}
 		var err error
 		h.caller.Host = name
 		if h.caller.Key, err = wire.GenerateKey(); err != nil {
 			return err
 		}
-		if h.enc, err = wire.GenerateEncKey(); err != nil {
+		if h.encKey, err = wire.GenerateEncKey(); err != nil {
 			return err
 		}
 		d.hosts = append(d.hosts, h)
@@ -57,106 +57,106 @@ func (d *drill) enrol(ctx context.Context) error {
 			return err
 		}
 		now := d.Now()
-		ad, sig := wire.MakeEncAd(h.caller.Key, name, h.enc.Public(), now, now.Add(wire.EncAdLifetime))
+		ad, sig := wire.MakeEncAd(h.caller.Key, name, h.encKey.Public(), now, now.Add(wire.EncAdLifetime))
 		if err := d.client.PublishEncAd(ctx, h.caller, ad, sig); err != nil {
 			return err
 		}
 	}
 	a, b := d.hosts[0], d.hosts[1]
-	list, sig := wire.MakeSenderList(b.caller.Key, []wire.PublicKey{a.key()}, d.Now())
+	list, sig := wire.MakeSenderList(b.caller.Key, []wire.PublicKey{a.publicKey()}, d.Now())
 	if err := d.client.PublishSenders(ctx, b.caller, list, sig); err != nil {
 		return err
 	}
-	k, err := d.client.EncKey(ctx, a.caller, b.key())
+	k, err := d.client.EncKey(ctx, a.caller, b.publicKey())
 	if err != nil {
 		return err
 	}
-	ad, err := wire.ParseEncAd(k.Ad, k.AdSig, b.caller.Host, b.key(), d.Now())
-	if err == nil && ad.EncPub != b.enc.Public() {
+	ad, err := wire.ParseEncAd(k.Ad, k.AdSig, b.caller.Host, b.publicKey(), d.Now())
+	if err == nil && ad.EncPub != b.encKey.Public() {
 		err = errors.New("it differs from the published key")
 	}
 	if err != nil {
 		return fmt.Errorf("check the encryption key served for %s: %w", b.caller.Host, err)
 	}
-	d.passed("enrol", "%d test hosts enrolled and published their keys", len(d.hosts))
+	d.passCheck("enrol", "%d test hosts enrolled and published their keys", len(d.hosts))
 	return nil
 }
 
-// write makes the drill's mail: from a to b and c, from b to c, and b's receipts
+// composeMail makes the drill's mail: from a to b and c, from b to c, and b's receipts
 // to a. c is not on b's list.
-func (d *drill) write() error {
+func (d *drill) composeMail() error {
 	a, b, c := d.hosts[0], d.hosts[1], d.hosts[2]
-	for _, route := range [][2]*host{{a, b}, {a, c}, {b, c}} {
-		for i := range lettersEach {
-			l, err := d.letter(route[0], route[1], fmt.Sprintf("message %d of a restore drill", i+1))
+	for _, route := range [][2]*testHost{{a, b}, {a, c}, {b, c}} {
+		for i := range messagesPerRoute {
+			l, err := d.newMessage(route[0], route[1], fmt.Sprintf("message %d of a restore drill", i+1))
 			if err != nil {
 				return err
 			}
 			d.mail = append(d.mail, l)
 		}
 	}
-	for _, l := range d.mail[:receipts] {
+	for _, l := range d.mail[:receiptCount] {
 		r := wire.Receipt{Msg: l.item.ID, Recipient: "drill@" + b.caller.Host, State: "delivered", At: d.Now(), Seq: 1}
-		d.mail = append(d.mail, &letter{from: b, to: a, item: relayclient.Item{
-			Kind: wire.KindReceipt, ID: r.ID(), Target: a.key(), Wire: wire.MakeReceipt(b.caller.Key, r),
+		d.mail = append(d.mail, &testMessage{from: b, to: a, item: relayclient.Item{
+			Kind: wire.KindReceipt, ID: r.ID(), Target: a.publicKey(), Wire: wire.MakeReceipt(b.caller.Key, r),
 		}})
 	}
 	return nil
 }
 
-// letter is a sealed envelope from one host to another.
-func (d *drill) letter(from, to *host, text string) (*letter, error) {
+// newMessage is a sealed envelope from one host to another.
+func (d *drill) newMessage(from, to *testHost, text string) (*testMessage, error) {
 	now := d.Now()
 	id := wire.NewID(now)
 	w, err := wire.Seal(wire.Envelope{
 		V: 3, ID: id, TS: wire.FormatTime(now), From: "drill@" + from.caller.Host, To: []string{"drill@" + to.caller.Host},
 		Thread: id, Kind: "message", Subject: "restore drill", Body: text,
-	}, to.enc.Public(), from.caller.Key, from.caller.Host)
-	return &letter{from: from, to: to, text: text, item: relayclient.Item{
-		Kind: wire.KindEnvelope, ID: id, Target: to.key(), Wire: w,
+	}, to.encKey.Public(), from.caller.Key, from.caller.Host)
+	return &testMessage{from: from, to: to, text: text, item: relayclient.Item{
+		Kind: wire.KindEnvelope, ID: id, Target: to.publicKey(), Wire: w,
 	}}, err
 }
 
-// send pushes letters in batches that the relay takes and gives each its result.
-func (d *drill) send(ctx context.Context, letters []*letter, each func(*letter, relayclient.PushResult) error) error {
-	limit := int(limits(d.Limits).MaxBatch)
-	for len(letters) > 0 {
+// sendMessages pushes letters in batches that the relay takes and gives each its result.
+func (d *drill) sendMessages(ctx context.Context, messages []*testMessage, each func(*testMessage, relayclient.PushResult) error) error {
+	limit := int(drillLimits(d.Limits).MaxBatch)
+	for len(messages) > 0 {
 		n := 0
 		var items []relayclient.Item
-		for n < len(letters) && n < limit && letters[n].from == letters[0].from {
-			items = append(items, letters[n].item)
+		for n < len(messages) && n < limit && messages[n].from == messages[0].from {
+			items = append(items, messages[n].item)
 			n++
 		}
-		results, err := d.client.Push(ctx, letters[0].from.caller, items)
+		results, err := d.client.Push(ctx, messages[0].from.caller, items)
 		if err != nil {
 			return err
 		}
 		for i, res := range results {
-			if err := each(letters[i], res); err != nil {
+			if err := each(messages[i], res); err != nil {
 				return err
 			}
 		}
-		letters = letters[n:]
+		messages = messages[n:]
 	}
 	return nil
 }
 
-// accepted is the seq that a result gives a letter, by the relay's signed word.
-func (d *drill) accepted(l *letter, res relayclient.PushResult) (seq int64, err error) {
+// verifyAccept is the seq that a result gives a letter, by the relay's signed word.
+func (d *drill) verifyAccept(l *testMessage, res relayclient.PushResult) (seq int64, err error) {
 	acc, err := wire.VerifyAccept(res.Accept, res.Sig, d.Key.Public())
 	if err != nil {
 		return 0, fmt.Errorf("push of %s returned %q with an invalid accept statement: %w", l.item.ID, res.Status, err)
 	}
-	if acc.Epoch != d.restored.To || acc.ItemID != l.item.ID || acc.SenderPubkey != l.from.key() || len(acc.Targets) != 1 ||
-		acc.Targets[0].HostPubkey != l.to.key() || acc.Targets[0].WireHash != wire.HashHex(l.item.Wire) {
+	if acc.Epoch != d.restored.To || acc.ItemID != l.item.ID || acc.SenderPubkey != l.from.publicKey() || len(acc.Targets) != 1 ||
+		acc.Targets[0].HostPubkey != l.to.publicKey() || acc.Targets[0].WireHash != wire.HashHex(l.item.Wire) {
 		return 0, fmt.Errorf("the accept statement for %s does not match the pushed item", l.item.ID)
 	}
 	return acc.Targets[0].Seq, nil
 }
 
-// queue pulls all that waits for a host, page by page from a position on, and
+// pullQueue pulls all that waits for a host, page by page from a position on, and
 // checks that sequence numbers only grow.
-func (d *drill) queue(ctx context.Context, h *host, after int64) (items []relayclient.PulledItem, err error) {
+func (d *drill) pullQueue(ctx context.Context, h *testHost, after int64) (items []relayclient.PulledItem, err error) {
 	for {
 		p, err := d.client.Pull(ctx, h.caller, after, pageSize, d.restored.To, 0)
 		if err != nil {
@@ -181,8 +181,8 @@ func (d *drill) queue(ctx context.Context, h *host, after int64) (items []relayc
 	}
 }
 
-// stale reports what is wrong with the answer to a call in the backup's epoch.
-func (d *drill) stale(call string, err error) error {
+// wantEpochConflict reports what is wrong with the answer to a call in the backup's epoch.
+func (d *drill) wantEpochConflict(call string, err error) error {
 	e, isStatus := errors.AsType[*relayclient.StatusError](err)
 	switch {
 	case !isStatus && err != nil:

@@ -10,18 +10,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// push sends the drill's mail, then sends it again as hosts do after a restore:
+// checkPush sends the drill's mail, then sends it again as hosts do after a restore:
 // what the relay has is a duplicate under the number it got.
-func (d *drill) push(ctx context.Context) error {
-	if err := d.write(); err != nil {
+func (d *drill) checkPush(ctx context.Context) error {
+	if err := d.composeMail(); err != nil {
 		return err
 	}
-	last := map[*host]int64{}
-	if err := d.send(ctx, d.mail, func(l *letter, res relayclient.PushResult) (err error) {
+	last := map[*testHost]int64{}
+	if err := d.sendMessages(ctx, d.mail, func(l *testMessage, res relayclient.PushResult) (err error) {
 		if res.Status != "accepted" {
 			return fmt.Errorf("push of %s from %s to %s returned %q", l.item.Kind, l.from.caller.Host, l.to.caller.Host, res.Status)
 		}
-		if l.seq, err = d.accepted(l, res); err == nil && l.seq <= last[l.to] {
+		if l.seq, err = d.verifyAccept(l, res); err == nil && l.seq <= last[l.to] {
 			err = fmt.Errorf("%s was assigned seq %d out of order, after %d", l.item.ID, l.seq, last[l.to])
 		}
 		last[l.to] = l.seq
@@ -29,13 +29,13 @@ func (d *drill) push(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	d.passed("push", "%d items accepted, each with a signed accept statement", len(d.mail))
+	d.passCheck("push", "%d items accepted, each with a signed accept statement", len(d.mail))
 
-	stranger, err := d.letter(d.hosts[2], d.hosts[1], "from a host that is not on the list")
+	unlisted, err := d.newMessage(d.hosts[2], d.hosts[1], "from a host that is not on the list")
 	if err != nil {
 		return err
 	}
-	if err := d.send(ctx, []*letter{stranger}, func(_ *letter, res relayclient.PushResult) error {
+	if err := d.sendMessages(ctx, []*testMessage{unlisted}, func(_ *testMessage, res relayclient.PushResult) error {
 		if res.Status != "rejected:sender not accepted by target" {
 			return fmt.Errorf("a push from outside the sender list returned %q, expected a rejection", res.Status)
 		}
@@ -43,58 +43,58 @@ func (d *drill) push(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	d.passed("sender list", "a push from outside the target's list is refused")
-	return d.again(ctx, "push again")
+	d.passCheck("sender list", "a push from outside the target's list is refused")
+	return d.checkDuplicates(ctx, "push again")
 }
 
-// again sends all mail a second time.
-func (d *drill) again(ctx context.Context, check string) error {
-	if err := d.send(ctx, d.mail, func(l *letter, res relayclient.PushResult) error {
+// checkDuplicates sends all mail a second time.
+func (d *drill) checkDuplicates(ctx context.Context, check string) error {
+	if err := d.sendMessages(ctx, d.mail, func(l *testMessage, res relayclient.PushResult) error {
 		if res.Status != "duplicate" {
 			return fmt.Errorf("second push of %s returned %q, expected a duplicate", l.item.ID, res.Status)
 		}
-		seq, err := d.accepted(l, res)
+		seq, err := d.verifyAccept(l, res)
 		if err == nil && seq != l.seq {
 			err = fmt.Errorf("second push of %s returned seq %d, expected %d", l.item.ID, seq, l.seq)
 		}
 		return err
 	}); err != nil {
-		return d.ends(ctx, check, err)
+		return d.failUnlessCancelled(ctx, check, err)
 	}
-	d.passed(check, "%d of %d items recognised as duplicates, with their original sequence numbers", len(d.mail), len(d.mail))
+	d.passCheck(check, "%d of %d items recognised as duplicates, with their original sequence numbers", len(d.mail), len(d.mail))
 	return nil
 }
 
-// ends is the failed check of a name other than the step's, unless the step ended
+// failUnlessCancelled is the failed check of a name other than the step's, unless the step ended
 // because the drill did.
-func (d *drill) ends(ctx context.Context, check string, err error) error {
+func (d *drill) failUnlessCancelled(ctx context.Context, check string, err error) error {
 	if ctx.Err() != nil {
 		return err
 	}
-	return d.failed(check, "%v", err)
+	return d.failCheck(check, "%v", err)
 }
 
-// pull has each host read its whole queue, and again from the beginning, as after
+// checkPull has each host read its whole queue, and again from the beginning, as after
 // a restore.
-func (d *drill) pull(ctx context.Context) error {
+func (d *drill) checkPull(ctx context.Context) error {
 	if err := d.pullAll(ctx); err != nil {
 		return err
 	}
-	d.passed("pull", "%d of %d items received unchanged, without duplicates", len(d.mail), len(d.mail))
+	d.passCheck("pull", "%d of %d items received unchanged, without duplicates", len(d.mail), len(d.mail))
 	if err := d.pullAll(ctx); err != nil {
-		return d.ends(ctx, "pull again", err)
+		return d.failUnlessCancelled(ctx, "pull again", err)
 	}
-	d.passed("pull again", "a second pull from the start returns the same items")
+	d.passCheck("pull again", "a second pull from the start returns the same items")
 	return nil
 }
 
 func (d *drill) pullAll(ctx context.Context) error {
 	for _, h := range d.hosts {
-		items, err := d.queue(ctx, h, 0)
+		items, err := d.pullQueue(ctx, h, 0)
 		if err != nil {
 			return err
 		}
-		want := map[string]*letter{}
+		want := map[string]*testMessage{}
 		for _, l := range d.mail {
 			if l.to == h {
 				want[l.item.ID] = l
@@ -106,7 +106,7 @@ func (d *drill) pullAll(ctx context.Context) error {
 				return fmt.Errorf("%s received %s, which is a duplicate or was not sent to it", h.caller.Host, it.ID)
 			}
 			delete(want, it.ID)
-			if err := l.arrived(it); err != nil {
+			if err := l.checkPulled(it); err != nil {
 				return err
 			}
 		}
@@ -117,17 +117,17 @@ func (d *drill) pullAll(ctx context.Context) error {
 	return nil
 }
 
-// arrived compares what was pulled with what was sent.
-func (l *letter) arrived(it relayclient.PulledItem) error {
+// checkPulled compares what was pulled with what was sent.
+func (l *testMessage) checkPulled(it relayclient.PulledItem) error {
 	switch {
-	case it.Seq != l.seq || it.Kind != l.item.Kind || it.Sender != l.from.key().String():
-		return fmt.Errorf("%s arrived as %s %d from %s, expected %s %d from %s", it.ID, it.Kind, it.Seq, it.Sender, l.item.Kind, l.seq, l.from.key())
+	case it.Seq != l.seq || it.Kind != l.item.Kind || it.Sender != l.from.publicKey().String():
+		return fmt.Errorf("%s arrived as %s %d from %s, expected %s %d from %s", it.ID, it.Kind, it.Seq, it.Sender, l.item.Kind, l.seq, l.from.publicKey())
 	case !it.WireOK || wire.Hash(it.Wire) != wire.Hash(l.item.Wire):
 		return fmt.Errorf("%s arrived with changed bytes", it.ID)
 	case l.text == "":
 		return nil
 	}
-	body, err := wire.Open(it.Wire, l.to.enc)
+	body, err := wire.Open(it.Wire, l.to.encKey)
 	if err == nil && string(body) != l.text {
 		err = errors.New("the body differs from the one sent")
 	}
@@ -137,9 +137,9 @@ func (l *letter) arrived(it relayclient.PulledItem) error {
 	return nil
 }
 
-// ack has each host acknowledge its queue. What was acknowledged never comes
+// checkAck has each host acknowledge its queue. What was acknowledged never comes
 // again, whoever sends it again.
-func (d *drill) ack(ctx context.Context) error {
+func (d *drill) checkAck(ctx context.Context) error {
 	for _, h := range d.hosts {
 		through, n := int64(0), int64(0)
 		for _, l := range d.mail {
@@ -155,23 +155,23 @@ func (d *drill) ack(ctx context.Context) error {
 			return fmt.Errorf("%s acknowledged %d items through seq %d, but the relay reported %d through %d", h.caller.Host, n, through, a.Deleted, a.AckedThrough)
 		}
 	}
-	if err := d.nothingWaits(ctx); err != nil {
+	if err := d.checkQueuesEmpty(ctx); err != nil {
 		return err
 	}
-	d.passed("ack", "%d items acknowledged, and the queues are empty", len(d.mail))
-	if err := d.again(ctx, "push after ack"); err != nil {
+	d.passCheck("ack", "%d items acknowledged, and the queues are empty", len(d.mail))
+	if err := d.checkDuplicates(ctx, "push after ack"); err != nil {
 		return err
 	}
-	if err := d.nothingWaits(ctx); err != nil {
-		return d.ends(ctx, "not again", err)
+	if err := d.checkQueuesEmpty(ctx); err != nil {
+		return d.failUnlessCancelled(ctx, "not again", err)
 	}
-	d.passed("not again", "acknowledged items are not delivered again")
+	d.passCheck("not again", "acknowledged items are not delivered again")
 	return nil
 }
 
-func (d *drill) nothingWaits(ctx context.Context) error {
+func (d *drill) checkQueuesEmpty(ctx context.Context) error {
 	for _, h := range d.hosts {
-		items, err := d.queue(ctx, h, 0)
+		items, err := d.pullQueue(ctx, h, 0)
 		if err != nil {
 			return err
 		}
@@ -182,26 +182,26 @@ func (d *drill) nothingWaits(ctx context.Context) error {
 	return nil
 }
 
-// staleEpoch has a host go on as if there had been no restore.
-func (d *drill) staleEpoch(ctx context.Context) error {
+// checkStaleEpoch has a host go on as if there had been no restore.
+func (d *drill) checkStaleEpoch(ctx context.Context) error {
 	h, old := d.hosts[0], d.report.Info.Epoch
 	_, err := d.client.Pull(ctx, h.caller, 0, 1, old, 0)
-	if err := d.stale("pull", err); err != nil {
+	if err := d.wantEpochConflict("pull", err); err != nil {
 		return err
 	}
 	_, err = d.client.Ack(ctx, h.caller, old, 0)
-	if err := d.stale("ack", err); err != nil {
+	if err := d.wantEpochConflict("ack", err); err != nil {
 		return err
 	}
-	d.passed("stale epoch", "a host that uses the backup's epoch receives the new one")
+	d.passCheck("stale epoch", "a host that uses the backup's epoch receives the new one")
 	return nil
 }
 
-// sequence looks at the next number of queues, those of real hosts too: none may
+// checkSequence looks at the next number of queues, those of real hosts too: none may
 // have been given out before. What it stores for real hosts it takes back in the
 // same transaction.
-func (d *drill) sequence(ctx context.Context) error {
-	l, err := d.letter(d.hosts[0], d.hosts[1], "one more")
+func (d *drill) checkSequence(ctx context.Context) error {
+	l, err := d.newMessage(d.hosts[0], d.hosts[1], "one more")
 	if err != nil {
 		return err
 	}
@@ -211,8 +211,8 @@ func (d *drill) sequence(ctx context.Context) error {
 			before = max(before, m.seq)
 		}
 	}
-	if err := d.send(ctx, []*letter{l}, func(l *letter, res relayclient.PushResult) (err error) {
-		l.seq, err = d.accepted(l, res)
+	if err := d.sendMessages(ctx, []*testMessage{l}, func(l *testMessage, res relayclient.PushResult) (err error) {
+		l.seq, err = d.verifyAccept(l, res)
 		if err == nil && l.seq <= before {
 			err = fmt.Errorf("a new item has seq %d, expected more than %d", l.seq, before)
 		}
@@ -220,18 +220,18 @@ func (d *drill) sequence(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	if err := d.realSequence(ctx); err != nil {
+	if err := d.checkRealSequences(ctx); err != nil {
 		return err
 	}
 	if l.seq <= d.report.Read.Head { // the floor of numbers is the clock
-		d.passed("sequence", "sequence numbers keep increasing in %d queues; the clock is behind the backup's highest number", len(d.report.Read.Queues))
+		d.passCheck("sequence", "sequence numbers keep increasing in %d queues; the clock is behind the backup's highest number", len(d.report.Read.Queues))
 		return nil
 	}
-	d.passed("sequence", "sequence numbers keep increasing in %d queues, and new queues start above the backup's highest number", len(d.report.Read.Queues))
+	d.passCheck("sequence", "sequence numbers keep increasing in %d queues, and new queues start above the backup's highest number", len(d.report.Read.Queues))
 	return nil
 }
 
-func (d *drill) realSequence(ctx context.Context) error {
+func (d *drill) checkRealSequences(ctx context.Context) error {
 	undo := errors.New("undo")
 	for _, q := range d.report.Read.Queues {
 		var head, seq int64
@@ -241,7 +241,7 @@ func (d *drill) realSequence(ctx context.Context) error {
 			}
 			now := d.Now().UTC()
 			if seq, err = tx.Insert(store.Item{
-				Target: q, Sender: d.hosts[0].key(), SenderHost: d.hosts[0].caller.Host, Kind: store.KindEnvelope,
+				Target: q, Sender: d.hosts[0].publicKey(), SenderHost: d.hosts[0].caller.Host, Kind: store.KindEnvelope,
 				ID: wire.NewID(now), Hash: wire.Hash([]byte{0}), Size: 1, AcceptedAt: now, Wire: []byte{0},
 			}); err != nil {
 				return err

@@ -12,25 +12,25 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// verify checks the backup as it lies there, for this relay.
-func (d *drill) verify(ctx context.Context) error {
+// verifyBackup checks the backup as it lies there, for this relay.
+func (d *drill) verifyBackup(ctx context.Context) error {
 	key := d.Key.Public()
 	rep, err := backup.Verify(ctx, d.File, backup.Want{
-		Name: d.Name, Key: key, Identities: d.Identities, Scratch: d.dir, Progress: d.Progress, Now: d.Now,
+		Name: d.Name, Key: key, Identities: d.Identities, Scratch: d.scratchDir, Progress: d.Progress, Now: d.Now,
 	})
 	if err != nil {
 		return err
 	}
-	d.report, d.r.SHA256 = rep, rep.SHA256
+	d.report, d.receipt.SHA256 = rep, rep.SHA256
 	for _, c := range rep.Checks {
-		d.check("backup: "+c.Name, c.OK, "%s", c.Text)
+		d.addCheck("backup: "+c.Name, c.OK, "%s", c.Text)
 	}
 	if key.IsZero() {
 		needs := "the relay's key"
 		if pub := rep.Info.RelayKey; !pub.IsZero() {
 			needs = "the relay key " + pub.Fingerprint()
 		}
-		return d.failed("relay key", "a restore needs %s, which is missing: set MBX_RELAY_KEY or put relay.key back", needs)
+		return d.failCheck("relay key", "a restore needs %s, which is missing: set MBX_RELAY_KEY or put relay.key back", needs)
 	}
 	if !rep.Good {
 		return errStop
@@ -38,8 +38,8 @@ func (d *drill) verify(ctx context.Context) error {
 	return nil
 }
 
-// restore restores the verified backup into an empty folder, as on a new machine.
-func (d *drill) restore(ctx context.Context) (err error) {
+// restoreBackup restores the verified backup into an empty folder, as on a new machine.
+func (d *drill) restoreBackup(ctx context.Context) (err error) {
 	dir := d.storeDir()
 	if err := owner.Mkdir(dir, 0o700); err != nil {
 		return err
@@ -55,40 +55,40 @@ func (d *drill) restore(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	d.r.TakenAt = d.restored.TakenAt
-	if d.r.TakenAt.IsZero() {
-		d.r.TakenAt = d.report.TakenAt()
+	d.receipt.TakenAt = d.restored.TakenAt
+	if d.receipt.TakenAt.IsZero() {
+		d.receipt.TakenAt = d.report.TakenAt()
 	}
 	if !d.Options.TakenAt.IsZero() {
-		d.r.TakenAt = d.Options.TakenAt
+		d.receipt.TakenAt = d.Options.TakenAt
 	}
-	age := d.r.At.Sub(d.r.TakenAt)
-	d.r.RPO = max(age, 0).Seconds()
-	d.r.Items = d.restored.After.Items
-	d.passed("restore", "%d items and %d hosts, into an empty folder", d.restored.After.Items, d.restored.After.Enrolments)
+	age := d.receipt.At.Sub(d.receipt.TakenAt)
+	d.receipt.RPO = max(age, 0).Seconds()
+	d.receipt.Items = d.restored.After.Items
+	d.passCheck("restore", "%d items and %d hosts, into an empty folder", d.restored.After.Items, d.restored.After.Enrolments)
 	if age < -time.Minute {
-		d.passed("age", "the backup is dated %s in the future: a clock was or is wrong", Span(-age.Seconds()))
+		d.passCheck("age", "the backup is dated %s in the future: a clock was or is wrong", Span(-age.Seconds()))
 	} else {
-		d.passed("age", "%s: senders would have to resend newer mail", Span(d.r.RPO))
+		d.passCheck("age", "%s: senders would have to resend newer mail", Span(d.receipt.RPO))
 	}
 	return nil
 }
 
-func (d *drill) storeDir() string { return filepath.Join(d.dir, "store") }
+func (d *drill) storeDir() string { return filepath.Join(d.scratchDir, "store") }
 
-// noReserve has the scratch store keep nothing back for a full disk: a drill that
+// freeWithoutReserve has the scratch store keep nothing back for a full disk: a drill that
 // meets one is over.
-func (d *drill) noReserve(dir string) (left, size int64, err error) {
+func (d *drill) freeWithoutReserve(dir string) (left, size int64, err error) {
 	left, err = d.Free(dir)
 	return left, 0, err
 }
 
-// open opens the restored store. It has an epoch of its own, or hosts would go on
+// openStore opens the restored store. It has an epoch of its own, or hosts would go on
 // as if nothing had happened.
-func (d *drill) open(ctx context.Context) (err error) {
+func (d *drill) openStore(ctx context.Context) (err error) {
 	lock := d.lock
 	d.lock = nil // the store's from here on, whatever Open answers
-	d.st, err = sqlite.Open(ctx, sqlite.Options{Dir: d.storeDir(), Key: d.Key.Public(), Lock: lock, Now: d.Now, Free: d.noReserve})
+	d.st, err = sqlite.Open(ctx, sqlite.Options{Dir: d.storeDir(), Key: d.Key.Public(), Lock: lock, Now: d.Now, Free: d.freeWithoutReserve})
 	if err != nil {
 		return err
 	}
@@ -98,10 +98,10 @@ func (d *drill) open(ctx context.Context) (err error) {
 	}
 	switch {
 	case in.Epoch == "" || in.Epoch == d.report.Info.Epoch:
-		return d.failed("new epoch", "the restored store has the backup's epoch %s: hosts would not notice the restore", in.Epoch)
+		return d.failCheck("new epoch", "the restored store has the backup's epoch %s: hosts would not notice the restore", in.Epoch)
 	case in.Epoch != d.restored.To:
-		return d.failed("new epoch", "the restored store has epoch %s, but the restore reported %s", in.Epoch, d.restored.To)
+		return d.failCheck("new epoch", "the restored store has epoch %s, but the restore reported %s", in.Epoch, d.restored.To)
 	}
-	d.passed("new epoch", "%s, replacing %s", in.Epoch, d.report.Info.Epoch)
+	d.passCheck("new epoch", "%s, replacing %s", in.Epoch, d.report.Info.Epoch)
 	return nil
 }

@@ -64,12 +64,12 @@ func newSite(t testing.TB) *site {
 		}
 		return nil
 	})
-	s.write(s.grow)
+	s.write(s.addHistory)
 	return s
 }
 
-// grow adds acks, holds, rotations, revocations and the other records that accumulate over time.
-func (s *site) grow(tx store.Tx) error {
+// addHistory adds acks, holds, rotations, revocations and the other records that accumulate over time.
+func (s *site) addHistory(tx store.Tx) error {
 	var errs []error
 	pub := func(i int) wire.PublicKey { return s.hosts[i].Pub() }
 	_, err := tx.AckThrough(pub(0), firstSeqs(tx, pub(0), 5)[4])

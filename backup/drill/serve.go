@@ -11,11 +11,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 )
 
-// serve serves the restored store on a loopback port of its own until end, and
+// startRelay serves the restored store on a loopback port of its own until end, and
 // waits for its first answer: then hosts could use it.
-func (d *drill) serve(ctx context.Context) (err error) {
+func (d *drill) startRelay(ctx context.Context) (err error) {
 	if d.relay, err = relay.New(ctx, relay.Options{
-		Store: d.st, Key: d.Key, Version: d.Version, Limits: limits(d.Limits), Authority: authority.HostKey{}, Now: d.Now,
+		Store: d.st, Key: d.Key, Version: d.Version, Limits: drillLimits(d.Limits), Authority: authority.HostKey{}, Now: d.Now,
 	}); err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func (d *drill) serve(ctx context.Context) (err error) {
 	serving, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- server.New(server.Options{Relay: d.relay, Now: d.Now}).Serve(serving, l) }()
-	d.stop = func() error { stop(); return <-ended }
+	d.stopRelay = func() error { stop(); return <-ended }
 	if d.client, err = relayclient.New("http://"+l.Addr().String(), relayclient.Options{Now: d.Now, Timeout: time.Minute}); err != nil {
 		return err
 	}
@@ -38,18 +38,18 @@ func (d *drill) serve(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	d.r.RTO = time.Since(d.began).Seconds()
+	d.receipt.RTO = time.Since(d.began).Seconds()
 	if in.RelayKey != d.Key.Public() || in.Epoch != d.restored.To {
-		return d.failed("serve", "the restored relay reports key %s and epoch %s, expected %s and %s",
+		return d.failCheck("serve", "the restored relay reports key %s and epoch %s, expected %s and %s",
 			in.RelayKey.Fingerprint(), in.Epoch, d.Key.Public().Fingerprint(), d.restored.To)
 	}
-	d.passed("serve", "the restored relay responded %s after the drill started", Span(d.r.RTO))
+	d.passCheck("serve", "the restored relay responded %s after the drill started", Span(d.receipt.RTO))
 	return nil
 }
 
-// limits are the relay's own, but none that a few hosts more could run into on a
+// drillLimits are the relay's own, but none that a few hosts more could run into on a
 // busy relay, and none so small that a letter would not fit.
-func limits(l relay.Limits) relay.Limits {
+func drillLimits(l relay.Limits) relay.Limits {
 	for _, f := range relay.LimitFields(&l) {
 		switch f.Name {
 		case "pushes_per_minute", "enrol_per_minute", "enrolments":

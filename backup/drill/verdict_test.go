@@ -24,7 +24,7 @@ func TestErrorsDoNotMarkTheBackup(t *testing.T) {
 				storetest.SkipUnlessQuick(t, (i+j)%4 == 0) // covers every step and every cause
 				o := s.options(file)
 				o.Record = folder.Record
-				o.step = func(name string) error {
+				o.onStep = func(name string) error {
 					if name == step.name {
 						return cause
 					}

@@ -149,7 +149,7 @@ func (f *Folder) Mark(ctx context.Context, key wire.PrivateKey, b Backup, r back
 		return nil
 	}
 	m.Verified, m.Problem = r.Good, problem
-	signed, err := sign(key, manifestContext, m)
+	signed, err := signDocument(key, manifestContext, m)
 	if err != nil {
 		return err
 	}

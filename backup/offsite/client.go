@@ -31,8 +31,8 @@ var (
 )
 
 const (
-	attempts = 5 // per request, within about three seconds
-	partSize = 16 << 20
+	maxAttempts = 5 // per request, within about three seconds
+	partSize    = 16 << 20
 	// stallTimeout ends a connection that transfers nothing. A slow one has no limit.
 	stallTimeout = time.Minute
 )
@@ -59,7 +59,7 @@ func NewClient(c Config) *Client {
 func (c *Client) Err() error { return c.err }
 
 func newClient(c Config) (*Client, error) {
-	endpoint, err := c.endpoint()
+	endpoint, err := c.endpointURL()
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func newClient(c Config) (*Client, error) {
 	client := &Client{stall: stallTimeout}
 	client.transport = outbound.Transport(&http.Transport{
 		DialContext: client.dial, TLSHandshakeTimeout: 10 * time.Second,
-		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: readers, DisableCompression: true,
+		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: maxParallelReads, DisableCompression: true,
 	})
 	var transport http.RoundTripper = client.transport
 	if c.ReadOnly {
@@ -84,7 +84,7 @@ func newClient(c Config) (*Client, error) {
 	}
 	client.s3.Client, err = minio.New(endpoint.Host, &minio.Options{
 		Creds:  credentials.NewStaticV4(c.AccessKeyID, c.SecretAccessKey, c.SessionToken),
-		Secure: endpoint.Scheme == "https", Region: c.Region, Transport: transport, MaxRetries: attempts,
+		Secure: endpoint.Scheme == "https", Region: c.Region, Transport: transport, MaxRetries: maxAttempts,
 		BucketLookupViaURL: func(_ url.URL, bucket string) minio.BucketLookupType { return lookupType(usesPaths(bucket)) },
 	})
 	if err != nil {
@@ -130,9 +130,9 @@ func (c stallConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// explain classifies the error of a request and adds the next step. A missing object
+// translateError classifies the error of a request and adds the next step. A missing object
 // is fs.ErrNotExist; a missing bucket is not.
-func explain(ctx context.Context, op string, at Location, err error) error {
+func translateError(ctx context.Context, op string, at Location, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -175,63 +175,63 @@ type object struct {
 	modified time.Time
 }
 
-// list returns everything directly below dir, or an error: never a part.
-func (c *Client) list(ctx context.Context, dir Location) (list []object, err error) {
+// listObjects returns everything directly below dir, or an error: never a part.
+func (c *Client) listObjects(ctx context.Context, dir Location) (list []object, err error) {
 	if c.err != nil {
 		return nil, c.err
 	}
 	prefix := dir.join("").Key
 	for o := range c.s3.ListObjectsIter(ctx, dir.Bucket, minio.ListObjectsOptions{Prefix: prefix}) {
 		if o.Err != nil {
-			return nil, explain(ctx, "list", dir, o.Err)
+			return nil, translateError(ctx, "list", dir, o.Err)
 		}
 		if name, ok := strings.CutPrefix(o.Key, prefix); ok {
 			list = append(list, object{name, o.Size, o.ETag, o.LastModified.UTC()})
 		}
 	}
-	return list, explain(ctx, "list", dir, ctx.Err())
+	return list, translateError(ctx, "list", dir, ctx.Err())
 }
 
-// put uploads one part at a time, straight from r. Callers read the object back, so the
+// putObject uploads one part at a time, straight from r. Callers read the object back, so the
 // request does not sign the payload: not every server accepts chunked signatures.
-func (c *Client) put(ctx context.Context, at Location, r *io.SectionReader) error {
+func (c *Client) putObject(ctx context.Context, at Location, r *io.SectionReader) error {
 	size := max(partSize, r.Size()/9000) // an upload has at most 10,000 parts
 	_, err := c.s3.Client.PutObject(ctx, at.Bucket, at.Key, r, r.Size(), minio.PutObjectOptions{
 		ContentType: "application/octet-stream", PartSize: uint64(size), NumThreads: 1, DisableContentSha256: true,
 	})
-	return explain(ctx, "upload", at, err)
+	return translateError(ctx, "upload", at, err)
 }
 
 // putSmall uploads b and reads it back.
 func (c *Client) putSmall(ctx context.Context, at Location, b []byte) error {
-	if err := c.put(ctx, at, io.NewSectionReader(bytes.NewReader(b), 0, int64(len(b)))); err != nil {
+	if err := c.putObject(ctx, at, io.NewSectionReader(bytes.NewReader(b), 0, int64(len(b)))); err != nil {
 		return err
 	}
 	stored, err := c.getSmall(ctx, at, int64(len(b)))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !bytes.Equal(stored, b) {
-		return notStored(at)
+		return notStoredError(at)
 	}
 	return err
 }
 
-func notStored(at Location) error {
+func notStoredError(at Location) error {
 	return fmt.Errorf("upload %s: %w: the server accepted the object, but does not return the same bytes", at, ErrUnavailable)
 }
 
-func notListed(dir Location) error {
+func notListedError(dir Location) error {
 	return fmt.Errorf("list %s: %w: a new object is missing from the listing; check AWS_ENDPOINT_URL and AWS_S3_URL_STYLE", dir, ErrUnavailable)
 }
 
 // getSmall returns at most limit+1 bytes of an object.
 func (c *Client) getSmall(ctx context.Context, at Location, limit int64) ([]byte, error) {
 	var b bytes.Buffer
-	err := c.get(ctx, at, &b, limit)
+	err := c.getObject(ctx, at, &b, limit)
 	return b.Bytes(), err
 }
 
-// get copies at most limit+1 bytes of an object to w. It resumes a broken response, and
+// getObject copies at most limit+1 bytes of an object to w. It resumes a broken response, and
 // gives up after several attempts without progress. An error of w is returned as it is.
-func (c *Client) get(ctx context.Context, at Location, w io.Writer, limit int64) error {
+func (c *Client) getObject(ctx context.Context, at Location, w io.Writer, limit int64) error {
 	var offset int64
 	for failures := 1; ; failures++ {
 		var o minio.GetObjectOptions
@@ -240,7 +240,7 @@ func (c *Client) get(ctx context.Context, at Location, w io.Writer, limit int64)
 		}
 		body, _, header, err := c.s3.GetObject(ctx, at.Bucket, at.Key, o)
 		if err != nil {
-			return explain(ctx, "download", at, err)
+			return translateError(ctx, "download", at, err)
 		}
 		src := &sourceReader{r: body}
 		if offset > 0 && header.Get("Content-Range") == "" { // the server ignored the range
@@ -255,8 +255,8 @@ func (c *Client) get(ctx context.Context, at Location, w io.Writer, limit int64)
 		switch {
 		case src.err == nil:
 			return err
-		case failures == attempts || ctx.Err() != nil:
-			return explain(ctx, "download", at, src.err)
+		case failures == maxAttempts || ctx.Err() != nil:
+			return translateError(ctx, "download", at, src.err)
 		}
 	}
 }
@@ -278,8 +278,8 @@ func (s *sourceReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (c *Client) remove(ctx context.Context, at Location) error {
-	err := explain(ctx, "delete", at, c.s3.RemoveObject(ctx, at.Bucket, at.Key, minio.RemoveObjectOptions{}))
+func (c *Client) removeObject(ctx context.Context, at Location) error {
+	err := translateError(ctx, "delete", at, c.s3.RemoveObject(ctx, at.Bucket, at.Key, minio.RemoveObjectOptions{}))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -296,10 +296,10 @@ func (c *Client) Probe(ctx context.Context, dir Location) error {
 	if err := c.putSmall(ctx, dir.join(name), []byte(name)); err != nil {
 		return err
 	}
-	list, err := c.list(ctx, dir)
+	list, err := c.listObjects(ctx, dir)
 	if err == nil && !slices.ContainsFunc(list, func(o object) bool { return o.name == name }) {
-		err = notListed(dir)
+		err = notListedError(dir)
 	}
-	_ = c.remove(ctx, dir.join(name)) // the credentials may not allow deletes
+	_ = c.removeObject(ctx, dir.join(name)) // the credentials may not allow deletes
 	return err
 }

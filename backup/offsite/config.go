@@ -78,8 +78,8 @@ type Config struct {
 	ReadOnly        bool // every write fails with ErrReadOnly, and is not sent
 }
 
-// endpoint returns the server's URL.
-func (c Config) endpoint() (*url.URL, error) {
+// endpointURL returns the server's URL.
+func (c Config) endpointURL() (*url.URL, error) {
 	s := c.Endpoint
 	switch {
 	case s == "" && strings.EqualFold(c.Region, "auto"):

@@ -40,15 +40,15 @@ type envelope struct {
 	Access []byte `json:"access"`
 }
 
-// derive returns a key for one purpose.
-func derive(key wire.PrivateKey, purpose string) []byte {
+// deriveKey returns a key for one purpose.
+func deriveKey(key wire.PrivateKey, purpose string) []byte {
 	derived, _ := hkdf.Key(sha256.New, []byte(key.Seed()), nil, recordContext+purpose, 32) // the length is valid
 	return derived
 }
 
 func accessCipher(key wire.PrivateKey) cipher.AEAD {
-	block, _ := aes.NewCipher(derive(key, "access")) // the key has a valid length
-	aead, _ := cipher.NewGCMWithRandomNonce(block)   // the block is AES
+	block, _ := aes.NewCipher(deriveKey(key, "access")) // the key has a valid length
+	aead, _ := cipher.NewGCMWithRandomNonce(block)      // the block is AES
 	return aead
 }
 
@@ -63,7 +63,7 @@ func newEnvelope(key wire.PrivateKey, r Record, to []age.Recipient, now time.Tim
 	if err := errors.Join(err, accessErr); err != nil {
 		return envelope{}, err
 	}
-	digest := hmac.New(sha256.New, derive(key, "digest"))
+	digest := hmac.New(sha256.New, deriveKey(key, "digest"))
 	fmt.Fprintf(digest, "%v %s", to, record)
 	e := envelope{V: 1, At: now, RelayKey: key.Public(), Encrypted: len(to) > 0, Digest: digest.Sum(nil),
 		Payload: record, Access: accessCipher(key).Seal(nil, nil, access, nil)}
@@ -87,7 +87,7 @@ type errOtherIdentity struct{}
 func (errOtherIdentity) Error() string { return "it is encrypted to another age identity" }
 func (errOtherIdentity) Unwrap() error { return backup.ErrOtherIdentity }
 
-func (e envelope) open(ids []age.Identity) (r Record, err error) {
+func (e envelope) openRecord(ids []age.Identity) (r Record, err error) {
 	var in io.Reader = bytes.NewReader(e.Payload)
 	switch {
 	case e.V != 1:

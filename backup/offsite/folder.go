@@ -49,7 +49,7 @@ func (c *Client) Folder(prefix Location, key wire.PublicKey) *Folder {
 
 // Folders lists the folders of all relays below prefix.
 func (c *Client) Folders(ctx context.Context, prefix Location) (folders []*Folder, err error) {
-	list, err := c.list(ctx, prefix)
+	list, err := c.listObjects(ctx, prefix)
 	for _, o := range list {
 		if name, ok := strings.CutSuffix(o.name, "/"); ok && fingerprintName.MatchString(name) {
 			folders = append(folders, &Folder{client: c, at: prefix.join(name), fingerprint: name})
@@ -77,18 +77,18 @@ func (c *Client) Resolve(ctx context.Context, at Location, key wire.PublicKey) (
 	case err != nil:
 		return nil, "", err
 	case len(folders) == 0:
-		return nil, "", notFound(fmt.Sprintf("there are no backups in %s", at))
+		return nil, "", notFoundError(fmt.Sprintf("there are no backups in %s", at))
 	case len(folders) > 1:
 		return nil, "", fmt.Errorf("%w: %s has the backups of %d relays: set MBX_RELAY_KEY to choose one, or use a URL from agentmbx relay backups", backup.ErrRefused, at, len(folders))
 	}
 	return folders[0], name, nil
 }
 
-// notFound is fs.ErrNotExist with a complete message.
-type notFound string
+// notFoundError is fs.ErrNotExist with a complete message.
+type notFoundError string
 
-func (e notFound) Error() string { return string(e) }
-func (notFound) Unwrap() error   { return fs.ErrNotExist }
+func (e notFoundError) Error() string { return string(e) }
+func (notFoundError) Unwrap() error   { return fs.ErrNotExist }
 
 // URL returns the folder's s3:// URL.
 func (f *Folder) URL() string { return f.at.String() }
@@ -135,11 +135,11 @@ func (f *Folder) List(ctx context.Context) ([]Backup, error) {
 
 // ListAll is List with the foreign backups.
 func (f *Folder) ListAll(ctx context.Context) ([]Backup, error) {
-	s, err := f.survey(ctx, false)
+	s, err := f.readSurvey(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	f.changed.Store(s.changed())
+	f.changed.Store(s.needsCheckIn())
 	return s.backups, nil
 }
 
@@ -155,7 +155,7 @@ func (f *Folder) Find(ctx context.Context, name string) (Backup, error) {
 			return b, nil
 		}
 	}
-	return Backup{}, notFound(fmt.Sprintf("there is no %s in %s: list the backups with agentmbx relay backups; agentmbx relay verify URL clears a wrong failure mark", cmp.Or(name, "verified backup"), f.at))
+	return Backup{}, notFoundError(fmt.Sprintf("there is no %s in %s: list the backups with agentmbx relay backups; agentmbx relay verify URL clears a wrong failure mark", cmp.Or(name, "verified backup"), f.at))
 }
 
 // numberOf returns the number in a name that matches backupName.
@@ -164,7 +164,7 @@ func numberOf(name string) int64 {
 	return n
 }
 
-func (f *Folder) describe(name string, signed []byte, sizes map[string]int64) Backup {
+func (f *Folder) describeBackup(name string, signed []byte, sizes map[string]int64) Backup {
 	b := Backup{Name: name, manifest: signed}
 	b.Path = f.at.join(name).String()
 	m, err := parseSigned[manifest](f, manifestContext, signed)

@@ -63,7 +63,7 @@ type origin struct {
 	modified time.Time
 }
 
-func (w writer) line() []ancestor {
+func (w writer) lineage() []ancestor {
 	return append(slices.Clone(w.Ancestors), ancestor{ID: w.ID, Beat: w.Beat, Claimed: w.Claimed})
 }
 
@@ -80,7 +80,7 @@ func (w writer) succeeds(old writer) bool {
 // byPrecedence puts the original before its copy: where two lines part, the original is
 // the one that went on from the later state, or else the older one.
 func byPrecedence(a, b writer) int {
-	order, lineA, lineB := cmp.Compare(b.TakeOvers, a.TakeOvers), a.line(), b.line()
+	order, lineA, lineB := cmp.Compare(b.TakeOvers, a.TakeOvers), a.lineage(), b.lineage()
 	progress := func(x ancestor) int64 {
 		if x.Moved {
 			return 2*x.Beat + 1
@@ -97,17 +97,17 @@ func byPrecedence(a, b writer) int {
 	return cmp.Or(order, slices.CompareFunc(lineA, lineB, func(x, y ancestor) int { return cmp.Compare(x.ID, y.ID) }))
 }
 
-func (s survey) writer(id string) (writer, bool) {
+func (s survey) findWriter(id string) (writer, bool) {
 	if i := slices.IndexFunc(s.writers, func(w writer) bool { return w.ID == id }); i >= 0 {
 		return s.writers[i], true
 	}
 	return writer{}, false
 }
 
-// heads returns the writers without a successor, the original first. More than one means
+// headWriters returns the writers without a successor, the original first. More than one means
 // that two relays have used the folder.
-func (s survey) heads() []writer {
-	all := append(s.others(), s.self.writer)
+func (s survey) headWriters() []writer {
+	all := append(s.otherWriters(), s.self.writer)
 	heads := slices.DeleteFunc(slices.Clone(all), func(w writer) bool {
 		return w.ID == "" || slices.ContainsFunc(all, func(next writer) bool { return next.succeeds(w) })
 	})
@@ -115,13 +115,13 @@ func (s survey) heads() []writer {
 	return heads
 }
 
-func (s survey) others() []writer {
+func (s survey) otherWriters() []writer {
 	return slices.DeleteFunc(slices.Clone(s.writers), func(w writer) bool { return w.ID == s.self.ID })
 }
 
 // isCopy reports whether a recovery would pass over this store for another.
 func (s survey) isCopy() bool {
-	heads := s.heads()
+	heads := s.headWriters()
 	return len(heads) > 0 && heads[0].ID != s.self.ID && !heads[0].succeeds(s.self.writer)
 }
 
@@ -130,14 +130,14 @@ func (s survey) inLineage(w writer, o origin) bool {
 	if i := indexOf(w.Ancestors, o.writer); i >= 0 {
 		return o.number.within(w.Ancestors[i].Claimed)
 	}
-	_, known := s.writer(o.writer)
+	_, known := s.findWriter(o.writer)
 	return o.writer == w.ID || !known && o.number.within(w.Legacy)
 }
 
-// legacy returns the highest numbers and the latest time of the objects of no known writer.
-func (s survey) legacy() (highest numbers, modified time.Time) {
+// legacyExtent returns the highest numbers and the latest time of the objects of no known writer.
+func (s survey) legacyExtent() (highest numbers, modified time.Time) {
 	for _, o := range s.origins {
-		if _, known := s.writer(o.writer); !known && indexOf(s.self.line(), o.writer) < 0 || o.writer == "" {
+		if _, known := s.findWriter(o.writer); !known && indexOf(s.self.lineage(), o.writer) < 0 || o.writer == "" {
 			highest = highest.max(o.number)
 			if o.modified.After(modified) {
 				modified = o.modified
@@ -152,24 +152,24 @@ func (s survey) mayChange(id string) bool {
 	if id == s.self.ID {
 		return true
 	}
-	w, known := s.writer(id)
+	w, known := s.findWriter(id)
 	if !known {
-		_, w.modified = s.legacy()
+		_, w.modified = s.legacyExtent()
 	}
-	return s.abandoned(w.modified) && (known || s.abandoned(s.self.LegacySince)) && !s.isCopy()
+	return s.isAbandoned(w.modified) && (known || s.isAbandoned(s.self.LegacySince)) && !s.isCopy()
 }
 
-func (s survey) abandoned(since time.Time) bool {
+func (s survey) isAbandoned(since time.Time) bool {
 	return !since.IsZero() && s.now.Sub(since) > abandonedAfter
 }
 
-// continues reports whether the store in place is still the writer that it has saved:
+// continuesWriter reports whether the store in place is still the writer that it has saved:
 // it has not moved, and no other store has written under that ID.
-func (s survey) continues(saved membership, place string) bool {
+func (s survey) continuesWriter(saved membership, place string) bool {
 	if place == "" || saved.Place != place {
 		return false
 	}
-	if own, ok := s.writer(saved.ID); ok {
+	if own, ok := s.findWriter(saved.ID); ok {
 		return own.Beat <= saved.Beat
 	}
 	return saved.Beat == 1 || s.hasObjects(saved.ID) // not uploaded yet, or damaged
@@ -182,13 +182,13 @@ func (s survey) hasObjects(id string) bool {
 // parentOf returns the writer that a store descends from: the one that it was, if that
 // has not written since; otherwise the latest in that line, or in the original's.
 func (s survey) parentOf(saved writer) (parent writer, moved bool) {
-	if own, ok := s.writer(saved.ID); ok && own.Beat <= saved.Beat {
+	if own, ok := s.findWriter(saved.ID); ok && own.Beat <= saved.Beat {
 		return own, true
 	}
-	heads := s.heads()
-	for _, a := range slices.Backward(saved.line()) {
+	heads := s.headWriters()
+	for _, a := range slices.Backward(saved.lineage()) {
 		for _, head := range heads {
-			if indexOf(head.line(), a.ID) >= 0 {
+			if indexOf(head.lineage(), a.ID) >= 0 {
 				return head, false
 			}
 		}
@@ -199,26 +199,26 @@ func (s survey) parentOf(saved writer) (parent writer, moved bool) {
 	return parent, false
 }
 
-// fork returns the new writer that a store becomes.
-func (s survey) fork(saved writer) membership {
+// forkWriter returns the new writer that a store becomes.
+func (s survey) forkWriter(saved writer) membership {
 	parent, moved := s.parentOf(saved)
-	m := membership{Beats: s.beats()}
+	m := membership{Beats: s.otherBeats()}
 	m.ID = time.Now().UTC().Format("20060102T150405.000Z-") + rand.Text()[:8]
 	m.TakeOvers, m.Legacy, m.LegacySince = parent.TakeOvers, parent.Legacy, parent.LegacySince
 	if parent.ID != "" {
-		m.Ancestors = parent.line()
+		m.Ancestors = parent.lineage()
 		m.Ancestors[len(m.Ancestors)-1].Moved = moved
 	}
 	// What 0.7.0 wrote after the parent's last beat is the parent's own work after a rollback.
-	if m.LegacySeen, _ = s.legacy(); !moved && !m.LegacySeen.within(parent.Listed) {
+	if m.LegacySeen, _ = s.legacyExtent(); !moved && !m.LegacySeen.within(parent.Listed) {
 		m.Legacy, m.LegacySince = m.LegacySeen, time.Time{}
 	}
 	return m
 }
 
-func (s survey) beats() map[string]int64 {
+func (s survey) otherBeats() map[string]int64 {
 	beats := map[string]int64{}
-	for _, w := range s.others() {
+	for _, w := range s.otherWriters() {
 		beats[w.ID] = w.Beat
 	}
 	return beats

@@ -34,14 +34,14 @@ type manifest struct {
 // members, sorted by name, including those that this version does not know.
 type document map[string]json.RawMessage
 
-func (d document) message(context string) ([]byte, error) {
+func (d document) signedBytes(context string) ([]byte, error) {
 	delete(d, signatureField)
 	b, err := json.Marshal(d)
 	return append([]byte(context), b...), err
 }
 
-// sign encodes v, a struct, with a signature member.
-func sign[T any](key wire.PrivateKey, context string, v T) ([]byte, error) {
+// signDocument encodes v, a struct, with a signature member.
+func signDocument[T any](key wire.PrivateKey, context string, v T) ([]byte, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func sign[T any](key wire.PrivateKey, context string, v T) ([]byte, error) {
 	if err := json.Unmarshal(b, &d); err != nil {
 		return nil, err
 	}
-	message, err := d.message(context)
+	message, err := d.signedBytes(context)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func parseSigned[T any](f *Folder, context string, b []byte) (v T, err error) {
 	if json.Unmarshal(b, &d) != nil || json.Unmarshal(d["relay_pubkey"], &key) != nil || json.Unmarshal(d[signatureField], &signature) != nil {
 		return v, errors.New("is malformed or not signed")
 	}
-	message, err := d.message(context)
+	message, err := d.signedBytes(context)
 	if err != nil || key.Fingerprint() != f.fingerprint || !f.key.IsZero() && key != f.key || !key.Verify(message, signature) {
 		return v, errors.New("is not signed by the relay key")
 	}

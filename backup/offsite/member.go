@@ -77,12 +77,12 @@ func (f *Folder) ReadAs(state []byte) { f.reader = parseMembership(state) }
 // ReadAsWriterOf is ReadAs for the store that wrote b.
 func (f *Folder) ReadAsWriterOf(b Backup) { f.reader = membership{writer: writer{ID: b.origin.writer}} }
 
-// announce uploads the member's next beat, after edit has changed s.self, and returns the
+// announceBeat uploads the member's next beat, after edit has changed s.self, and returns the
 // folder as it is afterwards. It precedes every write, which proves to a copy that this
 // store is alive. Without a Member it writes nothing.
-func (f *Folder) announce(ctx context.Context, edit func(s *survey)) (survey, error) {
+func (f *Folder) announceBeat(ctx context.Context, edit func(s *survey)) (survey, error) {
 	if f.member == nil {
-		s, err := f.survey(ctx, true)
+		s, err := f.readSurvey(ctx, true)
 		edit(&s)
 		return s, err
 	}
@@ -90,7 +90,7 @@ func (f *Folder) announce(ctx context.Context, edit func(s *survey)) (survey, er
 	case f.announcing <- struct{}{}:
 		defer func() { <-f.announcing }()
 	case <-ctx.Done():
-		return survey{}, explain(ctx, "update", f.at, ctx.Err())
+		return survey{}, translateError(ctx, "update", f.at, ctx.Err())
 	}
 	var next writer
 	for swapped := false; !swapped; { // only another replica's progress repeats this
@@ -98,11 +98,11 @@ func (f *Folder) announce(ctx context.Context, edit func(s *survey)) (survey, er
 		if err != nil {
 			return survey{}, err
 		}
-		s, err := f.survey(ctx, true)
+		s, err := f.readSurvey(ctx, true)
 		if err != nil {
 			return s, err
 		}
-		s.advance(f.signer.Public())
+		s.advanceBeat(f.signer.Public())
 		edit(&s)
 		state, err := json.Marshal(s.self)
 		if err != nil {
@@ -113,39 +113,39 @@ func (f *Folder) announce(ctx context.Context, edit func(s *survey)) (survey, er
 		}
 		next = s.self.writer
 	}
-	signed, err := sign(f.signer, writerContext, next)
+	signed, err := signDocument(f.signer, writerContext, next)
 	if err != nil {
 		return survey{}, err
 	}
 	// Replicas may overwrite each other's beats, so the listing is the check, not the bytes.
-	if err := f.client.put(ctx, f.at.join(writerPrefix+next.ID), io.NewSectionReader(bytes.NewReader(signed), 0, int64(len(signed)))); err != nil {
+	if err := f.client.putObject(ctx, f.at.join(writerPrefix+next.ID), io.NewSectionReader(bytes.NewReader(signed), 0, int64(len(signed)))); err != nil {
 		return survey{}, err
 	}
-	s, err := f.survey(ctx, true)
-	if _, listed := s.writer(next.ID); err == nil && (!listed || s.self.ID != next.ID) {
-		err = notListed(f.at)
+	s, err := f.readSurvey(ctx, true)
+	if _, listed := s.findWriter(next.ID); err == nil && (!listed || s.self.ID != next.ID) {
+		err = notListedError(f.at)
 	}
 	return s, err
 }
 
-// advance makes s.self the next beat. Failed uploads leave it at most one ahead of the bucket.
-func (s *survey) advance(key wire.PublicKey) {
-	own, _ := s.writer(s.self.ID)
+// advanceBeat makes s.self the next beat. Failed uploads leave it at most one ahead of the bucket.
+func (s *survey) advanceBeat(key wire.PublicKey) {
+	own, _ := s.findWriter(s.self.ID)
 	m := &s.self
-	m.RelayKey, m.Beat, m.Listed = key, max(m.Beat, own.Beat+1), s.highest()
+	m.RelayKey, m.Beat, m.Listed = key, max(m.Beat, own.Beat+1), s.highestNumbers()
 	m.Host, _ = os.Hostname() // only a hint for the operator
 	if m.LegacySince.IsZero() {
 		m.LegacySince = own.modified
 	}
-	if len(s.heads()) == 1 { // otherwise precedence depends on them
+	if len(s.headWriters()) == 1 { // otherwise precedence depends on them
 		m.Ancestors = slices.DeleteFunc(m.Ancestors, func(a ancestor) bool {
-			_, exists := s.writer(a.ID)
+			_, exists := s.findWriter(a.ID)
 			return !exists && !s.hasObjects(a.ID)
 		})
 	}
 }
 
-func (s survey) highest() (n numbers) {
+func (s survey) highestNumbers() (n numbers) {
 	for _, o := range s.origins {
 		n = n.max(o.number)
 	}
@@ -155,13 +155,13 @@ func (s survey) highest() (n numbers) {
 	return n
 }
 
-// claim reserves the next number of the sequence that of selects, so that two writers
+// claimNumber reserves the next number of the sequence that of selects, so that two writers
 // never use one name. Each uploads its claim before it reads the others', so at least one
 // of two rivals sees the collision.
-func (f *Folder) claim(ctx context.Context, atLeast int64, of func(*numbers) *int64) (s survey, n int64, err error) {
-	for range attempts {
-		s, err = f.announce(ctx, func(s *survey) {
-			taken := s.highest().max(s.self.Claimed).max(s.claimedByOthers())
+func (f *Folder) claimNumber(ctx context.Context, atLeast int64, of func(*numbers) *int64) (s survey, n int64, err error) {
+	for range maxAttempts {
+		s, err = f.announceBeat(ctx, func(s *survey) {
+			taken := s.highestNumbers().max(s.self.Claimed).max(s.claimedByOthers())
 			n = max(atLeast, *of(&taken)+1)
 			*of(&s.self.Claimed) = n
 		})
@@ -173,7 +173,7 @@ func (f *Folder) claim(ctx context.Context, atLeast int64, of func(*numbers) *in
 }
 
 func (s survey) claimedByOthers() (n numbers) {
-	for _, w := range s.others() {
+	for _, w := range s.otherWriters() {
 		n = n.max(w.Claimed)
 	}
 	return n
@@ -182,23 +182,23 @@ func (s survey) claimedByOthers() (n numbers) {
 // CheckIn records in the Member's state whether another relay has written since the last
 // check-in; see [ConflictIn]. Pass resumed if 0.7.0 may have served this store since then.
 func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error {
-	_, err := f.announce(ctx, func(s *survey) {
+	_, err := f.announceBeat(ctx, func(s *survey) {
 		m := &s.self
 		report := func(host string, d time.Duration) {
 			if until := now.Add(d); until.After(m.Conflict.Until) || m.Conflict.Host != "" {
 				m.Conflict = Conflict{Host: host, Until: until}
 			}
 		}
-		for _, w := range s.heads() {
+		for _, w := range s.headWriters() {
 			if w.ID != m.ID && w.Beat != m.Beats[w.ID] {
 				report(w.Host, rivalFor)
 			}
 		}
-		legacy, _ := s.legacy()
+		legacy, _ := s.legacyExtent()
 		if !resumed && !legacy.within(m.LegacySeen) {
 			report("", legacyRivalFor)
 		}
-		m.Beats, m.LegacySeen, m.Conflict.Copy = s.beats(), legacy.max(m.LegacySeen), s.isCopy()
+		m.Beats, m.LegacySeen, m.Conflict.Copy = s.otherBeats(), legacy.max(m.LegacySeen), s.isCopy()
 	})
 	if err == nil {
 		f.changed.Store(false)
@@ -208,9 +208,9 @@ func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error
 
 // Join makes the Member a writer of the folder now, if it is not one yet. Every write does.
 func (f *Folder) Join(ctx context.Context) error {
-	s, err := f.survey(ctx, false)
+	s, err := f.readSurvey(ctx, false)
 	if err == nil && s.self.Beat == 0 {
-		_, err = f.announce(ctx, func(*survey) {})
+		_, err = f.announceBeat(ctx, func(*survey) {})
 	}
 	return err
 }
@@ -218,12 +218,12 @@ func (f *Folder) Join(ctx context.Context) error {
 // TakeOver makes the Member the relay that a recovery restores, and dismisses the others
 // until they write again. It removes and merges nothing.
 func (f *Folder) TakeOver(ctx context.Context) error {
-	_, err := f.announce(ctx, func(s *survey) {
-		for _, w := range s.others() {
+	_, err := f.announceBeat(ctx, func(s *survey) {
+		for _, w := range s.otherWriters() {
 			s.self.TakeOvers = max(s.self.TakeOvers, w.TakeOvers+1)
 		}
-		s.self.Beats, s.self.Conflict = s.beats(), Conflict{}
-		s.self.LegacySeen, _ = s.legacy()
+		s.self.Beats, s.self.Conflict = s.otherBeats(), Conflict{}
+		s.self.LegacySeen, _ = s.legacyExtent()
 	})
 	return err
 }
@@ -231,35 +231,35 @@ func (f *Folder) TakeOver(ctx context.Context) error {
 // Changed reports whether the last listing showed a write that calls for a CheckIn.
 func (f *Folder) Changed() bool { return f.changed.Load() }
 
-func (s survey) changed() bool {
-	legacy, _ := s.legacy()
+func (s survey) needsCheckIn() bool {
+	legacy, _ := s.legacyExtent()
 	return s.self.Beat == 0 || !legacy.within(s.self.LegacySeen) ||
-		slices.ContainsFunc(s.others(), func(w writer) bool { return w.Beat != s.self.Beats[w.ID] })
+		slices.ContainsFunc(s.otherWriters(), func(w writer) bool { return w.Beat != s.self.Beats[w.ID] })
 }
 
 // LineageWarnings returns what the operator must know about a restore from a folder that
 // more than one relay has written to.
 func (f *Folder) LineageWarnings(ctx context.Context) (warnings []string, err error) {
-	s, err := f.survey(ctx, true)
+	s, err := f.readSurvey(ctx, true)
 	if err != nil || len(s.self.Ancestors) == 0 {
 		return nil, err
 	}
 	line := s.self.Ancestors
-	parent, _ := s.writer(line[len(line)-1].ID)
-	for _, w := range s.heads() {
+	parent, _ := s.findWriter(line[len(line)-1].ID)
+	for _, w := range s.headWriters() {
 		if w.ID != s.self.ID {
 			warnings = append(warnings, fmt.Sprintf("two relays wrote to the bucket: this restores the one on %q (last seen %s), without the backups and revocations of the one on %q (last seen %s); "+
 				"if that is the wrong one, restore one of the other's backups by name", parent.Host, wire.FormatTime(parent.modified), w.Host, wire.FormatTime(w.modified)))
 		}
 	}
 	for _, a := range line[:len(line)-1] {
-		if old, ok := s.writer(a.ID); ok && !a.Moved && !s.abandoned(old.modified) {
+		if old, ok := s.findWriter(a.ID); ok && !a.Moved && !s.isAbandoned(old.modified) {
 			warnings = append(warnings, fmt.Sprintf("the relay on %q was replaced after %s by one that started from a backup, and this restores the replacement; "+
 				"if that was only a test copy, check the revocations and blocks", old.Host, wire.FormatTime(old.modified)))
 			break
 		}
 	}
-	if legacy, _ := s.legacy(); !legacy.within(parent.Legacy) {
+	if legacy, _ := s.legacyExtent(); !legacy.within(parent.Legacy) {
 		warnings = append(warnings, "agentmbx 0.7.0 wrote to the bucket after a later version had; if two relays used it, check the revocations and blocks")
 	}
 	return warnings, nil

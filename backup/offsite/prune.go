@@ -33,15 +33,15 @@ const uploadLifetime = 24 * time.Hour
 func (f *Folder) Prune(ctx context.Context, r Retention) (_ []backup.Decision, err error) {
 	var s survey
 	if r.DryRun {
-		s, err = f.survey(ctx, true)
+		s, err = f.readSurvey(ctx, true)
 	} else {
-		s, err = f.announce(ctx, func(*survey) {})
+		s, err = f.announceBeat(ctx, func(*survey) {})
 	}
 	if err != nil {
 		return nil, err
 	}
 	list := s.backups
-	plan, err := f.plan(ctx, s, r)
+	plan, err := f.planRetention(ctx, s, r)
 	if err != nil || r.DryRun {
 		return plan, err
 	}
@@ -51,21 +51,21 @@ func (f *Folder) Prune(ctx context.Context, r Retention) (_ []backup.Decision, e
 		}
 		// The manifest goes first: what a crash leaves is an unfinished backup.
 		for _, name := range []string{list[i].Name + manifestSuffix, list[i].Name} {
-			if err := f.client.remove(ctx, f.at.join(name)); err != nil {
+			if err := f.client.removeObject(ctx, f.at.join(name)); err != nil {
 				return plan[:i], err
 			}
 		}
 	}
-	for _, at := range f.leftovers(s, r.StoreCreated) {
-		if err := f.client.remove(ctx, at); err != nil {
+	for _, at := range f.listLeftovers(s, r.StoreCreated) {
+		if err := f.client.removeObject(ctx, at); err != nil {
 			return plan, err
 		}
 	}
 	return plan, f.abortUploads(ctx, s)
 }
 
-// leftovers returns the unfinished backups, and the abandoned records and writers.
-func (f *Folder) leftovers(s survey, storeCreated time.Time) (list []Location) {
+// listLeftovers returns the unfinished backups, and the abandoned records and writers.
+func (f *Folder) listLeftovers(s survey, storeCreated time.Time) (list []Location) {
 	for _, o := range s.unfinished {
 		if s.isLeftover(o.name, o.modified) {
 			list = append(list, f.at.join(o.name))
@@ -79,14 +79,14 @@ func (f *Folder) leftovers(s survey, storeCreated time.Time) (list []Location) {
 	}
 	own := ofStore(s.ownRecords(), storeCreated)
 	for _, r := range own[:min(keepRecords, len(own))] {
-		keep[r.name()] = true
+		keep[r.objectName()] = true
 	}
 	for _, r := range ofStore(s.records, storeCreated) {
-		if r.writer != s.self.ID && s.mayChange(r.writer) && !keep[r.name()] {
-			list = append(list, f.recordAt(r.name()))
+		if r.writer != s.self.ID && s.mayChange(r.writer) && !keep[r.objectName()] {
+			list = append(list, f.recordAt(r.objectName()))
 		}
 	}
-	for _, w := range s.others() {
+	for _, w := range s.otherWriters() {
 		if s.mayChange(w.ID) && !s.hasObjects(w.ID) {
 			list = append(list, f.at.join(writerPrefix+w.ID))
 		}
@@ -101,16 +101,16 @@ func (s survey) isLeftover(name string, began time.Time) bool {
 	if !began.IsZero() && s.now.Sub(began) > uploadLifetime || s.self.ID == "" {
 		return true
 	}
-	return n <= s.self.Claimed.Backup && !slices.ContainsFunc(s.others(), func(w writer) bool { return w.Claimed.Backup >= n && !s.abandoned(w.modified) })
+	return n <= s.self.Claimed.Backup && !slices.ContainsFunc(s.otherWriters(), func(w writer) bool { return w.Claimed.Backup >= n && !s.isAbandoned(w.modified) })
 }
 
 // neededByOthers returns the backups that other writers keep, if they are still running.
 func (s survey) neededByOthers(keep int) map[string]bool {
 	needed := map[string]bool{}
-	for _, w := range s.others() {
+	for _, w := range s.otherWriters() {
 		good := 0
 		for _, b := range s.backups {
-			if good < keep && b.Verified && !s.abandoned(w.modified) && s.inLineage(w, b.origin) {
+			if good < keep && b.Verified && !s.isAbandoned(w.modified) && s.inLineage(w, b.origin) {
 				good, needed[b.Name] = good+1, true
 			}
 		}
@@ -118,8 +118,8 @@ func (s survey) neededByOthers(keep int) map[string]bool {
 	return needed
 }
 
-// plan returns one decision for each backup in s.
-func (f *Folder) plan(ctx context.Context, s survey, r Retention) (plan []backup.Decision, err error) {
+// planRetention returns one decision for each backup in s.
+func (f *Folder) planRetention(ctx context.Context, s survey, r Retention) (plan []backup.Decision, err error) {
 	keep, good, newest := max(r.Keep, 1), 0, Backup{}
 	needed := s.neededByOthers(keep)
 	for _, b := range s.backups {
@@ -163,7 +163,7 @@ func (f *Folder) abortUploads(ctx context.Context, s survey) error {
 	// MinIO matches a prefix only if it is a whole key or empty. The credentials may not
 	// allow the empty one.
 	_ = f.abortBelow(ctx, s, "")
-	return explain(ctx, "abort the unfinished uploads in", f.at, f.abortBelow(ctx, s, f.at.Key+"/"))
+	return translateError(ctx, "abort the unfinished uploads in", f.at, f.abortBelow(ctx, s, f.at.Key+"/"))
 }
 
 func (f *Folder) abortBelow(ctx context.Context, s survey, prefix string) (err error) {

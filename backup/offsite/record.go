@@ -47,18 +47,18 @@ type recordRef struct {
 	pinned []string
 }
 
-func (r recordRef) name() string { return fmt.Sprintf("%09d-%d.json", r.n, r.store) }
+func (r recordRef) objectName() string { return fmt.Sprintf("%09d-%d.json", r.n, r.store) }
 
 func (f *Folder) recordAt(name string) Location { return f.at.join(recordFolder).join(name) }
 
 // scanRecords adds the records of all stores and writers to s.
 func (f *Folder) scanRecords(ctx context.Context, s *survey) error {
-	list, err := f.client.list(ctx, f.at.join(recordFolder))
+	list, err := f.client.listObjects(ctx, f.at.join(recordFolder))
 	if err != nil {
 		return err
 	}
 	list = slices.DeleteFunc(list, func(o object) bool { return !recordName.MatchString(o.name) })
-	refs, err := f.records.read(ctx, list, func(ctx context.Context, name string) (recordRef, error) {
+	refs, err := f.records.readChanged(ctx, list, func(ctx context.Context, name string) (recordRef, error) {
 		m := recordName.FindStringSubmatch(name)
 		number := func(i int) int64 { n, _ := strconv.ParseInt(m[i], 10, 64); return n } // digits, by the pattern
 		ref := recordRef{n: number(1), store: number(2)}
@@ -85,9 +85,9 @@ func ofStore(refs []recordRef, created time.Time) []recordRef {
 	return slices.DeleteFunc(slices.Clone(refs), func(r recordRef) bool { return r.store != created.UnixMilli() })
 }
 
-// current returns the newest intact record in refs and, before it, those that it pins.
+// readCurrentRecords returns the newest intact record in refs and, before it, those that it pins.
 // It also says which damaged ones it passed over.
-func (f *Folder) current(ctx context.Context, refs []recordRef) (list []envelope, damaged []string, err error) {
+func (f *Folder) readCurrentRecords(ctx context.Context, refs []recordRef) (list []envelope, damaged []string, err error) {
 	read := func(name string) (ok bool) {
 		b, getErr := f.client.getSmall(ctx, f.recordAt(name), maxRecord)
 		if getErr != nil && !errors.Is(getErr, fs.ErrNotExist) {
@@ -103,7 +103,7 @@ func (f *Folder) current(ctx context.Context, refs []recordRef) (list []envelope
 		return ok
 	}
 	for _, ref := range refs {
-		if read(ref.name()) {
+		if read(ref.objectName()) {
 			for _, name := range list[0].Pinned {
 				read(name)
 			}
@@ -139,7 +139,7 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 	if err != nil {
 		return Stored{}, err
 	}
-	s, number, err := f.claim(ctx, 1, func(n *numbers) *int64 { return &n.Record })
+	s, number, err := f.claimNumber(ctx, 1, func(n *numbers) *int64 { return &n.Record })
 	if err != nil {
 		return Stored{}, err
 	}
@@ -148,7 +148,7 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 	if o.NewStore {
 		before = own
 	}
-	previous, damaged, err := f.current(ctx, before)
+	previous, damaged, err := f.readCurrentRecords(ctx, before)
 	if err != nil {
 		return Stored{}, err
 	}
@@ -168,14 +168,14 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 	if n := len(previous); n > 0 && len(damaged) == 0 {
 		// The original keeps its record the newest of all, because that is what 0.7.0 restores.
 		last := previous[n-1]
-		newest := last.Name == s.records[0].name() || last.Name == all[0].name() && s.isCopy()
+		newest := last.Name == s.records[0].objectName() || last.Name == all[0].objectName() && s.isCopy()
 		if newest && last.Writer == e.Writer && bytes.Equal(last.Digest, e.Digest) && slices.Equal(last.Pinned, e.Pinned) {
 			stored.At = last.At
 			return stored, nil
 		}
 	}
-	e.Name = recordRef{n: number, store: r.Access.StoreCreated.UnixMilli()}.name()
-	signed, err := sign(o.Key, recordContext, e)
+	e.Name = recordRef{n: number, store: r.Access.StoreCreated.UnixMilli()}.objectName()
+	signed, err := signDocument(o.Key, recordContext, e)
 	if err != nil {
 		return Stored{}, err
 	}
@@ -188,10 +188,10 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 	// A few deletes at a time keep up without delaying the next record. Prune reports a
 	// bucket that refuses them, and removes those of other writers.
 	old := slices.DeleteFunc(own[min(keepRecords-1, len(own)):], func(r recordRef) bool {
-		return r.writer != s.self.ID || slices.Contains(e.Pinned, r.name())
+		return r.writer != s.self.ID || slices.Contains(e.Pinned, r.objectName())
 	})
 	for _, r := range old[:min(3, len(old))] {
-		if f.client.remove(ctx, f.recordAt(r.name())) != nil {
+		if f.client.removeObject(ctx, f.recordAt(r.objectName())) != nil {
 			break
 		}
 	}
@@ -203,14 +203,14 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 // that they pin. It passes over a damaged record with a warning, and returns
 // [ErrNoIntactRecord] if there is no intact one.
 func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.Identity) (records []Record, warnings []string, err error) {
-	s, err := f.survey(ctx, true)
+	s, err := f.readSurvey(ctx, true)
 	all := s.ownRecords()
 	if err != nil || len(all) == 0 {
 		return nil, nil, err
 	}
-	list, damaged, err := f.current(ctx, all)
-	if own := ofStore(all, storeCreated); err == nil && len(own) > 0 && own[0].name() != all[0].name() {
-		more, moreDamaged, moreErr := f.current(ctx, own)
+	list, damaged, err := f.readCurrentRecords(ctx, all)
+	if own := ofStore(all, storeCreated); err == nil && len(own) > 0 && own[0].objectName() != all[0].objectName() {
+		more, moreDamaged, moreErr := f.readCurrentRecords(ctx, own)
 		list, damaged, err = append(list, more...), append(damaged, moreDamaged...), moreErr
 	}
 	switch {
@@ -221,7 +221,7 @@ func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.
 	}
 	slices.SortFunc(list, func(a, b envelope) int { return cmp.Compare(a.Name, b.Name) })
 	for _, e := range slices.CompactFunc(list, func(a, b envelope) bool { return a.Name == b.Name }) {
-		r, err := e.open(ids)
+		r, err := e.openRecord(ids)
 		if err != nil {
 			return nil, nil, fmt.Errorf("open the revocation record %s: %w", f.recordAt(e.Name), err)
 		}
@@ -244,12 +244,12 @@ func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.
 // approved is returned.
 func (f *Folder) legacyRefusals(ctx context.Context, s survey, ids []age.Identity) (records []Record, err error) {
 	refs := slices.DeleteFunc(slices.Clone(s.records), func(r recordRef) bool {
-		_, known := s.writer(r.writer)
+		_, known := s.findWriter(r.writer)
 		return known || s.inLineage(s.self.writer, r.origin) || r.writer == "" && s.self.Legacy == numbers{}
 	})
-	list, _, err := f.current(ctx, refs) // these are intact
+	list, _, err := f.readCurrentRecords(ctx, refs) // these are intact
 	for _, e := range list {
-		r, err := e.open(ids)
+		r, err := e.openRecord(ids)
 		if err != nil {
 			return nil, fmt.Errorf("open the revocation record %s: %w", f.recordAt(e.Name), err)
 		}

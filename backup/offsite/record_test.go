@@ -109,7 +109,7 @@ func TestUnencryptedRecordOmitsTheConfiguration(t *testing.T) {
 	for i, key := range r.server.Keys() {
 		e := must(parseSigned[envelope](r.Folder, recordContext, r.server.Get(key)))
 		encrypted := bytes.HasPrefix(e.Payload, []byte("age-encryption.org/"))
-		if record := must(e.open([]age.Identity{identity})); encrypted != (i == 1) || encrypted != (record.Config != nil) {
+		if record := must(e.openRecord([]age.Identity{identity})); encrypted != (i == 1) || encrypted != (record.Config != nil) {
 			t.Errorf("%s: got encrypted %v, configuration %q", key, encrypted, record.Config)
 		}
 	}

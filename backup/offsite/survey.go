@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	writerPrefix = "writer-"
-	maxWriter    = 1 << 20
-	readers      = 8
+	writerPrefix     = "writer-"
+	maxWriter        = 1 << 20
+	maxParallelReads = 8
 )
 
 // survey is a folder's contents as one store sees them.
@@ -32,14 +32,14 @@ type survey struct {
 	saved []byte     // the state that the store has saved
 }
 
-// survey reads the folder. Only a survey with the records is complete enough for a write.
-func (f *Folder) survey(ctx context.Context, withRecords bool) (s survey, err error) {
+// readSurvey reads the folder. Only a survey with the records is complete enough for a write.
+func (f *Folder) readSurvey(ctx context.Context, withRecords bool) (s survey, err error) {
 	if withRecords { // first, so that the writer of each is listed too
 		if err := f.scanRecords(ctx, &s); err != nil {
 			return s, err
 		}
 	}
-	if err := f.scan(ctx, &s); err != nil {
+	if err := f.scanObjects(ctx, &s); err != nil {
 		return s, err
 	}
 	// The store is read last. It saves a beat before uploading it, so the listing is not
@@ -51,10 +51,10 @@ func (f *Folder) survey(ctx context.Context, withRecords bool) (s survey, err er
 		}
 		saved = parseMembership(s.saved)
 	}
-	if s.continues(saved, place) {
+	if s.continuesWriter(saved, place) {
 		s.self = saved
 	} else {
-		s.self = s.fork(saved.writer)
+		s.self = s.forkWriter(saved.writer)
 		s.self.Place = place
 		if f.member == nil && len(s.writers) == 0 {
 			s.self.ID = "" // the only writer, as in 0.7.0
@@ -92,9 +92,9 @@ func (f *Folder) adoptOwnBackups(ctx context.Context, s *survey) error {
 	return nil
 }
 
-// scan adds the writers and backups to s.
-func (f *Folder) scan(ctx context.Context, s *survey) error {
-	objects, err := f.client.list(ctx, f.at)
+// scanObjects adds the writers and backups to s.
+func (f *Folder) scanObjects(ctx context.Context, s *survey) error {
+	objects, err := f.client.listObjects(ctx, f.at)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (f *Folder) scan(ctx context.Context, s *survey) error {
 			s.unfinished = append(s.unfinished, o)
 		}
 	}
-	contents, err := f.signed.read(ctx, signed, func(ctx context.Context, name string) ([]byte, error) {
+	contents, err := f.signed.readChanged(ctx, signed, func(ctx context.Context, name string) ([]byte, error) {
 		if strings.HasPrefix(name, writerPrefix) {
 			return f.client.getSmall(ctx, f.at.join(name), maxWriter)
 		}
@@ -122,7 +122,7 @@ func (f *Folder) scan(ctx context.Context, s *survey) error {
 	})
 	for o, content := range contents {
 		if id, ok := strings.CutPrefix(o.name, writerPrefix); !ok {
-			b := f.describe(strings.TrimSuffix(o.name, manifestSuffix), content, sizes)
+			b := f.describeBackup(strings.TrimSuffix(o.name, manifestSuffix), content, sizes)
 			b.origin.modified = o.modified
 			s.backups, s.origins = append(s.backups, b), append(s.origins, b.origin)
 		} else if w, err := parseSigned[writer](f, writerContext, content); err == nil && w.ID == id {
@@ -143,15 +143,15 @@ type objectCache[T any] struct {
 	last map[object]T
 }
 
-// read calls get for the objects that changed since the last call.
-func (c *objectCache[T]) read(ctx context.Context, objects []object, get func(ctx context.Context, name string) (T, error)) (map[object]T, error) {
+// readChanged calls get for the objects that changed since the last call.
+func (c *objectCache[T]) readChanged(ctx context.Context, objects []object, get func(ctx context.Context, name string) (T, error)) (map[object]T, error) {
 	c.mu.Lock()
 	cached := c.last
 	c.mu.Unlock()
 	var mu sync.Mutex
 	contents := map[object]T{}
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(readers)
+	g.SetLimit(maxParallelReads)
 	for _, o := range objects {
 		g.Go(func() (err error) {
 			v, ok := cached[o]

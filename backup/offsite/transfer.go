@@ -42,7 +42,7 @@ type Local struct {
 // number continues the bucket's sequence, which outlives the local one. Prune removes
 // what a failed upload leaves.
 func (f *Folder) Upload(ctx context.Context, key wire.PrivateKey, l Local, progress Progress) (Backup, error) {
-	s, n, err := f.claim(ctx, l.Manifest.N, func(n *numbers) *int64 { return &n.Backup })
+	s, n, err := f.claimNumber(ctx, l.Manifest.N, func(n *numbers) *int64 { return &n.Backup })
 	if err != nil {
 		return Backup{}, err
 	}
@@ -56,21 +56,21 @@ func (f *Folder) Upload(ctx context.Context, key wire.PrivateKey, l Local, progr
 			return b, nil // a retry after a lost response
 		}
 	}
-	name := m.name()
-	for ; slices.ContainsFunc(list, func(b Backup) bool { return b.Name == name }); name = m.name() {
+	name := m.objectName()
+	for ; slices.ContainsFunc(list, func(b Backup) bool { return b.Name == name }); name = m.objectName() {
 		m.N++
 	}
 	at := f.at.join(name)
 	m.File, m.Removed, m.Restore = at.String(), nil, backup.RestoreCommand(at.String(), l.StoreDir, m.Encrypted)
-	if err := f.client.put(ctx, at, io.NewSectionReader(uploadReader{l.File, m.Bytes, progress}, 0, m.Bytes)); err != nil {
+	if err := f.client.putObject(ctx, at, io.NewSectionReader(uploadReader{l.File, m.Bytes, progress}, 0, m.Bytes)); err != nil {
 		return Backup{}, err
 	}
-	if err := f.copy(ctx, name, m.Receipt, io.Discard, "check the upload", progress); errors.Is(err, backup.ErrBad) {
-		return Backup{}, notStored(at)
+	if err := f.copyObject(ctx, name, m.Receipt, io.Discard, "check the upload", progress); errors.Is(err, backup.ErrBad) {
+		return Backup{}, notStoredError(at)
 	} else if err != nil {
 		return Backup{}, err
 	}
-	signed, err := sign(key, manifestContext, m)
+	signed, err := signDocument(key, manifestContext, m)
 	if err != nil {
 		return Backup{}, err
 	}
@@ -79,12 +79,12 @@ func (f *Folder) Upload(ctx context.Context, key wire.PrivateKey, l Local, progr
 	}
 	b, err := f.Find(ctx, name) // a restore has to find it too
 	if errors.Is(err, fs.ErrNotExist) {
-		return Backup{}, notListed(f.at)
+		return Backup{}, notListedError(f.at)
 	}
 	return b, err
 }
 
-func (m manifest) name() string {
+func (m manifest) objectName() string {
 	name := fmt.Sprintf("relay-%s-%06d.db", m.At.UTC().Format("20060102T150405Z"), m.N)
 	if m.Encrypted {
 		name += ".age"
@@ -109,12 +109,12 @@ func (f *Folder) Download(ctx context.Context, b Backup, w io.Writer, progress P
 	if !b.Ours {
 		return &badObjectError{url: b.Path, reason: b.Problem}
 	}
-	err := f.copy(ctx, b.Name, b.Receipt, w, "download", progress)
+	err := f.copyObject(ctx, b.Name, b.Receipt, w, "download", progress)
 	if bad, ok := errors.AsType[*badObjectError](err); !ok || !bad.incomplete {
 		return err
 	}
 	// A proxy may answer 404 or end a response early, so the listing has to agree.
-	objects, listErr := f.client.list(ctx, f.at)
+	objects, listErr := f.client.listObjects(ctx, f.at)
 	if listErr == nil && slices.ContainsFunc(objects, func(o object) bool { return o.name == b.Name && o.size == b.Receipt.Bytes }) {
 		listErr = fmt.Errorf("download %s: %w: the object is listed with its full size, but did not arrive in full", b.Path, ErrUnavailable)
 	}
@@ -132,14 +132,14 @@ func (e *badObjectError) Error() string {
 }
 func (e *badObjectError) Unwrap() error { return backup.ErrBad }
 
-func (f *Folder) copy(ctx context.Context, name string, m backup.Receipt, w io.Writer, stage string, progress Progress) error {
+func (f *Folder) copyObject(ctx context.Context, name string, m backup.Receipt, w io.Writer, stage string, progress Progress) error {
 	at, sum := f.at.join(name), sha256.New()
 	var n int64
 	count := writerFunc(func(p []byte) {
 		n += int64(len(p))
 		progress.report(stage, n, m.Bytes)
 	})
-	switch err := f.client.get(ctx, at, io.MultiWriter(w, sum, count), m.Bytes); {
+	switch err := f.client.getObject(ctx, at, io.MultiWriter(w, sum, count), m.Bytes); {
 	case errors.Is(err, fs.ErrNotExist):
 		return &badObjectError{url: at.String(), reason: "its object is missing", incomplete: true}
 	case err != nil:

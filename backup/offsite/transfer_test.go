@@ -279,11 +279,11 @@ func FuzzManifest(f *testing.F) {
 	key := must(wire.ParsePrivateKey("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE="))
 	folder := new(Client).Folder(prefix, key.Public())
 	m := manifest{Receipt: backup.Receipt{N: 1, At: created, Bytes: 5, RelayKey: key.Public().String(), Verified: true}}
-	m.File = folder.at.join(m.name()).String()
-	f.Add(must(sign(key, manifestContext, m)))
+	m.File = folder.at.join(m.objectName()).String()
+	f.Add(must(signDocument(key, manifestContext, m)))
 	f.Add([]byte("null"))
 	f.Fuzz(func(t *testing.T, signed []byte) {
-		b := folder.describe(m.name(), signed, map[string]int64{m.name(): 5})
+		b := folder.describeBackup(m.objectName(), signed, map[string]int64{m.objectName(): 5})
 		if b.Ours && (b.Receipt.Bytes != 5 || b.Receipt.N != 1) || b.Verified != b.Ours {
 			t.Errorf("got %+v", b)
 		}

@@ -23,21 +23,21 @@ type Pair struct {
 	log               *slog.Logger
 	now               func() time.Time
 
-	mu    sync.Mutex
-	pair  *tls.Certificate
-	read  stamps    // of the files that pair came from
-	bad   stamps    // of the files that last failed to load
-	tried time.Time // when they failed
-	said  string    // the error that was logged last, or ""
-	reads int       // of the files, for tests
+	mu         sync.Mutex
+	pair       *tls.Certificate
+	loaded     fileStamps // of the files that pair came from
+	failed     fileStamps // of the files that last failed to load
+	failedAt   time.Time  // when they failed
+	lastLogged string     // the error that was logged last, or ""
+	reads      int        // of the files, for tests
 }
 
-// retry is how often unusable files are read again without a new stamp, because their
+// retryInterval is how often unusable files are read again without a new stamp, because their
 // permissions may have changed.
-const retry = time.Second
+const retryInterval = time.Second
 
-// stamps identifies a version of the two files.
-type stamps [2]struct {
+// fileStamps identifies a version of the two files.
+type fileStamps [2]struct {
 	at   time.Time
 	size int64
 }
@@ -45,11 +45,11 @@ type stamps [2]struct {
 // Load reads the files. The Pair logs later failures to read them.
 func Load(certFile, keyFile string, log *slog.Logger, now func() time.Time) (*Pair, error) {
 	c := &Pair{certFile: certFile, keyFile: keyFile, log: log, now: now}
-	files, err := c.stat()
+	files, err := c.statFiles()
 	if err != nil {
 		return nil, err
 	}
-	return c, c.load(files)
+	return c, c.loadFiles(files)
 }
 
 // Config returns a server configuration that uses the current certificate.
@@ -57,14 +57,14 @@ func (c *Pair) Config() *tls.Config {
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS12,
 		NextProtos:     []string{"http/1.1"},
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.get(), nil },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.currentCert(), nil },
 	}
 }
 
 // Problem describes a certificate that is not valid now, or is in the last tenth of its
 // lifetime, by when it should have been renewed. Otherwise it returns "".
 func (c *Pair) Problem() string {
-	leaf, now := c.get().Leaf, c.now()
+	leaf, now := c.currentCert().Leaf, c.now()
 	end := leaf.NotAfter.UTC().Format(time.RFC3339)
 	switch {
 	case now.After(leaf.NotAfter):
@@ -80,33 +80,33 @@ func (c *Pair) Problem() string {
 // maxWarning limits how early Problem reports a long-lived certificate.
 const maxWarning = 14 * 24 * time.Hour
 
-func (c *Pair) get() *tls.Certificate {
+func (c *Pair) currentCert() *tls.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	files, err := c.stat()
-	if err == nil && files != c.read {
+	files, err := c.statFiles()
+	if err == nil && files != c.loaded {
 		now := c.now()
-		if files == c.bad && now.Sub(c.tried) < retry && !now.Before(c.tried) {
+		if files == c.failed && now.Sub(c.failedAt) < retryInterval && !now.Before(c.failedAt) {
 			return c.pair
 		}
-		if err = c.load(files); err != nil {
-			c.bad, c.tried = files, now
+		if err = c.loadFiles(files); err != nil {
+			c.failed, c.failedAt = files, now
 		}
 	}
-	c.say(err)
+	c.logChange(err)
 	return c.pair
 }
 
-// say logs an error once, and its end.
-func (c *Pair) say(err error) {
-	said := ""
+// logChange logs an error once, and its end.
+func (c *Pair) logChange(err error) {
+	text := ""
 	if err != nil {
-		said = err.Error()
+		text = err.Error()
 	}
-	if said == c.said {
+	if text == c.lastLogged {
 		return
 	}
-	c.said = said
+	c.lastLogged = text
 	if err != nil {
 		c.log.Warn("the changed TLS certificate cannot be used; serving the previous one", "file", c.certFile, "err", err)
 		return
@@ -114,22 +114,22 @@ func (c *Pair) say(err error) {
 	c.log.Info("the TLS certificate is readable again and in use", "file", c.certFile)
 }
 
-func (c *Pair) stat() (s stamps, err error) {
+func (c *Pair) statFiles() (s fileStamps, err error) {
 	for i, name := range []string{c.certFile, c.keyFile} {
 		st, err := os.Stat(name)
 		if err != nil {
-			return stamps{}, err
+			return fileStamps{}, err
 		}
 		if !st.Mode().IsRegular() { // opening a pipe would wait for its other end
-			return stamps{}, fmt.Errorf("%s is not a file", name)
+			return fileStamps{}, fmt.Errorf("%s is not a file", name)
 		}
 		s[i].at, s[i].size = st.ModTime(), st.Size()
 	}
 	return s, nil
 }
 
-// load reads the files as stat saw them just now. Its errors quote neither.
-func (c *Pair) load(files stamps) error {
+// loadFiles reads the files as stat saw them just now. Its errors quote neither.
+func (c *Pair) loadFiles(files fileStamps) error {
 	c.reads++
 	cert, err := os.ReadFile(c.certFile)
 	if err != nil {
@@ -146,7 +146,7 @@ func (c *Pair) load(files stamps) error {
 	if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
 		return fmt.Errorf("%s: %w", c.certFile, err)
 	}
-	c.pair, c.read = &pair, files
+	c.pair, c.loaded = &pair, files
 	return nil
 }
 

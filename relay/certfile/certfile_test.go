@@ -55,7 +55,7 @@ func TestBadCertificateIsLoggedOnce(t *testing.T) {
 		lines.Reset()
 		before := c.reads
 		for range 100 {
-			if c.get() == nil {
+			if c.currentCert() == nil {
 				t.Fatalf("%s: got no certificate", tt.name)
 			}
 		}
@@ -73,18 +73,18 @@ func TestBadCertificateIsLoggedOnce(t *testing.T) {
 	if err := write(files.Key, bytes.Repeat([]byte("x"), len(key)), 3e9)(); err != nil {
 		t.Fatal(err)
 	}
-	c.get()
+	c.currentCert()
 	if err := write(files.Key, key, 3e9)(); err != nil {
 		t.Fatal(err)
 	}
-	c.get()
-	if c.said == "" {
+	c.currentCert()
+	if c.lastLogged == "" {
 		t.Error("within a second: got the files read again")
 	}
 	now = now.Add(time.Second)
-	c.get()
-	if c.said != "" {
-		t.Errorf("a second later: got %s; want them read again", c.said)
+	c.currentCert()
+	if c.lastLogged != "" {
+		t.Errorf("a second later: got %s; want them read again", c.lastLogged)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestCertificateSavedOnWindows(t *testing.T) {
 		}
 	}
 	c := Pair{certFile: f.Cert, keyFile: f.Key}
-	if err := c.load(stamps{}); err != nil || len(c.pair.Certificate) != 2 {
+	if err := c.loadFiles(fileStamps{}); err != nil || len(c.pair.Certificate) != 2 {
 		t.Fatalf("got %v; want a chain of two certificates", err)
 	}
 }

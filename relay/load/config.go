@@ -55,38 +55,38 @@ type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// checked fills in defaults and returns *AskError for what is out of bounds.
-func (c Config) checked() (Config, error) {
+// validated fills in defaults and returns *AskError for what is out of bounds.
+func (c Config) validated() (Config, error) {
 	url, err := relayclient.ParseURL(c.URL)
 	if err != nil {
-		return c, ask("--url: %v", err)
+		return c, configErrorf("--url: %v", err)
 	}
 	c.URL = url
 	switch {
 	case c.Senders < 1 || c.Senders > MaxHosts:
-		return c, ask("--senders %d is out of range: use 1 to %d", c.Senders, MaxHosts)
+		return c, configErrorf("--senders %d is out of range: use 1 to %d", c.Senders, MaxHosts)
 	case c.Targets < 1 || c.Targets > MaxHosts:
-		return c, ask("--targets %d is out of range: use 1 to %d", c.Targets, MaxHosts)
+		return c, configErrorf("--targets %d is out of range: use 1 to %d", c.Targets, MaxHosts)
 	case c.Size < 1 || c.Size > wire.MaxPlainBody:
-		return c, ask("--size %d is out of range: use 1 to %d bytes", c.Size, wire.MaxPlainBody)
+		return c, configErrorf("--size %d is out of range: use 1 to %d bytes", c.Size, wire.MaxPlainBody)
 	case c.Items < 0:
-		return c, ask("--items %d is out of range: use 1 or more, or 0 for no limit", c.Items)
+		return c, configErrorf("--items %d is out of range: use 1 or more, or 0 for no limit", c.Items)
 	case c.Items == 0 && c.Duration == 0:
-		return c, ask("the test has no length: set --duration or --items")
+		return c, configErrorf("the test has no length: set --duration or --items")
 	case c.Duration != 0 && (c.Duration < time.Second || c.Duration > MaxDuration):
-		return c, ask("--duration %s is out of range: use 1s to 24h", c.Duration)
+		return c, configErrorf("--duration %s is out of range: use 1s to 24h", c.Duration)
 	case c.Warmup < 0 || c.Warmup > time.Hour:
-		return c, ask("--warmup %s is out of range: use 0s to 1h", c.Warmup)
+		return c, configErrorf("--warmup %s is out of range: use 0s to 1h", c.Warmup)
 	case c.Warmup > 0 && c.Items > 0:
-		return c, ask("--warmup cannot be combined with --items: use --duration")
+		return c, configErrorf("--warmup cannot be combined with --items: use --duration")
 	case c.Batch < 1 || c.Batch > MaxBatch:
-		return c, ask("--batch %d is out of range: use 1 to %d", c.Batch, MaxBatch)
+		return c, configErrorf("--batch %d is out of range: use 1 to %d", c.Batch, MaxBatch)
 	case c.Rate != 0 && !(c.Rate >= MinRate && c.Rate <= MaxRate):
-		return c, ask("--rate %g is out of range: use %g to %d items per second, or 0 for no fixed rate", c.Rate, MinRate, MaxRate)
+		return c, configErrorf("--rate %g is out of range: use %g to %d items per second, or 0 for no fixed rate", c.Rate, MinRate, MaxRate)
 	case c.Backlog < 0 || c.Backlog > MaxBacklog:
-		return c, ask("--backlog %d is out of range: use 1 to %d, or 0 for the default", c.Backlog, MaxBacklog)
+		return c, configErrorf("--backlog %d is out of range: use 1 to %d, or 0 for the default", c.Backlog, MaxBacklog)
 	case c.Backlog > 0 && c.Backlog < c.Batch:
-		return c, ask("--backlog %d is less than --batch %d", c.Backlog, c.Batch)
+		return c, configErrorf("--backlog %d is less than --batch %d", c.Backlog, c.Batch)
 	}
 	c.Timeout = cmp.Or(c.Timeout, 15*time.Second)
 	c.Drain = cmp.Or(c.Drain, 30*time.Second)

@@ -46,7 +46,7 @@ func TestConfigBounds(t *testing.T) {
 	check := func(change func(*Config)) error {
 		c := Config{URL: DefaultURL, Senders: 1, Targets: 1, Size: 1, Duration: time.Second, Batch: 1}
 		change(&c)
-		_, err := c.checked()
+		_, err := c.validated()
 		return err
 	}
 	for _, tt := range tests {
@@ -57,8 +57,8 @@ func TestConfigBounds(t *testing.T) {
 				}
 			}
 			for i, f := range tt.beyond {
-				var asked *AskError
-				if err := check(f); !errors.As(err, &asked) || !strings.Contains(err.Error(), tt.flag) {
+				var flagName *AskError
+				if err := check(f); !errors.As(err, &flagName) || !strings.Contains(err.Error(), tt.flag) {
 					t.Errorf("beyond %d: got %v; want an error that names %s", i, err, tt.flag)
 				}
 			}

@@ -16,19 +16,19 @@ import (
 
 // enrolment is what the enrolment of the hosts took.
 type enrolment struct {
-	mu     sync.Mutex
-	hosts  int
-	waited time.Duration // for the relay's rate
-	said   bool
+	mu        sync.Mutex
+	hosts     int
+	waited    time.Duration // for the relay's rate
+	announced bool
 }
 
 const (
-	enrolAtOnce = 4
-	enrolPause  = 5 * time.Second // after a 429; the relay counts whole minutes
+	enrolConcurrency = 4
+	enrolPause       = 5 * time.Second // after a 429; the relay counts whole minutes
 )
 
 // enrolAll enrols the hosts and has the targets publish their sealing keys.
-func (r *run) enrolAll(ctx context.Context) error {
+func (r *loadRun) enrolAll(ctx context.Context) error {
 	var list []*Host
 	for _, s := range r.senders {
 		list = append(list, s.Host)
@@ -39,7 +39,7 @@ func (r *run) enrolAll(ctx context.Context) error {
 	began := time.Now()
 	r.countEnrolled(0, len(list), began)
 	g, each := errgroup.WithContext(ctx)
-	g.SetLimit(enrolAtOnce)
+	g.SetLimit(enrolConcurrency)
 	for i, h := range list {
 		g.Go(func() error {
 			if each.Err() != nil {
@@ -49,7 +49,7 @@ func (r *run) enrolAll(ctx context.Context) error {
 				return err
 			}
 			if i >= len(r.senders) {
-				if err := r.advertise(each, h); err != nil {
+				if err := r.publishEncKey(each, h); err != nil {
 					return err
 				}
 			}
@@ -59,29 +59,29 @@ func (r *run) enrolAll(ctx context.Context) error {
 	}
 	err := g.Wait()
 	switch {
-	case r.guard.tripped():
-		err = r.guard.refusal()
+	case r.guard.blockedConnection():
+		err = r.guard.refusedError()
 	case ctx.Err() != nil:
 		err = fmt.Errorf("interrupted while enrolling hosts: %w", ctx.Err())
 	}
-	if err != nil && r.took.hosts > 0 {
-		return fmt.Errorf("%w; %d hosts named %s… remain enrolled", err, r.took.hosts, r.prefix())
+	if err != nil && r.enrolment.hosts > 0 {
+		return fmt.Errorf("%w; %d hosts named %s… remain enrolled", err, r.enrolment.hosts, r.hostPrefix())
 	}
 	return err
 }
 
 // countEnrolled adds n hosts and shows the total under one lock, so that each total is shown once.
-func (r *run) countEnrolled(n, of int, began time.Time) {
-	r.took.mu.Lock()
-	defer r.took.mu.Unlock()
-	r.took.hosts += n
+func (r *loadRun) countEnrolled(n, of int, began time.Time) {
+	r.enrolment.mu.Lock()
+	defer r.enrolment.mu.Unlock()
+	r.enrolment.hosts += n
 	if r.Show != nil {
-		r.Show(Progress{Phase: "enrol", Hosts: r.took.hosts, Of: of, Elapsed: time.Since(began)})
+		r.Show(Progress{Phase: "enrol", Hosts: r.enrolment.hosts, Of: of, Elapsed: time.Since(began)})
 	}
 }
 
 // enrolOne enrols a host. A rate of the relay is waited for.
-func (r *run) enrolOne(ctx context.Context, h *Host) error {
+func (r *loadRun) enrolOne(ctx context.Context, h *Host) error {
 	for {
 		challenge, err := r.client.Challenge(ctx, h.caller())
 		if err == nil {
@@ -100,7 +100,7 @@ func (r *run) enrolOne(ctx context.Context, h *Host) error {
 		case s.Status == http.StatusForbidden && s.Code == "DENIED":
 			return fmt.Errorf("%w: the relay requires accounts or denies the test hosts: use a relay with MBX_RELAY_AUTHORITY=host-key", err)
 		case s.Code == "FULL":
-			return fmt.Errorf("%w: restart the relay with a higher %s or %s", err, variable("enrolments"), variable("open_challenges"))
+			return fmt.Errorf("%w: restart the relay with a higher %s or %s", err, limitVariable("enrolments"), limitVariable("open_challenges"))
 		default:
 			return err
 		}
@@ -108,24 +108,24 @@ func (r *run) enrolOne(ctx context.Context, h *Host) error {
 }
 
 // waitForRate waits a while, and no longer than Enrol in all.
-func (r *run) waitForRate(ctx context.Context) error {
-	t := &r.took
+func (r *loadRun) waitForRate(ctx context.Context) error {
+	t := &r.enrolment
 	t.mu.Lock()
-	said, over := t.said, t.waited >= r.Enrol*enrolAtOnce
-	t.said = true
+	announced, over := t.announced, t.waited >= r.Enrol*enrolConcurrency
+	t.announced = true
 	t.waited += enrolPause
 	t.mu.Unlock()
 	if over {
-		return fmt.Errorf("waited more than %s for the relay's enrolment rate limit: start it with %s, or use fewer hosts", r.Enrol, setting("enrol_per_minute", enrolPerMinute))
+		return fmt.Errorf("waited more than %s for the relay's enrolment rate limit: start it with %s, or use fewer hosts", r.Enrol, limitSetting("enrol_per_minute", enrolPerMinute))
 	}
-	if !said {
-		r.Say(fmt.Sprintf("waiting for the relay's enrolment rate limit (%s avoids this)", setting("enrol_per_minute", enrolPerMinute)))
+	if !announced {
+		r.Say(fmt.Sprintf("waiting for the relay's enrolment rate limit (%s avoids this)", limitSetting("enrol_per_minute", enrolPerMinute)))
 	}
 	return r.Pause(ctx, enrolPause)
 }
 
-// advertise publishes a host's sealing key, as those do that want mail.
-func (r *run) advertise(ctx context.Context, h *Host) error {
+// publishEncKey publishes a host's sealing key, as those do that want mail.
+func (r *loadRun) publishEncKey(ctx context.Context, h *Host) error {
 	now := time.Now()
 	ad, sig := wire.MakeEncAd(h.Key, h.Name, h.Enc.Public(), now, now.Add(wire.EncAdLifetime))
 	return r.client.PublishEncAd(ctx, h.caller(), ad, sig)

@@ -57,23 +57,23 @@ type faults struct {
 	examples map[string][]string
 }
 
-// note counts a fault, and keeps an example of it for people to look for.
-func (f *faults) note(fault, example string) {
-	const most, longest = 3, 200
+// addFault counts a fault, and keeps an example of it for people to look for.
+func (f *faults) addFault(fault, example string) {
+	const limit, longest = 3, 200
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.n == nil {
 		f.n, f.examples = map[string]int64{}, map[string][]string{}
 	}
 	f.n[fault]++
-	if list := f.examples[fault]; len(list) < most {
+	if list := f.examples[fault]; len(list) < limit {
 		f.examples[fault] = append(list, strings.ToValidUTF8(example[:min(len(example), longest)], "?"))
 	}
 }
 
-// late notes an item that was taken for lost and came after all.
-func (f *faults) late(id string) {
-	f.note(FaultLate, id)
+// addLate notes an item that was taken for lost and came after all.
+func (f *faults) addLate(id string) {
+	f.addFault(FaultLate, id)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.n[FaultLost]--

@@ -14,9 +14,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
-// guard keeps the load on this machine, unless told that the relay is the
+// loopbackGuard keeps the load on this machine, unless told that the relay is the
 // caller's: a load against somebody else's relay is an attack on it.
-type guard struct {
+type loopbackGuard struct {
 	host     string
 	remote   bool // anything goes
 	resolver Resolver
@@ -24,46 +24,46 @@ type guard struct {
 	refused  atomic.Bool // a connection was about to leave this machine
 }
 
-// lookupTime is how long a name may take to resolve.
-const lookupTime = 10 * time.Second
+// lookupTimeout is how long a name may take to resolve.
+const lookupTimeout = 10 * time.Second
 
-var errLeaves = errors.New("the address is not a loopback address")
+var errNotLoopback = errors.New("the address is not a loopback address")
 
 // newGuard refuses a URL that leads anywhere but to loopback.
-func newGuard(ctx context.Context, c Config) (*guard, error) {
+func newGuard(ctx context.Context, c Config) (*loopbackGuard, error) {
 	u, err := url.Parse(c.URL)
 	if err != nil {
-		return nil, ask("--url: not a URL")
+		return nil, configErrorf("--url: not a URL")
 	}
-	g := &guard{host: u.Hostname(), remote: c.Remote, resolver: c.Resolver}
+	g := &loopbackGuard{host: u.Hostname(), remote: c.Remote, resolver: c.Resolver}
 	if g.resolver == nil {
 		g.resolver = net.DefaultResolver
 	}
-	g.dialer = &net.Dialer{Timeout: 10 * time.Second, Control: g.control}
+	g.dialer = &net.Dialer{Timeout: 10 * time.Second, Control: g.checkAddress}
 	if g.remote {
 		if u.Scheme == "http" && !loopback.Is(g.host) {
 			c.Say(fmt.Sprintf("%s is not encrypted: anyone on the network path can see host names and sizes and can change responses", c.URL))
 		}
 		return g, nil
 	}
-	addrs, err := g.resolve(ctx, g.host)
+	addrs, err := g.resolveHost(ctx, g.host)
 	if err != nil {
 		return nil, err
 	}
 	for _, a := range addrs {
 		if !a.Unmap().IsLoopback() {
-			return nil, g.refusal()
+			return nil, g.refusedError()
 		}
 	}
 	return g, nil
 }
 
-// resolve returns the addresses of a host, at least one.
-func (g *guard) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
+// resolveHost returns the addresses of a host, at least one.
+func (g *loopbackGuard) resolveHost(ctx context.Context, host string) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{a}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTime)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	addrs, err := g.resolver.LookupNetIP(ctx, "ip", host)
 	if err != nil || len(addrs) == 0 {
@@ -73,12 +73,12 @@ func (g *guard) resolve(ctx context.Context, host string) ([]netip.Addr, error) 
 }
 
 // dial connects to what the host resolves to now, one address after another.
-func (g *guard) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (g *loopbackGuard) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
-	addrs, err := g.resolve(ctx, host)
+	addrs, err := g.resolveHost(ctx, host)
 	if err != nil {
 		return nil, err
 	}
@@ -87,30 +87,30 @@ func (g *guard) dial(ctx context.Context, network, address string) (net.Conn, er
 		if c, err = g.dialer.DialContext(ctx, network, net.JoinHostPort(a.String(), port)); err == nil {
 			return c, nil
 		}
-		if errors.Is(err, errLeaves) {
+		if errors.Is(err, errNotLoopback) {
 			return nil, err
 		}
 	}
 	return nil, err
 }
 
-// control looks at the address that a socket is about to connect to: whatever a
+// checkAddress looks at the address that a socket is about to connect to: whatever a
 // name said before, nothing leaves this machine.
-func (g *guard) control(_, address string, _ syscall.RawConn) error {
+func (g *loopbackGuard) checkAddress(_, address string, _ syscall.RawConn) error {
 	if g.remote {
 		return nil
 	}
 	a, err := netip.ParseAddrPort(address)
 	if err != nil || !a.Addr().Unmap().IsLoopback() {
 		g.refused.Store(true)
-		return errLeaves
+		return errNotLoopback
 	}
 	return nil
 }
 
-// tripped reports whether a connection would have left this machine.
-func (g *guard) tripped() bool { return g.refused.Load() }
+// blockedConnection reports whether a connection would have left this machine.
+func (g *loopbackGuard) blockedConnection() bool { return g.refused.Load() }
 
-func (g *guard) refusal() error {
+func (g *loopbackGuard) refusedError() error {
 	return &RefusedError{g.host + " is not a loopback host, and a load test can take a relay down: if you operate that relay, add --yes-i-run-this-relay"}
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/load"
 )
 
-// names is a resolver that returns the next list of addresses for each lookup, and repeats
+// fakeResolver is a resolver that returns the next list of addresses for each lookup, and repeats
 // the last.
-type names struct {
-	answers [][]string
-	asked   atomic.Int64
+type fakeResolver struct {
+	results [][]string
+	lookups atomic.Int64
 }
 
-func (n *names) LookupNetIP(context.Context, string, string) ([]netip.Addr, error) {
+func (n *fakeResolver) LookupNetIP(context.Context, string, string) ([]netip.Addr, error) {
 	var list []netip.Addr
-	for _, a := range n.answers[min(int(n.asked.Add(1)), len(n.answers))-1] {
+	for _, a := range n.results[min(int(n.lookups.Add(1)), len(n.results))-1] {
 		list = append(list, netip.MustParseAddr(a))
 	}
 	return list, nil
@@ -32,7 +32,7 @@ func (n *names) LookupNetIP(context.Context, string, string) ([]netip.Addr, erro
 // so an allowed URL yields NoRelayError.
 func TestGuard(t *testing.T) {
 	t.Parallel()
-	const called, refused, asked = "called", "refused", "asked wrongly"
+	const called, refused, flagName = "called", "refused", "asked wrongly"
 	tests := []struct {
 		url     string
 		answers []string // the resolver's addresses
@@ -51,20 +51,20 @@ func TestGuard(t *testing.T) {
 		{"http://localhost:1", []string{"192.0.2.1"}, refused},
 		{"http://127.0.0.1.example:1", []string{"192.0.2.1"}, refused},
 		{"https://relay.example", []string{"127.0.0.1", "192.0.2.1"}, refused},
-		{"http://anna:hush@127.0.0.1:1", nil, asked},
-		{"http://127.0.0.1:1?token=hush", nil, asked},
-		{"http://127.0.0.1:1/#hush", nil, asked},
-		{"http://127.0.0.1:1/../hush", nil, asked},
-		{"http://127.0.0.1:hush", nil, asked},
-		{"http://ha ha/hush", nil, asked},
-		{"http://127.0.0.1\r\nhush", nil, asked},
-		{"ftp://127.0.0.1/hush", nil, asked},
-		{"hush", nil, asked},
-		{"", nil, asked},
+		{"http://anna:hush@127.0.0.1:1", nil, flagName},
+		{"http://127.0.0.1:1?token=hush", nil, flagName},
+		{"http://127.0.0.1:1/#hush", nil, flagName},
+		{"http://127.0.0.1:1/../hush", nil, flagName},
+		{"http://127.0.0.1:hush", nil, flagName},
+		{"http://ha ha/hush", nil, flagName},
+		{"http://127.0.0.1\r\nhush", nil, flagName},
+		{"ftp://127.0.0.1/hush", nil, flagName},
+		{"hush", nil, flagName},
+		{"", nil, flagName},
 	}
 	for _, tt := range tests {
 		c := small(tt.url, 1)
-		c.Resolver = &names{answers: [][]string{tt.answers}}
+		c.Resolver = &fakeResolver{results: [][]string{tt.answers}}
 		_, err := load.Run(t.Context(), c)
 		var none *load.NoRelayError
 		var refusal *load.RefusedError
@@ -76,7 +76,7 @@ func TestGuard(t *testing.T) {
 		case errors.As(err, &refusal):
 			got = refused
 		case errors.As(err, &ask):
-			got = asked
+			got = flagName
 		}
 		if got != tt.want || strings.Contains(err.Error(), "hush") {
 			t.Errorf("%s at %v: got %s: %v; want %s, and nothing repeated", tt.url, tt.answers, got, err, tt.want)
@@ -87,13 +87,13 @@ func TestGuard(t *testing.T) {
 // If the name starts to resolve to another machine, the load stops before it connects there.
 func TestGuardRebinding(t *testing.T) {
 	r := newRig(t)
-	url := newLiar(t, r, cut(push))        // every push needs a new connection
+	url := newTamperProxy(t, r, cut(push)) // every push needs a new connection
 	for _, home := range []int{1, 2, 20} { // lookups that return loopback: the initial check, the first request, the first pushes
-		n := &names{}
+		n := &fakeResolver{}
 		for range home {
-			n.answers = append(n.answers, []string{"127.0.0.1"})
+			n.results = append(n.results, []string{"127.0.0.1"})
 		}
-		n.answers = append(n.answers, []string{"192.0.2.1"})
+		n.results = append(n.results, []string{"192.0.2.1"})
 		c := small("http://relay.example"+url[strings.LastIndex(url, ":"):], 10)
 		c.Resolver = n
 		p, err := load.Run(t.Context(), c)
@@ -120,11 +120,11 @@ func TestGuardFollowsNoRedirect(t *testing.T) {
 func TestGuardRemote(t *testing.T) {
 	r := newRig(t)
 	c := small("http://relay.example"+r.addr[strings.LastIndex(r.addr, ":"):], 10)
-	c.Remote, c.Resolver = true, &names{answers: [][]string{{"127.0.0.1"}}}
-	var said []string
-	c.Say = func(s string) { said = append(said, s) }
+	c.Remote, c.Resolver = true, &fakeResolver{results: [][]string{{"127.0.0.1"}}}
+	var announced []string
+	c.Say = func(s string) { announced = append(announced, s) }
 	p, err := load.Run(t.Context(), c)
-	if err != nil || p.Verdict != load.VerdictOK || !strings.Contains(said[0], "not encrypted") {
-		t.Errorf("got %v, %s, %q; want it driven, with a word on http", err, p.Verdict, said)
+	if err != nil || p.Verdict != load.VerdictOK || !strings.Contains(announced[0], "not encrypted") {
+		t.Errorf("got %v, %s, %q; want it driven, with a word on http", err, p.Verdict, announced)
 	}
 }

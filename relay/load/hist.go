@@ -13,21 +13,21 @@ import (
 // library of that name would be a dependency for these lines, with locks around
 // them.
 type Histogram struct {
-	buckets [buckets]atomic.Int64
+	buckets [bucketCount]atomic.Int64
 	count   atomic.Int64
 	max     atomic.Int64 // exact
 }
 
 const (
-	subBits = 7 // 128 buckets for each doubling
-	sub     = 1 << subBits
-	buckets = (64 - subBits) * sub
+	subBits     = 7 // 128 buckets for each doubling
+	subBuckets  = 1 << subBits
+	bucketCount = (64 - subBits) * subBuckets
 )
 
 // Add counts a duration; a negative one as 0.
 func (h *Histogram) Add(d time.Duration) {
 	n := max(0, int64(d))
-	h.buckets[bucket(n)].Add(1)
+	h.buckets[bucketOf(n)].Add(1)
 	h.count.Add(1)
 	for {
 		was := h.max.Load()
@@ -37,16 +37,16 @@ func (h *Histogram) Add(d time.Duration) {
 	}
 }
 
-// bucket is where a number is counted: its first eight bits and how many follow.
-func bucket(n int64) int {
+// bucketOf is where a number is counted: its first eight bits and how many follow.
+func bucketOf(n int64) int {
 	shift := max(0, bits.Len64(uint64(n))-subBits-1)
-	return shift*sub + int(n>>shift)
+	return shift*subBuckets + int(n>>shift)
 }
 
-// last is the largest number of a bucket.
-func last(b int) int64 {
-	shift := max(0, b/sub-1)
-	return (int64(b-shift*sub)+1)<<shift - 1
+// bucketMax is the largest number of a bucket.
+func bucketMax(b int) int64 {
+	shift := max(0, b/subBuckets-1)
+	return (int64(b-shift*subBuckets)+1)<<shift - 1
 }
 
 // Count is how many durations were added.
@@ -66,7 +66,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	seen := int64(0)
 	for b := range h.buckets {
 		if seen += h.buckets[b].Load(); seen >= rank {
-			return time.Duration(min(last(b), h.max.Load()))
+			return time.Duration(min(bucketMax(b), h.max.Load()))
 		}
 	}
 	return h.Max()

@@ -39,17 +39,17 @@ func TestHistogramBuckets(t *testing.T) {
 		{1_000_000, 1_003_519}, {1_000_000_000, 1_002_438_655}, {1<<63 - 1, 1<<63 - 1},
 	}
 	for _, tt := range tests {
-		if got := last(bucket(tt.in)); got != tt.want {
+		if got := bucketMax(bucketOf(tt.in)); got != tt.want {
 			t.Errorf("%d: got a bucket that ends with %d; want %d", tt.in, got, tt.want)
 		}
 	}
 	was := -1
-	for b := range buckets {
-		end := last(b)
-		if bucket(end) != b || end > 256 && int(end-last(b-1)) > int(end)/128+1 {
-			t.Fatalf("bucket %d ends with %d, which is counted in %d", b, end, bucket(end))
+	for b := range bucketCount {
+		end := bucketMax(b)
+		if bucketOf(end) != b || end > 256 && int(end-bucketMax(b-1)) > int(end)/128+1 {
+			t.Fatalf("bucket %d ends with %d, which is counted in %d", b, end, bucketOf(end))
 		}
-		if b > 0 && bucket(last(b-1)+1) != b {
+		if b > 0 && bucketOf(bucketMax(b-1)+1) != b {
 			t.Fatalf("bucket %d does not begin where %d ends", b, was)
 		}
 		was = b

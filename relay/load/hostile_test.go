@@ -12,14 +12,14 @@ import (
 )
 
 // The report names each kind of protocol violation.
-func TestLies(t *testing.T) {
+func TestProtocolViolations(t *testing.T) {
 	r := newRig(t)
 	stranger := must(wire.GenerateKey())
 	dropped := ""
 	tests := []struct {
 		name    string
 		quick   bool
-		lie     lie
+		lie     tamperFunc
 		change  func(c *load.Config)
 		verdict string
 		fault   string // one that must be named
@@ -44,7 +44,7 @@ func TestLies(t *testing.T) {
 		{name: "accepts whose seq goes back", verdict: load.VerdictFaulty, fault: load.FaultAcceptOrder, lie: accept(func(a *wire.Accept) { a.Targets[0].Seq = 1 })},
 		{name: "duplicate of what was sent once", verdict: load.VerdictFaulty, fault: load.FaultUnasked,
 			lie: once(result(func(_ *exchange, res map[string]any) { res["status"] = "duplicate" }))},
-		{name: "no result", verdict: load.VerdictFaulty, fault: load.FaultNoResult, lie: once(answer(push, 200, `{"results":[]}`))},
+		{name: "no result", verdict: load.VerdictFaulty, fault: load.FaultNoResult, lie: once(replaceResponse(push, 200, `{"results":[]}`))},
 		{name: "status of its own", verdict: load.VerdictFaulty, fault: load.FaultNoResult,
 			lie: once(result(func(_ *exchange, res map[string]any) { res["status"] = "perhaps" }))},
 		{name: "refused and delivered", verdict: load.VerdictFaulty, fault: load.FaultRefused,
@@ -76,7 +76,7 @@ func TestLies(t *testing.T) {
 		{name: "another sender", verdict: load.VerdictFaulty, fault: load.FaultSender, lie: once(first(func(it map[string]any) { it["sender_pubkey"] = stranger.Public().String() }))},
 		{name: "item nobody sent", verdict: load.VerdictFaulty, fault: load.FaultForeign, lie: once(first(func(it map[string]any) { it["item_id"] = wire.NewID(time.Now()) }))},
 		{name: "seq goes back", verdict: load.VerdictFaulty, fault: load.FaultSeqBack, lie: once(first(func(it map[string]any) { it["seq"] = json.Number("0") }))},
-		{name: "ack of another seq", verdict: load.VerdictFaulty, fault: load.FaultAck, lie: once(answer(ack, 200, `{"acked_through":1,"deleted":1,"head_seq":1}`))},
+		{name: "ack of another seq", verdict: load.VerdictFaulty, fault: load.FaultAck, lie: once(replaceResponse(ack, 200, `{"acked_through":1,"deleted":1,"head_seq":1}`))},
 		{name: "items served after their ack", verdict: load.VerdictFaulty, fault: load.FaultLeft, lie: func(x *exchange) bool {
 			q := x.r.URL.Query()
 			if x.path != pull || q.Get("after") != "0" || q.Has("wait") {
@@ -88,7 +88,7 @@ func TestLies(t *testing.T) {
 		{name: "huge answer to a push, once", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, lie: once(huge(push)),
 			check: func(t *testing.T, p load.Report) { same(t, "duplicates", p.Totals.Duplicates, 1) }},
 		{name: "huge pages", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, line: "invalid responses", lie: huge(pull)},
-		{name: "no JSON", quick: true, verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, lie: once(answer(push, 200, "<html>"))},
+		{name: "no JSON", quick: true, verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, lie: once(replaceResponse(push, 200, "<html>"))},
 		{name: "answer lost", quick: true, verdict: load.VerdictOK, lie: once(cut(push)), check: func(t *testing.T, p load.Report) {
 			same(t, "duplicates, retries", [2]int64{p.Totals.Duplicates, p.Totals.Retries}, [2]int64{1, 1})
 			same(t, "calls without an answer", p.Outages.CallsLost, 1)
@@ -97,24 +97,24 @@ func TestLies(t *testing.T) {
 		{name: "page lost", verdict: load.VerdictOK, lie: once(func(x *exchange) bool {
 			return page(func(_ *exchange, items []any) []any { return items })(x) && cut(pull)(x)
 		})},
-		{name: "unknown outcome", verdict: load.VerdictOK, lie: once(answer(push, 503, `{"error":"x","code":"UNKNOWN_OUTCOME"}`)),
+		{name: "unknown outcome", verdict: load.VerdictOK, lie: once(replaceResponse(push, 503, `{"error":"x","code":"UNKNOWN_OUTCOME"}`)),
 			check: func(t *testing.T, p load.Report) {
 				same(t, "refused", p.RefusedCalls["503 UNKNOWN_OUTCOME"], 1)
 				same(t, "duplicates", p.Totals.Duplicates, 1)
 			}},
 		{name: "pushes never answered", verdict: load.VerdictStopped, line: "did not respond to a retried push", lie: cut(push),
 			change: func(c *load.Config) { c.GiveUp = moment }},
-		{name: "full for good", verdict: load.VerdictStopped, line: "STORE_FULL", lie: answer(push, 503, `{"error":"full","code":"STORE_FULL"}`),
+		{name: "full for good", verdict: load.VerdictStopped, line: "STORE_FULL", lie: replaceResponse(push, 503, `{"error":"full","code":"STORE_FULL"}`),
 			change: func(c *load.Config) { c.GiveUp = moment }},
-		{name: "busy", quick: true, verdict: load.VerdictLimited, lie: once(answer(push, 503, `{"error":"busy","code":"BUSY"}`)),
+		{name: "busy", quick: true, verdict: load.VerdictLimited, lie: once(replaceResponse(push, 503, `{"error":"busy","code":"BUSY"}`)),
 			check: func(t *testing.T, p load.Report) {
 				same(t, "limited", p.Limited[0].Variable, "MBX_RELAY_LIMIT_BODY_BYTES_IN_FLIGHT")
 			}},
-		{name: "a proxy's rate", verdict: load.VerdictLimited, lie: once(answer(push, 429, `slow down`))},
-		{name: "host not known any more", verdict: load.VerdictStopped, line: "rejected the push", lie: answer(push, 401, `{"error":"bad relay hop"}`)},
-		{name: "new epoch", quick: true, verdict: load.VerdictStopped, line: "new epoch", lie: answer(pull, 409, `{"error":"x","epoch":"another"}`)},
+		{name: "a proxy's rate", verdict: load.VerdictLimited, lie: once(replaceResponse(push, 429, `slow down`))},
+		{name: "host not known any more", verdict: load.VerdictStopped, line: "rejected the push", lie: replaceResponse(push, 401, `{"error":"bad relay hop"}`)},
+		{name: "new epoch", quick: true, verdict: load.VerdictStopped, line: "new epoch", lie: replaceResponse(pull, 409, `{"error":"x","epoch":"another"}`)},
 		{name: "another key after an outage", quick: true, verdict: load.VerdictFaulty, fault: load.FaultKey, line: "different key", lie: func(x *exchange) bool {
-			if x.path == info && x.l.seen > 0 {
+			if x.path == info && x.l.pushes > 0 {
 				x.doc["relay_pubkey"] = stranger.Public().String()
 				return true
 			}
@@ -125,7 +125,7 @@ func TestLies(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			storetest.SkipUnlessQuick(t, tt.quick)
 			t.Parallel()
-			c := small(newLiar(t, r, tt.lie), 12)
+			c := small(newTamperProxy(t, r, tt.lie), 12)
 			if tt.change != nil {
 				tt.change(&c)
 			}

@@ -50,17 +50,17 @@ func newRunID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// prefix begins the name of every host of the run.
-func (r *run) prefix() string { return "bench-" + r.id + "-" }
+// hostPrefix begins the name of every host of the run.
+func (r *loadRun) hostPrefix() string { return "bench-" + r.id + "-" }
 
 // makeHosts makes the hosts and the mail. Only keys are made: the relay does not
 // know them yet.
-func (r *run) makeHosts() error {
-	from, err := NewHosts(r.prefix()+"s", r.Senders)
+func (r *loadRun) makeHosts() error {
+	from, err := NewHosts(r.hostPrefix()+"s", r.Senders)
 	if err != nil {
 		return err
 	}
-	to, err := NewHosts(r.prefix()+"t", r.Targets)
+	to, err := NewHosts(r.hostPrefix()+"t", r.Targets)
 	if err != nil {
 		return err
 	}

@@ -15,20 +15,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// liar is a proxy that modifies a real relay's responses. It has the relay's key, so it can
+// tamperProxy is a proxy that modifies a real relay's responses. It has the relay's key, so it can
 // sign them again.
-type liar struct {
-	to   string
-	key  wire.PrivateKey // the relay's key
-	lie  lie
-	mu   sync.Mutex
-	lies int // number of responses modified
-	seen int // number of pushes
+type tamperProxy struct {
+	to       string
+	key      wire.PrivateKey // the relay's key
+	tamper   tamperFunc
+	mu       sync.Mutex
+	modified int // number of responses modified
+	pushes   int // number of pushes
 }
 
 // exchange is a request and its response, which a test may modify.
 type exchange struct {
-	l      *liar
+	l      *tamperProxy
 	r      *http.Request
 	path   string
 	status int
@@ -38,22 +38,22 @@ type exchange struct {
 	cut    bool           // close the connection without a response
 }
 
-// lie may modify a response, and reports whether it did.
-type lie func(x *exchange) bool
+// tamperFunc may modify a response, and reports whether it did.
+type tamperFunc func(x *exchange) bool
 
 // once applies f until it has modified one response.
-func once(f lie) lie {
-	return func(x *exchange) bool { return x.l.lies == 0 && f(x) }
+func once(f tamperFunc) tamperFunc {
+	return func(x *exchange) bool { return x.l.modified == 0 && f(x) }
 }
 
-// newLiar starts a proxy in front of r that applies f, and returns its URL.
-func newLiar(t *testing.T, r *rig, f lie) string {
-	s := httptest.NewServer(&liar{to: r.url, key: r.options.Key, lie: f})
+// newTamperProxy starts a proxy in front of r that applies f, and returns its URL.
+func newTamperProxy(t *testing.T, r *rig, f tamperFunc) string {
+	s := httptest.NewServer(&tamperProxy{to: r.url, key: r.options.Key, tamper: f})
 	t.Cleanup(s.Close)
 	return s.URL
 }
 
-func (l *liar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (l *tamperProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	fwd, _ := http.NewRequestWithContext(r.Context(), r.Method, l.to+r.URL.RequestURI(), bytes.NewReader(body))
 	fwd.Header = r.Header.Clone()
@@ -69,11 +69,11 @@ func (l *liar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = d.Decode(&x.doc)
 	l.mu.Lock()
 	if x.path == push {
-		l.seen++
+		l.pushes++
 	}
-	told := l.lie(x)
-	if told {
-		l.lies++
+	published := l.tamper(x)
+	if published {
+		l.modified++
 	}
 	l.mu.Unlock()
 	switch {
@@ -81,7 +81,7 @@ func (l *liar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	case x.raw != nil:
 		raw = x.raw
-	case told && x.doc != nil:
+	case published && x.doc != nil:
 		raw = must(json.Marshal(x.doc))
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -98,7 +98,7 @@ const (
 )
 
 // result modifies the first result of a push.
-func result(f func(x *exchange, res map[string]any)) lie {
+func result(f func(x *exchange, res map[string]any)) tamperFunc {
 	return func(x *exchange) bool {
 		list, _ := x.doc["results"].([]any)
 		if x.path != push || len(list) == 0 {
@@ -110,7 +110,7 @@ func result(f func(x *exchange, res map[string]any)) lie {
 }
 
 // accept modifies the first accept of a push, and signs it with the relay's key.
-func accept(f func(a *wire.Accept)) lie {
+func accept(f func(a *wire.Accept)) tamperFunc {
 	return result(func(x *exchange, res map[string]any) {
 		var a wire.Accept
 		if err := json.Unmarshal(must(json.Marshal(res["accept"])), &a); err != nil {
@@ -123,7 +123,7 @@ func accept(f func(a *wire.Accept)) lie {
 }
 
 // page modifies the items of a page that is not empty.
-func page(f func(x *exchange, items []any) []any) lie {
+func page(f func(x *exchange, items []any) []any) tamperFunc {
 	return func(x *exchange) bool {
 		list, _ := x.doc["items"].([]any)
 		if x.path != pull || len(list) == 0 {
@@ -135,15 +135,15 @@ func page(f func(x *exchange, items []any) []any) lie {
 }
 
 // first modifies the first item of a page.
-func first(f func(it map[string]any)) lie {
+func first(f func(it map[string]any)) tamperFunc {
 	return page(func(_ *exchange, items []any) []any {
 		f(items[0].(map[string]any))
 		return items
 	})
 }
 
-// answer replaces the response for one route.
-func answer(path string, status int, doc string) lie {
+// replaceResponse replaces the response for one route.
+func replaceResponse(path string, status int, doc string) tamperFunc {
 	return func(x *exchange) bool {
 		if x.path != path {
 			return false
@@ -154,7 +154,7 @@ func answer(path string, status int, doc string) lie {
 }
 
 // huge announces a Content-Length above the client's limit.
-func huge(path string) lie {
+func huge(path string) tamperFunc {
 	return func(x *exchange) bool {
 		if x.path == path {
 			x.length = 1 << 30
@@ -163,7 +163,7 @@ func huge(path string) lie {
 	}
 }
 
-func cut(path string) lie {
+func cut(path string) tamperFunc {
 	return func(x *exchange) bool { x.cut = x.path == path; return x.cut }
 }
 

@@ -32,7 +32,7 @@ type AskError struct{ Text string }
 
 func (e *AskError) Error() string { return e.Text }
 
-func ask(format string, args ...any) error { return &AskError{fmt.Sprintf(format, args...)} }
+func configErrorf(format string, args ...any) error { return &AskError{fmt.Sprintf(format, args...)} }
 
 // RefusedError reports a relay on another machine when Config.Remote is not set.
 type RefusedError struct{ Text string }
@@ -47,14 +47,14 @@ type NoRelayError struct {
 
 func (e *NoRelayError) Error() string { return "no relay responds at " + e.URL }
 
-// run is one run.
-type run struct {
+// loadRun is one run.
+type loadRun struct {
 	Config
 	id        string
-	guard     *guard
+	guard     *loopbackGuard
 	transport transport
 	client    *relayclient.Client
-	took      enrolment
+	enrolment enrolment
 
 	key    wire.PublicKey // the relay's, for all of the run
 	epoch  string
@@ -64,19 +64,19 @@ type run struct {
 	senders []*sender
 	targets []*target
 
-	calls   context.Context // ends when nothing is waited for any more
-	end     context.CancelFunc
-	polling context.Context // ends when no push is under way: long polls end
-	drain   context.CancelFunc
+	requestCtx     context.Context // ends when nothing is waited for any more
+	cancelRequests context.CancelFunc
+	pollCtx        context.Context // ends when no push is under way: long polls end
+	cancelPolls    context.CancelFunc
 
-	schedule *driver.Run
-	room     bell // a target's backlog has shrunk
+	schedule      *driver.Run
+	backlogShrank notifier // a target's backlog has shrunk
 
-	counts  counts
-	times   latencies
-	faults  faults
-	outages outages
-	refused refusals
+	counts     counts
+	latencies  latencies
+	faults     faults
+	outages    outages
+	rejections rejections
 
 	interrupted bool         // the caller's context ended while senders were active
 	stopReason  atomic.Value // a string: the first problem that ended the run early
@@ -94,7 +94,7 @@ type counts struct {
 	requests   atomic.Int64 // answered: pushes, pulls, acks
 	retries    atomic.Int64
 	unanswered atomic.Int64 // items whose push was given up
-	behind     atomic.Int64 // items of an open loop that were never begun
+	missed     atomic.Int64 // items of an open loop that were never begun
 	undrained  atomic.Int64 // targets whose end was not seen
 }
 
@@ -113,21 +113,21 @@ func Run(ctx context.Context, c Config) (Report, error) {
 		return Report{}, err
 	}
 	defer r.transport.CloseIdleConnections()
-	if err := r.meet(ctx); err != nil {
+	if err := r.checkRelay(ctx); err != nil {
 		return Report{}, err
 	}
 	if err := r.enrolAll(ctx); err != nil {
 		return Report{}, err
 	}
-	return r.drive(ctx), nil
+	return r.driveLoad(ctx), nil
 }
 
-func newRun(ctx context.Context, c Config) (*run, error) {
-	c, err := c.checked()
+func newRun(ctx context.Context, c Config) (*loadRun, error) {
+	c, err := c.validated()
 	if err != nil {
 		return nil, err
 	}
-	r := &run{Config: c, id: newRunID()}
+	r := &loadRun{Config: c, id: newRunID()}
 	if r.guard, err = newGuard(ctx, c); err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ type transport interface {
 }
 
 // newTransport dials only what the guard allows, and keeps a connection for each host.
-func (r *run) newTransport() transport {
+func (r *loadRun) newTransport() transport {
 	if !r.guard.remote && strings.HasPrefix(r.URL, "http://") {
 		return &driver.Transport{Dial: r.guard.dial} // leaves more CPU time for a local relay
 	}
@@ -158,73 +158,73 @@ func (r *run) newTransport() transport {
 	return t
 }
 
-// meet asks the relay who it is and whether the load fits what it serves.
-func (r *run) meet(ctx context.Context) error {
+// checkRelay asks the relay who it is and whether the load fits what it serves.
+func (r *loadRun) checkRelay(ctx context.Context) error {
 	in, err := r.client.Info(ctx, nil)
 	switch {
-	case r.guard.tripped():
-		return r.guard.refusal()
+	case r.guard.blockedConnection():
+		return r.guard.refusedError()
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case outbound.Failure(err) != nil:
 		return err
 	case errors.Is(err, relayclient.ErrUnreachable):
-		return &NoRelayError{URL: r.URL, Settings: settings(r.over(nil))}
+		return &NoRelayError{URL: r.URL, Settings: limitSettings(r.exceededLimits(nil))}
 	case err != nil:
 		return fmt.Errorf("%s is not a compatible relay: %w", r.URL, err)
 	}
 	r.key, r.epoch, r.limits = in.RelayKey, in.Epoch, in.Limits
-	untold, err := r.fit(in.Served)
+	unpublished, err := r.fitToLimits(in.Served)
 	if err != nil {
 		return err
 	}
 	r.Say(fmt.Sprintf("relay %s, key %s, version %s, epoch %s", r.URL, in.RelayKey.Fingerprint(), in.Version, in.Epoch))
-	r.Say("this load needs " + strings.Join(untold, " ") + "; the relay does not publish these limits, so check its settings")
+	r.Say("this load needs " + strings.Join(unpublished, " ") + "; the relay does not publish these limits, so check its settings")
 	return nil
 }
 
-// drive puts the load on, drains, and reports.
-func (r *run) drive(ctx context.Context) Report {
-	r.calls, r.end = context.WithCancel(context.WithoutCancel(ctx))
-	defer r.end()
+// driveLoad puts the load on, drains, and reports.
+func (r *loadRun) driveLoad(ctx context.Context) Report {
+	r.requestCtx, r.cancelRequests = context.WithCancel(context.WithoutCancel(ctx))
+	defer r.cancelRequests()
 	r.schedule = driver.Start(ctx, driver.Plan{Senders: r.Senders, Rate: r.Rate / float64(r.Batch), Warmup: r.Warmup, Duration: r.Duration})
-	r.polling, r.drain = context.WithCancel(r.calls)
-	defer r.drain()
+	r.pollCtx, r.cancelPolls = context.WithCancel(r.requestCtx)
+	defer r.cancelPolls()
 
 	var watch, pulling, pushing sync.WaitGroup
-	watch.Go(r.watch)
+	watch.Go(r.reportProgress)
 	for _, t := range r.targets {
-		pulling.Go(func() { r.receive(t) })
+		pulling.Go(func() { r.receiveItems(t) })
 	}
 	var warm tally // the counts at the end of the warm-up
 	pushing.Go(func() {
-		missed := r.schedule.Drive(func() { warm = r.snapshot() }, r.send)
+		missed := r.schedule.Drive(func() { warm = r.readTally() }, r.sendBatch)
 		if r.Items == 0 {
-			r.counts.behind.Store(missed * int64(r.Batch))
+			r.counts.missed.Store(missed * int64(r.Batch))
 		}
 	})
 
 	// No push begins after this; those under way have the time of the drain.
 	<-r.schedule.Sending.Done()
 	r.interrupted = ctx.Err() != nil
-	limit := time.AfterFunc(r.Drain, r.end)
+	limit := time.AfterFunc(r.Drain, r.cancelRequests)
 	defer limit.Stop()
 	pushing.Wait()
 	over := time.Now()
-	total := r.snapshot()
+	total := r.readTally()
 
 	limit.Reset(r.Drain)
-	r.drain()
+	r.cancelPolls()
 	pulling.Wait()
-	r.end()
+	r.cancelRequests()
 	watch.Wait()
-	return r.report(total.since(warm), over)
+	return r.buildReport(total.since(warm), over)
 }
 
 // tally is what is counted at one moment.
 type tally struct{ accepted, bytes, pulled, requests int64 }
 
-func (r *run) snapshot() tally {
+func (r *loadRun) readTally() tally {
 	c := &r.counts
 	return tally{c.accepted.Load() + c.duplicates.Load(), c.bytes.Load(), c.pulled.Load(), c.requests.Load()}
 }
@@ -233,24 +233,24 @@ func (t tally) since(was tally) tally {
 	return tally{t.accepted - was.accepted, t.bytes - was.bytes, t.pulled - was.pulled, t.requests - was.requests}
 }
 
-// measured reports whether what began at this time counts in the latencies.
-func (r *run) measured(at time.Time) bool { return !at.Before(r.schedule.Measured) }
+// isMeasured reports whether what began at this time counts in the latencies.
+func (r *loadRun) isMeasured(at time.Time) bool { return !at.Before(r.schedule.Measured) }
 
-// fatal ends the run at once: what comes after it would mean nothing.
-func (r *run) fatal(why string) {
+// abortRun ends the run at once: what comes after it would mean nothing.
+func (r *loadRun) abortRun(why string) {
 	r.stopReason.CompareAndSwap(nil, why)
 	r.schedule.Stop()
-	r.end()
+	r.cancelRequests()
 }
 
-// bell tells whoever waits that something has changed.
-type bell struct {
+// notifier tells whoever waits that something has changed.
+type notifier struct {
 	mu sync.Mutex
 	ch chan struct{}
 }
 
-// wait returns a channel that the next ring closes.
-func (b *bell) wait() <-chan struct{} {
+// nextSignal returns a channel that the next ring closes.
+func (b *notifier) nextSignal() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ch == nil {
@@ -259,7 +259,7 @@ func (b *bell) wait() <-chan struct{} {
 	return b.ch
 }
 
-func (b *bell) ring() {
+func (b *notifier) signalAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ch != nil {

@@ -20,7 +20,7 @@ func TestReport(t *testing.T) {
 	const items, batch, pushes = 200, 7, 29
 	r := newRig(t)
 	var seen atomic.Int64
-	c := small(newLiar(t, r, func(x *exchange) bool {
+	c := small(newTamperProxy(t, r, func(x *exchange) bool {
 		if x.path == push {
 			seen.Add(1)
 		}
@@ -103,7 +103,7 @@ func TestInterrupted(t *testing.T) {
 	r := newRig(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	var seen atomic.Int64
-	p, err := load.Run(ctx, small(newLiar(t, r, func(x *exchange) bool {
+	p, err := load.Run(ctx, small(newTamperProxy(t, r, func(x *exchange) bool {
 		if x.path == push && seen.Add(1) == 20 {
 			interrupt()
 		}
@@ -167,7 +167,7 @@ func TestRestart(t *testing.T) {
 		case failed <- struct{}{}:
 		default:
 		}
-		return quick(ctx, d)
+		return shortPause(ctx, d)
 	}
 	restarted := false
 	c.Interval = time.Millisecond
@@ -246,7 +246,7 @@ func TestEnrolment(t *testing.T) {
 	}{
 		{"over the rate", func(o *relay.Options) { o.Limits.EnrolPerMinute = 4 }, "start it with MBX_RELAY_LIMIT_ENROL_PER_MINUTE=10000"},
 		{"relay full", func(o *relay.Options) { o.Limits.Enrolments = 2 }, "MBX_RELAY_LIMIT_ENROLMENTS"},
-		{"accounts only", func(o *relay.Options) { o.Authority = nobody{} }, "MBX_RELAY_AUTHORITY=host-key"},
+		{"accounts only", func(o *relay.Options) { o.Authority = denyAll{} }, "MBX_RELAY_AUTHORITY=host-key"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -259,9 +259,9 @@ func TestEnrolment(t *testing.T) {
 	}
 }
 
-// nobody is an authority that denies every enrolment.
-type nobody struct{}
+// denyAll is an authority that denies every enrolment.
+type denyAll struct{}
 
-func (nobody) Authorize(context.Context, relay.Applicant) (relay.Grant, error) {
+func (denyAll) Authorize(context.Context, relay.Applicant) (relay.Grant, error) {
 	return relay.Grant{Reason: "no token"}, nil
 }

@@ -79,8 +79,8 @@ func (m *Mail) Next() (number uint64, id string, w []byte) {
 	return number, id, w
 }
 
-// number is what an id was made of; false for one that was never made.
-func (m *Mail) number(id string) (uint64, bool) {
+// parseID is what an id was made of; false for one that was never made.
+func (m *Mail) parseID(id string) (uint64, bool) {
 	tail, ok := strings.CutPrefix(id, m.salt)
 	if !ok || len(tail) != tailLen {
 		return 0, false

@@ -10,23 +10,25 @@ import (
 )
 
 // A need is what a load asks of one limit of a relay.
-type need struct {
+type requiredLimit struct {
 	limit string // as in protocol.md
 	want  int64
 	flag  string // what asks for it
 	field relay.LimitField
 }
 
-// variable is the environment variable of a relay that sets a limit.
-func variable(limit string) string { return "MBX_RELAY_LIMIT_" + strings.ToUpper(limit) }
+// limitVariable is the environment variable of a relay that sets a limit.
+func limitVariable(limit string) string { return "MBX_RELAY_LIMIT_" + strings.ToUpper(limit) }
 
-func setting(limit string, value int64) string { return fmt.Sprintf("%s=%d", variable(limit), value) }
+func limitSetting(limit string, value int64) string {
+	return fmt.Sprintf("%s=%d", limitVariable(limit), value)
+}
 
-// settings are what a relay has to be started with, as VARIABLE=VALUE.
-func settings(needs []need) []string {
+// limitSettings are what a relay has to be started with, as VARIABLE=VALUE.
+func limitSettings(needs []requiredLimit) []string {
 	var list []string
 	for _, n := range needs {
-		list = append(list, setting(n.limit, n.want))
+		list = append(list, limitSetting(n.limit, n.want))
 	}
 	return list
 }
@@ -34,20 +36,20 @@ func settings(needs []need) []string {
 // enrolPerMinute lets hosts enrol, run after run.
 const enrolPerMinute = 10_000
 
-// needs are all limits that a load may be over, and no setting over its bounds.
-func (r *run) needs() []need {
-	size, waiting, asked := int64(r.mail.Size()), int64(max(r.Backlog, r.Batch)), "--backlog"
+// requiredLimits are all limits that a load may be over, and no setting over its bounds.
+func (r *loadRun) requiredLimits() []requiredLimit {
+	size, waiting, flagName := int64(r.mail.Size()), int64(max(r.Backlog, r.Batch)), "--backlog"
 	if r.Backlog < r.Batch {
-		asked = "--batch"
+		flagName = "--batch"
 	}
-	list := []need{
+	list := []requiredLimit{
 		{limit: "max_item_bytes", want: size, flag: "--size"},
 		{limit: "max_batch", want: int64(r.Batch), flag: "--batch"},
 		// One sender alone may take all the room at a target.
-		{limit: "max_queue_items", want: waiting, flag: asked},
-		{limit: "max_queue_bytes", want: waiting * size, flag: asked},
-		{limit: "max_sender_items", want: waiting, flag: asked},
-		{limit: "max_sender_bytes", want: waiting * size, flag: asked},
+		{limit: "max_queue_items", want: waiting, flag: flagName},
+		{limit: "max_queue_bytes", want: waiting * size, flag: flagName},
+		{limit: "max_sender_items", want: waiting, flag: flagName},
+		{limit: "max_sender_bytes", want: waiting * size, flag: flagName},
 		{limit: "pushes_per_minute", want: r.pushesPerMinute()},
 		{limit: "enrol_per_minute", want: enrolPerMinute},
 		{limit: "body_bytes_in_flight", want: int64(r.Senders) * r.bodySize()},
@@ -63,11 +65,11 @@ func (r *run) needs() []need {
 	return list
 }
 
-// over are the needs that are over what a relay serves, or over the default of a
+// exceededLimits are the needs that are over what a relay serves, or over the default of a
 // limit that it does not serve.
-func (r *run) over(served map[string]int64) []need {
-	var list []need
-	for _, n := range r.needs() {
+func (r *loadRun) exceededLimits(served map[string]int64) []requiredLimit {
+	var list []requiredLimit
+	for _, n := range r.requiredLimits() {
 		have, ok := served[n.limit]
 		if !ok {
 			have = n.field.Default
@@ -79,35 +81,35 @@ func (r *run) over(served map[string]int64) []need {
 	return list
 }
 
-// fit compares the load with the limits that the relay serves, and chooses how
+// fitToLimits compares the load with the limits that the relay serves, and chooses how
 // much may be under way to one target. What does not fit is an *AskError. The
 // settings that it returns cannot be known before: the relay does not tell.
-func (r *run) fit(served map[string]int64) (untold []string, err error) {
+func (r *loadRun) fitToLimits(served map[string]int64) (unpublished []string, err error) {
 	const maxBody = 8 << 20 // of any request; no setting lifts it
 	if r.bodySize() > maxBody {
-		return nil, ask("a push of %d items of %d bytes exceeds the request limit of 8 MiB: use --batch %d at most", r.Batch, r.mail.Size(), maxBody/r.itemSize())
+		return nil, configErrorf("a push of %d items of %d bytes exceeds the request limit of 8 MiB: use --batch %d at most", r.Batch, r.mail.Size(), maxBody/r.itemSize())
 	}
-	var short, told []string
-	for _, n := range r.over(served) {
+	var short, published []string
+	for _, n := range r.exceededLimits(served) {
 		if have, ok := served[n.limit]; ok {
 			short = append(short, fmt.Sprintf("%s needs %s %d, but the relay allows %d", n.flag, n.limit, n.want, have))
-			told = append(told, setting(n.limit, n.want))
+			published = append(published, limitSetting(n.limit, n.want))
 			continue
 		}
-		untold = append(untold, setting(n.limit, n.want))
+		unpublished = append(unpublished, limitSetting(n.limit, n.want))
 	}
 	if short != nil {
-		return nil, ask("%s: reduce the load, or start the relay with %s", strings.Join(short, "; "), strings.Join(told, " "))
+		return nil, configErrorf("%s: reduce the load, or start the relay with %s", strings.Join(short, "; "), strings.Join(published, " "))
 	}
 	if r.Backlog == 0 {
-		r.Backlog = r.mostWaiting(served)
+		r.Backlog = r.defaultBacklog(served)
 	}
-	return untold, nil
+	return unpublished, nil
 }
 
-// mostWaiting is how many items the relay lets wait for one target, 1000 at most or as many
+// defaultBacklog is how many items the relay lets wait for one target, 1000 at most or as many
 // as a push has.
-func (r *run) mostWaiting(served map[string]int64) int {
+func (r *loadRun) defaultBacklog(served map[string]int64) int {
 	most := int64(max(1000, r.Batch))
 	for limit, each := range map[string]int64{
 		"max_queue_items": 1, "max_sender_items": 1, "max_queue_bytes": int64(r.mail.Size()), "max_sender_bytes": int64(r.mail.Size()),
@@ -121,10 +123,10 @@ func (r *run) mostWaiting(served map[string]int64) int {
 
 // pushesPerMinute is how often one sender may push in a minute: without a rate
 // nobody knows.
-func (r *run) pushesPerMinute() int64 {
-	most := int64(math.MaxInt64)
+func (r *loadRun) pushesPerMinute() int64 {
+	limit := int64(math.MaxInt64)
 	if r.Items > 0 { // senders take from one lot: one may get most of it
-		most = int64(math.Ceil(float64(r.Items) / float64(r.Batch)))
+		limit = int64(math.Ceil(float64(r.Items) / float64(r.Batch)))
 	}
 	if r.Rate > 0 {
 		minute := time.Minute
@@ -132,13 +134,13 @@ func (r *run) pushesPerMinute() int64 {
 			minute = min(minute, r.Warmup+r.Duration)
 		}
 		const retries = 10
-		most = min(most, int64(math.Ceil(r.Rate*minute.Seconds()/float64(r.Senders*r.Batch)))+retries)
+		limit = min(limit, int64(math.Ceil(r.Rate*minute.Seconds()/float64(r.Senders*r.Batch)))+retries)
 	}
-	return most
+	return limit
 }
 
 // bodySize is how large a push of a full batch is, in bytes; at most.
-func (r *run) bodySize() int64 { return int64(r.Batch) * r.itemSize() }
+func (r *loadRun) bodySize() int64 { return int64(r.Batch) * r.itemSize() }
 
 // itemSize is what an item takes in the body of a push: base64, keys and names.
-func (r *run) itemSize() int64 { return int64(r.mail.Size()+2)/3*4 + 256 }
+func (r *loadRun) itemSize() int64 { return int64(r.mail.Size()+2)/3*4 + 256 }

@@ -26,7 +26,7 @@ func served() map[string]int64 {
 
 // A load that exceeds a published limit is refused with the settings that it needs. For
 // unpublished limits, the settings are only reported.
-func TestNeeds(t *testing.T) {
+func TestRequiredLimits(t *testing.T) {
 	item := func(size int) int { // the sealed size of a body
 		r := must(newRun(t.Context(), Config{URL: DefaultURL, Senders: 1, Targets: 1, Size: size, Items: 1, Batch: 1}))
 		return r.mail.Size()
@@ -67,15 +67,15 @@ func TestNeeds(t *testing.T) {
 			r := must(newRun(t.Context(), c))
 			has := served()
 			maps.Copy(has, tt.served)
-			untold, err := r.fit(has)
+			unpublished, err := r.fitToLimits(has)
 			if tt.refused != "" {
-				var asked *AskError
-				if !errors.As(err, &asked) || !strings.HasSuffix(short(err.Error()), ", or start the relay with"+tt.refused) {
+				var flagName *AskError
+				if !errors.As(err, &flagName) || !strings.HasSuffix(short(err.Error()), ", or start the relay with"+tt.refused) {
 					t.Errorf("got %v; want it refused without%s", err, tt.refused)
 				}
 				return
 			}
-			if got := short(" " + strings.Join(untold, " ")); err != nil || got != tt.untold || r.Backlog != tt.backlog {
+			if got := short(" " + strings.Join(unpublished, " ")); err != nil || got != tt.untold || r.Backlog != tt.backlog {
 				t.Errorf("got %v,%s, a backlog of %d; want%s, %d", err, got, r.Backlog, tt.untold, tt.backlog)
 			}
 		})
@@ -83,9 +83,9 @@ func TestNeeds(t *testing.T) {
 }
 
 // No setting raises the size limit of a request.
-func TestNeedsBody(t *testing.T) {
+func TestRequestSizeLimit(t *testing.T) {
 	r := must(newRun(t.Context(), Config{URL: DefaultURL, Senders: 1, Targets: 1, Size: 20_000, Items: 1000, Batch: 200}))
-	_, err := r.fit(served())
+	_, err := r.fitToLimits(served())
 	if err == nil {
 		t.Fatal("got no error; want one")
 	}
@@ -93,7 +93,7 @@ func TestNeedsBody(t *testing.T) {
 	if _, scanErr := fmt.Sscanf(tail, "%d at most", &r.Batch); scanErr != nil {
 		t.Fatalf("got %v; want the largest batch", err)
 	}
-	if _, err := r.fit(served()); err != nil || r.bodySize()+r.itemSize() <= 8<<20 {
+	if _, err := r.fitToLimits(served()); err != nil || r.bodySize()+r.itemSize() <= 8<<20 {
 		t.Errorf("got %v with a batch of %d; want it to fit, and no more", err, r.Batch)
 	}
 }
@@ -116,22 +116,22 @@ func TestRefusedItem(t *testing.T) {
 		{"target not enrolled", ""},
 	}
 	for _, tt := range tests {
-		var f refusals
-		if limited := f.item(tt.why); limited != (tt.limit != "") || limited && (f.limits[tt.limit] != 1 || !slices.Contains(known, tt.limit)) {
+		var f rejections
+		if limited := f.countItem(tt.why); limited != (tt.limit != "") || limited && (f.limits[tt.limit] != 1 || !slices.Contains(known, tt.limit)) {
 			t.Errorf("%s: got %v, %v; want %q", tt.why, limited, f.limits, tt.limit)
 		}
 	}
-	var f refusals
-	if !f.item("quota:of its own") || f.limits["quota (of its own)"] != 1 {
+	var f rejections
+	if !f.countItem("quota:of its own") || f.limits["quota (of its own)"] != 1 {
 		t.Errorf("got %v; want a quota of its own", f.limits)
 	}
 }
 
 // A relay can send arbitrary reasons, so the number of distinct ones is limited.
 func TestRefusalsAreBounded(t *testing.T) {
-	var f refusals
+	var f rejections
 	for i := range 1000 {
-		f.item(fmt.Sprintf("reason %d %s", i, strings.Repeat("x", 1000)))
+		f.countItem(fmt.Sprintf("reason %d %s", i, strings.Repeat("x", 1000)))
 	}
 	if n := f.total(); n != 1000 || len(f.items) > 51 || f.items["other"] != 950 {
 		t.Errorf("got %d in %d names; want 1000 in 51", n, len(f.items))

@@ -17,8 +17,8 @@ type Progress struct {
 	Outage   bool // the relay does not answer now
 }
 
-// watch tells how far the run is until it is over.
-func (r *run) watch() {
+// reportProgress tells how far the run is until it is over.
+func (r *loadRun) reportProgress() {
 	if r.Show == nil {
 		return
 	}
@@ -27,14 +27,14 @@ func (r *run) watch() {
 	was, at := int64(0), r.schedule.Began
 	for {
 		select {
-		case <-r.calls.Done():
+		case <-r.requestCtx.Done():
 			return
 		case now := <-tick.C:
-			items := r.snapshot().accepted
+			items := r.readTally().accepted
 			p := Progress{
 				Phase: "load", Elapsed: now.Sub(r.schedule.Measured), Items: items, Rate: float64(items-was) / max(now.Sub(at).Seconds(), 1e-9),
-				P99: r.times.recent.Quantile(0.99), Refused: r.refused.total(), Outage: r.outages.now(),
-				Faults: r.faults.total(), Hosts: r.took.hosts, Of: r.took.hosts,
+				P99: r.latencies.recent.Quantile(0.99), Refused: r.rejections.total(), Outage: r.outages.isOngoing(),
+				Faults: r.faults.total(), Hosts: r.enrolment.hosts, Of: r.enrolment.hosts,
 			}
 			switch {
 			case r.schedule.Sending.Err() != nil:
@@ -43,17 +43,17 @@ func (r *run) watch() {
 				p.Phase, p.Elapsed = "warm-up", now.Sub(r.schedule.Began)
 			}
 			for _, t := range r.targets {
-				p.UnderWay += t.underWay()
+				p.UnderWay += t.backlogSize()
 			}
-			r.times.recent.Reset()
+			r.latencies.recent.Reset()
 			was, at = items, now
 			r.Show(p)
 		}
 	}
 }
 
-func (t *target) underWay() int64 {
+func (t *target) backlogSize() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return int64(t.open)
+	return int64(t.backlog)
 }

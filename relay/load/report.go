@@ -136,7 +136,7 @@ type Left struct {
 // OK reports whether the run did what was asked and nothing was wrong.
 func (p Report) OK() bool { return p.Verdict == VerdictOK }
 
-func (r *run) report(t tally, over time.Time) Report {
+func (r *loadRun) buildReport(t tally, over time.Time) Report {
 	c := &r.counts
 	seconds := max(0, over.Sub(r.schedule.Measured).Seconds())
 	per := func(n float64) float64 {
@@ -147,7 +147,7 @@ func (r *run) report(t tally, over time.Time) Report {
 	}
 	o := &r.outages
 	if !o.since.IsZero() {
-		o.over(time.Now())
+		o.endOutage(time.Now())
 	}
 	p := Report{
 		Run:   r.id,
@@ -158,27 +158,27 @@ func (r *run) report(t tally, over time.Time) Report {
 		},
 		Measured: Measured{
 			Seconds: seconds, Items: t.accepted, ItemsPerS: per(float64(t.accepted)), MBPerS: per(float64(t.bytes) / 1e6),
-			RequestsPerS: per(float64(t.requests)), PulledPerS: per(float64(t.pulled)), Behind: c.behind.Load(),
+			RequestsPerS: per(float64(t.requests)), PulledPerS: per(float64(t.pulled)), Behind: c.missed.Load(),
 		},
 		Latency: Latency{
-			Push: quantiles(&r.times.push), Pull: quantiles(&r.times.pull),
-			Delivery: quantiles(&r.times.delivery), EndToEnd: quantiles(&r.times.endToEnd),
+			Push: quantiles(&r.latencies.push), Pull: quantiles(&r.latencies.pull),
+			Delivery: quantiles(&r.latencies.delivery), EndToEnd: quantiles(&r.latencies.endToEnd),
 		},
 		Totals: Totals{
 			Pushed: c.pushed.Load(), Accepted: c.accepted.Load(), Duplicates: c.duplicates.Load(), Pulled: c.pulled.Load(), Acked: c.acked.Load(),
 			Lost: r.faults.count(FaultLost), Duplicated: r.faults.count(FaultDuplicated),
 			Unanswered: c.unanswered.Load(), Retries: c.retries.Load(),
 		},
-		RefusedCalls: orEmpty(r.refused.calls),
-		RefusedItems: orEmpty(r.refused.items),
-		Limited:      r.limited(),
+		RefusedCalls: orEmpty(r.rejections.requests),
+		RefusedItems: orEmpty(r.rejections.items),
+		Limited:      r.listLimited(),
 		Faults:       r.faults.list(),
 		Outages:      Outages{Count: o.n, Seconds: o.sum.Seconds(), LongestS: o.longest.Seconds(), CallsLost: o.calls},
 		Left: Left{
-			Hosts: r.took.hosts, Prefix: r.prefix(), Empty: c.undrained.Load() == 0 && r.faults.count(FaultLeft) == 0, NotDrained: c.undrained.Load(),
+			Hosts: r.enrolment.hosts, Prefix: r.hostPrefix(), Empty: c.undrained.Load() == 0 && r.faults.count(FaultLeft) == 0, NotDrained: c.undrained.Load(),
 		},
 	}
-	p.Verdict, p.Headline = r.verdict(p)
+	p.Verdict, p.Headline = r.chooseVerdict(p)
 	return p
 }
 
@@ -194,16 +194,16 @@ func orEmpty(m map[string]int64) map[string]int64 {
 	return m
 }
 
-// limited are the limits that refused something, with what lifts them.
-func (r *run) limited() []Limited {
+// listLimited are the limits that refused something, with what lifts them.
+func (r *loadRun) listLimited() []Limited {
 	list := []Limited{}
 	var l relay.Limits
-	for _, name := range slices.Sorted(maps.Keys(r.refused.limits)) {
-		e := Limited{Limit: name, Count: r.refused.limits[name]}
+	for _, name := range slices.Sorted(maps.Keys(r.rejections.limits)) {
+		e := Limited{Limit: name, Count: r.rejections.limits[name]}
 		if slices.ContainsFunc(relay.LimitFields(&l), func(f relay.LimitField) bool { return f.Name == name }) {
-			e.Variable = variable(name)
+			e.Variable = limitVariable(name)
 		}
-		for _, n := range r.needs() {
+		for _, n := range r.requiredLimits() {
 			if n.limit == name && n.want > n.field.Default {
 				e.Want = n.want
 			}
@@ -213,8 +213,8 @@ func (r *run) limited() []Limited {
 	return list
 }
 
-// verdict is the worst that can be said of a run, in a word and in a line.
-func (r *run) verdict(p Report) (verdict, headline string) {
+// chooseVerdict is the worst that can be said of a run, in a word and in a line.
+func (r *loadRun) chooseVerdict(p Report) (verdict, headline string) {
 	t := p.Totals
 	var refusedItems int64
 	for _, n := range p.RefusedItems {

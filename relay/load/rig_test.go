@@ -64,11 +64,11 @@ func (r *rig) start() {
 
 // small returns a load with two senders and two targets.
 func small(url string, items int64) load.Config {
-	return load.Config{URL: url, Senders: 2, Targets: 2, Size: 200, Items: items, Batch: 1, Pause: quick}
+	return load.Config{URL: url, Senders: 2, Targets: 2, Size: 200, Items: items, Batch: 1, Pause: shortPause}
 }
 
-// quick is a Config.Pause that waits at most a millisecond.
-func quick(ctx context.Context, d time.Duration) error {
+// shortPause is a Config.Pause that waits at most a millisecond.
+func shortPause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(min(d, time.Millisecond)):
 		return nil

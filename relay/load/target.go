@@ -18,7 +18,7 @@ type target struct {
 	mu      sync.Mutex
 	items   map[uint64]*item    // by number: what is not over
 	refused map[uint64]struct{} // by number: the last ones that the relay did not take
-	open    int                 // of the items, those that take room
+	backlog int                 // of the items, those that take room
 	ready   int                 // of them, accepted and not pulled
 }
 
@@ -33,7 +33,7 @@ type item struct {
 	id     string
 	hash   [32]byte
 	from   *sender
-	begun  time.Time // when its push was due
+	due    time.Time // when its push was due
 
 	acceptedAt time.Time
 	seq        int64 // by its accept
@@ -43,41 +43,41 @@ type item struct {
 	pulled     bool
 	acked      bool
 	lost       bool
-	room       bool // it takes room
+	inBacklog  bool // it takes room
 }
 
-// reserve takes room for n items.
-func (t *target) reserve(n, most int) bool {
+// reserveBacklog takes room for n items.
+func (t *target) reserveBacklog(n, limit int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.open+n > most {
+	if t.backlog+n > limit {
 		return false
 	}
-	t.open += n
+	t.backlog += n
 	return true
 }
 
-// expect says what is about to be pushed, in room that was reserved.
-func (t *target) expect(b *batch) {
+// trackBatch says what is about to be pushed, in room that was reserved.
+func (t *target) trackBatch(b *batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, it := range b.known {
-		it.begun, it.room = b.due, true
+	for _, it := range b.tracked {
+		it.due, it.inBacklog = b.due, true
 		t.items[it.number] = it
 	}
 }
 
-// leave gives an item's room back, once.
-func (t *target) leave(r *run, it *item) {
-	if it.room {
-		it.room = false
-		t.open--
-		r.room.ring()
+// releaseBacklog gives an item's room back, once.
+func (t *target) releaseBacklog(r *loadRun, it *item) {
+	if it.inBacklog {
+		it.inBacklog = false
+		t.backlog--
+		r.backlogShrank.signalAll()
 	}
 }
 
-// accept notes that the relay holds an item.
-func (t *target) accept(r *run, it *item, seq int64, now time.Time) {
+// markAccepted notes that the relay holds an item.
+func (t *target) markAccepted(r *loadRun, it *item, seq int64, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	it.accepted, it.settled, it.seq, it.acceptedAt = true, true, seq, now
@@ -86,24 +86,24 @@ func (t *target) accept(r *run, it *item, seq int64, now time.Time) {
 		return
 	}
 	if it.pulledSeq != seq {
-		r.faults.note(FaultSeqDiffers, it.id)
+		r.faults.addFault(FaultSeqDiffers, it.id)
 	}
-	if r.measured(it.begun) {
-		r.times.delivery.Add(0) // it was there before its push was answered
+	if r.isMeasured(it.due) {
+		r.latencies.delivery.Add(0) // it was there before its push was answered
 	}
 	if it.acked {
 		delete(t.items, it.number)
 	}
 }
 
-// reject notes that the relay does not take an item.
-func (t *target) reject(r *run, it *item) {
+// markRejected notes that the relay does not take an item.
+func (t *target) markRejected(r *loadRun, it *item) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if it.pulled {
-		r.faults.note(FaultRefused, it.id)
+		r.faults.addFault(FaultRefused, it.id)
 	}
-	t.leave(r, it)
+	t.releaseBacklog(r, it)
 	delete(t.items, it.number)
 	if len(t.refused) >= maxRefused {
 		clear(t.refused)
@@ -111,27 +111,27 @@ func (t *target) reject(r *run, it *item) {
 	t.refused[it.number] = struct{}{}
 }
 
-// doubt notes that nobody knows whether the relay holds an item.
-func (t *target) doubt(r *run, it *item) {
+// markUnknown notes that nobody knows whether the relay holds an item.
+func (t *target) markUnknown(r *loadRun, it *item) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	it.settled = true
-	t.leave(r, it)
+	t.releaseBacklog(r, it)
 	if it.acked {
 		delete(t.items, it.number)
 	}
 }
 
-// waiting reports whether the relay holds something that was not pulled.
-func (t *target) waiting() bool {
+// hasUnpulled reports whether the relay holds something that was not pulled.
+func (t *target) hasUnpulled() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.ready > 0
 }
 
-// missed counts as lost what was accepted before a pull began that found the queue
+// markLost counts as lost what was accepted before a pull began that found the queue
 // empty.
-func (r *run) missed(t *target, began time.Time) {
+func (r *loadRun) markLost(t *target, began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ready == 0 {
@@ -141,8 +141,8 @@ func (r *run) missed(t *target, began time.Time) {
 		if it.accepted && !it.pulled && !it.lost && !it.acceptedAt.After(began) {
 			it.lost = true
 			t.ready--
-			t.leave(r, it)
-			r.faults.note(FaultLost, it.id)
+			t.releaseBacklog(r, it)
+			r.faults.addFault(FaultLost, it.id)
 		}
 	}
 }
@@ -152,25 +152,25 @@ const (
 	idlePause = 10 * time.Millisecond // after an empty page that came at once
 )
 
-// receive pulls and acknowledges until the queue is empty and nothing more is
+// receiveItems pulls and acknowledges until the queue is empty and nothing more is
 // to come.
-func (r *run) receive(t *target) {
+func (r *loadRun) receiveItems(t *target) {
 	limit := min(r.limits.MaxPull, maxPage)
 	for a := (attempt{what: "pull"}); ; {
-		ctx, wait := r.polling, time.Duration(r.limits.MaxWaitS)*time.Second
+		ctx, wait := r.pollCtx, time.Duration(r.limits.MaxWaitS)*time.Second
 		last := ctx.Err() != nil // nothing is being pushed any more
 		if last {
-			ctx, wait = r.calls, 0
+			ctx, wait = r.requestCtx, 0
 		}
-		known := t.waiting()
-		a.begin()
+		known := t.hasUnpulled()
+		a.beginTry()
 		page, err := r.client.Pull(ctx, t.caller(), t.after, limit, r.epoch, wait)
 		if err != nil {
-			if !last && errors.Is(err, context.Canceled) && r.calls.Err() == nil { // a long poll that was ended
+			if !last && errors.Is(err, context.Canceled) && r.requestCtx.Err() == nil { // a long poll that was ended
 				a.tries = 0
 				continue
 			}
-			if !r.again(&a, err) {
+			if !r.waitToRetry(&a, err) {
 				r.counts.undrained.Add(1)
 				return
 			}
@@ -178,58 +178,58 @@ func (r *run) receive(t *target) {
 		}
 		now, began := time.Now(), a.began
 		a.tries = 0
-		r.answered(now)
-		if known && !last && r.measured(began) {
-			r.times.pull.Add(now.Sub(began))
+		r.recordResponse(now)
+		if known && !last && r.isMeasured(began) {
+			r.latencies.pull.Add(now.Sub(began))
 		}
 		if len(page.Items) == 0 {
-			r.missed(t, began)
+			r.markLost(t, began)
 			if last {
-				r.look(t)
+				r.checkQueueEmpty(t)
 				return
 			}
 			if now.Sub(began) < idlePause {
-				_ = r.Pause(r.polling, idlePause)
+				_ = r.Pause(r.pollCtx, idlePause)
 			}
 			continue
 		}
-		fresh := t.take(r, page.Items, now)
+		fresh := t.checkPage(r, page.Items, now)
 		r.counts.pulled.Add(int64(len(fresh)))
-		if r.tooMany() || !r.ack(t, fresh, len(page.Items)) {
+		if r.stopIfTooManyFaults() || !r.ackItems(t, fresh, len(page.Items)) {
 			r.counts.undrained.Add(1)
 			return
 		}
 	}
 }
 
-// take compares a page with what was sent and returns the items that came for the
+// checkPage compares a page with what was sent and returns the items that came for the
 // first time.
-func (t *target) take(r *run, page []relayclient.PulledItem, now time.Time) []*item {
+func (t *target) checkPage(r *loadRun, page []relayclient.PulledItem, now time.Time) []*item {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	fresh := make([]*item, 0, len(page))
 	for i := range page {
 		p := &page[i]
 		if p.Seq <= t.after {
-			r.faults.note(FaultSeqBack, p.ID)
+			r.faults.addFault(FaultSeqBack, p.ID)
 		}
 		t.after = max(t.after, p.Seq)
-		n, ours := r.mail.number(p.ID)
+		n, ours := r.mail.parseID(p.ID)
 		it := t.items[n]
 		_, refused := t.refused[n]
 		switch {
 		case !ours:
-			r.faults.note(FaultForeign, p.ID)
+			r.faults.addFault(FaultForeign, p.ID)
 			continue
 		case refused:
-			r.faults.note(FaultRefused, p.ID)
+			r.faults.addFault(FaultRefused, p.ID)
 			continue
 		case it == nil || it.pulled:
-			r.faults.note(FaultDuplicated, p.ID)
+			r.faults.addFault(FaultDuplicated, p.ID)
 			continue
 		}
 		if it.lost {
-			r.faults.late(p.ID)
+			r.faults.addLate(p.ID)
 		} else if it.accepted {
 			t.ready--
 		}
@@ -237,38 +237,38 @@ func (t *target) take(r *run, page []relayclient.PulledItem, now time.Time) []*i
 		fresh = append(fresh, it)
 		switch {
 		case !p.WireOK || p.Kind != wire.KindEnvelope || wire.Hash(p.Wire) != it.hash:
-			r.faults.note(FaultChanged, p.ID)
+			r.faults.addFault(FaultChanged, p.ID)
 		case p.Sender != it.from.Text:
-			r.faults.note(FaultSender, p.ID)
+			r.faults.addFault(FaultSender, p.ID)
 		case it.accepted && it.seq != p.Seq:
-			r.faults.note(FaultSeqDiffers, p.ID)
+			r.faults.addFault(FaultSeqDiffers, p.ID)
 		}
-		if r.measured(it.begun) {
-			r.times.endToEnd.Add(now.Sub(it.begun))
+		if r.isMeasured(it.due) {
+			r.latencies.endToEnd.Add(now.Sub(it.due))
 			if it.accepted {
-				r.times.delivery.Add(now.Sub(it.acceptedAt))
+				r.latencies.delivery.Add(now.Sub(it.acceptedAt))
 			}
 		}
 	}
 	return fresh
 }
 
-// ack acknowledges all that was seen. page is how many items that drops. It
+// ackItems acknowledges all that was seen. page is how many items that drops. It
 // reports whether it was answered.
-func (r *run) ack(t *target, fresh []*item, page int) bool {
+func (r *loadRun) ackItems(t *target, fresh []*item, page int) bool {
 	for again := (attempt{what: "ack"}); ; {
-		again.begin()
-		a, err := r.client.Ack(r.calls, t.caller(), r.epoch, t.after)
+		again.beginTry()
+		a, err := r.client.Ack(r.requestCtx, t.caller(), r.epoch, t.after)
 		if err != nil {
-			if !r.again(&again, err) {
+			if !r.waitToRetry(&again, err) {
 				return false
 			}
 			continue
 		}
-		r.answered(time.Now())
+		r.recordResponse(time.Now())
 		// An earlier attempt may already have deleted the items.
 		if a.AckedThrough != t.after || a.Deleted != int64(page) && (!r.mayBeRepeat(again.tries) || a.Deleted != 0) {
-			r.faults.note(FaultAck, t.Name)
+			r.faults.addFault(FaultAck, t.Name)
 		}
 		break
 	}
@@ -277,7 +277,7 @@ func (r *run) ack(t *target, fresh []*item, page int) bool {
 	defer t.mu.Unlock()
 	for _, it := range fresh {
 		it.acked = true
-		t.leave(r, it)
+		t.releaseBacklog(r, it)
 		if it.settled {
 			delete(t.items, it.number)
 		}
@@ -285,10 +285,10 @@ func (r *run) ack(t *target, fresh []*item, page int) bool {
 	return true
 }
 
-// look sees whether the queue is empty from its first item on, once all is
+// checkQueueEmpty sees whether the queue is empty from its first item on, once all is
 // acknowledged.
-func (r *run) look(t *target) {
-	ctx, cancel := context.WithTimeout(r.calls, r.Timeout)
+func (r *loadRun) checkQueueEmpty(t *target) {
+	ctx, cancel := context.WithTimeout(r.requestCtx, r.Timeout)
 	defer cancel()
 	p, err := r.client.Pull(ctx, t.caller(), 0, maxPage, r.epoch, 0)
 	if err != nil {
@@ -296,6 +296,6 @@ func (r *run) look(t *target) {
 		return
 	}
 	for _, it := range p.Items {
-		r.faults.note(FaultLeft, it.ID)
+		r.faults.addFault(FaultLeft, it.ID)
 	}
 }

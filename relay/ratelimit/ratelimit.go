@@ -11,10 +11,10 @@ import (
 // window makes room, so that a flood of keys neither costs memory nor locks
 // anybody out. Safe for concurrent use.
 type Limiter struct {
-	most, keys int
-	mu         sync.Mutex
-	windows    map[string]*window
-	order      []*window // by age; at head those that end first
+	perMinute, maxKeys int
+	mu                 sync.Mutex
+	windows            map[string]*window
+	order              []*window // by age; at head those that end first
 }
 
 type window struct {
@@ -23,19 +23,19 @@ type window struct {
 	calls int
 }
 
-const length = time.Minute // of a window
+const windowLength = time.Minute // of a window
 
 // New makes a limiter that allows each of at most keys keys so many calls a minute.
-func New(most, keys int) *Limiter {
-	return &Limiter{most: most, keys: keys, windows: map[string]*window{}}
+func New(perMinute, keys int) *Limiter {
+	return &Limiter{perMinute: perMinute, maxKeys: keys, windows: map[string]*window{}}
 }
 
 // SetLimits replaces the arguments of New. Calls already counted still count, and keys
 // beyond the new bound are kept until their windows end.
-func (l *Limiter) SetLimits(most, keys int) {
+func (l *Limiter) SetLimits(perMinute, keys int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.most, l.keys = most, keys
+	l.perMinute, l.maxKeys = perMinute, keys
 }
 
 // Allow counts a call and reports whether it is within the rate.
@@ -45,7 +45,7 @@ func (l *Limiter) Allow(key string, now time.Time) bool {
 	l.dropEnded(now)
 	w, ok := l.windows[key]
 	if !ok {
-		if len(l.order) >= l.keys {
+		if len(l.order) >= l.maxKeys {
 			l.dropOldest()
 		}
 		w = &window{key: key, began: now}
@@ -53,7 +53,7 @@ func (l *Limiter) Allow(key string, now time.Time) bool {
 		l.order = append(l.order, w)
 	}
 	w.calls++
-	return w.calls <= l.most
+	return w.calls <= l.perMinute
 }
 
 // Spent reports, without counting, whether a call now would be beyond the rate:
@@ -62,7 +62,7 @@ func (l *Limiter) Spent(key string, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	w, ok := l.windows[key]
-	return ok && !w.over(now) && w.calls >= l.most
+	return ok && !w.hasEnded(now) && w.calls >= l.perMinute
 }
 
 // Move transfers the calls counted for one key to another.
@@ -83,7 +83,7 @@ func (l *Limiter) Move(from, to string, now time.Time) {
 }
 
 func (l *Limiter) dropEnded(now time.Time) {
-	for len(l.order) > 0 && l.order[0].over(now) {
+	for len(l.order) > 0 && l.order[0].hasEnded(now) {
 		l.dropOldest()
 	}
 }
@@ -94,9 +94,9 @@ func (l *Limiter) dropOldest() {
 	l.order = l.order[1:]
 }
 
-// over reports whether the window has ended. A clock that was set back ends it
+// hasEnded reports whether the window has ended. A clock that was set back ends it
 // too: better a window too short than a caller shut out for a day.
-func (w *window) over(now time.Time) bool {
+func (w *window) hasEnded(now time.Time) bool {
 	age := now.Sub(w.began)
-	return age >= length || age < 0
+	return age >= windowLength || age < 0
 }

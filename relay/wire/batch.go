@@ -9,8 +9,8 @@ import "errors"
 func ParseBatch(body []byte, member string, maxBatch int) ([][]byte, error) {
 	var docs [][]byte
 	c := newCursor(body)
-	err := c.batch(member, maxBatch, func() error {
-		doc, err := c.embedded()
+	err := c.readBatch(member, maxBatch, func() error {
+		doc, err := c.readEmbedded()
 		docs = append(docs, doc)
 		return err
 	}, nil)
@@ -26,11 +26,11 @@ func ParseBatch(body []byte, member string, maxBatch int) ([][]byte, error) {
 func ParseV1Page(body []byte, maxItems int, item func(seq int64, from string, envelope []byte)) (int64, error) {
 	c := newCursor(body)
 	next := int64(-1)
-	err := c.batch("items", maxItems, func() error { return c.v1Item(item) }, func(name []byte) (err error) {
+	err := c.readBatch("items", maxItems, func() error { return c.readV1Item(item) }, func(name []byte) (err error) {
 		if string(name) != "cursor" {
-			return c.skip()
+			return c.skipValue()
 		}
-		next, err = c.integer()
+		next, err = c.readInteger()
 		return err
 	})
 	if err == nil && next < 0 {
@@ -39,19 +39,19 @@ func ParseV1Page(body []byte, maxItems int, item func(seq int64, from string, en
 	return next, err
 }
 
-func (c *cursor) v1Item(item func(seq int64, from string, envelope []byte)) error {
+func (c *cursor) readV1Item(item func(seq int64, from string, envelope []byte)) error {
 	seq := int64(-1)
 	var from, envelope []byte
-	err := c.object(func(name []byte) (err error) {
+	err := c.readObject(func(name []byte) (err error) {
 		switch string(name) {
 		case "seq":
-			seq, err = c.integer()
+			seq, err = c.readInteger()
 		case "from":
-			from, err = c.text()
+			from, err = c.readString()
 		case "envelope":
-			envelope, err = c.embedded()
+			envelope, err = c.readEmbedded()
 		default:
-			err = c.skip()
+			err = c.skipValue()
 		}
 		return err
 	})
@@ -65,20 +65,20 @@ func (c *cursor) v1Item(item func(seq int64, from string, envelope []byte)) erro
 	return nil
 }
 
-// batch reads a document whose named member is an array of at most limit
+// readBatch reads a document whose named member is an array of at most limit
 // values. element reads each of them; other, unless nil, reads the remaining
 // members. The errors are those of ParsePush.
-func (c *cursor) batch(member string, limit int, element func() error, other func(name []byte) error) error {
+func (c *cursor) readBatch(member string, limit int, element func() error, other func(name []byte) error) error {
 	found := false
-	err := c.document(func() error {
+	err := c.readDocument(func() error {
 		if c.peek() != '{' {
-			return c.skip()
+			return c.skipValue()
 		}
-		return c.object(func(name []byte) error {
+		return c.readObject(func(name []byte) error {
 			switch {
 			case string(name) == member && c.peek() == '[':
 				found = true
-				return c.array(func() error {
+				return c.readArray(func() error {
 					if limit == 0 {
 						return ErrOverBatch
 					}
@@ -88,7 +88,7 @@ func (c *cursor) batch(member string, limit int, element func() error, other fun
 			case other != nil:
 				return other(name)
 			}
-			return c.skip()
+			return c.skipValue()
 		})
 	})
 	switch {
@@ -100,40 +100,40 @@ func (c *cursor) batch(member string, limit int, element func() error, other fun
 	return err
 }
 
-// embedded reads a value that is a document of its own and returns its bytes.
+// readEmbedded reads a value that is a document of its own and returns its bytes.
 // It checks syntax only: duplicate members, invalid UTF-8 and any depth, member
 // count or number pass. It does not recurse, because depth is unbounded.
-func (c *cursor) embedded() ([]byte, error) {
-	c.space()
+func (c *cursor) readEmbedded() ([]byte, error) {
+	c.skipSpace()
 	start := c.pos
 	closers := make([]byte, 0, MaxDepth) // of the open arrays and objects
 	for {
 		if n := len(closers); n > 0 && closers[n-1] == '}' {
-			if c.peek() != '"' || !c.skipScalar() || !c.take(':') {
+			if c.peek() != '"' || !c.skipScalar() || !c.takeDelimiter(':') {
 				return nil, ErrNotJSON
 			}
 		}
 		switch {
-		case c.take('{'):
-			if !c.take('}') {
+		case c.takeDelimiter('{'):
+			if !c.takeDelimiter('}') {
 				closers = append(closers, '}')
 				continue
 			}
-		case c.take('['):
-			if !c.take(']') {
+		case c.takeDelimiter('['):
+			if !c.takeDelimiter(']') {
 				closers = append(closers, ']')
 				continue
 			}
 		case !c.skipScalar():
 			return nil, ErrNotJSON
 		}
-		for len(closers) > 0 && c.take(closers[len(closers)-1]) {
+		for len(closers) > 0 && c.takeDelimiter(closers[len(closers)-1]) {
 			closers = closers[:len(closers)-1]
 		}
 		if len(closers) == 0 {
 			return c.buf[start:c.pos:c.pos], nil
 		}
-		if !c.take(',') {
+		if !c.takeDelimiter(',') {
 			return nil, ErrNotJSON
 		}
 	}
@@ -141,12 +141,12 @@ func (c *cursor) embedded() ([]byte, error) {
 
 // skipScalar reads a string, number or literal and reports whether its syntax is valid.
 func (c *cursor) skipScalar() bool {
-	err := c.skip()
+	err := c.skipValue()
 	return err == nil || errors.Is(err, errText) || errors.Is(err, errNumber) // both leave the cursor after the value
 }
 
-// take consumes the delimiter if it comes next.
-func (c *cursor) take(delimiter byte) bool {
+// takeDelimiter consumes the delimiter if it comes next.
+func (c *cursor) takeDelimiter(delimiter byte) bool {
 	if c.peek() != delimiter {
 		return false
 	}

@@ -11,7 +11,7 @@ import (
 // CheckJSON reports whether doc is one strict JSON value. Its errors match ErrNotJSON.
 func CheckJSON(doc []byte) error {
 	c := newCursor(doc)
-	return c.document(c.skip)
+	return c.readDocument(c.skipValue)
 }
 
 // Canonical returns doc in the canonical form of RFC 8785: the bytes that are
@@ -20,7 +20,7 @@ func CheckJSON(doc []byte) error {
 // not strict JSON is refused with an error that matches ErrNotJSON.
 func Canonical(doc []byte) ([]byte, error) {
 	w := canonicalWriter{cursor: newCursor(doc), out: make([]byte, 0, len(doc))}
-	if err := w.document(w.writeValue); err != nil {
+	if err := w.readDocument(w.writeValue); err != nil {
 		return nil, err
 	}
 	return w.out, nil

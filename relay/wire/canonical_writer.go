@@ -22,11 +22,11 @@ func (w *canonicalWriter) writeValue() error {
 		return w.writeObject()
 	case '[':
 		w.out = append(w.out, '[')
-		err := w.array(w.writeElement)
-		w.close(']')
+		err := w.readArray(w.writeElement)
+		w.writeClosing(']')
 		return err
 	}
-	raw, err := w.raw()
+	raw, err := w.readRaw()
 	if err != nil {
 		return err
 	}
@@ -50,8 +50,8 @@ func (w *canonicalWriter) writeElement() error {
 	return err
 }
 
-// close ends an array or object, dropping the comma after its last element.
-func (w *canonicalWriter) close(bracket byte) {
+// writeClosing ends an array or object, dropping the comma after its last element.
+func (w *canonicalWriter) writeClosing(bracket byte) {
 	w.out = append(bytes.TrimSuffix(w.out, []byte(",")), bracket)
 }
 
@@ -64,7 +64,7 @@ func (w *canonicalWriter) writeObject() error {
 	members := make([]member, 0, 16)
 	w.out = append(w.out, '{')
 	start := len(w.out)
-	err := w.object(func(name []byte) error {
+	err := w.readObject(func(name []byte) error {
 		from := len(w.out) - start
 		w.out = append(appendExact(w.out, name), ':')
 		err := w.writeElement()
@@ -83,6 +83,6 @@ func (w *canonicalWriter) writeObject() error {
 			w.out = append(w.out, unsorted[m.from:m.to]...)
 		}
 	}
-	w.close('}')
+	w.writeClosing('}')
 	return nil
 }

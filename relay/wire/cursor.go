@@ -18,12 +18,12 @@ const (
 var ErrNotJSON = errors.New("not JSON")
 
 var (
-	errDuplicate = fmt.Errorf("%w: duplicated member", ErrNotJSON)
-	errDeep      = fmt.Errorf("%w: nested too deep", ErrNotJSON)
-	errMany      = fmt.Errorf("%w: too many members", ErrNotJSON)
-	errNumber    = fmt.Errorf("%w: number out of range", ErrNotJSON)
-	errText      = fmt.Errorf("%w: bad text", ErrNotJSON)
-	errTrailing  = fmt.Errorf("%w: data after the end", ErrNotJSON)
+	errDuplicate      = fmt.Errorf("%w: duplicated member", ErrNotJSON)
+	errTooDeep        = fmt.Errorf("%w: nested too deep", ErrNotJSON)
+	errTooManyMembers = fmt.Errorf("%w: too many members", ErrNotJSON)
+	errNumber         = fmt.Errorf("%w: number out of range", ErrNotJSON)
+	errText           = fmt.Errorf("%w: bad text", ErrNotJSON)
+	errTrailing       = fmt.Errorf("%w: data after the end", ErrNotJSON)
 )
 
 // errType is an object, array, string or number where another was wanted.
@@ -43,19 +43,19 @@ type cursor struct {
 
 func newCursor(doc []byte) cursor { return cursor{buf: doc} }
 
-// document runs read over the one value of the document and refuses anything after it.
-func (c *cursor) document(read func() error) error {
+// readDocument runs read over the one value of the document and refuses anything after it.
+func (c *cursor) readDocument(read func() error) error {
 	if err := read(); err != nil {
 		return err
 	}
-	c.space()
+	c.skipSpace()
 	if c.pos != len(c.buf) {
 		return errTrailing
 	}
 	return nil
 }
 
-func (c *cursor) space() {
+func (c *cursor) skipSpace() {
 	for c.pos < len(c.buf) {
 		switch c.buf[c.pos] {
 		case ' ', '\t', '\n', '\r':
@@ -69,7 +69,7 @@ func (c *cursor) space() {
 // peek returns the first byte of the next value or delimiter, '0' for any
 // number, 0 at the end.
 func (c *cursor) peek() byte {
-	c.space()
+	c.skipSpace()
 	if c.pos == len(c.buf) {
 		return 0
 	}
@@ -80,40 +80,40 @@ func (c *cursor) peek() byte {
 	return b
 }
 
-// skip reads any value.
-func (c *cursor) skip() error {
+// skipValue reads any value.
+func (c *cursor) skipValue() error {
 	switch c.peek() {
 	case '{':
-		return c.object(nil)
+		return c.readObject(nil)
 	case '[':
-		return c.array(nil)
+		return c.readArray(nil)
 	case '"':
-		_, _, err := c.rawText()
+		_, _, err := c.readRawString()
 		return err
 	case '0':
-		_, err := c.number()
+		_, err := c.readNumber()
 		return err
 	case 't':
-		return c.literal("true")
+		return c.readLiteral("true")
 	case 'f':
-		return c.literal("false")
+		return c.readLiteral("false")
 	case 'n':
-		return c.literal("null")
+		return c.readLiteral("null")
 	}
 	return ErrNotJSON
 }
 
-// raw reads any value and returns it as it stands in the document.
-func (c *cursor) raw() ([]byte, error) {
-	c.space()
+// readRaw reads any value and returns it as it stands in the document.
+func (c *cursor) readRaw() ([]byte, error) {
+	c.skipSpace()
 	start := c.pos
-	if err := c.skip(); err != nil {
+	if err := c.skipValue(); err != nil {
 		return nil, err
 	}
 	return c.buf[start:c.pos:c.pos], nil
 }
 
-func (c *cursor) literal(word string) error {
+func (c *cursor) readLiteral(word string) error {
 	if len(c.buf)-c.pos < len(word) || string(c.buf[c.pos:c.pos+len(word)]) != word {
 		return ErrNotJSON
 	}
@@ -121,14 +121,14 @@ func (c *cursor) literal(word string) error {
 	return nil
 }
 
-// object reads an object. member is called with the position on each value,
+// readObject reads an object. member is called with the position on each value,
 // which it has to read; nil skips them. The name is WTF-8.
-func (c *cursor) object(member func(name []byte) error) error {
+func (c *cursor) readObject(member func(name []byte) error) error {
 	if c.peek() != '{' {
-		return c.wrongType()
+		return c.typeError()
 	}
 	if c.depth++; c.depth > MaxDepth {
-		return errDeep
+		return errTooDeep
 	}
 	c.pos++
 	if c.names == nil {
@@ -145,7 +145,7 @@ func (c *cursor) object(member func(name []byte) error) error {
 		if c.peek() != '"' {
 			return ErrNotJSON
 		}
-		name, escaped, err := c.rawText()
+		name, escaped, err := c.readRawString()
 		if err != nil {
 			return err
 		}
@@ -170,7 +170,7 @@ func (c *cursor) object(member func(name []byte) error) error {
 				return errDuplicate
 			}
 			if len(seen) == MaxMembers {
-				return errMany
+				return errTooManyMembers
 			}
 			seen[string(name)] = struct{}{}
 		}
@@ -181,7 +181,7 @@ func (c *cursor) object(member func(name []byte) error) error {
 		if member != nil {
 			err = member(name)
 		} else {
-			err = c.skip()
+			err = c.skipValue()
 		}
 		if err != nil {
 			return err
@@ -200,14 +200,14 @@ func (c *cursor) object(member func(name []byte) error) error {
 	}
 }
 
-// array reads an array. element is called with the position on each value,
+// readArray reads an array. element is called with the position on each value,
 // which it has to read; nil skips them.
-func (c *cursor) array(element func() error) error {
+func (c *cursor) readArray(element func() error) error {
 	if c.peek() != '[' {
-		return c.wrongType()
+		return c.typeError()
 	}
 	if c.depth++; c.depth > MaxDepth {
-		return errDeep
+		return errTooDeep
 	}
 	c.pos++
 	if c.peek() == ']' {
@@ -220,7 +220,7 @@ func (c *cursor) array(element func() error) error {
 		if element != nil {
 			err = element()
 		} else {
-			err = c.skip()
+			err = c.skipValue()
 		}
 		if err != nil {
 			return err
@@ -238,8 +238,8 @@ func (c *cursor) array(element func() error) error {
 	}
 }
 
-// wrongType tells a value of another type from no value at all.
-func (c *cursor) wrongType() error {
+// typeError tells a value of another type from no value at all.
+func (c *cursor) typeError() error {
 	switch c.peek() {
 	case '{', '[', '"', '0', 't', 'f', 'n':
 		return errType

@@ -9,21 +9,21 @@ import (
 	"unicode/utf8"
 )
 
-// text reads a string, with U+FFFD for each lone surrogate. The result is part
+// readString reads a string, with U+FFFD for each lone surrogate. The result is part
 // of the document unless it held an escape.
-func (c *cursor) text() ([]byte, error) {
-	raw, escaped, err := c.rawText()
+func (c *cursor) readString() ([]byte, error) {
+	raw, escaped, err := c.readRawString()
 	if err != nil || !escaped {
 		return raw, err
 	}
 	return unescape(raw, utf8.AppendRune), nil
 }
 
-// rawText reads a string and returns what stands between its quotes, which is
+// readRawString reads a string and returns what stands between its quotes, which is
 // valid UTF-8 with valid escapes. After errText the cursor is past the string.
-func (c *cursor) rawText() (raw []byte, escaped bool, err error) {
+func (c *cursor) readRawString() (raw []byte, escaped bool, err error) {
 	if c.peek() != '"' {
-		return nil, false, c.wrongType()
+		return nil, false, c.typeError()
 	}
 	b := c.buf
 	start := c.pos + 1
@@ -60,8 +60,8 @@ func (c *cursor) rawText() (raw []byte, escaped bool, err error) {
 }
 
 const (
-	lows  = 0x0101010101010101
-	highs = 0x8080808080808080
+	lowBits  = 0x0101010101010101
+	highBits = 0x8080808080808080
 )
 
 // specialBytes sets the high bit of the first byte of x that ends a plainPrefix.
@@ -69,7 +69,7 @@ const (
 // the control characters, so that one subtraction finds both. Every byte above 0x7f
 // keeps its high bit in at least one of the two terms.
 func specialBytes(x uint64) uint64 {
-	return (((x ^ 0x02*lows) - 0x21*lows) | ((x ^ '\\'*lows) - lows)) & highs
+	return (((x ^ 0x02*lowBits) - 0x21*lowBits) | ((x ^ '\\'*lowBits) - lowBits)) & highBits
 }
 
 // plainPrefix counts the leading bytes that are ASCII and are not control characters,
@@ -145,7 +145,7 @@ func hex4(b []byte) (r rune, ok bool) {
 	return r, true
 }
 
-// unescape undoes the escapes of what rawText has checked. appendRune decides
+// unescape undoes the escapes of what readRawString has checked. appendRune decides
 // what a lone surrogate becomes.
 func unescape(raw []byte, appendRune func([]byte, rune) []byte) []byte {
 	out := make([]byte, 0, len(raw))
@@ -163,10 +163,10 @@ func unescape(raw []byte, appendRune func([]byte, rune) []byte) []byte {
 	return out
 }
 
-// number reads a number and returns its text.
-func (c *cursor) number() ([]byte, error) {
+// readNumber reads a number and returns its text.
+func (c *cursor) readNumber() ([]byte, error) {
 	if c.peek() != '0' {
-		return nil, c.wrongType()
+		return nil, c.typeError()
 	}
 	b := c.buf
 	start, i := c.pos, c.pos
@@ -212,9 +212,9 @@ func (c *cursor) number() ([]byte, error) {
 	return raw, nil
 }
 
-// integer is the value of a number when it is a whole one that float64 holds
+// parseInteger is the value of a number when it is a whole one that float64 holds
 // exactly, however it is written: 7, 7.0 and 70e-1 are one number.
-func integer(raw []byte) (int64, bool) {
+func parseInteger(raw []byte) (int64, bool) {
 	if len(raw) <= 15 {
 		if n, err := strconv.ParseInt(string(raw), 10, 64); err == nil {
 			return n, true

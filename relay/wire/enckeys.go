@@ -86,11 +86,11 @@ func (k EncPrivateKey) Seed() string {
 }
 
 // String, GoString, Format, LogValue and MarshalText never reveal the key.
-func (k EncPrivateKey) String() string               { return hidden }
-func (k EncPrivateKey) GoString() string             { return hidden }
-func (k EncPrivateKey) Format(f fmt.State, _ rune)   { _, _ = f.Write([]byte(hidden)) }
-func (k EncPrivateKey) LogValue() slog.Value         { return slog.StringValue(hidden) }
-func (k EncPrivateKey) MarshalText() ([]byte, error) { return []byte(hidden), nil }
+func (k EncPrivateKey) String() string               { return redactedKey }
+func (k EncPrivateKey) GoString() string             { return redactedKey }
+func (k EncPrivateKey) Format(f fmt.State, _ rune)   { _, _ = f.Write([]byte(redactedKey)) }
+func (k EncPrivateKey) LogValue() slog.Value         { return slog.StringValue(redactedKey) }
+func (k EncPrivateKey) MarshalText() ([]byte, error) { return []byte(redactedKey), nil }
 
 // MarshalJSON never reveals the key.
-func (k EncPrivateKey) MarshalJSON() ([]byte, error) { return []byte(`"` + hidden + `"`), nil }
+func (k EncPrivateKey) MarshalJSON() ([]byte, error) { return []byte(`"` + redactedKey + `"`), nil }

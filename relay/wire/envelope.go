@@ -32,11 +32,11 @@ type EnvelopeHead struct {
 // wrong with it; any other fault is a *ShapeError.
 func CheckEnvelope(wire []byte) (EnvelopeHead, error) {
 	c := envelopeCheck{cursor: newCursor(wire)}
-	if err := c.document(func() error { return c.checkObject("not an object", c.member) }); err != nil {
+	if err := c.readDocument(func() error { return c.checkObject("not an object", c.checkMember) }); err != nil {
 		return EnvelopeHead{}, err
 	}
 	if c.fault == "" {
-		c.finish()
+		c.checkComplete()
 	}
 	if c.fault != "" {
 		return EnvelopeHead{}, &ShapeError{c.fault}
@@ -86,9 +86,9 @@ func (c *envelopeCheck) require(ok bool, fault string) {
 func (c *envelopeCheck) checkObject(fault string, member func(name []byte) error) error {
 	if c.peek() != '{' {
 		c.require(false, fault)
-		return c.skip()
+		return c.skipValue()
 	}
-	return c.object(member)
+	return c.readObject(member)
 }
 
 // checkArray calls element for each element of an array. Any other value is a fault, and
@@ -96,94 +96,94 @@ func (c *envelopeCheck) checkObject(fault string, member func(name []byte) error
 func (c *envelopeCheck) checkArray(limit int, fault string, element func() error) error {
 	if c.peek() != '[' {
 		c.require(false, fault)
-		return c.skip()
+		return c.skipValue()
 	}
-	return c.array(func() error {
+	return c.readArray(func() error {
 		limit--
 		c.require(limit >= 0, fault)
 		return element()
 	})
 }
 
-func (c *envelopeCheck) member(name []byte) error {
+func (c *envelopeCheck) checkMember(name []byte) error {
 	switch string(name) {
 	case "v":
 		c.seen |= hasV
-		return c.one(3, "v")
+		return c.checkConstant(3, "v")
 	case "id":
 		c.seen |= hasID
-		s, err := c.str("id")
+		s, err := c.checkString("id")
 		c.require(ValidID(s), "id")
 		c.head.ID = string(s)
 		return err
 	case "ts":
 		c.seen |= hasTS
-		s, err := c.str("ts")
+		s, err := c.checkString("ts")
 		c.require(isDate(s), "ts")
 		return err
 	case "from":
 		c.seen |= hasFrom
-		s, err := c.short(300, "from")
+		s, err := c.checkShortString(300, "from")
 		c.head.From = string(s)
 		c.require(strings.IndexByte(c.head.From, '@') >= 0, "from")
 		return err
 	case "to":
 		c.seen |= hasTo
-		return c.recipients()
+		return c.checkRecipients()
 	case "thread":
 		c.seen |= hasThread
 		if c.peek() == 'n' {
-			return c.skip()
+			return c.skipValue()
 		}
-		_, err := c.short(300, "thread")
+		_, err := c.checkShortString(300, "thread")
 		return err
 	case "reply_to":
 		c.seen |= hasReplyTo
 		if c.peek() == 'n' {
-			return c.skip()
+			return c.skipValue()
 		}
-		_, err := c.short(300, "reply_to")
+		_, err := c.checkShortString(300, "reply_to")
 		return err
 	case "kind":
 		c.seen |= hasKind
-		s, err := c.str("kind")
+		s, err := c.checkString("kind")
 		c.require(isKind(s), "kind")
 		return err
 	case "subject":
 		c.seen |= hasSubject
-		s, err := c.short(200, "subject")
+		s, err := c.checkShortString(200, "subject")
 		c.require(!hasControl(s), "subject")
 		return err
 	case "body":
 		c.seen |= hasBody
-		s, err := c.str("body")
+		s, err := c.checkString("body")
 		c.body = s
 		return err
 	case "needs_reply":
 		c.seen |= hasNeedsReply
 		k := c.peek()
 		c.require(k == 't' || k == 'f', "needs_reply")
-		return c.skip()
+		return c.skipValue()
 	case "refs":
 		c.seen |= hasRefs
-		return c.strings(100, 2048, "refs")
+		return c.checkStrings(100, 2048, "refs")
 	case "meta":
 		c.seen |= hasMeta
-		return c.meta()
+		return c.checkMeta()
 	case "authority":
 		c.seen |= hasAuthority
-		return c.authority()
+		return c.checkAuthority()
 	case "enc":
 		c.seen |= hasEnc
-		return c.enc()
+		return c.checkEnc()
 	case "sig":
-		return c.sig()
+		return c.checkSig()
 	}
-	return c.skip()
+	return c.skipValue()
 }
 
-// finish checks what needs the whole envelope.
-func (c *envelopeCheck) finish() {
+// checkComplete checks what needs the whole envelope.
+func (c *envelopeCheck) checkComplete() {
 	if missing := hasAll &^ c.seen; missing != 0 {
 		names := [...]string{"v", "id", "ts", "from", "to", "thread", "reply_to", "kind", "subject",
 			"body", "needs_reply", "refs", "meta", "authority", "enc"}
@@ -201,55 +201,55 @@ func (c *envelopeCheck) finish() {
 	}
 }
 
-// str reads a string; of any other value it notes a fault.
-func (c *envelopeCheck) str(fault string) ([]byte, error) {
+// checkString reads a string; of any other value it notes a fault.
+func (c *envelopeCheck) checkString(fault string) ([]byte, error) {
 	if c.peek() != '"' {
 		c.require(false, fault)
-		return nil, c.skip()
+		return nil, c.skipValue()
 	}
-	return c.text()
+	return c.readString()
 }
 
-// short reads a string of at most limit UTF-16 units.
-func (c *envelopeCheck) short(limit int, fault string) ([]byte, error) {
-	s, err := c.str(fault)
+// checkShortString reads a string of at most limit UTF-16 units.
+func (c *envelopeCheck) checkShortString(limit int, fault string) ([]byte, error) {
+	s, err := c.checkString(fault)
 	c.require(len(s) <= limit || UTF16Len(s) <= limit, fault)
 	return s, err
 }
 
-// one reads the number want.
-func (c *envelopeCheck) one(want int64, fault string) error {
-	n, err := c.whole(fault)
+// checkConstant reads the number want.
+func (c *envelopeCheck) checkConstant(want int64, fault string) error {
+	n, err := c.checkInteger(fault)
 	c.require(n == want, fault)
 	return err
 }
 
-// whole reads a whole number.
-func (c *envelopeCheck) whole(fault string) (int64, error) {
+// checkInteger reads a whole number.
+func (c *envelopeCheck) checkInteger(fault string) (int64, error) {
 	if c.peek() != '0' {
 		c.require(false, fault)
-		return 0, c.skip()
+		return 0, c.skipValue()
 	}
-	raw, err := c.number()
+	raw, err := c.readNumber()
 	if err != nil {
 		return 0, err
 	}
-	n, ok := integer(raw)
+	n, ok := parseInteger(raw)
 	c.require(ok, fault)
 	return n, nil
 }
 
-// strings reads an array of at most count strings of at most limit units.
-func (c *envelopeCheck) strings(count, limit int, fault string) error {
+// checkStrings reads an array of at most count strings of at most limit units.
+func (c *envelopeCheck) checkStrings(count, limit int, fault string) error {
 	return c.checkArray(count, fault, func() error {
-		_, err := c.short(limit, fault)
+		_, err := c.checkShortString(limit, fault)
 		return err
 	})
 }
 
-func (c *envelopeCheck) recipients() error {
+func (c *envelopeCheck) checkRecipients() error {
 	err := c.checkArray(100, "to", func() error {
-		s, err := c.short(300, "to")
+		s, err := c.checkShortString(300, "to")
 		if c.fault == "" && err == nil {
 			c.head.To = append(c.head.To, string(s))
 		}

@@ -4,78 +4,78 @@ package wire
 
 const noLimit = 1 << 30
 
-func (c *envelopeCheck) meta() error {
+func (c *envelopeCheck) checkMeta() error {
 	lists := 0
 	err := c.checkObject("meta", func(name []byte) error {
 		switch string(name) {
 		case "mentions":
 			lists++
-			return c.strings(noLimit, noLimit, "meta.mentions")
+			return c.checkStrings(noLimit, noLimit, "meta.mentions")
 		case "directives":
 			lists++
-			return c.strings(noLimit, noLimit, "meta.directives")
+			return c.checkStrings(noLimit, noLimit, "meta.directives")
 		case "tags":
 			lists++
-			return c.strings(noLimit, noLimit, "meta.tags")
+			return c.checkStrings(noLimit, noLimit, "meta.tags")
 		case "task_refs":
 			lists++
-			return c.strings(noLimit, noLimit, "meta.task_refs")
+			return c.checkStrings(noLimit, noLimit, "meta.task_refs")
 		case "hop":
-			n, err := c.whole("meta.hop")
+			n, err := c.checkInteger("meta.hop")
 			c.require(n >= 0 && n <= 1000, "meta.hop")
 			return err
 		case "origin":
-			s, err := c.str("meta.origin")
+			s, err := c.checkString("meta.origin")
 			c.require(string(s) == "agent" || string(s) == "external", "meta.origin")
 			return err
 		case "project":
-			_, err := c.short(300, "meta.project")
+			_, err := c.checkShortString(300, "meta.project")
 			return err
 		case "project_key":
-			_, err := c.short(300, "meta.project_key")
+			_, err := c.checkShortString(300, "meta.project_key")
 			return err
 		case "sender_verification":
-			s, err := c.str("meta.sender_verification")
+			s, err := c.checkString("meta.sender_verification")
 			c.require(string(s) == "unverified" || string(s) == "leased", "meta.sender_verification")
 			return err
 		case "local_names":
-			return c.localNames()
+			return c.checkLocalNames()
 		}
-		return c.skip()
+		return c.skipValue()
 	})
 	c.require(lists == 4, "meta") // a name comes once: the cursor refuses a second
 	return err
 }
 
-func (c *envelopeCheck) localNames() error {
+func (c *envelopeCheck) checkLocalNames() error {
 	return c.checkArray(100, "meta.local_names", func() error {
-		s, err := c.str("meta.local_names")
+		s, err := c.checkString("meta.local_names")
 		c.require(ValidAgentName(s), "meta.local_names")
 		return err
 	})
 }
 
-func (c *envelopeCheck) authority() error {
+func (c *envelopeCheck) checkAuthority() error {
 	if c.peek() == 'n' {
-		return c.skip()
+		return c.skipValue()
 	}
 	var ownerSig, ownerFP, grant, sessionSig bool
 	err := c.checkObject("authority", func(name []byte) (err error) {
 		switch string(name) {
 		case "owner_sig":
 			ownerSig = true
-			_, err = c.str("authority.owner_sig")
+			_, err = c.checkString("authority.owner_sig")
 		case "owner_fp":
 			ownerFP = true
-			_, err = c.str("authority.owner_fp")
+			_, err = c.checkString("authority.owner_fp")
 		case "session_sig":
 			sessionSig = true
-			_, err = c.str("authority.session_sig")
+			_, err = c.checkString("authority.session_sig")
 		case "grant":
 			grant = true
-			err = c.grant()
+			err = c.checkGrant()
 		default:
-			err = c.skip()
+			err = c.skipValue()
 		}
 		return err
 	})
@@ -85,31 +85,31 @@ func (c *envelopeCheck) authority() error {
 	return err
 }
 
-func (c *envelopeCheck) grant() error {
+func (c *envelopeCheck) checkGrant() error {
 	const fault = "authority.grant"
 	members := 0
 	err := c.checkObject(fault, func(name []byte) error {
 		switch string(name) {
 		case "v":
 			members++
-			return c.one(2, fault)
+			return c.checkConstant(2, fault)
 		case "caps":
 			members++
-			return c.strings(noLimit, noLimit, fault)
+			return c.checkStrings(noLimit, noLimit, fault)
 		case "id", "iss", "sub", "agent", "host", "iat", "exp", "nonce", "sig":
 			members++
-			_, err := c.str(fault)
+			_, err := c.checkString(fault)
 			return err
 		}
-		return c.skip()
+		return c.skipValue()
 	})
 	c.require(members == 11, fault)
 	return err
 }
 
-func (c *envelopeCheck) enc() error {
+func (c *envelopeCheck) checkEnc() error {
 	if c.peek() == 'n' {
-		return c.skip()
+		return c.skipValue()
 	}
 	c.head.Sealed = true
 	members := 0
@@ -117,47 +117,47 @@ func (c *envelopeCheck) enc() error {
 		switch string(name) {
 		case "v":
 			members++
-			return c.one(1, "enc.v")
+			return c.checkConstant(1, "enc.v")
 		case "alg":
 			members++
-			s, err := c.str("enc.alg")
+			s, err := c.checkString("enc.alg")
 			c.require(string(s) == SealAlg, "enc.alg")
 			return err
 		case "epk":
 			members++
-			s, err := c.str("enc.epk")
+			s, err := c.checkString("enc.epk")
 			var key [32]byte
 			c.require(decode32(&key, s), "enc.epk")
 			return err
 		case "nonce":
 			members++
-			s, err := c.str("enc.nonce")
+			s, err := c.checkString("enc.nonce")
 			_, ok := decodeNonce(s)
 			c.require(ok, "enc.nonce")
 			return err
 		case "body":
 			members++
-			s, err := c.str("enc.body")
+			s, err := c.checkString("enc.body")
 			c.require(len(s) > 0, "enc.body")
 			c.encBody = s
 			return err
 		}
-		return c.skip()
+		return c.skipValue()
 	})
 	c.require(members == 5, "enc")
 	return err
 }
 
-func (c *envelopeCheck) sig() error {
+func (c *envelopeCheck) checkSig() error {
 	members := 0
 	err := c.checkObject("sig", func(name []byte) error {
 		switch string(name) {
 		case "alg", "host", "key", "value":
 			members++
-			_, err := c.str("sig")
+			_, err := c.checkString("sig")
 			return err
 		}
-		return c.skip()
+		return c.skipValue()
 	})
 	c.require(members == 4, "sig")
 	return err

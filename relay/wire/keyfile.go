@@ -28,13 +28,13 @@ func ParseKeyFile(data []byte) (PrivateKey, error) {
 	}
 	var pub, priv []byte
 	c := newCursor(data)
-	err := c.document(func() error {
-		return c.object(func(name []byte) (err error) {
+	err := c.readDocument(func() error {
+		return c.readObject(func(name []byte) (err error) {
 			switch string(name) {
 			case "publicKey":
-				pub, err = c.text()
+				pub, err = c.readString()
 			case "privateKey":
-				priv, err = c.text()
+				priv, err = c.readString()
 			default:
 				err = ErrKeyFile
 			}

@@ -99,8 +99,8 @@ func groupFingerprint(hex16 string) string {
 	return hex16[:4] + "-" + hex16[4:8] + "-" + hex16[8:12] + "-" + hex16[12:]
 }
 
-// hidden is what a private key prints as.
-const hidden = "[private key]"
+// redactedKey is what a private key prints as.
+const redactedKey = "[private key]"
 
 // PrivateKey is an Ed25519 signing key. Only Seed exports it: printing, logging
 // or encoding one, even inside another struct, shows nothing of it. The zero
@@ -165,11 +165,11 @@ func (k PrivateKey) Seed() string {
 }
 
 // String, GoString, Format, LogValue and MarshalText never reveal the key.
-func (k PrivateKey) String() string               { return hidden }
-func (k PrivateKey) GoString() string             { return hidden }
-func (k PrivateKey) Format(f fmt.State, _ rune)   { _, _ = f.Write([]byte(hidden)) }
-func (k PrivateKey) LogValue() slog.Value         { return slog.StringValue(hidden) }
-func (k PrivateKey) MarshalText() ([]byte, error) { return []byte(hidden), nil }
+func (k PrivateKey) String() string               { return redactedKey }
+func (k PrivateKey) GoString() string             { return redactedKey }
+func (k PrivateKey) Format(f fmt.State, _ rune)   { _, _ = f.Write([]byte(redactedKey)) }
+func (k PrivateKey) LogValue() slog.Value         { return slog.StringValue(redactedKey) }
+func (k PrivateKey) MarshalText() ([]byte, error) { return []byte(redactedKey), nil }
 
 // MarshalJSON never reveals the key.
-func (k PrivateKey) MarshalJSON() ([]byte, error) { return []byte(`"` + hidden + `"`), nil }
+func (k PrivateKey) MarshalJSON() ([]byte, error) { return []byte(`"` + redactedKey + `"`), nil }

@@ -15,7 +15,7 @@ const MaxItemID = 300
 
 // ValidHostName reports whether s is a host name: ^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$.
 func ValidHostName[T string | []byte](s T) bool {
-	return len(s) >= 1 && len(s) <= 63 && alnum(s[0]) && hostChars(s)
+	return len(s) >= 1 && len(s) <= 63 && isAlphanumeric(s[0]) && hasOnlyHostChars(s)
 }
 
 // ValidAgentName reports whether s is an agent: ^[a-z0-9][a-z0-9-]{1,39}$. The
@@ -33,7 +33,7 @@ func ValidAgentName[T string | []byte](s T) bool {
 }
 
 // ValidOwnerFP reports whether s is an owner fingerprint: ^[A-Za-z0-9._-]{0,64}$.
-func ValidOwnerFP(s string) bool { return len(s) <= 64 && hostChars(s) }
+func ValidOwnerFP(s string) bool { return len(s) <= 64 && hasOnlyHostChars(s) }
 
 // ValidItemID reports whether s is an item id: 1 to MaxItemID characters of valid UTF-8.
 func ValidItemID(s string) bool {
@@ -55,9 +55,9 @@ func UTF16Len[T string | []byte](s T) int {
 }
 
 // Cut shortens a text to at most so many UTF-16 code units, between two characters.
-func Cut(s string, most int) string {
+func Cut(s string, limit int) string {
 	for i, r := range s {
-		if most -= utf16.RuneLen(r); most < 0 {
+		if limit -= utf16.RuneLen(r); limit < 0 {
 			return s[:i]
 		}
 	}
@@ -99,25 +99,25 @@ func ValidID[T string | []byte](s T) bool {
 		return false
 	}
 	for i := range len(s) {
-		if !crockford(s[i]) {
+		if !isCrockford(s[i]) {
 			return false
 		}
 	}
 	return true
 }
 
-func crockford(ch byte) bool {
+func isCrockford(ch byte) bool {
 	return '0' <= ch && ch <= '9' ||
 		'A' <= ch && ch <= 'Z' && ch != 'I' && ch != 'L' && ch != 'O' && ch != 'U'
 }
 
-func alnum(ch byte) bool {
+func isAlphanumeric(ch byte) bool {
 	return '0' <= ch && ch <= '9' || 'a' <= ch && ch <= 'z' || 'A' <= ch && ch <= 'Z'
 }
 
-func hostChars[T string | []byte](s T) bool {
+func hasOnlyHostChars[T string | []byte](s T) bool {
 	for i := range len(s) {
-		if ch := s[i]; !alnum(ch) && ch != '.' && ch != '_' && ch != '-' {
+		if ch := s[i]; !isAlphanumeric(ch) && ch != '.' && ch != '_' && ch != '-' {
 			return false
 		}
 	}

@@ -57,7 +57,7 @@ func NormalizeToken(typed string) (string, error) {
 		case 'O':
 			ch = '0'
 		}
-		if !crockford(ch) {
+		if !isCrockford(ch) {
 			return "", ErrBadToken
 		}
 		out = append(out, ch)

@@ -39,9 +39,9 @@ type PushTarget struct {
 func ParsePush(body []byte, maxBatch, maxTargets int) ([]PushItem, error) {
 	c := newCursor(body)
 	p := pushParser{c: &c, maxTargets: maxTargets}
-	err := c.batch("items", maxBatch, func() error {
+	err := c.readBatch("items", maxBatch, func() error {
 		p.items = append(p.items, PushItem{})
-		return p.item(&p.items[len(p.items)-1])
+		return p.readItem(&p.items[len(p.items)-1])
 	}, nil)
 	if err != nil {
 		return nil, err
@@ -60,24 +60,24 @@ type pushParser struct {
 	items      []PushItem
 }
 
-func (p *pushParser) item(it *PushItem) error {
+func (p *pushParser) readItem(it *PushItem) error {
 	c := p.c
 	if c.peek() != '{' {
-		return c.skip()
+		return c.skipValue()
 	}
-	return c.object(func(name []byte) error {
+	return c.readObject(func(name []byte) error {
 		switch string(name) {
 		case "item_id":
 			if c.peek() == '"' {
 				start := c.pos
-				s, err := c.text()
+				s, err := c.readString()
 				// IDs that differ only in a lone surrogate would share a dedup row.
 				it.ID, it.IDOK = string(s), !HasLoneSurrogate(c.buf[start:c.pos])
 				return err
 			}
 		case "kind":
 			if c.peek() == '"' {
-				s, err := c.text()
+				s, err := c.readString()
 				it.Kind = kindString(s)
 				return err
 			}
@@ -85,10 +85,10 @@ func (p *pushParser) item(it *PushItem) error {
 			it.Redeliver = c.peek() == 't' // skip checks the rest of the literal
 		case "targets":
 			if c.peek() == '[' {
-				return p.targets(it)
+				return p.readTargets(it)
 			}
 		}
-		return c.skip()
+		return c.skipValue()
 	})
 }
 
@@ -103,39 +103,39 @@ func kindString(s []byte) string {
 	return string(s)
 }
 
-func (p *pushParser) targets(it *PushItem) error {
+func (p *pushParser) readTargets(it *PushItem) error {
 	n := 0
-	err := p.c.array(func() error {
+	err := p.c.readArray(func() error {
 		if n++; n > p.maxTargets {
 			it.Targets = nil
-			return p.c.skip()
+			return p.c.skipValue()
 		}
 		if it.Targets == nil {
 			it.Targets = make([]PushTarget, 0, 1)
 		}
 		it.Targets = append(it.Targets, PushTarget{})
-		return p.target(&it.Targets[len(it.Targets)-1])
+		return p.readTarget(&it.Targets[len(it.Targets)-1])
 	})
 	it.TargetsOK = n >= 1 && n <= p.maxTargets
 	return err
 }
 
-func (p *pushParser) target(t *PushTarget) error {
+func (p *pushParser) readTarget(t *PushTarget) error {
 	c := p.c
 	if c.peek() != '{' {
-		return c.skip()
+		return c.skipValue()
 	}
-	return c.object(func(name []byte) error {
+	return c.readObject(func(name []byte) error {
 		if c.peek() != '"' {
-			return c.skip()
+			return c.skipValue()
 		}
 		switch string(name) {
 		case "host_pubkey":
-			s, err := c.text()
+			s, err := c.readString()
 			t.KeyOK = err == nil && decode32((*[32]byte)(&t.Key), s)
 			return err
 		case "wire_b64":
-			s, err := c.text()
+			s, err := c.readString()
 			if err != nil {
 				return err
 			}
@@ -145,6 +145,6 @@ func (p *pushParser) target(t *PushTarget) error {
 			}
 			return nil
 		}
-		return c.skip()
+		return c.skipValue()
 	})
 }

@@ -59,13 +59,13 @@ func CheckReceipt(wire []byte) (Receipt, error) {
 	var rec []byte
 	var hasSig bool
 	c := newCursor(wire)
-	err := c.object(func(name []byte) (err error) {
+	err := c.readObject(func(name []byte) (err error) {
 		switch string(name) {
 		case "rec":
-			rec, err = c.raw()
+			rec, err = c.readRaw()
 		case "sig":
 			var sig []byte
-			sig, err = c.text()
+			sig, err = c.readString()
 			r.sig, hasSig = string(sig), true
 		default:
 			err = ErrBadReceipt
@@ -85,41 +85,41 @@ func CheckReceipt(wire []byte) (Receipt, error) {
 func (r *Receipt) readRec(rec []byte) error {
 	var v, typ, msg, recipient, state, at, seq bool
 	c := newCursor(rec)
-	err := c.object(func(name []byte) (err error) {
+	err := c.readObject(func(name []byte) (err error) {
 		switch string(name) {
 		case "v":
 			var n int64
-			n, err = c.integer()
+			n, err = c.readInteger()
 			v = n == 1
 		case "type":
 			var s []byte
-			s, err = c.text()
+			s, err = c.readString()
 			typ = string(s) == "receipt"
 		case "msg":
-			r.Msg, msg, err = c.bounded(10, 40)
+			r.Msg, msg, err = c.readBoundedString(10, 40)
 		case "recipient":
-			r.Recipient, recipient, err = c.bounded(1, 104)
+			r.Recipient, recipient, err = c.readBoundedString(1, 104)
 		case "state":
-			r.State, state, err = c.bounded(1, 9)
+			r.State, state, err = c.readBoundedString(1, 9)
 			state = state && stateRank(r.State) > 0
 		case "at":
 			var s []byte
-			if s, err = c.text(); err == nil {
+			if s, err = c.readString(); err == nil {
 				r.At, err = ParseTime(string(s))
 				at = true
 			}
 		case "note":
 			var ok bool
-			if r.Note, ok, err = c.bounded(0, 500); err == nil && !ok {
+			if r.Note, ok, err = c.readBoundedString(0, 500); err == nil && !ok {
 				err = ErrBadReceipt
 			}
 		case "did":
 			var ok bool
-			if r.Did, ok, err = c.bounded(0, 200); err == nil && !ok {
+			if r.Did, ok, err = c.readBoundedString(0, 200); err == nil && !ok {
 				err = ErrBadReceipt
 			}
 		case "seq":
-			r.Seq, err = c.integer()
+			r.Seq, err = c.readInteger()
 			seq = r.Seq > 0
 		default:
 			err = ErrBadReceipt
@@ -136,9 +136,9 @@ func (r *Receipt) readRec(rec []byte) error {
 	return nil
 }
 
-// bounded reads a string and reports whether it is lo to hi UTF-16 units long.
-func (c *cursor) bounded(lo, hi int) (s string, ok bool, err error) {
-	b, err := c.text()
+// readBoundedString reads a string and reports whether it is lo to hi UTF-16 units long.
+func (c *cursor) readBoundedString(lo, hi int) (s string, ok bool, err error) {
+	b, err := c.readString()
 	if err != nil {
 		return "", false, err
 	}
@@ -146,13 +146,13 @@ func (c *cursor) bounded(lo, hi int) (s string, ok bool, err error) {
 	return string(b), lo <= n && n <= hi, nil
 }
 
-// integer reads a whole number.
-func (c *cursor) integer() (int64, error) {
-	raw, err := c.number()
+// readInteger reads a whole number.
+func (c *cursor) readInteger() (int64, error) {
+	raw, err := c.readNumber()
 	if err != nil {
 		return 0, err
 	}
-	n, ok := integer(raw)
+	n, ok := parseInteger(raw)
 	if !ok {
 		return 0, errType
 	}

@@ -15,7 +15,7 @@ import (
 // resign changes a record and signs it again, so that only the rule under test can refuse it.
 func resign(t *testing.T, rec []byte, path string, value any, key wire.PrivateKey) ([]byte, string) {
 	t.Helper()
-	c, err := wire.Canonical(with(t, rec, path, value))
+	c, err := wire.Canonical(withMember(t, rec, path, value))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,12 +101,12 @@ func TestRotationRefusals(t *testing.T) {
 	}
 	for _, path := range []string{"old_sig", "new_sig"} {
 		for _, val := range []any{absent, "", "x", work.Key.Sign([]byte("other")), next.Key.Sign([]byte("other"))} {
-			if _, err := wire.ParseRotation(with(t, doc, path, val)); !errors.Is(err, wire.ErrBadSignature) {
+			if _, err := wire.ParseRotation(withMember(t, doc, path, val)); !errors.Is(err, wire.ErrBadSignature) {
 				t.Errorf("%s = %v: got %v; want ErrBadSignature", path, val, err)
 			}
 		}
 	}
-	if _, err := wire.ParseRotation(with(t, doc, "rec.host", "other")); !errors.Is(err, wire.ErrBadSignature) {
+	if _, err := wire.ParseRotation(withMember(t, doc, "rec.host", "other")); !errors.Is(err, wire.ErrBadSignature) {
 		t.Errorf("altered: got %v; want ErrBadSignature", err)
 	}
 	for _, d := range []string{"", "null", "{}", `{"rec":null}`, `{"rec":[]}`, "[]"} {
@@ -142,11 +142,11 @@ func TestEncAd(t *testing.T) {
 		{"null record", []byte(" null "), sig, "home", home.Pub(), day, wire.AdUnsigned},
 		{"not JSON", []byte("{"), sig, "home", home.Pub(), day, wire.AdMalformed},
 		{"array", []byte("[]"), sig, "home", home.Pub(), day, wire.AdMalformed},
-		{"short key", with(t, good, "enc_pub", "AAAA"), sig, "home", home.Pub(), day, wire.AdMalformed},
-		{"version 1", with(t, good, "v", 1), sig, "home", home.Pub(), day, wire.AdMalformed},
-		{"no exp", with(t, good, "exp", absent), sig, "home", home.Pub(), day, wire.AdMalformed},
-		{"other key", with(t, good, "enc_pub", other.Enc.Public().String()), sig, "home", home.Pub(), day, wire.AdBadSignature},
-		{"extra field", with(t, good, "x", 1), sig, "home", home.Pub(), day, wire.AdBadSignature},
+		{"short key", withMember(t, good, "enc_pub", "AAAA"), sig, "home", home.Pub(), day, wire.AdMalformed},
+		{"version 1", withMember(t, good, "v", 1), sig, "home", home.Pub(), day, wire.AdMalformed},
+		{"no exp", withMember(t, good, "exp", absent), sig, "home", home.Pub(), day, wire.AdMalformed},
+		{"other key", withMember(t, good, "enc_pub", other.Enc.Public().String()), sig, "home", home.Pub(), day, wire.AdBadSignature},
+		{"extra field", withMember(t, good, "x", 1), sig, "home", home.Pub(), day, wire.AdBadSignature},
 		{"other host's", good, sig, "home", other.Pub(), day, wire.AdWrongPeer},
 		{"other name", good, sig, "work", home.Pub(), day, wire.AdWrongPeer},
 		{"older than 30 days", good, sig, "home", home.Pub(), day.Add(30 * days), wire.AdExpired},
@@ -220,7 +220,7 @@ func TestAcceptAndNoticeRefusals(t *testing.T) {
 		t.Errorf("another relay: got %v; want ErrBadSignature", err)
 	}
 	for _, path := range []string{"notice", "notice.item_id", "notice.target_pubkey", "notice.accepted_at", "notice.expired_at", "notice.type"} {
-		if _, err := wire.ParseExpiryNotice(with(t, w, path, absent), relay.Pub()); !errors.Is(err, wire.ErrMalformed) {
+		if _, err := wire.ParseExpiryNotice(withMember(t, w, path, absent), relay.Pub()); !errors.Is(err, wire.ErrMalformed) {
 			t.Errorf("without %s: got %v; want ErrMalformed", path, err)
 		}
 	}

@@ -76,7 +76,7 @@ func ParseRotation(doc []byte) (Rotation, error) {
 	if !r.OldPub.Verify(canonical, d.OldSig) || !r.NewPub.Verify(canonical, d.NewSig) {
 		return Rotation{}, ErrBadSignature
 	}
-	r.Doc = rotationBytes(canonical, d.OldSig, d.NewSig)
+	r.Doc = encodeRotation(canonical, d.OldSig, d.NewSig)
 	return r, nil
 }
 
@@ -84,9 +84,9 @@ func ParseRotation(doc []byte) (Rotation, error) {
 func MakeRotation(oldKey, newKey PrivateKey, host string, newEnc EncPublicKey, iat time.Time) (doc []byte) {
 	rec := fmt.Appendf(nil, `{"host":%s,"iat":"%s","new_enc_pub":"%s","new_pub":"%s","old_pub":"%s","type":"host-rotation","v":1}`,
 		quote(host), FormatTime(iat), newEnc, newKey.Public(), oldKey.Public())
-	return rotationBytes(rec, oldKey.Sign(rec), newKey.Sign(rec))
+	return encodeRotation(rec, oldKey.Sign(rec), newKey.Sign(rec))
 }
 
-func rotationBytes(rec []byte, oldSig, newSig string) []byte {
+func encodeRotation(rec []byte, oldSig, newSig string) []byte {
 	return fmt.Appendf(nil, `{"new_sig":%s,"old_sig":%s,"rec":%s}`, quote(newSig), quote(oldSig), rec)
 }

@@ -16,8 +16,8 @@ var anyTypes = map[string]any{
 	"array of null": []any{nil}, "array of arrays": []any{[]any{}},
 }
 
-// with returns doc with the member at a dotted path set to value, or removed if value is absent.
-func with(t *testing.T, doc []byte, path string, value any) []byte {
+// withMember returns doc with the member at a dotted path set to value, or removed if value is absent.
+func withMember(t *testing.T, doc []byte, path string, value any) []byte {
 	t.Helper()
 	var root map[string]any
 	if err := json.Unmarshal(doc, &root); err != nil {
@@ -46,7 +46,7 @@ type absence struct{}
 var absent = absence{}
 
 func granted(t *testing.T, doc []byte) []byte {
-	return with(t, doc, "authority", map[string]any{"session_sig": "s", "grant": map[string]any{
+	return withMember(t, doc, "authority", map[string]any{"session_sig": "s", "grant": map[string]any{
 		"v": 2, "id": "i", "iss": "i", "sub": "s", "agent": "a", "host": "h", "caps": []string{"c"},
 		"iat": "t", "exp": "t", "nonce": "n", "sig": "s",
 	}})
@@ -54,8 +54,8 @@ func granted(t *testing.T, doc []byte) []byte {
 
 func TestEnvelopeWrongTypes(t *testing.T) {
 	base := []byte(loadEnvelope(t).WireB64)
-	owned := with(t, base, "authority", map[string]any{"owner_sig": "s", "owner_fp": "f"})
-	full := with(t, base, "meta", map[string]any{
+	owned := withMember(t, base, "authority", map[string]any{"owner_sig": "s", "owner_fp": "f"})
+	full := withMember(t, base, "meta", map[string]any{
 		"mentions": []string{}, "directives": []string{}, "tags": []string{}, "task_refs": []string{}, "hop": 0,
 		"origin": "agent", "project": "", "project_key": "", "sender_verification": "leased", "local_names": []string{"owner"},
 	})
@@ -98,14 +98,14 @@ func TestEnvelopeWrongTypes(t *testing.T) {
 	}
 	for _, tt := range tests {
 		for typ, value := range anyTypes {
-			_, err := wire.CheckEnvelope(with(t, tt.doc, tt.path, value))
+			_, err := wire.CheckEnvelope(withMember(t, tt.doc, tt.path, value))
 			want := contains(tt.allowed, typ)
 			var shape *wire.ShapeError
 			if (err == nil) != want || err != nil && !errors.As(err, &shape) {
 				t.Errorf("%s as %s: got %v; want accepted %v", tt.path, typ, err, want)
 			}
 		}
-		if _, err := wire.CheckEnvelope(with(t, tt.doc, tt.path, absent)); (err == nil) != tt.optional {
+		if _, err := wire.CheckEnvelope(withMember(t, tt.doc, tt.path, absent)); (err == nil) != tt.optional {
 			t.Errorf("without %s: got %v; want accepted %v", tt.path, err, tt.optional)
 		}
 	}
@@ -202,7 +202,7 @@ func TestEnvelopeBounds(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			_, err := wire.CheckEnvelope(with(t, tt.doc, tt.path, tt.val))
+			_, err := wire.CheckEnvelope(withMember(t, tt.doc, tt.path, tt.val))
 			if (err == nil) != tt.ok {
 				t.Errorf("got %v; want accepted %v", err, tt.ok)
 			}
@@ -210,7 +210,7 @@ func TestEnvelopeBounds(t *testing.T) {
 	}
 	for size, ok := range map[int]bool{wire.MaxSealedBody: true, wire.MaxSealedBody + 4: false} {
 		body := strings.Repeat("A", size)
-		_, err := wire.CheckEnvelope(with(t, with(t, sealed, "body", body), "enc.body", body))
+		_, err := wire.CheckEnvelope(withMember(t, withMember(t, sealed, "body", body), "enc.body", body))
 		if (err == nil) != ok {
 			t.Errorf("sealed body of %d: got %v; want accepted %v", size, err, ok)
 		}
@@ -257,7 +257,7 @@ func TestEnvelopeNotJSON(t *testing.T) {
 
 func TestReceiptShape(t *testing.T) {
 	doc := []byte(recordVectors(t)["receipt"].Wire)
-	full := with(t, doc, "rec.did", "did")
+	full := withMember(t, doc, "rec.did", "did")
 	if _, err := wire.CheckReceipt(full); err != nil {
 		t.Fatal(err)
 	}
@@ -271,12 +271,12 @@ func TestReceiptShape(t *testing.T) {
 	}
 	for _, m := range members {
 		for typ, value := range anyTypes {
-			_, err := wire.CheckReceipt(with(t, full, m.path, value))
+			_, err := wire.CheckReceipt(withMember(t, full, m.path, value))
 			if want := contains(m.allowed, typ); (err == nil) != want {
 				t.Errorf("%s as %s: got %v; want accepted %v", m.path, typ, err, want)
 			}
 		}
-		if _, err := wire.CheckReceipt(with(t, full, m.path, absent)); (err == nil) != m.optional {
+		if _, err := wire.CheckReceipt(withMember(t, full, m.path, absent)); (err == nil) != m.optional {
 			t.Errorf("without %s: got %v; want accepted %v", m.path, err, m.optional)
 		}
 	}
@@ -300,7 +300,7 @@ func TestReceiptShape(t *testing.T) {
 		{"rec.seq", json.Number("9007199254740992"), false}, {"rec.seq", json.Number("9007199254740993"), false},
 	}
 	for _, b := range bounds {
-		if _, err := wire.CheckReceipt(with(t, full, b.path, b.val)); (err == nil) != b.ok {
+		if _, err := wire.CheckReceipt(withMember(t, full, b.path, b.val)); (err == nil) != b.ok {
 			t.Errorf("%s = %v: got %v; want accepted %v", b.path, b.val, err, b.ok)
 		}
 	}

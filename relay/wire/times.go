@@ -66,25 +66,25 @@ func isDate(s []byte) bool {
 	if s = s[4:]; len(s) == 0 {
 		return true
 	}
-	if !digitsAt(s, "-00") || !between(s[1:3], 1, 12) {
+	if !digitsAt(s, "-00") || !digitsInRange(s[1:3], 1, 12) {
 		return false
 	}
 	if s = s[3:]; len(s) == 0 {
 		return true
 	}
-	if !digitsAt(s, "-00") || !between(s[1:3], 1, 31) {
+	if !digitsAt(s, "-00") || !digitsInRange(s[1:3], 1, 31) {
 		return false
 	}
 	if s = s[3:]; len(s) == 0 {
 		return true
 	}
-	if !digitsAt(s, "T00:00") || !between(s[1:3], 0, 24) || !between(s[4:6], 0, 59) {
+	if !digitsAt(s, "T00:00") || !digitsInRange(s[1:3], 0, 24) || !digitsInRange(s[4:6], 0, 59) {
 		return false
 	}
 	midnight := s[1] == '2' && s[2] == '4' // 24:00 is the only time with that hour
 	zero := s[4] == '0' && s[5] == '0'
 	if s = s[6:]; digitsAt(s, ":00") {
-		if !between(s[1:3], 0, 59) {
+		if !digitsInRange(s[1:3], 0, 59) {
 			return false
 		}
 		zero = zero && s[1] == '0' && s[2] == '0'
@@ -109,12 +109,12 @@ func isDate(s []byte) bool {
 	case len(s) == 1:
 		return s[0] == 'Z'
 	case len(s) == 6 && (s[0] == '+' || s[0] == '-'):
-		return digitsAt(s[1:], "00:00") && between(s[1:3], 0, 23) && between(s[4:6], 0, 59)
+		return digitsAt(s[1:], "00:00") && digitsInRange(s[1:3], 0, 23) && digitsInRange(s[4:6], 0, 59)
 	}
 	return false
 }
 
-func between(two []byte, lo, hi int) bool {
+func digitsInRange(two []byte, lo, hi int) bool {
 	n := int(two[0]-'0')*10 + int(two[1]-'0')
 	return lo <= n && n <= hi
 }

@@ -54,8 +54,8 @@ func signedEnvelope(wire []byte) (signed []byte, sig EnvelopeSig, err error) {
 	members := make([]byte, 0, len(wire))
 	members = append(members, '{')
 	c := newCursor(wire)
-	err = c.object(func(name []byte) error {
-		value, err := c.raw()
+	err = c.readObject(func(name []byte) error {
+		value, err := c.readRaw()
 		if err != nil {
 			return err
 		}
@@ -97,8 +97,8 @@ func signedEnvelope(wire []byte) (signed []byte, sig EnvelopeSig, err error) {
 // findBody returns the offsets of the value of an object's body member.
 func findBody(object []byte) (from, to int, ok bool) {
 	c := newCursor(object)
-	err := c.object(func(name []byte) error {
-		value, err := c.raw()
+	err := c.readObject(func(name []byte) error {
+		value, err := c.readRaw()
 		if string(name) == "body" {
 			from, to = c.pos-len(value), c.pos
 		}

@@ -63,13 +63,13 @@ func ReadRecord(home string) (Record, error) {
 		return Record{}, err
 	}
 	var r Record
-	if err := wire.Decode(input.Text(data), &r); err != nil || r.V != 1 || r.check() != nil {
+	if err := wire.Decode(input.Text(data), &r); err != nil || r.V != 1 || r.validate() != nil {
 		return Record{}, ErrBadRecord
 	}
 	return r, nil
 }
 
-func (r Record) write(home string) error {
+func (r Record) writeFile(home string) error {
 	data, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err
@@ -90,19 +90,19 @@ func Remove(home string) error {
 	return homefile.SyncDir(home)
 }
 
-// check says what of a record can't be used. It comes from the issuer.
-func (r Record) check() error {
+// validate says what of a record can't be used. It comes from the issuer.
+func (r Record) validate() error {
 	base, err := ParseBase(r.Base)
 	switch {
 	case err != nil:
 		return err
-	case base != r.Base || !label(r.HostID) || !label(r.ClientID):
+	case base != r.Base || !isLabel(r.HostID) || !isLabel(r.ClientID):
 		return errors.New("host_id or client_id is missing or invalid")
-	case !endpoint(r.TokenEndpoint, base):
+	case !validEndpoint(r.TokenEndpoint, base):
 		return errors.New("token_endpoint is not an https URL")
-	case r.JWKSURI != "" && !endpoint(r.JWKSURI, base):
+	case r.JWKSURI != "" && !validEndpoint(r.JWKSURI, base):
 		return errors.New("jwks_uri is not an https URL")
-	case r.Resources.API != "" && !label(r.Resources.API):
+	case r.Resources.API != "" && !isLabel(r.Resources.API):
 		return errors.New("resources.api is too long or contains control characters")
 	}
 	if r.Resources.Relay == "" {
@@ -114,9 +114,9 @@ func (r Record) check() error {
 	return nil
 }
 
-// label reports whether s is an id that a person may be shown.
-func label(s string) bool {
-	return s != "" && s == clean(s)
+// isLabel reports whether s is an id that a person may be shown.
+func isLabel(s string) bool {
+	return s != "" && s == sanitise(s)
 }
 
 // ReadKey reads a home's cloud key. It returns ErrNoKey when there is none.
@@ -135,10 +135,10 @@ func ReadKey(home string) (wire.PrivateKey, error) {
 	return k, nil
 }
 
-// cloudKey is a home's cloud key. It is made once and then stays, also when the
+// loadOrCreateCloudKey is a home's cloud key. It is made once and then stays, also when the
 // host's own key is rotated; a host that signed in and lost it is not given
 // another one, which its issuer would not know.
-func cloudKey(home string) (wire.PrivateKey, error) {
+func loadOrCreateCloudKey(home string) (wire.PrivateKey, error) {
 	k, err := ReadKey(home)
 	if !errors.Is(err, ErrNoKey) {
 		return k, err
@@ -159,5 +159,5 @@ func cloudKey(home string) (wire.PrivateKey, error) {
 	return k, nil
 }
 
-// clean makes text from the issuer short and safe to print.
-func clean(s string) string { return display.Line(display.Label(s, 200, '?')) }
+// sanitise makes text from the issuer short and safe to print.
+func sanitise(s string) string { return display.Line(display.Label(s, 200, '?')) }

@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	maxAnswer = 64 << 10
-	maxNonce  = 2 << 10
-	callTime  = 15 * time.Second
-	maxSkew   = time.Minute // of an issuer's clock from this host's
+	maxResponseBytes = 64 << 10
+	maxNonceBytes    = 2 << 10
+	requestTimeout   = 15 * time.Second
+	maxSkew          = time.Minute // of an issuer's clock from this host's
 )
 
 // IssuerError is an error response from an issuer.
@@ -72,8 +72,8 @@ func issuerError(err error) IssuerError {
 // errUnreachable means that no response arrived. A retry may succeed.
 var errUnreachable = errors.New("cannot reach the issuer")
 
-// caller sends requests to an issuer, one at a time.
-type caller struct {
+// issuerClient sends requests to an issuer, one at a time.
+type issuerClient struct {
 	transport http.RoundTripper
 	now       func() time.Time
 
@@ -81,8 +81,8 @@ type caller struct {
 	nonce, nonceURL string
 }
 
-func newCaller(t http.RoundTripper, now func() time.Time) *caller {
-	c := &caller{transport: t, now: now}
+func newIssuerClient(t http.RoundTripper, now func() time.Time) *issuerClient {
+	c := &issuerClient{transport: t, now: now}
 	if c.transport == nil {
 		c.transport = relayclient.NewTransport()
 	}
@@ -92,7 +92,7 @@ func newCaller(t http.RoundTripper, now func() time.Time) *caller {
 	return c
 }
 
-func (c *caller) close() {
+func (c *issuerClient) close() {
 	if t, ok := c.transport.(*http.Transport); ok {
 		t.CloseIdleConnections()
 	}
@@ -100,16 +100,16 @@ func (c *caller) close() {
 
 // request is a POST to an issuer.
 type request struct {
-	what, url string
-	form      url.Values // OAuth parameters
-	asJSON    bool       // send form as a JSON object
-	body      []byte     // a JSON body, used if form is nil
-	bearer    string
-	proof     string // the DPoP header
+	operation, url string
+	form           url.Values // OAuth parameters
+	asJSON         bool       // send form as a JSON object
+	body           []byte     // a JSON body, used if form is nil
+	bearer         string
+	proof          string // the DPoP header
 }
 
-// encode returns the request's content type and body.
-func (q request) encode() (contentType string, body []byte) {
+// encodeBody returns the request's content type and body.
+func (q request) encodeBody() (contentType string, body []byte) {
 	switch {
 	case q.form == nil:
 		return "application/json", q.body
@@ -124,8 +124,8 @@ func (q request) encode() (contentType string, body []byte) {
 	return "application/json", body
 }
 
-// redact returns s, unless it repeats part of a credential in the request.
-func (q request) redact(s string) string {
+// redactSecrets returns s, unless it repeats part of a credential in the request.
+func (q request) redactSecrets(s string) string {
 	const piece = 16
 	secrets := strings.Join([]string{q.bearer, q.proof, q.form.Get("device_code"), q.form.Get("client_assertion")}, "\n")
 	for i := 0; i+piece <= len(s); i++ {
@@ -160,23 +160,23 @@ func notUnderstood(err error) bool {
 		e.Status == http.StatusBadRequest && (e.Code == "" || e.Code == "invalid_request")
 }
 
-// json posts v as JSON with a session's bearer token.
-func (c *caller) json(ctx context.Context, what, to, bearer string, v any) ([]byte, error) {
+// postJSON posts v as JSON with a session's bearer token.
+func (c *issuerClient) postJSON(ctx context.Context, what, to, bearer string, v any) ([]byte, error) {
 	doc, err := json.Marshal(v)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", what, err)
 	}
-	return c.send(ctx, request{what: what, url: to, body: doc, bearer: bearer})
+	return c.sendRequest(ctx, request{operation: what, url: to, body: doc, bearer: bearer})
 }
 
-// send makes one request. Its errors contain none of the request's credentials.
-func (c *caller) send(parent context.Context, q request) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(parent, callTime)
+// sendRequest makes one request. Its errors contain none of the request's credentials.
+func (c *issuerClient) sendRequest(parent context.Context, q request) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(parent, requestTimeout)
 	defer cancel()
-	contentType, doc := q.encode()
+	contentType, doc := q.encodeBody()
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, q.url, bytes.NewReader(doc))
 	if err != nil {
-		return nil, fmt.Errorf("%s: invalid URL", q.what) // not reached: every URL was parsed
+		return nil, fmt.Errorf("%s: invalid URL", q.operation) // not reached: every URL was parsed
 	}
 	r.Header.Set("Content-Type", contentType)
 	r.Header.Set("Accept", "application/json")
@@ -192,31 +192,31 @@ func (c *caller) send(parent context.Context, q request) ([]byte, error) {
 	var body []byte
 	if err == nil {
 		defer res.Body.Close()
-		body, err = io.ReadAll(io.LimitReader(res.Body, maxAnswer+1))
-		if nonce := res.Header.Get("DPoP-Nonce"); nonce != "" && len(nonce) <= maxNonce {
+		body, err = io.ReadAll(io.LimitReader(res.Body, maxResponseBytes+1))
+		if nonce := res.Header.Get("DPoP-Nonce"); nonce != "" && len(nonce) <= maxNonceBytes {
 			c.nonce, c.nonceURL = nonce, q.url
 		}
 	}
 	switch {
 	case parent.Err() != nil:
-		return nil, fmt.Errorf("%s: %w", q.what, parent.Err())
+		return nil, fmt.Errorf("%s: %w", q.operation, parent.Err())
 	case ctx.Err() != nil:
-		return nil, fmt.Errorf("%s: %w: no response within %s", q.what, errUnreachable, callTime)
+		return nil, fmt.Errorf("%s: %w: no response within %s", q.operation, errUnreachable, requestTimeout)
 	case outbound.Failure(err) != nil:
-		return nil, fmt.Errorf("%s: %w: %w", q.what, errUnreachable, outbound.Failure(err))
+		return nil, fmt.Errorf("%s: %w: %w", q.operation, errUnreachable, outbound.Failure(err))
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w: %s", q.what, errUnreachable, q.redact(clean(err.Error())))
+		return nil, fmt.Errorf("%s: %w: %s", q.operation, errUnreachable, q.redactSecrets(sanitise(err.Error())))
 	case res.StatusCode/100 != 2:
 		return nil, c.responseError(q, res, body)
-	case len(body) > maxAnswer:
-		return nil, fmt.Errorf("%s: the response is over %d bytes: check the issuer's URL", q.what, maxAnswer)
+	case len(body) > maxResponseBytes:
+		return nil, fmt.Errorf("%s: the response is over %d bytes: check the issuer's URL", q.operation, maxResponseBytes)
 	}
 	return body, nil
 }
 
 // responseError reads an error response: OAuth's, or Better Auth's {"message": …}.
-func (c *caller) responseError(q request, res *http.Response, body []byte) error {
-	e := &IssuerError{What: q.what, Status: res.StatusCode}
+func (c *issuerClient) responseError(q request, res *http.Response, body []byte) error {
+	e := &IssuerError{What: q.operation, Status: res.StatusCode}
 	if date, err := http.ParseTime(res.Header.Get("Date")); err == nil {
 		e.Skew = date.Sub(c.now())
 	}
@@ -228,11 +228,11 @@ func (c *caller) responseError(q request, res *http.Response, body []byte) error
 	if wire.Decode(body, &m) != nil {
 		return e
 	}
-	code := text(m.Error)
+	code := jsonString(m.Error)
 	if validCode(code) {
-		e.Code, code = q.redact(code), ""
+		e.Code, code = q.redactSecrets(code), ""
 	}
-	e.Text = q.redact(clean(cmp.Or(text(m.Description), code, text(m.Message))))
+	e.Text = q.redactSecrets(sanitise(cmp.Or(jsonString(m.Description), code, jsonString(m.Message))))
 	return e
 }
 
@@ -241,10 +241,10 @@ func validCode(s string) bool {
 	return len(s) <= 64 && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_-") == ""
 }
 
-var errAnswer = errors.New("the response is not in the expected format: check the issuer's URL")
+var errBadResponse = errors.New("the response is not in the expected format: check the issuer's URL")
 
-// text reads a string, "" for anything else.
-func text(v jsontext.Value) string {
+// jsonString reads a string, "" for anything else.
+func jsonString(v jsontext.Value) string {
 	if v.Kind() != '"' {
 		return ""
 	}
@@ -252,8 +252,8 @@ func text(v jsontext.Value) string {
 	return string(b)
 }
 
-// number reads a number of at most the safe integers' size, 0 for anything else.
-func number(v jsontext.Value) int64 {
+// jsonNumber reads a number of at most the safe integers' size, 0 for anything else.
+func jsonNumber(v jsontext.Value) int64 {
 	f, err := strconv.ParseFloat(string(v), 64)
 	if v.Kind() != '0' || err != nil || f < -(1<<53) || f > 1<<53 {
 		return 0
@@ -261,17 +261,17 @@ func number(v jsontext.Value) int64 {
 	return int64(f)
 }
 
-// accessToken reads an OAuth token response. The token's type must be absent or one of
+// parseAccessToken reads an OAuth token response. The token's type must be absent or one of
 // types. If only the type is wrong, the token is returned with the error.
-func accessToken(what string, body []byte, types ...string) (string, error) {
+func parseAccessToken(what string, body []byte, types ...string) (string, error) {
 	var a struct {
 		Token jsontext.Value `json:"access_token"`
 		Type  jsontext.Value `json:"token_type"`
 	}
 	if err := wire.Decode(body, &a); err != nil {
-		return "", fmt.Errorf("%s: %w", what, errAnswer)
+		return "", fmt.Errorf("%s: %w", what, errBadResponse)
 	}
-	token, kind := text(a.Token), text(a.Type)
+	token, kind := jsonString(a.Token), jsonString(a.Type)
 	if err := checkToken(token); err != nil {
 		return "", fmt.Errorf("%s: %w", what, err)
 	}

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	grantWhat     = "request a relay token"
-	assertionLife = time.Minute
+	grantOperation    = "request a relay token"
+	assertionLifetime = time.Minute
 
 	// minSkew is the smallest clock difference that a Date header can show.
 	minSkew = 2 * time.Second
@@ -32,7 +32,7 @@ const (
 // client assertion (RFC 7523) and its DPoP proof (RFC 9449), from which the issuer sets
 // the token's cnf.jkt claim.
 type grant struct {
-	caller  *caller
+	client  *issuerClient
 	record  Record
 	cloud   wire.PrivateKey
 	relay   string
@@ -41,58 +41,58 @@ type grant struct {
 }
 
 // relayToken requests a token for a relay.
-func (c *caller) relayToken(ctx context.Context, r Record, cloud wire.PrivateKey, relay string) (Token, error) {
-	g := grant{caller: c, record: r, cloud: cloud, relay: relay}
-	token, err := g.request(ctx)
+func (c *issuerClient) relayToken(ctx context.Context, r Record, cloud wire.PrivateKey, relay string) (Token, error) {
+	g := grant{client: c, record: r, cloud: cloud, relay: relay}
+	token, err := g.requestToken(ctx)
 	if e := issuerError(err); e.Code == "invalid_dpop_proof" && minSkew < e.Skew.Abs() && e.Skew.Abs() <= maxSkew {
 		// Better Auth refuses a proof dated more than 5 seconds ahead. Use the issuer's
 		// time if the difference is one that the relay tolerates.
 		g.skew = e.Skew
-		token, err = g.request(ctx)
+		token, err = g.requestToken(ctx)
 	}
 	if issuerError(err).Code == "invalid_dpop_proof" {
 		// An issuer that cannot verify an Ed25519 proof may still bind the token to
 		// the enrolled key by itself.
 		g.noProof = true
-		if token, err := g.request(ctx); err == nil && token.CheckBinding(cloud.Public()) == nil {
+		if token, err := g.requestToken(ctx); err == nil && token.CheckBinding(cloud.Public()) == nil {
 			return token, nil
 		}
 	}
 	return token, err
 }
 
-// request gets a token. It retries once if the issuer requires a new nonce.
-func (g grant) request(ctx context.Context) (Token, error) {
+// requestToken gets a token. It retries once if the issuer requires a new nonce.
+func (g grant) requestToken(ctx context.Context) (Token, error) {
 	body, _, err := formOrJSON(func(asJSON bool) ([]byte, error) {
-		body, err := g.send(ctx, asJSON)
+		body, err := g.sendOnce(ctx, asJSON)
 		if issuerError(err).Code == "use_dpop_nonce" {
-			return g.send(ctx, asJSON)
+			return g.sendOnce(ctx, asJSON)
 		}
 		return body, err
 	})
 	if err != nil {
 		return Token{}, err
 	}
-	token, err := accessToken(grantWhat, body, "Bearer", "DPoP")
+	token, err := parseAccessToken(grantOperation, body, "Bearer", "DPoP")
 	if err != nil {
 		return Token{}, err
 	}
 	return readToken(token)
 }
 
-// send makes one attempt. An issuer accepts each assertion and proof only once, so
+// sendOnce makes one attempt. An issuer accepts each assertion and proof only once, so
 // every attempt signs new ones.
-func (g grant) send(ctx context.Context, asJSON bool) ([]byte, error) {
-	now := g.caller.now().Add(g.skew)
-	assertion, err := g.assertion(now)
+func (g grant) sendOnce(ctx context.Context, asJSON bool) ([]byte, error) {
+	now := g.client.now().Add(g.skew)
+	assertion, err := g.signAssertion(now)
 	var proof string
 	if err == nil && !g.noProof {
-		proof, err = g.proof(now)
+		proof, err = g.signProof(now)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: sign with %s: %w", grantWhat, KeyFile, err)
+		return nil, fmt.Errorf("%s: sign with %s: %w", grantOperation, KeyFile, err)
 	}
-	return g.caller.send(ctx, request{what: grantWhat, url: g.record.TokenEndpoint, asJSON: asJSON, proof: proof, form: url.Values{
+	return g.client.sendRequest(ctx, request{operation: grantOperation, url: g.record.TokenEndpoint, asJSON: asJSON, proof: proof, form: url.Values{
 		"grant_type":            {"client_credentials"},
 		"client_id":             {g.record.ClientID},
 		"client_assertion_type": {"urn:ietf:params:oauth:client-assertion-type:jwt-bearer"},
@@ -114,18 +114,18 @@ type signedClaims struct {
 	Nonce    string `json:"nonce,omitzero"`
 }
 
-func (g grant) assertion(now time.Time) (string, error) {
+func (g grant) signAssertion(now time.Time) (string, error) {
 	header := jws.NewHeaders()
 	if err := errors.Join(header.Set(jws.TypeKey, "JWT"), header.Set(jws.KeyIDKey, g.cloud.Public().Thumbprint())); err != nil {
 		return "", err
 	}
-	return g.sign(header, signedClaims{
-		ID: rand.Text(), Issued: now.Unix(), Expires: now.Add(assertionLife).Unix(),
+	return g.signClaims(header, signedClaims{
+		ID: rand.Text(), Issued: now.Unix(), Expires: now.Add(assertionLifetime).Unix(),
 		Issuer: g.record.ClientID, Subject: g.record.ClientID, Audience: g.record.TokenEndpoint,
 	})
 }
 
-func (g grant) proof(now time.Time) (string, error) {
+func (g grant) signProof(now time.Time) (string, error) {
 	public := g.cloud.Public()
 	key, err := jwk.FromRaw(ed25519.PublicKey(public[:]))
 	if err != nil {
@@ -140,13 +140,13 @@ func (g grant) proof(now time.Time) (string, error) {
 		return "", err
 	}
 	claims := signedClaims{ID: rand.Text(), Issued: now.Unix(), Method: http.MethodPost, URL: proofURL(endpoint)}
-	if g.caller.nonceURL == g.record.TokenEndpoint {
-		claims.Nonce = g.caller.nonce
+	if g.client.nonceURL == g.record.TokenEndpoint {
+		claims.Nonce = g.client.nonce
 	}
-	return g.sign(header, claims)
+	return g.signClaims(header, claims)
 }
 
-func (g grant) sign(header jws.Headers, claims signedClaims) (string, error) {
+func (g grant) signClaims(header jws.Headers, claims signedClaims) (string, error) {
 	payload, err := json.Marshal(claims)
 	if err != nil {
 		return "", err

@@ -49,7 +49,7 @@ func readProof(proof string) (q tokenRequest, err error) {
 func issue(w http.ResponseWriter, tokenType, jkt string) {
 	b := base64.RawURLEncoding.EncodeToString
 	claims := fmt.Appendf(nil, `{"aud":[%q,"https://api.example"],"exp":%d,"cnf":{"jkt":%q}}`, testRelay, t0.Unix()+600, jkt)
-	say(w, 200, map[string]string{"token_type": tokenType,
+	writeJSON(w, 200, map[string]string{"token_type": tokenType,
 		"access_token": b([]byte(`{"alg":"RS256","typ":"at+jwt"}`)) + "." + b(claims) + "." + b(make([]byte, 512))})
 }
 
@@ -62,7 +62,7 @@ func TestRelayTokenWithDPoP(t *testing.T) {
 	}
 	onTime := func(w http.ResponseWriter, q tokenRequest) {
 		if q.jkt != "" && (q.IAT > t0.Unix()+5 || q.IAT < t0.Unix()-300) {
-			refuses(400, "invalid_dpop_proof")(w)
+			oauthError(400, "invalid_dpop_proof")(w)
 			return
 		}
 		issue(w, "DPoP", q.jkt)
@@ -87,12 +87,12 @@ func TestRelayTokenWithDPoP(t *testing.T) {
 				issue(w, "DPoP", q.jkt)
 			default:
 				w.Header().Set("DPoP-Nonce", "first")
-				refuses(400, "use_dpop_nonce")(w)
+				oauthError(400, "use_dpop_nonce")(w)
 			}
 		}},
 		{name: "no nonce is accepted", requests: 2, want: "use_dpop_nonce", respond: func(w http.ResponseWriter, q tokenRequest) {
 			w.Header().Set("DPoP-Nonce", q.Nonce+"x")
-			refuses(400, "use_dpop_nonce")(w)
+			oauthError(400, "use_dpop_nonce")(w)
 		}},
 		{name: "JSON only", requests: 4, respond: func(w http.ResponseWriter, q tokenRequest) {
 			if !q.isJSON {
@@ -106,11 +106,11 @@ func TestRelayTokenWithDPoP(t *testing.T) {
 				w.WriteHeader(415)
 				return
 			}
-			say(w, 400, map[string]string{"error": "invalid_request", "error_description": "client_credentials needs a scope"})
+			writeJSON(w, 400, map[string]string{"error": "invalid_request", "error_description": "client_credentials needs a scope"})
 		}},
 		{name: "issuer binds tokens only without a proof", requests: 4, respond: func(w http.ResponseWriter, q tokenRequest) {
 			if q.jkt != "" {
-				refuses(400, "invalid_dpop_proof")(w)
+				oauthError(400, "invalid_dpop_proof")(w)
 				return
 			}
 			issue(w, "Bearer", cloud.Public().Thumbprint())
@@ -122,7 +122,7 @@ func TestRelayTokenWithDPoP(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			i := newIssuer(t)
 			used := map[string]bool{}
-			i.instead["/api/auth/token"] = func(w http.ResponseWriter, r *http.Request) {
+			i.overrides["/api/auth/token"] = func(w http.ResponseWriter, r *http.Request) {
 				i.mu.Lock()
 				defer i.mu.Unlock()
 				var q tokenRequest
@@ -140,7 +140,7 @@ func TestRelayTokenWithDPoP(t *testing.T) {
 				q.isJSON = r.Header.Get("Content-Type") == "application/json"
 				tt.respond(w, q)
 			}
-			c := newCaller(nil, func() time.Time { return t0.Add(tt.ahead) })
+			c := newIssuerClient(nil, func() time.Time { return t0.Add(tt.ahead) })
 			defer c.close()
 			record := Record{ClientID: testClient, TokenEndpoint: i.url + "/api/auth/token?tenant=1"}
 			for range 2 {

@@ -27,13 +27,13 @@ type issuer struct {
 	t   testing.TB
 	url string
 
-	mu      sync.Mutex
-	now     time.Time
-	calls   []string
-	token   []func(http.ResponseWriter) // responses to /device/token; the last one repeats
-	instead map[string]func(http.ResponseWriter, *http.Request)
-	cloud   wire.PublicKey
-	given   []string // relay tokens issued so far
+	mu        sync.Mutex
+	now       time.Time
+	calls     []string
+	token     []func(http.ResponseWriter) // responses to /device/token; the last one repeats
+	overrides map[string]func(http.ResponseWriter, *http.Request)
+	cloud     wire.PublicKey
+	given     []string // relay tokens issued so far
 }
 
 const (
@@ -44,9 +44,9 @@ const (
 )
 
 func newIssuer(t testing.TB) *issuer {
-	i := &issuer{t: t, now: t0, instead: map[string]func(http.ResponseWriter, *http.Request){}}
+	i := &issuer{t: t, now: t0, overrides: map[string]func(http.ResponseWriter, *http.Request){}}
 	i.token = []func(http.ResponseWriter){func(w http.ResponseWriter) {
-		say(w, 200, map[string]any{"access_token": testBearer, "token_type": "bearer"})
+		writeJSON(w, 200, map[string]any{"access_token": testBearer, "token_type": "bearer"})
 	}}
 	s := httptest.NewServer(i)
 	t.Cleanup(s.Close)
@@ -54,19 +54,19 @@ func newIssuer(t testing.TB) *issuer {
 	return i
 }
 
-func say(w http.ResponseWriter, status int, v any) {
+func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(v)
 }
 
-// refuses responds with an OAuth error.
-func refuses(status int, code string) func(http.ResponseWriter) {
-	return func(w http.ResponseWriter) { say(w, status, map[string]string{"error": code}) }
+// oauthError responds with an OAuth error.
+func oauthError(status int, code string) func(http.ResponseWriter) {
+	return func(w http.ResponseWriter) { writeJSON(w, status, map[string]string{"error": code}) }
 }
 
-// breaks closes the connection without a response.
-func breaks(w http.ResponseWriter) {
+// dropConnection closes the connection without a response.
+func dropConnection(w http.ResponseWriter) {
 	if c, _, err := w.(http.Hijacker).Hijack(); err == nil {
 		c.Close()
 	}
@@ -78,7 +78,7 @@ func (i *issuer) clock() time.Time {
 	return i.now
 }
 
-func (i *issuer) pass(d time.Duration) {
+func (i *issuer) advance(d time.Duration) {
 	i.mu.Lock()
 	i.now = i.now.Add(d)
 	i.mu.Unlock()
@@ -99,7 +99,7 @@ func (i *issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Date", i.clock().Format(http.TimeFormat))
 	i.mu.Lock()
 	i.calls = append(i.calls, r.URL.Path)
-	instead := i.instead[r.URL.Path]
+	instead := i.overrides[r.URL.Path]
 	i.mu.Unlock()
 	if instead != nil {
 		instead(w, r)
@@ -109,9 +109,9 @@ func (i *issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	signedIn := !strings.HasPrefix(r.URL.Path, "/v1/") && r.URL.Path != "/revoke-session" || bearer == testBearer
 	switch {
 	case !signedIn:
-		refuses(401, "invalid_token")(w)
+		oauthError(401, "invalid_token")(w)
 	case r.URL.Path == "/device/code" && v["client_id"] == "agentmbx-cli" && v["host"] == "alpha" && v["host_fingerprint"] != "":
-		say(w, 200, map[string]any{"device_code": "device-code", "user_code": "ABCD-EFGH",
+		writeJSON(w, 200, map[string]any{"device_code": "device-code", "user_code": "ABCD-EFGH",
 			"verification_uri": i.url + "/device", "expires_in": 600, "interval": 2})
 	case r.URL.Path == "/device/token" && v["device_code"] == "device-code" && v["client_id"] == "agentmbx-cli" &&
 		v["grant_type"] == "urn:ietf:params:oauth:grant-type:device_code":
@@ -121,15 +121,15 @@ func (i *issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		i.mu.Unlock()
 		answer(w)
 	case r.URL.Path == "/v1/host/enrolments/challenge":
-		say(w, 200, map[string]any{"nonce": testNonce, "expires_in": 300})
+		writeJSON(w, 200, map[string]any{"nonce": testNonce, "expires_in": 300})
 	case r.URL.Path == "/v1/host/enrolments":
 		i.enrol(w, v)
 	case r.URL.Path == "/revoke-session" && v["token"] == testBearer:
-		say(w, 200, map[string]bool{"status": true})
+		writeJSON(w, 200, map[string]bool{"status": true})
 	case r.URL.Path == "/token":
-		i.give(w, v)
+		i.issueToken(w, v)
 	default:
-		refuses(400, "unexpected")(w)
+		oauthError(400, "unexpected")(w)
 	}
 }
 
@@ -168,22 +168,22 @@ func (i *issuer) enrol(w http.ResponseWriter, v map[string]string) {
 	cert, certErr := wire.VerifyCloudCertificate(c.Payload, c.Sig, host)
 	switch {
 	case err != nil || certErr != nil || cert.Aud != i.url:
-		say(w, 400, map[string]string{"error": "bad_certificate"})
+		writeJSON(w, 400, map[string]string{"error": "bad_certificate"})
 	case v["nonce"] != testNonce || !wire.VerifyCloudProof(cert.CloudPub, v["proof"], testNonce, host, i.url):
-		say(w, 400, map[string]string{"error": "bad_proof"})
+		writeJSON(w, 400, map[string]string{"error": "bad_proof"})
 	default:
 		i.mu.Lock()
 		i.cloud = cert.CloudPub
 		i.mu.Unlock()
-		say(w, 200, map[string]any{
+		writeJSON(w, 200, map[string]any{
 			"host_id": "host-1", "client_id": testClient, "token_endpoint": i.url + "/token", "jwks_uri": i.url + "/jwks.json",
 			"resources": map[string]string{"api": "https://api.example", "relay": testRelay},
 		})
 	}
 }
 
-// give verifies a client assertion and issues a token that is valid for ten minutes.
-func (i *issuer) give(w http.ResponseWriter, v map[string]string) {
+// issueToken verifies a client assertion and issues a token that is valid for ten minutes.
+func (i *issuer) issueToken(w http.ResponseWriter, v map[string]string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	parts := strings.Split(v["client_assertion"], ".")
@@ -201,12 +201,12 @@ func (i *issuer) give(w http.ResponseWriter, v map[string]string) {
 	}
 	if !ok || claims.Iss != testClient || claims.Sub != testClient || claims.Aud != i.url+"/token" || claims.Jti == "" ||
 		claims.Iat != i.now.Unix() || claims.Exp-claims.Iat > 60 || v["resource"] != testRelay {
-		refuses(401, "invalid_client")(w)
+		oauthError(401, "invalid_client")(w)
 		return
 	}
 	t := jwt(i.now, i.now.Add(10*time.Minute), fmt.Sprint(len(i.given)))
 	i.given = append(i.given, t)
-	say(w, 200, map[string]any{"access_token": t, "token_type": "Bearer", "expires_in": 600})
+	writeJSON(w, 200, map[string]any{"access_token": t, "token_type": "Bearer", "expires_in": 600})
 }
 
 // jwt returns a well-formed token with an invalid signature.
@@ -224,7 +224,7 @@ func (i *issuer) login(ctx context.Context, home string, change func(*LoginOptio
 		Show: func(p Prompt) error { shown = append(shown, p); return nil },
 		Wait: func(ctx context.Context, d time.Duration) error {
 			waits = append(waits, d)
-			i.pass(d)
+			i.advance(d)
 			return ctx.Err()
 		},
 	}

@@ -59,7 +59,7 @@ func Login(ctx context.Context, o LoginOptions) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	c := newCaller(o.Transport, o.Now)
+	c := newIssuerClient(o.Transport, o.Now)
 	if o.Transport == nil {
 		defer c.close()
 	}
@@ -67,15 +67,15 @@ func Login(ctx context.Context, o LoginOptions) (Record, error) {
 		o.Wait = backoff.Sleep
 	}
 	// First of all: nobody should type a code in for a home that can't store a key.
-	cloud, err := cloudKey(o.Home)
+	cloud, err := loadOrCreateCloudKey(o.Home)
 	if err != nil {
 		return Record{}, err
 	}
-	body, err := device(ctx, c, base, o)
+	body, err := runDeviceFlow(ctx, c, base, o)
 	if err != nil {
 		return Record{}, err
 	}
-	bearer, err := accessToken("sign in", body, "Bearer")
+	bearer, err := parseAccessToken("sign in", body, "Bearer")
 	if bearer != "" {
 		defer func() {
 			if err := signOut(ctx, c, base, bearer, o); err != nil && o.Noted != nil {
@@ -86,26 +86,26 @@ func Login(ctx context.Context, o LoginOptions) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	r, err := enrol(ctx, c, base, bearer, cloud, o)
+	r, err := enrolCloudKey(ctx, c, base, bearer, cloud, o)
 	if err != nil {
 		return Record{}, err
 	}
-	return r, r.write(o.Home)
+	return r, r.writeFile(o.Home)
 }
 
 const (
-	signOutTime  = 5 * time.Second // for all attempts
-	signOutTries = 3
-	pollGrace    = 2 * time.Second
+	signOutTimeout = 5 * time.Second // for all attempts
+	signOutTries   = 3
+	pollGrace      = 2 * time.Second
 )
 
 // signOut revokes the session of bearer, even if ctx is cancelled.
-func signOut(ctx context.Context, c *caller, base, bearer string, o LoginOptions) error {
+func signOut(ctx context.Context, c *issuerClient, base, bearer string, o LoginOptions) error {
 	const what = "revoke the session"
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), signOutTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), signOutTimeout)
 	defer cancel()
 	for try := 1; ; try++ {
-		body, err := c.json(ctx, what, base+"/revoke-session", bearer, map[string]string{"token": bearer})
+		body, err := c.postJSON(ctx, what, base+"/revoke-session", bearer, map[string]string{"token": bearer})
 		var result struct {
 			Status *bool `json:"status"`
 		}
@@ -115,8 +115,8 @@ func signOut(ctx context.Context, c *caller, base, bearer string, o LoginOptions
 		case try > 1 && issuerError(err).Status == http.StatusUnauthorized:
 			return nil // An earlier attempt succeeded, but its response was lost.
 		case errors.Is(err, context.DeadlineExceeded):
-			return fmt.Errorf("%s: no response within %s", what, signOutTime)
-		case !temporary(err) || try == signOutTries || o.Wait(ctx, time.Second) != nil:
+			return fmt.Errorf("%s: no response within %s", what, signOutTimeout)
+		case !isTemporary(err) || try == signOutTries || o.Wait(ctx, time.Second) != nil:
 			return err
 		}
 	}
@@ -124,20 +124,20 @@ func signOut(ctx context.Context, c *caller, base, bearer string, o LoginOptions
 
 // Bounds of what an issuer says about the device flow.
 const (
-	pollEvery   = 5 * time.Second // unless it says otherwise; and what slow_down adds
-	maxPoll     = time.Minute
-	codeLife    = 10 * time.Minute // unless it says otherwise
-	maxCodeLife = time.Hour
+	defaultPollInterval = 5 * time.Second // unless it says otherwise; and what slow_down adds
+	maxPollInterval     = time.Minute
+	defaultCodeLifetime = 10 * time.Minute // unless it says otherwise
+	maxCodeLifetime     = time.Hour
 )
 
-// device runs the device flow, in which the user approves this host in a browser. It
+// runDeviceFlow runs the device flow, in which the user approves this host in a browser. It
 // returns the token response.
-func device(ctx context.Context, c *caller, base string, o LoginOptions) ([]byte, error) {
+func runDeviceFlow(ctx context.Context, c *issuerClient, base string, o LoginOptions) ([]byte, error) {
 	const what = "sign in"
 	useJSON := false
 	post := func(ctx context.Context, path string, form url.Values) (body []byte, err error) {
 		send := func(asJSON bool) ([]byte, error) {
-			return c.send(ctx, request{what: what, url: base + path, form: form, asJSON: asJSON})
+			return c.sendRequest(ctx, request{operation: what, url: base + path, form: form, asJSON: asJSON})
 		}
 		if useJSON {
 			return send(true)
@@ -162,18 +162,18 @@ func device(ctx context.Context, c *caller, base string, o LoginOptions) ([]byte
 		Expires  jsontext.Value `json:"expires_in"`
 		Interval jsontext.Value `json:"interval"`
 	}
-	if wire.Decode(body, &a) != nil || text(a.Device) == "" || text(a.Code) == "" {
-		return nil, fmt.Errorf("%s: %w", what, errAnswer)
+	if wire.Decode(body, &a) != nil || jsonString(a.Device) == "" || jsonString(a.Code) == "" {
+		return nil, fmt.Errorf("%s: %w", what, errBadResponse)
 	}
-	p := Prompt{Page: text(a.Page), Complete: text(a.Complete), Code: clean(text(a.Code))}
-	if !page(p.Page) {
+	p := Prompt{Page: jsonString(a.Page), Complete: jsonString(a.Complete), Code: sanitise(jsonString(a.Code))}
+	if !validPageURL(p.Page) {
 		return nil, fmt.Errorf("%s: the issuer's verification_uri is not an http or https URL: ask its operator to fix it", what)
 	}
-	if !page(p.Complete) {
+	if !validPageURL(p.Complete) {
 		p.Complete = ""
 	}
-	p.Expires = c.now().Add(seconds(number(a.Expires), codeLife, maxCodeLife))
-	interval := seconds(number(a.Interval), pollEvery, maxPoll)
+	p.Expires = c.now().Add(clampSeconds(jsonNumber(a.Expires), defaultCodeLifetime, maxCodeLifetime))
+	interval := clampSeconds(jsonNumber(a.Interval), defaultPollInterval, maxPollInterval)
 	if err := o.Show(p); err != nil {
 		return nil, err
 	}
@@ -191,16 +191,16 @@ func device(ctx context.Context, c *caller, base string, o LoginOptions) ([]byte
 		}
 		body, err := post(pollCtx, "/device/token", url.Values{
 			"grant_type":  {"urn:ietf:params:oauth:grant-type:device_code"},
-			"device_code": {text(a.Device)}, "client_id": {clientID},
+			"device_code": {jsonString(a.Device)}, "client_id": {clientID},
 		})
-		if temporary(err) {
-			wait = min(max(wait, time.Second)*2, maxPoll) // somebody may be typing the code in right now
+		if isTemporary(err) {
+			wait = min(max(wait, time.Second)*2, maxPollInterval) // somebody may be typing the code in right now
 			continue
 		}
 		switch issuerError(err).Code {
 		case "authorization_pending":
 		case "slow_down":
-			interval += pollEvery
+			interval += defaultPollInterval
 		case "access_denied":
 			return nil, ErrDenied
 		case "expired_token":
@@ -212,8 +212,8 @@ func device(ctx context.Context, c *caller, base string, o LoginOptions) ([]byte
 	}
 }
 
-// temporary reports whether the same request may succeed later.
-func temporary(err error) bool {
+// isTemporary reports whether the same request may succeed later.
+func isTemporary(err error) bool {
 	switch e := issuerError(err); e.Code {
 	case "", "server_error", "temporarily_unavailable": // RFC 6749
 		return errors.Is(err, errUnreachable) ||
@@ -222,20 +222,20 @@ func temporary(err error) bool {
 	return false
 }
 
-// seconds is a number of seconds within bounds; otherwise for none.
-func seconds(n int64, otherwise, most time.Duration) time.Duration {
+// clampSeconds is a number of seconds within bounds; otherwise for none.
+func clampSeconds(n int64, fallback, limit time.Duration) time.Duration {
 	if n <= 0 {
-		return otherwise
+		return fallback
 	}
-	return min(time.Duration(min(n, 1<<30))*time.Second, most)
+	return min(time.Duration(min(n, 1<<30))*time.Second, limit)
 }
 
-// enrol makes the issuer know this host's cloud key: certified by the host key,
+// enrolCloudKey makes the issuer know this host's cloud key: certified by the host key,
 // and shown to be here.
-func enrol(ctx context.Context, c *caller, base, bearer string, cloud wire.PrivateKey, o LoginOptions) (Record, error) {
+func enrolCloudKey(ctx context.Context, c *issuerClient, base, bearer string, cloud wire.PrivateKey, o LoginOptions) (Record, error) {
 	const what = "enrol this host at the issuer"
 	host := o.Key.Public().String()
-	body, err := c.json(ctx, what, base+"/v1/host/enrolments/challenge", bearer, map[string]string{
+	body, err := c.postJSON(ctx, what, base+"/v1/host/enrolments/challenge", bearer, map[string]string{
 		"host_name": o.Host, "host_pub": host, "cloud_pub": cloud.Public().String(),
 	})
 	if issuerError(err).Status == http.StatusNotFound {
@@ -247,14 +247,14 @@ func enrol(ctx context.Context, c *caller, base, bearer string, cloud wire.Priva
 	var challenge struct {
 		Nonce jsontext.Value `json:"nonce"`
 	}
-	if wire.Decode(body, &challenge) != nil || !label(text(challenge.Nonce)) {
-		return Record{}, fmt.Errorf("%s: %w", what, errAnswer)
+	if wire.Decode(body, &challenge) != nil || !isLabel(jsonString(challenge.Nonce)) {
+		return Record{}, fmt.Errorf("%s: %w", what, errBadResponse)
 	}
-	nonce := text(challenge.Nonce)
+	nonce := jsonString(challenge.Nonce)
 	payload, sig := wire.MakeCloudCertificate(o.Key, cloud.Public(), base, c.now())
-	body, err = c.json(ctx, what, base+"/v1/host/enrolments", bearer, map[string]any{
+	body, err = c.postJSON(ctx, what, base+"/v1/host/enrolments", bearer, map[string]any{
 		"host_name": o.Host, "host_pub": host, "nonce": nonce,
-		"certificate": certificate(payload, sig),
+		"certificate": encodeCertificate(payload, sig),
 		"proof":       wire.SignCloudProof(cloud, nonce, o.Key.Public(), base),
 	})
 	if err != nil {
@@ -271,16 +271,16 @@ func enrol(ctx context.Context, c *caller, base, bearer string, cloud wire.Priva
 		} `json:"resources"`
 	}
 	if wire.Decode(body, &a) != nil {
-		return Record{}, fmt.Errorf("%s: %w", what, errAnswer)
+		return Record{}, fmt.Errorf("%s: %w", what, errBadResponse)
 	}
 	r := Record{
-		V: 1, Base: base, HostID: text(a.HostID), ClientID: text(a.ClientID), TokenEndpoint: text(a.Token), JWKSURI: text(a.JWKS),
-		Resources: Resources{API: text(a.Resources.API), Relay: text(a.Resources.Relay)},
+		V: 1, Base: base, HostID: jsonString(a.HostID), ClientID: jsonString(a.ClientID), TokenEndpoint: jsonString(a.Token), JWKSURI: jsonString(a.JWKS),
+		Resources: Resources{API: jsonString(a.Resources.API), Relay: jsonString(a.Resources.Relay)},
 	}
 	if url, err := relayclient.ParseURL(r.Resources.Relay); err == nil {
 		r.Resources.Relay = url
 	}
-	if err := r.check(); err != nil {
+	if err := r.validate(); err != nil {
 		return Record{}, fmt.Errorf("%s: invalid response: %w: ask the issuer's operator to fix it", what, err)
 	}
 	return r, nil

@@ -17,7 +17,7 @@ import (
 func TestLogin(t *testing.T) {
 	t.Parallel()
 	i, home := newIssuer(t), newHome(t)
-	i.token = append([]func(http.ResponseWriter){refuses(400, "authorization_pending"), refuses(400, "slow_down"), breaks, refuses(503, ""), refuses(429, "temporarily_unavailable")}, i.token...)
+	i.token = append([]func(http.ResponseWriter){oauthError(400, "authorization_pending"), oauthError(400, "slow_down"), dropConnection, oauthError(503, ""), oauthError(429, "temporarily_unavailable")}, i.token...)
 	r, shown, waits, err := i.login(t.Context(), home, func(o *LoginOptions) {
 		o.Noted = func(reason string) { t.Errorf("sign-out failed: %s", reason) }
 	})
@@ -65,27 +65,29 @@ func TestLogin(t *testing.T) {
 func TestLoginAsJSON(t *testing.T) {
 	t.Parallel()
 	for name, refuse := range map[string]func(http.ResponseWriter){
-		"415":             refuses(415, "unsupported"),
-		"400 alone":       func(w http.ResponseWriter) { w.WriteHeader(400) },
-		"400 invalid":     refuses(400, "invalid_request"),
-		"400 and no code": func(w http.ResponseWriter) { say(w, 400, map[string]any{"error": map[string]string{"message": "no"}}) },
+		"415":         oauthError(415, "unsupported"),
+		"400 alone":   func(w http.ResponseWriter) { w.WriteHeader(400) },
+		"400 invalid": oauthError(400, "invalid_request"),
+		"400 and no code": func(w http.ResponseWriter) {
+			writeJSON(w, 400, map[string]any{"error": map[string]string{"message": "no"}})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			i := newIssuer(t)
 			for _, path := range []string{"/device/code", "/device/token"} {
-				i.instead[path] = func(w http.ResponseWriter, r *http.Request) {
+				i.overrides[path] = func(w http.ResponseWriter, r *http.Request) {
 					if strings.HasPrefix(r.Header.Get("Content-Type"), "application/x-www-form-urlencoded") {
 						refuse(w)
 						return
 					}
 					i.mu.Lock()
-					keep := i.instead[path]
-					delete(i.instead, path)
+					keep := i.overrides[path]
+					delete(i.overrides, path)
 					i.calls = i.calls[:len(i.calls)-1]
 					i.mu.Unlock()
 					i.ServeHTTP(w, r)
 					i.mu.Lock()
-					i.instead[path] = keep
+					i.overrides[path] = keep
 					i.mu.Unlock()
 				}
 			}
@@ -112,49 +114,49 @@ func TestLoginFails(t *testing.T) {
 		is         error
 		session    bool
 	}{
-		{name: "denied", token: refuses(400, "access_denied"), is: ErrDenied},
-		{name: "expired", token: refuses(400, "expired_token"), is: ErrExpired},
-		{name: "never approved", token: refuses(400, "authorization_pending"), is: ErrExpired},
-		{name: "unreachable for good", token: breaks, is: ErrExpired},
-		{name: "another error", token: refuses(400, "invalid_grant"), want: "returned 400 invalid_grant"},
+		{name: "denied", token: oauthError(400, "access_denied"), is: ErrDenied},
+		{name: "expired", token: oauthError(400, "expired_token"), is: ErrExpired},
+		{name: "never approved", token: oauthError(400, "authorization_pending"), is: ErrExpired},
+		{name: "unreachable for good", token: dropConnection, is: ErrExpired},
+		{name: "another error", token: oauthError(400, "invalid_grant"), want: "returned 400 invalid_grant"},
 		{name: "not a bearer", token: func(w http.ResponseWriter) {
-			say(w, 200, map[string]string{"access_token": testBearer, "token_type": "DPoP"})
+			writeJSON(w, 200, map[string]string{"access_token": testBearer, "token_type": "DPoP"})
 		}, want: "must return Bearer", session: true},
-		{name: "an empty bearer", token: func(w http.ResponseWriter) { say(w, 200, map[string]string{}) }, want: "is empty or contains"},
-		{name: "a bearer of two lines", token: func(w http.ResponseWriter) { say(w, 200, map[string]string{"access_token": "a\r\nb: c"}) }, want: "is empty or contains"},
+		{name: "an empty bearer", token: func(w http.ResponseWriter) { writeJSON(w, 200, map[string]string{}) }, want: "is empty or contains"},
+		{name: "a bearer of two lines", token: func(w http.ResponseWriter) { writeJSON(w, 200, map[string]string{"access_token": "a\r\nb: c"}) }, want: "is empty or contains"},
 		{name: "a page that is none", path: "/device/code", answer: func(w http.ResponseWriter, _ *http.Request) {
-			say(w, 200, map[string]any{"device_code": "d", "user_code": "u", "verification_uri": "javascript:alert(1)"})
+			writeJSON(w, 200, map[string]any{"device_code": "d", "user_code": "u", "verification_uri": "javascript:alert(1)"})
 		}, want: "verification_uri is not"},
 		{name: "a web page", path: "/device/code", answer: func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>") }, want: "check the issuer's URL"},
 		{name: "no base path", path: "/device/code", answer: http.NotFound, want: "such as /api/auth"},
 		{name: "no enrolment endpoints", path: "/v1/host/enrolments/challenge", answer: http.NotFound, want: "add the /v1/host/enrolments endpoints", session: true},
 		{name: "an error of Better Auth", path: "/device/code", answer: func(w http.ResponseWriter, _ *http.Request) {
-			say(w, 429, map[string]string{"message": "Slow down"})
+			writeJSON(w, 429, map[string]string{"message": "Slow down"})
 		}, want: "429: Slow down"},
 		{name: "no end", path: "/device/code", answer: func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprintf(w, `{"device_code":%q}`, strings.Repeat("x", maxAnswer))
+			fmt.Fprintf(w, `{"device_code":%q}`, strings.Repeat("x", maxResponseBytes))
 		}, want: "over 65536 bytes"},
 		{name: "redirected", path: "/device/code", answer: func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "https://elsewhere.example/", http.StatusTemporaryRedirect)
 		}, want: "redirects are not followed"},
 		{name: "hostile text", path: "/device/code", answer: func(w http.ResponseWriter, _ *http.Request) {
-			say(w, 403, map[string]string{"error": "no", "error_description": "go\x1b[2J away\nnow"})
+			writeJSON(w, 403, map[string]string{"error": "no", "error_description": "go\x1b[2J away\nnow"})
 		}, want: "go?[2J away?now"},
 		{name: "an echo of the bearer", path: "/v1/host/enrolments/challenge", answer: func(w http.ResponseWriter, _ *http.Request) {
-			say(w, 403, map[string]string{"error": "no", "error_description": secret})
+			writeJSON(w, 403, map[string]string{"error": "no", "error_description": secret})
 		}, want: "withheld", session: true},
-		{name: "enrolment refused", path: "/v1/host/enrolments", answer: func(w http.ResponseWriter, _ *http.Request) { refuses(403, "denied")(w) }, want: "403 denied", session: true},
+		{name: "enrolment refused", path: "/v1/host/enrolments", answer: func(w http.ResponseWriter, _ *http.Request) { oauthError(403, "denied")(w) }, want: "403 denied", session: true},
 		{name: "a token endpoint elsewhere in the clear", path: "/v1/host/enrolments", answer: func(w http.ResponseWriter, _ *http.Request) {
-			say(w, 200, map[string]any{"host_id": "h", "client_id": "c", "token_endpoint": "http://elsewhere.example/token"})
+			writeJSON(w, 200, map[string]any{"host_id": "h", "client_id": "c", "token_endpoint": "http://elsewhere.example/token"})
 		}, want: "token_endpoint is not an https URL", session: true},
 		{name: "a relay that is none", path: "/v1/host/enrolments", answer: func(w http.ResponseWriter, _ *http.Request) {
-			say(w, 200, map[string]any{"host_id": "h", "client_id": "c", "token_endpoint": "https://a.example/t", "resources": map[string]string{"relay": "$(reboot)"}})
+			writeJSON(w, 200, map[string]any{"host_id": "h", "client_id": "c", "token_endpoint": "https://a.example/t", "resources": map[string]string{"relay": "$(reboot)"}})
 		}, want: "resources.relay is not a relay's URL", session: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			i, home := newIssuer(t), newHome(t)
 			if tt.answer != nil {
-				i.instead[tt.path] = tt.answer
+				i.overrides[tt.path] = tt.answer
 			}
 			if tt.token != nil {
 				i.token = []func(http.ResponseWriter){tt.token}
@@ -182,7 +184,7 @@ func TestLoginEndsItsSession(t *testing.T) {
 	t.Parallel()
 	i, home := newIssuer(t), newHome(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	i.instead["/v1/host/enrolments/challenge"] = func(w http.ResponseWriter, _ *http.Request) { cancel(); breaks(w) }
+	i.overrides["/v1/host/enrolments/challenge"] = func(w http.ResponseWriter, _ *http.Request) { cancel(); dropConnection(w) }
 	if _, _, _, err := i.login(ctx, home, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v; want context.Canceled", err)
 	}
@@ -190,8 +192,8 @@ func TestLoginEndsItsSession(t *testing.T) {
 		t.Errorf("sessions ended: got %d; want 1", n)
 	}
 
-	delete(i.instead, "/v1/host/enrolments/challenge")
-	i.instead["/revoke-session"] = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) }
+	delete(i.overrides, "/v1/host/enrolments/challenge")
+	i.overrides["/revoke-session"] = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) }
 	noted := ""
 	if _, _, _, err := i.login(t.Context(), home, func(o *LoginOptions) { o.Noted = func(s string) { noted = s } }); err != nil {
 		t.Fatal(err)
@@ -238,19 +240,19 @@ func TestCloudKey(t *testing.T) {
 	if err := os.Chmod(path, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := cloudKey(home); !errors.Is(err, homefile.ErrUnsafe) {
+	if _, err := loadOrCreateCloudKey(home); !errors.Is(err, homefile.ErrUnsafe) {
 		t.Errorf("readable: got %v; want ErrUnsafe", err)
 	}
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := cloudKey(home); !errors.Is(err, ErrNoKey) {
+	if _, err := loadOrCreateCloudKey(home); !errors.Is(err, ErrNoKey) {
 		t.Errorf("missing: got %v; want ErrNoKey", err)
 	}
 	if err := os.WriteFile(path, []byte("secret nonsense"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := cloudKey(home); !errors.Is(err, ErrBadKey) || strings.Contains(err.Error(), "nonsense") {
+	if _, err := loadOrCreateCloudKey(home); !errors.Is(err, ErrBadKey) || strings.Contains(err.Error(), "nonsense") {
 		t.Errorf("damaged: got %v; want ErrBadKey", err)
 	}
 }

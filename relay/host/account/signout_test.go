@@ -13,7 +13,7 @@ func TestSignOutFailures(t *testing.T) {
 	t.Parallel()
 	type responses = []func(http.ResponseWriter)
 	status := func(ok bool) func(http.ResponseWriter) {
-		return func(w http.ResponseWriter) { say(w, 200, map[string]bool{"status": ok}) }
+		return func(w http.ResponseWriter) { writeJSON(w, 200, map[string]bool{"status": ok}) }
 	}
 	for _, tt := range []struct {
 		name      string
@@ -21,16 +21,16 @@ func TestSignOutFailures(t *testing.T) {
 		warning   string
 	}{
 		{"no body", responses{func(w http.ResponseWriter) { w.WriteHeader(204) }}, ""},
-		{"temporary failures", responses{refuses(503, ""), refuses(429, ""), status(true)}, ""},
-		{"lost response", responses{breaks, refuses(401, "")}, ""},
+		{"temporary failures", responses{oauthError(503, ""), oauthError(429, ""), status(true)}, ""},
+		{"lost response", responses{dropConnection, oauthError(401, "")}, ""},
 		{"session kept", responses{status(false)}, "kept the session"},
-		{"unauthorized", responses{refuses(401, "")}, "returned 401"},
-		{"unreachable", responses{breaks, breaks, breaks}, "cannot reach the issuer"},
+		{"unauthorized", responses{oauthError(401, "")}, "returned 401"},
+		{"unreachable", responses{dropConnection, dropConnection, dropConnection}, "cannot reach the issuer"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			i := newIssuer(t)
 			var n atomic.Int64
-			i.instead["/revoke-session"] = func(w http.ResponseWriter, _ *http.Request) { tt.responses[n.Add(1)-1](w) }
+			i.overrides["/revoke-session"] = func(w http.ResponseWriter, _ *http.Request) { tt.responses[n.Add(1)-1](w) }
 			warning := ""
 			if _, _, _, err := i.login(t.Context(), newHome(t), func(o *LoginOptions) { o.Noted = func(s string) { warning = s } }); err != nil {
 				t.Fatal(err)

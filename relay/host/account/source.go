@@ -41,8 +41,8 @@ func (k Kind) String() string {
 }
 
 const (
-	commandTime = 30 * time.Second
-	maxOutput   = 16 << 10
+	commandTimeout = 30 * time.Second
+	maxOutput      = 16 << 10
 	// AskEvery is how often a source is asked that has nothing new to give.
 	AskEvery = 30 * time.Second
 )
@@ -61,19 +61,19 @@ type SourceOptions struct {
 
 // Source gives the tokens of a home. Safe for concurrent use.
 type Source struct {
-	o      SourceOptions
-	caller *caller
-	ctx    context.Context // ended by Close: an answer may outlive the call that asked for it
-	cancel context.CancelFunc
-	asking sync.WaitGroup
+	o       SourceOptions
+	client  *issuerClient
+	ctx     context.Context // ended by Close: an answer may outlive the call that asked for it
+	cancel  context.CancelFunc
+	fetches sync.WaitGroup
 
 	mu      sync.Mutex
 	pending chan struct{} // closed when the answer is there; nil while nobody asks
-	last    answer
+	last    fetchResult
 }
 
-// answer is what a source said last.
-type answer struct {
+// fetchResult is what a source said last.
+type fetchResult struct {
 	relay string
 	kind  Kind
 	at    time.Time
@@ -85,7 +85,7 @@ type answer struct {
 
 // NewSource makes a source. It asks nobody.
 func NewSource(o SourceOptions) *Source {
-	s := &Source{o: o, caller: newCaller(o.Transport, o.Now)}
+	s := &Source{o: o, client: newIssuerClient(o.Transport, o.Now)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -93,9 +93,9 @@ func NewSource(o SourceOptions) *Source {
 // Close ends what is still being asked.
 func (s *Source) Close() {
 	s.cancel()
-	s.asking.Wait()
+	s.fetches.Wait()
 	if s.o.Transport == nil {
-		s.caller.close()
+		s.client.close()
 	}
 }
 
@@ -117,11 +117,11 @@ func (s *Source) For(relay string) Kind {
 // Token gives a token for a relay, and the cloud key that it is bound to. One
 // that was asked for a moment ago is given again. It waits for an answer as long
 // as patience says, and returns ErrWaiting then: the next call takes the answer.
-func (s *Source) Token(ctx context.Context, relay string, patience time.Duration) (Token, wire.PrivateKey, error) {
+func (s *Source) Token(ctx context.Context, relay string, timeout time.Duration) (Token, wire.PrivateKey, error) {
 	kind := s.For(relay)
 	s.mu.Lock()
 	if s.pending == nil {
-		now := s.caller.now()
+		now := s.client.now()
 		last := s.last
 		if age := now.Sub(last.at); last.relay == relay && last.kind == kind && 0 <= age && age < AskEvery &&
 			(last.stale || now.Before(last.token.Renew())) {
@@ -130,21 +130,21 @@ func (s *Source) Token(ctx context.Context, relay string, patience time.Duration
 		}
 		done := make(chan struct{})
 		s.pending = done
-		s.asking.Go(func() {
+		s.fetches.Go(func() {
 			defer close(done)
-			a := s.ask(relay, kind)
+			a := s.fetchResult(relay, kind)
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			a.stale = a.err != nil || a.token.same(s.last.token) || !a.at.Before(a.token.Renew())
+			a.stale = a.err != nil || a.token.equals(s.last.token) || !a.at.Before(a.token.Renew())
 			s.last, s.pending = a, nil
 		})
 	} else {
-		patience = 0 // it was waited for before
+		timeout = 0 // it was waited for before
 	}
 	done := s.pending
 	s.mu.Unlock()
 
-	t := time.NewTimer(patience)
+	t := time.NewTimer(timeout)
 	defer t.Stop()
 	select {
 	case <-done:
@@ -161,30 +161,30 @@ func (s *Source) Token(ctx context.Context, relay string, patience time.Duration
 	return s.last.token, s.last.cloud, s.last.err
 }
 
-func (s *Source) ask(relay string, kind Kind) answer {
-	a := answer{relay: relay, kind: kind}
+func (s *Source) fetchResult(relay string, kind Kind) fetchResult {
+	a := fetchResult{relay: relay, kind: kind}
 	if !Private(relay) {
 		a.err = errors.New("tokens are not sent over plain HTTP: use the relay's https URL")
 	}
 	if a.err == nil {
-		a.cloud, a.err = cloudKey(s.o.Home)
+		a.cloud, a.err = loadOrCreateCloudKey(s.o.Home)
 	}
 	if a.err == nil {
-		a.token, a.err = s.fetch(relay, kind, a.cloud)
+		a.token, a.err = s.fetchToken(relay, kind, a.cloud)
 	}
 	if a.err != nil {
 		a.err = fmt.Errorf("%s: %w", kind, a.err)
 	}
-	a.at = s.caller.now()
+	a.at = s.client.now()
 	return a
 }
 
-func (s *Source) fetch(relay string, kind Kind, cloud wire.PrivateKey) (Token, error) {
+func (s *Source) fetchToken(relay string, kind Kind, cloud wire.PrivateKey) (Token, error) {
 	var text []byte
 	var err error
 	switch kind {
 	case ByCommand:
-		text, err = run(s.ctx, s.o.Command)
+		text, err = runCommand(s.ctx, s.o.Command)
 	case ByFile:
 		if text, err = safefile.Read(s.o.File, maxOutput); errors.Is(err, safefile.ErrTooLarge) {
 			err = errOutput
@@ -194,7 +194,7 @@ func (s *Source) fetch(relay string, kind Kind, cloud wire.PrivateKey) (Token, e
 		if err != nil {
 			return Token{}, err
 		}
-		return s.caller.relayToken(s.ctx, r, cloud, relay)
+		return s.client.relayToken(s.ctx, r, cloud, relay)
 	}
 	if err != nil {
 		return Token{}, err
@@ -204,12 +204,12 @@ func (s *Source) fetch(relay string, kind Kind, cloud wire.PrivateKey) (Token, e
 
 var errOutput = fmt.Errorf("the output is more than %d bytes: it must contain only the token", maxOutput)
 
-// run runs a command and returns its stdout. It says nothing of what the command
+// runCommand runs a command and returns its stdout. It says nothing of what the command
 // said, which may be a token: only how it ended.
-func run(parent context.Context, command string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(parent, commandTime)
+func runCommand(parent context.Context, command string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(parent, commandTimeout)
 	defer cancel()
-	out := &bounded{left: maxOutput}
+	out := &limitedBuffer{left: maxOutput}
 	cmd := exec.CommandContext(ctx, "sh", "-c", command)
 	cmd.Stdout = out
 	// With all that it started: a child of the shell would go on otherwise.
@@ -219,12 +219,12 @@ func run(parent context.Context, command string) ([]byte, error) {
 	err := cmd.Run()
 	var exit *exec.ExitError
 	switch {
-	case out.over:
+	case out.overflowed:
 		return nil, errOutput
 	case parent.Err() != nil:
 		return nil, parent.Err()
 	case ctx.Err() != nil:
-		return nil, fmt.Errorf("the command did not finish within %s: run it by hand to see why", commandTime)
+		return nil, fmt.Errorf("the command did not finish within %s: run it by hand to see why", commandTimeout)
 	case errors.As(err, &exit) && exit.ExitCode() >= 0:
 		return nil, fmt.Errorf("the command failed with exit code %d: run it by hand to see why", exit.ExitCode())
 	case errors.As(err, &exit):
@@ -237,15 +237,15 @@ func run(parent context.Context, command string) ([]byte, error) {
 	return out.b.Bytes(), nil
 }
 
-// bounded keeps what is written to it, up to a bound.
-type bounded struct {
-	b    bytes.Buffer
-	left int
-	over bool
+// limitedBuffer keeps what is written to it, up to a bound.
+type limitedBuffer struct {
+	b          bytes.Buffer
+	left       int
+	overflowed bool
 }
 
-func (w *bounded) Write(p []byte) (int, error) {
-	if w.over = w.over || len(p) > w.left; w.over {
+func (w *limitedBuffer) Write(p []byte) (int, error) {
+	if w.overflowed = w.overflowed || len(p) > w.left; w.overflowed {
 		return 0, errOutput
 	}
 	w.left -= len(p)

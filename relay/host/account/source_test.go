@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const patient = time.Minute
+const longTimeout = time.Minute
 
 // source returns a Source that uses the issuer's clock.
 func (i *issuer) source(o SourceOptions) *Source {
@@ -42,7 +42,7 @@ func TestTokenByLogin(t *testing.T) {
 	start := i.clock()
 	ask := func() Token {
 		t.Helper()
-		token, cloud, err := s.Token(t.Context(), testRelay, patient)
+		token, cloud, err := s.Token(t.Context(), testRelay, longTimeout)
 		if err != nil || cloud.Public() != i.cloud {
 			t.Fatalf("got %v; want a token for the cloud key", err)
 		}
@@ -52,11 +52,11 @@ func TestTokenByLogin(t *testing.T) {
 	if !first.Expires.Equal(start.Add(10*time.Minute)) || !first.Renew().Equal(start.Add(8*time.Minute)) {
 		t.Errorf("got %v, renewed at %v", first.Expires, first.Renew())
 	}
-	if !ask().same(first) {
+	if !ask().equals(first) {
 		t.Error("asked again at once: want the same token")
 	}
-	i.pass(8*time.Minute + time.Second)
-	if ask().same(first) {
+	i.advance(8*time.Minute + time.Second)
+	if ask().equals(first) {
 		t.Error("nearly over: want another token")
 	}
 	i.noSecrets(home)
@@ -79,7 +79,7 @@ func TestTokenByFile(t *testing.T) {
 	}
 	s := i.source(SourceOptions{Home: home, File: path})
 	ask := func() (Token, error) {
-		token, _, err := s.Token(t.Context(), testRelay, patient)
+		token, _, err := s.Token(t.Context(), testRelay, longTimeout)
 		return token, err
 	}
 	if _, err := ask(); !errors.Is(err, os.ErrNotExist) || !strings.HasPrefix(err.Error(), "MBX_ACCOUNT_TOKEN_FILE: ") {
@@ -90,12 +90,12 @@ func TestTokenByFile(t *testing.T) {
 	if _, err := ask(); err == nil {
 		t.Error("asked again within 30 seconds")
 	}
-	i.pass(AskEvery)
+	i.advance(AskEvery)
 	token, err := ask()
 	if err != nil || token.text != first {
 		t.Fatalf("got %v; want the first token", err)
 	}
-	i.pass(25 * time.Second) // the token is about to expire
+	i.advance(25 * time.Second) // the token is about to expire
 	second := jwt(t0, t0.Add(5*time.Minute), "second")
 	if token, err = ask(); err != nil || token.text != first {
 		t.Fatalf("got %v; want the first token still", err)
@@ -104,7 +104,7 @@ func TestTokenByFile(t *testing.T) {
 	if token, _ = ask(); token.text != first {
 		t.Error("a source without news was asked again at once")
 	}
-	i.pass(AskEvery)
+	i.advance(AskEvery)
 	if token, _ = ask(); token.text != second {
 		t.Error("want the second token")
 	}
@@ -115,14 +115,14 @@ func TestTokenByFile(t *testing.T) {
 		strings.Repeat("secret", maxOutput): "more than 16384 bytes",
 	} {
 		put(text)
-		i.pass(AskEvery)
+		i.advance(AskEvery)
 		if _, err := ask(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("got %v; want %q", err, want)
 		}
 	}
 	// A token that is not a JWT is passed on for the relay to check.
 	put("opaque")
-	i.pass(AskEvery)
+	i.advance(AskEvery)
 	if token, err = ask(); err != nil || !token.Expires.IsZero() || !token.Renew().IsZero() {
 		t.Errorf("got %v, %v", token.Expires, err)
 	}
@@ -144,7 +144,7 @@ func TestTokenByCommand(t *testing.T) {
 	} {
 		i, home := newIssuer(t), newHome(t)
 		s := i.source(SourceOptions{Home: home, Command: command, File: "/not/looked/at"})
-		token, _, err := s.Token(t.Context(), testRelay, patient)
+		token, _, err := s.Token(t.Context(), testRelay, longTimeout)
 		switch {
 		case want == "":
 			if err != nil || token.text != good {
@@ -184,7 +184,7 @@ func TestTokenByCommandThatHangs(t *testing.T) {
 	if _, err := io.ReadAll(up); err != nil { // EOF arrives only when every child has exited
 		t.Error(err)
 	}
-	if _, _, err := s.Token(t.Context(), testRelay, patient); err == nil || errors.Is(err, ErrWaiting) {
+	if _, _, err := s.Token(t.Context(), testRelay, longTimeout); err == nil || errors.Is(err, ErrWaiting) {
 		t.Errorf("got %v; want it broken off", err)
 	}
 }
@@ -193,7 +193,7 @@ func TestTokenInTheClear(t *testing.T) {
 	t.Parallel()
 	i, home := newIssuer(t), newHome(t)
 	s := i.source(SourceOptions{Home: home, Command: "echo " + jwt(t0, t0.Add(time.Minute), "1")})
-	if _, _, err := s.Token(t.Context(), "http://relay.example", patient); err == nil || !strings.Contains(err.Error(), "plain HTTP") {
+	if _, _, err := s.Token(t.Context(), "http://relay.example", longTimeout); err == nil || !strings.Contains(err.Error(), "plain HTTP") {
 		t.Errorf("got %v; want it refused", err)
 	}
 }

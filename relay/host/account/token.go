@@ -43,8 +43,8 @@ func (t Token) Renew() time.Time {
 	return t.Expires.Add(-spare)
 }
 
-// same reports whether two tokens are the same one.
-func (t Token) same(o Token) bool { return t.text != "" && t.text == o.text }
+// equals reports whether two tokens are the same one.
+func (t Token) equals(o Token) bool { return t.text != "" && t.text == o.text }
 
 // CheckBinding returns an error unless the token's cnf.jkt claim is the thumbprint of
 // cloud. It does not verify the token; use it to explain a relay's refusal.
@@ -63,13 +63,13 @@ func (t Token) CheckBinding(cloud wire.PublicKey) error {
 func (t Token) Proof(host, cloud wire.PrivateKey, challenge, relay string, now time.Time) jsontext.Value {
 	payload, sig := wire.MakeCloudCertificate(host, cloud.Public(), relay, now)
 	b := wire.AppendString([]byte(`{"token":`), t.text)
-	b = append(append(b, `,"certificate":`...), certificate(payload, sig)...)
+	b = append(append(b, `,"certificate":`...), encodeCertificate(payload, sig)...)
 	b = wire.AppendString(append(b, `,"cloud_sig":`...), wire.SignCloudProof(cloud, challenge, host.Public(), relay))
 	return append(b, '}')
 }
 
-// certificate writes a certificate as it travels: its payload stays as signed.
-func certificate(payload []byte, sig string) jsontext.Value {
+// encodeCertificate writes a certificate as it travels: its payload stays as signed.
+func encodeCertificate(payload []byte, sig string) jsontext.Value {
 	b := append(append([]byte(`{"payload":`), payload...), `,"sig":`...)
 	return append(wire.AppendString(b, sig), '}')
 }
@@ -106,18 +106,18 @@ func readToken(s string) (Token, error) {
 	if err != nil || wire.Decode(doc, &claims) != nil {
 		return t, nil
 	}
-	t.Issued, t.Expires = at(number(claims.IAT)), at(number(claims.EXP))
+	t.Issued, t.Expires = claimTime(jsonNumber(claims.IAT)), claimTime(jsonNumber(claims.EXP))
 	var cnf struct {
 		JKT jsontext.Value `json:"jkt"`
 	}
 	if wire.Decode(claims.CNF, &cnf) == nil {
-		t.jkt = text(cnf.JKT)
+		t.jkt = jsonString(cnf.JKT)
 	}
 	return t, nil
 }
 
-// at is a claim's time, zero for none that a token can have.
-func at(seconds int64) time.Time {
+// claimTime is a claim's time, zero for none that a token can have.
+func claimTime(seconds int64) time.Time {
 	if seconds <= 0 || seconds > 1<<40 {
 		return time.Time{}
 	}

@@ -21,16 +21,16 @@ func ParseBase(s string) (string, error) {
 	return s, nil
 }
 
-// endpoint reports whether s can be called for an issuer at base: https, and
+// validEndpoint reports whether s can be called for an issuer at base: https, and
 // http only where base is on this machine, too.
-func endpoint(s, base string) bool {
+func validEndpoint(s, base string) bool {
 	u, ok := parseURL(s)
 	b, _ := parseURL(base)
 	return ok && (u.Scheme == "https" || loopback.Is(u.Hostname()) && b != nil && loopback.Is(b.Hostname()))
 }
 
-// page reports whether s is a page that a person can be sent to.
-func page(s string) bool {
+// validPageURL reports whether s is a page that a person can be sent to.
+func validPageURL(s string) bool {
 	_, ok := parseURL(s)
 	return ok
 }
@@ -38,7 +38,7 @@ func page(s string) bool {
 func parseURL(s string) (u *url.URL, ok bool) {
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Opaque != "" || u.User != nil ||
-		u.Hostname() == "" || strings.Contains(s, "#") || !label(s) {
+		u.Hostname() == "" || strings.Contains(s, "#") || !isLabel(s) {
 		return nil, false
 	}
 	return u, true

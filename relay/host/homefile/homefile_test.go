@@ -9,7 +9,7 @@ import (
 
 // The tests in relay/host cover the files that Check and Read refuse.
 
-func TestMakeKeepsWhatIsThere(t *testing.T) {
+func TestMakeKeepsExistingFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "cloud.key")
 	if err := Make(path, []byte("first")); err != nil {
 		t.Fatal(err)

@@ -11,21 +11,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func unreadable(text string) error { return errors.New("invalid response: " + text) }
+func invalidResponse(text string) error { return errors.New("invalid response: " + text) }
 
 // Status asks whether an AgentMBX host answers at addr, and which.
 func (c *Client) Status(ctx context.Context, addr string) (Status, error) {
 	var s Status
-	if err := c.do(ctx, nil, http.MethodGet, addr, "/v1/status", nil, &s); err != nil {
+	if err := c.sendRequest(ctx, nil, http.MethodGet, addr, "/v1/status", nil, &s); err != nil {
 		return Status{}, err
 	}
 	switch {
 	case s.Service != service:
-		return Status{}, unreadable("not an agentmbx host")
+		return Status{}, invalidResponse("not an agentmbx host")
 	case !wire.ValidHostName(s.Host):
-		return Status{}, unreadable("bad host name")
+		return Status{}, invalidResponse("bad host name")
 	case s.HostPubkey.IsZero():
-		return Status{}, unreadable("bad host_pubkey")
+		return Status{}, invalidResponse("bad host_pubkey")
 	}
 	s.Version, s.StartedAt = printable(s.Version), printable(s.StartedAt)
 	return s, nil
@@ -33,26 +33,26 @@ func (c *Client) Status(ctx context.Context, addr string) (Status, error) {
 
 // Hello asks for what a join needs.
 func (c *Client) Hello(ctx context.Context, addr string) (Hello, error) {
-	var a helloAnswer
-	if err := c.do(ctx, nil, http.MethodGet, addr, "/v1/pair/hello", nil, &a); err != nil {
+	var a helloResponse
+	if err := c.sendRequest(ctx, nil, http.MethodGet, addr, "/v1/pair/hello", nil, &a); err != nil {
 		return Hello{}, err
 	}
 	if a.V != 1 || !wire.ValidHostName(a.Host) {
-		return Hello{}, unreadable("bad v or host name")
+		return Hello{}, invalidResponse("bad v or host name")
 	}
 	key, err := wire.ParsePublicKey(a.HostPubkey)
 	if err != nil {
-		return Hello{}, unreadable("bad host_pubkey")
+		return Hello{}, invalidResponse("bad host_pubkey")
 	}
 	h := Hello{Host: a.Host, HostKey: key, Nonce: a.Nonce}
 	if a.OwnerPubkey != nil {
 		if _, err := wire.ParsePublicKey(*a.OwnerPubkey); err != nil {
-			return Hello{}, unreadable("bad owner_pubkey")
+			return Hello{}, invalidResponse("bad owner_pubkey")
 		}
 		h.OwnerKey = *a.OwnerPubkey
 	}
-	if !sized(a.Nonce, maxNonce) {
-		return Hello{}, unreadable("bad nonce")
+	if !validLength(a.Nonce, maxNonce) {
+		return Hello{}, invalidResponse("bad nonce")
 	}
 	return h, nil
 }
@@ -66,15 +66,15 @@ func (c *Client) Join(ctx context.Context, addr string, j JoinRequest) (host, ma
 	if err != nil {
 		return "", "", err
 	}
-	var a joinAnswer
-	if err := c.do(ctx, nil, http.MethodPost, addr, "/v1/pair/join", body, &a); err != nil {
+	var a joinResponse
+	if err := c.sendRequest(ctx, nil, http.MethodPost, addr, "/v1/pair/join", body, &a); err != nil {
 		return "", "", err
 	}
 	if a.V != 1 || !wire.ValidHostName(a.Host) {
-		return "", "", unreadable("bad v or host name")
+		return "", "", invalidResponse("bad v or host name")
 	}
-	if !sized(a.MAC, maxMAC) {
-		return "", "", unreadable("bad mac")
+	if !validLength(a.MAC, maxMAC) {
+		return "", "", invalidResponse("bad mac")
 	}
 	return a.Host, a.MAC, nil
 }
@@ -82,14 +82,14 @@ func (c *Client) Join(ctx context.Context, addr string, j JoinRequest) (host, ma
 // Rotate sends signed rotations. It returns what was answered, printable and
 // cut, for as many as were answered.
 func (c *Client) Rotate(ctx context.Context, addr string, records [][]byte) ([]string, error) {
-	return askList[string](ctx, c, nil, addr, "/v1/rotate", "records", MaxRotations, records)
+	return postList[string](ctx, c, nil, addr, "/v1/rotate", "records", MaxRotations, records)
 }
 
 // Envelopes sends mail. It returns what was answered, each result printable and
 // cut, for as many as were answered; a result that names another envelope than
 // the one at its place is empty, as is one that is null.
-func (c *Client) Envelopes(ctx context.Context, who Caller, addr string, envelopes [][]byte) ([]Result, error) {
-	got, err := askList[Result](ctx, c, &who, addr, "/v2/envelopes", "envelopes", MaxEnvelopes, envelopes)
+func (c *Client) Envelopes(ctx context.Context, caller Caller, addr string, envelopes [][]byte) ([]Result, error) {
+	got, err := postList[Result](ctx, c, &caller, addr, "/v2/envelopes", "envelopes", MaxEnvelopes, envelopes)
 	if err != nil {
 		return nil, err
 	}
@@ -107,40 +107,40 @@ func (c *Client) Envelopes(ctx context.Context, who Caller, addr string, envelop
 
 // Receipts sends delivery receipts. It returns what was answered, printable and
 // cut, for as many as were answered.
-func (c *Client) Receipts(ctx context.Context, who Caller, addr string, receipts [][]byte) ([]string, error) {
-	return askList[string](ctx, c, &who, addr, "/v1/receipts", "receipts", MaxReceipts, receipts)
+func (c *Client) Receipts(ctx context.Context, caller Caller, addr string, receipts [][]byte) ([]string, error) {
+	return postList[string](ctx, c, &caller, addr, "/v1/receipts", "receipts", MaxReceipts, receipts)
 }
 
 // EncKey asks for the other host's sealing key. Whether its host key signed it
 // is the caller's to check.
-func (c *Client) EncKey(ctx context.Context, who Caller, addr string) (host string, pub wire.EncPublicKey, sig string, err error) {
-	var a encKeyAnswer
-	if err := c.do(ctx, &who, http.MethodGet, addr, "/v1/enc-key", nil, &a); err != nil {
+func (c *Client) EncKey(ctx context.Context, caller Caller, addr string) (host string, pub wire.EncPublicKey, sig string, err error) {
+	var a encKeyResponse
+	if err := c.sendRequest(ctx, &caller, http.MethodGet, addr, "/v1/enc-key", nil, &a); err != nil {
 		return "", wire.EncPublicKey{}, "", err
 	}
 	if a.V != 1 || !wire.ValidHostName(a.Host) {
-		return "", wire.EncPublicKey{}, "", unreadable("bad v or host name")
+		return "", wire.EncPublicKey{}, "", invalidResponse("bad v or host name")
 	}
 	if pub, err = wire.ParseEncPublicKey(a.EncPub); err != nil {
-		return "", wire.EncPublicKey{}, "", unreadable("bad enc_pub")
+		return "", wire.EncPublicKey{}, "", invalidResponse("bad enc_pub")
 	}
 	if b, err := wire.DecodeBase64(a.Sig); err != nil || len(b) != 64 {
-		return "", wire.EncPublicKey{}, "", unreadable("bad sig")
+		return "", wire.EncPublicKey{}, "", invalidResponse("bad sig")
 	}
 	return a.Host, pub, a.Sig, nil
 }
 
 // Unpair tells the other host to drop the caller.
-func (c *Client) Unpair(ctx context.Context, who Caller, addr string) error {
-	return c.do(ctx, &who, http.MethodPost, addr, "/v1/unpair", nil, nil)
+func (c *Client) Unpair(ctx context.Context, caller Caller, addr string) error {
+	return c.sendRequest(ctx, &caller, http.MethodPost, addr, "/v1/unpair", nil, nil)
 }
 
-// askList sends a list of JSON documents, each as it is, and returns the
+// postList sends a list of JSON documents, each as it is, and returns the
 // results, at most one for each. An answer without a list of results is
 // unreadable, not short: nothing is known to be refused by it.
-func askList[T any](ctx context.Context, c *Client, who *Caller, addr, path, member string, most int, list [][]byte) ([]T, error) {
-	if len(list) > most {
-		return nil, fmt.Errorf("%d %s, at most %d in one call", len(list), member, most)
+func postList[T any](ctx context.Context, c *Client, caller *Caller, addr, path, member string, limit int, list [][]byte) ([]T, error) {
+	if len(list) > limit {
+		return nil, fmt.Errorf("%d %s, at most %d in one call", len(list), member, limit)
 	}
 	for i, doc := range list {
 		if err := wire.CheckJSON(doc); err != nil { // or it could change what stands around it
@@ -153,11 +153,11 @@ func askList[T any](ctx context.Context, c *Client, who *Caller, addr, path, mem
 	var a struct {
 		Results *[]T `json:"results"`
 	}
-	if err := c.do(ctx, who, http.MethodPost, addr, path, body, &a); err != nil {
+	if err := c.sendRequest(ctx, caller, http.MethodPost, addr, path, body, &a); err != nil {
 		return nil, err
 	}
 	if a.Results == nil {
-		return nil, unreadable("no results")
+		return nil, invalidResponse("no results")
 	}
 	got := *a.Results
 	got = got[:min(len(got), len(list))]

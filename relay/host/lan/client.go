@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	dialTime = 3 * time.Second
-	callTime = 15 * time.Second // without progress
+	dialTimeout  = 3 * time.Second
+	stallTimeout = 15 * time.Second // without progress
 
 	// Less than hosts keep an idle connection (0.5.x: 5 s): a call on one that is
 	// just being closed would fail for nothing.
-	idleConnTime = 4 * time.Second
+	idleConnTimeout = 4 * time.Second
 
 	maxText       = 200 // characters of another host's text that are kept
 	maxErrorBytes = 64 << 10
@@ -49,8 +49,8 @@ func NewClient(now func() time.Time) *Client {
 	if now == nil {
 		now = time.Now
 	}
-	dialer := &net.Dialer{Timeout: dialTime}
-	return &Client{now: now, timeout: callTime, transport: &http.Transport{
+	dialer := &net.Dialer{Timeout: dialTimeout}
+	return &Client{now: now, timeout: stallTimeout, transport: &http.Transport{
 		Proxy: nil, // another host of the LAN, whatever the environment says
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := dialer.DialContext(ctx, network, addr)
@@ -61,7 +61,7 @@ func NewClient(now func() time.Time) *Client {
 		},
 		MaxIdleConns:           32,
 		MaxIdleConnsPerHost:    2,
-		IdleConnTimeout:        idleConnTime,
+		IdleConnTimeout:        idleConnTimeout,
 		MaxResponseHeaderBytes: 64 << 10,
 		DisableCompression:     true, // what is read is bounded as it arrives
 	}}
@@ -82,17 +82,17 @@ func (e *StatusError) Error() string {
 // callError is a call that failed without an answer. Its text is printable and
 // cut: net/http quotes whole lines of what it could not read.
 type callError struct {
-	what string
-	err  error
+	operation string
+	err       error
 }
 
-func (e *callError) Error() string { return e.what + ": " + printable(e.err.Error()) }
+func (e *callError) Error() string { return e.operation + ": " + printable(e.err.Error()) }
 
 func (e *callError) Unwrap() error { return e.err }
 
-// do makes a call and decodes the answer, which must be an object, into into.
+// sendRequest makes a call and decodes the answer, which must be an object, into into.
 // A nil into takes any answer. A nil who signs nothing.
-func (c *Client) do(ctx context.Context, who *Caller, method, addr, path string, body []byte, into any) error {
+func (c *Client) sendRequest(ctx context.Context, caller *Caller, method, addr, path string, body []byte, into any) error {
 	addr, err := NormalizeAddr(addr)
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (c *Client) do(ctx context.Context, who *Caller, method, addr, path string,
 	defer watchdog.Stop()
 	connected := false
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
-	req, err := c.request(ctx, who, method, addr, path, body)
+	req, err := c.newRequest(ctx, caller, method, addr, path, body)
 	if err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
@@ -116,7 +116,7 @@ func (c *Client) do(ctx context.Context, who *Caller, method, addr, path string,
 	}
 	defer func() { _ = res.Body.Close() }()
 	if res.StatusCode != http.StatusOK {
-		return &StatusError{Status: res.StatusCode, Reason: reason(res)}
+		return &StatusError{Status: res.StatusCode, Reason: errorReason(res)}
 	}
 	b, err := io.ReadAll(io.LimitReader(res.Body, MaxBody+1))
 	if err != nil {
@@ -134,7 +134,7 @@ func (c *Client) do(ctx context.Context, who *Caller, method, addr, path string,
 	return nil
 }
 
-func (c *Client) request(ctx context.Context, who *Caller, method, addr, path string, body []byte) (*http.Request, error) {
+func (c *Client) newRequest(ctx context.Context, caller *Caller, method, addr, path string, body []byte) (*http.Request, error) {
 	if len(body) > MaxBody {
 		return nil, fmt.Errorf("body over %d bytes", MaxBody)
 	}
@@ -147,24 +147,24 @@ func (c *Client) request(ctx context.Context, who *Caller, method, addr, path st
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	if who == nil {
+	if caller == nil {
 		return req, nil
 	}
-	if who.Key.IsZero() || !wire.ValidHostName(who.Host) {
+	if caller.Key.IsZero() || !wire.ValidHostName(caller.Host) {
 		return nil, errors.New("no host name or key to sign with")
 	}
-	ts, sig := wire.SignLANHop(who.Key, method, path, body, c.now())
-	req.Header.Set(wire.HeaderHost, who.Host)
+	ts, sig := wire.SignLANHop(caller.Key, method, path, body, c.now())
+	req.Header.Set(wire.HeaderHost, caller.Host)
 	req.Header.Set(wire.HeaderTS, ts)
 	req.Header.Set(wire.HeaderSig, sig)
-	if who.Port > 0 && who.Port <= 65535 {
-		req.Header.Set(HeaderPort, strconv.Itoa(who.Port))
+	if caller.Port > 0 && caller.Port <= 65535 {
+		req.Header.Set(HeaderPort, strconv.Itoa(caller.Port))
 	}
 	return req, nil
 }
 
-// reason is the error that an answer names, if it does.
-func reason(res *http.Response) string {
+// errorReason is the error that an answer names, if it does.
+func errorReason(res *http.Response) string {
 	if res.StatusCode < 400 {
 		return "" // after a 101 the body is the connection itself, which no deadline bounds
 	}

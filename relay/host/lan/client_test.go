@@ -15,9 +15,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// answering starts a server with the handler h, and returns a client, a caller and the
+// serveWith starts a server with the handler h, and returns a client, a caller and the
 // server's address.
-func answering(t *testing.T, h http.HandlerFunc) (*Client, Caller, string) {
+func serveWith(t *testing.T, h http.HandlerFunc) (*Client, Caller, string) {
 	t.Helper()
 	hs := httptest.NewServer(h)
 	c := NewClient((&clock{t: day}).now)
@@ -25,7 +25,7 @@ func answering(t *testing.T, h http.HandlerFunc) (*Client, Caller, string) {
 	return c, Caller{Host: "work", Key: wiretest.Keys(t)["work"]}, hs.Listener.Addr().String()
 }
 
-func saying(status int, text string) http.HandlerFunc {
+func respondWith(status int, text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.WriteHeader(status)
@@ -34,21 +34,21 @@ func saying(status int, text string) http.HandlerFunc {
 }
 
 // everyCall calls each method of the client and returns the errors by name.
-func everyCall(c *Client, who Caller, addr string) map[string]error {
+func everyCall(c *Client, caller Caller, addr string) map[string]error {
 	ctx := context.Background()
 	errs := map[string]error{}
 	_, errs["status"] = c.Status(ctx, addr)
 	_, errs["hello"] = c.Hello(ctx, addr)
-	_, _, errs["join"] = c.Join(ctx, addr, JoinRequest{Host: "work", HostKey: who.Key.Public(), Nonce: "n", NonceA: "n", MAC: "m"})
+	_, _, errs["join"] = c.Join(ctx, addr, JoinRequest{Host: "work", HostKey: caller.Key.Public(), Nonce: "n", NonceA: "n", MAC: "m"})
 	_, errs["rotate"] = c.Rotate(ctx, addr, [][]byte{[]byte(`{}`)})
-	_, errs["envelopes"] = c.Envelopes(ctx, who, addr, [][]byte{[]byte(`{"id":"a"}`)})
-	_, errs["receipts"] = c.Receipts(ctx, who, addr, [][]byte{[]byte(`{}`)})
-	_, _, _, errs["enc-key"] = c.EncKey(ctx, who, addr)
-	errs["unpair"] = c.Unpair(ctx, who, addr)
+	_, errs["envelopes"] = c.Envelopes(ctx, caller, addr, [][]byte{[]byte(`{"id":"a"}`)})
+	_, errs["receipts"] = c.Receipts(ctx, caller, addr, [][]byte{[]byte(`{}`)})
+	_, _, _, errs["enc-key"] = c.EncKey(ctx, caller, addr)
+	errs["unpair"] = c.Unpair(ctx, caller, addr)
 	return errs
 }
 
-func TestClientRefusesHostileAnswers(t *testing.T) {
+func TestClientRejectsInvalidResponses(t *testing.T) {
 	dirty := "\x1b[2J\u202e\n" + strings.Repeat("é", 10000)
 	for name, tc := range map[string]struct {
 		h      http.HandlerFunc
@@ -57,23 +57,23 @@ func TestClientRefusesHostileAnswers(t *testing.T) {
 		"redirect": {func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "/elsewhere", http.StatusTemporaryRedirect)
 		}, 307},
-		"redirect to nowhere": {saying(302, ""), 302},
-		"created":             {saying(201, `{"results":["accepted"]}`), 201},
-		"no content":          {saying(204, ""), 204},
-		"refused":             {saying(401, `{"error":"bad hop"}`), 401},
-		"refused in html":     {saying(500, "<html>"+dirty), 500},
-		"refused at length":   {saying(503, strings.Repeat("x", 5<<20)), 503},
-		"dirty refusal":       {saying(400, `{"error":"\u001b[2J\u202e\n`+strings.Repeat("é", 10000)+`"}`), 400},
-		"html":                {saying(200, "<html>"+dirty), 0},
-		"5 MB":                {saying(200, `{"results":[],"x":"`+strings.Repeat("x", 5<<20)+`"}`), 0},
-		"nothing":             {saying(200, ""), 0},
-		"null":                {saying(200, "null"), 0},
-		"a list":              {saying(200, "[]"), 0},
-		"an empty object":     {saying(200, "{}"), 0},
-		"a duplicate":         {saying(200, `{"v":1,"v":1}`), 0},
-		"members of null":     {saying(200, `{"v":1,"service":null,"host":null,"host_pubkey":null,"results":null,"mac":null,"enc_pub":null,"sig":null}`), 0},
-		"members of numbers":  {saying(200, `{"v":1,"service":7,"host":7,"host_pubkey":7,"results":7,"mac":7,"enc_pub":7,"sig":7}`), 0},
-		"results of numbers":  {saying(200, `{"results":[7]}`), 0},
+		"redirect to nowhere": {respondWith(302, ""), 302},
+		"created":             {respondWith(201, `{"results":["accepted"]}`), 201},
+		"no content":          {respondWith(204, ""), 204},
+		"refused":             {respondWith(401, `{"error":"bad hop"}`), 401},
+		"refused in html":     {respondWith(500, "<html>"+dirty), 500},
+		"refused at length":   {respondWith(503, strings.Repeat("x", 5<<20)), 503},
+		"dirty refusal":       {respondWith(400, `{"error":"\u001b[2J\u202e\n`+strings.Repeat("é", 10000)+`"}`), 400},
+		"html":                {respondWith(200, "<html>"+dirty), 0},
+		"5 MB":                {respondWith(200, `{"results":[],"x":"`+strings.Repeat("x", 5<<20)+`"}`), 0},
+		"nothing":             {respondWith(200, ""), 0},
+		"null":                {respondWith(200, "null"), 0},
+		"a list":              {respondWith(200, "[]"), 0},
+		"an empty object":     {respondWith(200, "{}"), 0},
+		"a duplicate":         {respondWith(200, `{"v":1,"v":1}`), 0},
+		"members of null":     {respondWith(200, `{"v":1,"service":null,"host":null,"host_pubkey":null,"results":null,"mac":null,"enc_pub":null,"sig":null}`), 0},
+		"members of numbers":  {respondWith(200, `{"v":1,"service":7,"host":7,"host_pubkey":7,"results":7,"mac":7,"enc_pub":7,"sig":7}`), 0},
+		"results of numbers":  {respondWith(200, `{"results":[7]}`), 0},
 		"not http":            {hijack("SSH-2.0-" + dirty + "\r\n\r\n"), 0},
 		"a bad header":        {hijack("HTTP/1.1 200 " + dirty + "\r\n" + strings.Repeat("\x01", 3000) + "\r\n\r\n"), 0},
 		"a long header":       {hijack("HTTP/1.1 200 OK\r\nx: " + strings.Repeat("x", 100<<10) + "\r\n\r\n"), 0},
@@ -82,13 +82,13 @@ func TestClientRefusesHostileAnswers(t *testing.T) {
 		"closed":              {hijack(""), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, who, addr := answering(t, func(w http.ResponseWriter, r *http.Request) {
+			c, caller, addr := serveWith(t, func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path == "/elsewhere" {
 					t.Error("the redirect was followed")
 				}
 				tc.h(w, r)
 			})
-			for call, err := range everyCall(c, who, addr) {
+			for call, err := range everyCall(c, caller, addr) {
 				if call == "unpair" && err == nil && tc.status == 0 {
 					continue // Unpair accepts any 200 response
 				}
@@ -129,8 +129,8 @@ func hijack(text string) http.HandlerFunc {
 }
 
 func TestStatusErrorText(t *testing.T) {
-	c, who, addr := answering(t, saying(403, `{"error":"`+strings.Repeat("é", 300)+`"}`))
-	err := c.Unpair(t.Context(), who, addr)
+	c, caller, addr := serveWith(t, respondWith(403, `{"error":"`+strings.Repeat("é", 300)+`"}`))
+	err := c.Unpair(t.Context(), caller, addr)
 	var status *StatusError
 	if !errors.As(err, &status) || status.Reason != strings.Repeat("é", 200) {
 		t.Errorf("got %v; want a reason of 200 characters", err)
@@ -141,7 +141,7 @@ func TestStatusErrorText(t *testing.T) {
 }
 
 func TestStatusOfAnotherService(t *testing.T) {
-	c, _, addr := answering(t, saying(200, `{"service":"other","v":1,"host":"home","host_pubkey":"`+strings.Repeat("A", 43)+`="}`))
+	c, _, addr := serveWith(t, respondWith(200, `{"service":"other","v":1,"host":"home","host_pubkey":"`+strings.Repeat("A", 43)+`="}`))
 	if s, err := c.Status(t.Context(), addr); err == nil {
 		t.Errorf("got %+v; want an error", s)
 	}
@@ -163,8 +163,8 @@ func TestEnvelopeResults(t *testing.T) {
 		"dirty":       {`[{"id":"a","result":"rejected:\u001b[2J` + strings.Repeat("x", 300) + `"}]`, []Result{{"a", "rejected:?[2J" + strings.Repeat("x", 187)}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, who, addr := answering(t, saying(200, `{"results":`+tc.answer+`}`))
-			got, err := c.Envelopes(t.Context(), who, addr, sent)
+			c, caller, addr := serveWith(t, respondWith(200, `{"results":`+tc.answer+`}`))
+			got, err := c.Envelopes(t.Context(), caller, addr, sent)
 			if err != nil || len(got) != len(tc.want) {
 				t.Fatalf("got %v, %v; want %v", got, err, tc.want)
 			}
@@ -179,16 +179,16 @@ func TestEnvelopeResults(t *testing.T) {
 
 func TestReceiptResults(t *testing.T) {
 	sent := [][]byte{[]byte(`{}`), []byte(`{}`)}
-	for answer, want := range map[string][]string{
+	for handle, want := range map[string][]string{
 		`[]`: {}, `["accepted"]`: {"accepted"}, `["stale","rejected:x\n","more"]`: {"stale", "rejected:x?"}, `[null]`: {""},
 	} {
-		c, who, addr := answering(t, saying(200, `{"results":`+answer+`}`))
+		c, caller, addr := serveWith(t, respondWith(200, `{"results":`+handle+`}`))
 		for name, ask := range map[string]func() ([]string, error){
-			"receipts": func() ([]string, error) { return c.Receipts(t.Context(), who, addr, sent) },
+			"receipts": func() ([]string, error) { return c.Receipts(t.Context(), caller, addr, sent) },
 			"rotate":   func() ([]string, error) { return c.Rotate(t.Context(), addr, sent) },
 		} {
 			if got, err := ask(); err != nil || strings.Join(got, "|") != strings.Join(want, "|") || len(got) != len(want) {
-				t.Errorf("%s %s: got %q, %v; want %q", name, answer, got, err, want)
+				t.Errorf("%s %s: got %q, %v; want %q", name, handle, got, err, want)
 			}
 		}
 	}
@@ -216,15 +216,15 @@ func TestListsArriveRaw(t *testing.T) {
 }
 
 func TestClientSendsNothingBad(t *testing.T) {
-	c, who, addr := answering(t, func(http.ResponseWriter, *http.Request) { t.Error("a request was sent") })
+	c, caller, addr := serveWith(t, func(http.ResponseWriter, *http.Request) { t.Error("a request was sent") })
 	one := []byte(`{}`)
 	for name, err := range map[string]error{
-		"too many":  second(c.Envelopes(t.Context(), who, addr, make([][]byte, MaxEnvelopes+1))),
-		"not json":  second(c.Receipts(t.Context(), who, addr, [][]byte{[]byte(`{}],"x":[`)})),
+		"too many":  second(c.Envelopes(t.Context(), caller, addr, make([][]byte, MaxEnvelopes+1))),
+		"not json":  second(c.Receipts(t.Context(), caller, addr, [][]byte{[]byte(`{}],"x":[`)})),
 		"empty":     second(c.Rotate(t.Context(), addr, [][]byte{nil})),
 		"too large": second(c.Rotate(t.Context(), addr, [][]byte{[]byte(`"` + strings.Repeat("x", MaxBody) + `"`)})),
 		"no key":    second(c.Envelopes(t.Context(), Caller{Host: "work"}, addr, [][]byte{one})),
-		"no name":   second(c.Envelopes(t.Context(), Caller{Key: who.Key}, addr, [][]byte{one})),
+		"no name":   second(c.Envelopes(t.Context(), Caller{Key: caller.Key}, addr, [][]byte{one})),
 		"no addr":   second(c.Status(t.Context(), "http://"+addr)),
 	} {
 		if err == nil || errors.Is(err, ErrUnreachable) {
@@ -270,7 +270,7 @@ func TestUnreachableAfterACall(t *testing.T) {
 
 func TestHang(t *testing.T) {
 	inside, done := make(chan struct{}, 10), make(chan struct{})
-	c, who, addr := answering(t, func(w http.ResponseWriter, r *http.Request) {
+	c, caller, addr := serveWith(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		if r.URL.Path == "/v1/enc-key" { // hang in the middle of the response
 			_, _ = io.WriteString(w, `{"v":1`)
@@ -287,14 +287,14 @@ func TestHang(t *testing.T) {
 	}
 	ctx, cancel = context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if _, _, _, err := c.EncKey(ctx, who, addr); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrUnreachable) {
+	if _, _, _, err := c.EncKey(ctx, caller, addr); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrUnreachable) {
 		t.Errorf("a deadline of the caller: got %v", err)
 	}
 	if c.timeout != 15*time.Second {
 		t.Errorf("got %s for a call; want 15 s", c.timeout)
 	}
 	c.timeout = 300 * time.Millisecond
-	if err := c.Unpair(context.Background(), who, addr); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrUnreachable) {
+	if err := c.Unpair(context.Background(), caller, addr); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrUnreachable) {
 		t.Errorf("a deadline of the client: got %v", err)
 	}
 }

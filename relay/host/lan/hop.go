@@ -11,12 +11,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// hop is who a request says it is from.
-type hop struct{ host, ts, sig, port string }
+// signatureHeaders is who a request says it is from.
+type signatureHeaders struct{ host, ts, sig, port string }
 
-// hopHeaders reads the headers of a hop. One that is there twice could be read
+// readSignatureHeaders reads the headers of a hop. One that is there twice could be read
 // one way here and another way elsewhere: not ok.
-func hopHeaders(h http.Header) (hp hop, ok bool) {
+func readSignatureHeaders(h http.Header) (hp signatureHeaders, ok bool) {
 	for _, f := range [...]struct {
 		name string
 		to   *string
@@ -26,69 +26,69 @@ func hopHeaders(h http.Header) (hp hop, ok bool) {
 		case 1:
 			*f.to = lines[0]
 		default:
-			return hop{}, false
+			return signatureHeaders{}, false
 		}
 	}
 	return hp, wire.ValidHostName(hp.host)
 }
 
-// signed makes a call that only a peer may make, with its body read.
-func signed(answer func(*call, Peer) (any, error)) func(*call) (any, error) {
-	return func(c *call) (any, error) {
-		p, err := c.hop()
+// requirePeer makes a call that only a peer may make, with its body read.
+func requirePeer(handle func(*request, Peer) (any, error)) func(*request) (any, error) {
+	return func(c *request) (any, error) {
+		p, err := c.authenticatePeer()
 		if err != nil {
 			return nil, err
 		}
-		return answer(c, p)
+		return handle(c, p)
 	}
 }
 
-// hop finds out who is calling: name, then time, both before the body is read,
+// authenticatePeer finds out who is calling: name, then time, both before the body is read,
 // then signature, then rate. The node hears of calls that passed all four.
-func (c *call) hop() (Peer, error) {
-	hp, ok := hopHeaders(c.r.Header)
+func (c *request) authenticatePeer() (Peer, error) {
+	hp, ok := readSignatureHeaders(c.r.Header)
 	if !ok {
-		return Peer{}, errHop
+		return Peer{}, errBadSignature
 	}
-	p, err := c.peer(hp.host)
+	p, err := c.findPeer(hp.host)
 	if err != nil {
 		return Peer{}, err
 	}
 	if wire.CheckLANHopTime(hp.ts, c.now()) != nil {
-		return Peer{}, errHop
+		return Peer{}, errBadSignature
 	}
 	if err := c.readBody(); err != nil {
 		return Peer{}, err
 	}
 	if len(c.body) > 0 { // the peer may have been removed or replaced during a slow upload
-		if p, err = c.peer(hp.host); err != nil {
+		if p, err = c.findPeer(hp.host); err != nil {
 			return Peer{}, err
 		}
 	}
 	if !wire.VerifyLANHop(p.Key, hp.sig, c.r.Method, c.path, hp.ts, c.body) {
-		return Peer{}, errHop
+		return Peer{}, errBadSignature
 	}
 	if !c.peers.Allow(p.Key.String(), c.now()) {
 		return Peer{}, errTooMany
 	}
 	at, _ := wire.ParseTime(hp.ts) // it was checked
-	c.node.Seen(c.ctx, p, listensAt(c.r.RemoteAddr, hp.port), at)
+	c.node.Seen(c.ctx, p, listenAddr(c.r.RemoteAddr, hp.port), at)
 	return p, nil
 }
 
-func (c *call) peer(name string) (Peer, error) {
+func (c *request) findPeer(name string) (Peer, error) {
 	p, err := c.node.Peer(c.ctx, name)
 	if errors.Is(err, ErrRefused) {
-		return Peer{}, errHop
+		return Peer{}, errBadSignature
 	} else if err != nil {
 		return Peer{}, fmt.Errorf("find peer: %w", err)
 	}
 	return p, nil
 }
 
-// listensAt is where a peer listens: its address as we see it, with the port
+// listenAddr is where a peer listens: its address as we see it, with the port
 // that it says, or "" when either is missing or wrong.
-func listensAt(remote, port string) string {
+func listenAddr(remote, port string) string {
 	from, err := netip.ParseAddrPort(remote)
 	n, ok := parsePort(port)
 	if err != nil || !ok {
@@ -113,16 +113,16 @@ func parsePort(s string) (uint16, bool) {
 	return uint16(n), err == nil && n > 0 && s == strconv.FormatUint(n, 10)
 }
 
-// envelopes is POST /v2/envelopes.
-func (c *call) envelopes(p Peer) (any, error) {
-	return answerList(c, "envelopes", MaxEnvelopes, func(ctx context.Context, l [][]byte) ([]Result, error) {
+// handleEnvelopes is POST /v2/envelopes.
+func (c *request) handleEnvelopes(p Peer) (any, error) {
+	return handleList(c, "envelopes", MaxEnvelopes, func(ctx context.Context, l [][]byte) ([]Result, error) {
 		return c.node.Envelopes(ctx, p, l)
 	})
 }
 
-// receipts is POST /v1/receipts.
-func (c *call) receipts(p Peer) (any, error) {
-	return answerList(c, "receipts", MaxReceipts, func(ctx context.Context, l [][]byte) ([]string, error) {
+// handleReceipts is POST /v1/receipts.
+func (c *request) handleReceipts(p Peer) (any, error) {
+	return handleList(c, "receipts", MaxReceipts, func(ctx context.Context, l [][]byte) ([]string, error) {
 		return c.node.Receipts(ctx, p, l)
 	})
 }
@@ -132,11 +132,11 @@ type results[T any] struct {
 	Results []T `json:"results"`
 }
 
-// answerList hands the list in the body to the node. A node that does not
+// handleList hands the list in the body to the node. A node that does not
 // answer for each has failed: the peer, which would give up what has no result,
 // shall send all of it again.
-func answerList[T any](c *call, member string, most int, do func(context.Context, [][]byte) ([]T, error)) (any, error) {
-	list, err := parseList(c.body, member, most)
+func handleList[T any](c *request, member string, limit int, do func(context.Context, [][]byte) ([]T, error)) (any, error) {
+	list, err := parseList(c.body, member, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -153,25 +153,25 @@ func answerList[T any](c *call, member string, most int, do func(context.Context
 	return results[T]{got}, nil
 }
 
-// encKeyAnswer is the answer to GET /v1/enc-key.
-type encKeyAnswer struct {
+// encKeyResponse is the answer to GET /v1/enc-key.
+type encKeyResponse struct {
 	V      int    `json:"v"`
 	Host   string `json:"host"`
 	EncPub string `json:"enc_pub"`
 	Sig    string `json:"sig"`
 }
 
-// encKey is GET /v1/enc-key.
-func (c *call) encKey(Peer) (any, error) {
+// handleEncKey is GET /v1/enc-key.
+func (c *request) handleEncKey(Peer) (any, error) {
 	pub, sig, err := c.node.EncKey(c.ctx)
 	if err != nil {
 		return nil, err
 	}
-	return encKeyAnswer{1, c.node.Identity().Host, pub.String(), sig}, nil
+	return encKeyResponse{1, c.node.Identity().Host, pub.String(), sig}, nil
 }
 
-// unpair is POST /v1/unpair.
-func (c *call) unpair(p Peer) (any, error) {
+// handleUnpair is POST /v1/unpair.
+func (c *request) handleUnpair(p Peer) (any, error) {
 	if err := c.node.Unpair(c.ctx, p); err != nil {
 		return nil, err
 	}

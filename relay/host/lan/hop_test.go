@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func TestI3_EncKeyNeedsAHop(t *testing.T) {
+func TestEncKeyRequiresSignature(t *testing.T) {
 	r := newRig(t)
 	r.want(http.StatusUnauthorized, r.request("GET", "/v1/enc-key", ""))
 	stranger := Caller{Host: "stranger", Key: r.keys["stranger"]}
@@ -38,7 +38,7 @@ func hasStatus(err error, status int) bool {
 	return errors.As(err, &e) && e.Status == status
 }
 
-func TestEverySignedCallRefusesABadHop(t *testing.T) {
+func TestEverySignedRouteRejectsBadSignatures(t *testing.T) {
 	r := newRig(t)
 	for path, method := range map[string]string{
 		"/v2/envelopes": "POST", "/v1/receipts": "POST", "/v1/enc-key": "GET", "/v1/unpair": "POST",
@@ -97,7 +97,7 @@ func TestPeerNamesWithoutCase(t *testing.T) {
 	r.want(http.StatusOK, req)
 }
 
-func TestHopTimeIsFiveMinutesEitherWay(t *testing.T) {
+func TestClockSkewLimit(t *testing.T) {
 	r := newRig(t)
 	for _, tc := range []struct {
 		off    time.Duration
@@ -116,7 +116,7 @@ func TestHopTimeIsFiveMinutesEitherWay(t *testing.T) {
 
 // A request with an unknown name or a bad time is rejected before its body is read. The
 // signature is checked only after the body.
-func TestHopOrder(t *testing.T) {
+func TestAuthenticationOrder(t *testing.T) {
 	r := newRig(t)
 	head := func(host, ts string) string {
 		return fmt.Sprintf("POST /v2/envelopes HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\nx-mbx-host: %s\r\nx-mbx-ts: %s\r\nx-mbx-sig: x\r\n\r\n", host, ts)
@@ -177,7 +177,7 @@ func TestSeen(t *testing.T) {
 	}
 }
 
-func TestListensAt(t *testing.T) {
+func TestListenAddr(t *testing.T) {
 	for _, tc := range []struct{ remote, port, want string }{
 		{"192.0.2.7:5000", "7373", "192.0.2.7:7373"},
 		{"[2001:db8::1]:5000", "7373", "[2001:db8::1]:7373"},
@@ -185,7 +185,7 @@ func TestListensAt(t *testing.T) {
 		{"[::ffff:192.0.2.7]:5000", "7373", "192.0.2.7:7373"},
 		{"@", "7373", ""},
 	} {
-		if got := listensAt(tc.remote, tc.port); got != tc.want {
+		if got := listenAddr(tc.remote, tc.port); got != tc.want {
 			t.Errorf("%s %s: got %q; want %q", tc.remote, tc.port, got, tc.want)
 		}
 	}

@@ -90,28 +90,28 @@ func TestBodyLongerThanAnnounced(t *testing.T) {
 func TestBodyBudget(t *testing.T) {
 	r := newRig(t)
 	r.server.bodies = newBudget(100<<10, 100<<10)
-	if !r.server.bodies.take("another", 80<<10) {
+	if !r.server.bodies.reserveBytes("another", 80<<10) {
 		t.Fatal("the budget is not empty")
 	}
 	r.want(http.StatusServiceUnavailable, r.signedRequest("POST", "/v2/envelopes", `{"envelopes":[]}`))
 	r.want(http.StatusServiceUnavailable, r.request("POST", "/v1/rotate", `{"records":[]}`))
 	r.want(http.StatusOK, r.signedRequest("GET", "/v1/enc-key", "")) // has no body
-	r.server.bodies.give("another", 80<<10)
+	r.server.bodies.releaseBytes("another", 80<<10)
 	r.want(http.StatusOK, r.signedRequest("POST", "/v2/envelopes", `{"envelopes":[]}`))
 	r.want(http.StatusServiceUnavailable, r.signedRequest("POST", "/v2/envelopes", padded(200<<10))) // outgrows the budget
 	r.http.Close()
-	if r.server.bodies.used != 0 || len(r.server.bodies.by) != 0 {
+	if r.server.bodies.used != 0 || len(r.server.bodies.usedBy) != 0 {
 		t.Errorf("%d bytes are still held", r.server.bodies.used)
 	}
 }
 
-func TestBudgetOfOne(t *testing.T) {
+func TestBudgetPerAddress(t *testing.T) {
 	b := newBudget(10, 6)
-	if !b.take("a", 6) || b.take("a", 1) || !b.take("b", 4) || b.take("b", 1) {
+	if !b.reserveBytes("a", 6) || b.reserveBytes("a", 1) || !b.reserveBytes("b", 4) || b.reserveBytes("b", 1) {
 		t.Error("want 6 for one address and 10 for all")
 	}
-	b.give("a", 6)
-	if !b.take("b", 2) || b.take("b", 1) {
+	b.releaseBytes("a", 6)
+	if !b.reserveBytes("b", 2) || b.reserveBytes("b", 1) {
 		t.Error("want what was given back to be there again")
 	}
 }
@@ -120,17 +120,17 @@ func TestPeerRate(t *testing.T) {
 	r := newRig(t)
 	r.node.peers["stranger"] = Peer{"stranger", r.keys["stranger"].Public()}
 	// Requests with a forged signature do not count against the peer's limit.
-	for range peerCalls + 10 {
+	for range peerRequestsPerMinute + 10 {
 		r.call(http.StatusUnauthorized, "GET", "/v1/enc-key", "", "work", "stranger")
 	}
-	for range peerCalls {
+	for range peerRequestsPerMinute {
 		r.call(http.StatusOK, "GET", "/v1/enc-key", "", "work", "work")
 	}
 	r.call(http.StatusTooManyRequests, "GET", "/v1/enc-key", "", "work", "work")
 	r.call(http.StatusTooManyRequests, "POST", "/v1/receipts", `{"receipts":[]}`, "Work", "work") // the name's case does not matter
 	r.call(http.StatusOK, "GET", "/v1/enc-key", "", "stranger", "stranger")
-	if len(r.node.seen) != peerCalls+1 {
-		t.Errorf("got %d seen; want %d", len(r.node.seen), peerCalls+1)
+	if len(r.node.seen) != peerRequestsPerMinute+1 {
+		t.Errorf("got %d seen; want %d", len(r.node.seen), peerRequestsPerMinute+1)
 	}
 	r.clock.add(time.Minute)
 	r.call(http.StatusOK, "GET", "/v1/enc-key", "", "work", "work")
@@ -147,7 +147,7 @@ func (r *rig) call(status int, method, path, body, name, key string) {
 	r.want(status, req)
 }
 
-func TestStrangerRates(t *testing.T) {
+func TestUnsignedRateLimits(t *testing.T) {
 	r := newRig(t)
 	for _, tc := range []struct{ method, path, body string }{
 		{"GET", "/v1/pair/hello", ""},

@@ -11,63 +11,63 @@ import (
 
 // The nonces of hello.
 const (
-	nonceLife = 2 * time.Minute
-	maxNonces = 1000
+	nonceLifetime = 2 * time.Minute
+	maxNonces     = 1000
 )
 
-// nonces are those given out and not yet used. At most maxNonces are open: over
+// nonceSet are those given out and not yet used. At most maxNonces are open: over
 // that the oldest is dropped, so that a flood of hellos locks nobody out for
 // longer than it lasts.
-type nonces struct {
-	mu    sync.Mutex
-	given map[string]time.Time
-	order []string // by age; used ones stay until they are the oldest
+type nonceSet struct {
+	mu       sync.Mutex
+	issuedAt map[string]time.Time
+	order    []string // by age; used ones stay until they are the oldest
 }
 
-func newNonces() *nonces { return &nonces{given: map[string]time.Time{}} }
+func newNonceSet() *nonceSet { return &nonceSet{issuedAt: map[string]time.Time{}} }
 
-// issue makes a nonce.
-func (n *nonces) issue(now time.Time) string {
+// issueNonce makes a nonce.
+func (n *nonceSet) issueNonce(now time.Time) string {
 	var b [16]byte
 	rand.Read(b[:]) // never fails
 	s := base64.RawURLEncoding.EncodeToString(b[:])
-	n.add(s, now)
+	n.addNonce(s, now)
 	return s
 }
 
-func (n *nonces) add(nonce string, now time.Time) {
+func (n *nonceSet) addNonce(nonce string, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for len(n.order) > 0 {
-		at, open := n.given[n.order[0]]
-		if open && live(at, now) && len(n.order) < maxNonces {
+		at, open := n.issuedAt[n.order[0]]
+		if open && isFresh(at, now) && len(n.order) < maxNonces {
 			break
 		}
-		delete(n.given, n.order[0])
+		delete(n.issuedAt, n.order[0])
 		n.order = n.order[1:]
 	}
-	n.given[nonce] = now
+	n.issuedAt[nonce] = now
 	n.order = append(n.order, nonce)
 }
 
-// use reports whether the nonce is open, and closes it.
-func (n *nonces) use(nonce string, now time.Time) bool {
+// consumeNonce reports whether the nonce is open, and closes it.
+func (n *nonceSet) consumeNonce(nonce string, now time.Time) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	at, open := n.given[nonce]
-	delete(n.given, nonce)
-	return open && live(at, now)
+	at, open := n.issuedAt[nonce]
+	delete(n.issuedAt, nonce)
+	return open && isFresh(at, now)
 }
 
-// live reports whether a nonce of the time at may still be used. A clock that
+// isFresh reports whether a nonce of the time at may still be used. A clock that
 // was set back ends it too.
-func live(at, now time.Time) bool {
+func isFresh(at, now time.Time) bool {
 	age := now.Sub(at)
-	return age >= 0 && age < nonceLife
+	return age >= 0 && age < nonceLifetime
 }
 
-// helloAnswer is the answer to GET /v1/pair/hello.
-type helloAnswer struct {
+// helloResponse is the answer to GET /v1/pair/hello.
+type helloResponse struct {
 	V           int     `json:"v"`
 	Host        string  `json:"host"`
 	HostPubkey  string  `json:"host_pubkey"`
@@ -75,13 +75,13 @@ type helloAnswer struct {
 	Nonce       string  `json:"nonce"`
 }
 
-// hello is GET /v1/pair/hello.
-func (c *call) hello() (any, error) {
+// handleHello is GET /v1/pair/hello.
+func (c *request) handleHello() (any, error) {
 	if !c.hellos.Allow(c.remote, c.now()) {
 		return nil, errTooMany
 	}
 	id := c.node.Identity()
-	return helloAnswer{1, id.Host, id.HostKey.String(), orNull(id.OwnerKey), c.nonces.issue(c.now())}, nil
+	return helloResponse{1, id.Host, id.HostKey.String(), orNull(id.OwnerKey), c.nonces.issueNonce(c.now())}, nil
 }
 
 // orNull makes the empty string null.
@@ -92,16 +92,16 @@ func orNull(s string) *string {
 	return &s
 }
 
-// joinAnswer is the answer to POST /v1/pair/join.
-type joinAnswer struct {
+// joinResponse is the answer to POST /v1/pair/join.
+type joinResponse struct {
 	V    int    `json:"v"`
 	Host string `json:"host"`
 	MAC  string `json:"mac"`
 }
 
-// join is POST /v1/pair/join. A nonce is used up by the first join of a good
+// handleJoin is POST /v1/pair/join. A nonce is used up by the first join of a good
 // shape, whatever comes of it.
-func (c *call) join() (any, error) {
+func (c *request) handleJoin() (any, error) {
 	if !c.joins.Allow(c.remote, c.now()) {
 		return nil, errTooMany
 	}
@@ -112,7 +112,7 @@ func (c *call) join() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !c.nonces.use(j.NonceA, c.now()) {
+	if !c.nonces.consumeNonce(j.NonceA, c.now()) {
 		return nil, errNonce
 	}
 	id := c.node.Identity()
@@ -126,16 +126,16 @@ func (c *call) join() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return joinAnswer{1, id.Host, mac}, nil
+	return joinResponse{1, id.Host, mac}, nil
 }
 
-// rotate is POST /v1/rotate. Its records carry their own signatures.
-func (c *call) rotate() (any, error) {
+// handleRotate is POST /v1/rotate. Its records carry their own signatures.
+func (c *request) handleRotate() (any, error) {
 	if !c.rotations.Allow(c.remote, c.now()) {
 		return nil, errTooMany
 	}
 	if err := c.readBody(); err != nil {
 		return nil, err
 	}
-	return answerList(c, "records", MaxRotations, c.node.Rotate)
+	return handleList(c, "records", MaxRotations, c.node.Rotate)
 }

@@ -150,18 +150,18 @@ func TestNonceLife(t *testing.T) {
 }
 
 func TestNoncesAreBounded(t *testing.T) {
-	n := newNonces()
+	n := newNonceSet()
 	for i := range maxNonces + 1 {
-		n.add(fmt.Sprint(i), day)
+		n.addNonce(fmt.Sprint(i), day)
 	}
-	if len(n.given) != maxNonces || len(n.order) != maxNonces {
-		t.Errorf("got %d open of %d; want %d", len(n.given), len(n.order), maxNonces)
+	if len(n.issuedAt) != maxNonces || len(n.order) != maxNonces {
+		t.Errorf("got %d open of %d; want %d", len(n.issuedAt), len(n.order), maxNonces)
 	}
-	if n.use("0", day) || !n.use("1", day) || n.use("1", day) || !n.use("1000", day) {
+	if n.consumeNonce("0", day) || !n.consumeNonce("1", day) || n.consumeNonce("1", day) || !n.consumeNonce("1000", day) {
 		t.Error("want the oldest dropped and no other")
 	}
-	n.add("later", day.Add(nonceLife))
-	if len(n.given) != 1 || len(n.order) != 1 {
-		t.Errorf("got %d open of %d after their life; want 1", len(n.given), len(n.order))
+	n.addNonce("later", day.Add(nonceLifetime))
+	if len(n.issuedAt) != 1 || len(n.order) != 1 {
+		t.Errorf("got %d open of %d after their life; want 1", len(n.issuedAt), len(n.order))
 	}
 }

@@ -14,18 +14,18 @@ const (
 	maxAddr  = 255
 )
 
-func badShape(text string) error { return &refusal{http.StatusBadRequest, text} }
+func badRequest(text string) error { return &httpError{http.StatusBadRequest, text} }
 
 // parseList is wire.ParseBatch with errors that become a 400 response.
-func parseList(body []byte, member string, most int) ([][]byte, error) {
-	list, err := wire.ParseBatch(body, member, most)
+func parseList(body []byte, member string, limit int) ([][]byte, error) {
+	list, err := wire.ParseBatch(body, member, limit)
 	switch {
 	case errors.Is(err, wire.ErrOverBatch):
-		return nil, badShape("too many " + member)
+		return nil, badRequest("too many " + member)
 	case errors.Is(err, wire.ErrBadBatch):
-		return nil, badShape(member + " is missing or is not a list")
+		return nil, badRequest(member + " is missing or is not a list")
 	case err != nil:
-		return nil, badShape("bad json")
+		return nil, badRequest("bad json")
 	}
 	return list, nil
 }
@@ -47,40 +47,40 @@ type joinBody struct {
 func parseJoin(body []byte) (JoinRequest, error) {
 	var b joinBody
 	if wire.Decode(body, &b) != nil || wire.HasLoneSurrogate(body) { // the transcript is built from the decoded strings
-		return JoinRequest{}, badShape("bad json")
+		return JoinRequest{}, badRequest("bad json")
 	}
 	j := JoinRequest{Host: b.Host, Nonce: b.Nonce, Addr: b.Addr, NonceA: b.NonceA, MAC: b.MAC}
 	if b.V != 1 {
-		return JoinRequest{}, badShape("bad v")
+		return JoinRequest{}, badRequest("bad v")
 	}
 	if !wire.ValidHostName(b.Host) {
-		return JoinRequest{}, badShape("bad host name")
+		return JoinRequest{}, badRequest("bad host name")
 	}
 	var err error
 	if j.HostKey, err = wire.ParsePublicKey(b.HostPubkey); err != nil {
-		return JoinRequest{}, badShape("bad host_pubkey")
+		return JoinRequest{}, badRequest("bad host_pubkey")
 	}
 	if b.OwnerPubkey != nil {
 		if _, err := wire.ParsePublicKey(*b.OwnerPubkey); err != nil {
-			return JoinRequest{}, badShape("bad owner_pubkey")
+			return JoinRequest{}, badRequest("bad owner_pubkey")
 		}
 		j.OwnerKey = *b.OwnerPubkey
 	}
-	if !sized(b.Nonce, maxNonce) || !sized(b.NonceA, maxNonce) {
-		return JoinRequest{}, badShape("bad nonce")
+	if !validLength(b.Nonce, maxNonce) || !validLength(b.NonceA, maxNonce) {
+		return JoinRequest{}, badRequest("bad nonce")
 	}
-	if !sized(b.MAC, maxMAC) {
-		return JoinRequest{}, badShape("bad mac")
+	if !validLength(b.MAC, maxMAC) {
+		return JoinRequest{}, badRequest("bad mac")
 	}
 	if b.Addr != "" {
 		if _, err := NormalizeAddr(b.Addr); err != nil {
-			return JoinRequest{}, badShape("bad addr")
+			return JoinRequest{}, badRequest("bad addr")
 		}
 	}
 	return j, nil
 }
 
-// sized reports whether s has 1 to most characters.
-func sized(s string, most int) bool {
-	return s != "" && wire.UTF16Len(s) <= most
+// validLength reports whether s has 1 to most characters.
+func validLength(s string, limit int) bool {
+	return s != "" && wire.UTF16Len(s) <= limit
 }

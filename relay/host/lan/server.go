@@ -15,20 +15,20 @@ import (
 
 // Calls a minute.
 const (
-	peerCalls     = 600 // of one peer, counted once its signature is verified
-	strangerCalls = 30  // of one client address, for hello, join and rotate each
-	rateKeys      = 4096
+	peerRequestsPerMinute     = 600 // of one peer, counted once its signature is verified
+	unsignedRequestsPerMinute = 30  // of one client address, for hello, join and rotate each
+	rateKeys                  = 4096
 )
 
 // How long a client may take, by the system's clock, never by Options.Now.
 const (
-	headerTime   = 10 * time.Second
-	bodyTime     = 30 * time.Second // grace period for a body; progress extends it
-	writeTime    = 30 * time.Second // the same for a response
-	responseTime = 10 * time.Minute // for a whole response
-	idleTime     = 60 * time.Second
-	drainTime    = 2 * time.Second
-	stopTime     = 5 * time.Second
+	headerTimeout   = 10 * time.Second
+	bodyGrace       = 30 * time.Second // grace period for a body; progress extends it
+	writeGrace      = 30 * time.Second // the same for a response
+	responseTimeout = 10 * time.Minute // for a whole response
+	idleTimeout     = 60 * time.Second
+	drainTimeout    = 2 * time.Second
+	shutdownGrace   = 5 * time.Second
 
 	maxHeaderBytes = 16 << 10
 )
@@ -45,14 +45,14 @@ type Server struct {
 	now     func() time.Time
 	started time.Time
 
-	nonces *nonces
-	bodies *budget
-	slow   *progress.Pool
-	peers  *ratelimit.Limiter
+	nonces        *nonceSet
+	bodies        *budget
+	slowTransfers *progress.Pool
+	peers         *ratelimit.Limiter
 	// Each has a table of its own: who greets often can still join.
 	hellos, joins, rotations *ratelimit.Limiter
 
-	stop time.Duration
+	shutdownGrace time.Duration
 }
 
 // NewServer makes a server.
@@ -65,14 +65,14 @@ func NewServer(o Options) *Server {
 	}
 	return &Server{
 		node: o.Node, version: o.Version, log: o.Log, now: o.Now, started: o.Now(),
-		nonces:    newNonces(),
-		bodies:    newBudget(maxBodies, maxBodiesOfOne),
-		slow:      progress.NewPool(maxBodies),
-		peers:     ratelimit.New(peerCalls, rateKeys),
-		hellos:    ratelimit.New(strangerCalls, rateKeys),
-		joins:     ratelimit.New(strangerCalls, rateKeys),
-		rotations: ratelimit.New(strangerCalls, rateKeys),
-		stop:      stopTime,
+		nonces:        newNonceSet(),
+		bodies:        newBudget(maxBodies, maxBodiesPerAddr),
+		slowTransfers: progress.NewPool(maxBodies),
+		peers:         ratelimit.New(peerRequestsPerMinute, rateKeys),
+		hellos:        ratelimit.New(unsignedRequestsPerMinute, rateKeys),
+		joins:         ratelimit.New(unsignedRequestsPerMinute, rateKeys),
+		rotations:     ratelimit.New(unsignedRequestsPerMinute, rateKeys),
+		shutdownGrace: shutdownGrace,
 	}
 }
 
@@ -86,20 +86,20 @@ func (s *Server) Handler() http.Handler { return http.HandlerFunc(s.serveHTTP) }
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	hs := &http.Server{
 		Handler:           s.Handler(),
-		ReadHeaderTimeout: headerTime,
-		ReadTimeout:       bodyTime,
-		WriteTimeout:      bodyTime + writeTime, // renewed for each answer; here it covers what net/http itself answers
-		IdleTimeout:       idleTime,
+		ReadHeaderTimeout: headerTimeout,
+		ReadTimeout:       bodyGrace,
+		WriteTimeout:      bodyGrace + writeGrace, // renewed for each answer; here it covers what net/http itself answers
+		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 
 		DisableGeneralOptionsHandler: true, // OPTIONS * is a path like any other
 		ErrorLog:                     slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
-	return httpserve.Run(ctx, hs, l, s.stop, s.log)
+	return httpserve.Run(ctx, hs, l, s.shutdownGrace, s.log)
 }
 
-// status is GET /v1/status.
-func (c *call) status() (any, error) {
+// handleStatus is GET /v1/status.
+func (c *request) handleStatus() (any, error) {
 	id := c.node.Identity()
 	return Status{
 		Service: service, V: 1, Host: id.Host, HostPubkey: id.HostKey,

@@ -153,7 +153,7 @@ func TestNodeErrors(t *testing.T) {
 }
 
 // A wrong number of results is a 500, because the peer would give up on items without a result.
-func TestNodeAnswersForTooFew(t *testing.T) {
+func TestNodeReturnsWrongResultCount(t *testing.T) {
 	r := newRig(t)
 	for _, texts := range [][]string{{}, {"accepted"}, {"accepted", "accepted", "accepted"}} {
 		r.node.texts = texts
@@ -174,7 +174,7 @@ func TestPanic(t *testing.T) {
 	if !strings.Contains(log.String(), "s3cr3t") {
 		t.Error("the log does not tell of the panic")
 	}
-	if r.server.bodies.used != 0 || len(r.server.bodies.by) != 0 {
+	if r.server.bodies.used != 0 || len(r.server.bodies.usedBy) != 0 {
 		t.Errorf("%d bytes are still held", r.server.bodies.used)
 	}
 }
@@ -213,7 +213,7 @@ func TestServe(t *testing.T) {
 
 func TestServeStopIsBounded(t *testing.T) {
 	r := newRig(t)
-	r.server.stop = 20 * time.Millisecond
+	r.server.shutdownGrace = 20 * time.Millisecond
 	r.node.block, r.node.inside = make(chan struct{}), make(chan struct{})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -237,7 +237,7 @@ func TestServeStopIsBounded(t *testing.T) {
 	close(r.node.block)
 }
 
-func TestServeEndsUnasked(t *testing.T) {
+func TestServeReportsUnexpectedStop(t *testing.T) {
 	r := newRig(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -258,7 +258,7 @@ func (r *rig) joinBody(change map[string]any) string {
 		"nonce": "bbbb", "addr": "192.0.2.7:7373", "mac": "cccc",
 	}
 	if _, ok := change["nonce_a"]; !ok {
-		m["nonce_a"] = r.server.nonces.issue(r.clock.now())
+		m["nonce_a"] = r.server.nonces.issueNonce(r.clock.now())
 	}
 	for k, v := range change {
 		m[k] = v

@@ -43,11 +43,11 @@ func TestHopVectorsOfTheClient(t *testing.T) {
 			io.WriteString(w, `{"results":[]}`)
 		}))
 		c := NewClient((&clock{t: day}).now)
-		who := Caller{Host: e.Key, Key: keys[e.Key], Port: 7373}
+		caller := Caller{Host: e.Key, Key: keys[e.Key], Port: 7373}
 		addr := hs.Listener.Addr().String()
 		if e.Path == "/v1/enc-key" {
-			_, _, _, _ = c.EncKey(context.Background(), who, addr) // the response is invalid, but only the request matters
-		} else if _, err := c.Envelopes(context.Background(), who, addr, nil); err != nil {
+			_, _, _, _ = c.EncKey(context.Background(), caller, addr) // the response is invalid, but only the request matters
+		} else if _, err := c.Envelopes(context.Background(), caller, addr, nil); err != nil {
 			t.Error(err)
 		}
 		c.Close()
@@ -78,7 +78,7 @@ func TestPairingVector(t *testing.T) {
 	node := &pairingNode{fakeNode: r.node, key: [32]byte(key)}
 	r.server.node = node
 	const nonceA = "bm9uY2UtYS1ub25jZS1h"
-	r.server.nonces.add(nonceA, day)
+	r.server.nonces.addNonce(nonceA, day)
 	host, mac, err := r.client.Join(context.Background(), r.addr, JoinRequest{
 		Host: "work", HostKey: r.keys["work"].Public(), Nonce: "bm9uY2UtYi1ub25jZS1i",
 		Addr: "192.0.2.7:7373", NonceA: nonceA, MAC: v.JoinMAC,

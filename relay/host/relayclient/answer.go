@@ -17,18 +17,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// bad is an answer that the protocol does not allow. why is a fixed text.
-func bad(why string) error { return fmt.Errorf("%w: %s", ErrBadAnswer, why) }
+// badResponse is an answer that the protocol does not allow. why is a fixed text.
+func badResponse(why string) error { return fmt.Errorf("%w: %s", ErrBadAnswer, why) }
 
 var (
-	errOverBound = bad("too large")
-	errMembers   = bad("a field is missing or has the wrong type")
+	errTooLarge = badResponse("too large")
+	errMembers  = badResponse("a field is missing or has the wrong type")
 )
 
-// named puts the call's name before an error.
-func (q *call) named(err error) error {
+// wrapError puts the call's name before an error.
+func (q *request) wrapError(err error) error {
 	if err != nil {
-		return fmt.Errorf("%s: %w", q.what, err)
+		return fmt.Errorf("%s: %w", q.operation, err)
 	}
 	return nil
 }
@@ -47,8 +47,8 @@ func decode(body []byte, into any) error {
 // maxInteger is the largest integer that every JSON reader reads exactly.
 const maxInteger = 1<<53 - 1
 
-// counts reports whether each is there and is a count or a sequence number.
-func counts(ns ...*int64) bool {
+// validCounts reports whether each is there and is a count or a sequence number.
+func validCounts(ns ...*int64) bool {
 	for _, n := range ns {
 		if n == nil || *n < 0 || *n > maxInteger {
 			return false
@@ -57,22 +57,22 @@ func counts(ns ...*int64) bool {
 	return true
 }
 
-// label reports whether s is a name that an answer may carry: kept, compared,
+// isLabel reports whether s is a name that an answer may carry: kept, compared,
 // sent back, and shown to people.
-func label(s *string) bool {
+func isLabel(s *string) bool {
 	return s != nil && *s != "" && *s == printable(*s)
 }
 
-// orNone is a member that may be absent.
-func orNone(s *string) string {
+// stringOrEmpty is a member that may be absent.
+func stringOrEmpty(s *string) string {
 	if s == nil {
 		return ""
 	}
 	return *s
 }
 
-// valueOrNone is a member that may be absent or null.
-func valueOrNone(v jsontext.Value) jsontext.Value {
+// valueOrNil is a member that may be absent or null.
+func valueOrNil(v jsontext.Value) jsontext.Value {
 	if string(v) == "null" {
 		return nil
 	}
@@ -110,9 +110,9 @@ func (e *StatusError) Error() string {
 	return string(b)
 }
 
-// refused is the error of an answer with another status. Its body is read for
+// statusError is the error of an answer with another status. Its body is read for
 // what it may say, member by member: a proxy's page has nothing to say.
-func (q *call) refused(a answer) error {
+func (q *request) statusError(a response) error {
 	e := &StatusError{Status: a.status, Date: a.date}
 	var m struct {
 		Error jsontext.Value `json:"error"`
@@ -122,17 +122,17 @@ func (q *call) refused(a answer) error {
 		Head  jsontext.Value `json:"head_seq"`
 	}
 	if wire.Decode(a.body, &m) == nil {
-		e.Reason = q.quiet(printable(text(m.Error)))
-		if s := text(m.Code); validCode(s) && q.quiet(s) == s {
+		e.Reason = q.redactSecret(printable(jsonString(m.Error)))
+		if s := jsonString(m.Code); validCode(s) && q.redactSecret(s) == s {
 			e.Code = s
 		}
-		if s := text(m.Check); validCode(s) && q.quiet(s) == s {
+		if s := jsonString(m.Check); validCode(s) && q.redactSecret(s) == s {
 			e.ReasonCode = s
 		}
-		if s := text(m.Epoch); label(&s) && q.quiet(s) == s {
+		if s := jsonString(m.Epoch); isLabel(&s) && q.redactSecret(s) == s {
 			e.Epoch = s
 		}
-		if n, ok := integer(m.Head); ok && n > 0 {
+		if n, ok := jsonInteger(m.Head); ok && n > 0 {
 			e.Head = n
 		}
 	} else if a.status == http.StatusBadRequest && bytes.Contains(a.body, []byte("HTTP request")) && bytes.Contains(a.body, []byte("HTTPS")) {
@@ -140,15 +140,15 @@ func (q *call) refused(a answer) error {
 	} else {
 		e.Reason = a.hint
 	}
-	return q.named(e)
+	return q.wrapError(e)
 }
 
 func validCode(s string) bool {
 	return len(s) <= 64 && strings.Trim(s, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_") == ""
 }
 
-// text reads a string, "" for anything else. The document around it is strict.
-func text(v jsontext.Value) string {
+// jsonString reads a string, "" for anything else. The document around it is strict.
+func jsonString(v jsontext.Value) string {
 	if v.Kind() != '"' {
 		return ""
 	}
@@ -156,9 +156,9 @@ func text(v jsontext.Value) string {
 	return string(b)
 }
 
-// integer reads a number without a fraction, one that is too far out as the
+// jsonInteger reads a number without a fraction, one that is too far out as the
 // last that every reader reads exactly. The document around it is strict.
-func integer(v jsontext.Value) (int64, bool) {
+func jsonInteger(v jsontext.Value) (int64, bool) {
 	if v.Kind() != '0' {
 		return 0, false
 	}
@@ -170,23 +170,23 @@ func integer(v jsontext.Value) (int64, bool) {
 	return n, float64(n) == f || n == maxInteger || n == -maxInteger
 }
 
-// unreachable is the error of a call without an answer.
-func (q *call) unreachable(ctx context.Context, err error) error {
+// unreachableError is the error of a call without an answer.
+func (q *request) unreachableError(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil {
 		if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) {
 			ended = cause
 		}
-		return fmt.Errorf("%s: %w: %w", q.what, ErrUnreachable, ended)
+		return fmt.Errorf("%s: %w: %w", q.operation, ErrUnreachable, ended)
 	}
 	if proxyErr := outbound.Failure(err); proxyErr != nil {
-		return fmt.Errorf("%s: %w: %w", q.what, ErrUnreachable, proxyErr)
+		return fmt.Errorf("%s: %w: %w", q.operation, ErrUnreachable, proxyErr)
 	}
 	// Not wrapped: its text may quote what came back, at any length.
-	return fmt.Errorf("%s: %w: %s", q.what, ErrUnreachable, q.quiet(printable(err.Error())))
+	return fmt.Errorf("%s: %w: %s", q.operation, ErrUnreachable, q.redactSecret(printable(err.Error())))
 }
 
-// quiet is s unless it repeats a piece of the call's secret.
-func (q *call) quiet(s string) string {
+// redactSecret is s unless it repeats a piece of the call's secret.
+func (q *request) redactSecret(s string) string {
 	const piece = 12
 	for i := 0; i+piece <= len(s) && len(q.secret) > 0; i++ {
 		if bytes.Contains(q.secret, []byte(s[i:i+piece])) {
@@ -196,8 +196,8 @@ func (q *call) quiet(s string) string {
 	return s
 }
 
-// shown is how many characters of an answer a person is shown.
-const shown = 200
+// maxShownChars is how many characters of an answer a person is shown.
+const maxShownChars = 200
 
 // printable makes text from the relay short and safe to print.
-func printable(s string) string { return display.Label(s, shown, unicode.ReplacementChar) }
+func printable(s string) string { return display.Label(s, maxShownChars, unicode.ReplacementChar) }

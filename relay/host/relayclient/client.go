@@ -24,11 +24,11 @@ type Options struct {
 
 // Client calls one relay. Safe for concurrent use.
 type Client struct {
-	base      string // without a trailing slash
-	now       func() time.Time
-	timeout   time.Duration
-	transport http.RoundTripper
-	own       *http.Transport // nil when the transport is somebody else's
+	base         string // without a trailing slash
+	now          func() time.Time
+	timeout      time.Duration
+	transport    http.RoundTripper
+	ownTransport *http.Transport // nil when the transport is somebody else's
 }
 
 // New makes a client for the relay at base, which ParseURL has to accept. It
@@ -46,16 +46,16 @@ func New(base string, o Options) (*Client, error) {
 		c.timeout = 15 * time.Second
 	}
 	if c.transport == nil {
-		c.own = NewTransport()
-		c.transport = c.own
+		c.ownTransport = NewTransport()
+		c.transport = c.ownTransport
 	}
 	return c, nil
 }
 
 // Close gives up the idle connections. A call after it still works.
 func (c *Client) Close() {
-	if c.own != nil {
-		c.own.CloseIdleConnections()
+	if c.ownTransport != nil {
+		c.ownTransport.CloseIdleConnections()
 	}
 }
 
@@ -81,28 +81,28 @@ func NewTransport() *http.Transport {
 
 // Bounds of answers, in bytes.
 const (
-	smallAnswer  = 64 << 10
-	pageAnswer   = 16 << 20 // base64 of 8 MiB of wire bytes and of an item over; v1: the bytes themselves
-	pushAnswer   = 4 << 20
-	resultAnswer = 5 << 10 // one result with the longest id, for pushes of many
+	maxSmallResponse = 64 << 10
+	maxPageResponse  = 16 << 20 // base64 of 8 MiB of wire bytes and of an item over; v1: the bytes themselves
+	maxPushResponse  = 4 << 20
+	maxResultBytes   = 5 << 10 // one result with the longest id, for pushes of many
 )
 
-// call is one call of a relay.
-type call struct {
-	what   string // for its errors
-	method string
-	target string // path and query
-	body   []byte
-	caller *Caller       // who signs it, nil for nobody
-	noKey  bool          // v1: the relay finds the caller by its name
-	bound  int64         // of a successful answer
-	wait   time.Duration // how long the relay may hold it
-	secret []byte        // part of body that no error may repeat
+// request is one call of a relay.
+type request struct {
+	operation string // for its errors
+	method    string
+	target    string // path and query
+	body      []byte
+	caller    *Caller       // who signs it, nil for nobody
+	noKey     bool          // v1: the relay finds the caller by its name
+	maxBytes  int64         // of a successful answer
+	wait      time.Duration // how long the relay may hold it
+	secret    []byte        // part of body that no error may repeat
 }
 
-// answer is what came back: of a status other than 200 no body that is over
-// smallAnswer or incomplete.
-type answer struct {
+// response is what came back: of a status other than 200 no body that is over
+// maxSmallResponse or incomplete.
+type response struct {
 	status int
 	date   time.Time
 	body   []byte
@@ -111,53 +111,53 @@ type answer struct {
 
 // fetch sends a request that must succeed, and returns the result of parse for the
 // response body.
-func fetch[T any](ctx context.Context, c *Client, q call, parse func(body []byte) (T, error)) (v T, err error) {
-	a, err := c.exchange(ctx, q)
+func fetch[T any](ctx context.Context, c *Client, q request, parse func(body []byte) (T, error)) (v T, err error) {
+	a, err := c.roundTrip(ctx, q)
 	if err != nil {
 		return v, err
 	}
 	if a.status != http.StatusOK {
-		return v, q.refused(a)
+		return v, q.statusError(a)
 	}
 	v, err = parse(a.body)
-	return v, q.named(err)
+	return v, q.wrapError(err)
 }
 
-// exchange makes a call and reads its answer, whatever its status.
-func (c *Client) exchange(caller context.Context, q call) (a answer, err error) {
+// roundTrip makes a call and reads its answer, whatever its status.
+func (c *Client) roundTrip(caller context.Context, q request) (a response, err error) {
 	ctx, watchdog := progress.Watch(caller, c.timeout, q.wait)
 	defer watchdog.Stop()
-	r, err := c.request(ctx, q)
+	r, err := c.newHTTPRequest(ctx, q)
 	if err != nil {
-		return a, q.named(err)
+		return a, q.wrapError(err)
 	}
 	// Not an http.Client: it would look at redirects and add what it knows of the URL.
 	res, err := watchdog.RoundTrip(c.transport, r)
 	if err != nil {
-		return a, q.unreachable(ctx, err)
+		return a, q.unreachableError(ctx, err)
 	}
 	defer res.Body.Close()
 	a.status, a.hint = res.StatusCode, outbound.Hint(res)
 	a.date, _ = http.ParseTime(res.Header.Get("Date"))
 	switch {
 	case a.status == http.StatusOK:
-		a.body, err = readBounded(res, q.bound)
+		a.body, err = readBounded(res, q.maxBytes)
 	case a.status > http.StatusOK: // below it there is no body but a connection that never ends
 		// The status alone says enough: its body is welcome, not needed.
-		if a.body, err = readBounded(res, smallAnswer); err != nil && ctx.Err() == nil {
+		if a.body, err = readBounded(res, maxSmallResponse); err != nil && ctx.Err() == nil {
 			a.body, err = nil, nil
 		}
 	}
 	switch {
 	case errors.Is(err, ErrBadAnswer):
-		return a, q.named(err)
+		return a, q.wrapError(err)
 	case err != nil:
-		return a, q.unreachable(ctx, err)
+		return a, q.unreachableError(ctx, err)
 	}
 	return a, nil
 }
 
-func (c *Client) request(ctx context.Context, q call) (*http.Request, error) {
+func (c *Client) newHTTPRequest(ctx context.Context, q request) (*http.Request, error) {
 	var body io.Reader
 	if q.body != nil {
 		body = bytes.NewReader(q.body)
@@ -174,11 +174,11 @@ func (c *Client) request(ctx context.Context, q call) (*http.Request, error) {
 	if q.caller == nil {
 		return r, nil
 	}
-	return r, c.sign(r, q)
+	return r, c.signRequest(r, q)
 }
 
-// sign adds the hop. The signed path excludes the relay URL's path prefix.
-func (c *Client) sign(r *http.Request, q call) error {
+// signRequest adds the hop. The signed path excludes the relay URL's path prefix.
+func (c *Client) signRequest(r *http.Request, q request) error {
 	if q.caller.Key.IsZero() || !wire.ValidHostName(q.caller.Host) {
 		return errCaller
 	}
@@ -202,7 +202,7 @@ var errCaller = errors.New("the caller has no key or no valid host name")
 // ErrBadAnswer; any other error is the connection's.
 func readBounded(res *http.Response, bound int64) ([]byte, error) {
 	if res.ContentLength > bound {
-		return nil, errOverBound
+		return nil, errTooLarge
 	}
 	var b bytes.Buffer
 	b.Grow(int(max(res.ContentLength, 0)) + bytes.MinRead)
@@ -210,7 +210,7 @@ func readBounded(res *http.Response, bound int64) ([]byte, error) {
 		return nil, err
 	}
 	if int64(b.Len()) > bound {
-		return nil, errOverBound
+		return nil, errTooLarge
 	}
 	return b.Bytes(), nil
 }

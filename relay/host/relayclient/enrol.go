@@ -13,7 +13,7 @@ import (
 func (c *Client) Challenge(ctx context.Context, caller Caller) (string, error) {
 	b := wire.AppendString([]byte(`{"host":`), caller.Host)
 	b = wire.AppendString(append(b, `,"pubkey":`...), caller.Key.Public().String())
-	q := call{what: "enrolment challenge", method: "POST", target: "/v1/relay/challenge", body: append(b, '}'), bound: smallAnswer}
+	q := request{operation: "enrolment challenge", method: "POST", target: "/v1/relay/challenge", body: append(b, '}'), maxBytes: maxSmallResponse}
 	return fetch(ctx, c, q, parseChallenge)
 }
 
@@ -24,7 +24,7 @@ func parseChallenge(body []byte) (string, error) {
 	if err := decode(body, &a); err != nil {
 		return "", err
 	}
-	if !label(a.Challenge) {
+	if !isLabel(a.Challenge) {
 		return "", errMembers
 	}
 	return *a.Challenge, nil
@@ -35,7 +35,7 @@ func parseChallenge(body []byte) (string, error) {
 func (c *Client) Enrol(ctx context.Context, caller Caller, ownerFP, challenge string, proof jsontext.Value) error {
 	const what = "enrol"
 	if caller.Key.IsZero() {
-		return (&call{what: what}).named(errCaller)
+		return (&request{operation: what}).wrapError(errCaller)
 	}
 	key := caller.Key.Public()
 	b := wire.AppendString([]byte(`{"host":`), caller.Host)
@@ -45,12 +45,12 @@ func (c *Client) Enrol(ctx context.Context, caller Caller, ownerFP, challenge st
 	if proof != nil {
 		b = append(append(b, `,"proof":`...), proof...)
 	}
-	return c.tell(ctx, call{what: what, method: "POST", target: "/v1/relay/enrol", body: append(b, '}'), secret: proof})
+	return c.sendExpectingOK(ctx, request{operation: what, method: "POST", target: "/v1/relay/enrol", body: append(b, '}'), secret: proof})
 }
 
-// tell makes a call that is answered {"ok":true}.
-func (c *Client) tell(ctx context.Context, q call) error {
-	q.bound = smallAnswer
+// sendExpectingOK makes a call that is answered {"ok":true}.
+func (c *Client) sendExpectingOK(ctx context.Context, q request) error {
+	q.maxBytes = maxSmallResponse
 	_, err := fetch(ctx, c, q, func(body []byte) (struct{}, error) { return struct{}{}, parseOK(body) })
 	return err
 }
@@ -59,7 +59,7 @@ func (c *Client) tell(ctx context.Context, q call) error {
 // wait for the new key.
 func (c *Client) Rotate(ctx context.Context, record []byte) (moved int64, err error) {
 	b := append([]byte(`{"rotation":`), record...)
-	q := call{what: "send a key rotation", method: "POST", target: "/v2/relay/rotate", body: append(b, '}'), bound: smallAnswer}
+	q := request{operation: "send a key rotation", method: "POST", target: "/v2/relay/rotate", body: append(b, '}'), maxBytes: maxSmallResponse}
 	return fetch(ctx, c, q, parseMoved)
 }
 
@@ -70,7 +70,7 @@ func parseMoved(body []byte) (int64, error) {
 	if err := decode(body, &a); err != nil {
 		return 0, err
 	}
-	if !counts(a.Moved) {
+	if !validCounts(a.Moved) {
 		return 0, errMembers
 	}
 	return *a.Moved, nil

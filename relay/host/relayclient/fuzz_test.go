@@ -18,9 +18,9 @@ func seeds(f *testing.F, docs ...string) {
 	}
 }
 
-// taken reports whether a parser accepted doc. It checks that any error is a printable
+// checkParsed reports whether a parser accepted doc. It checks that any error is a printable
 // ErrBadAnswer, and that an accepted document is strict JSON.
-func taken(t *testing.T, doc []byte, err error) bool {
+func checkParsed(t *testing.T, doc []byte, err error) bool {
 	t.Helper()
 	if err != nil {
 		if s := err.Error(); !errors.Is(err, ErrBadAnswer) || s != printable(s) {
@@ -41,7 +41,7 @@ func FuzzParseInfo(f *testing.F) {
 	me := &Caller{Host: "alpha", Key: testKey}
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		in, err := parseInfo(doc, me)
-		if !taken(t, doc, err) {
+		if !checkParsed(t, doc, err) {
 			return
 		}
 		l := in.Limits
@@ -49,7 +49,7 @@ func FuzzParseInfo(f *testing.F) {
 			l.MaxPullBytes < 1 || l.MaxTargets < 1 || l.RetentionDays < 0 || l.MaxWaitS < 0 || l.MaxWaitS > 25 {
 			t.Errorf("limits out of bounds: %+v", l)
 		}
-		if !label(&in.Epoch) || in.Version != printable(in.Version) || in.You != nil && in.You.Key != testKey.Public() {
+		if !isLabel(&in.Epoch) || in.Version != printable(in.Version) || in.You != nil && in.You.Key != testKey.Public() {
 			t.Errorf("took %+v", in)
 		}
 	})
@@ -59,7 +59,7 @@ func FuzzParseChallenge(f *testing.F) {
 	seeds(f, `{"challenge":"abc"}`)
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		s, err := parseChallenge(doc)
-		if taken(t, doc, err) && !label(&s) {
+		if checkParsed(t, doc, err) && !isLabel(&s) {
 			t.Errorf("took %q", s)
 		}
 	})
@@ -68,7 +68,7 @@ func FuzzParseChallenge(f *testing.F) {
 func FuzzParseOK(f *testing.F) {
 	seeds(f, `{"ok":true}`, `{"ok":false}`)
 	f.Fuzz(func(t *testing.T, doc []byte) {
-		if taken(t, doc, parseOK(doc)) && !bytes.Contains(doc, []byte("true")) {
+		if checkParsed(t, doc, parseOK(doc)) && !bytes.Contains(doc, []byte("true")) {
 			t.Errorf("took %q", doc)
 		}
 	})
@@ -78,7 +78,7 @@ func FuzzParseMoved(f *testing.F) {
 	seeds(f, `{"moved":7}`)
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		n, err := parseMoved(doc)
-		if taken(t, doc, err) && !counts(&n) {
+		if checkParsed(t, doc, err) && !validCounts(&n) {
 			t.Errorf("took %d", n)
 		}
 	})
@@ -89,7 +89,7 @@ func FuzzParseResults(f *testing.F) {
 	items := []Item{{ID: "a"}, {ID: "b"}}
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		res, err := parseResults(doc, items)
-		if !taken(t, doc, err) {
+		if !checkParsed(t, doc, err) {
 			return
 		}
 		if len(res) != len(items) {
@@ -111,14 +111,14 @@ func FuzzParsePage(f *testing.F) {
 		`{"epoch":"e","head_seq":0,"items":[],"last_seq":0,"more":false}`)
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		p, err := parsePage(doc, 3)
-		if !taken(t, doc, err) {
+		if !checkParsed(t, doc, err) {
 			return
 		}
-		if len(p.Items) > 3 || !label(&p.Epoch) || !counts(&p.HeadSeq, &p.LastSeq) {
+		if len(p.Items) > 3 || !isLabel(&p.Epoch) || !validCounts(&p.HeadSeq, &p.LastSeq) {
 			t.Errorf("took %+v", p)
 		}
 		for _, it := range p.Items {
-			if it.WireOK != (len(it.Wire) > 0) || it.WireOK && it.Raw != nil || len(it.Raw) > maxRaw || !counts(&it.Seq) {
+			if it.WireOK != (len(it.Wire) > 0) || it.WireOK && it.Raw != nil || len(it.Raw) > maxRaw || !validCounts(&it.Seq) {
 				t.Errorf("took %+v", it)
 			}
 			if b, err := wire.DecodeBase64(string(it.Raw)); err == nil && len(b) > 0 {
@@ -132,7 +132,7 @@ func FuzzParseAcked(f *testing.F) {
 	seeds(f, `{"acked_through":1,"deleted":2,"head_seq":3}`)
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		a, err := parseAcked(doc)
-		if taken(t, doc, err) && !counts(&a.AckedThrough, &a.Deleted, &a.HeadSeq) {
+		if checkParsed(t, doc, err) && !validCounts(&a.AckedThrough, &a.Deleted, &a.HeadSeq) {
 			t.Errorf("took %+v", a)
 		}
 	})
@@ -142,7 +142,7 @@ func FuzzParseEncKey(f *testing.F) {
 	seeds(f, `{"host":"a","host_pubkey":"k","enc_pub":"e","sig":"s","ad":{"v":2, "x":[1e0]},"ad_sig":"t"}`, `{"host":"a","host_pubkey":"k","enc_pub":"e","ad":null}`)
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		k, err := parseEncKey(doc)
-		if taken(t, doc, err) && k.Ad != nil && !bytes.Contains(doc, k.Ad) {
+		if checkParsed(t, doc, err) && k.Ad != nil && !bytes.Contains(doc, k.Ad) {
 			t.Errorf("the ad is not as received: %s", k.Ad)
 		}
 	})
@@ -152,7 +152,7 @@ func FuzzParseStored(f *testing.F) {
 	seeds(f, `{"stored":1}`, `{"stored":0,"error":"recipient host ambiguous"}`)
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		n, reason, err := parseStored(doc, 2)
-		if taken(t, doc, err) && (n < 0 || n > 2 || reason != printable(reason)) {
+		if checkParsed(t, doc, err) && (n < 0 || n > 2 || reason != printable(reason)) {
 			t.Errorf("took %d %q", n, reason)
 		}
 	})
@@ -164,14 +164,14 @@ func FuzzParseV1Page(f *testing.F) {
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		items, cursor, err := parseV1Page(doc)
 		if err != nil {
-			taken(t, doc, err)
+			checkParsed(t, doc, err)
 			return
 		}
-		if !counts(&cursor) {
+		if !validCounts(&cursor) {
 			t.Errorf("took the cursor %d", cursor)
 		}
 		for _, it := range items {
-			if !counts(&it.Seq) || len(it.Envelope) == 0 || !bytes.Contains(doc, it.Envelope) {
+			if !validCounts(&it.Seq) || len(it.Envelope) == 0 || !bytes.Contains(doc, it.Envelope) {
 				t.Errorf("took %+v", it)
 			}
 		}
@@ -180,10 +180,10 @@ func FuzzParseV1Page(f *testing.F) {
 
 func FuzzRefused(f *testing.F) {
 	seeds(f, `{"error":"the epoch has changed","code":"EPOCH","epoch":"e","head_seq":7}`, `{"error":"repeats the-secret-of-ours","code":"THE_SECRET_OF_OURS"}`)
-	q := call{what: "x", secret: []byte(`{"token":"the-secret-of-ours"}`)}
+	q := request{operation: "x", secret: []byte(`{"token":"the-secret-of-ours"}`)}
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		var e *StatusError
-		if err := q.refused(answer{status: 409, body: doc}); !errors.As(err, &e) || e.Status != 409 {
+		if err := q.statusError(response{status: 409, body: doc}); !errors.As(err, &e) || e.Status != 409 {
 			t.Fatalf("got %v; want a StatusError", err)
 		}
 		for _, s := range []string{e.Reason, e.Code, e.Epoch} {
@@ -217,7 +217,7 @@ func FuzzParseRotations(f *testing.F) {
 		`{"rotations":[`+strings.Repeat("0,", maxChain)+`0],"more":false}`)
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		records, more, err := parseRotations(doc)
-		if taken(t, doc, err) && (len(records) > maxChain || more && len(records) == 0) {
+		if checkParsed(t, doc, err) && (len(records) > maxChain || more && len(records) == 0) {
 			t.Errorf("accepted %d records with more = %v", len(records), more)
 		}
 	})

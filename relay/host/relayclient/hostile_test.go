@@ -21,10 +21,10 @@ import (
 
 // These tests call relays that send invalid responses, stall or disconnect.
 
-func TestEveryCallTakesItsGoodAnswer(t *testing.T) {
+func TestEveryCallAcceptsValidResponse(t *testing.T) {
 	t.Parallel()
 	for _, m := range methods() {
-		c, _ := liar(t, says(200, " "+strings.TrimSuffix(m.good, "}")+`,"later":{"x":[1e3]}}`+"\n"))
+		c, _ := serveWith(t, respondWith(200, " "+strings.TrimSuffix(m.good, "}")+`,"later":{"x":[1e3]}}`+"\n"))
 		if err := m.call(t.Context(), c); err != nil {
 			t.Errorf("%s: got %v; want its answer taken", m.name, err)
 		}
@@ -41,10 +41,10 @@ func TestEveryCallAgainstHostileAnswers(t *testing.T) {
 		status int
 	}
 	body := func(f func(good string) string) func(string) http.HandlerFunc {
-		return func(good string) http.HandlerFunc { return says(200, f(good)) }
+		return func(good string) http.HandlerFunc { return respondWith(200, f(good)) }
 	}
 	fixed := func(s string) func(string) http.HandlerFunc {
-		return func(string) http.HandlerFunc { return says(200, s) }
+		return func(string) http.HandlerFunc { return respondWith(200, s) }
 	}
 	always := func(h http.HandlerFunc) func(string) http.HandlerFunc {
 		return func(string) http.HandlerFunc { return h }
@@ -94,9 +94,9 @@ func TestEveryCallAgainstHostileAnswers(t *testing.T) {
 		{"a redirect", always(raw("HTTP/1.1 307 X\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n")), nil, 307},
 		{"a redirect to nowhere", always(raw("HTTP/1.1 302 X\r\nLocation: http://%zz\r\n\r\n")), nil, 302},
 		{"another protocol", always(raw("HTTP/1.1 101 X\r\nUpgrade: x\r\nConnection: upgrade\r\n\r\n")), nil, 101},
-		{"another success", func(g string) http.HandlerFunc { return says(202, g) }, nil, 202},
-		{"no content", always(says(204, "")), nil, 204},
-		{"a gateway's page", always(says(502, "<html>")), nil, 502},
+		{"another success", func(g string) http.HandlerFunc { return respondWith(202, g) }, nil, 202},
+		{"no content", always(respondWith(204, "")), nil, 204},
+		{"a gateway's page", always(respondWith(502, "<html>")), nil, 502},
 		{"a refusal that breaks off", always(raw("HTTP/1.1 503 X\r\nContent-Length: 9\r\n\r\n{")), nil, 503},
 		{"a refusal of 5 MB", func(g string) http.HandlerFunc {
 			return func(w http.ResponseWriter, r *http.Request) {
@@ -104,14 +104,14 @@ func TestEveryCallAgainstHostileAnswers(t *testing.T) {
 				megabytes(5, false)(w, r)
 			}
 		}, nil, 500},
-		{"a refusal of other types", always(says(413, `{"error":[],"code":7,"epoch":{},"head_seq":"1","stored":"0"}`)), nil, 413},
-		{"a refusal that repeats the proof", always(says(403, `{"error":"\u001b[2J `+strings.Repeat("no ", 40)+`eyJhbGciOiJFZERTQSJ9.very-secret-account-token.c2ln`+strings.Repeat("\u202e", 500)+`","code":"eyJhbGciOiJFZERTQSJ9","epoch":"very-secret-account-token"}`)), nil, 403},
+		{"a refusal of other types", always(respondWith(413, `{"error":[],"code":7,"epoch":{},"head_seq":"1","stored":"0"}`)), nil, 413},
+		{"a refusal that repeats the proof", always(respondWith(403, `{"error":"\u001b[2J `+strings.Repeat("no ", 40)+`eyJhbGciOiJFZERTQSJ9.very-secret-account-token.c2ln`+strings.Repeat("\u202e", 500)+`","code":"eyJhbGciOiJFZERTQSJ9","epoch":"very-secret-account-token"}`)), nil, 403},
 		{"a first line that repeats the proof", always(raw("very-secret-account-token \x1b[2J\r\n\r\n")), unreachable, 0},
 	} {
 		t.Run(h.name, func(t *testing.T) {
 			t.Parallel()
 			for _, m := range methods() {
-				c, _ := liar(t, h.answer(m.good))
+				c, _ := serveWith(t, h.answer(m.good))
 				err := m.call(t.Context(), c)
 				if h.want != nil && !errors.Is(err, h.want) {
 					t.Errorf("%s: got %v; want %v", m.name, err, h.want)
@@ -120,14 +120,14 @@ func TestEveryCallAgainstHostileAnswers(t *testing.T) {
 				if h.want == nil && (!errors.As(err, &e) || e.Status != h.status) {
 					t.Errorf("%s: got %v; want status %d", m.name, err, h.status)
 				}
-				fit(t, m.name, err)
+				wantPrintable(t, m.name, err)
 			}
 		})
 	}
 }
 
-// fit checks that err is short, printable and free of secrets.
-func fit(t *testing.T, what string, err error) {
+// wantPrintable checks that err is short, printable and free of secrets.
+func wantPrintable(t *testing.T, what string, err error) {
 	t.Helper()
 	for ; err != nil; err = errors.Unwrap(err) {
 		s := err.Error()
@@ -145,7 +145,7 @@ func TestRelayThatHangs(t *testing.T) {
 	for _, m := range methods() {
 		for name, begin := range map[string]string{"header": "", "body": "HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{", "refusal": "HTTP/1.1 409 X\r\nContent-Length: 100\r\n\r\n{"} {
 			entered, leave := make(chan struct{}, 1), make(chan struct{})
-			_, s := liar(t, func(w http.ResponseWriter, r *http.Request) {
+			_, s := serveWith(t, func(w http.ResponseWriter, r *http.Request) {
 				io.Copy(io.Discard, r.Body)
 				c, _, err := w.(http.Hijacker).Hijack()
 				if err != nil {
@@ -170,14 +170,14 @@ func TestRelayThatHangs(t *testing.T) {
 					t.Errorf("%s, %s, timeout: got %v; want it unreachable and late", m.name, name, err)
 				}
 			}
-			fit(t, m.name, err)
+			wantPrintable(t, m.name, err)
 			close(leave)
 			c.Close()
 		}
 	}
 }
 
-func TestNobodyListens(t *testing.T) {
+func TestConnectionRefused(t *testing.T) {
 	t.Parallel()
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	c := must(relayclient.New("http://"+l.Addr().String(), relayclient.Options{}))
@@ -194,9 +194,9 @@ func TestNobodyListens(t *testing.T) {
 	}
 }
 
-func TestCertificateOfNobody(t *testing.T) {
+func TestUntrustedCertificate(t *testing.T) {
 	t.Parallel()
-	s := httptest.NewUnstartedServer(says(200, `{"ok":true}`))
+	s := httptest.NewUnstartedServer(respondWith(200, `{"ok":true}`))
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
 	s.StartTLS()
 	defer s.Close()
@@ -213,7 +213,7 @@ func TestCertificateOfNobody(t *testing.T) {
 
 func TestCallerWithoutKeyOrName(t *testing.T) {
 	t.Parallel()
-	c, _ := liar(t, says(200, `{"ok":true}`))
+	c, _ := serveWith(t, respondWith(200, `{"ok":true}`))
 	for name, who := range map[string]relayclient.Caller{"no key": {Host: "alpha"}, "a bad name": {Host: "al\r\npha", Key: us.Key}} {
 		if _, err := c.Ack(t.Context(), who, "e", 1); err == nil {
 			t.Errorf("%s: a call was signed", name)
@@ -224,7 +224,7 @@ func TestCallerWithoutKeyOrName(t *testing.T) {
 	}
 }
 
-func TestHopsAreSignedOverWhatIsSent(t *testing.T) {
+func TestSignatureCoversSentRequest(t *testing.T) {
 	t.Parallel()
 	now := t0.Add(time.Millisecond)
 	for _, m := range methods() {
@@ -233,7 +233,7 @@ func TestHopsAreSignedOverWhatIsSent(t *testing.T) {
 			header         http.Header
 			body           []byte
 		}
-		_, s := liar(t, func(w http.ResponseWriter, r *http.Request) {
+		_, s := serveWith(t, func(w http.ResponseWriter, r *http.Request) {
 			got.method, got.target, got.header = r.Method, r.RequestURI, r.Header
 			got.body, _ = io.ReadAll(r.Body)
 			io.WriteString(w, m.good)

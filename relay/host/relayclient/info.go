@@ -15,11 +15,11 @@ import (
 // relay that does not know the caller answers all the same, with no You; one
 // whose You is another key is ErrBadAnswer.
 func (c *Client) Info(ctx context.Context, caller *Caller) (Info, error) {
-	q := call{what: "relay info", method: "GET", target: "/v2/relay/info", caller: caller, bound: smallAnswer}
+	q := request{operation: "relay info", method: "GET", target: "/v2/relay/info", caller: caller, maxBytes: maxSmallResponse}
 	return fetch(ctx, c, q, func(body []byte) (Info, error) { return parseInfo(body, caller) })
 }
 
-type youAnswer struct {
+type youResponse struct {
 	Host         *string        `json:"host"`
 	Pubkey       *string        `json:"pubkey"`
 	HeadSeq      *int64         `json:"head_seq"`
@@ -34,24 +34,24 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		Epoch    *string                   `json:"epoch"`
 		Version  *string                   `json:"version"`
 		Limits   map[string]jsontext.Value `json:"limits"`
-		You      *youAnswer                `json:"you"`
+		You      *youResponse              `json:"you"`
 		Features any                       `json:"features"`
 	}
 	if err := decode(body, &a); err != nil {
 		return Info{}, err
 	}
-	if a.V == nil || *a.V != 2 || a.Pubkey == nil || !label(a.Epoch) || a.Version == nil || a.Limits == nil {
+	if a.V == nil || *a.V != 2 || a.Pubkey == nil || !isLabel(a.Epoch) || a.Version == nil || a.Limits == nil {
 		return Info{}, errMembers
 	}
 	key, err := wire.ParsePublicKey(*a.Pubkey)
 	if err != nil {
-		return Info{}, bad("relay_pubkey is not a key")
+		return Info{}, badResponse("relay_pubkey is not a key")
 	}
 	in := Info{RelayKey: key, Epoch: *a.Epoch, Version: printable(*a.Version), Limits: parseLimits(a.Limits), Served: map[string]int64{}}
 	features, _ := a.Features.([]any) // any other value advertises nothing
 	in.Features = Features{Rotations: slices.Contains(features, "rotations"), Redeliver: slices.Contains(features, "redeliver")}
 	for name, v := range a.Limits {
-		if n, ok := integer(v); ok {
+		if n, ok := jsonInteger(v); ok {
 			in.Served[name] = n
 		}
 	}
@@ -59,24 +59,24 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		return in, nil
 	}
 	if caller == nil {
-		return Info{}, bad("the you field is set for an unsigned request")
+		return Info{}, badResponse("the you field is set for an unsigned request")
 	}
 	if in.You, err = a.You.parse(); err != nil {
 		return Info{}, err
 	}
 	if in.You.Key != caller.Key.Public() {
-		return Info{}, bad("the you field has another host's key")
+		return Info{}, badResponse("the you field has another host's key")
 	}
 	return in, nil
 }
 
-func (y *youAnswer) parse() (*You, error) {
-	if y.Host == nil || !wire.ValidHostName(*y.Host) || y.Pubkey == nil || !counts(y.HeadSeq, y.AckedThrough) || y.EncAd == nil {
+func (y *youResponse) parse() (*You, error) {
+	if y.Host == nil || !wire.ValidHostName(*y.Host) || y.Pubkey == nil || !validCounts(y.HeadSeq, y.AckedThrough) || y.EncAd == nil {
 		return nil, errMembers
 	}
 	key, err := wire.ParsePublicKey(*y.Pubkey)
 	if err != nil {
-		return nil, bad("pubkey is not a key")
+		return nil, badResponse("pubkey is not a key")
 	}
 	ad, err := parseYouAd(y.EncAd)
 	return &You{Host: *y.Host, Key: key, HeadSeq: *y.HeadSeq, AckedThrough: *y.AckedThrough, Ad: ad}, err
@@ -96,7 +96,7 @@ func parseYouAd(v jsontext.Value) (*YouAd, error) {
 			continue
 		}
 		if _, err := wire.ParseEncPublicKey(*key); err != nil {
-			return nil, bad("enc_ad contains an invalid key")
+			return nil, badResponse("enc_ad contains an invalid key")
 		}
 	}
 	var exp time.Time
@@ -106,21 +106,21 @@ func parseYouAd(v jsontext.Value) (*YouAd, error) {
 		}
 		var err error
 		if exp, err = wire.ParseTime(*a.Exp); err != nil {
-			return nil, bad("enc_ad has an invalid expiry time")
+			return nil, badResponse("enc_ad has an invalid expiry time")
 		}
 	}
-	return &YouAd{EncPub: orNone(a.EncPub), Exp: exp, V1: orNone(a.V1)}, nil
+	return &YouAd{EncPub: stringOrEmpty(a.EncPub), Exp: exp, V1: stringOrEmpty(a.V1)}, nil
 }
 
 // parseLimits reads what a host acts on. A relay's settings are its own, but
 // none may make a host wait for ever, divide by nothing or hold a huge batch.
 func parseLimits(m map[string]jsontext.Value) Limits {
-	at := func(name string, least, most, def int64) int64 {
-		n, ok := integer(m[name])
-		if !ok || n < least {
+	at := func(name string, lower, upper, def int64) int64 {
+		n, ok := jsonInteger(m[name])
+		if !ok || n < lower {
 			return def
 		}
-		return min(n, most)
+		return min(n, upper)
 	}
 	l := Limits{
 		MaxItemBytes:  at("max_item_bytes", 1, maxItem, 512<<10),
@@ -133,9 +133,9 @@ func parseLimits(m map[string]jsontext.Value) Limits {
 	}
 	// Where a relay serves larger pages than are read here, ask for fewer items
 	// at once: then no page can be over the bound.
-	const most = pageAnswer / 4 * 3
-	if l.MaxPullBytes+l.MaxItemBytes > most {
-		l.MaxPull = int(min(int64(l.MaxPull), most/l.MaxItemBytes))
+	const upper = maxPageResponse / 4 * 3
+	if l.MaxPullBytes+l.MaxItemBytes > upper {
+		l.MaxPull = int(min(int64(l.MaxPull), upper/l.MaxItemBytes))
 	}
 	return l
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
-// liar starts a server with the handler h and returns a client for it.
-func liar(t testing.TB, h http.HandlerFunc) (*relayclient.Client, *httptest.Server) {
+// serveWith starts a server with the handler h and returns a client for it.
+func serveWith(t testing.TB, h http.HandlerFunc) (*relayclient.Client, *httptest.Server) {
 	s := httptest.NewServer(h)
 	c := must(relayclient.New(s.URL, relayclient.Options{}))
 	t.Cleanup(func() { c.Close(); s.Close() })
 	return c, s
 }
 
-func says(status int, body string) http.HandlerFunc {
+func respondWith(status int, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		w.WriteHeader(status)

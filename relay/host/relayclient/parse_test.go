@@ -67,14 +67,14 @@ func TestParseInfo(t *testing.T) {
 func TestParseLimits(t *testing.T) {
 	const all = `{"max_item_bytes":%[1]s,"max_batch":%[1]s,"max_pull":%[1]s,"max_pull_bytes":%[1]s,"max_targets":%[1]s,"retention_days":%[1]s,"max_wait_s":%[1]s}`
 	def := Limits{512 << 10, 200, 500, 8 << 20, 64, 14, 0}
-	most := Limits{4 << 20, 10_000, 3, 64 << 20, 1024, math.MaxInt32, 25}
+	upper := Limits{4 << 20, 10_000, 3, 64 << 20, 1024, math.MaxInt32, 25}
 	zero, some, day := def, Limits{7, 7, 7, 7, 7, 7, 7}, def
 	zero.RetentionDays, day.RetentionDays = 0, 0
 	for value, want := range map[string]Limits{
 		"null": def, `"7"`: def, "7.5": def, "[]": def, "true": def,
 		"0": zero, "-7": day, "-1e300": day,
 		"7": some, "7.0": some, "0.7e1": some,
-		"1e300": most, "9007199254740993": most, "99999999999999999999": most,
+		"1e300": upper, "9007199254740993": upper, "99999999999999999999": upper,
 	} {
 		in, err := parseInfo(infoWith(fmt.Sprintf(all, value), ""), nil)
 		if err != nil || in.Limits != want {
@@ -267,7 +267,7 @@ func TestRefused(t *testing.T) {
 		`{"code":"` + strings.Repeat("A", 65) + `","head_seq":1e30}`:     {Head: maxInteger},
 	} {
 		want.Status, want.Date = 409, at
-		err := (&call{what: "ack"}).refused(answer{status: 409, date: at, body: []byte(body)})
+		err := (&request{operation: "ack"}).statusError(response{status: 409, date: at, body: []byte(body)})
 		var e *StatusError
 		if !errors.As(err, &e) || *e != want {
 			t.Errorf("%.60s: got %v; want %+v", body, err, want)
@@ -286,9 +286,9 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-func TestPageBound(t *testing.T) {
+func TestMaxPageBytes(t *testing.T) {
 	for limit, want := range map[int]int64{1: 5_662_036, 2: 11_258_536, 3: 16_848_896, 500: 17_866_752} {
-		if got := pageBound(limit); got != want {
+		if got := maxPageBytes(limit); got != want {
 			t.Errorf("limit %d: got %d; want %d", limit, got, want)
 		}
 	}
@@ -296,7 +296,7 @@ func TestPageBound(t *testing.T) {
 
 func TestRefusalWithALoneSurrogate(t *testing.T) {
 	var e *StatusError
-	err := new(call).refused(answer{status: 403, body: []byte(`{"error":"no \ud83d","code":"DENIED"}`)})
+	err := new(request).statusError(response{status: 403, body: []byte(`{"error":"no \ud83d","code":"DENIED"}`)})
 	if !errors.As(err, &e) || e.Code != "DENIED" || e.Reason != "no \ufffd" {
 		t.Errorf("got %v; want DENIED with U+FFFD in the reason", err)
 	}

@@ -12,37 +12,37 @@ import (
 // PublishSenders tells the relay whom the caller accepts mail from, by a list
 // it signed.
 func (c *Client) PublishSenders(ctx context.Context, caller Caller, list []byte, sig string) error {
-	return c.publish(ctx, caller, "publish the sender list", "/v2/relay/senders", "list", list, sig)
+	return c.publishRecord(ctx, caller, "publish the sender list", "/v2/relay/senders", "list", list, sig)
 }
 
 // PublishEncAd publishes the caller's sealing key as a signed advertisement.
 func (c *Client) PublishEncAd(ctx context.Context, caller Caller, ad []byte, sig string) error {
-	return c.publish(ctx, caller, "publish the encryption key", "/v2/relay/enc-key", "ad", ad, sig)
+	return c.publishRecord(ctx, caller, "publish the encryption key", "/v2/relay/enc-key", "ad", ad, sig)
 }
 
 // PublishEncKeyV1 publishes the caller's sealing key for older senders.
 func (c *Client) PublishEncKeyV1(ctx context.Context, caller Caller, pub wire.EncPublicKey, sig string) error {
-	return c.publish(ctx, caller, "publish the v1 encryption key", "/v1/relay/enc-key", "enc_pub", wire.AppendString(nil, pub.String()), sig)
+	return c.publishRecord(ctx, caller, "publish the v1 encryption key", "/v1/relay/enc-key", "enc_pub", wire.AppendString(nil, pub.String()), sig)
 }
 
-// publish sends {member: record, "sig": sig}. The record goes as it is: its
+// publishRecord sends {member: record, "sig": sig}. The record goes as it is: its
 // signature covers what it holds.
-func (c *Client) publish(ctx context.Context, caller Caller, what, target, member string, record []byte, sig string) error {
+func (c *Client) publishRecord(ctx context.Context, caller Caller, what, target, member string, record []byte, sig string) error {
 	b := make([]byte, 0, len(record)+len(sig)+64)
 	b = wire.AppendString(append(b, '{'), member)
 	b = append(append(b, ':'), record...)
 	b = wire.AppendString(append(b, `,"sig":`...), sig)
-	return c.tell(ctx, call{what: what, method: "POST", target: target, body: append(b, '}'), caller: &caller})
+	return c.sendExpectingOK(ctx, request{operation: what, method: "POST", target: target, body: append(b, '}'), caller: &caller})
 }
 
 // EncKey asks what the relay holds of the sealing key of the host with this
 // key. It is answered as received: whose it is, only its signatures tell.
 func (c *Client) EncKey(ctx context.Context, caller Caller, key wire.PublicKey) (EncKey, error) {
-	return c.encKey(ctx, call{target: "/v2/relay/enc-key?pubkey=" + url.QueryEscape(key.String()), caller: &caller})
+	return c.fetchEncKey(ctx, request{target: "/v2/relay/enc-key?pubkey=" + url.QueryEscape(key.String()), caller: &caller})
 }
 
-func (c *Client) encKey(ctx context.Context, q call) (EncKey, error) {
-	q.what, q.method, q.bound = "look up an encryption key", "GET", smallAnswer
+func (c *Client) fetchEncKey(ctx context.Context, q request) (EncKey, error) {
+	q.operation, q.method, q.maxBytes = "look up an encryption key", "GET", maxSmallResponse
 	return fetch(ctx, c, q, parseEncKey)
 }
 
@@ -62,6 +62,6 @@ func parseEncKey(body []byte) (EncKey, error) {
 		return EncKey{}, errMembers
 	}
 	return EncKey{
-		Host: *a.Host, HostKey: *a.HostKey, EncPub: *a.EncPub, Sig: a.Sig, Ad: valueOrNone(a.Ad), AdSig: a.AdSig,
+		Host: *a.Host, HostKey: *a.HostKey, EncPub: *a.EncPub, Sig: a.Sig, Ad: valueOrNil(a.Ad), AdSig: a.AdSig,
 	}, nil
 }

@@ -15,17 +15,17 @@ import (
 
 // Bounds of a pull.
 const (
-	maxPull    = 10_000
-	maxWait    = 25 * time.Second
-	maxItem    = 4 << 20             // wire bytes; no relay can be set to take more
-	itemAnswer = maxItem/3*4 + 4<<10 // such an item in a page
-	itemAround = 2 << 10             // of that without the wire bytes
-	maxRaw     = 1 << 20             // kept of what is no base64
+	maxPull         = 10_000
+	maxWait         = 25 * time.Second
+	maxItem         = 4 << 20             // wire bytes; no relay can be set to take more
+	maxItemEntry    = maxItem/3*4 + 4<<10 // such an item in a page
+	maxItemOverhead = 2 << 10             // of that without the wire bytes
+	maxRaw          = 1 << 20             // kept of what is no base64
 )
 
-// pageBound is how large a page of up to limit items may be.
-func pageBound(limit int) int64 {
-	return smallAnswer + min(int64(limit)*itemAnswer, pageAnswer+int64(limit)*itemAround)
+// maxPageBytes is how large a page of up to limit items may be.
+func maxPageBytes(limit int) int64 {
+	return maxSmallResponse + min(int64(limit)*maxItemEntry, maxPageResponse+int64(limit)*maxItemOverhead)
 }
 
 // PageQuery selects one page of a queue.
@@ -54,7 +54,7 @@ func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page
 	seconds := int(max(0, min(q.Wait, maxWait)) / time.Second)
 	target := "/v2/relay/items?after=" + strconv.FormatInt(q.After, 10) + "&limit=" + strconv.Itoa(limit)
 	if q.MaxBytes > 0 {
-		target += "&max_bytes=" + strconv.FormatInt(min(q.MaxBytes, pageAnswer), 10)
+		target += "&max_bytes=" + strconv.FormatInt(min(q.MaxBytes, maxPageResponse), 10)
 	}
 	if q.Epoch != "" {
 		target += "&epoch=" + url.QueryEscape(q.Epoch)
@@ -62,9 +62,9 @@ func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page
 	if seconds > 0 {
 		target += "&wait=" + strconv.Itoa(seconds)
 	}
-	pull := call{
-		what: "pull", method: "GET", target: target, caller: &caller, wait: time.Duration(seconds) * time.Second,
-		bound: pageBound(limit),
+	pull := request{
+		operation: "pull", method: "GET", target: target, caller: &caller, wait: time.Duration(seconds) * time.Second,
+		maxBytes: maxPageBytes(limit),
 	}
 	return fetch(ctx, c, pull, func(body []byte) (Page, error) { return parsePage(body, limit) })
 }
@@ -79,11 +79,11 @@ func parsePage(body []byte, limit int) (Page, error) {
 	}{Items: pageItems{limit: limit}}
 	err := decode(body, &a)
 	switch {
-	case a.Items.over:
-		return Page{}, bad("more items than requested")
+	case a.Items.tooMany:
+		return Page{}, badResponse("more items than requested")
 	case err != nil:
 		return Page{}, err
-	case !label(a.Epoch) || !counts(a.HeadSeq, a.LastSeq) || !a.Items.given || a.More == nil:
+	case !isLabel(a.Epoch) || !validCounts(a.HeadSeq, a.LastSeq) || !a.Items.present || a.More == nil:
 		return Page{}, errMembers
 	}
 	return Page{Epoch: *a.Epoch, HeadSeq: *a.HeadSeq, LastSeq: *a.LastSeq, More: *a.More, Items: a.Items.list}, nil
@@ -91,17 +91,17 @@ func parsePage(body []byte, limit int) (Page, error) {
 
 // pageItems reads the items of a page.
 type pageItems struct {
-	limit int
-	given bool
-	over  bool
-	list  []PulledItem
+	limit   int
+	present bool
+	tooMany bool
+	list    []PulledItem
 }
 
 func (p *pageItems) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
-	p.given = true
-	return elements(dec, func() error {
+	p.present = true
+	return readElements(dec, func() error {
 		if len(p.list) == p.limit {
-			p.over = true
+			p.tooMany = true
 			return errMembers
 		}
 		it, err := readItem(dec)
@@ -121,7 +121,7 @@ func readItem(dec *jsontext.Decoder) (PulledItem, error) {
 	if err := json.UnmarshalDecode(dec, &a); err != nil {
 		return PulledItem{}, err
 	}
-	if !counts(a.Seq) || a.Kind == nil || a.ItemID == nil || a.Sender == nil || !a.Wire.given {
+	if !validCounts(a.Seq) || a.Kind == nil || a.ItemID == nil || a.Sender == nil || !a.Wire.present {
 		return PulledItem{}, errMembers
 	}
 	return PulledItem{
@@ -132,9 +132,9 @@ func readItem(dec *jsontext.Decoder) (PulledItem, error) {
 
 // wireText reads wire bytes out of the document, without a copy of their text.
 type wireText struct {
-	given bool
-	wire  []byte // nil when the text is no base64 of anything
-	raw   []byte // the text, then
+	present bool
+	wire    []byte // nil when the text is no base64 of anything
+	raw     []byte // the text, then
 }
 
 func (w *wireText) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
@@ -145,7 +145,7 @@ func (w *wireText) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
 	if err != nil {
 		return err
 	}
-	w.given = true
+	w.present = true
 	text := quoted[1 : len(quoted)-1]
 	if bytes.IndexByte(text, '\\') >= 0 {
 		text, _ = jsontext.AppendUnquote(nil, quoted) // fails only for a lone surrogate, which becomes U+FFFD
@@ -162,7 +162,7 @@ func (w *wireText) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
 func (c *Client) Ack(ctx context.Context, caller Caller, epoch string, through int64) (Acked, error) {
 	b := wire.AppendString([]byte(`{"epoch":`), epoch)
 	b = strconv.AppendInt(append(b, `,"through":`...), through, 10)
-	q := call{what: "ack", method: "POST", target: "/v2/relay/ack", body: append(b, '}'), caller: &caller, bound: smallAnswer}
+	q := request{operation: "ack", method: "POST", target: "/v2/relay/ack", body: append(b, '}'), caller: &caller, maxBytes: maxSmallResponse}
 	return fetch(ctx, c, q, parseAcked)
 }
 
@@ -175,7 +175,7 @@ func parseAcked(body []byte) (Acked, error) {
 	if err := decode(body, &a); err != nil {
 		return Acked{}, err
 	}
-	if !counts(a.AckedThrough, a.Deleted, a.HeadSeq) {
+	if !validCounts(a.AckedThrough, a.Deleted, a.HeadSeq) {
 		return Acked{}, errMembers
 	}
 	return Acked{AckedThrough: *a.AckedThrough, Deleted: *a.Deleted, HeadSeq: *a.HeadSeq}, nil

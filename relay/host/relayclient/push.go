@@ -20,9 +20,9 @@ func (c *Client) Push(ctx context.Context, caller Caller, items []Item) ([]PushR
 	if len(items) == 0 {
 		return nil, nil
 	}
-	q := call{
-		what: "push", method: "POST", target: "/v2/relay/items", body: pushBody(items), caller: &caller,
-		bound: max(pushAnswer, int64(len(items))*resultAnswer),
+	q := request{
+		operation: "push", method: "POST", target: "/v2/relay/items", body: pushBody(items), caller: &caller,
+		maxBytes: max(maxPushResponse, int64(len(items))*maxResultBytes),
 	}
 	return fetch(ctx, c, q, func(body []byte) ([]PushResult, error) { return parseResults(body, items) })
 }
@@ -55,8 +55,8 @@ func pushBody(items []Item) []byte {
 
 func parseResults(body []byte, items []Item) ([]PushResult, error) {
 	a := struct {
-		Results results `json:"results"`
-	}{results{items: items}}
+		Results pushResults `json:"results"`
+	}{pushResults{items: items}}
 	if err := decode(body, &a); err != nil {
 		return nil, err
 	}
@@ -66,16 +66,16 @@ func parseResults(body []byte, items []Item) ([]PushResult, error) {
 	return a.Results.out, nil
 }
 
-// results reads the results of items, each at its place.
-type results struct {
+// pushResults reads the results of items, each at its place.
+type pushResults struct {
 	items []Item
 	out   []PushResult // as many as items, once it was there
 }
 
-func (r *results) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
+func (r *pushResults) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
 	r.out = make([]PushResult, len(r.items))
 	i := 0
-	return elements(dec, func() error {
+	return readElements(dec, func() error {
 		if i >= len(r.items) {
 			return dec.SkipValue()
 		}
@@ -92,34 +92,34 @@ func readResult(dec *jsontext.Decoder) (PushResult, error) {
 	var a struct {
 		ItemID  *string        `json:"item_id"`
 		Status  *string        `json:"status"`
-		Targets array          `json:"targets"`
+		Targets skippedArray   `json:"targets"`
 		Accept  jsontext.Value `json:"accept"`
 		Sig     string         `json:"sig"`
 	}
 	if err := json.UnmarshalDecode(dec, &a); err != nil {
 		return PushResult{}, err
 	}
-	if a.ItemID == nil || a.Status == nil || !a.Targets.given {
+	if a.ItemID == nil || a.Status == nil || !a.Targets.present {
 		return PushResult{}, errMembers
 	}
 	return PushResult{
-		ItemID: *a.ItemID, Status: printable(*a.Status), Accept: valueOrNone(a.Accept), Sig: a.Sig,
+		ItemID: *a.ItemID, Status: printable(*a.Status), Accept: valueOrNil(a.Accept), Sig: a.Sig,
 	}, nil
 }
 
-// array is a member that has to be an array and is not looked into.
-type array struct{ given bool }
+// skippedArray is a member that has to be an array and is not looked into.
+type skippedArray struct{ present bool }
 
-func (a *array) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
+func (a *skippedArray) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
 	if dec.PeekKind() != '[' {
 		return errMembers
 	}
-	a.given = true
+	a.present = true
 	return dec.SkipValue()
 }
 
-// elements calls element at each value of an array, which it has to read.
-func elements(dec *jsontext.Decoder, element func() error) error {
+// readElements calls element at each value of an array, which it has to read.
+func readElements(dec *jsontext.Decoder, element func() error) error {
 	if dec.PeekKind() != '[' {
 		return errMembers
 	}

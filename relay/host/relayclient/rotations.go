@@ -14,8 +14,8 @@ import (
 const MaxRotationKeys = 100
 
 const (
-	maxChain          = 1000    // records in a publication or a response
-	rotationsResponse = 2 << 20 // bytes: 50 of the largest records that a relay stores
+	maxChain             = 1000    // records in a publication or a response
+	maxRotationsResponse = 2 << 20 // bytes: 50 of the largest records that a relay stores
 )
 
 // Rotations returns the rotation records that lead on from keys, oldest first
@@ -25,9 +25,9 @@ func (c *Client) Rotations(ctx context.Context, caller Caller, keys []wire.Publi
 	if len(keys) == 0 {
 		return nil, false, nil
 	}
-	q := call{what: "look up key rotations", method: "POST", target: "/v2/relay/rotations/lookup", caller: &caller, bound: rotationsResponse}
+	q := request{operation: "look up key rotations", method: "POST", target: "/v2/relay/rotations/lookup", caller: &caller, maxBytes: maxRotationsResponse}
 	if len(keys) > MaxRotationKeys {
-		return nil, false, q.named(fmt.Errorf("more than %d keys", MaxRotationKeys))
+		return nil, false, q.wrapError(fmt.Errorf("more than %d keys", MaxRotationKeys))
 	}
 	quoted := make([][]byte, len(keys))
 	for i, key := range keys {
@@ -53,7 +53,7 @@ func parseRotations(body []byte) (records [][]byte, more bool, err error) {
 		return nil, false, errMembers
 	}
 	if *a.More && len(*a.Rotations) == 0 {
-		return nil, false, bad("more is set on an empty page")
+		return nil, false, badResponse("more is set on an empty page")
 	}
 	return *a.Rotations, *a.More, nil
 }
@@ -62,9 +62,9 @@ func parseRotations(body []byte) (records [][]byte, more bool, err error) {
 type recordList [][]byte
 
 func (l *recordList) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
-	return elements(dec, func() error {
+	return readElements(dec, func() error {
 		if len(*l) == maxChain {
-			return errOverBound
+			return errTooLarge
 		}
 		v, err := dec.ReadValue()
 		*l = append(*l, v.Clone())
@@ -82,5 +82,5 @@ func (c *Client) PublishRotations(ctx context.Context, caller Caller, records []
 	}
 	newest := records[max(0, len(records)-maxChain):]
 	body := fmt.Appendf(nil, `{"rotations":[%s]}`, bytes.Join(newest, []byte{','}))
-	return c.tell(ctx, call{what: "publish key rotations", method: "POST", target: "/v2/relay/rotations", body: body, caller: &caller})
+	return c.sendExpectingOK(ctx, request{operation: "publish key rotations", method: "POST", target: "/v2/relay/rotations", body: body, caller: &caller})
 }

@@ -61,7 +61,7 @@ func TestTimeouts(t *testing.T) {
 }
 
 func TestRefusalFollowedByReset(t *testing.T) {
-	_, s := liar(t, func(w http.ResponseWriter, _ *http.Request) {
+	_, s := serveWith(t, func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := w.(http.Hijacker).Hijack()
 		if err != nil {
 			panic(err)

@@ -13,7 +13,7 @@ import (
 
 // V1EncKey asks a v1 relay for the sealing key of the host with this name.
 func (c *Client) V1EncKey(ctx context.Context, caller Caller, host string) (EncKey, error) {
-	return c.encKey(ctx, call{target: "/v1/relay/enc-key?host=" + url.QueryEscape(host), caller: &caller, noKey: true})
+	return c.fetchEncKey(ctx, request{target: "/v1/relay/enc-key?host=" + url.QueryEscape(host), caller: &caller, noKey: true})
 }
 
 // V1Push hands sealed envelopes to a v1 relay. It took the first stored of
@@ -24,22 +24,22 @@ func (c *Client) V1Push(ctx context.Context, caller Caller, envelopes [][]byte) 
 		return 0, "", nil
 	}
 	body := append(append([]byte(`{"envelopes":[`), bytes.Join(envelopes, []byte(","))...), `]}`...)
-	q := call{what: "v1 push", method: "POST", target: "/v1/relay/messages", body: body, caller: &caller, noKey: true, bound: smallAnswer}
-	a, err := c.exchange(ctx, q)
+	q := request{operation: "v1 push", method: "POST", target: "/v1/relay/messages", body: body, caller: &caller, noKey: true, maxBytes: maxSmallResponse}
+	a, err := c.roundTrip(ctx, q)
 	if err != nil {
 		return 0, "", err
 	}
 	stored, reason, err = parseStored(a.body, len(envelopes))
 	switch a.status {
 	case http.StatusOK:
-		return stored, reason, q.named(err)
+		return stored, reason, q.wrapError(err)
 	case http.StatusRequestEntityTooLarge:
 		// Also the status of a body over the cap, which has no stored.
 		if err == nil && stored == 0 && reason != "" {
 			return 0, reason, nil
 		}
 	}
-	return 0, "", q.refused(a)
+	return 0, "", q.statusError(a)
 }
 
 func parseStored(body []byte, pushed int) (stored int, reason string, err error) {
@@ -50,11 +50,11 @@ func parseStored(body []byte, pushed int) (stored int, reason string, err error)
 	if err := decode(body, &a); err != nil {
 		return 0, "", err
 	}
-	if !counts(a.Stored) {
+	if !validCounts(a.Stored) {
 		return 0, "", errMembers
 	}
 	if *a.Stored > int64(pushed) {
-		return 0, "", bad("more items stored than were pushed")
+		return 0, "", badResponse("more items stored than were pushed")
 	}
 	return int(*a.Stored), printable(a.Error), nil
 }
@@ -63,9 +63,9 @@ func parseStored(body []byte, pushed int) (stored int, reason string, err error)
 // ack and go on from. An envelope is checked no further than that it is JSON,
 // so that a bad one does not hold up the rest.
 func (c *Client) V1Pull(ctx context.Context, caller Caller, after int64) (items []V1Item, cursor int64, err error) {
-	q := call{
-		what: "v1 pull", method: "GET", target: "/v1/relay/messages?after=" + strconv.FormatInt(after, 10),
-		caller: &caller, noKey: true, bound: pageAnswer,
+	q := request{
+		operation: "v1 pull", method: "GET", target: "/v1/relay/messages?after=" + strconv.FormatInt(after, 10),
+		caller: &caller, noKey: true, maxBytes: maxPageResponse,
 	}
 	items, err = fetch(ctx, c, q, func(body []byte) (list []V1Item, err error) {
 		list, cursor, err = parseV1Page(body)
@@ -88,5 +88,5 @@ func parseV1Page(body []byte) ([]V1Item, int64, error) {
 // V1Ack tells a v1 relay to drop what it holds through a cursor.
 func (c *Client) V1Ack(ctx context.Context, caller Caller, cursor int64) error {
 	b := strconv.AppendInt([]byte(`{"cursor":`), cursor, 10)
-	return c.tell(ctx, call{what: "v1 ack", method: "POST", target: "/v1/relay/ack", body: append(b, '}'), caller: &caller, noKey: true})
+	return c.sendExpectingOK(ctx, request{operation: "v1 ack", method: "POST", target: "/v1/relay/ack", body: append(b, '}'), caller: &caller, noKey: true})
 }

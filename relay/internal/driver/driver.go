@@ -60,7 +60,7 @@ func (r *Run) Drive(warmed func(), send func(sender int, due time.Time) bool) (m
 	}
 	var total atomic.Int64
 	for i := range r.plan.Senders {
-		senders.Go(func() { total.Add(r.pace(i, send)) })
+		senders.Go(func() { total.Add(r.runSender(i, send)) })
 	}
 	senders.Wait()
 	r.Stop()
@@ -68,8 +68,8 @@ func (r *Run) Drive(warmed func(), send func(sender int, due time.Time) bool) (m
 	return total.Load()
 }
 
-// pace runs one sender and returns the number of requests that it missed.
-func (r *Run) pace(sender int, send func(int, time.Time) bool) (missed int64) {
+// runSender runs one sender and returns the number of requests that it missed.
+func (r *Run) runSender(sender int, send func(int, time.Time) bool) (missed int64) {
 	if r.plan.Rate == 0 {
 		for r.Sending.Err() == nil && send(sender, time.Time{}) {
 		}

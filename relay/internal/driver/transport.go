@@ -41,7 +41,7 @@ var writers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 64<<10
 
 // RoundTrip implements http.RoundTripper.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	c, err := t.get(r)
+	c, err := t.getConn(r)
 	if err != nil {
 		if r.Body != nil {
 			_ = r.Body.Close()
@@ -50,7 +50,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	ctx := r.Context()
 	detach := context.AfterFunc(ctx, func() { _ = c.Close() })
-	res, err := c.exchange(r)
+	res, err := c.roundTrip(r)
 	if err != nil {
 		detach()
 		_ = c.Close()
@@ -62,7 +62,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	res.Body = &body{Reader: res.Body, release: func(complete bool) {
 		if detach() && complete && !res.Close && c.reader.Buffered() == 0 {
-			t.put(c)
+			t.putIdle(c)
 		} else {
 			_ = c.Close()
 		}
@@ -70,7 +70,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-func (c *conn) exchange(r *http.Request) (*http.Response, error) {
+func (c *conn) roundTrip(r *http.Request) (*http.Response, error) {
 	w := writers.Get().(*bufio.Writer)
 	w.Reset(struct{ io.Writer }{c.Conn}) // hides ReadFrom, which allocates a buffer per call
 	writeErr := errors.Join(r.Write(w), w.Flush())
@@ -94,11 +94,11 @@ func (c *conn) exchange(r *http.Request) (*http.Response, error) {
 	}
 }
 
-func (t *Transport) get(r *http.Request) (*conn, error) {
+func (t *Transport) getConn(r *http.Request) (*conn, error) {
 	if err := r.Context().Err(); err != nil {
 		return nil, err
 	}
-	for c := t.pop(); c != nil; c = t.pop() {
+	for c := t.popIdle(); c != nil; c = t.popIdle() {
 		if time.Since(c.idleSince) < maxIdle {
 			return c, nil
 		}
@@ -113,7 +113,7 @@ func (t *Transport) get(r *http.Request) (*conn, error) {
 	return c, nil
 }
 
-func (t *Transport) pop() (c *conn) {
+func (t *Transport) popIdle() (c *conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if last := len(t.idle) - 1; last >= 0 {
@@ -122,7 +122,7 @@ func (t *Transport) pop() (c *conn) {
 	return c
 }
 
-func (t *Transport) put(c *conn) {
+func (t *Transport) putIdle(c *conn) {
 	c.idleSince = time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -131,7 +131,7 @@ func (t *Transport) put(c *conn) {
 
 // CloseIdleConnections closes the connections that are not in use.
 func (t *Transport) CloseIdleConnections() {
-	for c := t.pop(); c != nil; c = t.pop() {
+	for c := t.popIdle(); c != nil; c = t.popIdle() {
 		_ = c.Close()
 	}
 }

@@ -27,7 +27,7 @@ func Watch(ctx context.Context, grace, wait time.Duration) (context.Context, *Wa
 	w := &Watchdog{grace: grace, sent: newMeter(grace+wait, 0)}
 	w.active = &w.sent
 	ctx, w.cancel = context.WithCancelCause(ctx)
-	w.timer = time.AfterFunc(grace+wait, w.expire)
+	w.timer = time.AfterFunc(grace+wait, w.cancelRequest)
 	return ctx, w
 }
 
@@ -36,13 +36,13 @@ func Watch(ctx context.Context, grace, wait time.Duration) (context.Context, *Wa
 func (w *Watchdog) RoundTrip(t http.RoundTripper, r *http.Request) (*http.Response, error) {
 	if r.ContentLength <= maxRead {
 		// net/http sends an unwrapped body in one packet with the header.
-		w.add(&w.sent, int(r.ContentLength))
+		w.addBytes(&w.sent, int(r.ContentLength))
 	} else {
-		r.Body = w.observe(&w.sent, r.Body)
+		r.Body = w.observeBody(&w.sent, r.Body)
 		if get := r.GetBody; get != nil {
 			r.GetBody = func() (io.ReadCloser, error) {
 				body, err := get()
-				return w.observe(&w.sent, body), err
+				return w.observeBody(&w.sent, body), err
 			}
 		}
 	}
@@ -54,7 +54,7 @@ func (w *Watchdog) RoundTrip(t http.RoundTripper, r *http.Request) (*http.Respon
 	defer w.mu.Unlock()
 	w.received, w.active = newMeter(w.grace, w.grace), &w.received
 	w.timer.Reset(w.grace)
-	res.Body = w.observe(&w.received, res.Body)
+	res.Body = w.observeBody(&w.received, res.Body)
 	return res, nil
 }
 
@@ -67,19 +67,19 @@ func (w *Watchdog) Stop() {
 	w.cancel(nil)
 }
 
-func (w *Watchdog) observe(m *meter, body io.ReadCloser) io.ReadCloser {
-	return reader{body, func(n int) { w.add(m, n) }}
+func (w *Watchdog) observeBody(m *meter, body io.ReadCloser) io.ReadCloser {
+	return reader{body, func(n int) { w.addBytes(m, n) }}
 }
 
-func (w *Watchdog) add(m *meter, n int) {
+func (w *Watchdog) addBytes(m *meter, n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if m == w.active { // an upload may continue after an early response
-		w.timer.Reset(m.add(n))
+		w.timer.Reset(m.addBytes(n))
 	}
 }
 
-func (w *Watchdog) expire() {
+func (w *Watchdog) cancelRequest() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	what := "no response"

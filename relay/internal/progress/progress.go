@@ -32,8 +32,8 @@ func newMeter(grace, maxPause time.Duration) meter {
 	return meter{start: time.Now(), grace: grace, maxPause: maxPause}
 }
 
-// add records n more bytes and returns the time left for the next ones.
-func (m *meter) add(n int) time.Duration {
+// addBytes records n more bytes and returns the time left for the next ones.
+func (m *meter) addBytes(n int) time.Duration {
 	m.bytes += int64(n)
 	left := m.grace - time.Since(m.start) + time.Duration(m.bytes)*(time.Second/minRate)
 	if m.maxPause > 0 {

@@ -23,8 +23,8 @@ type Pool struct {
 // single transfer of any size.
 func NewPool(budget int64) *Pool { return &Pool{limit: budget / 2} }
 
-// resize changes a reservation and reports whether the new size fits.
-func (p *Pool) resize(from, to int64) bool {
+// resizeReservation changes a reservation and reports whether the new size fits.
+func (p *Pool) resizeReservation(from, to int64) bool {
 	if from == to {
 		return true
 	}
@@ -46,8 +46,8 @@ type transfer struct {
 	reserved int64
 }
 
-func (t *transfer) reserve(n int64) bool {
-	if !t.pool.resize(t.reserved, n) {
+func (t *transfer) reserveMemory(n int64) bool {
+	if !t.pool.resizeReservation(t.reserved, n) {
 		return false
 	}
 	t.reserved = n
@@ -55,7 +55,7 @@ func (t *transfer) reserve(n int64) bool {
 }
 
 // Release returns the transfer's reservation to the pool.
-func (t *transfer) Release() { t.reserve(0) }
+func (t *transfer) Release() { t.reserveMemory(0) }
 
 // Body reads a request body and extends the read deadline as bytes arrive.
 type Body struct {
@@ -74,13 +74,13 @@ func (p *Pool) Body(rc *http.ResponseController, r io.Reader, grace time.Duratio
 // Read returns an error matching os.ErrDeadlineExceeded if the client is too slow.
 func (b *Body) Read(p []byte) (int, error) {
 	n, err := b.r.Read(p[:min(len(p), maxRead)])
-	left := b.add(n)
+	left := b.addBytes(n)
 	switch {
 	case err == io.EOF:
 		// net/http keeps reading to detect a disconnect, so a deadline would
 		// cancel the request while it is being handled.
 		_ = b.rc.SetReadDeadline(time.Time{})
-	case err == nil && b.reserve(b.held()):
+	case err == nil && b.reserveMemory(b.held()):
 		_ = b.rc.SetReadDeadline(time.Now().Add(left))
 	}
 	return n, err
@@ -113,8 +113,8 @@ func (r *Response) Write(p []byte) (written int, err error) {
 		if err != nil {
 			return written, err
 		}
-		left := min(r.add(n), r.total-time.Since(r.start))
-		if r.reserve(r.held) {
+		left := min(r.addBytes(n), r.total-time.Since(r.start))
+		if r.reserveMemory(r.held) {
 			_ = r.rc.SetWriteDeadline(time.Now().Add(left))
 		}
 	}

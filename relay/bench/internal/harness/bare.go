@@ -71,9 +71,9 @@ func serveBare(ctx context.Context, dir string, ready func(string)) error {
 	}
 	s := &bareLog{key: key, pub: key.Public(), file: f, wake: make(chan struct{}, 1)}
 	mux := http.NewServeMux()
-	mux.Handle("POST /v2/relay/items", respond(s.push))
-	mux.Handle("POST /collect", respond(s.collect))
-	go s.commit() // ends with the process
+	mux.Handle("POST /v2/relay/items", respond(s.handlePush))
+	mux.Handle("POST /collect", respond(s.handleCollect))
+	go s.commitGroups() // ends with the process
 	ready("http://" + l.Addr().String())
 	return httpserve.Run(ctx, &http.Server{Handler: mux}, l, 5*time.Second, slog.Default())
 }
@@ -91,7 +91,7 @@ func respond(f func(*http.Request) ([]byte, error)) http.HandlerFunc {
 	}
 }
 
-func (s *bareLog) push(r *http.Request) ([]byte, error) {
+func (s *bareLog) handlePush(r *http.Request) ([]byte, error) {
 	sender, err := wire.ParsePublicKey(r.Header.Get(wire.HeaderKey))
 	if err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func (s *bareLog) push(r *http.Request) ([]byte, error) {
 			return nil, errors.New("an item needs exactly one valid target")
 		}
 	}
-	g := s.add(sender, items)
+	g := s.appendItems(sender, items)
 
 	// Sign while the disk works. The response still waits for the sync.
 	now := time.Now()
@@ -134,8 +134,8 @@ func (s *bareLog) push(r *http.Request) ([]byte, error) {
 
 var recordBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// add appends items to the open group.
-func (s *bareLog) add(sender wire.PublicKey, items []wire.PushItem) *group {
+// appendItems appends items to the open group.
+func (s *bareLog) appendItems(sender wire.PublicKey, items []wire.PushItem) *group {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.open == nil {
@@ -151,8 +151,8 @@ func (s *bareLog) add(sender wire.PublicKey, items []wire.PushItem) *group {
 	return g
 }
 
-// commit writes and syncs one group at a time.
-func (s *bareLog) commit() {
+// commitGroups writes and syncs one group at a time.
+func (s *bareLog) commitGroups() {
 	for range s.wake {
 		s.mu.Lock()
 		g := s.open
@@ -170,8 +170,8 @@ func (s *bareLog) commit() {
 	}
 }
 
-// collect counts the records in the file and empties the log.
-func (s *bareLog) collect(*http.Request) ([]byte, error) {
+// handleCollect counts the records in the file and empties the log.
+func (s *bareLog) handleCollect(*http.Request) ([]byte, error) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
 	r := bufio.NewReaderSize(io.NewSectionReader(s.file, 0, math.MaxInt64), 1<<20)
@@ -227,7 +227,7 @@ func (b *bench) startBare(ctx context.Context) (*process, error) {
 		return nil, err
 	}
 	push.key, p.client = key.Public(), bareClient{push}
-	b.report.note(bareNote)
+	b.report.addNote(bareNote)
 	return p, nil
 }
 
@@ -236,7 +236,7 @@ func (c bareClient) Collect(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	body, err := c.fetch(r)
+	body, err := c.fetchBody(r)
 	if err != nil {
 		return 0, err
 	}

@@ -50,7 +50,7 @@ func (p *pusher) Close() { p.transport.CloseIdleConnections() }
 func (p *pusher) Push(ctx context.Context, sender, n int) error {
 	if ready := p.presigned[sender]; len(ready) > 0 {
 		p.presigned[sender] = ready[1:]
-		return p.replay(ready[0].WithContext(ctx), n)
+		return p.sendPresigned(ready[0].WithContext(ctx), n)
 	}
 	return p.pushTo(ctx, sender, p.to[sender], n)
 }
@@ -107,15 +107,15 @@ func (p *pusher) sign(ctx context.Context, senders, requests, n int) error {
 	return nil
 }
 
-func (p *pusher) replay(r *http.Request, n int) error {
-	body, err := p.fetch(r)
+func (p *pusher) sendPresigned(r *http.Request, n int) error {
+	body, err := p.fetchBody(r)
 	if err == nil && bytes.Count(body, []byte(`"status":"accepted"`)) != n {
 		err = fmt.Errorf("not all %d items were accepted: %.300s", n, body)
 	}
 	return err
 }
 
-func (p *pusher) fetch(r *http.Request) ([]byte, error) {
+func (p *pusher) fetchBody(r *http.Request) ([]byte, error) {
 	res, err := p.transport.RoundTrip(r)
 	if err != nil {
 		return nil, err
@@ -150,13 +150,13 @@ func (b *bench) connectRelay(ctx context.Context, p *process) (*relayClient, err
 		return nil, err
 	}
 	c.key, c.epoch = info.RelayKey, info.Epoch
-	if c.counted, err = c.count(ctx, "items"); err != nil {
+	if c.counted, err = c.readTotal(ctx, "items"); err != nil {
 		return nil, err
 	}
-	if err := c.enrol(ctx, b.from); err != nil {
+	if err := c.enrolHosts(ctx, b.from); err != nil {
 		return nil, err
 	}
-	return c, c.enrol(ctx, b.to)
+	return c, c.enrolHosts(ctx, b.to)
 }
 
 // openStore opens the relay's store for reading.
@@ -173,7 +173,7 @@ func (c *relayClient) Close() {
 	_ = c.db.Close() // read-only
 }
 
-func (c *relayClient) enrol(ctx context.Context, hosts []*load.Host) error {
+func (c *relayClient) enrolHosts(ctx context.Context, hosts []*load.Host) error {
 	var g errgroup.Group
 	g.SetLimit(16)
 	for _, h := range hosts {
@@ -190,8 +190,8 @@ func (c *relayClient) enrolOne(ctx context.Context, h *load.Host) error {
 	return c.api.Enrol(ctx, caller(h), "", challenge, nil)
 }
 
-// count returns the number of items or enrolments in the relay's store.
-func (c *relayClient) count(ctx context.Context, what string) (n int64, err error) {
+// readTotal returns the number of items or enrolments in the relay's store.
+func (c *relayClient) readTotal(ctx context.Context, what string) (n int64, err error) {
 	err = c.db.QueryRowContext(ctx, "SELECT value FROM totals WHERE name = $1", what).Scan(&n)
 	return n, err
 }
@@ -200,7 +200,7 @@ func (c *relayClient) count(ctx context.Context, what string) (n int64, err erro
 func (c *relayClient) Collect(ctx context.Context) (n int64, err error) {
 	if c.keep {
 		before := c.counted
-		c.counted, err = c.count(ctx, "items")
+		c.counted, err = c.readTotal(ctx, "items")
 		return c.counted - before, err
 	}
 	for _, h := range c.to {
@@ -220,8 +220,8 @@ func (c *relayClient) Collect(ctx context.Context) (n int64, err error) {
 	return n, nil
 }
 
-// fill adds n items to a sender's queue.
-func (c *relayClient) fill(ctx context.Context, sender, n int) error {
+// fillQueue adds n items to a sender's queue.
+func (c *relayClient) fillQueue(ctx context.Context, sender, n int) error {
 	for ; n > 0; n -= c.batch {
 		if err := c.pushTo(ctx, sender, c.to[sender], min(n, c.batch)); err != nil {
 			return err

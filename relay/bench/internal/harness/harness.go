@@ -88,7 +88,7 @@ type options struct {
 	polls       int
 }
 
-func parse(args []string) (options, error) {
+func parseOptions(args []string) (options, error) {
 	o := options{senders: 16, batch: 100, depth: 9000, page: 500, storedHosts: 100_000, storedItems: 1_000_000, polls: 5000}
 	f := flag.NewFlagSet("bench", flag.ExitOnError)
 	f.BoolVar(&o.quick, "quick", false, "check the benchmark in a few seconds, with sizes too small to measure anything")
@@ -120,14 +120,14 @@ func parse(args []string) (options, error) {
 		o.dir = cmp.Or(o.dir, "/var/tmp") // PostgreSQL may run as another user
 	}
 	for name := range strings.SplitSeq(o.only, ",") {
-		if name != "" && !slices.Contains(rowNames(o.rows()), name) {
-			return o, fmt.Errorf("unknown row %q: choose from %s", name, strings.Join(rowNames(o.rows()), ", "))
+		if name != "" && !slices.Contains(rowNames(o.selectedRows()), name) {
+			return o, fmt.Errorf("unknown row %q: choose from %s", name, strings.Join(rowNames(o.selectedRows()), ", "))
 		}
 	}
 	return o, nil
 }
 
-func (o options) rows() []row {
+func (o options) selectedRows() []row {
 	if o.replicas {
 		return replicaRows
 	}
@@ -153,7 +153,7 @@ type bench struct {
 // program must call RunChild with the same peers when it starts.
 func Run(ctx context.Context, args []string, out, progress io.Writer, peers ...Peer) (err error) {
 	b := &bench{peers: peers, progress: progress}
-	if b.options, err = parse(args); err != nil {
+	if b.options, err = parseOptions(args); err != nil {
 		return err
 	}
 	if b.work, err = workDir(b.dir); err != nil {
@@ -165,7 +165,7 @@ func Run(ctx context.Context, args []string, out, progress io.Writer, peers ...P
 			err = errors.Join(err, b.postgres.Close())
 		}
 	}()
-	if err := b.prepare(ctx); err != nil {
+	if err := b.prepareRun(ctx); err != nil {
 		return err
 	}
 	if b.profile != "" {
@@ -179,7 +179,7 @@ func Run(ctx context.Context, args []string, out, progress io.Writer, peers ...P
 	return b.report.write(out, b.json)
 }
 
-func (b *bench) prepare(ctx context.Context) error {
+func (b *bench) prepareRun(ctx context.Context) error {
 	disk, err := diskOf(b.work)
 	if err != nil {
 		return err
@@ -227,7 +227,7 @@ func buildRelay(ctx context.Context, binary string) error {
 }
 
 func (b *bench) measureRows(ctx context.Context) error {
-	for _, row := range b.rows() {
+	for _, row := range b.selectedRows() {
 		if b.only != "" && !slices.Contains(strings.Split(b.only, ","), row.name) {
 			continue
 		}

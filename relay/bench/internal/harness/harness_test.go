@@ -151,7 +151,7 @@ func TestTableHasMediansOfSameRoundRatios(t *testing.T) {
 	// The ratio of the medians would be 2.
 	entries := []entry{replayed("a", at(1000), at(2000), at(6000)), replayed("b", at(1000), at(4000), at(500))}
 	var out strings.Builder
-	if err := b.compare(t.Context(), "push", entries); err != nil {
+	if err := b.compareEntries(t.Context(), "push", entries); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.report.write(&out, false); err != nil {
@@ -169,7 +169,7 @@ func TestTableHasMediansOfSameRoundRatios(t *testing.T) {
 
 func TestLostItemFailsTheRun(t *testing.T) {
 	b := &bench{options: options{rounds: 1}, progress: io.Discard}
-	err := b.compare(t.Context(), "push", []entry{replayed("a", sample{acknowledged: 5, stored: 4})})
+	err := b.compareEntries(t.Context(), "push", []entry{replayed("a", sample{acknowledged: 5, stored: 4})})
 	if want := "a: acknowledged 5 items and stored 4"; err == nil || err.Error() != want {
 		t.Errorf("got %v; want %s", err, want)
 	}

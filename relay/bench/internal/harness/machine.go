@@ -61,7 +61,7 @@ func machine(d disk) string {
 }
 
 // memoryOf returns the current and peak resident memory of a process, in bytes.
-func memoryOf(pid int) (now, most int64, err error) {
+func memoryOf(pid int) (now, peak int64, err error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, 0, err
@@ -76,10 +76,10 @@ func memoryOf(pid int) (now, most int64, err error) {
 		case "VmRSS:":
 			now = n << 10
 		case "VmHWM:":
-			most = n << 10
+			peak = n << 10
 		}
 	}
-	return now, most, nil
+	return now, peak, nil
 }
 
 // clockTick is the unit of times in /proc: a hundredth of a second on every

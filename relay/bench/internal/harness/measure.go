@@ -37,9 +37,9 @@ type entry struct {
 	round  func(context.Context) (sample, error)
 }
 
-// compare runs the entries in turn, starting each round with a different one, and adds
+// compareEntries runs the entries in turn, starting each round with a different one, and adds
 // them to the report. Ratios compare the first entry with each of the others.
-func (b *bench) compare(ctx context.Context, row string, entries []entry) error {
+func (b *bench) compareEntries(ctx context.Context, row string, entries []entry) error {
 	samples := make([][]sample, len(entries))
 	for round := range b.rounds {
 		for turn := range entries {
@@ -93,7 +93,7 @@ func drive(ctx context.Context, p *process, plan driver.Plan, limit, n int, requ
 	run := driver.Start(ctx, plan)
 	run.Drive(func() {
 		began, warm, clientCPU = time.Now(), done.Load(), ownCPU()
-		before, cpuErr = p.usage()
+		before, cpuErr = p.cpuUsage()
 	}, func(sender int, _ time.Time) bool {
 		start := time.Now()
 		if errs[sender] = request(sender); errs[sender] != nil {
@@ -108,7 +108,7 @@ func drive(ctx context.Context, p *process, plan driver.Plan, limit, n int, requ
 		return sent[sender] != limit
 	})
 	took, items := time.Since(began), float64(max(done.Load()-warm, 1))
-	after, err := p.usage()
+	after, err := p.cpuUsage()
 	return sample{
 		rate: items / took.Seconds(), p50: millis(latency.Quantile(0.5)), p99: millis(latency.Quantile(0.99)),
 		acknowledged: done.Load(),
@@ -170,7 +170,7 @@ func (b *bench) commandEntry(name string, p *process, binary string, latency fun
 	}
 	args := strings.Fields(fmt.Sprintf("bench --json --url %s --size %d %s %s", p.url, b.body, length, flags))
 	return entry{name, p, func(ctx context.Context) (sample, error) {
-		before, err := p.usage()
+		before, err := p.cpuUsage()
 		if err != nil {
 			return sample{}, err
 		}
@@ -182,7 +182,7 @@ func (b *bench) commandEntry(name string, p *process, binary string, latency fun
 			return sample{}, fmt.Errorf("%s: %w\n%s", cmd, err, &stderr)
 		}
 		var r load.Report
-		after, err := p.usage()
+		after, err := p.cpuUsage()
 		err = errors.Join(err, json.Unmarshal(out, &r))
 		q, items := latency(r.Latency), float64(r.Totals.Accepted)
 		return sample{

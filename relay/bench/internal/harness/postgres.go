@@ -35,12 +35,12 @@ func (b *bench) startPostgres() error {
 		return err
 	}
 	b.postgres = &database{Server: server, address: address}
-	b.report.note(fmt.Sprintf("PostgreSQL %d has its default settings, uses the same disk and cores, and is reached over loopback TCP.", server.Version()))
+	b.report.addNote(fmt.Sprintf("PostgreSQL %d has its default settings, uses the same disk and cores, and is reached over loopback TCP.", server.Version()))
 	return nil
 }
 
-// create creates an empty database.
-func (d *database) create(ctx context.Context) (dsn string, err error) {
+// createDatabase creates an empty database.
+func (d *database) createDatabase(ctx context.Context) (dsn string, err error) {
 	name, dsn, err := d.OwnedDatabase(ctx)
 	if err != nil {
 		return "", err
@@ -63,8 +63,8 @@ func (d *database) dropAll() error {
 	return err
 }
 
-// cpu returns the CPU time of all of the server's processes.
-func (d *database) cpu() (time.Duration, error) {
+// cpuTime returns the CPU time of all of the server's processes.
+func (d *database) cpuTime() (time.Duration, error) {
 	pid, err := d.PID()
 	if err != nil {
 		return 0, err
@@ -83,8 +83,8 @@ func (d *database) cpu() (time.Duration, error) {
 	return sum + cpu, err
 }
 
-// delayed returns a DSN whose round trips take addedDelay longer, and reports the measured delay.
-func (b *bench) delayed(ctx context.Context, dsn string) (string, error) {
+// delayedDSN returns a DSN whose round trips take addedDelay longer, and reports the measured delay.
+func (b *bench) delayedDSN(ctx context.Context, dsn string) (string, error) {
 	forwarder, err := b.startChild(ctx, delayName, b.newDir(), socketEnv+"="+b.postgres.Socket())
 	if err != nil {
 		return "", err
@@ -97,7 +97,7 @@ func (b *bench) delayed(ctx context.Context, dsn string) (string, error) {
 	}
 	if !b.delayNoted {
 		b.delayNoted = true
-		b.report.note(fmt.Sprintf("The +1 ms rows connect through a delaying forwarder, which also shares the cores. It raises the median round trip from %.2f to %.2f ms.", millis(without), millis(with)))
+		b.report.addNote(fmt.Sprintf("The +1 ms rows connect through a delaying forwarder, which also shares the cores. It raises the median round trip from %.2f to %.2f ms.", millis(without), millis(with)))
 	}
 	return slow, nil
 }

@@ -60,8 +60,8 @@ type process struct {
 // usage is CPU time.
 type usage struct{ server, database time.Duration }
 
-// usage returns the CPU time of the server with all its replicas, and of its database.
-func (p *process) usage() (u usage, err error) {
+// cpuUsage returns the CPU time of the server with all its replicas, and of its database.
+func (p *process) cpuUsage() (u usage, err error) {
 	for _, replica := range p.replicas() {
 		cpu, err := cpuOf(replica.pid())
 		if err != nil {
@@ -70,7 +70,7 @@ func (p *process) usage() (u usage, err error) {
 		u.server += cpu
 	}
 	if p.postgres != nil {
-		u.database, err = p.postgres.cpu()
+		u.database, err = p.postgres.cpuTime()
 	}
 	return u, err
 }
@@ -100,11 +100,11 @@ func (b *bench) startChild(ctx context.Context, name, dir string, env ...string)
 	if err != nil {
 		return nil, err
 	}
-	return b.start(ctx, name, dir, append(env, childEnv+"="+name, dirEnv+"="+dir, profileEnv+"="+b.profile), self)
+	return b.startProcess(ctx, name, dir, append(env, childEnv+"="+name, dirEnv+"="+dir, profileEnv+"="+b.profile), self)
 }
 
-// start runs a server and waits until it prints its URL.
-func (b *bench) start(ctx context.Context, name, dir string, env []string, program string, args ...string) (*process, error) {
+// startProcess runs a server and waits until it prints its URL.
+func (b *bench) startProcess(ctx context.Context, name, dir string, env []string, program string, args ...string) (*process, error) {
 	p := &process{name: name, dir: dir, cmd: exec.Command(program, args...)}
 	p.cmd.Env, p.cmd.Stderr = append(os.Environ(), env...), &p.stderr
 	out, err := p.cmd.StdoutPipe() // servers print only a few start-up lines, which fit in the pipe

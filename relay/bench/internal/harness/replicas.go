@@ -23,7 +23,7 @@ var replicaRows = []row{
 	{"cycle", (*bench).replicaCycle},
 	{"wake", (*bench).wakeUps},
 	{"empty", (*bench).emptyPolls},
-	{"enrol", (*bench).enrolments},
+	{"enrol", (*bench).measureEnrolments},
 	{"idle", func(b *bench, ctx context.Context) error {
 		clusters, err := b.startClusters(ctx, oneReplica)
 		if err != nil {
@@ -94,22 +94,22 @@ func (b *bench) startClusters(ctx context.Context, layouts ...layout) (clusters 
 // startLayout starts a relay and returns its first replica.
 func (b *bench) startLayout(ctx context.Context, l layout) (*process, error) {
 	if l.replicas == 0 {
-		return b.serve(ctx, l.name, b.binary)
+		return b.startServer(ctx, l.name, b.binary)
 	}
 	key, err := wire.GenerateKey()
 	if err != nil {
 		return nil, err
 	}
-	dsn, err := b.postgres.create(ctx)
+	dsn, err := b.postgres.createDatabase(ctx)
 	if err == nil && l.delayed {
-		dsn, err = b.delayed(ctx, dsn)
+		dsn, err = b.delayedDSN(ctx, dsn)
 	}
 	if err != nil {
 		return nil, err
 	}
 	replicas := make([]*process, l.replicas)
 	for i := range replicas {
-		if replicas[i], err = b.serve(ctx, l.name, b.binary, "MBX_RELAY_DATABASE_URL="+dsn, "MBX_RELAY_KEY="+key.Seed()); err != nil {
+		if replicas[i], err = b.startServer(ctx, l.name, b.binary, "MBX_RELAY_DATABASE_URL="+dsn, "MBX_RELAY_KEY="+key.Seed()); err != nil {
 			return nil, err
 		}
 	}
@@ -128,29 +128,29 @@ func (b *bench) compareLayouts(ctx context.Context, row string, measure func(*cl
 	for _, c := range clusters {
 		entries = append(entries, measure(c))
 	}
-	return b.compare(ctx, row, entries)
+	return b.compareEntries(ctx, row, entries)
 }
 
-func (c *cluster) entry(round func(context.Context) (sample, error)) entry {
+func (c *cluster) newEntry(round func(context.Context) (sample, error)) entry {
 	return entry{c.process.name, c.process, round}
 }
 
 func (b *bench) replicaPushes(ctx context.Context, n int) error {
-	b.report.note("Each push goes to a random replica. Server CPU is the sum of the replicas', and peak memory is the largest replica's.")
+	b.report.addNote("Each push goes to a random replica. Server CPU is the sum of the replicas', and peak memory is the largest replica's.")
 	return b.compareLayouts(ctx, fmt.Sprintf("push, %d per request", n), func(c *cluster) entry {
 		return b.pushEntry(c.process, b.senders, n)
 	}, onSQLite, oneReplica, threeReplicas, slowNetwork)
 }
 
 func (b *bench) replicaCycle(ctx context.Context) error {
-	b.report.note("The push, pull and ack rows run `agentmbx bench` and show the latency of a push.")
+	b.report.addNote("The push, pull and ack rows run `agentmbx bench` and show the latency of a push.")
 	return b.compareLayouts(ctx, "push, pull and ack", func(c *cluster) entry {
 		return b.cycleEntry(c.process.name, c.process, b.binary)
 	}, onSQLite, oneReplica, slowNetwork)
 }
 
 func (b *bench) wakeUps(ctx context.Context) error {
-	b.report.note("A wake-up is the time from sending a push to one replica until a long poll on the other returns the item. It includes the commit.")
+	b.report.addNote("A wake-up is the time from sending a push to one replica until a long poll on the other returns the item. It includes the commit.")
 	measure := func(row string, hosts int) error {
 		return b.compareLayouts(ctx, row, func(c *cluster) entry { return c.wakeEntry(hosts) }, onSQLite, twoReplicas)
 	}
@@ -165,7 +165,7 @@ func (c *cluster) wakeEntry(hosts int) entry {
 	const headStart = 10 * time.Millisecond // lets the poll reach its wait
 	plan, limit := c.closedLoop(hosts)
 	cursors, far := make([]int64, hosts), c.pushers[len(c.pushers)-1]
-	return c.entry(func(ctx context.Context) (sample, error) {
+	return c.newEntry(func(ctx context.Context) (sample, error) {
 		var latency load.Histogram
 		s, err := drive(ctx, c.process, plan, limit, 1, func(host int) error {
 			var sent, received time.Time
@@ -209,13 +209,13 @@ func (b *bench) emptyPolls(ctx context.Context) error {
 		plan, wait = driver.Plan{Senders: b.senders}, 0
 	}
 	rounds := 0
-	b.report.note("Empty long polls come from uncached hosts at a fixed rate and wait 1 s, so only their CPU time is meaningful.")
+	b.report.addNote("Empty long polls come from uncached hosts at a fixed rate and wait 1 s, so only their CPU time is meaningful.")
 	return b.compareLayouts(ctx, "empty long poll", func(c *cluster) entry {
-		return c.entry(func(ctx context.Context) (sample, error) {
+		return c.newEntry(func(ctx context.Context) (sample, error) {
 			rounds++
 			hosts, err := load.NewHosts(fmt.Sprintf("idle-%d-", rounds), plan.Senders)
 			if err == nil {
-				err = c.enrol(ctx, hosts)
+				err = c.enrolHosts(ctx, hosts)
 			}
 			if err != nil {
 				return sample{}, err
@@ -230,12 +230,12 @@ func (b *bench) emptyPolls(ctx context.Context) error {
 	}, onSQLite, oneReplica)
 }
 
-func (b *bench) enrolments(ctx context.Context) error {
+func (b *bench) measureEnrolments(ctx context.Context) error {
 	plan, limit := b.closedLoop(b.senders)
 	var serial atomic.Int64
 	return b.compareLayouts(ctx, "enrolment", func(c *cluster) entry {
-		return c.entry(func(ctx context.Context) (sample, error) {
-			before, err := c.count(ctx, "enrolments")
+		return c.newEntry(func(ctx context.Context) (sample, error) {
+			before, err := c.readTotal(ctx, "enrolments")
 			if err != nil {
 				return sample{}, err
 			}
@@ -246,7 +246,7 @@ func (b *bench) enrolments(ctx context.Context) error {
 				}
 				return c.enrolOne(ctx, h)
 			})
-			after, countErr := c.count(ctx, "enrolments")
+			after, countErr := c.readTotal(ctx, "enrolments")
 			s.stored = after - before
 			return s, errors.Join(err, countErr)
 		})

@@ -83,8 +83,8 @@ func summarise(s []sample) Row {
 	return r
 }
 
-// note adds a sentence below the table, once.
-func (r *Report) note(text string) {
+// addNote adds a sentence below the table, once.
+func (r *Report) addNote(text string) {
 	if !slices.Contains(r.Notes, text) {
 		r.Notes = append(r.Notes, text)
 	}

@@ -23,15 +23,17 @@ type row struct {
 
 // rows is in the order of the table.
 var rows = []row{
-	{"one", func(b *bench, ctx context.Context) error { return b.push(ctx, "push, 1 per request", b.senders, 1) }},
-	{"batch", func(b *bench, ctx context.Context) error {
-		return b.push(ctx, fmt.Sprintf("push, %d per request", b.batch), b.senders, b.batch)
+	{"one", func(b *bench, ctx context.Context) error {
+		return b.measurePushes(ctx, "push, 1 per request", b.senders, 1)
 	}},
-	{"lone", func(b *bench, ctx context.Context) error { return b.push(ctx, "push, one sender", 1, 1) }},
-	{"cycle", (*bench).cycle},
+	{"batch", func(b *bench, ctx context.Context) error {
+		return b.measurePushes(ctx, fmt.Sprintf("push, %d per request", b.batch), b.senders, b.batch)
+	}},
+	{"lone", func(b *bench, ctx context.Context) error { return b.measurePushes(ctx, "push, one sender", 1, 1) }},
+	{"cycle", (*bench).measureCycle},
 	{"full", (*bench).fullStore},
 	{"depth", (*bench).deepQueues},
-	{"pull", (*bench).pull},
+	{"pull", (*bench).measurePulls},
 	{"poll", (*bench).pollLatency},
 	{"idle", func(b *bench, ctx context.Context) error {
 		p, c, err := b.startRelay(ctx, "relay", b.binary)
@@ -52,7 +54,7 @@ func rowNames(rows []row) (names []string) {
 // startRelay runs "relay serve" on the store in b.newDir(), with default settings except
 // for rates and quotas.
 func (b *bench) startRelay(ctx context.Context, name, binary string) (*process, *relayClient, error) {
-	p, err := b.serve(ctx, name, binary)
+	p, err := b.startServer(ctx, name, binary)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -60,9 +62,9 @@ func (b *bench) startRelay(ctx context.Context, name, binary string) (*process, 
 	return p, c, err
 }
 
-func (b *bench) serve(ctx context.Context, name, binary string, env ...string) (*process, error) {
+func (b *bench) startServer(ctx context.Context, name, binary string, env ...string) (*process, error) {
 	_, limits := liftedLimits()
-	return b.start(ctx, name, b.newDir(), append(limits, env...), binary, "relay", "serve", "--port", "0", "--store-dir", b.newDir())
+	return b.startProcess(ctx, name, b.newDir(), append(limits, env...), binary, "relay", "serve", "--port", "0", "--store-dir", b.newDir())
 }
 
 // startBinaries starts the relay and then the earlier binary, if there is one.
@@ -80,10 +82,10 @@ func (b *bench) comparePushes(ctx context.Context, row string, senders, n int) e
 	for _, p := range b.running {
 		entries = append(entries, b.pushEntry(p, senders, n))
 	}
-	return b.compare(ctx, row, entries)
+	return b.compareEntries(ctx, row, entries)
 }
 
-func (b *bench) push(ctx context.Context, row string, senders, n int) error {
+func (b *bench) measurePushes(ctx context.Context, row string, senders, n int) error {
 	if err := b.startBinaries(ctx); err != nil {
 		return err
 	}
@@ -98,7 +100,7 @@ func (b *bench) push(ctx context.Context, row string, senders, n int) error {
 		if p.client, err = peer.Connect(ctx, p.url, senders, b.mail); err != nil {
 			return err
 		}
-		b.report.note(peer.Note)
+		b.report.addNote(peer.Note)
 	}
 	if senders > 1 {
 		if _, err := b.startBare(ctx); err != nil {
@@ -108,7 +110,7 @@ func (b *bench) push(ctx context.Context, row string, senders, n int) error {
 	return b.comparePushes(ctx, row, senders, n)
 }
 
-func (b *bench) cycle(ctx context.Context) error {
+func (b *bench) measureCycle(ctx context.Context) error {
 	if err := b.startBinaries(ctx); err != nil {
 		return err
 	}
@@ -118,8 +120,8 @@ func (b *bench) cycle(ctx context.Context) error {
 		p := b.running[1]
 		entries = append(entries, b.cycleEntry(p.name, p, b.other), b.cycleEntry(p.name+", current client", p, b.binary))
 	}
-	b.report.note("The push, pull and ack rows run each binary's own `agentmbx bench` and show the latency of a push.")
-	return b.compare(ctx, "push, pull and ack", entries)
+	b.report.addNote("The push, pull and ack rows run each binary's own `agentmbx bench` and show the latency of a push.")
+	return b.compareEntries(ctx, "push, pull and ack", entries)
 }
 
 func (b *bench) cycleEntry(name string, p *process, binary string) entry {
@@ -141,7 +143,7 @@ func (b *bench) fullStore(ctx context.Context) error {
 	if _, _, err := b.startRelay(ctx, "relay, empty store", b.binary); err != nil {
 		return err
 	}
-	b.report.note(fmt.Sprintf("The full store also has %s enrolled hosts.", display.Count(b.storedHosts)))
+	b.report.addNote(fmt.Sprintf("The full store also has %s enrolled hosts.", display.Count(b.storedHosts)))
 	if err := b.comparePushes(ctx, "full store, 1 per request", b.senders, 1); err != nil {
 		return err
 	}
@@ -156,7 +158,7 @@ func (b *bench) startDeepAndEmpty(ctx context.Context, queues int) error {
 	}
 	var g errgroup.Group
 	for sender := range queues {
-		g.Go(func() error { return deep.fill(ctx, sender, b.depth) })
+		g.Go(func() error { return deep.fillQueue(ctx, sender, b.depth) })
 	}
 	if err := g.Wait(); err != nil {
 		return err
@@ -176,8 +178,8 @@ func (b *bench) deepQueues(ctx context.Context) error {
 	return b.comparePushes(ctx, "deep queues, 1 per request", b.senders, 1)
 }
 
-// pull measures one host that pulls and acknowledges full pages.
-func (b *bench) pull(ctx context.Context) error {
+// measurePulls measures one host that pulls and acknowledges full pages.
+func (b *bench) measurePulls(ctx context.Context) error {
 	const pages = 6
 	if err := b.startDeepAndEmpty(ctx, 1); err != nil {
 		return err
@@ -186,7 +188,7 @@ func (b *bench) pull(ctx context.Context) error {
 	for _, p := range b.running {
 		c, host := p.client.(*relayClient), caller(b.to[0])
 		entries = append(entries, entry{p.name, p, func(ctx context.Context) (sample, error) {
-			if err := c.fill(ctx, 0, pages*b.page); err != nil {
+			if err := c.fillQueue(ctx, 0, pages*b.page); err != nil {
 				return sample{}, err
 			}
 			var pulled int64
@@ -203,7 +205,7 @@ func (b *bench) pull(ctx context.Context) error {
 			return s, err
 		}})
 	}
-	return b.compare(ctx, fmt.Sprintf("pull and ack, %d per page", b.page), entries)
+	return b.compareEntries(ctx, fmt.Sprintf("pull and ack, %d per page", b.page), entries)
 }
 
 func (b *bench) pollLatency(ctx context.Context) error {
@@ -212,8 +214,8 @@ func (b *bench) pollLatency(ctx context.Context) error {
 		return err
 	}
 	delivery := func(l load.Latency) load.Quantiles { return l.Delivery }
-	b.report.note("The long poll row shows the time from the response to a push until the waiting host has the item.")
-	return b.compare(ctx, "long poll, 100 items/s offered", []entry{b.commandEntry(p.name, p, b.binary, delivery, "--senders 1 --targets 1 --rate 100")})
+	b.report.addNote("The long poll row shows the time from the response to a push until the waiting host has the item.")
+	return b.compareEntries(ctx, "long poll, 100 items/s offered", []entry{b.commandEntry(p.name, p, b.binary, delivery, "--senders 1 --targets 1 --rate 100")})
 }
 
 // idlePolls measures the relay while it holds many long polls and receives nothing.
@@ -223,7 +225,7 @@ func (b *bench) idlePolls(ctx context.Context, p *process, c *relayClient) error
 	if err != nil {
 		return err
 	}
-	if err := c.enrol(ctx, hosts); err != nil {
+	if err := c.enrolHosts(ctx, hosts); err != nil {
 		return err
 	}
 	without, _, err := memoryOf(p.pid())
