@@ -31,7 +31,7 @@ func benchMiB() int {
 }
 
 const (
-	benchItem    = 3700 // bytes, two to a page
+	benchItem    = 3700 // bytes; two fit in a page
 	benchQueues  = 500
 	benchWriters = 8
 )

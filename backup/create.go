@@ -66,20 +66,20 @@ func (f *Folder) Create(ctx context.Context, src Source, file string, progress f
 	return m.manifest, nil
 }
 
-// createJob is a backup on its way.
+// createJob holds the state of one call of [Folder.Create].
 type createJob struct {
 	*Folder
 	src          Source
 	progress     func(stage string, done, total int64)
-	path         string   // its final name
-	plainPath    string   // where what is not encrypted goes first
-	writeDir     string   // what is written to now
-	createdFiles []string // what was written for it and is to go when it fails
-	hasMarker    bool     // the note in the folder is ours
+	path         string   // the backup's final path
+	plainPath    string   // the temporary, unencrypted copy
+	writeDir     string   // the folder currently being written to, for errors
+	createdFiles []string // files to remove if the backup fails
+	hasMarker    bool     // this job wrote the pending marker
 	manifest     Receipt
 }
 
-// prepareNumbered settles where the folder's next backup goes.
+// prepareNumbered chooses the number and path of the folder's next backup, and frees space for it.
 func (m *createJob) prepareNumbered(ctx context.Context) error {
 	if err := m.prepareDir(); err != nil {
 		return err
@@ -102,13 +102,13 @@ func (m *createJob) prepareNumbered(ctx context.Context) error {
 		}
 	}
 	m.plainPath = strings.TrimSuffix(m.path, ".age") + m.partialSuffix()
-	if err := m.sweepBackup(m.path); err != nil { // of a run that was killed in this very second
+	if err := m.sweepBackup(m.path); err != nil { // a run may have been killed in this same second
 		return err
 	}
 	return m.checkAbsent()
 }
 
-// prepareNamed looks at the place that the operator chose.
+// prepareNamed checks the destination that the operator chose, and marks the backup as pending.
 func (m *createJob) prepareNamed(ctx context.Context, file string) error {
 	if !filepath.IsAbs(file) {
 		return fmt.Errorf("%w: %s is not an absolute path", ErrRefused, file)
@@ -132,7 +132,7 @@ func (m *createJob) prepareNamed(ctx context.Context, file string) error {
 	if err := m.checkName(dir, filepath.Base(m.path)); err != nil {
 		return err
 	}
-	// What a crash left of an earlier run to this file.
+	// Clean up after a crashed backup to the same file.
 	if err := m.sweepBackup(m.path); err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (m *createJob) prepareNamed(ctx context.Context, file string) error {
 			return err
 		}
 		m.plainPath = m.plainCopyPath()
-		if err := m.removeOwnFile(m.plainPath); err != nil { // of a run that was killed
+		if err := m.removeOwnFile(m.plainPath); err != nil { // left by a run that was killed
 			return err
 		}
 	}
@@ -157,8 +157,8 @@ func (m *createJob) prepareNamed(ctx context.Context, file string) error {
 	return nil
 }
 
-// writeVerified makes the finished, verified file and its receipt, both under the names
-// of unfinished ones.
+// writeVerified copies, verifies and encrypts the store under a temporary name, and fills
+// in the manifest.
 func (m *createJob) writeVerified(ctx context.Context) error {
 	m.reachStep("copy")
 	if err := m.copyStore(ctx, m.plainPath); err != nil {
@@ -189,7 +189,8 @@ func (m *createJob) writeVerified(ctx context.Context) error {
 }
 
 func (m *createJob) copyStore(ctx context.Context, plain string) error {
-	// Copy removes what it made when it fails, and what it did not make must stay.
+	// A failed Copy removes its own file. Record the file only on success, so that cleanup
+	// never removes one that existed before.
 	if err := m.src.Copy(ctx, plain, sqlite.CopyOptions{Redact: m.Redact, Config: m.configToInclude(), Progress: func(done, total int64) {
 		m.reachStep("copying")
 		m.progress("copy", done, total)
@@ -225,7 +226,8 @@ func (m *createJob) encryptCopy(ctx context.Context, plain string) error {
 	return m.removeFile(plain)
 }
 
-// publishFiles writes the receipt and gives both files their names; see Create.
+// publishFiles writes the manifest and gives both files their final names, in the order
+// that [Folder.Create] describes.
 func (m *createJob) publishFiles() error {
 	b, err := m.manifest.encode()
 	if err != nil {
@@ -265,8 +267,8 @@ func (m *createJob) publishFiles() error {
 	return nil
 }
 
-// renameCreated is the rename of something that was made. A name that it has by now is
-// one more to take away, also when the old one could not be taken from it.
+// renameCreated renames a file that this job created. It records the new name for cleanup
+// even if the old name could not be removed.
 func (m *createJob) renameCreated(from, to string) error {
 	named, err := renameNoReplace(from, to, m.removeFile)
 	if named {
@@ -275,8 +277,8 @@ func (m *createJob) renameCreated(from, to string) error {
 	return err
 }
 
-// removeCreated removes what was made, the last first: a receipt goes before its file.
-// What it cannot remove the next sweep finds.
+// removeCreated removes the job's files in reverse order, so that a manifest goes before
+// its backup. The next sweep handles any that cannot be removed.
 func (m *createJob) removeCreated() (err error) {
 	for i := len(m.createdFiles) - 1; i >= 0; i-- {
 		if e := m.removeFile(m.createdFiles[i]); e != nil && !errors.Is(e, fs.ErrNotExist) {
@@ -289,7 +291,7 @@ func (m *createJob) removeCreated() (err error) {
 	return err
 }
 
-// writeNew writes a small file that must not exist, durably.
+// writeNew creates, writes and syncs a small file, which must not exist.
 func writeNew(path string, b []byte) error {
 	f, err := owner.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -298,9 +300,9 @@ func writeNew(path string, b []byte) error {
 	return safefile.Fill(f, b)
 }
 
-// renameNoReplace gives a file its name unless something has it by now. A link cannot
-// replace what is there; a file system without links gets a look and a rename.
-// named reports whether the file has its name, error or not.
+// renameNoReplace renames a file unless the new name exists. It uses a hard link, which
+// cannot overwrite a file, and falls back to a check and a rename on file systems without
+// links. named reports whether the new name was created, even if err is not nil.
 func renameNoReplace(from, to string, remove func(string) error) (named bool, err error) {
 	err = os.Link(from, to)
 	if err == nil {

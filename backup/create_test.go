@@ -305,7 +305,7 @@ func limitedChild(args []string) error {
 	if err := createChild([]string{args[0], "", "", "0", args[2]}); err == nil {
 		return errors.New("the backup was taken")
 	}
-	return nil // as it should be
+	return nil
 }
 
 // If any write runs out of space, the new backup is removed and earlier ones are kept.
@@ -322,7 +322,7 @@ func TestCreateWritesFail(t *testing.T) {
 	for _, recipient := range []string{"", id.Recipient().String()} {
 		for _, limit := range []int64{8192, r.Bytes / 2, r.Bytes - 1, r.Bytes} {
 			if limit == r.Bytes && recipient == "" {
-				continue // it fits
+				continue // the unencrypted backup fits
 			}
 			runChild(t, "limited", dir, fmt.Sprint(limit), recipient)
 			if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {

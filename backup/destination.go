@@ -21,7 +21,7 @@ func (f *Folder) CheckDestination(file string) error {
 	return m.checkAbsent()
 }
 
-// checkName refuses names under which a file would be taken for something else.
+// checkName refuses names that are reserved for the store, numbered backups or temporary files.
 func (m *createJob) checkName(dir, base string) error {
 	low := strings.ToLower(base)
 	for _, end := range []string{".partial", manifestSuffix, failedSuffix, "-wal", "-shm", "-journal"} {
@@ -44,7 +44,7 @@ func (m *createJob) checkName(dir, base string) error {
 	return nil
 }
 
-// sameFolder reports whether two paths lead to one folder that is there.
+// sameFolder reports whether two paths lead to the same existing folder.
 func sameFolder(a, b string) bool {
 	sa, err := os.Stat(a)
 	if err != nil {
@@ -54,8 +54,8 @@ func sameFolder(a, b string) bool {
 	return err == nil && os.SameFile(sa, sb)
 }
 
-// checkAbsent refuses a place where something stands, or beside which something does
-// that would make it a live store's database.
+// checkAbsent returns [ErrExists] if the backup's path or its manifest exists. It also
+// refuses SQLite side files there, which would make the backup look like a live store.
 func (m *createJob) checkAbsent() error {
 	for _, end := range []string{"", manifestSuffix, "-wal", "-shm", "-journal"} {
 		p := m.path + end

@@ -19,10 +19,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// ageHeader is how every age file begins. A file is known by it, not by its name.
+// ageHeader is the first line of every age file. Encryption is detected by it, not by the
+// file name.
 const ageHeader = "age-encryption.org/v1\n"
 
-// digest is what was seen of a stream.
+// digest is a writer that counts and hashes its input.
 type digest struct {
 	n int64
 	h hash.Hash
@@ -37,7 +38,8 @@ func (d *digest) Write(p []byte) (int, error) {
 
 func (d *digest) hex() string { return hex.EncodeToString(d.h.Sum(nil)) }
 
-// copyStream copies r to w until ctx ends, and tells how far it is.
+// copyStream copies r to w until EOF or until ctx ends. progress, which may be nil,
+// receives the number of bytes copied.
 func copyStream(ctx context.Context, w io.Writer, r io.Reader, progress func(done int64)) (n int64, err error) {
 	buf := make([]byte, 256<<10)
 	for {
@@ -114,7 +116,8 @@ func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipien
 	if read.hex() != sum {
 		return nil, fmt.Errorf("%s changed during encryption", plain)
 	}
-	// Nobody here can open it. What can be known is that all of it was written.
+	// The relay may have no identity to decrypt the file, so only check that it reads back
+	// as written.
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
@@ -165,15 +168,15 @@ func (s *syncingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// decryptedPrefix begins the name of the private copy that an encrypted backup of
-// this relay is opened into; SweepPartials knows it.
+// decryptedPrefix returns the name prefix of this relay's temporary decrypted copies, which
+// SweepPartials removes.
 func decryptedPrefix(key wire.PublicKey) string { return ".decrypted-" + shortKey(key) + "-" }
 
-// decryptToTemp opens the age file at path into a private file in dir whose name begins
-// with prefix. It stays locked
-// while it is open, so that no sweep takes it away; whoever gets it removes and
-// closes it. w sees the plain bytes too. An age file is never smaller than what it
-// holds, so the room it needs is known.
+// decryptToTemp decrypts the age file at path to w and to a new private file in dir, whose
+// name begins with prefix. The file is locked while it is open, so that a sweep skips it.
+// The caller must remove and close it.
+//
+// The free space check uses the age file's size, which is never less than the plaintext's.
 func decryptToTemp(ctx context.Context, path, dir, prefix string, ids []age.Identity, w io.Writer, progress func(done, total int64)) (plain *os.File, err error) {
 	in, st, err := openRegular(path)
 	if err != nil {
@@ -191,11 +194,11 @@ func decryptToTemp(ctx context.Context, path, dir, prefix string, ids []age.Iden
 	if free, disk, err := safefile.Space(dir); err == nil && free < st.Size()+reservedSpace(disk)/2 {
 		return nil, noSpaceError(dir, st.Size()+reservedSpace(disk)/2, free, "to decrypt the backup")
 	}
-	f, err := owner.CreateTemp(dir, prefix+"*.partial") // 0600, and new
+	f, err := owner.CreateTemp(dir, prefix+"*.partial") // mode 0600
 	if err != nil {
 		return nil, fmt.Errorf("decrypt: %w", err)
 	}
-	_ = lockFile(f) // nobody else has it; where files cannot be locked, nobody sweeps
+	_ = lockFile(f) // the file is new, so this fails only on a file system without locks
 	src := &errorReader{r: r}
 	_, err = copyStream(ctx, io.MultiWriter(f, w), src, func(n int64) { progress(n, st.Size()) })
 	if src.err != nil {
@@ -207,16 +210,15 @@ func decryptToTemp(ctx context.Context, path, dir, prefix string, ids []age.Iden
 	return f, nil
 }
 
-// lockFile takes a file for as long as it is open, unless somebody has it.
+// lockFile locks f exclusively until it is closed. It fails if the file is already locked.
 func lockFile(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
 
-// decryptError says that an age file, or the identity for it, is at fault.
+// decryptError means that an age file is damaged or that no identity matches it.
 type decryptError struct{ err error }
 
 func (e *decryptError) Unwrap() error { return e.err }
 
-// forOtherIdentity reports whether the file is for other identities, as far as anybody
-// without them can tell.
+// forOtherIdentity reports whether decryption failed because no identity matched.
 func (e *decryptError) forOtherIdentity() bool {
 	return errors.As(e.err, new(*age.NoIdentityMatchError))
 }

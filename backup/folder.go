@@ -49,8 +49,8 @@ type Folder struct {
 	// Free returns the free bytes on the device of dir. If nil, the system is asked.
 	Free func(dir string) (int64, error)
 
-	onStep func(name string)       // for tests: told as each step begins
-	unlink func(path string) error // os.Remove, but in tests of devices that fail
+	onStep func(name string)       // test hook, called before each step
+	unlink func(path string) error // replaces os.Remove in tests
 }
 
 func (f *Folder) removeFile(path string) error {
@@ -60,17 +60,17 @@ func (f *Folder) removeFile(path string) error {
 	return os.Remove(path)
 }
 
-// reachStep tells a test how far the work is.
+// reachStep calls the test hook, if there is one.
 func (f *Folder) reachStep(name string) {
 	if f.onStep != nil {
 		f.onStep(name)
 	}
 }
 
-// numberedName is how the folder's own backups and their receipts are called.
+// numberedName matches the names of numbered backups and their manifests.
 var numberedName = regexp.MustCompile(`^relay-\d{8}T\d{6}Z-(\d{6,15})\.db(\.age)?(\.json)?$`)
 
-// backupName is that of the n-th backup.
+// backupName returns the file name of backup number n.
 func (f *Folder) backupName(at time.Time, n int64) string {
 	name := fmt.Sprintf("relay-%s-%06d.db", at.UTC().Format("20060102T150405Z"), n)
 	if len(f.Recipients) > 0 {
@@ -79,13 +79,13 @@ func (f *Folder) backupName(at time.Time, n int64) string {
 	return name
 }
 
-// shortKey is a relay's key in a file name: what another relay that shares the
-// folder has there is not ours to sweep.
+// shortKey abbreviates a relay's key for file names, so that relays that share a folder do
+// not sweep each other's files.
 func shortKey(key wire.PublicKey) string {
 	return strings.ReplaceAll(key.Fingerprint(), "-", "")[:8]
 }
 
-// partialSuffix marks what this relay writes until it is whole.
+// partialSuffix returns the suffix of this relay's unfinished files.
 func (f *Folder) partialSuffix() string { return "." + shortKey(f.Key) + ".partial" }
 
 // isPartial reports whether name is one of this relay's unfinished files.
@@ -105,16 +105,17 @@ type Entry struct {
 	// FailedAt is when it failed a verification or a drill; zero if it has not.
 	FailedAt time.Time `json:"failed_at,omitzero"`
 
-	size int64 // of the file
+	size int64 // the file's actual size
 }
 
 // isFailed reports whether it is one of the folder's own backups and has failed.
 func (e Entry) isFailed() bool { return e.Ours && e.Receipt.N > 0 && !e.FailedAt.IsZero() }
 
-// isCounted reports whether retention may ever remove it.
+// isCounted reports whether e is a verified, numbered backup of this relay, and so counts
+// for retention.
 func (e Entry) isCounted() bool { return e.Ours && e.Verified && e.Receipt.N > 0 }
 
-// countedBackups picks the backups that count, in the order of list.
+// countedBackups returns the entries that count for retention, in the order of list.
 func countedBackups(list []Entry) (kept []Entry) {
 	for _, e := range list {
 		if e.isCounted() {
@@ -153,8 +154,8 @@ func (f *Folder) List(ctx context.Context) ([]Entry, error) {
 	return list, nil
 }
 
-// readEntry looks at the file of this name and at its receipt. ok is false for a
-// receipt of something else, which is nobody's business here.
+// readEntry describes the named backup from its manifest and its file's metadata. ok is
+// false if the JSON file is unrelated to backups.
 func (f *Folder) readEntry(name string) (e Entry, ok bool) {
 	path := filepath.Join(f.Dir, name)
 	r, err := ReadReceipt(path)
@@ -212,18 +213,16 @@ func (f *Folder) now() time.Time {
 	return f.Now()
 }
 
-// numberInName is the number in the name of one of a folder's own backups, 0 in any
-// other name.
+// numberInName returns the number in a numbered backup's name, or 0 for any other name.
 func numberInName(name string) (n int64) {
 	if m := numberedName.FindStringSubmatch(name); m != nil {
-		n, _ = strconv.ParseInt(m[1], 10, 64) // digits, by the pattern
+		n, _ = strconv.ParseInt(m[1], 10, 64) // the pattern matches only digits
 	}
 	return n
 }
 
-// nextNumber is the number of the next backup: above that of each of ours. What others
-// say of theirs is their business, and so is what a receipt says that nobody of
-// us could have written.
+// nextNumber returns a number above those of all this relay's backups. It ignores other
+// relays' backups and invalid manifests.
 func (f *Folder) nextNumber(list []Entry) (int64, error) {
 	n, last := int64(0), ""
 	for _, e := range list {

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
-const maxIdentityFileBytes = 64 << 10 // of a file of identities
+const maxIdentityFileBytes = 64 << 10
 
 // ParseRecipients reads age recipients separated by commas or white space. The identity
 // of any one of them decrypts the backups. It returns nil for an empty list.
@@ -24,7 +24,7 @@ func ParseRecipients(s string) ([]age.Recipient, error) {
 		return nil, errors.New("the age recipients contain only a comment: expected a public key, age1…")
 	}
 	for i, word := range words {
-		// The words stay out of the error: one may be a secret key, by mistake.
+		// Errors must not quote the word, which may be a misplaced secret key.
 		if strings.HasPrefix(strings.ToUpper(word), "AGE-SECRET-KEY-") {
 			return nil, fmt.Errorf("age recipient %d is a secret key: use its public key, age1…", i+1)
 		}
@@ -34,7 +34,7 @@ func ParseRecipients(s string) ([]age.Recipient, error) {
 		}
 		list = append(list, r...)
 	}
-	if len(list) > 1 { // age refuses a mixture that would weaken the stronger ones
+	if len(list) > 1 { // age refuses to mix post-quantum recipients with weaker ones
 		if _, err := age.Encrypt(io.Discard, list...); err != nil {
 			return nil, errors.New("these age recipients cannot be used together: post-quantum recipients cannot be mixed with others")
 		}
@@ -57,7 +57,7 @@ func recipientWords(s string) (words []string) {
 
 // ReadIdentities reads a file with one age identity per line.
 func ReadIdentities(path string) ([]age.Identity, error) {
-	f, err := os.Open(path) // the operator's own, also through a link or a pipe
+	f, err := os.Open(path) // the operator chose the path, so links and pipes are allowed
 	if err != nil {
 		return nil, fmt.Errorf("read the age identities: %w", err)
 	}

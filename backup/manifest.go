@@ -27,8 +27,8 @@ type Receipt struct {
 	// N increases with each backup in a folder and orders them, because clocks can be
 	// wrong. It is 0 for a backup to a named file, which is never pruned.
 	N      int64  `json:"n"`
-	Bytes  int64  `json:"bytes"`  // of the file
-	SHA256 string `json:"sha256"` // of the file, lowercase hex
+	Bytes  int64  `json:"bytes"`  // size of the file
+	SHA256 string `json:"sha256"` // hash of the file, in lowercase hex
 	// Encrypted is set for an age file. PlainBytes and PlainSHA256 then describe the
 	// decrypted content.
 	Encrypted   bool   `json:"encrypted,omitempty"`
@@ -41,15 +41,15 @@ type Receipt struct {
 	Fingerprint string        `json:"relay_fingerprint"` // of the key that a restore requires
 	Epoch       string        `json:"epoch"`
 	Schema      int           `json:"schema"`
-	Version     string        `json:"version"` // of agentmbx
-	Items       int64         `json:"items"`   // queued and held
+	Version     string        `json:"version"` // agentmbx version
+	Items       int64         `json:"items"`   // queued and held items
 	ItemBytes   int64         `json:"item_bytes"`
-	Enrolments  int64         `json:"enrolments"`                // live
+	Enrolments  int64         `json:"enrolments"`                // live enrolments
 	Contents    string        `json:"contents_sha256,omitempty"` // see Contents
 	Took        time.Duration `json:"took_ns"`
 	Verified    bool          `json:"verified"`                   // it passed Verify before it got its final name
 	Removed     []string      `json:"removed_for_room,omitempty"` // older backups that were removed to free space for it
-	// Restore is the command that restores it.
+	// Restore is the command that restores the backup.
 	Restore string `json:"restore_command"`
 	// Warning reports a retention shortfall. It is set in the result of a backup job and
 	// on the newest good backup of a list, and is not written to the manifest file.
@@ -64,7 +64,7 @@ const (
 	manifestType     = "relay-backup"
 	manifestSuffix   = ".json"
 	maxManifestBytes = 64 << 10
-	maxBackupNumber  = 999_999_999_999_999 // as far as numberedName goes; a receipt that says more is none
+	maxBackupNumber  = 999_999_999_999_999 // the largest number that numberedName matches
 )
 
 // Key returns the relay key that the backup belongs to. It is zero unless the manifest
@@ -88,7 +88,7 @@ func ReadReceipt(path string) (Receipt, error) {
 
 var errNewerManifest = errors.New("invalid backup manifest: unknown type or version; a newer agentmbx may have written it")
 
-// parseManifest reads a receipt that anybody may have written.
+// parseManifest decodes and validates an untrusted manifest.
 func parseManifest(b []byte) (r Receipt, err error) {
 	bad := func(what string) (Receipt, error) { return Receipt{}, errors.New("invalid backup manifest: " + what) }
 	if len(b) > maxManifestBytes {
@@ -118,7 +118,7 @@ func parseManifest(b []byte) (r Receipt, err error) {
 
 func isSHA256(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }
 
-// encode is the receipt as its file holds it.
+// encode returns the contents of the manifest file.
 func (r Receipt) encode() ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -128,8 +128,8 @@ func (r Receipt) encode() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// checkEncoded makes sure that what is going to be written as the receipt of the
-// backup at path will be taken for that when it is read.
+// checkEncoded checks that b, the encoding of r, will be accepted as the manifest of the
+// backup at path.
 func (r Receipt) checkEncoded(b []byte, path string) error {
 	was, err := parseManifest(b)
 	switch base := filepath.Base(path); {
@@ -156,8 +156,8 @@ func (r Receipt) TakenFrom(storeDir string) bool {
 	return strings.Contains(r.Restore+" ", " --store-dir "+input.ShellQuote(storeDir)+" ")
 }
 
-// openRegular opens a regular file for reading. A link is not followed, and
-// nothing that is opened waits for its other end.
+// openRegular opens a regular file for reading. It does not follow a symbolic link or block
+// on a named pipe.
 func openRegular(path string) (*os.File, os.FileInfo, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {

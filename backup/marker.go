@@ -11,9 +11,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// A backup to a file of the operator's choosing is written where no sweep looks.
-// So a note stands in the folder meanwhile: one line, the path of the unfinished
-// file.
+// SweepPartials scans only the backup folder. While a backup is written to a named file
+// elsewhere, a marker file in that folder therefore holds the unfinished file's path, on
+// one line.
 const (
 	pendingMarkerPrefix = ".making-"
 	maxMarkerBytes      = 16 << 10
@@ -21,12 +21,12 @@ const (
 
 func (f *Folder) markerName() string { return pendingMarkerPrefix + shortKey(f.Key) }
 
-// plainCopyPath is where what goes to such a file encrypted stands before.
+// plainCopyPath returns the path of the temporary, unencrypted copy for an encrypted backup
+// to a named file.
 func (f *Folder) plainCopyPath() string { return filepath.Join(f.Dir, "plain-copy"+f.partialSuffix()) }
 
-// writeMarker writes down where the backup is made, before it is. A folder that cannot
-// take the note must not be in the way of a backup to another disk: it may be why
-// the operator wants one there.
+// writeMarker records the backup's path before the backup is written. A failure is only
+// logged, because a broken backup folder may be the reason for a backup to another disk.
 func (m *createJob) writeMarker() {
 	path := filepath.Join(m.Dir, m.markerName())
 	err := m.prepareDir()
@@ -50,7 +50,7 @@ func (m *createJob) writeMarker() {
 	}
 }
 
-// removeMarker removes the note; one that stays does no harm.
+// removeMarker removes the job's marker. It ignores errors, because a stale marker is harmless.
 func (m *createJob) removeMarker() {
 	if m.hasMarker {
 		m.hasMarker = false
@@ -58,8 +58,8 @@ func (m *createJob) removeMarker() {
 	}
 }
 
-// sweepMarkedBackup settles what a crash left of a backup to a file elsewhere. The note
-// is believed only as far as it names what we call our unfinished files.
+// sweepMarkedBackup cleans up after a crashed backup to a named file. It follows the marker
+// only to a path that has this relay's partial suffix.
 func (f *Folder) sweepMarkedBackup() error {
 	note := filepath.Join(f.Dir, f.markerName())
 	st, err := os.Lstat(note)

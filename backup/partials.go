@@ -26,7 +26,7 @@ func DrillPrefix(key wire.PublicKey) string { return fmt.Sprintf(".drill-%x-", k
 func (f *Folder) SweepPartials() error {
 	st, err := os.Lstat(f.Dir)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !st.IsDir() {
-		return nil // prepare says so when somebody wants to write there
+		return nil // prepareDir reports this when a backup is taken
 	}
 	if err != nil {
 		return fmt.Errorf("clean up the backup folder: %w", err)
@@ -35,7 +35,7 @@ func (f *Folder) SweepPartials() error {
 	if err != nil {
 		return fmt.Errorf("clean up the backup folder: %w", err)
 	}
-	// A receipt decides what becomes of its backup, so receipts come first.
+	// Handle manifests first, because a manifest decides whether its backup is kept.
 	var errs []error
 	for _, e := range entries {
 		if name, ok := strings.CutSuffix(e.Name(), manifestSuffix+f.partialSuffix()); ok && f.isPartial(e.Name()) {
@@ -55,15 +55,15 @@ func (f *Folder) SweepPartials() error {
 		case strings.HasPrefix(e.Name(), DrillPrefix(f.Key)):
 			if st, err := os.Lstat(path); err == nil && st.IsDir() && f.ownsFile(path, st) {
 				f.logger().Info("removing the scratch folder of an interrupted drill", "folder", path)
-				errs = append(errs, os.RemoveAll(path)) // which follows no link
+				errs = append(errs, os.RemoveAll(path)) // RemoveAll does not follow links
 			}
 		}
 	}
 	return errors.Join(append(errs, safefile.Sync(f.Dir))...)
 }
 
-// sweepBackup settles what a crash left of the backup to path. Where the backup has
-// its name already its receipt gets it too; see Create.
+// sweepBackup cleans up after a crashed backup to path. If the backup already has its final
+// name, its manifest is renamed too; see [Folder.Create].
 func (f *Folder) sweepBackup(path string) error {
 	receipt := path + manifestSuffix
 	aside := receipt + f.partialSuffix()
@@ -84,7 +84,7 @@ func (f *Folder) sweepBackup(path string) error {
 	return errors.Join(f.removeOwnFile(path+f.partialSuffix()), f.removeOwnFile(aside))
 }
 
-// removeOwnFile removes a plain file of ours, when it is there.
+// removeOwnFile removes path if it is a regular file that this process could have created.
 func (f *Folder) removeOwnFile(path string) error {
 	st, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -100,8 +100,8 @@ func (f *Folder) removeOwnFile(path string) error {
 	return nil
 }
 
-// isLocked reports whether a process has the decrypted copy at path: to verify a
-// backup takes no lock of the store.
+// isLocked reports whether a process is using the decrypted copy at path. A verification
+// may be running, because it does not take the store's lock.
 func isLocked(path string) bool {
 	f, _, err := openRegular(path)
 	if err != nil {

@@ -45,9 +45,10 @@ func (f *Folder) planWithCheck(ctx context.Context, good int64, record bool) ([]
 	return f.planRetention(list)
 }
 
-// checkNewest reads the newest verified backups of list until one is what its receipt
-// says: those before it do not count any more. Older ones are removed for the sake
-// of the newest, and a receipt does not know what became of its file.
+// checkNewest hashes the verified backups of list, newest first, until one matches its
+// manifest. It returns a copy of list in which the ones that did not match are no longer
+// verified. A manifest does not show later damage, so this must precede the removal of
+// older backups.
 func (f *Folder) checkNewest(ctx context.Context, list []Entry, record bool) ([]Entry, error) {
 	list = slices.Clone(list)
 	for i := range list {
@@ -179,16 +180,14 @@ func (f *Folder) applyPlan(ctx context.Context, good int64) (done []Decision, er
 	return plan, nil
 }
 
-// removeBackup takes a backup away, the way it came: its receipt stops to count first,
-// and goes last.
-//
-//	NAME, NAME.json.partial   the sweep gives the receipt its name again: whole
-//	NAME.json.partial         swept
+// removeBackup deletes a backup in the reverse order of its creation. The manifest is
+// renamed to its partial name first and removed last. After a crash, the sweep restores the
+// manifest's name if the backup still exists, and otherwise removes the manifest.
 func (f *Folder) removeBackup(e Entry) error {
 	if e.Receipt.N == 0 || !e.Ours {
 		return fmt.Errorf("%w: it is not one of this relay's numbered backups", ErrRefused)
 	}
-	// Once more: what stands there must be what was listed.
+	// Check that the file is still the one that was listed.
 	if st, err := os.Lstat(e.Path); err != nil {
 		return err
 	} else if !st.Mode().IsRegular() || st.Size() != e.size || filepath.Dir(e.Path) != f.Dir {

@@ -76,10 +76,9 @@ type RestoreOptions struct {
 	// Free returns the free bytes on the device of dir. If nil, the system is asked.
 	Free func(dir string) (int64, error)
 
-	// onStep, for tests, is told of each step before and after it is done; its
-	// error is the step's.
+	// onStep is a test hook that is called before and after each step. Its error fails the step.
 	onStep func(name string, done bool) error
-	link   func(old, new string) error // os.Link, but in tests of file systems without
+	link   func(old, new string) error // replaces os.Link in tests
 }
 
 // RestoreReceipt describes what a restore did, or would do. It is stored in the relay
@@ -89,8 +88,8 @@ type RestoreReceipt struct {
 	Type          string         `json:"type"` // "relay-restore"
 	At            time.Time      `json:"at"`
 	Actor         string         `json:"actor"`
-	Version       string         `json:"version"` // of agentmbx
-	Source        string         `json:"source"`  // the file
+	Version       string         `json:"version"` // agentmbx version
+	Source        string         `json:"source"`  // the backup's path or URL
 	SHA256        string         `json:"sha256"`
 	TakenAt       time.Time      `json:"taken_at"` // see Report.TakenAt
 	AgeSeconds    int64          `json:"age_seconds"`
@@ -128,34 +127,34 @@ func Preview(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {
 // ErrRestored means that the store was replaced, but a later step failed.
 var ErrRestored = errors.New("the backup was restored")
 
-// Names in a store's folder.
+// Names of the folders that a restore uses.
 const (
-	restoreWorkDir = "restore.partial" // what is being restored; see SweepRestore
+	restoreWorkDir = "restore.partial" // holds the restore's files; see SweepRestore
 	rollbackFolder = "rollback"
-	asideFolder    = "aside" // in the work folder: the parts of a store that a folded copy of it is kept of
+	asideFolder    = "aside" // in the work folder; holds the side files of a store that was checkpointed in a copy
 )
 
 // tryAnotherHint ends the error for a backup that cannot be restored.
 const tryAnotherHint = "nothing was restored: choose another backup from agentmbx relay backups"
 
-// restoreJob is the work of one restore. All of it stands in one folder in the
-// store's own until the rename.
+// restoreJob holds the state of one restore. Until the final rename, its files are in a
+// work folder inside the store's folder.
 type restoreJob struct {
 	RestoreOptions
 	dryRun          bool
-	workDir         string // the folder
-	dbPath, newPath string // the store's database, and what will replace it
-	report          Report // of the backup
+	workDir         string
+	dbPath, newPath string // the store's database and its replacement
+	report          Report // the backup's verification
 	current         currentStore
 	accessRecords   []sqlite.Access
 	config          []byte   // the backup's configuration file
 	callerWarnings  []string // from RestoreOptions.Warnings
 	receipt         RestoreReceipt
 	startedAt       time.Time
-	earlyWarnings   []string     // warnings from before the new store's transaction
+	earlyWarnings   []string     // warnings from before the merge transaction
 	copied          bool         // the backup is in the work folder
 	waitForSync     func() error // waits until that copy is on disk
-	beganWriting    bool         // something was written that a failure leaves out again
+	beganWriting    bool         // an error should now add that the store was not changed
 	swapped         bool         // the new store is in place
 }
 
@@ -210,7 +209,7 @@ func (w *restoreJob) setDefaults() {
 	w.receipt = RestoreReceipt{V: 1, Type: "relay-restore", At: w.startedAt, Actor: w.Actor, Version: w.Version, Source: w.Source, To: uuid.NewString()}
 }
 
-// runStep is one step, by the name that tests know.
+// runStep runs fn between two calls of the test hook.
 func (w *restoreJob) runStep(name string, fn func() error) error {
 	if w.onStep == nil {
 		return fn()
@@ -345,7 +344,8 @@ func (w *restoreJob) mergeIntoCopy(ctx context.Context) error {
 	return nil
 }
 
-// finishReceipt completes the receipt for the log, inside the new store's transaction.
+// finishReceipt completes the receipt and encodes it for the relay log. It runs inside the
+// merge transaction.
 func (w *restoreJob) finishReceipt(c sqlite.Carried) ([]byte, error) {
 	w.receipt.Warnings = slices.Clone(w.earlyWarnings) // it is called again when a merge is retried
 	w.receipt.Carried, w.receipt.After, w.receipt.NewerMail = c, c.After, c.NewerMail
@@ -375,7 +375,7 @@ func (w *restoreJob) finishReceipt(c sqlite.Carried) ([]byte, error) {
 		w.addWarning("%d items that were discarded after the backup are held: discard them again, or release them", c.Discarded)
 	}
 	w.receipt.Warnings = append(w.receipt.Warnings, c.Warnings...)
-	if w.onStep != nil { // in the middle of the transaction
+	if w.onStep != nil { // lets tests fail inside the transaction
 		if err := w.onStep("renewing", false); err != nil {
 			return nil, err
 		}
@@ -383,7 +383,7 @@ func (w *restoreJob) finishReceipt(c sqlite.Carried) ([]byte, error) {
 	return json.Marshal(w.receipt)
 }
 
-// explainFailure says of a failure before the rename what it left: nothing.
+// explainFailure adds to an error from before the rename that the store was not changed.
 func (w *restoreJob) explainFailure(err error) error {
 	switch {
 	case err == nil:
@@ -406,7 +406,7 @@ func isInterrupted(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// interruptedError is an end of the context, in words.
+// interruptedError wraps a context error with a message for the operator.
 type interruptedError struct{ err error }
 
 func (interruptedError) Error() string   { return "interrupted; the store was not changed" }
@@ -416,8 +416,8 @@ func (w *restoreJob) addWarning(format string, args ...any) {
 	w.receipt.Warnings = append(w.receipt.Warnings, fmt.Sprintf(format, args...))
 }
 
-// replaceStore puts the new store in the old one's place. From the rename on there is
-// no way back but forward: what is left to do, SweepRestore does as well.
+// replaceStore swaps the new store in. The restore is committed once the rename has
+// happened, and SweepRestore completes any later step that fails.
 func (w *restoreJob) replaceStore(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err

@@ -45,7 +45,7 @@ func limitedRestore(args []string) error {
 	if err := limitFileSize(args[2]); err != nil {
 		return err
 	}
-	_ = childRestores(args[0], args[1], false, false, nil) // what it left is looked at
+	_ = childRestores(args[0], args[1], false, false, nil) // the parent inspects the result
 	return nil
 }
 
@@ -73,7 +73,7 @@ func TestCrashRestore(t *testing.T) {
 			}
 			at := fmt.Sprint(s.name, " ", done)
 			t.Run(at, func(t *testing.T) {
-				t.Parallel() // it mostly waits for the disk
+				t.Parallel() // the test mostly waits for the disk
 				for round := range rounds() {
 					dir := copyDir(t, base)
 					killRestore(t, dir, file, at, round%2 == 0)

@@ -18,13 +18,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// currentStore is the store that is to be replaced.
+// currentStore describes the store that the restore replaces.
 type currentStore struct {
 	exists  bool
-	path    string // where it can be read, as one file at rest; "" where it cannot
+	path    string // the checkpointed file to read; "" if the store is unreadable
 	info    store.Info
-	damage  error   // why it cannot be read, or not be trusted
-	copied  bool    // path is a copy: its own file could not be made one at rest
+	damage  error   // why it cannot be read or trusted
+	copied  bool    // path is a copy, because the original could not be checkpointed
 	sum     *digest // of the file at path; nil in a dry run
 	sumErr  error
 	salvage *sqlite.Salvage // its readable rows if it is damaged; nil if there are none
@@ -37,18 +37,19 @@ func (c *currentStore) close() error {
 	return c.salvage.Close()
 }
 
-// isIntact reports whether the store could be restored again.
+// isIntact reports whether the store is readable and undamaged, so that it can serve as a
+// rollback copy.
 func (c currentStore) isIntact() bool { return c.path != "" && c.damage == nil }
 
-// recentHeartbeat is how young the last heartbeat is of a relay that may still run.
+// recentHeartbeat is the age below which a heartbeat suggests that a relay is still running.
 const recentHeartbeat = 90 * time.Second
 
-// inspectCurrent finds out what the store that is to be replaced is. It refuses another
-// relay's store always, and without Force one that tells nothing of what was
-// revoked, or that a relay without our lock may be serving.
+// inspectCurrent checks the store that is about to be replaced. It always refuses another
+// relay's store. Without Force it also refuses a damaged store, whose revocations could be
+// lost, and one that a relay may be serving without the lock.
 func (w *restoreJob) inspectCurrent(ctx context.Context) error {
 	st, err := os.Lstat(w.dbPath)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 { // empty: one that never began
+	if errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 { // an empty file was never initialised
 		return nil
 	}
 	if err != nil {
@@ -106,7 +107,7 @@ func (w *restoreJob) salvageCurrent(ctx context.Context, path string) (err error
 	return w.checkCurrentKey(ctx, in.RelayKey)
 }
 
-// forceHint is what to do in order to go on in spite of what err says.
+// forceHint returns the instruction for overriding a refusal, introduced by what.
 func (w *restoreJob) forceHint(what string) string {
 	if !w.Consume {
 		return what + ", use --force"
@@ -114,7 +115,7 @@ func (w *restoreJob) forceHint(what string) string {
 	return what + ", unset MBX_RELAY_RESTORE_FROM and run: " + RestoreCommand(w.Source, w.StoreDir, w.report.Encrypted) + " --force"
 }
 
-// attributeToStore tells an error of a copy by the name of what was copied.
+// attributeToStore makes an error about the copy at path name the store itself.
 func (w *restoreJob) attributeToStore(err error, path string) error {
 	if err == nil || path == "" || path == w.dbPath {
 		return err
@@ -122,8 +123,8 @@ func (w *restoreJob) attributeToStore(err error, path string) error {
 	return &copyError{err, path, w.dbPath}
 }
 
-// checkpointCurrent makes the current store one file at rest and answers where: the store's
-// own, or a copy of it when nothing may change or its file cannot be written.
+// checkpointCurrent merges the current store's WAL into its database file and returns that
+// file's path. It works on a copy in a dry run, and if the store cannot be written.
 func (w *restoreJob) checkpointCurrent(ctx context.Context) (string, error) {
 	if w.dryRun && w.hasNoSidecars() {
 		return w.dbPath, nil
@@ -152,7 +153,8 @@ func (w *restoreJob) hasNoSidecars() bool {
 	return err == nil && len(sidecars) == 0
 }
 
-// copyError tells of a copy's error by the name of what was copied.
+// copyError shows the store's path in place of its temporary copy's. Package sqlite formats
+// the path into its messages, so it has to be replaced in the text.
 type copyError struct {
 	err                 error
 	copyPath, storePath string
@@ -161,7 +163,8 @@ type copyError struct {
 func (e *copyError) Error() string { return strings.ReplaceAll(e.err.Error(), e.copyPath, e.storePath) }
 func (e *copyError) Unwrap() error { return e.err }
 
-// checkCurrent reads the current store.
+// checkCurrent opens the current store at path and checks its key, heartbeat, integrity and
+// signed records.
 func (w *restoreJob) checkCurrent(ctx context.Context, path string) (err error) {
 	f, err := sqlite.OpenFile(path)
 	if err != nil {
@@ -207,7 +210,8 @@ func (w *restoreJob) checkCurrent(ctx context.Context, path string) (err error) 
 	return w.salvageCurrent(ctx, path)
 }
 
-// copyCurrent copies the current store with its log, to fold the copy. Nobody has the store open: we hold its lock.
+// copyCurrent copies the current store and its WAL into the work folder. The caller holds
+// the store's lock, so no process is writing to it.
 func (w *restoreJob) copyCurrent(ctx context.Context) (string, error) {
 	path := filepath.Join(w.workDir, "current.db")
 	for _, suffix := range []string{"", "-wal", "-journal"} {
@@ -219,7 +223,7 @@ func (w *restoreJob) copyCurrent(ctx context.Context) (string, error) {
 	return path, nil
 }
 
-// copyFile copies a file durably and answers what it read.
+// copyFile copies and syncs a file, and returns its digest.
 func (w *restoreJob) copyFile(ctx context.Context, from, to string) (_ *digest, err error) {
 	in, st, err := openRegular(from)
 	if err != nil {

@@ -28,7 +28,7 @@ func TestRestoreFaults(t *testing.T) {
 	for i, s := range restoreSteps {
 		for _, done := range []bool{false, true} {
 			if done && (s.name == "copying" || s.name == "renewing") {
-				continue // moments, not deeds
+				continue // these are points within a step, and have no end
 			}
 			for _, fault := range []error{boom, store.ErrFull} {
 				if fault != boom && !slices.Contains([]string{"copy", "renew", "rollback"}, s.name) {

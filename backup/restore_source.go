@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// checkStoreDir looks at where the work is to be done.
+// checkStoreDir checks that the lock is held and that the store's paths have the right file types.
 func (w *restoreJob) checkStoreDir() error {
 	if w.Lock == nil {
 		return fmt.Errorf("%w: a restore needs the store's lock", ErrRefused)
@@ -39,7 +39,8 @@ func (w *restoreJob) checkStoreDir() error {
 	return nil
 }
 
-// checkSource refuses, at a glance, what cannot be a backup or is the store itself.
+// checkSource refuses a source that is not a regular file or is the store itself. It reads
+// no content.
 func (w *restoreJob) checkSource() error {
 	st, err := os.Lstat(w.File)
 	switch {
@@ -93,7 +94,7 @@ func (w *restoreJob) requireFree(need int64) error {
 	return nil
 }
 
-// canLink reports whether the file system gives a file a second name.
+// canLink reports whether the file system supports hard links.
 func (w *restoreJob) canLink() bool {
 	probe := filepath.Join(w.workDir, "probe")
 	return w.link(w.dbPath, probe) == nil && os.Remove(probe) == nil
@@ -161,7 +162,7 @@ func (w *restoreJob) readSource(ctx context.Context, r Report, out io.Writer) er
 	} else if err != nil {
 		return fmt.Errorf("copy %s: %w", w.Source, err)
 	}
-	if _, err := copyStream(ctx, io.Discard, tee, nil); err != nil { // what an age file has after its end
+	if _, err := copyStream(ctx, io.Discard, tee, nil); err != nil { // hash any bytes after the end of the age payload
 		return err
 	}
 	if read.hex() != r.SHA256 {
@@ -201,7 +202,7 @@ func (c copyWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// checkNoSidecars makes sure that nothing stands beside a database.
+// checkNoSidecars returns an error if the database at path has SQLite side files.
 func checkNoSidecars(path string) error {
 	sidecars, err := sqlite.Sidecars(path)
 	if err == nil && len(sidecars) > 0 {

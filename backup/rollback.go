@@ -17,12 +17,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// keepRollbacks is how many replaced stores are kept. Older ones go after a
-// restore, known by the receipt beside them; what was set aside unread stays.
+// keepRollbacks is the number of replaced stores to keep. A restore removes older ones that
+// have a manifest. Unreadable stores have none, and are never removed.
 const keepRollbacks = 3
 
-// rollbackName is how replaced stores are called; nonAlphanumeric makes the piece of the
-// epoch in it.
+// rollbackName matches the file names of replaced stores. nonAlphanumeric matches the
+// characters to drop from the epoch in such a name.
 var (
 	rollbackName    = regexp.MustCompile(`^relay-\d{8}T\d{6}Z-[0-9A-Za-z]{1,8}(-\d+)?\.db$`)
 	nonAlphanumeric = regexp.MustCompile(`[^0-9A-Za-z]`)
@@ -56,7 +56,7 @@ func (w *restoreJob) nameRollback() error {
 			break
 		}
 	}
-	if !w.current.isIntact() { // it is set aside, and no way back
+	if !w.current.isIntact() { // the files are kept, but cannot be restored
 		if st, err := os.Lstat(w.dbPath); err == nil {
 			w.receipt.RollbackBytes = st.Size()
 		}
@@ -70,9 +70,9 @@ func (w *restoreJob) nameRollback() error {
 	return nil
 }
 
-// saveRollback readies the replaced store for its place among the others: by a second
-// name, or a copy where the file system has none. Where it was folded in a copy
-// that one is kept, at rest and with all that its log held.
+// saveRollback puts the current store into the work folder's rollback folder, as a hard
+// link or else as a copy. If the store was checkpointed in a copy, it keeps that copy,
+// which includes the WAL's changes.
 func (w *restoreJob) saveRollback(ctx context.Context) error {
 	if w.receipt.Rollback == "" {
 		return nil
@@ -88,7 +88,7 @@ func (w *restoreJob) saveRollback(ctx context.Context) error {
 			return err
 		}
 	case w.current.exists:
-		// Another's file is not ours to change; a copy of it is.
+		// If another user owns the file, its mode cannot be changed, so keep a copy.
 		if err := os.Chmod(w.dbPath, 0o600); err != nil && !errors.Is(err, fs.ErrPermission) {
 			return err
 		} else if err != nil || w.link(w.dbPath, path) != nil {
@@ -109,8 +109,8 @@ func (w *restoreJob) saveRollback(ctx context.Context) error {
 	return errors.Join(safefile.Sync(dir), safefile.Sync(w.workDir))
 }
 
-// writeRollbackManifest writes the receipt of the replaced store: it can be restored like
-// any backup, though nothing but its counters and its integrity was looked at.
+// writeRollbackManifest writes a manifest for the replaced store, so that it can be
+// restored like a backup. The store has had an integrity check but no full verification.
 func (w *restoreJob) writeRollbackManifest(path string) error {
 	in := w.current.info
 	r := Receipt{
@@ -132,12 +132,14 @@ func (w *restoreJob) writeRollbackManifest(path string) error {
 	return writeNew(path+manifestSuffix, b)
 }
 
-// keepsCheckpointedCopy reports whether a copy of the replaced store stands for it.
+// keepsCheckpointedCopy reports whether the rollback file is a checkpointed copy instead of
+// the original.
 func (w *restoreJob) keepsCheckpointedCopy() bool { return w.current.copied && w.current.isIntact() }
 
-// moveSidecars takes what stands beside a store that was not folded along with
-// it: left there, SQLite would lay it over the restored one. What a folded copy
-// has taken in goes with the work folder, once the new store stands.
+// moveSidecars moves away the side files of a store that was not checkpointed, because
+// SQLite would apply them to the restored database. They go to the rollback folder with
+// their store. If a checkpointed copy already includes them, they go to the aside folder
+// and are deleted after the swap.
 func (w *restoreJob) moveSidecars() error {
 	// A power cut must neither bring back a side file that was deleted, by SQLite or by the
 	// operator, nor take the work folder with those that move there.
@@ -154,7 +156,7 @@ func (w *restoreJob) moveSidecars() error {
 		if err := owner.Mkdir(dir, 0o700); err != nil {
 			return err
 		}
-		_ = w.link(w.dbPath, filepath.Join(dir, name)) // for oldStoreInPlace, where there are links
+		_ = w.link(w.dbPath, filepath.Join(dir, name)) // lets oldStoreInPlace recognise the store, if links are supported
 		if err := safefile.Sync(w.workDir); err != nil {
 			return err
 		}
@@ -183,8 +185,9 @@ func SweepRestore(storeDir string) error {
 	if !st.IsDir() {
 		return fmt.Errorf("%w: %s is not a folder, and restores need that name: move it away", ErrRefused, work)
 	}
-	// The rename takes the new database out of the work folder, and the replaced
-	// store is not there before the new one.
+	// The swap moves the new database out of the work folder, and the rollback copy is put
+	// there only after the new database. If the new database is missing, either the swap has
+	// happened or there is nothing to keep.
 	_, err = os.Lstat(filepath.Join(work, sqlite.FileName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -196,14 +199,15 @@ func SweepRestore(storeDir string) error {
 	return finishRestore(work, storeDir)
 }
 
-// oldStoreInPlace reports whether what was kept of the old store is the store itself,
-// as after a power cut on a file system that forgets one half of a rename.
+// oldStoreInPlace reports whether db is still the old store, by comparing it with the links
+// in the work folder. A power cut can cause that on a file system that persists only half
+// of a rename.
 func oldStoreInPlace(work, db string) bool {
 	st, err := os.Lstat(db)
 	if err != nil {
 		return false
 	}
-	entries, _ := os.ReadDir(filepath.Join(work, rollbackFolder)) // of what cannot be read, finishRestore tells
+	entries, _ := os.ReadDir(filepath.Join(work, rollbackFolder)) // finishRestore reports a read error
 	aside, _ := os.ReadDir(filepath.Join(work, asideFolder))
 	entries = append(entries, aside...)
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
@@ -212,8 +216,9 @@ func oldStoreInPlace(work, db string) bool {
 	})
 }
 
-// discardWork leaves the store as it was: the old one's log goes back beside it, and
-// the new database goes last, since it is what tells that it never took its place.
+// discardWork undoes an unfinished restore. It moves the old store's side files back first.
+// The new database is removed last, because its presence tells SweepRestore that the swap
+// never happened.
 func (w *restoreJob) discardWork() error {
 	for _, name := range []string{asideFolder, rollbackFolder} {
 		if err := w.restoreSidecars(filepath.Join(w.workDir, name)); err != nil {
@@ -226,7 +231,7 @@ func (w *restoreJob) discardWork() error {
 	return safefile.Sync(filepath.Dir(w.dbPath))
 }
 
-// restoreSidecars takes a folder away after what stood beside the store is there again.
+// restoreSidecars moves the side files in dir back next to the store, then removes dir.
 func (w *restoreJob) restoreSidecars(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -248,7 +253,7 @@ func (w *restoreJob) restoreSidecars(dir string) error {
 	return errors.Join(os.RemoveAll(dir), safefile.Sync(w.workDir))
 }
 
-// finishRestore gives the replaced store its place and takes the work folder away.
+// finishRestore moves the replaced store into the rollback folder and removes the work folder.
 func finishRestore(work, storeDir string) error {
 	from, to := filepath.Join(work, rollbackFolder), filepath.Join(storeDir, rollbackFolder)
 	entries, err := os.ReadDir(from)
@@ -259,7 +264,7 @@ func finishRestore(work, storeDir string) error {
 		if err := owner.Mkdir(to, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		if err := safefile.Sync(storeDir); err != nil { // before what moves there is gone from where it was
+		if err := safefile.Sync(storeDir); err != nil { // the folder must be durable before files move into it
 			return err
 		}
 		for _, e := range entries {
@@ -280,8 +285,7 @@ func finishRestore(work, storeDir string) error {
 	return safefile.Sync(storeDir)
 }
 
-// listRollbacks lists the replaced stores of a folder that we know by their receipts,
-// the newest first.
+// listRollbacks returns the manifests of the replaced stores in storeDir, newest first.
 func listRollbacks(storeDir string) (list []Receipt, err error) {
 	dir := filepath.Join(storeDir, rollbackFolder)
 	entries, err := os.ReadDir(dir)
@@ -294,7 +298,7 @@ func listRollbacks(storeDir string) (list []Receipt, err error) {
 		}
 		r, err := ReadReceipt(filepath.Join(dir, e.Name()))
 		if err != nil || filepath.Base(r.File) != e.Name() {
-			continue // not ours to judge
+			continue // leave files without a matching manifest alone
 		}
 		r.File = filepath.Join(dir, e.Name())
 		list = append(list, r)
@@ -303,8 +307,8 @@ func listRollbacks(storeDir string) (list []Receipt, err error) {
 	return list, nil
 }
 
-// pruneRollbacks removes the oldest replaced stores beyond those that are kept,
-// but never the one that was just restored, or one that undoes an upgrade.
+// pruneRollbacks removes the replaced stores beyond keepRollbacks. It spares the one that
+// was just restored, and any that is needed to undo an upgrade.
 func (w *restoreJob) pruneRollbacks() error {
 	list, err := listRollbacks(w.StoreDir)
 	if err != nil || len(list) <= keepRollbacks {

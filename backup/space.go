@@ -11,9 +11,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// reservedSpace is what stays free on a device besides a backup: as much as the store itself
-// wants before it takes new mail. A backup that stops the mail is no help. size 0 is
-// not known.
+// reservedSpace returns the bytes that a backup must leave free on a device of the given
+// size, so that the store keeps accepting mail. A size of 0 means unknown, and gives the
+// largest reserve.
 func reservedSpace(size int64) int64 {
 	if size <= 0 {
 		size = math.MaxInt64
@@ -21,7 +21,7 @@ func reservedSpace(size int64) int64 {
 	return store.LeastFree(size)
 }
 
-// freeSpace tells the room in dir, and the size of its device where that is known.
+// freeSpace returns the free bytes in dir and the size of its device, which is 0 if unknown.
 func (f *Folder) freeSpace(dir string) (free, size int64, err error) {
 	if f.Free != nil {
 		free, err = f.Free(dir)
@@ -34,7 +34,7 @@ func noSpaceError(dir string, need, free int64, what string) error {
 	return fmt.Errorf("%w in %s %s: %s needed, %s free", ErrNoRoom, dir, what, mebibytes(need), mebibytes(free))
 }
 
-// mebibytes rounds up, so that what is asked for is enough.
+// mebibytes formats n, rounding up so that freeing the stated amount is enough.
 func mebibytes(n int64) string { return fmt.Sprintf("%d MiB", (n+1<<20-1)>>20) }
 
 // freeForBackup checks, before anything is written, that a backup of src fits into the
@@ -76,10 +76,11 @@ func (m *createJob) freeForSorting(ctx context.Context, size int64) error {
 	return err
 }
 
-// checkSpaceForFile is freeForBackup for a backup to a file in dir. Nothing is removed for it.
+// checkSpaceForFile checks that a backup to a named file in dir fits. Unlike freeForBackup,
+// it removes nothing.
 func (f *Folder) checkSpaceForFile(ctx context.Context, src Source, dir string) error {
 	copies := int64(1)
-	if len(f.Recipients) > 0 { // the plain copy is made in the folder
+	if len(f.Recipients) > 0 { // the unencrypted copy is written to the backup folder
 		if sameDevice(dir, f.Dir) {
 			copies = 2
 		} else if _, err := f.missingSpace(ctx, src, f.Dir, 1); err != nil {
@@ -92,8 +93,8 @@ func (f *Folder) checkSpaceForFile(ctx context.Context, src Source, dir string) 
 	return nil
 }
 
-// missingSpace tells the bytes that dir lacks for so many copies of src, with ErrNoRoom;
-// 0 and nil when they fit.
+// missingSpace returns the bytes that dir lacks for the given number of copies of src,
+// together with an [ErrNoRoom]. It returns 0 and nil if they fit.
 func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copies int64) (int64, error) {
 	z, err := src.Size(ctx)
 	if err != nil {
@@ -103,7 +104,7 @@ func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copie
 	if err != nil {
 		return 0, fmt.Errorf("check the free space in %s: %w", dir, err)
 	}
-	need := copies*(z.Data+z.Log-z.Reusable) + reservedSpace(size) // the log may hold as many new pages
+	need := copies*(z.Data+z.Log-z.Reusable) + reservedSpace(size) // every page in the WAL may be new
 	if free >= need {
 		return 0, nil
 	}
@@ -115,8 +116,8 @@ func sameDevice(a, b string) bool {
 	return syscall.Stat(a, &sa) == nil && syscall.Stat(b, &sb) == nil && sa.Dev == sb.Dev
 }
 
-// explainDiskFull puts a disk that filled up while a backup was written into words that
-// cannot be taken for the store's own disk.
+// explainDiskFull converts a disk-full error into an [ErrNoRoom] that names dir, so that it
+// is not mistaken for the store's disk.
 func explainDiskFull(err error, dir string) error {
 	if isDiskFull(err) {
 		return fmt.Errorf("%w in %s: the disk filled up during the backup, and the unfinished file was removed; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", ErrNoRoom, dir)

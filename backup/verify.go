@@ -43,7 +43,7 @@ type Want struct {
 type Check struct {
 	Name string `json:"name"`
 	OK   bool   `json:"ok"`
-	Text string `json:"text"` // what was found
+	Text string `json:"text"` // description of the result
 }
 
 // Names of the checks, in the order they run. Verification stops at a failure that
@@ -151,8 +151,8 @@ func (r Report) OnlyUnopened() bool {
 	return r.Unopened && len(failed) == 1
 }
 
-// otherIdentityError is ErrBad for who wanted to restore the file, and does not call it
-// bad: it may be perfect.
+// otherIdentityError matches [ErrBad], because the file cannot be restored, but its message
+// says that the file may be intact.
 type otherIdentityError struct{ file string }
 
 func (e *otherIdentityError) Unwrap() error { return ErrBad }
@@ -197,10 +197,10 @@ func (v *verification) runAndReport(ctx context.Context) (Report, error) {
 
 type verification struct {
 	Want
-	path      string // the file as it was named
+	path      string // the path that the caller gave
 	result    Report
 	encrypted bool
-	checksum  sqlite.Seal // of the plain bytes
+	checksum  sqlite.Seal // computed over the unencrypted bytes
 	// decryptTo, if set, decrypts the backup into a file that it keeps, and to plain
 	// as well. It returns the file's path.
 	decryptTo func(plain io.Writer) (string, error)
@@ -214,7 +214,7 @@ type verification struct {
 	beforeSorting func(size int64) error
 }
 
-// errStopChecks ends a verification after a check without which the others make no sense.
+// errStopChecks ends a verification after a failure that makes the remaining checks pointless.
 var errStopChecks = errors.New("a check failed")
 
 func (v *verification) passCheck(name, format string, args ...any) {
@@ -266,8 +266,8 @@ func (v *verification) runChecks(ctx context.Context) error {
 	return errors.Join(cmp.Or(unlink(), err), plain.Close())
 }
 
-// checkFile looks at what stands at the path before anything of it is read: to open
-// and close a live store's database would take the locks from whoever has it.
+// checkFile checks the file's type and side files without opening it. Opening and closing a
+// live store's database would release this process's locks on it.
 func (v *verification) checkFile() error {
 	st, err := os.Lstat(v.path)
 	switch {
@@ -397,7 +397,8 @@ func (v *verification) openStore(ctx context.Context, plain string, opened func(
 	return errors.Join(v.checkStore(ctx, f, opened), f.Close())
 }
 
-// reportOpenError says why a file was not opened as a store.
+// reportOpenError records a failed check if err shows why the file is not a usable store,
+// and otherwise returns err. It drops the file's path from package sqlite's message.
 func (v *verification) reportOpenError(err error, plain string) error {
 	text := strings.ReplaceAll(firstLine(err), plain+": ", "")
 	text = strings.Replace(text, sqlite.ErrDamaged.Error(), "it is damaged", 1)

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// checkRecords checks the signature of every record that hosts signed: a restore hands
-// them out again, and to carry on it compares what they say.
+// checkRecords verifies every record that a host signed. The restored relay serves these
+// records again, and a restore compares their contents when it merges.
 func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
 	n, bad, first := 0, 0, ""
 	err := f.Signed(ctx, func(s sqlite.Signed) error {
@@ -35,10 +35,10 @@ func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
 	return nil
 }
 
-// checkRecord checks one record as of its own time: it may have expired since.
+// checkRecord verifies a record as of its own time, because it may have expired since.
 func checkRecord(s sqlite.Signed) (err error) {
 	switch s.What {
-	case sqlite.SignedSenders: // which moves with a rotation, and stays signed by the key before it
+	case sqlite.SignedSenders: // after a rotation, a list is still signed by the earlier key
 		for _, k := range s.Signers {
 			if _, err = wire.ParseSenderList(s.Record, s.Sig, k, s.At); err == nil {
 				return nil

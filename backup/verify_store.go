@@ -100,8 +100,8 @@ func (v *verification) checkRows(ctx context.Context, f *sqlite.File) error {
 	return nil
 }
 
-// checkTimes fails a store with a time that nobody could have given it: neither a
-// receipt nor an answer of the relay can name it.
+// checkTimes fails a store with a timestamp that is out of range, which neither a manifest
+// nor a response could encode.
 func (v *verification) checkTimes(ctx context.Context, f *sqlite.File) error {
 	n, first := v.result.Read.BadTimes, v.result.Read.BadTime
 	in := v.result.Info
@@ -139,7 +139,7 @@ func (v *verification) failIfDamaged(ctx context.Context, check string, err erro
 	return err
 }
 
-// firstLine keeps a long list of faults short.
+// firstLine returns the first line of err, truncated, and the number of further lines.
 func firstLine(err error) string {
 	text, more, cut := strings.Cut(err.Error(), "\n")
 	if cut {
@@ -148,7 +148,7 @@ func firstLine(err error) string {
 	return fmt.Sprintf("%.500s", text)
 }
 
-// checkFacts counts, and compares with the receipt.
+// checkFacts reads the store's totals and compares them with the manifest.
 func (v *verification) checkFacts(f *sqlite.File) (err error) {
 	if v.result.Rows, err = f.Rows(); err != nil {
 		return err
@@ -176,7 +176,7 @@ func (v *verification) checkFacts(f *sqlite.File) (err error) {
 	return nil
 }
 
-// checkItems reads every row of mail and compares it with its hash.
+// checkItems compares every item with its stored hash, and the contents' digest with the manifest.
 func (v *verification) checkItems(ctx context.Context, f *sqlite.File) error {
 	total := int64(0)
 	for table, n := range v.result.Rows {
@@ -214,8 +214,8 @@ func Contents(c sqlite.Contents) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// reportAge says how old the backup is. Clocks lie: one from the future is told, and
-// no reason to refuse what may be the only one.
+// reportAge records the backup's age. A date in the future is only a warning, because the
+// clock may be wrong and this may be the only backup.
 func (v *verification) reportAge() {
 	at := v.result.Info.Heartbeat
 	if r := v.result.Receipt; r != nil {

@@ -32,17 +32,17 @@ type Finding struct {
 // Facts are the input of Check. A zero value means unknown or false.
 type Facts struct {
 	Now      time.Time
-	On       bool // Railway
+	On       bool // the process runs on Railway
 	Platform Platform
 	Settings SettingsFacts
-	Volume   Folder // where Platform.Volume is set
+	Volume   Folder // set if Platform.Volume is
 	Store    StoreFacts
 	Key      KeyFacts
 	Lock     LockFacts
 	Relay    RelayFacts
 	Ready    ReadyFacts
 	Backup   AgeFacts
-	Drill    AgeFacts // known of a running relay only
+	Drill    AgeFacts // known only if the relay is running
 }
 
 // SettingsFacts are the relay's effective settings.
@@ -73,15 +73,15 @@ type StoreFacts struct {
 	ExistsErr error // why that is unknown
 	CutOff    bool
 	Closed    []Closed // files that the relay's user cannot open
-	Fault     error    // why no relay of this version can open it
+	Fault     error    // why this version cannot open the store
 
 	Backups       bool  // the backup folder is in the volume
 	BackupsErr    error // why that is unknown
 	BackupsClosed []Closed
 }
 
-// isUnreadable reports whether the store's place is out of our reach: then nothing can be
-// said of what is in it.
+// isUnreadable reports whether the store's folder is inaccessible, so that its contents are
+// unknown.
 func (s StoreFacts) isUnreadable() bool {
 	return s.ExistsErr != nil || errors.Is(s.InsideErr, fs.ErrPermission)
 }
@@ -90,7 +90,7 @@ func (s StoreFacts) isUnreadable() bool {
 type KeyFacts struct {
 	Env     string // of MBX_RELAY_KEY; "" if it is unset or invalid
 	EnvBad  bool   // MBX_RELAY_KEY is invalid
-	File    string // of relay.key
+	File    string // fingerprint of relay.key
 	FileBad error  // why an existing relay.key is unusable
 	Store   string // of the store's key; "" if unknown
 }
@@ -98,8 +98,8 @@ type KeyFacts struct {
 // LockFacts describe the holder of the store's lock.
 type LockFacts struct {
 	Held       bool
-	Holder     string // in words
-	Deployment string // the holder's
+	Holder     string // description of the holder
+	Deployment string // the holder's deployment ID
 	Err        error
 }
 
@@ -139,7 +139,7 @@ func Check(f Facts) []Finding {
 	}
 	c.ok("platform", c.describeDeployment())
 	for _, fault := range f.Platform.Faults {
-		if fault.Name != EnvVolume { // the volume's own finding
+		if fault.Name != EnvVolume { // checkVolume reports that one
 			c.warn("variables", fault.Error()+", so it is ignored", "correct the variable or unset it")
 		}
 	}
@@ -159,7 +159,6 @@ func Check(f Facts) []Finding {
 	return c.findings
 }
 
-// describeDeployment names the deployment.
 func (c *checker) describeDeployment() string {
 	p := c.Platform
 	var parts []string
@@ -197,7 +196,7 @@ func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
 type Report struct {
 	Result  string    `json:"result"`
 	At      time.Time `json:"at"`
-	Healthy bool      `json:"healthy"` // nothing failed
+	Healthy bool      `json:"healthy"` // no check failed
 	Checks  []Finding `json:"checks"`
 }
 

@@ -103,7 +103,7 @@ func (c *checker) checkSMTP() {
 	}
 }
 
-// A stop takes up to five seconds for requests, and some for the store.
+// A shutdown allows five seconds for requests and then closes the store.
 const minDraining = 10 * time.Second
 
 func (c *checker) checkDraining() {
@@ -129,7 +129,7 @@ func (c *checker) checkOverlap() {
 	}
 }
 
-// A start may wait a minute for the store, and migrate it then.
+// A start may wait a minute for the store's lock and then migrate the store.
 const minHealthcheck = 2 * time.Minute
 
 func (c *checker) checkHealthTimeout() {

@@ -28,7 +28,7 @@ func (c *checker) checkVolume() {
 	c.ok("volume", text)
 }
 
-// hasUsableVolume reports whether there is a volume to look into.
+// hasUsableVolume reports whether a volume is attached and accessible.
 func (c *checker) hasUsableVolume() bool { return c.Platform.Volume != "" && c.Volume.Err == nil }
 
 func (c *checker) checkFreeSpace() {
@@ -40,7 +40,7 @@ func (c *checker) checkFreeSpace() {
 	switch least := store.LeastFree(c.Volume.Size); {
 	case c.Volume.Free < least:
 		c.fail("room", text+", so new mail is rejected", fix)
-	case c.Volume.Free < 4*least: // backups have no place for long
+	case c.Volume.Free < 4*least: // backups will soon run out of space
 		c.warn("room", text, fix)
 	default:
 		c.ok("room", text)
@@ -48,7 +48,7 @@ func (c *checker) checkFreeSpace() {
 }
 
 func (c *checker) checkStoreDir() {
-	if !c.hasUsableVolume() || errors.Is(c.Store.InsideErr, fs.ErrPermission) && c.Volume.Write != nil { // the volume's own finding
+	if !c.hasUsableVolume() || errors.Is(c.Store.InsideErr, fs.ErrPermission) && c.Volume.Write != nil { // checkVolume reports this
 		return
 	}
 	if r := c.Platform.refuseDir(c.Settings.StoreDir, c.Store.Inside, c.Store.InsideErr, c.Store.Folder, c.Volume); r != nil {
@@ -166,7 +166,7 @@ func (c *checker) checkBucket(place string) {
 	}
 }
 
-// A daily backup and a weekly drill are late after these.
+// The ages at which a daily backup and a weekly drill are overdue.
 const (
 	maxBackupAge = 26 * time.Hour
 	maxDrillAge  = 8 * 24 * time.Hour
@@ -210,5 +210,5 @@ func (c *checker) checkAge(what string, a AgeFacts, late time.Duration, command,
 	}
 }
 
-// failWithRefusal adds the finding of what a start is refused for.
+// failWithRefusal adds a failure for a condition that would prevent a start.
 func (c *checker) failWithRefusal(name string, r *Refusal) { c.fail(name, r.What, r.Fix) }

@@ -29,18 +29,18 @@ type Snapshot struct {
 const (
 	snapshotType = "relay-snapshot"
 
-	// MaxSnapshot bounds the file of a snapshot, in bytes.
+	// MaxSnapshot is the size limit of a snapshot file, in bytes.
 	MaxSnapshot = 16 << 10
 
-	requestTimeout  = 10 * time.Second // for one answer
+	requestTimeout  = 10 * time.Second
 	pollInterval    = 2 * time.Second
-	minFirstTimeout = time.Second // that the first answer gets, however short the wait
+	minFirstTimeout = time.Second // for the first request, however short the wait is
 )
 
 // ErrSnapshot means that a file is not a snapshot of a supported version.
 var ErrSnapshot = errors.New("not a snapshot written by agentmbx railway snapshot")
 
-// CheckURL refuses what cannot be a relay's URL. Its error repeats nothing of it.
+// CheckURL returns an error if url is not a valid relay URL. The error does not quote it.
 func CheckURL(url string) error {
 	_, err := relayclient.ParseURL(url)
 	return err
@@ -68,7 +68,8 @@ func Take(ctx context.Context, url string, now time.Time) (Snapshot, error) {
 	}, nil
 }
 
-// ParseSnapshot reads a file that snapshot wrote. No error repeats what is in it.
+// ParseSnapshot parses a file that "agentmbx railway snapshot" wrote. Errors do not quote
+// its contents.
 func ParseSnapshot(b []byte) (s Snapshot, err error) {
 	err = json.Unmarshal(input.Text(b), &s, json.RejectUnknownMembers(true), jsontext.AllowDuplicateNames(false))
 	if err != nil {
@@ -89,23 +90,23 @@ func ParseSnapshot(b []byte) (s Snapshot, err error) {
 	return s, nil
 }
 
-// Verdict is how a comparison ended.
+// Verdict is the outcome of a comparison.
 type Verdict string
 
-// The verdicts: Restored alone is good.
+// The verdicts. Only Restored means success.
 const (
-	Restored  Verdict = "restored"   // the same key under a new epoch
-	SameEpoch Verdict = "same epoch" // nothing was restored, or not by agentmbx
-	OtherKey  Verdict = "other key"  // this is another relay: every host stops
+	Restored  Verdict = "restored"   // the same key with a new epoch
+	SameEpoch Verdict = "same epoch" // nothing was restored, at least not by agentmbx
+	OtherKey  Verdict = "other key"  // a different relay, which every host will reject
 	NoAnswer  Verdict = "no answer"
 )
 
-// Comparison is a relay before and after.
+// Comparison is the result of [Compare].
 type Comparison struct {
 	Verdict Verdict       `json:"verdict"`
 	Before  Snapshot      `json:"before"`
-	After   *Snapshot     `json:"after"`           // the last answer, nil when there was none
-	Error   string        `json:"error,omitempty"` // of the last try, when it had no answer
+	After   *Snapshot     `json:"after"`           // the last response; nil if there was none
+	Error   string        `json:"error,omitempty"` // the last attempt's error, if it failed
 	Took    time.Duration `json:"took_ns"`
 	Tries   int           `json:"tries"`
 }
@@ -147,7 +148,7 @@ func Compare(ctx context.Context, before Snapshot, wait time.Duration, fetch fun
 		stop()
 		c.Tries++
 		c.Took = time.Since(began)
-		if c.Tries == 1 || !timedOut { // else the time was up before an answer, and what was before counts
+		if c.Tries == 1 || !timedOut { // if the wait ended during a request, keep the previous result
 			c.applyResult(after, err)
 		}
 		if err := ctx.Err(); err != nil {
@@ -170,13 +171,13 @@ func Compare(ctx context.Context, before Snapshot, wait time.Duration, fetch fun
 	}
 }
 
-// applyResult judges one answer.
+// applyResult updates the verdict from the result of one attempt.
 func (c *Comparison) applyResult(after Snapshot, err error) {
 	c.Error = ""
 	switch {
 	case err != nil:
 		c.Error = oneLine(err.Error())
-		return // what it was when it last answered stays
+		return // keep the verdict from the last response
 	case after.RelayKey != c.Before.RelayKey:
 		c.Verdict = OtherKey
 	case after.Epoch == c.Before.Epoch:

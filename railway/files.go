@@ -9,24 +9,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// File is a file of the store that a relay has to open: for reading, or to write to
-// it as well.
+// File is a file of the store that a relay must be able to read and, if Write is set, to write.
 type File struct {
 	Path  string
 	Write bool
 }
 
-// Closed is such a file that is another's, and that who runs the relay cannot open.
+// Closed is a file that the relay's user cannot open because another user owns it.
 type Closed struct {
 	Path  string
 	Mode  string // as ls shows it
-	Owner int64  // uid
-	Uid   int    // who would have to open it
+	Owner int64  // the owner's uid
+	Uid   int    // the user that needs to open it
 }
 
-// LookAtFiles picks those of the files that uid cannot open, since they are
-// another's. Who has a file opens it whatever its mode says: a relay sets that right.
-// One that is not there is no fault here.
+// LookAtFiles returns the files that uid cannot open because another user owns them. It
+// skips missing files. It also skips those that uid owns, because a relay corrects their
+// modes.
 func LookAtFiles(uid int, files []File) (list []Closed) {
 	for _, f := range files {
 		st, err := os.Stat(f.Path)
@@ -41,8 +40,8 @@ func LookAtFiles(uid int, files []File) (list []Closed) {
 	return list
 }
 
-// canOpen asks the system for this process, and goes by what a file lets everybody do
-// for another user, whose groups are not known.
+// canOpen reports whether uid can open f. For this process's user it asks the system.
+// Another user's groups are unknown, so it then uses the mode bits for others.
 func canOpen(uid int, f File, mode fs.FileMode) bool {
 	fetch, bits := uint32(unix.R_OK), fs.FileMode(0o004)
 	if f.Write {
@@ -54,7 +53,7 @@ func canOpen(uid int, f File, mode fs.FileMode) bool {
 	return uid == 0 || mode&bits == bits
 }
 
-// toRefusal says whose a file is.
+// toRefusal returns a refusal that names the file's owner and the fix.
 func (c Closed) toRefusal() *Refusal {
 	return newRefusal(ownershipFix(c.Uid, filepath.Dir(c.Path)),
 		"%s cannot be opened: owner uid %d, mode %s, running as uid %d", c.Path, c.Owner, c.Mode, c.Uid)

@@ -150,7 +150,7 @@ func TestImage(t *testing.T) {
 		return cmd, &out
 	}
 
-	// As Railway mounts a volume: root's.
+	// Railway mounts a volume with root as its owner.
 	for _, mode := range []os.FileMode{0o700, 0o755} {
 		if err := os.Chmod(data, mode); err != nil {
 			t.Fatal(err)

@@ -16,9 +16,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// The variables that are read: those that Railway documents as given at run time,
-// and those of its deployments that it documents as settable. RAILWAY_GIT_… are
-// there for some deploys only, and nothing rests on them.
+// The environment variables that this package reads. Railway documents each as either
+// provided at run time or settable for a deployment. The RAILWAY_GIT_ variables are not
+// used, because only some deploys have them.
 const (
 	EnvEnvironment = "RAILWAY_ENVIRONMENT_NAME"
 	EnvService     = "RAILWAY_SERVICE_NAME"
@@ -33,11 +33,11 @@ const (
 	EnvHealthcheck = "RAILWAY_HEALTHCHECK_TIMEOUT_SEC"
 	EnvRunUID      = "RAILWAY_RUN_UID"
 	EnvDockerfile  = "RAILWAY_DOCKERFILE_PATH"
-	maxValueBytes  = 1024 // bytes of a variable that are looked at
+	maxValueBytes  = 1024 // longest accepted value of a variable
 	maxSeconds     = 24 * 60 * 60
 	maxDomain      = 253
 	largestUID     = 1<<32 - 2
-	notSet         = time.Duration(-1) // of a time
+	notSet         = time.Duration(-1) // an unset duration
 
 	wantMount       = "an absolute path other than /"
 	wantWholeNumber = "a whole number of seconds, at most a day"
@@ -49,17 +49,17 @@ type Platform struct {
 	Environment, Service string
 	Deployment, Replica  string
 
-	Volume     string // where the volume is mounted, a clean absolute path; "" without one
+	Volume     string // clean absolute mount path; "" if there is no volume
 	VolumeName string
 
 	PublicDomain string // a bare host name
-	Port         string // what PORT says
+	Port         string // the value of PORT
 
-	// Of a deployment's end and begin; negative when not set.
+	// The deployment's shutdown and start-up times. Each is negative if it is not set.
 	Draining, Overlap, Healthcheck time.Duration
 
-	RunUID     string // the uid that the container is started as, where it is set
-	Dockerfile string // the image's build file, where it is set
+	RunUID     string // the uid that the container starts as, if set
+	Dockerfile string // the path of the image's Dockerfile, if set
 
 	Faults []Fault
 }
@@ -70,7 +70,7 @@ type Fault struct {
 	Want string `json:"want"`
 }
 
-// Error says what the variable should be.
+// Error names the variable and the form that it should have.
 func (f Fault) Error() string { return f.Name + " is not " + f.Want }
 
 // Detect reports whether this process runs on Railway, and reads Railway's variables.
@@ -104,7 +104,7 @@ func Detect(getenv func(string) string) (Platform, bool) {
 	return p, true
 }
 
-// Fault finds the fault of a variable, nil when it has none.
+// Fault returns the fault of the named variable, or nil if it has none.
 func (p Platform) Fault(name string) *Fault {
 	for i := range p.Faults {
 		if p.Faults[i].Name == name {
@@ -114,17 +114,17 @@ func (p Platform) Fault(name string) *Fault {
 	return nil
 }
 
-// Default is what a setting is on Railway when nobody set it.
+// Default is a setting's default value on Railway.
 type Default struct {
-	Key   string // of the setting, as in the settings file
+	Key   string // the setting's key in the settings file
 	Value string
 	From  string // the variable it comes from, or "Railway"
 }
 
-// Defaults are the settings that are others on Railway than elsewhere: the edge
-// reaches a service on all interfaces, over IPv6 as well, and names the client in
-// X-Real-IP; logs are read from stdout, line by line; the store stands on the
-// volume, and hosts come by the public domain.
+// Defaults returns the settings whose defaults differ on Railway. Railway's proxy may
+// connect on any interface, including over IPv6, and passes the client's address in
+// X-Real-IP. Logs are read line by line from stdout. The store is on the volume, and hosts
+// use the public domain.
 func (p Platform) Defaults() []Default {
 	list := []Default{
 		{"bind", "::", "Railway"},
@@ -140,7 +140,7 @@ func (p Platform) Defaults() []Default {
 	return list
 }
 
-// envReader reads variables and notes those it cannot use.
+// envReader reads variables and records the invalid ones.
 type envReader struct {
 	getenv func(string) string
 	faults []Fault
@@ -151,7 +151,7 @@ func (r *envReader) addFault(name, want string) string {
 	return ""
 }
 
-// readText is a value that may stand in a line of text.
+// readText reads a short, printable, single-line value.
 func (r *envReader) readText(name string) string {
 	v := r.getenv(name)
 	if !isOneLine(v) {
@@ -164,8 +164,8 @@ func isOneLine(v string) bool {
 	return len(v) <= maxValueBytes && display.Printable(v)
 }
 
-// readMountPath is a folder that a volume can be mounted on. A volume on / would be the
-// container's own file system, and a relative path another place for each command.
+// readMountPath reads a volume's mount path. It rejects /, which is the container's own
+// file system, and relative paths, which depend on the working directory.
 func (r *envReader) readMountPath(name string) string {
 	v := r.getenv(name)
 	switch {
@@ -204,6 +204,6 @@ func (r *envReader) readSeconds(name string) time.Duration {
 	if v == "" {
 		return notSet
 	}
-	n, _ := strconv.Atoi(v) // a number by now
+	n, _ := strconv.Atoi(v) // readNumber has validated v
 	return time.Duration(n) * time.Second
 }

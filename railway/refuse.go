@@ -25,7 +25,7 @@ type Start struct {
 	Exists   bool // StoreDir contains a store
 	CutOff   bool // a restore or import was interrupted; opening the store reports that
 	Init     bool // creating a store is allowed
-	Restore  bool // a backup is to be restored first
+	Restore  bool // a backup will be restored first
 	Files    []File
 }
 
@@ -56,7 +56,7 @@ func (p Platform) Refuse(s Start) error {
 	return nil
 }
 
-// refuseVolume is for a service that has no volume to look at.
+// refuseVolume returns a refusal if the service has no valid volume.
 func (p Platform) refuseVolume(dir string) *Refusal {
 	if f := p.Fault(EnvVolume); f != nil {
 		return newRefusal("unset it if you set it yourself, and attach a volume to the service", "%s", f.Error())
@@ -68,7 +68,6 @@ func (p Platform) refuseVolume(dir string) *Refusal {
 	return nil
 }
 
-// describeVolume names the volume.
 func (p Platform) describeVolume() string {
 	if p.VolumeName != "" {
 		return fmt.Sprintf("the volume %s (%s)", p.Volume, p.VolumeName)
@@ -76,8 +75,9 @@ func (p Platform) describeVolume() string {
 	return "the volume " + p.Volume
 }
 
-// refuseDir is for a store's folder of which inside and err say where it is; folder is
-// the nearest that is there.
+// refuseDir returns a refusal if the store's folder dir is outside the volume or unusable.
+// inside and err are the results of [Inside], and folder describes dir or its nearest
+// existing parent.
 func (p Platform) refuseDir(dir string, inside bool, err error, folder, volume Folder) *Refusal {
 	fix := fmt.Sprintf("set MBX_RELAY_DIR to a folder in %s, or unset it", p.Volume)
 	closed := folder.refuseUnusable("the store's folder " + folder.Path)
@@ -88,13 +88,14 @@ func (p Platform) refuseDir(dir string, inside bool, err error, folder, volume F
 		return newRefusal(fix, "the store's folder %s cannot be resolved: %v", dir, err)
 	case !inside:
 		return newRefusal(fix, "the store's folder %s is not in the volume %s, so the next deploy would delete it", dir, p.Volume)
-	case folder.Real != volume.Real: // which was looked at already
+	case folder.Real != volume.Real: // the volume itself has already been checked
 		return closed
 	}
 	return nil
 }
 
-// refuseUnusable says why a store cannot be in a folder, which is called what.
+// refuseUnusable returns a refusal if the folder cannot hold a store. what names the folder
+// in the message.
 func (f Folder) refuseUnusable(what string) *Refusal {
 	ours := ownershipFix(f.Uid, f.Path)
 	switch {
@@ -113,14 +114,14 @@ func (f Folder) refuseUnusable(what string) *Refusal {
 	return nil
 }
 
-// ownershipFix is what to do about a folder of which something is another's.
+// ownershipFix returns the advice for files in path that another user owns.
 func ownershipFix(uid int, path string) string {
 	return "set RAILWAY_RUN_UID=0, or change the owner: " + chownCommand(uid, path)
 }
 
 func chownCommand(uid int, path string) string { return fmt.Sprintf("chown -R %d %s", uid, path) }
 
-// withoutPath is an error of the file system without the path, which is said already.
+// withoutPath strips the path from a file system error, for messages that already name it.
 func withoutPath(err error) error {
 	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		return p.Err
@@ -128,7 +129,7 @@ func withoutPath(err error) error {
 	return err
 }
 
-// Nearest is the path itself, or the first folder above it that is there.
+// Nearest returns path if it exists, and otherwise its nearest existing parent.
 func Nearest(path string) string {
 	for p := path; ; p = filepath.Dir(p) {
 		if _, err := os.Lstat(p); err == nil || p == filepath.Dir(p) {
@@ -137,8 +138,8 @@ func Nearest(path string) string {
 	}
 }
 
-// refuseEmpty is for a place without a store, where folder is the nearest that is
-// there.
+// refuseEmpty returns a refusal if there is no store and the start may not create or
+// restore one. folder describes the store's folder or its nearest existing parent.
 func (s Start) refuseEmpty(folder Folder) *Refusal {
 	if s.Exists || s.CutOff || s.Init || s.Restore {
 		return nil
@@ -147,7 +148,7 @@ func (s Start) refuseEmpty(folder Folder) *Refusal {
 		"there is no store in %s, %s", s.StoreDir, describeContents(folder, s.StoreDir))
 }
 
-// describeContents says what stands in the place of a store.
+// describeContents returns a clause that says what dir contains.
 func describeContents(f Folder, dir string) string {
 	switch {
 	case filepath.Clean(f.Path) != filepath.Clean(dir):

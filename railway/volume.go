@@ -18,29 +18,29 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// lostFound is what mkfs leaves at the root of a volume: it is nobody's data.
+// lostFound is the folder that mkfs creates at the root of a volume. It is not data.
 const lostFound = "lost+found"
 
-// Folder is what can be seen of a folder from outside: nothing in it is opened.
+// Folder describes a folder's metadata and the names in it.
 type Folder struct {
-	Path   string   // as it is named
-	Real   string   // with links resolved; "" when it cannot be
-	Err    error    // why it is no folder that can be looked at
+	Path   string   // as given
+	Real   string   // with links resolved; "" if that fails
+	Err    error    // why the path is not an accessible folder
 	Mode   string   // as ls shows it
-	Owner  int64    // uid, negative when not known
-	Uid    int      // ours
-	Write  error    // why this process cannot make files in it
-	Free   int64    // bytes left on its device
-	Size   int64    // bytes that its device holds
-	Mount  bool     // something is mounted on it, as far as can be told
-	Holds  []string // what stands in it, lost+found apart; the first few names
-	Unread error    // why Holds is not known
+	Owner  int64    // the owner's uid; negative if unknown
+	Uid    int      // this process's uid
+	Write  error    // why this process cannot create files in it
+	Free   int64    // free bytes on its device
+	Size   int64    // total bytes of its device
+	Mount  bool     // it appears to be a mount point
+	Holds  []string // the first few names in it, except lost+found
+	Unread error    // why it could not be listed
 }
 
-// maxNames bounds what is listed of a folder.
+// maxNames limits the length of Folder.Holds.
 const maxNames = 8
 
-// LookAt looks at a folder. It opens no file and makes none.
+// LookAt describes the folder at path. It neither opens nor creates files in it.
 func LookAt(path string) Folder {
 	f := Folder{Path: path, Owner: -1, Uid: os.Geteuid()}
 	st, err := os.Stat(path)
@@ -67,11 +67,11 @@ func LookAt(path string) Folder {
 	return f
 }
 
-// checkWritable asks whether files can be made in a folder, without making one.
+// checkWritable checks that files can be created in a folder, without creating one.
 func checkWritable(path string) error { return unix.Access(path, unix.W_OK|unix.X_OK) }
 
-// listNames lists what stands in a folder but lost+found, sorted, at most maxNames of
-// it. A folder of many files is not read to its end.
+// listNames returns up to maxNames sorted, quoted names from a folder, except lost+found.
+// It reads only the start of a large folder.
 func listNames(path string) (list []string, err error) {
 	d, err := os.Open(path)
 	if err != nil {
@@ -79,7 +79,7 @@ func listNames(path string) (list []string, err error) {
 	}
 	defer d.Close()
 	all, err := d.Readdirnames(1000)
-	if errors.Is(err, io.EOF) { // an empty one
+	if errors.Is(err, io.EOF) { // the folder is empty
 		err = nil
 	}
 	all = slices.DeleteFunc(all, func(n string) bool { return n == lostFound })
@@ -90,8 +90,8 @@ func listNames(path string) (list []string, err error) {
 	return all[:min(len(all), maxNames)], err
 }
 
-// isMountPoint tells whether a file system is mounted on a folder: by the system's list
-// where there is one, else by whether its device is its parent's.
+// isMountPoint reports whether a file system is mounted at path. It uses the kernel's mount
+// list if there is one, and otherwise compares the device with the parent's.
 func isMountPoint(path string) bool {
 	if f, err := os.Open("/proc/self/mountinfo"); err == nil {
 		defer f.Close()
@@ -112,8 +112,7 @@ func isMountPoint(path string) bool {
 	return here.Dev != above.Dev
 }
 
-// unescapeMountPath reads a path as the list of mounts spells it: spaces and the like as
-// octal numbers.
+// unescapeMountPath decodes the octal escapes in a path from the mount list.
 func unescapeMountPath(s string) string {
 	for _, c := range []string{" ", "\t", "\n", "\\"} {
 		s = strings.ReplaceAll(s, fmt.Sprintf(`\%03o`, c[0]), c)
@@ -121,9 +120,8 @@ func unescapeMountPath(s string) string {
 	return s
 }
 
-// Inside tells whether a path stands in a folder, whatever links lead where. What
-// is not there yet is where it would be made. An error is a path of which that
-// cannot be told: then nothing should be made there.
+// Inside reports whether path is in folder after links are resolved. path need not exist.
+// An error means that its location is unknown, so the caller should not create it.
 func Inside(path, folder string) (bool, error) {
 	root, err := filepath.EvalSymlinks(folder)
 	if err != nil {
@@ -140,7 +138,7 @@ func Inside(path, folder string) (bool, error) {
 	return filepath.IsLocal(rel), nil
 }
 
-// resolvePath follows the links of a path whose end may be missing.
+// resolvePath resolves the links in a path whose last elements may not exist.
 func resolvePath(path string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -153,7 +151,7 @@ func resolvePath(path string) (string, error) {
 			return filepath.Join(real, missing), nil
 		}
 		if _, statErr := os.Lstat(p); statErr == nil || !errors.Is(err, fs.ErrNotExist) || p == "/" {
-			return "", err // a link to nowhere, a ring of them, or not for us to look at
+			return "", err // a dangling link, a link loop or a permission error
 		}
 		missing = filepath.Join(filepath.Base(p), missing)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// comparedParts are the parts of a store that a restore brings back as they were, in
-// the order of the receipt.
+// comparedParts lists the parts of a store that a restore must leave unchanged, in the
+// order of the receipt's checks.
 var comparedParts = []string{
 	sqlite.PartItems, sqlite.PartHeld, sqlite.PartDedup, sqlite.PartEnrolments, sqlite.PartDenials, sqlite.PartDenyLists, sqlite.PartSenderLists,
 	sqlite.PartEncKeys, sqlite.PartEncAds, sqlite.PartRotations, sqlite.PartAcks, sqlite.PartHeads, sqlite.PartDeliveries,
@@ -25,8 +25,8 @@ func (d *drill) checkIntegrity(ctx context.Context) error {
 	return nil
 }
 
-// compareContents compares the restored store with what the verification read of the
-// backup, every row of every queue.
+// compareContents compares every row of the restored store with the digests from the
+// backup's verification.
 func (d *drill) compareContents(ctx context.Context) error {
 	got, err := d.readContents(ctx, true)
 	if err != nil {
@@ -59,17 +59,17 @@ func samePart(want, got sqlite.Part) (same bool, text string) {
 	return false, fmt.Sprintf("%d rows in both, but their contents differ", want.Rows)
 }
 
-// readContents is what the restored store holds of real hosts.
+// readContents returns the restored store's contents, excluding the test hosts.
 func (d *drill) readContents(ctx context.Context, wires bool) (sqlite.Contents, error) {
 	return d.st.Contents(ctx, sqlite.Look{Wires: wires, Except: d.testHostKeys(), Progress: d.rowProgress("compare")})
 }
 
-// rowProgress tells of rows as progress: how many there will be, nobody knows.
+// rowProgress returns a callback that reports a row count as progress with an unknown total.
 func (d *drill) rowProgress(stage string) func(int64) {
 	return func(n int64) { d.Progress(stage, n, 0) }
 }
 
-// checkUntouched looks at the real queues again: the drill's own mail went past them.
+// checkUntouched checks that the test mail did not change the data of real hosts.
 func (d *drill) checkUntouched(ctx context.Context) error {
 	got, err := d.readContents(ctx, false)
 	if err != nil {

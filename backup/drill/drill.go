@@ -31,13 +31,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Options say what is drilled.
+// Options configures [Run].
 type Options struct {
-	File       string    // the backup, absolute
+	File       string    // absolute path of the backup
 	Name       string    // replaces File in errors, if File is a temporary copy
-	Source     string    // what File is: FromFile (also ""), FromBackup or FromFresh
-	TakenAt    time.Time // of a copy without a receipt; zero: what the file says
-	Scratch    string    // a folder of ours to make the scratch folder in
+	Source     string    // where File came from, such as FromBackup; "" means FromFile
+	TakenAt    time.Time // time of a copy without a manifest; zero means the time in the file
+	Scratch    string    // private folder in which to create the scratch folder
 	Key        wire.PrivateKey
 	Limits     relay.Limits
 	Identities []age.Identity
@@ -45,17 +45,17 @@ type Options struct {
 	Log        *slog.Logger
 	Now        func() time.Time
 	Progress   func(stage string, done, total int64)
-	// Free tells the bytes left on a device; nil asks the system.
+	// Free returns the free bytes on the device of dir. If nil, the system is asked.
 	Free func(dir string) (int64, error)
 	// Record receives what the drill learned about the file: its verification. Later
 	// steps test a copy, so their failure says nothing about the file. It may be nil.
 	// See backup.Folder.Record.
 	Record func(r backup.Report, err error) error
 
-	onStep func(name string) error // for tests: asked as each step begins
+	onStep func(name string) error // test hook, called before each step
 }
 
-// Receipt says how a drill went. It stands in the relay log under "drill".
+// Receipt is the result of a drill. It is stored in the relay log under "drill".
 type Receipt struct {
 	V       int            `json:"v"`    // 1
 	Type    string         `json:"type"` // "relay-drill"
@@ -65,10 +65,10 @@ type Receipt struct {
 	Source  string         `json:"source"`
 	Passed  bool           `json:"passed"`
 	TakenAt time.Time      `json:"taken_at,omitzero"` // see backup.Report.TakenAt
-	RPO     float64        `json:"rpo_seconds"`       // the age of the backup: what of the mail would have to come back from its senders
-	RTO     float64        `json:"rto_seconds"`       // from the beginning until the scratch relay answered
+	RPO     float64        `json:"rpo_seconds"`       // age of the backup; senders would have to resend newer mail
+	RTO     float64        `json:"rto_seconds"`       // time from the start until the restored relay responded
 	Took    float64        `json:"took_seconds"`
-	Items   int64          `json:"items"` // queued and held, of real hosts
+	Items   int64          `json:"items"` // queued and held items of real hosts
 	Checks  []backup.Check `json:"checks"`
 }
 
@@ -82,7 +82,7 @@ func (r Receipt) Failed() (names []string) {
 	return names
 }
 
-// Verdict is the drill in one line.
+// Verdict summarises the drill in one line.
 func (r Receipt) Verdict() string {
 	if failed := r.Failed(); len(failed) > 0 {
 		return fmt.Sprintf("failed: %d of %d checks: %s", len(failed), len(r.Checks), strings.Join(failed, ", "))
@@ -96,7 +96,7 @@ func (r Receipt) Verdict() string {
 	return fmt.Sprintf("passed: %d checks; the backup is %s old and took %s to restore", len(r.Checks), Span(r.RPO), Span(r.RTO))
 }
 
-// Span is a number of seconds for people.
+// Span formats a number of seconds for display.
 func Span(seconds float64) string {
 	d := time.Duration(seconds * float64(time.Second))
 	switch {
@@ -108,9 +108,9 @@ func Span(seconds float64) string {
 	return fmt.Sprintf("%.1f days", d.Hours()/24)
 }
 
-// A step is one part of a drill. An error that it returns is a failed check of
-// its name; errStop says that the failed check stands in the receipt already.
-// What comes after a step that failed is left out.
+// A step is one part of a drill. If it returns an error, the drill records a failed check
+// with the step's name and skips the remaining steps. errStop means that the step has
+// already recorded its failed check.
 type step struct {
 	name string
 	run  func(*drill, context.Context) error
@@ -134,30 +134,32 @@ var steps = []step{
 	{"untouched", (*drill).checkUntouched},
 }
 
-// drill is one drill while it runs.
+// drill holds the state of one call of [Run].
 type drill struct {
 	Options
 	receipt    Receipt
-	began      time.Time // by the monotonic clock: Now may jump
-	scratchDir string    // the scratch folder
+	began      time.Time // from the monotonic clock, because Now may jump
+	scratchDir string
 
-	report   backup.Report // of the verification
+	report   backup.Report // result of the verification
 	restored backup.RestoreReceipt
 
-	lock      *sqlite.Lock // until the store has it
+	lock      *sqlite.Lock // nil once the open store owns it
 	st        *sqlite.Store
 	relay     *relay.Relay
 	client    *relayclient.Client
-	stopRelay func() error // ends the server
+	stopRelay func() error // stops the server and waits for it
 
 	hosts []*testHost
 	mail  []*testMessage
 }
 
-// Run drills. A drill that fails is no error but a receipt that says so; an error
-// means that the drill could not be done: no such file, no room, an encrypted
-// backup without an identity, a system error ([backup.ErrUnchecked]), or the end of ctx. Whatever happens,
-// nothing is left of it; what a crash leaves, backup.Folder.SweepPartials removes.
+// Run drills the backup o.File. A failed drill is reported in the receipt, not as an error.
+// An error means that the drill could not run: the file is missing, the disk is too full,
+// the backup is encrypted and there is no identity, ctx ended, or a system call failed
+// ([backup.ErrUnchecked]).
+//
+// Run always removes its scratch folder. After a crash, [backup.Folder.SweepPartials] removes it.
 func Run(ctx context.Context, o Options) (Receipt, error) {
 	d := &drill{Options: o.withDefaults(), began: time.Now()}
 	d.receipt = Receipt{V: 1, Type: "relay-drill", At: d.Now().UTC().Truncate(time.Millisecond), File: d.File, Source: d.Source, Checks: []backup.Check{}}
@@ -197,7 +199,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// runAll does the steps in order and reports whether it did them all.
+// runAll runs the steps in order and reports whether all of them succeeded.
 func (d *drill) runAll(ctx context.Context) (done bool, err error) {
 	for i, s := range steps {
 		if ctx.Err() != nil {
@@ -235,8 +237,8 @@ func (d *drill) recordResult(done bool, err error) {
 	}
 }
 
-// runStep runs a step. A panic in it is a failed check like any other, and what
-// was begun is still cleaned up.
+// runStep runs s and converts a panic into an error, so that the drill records a failed
+// check and still cleans up.
 func (d *drill) runStep(ctx context.Context, s step) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -250,12 +252,12 @@ func (d *drill) runStep(ctx context.Context, s step) (err error) {
 	return s.run(d, ctx)
 }
 
-// addCheck notes what was looked at.
+// addCheck adds a check's result to the receipt.
 func (d *drill) addCheck(name string, ok bool, format string, args ...any) {
 	d.receipt.Checks = append(d.receipt.Checks, backup.Check{Name: name, OK: ok, Text: fmt.Sprintf(format, args...)})
 }
 
-// passCheck and failed are check; failed answers what ends a step.
+// passCheck records a check that passed.
 func (d *drill) passCheck(name, format string, args ...any) { d.addCheck(name, true, format, args...) }
 
 func (d *drill) failCheck(name, format string, args ...any) error {
@@ -263,7 +265,7 @@ func (d *drill) failCheck(name, format string, args ...any) error {
 	return errStop
 }
 
-// createScratch makes the scratch folder, if there is room for what will stand in it.
+// createScratch checks the free disk space and creates the scratch folder.
 func (d *drill) createScratch() error {
 	st, err := os.Stat(d.File)
 	if err != nil {
@@ -284,7 +286,7 @@ func (d *drill) createScratch() error {
 	return err
 }
 
-// cleanUp stops what runs and removes what was made.
+// cleanUp stops the relay, closes the store and removes the scratch folder.
 func (d *drill) cleanUp() error {
 	var errs []error
 	if d.client != nil {
@@ -302,7 +304,7 @@ func (d *drill) cleanUp() error {
 	return errors.Join(append(errs, os.RemoveAll(d.scratchDir))...)
 }
 
-// testHostKeys are those of the drill's own hosts.
+// testHostKeys returns the public keys of the test hosts.
 func (d *drill) testHostKeys() (keys []wire.PublicKey) {
 	for _, h := range d.hosts {
 		keys = append(keys, h.caller.Key.Public())

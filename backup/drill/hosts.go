@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// testHost is one of the drill's own. Its keys were made for the drill and are gone
-// after it: no mail of a real host can be meant for it, or come from it.
+// testHost is a temporary host. Its keys exist only during the drill, so no real mail can
+// be addressed to it or come from it.
 type testHost struct {
 	caller relayclient.Caller
 	encKey wire.EncPrivateKey
@@ -19,24 +19,23 @@ type testHost struct {
 
 func (h *testHost) publicKey() wire.PublicKey { return h.caller.Key.Public() }
 
-// testMessage is one item that a host of the drill sends.
+// testMessage is an item that a test host sends.
 type testMessage struct {
 	item     relayclient.Item
 	from, to *testHost
-	text     string // what a sealed one says, "" for a receipt
-	seq      int64  // once it was accepted
+	text     string // the body before sealing; "" for a receipt
+	seq      int64  // set once the relay has accepted it
 }
 
-// Letters of a drill: enough for several pages and batches.
+// The test mail is large enough for several pages and batches.
 const (
-	messagesPerRoute = 40 // from each host that may write to another
+	messagesPerRoute = 40 // for each pair of sender and recipient
 	receiptCount     = 8
 	pageSize         = 25
 )
 
-// enrolHosts makes the drill's hosts known to the relay, as hosts do it: by
-// challenge, with a sealing key for mail to them, and one with a list of whom it
-// takes mail from.
+// enrolHosts enrols three test hosts as real hosts would, and publishes their encryption
+// keys. The second host also publishes a sender list.
 func (d *drill) enrolHosts(ctx context.Context) error {
 	for _, name := range []string{"drill-a", "drill-b", "drill-c"} {
 		h := &testHost{}
@@ -82,8 +81,8 @@ func (d *drill) enrolHosts(ctx context.Context) error {
 	return nil
 }
 
-// composeMail makes the drill's mail: from a to b and c, from b to c, and b's receipts
-// to a. c is not on b's list.
+// composeMail creates messages from a to b, from a to c and from b to c, and receipts from
+// b to a. c is not on b's sender list.
 func (d *drill) composeMail() error {
 	a, b, c := d.hosts[0], d.hosts[1], d.hosts[2]
 	for _, route := range [][2]*testHost{{a, b}, {a, c}, {b, c}} {
@@ -104,7 +103,7 @@ func (d *drill) composeMail() error {
 	return nil
 }
 
-// newMessage is a sealed envelope from one host to another.
+// newMessage returns a sealed envelope from one test host to another.
 func (d *drill) newMessage(from, to *testHost, text string) (*testMessage, error) {
 	now := d.Now()
 	id := wire.NewID(now)
@@ -117,7 +116,8 @@ func (d *drill) newMessage(from, to *testHost, text string) (*testMessage, error
 	}}, err
 }
 
-// sendMessages pushes letters in batches that the relay takes and gives each its result.
+// sendMessages pushes messages in batches within the relay's limit, and calls each with
+// every result.
 func (d *drill) sendMessages(ctx context.Context, messages []*testMessage, each func(*testMessage, relayclient.PushResult) error) error {
 	limit := int(drillLimits(d.Limits).MaxBatch)
 	for len(messages) > 0 {
@@ -141,7 +141,7 @@ func (d *drill) sendMessages(ctx context.Context, messages []*testMessage, each 
 	return nil
 }
 
-// verifyAccept is the seq that a result gives a letter, by the relay's signed word.
+// verifyAccept checks the relay's signed accept statement for l and returns its sequence number.
 func (d *drill) verifyAccept(l *testMessage, res relayclient.PushResult) (seq int64, err error) {
 	acc, err := wire.VerifyAccept(res.Accept, res.Sig, d.Key.Public())
 	if err != nil {
@@ -154,8 +154,8 @@ func (d *drill) verifyAccept(l *testMessage, res relayclient.PushResult) (seq in
 	return acc.Targets[0].Seq, nil
 }
 
-// pullQueue pulls all that waits for a host, page by page from a position on, and
-// checks that sequence numbers only grow.
+// pullQueue pulls all of a host's items after the given sequence number, and checks that
+// their numbers increase.
 func (d *drill) pullQueue(ctx context.Context, h *testHost, after int64) (items []relayclient.PulledItem, err error) {
 	for {
 		p, err := d.client.Pull(ctx, h.caller, after, pageSize, d.restored.To, 0)
@@ -181,7 +181,7 @@ func (d *drill) pullQueue(ctx context.Context, h *testHost, after int64) (items 
 	}
 }
 
-// wantEpochConflict reports what is wrong with the answer to a call in the backup's epoch.
+// wantEpochConflict returns an error unless err is a 409 response that names the new epoch.
 func (d *drill) wantEpochConflict(call string, err error) error {
 	e, isStatus := errors.AsType[*relayclient.StatusError](err)
 	switch {

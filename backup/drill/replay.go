@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// checkPush sends the drill's mail, then sends it again as hosts do after a restore:
-// what the relay has is a duplicate under the number it got.
+// checkPush sends the test mail, then resends it as hosts do after a restore. The relay
+// must report duplicates with their original sequence numbers.
 func (d *drill) checkPush(ctx context.Context) error {
 	if err := d.composeMail(); err != nil {
 		return err
@@ -47,7 +47,7 @@ func (d *drill) checkPush(ctx context.Context) error {
 	return d.checkDuplicates(ctx, "push again")
 }
 
-// checkDuplicates sends all mail a second time.
+// checkDuplicates resends the test mail and expects only duplicates.
 func (d *drill) checkDuplicates(ctx context.Context, check string) error {
 	if err := d.sendMessages(ctx, d.mail, func(l *testMessage, res relayclient.PushResult) error {
 		if res.Status != "duplicate" {
@@ -65,8 +65,8 @@ func (d *drill) checkDuplicates(ctx context.Context, check string) error {
 	return nil
 }
 
-// failUnlessCancelled is the failed check of a name other than the step's, unless the step ended
-// because the drill did.
+// failUnlessCancelled records err as a failure of the named check. If ctx has ended, it
+// returns err instead.
 func (d *drill) failUnlessCancelled(ctx context.Context, check string, err error) error {
 	if ctx.Err() != nil {
 		return err
@@ -74,8 +74,7 @@ func (d *drill) failUnlessCancelled(ctx context.Context, check string, err error
 	return d.failCheck(check, "%v", err)
 }
 
-// checkPull has each host read its whole queue, and again from the beginning, as after
-// a restore.
+// checkPull pulls each test host's queue twice from the start, as a host does after a restore.
 func (d *drill) checkPull(ctx context.Context) error {
 	if err := d.pullAll(ctx); err != nil {
 		return err
@@ -117,7 +116,7 @@ func (d *drill) pullAll(ctx context.Context) error {
 	return nil
 }
 
-// checkPulled compares what was pulled with what was sent.
+// checkPulled compares a pulled item with the message that was sent.
 func (l *testMessage) checkPulled(it relayclient.PulledItem) error {
 	switch {
 	case it.Seq != l.seq || it.Kind != l.item.Kind || it.Sender != l.from.publicKey().String():
@@ -137,8 +136,8 @@ func (l *testMessage) checkPulled(it relayclient.PulledItem) error {
 	return nil
 }
 
-// checkAck has each host acknowledge its queue. What was acknowledged never comes
-// again, whoever sends it again.
+// checkAck acknowledges each test host's queue, and checks that resending the mail does not
+// deliver it again.
 func (d *drill) checkAck(ctx context.Context) error {
 	for _, h := range d.hosts {
 		through, n := int64(0), int64(0)
@@ -182,7 +181,7 @@ func (d *drill) checkQueuesEmpty(ctx context.Context) error {
 	return nil
 }
 
-// checkStaleEpoch has a host go on as if there had been no restore.
+// checkStaleEpoch checks that the relay rejects a pull and an ack that use the backup's epoch.
 func (d *drill) checkStaleEpoch(ctx context.Context) error {
 	h, old := d.hosts[0], d.report.Info.Epoch
 	_, err := d.client.Pull(ctx, h.caller, 0, 1, old, 0)
@@ -197,9 +196,8 @@ func (d *drill) checkStaleEpoch(ctx context.Context) error {
 	return nil
 }
 
-// checkSequence looks at the next number of queues, those of real hosts too: none may
-// have been given out before. What it stores for real hosts it takes back in the
-// same transaction.
+// checkSequence checks that no queue would reuse a sequence number. For real hosts it
+// inserts an item and rolls the transaction back.
 func (d *drill) checkSequence(ctx context.Context) error {
 	l, err := d.newMessage(d.hosts[0], d.hosts[1], "one more")
 	if err != nil {
@@ -223,7 +221,7 @@ func (d *drill) checkSequence(ctx context.Context) error {
 	if err := d.checkRealSequences(ctx); err != nil {
 		return err
 	}
-	if l.seq <= d.report.Read.Head { // the floor of numbers is the clock
+	if l.seq <= d.report.Read.Head { // a new queue's first number comes from the clock
 		d.passCheck("sequence", "sequence numbers keep increasing in %d queues; the clock is behind the backup's highest number", len(d.report.Read.Queues))
 		return nil
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// verifyBackup checks the backup as it lies there, for this relay.
+// verifyBackup verifies the backup in place, against this relay's key.
 func (d *drill) verifyBackup(ctx context.Context) error {
 	key := d.Key.Public()
 	rep, err := backup.Verify(ctx, d.File, backup.Want{
@@ -49,7 +49,7 @@ func (d *drill) restoreBackup(ctx context.Context) (err error) {
 	}
 	d.restored, err = backup.Restore(ctx, backup.RestoreOptions{
 		File: d.File, Source: d.Name, Verified: &d.report, StoreDir: dir, Key: d.Key.Public(), Lock: d.lock, Identities: d.Identities, Actor: "drill",
-		Version: d.Version, Log: slog.New(slog.DiscardHandler), // a log that says "restored" would frighten its reader
+		Version: d.Version, Log: slog.New(slog.DiscardHandler), // a "store restored" log line would alarm the operator
 		Now: d.Now, Progress: d.Progress, Free: d.Free,
 	})
 	if err != nil {
@@ -76,18 +76,18 @@ func (d *drill) restoreBackup(ctx context.Context) (err error) {
 
 func (d *drill) storeDir() string { return filepath.Join(d.scratchDir, "store") }
 
-// freeWithoutReserve has the scratch store keep nothing back for a full disk: a drill that
-// meets one is over.
+// freeWithoutReserve reports a device size of 0, so that the scratch store reserves no
+// space. A drill simply ends if the disk fills.
 func (d *drill) freeWithoutReserve(dir string) (left, size int64, err error) {
 	left, err = d.Free(dir)
 	return left, 0, err
 }
 
-// openStore opens the restored store. It has an epoch of its own, or hosts would go on
-// as if nothing had happened.
+// openStore opens the restored store and checks that it has a new epoch, without which
+// hosts would not notice the restore.
 func (d *drill) openStore(ctx context.Context) (err error) {
 	lock := d.lock
-	d.lock = nil // the store's from here on, whatever Open answers
+	d.lock = nil // Open takes over the lock, even if it fails
 	d.st, err = sqlite.Open(ctx, sqlite.Options{Dir: d.storeDir(), Key: d.Key.Public(), Lock: lock, Now: d.Now, Free: d.freeWithoutReserve})
 	if err != nil {
 		return err

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 )
 
-// startRelay serves the restored store on a loopback port of its own until end, and
-// waits for its first answer: then hosts could use it.
+// startRelay serves the restored store on a free loopback port until cleanUp. The time of
+// its first response is the drill's RTO.
 func (d *drill) startRelay(ctx context.Context) (err error) {
 	if d.relay, err = relay.New(ctx, relay.Options{
 		Store: d.st, Key: d.Key, Version: d.Version, Limits: drillLimits(d.Limits), Authority: authority.HostKey{}, Now: d.Now,
@@ -47,8 +47,8 @@ func (d *drill) startRelay(ctx context.Context) (err error) {
 	return nil
 }
 
-// drillLimits are the relay's own, but none that a few hosts more could run into on a
-// busy relay, and none so small that a letter would not fit.
+// drillLimits returns the relay's limits, raised where they could reject the test hosts or
+// their mail.
 func drillLimits(l relay.Limits) relay.Limits {
 	for _, f := range relay.LimitFields(&l) {
 		switch f.Name {

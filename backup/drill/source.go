@@ -2,7 +2,7 @@ package drill
 
 import "github.com/agentmbx/agentmbx/backup"
 
-// What a drill was of.
+// Values of [Options.Source], which describe the file that was drilled.
 const (
 	FromFile   = "a file that was named"
 	FromBackup = "the newest verified backup"
@@ -14,5 +14,5 @@ const (
 	FromOffsiteHash = "the off-site copy, hash only: no identity is set, so it was not restored"
 )
 
-// FirstFault is the first check that failed, in words; "" when none did.
+// FirstFault describes the first failed check, or returns "" if there is none.
 func (r Receipt) FirstFault() string { return backup.Report{Checks: r.Checks}.Fault() }

@@ -160,7 +160,7 @@ func (f *Folder) Find(ctx context.Context, name string) (Backup, error) {
 
 // numberOf returns the number in a name that matches backupName.
 func numberOf(name string) int64 {
-	n, _ := strconv.ParseInt(backupName.FindStringSubmatch(name)[1], 10, 64) // digits, by the pattern
+	n, _ := strconv.ParseInt(backupName.FindStringSubmatch(name)[1], 10, 64) // the pattern matches only digits
 	return n
 }
 

@@ -60,7 +60,7 @@ func (f *Folder) scanRecords(ctx context.Context, s *survey) error {
 	list = slices.DeleteFunc(list, func(o object) bool { return !recordName.MatchString(o.name) })
 	refs, err := f.records.readChanged(ctx, list, func(ctx context.Context, name string) (recordRef, error) {
 		m := recordName.FindStringSubmatch(name)
-		number := func(i int) int64 { n, _ := strconv.ParseInt(m[i], 10, 64); return n } // digits, by the pattern
+		number := func(i int) int64 { n, _ := strconv.ParseInt(m[i], 10, 64); return n } // the pattern matches only digits
 		ref := recordRef{n: number(1), store: number(2)}
 		b, err := f.client.getSmall(ctx, f.recordAt(name), maxRecord)
 		if e, damage := parseSigned[envelope](f, recordContext, b); damage == nil && e.Name == name { // current reports damage

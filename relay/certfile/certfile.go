@@ -29,7 +29,7 @@ type Pair struct {
 	failed     fileStamps // of the files that last failed to load
 	failedAt   time.Time  // when they failed
 	lastLogged string     // the error that was logged last, or ""
-	reads      int        // of the files, for tests
+	reads      int        // number of times the files were read, for tests
 }
 
 // retryInterval is how often unusable files are read again without a new stamp, because their
@@ -120,7 +120,7 @@ func (c *Pair) statFiles() (s fileStamps, err error) {
 		if err != nil {
 			return fileStamps{}, err
 		}
-		if !st.Mode().IsRegular() { // opening a pipe would wait for its other end
+		if !st.Mode().IsRegular() { // opening a pipe would block
 			return fileStamps{}, fmt.Errorf("%s is not a file", name)
 		}
 		s[i].at, s[i].size = st.ModTime(), st.Size()
@@ -128,7 +128,8 @@ func (c *Pair) statFiles() (s fileStamps, err error) {
 	return s, nil
 }
 
-// loadFiles reads the files as stat saw them just now. Its errors quote neither.
+// loadFiles reads the certificate and key and records files as their version. Errors do not
+// quote their contents.
 func (c *Pair) loadFiles(files fileStamps) error {
 	c.reads++
 	cert, err := os.ReadFile(c.certFile)

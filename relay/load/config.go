@@ -16,11 +16,11 @@ const DefaultURL = "http://127.0.0.1:7374"
 
 // Limits on a Config.
 const (
-	MaxHosts    = 1000 // senders, and targets
+	MaxHosts    = 1000 // applies to senders and targets separately
 	MaxBatch    = 10_000
 	MaxBacklog  = 1_000_000
 	MaxDuration = 24 * time.Hour
-	MinRate     = 0.01 // items a second
+	MinRate     = 0.01 // items per second
 	MaxRate     = 1_000_000
 )
 
@@ -45,17 +45,17 @@ type Config struct {
 	Interval time.Duration  // between calls of Show; default 1 s
 	Say      func(string)   // receives status messages; may be nil
 	Show     func(Progress) // may be nil
-	Resolver Resolver       // nil means the system's
-	// Pause waits; nil means a timer. It returns the error of a context that ends first.
+	Resolver Resolver       // nil means the system's resolver
+	// Pause waits for d, or returns ctx's error if ctx ends first. If it is nil, a timer is used.
 	Pause func(ctx context.Context, d time.Duration) error
 }
 
-// A Resolver finds the addresses of a name; *net.Resolver is one.
+// A Resolver looks up the addresses of a host name. *net.Resolver implements it.
 type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// validated fills in defaults and returns *AskError for what is out of bounds.
+// validated returns c with defaults filled in, or an *AskError if a value is out of range.
 func (c Config) validated() (Config, error) {
 	url, err := relayclient.ParseURL(c.URL)
 	if err != nil {

@@ -14,20 +14,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// enrolment is what the enrolment of the hosts took.
+// enrolment tracks the progress of enrolling the hosts.
 type enrolment struct {
 	mu        sync.Mutex
 	hosts     int
-	waited    time.Duration // for the relay's rate
+	waited    time.Duration // total time spent waiting for the rate limit
 	announced bool
 }
 
 const (
 	enrolConcurrency = 4
-	enrolPause       = 5 * time.Second // after a 429; the relay counts whole minutes
+	enrolPause       = 5 * time.Second // after a 429; the relay's rate window is one minute
 )
 
-// enrolAll enrols the hosts and has the targets publish their sealing keys.
+// enrolAll enrols all hosts and publishes the targets' encryption keys.
 func (r *loadRun) enrolAll(ctx context.Context) error {
 	var list []*Host
 	for _, s := range r.senders {
@@ -80,7 +80,7 @@ func (r *loadRun) countEnrolled(n, of int, began time.Time) {
 	}
 }
 
-// enrolOne enrols a host. A rate of the relay is waited for.
+// enrolOne enrols a host, and waits and retries if it is rate limited.
 func (r *loadRun) enrolOne(ctx context.Context, h *Host) error {
 	for {
 		challenge, err := r.client.Challenge(ctx, h.caller())
@@ -107,7 +107,8 @@ func (r *loadRun) enrolOne(ctx context.Context, h *Host) error {
 	}
 }
 
-// waitForRate waits a while, and no longer than Enrol in all.
+// waitForRate pauses before the next enrolment attempt. It fails once the total wait
+// reaches Config.Enrol.
 func (r *loadRun) waitForRate(ctx context.Context) error {
 	t := &r.enrolment
 	t.mu.Lock()
@@ -124,7 +125,7 @@ func (r *loadRun) waitForRate(ctx context.Context) error {
 	return r.Pause(ctx, enrolPause)
 }
 
-// publishEncKey publishes a host's sealing key, as those do that want mail.
+// publishEncKey publishes a host's encryption key, as a real recipient does.
 func (r *loadRun) publishEncKey(ctx context.Context, h *Host) error {
 	now := time.Now()
 	ad, sig := wire.MakeEncAd(h.Key, h.Name, h.Enc.Public(), now, now.Add(wire.EncAdLifetime))

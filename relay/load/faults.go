@@ -50,14 +50,14 @@ var faultTexts = map[string]string{
 	FaultKey:         "changes of the relay's key",
 }
 
-// faults counts what was wrong. Safe for concurrent use.
+// faults counts the relay's protocol violations. It is safe for concurrent use.
 type faults struct {
 	mu       sync.Mutex
 	n        map[string]int64
 	examples map[string][]string
 }
 
-// addFault counts a fault, and keeps an example of it for people to look for.
+// addFault counts a fault and keeps the first few examples for the report.
 func (f *faults) addFault(fault, example string) {
 	const limit, longest = 3, 200
 	f.mu.Lock()
@@ -71,7 +71,7 @@ func (f *faults) addFault(fault, example string) {
 	}
 }
 
-// addLate notes an item that was taken for lost and came after all.
+// addLate records that an item which was counted as lost arrived after all.
 func (f *faults) addLate(id string) {
 	f.addFault(FaultLate, id)
 	f.mu.Lock()

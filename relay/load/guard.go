@@ -14,14 +14,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
-// loopbackGuard keeps the load on this machine, unless told that the relay is the
-// caller's: a load against somebody else's relay is an attack on it.
+// loopbackGuard restricts connections to loopback unless Config.Remote is set, because a
+// load test can take down a relay that the user does not operate.
 type loopbackGuard struct {
 	host     string
-	remote   bool // anything goes
+	remote   bool // allow any address
 	resolver Resolver
 	dialer   *net.Dialer
-	refused  atomic.Bool // a connection was about to leave this machine
+	refused  atomic.Bool // a connection to another machine was blocked
 }
 
 // lookupTimeout is how long a name may take to resolve.
@@ -29,7 +29,8 @@ const lookupTimeout = 10 * time.Second
 
 var errNotLoopback = errors.New("the address is not a loopback address")
 
-// newGuard refuses a URL that leads anywhere but to loopback.
+// newGuard returns a guard for c. Unless c.Remote is set, it refuses a URL that resolves to
+// any address other than loopback.
 func newGuard(ctx context.Context, c Config) (*loopbackGuard, error) {
 	u, err := url.Parse(c.URL)
 	if err != nil {
@@ -58,7 +59,7 @@ func newGuard(ctx context.Context, c Config) (*loopbackGuard, error) {
 	return g, nil
 }
 
-// resolveHost returns the addresses of a host, at least one.
+// resolveHost returns at least one address of host, or an error.
 func (g *loopbackGuard) resolveHost(ctx context.Context, host string) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{a}, nil
@@ -72,7 +73,7 @@ func (g *loopbackGuard) resolveHost(ctx context.Context, host string) ([]netip.A
 	return addrs, nil
 }
 
-// dial connects to what the host resolves to now, one address after another.
+// dial resolves the host again and tries each of its addresses in turn.
 func (g *loopbackGuard) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -94,8 +95,8 @@ func (g *loopbackGuard) dial(ctx context.Context, network, address string) (net.
 	return nil, err
 }
 
-// checkAddress looks at the address that a socket is about to connect to: whatever a
-// name said before, nothing leaves this machine.
+// checkAddress blocks a socket that is about to connect to another machine. It catches a
+// name whose address has changed since newGuard.
 func (g *loopbackGuard) checkAddress(_, address string, _ syscall.RawConn) error {
 	if g.remote {
 		return nil
@@ -108,7 +109,7 @@ func (g *loopbackGuard) checkAddress(_, address string, _ syscall.RawConn) error
 	return nil
 }
 
-// blockedConnection reports whether a connection would have left this machine.
+// blockedConnection reports whether the guard has blocked a connection.
 func (g *loopbackGuard) blockedConnection() bool { return g.refused.Load() }
 
 func (g *loopbackGuard) refusedError() error {

@@ -7,15 +7,14 @@ import (
 	"time"
 )
 
-// A Histogram counts durations in buckets whose width grows with them, as
-// HdrHistogram's do: up to 256 ns exactly, above that to within one part in 128.
-// It takes 55 KiB whatever it counts, and anybody may add at any time. The
-// library of that name would be a dependency for these lines, with locks around
-// them.
+// A Histogram counts durations in buckets that widen with the value, like HdrHistogram. It
+// is exact below 256 ns, and accurate to one part in 128 above that. It always uses 55 KiB
+// and is safe for concurrent use. The HdrHistogram library would add a dependency and need
+// a lock.
 type Histogram struct {
 	buckets [bucketCount]atomic.Int64
 	count   atomic.Int64
-	max     atomic.Int64 // exact
+	max     atomic.Int64 // not rounded to a bucket
 }
 
 const (
@@ -24,7 +23,7 @@ const (
 	bucketCount = (64 - subBits) * subBuckets
 )
 
-// Add counts a duration; a negative one as 0.
+// Add counts a duration. A negative one counts as 0.
 func (h *Histogram) Add(d time.Duration) {
 	n := max(0, int64(d))
 	h.buckets[bucketOf(n)].Add(1)
@@ -37,26 +36,26 @@ func (h *Histogram) Add(d time.Duration) {
 	}
 }
 
-// bucketOf is where a number is counted: its first eight bits and how many follow.
+// bucketOf returns the bucket of n, which depends on its leading eight bits and its length.
 func bucketOf(n int64) int {
 	shift := max(0, bits.Len64(uint64(n))-subBits-1)
 	return shift*subBuckets + int(n>>shift)
 }
 
-// bucketMax is the largest number of a bucket.
+// bucketMax returns the largest value in bucket b.
 func bucketMax(b int) int64 {
 	shift := max(0, b/subBuckets-1)
 	return (int64(b-shift*subBuckets)+1)<<shift - 1
 }
 
-// Count is how many durations were added.
+// Count returns the number of durations added.
 func (h *Histogram) Count() int64 { return h.count.Load() }
 
-// Max is the longest, 0 for none.
+// Max returns the longest duration, or 0 if the histogram is empty.
 func (h *Histogram) Max() time.Duration { return time.Duration(h.max.Load()) }
 
-// Quantile is a duration that at least this share of all did not exceed: the end
-// of its bucket, never more than Max; 0 for none.
+// Quantile returns a duration that at least the fraction q of all durations do not exceed.
+// It is the upper bound of a bucket, capped at Max, or 0 if the histogram is empty.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	count := h.count.Load()
 	if count == 0 {
@@ -72,7 +71,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return h.Max()
 }
 
-// Reset forgets everything. What is added meanwhile may be forgotten, too.
+// Reset empties the histogram. Durations that are added concurrently may be lost.
 func (h *Histogram) Reset() {
 	for b := range h.buckets {
 		h.buckets[b].Store(0)

@@ -9,12 +9,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Host is one end of the mail.
+// Host is a temporary host that sends or receives test mail.
 type Host struct {
 	Name string
 	Key  wire.PrivateKey
 	Pub  wire.PublicKey
-	Text string // Pub as requests have it
+	Text string // Pub in base64
 	Enc  wire.EncPrivateKey
 }
 
@@ -28,7 +28,7 @@ func NewHost(name string) (*Host, error) {
 	return &Host{Name: name, Key: key, Pub: key.Public(), Text: key.Public().String(), Enc: enc}, err
 }
 
-// NewHosts makes n hosts, prefix1 and on.
+// NewHosts returns n hosts, named prefix1, prefix2 and so on.
 func NewHosts(prefix string, n int) ([]*Host, error) {
 	list := make([]*Host, n)
 	for i := range list {
@@ -43,18 +43,17 @@ func NewHosts(prefix string, n int) ([]*Host, error) {
 
 func (h *Host) caller() relayclient.Caller { return relayclient.Caller{Host: h.Name, Key: h.Key} }
 
-// newRunID is a name that no other run has.
+// newRunID returns a random ID for a run.
 func newRunID() string {
 	var b [4]byte
-	_, _ = rand.Read(b[:]) // never fails: the runtime ends the process instead
+	_, _ = rand.Read(b[:]) // never returns an error
 	return hex.EncodeToString(b[:])
 }
 
-// hostPrefix begins the name of every host of the run.
+// hostPrefix returns the prefix of this run's host names.
 func (r *loadRun) hostPrefix() string { return "bench-" + r.id + "-" }
 
-// makeHosts makes the hosts and the mail. Only keys are made: the relay does not
-// know them yet.
+// makeHosts creates the hosts' keys and the mail. It does not contact the relay.
 func (r *loadRun) makeHosts() error {
 	from, err := NewHosts(r.hostPrefix()+"s", r.Senders)
 	if err != nil {

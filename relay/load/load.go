@@ -47,7 +47,7 @@ type NoRelayError struct {
 
 func (e *NoRelayError) Error() string { return "no relay responds at " + e.URL }
 
-// loadRun is one run.
+// loadRun holds the state of one load test.
 type loadRun struct {
 	Config
 	id        string
@@ -56,7 +56,7 @@ type loadRun struct {
 	client    *relayclient.Client
 	enrolment enrolment
 
-	key    wire.PublicKey // the relay's, for all of the run
+	key    wire.PublicKey // the relay's key at the start
 	epoch  string
 	limits relayclient.Limits
 	mail   *Mail
@@ -64,9 +64,9 @@ type loadRun struct {
 	senders []*sender
 	targets []*target
 
-	requestCtx     context.Context // ends when nothing is waited for any more
+	requestCtx     context.Context // cancelled to abandon all requests
 	cancelRequests context.CancelFunc
-	pollCtx        context.Context // ends when no push is under way: long polls end
+	pollCtx        context.Context // cancelled after the last push, to end long polls
 	cancelPolls    context.CancelFunc
 
 	schedule      *driver.Run
@@ -82,26 +82,26 @@ type loadRun struct {
 	stopReason  atomic.Value // a string: the first problem that ended the run early
 }
 
-// counts only grow.
+// counts holds a run's counters, which only increase.
 type counts struct {
-	claimed    atomic.Int64 // items handed to a push, of --items
-	pushed     atomic.Int64 // items in pushes that were begun
-	accepted   atomic.Int64 // answered accepted
-	duplicates atomic.Int64 // answered duplicate
-	bytes      atomic.Int64 // wire bytes of both
+	claimed    atomic.Int64 // items of --items that senders have claimed
+	pushed     atomic.Int64 // items in pushes that have started
+	accepted   atomic.Int64 // items with the status accepted
+	duplicates atomic.Int64 // items with the status duplicate
+	bytes      atomic.Int64 // wire bytes of accepted and duplicate items
 	pulled     atomic.Int64
 	acked      atomic.Int64
-	requests   atomic.Int64 // answered: pushes, pulls, acks
+	requests   atomic.Int64 // pushes, pulls and acks that got a response
 	retries    atomic.Int64
-	unanswered atomic.Int64 // items whose push was given up
-	missed     atomic.Int64 // items of an open loop that were never begun
-	undrained  atomic.Int64 // targets whose end was not seen
+	unanswered atomic.Int64 // items whose push was abandoned
+	missed     atomic.Int64 // items that were due at a fixed rate but never sent
+	undrained  atomic.Int64 // targets whose queue was not seen to be empty
 }
 
-// latencies are of operations that began after the warm-up.
+// latencies covers the operations that began after the warm-up.
 type latencies struct {
 	push, pull, delivery, endToEnd Histogram
-	recent                         Histogram // pushes since the last Progress, in the warm-up too
+	recent                         Histogram // pushes since the last Progress, including the warm-up
 }
 
 // Run runs a load test. It returns an error only if the load could not start: an
@@ -153,12 +153,12 @@ func (r *loadRun) newTransport() transport {
 		t.Proxy = nil // a proxy could forward the load to another machine
 	}
 	t.DialContext = r.guard.dial
-	t.MaxIdleConns = 0 // no bound over all
+	t.MaxIdleConns = 0 // no overall limit
 	t.MaxIdleConnsPerHost = r.Senders + r.Targets + 8
 	return t
 }
 
-// checkRelay asks the relay who it is and whether the load fits what it serves.
+// checkRelay fetches the relay's identity and checks that the load fits its published limits.
 func (r *loadRun) checkRelay(ctx context.Context) error {
 	in, err := r.client.Info(ctx, nil)
 	switch {
@@ -183,7 +183,7 @@ func (r *loadRun) checkRelay(ctx context.Context) error {
 	return nil
 }
 
-// driveLoad puts the load on, drains, and reports.
+// driveLoad runs the load, drains the queues and returns the report.
 func (r *loadRun) driveLoad(ctx context.Context) Report {
 	r.requestCtx, r.cancelRequests = context.WithCancel(context.WithoutCancel(ctx))
 	defer r.cancelRequests()
@@ -204,7 +204,7 @@ func (r *loadRun) driveLoad(ctx context.Context) Report {
 		}
 	})
 
-	// No push begins after this; those under way have the time of the drain.
+	// No push starts after this. Those in flight have Config.Drain to finish.
 	<-r.schedule.Sending.Done()
 	r.interrupted = ctx.Err() != nil
 	limit := time.AfterFunc(r.Drain, r.cancelRequests)
@@ -221,7 +221,7 @@ func (r *loadRun) driveLoad(ctx context.Context) Report {
 	return r.buildReport(total.since(warm), over)
 }
 
-// tally is what is counted at one moment.
+// tally is a snapshot of the throughput counters.
 type tally struct{ accepted, bytes, pulled, requests int64 }
 
 func (r *loadRun) readTally() tally {
@@ -233,23 +233,23 @@ func (t tally) since(was tally) tally {
 	return tally{t.accepted - was.accepted, t.bytes - was.bytes, t.pulled - was.pulled, t.requests - was.requests}
 }
 
-// isMeasured reports whether what began at this time counts in the latencies.
+// isMeasured reports whether an operation that began at the given time is past the warm-up.
 func (r *loadRun) isMeasured(at time.Time) bool { return !at.Before(r.schedule.Measured) }
 
-// abortRun ends the run at once: what comes after it would mean nothing.
+// abortRun stops the run at once, after a problem that would make further results meaningless.
 func (r *loadRun) abortRun(why string) {
 	r.stopReason.CompareAndSwap(nil, why)
 	r.schedule.Stop()
 	r.cancelRequests()
 }
 
-// notifier tells whoever waits that something has changed.
+// notifier wakes all goroutines that wait for a change.
 type notifier struct {
 	mu sync.Mutex
 	ch chan struct{}
 }
 
-// nextSignal returns a channel that the next ring closes.
+// nextSignal returns a channel that the next signalAll closes.
 func (b *notifier) nextSignal() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()

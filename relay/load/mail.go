@@ -9,27 +9,26 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Mail makes items of one size. Sealing one takes longer than a relay takes to
-// store it, so that few are sealed and each item is a copy under an id of its
-// own; its signature is then no longer right, which a relay never looks at.
-// Safe for concurrent use.
+// Mail generates items of one size. Sealing takes longer than a relay needs to store an
+// item, so Mail seals a few templates and gives each copy a new ID. That invalidates the
+// envelope's signature, which a relay does not check. Mail is safe for concurrent use.
 type Mail struct {
 	sealed []template
-	salt   string // the first characters of every id
+	salt   string // the prefix of every ID
 	last   atomic.Uint64
 }
 
 type template struct {
 	wire []byte
-	ids  []int // where the id stands
+	ids  []int // offsets of the ID in wire
 }
 
 const (
 	saltLen = 16
-	tailLen = 26 - saltLen // 32^10 numbers
+	tailLen = 26 - saltLen // enough for 32^10 items
 )
 
-// NewMail seals mail from one host to another with so many bytes of text.
+// NewMail returns a generator of items from one host to another, with plain bytes of text each.
 func NewMail(from, to *Host, plain int) (*Mail, error) {
 	const different = 16
 	m := &Mail{salt: wire.NewID(time.Now())[:saltLen]}
@@ -58,12 +57,12 @@ func NewMail(from, to *Host, plain int) (*Mail, error) {
 	return m, nil
 }
 
-// Size is how many wire bytes an item has.
+// Size returns the wire size of an item, in bytes.
 func (m *Mail) Size() int { return len(m.sealed[0].wire) }
 
 const crockford = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 
-// Next is an item nobody has seen. Its number counts from 1.
+// Next returns a new, unique item. Numbers start at 1.
 func (m *Mail) Next() (number uint64, id string, w []byte) {
 	number = m.last.Add(1)
 	tail := []byte("0000000000")
@@ -79,7 +78,7 @@ func (m *Mail) Next() (number uint64, id string, w []byte) {
 	return number, id, w
 }
 
-// parseID is what an id was made of; false for one that was never made.
+// parseID returns the number in an item's ID, or false if Next never returned that ID.
 func (m *Mail) parseID(id string) (uint64, bool) {
 	tail, ok := strings.CutPrefix(id, m.salt)
 	if !ok || len(tail) != tailLen {

@@ -2,22 +2,22 @@ package load
 
 import "time"
 
-// Progress is how far a run is.
+// Progress is a periodic status report of a run.
 type Progress struct {
 	Phase    string        // enrol, warm-up, load or drain
-	Hosts    int           // enrolled
-	Of       int           // to enrol
-	Elapsed  time.Duration // of the phase
-	Items    int64         // accepted since the run began
-	Rate     float64       // accepted a second since the last Progress
-	P99      time.Duration // of the pushes since the last Progress
+	Hosts    int           // hosts enrolled so far
+	Of       int           // total hosts to enrol
+	Elapsed  time.Duration // time in this phase
+	Items    int64         // items accepted since the run began
+	Rate     float64       // items accepted per second since the last Progress
+	P99      time.Duration // push latency since the last Progress
 	UnderWay int64         // items pushed and not yet acknowledged by their target
 	Refused  int64         // requests and items refused since the run began
 	Faults   int64
-	Outage   bool // the relay does not answer now
+	Outage   bool // the relay is currently not responding
 }
 
-// reportProgress tells how far the run is until it is over.
+// reportProgress calls Show at each interval until the run ends.
 func (r *loadRun) reportProgress() {
 	if r.Show == nil {
 		return

@@ -17,7 +17,7 @@ const (
 	VerdictRefused     = "refused"     // items were rejected for other reasons
 	VerdictUnanswered  = "unanswered"  // the outcome of some items or queues is unknown
 	VerdictStopped     = "stopped"     // the test could not continue
-	VerdictFaulty      = "faulty"      // lost, duplicated, forged or changed
+	VerdictFaulty      = "faulty"      // items were lost, duplicated, forged or changed
 )
 
 // Report is the result of a load test. Its JSON fields are stable; see docs/bench.md.
@@ -53,33 +53,33 @@ type Load struct {
 	Size      int     `json:"body_bytes"`
 	WireSize  int     `json:"item_bytes"`
 	Batch     int     `json:"batch"`
-	Rate      float64 `json:"rate"` // items a second; 0: each push follows the one before
+	Rate      float64 `json:"rate"` // items per second; 0 means that each push follows the previous response
 	Backlog   int     `json:"backlog"`
 	DurationS float64 `json:"duration_s"`
 	Items     int64   `json:"items"`
 	WarmupS   float64 `json:"warmup_s"`
 }
 
-// Measured is throughput after the warm-up, until the last push was answered.
+// Measured is the throughput from the end of the warm-up until the response to the last push.
 type Measured struct {
 	Seconds      float64 `json:"seconds"`
 	Items        int64   `json:"items"`
 	ItemsPerS    float64 `json:"items_per_s"`
-	MBPerS       float64 `json:"mb_per_s"` // wire bytes, 10^6
+	MBPerS       float64 `json:"mb_per_s"` // millions of wire bytes per second
 	RequestsPerS float64 `json:"requests_per_s"`
 	PulledPerS   float64 `json:"pulled_per_s"`
-	Behind       int64   `json:"behind"` // items that were due by the rate and never pushed
+	Behind       int64   `json:"behind"` // items that were due at the fixed rate but never pushed
 }
 
 // Latency covers operations that began after the warm-up.
 type Latency struct {
-	Push     Quantiles `json:"push"`       // from when it was due to its answer
-	Pull     Quantiles `json:"pull"`       // of a pull that had something to bring
-	Delivery Quantiles `json:"delivery"`   // from the answer to the push to the page with the item
-	EndToEnd Quantiles `json:"end_to_end"` // from when the push was due to the page with the item
+	Push     Quantiles `json:"push"`       // from when the push was due until its response
+	Pull     Quantiles `json:"pull"`       // pulls for which items were waiting
+	Delivery Quantiles `json:"delivery"`   // from the push's response until the item was pulled
+	EndToEnd Quantiles `json:"end_to_end"` // from when the push was due until the item was pulled
 }
 
-// Quantiles are in milliseconds.
+// Quantiles summarises latencies, in milliseconds.
 type Quantiles struct {
 	Count int64   `json:"count"`
 	P50   float64 `json:"p50_ms"`
@@ -92,21 +92,21 @@ type Quantiles struct {
 type Totals struct {
 	Pushed     int64 `json:"pushed"`
 	Accepted   int64 `json:"accepted"`
-	Duplicates int64 `json:"duplicates"` // answered so: they were there, their push was repeated
+	Duplicates int64 `json:"duplicates"` // items that a repeated push found already stored
 	Pulled     int64 `json:"pulled"`
 	Acked      int64 `json:"acked"`
 	Lost       int64 `json:"lost"`
 	Duplicated int64 `json:"duplicated"`
-	Unanswered int64 `json:"unanswered"` // pushes given up: nobody knows
-	Retries    int64 `json:"retries"`    // requests made again
+	Unanswered int64 `json:"unanswered"` // items of abandoned pushes, whose outcome is unknown
+	Retries    int64 `json:"retries"`    // retried requests
 }
 
-// Limited is a limit of the relay that refused something.
+// Limited describes a relay limit that rejected part of the load.
 type Limited struct {
 	Limit    string `json:"limit"`
-	Count    int64  `json:"count"`              // what it refused
-	Variable string `json:"variable,omitempty"` // lifts it
-	Want     int64  `json:"want,omitempty"`     // to this at least; absent when nobody knows
+	Count    int64  `json:"count"`              // number of rejections
+	Variable string `json:"variable,omitempty"` // the variable that raises the limit
+	Want     int64  `json:"want,omitempty"`     // the value that the load needs, if known
 }
 
 // Fault counts one kind of protocol violation.
@@ -114,7 +114,7 @@ type Fault struct {
 	Name     string   `json:"name"`
 	Count    int64    `json:"count"`
 	Text     string   `json:"text"`
-	Examples []string `json:"examples"` // ids of items, at most 3
+	Examples []string `json:"examples"` // up to three, usually item IDs
 }
 
 // Outages summarises the periods in which the relay did not respond.
@@ -127,13 +127,13 @@ type Outages struct {
 
 // Left describes what the test leaves on the relay.
 type Left struct {
-	Hosts      int    `json:"hosts"`              // enrolments
-	Prefix     string `json:"name_prefix"`        // of their names
-	Empty      bool   `json:"queues_empty"`       // seen from the first item on, after the last ack
-	NotDrained int64  `json:"queues_not_drained"` // nobody knows what they hold
+	Hosts      int    `json:"hosts"`              // hosts that remain enrolled
+	Prefix     string `json:"name_prefix"`        // the prefix of their names
+	Empty      bool   `json:"queues_empty"`       // a final pull from the start found every queue empty
+	NotDrained int64  `json:"queues_not_drained"` // queues whose final state is unknown
 }
 
-// OK reports whether the run did what was asked and nothing was wrong.
+// OK reports whether the run completed without faults or rejections.
 func (p Report) OK() bool { return p.Verdict == VerdictOK }
 
 func (r *loadRun) buildReport(t tally, over time.Time) Report {
@@ -194,7 +194,8 @@ func orEmpty(m map[string]int64) map[string]int64 {
 	return m
 }
 
-// listLimited are the limits that refused something, with what lifts them.
+// listLimited returns the limits that rejected part of the load, with the settings that
+// raise them.
 func (r *loadRun) listLimited() []Limited {
 	list := []Limited{}
 	var l relay.Limits
@@ -213,7 +214,7 @@ func (r *loadRun) listLimited() []Limited {
 	return list
 }
 
-// chooseVerdict is the worst that can be said of a run, in a word and in a line.
+// chooseVerdict returns the worst verdict that applies, and a one-line summary.
 func (r *loadRun) chooseVerdict(p Report) (verdict, headline string) {
 	t := p.Totals
 	var refusedItems int64

@@ -9,22 +9,22 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// A need is what a load asks of one limit of a relay.
+// requiredLimit is the value that a load needs for one of the relay's limits.
 type requiredLimit struct {
-	limit string // as in protocol.md
+	limit string // its name in docs/protocol.md
 	want  int64
-	flag  string // what asks for it
+	flag  string // the flag that causes the requirement
 	field relay.LimitField
 }
 
-// limitVariable is the environment variable of a relay that sets a limit.
+// limitVariable returns the environment variable that sets a relay's limit.
 func limitVariable(limit string) string { return "MBX_RELAY_LIMIT_" + strings.ToUpper(limit) }
 
 func limitSetting(limit string, value int64) string {
 	return fmt.Sprintf("%s=%d", limitVariable(limit), value)
 }
 
-// limitSettings are what a relay has to be started with, as VARIABLE=VALUE.
+// limitSettings returns the settings that meet the requirements, as VARIABLE=VALUE.
 func limitSettings(needs []requiredLimit) []string {
 	var list []string
 	for _, n := range needs {
@@ -33,10 +33,11 @@ func limitSettings(needs []requiredLimit) []string {
 	return list
 }
 
-// enrolPerMinute lets hosts enrol, run after run.
+// enrolPerMinute is an enrolment rate that allows several runs in a row.
 const enrolPerMinute = 10_000
 
-// requiredLimits are all limits that a load may be over, and no setting over its bounds.
+// requiredLimits returns the value that the load needs for each relevant limit, capped at
+// that limit's maximum.
 func (r *loadRun) requiredLimits() []requiredLimit {
 	size, waiting, flagName := int64(r.mail.Size()), int64(max(r.Backlog, r.Batch)), "--backlog"
 	if r.Backlog < r.Batch {
@@ -45,7 +46,7 @@ func (r *loadRun) requiredLimits() []requiredLimit {
 	list := []requiredLimit{
 		{limit: "max_item_bytes", want: size, flag: "--size"},
 		{limit: "max_batch", want: int64(r.Batch), flag: "--batch"},
-		// One sender alone may take all the room at a target.
+		// A single sender may account for a target's whole backlog.
 		{limit: "max_queue_items", want: waiting, flag: flagName},
 		{limit: "max_queue_bytes", want: waiting * size, flag: flagName},
 		{limit: "max_sender_items", want: waiting, flag: flagName},
@@ -65,8 +66,8 @@ func (r *loadRun) requiredLimits() []requiredLimit {
 	return list
 }
 
-// exceededLimits are the needs that are over what a relay serves, or over the default of a
-// limit that it does not serve.
+// exceededLimits returns the requirements that exceed the relay's published limits, or the
+// defaults of unpublished ones.
 func (r *loadRun) exceededLimits(served map[string]int64) []requiredLimit {
 	var list []requiredLimit
 	for _, n := range r.requiredLimits() {
@@ -81,11 +82,11 @@ func (r *loadRun) exceededLimits(served map[string]int64) []requiredLimit {
 	return list
 }
 
-// fitToLimits compares the load with the limits that the relay serves, and chooses how
-// much may be under way to one target. What does not fit is an *AskError. The
-// settings that it returns cannot be known before: the relay does not tell.
+// fitToLimits returns an *AskError if the load exceeds the relay's published limits, and
+// otherwise sets the default backlog. It also returns the settings that the load needs for
+// unpublished limits, which it cannot check.
 func (r *loadRun) fitToLimits(served map[string]int64) (unpublished []string, err error) {
-	const maxBody = 8 << 20 // of any request; no setting lifts it
+	const maxBody = 8 << 20 // for any request; not configurable
 	if r.bodySize() > maxBody {
 		return nil, configErrorf("a push of %d items of %d bytes exceeds the request limit of 8 MiB: use --batch %d at most", r.Batch, r.mail.Size(), maxBody/r.itemSize())
 	}
@@ -107,8 +108,8 @@ func (r *loadRun) fitToLimits(served map[string]int64) (unpublished []string, er
 	return unpublished, nil
 }
 
-// defaultBacklog is how many items the relay lets wait for one target, 1000 at most or as many
-// as a push has.
+// defaultBacklog returns 1000, or the batch size if that is larger, reduced to fit the
+// relay's queue quotas.
 func (r *loadRun) defaultBacklog(served map[string]int64) int {
 	most := int64(max(1000, r.Batch))
 	for limit, each := range map[string]int64{
@@ -121,11 +122,11 @@ func (r *loadRun) defaultBacklog(served map[string]int64) int {
 	return int(most)
 }
 
-// pushesPerMinute is how often one sender may push in a minute: without a rate
-// nobody knows.
+// pushesPerMinute returns an upper bound on one sender's pushes per minute. It is
+// math.MaxInt64 if neither --rate nor --items is set.
 func (r *loadRun) pushesPerMinute() int64 {
 	limit := int64(math.MaxInt64)
-	if r.Items > 0 { // senders take from one lot: one may get most of it
+	if r.Items > 0 { // senders share the items, so one may push nearly all of them
 		limit = int64(math.Ceil(float64(r.Items) / float64(r.Batch)))
 	}
 	if r.Rate > 0 {
@@ -139,8 +140,8 @@ func (r *loadRun) pushesPerMinute() int64 {
 	return limit
 }
 
-// bodySize is how large a push of a full batch is, in bytes; at most.
+// bodySize returns an upper bound on the bytes in a push of a full batch.
 func (r *loadRun) bodySize() int64 { return int64(r.Batch) * r.itemSize() }
 
-// itemSize is what an item takes in the body of a push: base64, keys and names.
+// itemSize returns an upper bound on an item's bytes in a push, including base64, keys and names.
 func (r *loadRun) itemSize() int64 { return int64(r.mail.Size()+2)/3*4 + 256 }

@@ -14,23 +14,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
-// recordResponse notes that the relay does answer.
+// recordResponse counts a response and ends any outage.
 func (r *loadRun) recordResponse(now time.Time) {
 	r.counts.requests.Add(1)
 	r.outages.recordResponse(now)
 }
 
 const (
-	firstRetryDelay = 50 * time.Millisecond // before a call is made again; doubled each time
+	firstRetryDelay = 50 * time.Millisecond // doubled for each further retry
 	maxRetryDelay   = time.Second
-	maxBadResponses = 5 // answers of one call that the protocol does not allow
+	maxBadResponses = 5 // invalid responses to one request before the run stops
 )
 
-// attempt is a call that is made until it is answered.
+// attempt tracks the tries of one request.
 type attempt struct {
 	what         string
-	began        time.Time // when it was made last
-	firstFailure time.Time // when it failed first: a long poll may have waited before
+	began        time.Time // start of the latest try
+	firstFailure time.Time // later than the first try's start if a long poll was waiting
 	tries        int
 }
 
@@ -42,8 +42,8 @@ func (a *attempt) beginTry() {
 // mayBeRepeat reports whether the relay may have received a request before this attempt.
 func (r *loadRun) mayBeRepeat(tries int) bool { return tries > 1 || r.ProxyRetries }
 
-// waitToRetry decides about a call that failed, and waits before it is to be made
-// again. It is false when there is no use in that.
+// waitToRetry records a failed request and reports whether to retry it. If so, it first
+// waits for the backoff delay.
 func (r *loadRun) waitToRetry(a *attempt, err error) bool {
 	if r.guard.blockedConnection() {
 		r.abortRun("the relay's host name now resolves to another machine")
@@ -98,7 +98,7 @@ func (r *loadRun) waitToRetry(a *attempt, err error) bool {
 	return true
 }
 
-// handleRejection counts a refusal and reports whether the call may be made again.
+// handleRejection counts an error response and reports whether the request may be retried.
 func (r *loadRun) handleRejection(what string, s *relayclient.StatusError) bool {
 	code := strconv.Itoa(s.Status)
 	if s.Code != "" {
@@ -122,7 +122,7 @@ func (r *loadRun) handleRejection(what string, s *relayclient.StatusError) bool 
 	return false
 }
 
-// checkSameRelay asks a relay that was away whether it is the one the run began with.
+// checkSameRelay stops the run if the relay's key or epoch changed during an outage.
 func (r *loadRun) checkSameRelay() {
 	ctx, cancel := context.WithTimeout(r.requestCtx, r.Timeout)
 	defer cancel()
@@ -139,7 +139,7 @@ func (r *loadRun) checkSameRelay() {
 	}
 }
 
-// stopIfTooManyFaults ends a run whose relay lies all the time. It reports whether it did.
+// stopIfTooManyFaults stops the run once it has 1,000 faults, and reports whether it did.
 func (r *loadRun) stopIfTooManyFaults() bool {
 	const limit = 1000
 	if r.faults.total() < limit {
@@ -149,17 +149,17 @@ func (r *loadRun) stopIfTooManyFaults() bool {
 	return true
 }
 
-// rejections counts what the relay refused, and which of its limits did it. Safe
-// for concurrent use.
+// rejections counts rejected requests and items, and the limits that caused them. It is
+// safe for concurrent use.
 type rejections struct {
 	mu       sync.Mutex
 	requests map[string]int64 // by status and code
-	items    map[string]int64 // by what follows "rejected:"
+	items    map[string]int64 // by the reason after "rejected:"
 	limits   map[string]int64 // by limit
 }
 
 func countBounded(m *map[string]int64, name string) {
-	const limit = 50 // a relay may make up what it likes
+	const limit = 50 // a relay can send any number of distinct names
 	if *m == nil {
 		*m = map[string]int64{}
 	}
@@ -181,13 +181,14 @@ func (f *rejections) countLimit(name string) {
 	countBounded(&f.limits, name)
 }
 
-// quotaLimits are the limits behind quota:<which>. A sender's share may also be one of bytes.
+// quotaLimits maps the protocol's quota:<which> reasons to limits. "sender share" may also
+// mean max_sender_bytes.
 var quotaLimits = map[string]string{
 	"queue depth": "max_queue_items", "queue bytes": "max_queue_bytes", "sender share": "max_sender_items",
 	"owner queue depth": "max_owner_items", "owner queue bytes": "max_owner_bytes",
 }
 
-// countItem counts a refused item and reports whether a limit refused it.
+// countItem counts a rejected item and reports whether a limit caused the rejection.
 func (f *rejections) countItem(why string) bool {
 	why, _, _ = strings.Cut(why, " exceeded")
 	if len(why) > 60 {
@@ -221,18 +222,19 @@ func (f *rejections) total() (n int64) {
 	return n
 }
 
-// outages are the times in which nobody was answered. Safe for concurrent use.
+// outages tracks the periods in which the relay responded to no request. It is safe for
+// concurrent use.
 type outages struct {
 	mu           sync.Mutex
-	lastResponse time.Time // the last answer
-	since        time.Time // of the outage that goes on; zero for none
-	calls        int64     // without an answer
+	lastResponse time.Time
+	since        time.Time // start of the current outage; zero if there is none
+	calls        int64     // requests without a response
 	n            int64
 	sum          time.Duration
 	longest      time.Duration
 }
 
-// recordFailure notes a call without an answer.
+// recordFailure counts a request that got no response, and starts an outage if there is none.
 func (o *outages) recordFailure(began time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -9,18 +9,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// sender is a host that pushes, one push at a time.
+// sender is a host that makes one push at a time.
 type sender struct {
 	*Host
-	next int               // the target whose turn it is
-	last map[*target]int64 // the highest seq accepted there
+	next int               // index of the next target
+	last map[*target]int64 // the highest accepted seq for each target
 }
 
-// batch is one push: items for one target.
+// batch is the items of one push, all for the same target.
 type batch struct {
 	items   []relayclient.Item
-	tracked []*item   // what is known of each
-	due     time.Time // from when its latency counts
+	tracked []*item   // the state of each item
+	due     time.Time // start of its latency measurement
 	tries   int
 }
 
@@ -46,7 +46,7 @@ func (r *loadRun) sendBatch(sender int, due time.Time) bool {
 	return true
 }
 
-// claimItems takes the items of the next push; 0 when all of --items are taken.
+// claimItems returns the size of the next push, or 0 if all of --items have been claimed.
 func (r *loadRun) claimItems() int {
 	if r.Items == 0 {
 		return r.Batch
@@ -55,8 +55,8 @@ func (r *loadRun) claimItems() int {
 	return int(max(0, min(int64(r.Batch), r.Items-taken)))
 }
 
-// pickTarget takes room for n items at the next target that has it, and waits while
-// none has. It returns nil when no push is to begin any more.
+// pickTarget reserves backlog for n items at the next target that has capacity, and waits
+// if none has. It returns nil once sending has stopped.
 func (r *loadRun) pickTarget(s *sender, n int) *target {
 	for {
 		changed := r.backlogShrank.nextSignal()
@@ -85,8 +85,7 @@ func (r *loadRun) newBatch(s *sender, t *target, n int) *batch {
 	return b
 }
 
-// pushBatch hands a batch to the relay until it is answered: one that was not is the
-// same batch again, as hosts do it.
+// pushBatch pushes a batch. Like a real host, it resends the same batch until it gets a response.
 func (r *loadRun) pushBatch(s *sender, t *target, b *batch) {
 	for a := (attempt{what: "push"}); ; {
 		a.beginTry()
@@ -100,7 +99,7 @@ func (r *loadRun) pushBatch(s *sender, t *target, b *batch) {
 				r.latencies.push.Add(now.Sub(b.due))
 			}
 			if r.handlePushResults(s, t, b, results, now) {
-				_ = r.Pause(r.schedule.Sending, limitPause) // not to hammer what refuses
+				_ = r.Pause(r.schedule.Sending, limitPause) // back off from the limit
 			}
 			return
 		}
@@ -114,11 +113,10 @@ func (r *loadRun) pushBatch(s *sender, t *target, b *batch) {
 	}
 }
 
-// limitPause follows an answer that a limit of the relay gave.
+// limitPause is how long a sender waits after one of the relay's limits rejects an item.
 const limitPause = 250 * time.Millisecond
 
-// handlePushResults takes in the answer to a push. limited tells that a limit of the relay
-// refused an item.
+// handlePushResults records the results of a push and reports whether a limit rejected any item.
 func (r *loadRun) handlePushResults(s *sender, t *target, b *batch, results []relayclient.PushResult, now time.Time) (limited bool) {
 	for i, it := range b.tracked {
 		res := &results[i]
@@ -156,8 +154,8 @@ func (r *loadRun) handlePushResults(s *sender, t *target, b *batch, results []re
 	return limited
 }
 
-// verifyAccept checks an accept: that the relay signed it with the key it had at the
-// start, in that epoch, about this very item.
+// verifyAccept checks that an accept has the relay's original key and epoch, and describes
+// exactly this item.
 func (r *loadRun) verifyAccept(t *target, it *item, res *relayclient.PushResult) (seq int64, ok bool) {
 	a, err := wire.VerifyAccept(res.Accept, res.Sig, r.key)
 	if err != nil {

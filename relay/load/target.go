@@ -10,24 +10,24 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// target is a host that pulls and acknowledges, and knows what is to come.
+// target is a host that pulls and acknowledges. It tracks the items that it should receive.
 type target struct {
 	*Host
-	after int64 // the highest seq seen; its own goroutine's
+	after int64 // the highest seq seen; used only by the target's goroutine
 
 	mu      sync.Mutex
-	items   map[uint64]*item    // by number: what is not over
-	refused map[uint64]struct{} // by number: the last ones that the relay did not take
-	backlog int                 // of the items, those that take room
-	ready   int                 // of them, accepted and not pulled
+	items   map[uint64]*item    // items in flight, by number
+	refused map[uint64]struct{} // numbers of recently rejected items
+	backlog int                 // items that count against Config.Backlog
+	ready   int                 // items accepted but not yet pulled
 }
 
-// maxRefused is how many refused items a target remembers. One that comes later
-// all the same is told as a duplicate.
+// maxRefused is the number of rejected items that a target remembers. If an older one is
+// delivered, it is reported as a duplicate.
 const maxRefused = 1000
 
-// item is one item under way. The first five fields are set before it is pushed;
-// the others are the target's.
+// item is the state of an item in flight. The first five fields are set before its push.
+// The target's mutex guards the others.
 type item struct {
 	number uint64
 	id     string
@@ -36,17 +36,17 @@ type item struct {
 	due    time.Time // when its push was due
 
 	acceptedAt time.Time
-	seq        int64 // by its accept
+	seq        int64 // from its accept
 	pulledSeq  int64
 	accepted   bool
-	settled    bool // its push is over
+	settled    bool // its push has finished
 	pulled     bool
 	acked      bool
 	lost       bool
-	inBacklog  bool // it takes room
+	inBacklog  bool // it counts in the target's backlog
 }
 
-// reserveBacklog takes room for n items.
+// reserveBacklog adds n items to the backlog and returns true, unless that would exceed limit.
 func (t *target) reserveBacklog(n, limit int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -57,7 +57,7 @@ func (t *target) reserveBacklog(n, limit int) bool {
 	return true
 }
 
-// trackBatch says what is about to be pushed, in room that was reserved.
+// trackBatch registers a batch before it is pushed. Its backlog must already be reserved.
 func (t *target) trackBatch(b *batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -67,7 +67,7 @@ func (t *target) trackBatch(b *batch) {
 	}
 }
 
-// releaseBacklog gives an item's room back, once.
+// releaseBacklog removes an item from the backlog, if it is still in it.
 func (t *target) releaseBacklog(r *loadRun, it *item) {
 	if it.inBacklog {
 		it.inBacklog = false
@@ -76,7 +76,7 @@ func (t *target) releaseBacklog(r *loadRun, it *item) {
 	}
 }
 
-// markAccepted notes that the relay holds an item.
+// markAccepted records that the relay stored an item.
 func (t *target) markAccepted(r *loadRun, it *item, seq int64, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -89,14 +89,14 @@ func (t *target) markAccepted(r *loadRun, it *item, seq int64, now time.Time) {
 		r.faults.addFault(FaultSeqDiffers, it.id)
 	}
 	if r.isMeasured(it.due) {
-		r.latencies.delivery.Add(0) // it was there before its push was answered
+		r.latencies.delivery.Add(0) // it was pulled before the push's response arrived
 	}
 	if it.acked {
 		delete(t.items, it.number)
 	}
 }
 
-// markRejected notes that the relay does not take an item.
+// markRejected records that the relay rejected an item.
 func (t *target) markRejected(r *loadRun, it *item) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -111,7 +111,7 @@ func (t *target) markRejected(r *loadRun, it *item) {
 	t.refused[it.number] = struct{}{}
 }
 
-// markUnknown notes that nobody knows whether the relay holds an item.
+// markUnknown records that the outcome of an item's push is unknown.
 func (t *target) markUnknown(r *loadRun, it *item) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,15 +122,15 @@ func (t *target) markUnknown(r *loadRun, it *item) {
 	}
 }
 
-// hasUnpulled reports whether the relay holds something that was not pulled.
+// hasUnpulled reports whether any accepted item has not been pulled yet.
 func (t *target) hasUnpulled() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.ready > 0
 }
 
-// markLost counts as lost what was accepted before a pull began that found the queue
-// empty.
+// markLost is called after a pull that found the queue empty. It counts as lost the
+// unpulled items that were accepted before that pull began.
 func (r *loadRun) markLost(t *target, began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -149,16 +149,15 @@ func (r *loadRun) markLost(t *target, began time.Time) {
 
 const (
 	maxPage   = 500
-	idlePause = 10 * time.Millisecond // after an empty page that came at once
+	idlePause = 10 * time.Millisecond // after an empty page that was returned at once
 )
 
-// receiveItems pulls and acknowledges until the queue is empty and nothing more is
-// to come.
+// receiveItems pulls and acknowledges until all pushes have finished and the queue is empty.
 func (r *loadRun) receiveItems(t *target) {
 	limit := min(r.limits.MaxPull, maxPage)
 	for a := (attempt{what: "pull"}); ; {
 		ctx, wait := r.pollCtx, time.Duration(r.limits.MaxWaitS)*time.Second
-		last := ctx.Err() != nil // nothing is being pushed any more
+		last := ctx.Err() != nil // all pushes have finished
 		if last {
 			ctx, wait = r.requestCtx, 0
 		}
@@ -166,7 +165,7 @@ func (r *loadRun) receiveItems(t *target) {
 		a.beginTry()
 		page, err := r.client.Pull(ctx, t.caller(), t.after, limit, r.epoch, wait)
 		if err != nil {
-			if !last && errors.Is(err, context.Canceled) && r.requestCtx.Err() == nil { // a long poll that was ended
+			if !last && errors.Is(err, context.Canceled) && r.requestCtx.Err() == nil { // the drain cancelled a long poll
 				a.tries = 0
 				continue
 			}
@@ -202,8 +201,8 @@ func (r *loadRun) receiveItems(t *target) {
 	}
 }
 
-// checkPage compares a page with what was sent and returns the items that came for the
-// first time.
+// checkPage compares a page with the items that were sent, and returns those that arrived
+// for the first time.
 func (t *target) checkPage(r *loadRun, page []relayclient.PulledItem, now time.Time) []*item {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -253,8 +252,8 @@ func (t *target) checkPage(r *loadRun, page []relayclient.PulledItem, now time.T
 	return fresh
 }
 
-// ackItems acknowledges all that was seen. page is how many items that drops. It
-// reports whether it was answered.
+// ackItems acknowledges everything pulled so far, which should delete page items. It
+// reports whether the relay responded.
 func (r *loadRun) ackItems(t *target, fresh []*item, page int) bool {
 	for again := (attempt{what: "ack"}); ; {
 		again.beginTry()
@@ -285,8 +284,8 @@ func (r *loadRun) ackItems(t *target, fresh []*item, page int) bool {
 	return true
 }
 
-// checkQueueEmpty sees whether the queue is empty from its first item on, once all is
-// acknowledged.
+// checkQueueEmpty pulls from the start after the last ack, and records a fault for each
+// item that remains.
 func (r *loadRun) checkQueueEmpty(t *target) {
 	ctx, cancel := context.WithTimeout(r.requestCtx, r.Timeout)
 	defer cancel()

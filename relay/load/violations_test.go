@@ -22,8 +22,8 @@ func TestProtocolViolations(t *testing.T) {
 		lie     tamperFunc
 		change  func(c *load.Config)
 		verdict string
-		fault   string // one that must be named
-		line    string // what the headline says
+		fault   string // a fault that the report must list
+		line    string // text that the headline must contain
 		check   func(t *testing.T, p load.Report)
 	}{
 		{name: "truth", quick: true, verdict: load.VerdictOK, lie: func(*exchange) bool { return false }},

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// Limiter counts in windows that begin with a key's first call. It holds at
-// most as many keys as it was made for: when they are all taken, the oldest
-// window makes room, so that a flood of keys neither costs memory nor locks
-// anybody out. Safe for concurrent use.
+// Limiter counts calls in one-minute windows, each starting at a key's first call. When it
+// holds its maximum number of keys, a new key evicts the oldest window. A flood of keys
+// therefore neither grows memory nor locks out other callers. It is safe for concurrent
+// use.
 type Limiter struct {
 	perMinute, maxKeys int
 	mu                 sync.Mutex
 	windows            map[string]*window
-	order              []*window // by age; at head those that end first
+	order              []*window // oldest first
 }
 
 type window struct {
@@ -23,9 +23,10 @@ type window struct {
 	calls int
 }
 
-const windowLength = time.Minute // of a window
+const windowLength = time.Minute
 
-// New makes a limiter that allows each of at most keys keys so many calls a minute.
+// New returns a limiter that allows perMinute calls for each key, and tracks the given
+// number of keys.
 func New(perMinute, keys int) *Limiter {
 	return &Limiter{perMinute: perMinute, maxKeys: keys, windows: map[string]*window{}}
 }
@@ -56,8 +57,8 @@ func (l *Limiter) Allow(key string, now time.Time) bool {
 	return w.calls <= l.perMinute
 }
 
-// Spent reports, without counting, whether a call now would be beyond the rate:
-// for who counts only calls that went wrong.
+// Spent reports whether a call now would exceed the rate, without counting one. Use it to
+// limit only failed calls.
 func (l *Limiter) Spent(key string, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,8 +95,8 @@ func (l *Limiter) dropOldest() {
 	l.order = l.order[1:]
 }
 
-// hasEnded reports whether the window has ended. A clock that was set back ends it
-// too: better a window too short than a caller shut out for a day.
+// hasEnded reports whether the window has ended. Setting the clock back also ends it, so
+// that a caller is not locked out until the clock catches up.
 func (w *window) hasEnded(now time.Time) bool {
 	age := now.Sub(w.began)
 	return age >= windowLength || age < 0

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Accept is a relay's signed word that it holds an item: what lets a sender
-// drop its own row. Its JSON form is the accept member of a push result.
+// Accept is a relay's signed statement that it has stored an item, which allows the sender
+// to drop its own row. Its JSON form is the accept member of a push result.
 type Accept struct {
 	V            int            `json:"v"`
 	Type         string         `json:"type"`
@@ -17,17 +17,17 @@ type Accept struct {
 	SenderPubkey PublicKey      `json:"sender_pubkey"`
 	ItemID       string         `json:"item_id"`
 	Targets      []AcceptTarget `json:"targets"`
-	At           string         `json:"at"` // FormatTime of the first acceptance
+	At           string         `json:"at"` // time of the first acceptance, from FormatTime
 }
 
-// AcceptTarget is where one copy of the item stands.
+// AcceptTarget identifies one stored copy of an item.
 type AcceptTarget struct {
 	HostPubkey PublicKey `json:"host_pubkey"`
 	Seq        int64     `json:"seq"`
 	WireHash   string    `json:"wire_hash"`
 }
 
-// NewAccept fills in an accept for an item that the relay took at the time at.
+// NewAccept returns an unsigned accept for an item that the relay stored at the given time.
 func NewAccept(relay PublicKey, epoch string, sender PublicKey, itemID string, targets []AcceptTarget, at time.Time) Accept {
 	return Accept{
 		V: 1, Type: "relay-accept", RelayPubkey: relay, Epoch: epoch, SenderPubkey: sender,
@@ -35,7 +35,7 @@ func NewAccept(relay PublicKey, epoch string, sender PublicKey, itemID string, t
 	}
 }
 
-// Canonical is what the relay signs.
+// Canonical returns the bytes that the relay signs.
 func (a Accept) Canonical() []byte {
 	b := make([]byte, 0, 384+len(a.ItemID)+192*len(a.Targets))
 	b = append(b, `{"at":`...)
@@ -74,9 +74,9 @@ func SignAccept(relay PrivateKey, a Accept) (canonical []byte, sig string) {
 	return canonical, relay.Sign(canonical)
 }
 
-// VerifyAccept checks an accept as received. It returns an error that matches
-// ErrMalformed for anything but an accept of this relay, and ErrBadSignature
-// for one it did not sign. Whether it is about the caller's item is the caller's to check.
+// VerifyAccept parses and verifies an accept as received. The error matches ErrMalformed if
+// it is not an accept from this relay, and ErrBadSignature if the signature is invalid. The
+// caller must check that it refers to the right item.
 func VerifyAccept(raw []byte, sig string, relay PublicKey) (Accept, error) {
 	var a Accept
 	canonical, err := readRecord(raw, &a)

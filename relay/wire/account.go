@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// CloudCertificate is a host key's signed word that a cloud key is its own, for
-// use at one relay.
+// CloudCertificate is a host's signed statement that a cloud key belongs to it, for use at
+// one relay.
 type CloudCertificate struct {
 	HostPub   PublicKey
 	CloudPub  PublicKey
 	Aud       string // the relay's public URL
 	IAT       time.Time
-	Canonical []byte // the payload, exactly what the signature covers
+	Canonical []byte // the signed payload
 }
 
 type cloudRecord struct {
@@ -24,16 +24,15 @@ type cloudRecord struct {
 	IAT      int64  `json:"iat"`
 }
 
-// MakeCloudCertificate certifies cloud for use at the relay of this URL.
+// MakeCloudCertificate certifies the key cloud for use at the relay whose URL is aud.
 func MakeCloudCertificate(host PrivateKey, cloud PublicKey, aud string, iat time.Time) (payload []byte, sig string) {
 	payload = fmt.Appendf(nil, `{"aud":%s,"cloud_pub":"%s","host_pub":"%s","iat":%d,"type":"cloud-key","v":1}`,
 		quote(aud), cloud, host.Public(), iat.Unix())
 	return payload, host.Sign(payload)
 }
 
-// VerifyCloudCertificate checks a certificate that host is said to have signed.
-// An error matches ErrMalformed or ErrBadSignature. Audience and age are the
-// caller's to check.
+// VerifyCloudCertificate parses a certificate and checks that host signed it. The error
+// matches ErrMalformed or ErrBadSignature. The caller must check the audience and the age.
 func VerifyCloudCertificate(payload []byte, sig string, host PublicKey) (CloudCertificate, error) {
 	var r cloudRecord
 	canonical, err := readRecord(payload, &r)
@@ -56,8 +55,8 @@ func VerifyCloudCertificate(payload []byte, sig string, host PublicKey) (CloudCe
 	return c, nil
 }
 
-// CloudProofPayload is what the cloud key signs at enrolment, so that a stolen
-// token cannot be bound to another host.
+// CloudProofPayload returns the bytes that the cloud key signs at enrolment, so that a
+// stolen token cannot be bound to another host.
 func CloudProofPayload(challenge string, host, cloud PublicKey, aud string) []byte {
 	return []byte("agentmbx-cloud-pop-v1\n" + challenge + "\n" + host.String() + "\n" + cloud.String() + "\n" + aud)
 }

@@ -10,12 +10,11 @@ import (
 	simd "github.com/segmentio/asm/base64"
 )
 
-// ErrBase64 is returned for anything but standard padded base64 in its one
-// spelling: no line breaks, no stray bits after the last byte.
+// ErrBase64 is returned for text that is not canonical padded standard base64. Line breaks
+// and non-zero padding bits are errors.
 var ErrBase64 = errors.New("not standard base64")
 
-// DecodeBase64 decodes standard padded base64 in its one spelling. It returns
-// ErrBase64 for anything else.
+// DecodeBase64 decodes canonical padded standard base64. It returns ErrBase64 for anything else.
 func DecodeBase64(s string) ([]byte, error) {
 	b, ok := decodeBase64Raw([]byte(s))
 	if !ok {
@@ -24,7 +23,7 @@ func DecodeBase64(s string) ([]byte, error) {
 	return b, nil
 }
 
-// EncodeBase64 is standard padded base64.
+// EncodeBase64 encodes b as padded standard base64.
 func EncodeBase64(b []byte) string { return base64.StdEncoding.EncodeToString(b) }
 
 var strictSIMD = simd.StdEncoding.Strict()
@@ -38,7 +37,7 @@ func decodeStrict(dst, src []byte) (int, error) {
 	return base64.StdEncoding.Strict().Decode(dst, src)
 }
 
-// decodeBase64Raw is DecodeBase64 for text that is still in the document it came from.
+// decodeBase64Raw is like DecodeBase64, but takes a slice of a document.
 func decodeBase64Raw(s []byte) ([]byte, bool) {
 	if len(s)%4 != 0 {
 		return nil, false
@@ -48,7 +47,7 @@ func decodeBase64Raw(s []byte) ([]byte, bool) {
 	if err != nil {
 		return nil, false
 	}
-	// Skipped line breaks show as a length that does not fit the text.
+	// The decoder skips line breaks. Detect them by the length of the output.
 	pad := 0
 	for pad < 2 && pad < len(s) && s[len(s)-1-pad] == '=' {
 		pad++
@@ -59,7 +58,7 @@ func decodeBase64Raw(s []byte) ([]byte, bool) {
 	return out[:n], true
 }
 
-// decode32 decodes the one spelling of a 32-byte key into dst.
+// decode32 decodes the canonical base64 of a 32-byte key into dst.
 func decode32[T string | []byte](dst *[32]byte, s T) bool {
 	if len(s) != 44 || s[43] != '=' || s[42] == '=' {
 		return false
@@ -75,10 +74,10 @@ func decode32[T string | []byte](dst *[32]byte, s T) bool {
 	return true
 }
 
-// Hash is the SHA-256 of b.
+// Hash returns the SHA-256 of b.
 func Hash(b []byte) [32]byte { return sha256.Sum256(b) }
 
-// HashHex is the lowercase hex SHA-256 of b: the wire_hash of an item.
+// HashHex returns the SHA-256 of b in lowercase hex, as in an item's wire_hash.
 func HashHex(b []byte) string {
 	sum := sha256.Sum256(b)
 	return hex.EncodeToString(sum[:])

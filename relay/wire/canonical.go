@@ -8,7 +8,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// CheckJSON reports whether doc is one strict JSON value. Its errors match ErrNotJSON.
+// CheckJSON returns an error matching ErrNotJSON unless doc is one strict JSON value.
 func CheckJSON(doc []byte) error {
 	c := newCursor(doc)
 	return c.readDocument(c.skipValue)
@@ -54,11 +54,11 @@ func Decode(doc []byte, v any) error {
 	return nil
 }
 
-// AppendString appends s as a JSON string in canonical form. Each maximal piece
-// of invalid UTF-8 becomes U+FFFD, as a JavaScript text decoder has it.
+// AppendString appends s as a JSON string in canonical form. Like a JavaScript text
+// decoder, it replaces each maximal subpart of invalid UTF-8 with U+FFFD.
 func AppendString(dst []byte, s string) []byte {
 	dst = append(dst, '"')
-	dst = appendEscaped(dst, []byte(s)) // not copied: the compiler sees that it is only read
+	dst = appendEscaped(dst, []byte(s)) // the compiler does not copy a slice that is only read
 	return append(dst, '"')
 }
 
@@ -101,7 +101,7 @@ func appendEscaped(dst, s []byte) []byte {
 	return dst
 }
 
-// escapedLen is how much appendEscaped appends.
+// escapedLen returns the number of bytes that appendEscaped would append.
 func escapedLen(s []byte) (n int) {
 	for i := 0; i < len(s); {
 		plain := plainPrefix(s[i:])
@@ -128,9 +128,9 @@ func escapedLen(s []byte) (n int) {
 	return n
 }
 
-// runeAt measures the rune at the start of s, which does not begin with ASCII.
-// Where there is none, size is that of the maximal subpart (Unicode §3.9): the
-// bytes that began a valid sequence, at least one.
+// runeAt returns the size of the non-ASCII rune at the start of s. For invalid UTF-8, ok is
+// false and size is that of the maximal subpart (Unicode §3.9), which is the longest valid
+// prefix of a sequence, or one byte.
 func runeAt(s []byte) (size int, ok bool) {
 	if r, size := utf8.DecodeRune(s); r != utf8.RuneError || size > 1 {
 		return size, true

@@ -5,10 +5,10 @@ import (
 	"fmt"
 )
 
-// Bounds of any document.
+// Limits for all documents.
 const (
-	MaxDepth   = 64   // how deep objects and arrays may nest
-	MaxMembers = 4096 // of one object; their names are kept to find duplicates
+	MaxDepth   = 64   // nesting of objects and arrays
+	MaxMembers = 4096 // per object, because names are kept to detect duplicates
 )
 
 // ErrNotJSON is returned, possibly wrapped, for a document that is not strict
@@ -26,7 +26,7 @@ var (
 	errTrailing       = fmt.Errorf("%w: data after the end", ErrNotJSON)
 )
 
-// errType is an object, array, string or number where another was wanted.
+// errType means that a value does not have the expected JSON type.
 var errType = errors.New("value of another type")
 
 // cursor walks one JSON document strictly and in place: what it hands out are
@@ -38,12 +38,12 @@ type cursor struct {
 	buf   []byte
 	pos   int
 	depth int
-	names [][]byte // member names of the objects that are open, for finding duplicates
+	names [][]byte // member names of the open objects, to detect duplicates
 }
 
 func newCursor(doc []byte) cursor { return cursor{buf: doc} }
 
-// readDocument runs read over the one value of the document and refuses anything after it.
+// readDocument calls read for the document's only value and rejects trailing data.
 func (c *cursor) readDocument(read func() error) error {
 	if err := read(); err != nil {
 		return err
@@ -66,8 +66,8 @@ func (c *cursor) skipSpace() {
 	}
 }
 
-// peek returns the first byte of the next value or delimiter, '0' for any
-// number, 0 at the end.
+// peek returns the first byte of the next value or delimiter. It returns '0' for any
+// number, and 0 at the end.
 func (c *cursor) peek() byte {
 	c.skipSpace()
 	if c.pos == len(c.buf) {
@@ -80,7 +80,7 @@ func (c *cursor) peek() byte {
 	return b
 }
 
-// skipValue reads any value.
+// skipValue validates and skips a value of any type.
 func (c *cursor) skipValue() error {
 	switch c.peek() {
 	case '{':
@@ -103,7 +103,7 @@ func (c *cursor) skipValue() error {
 	return ErrNotJSON
 }
 
-// readRaw reads any value and returns it as it stands in the document.
+// readRaw reads a value of any type and returns its bytes unchanged.
 func (c *cursor) readRaw() ([]byte, error) {
 	c.skipSpace()
 	start := c.pos
@@ -132,10 +132,10 @@ func (c *cursor) readObject(member func(name []byte) error) error {
 	}
 	c.pos++
 	if c.names == nil {
-		c.names = make([][]byte, 0, 24) // an envelope with its meta fits
+		c.names = make([][]byte, 0, 24) // enough for an envelope and its meta
 	}
 	base := len(c.names)
-	var seen map[string]struct{} // only once an object is large
+	var seen map[string]struct{} // used only for large objects
 	if c.peek() == '}' {
 		c.pos++
 		c.depth--
@@ -200,8 +200,8 @@ func (c *cursor) readObject(member func(name []byte) error) error {
 	}
 }
 
-// readArray reads an array. element is called with the position on each value,
-// which it has to read; nil skips them.
+// readArray reads an array and calls element for each value, which element must read. If
+// element is nil, the values are skipped.
 func (c *cursor) readArray(element func() error) error {
 	if c.peek() != '[' {
 		return c.typeError()
@@ -238,7 +238,7 @@ func (c *cursor) readArray(element func() error) error {
 	}
 }
 
-// typeError tells a value of another type from no value at all.
+// typeError returns errType if a value comes next, and otherwise ErrNotJSON.
 func (c *cursor) typeError() error {
 	switch c.peek() {
 	case '{', '[', '"', '0', 't', 'f', 'n':

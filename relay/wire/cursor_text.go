@@ -212,8 +212,8 @@ func (c *cursor) readNumber() ([]byte, error) {
 	return raw, nil
 }
 
-// parseInteger is the value of a number when it is a whole one that float64 holds
-// exactly, however it is written: 7, 7.0 and 70e-1 are one number.
+// parseInteger returns the value of a whole number that float64 represents exactly. It
+// accepts any notation, such as 7, 7.0 or 70e-1.
 func parseInteger(raw []byte) (int64, bool) {
 	if len(raw) <= 15 {
 		if n, err := strconv.ParseInt(string(raw), 10, 64); err == nil {

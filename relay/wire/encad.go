@@ -8,11 +8,11 @@ import (
 
 // Lifetimes of an encryption-key advertisement.
 const (
-	EncAdLifetime    = 30 * 24 * time.Hour // of one that is published
-	EncAdMaxLifetime = 90 * 24 * time.Hour // of one that is accepted
+	EncAdLifetime    = 30 * 24 * time.Hour // used when publishing
+	EncAdMaxLifetime = 90 * 24 * time.Hour // the longest that is accepted
 )
 
-// Reasons to refuse an advertisement, in the order they are looked for.
+// Reasons to reject an advertisement, in the order in which they are checked.
 const (
 	AdUnsigned     = "unsigned"
 	AdMalformed    = "malformed"
@@ -28,13 +28,13 @@ type AdError struct{ Reason string }
 
 func (e *AdError) Error() string { return "enc ad refused: " + e.Reason }
 
-// EncAd is a host's signed and expiring advertisement of its sealing key.
+// EncAd is a host's signed advertisement of its encryption key. It expires at Exp.
 type EncAd struct {
 	Host      string
 	HostKey   PublicKey
 	EncPub    EncPublicKey
 	IAT, Exp  time.Time
-	Canonical []byte // the record, exactly what Sig covers
+	Canonical []byte // the signed record
 	Sig       string
 }
 
@@ -48,8 +48,8 @@ type encAdRecord struct {
 	Exp        string `json:"exp"`
 }
 
-// ParseEncAd checks an advertisement that the host of this name and key is said
-// to have signed. Every error is an *AdError.
+// ParseEncAd parses an advertisement and checks that the host with this name and key signed
+// it. Every error is an *AdError.
 func ParseEncAd(ad []byte, sig string, host string, key PublicKey, now time.Time) (EncAd, error) {
 	refuse := func(reason string) (EncAd, error) { return EncAd{}, &AdError{reason} }
 	if trimmed := bytes.TrimSpace(ad); sig == "" || len(trimmed) == 0 || string(trimmed) == "null" {
@@ -90,7 +90,7 @@ func ParseEncAd(ad []byte, sig string, host string, key PublicKey, now time.Time
 	return a, nil
 }
 
-// MakeEncAd signs an advertisement that lives from iat to exp.
+// MakeEncAd signs an advertisement that is valid from iat until exp.
 func MakeEncAd(key PrivateKey, host string, encPub EncPublicKey, iat, exp time.Time) (ad []byte, sig string) {
 	ad = fmt.Appendf(nil, `{"enc_pub":"%s","exp":"%s","host":%s,"host_pubkey":"%s","iat":"%s","type":"enc-ad","v":2}`,
 		encPub, FormatTime(exp), quote(host), key.Public(), FormatTime(iat))

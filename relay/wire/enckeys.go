@@ -8,10 +8,10 @@ import (
 	"log/slog"
 )
 
-// EncPublicKey is an X25519 key that bodies are sealed for.
+// EncPublicKey is the X25519 public key that bodies are sealed for.
 type EncPublicKey [32]byte
 
-// ParseEncPublicKey reads a key in its one spelling. Anything else is ErrBadKey.
+// ParseEncPublicKey parses a key in canonical base64. It returns ErrBadKey for anything else.
 func ParseEncPublicKey(s string) (EncPublicKey, error) {
 	var k EncPublicKey
 	if !decode32((*[32]byte)(&k), s) {
@@ -20,13 +20,13 @@ func ParseEncPublicKey(s string) (EncPublicKey, error) {
 	return k, nil
 }
 
-// String is the one spelling of the key.
+// String returns the key in canonical base64.
 func (k EncPublicKey) String() string { return base64.StdEncoding.EncodeToString(k[:]) }
 
-// IsZero reports whether k is no key at all.
+// IsZero reports whether k is the zero value.
 func (k EncPublicKey) IsZero() bool { return k == EncPublicKey{} }
 
-// MarshalText makes the key a JSON string.
+// MarshalText encodes the key as String does.
 func (k EncPublicKey) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
 
 // UnmarshalText accepts what ParseEncPublicKey accepts.
@@ -38,13 +38,14 @@ func (k *EncPublicKey) UnmarshalText(b []byte) error {
 	return err
 }
 
-// EncPrivateKey opens what was sealed for its public key. Like PrivateKey it
-// shows itself only through Seed.
+// EncPrivateKey decrypts bodies that were sealed for its public key. As with PrivateKey,
+// only Seed reveals it.
 type EncPrivateKey struct {
-	k **ecdh.PrivateKey // two pointers for PrivateKey's reason
+	k **ecdh.PrivateKey // two pointers, as in PrivateKey
 }
 
-// ParseEncPrivateKey reads the base64 of the 32 private bytes. Anything else is ErrBadKey.
+// ParseEncPrivateKey parses the base64 of a 32-byte private key. It returns ErrBadKey for
+// anything else.
 func ParseEncPrivateKey(s string) (EncPrivateKey, error) {
 	var raw [32]byte
 	if !decode32(&raw, s) {
@@ -57,7 +58,7 @@ func ParseEncPrivateKey(s string) (EncPrivateKey, error) {
 	return EncPrivateKey{&k}, nil
 }
 
-// GenerateEncKey makes a new sealing key.
+// GenerateEncKey returns a new encryption key.
 func GenerateEncKey() (EncPrivateKey, error) {
 	k, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
@@ -66,10 +67,10 @@ func GenerateEncKey() (EncPrivateKey, error) {
 	return EncPrivateKey{&k}, nil
 }
 
-// IsZero reports whether k is no key at all.
+// IsZero reports whether k is the zero value.
 func (k EncPrivateKey) IsZero() bool { return k.k == nil }
 
-// Public is the key to seal for; the zero key for the zero value.
+// Public returns the public key, or the zero key if k is zero.
 func (k EncPrivateKey) Public() EncPublicKey {
 	if k.k == nil {
 		return EncPublicKey{}
@@ -77,7 +78,7 @@ func (k EncPrivateKey) Public() EncPublicKey {
 	return EncPublicKey((*k.k).PublicKey().Bytes())
 }
 
-// Seed exports the key as ParseEncPrivateKey reads it. Nothing else does.
+// Seed returns the key in the form that ParseEncPrivateKey reads. No other method reveals it.
 func (k EncPrivateKey) Seed() string {
 	if k.k == nil {
 		return ""

@@ -4,21 +4,21 @@ import (
 	"strings"
 )
 
-// Bounds of an envelope.
+// Size limits and algorithms of an envelope.
 const (
-	MaxPlainBody  = 256 << 10                       // bytes of an open body
-	MaxSealedBody = (MaxPlainBody + 16 + 2) / 3 * 4 // base64 of a sealed one
+	MaxPlainBody  = 256 << 10                       // bytes of an unsealed body
+	MaxSealedBody = (MaxPlainBody + 16 + 2) / 3 * 4 // bytes of a sealed body in base64
 	SealAlg       = "x25519+xchacha20poly1305"
 	SigAlg        = "ed25519"
 )
 
-// ShapeError says which rule of the envelope's shape a document breaks. What is
-// a fixed text; nothing of the document is in it.
+// ShapeError reports a document that is not a valid envelope. The field What names the
+// invalid part and never quotes the document.
 type ShapeError struct{ What string }
 
 func (e *ShapeError) Error() string { return "bad envelope: " + e.What }
 
-// EnvelopeHead is what a relay reads of an envelope.
+// EnvelopeHead holds the fields of an envelope that a relay uses.
 type EnvelopeHead struct {
 	ID     string
 	From   string
@@ -26,10 +26,9 @@ type EnvelopeHead struct {
 	Sealed bool
 }
 
-// CheckEnvelope checks the shape of an envelope: every member's type, length
-// and range, not its signature. Unknown members are allowed. A document that is
-// not strict JSON gives an error that matches ErrNotJSON, whatever else is
-// wrong with it; any other fault is a *ShapeError.
+// CheckEnvelope checks the type, length and range of each member of an envelope, but not
+// its signature. Unknown members are allowed. If the document is not strict JSON, the error
+// matches ErrNotJSON regardless of other faults. Any other error is a *ShapeError.
 func CheckEnvelope(wire []byte) (EnvelopeHead, error) {
 	c := envelopeCheck{cursor: newCursor(wire)}
 	if err := c.readDocument(func() error { return c.checkObject("not an object", c.checkMember) }); err != nil {
@@ -44,14 +43,13 @@ func CheckEnvelope(wire []byte) (EnvelopeHead, error) {
 	return c.head, nil
 }
 
-// envelopeCheck goes through an envelope once. It notes the first fault and
-// reads on, because a document that is not JSON further down must be told from
-// an envelope of the wrong shape.
+// envelopeCheck validates an envelope in one pass. It records the first fault and keeps
+// reading, because invalid JSON later in the document takes precedence.
 type envelopeCheck struct {
 	cursor
 	fault string
 	head  EnvelopeHead
-	seen  uint32 // which of the required members there are
+	seen  uint32 // bit set of the required members found
 
 	body, encBody []byte
 }
@@ -75,7 +73,7 @@ const (
 	hasAll = 1<<iota - 1
 )
 
-// require notes a fault unless ok.
+// require records fault if ok is false and there is no earlier fault.
 func (c *envelopeCheck) require(ok bool, fault string) {
 	if !ok && c.fault == "" {
 		c.fault = fault
@@ -182,7 +180,7 @@ func (c *envelopeCheck) checkMember(name []byte) error {
 	return c.skipValue()
 }
 
-// checkComplete checks what needs the whole envelope.
+// checkComplete runs the checks that need the whole envelope.
 func (c *envelopeCheck) checkComplete() {
 	if missing := hasAll &^ c.seen; missing != 0 {
 		names := [...]string{"v", "id", "ts", "from", "to", "thread", "reply_to", "kind", "subject",
@@ -201,7 +199,7 @@ func (c *envelopeCheck) checkComplete() {
 	}
 }
 
-// checkString reads a string; of any other value it notes a fault.
+// checkString reads a string. Any other value is a fault.
 func (c *envelopeCheck) checkString(fault string) ([]byte, error) {
 	if c.peek() != '"' {
 		c.require(false, fault)
@@ -217,7 +215,7 @@ func (c *envelopeCheck) checkShortString(limit int, fault string) ([]byte, error
 	return s, err
 }
 
-// checkConstant reads the number want.
+// checkConstant reads a number that must equal want.
 func (c *envelopeCheck) checkConstant(want int64, fault string) error {
 	n, err := c.checkInteger(fault)
 	c.require(n == want, fault)
@@ -274,7 +272,7 @@ func hasControl(s []byte) bool {
 		switch {
 		case ch < 0x20 || ch == 0x7f:
 			return true
-		case ch == 0xC2 && s[i+1] == 0x85: // s is valid UTF-8: what a rune needs is there
+		case ch == 0xC2 && s[i+1] == 0x85: // s is valid UTF-8, so the continuation bytes exist
 			return true
 		case ch == 0xE2 && s[i+1] == 0x80 && (s[i+2] == 0xA8 || s[i+2] == 0xA9):
 			return true

@@ -1,6 +1,6 @@
 package wire
 
-// The members of an envelope that are objects themselves.
+// This file checks the objects nested in an envelope.
 
 const noLimit = 1 << 30
 
@@ -43,7 +43,7 @@ func (c *envelopeCheck) checkMeta() error {
 		}
 		return c.skipValue()
 	})
-	c.require(lists == 4, "meta") // a name comes once: the cursor refuses a second
+	c.require(lists == 4, "meta") // counting is enough, because the cursor rejects duplicate names
 	return err
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Headers of a signed hop.
+// Headers of a signed request, which the protocol calls a hop.
 const (
 	HeaderHost = "x-mbx-host"
 	HeaderKey  = "x-mbx-key"
@@ -14,15 +14,16 @@ const (
 	HeaderSig  = "x-mbx-sig"
 )
 
-// HopSkew is how far a hop's time may be from the relay's clock, either way.
+// HopSkew is the largest allowed difference between a signed request's time and the
+// receiver's clock.
 const HopSkew = 300 * time.Second
 
-// ErrHopTime is returned for a hop time that is malformed or too far away.
+// ErrHopTime is returned if a signed request's time is malformed or outside HopSkew.
 var ErrHopTime = errors.New("hop time refused")
 
-// HopPayload is what a signed hop signs: canonical JSON of method, path, ts and
-// the four of them joined by colons. The body is taken as text; what is not
-// UTF-8 counts as U+FFFD.
+// HopPayload returns the bytes that a host signs for a request to a relay. They are a
+// canonical JSON object with method, path, ts and a body member, which joins those three
+// and the request body with colons. Invalid UTF-8 in the request body becomes U+FFFD.
 func HopPayload(method, path, ts string, body []byte) []byte {
 	b := make([]byte, 0, HopPayloadSize(method, path, ts, body))
 	b = append(b, `{"body":"`...)
@@ -42,21 +43,21 @@ func HopPayload(method, path, ts string, body []byte) []byte {
 	return append(b, '}')
 }
 
-// HopPayloadSize is the length of HopPayload: up to six times that of a body of
-// control characters, so that whoever makes many knows what they cost.
+// HopPayloadSize returns the length of HopPayload's result, so that a server can budget
+// memory for it. Escaping can make it six times the size of the body.
 func HopPayloadSize(method, path, ts string, body []byte) int {
 	return escapedLen(body) + 2*(escapedLen([]byte(method))+escapedLen([]byte(path))+escapedLen([]byte(ts))) +
 		len(`{"body":":::","method":"","path":"","ts":""}`)
 }
 
-// SignHop signs a request to a relay at the time now. path carries the query
-// string under /v2/ and not under /v1/.
+// SignHop signs a request to a relay at the time now. path includes the query string for
+// /v2/ routes, but not for /v1/ routes.
 func SignHop(key PrivateKey, method, path string, body []byte, now time.Time) (ts, sig string) {
 	ts = strconv.FormatInt(now.UnixMilli(), 10)
 	return ts, key.Sign(HopPayload(method, path, ts, body))
 }
 
-// VerifyHop reports whether key signed the request. The time is CheckHopTime's.
+// VerifyHop reports whether key signed the request. Use CheckHopTime to check its time.
 func VerifyHop(key PublicKey, sig, method, path, ts string, body []byte) bool {
 	return len(sig) == 88 && key.Verify(HopPayload(method, path, ts, body), sig)
 }

@@ -2,17 +2,19 @@ package wire
 
 import "errors"
 
-// Kinds of items. A relay takes the first two from hosts and makes the third itself.
+// Kinds of items. Hosts push envelopes and receipts, and the relay creates expiry notices.
 const (
 	KindEnvelope = "envelope"
 	KindReceipt  = "receipt"
 	KindExpired  = "expired"
 )
 
-// CheckItem does the wire checks of a push on one item of kind envelope or
-// receipt, in the protocol's order. refusal is the text after "rejected:", ""
-// for none. A receipt that passes is returned, and it is the caller who checks
-// that the pushing host, or an older key of it, signed it: sender is not looked at.
+// CheckItem validates the wire bytes of a pushed envelope or receipt, in the order that the
+// protocol specifies. refusal is the text to send after "rejected:", or "" if the item is
+// valid.
+//
+// A valid receipt is returned, and the caller must check that the pushing host signed it
+// with its current or an earlier key. sender is unused.
 func CheckItem(kind, itemID string, wire []byte, sender PublicKey) (r *Receipt, refusal string) {
 	if kind == KindReceipt {
 		receipt, err := CheckReceipt(wire)

@@ -11,9 +11,9 @@ var (
 	ErrKeyMismatch = errors.New("key file: the public key does not match the private key")
 )
 
-// ParseKeyFile reads relay.key, host.key or MBX_RELAY_KEY: the JSON form or the
-// bare base64 seed, white space around either. A stored public key that does
-// not match is ErrKeyMismatch; anything else is ErrKeyFile.
+// ParseKeyFile parses relay.key, host.key or MBX_RELAY_KEY. It accepts the JSON form or a
+// bare base64 seed, with surrounding white space. It returns ErrKeyMismatch if the stored
+// public key does not match, and ErrKeyFile for any other problem.
 func ParseKeyFile(data []byte) (PrivateKey, error) {
 	if len(data) > 4096 {
 		return PrivateKey{}, ErrKeyFile
@@ -58,7 +58,7 @@ func ParseKeyFile(data []byte) (PrivateKey, error) {
 	return key, nil
 }
 
-// FormatKeyFile is the JSON form of a key file, with a final line break.
+// FormatKeyFile returns the JSON form of a key file, with a final line break.
 func FormatKeyFile(k PrivateKey) []byte {
 	return []byte(`{"publicKey":"` + k.Public().String() + `","privateKey":"` + k.Seed() + "\"}\n")
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/oasisprotocol/curve25519-voi/primitives/ed25519"
 )
 
-// Errors of the key parsers. None of them repeats any of its input.
+// Errors of the key parsers. They never quote the input.
 var (
 	ErrBadKey         = errors.New("not a key: expected 44 characters of base64")
 	ErrBadFingerprint = errors.New("not a fingerprint: expected 16 hex digits")
 )
 
-// PublicKey is an Ed25519 public key: what a host or a relay is known by.
+// PublicKey is the Ed25519 public key that identifies a host or a relay.
 type PublicKey [32]byte
 
-// ParsePublicKey reads a key in its one spelling, 44 characters of padded
-// base64. Anything else is ErrBadKey.
+// ParsePublicKey parses a key in canonical base64, which has 44 characters. It returns
+// ErrBadKey for anything else.
 func ParsePublicKey(s string) (PublicKey, error) {
 	var k PublicKey
 	if !decode32((*[32]byte)(&k), s) {
@@ -32,13 +32,13 @@ func ParsePublicKey(s string) (PublicKey, error) {
 	return k, nil
 }
 
-// String is the one spelling of the key.
+// String returns the key in canonical base64.
 func (k PublicKey) String() string { return base64.StdEncoding.EncodeToString(k[:]) }
 
-// IsZero reports whether k is no key at all.
+// IsZero reports whether k is the zero value.
 func (k PublicKey) IsZero() bool { return k == PublicKey{} }
 
-// MarshalText makes the key a JSON string.
+// MarshalText encodes the key as String does.
 func (k PublicKey) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
 
 // UnmarshalText accepts what ParsePublicKey accepts.
@@ -50,23 +50,22 @@ func (k *PublicKey) UnmarshalText(b []byte) error {
 	return err
 }
 
-// Fingerprint is what people compare: the first 16 hex digits of the key's
-// SHA-256, in groups of four.
+// Fingerprint returns a short form for users to compare: the first 16 hex digits of the
+// key's SHA-256, in groups of four.
 func (k PublicKey) Fingerprint() string {
 	sum := sha256.Sum256(k[:])
 	return groupFingerprint(hex.EncodeToString(sum[:8]))
 }
 
-// Thumbprint is the RFC 7638 thumbprint of the key as an OKP/Ed25519 JWK, the
-// jkt of an account token.
+// Thumbprint returns the RFC 7638 thumbprint of the key as an OKP/Ed25519 JWK. An account
+// token has it in its jkt claim.
 func (k PublicKey) Thumbprint() string {
 	jwk := `{"crv":"Ed25519","kty":"OKP","x":"` + base64.RawURLEncoding.EncodeToString(k[:]) + `"}`
 	sum := sha256.Sum256([]byte(jwk))
 	return base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// Verify reports whether sig is the base64 signature of msg by this key. A
-// signature in any other spelling is no signature.
+// Verify reports whether sig is this key's signature of msg, in canonical base64.
 func (k PublicKey) Verify(msg []byte, sig string) bool {
 	if len(sig) != 88 {
 		return false
@@ -78,9 +77,8 @@ func (k PublicKey) Verify(msg []byte, sig string) bool {
 // asStandardLibrary accepts exactly the signatures that crypto/ed25519 accepts.
 var asStandardLibrary = &ed25519.Options{Verify: ed25519.VerifyOptionsStdLib}
 
-// ParseFingerprint reads a fingerprint as people type it (either case, with or
-// without dashes, colons and spaces) and returns it as Fingerprint writes it.
-// Anything else is ErrBadFingerprint.
+// ParseFingerprint normalises a typed fingerprint to the form that Fingerprint returns. It
+// ignores case, dashes, colons and spaces, and returns ErrBadFingerprint for invalid input.
 func ParseFingerprint(s string) (string, error) {
 	if len(s) > 64 {
 		return "", ErrBadFingerprint
@@ -99,15 +97,14 @@ func groupFingerprint(hex16 string) string {
 	return hex16[:4] + "-" + hex16[4:8] + "-" + hex16[8:12] + "-" + hex16[12:]
 }
 
-// redactedKey is what a private key prints as.
+// redactedKey is printed in place of a private key.
 const redactedKey = "[private key]"
 
-// PrivateKey is an Ed25519 signing key. Only Seed exports it: printing, logging
-// or encoding one, even inside another struct, shows nothing of it. The zero
-// value is no key; signing with it panics.
+// PrivateKey is an Ed25519 signing key. Only Seed reveals it. Printing, logging or encoding
+// it does not, even inside another struct. Signing with the zero value panics.
 type PrivateKey struct {
-	// Behind two pointers, because fmt calls no methods on an unexported field: it
-	// prints what the field holds, and follows one pointer when the verb is wrong.
+	// Two pointers hide the key when PrivateKey is in an unexported field. There fmt calls
+	// no methods and prints the contents, following one pointer if the verb is invalid.
 	s **signer
 }
 
@@ -122,7 +119,7 @@ func newPrivateKey(seed []byte) PrivateKey {
 	return PrivateKey{&s}
 }
 
-// ParsePrivateKey reads a base64 seed of 32 bytes. Anything else is ErrBadKey.
+// ParsePrivateKey parses a 32-byte seed in base64. It returns ErrBadKey for anything else.
 func ParsePrivateKey(s string) (PrivateKey, error) {
 	var seed [32]byte
 	if !decode32(&seed, s) {
@@ -140,10 +137,10 @@ func GenerateKey() (PrivateKey, error) {
 	return newPrivateKey(seed[:]), nil
 }
 
-// IsZero reports whether k is no key at all.
+// IsZero reports whether k is the zero value.
 func (k PrivateKey) IsZero() bool { return k.s == nil }
 
-// Public is the key others know this one by; the zero key for the zero value.
+// Public returns the public key, or the zero key if k is zero.
 func (k PrivateKey) Public() PublicKey {
 	if k.s == nil {
 		return PublicKey{}
@@ -156,7 +153,7 @@ func (k PrivateKey) Sign(msg []byte) string {
 	return base64.StdEncoding.EncodeToString(ed25519.Sign((*k.s).key, msg))
 }
 
-// Seed exports the key as ParsePrivateKey reads it. Nothing else does.
+// Seed returns the key in the form that ParsePrivateKey reads. No other method reveals it.
 func (k PrivateKey) Seed() string {
 	if k.s == nil {
 		return ""

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// LANHopPayload is what a host signs towards another host on the LAN: method,
-// path without its query, time and the hash of the body, a line each.
+// LANHopPayload returns the bytes that a host signs for a request to another host on the
+// LAN. They are four lines: the method, the path without its query, the time and the body's
+// hash.
 func LANHopPayload(method, path, ts string, body []byte) []byte {
 	path, _, _ = strings.Cut(path, "?")
 	return []byte(method + "\n" + path + "\n" + ts + "\n" + HashHex(body))
@@ -18,12 +19,12 @@ func SignLANHop(key PrivateKey, method, path string, body []byte, now time.Time)
 	return ts, key.Sign(LANHopPayload(method, path, ts, body))
 }
 
-// VerifyLANHop reports whether key signed the request. The time is CheckLANHopTime's.
+// VerifyLANHop reports whether key signed the request. Use CheckLANHopTime to check its time.
 func VerifyLANHop(key PublicKey, sig, method, path, ts string, body []byte) bool {
 	return len(sig) == 88 && key.Verify(LANHopPayload(method, path, ts, body), sig)
 }
 
-// CheckLANHopTime returns ErrHopTime unless ts is a record time within HopSkew of now.
+// CheckLANHopTime returns ErrHopTime unless ts is in ParseTime's format and within HopSkew of now.
 func CheckLANHopTime(ts string, now time.Time) error {
 	t, err := ParseTime(ts)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// MaxItemID is how long an item id may be, in UTF-16 units.
+// MaxItemID is the maximum length of an item ID, in UTF-16 units.
 const MaxItemID = 300
 
 // ValidHostName reports whether s is a host name: ^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$.
@@ -18,8 +18,8 @@ func ValidHostName[T string | []byte](s T) bool {
 	return len(s) >= 1 && len(s) <= 63 && isAlphanumeric(s[0]) && hasOnlyHostChars(s)
 }
 
-// ValidAgentName reports whether s is an agent: ^[a-z0-9][a-z0-9-]{1,39}$. The
-// name owner is one too.
+// ValidAgentName reports whether s is an agent name: ^[a-z0-9][a-z0-9-]{1,39}$. That
+// includes the name "owner".
 func ValidAgentName[T string | []byte](s T) bool {
 	if len(s) < 2 || len(s) > 40 || s[0] == '-' {
 		return false
@@ -40,12 +40,12 @@ func ValidItemID(s string) bool {
 	return s != "" && len(s) <= 3*MaxItemID && utf8.ValidString(s) && UTF16Len(s) <= MaxItemID
 }
 
-// UTF16Len counts UTF-16 code units: the length of s in JavaScript.
+// UTF16Len returns the number of UTF-16 code units in s, which is its length in JavaScript.
 func UTF16Len[T string | []byte](s T) int {
 	n := 0
 	for i := range len(s) {
 		switch b := s[i]; {
-		case b >= 0xF0: // four bytes, a surrogate pair
+		case b >= 0xF0: // a four-byte sequence is a surrogate pair
 			n += 2
 		case b < 0x80 || b >= 0xC0:
 			n++
@@ -54,7 +54,7 @@ func UTF16Len[T string | []byte](s T) int {
 	return n
 }
 
-// Cut shortens a text to at most so many UTF-16 code units, between two characters.
+// Cut truncates s to at most limit UTF-16 code units, without splitting a character.
 func Cut(s string, limit int) string {
 	for i, r := range s {
 		if limit -= utf16.RuneLen(r); limit < 0 {
@@ -64,7 +64,7 @@ func Cut(s string, limit int) string {
 	return s
 }
 
-// FoldName brings a host name to the form names are compared in: ASCII lower case.
+// FoldName converts a host name to ASCII lower case, the form in which names are compared.
 func FoldName(s string) string {
 	for i := range len(s) {
 		if 'A' <= s[i] && s[i] <= 'Z' {
@@ -79,7 +79,7 @@ func FoldName(s string) string {
 	return s
 }
 
-// SplitAddress cuts name@host at its last @. ok is false without one.
+// SplitAddress splits name@host at its last @. ok is false if addr has none.
 func SplitAddress(addr string) (name, host string, ok bool) {
 	i := strings.LastIndexByte(addr, '@')
 	if i < 0 {
@@ -88,7 +88,7 @@ func SplitAddress(addr string) (name, host string, ok bool) {
 	return addr[:i], addr[i+1:], true
 }
 
-// NewID makes an envelope id: a ULID for the time now.
+// NewID returns a new envelope ID, which is a ULID for the time now.
 func NewID(now time.Time) string {
 	return ulid.MustNew(ulid.Timestamp(now), rand.Reader).String()
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// ExpiryNotice is the relay's signed word that it dropped an item unread.
+// ExpiryNotice is a relay's signed statement that it removed an item that was never delivered.
 type ExpiryNotice struct {
 	ItemID     string
 	Target     PublicKey
@@ -15,7 +15,7 @@ type ExpiryNotice struct {
 	ExpiredAt  time.Time
 }
 
-// ID is the item id that the notice travels under.
+// ID returns the notice's own item ID.
 func (n ExpiryNotice) ID() string { return "expired:" + n.ItemID + ":" + n.Target.String() }
 
 type noticeDoc struct {
@@ -32,7 +32,7 @@ type noticeRecord struct {
 	ExpiredAt    string `json:"expired_at"`
 }
 
-// MakeExpiryNotice signs a notice and returns it as an item: its id and its wire bytes.
+// MakeExpiryNotice signs a notice and returns its item ID and wire bytes.
 func MakeExpiryNotice(relay PrivateKey, itemID string, target PublicKey, acceptedAt, expiredAt time.Time) (id string, wire []byte) {
 	notice := fmt.Appendf(nil, `{"accepted_at":"%s","expired_at":"%s","item_id":%s,"target_pubkey":"%s","type":"relay-expired","v":1}`,
 		FormatTime(acceptedAt), FormatTime(expiredAt), quote(itemID), target)

@@ -16,14 +16,14 @@ const pairProto = "agentmbx-pair-token-v1"
 
 // Labels of the two pairing MACs.
 const (
-	PairJoin   = "join"   // of the request
-	PairAccept = "accept" // of the answer
+	PairJoin   = "join"   // for the request
+	PairAccept = "accept" // for the response
 )
 
 // ErrBadToken is returned for text that cannot be a pairing token.
 var ErrBadToken = errors.New("not a pairing token: expected XXXX-XXXX-XXXX")
 
-// NewToken makes a pairing token of 60 random bits, as it is shown to people.
+// NewToken returns a pairing token of 60 random bits, formatted for display.
 func NewToken() (string, error) {
 	const digits = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 	var b [12]byte
@@ -36,9 +36,9 @@ func NewToken() (string, error) {
 	return string(b[:4]) + "-" + string(b[4:8]) + "-" + string(b[8:]), nil
 }
 
-// NormalizeToken brings a token as typed to the form that PairingKey takes:
-// upper case, no dashes or spaces, I and L as 1, O as 0. Anything that then is
-// not 12 Crockford digits is ErrBadToken.
+// NormalizeToken converts a typed token to the form that PairingKey takes. It converts to
+// upper case, drops dashes and spaces, and reads I and L as 1 and O as 0. It returns
+// ErrBadToken unless 12 Crockford digits remain.
 func NormalizeToken(typed string) (string, error) {
 	if len(typed) > 64 {
 		return "", ErrBadToken
@@ -68,16 +68,17 @@ func NormalizeToken(typed string) (string, error) {
 	return string(out), nil
 }
 
-// PairingKey stretches a normalised token. It takes a tenth of a second and 32 MiB on purpose.
+// PairingKey derives a key from a normalised token. To slow down guessing, it takes about
+// 100 ms and 32 MiB.
 func PairingKey(token string) [32]byte {
 	k, err := scrypt.Key([]byte(token), []byte(pairProto), 1<<15, 8, 1, 32)
 	if err != nil {
-		panic("wire: scrypt: " + err.Error()) // only for parameters it does not allow
+		panic("wire: scrypt: " + err.Error()) // fails only for invalid parameters
 	}
 	return [32]byte(k)
 }
 
-// PairSide is one host in a pairing. Addr is the joining side's alone.
+// PairSide is one host in a pairing. Only the joining host sets Addr.
 type PairSide struct {
 	Host     string
 	HostKey  PublicKey
@@ -86,8 +87,8 @@ type PairSide struct {
 	Addr     string
 }
 
-// Transcript is what both MACs cover: canonical JSON of the host that printed
-// the token (a) and the one that typed it (b).
+// Transcript returns the bytes that both MACs cover. They are canonical JSON that describes
+// a, the host that printed the token, and b, the host where it was entered.
 func Transcript(a, b PairSide) []byte {
 	return fmt.Appendf(nil, `{"a":{%s},"b":{"addr":%s,%s},"proto":"%s"}`, a.encodeMembers(), quote(b.Addr), b.encodeMembers(), pairProto)
 }
@@ -100,11 +101,12 @@ func (s PairSide) encodeMembers() []byte {
 	return fmt.Appendf(nil, `"host":%s,"host_pubkey":"%s","nonce":%s,"owner_pubkey":%s`, quote(s.Host), s.HostKey, quote(s.Nonce), owner)
 }
 
-// PairingMAC is the unpadded base64url MAC of a transcript under one of the two labels.
+// PairingMAC returns the MAC of a transcript in unpadded base64url. label is PairJoin or
+// PairAccept.
 func PairingMAC(key [32]byte, label string, transcript []byte) string {
 	k, err := hkdf.Key(sha256.New, key[:], []byte(pairProto), "mac:"+label, 32)
 	if err != nil {
-		panic("wire: hkdf: " + err.Error()) // only for lengths it does not allow
+		panic("wire: hkdf: " + err.Error()) // fails only for an invalid length
 	}
 	m := hmac.New(sha256.New, k)
 	m.Write([]byte(label + "\n"))

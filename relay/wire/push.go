@@ -9,12 +9,12 @@ import (
 var (
 	ErrBadJSON  = errors.New("bad json")  // the document is not strict JSON
 	ErrBadBatch = errors.New("bad batch") // no array of items, or too many
-	// ErrOverBatch is the ErrBadBatch of too many.
+	// ErrOverBatch reports too many items. It also matches ErrBadBatch.
 	ErrOverBatch = fmt.Errorf("%w: too many items", ErrBadBatch)
 )
 
-// PushItem is one item of a push, read leniently: a field that is absent or of
-// another type is marked as not OK and the relay refuses that item alone.
+// PushItem is one item of a push. A field that is missing or has the wrong type is marked
+// as not OK, so that the relay can reject only that item.
 type PushItem struct {
 	ID        string
 	IDOK      bool
@@ -24,7 +24,7 @@ type PushItem struct {
 	Redeliver bool // "redeliver" is true: store the item again if the target has acked it
 }
 
-// PushTarget is where one copy of an item is to go.
+// PushTarget is a recipient and its copy of an item.
 type PushTarget struct {
 	Key    PublicKey
 	KeyOK  bool
@@ -32,10 +32,9 @@ type PushTarget struct {
 	WireOK bool // strict base64 of at least one byte
 }
 
-// ParsePush reads the body of a v2 push. It returns ErrBadJSON when the
-// document is not strict JSON and ErrBadBatch when items is missing, is not an
-// array, or ErrOverBatch when it has more than maxBatch elements; counting stops there. Of an item
-// with more than maxTargets targets no target is kept.
+// ParsePush parses the body of a v2 push. It returns ErrBadJSON if the body is not strict
+// JSON, and ErrBadBatch if items is missing or not an array. It stops with ErrOverBatch
+// after maxBatch items. An item with more than maxTargets targets is returned without any.
 func ParsePush(body []byte, maxBatch, maxTargets int) ([]PushItem, error) {
 	c := newCursor(body)
 	p := pushParser{c: &c, maxTargets: maxTargets}
@@ -92,7 +91,7 @@ func (p *pushParser) readItem(it *PushItem) error {
 	})
 }
 
-// kindString spares the two usual kinds a copy.
+// kindString converts s to a string, without allocating for the two usual kinds.
 func kindString(s []byte) string {
 	switch string(s) {
 	case "envelope":

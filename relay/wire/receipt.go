@@ -10,7 +10,7 @@ import (
 // ErrBadReceipt is returned for a document that is JSON but not a receipt.
 var ErrBadReceipt = errors.New("bad receipt")
 
-// Receipt is a delivery receipt: what became of a message at one recipient.
+// Receipt is a delivery receipt, which reports the state of a message at one recipient.
 type Receipt struct {
 	Msg       string
 	Recipient string // name@host
@@ -20,16 +20,17 @@ type Receipt struct {
 	Did       string
 	Seq       int64
 
-	signed []byte // canonical rec as received
+	signed []byte // canonical form of the received rec member
 	sig    string
 }
 
-// ID is the item id that the receipt travels under.
+// ID returns the receipt's item ID.
 func (r Receipt) ID() string {
 	return "receipt:" + r.Msg + ":" + r.Recipient + ":" + strconv.FormatInt(r.Seq, 10)
 }
 
-// Rank orders the states: a higher one replaces a lower one. It is 0 for no state.
+// Rank returns the order of the receipt's state, or 0 for an unknown state. A receipt
+// replaces one with a lower rank.
 func (r Receipt) Rank() int { return stateRank(r.State) }
 
 func stateRank[T string | []byte](state T) int {

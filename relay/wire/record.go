@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Errors that the record parsers wrap, so that a caller can tell a document
-// that is no such record from a record that somebody else signed.
+// Errors that the record parsers wrap, so that callers can distinguish an invalid record
+// from an invalid signature.
 var (
 	ErrMalformed    = errors.New("malformed record")
 	ErrBadSignature = errors.New("bad signature")
@@ -16,13 +16,13 @@ var (
 // MaxAhead is how far a record's iat may be ahead of the reader's clock.
 const MaxAhead = 5 * time.Minute
 
-// Bounds that JSON and JavaScript numbers share.
+// maxSafeInteger is the largest integer that JavaScript represents exactly.
 const maxSafeInteger = 1<<53 - 1
 
 func malformed(what string) error { return fmt.Errorf("%w: %s", ErrMalformed, what) }
 
-// readRecord decodes a record as received and returns its canonical form, which
-// is what its signature covers, unknown members included.
+// readRecord decodes a record and returns its canonical form. The signature covers that
+// form, including unknown members.
 func readRecord(raw []byte, into any) (canonical []byte, err error) {
 	canonical, err = Canonical(raw)
 	if err != nil {
@@ -37,12 +37,13 @@ func readRecord(raw []byte, into any) (canonical []byte, err error) {
 	return canonical, nil
 }
 
-// EnrolPayload is what a host signs to answer an enrolment challenge.
+// EnrolPayload returns the bytes that a host signs in response to an enrolment challenge.
 func EnrolPayload(challenge, host string, key PublicKey, ownerFP string) []byte {
 	return fmt.Appendf(nil, `{"challenge":%s,"host":%s,"owner_fp":%s,"pubkey":"%s","v":1}`, quote(challenge), quote(host), quote(ownerFP), key)
 }
 
-// EncKeyV1Payload is what a host signs to publish its sealing key the v1 way.
+// EncKeyV1Payload returns the bytes that a host signs to publish its encryption key with
+// the v1 protocol.
 func EncKeyV1Payload(host string, encPub EncPublicKey) []byte {
 	return fmt.Appendf(nil, `{"enc_pub":"%s","host":%s,"v":1}`, encPub, quote(host))
 }

@@ -14,10 +14,10 @@ type Rotation struct {
 	NewPub    PublicKey
 	NewEncPub EncPublicKey
 	IAT       time.Time
-	Rec       []byte // canonical rec: what both signatures cover
+	Rec       []byte // canonical rec, which both signatures cover
 	OldSig    string
 	NewSig    string
-	Doc       []byte // canonical {new_sig, old_sig, rec}: what to keep and to pass on
+	Doc       []byte // canonical {new_sig, old_sig, rec}, for storing and forwarding
 }
 
 type rotationDoc struct {
@@ -80,7 +80,7 @@ func ParseRotation(doc []byte) (Rotation, error) {
 	return r, nil
 }
 
-// MakeRotation signs the change from oldKey to newKey with both.
+// MakeRotation returns a rotation from oldKey to newKey, signed by both.
 func MakeRotation(oldKey, newKey PrivateKey, host string, newEnc EncPublicKey, iat time.Time) (doc []byte) {
 	rec := fmt.Appendf(nil, `{"host":%s,"iat":"%s","new_enc_pub":"%s","new_pub":"%s","old_pub":"%s","type":"host-rotation","v":1}`,
 		quote(host), FormatTime(iat), newEnc, newKey.Public(), oldKey.Public())

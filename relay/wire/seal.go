@@ -23,8 +23,8 @@ var (
 	ErrBodyTooLarge  = errors.New("body over 256 KiB")
 )
 
-// Envelope is an envelope as its sender builds it. Its plain JSON encoding,
-// members in this order, is the wire form.
+// Envelope is a message as its sender builds it. Its JSON encoding, with the members in
+// this order, is the wire form.
 type Envelope struct {
 	V          int            `json:"v"`
 	ID         string         `json:"id"`
@@ -39,7 +39,7 @@ type Envelope struct {
 	NeedsReply bool           `json:"needs_reply"`
 	Refs       []string       `json:"refs"`
 	Meta       Meta           `json:"meta"`
-	Authority  jsontext.Value `json:"authority"` // nil is null
+	Authority  jsontext.Value `json:"authority"` // nil encodes as null
 	Enc        *SealedBody    `json:"enc"`
 	Sig        *EnvelopeSig   `json:"sig,omitzero"`
 }
@@ -75,13 +75,12 @@ type SealedBody struct {
 type EnvelopeSig struct {
 	Alg   string `json:"alg"`
 	Host  string `json:"host"`
-	Key   string `json:"key"` // fingerprint
+	Key   string `json:"key"` // the signing key's fingerprint
 	Value string `json:"value"`
 }
 
-// ParseEnvelope reads an envelope that passes CheckEnvelope, whose errors it
-// returns. Members it has no field for are dropped: what is verified, stored or
-// passed on is the wire itself.
+// ParseEnvelope decodes an envelope, or returns the error of CheckEnvelope. It drops
+// unknown members, so callers must verify, store and forward the original wire bytes.
 func ParseEnvelope(wire []byte) (Envelope, error) {
 	if _, err := CheckEnvelope(wire); err != nil {
 		return Envelope{}, err
@@ -93,9 +92,9 @@ func ParseEnvelope(wire []byte) (Envelope, error) {
 	return env, nil
 }
 
-// Seal seals env.Body for the recipient host, signs the envelope with the
-// sending host's key and returns its wire form. It returns ErrBodyTooLarge for
-// a body over MaxPlainBody, and a *ShapeError when the result is no envelope.
+// Seal encrypts env.Body for the recipient host, signs the envelope with the sending host's
+// key and returns its wire form. It returns ErrBodyTooLarge for a body over MaxPlainBody,
+// and a *ShapeError if the envelope is invalid.
 func Seal(env Envelope, recipient EncPublicKey, hostKey PrivateKey, hostName string) (wire []byte, err error) {
 	ephemeral, err := GenerateEncKey()
 	if err != nil {
@@ -108,8 +107,8 @@ func Seal(env Envelope, recipient EncPublicKey, hostKey PrivateKey, hostName str
 	return SealWith(env, recipient, hostKey, hostName, ephemeral, nonce)
 }
 
-// SealWith is Seal with a chosen ephemeral key and nonce. Neither may ever be
-// used for a second body.
+// SealWith is like Seal, but takes the ephemeral key and the nonce. The caller must never
+// reuse either.
 func SealWith(env Envelope, recipient EncPublicKey, hostKey PrivateKey, hostName string, ephemeral EncPrivateKey, nonce [24]byte) (wire []byte, err error) {
 	if len(env.Body) > MaxPlainBody {
 		return nil, ErrBodyTooLarge
@@ -129,8 +128,8 @@ func SealWith(env Envelope, recipient EncPublicKey, hostKey PrivateKey, hostName
 	return SignEnvelope(env, hostKey, hostName)
 }
 
-// SignEnvelope signs an envelope as it is, open or sealed, and returns its wire
-// form. It returns a *ShapeError when the result is no envelope.
+// SignEnvelope signs an envelope, whether or not it is sealed, and returns its wire form.
+// It returns a *ShapeError if the envelope is invalid.
 func SignEnvelope(env Envelope, hostKey PrivateKey, hostName string) (wire []byte, err error) {
 	env.Sig = nil
 	signed, err := Marshal(env)
@@ -148,9 +147,9 @@ func SignEnvelope(env Envelope, hostKey PrivateKey, hostName string) (wire []byt
 	return wire, nil
 }
 
-// Open opens the sealed body of an envelope. It returns ErrNotSealed for an
-// open one, ErrUndecryptable when the key does not open it, and CheckEnvelope's
-// errors for anything that is no envelope.
+// Open decrypts the body of an envelope. It returns ErrNotSealed if the body is not sealed,
+// ErrUndecryptable if decryption fails, and the error of CheckEnvelope for an invalid
+// envelope.
 func Open(wire []byte, enc EncPrivateKey) (body []byte, err error) {
 	env, err := ParseEnvelope(wire)
 	if err != nil {
@@ -182,14 +181,14 @@ func Open(wire []byte, enc EncPrivateKey) (body []byte, err error) {
 	return body, nil
 }
 
-// sealCipher derives the cipher that one body of one envelope is sealed with.
+// sealCipher derives the cipher for the body of the envelope with the given ID.
 func sealCipher(own EncPrivateKey, other, epk EncPublicKey, id string) (cipher.AEAD, error) {
 	pub, err := ecdh.X25519().NewPublicKey(other[:])
 	if err != nil || own.IsZero() {
 		return nil, ErrBadKey
 	}
 	shared, err := (*own.k).ECDH(pub)
-	if err != nil { // a key of low order: everybody would know the secret
+	if err != nil { // a low-order key would make the secret predictable
 		return nil, ErrBadKey
 	}
 	key, err := hkdf.Key(sha256.New, shared, epk[:], "agentmbx-enc-1:"+id, chacha20poly1305.KeySize)
@@ -199,7 +198,7 @@ func sealCipher(own EncPrivateKey, other, epk EncPublicKey, id string) (cipher.A
 	return chacha20poly1305.NewX(key)
 }
 
-// decodeNonce decodes the one spelling of a 24-byte nonce.
+// decodeNonce decodes the canonical base64 of a 24-byte nonce.
 func decodeNonce[T string | []byte](s T) (nonce [24]byte, ok bool) {
 	if len(s) != 32 {
 		return nonce, false

@@ -11,9 +11,9 @@ const MaxSenders = 1024
 
 // SenderList is the list of sender keys that a host accepts mail from.
 type SenderList struct {
-	Senders   []PublicKey // each once, in the order of the list
+	Senders   []PublicKey // in the list's order, without duplicates
 	IAT       time.Time
-	Canonical []byte // the record, exactly what Sig covers
+	Canonical []byte // the signed record
 	Sig       string
 }
 
@@ -25,9 +25,9 @@ type senderRecord struct {
 	IAT        string   `json:"iat"`
 }
 
-// ParseSenderList checks a sender list that target is said to have signed. An
-// error matches ErrMalformed (bad shape, another host's list, more than
-// MaxSenders keys, an iat more than MaxAhead of now) or ErrBadSignature.
+// ParseSenderList parses a sender list and checks that target signed it. The error matches
+// ErrBadSignature, or ErrMalformed if the list is invalid, belongs to another host, has
+// more than MaxSenders keys or is dated more than MaxAhead after now.
 func ParseSenderList(list []byte, sig string, target PublicKey, now time.Time) (SenderList, error) {
 	var r senderRecord
 	canonical, err := readRecord(list, &r)
@@ -68,7 +68,7 @@ func ParseSenderList(list []byte, sig string, target PublicKey, now time.Time) (
 	return l, nil
 }
 
-// MakeSenderList signs the list of senders that the host of key accepts.
+// MakeSenderList signs the list of senders that the host with this key accepts.
 func MakeSenderList(key PrivateKey, senders []PublicKey, iat time.Time) (list []byte, sig string) {
 	keys := make([][]byte, len(senders))
 	for i, s := range senders {

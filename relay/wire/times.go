@@ -8,11 +8,11 @@ import (
 // ErrTime is returned for a time that is not RFC 3339 in UTC.
 var ErrTime = errors.New("not a UTC time")
 
-// FormatTime writes t as records carry it: UTC, milliseconds, Z.
+// FormatTime formats t for a record, as RFC 3339 in UTC with milliseconds.
 func FormatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
-// ParseTime reads a record's time: RFC 3339 with an upper-case T and Z and at
-// most nine digits of fraction. Anything else is ErrTime.
+// ParseTime parses a record's time, which is RFC 3339 with an upper-case T and Z and at
+// most nine fractional digits. It returns ErrTime for anything else.
 func ParseTime(s string) (time.Time, error) {
 	if len(s) < 20 || len(s) > 30 || s[10] != 'T' || s[len(s)-1] != 'Z' {
 		return time.Time{}, ErrTime
@@ -30,7 +30,7 @@ func ParseTime(s string) (time.Time, error) {
 	return t.UTC(), nil
 }
 
-// digitsAt reports whether s begins as the pattern does, any digit for a 0.
+// digitsAt reports whether s begins with pattern, in which 0 matches any digit.
 func digitsAt[T string | []byte](s T, pattern string) bool {
 	if len(s) < len(pattern) {
 		return false
@@ -56,9 +56,9 @@ func allDigits[T string | []byte](s T) bool {
 	return len(s) > 0
 }
 
-// isDate reports whether JavaScript's Date reads s in its ISO form: a year, a
-// month or a day, the last with a time that may carry Z or an offset. A day
-// that its month lacks is a date there, and so it is here.
+// isDate reports whether JavaScript's Date accepts s in ISO form. That is a year, a month,
+// or a day with an optional time and zone. Like Date, it accepts days up to 31 in any
+// month.
 func isDate(s []byte) bool {
 	if !digitsAt(s, "0000") {
 		return false
@@ -81,7 +81,7 @@ func isDate(s []byte) bool {
 	if !digitsAt(s, "T00:00") || !digitsInRange(s[1:3], 0, 24) || !digitsInRange(s[4:6], 0, 59) {
 		return false
 	}
-	midnight := s[1] == '2' && s[2] == '4' // 24:00 is the only time with that hour
+	midnight := s[1] == '2' && s[2] == '4' // hour 24 is valid only as 24:00
 	zero := s[4] == '0' && s[5] == '0'
 	if s = s[6:]; digitsAt(s, ":00") {
 		if !digitsInRange(s[1:3], 0, 59) {

@@ -5,11 +5,10 @@ import (
 	"fmt"
 )
 
-// VerifyEnvelope checks the signature of an envelope against the sending host's
-// key, over the members as received. It holds for the wire form and for the
-// opened form alike, because a sealed envelope is signed with its sealed body.
-// It returns ErrBadSignature, or CheckJSON's error for what is not JSON. The
-// host name in the signature is the caller's to compare.
+// VerifyEnvelope checks an envelope's signature against the sending host's key, using the
+// members as received. It accepts both the wire form and the result of OpenedForm, because
+// the signature covers the sealed body. It returns ErrBadSignature, or the error of
+// CheckJSON. The caller must check the host name in the signature.
 func VerifyEnvelope(wire []byte, key PublicKey) error {
 	signed, sig, err := signedEnvelope(wire)
 	if err != nil {
@@ -21,15 +20,15 @@ func VerifyEnvelope(wire []byte, key PublicKey) error {
 	return nil
 }
 
-// SignedPayload is what the signature of an envelope covers: its canonical form
-// without sig, with the sealed body where there is one.
+// SignedPayload returns the bytes that an envelope's signature covers. They are its
+// canonical form without sig, and with the sealed body if there is one.
 func SignedPayload(wire []byte) ([]byte, error) {
 	signed, _, err := signedEnvelope(wire)
 	return signed, err
 }
 
-// OpenedForm is the envelope with body in place of its sealed one: what a host
-// stores. Every other member stays as received.
+// OpenedForm returns the envelope with its sealed body replaced by body, which is the form
+// that a host stores. All other members are unchanged.
 func OpenedForm(wire, body []byte) ([]byte, error) {
 	if err := CheckJSON(wire); err != nil {
 		return nil, err

@@ -20,14 +20,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Files of a home.
+// Names of the files in a host's home folder.
 const (
 	File    = "account.json"
 	KeyFile = "cloud.key"
 )
 
-// Record is what a sign-in leaves: who this host is to its issuer. It holds no
-// secret.
+// Record is the stored result of a sign-in, which identifies this host to its issuer. It
+// contains no secret.
 type Record struct {
 	V             int       `json:"v"`
 	Base          string    `json:"base"`
@@ -38,13 +38,13 @@ type Record struct {
 	Resources     Resources `json:"resources"`
 }
 
-// Resources are what the issuer gives tokens for; "" for none.
+// Resources holds the audiences for which the issuer grants tokens. Each may be empty.
 type Resources struct {
 	API   string `json:"api"`
 	Relay string `json:"relay"`
 }
 
-// Errors about a home's account, each with what to do.
+// Errors about the account files. Each message includes the fix.
 var (
 	ErrNoRecord  = errors.New("this host is not signed in: run agentmbx login --base-url URL")
 	ErrBadRecord = errors.New("account.json is invalid: sign in again with agentmbx login --base-url URL")
@@ -77,8 +77,8 @@ func (r Record) writeFile(home string) error {
 	return homefile.Write(filepath.Join(home, File), append(data, '\n'))
 }
 
-// Remove forgets a sign-in. The cloud key stays: it is who this host is to its
-// issuer.
+// Remove deletes the record of a sign-in. It keeps the cloud key, which identifies this
+// host to its issuer.
 func Remove(home string) error {
 	err := os.Remove(filepath.Join(home, File))
 	if errors.Is(err, os.ErrNotExist) {
@@ -90,7 +90,7 @@ func Remove(home string) error {
 	return homefile.SyncDir(home)
 }
 
-// validate says what of a record can't be used. It comes from the issuer.
+// validate checks the fields of a record, which are untrusted because they come from the issuer.
 func (r Record) validate() error {
 	base, err := ParseBase(r.Base)
 	switch {
@@ -114,7 +114,7 @@ func (r Record) validate() error {
 	return nil
 }
 
-// isLabel reports whether s is an id that a person may be shown.
+// isLabel reports whether s is non-empty, short and safe to print.
 func isLabel(s string) bool {
 	return s != "" && s == sanitise(s)
 }
@@ -135,9 +135,9 @@ func ReadKey(home string) (wire.PrivateKey, error) {
 	return k, nil
 }
 
-// loadOrCreateCloudKey is a home's cloud key. It is made once and then stays, also when the
-// host's own key is rotated; a host that signed in and lost it is not given
-// another one, which its issuer would not know.
+// loadOrCreateCloudKey returns the home's cloud key, and creates it on first use. The key
+// is kept when the host key rotates. A host that has signed in and lost its key gets
+// ErrNoKey, because the issuer would not know a new one.
 func loadOrCreateCloudKey(home string) (wire.PrivateKey, error) {
 	k, err := ReadKey(home)
 	if !errors.Is(err, ErrNoKey) {
@@ -150,7 +150,7 @@ func loadOrCreateCloudKey(home string) (wire.PrivateKey, error) {
 		return wire.PrivateKey{}, err
 	}
 	err = homefile.Make(filepath.Join(home, KeyFile), wire.FormatKeyFile(k))
-	if errors.Is(err, os.ErrExist) { // another process was faster
+	if errors.Is(err, os.ErrExist) { // another process created it first
 		return ReadKey(home)
 	}
 	if err != nil {

@@ -26,7 +26,7 @@ const (
 	maxResponseBytes = 64 << 10
 	maxNonceBytes    = 2 << 10
 	requestTimeout   = 15 * time.Second
-	maxSkew          = time.Minute // of an issuer's clock from this host's
+	maxSkew          = time.Minute // between the issuer's clock and this host's
 )
 
 // IssuerError is an error response from an issuer.
@@ -187,7 +187,8 @@ func (c *issuerClient) sendRequest(parent context.Context, q request) ([]byte, e
 	if q.proof != "" {
 		r.Header.Set("DPoP", q.proof)
 	}
-	// Not an http.Client: it would follow redirects, and put the URL into its errors.
+	// Use the transport directly, because an http.Client would follow redirects and put the
+	// URL into its errors.
 	res, err := c.transport.RoundTrip(r)
 	var body []byte
 	if err == nil {
@@ -236,14 +237,14 @@ func (c *issuerClient) responseError(q request, res *http.Response, body []byte)
 	return e
 }
 
-// validCode takes what RFC 6749 lets an error be called, short.
+// validCode reports whether s is short and looks like an RFC 6749 error code.
 func validCode(s string) bool {
 	return len(s) <= 64 && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_-") == ""
 }
 
 var errBadResponse = errors.New("the response is not in the expected format: check the issuer's URL")
 
-// jsonString reads a string, "" for anything else.
+// jsonString returns the value of a JSON string, or "" for any other type.
 func jsonString(v jsontext.Value) string {
 	if v.Kind() != '"' {
 		return ""
@@ -252,7 +253,8 @@ func jsonString(v jsontext.Value) string {
 	return string(b)
 }
 
-// jsonNumber reads a number of at most the safe integers' size, 0 for anything else.
+// jsonNumber returns a JSON number as an integer. It returns 0 for any other type and for a
+// magnitude above 2^53.
 func jsonNumber(v jsontext.Value) int64 {
 	f, err := strconv.ParseFloat(string(v), 64)
 	if v.Kind() != '0' || err != nil || f < -(1<<53) || f > 1<<53 {

@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// clientID is who this program is to every issuer, before a host is enrolled.
+// clientID is the OAuth client ID that every host uses before it is enrolled.
 const clientID = "agentmbx-cli"
 
 // Errors that Login returns when the user does not approve the sign-in.
@@ -24,31 +24,31 @@ var (
 	ErrExpired = errors.New("the code expired before it was approved: run agentmbx login again")
 )
 
-// Prompt is what a person has to do: open a page and enter a code. All of it is
-// the issuer's text.
+// Prompt holds the page that the user must open and the code to enter there. Its text comes
+// from the issuer.
 type Prompt struct {
 	Page     string    // where to enter the code
-	Complete string    // the page with the code in it, "" for none
+	Complete string    // Page with the code filled in, or ""
 	Code     string    //
-	Expires  time.Time // of the code
+	Expires  time.Time // when the code expires
 }
 
-// LoginOptions say who signs in where.
+// LoginOptions configures [Login].
 type LoginOptions struct {
 	Home string
-	Base string // the issuer, as ParseBase takes it
+	Base string // the issuer's URL; see ParseBase
 	Host string
 	Key  wire.PrivateKey
 
-	// Show tells the person what to do, at once.
+	// Show displays the prompt to the user. It must not wait for the approval.
 	Show func(Prompt) error
 
 	// Noted is called with the reason if the session could not be revoked.
 	Noted func(text string)
 
-	Transport http.RoundTripper                                // nil for one of its own
+	Transport http.RoundTripper                                // nil means a new transport
 	Now       func() time.Time                                 // nil means time.Now
-	Wait      func(ctx context.Context, d time.Duration) error // nil waits; for tests
+	Wait      func(ctx context.Context, d time.Duration) error // replaces the timer in tests; may be nil
 }
 
 // Login signs a host in at an issuer (RFC 8628), enrols its cloud key and stores
@@ -66,7 +66,7 @@ func Login(ctx context.Context, o LoginOptions) (Record, error) {
 	if o.Wait == nil {
 		o.Wait = backoff.Sleep
 	}
-	// First of all: nobody should type a code in for a home that can't store a key.
+	// Create the key first, so that the user does not approve a sign-in that cannot be stored.
 	cloud, err := loadOrCreateCloudKey(o.Home)
 	if err != nil {
 		return Record{}, err
@@ -122,11 +122,11 @@ func signOut(ctx context.Context, c *issuerClient, base, bearer string, o LoginO
 	}
 }
 
-// Bounds of what an issuer says about the device flow.
+// Defaults and limits for the times that an issuer specifies in the device flow.
 const (
-	defaultPollInterval = 5 * time.Second // unless it says otherwise; and what slow_down adds
+	defaultPollInterval = 5 * time.Second // also the increase after slow_down
 	maxPollInterval     = time.Minute
-	defaultCodeLifetime = 10 * time.Minute // unless it says otherwise
+	defaultCodeLifetime = 10 * time.Minute
 	maxCodeLifetime     = time.Hour
 )
 
@@ -194,7 +194,7 @@ func runDeviceFlow(ctx context.Context, c *issuerClient, base string, o LoginOpt
 			"device_code": {jsonString(a.Device)}, "client_id": {clientID},
 		})
 		if isTemporary(err) {
-			wait = min(max(wait, time.Second)*2, maxPollInterval) // somebody may be typing the code in right now
+			wait = min(max(wait, time.Second)*2, maxPollInterval) // keep polling, since the user may be entering the code
 			continue
 		}
 		switch issuerError(err).Code {
@@ -222,7 +222,8 @@ func isTemporary(err error) bool {
 	return false
 }
 
-// clampSeconds is a number of seconds within bounds; otherwise for none.
+// clampSeconds converts n seconds to a duration of at most limit. It returns fallback if n
+// is not positive.
 func clampSeconds(n int64, fallback, limit time.Duration) time.Duration {
 	if n <= 0 {
 		return fallback
@@ -230,8 +231,8 @@ func clampSeconds(n int64, fallback, limit time.Duration) time.Duration {
 	return min(time.Duration(min(n, 1<<30))*time.Second, limit)
 }
 
-// enrolCloudKey makes the issuer know this host's cloud key: certified by the host key,
-// and shown to be here.
+// enrolCloudKey registers the cloud key with the issuer. It sends a certificate signed by
+// the host key and a proof that it has the cloud key.
 func enrolCloudKey(ctx context.Context, c *issuerClient, base, bearer string, cloud wire.PrivateKey, o LoginOptions) (Record, error) {
 	const what = "enrol this host at the issuer"
 	host := o.Key.Public().String()

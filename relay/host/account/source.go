@@ -16,10 +16,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Kind is where tokens come from.
+// Kind identifies a source of tokens.
 type Kind string
 
-// The sources, in the order in which they are taken.
+// The sources, in order of precedence.
 const (
 	ByCommand Kind = "command" // MBX_ACCOUNT_TOKEN_CMD
 	ByFile    Kind = "file"    // MBX_ACCOUNT_TOKEN_FILE
@@ -27,7 +27,7 @@ const (
 	ByNone    Kind = ""
 )
 
-// String is what a person sets it with.
+// String returns the source's name for messages.
 func (k Kind) String() string {
 	switch k {
 	case ByCommand:
@@ -43,36 +43,36 @@ func (k Kind) String() string {
 const (
 	commandTimeout = 30 * time.Second
 	maxOutput      = 16 << 10
-	// AskEvery is how often a source is asked that has nothing new to give.
+	// AskEvery is the shortest interval between fetches from a source that has no new token.
 	AskEvery = 30 * time.Second
 )
 
-// ErrWaiting is returned while a source has not answered yet.
+// ErrWaiting is returned while a token is still being fetched.
 var ErrWaiting = errors.New("still waiting for a token")
 
-// SourceOptions say where a home's tokens come from.
+// SourceOptions configures [NewSource].
 type SourceOptions struct {
 	Home      string
-	Command   string // for sh -c; its stdout is the token
+	Command   string // run with sh -c; prints the token
 	File      string
-	Transport http.RoundTripper // nil for one of its own
+	Transport http.RoundTripper // nil means a new transport
 	Now       func() time.Time  // nil means time.Now
 }
 
-// Source gives the tokens of a home. Safe for concurrent use.
+// Source provides a host's tokens. It is safe for concurrent use.
 type Source struct {
 	o       SourceOptions
 	client  *issuerClient
-	ctx     context.Context // ended by Close: an answer may outlive the call that asked for it
+	ctx     context.Context // cancelled by Close, because a fetch may outlive the call that started it
 	cancel  context.CancelFunc
 	fetches sync.WaitGroup
 
 	mu      sync.Mutex
-	pending chan struct{} // closed when the answer is there; nil while nobody asks
+	pending chan struct{} // closed when the current fetch ends; nil if there is none
 	last    fetchResult
 }
 
-// fetchResult is what a source said last.
+// fetchResult is the outcome of one fetch.
 type fetchResult struct {
 	relay string
 	kind  Kind
@@ -80,17 +80,17 @@ type fetchResult struct {
 	token Token
 	cloud wire.PrivateKey
 	err   error
-	stale bool // an error, the token of before, or one that is nearly over
+	stale bool // the fetch failed, or its token is unchanged or about to expire
 }
 
-// NewSource makes a source. It asks nobody.
+// NewSource returns a Source. It fetches nothing until Token is called.
 func NewSource(o SourceOptions) *Source {
 	s := &Source{o: o, client: newIssuerClient(o.Transport, o.Now)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
 
-// Close ends what is still being asked.
+// Close cancels any fetch in progress and waits for it.
 func (s *Source) Close() {
 	s.cancel()
 	s.fetches.Wait()
@@ -99,7 +99,7 @@ func (s *Source) Close() {
 	}
 }
 
-// For says where tokens for a relay come from.
+// For returns the source that provides tokens for a relay.
 func (s *Source) For(relay string) Kind {
 	switch {
 	case s.o.Command != "":
@@ -107,16 +107,16 @@ func (s *Source) For(relay string) Kind {
 	case s.o.File != "":
 		return ByFile
 	}
-	// One that can't be read is an error when it is asked, not no source.
+	// An unreadable record counts as a sign-in, so that Token reports its error.
 	if r, err := ReadRecord(s.o.Home); err == nil && r.Resources.Relay == relay || err != nil && !errors.Is(err, ErrNoRecord) {
 		return ByLogin
 	}
 	return ByNone
 }
 
-// Token gives a token for a relay, and the cloud key that it is bound to. One
-// that was asked for a moment ago is given again. It waits for an answer as long
-// as patience says, and returns ErrWaiting then: the next call takes the answer.
+// Token returns a token for a relay, and the cloud key that it is bound to. It reuses a
+// recent result. If a fetch takes longer than timeout, Token returns ErrWaiting, and a
+// later call gets the result.
 func (s *Source) Token(ctx context.Context, relay string, timeout time.Duration) (Token, wire.PrivateKey, error) {
 	kind := s.For(relay)
 	s.mu.Lock()
@@ -139,7 +139,7 @@ func (s *Source) Token(ctx context.Context, relay string, timeout time.Duration)
 			s.last, s.pending = a, nil
 		})
 	} else {
-		timeout = 0 // it was waited for before
+		timeout = 0 // an earlier call has already waited for this fetch
 	}
 	done := s.pending
 	s.mu.Unlock()
@@ -204,15 +204,15 @@ func (s *Source) fetchToken(relay string, kind Kind, cloud wire.PrivateKey) (Tok
 
 var errOutput = fmt.Errorf("the output is more than %d bytes: it must contain only the token", maxOutput)
 
-// runCommand runs a command and returns its stdout. It says nothing of what the command
-// said, which may be a token: only how it ended.
+// runCommand runs a shell command and returns its stdout. Errors report only how it ended,
+// because its output may contain a token.
 func runCommand(parent context.Context, command string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(parent, commandTimeout)
 	defer cancel()
 	out := &limitedBuffer{left: maxOutput}
 	cmd := exec.CommandContext(ctx, "sh", "-c", command)
 	cmd.Stdout = out
-	// With all that it started: a child of the shell would go on otherwise.
+	// Kill the whole process group, so that the shell's children do not keep running.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second
@@ -237,7 +237,7 @@ func runCommand(parent context.Context, command string) ([]byte, error) {
 	return out.b.Bytes(), nil
 }
 
-// limitedBuffer keeps what is written to it, up to a bound.
+// limitedBuffer is a buffer that fails writes beyond a size limit.
 type limitedBuffer struct {
 	b          bytes.Buffer
 	left       int

@@ -12,16 +12,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// maxToken is the longest token that a relay takes, in bytes.
+// maxToken is the longest token that a relay accepts, in bytes.
 const maxToken = 6 << 10
 
-// Token is an account's token for one relay. It prints as nothing of it.
+// Token is an account token for one relay. Printing or encoding it does not reveal it.
 type Token struct {
 	text string
 	jkt  string // the cnf.jkt claim, unverified
 
-	// What it says of itself, unverified; zero when that can't be read. The relay
-	// verifies it.
+	// Issued and Expires are the token's unverified claims, or zero if they cannot be read.
+	// Only the relay verifies them.
 	Issued, Expires time.Time
 }
 
@@ -30,8 +30,9 @@ func (Token) GoString() string             { return "(a token)" }
 func (Token) Format(f fmt.State, _ rune)   { _, _ = f.Write([]byte("(a token)")) }
 func (Token) MarshalJSON() ([]byte, error) { return []byte(`"(a token)"`), nil }
 
-// Renew is when a newer token should be asked for: when a fifth of its life is
-// left, or two minutes. Zero when its end is not known.
+// Renew returns the time at which to fetch a new token. That is two minutes before it
+// expires, or a fifth of its lifetime before if that is shorter. It is zero if the expiry
+// is unknown.
 func (t Token) Renew() time.Time {
 	if t.Expires.IsZero() {
 		return time.Time{}
@@ -43,7 +44,7 @@ func (t Token) Renew() time.Time {
 	return t.Expires.Add(-spare)
 }
 
-// equals reports whether two tokens are the same one.
+// equals reports whether t and o are the same non-empty token.
 func (t Token) equals(o Token) bool { return t.text != "" && t.text == o.text }
 
 // CheckBinding returns an error unless the token's cnf.jkt claim is the thumbprint of
@@ -59,7 +60,7 @@ func (t Token) CheckBinding(cloud wire.PublicKey) error {
 	}
 }
 
-// Proof is what a host shows with its enrolment at the relay of this URL.
+// Proof returns the proof member for an enrolment at the relay with this URL.
 func (t Token) Proof(host, cloud wire.PrivateKey, challenge, relay string, now time.Time) jsontext.Value {
 	payload, sig := wire.MakeCloudCertificate(host, cloud.Public(), relay, now)
 	b := wire.AppendString([]byte(`{"token":`), t.text)
@@ -68,7 +69,7 @@ func (t Token) Proof(host, cloud wire.PrivateKey, challenge, relay string, now t
 	return append(b, '}')
 }
 
-// encodeCertificate writes a certificate as it travels: its payload stays as signed.
+// encodeCertificate returns a certificate's JSON form, with the signed payload unchanged.
 func encodeCertificate(payload []byte, sig string) jsontext.Value {
 	b := append(append([]byte(`{"payload":`), payload...), `,"sig":`...)
 	return append(wire.AppendString(b, sig), '}')
@@ -76,7 +77,8 @@ func encodeCertificate(payload []byte, sig string) jsontext.Value {
 
 var errNoToken = errors.New("the token is empty or contains spaces or non-ASCII characters")
 
-// checkToken refuses what can't be one. Its errors repeat nothing of it.
+// checkToken rejects a token that is empty, too long or not printable ASCII. Errors do not
+// quote it.
 func checkToken(s string) error {
 	if s == "" || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return errNoToken
@@ -87,7 +89,7 @@ func checkToken(s string) error {
 	return nil
 }
 
-// readToken reads what a token says of itself.
+// readToken validates s and, if it is a JWT, reads its claims without verifying them.
 func readToken(s string) (Token, error) {
 	if err := checkToken(s); err != nil {
 		return Token{}, err
@@ -116,7 +118,8 @@ func readToken(s string) (Token, error) {
 	return t, nil
 }
 
-// claimTime is a claim's time, zero for none that a token can have.
+// claimTime converts a claim's Unix seconds to a time. It returns the zero time if they are
+// out of range.
 func claimTime(seconds int64) time.Time {
 	if seconds <= 0 || seconds > 1<<40 {
 		return time.Time{}

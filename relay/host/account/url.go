@@ -10,9 +10,8 @@ import (
 
 var errBase = errors.New("not a valid issuer URL: use https://HOST[/PATH] without a user name, query or fragment; http:// is allowed only on loopback")
 
-// ParseBase checks the URL of an issuer and returns it without a slash at its
-// end: tokens travel to it, so that it has to be https, or on this machine. Its
-// error repeats nothing of s.
+// ParseBase validates an issuer's URL and returns it without a trailing slash. The URL must
+// use HTTPS or be on loopback, because tokens are sent to it. The error does not quote s.
 func ParseBase(s string) (string, error) {
 	s = strings.TrimRight(s, "/")
 	if !Private(s) || strings.Contains(s, "?") {
@@ -21,15 +20,15 @@ func ParseBase(s string) (string, error) {
 	return s, nil
 }
 
-// validEndpoint reports whether s can be called for an issuer at base: https, and
-// http only where base is on this machine, too.
+// validEndpoint reports whether s is an acceptable endpoint for the issuer at base. It must
+// use HTTPS, unless both URLs are on loopback.
 func validEndpoint(s, base string) bool {
 	u, ok := parseURL(s)
 	b, _ := parseURL(base)
 	return ok && (u.Scheme == "https" || loopback.Is(u.Hostname()) && b != nil && loopback.Is(b.Hostname()))
 }
 
-// validPageURL reports whether s is a page that a person can be sent to.
+// validPageURL reports whether s is an HTTP or HTTPS URL that is safe to show to the user.
 func validPageURL(s string) bool {
 	_, ok := parseURL(s)
 	return ok
@@ -44,8 +43,7 @@ func parseURL(s string) (u *url.URL, ok bool) {
 	return u, true
 }
 
-// Private reports whether a token may be sent to a relay at this URL: nobody on
-// the way reads it.
+// Private reports whether a token may be sent to this URL, which must use HTTPS or be on loopback.
 func Private(relay string) bool {
 	u, ok := parseURL(relay)
 	return ok && (u.Scheme == "https" || loopback.Is(u.Hostname()))

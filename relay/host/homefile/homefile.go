@@ -13,24 +13,24 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// MaxSize is how large a file may be that is read whole.
+// MaxSize is the size limit for Read, in bytes.
 const MaxSize = 1 << 20
 
-// ErrUnsafe matches the error for a home, or a file in it, that others may have
-// placed, or may read.
+// ErrUnsafe means that another user could read, or could have created, a home folder or a
+// file in it.
 var ErrUnsafe = errors.New("not safe to use")
 
-// unsafeError is an ErrUnsafe that says what is wrong.
+// unsafeError is an ErrUnsafe with a specific message.
 type unsafeError struct{ text string }
 
 func (e *unsafeError) Error() string        { return e.text }
 func (e *unsafeError) Is(target error) bool { return target == ErrUnsafe }
 
-// Unsafe is an ErrUnsafe that says what is wrong.
+// Unsafe returns an error that matches ErrUnsafe and has the formatted message.
 func Unsafe(format string, args ...any) error { return &unsafeError{fmt.Sprintf(format, args...)} }
 
-// Check refuses a file that others may have placed or may read. The error for a
-// file that is not there matches os.ErrNotExist.
+// Check returns ErrUnsafe unless path is a private regular file. For a missing file, the
+// error matches os.ErrNotExist.
 func Check(path string) error {
 	fi, err := os.Lstat(path)
 	if err != nil {
@@ -60,13 +60,12 @@ func mountedSecret(path string) bool {
 	return err == nil && fi.Mode().IsRegular() && safefile.FSGroup(fi) && fi.Sys().(*syscall.Stat_t).Uid == 0
 }
 
-// Write puts data under its final name in one step: a crash leaves the old file
-// or the new one.
+// Write replaces a file atomically, so that a crash leaves either the old or the new contents.
 func Write(path string, data []byte) error { return safefile.Write(path, data, true) }
 
-// Make is Write for a name that is free. Of two that make it at once one wins;
-// the error of the other matches os.ErrExist.
+// Make is like Write, but never replaces a file. If path exists, or another process creates
+// it first, the error matches os.ErrExist.
 func Make(path string, data []byte) error { return safefile.Write(path, data, false) }
 
-// SyncDir makes what was renamed in a folder durable.
+// SyncDir makes renames and removals in a folder durable.
 func SyncDir(dir string) error { return safefile.Sync(dir) }

@@ -11,15 +11,14 @@ import (
 
 var errAddr = errors.New("not an address: use HOST or HOST:PORT")
 
-// NormalizeAddr reads an address as people type it, a name or an IP with or
-// without a port, and returns it as host:port in one spelling. Its error repeats
-// nothing of the address.
+// NormalizeAddr converts a host name or IP address, with or without a port, to a canonical
+// host:port. The error does not quote the address.
 func NormalizeAddr(addr string) (string, error) {
 	addr = strings.TrimSpace(addr)
 	if len(addr) > maxAddr {
 		return "", errAddr
 	}
-	if ip, err := netip.ParseAddr(addr); err == nil { // before the colons of an IPv6 address are taken for a port's
+	if ip, err := netip.ParseAddr(addr); err == nil { // first, so that an IPv6 address is not split at a colon
 		return joinIP(ip, DefaultPort)
 	}
 	host, port := addr, uint16(DefaultPort)

@@ -11,11 +11,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// signatureHeaders is who a request says it is from.
+// signatureHeaders holds the unverified identity and signature of a request.
 type signatureHeaders struct{ host, ts, sig, port string }
 
-// readSignatureHeaders reads the headers of a hop. One that is there twice could be read
-// one way here and another way elsewhere: not ok.
+// readSignatureHeaders reads the headers of a signed request. It rejects a repeated header,
+// which other software might interpret differently.
 func readSignatureHeaders(h http.Header) (hp signatureHeaders, ok bool) {
 	for _, f := range [...]struct {
 		name string
@@ -32,7 +32,8 @@ func readSignatureHeaders(h http.Header) (hp signatureHeaders, ok bool) {
 	return hp, wire.ValidHostName(hp.host)
 }
 
-// requirePeer makes a call that only a peer may make, with its body read.
+// requirePeer wraps a handler so that it runs only for an authenticated peer, after the
+// body has been read.
 func requirePeer(handle func(*request, Peer) (any, error)) func(*request) (any, error) {
 	return func(c *request) (any, error) {
 		p, err := c.authenticatePeer()
@@ -43,8 +44,9 @@ func requirePeer(handle func(*request, Peer) (any, error)) func(*request) (any, 
 	}
 }
 
-// authenticatePeer finds out who is calling: name, then time, both before the body is read,
-// then signature, then rate. The node hears of calls that passed all four.
+// authenticatePeer returns the peer that signed the request. It checks the name and the
+// time before it reads the body, then the signature and the rate limit. It calls Node.Seen
+// only if all four pass.
 func (c *request) authenticatePeer() (Peer, error) {
 	hp, ok := readSignatureHeaders(c.r.Header)
 	if !ok {
@@ -71,7 +73,7 @@ func (c *request) authenticatePeer() (Peer, error) {
 	if !c.peers.Allow(p.Key.String(), c.now()) {
 		return Peer{}, errTooMany
 	}
-	at, _ := wire.ParseTime(hp.ts) // it was checked
+	at, _ := wire.ParseTime(hp.ts) // CheckLANHopTime has validated it
 	c.node.Seen(c.ctx, p, listenAddr(c.r.RemoteAddr, hp.port), at)
 	return p, nil
 }
@@ -86,8 +88,8 @@ func (c *request) findPeer(name string) (Peer, error) {
 	return p, nil
 }
 
-// listenAddr is where a peer listens: its address as we see it, with the port
-// that it says, or "" when either is missing or wrong.
+// listenAddr combines a peer's IP address with the port that it announced. It returns "" if
+// either is missing or invalid.
 func listenAddr(remote, port string) string {
 	from, err := netip.ParseAddrPort(remote)
 	n, ok := parsePort(port)
@@ -97,44 +99,44 @@ func listenAddr(remote, port string) string {
 	return netip.AddrPortFrom(from.Addr().Unmap(), n).String()
 }
 
-// clientAddr is the address that calls and bodies are counted under. An IPv6
-// address counts by itself: the hosts of a LAN share their /64.
+// clientAddr returns the address that rate limits and body budgets apply to. IPv6 addresses
+// are not grouped by /64, because all hosts of a LAN share one.
 func clientAddr(r *http.Request) string {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
-		return r.RemoteAddr // a Unix socket's
+		return r.RemoteAddr // a Unix socket
 	}
 	return from.Addr().Unmap().WithZone("").String()
 }
 
-// parsePort reads a port from 1 to 65535 in its one spelling.
+// parsePort parses a port from 1 to 65535, without a sign or leading zeros.
 func parsePort(s string) (uint16, bool) {
 	n, err := strconv.ParseUint(s, 10, 16)
 	return uint16(n), err == nil && n > 0 && s == strconv.FormatUint(n, 10)
 }
 
-// handleEnvelopes is POST /v2/envelopes.
+// handleEnvelopes serves POST /v2/envelopes.
 func (c *request) handleEnvelopes(p Peer) (any, error) {
 	return handleList(c, "envelopes", MaxEnvelopes, func(ctx context.Context, l [][]byte) ([]Result, error) {
 		return c.node.Envelopes(ctx, p, l)
 	})
 }
 
-// handleReceipts is POST /v1/receipts.
+// handleReceipts serves POST /v1/receipts.
 func (c *request) handleReceipts(p Peer) (any, error) {
 	return handleList(c, "receipts", MaxReceipts, func(ctx context.Context, l [][]byte) ([]string, error) {
 		return c.node.Receipts(ctx, p, l)
 	})
 }
 
-// results is the answer to a list, one for each of it.
+// results is the response to a list, with one result per element.
 type results[T any] struct {
 	Results []T `json:"results"`
 }
 
-// handleList hands the list in the body to the node. A node that does not
-// answer for each has failed: the peer, which would give up what has no result,
-// shall send all of it again.
+// handleList passes the list in the body to the node. It fails the request if the node
+// returns the wrong number of results, so that the peer resends the list instead of giving
+// up on items without a result.
 func handleList[T any](c *request, member string, limit int, do func(context.Context, [][]byte) ([]T, error)) (any, error) {
 	list, err := parseList(c.body, member, limit)
 	if err != nil {
@@ -148,12 +150,12 @@ func handleList[T any](c *request, member string, limit int, do func(context.Con
 		return nil, fmt.Errorf("%d results for %d %s", len(got), len(list), member)
 	}
 	if got == nil {
-		got = []T{} // not null
+		got = []T{} // encode as [], not null
 	}
 	return results[T]{got}, nil
 }
 
-// encKeyResponse is the answer to GET /v1/enc-key.
+// encKeyResponse is the response to GET /v1/enc-key.
 type encKeyResponse struct {
 	V      int    `json:"v"`
 	Host   string `json:"host"`
@@ -161,7 +163,7 @@ type encKeyResponse struct {
 	Sig    string `json:"sig"`
 }
 
-// handleEncKey is GET /v1/enc-key.
+// handleEncKey serves GET /v1/enc-key.
 func (c *request) handleEncKey(Peer) (any, error) {
 	pub, sig, err := c.node.EncKey(c.ctx)
 	if err != nil {
@@ -170,7 +172,7 @@ func (c *request) handleEncKey(Peer) (any, error) {
 	return encKeyResponse{1, c.node.Identity().Host, pub.String(), sig}, nil
 }
 
-// handleUnpair is POST /v1/unpair.
+// handleUnpair serves POST /v1/unpair.
 func (c *request) handleUnpair(p Peer) (any, error) {
 	if err := c.node.Unpair(c.ctx, p); err != nil {
 		return nil, err

@@ -8,30 +8,30 @@ import (
 	"time"
 )
 
-// Bytes of bodies in memory at once, of all requests and of those from one
-// address. A body is read before its signature can be checked, so anybody who
-// knows the name of a peer gets this far: not one of them shall take it all.
+// Limits on the request bodies held in memory, in total and per client address. A body is
+// read before its signature can be checked, so any client that knows a peer's name can use
+// memory. The second limit stops one client from using all of it.
 const (
 	maxBodies        = 64 << 20
 	maxBodiesPerAddr = 32 << 20
 )
 
-// initialBufferBytes is the most that is held before anything arrived.
+// initialBufferBytes is the memory reserved for a body before any of it arrives.
 const initialBufferBytes = 32 << 10
 
-// budget is a number of bytes that requests divide between them.
+// budget limits the memory that request bodies use.
 type budget struct {
 	total, perAddr int
 	mu             sync.Mutex
 	used           int
-	usedBy         map[string]int // client address to bytes; no zeros
+	usedBy         map[string]int // bytes by client address; zero entries are deleted
 }
 
 func newBudget(total, one int) *budget {
 	return &budget{total: total, perAddr: one, usedBy: map[string]int{}}
 }
 
-// reserveBytes reports whether the address may hold n bytes more, and holds them.
+// reserveBytes reserves n more bytes for addr, and reports whether they fit.
 func (b *budget) reserveBytes(addr string, n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -52,11 +52,11 @@ func (b *budget) releaseBytes(addr string, n int) {
 	}
 }
 
-// readBody reads the body of a request into c.body. It refuses one over MaxBody
-// as soon as that shows, whatever length was announced.
+// readBody reads the request body into c.body. It fails as soon as the body exceeds
+// MaxBody, regardless of Content-Length.
 func (c *request) readBody() error {
-	// Cleared when done, or it would end the request while it is worked on:
-	// net/http watches the connection for a client that goes away.
+	// Clear the deadline afterwards. net/http keeps reading to detect a disconnect, so a
+	// deadline would cancel the request while it is being handled.
 	defer func() { _ = c.rc.SetReadDeadline(time.Time{}) }()
 	if !c.bodyUnread {
 		return nil
@@ -69,7 +69,7 @@ func (c *request) readBody() error {
 	var b []byte
 	for {
 		if len(b) == cap(b) {
-			// One byte over the cap is how a body without length shows that it is too long.
+			// Allow one byte more than MaxBody, to detect an oversized body of unknown length.
 			size := min(max(initialBufferBytes, 2*cap(b)), MaxBody+1)
 			if !c.bodies.reserveBytes(c.remote, size-cap(b)) {
 				return errBusy
@@ -93,7 +93,7 @@ func (c *request) readBody() error {
 	}
 }
 
-// releaseBody gives back what the body holds of the budget.
+// releaseBody returns the body's memory to the budget.
 func (c *request) releaseBody() {
 	if c.reserved > 0 {
 		c.bodies.releaseBytes(c.remote, c.reserved)

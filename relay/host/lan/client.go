@@ -22,11 +22,11 @@ const (
 	dialTimeout  = 3 * time.Second
 	stallTimeout = 15 * time.Second // without progress
 
-	// Less than hosts keep an idle connection (0.5.x: 5 s): a call on one that is
-	// just being closed would fail for nothing.
+	// This is shorter than a host's idle timeout (5 s in 0.5.x), so that no request uses a
+	// connection that is being closed.
 	idleConnTimeout = 4 * time.Second
 
-	maxText       = 200 // characters of another host's text that are kept
+	maxText       = 200 // characters kept of any text from another host
 	maxErrorBytes = 64 << 10
 )
 
@@ -44,14 +44,15 @@ type Client struct {
 	timeout   time.Duration
 }
 
-// NewClient makes a client. now dates its signatures; nil means time.Now.
+// NewClient returns a client that uses now for the time in its signatures. If now is nil,
+// it uses time.Now.
 func NewClient(now func() time.Time) *Client {
 	if now == nil {
 		now = time.Now
 	}
 	dialer := &net.Dialer{Timeout: dialTimeout}
 	return &Client{now: now, timeout: stallTimeout, transport: &http.Transport{
-		Proxy: nil, // another host of the LAN, whatever the environment says
+		Proxy: nil, // peers are on the LAN, so ignore the proxy variables
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := dialer.DialContext(ctx, network, addr)
 			if err != nil {
@@ -63,14 +64,14 @@ func NewClient(now func() time.Time) *Client {
 		MaxIdleConnsPerHost:    2,
 		IdleConnTimeout:        idleConnTimeout,
 		MaxResponseHeaderBytes: 64 << 10,
-		DisableCompression:     true, // what is read is bounded as it arrives
+		DisableCompression:     true, // size limits apply to the bytes as received
 	}}
 }
 
-// Close closes the connections that no call uses.
+// Close closes the idle connections.
 func (c *Client) Close() { c.transport.CloseIdleConnections() }
 
-// Error is the status and what the other host said.
+// Error returns the status and the other host's message.
 func (e *StatusError) Error() string {
 	s := "the host returned " + strconv.Itoa(e.Status)
 	if e.Reason != "" {
@@ -79,8 +80,8 @@ func (e *StatusError) Error() string {
 	return s
 }
 
-// callError is a call that failed without an answer. Its text is printable and
-// cut: net/http quotes whole lines of what it could not read.
+// callError is a request that failed without a complete response. Its message is sanitised
+// and truncated, because net/http quotes whole lines of invalid input.
 type callError struct {
 	operation string
 	err       error
@@ -90,8 +91,8 @@ func (e *callError) Error() string { return e.operation + ": " + printable(e.err
 
 func (e *callError) Unwrap() error { return e.err }
 
-// sendRequest makes a call and decodes the answer, which must be an object, into into.
-// A nil into takes any answer. A nil who signs nothing.
+// sendRequest sends a request and decodes the JSON response into into, unless that is nil.
+// The request is unsigned if caller is nil.
 func (c *Client) sendRequest(ctx context.Context, caller *Caller, method, addr, path string, body []byte, into any) error {
 	addr, err := NormalizeAddr(addr)
 	if err != nil {
@@ -106,10 +107,10 @@ func (c *Client) sendRequest(ctx context.Context, caller *Caller, method, addr, 
 	if err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
-	// The transport itself: it follows nothing and keeps no cookies.
+	// Use the transport directly, so that no redirect is followed and no cookie is kept.
 	res, err := watchdog.RoundTrip(c.transport, req)
 	if err != nil {
-		if !connected && !errors.Is(err, ErrUnreachable) { // the context ended while it was dialling
+		if !connected && !errors.Is(err, ErrUnreachable) { // the context ended during the dial
 			err = fmt.Errorf("%w: %w", ErrUnreachable, err)
 		}
 		return &callError{what, err}
@@ -163,10 +164,10 @@ func (c *Client) newRequest(ctx context.Context, caller *Caller, method, addr, p
 	return req, nil
 }
 
-// errorReason is the error that an answer names, if it does.
+// errorReason returns the error member of a response, or "".
 func errorReason(res *http.Response) string {
 	if res.StatusCode < 400 {
-		return "" // after a 101 the body is the connection itself, which no deadline bounds
+		return "" // the body of a 101 is the raw connection, which has no deadline
 	}
 	b, err := io.ReadAll(io.LimitReader(res.Body, maxErrorBytes))
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 func invalidResponse(text string) error { return errors.New("invalid response: " + text) }
 
-// Status asks whether an AgentMBX host answers at addr, and which.
+// Status returns the identity of the AgentMBX host at addr.
 func (c *Client) Status(ctx context.Context, addr string) (Status, error) {
 	var s Status
 	if err := c.sendRequest(ctx, nil, http.MethodGet, addr, "/v1/status", nil, &s); err != nil {
@@ -31,7 +31,7 @@ func (c *Client) Status(ctx context.Context, addr string) (Status, error) {
 	return s, nil
 }
 
-// Hello asks for what a join needs.
+// Hello fetches the other host's identity and a nonce for Join.
 func (c *Client) Hello(ctx context.Context, addr string) (Hello, error) {
 	var a helloResponse
 	if err := c.sendRequest(ctx, nil, http.MethodGet, addr, "/v1/pair/hello", nil, &a); err != nil {
@@ -57,7 +57,7 @@ func (c *Client) Hello(ctx context.Context, addr string) (Hello, error) {
 	return h, nil
 }
 
-// Join asks to be paired. The MAC of the answer is the caller's to check.
+// Join requests a pairing. The caller must verify the returned MAC.
 func (c *Client) Join(ctx context.Context, addr string, j JoinRequest) (host, mac string, err error) {
 	body, err := json.Marshal(joinBody{
 		V: 1, Host: j.Host, HostPubkey: j.HostKey.String(), OwnerPubkey: orNull(j.OwnerKey),
@@ -79,15 +79,15 @@ func (c *Client) Join(ctx context.Context, addr string, j JoinRequest) (host, ma
 	return a.Host, a.MAC, nil
 }
 
-// Rotate sends signed rotations. It returns what was answered, printable and
-// cut, for as many as were answered.
+// Rotate sends signed rotations and returns their results in order, sanitised and
+// truncated. There may be fewer results than records.
 func (c *Client) Rotate(ctx context.Context, addr string, records [][]byte) ([]string, error) {
 	return postList[string](ctx, c, nil, addr, "/v1/rotate", "records", MaxRotations, records)
 }
 
-// Envelopes sends mail. It returns what was answered, each result printable and
-// cut, for as many as were answered; a result that names another envelope than
-// the one at its place is empty, as is one that is null.
+// Envelopes sends mail and returns the results in order, sanitised and truncated. There may
+// be fewer results than envelopes. A result is empty if it was null or had the wrong
+// envelope ID.
 func (c *Client) Envelopes(ctx context.Context, caller Caller, addr string, envelopes [][]byte) ([]Result, error) {
 	got, err := postList[Result](ctx, c, &caller, addr, "/v2/envelopes", "envelopes", MaxEnvelopes, envelopes)
 	if err != nil {
@@ -105,14 +105,13 @@ func (c *Client) Envelopes(ctx context.Context, caller Caller, addr string, enve
 	return got, nil
 }
 
-// Receipts sends delivery receipts. It returns what was answered, printable and
-// cut, for as many as were answered.
+// Receipts sends delivery receipts and returns their results in order, sanitised and
+// truncated. There may be fewer results than receipts.
 func (c *Client) Receipts(ctx context.Context, caller Caller, addr string, receipts [][]byte) ([]string, error) {
 	return postList[string](ctx, c, &caller, addr, "/v1/receipts", "receipts", MaxReceipts, receipts)
 }
 
-// EncKey asks for the other host's sealing key. Whether its host key signed it
-// is the caller's to check.
+// EncKey fetches the other host's encryption key. The caller must verify its signature.
 func (c *Client) EncKey(ctx context.Context, caller Caller, addr string) (host string, pub wire.EncPublicKey, sig string, err error) {
 	var a encKeyResponse
 	if err := c.sendRequest(ctx, &caller, http.MethodGet, addr, "/v1/enc-key", nil, &a); err != nil {
@@ -130,20 +129,20 @@ func (c *Client) EncKey(ctx context.Context, caller Caller, addr string) (host s
 	return a.Host, pub, a.Sig, nil
 }
 
-// Unpair tells the other host to drop the caller.
+// Unpair asks the other host to remove its pairing with the caller.
 func (c *Client) Unpair(ctx context.Context, caller Caller, addr string) error {
 	return c.sendRequest(ctx, &caller, http.MethodPost, addr, "/v1/unpair", nil, nil)
 }
 
-// postList sends a list of JSON documents, each as it is, and returns the
-// results, at most one for each. An answer without a list of results is
-// unreadable, not short: nothing is known to be refused by it.
+// postList sends JSON documents unchanged and returns at most one result for each. A
+// response without a results member is an error, not an empty list, because it does not
+// show that anything was rejected.
 func postList[T any](ctx context.Context, c *Client, caller *Caller, addr, path, member string, limit int, list [][]byte) ([]T, error) {
 	if len(list) > limit {
 		return nil, fmt.Errorf("%d %s, at most %d in one call", len(list), member, limit)
 	}
 	for i, doc := range list {
-		if err := wire.CheckJSON(doc); err != nil { // or it could change what stands around it
+		if err := wire.CheckJSON(doc); err != nil { // invalid JSON could alter the surrounding body
 			return nil, fmt.Errorf("%s %d: %w", member, i, err)
 		}
 	}

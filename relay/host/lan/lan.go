@@ -14,13 +14,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// DefaultPort is where a host listens.
+// DefaultPort is the port on which a host listens by default.
 const DefaultPort = 7373
 
 // HeaderPort names the sender's own LAN port. It is not signed.
 const HeaderPort = "x-mbx-port"
 
-// Bounds of a request and of an answer.
+// Size limits of requests and responses.
 const (
 	MaxBody      = 4 << 20
 	MaxEnvelopes = 200
@@ -28,8 +28,8 @@ const (
 	MaxRotations = 50
 )
 
-// Errors of a Node that the server turns into a status of their own; any other
-// is a 500 without its text.
+// Errors that a Node returns to select a response status. Any other error becomes a 500
+// that does not include its message.
 var (
 	ErrShape    = errors.New("malformed")      // 400
 	ErrRefused  = errors.New("not authorised") // 401
@@ -42,14 +42,13 @@ type Peer struct {
 	Key  wire.PublicKey
 }
 
-// Result is what became of one envelope: "accepted", "duplicate" or
-// "rejected:<why>".
+// Result is the outcome for one envelope: "accepted", "duplicate" or "rejected:<why>".
 type Result struct {
 	ID     string `json:"id"`
 	Result string `json:"result"`
 }
 
-// Status is the answer to GET /v1/status.
+// Status is the response to GET /v1/status.
 type Status struct {
 	Service    string         `json:"service"` // "agentmbx"
 	V          int            `json:"v"`
@@ -59,75 +58,76 @@ type Status struct {
 	StartedAt  string         `json:"started_at"`
 }
 
-// Identity is what a host says of itself before it is paired.
+// Identity is the name and keys that a host discloses before it is paired.
 type Identity struct {
 	Host     string
 	HostKey  wire.PublicKey
 	OwnerKey string // empty for none
 }
 
-// Join is a host that asks to be paired. Transcript is what MAC covers, made
-// of both sides as the server saw them.
+// Join is a pairing request as the server passes it to the Node. MAC covers Transcript,
+// which the server builds from the identities of both hosts.
 type Join struct {
 	Host       string
 	HostKey    wire.PublicKey
 	OwnerKey   string // empty for none
-	Addr       string // where it listens, as it says itself
+	Addr       string // the address that the host claims to listen on
 	Transcript []byte
 	MAC        string
 }
 
 // Node is the host behind the server. Its methods are safe for concurrent use.
 type Node interface {
-	// Identity is who this host is now.
+	// Identity returns this host's current identity.
 	Identity() Identity
 
 	// Peer finds a paired host by name, without regard to case. It returns
 	// ErrRefused when there is none.
 	Peer(ctx context.Context, name string) (Peer, error)
 
-	// Seen hears of each valid hop: who made it and the address it listens at,
-	// "" when the request did not say.
+	// Seen is called for each authenticated request. addr is the address on which the peer
+	// listens, or "" if the request did not include a port.
 	Seen(ctx context.Context, p Peer, addr string, at time.Time)
 
-	// Join pairs a host that knows a token of ours and returns the MAC of the
-	// answer. It returns ErrRefused for an unknown token, ErrConflict for a
-	// name or key that is taken.
+	// Join pairs a host that knows one of this host's tokens, and returns the MAC for the
+	// response. It returns ErrRefused for an unknown token, and ErrConflict if the name or
+	// key is already in use.
 	Join(ctx context.Context, j Join) (mac string, err error)
 
-	// Rotate takes signed rotations and answers "rotated" or "rejected:<why>" for each, in order.
+	// Rotate applies signed rotations and returns "rotated" or "rejected:<why>" for each, in order.
 	Rotate(ctx context.Context, records [][]byte) ([]string, error)
 
-	// Envelopes takes mail from p, in order. When it returns nil all of it is durable.
+	// Envelopes stores mail from p and returns one result for each envelope, in order. If
+	// the error is nil, all accepted mail is durable.
 	Envelopes(ctx context.Context, p Peer, envelopes [][]byte) ([]Result, error)
 
-	// Receipts takes delivery receipts from p, in order: "accepted",
-	// "duplicate", "stale" or "rejected:<why>" for each.
+	// Receipts stores delivery receipts from p and returns "accepted", "duplicate", "stale"
+	// or "rejected:<why>" for each, in order.
 	Receipts(ctx context.Context, p Peer, receipts [][]byte) ([]string, error)
 
-	// EncKey is this host's sealing key and its host key's signature over it.
+	// EncKey returns this host's encryption key and its host key's signature of it.
 	EncKey(ctx context.Context) (pub wire.EncPublicKey, sig string, err error)
 
-	// Unpair drops p.
+	// Unpair removes the pairing with p.
 	Unpair(ctx context.Context, p Peer) error
 }
 
-// Options of a Server.
+// Options configures a Server.
 type Options struct {
 	Node    Node
 	Version string
 	Now     func() time.Time // nil means time.Now
-	Log     *slog.Logger     // hears of failures and panics; nil for nobody
+	Log     *slog.Logger     // receives failures and panics; may be nil
 }
 
-// Caller is who makes a signed call.
+// Caller is the host that signs a request.
 type Caller struct {
 	Host string
 	Key  wire.PrivateKey
-	Port int // its own LAN port, 0 when it does not listen
+	Port int // its own LAN port, or 0 if it does not listen
 }
 
-// Hello is the answer to GET /v1/pair/hello.
+// Hello is the response to GET /v1/pair/hello.
 type Hello struct {
 	Host     string
 	HostKey  wire.PublicKey
@@ -140,18 +140,18 @@ type JoinRequest struct {
 	Host     string
 	HostKey  wire.PublicKey
 	OwnerKey string // empty for none
-	Nonce    string // ours
+	Nonce    string // the joining host's nonce
 	Addr     string
-	NonceA   string // theirs, of the hello
+	NonceA   string // the nonce from Hello
 	MAC      string
 }
 
-// ErrUnreachable matches the error of a call that never reached the other
-// host: no connection could be made.
+// ErrUnreachable means that no connection could be made, so the other host never received
+// the request.
 var ErrUnreachable = errors.New("unreachable")
 
-// StatusError is an answer other than 200.
+// StatusError is a response with a status other than 200.
 type StatusError struct {
 	Status int
-	Reason string // the answer's own error, printable and cut to 200 characters
+	Reason string // the response's error member, sanitised and truncated to 200 characters
 }

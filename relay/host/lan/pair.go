@@ -9,24 +9,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The nonces of hello.
+// Limits on the nonces that handleHello issues.
 const (
 	nonceLifetime = 2 * time.Minute
 	maxNonces     = 1000
 )
 
-// nonceSet are those given out and not yet used. At most maxNonces are open: over
-// that the oldest is dropped, so that a flood of hellos locks nobody out for
-// longer than it lasts.
+// nonceSet holds the nonces that were issued and not yet used. Beyond maxNonces it drops
+// the oldest, so that a flood of hello requests blocks pairing only while it lasts.
 type nonceSet struct {
 	mu       sync.Mutex
 	issuedAt map[string]time.Time
-	order    []string // by age; used ones stay until they are the oldest
+	order    []string // oldest first; used nonces remain until they reach the front
 }
 
 func newNonceSet() *nonceSet { return &nonceSet{issuedAt: map[string]time.Time{}} }
 
-// issueNonce makes a nonce.
+// issueNonce creates and records a nonce.
 func (n *nonceSet) issueNonce(now time.Time) string {
 	var b [16]byte
 	rand.Read(b[:]) // never fails
@@ -50,7 +49,7 @@ func (n *nonceSet) addNonce(nonce string, now time.Time) {
 	n.order = append(n.order, nonce)
 }
 
-// consumeNonce reports whether the nonce is open, and closes it.
+// consumeNonce removes a nonce and reports whether it was valid.
 func (n *nonceSet) consumeNonce(nonce string, now time.Time) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -59,14 +58,14 @@ func (n *nonceSet) consumeNonce(nonce string, now time.Time) bool {
 	return open && isFresh(at, now)
 }
 
-// isFresh reports whether a nonce of the time at may still be used. A clock that
-// was set back ends it too.
+// isFresh reports whether a nonce that was issued at the given time is still valid. Setting
+// the clock back invalidates it.
 func isFresh(at, now time.Time) bool {
 	age := now.Sub(at)
 	return age >= 0 && age < nonceLifetime
 }
 
-// helloResponse is the answer to GET /v1/pair/hello.
+// helloResponse is the response to GET /v1/pair/hello.
 type helloResponse struct {
 	V           int     `json:"v"`
 	Host        string  `json:"host"`
@@ -75,7 +74,7 @@ type helloResponse struct {
 	Nonce       string  `json:"nonce"`
 }
 
-// handleHello is GET /v1/pair/hello.
+// handleHello serves GET /v1/pair/hello.
 func (c *request) handleHello() (any, error) {
 	if !c.hellos.Allow(c.remote, c.now()) {
 		return nil, errTooMany
@@ -84,7 +83,7 @@ func (c *request) handleHello() (any, error) {
 	return helloResponse{1, id.Host, id.HostKey.String(), orNull(id.OwnerKey), c.nonces.issueNonce(c.now())}, nil
 }
 
-// orNull makes the empty string null.
+// orNull returns a pointer to s, or nil if s is empty.
 func orNull(s string) *string {
 	if s == "" {
 		return nil
@@ -92,15 +91,15 @@ func orNull(s string) *string {
 	return &s
 }
 
-// joinResponse is the answer to POST /v1/pair/join.
+// joinResponse is the response to POST /v1/pair/join.
 type joinResponse struct {
 	V    int    `json:"v"`
 	Host string `json:"host"`
 	MAC  string `json:"mac"`
 }
 
-// handleJoin is POST /v1/pair/join. A nonce is used up by the first join of a good
-// shape, whatever comes of it.
+// handleJoin serves POST /v1/pair/join. The first well-formed request consumes its nonce,
+// even if the pairing fails.
 func (c *request) handleJoin() (any, error) {
 	if !c.joins.Allow(c.remote, c.now()) {
 		return nil, errTooMany
@@ -129,7 +128,8 @@ func (c *request) handleJoin() (any, error) {
 	return joinResponse{1, id.Host, mac}, nil
 }
 
-// handleRotate is POST /v1/rotate. Its records carry their own signatures.
+// handleRotate serves POST /v1/rotate. The request is unsigned, because each record has its
+// own signatures.
 func (c *request) handleRotate() (any, error) {
 	if !c.rotations.Allow(c.remote, c.now()) {
 		return nil, errTooMany

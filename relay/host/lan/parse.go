@@ -7,7 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Bounds of what a pairing says, in characters.
+// Length limits of the fields of a pairing, in characters.
 const (
 	maxNonce = 128
 	maxMAC   = 128
@@ -42,8 +42,7 @@ type joinBody struct {
 	MAC         string  `json:"mac"`
 }
 
-// parseJoin reads a request to be paired. An addr without port is one, too: it
-// means DefaultPort.
+// parseJoin parses and validates a pairing request. An addr without a port means DefaultPort.
 func parseJoin(body []byte) (JoinRequest, error) {
 	var b joinBody
 	if wire.Decode(body, &b) != nil || wire.HasLoneSurrogate(body) { // the transcript is built from the decoded strings
@@ -80,7 +79,7 @@ func parseJoin(body []byte) (JoinRequest, error) {
 	return j, nil
 }
 
-// validLength reports whether s has 1 to most characters.
+// validLength reports whether s has 1 to limit characters.
 func validLength(s string, limit int) bool {
 	return s != "" && wire.UTF16Len(s) <= limit
 }

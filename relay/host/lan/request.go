@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// drainBytes of a refused body are read and thrown away at most.
+// drainBytes limits how much of a rejected body is read and discarded.
 const drainBytes = 2 * MaxBody
 
-// request is one request on its way to its answer.
+// request holds the state of one incoming request.
 type request struct {
 	*Server
 	w   http.ResponseWriter
@@ -23,21 +23,21 @@ type request struct {
 	ctx context.Context
 	rc  *http.ResponseController
 
-	path            string // as sent, without its query: what is signed
-	remote          string // the client's address, as calls are counted
-	body            []byte // once read
-	reserved        int    // bytes of the budget
-	bodyUnread      bool   // there is a body and its end was not reached
-	responseStarted bool   // the answer was begun
+	path            string // as sent and signed, without the query
+	remote          string // the client's address, for rate limits
+	body            []byte // set by readBody
+	reserved        int    // bytes reserved in the body budget
+	bodyUnread      bool   // there is a body that has not been read to its end
+	responseStarted bool
 }
 
-// route is one call of the protocol.
+// route is one endpoint of the protocol.
 type route struct {
 	method string
-	handle func(*request) (any, error) // the answer's document, or why there is none
+	handle func(*request) (any, error) // returns the value to send as JSON
 }
 
-// routes are found by the path exactly as it was sent: one spelling each.
+// routes is keyed by the path exactly as sent, so no other encoding of a path matches.
 var routes = map[string]route{
 	"/v1/status":     {http.MethodGet, (*request).handleStatus},
 	"/v1/pair/hello": {http.MethodGet, (*request).handleHello},
@@ -49,7 +49,7 @@ var routes = map[string]route{
 	"/v1/unpair":     {http.MethodPost, requirePeer((*request).handleUnpair)},
 }
 
-// httpError is an answer other than 200 that this package decides.
+// httpError is an error with a response status and a message for the client.
 type httpError struct {
 	status int
 	text   string
@@ -69,8 +69,8 @@ var (
 	errBody         = &httpError{http.StatusBadRequest, "the body could not be read"}
 )
 
-// serveHTTP runs a request through its call, and sees to it that there is one
-// answer and nothing left behind.
+// serveHTTP dispatches a request. It sends exactly one response and releases the body's
+// memory, even after a panic.
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &request{
 		Server: s, w: w, r: r, ctx: r.Context(), rc: http.NewResponseController(w),
@@ -105,17 +105,17 @@ func (c *request) dispatchRoute() (any, error) {
 	return rt.handle(c)
 }
 
-// handlePanic answers for a bug. The log has what happened, the peer does not.
+// handlePanic logs a panic and responds with a 500 that reveals no details.
 func (c *request) handlePanic(p any) {
 	c.log.Error("request panicked", "method", c.r.Method, "path", c.logPath(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 	if c.responseStarted {
-		panic(http.ErrAbortHandler) // half an answer must not look whole
+		panic(http.ErrAbortHandler) // a partial response must not look complete
 	}
 	c.writeError(http.StatusInternalServerError, "internal error")
 }
 
-// respondWithError answers with an error. What a node's error says beside its kind is for
-// the log only.
+// respondWithError sends the status for err. The details of a Node's error are never sent
+// to the client.
 func (c *request) respondWithError(err error) {
 	var httpErr *httpError
 	switch {
@@ -128,7 +128,7 @@ func (c *request) respondWithError(err error) {
 	case errors.Is(err, ErrConflict):
 		c.writeError(http.StatusConflict, ErrConflict.Error())
 	default:
-		if c.ctx.Err() == nil { // a client that went away is no news
+		if c.ctx.Err() == nil { // do not log a client's disconnect
 			c.log.Error("request failed", "method", c.r.Method, "path", c.logPath(), "err", err)
 		}
 		c.writeError(http.StatusInternalServerError, "internal error")
@@ -143,11 +143,11 @@ func (c *request) writeError(status int, text string) {
 	}{text})
 }
 
-// writeJSON sends a whole answer.
+// writeJSON sends a complete JSON response.
 func (c *request) writeJSON(status int, v any) {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic("lan: answer: " + err.Error()) // not of the types that are answered with
+		panic("lan: answer: " + err.Error()) // every response type can be encoded
 	}
 	out := c.slowTransfers.Response(c.w, writeGrace, responseTimeout, int64(c.reserved))
 	defer out.Release()
@@ -157,20 +157,20 @@ func (c *request) writeJSON(status int, v any) {
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
 	if c.bodyUnread {
-		// What is left of the body would be taken for the next request. This also
-		// stops net/http from reading it before it answers.
+		// Close the connection, because the rest of the body would be parsed as the next
+		// request. This also stops net/http from reading the body before it responds.
 		h.Set("Connection", "close")
 	}
 	c.responseStarted = true
 	c.w.WriteHeader(status)
-	_, _ = out.Write(b) // a client that went away
+	_, _ = out.Write(b) // an error means that the client disconnected
 }
 
-// drainBody reads on for a while after a refusal that left the body unread, so that
-// a client which is still sending sees the answer and not a reset.
+// drainBody briefly discards the body of a rejected request, so that a client that is still
+// sending receives the response instead of a reset.
 func (c *request) drainBody() {
 	c.releaseBody()
-	// A client that waits to be asked for its body sends none.
+	// A client that waits for 100 Continue sends no body.
 	if c.rc.Flush() != nil || c.r.Header.Get("Expect") != "" {
 		return
 	}

@@ -13,14 +13,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Calls a minute.
+// Rate limits.
 const (
-	peerRequestsPerMinute     = 600 // of one peer, counted once its signature is verified
-	unsignedRequestsPerMinute = 30  // of one client address, for hello, join and rotate each
+	peerRequestsPerMinute     = 600 // per peer, counted after its signature is verified
+	unsignedRequestsPerMinute = 30  // per client address, separately for hello, join and rotate
 	rateKeys                  = 4096
 )
 
-// How long a client may take, by the system's clock, never by Options.Now.
+// Timeouts for clients. They use the system clock, not Options.Now.
 const (
 	headerTimeout   = 10 * time.Second
 	bodyGrace       = 30 * time.Second // grace period for a body; progress extends it
@@ -33,11 +33,11 @@ const (
 	maxHeaderBytes = 16 << 10
 )
 
-// Server answers other hosts over HTTP. Safe for concurrent use.
+// Server serves other hosts over HTTP. It is safe for concurrent use.
 //
-// A signed call is refused by its name and time before its body is read, and by
-// its signature after. Unknown names, bad times and bad signatures are told
-// apart by nobody: all of them are 401 with one text.
+// It checks a signed request's name and time before it reads the body, and the signature
+// afterwards. All three failures produce the same 401 response, so a client cannot tell
+// them apart.
 type Server struct {
 	node    Node
 	version string
@@ -49,13 +49,13 @@ type Server struct {
 	bodies        *budget
 	slowTransfers *progress.Pool
 	peers         *ratelimit.Limiter
-	// Each has a table of its own: who greets often can still join.
+	// These are separate, so that a client that sends many hellos can still join.
 	hellos, joins, rotations *ratelimit.Limiter
 
 	shutdownGrace time.Duration
 }
 
-// NewServer makes a server.
+// NewServer returns a server for o.Node.
 func NewServer(o Options) *Server {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -76,29 +76,29 @@ func NewServer(o Options) *Server {
 	}
 }
 
-// Handler answers requests. It does not bound headers and idle connections:
-// that is Serve's.
+// Handler returns the server's HTTP handler. Unlike Serve, it does not limit headers or
+// idle connections.
 func (s *Server) Handler() http.Handler { return http.HandlerFunc(s.serveHTTP) }
 
-// Serve answers what comes in on l until ctx ends. Then it gives the requests
-// at work five seconds to end, cuts off what is left and returns nil. It returns
-// an error when serving ended by itself. It closes l.
+// Serve serves l until ctx ends. It then gives active requests five seconds, closes their
+// connections and returns nil. It returns an error if serving stops before ctx ends. It
+// always closes l.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	hs := &http.Server{
 		Handler:           s.Handler(),
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       bodyGrace,
-		WriteTimeout:      bodyGrace + writeGrace, // renewed for each answer; here it covers what net/http itself answers
+		WriteTimeout:      bodyGrace + writeGrace, // for net/http's own responses; writeJSON sets a new deadline
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 
-		DisableGeneralOptionsHandler: true, // OPTIONS * is a path like any other
+		DisableGeneralOptionsHandler: true, // treat OPTIONS * as an unknown path
 		ErrorLog:                     slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
 	return httpserve.Run(ctx, hs, l, s.shutdownGrace, s.log)
 }
 
-// handleStatus is GET /v1/status.
+// handleStatus serves GET /v1/status.
 func (c *request) handleStatus() (any, error) {
 	id := c.node.Identity()
 	return Status{
@@ -107,5 +107,5 @@ func (c *request) handleStatus() (any, error) {
 	}, nil
 }
 
-// service is what a host of this protocol calls itself.
+// service is the name that hosts report in their status and User-Agent.
 const service = "agentmbx"

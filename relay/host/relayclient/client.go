@@ -15,11 +15,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Options are what a client is made of. The zero value is usable.
+// Options configures a Client. The zero value is usable.
 type Options struct {
-	Now       func() time.Time  // the time that hops are signed for; nil means time.Now
+	Now       func() time.Time  // the time for signatures; nil means time.Now
 	Timeout   time.Duration     // how long a call may make no progress; 0 means 15 s. Long polls and bytes in transit add to it
-	Transport http.RoundTripper // nil means one of its own, which Close ends
+	Transport http.RoundTripper // nil means a new transport, which Close releases
 }
 
 // Client calls one relay. Safe for concurrent use.
@@ -28,11 +28,11 @@ type Client struct {
 	now          func() time.Time
 	timeout      time.Duration
 	transport    http.RoundTripper
-	ownTransport *http.Transport // nil when the transport is somebody else's
+	ownTransport *http.Transport // nil if the caller supplied the transport
 }
 
-// New makes a client for the relay at base, which ParseURL has to accept. It
-// does not call it.
+// New returns a client for the relay at base, which must be valid for ParseURL. It makes no
+// request.
 func New(base string, o Options) (*Client, error) {
 	base, err := ParseURL(base)
 	if err != nil {
@@ -52,7 +52,7 @@ func New(base string, o Options) (*Client, error) {
 	return c, nil
 }
 
-// Close gives up the idle connections. A call after it still works.
+// Close closes the idle connections. The client remains usable.
 func (c *Client) Close() {
 	if c.ownTransport != nil {
 		c.ownTransport.CloseIdleConnections()
@@ -69,39 +69,39 @@ func NewTransport() *http.Transport {
 		TLSHandshakeTimeout: 10 * time.Second,
 		TLSClientConfig:     &tls.Config{MinVersion: tls.VersionTLS12},
 		Protocols:           &http1,
-		DisableCompression:  true, // bounds are of what crosses the network
+		DisableCompression:  true, // size limits apply to the bytes as received
 		MaxIdleConns:        8,
 		MaxIdleConnsPerHost: 4,
-		// Shorter than a relay keeps an idle connection (5 s), so that no request
-		// is written into one that is being closed.
+		// This is shorter than a relay's idle timeout (5 s), so that no request uses a
+		// connection that is being closed.
 		IdleConnTimeout:        4 * time.Second,
 		MaxResponseHeaderBytes: 64 << 10,
 	})
 }
 
-// Bounds of answers, in bytes.
+// Size limits of responses, in bytes.
 const (
 	maxSmallResponse = 64 << 10
-	maxPageResponse  = 16 << 20 // base64 of 8 MiB of wire bytes and of an item over; v1: the bytes themselves
+	maxPageResponse  = 16 << 20 // base64 of 8 MiB of items plus one more item; v1 pages are not base64
 	maxPushResponse  = 4 << 20
-	maxResultBytes   = 5 << 10 // one result with the longest id, for pushes of many
+	maxResultBytes   = 5 << 10 // one result with the longest ID, for large pushes
 )
 
-// request is one call of a relay.
+// request describes one request to a relay.
 type request struct {
-	operation string // for its errors
+	operation string // names the request in errors
 	method    string
 	target    string // path and query
 	body      []byte
-	caller    *Caller       // who signs it, nil for nobody
-	noKey     bool          // v1: the relay finds the caller by its name
-	maxBytes  int64         // of a successful answer
-	wait      time.Duration // how long the relay may hold it
-	secret    []byte        // part of body that no error may repeat
+	caller    *Caller       // signs the request; nil for an unsigned one
+	noKey     bool          // omit the key header, because v1 identifies the caller by name
+	maxBytes  int64         // size limit of a successful response
+	wait      time.Duration // how long the relay may hold a long poll
+	secret    []byte        // the part of body that errors must not quote
 }
 
-// response is what came back: of a status other than 200 no body that is over
-// maxSmallResponse or incomplete.
+// response is a relay's response. If the status is not 200, a body that is incomplete or
+// over maxSmallResponse is dropped.
 type response struct {
 	status int
 	date   time.Time
@@ -123,7 +123,7 @@ func fetch[T any](ctx context.Context, c *Client, q request, parse func(body []b
 	return v, q.wrapError(err)
 }
 
-// roundTrip makes a call and reads its answer, whatever its status.
+// roundTrip sends a request and reads the response, whatever its status.
 func (c *Client) roundTrip(caller context.Context, q request) (a response, err error) {
 	ctx, watchdog := progress.Watch(caller, c.timeout, q.wait)
 	defer watchdog.Stop()
@@ -131,7 +131,8 @@ func (c *Client) roundTrip(caller context.Context, q request) (a response, err e
 	if err != nil {
 		return a, q.wrapError(err)
 	}
-	// Not an http.Client: it would look at redirects and add what it knows of the URL.
+	// Use the transport directly, because an http.Client would follow redirects and put the
+	// URL into its errors.
 	res, err := watchdog.RoundTrip(c.transport, r)
 	if err != nil {
 		return a, q.unreachableError(ctx, err)
@@ -142,8 +143,8 @@ func (c *Client) roundTrip(caller context.Context, q request) (a response, err e
 	switch {
 	case a.status == http.StatusOK:
 		a.body, err = readBounded(res, q.maxBytes)
-	case a.status > http.StatusOK: // below it there is no body but a connection that never ends
-		// The status alone says enough: its body is welcome, not needed.
+	case a.status > http.StatusOK: // a 1xx response has no body, and reading its connection could block
+		// The status is enough, so ignore a body that cannot be read.
 		if a.body, err = readBounded(res, maxSmallResponse); err != nil && ctx.Err() == nil {
 			a.body, err = nil, nil
 		}
@@ -164,7 +165,7 @@ func (c *Client) newHTTPRequest(ctx context.Context, q request) (*http.Request, 
 	}
 	r, err := http.NewRequestWithContext(ctx, q.method, c.base+q.target, body)
 	if err != nil {
-		return nil, errors.New("invalid request URL") // not reached: base is parsed and targets are ours
+		return nil, errors.New("invalid request URL") // not reached: base was parsed, and this package builds the targets
 	}
 	r.Header.Set("Accept", "application/json")
 	r.Header.Set("User-Agent", "agentmbx")
@@ -198,8 +199,8 @@ func (c *Client) signRequest(r *http.Request, q request) error {
 
 var errCaller = errors.New("the caller has no key or no valid host name")
 
-// readBounded reads a body to its end. One that is over the bound matches
-// ErrBadAnswer; any other error is the connection's.
+// readBounded reads a whole body. The error matches ErrBadAnswer if the body exceeds bound.
+// Any other error comes from the connection.
 func readBounded(res *http.Response, bound int64) ([]byte, error) {
 	if res.ContentLength > bound {
 		return nil, errTooLarge

@@ -8,8 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Challenge asks for what Enrol has to answer. It lives for minutes and is good
-// for one enrolment.
+// Challenge requests a challenge for Enrol. It is valid for a few minutes and for one enrolment.
 func (c *Client) Challenge(ctx context.Context, caller Caller) (string, error) {
 	b := wire.AppendString([]byte(`{"host":`), caller.Host)
 	b = wire.AppendString(append(b, `,"pubkey":`...), caller.Key.Public().String())
@@ -30,8 +29,8 @@ func parseChallenge(body []byte) (string, error) {
 	return *a.Challenge, nil
 }
 
-// Enrol answers a challenge. proof is what the relay's authority asks for, nil
-// for none; no error repeats any of it, even when the answer does.
+// Enrol enrols the caller by signing a challenge. proof is the credential that the relay's
+// authority requires, or nil. Errors never quote it, even if the response does.
 func (c *Client) Enrol(ctx context.Context, caller Caller, ownerFP, challenge string, proof jsontext.Value) error {
 	const what = "enrol"
 	if caller.Key.IsZero() {
@@ -48,15 +47,14 @@ func (c *Client) Enrol(ctx context.Context, caller Caller, ownerFP, challenge st
 	return c.sendExpectingOK(ctx, request{operation: what, method: "POST", target: "/v1/relay/enrol", body: append(b, '}'), secret: proof})
 }
 
-// sendExpectingOK makes a call that is answered {"ok":true}.
+// sendExpectingOK sends a request whose response must be {"ok":true}.
 func (c *Client) sendExpectingOK(ctx context.Context, q request) error {
 	q.maxBytes = maxSmallResponse
 	_, err := fetch(ctx, c, q, func(body []byte) (struct{}, error) { return struct{}{}, parseOK(body) })
 	return err
 }
 
-// Rotate tells the relay of a signed rotation and returns how many items now
-// wait for the new key.
+// Rotate sends a signed rotation and returns the number of items that moved to the new key.
 func (c *Client) Rotate(ctx context.Context, record []byte) (moved int64, err error) {
 	b := append([]byte(`{"rotation":`), record...)
 	q := request{operation: "send a key rotation", method: "POST", target: "/v2/relay/rotate", body: append(b, '}'), maxBytes: maxSmallResponse}

@@ -11,9 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Info asks the relay who it is, and who caller is to it unless that is nil. A
-// relay that does not know the caller answers all the same, with no You; one
-// whose You is another key is ErrBadAnswer.
+// Info returns the relay's identity and limits. If caller is not nil and the relay knows
+// it, the result includes You. Info returns ErrBadAnswer if You has another host's key.
 func (c *Client) Info(ctx context.Context, caller *Caller) (Info, error) {
 	q := request{operation: "relay info", method: "GET", target: "/v2/relay/info", caller: caller, maxBytes: maxSmallResponse}
 	return fetch(ctx, c, q, func(body []byte) (Info, error) { return parseInfo(body, caller) })
@@ -112,8 +111,8 @@ func parseYouAd(v jsontext.Value) (*YouAd, error) {
 	return &YouAd{EncPub: stringOrEmpty(a.EncPub), Exp: exp, V1: stringOrEmpty(a.V1)}, nil
 }
 
-// parseLimits reads what a host acts on. A relay's settings are its own, but
-// none may make a host wait for ever, divide by nothing or hold a huge batch.
+// parseLimits reads the limits that a host uses. It clamps them, so that a relay cannot
+// make a host wait forever, divide by zero or hold a huge batch.
 func parseLimits(m map[string]jsontext.Value) Limits {
 	at := func(name string, lower, upper, def int64) int64 {
 		n, ok := jsonInteger(m[name])
@@ -131,8 +130,7 @@ func parseLimits(m map[string]jsontext.Value) Limits {
 		RetentionDays: int(max(0, at("retention_days", -maxInteger, math.MaxInt32, 14))),
 		MaxWaitS:      int(at("max_wait_s", 0, int64(maxWait/time.Second), 0)),
 	}
-	// Where a relay serves larger pages than are read here, ask for fewer items
-	// at once: then no page can be over the bound.
+	// If the relay's pages could exceed this client's size limit, request fewer items per page.
 	const upper = maxPageResponse / 4 * 3
 	if l.MaxPullBytes+l.MaxItemBytes > upper {
 		l.MaxPull = int(min(int64(l.MaxPull), upper/l.MaxItemBytes))

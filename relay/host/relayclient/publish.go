@@ -9,24 +9,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// PublishSenders tells the relay whom the caller accepts mail from, by a list
-// it signed.
+// PublishSenders publishes the caller's signed list of the hosts that it accepts mail from.
 func (c *Client) PublishSenders(ctx context.Context, caller Caller, list []byte, sig string) error {
 	return c.publishRecord(ctx, caller, "publish the sender list", "/v2/relay/senders", "list", list, sig)
 }
 
-// PublishEncAd publishes the caller's sealing key as a signed advertisement.
+// PublishEncAd publishes the caller's encryption key as a signed advertisement.
 func (c *Client) PublishEncAd(ctx context.Context, caller Caller, ad []byte, sig string) error {
 	return c.publishRecord(ctx, caller, "publish the encryption key", "/v2/relay/enc-key", "ad", ad, sig)
 }
 
-// PublishEncKeyV1 publishes the caller's sealing key for older senders.
+// PublishEncKeyV1 publishes the caller's encryption key for v1 senders.
 func (c *Client) PublishEncKeyV1(ctx context.Context, caller Caller, pub wire.EncPublicKey, sig string) error {
 	return c.publishRecord(ctx, caller, "publish the v1 encryption key", "/v1/relay/enc-key", "enc_pub", wire.AppendString(nil, pub.String()), sig)
 }
 
-// publishRecord sends {member: record, "sig": sig}. The record goes as it is: its
-// signature covers what it holds.
+// publishRecord sends {member: record, "sig": sig}. The record is sent unchanged, so that
+// its signature stays valid.
 func (c *Client) publishRecord(ctx context.Context, caller Caller, what, target, member string, record []byte, sig string) error {
 	b := make([]byte, 0, len(record)+len(sig)+64)
 	b = wire.AppendString(append(b, '{'), member)
@@ -35,8 +34,8 @@ func (c *Client) publishRecord(ctx context.Context, caller Caller, what, target,
 	return c.sendExpectingOK(ctx, request{operation: what, method: "POST", target: target, body: append(b, '}'), caller: &caller})
 }
 
-// EncKey asks what the relay holds of the sealing key of the host with this
-// key. It is answered as received: whose it is, only its signatures tell.
+// EncKey looks up the encryption key of the host with the given key. The result is
+// unverified, so the caller must check its signatures.
 func (c *Client) EncKey(ctx context.Context, caller Caller, key wire.PublicKey) (EncKey, error) {
 	return c.fetchEncKey(ctx, request{target: "/v2/relay/enc-key?pubkey=" + url.QueryEscape(key.String()), caller: &caller})
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Bounds of a pull.
+// Limits of a pull.
 const (
 	maxPull         = 10_000
 	maxWait         = 25 * time.Second
-	maxItem         = 4 << 20             // wire bytes; no relay can be set to take more
-	maxItemEntry    = maxItem/3*4 + 4<<10 // such an item in a page
-	maxItemOverhead = 2 << 10             // of that without the wire bytes
-	maxRaw          = 1 << 20             // kept of what is no base64
+	maxItem         = 4 << 20             // wire bytes; the largest that any relay accepts
+	maxItemEntry    = maxItem/3*4 + 4<<10 // the encoded size of such an item in a page
+	maxItemOverhead = 2 << 10             // an item's encoded size without its wire bytes
+	maxRaw          = 1 << 20             // bytes kept of invalid base64
 )
 
-// maxPageBytes is how large a page of up to limit items may be.
+// maxPageBytes returns the size limit for a page of up to limit items.
 func maxPageBytes(limit int) int64 {
 	return maxSmallResponse + min(int64(limit)*maxItemEntry, maxPageResponse+int64(limit)*maxItemOverhead)
 }
@@ -89,7 +89,7 @@ func parsePage(body []byte, limit int) (Page, error) {
 	return Page{Epoch: *a.Epoch, HeadSeq: *a.HeadSeq, LastSeq: *a.LastSeq, More: *a.More, Items: a.Items.list}, nil
 }
 
-// pageItems reads the items of a page.
+// pageItems decodes at most limit items of a page.
 type pageItems struct {
 	limit   int
 	present bool
@@ -130,11 +130,11 @@ func readItem(dec *jsontext.Decoder) (PulledItem, error) {
 	}, nil
 }
 
-// wireText reads wire bytes out of the document, without a copy of their text.
+// wireText decodes an item's base64 wire bytes directly from the response.
 type wireText struct {
 	present bool
-	wire    []byte // nil when the text is no base64 of anything
-	raw     []byte // the text, then
+	wire    []byte // nil if the text is empty or not base64
+	raw     []byte // the text, if wire is nil
 }
 
 func (w *wireText) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
@@ -158,7 +158,7 @@ func (w *wireText) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
 	return nil
 }
 
-// Ack tells the relay to drop what it holds through a sequence number.
+// Ack asks the relay to delete the caller's items up to and including a sequence number.
 func (c *Client) Ack(ctx context.Context, caller Caller, epoch string, through int64) (Acked, error) {
 	b := wire.AppendString([]byte(`{"epoch":`), epoch)
 	b = strconv.AppendInt(append(b, `,"through":`...), through, 10)

@@ -10,12 +10,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// maxBatch is how many items a relay can be set to take at once.
+// maxBatch is the largest batch that any relay accepts.
 const maxBatch = 10_000
 
-// Push hands items to the relay. The results are in the order of items, one
-// for each; where the relay's answer has none, or one of another item, it is
-// the zero PushResult. No items make no call.
+// Push sends items to the relay and returns one result for each, in order. A result that is
+// missing from the response, or names another item, is the zero PushResult. If items is
+// empty, Push makes no request.
 func (c *Client) Push(ctx context.Context, caller Caller, items []Item) ([]PushResult, error) {
 	if len(items) == 0 {
 		return nil, nil
@@ -27,7 +27,7 @@ func (c *Client) Push(ctx context.Context, caller Caller, items []Item) ([]PushR
 	return fetch(ctx, c, q, func(body []byte) ([]PushResult, error) { return parseResults(body, items) })
 }
 
-// pushBody is written by hand, into a buffer that is made once.
+// pushBody encodes a push by hand, so that it needs only one allocation.
 func pushBody(items []Item) []byte {
 	size := 16
 	for i := range items {
@@ -66,10 +66,10 @@ func parseResults(body []byte, items []Item) ([]PushResult, error) {
 	return a.Results.out, nil
 }
 
-// pushResults reads the results of items, each at its place.
+// pushResults decodes the results of a push and matches them to items by position.
 type pushResults struct {
 	items []Item
-	out   []PushResult // as many as items, once it was there
+	out   []PushResult // one for each item; nil until the member is decoded
 }
 
 func (r *pushResults) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
@@ -107,7 +107,7 @@ func readResult(dec *jsontext.Decoder) (PushResult, error) {
 	}, nil
 }
 
-// skippedArray is a member that has to be an array and is not looked into.
+// skippedArray requires a member to be an array, and ignores its contents.
 type skippedArray struct{ present bool }
 
 func (a *skippedArray) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
@@ -118,7 +118,7 @@ func (a *skippedArray) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
 	return dec.SkipValue()
 }
 
-// readElements calls element at each value of an array, which it has to read.
+// readElements reads an array and calls element for each value, which element must read.
 func readElements(dec *jsontext.Decoder, element func() error) error {
 	if dec.PeekKind() != '[' {
 		return errMembers

@@ -15,19 +15,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Caller is who signs a call.
+// Caller is the host that signs a request.
 type Caller struct {
 	Host string
 	Key  wire.PrivateKey
 }
 
-// Info is the answer to GET /v2/relay/info.
+// Info is the response to GET /v2/relay/info.
 type Info struct {
 	RelayKey wire.PublicKey
 	Epoch    string
 	Version  string
 	Limits   Limits
-	Served   map[string]int64 // every limit it serves, as served; what is no integer is not there
+	Served   map[string]int64 // all published limits with integer values, not clamped
 	You      *You             // nil when the relay does not know the caller
 	Features Features
 }
@@ -38,19 +38,19 @@ type Features struct {
 	Redeliver bool // Item.Redeliver
 }
 
-// Limits are the served limits that a host acts on. A missing or absurd one
-// is replaced by the protocol's default; MaxWaitS is 0 unless advertised.
+// Limits holds the published limits that a host uses. A missing or invalid one gets the
+// protocol's default. MaxWaitS is 0 unless the relay advertises it.
 type Limits struct {
 	MaxItemBytes  int64
 	MaxBatch      int
 	MaxPull       int
 	MaxPullBytes  int64
 	MaxTargets    int
-	RetentionDays int // as served: the caller clamps it
+	RetentionDays int // as published; the caller clamps it
 	MaxWaitS      int
 }
 
-// You is how the relay knows the caller.
+// You is the relay's record of the caller.
 type You struct {
 	Host         string
 	Key          wire.PublicKey
@@ -59,8 +59,8 @@ type You struct {
 	Ad           *YouAd // nil for none
 }
 
-// YouAd is what the relay holds of the caller's sealing key: the v2 key and its
-// end, the v1 key; each empty when there is none.
+// YouAd holds the encryption keys that the relay has for the caller: the v2 key with its
+// expiry, and the v1 key. Either may be empty.
 type YouAd struct {
 	EncPub string
 	Exp    time.Time // zero for none
@@ -78,8 +78,8 @@ type Item struct {
 	Redeliver bool
 }
 
-// PushResult is what the relay says of one item. Accept is the statement as
-// received, for wire.VerifyAccept.
+// PushResult is the relay's result for one item. Accept is the unverified statement, to
+// pass to wire.VerifyAccept.
 type PushResult struct {
 	ItemID string
 	Status string // accepted, duplicate or rejected:<code>
@@ -92,13 +92,13 @@ type PulledItem struct {
 	Seq    int64
 	Kind   string
 	ID     string
-	Sender string // as received: the caller parses it
+	Sender string // unvalidated; the caller must parse it
 	Wire   []byte // nil when WireOK is false
 	WireOK bool   // strict base64 of at least one byte
-	Raw    []byte // wire_b64 as received when it is not OK, cut to 1 MiB
+	Raw    []byte // if WireOK is false, the received wire_b64, truncated to 1 MiB
 }
 
-// Page is a page of a pull.
+// Page is the response to a pull.
 type Page struct {
 	Epoch   string
 	HeadSeq int64
@@ -107,15 +107,15 @@ type Page struct {
 	Items   []PulledItem
 }
 
-// Acked is the answer to an ack.
+// Acked is the response to an ack.
 type Acked struct {
 	AckedThrough int64
 	Deleted      int64
 	HeadSeq      int64
 }
 
-// EncKey is the answer to GET /v2/relay/enc-key: the v2 advertisement as
-// received (nil for none) with its signature, and the v1 pair.
+// EncKey is the response to GET /v2/relay/enc-key. Ad and AdSig are the v2 advertisement as
+// received, if there is one. EncPub and Sig are the v1 key and its signature.
 type EncKey struct {
 	Host    string
 	HostKey string
@@ -132,19 +132,20 @@ type V1Item struct {
 	From     string
 }
 
-// StatusError is an answer with a status that is not the success of its call.
+// StatusError is an error response from the relay.
 type StatusError struct {
 	Status     int
-	Code       string    // the answer's code, "" for none
-	Reason     string    // the answer's error, printable and cut to 200 characters
-	ReasonCode string    // the answer's reason: the code of the check that a token did not pass, "" for none
-	Epoch      string    // the answer's epoch, "" for none
-	Head       int64     // the answer's head_seq
-	Date       time.Time // the answer's Date, zero for none
+	Code       string    // the code member, or ""
+	Reason     string    // the error member, sanitised and truncated to 200 characters
+	ReasonCode string    // the reason member, which names the check that a token failed, or ""
+	Epoch      string    // the epoch member, or ""
+	Head       int64     // the head_seq member
+	Date       time.Time // the Date header, or zero
 }
 
-// Errors that a caller tells apart; everything else is a relay that can't be used now.
+// Errors that callers can test for. Any other error also means that the relay cannot be
+// used at the moment.
 var (
-	ErrUnreachable = errors.New("relay unreachable") // no connection, or no answer in time
+	ErrUnreachable = errors.New("relay unreachable") // no connection, or no response in time
 	ErrBadAnswer   = errors.New("invalid response from the relay")
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// badResponse is an answer that the protocol does not allow. why is a fixed text.
+// badResponse returns an ErrBadAnswer. why must not quote the response.
 func badResponse(why string) error { return fmt.Errorf("%w: %s", ErrBadAnswer, why) }
 
 var (
@@ -25,7 +25,7 @@ var (
 	errMembers  = badResponse("a field is missing or has the wrong type")
 )
 
-// wrapError puts the call's name before an error.
+// wrapError prefixes err, if it is not nil, with the request's operation.
 func (q *request) wrapError(err error) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", q.operation, err)
@@ -33,11 +33,11 @@ func (q *request) wrapError(err error) error {
 	return nil
 }
 
-// decode reads a strict document. Unknown members are ignored.
+// decode parses strict JSON and ignores unknown members.
 func decode(body []byte, into any) error {
 	switch err := wire.Decode(body, into); {
 	case errors.Is(err, wire.ErrNotJSON):
-		return fmt.Errorf("%w: %w", ErrBadAnswer, err) // holds nothing of the body
+		return fmt.Errorf("%w: %w", ErrBadAnswer, err) // err never quotes the body
 	case err != nil:
 		return errMembers
 	}
@@ -47,7 +47,7 @@ func decode(body []byte, into any) error {
 // maxInteger is the largest integer that every JSON reader reads exactly.
 const maxInteger = 1<<53 - 1
 
-// validCounts reports whether each is there and is a count or a sequence number.
+// validCounts reports whether each number is present and between 0 and maxInteger.
 func validCounts(ns ...*int64) bool {
 	for _, n := range ns {
 		if n == nil || *n < 0 || *n > maxInteger {
@@ -57,13 +57,13 @@ func validCounts(ns ...*int64) bool {
 	return true
 }
 
-// isLabel reports whether s is a name that an answer may carry: kept, compared,
-// sent back, and shown to people.
+// isLabel reports whether s is present, non-empty, short and printable, so that it is safe
+// to store, send back and display.
 func isLabel(s *string) bool {
 	return s != nil && *s != "" && *s == printable(*s)
 }
 
-// stringOrEmpty is a member that may be absent.
+// stringOrEmpty returns *s, or "" if the member is absent.
 func stringOrEmpty(s *string) string {
 	if s == nil {
 		return ""
@@ -71,7 +71,7 @@ func stringOrEmpty(s *string) string {
 	return *s
 }
 
-// valueOrNil is a member that may be absent or null.
+// valueOrNil returns v, or nil if the member is absent or null.
 func valueOrNil(v jsontext.Value) jsontext.Value {
 	if string(v) == "null" {
 		return nil
@@ -93,7 +93,7 @@ func parseOK(body []byte) error {
 	return nil
 }
 
-// Error is a line for people.
+// Error returns a one-line description of the response.
 func (e *StatusError) Error() string {
 	b := append([]byte("the relay returned "), strconv.Itoa(e.Status)...)
 	if e.Code != "" {
@@ -110,8 +110,8 @@ func (e *StatusError) Error() string {
 	return string(b)
 }
 
-// statusError is the error of an answer with another status. Its body is read for
-// what it may say, member by member: a proxy's page has nothing to say.
+// statusError converts an error response to a *StatusError. It keeps each valid member of
+// the body and tolerates any other body, such as a proxy's error page.
 func (q *request) statusError(a response) error {
 	e := &StatusError{Status: a.status, Date: a.date}
 	var m struct {
@@ -147,7 +147,7 @@ func validCode(s string) bool {
 	return len(s) <= 64 && strings.Trim(s, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_") == ""
 }
 
-// jsonString reads a string, "" for anything else. The document around it is strict.
+// jsonString returns the value of a JSON string, or "" for any other type. v must be valid JSON.
 func jsonString(v jsontext.Value) string {
 	if v.Kind() != '"' {
 		return ""
@@ -156,8 +156,8 @@ func jsonString(v jsontext.Value) string {
 	return string(b)
 }
 
-// jsonInteger reads a number without a fraction, one that is too far out as the
-// last that every reader reads exactly. The document around it is strict.
+// jsonInteger returns the value of a whole JSON number, clamped to ±maxInteger. v must be
+// valid JSON.
 func jsonInteger(v jsontext.Value) (int64, bool) {
 	if v.Kind() != '0' {
 		return 0, false
@@ -170,7 +170,7 @@ func jsonInteger(v jsontext.Value) (int64, bool) {
 	return n, float64(n) == f || n == maxInteger || n == -maxInteger
 }
 
-// unreachableError is the error of a call without an answer.
+// unreachableError returns the error for a request that got no response.
 func (q *request) unreachableError(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil {
 		if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) {
@@ -181,11 +181,11 @@ func (q *request) unreachableError(ctx context.Context, err error) error {
 	if proxyErr := outbound.Failure(err); proxyErr != nil {
 		return fmt.Errorf("%s: %w: %w", q.operation, ErrUnreachable, proxyErr)
 	}
-	// Not wrapped: its text may quote what came back, at any length.
+	// Do not wrap err, because its message may quote any amount of the response.
 	return fmt.Errorf("%s: %w: %s", q.operation, ErrUnreachable, q.redactSecret(printable(err.Error())))
 }
 
-// redactSecret is s unless it repeats a piece of the call's secret.
+// redactSecret returns s, or a placeholder if s contains part of the request's secret.
 func (q *request) redactSecret(s string) string {
 	const piece = 12
 	for i := 0; i+piece <= len(s) && len(q.secret) > 0; i++ {
@@ -196,7 +196,7 @@ func (q *request) redactSecret(s string) string {
 	return s
 }
 
-// maxShownChars is how many characters of an answer a person is shown.
+// maxShownChars limits the length of the relay's text in messages.
 const maxShownChars = 200
 
 // printable makes text from the relay short and safe to print.

@@ -28,7 +28,7 @@ func ParseURL(s string) (string, error) {
 	switch {
 	case u.User != nil:
 		return "", errURLUser
-	case u.RawQuery != "" || u.ForceQuery || strings.Contains(s, "#"): // also an empty fragment
+	case u.RawQuery != "" || u.ForceQuery || strings.Contains(s, "#"): // also rejects an empty fragment
 		return "", errURLTail
 	case !validHost(u.Hostname()) || !validPort(u):
 		return "", errURL
@@ -61,8 +61,8 @@ func validPort(u *url.URL) bool {
 	return err == nil && n > 0
 }
 
-// validHost takes an address or a name in ASCII; url.Parse lets pass much that
-// is neither.
+// validHost reports whether h is an IP address or an ASCII host name. url.Parse accepts
+// many strings that are neither.
 func validHost(h string) bool {
 	if _, err := netip.ParseAddr(h); err == nil {
 		return true

@@ -11,14 +11,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// V1EncKey asks a v1 relay for the sealing key of the host with this name.
+// V1EncKey looks up the encryption key of the named host on a v1 relay.
 func (c *Client) V1EncKey(ctx context.Context, caller Caller, host string) (EncKey, error) {
 	return c.fetchEncKey(ctx, request{target: "/v1/relay/enc-key?host=" + url.QueryEscape(host), caller: &caller, noKey: true})
 }
 
-// V1Push hands sealed envelopes to a v1 relay. It took the first stored of
-// them; reason is why it stopped there, "" when it took all. No envelopes make
-// no call.
+// V1Push sends sealed envelopes to a v1 relay. The relay stores them in order, and stored
+// is the number that it accepted. reason says why it stopped, or is "" if it stored all. If
+// envelopes is empty, V1Push makes no request.
 func (c *Client) V1Push(ctx context.Context, caller Caller, envelopes [][]byte) (stored int, reason string, err error) {
 	if len(envelopes) == 0 {
 		return 0, "", nil
@@ -34,7 +34,7 @@ func (c *Client) V1Push(ctx context.Context, caller Caller, envelopes [][]byte) 
 	case http.StatusOK:
 		return stored, reason, q.wrapError(err)
 	case http.StatusRequestEntityTooLarge:
-		// Also the status of a body over the cap, which has no stored.
+		// A body that is too large also gets this status, but without a stored member.
 		if err == nil && stored == 0 && reason != "" {
 			return 0, reason, nil
 		}
@@ -59,9 +59,9 @@ func parseStored(body []byte, pushed int) (stored int, reason string, err error)
 	return int(*a.Stored), printable(a.Error), nil
 }
 
-// V1Pull reads one page of the caller's mail after a cursor, and the cursor to
-// ack and go on from. An envelope is checked no further than that it is JSON,
-// so that a bad one does not hold up the rest.
+// V1Pull returns one page of the caller's mail, and the cursor to acknowledge and continue
+// from. It checks only the JSON syntax of each envelope, so that a bad one does not block
+// the rest.
 func (c *Client) V1Pull(ctx context.Context, caller Caller, after int64) (items []V1Item, cursor int64, err error) {
 	q := request{
 		operation: "v1 pull", method: "GET", target: "/v1/relay/messages?after=" + strconv.FormatInt(after, 10),
@@ -85,7 +85,7 @@ func parseV1Page(body []byte) ([]V1Item, int64, error) {
 	return items, cursor, nil
 }
 
-// V1Ack tells a v1 relay to drop what it holds through a cursor.
+// V1Ack asks a v1 relay to delete the caller's mail up to and including cursor.
 func (c *Client) V1Ack(ctx context.Context, caller Caller, cursor int64) error {
 	b := strconv.AppendInt([]byte(`{"cursor":`), cursor, 10)
 	return c.sendExpectingOK(ctx, request{operation: "v1 ack", method: "POST", target: "/v1/relay/ack", body: append(b, '}'), caller: &caller, noKey: true})

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Host is a host with keys of its own.
+// Host is a test host and its keys.
 type Host struct {
 	Name string
 	Key  wire.PrivateKey
@@ -32,11 +32,11 @@ func NewHost(name string) *Host {
 	return &Host{Name: name, Key: key, Enc: enc}
 }
 
-// Pub is the key the host is known by.
+// Pub returns the host's public key.
 func (h *Host) Pub() wire.PublicKey { return h.Key.Public() }
 
-// Draft is an open envelope from builder at h to reviewer at the other host,
-// for tests that change it before they seal or sign it.
+// Draft returns an unsealed envelope from builder at h to reviewer at the other host, for
+// tests that change it before sealing or signing.
 func (h *Host) Draft(to *Host, subject, body string) wire.Envelope {
 	now := time.Now()
 	id := wire.NewID(now)
@@ -56,12 +56,12 @@ func (h *Host) Seal(env wire.Envelope, to *Host) (id string, wireBytes []byte) {
 	return env.ID, w
 }
 
-// Envelope is a sealed and signed message from h to the other host.
+// Envelope returns a sealed and signed message from h to the other host.
 func (h *Host) Envelope(to *Host, subject, body string) (id string, wireBytes []byte) {
 	return h.Seal(h.Draft(to, subject, body), to)
 }
 
-// PlainEnvelope is a signed message whose body is not sealed.
+// PlainEnvelope returns a signed message whose body is not sealed.
 func (h *Host) PlainEnvelope(to *Host, subject, body string) (id string, wireBytes []byte) {
 	env := h.Draft(to, subject, body)
 	w, err := wire.SignEnvelope(env, h.Key, h.Name)
@@ -71,7 +71,7 @@ func (h *Host) PlainEnvelope(to *Host, subject, body string) (id string, wireByt
 	return env.ID, w
 }
 
-// Receipt is a receipt of h's reviewer for the message msg.
+// Receipt returns a signed receipt for the message msg from reviewer at h.
 func (h *Host) Receipt(msg, state string, seq int64) (id string, wireBytes []byte) {
 	r := wire.Receipt{Msg: msg, Recipient: "reviewer@" + h.Name, State: state, At: time.Now(), Seq: seq}
 	return r.ID(), wire.MakeReceipt(h.Key, r)

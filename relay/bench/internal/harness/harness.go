@@ -83,7 +83,7 @@ type options struct {
 	senders     int
 	batch       int // items per request in the batch rows
 	depth, page int // items in a deep queue, and in one pull
-	storedHosts int // in the full store
+	storedHosts int // hosts in the full store
 	storedItems int
 	polls       int
 }
