@@ -42,12 +42,13 @@ func DrillSpace(size, disk int64) int64 { return restoreSpace(size) + reservedSp
 // removed: twice the level at which mail is refused.
 func MailSpace(disk int64) int64 { return 2 * reservedSpace(disk) }
 
-// spaceDeficit is the number of bytes that the folder's device lacks, negative if it has
-// spare. Old backups are removed to reach goal, but only if need can be reached.
+// spaceDeficit is the number of bytes that the folder's device lacks, and is negative if
+// space is left over. Old backups are removed to reach goal, but only if need can be
+// reached.
 type spaceDeficit struct{ need, goal int64 }
 
-// drillDeficit is what the folder's device lacks to drill a backup of size bytes. The
-// sort bytes are only a goal, because a sort may find space on another device.
+// drillDeficit returns the space that the folder's device lacks to drill a backup of size
+// bytes. The sort bytes are only a goal, because a sort may find space on another device.
 func (f *Folder) drillDeficit(size, sort int64) (spaceDeficit, error) {
 	free, disk, err := f.freeSpace(f.Dir)
 	need := DrillSpace(size, disk)
@@ -106,7 +107,8 @@ func (f *Folder) FreeForMail(ctx context.Context, reusable int64) ([]Decision, e
 
 const reasonDrillSpace = "its space is needed to drill or restore the newest backup"
 
-// evictBackups removes the backups that expendable picks, once the newest good one is proven.
+// evictBackups removes the backups that pickForEviction selects, after it has checked the
+// hash of the newest good one.
 func (f *Folder) evictBackups(ctx context.Context, d spaceDeficit, why string) (done []Decision, err error) {
 	list, err := f.List(ctx)
 	if err != nil || len(pickForEviction(list, d)) == 0 {
@@ -125,8 +127,9 @@ func (f *Folder) evictBackups(ctx context.Context, d spaceDeficit, why string) (
 	return done, nil
 }
 
-// pickForEviction picks the backups to remove for d: failed ones first, then the oldest. It
-// never picks the newest good one, and picks nothing if there is no good one.
+// pickForEviction selects the backups to remove for d, starting with failed ones and then
+// the oldest. It never selects the newest good one, and selects nothing if there is no
+// good one.
 func pickForEviction(list []Entry, d spaceDeficit) (picked []Entry) {
 	good := countedBackups(list)
 	if len(good) == 0 {

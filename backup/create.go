@@ -30,7 +30,7 @@ import (
 // Only a verified backup gets its final name. The backup and its manifest are written
 // and synced under .partial names. The backup is renamed first, then the manifest.
 // After a crash, [Folder.SweepPartials] renames a manifest whose backup has its final
-// name, and removes all other partial files. A note in the folder records the path of a
+// name, and removes all other partial files. A marker in the folder records the path of a
 // backup that is being written elsewhere. An encrypted backup's temporary unencrypted
 // copy is written only in the folder.
 func (f *Folder) Create(ctx context.Context, src Source, file string, progress func(stage string, done, total int64)) (r Receipt, err error) {

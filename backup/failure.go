@@ -81,7 +81,7 @@ func (f *Folder) originalPath(path string) string {
 	}
 	linked := owner.Links(st) > 1
 	if !linked && unix.Access(filepath.Dir(path), unix.W_OK) == nil {
-		return path // and a backup folder that hangs is not touched
+		return path // this also avoids touching a backup folder that hangs
 	}
 	for _, dir := range f.backupDirs() {
 		entries, _ := os.ReadDir(dir)

@@ -108,7 +108,7 @@ type Entry struct {
 	size int64 // the file's actual size
 }
 
-// isFailed reports whether it is one of the folder's own backups and has failed.
+// isFailed reports whether e is a numbered backup of this relay that has failed a check.
 func (e Entry) isFailed() bool { return e.Ours && e.Receipt.N > 0 && !e.FailedAt.IsZero() }
 
 // isCounted reports whether e is a verified, numbered backup of this relay, and so counts

@@ -82,8 +82,8 @@ func (f *Folder) ownsFile(path string, st fs.FileInfo) bool {
 	return made != nil && owner.Same(made, st)
 }
 
-// prepareDir makes the folder. It refuses one that has replaced ours, and one that other
-// users could put files into.
+// prepareDir creates the backup folder if necessary. It refuses a folder that has been
+// replaced, and one that other users can write to.
 func (f *Folder) prepareDir() error {
 	if !filepath.IsAbs(f.Dir) {
 		return fmt.Errorf("%w: the backup folder %s is not an absolute path", ErrRefused, f.Dir)

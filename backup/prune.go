@@ -27,8 +27,8 @@ type Decision struct {
 // backup would remain.
 func (f *Folder) Plan(ctx context.Context) ([]Decision, error) { return f.planWithCheck(ctx, 0, false) }
 
-// planWithCheck is Plan where the backup with the number good is known to be good.
-// With record, damage that it finds is recorded.
+// planWithCheck implements Plan. Before it removes anything, it hashes the newest backup,
+// unless that has the number good. If record is set, it records any damage that it finds.
 func (f *Folder) planWithCheck(ctx context.Context, good int64, record bool) ([]Decision, error) {
 	list, err := f.List(ctx)
 	if err != nil {

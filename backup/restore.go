@@ -152,7 +152,7 @@ type restoreJob struct {
 	receipt         RestoreReceipt
 	startedAt       time.Time
 	earlyWarnings   []string     // warnings from before the merge transaction
-	copied          bool         // the backup is in the work folder
+	copied          bool         // the backup has been copied to the work folder
 	waitForSync     func() error // waits until that copy is on disk
 	beganWriting    bool         // an error should now add that the store was not changed
 	swapped         bool         // the new store is in place
@@ -281,7 +281,7 @@ func (w *restoreJob) buildNewStore(ctx context.Context) (err error) {
 	return safefile.Sync(w.workDir)
 }
 
-// prepareCopy copies the backup, unless that is done, and takes its configuration file out.
+// prepareCopy copies the backup, unless that is done, and extracts its configuration file.
 func (w *restoreJob) prepareCopy(ctx context.Context) (err error) {
 	if !w.copied {
 		if err := w.copySource(ctx, w.report, io.Discard); err != nil {
@@ -306,9 +306,9 @@ func (w *restoreJob) loadAccess(ctx context.Context) (err error) {
 	return nil
 }
 
-// mergeIntoCopy makes the copy the successor of the current store. With Force, a store that
-// turns out to be damaged is salvaged. An error of the new file is never taken for
-// one of the current store.
+// mergeIntoCopy gives the copy a new epoch and merges the current store's changes into it.
+// With Force, a current store that turns out to be damaged is salvaged. An error in the
+// new file is never blamed on the current store.
 func (w *restoreJob) mergeIntoCopy(ctx context.Context) error {
 	r := sqlite.Renewal{Epoch: w.receipt.To, At: w.startedAt, Now: w.Now, Access: w.accessRecords, Salvage: w.current.salvage, Key: w.PrivateKey,
 		Finish: w.finishReceipt, Alert: w.restoreAlert, EvidenceIfOn: w.EvidenceIfOn, Disposable: true}

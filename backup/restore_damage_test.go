@@ -18,7 +18,8 @@ import (
 
 const pageBytes = 8192
 
-// refusals is a stopped store, and its backup from before it refused anybody.
+// refusals is a stopped store with many revocations and denials, and a backup from before
+// them.
 type refusals struct {
 	db     []byte
 	backup string

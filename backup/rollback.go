@@ -141,8 +141,8 @@ func (w *restoreJob) keepsCheckpointedCopy() bool { return w.current.copied && w
 // their store. If a checkpointed copy already includes them, they go to the aside folder
 // and are deleted after the swap.
 func (w *restoreJob) moveSidecars() error {
-	// A power cut must neither bring back a side file that was deleted, by SQLite or by the
-	// operator, nor take the work folder with those that move there.
+	// Sync first, so that a power cut cannot bring back a side file that SQLite or the
+	// operator deleted, or lose the work folder with the files that move into it.
 	if err := safefile.Sync(filepath.Dir(w.dbPath)); err != nil {
 		return err
 	}

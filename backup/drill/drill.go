@@ -260,6 +260,7 @@ func (d *drill) addCheck(name string, ok bool, format string, args ...any) {
 // passCheck records a check that passed.
 func (d *drill) passCheck(name, format string, args ...any) { d.addCheck(name, true, format, args...) }
 
+// failCheck records a check that failed and returns errStop.
 func (d *drill) failCheck(name, format string, args ...any) error {
 	d.addCheck(name, false, format, args...)
 	return errStop

@@ -77,8 +77,8 @@ func (w writer) succeeds(old writer) bool {
 	return i >= 0 && w.Ancestors[i].Beat >= old.Beat
 }
 
-// byPrecedence puts the original before its copy: where two lines part, the original is
-// the one that went on from the later state, or else the older one.
+// byPrecedence sorts the original before its copy. Where two lineages diverge, the
+// original is the one that continued from the later state, or else the older one.
 func byPrecedence(a, b writer) int {
 	order, lineA, lineB := cmp.Compare(b.TakeOvers, a.TakeOvers), a.lineage(), b.lineage()
 	progress := func(x ancestor) int64 {

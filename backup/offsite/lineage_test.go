@@ -246,7 +246,7 @@ func (m *model) check() {
 	if m.unnoticed < 0 {
 		m.checkView("a recovery", m.Folder, p)
 	}
-	// What a copy inherited is production's to prune.
+	// Only the production relay may prune the objects that a copy inherited.
 	if c := m.copy; c != nil && m.authors[c.backups[len(c.backups)-1]] != nil {
 		m.checkView("the copy", c.Folder, c)
 	}

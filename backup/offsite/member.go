@@ -77,9 +77,9 @@ func (f *Folder) ReadAs(state []byte) { f.reader = parseMembership(state) }
 // ReadAsWriterOf is ReadAs for the store that wrote b.
 func (f *Folder) ReadAsWriterOf(b Backup) { f.reader = membership{writer: writer{ID: b.origin.writer}} }
 
-// announceBeat uploads the member's next beat, after edit has changed s.self, and returns the
-// folder as it is afterwards. It precedes every write, which proves to a copy that this
-// store is alive. Without a Member it writes nothing.
+// announceBeat lets edit change s.self, uploads the member's next beat and returns a new
+// survey. It precedes every write, so that a copy can see that this store is alive.
+// Without a Member it writes nothing.
 func (f *Folder) announceBeat(ctx context.Context, edit func(s *survey)) (survey, error) {
 	if f.member == nil {
 		s, err := f.readSurvey(ctx, true)

@@ -63,7 +63,7 @@ func (f *Folder) scanRecords(ctx context.Context, s *survey) error {
 		number := func(i int) int64 { n, _ := strconv.ParseInt(m[i], 10, 64); return n } // the pattern matches only digits
 		ref := recordRef{n: number(1), store: number(2)}
 		b, err := f.client.getSmall(ctx, f.recordAt(name), maxRecord)
-		if e, damage := parseSigned[envelope](f, recordContext, b); damage == nil && e.Name == name { // current reports damage
+		if e, damage := parseSigned[envelope](f, recordContext, b); damage == nil && e.Name == name { // readCurrentRecords reports damage
 			ref.writer, ref.number.Record, ref.pinned = e.Writer, ref.n, e.Pinned
 		}
 		return ref, err

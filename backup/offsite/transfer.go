@@ -113,7 +113,7 @@ func (f *Folder) Download(ctx context.Context, b Backup, w io.Writer, progress P
 	if bad, ok := errors.AsType[*badObjectError](err); !ok || !bad.incomplete {
 		return err
 	}
-	// A proxy may answer 404 or end a response early, so the listing has to agree.
+	// A proxy may return 404 or end a response early, so the listing has to agree.
 	objects, listErr := f.client.listObjects(ctx, f.at)
 	if listErr == nil && slices.ContainsFunc(objects, func(o object) bool { return o.name == b.Name && o.size == b.Receipt.Bytes }) {
 		listErr = fmt.Errorf("download %s: %w: the object is listed with its full size, but did not arrive in full", b.Path, ErrUnavailable)

@@ -166,7 +166,7 @@ func TestDamagedBackups(t *testing.T) {
 	}
 }
 
-// cutResponses ends every response after so many bytes of its body. If object is not
+// cutResponses ends every response after a given number of bytes of its body. If object is not
 // nil, a request for a range gets all of that instead.
 func cutResponses(limit int, object []byte) s3test.Fault {
 	return func(w http.ResponseWriter, q *http.Request, next http.Handler) {

@@ -40,10 +40,10 @@ func Marshal(v any) ([]byte, error) {
 // would refuse lone surrogates, and names that differ only in them.
 var alreadyChecked = json.JoinOptions(jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true))
 
-// Decode reads a strict document into v. Member names match by case and unknown
-// members are ignored. A document that is not strict JSON gives an error that
-// matches ErrNotJSON; one that does not fit v, another error. A lone surrogate
-// becomes U+FFFD in a string and is preserved in a raw value.
+// Decode parses strict JSON into v. Member names are case-sensitive, and unknown members
+// are ignored. The error matches ErrNotJSON if doc is not strict JSON, but not if doc
+// merely does not fit v. A lone surrogate becomes U+FFFD in a string and is preserved in a
+// raw value.
 func Decode(doc []byte, v any) error {
 	if err := CheckJSON(doc); err != nil {
 		return err

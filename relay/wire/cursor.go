@@ -29,11 +29,10 @@ var (
 // errType means that a value does not have the expected JSON type.
 var errType = errors.New("value of another type")
 
-// cursor walks one JSON document strictly and in place: what it hands out are
-// slices of the document, copied only where an escape has to be undone. It
-// exists because the push path parses thousands of items a second; fuzzing
-// holds it against jsontext, which must accept and refuse the same documents,
-// except that the cursor accepts lone surrogates.
+// cursor is a strict JSON parser that returns slices of the document, and copies only
+// strings that contain escapes. It exists because the push path parses thousands of items
+// a second. A fuzz test checks that it accepts the same documents as jsontext, except that
+// the cursor also accepts lone surrogates.
 type cursor struct {
 	buf   []byte
 	pos   int
@@ -121,8 +120,8 @@ func (c *cursor) readLiteral(word string) error {
 	return nil
 }
 
-// readObject reads an object. member is called with the position on each value,
-// which it has to read; nil skips them. The name is WTF-8.
+// readObject reads an object and calls member for each value, which member must read. If
+// member is nil, the values are skipped. The name is in WTF-8.
 func (c *cursor) readObject(member func(name []byte) error) error {
 	if c.peek() != '{' {
 		return c.typeError()

@@ -19,8 +19,8 @@ func (c *cursor) readString() ([]byte, error) {
 	return unescape(raw, utf8.AppendRune), nil
 }
 
-// readRawString reads a string and returns what stands between its quotes, which is
-// valid UTF-8 with valid escapes. After errText the cursor is past the string.
+// readRawString reads a string and returns the bytes between its quotes, which are valid
+// UTF-8 with valid escapes. After errText the cursor is past the string.
 func (c *cursor) readRawString() (raw []byte, escaped bool, err error) {
 	if c.peek() != '"' {
 		return nil, false, c.typeError()
@@ -145,8 +145,8 @@ func hex4(b []byte) (r rune, ok bool) {
 	return r, true
 }
 
-// unescape undoes the escapes of what readRawString has checked. appendRune decides
-// what a lone surrogate becomes.
+// unescape decodes the escapes in a result of readRawString. appendRune determines how a
+// lone surrogate is encoded.
 func unescape(raw []byte, appendRune func([]byte, rune) []byte) []byte {
 	out := make([]byte, 0, len(raw))
 	for i := 0; i < len(raw); {

@@ -30,14 +30,14 @@ const (
 	maxErrorBytes = 64 << 10
 )
 
-// Client calls other hosts. A call times out on lack of progress, uses no proxy
-// and follows no redirect. Safe for concurrent use.
+// Client sends requests to other hosts. A request times out when it makes no progress,
+// uses no proxy and follows no redirect. A Client is safe for concurrent use.
 //
-// The errors of a call match ErrUnreachable when no connection was made, are a
-// *StatusError for an answer other than 200, and are plain otherwise. What the
-// other host says is in them printable and cut.
+// An error matches ErrUnreachable if no connection was made, and is a *StatusError for a
+// status other than 200. Any text from the other host in an error is sanitised and
+// truncated.
 //
-// An addr is a host with or without port, as NormalizeAddr reads it.
+// Each addr is a host with or without a port; see NormalizeAddr.
 type Client struct {
 	now       func() time.Time
 	transport *http.Transport

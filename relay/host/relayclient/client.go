@@ -178,7 +178,8 @@ func (c *Client) newHTTPRequest(ctx context.Context, q request) (*http.Request, 
 	return r, c.signRequest(r, q)
 }
 
-// signRequest adds the hop. The signed path excludes the relay URL's path prefix.
+// signRequest adds the signature headers. The signed path excludes the relay URL's path
+// prefix.
 func (c *Client) signRequest(r *http.Request, q request) error {
 	if q.caller.Key.IsZero() || !wire.ValidHostName(q.caller.Host) {
 		return errCaller

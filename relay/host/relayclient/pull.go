@@ -46,9 +46,9 @@ func (c *Client) Pull(ctx context.Context, caller Caller, after int64, limit int
 
 // PullPage reads one page of the caller's queue.
 //
-// The items are in the order in which they came. One whose wire bytes are no
-// base64 is among them with WireOK false, so that it does not hold up the rest;
-// any other fault of the page is ErrBadAnswer.
+// Items keep the order of the response. An item whose wire bytes are not valid base64 is
+// returned with WireOK false, so that it does not block the rest. Any other fault in the
+// page is ErrBadAnswer.
 func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page, error) {
 	limit := max(1, min(q.Limit, maxPull))
 	seconds := int(max(0, min(q.Wait, maxWait)) / time.Second)

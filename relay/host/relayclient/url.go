@@ -17,9 +17,8 @@ var (
 	errURLPath = errors.New("not a relay URL: its path must be a prefix such as /mbx, without empty or dot segments or unescaped special characters")
 )
 
-// ParseURL checks a relay's URL and returns it as scheme, host, port and
-// optional path prefix, without a trailing slash. Its errors say what is
-// wrong and repeat nothing of s.
+// ParseURL validates a relay's URL and returns its scheme, host, port and optional path
+// prefix, without a trailing slash. Errors do not quote s.
 func ParseURL(s string) (string, error) {
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Opaque != "" {
