@@ -74,7 +74,7 @@ func (c *Courier) split(ch Channel, m Message, d *store.Delivery) (parts []strin
 	}
 	switch {
 	case len(parts) == 0 || len(parts) > store.DeliveryParts:
-		return nil, &SendError{Class: Fatal, Err: errors.New("the channel cannot split the text into parts")}
+		return nil, fatal("the channel cannot split the text into parts")
 	case d.Confirmed != 0 && len(parts) != d.Parts:
 		return nil, &SendError{Class: Fatal, Err: fmt.Errorf("the text now splits into %d parts, not %d, so the missing parts are unknown: forward it yourself, then discard the delivery", len(parts), d.Parts)}
 	}

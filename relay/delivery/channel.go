@@ -86,6 +86,10 @@ type SendError struct {
 func (e *SendError) Error() string { return e.Err.Error() }
 func (e *SendError) Unwrap() error { return e.Err }
 
+func notSent(text string) *SendError  { return &SendError{Class: NotSent, Err: errors.New(text)} }
+func doubtful(text string) *SendError { return &SendError{Class: Doubtful, Err: errors.New(text)} }
+func fatal(text string) *SendError    { return &SendError{Class: Fatal, Err: errors.New(text)} }
+
 // ClassOf is the class of an error of Send. Whatever is no *SendError is Doubtful.
 func ClassOf(err error) Class {
 	if e, ok := errors.AsType[*SendError](err); ok {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -25,23 +26,25 @@ func Copied(tx store.Tx, at time.Time) error {
 	return tx.SetState(copiedState, b)
 }
 
+// copiedAt returns the time that Copied recorded, or store.ErrNotFound.
+func copiedAt(r store.Reader) (at time.Time, err error) {
+	b, err := r.State(copiedState)
+	if err == nil {
+		err = json.Unmarshal(b, &at)
+	}
+	return at, err
+}
+
 // doubt does what Copied asks for, if anything.
 func (c *Courier) doubt(ctx context.Context) error {
 	for {
-		var at time.Time
-		err := c.o.Store.View(ctx, func(r store.Reader) error {
-			b, err := r.State(copiedState)
-			if err != nil {
-				return err
-			}
-			return json.Unmarshal(b, &at)
-		})
+		at, err := storetx.View(ctx, c.o.Store, copiedAt)
 		if errors.Is(err, store.ErrNotFound) {
 			return nil
 		}
 		n := 0
 		if err == nil {
-			err = c.o.Store.Update(ctx, func(tx store.Tx) (err error) { n, err = c.doubtPage(tx, at); return err })
+			n, err = storetx.Update(ctx, c.o.Store, func(tx store.Tx) (int, error) { return c.doubtPage(tx, at) })
 		}
 		if err != nil {
 			return fmt.Errorf("check alert deliveries after the store was replaced by a copy: %w", err)
@@ -69,7 +72,7 @@ func (c *Courier) doubtPage(tx store.Tx, at time.Time) (n int, err error) {
 			if d.StartedAt.IsZero() {
 				d.StartedAt = d.NextAt
 			}
-			sent := &SendError{Class: Doubtful, Err: errors.New("the store is an older copy, so this alert may already have been sent")}
+			sent := doubtful("the store is an older copy, so this alert may already have been sent")
 			err = errors.Join(err, tx.PutDelivery(c.after(d, sent, c.now())))
 		}
 		if err != nil || len(due) > 0 {

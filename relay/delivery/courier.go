@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -51,9 +53,7 @@ type Courier struct {
 
 // New makes a courier. It reads and sends nothing yet.
 func New(o Options) *Courier {
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -113,11 +113,7 @@ func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
 // Test queues a test for a channel, past all rules; the next pass sends it. From then
 // on it is a delivery like any other. ErrNoChannel.
 func (c *Courier) Test(ctx context.Context, channel, actor string) (d store.Delivery, err error) {
-	err = c.o.Store.Update(ctx, func(tx store.Tx) (err error) {
-		d, err = c.AddTest(tx, channel, actor)
-		return err
-	})
-	return d, err
+	return storetx.Update(ctx, c.o.Store, func(tx store.Tx) (store.Delivery, error) { return c.AddTest(tx, channel, actor) })
 }
 
 // AddTest does the same in a transaction of the caller's.

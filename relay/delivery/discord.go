@@ -9,11 +9,7 @@ import (
 )
 
 // discordSettings are those of a webhook of Discord.
-type discordSettings struct {
-	Type    string `json:"type"`
-	URL     string `json:"url"`
-	URLFile string `json:"url_file"`
-}
+type discordSettings urlSettings
 
 // discordText is the longest content that Discord takes.
 const discordText = 2000
@@ -30,18 +26,13 @@ func (s *discordSettings) channel(name string, o ChannelOptions) (Channel, error
 	size := func(s string) int { return wire.UTF16Len(discordEscape.Replace(s)) + strings.Count(s, ":") }
 	// Discord blocks requests whose User-Agent does not have this form.
 	agent := "DiscordBot (https://github.com/agentmbx/agentmbx, " + cmp.Or(o.Version, "0.0.0") + ")"
-	return &posting{
-		place:   place{name: name, to: u.Host, mark: markOf(u.String()), room: discordText - headRoom - 1, size: size},
-		web:     newWeb(o),
-		url:     u.String(),
-		secrets: secrets{u.RequestURI()},
-		now:     o.Now,
-		write: func(m Message, part int, text string) (http.Header, []byte) {
-			b := wire.AppendString([]byte(`{"content":`), discordEscape.Replace(head(m, part, size)+"\n"+text))
-			return http.Header{"Content-Type": {"application/json"}, "User-Agent": {agent}}, append(b, `,"allowed_mentions":{"parse":[]}}`...)
-		},
-		read: readDiscord,
-	}, nil
+	p := newPosting(name, u, discordText-headRoom-1, size, o)
+	p.read = readDiscord
+	p.write = func(m Message, part int, text string) (http.Header, []byte) {
+		b := wire.AppendString([]byte(`{"content":`), discordEscape.Replace(head(m, part, size)+"\n"+text))
+		return http.Header{"Content-Type": {"application/json"}, "User-Agent": {agent}}, append(b, `,"allowed_mentions":{"parse":[]}}`...)
+	}
+	return p, nil
 }
 
 // discordEscape keeps a text from being read as markup, a mention or a link.

@@ -13,7 +13,6 @@ import (
 	"net/url"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
@@ -21,10 +20,10 @@ import (
 // posting is a channel that makes one HTTP request of each part.
 type posting struct {
 	place
-	web     *web
-	url     string
-	secrets secrets
-	now     func() time.Time
+	url       string
+	secrets   secrets
+	options   ChannelOptions
+	transport *http.Transport
 
 	// write makes the body of a part, and the headers that it needs.
 	write func(m Message, part int, text string) (http.Header, []byte)
@@ -33,26 +32,40 @@ type posting struct {
 	read func(status int, body []byte) reply
 }
 
+// urlSettings are the settings that every channel with a secret URL has.
+type urlSettings struct {
+	Type    string `json:"type"`
+	URL     string `json:"url"`
+	URLFile string `json:"url_file"`
+}
+
+// newPosting returns a channel that posts to u, in parts of at most room as measured by
+// size. The caller sets write and read.
+func newPosting(name string, u *url.URL, room int, size func(string) int, o ChannelOptions) *posting {
+	return &posting{
+		place:     place{name: name, to: u.Host, mark: markOf(u.String()), room: room, size: size},
+		url:       u.String(),
+		secrets:   secrets{u.RequestURI()},
+		options:   o,
+		transport: newTransport(o),
+	}
+}
+
 // Send posts one part.
 func (p *posting) Send(ctx context.Context, m Message, part int, text string) error {
 	header, body := p.write(m, part, text)
-	a, err := p.web.post(ctx, p.url, header, body)
+	a, err := p.post(ctx, header, body)
 	if err != nil {
 		return err
 	}
 	return p.judge(a)
 }
 
-// web makes requests, each once. net/http repeats one by itself where a reused
-// connection turns out to be closed, where the request has an idempotency key, or
-// where an HTTP/2 server says that it did nothing. So every request here has a
-// connection of its own, speaks HTTP/1, and has a body that is read only once.
-type web struct {
-	transport *http.Transport
-	timeout   time.Duration
-}
-
-func newWeb(o ChannelOptions) *web {
+// newTransport returns a transport that never repeats a request. net/http retries when a
+// reused connection turns out to be closed, when the request has an idempotency key, or
+// when an HTTP/2 server reports that it did nothing. So each request gets a new HTTP/1
+// connection, and post gives it a body that can be read only once.
+func newTransport(o ChannelOptions) *http.Transport {
 	var http1 http.Protocols
 	http1.SetHTTP1(true)
 	transport := outbound.Transport(&http.Transport{
@@ -73,7 +86,7 @@ func newWeb(o ChannelOptions) *web {
 			return u, nil
 		}
 	}
-	return &web{timeout: o.Timeout, transport: transport}
+	return transport
 }
 
 // maxAnswer is how much of an answer is read. Every platform says it in less.
@@ -90,12 +103,12 @@ type answer struct {
 
 // post makes one request. Its error says whether it may have arrived: a request is
 // written only once there is a connection for it, through TLS and any proxy.
-func (w *web) post(ctx context.Context, to string, header http.Header, body []byte) (answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, w.timeout)
+func (p *posting) post(ctx context.Context, header http.Header, body []byte) (answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, p.options.Timeout)
 	defer cancel()
 	var begun atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { begun.Store(true) }})
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, to, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url, bytes.NewReader(body))
 	if err != nil {
 		return answer{}, notSent("the request is invalid: check the URL") // not reached: the settings were checked
 	}
@@ -103,7 +116,7 @@ func (w *web) post(ctx context.Context, to string, header http.Header, body []by
 	r.Header = header
 	r.Header.Set("User-Agent", cmp.Or(header.Get("User-Agent"), "agentmbx"))
 	// Not an http.Client: it would follow redirects and put the URL into its errors.
-	res, err := w.transport.RoundTrip(r)
+	res, err := p.transport.RoundTrip(r)
 	switch {
 	case err != nil && !begun.Load():
 		return answer{}, cannotConnect(err)
@@ -137,13 +150,10 @@ func (r refusal) Error() string { return string(r) }
 // own text is not shown: it may repeat an address with its secrets, or what came back.
 func trouble(err error) string {
 	var (
-		ours        refusal
-		dns         *net.DNSError
-		certificate *tls.CertificateVerificationError
-		record      tls.RecordHeaderError
-		operation   *net.OpError
-		network     net.Error
-		errno       syscall.Errno
+		ours      refusal
+		operation *net.OpError
+		network   net.Error
+		errno     syscall.Errno
 	)
 	switch {
 	case errors.As(err, &ours):
@@ -154,11 +164,11 @@ func trouble(err error) string {
 		return "interrupted"
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &network) && network.Timeout():
 		return "timed out"
-	case errors.As(err, &dns):
+	case errors.As(err, new(*net.DNSError)):
 		return "DNS lookup failed"
-	case errors.As(err, &certificate):
+	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return "the server's certificate failed verification"
-	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, &record):
+	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, new(tls.RecordHeaderError)):
 		return "the server did not respond with TLS"
 	case errors.As(err, &operation) && operation.Op == "remote error":
 		return "the server rejected the TLS handshake"

@@ -34,7 +34,7 @@ func (p *posting) judge(a answer) error {
 	switch s := a.status; {
 	case s == http.StatusTooManyRequests, r.blocked:
 		e := notSent(text)
-		e.RetryAfter = min(max(r.wait, retryAfter(a.header, p.now)), maxRetryAfter)
+		e.RetryAfter = min(max(r.wait, retryAfter(a.header, p.options.Now)), maxRetryAfter)
 		return e
 	case s/100 == 2 && r.took:
 		return nil
@@ -49,15 +49,12 @@ func (p *posting) judge(a answer) error {
 	case s == http.StatusRequestTimeout, s == http.StatusConflict: // 409: it may be there already
 		return doubtful(text)
 	case s/100 == 4 && r.never:
-		return &SendError{Class: Fatal, Err: errors.New(text)}
+		return fatal(text)
 	case s/100 == 4:
 		return notSent(text)
 	}
 	return doubtful(text)
 }
-
-func notSent(text string) *SendError  { return &SendError{Class: NotSent, Err: errors.New(text)} }
-func doubtful(text string) *SendError { return &SendError{Class: Doubtful, Err: errors.New(text)} }
 
 // gone reports whether a status says that the place, or the right to write there,
 // is not there. It counts only from the platform itself: a proxy says 404 while a

@@ -16,9 +16,7 @@ import (
 
 // ntfySettings are those of a topic of ntfy.sh or of a server of one's own.
 type ntfySettings struct {
-	Type         string `json:"type"`
-	URL          string `json:"url"` // with the topic
-	URLFile      string `json:"url_file"`
+	urlSettings         // the URL includes the topic
 	Token        string `json:"token"` // a protected topic requires Token, or User and Password
 	TokenFile    string `json:"token_file"`
 	User         string `json:"user"`
@@ -46,26 +44,21 @@ func (s *ntfySettings) channel(name string, o ChannelOptions) (Channel, error) {
 	case s.Priority < 0 || s.Priority > 5:
 		return nil, errors.New("priority must be 1 to 5")
 	}
-	size := func(s string) int { return len(s) }
-	return ntfyChannel{&posting{
-		place:   place{name: name, to: u.Host, mark: markOf(u.String()), room: ntfyText, size: size},
-		web:     newWeb(o),
-		url:     u.String(),
-		secrets: append(hidden, u.RequestURI()),
-		now:     o.Now,
-		write: func(m Message, part int, text string) (http.Header, []byte) {
-			h := http.Header{"Content-Type": {"text/plain; charset=utf-8"}}
-			h.Set("Title", mime.QEncoding.Encode("utf-8", head(m, part, size)))
-			if s.Priority > 0 {
-				h.Set("Priority", strconv.Itoa(s.Priority))
-			}
-			if authorization != "" {
-				h.Set("Authorization", authorization)
-			}
-			return h, []byte(text)
-		},
-		read: readNtfy,
-	}}, nil
+	p := newPosting(name, u, ntfyText, byteLen, o)
+	p.secrets = append(p.secrets, hidden...)
+	p.read = readNtfy
+	p.write = func(m Message, part int, text string) (http.Header, []byte) {
+		h := http.Header{"Content-Type": {"text/plain; charset=utf-8"}}
+		h.Set("Title", mime.QEncoding.Encode("utf-8", head(m, part, byteLen)))
+		if s.Priority > 0 {
+			h.Set("Priority", strconv.Itoa(s.Priority))
+		}
+		if authorization != "" {
+			h.Set("Authorization", authorization)
+		}
+		return h, []byte(text)
+	}
+	return ntfyChannel{p}, nil
 }
 
 // credentials returns the Authorization header, which is empty for a public topic,

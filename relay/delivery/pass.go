@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -161,11 +162,7 @@ type turn struct {
 func (c *Courier) drain(ctx context.Context, over func() bool, name string, left int) turn {
 	t := turn{channel: name, states: map[string]int{}, left: left}
 	for ; t.left > 0 && !over(); t.left-- {
-		var due []store.Delivery
-		err := c.o.Store.View(ctx, func(r store.Reader) (err error) {
-			due, err = c.next(r, name, c.now())
-			return err
-		})
+		due, err := storetx.View(ctx, c.o.Store, func(r store.Reader) ([]store.Delivery, error) { return c.next(r, name, c.now()) })
 		if err != nil {
 			t.left, t.err = 0, fmt.Errorf("read due deliveries for channel %s: %w", name, err)
 			return t

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -31,10 +32,7 @@ func (c *Courier) Recover(ctx context.Context) (b Backlog, err error) {
 	}()
 	exclusive := !c.shared || store.Term(ctx) != 0
 	for n := tidyPage; exclusive && n == tidyPage; b.Found += int64(n) {
-		err := c.o.Store.Update(ctx, func(tx store.Tx) (err error) {
-			n, err = c.recoverPage(tx)
-			return err
-		})
+		n, err = storetx.Update(ctx, c.o.Store, c.recoverPage)
 		if err != nil {
 			return b, fmt.Errorf("recover interrupted alert deliveries: %w", err)
 		}
@@ -60,7 +58,7 @@ func (c *Courier) recoverPage(tx store.Tx) (int, error) {
 		return 0, err
 	}
 	for _, d := range left {
-		died := &SendError{Class: Doubtful, Err: errors.New("the relay stopped while sending this alert")}
+		died := doubtful("the relay stopped while sending this alert")
 		if err := tx.PutDelivery(c.after(d, died, c.now())); err != nil {
 			return 0, err
 		}

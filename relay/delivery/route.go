@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -28,11 +29,7 @@ const (
 // page is one transaction: an alert is either there or was made deliveries of.
 func (c *Courier) route(ctx context.Context, over func() bool) (alerts int, err error) {
 	for range alertPages {
-		n := 0
-		err := c.o.Store.Update(ctx, func(tx store.Tx) (err error) {
-			n, err = c.routePage(tx, c.now())
-			return err
-		})
+		n, err := storetx.Update(ctx, c.o.Store, c.routePage)
 		if err != nil {
 			return alerts, fmt.Errorf("route alerts: %w", err)
 		}
@@ -43,12 +40,12 @@ func (c *Courier) route(ctx context.Context, over func() bool) (alerts int, err 
 	return alerts, nil
 }
 
-func (c *Courier) routePage(tx store.Tx, now time.Time) (int, error) {
+func (c *Courier) routePage(tx store.Tx) (int, error) {
 	alerts, err := tx.Alerts(alertPage)
 	if err != nil || len(alerts) == 0 {
 		return 0, err
 	}
-	return len(alerts), c.takeUp(tx, alerts, now)
+	return len(alerts), c.takeUp(tx, alerts, c.now())
 }
 
 // takeUp makes deliveries of alerts in their place.

@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -21,8 +22,7 @@ func (c *Courier) recoverPeers(ctx context.Context) error {
 	if !c.shared {
 		return nil
 	}
-	var left bool
-	err := c.o.Store.View(ctx, func(r store.Reader) (err error) { left, err = c.interrupted(r); return err })
+	left, err := storetx.View(ctx, c.o.Store, c.interrupted)
 	if err == nil && left {
 		_, err = c.Recover(ctx)
 	}

@@ -10,11 +10,7 @@ import (
 
 // slackSettings are those of an incoming webhook of Slack, or of a server that takes
 // the same.
-type slackSettings struct {
-	Type    string `json:"type"`
-	URL     string `json:"url"`
-	URLFile string `json:"url_file"`
-}
+type slackSettings urlSettings
 
 // slackText is what Slack shows as one message; a longer text it cuts up as it likes.
 const slackText = 4000
@@ -25,18 +21,13 @@ func (s *slackSettings) channel(name string, o ChannelOptions) (Channel, error) 
 		return nil, err
 	}
 	size := func(s string) int { return wire.UTF16Len(slackEscape.Replace(s)) }
-	return &posting{
-		place:   place{name: name, to: u.Host, mark: markOf(u.String()), room: slackText - headRoom - 1, size: size},
-		web:     newWeb(o),
-		url:     u.String(),
-		secrets: secrets{u.RequestURI()},
-		now:     o.Now,
-		write: func(m Message, part int, text string) (http.Header, []byte) {
-			b := wire.AppendString([]byte(`{"text":`), slackEscape.Replace(head(m, part, size)+"\n"+text))
-			return http.Header{"Content-Type": {"application/json"}}, append(b, `,"mrkdwn":false,"unfurl_links":false,"unfurl_media":false}`...)
-		},
-		read: readSlack,
-	}, nil
+	p := newPosting(name, u, slackText-headRoom-1, size, o)
+	p.read = readSlack
+	p.write = func(m Message, part int, text string) (http.Header, []byte) {
+		b := wire.AppendString([]byte(`{"text":`), slackEscape.Replace(head(m, part, size)+"\n"+text))
+		return http.Header{"Content-Type": {"application/json"}}, append(b, `,"mrkdwn":false,"unfurl_links":false,"unfurl_media":false}`...)
+	}
+	return p, nil
 }
 
 // slackEscape keeps a text from naming people, channels and links: these stand in
@@ -52,15 +43,10 @@ var slackNever = []string{
 // readSlack reads ok, or one word in lower case.
 func readSlack(status int, body []byte) reply {
 	word := strings.TrimSpace(string(body))
-	for i := range len(word) {
-		if ch := word[i]; ch != '_' && (ch < 'a' || ch > 'z') {
-			return reply{}
-		}
-	}
-	if word == "" || len(word) > 64 {
+	switch {
+	case word == "" || len(word) > 64 || strings.Trim(word, "_abcdefghijklmnopqrstuvwxyz") != "":
 		return reply{}
-	}
-	if word == "ok" {
+	case word == "ok":
 		return reply{took: true}
 	}
 	return reply{never: gone(status) || slices.Contains(slackNever, word), said: word}

@@ -71,7 +71,7 @@ func (s *smtpSettings) channel(name string, o ChannelOptions) (Channel, error) {
 	s.Port = cmp.Or(s.Port, port)
 	encode := base64.StdEncoding.EncodeToString
 	return &mailing{
-		place:    place{name: name, to: oneLine(strings.Join(s.To, ", ")), mark: markOf(s.To...), room: mailText, size: func(s string) int { return len(s) }},
+		place:    place{name: name, to: oneLine(strings.Join(s.To, ", ")), mark: markOf(s.To...), room: mailText, size: byteLen},
 		settings: *s,
 		address:  net.JoinHostPort(s.Host, strconv.Itoa(s.Port)),
 		secrets:  secrets{s.Password, encode([]byte(s.Password)), encode([]byte("\x00" + s.User + "\x00" + s.Password))},
@@ -145,7 +145,7 @@ func (c *mailing) judge(ctx context.Context, err error, silence Class) error {
 	text := at.what + ": " + c.said(answer)
 	switch answer.Code / 100 {
 	case 5:
-		return &SendError{Class: Fatal, Err: errors.New(text)}
+		return fatal(text)
 	case 4:
 		return notSent(text)
 	case 2:

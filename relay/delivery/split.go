@@ -42,6 +42,8 @@ func split(text string, room int, size func(string) int) []string {
 	return append(pieces, text[:n]+more)
 }
 
+func byteLen(s string) int { return len(s) }
+
 // fit is how many bytes of a text make the next piece; 0 only for an empty text.
 func fit(text string, room int, size func(string) int) int {
 	end, used, line, space := 0, 0, 0, 0

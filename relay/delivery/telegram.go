@@ -49,19 +49,15 @@ func (s *telegramSettings) channel(name string, o ChannelOptions) (Channel, erro
 	case !telegramChat.MatchString(chat):
 		return nil, errors.New("chat_id must be a numeric chat ID or a channel's @name")
 	}
-	return &posting{
-		place:   place{name: name, to: "chat " + chat, mark: markOf(chat), room: telegramText - headRoom - 1, size: wire.UTF16Len[string]},
-		web:     newWeb(o),
-		url:     u.JoinPath("bot"+token, "sendMessage").String(),
-		secrets: secrets{token},
-		now:     o.Now,
-		write: func(m Message, part int, text string) (http.Header, []byte) { // without parse_mode a text is only text
-			b := wire.AppendString([]byte(`{"chat_id":`), chat)
-			b = wire.AppendString(append(b, `,"text":`...), head(m, part, wire.UTF16Len[string])+"\n"+text)
-			return http.Header{"Content-Type": {"application/json"}}, append(b, `,"link_preview_options":{"is_disabled":true}}`...)
-		},
-		read: readTelegram,
-	}, nil
+	p := newPosting(name, u.JoinPath("bot"+token, "sendMessage"), telegramText-headRoom-1, wire.UTF16Len[string], o)
+	p.to, p.mark, p.secrets = "chat "+chat, markOf(chat), secrets{token}
+	p.read = readTelegram
+	p.write = func(m Message, part int, text string) (http.Header, []byte) { // without parse_mode a text is only text
+		b := wire.AppendString([]byte(`{"chat_id":`), chat)
+		b = wire.AppendString(append(b, `,"text":`...), head(m, part, wire.UTF16Len[string])+"\n"+text)
+		return http.Header{"Content-Type": {"application/json"}}, append(b, `,"link_preview_options":{"is_disabled":true}}`...)
+	}
+	return p, nil
 }
 
 // telegramNever are pieces of what Telegram says with a 400 when a chat can't be

@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -118,7 +117,7 @@ func (c *Courier) amended(d store.Delivery, now time.Time) (store.Delivery, bool
 		why = "the channel has accepted no alerts for a day"
 	}
 	if why != "" {
-		return c.after(d, &SendError{Class: Fatal, Err: errors.New(why)}, now), true
+		return c.after(d, fatal(why), now), true
 	}
 	longest := maxRetryAfter
 	if untold(d) {

@@ -20,9 +20,7 @@ import (
 
 // webhookSettings are those of a channel that posts JSON to a program.
 type webhookSettings struct {
-	Type       string `json:"type"`
-	URL        string `json:"url"`
-	URLFile    string `json:"url_file"`
+	urlSettings
 	Secret     string `json:"secret"` // signs what is sent; "" for no signature
 	SecretFile string `json:"secret_file"`
 	Insecure   bool   `json:"insecure"` // allows http:// to other machines
@@ -46,17 +44,14 @@ func (s *webhookSettings) channel(name string, o ChannelOptions) (Channel, error
 	if err != nil {
 		return nil, err
 	}
-	return &posting{
-		place:   place{name: name, to: u.Host, mark: markOf(u.String()), room: webhookText, size: func(s string) int { return len(wire.AppendString(nil, s)) - len(`""`) }},
-		web:     newWeb(o),
-		url:     u.String(),
-		secrets: secrets{u.RequestURI(), secret},
-		now:     o.Now,
-		write: func(m Message, part int, text string) (http.Header, []byte) {
-			return webhookRequest(m, part, text, key, o.Now())
-		},
-		read: readWebhook,
-	}, nil
+	size := func(s string) int { return len(wire.AppendString(nil, s)) - len(`""`) }
+	p := newPosting(name, u, webhookText, size, o)
+	p.secrets = append(p.secrets, secret)
+	p.read = readWebhook
+	p.write = func(m Message, part int, text string) (http.Header, []byte) {
+		return webhookRequest(m, part, text, key, o.Now())
+	}
+	return p, nil
 }
 
 // signingKey reads a secret as the Standard Webhooks have it. "" is none.

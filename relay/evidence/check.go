@@ -2,12 +2,14 @@ package evidence
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -58,9 +60,7 @@ func Check(e Event, now time.Time) (Event, error) {
 		}
 		e.ID = id
 	}
-	if e.Schema == "" {
-		e.Schema = Schema
-	}
+	e.Schema = cmp.Or(e.Schema, Schema)
 	if e.At.IsZero() {
 		e.At = now
 	}
@@ -90,9 +90,7 @@ func Check(e Event, now time.Time) (Event, error) {
 		return e, err
 	}
 	e.Payload = payload
-	if e.DigestScheme == "" {
-		e.DigestScheme = DigestScheme
-	}
+	e.DigestScheme = cmp.Or(e.DigestScheme, DigestScheme)
 	switch {
 	case e.DigestScheme != DigestScheme:
 		return e, refuse(CodeBadDigest, "digest_scheme must be %s", DigestScheme)
@@ -138,15 +136,7 @@ func CheckSession(org uuid.UUID, session string, version int64) error {
 
 func isName(s string) bool {
 	n := utf8.RuneCountInString(s)
-	if n < 1 || n > MaxName || !utf8.ValidString(s) {
-		return false
-	}
-	for _, r := range s {
-		if r < ' ' || r == 0x7f {
-			return false
-		}
-	}
-	return true
+	return n >= 1 && n <= MaxName && utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f })
 }
 
 // digestOf checks a payload, and answers its canonical form and the digest of that.

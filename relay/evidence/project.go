@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -204,9 +205,7 @@ func (p *projection) fences(ctx context.Context, places []int) map[int]Fencing {
 		}
 		if a.err != nil {
 			err := fmt.Errorf("check the session: %w", a.err)
-			if p.database == nil {
-				p.database = err
-			}
+			p.database = cmp.Or(p.database, err)
 			p.retry(i, err)
 			continue
 		}
@@ -260,9 +259,7 @@ func sinkFailure(err error) error { return fmt.Errorf("the sink failed: %w", err
 
 // sinkFailed has rows tried again with which the sink failed as a whole.
 func (p *projection) sinkFailed(places []int, err error) {
-	if p.sink == nil {
-		p.sink = fmt.Errorf("write to the sink: %w", err)
-	}
+	p.sink = cmp.Or(p.sink, fmt.Errorf("write to the sink: %w", err))
 	for _, i := range places {
 		if err := sinkFailure(err); p.o.Patient || errors.Is(err, ErrSinkMisconfigured) {
 			p.again(i, Pending, err)

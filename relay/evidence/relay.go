@@ -1,10 +1,12 @@
 package evidence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
@@ -81,26 +83,18 @@ type Relay struct {
 
 // New makes a relay. Its bounds are checked by whoever reads the settings.
 func New(o Options) *Relay {
-	orDefault(&o.PollInterval, PollIntervals)
-	orDefault(&o.BatchSize, BatchSizes)
-	orDefault(&o.MaxAttempts, MaxAttempts)
-	orDefault(&o.RecoverAfter, RecoverAfters)
-	orDefault(&o.OperationTimeout, OperationTimeouts)
-	orDefault(&o.ErrorBackoff, ErrorBackoffs)
-	orDefault(&o.ShutdownTimeout, ShutdownTimeouts)
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.PollInterval = cmp.Or(o.PollInterval, PollIntervals.Default)
+	o.BatchSize = cmp.Or(o.BatchSize, BatchSizes.Default)
+	o.MaxAttempts = cmp.Or(o.MaxAttempts, MaxAttempts.Default)
+	o.RecoverAfter = cmp.Or(o.RecoverAfter, RecoverAfters.Default)
+	o.OperationTimeout = cmp.Or(o.OperationTimeout, OperationTimeouts.Default)
+	o.ErrorBackoff = cmp.Or(o.ErrorBackoff, ErrorBackoffs.Default)
+	o.ShutdownTimeout = cmp.Or(o.ShutdownTimeout, ShutdownTimeouts.Default)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}
 	return &Relay{o}
-}
-
-func orDefault[T comparable](v *T, b Bound[T]) {
-	if *v == *new(T) {
-		*v = b.Default
-	}
 }
 
 // errStopped ends a batch that outlived the time for a stop.
@@ -207,12 +201,7 @@ func (r *Relay) bury(ctx context.Context, b *Batch, p *projection) error {
 // record has the outbox store those outcomes that stand. It counts what was stored, and
 // tells of what a person has to look at.
 func (r *Relay) record(ctx context.Context, b *Batch, outcomes []Outcome) error {
-	var ended []Outcome
-	for _, o := range outcomes {
-		if o.State != "" {
-			ended = append(ended, o)
-		}
-	}
+	ended := slices.DeleteFunc(slices.Clone(outcomes), func(o Outcome) bool { return o.State == "" })
 	if len(ended) == 0 {
 		return nil
 	}

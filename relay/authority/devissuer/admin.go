@@ -1,10 +1,8 @@
 package devissuer
 
 import (
-	"bytes"
 	"context"
 	"crypto/subtle"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -135,35 +133,37 @@ func Dial(dir string) (*Client, error) {
 
 // Approve is Issuer.Approve.
 func (c *Client) Approve(ctx context.Context, code, account, org string) (l Login, err error) {
-	return l, c.call(ctx, "/approve", approval{Code: code, Account: account, Org: org}, &l)
+	return invoke[Login](ctx, c, "/approve", approval{Code: code, Account: account, Org: org})
 }
 
 // Deny is Issuer.Deny.
 func (c *Client) Deny(ctx context.Context, code string) (l Login, err error) {
-	return l, c.call(ctx, "/approve", approval{Code: code, Deny: true}, &l)
+	return invoke[Login](ctx, c, "/approve", approval{Code: code, Deny: true})
 }
 
 // Hosts is Issuer.Hosts.
 func (c *Client) Hosts(ctx context.Context) (hosts []Host, err error) {
-	return hosts, c.call(ctx, "/hosts", struct{}{}, &hosts)
+	return invoke[[]Host](ctx, c, "/hosts", struct{}{})
 }
 
 // Rotate is Issuer.Rotate.
 func (c *Client) Rotate(ctx context.Context, drop bool) (r Rotated, err error) {
-	return r, c.call(ctx, "/rotate", map[string]bool{"drop": drop}, &r)
+	return invoke[Rotated](ctx, c, "/rotate", map[string]bool{"drop": drop})
 }
 
 // Revoke is Issuer.Revoke.
 func (c *Client) Revoke(ctx context.Context, who, reason string) (r Revoked, err error) {
-	return r, c.call(ctx, "/revoke", map[string]string{"who": who, "reason": reason}, &r)
+	return invoke[Revoked](ctx, c, "/revoke", map[string]string{"who": who, "reason": reason})
+}
+
+// invoke calls an admin endpoint and returns its decoded response.
+func invoke[T any](ctx context.Context, c *Client, path string, q any) (result T, err error) {
+	err = c.call(ctx, path, q, &result)
+	return result, err
 }
 
 func (c *Client) call(ctx context.Context, path string, q, to any) error {
-	body, err := json.Marshal(q)
-	if err != nil {
-		return err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.door.URL+path, bytes.NewReader(body))
+	req, err := newJSONRequest(ctx, c.door.URL+path, q)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package devissuer
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -201,7 +200,7 @@ func (i *Issuer) serveDenials(w http.ResponseWriter, r *http.Request) {
 	d, err := i.denyList()
 	if err != nil {
 		i.o.Log.Error("could not sign the deny list", "err", err)
-		reply(w, nil, refuse(http.StatusInternalServerError, codeServer, "internal error: see the issuer's log"))
+		reply(w, nil, errInternal)
 		return
 	}
 	w.Header().Set("ETag", d.etag)
@@ -220,11 +219,7 @@ func (i *Issuer) serveDenials(w http.ResponseWriter, r *http.Request) {
 func (i *Issuer) push(ctx context.Context, token string) (added int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
-	body, err := json.Marshal(map[string]string{"token": token})
-	if err != nil {
-		return 0, err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, i.o.Relay+"/v2/relay/deny", bytes.NewReader(body))
+	req, err := newJSONRequest(ctx, i.o.Relay+"/v2/relay/deny", map[string]string{"token": token})
 	if err != nil {
 		return 0, err
 	}

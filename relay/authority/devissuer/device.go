@@ -1,8 +1,8 @@
 package devissuer
 
 import (
+	"cmp"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
@@ -56,7 +56,7 @@ func (i *Issuer) deviceCode(r *request) (any, error) {
 		return nil, err
 	}
 	if v["client_id"] != cliClientID {
-		return nil, refuse(http.StatusUnauthorized, codeClient, "client_id must be %s", cliClientID)
+		return nil, badClient("client_id must be %s", cliClientID)
 	}
 	fp, err := wire.ParseFingerprint(v["host_fingerprint"])
 	if err != nil || !wire.ValidHostName(v["host"]) {
@@ -97,7 +97,7 @@ func (i *Issuer) deviceToken(r *request) (any, error) {
 	case v["grant_type"] != deviceGrant:
 		return nil, refuse(http.StatusBadRequest, codeGrantType, "grant_type must be %s", deviceGrant)
 	case v["client_id"] != cliClientID:
-		return nil, refuse(http.StatusUnauthorized, codeClient, "client_id must be %s", cliClientID)
+		return nil, badClient("client_id must be %s", cliClientID)
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -134,12 +134,8 @@ var ownerName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
 // Approve lets the login of a user code in, for an account ("dev" when none is
 // named) of an organization (the same). ErrNotFound when no login has the code.
 func (i *Issuer) Approve(code, account, org string) (Login, error) {
-	if account == "" {
-		account = defaultOwner
-	}
-	if org == "" {
-		org = account
-	}
+	account = cmp.Or(account, defaultOwner)
+	org = cmp.Or(org, account)
 	if !ownerName.MatchString(account) || !ownerName.MatchString(org) {
 		return Login{}, refusal{ErrBadCall, "account and organisation names must have 1 to 64 letters, digits or . _ @ - and start with a letter or digit"}
 	}
@@ -184,10 +180,7 @@ func (i *Issuer) forgetLogin(l *login) {
 // servePage serves the verification URL of a login. Approval requires access to the
 // issuer's folder, so the page only shows the command.
 func (i *Issuer) servePage(w http.ResponseWriter, r *http.Request) {
-	code := userCode(r.URL.Query().Get("user_code"))
-	if code == "" {
-		code = "CODE"
-	}
+	code := cmp.Or(userCode(r.URL.Query().Get("user_code")), "CODE")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	fmt.Fprintf(w, "This is an agentmbx accounts issuer for development.\n\nTo approve the login, run this on the issuer's machine, where DIR is the issuer's folder:\n\n  agentmbx accounts approve %s --dir DIR\n", code)
@@ -238,10 +231,7 @@ func newID(prefix string) string {
 	return prefix + hex.EncodeToString(b)
 }
 
-// hashOf is how secrets of others are kept.
-func hashOf(s string) string {
-	sum := sha256.Sum256([]byte(s))
-	return hex.EncodeToString(sum[:])
-}
+// hashOf returns the form in which bearer tokens and device codes are stored.
+func hashOf(s string) string { return wire.HashHex([]byte(s)) }
 
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }

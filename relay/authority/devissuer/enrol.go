@@ -3,6 +3,7 @@ package devissuer
 import (
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -48,30 +49,27 @@ func (i *Issuer) openSession(l *login, now time.Time) (bearer string, err error)
 	return bearer, err
 }
 
-// session finds the one of a request's bearer. Under mu.
-func (i *Issuer) session(r *request) (session, error) {
-	scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if strings.EqualFold(scheme, "Bearer") {
-		// By the hash: how long the search takes says nothing of any bearer.
+// withSession returns a handler that authenticates the request's bearer token and then
+// calls f with mu held.
+func (i *Issuer) withSession(f func(*request, session) (any, error)) call {
+	return func(r *request) (any, error) {
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+		// Comparing hashes keeps the duration of the search from revealing any token.
 		hash := hashOf(strings.TrimSpace(bearer))
 		for _, s := range i.state.Sessions {
-			if s.Hash == hash && s.Ends.After(i.o.Now()) {
-				return s, nil
+			if strings.EqualFold(scheme, "Bearer") && s.Hash == hash && s.Ends.After(i.o.Now()) {
+				return f(r, s)
 			}
 		}
+		return nil, refuse(http.StatusUnauthorized, codeToken, "the session is unknown or expired: sign in again")
 	}
-	return session{}, refuse(http.StatusUnauthorized, codeToken, "the session is unknown or expired: sign in again")
 }
 
 // revokeSession ends the session that the body names, if it is of the caller's account.
 // Like Better Auth, it does not reveal whether that session existed.
-func (i *Issuer) revokeSession(r *request) (any, error) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	s, err := i.session(r)
-	if err != nil {
-		return nil, err
-	}
+func (i *Issuer) revokeSession(r *request, s session) (any, error) {
 	var q struct {
 		Token string `json:"token"`
 	}
@@ -82,7 +80,7 @@ func (i *Issuer) revokeSession(r *request) (any, error) {
 		return nil, badRequest(`the body must be {"token": "<session token>"}`)
 	}
 	// The session's nonce is useless from now on; challenge removes it when it expires.
-	err = i.change(func(st *state) error {
+	err := i.change(func(st *state) error {
 		st.Sessions = slices.DeleteFunc(st.Sessions, func(x session) bool { return x.Hash == hash && x.Account == s.Account })
 		return nil
 	})
@@ -90,13 +88,7 @@ func (i *Issuer) revokeSession(r *request) (any, error) {
 }
 
 // challenge gives a host the nonce that its cloud key must sign.
-func (i *Issuer) challenge(r *request) (any, error) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	s, err := i.session(r)
-	if err != nil {
-		return nil, err
-	}
+func (i *Issuer) challenge(r *request, s session) (any, error) {
 	var q struct {
 		HostName string `json:"host_name"`
 		HostPub  string `json:"host_pub"`
@@ -117,11 +109,7 @@ func (i *Issuer) challenge(r *request) (any, error) {
 		return nil, refuse(http.StatusForbidden, codeDenied, "this login is for the host %s: sign in on each host", s.HostFP)
 	}
 	now := i.o.Now()
-	for hash, n := range i.nonces { // those of sessions that are over
-		if !n.expires.After(now) {
-			delete(i.nonces, hash)
-		}
-	}
+	maps.DeleteFunc(i.nonces, func(_ string, n nonce) bool { return !n.expires.After(now) })
 	n := nonce{text: secret(), name: q.HostName, host: host, cloud: cloud, expires: now.Add(nonceLife)}
 	i.nonces[s.Hash] = n
 	return map[string]any{"nonce": n.text, "expires_in": seconds(nonceLife)}, nil
@@ -140,13 +128,7 @@ type enrolment struct {
 }
 
 // enrol takes a host's cloud key.
-func (i *Issuer) enrol(r *request) (any, error) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	s, err := i.session(r)
-	if err != nil {
-		return nil, err
-	}
+func (i *Issuer) enrol(r *request, s session) (any, error) {
 	var q enrolment
 	if err := r.json(&q); err != nil {
 		return nil, err
@@ -163,7 +145,7 @@ func (i *Issuer) enrol(r *request) (any, error) {
 		return nil, err
 	}
 	var h Host
-	err = i.change(func(st *state) (err error) {
+	err := i.change(func(st *state) (err error) {
 		h, err = st.enrol(s, n, now)
 		return err
 	})

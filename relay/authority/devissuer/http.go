@@ -1,6 +1,8 @@
 package devissuer
 
 import (
+	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -45,6 +47,8 @@ func refuse(status int, code, format string, a ...any) error {
 	return &problem{status, code, fmt.Sprintf(format, a...)}
 }
 
+var errInternal = refuse(http.StatusInternalServerError, codeServer, "internal error: see the issuer's log")
+
 func badRequest(format string, a ...any) error {
 	return refuse(http.StatusBadRequest, codeRequest, format, a...)
 }
@@ -63,9 +67,9 @@ func (i *Issuer) routes() *http.ServeMux {
 	for pattern, f := range map[string]call{
 		"POST /device/code":                  i.deviceCode,
 		"POST /device/token":                 i.deviceToken,
-		"POST /v1/host/enrolments/challenge": i.challenge,
-		"POST /v1/host/enrolments":           i.enrol,
-		"POST /revoke-session":               i.revokeSession,
+		"POST /v1/host/enrolments/challenge": i.withSession(i.challenge),
+		"POST /v1/host/enrolments":           i.withSession(i.enrol),
+		"POST /revoke-session":               i.withSession(i.revokeSession),
 		"POST /token":                        i.token,
 		"GET /healthz":                       func(*request) (any, error) { return map[string]bool{"ok": true}, nil },
 	} {
@@ -103,9 +107,8 @@ func address(r *http.Request) string {
 func (i *Issuer) answer(f call) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-		var large *http.MaxBytesError
 		switch {
-		case errors.As(err, &large):
+		case errors.As(err, new(*http.MaxBytesError)):
 			reply(w, nil, refuse(http.StatusRequestEntityTooLarge, codeRequest, "the request body is over %d bytes", maxBody))
 			return
 		case err != nil:
@@ -113,10 +116,9 @@ func (i *Issuer) answer(f call) http.HandlerFunc {
 			return
 		}
 		v, err := f(&request{r, body})
-		var p *problem
-		if err != nil && !errors.As(err, &p) {
+		if err != nil && !errors.As(err, new(*problem)) {
 			i.o.Log.Error("request failed", "path", r.URL.Path, "err", err)
-			err = refuse(http.StatusInternalServerError, codeServer, "internal error: see the issuer's log")
+			err = errInternal
 		}
 		reply(w, v, err)
 	}
@@ -181,10 +183,19 @@ func (i *Issuer) serveKeySet(w http.ResponseWriter, _ *http.Request) {
 	doc, err := i.keySet()
 	if err != nil {
 		i.o.Log.Error("could not encode the key set", "err", err)
-		reply(w, nil, refuse(http.StatusInternalServerError, codeServer, "internal error: see the issuer's log"))
+		reply(w, nil, errInternal)
 		return
 	}
 	w.Header().Set("Content-Type", "application/jwk-set+json")
 	w.Header().Set("Cache-Control", "no-cache")
 	_, _ = w.Write(doc)
+}
+
+// newJSONRequest returns a POST request whose body is v as JSON.
+func newJSONRequest(ctx context.Context, url string, v any) (*http.Request, error) {
+	body, err := json.Marshal(v)
+	if err != nil {
+		return nil, err
+	}
+	return http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 }

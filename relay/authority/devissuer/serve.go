@@ -35,19 +35,17 @@ func (i *Issuer) Serve(ctx context.Context, l net.Listener, ready func() error) 
 		return errors.Join(err, l.Close())
 	}
 	d := door{URL: "http://" + own.Addr().String(), Token: secret()}
-	doc, err := json.Marshal(d)
-	if err != nil {
-		return errors.Join(err, own.Close(), l.Close())
-	}
 	path := filepath.Join(i.o.Dir, doorFile)
-	if err := safefile.Write(path, doc, true); err != nil {
-		return errors.Join(err, own.Close(), l.Close())
+	doc, err := json.Marshal(d)
+	if err == nil {
+		err = safefile.Write(path, doc, true)
 	}
 	defer os.Remove(path) // a command says the same of one that leads nowhere
-	if ready != nil {
-		if err := ready(); err != nil {
-			return errors.Join(err, own.Close(), l.Close())
-		}
+	if err == nil && ready != nil {
+		err = ready()
+	}
+	if err != nil {
+		return errors.Join(err, own.Close(), l.Close())
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return i.serve(ctx, l, i) })

@@ -3,6 +3,7 @@ package devissuer
 import (
 	"encoding/base64"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"strings"
 	"time"
@@ -155,14 +156,11 @@ func (i *Issuer) client(token string, now time.Time) (Host, error) {
 // twice, an extension that must be understood and is not.
 func peek(token string) (a assertion, err error) {
 	parts := strings.Split(token, ".")
-	if len(parts) != 3 {
-		return a, wire.ErrMalformed
-	}
 	var header struct {
 		Alg  string          `json:"alg"`
 		Crit json.RawMessage `json:"crit"`
 	}
-	if err := readPart(parts[0], &header); err != nil || header.Alg != algEdDSA || header.Crit != nil {
+	if len(parts) != 3 || readPart(parts[0], &header) != nil || header.Alg != algEdDSA || header.Crit != nil {
 		return a, wire.ErrMalformed
 	}
 	return a, readPart(parts[1], &a)
@@ -203,11 +201,7 @@ func (i *Issuer) once(id string, now, ends time.Time, replayed error) error {
 		return replayed
 	}
 	if len(i.seen) >= maxJTIs {
-		for old, until := range i.seen {
-			if !until.After(now) {
-				delete(i.seen, old)
-			}
-		}
+		maps.DeleteFunc(i.seen, func(_ string, until time.Time) bool { return !until.After(now) })
 		if len(i.seen) >= maxJTIs {
 			return refuse(http.StatusServiceUnavailable, codeUnavailable, "too many requests: try again in a few minutes")
 		}

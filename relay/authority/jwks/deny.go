@@ -2,9 +2,11 @@ package jwks
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -156,16 +158,13 @@ func (d *denials) fetch(ctx context.Context) (string, error) {
 	etag := d.current.etag
 	d.mu.Unlock()
 	got, err := d.web.get(ctx, d.url, etag, largestList)
-	if err == nil {
-		err = listError(got, etag)
-	}
-	if err != nil {
-		return "", fmt.Errorf("fetch the deny list: %w", err)
-	}
-	if got.status == http.StatusNotModified {
+	token := string(bytes.TrimSpace(got.body))
+	if err == nil && got.status == http.StatusNotModified && etag != "" {
 		return "", nil
 	}
-	token := string(bytes.TrimSpace(got.body))
+	if err = cmp.Or(err, listError(got.status, token)); err != nil {
+		return "", fmt.Errorf("fetch the deny list: %w", err)
+	}
 	list := pulled{hash: wire.Hash([]byte(token)), etag: sendable(got.etag)}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -177,15 +176,14 @@ func (d *denials) fetch(ctx context.Context) (string, error) {
 	return token, nil
 }
 
-func listError(got answer, etag string) error {
+// listError returns an error unless a response contains a deny list.
+func listError(status int, token string) error {
 	switch {
-	case got.status == http.StatusNotModified && etag == "":
+	case status == http.StatusNotModified:
 		return unchanged
-	case got.status == http.StatusNotModified:
-		return nil
-	case got.status != http.StatusOK:
-		return badStatus(got.status)
-	case len(bytes.TrimSpace(got.body)) == 0:
+	case status != http.StatusOK:
+		return badStatus(status)
+	case token == "":
 		return emptyList
 	}
 	return nil
@@ -193,13 +191,8 @@ func listError(got answer, etag string) error {
 
 // sendable is an ETag that can be sent back. Without one the list is fetched again.
 func sendable(etag string) string {
-	if len(etag) > 1<<10 {
+	if len(etag) > 1<<10 || strings.ContainsFunc(etag, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return ""
-	}
-	for _, b := range []byte(etag) {
-		if b < ' ' || b > '~' {
-			return ""
-		}
 	}
 	return etag
 }

@@ -168,16 +168,14 @@ func troubleOf(err error) trouble {
 	if proxyErr := outbound.Failure(err); proxyErr != nil {
 		return trouble(proxyErr.Error())
 	}
-	var dns *net.DNSError
-	var certificate *tls.CertificateVerificationError
 	var errno syscall.Errno
 	var network net.Error
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &network) && network.Timeout():
 		return slow
-	case errors.As(err, &dns):
+	case errors.As(err, new(*net.DNSError)):
 		return nameless
-	case errors.As(err, &certificate):
+	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return untrusted
 	case errors.As(err, &errno):
 		return noAnswer + trouble(": "+errno.Error())

@@ -73,12 +73,11 @@ func New(ctx context.Context, o Options) (*Authority, error) {
 		}
 	}
 	log := cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	now := o.Now
-	if now == nil {
-		now = time.Now
+	if o.Now == nil {
+		o.Now = time.Now
 	}
 	// Ages are between wall clocks: a set that was saved has no other.
-	wall := func() time.Time { return now().Round(0).UTC() }
+	wall := func() time.Time { return o.Now().Round(0).UTC() }
 	web := newWeb(o.Transport)
 	a := &Authority{
 		issuer: o.Issuer, audience: o.Audience, extraAudiences: slices.Clone(o.ExtraAudiences), now: wall,

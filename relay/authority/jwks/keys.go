@@ -177,15 +177,7 @@ func (k jwkMembers) forTokens() bool {
 
 func allowsVerify(ops jsontext.Value) bool {
 	var all []jsontext.Value
-	if wire.Decode(ops, &all) != nil {
-		return false
-	}
-	for _, op := range all {
-		if textOf(op).s == "verify" {
-			return true
-		}
-	}
-	return false
+	return wire.Decode(ops, &all) == nil && slices.ContainsFunc(all, func(op jsontext.Value) bool { return textOf(op).s == "verify" })
 }
 
 // curveKey returns the Ed25519 or P-256 key of a JWK. ok is false if it is malformed.

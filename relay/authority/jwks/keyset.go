@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -193,10 +195,7 @@ func (s *keySet) replace(keys map[string]publicKey, discovered string, at time.T
 			gone = append(gone, quote(kid))
 		}
 	}
-	detail = fmt.Sprintf("%d keys", len(keys))
-	if len(keys) == 1 {
-		detail = "1 key"
-	}
+	detail = display.Plural(len(keys), "key")
 	if len(added)+len(changed)+len(gone) == 0 {
 		return detail
 	}
@@ -231,11 +230,7 @@ func (s *keySet) save(ctx context.Context, keys map[string]publicKey, discovered
 // load takes the set that was saved. Another issuer's, or one that cannot be read,
 // is as good as none.
 func (s *keySet) load(ctx context.Context) error {
-	var b []byte
-	err := s.store.View(ctx, func(v store.Reader) (err error) {
-		b, err = v.State(stateName)
-		return err
-	})
+	b, err := storetx.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(stateName) })
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}

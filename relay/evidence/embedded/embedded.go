@@ -14,13 +14,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Store is what the outbox needs of the relay's store.
@@ -46,16 +46,6 @@ var (
 // New is the outbox in a store, which stays its opener's to close.
 func New(s Store) *Outbox { return &Outbox{store: capability.Open(s), backend: s} }
 
-func (o *Outbox) now() time.Time {
-	if o.Now != nil {
-		return o.Now()
-	}
-	return time.Now()
-}
-
-// millis is a time as the store keeps it.
-func millis(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
-
 // RowOf is an event of the store as others know it.
 func RowOf(e store.Evidence) evidence.Row {
 	return evidence.Row{
@@ -78,27 +68,22 @@ func rowsOf(list []store.Evidence) []evidence.Row {
 
 // Claim takes events whose time has come, as evidence.Outbox has it.
 func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (rows []evidence.Row, err error) {
-	now = millis(now)
-	err = o.store.Update(ctx, func(tx store.Tx) error {
+	now = backend.Millis(now)
+	return storetx.Update(ctx, o.store, func(tx store.Tx) ([]evidence.Row, error) {
 		due, err := tx.DueEvidence(now, n)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		for i := range due {
 			e := &due[i]
 			e.State, e.ClaimedAt = store.EvidenceInFlight, now
 			e.Attempts++
 			if err := tx.MoveEvidence(*e); err != nil {
-				return err
+				return nil, err
 			}
 		}
-		rows = rowsOf(due)
-		return nil
+		return rowsOf(due), nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return rows, nil
 }
 
 // alertPoison is the kind of alert about events that became poison.
@@ -108,7 +93,7 @@ const alertPoison = "evidence-poison"
 // alert in the same transaction. Events of a purged host are dropped instead: they count
 // as done, and lose their State in outcomes.
 func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done int, err error) {
-	now := millis(o.now())
+	now := backend.Now(o.Now)
 	var lost, dropped []int
 	ctx = store.WithPrefetch(ctx, func(r store.Reader) {
 		for _, end := range outcomes {
@@ -127,13 +112,13 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 			if err != nil {
 				return err
 			}
-			e.State, e.Reason = string(end.State), reason(end.Reason)
+			e.State, e.Reason = string(end.State), backend.Reason(end.Reason)
 			switch end.State {
 			case evidence.Pending:
 				e.Attempts--
-				e.AvailableAt = millis(end.AvailableAt)
+				e.AvailableAt = backend.Millis(end.AvailableAt)
 			case evidence.Failed:
-				e.AvailableAt = millis(end.AvailableAt)
+				e.AvailableAt = backend.Millis(end.AvailableAt)
 			case evidence.Delivered:
 				e.DeliveredAt = now
 			case evidence.Poison:
@@ -176,36 +161,27 @@ func poisonText(list []store.Evidence) string {
 	return fmt.Sprintf("%s cannot be projected (%s, ID %d: %s); to requeue or discard, see: agentmbx relay admin evidence list", what, e.Type, e.ID, e.Reason)
 }
 
-// reason is what is kept of one: its begin, as text.
-func reason(s string) string {
-	return strings.ReplaceAll(strings.ToValidUTF8(wire.Cut(s, 1000), "\uFFFD"), "\x00", "")
-}
-
 // recoverAtOnce is how many claims are recovered in one transaction; there are never
 // more than a few batches of them.
 const recoverAtOnce = 10_000
 
 // Recover returns stale claims to pending, as evidence.Outbox has it.
 func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error) {
-	claimedBefore, now = millis(claimedBefore), millis(now)
+	claimedBefore, now = backend.Millis(claimedBefore), backend.Millis(now)
 	find := func(r store.Reader, limit int) ([]store.Evidence, error) {
 		stale, err := r.StaleEvidence(claimedBefore, limit)
 		ahead, err2 := r.AheadEvidence(now.Add(evidence.Ahead), limit)
 		return append(stale, ahead...), errors.Join(err, err2)
 	}
-	some := false // most of the time there are none, and nothing is written
-	if err := o.store.View(ctx, func(r store.Reader) error {
-		list, err := find(r, 1)
-		some = len(list) > 0
-		return err
-	}); err != nil || !some {
+	// Usually there is nothing to recover, so avoid a write transaction.
+	first, err := storetx.View(ctx, o.store, func(r store.Reader) ([]store.Evidence, error) { return find(r, 1) })
+	if len(first) == 0 {
 		return 0, err
 	}
-	err = o.store.Update(ctx, func(tx store.Tx) error {
-		recovered = 0
+	return storetx.Update(ctx, o.store, func(tx store.Tx) (recovered int, err error) {
 		list, err := find(tx, recoverAtOnce)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		for _, e := range list {
 			if e.State == store.EvidenceInFlight {
@@ -214,15 +190,11 @@ func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (rec
 			}
 			e.AvailableAt = now
 			if err := tx.MoveEvidence(e); err != nil {
-				return err
+				return 0, err
 			}
 		}
-		return nil
+		return recovered, nil
 	})
-	if err != nil {
-		return 0, err
-	}
-	return recovered, nil
 }
 
 // Ready reads from the store.

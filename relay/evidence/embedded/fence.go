@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -17,17 +18,11 @@ func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (found evidence.Fe
 	if bad != nil {
 		return evidence.NotFound, nil
 	}
-	err = o.store.View(ctx, func(r store.Reader) error {
-		found, err = fencing(r, key)
-		return err
-	})
-	if err != nil {
-		return "", err
-	}
+	found, err = storetx.View(ctx, o.store, func(r store.Reader) (evidence.Fencing, error) { return fencing(r, key) })
 	if found == evidence.Alive && e.Fence.Version != 1 {
 		return evidence.StaleVersion, nil
 	}
-	return found, nil
+	return found, err
 }
 
 func fencing(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) {

@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // Put writes events as evidence.Producer has it, in a transaction of their own. What
 // the relay itself does is written by a Producer.
 func (o *Outbox) Put(ctx context.Context, events []evidence.Event) (written int, err error) {
-	now := millis(o.now())
+	now := backend.Now(o.Now)
 	rows := make([]store.Evidence, len(events))
 	for i, e := range events {
 		if e, err = evidence.Check(e, now); err != nil {
@@ -24,28 +26,23 @@ func (o *Outbox) Put(ctx context.Context, events []evidence.Event) (written int,
 			return 0, err
 		}
 	}
-	err = o.store.Update(ctx, func(tx store.Tx) error {
-		written = 0
+	return storetx.Update(ctx, o.store, func(tx store.Tx) (written int, err error) {
 		for _, e := range rows {
 			was, err := tx.EvidenceOf(e.EventID)
 			switch {
 			case errors.Is(err, store.ErrNotFound):
 				if err := tx.AddEvidence(e); err != nil {
-					return err
+					return 0, err
 				}
 				written++
 			case err != nil:
-				return err
+				return 0, err
 			case was.Org != e.Org || was.Type != e.Type || was.Aggregate != e.Aggregate || was.AggregateSeq != e.AggregateSeq || was.Digest != e.Digest:
-				return &evidence.RefusedError{Code: evidence.CodeExists, Text: "event_id belongs to a different event"}
+				return 0, &evidence.RefusedError{Code: evidence.CodeExists, Text: "event_id belongs to a different event"}
 			}
 		}
-		return nil
+		return written, nil
 	})
-	if err != nil {
-		return 0, err
-	}
-	return written, nil
 }
 
 // eventRow is a checked event as the store keeps it.
@@ -64,12 +61,8 @@ func eventRow(e evidence.Event, now time.Time) (store.Evidence, error) {
 
 // Counts says how many events stand where, as evidence.Keeper has it.
 func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
-	err = o.store.View(ctx, func(r store.Reader) error {
-		n, err := r.EvidenceCounts()
-		c = CountsOf(n)
-		return err
-	})
-	return c, err
+	counts, err := storetx.View(ctx, o.store, store.Reader.EvidenceCounts)
+	return CountsOf(counts), err
 }
 
 // CountsOf are counts of the store as others know them.
@@ -83,12 +76,8 @@ func CountsOf(n store.EvidenceCounts) evidence.Counts {
 
 // Poisoned lists poisoned events, as evidence.Keeper has it.
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) (rows []evidence.Row, err error) {
-	err = o.store.View(ctx, func(r store.Reader) error {
-		list, err := r.PoisonEvidence(before, n)
-		rows = rowsOf(list)
-		return err
-	})
-	return rows, err
+	list, err := storetx.View(ctx, o.store, func(r store.Reader) ([]store.Evidence, error) { return r.PoisonEvidence(before, n) })
+	return rowsOf(list), err
 }
 
 // Requeue makes a poisoned event pending again, as evidence.Keeper has it.
@@ -109,7 +98,7 @@ func Requeue(tx store.Tx, id int64, now time.Time) (was store.Evidence, err erro
 		return was, err
 	}
 	e := was
-	e.State, e.Attempts, e.AvailableAt = store.EvidencePending, 0, millis(now)
+	e.State, e.Attempts, e.AvailableAt = store.EvidencePending, 0, backend.Millis(now)
 	return was, tx.MoveEvidence(e)
 }
 
@@ -133,13 +122,6 @@ func poisoned(r store.Reader, id int64) (store.Evidence, error) {
 
 // Prune removes events that were delivered long ago, as evidence.Keeper has it.
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (pruned int, err error) {
-	err = o.store.Update(ctx, func(tx store.Tx) error {
-		n, err := tx.PruneEvidence(millis(before), n)
-		pruned = int(n)
-		return err
-	})
-	if err != nil {
-		return 0, err
-	}
-	return pruned, nil
+	count, err := storetx.Update(ctx, o.store, func(tx store.Tx) (int64, error) { return tx.PruneEvidence(backend.Millis(before), n) })
+	return int(count), err
 }

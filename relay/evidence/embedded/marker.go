@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -85,8 +86,8 @@ type Received func(ctx context.Context, event uuid.UUID, session string) (bool, 
 // HistoryLost reports whether the sink's file has lost events since the last Rebuild.
 // Events that happened more than keep ago may be missing; 0 means that none may.
 func HistoryLost(ctx context.Context, st Store, received Received, keep time.Duration, now time.Time) (bool, error) {
-	var m marker
-	if err := st.View(ctx, func(r store.Reader) (err error) { m, err = currentMarker(r); return err }); err != nil {
+	m, err := storetx.View(ctx, st, currentMarker)
+	if err != nil {
 		return false, err
 	}
 	if m.Lost || m.Event == uuid.Nil || keep > 0 && now.Sub(m.At) >= keep {
@@ -98,8 +99,8 @@ func HistoryLost(ctx context.Context, st Store, received Received, keep time.Dur
 
 // mark moves the marker to the file's last event, or records that the file has lost events.
 func (p *Projector) mark(ctx context.Context, file fileSink) error {
-	var old marker
-	if err := p.o.Store.View(ctx, func(r store.Reader) (err error) { old, err = storedMarker(r); return err }); err != nil || old.Lost {
+	old, err := storetx.View(ctx, p.o.Store, storedMarker)
+	if err != nil || old.Lost {
 		return err
 	}
 	if old == (marker{}) { // after Rebuild, the file may be another one

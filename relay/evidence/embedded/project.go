@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -60,12 +62,8 @@ func NewProjector(o Options) *Projector {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
-	out := New(o.Store)
-	out.Now = o.Now
-	return &Projector{o: o, outbox: out}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	return &Projector{o: o, outbox: &Outbox{Now: o.Now, store: o.Store}}
 }
 
 // Due reports whether a pass has something to do at a time.
@@ -141,18 +139,17 @@ func (p *Projector) closeFile() error {
 }
 
 func (p *Projector) prune(ctx context.Context, now time.Time, over func() bool) (pruned int, err error) {
-	var first time.Time // most of the time none is that old, and nothing is written
-	if err := p.o.Store.View(ctx, func(r store.Reader) error {
+	// Usually no event is old enough, so avoid a write transaction.
+	counts, err := storetx.View(ctx, p.o.Store, func(r store.Reader) (store.EvidenceCounts, error) {
 		if suspected, err := store.ClockSuspected(r); suspected || err != nil {
-			return err
+			return store.EvidenceCounts{}, err
 		}
-		c, err := r.EvidenceCounts()
-		first = c.Delivered
-		return err
-	}); err != nil {
+		return r.EvidenceCounts()
+	})
+	if err != nil {
 		return 0, err
 	}
-	before := now.Add(-keepDelivered)
+	first, before := counts.Delivered, now.Add(-keepDelivered)
 	for n := pruneAtOnce; n == pruneAtOnce && !first.IsZero() && first.Before(before) && !over(); {
 		if n, err = p.outbox.Prune(ctx, before, pruneAtOnce); err != nil {
 			return pruned, err
@@ -184,8 +181,7 @@ func (p *Projector) forget(ctx context.Context, now time.Time) (forgotten int, e
 	if !can || p.o.Keep == 0 {
 		return 0, nil
 	}
-	var suspected bool
-	err = p.o.Store.View(ctx, func(r store.Reader) (err error) { suspected, err = store.ClockSuspected(r); return err })
+	suspected, err := storetx.View(ctx, p.o.Store, store.ClockSuspected)
 	if suspected || err != nil {
 		return 0, err
 	}
@@ -210,11 +206,8 @@ func (p *Projector) project(ctx context.Context, over func() bool) (sum evidence
 		b, err := relay.Once(ctx)
 		sum.Claimed, sum.Delivered, sum.Retried = sum.Claimed+b.Claimed, sum.Delivered+b.Delivered, sum.Retried+b.Retried
 		sum.Poisoned, sum.Recovered = sum.Poisoned+b.Poisoned, sum.Recovered+b.Recovered
-		if err != nil {
+		if err != nil || b.Claimed < size {
 			return sum, err
-		}
-		if b.Claimed < size {
-			break
 		}
 	}
 	return sum, nil

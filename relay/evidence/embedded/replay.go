@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -43,7 +44,7 @@ func replay(ctx context.Context, st Store, now time.Time, list eventLister, matc
 				}
 				e.State, e.Attempts, e.DeliveredAt, e.Reason, e.AvailableAt = store.EvidencePending, 0, time.Time{}, "", e.At
 				if e.At.After(now) {
-					e.AvailableAt = millis(now)
+					e.AvailableAt = backend.Millis(now)
 				}
 				if err := tx.MoveEvidence(e); err != nil {
 					return err

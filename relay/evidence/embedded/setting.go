@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -56,7 +57,7 @@ func SaveSetting(ctx context.Context, st Store, s Setting, now time.Time) error 
 		return nil
 	}
 	if found {
-		s.Since = millis(now)
+		s.Since = backend.Millis(now)
 	}
 	value, err := json.Marshal(s)
 	if err != nil {
@@ -67,7 +68,7 @@ func SaveSetting(ctx context.Context, st Store, s Setting, now time.Time) error 
 		if err != nil {
 			return err
 		}
-		return policies.SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: value, ChangedAt: millis(now)})
+		return policies.SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: value, ChangedAt: backend.Millis(now)})
 	}); err != nil {
 		return fmt.Errorf("store the evidence setting: %w", err)
 	}

@@ -5,11 +5,10 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"encoding/json"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
 // columns are those that scan reads, of o and p.
@@ -41,85 +40,63 @@ func scan(rows *sql.Rows) (r evidence.Row, err error) {
 	copy(e.ID[:], id)
 	copy(e.OrgID[:], org)
 	e.Digest, e.Payload, e.At, r.AvailableAt = hex.EncodeToString(digest), payload, when(at), when(available)
-	if claimed.Valid {
-		r.ClaimedAt = when(claimed.Int64)
-	}
+	r.ClaimedAt = optionalTime(claimed)
 	return r, err
 }
 
 // when is a time of the file.
 func when(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
-// querier is a transaction or the file itself.
-type querier interface {
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-}
-
-func list(ctx context.Context, q querier, query string, args ...any) (list []evidence.Row, err error) {
-	rows, err := q.QueryContext(ctx, query, args...)
-	if err != nil {
-		return nil, err
+// optionalTime is like when, but returns the zero time for NULL.
+func optionalTime(ms sql.NullInt64) time.Time {
+	if !ms.Valid {
+		return time.Time{}
 	}
-	defer rows.Close()
-	for rows.Next() {
-		r, err := scan(rows)
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, r)
-	}
-	return list, rows.Err()
+	return when(ms.Int64)
 }
 
 // Claim takes events whose time has come, as evidence.Outbox has it.
 func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (claimed []evidence.Row, err error) {
-	err = o.write(ctx, func(t *sql.Tx) error {
-		claimed, err = list(ctx, t, queryDue, now.UnixMilli(), n)
+	return write(ctx, o, func(t *sql.Tx) ([]evidence.Row, error) {
+		claimed, err := backend.Collect(ctx, t, scan, queryDue, now.UnixMilli(), n)
 		if err != nil || len(claimed) == 0 {
-			return err
+			return nil, err
 		}
 		ids := make([]int64, len(claimed))
 		for i := range claimed {
 			r := &claimed[i]
-			ids[i], r.State, r.ClaimedAt = r.ID, evidence.InFlight, when(now.UnixMilli())
+			ids[i], r.State, r.ClaimedAt = r.ID, evidence.InFlight, backend.Millis(now)
 			r.Attempts++
 		}
-		these, err := json.Marshal(ids)
+		list, err := json.Marshal(ids)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		_, err = t.ExecContext(ctx, "UPDATE outbox SET state = 'in_flight', attempts = attempts + 1, claimed_at = ? WHERE id IN (SELECT value FROM json_each(?))", now.UnixMilli(), string(these))
-		return err
+		_, err = t.ExecContext(ctx, "UPDATE outbox SET state = 'in_flight', attempts = attempts + 1, claimed_at = ? WHERE id IN (SELECT value FROM json_each(?))", now.UnixMilli(), string(list))
+		return claimed, err
 	})
-	if err != nil {
-		return nil, err
-	}
-	return claimed, nil
 }
 
 // Finish records how attempts ended, as evidence.Outbox has it.
 func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done int, err error) {
-	var lost []int
-	err = o.write(ctx, func(t *sql.Tx) error {
+	lost, err := write(ctx, o, func(t *sql.Tx) (lost []int, err error) {
 		st, err := t.PrepareContext(ctx, `UPDATE outbox SET state = ?1, reason = ?2, attempts = attempts - (?1 = 'pending'),
 			available_at = iif(?1 IN ('pending', 'failed'), ?3, available_at), delivered_at = iif(?1 = 'delivered', ?4, NULL)
 			WHERE id = ?5 AND attempts = ?6 AND claimed_at = ?7 AND state = 'in_flight'`)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		defer st.Close()
 		for i, e := range outcomes {
-			r, err := st.ExecContext(ctx, string(e.State), reason(e.Reason), e.AvailableAt.UnixMilli(), o.now().UnixMilli(), e.ID, e.Attempts, e.ClaimedAt.UnixMilli())
+			n, err := backend.Affected(st.ExecContext(ctx, string(e.State), backend.Reason(e.Reason), e.AvailableAt.UnixMilli(), backend.Now(o.Now).UnixMilli(), e.ID, e.Attempts, e.ClaimedAt.UnixMilli()))
 			if err != nil {
-				return err
+				return nil, err
 			}
-			if n, err := r.RowsAffected(); err != nil {
-				return err
-			} else if n == 0 {
+			if n == 0 {
 				lost = append(lost, i)
 			}
 		}
-		return nil
+		return lost, nil
 	})
 	if err != nil {
 		return 0, err
@@ -128,11 +105,6 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 		outcomes[i].State = ""
 	}
 	return len(outcomes) - len(lost), nil
-}
-
-// reason is what is kept of one: its begin, as text.
-func reason(s string) string {
-	return strings.ReplaceAll(strings.ToValidUTF8(wire.Cut(s, 1000), "\uFFFD"), "\x00", "")
 }
 
 // Recover returns stale claims to pending, as evidence.Outbox has it.
@@ -155,19 +127,7 @@ func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (rec
 
 // change runs one statement and says how many rows it changed.
 func (o *Outbox) change(ctx context.Context, query string, args ...any) (rows int, err error) {
-	err = o.write(ctx, func(t *sql.Tx) error {
-		r, err := t.ExecContext(ctx, query, args...)
-		if err != nil {
-			return err
-		}
-		n, err := r.RowsAffected()
-		rows = int(n)
-		return err
-	})
-	if err != nil {
-		return 0, err
-	}
-	return rows, nil
+	return write(ctx, o, func(t *sql.Tx) (int, error) { return backend.Affected(t.ExecContext(ctx, query, args...)) })
 }
 
 // Fence looks a session up, as evidence.Outbox has it.

@@ -73,21 +73,21 @@ func (o *Outbox) migrate(ctx context.Context) error {
 
 // write runs fn in a transaction of its own and returns after its commit. When it
 // returns an error, nothing of fn is stored.
-func (o *Outbox) write(ctx context.Context, fn func(t *sql.Tx) error) error {
+func write[T any](ctx context.Context, o *Outbox, fn func(t *sql.Tx) (T, error)) (T, error) {
+	var result, zero T
 	select { // those of one process take turns here: SQLite has them poll
 	case o.turn <- struct{}{}:
 		defer func() { <-o.turn }()
 	case <-ctx.Done():
-		return ctx.Err()
+		return zero, ctx.Err()
 	}
-	return o.plain(sqlitefile.Write(ctx, o.db, fn))
-}
-
-func (o *Outbox) now() time.Time {
-	if o.Now != nil {
-		return o.Now()
+	if err := sqlitefile.Write(ctx, o.db, func(t *sql.Tx) (err error) {
+		result, err = fn(t)
+		return err
+	}); err != nil {
+		return zero, o.plain(err)
 	}
-	return time.Now()
+	return result, nil
 }
 
 // Ready reads from the file.

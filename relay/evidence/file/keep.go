@@ -1,12 +1,14 @@
 package file
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"math"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
 // Counts says how many events stand where, as evidence.Keeper has it.
@@ -35,21 +37,13 @@ func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 	}
 	var oldest, claimed sql.NullInt64
 	err = t.QueryRowContext(ctx, "SELECT ("+queryOldest+"), ("+queryClaimed+")").Scan(&oldest, &claimed)
-	if oldest.Valid {
-		c.Oldest = when(oldest.Int64)
-	}
-	if claimed.Valid {
-		c.Claimed = when(claimed.Int64)
-	}
+	c.Oldest, c.Claimed = optionalTime(oldest), optionalTime(claimed)
 	return c, o.plain(err)
 }
 
 // Poisoned lists poisoned events, as evidence.Keeper has it.
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) ([]evidence.Row, error) {
-	if before == 0 {
-		before = math.MaxInt64
-	}
-	rows, err := list(ctx, o.db, queryPoison, before, n)
+	rows, err := backend.Collect(ctx, o.db, scan, queryPoison, cmp.Or(before, math.MaxInt64), n)
 	return rows, o.plain(err)
 }
 

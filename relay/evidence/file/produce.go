@@ -9,25 +9,19 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
 // Put writes events, as evidence.Producer has it.
 func (o *Outbox) Put(ctx context.Context, events []evidence.Event) (written int, err error) {
-	now := o.now()
+	now := backend.Now(o.Now)
 	checked := make([]evidence.Event, len(events))
 	for i, e := range events {
 		if checked[i], err = evidence.Check(e, now); err != nil {
 			return 0, err
 		}
 	}
-	err = o.write(ctx, func(t *sql.Tx) error {
-		written, err = put(ctx, t, checked, now)
-		return err
-	})
-	if err != nil {
-		return 0, err
-	}
-	return written, nil
+	return write(ctx, o, func(t *sql.Tx) (int, error) { return put(ctx, t, checked, now) })
 }
 
 func put(ctx context.Context, t *sql.Tx, events []evidence.Event, now time.Time) (written int, err error) {
@@ -89,8 +83,6 @@ func (o *Outbox) session(ctx context.Context, org uuid.UUID, session string, ver
 	if err := evidence.CheckSession(org, session, version); err != nil {
 		return err
 	}
-	return o.write(ctx, func(t *sql.Tx) error {
-		_, err := t.ExecContext(ctx, query, org[:], session, version, o.now().UnixMilli())
-		return err
-	})
+	_, err := o.change(ctx, query, org[:], session, version, backend.Now(o.Now).UnixMilli())
+	return err
 }

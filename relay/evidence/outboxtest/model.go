@@ -25,7 +25,6 @@ const SeedVariable = "MBX_OUTBOXTEST_SEED"
 // model is an outbox as a list. An event's place in it stands for its id.
 type model struct {
 	rows []*modelled
-	ids  map[int64]*modelled // as the outbox has them
 }
 
 type modelled struct {
@@ -40,7 +39,7 @@ func randomCalls(h *harness) {
 	}
 	h.Logf("seed: %s=%d", SeedVariable, seed)
 	rnd := rand.New(rand.NewPCG(seed, 1))
-	m := &model{ids: map[int64]*modelled{}}
+	m := &model{}
 	var log []string
 	for i := range 300 {
 		h.advance(time.Duration(rnd.IntN(3000)) * time.Millisecond)
@@ -142,7 +141,6 @@ func (m *model) claim(rows []evidence.Row, n int, now time.Time) (told []string)
 		r.Attempts++
 		if i < len(rows) && r.ID == 0 {
 			r.ID = rows[i].ID
-			m.ids[r.ID] = r
 		}
 		told = append(told, tell(r.Row))
 	}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -270,7 +269,7 @@ func eventsOf(rows []evidence.Row) (events []evidence.Event) {
 
 func told(h *harness, events []evidence.Event) (list []string) {
 	h.Helper()
-	for _, e := range slices.Clone(events) {
+	for _, e := range events {
 		payload, err := wire.Canonical(e.Payload)
 		if err != nil {
 			h.Errorf("payload of %s: %v", e.ID, err)

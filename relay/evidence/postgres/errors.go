@@ -49,11 +49,9 @@ var advice = map[string]string{
 // plain converts a driver error to one that is safe to show. It returns this package's
 // own errors unchanged.
 func plain(err error) error {
-	var ours *Error
-	var refused *evidence.RefusedError
 	var pg *pgconn.PgError
 	switch {
-	case err == nil, errors.As(err, &ours), errors.As(err, &refused):
+	case err == nil, errors.As(err, new(*Error)), errors.As(err, new(*evidence.RefusedError)):
 		return err
 	case errors.Is(err, context.Canceled):
 		return context.Canceled

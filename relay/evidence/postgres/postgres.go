@@ -78,13 +78,3 @@ func (o *Outbox) Close() error {
 	o.pool.conns.Close()
 	return nil
 }
-
-func (o *Outbox) now() time.Time {
-	if o.Now != nil {
-		return o.Now()
-	}
-	return time.Now()
-}
-
-// ms truncates t to the precision that outboxes store.
-func ms(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
 const (
@@ -131,7 +132,7 @@ func (p *Producer) Put(ctx context.Context, events []evidence.Event) (written in
 	now := time.Now()
 	var due *time.Time
 	if p.Now != nil {
-		now = ms(p.Now())
+		now = backend.Millis(p.Now())
 		due = &now
 	}
 	chunks, err := split(events, now)

@@ -3,15 +3,15 @@ package postgres
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
 // columns are those that rows reads.
@@ -22,20 +22,18 @@ func (o *Outbox) rows(ctx context.Context, function string, args ...any) ([]evid
 	return collect(ctx, o.pool, func(row pgx.CollectableRow) (r evidence.Row, err error) {
 		e := &r.Event
 		var payload string
-		var claimed *time.Time
+		var claimed sql.NullTime
 		err = row.Scan(&r.ID, &e.ID, &e.OrgID, &e.Aggregate, &e.AggregateSeq, &e.Schema, &e.Type, &e.DigestScheme, &e.Digest, &e.Class,
 			&e.Fence.Resource, &e.Fence.ID, &e.Fence.Version, &e.At, &r.State, &r.Attempts, &r.AvailableAt, &claimed, &r.Reason, &payload)
 		e.Payload, e.At, r.AvailableAt = []byte(payload), e.At.UTC(), r.AvailableAt.UTC()
-		if claimed != nil {
-			r.ClaimedAt = claimed.UTC()
-		}
+		r.ClaimedAt = claimed.Time.UTC()
 		return r, err
 	}, columns+function, args...)
 }
 
 // Claim implements [evidence.Outbox].
 func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) ([]evidence.Row, error) {
-	rows, err := o.rows(ctx, "evidence.claim($1, $2)", n, ms(now))
+	rows, err := o.rows(ctx, "evidence.claim($1, $2)", n, backend.Millis(now))
 	slices.SortFunc(rows, func(a, b evidence.Row) int {
 		return cmp.Or(a.AvailableAt.Compare(b.AvailableAt), cmp.Compare(a.ID, b.ID))
 	})
@@ -49,10 +47,10 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 	var states, reasons []string
 	var claimed, available []time.Time
 	for _, e := range outcomes {
-		ids, attempts, claimed = append(ids, e.ID), append(attempts, int32(e.Attempts)), append(claimed, ms(e.ClaimedAt))
-		states, reasons, available = append(states, string(e.State)), append(reasons, reason(e.Reason)), append(available, ms(e.AvailableAt))
+		ids, attempts, claimed = append(ids, e.ID), append(attempts, int32(e.Attempts)), append(claimed, backend.Millis(e.ClaimedAt))
+		states, reasons, available = append(states, string(e.State)), append(reasons, backend.Reason(e.Reason)), append(available, backend.Millis(e.AvailableAt))
 	}
-	ended, err := collect(ctx, o.pool, pgx.RowTo[int64], "SELECT evidence.finish($1, $2, $3, $4, $5, $6, $7)", ids, attempts, claimed, states, available, reasons, ms(o.now()))
+	ended, err := collect(ctx, o.pool, pgx.RowTo[int64], "SELECT evidence.finish($1, $2, $3, $4, $5, $6, $7)", ids, attempts, claimed, states, available, reasons, backend.Now(o.Now))
 	if err != nil {
 		return 0, err
 	}
@@ -64,14 +62,9 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 	return len(ended), nil
 }
 
-// reason shortens s and makes it valid PostgreSQL text.
-func reason(s string) string {
-	return strings.ReplaceAll(strings.ToValidUTF8(wire.Cut(s, 1000), "\uFFFD"), "\x00", "")
-}
-
 // Recover implements [evidence.Outbox].
 func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error) {
-	return one[int](ctx, o.pool, "SELECT evidence.recover($1, $2)", ms(claimedBefore), ms(now))
+	return one[int](ctx, o.pool, "SELECT evidence.recover($1, $2)", backend.Millis(claimedBefore), backend.Millis(now))
 }
 
 // Fence implements [evidence.Outbox].
@@ -81,30 +74,20 @@ func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (evidence.Fencing,
 
 // Counts implements [evidence.Keeper].
 func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
-	var oldest, claimed *time.Time
-	if err := o.pool.scan(ctx, "SELECT by_state, oldest, claimed FROM evidence.counts()", nil, &c.ByState, &oldest, &claimed); err != nil {
-		return c, err
-	}
-	if oldest != nil {
-		c.Oldest = oldest.UTC()
-	}
-	if claimed != nil {
-		c.Claimed = claimed.UTC()
-	}
-	return c, nil
+	var oldest, claimed sql.NullTime
+	err = o.pool.scan(ctx, "SELECT by_state, oldest, claimed FROM evidence.counts()", nil, &c.ByState, &oldest, &claimed)
+	c.Oldest, c.Claimed = oldest.Time.UTC(), claimed.Time.UTC()
+	return c, err
 }
 
 // Poisoned implements [evidence.Keeper].
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) ([]evidence.Row, error) {
-	if before == 0 {
-		before = math.MaxInt64
-	}
-	return o.rows(ctx, "evidence.poisoned($1, $2)", before, n)
+	return o.rows(ctx, "evidence.poisoned($1, $2)", cmp.Or(before, math.MaxInt64), n)
 }
 
 // Requeue implements [evidence.Keeper].
 func (o *Outbox) Requeue(ctx context.Context, id int64, now time.Time) error {
-	return there(one[bool](ctx, o.pool, "SELECT evidence.requeue($1, $2)", id, ms(now)))
+	return there(one[bool](ctx, o.pool, "SELECT evidence.requeue($1, $2)", id, backend.Millis(now)))
 }
 
 // Discard implements [evidence.Keeper].
@@ -121,10 +104,10 @@ func there(found bool, err error) error {
 
 // Replay implements [evidence.Replayer].
 func (o *Outbox) Replay(ctx context.Context, since, now time.Time, n int) (int, error) {
-	return one[int](ctx, o.pool, "SELECT evidence.replay($1, $2, $3)", ms(since), ms(now), n)
+	return one[int](ctx, o.pool, "SELECT evidence.replay($1, $2, $3)", backend.Millis(since), backend.Millis(now), n)
 }
 
 // Prune implements [evidence.Keeper].
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (int, error) {
-	return one[int](ctx, o.pool, "SELECT evidence.prune($1, $2)", ms(before), n)
+	return one[int](ctx, o.pool, "SELECT evidence.prune($1, $2)", backend.Millis(before), n)
 }

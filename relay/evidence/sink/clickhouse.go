@@ -133,6 +133,18 @@ func resourceOf(e evidence.Event) resourceRow {
 	return resourceRow{e.OrgID, e.Fence.Resource, e.Fence.ID, e.Fence.Version}
 }
 
+// resourcesOf returns the distinct resources that fence events, in order of first appearance.
+func resourcesOf(events []evidence.Event) (list []resourceRow) {
+	seen := map[resourceRow]bool{}
+	for _, e := range events {
+		if r := resourceOf(e); !seen[r] {
+			seen[r] = true
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
 type eventRow struct {
 	ID           uuid.UUID `json:"event_id"`
 	Aggregate    string    `json:"aggregate_id"`

@@ -193,9 +193,7 @@ func (e *ClickHouseError) Error() string {
 
 // withoutAddress returns the cause of a network error without any part of the DSN.
 func withoutAddress(err error) error {
-	var dns *net.DNSError
 	var number syscall.Errno
-	var certificate *tls.CertificateVerificationError
 	var op *net.OpError
 	var u *url.Error
 	switch {
@@ -205,11 +203,11 @@ func withoutAddress(err error) error {
 		return outbound.Failure(err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return context.DeadlineExceeded
-	case errors.As(err, &dns):
+	case errors.As(err, new(*net.DNSError)):
 		return errors.New("cannot resolve its host name; check the URL")
 	case errors.As(err, &number):
 		return number
-	case errors.As(err, &certificate):
+	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return errors.New("its TLS certificate is not trusted; check the host name, or set SSL_CERT_FILE to its CA")
 	case errors.As(err, &op):
 		return fmt.Errorf("%s: %w", op.Op, op.Err)

@@ -167,12 +167,8 @@ func (s *JSONL) Bury(_ context.Context, events []evidence.Event) error {
 		Buried resourceRow `json:"buried"`
 	}
 	var lines []any
-	named := make(map[resourceRow]bool)
-	for _, e := range events {
-		if r := resourceOf(e); !named[r] {
-			named[r] = true
-			lines = append(lines, buried{r})
-		}
+	for _, r := range resourcesOf(events) {
+		lines = append(lines, buried{r})
 	}
 	return s.append(lines)
 }

@@ -138,10 +138,11 @@ func (l *lineFile) append(lines []byte) error {
 	// they are cut off and written anew. The file is open for appending: at the size that is
 	// remembered lines would stand behind zeros when somebody has just emptied it.
 	l.dirty = true
-	if _, err := l.f.Write(lines); err != nil {
-		return errors.Join(err, l.mend())
+	_, err := l.f.Write(lines)
+	if err == nil {
+		err = l.f.Sync()
 	}
-	if err := l.f.Sync(); err != nil {
+	if err != nil {
 		return errors.Join(err, l.mend())
 	}
 	l.size, l.dirty = l.size+int64(len(lines)), false

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
@@ -44,11 +45,7 @@ func (s *SQLite) insert(ctx context.Context, t *sql.Tx, events []evidence.Event)
 		return err
 	}
 	defer st.Close()
-	now := time.Now
-	if s.Now != nil {
-		now = s.Now
-	}
-	at := now().UnixMilli()
+	at := backend.Now(s.Now).UnixMilli()
 	for _, e := range events {
 		if _, err := st.ExecContext(ctx, e.ID[:], e.OrgID[:], e.Aggregate, e.AggregateSeq, e.Schema, e.Type, string(e.Payload), e.DigestScheme, e.Digest,
 			string(e.Class), e.Fence.Resource, e.Fence.ID, e.Fence.Version, e.At.UnixMilli(), at); err != nil {
@@ -85,13 +82,7 @@ func hide(ctx context.Context, t *sql.Tx, events []evidence.Event) error {
 
 // remove deletes what is there of hidden resources, a piece at a time.
 func (s *SQLite) remove(ctx context.Context, events []evidence.Event) error {
-	known := make(map[resourceRow]bool)
-	for _, e := range events {
-		r := resourceOf(e)
-		if known[r] {
-			continue
-		}
-		known[r] = true
+	for _, r := range resourcesOf(events) {
 		for after := int64(0); ; {
 			last, err := s.removePiece(ctx, r, after)
 			if err != nil {
@@ -129,12 +120,7 @@ func (s *SQLite) removePiece(ctx context.Context, r resourceRow, after int64) (l
 // so.
 func (s *SQLite) Prune(ctx context.Context, before time.Time, limit int) (n int, err error) {
 	err = s.on(ctx, func(db *sqlitefile.DB) error {
-		r, err := db.ExecContext(ctx, "DELETE FROM projected WHERE id IN (SELECT id FROM projected WHERE projected_at < ? ORDER BY projected_at LIMIT ?)", before.UnixMilli(), limit)
-		if err != nil {
-			return err
-		}
-		pruned, err := r.RowsAffected()
-		n = int(pruned)
+		n, err = backend.Affected(db.ExecContext(ctx, "DELETE FROM projected WHERE id IN (SELECT id FROM projected WHERE projected_at < ? ORDER BY projected_at LIMIT ?)", before.UnixMilli(), limit))
 		return err
 	})
 	return n, err

@@ -31,34 +31,20 @@ func (s *SQLite) Received(ctx context.Context, event uuid.UUID, session string) 
 
 // Tombstones returns the IDs of the tombstoned sessions of all organisations.
 func (s *SQLite) Tombstones(ctx context.Context) (sessions []string, err error) {
-	return s.listSessions(ctx, "SELECT DISTINCT resource_id FROM buried")
+	return collect(ctx, s, scanString, "SELECT DISTINCT resource_id FROM buried")
 }
 
 // Sessions returns the IDs of the sessions that have events and no tombstone.
 func (s *SQLite) Sessions(ctx context.Context) (sessions []string, err error) {
 	// This seeks once for each session, where DISTINCT would read every event.
-	return s.listSessions(ctx, `WITH RECURSIVE s(id) AS (SELECT min(resource_id) FROM projected
+	return collect(ctx, s, scanString, `WITH RECURSIVE s(id) AS (SELECT min(resource_id) FROM projected
 		UNION ALL SELECT (SELECT min(resource_id) FROM projected WHERE resource_id > s.id) FROM s WHERE s.id NOTNULL)
 		SELECT id FROM s WHERE id NOTNULL EXCEPT SELECT resource_id FROM buried`)
 }
 
-func (s *SQLite) listSessions(ctx context.Context, query string) (sessions []string, err error) {
-	err = s.on(ctx, func(db *sqlitefile.DB) error {
-		rows, err := db.QueryContext(ctx, query)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for rows.Next() {
-			var id string
-			if err := rows.Scan(&id); err != nil {
-				return err
-			}
-			sessions = append(sessions, id)
-		}
-		return rows.Err()
-	})
-	return sessions, err
+func scanString(rows *sql.Rows) (s string, err error) {
+	err = rows.Scan(&s)
+	return s, err
 }
 
 // RemoveTombstone lets the file accept a session's events again, in every organisation.

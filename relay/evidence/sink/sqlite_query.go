@@ -1,6 +1,7 @@
 package sink
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"math"
@@ -10,6 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
@@ -35,10 +37,7 @@ type Filter struct {
 func (s *SQLite) Query(ctx context.Context, f Filter, n int) (list []Projected, err error) {
 	where := []string{"id < ?", `NOT EXISTS (SELECT 1 FROM buried b WHERE b.org_id = p.org_id AND b.resource_type = p.resource_type
 		AND b.resource_id = p.resource_id AND b.resource_version >= p.resource_version)`}
-	args := []any{f.Before}
-	if f.Before == 0 {
-		args[0] = int64(math.MaxInt64)
-	}
+	args := []any{cmp.Or(f.Before, math.MaxInt64)}
 	and := func(on bool, condition string, arg any) {
 		if on {
 			where, args = append(where, condition), append(args, arg)
@@ -50,22 +49,16 @@ func (s *SQLite) Query(ctx context.Context, f Filter, n int) (list []Projected, 
 	and(f.Session != "", "resource_id = ?", f.Session)
 	and(!f.Since.IsZero(), "occurred_at >= ?", f.Since.UnixMilli())
 	and(!f.Until.IsZero(), "occurred_at < ?", f.Until.UnixMilli())
-	err = s.on(ctx, func(db *sqlitefile.DB) error {
-		rows, err := db.QueryContext(ctx, `SELECT id, event_id, org_id, aggregate_id, aggregate_seq, schema, event_type, payload, digest_scheme, payload_sha256,
+	return collect(ctx, s, scanProjected, `SELECT id, event_id, org_id, aggregate_id, aggregate_seq, schema, event_type, payload, digest_scheme, payload_sha256,
 			redaction_class, resource_type, resource_id, resource_version, occurred_at, projected_at
 			FROM projected p WHERE `+strings.Join(where, " AND ")+" ORDER BY id DESC LIMIT ?", append(args, n)...)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for rows.Next() {
-			p, err := scanProjected(rows)
-			if err != nil {
-				return err
-			}
-			list = append(list, p)
-		}
-		return rows.Err()
+}
+
+// collect runs a query on the sink's file and converts each row with scan.
+func collect[T any](ctx context.Context, s *SQLite, scan func(*sql.Rows) (T, error), query string, args ...any) (list []T, err error) {
+	err = s.on(ctx, func(db *sqlitefile.DB) error {
+		list, err = backend.Collect(ctx, db, scan, query, args...)
+		return err
 	})
 	return list, err
 }

@@ -6,6 +6,7 @@
 package watch
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -66,9 +67,7 @@ func known(value string, list []string) string {
 
 // New makes a surface with a registry of its own.
 func New(o Options) *Surface {
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}
