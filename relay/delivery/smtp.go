@@ -163,9 +163,9 @@ func (c *mailing) encryptionHint(ctx context.Context, at *step) string {
 	s := c.settings
 	_, plaintext := errors.AsType[tls.RecordHeaderError](at.err)
 	switch {
-	case at.what == "TLS" && plaintext:
+	case at.what == stepTLS && plaintext:
 		return fmt.Sprintf("; port %d starts in plain text: set encryption to starttls", s.Port)
-	case at.what != "greeting" || s.Encryption == "tls" || errors.Is(ctx.Err(), context.Canceled):
+	case at.what != stepGreeting || s.Encryption == "tls" || errors.Is(ctx.Err(), context.Canceled):
 		return ""
 	case implicitTLSPort(s.Port): // the server waits for a TLS handshake, and we wait for its greeting
 		return fmt.Sprintf("; port %d normally requires implicit TLS, but encryption is %s: set encryption to tls", s.Port, s.Encryption)
@@ -183,6 +183,12 @@ type step struct {
 	what string
 	err  error
 }
+
+// Steps at which a wrong encryption setting causes a failure.
+const (
+	stepTLS      = "TLS"
+	stepGreeting = "greeting"
+)
 
 func (s *step) Error() string { return s.what + ": " + s.err.Error() }
 func (s *step) Unwrap() error { return s.err }

@@ -41,13 +41,13 @@ func (c *mailing) greet(ctx context.Context, conn net.Conn) (*smtp.Client, error
 	if c.settings.Encryption == "tls" {
 		secure := tls.Client(conn, config)
 		if err := secure.HandshakeContext(ctx); err != nil {
-			return nil, &step{"TLS", err}
+			return nil, &step{stepTLS, err}
 		}
 		conn = secure
 	}
 	s, err := smtp.NewClient(conn, c.settings.Host)
 	if err != nil {
-		return nil, &step{"greeting", err}
+		return nil, &step{stepGreeting, err}
 	}
 	if err := s.Hello(literal(conn.LocalAddr())); err != nil {
 		return nil, &step{"EHLO", err}

@@ -43,7 +43,7 @@ func (s *keySet) fetch(ctx context.Context) (keys map[string]publicKey, discover
 	}
 	if absent(err) {
 		first := err
-		if discovered, err = s.web.discoverKeysURL(search, s.issuer); err == noMetadata {
+		if discovered, err = s.web.discoverKeysURL(search, s.issuer); errors.Is(err, noMetadata) {
 			err = trouble("no key set at the default URL ("+first.Error()+"), and ") + noMetadata
 		}
 	}
@@ -91,14 +91,14 @@ func (w *web) discoverKeysURL(ctx context.Context, issuer string) (string, error
 			if err == nil {
 				return keysURL, nil
 			}
-			if invalid == nil && err != noMetadata {
+			if invalid == nil && !errors.Is(err, noMetadata) {
 				invalid = err
 			}
 		case errors.Is(err, context.Canceled):
 			return "", err
 		case down == nil && isOutage(err):
 			down = outage{inStep("discovery document", err)}
-		case invalid == nil && err == tooLarge(maxMetadataSize):
+		case invalid == nil && errors.As(err, new(tooLargeError)):
 			invalid = inStep("discovery document", err)
 		}
 	}

@@ -37,9 +37,10 @@ func badStatus(status int) trouble {
 	return trouble("the server returned HTTP " + strconv.Itoa(status))
 }
 
-func tooLarge(most int64) trouble {
-	return trouble(fmt.Sprintf("the response is larger than %d KiB", most>>10))
-}
+// tooLargeError reports a response that exceeds its size limit.
+type tooLargeError struct{ trouble }
+
+func (e tooLargeError) Unwrap() error { return e.trouble }
 
 // checkURL refuses addresses that anybody on the way could answer for. Its error
 // does not repeat the address, which may hold a password.
@@ -104,12 +105,14 @@ func (w *web) get(ctx context.Context, address, etag string, most int64) (answer
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 		return answer{}, ctx.Err()
 	}
-	var refused trouble // by our own limits on size and redirects
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[trouble](err); ok { // from the redirect policy
 		return answer{}, refused
 	}
 	if err != nil {
 		return answer{}, outage{troubleOf(err)}
+	}
+	if int64(len(got.body)) > most {
+		return answer{}, tooLargeError{trouble(fmt.Sprintf("the response is larger than %d KiB", most>>10))}
 	}
 	return got, nil
 }
@@ -150,16 +153,10 @@ func (w *web) try(ctx context.Context, address, etag string, most int64) (answer
 	}
 	defer res.Body.Close()
 	got := answer{status: res.StatusCode, etag: res.Header.Get("ETag")}
-	if got.status != http.StatusOK {
-		return got, nil
+	if got.status == http.StatusOK {
+		got.body, err = io.ReadAll(io.LimitReader(res.Body, most+1))
 	}
-	if got.body, err = io.ReadAll(io.LimitReader(res.Body, most+1)); err != nil {
-		return answer{}, err
-	}
-	if int64(len(got.body)) > most {
-		return answer{}, tooLarge(most)
-	}
-	return got, nil
+	return got, err
 }
 
 // troubleOf puts an error of the network into words that are the same each time:
