@@ -105,14 +105,16 @@ func (c *Courier) sendParts(ctx context.Context, over func() bool, ch Channel, m
 			return worse(fault, notSent("sending stopped because this replica lost the database connection or is no longer the leader")), nil
 		}
 		e := c.send(ctx, ch, m, i, text)
-		if fault = worse(fault, e); !took(e) {
+		fault = worse(fault, e)
+		if !took(e) {
 			if !c.settings.Load().BestEffort {
 				return fault, nil
 			}
 			continue
 		}
 		before := *sent
-		if sent.Confirmed |= 1 << i; left == 0 {
+		sent.Confirmed |= 1 << i
+		if left == 0 {
 			break // the outcome's commit carries it
 		}
 		if err := c.replace(withoutTerm(ctx), outcome{before, *sent}); err != nil {

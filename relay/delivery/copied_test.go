@@ -45,7 +45,8 @@ func TestCopiedStoreSendsNothingTwice(t *testing.T) {
 	same(t, "arrived in all", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "453 453")
 	n := map[string]int{}
 	for _, d := range o.list() {
-		if n[d.State]++; d.State == store.DeliveryReview && (d.StartedAt.IsZero() || d.Error != "the store is an older copy, so this alert may already have been sent") {
+		n[d.State]++
+		if d.State == store.DeliveryReview && (d.StartedAt.IsZero() || d.Error != "the store is an older copy, so this alert may already have been sent") {
 			t.Errorf("got %+v; want when it was due, and why", d)
 		}
 	}

@@ -60,7 +60,8 @@ func TestEachCommitFails(t *testing.T) {
 						if err != nil {
 							failed++
 						}
-						if more = f.n >= n; ends {
+						more = f.n >= n
+						if ends {
 							o.store = o.real
 							o.start()
 						}

@@ -33,7 +33,8 @@ func (c *Courier) route(ctx context.Context, over func() bool) (alerts int, err 
 		if err != nil {
 			return alerts, fmt.Errorf("route alerts: %w", err)
 		}
-		if alerts += n; n < alertPage || over() {
+		alerts += n
+		if n < alertPage || over() {
 			break
 		}
 	}

@@ -60,12 +60,12 @@ func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
 	s := Settings{Channels: channels, BestEffort: top.BestEffort}
 
 	var rules []jsontext.Value
-	switch {
-	case emptySection(sections.Rules):
-	case sections.Rules.Kind() == '{':
-		rules = append(rules, sections.Rules)
-	case json.Unmarshal(sections.Rules, &rules) != nil:
-		errs = append(errs, errors.New("rules must be a list"))
+	if !emptySection(sections.Rules) {
+		if sections.Rules.Kind() == '{' {
+			rules = append(rules, sections.Rules)
+		} else if json.Unmarshal(sections.Rules, &rules) != nil {
+			errs = append(errs, errors.New("rules must be a list"))
+		}
 	}
 	for i, value := range rules {
 		r, err := parseRule(value, names)

@@ -40,7 +40,8 @@ func TestSharedStoreSends(t *testing.T) {
 			ch.hook = func(string) {
 				_, err := peer.Recover(ctx)
 				if err == nil && tt.takeOver {
-					if next := elect(2); tt.resume {
+					next := elect(2)
+					if tt.resume {
 						_, err = peer.Pass(next)
 					}
 				}

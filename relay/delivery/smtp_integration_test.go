@@ -110,7 +110,8 @@ func TestIntegrationMailpitRejectsOneRecipient(t *testing.T) {
 		t.Errorf("got %s (%v); want it delivered to all but ann", outcome(err), err)
 	}
 	var got struct{ Text string }
-	if s.api("message/latest", &got); !strings.Contains(got.Text, "ann@example.org: 550") {
+	s.api("message/latest", &got)
+	if !strings.Contains(got.Text, "ann@example.org: 550") {
 		t.Errorf("got %q; want the rejected address in the text", got.Text)
 	}
 }

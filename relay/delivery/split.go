@@ -29,7 +29,8 @@ func split(text string, room int, size func(string) int) []string {
 	var pieces []string
 	for len(pieces) < MaxParts-1 {
 		n := fit(text, room, size)
-		if pieces = append(pieces, text[:n]); n == len(text) {
+		pieces = append(pieces, text[:n])
+		if n == len(text) {
 			return pieces
 		}
 		text = text[n:]

@@ -141,7 +141,8 @@ func TestOnlyMetadataIsProjectable(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if e.Class = c; evidence.Projectable(e) == nil {
+		e.Class = c
+		if evidence.Projectable(e) == nil {
 			t.Errorf("%q: got nil; want an error", c)
 		}
 	}

@@ -131,11 +131,10 @@ func (p *projection) checkFences(ctx context.Context) {
 	places := p.open()
 	found := p.fences(ctx, places)
 	for _, i := range places {
-		switch f := found[i]; f {
-		case "", Alive: // "": it is tried again
-		case Tombstoned:
+		switch f := found[i]; {
+		case f == Tombstoned:
 			p.dead[i] = f
-		default:
+		case f != Alive && f != "": // if the lookup failed, a retry is already scheduled
 			p.poison(i, &FenceError{f})
 		}
 	}
@@ -165,11 +164,10 @@ func (p *projection) write(ctx context.Context, places []int) error {
 func (p *projection) checkAgain(ctx context.Context) {
 	found := p.fences(ctx, p.written)
 	for _, i := range p.written {
-		switch f := found[i]; f {
-		case "":
-		case Tombstoned, NotFound:
+		switch f := found[i]; {
+		case f == Tombstoned, f == NotFound:
 			p.dead[i] = f
-		default: // also a newer version: it was the right one a moment ago
+		case f != "": // also a newer version: it was the right one a moment ago
 			p.outcomes[i].State = Delivered
 		}
 	}
@@ -261,7 +259,8 @@ func sinkFailure(err error) error { return fmt.Errorf("the sink failed: %w", err
 func (p *projection) sinkFailed(places []int, err error) {
 	p.sink = cmp.Or(p.sink, fmt.Errorf("write to the sink: %w", err))
 	for _, i := range places {
-		if err := sinkFailure(err); p.o.Patient || errors.Is(err, ErrSinkMisconfigured) {
+		err := sinkFailure(err)
+		if p.o.Patient || errors.Is(err, ErrSinkMisconfigured) {
 			p.again(i, Pending, err)
 		} else {
 			p.retry(i, err)

@@ -93,7 +93,8 @@ func (l *ledger) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 			outcomes[i].State = ""
 			continue
 		}
-		if r.State, r.AvailableAt, r.Reason = o.State, o.AvailableAt, o.Reason; o.State == evidence.Pending {
+		r.State, r.AvailableAt, r.Reason = o.State, o.AvailableAt, o.Reason
+		if o.State == evidence.Pending {
 			r.Attempts--
 		}
 		done++

@@ -200,10 +200,9 @@ func (s *state) enrol(by session, n nonce, now time.Time) (Host, error) {
 			fresh.HostID = h.HostID
 		}
 		switch {
-		case h.CloudPub != cloud:
-		case h.HostPub != host:
+		case h.CloudPub == cloud && h.HostPub != host:
 			return Host{}, refuse(http.StatusConflict, codeRequest, "this cloud key belongs to another host: move cloud.key and account.json away and sign in again")
-		case h.Account == by.Account:
+		case h.CloudPub == cloud && h.Account == by.Account:
 			s.Hosts[j].Name, s.Hosts[j].Org = n.name, by.Org
 			return s.Hosts[j], nil
 		}

@@ -174,7 +174,8 @@ func (r *request) values() (map[string]string, error) {
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if kind == "application/json" {
 		v := map[string]string{}
-		return v, r.json(&v)
+		err := r.json(&v)
+		return v, err
 	}
 	return r.form()
 }

@@ -163,7 +163,8 @@ func peek(token string) (a assertion, err error) {
 	if len(parts) != 3 || readPart(parts[0], &header) != nil || header.Alg != algEdDSA || header.Crit != nil {
 		return a, wire.ErrMalformed
 	}
-	return a, readPart(parts[1], &a)
+	err = readPart(parts[1], &a)
+	return a, err
 }
 
 func readPart(part string, to any) error {

@@ -16,7 +16,8 @@ func TestTokenRefusals(t *testing.T) {
 	noError(t, err)
 	claims := func(name string, value any) map[string]string {
 		c := r.asserted(h)
-		if c[name] = value; value == nil {
+		c[name] = value
+		if value == nil {
 			delete(c, name)
 		}
 		return map[string]string{"client_assertion": compact(h.cloud, edDSA, c)}

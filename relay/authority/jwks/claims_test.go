@@ -13,7 +13,8 @@ import (
 func (r *rig) claimsWith(change obj) obj {
 	claims := r.claims()
 	for name, v := range change {
-		if claims[name] = v; v == nil {
+		claims[name] = v
+		if v == nil {
 			delete(claims, name)
 		}
 	}

@@ -109,8 +109,10 @@ func readKeySet(doc []byte) (map[string]publicKey, error) {
 		}
 		kid := textOf(k.Kid)
 		named[kid.s]++
+		if !k.forTokens() || !validKid(kid) {
+			continue
+		}
 		switch {
-		case !k.forTokens() || !validKid(kid):
 		case textOf(k.Kty).s == "RSA":
 			rsaKeys = append(rsaKeys, k)
 		case k.D != nil:

@@ -42,7 +42,8 @@ func setOf(keys ...any) http.Handler {
 func but(k jwkstest.Key, change obj) obj {
 	j := k.JWK()
 	for name, v := range change {
-		if j[name] = v; v == nil {
+		j[name] = v
+		if v == nil {
 			delete(j, name)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
+	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -55,7 +56,8 @@ func replay(ctx context.Context, st Store, now time.Time, list eventLister, matc
 		}); err != nil {
 			return replayed, err
 		}
-		if replayed += n; len(page) < replayAtOnce {
+		replayed += n
+		if len(page) < replayAtOnce {
 			return replayed, nil
 		}
 		before = page[len(page)-1].ID
@@ -77,7 +79,8 @@ func (p *Projector) restoreRevoked(ctx context.Context, file fileSink) error {
 	var events int64
 	for _, list := range []eventLister{deliveredEvents, store.Reader.PoisonEvidence} {
 		n, err := replay(ctx, p.o.Store, p.o.Now(), list, func(e store.Evidence) bool { return revoked[e.ResourceID] })
-		if events += n; err != nil {
+		events += n
+		if err != nil {
 			return err
 		}
 	}
@@ -116,8 +119,8 @@ func (p *Projector) tombstonePurged(ctx context.Context, file fileSink) error {
 
 // hosts returns the sessions that are keys of hosts whose enrolment matches.
 func (p *Projector) hosts(ctx context.Context, sessions []string, match func(store.Enrolment) bool) (map[string]bool, error) {
-	found := map[string]bool{}
-	return found, p.o.Store.View(ctx, func(r store.Reader) error {
+	return storetx.View(ctx, p.o.Store, func(r store.Reader) (map[string]bool, error) {
+		found := map[string]bool{}
 		for _, id := range sessions {
 			key, err := wire.ParsePublicKey(id)
 			if err != nil {
@@ -126,9 +129,9 @@ func (p *Projector) hosts(ctx context.Context, sessions []string, match func(sto
 			if e, err := r.Enrolment(key); err == nil && match(e) {
 				found[id] = true
 			} else if err != nil && !errors.Is(err, store.ErrNotFound) {
-				return err
+				return nil, err
 			}
 		}
-		return nil
+		return found, nil
 	})
 }

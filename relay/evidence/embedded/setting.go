@@ -53,7 +53,8 @@ func SaveSetting(ctx context.Context, st Store, s Setting, now time.Time) error 
 	if err := st.View(ctx, func(r store.Reader) (err error) { old, found, err = ReadSetting(r); return err }); err != nil {
 		return fmt.Errorf("read the evidence setting: %w", err)
 	}
-	if s.Since = old.Since; s == old && (found || !s.On) {
+	s.Since = old.Since
+	if s == old && (found || !s.On) {
 		return nil
 	}
 	if found {

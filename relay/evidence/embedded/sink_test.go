@@ -182,7 +182,8 @@ func TestSinkHasToAnswer(t *testing.T) {
 			return context.DeadlineExceeded
 		}
 		d := newDesk(t, func(o *embedded.Options) {
-			if open := o.Open; asked == "open" {
+			open := o.Open
+			if asked == "open" {
 				o.Open = func(ctx context.Context) (evidence.Sink, error) {
 					_, err := open(ctx)
 					return nil, errors.Join(err, hangs(ctx))

@@ -105,7 +105,8 @@ func (m *model) step(h *harness, rnd *rand.Rand) (call, got, expected string) {
 				continue
 			}
 			done++
-			switch r.State = o.State; o.State {
+			r.State = o.State
+			switch o.State {
 			case evidence.Pending:
 				r.Attempts--
 				r.AvailableAt = o.AvailableAt

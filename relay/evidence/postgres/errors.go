@@ -57,13 +57,16 @@ func plain(err error) error {
 		return context.Canceled
 	case errors.Is(err, pgx.ErrTxClosed):
 		return &Error{What: "the transaction has ended: write events before you commit"}
-	case errors.As(err, new(*pgconn.ConnectError)), !errors.As(err, &pg):
-	case pg.Code == refusedEvent:
-		return &evidence.RefusedError{Code: pg.Detail, Text: pg.Message}
-	case pg.Code == untranslatable:
-		return &evidence.RefusedError{Code: evidence.CodeBadPayload, Text: "payload: PostgreSQL cannot store the character \\u0000"}
-	case advice[pg.Code] != "":
-		return &Error{advice[pg.Code], pg.Code}
+	}
+	if errors.As(err, &pg) && !errors.As(err, new(*pgconn.ConnectError)) {
+		switch {
+		case pg.Code == refusedEvent:
+			return &evidence.RefusedError{Code: pg.Detail, Text: pg.Message}
+		case pg.Code == untranslatable:
+			return &evidence.RefusedError{Code: evidence.CodeBadPayload, Text: "payload: PostgreSQL cannot store the character \\u0000"}
+		case advice[pg.Code] != "":
+			return &Error{advice[pg.Code], pg.Code}
+		}
 	}
 	err = pgdriver.Explain(err)
 	if explained, ok := err.(*pgdriver.Error); ok {

@@ -84,7 +84,8 @@ func split(events []evidence.Event, now time.Time) ([]chunk, error) {
 		if err != nil {
 			return nil, err
 		}
-		if size += len(e.Payload); i == 0 || e.OrgID != events[i-1].OrgID || size > chunkBytes {
+		size += len(e.Payload)
+		if i == 0 || e.OrgID != events[i-1].OrgID || size > chunkBytes {
 			chunks, size = append(chunks, nil), len(e.Payload)
 		}
 		last := &chunks[len(chunks)-1]

@@ -54,7 +54,8 @@ func TestWriteIsTheCallersTransaction(t *testing.T) {
 			if _, err := tx.Exec(t.Context(), "DELETE FROM runs; INSERT INTO runs VALUES (1)"); err != nil {
 				return err
 			}
-			if written, refused = Write(t.Context(), tx, tt.events...); tt.undo {
+			written, refused = Write(t.Context(), tx, tt.events...)
+			if tt.undo {
 				return errUndo
 			}
 			return nil

@@ -125,7 +125,8 @@ func TestClickHouseColumnChanges(t *testing.T) {
 					return relay.Once(ctx)
 				}
 
-				if armed.Store(racing); !racing {
+				armed.Store(racing)
+				if !racing {
 					alter(tt.alter)
 				}
 				for range 2 {

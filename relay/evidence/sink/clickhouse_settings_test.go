@@ -77,7 +77,8 @@ func TestClickHouseSendsSettings(t *testing.T) {
 func TestClickHouseIntermediateVersion(t *testing.T) {
 	inserts := 0
 	server := clickhousetest.Mock(t, func(_ http.ResponseWriter, r *http.Request) {
-		if inserts++; r.URL.Query().Get("wait_for_async_insert") != "1" {
+		inserts++
+		if r.URL.Query().Get("wait_for_async_insert") != "1" {
 			t.Errorf("got %s; want wait_for_async_insert=1", r.URL.RawQuery)
 		}
 	})

@@ -46,6 +46,7 @@ func (l *lineFile) open() error {
 	})
 	switch {
 	case err != nil:
+		return errors.Join(err, f.Close())
 	case at > 0 && !ours:
 		err = fmt.Errorf("%s is another program's file: choose another path", l.path)
 	case sum < end: // there are torn lines before the end, too

@@ -103,6 +103,7 @@ func usable(t testing.TB, err error) {
 	t.Helper()
 	switch {
 	case err == nil:
+		return
 	case !errors.Is(err, ErrNotInstalled):
 		t.Fatal(err)
 	case os.Getenv(Required) == "required":
