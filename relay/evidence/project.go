@@ -9,7 +9,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/google/uuid"
 )
@@ -36,12 +35,10 @@ func (r *Relay) project(ctx context.Context, rows []Row) *projection {
 			p.poison(i, why)
 		}
 	}
-	if together, is := r.o.Sink.(FencedSink); is {
-		p.hand(ctx, func(places []int) error { return p.writeFenced(ctx, together, places) })
-		return p
+	if _, fenced := r.o.Sink.(FencedSink); !fenced {
+		p.checkFences(ctx)
 	}
-	p.checkFences(ctx)
-	p.hand(ctx, func(places []int) error { return p.write(ctx, places) })
+	p.hand(ctx)
 	return p
 }
 
@@ -70,12 +67,12 @@ const doubts = 5
 // hand gives the open rows to the sink. When it fails with all of them it is given each
 // alone, so that one which it can't bear holds up no other. Such a one is known by this:
 // the sink takes another one after it. All others are the sink's failure.
-func (p *projection) hand(ctx context.Context, give func(places []int) error) {
+func (p *projection) hand(ctx context.Context) {
 	places := p.open()
 	if len(places) == 0 {
 		return
 	}
-	failure := give(places)
+	failure := p.write(ctx, places)
 	if failure == nil {
 		return
 	}
@@ -89,7 +86,7 @@ func (p *projection) hand(ctx context.Context, give func(places []int) error) {
 	for len(places) > 1 && len(rest) > 0 && len(doubted) < doubts && ctx.Err() == nil {
 		i := rest[0]
 		rest = rest[1:]
-		if why[i] = give([]int{i}); why[i] != nil {
+		if why[i] = p.write(ctx, []int{i}); why[i] != nil {
 			doubted = append(doubted, i)
 			continue
 		}
@@ -103,26 +100,6 @@ func (p *projection) hand(ctx context.Context, give func(places []int) error) {
 		return
 	}
 	p.o.Log.Warn("evidence: the sink rejected a batch, so its events were sent one at a time", "err", failure)
-}
-
-// writeFenced has the sink look at the fences itself.
-func (p *projection) writeFenced(ctx context.Context, sink FencedSink, places []int) error {
-	began := p.o.Now()
-	found, failed, err := sink.WriteFenced(ctx, p.events(places))
-	p.wrote(began)
-	if err != nil {
-		return err
-	}
-	for n, i := range places {
-		if f, is := found[n]; is && f != Alive {
-			p.poison(i, &FenceError{f})
-		} else if why := failed[n]; why != nil {
-			p.poison(i, why)
-		} else {
-			p.outcomes[i].State = Delivered
-		}
-	}
-	return nil
 }
 
 // checkFences leaves those rows open whose resource is alive. What was deleted is
@@ -140,17 +117,33 @@ func (p *projection) checkFences(ctx context.Context) {
 	}
 }
 
-func (p *projection) write(ctx context.Context, places []int) error {
+// write passes rows to the sink in one call. Rows that a FencedSink accepts are delivered.
+// Those that another sink accepts still need their fences checked again.
+func (p *projection) write(ctx context.Context, places []int) (err error) {
+	var found map[int]Fencing
+	var failed map[int]error
 	began := p.o.Now()
-	failed, err := p.o.Sink.Write(ctx, p.events(places))
-	p.wrote(began)
+	sink, fenced := p.o.Sink.(FencedSink)
+	if fenced {
+		found, failed, err = sink.WriteFenced(ctx, p.events(places))
+	} else {
+		failed, err = p.o.Sink.Write(ctx, p.events(places))
+	}
+	if p.o.Watch != nil {
+		p.o.Watch.Wrote(p.o.Now().Sub(began))
+	}
 	if err != nil {
 		return err
 	}
 	for n, i := range places {
-		if why := failed[n]; why != nil {
-			p.poison(i, why)
-		} else {
+		switch f, ok := found[n]; {
+		case ok && f != Alive:
+			p.poison(i, &FenceError{f})
+		case failed[n] != nil:
+			p.poison(i, failed[n])
+		case fenced:
+			p.outcomes[i].State = Delivered
+		default:
 			p.written = append(p.written, i)
 		}
 	}
@@ -285,12 +278,6 @@ func (p *projection) retry(i int, why error) {
 func (p *projection) again(i int, as State, why error) {
 	o := &p.outcomes[i]
 	o.State, o.Reason, o.AvailableAt = as, reason(why), p.o.Now().Add(Backoff(o.Attempts))
-}
-
-func (p *projection) wrote(began time.Time) {
-	if p.o.Watch != nil {
-		p.o.Watch.Wrote(p.o.Now().Sub(began))
-	}
 }
 
 const maxReason = 300 // characters

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -132,13 +133,17 @@ func (i *Issuer) client(token string, now time.Time) (Host, error) {
 	if err != nil {
 		return Host{}, badClient("the client_assertion is not a well-formed EdDSA JWT")
 	}
-	h, cloud, known := i.state.client(said.Sub)
-	if !known || said.Iss != said.Sub {
+	var h Host // for an unknown client, it has no valid key
+	if j := slices.IndexFunc(i.state.Hosts, func(h Host) bool { return h.ClientID == said.Sub }); j >= 0 {
+		h = i.state.Hosts[j]
+	}
+	cloud, err := wire.ParsePublicKey(h.CloudPub)
+	if err != nil || said.Iss != said.Sub {
 		return Host{}, badClient("the client_assertion's iss and sub are not a known client: sign in again")
 	}
 	// Only this algorithm, and only the key that was enrolled: nothing that the
 	// token says of itself decides.
-	if _, err := jws.Verify([]byte(token), jws.WithKey(jwa.EdDSA, cloud)); err != nil {
+	if _, err := jws.Verify([]byte(token), jws.WithKey(jwa.EdDSA, ed25519Key(cloud))); err != nil {
 		return Host{}, badClient("the client_assertion is not signed by the client's cloud key")
 	}
 	if h.revoked() { // told only to who holds the key
@@ -209,16 +214,4 @@ func (i *Issuer) once(id string, now, ends time.Time, replayed error) error {
 	}
 	i.seen[id] = ends
 	return nil
-}
-
-// client finds a client's host and its cloud key, for the library that verifies.
-func (s state) client(id string) (h Host, cloud any, known bool) {
-	for _, h := range s.Hosts {
-		if h.ClientID != id {
-			continue
-		}
-		key, err := wire.ParsePublicKey(h.CloudPub)
-		return h, ed25519Key(key), err == nil
-	}
-	return Host{}, nil, false
 }

@@ -81,10 +81,7 @@ func ofRelay(tx store.Tx, e relay.Effect, about wire.PublicKey, kind string, o o
 	if err != nil {
 		return err
 	}
-	if about.IsZero() {
-		about = in.RelayKey
-	}
-	return tx.AddEvidence(event(Organization(in.RelayKey, host.Account), about.String(), in.RelayKey.String(), kind, e.At, o.close()))
+	return tx.AddEvidence(event(Organization(in.RelayKey, host.Account), cmp.Or(about, in.RelayKey).String(), in.RelayKey.String(), kind, e.At, o.close()))
 }
 
 // ofPurged writes an event that is fenced by a purged key. It is never projected: its

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"encoding/json"
 	"math"
 	"time"
 
@@ -13,30 +14,13 @@ import (
 
 // Counts says how many events stand where, as evidence.Keeper has it.
 func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
-	t, err := o.db.BeginTx(ctx, &sql.TxOptions{ReadOnly: true}) // one snapshot
-	if err != nil {
-		return c, o.plain(err)
-	}
-	defer func() { _ = t.Rollback() }()
-	rows, err := t.QueryContext(ctx, "SELECT state, n FROM counts")
-	if err != nil {
-		return c, o.plain(err)
-	}
-	defer rows.Close()
-	c.ByState = map[evidence.State]int64{}
-	for rows.Next() {
-		var s evidence.State
-		var n int64
-		if err := rows.Scan(&s, &n); err != nil {
-			return c, o.plain(err)
-		}
-		c.ByState[s] = n
-	}
-	if err := rows.Err(); err != nil {
-		return c, o.plain(err)
-	}
+	var byState string
 	var oldest, claimed sql.NullInt64
-	err = t.QueryRowContext(ctx, "SELECT ("+queryOldest+"), ("+queryClaimed+")").Scan(&oldest, &claimed)
+	// One statement reads one snapshot.
+	err = o.db.QueryRowContext(ctx, "SELECT (SELECT json_group_object(state, n) FROM counts), ("+queryOldest+"), ("+queryClaimed+")").Scan(&byState, &oldest, &claimed)
+	if err == nil {
+		err = json.Unmarshal([]byte(byState), &c.ByState)
+	}
 	c.Oldest, c.Claimed = optionalTime(oldest), optionalTime(claimed)
 	return c, o.plain(err)
 }
