@@ -31,7 +31,7 @@ func TestConfirmedPartsAreOfTheirPlace(t *testing.T) {
 				o := newOffice(t, to(before))
 				o.alert("backup-failed", "", "p1 p2 p3")
 				o.pass()
-				same(t, "at first", before.count(), "p1×1")
+				sameStage(t, "at first", before.count(), "p1×1")
 				o.set = to(after)
 				o.start()
 				if tt.how != refused {
@@ -39,7 +39,7 @@ func TestConfirmedPartsAreOfTheirPlace(t *testing.T) {
 				}
 				o.sit(time.Minute, 5*time.Second)
 				d := o.one()
-				same(t, "then", fmt.Sprintf("%s %b %s", d.State, d.Confirmed, after.count()), "delivered 111 "+want)
+				sameStage(t, "then", fmt.Sprintf("%s %b %s", d.State, d.Confirmed, after.count()), "delivered 111 "+want)
 			})
 		}
 	}
@@ -52,7 +52,7 @@ func TestConfirmedPartsAreOfTheirPlace(t *testing.T) {
 	o.start()
 	must(t, o.resolve(o.one().ID, delivery.AsResend))
 	o.pass()
-	same(t, "as one part", o.one().State+" "+after.count(), "delivered p1 p2×1")
+	sameStage(t, "as one part", o.one().State+" "+after.count(), "delivered p1 p2×1")
 }
 
 // TestMark: a channel has another mark when it reaches another place, and the same one
@@ -90,10 +90,10 @@ func TestSecondVerdict(t *testing.T) {
 			if tried {
 				o.pass()
 			}
-			same(t, "sent again", o.one().State, store.DeliveryPending)
+			sameStage(t, "sent again", o.one().State, store.DeliveryPending)
 			must(t, o.resolve(o.one().ID, as))
 			o.sit(time.Hour, time.Minute)
-			same(t, fmt.Sprintf("%s, tried %v", as, tried), o.one().State+" "+c.count(), state+" word×1")
+			sameStage(t, fmt.Sprintf("%s, tried %v", as, tried), o.one().State+" "+c.count(), state+" word×1")
 		}
 	}
 
@@ -129,8 +129,8 @@ func TestPartThatNotAllGot(t *testing.T) {
 		for _, d := range o.list() {
 			got = append(got, d.State+": "+d.Error)
 		}
-		same(t, tt.name, strings.Join(got, ", "), tt.want)
+		sameStage(t, tt.name, strings.Join(got, ", "), tt.want)
 		o.sit(time.Hour, 5*time.Second)
-		same(t, tt.name+", an hour later", c.count(), "p1×1 p2×1 p3×1")
+		sameStage(t, tt.name+", an hour later", c.count(), "p1×1 p2×1 p3×1")
 	}
 }

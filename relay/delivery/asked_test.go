@@ -73,7 +73,7 @@ func TestManyResendsAreNotLostAtOnce(t *testing.T) {
 		must(t, o.resolve(fmt.Sprint(i), delivery.AsResend))
 	}
 	o.sit(time.Minute, 2*time.Second)
-	same(t, "tried within a minute and a half", len(c.times), 3) // 5 s and 25 s apart
+	sameStage(t, "tried within a minute and a half", len(c.times), 3) // 5 s and 25 s apart
 }
 
 // TestHeldByARuleIsStillTried: an alert that a rule held for longer than a day is sent

@@ -20,54 +20,54 @@ import (
 //
 // What stands as sending at a start may have arrived, and is not sent again.
 
-// attempt sends one delivery as far as it gets, and answers the state that it is left
+// attemptDelivery sends one delivery as far as it gets, and answers the state that it is left
 // in and why it did not arrive. The state is "" when it was not sent at all: somebody
 // else has it, or it waits for the end of a quiet time. err is the store's.
-func (c *Courier) attempt(ctx context.Context, over func() bool, ch Channel, d store.Delivery) (state string, fault, err error) {
+func (c *Courier) attemptDelivery(ctx context.Context, timeUp func() bool, ch Channel, d store.Delivery) (state string, sendErr, err error) {
 	now := c.now()
-	if at := c.settings.Load().loud(d, now); at.After(now) {
-		put := d
-		put.NextAt = at
-		return "", nil, notMoved(c.replace(ctx, outcome{d, put}))
+	if at := c.settings.Load().afterQuiet(d, now); at.After(now) {
+		updated := d
+		updated.NextAt = at
+		return "", nil, ignoreChanged(c.commitTransition(ctx, transition{d, updated}))
 	}
-	m := Message{ID: d.ID, Kind: d.Kind, Subject: d.Subject, Text: d.Text, Relay: c.o.Relay, Alerts: d.Alerts, At: d.CreatedAt}
-	parts, fault := c.split(ch, m, &d)
-	if fault != nil {
-		put := c.after(d, fault, now)
-		c.report(put, fault)
-		return put.State, fault, notMoved(c.replace(ctx, outcome{d, put}))
+	m := Message{ID: d.ID, Kind: d.Kind, Subject: d.Subject, Text: d.Text, Relay: c.options.Relay, Alerts: d.Alerts, At: d.CreatedAt}
+	parts, sendErr := c.splitMessage(ch, m, &d)
+	if sendErr != nil {
+		updated := c.applyResult(d, sendErr, now)
+		c.logAttempt(updated, sendErr)
+		return updated.State, sendErr, ignoreChanged(c.commitTransition(ctx, transition{d, updated}))
 	}
 	m.Parts = len(parts)
 
 	sent := d
 	sent.State, sent.StartedAt, sent.NextAt, sent.To = store.DeliverySending, now, time.Time{}, ch.To()
 	sent.Attempts, sent.Parts = d.Attempts+1, len(parts)
-	if err := c.replace(ctx, outcome{d, sent}); errors.Is(err, errMoved) {
+	if err := c.commitTransition(ctx, transition{d, sent}); errors.Is(err, errChanged) {
 		return "", nil, nil
 	} else if err != nil { // nothing was sent: should the marker be there all the same, the next pass takes it back
-		c.owe(outcome{sent, d})
+		c.addUnsaved(transition{sent, d})
 		return "", nil, err
 	}
-	fault, err = c.sendParts(ctx, over, ch, m, parts, &sent)
-	o := outcome{sent, c.after(sent, fault, c.now())}
-	c.report(o.is, fault)
+	sendErr, err = c.sendParts(ctx, timeUp, ch, m, parts, &sent)
+	o := transition{sent, c.applyResult(sent, sendErr, c.now())}
+	c.logAttempt(o.to, sendErr)
 	if err == nil {
-		err = notMoved(c.replace(withoutTerm(ctx), o))
+		err = ignoreChanged(c.commitTransition(withoutTerm(ctx), o))
 	}
 	if err != nil { // it is known here, and the next pass stores it
-		c.owe(o)
+		c.addUnsaved(o)
 	}
-	if took(fault) {
-		fault = nil
+	if isConfirmed(sendErr) {
+		sendErr = nil
 	}
-	return o.is.State, fault, err
+	return o.to.State, sendErr, err
 }
 
-// split returns the parts of a message, and updates d so that d.Confirmed refers to them.
-func (c *Courier) split(ch Channel, m Message, d *store.Delivery) (parts []string, fault error) {
-	defer c.survive(ch, Fatal, &fault)
+// splitMessage returns the parts of a message, and updates d so that d.Confirmed refers to them.
+func (c *Courier) splitMessage(ch Channel, m Message, d *store.Delivery) (parts []string, sendErr error) {
+	defer c.recoverPanic(ch, Fatal, &sendErr)
 	if n, ok := ch.(ntfyChannel); ok {
-		parts = n.resume(m, d)
+		parts = n.resumeParts(m, d)
 	} else {
 		parts = ch.Split(m)
 		setMark(d, ch.Mark())
@@ -91,24 +91,24 @@ func setMark(d *store.Delivery, mark string) {
 // sendParts sends the parts that are not confirmed, and notes in sent those that now
 // are. fault is the worst of what went wrong. err is the store's: then the last
 // confirmed part is known here alone, and no other was begun.
-func (c *Courier) sendParts(ctx context.Context, over func() bool, ch Channel, m Message, parts []string, sent *store.Delivery) (fault, err error) {
-	left := len(parts) - confirmed(*sent)
+func (c *Courier) sendParts(ctx context.Context, timeUp func() bool, ch Channel, m Message, parts []string, sent *store.Delivery) (sendErr, err error) {
+	left := len(parts) - confirmedParts(*sent)
 	for i, text := range parts {
 		if sent.Confirmed>>i&1 == 1 {
 			continue
 		}
 		left--
-		if over() {
-			return worse(fault, notSent("sending was interrupted before the last part")), nil
+		if timeUp() {
+			return worseError(sendErr, notSent("sending was interrupted before the last part")), nil
 		}
-		if c.stillSending(ctx, *sent) != nil {
-			return worse(fault, notSent("sending stopped because this replica lost the database connection or is no longer the leader")), nil
+		if c.checkOwnership(ctx, *sent) != nil {
+			return worseError(sendErr, notSent("sending stopped because this replica lost the database connection or is no longer the leader")), nil
 		}
-		e := c.send(ctx, ch, m, i, text)
-		fault = worse(fault, e)
-		if !took(e) {
+		e := c.sendPart(ctx, ch, m, i, text)
+		sendErr = worseError(sendErr, e)
+		if !isConfirmed(e) {
 			if !c.settings.Load().BestEffort {
-				return fault, nil
+				return sendErr, nil
 			}
 			continue
 		}
@@ -117,43 +117,43 @@ func (c *Courier) sendParts(ctx context.Context, over func() bool, ch Channel, m
 		if left == 0 {
 			break // the outcome's commit carries it
 		}
-		if err := c.replace(withoutTerm(ctx), outcome{before, *sent}); err != nil {
-			return worse(fault, notSent("sending stopped because a confirmed part could not be recorded in the store")), notMoved(err)
+		if err := c.commitTransition(withoutTerm(ctx), transition{before, *sent}); err != nil {
+			return worseError(sendErr, notSent("sending stopped because a confirmed part could not be recorded in the store")), ignoreChanged(err)
 		}
 	}
-	return fault, nil
+	return sendErr, nil
 }
 
 const (
-	sendTime = 20 * time.Second // more than a channel takes
-	// stopTime is what a stop of the relay leaves to a part on its way: if it was cut
+	sendTimeout = 20 * time.Second // more than a channel takes
+	// shutdownGrace is what a stop of the relay leaves to a part on its way: if it was cut
 	// off nobody could say whether it arrived.
-	stopTime = 5 * time.Second
+	shutdownGrace = 5 * time.Second
 )
 
-func (c *Courier) send(ctx context.Context, ch Channel, m Message, part int, text string) (fault error) {
-	sending, cancel := context.WithTimeout(context.WithoutCancel(ctx), sendTime)
+func (c *Courier) sendPart(ctx context.Context, ch Channel, m Message, part int, text string) (sendErr error) {
+	sending, cancel := context.WithTimeout(context.WithoutCancel(ctx), sendTimeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopTime, cancel) })()
-	defer c.survive(ch, Doubtful, &fault)
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGrace, cancel) })()
+	defer c.recoverPanic(ch, Doubtful, &sendErr)
 	return ch.Send(sending, m, part, text)
 }
 
-// survive makes a fault of a panic in a channel: an alert must not end the relay.
+// recoverPanic makes a fault of a panic in a channel: an alert must not end the relay.
 // What the panic said is not repeated, since it may be anything.
-func (c *Courier) survive(ch Channel, as Class, fault *error) {
+func (c *Courier) recoverPanic(ch Channel, as Class, sendErr *error) {
 	if recover() != nil {
 		c.log.Error("alert channel panicked", "channel", ch.Name(), "stack", string(debug.Stack()))
-		*fault = &SendError{Class: as, Err: errors.New("internal error: see the relay's log")}
+		*sendErr = &SendError{Class: as, Err: errors.New("internal error: see the relay's log")}
 	}
 }
 
-// took reports whether a part was confirmed, if not for all whom it is for.
-func took(fault error) bool { return fault == nil || ClassOf(fault) == Partly }
+// isConfirmed reports whether a part was confirmed, if not for all whom it is for.
+func isConfirmed(sendErr error) bool { return sendErr == nil || ClassOf(sendErr) == Partly }
 
-// worse is the error that says more of what is to be done: doubtful before fatal
+// worseError is the error that says more of what is to be done: doubtful before fatal
 // before not sent before partly, and of two that were not sent the one that waits longer.
-func worse(a, b error) error {
+func worseError(a, b error) error {
 	rank := func(err error) int {
 		if err == nil {
 			return 0
@@ -166,76 +166,76 @@ func worse(a, b error) error {
 	return a
 }
 
-// after is what becomes of a delivery by an attempt that ended like that. It decides
+// applyResult is what becomes of a delivery by an attempt that ended like that. It decides
 // for each, whether it is the first one or one after a start, and for what a dead
 // process left.
-func (c *Courier) after(d store.Delivery, fault error, now time.Time) store.Delivery {
-	d.NextAt, d.EndedAt, d.Error = time.Time{}, now, faultText(fault)
-	switch class := ClassOf(fault); {
-	case took(fault):
+func (c *Courier) applyResult(d store.Delivery, sendErr error, now time.Time) store.Delivery {
+	d.NextAt, d.EndedAt, d.Error = time.Time{}, now, safeErrorText(sendErr)
+	switch class := ClassOf(sendErr); {
+	case isConfirmed(sendErr):
 		d.State = store.DeliveryDelivered
 	case class == Doubtful:
 		d.State = store.DeliveryReview
-	case class == Fatal || tired(d, now):
+	case class == Fatal || shouldGiveUp(d, now):
 		d.State = store.DeliveryFailed
 	default:
-		next := now.Add(max(patience(d.Attempts), retryAfterOf(fault)))
-		d.State, d.EndedAt, d.NextAt = store.DeliveryPending, time.Time{}, c.settings.Load().loud(d, next)
+		next := now.Add(max(backoffAfter(d.Attempts), retryAfterOf(sendErr)))
+		d.State, d.EndedAt, d.NextAt = store.DeliveryPending, time.Time{}, c.settings.Load().afterQuiet(d, next)
 	}
 	return d
 }
 
-const maxPatience = 10 * time.Minute
+const maxBackoff = 10 * time.Minute
 
-// patience is how long to wait after the nth attempt.
-func patience(n int) time.Duration {
-	return backoff.Step(n-1, 5*time.Second, 25*time.Second, 2*time.Minute, maxPatience)
+// backoffAfter is how long to wait after the nth attempt.
+func backoffAfter(n int) time.Duration {
+	return backoff.Step(n-1, 5*time.Second, 25*time.Second, 2*time.Minute, maxBackoff)
 }
 
-// tired reports whether a delivery that can't be sent is given up: when it is a day
+// shouldGiveUp reports whether a delivery that can't be sent is given up: when it is a day
 // old. One that was held for a day, by a rule, by a relay that did not run or by a
 // person, gets an hour of attempts all the same. And a day of attempts is enough
 // where the clock does not go on.
-func tired(d store.Delivery, now time.Time) bool {
+func shouldGiveUp(d store.Delivery, now time.Time) bool {
 	const anHour, aDay = 10, 150 // attempts
 	return now.Sub(d.CreatedAt) >= day && d.Attempts >= anHour || d.Attempts >= aDay
 }
 
-func retryAfterOf(fault error) time.Duration {
-	if e, ok := errors.AsType[*SendError](fault); ok && e.Class == NotSent {
+func retryAfterOf(sendErr error) time.Duration {
+	if e, ok := errors.AsType[*SendError](sendErr); ok && e.Class == NotSent {
 		return min(max(e.RetryAfter, 0), maxRetryAfter)
 	}
 	return 0
 }
 
-// faultText is what the store and the log have of a fault. Only a SendError is made
+// safeErrorText is what the store and the log have of a fault. Only a SendError is made
 // for people: any other may hold the channel's secrets.
-func faultText(fault error) string {
-	if fault == nil {
+func safeErrorText(sendErr error) string {
+	if sendErr == nil {
 		return ""
 	}
-	if e, ok := errors.AsType[*SendError](fault); ok {
+	if e, ok := errors.AsType[*SendError](sendErr); ok {
 		return wire.Cut(e.Error(), 500)
 	}
 	return "the channel did not report whether the alert arrived"
 }
 
-// report logs what became of an attempt.
-func (c *Courier) report(d store.Delivery, fault error) {
-	facts := []any{"id", d.ID, "kind", d.Kind, "channel", d.Channel, "to", d.To, "attempts", d.Attempts}
-	if fault == nil {
-		c.log.Info("alert delivered", facts...)
+// logAttempt logs what became of an attempt.
+func (c *Courier) logAttempt(d store.Delivery, sendErr error) {
+	details := []any{"id", d.ID, "kind", d.Kind, "channel", d.Channel, "to", d.To, "attempts", d.Attempts}
+	if sendErr == nil {
+		c.log.Info("alert delivered", details...)
 		return
 	}
-	facts = append(facts, "confirmed_parts", confirmed(d), "parts", d.Parts, "err", faultText(fault))
+	details = append(details, "confirmed_parts", confirmedParts(d), "parts", d.Parts, "err", safeErrorText(sendErr))
 	switch d.State {
 	case store.DeliveryDelivered:
-		c.log.Warn("alert delivered to only some recipients", facts...)
+		c.log.Warn("alert delivered to only some recipients", details...)
 	case store.DeliveryPending:
-		c.log.Warn("alert not sent; will retry", append(facts, "next", d.NextAt.Format(time.RFC3339))...)
+		c.log.Warn("alert not sent; will retry", append(details, "next", d.NextAt.Format(time.RFC3339))...)
 	case store.DeliveryReview:
-		c.log.Error("alert may have arrived; it needs review and will not be retried", append(facts, "see", "agentmbx relay admin deliveries show "+d.ID)...)
+		c.log.Error("alert may have arrived; it needs review and will not be retried", append(details, "see", "agentmbx relay admin deliveries show "+d.ID)...)
 	default:
-		c.log.Error("alert delivery failed", append(facts, "see", "agentmbx relay admin deliveries show "+d.ID)...)
+		c.log.Error("alert delivery failed", append(details, "see", "agentmbx relay admin deliveries show "+d.ID)...)
 	}
 }

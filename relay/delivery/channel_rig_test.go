@@ -63,7 +63,7 @@ type platform struct {
 // given up, and that a platform may get next.
 var strayRequest = regexp.MustCompile(`^/(v[12]/relay/|readyz|healthz|metrics)`)
 
-func newPlatform(t testing.TB, secure bool, answer http.HandlerFunc) *platform {
+func newPlatform(t testing.TB, secure bool, reply http.HandlerFunc) *platform {
 	t.Helper()
 	p := new(platform)
 	p.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -75,7 +75,7 @@ func newPlatform(t testing.TB, secure bool, answer http.HandlerFunc) *platform {
 		p.mu.Lock()
 		p.received, p.bodies = append(p.received, r), append(p.bodies, string(body))
 		p.mu.Unlock()
-		answer(w, r)
+		reply(w, r)
 	}))
 	p.Config.ErrorLog = log.New(io.Discard, "", 0)
 	if secure {
@@ -128,17 +128,17 @@ func hijack(w http.ResponseWriter) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// outcome is what a send came to, as a test table has it: "sent", or the class.
-func outcome(err error) string {
+// transition is what a send came to, as a test table has it: "sent", or the class.
+func transition(err error) string {
 	if err == nil {
 		return "sent"
 	}
 	return delivery.ClassOf(err).String()
 }
 
-// fit checks that an error of Send may be stored and shown: one line, no secret, and
+// nextPartLength checks that an error of Send may be stored and shown: one line, no secret, and
 // a class of its own.
-func fit(t testing.TB, c delivery.Channel, err error) {
+func nextPartLength(t testing.TB, c delivery.Channel, err error) {
 	t.Helper()
 	var e *delivery.SendError
 	if err != nil && !errors.As(err, &e) {

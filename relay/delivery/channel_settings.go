@@ -37,12 +37,12 @@ type ChannelOptions struct {
 // channelSettings are the settings of one channel. Each type of channel has its
 // struct of them.
 type channelSettings interface {
-	// channel checks the settings and makes the channel. Its errors name the key
+	// newChannel checks the settings and makes the channel. Its errors name the key
 	// and what it wants.
-	channel(name string, o ChannelOptions) (Channel, error)
+	newChannel(name string, o ChannelOptions) (Channel, error)
 }
 
-func settingsOf(kind string) channelSettings {
+func newChannelSettings(kind string) channelSettings {
 	switch kind {
 	case "webhook":
 		return new(webhookSettings)
@@ -80,7 +80,7 @@ func parseChannels(settings []byte, o ChannelOptions) (all []Channel, names []st
 	}
 	o.Timeout = cmp.Or(o.Timeout, 15*time.Second)
 	var named map[string]jsontext.Value
-	if err := json.Unmarshal(settings, &named); err != nil && !emptySection(settings) {
+	if err := json.Unmarshal(settings, &named); err != nil && !isEmptySection(settings) {
 		return nil, nil, []error{errors.New("channels must map unique names to their settings")}
 	}
 	names = slices.Sorted(maps.Keys(named))
@@ -100,21 +100,21 @@ func newChannel(name string, settings jsontext.Value, o ChannelOptions) (Channel
 	var typed struct {
 		Type string `json:"type"`
 	}
-	if err := json.Unmarshal(settings, &typed, lenient); err != nil {
-		return nil, misfit(err)
+	if err := json.Unmarshal(settings, &typed, lenientOptions); err != nil {
+		return nil, explainDecodeError(err)
 	}
-	s := settingsOf(strings.ToLower(input.Trim(typed.Type)))
+	s := newChannelSettings(strings.ToLower(input.Trim(typed.Type)))
 	if s == nil {
 		return nil, errors.New("type must be webhook, slack, discord, telegram, ntfy or smtp")
 	}
-	if err := decode(settings, s); err != nil {
+	if err := decodeSettings(settings, s); err != nil {
 		return nil, err
 	}
-	return s.channel(name, o)
+	return s.newChannel(name, o)
 }
 
-// misfit says which key does not fit. The library's own text may quote the value.
-func misfit(err error) error {
+// explainDecodeError says which key does not fit. The library's own text may quote the value.
+func explainDecodeError(err error) error {
 	var e *json.SemanticError
 	if !errors.As(err, &e) || e.JSONPointer == "" {
 		return errors.New("settings must be key: value pairs with unique keys")
@@ -143,23 +143,23 @@ func misfit(err error) error {
 	return fmt.Errorf("%s requires %s", key, what)
 }
 
-// place is what every channel has: a name, whom it reaches, and how much of a text
+// destination is what every channel has: a name, whom it reaches, and how much of a text
 // fits into one part.
-type place struct {
+type destination struct {
 	name, to, mark string
-	room           int
-	size           func(string) int
+	maxLength      int
+	measure        func(string) int
 }
 
-func (p place) Name() string             { return p.name }
-func (p place) String() string           { return p.name } // a channel in a log line shows no secret
-func (p place) To() string               { return p.to }
-func (p place) Mark() string             { return p.mark }
-func (p place) Split(m Message) []string { return split(m.Text, p.room, p.size) }
+func (p destination) Name() string             { return p.name }
+func (p destination) String() string           { return p.name } // a channel in a log line shows no secret
+func (p destination) To() string               { return p.to }
+func (p destination) Mark() string             { return p.mark }
+func (p destination) Split(m Message) []string { return splitText(m.Text, p.maxLength, p.measure) }
 
-// markOf tells one address from another. It is short on purpose: so many addresses
+// destinationMark tells one address from another. It is short on purpose: so many addresses
 // share one that nobody can find a secret one by it.
-func markOf(address ...string) string {
+func destinationMark(address ...string) string {
 	sum := sha256.Sum256([]byte(strings.Join(address, "\n")))
 	return hex.EncodeToString(sum[:2])
 }
@@ -169,9 +169,9 @@ var errUserAndPassword = errors.New("set both user and password, or neither")
 // maxSecretFile is the largest file that is read as a secret.
 const maxSecretFile = 4 << 10
 
-// secretOf is a secret that stands in the settings under key, or in the file under
+// resolveSecret is a secret that stands in the settings under key, or in the file under
 // key_file; "" for neither. No error repeats the name of the file: it may be the secret.
-func secretOf(key, value, file string) (string, error) {
+func resolveSecret(key, value, file string) (string, error) {
 	switch {
 	case file == "":
 		return value, nil
@@ -207,10 +207,10 @@ func readSecret(file string) (string, error) {
 	return s, nil
 }
 
-// addressOf is the URL under key, or in the file under key_file, if nobody on the
+// resolveURL is the URL under key, or in the file under key_file, if nobody on the
 // way can read or change what is sent there.
-func addressOf(key, value, file string, insecure bool) (*url.URL, error) {
-	s, err := secretOf(key, value, file)
+func resolveURL(key, value, file string, insecure bool) (*url.URL, error) {
+	s, err := resolveSecret(key, value, file)
 	if err != nil {
 		return nil, err
 	}

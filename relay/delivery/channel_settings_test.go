@@ -90,7 +90,7 @@ func TestChannelSettings(t *testing.T) {
 			t.Errorf("%s: got %q; want %q", c.settings, got, want)
 		}
 		for _, ch := range all {
-			fit(t, ch, nil)
+			nextPartLength(t, ch, nil)
 		}
 	}
 }

@@ -85,13 +85,13 @@ func TestWhatPlatformsSay(t *testing.T) {
 			p := newPlatform(t, false, says(c.status, c.body))
 			ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
 			err := ch.Send(t.Context(), backupFailed, 0, "x")
-			if got := outcome(err); got != c.want || err != nil && !strings.Contains(err.Error(), c.said) {
+			if got := transition(err); got != c.want || err != nil && !strings.Contains(err.Error(), c.said) {
 				t.Errorf("%s %d %s: got %s (%v); want %s: %s", c.kind, c.status, c.body, got, err, c.want, c.said)
 			}
 			if e, ok := err.(*delivery.SendError); ok && e.RetryAfter != c.wait {
 				t.Errorf("%s %s: got a wait of %v; want %v", c.kind, c.body, e.RetryAfter, c.wait)
 			}
-			fit(t, ch, err)
+			nextPartLength(t, ch, err)
 		}
 	}
 }
@@ -115,7 +115,7 @@ func TestAnswerThatRepeatsASecret(t *testing.T) {
 			if !strings.HasSuffix(fmt.Sprint(err), "(response hidden: it contains a secret)") {
 				t.Errorf("%s: got %v; want its words withheld", kind, err)
 			}
-			fit(t, ch, err)
+			nextPartLength(t, ch, err)
 		}
 	}
 }

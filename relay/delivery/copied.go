@@ -35,16 +35,16 @@ func copiedAt(r store.Reader) (at time.Time, err error) {
 	return at, err
 }
 
-// doubt does what Copied asks for, if anything.
-func (c *Courier) doubt(ctx context.Context) error {
+// reviewAfterCopy does what Copied asks for, if anything.
+func (c *Courier) reviewAfterCopy(ctx context.Context) error {
 	for {
-		at, err := storetx.View(ctx, c.o.Store, copiedAt)
+		at, err := storetx.View(ctx, c.options.Store, copiedAt)
 		if errors.Is(err, store.ErrNotFound) {
 			return nil
 		}
 		n := 0
 		if err == nil {
-			n, err = storetx.Update(ctx, c.o.Store, func(tx store.Tx) (int, error) { return c.doubtPage(tx, at) })
+			n, err = storetx.Update(ctx, c.options.Store, func(tx store.Tx) (int, error) { return c.reviewCopiedPage(tx, at) })
 		}
 		if err != nil {
 			return fmt.Errorf("check alert deliveries after the store was replaced by a copy: %w", err)
@@ -55,25 +55,25 @@ func (c *Courier) doubt(ctx context.Context) error {
 	}
 }
 
-// doubtPage takes up the alerts of before a time as a pass would have done then, and
+// reviewCopiedPage takes up the alerts of before a time as a pass would have done then, and
 // answers how many deliveries that were due by then now wait for a person. What is due
 // later was not sent. When nothing is left to do it forgets that the store is a copy.
-func (c *Courier) doubtPage(tx store.Tx, at time.Time) (n int, err error) {
-	alerts, err := tx.Alerts(alertPage)
+func (c *Courier) reviewCopiedPage(tx store.Tx, at time.Time) (n int, err error) {
+	alerts, err := tx.Alerts(alertPageSize)
 	if err != nil {
 		return 0, err
 	}
 	if alerts = slices.DeleteFunc(alerts, func(a store.Alert) bool { return !a.At.Before(at) }); len(alerts) > 0 {
-		return 0, c.takeUp(tx, alerts, at)
+		return 0, c.convertAlerts(tx, alerts, at)
 	}
 	for _, ch := range c.settings.Load().Channels {
-		due, err := tx.DueDeliveries(ch.Name(), at, tidyPage)
+		due, err := tx.DueDeliveries(ch.Name(), at, updatePageSize)
 		for _, d := range due {
 			if d.StartedAt.IsZero() {
 				d.StartedAt = d.NextAt
 			}
 			sent := doubtful("the store is an older copy, so this alert may already have been sent")
-			err = errors.Join(err, tx.PutDelivery(c.after(d, sent, c.now())))
+			err = errors.Join(err, tx.PutDelivery(c.applyResult(d, sent, c.now())))
 		}
 		if err != nil || len(due) > 0 {
 			return len(due), err

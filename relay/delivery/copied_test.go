@@ -32,7 +32,7 @@ func TestCopiedStoreSendsNothingTwice(t *testing.T) {
 	o.open()
 	o.start()
 	o.sit(time.Minute, 5*time.Second)
-	same(t, "arrived before", len(c.arrived), 451)
+	sameStage(t, "arrived before", len(c.arrived), 451)
 
 	must(t, o.real.Close())
 	must(t, os.WriteFile(file, copied, 0o600))
@@ -42,7 +42,7 @@ func TestCopiedStoreSendsNothingTwice(t *testing.T) {
 	o.clock.Add(time.Hour.Milliseconds()) // the relay is started later
 	o.start()
 	o.sit(3*time.Hour, time.Minute)
-	same(t, "arrived in all", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "453 453")
+	sameStage(t, "arrived in all", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "453 453")
 	n := map[string]int{}
 	for _, d := range o.list() {
 		n[d.State]++
@@ -50,7 +50,7 @@ func TestCopiedStoreSendsNothingTwice(t *testing.T) {
 			t.Errorf("got %+v; want when it was due, and why", d)
 		}
 	}
-	same(t, "what became of them", n, "map[delivered:2 needs-review:451]")
+	sameStage(t, "what became of them", n, "map[delivered:2 needs-review:451]")
 	if log := o.log.take(); !strings.Contains(log, "the store is an older copy; its pending alerts may already have been sent") {
 		t.Errorf("log: got %s; want a word of it", log)
 	}

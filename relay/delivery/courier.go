@@ -37,18 +37,18 @@ type Options struct {
 // forgotten that were delivered or discarded. Nothing is sent again for it, and
 // nothing is given up that had no hour for its attempts (see tired and amended).
 type Courier struct {
-	o        Options
+	options  Options
 	log      *slog.Logger
 	settings atomic.Pointer[Settings] // replaces o.Settings
 	shared   bool                     // the store is a store.Shared
-	passing  chan struct{}            // held by the pass that runs
+	passLock chan struct{}            // held by the pass that runs
 
-	mu      sync.Mutex
-	owed    []outcome         // what the store did not take yet: one for each channel at most
-	health  map[string]health // by channel
-	looked  time.Time         // when the last look at everything was
-	tidied  *Settings         // the settings at that time
-	unfound bool              // Recover has not done its work
+	mu            sync.Mutex
+	unsaved       []transition             // what the store did not take yet: one for each channel at most
+	health        map[string]channelHealth // by channel
+	cleanedAt     time.Time                // when the last look at everything was
+	cleanedWith   *Settings                // the settings at that time
+	needsRecovery bool                     // Recover has not done its work
 }
 
 // New makes a courier. It reads and sends nothing yet.
@@ -57,7 +57,7 @@ func New(o Options) *Courier {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	c := &Courier{o: o, log: o.Log, passing: make(chan struct{}, 1), health: map[string]health{}}
+	c := &Courier{options: o, log: o.Log, passLock: make(chan struct{}, 1), health: map[string]channelHealth{}}
 	c.settings.Store(&o.Settings)
 	c.shared = capability.Open(o.Store).Shared != nil
 	return c
@@ -71,18 +71,18 @@ func (c *Courier) SetSettings(s Settings) {
 	defer c.mu.Unlock()
 	old := c.settings.Swap(&s)
 	for name, h := range c.health {
-		if was, is := old.channel(name), s.channel(name); was == nil || is == nil || was.Mark() != is.Mark() {
+		if was, is := old.findChannel(name), s.findChannel(name); was == nil || is == nil || was.Mark() != is.Mark() {
 			delete(c.health, name)
 			continue
 		}
 		// Keep the backoff, but do not give up on the queue: credentials may be fixed.
-		h.since = c.o.Now()
+		h.firstFailure = c.options.Now()
 		c.health[name] = h
 	}
 }
 
 // now is a time as the store keeps it.
-func (c *Courier) now() time.Time { return c.o.Now().UTC().Truncate(time.Millisecond) }
+func (c *Courier) now() time.Time { return c.options.Now().UTC().Truncate(time.Millisecond) }
 
 // newID makes an id that sorts after those that this process made before: what is due
 // at one time is sent in that order.
@@ -90,10 +90,10 @@ func newID() string { return ulid.Make().String() }
 
 // Due reports whether a pass has something to do at a time. It waits for nothing.
 func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
-	if c.owes() || c.untidy() {
+	if c.hasUnsaved() || c.cleanupDue() {
 		return true, nil
 	}
-	if left, err := c.interrupted(r); err != nil || left {
+	if left, err := c.hasInterrupted(r); err != nil || left {
 		return left, err
 	}
 	if alerts, err := r.Alerts(1); err != nil || len(alerts) > 0 {
@@ -103,7 +103,7 @@ func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
 		return false, err
 	}
 	for _, ch := range c.settings.Load().Channels {
-		if due, err := c.next(r, ch.Name(), at); err != nil || len(due) > 0 {
+		if due, err := c.nextDelivery(r, ch.Name(), at); err != nil || len(due) > 0 {
 			return err == nil, err
 		}
 	}
@@ -113,12 +113,12 @@ func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
 // Test queues a test for a channel, past all rules; the next pass sends it. From then
 // on it is a delivery like any other. ErrNoChannel.
 func (c *Courier) Test(ctx context.Context, channel, actor string) (d store.Delivery, err error) {
-	return storetx.Update(ctx, c.o.Store, func(tx store.Tx) (store.Delivery, error) { return c.AddTest(tx, channel, actor) })
+	return storetx.Update(ctx, c.options.Store, func(tx store.Tx) (store.Delivery, error) { return c.AddTest(tx, channel, actor) })
 }
 
 // AddTest does the same in a transaction of the caller's.
 func (c *Courier) AddTest(tx store.Tx, channel, actor string) (store.Delivery, error) {
-	ch, err := c.channel(channel)
+	ch, err := c.lookUpChannel(channel)
 	if err != nil {
 		return store.Delivery{}, err
 	}
@@ -133,12 +133,12 @@ func (c *Courier) AddTest(tx store.Tx, channel, actor string) (store.Delivery, e
 
 // Knows answers ErrNoChannel for a channel that the settings do not have.
 func (c *Courier) Knows(channel string) error {
-	_, err := c.channel(channel)
+	_, err := c.lookUpChannel(channel)
 	return err
 }
 
-func (c *Courier) channel(name string) (Channel, error) {
-	if ch := c.settings.Load().channel(name); ch != nil {
+func (c *Courier) lookUpChannel(name string) (Channel, error) {
+	if ch := c.settings.Load().findChannel(name); ch != nil {
 		return ch, nil
 	}
 	return nil, fmt.Errorf("%.100q: %w", name, ErrNoChannel)

@@ -102,30 +102,30 @@ func TestCrashAtEachBoundary(t *testing.T) {
 		t.Run(tt.at, func(t *testing.T) {
 			t.Parallel()
 			s := newServer(t)
-			o := newOffice(t, to(s.channel(t)))
+			o := newOffice(t, to(s.newChannel(t)))
 			o.alert("backup-failed", "backup", "p1 p2")
 			must(t, o.real.Close())
 			if part, ok := strings.CutPrefix(tt.at, "in "); ok {
 				s.to[part] = "taken, then silence"
 			}
 			killAt(t, s, o.dir, tt.at)
-			same(t, "arrived when it was killed", s.count(), tt.arrived)
+			sameStage(t, "arrived when it was killed", s.count(), tt.arrived)
 
 			o.open()
 			o.clock.Add(time.Minute.Milliseconds())
 			found := o.start()
 			d := o.one()
-			same(t, "found", fmt.Sprintf("%s %b", d.State, d.Confirmed), fmt.Sprintf("%s %b", tt.state, tt.confirmed))
+			sameStage(t, "found", fmt.Sprintf("%s %b", d.State, d.Confirmed), fmt.Sprintf("%s %b", tt.state, tt.confirmed))
 			o.sit(25*time.Hour, time.Hour)
 			switch tt.state {
 			case store.DeliveryPending:
-				same(t, "arrived a day later", s.count(), "p1×1 p2×1")
+				sameStage(t, "arrived a day later", s.count(), "p1×1 p2×1")
 			case store.DeliveryReview:
-				same(t, "arrived a day later", s.count(), tt.arrived)
-				same(t, "backlog", fmt.Sprint(found.Found, found.Review, found.Failed, found.Since.Equal(noon.Add(time.Minute))), "1 1 0 true")
-				same(t, "since when it was on its way", d.StartedAt, noon)
+				sameStage(t, "arrived a day later", s.count(), tt.arrived)
+				sameStage(t, "backlog", fmt.Sprint(found.Found, found.Review, found.Failed, found.Since.Equal(noon.Add(time.Minute))), "1 1 0 true")
+				sameStage(t, "since when it was on its way", d.StartedAt, noon)
 			default:
-				same(t, "arrived a day later", s.count(), tt.arrived)
+				sameStage(t, "arrived a day later", s.count(), tt.arrived)
 			}
 		})
 	}
@@ -149,7 +149,7 @@ func killAt(t *testing.T, s *server, dir, at string) {
 	}()
 	select {
 	case line := <-said:
-		same(t, "the child", line, "here")
+		sameStage(t, "the child", line, "here")
 	case <-s.silent: // the server has the part and says nothing
 	}
 	must(t, child.Process.Kill()) // SIGKILL: no defers, no Close

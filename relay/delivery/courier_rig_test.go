@@ -245,7 +245,7 @@ type whole struct{ *chat }
 
 func (whole) Split(m delivery.Message) []string { return []string{m.Text} }
 
-func same(t testing.TB, what string, got, want any) {
+func sameStage(t testing.TB, what string, got, want any) {
 	t.Helper()
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("%s: got %v; want %v", what, got, want)

@@ -41,21 +41,21 @@ func TestRetries(t *testing.T) {
 	o.pass()
 	o.sit(5*time.Minute, 5*time.Second)
 	o.sit(115*time.Minute, 30*time.Second)
-	same(t, "waits", gaps(c.times), "5s 25s 2m0s 10m0s 10m0s 40m0s 10m0s 10m0s 10m0s 10m0s 10m0s")
+	sameStage(t, "waits", gaps(c.times), "5s 25s 2m0s 10m0s 10m0s 40m0s 10m0s 10m0s 10m0s 10m0s 10m0s")
 	o.sit(21*time.Hour+50*time.Minute, 5*time.Minute)
-	same(t, "state before it is a day old", o.one().State, store.DeliveryPending)
+	sameStage(t, "state before it is a day old", o.one().State, store.DeliveryPending)
 	o.sit(30*time.Minute, time.Minute)
 	d := o.one()
-	same(t, "state after a day", d.State+": "+d.Error, "failed: connection refused")
+	sameStage(t, "state after a day", d.State+": "+d.Error, "failed: connection refused")
 	if old := d.EndedAt.Sub(d.CreatedAt); old < 24*time.Hour || old > 24*time.Hour+10*time.Minute {
 		t.Errorf("given up: got it %s old; want a day", old)
 	}
 	o.sit(60*24*time.Hour, 6*time.Hour)
-	same(t, "state after two months", o.one().State, store.DeliveryFailed)
+	sameStage(t, "state after two months", o.one().State, store.DeliveryFailed)
 	c.cues = nil
 	must(t, o.resolve(d.ID, delivery.AsResend))
 	o.pass()
-	same(t, "after a resend", o.one().State+" "+c.count(), "delivered word×1")
+	sameStage(t, "after a resend", o.one().State+" "+c.count(), "delivered word×1")
 }
 
 // TestHeldForADayIsStillTried: an alert that was a day old when it could first be sent,
@@ -68,7 +68,7 @@ func TestHeldForADayIsStillTried(t *testing.T) {
 	o.clock.Add((48 * time.Hour).Milliseconds())
 	o.pass()
 	o.sit(time.Hour, 5*time.Second)
-	same(t, "arrived", c.count(), "word×1")
+	sameStage(t, "arrived", c.count(), "word×1")
 }
 
 // TestQueueOfADeafChannelIsGivenUp: where a platform asks to wait an hour each time, few
@@ -86,19 +86,19 @@ func TestQueueOfADeafChannelIsGivenUp(t *testing.T) {
 	for _, d := range o.list() {
 		n[d.State]++
 	}
-	same(t, "before they are a day old", n, "map[pending:100]")
+	sameStage(t, "before they are a day old", n, "map[pending:100]")
 	o.sit(3*time.Hour, 10*time.Minute)
 	clear(n)
 	for _, d := range o.list() {
 		n[d.State+": "+d.Error]++
 	}
-	same(t, "after a day", n, "map[failed: the channel has accepted no alerts for a day:99 pending: too many requests:1]")
+	sameStage(t, "after a day", n, "map[failed: the channel has accepted no alerts for a day:99 pending: too many requests:1]")
 	o.sit(10*time.Hour, 10*time.Minute)
 	clear(n)
 	for _, d := range o.list() {
 		n[d.State+": "+d.Error]++
 	}
-	same(t, "half a day later", n, "map[failed: the channel has accepted no alerts for a day:99 failed: too many requests:1]")
+	sameStage(t, "half a day later", n, "map[failed: the channel has accepted no alerts for a day:99 failed: too many requests:1]")
 }
 
 // TestQueueIsTriedAfterASleep: what waited while the machine slept is not given up for
@@ -123,7 +123,7 @@ func TestQueueIsTriedAfterASleep(t *testing.T) {
 		c.cues = c.cues[:tt.again]
 		o.pass()
 		o.sit(5*time.Hour, 10*time.Minute)
-		same(t, tt.name, len(c.arrived), 5)
+		sameStage(t, tt.name, len(c.arrived), 5)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestHangingChannelDelaysNoOther(t *testing.T) {
 		o.alert("deny-list", fmt.Sprint(i), fmt.Sprint("p", i))
 	}
 	o.pass()
-	same(t, "arrived at the other one", well.count(), "p0×1 p1×1 p2×1")
+	sameStage(t, "arrived at the other one", well.count(), "p0×1 p1×1 p2×1")
 	counts := func() string {
 		n := map[string]int{}
 		for _, d := range o.list() {
@@ -155,14 +155,14 @@ func TestHangingChannelDelaysNoOther(t *testing.T) {
 		}
 		return fmt.Sprint(n)
 	}
-	same(t, "at the hanging one", counts(), "map[needs-review:1 pending:2]")
+	sameStage(t, "at the hanging one", counts(), "map[needs-review:1 pending:2]")
 	well.hook = nil
 	o.storm(20, func(i int) string { return fmt.Sprint("host ", i) })
 	o.sit(time.Hour, 5*time.Second)
-	same(t, "at the hanging one an hour later", counts(), "map[needs-review:9 pending:14]")
+	sameStage(t, "at the hanging one an hour later", counts(), "map[needs-review:9 pending:14]")
 	hanging.cues = nil
 	o.sit(time.Hour, 5*time.Second)
-	same(t, "once it is well", counts(), "map[delivered:14 needs-review:9]")
+	sameStage(t, "once it is well", counts(), "map[delivered:14 needs-review:9]")
 }
 
 // TestHangingChannelDelaysNoNewAlert: what comes while a channel hangs is sent to the
@@ -179,14 +179,14 @@ func TestHangingChannelDelaysNoNewAlert(t *testing.T) {
 			time.AfterFunc(after, func() { o.alert("store-full", after.String(), "urgent") })
 		}
 		o.pass()
-		same(t, "the pass took", time.Since(begun).Round(time.Second), 15*time.Second)
-		same(t, "arrived at the hanging one", hanging.count(), "word×1")
+		sameStage(t, "the pass took", time.Since(begun).Round(time.Second), 15*time.Second)
+		sameStage(t, "arrived at the hanging one", hanging.count(), "word×1")
 		for i, at := range well.times {
 			if late := at.Sub(begun) - []time.Duration{time.Second, 7 * time.Second}[i]; late > 2*time.Second {
 				t.Errorf("an urgent alert came %s late; want 2s at most", late)
 			}
 		}
-		same(t, "arrived at the other one", well.count(), "urgent×2")
+		sameStage(t, "arrived at the other one", well.count(), "urgent×2")
 	})
 }
 
@@ -203,7 +203,7 @@ func TestSlowFailureEndsATurn(t *testing.T) {
 		c.now, c.hook = o.now, func(string) { o.clock.Add(tt.took.Milliseconds()) }
 		o.storm(5, func(i int) string { return fmt.Sprint("host ", i) })
 		o.pass()
-		same(t, fmt.Sprint("attempts of ", tt.took), len(c.times), tt.want)
+		sameStage(t, fmt.Sprint("attempts of ", tt.took), len(c.times), tt.want)
 	}
 }
 
@@ -221,7 +221,7 @@ func TestMarkerStandsBeforeEachPart(t *testing.T) {
 	o.alert("backup-failed", "", "p1 p2 p3")
 	o.pass()
 	o.sit(5*time.Second, 5*time.Second)
-	same(t, "seen", strings.Join(seen, "\n"), `p1: sending since 00, attempt 1, 3 parts, 0 confirmed
+	sameStage(t, "seen", strings.Join(seen, "\n"), `p1: sending since 00, attempt 1, 3 parts, 0 confirmed
 p2: sending since 00, attempt 1, 3 parts, 1 confirmed
 p2: sending since 05, attempt 2, 3 parts, 1 confirmed
 p3: sending since 05, attempt 2, 3 parts, 11 confirmed`)
@@ -247,7 +247,7 @@ func TestWorstPartDecides(t *testing.T) {
 		o := newOffice(t, s)
 		o.alert("backup-failed", "", "p1 p2 p3")
 		o.pass()
-		same(t, fmt.Sprint(tt.parts), fmt.Sprintf("%s %b", o.one().State, o.one().Confirmed), tt.want)
+		sameStage(t, fmt.Sprint(tt.parts), fmt.Sprintf("%s %b", o.one().State, o.one().Confirmed), tt.want)
 	}
 }
 
@@ -271,24 +271,24 @@ func TestTwoPassesSendOnce(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	same(t, "arrived", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "40 40")
+	sameStage(t, "arrived", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "40 40")
 }
 
 // TestOnePassAtATime: a pass waits for the one that runs, for as long as it is let.
 func TestOnePassAtATime(t *testing.T) {
 	t.Parallel()
-	over, cancel := context.WithCancel(t.Context())
+	timeUp, cancel := context.WithCancel(t.Context())
 	cancel()
 	c := &chat{name: "ops"}
 	o := newOffice(t, to(whole{c}))
 	c.hook = func(string) {
-		if _, err := o.Pass(over); !errors.Is(err, context.Canceled) {
+		if _, err := o.Pass(timeUp); !errors.Is(err, context.Canceled) {
 			t.Errorf("a second pass: got %v; want it to wait", err)
 		}
 	}
 	o.alert("backup-failed", "", "word")
 	o.pass()
-	same(t, "arrived", c.count(), "word×1")
+	sameStage(t, "arrived", c.count(), "word×1")
 }
 
 // TestStopLetsAPartArrive: a stop in the middle of a part leaves it the time to end, so
@@ -301,10 +301,10 @@ func TestStopLetsAPartArrive(t *testing.T) {
 	o.alert("backup-failed", "", "p1 p2")
 	_, _ = o.Pass(ctx)
 	d := o.one()
-	same(t, "after the stop", fmt.Sprintf("%s %s %b", c.count(), d.State, d.Confirmed), "p1×1 pending 1")
+	sameStage(t, "after the stop", fmt.Sprintf("%s %s %b", c.count(), d.State, d.Confirmed), "p1×1 pending 1")
 	o.start()
 	o.sit(time.Minute, 5*time.Second)
-	same(t, "after the next start", c.count()+" "+o.one().State, "p1×1 p2×1 delivered")
+	sameStage(t, "after the next start", c.count()+" "+o.one().State, "p1×1 p2×1 delivered")
 }
 
 // stuck hangs until it is told to stop.
@@ -331,9 +331,9 @@ func TestStopIsNotHeldUp(t *testing.T) {
 			}
 			begun := time.Now()
 			_, _ = o.Pass(ctx)
-			same(t, fmt.Sprint("took, stopped ", stops), time.Since(begun).Round(time.Second), want)
+			sameStage(t, fmt.Sprint("took, stopped ", stops), time.Since(begun).Round(time.Second), want)
 			d := o.one()
-			same(t, "then", d.State+": "+d.Error, "needs-review: the channel did not report whether the alert arrived")
+			sameStage(t, "then", d.State+": "+d.Error, "needs-review: the channel did not report whether the alert arrived")
 		})
 	}
 }
@@ -349,17 +349,17 @@ func TestChannelThatLeftTheSettings(t *testing.T) {
 	o.start()
 	o.alert("backup-failed", "", "word") // nobody is to be told
 	o.pass()
-	same(t, "alerts left", o.unrouted(), false)
+	sameStage(t, "alerts left", o.unrouted(), false)
 	d := o.one()
-	same(t, "then", d.State+": "+d.Error, "failed: the channel was removed from the settings")
+	sameStage(t, "then", d.State+": "+d.Error, "failed: the channel was removed from the settings")
 	must(t, o.resolve(d.ID, delivery.AsResend))
 	o.sit(2*time.Hour, time.Minute)
-	same(t, "after a resend", o.one().State, store.DeliveryFailed)
+	sameStage(t, "after a resend", o.one().State, store.DeliveryFailed)
 	o.set = to(c)
 	o.start()
 	must(t, o.resolve(d.ID, delivery.AsResend))
 	o.pass()
-	same(t, "once it is back", o.one().State+" "+c.count(), "delivered word×1")
+	sameStage(t, "once it is back", o.one().State+" "+c.count(), "delivered word×1")
 }
 
 // TestChannelThatBreaks: whatever a channel does ends no relay, and none of it is shown.
@@ -381,7 +381,7 @@ func TestChannelThatBreaks(t *testing.T) {
 			o.alert("backup-failed", "", "word")
 			o.pass()
 			d := o.one()
-			same(t, "then", d.State+": "+d.Error, tt.want)
+			sameStage(t, "then", d.State+": "+d.Error, tt.want)
 			if log := o.log.take(); strings.Contains(log, marker) || !strings.Contains(log, d.ID) {
 				t.Errorf("log: got %s; want the delivery, and nothing of the secret", log)
 			}
@@ -409,7 +409,7 @@ func TestPartsCutAnew(t *testing.T) {
 	o.start()
 	o.sit(time.Minute, 5*time.Second)
 	d := o.one()
-	same(t, "then", c.count()+" "+d.State+": "+d.Error, "p1×1 failed: the text now splits into 1 parts, not 2, so the missing parts are unknown: forward it yourself, then discard the delivery")
+	sameStage(t, "then", c.count()+" "+d.State+": "+d.Error, "p1×1 failed: the text now splits into 1 parts, not 2, so the missing parts are unknown: forward it yourself, then discard the delivery")
 }
 
 // TestWrongClock: a clock that goes back or far ahead has nothing sent twice and nothing
@@ -441,13 +441,13 @@ func TestWrongClock(t *testing.T) {
 			o.clock.Add(tt.then.Milliseconds())
 			o.alert("deny-list", "newer", "newer")
 			o.sit(3*time.Hour, time.Minute)
-			same(t, "arrived", c.count(), "again×1 fine×1 in doubt×1 newer×1 new×1 refused×1")
+			sameStage(t, "arrived", c.count(), "again×1 fine×1 in doubt×1 newer×1 new×1 refused×1")
 			n := map[string]int{}
 			for _, d := range o.list() {
 				n[d.State]++
 			}
 			n[store.DeliveryDelivered] = 0 // they may be pruned
-			same(t, "what waits", n, "map[delivered:0 failed:1 needs-review:1]")
+			sameStage(t, "what waits", n, "map[delivered:0 failed:1 needs-review:1]")
 		})
 	}
 }
@@ -462,9 +462,9 @@ func TestDoneIsForgottenAfterAMonth(t *testing.T) {
 	o.alert("backup-failed", "2", "word")
 	o.pass()
 	o.sit(29*24*time.Hour, 24*time.Hour)
-	same(t, "after 29 days", len(o.list()), 2)
+	sameStage(t, "after 29 days", len(o.list()), 2)
 	o.sit(3*24*time.Hour, 24*time.Hour)
-	same(t, "after 32 days", o.one().State, store.DeliveryReview)
+	sameStage(t, "after 32 days", o.one().State, store.DeliveryReview)
 }
 
 // TestDue: a pass has something to do when an alert or a delivery waits, and once an
@@ -477,7 +477,7 @@ func TestDue(t *testing.T) {
 		t.Helper()
 		must(t, o.real.View(t.Context(), func(r store.Reader) error {
 			got, err := o.Due(r, o.now())
-			same(t, "due "+what, got, want)
+			sameStage(t, "due "+what, got, want)
 			return err
 		}))
 	}
@@ -505,8 +505,8 @@ func TestTest(t *testing.T) {
 	d, err := o.Test(t.Context(), "ops", "ann")
 	must(t, err)
 	o.pass()
-	same(t, "arrived", c.count(), "Test alert requested by ann. This channel is working.×1")
-	same(t, "the delivery", o.one().ID+o.one().State, d.ID+store.DeliveryDelivered)
+	sameStage(t, "arrived", c.count(), "Test alert requested by ann. This channel is working.×1")
+	sameStage(t, "the delivery", o.one().ID+o.one().State, d.ID+store.DeliveryDelivered)
 	if _, err := o.Test(t.Context(), "pager", "ann"); !errors.Is(err, delivery.ErrNoChannel) {
 		t.Errorf("test of another channel: got %v; want ErrNoChannel", err)
 	}

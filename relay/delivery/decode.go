@@ -11,19 +11,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
-// lenient accepts settings as people write them: keys in any case, words for
+// lenientOptions accepts settings as people write them: keys in any case, words for
 // booleans, quoted numbers, and comma-separated text for a list. Strings are left
 // alone, because one may be a password.
-var lenient = json.JoinOptions(json.MatchCaseInsensitiveNames(true), json.WithUnmarshalers(json.JoinUnmarshalers(
-	scalar(input.Bool),
-	scalar(func(s string) (int, error) {
+var lenientOptions = json.JoinOptions(json.MatchCaseInsensitiveNames(true), json.WithUnmarshalers(json.JoinUnmarshalers(
+	scalarUnmarshaler(input.Bool),
+	scalarUnmarshaler(func(s string) (int, error) {
 		n, err := input.Int(s)
 		if int64(int(n)) != n {
 			return 0, strconv.ErrRange
 		}
 		return int(n), err
 	}),
-	scalar(func(s string) ([]string, error) {
+	scalarUnmarshaler(func(s string) ([]string, error) {
 		list := strings.Split(s, ",")
 		for i := range list {
 			list[i] = input.Trim(list[i])
@@ -32,8 +32,8 @@ var lenient = json.JoinOptions(json.MatchCaseInsensitiveNames(true), json.WithUn
 	}),
 )))
 
-// scalar decodes a JSON string or number with parse, and other values as usual.
-func scalar[T any](parse func(string) (T, error)) *json.Unmarshalers {
+// scalarUnmarshaler decodes a JSON string or number with parse, and other values as usual.
+func scalarUnmarshaler[T any](parse func(string) (T, error)) *json.Unmarshalers {
 	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, to *T) error {
 		if kind := d.PeekKind(); kind != '"' && kind != '0' {
 			return errors.ErrUnsupported
@@ -46,16 +46,16 @@ func scalar[T any](parse func(string) (T, error)) *json.Unmarshalers {
 	})
 }
 
-// decode reads an object of settings into a struct and rejects unknown keys.
-func decode(object []byte, to any) error {
-	if err := json.Unmarshal(object, to, lenient, json.RejectUnknownMembers(true)); err != nil {
-		return misfit(err)
+// decodeSettings reads an object of settings into a struct and rejects unknown keys.
+func decodeSettings(object []byte, to any) error {
+	if err := json.Unmarshal(object, to, lenientOptions, json.RejectUnknownMembers(true)); err != nil {
+		return explainDecodeError(err)
 	}
 	return nil
 }
 
-// emptySection reports whether a section of the settings is absent or has no entries.
-func emptySection(section []byte) bool {
+// isEmptySection reports whether a section of the settings is absent or has no entries.
+func isEmptySection(section []byte) bool {
 	switch strings.Join(strings.Fields(string(section)), "") {
 	case "", "null", `""`, "[]", "{}":
 		return true

@@ -11,11 +11,11 @@ import (
 // discordSettings are those of a webhook of Discord.
 type discordSettings urlSettings
 
-// discordText is the longest content that Discord takes.
-const discordText = 2000
+// discordMaxLength is the longest content that Discord takes.
+const discordMaxLength = 2000
 
-func (s *discordSettings) channel(name string, o ChannelOptions) (Channel, error) {
-	u, err := addressOf("url", s.URL, s.URLFile, false)
+func (s *discordSettings) newChannel(name string, o ChannelOptions) (Channel, error) {
+	u, err := resolveURL("url", s.URL, s.URLFile, false)
 	if err != nil {
 		return nil, err
 	}
@@ -26,10 +26,10 @@ func (s *discordSettings) channel(name string, o ChannelOptions) (Channel, error
 	size := func(s string) int { return wire.UTF16Len(discordEscape.Replace(s)) + strings.Count(s, ":") }
 	// Discord blocks requests whose User-Agent does not have this form.
 	agent := "DiscordBot (https://github.com/agentmbx/agentmbx, " + cmp.Or(o.Version, "0.0.0") + ")"
-	p := newPosting(name, u, discordText-headRoom-1, size, o)
-	p.read = readDiscord
-	p.write = func(m Message, part int, text string) (http.Header, []byte) {
-		b := wire.AppendString([]byte(`{"content":`), discordEscape.Replace(head(m, part, size)+"\n"+text))
+	p := newHTTPChannel(name, u, discordMaxLength-headingReserve-1, size, o)
+	p.parseResponse = parseDiscordResponse
+	p.encodeRequest = func(m Message, part int, text string) (http.Header, []byte) {
+		b := wire.AppendString([]byte(`{"content":`), discordEscape.Replace(partHeading(m, part, size)+"\n"+text))
 		return http.Header{"Content-Type": {"application/json"}, "User-Agent": {agent}}, append(b, `,"allowed_mentions":{"parse":[]}}`...)
 	}
 	return p, nil
@@ -40,8 +40,8 @@ var discordEscape = strings.NewReplacer(
 	`\`, `\\`, "*", `\*`, "_", `\_`, "~", `\~`, "`", "\\`", "|", `\|`, "#", `\#`, ">", `\>`, "<", `\<`, "[", `\[`, "]", `\]`, "@", `\@`, "://", `\://`,
 )
 
-// readDiscord reads the message that was made, or an error with its number.
-func readDiscord(status int, body []byte) reply {
+// parseDiscordResponse reads the message that was made, or an error with its number.
+func parseDiscordResponse(status int, body []byte) serviceReply {
 	var a struct {
 		ID         string  `json:"id"`
 		Code       *int64  `json:"code"`
@@ -50,20 +50,20 @@ func readDiscord(status int, body []byte) reply {
 	}
 	switch err := wire.Decode(body, &a); {
 	case err != nil:
-		return reply{}
+		return serviceReply{}
 	case a.Code != nil && *a.Code == 40333: // its message, "internal network error", is misleading
-		return reply{blocked: true, said: "Cloudflare blocked the request to Discord (40333)", wait: seconds(a.RetryAfter)}
+		return serviceReply{blocked: true, message: "Cloudflare blocked the request to Discord (40333)", retryAfter: retryAfterSeconds(a.RetryAfter)}
 	case a.RetryAfter != 0:
-		return reply{said: a.Message, wait: seconds(a.RetryAfter)}
+		return serviceReply{message: a.Message, retryAfter: retryAfterSeconds(a.RetryAfter)}
 	case a.Code == nil:
-		return reply{took: a.ID != "", said: a.Message}
+		return serviceReply{accepted: a.ID != "", message: a.Message}
 	}
-	r := reply{never: gone(status), said: a.Message}
+	r := serviceReply{permanent: isPermanentStatus(status), message: a.Message}
 	switch *a.Code {
 	case 40004, 40006: // sending, or a feature, is off for a while
-		r.never = false
+		r.permanent = false
 	case 10003, 10015, 50027, 50083, 160005, 220001: // no such channel or webhook, a wrong token, a closed thread, a forum without one
-		r.never = true
+		r.permanent = true
 	}
 	return r
 }

@@ -106,11 +106,11 @@ func TestUnknownMarkerIsNotSent(t *testing.T) {
 		if !errors.Is(err, store.ErrUnknownOutcome) {
 			t.Errorf("%s: got %v after %d commits; want ErrUnknownOutcome of the marker", how, err, f.n)
 		}
-		same(t, how+": sent", c.count(), "")
+		sameStage(t, how+": sent", c.count(), "")
 		must(t, o.resolveOrNil(o.one()))
 		o.pass()
 		d := o.one()
-		same(t, how+": after the next pass", fmt.Sprint(c.count(), " ", d.State, " ", d.Attempts), "p1×1 delivered 1")
+		sameStage(t, how+": after the next pass", fmt.Sprint(c.count(), " ", d.State, " ", d.Attempts), "p1×1 delivered 1")
 	}
 }
 

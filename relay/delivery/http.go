@@ -17,19 +17,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
-// posting is a channel that makes one HTTP request of each part.
-type posting struct {
-	place
+// httpChannel is a channel that makes one HTTP request of each part.
+type httpChannel struct {
+	destination
 	url       string
 	secrets   secrets
 	options   ChannelOptions
 	transport *http.Transport
 
-	// write makes the body of a part, and the headers that it needs.
-	write func(m Message, part int, text string) (http.Header, []byte)
+	// encodeRequest makes the body of a part, and the headers that it needs.
+	encodeRequest func(m Message, part int, text string) (http.Header, []byte)
 
-	// read finds the platform's own words in an answer.
-	read func(status int, body []byte) reply
+	// parseResponse finds the platform's own words in an answer.
+	parseResponse func(status int, body []byte) serviceReply
 }
 
 // urlSettings are the settings that every channel with a secret URL has.
@@ -39,26 +39,26 @@ type urlSettings struct {
 	URLFile string `json:"url_file"`
 }
 
-// newPosting returns a channel that posts to u, in parts of at most room as measured by
+// newHTTPChannel returns a channel that posts to u, in parts of at most room as measured by
 // size. The caller sets write and read.
-func newPosting(name string, u *url.URL, room int, size func(string) int, o ChannelOptions) *posting {
-	return &posting{
-		place:     place{name: name, to: u.Host, mark: markOf(u.String()), room: room, size: size},
-		url:       u.String(),
-		secrets:   secrets{u.RequestURI()},
-		options:   o,
-		transport: newTransport(o),
+func newHTTPChannel(name string, u *url.URL, limit int, size func(string) int, o ChannelOptions) *httpChannel {
+	return &httpChannel{
+		destination: destination{name: name, to: u.Host, mark: destinationMark(u.String()), maxLength: limit, measure: size},
+		url:         u.String(),
+		secrets:     secrets{u.RequestURI()},
+		options:     o,
+		transport:   newTransport(o),
 	}
 }
 
 // Send posts one part.
-func (p *posting) Send(ctx context.Context, m Message, part int, text string) error {
-	header, body := p.write(m, part, text)
-	a, err := p.post(ctx, header, body)
+func (p *httpChannel) Send(ctx context.Context, m Message, part int, text string) error {
+	header, body := p.encodeRequest(m, part, text)
+	a, err := p.postOnce(ctx, header, body)
 	if err != nil {
 		return err
 	}
-	return p.judge(a)
+	return p.classifyResponse(a)
 }
 
 // newTransport returns a transport that never repeats a request. net/http retries when a
@@ -75,13 +75,13 @@ func newTransport(o ChannelOptions) *http.Transport {
 		Protocols:              &http1,
 		DisableKeepAlives:      true,
 		DisableCompression:     true, // bounds are of what crosses the network
-		MaxResponseHeaderBytes: maxAnswer,
+		MaxResponseHeaderBytes: maxResponseSize,
 	})
 	if o.Proxy != nil {
 		transport.Proxy = func(r *http.Request) (*url.URL, error) {
 			u, err := o.Proxy(r)
 			if err != nil { // its text may contain a password
-				return nil, refusal("the proxy setting is not a URL")
+				return nil, safeError("the proxy setting is not a URL")
 			}
 			return u, nil
 		}
@@ -89,28 +89,28 @@ func newTransport(o ChannelOptions) *http.Transport {
 	return transport
 }
 
-// maxAnswer is how much of an answer is read. Every platform says it in less.
-const maxAnswer = 64 << 10
+// maxResponseSize is how much of an answer is read. Every platform says it in less.
+const maxResponseSize = 64 << 10
 
-// answer is what came back.
-type answer struct {
-	status int
-	header http.Header
-	body   []byte
-	whole  bool   // body is all of it
-	hint   string // a next step, if an outbound proxy may have sent it
+// response is what came back.
+type response struct {
+	status   int
+	header   http.Header
+	body     []byte
+	complete bool   // body is all of it
+	hint     string // a next step, if an outbound proxy may have sent it
 }
 
-// post makes one request. Its error says whether it may have arrived: a request is
+// postOnce makes one request. Its error says whether it may have arrived: a request is
 // written only once there is a connection for it, through TLS and any proxy.
-func (p *posting) post(ctx context.Context, header http.Header, body []byte) (answer, error) {
+func (p *httpChannel) postOnce(ctx context.Context, header http.Header, body []byte) (response, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.options.Timeout)
 	defer cancel()
 	var begun atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { begun.Store(true) }})
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url, bytes.NewReader(body))
 	if err != nil {
-		return answer{}, notSent("the request is invalid: check the URL") // not reached: the settings were checked
+		return response{}, notSent("the request is invalid: check the URL") // not reached: the settings were checked
 	}
 	r.GetBody = nil // nothing can read it again
 	r.Header = header
@@ -119,17 +119,17 @@ func (p *posting) post(ctx context.Context, header http.Header, body []byte) (an
 	res, err := p.transport.RoundTrip(r)
 	switch {
 	case err != nil && !begun.Load():
-		return answer{}, cannotConnect(err)
+		return response{}, cannotConnect(err)
 	case err != nil:
-		return answer{}, doubtful("no response: " + trouble(err))
+		return response{}, doubtful("no response: " + describeNetworkError(err))
 	}
 	defer res.Body.Close()
-	a := answer{status: res.StatusCode, header: res.Header, hint: outbound.Hint(res)}
+	a := response{status: res.StatusCode, header: res.Header, hint: outbound.Hint(res)}
 	if a.status < http.StatusOK { // no body, but a connection that never ends
 		return a, nil
 	}
-	a.body, err = io.ReadAll(io.LimitReader(res.Body, maxAnswer+1))
-	a.whole = err == nil && len(a.body) <= maxAnswer
+	a.body, err = io.ReadAll(io.LimitReader(res.Body, maxResponseSize+1))
+	a.complete = err == nil && len(a.body) <= maxResponseSize
 	return a, nil
 }
 
@@ -138,26 +138,26 @@ func cannotConnect(err error) *SendError {
 	if proxyErr := outbound.Failure(err); proxyErr != nil {
 		return notSent(proxyErr.Error())
 	}
-	return notSent("cannot connect: " + trouble(err))
+	return notSent("cannot connect: " + describeNetworkError(err))
 }
 
-// refusal is an error whose text is ours.
-type refusal string
+// safeError is an error whose text is ours.
+type safeError string
 
-func (r refusal) Error() string { return string(r) }
+func (r safeError) Error() string { return string(r) }
 
-// trouble puts an error of the network into words that are the same each time. Its
+// describeNetworkError puts an error of the network into words that are the same each time. Its
 // own text is not shown: it may repeat an address with its secrets, or what came back.
-func trouble(err error) string {
+func describeNetworkError(err error) string {
 	var (
-		ours      refusal
+		safe      safeError
 		operation *net.OpError
 		network   net.Error
 		errno     syscall.Errno
 	)
 	switch {
-	case errors.As(err, &ours):
-		return ours.Error()
+	case errors.As(err, &safe):
+		return safe.Error()
 	case outbound.Failure(err) != nil:
 		return outbound.Failure(err).Error()
 	case errors.Is(err, context.Canceled):

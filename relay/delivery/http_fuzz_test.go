@@ -12,18 +12,18 @@ import (
 // The targets of this file read anything as a platform's answer: no panic, a bounded
 // wait, and a yes only where the platform's own words are there.
 
-func fuzzReply(f *testing.F, read func(int, []byte) reply, yes func([]byte) bool, seeds ...string) {
+func fuzzReply(f *testing.F, read func(int, []byte) serviceReply, yes func([]byte) bool, seeds ...string) {
 	for _, s := range append(seeds, "", "ok", "null", "[]", "{}", "<!doctype html>", `{"id":"1","id":"2"}`, `{"ok":true}`) {
 		f.Add(200, []byte(s))
 		f.Add(404, []byte(s))
 	}
 	f.Fuzz(func(t *testing.T, status int, body []byte) {
 		r := read(status, body)
-		if r.took && !yes(body) {
+		if r.accepted && !yes(body) {
 			t.Errorf("took %q for a yes", body)
 		}
-		if r.wait < 0 || r.wait > maxRetryAfter {
-			t.Errorf("got a wait of %v; want 0 to %v", r.wait, maxRetryAfter)
+		if r.retryAfter < 0 || r.retryAfter > maxRetryAfter {
+			t.Errorf("got a wait of %v; want 0 to %v", r.retryAfter, maxRetryAfter)
 		}
 	})
 }
@@ -35,24 +35,24 @@ func jsonWith(member string) func([]byte) bool {
 }
 
 func FuzzReadSlack(f *testing.F) {
-	fuzzReply(f, readSlack, func(b []byte) bool { return string(bytes.TrimSpace(b)) == "ok" }, "no_service", " ok\n", "OK")
+	fuzzReply(f, parseSlackResponse, func(b []byte) bool { return string(bytes.TrimSpace(b)) == "ok" }, "no_service", " ok\n", "OK")
 }
 
 func FuzzReadDiscord(f *testing.F) {
-	fuzzReply(f, readDiscord, jsonWith(`"id"`), `{"id":"1"}`, `{"code":10015,"message":"Unknown Webhook"}`, `{"retry_after":1e309}`, `{"retry_after":-1.5,"message":"x"}`)
+	fuzzReply(f, parseDiscordResponse, jsonWith(`"id"`), `{"id":"1"}`, `{"code":10015,"message":"Unknown Webhook"}`, `{"retry_after":1e309}`, `{"retry_after":-1.5,"message":"x"}`)
 }
 
 func FuzzReadTelegram(f *testing.F) {
-	fuzzReply(f, readTelegram, jsonWith(`"message_id"`), `{"ok":true,"result":{"message_id":1}}`, `{"ok":false,"description":"Bad Request: chat not found"}`,
+	fuzzReply(f, parseTelegramResponse, jsonWith(`"message_id"`), `{"ok":true,"result":{"message_id":1}}`, `{"ok":false,"description":"Bad Request: chat not found"}`,
 		`{"ok":false,"parameters":{"retry_after":9e9,"migrate_to_chat_id":-1}}`)
 }
 
 func FuzzReadNtfy(f *testing.F) {
-	fuzzReply(f, readNtfy, jsonWith(`"event"`), `{"id":"x","event":"message"}`, `{"id":"x","event":"open"}`, `{"code":40301,"error":"forbidden"}`)
+	fuzzReply(f, parseNtfyResponse, jsonWith(`"event"`), `{"id":"x","event":"message"}`, `{"id":"x","event":"open"}`, `{"code":40301,"error":"forbidden"}`)
 }
 
 func FuzzReadWebhook(f *testing.F) {
-	fuzzReply(f, readWebhook, func([]byte) bool { return true })
+	fuzzReply(f, parseWebhookResponse, func([]byte) bool { return true })
 }
 
 func FuzzRetryAfter(f *testing.F) {
@@ -61,7 +61,7 @@ func FuzzRetryAfter(f *testing.F) {
 		f.Add(s, "")
 	}
 	f.Fuzz(func(t *testing.T, after, date string) {
-		got := retryAfter(http.Header{"Retry-After": {after}, "Date": {date}}, time.Now)
+		got := parseRetryAfter(http.Header{"Retry-After": {after}, "Date": {date}}, time.Now)
 		if got < 0 || got > maxRetryAfter {
 			t.Errorf("%q at %q: got %v; want 0 to %v", after, date, got, maxRetryAfter)
 		}
@@ -75,7 +75,7 @@ func TestSignature(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := sign(key, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", []byte(`{"test": 2432232314}`))
+	got := signWebhook(key, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", []byte(`{"test": 2432232314}`))
 	if want := "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="; got != want {
 		t.Errorf("got %s; want %s", got, want)
 	}

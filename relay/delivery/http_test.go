@@ -80,7 +80,7 @@ func TestEveryChannelAgainstEveryMisbehaviour(t *testing.T) {
 					want = c.hook
 				}
 				err := ch.Send(t.Context(), backupFailed, 0, backupFailed.Text)
-				if got := outcome(err); got != want {
+				if got := transition(err); got != want {
 					t.Errorf("got %s (%v); want %s", got, err, want)
 				}
 				var e *delivery.SendError
@@ -90,7 +90,7 @@ func TestEveryChannelAgainstEveryMisbehaviour(t *testing.T) {
 				if n := p.count(); n != 1 {
 					t.Errorf("got %d requests; want 1", n)
 				}
-				fit(t, ch, err)
+				nextPartLength(t, ch, err)
 			})
 		}
 	}
@@ -133,10 +133,10 @@ func TestServerThatKeepsUsWaiting(t *testing.T) {
 				err := sendUntil(t, ch, waiting)
 				// What a server says of its status counts, however slowly the rest comes; but it
 				// may not have reached us when we give up.
-				if got := outcome(err); got != "doubtful" && (name != "a refusal" || got != "not sent") {
+				if got := transition(err); got != "doubtful" && (name != "a refusal" || got != "not sent") {
 					t.Errorf("got %s (%v); want doubtful", got, err)
 				}
-				fit(t, ch, err)
+				nextPartLength(t, ch, err)
 			})
 		}
 	}
@@ -150,7 +150,7 @@ func TestSendEndsByItself(t *testing.T) {
 		ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{Timeout: time.Second})
 		sends.Go(func() {
 			err := ch.Send(t.Context(), backupFailed, 0, "x")
-			if got := fmt.Sprint(outcome(err), ": ", err); got != "doubtful: no response: timed out" {
+			if got := fmt.Sprint(transition(err), ": ", err); got != "doubtful: no response: timed out" {
 				t.Errorf("%s: got %q; want it doubtful after its time", h.kind, got)
 			}
 		})
@@ -185,10 +185,10 @@ func TestResetBeforeReading(t *testing.T) {
 	for _, h := range httpChannels {
 		ch := open(t, fmt.Sprintf(h.settings, "http://"+l.Addr().String()), delivery.ChannelOptions{})
 		err := ch.Send(t.Context(), backupFailed, 0, "x")
-		if got := outcome(err); got != "doubtful" {
+		if got := transition(err); got != "doubtful" {
 			t.Errorf("%s: got %s (%v); want doubtful", h.kind, got, err)
 		}
-		fit(t, ch, err)
+		nextPartLength(t, ch, err)
 	}
 }
 
@@ -202,7 +202,7 @@ func TestNothingWasWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone.Close()
-	over, cancel := context.WithCancel(t.Context())
+	timeUp, cancel := context.WithCancel(t.Context())
 	cancel()
 	proxy := func(status int) func(*http.Request) (*url.URL, error) {
 		u, _ := url.Parse(newPlatform(t, false, says(status, page)).URL)
@@ -219,7 +219,7 @@ func TestNothingWasWritten(t *testing.T) {
 		{"a certificate of nobody", secure.URL, "cannot connect: the server's certificate failed verification", t.Context(), delivery.ChannelOptions{}},
 		{"a certificate of another", strings.Replace(secure.URL, "127.0.0.1", "localhost", 1), "cannot connect: the server's certificate failed verification", t.Context(), delivery.ChannelOptions{Roots: secure.roots()}},
 		{"plain HTTP behind https", strings.Replace(plain.URL, "http:", "https:", 1), "cannot connect: the server did not respond with TLS", t.Context(), delivery.ChannelOptions{}},
-		{"over before it began", plain.URL, "cannot connect: interrupted", over, delivery.ChannelOptions{}},
+		{"over before it began", plain.URL, "cannot connect: interrupted", timeUp, delivery.ChannelOptions{}},
 		{"a proxy that requires a password", secure.URL, "the proxy returned 407 Proxy Authentication Required: check the user name and password in the proxy variable", t.Context(), delivery.ChannelOptions{Proxy: proxy(407)}},
 		{"a proxy that finds nobody", secure.URL, "the proxy returned 502 Bad Gateway: check that it allows and can reach this host and port, or add the host to NO_PROXY", t.Context(), delivery.ChannelOptions{Proxy: proxy(502)}},
 		{"a proxy that is gone", secure.URL, "cannot connect to the proxy: check that it is running, or add the host to NO_PROXY", t.Context(), delivery.ChannelOptions{
@@ -232,10 +232,10 @@ func TestNothingWasWritten(t *testing.T) {
 		for _, h := range httpChannels {
 			ch := open(t, fmt.Sprintf(h.settings, c.url), c.o)
 			err := ch.Send(c.ctx, backupFailed, 0, "x")
-			if got := fmt.Sprint(outcome(err), ": ", err); got != "not sent: "+c.want {
+			if got := fmt.Sprint(transition(err), ": ", err); got != "not sent: "+c.want {
 				t.Errorf("%s, %s: got %q; want it not sent: %s", c.name, h.kind, got, c.want)
 			}
-			fit(t, ch, err)
+			nextPartLength(t, ch, err)
 		}
 	}
 	if n := plain.count() + secure.count(); n != 0 {
@@ -261,7 +261,7 @@ func TestServerWithoutTLSHandshake(t *testing.T) {
 			}
 		}()
 		ch := open(t, fmt.Sprintf(h.settings, "https://"+l.Addr().String()), delivery.ChannelOptions{})
-		if got := fmt.Sprint(outcome(sendUntil(t, ch, accepted))); got != "not sent" {
+		if got := fmt.Sprint(transition(sendUntil(t, ch, accepted))); got != "not sent" {
 			t.Errorf("%s: got %s; want not sent", h.kind, got)
 		}
 	}
@@ -287,7 +287,7 @@ func TestNoRequestIsRepeated(t *testing.T) {
 			ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{Roots: p.roots()})
 			for i := range 6 {
 				want := []string{"sent", "doubtful"}[i%2]
-				if err := ch.Send(t.Context(), backupFailed, 0, "x"); outcome(err) != want {
+				if err := ch.Send(t.Context(), backupFailed, 0, "x"); transition(err) != want {
 					t.Errorf("send %d: got %v; want %s", i, err, want)
 				}
 			}

@@ -43,7 +43,7 @@ var Kinds = []Kind{
 	{KindTest, "you test a channel", false},
 }
 
-// ruled reports whether rules can name a kind.
-func ruled(name string) bool {
+// isRuleKind reports whether rules can name a kind.
+func isRuleKind(name string) bool {
 	return name != KindTest && slices.ContainsFunc(Kinds, func(k Kind) bool { return k.Name == name })
 }

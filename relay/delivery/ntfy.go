@@ -26,16 +26,16 @@ type ntfySettings struct {
 	Insecure     bool   `json:"insecure"` // allows http:// to other machines
 }
 
-// ntfyText is the largest message in bytes. ntfy treats a body of 4,096 bytes or more
+// ntfyMaxLength is the largest message in bytes. ntfy treats a body of 4,096 bytes or more
 // as an attachment, which a server without attachment storage rejects.
-const ntfyText = 4095
+const ntfyMaxLength = 4095
 
-func (s *ntfySettings) channel(name string, o ChannelOptions) (Channel, error) {
-	u, err := addressOf("url", s.URL, s.URLFile, s.Insecure)
+func (s *ntfySettings) newChannel(name string, o ChannelOptions) (Channel, error) {
+	u, err := resolveURL("url", s.URL, s.URLFile, s.Insecure)
 	if err != nil {
 		return nil, err
 	}
-	authorization, hidden, err := s.credentials()
+	authorization, hidden, err := s.authorizationHeader()
 	switch {
 	case err != nil:
 		return nil, err
@@ -44,12 +44,12 @@ func (s *ntfySettings) channel(name string, o ChannelOptions) (Channel, error) {
 	case s.Priority < 0 || s.Priority > 5:
 		return nil, errors.New("priority must be 1 to 5")
 	}
-	p := newPosting(name, u, ntfyText, byteLen, o)
+	p := newHTTPChannel(name, u, ntfyMaxLength, byteLen, o)
 	p.secrets = append(p.secrets, hidden...)
-	p.read = readNtfy
-	p.write = func(m Message, part int, text string) (http.Header, []byte) {
+	p.parseResponse = parseNtfyResponse
+	p.encodeRequest = func(m Message, part int, text string) (http.Header, []byte) {
 		h := http.Header{"Content-Type": {"text/plain; charset=utf-8"}}
-		h.Set("Title", mime.QEncoding.Encode("utf-8", head(m, part, byteLen)))
+		h.Set("Title", mime.QEncoding.Encode("utf-8", partHeading(m, part, byteLen)))
 		if s.Priority > 0 {
 			h.Set("Priority", strconv.Itoa(s.Priority))
 		}
@@ -61,14 +61,14 @@ func (s *ntfySettings) channel(name string, o ChannelOptions) (Channel, error) {
 	return ntfyChannel{p}, nil
 }
 
-// credentials returns the Authorization header, which is empty for a public topic,
+// authorizationHeader returns the Authorization header, which is empty for a public topic,
 // and the strings that errors must not contain.
-func (s *ntfySettings) credentials() (header string, hidden secrets, err error) {
-	token, err := secretOf("token", s.Token, s.TokenFile)
+func (s *ntfySettings) authorizationHeader() (header string, hidden secrets, err error) {
+	token, err := resolveSecret("token", s.Token, s.TokenFile)
 	if err != nil {
 		return "", nil, err
 	}
-	password, err := secretOf("password", s.Password, s.PasswordFile)
+	password, err := resolveSecret("password", s.Password, s.PasswordFile)
 	if err != nil {
 		return "", nil, err
 	}
@@ -94,24 +94,24 @@ func (s *ntfySettings) credentials() (header string, hidden secrets, err error) 
 
 // ntfyChannel publishes to a topic. It can finish deliveries that an earlier version
 // split at 4,096 bytes.
-type ntfyChannel struct{ *posting }
+type ntfyChannel struct{ *httpChannel }
 
-// resume returns the parts of a message, and updates d so that d.Confirmed refers to them.
+// resumeParts returns the parts of a message, and updates d so that d.Confirmed refers to them.
 //
-// A delivery that is split at ntfyText has a suffix on its mark. One with confirmed parts
+// A delivery that is split at ntfyMaxLength has a suffix on its mark. One with confirmed parts
 // and no suffix was split at 4,096 bytes. It keeps those boundaries, because moving them
 // would lose or repeat text, and each part that is too long is cut in two.
-func (c ntfyChannel) resume(m Message, d *store.Delivery) (parts []string) {
+func (c ntfyChannel) resumeParts(m Message, d *store.Delivery) (parts []string) {
 	if d.Mark != c.mark || d.Confirmed == 0 {
 		setMark(d, c.mark+"/4095")
 		return c.Split(m)
 	}
-	old := split(m.Text, 4096, c.size)
+	old := splitText(m.Text, 4096, c.measure)
 	var confirmed uint64
 	for i, text := range old {
 		pieces := []string{text}
-		if len(text) > ntfyText {
-			n := fit(text, len(text)/2, c.size)
+		if len(text) > ntfyMaxLength {
+			n := nextPartLength(text, len(text)/2, c.measure)
 			pieces = []string{text[:n], text[n:]}
 		}
 		for _, piece := range pieces {
@@ -125,8 +125,8 @@ func (c ntfyChannel) resume(m Message, d *store.Delivery) (parts []string) {
 	return parts
 }
 
-// readNtfy reads the message that was published, or an error with its number.
-func readNtfy(status int, body []byte) reply {
+// parseNtfyResponse reads the message that was published, or an error with its number.
+func parseNtfyResponse(status int, body []byte) serviceReply {
 	var a struct {
 		ID    string `json:"id"`
 		Event string `json:"event"`
@@ -135,9 +135,9 @@ func readNtfy(status int, body []byte) reply {
 	}
 	switch err := wire.Decode(body, &a); {
 	case err != nil:
-		return reply{}
+		return serviceReply{}
 	case a.Code != 0:
-		return reply{never: gone(status), said: a.Error}
+		return serviceReply{permanent: isPermanentStatus(status), message: a.Error}
 	}
-	return reply{took: a.ID != "" && a.Event == "message"}
+	return serviceReply{accepted: a.ID != "" && a.Event == "message"}
 }

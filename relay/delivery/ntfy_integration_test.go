@@ -35,8 +35,8 @@ func startNtfy(t *testing.T, flags ...string) ntfyServer {
 	return s
 }
 
-// channel returns a channel for a topic. more holds further JSON members.
-func (s ntfyServer) channel(topic, more string) delivery.Channel {
+// newChannel returns a channel for a topic. more holds further JSON members.
+func (s ntfyServer) newChannel(topic, more string) delivery.Channel {
 	return open(s.t, fmt.Sprintf(`{"type":"ntfy","url":"%s/%s"%s}`, s.url, topic, more), delivery.ChannelOptions{})
 }
 
@@ -65,7 +65,7 @@ func TestIntegrationNtfyText(t *testing.T) {
 				"accents": strings.Repeat("é", 4096), "emoji": strings.Repeat("🙂", 2048), "mixed": numbered("é語🙂", 50_000),
 				"literal": `a\nb {{.x}} *c*`,
 			} {
-				o := newOffice(t, to(s.channel(topic, `,"priority":4`)))
+				o := newOffice(t, to(s.newChannel(topic, `,"priority":4`)))
 				subject := "tägliche Sicherung 語 a_b? " + strings.Repeat("🙂", 20)
 				o.alert("backup-failed", subject, text)
 				o.pass()
@@ -79,13 +79,13 @@ func TestIntegrationNtfyText(t *testing.T) {
 					if d.Parts > 1 {
 						title += fmt.Sprintf(" (%d/%d)", i+1, d.Parts)
 					}
-					same(t, topic+": title", m.Title, title)
-					same(t, topic+": priority", m.Priority, 4)
+					sameStage(t, topic+": title", m.Title, title)
+					sameStage(t, topic+": priority", m.Priority, 4)
 				}
 			}
 
 			// More text than fits: the last part ends with a count.
-			o := newOffice(t, to(s.channel("cut", "")))
+			o := newOffice(t, to(s.newChannel("cut", "")))
 			o.alert("backup-failed", "", strings.Repeat("é", 100_000))
 			o.pass()
 			if all, got := s.messages("cut"); len(all) != delivery.MaxParts || !strings.HasSuffix(got, " more characters") {
@@ -93,7 +93,7 @@ func TestIntegrationNtfyText(t *testing.T) {
 			}
 
 			// A delivery that the release left half-sent.
-			ch := s.channel("upgrade", "")
+			ch := s.newChannel("upgrade", "")
 			o = newOffice(t, to(ch))
 			parts := []string{numbered("a", 4096), numbered("é", 4096), "end"}
 			o.storeHalfSent(ch, parts, 0b1)
@@ -120,27 +120,27 @@ func TestIntegrationNtfyAuthentication(t *testing.T) {
 		{"wrong password", "alerts", `,"user":"relay","password":"` + marker + `"`, "fatal"},
 		{"other topic", "other", `,"token":"` + token + `"`, "fatal"},
 	} {
-		ch := s.channel(tt.topic, tt.settings)
+		ch := s.newChannel(tt.topic, tt.settings)
 		err := ch.Send(t.Context(), backupFailed, 0, tt.name+";")
-		if outcome(err) != tt.want {
-			t.Errorf("%s: got %s (%v); want %s", tt.name, outcome(err), err, tt.want)
+		if transition(err) != tt.want {
+			t.Errorf("%s: got %s (%v); want %s", tt.name, transition(err), err, tt.want)
 		}
-		fit(t, ch, err)
+		nextPartLength(t, ch, err)
 	}
 	_, got := s.messages("alerts")
-	same(t, "published", got, "token;password;")
+	sameStage(t, "published", got, "token;password;")
 }
 
 // TestIntegrationNtfyRateLimit hits the limit in the middle of a message.
 func TestIntegrationNtfyRateLimit(t *testing.T) {
 	t.Parallel()
 	s := startNtfy(t, "--visitor-request-limit-burst", "2", "--visitor-request-limit-replenish", "1h")
-	o := newOffice(t, to(s.channel("alerts", "")))
+	o := newOffice(t, to(s.newChannel("alerts", "")))
 	o.alert("backup-failed", "", numbered("a", 10_000))
 	o.pass()
 	d := o.one()
 	if d.State != store.DeliveryPending || d.Confirmed != 0b11 || !strings.Contains(d.Error, "429 Too Many Requests: limit reached") {
 		t.Errorf("got %s with parts %b confirmed: %s; want pending with two confirmed, and ntfy's reason", d.State, d.Confirmed, d.Error)
 	}
-	same(t, "next attempt", d.NextAt.Sub(o.now()), 5*time.Second)
+	sameStage(t, "next attempt", d.NextAt.Sub(o.now()), 5*time.Second)
 }

@@ -72,7 +72,7 @@ func TestNtfyResumesHalfSentDeliveries(t *testing.T) {
 				o.start()
 				o.sit(10*time.Minute, 10*time.Minute)
 			}
-			same(t, "state", o.one().State, store.DeliveryDelivered)
+			sameStage(t, "state", o.one().State, store.DeliveryDelivered)
 			var got, want string
 			for i, body := range p.bodies {
 				if len(body) > 4095 || !utf8.ValidString(body) {
@@ -107,5 +107,5 @@ func TestNtfySendsAllTextToANewTopic(t *testing.T) {
 	o := newOffice(t, to(topic(next)))
 	o.storeHalfSent(topic("old"), []string{numbered("a", 4096), "end"}, 0b1)
 	o.pass()
-	same(t, "text", strings.Join(p.bodies, ""), o.one().Text)
+	sameStage(t, "text", strings.Join(p.bodies, ""), o.one().Text)
 }

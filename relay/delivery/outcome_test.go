@@ -104,9 +104,9 @@ func (s *server) count() string {
 	return counted(s.took)
 }
 
-// channel is a webhook to the server. Where the cue is "refused" it finds a port that
+// newChannel is a webhook to the server. Where the cue is "refused" it finds a port that
 // nobody listens on.
-func (s *server) channel(t testing.TB) delivery.Channel {
+func (s *server) newChannel(t testing.TB) delivery.Channel {
 	t.Helper()
 	nowhere := &url.URL{Scheme: "http", Host: "127.0.0.1:1"} // a port that no test's server is given
 	all, err := delivery.NewChannels([]byte(`{"ops":{"type":"webhook","url":"`+s.URL+`/`+marker+`"}}`), delivery.ChannelOptions{
@@ -155,13 +155,13 @@ func TestOutcomes(t *testing.T) {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
 					s := newServer(t)
-					o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{s.channel(t)}, BestEffort: best})
+					o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{s.newChannel(t)}, BestEffort: best})
 					o.alert("backup-failed", "backup", "p1 p2 p3")
 					if restarted {
 						s.to = map[string]string{"p1": "refused", "p2": "refused", "p3": "refused"}
 						o.pass()
-						same(t, "state before the restart", o.one().State, store.DeliveryPending)
-						same(t, "arrived before the restart", s.count(), "")
+						sameStage(t, "state before the restart", o.one().State, store.DeliveryPending)
+						sameStage(t, "arrived before the restart", s.count(), "")
 						s.to = map[string]string{}
 						o.clock.Add(time.Minute.Milliseconds())
 						o.start()
@@ -174,8 +174,8 @@ func TestOutcomes(t *testing.T) {
 						want = tt.best
 					}
 					d := o.one()
-					same(t, "state", d.State, tt.state)
-					same(t, "arrived", s.count(), want)
+					sameStage(t, "state", d.State, tt.state)
+					sameStage(t, "arrived", s.count(), want)
 					if text := d.Error + o.log.take(); strings.Contains(text, marker) {
 						t.Errorf("error and log: got %s; want no secret in them", text)
 					}
@@ -184,11 +184,11 @@ func TestOutcomes(t *testing.T) {
 					}
 					o.start()
 					o.sit(25*time.Hour, time.Hour)
-					same(t, "arrived after another restart and a day", s.count(), want)
+					sameStage(t, "arrived after another restart and a day", s.count(), want)
 					must(t, o.resolve(d.ID, delivery.AsResend))
 					o.sit(25*time.Hour, time.Hour)
-					same(t, "state after a resend", o.one().State, store.DeliveryDelivered)
-					same(t, "arrived after a resend", s.count(), tt.resolved)
+					sameStage(t, "state after a resend", o.one().State, store.DeliveryDelivered)
+					sameStage(t, "arrived after a resend", s.count(), tt.resolved)
 				})
 			}
 		}

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// passTime is when a pass begins nothing new any more. What has begun may take one
+	// passTimeout is when a pass begins nothing new any more. What has begun may take one
 	// attempt longer.
-	passTime = 30 * time.Second
+	passTimeout = 30 * time.Second
 	// maxSends is how many deliveries a channel gets in one pass.
 	maxSends = 100
-	// slow is how long an attempt takes that ends its channel's turn when it fails: the
+	// slowAttempt is how long an attempt takes that ends its channel's turn when it fails: the
 	// next one would keep the pass from its end as long.
-	slow = time.Second
-	// lookAgain is how often a pass looks for new alerts while a channel keeps it.
-	lookAgain = 2 * time.Second
+	slowAttempt = time.Second
+	// routeInterval is how often a pass looks for new alerts while a channel keeps it.
+	routeInterval = 2 * time.Second
 )
 
 // Pass makes deliveries of the alerts and sends what is due, all channels side by
@@ -31,38 +31,38 @@ const (
 // must keep the passes of different processes from overlapping.
 func (c *Courier) Pass(ctx context.Context) (detail string, err error) {
 	select {
-	case c.passing <- struct{}{}:
-		defer func() { <-c.passing }()
+	case c.passLock <- struct{}{}:
+		defer func() { <-c.passLock }()
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
-	span, cancel := context.WithTimeout(ctx, passTime)
+	deadline, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
-	over := func() bool { return span.Err() != nil }
+	timeUp := func() bool { return deadline.Err() != nil }
 
 	// First of all what is known and not stored, and what may have been sent: nothing is
 	// sent until both are settled.
-	if err := c.settle(ctx); err != nil {
+	if err := c.saveUnsaved(ctx); err != nil {
 		return "", err
 	}
 	if err := c.recoverPeers(ctx); err != nil {
 		return "", err
 	}
-	if err := c.doubt(ctx); err != nil {
+	if err := c.reviewAfterCopy(ctx); err != nil {
 		return "", err
 	}
-	alerts, err := c.route(ctx, over)
-	err = errors.Join(err, c.tidy(ctx, over))
-	more, states, err2 := c.serve(ctx, over)
-	return summary(alerts+more, states), errors.Join(err, err2)
+	alerts, err := c.routeAlerts(ctx, timeUp)
+	err = errors.Join(err, c.cleanUp(ctx, timeUp))
+	more, states, err2 := c.drainChannels(ctx, timeUp)
+	return summarisePass(alerts+more, states), errors.Join(err, err2)
 }
 
-// serve gives each channel its turn, and takes up alerts while one of them hangs: the
+// drainChannels gives each channel its turn, and takes up alerts while one of them hangs: the
 // others get theirs in another turn. It answers how many, and how many deliveries were
 // left in which state.
-func (c *Courier) serve(ctx context.Context, over func() bool) (alerts int, states map[string]int, err error) {
+func (c *Courier) drainChannels(ctx context.Context, timeUp func() bool) (alerts int, states map[string]int, err error) {
 	states, left := map[string]int{}, map[string]int{} // left: what a channel may yet get
-	ended, running := make(chan turn), 0
+	ended, running := make(chan drainResult), 0
 	begin := func() {
 		for _, ch := range c.settings.Load().Channels {
 			n, known := left[ch.Name()]
@@ -72,12 +72,12 @@ func (c *Courier) serve(ctx context.Context, over func() bool) (alerts int, stat
 			if n > 0 {
 				left[ch.Name()] = 0 // until it has ended
 				running++
-				go func() { ended <- c.drain(ctx, over, ch.Name(), n) }()
+				go func() { ended <- c.drainChannel(ctx, timeUp, ch.Name(), n) }()
 			}
 		}
 	}
 	begin()
-	again := time.NewTicker(lookAgain)
+	again := time.NewTicker(routeInterval)
 	defer again.Stop()
 	for running > 0 {
 		select {
@@ -89,11 +89,11 @@ func (c *Courier) serve(ctx context.Context, over func() bool) (alerts int, stat
 			}
 			err = errors.Join(err, t.err)
 		case <-again.C:
-			if over() || err != nil {
+			if timeUp() || err != nil {
 				continue
 			}
 			var n int
-			n, err = c.route(ctx, over)
+			n, err = c.routeAlerts(ctx, timeUp)
 			alerts += n
 			begin()
 		}
@@ -101,78 +101,78 @@ func (c *Courier) serve(ctx context.Context, over func() bool) (alerts int, stat
 	return alerts, states, err
 }
 
-func summary(alerts int, states map[string]int) string {
-	var facts []string
-	say := func(n int, what string) {
+func summarisePass(alerts int, states map[string]int) string {
+	var details []string
+	add := func(n int, what string) {
 		if n > 0 {
-			facts = append(facts, fmt.Sprintf("%d %s", n, what))
+			details = append(details, fmt.Sprintf("%d %s", n, what))
 		}
 	}
-	say(alerts, "alerts routed")
-	say(states[store.DeliveryDelivered], "delivered")
-	say(states[store.DeliveryPending], "to be retried")
-	say(states[store.DeliveryReview], "to be reviewed")
-	say(states[store.DeliveryFailed], "failed")
-	return strings.Join(facts, ", ")
+	add(alerts, "alerts routed")
+	add(states[store.DeliveryDelivered], "delivered")
+	add(states[store.DeliveryPending], "to be retried")
+	add(states[store.DeliveryReview], "to be reviewed")
+	add(states[store.DeliveryFailed], "failed")
+	return strings.Join(details, ", ")
 }
 
-// settle finishes what earlier passes and Recover could not for want of the store.
-func (c *Courier) settle(ctx context.Context) error {
+// saveUnsaved finishes what earlier passes and Recover could not for want of the store.
+func (c *Courier) saveUnsaved(ctx context.Context) error {
 	c.mu.Lock()
-	owed, unfound := c.owed, c.unfound
+	unsaved, needsRecovery := c.unsaved, c.needsRecovery
 	c.mu.Unlock()
-	if unfound {
+	if needsRecovery {
 		if _, err := c.Recover(ctx); err != nil {
 			return err
 		}
 	}
-	for _, o := range owed {
-		if err := notMoved(c.replace(ctx, o)); err != nil {
+	for _, o := range unsaved {
+		if err := ignoreChanged(c.commitTransition(ctx, o)); err != nil {
 			return err
 		}
 		c.mu.Lock()
-		c.owed = c.owed[1:]
+		c.unsaved = c.unsaved[1:]
 		c.mu.Unlock()
 	}
 	return nil
 }
 
-func (c *Courier) owes() bool {
+func (c *Courier) hasUnsaved() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.owed) > 0 || c.unfound
+	return len(c.unsaved) > 0 || c.needsRecovery
 }
 
-func (c *Courier) owe(o outcome) {
+func (c *Courier) addUnsaved(o transition) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.owed = append(c.owed, o)
+	c.unsaved = append(c.unsaved, o)
 }
 
-// turn is what a channel was sent in one go.
-type turn struct {
+// drainResult is what a channel was sent in one go.
+type drainResult struct {
 	channel string
 	states  map[string]int // how many deliveries were left in which state
 	left    int            // how many more it may get in this pass
 	err     error          // the store's
 }
 
-// drain sends up to left deliveries that are due at a channel, one after the other.
+// drainChannel sends up to left deliveries that are due at a channel, one after the other.
 // Only one is in memory at a time.
-func (c *Courier) drain(ctx context.Context, over func() bool, name string, left int) turn {
-	t := turn{channel: name, states: map[string]int{}, left: left}
-	for ; t.left > 0 && !over(); t.left-- {
-		due, err := storetx.View(ctx, c.o.Store, func(r store.Reader) ([]store.Delivery, error) { return c.next(r, name, c.now()) })
+func (c *Courier) drainChannel(ctx context.Context, timeUp func() bool, name string, left int) drainResult {
+	t := drainResult{channel: name, states: map[string]int{}, left: left}
+	for ; t.left > 0 && !timeUp(); t.left-- {
+		due, err := storetx.View(ctx, c.options.Store, func(r store.Reader) ([]store.Delivery, error) { return c.nextDelivery(r, name, c.now()) })
 		if err != nil {
 			t.left, t.err = 0, fmt.Errorf("read due deliveries for channel %s: %w", name, err)
 			return t
 		}
-		ch := c.settings.Load().channel(name) // a reload may have replaced or removed it
+		ch := c.settings.Load().findChannel(name) // a reload may have replaced or removed it
 		if ch == nil || len(due) == 0 {
 			return t
 		}
-		begun := c.o.Now()
-		state, fault, err := c.attempt(ctx, over, ch, due[0])
+		begun := c.options.Now()
+		state, sendErr, err := c.attemptDelivery(ctx, timeUp, ch, due[0])
 		if err != nil {
 			t.left, t.err = 0, fmt.Errorf("delivery %s: %w", due[0].ID, err)
 			return t
@@ -181,7 +181,7 @@ func (c *Courier) drain(ctx context.Context, over func() bool, name string, left
 			continue
 		}
 		t.states[state]++
-		if c.heard(ch.Name(), fault) || fault != nil && c.o.Now().Sub(begun) > slow {
+		if c.recordHealth(ch.Name(), sendErr) || sendErr != nil && c.options.Now().Sub(begun) > slowAttempt {
 			t.left = 0
 			return t
 		}

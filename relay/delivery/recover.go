@@ -28,16 +28,16 @@ func (c *Courier) Recover(ctx context.Context) (b Backlog, err error) {
 	defer func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.unfound = err != nil
+		c.needsRecovery = err != nil
 	}()
 	exclusive := !c.shared || store.Term(ctx) != 0
-	for n := tidyPage; exclusive && n == tidyPage; b.Found += int64(n) {
-		n, err = storetx.Update(ctx, c.o.Store, c.recoverPage)
+	for n := updatePageSize; exclusive && n == updatePageSize; b.Found += int64(n) {
+		n, err = storetx.Update(ctx, c.options.Store, c.recoverPage)
 		if err != nil {
 			return b, fmt.Errorf("recover interrupted alert deliveries: %w", err)
 		}
 	}
-	if err := c.o.Store.View(ctx, b.read); err != nil {
+	if err := c.options.Store.View(ctx, b.readCounts); err != nil {
 		return b, fmt.Errorf("count unresolved alert deliveries: %w", err)
 	}
 	if b.Review+b.Failed == 0 {
@@ -53,20 +53,20 @@ func (c *Courier) recoverPage(tx store.Tx) (int, error) {
 	var left []store.Delivery
 	if err := tx.Deliveries(store.DeliverySending, nil, func(d store.Delivery) bool {
 		left = append(left, d)
-		return len(left) < tidyPage
+		return len(left) < updatePageSize
 	}); err != nil {
 		return 0, err
 	}
 	for _, d := range left {
-		died := doubtful("the relay stopped while sending this alert")
-		if err := tx.PutDelivery(c.after(d, died, c.now())); err != nil {
+		interrupted := doubtful("the relay stopped while sending this alert")
+		if err := tx.PutDelivery(c.applyResult(d, interrupted, c.now())); err != nil {
 			return 0, err
 		}
 	}
 	return len(left), nil
 }
 
-func (b *Backlog) read(r store.Reader) error {
+func (b *Backlog) readCounts(r store.Reader) error {
 	counts, err := r.DeliveryCounts()
 	if err != nil {
 		return err

@@ -16,8 +16,8 @@ func TestSetSettingsDuringSend(t *testing.T) {
 	o.alert("disk-low", "", "a b")
 	o.alert("crashed", "", "c")
 	o.sit(time.Minute, 5*time.Second)
-	same(t, "old channel", old.count(), "a×1 b×1")
-	same(t, "new channel", next.count(), "c×1")
+	sameStage(t, "old channel", old.count(), "a×1 b×1")
+	sameStage(t, "new channel", next.count(), "c×1")
 }
 
 func TestSetSettingsFromAndToNone(t *testing.T) {
@@ -27,16 +27,16 @@ func TestSetSettingsFromAndToNone(t *testing.T) {
 	o.SetSettings(to(ops))
 	o.alert("disk-low", "", "a")
 	o.pass()
-	same(t, "after one attempt", o.one().State, store.DeliveryPending)
+	sameStage(t, "after one attempt", o.one().State, store.DeliveryPending)
 
 	o.SetSettings(to())
 	o.sit(time.Second, time.Second)
-	same(t, "without its channel", o.one().State, store.DeliveryFailed)
+	sameStage(t, "without its channel", o.one().State, store.DeliveryFailed)
 
 	o.SetSettings(to(ops))
 	must(t, o.resolve(o.one().ID, delivery.AsResend))
 	o.sit(time.Minute, 5*time.Second)
-	same(t, "resent", ops.count(), "a×1")
+	sameStage(t, "resent", ops.count(), "a×1")
 }
 
 func TestSetSettingsKeepsBackoffOfSameDestination(t *testing.T) {
@@ -48,8 +48,8 @@ func TestSetSettingsKeepsBackoffOfSameDestination(t *testing.T) {
 	o.pass()
 	o.SetSettings(to(ops))
 	o.pass()
-	same(t, "same destination", ops.count(), "")
+	sameStage(t, "same destination", ops.count(), "")
 	o.SetSettings(to(moved))
 	o.pass()
-	same(t, "new destination", moved.count(), "b×1")
+	sameStage(t, "new destination", moved.count(), "b×1")
 }

@@ -42,7 +42,7 @@ func Resolve(tx store.Tx, id string, as Verdict, now time.Time) (store.Delivery,
 	}
 	d.NextAt, d.EndedAt = time.Time{}, now
 	switch {
-	case as == AsDelivered && untold(d):
+	case as == AsDelivered && awaitsFirstAttempt(d):
 		return d, fmt.Errorf("delivery %s has not been sent yet: %w: use resend or discard", d.ID, ErrVerdict)
 	case as == AsDelivered:
 		d.State = store.DeliveryDelivered

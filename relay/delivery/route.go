@@ -12,29 +12,29 @@ import (
 )
 
 const (
-	// alertPage is how many alerts one transaction takes: nobody else can write
+	// alertPageSize is how many alerts one transaction takes: nobody else can write
 	// meanwhile.
-	alertPage = 200
-	// alertPages is how many pages one pass takes, so that what is sent need not wait
+	alertPageSize = 200
+	// maxAlertPages is how many pages one pass takes, so that what is sent need not wait
 	// for the end of a storm.
-	alertPages = 50
-	// maxWaiting is how many deliveries wait before the alerts of one kind are told
+	maxAlertPages = 50
+	// maxPending is how many deliveries wait before the alerts of one kind are told
 	// together, whatever they are about.
-	maxWaiting = 10_000
+	maxPending = 10_000
 	// maxLines is how many alerts a delivery of many tells word by word.
 	maxLines = 10
 )
 
-// route makes deliveries of the alerts, or drops them where no rule wants them. Each
+// routeAlerts makes deliveries of the alerts, or drops them where no rule wants them. Each
 // page is one transaction: an alert is either there or was made deliveries of.
-func (c *Courier) route(ctx context.Context, over func() bool) (alerts int, err error) {
-	for range alertPages {
-		n, err := storetx.Update(ctx, c.o.Store, c.routePage)
+func (c *Courier) routeAlerts(ctx context.Context, timeUp func() bool) (alerts int, err error) {
+	for range maxAlertPages {
+		n, err := storetx.Update(ctx, c.options.Store, c.routePage)
 		if err != nil {
 			return alerts, fmt.Errorf("route alerts: %w", err)
 		}
 		alerts += n
-		if n < alertPage || over() {
+		if n < alertPageSize || timeUp() {
 			break
 		}
 	}
@@ -42,23 +42,23 @@ func (c *Courier) route(ctx context.Context, over func() bool) (alerts int, err 
 }
 
 func (c *Courier) routePage(tx store.Tx) (int, error) {
-	alerts, err := tx.Alerts(alertPage)
+	alerts, err := tx.Alerts(alertPageSize)
 	if err != nil || len(alerts) == 0 {
 		return 0, err
 	}
-	return len(alerts), c.takeUp(tx, alerts, c.now())
+	return len(alerts), c.convertAlerts(tx, alerts, c.now())
 }
 
-// takeUp makes deliveries of alerts in their place.
-func (c *Courier) takeUp(tx store.Tx, alerts []store.Alert, now time.Time) error {
+// convertAlerts makes deliveries of alerts in their place.
+func (c *Courier) convertAlerts(tx store.Tx, alerts []store.Alert, now time.Time) error {
 	ids := make([]int64, len(alerts))
 	for i, a := range alerts {
 		ids[i] = a.ID
 	}
 	s := c.settings.Load()
-	for _, alike := range grouped(alerts) {
+	for _, group := range groupAlerts(alerts) {
 		for _, ch := range s.Channels {
-			if err := s.assign(tx, ch, alike, now); err != nil {
+			if err := s.assignAlerts(tx, ch, group, now); err != nil {
 				return err
 			}
 		}
@@ -66,8 +66,8 @@ func (c *Courier) takeUp(tx store.Tx, alerts []store.Alert, now time.Time) error
 	return tx.DropAlerts(ids)
 }
 
-// grouped are alerts by kind and subject, in the order of their first ones.
-func grouped(alerts []store.Alert) (groups [][]store.Alert) {
+// groupAlerts are alerts by kind and subject, in the order of their first ones.
+func groupAlerts(alerts []store.Alert) (groups [][]store.Alert) {
 	type subject struct{ kind, subject string }
 	at := map[subject]int{}
 	for _, a := range alerts {
@@ -81,9 +81,9 @@ func grouped(alerts []store.Alert) (groups [][]store.Alert) {
 	return groups
 }
 
-// assign has a channel told of alerts of one kind and subject, if a rule wants it:
+// assignAlerts has a channel told of alerts of one kind and subject, if a rule wants it:
 // with the delivery that waits already, else with a new one.
-func (s Settings) assign(tx store.Tx, ch Channel, alerts []store.Alert, now time.Time) error {
+func (s Settings) assignAlerts(tx store.Tx, ch Channel, alerts []store.Alert, now time.Time) error {
 	kind, subject := alerts[0].Kind, alerts[0].Subject
 	rule, ok := s.ruleFor(kind, ch.Name())
 	if !ok {
@@ -93,29 +93,29 @@ func (s Settings) assign(tx store.Tx, ch Channel, alerts []store.Alert, now time
 	if err != nil {
 		return err
 	}
-	if !untold(last) && subject != "" {
+	if !awaitsFirstAttempt(last) && subject != "" {
 		waiting, err := tx.DeliveryCounts()
 		if err != nil {
 			return err
 		}
-		if waiting[store.DeliveryPending] >= maxWaiting {
+		if waiting[store.DeliveryPending] >= maxPending {
 			subject = ""
 			if last, err = lastDelivery(tx, ch, kind, ""); err != nil {
 				return err
 			}
 		}
 	}
-	if untold(last) {
-		return tx.PutDelivery(told(last, alerts))
+	if awaitsFirstAttempt(last) {
+		return tx.PutDelivery(appendAlerts(last, alerts))
 	}
 	// The last one created has to be the last one made, whatever the clock said.
 	created := alerts[0].At
 	if !created.After(last.CreatedAt) {
 		created = last.CreatedAt.Add(time.Millisecond)
 	}
-	return tx.PutDelivery(told(store.Delivery{
+	return tx.PutDelivery(appendAlerts(store.Delivery{
 		ID: newID(), Channel: ch.Name(), To: ch.To(), Kind: kind, Subject: subject,
-		State: store.DeliveryPending, CreatedAt: created, NextAt: rule.Quiet.over(toldAgain(last, rule.Repeat, now)),
+		State: store.DeliveryPending, CreatedAt: created, NextAt: rule.Quiet.nextAllowed(nextRepeatTime(last, rule.Repeat, now)),
 	}, alerts))
 }
 
@@ -128,21 +128,21 @@ func lastDelivery(r store.Reader, ch Channel, kind, subject string) (store.Deliv
 	return d, err
 }
 
-// untold reports whether a delivery waits for its first attempt. What was tried once
+// awaitsFirstAttempt reports whether a delivery waits for its first attempt. What was tried once
 // keeps its text: parts of it may have arrived.
-func untold(d store.Delivery) bool {
+func awaitsFirstAttempt(d store.Delivery) bool {
 	return d.State == store.DeliveryPending && d.Parts == 0 && !d.Asked
 }
 
-// toldAgain is when people are told of what comes at a time, after a delivery that was
+// nextRepeatTime is when people are told of what comes at a time, after a delivery that was
 // alike. One that reached nobody keeps the next one back no longer than an attempt does.
-func toldAgain(d store.Delivery, repeat time.Duration, now time.Time) time.Time {
+func nextRepeatTime(d store.Delivery, repeat time.Duration, now time.Time) time.Time {
 	at := d.StartedAt
 	switch {
 	case d.State == store.DeliveryPending && at.IsZero(): // a person has it sent again
 		at = now
 	case d.State == store.DeliveryFailed && d.Confirmed == 0:
-		repeat = min(repeat, maxPatience)
+		repeat = min(repeat, maxBackoff)
 	}
 	if next := at.Add(repeat); next.After(now) && !at.After(now) { // after now it is when the clock was set back
 		return next
@@ -150,11 +150,11 @@ func toldAgain(d store.Delivery, repeat time.Duration, now time.Time) time.Time 
 	return now
 }
 
-// told is a delivery that tells of more alerts. Of many it names the first ones and
+// appendAlerts is a delivery that tells of more alerts. Of many it names the first ones and
 // the last, so that a storm of them makes no longer text than a dozen. One that comes
 // late says when it was.
-func told(d store.Delivery, alerts []store.Alert) store.Delivery {
-	before := d.CreatedAt.Format(minutes) + " UTC: "
+func appendAlerts(d store.Delivery, alerts []store.Alert) store.Delivery {
+	before := d.CreatedAt.Format(minuteLayout) + " UTC: "
 	if d.Alerts == 0 && len(alerts) == 1 {
 		d.Alerts, d.Text = 1, alerts[0].Text
 		if d.NextAt.Sub(d.CreatedAt) >= time.Minute {
@@ -174,7 +174,7 @@ func told(d store.Delivery, alerts []store.Alert) store.Delivery {
 		lines = append(lines[:min(len(lines), maxLines-1)], alertLine(a.At, a.Text))
 	}
 	d.Alerts += int64(len(alerts))
-	count := fmt.Sprintf("%d alerts since %s UTC", d.Alerts, d.CreatedAt.Format(minutes))
+	count := fmt.Sprintf("%d alerts since %s UTC", d.Alerts, d.CreatedAt.Format(minuteLayout))
 	if d.Alerts > maxLines {
 		count += fmt.Sprintf(", the first %d and the last", maxLines-1)
 	}
@@ -182,6 +182,8 @@ func told(d store.Delivery, alerts []store.Alert) store.Delivery {
 	return d
 }
 
-const minutes = "2006-01-02 15:04"
+const minuteLayout = "2006-01-02 15:04"
 
-func alertLine(at time.Time, text string) string { return at.Format(minutes) + " " + oneLine(text) }
+func alertLine(at time.Time, text string) string {
+	return at.Format(minuteLayout) + " " + oneLine(text)
+}

@@ -44,10 +44,10 @@ func (s Settings) ruleFor(kind, channel string) (Rule, bool) {
 	return r, true
 }
 
-// loud is the first time at or after t when a delivery may be sent.
-func (s Settings) loud(d store.Delivery, t time.Time) time.Time {
+// afterQuiet is the first time at or after t when a delivery may be sent.
+func (s Settings) afterQuiet(d store.Delivery, t time.Time) time.Time {
 	if r, ok := s.ruleFor(d.Kind, d.Channel); ok && !d.Asked {
-		return r.Quiet.over(t)
+		return r.Quiet.nextAllowed(t)
 	}
 	return t
 }
@@ -58,8 +58,8 @@ type Quiet struct{ From, To time.Duration } // since midnight
 
 const day = 24 * time.Hour
 
-// over is when the quiet is over that holds at t; t itself when none does.
-func (q Quiet) over(t time.Time) time.Time {
+// nextAllowed is when the quiet is over that holds at t; t itself when none does.
+func (q Quiet) nextAllowed(t time.Time) time.Time {
 	midnight := t.UTC().Truncate(day)
 	now := t.Sub(midnight)
 	switch {

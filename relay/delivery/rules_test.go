@@ -68,7 +68,7 @@ func TestRules(t *testing.T) {
 				got = append(got, d.Channel+" "+d.StartedAt.Format("01-02 15:04"))
 			}
 			slices.Sort(got)
-			same(t, "sent", strings.Join(got, ", "), tt.want)
+			sameStage(t, "sent", strings.Join(got, ", "), tt.want)
 		})
 	}
 }
@@ -93,7 +93,7 @@ func TestRepeatsAreToldTogether(t *testing.T) {
 		first, rest, _ := strings.Cut(text, "\n")
 		got = append(got, fmt.Sprintf("%s %s (%d lines)", c.times[i].UTC().Format("15:04"), first, strings.Count(rest, "\n")+min(len(rest), 1)))
 	}
-	same(t, "told", strings.Join(got, "\n"), `12:00 no room (0 lines)
+	sameStage(t, "told", strings.Join(got, "\n"), `12:00 no room (0 lines)
 12:00 another subject (0 lines)
 13:00 5 alerts since 2026-10-02 12:10 UTC: (5 lines)
 14:00 6 alerts since 2026-10-02 13:00 UTC: (6 lines)
@@ -127,7 +127,7 @@ func TestRepeatCountsFromWhatReachedSomebody(t *testing.T) {
 		if d.State == store.DeliveryDelivered {
 			d.NextAt = d.StartedAt
 		}
-		same(t, tt.name, d.NextAt.Sub(noon), tt.want)
+		sameStage(t, tt.name, d.NextAt.Sub(noon), tt.want)
 	}
 }
 
@@ -144,7 +144,7 @@ func TestLateAlertSaysWhenItWas(t *testing.T) {
 	o.alert("summary", "", "away for long")
 	o.clock.Add((24 * time.Hour).Milliseconds())
 	o.pass()
-	same(t, "told", strings.Join(c.arrived, "\n"), `no room
+	sameStage(t, "told", strings.Join(c.arrived, "\n"), `no room
 2 alerts since 2026-10-02 12:20 UTC:
 2026-10-02 12:20 no room
 2026-10-02 12:40 no room
@@ -161,9 +161,9 @@ func TestRepeatJoinsOnlyWhatIsUntold(t *testing.T) {
 	o.pass()
 	o.alert("disk-low", "", "q1 q2")
 	o.sit(10*time.Second, 5*time.Second)
-	same(t, "arrived", c.count(), "p1×1 p2×1")
+	sameStage(t, "arrived", c.count(), "p1×1 p2×1")
 	o.sit(2*time.Hour, time.Minute)
-	same(t, "arrived later", c.count(), "p1×1 p2×1 q1×1 q2×1")
+	sameStage(t, "arrived later", c.count(), "p1×1 p2×1 q1×1 q2×1")
 }
 
 // TestRetriesAreQuiet: what failed before a quiet time is tried again after it.
@@ -175,7 +175,7 @@ func TestRetriesAreQuiet(t *testing.T) {
 	o.clock.Store(at("2026-10-02 21:59").UnixMilli() + 59_000)
 	o.alert("summary", "", "word")
 	o.pass()
-	same(t, "next", o.one().NextAt.Format("01-02 15:04"), "10-03 07:00")
+	sameStage(t, "next", o.one().NextAt.Format("01-02 15:04"), "10-03 07:00")
 }
 
 // TestQuietHoldsNothingThatAPersonAskedFor, however often it is tried and whoever started
@@ -206,9 +206,9 @@ func TestQuietHoldsNothingThatAPersonAskedFor(t *testing.T) {
 				o.start()
 				o.sit(15*time.Minute, time.Second)
 				d := o.one()
-				same(t, "a quarter of an hour later", fmt.Sprintf("%s after %d attempts in %v", d.State, d.Attempts, d.StartedAt.Sub(asked)), "delivered after 5 attempts in 12m30s")
+				sameStage(t, "a quarter of an hour later", fmt.Sprintf("%s after %d attempts in %v", d.State, d.Attempts, d.StartedAt.Sub(asked)), "delivered after 5 attempts in 12m30s")
 				if !test {
-					same(t, "arrived", c.count(), "p1×1 p2×1")
+					sameStage(t, "arrived", c.count(), "p1×1 p2×1")
 				}
 			})
 		}
@@ -252,8 +252,8 @@ func TestWhatNoRuleSendsAnyMore(t *testing.T) {
 			o.start()
 			o.sit(10*time.Hour, 5*time.Second)
 			d := to("gone")
-			same(t, "to the channel", strings.TrimSpace(d.State+": "+d.Error+" "+gone.count()), tt.want)
-			same(t, "to the one that the rule names", to("stays").State+" "+stays.count(), "delivered word×1")
+			sameStage(t, "to the channel", strings.TrimSpace(d.State+": "+d.Error+" "+gone.count()), tt.want)
+			sameStage(t, "to the one that the rule names", to("stays").State+" "+stays.count(), "delivered word×1")
 		})
 	}
 }
@@ -269,9 +269,9 @@ func TestQuietHoldsWhatWasDueBefore(t *testing.T) {
 	})
 	o.clock.Store(at("2026-10-03 02:00").UnixMilli())
 	o.pass()
-	same(t, "arrived", c.count(), "")
-	same(t, "due", o.one().NextAt.Format("01-02 15:04"), "10-03 07:00")
+	sameStage(t, "arrived", c.count(), "")
+	sameStage(t, "due", o.one().NextAt.Format("01-02 15:04"), "10-03 07:00")
 	o.clock.Store(at("2026-10-03 07:00").UnixMilli())
 	o.pass()
-	same(t, "arrived in the morning", c.count(), "word×1")
+	sameStage(t, "arrived in the morning", c.count(), "word×1")
 }

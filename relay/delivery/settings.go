@@ -41,12 +41,12 @@ func (e *EntryError) Unwrap() error { return e.Err }
 // "channel NAME: " or "rule N: ". Errors name the key but never its value, which may
 // be a misplaced secret.
 func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
-	if emptySection(b) {
+	if isEmptySection(b) {
 		return Settings{}, nil
 	}
 	var sections struct{ Channels, Rules jsontext.Value }
-	if err := json.Unmarshal(b, &sections, lenient); err != nil {
-		return Settings{}, misfit(err)
+	if err := json.Unmarshal(b, &sections, lenientOptions); err != nil {
+		return Settings{}, explainDecodeError(err)
 	}
 	// Check the other keys separately, so that an error in them hides none below.
 	var top struct {
@@ -54,13 +54,13 @@ func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
 		Rules      jsontext.Value `json:"rules"`
 		BestEffort bool           `json:"best_effort"`
 	}
-	errs := []error{decode(b, &top)}
+	errs := []error{decodeSettings(b, &top)}
 	channels, names, channelErrs := parseChannels(sections.Channels, o)
 	errs = append(errs, channelErrs...)
 	s := Settings{Channels: channels, BestEffort: top.BestEffort}
 
 	var rules []jsontext.Value
-	if !emptySection(sections.Rules) {
+	if !isEmptySection(sections.Rules) {
 		if sections.Rules.Kind() == '{' {
 			rules = append(rules, sections.Rules)
 		} else if json.Unmarshal(sections.Rules, &rules) != nil {
@@ -87,13 +87,13 @@ func parseRule(value jsontext.Value, channels []string) (Rule, error) {
 		Quiet    string   `json:"quiet"`
 		Repeat   string   `json:"repeat"`
 	}
-	if err := decode(value, &raw); err != nil {
+	if err := decodeSettings(value, &raw); err != nil {
 		return Rule{}, err
 	}
 	r := Rule{Kinds: raw.Kinds, Channels: raw.Channels, Repeat: defaultRepeat}
 	for i, kind := range raw.Kinds {
 		r.Kinds[i] = strings.ReplaceAll(strings.ToLower(input.Trim(kind)), "_", "-")
-		if !ruled(r.Kinds[i]) {
+		if !isRuleKind(r.Kinds[i]) {
 			return Rule{}, fmt.Errorf("kinds entry %d is not an alert kind (see docs/alerts.md)", i+1)
 		}
 	}
@@ -119,8 +119,8 @@ func parseRule(value jsontext.Value, channels []string) (Rule, error) {
 	return r, nil
 }
 
-// channel is the channel of a name, nil for none.
-func (s Settings) channel(name string) Channel {
+// findChannel is the channel of a name, nil for none.
+func (s Settings) findChannel(name string) Channel {
 	if i := slices.IndexFunc(s.Channels, func(c Channel) bool { return c.Name() == name }); i >= 0 {
 		return s.Channels[i]
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// interrupted reports whether a shared store has deliveries in the sending state. Between
+// hasInterrupted reports whether a shared store has deliveries in the sending state. Between
 // passes, those belong to a process that died or lost the database.
-func (c *Courier) interrupted(r store.Reader) (bool, error) {
+func (c *Courier) hasInterrupted(r store.Reader) (bool, error) {
 	if !c.shared {
 		return false, nil
 	}
@@ -22,20 +22,20 @@ func (c *Courier) recoverPeers(ctx context.Context) error {
 	if !c.shared {
 		return nil
 	}
-	left, err := storetx.View(ctx, c.o.Store, c.interrupted)
+	left, err := storetx.View(ctx, c.options.Store, c.hasInterrupted)
 	if err == nil && left {
 		_, err = c.Recover(ctx)
 	}
 	return err
 }
 
-// stillSending returns an error unless d is still this process's to send. A suspended
+// checkOwnership returns an error unless d is still this process's to send. A suspended
 // replica may have lost its term, and the next leader may have marked d for review.
-func (c *Courier) stillSending(ctx context.Context, d store.Delivery) error {
+func (c *Courier) checkOwnership(ctx context.Context, d store.Delivery) error {
 	if !c.shared {
 		return nil
 	}
-	return c.o.Store.Update(ctx, func(tx store.Tx) error { return outcome{d, d}.put(tx, false) })
+	return c.options.Store.Update(ctx, func(tx store.Tx) error { return transition{d, d}.apply(tx, false) })
 }
 
 // withoutTerm returns a context for recording how an attempt ended. That is correct after

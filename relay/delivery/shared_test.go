@@ -54,10 +54,10 @@ func TestSharedStoreSends(t *testing.T) {
 			must(t, err)
 			must(t, st.View(ctx, func(r store.Reader) error {
 				counts, err := r.DeliveryCounts()
-				same(t, tt.state+" deliveries", counts[tt.state], 1)
+				sameStage(t, tt.state+" deliveries", counts[tt.state], 1)
 				return err
 			}))
-			same(t, "arrived", ch.count(), tt.arrived)
+			sameStage(t, "arrived", ch.count(), tt.arrived)
 		})
 	}
 }

@@ -12,19 +12,19 @@ import (
 // the same.
 type slackSettings urlSettings
 
-// slackText is what Slack shows as one message; a longer text it cuts up as it likes.
-const slackText = 4000
+// slackMaxLength is what Slack shows as one message; a longer text it cuts up as it likes.
+const slackMaxLength = 4000
 
-func (s *slackSettings) channel(name string, o ChannelOptions) (Channel, error) {
-	u, err := addressOf("url", s.URL, s.URLFile, false)
+func (s *slackSettings) newChannel(name string, o ChannelOptions) (Channel, error) {
+	u, err := resolveURL("url", s.URL, s.URLFile, false)
 	if err != nil {
 		return nil, err
 	}
 	size := func(s string) int { return wire.UTF16Len(slackEscape.Replace(s)) }
-	p := newPosting(name, u, slackText-headRoom-1, size, o)
-	p.read = readSlack
-	p.write = func(m Message, part int, text string) (http.Header, []byte) {
-		b := wire.AppendString([]byte(`{"text":`), slackEscape.Replace(head(m, part, size)+"\n"+text))
+	p := newHTTPChannel(name, u, slackMaxLength-headingReserve-1, size, o)
+	p.parseResponse = parseSlackResponse
+	p.encodeRequest = func(m Message, part int, text string) (http.Header, []byte) {
+		b := wire.AppendString([]byte(`{"text":`), slackEscape.Replace(partHeading(m, part, size)+"\n"+text))
 		return http.Header{"Content-Type": {"application/json"}}, append(b, `,"mrkdwn":false,"unfurl_links":false,"unfurl_media":false}`...)
 	}
 	return p, nil
@@ -34,20 +34,20 @@ func (s *slackSettings) channel(name string, o ChannelOptions) (Channel, error) 
 // angle brackets.
 var slackEscape = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 
-// slackNever are Slack's words for a webhook that can't post again as it is.
-var slackNever = []string{
+// slackPermanentErrors are Slack's words for a webhook that can't post again as it is.
+var slackPermanentErrors = []string{
 	"action_prohibited", "channel_is_archived", "channel_not_found", "invalid_token", "no_active_hooks", "no_service",
 	"no_service_id", "no_team", "posting_to_general_channel_denied", "team_disabled", "user_not_found",
 }
 
-// readSlack reads ok, or one word in lower case.
-func readSlack(status int, body []byte) reply {
+// parseSlackResponse reads ok, or one word in lower case.
+func parseSlackResponse(status int, body []byte) serviceReply {
 	word := strings.TrimSpace(string(body))
 	switch {
 	case word == "" || len(word) > 64 || strings.Trim(word, "_abcdefghijklmnopqrstuvwxyz") != "":
-		return reply{}
+		return serviceReply{}
 	case word == "ok":
-		return reply{took: true}
+		return serviceReply{accepted: true}
 	}
-	return reply{never: gone(status) || slices.Contains(slackNever, word), said: word}
+	return serviceReply{permanent: isPermanentStatus(status) || slices.Contains(slackPermanentErrors, word), message: word}
 }

@@ -34,16 +34,16 @@ type smtpSettings struct {
 	To           []string `json:"to"`
 }
 
-// mailText is how many bytes of text a mail has. Encoded they are three times as many
+// mailMaxLength is how many bytes of text a mail has. Encoded they are three times as many
 // at most, which every mail server takes.
-const mailText = 60_000
+const mailMaxLength = 60_000
 
 // maxRecipients is how many people one mail is for.
 const maxRecipients = 50
 
-func (s *smtpSettings) channel(name string, o ChannelOptions) (Channel, error) {
+func (s *smtpSettings) newChannel(name string, o ChannelOptions) (Channel, error) {
 	var err error
-	if s.Password, err = secretOf("password", s.Password, s.PasswordFile); err != nil {
+	if s.Password, err = resolveSecret("password", s.Password, s.PasswordFile); err != nil {
 		return nil, err
 	}
 	s.Host, s.From, s.Encryption = input.Trim(s.Host), input.Trim(s.From), strings.ToLower(input.Trim(s.Encryption))
@@ -63,19 +63,19 @@ func (s *smtpSettings) channel(name string, o ChannelOptions) (Channel, error) {
 		return nil, errors.New("port must be 1 to 65535")
 	case (s.User == "") != (s.Password == ""):
 		return nil, errUserAndPassword
-	case !mailAddress(s.From):
+	case !isPlainAddress(s.From):
 		return nil, errors.New("from must be a plain address such as relay@example.org")
-	case len(s.To) == 0 || len(s.To) > maxRecipients || slices.ContainsFunc(s.To, func(a string) bool { return !mailAddress(a) }):
+	case len(s.To) == 0 || len(s.To) > maxRecipients || slices.ContainsFunc(s.To, func(a string) bool { return !isPlainAddress(a) }):
 		return nil, fmt.Errorf("to must list 1 to %d plain addresses such as ann@example.org", maxRecipients)
 	}
 	s.Port = cmp.Or(s.Port, port)
 	encode := base64.StdEncoding.EncodeToString
-	return &mailing{
-		place:    place{name: name, to: oneLine(strings.Join(s.To, ", ")), mark: markOf(s.To...), room: mailText, size: byteLen},
-		settings: *s,
-		address:  net.JoinHostPort(s.Host, strconv.Itoa(s.Port)),
-		secrets:  secrets{s.Password, encode([]byte(s.Password)), encode([]byte("\x00" + s.User + "\x00" + s.Password))},
-		options:  o,
+	return &smtpChannel{
+		destination: destination{name: name, to: oneLine(strings.Join(s.To, ", ")), mark: destinationMark(s.To...), maxLength: mailMaxLength, measure: byteLen},
+		settings:    *s,
+		address:     net.JoinHostPort(s.Host, strconv.Itoa(s.Port)),
+		secrets:     secrets{s.Password, encode([]byte(s.Password)), encode([]byte("\x00" + s.User + "\x00" + s.Password))},
+		options:     o,
 	}, nil
 }
 
@@ -83,16 +83,16 @@ func (s *smtpSettings) channel(name string, o ChannelOptions) (Channel, error) {
 // byte. 465 is the standard port (RFC 8314); Amazon SES and Resend also offer 2465.
 func implicitTLSPort(port int) bool { return port == 465 || port == 2465 }
 
-// mailAddress reports whether s is an address alone, in ASCII: what needs more is not
+// isPlainAddress reports whether s is an address alone, in ASCII: what needs more is not
 // taken by every server.
-func mailAddress(s string) bool {
+func isPlainAddress(s string) bool {
 	a, err := mail.ParseAddress(s)
 	return err == nil && a.Address == s && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' || r == '<' || r == '>' })
 }
 
-// mailing is a channel that sends one mail of each part.
-type mailing struct {
-	place
+// smtpChannel is a channel that sends one mail of each part.
+type smtpChannel struct {
+	destination
 	settings smtpSettings
 	address  string
 	secrets  secrets
@@ -101,7 +101,7 @@ type mailing struct {
 
 // Send hands one mail to the server. Before the dot that ends a mail no server may
 // deliver it, whatever else happens. From the dot on only its answer tells.
-func (c *mailing) Send(ctx context.Context, m Message, part int, text string) error {
+func (c *smtpChannel) Send(ctx context.Context, m Message, part int, text string) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
 	conn, err := outbound.Dial(ctx, "tcp", c.address)
@@ -113,16 +113,16 @@ func (c *mailing) Send(ctx context.Context, m Message, part int, text string) er
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
-	s, err := c.greet(ctx, &talk{conn, maxTalk})
+	s, err := c.openSession(ctx, &limitedConn{conn, maxSessionBytes})
 	if err != nil {
-		return c.judge(ctx, err, NotSent)
+		return c.classifyError(ctx, err, NotSent)
 	}
-	dot, refused, err := c.write(s, m, part, text)
+	dot, refused, err := c.writeMessage(s, m, part, text)
 	if err != nil {
-		return c.judge(ctx, err, NotSent)
+		return c.classifyError(ctx, err, NotSent)
 	}
 	if err := dot.Close(); err != nil {
-		if err := c.judge(ctx, &step{"end of message", err}, Doubtful); err != nil {
+		if err := c.classifyError(ctx, &stepError{"end of message", err}, Doubtful); err != nil {
 			return err
 		}
 	}
@@ -134,38 +134,38 @@ func (c *mailing) Send(ctx context.Context, m Message, part int, text string) er
 	return nil
 }
 
-// judge says what an error proves: an answer speaks for itself, a silence is of the
+// classifyError says what an error proves: an answer speaks for itself, a silence is of the
 // class that its place has.
-func (c *mailing) judge(ctx context.Context, err error, silence Class) error {
-	at, answer := new(step), new(textproto.Error)
+func (c *smtpChannel) classifyError(ctx context.Context, err error, noReplyClass Class) error {
+	at, reply := new(stepError), new(textproto.Error)
 	errors.As(err, &at)
-	if !errors.As(err, &answer) {
-		return &SendError{Class: silence, Err: errors.New(at.what + ": " + trouble(cmp.Or(ctx.Err(), err)) + c.encryptionHint(ctx, at))}
+	if !errors.As(err, &reply) {
+		return &SendError{Class: noReplyClass, Err: errors.New(at.step + ": " + describeNetworkError(cmp.Or(ctx.Err(), err)) + c.encryptionHint(ctx, at))}
 	}
-	text := at.what + ": " + c.said(answer)
-	switch answer.Code / 100 {
+	text := at.step + ": " + c.serverMessage(reply)
+	switch reply.Code / 100 {
 	case 5:
 		return fatal(text)
 	case 4:
 		return notSent(text)
 	case 2:
-		if silence == Doubtful { // some other word for yes
+		if noReplyClass == Doubtful { // some other word for yes
 			return nil
 		}
 	}
-	return &SendError{Class: silence, Err: errors.New(text)}
+	return &SendError{Class: noReplyClass, Err: errors.New(text)}
 }
 
 // encryptionHint explains a failure that a wrong encryption setting causes, and returns
 // "" for other failures. Such settings are not rejected at start-up, because a server
 // may use any port.
-func (c *mailing) encryptionHint(ctx context.Context, at *step) string {
+func (c *smtpChannel) encryptionHint(ctx context.Context, at *stepError) string {
 	s := c.settings
 	_, plaintext := errors.AsType[tls.RecordHeaderError](at.err)
 	switch {
-	case at.what == stepTLS && plaintext:
+	case at.step == stepTLS && plaintext:
 		return fmt.Sprintf("; port %d starts in plain text: set encryption to starttls", s.Port)
-	case at.what != stepGreeting || s.Encryption == "tls" || errors.Is(ctx.Err(), context.Canceled):
+	case at.step != stepGreeting || s.Encryption == "tls" || errors.Is(ctx.Err(), context.Canceled):
 		return ""
 	case implicitTLSPort(s.Port): // the server waits for a TLS handshake, and we wait for its greeting
 		return fmt.Sprintf("; port %d normally requires implicit TLS, but encryption is %s: set encryption to tls", s.Port, s.Encryption)
@@ -173,14 +173,14 @@ func (c *mailing) encryptionHint(ctx context.Context, at *step) string {
 	return fmt.Sprintf("; if port %d requires implicit TLS, set encryption to tls", s.Port)
 }
 
-// said is what the server answered, as people may see it.
-func (c *mailing) said(answer *textproto.Error) string {
-	return c.secrets.hide(oneLine(fmt.Sprintf("%d %s", answer.Code, answer.Msg)))
+// serverMessage is what the server answered, as people may see it.
+func (c *smtpChannel) serverMessage(reply *textproto.Error) string {
+	return c.secrets.hideSecrets(oneLine(fmt.Sprintf("%d %s", reply.Code, reply.Msg)))
 }
 
-// step is an error with what was being said.
-type step struct {
-	what string
+// stepError is an error with what was being said.
+type stepError struct {
+	step string
 	err  error
 }
 
@@ -190,5 +190,5 @@ const (
 	stepGreeting = "greeting"
 )
 
-func (s *step) Error() string { return s.what + ": " + s.err.Error() }
-func (s *step) Unwrap() error { return s.err }
+func (s *stepError) Error() string { return s.step + ": " + s.err.Error() }
+func (s *stepError) Unwrap() error { return s.err }

@@ -33,7 +33,7 @@ func TestEncryptionForPort(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			ch := all[0].(*mailing)
+			ch := all[0].(*smtpChannel)
 			if want := "127.0.0.1:" + tt.port; ch.address != want {
 				t.Errorf("got address %s; want %s", ch.address, want)
 			}

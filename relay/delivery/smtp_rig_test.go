@@ -62,7 +62,7 @@ func (s *mailServer) received() []string {
 }
 
 // turn answers a line, and reports whether the session goes on.
-func (s *mailServer) turn(wire, c net.Conn, line, answer string) bool {
+func (s *mailServer) turn(wire, c net.Conn, line, reply string) bool {
 	word, _, _ := strings.Cut(line, " ")
 	if word == "HELO" { // asked after a bad answer to EHLO
 		word = "EHLO"
@@ -78,10 +78,10 @@ func (s *mailServer) turn(wire, c net.Conn, line, answer string) bool {
 		io.Copy(io.Discard, wire)
 		return false
 	default:
-		answer = cmp.Or(act, answer)
+		reply = cmp.Or(act, reply)
 	}
-	if answer != "" {
-		fmt.Fprintf(c, "%s\r\n", answer)
+	if reply != "" {
+		fmt.Fprintf(c, "%s\r\n", reply)
 	}
 	return true
 }

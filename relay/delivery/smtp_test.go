@@ -43,10 +43,10 @@ func TestMailAtEveryWord(t *testing.T) {
 				if at == "dot" {
 					want, arrived = c.after, 1
 				}
-				if got := outcome(err); got != want || len(s.received()) != arrived || s.sessions != 1 {
+				if got := transition(err); got != want || len(s.received()) != arrived || s.sessions != 1 {
 					t.Errorf("got %s (%v), %d mails in %d sessions; want %s and %d in one", got, err, len(s.received()), s.sessions, want, arrived)
 				}
-				fit(t, ch, err)
+				nextPartLength(t, ch, err)
 			})
 		}
 	}
@@ -60,15 +60,15 @@ func TestMailThatNeverBegan(t *testing.T) {
 	}
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	l.Close()
-	over, cancel := context.WithCancel(t.Context())
+	timeUp, cancel := context.WithCancel(t.Context())
 	cancel()
 	late, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	ch := open(t, fmt.Sprintf(mailSettings, port, "none"), delivery.ChannelOptions{})
-	for want, ctx := range map[string]context.Context{"connection refused": t.Context(), "interrupted": over,
+	for want, ctx := range map[string]context.Context{"connection refused": t.Context(), "interrupted": timeUp,
 		"timed out; check that your hosting provider allows outbound SMTP": late} {
 		err := ch.Send(ctx, backupFailed, 0, "x")
-		if got := fmt.Sprint(outcome(err), ": ", err); got != "not sent: cannot connect: "+want {
+		if got := fmt.Sprint(transition(err), ": ", err); got != "not sent: cannot connect: "+want {
 			t.Errorf("got %q; want it not sent: %s", got, want)
 		}
 	}
@@ -82,10 +82,10 @@ func TestServerThatLeavesBeforeTheDot(t *testing.T) {
 		s := newMailServer(t, nil, false, map[string]string{"text": act})
 		ch := open(t, fmt.Sprintf(mailSettings, s.port, "none"), delivery.ChannelOptions{})
 		err := sendUntil(t, ch, s.hanging)
-		if got := outcome(err); got != "doubtful" && got != "not sent" {
+		if got := transition(err); got != "doubtful" && got != "not sent" {
 			t.Errorf("%s: got %s (%v); want no claim that it failed for good", act, got, err)
 		}
-		fit(t, ch, err)
+		nextPartLength(t, ch, err)
 	}
 }
 
@@ -163,10 +163,10 @@ func TestMailSettingsThatTheServerDoesNotShare(t *testing.T) {
 		}
 		ch := open(t, fmt.Sprintf(mailSettings, s.port, c.encryption), o)
 		err := ch.Send(t.Context(), backupFailed, 0, "x")
-		if got := fmt.Sprint(outcome(err), ": ", err); got != strings.ReplaceAll(c.want, "PORT", s.port) {
+		if got := fmt.Sprint(transition(err), ": ", err); got != strings.ReplaceAll(c.want, "PORT", s.port) {
 			t.Errorf("%s: got %q; want %q", c.name, got, c.want)
 		}
-		fit(t, ch, err)
+		nextPartLength(t, ch, err)
 	}
 }
 
@@ -184,15 +184,15 @@ func TestOneAddressThatIsGone(t *testing.T) {
 		ch := open(t, fmt.Sprintf(mailSettings, s.port, "none"), delivery.ChannelOptions{})
 		o := newOffice(t, to(ch))
 		o.alert("backup-failed", "", "x")
-		same(t, "a pass", o.pass(), "1 alerts routed, 1 delivered")
+		sameStage(t, "a pass", o.pass(), "1 alerts routed, 1 delivered")
 		told := "the mail server rejected ann@example.org: " + tt.said
 		d := o.one()
-		same(t, "the delivery", fmt.Sprintf("%s %b: %s", d.State, d.Confirmed, d.Error), "delivered 1: "+told)
+		sameStage(t, "the delivery", fmt.Sprintf("%s %b: %s", d.State, d.Confirmed, d.Error), "delivered 1: "+told)
 		if log := o.log.take(); !strings.Contains(log, "alert delivered to only some recipients") || !strings.Contains(log, told) || strings.Contains(log, marker) {
 			t.Errorf("log: got %s; want the address that was refused", log)
 		}
 		_, body, _ := strings.Cut(s.received()[0], "\r\n\r\n")
 		got, _ := io.ReadAll(quotedprintable.NewReader(strings.NewReader(body)))
-		same(t, "the mail", string(got), "x\r\n\r\nT"+told[1:]+"\r\n")
+		sameStage(t, "the mail", string(got), "x\r\n\r\nT"+told[1:]+"\r\n")
 	}
 }

@@ -11,48 +11,48 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// headRoom is what a platform's bound leaves for the line above a part. It does not
+// headingReserve is what a platform's bound leaves for the line above a part. It does not
 // depend on that line, so that the parts depend on the text alone: a relay that got
 // another name between two attempts goes on with the same ones.
-const headRoom = 200
+const headingReserve = 200
 
-// moreRoom is what the last part leaves for the count of what did not fit.
-const moreRoom = 60
+// overflowReserve is what the last part leaves for the count of what did not fit.
+const overflowReserve = 60
 
-// split cuts a text into at most MaxParts pieces that are of at most room each. size
+// splitText cuts a text into at most MaxParts pieces that are of at most room each. size
 // measures: that of a text is the sum of its characters'. Put together, the pieces
 // are the text, but for a count at the end of the last one when there is more. They
 // end at the end of a line where that leaves them half full, else at a space, and
 // only a character that is longer than room, all its marks counted, is cut.
-func split(text string, room int, size func(string) int) []string {
-	text = readable(text)
+func splitText(text string, limit int, size func(string) int) []string {
+	text = sanitiseText(text)
 	var pieces []string
 	for len(pieces) < MaxParts-1 {
-		n := fit(text, room, size)
+		n := nextPartLength(text, limit, size)
 		pieces = append(pieces, text[:n])
 		if n == len(text) {
 			return pieces
 		}
 		text = text[n:]
 	}
-	if fit(text, room, size) == len(text) {
+	if nextPartLength(text, limit, size) == len(text) {
 		return append(pieces, text)
 	}
-	n := fit(text, room-moreRoom, size)
+	n := nextPartLength(text, limit-overflowReserve, size)
 	more := fmt.Sprintf("\n… %s more characters", display.Count(uniseg.GraphemeClusterCount(text[n:])))
 	return append(pieces, text[:n]+more)
 }
 
 func byteLen(s string) int { return len(s) }
 
-// fit is how many bytes of a text make the next piece; 0 only for an empty text.
-func fit(text string, room int, size func(string) int) int {
+// nextPartLength is how many bytes of a text make the next piece; 0 only for an empty text.
+func nextPartLength(text string, limit int, size func(string) int) int {
 	end, used, line, space := 0, 0, 0, 0
 	for rest, state := text, -1; rest != ""; {
 		var char string
 		char, rest, _, state = uniseg.FirstGraphemeClusterInString(rest, state)
 		n := size(char)
-		if used+n > room {
+		if used+n > limit {
 			switch {
 			case line > 0:
 				return line
@@ -61,12 +61,12 @@ func fit(text string, room int, size func(string) int) int {
 			case end > 0:
 				return end
 			}
-			return cutCharacter(char, room, size)
+			return cutCharacter(char, limit, size)
 		}
 		end, used = end+len(char), used+n
-		if used > room/2 && char == "\n" {
+		if used > limit/2 && char == "\n" {
 			line = end
-		} else if used > room/2 && char == " " {
+		} else if used > limit/2 && char == " " {
 			space = end
 		}
 	}
@@ -74,18 +74,18 @@ func fit(text string, room int, size func(string) int) int {
 }
 
 // cutCharacter is how much of one character fits: a letter may carry marks without end.
-func cutCharacter(char string, room int, size func(string) int) int {
+func cutCharacter(char string, limit int, size func(string) int) int {
 	for i, r := range char {
-		if room -= size(string(r)); room < 0 && i > 0 {
+		if limit -= size(string(r)); limit < 0 && i > 0 {
 			return i
 		}
 	}
 	return len(char)
 }
 
-// readable is a text without what no platform shows: invalid UTF-8 and control
+// sanitiseText is a text without what no platform shows: invalid UTF-8 and control
 // characters, but for lines and tabs.
-func readable(text string) string {
+func sanitiseText(text string) string {
 	text = strings.ReplaceAll(strings.ToValidUTF8(text, "\uFFFD"), "\r\n", "\n")
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) && r != '\n' && r != '\t' {
@@ -95,23 +95,25 @@ func readable(text string) string {
 	}, text)
 }
 
-// head is the line above a part: whose alert it is, what of, and which part. It is
-// of at most headRoom, as size measures.
-func head(m Message, part int, size func(string) int) string {
+// partHeading is the line above a part: whose alert it is, what of, and which part. It is
+// of at most headingReserve, as size measures.
+func partHeading(m Message, part int, size func(string) int) string {
 	who := cmp.Or(m.Relay, "agentmbx")
 	if _, host, ok := strings.Cut(who, "://"); ok {
 		who = host
 	}
 	line := strings.TrimSpace(oneLine(who + ": " + m.Kind + " " + m.Subject))
-	line = line[:fit(line, headRoom-len(" (20/20)"), size)]
+	line = line[:nextPartLength(line, headingReserve-len(" (20/20)"), size)]
 	if m.Parts > 1 {
 		line += fmt.Sprintf(" (%d/%d)", part+1, m.Parts)
 	}
 	return line
 }
 
-// shown is how long a line for people is at most, in UTF-16 units.
-const shown = 200
+// maxLineLength is how long a line for people is at most, in UTF-16 units.
+const maxLineLength = 200
 
 // oneLine makes s one short, printable line.
-func oneLine(s string) string { return display.Label(strings.ToValidUTF8(s, "\uFFFD"), shown, ' ') }
+func oneLine(s string) string {
+	return display.Label(strings.ToValidUTF8(s, "\uFFFD"), maxLineLength, ' ')
+}

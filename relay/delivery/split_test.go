@@ -35,11 +35,11 @@ func TestSplit(t *testing.T) {
 		{"a letter with too many marks", "e" + strings.Repeat("\u0301", 14), 10, []string{"e" + strings.Repeat("\u0301", 9), strings.Repeat("\u0301", 5)}},
 		{"other ends of lines", "a\r\nb\x00\x1b[2J\xff", 20, []string{"a\nb\uFFFD\uFFFD[2J\uFFFD"}},
 	} {
-		if got := split(c.text, c.room, wire.UTF16Len[string]); !slices.Equal(got, c.want) {
+		if got := splitText(c.text, c.room, wire.UTF16Len[string]); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q; want %q", c.name, got, c.want)
 		}
 	}
-	got := split(strings.Repeat("🙂", 100_000), 1000, wire.UTF16Len[string])
+	got := splitText(strings.Repeat("🙂", 100_000), 1000, wire.UTF16Len[string])
 	if last := got[len(got)-1]; len(got) != MaxParts || !strings.HasSuffix(last, "🙂\n… 90,030 more characters") {
 		t.Errorf("100,000 characters: got %d parts, the last ends %q", len(got), last[len(last)-40:])
 	}
@@ -51,24 +51,24 @@ func FuzzSplit(f *testing.F) {
 	for _, s := range []string{"", "a\r\nb", "👩‍👩‍👧‍👦🇩🇪🇩🇪e\u0301", strings.Repeat("word ", 900), strings.Repeat("<🙂\n", 700), "\xff\x00", "e" + strings.Repeat("\u0301", 500)} {
 		f.Add(s, 100)
 	}
-	f.Fuzz(func(t *testing.T, text string, room int) {
-		if room < 100 || room > 5000 {
-			room = 100
+	f.Fuzz(func(t *testing.T, text string, limit int) {
+		if limit < 100 || limit > 5000 {
+			limit = 100
 		}
 		for name, size := range map[string]func(string) int{
 			"bytes": inBytes, "units": wire.UTF16Len[string],
 			"slack": func(s string) int { return wire.UTF16Len(slackEscape.Replace(s)) },
 		} {
-			parts := split(text, room, size)
-			if len(parts) == 0 || len(parts) > MaxParts || !slices.Equal(parts, split(text, room, size)) {
+			parts := splitText(text, limit, size)
+			if len(parts) == 0 || len(parts) > MaxParts || !slices.Equal(parts, splitText(text, limit, size)) {
 				t.Fatalf("%s: got %d parts; want 1 to %d, and the same each time", name, len(parts), MaxParts)
 			}
 			for i, p := range parts {
-				if size(p) > room || !utf8.ValidString(p) || p == "" && text != "" {
-					t.Errorf("%s: part %d is %d long or not valid; want at most %d", name, i, size(p), room)
+				if size(p) > limit || !utf8.ValidString(p) || p == "" && text != "" {
+					t.Errorf("%s: part %d is %d long or not valid; want at most %d", name, i, size(p), limit)
 				}
 			}
-			whole, all := readable(text), strings.Join(parts, "")
+			whole, all := sanitiseText(text), strings.Join(parts, "")
 			if all == whole {
 				continue
 			}
@@ -88,6 +88,6 @@ func BenchmarkSplit(b *testing.B) {
 	text := strings.Repeat("the host build-7 was last seen on Friday 🙂\n", 2500)
 	b.SetBytes(int64(len(text)))
 	for b.Loop() {
-		split(text, 1800, wire.UTF16Len[string])
+		splitText(text, 1800, wire.UTF16Len[string])
 	}
 }

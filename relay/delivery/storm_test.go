@@ -79,9 +79,9 @@ func TestStormOfOneSubject(t *testing.T) {
 	}
 	o.sit(time.Hour, 10*time.Minute)
 	all := o.list()
-	same(t, "deliveries", len(all), 2)
-	same(t, "alerts in the second", all[1].Alerts, n)
-	same(t, "its text", all[1].Text, fmt.Sprintf(`%d alerts since 2026-10-02 12:00 UTC, the first 9 and the last:
+	sameStage(t, "deliveries", len(all), 2)
+	sameStage(t, "alerts in the second", all[1].Alerts, n)
+	sameStage(t, "its text", all[1].Text, fmt.Sprintf(`%d alerts since 2026-10-02 12:00 UTC, the first 9 and the last:
 2026-10-02 12:00 host 0 is denied
 2026-10-02 12:00 host 1 is denied
 2026-10-02 12:00 host 2 is denied
@@ -92,7 +92,7 @@ func TestStormOfOneSubject(t *testing.T) {
 2026-10-02 12:00 host 7 is denied
 2026-10-02 12:00 host 8 is denied
 2026-10-02 12:00 host %d is denied`, n, n-1))
-	same(t, "arrived", len(c.arrived), 2)
+	sameStage(t, "arrived", len(c.arrived), 2)
 }
 
 // TestStormOfManySubjects: each has a delivery of its own until 10,000 wait. From then
@@ -113,11 +113,11 @@ func TestStormOfManySubjects(t *testing.T) {
 		o.pass()
 	}
 	all := o.list()
-	same(t, "deliveries", len(all), 10_001)
+	sameStage(t, "deliveries", len(all), 10_001)
 	most := slices.MaxFunc(all, func(a, b store.Delivery) int { return cmp.Compare(a.Alerts, b.Alerts) })
-	same(t, "the largest one", fmt.Sprintf("%q %d", most.Subject, most.Alerts), `"" 1000`)
-	same(t, "most deliveries in one transaction", w.most, 200)
-	same(t, "arrived at a channel that asked for an hour", c.count(), "")
+	sameStage(t, "the largest one", fmt.Sprintf("%q %d", most.Subject, most.Alerts), `"" 1000`)
+	sameStage(t, "most deliveries in one transaction", w.most, 200)
+	sameStage(t, "arrived at a channel that asked for an hour", c.count(), "")
 }
 
 // TestBacklogDrains: what piled up while nothing was sent arrives in the order in which
@@ -139,7 +139,7 @@ func TestBacklogDrains(t *testing.T) {
 	o.storm(n, func(i int) string { return fmt.Sprint("host ", i) })
 	for i := range (n + 99) / 100 {
 		o.pass()
-		same(t, fmt.Sprint("arrived after pass ", i+1), len(chats[0].arrived), min(100*(i+1), n))
+		sameStage(t, fmt.Sprint("arrived after pass ", i+1), len(chats[0].arrived), min(100*(i+1), n))
 		o.clock.Add(5000)
 	}
 	for _, c := range chats {

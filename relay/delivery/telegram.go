@@ -24,20 +24,20 @@ type telegramSettings struct {
 	URL       string         `json:"url"`     // of a Bot API server of one's own
 }
 
-// telegramText is the longest text that Telegram takes, in UTF-16 units.
-const telegramText = 4096
+// telegramMaxLength is the longest text that Telegram takes, in UTF-16 units.
+const telegramMaxLength = 4096
 
 var (
 	telegramToken = regexp.MustCompile(`^[0-9]+:[A-Za-z0-9_-]+$`)
 	telegramChat  = regexp.MustCompile(`^(-?[1-9][0-9]{0,18}|@[A-Za-z0-9_]+)$`)
 )
 
-func (s *telegramSettings) channel(name string, o ChannelOptions) (Channel, error) {
-	u, err := addressOf("url", cmp.Or(s.URL, "https://api.telegram.org"), "", false)
+func (s *telegramSettings) newChannel(name string, o ChannelOptions) (Channel, error) {
+	u, err := resolveURL("url", cmp.Or(s.URL, "https://api.telegram.org"), "", false)
 	if err != nil {
 		return nil, err
 	}
-	token, err := secretOf("token", s.Token, s.TokenFile)
+	token, err := resolveSecret("token", s.Token, s.TokenFile)
 	if err != nil {
 		return nil, err
 	}
@@ -49,25 +49,25 @@ func (s *telegramSettings) channel(name string, o ChannelOptions) (Channel, erro
 	case !telegramChat.MatchString(chat):
 		return nil, errors.New("chat_id must be a numeric chat ID or a channel's @name")
 	}
-	p := newPosting(name, u.JoinPath("bot"+token, "sendMessage"), telegramText-headRoom-1, wire.UTF16Len[string], o)
-	p.to, p.mark, p.secrets = "chat "+chat, markOf(chat), secrets{token}
-	p.read = readTelegram
-	p.write = func(m Message, part int, text string) (http.Header, []byte) { // without parse_mode a text is only text
+	p := newHTTPChannel(name, u.JoinPath("bot"+token, "sendMessage"), telegramMaxLength-headingReserve-1, wire.UTF16Len[string], o)
+	p.to, p.mark, p.secrets = "chat "+chat, destinationMark(chat), secrets{token}
+	p.parseResponse = parseTelegramResponse
+	p.encodeRequest = func(m Message, part int, text string) (http.Header, []byte) { // without parse_mode a text is only text
 		b := wire.AppendString([]byte(`{"chat_id":`), chat)
-		b = wire.AppendString(append(b, `,"text":`...), head(m, part, wire.UTF16Len[string])+"\n"+text)
+		b = wire.AppendString(append(b, `,"text":`...), partHeading(m, part, wire.UTF16Len[string])+"\n"+text)
 		return http.Header{"Content-Type": {"application/json"}}, append(b, `,"link_preview_options":{"is_disabled":true}}`...)
 	}
 	return p, nil
 }
 
-// telegramNever are pieces of what Telegram says with a 400 when a chat can't be
+// telegramPermanentErrors are pieces of what Telegram says with a 400 when a chat can't be
 // written to. It has no codes for them.
-var telegramNever = []string{
+var telegramPermanentErrors = []string{
 	"chat not found", "chat_id is empty", "upgraded to a supergroup", "no rights to send", "not enough rights to send", "chat_write_forbidden",
 }
 
-// readTelegram reads an answer of the Bot API.
-func readTelegram(status int, body []byte) reply {
+// parseTelegramResponse reads an answer of the Bot API.
+func parseTelegramResponse(status int, body []byte) serviceReply {
 	var a struct {
 		OK          *bool  `json:"ok"`
 		Description string `json:"description"`
@@ -80,16 +80,16 @@ func readTelegram(status int, body []byte) reply {
 		} `json:"parameters"`
 	}
 	if wire.Decode(body, &a) != nil || a.OK == nil {
-		return reply{}
+		return serviceReply{}
 	}
 	if *a.OK {
-		return reply{took: a.Result.ID != 0}
+		return serviceReply{accepted: a.Result.ID != 0}
 	}
-	r := reply{said: a.Description, wait: seconds(a.Parameters.RetryAfter)}
+	r := serviceReply{message: a.Description, retryAfter: retryAfterSeconds(a.Parameters.RetryAfter)}
 	text := strings.ToLower(a.Description)
-	r.never = gone(status) || slices.ContainsFunc(telegramNever, func(s string) bool { return strings.Contains(text, s) })
+	r.permanent = isPermanentStatus(status) || slices.ContainsFunc(telegramPermanentErrors, func(s string) bool { return strings.Contains(text, s) })
 	if a.Parameters.MovedTo != 0 {
-		r.said = fmt.Sprintf("the group has a new ID: set chat_id to %d", a.Parameters.MovedTo)
+		r.message = fmt.Sprintf("the group has a new ID: set chat_id to %d", a.Parameters.MovedTo)
 	}
 	return r
 }

@@ -26,16 +26,16 @@ type webhookSettings struct {
 	Insecure   bool   `json:"insecure"` // allows http:// to other machines
 }
 
-// webhookText is how many bytes a part's text takes in JSON: many programs read 100 kB
+// webhookMaxLength is how many bytes a part's text takes in JSON: many programs read 100 kB
 // of a request and no more.
-const webhookText = 60_000
+const webhookMaxLength = 60_000
 
-func (s *webhookSettings) channel(name string, o ChannelOptions) (Channel, error) {
-	u, err := addressOf("url", s.URL, s.URLFile, s.Insecure)
+func (s *webhookSettings) newChannel(name string, o ChannelOptions) (Channel, error) {
+	u, err := resolveURL("url", s.URL, s.URLFile, s.Insecure)
 	if err != nil {
 		return nil, err
 	}
-	secret, err := secretOf("secret", s.Secret, s.SecretFile)
+	secret, err := resolveSecret("secret", s.Secret, s.SecretFile)
 	if err != nil {
 		return nil, err
 	}
@@ -45,10 +45,10 @@ func (s *webhookSettings) channel(name string, o ChannelOptions) (Channel, error
 		return nil, err
 	}
 	size := func(s string) int { return len(wire.AppendString(nil, s)) - len(`""`) }
-	p := newPosting(name, u, webhookText, size, o)
+	p := newHTTPChannel(name, u, webhookMaxLength, size, o)
 	p.secrets = append(p.secrets, secret)
-	p.read = readWebhook
-	p.write = func(m Message, part int, text string) (http.Header, []byte) {
+	p.parseResponse = parseWebhookResponse
+	p.encodeRequest = func(m Message, part int, text string) (http.Header, []byte) {
 		return webhookRequest(m, part, text, key, o.Now())
 	}
 	return p, nil
@@ -93,22 +93,22 @@ func webhookRequest(m Message, part int, text string, key []byte, now time.Time)
 	h.Set("Webhook-Id", id)
 	h.Set("Webhook-Timestamp", at)
 	if len(key) > 0 {
-		h.Set("Webhook-Signature", sign(key, id, at, body))
+		h.Set("Webhook-Signature", signWebhook(key, id, at, body))
 	}
 	return h, body
 }
 
-func sign(key []byte, id, at string, body []byte) string {
+func signWebhook(key []byte, id, at string, body []byte) string {
 	mac := hmac.New(sha256.New, key)
 	mac.Write([]byte(id + "." + at + "."))
 	mac.Write(body)
 	return "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// readWebhook takes any success for a yes, but for a page: that is what a proxy, a
+// parseWebhookResponse takes any success for a yes, but for a page: that is what a proxy, a
 // sign-in or a parked name answers to everything. Its type is not asked, since many
 // a program says text/html of a plain ok.
-func readWebhook(status int, body []byte) reply {
+func parseWebhookResponse(status int, body []byte) serviceReply {
 	page := strings.HasPrefix(http.DetectContentType(body), "text/html")
-	return reply{took: !page, never: gone(status)}
+	return serviceReply{accepted: !page, permanent: isPermanentStatus(status)}
 }

@@ -16,6 +16,6 @@ const (
 // half of 1 s, 2 s, 4 s and on, and all of it; never over a minute. The jitter keeps
 // relays that failed together from retrying together.
 func Backoff(attempts int) time.Duration {
-	most := backoff.Double(firstBackoff, maxBackoff, max(attempts, 1)-1)
-	return most/2 + rand.N(most/2+1)
+	limit := backoff.Double(firstBackoff, maxBackoff, max(attempts, 1)-1)
+	return limit/2 + rand.N(limit/2+1)
 }

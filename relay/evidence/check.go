@@ -42,8 +42,8 @@ func refuse(code, format string, args ...any) error {
 	return &RefusedError{code, fmt.Sprintf(format, args...)}
 }
 
-// reserved are members that a payload may not have: the producer owns what they say.
-var reserved = []struct{ name, code string }{
+// reservedMembers are members that a payload may not have: the producer owns what they say.
+var reservedMembers = []struct{ name, code string }{
 	{"redaction_class", CodeOwnClass}, {"redactionClass", CodeOwnClass},
 	{"tombstone_fence", CodeOwnFence}, {"tombstoneFence", CodeOwnFence},
 }
@@ -72,7 +72,7 @@ func Check(e Event, now time.Time) (Event, error) {
 		return e, refuse(CodeBadEvent, "schema must be %s", Schema)
 	case !slices.Contains(Types, e.Type):
 		return e, refuse(CodeBadEvent, "event_type %.60q is unknown: see docs/evidence.md", e.Type)
-	case !isName(e.Aggregate):
+	case !isValidName(e.Aggregate):
 		return e, refuse(CodeBadEvent, "aggregate_id must have 1 to %d characters", MaxName)
 	case e.AggregateSeq < 1:
 		return e, refuse(CodeBadEvent, "aggregate_seq must be at least 1")
@@ -85,7 +85,7 @@ func Check(e Event, now time.Time) (Event, error) {
 	if err := checkFence(e.Fence); err != nil {
 		return e, refuse(CodeBadEvent, "tombstone_fence: %v", err)
 	}
-	payload, digest, err := digestOf(e.Payload)
+	payload, digest, err := canonicalisePayload(e.Payload)
 	if err != nil {
 		return e, err
 	}
@@ -116,9 +116,9 @@ func checkClass(c Class) error {
 // was meant for something.
 func checkFence(f Fence) error {
 	switch {
-	case !isName(f.Resource):
+	case !isValidName(f.Resource):
 		return errors.New("resource_type is missing or invalid")
-	case !isName(f.ID):
+	case !isValidName(f.ID):
 		return fmt.Errorf("resource_id must have 1 to %d characters", MaxName)
 	case f.Version < 1:
 		return errors.New("version must be at least 1")
@@ -128,19 +128,19 @@ func checkFence(f Fence) error {
 
 // CheckSession refuses what no event can be fenced by. Its errors are *RefusedError.
 func CheckSession(org uuid.UUID, session string, version int64) error {
-	if org == uuid.Nil || !isName(session) || version < 1 {
+	if org == uuid.Nil || !isValidName(session) || version < 1 {
 		return refuse(CodeBadEvent, "a session requires an organisation, an ID of 1 to %d characters without control characters, and a version of at least 1", MaxName)
 	}
 	return nil
 }
 
-func isName(s string) bool {
+func isValidName(s string) bool {
 	n := utf8.RuneCountInString(s)
 	return n >= 1 && n <= MaxName && utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f })
 }
 
-// digestOf checks a payload, and answers its canonical form and the digest of that.
-func digestOf(payload json.RawMessage) (canonical json.RawMessage, digest string, err error) {
+// canonicalisePayload checks a payload, and answers its canonical form and the digest of that.
+func canonicalisePayload(payload json.RawMessage) (canonical json.RawMessage, digest string, err error) {
 	if len(payload) > MaxPayload {
 		return nil, "", refuse(CodeBadPayload, "payload has %d bytes; the limit is %d", len(payload), MaxPayload)
 	}
@@ -161,7 +161,7 @@ func digestOf(payload json.RawMessage) (canonical json.RawMessage, digest string
 // checkMembers refuses a payload with a reserved member. In canonical form its name is
 // written in one way only, so that most payloads need not be parsed for it.
 func checkMembers(canonical []byte) error {
-	for _, r := range reserved {
+	for _, r := range reservedMembers {
 		if !bytes.Contains(canonical, []byte(`"`+r.name+`":`)) {
 			continue
 		}
@@ -169,7 +169,7 @@ func checkMembers(canonical []byte) error {
 		if err := json.Unmarshal(canonical, &members); err != nil {
 			return refuse(CodeBadPayload, "payload must be a JSON object")
 		}
-		if _, is := members[r.name]; is { // and not deeper down
+		if _, ok := members[r.name]; ok { // and not deeper down
 			return refuse(r.code, "payload must not contain %s: set it on the event instead", r.name)
 		}
 	}
@@ -181,7 +181,7 @@ func checkMembers(canonical []byte) error {
 // outbox may be reached by others.
 func Projectable(e Event) error {
 	switch {
-	case e.OrgID == uuid.Nil || e.ID == uuid.Nil || !isName(e.Aggregate) || e.AggregateSeq < 1 || e.Schema != Schema || e.Type == "":
+	case e.OrgID == uuid.Nil || e.ID == uuid.Nil || !isValidName(e.Aggregate) || e.AggregateSeq < 1 || e.Schema != Schema || e.Type == "":
 		return errors.New("its organisation, ID, aggregate, schema or type is missing or invalid")
 	case e.Class != Metadata:
 		return fmt.Errorf("its redaction class is %.40q: only %s is projected", e.Class, Metadata)
@@ -201,7 +201,7 @@ func Projectable(e Event) error {
 	if d, err := hex.DecodeString(e.Digest); err != nil || len(d) != sha256.Size {
 		return errors.New("its digest is not a SHA-256 hash")
 	}
-	_, digest, err := digestOf(e.Payload)
+	_, digest, err := canonicalisePayload(e.Payload)
 	if err != nil {
 		return err
 	}

@@ -19,128 +19,128 @@ type projection struct {
 	rows     []Row
 	outcomes []Outcome       // of each row; without a State while it is open
 	written  []int           // places of those that the sink took, until their fences were looked at again
-	dead     map[int]Fencing // what those are found to be whose resource was deleted, by their places; open until bury
+	deleted  map[int]Fencing // what those are found to be whose resource was deleted, by their places; open until bury
 
-	database, sink error // the first that each failed with
+	databaseErr, sinkErr error // the first that each failed with
 }
 
-// project brings a batch to the sink. What that took is open until checkAgain.
-func (r *Relay) project(ctx context.Context, rows []Row) *projection {
-	p := &projection{Relay: r, rows: rows, outcomes: make([]Outcome, len(rows)), dead: map[int]Fencing{}}
+// projectBatch brings a batch to the sink. What that took is open until recheckFences.
+func (r *Relay) projectBatch(ctx context.Context, rows []Row) *projection {
+	p := &projection{Relay: r, rows: rows, outcomes: make([]Outcome, len(rows)), deleted: map[int]Fencing{}}
 	for i, row := range rows {
 		p.outcomes[i] = Outcome{ID: row.ID, Attempts: row.Attempts, ClaimedAt: row.ClaimedAt}
-		if row.Attempts > r.o.MaxAttempts {
-			p.poison(i, fmt.Errorf("after %d attempts: the relay stopped or crashed during the last one", row.Attempts-1))
+		if row.Attempts > r.options.MaxAttempts {
+			p.markPoison(i, fmt.Errorf("after %d attempts: the relay stopped or crashed during the last one", row.Attempts-1))
 		} else if why := Projectable(row.Event); why != nil {
-			p.poison(i, why)
+			p.markPoison(i, why)
 		}
 	}
-	if _, fenced := r.o.Sink.(FencedSink); !fenced {
+	if _, fenced := r.options.Sink.(FencedSink); !fenced {
 		p.checkFences(ctx)
 	}
-	p.hand(ctx)
+	p.writeBatch(ctx)
 	return p
 }
 
-// open lists the places of the rows of which nothing is known yet.
-func (p *projection) open() (places []int) {
+// undecidedRows lists the places of the rows of which nothing is known yet.
+func (p *projection) undecidedRows() (indexes []int) {
 	for i, o := range p.outcomes {
-		if _, dead := p.dead[i]; o.State == "" && !dead {
-			places = append(places, i)
+		if _, deleted := p.deleted[i]; o.State == "" && !deleted {
+			indexes = append(indexes, i)
 		}
 	}
-	return places
+	return indexes
 }
 
-func (p *projection) events(places []int) []Event {
-	events := make([]Event, len(places))
-	for n, i := range places {
+func (p *projection) eventsAt(indexes []int) []Event {
+	events := make([]Event, len(indexes))
+	for n, i := range indexes {
 		events[n] = p.rows[i].Event
 	}
 	return events
 }
 
-// doubts is how many events in a row the sink may refuse, each alone, before it is taken
+// maxConsecutiveFailures is how many events in a row the sink may refuse, each alone, before it is taken
 // to fail whatever it is given.
-const doubts = 5
+const maxConsecutiveFailures = 5
 
-// hand gives the open rows to the sink. When it fails with all of them it is given each
+// writeBatch gives the open rows to the sink. When it fails with all of them it is given each
 // alone, so that one which it can't bear holds up no other. Such a one is known by this:
 // the sink takes another one after it. All others are the sink's failure.
-func (p *projection) hand(ctx context.Context) {
-	places := p.open()
-	if len(places) == 0 {
+func (p *projection) writeBatch(ctx context.Context) {
+	indexes := p.undecidedRows()
+	if len(indexes) == 0 {
 		return
 	}
-	failure := p.write(ctx, places)
+	failure := p.writeRows(ctx, indexes)
 	if failure == nil {
 		return
 	}
 	if errors.Is(failure, ErrSinkMisconfigured) {
-		p.sinkFailed(places, failure)
+		p.recordSinkFailure(indexes, failure)
 		return
 	}
-	var doubted []int
+	var suspects []int
 	why := map[int]error{}
-	rest := places
-	for len(places) > 1 && len(rest) > 0 && len(doubted) < doubts && ctx.Err() == nil {
+	rest := indexes
+	for len(indexes) > 1 && len(rest) > 0 && len(suspects) < maxConsecutiveFailures && ctx.Err() == nil {
 		i := rest[0]
 		rest = rest[1:]
-		if why[i] = p.write(ctx, []int{i}); why[i] != nil {
-			doubted = append(doubted, i)
+		if why[i] = p.writeRows(ctx, []int{i}); why[i] != nil {
+			suspects = append(suspects, i)
 			continue
 		}
-		for _, d := range doubted {
-			p.retry(d, sinkFailure(why[d]))
+		for _, d := range suspects {
+			p.retryOrPoison(d, sinkFailure(why[d]))
 		}
-		doubted = nil
+		suspects = nil
 	}
-	if rest = append(doubted, rest...); len(rest) > 0 {
-		p.sinkFailed(rest, failure)
+	if rest = append(suspects, rest...); len(rest) > 0 {
+		p.recordSinkFailure(rest, failure)
 		return
 	}
-	p.o.Log.Warn("evidence: the sink rejected a batch, so its events were sent one at a time", "err", failure)
+	p.options.Log.Warn("evidence: the sink rejected a batch, so its events were sent one at a time", "err", failure)
 }
 
 // checkFences leaves those rows open whose resource is alive. What was deleted is
 // buried at the sink later: events about it may have come there before.
 func (p *projection) checkFences(ctx context.Context) {
-	places := p.open()
-	found := p.fences(ctx, places)
-	for _, i := range places {
+	indexes := p.undecidedRows()
+	found := p.lookUpFences(ctx, indexes)
+	for _, i := range indexes {
 		switch f := found[i]; {
 		case f == Tombstoned:
-			p.dead[i] = f
+			p.deleted[i] = f
 		case f != Alive && f != "": // if the lookup failed, a retry is already scheduled
-			p.poison(i, &FenceError{f})
+			p.markPoison(i, &FenceError{f})
 		}
 	}
 }
 
-// write passes rows to the sink in one call. Rows that a FencedSink accepts are delivered.
+// writeRows passes rows to the sink in one call. Rows that a FencedSink accepts are delivered.
 // Those that another sink accepts still need their fences checked again.
-func (p *projection) write(ctx context.Context, places []int) (err error) {
+func (p *projection) writeRows(ctx context.Context, indexes []int) (err error) {
 	var found map[int]Fencing
 	var failed map[int]error
-	began := p.o.Now()
-	sink, fenced := p.o.Sink.(FencedSink)
+	began := p.options.Now()
+	sink, fenced := p.options.Sink.(FencedSink)
 	if fenced {
-		found, failed, err = sink.WriteFenced(ctx, p.events(places))
+		found, failed, err = sink.WriteFenced(ctx, p.eventsAt(indexes))
 	} else {
-		failed, err = p.o.Sink.Write(ctx, p.events(places))
+		failed, err = p.options.Sink.Write(ctx, p.eventsAt(indexes))
 	}
-	if p.o.Watch != nil {
-		p.o.Watch.Wrote(p.o.Now().Sub(began))
+	if p.options.Watch != nil {
+		p.options.Watch.Wrote(p.options.Now().Sub(began))
 	}
 	if err != nil {
 		return err
 	}
-	for n, i := range places {
+	for n, i := range indexes {
 		switch f, ok := found[n]; {
 		case ok && f != Alive:
-			p.poison(i, &FenceError{f})
+			p.markPoison(i, &FenceError{f})
 		case failed[n] != nil:
-			p.poison(i, failed[n])
+			p.markPoison(i, failed[n])
 		case fenced:
 			p.outcomes[i].State = Delivered
 		default:
@@ -150,54 +150,54 @@ func (p *projection) write(ctx context.Context, places []int) (err error) {
 	return nil
 }
 
-// checkAgain looks at the fences of what was written once more, before any of it
+// recheckFences looks at the fences of what was written once more, before any of it
 // counts as delivered: what was deleted while it was on its way is buried. What is
 // deleted later is deleted with the event in its place, where whoever does it finds
 // it. A crash before this look has the rows recovered, and looked at again.
-func (p *projection) checkAgain(ctx context.Context) {
-	found := p.fences(ctx, p.written)
+func (p *projection) recheckFences(ctx context.Context) {
+	found := p.lookUpFences(ctx, p.written)
 	for _, i := range p.written {
 		switch f := found[i]; {
 		case f == Tombstoned, f == NotFound:
-			p.dead[i] = f
+			p.deleted[i] = f
 		case f != "": // also a newer version: it was the right one a moment ago
 			p.outcomes[i].State = Delivered
 		}
 	}
 }
 
-// fences looks up what rows are fenced by, each resource once, and answers what was
+// lookUpFences looks up what rows are fenced by, each resource once, and answers what was
 // found by the rows' places. Those whose look-up failed are tried again.
-func (p *projection) fences(ctx context.Context, places []int) map[int]Fencing {
+func (p *projection) lookUpFences(ctx context.Context, indexes []int) map[int]Fencing {
 	type resource struct {
 		org uuid.UUID
 		Fence
 	}
-	type answer struct {
+	type lookup struct {
 		found Fencing
 		err   error
 	}
-	known := make(map[resource]answer)
-	found := make(map[int]Fencing, len(places))
-	for _, i := range places {
+	known := make(map[resource]lookup)
+	found := make(map[int]Fencing, len(indexes))
+	for _, i := range indexes {
 		e := p.rows[i].Event
 		of := resource{e.OrgID, e.Fence}
-		a, is := known[of]
-		if !is {
-			began := p.o.Now()
-			a.found, a.err = p.o.Outbox.Fence(ctx, e)
+		a, ok := known[of]
+		if !ok {
+			began := p.options.Now()
+			a.found, a.err = p.options.Outbox.Fence(ctx, e)
 			if a.err != nil {
 				a.found = ""
 			}
-			if p.o.Watch != nil {
-				p.o.Watch.Fenced(a.found, p.o.Now().Sub(began))
+			if p.options.Watch != nil {
+				p.options.Watch.Fenced(a.found, p.options.Now().Sub(began))
 			}
 			known[of] = a
 		}
 		if a.err != nil {
 			err := fmt.Errorf("check the session: %w", a.err)
-			p.database = cmp.Or(p.database, err)
-			p.retry(i, err)
+			p.databaseErr = cmp.Or(p.databaseErr, err)
+			p.retryOrPoison(i, err)
 			continue
 		}
 		found[i] = a.found
@@ -205,28 +205,28 @@ func (p *projection) fences(ctx context.Context, places []int) map[int]Fencing {
 	return found
 }
 
-// bury hides at the sink what the dead rows are about, and makes them poison. Until the
+// tombstoneDeleted hides at the sink what the dead rows are about, and makes them poison. Until the
 // sink has done it they are tried again. It answers their outcomes.
-func (p *projection) bury(ctx context.Context) (outcomes []Outcome) {
-	places := slices.Sorted(maps.Keys(p.dead))
-	events := p.events(places)
-	for n, i := range places {
-		if p.dead[i] == Tombstoned {
+func (p *projection) tombstoneDeleted(ctx context.Context) (outcomes []Outcome) {
+	indexes := slices.Sorted(maps.Keys(p.deleted))
+	events := p.eventsAt(indexes)
+	for n, i := range indexes {
+		if p.deleted[i] == Tombstoned {
 			events[n].Fence.Version = math.MaxInt64 // it is gone in every version
 		}
 	}
-	if err := p.o.Sink.Bury(ctx, events); err != nil {
-		p.sinkFailed(places, fmt.Errorf("tombstone deleted sessions: %w", err))
+	if err := p.options.Sink.Bury(ctx, events); err != nil {
+		p.recordSinkFailure(indexes, fmt.Errorf("tombstone deleted sessions: %w", err))
 	} else {
-		for _, i := range places {
-			why := error(&FenceError{p.dead[i]})
+		for _, i := range indexes {
+			why := error(&FenceError{p.deleted[i]})
 			if slices.Contains(p.written, i) {
 				why = fmt.Errorf("%w after projection began, so the sink hides the event", why)
 			}
-			p.poison(i, why)
+			p.markPoison(i, why)
 		}
 	}
-	for _, i := range places {
+	for _, i := range indexes {
 		outcomes = append(outcomes, p.outcomes[i])
 	}
 	return outcomes
@@ -248,42 +248,42 @@ func (e *FenceError) Error() string {
 
 func sinkFailure(err error) error { return fmt.Errorf("the sink failed: %w", err) }
 
-// sinkFailed has rows tried again with which the sink failed as a whole.
-func (p *projection) sinkFailed(places []int, err error) {
-	p.sink = cmp.Or(p.sink, fmt.Errorf("write to the sink: %w", err))
-	for _, i := range places {
+// recordSinkFailure has rows tried again with which the sink failed as a whole.
+func (p *projection) recordSinkFailure(indexes []int, err error) {
+	p.sinkErr = cmp.Or(p.sinkErr, fmt.Errorf("write to the sink: %w", err))
+	for _, i := range indexes {
 		err := sinkFailure(err)
-		if p.o.Patient || errors.Is(err, ErrSinkMisconfigured) {
-			p.again(i, Pending, err)
+		if p.options.Patient || errors.Is(err, ErrSinkMisconfigured) {
+			p.scheduleRetry(i, Pending, err)
 		} else {
-			p.retry(i, err)
+			p.retryOrPoison(i, err)
 		}
 	}
 }
 
-func (p *projection) poison(i int, why error) {
-	p.outcomes[i].State, p.outcomes[i].Reason = Poison, reason(why)
+func (p *projection) markPoison(i int, why error) {
+	p.outcomes[i].State, p.outcomes[i].Reason = Poison, formatReason(why)
 }
 
-// retry has a row tried again, unless this was its last attempt.
-func (p *projection) retry(i int, why error) {
+// retryOrPoison has a row tried again, unless this was its last attempt.
+func (p *projection) retryOrPoison(i int, why error) {
 	o := &p.outcomes[i]
-	if o.Attempts >= p.o.MaxAttempts {
-		p.poison(i, fmt.Errorf("%d attempts failed; last error: %w", o.Attempts, why))
+	if o.Attempts >= p.options.MaxAttempts {
+		p.markPoison(i, fmt.Errorf("%d attempts failed; last error: %w", o.Attempts, why))
 		return
 	}
-	p.again(i, Failed, why)
+	p.scheduleRetry(i, Failed, why)
 }
 
-func (p *projection) again(i int, as State, why error) {
+func (p *projection) scheduleRetry(i int, as State, why error) {
 	o := &p.outcomes[i]
-	o.State, o.Reason, o.AvailableAt = as, reason(why), p.o.Now().Add(Backoff(o.Attempts))
+	o.State, o.Reason, o.AvailableAt = as, formatReason(why), p.options.Now().Add(Backoff(o.Attempts))
 }
 
 const maxReason = 300 // characters
 
-// reason is an error as it is stored with a row: one line, not a long one.
-func reason(err error) string {
+// formatReason is an error as it is stored with a row: one line, not a long one.
+func formatReason(err error) string {
 	text := []rune(strings.Join(strings.Fields(strings.ToValidUTF8(err.Error(), "�")), " "))
 	if len(text) > maxReason {
 		text = append(text[:maxReason-1], '…')

@@ -78,7 +78,7 @@ type Batch struct{ Claimed, Delivered, Retried, Poisoned, Recovered int }
 
 // Relay projects events from an outbox into a sink.
 type Relay struct {
-	o Options
+	options Options
 }
 
 // New makes a relay. Its bounds are checked by whoever reads the settings.
@@ -103,23 +103,23 @@ var errStopped = errors.New("the relay was stopped")
 // Run projects until ctx ends, and then lets the current batch finish as Once does. It
 // retries every error but a failed sync of an SQLite file, which must be opened again.
 func (r *Relay) Run(ctx context.Context) error {
-	pause := r.o.ErrorBackoff
+	pause := r.options.ErrorBackoff
 	for ctx.Err() == nil {
 		b, err := r.Once(ctx)
-		wait := r.o.PollInterval
+		wait := r.options.PollInterval
 		switch {
 		case errors.Is(err, walvfs.ErrSyncFailed):
 			return err
 		case errors.Is(err, errStopped):
-			r.o.Log.Warn("evidence: the current batch did not finish before shutdown; the next relay will retry its events", "events", b.Claimed)
+			r.options.Log.Warn("evidence: the current batch did not finish before shutdown; the next relay will retry its events", "events", b.Claimed)
 		case err != nil:
-			r.o.Log.Error("evidence: a batch failed; retrying", "err", err, "after", pause.String())
+			r.options.Log.Error("evidence: a batch failed; retrying", "err", err, "after", pause.String())
 			wait, pause = pause, backoff.Double(pause, ErrorBackoffs.Most, 1)
-		case b.Claimed == r.o.BatchSize: // there are more
-			pause = r.o.ErrorBackoff
+		case b.Claimed == r.options.BatchSize: // there are more
+			pause = r.options.ErrorBackoff
 			continue
 		default:
-			pause = r.o.ErrorBackoff
+			pause = r.options.ErrorBackoff
 		}
 		_ = backoff.Sleep(ctx, wait) // the loop checks ctx
 	}
@@ -131,16 +131,16 @@ func (r *Relay) Run(ctx context.Context) error {
 // its row. When ctx ends, the batch has ShutdownTimeout to end; what it holds still is
 // left as it is, for the next relay to recover.
 func (r *Relay) Once(ctx context.Context) (Batch, error) {
-	work, cut := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer cut(nil)
+	work, abort := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer abort(nil)
 	stop := context.AfterFunc(ctx, func() {
-		time.AfterFunc(r.o.ShutdownTimeout, func() { cut(errStopped) })
+		time.AfterFunc(r.options.ShutdownTimeout, func() { abort(errStopped) })
 	})
 	defer stop()
-	began := r.o.Now()
-	b, result, err := r.once(work, began)
-	if r.o.Watch != nil {
-		r.o.Watch.Batch(result, r.o.Now().Sub(began), b)
+	began := r.options.Now()
+	b, result, err := r.runBatch(work, began)
+	if r.options.Watch != nil {
+		r.options.Watch.Batch(result, r.options.Now().Sub(began), b)
 	}
 	if err != nil && work.Err() != nil {
 		err = fmt.Errorf("%w: %w", errStopped, err)
@@ -148,16 +148,16 @@ func (r *Relay) Once(ctx context.Context) (Batch, error) {
 	return b, err
 }
 
-func (r *Relay) once(ctx context.Context, began time.Time) (b Batch, result Result, err error) {
-	within, cancel := context.WithTimeout(ctx, r.o.OperationTimeout)
+func (r *Relay) runBatch(ctx context.Context, began time.Time) (b Batch, result Result, err error) {
+	batchCtx, cancel := context.WithTimeout(ctx, r.options.OperationTimeout)
 	defer cancel()
-	if b.Recovered, err = r.o.Outbox.Recover(within, began.Add(-r.o.RecoverAfter), began); err != nil {
+	if b.Recovered, err = r.options.Outbox.Recover(batchCtx, began.Add(-r.options.RecoverAfter), began); err != nil {
 		return b, DatabaseError, fmt.Errorf("recover stale claims: %w", err)
 	}
 	if b.Recovered > 0 {
-		r.o.Log.Warn("evidence: recovered abandoned claims", "events", b.Recovered)
+		r.options.Log.Warn("evidence: recovered abandoned claims", "events", b.Recovered)
 	}
-	rows, err := r.o.Outbox.Claim(within, r.o.BatchSize, began)
+	rows, err := r.options.Outbox.Claim(batchCtx, r.options.BatchSize, began)
 	if err != nil {
 		return b, DatabaseError, fmt.Errorf("claim events: %w", err)
 	}
@@ -165,52 +165,52 @@ func (r *Relay) once(ctx context.Context, began time.Time) (b Batch, result Resu
 	if len(rows) == 0 {
 		return b, Idle, nil
 	}
-	p := r.project(within, rows)
+	p := r.projectBatch(batchCtx, rows)
 	// What is left to do has time of its own: a slow sink may have used up the batch's.
 	record, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	p.checkAgain(record)
-	err = r.record(record, &b, p.outcomes)
-	if err == nil && len(p.dead) > 0 {
-		err = r.bury(ctx, &b, p)
+	p.recheckFences(record)
+	err = r.recordOutcomes(record, &b, p.outcomes)
+	if err == nil && len(p.deleted) > 0 {
+		err = r.finishDeleted(ctx, &b, p)
 	}
 	switch {
 	case err != nil:
-		return b, DatabaseError, errors.Join(p.database, p.sink, err)
-	case p.database != nil:
+		return b, DatabaseError, errors.Join(p.databaseErr, p.sinkErr, err)
+	case p.databaseErr != nil:
 		result = DatabaseError
-	case p.sink != nil:
+	case p.sinkErr != nil:
 		result = SinkError
 	default:
 		result = Success
 	}
-	return b, result, errors.Join(p.database, p.sink)
+	return b, result, errors.Join(p.databaseErr, p.sinkErr)
 }
 
-// bury ends those rows whose resource was deleted. They come last, when all others are
+// finishDeleted ends those rows whose resource was deleted. They come last, when all others are
 // recorded: there may be much to hide.
-func (r *Relay) bury(ctx context.Context, b *Batch, p *projection) error {
-	hide, cancel := context.WithTimeout(ctx, stepTimeout)
+func (r *Relay) finishDeleted(ctx context.Context, b *Batch, p *projection) error {
+	tombstoneCtx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	outcomes := p.bury(hide)
+	outcomes := p.tombstoneDeleted(tombstoneCtx)
 	record, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	return r.record(record, b, outcomes)
+	return r.recordOutcomes(record, b, outcomes)
 }
 
-// record has the outbox store those outcomes that stand. It counts what was stored, and
+// recordOutcomes has the outbox store those outcomes that stand. It counts what was stored, and
 // tells of what a person has to look at.
-func (r *Relay) record(ctx context.Context, b *Batch, outcomes []Outcome) error {
+func (r *Relay) recordOutcomes(ctx context.Context, b *Batch, outcomes []Outcome) error {
 	ended := slices.DeleteFunc(slices.Clone(outcomes), func(o Outcome) bool { return o.State == "" })
 	if len(ended) == 0 {
 		return nil
 	}
-	done, err := r.o.Outbox.Finish(ctx, ended)
+	done, err := r.options.Outbox.Finish(ctx, ended)
 	if err != nil {
 		return fmt.Errorf("record delivery results: %w", err)
 	}
 	if done < len(ended) {
-		r.o.Log.Warn("evidence: claims expired before their batch finished; those events will be projected again", "events", len(ended)-done)
+		r.options.Log.Warn("evidence: claims expired before their batch finished; those events will be projected again", "events", len(ended)-done)
 	}
 	for _, o := range ended {
 		switch o.State {
@@ -220,7 +220,7 @@ func (r *Relay) record(ctx context.Context, b *Batch, outcomes []Outcome) error 
 			b.Retried++
 		case Poison:
 			b.Poisoned++
-			r.o.Log.Error("evidence: an event is poison; requeue or discard it", "event", o.ID, "attempts", o.Attempts, "reason", o.Reason)
+			r.options.Log.Error("evidence: an event is poison; requeue or discard it", "event", o.ID, "attempts", o.Attempts, "reason", o.Reason)
 		}
 	}
 	return nil

@@ -173,8 +173,8 @@ func TestAttempts(t *testing.T) {
 				break
 			}
 			wait := time.Until(row.AvailableAt)
-			if most := time.Second << (try - 1); row.State != evidence.Failed || wait < most/2 || wait > most {
-				t.Errorf("try %d: got %s for %s; want failed for %s at most", try, row.State, wait, most)
+			if limit := time.Second << (try - 1); row.State != evidence.Failed || wait < limit/2 || wait > limit {
+				t.Errorf("try %d: got %s for %s; want failed for %s at most", try, row.State, wait, limit)
 			}
 			if b, err := r.Once(t.Context()); b.Claimed != 0 || err != nil {
 				t.Errorf("try %d: got %+v, %v before its time; want nothing claimed", try, b, err)

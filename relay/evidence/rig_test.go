@@ -72,7 +72,7 @@ func (l *ledger) Fence(ctx context.Context, e evidence.Event) (evidence.Fencing,
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if f, is := l.fences[e.Fence.ID]; is {
+	if f, ok := l.fences[e.Fence.ID]; ok {
 		return f, nil
 	}
 	return evidence.NotFound, nil

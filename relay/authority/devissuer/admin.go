@@ -22,17 +22,17 @@ var (
 	ErrNotRunning = errors.New("no issuer is running in this folder: start one with agentmbx accounts dev")
 )
 
-// refusal is an error of one of those kinds, in words for people.
-type refusal struct {
+// adminError is an error of one of those kinds, in words for people.
+type adminError struct {
 	kind error
 	text string
 }
 
-func (r refusal) Error() string { return r.text }
-func (r refusal) Unwrap() error { return r.kind }
+func (r adminError) Error() string { return r.text }
+func (r adminError) Unwrap() error { return r.kind }
 
-// kinds are how they travel.
-var kinds = map[string]error{"not_found": ErrNotFound, "refused": ErrRefused, "bad_call": ErrBadCall}
+// adminErrorKinds are how they travel.
+var adminErrorKinds = map[string]error{"not_found": ErrNotFound, "refused": ErrRefused, "bad_call": ErrBadCall}
 
 // approval is the body of an approval.
 type approval struct {
@@ -42,22 +42,22 @@ type approval struct {
 	Deny    bool   `json:"deny"`
 }
 
-// admin answers the issuer's own commands, to whoever has the token.
-func (i *Issuer) admin(token string) http.Handler {
+// adminHandler answers the issuer's own commands, to whoever has the token.
+func (i *Issuer) adminHandler(token string) http.Handler {
 	mux := http.NewServeMux()
-	handle(mux, "POST /approve", func(_ context.Context, q approval) (any, error) {
+	handleAdmin(mux, "POST /approve", func(_ context.Context, q approval) (any, error) {
 		if q.Deny {
 			return i.Deny(q.Code)
 		}
 		return i.Approve(q.Code, q.Account, q.Org)
 	})
-	handle(mux, "POST /hosts", func(context.Context, struct{}) (any, error) { return i.Hosts(), nil })
-	handle(mux, "POST /rotate", func(_ context.Context, q struct {
+	handleAdmin(mux, "POST /hosts", func(context.Context, struct{}) (any, error) { return i.Hosts(), nil })
+	handleAdmin(mux, "POST /rotate", func(_ context.Context, q struct {
 		Drop bool `json:"drop"`
 	}) (any, error) {
 		return i.Rotate(q.Drop)
 	})
-	handle(mux, "POST /revoke", func(ctx context.Context, q struct {
+	handleAdmin(mux, "POST /revoke", func(ctx context.Context, q struct {
 		Who    string `json:"who"`
 		Reason string `json:"reason"`
 	}) (any, error) {
@@ -73,8 +73,8 @@ func (i *Issuer) admin(token string) http.Handler {
 	})
 }
 
-// handle adds a call of JSON.
-func handle[Q any](mux *http.ServeMux, pattern string, f func(context.Context, Q) (any, error)) {
+// handleAdmin adds a call of JSON.
+func handleAdmin[Q any](mux *http.ServeMux, pattern string, f func(context.Context, Q) (any, error)) {
 	mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		var q Q
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
@@ -82,41 +82,41 @@ func handle[Q any](mux *http.ServeMux, pattern string, f func(context.Context, Q
 			err = wire.Decode(body, &q)
 		}
 		if err != nil {
-			reply(w, nil, refuse(http.StatusBadRequest, "bad_call", "invalid admin request: use the same agentmbx version as the running issuer"))
+			writeResponse(w, nil, refuse(http.StatusBadRequest, "bad_call", "invalid admin request: use the same agentmbx version as the running issuer"))
 			return
 		}
 		v, err := f(r.Context(), q)
 		if err == nil {
-			reply(w, v, nil)
+			writeResponse(w, v, nil)
 			return
 		}
-		for code, kind := range kinds {
+		for code, kind := range adminErrorKinds {
 			if errors.Is(err, kind) {
-				reply(w, nil, refuse(http.StatusConflict, code, "%s", err))
+				writeResponse(w, nil, refuse(http.StatusConflict, code, "%s", err))
 				return
 			}
 		}
-		reply(w, nil, refuse(http.StatusInternalServerError, codeServer, "%s", err))
+		writeResponse(w, nil, refuse(http.StatusInternalServerError, codeServer, "%s", err))
 	})
 }
 
-// door is where a running issuer's own commands reach it, and with which token.
+// adminEndpoint is where a running issuer's own commands reach it, and with which token.
 // Both are new at each start.
-type door struct {
+type adminEndpoint struct {
 	URL   string `json:"url"`
 	Token string `json:"token"`
 }
 
 // Client is for the commands of an issuer that runs in another process.
 type Client struct {
-	door door
-	http http.Client
+	endpoint adminEndpoint
+	http     http.Client
 }
 
 // Dial finds the issuer that runs on a folder. ErrNotRunning when none does; a
 // call may answer that too.
 func Dial(dir string) (*Client, error) {
-	path := filepath.Join(dir, doorFile)
+	path := filepath.Join(dir, endpointFile)
 	doc, err := readPrivate(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNotRunning
@@ -125,7 +125,7 @@ func Dial(dir string) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{http: http.Client{Timeout: pushTimeout + 10*time.Second}}
-	if err := wire.Decode(doc, &c.door); err != nil || c.door.URL == "" || c.door.Token == "" {
+	if err := wire.Decode(doc, &c.endpoint); err != nil || c.endpoint.URL == "" || c.endpoint.Token == "" {
 		return nil, fmt.Errorf("%s is damaged: restart the issuer", path)
 	}
 	return c, nil
@@ -158,16 +158,16 @@ func (c *Client) Revoke(ctx context.Context, who, reason string) (r Revoked, err
 
 // invoke calls an admin endpoint and returns its decoded response.
 func invoke[T any](ctx context.Context, c *Client, path string, q any) (result T, err error) {
-	err = c.call(ctx, path, q, &result)
+	err = c.postJSON(ctx, path, q, &result)
 	return result, err
 }
 
-func (c *Client) call(ctx context.Context, path string, q, to any) error {
-	req, err := newJSONRequest(ctx, c.door.URL+path, q)
+func (c *Client) postJSON(ctx context.Context, path string, q, to any) error {
+	req, err := newJSONRequest(ctx, c.endpoint.URL+path, q)
 	if err != nil {
 		return err
 	}
-	req.Header.Set("Authorization", "Bearer "+c.door.Token)
+	req.Header.Set("Authorization", "Bearer "+c.endpoint.Token)
 	resp, err := c.http.Do(req)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -186,12 +186,12 @@ func (c *Client) call(ctx context.Context, path string, q, to any) error {
 	case http.StatusUnauthorized, http.StatusNotFound:
 		return ErrNotRunning // another program has its port now
 	}
-	var p problem
+	var p oauthError
 	if err := wire.Decode(doc, &p); err != nil || p.Text == "" {
 		return ErrNotRunning
 	}
-	if kind, known := kinds[p.Code]; known {
-		return refusal{kind, p.Text}
+	if kind, known := adminErrorKinds[p.Code]; known {
+		return adminError{kind, p.Text}
 	}
 	return errors.New(p.Text)
 }

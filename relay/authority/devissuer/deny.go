@@ -19,18 +19,18 @@ import (
 )
 
 const (
-	denyType  = "mbx-deny+jwt"
-	tokenLife = 10 * time.Minute // of a deny list; it is signed anew when half of it is over
+	denyType      = "mbx-deny+jwt"
+	denyTokenLife = 10 * time.Minute // of a deny list; it is signed anew when half of it is over
 
 	// denyLife is how long a revocation stands in the list. The client gets no token
 	// any more, so the longest token's life would do.
-	denyLife    = 24 * time.Hour
-	denyAgain   = time.Hour // who is revoked again with less than this left is denied anew
-	maxDenyList = 40 << 10  // bytes of entries: a relay takes 64 KiB of token
-	maxReason   = 200
+	denyLife        = 24 * time.Hour
+	denyRenewWithin = time.Hour // who is revoked again with less than this left is denied anew
+	maxDenyList     = 40 << 10  // bytes of entries: a relay takes 64 KiB of token
+	maxReason       = 200
 
-	pushTimeout = 10 * time.Second
-	maxAnswer   = 16 << 10
+	pushTimeout     = 10 * time.Second
+	maxResponseSize = 16 << 10
 )
 
 // denial is an entry of the deny list.
@@ -63,40 +63,40 @@ type Revoked struct {
 // called that, ErrBadCall when several hosts are.
 func (i *Issuer) Revoke(ctx context.Context, who, reason string) (Revoked, error) {
 	if !utf8.ValidString(reason) || wire.UTF16Len(reason) > maxReason || strings.ContainsFunc(reason, unicode.IsControl) {
-		return Revoked{}, refusal{ErrBadCall, fmt.Sprintf("the reason must be one line of at most %d characters", maxReason)}
+		return Revoked{}, adminError{ErrBadCall, fmt.Sprintf("the reason must be one line of at most %d characters", maxReason)}
 	}
-	r, token, err := i.revoke(who, reason)
-	if err != nil || i.o.NoPush {
+	r, token, err := i.storeRevocation(who, reason)
+	if err != nil || i.options.NoPush {
 		return r, err
 	}
-	if r.Added, err = i.push(ctx, token); err != nil {
+	if r.Added, err = i.pushDenials(ctx, token); err != nil {
 		r.Trouble = err.Error()
-		i.o.Log.Warn("could not notify the relay of a revocation; it takes effect when the relay next fetches the deny list", "relay", i.o.Relay, "err", err)
+		i.options.Log.Warn("could not notify the relay of a revocation; it takes effect when the relay next fetches the deny list", "relay", i.options.Relay, "err", err)
 		return r, nil
 	}
 	r.Pushed = true
 	return r, nil
 }
 
-// revoke stores a revocation, and signs its entries for the relay.
-func (i *Issuer) revoke(who, reason string) (r Revoked, token string, err error) {
+// storeRevocation stores a revocation, and signs its entries for the relay.
+func (i *Issuer) storeRevocation(who, reason string) (r Revoked, token string, err error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	now := i.o.Now()
+	now := i.options.Now()
 	var entries []denial
-	err = i.change(func(s *state) error {
-		found, err := s.called(who)
+	err = i.updateState(func(s *state) error {
+		found, err := s.findHosts(who)
 		if err != nil {
 			return err
 		}
 		for _, j := range found {
 			h := &s.Hosts[j]
-			if !h.revoked() {
+			if !h.isRevoked() {
 				h.RevokedAt, h.Reason = now.UTC(), reason
 			}
 			r.Hosts = append(r.Hosts, *h)
 			until := h.RevokedAt.Add(denyLife).Unix()
-			if until < now.Add(denyAgain).Unix() {
+			if until < now.Add(denyRenewWithin).Unix() {
 				until = now.Add(denyLife).Unix()
 			}
 			// The first is what the relay's operator finds for the host. The second is
@@ -112,36 +112,36 @@ func (i *Issuer) revoke(who, reason string) (r Revoked, token string, err error)
 		return Revoked{}, "", err
 	}
 	for _, h := range r.Hosts {
-		i.o.Log.Info("host revoked", "host", h.Name, "host_fp", h.HostFP, "account", h.Account, "client_id", h.ClientID)
+		i.options.Log.Info("host revoked", "host", h.Name, "host_fp", h.HostFP, "account", h.Account, "client_id", h.ClientID)
 	}
 	token, err = i.signDenials(entries, now)
 	return r, token, err
 }
 
-// called finds the credentials that a person means: those in force, or all when
+// findHosts finds the credentials that a person means: those in force, or all when
 // none is.
-func (s state) called(who string) (found []int, err error) {
+func (s state) findHosts(who string) (found []int, err error) {
 	fp, notFP := wire.ParseFingerprint(who)
-	inForce := []int{}
+	active := []int{}
 	keys := map[string]bool{}
 	for j, h := range s.Hosts {
-		is := h.ClientID == who || h.HostID == who || wire.FoldName(h.Name) == wire.FoldName(who) || notFP == nil && h.HostFP == fp
-		if !is {
+		matches := h.ClientID == who || h.HostID == who || wire.FoldName(h.Name) == wire.FoldName(who) || notFP == nil && h.HostFP == fp
+		if !matches {
 			continue
 		}
 		found = append(found, j)
 		keys[h.HostPub] = true
-		if !h.revoked() {
-			inForce = append(inForce, j)
+		if !h.isRevoked() {
+			active = append(active, j)
 		}
 	}
 	switch {
 	case len(found) == 0:
-		return nil, refusal{ErrNotFound, "no such host or client: see agentmbx accounts hosts"}
+		return nil, adminError{ErrNotFound, "no such host or client: see agentmbx accounts hosts"}
 	case len(keys) > 1:
-		return nil, refusal{ErrBadCall, "several hosts have this name: use a fingerprint or client ID from agentmbx accounts hosts"}
-	case len(inForce) > 0:
-		return inForce, nil
+		return nil, adminError{ErrBadCall, "several hosts have this name: use a fingerprint or client ID from agentmbx accounts hosts"}
+	case len(active) > 0:
+		return active, nil
 	}
 	return found, nil
 }
@@ -156,7 +156,7 @@ func (s *state) boundDenials(now time.Time) error {
 			return err
 		}
 		if s.Denials[0].Until > over { // the oldest
-			return refusal{ErrRefused, "too many recent revocations: try again in 15 minutes"}
+			return adminError{ErrRefused, "too many recent revocations: try again in 15 minutes"}
 		}
 		s.Denials = s.Denials[1:]
 	}
@@ -166,8 +166,8 @@ func (i *Issuer) signDenials(entries []denial, now time.Time) (string, error) {
 	if entries == nil {
 		entries = []denial{}
 	}
-	return i.sign(denyType, map[string]any{
-		"iss": i.o.Base, "aud": i.o.Relay, "iat": now.Unix(), "exp": now.Add(tokenLife).Unix(), "jti": newID(""), "deny": entries,
+	return i.signToken(denyType, map[string]any{
+		"iss": i.options.Base, "aud": i.options.Relay, "iat": now.Unix(), "exp": now.Add(denyTokenLife).Unix(), "jti": newID(""), "deny": entries,
 	})
 }
 
@@ -176,16 +176,16 @@ func (i *Issuer) signDenials(entries []denial, now time.Time) (string, error) {
 func (i *Issuer) denyList() (signedDenials, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	now := i.o.Now()
+	now := i.options.Now()
 	live := slices.DeleteFunc(slices.Clone(i.state.Denials), func(d denial) bool { return d.Until <= now.Unix() })
 	doc, err := json.Marshal(live)
 	if err != nil {
 		return signedDenials{}, err
 	}
-	sum := sha256.Sum256(append(doc, i.o.Base+"\n"+i.o.Relay...))
+	sum := sha256.Sum256(append(doc, i.options.Base+"\n"+i.options.Relay...))
 	etag := `"` + hex.EncodeToString(sum[:16]) + `"`
 	age := now.Sub(i.denyToken.at)
-	if i.denyToken.etag == etag && age >= 0 && age < tokenLife/2 {
+	if i.denyToken.etag == etag && age >= 0 && age < denyTokenLife/2 {
 		return i.denyToken, nil
 	}
 	token, err := i.signDenials(live, now)
@@ -199,8 +199,8 @@ func (i *Issuer) denyList() (signedDenials, error) {
 func (i *Issuer) serveDenials(w http.ResponseWriter, r *http.Request) {
 	d, err := i.denyList()
 	if err != nil {
-		i.o.Log.Error("could not sign the deny list", "err", err)
-		reply(w, nil, errInternal)
+		i.options.Log.Error("could not sign the deny list", "err", err)
+		writeResponse(w, nil, errInternal)
 		return
 	}
 	w.Header().Set("ETag", d.etag)
@@ -215,22 +215,22 @@ func (i *Issuer) serveDenials(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, d.token)
 }
 
-// push hands entries to the relay.
-func (i *Issuer) push(ctx context.Context, token string) (added int64, err error) {
+// pushDenials hands entries to the relay.
+func (i *Issuer) pushDenials(ctx context.Context, token string) (added int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
-	req, err := newJSONRequest(ctx, i.o.Relay+"/v2/relay/deny", map[string]string{"token": token})
+	req, err := newJSONRequest(ctx, i.options.Relay+"/v2/relay/deny", map[string]string{"token": token})
 	if err != nil {
 		return 0, err
 	}
 	req.Header.Set("Content-Type", "application/json")
-	c := http.Client{Transport: i.o.Push, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	c := http.Client{Transport: i.options.Push, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	resp, err := c.Do(req)
 	if err != nil {
 		return 0, err
 	}
 	defer resp.Body.Close()
-	doc, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	doc, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err != nil {
 		return 0, err
 	}

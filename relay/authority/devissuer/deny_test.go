@@ -65,7 +65,7 @@ func TestRevokePushes(t *testing.T) {
 	if header["typ"] != "mbx-deny+jwt" || header["kid"] == nil {
 		t.Errorf("header: got %v", header)
 	}
-	want := map[string]any{"iss": r.url, "aud": stub.URL, "iat": float64(t0.Unix()), "exp": float64(t0.Add(tokenLife).Unix()), "jti": claims["jti"], "deny": denied(h, "lost", t0)}
+	want := map[string]any{"iss": r.url, "aud": stub.URL, "iat": float64(t0.Unix()), "exp": float64(t0.Add(denyTokenLife).Unix()), "jti": claims["jti"], "deny": denied(h, "lost", t0)}
 	if fmt.Sprint(claims) != fmt.Sprint(want) {
 		t.Errorf("got %v; want %v", claims, want)
 	}
@@ -79,7 +79,7 @@ func TestRevokePushes(t *testing.T) {
 	if second["jti"] == claims["jti"] || fmt.Sprint(second["deny"]) != fmt.Sprint(claims["deny"]) || len(r.i.state.Denials) != 2 {
 		t.Errorf("got %v of %v", second, r.i.state.Denials)
 	}
-	r.pass(denyLife - denyAgain)
+	r.pass(denyLife - denyRenewWithin)
 	_, err = r.i.Revoke(t.Context(), h.hostID, "")
 	noError(t, err)
 	if _, third := r.verified(stub.tokens[2]); fmt.Sprint(third["deny"]) != fmt.Sprint(denied(h, "lost", r.clock())) {
@@ -181,10 +181,10 @@ func TestDenyList(t *testing.T) {
 		t.Errorf("got another token; want the same one for a while")
 	}
 	// Signed anew before it ends, under the same tag.
-	r.pass(tokenLife / 2)
+	r.pass(denyTokenLife / 2)
 	later := get("")
 	_, renewed := r.verified(string(later.body))
-	if later.header.Get("ETag") != tag || renewed["jti"] == claims["jti"] || renewed["exp"] != float64(r.clock().Add(tokenLife).Unix()) || fmt.Sprint(renewed["deny"]) != fmt.Sprint(claims["deny"]) {
+	if later.header.Get("ETag") != tag || renewed["jti"] == claims["jti"] || renewed["exp"] != float64(r.clock().Add(denyTokenLife).Unix()) || fmt.Sprint(renewed["deny"]) != fmt.Sprint(claims["deny"]) {
 		t.Errorf("got %s %v; want the same entries, newly signed", later.header.Get("ETag"), renewed)
 	}
 	// A rotation signs it by the new key, so that the old one can be dropped.
@@ -228,7 +228,7 @@ func TestLongDenyList(t *testing.T) {
 	if !errors.Is(err, ErrRefused) || n < 20 {
 		t.Fatalf("got %v after %d; want a refusal after some", err, n)
 	}
-	if h := r.i.Hosts()[n-1]; h.revoked() {
+	if h := r.i.Hosts()[n-1]; h.isRevoked() {
 		t.Error("what was refused was done")
 	}
 	a := r.send("GET", "/deny.jwt", "", "", "")

@@ -20,10 +20,10 @@ const (
 	cliClientID = "agentmbx-cli"
 	deviceGrant = "urn:ietf:params:oauth:grant-type:device_code"
 
-	loginLife    = 10 * time.Minute
-	pollInterval = 5 * time.Second // and what a poll that came too fast adds
-	autoInterval = 1 * time.Second // nobody has to type
-	defaultOwner = "dev"           // account and organization, when none is named
+	loginLife      = 10 * time.Minute
+	pollInterval   = 5 * time.Second // and what a poll that came too fast adds
+	autoInterval   = 1 * time.Second // nobody has to type
+	defaultAccount = "dev"           // account and organization, when none is named
 )
 
 // login is a sign-in that waits for a person's word.
@@ -49,9 +49,9 @@ type Login struct {
 	Denied  bool   `json:"denied,omitempty"`
 }
 
-// deviceCode begins a login.
-func (i *Issuer) deviceCode(r *request) (any, error) {
-	v, err := r.values()
+// handleDeviceCode begins a login.
+func (i *Issuer) handleDeviceCode(r *request) (any, error) {
+	v, err := r.parseFormOrJSON()
 	if err != nil {
 		return nil, err
 	}
@@ -64,22 +64,22 @@ func (i *Issuer) deviceCode(r *request) (any, error) {
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	now := i.o.Now()
-	if !i.loginRates.Allow(address(r.Request), now) {
+	now := i.options.Now()
+	if !i.loginRates.Allow(clientAddress(r.Request), now) {
 		return nil, refuse(http.StatusTooManyRequests, codeUnavailable, "more than %d logins a minute: try again in a minute", loginsPerMinute)
 	}
-	i.forgetLogins(now)
+	i.dropExpiredLogins(now)
 	if len(i.logins) >= maxLogins {
 		return nil, refuse(http.StatusServiceUnavailable, codeUnavailable, "%d logins are waiting for approval: try again later", maxLogins)
 	}
-	code := secret()
+	code := newSecret()
 	l := &login{userCode: newUserCode(), codeHash: hashOf(code), host: v["host"], hostFP: fp, expires: now.Add(loginLife), interval: pollInterval}
-	if i.o.Auto {
-		l.account, l.org, l.interval = defaultOwner, defaultOwner, autoInterval
+	if i.options.Auto {
+		l.account, l.org, l.interval = defaultAccount, defaultAccount, autoInterval
 	}
 	i.logins[l.userCode], i.codes[l.codeHash] = l, l
-	i.o.Log.Info("login started", "host", l.host, "host_fp", l.hostFP, "user_code", l.userCode, "approved", i.o.Auto)
-	page := i.o.Base + "/device"
+	i.options.Log.Info("login started", "host", l.host, "host_fp", l.hostFP, "user_code", l.userCode, "approved", i.options.Auto)
+	page := i.options.Base + "/device"
 	return map[string]any{
 		"device_code": code, "user_code": l.userCode,
 		"verification_uri": page, "verification_uri_complete": page + "?user_code=" + url.QueryEscape(l.userCode),
@@ -87,9 +87,9 @@ func (i *Issuer) deviceCode(r *request) (any, error) {
 	}, nil
 }
 
-// deviceToken is asked until the login is decided.
-func (i *Issuer) deviceToken(r *request) (any, error) {
-	v, err := r.values()
+// handleDeviceToken is asked until the login is decided.
+func (i *Issuer) handleDeviceToken(r *request) (any, error) {
+	v, err := r.parseFormOrJSON()
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (i *Issuer) deviceToken(r *request) (any, error) {
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	now := i.o.Now()
+	now := i.options.Now()
 	l := i.codes[hashOf(v["device_code"])]
 	if l == nil {
 		return nil, refuse(http.StatusBadRequest, codeGrant, "the device code was already used or the issuer restarted: run agentmbx login again")
@@ -116,7 +116,7 @@ func (i *Issuer) deviceToken(r *request) (any, error) {
 		l.interval += pollInterval
 		return nil, refuse(http.StatusBadRequest, codeSlowDown, "wait %d seconds between requests", seconds(l.interval))
 	case l.denied:
-		i.forgetLogin(l)
+		i.dropLogin(l)
 		return nil, refuse(http.StatusBadRequest, codeDenied, "the login was denied")
 	case l.account == "":
 		return nil, refuse(http.StatusBadRequest, codePending, "the login is waiting for approval")
@@ -125,7 +125,7 @@ func (i *Issuer) deviceToken(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	i.forgetLogin(l)
+	i.dropLogin(l)
 	return map[string]any{"access_token": bearer, "token_type": "Bearer", "expires_in": seconds(sessionLife)}, nil
 }
 
@@ -134,45 +134,45 @@ var ownerName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
 // Approve lets the login of a user code in, for an account ("dev" when none is
 // named) of an organization (the same). ErrNotFound when no login has the code.
 func (i *Issuer) Approve(code, account, org string) (Login, error) {
-	account = cmp.Or(account, defaultOwner)
+	account = cmp.Or(account, defaultAccount)
 	org = cmp.Or(org, account)
 	if !ownerName.MatchString(account) || !ownerName.MatchString(org) {
-		return Login{}, refusal{ErrBadCall, "account and organisation names must have 1 to 64 letters, digits or . _ @ - and start with a letter or digit"}
+		return Login{}, adminError{ErrBadCall, "account and organisation names must have 1 to 64 letters, digits or . _ @ - and start with a letter or digit"}
 	}
-	return i.decide(code, func(l *login) { l.account, l.org = account, org })
+	return i.decideLogin(code, func(l *login) { l.account, l.org = account, org })
 }
 
 // Deny refuses the login of a user code.
 func (i *Issuer) Deny(code string) (Login, error) {
-	return i.decide(code, func(l *login) { l.denied = true })
+	return i.decideLogin(code, func(l *login) { l.denied = true })
 }
 
-func (i *Issuer) decide(code string, how func(*login)) (Login, error) {
+func (i *Issuer) decideLogin(code string, apply func(*login)) (Login, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	l := i.logins[userCode(code)]
-	if l == nil || !i.o.Now().Before(l.expires) {
-		return Login{}, refusal{ErrNotFound, "no pending login has this code: run agentmbx login again on the host"}
+	l := i.logins[normaliseUserCode(code)]
+	if l == nil || !i.options.Now().Before(l.expires) {
+		return Login{}, adminError{ErrNotFound, "no pending login has this code: run agentmbx login again on the host"}
 	}
 	if l.denied || l.account != "" {
-		return Login{}, refusal{ErrRefused, "this login was already approved or denied"}
+		return Login{}, adminError{ErrRefused, "this login was already approved or denied"}
 	}
-	how(l)
-	i.o.Log.Info("login decided", "host", l.host, "host_fp", l.hostFP, "approved", !l.denied, "account", l.account)
+	apply(l)
+	i.options.Log.Info("login decided", "host", l.host, "host_fp", l.hostFP, "approved", !l.denied, "account", l.account)
 	return Login{Host: l.host, HostFP: l.hostFP, Account: l.account, Org: l.org, Denied: l.denied}, nil
 }
 
-// forgetLogins drops those that have been over for as long as they lived: until
+// dropExpiredLogins drops those that have been over for as long as they lived: until
 // then a poll is told that they expired.
-func (i *Issuer) forgetLogins(now time.Time) {
+func (i *Issuer) dropExpiredLogins(now time.Time) {
 	for _, l := range i.logins {
 		if now.Sub(l.expires) >= loginLife {
-			i.forgetLogin(l)
+			i.dropLogin(l)
 		}
 	}
 }
 
-func (i *Issuer) forgetLogin(l *login) {
+func (i *Issuer) dropLogin(l *login) {
 	delete(i.logins, l.userCode)
 	delete(i.codes, l.codeHash)
 }
@@ -180,15 +180,15 @@ func (i *Issuer) forgetLogin(l *login) {
 // servePage serves the verification URL of a login. Approval requires access to the
 // issuer's folder, so the page only shows the command.
 func (i *Issuer) servePage(w http.ResponseWriter, r *http.Request) {
-	code := cmp.Or(userCode(r.URL.Query().Get("user_code")), "CODE")
+	code := cmp.Or(normaliseUserCode(r.URL.Query().Get("user_code")), "CODE")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	fmt.Fprintf(w, "This is an agentmbx accounts issuer for development.\n\nTo approve the login, run this on the issuer's machine, where DIR is the issuer's folder:\n\n  agentmbx accounts approve %s --dir DIR\n", code)
 }
 
-// letters of user codes: no vowels, so that they form no words, and none that
+// userCodeAlphabet of user codes: no vowels, so that they form no words, and none that
 // look alike.
-const letters = "BCDFGHJKLMNPQRSTVWXZ"
+const userCodeAlphabet = "BCDFGHJKLMNPQRSTVWXZ"
 
 // newUserCode makes a code for people, such as WDJB-MJHT.
 func newUserCode() string {
@@ -200,26 +200,26 @@ func newUserCode() string {
 		var x [1]byte
 		_, _ = rand.Read(x[:]) // never fails
 		if x[0] < 240 {        // 12 for each letter
-			b = append(b, letters[x[0]%20])
+			b = append(b, userCodeAlphabet[x[0]%20])
 		}
 	}
 	return string(b)
 }
 
-// userCode is a code as newUserCode writes it, however it was typed; "" for none.
-func userCode(s string) string {
+// normaliseUserCode is a code as newUserCode writes it, however it was typed; "" for none.
+func normaliseUserCode(s string) string {
 	if len(s) > 32 {
 		return ""
 	}
 	s = strings.ToUpper(strings.NewReplacer("-", "", " ", "").Replace(s))
-	if len(s) != 8 || strings.Trim(s, letters) != "" {
+	if len(s) != 8 || strings.Trim(s, userCodeAlphabet) != "" {
 		return ""
 	}
 	return s[:4] + "-" + s[4:]
 }
 
-// secret is 32 random bytes as text.
-func secret() string {
+// newSecret is 32 random bytes as text.
+func newSecret() string {
 	b := make([]byte, 32)
 	_, _ = rand.Read(b) // never fails
 	return base64.RawURLEncoding.EncodeToString(b)

@@ -142,13 +142,13 @@ func TestUserCodes(t *testing.T) {
 	seen := map[string]bool{}
 	for range 200 {
 		c := newUserCode()
-		if userCode(c) != c || seen[c] {
+		if normaliseUserCode(c) != c || seen[c] {
 			t.Fatalf("got %q; want a new code in its own form", c)
 		}
 		seen[c] = true
 	}
 	for in, want := range map[string]string{"wdjb mjht": "WDJB-MJHT", "WDJBMJHT": "WDJB-MJHT", "WDJB-MJH": "", "WDJB-MJHA": "", "WDJB-MJHTT": "", "": "", strings.Repeat("-", 40) + "WDJBMJHT": ""} {
-		if got := userCode(in); got != want {
+		if got := normaliseUserCode(in); got != want {
 			t.Errorf("%q: got %q; want %q", in, got, want)
 		}
 	}
@@ -210,13 +210,13 @@ func TestFloods(t *testing.T) {
 		r := newRig(t, nil)
 		h := r.enrolled(newHost(t, "laptop"), "")
 		for n := range maxJTIs {
-			r.i.seen[fmt.Sprint(n)] = t0.Add(time.Minute)
+			r.i.usedJTIs[fmt.Sprint(n)] = t0.Add(time.Minute)
 		}
 		r.form("/token", r.asking(h, relayURL, nil)).is(503, "temporarily_unavailable")
 		r.pass(time.Minute)
 		r.form("/token", r.asking(h, relayURL, nil)).is(200, "")
-		if len(r.i.seen) != 1 {
-			t.Errorf("got %d ids; want 1", len(r.i.seen))
+		if len(r.i.usedJTIs) != 1 {
+			t.Errorf("got %d ids; want 1", len(r.i.usedJTIs))
 		}
 	})
 }

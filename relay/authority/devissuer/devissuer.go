@@ -64,10 +64,10 @@ var ErrInUse = errors.New("another issuer is already using this folder: stop it,
 
 // Issuer is a development issuer. Safe for concurrent use.
 type Issuer struct {
-	o     Options
-	lock  *flock.Flock
-	mux   *http.ServeMux
-	calls *ratelimit.Limiter // rates, under mu: see rated
+	options      Options
+	lock         *flock.Flock
+	mux          *http.ServeMux
+	requestRates *ratelimit.Limiter // rates, under mu: see rated
 
 	mu         sync.Mutex
 	state      state
@@ -75,29 +75,29 @@ type Issuer struct {
 	logins     map[string]*login    // by user code
 	codes      map[string]*login    // by the hash of a device code
 	nonces     map[string]nonce     // by the hash of a session
-	seen       map[string]time.Time // ids of client assertions, until when they count
+	usedJTIs   map[string]time.Time // ids of client assertions, until when they count
 	denyToken  signedDenials        // the deny list as it was signed last
 	loginRates *ratelimit.Limiter
 }
 
 // New opens an issuer's folder, or makes one. Close gives it back.
 func New(o Options) (*Issuer, error) {
-	if err := o.complete(); err != nil {
+	if err := o.applyDefaults(); err != nil {
 		return nil, err
 	}
-	lock, err := takeFolder(o.Dir)
+	lock, err := lockFolder(o.Dir)
 	if err != nil {
 		return nil, err
 	}
 	i := &Issuer{
-		o: o, lock: lock,
-		calls: ratelimit.New(callsPerMinute, rateAddresses), loginRates: ratelimit.New(loginsPerMinute, rateAddresses),
-		logins: map[string]*login{}, codes: map[string]*login{}, nonces: map[string]nonce{}, seen: map[string]time.Time{},
+		options: o, lock: lock,
+		requestRates: ratelimit.New(callsPerMinute, rateAddresses), loginRates: ratelimit.New(loginsPerMinute, rateAddresses),
+		logins: map[string]*login{}, codes: map[string]*login{}, nonces: map[string]nonce{}, usedJTIs: map[string]time.Time{},
 	}
-	if err := i.open(); err != nil {
+	if err := i.loadState(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	i.mux = i.routes()
+	i.mux = i.newMux()
 	return i, nil
 }
 
@@ -105,18 +105,18 @@ func New(o Options) (*Issuer, error) {
 func (i *Issuer) Close() error { return i.lock.Close() }
 
 // Base is the issuer's own URL, as its tokens name it.
-func (i *Issuer) Base() string { return i.o.Base }
+func (i *Issuer) Base() string { return i.options.Base }
 
-// complete fills in what was left out, and refuses what cannot be.
-func (o *Options) complete() error {
+// applyDefaults fills in what was left out, and refuses what cannot be.
+func (o *Options) applyDefaults() error {
 	var err error
-	if o.Base, err = plainURL(o.Base); err != nil {
+	if o.Base, err = normaliseURL(o.Base); err != nil {
 		return fmt.Errorf("the issuer's own URL %w", err)
 	}
-	if o.Relay, err = plainURL(o.Relay); err != nil {
+	if o.Relay, err = normaliseURL(o.Relay); err != nil {
 		return fmt.Errorf("the relay's URL %w", err)
 	}
-	if o.API, err = plainURL(cmp.Or(o.API, o.Base+"/api")); err != nil {
+	if o.API, err = normaliseURL(cmp.Or(o.API, o.Base+"/api")); err != nil {
 		return fmt.Errorf("the API's URL %w", err)
 	}
 	if o.API == o.Relay {
@@ -137,9 +137,9 @@ func (o *Options) complete() error {
 	return nil
 }
 
-// plainURL is a URL that can be an issuer or an audience, without a slash at its
+// normaliseURL is a URL that can be an issuer or an audience, without a slash at its
 // end. Such URLs are compared as texts.
-func plainURL(s string) (string, error) {
+func normaliseURL(s string) (string, error) {
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(s, "?#") || len(s) > 500 {
 		return "", errors.New("is invalid: use an http or https URL without a user name, query or fragment")

@@ -60,14 +60,14 @@ func (i *Issuer) checkProof(proofs []string, cloud wire.PublicKey, now time.Time
 		return badProof("the DPoP proof is not signed by the client's cloud key")
 	}
 	switch age := float64(now.Unix()) - claims.IAT; {
-	case claims.Method != http.MethodPost || !sameURL(claims.URL, i.o.Base+"/token"):
-		return badProof("the DPoP proof's htm and htu must be POST and %s/token", i.o.Base)
+	case claims.Method != http.MethodPost || !sameURL(claims.URL, i.options.Base+"/token"):
+		return badProof("the DPoP proof's htm and htu must be POST and %s/token", i.options.Base)
 	case age < -proofLead.Seconds() || age > proofAge.Seconds():
 		return badProof("the DPoP proof's iat is outside the accepted window: check the host's clock")
 	case claims.JTI == "" || len(claims.JTI) > 200:
 		return badProof("the DPoP proof needs a jti of 1 to 200 characters")
 	}
-	return i.once("dpop "+cloud.String()+" "+claims.JTI, now, time.Unix(int64(claims.IAT), 0).Add(proofAge+time.Second),
+	return i.rejectReplay("dpop "+cloud.String()+" "+claims.JTI, now, time.Unix(int64(claims.IAT), 0).Add(proofAge+time.Second),
 		badProof("the DPoP proof was already used: sign a new one for each request"))
 }
 

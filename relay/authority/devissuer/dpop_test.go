@@ -14,7 +14,7 @@ import (
 // proof returns a valid DPoP proof, changed by the given header and claim values.
 func (r *rig) proof(key wire.PrivateKey, headerChange, claimChange map[string]any) string {
 	header := map[string]any{"typ": "dpop+jwt", "alg": "EdDSA", "jwk": publicJWK(key.Public())}
-	claims := map[string]any{"htm": "POST", "htu": r.url + "/token", "iat": r.clock().Unix(), "jti": secret()}
+	claims := map[string]any{"htm": "POST", "htu": r.url + "/token", "iat": r.clock().Unix(), "jti": newSecret()}
 	maps.Copy(header, headerChange)
 	maps.Copy(claims, claimChange)
 	return compact(key, header, claims)
@@ -89,7 +89,7 @@ func FuzzCheckProof(f *testing.F) {
 	f.Add("a.b.c")
 	other, err := wire.GenerateKey()
 	noError(f, err)
-	i := &Issuer{o: Options{Base: r.url}}
+	i := &Issuer{options: Options{Base: r.url}}
 	f.Fuzz(func(t *testing.T, proof string) {
 		if i.checkProof([]string{proof}, other.Public(), t0) == nil {
 			t.Errorf("accepted %q for a key that signed nothing", proof)

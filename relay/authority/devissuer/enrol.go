@@ -37,8 +37,8 @@ const (
 
 // openSession makes a session of a login that was approved. Under mu.
 func (i *Issuer) openSession(l *login, now time.Time) (bearer string, err error) {
-	bearer = secret()
-	err = i.change(func(s *state) error {
+	bearer = newSecret()
+	err = i.updateState(func(s *state) error {
 		s.Sessions = slices.DeleteFunc(s.Sessions, func(s session) bool { return !s.Ends.After(now) })
 		if len(s.Sessions) >= maxSessions {
 			return refuse(http.StatusServiceUnavailable, codeUnavailable, "%d logins are being completed: try again later", maxSessions)
@@ -51,7 +51,7 @@ func (i *Issuer) openSession(l *login, now time.Time) (bearer string, err error)
 
 // withSession returns a handler that authenticates the request's bearer token and then
 // calls f with mu held.
-func (i *Issuer) withSession(f func(*request, session) (any, error)) call {
+func (i *Issuer) withSession(f func(*request, session) (any, error)) jsonHandler {
 	return func(r *request) (any, error) {
 		i.mu.Lock()
 		defer i.mu.Unlock()
@@ -59,7 +59,7 @@ func (i *Issuer) withSession(f func(*request, session) (any, error)) call {
 		// Comparing hashes keeps the duration of the search from revealing any token.
 		hash := hashOf(strings.TrimSpace(bearer))
 		for _, s := range i.state.Sessions {
-			if strings.EqualFold(scheme, "Bearer") && s.Hash == hash && s.Ends.After(i.o.Now()) {
+			if strings.EqualFold(scheme, "Bearer") && s.Hash == hash && s.Ends.After(i.options.Now()) {
 				return f(r, s)
 			}
 		}
@@ -67,34 +67,34 @@ func (i *Issuer) withSession(f func(*request, session) (any, error)) call {
 	}
 }
 
-// revokeSession ends the session that the body names, if it is of the caller's account.
+// handleRevokeSession ends the session that the body names, if it is of the caller's account.
 // Like Better Auth, it does not reveal whether that session existed.
-func (i *Issuer) revokeSession(r *request, s session) (any, error) {
+func (i *Issuer) handleRevokeSession(r *request, s session) (any, error) {
 	var q struct {
 		Token string `json:"token"`
 	}
 	hash := s.Hash
-	if r.json(&q) == nil && q.Token != "" {
+	if r.decodeJSON(&q) == nil && q.Token != "" {
 		hash = hashOf(q.Token)
-	} else if i.o.Strict {
+	} else if i.options.Strict {
 		return nil, badRequest(`the body must be {"token": "<session token>"}`)
 	}
 	// The session's nonce is useless from now on; challenge removes it when it expires.
-	err := i.change(func(st *state) error {
+	err := i.updateState(func(st *state) error {
 		st.Sessions = slices.DeleteFunc(st.Sessions, func(x session) bool { return x.Hash == hash && x.Account == s.Account })
 		return nil
 	})
 	return map[string]bool{"ok": true}, err
 }
 
-// challenge gives a host the nonce that its cloud key must sign.
-func (i *Issuer) challenge(r *request, s session) (any, error) {
+// handleChallenge gives a host the nonce that its cloud key must sign.
+func (i *Issuer) handleChallenge(r *request, s session) (any, error) {
 	var q struct {
 		HostName string `json:"host_name"`
 		HostPub  string `json:"host_pub"`
 		CloudPub string `json:"cloud_pub"`
 	}
-	if err := r.json(&q); err != nil {
+	if err := r.decodeJSON(&q); err != nil {
 		return nil, err
 	}
 	host, err := wire.ParsePublicKey(q.HostPub)
@@ -108,9 +108,9 @@ func (i *Issuer) challenge(r *request, s session) (any, error) {
 	if host.Fingerprint() != s.HostFP {
 		return nil, refuse(http.StatusForbidden, codeDenied, "this login is for the host %s: sign in on each host", s.HostFP)
 	}
-	now := i.o.Now()
+	now := i.options.Now()
 	maps.DeleteFunc(i.nonces, func(_ string, n nonce) bool { return !n.expires.After(now) })
-	n := nonce{text: secret(), name: q.HostName, host: host, cloud: cloud, expires: now.Add(nonceLife)}
+	n := nonce{text: newSecret(), name: q.HostName, host: host, cloud: cloud, expires: now.Add(nonceLife)}
 	i.nonces[s.Hash] = n
 	return map[string]any{"nonce": n.text, "expires_in": seconds(nonceLife)}, nil
 }
@@ -127,13 +127,13 @@ type enrolment struct {
 	Proof string `json:"proof"`
 }
 
-// enrol takes a host's cloud key.
-func (i *Issuer) enrol(r *request, s session) (any, error) {
+// handleEnrol takes a host's cloud key.
+func (i *Issuer) handleEnrol(r *request, s session) (any, error) {
 	var q enrolment
-	if err := r.json(&q); err != nil {
+	if err := r.decodeJSON(&q); err != nil {
 		return nil, err
 	}
-	now := i.o.Now()
+	now := i.options.Now()
 	n, open := i.nonces[s.Hash]
 	if open && q.Nonce == n.text {
 		delete(i.nonces, s.Hash) // it serves once, whatever comes of it
@@ -141,28 +141,28 @@ func (i *Issuer) enrol(r *request, s session) (any, error) {
 	if !open || q.Nonce != n.text || !n.expires.After(now) {
 		return nil, refuse(http.StatusBadRequest, codeGrant, "the nonce is unknown or expired: request a new challenge")
 	}
-	if err := i.proven(q, n, now); err != nil {
+	if err := i.verifyEnrolment(q, n, now); err != nil {
 		return nil, err
 	}
 	var h Host
-	err := i.change(func(st *state) (err error) {
-		h, err = st.enrol(s, n, now)
+	err := i.updateState(func(st *state) (err error) {
+		h, err = st.enrolHost(s, n, now)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	i.o.Log.Info("host enrolled", "host", h.Name, "host_fp", h.HostFP, "account", h.Account, "client_id", h.ClientID)
+	i.options.Log.Info("host enrolled", "host", h.Name, "host_fp", h.HostFP, "account", h.Account, "client_id", h.ClientID)
 	return map[string]any{
 		"host_id": h.HostID, "client_id": h.ClientID,
-		"token_endpoint": i.o.Base + "/token", "jwks_uri": i.o.Base + "/.well-known/jwks.json",
-		"resources": map[string]string{"api": i.o.API, "relay": i.o.Relay},
+		"token_endpoint": i.options.Base + "/token", "jwks_uri": i.options.Base + "/.well-known/jwks.json",
+		"resources": map[string]string{"api": i.options.API, "relay": i.options.Relay},
 	}, nil
 }
 
-// proven checks that the host key certified the cloud key for this issuer, and
+// verifyEnrolment checks that the host key certified the cloud key for this issuer, and
 // that the cloud key signed the nonce.
-func (i *Issuer) proven(q enrolment, n nonce, now time.Time) error {
+func (i *Issuer) verifyEnrolment(q enrolment, n nonce, now time.Time) error {
 	if q.HostName != n.name || q.HostPub != n.host.String() {
 		return badRequest("host_name and host_pub must match the challenge request")
 	}
@@ -174,25 +174,25 @@ func (i *Issuer) proven(q enrolment, n nonce, now time.Time) error {
 		return badRequest("the certificate is not a cloud key certificate for this host")
 	case c.CloudPub != n.cloud:
 		return badRequest("the certificate's cloud key must match the challenge request")
-	case c.Aud != i.o.Base:
-		return badRequest("the certificate is for another URL: sign in at %s", i.o.Base)
+	case c.Aud != i.options.Base:
+		return badRequest("the certificate is for another URL: sign in at %s", i.options.Base)
 	case c.IAT.After(now.Add(nonceLife)):
 		return badRequest("the certificate is dated in the future: check the host's clock")
-	case !wire.VerifyCloudProof(n.cloud, q.Proof, n.text, n.host, i.o.Base):
+	case !wire.VerifyCloudProof(n.cloud, q.Proof, n.text, n.host, i.options.Base):
 		return badRequest("the proof is not the cloud key's signature of this nonce")
 	}
 	return nil
 }
 
-// enrol adds a host's cloud key, or finds it. A cloud key is one host's; in another
+// enrolHost adds a host's cloud key, or finds it. A cloud key is one host's; in another
 // account it is another credential of that host.
-func (s *state) enrol(by session, n nonce, now time.Time) (Host, error) {
+func (s *state) enrolHost(by session, n nonce, now time.Time) (Host, error) {
 	host, cloud := n.host.String(), n.cloud.String()
 	fresh := Host{
 		HostID: newID("host_"), ClientID: newID("client_"), Name: n.name, HostPub: host, HostFP: n.host.Fingerprint(),
 		CloudPub: cloud, Account: by.Account, Org: by.Org, EnrolledAt: now.UTC(),
 	}
-	if slices.ContainsFunc(s.Hosts, func(h Host) bool { return h.CloudPub == cloud && h.revoked() }) {
+	if slices.ContainsFunc(s.Hosts, func(h Host) bool { return h.CloudPub == cloud && h.isRevoked() }) {
 		return Host{}, refuse(http.StatusForbidden, codeDenied, "this cloud key was revoked: move cloud.key and account.json away and sign in again")
 	}
 	for j, h := range s.Hosts {

@@ -26,7 +26,7 @@ func TestChallengeRefusals(t *testing.T) {
 		code   string
 	}{
 		{"no bearer", r.json(path, "", ask("", "")), 401, "invalid_token"},
-		{"another bearer", r.json(path, secret(), ask("", "")), 401, "invalid_token"},
+		{"another bearer", r.json(path, newSecret(), ask("", "")), 401, "invalid_token"},
 		{"no JSON", r.send("POST", path, "application/json", bearer, "host_name=a"), 400, "invalid_request"},
 		{"bad name", r.json(path, bearer, ask("host_name", "a b")), 400, "invalid_request"},
 		{"bad host key", r.json(path, bearer, ask("host_pub", "x")), 400, "invalid_request"},
@@ -55,7 +55,7 @@ func TestEnrolmentRefusals(t *testing.T) {
 	}{
 		{"another name", func(r *rig, h, o *host, v map[string]any) { v["host_name"] = "studio" }, 400, "invalid_request"},
 		{"another host key", func(r *rig, h, o *host, v map[string]any) { v["host_pub"] = o.key.Public().String() }, 400, "invalid_request"},
-		{"another nonce", func(r *rig, h, o *host, v map[string]any) { v["nonce"] = secret() }, 400, "invalid_grant"},
+		{"another nonce", func(r *rig, h, o *host, v map[string]any) { v["nonce"] = newSecret() }, 400, "invalid_grant"},
 		{"no nonce", func(r *rig, h, o *host, v map[string]any) { delete(v, "nonce") }, 400, "invalid_grant"},
 		{"an older nonce", func(r *rig, h, o *host, v map[string]any) { r.enrolment(h, bearerOf(v)) }, 400, "invalid_grant"},
 		{"a late nonce", func(r *rig, h, o *host, v map[string]any) { r.pass(nonceLife) }, 400, "invalid_grant"},

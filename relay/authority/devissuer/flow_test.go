@@ -159,8 +159,8 @@ func TestOptions(t *testing.T) {
 	}
 	i, err := New(Options{Dir: t.TempDir(), Base: "https://issuer.example/", Relay: relayURL + "//"})
 	noError(t, err)
-	if i.Base() != "https://issuer.example" || i.o.Relay != relayURL || i.o.API != "https://issuer.example/api" || i.o.TTL != 10*time.Minute {
-		t.Errorf("got %+v", i.o)
+	if i.Base() != "https://issuer.example" || i.options.Relay != relayURL || i.options.API != "https://issuer.example/api" || i.options.TTL != 10*time.Minute {
+		t.Errorf("got %+v", i.options)
 	}
 	noError(t, i.Close())
 	for base, want := range map[string]bool{"https://a.example": true, "http://a.example": false, "http://127.0.0.1:1": true, "http://[::1]:1": true, "http://localhost": true, "http://10.0.0.1": false} {

@@ -17,14 +17,14 @@ import (
 
 const maxBody = 16 << 10
 
-// problem is a refusal in the shape of RFC 6749 §5.2.
-type problem struct {
+// oauthError is a refusal in the shape of RFC 6749 §5.2.
+type oauthError struct {
 	status int
 	Code   string `json:"error"`
 	Text   string `json:"error_description,omitempty"`
 }
 
-func (p *problem) Error() string { return p.Code + ": " + p.Text }
+func (p *oauthError) Error() string { return p.Code + ": " + p.Text }
 
 // The codes of refusals: those of RFC 6749, 6750, 8628, 8707 and 9449.
 const (
@@ -44,7 +44,7 @@ const (
 )
 
 func refuse(status int, code, format string, a ...any) error {
-	return &problem{status, code, fmt.Sprintf(format, a...)}
+	return &oauthError{status, code, fmt.Sprintf(format, a...)}
 }
 
 var errInternal = refuse(http.StatusInternalServerError, codeServer, "internal error: see the issuer's log")
@@ -53,8 +53,8 @@ func badRequest(format string, a ...any) error {
 	return refuse(http.StatusBadRequest, codeRequest, format, a...)
 }
 
-// call answers a request with something that becomes JSON.
-type call func(r *request) (any, error)
+// jsonHandler answers a request with something that becomes JSON.
+type jsonHandler func(r *request) (any, error)
 
 // request is a request whose body was read.
 type request struct {
@@ -62,18 +62,18 @@ type request struct {
 	body []byte
 }
 
-func (i *Issuer) routes() *http.ServeMux {
+func (i *Issuer) newMux() *http.ServeMux {
 	mux := http.NewServeMux()
-	for pattern, f := range map[string]call{
-		"POST /device/code":                  i.deviceCode,
-		"POST /device/token":                 i.deviceToken,
-		"POST /v1/host/enrolments/challenge": i.withSession(i.challenge),
-		"POST /v1/host/enrolments":           i.withSession(i.enrol),
-		"POST /revoke-session":               i.withSession(i.revokeSession),
-		"POST /token":                        i.token,
+	for pattern, f := range map[string]jsonHandler{
+		"POST /device/code":                  i.handleDeviceCode,
+		"POST /device/token":                 i.handleDeviceToken,
+		"POST /v1/host/enrolments/challenge": i.withSession(i.handleChallenge),
+		"POST /v1/host/enrolments":           i.withSession(i.handleEnrol),
+		"POST /revoke-session":               i.withSession(i.handleRevokeSession),
+		"POST /token":                        i.handleToken,
 		"GET /healthz":                       func(*request) (any, error) { return map[string]bool{"ok": true}, nil },
 	} {
-		mux.HandleFunc(pattern, i.answer(f))
+		mux.HandleFunc(pattern, i.serveJSON(f))
 	}
 	mux.HandleFunc("GET /.well-known/jwks.json", i.serveKeySet)
 	mux.HandleFunc("GET /deny.jwt", i.serveDenials)
@@ -84,19 +84,19 @@ func (i *Issuer) routes() *http.ServeMux {
 // ServeHTTP answers the issuer's endpoints.
 func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	i.mu.Lock()
-	within := i.calls.Allow(address(r), i.o.Now())
+	allowed := i.requestRates.Allow(clientAddress(r), i.options.Now())
 	i.mu.Unlock()
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	if !within {
+	if !allowed {
 		w.Header().Set("Retry-After", "60")
-		reply(w, nil, refuse(http.StatusTooManyRequests, codeUnavailable, "more than %d requests a minute: try again in a minute", callsPerMinute))
+		writeResponse(w, nil, refuse(http.StatusTooManyRequests, codeUnavailable, "more than %d requests a minute: try again in a minute", callsPerMinute))
 		return
 	}
 	i.mux.ServeHTTP(w, r)
 }
 
-// address is what rates are counted by.
-func address(r *http.Request) string {
+// clientAddress is what rates are counted by.
+func clientAddress(r *http.Request) string {
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil {
 		return r.RemoteAddr
@@ -104,30 +104,30 @@ func address(r *http.Request) string {
 	return host
 }
 
-func (i *Issuer) answer(f call) http.HandlerFunc {
+func (i *Issuer) serveJSON(f jsonHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
 		switch {
 		case errors.As(err, new(*http.MaxBytesError)):
-			reply(w, nil, refuse(http.StatusRequestEntityTooLarge, codeRequest, "the request body is over %d bytes", maxBody))
+			writeResponse(w, nil, refuse(http.StatusRequestEntityTooLarge, codeRequest, "the request body is over %d bytes", maxBody))
 			return
 		case err != nil:
-			reply(w, nil, badRequest("the request body is incomplete"))
+			writeResponse(w, nil, badRequest("the request body is incomplete"))
 			return
 		}
 		v, err := f(&request{r, body})
-		if err != nil && !errors.As(err, new(*problem)) {
-			i.o.Log.Error("request failed", "path", r.URL.Path, "err", err)
+		if err != nil && !errors.As(err, new(*oauthError)) {
+			i.options.Log.Error("request failed", "path", r.URL.Path, "err", err)
 			err = errInternal
 		}
-		reply(w, v, err)
+		writeResponse(w, v, err)
 	}
 }
 
-// reply writes an answer, or a *problem.
-func reply(w http.ResponseWriter, v any, err error) {
+// writeResponse writes an answer, or a *problem.
+func writeResponse(w http.ResponseWriter, v any, err error) {
 	status := http.StatusOK
-	var p *problem
+	var p *oauthError
 	if errors.As(err, &p) {
 		v, status = p, p.status
 		if p.Code == codeToken {
@@ -144,17 +144,17 @@ func reply(w http.ResponseWriter, v any, err error) {
 	_, _ = w.Write(append(doc, '\n')) // the caller has gone: nobody is left to tell
 }
 
-// json reads a body of JSON.
-func (r *request) json(to any) error {
+// decodeJSON reads a body of JSON.
+func (r *request) decodeJSON(to any) error {
 	if err := wire.Decode(r.body, to); err != nil {
 		return badRequest("the body must be one JSON object with fields of the documented types")
 	}
 	return nil
 }
 
-// form reads a body of form values. One that stands there twice is refused, as RFC
+// parseForm reads a body of form values. One that stands there twice is refused, as RFC
 // 6749 §3.2 has it.
-func (r *request) form() (map[string]string, error) {
+func (r *request) parseForm() (map[string]string, error) {
 	v, err := url.ParseQuery(string(r.body))
 	if err != nil {
 		return nil, badRequest("the body must be form-encoded")
@@ -169,22 +169,22 @@ func (r *request) form() (map[string]string, error) {
 	return form, nil
 }
 
-// values reads a body that is a form, or JSON with texts.
-func (r *request) values() (map[string]string, error) {
+// parseFormOrJSON reads a body that is a form, or JSON with texts.
+func (r *request) parseFormOrJSON() (map[string]string, error) {
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if kind == "application/json" {
 		v := map[string]string{}
-		err := r.json(&v)
+		err := r.decodeJSON(&v)
 		return v, err
 	}
-	return r.form()
+	return r.parseForm()
 }
 
 func (i *Issuer) serveKeySet(w http.ResponseWriter, _ *http.Request) {
 	doc, err := i.keySet()
 	if err != nil {
-		i.o.Log.Error("could not encode the key set", "err", err)
-		reply(w, nil, errInternal)
+		i.options.Log.Error("could not encode the key set", "err", err)
+		writeResponse(w, nil, errInternal)
 		return
 	}
 	w.Header().Set("Content-Type", "application/jwk-set+json")

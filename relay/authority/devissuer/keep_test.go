@@ -95,7 +95,7 @@ func TestFullDisk(t *testing.T) {
 	keys := r.i.publicKeys()
 	away := r.o.Dir + ".away"
 	noError(t, os.Rename(r.o.Dir, away))
-	if _, err := r.i.Revoke(t.Context(), "laptop", ""); err == nil || r.i.Hosts()[0].revoked() {
+	if _, err := r.i.Revoke(t.Context(), "laptop", ""); err == nil || r.i.Hosts()[0].isRevoked() {
 		t.Errorf("revoke: got %v, %+v", err, r.i.Hosts())
 	}
 	for _, drop := range []bool{false, true} {
@@ -156,7 +156,7 @@ func TestCommands(t *testing.T) {
 	<-ready
 	c, err := Dial(r.o.Dir)
 	noError(t, err)
-	fi, err := os.Stat(filepath.Join(r.o.Dir, doorFile))
+	fi, err := os.Stat(filepath.Join(r.o.Dir, endpointFile))
 	if err != nil || fi.Mode().Perm() != 0o600 {
 		t.Errorf("got %v, %v; want 0600", fi.Mode(), err)
 	}
@@ -193,25 +193,25 @@ func TestCommands(t *testing.T) {
 			t.Errorf("got %v; want %v in words", got, want)
 		}
 	}
-	for _, token := range []string{"", "Bearer ", "Bearer " + secret()} {
-		q, err := http.NewRequest("POST", c.door.URL+"/hosts", strings.NewReader("{}"))
+	for _, token := range []string{"", "Bearer ", "Bearer " + newSecret()} {
+		q, err := http.NewRequest("POST", c.endpoint.URL+"/hosts", strings.NewReader("{}"))
 		noError(t, err)
 		q.Header.Set("Authorization", token)
 		if got := r.do(q); got.status != http.StatusUnauthorized {
 			t.Errorf("%q: got %d; want 401", token, got.status)
 		}
 	}
-	if strings.Contains(r.log.String(), c.door.Token) {
+	if strings.Contains(r.log.String(), c.endpoint.Token) {
 		t.Error("the token of the commands stands in the log")
 	}
-	left, err := os.ReadFile(filepath.Join(r.o.Dir, doorFile))
+	left, err := os.ReadFile(filepath.Join(r.o.Dir, endpointFile))
 	noError(t, err)
 	stop()
 	noError(t, <-ended)
 	if _, err := Dial(r.o.Dir); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("after: got %v; want %v", err, ErrNotRunning)
 	}
-	noError(t, os.WriteFile(filepath.Join(r.o.Dir, doorFile), left, 0o600)) // what one leaves that was killed
+	noError(t, os.WriteFile(filepath.Join(r.o.Dir, endpointFile), left, 0o600)) // what one leaves that was killed
 	c, err = Dial(r.o.Dir)
 	noError(t, err)
 	if _, err := c.Hosts(t.Context()); !errors.Is(err, ErrNotRunning) {

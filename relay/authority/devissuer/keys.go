@@ -65,11 +65,11 @@ func makeKey(alg string, now time.Time) (signingKey, keyRow, error) {
 	if err != nil {
 		return signingKey{}, keyRow{}, err
 	}
-	print, err := priv.Thumbprint(crypto.SHA256)
+	thumbprint, err := priv.Thumbprint(crypto.SHA256)
 	if err != nil {
 		return signingKey{}, keyRow{}, err
 	}
-	for name, v := range map[string]any{jwk.KeyIDKey: base64.RawURLEncoding.EncodeToString(print), jwk.AlgorithmKey: alg, jwk.KeyUsageKey: "sig"} {
+	for name, v := range map[string]any{jwk.KeyIDKey: base64.RawURLEncoding.EncodeToString(thumbprint), jwk.AlgorithmKey: alg, jwk.KeyUsageKey: "sig"} {
 		if err := priv.Set(name, v); err != nil {
 			return signingKey{}, keyRow{}, err
 		}
@@ -114,7 +114,7 @@ func ed25519Key(k wire.PublicKey) ed25519.PublicKey { return k[:] }
 
 // addKey gives a state a new key that signs from now on.
 func (i *Issuer) addKey(s *state) error {
-	k, row, err := makeKey(i.o.Alg, i.o.Now())
+	k, row, err := makeKey(i.options.Alg, i.options.Now())
 	if err != nil {
 		return fmt.Errorf("generate a key: %w", err)
 	}
@@ -136,14 +136,14 @@ func (i *Issuer) Rotate(drop bool) (r Rotated, err error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	before := i.keys
-	err = i.change(func(s *state) error {
+	err = i.updateState(func(s *state) error {
 		switch {
 		case drop:
 			r.Dropped = len(s.Keys) - 1
 			s.Keys, i.keys = s.Keys[:1], i.keys[:1]
 			return nil
 		case len(s.Keys) >= maxKeys:
-			return refusal{ErrRefused, fmt.Sprintf("the key set is full (%d keys): remove the old keys with agentmbx accounts rotate --drop", len(s.Keys))}
+			return adminError{ErrRefused, fmt.Sprintf("the key set is full (%d keys): remove the old keys with agentmbx accounts rotate --drop", len(s.Keys))}
 		}
 		return i.addKey(s)
 	})
@@ -153,7 +153,7 @@ func (i *Issuer) Rotate(drop bool) (r Rotated, err error) {
 	}
 	i.denyToken = signedDenials{} // signed anew by the key that signs now
 	r.Keys = i.publicKeys()
-	i.o.Log.Info("keys rotated", "keys", len(r.Keys), "dropped", r.Dropped, "signing", r.Keys[0].ID)
+	i.options.Log.Info("keys rotated", "keys", len(r.Keys), "dropped", r.Dropped, "signing", r.Keys[0].ID)
 	return r, nil
 }
 
@@ -177,8 +177,8 @@ func (i *Issuer) keySet() ([]byte, error) {
 	return json.Marshal(set)
 }
 
-// sign makes a compact JWS of claims. Under mu.
-func (i *Issuer) sign(typ string, claims any) (string, error) {
+// signToken makes a compact JWS of claims. Under mu.
+func (i *Issuer) signToken(typ string, claims any) (string, error) {
 	payload, err := json.Marshal(claims)
 	if err != nil {
 		return "", err

@@ -243,7 +243,7 @@ func (r *rig) enrolled(h *host, account string) *host {
 // asserted are the claims of a good client assertion.
 func (r *rig) asserted(h *host) map[string]any {
 	now := r.clock().Unix()
-	return map[string]any{"iss": h.clientID, "sub": h.clientID, "aud": r.url + "/token", "iat": now, "exp": now + 60, "jti": secret()}
+	return map[string]any{"iss": h.clientID, "sub": h.clientID, "aud": r.url + "/token", "iat": now, "exp": now + 60, "jti": newSecret()}
 }
 
 // compact signs a token by hand, so that tests can say anything.

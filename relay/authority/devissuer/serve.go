@@ -19,23 +19,23 @@ import (
 
 // How long a client may take.
 const (
-	headerTime = 10 * time.Second
-	bodyTime   = 30 * time.Second
-	answerTime = 60 * time.Second // a revocation waits for the relay
-	idleTime   = 60 * time.Second
-	stopTime   = 5 * time.Second
+	readHeaderTimeout = 10 * time.Second
+	readTimeout       = 30 * time.Second
+	writeTimeout      = 60 * time.Second // a revocation waits for the relay
+	idleTimeout       = 60 * time.Second
+	shutdownTimeout   = 5 * time.Second
 )
 
 // Serve answers what comes in on l until ctx ends, and the issuer's own commands
 // at a port of loopback that only the folder tells. Once both can be reached it
 // calls ready, which may be nil. It closes l.
 func (i *Issuer) Serve(ctx context.Context, l net.Listener, ready func() error) error {
-	own, err := net.Listen("tcp4", "127.0.0.1:0")
+	adminListener, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		return errors.Join(err, l.Close())
 	}
-	d := door{URL: "http://" + own.Addr().String(), Token: secret()}
-	path := filepath.Join(i.o.Dir, doorFile)
+	d := adminEndpoint{URL: "http://" + adminListener.Addr().String(), Token: newSecret()}
+	path := filepath.Join(i.options.Dir, endpointFile)
 	doc, err := json.Marshal(d)
 	if err == nil {
 		err = safefile.Write(path, doc, true)
@@ -45,20 +45,20 @@ func (i *Issuer) Serve(ctx context.Context, l net.Listener, ready func() error) 
 		err = ready()
 	}
 	if err != nil {
-		return errors.Join(err, own.Close(), l.Close())
+		return errors.Join(err, adminListener.Close(), l.Close())
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return i.serve(ctx, l, i) })
-	g.Go(func() error { return i.serve(ctx, own, i.admin(d.Token)) })
+	g.Go(func() error { return i.runServer(ctx, l, i) })
+	g.Go(func() error { return i.runServer(ctx, adminListener, i.adminHandler(d.Token)) })
 	return g.Wait()
 }
 
-func (i *Issuer) serve(ctx context.Context, l net.Listener, h http.Handler) error {
+func (i *Issuer) runServer(ctx context.Context, l net.Listener, h http.Handler) error {
 	srv := &http.Server{
-		Handler: h, ReadHeaderTimeout: headerTime, ReadTimeout: bodyTime, WriteTimeout: answerTime, IdleTimeout: idleTime,
+		Handler: h, ReadHeaderTimeout: readHeaderTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes:               16 << 10,
 		DisableGeneralOptionsHandler: true,
-		ErrorLog:                     slog.NewLogLogger(i.o.Log.Handler(), slog.LevelDebug),
+		ErrorLog:                     slog.NewLogLogger(i.options.Log.Handler(), slog.LevelDebug),
 	}
-	return httpserve.Run(ctx, srv, l, stopTime, i.o.Log)
+	return httpserve.Run(ctx, srv, l, shutdownTimeout, i.options.Log)
 }

@@ -19,9 +19,9 @@ import (
 
 // The files of an issuer's folder.
 const (
-	stateFile = "issuer.json"
-	lockFile  = "issuer.lock"
-	doorFile  = "admin.json" // where the running issuer's own commands reach it
+	stateFile    = "issuer.json"
+	lockFile     = "issuer.lock"
+	endpointFile = "admin.json" // where the running issuer's own commands reach it
 )
 
 const (
@@ -55,7 +55,7 @@ type Host struct {
 	Reason     string    `json:"reason,omitempty"` // of the revocation
 }
 
-func (h Host) revoked() bool { return !h.RevokedAt.IsZero() }
+func (h Host) isRevoked() bool { return !h.RevokedAt.IsZero() }
 
 func (s state) clone() state {
 	s.Keys = slices.Clone(s.Keys)
@@ -65,35 +65,35 @@ func (s state) clone() state {
 	return s
 }
 
-// change makes a change that is stored when it returns nil, and that has not
+// updateState makes a change that is stored when it returns nil, and that has not
 // happened when it returns an error. Under mu.
-func (i *Issuer) change(f func(*state) error) error {
+func (i *Issuer) updateState(f func(*state) error) error {
 	next := i.state.clone()
 	if err := f(&next); err != nil {
 		return err
 	}
-	now := i.o.Now()
+	now := i.options.Now()
 	next.Sessions = slices.DeleteFunc(next.Sessions, func(s session) bool { return !s.Ends.After(now) })
 	next.Denials = slices.DeleteFunc(next.Denials, func(d denial) bool { return d.Until <= now.Unix() })
 	doc, err := json.MarshalIndent(next, "", " ")
 	if err != nil {
 		return err
 	}
-	if err := safefile.Write(filepath.Join(i.o.Dir, stateFile), append(doc, '\n'), true); err != nil {
+	if err := safefile.Write(filepath.Join(i.options.Dir, stateFile), append(doc, '\n'), true); err != nil {
 		return fmt.Errorf("store the issuer's state: %w", err)
 	}
 	i.state = next
 	return nil
 }
 
-// open reads the state, or makes the first one.
-func (i *Issuer) open() error {
-	path := filepath.Join(i.o.Dir, stateFile)
+// loadState reads the state, or makes the first one.
+func (i *Issuer) loadState() error {
+	path := filepath.Join(i.options.Dir, stateFile)
 	doc, err := readPrivate(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return i.change(func(s *state) error {
-			s.V, s.Base = stateVersion, i.o.Base
+		return i.updateState(func(s *state) error {
+			s.V, s.Base = stateVersion, i.options.Base
 			return i.addKey(s)
 		})
 	case err != nil:
@@ -107,16 +107,16 @@ func (i *Issuer) open() error {
 	if i.keys, err = readKeys(i.state.Keys); err != nil {
 		return fmt.Errorf("%s: %w: restore it from a backup", path, err)
 	}
-	if before := i.state.Base; before != i.o.Base {
-		i.o.Log.Warn("the issuer's URL has changed: update MBX_RELAY_ISSUER on relays, and sign hosts in again", "before", before, "now", i.o.Base)
-		return i.change(func(s *state) error { s.Base = i.o.Base; return nil })
+	if before := i.state.Base; before != i.options.Base {
+		i.options.Log.Warn("the issuer's URL has changed: update MBX_RELAY_ISSUER on relays, and sign hosts in again", "before", before, "now", i.options.Base)
+		return i.updateState(func(s *state) error { s.Base = i.options.Base; return nil })
 	}
 	return nil
 }
 
-// takeFolder makes the folder and takes its lock, which the operating system
+// lockFolder makes the folder and takes its lock, which the operating system
 // holds for this process.
-func takeFolder(dir string) (*flock.Flock, error) {
+func lockFolder(dir string) (*flock.Flock, error) {
 	if dir == "" {
 		return nil, errors.New("the issuer's folder is not set: pass --dir")
 	}

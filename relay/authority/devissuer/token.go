@@ -42,10 +42,10 @@ type confirmation struct {
 	JKT string `json:"jkt"`
 }
 
-// token gives a host a token for one of the two resources (RFC 6749 §4.4, RFC
+// handleToken gives a host a token for one of the two resources (RFC 6749 §4.4, RFC
 // 7523, RFC 8707).
-func (i *Issuer) token(r *request) (any, error) {
-	v, err := r.form()
+func (i *Issuer) handleToken(r *request) (any, error) {
+	v, err := r.parseForm()
 	if err != nil {
 		return nil, err
 	}
@@ -57,38 +57,38 @@ func (i *Issuer) token(r *request) (any, error) {
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	now := i.o.Now()
-	h, err := i.client(v["client_assertion"], now)
+	now := i.options.Now()
+	h, err := i.authenticateClient(v["client_assertion"], now)
 	if err != nil {
 		return nil, err
 	}
-	if id, said := v["client_id"]; said && id != h.ClientID {
+	if id, claimed := v["client_id"]; claimed && id != h.ClientID {
 		return nil, badClient("client_id and client_assertion name different clients")
 	}
 	resource := v["resource"]
-	if resource != i.o.Relay && resource != i.o.API {
-		return nil, refuse(http.StatusBadRequest, codeTarget, "resource must be %s or %s", i.o.Relay, i.o.API)
+	if resource != i.options.Relay && resource != i.options.API {
+		return nil, refuse(http.StatusBadRequest, codeTarget, "resource must be %s or %s", i.options.Relay, i.options.API)
 	}
 	cloud, err := wire.ParsePublicKey(h.CloudPub)
 	if err != nil {
 		return nil, err
 	}
 	tokenType := "Bearer"
-	if proofs := r.Header.Values("DPoP"); len(proofs) > 0 || i.o.Strict {
+	if proofs := r.Header.Values("DPoP"); len(proofs) > 0 || i.options.Strict {
 		if err := i.checkProof(proofs, cloud, now); err != nil {
 			return nil, err
 		}
 		tokenType = "DPoP"
 	}
-	token, err := i.sign("at+jwt", claims{
-		Iss: i.o.Base, Aud: resource, Sub: h.HostID, Account: h.Account, Org: h.Org, ClientID: h.ClientID,
-		Cnf: confirmation{cloud.Thumbprint()}, IAT: now.Unix(), Exp: now.Unix() + seconds(i.o.TTL), JTI: newID(""),
+	token, err := i.signToken("at+jwt", claims{
+		Iss: i.options.Base, Aud: resource, Sub: h.HostID, Account: h.Account, Org: h.Org, ClientID: h.ClientID,
+		Cnf: confirmation{cloud.Thumbprint()}, IAT: now.Unix(), Exp: now.Unix() + seconds(i.options.TTL), JTI: newID(""),
 	})
 	if err != nil {
 		return nil, err
 	}
-	i.o.Log.Debug("token issued", "client_id", h.ClientID, "resource", resource)
-	return map[string]any{"access_token": token, "token_type": tokenType, "expires_in": seconds(i.o.TTL)}, nil
+	i.options.Log.Debug("token issued", "client_id", h.ClientID, "resource", resource)
+	return map[string]any{"access_token": token, "token_type": tokenType, "expires_in": seconds(i.options.TTL)}, nil
 }
 
 func badClient(format string, a ...any) error {
@@ -124,21 +124,21 @@ func (a *audience) UnmarshalJSON(doc []byte) error {
 	return nil
 }
 
-// client finds the host whose cloud key signed an assertion. Under mu.
-func (i *Issuer) client(token string, now time.Time) (Host, error) {
+// authenticateClient finds the host whose cloud key signed an assertion. Under mu.
+func (i *Issuer) authenticateClient(token string, now time.Time) (Host, error) {
 	if token == "" || len(token) > maxAssertion {
 		return Host{}, badClient("a client_assertion of at most %d bytes is required", maxAssertion)
 	}
-	said, err := peek(token)
+	claimed, err := parseAssertion(token)
 	if err != nil {
 		return Host{}, badClient("the client_assertion is not a well-formed EdDSA JWT")
 	}
 	var h Host // for an unknown client, it has no valid key
-	if j := slices.IndexFunc(i.state.Hosts, func(h Host) bool { return h.ClientID == said.Sub }); j >= 0 {
+	if j := slices.IndexFunc(i.state.Hosts, func(h Host) bool { return h.ClientID == claimed.Sub }); j >= 0 {
 		h = i.state.Hosts[j]
 	}
 	cloud, err := wire.ParsePublicKey(h.CloudPub)
-	if err != nil || said.Iss != said.Sub {
+	if err != nil || claimed.Iss != claimed.Sub {
 		return Host{}, badClient("the client_assertion's iss and sub are not a known client: sign in again")
 	}
 	// Only this algorithm, and only the key that was enrolled: nothing that the
@@ -146,20 +146,20 @@ func (i *Issuer) client(token string, now time.Time) (Host, error) {
 	if _, err := jws.Verify([]byte(token), jws.WithKey(jwa.EdDSA, ed25519Key(cloud))); err != nil {
 		return Host{}, badClient("the client_assertion is not signed by the client's cloud key")
 	}
-	if h.revoked() { // told only to who holds the key
+	if h.isRevoked() { // told only to who holds the key
 		return Host{}, badClient("this client was revoked: move cloud.key and account.json away and sign in again")
 	}
-	if err := i.timely(said, now); err != nil {
+	if err := i.validateAssertion(claimed, now); err != nil {
 		return Host{}, err
 	}
-	return h, i.once(h.ClientID+" "+said.JTI, now, time.Unix(int64(*said.Exp), 0).Add(clockLeeway),
+	return h, i.rejectReplay(h.ClientID+" "+claimed.JTI, now, time.Unix(int64(*claimed.Exp), 0).Add(clockLeeway),
 		badClient("the client_assertion was already used: sign a new one for each request"))
 }
 
-// peek reads an assertion that nobody has verified yet. What the library would let
+// parseAssertion reads an assertion that nobody has verified yet. What the library would let
 // pass is refused here: an algorithm that is not the key's, members that stand there
 // twice, an extension that must be understood and is not.
-func peek(token string) (a assertion, err error) {
+func parseAssertion(token string) (a assertion, err error) {
 	parts := strings.Split(token, ".")
 	var header struct {
 		Alg  string          `json:"alg"`
@@ -180,13 +180,13 @@ func readPart(part string, to any) error {
 	return wire.Decode(doc, to)
 }
 
-// timely checks for whom and when an assertion is.
-func (i *Issuer) timely(a assertion, now time.Time) error {
+// validateAssertion checks for whom and when an assertion is.
+func (i *Issuer) validateAssertion(a assertion, now time.Time) error {
 	at := float64(now.Unix())
 	leeway, life := clockLeeway.Seconds(), assertionLife.Seconds()
 	switch {
-	case string(a.Aud) != i.o.Base && string(a.Aud) != i.o.Base+"/token":
-		return badClient("the client_assertion's aud must be %s/token", i.o.Base)
+	case string(a.Aud) != i.options.Base && string(a.Aud) != i.options.Base+"/token":
+		return badClient("the client_assertion's aud must be %s/token", i.options.Base)
 	case a.Exp == nil:
 		return badClient("the client_assertion has no exp")
 	case *a.Exp+leeway <= at:
@@ -201,17 +201,17 @@ func (i *Issuer) timely(a assertion, now time.Time) error {
 	return nil
 }
 
-// once records a JWT's ID until ends. It returns replayed if the ID is already recorded.
-func (i *Issuer) once(id string, now, ends time.Time, replayed error) error {
-	if until, used := i.seen[id]; used && until.After(now) {
+// rejectReplay records a JWT's ID until ends. It returns replayed if the ID is already recorded.
+func (i *Issuer) rejectReplay(id string, now, ends time.Time, replayed error) error {
+	if until, used := i.usedJTIs[id]; used && until.After(now) {
 		return replayed
 	}
-	if len(i.seen) >= maxJTIs {
-		maps.DeleteFunc(i.seen, func(_ string, until time.Time) bool { return !until.After(now) })
-		if len(i.seen) >= maxJTIs {
+	if len(i.usedJTIs) >= maxJTIs {
+		maps.DeleteFunc(i.usedJTIs, func(_ string, until time.Time) bool { return !until.After(now) })
+		if len(i.usedJTIs) >= maxJTIs {
 			return refuse(http.StatusServiceUnavailable, codeUnavailable, "too many requests: try again in a few minutes")
 		}
 	}
-	i.seen[id] = ends
+	i.usedJTIs[id] = ends
 	return nil
 }

@@ -22,8 +22,8 @@ func BenchmarkVerify(b *testing.B) {
 		key := jwkstest.NewKey(alg, "key-1")
 		others := []jwkstest.Key{key, jwkstest.NewKey("EdDSA", "key-0"), jwkstest.NewKey("ES256", "key-2")}
 		host := jwkstest.NewHost()
-		who := relay.Applicant{Name: "alpha", Key: host.Key.Public(), Challenge: "c"}
-		who.Proof = host.Proof(key.Sign(nil, host.Claims(fuzzIss, fuzzAud, fuzzNow)), fuzzAud, "c", fuzzNow)
+		applicant := relay.Applicant{Name: "alpha", Key: host.Key.Public(), Challenge: "c"}
+		applicant.Proof = host.Proof(key.Sign(nil, host.Claims(fuzzIss, fuzzAud, fuzzNow)), fuzzAud, "c", fuzzNow)
 		a := withKeys(b, others...)
 		set := jwkstest.Set(others...)
 		for _, v := range []struct {
@@ -31,10 +31,10 @@ func BenchmarkVerify(b *testing.B) {
 			verify func() bool
 		}{
 			{"ours", func() bool {
-				g, err := a.Authorize(context.Background(), who)
+				g, err := a.Authorize(context.Background(), applicant)
 				return err == nil && g.OK
 			}},
-			{"naive", func() bool { return naive(set, who) }},
+			{"naive", func() bool { return naive(set, applicant) }},
 		} {
 			b.Run(alg+"/"+v.name, func(b *testing.B) {
 				b.ReportAllocs()
@@ -49,7 +49,7 @@ func BenchmarkVerify(b *testing.B) {
 	}
 }
 
-func naive(set []byte, who relay.Applicant) bool {
+func naive(set []byte, applicant relay.Applicant) bool {
 	var p struct {
 		Token       string
 		Certificate struct {
@@ -58,7 +58,7 @@ func naive(set []byte, who relay.Applicant) bool {
 		}
 		CloudSig string `json:"cloud_sig"`
 	}
-	if json.Unmarshal(who.Proof, &p) != nil {
+	if json.Unmarshal(applicant.Proof, &p) != nil {
 		return false
 	}
 	keys, err := jwk.Parse(set)
@@ -72,7 +72,7 @@ func naive(set []byte, who relay.Applicant) bool {
 	}
 	cnf, _ := t.Get("cnf")
 	jkt, _ := cnf.(map[string]any)["jkt"].(string)
-	c, err := wire.VerifyCloudCertificate(p.Certificate.Payload, p.Certificate.Sig, who.Key)
+	c, err := wire.VerifyCloudCertificate(p.Certificate.Payload, p.Certificate.Sig, applicant.Key)
 	return err == nil && c.Aud == fuzzAud && c.CloudPub.Thumbprint() == jkt &&
-		wire.VerifyCloudProof(c.CloudPub, p.CloudSig, who.Challenge, who.Key, fuzzAud)
+		wire.VerifyCloudProof(c.CloudPub, p.CloudSig, applicant.Challenge, applicant.Key, fuzzAud)
 }

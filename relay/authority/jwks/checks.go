@@ -12,8 +12,8 @@ import (
 
 // Bounds of a token.
 const (
-	largestToken = 6 << 10
-	longestKid   = 128
+	maxTokenSize = 6 << 10
+	maxKidLength = 128
 	leeway       = 60 * time.Second // between the issuer's clock and ours
 )
 
@@ -23,9 +23,9 @@ const keysUnavailable = "KEYS_UNAVAILABLE"
 // check is one thing that must hold. Its code is stable; its text tells the
 // host's owner what to do and repeats nothing of what was sent.
 type check struct {
-	code  string
-	holds func(ctx context.Context, e *exam) bool
-	text  string
+	code   string
+	passes func(ctx context.Context, e *tokenCheck) bool
+	text   string
 }
 
 // accountChecks are made in this order; the first that fails decides. Each may
@@ -36,18 +36,18 @@ var accountChecks = []check{
 	{"TOKEN_SIZE", accountSize, "the token is empty or over 6 KiB"},
 	{"TOKEN_FORM", accountForm, "the token is not an access token in the compact form of a JWS"},
 	{"TOKEN_CRIT", noExtensions, "the token asks for an extension that is not known here"},
-	{"TOKEN_ALG", algorithm, "the token must be signed with EdDSA or ES256, or with RS256 or PS256"},
+	{"TOKEN_ALG", algorithmSupported, "the token must be signed with EdDSA or ES256, or with RS256 or PS256"},
 	{"TOKEN_KID", keyNamed, "the token does not name its key in at most 128 characters"},
 	{keysUnavailable, keysUsable, "the relay cannot get the keys of the accounts issuer; try again in a few minutes"},
 	{"TOKEN_KEY", keyKnown, "the accounts issuer has no such key; get a fresh token and try again in a minute"},
-	{"TOKEN_SIGNATURE", signature, "the token is not signed by the key that it names"},
-	{"TOKEN_ISSUER", issuer, "the token is of another issuer than this relay's"},
-	{"TOKEN_AUDIENCE", audience, "the token is not for this relay alone; ask for one with the relay's URL as its resource"},
+	{"TOKEN_SIGNATURE", signatureValid, "the token is not signed by the key that it names"},
+	{"TOKEN_ISSUER", issuerMatches, "the token is of another issuer than this relay's"},
+	{"TOKEN_AUDIENCE", audienceMatches, "the token is not for this relay alone; ask for one with the relay's URL as its resource"},
 	{"TOKEN_EXPIRED", notExpired, "the token is over; get a fresh one"},
 	{"TOKEN_EARLY", notEarly, "the token is of the future; compare the clocks of the issuer and the relay"},
-	{"TOKEN_LIFETIME", lifetime, "the token must live for 15 minutes at most"},
+	{"TOKEN_LIFETIME", lifetimeAllowed, "the token must live for 15 minutes at most"},
 	{"TOKEN_CLAIMS", accountClaims, "the token lacks one of exp, iat, sub, account, org, client_id and jti, or one is not fit to keep"},
-	{"TOKEN_BINDING", bound, "the token is bound to another cloud key"},
+	{"TOKEN_BINDING", boundToCloudKey, "the token is bound to another cloud key"},
 	{"CERTIFICATE_BAD", certificateRead, "the certificate is not one of a cloud key"},
 	{"CERTIFICATE_HOST", certificateHost, "the certificate is another host's"},
 	{"CERTIFICATE_AUDIENCE", certificateAudience, "the certificate is for another relay; make one for this relay's URL"},
@@ -55,97 +55,101 @@ var accountChecks = []check{
 	{"CLOUD_PROOF", cloudKeyHeld, "the cloud key has not signed this challenge"},
 }
 
-// exam is one proof or one deny token under examination: what was sent, and what
+// tokenCheck is one proof or one deny token under examination: what was sent, and what
 // the checks so far have read of it.
-type exam struct {
+type tokenCheck struct {
 	issuer         string
 	audience       string
 	extraAudiences []string
 	now            time.Time
 	keys           *keySet
 
-	who   relay.Applicant
-	proof proof
-	text  string // of the token
-	token token
-	key   publicKey
-	known bool // key is the one that the token names
-	cert  *certificate
-	deny  []relay.DenyEntry
+	applicant relay.Applicant
+	proof     proof
+	rawToken  string // of the token
+	token     token
+	key       publicKey
+	known     bool // key is the one that the token names
+	cert      *certificate
+	deny      []relay.DenyEntry
 }
 
-func (a *Authority) exam() *exam {
-	return &exam{issuer: a.issuer, audience: a.audience, extraAudiences: a.extraAudiences, now: a.now(), keys: a.keys}
+func (a *Authority) newTokenCheck() *tokenCheck {
+	return &tokenCheck{issuer: a.issuer, audience: a.audience, extraAudiences: a.extraAudiences, now: a.now(), keys: a.keys}
 }
 
 // firstFailed is the first check that does not hold, or nil.
-func firstFailed(ctx context.Context, checks []check, e *exam) *check {
+func firstFailed(ctx context.Context, checks []check, e *tokenCheck) *check {
 	for i := range checks {
-		if !checks[i].holds(ctx, e) {
+		if !checks[i].passes(ctx, e) {
 			return &checks[i]
 		}
 	}
 	return nil
 }
 
-func proofSent(_ context.Context, e *exam) bool { return !none(e.who.Proof) }
+func proofSent(_ context.Context, e *tokenCheck) bool { return !isAbsent(e.applicant.Proof) }
 
-func proofRead(_ context.Context, e *exam) (ok bool) {
-	e.proof, ok = readProof([]byte(e.who.Proof))
-	e.text = e.proof.token
+func proofRead(_ context.Context, e *tokenCheck) (ok bool) {
+	e.proof, ok = readProof([]byte(e.applicant.Proof))
+	e.rawToken = e.proof.token
 	return ok
 }
 
-func accountSize(_ context.Context, e *exam) bool {
-	return e.text != "" && len(e.text) <= largestToken
+func accountSize(_ context.Context, e *tokenCheck) bool {
+	return e.rawToken != "" && len(e.rawToken) <= maxTokenSize
 }
 
 // accountForm refuses tokens of another type, such as deny tokens. typ is a media type:
 // case does not matter, and "application/" may be omitted (RFC 7515 §4.1.9).
-func accountForm(_ context.Context, e *exam) (ok bool) {
-	e.token, ok = readToken(e.text)
+func accountForm(_ context.Context, e *tokenCheck) (ok bool) {
+	e.token, ok = readToken(e.rawToken)
 	typ := e.token.header.typ
-	subtype := strings.TrimPrefix(strings.ToLower(typ.s), "application/")
-	return ok && (!typ.sent || subtype == "jwt" || subtype == "at+jwt")
+	subtype := strings.TrimPrefix(strings.ToLower(typ.value), "application/")
+	return ok && (!typ.present || subtype == "jwt" || subtype == "at+jwt")
 }
 
-func noExtensions(_ context.Context, e *exam) bool { return !e.token.header.extended }
+func noExtensions(_ context.Context, e *tokenCheck) bool { return !e.token.header.extended }
 
-func algorithm(_ context.Context, e *exam) bool {
-	_, ok := verifiers[e.token.header.alg.s]
+func algorithmSupported(_ context.Context, e *tokenCheck) bool {
+	_, ok := verifiers[e.token.header.alg.value]
 	return ok
 }
 
-func keyNamed(_ context.Context, e *exam) bool { return validKid(e.token.header.kid) }
+func keyNamed(_ context.Context, e *tokenCheck) bool { return validKid(e.token.header.kid) }
 
-func validKid(kid text) bool { return kid.s != "" && wire.UTF16Len(kid.s) <= longestKid }
+func validKid(kid stringMember) bool {
+	return kid.value != "" && wire.UTF16Len(kid.value) <= maxKidLength
+}
 
 // keysUsable finds the key, and fetches the set for it if that may help.
-func keysUsable(ctx context.Context, e *exam) (usable bool) {
-	e.key, e.known, usable = e.keys.find(ctx, e.token.header.kid.s)
+func keysUsable(ctx context.Context, e *tokenCheck) (usable bool) {
+	e.key, e.known, usable = e.keys.findKey(ctx, e.token.header.kid.value)
 	return usable
 }
 
 // keyKnown also holds the algorithm to the key: a token never chooses how its key
 // is used.
-func keyKnown(_ context.Context, e *exam) bool {
-	return e.known && e.key.allows(e.token.header.alg.s)
+func keyKnown(_ context.Context, e *tokenCheck) bool {
+	return e.known && e.key.allowsAlgorithm(e.token.header.alg.value)
 }
 
-func signature(_ context.Context, e *exam) bool {
-	return e.key.verify(e.token.header.alg.s, e.token.signed, e.token.sig)
+func signatureValid(_ context.Context, e *tokenCheck) bool {
+	return e.key.verifySignature(e.token.header.alg.value, e.token.signed, e.token.sig)
 }
 
-func issuer(_ context.Context, e *exam) bool { return e.token.claims.iss.s == e.issuer }
+func issuerMatches(_ context.Context, e *tokenCheck) bool {
+	return e.token.claims.iss.value == e.issuer
+}
 
-// audience requires the relay's URL once, and beside it only audiences that the operator listed.
-func audience(_ context.Context, e *exam) bool {
+// audienceMatches requires the relay's URL once, and beside it only audiences that the operator listed.
+func audienceMatches(_ context.Context, e *tokenCheck) bool {
 	aud := e.token.claims.aud
 	i := slices.Index(aud, e.audience)
 	return i >= 0 && !slices.Contains(aud[i+1:], e.audience) && len(e.unlistedAudiences()) == 0
 }
 
-func (e *exam) unlistedAudiences() []string {
+func (e *tokenCheck) unlistedAudiences() []string {
 	return slices.DeleteFunc(slices.Clone(e.token.claims.aud), func(aud string) bool {
 		return aud == e.audience || slices.Contains(e.extraAudiences, aud)
 	})
@@ -153,36 +157,38 @@ func (e *exam) unlistedAudiences() []string {
 
 // Dates that are missing or no numbers are left to the check of the claims.
 
-func notExpired(_ context.Context, e *exam) bool {
+func notExpired(_ context.Context, e *tokenCheck) bool {
 	exp := e.token.claims.exp
-	return !exp.is || e.now.Before(exp.at.Add(leeway))
+	return !exp.valid || e.now.Before(exp.at.Add(leeway))
 }
 
-func notEarly(_ context.Context, e *exam) bool {
+func notEarly(_ context.Context, e *tokenCheck) bool {
 	latest := e.now.Add(leeway)
 	c := e.token.claims
 	return !c.iat.at.After(latest) && !c.nbf.at.After(latest)
 }
 
-func lifetime(_ context.Context, e *exam) bool {
+func lifetimeAllowed(_ context.Context, e *tokenCheck) bool {
 	c := e.token.claims
 	life := c.exp.at.Sub(c.iat.at)
-	return !c.exp.is || !c.iat.is || 0 < life && life <= relay.LongestSession
+	return !c.exp.valid || !c.iat.valid || 0 < life && life <= relay.LongestSession
 }
 
-func accountClaims(_ context.Context, e *exam) bool { return len(e.token.claims.invalid()) == 0 }
+func accountClaims(_ context.Context, e *tokenCheck) bool {
+	return len(e.token.claims.invalidClaims()) == 0
+}
 
-// invalid returns the names of the claims of an account token that are missing or malformed.
-func (c claims) invalid() (names []string) {
+// invalidClaims returns the names of the claims of an account token that are missing or malformed.
+func (c claims) invalidClaims() (names []string) {
 	for _, claim := range []struct {
 		name  string
 		valid bool
 	}{
-		{"exp", c.exp.is}, {"iat", c.iat.is}, {"nbf", c.nbf.is || !c.nbf.sent},
-		{"sub", c.sub.plain()}, {"account", c.account.plain()}, {"org", c.org.plain()},
-		{"client_id", c.client().plain()},
+		{"exp", c.exp.valid}, {"iat", c.iat.valid}, {"nbf", c.nbf.valid || !c.nbf.present},
+		{"sub", c.sub.isStorable()}, {"account", c.account.isStorable()}, {"org", c.org.isStorable()},
+		{"client_id", c.clientName().isStorable()},
 		// RFC 9068 requires client_id and jti. Auth0's default profile has azp and no jti.
-		{"jti", c.jti.plain() || !c.jti.sent && !c.clientID.sent && c.azp.sent},
+		{"jti", c.jti.isStorable() || !c.jti.present && !c.clientID.present && c.azp.present},
 	} {
 		if !claim.valid {
 			names = append(names, claim.name)
@@ -191,19 +197,21 @@ func (c claims) invalid() (names []string) {
 	return names
 }
 
-// client returns client_id, or azp if client_id is absent.
-func (c claims) client() text {
-	if c.clientID.sent {
+// clientName returns client_id, or azp if client_id is absent.
+func (c claims) clientName() stringMember {
+	if c.clientID.present {
 		return c.clientID
 	}
 	return c.azp
 }
 
-func (c claims) dated() bool { return c.exp.is && c.iat.is && (c.nbf.is || !c.nbf.sent) }
+func (c claims) hasValidDates() bool {
+	return c.exp.valid && c.iat.valid && (c.nbf.valid || !c.nbf.present)
+}
 
-// certificate reads the certificate once: the token is bound to a key that only
+// parsedCertificate reads the certificate once: the token is bound to a key that only
 // it tells.
-func (e *exam) certificate() certificate {
+func (e *tokenCheck) parsedCertificate() certificate {
 	if e.cert == nil {
 		c := readCertificate(e.proof.payload, e.proof.sig)
 		e.cert = &c
@@ -211,21 +219,25 @@ func (e *exam) certificate() certificate {
 	return *e.cert
 }
 
-// bound leaves a certificate that cannot be read to the next check.
-func bound(_ context.Context, e *exam) bool {
-	jkt, c := e.token.claims.jkt, e.certificate()
-	return jkt.is && (!c.read || jkt.s == c.cloud.Thumbprint())
+// boundToCloudKey leaves a certificate that cannot be read to the next check.
+func boundToCloudKey(_ context.Context, e *tokenCheck) bool {
+	jkt, c := e.token.claims.jkt, e.parsedCertificate()
+	return jkt.valid && (!c.wellFormed || jkt.value == c.cloud.Thumbprint())
 }
 
-func certificateRead(_ context.Context, e *exam) bool { return e.certificate().read }
+func certificateRead(_ context.Context, e *tokenCheck) bool { return e.parsedCertificate().wellFormed }
 
-func certificateHost(_ context.Context, e *exam) bool { return e.certificate().host == e.who.Key }
+func certificateHost(_ context.Context, e *tokenCheck) bool {
+	return e.parsedCertificate().host == e.applicant.Key
+}
 
-func certificateAudience(_ context.Context, e *exam) bool { return e.certificate().aud == e.audience }
+func certificateAudience(_ context.Context, e *tokenCheck) bool {
+	return e.parsedCertificate().aud == e.audience
+}
 
-func certificateSigned(_ context.Context, e *exam) bool { return e.certificate().signed }
+func certificateSigned(_ context.Context, e *tokenCheck) bool { return e.parsedCertificate().signed }
 
 // cloudKeyHeld is what a token and a certificate that were both stolen lack.
-func cloudKeyHeld(_ context.Context, e *exam) bool {
-	return wire.VerifyCloudProof(e.certificate().cloud, e.proof.cloudSig, e.who.Challenge, e.who.Key, e.audience)
+func cloudKeyHeld(_ context.Context, e *tokenCheck) bool {
+	return wire.VerifyCloudProof(e.parsedCertificate().cloud, e.proof.cloudSig, e.applicant.Challenge, e.applicant.Key, e.audience)
 }

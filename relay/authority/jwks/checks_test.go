@@ -70,14 +70,14 @@ func (a *attempt) applicant(r *rig) relay.Applicant {
 	if a.proof != nil {
 		a.proof(proof)
 	}
-	who := r.applicant(jwkstest.Marshal(proof))
+	applicant := r.applicant(jwkstest.Marshal(proof))
 	if a.raw != "" {
-		who.Proof = json.RawMessage(a.raw)
+		applicant.Proof = json.RawMessage(a.raw)
 	}
 	if a.who != nil {
-		a.who(&who)
+		a.who(&applicant)
 	}
-	return who
+	return applicant
 }
 
 func header(name string, value any) func(*rig, *attempt) {
@@ -101,9 +101,9 @@ func payload(name string, value any) func(*rig, *attempt) {
 	return func(_ *rig, a *attempt) { a.payload = obj{name: value} }
 }
 
-// text makes the token of a header and claims as they are written here, ISS and
+// stringMember makes the token of a header and claims as they are written here, ISS and
 // AUD and the like put in.
-func text(head, body string) func(*rig, *attempt) {
+func stringMember(head, body string) func(*rig, *attempt) {
 	return func(r *rig, a *attempt) {
 		whole := string(jwkstest.Marshal(a.claims))
 		a.token = a.key.SignText([]byte(head), []byte(strings.ReplaceAll(body, "CLAIMS", whole[1:len(whole)-1])))
@@ -184,22 +184,22 @@ func TestChecks(t *testing.T) {
 		{"typ of an id token", header("typ", "id_token"), "TOKEN_FORM"},
 		{"typ a number", header("typ", 1), "TOKEN_FORM"},
 		{"typ empty", header("typ", ""), "TOKEN_FORM"},
-		{"a member of the header twice", text(`{"alg":"EdDSA","kid":"ed-1","kid":"ed-1"}`, `{CLAIMS}`), "TOKEN_FORM"},
-		{"a claim twice", text(goodHead, `{CLAIMS,"iat":1}`), "TOKEN_FORM"},
-		{"a claim twice, escaped", text(goodHead, `{CLAIMS,"i\u0061t":1}`), "TOKEN_FORM"},
-		{"a lone surrogate", text(goodHead, `{CLAIMS,"note":"\ud800"}`), "TOKEN_FORM"},
-		{"no UTF-8", text(goodHead, "{CLAIMS,\"note\":\"\xff\"}"), "TOKEN_FORM"},
-		{"data after the claims", text(goodHead, `{CLAIMS} {}`), "TOKEN_FORM"},
-		{"claims null", text(goodHead, `null`), "TOKEN_FORM"},
-		{"claims a list", text(goodHead, `[{CLAIMS}]`), "TOKEN_FORM"},
-		{"a header that is null", text(`null`, `{CLAIMS}`), "TOKEN_FORM"},
-		{"white space in the claims", text(goodHead, " {CLAIMS}\n"), ""},
-		{"names of another case", text(goodHead, `{CLAIMS,"ISS":"x","Exp":1,"AUD":2}`), ""},
+		{"a member of the header twice", stringMember(`{"alg":"EdDSA","kid":"ed-1","kid":"ed-1"}`, `{CLAIMS}`), "TOKEN_FORM"},
+		{"a claim twice", stringMember(goodHead, `{CLAIMS,"iat":1}`), "TOKEN_FORM"},
+		{"a claim twice, escaped", stringMember(goodHead, `{CLAIMS,"i\u0061t":1}`), "TOKEN_FORM"},
+		{"a lone surrogate", stringMember(goodHead, `{CLAIMS,"note":"\ud800"}`), "TOKEN_FORM"},
+		{"no UTF-8", stringMember(goodHead, "{CLAIMS,\"note\":\"\xff\"}"), "TOKEN_FORM"},
+		{"data after the claims", stringMember(goodHead, `{CLAIMS} {}`), "TOKEN_FORM"},
+		{"claims null", stringMember(goodHead, `null`), "TOKEN_FORM"},
+		{"claims a list", stringMember(goodHead, `[{CLAIMS}]`), "TOKEN_FORM"},
+		{"a header that is null", stringMember(`null`, `{CLAIMS}`), "TOKEN_FORM"},
+		{"white space in the claims", stringMember(goodHead, " {CLAIMS}\n"), ""},
+		{"names of another case", stringMember(goodHead, `{CLAIMS,"ISS":"x","Exp":1,"AUD":2}`), ""},
 
 		{"crit", header("crit", []string{"exp"}), "TOKEN_CRIT"},
 		{"an unknown crit", header("crit", []string{"urn:example:x"}), "TOKEN_CRIT"},
 		{"an empty crit", header("crit", []string{}), "TOKEN_CRIT"},
-		{"crit null", text(`{"alg":"EdDSA","kid":"ed-1","crit":null}`, `{CLAIMS}`), "TOKEN_CRIT"},
+		{"crit null", stringMember(`{"alg":"EdDSA","kid":"ed-1","crit":null}`, `{CLAIMS}`), "TOKEN_CRIT"},
 
 		{"no alg", header("alg", nil), "TOKEN_ALG"},
 		{"alg a number", header("alg", 1), "TOKEN_ALG"},
@@ -251,8 +251,8 @@ func TestChecks(t *testing.T) {
 		{"iat a text", claim("iat", wire.FormatTime(t0)), "TOKEN_CLAIMS"},
 		{"iat negative", claim("iat", -1), "TOKEN_CLAIMS"},
 		{"nbf a text", claim("nbf", "now"), "TOKEN_CLAIMS"},
-		{"nbf null", text(goodHead, `{CLAIMS,"nbf":null}`), "TOKEN_CLAIMS"},
-		{"nbf beyond all", text(goodHead, `{CLAIMS,"nbf":1e300}`), "TOKEN_CLAIMS"},
+		{"nbf null", stringMember(goodHead, `{CLAIMS,"nbf":null}`), "TOKEN_CLAIMS"},
+		{"nbf beyond all", stringMember(goodHead, `{CLAIMS,"nbf":1e300}`), "TOKEN_CLAIMS"},
 
 		{"no cnf", claim("cnf", nil), "TOKEN_BINDING"},
 		{"cnf a text", claim("cnf", "jkt"), "TOKEN_BINDING"},
@@ -368,8 +368,8 @@ func TestStolen(t *testing.T) {
 		{"and a signature of one's own",
 			jwkstest.Marshal(obj{"token": p.Token, "certificate": certify(r.host.Cloud.Public()), "cloud_sig": sign}), "CLOUD_PROOF"},
 	} {
-		who := relay.Applicant{Name: "alpha", Key: thief.Key.Public(), Challenge: challenge, Proof: c.proof}
-		if got := r.code(who); got != c.want {
+		applicant := relay.Applicant{Name: "alpha", Key: thief.Key.Public(), Challenge: challenge, Proof: c.proof}
+		if got := r.code(applicant); got != c.want {
 			t.Errorf("%s: got %q; want %q", c.name, got, c.want)
 		}
 	}

@@ -16,9 +16,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// largestList is how large a deny list may be that is pulled; the body of a pushed
+// maxDenyListSize is how large a deny list may be that is pulled; the body of a pushed
 // one is bounded by the server.
-const largestList = 1 << 20
+const maxDenyListSize = 1 << 20
 
 // denyType is the typ header of a deny token.
 const denyType = "mbx-deny+jwt"
@@ -28,21 +28,21 @@ var denyChecks = []check{
 	{"TOKEN_SIZE", denySize, "the deny token is empty or over 1 MiB"},
 	{"TOKEN_FORM", denyForm, "the deny token is not a JWS in compact form with the type mbx-deny+jwt"},
 	{"TOKEN_CRIT", noExtensions, "the deny token asks for an extension that is not known here"},
-	{"TOKEN_ALG", algorithm, "the deny token must be signed with EdDSA or ES256, or with RS256 or PS256"},
+	{"TOKEN_ALG", algorithmSupported, "the deny token must be signed with EdDSA or ES256, or with RS256 or PS256"},
 	{"TOKEN_KID", keyNamed, "the deny token does not name its key in at most 128 characters"},
 	{keysUnavailable, keysUsable, "the relay cannot get the keys of the accounts issuer; try again in a few minutes"},
 	{"TOKEN_KEY", keyKnown, "the accounts issuer has no such key; publish it and try again in a minute"},
-	{"TOKEN_SIGNATURE", signature, "the deny token is not signed by the key that it names"},
-	{"TOKEN_ISSUER", issuer, "the deny token is of another issuer than this relay's"},
-	{"TOKEN_AUDIENCE", audience, "the deny token is not for this relay alone"},
+	{"TOKEN_SIGNATURE", signatureValid, "the deny token is not signed by the key that it names"},
+	{"TOKEN_ISSUER", issuerMatches, "the deny token is of another issuer than this relay's"},
+	{"TOKEN_AUDIENCE", audienceMatches, "the deny token is not for this relay alone"},
 	{"TOKEN_EXPIRED", denyNotExpired, "the deny token is over; sign a fresh one"},
 	{"TOKEN_EARLY", notEarly, "the deny token is of the future; compare the clocks of the issuer and the relay"},
 	{"TOKEN_CLAIMS", denyClaims, "the deny token needs exp and iat in seconds and a jti of at most 200 printable characters"},
 	{"DENY_ENTRIES", denyEntries, "each entry of deny needs a host_fp or a client_id, and its reason and until must be as the protocol says"},
 }
 
-// kindOf is what sort of refusal a check of a deny token is (protocol §7).
-func kindOf(code string) relay.Kind {
+// denyErrorKind is what sort of refusal a check of a deny token is (protocol §7).
+func denyErrorKind(code string) relay.Kind {
 	switch code {
 	case "TOKEN_ALG", "TOKEN_KID", "TOKEN_KEY", "TOKEN_SIGNATURE", "TOKEN_ISSUER", "TOKEN_AUDIENCE":
 		return relay.Unauthorized
@@ -52,25 +52,27 @@ func kindOf(code string) relay.Kind {
 	return relay.BadRequest
 }
 
-func denySize(_ context.Context, e *exam) bool { return e.text != "" && len(e.text) <= largestList }
+func denySize(_ context.Context, e *tokenCheck) bool {
+	return e.rawToken != "" && len(e.rawToken) <= maxDenyListSize
+}
 
-func denyForm(_ context.Context, e *exam) (ok bool) {
-	e.token, ok = readToken(e.text)
-	return ok && e.token.header.typ.s == denyType
+func denyForm(_ context.Context, e *tokenCheck) (ok bool) {
+	e.token, ok = readToken(e.rawToken)
+	return ok && e.token.header.typ.value == denyType
 }
 
 // denyNotExpired has no leeway: from exp on a list may be forgotten, and must not
 // be taken a second time.
-func denyNotExpired(_ context.Context, e *exam) bool {
+func denyNotExpired(_ context.Context, e *tokenCheck) bool {
 	exp := e.token.claims.exp
-	return !exp.is || e.now.Before(exp.at)
+	return !exp.valid || e.now.Before(exp.at)
 }
 
-func denyClaims(_ context.Context, e *exam) bool {
-	return e.token.claims.dated() && e.token.claims.jti.plain()
+func denyClaims(_ context.Context, e *tokenCheck) bool {
+	return e.token.claims.hasValidDates() && e.token.claims.jti.isStorable()
 }
 
-func denyEntries(_ context.Context, e *exam) bool {
+func denyEntries(_ context.Context, e *tokenCheck) bool {
 	doc := e.token.claims.deny
 	var all []jsontext.Value
 	if doc.Kind() != '[' || wire.Decode(doc, &all) != nil {
@@ -99,16 +101,16 @@ func readEntry(doc jsontext.Value) (relay.DenyEntry, bool) {
 	if !decodeObject(doc, &m) {
 		return relay.DenyEntry{}, false
 	}
-	fp, client, reason := textOf(m.HostFP), textOf(m.ClientID), textOf(m.Reason)
+	fp, client, reason := readString(m.HostFP), readString(m.ClientID), readString(m.Reason)
 	until, ok := readUntil(m.Until)
 	if !ok ||
-		!fp.sent && !client.sent ||
-		fp.sent && !isFingerprint(fp.s) ||
-		client.sent && !client.plain() ||
-		reason.sent && !reason.is {
+		!fp.present && !client.present ||
+		fp.present && !isFingerprint(fp.value) ||
+		client.present && !client.isStorable() ||
+		reason.present && !reason.valid {
 		return relay.DenyEntry{}, false
 	}
-	return relay.DenyEntry{HostFP: fp.s, ClientID: client.s, Reason: wire.Cut(reason.s, longestText), Until: until}, true
+	return relay.DenyEntry{HostFP: fp.value, ClientID: client.value, Reason: wire.Cut(reason.value, maxTextLength), Until: until}, true
 }
 
 func isFingerprint(s string) bool {
@@ -120,44 +122,44 @@ func isFingerprint(s string) bool {
 func readUntil(v jsontext.Value) (time.Time, bool) {
 	switch v.Kind() {
 	case '0':
-		d := dateOf(v)
+		d := readDate(v)
 		return d.at, d.whole
 	case '"':
-		at, err := wire.ParseTime(textOf(v).s)
+		at, err := wire.ParseTime(readString(v).value)
 		return at, err == nil && at.Unix() > 0
 	}
 	return time.Time{}, v == nil
 }
 
-// denials is the deny list that is pulled.
-type denials struct {
-	url string
-	web *web
+// denyListFetcher is the deny list that is pulled.
+type denyListFetcher struct {
+	url     string
+	fetcher *fetcher
 
 	mu      sync.Mutex
-	handed  pulled // out, and not known to be taken
-	current pulled // the last one that was
+	pending listVersion // out, and not known to be taken
+	applied listVersion // the last one that was
 }
 
-// pulled is a list as it was fetched.
-type pulled struct {
+// listVersion is a list as it was fetched.
+type listVersion struct {
 	hash [32]byte
 	etag string
 }
 
 const (
-	unchanged = trouble("the server returned HTTP 304 to a request without an ETag")
-	emptyList = trouble("the response is empty")
+	errUnexpected304 = fetchError("the server returned HTTP 304 to a request without an ETag")
+	errEmptyList     = fetchError("the response is empty")
 )
 
-func (d *denials) fetch(ctx context.Context) (string, error) {
+func (d *denyListFetcher) fetchList(ctx context.Context) (string, error) {
 	if d.url == "" {
 		return "", nil
 	}
 	d.mu.Lock()
-	etag := d.current.etag
+	etag := d.applied.etag
 	d.mu.Unlock()
-	got, err := d.web.get(ctx, d.url, etag, largestList)
+	got, err := d.fetcher.get(ctx, d.url, etag, maxDenyListSize)
 	token := string(bytes.TrimSpace(got.body))
 	if err == nil && got.status == http.StatusNotModified && etag != "" {
 		return "", nil
@@ -165,14 +167,14 @@ func (d *denials) fetch(ctx context.Context) (string, error) {
 	if err = cmp.Or(err, listError(got.status, token)); err != nil {
 		return "", fmt.Errorf("fetch the deny list: %w", err)
 	}
-	list := pulled{hash: wire.Hash([]byte(token)), etag: sendable(got.etag)}
+	list := listVersion{hash: wire.Hash([]byte(token)), etag: sanitiseETag(got.etag)}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if list.hash == d.current.hash {
-		d.current = list
+	if list.hash == d.applied.hash {
+		d.applied = list
 		return "", nil
 	}
-	d.handed = list
+	d.pending = list
 	return token, nil
 }
 
@@ -180,27 +182,27 @@ func (d *denials) fetch(ctx context.Context) (string, error) {
 func listError(status int, token string) error {
 	switch {
 	case status == http.StatusNotModified:
-		return unchanged
+		return errUnexpected304
 	case status != http.StatusOK:
 		return badStatus(status)
 	case token == "":
-		return emptyList
+		return errEmptyList
 	}
 	return nil
 }
 
-// sendable is an ETag that can be sent back. Without one the list is fetched again.
-func sendable(etag string) string {
+// sanitiseETag is an ETag that can be sent back. Without one the list is fetched again.
+func sanitiseETag(etag string) string {
 	if len(etag) > 1<<10 || strings.ContainsFunc(etag, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return ""
 	}
 	return etag
 }
 
-func (d *denials) taken(token string) {
+func (d *denyListFetcher) markApplied(token string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.handed.hash == wire.Hash([]byte(token)) {
-		d.current, d.handed = d.handed, pulled{}
+	if d.pending.hash == wire.Hash([]byte(token)) {
+		d.applied, d.pending = d.pending, listVersion{}
 	}
 }

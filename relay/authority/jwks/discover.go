@@ -20,31 +20,31 @@ const (
 )
 
 const (
-	noMetadata  = trouble("the issuer has no discovery document: check MBX_RELAY_ISSUER, or set MBX_RELAY_JWKS_URL")
-	otherIssuer = trouble("the discovery document names a different issuer: " +
+	errNoMetadata     = fetchError("the issuer has no discovery document: check MBX_RELAY_ISSUER, or set MBX_RELAY_JWKS_URL")
+	errIssuerMismatch = fetchError("the discovery document names a different issuer: " +
 		"set MBX_RELAY_ISSUER to its issuer value exactly, including any trailing slash")
-	otherSlash = trouble("the discovery document's issuer differs from MBX_RELAY_ISSUER only in a trailing slash: add or remove it")
-	noKeysURL  = trouble("the discovery document has no jwks_uri: set MBX_RELAY_JWKS_URL")
-	badKeysURL = trouble("the discovery document's jwks_uri is not allowed: " +
+	errIssuerSlash = fetchError("the discovery document's issuer differs from MBX_RELAY_ISSUER only in a trailing slash: add or remove it")
+	errNoKeysURL   = fetchError("the discovery document has no jwks_uri: set MBX_RELAY_JWKS_URL")
+	errBadKeysURL  = fetchError("the discovery document's jwks_uri is not allowed: " +
 		"it must be an https URL without credentials or a fragment, and on loopback only if the issuer is")
 )
 
-// fetch returns the issuer's keys, and their URL if it came from discovery.
+// fetchKeys returns the issuer's keys, and their URL if it came from discovery.
 //
 // Every fetch starts at the configured URL and repeats discovery, so a jwks_uri that
 // moves is followed even while the old one still responds. The last discovered URL is
 // used on its own only during an outage of the steps that lead to it.
-func (s *keySet) fetch(ctx context.Context) (keys map[string]publicKey, discovered string, err error) {
-	search, cancel := context.WithTimeout(ctx, fetchTime) // for all steps but the last
+func (s *keySet) fetchKeys(ctx context.Context) (keys map[string]publicKey, discovered string, err error) {
+	search, cancel := context.WithTimeout(ctx, fetchTimeout) // for all steps but the last
 	defer cancel()
-	keys, err = s.web.keySet(search, s.url)
+	keys, err = s.fetcher.getKeySet(search, s.url)
 	if err == nil || !s.discover {
 		return keys, "", err
 	}
-	if absent(err) {
+	if isNoKeySet(err) {
 		first := err
-		if discovered, err = s.web.discoverKeysURL(search, s.issuer); errors.Is(err, noMetadata) {
-			err = trouble("no key set at the default URL ("+first.Error()+"), and ") + noMetadata
+		if discovered, err = s.fetcher.discoverKeysURL(search, s.issuer); errors.Is(err, errNoMetadata) {
+			err = fetchError("no key set at the default URL ("+first.Error()+"), and ") + errNoMetadata
 		}
 	}
 	if last := s.lastDiscovered(); isOutage(err) && last != "" {
@@ -53,7 +53,7 @@ func (s *keySet) fetch(ctx context.Context) (keys map[string]publicKey, discover
 	if err != nil {
 		return nil, "", err
 	}
-	keys, err = s.web.keySet(ctx, discovered)
+	keys, err = s.fetcher.getKeySet(ctx, discovered)
 	return keys, discovered, inStep("discovered jwks_uri", err)
 }
 
@@ -63,46 +63,46 @@ func (s *keySet) lastDiscovered() string {
 	return s.discovered
 }
 
-func (w *web) keySet(ctx context.Context, address string) (map[string]publicKey, error) {
-	doc, err := w.document(ctx, address, largestSet)
+func (w *fetcher) getKeySet(ctx context.Context, address string) (map[string]publicKey, error) {
+	doc, err := w.getDocument(ctx, address, maxKeySetSize)
 	if err != nil {
 		return nil, err
 	}
 	return readKeySet(doc)
 }
 
-// absent reports whether a server responded with something other than a key set.
+// isNoKeySet reports whether a server responded with something other than a key set.
 // Servers report an unknown path in many ways: 404, 403, a redirect to a login page,
 // or 200 with their home page. A key set that we reject is not absent.
-func absent(err error) bool {
-	var t trouble
-	return errors.As(err, &t) && !isOutage(err) && !slices.Contains([]trouble{tooMany, noKey, twice, notPublic}, t)
+func isNoKeySet(err error) bool {
+	var t fetchError
+	return errors.As(err, &t) && !isOutage(err) && !slices.Contains([]fetchError{errTooManyKeys, errNoUsableKey, errDuplicateKid, errPrivateKey}, t)
 }
 
 // discoverKeysURL returns the jwks_uri of the first valid discovery document.
 // Without one, it reports the first invalid document, or else an outage.
-func (w *web) discoverKeysURL(ctx context.Context, issuer string) (string, error) {
+func (w *fetcher) discoverKeysURL(ctx context.Context, issuer string) (string, error) {
 	var invalid, down error
 	for _, address := range metadataURLs(issuer) {
-		doc, err := w.document(ctx, address, maxMetadataSize)
+		doc, err := w.getDocument(ctx, address, maxMetadataSize)
 		switch {
 		case err == nil:
 			keysURL, err := readMetadata(doc, issuer)
 			if err == nil {
 				return keysURL, nil
 			}
-			if invalid == nil && !errors.Is(err, noMetadata) {
+			if invalid == nil && !errors.Is(err, errNoMetadata) {
 				invalid = err
 			}
 		case errors.Is(err, context.Canceled):
 			return "", err
 		case down == nil && isOutage(err):
-			down = outage{inStep("discovery document", err)}
+			down = outageError{inStep("discovery document", err)}
 		case invalid == nil && errors.As(err, new(tooLargeError)):
 			invalid = inStep("discovery document", err)
 		}
 	}
-	return "", cmp.Or(invalid, down, error(noMetadata))
+	return "", cmp.Or(invalid, down, error(errNoMetadata))
 }
 
 // metadataURLs lists where an issuer may publish its discovery document. OpenID
@@ -121,7 +121,7 @@ func metadataURLs(issuer string) []string {
 	return []string{origin + path + openID, origin + oauth + path, origin + path + oauth, origin + openID + path}
 }
 
-// readMetadata returns the jwks_uri of a discovery document. It returns noMetadata
+// readMetadata returns the jwks_uri of a discovery document. It returns errNoMetadata
 // if doc is not a discovery document at all.
 func readMetadata(doc []byte, issuer string) (string, error) {
 	var m struct {
@@ -129,18 +129,18 @@ func readMetadata(doc []byte, issuer string) (string, error) {
 		JWKSURI jsontext.Value `json:"jwks_uri"`
 	}
 	if !decodeObject(doc, &m) || m.Issuer == nil {
-		return "", noMetadata
+		return "", errNoMetadata
 	}
-	keysURL := textOf(m.JWKSURI).s
+	keysURL := readString(m.JWKSURI).value
 	switch {
-	case textOf(m.Issuer).s+"/" == issuer, textOf(m.Issuer).s == issuer+"/":
-		return "", otherSlash
-	case textOf(m.Issuer).s != issuer:
-		return "", otherIssuer
+	case readString(m.Issuer).value+"/" == issuer, readString(m.Issuer).value == issuer+"/":
+		return "", errIssuerSlash
+	case readString(m.Issuer).value != issuer:
+		return "", errIssuerMismatch
 	case keysURL == "":
-		return "", noKeysURL
+		return "", errNoKeysURL
 	case !allowedKeysURL(keysURL, issuer):
-		return "", badKeysURL
+		return "", errBadKeysURL
 	}
 	return keysURL, nil
 }
@@ -159,9 +159,9 @@ func onLoopback(address string) bool {
 
 // inStep prefixes a trouble with the step that caused it. Other errors are unchanged.
 func inStep(step string, err error) error {
-	var t trouble
+	var t fetchError
 	if errors.As(err, &t) {
-		return trouble(step+": ") + t
+		return fetchError(step+": ") + t
 	}
 	return err
 }

@@ -13,25 +13,25 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// explainer logs why a token with a valid signature was refused. Such a refusal
+// refusalLogger logs why a token with a valid signature was refused. Such a refusal
 // usually means that the issuer and the relay are configured differently, and the
 // response to the host does not show the values. Each code is logged at most once a
 // minute.
-type explainer struct {
+type refusalLogger struct {
 	log *slog.Logger
 
 	mu     sync.Mutex
 	logged map[string]time.Time // by code
 }
 
-func (x *explainer) explain(code string, e *exam) {
+func (x *refusalLogger) logRefusal(code string, e *tokenCheck) {
 	problem, attrs := diagnose(code, e)
-	if problem != "" && x.due(code, e.now) {
+	if problem != "" && x.shouldLog(code, e.now) {
 		x.log.LogAttrs(context.Background(), slog.LevelWarn, "token refused: "+problem, attrs...)
 	}
 }
 
-func (x *explainer) due(code string, now time.Time) bool {
+func (x *refusalLogger) shouldLog(code string, now time.Time) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if last := x.logged[code]; !now.Before(last) && now.Sub(last) < time.Minute {
@@ -42,12 +42,12 @@ func (x *explainer) due(code string, now time.Time) bool {
 }
 
 // diagnose describes a refusal for the operator, or returns "" if the code says enough.
-func diagnose(code string, e *exam) (problem string, attrs []slog.Attr) {
+func diagnose(code string, e *tokenCheck) (problem string, attrs []slog.Attr) {
 	c := e.token.claims
 	switch code {
 	case "TOKEN_ISSUER":
 		return "its iss must equal MBX_RELAY_ISSUER exactly, including any trailing slash",
-			[]slog.Attr{slog.String("iss", loggable(c.iss.s)), slog.String("expected", e.issuer)}
+			[]slog.Attr{slog.String("iss", loggable(c.iss.value)), slog.String("expected", e.issuer)}
 	case "TOKEN_AUDIENCE":
 		if unlisted := e.unlistedAudiences(); len(unlisted) > 0 && slices.Contains(c.aud, e.audience) {
 			return "it has an additional audience; to allow that, add it to MBX_RELAY_EXTRA_AUDIENCES",
@@ -59,12 +59,12 @@ func diagnose(code string, e *exam) (problem string, attrs []slog.Attr) {
 		return "its lifetime is out of range; change the access token lifetime at the issuer",
 			[]slog.Attr{slog.String("lifetime", c.exp.at.Sub(c.iat.at).String()), slog.String("limit", relay.LongestSession.String())}
 	case "TOKEN_CLAIMS":
-		if e.token.header.typ.s != denyType {
+		if e.token.header.typ.value != denyType {
 			return "claims are missing or invalid; add them at the issuer",
-				[]slog.Attr{slog.String("claims", strings.Join(c.invalid(), ","))}
+				[]slog.Attr{slog.String("claims", strings.Join(c.invalidClaims(), ","))}
 		}
 	case "TOKEN_BINDING":
-		if !c.jkt.is {
+		if !c.jkt.valid {
 			return "it has no cnf.jkt claim; enable DPoP at the issuer", nil
 		}
 	}
@@ -73,6 +73,6 @@ func diagnose(code string, e *exam) (problem string, attrs []slog.Attr) {
 
 // loggable escapes and shortens a claim, without adding quotation marks.
 func loggable(s string) string {
-	q := strconv.QuoteToASCII(wire.Cut(s, longestText))
+	q := strconv.QuoteToASCII(wire.Cut(s, maxTextLength))
 	return q[1 : len(q)-1]
 }

@@ -19,28 +19,28 @@ import (
 )
 
 const (
-	fetchTime     = 10 * time.Second // for all of an answer
-	mostRedirects = 3
+	fetchTimeout = 10 * time.Second // for all of an answer
+	maxRedirects = 3
 )
 
 const (
-	slow       = trouble("no response within 10 s")
-	elsewhere  = trouble("the server redirects to another host or scheme: configure the final URL")
-	redirected = trouble("the server redirects more than 3 times: configure the final URL")
-	untrusted  = trouble("the server's TLS certificate is not trusted")
-	nameless   = trouble("DNS lookup of the server failed")
-	brokeOff   = trouble("the connection closed before the response was complete")
-	noAnswer   = trouble("cannot connect to the server")
+	errTimeout          = fetchError("no response within 10 s")
+	errForeignRedirect  = fetchError("the server redirects to another host or scheme: configure the final URL")
+	errTooManyRedirects = fetchError("the server redirects more than 3 times: configure the final URL")
+	errUntrusted        = fetchError("the server's TLS certificate is not trusted")
+	errDNS              = fetchError("DNS lookup of the server failed")
+	errConnClosed       = fetchError("the connection closed before the response was complete")
+	errCannotConnect    = fetchError("cannot connect to the server")
 )
 
-func badStatus(status int) trouble {
-	return trouble("the server returned HTTP " + strconv.Itoa(status))
+func badStatus(status int) fetchError {
+	return fetchError("the server returned HTTP " + strconv.Itoa(status))
 }
 
 // tooLargeError reports a response that exceeds its size limit.
-type tooLargeError struct{ trouble }
+type tooLargeError struct{ fetchError }
 
-func (e tooLargeError) Unwrap() error { return e.trouble }
+func (e tooLargeError) Unwrap() error { return e.fetchError }
 
 // checkURL refuses addresses that anybody on the way could answer for. Its error
 // does not repeat the address, which may hold a password.
@@ -58,15 +58,15 @@ func checkURL(what, address string) error {
 	return nil
 }
 
-// web fetches what the issuer publishes: bounded in size and time, and from the
+// fetcher fetches what the issuer publishes: bounded in size and time, and from the
 // address that was set and no other.
-type web struct{ client *http.Client }
+type fetcher struct{ client *http.Client }
 
-func newWeb(transport http.RoundTripper) *web {
+func newFetcher(transport http.RoundTripper) *fetcher {
 	if transport == nil {
 		transport = outbound.Transport(&http.Transport{
-			DialContext:            (&net.Dialer{Timeout: fetchTime}).DialContext,
-			TLSHandshakeTimeout:    fetchTime,
+			DialContext:            (&net.Dialer{Timeout: fetchTimeout}).DialContext,
+			TLSHandshakeTimeout:    fetchTimeout,
 			TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12},
 			ForceAttemptHTTP2:      true,
 			DisableCompression:     true, // bounds are of what crosses the network
@@ -75,22 +75,22 @@ func newWeb(transport http.RoundTripper) *web {
 			MaxResponseHeaderBytes: 64 << 10,
 		})
 	}
-	return &web{&http.Client{Transport: transport, CheckRedirect: sameOrigin}}
+	return &fetcher{&http.Client{Transport: transport, CheckRedirect: sameOrigin}}
 }
 
 func sameOrigin(to *http.Request, via []*http.Request) error {
 	first := via[0].URL
 	if to.URL.Scheme != first.Scheme || !strings.EqualFold(to.URL.Host, first.Host) || to.URL.User != nil {
-		return elsewhere
+		return errForeignRedirect
 	}
-	if len(via) > mostRedirects {
-		return redirected
+	if len(via) > maxRedirects {
+		return errTooManyRedirects
 	}
 	return nil
 }
 
-// answer is what an address answered.
-type answer struct {
+// response is what an address answered.
+type response struct {
 	status int
 	etag   string
 	body   []byte // of a 200
@@ -98,50 +98,50 @@ type answer struct {
 
 // get fetches an address. Its errors are troubles, or that of a ctx that was
 // cancelled.
-func (w *web) get(ctx context.Context, address, etag string, most int64) (answer, error) {
-	within, cancel := context.WithTimeout(ctx, fetchTime)
+func (w *fetcher) get(ctx context.Context, address, etag string, limit int64) (response, error) {
+	fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	got, err := w.try(within, address, etag, most)
+	got, err := w.doRequest(fetchCtx, address, etag, limit)
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
-		return answer{}, ctx.Err()
+		return response{}, ctx.Err()
 	}
-	if refused, ok := errors.AsType[trouble](err); ok { // from the redirect policy
-		return answer{}, refused
+	if refused, ok := errors.AsType[fetchError](err); ok { // from the redirect policy
+		return response{}, refused
 	}
 	if err != nil {
-		return answer{}, outage{troubleOf(err)}
+		return response{}, outageError{describeNetworkError(err)}
 	}
-	if int64(len(got.body)) > most {
-		return answer{}, tooLargeError{trouble(fmt.Sprintf("the response is larger than %d KiB", most>>10))}
+	if int64(len(got.body)) > limit {
+		return response{}, tooLargeError{fetchError(fmt.Sprintf("the response is larger than %d KiB", limit>>10))}
 	}
 	return got, nil
 }
 
-// outage marks an error that may pass: no complete response, or status 408, 429 or 5xx.
-type outage struct{ error }
+// outageError marks an error that may pass: no complete response, or status 408, 429 or 5xx.
+type outageError struct{ error }
 
-func (o outage) Unwrap() error { return o.error }
+func (o outageError) Unwrap() error { return o.error }
 
-func isOutage(err error) bool { return errors.As(err, new(outage)) }
+func isOutage(err error) bool { return errors.As(err, new(outageError)) }
 
-// document returns the body of a 200 response.
-func (w *web) document(ctx context.Context, address string, most int64) ([]byte, error) {
-	got, err := w.get(ctx, address, "", most)
+// getDocument returns the body of a 200 response.
+func (w *fetcher) getDocument(ctx context.Context, address string, limit int64) ([]byte, error) {
+	got, err := w.get(ctx, address, "", limit)
 	switch {
 	case err != nil:
 		return nil, err
 	case got.status == http.StatusOK:
 		return got.body, nil
 	case got.status >= 500, got.status == http.StatusRequestTimeout, got.status == http.StatusTooManyRequests:
-		return nil, outage{badStatus(got.status)}
+		return nil, outageError{badStatus(got.status)}
 	}
 	return nil, badStatus(got.status)
 }
 
-func (w *web) try(ctx context.Context, address, etag string, most int64) (answer, error) {
+func (w *fetcher) doRequest(ctx context.Context, address, etag string, limit int64) (response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	req.Header.Set("User-Agent", "agentmbx-relay")
 	if etag != "" {
@@ -149,35 +149,35 @@ func (w *web) try(ctx context.Context, address, etag string, most int64) (answer
 	}
 	res, err := w.client.Do(req)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	defer res.Body.Close()
-	got := answer{status: res.StatusCode, etag: res.Header.Get("ETag")}
+	got := response{status: res.StatusCode, etag: res.Header.Get("ETag")}
 	if got.status == http.StatusOK {
-		got.body, err = io.ReadAll(io.LimitReader(res.Body, most+1))
+		got.body, err = io.ReadAll(io.LimitReader(res.Body, limit+1))
 	}
 	return got, err
 }
 
-// troubleOf puts an error of the network into words that are the same each time:
+// describeNetworkError puts an error of the network into words that are the same each time:
 // its own text has ports in it, and the address.
-func troubleOf(err error) trouble {
+func describeNetworkError(err error) fetchError {
 	if proxyErr := outbound.Failure(err); proxyErr != nil {
-		return trouble(proxyErr.Error())
+		return fetchError(proxyErr.Error())
 	}
 	var errno syscall.Errno
 	var network net.Error
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &network) && network.Timeout():
-		return slow
+		return errTimeout
 	case errors.As(err, new(*net.DNSError)):
-		return nameless
+		return errDNS
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return untrusted
+		return errUntrusted
 	case errors.As(err, &errno):
-		return noAnswer + trouble(": "+errno.Error())
+		return errCannotConnect + fetchError(": "+errno.Error())
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return brokeOff
+		return errConnClosed
 	}
-	return noAnswer
+	return errCannotConnect
 }

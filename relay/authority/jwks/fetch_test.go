@@ -72,13 +72,13 @@ func TestRedirects(t *testing.T) {
 // a secret in its query.
 func TestTroubleIsTheSameText(t *testing.T) {
 	r := newFreshRig(t)
-	gone := httptest.NewServer(http.NotFoundHandler())
-	gone.Close()
+	removed := httptest.NewServer(http.NotFoundHandler())
+	removed.Close()
 	secure := httptest.NewTLSServer(http.NotFoundHandler())
 	t.Cleanup(secure.Close)
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
 	for url, want := range map[string]string{
-		gone.URL:                      "cannot connect to the server: connection refused",
+		removed.URL:                   "cannot connect to the server: connection refused",
 		secure.URL:                    "the server's TLS certificate is not trusted",
 		"http://" + secure.URL[8:]:    "the server returned HTTP 400",
 		"https://" + r.issuer.URL[7:]: "cannot connect to the server",

@@ -152,26 +152,26 @@ func TestWhoAskedFirstGoesAway(t *testing.T) {
 		r := newRig(t, offline)
 		g := newGate(jwkstest.Text("", jwkstest.Set(r.ed)))
 		r.issuer.Serve(g)
-		who := r.applicant(r.proof(r.ed.Sign(nil, r.claims())))
+		applicant := r.applicant(r.proof(r.ed.Sign(nil, r.claims())))
 		ctx, leave := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		wg.Go(func() { _, _ = r.auth.Authorize(ctx, who) })
+		wg.Go(func() { _, _ = r.auth.Authorize(ctx, applicant) })
 		synctest.Wait()
 		wg.Go(func() {
-			if got := r.code(who); got != "" {
+			if got := r.code(applicant); got != "" {
 				t.Errorf("who waits: got %q; want a grant", got)
 			}
 		})
-		gone, goNow := context.WithCancel(t.Context())
+		removed, goNow := context.WithCancel(t.Context())
 		wg.Go(func() { // does not wait to the end
-			if g, err := r.auth.Authorize(gone, who); err == nil {
+			if g, err := r.auth.Authorize(removed, applicant); err == nil {
 				t.Errorf("who left: got %+v; want an error", g)
 			}
 			goNow()
 		})
 		synctest.Wait()
 		goNow()
-		<-gone.Done()
+		<-removed.Done()
 		leave()
 		synctest.Wait()
 		close(g.open)

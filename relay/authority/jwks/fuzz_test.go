@@ -70,10 +70,10 @@ func sameAsTheLibrary(t *testing.T, s string) {
 	if s != string(tok.signed)+"."+jwkstest.B64(tok.sig) {
 		t.Fatalf("token %q has another spelling", s)
 	}
-	if tok.header.extended || len(tok.sig) == 0 || !tok.header.alg.is || !tok.header.kid.is {
+	if tok.header.extended || len(tok.sig) == 0 || !tok.header.alg.valid || !tok.header.kid.valid {
 		return // refused after this, whatever the library thinks
 	}
-	if _, taken := verifiers[tok.header.alg.s]; !taken {
+	if _, taken := verifiers[tok.header.alg.value]; !taken {
 		return
 	}
 	msg, err := jws.ParseString(s)
@@ -81,9 +81,9 @@ func sameAsTheLibrary(t *testing.T, s string) {
 		return // it reads more of a header than we do
 	}
 	got := msg.Signatures()[0].ProtectedHeaders()
-	if got.Algorithm().String() != tok.header.alg.s || got.KeyID() != tok.header.kid.s {
+	if got.Algorithm().String() != tok.header.alg.value || got.KeyID() != tok.header.kid.value {
 		t.Fatalf("token %q: we read %q and %q, the library %q and %q",
-			s, tok.header.alg.s, tok.header.kid.s, got.Algorithm(), got.KeyID())
+			s, tok.header.alg.value, tok.header.kid.value, got.Algorithm(), got.KeyID())
 	}
 	_, body, _ := bytes.Cut(tok.signed, []byte("."))
 	if want := jwkstest.B64(msg.Payload()); want != string(body) {
@@ -210,7 +210,7 @@ func FuzzMetadata(f *testing.F) {
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		keysURL, err := readMetadata(doc, fuzzIss)
 		if err != nil {
-			if _, ok := err.(trouble); !ok {
+			if _, ok := err.(fetchError); !ok {
 				t.Fatalf("got %#v for %q", err, doc)
 			}
 			return
@@ -281,7 +281,7 @@ func FuzzKeySet(f *testing.F) {
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		keys, err := readKeySet(doc)
 		if err != nil {
-			if _, ok := err.(trouble); !ok || keys != nil {
+			if _, ok := err.(fetchError); !ok || keys != nil {
 				t.Fatalf("got %v, %#v for %q", keys, err, doc)
 			}
 			return
@@ -290,7 +290,7 @@ func FuzzKeySet(f *testing.F) {
 			Keys []publicJWK `json:"keys"`
 		}
 		for kid, k := range keys {
-			if kid != k.jwk.Kid || kid == "" || len(k.algs) == 0 || k.jwk.Kty != "OKP" && k.verify(k.algs[0], []byte("m"), make([]byte, k.sigSize)) {
+			if kid != k.jwk.Kid || kid == "" || len(k.algs) == 0 || k.jwk.Kty != "OKP" && k.verifySignature(k.algs[0], []byte("m"), make([]byte, k.sigSize)) {
 				t.Fatalf("got key %+v under %q of %q", k, kid, doc)
 			}
 			if key, ok := k.key.(*rsa.PublicKey); ok && (key.N.BitLen() < 2048 || key.N.BitLen() > 8192 || key.E < 3) {
@@ -315,7 +315,7 @@ func FuzzKeySet(f *testing.F) {
 
 // TestOwnTransport: the environment has no say in who is asked.
 func TestOwnTransport(t *testing.T) {
-	if tr, ok := newWeb(nil).client.Transport.(*http.Transport); !ok || tr.Proxy == nil || !tr.DisableCompression {
+	if tr, ok := newFetcher(nil).client.Transport.(*http.Transport); !ok || tr.Proxy == nil || !tr.DisableCompression {
 		t.Errorf("got transport %+v; want one that uses the proxy variables and no compression", tr)
 	}
 }

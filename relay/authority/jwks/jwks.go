@@ -46,10 +46,10 @@ type Authority struct {
 	issuer         string
 	audience       string
 	extraAudiences []string
-	refusals       *explainer
+	refusals       *refusalLogger
 	now            func() time.Time
 	keys           *keySet
-	denials        *denials
+	denials        *denyListFetcher
 }
 
 var _ relay.Issuer = (*Authority)(nil)
@@ -78,16 +78,16 @@ func New(ctx context.Context, o Options) (*Authority, error) {
 	}
 	// Ages are between wall clocks: a set that was saved has no other.
 	wall := func() time.Time { return o.Now().Round(0).UTC() }
-	web := newWeb(o.Transport)
+	client := newFetcher(o.Transport)
 	a := &Authority{
 		issuer: o.Issuer, audience: o.Audience, extraAudiences: slices.Clone(o.ExtraAudiences), now: wall,
-		refusals: &explainer{log: log, logged: map[string]time.Time{}},
-		denials:  &denials{url: o.DenyURL, web: web},
+		refusals: &refusalLogger{log: log, logged: map[string]time.Time{}},
+		denials:  &denyListFetcher{url: o.DenyURL, fetcher: client},
 		keys: &keySet{
-			issuer: o.Issuer, url: o.URL, discover: o.Discover, web: web, store: o.Store, now: wall, log: log,
+			issuer: o.Issuer, url: o.URL, discover: o.Discover, fetcher: client, store: o.Store, now: wall, log: log,
 		},
 	}
-	if err := a.keys.load(ctx); err != nil {
+	if err := a.keys.loadKeys(ctx); err != nil {
 		return nil, err
 	}
 	return a, nil
@@ -95,11 +95,11 @@ func New(ctx context.Context, o Options) (*Authority, error) {
 
 // Authorize checks the proof of a host that asks to enrol. If no current keys are
 // available, it returns an error together with the refusal code.
-func (a *Authority) Authorize(ctx context.Context, who relay.Applicant) (relay.Grant, error) {
-	e := a.exam()
-	e.who = who
+func (a *Authority) Authorize(ctx context.Context, applicant relay.Applicant) (relay.Grant, error) {
+	e := a.newTokenCheck()
+	e.applicant = applicant
 	if failed := firstFailed(ctx, accountChecks, e); failed != nil {
-		a.refusals.explain(failed.code, e)
+		a.refusals.logRefusal(failed.code, e)
 		refused := relay.Grant{Code: failed.code, Reason: failed.text}
 		if failed.code == keysUnavailable {
 			return refused, &relay.Error{
@@ -111,20 +111,20 @@ func (a *Authority) Authorize(ctx context.Context, who relay.Applicant) (relay.G
 	c := e.token.claims
 	return relay.Grant{
 		OK: true, By: "account-token",
-		Account: c.account.s, Org: c.org.s, ClientID: c.client().s, SessionEnds: c.exp.at,
+		Account: c.account.value, Org: c.org.value, ClientID: c.clientName().value, SessionEnds: c.exp.at,
 	}, nil
 }
 
 // VerifyDenials verifies a deny token and returns its entries.
 func (a *Authority) VerifyDenials(ctx context.Context, token string) (relay.DenyList, error) {
-	e := a.exam()
-	e.text = token
+	e := a.newTokenCheck()
+	e.rawToken = token
 	if failed := firstFailed(ctx, denyChecks, e); failed != nil {
-		a.refusals.explain(failed.code, e)
-		return relay.DenyList{}, &relay.Error{Kind: kindOf(failed.code), Code: failed.code, Text: failed.text}
+		a.refusals.logRefusal(failed.code, e)
+		return relay.DenyList{}, &relay.Error{Kind: denyErrorKind(failed.code), Code: failed.code, Text: failed.text}
 	}
 	c := e.token.claims
-	return relay.DenyList{ID: c.jti.s, IAT: c.iat.at, Expires: c.exp.at, Deny: e.deny}, nil
+	return relay.DenyList{ID: c.jti.value, IAT: c.iat.at, Expires: c.exp.at, Deny: e.deny}, nil
 }
 
 // Refresh fetches the key set and returns a summary of the changes.
@@ -135,12 +135,12 @@ func (a *Authority) Refresh(ctx context.Context) (detail string, err error) {
 // FetchDenials fetches the deny list. It returns "" if no list is configured, or if the
 // list is the one last passed to Taken.
 func (a *Authority) FetchDenials(ctx context.Context) (token string, err error) {
-	return a.denials.fetch(ctx)
+	return a.denials.fetchList(ctx)
 }
 
 // Taken records that a fetched deny list was applied, so that it is not downloaded
 // again until its ETag changes.
-func (a *Authority) Taken(token string) { a.denials.taken(token) }
+func (a *Authority) Taken(token string) { a.denials.markApplied(token) }
 
 // State returns the status of the key set.
-func (a *Authority) State() relay.IssuerState { return a.keys.state() }
+func (a *Authority) State() relay.IssuerState { return a.keys.issuerState() }

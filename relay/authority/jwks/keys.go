@@ -18,23 +18,23 @@ import (
 
 // Bounds of a key set.
 const (
-	largestSet = 256 << 10
-	mostKeys   = 100
+	maxKeySetSize = 256 << 10
+	maxKeys       = 100
 )
 
-// trouble is what is wrong with an answer. It is the same text for the same
+// fetchError is what is wrong with an answer. It is the same text for the same
 // trouble, however often one tries, and holds nothing of the answer.
-type trouble string
+type fetchError string
 
-func (t trouble) Error() string { return string(t) }
+func (t fetchError) Error() string { return string(t) }
 
 const (
-	notJSON   = trouble("the response is not valid JSON")
-	notASet   = trouble("the response is not a JSON Web Key Set")
-	tooMany   = trouble("the key set has more than 100 keys")
-	noKey     = trouble("the key set has no usable signing key: publish an Ed25519, P-256 or RSA key (2048 to 8192 bits) with a kid")
-	twice     = trouble("two keys in the key set have the same kid")
-	notPublic = trouble("the key set contains a private key: replace that key at the issuer")
+	errNotJSON      = fetchError("the response is not valid JSON")
+	errNotKeySet    = fetchError("the response is not a JSON Web Key Set")
+	errTooManyKeys  = fetchError("the key set has more than 100 keys")
+	errNoUsableKey  = fetchError("the key set has no usable signing key: publish an Ed25519, P-256 or RSA key (2048 to 8192 bits) with a kid")
+	errDuplicateKid = fetchError("two keys in the key set have the same kid")
+	errPrivateKey   = fetchError("the key set contains a private key: replace that key at the issuer")
 )
 
 // verifiers are the algorithms that are taken.
@@ -73,11 +73,11 @@ type publicJWK struct {
 	E   string `json:"e,omitempty"`
 }
 
-func (k publicKey) allows(alg string) bool { return slices.Contains(k.algs, alg) }
+func (k publicKey) allowsAlgorithm(alg string) bool { return slices.Contains(k.algs, alg) }
 
-// verify reports whether the key signed these bytes with an algorithm that it allows.
-func (k publicKey) verify(alg string, signed, sig []byte) bool {
-	return k.allows(alg) && len(sig) == k.sigSize && verifiers[alg].Verify(signed, sig, k.key) == nil
+// verifySignature reports whether the key signed these bytes with an algorithm that it allows.
+func (k publicKey) verifySignature(alg string, signed, sig []byte) bool {
+	return k.allowsAlgorithm(alg) && len(sig) == k.sigSize && verifiers[alg].Verify(signed, sig, k.key) == nil
 }
 
 // readKeySet returns the keys that may sign tokens, by key ID, and skips all others
@@ -88,49 +88,49 @@ func (k publicKey) verify(alg string, signed, sig []byte) bool {
 // other services and sign our tokens with another type.
 func readKeySet(doc []byte) (map[string]publicKey, error) {
 	if wire.CheckJSON(doc) != nil || wire.HasLoneSurrogate(doc) {
-		return nil, notJSON
+		return nil, errNotJSON
 	}
 	var set struct {
 		Keys []jsontext.Value `json:"keys"`
 	}
 	if !decodeObject(doc, &set) || set.Keys == nil {
-		return nil, notASet
+		return nil, errNotKeySet
 	}
-	if len(set.Keys) > mostKeys {
-		return nil, tooMany
+	if len(set.Keys) > maxKeys {
+		return nil, errTooManyKeys
 	}
 	usable := map[string]publicKey{}
-	named := map[string]int{}
+	kidCount := map[string]int{}
 	var rsaKeys []jwkMembers
 	for _, raw := range set.Keys {
 		var k jwkMembers
 		if !decodeObject(raw, &k) {
-			return nil, notASet
+			return nil, errNotKeySet
 		}
-		kid := textOf(k.Kid)
-		named[kid.s]++
+		kid := readString(k.Kid)
+		kidCount[kid.value]++
 		if !k.forTokens() || !validKid(kid) {
 			continue
 		}
 		switch {
-		case textOf(k.Kty).s == "RSA":
+		case readString(k.Kty).value == "RSA":
 			rsaKeys = append(rsaKeys, k)
 		case k.D != nil:
-			return nil, notPublic
+			return nil, errPrivateKey
 		default:
 			if key, ok := k.curveKey(); ok {
-				usable[kid.s] = key
+				usable[kid.value] = key
 			}
 		}
 	}
 	for kid := range usable {
-		if named[kid] > 1 { // by a key of any type
-			return nil, twice
+		if kidCount[kid] > 1 { // by a key of any type
+			return nil, errDuplicateKid
 		}
 	}
 	skipped := addRSAKeys(usable, rsaKeys)
 	if len(usable) == 0 {
-		return nil, cmp.Or(skipped, noKey)
+		return nil, cmp.Or(skipped, errNoUsableKey)
 	}
 	return usable, nil
 }
@@ -156,10 +156,10 @@ type jwkMembers struct {
 	DQ jsontext.Value `json:"dq"`
 }
 
-// algorithms returns the algorithms of the key's type, narrowed to its alg if it has one.
-func (k jwkMembers) algorithms() []string {
+// allowedAlgorithms returns the algorithms of the key's type, narrowed to its alg if it has one.
+func (k jwkMembers) allowedAlgorithms() []string {
 	var algs []string
-	switch kty, crv := textOf(k.Kty).s, textOf(k.Crv).s; {
+	switch kty, crv := readString(k.Kty).value, readString(k.Crv).value; {
 	case kty == "OKP" && crv == "Ed25519":
 		algs = []string{"EdDSA"}
 	case kty == "EC" && crv == "P-256":
@@ -167,28 +167,28 @@ func (k jwkMembers) algorithms() []string {
 	case kty == "RSA":
 		algs = []string{"RS256", "PS256"}
 	}
-	return slices.DeleteFunc(algs, func(alg string) bool { return k.Alg != nil && textOf(k.Alg).s != alg })
+	return slices.DeleteFunc(algs, func(alg string) bool { return k.Alg != nil && readString(k.Alg).value != alg })
 }
 
 // forTokens reports whether the key's type, use, alg and key_ops allow it to sign tokens.
 func (k jwkMembers) forTokens() bool {
-	return len(k.algorithms()) > 0 &&
-		(k.Use == nil || textOf(k.Use).s == "sig") &&
+	return len(k.allowedAlgorithms()) > 0 &&
+		(k.Use == nil || readString(k.Use).value == "sig") &&
 		(k.KeyOps == nil || allowsVerify(k.KeyOps))
 }
 
 func allowsVerify(ops jsontext.Value) bool {
 	var all []jsontext.Value
-	return wire.Decode(ops, &all) == nil && slices.ContainsFunc(all, func(op jsontext.Value) bool { return textOf(op).s == "verify" })
+	return wire.Decode(ops, &all) == nil && slices.ContainsFunc(all, func(op jsontext.Value) bool { return readString(op).value == "verify" })
 }
 
 // curveKey returns the Ed25519 or P-256 key of a JWK. ok is false if it is malformed.
 func (k jwkMembers) curveKey() (_ publicKey, ok bool) {
-	p := publicKey{algs: k.algorithms(), sigSize: 64, jwk: publicJWK{
-		Kty: textOf(k.Kty).s, Crv: textOf(k.Crv).s, Kid: textOf(k.Kid).s, X: textOf(k.X).s,
+	p := publicKey{algs: k.allowedAlgorithms(), sigSize: 64, jwk: publicJWK{
+		Kty: readString(k.Kty).value, Crv: readString(k.Crv).value, Kid: readString(k.Kid).value, X: readString(k.X).value,
 	}}
 	if p.jwk.Kty == "EC" {
-		p.jwk.Y = textOf(k.Y).s
+		p.jwk.Y = readString(k.Y).value
 	}
 	// The library gets these members and no other: no certificates to read, no use
 	// to interpret.
@@ -197,7 +197,7 @@ func (k jwkMembers) curveKey() (_ publicKey, ok bool) {
 		return publicKey{}, false
 	}
 	parsed, err := jwk.ParseKey(doc)
-	if err != nil || !coordinate(p.jwk.X) {
+	if err != nil || !isCoordinate(p.jwk.X) {
 		return publicKey{}, false
 	}
 	switch p.jwk.Kty {
@@ -207,14 +207,14 @@ func (k jwkMembers) curveKey() (_ publicKey, ok bool) {
 		p.key = key
 	case "EC":
 		var key ecdsa.PublicKey
-		ok = coordinate(p.jwk.Y) && parsed.Raw(&key) == nil && onCurve(&key)
+		ok = isCoordinate(p.jwk.Y) && parsed.Raw(&key) == nil && onCurve(&key)
 		p.key = &key
 	}
 	return p, ok
 }
 
-// coordinate reports whether a member is 32 bytes in their one spelling.
-func coordinate(s string) bool {
+// isCoordinate reports whether a member is 32 bytes in their one spelling.
+func isCoordinate(s string) bool {
 	b, ok := decodeURL(s)
 	return ok && len(b) == 32
 }

@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	usableFor  = time.Hour   // after the last good fetch
-	missEvery  = time.Minute // between fetches for unknown key ids
-	clockError = time.Minute // a set from further ahead is of unknown age
-	stateName  = "jwks"      // of the row in the store
+	usableFor    = time.Hour   // after the last good fetch
+	missInterval = time.Minute // between fetches for unknown key ids
+	maxClockSkew = time.Minute // a set from further ahead is of unknown age
+	stateName    = "jwks"      // of the row in the store
 )
 
 // keySet is what the issuer's keys are, and how they are kept fresh. A token with
@@ -31,50 +31,50 @@ const (
 type keySet struct {
 	issuer, url string
 	discover    bool // use discovery if there is no key set at url
-	web         *web
+	fetcher     *fetcher
 	store       store.Store
 	now         func() time.Time
 	log         *slog.Logger
 
-	mu         sync.Mutex
-	keys       map[string]publicKey // replaced whole, never changed
-	discovered string               // the URL of keys, if it came from discovery
-	fetchedAt  time.Time
-	missAt     time.Time // the last fetch for an unknown key id
-	flight     *flight   // the fetch that is running
-	trouble    trouble   // of the last answer
-	troubleAt  time.Time // since when there is any
+	mu           sync.Mutex
+	keys         map[string]publicKey // replaced whole, never changed
+	discovered   string               // the URL of keys, if it came from discovery
+	fetchedAt    time.Time
+	missAt       time.Time      // the last fetch for an unknown key id
+	inFlight     *inFlightFetch // the fetch that is running
+	lastErr      fetchError     // of the last answer
+	failingSince time.Time      // since when there is any
 }
 
-// flight is one fetch, for all who wait for it. The rest is set before done is
+// inFlightFetch is one fetch, for all who wait for it. The rest is set before done is
 // closed.
-type flight struct {
+type inFlightFetch struct {
 	done   chan struct{}
 	detail string
 	err    error
 }
 
-// find is the key of a kid. When there is none, or the set is too old, it waits
+// findKey is the key of a kid. When there is none, or the set is too old, it waits
 // for the fetch that runs, or makes one if one is due.
-func (s *keySet) find(ctx context.Context, kid string) (key publicKey, known, usable bool) {
+func (s *keySet) findKey(ctx context.Context, kid string) (key publicKey, known, usable bool) {
 	s.mu.Lock()
 	key, known = s.keys[kid]
 	now := s.now()
-	if usable = s.usable(now); usable && known {
+	if usable = s.isUsable(now); usable && known {
 		s.mu.Unlock()
 		return key, true, true
 	}
-	f, due := s.flight, s.missDue(now)
-	mine := f == nil && due
-	if mine {
+	f, due := s.inFlight, s.missDue(now)
+	leader := f == nil && due
+	if leader {
 		s.missAt = now
-		f = s.takeOff()
+		f = s.beginFetch()
 	}
 	s.mu.Unlock()
 	switch {
-	case mine:
-		s.log.Info("fetching the key set for a token", "kid", quote(kid), "usable", usable)
-		s.fly(context.WithoutCancel(ctx), f) // others wait for it: it must not end with this request
+	case leader:
+		s.log.Info("fetching the key set for a token", "kid", quoteForLog(kid), "usable", usable)
+		s.runFetch(context.WithoutCancel(ctx), f) // others wait for it: it must not end with this request
 	case f == nil:
 		return key, known, usable
 	default:
@@ -86,32 +86,32 @@ func (s *keySet) find(ctx context.Context, kid string) (key publicKey, known, us
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key, known = s.keys[kid]
-	return key, known, s.usable(s.now())
+	return key, known, s.isUsable(s.now())
 }
 
-// usable reports whether the set is young enough. The mutex is held.
-func (s *keySet) usable(now time.Time) bool {
+// isUsable reports whether the set is young enough. The mutex is held.
+func (s *keySet) isUsable(now time.Time) bool {
 	age := now.Sub(s.fetchedAt)
-	return len(s.keys) > 0 && -clockError <= age && age < usableFor
+	return len(s.keys) > 0 && -maxClockSkew <= age && age < usableFor
 }
 
 // missDue reports whether a miss may fetch. A clock that was set back must not
 // stop it for that long. The mutex is held.
 func (s *keySet) missDue(now time.Time) bool {
-	return now.Before(s.missAt) || now.Sub(s.missAt) >= missEvery
+	return now.Before(s.missAt) || now.Sub(s.missAt) >= missInterval
 }
 
 // refresh fetches the set, whatever is known.
 func (s *keySet) refresh(ctx context.Context) (string, error) {
 	s.mu.Lock()
-	f := s.flight
-	mine := f == nil
-	if mine {
-		f = s.takeOff()
+	f := s.inFlight
+	leader := f == nil
+	if leader {
+		f = s.beginFetch()
 	}
 	s.mu.Unlock()
-	if mine {
-		s.fly(ctx, f)
+	if leader {
+		s.runFetch(ctx, f)
 		return f.detail, f.err
 	}
 	select {
@@ -122,92 +122,92 @@ func (s *keySet) refresh(ctx context.Context) (string, error) {
 	}
 }
 
-// takeOff announces a fetch. The mutex is held.
-func (s *keySet) takeOff() *flight {
-	s.flight = &flight{done: make(chan struct{})}
-	return s.flight
+// beginFetch announces a fetch. The mutex is held.
+func (s *keySet) beginFetch() *inFlightFetch {
+	s.inFlight = &inFlightFetch{done: make(chan struct{})}
+	return s.inFlight
 }
 
-// fly makes the fetch that was announced.
-func (s *keySet) fly(ctx context.Context, f *flight) {
+// runFetch makes the fetch that was announced.
+func (s *keySet) runFetch(ctx context.Context, f *inFlightFetch) {
 	defer func() {
 		s.mu.Lock()
-		s.flight = nil
+		s.inFlight = nil
 		s.mu.Unlock()
 		close(f.done)
 	}()
 	f.err = errors.New("the key set fetch was interrupted")
 	at := s.now() // the answer may be as old as the question
-	keys, discovered, err := s.fetch(ctx)
+	keys, discovered, err := s.fetchKeys(ctx)
 	if err != nil {
 		f.err = fmt.Errorf("fetch the key set: %w", err)
-		s.failed(err)
+		s.recordFailure(err)
 		return
 	}
-	f.detail, f.err = s.replace(keys, discovered, at), nil
-	if err := s.save(ctx, keys, discovered, at); err != nil {
+	f.detail, f.err = s.replaceKeys(keys, discovered, at), nil
+	if err := s.saveKeys(ctx, keys, discovered, at); err != nil {
 		s.log.Warn("cannot save the key set; it must be fetched again after a restart", "err", err)
 	}
 }
 
-// failed keeps the set and remembers what was wrong. The log gets a line when that
+// recordFailure keeps the set and remembers what was wrong. The log gets a line when that
 // changes, not for each try.
-func (s *keySet) failed(err error) {
-	var t trouble
+func (s *keySet) recordFailure(err error) {
+	var t fetchError
 	if !errors.As(err, &t) {
 		return // stopped by us: nothing is known of the issuer
 	}
 	s.mu.Lock()
-	news := t != s.trouble
-	if s.trouble == "" {
-		s.troubleAt = s.now()
+	changed := t != s.lastErr
+	if s.lastErr == "" {
+		s.failingSince = s.now()
 	}
-	s.trouble = t
+	s.lastErr = t
 	since := s.fetchedAt
 	s.mu.Unlock()
-	if news {
+	if changed {
 		s.log.Warn("cannot fetch the issuer's key set; enrolments and renewals fail unless the cached keys are under an hour old", "err", string(t), "last_good", since)
 	}
 }
 
-// replace puts a new set in force, at once and whole, and says what changed.
-func (s *keySet) replace(keys map[string]publicKey, discovered string, at time.Time) (detail string) {
+// replaceKeys puts a new set in force, at once and whole, and says what changed.
+func (s *keySet) replaceKeys(keys map[string]publicKey, discovered string, at time.Time) (detail string) {
 	s.mu.Lock()
-	was, had, moved := s.keys, s.trouble, discovered != s.discovered
-	s.keys, s.discovered, s.fetchedAt, s.trouble, s.troubleAt = keys, discovered, at, "", time.Time{}
+	was, lastErr, moved := s.keys, s.lastErr, discovered != s.discovered
+	s.keys, s.discovered, s.fetchedAt, s.lastErr, s.failingSince = keys, discovered, at, "", time.Time{}
 	s.mu.Unlock()
 	if moved && discovered != "" {
 		s.log.Info("discovered the issuer's key set", "jwks_uri", discovered)
 	}
-	if had != "" {
+	if lastErr != "" {
 		s.log.Info("the issuer's key set is available again")
 	}
-	var added, changed, gone []string
+	var added, changed, removed []string
 	for kid, key := range keys {
 		if old, known := was[kid]; !known {
-			added = append(added, quote(kid))
+			added = append(added, quoteForLog(kid))
 		} else if key.jwk != old.jwk {
-			changed = append(changed, quote(kid))
+			changed = append(changed, quoteForLog(kid))
 		}
 	}
 	for kid := range was {
 		if _, stays := keys[kid]; !stays {
-			gone = append(gone, quote(kid))
+			removed = append(removed, quoteForLog(kid))
 		}
 	}
 	detail = display.Plural(len(keys), "key")
-	if len(added)+len(changed)+len(gone) == 0 {
+	if len(added)+len(changed)+len(removed) == 0 {
 		return detail
 	}
-	for _, kids := range [][]string{added, changed, gone} {
+	for _, kids := range [][]string{added, changed, removed} {
 		slices.Sort(kids)
 	}
-	s.log.Info("the issuer's keys changed", "added", added, "changed", changed, "gone", gone)
-	return fmt.Sprintf("%s: %d new, %d changed, %d removed", detail, len(added), len(changed), len(gone))
+	s.log.Info("the issuer's keys changed", "added", added, "changed", changed, "gone", removed)
+	return fmt.Sprintf("%s: %d new, %d changed, %d removed", detail, len(added), len(changed), len(removed))
 }
 
-// saved is the row in the store.
-type saved struct {
+// savedKeySet is the row in the store.
+type savedKeySet struct {
 	Issuer     string      `json:"issuer"`
 	URL        string      `json:"jwks_url"`
 	Discovered string      `json:"discovered_url,omitempty"`
@@ -215,8 +215,8 @@ type saved struct {
 	Keys       []publicJWK `json:"keys"`
 }
 
-func (s *keySet) save(ctx context.Context, keys map[string]publicKey, discovered string, at time.Time) error {
-	row := saved{Issuer: s.issuer, URL: s.url, Discovered: discovered, FetchedAt: at}
+func (s *keySet) saveKeys(ctx context.Context, keys map[string]publicKey, discovered string, at time.Time) error {
+	row := savedKeySet{Issuer: s.issuer, URL: s.url, Discovered: discovered, FetchedAt: at}
 	for _, kid := range slices.Sorted(maps.Keys(keys)) {
 		row.Keys = append(row.Keys, keys[kid].jwk)
 	}
@@ -227,9 +227,9 @@ func (s *keySet) save(ctx context.Context, keys map[string]publicKey, discovered
 	return s.store.Update(ctx, func(tx store.Tx) error { return tx.SetState(stateName, b) })
 }
 
-// load takes the set that was saved. Another issuer's, or one that cannot be read,
+// loadKeys takes the set that was saved. Another issuer's, or one that cannot be read,
 // is as good as none.
-func (s *keySet) load(ctx context.Context) error {
+func (s *keySet) loadKeys(ctx context.Context) error {
 	b, err := storetx.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(stateName) })
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
@@ -237,7 +237,7 @@ func (s *keySet) load(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the saved key set: %w", err)
 	}
-	var row saved
+	var row savedKeySet
 	if err := json.Unmarshal(b, &row); err != nil {
 		s.log.Warn("the saved key set cannot be read; the next fetch replaces it")
 		return nil
@@ -255,13 +255,13 @@ func (s *keySet) load(ctx context.Context) error {
 	return nil
 }
 
-func (s *keySet) state() relay.IssuerState {
+func (s *keySet) issuerState() relay.IssuerState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return relay.IssuerState{
 		Issuer: s.issuer, URL: cmp.Or(s.discovered, s.url),
 		Keys:      append([]string{}, slices.Sorted(maps.Keys(s.keys))...),
-		FetchedAt: s.fetchedAt, Usable: s.usable(s.now()),
-		Trouble: string(s.trouble), TroubleAt: s.troubleAt,
+		FetchedAt: s.fetchedAt, Usable: s.isUsable(s.now()),
+		Trouble: string(s.lastErr), TroubleAt: s.failingSince,
 	}
 }

@@ -30,23 +30,23 @@ func readProof(doc jsontext.Value) (proof, bool) {
 	if !decodeObject(doc, &m) || !decodeObject(m.Certificate, &c) {
 		return proof{}, false
 	}
-	token, sig, cloudSig := textOf(m.Token), textOf(c.Sig), textOf(m.CloudSig)
-	return proof{token.s, c.Payload, sig.s, cloudSig.s}, token.is && sig.is && cloudSig.is && c.Payload != nil
+	token, sig, cloudSig := readString(m.Token), readString(c.Sig), readString(m.CloudSig)
+	return proof{token.value, c.Payload, sig.value, cloudSig.value}, token.valid && sig.valid && cloudSig.valid && c.Payload != nil
 }
 
-// none reports whether a host sent no proof at all.
-func none(doc []byte) bool {
+// isAbsent reports whether a host sent no proof at all.
+func isAbsent(doc []byte) bool {
 	doc = bytes.TrimSpace(doc)
 	return len(doc) == 0 || string(doc) == "null"
 }
 
 // certificate is a host's word that a cloud key is its own.
 type certificate struct {
-	read   bool // it has the shape of one
-	host   wire.PublicKey
-	cloud  wire.PublicKey
-	aud    string
-	signed bool // by host
+	wellFormed bool // it has the shape of one
+	host       wire.PublicKey
+	cloud      wire.PublicKey
+	aud        string
+	signed     bool // by host
 }
 
 // readCertificate takes the certificate at its word about whose it is, so that
@@ -72,5 +72,5 @@ func readCertificate(payload jsontext.Value, sig string) certificate {
 	if err != nil && !errors.Is(err, wire.ErrBadSignature) {
 		return certificate{}
 	}
-	return certificate{read: true, host: host, cloud: cloud, aud: m.Aud, signed: err == nil}
+	return certificate{wellFormed: true, host: host, cloud: cloud, aud: m.Aud, signed: err == nil}
 }

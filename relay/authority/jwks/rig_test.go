@@ -196,9 +196,9 @@ func (r *rig) applicant(proof json.RawMessage) relay.Applicant {
 }
 
 // code is what an applicant is told: "" when it may enrol.
-func (r *rig) code(who relay.Applicant) string {
+func (r *rig) code(applicant relay.Applicant) string {
 	r.t.Helper()
-	g, err := r.auth.Authorize(context.Background(), who)
+	g, err := r.auth.Authorize(context.Background(), applicant)
 	if g.OK && (err != nil || g.Code != "") || !g.OK && (g.Code == "" || g.Reason == "") {
 		r.t.Fatalf("got grant %+v and error %v; want either a grant or a refusal with its code", g, err)
 	}

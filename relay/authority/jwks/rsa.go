@@ -16,17 +16,17 @@ const (
 
 // addRSAKeys adds the valid keys to usable. It skips a key that shows a private member
 // or shares its ID with another RSA signing key, and returns the last such reason.
-func addRSAKeys(usable map[string]publicKey, keys []jwkMembers) (skipped trouble) {
-	named := map[string]int{}
+func addRSAKeys(usable map[string]publicKey, keys []jwkMembers) (skipped fetchError) {
+	kidCount := map[string]int{}
 	for _, k := range keys {
-		named[textOf(k.Kid).s]++
+		kidCount[readString(k.Kid).value]++
 	}
 	for _, k := range keys {
-		kid := textOf(k.Kid).s
+		kid := readString(k.Kid).value
 		if k.D != nil || k.P != nil || k.Q != nil || k.DP != nil || k.DQ != nil {
-			skipped = notPublic
-		} else if named[kid] > 1 {
-			skipped = twice
+			skipped = errPrivateKey
+		} else if kidCount[kid] > 1 {
+			skipped = errDuplicateKid
 		} else if key, ok := k.rsaKey(); ok {
 			usable[kid] = key
 		}
@@ -37,15 +37,15 @@ func addRSAKeys(usable map[string]publicKey, keys []jwkMembers) (skipped trouble
 // rsaKey returns the RSA key of a JWK. ok is false if the key is malformed or its
 // size is out of bounds.
 func (k jwkMembers) rsaKey() (_ publicKey, ok bool) {
-	n, nOK := decodeInt(textOf(k.N).s)
-	e, eOK := decodeInt(textOf(k.E).s)
+	n, nOK := decodeInt(readString(k.N).value)
+	e, eOK := decodeInt(readString(k.E).value)
 	if !nOK || n.BitLen() < minRSABits || n.BitLen() > maxRSABits || n.Bit(0) == 0 ||
 		!eOK || !e.IsInt64() || e.Int64() < 3 || e.Int64() > math.MaxInt32 || e.Bit(0) == 0 {
 		return publicKey{}, false
 	}
 	key := &rsa.PublicKey{N: n, E: int(e.Int64())}
-	return publicKey{algs: k.algorithms(), key: key, sigSize: key.Size(), jwk: publicJWK{
-		Kty: "RSA", Kid: textOf(k.Kid).s, Alg: textOf(k.Alg).s, N: encodeInt(n), E: encodeInt(e),
+	return publicKey{algs: k.allowedAlgorithms(), key: key, sigSize: key.Size(), jwk: publicJWK{
+		Kty: "RSA", Kid: readString(k.Kid).value, Alg: readString(k.Alg).value, N: encodeInt(n), E: encodeInt(e),
 	}}, true
 }
 

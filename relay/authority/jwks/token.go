@@ -27,15 +27,15 @@ type token struct {
 // header has the members that decide anything. jwk, jku, x5u and x5c, which name
 // a key of the sender's choice, are not among them.
 type header struct {
-	alg, kid, typ text
+	alg, kid, typ stringMember
 	extended      bool // asks for extensions, of which none is known here
 }
 
 type claims struct {
-	iss, sub, account, org, clientID, azp, jti text
-	jkt                                        text // cnf.jkt
+	iss, sub, account, org, clientID, azp, jti stringMember
+	jkt                                        stringMember // cnf.jkt
 	aud                                        []string
-	exp, iat, nbf                              date
+	exp, iat, nbf                              dateMember
 	deny                                       jsontext.Value
 }
 
@@ -73,7 +73,7 @@ func readHeader(doc []byte) (header, bool) {
 		return header{}, false
 	}
 	return header{
-		alg: textOf(m.Alg), kid: textOf(m.Kid), typ: textOf(m.Typ),
+		alg: readString(m.Alg), kid: readString(m.Kid), typ: readString(m.Typ),
 		extended: m.Crit != nil || m.B64 != nil,
 	}, true
 }
@@ -105,10 +105,10 @@ func readClaims(doc []byte) (claims, bool) {
 		m.Nbf = nil
 	}
 	return claims{
-		iss: textOf(m.Iss), sub: textOf(m.Sub), jti: textOf(m.Jti),
-		account: textOf(m.Account), org: textOf(m.Org), clientID: textOf(m.ClientID), azp: textOf(m.Azp),
-		jkt: textOf(cnf.Jkt), aud: audiencesOf(m.Aud),
-		exp: dateOf(m.Exp), iat: dateOf(m.Iat), nbf: dateOf(m.Nbf),
+		iss: readString(m.Iss), sub: readString(m.Sub), jti: readString(m.Jti),
+		account: readString(m.Account), org: readString(m.Org), clientID: readString(m.ClientID), azp: readString(m.Azp),
+		jkt: readString(cnf.Jkt), aud: readAudiences(m.Aud),
+		exp: readDate(m.Exp), iat: readDate(m.Iat), nbf: readDate(m.Nbf),
 		deny: m.Deny,
 	}, true
 }
@@ -129,27 +129,27 @@ func decodeURL(s string) ([]byte, bool) {
 	return b, err == nil
 }
 
-// text is a member that should be a string.
-type text struct {
-	s    string
-	is   bool // a string
-	sent bool
+// stringMember is a member that should be a string.
+type stringMember struct {
+	value   string
+	valid   bool // a string
+	present bool
 }
 
-func textOf(v jsontext.Value) text {
-	t := text{sent: v != nil}
+func readString(v jsontext.Value) stringMember {
+	t := stringMember{present: v != nil}
 	if v.Kind() != '"' {
 		return t
 	}
 	b, err := jsontext.AppendUnquote(nil, v)
 	if err == nil {
-		t.s, t.is = string(b), true
+		t.value, t.valid = string(b), true
 	}
 	return t
 }
 
-// audiencesOf reads a string or an array of strings. It returns nil for anything else.
-func audiencesOf(v jsontext.Value) []string {
+// readAudiences reads a string or an array of strings. It returns nil for anything else.
+func readAudiences(v jsontext.Value) []string {
 	values := []jsontext.Value{v}
 	if v.Kind() == '[' {
 		values = nil
@@ -159,27 +159,27 @@ func audiencesOf(v jsontext.Value) []string {
 	}
 	var all []string
 	for _, value := range values {
-		t := textOf(value)
-		if !t.is {
+		t := readString(value)
+		if !t.valid {
 			return nil
 		}
-		all = append(all, t.s)
+		all = append(all, t.value)
 	}
 	return all
 }
 
-// date is a member that should be a time in seconds since 1970, to the millisecond.
-type date struct {
-	at    time.Time
-	is    bool // a number, and a time of the years 1970 to 9999
-	whole bool // without a fraction
-	sent  bool
+// dateMember is a member that should be a time in seconds since 1970, to the millisecond.
+type dateMember struct {
+	at      time.Time
+	valid   bool // a number, and a time of the years 1970 to 9999
+	whole   bool // without a fraction
+	present bool
 }
 
 var lastDate = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 
-func dateOf(v jsontext.Value) date {
-	d := date{sent: v != nil}
+func readDate(v jsontext.Value) dateMember {
+	d := dateMember{present: v != nil}
 	if v.Kind() != '0' {
 		return d
 	}
@@ -187,18 +187,18 @@ func dateOf(v jsontext.Value) date {
 	if err != nil || n < 1 || n > float64(lastDate.Unix()) {
 		return d
 	}
-	d.at, d.is, d.whole = time.UnixMilli(int64(math.Floor(n*1000))).UTC(), true, n == math.Floor(n)
+	d.at, d.valid, d.whole = time.UnixMilli(int64(math.Floor(n*1000))).UTC(), true, n == math.Floor(n)
 	return d
 }
 
-// longestText is how long the texts are that are kept of a token.
-const longestText = 200
+// maxTextLength is how long the texts are that are kept of a token.
+const maxTextLength = 200
 
-// plain reports whether a text may be kept: there, not too long, and nothing in it
+// isStorable reports whether a text may be kept: there, not too long, and nothing in it
 // that a terminal would not print. Whatever is kept can so be named in a denial.
-func (t text) plain() bool {
-	return t.is && t.s != "" && wire.UTF16Len(t.s) <= longestText && display.Printable(t.s)
+func (t stringMember) isStorable() bool {
+	return t.valid && t.value != "" && wire.UTF16Len(t.value) <= maxTextLength && display.Printable(t.value)
 }
 
-// quote makes a text of anybody's fit for a log: ASCII, escaped, short.
-func quote(s string) string { return strconv.QuoteToASCII(wire.Cut(s, 64)) }
+// quoteForLog makes a text of anybody's fit for a log: ASCII, escaped, short.
+func quoteForLog(s string) string { return strconv.QuoteToASCII(wire.Cut(s, 64)) }

@@ -123,7 +123,7 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 				e.DeliveredAt = now
 			case evidence.Poison:
 				// The sink has tombstoned a purged host, so the operator has nothing to decide.
-				if purged, err := aboutPurged(tx, e); err != nil {
+				if purged, err := isFencedByPurged(tx, e); err != nil {
 					return err
 				} else if purged {
 					if err := tx.DropEvidence(e.ID); err != nil {
@@ -161,9 +161,9 @@ func poisonText(list []store.Evidence) string {
 	return fmt.Sprintf("%s cannot be projected (%s, ID %d: %s); to requeue or discard, see: agentmbx relay admin evidence list", what, e.Type, e.ID, e.Reason)
 }
 
-// recoverAtOnce is how many claims are recovered in one transaction; there are never
+// recoverBatchSize is how many claims are recovered in one transaction; there are never
 // more than a few batches of them.
-const recoverAtOnce = 10_000
+const recoverBatchSize = 10_000
 
 // Recover returns stale claims to pending, as evidence.Outbox has it.
 func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error) {
@@ -179,7 +179,7 @@ func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (rec
 		return 0, err
 	}
 	return storetx.Update(ctx, o.store, func(tx store.Tx) (recovered int, err error) {
-		list, err := find(tx, recoverAtOnce)
+		list, err := find(tx, recoverBatchSize)
 		if err != nil {
 			return 0, err
 		}

@@ -18,21 +18,21 @@ func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (found evidence.Fe
 	if bad != nil {
 		return evidence.NotFound, nil
 	}
-	found, err = storetx.View(ctx, o.store, func(r store.Reader) (evidence.Fencing, error) { return fencing(r, key) })
+	found, err = storetx.View(ctx, o.store, func(r store.Reader) (evidence.Fencing, error) { return lookUpFence(r, key) })
 	if found == evidence.Alive && e.Fence.Version != 1 {
 		return evidence.StaleVersion, nil
 	}
 	return found, err
 }
 
-func fencing(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) {
+func lookUpFence(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) {
 	e, err := r.Enrolment(key)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		if known, err := hasPolicy(r, key); known || err != nil {
 			return evidence.Alive, err
 		}
-		return relayFencing(r, key)
+		return lookUpRelayFence(r, key)
 	case err != nil:
 		return "", err
 	case e.Purged(): // a purge marks a host's former keys too
@@ -52,18 +52,18 @@ func hasPolicy(r store.Reader, key wire.PublicKey) (bool, error) {
 	return len(list) > 0, err
 }
 
-// aboutPurged reports whether an event is fenced by a key of a purged account.
-func aboutPurged(tx store.Tx, e store.Evidence) (bool, error) {
+// isFencedByPurged reports whether an event is fenced by a key of a purged account.
+func isFencedByPurged(tx store.Tx, e store.Evidence) (bool, error) {
 	key, err := wire.ParsePublicKey(e.ResourceID)
 	if err != nil {
 		return false, nil
 	}
-	host, _, err := known(tx, key)
+	host, _, err := readHostAndInfo(tx, key)
 	return host.Purged(), err
 }
 
-// relayFencing knows the relay by its key, and by those that it had before a rekey.
-func relayFencing(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) {
+// lookUpRelayFence knows the relay by its key, and by those that it had before a rekey.
+func lookUpRelayFence(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) {
 	in, err := r.Info()
 	if err != nil {
 		return "", err
@@ -76,10 +76,10 @@ func relayFencing(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) 
 		return "", err
 	}
 	for _, l := range lines {
-		var did struct {
+		var rekey struct {
 			From string `json:"from"`
 		}
-		if json.Unmarshal(l.Receipt, &did) == nil && did.From == key.Fingerprint() {
+		if json.Unmarshal(l.Receipt, &rekey) == nil && rekey.From == key.Fingerprint() {
 			return evidence.Alive, nil
 		}
 	}

@@ -93,7 +93,7 @@ func (o *Outbox) Discard(ctx context.Context, id int64) error {
 // Requeue makes a poisoned event pending again in a transaction of the caller's, and
 // answers it as it was. evidence.ErrNoEvent.
 func Requeue(tx store.Tx, id int64, now time.Time) (was store.Evidence, err error) {
-	was, err = poisoned(tx, id)
+	was, err = readPoisoned(tx, id)
 	if err != nil {
 		return was, err
 	}
@@ -105,14 +105,14 @@ func Requeue(tx store.Tx, id int64, now time.Time) (was store.Evidence, err erro
 // Discard removes a poisoned event in a transaction of the caller's, and answers it as
 // it was. evidence.ErrNoEvent.
 func Discard(tx store.Tx, id int64) (was store.Evidence, err error) {
-	was, err = poisoned(tx, id)
+	was, err = readPoisoned(tx, id)
 	if err != nil {
 		return was, err
 	}
 	return was, tx.DropEvidence(id)
 }
 
-func poisoned(r store.Reader, id int64) (store.Evidence, error) {
+func readPoisoned(r store.Reader, id int64) (store.Evidence, error) {
 	e, err := r.Evidence(id)
 	if errors.Is(err, store.ErrNotFound) || err == nil && e.State != store.EvidencePoison {
 		return e, evidence.ErrNoEvent

@@ -50,7 +50,7 @@ func storedMarker(r store.Reader) (m marker, err error) {
 	return m, err
 }
 
-func (m marker) put(tx store.Tx) error {
+func (m marker) save(tx store.Tx) error {
 	value, err := json.Marshal(m)
 	if err != nil {
 		return err
@@ -97,9 +97,9 @@ func HistoryLost(ctx context.Context, st Store, received Received, keep time.Dur
 	return !found && err == nil, err
 }
 
-// mark moves the marker to the file's last event, or records that the file has lost events.
-func (p *Projector) mark(ctx context.Context, file fileSink) error {
-	old, err := storetx.View(ctx, p.o.Store, storedMarker)
+// updateMarker moves the marker to the file's last event, or records that the file has lost events.
+func (p *Projector) updateMarker(ctx context.Context, file fileSink) error {
+	old, err := storetx.View(ctx, p.options.Store, storedMarker)
 	if err != nil || old.Lost {
 		return err
 	}
@@ -112,17 +112,17 @@ func (p *Projector) mark(ctx context.Context, file fileSink) error {
 		return err
 	}
 	next := marker{Event: last.ID, Session: last.Fence.ID, At: last.At}
-	if next.Lost, err = HistoryLost(ctx, p.o.Store, file.Received, p.o.Keep, p.o.Now()); err != nil || next.Event == old.Event && !next.Lost {
+	if next.Lost, err = HistoryLost(ctx, p.options.Store, file.Received, p.options.Keep, p.options.Now()); err != nil || next.Event == old.Event && !next.Lost {
 		return err
 	}
 	if next.Lost {
-		p.o.Log.Error("the evidence file was deleted, emptied or replaced; see agentmbx relay status")
+		p.options.Log.Error("the evidence file was deleted, emptied or replaced; see agentmbx relay status")
 	}
-	return p.o.Store.Update(ctx, func(tx store.Tx) error {
+	return p.options.Store.Update(ctx, func(tx store.Tx) error {
 		if now, err := storedMarker(tx); err != nil || now != old { // Rebuild has reset it
 			return err
 		}
-		return next.put(tx)
+		return next.save(tx)
 	})
 }
 
@@ -134,8 +134,8 @@ func Rebuild(ctx context.Context, st Store, now time.Time, dryRun bool, done fun
 		c, err := New(st).Counts(ctx)
 		return c.ByState[evidence.Delivered], err
 	}
-	if replayed, err = replay(ctx, st, now, deliveredEvents, func(store.Evidence) bool { return true }); err != nil {
+	if replayed, err = replayEvents(ctx, st, now, deliveredEvents, func(store.Evidence) bool { return true }); err != nil {
 		return replayed, fmt.Errorf("queue the delivered events again: %w", err)
 	}
-	return replayed, st.Update(ctx, func(tx store.Tx) error { return errors.Join(marker{}.put(tx), done(tx, replayed)) })
+	return replayed, st.Update(ctx, func(tx store.Tx) error { return errors.Join(marker{}.save(tx), done(tx, replayed)) })
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// object is a payload being built in its canonical form: whoever adds members adds
+// payloadBuilder is a payload being built in its canonical form: whoever adds members adds
 // them in the order of their names. A push has one for each item, and a general
 // encoder would cost it more than the hash does.
-type object []byte
+type payloadBuilder []byte
 
-func (o object) name(name string) object {
+func (o payloadBuilder) addName(name string) payloadBuilder {
 	if o == nil {
-		o = append(make(object, 0, 400), '{')
+		o = append(make(payloadBuilder, 0, 400), '{')
 	} else {
 		o = append(o, ',')
 	}
@@ -26,10 +26,12 @@ func (o object) name(name string) object {
 	return append(o, '"', ':')
 }
 
-func (o object) number(name string, n int64) object { return strconv.AppendInt(o.name(name), n, 10) }
+func (o payloadBuilder) addNumber(name string, n int64) payloadBuilder {
+	return strconv.AppendInt(o.addName(name), n, 10)
+}
 
-func (o object) text(name, s string) object {
-	o = o.name(name)
+func (o payloadBuilder) addString(name, s string) payloadBuilder {
+	o = o.addName(name)
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' {
 			o, _ = jsontext.AppendQuote(o, s) // what is no text in it is replaced
@@ -41,19 +43,19 @@ func (o object) text(name, s string) object {
 	return append(o, '"')
 }
 
-func (o object) key(name string, k wire.PublicKey) object {
-	o = append(o.name(name), '"')
+func (o payloadBuilder) addKey(name string, k wire.PublicKey) payloadBuilder {
+	o = append(o.addName(name), '"')
 	o = base64.StdEncoding.AppendEncode(o, k[:])
 	return append(o, '"')
 }
 
-func (o object) hash(name string, h [32]byte) object {
-	o = append(o.name(name), '"')
+func (o payloadBuilder) addHash(name string, h [32]byte) payloadBuilder {
+	o = append(o.addName(name), '"')
 	o = hex.AppendEncode(o, h[:])
 	return append(o, '"')
 }
 
-func (o object) close() []byte {
+func (o payloadBuilder) close() []byte {
 	if o == nil {
 		return []byte("{}")
 	}

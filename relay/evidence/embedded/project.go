@@ -17,18 +17,18 @@ import (
 )
 
 const (
-	// passTime is when a pass begins no further batch.
-	passTime = 30 * time.Second
+	// passTimeout is when a pass begins no further batch.
+	passTimeout = 30 * time.Second
 	// keepDelivered is how long delivered events stay in the store.
 	keepDelivered = 7 * 24 * time.Hour
-	// pruneAtOnce is how many go in one transaction, which others wait for.
-	pruneAtOnce = 1000
-	// forgetTime is how much of a pass the sink has to forget old events.
-	forgetTime = 5 * time.Second
-	// readyTime is how long the sink has to say whether it takes events.
-	readyTime = 30 * time.Second
-	// stopTime is how long the batch at hand has to end when the relay stops.
-	stopTime = 5 * time.Second
+	// pruneBatchSize is how many go in one transaction, which others wait for.
+	pruneBatchSize = 1000
+	// sinkPruneTimeout is how much of a pass the sink has to forget old events.
+	sinkPruneTimeout = 5 * time.Second
+	// readyTimeout is how long the sink has to say whether it takes events.
+	readyTimeout = 30 * time.Second
+	// shutdownTimeout is how long the batch at hand has to end when the relay stops.
+	shutdownTimeout = 5 * time.Second
 )
 
 // Options are what a projector is made of.
@@ -48,8 +48,8 @@ type Options struct {
 // Projector brings events from the store to a sink, in the process that has the store.
 // Safe for concurrent use.
 type Projector struct {
-	o      Options
-	outbox *Outbox
+	options Options
+	outbox  *Outbox
 
 	mu   sync.Mutex // held during a pass
 	sink evidence.Sink
@@ -63,12 +63,12 @@ func NewProjector(o Options) *Projector {
 		o.Now = time.Now
 	}
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	return &Projector{o: o, outbox: &Outbox{Now: o.Now, store: o.Store}}
+	return &Projector{options: o, outbox: &Outbox{Now: o.Now, store: o.Store}}
 }
 
 // Due reports whether a pass has something to do at a time.
 func (p *Projector) Due(r store.Reader, at time.Time) (bool, error) {
-	if p.o.Inside && !p.checked.Load() {
+	if p.options.Inside && !p.checked.Load() {
 		return true, nil
 	}
 	due, err := r.DueEvidence(at, 1)
@@ -94,30 +94,30 @@ func (p *Projector) Due(r store.Reader, at time.Time) (bool, error) {
 func (p *Projector) Pass(ctx context.Context) (detail string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	began := p.o.Now()
-	over := func() bool { return ctx.Err() != nil || p.o.Now().Sub(began) > passTime }
+	began := p.options.Now()
+	over := func() bool { return ctx.Err() != nil || p.options.Now().Sub(began) > passTimeout }
 	defer func() { err = errors.Join(err, p.closeFile()) }()
 	// The check comes first, because it may replay events that are about to be pruned.
-	sinkErr := p.ready(ctx)
+	sinkErr := p.prepareSink(ctx)
 	if sinkErr == nil {
-		sinkErr = p.check(ctx)
+		sinkErr = p.checkFile(ctx)
 	}
-	pruned, err := p.prune(ctx, began, over)
+	pruned, err := p.pruneOutbox(ctx, began, over)
 	if err = errors.Join(sinkErr, err); err != nil {
-		return detailOf(evidence.Batch{}, pruned, 0), err
+		return summarisePass(evidence.Batch{}, pruned, 0), err
 	}
-	forgotten, err := p.forget(ctx, began)
-	sum, err2 := p.project(ctx, over)
+	expired, err := p.pruneSink(ctx, began)
+	sum, err2 := p.projectDue(ctx, over)
 	if ctx.Err() == nil {
-		err2 = errors.Join(err2, p.check(ctx))
+		err2 = errors.Join(err2, p.checkFile(ctx))
 	}
-	return detailOf(sum, pruned, forgotten), errors.Join(err, err2)
+	return summarisePass(sum, pruned, expired), errors.Join(err, err2)
 }
 
-// check updates the marker of a sink in a file. The first check also repairs its tombstones.
-func (p *Projector) check(ctx context.Context) error {
+// checkFile updates the marker of a sink in a file. The first check also repairs its tombstones.
+func (p *Projector) checkFile(ctx context.Context) error {
 	if file, ok := p.sink.(fileSink); ok {
-		err := p.mark(ctx, file)
+		err := p.updateMarker(ctx, file)
 		if err == nil && !p.checked.Load() {
 			err = errors.Join(p.tombstonePurged(ctx, file), p.restoreRevoked(ctx, file))
 		}
@@ -138,9 +138,9 @@ func (p *Projector) closeFile() error {
 	return p.closeSink()
 }
 
-func (p *Projector) prune(ctx context.Context, now time.Time, over func() bool) (pruned int, err error) {
+func (p *Projector) pruneOutbox(ctx context.Context, now time.Time, over func() bool) (pruned int, err error) {
 	// Usually no event is old enough, so avoid a write transaction.
-	counts, err := storetx.View(ctx, p.o.Store, func(r store.Reader) (store.EvidenceCounts, error) {
+	counts, err := storetx.View(ctx, p.options.Store, func(r store.Reader) (store.EvidenceCounts, error) {
 		if suspected, err := store.ClockSuspected(r); suspected || err != nil {
 			return store.EvidenceCounts{}, err
 		}
@@ -150,8 +150,8 @@ func (p *Projector) prune(ctx context.Context, now time.Time, over func() bool) 
 		return 0, err
 	}
 	first, before := counts.Delivered, now.Add(-keepDelivered)
-	for n := pruneAtOnce; n == pruneAtOnce && !first.IsZero() && first.Before(before) && !over(); {
-		if n, err = p.outbox.Prune(ctx, before, pruneAtOnce); err != nil {
+	for n := pruneBatchSize; n == pruneBatchSize && !first.IsZero() && first.Before(before) && !over(); {
+		if n, err = p.outbox.Prune(ctx, before, pruneBatchSize); err != nil {
 			return pruned, err
 		}
 		pruned += n
@@ -159,12 +159,12 @@ func (p *Projector) prune(ctx context.Context, now time.Time, over func() bool) 
 	return pruned, nil
 }
 
-// ready opens the sink where it is not open, and asks it whether it takes events.
-func (p *Projector) ready(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, readyTime)
+// prepareSink opens the sink where it is not open, and asks it whether it takes events.
+func (p *Projector) prepareSink(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	if p.sink == nil {
-		if p.sink, err = p.o.Open(ctx); err != nil {
+		if p.sink, err = p.options.Open(ctx); err != nil {
 			p.sink = nil
 			return fmt.Errorf("open the evidence sink: %w", err)
 		}
@@ -175,32 +175,32 @@ func (p *Projector) ready(ctx context.Context) (err error) {
 	return nil
 }
 
-// forget has the sink remove what it has kept long enough, as far as there is time.
-func (p *Projector) forget(ctx context.Context, now time.Time) (forgotten int, err error) {
-	from, can := p.sink.(evidence.Pruner)
-	if !can || p.o.Keep == 0 {
+// pruneSink has the sink remove what it has kept long enough, as far as there is time.
+func (p *Projector) pruneSink(ctx context.Context, now time.Time) (expired int, err error) {
+	from, ok := p.sink.(evidence.Pruner)
+	if !ok || p.options.Keep == 0 {
 		return 0, nil
 	}
-	suspected, err := storetx.View(ctx, p.o.Store, store.ClockSuspected)
+	suspected, err := storetx.View(ctx, p.options.Store, store.ClockSuspected)
 	if suspected || err != nil {
 		return 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, forgetTime)
+	ctx, cancel := context.WithTimeout(ctx, sinkPruneTimeout)
 	defer cancel()
-	for n := pruneAtOnce; n >= pruneAtOnce && ctx.Err() == nil; {
-		if n, err = from.Prune(ctx, now.Add(-p.o.Keep), pruneAtOnce); err != nil && ctx.Err() == nil {
-			return forgotten, fmt.Errorf("remove old events from the evidence sink: %w", err)
+	for n := pruneBatchSize; n >= pruneBatchSize && ctx.Err() == nil; {
+		if n, err = from.Prune(ctx, now.Add(-p.options.Keep), pruneBatchSize); err != nil && ctx.Err() == nil {
+			return expired, fmt.Errorf("remove old events from the evidence sink: %w", err)
 		}
-		forgotten += n
+		expired += n
 	}
-	return forgotten, nil
+	return expired, nil
 }
 
-func (p *Projector) project(ctx context.Context, over func() bool) (sum evidence.Batch, err error) {
+func (p *Projector) projectDue(ctx context.Context, over func() bool) (sum evidence.Batch, err error) {
 	size := evidence.BatchSizes.Most
-	relay := evidence.New(evidence.Options{Outbox: p.outbox, Sink: p.sink, BatchSize: size, ShutdownTimeout: stopTime, Patient: true, Log: p.o.Log, Now: p.o.Now})
+	relay := evidence.New(evidence.Options{Outbox: p.outbox, Sink: p.sink, BatchSize: size, ShutdownTimeout: shutdownTimeout, Patient: true, Log: p.options.Log, Now: p.options.Now})
 	for !over() {
-		if err := p.room(ctx); err != nil {
+		if err := p.checkDiskSpace(ctx); err != nil {
 			return sum, err
 		}
 		b, err := relay.Once(ctx)
@@ -213,26 +213,26 @@ func (p *Projector) project(ctx context.Context, over func() bool) (sum evidence
 	return sum, nil
 }
 
-// room leaves what little there is on the store's disk to the store.
-func (p *Projector) room(ctx context.Context) error {
-	if !p.o.Inside {
+// checkDiskSpace leaves what little there is on the store's disk to the store.
+func (p *Projector) checkDiskSpace(ctx context.Context) error {
+	if !p.options.Inside {
 		return nil
 	}
-	z, err := p.o.Store.Size(ctx)
+	z, err := p.options.Store.Size(ctx)
 	if err == nil && z.Low {
 		err = errors.New("the disk is nearly full: events wait in the store until you free disk space")
 	}
 	return err
 }
 
-func detailOf(b evidence.Batch, pruned, forgotten int) string {
+func summarisePass(b evidence.Batch, pruned, expired int) string {
 	var facts []string
 	for _, f := range []struct {
 		n    int
 		what string
 	}{
 		{b.Recovered, "recovered"}, {b.Delivered, "delivered"}, {b.Retried, "to retry"},
-		{b.Poisoned, "poison"}, {pruned, "pruned"}, {forgotten, "expired from the sink"},
+		{b.Poisoned, "poison"}, {pruned, "pruned"}, {expired, "expired from the sink"},
 	} {
 		if f.n > 0 {
 			facts = append(facts, fmt.Sprintf("%d %s", f.n, f.what))

@@ -36,12 +36,12 @@ func TestPurgeTombstonesAndForgetDoesNot(t *testing.T) {
 		}
 	}
 	by := relay.Deed{Actor: "test"}
-	sender, purged, forgotten := r.enrol("sender"), r.enrol("purged"), r.enrol("forgotten")
+	sender, purged, expired := r.enrol("sender"), r.enrol("purged"), r.enrol("forgotten")
 	r.push(sender, mail(sender, purged, "projected"))
 	check(p.Pass(t.Context()))
-	r.push(sender, mail(sender, purged, "pending"), mail(sender, forgotten, "pending"))
-	check(nil, r.relay.AckV1(t.Context(), caller(forgotten), 1e18))
-	check(r.relay.ForgetHosts(t.Context(), []wire.PublicKey{forgotten.Pub()}, time.Time{}, by))
+	r.push(sender, mail(sender, purged, "pending"), mail(sender, expired, "pending"))
+	check(nil, r.relay.AckV1(t.Context(), caller(expired), 1e18))
+	check(r.relay.ForgetHosts(t.Context(), []wire.PublicKey{expired.Pub()}, time.Time{}, by))
 	check(r.relay.StartPurge(t.Context(), "purged", by))
 	check(r.relay.ContinuePurge(t.Context(), "purged"))
 	if detail, err := p.Pass(t.Context()); err != nil || strings.Contains(detail, "poison") {
@@ -52,7 +52,7 @@ func TestPurgeTombstonesAndForgetDoesNot(t *testing.T) {
 	db, err := sql.Open("sqlite", "file:"+path+"?mode=ro")
 	check(nil, err)
 	defer db.Close()
-	for key, want := range map[wire.PublicKey]int{purged.Pub(): 0, forgotten.Pub(): 2} {
+	for key, want := range map[wire.PublicKey]int{purged.Pub(): 0, expired.Pub(): 2} {
 		var got int
 		check(nil, db.QueryRow("SELECT count(*) FROM projected WHERE resource_id = ?", key.String()).Scan(&got))
 		if got != want {

@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// replayAtOnce limits a transaction, because pushes wait for it.
-const replayAtOnce = 1000
+// replayBatchSize limits a transaction, because pushes wait for it.
+const replayBatchSize = 1000
 
 // eventLister lists events in the manner of store.Reader.PoisonEvidence.
 type eventLister func(r store.Reader, before int64, limit int) ([]store.Evidence, error)
@@ -28,15 +28,15 @@ func deliveredEvents(r store.Reader, before int64, limit int) ([]store.Evidence,
 	return history.DeliveredEvidence(before, limit)
 }
 
-// replay makes the listed events that match pending again. They are due from the time they
+// replayEvents makes the listed events that match pending again. They are due from the time they
 // happened, so that they reach the sink in their original order.
-func replay(ctx context.Context, st Store, now time.Time, list eventLister, match func(store.Evidence) bool) (replayed int64, err error) {
+func replayEvents(ctx context.Context, st Store, now time.Time, list eventLister, match func(store.Evidence) bool) (replayed int64, err error) {
 	for before := int64(0); ; {
 		var page []store.Evidence
 		var n int64
 		if err := st.Update(ctx, func(tx store.Tx) (err error) {
 			n = 0
-			if page, err = list(tx, before, replayAtOnce); err != nil {
+			if page, err = list(tx, before, replayBatchSize); err != nil {
 				return err
 			}
 			for _, e := range page {
@@ -57,7 +57,7 @@ func replay(ctx context.Context, st Store, now time.Time, list eventLister, matc
 			return replayed, err
 		}
 		replayed += n
-		if len(page) < replayAtOnce {
+		if len(page) < replayBatchSize {
 			return replayed, nil
 		}
 		before = page[len(page)-1].ID
@@ -72,13 +72,13 @@ func (p *Projector) restoreRevoked(ctx context.Context, file fileSink) error {
 	if err != nil {
 		return err
 	}
-	revoked, err := p.hosts(ctx, sessions, func(e store.Enrolment) bool { return !e.Live() && !e.Purged() })
+	revoked, err := p.matchingHosts(ctx, sessions, func(e store.Enrolment) bool { return !e.Live() && !e.Purged() })
 	if err != nil || len(revoked) == 0 {
 		return err
 	}
 	var events int64
 	for _, list := range []eventLister{deliveredEvents, store.Reader.PoisonEvidence} {
-		n, err := replay(ctx, p.o.Store, p.o.Now(), list, func(e store.Evidence) bool { return revoked[e.ResourceID] })
+		n, err := replayEvents(ctx, p.options.Store, p.options.Now(), list, func(e store.Evidence) bool { return revoked[e.ResourceID] })
 		events += n
 		if err != nil {
 			return err
@@ -89,7 +89,7 @@ func (p *Projector) restoreRevoked(ctx context.Context, file fileSink) error {
 			return err
 		}
 	}
-	p.o.Log.Warn("an earlier version deleted the evidence of revoked hosts; restoring the events that are still in the store", "hosts", len(revoked), "events", events)
+	p.options.Log.Warn("an earlier version deleted the evidence of revoked hosts; restoring the events that are still in the store", "hosts", len(revoked), "events", events)
 	return nil
 }
 
@@ -100,7 +100,7 @@ func (p *Projector) tombstonePurged(ctx context.Context, file fileSink) error {
 	if err != nil {
 		return err
 	}
-	purged, err := p.hosts(ctx, sessions, store.Enrolment.Purged)
+	purged, err := p.matchingHosts(ctx, sessions, store.Enrolment.Purged)
 	if err != nil {
 		return err
 	}
@@ -117,9 +117,9 @@ func (p *Projector) tombstonePurged(ctx context.Context, file fileSink) error {
 	return nil
 }
 
-// hosts returns the sessions that are keys of hosts whose enrolment matches.
-func (p *Projector) hosts(ctx context.Context, sessions []string, match func(store.Enrolment) bool) (map[string]bool, error) {
-	return storetx.View(ctx, p.o.Store, func(r store.Reader) (map[string]bool, error) {
+// matchingHosts returns the sessions that are keys of hosts whose enrolment matches.
+func (p *Projector) matchingHosts(ctx context.Context, sessions []string, match func(store.Enrolment) bool) (map[string]bool, error) {
+	return storetx.View(ctx, p.options.Store, func(r store.Reader) (map[string]bool, error) {
 		found := map[string]bool{}
 		for _, id := range sessions {
 			key, err := wire.ParsePublicKey(id)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
 // BenchmarkClaim takes 32 events where few and where many wait. Both cost the same.
@@ -14,7 +15,7 @@ func BenchmarkClaim(b *testing.B) {
 	for _, waiting := range []int{1_000, 1_000_000} {
 		b.Run(fmt.Sprintf("%d waiting", waiting), func(b *testing.B) {
 			o := open(b, filepath.Join(b.TempDir(), "evidence.db"))
-			now := o.now()
+			now := backend.Now(o.Now)
 			if _, err := o.db.ExecContext(b.Context(), `BEGIN;
 				INSERT INTO outbox (event_id, org_id, aggregate_id, aggregate_seq, schema, event_type, digest_scheme, payload_sha256, redaction_class,
 					resource_type, resource_id, resource_version, occurred_at, available_at)

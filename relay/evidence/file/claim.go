@@ -23,14 +23,14 @@ const (
 	queryPoison    = "SELECT " + columns + " WHERE o.state = 'poison' AND o.id < ? ORDER BY o.id DESC LIMIT ?"
 	queryStale     = "SELECT id FROM outbox WHERE state = 'in_flight' AND claimed_at < ?"
 	queryAhead     = "SELECT id FROM outbox WHERE state = 'in_flight' AND claimed_at > ?"
-	queryPutOff    = "SELECT id FROM outbox WHERE state IN ('pending', 'failed') AND available_at > ?"
+	queryPostponed = "SELECT id FROM outbox WHERE state IN ('pending', 'failed') AND available_at > ?"
 	queryDelivered = "SELECT id FROM outbox WHERE state = 'delivered' AND delivered_at < ? ORDER BY delivered_at LIMIT ?"
 	queryReplay    = "SELECT id FROM outbox WHERE state = 'delivered' AND delivered_at >= ?1 AND delivered_at < ?2 ORDER BY delivered_at LIMIT ?3"
 	queryOldest    = "SELECT min(occurred_at) FROM outbox WHERE state IN ('pending', 'failed')"
 	queryClaimed   = "SELECT min(claimed_at) FROM outbox WHERE state = 'in_flight'"
 )
 
-func scan(rows *sql.Rows) (r evidence.Row, err error) {
+func scanRow(rows *sql.Rows) (r evidence.Row, err error) {
 	var id, org, digest, payload []byte
 	var at, available int64
 	var claimed sql.NullInt64
@@ -39,26 +39,26 @@ func scan(rows *sql.Rows) (r evidence.Row, err error) {
 		&e.Fence.Resource, &e.Fence.ID, &e.Fence.Version, &at, &r.State, &r.Attempts, &available, &claimed, &r.Reason, &payload)
 	copy(e.ID[:], id)
 	copy(e.OrgID[:], org)
-	e.Digest, e.Payload, e.At, r.AvailableAt = hex.EncodeToString(digest), payload, when(at), when(available)
+	e.Digest, e.Payload, e.At, r.AvailableAt = hex.EncodeToString(digest), payload, fromMillis(at), fromMillis(available)
 	r.ClaimedAt = optionalTime(claimed)
 	return r, err
 }
 
-// when is a time of the file.
-func when(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
+// fromMillis is a time of the file.
+func fromMillis(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
 // optionalTime is like when, but returns the zero time for NULL.
 func optionalTime(ms sql.NullInt64) time.Time {
 	if !ms.Valid {
 		return time.Time{}
 	}
-	return when(ms.Int64)
+	return fromMillis(ms.Int64)
 }
 
 // Claim takes events whose time has come, as evidence.Outbox has it.
 func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (claimed []evidence.Row, err error) {
-	return write(ctx, o, func(t *sql.Tx) ([]evidence.Row, error) {
-		claimed, err := backend.Collect(ctx, t, scan, queryDue, now.UnixMilli(), n)
+	return inWriteTx(ctx, o, func(t *sql.Tx) ([]evidence.Row, error) {
+		claimed, err := backend.Collect(ctx, t, scanRow, queryDue, now.UnixMilli(), n)
 		if err != nil || len(claimed) == 0 {
 			return nil, err
 		}
@@ -79,7 +79,7 @@ func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (claimed []evi
 
 // Finish records how attempts ended, as evidence.Outbox has it.
 func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done int, err error) {
-	lost, err := write(ctx, o, func(t *sql.Tx) (lost []int, err error) {
+	lost, err := inWriteTx(ctx, o, func(t *sql.Tx) (lost []int, err error) {
 		st, err := t.PrepareContext(ctx, `UPDATE outbox SET state = ?1, reason = ?2, attempts = attempts - (?1 = 'pending'),
 			available_at = iif(?1 IN ('pending', 'failed'), ?3, available_at), delivered_at = iif(?1 = 'delivered', ?4, NULL)
 			WHERE id = ?5 AND attempts = ?6 AND claimed_at = ?7 AND state = 'in_flight'`)
@@ -110,30 +110,30 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 // Recover returns stale claims to pending, as evidence.Outbox has it.
 func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error) {
 	at, before, ahead := now.UnixMilli(), claimedBefore.UnixMilli(), now.Add(evidence.Ahead).UnixMilli()
-	var stale, putOff bool // most of the time there are none, and nothing is written
-	if err := o.db.QueryRowContext(ctx, "SELECT EXISTS ("+queryStale+") OR EXISTS ("+queryAhead+"), EXISTS ("+queryPutOff+")", before, ahead, ahead).Scan(&stale, &putOff); err != nil {
-		return 0, o.plain(err)
+	var stale, postponed bool // most of the time there are none, and nothing is written
+	if err := o.db.QueryRowContext(ctx, "SELECT EXISTS ("+queryStale+") OR EXISTS ("+queryAhead+"), EXISTS ("+queryPostponed+")", before, ahead, ahead).Scan(&stale, &postponed); err != nil {
+		return 0, o.translateError(err)
 	}
-	if putOff {
-		if _, err := o.change(ctx, "UPDATE outbox SET available_at = ? WHERE id IN ("+queryPutOff+")", at, ahead); err != nil {
+	if postponed {
+		if _, err := o.execWrite(ctx, "UPDATE outbox SET available_at = ? WHERE id IN ("+queryPostponed+")", at, ahead); err != nil {
 			return 0, err
 		}
 	}
 	if !stale {
 		return 0, nil
 	}
-	return o.change(ctx, "UPDATE outbox SET state = 'pending', available_at = ? WHERE id IN ("+queryStale+" UNION ALL "+queryAhead+")", at, before, ahead)
+	return o.execWrite(ctx, "UPDATE outbox SET state = 'pending', available_at = ? WHERE id IN ("+queryStale+" UNION ALL "+queryAhead+")", at, before, ahead)
 }
 
-// change runs one statement and says how many rows it changed.
-func (o *Outbox) change(ctx context.Context, query string, args ...any) (rows int, err error) {
-	return write(ctx, o, func(t *sql.Tx) (int, error) { return backend.Affected(t.ExecContext(ctx, query, args...)) })
+// execWrite runs one statement and says how many rows it changed.
+func (o *Outbox) execWrite(ctx context.Context, query string, args ...any) (rows int, err error) {
+	return inWriteTx(ctx, o, func(t *sql.Tx) (int, error) { return backend.Affected(t.ExecContext(ctx, query, args...)) })
 }
 
 // Fence looks a session up, as evidence.Outbox has it.
 func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (evidence.Fencing, error) {
 	found, err := FenceIn(ctx, o.db, e)
-	return found, o.plain(err)
+	return found, o.translateError(err)
 }
 
 // FenceIn is Fence inside a transaction of somebody else's on the same file.

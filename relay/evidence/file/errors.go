@@ -16,8 +16,8 @@ var (
 	ErrDamaged = errors.New("is damaged: move it away with its -wal and -shm files, and restore a copy")
 )
 
-// plain puts what SQLite says into plain words, and names the file.
-func (o *Outbox) plain(err error) error {
+// translateError puts what SQLite says into plain words, and names the file.
+func (o *Outbox) translateError(err error) error {
 	if errors.Is(err, ErrForeign) || errors.Is(err, ErrNewer) {
 		return fmt.Errorf("%s %w", o.path, err)
 	}

@@ -21,9 +21,9 @@ const schemaVersion = 1
 type Outbox struct {
 	Now func() time.Time // nil means time.Now; set before the first call
 
-	path string
-	db   *sqlitefile.DB
-	turn chan struct{} // taken by the call of this process that writes
+	path      string
+	db        *sqlitefile.DB
+	writeLock chan struct{} // taken by the call of this process that writes
 }
 
 var (
@@ -49,7 +49,7 @@ func Open(ctx context.Context, path string) (*Outbox, error) {
 	}
 	db.SetMaxOpenConns(4)
 	db.SetMaxIdleConns(4)
-	o := &Outbox{path: path, db: db, turn: make(chan struct{}, 1)}
+	o := &Outbox{path: path, db: db, writeLock: make(chan struct{}, 1)}
 	if err := o.migrate(ctx); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
@@ -60,7 +60,7 @@ func Open(ctx context.Context, path string) (*Outbox, error) {
 // that come at once, one does.
 func (o *Outbox) migrate(ctx context.Context) error {
 	kind := sqlitefile.Evidence(ErrForeign)
-	return o.plain(kind.Migrate(ctx, o.db, func(version int) (string, error) {
+	return o.translateError(kind.Migrate(ctx, o.db, func(version int) (string, error) {
 		switch version {
 		case 0:
 			return schema + kind.Stamp(schemaVersion), nil
@@ -71,13 +71,13 @@ func (o *Outbox) migrate(ctx context.Context) error {
 	}))
 }
 
-// write runs fn in a transaction of its own and returns after its commit. When it
+// inWriteTx runs fn in a transaction of its own and returns after its commit. When it
 // returns an error, nothing of fn is stored.
-func write[T any](ctx context.Context, o *Outbox, fn func(t *sql.Tx) (T, error)) (T, error) {
+func inWriteTx[T any](ctx context.Context, o *Outbox, fn func(t *sql.Tx) (T, error)) (T, error) {
 	var result, zero T
 	select { // those of one process take turns here: SQLite has them poll
-	case o.turn <- struct{}{}:
-		defer func() { <-o.turn }()
+	case o.writeLock <- struct{}{}:
+		defer func() { <-o.writeLock }()
 	case <-ctx.Done():
 		return zero, ctx.Err()
 	}
@@ -85,7 +85,7 @@ func write[T any](ctx context.Context, o *Outbox, fn func(t *sql.Tx) (T, error))
 		result, err = fn(t)
 		return err
 	}); err != nil {
-		return zero, o.plain(err)
+		return zero, o.translateError(err)
 	}
 	return result, nil
 }
@@ -97,4 +97,4 @@ func (o *Outbox) Ready(ctx context.Context) error {
 }
 
 // Close lets the file go.
-func (o *Outbox) Close() error { return o.plain(o.db.Close()) }
+func (o *Outbox) Close() error { return o.translateError(o.db.Close()) }

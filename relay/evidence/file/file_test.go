@@ -173,7 +173,7 @@ func TestQueriesScanNothing(t *testing.T) {
 	o := open(t, filepath.Join(t.TempDir(), "evidence.db"))
 	for query, want := range map[string]string{
 		queryDue: "outbox_due (available_at<?)", queryPoison: "outbox_poison (id<?)", queryStale: "outbox_claimed (claimed_at<?)",
-		queryAhead: "outbox_claimed (claimed_at>?)", queryPutOff: "outbox_due (available_at>?)",
+		queryAhead: "outbox_claimed (claimed_at>?)", queryPostponed: "outbox_due (available_at>?)",
 		queryDelivered: "outbox_delivered (delivered_at<?)", queryReplay: "outbox_delivered (delivered_at>? AND delivered_at<?)", queryOldest: "outbox_oldest", queryClaimed: "outbox_claimed",
 	} {
 		rows, err := o.db.QueryContext(t.Context(), "EXPLAIN QUERY PLAN "+query, make([]any, strings.Count(query, "?"))...)

@@ -22,26 +22,26 @@ func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 		err = json.Unmarshal([]byte(byState), &c.ByState)
 	}
 	c.Oldest, c.Claimed = optionalTime(oldest), optionalTime(claimed)
-	return c, o.plain(err)
+	return c, o.translateError(err)
 }
 
 // Poisoned lists poisoned events, as evidence.Keeper has it.
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) ([]evidence.Row, error) {
-	rows, err := backend.Collect(ctx, o.db, scan, queryPoison, cmp.Or(before, math.MaxInt64), n)
-	return rows, o.plain(err)
+	rows, err := backend.Collect(ctx, o.db, scanRow, queryPoison, cmp.Or(before, math.MaxInt64), n)
+	return rows, o.translateError(err)
 }
 
 // Requeue makes a poisoned event pending again, as evidence.Keeper has it.
 func (o *Outbox) Requeue(ctx context.Context, id int64, now time.Time) error {
-	return one(o.change(ctx, "UPDATE outbox SET state = 'pending', attempts = 0, available_at = ? WHERE id = ? AND state = 'poison'", now.UnixMilli(), id))
+	return requireChanged(o.execWrite(ctx, "UPDATE outbox SET state = 'pending', attempts = 0, available_at = ? WHERE id = ? AND state = 'poison'", now.UnixMilli(), id))
 }
 
 // Discard removes a poisoned event, as evidence.Keeper has it.
 func (o *Outbox) Discard(ctx context.Context, id int64) error {
-	return one(o.change(ctx, "DELETE FROM outbox WHERE id = ? AND state = 'poison'", id))
+	return requireChanged(o.execWrite(ctx, "DELETE FROM outbox WHERE id = ? AND state = 'poison'", id))
 }
 
-func one(changed int, err error) error {
+func requireChanged(changed int, err error) error {
 	if err == nil && changed == 0 {
 		return evidence.ErrNoEvent
 	}
@@ -50,10 +50,10 @@ func one(changed int, err error) error {
 
 // Replay makes delivered events pending again, as evidence.Replayer has it.
 func (o *Outbox) Replay(ctx context.Context, since, now time.Time, n int) (int, error) {
-	return o.change(ctx, "UPDATE outbox SET state = 'pending', attempts = 0, available_at = ?2, delivered_at = NULL WHERE id IN ("+queryReplay+")", since.UnixMilli(), now.UnixMilli(), n)
+	return o.execWrite(ctx, "UPDATE outbox SET state = 'pending', attempts = 0, available_at = ?2, delivered_at = NULL WHERE id IN ("+queryReplay+")", since.UnixMilli(), now.UnixMilli(), n)
 }
 
 // Prune removes events that were delivered long ago, as evidence.Keeper has it.
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (int, error) {
-	return o.change(ctx, "DELETE FROM outbox WHERE id IN ("+queryDelivered+")", before.UnixMilli(), n)
+	return o.execWrite(ctx, "DELETE FROM outbox WHERE id IN ("+queryDelivered+")", before.UnixMilli(), n)
 }

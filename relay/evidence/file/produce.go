@@ -21,10 +21,10 @@ func (o *Outbox) Put(ctx context.Context, events []evidence.Event) (written int,
 			return 0, err
 		}
 	}
-	return write(ctx, o, func(t *sql.Tx) (int, error) { return put(ctx, t, checked, now) })
+	return inWriteTx(ctx, o, func(t *sql.Tx) (int, error) { return insertEvents(ctx, t, checked, now) })
 }
 
-func put(ctx context.Context, t *sql.Tx, events []evidence.Event, now time.Time) (written int, err error) {
+func insertEvents(ctx context.Context, t *sql.Tx, events []evidence.Event, now time.Time) (written int, err error) {
 	row, err := t.PrepareContext(ctx, `INSERT INTO outbox (event_id, org_id, aggregate_id, aggregate_seq, schema, event_type, digest_scheme, payload_sha256,
 		redaction_class, resource_type, resource_id, resource_version, occurred_at, available_at)
 		VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (event_id) DO NOTHING RETURNING id`)
@@ -68,21 +68,21 @@ func put(ctx context.Context, t *sql.Tx, events []evidence.Event, now time.Time)
 
 // Touch says that a session is alive in a version, as evidence.Producer has it.
 func (o *Outbox) Touch(ctx context.Context, org uuid.UUID, session string, version int64) error {
-	return o.session(ctx, org, session, version, `INSERT INTO sessions (org_id, session_id, version) VALUES (?1, ?2, ?3)
+	return o.writeSession(ctx, org, session, version, `INSERT INTO sessions (org_id, session_id, version) VALUES (?1, ?2, ?3)
 		ON CONFLICT DO UPDATE SET version = excluded.version WHERE version < excluded.version AND ended_at IS NULL`)
 }
 
 // Tombstone says that a session was deleted, as evidence.Producer has it.
 func (o *Outbox) Tombstone(ctx context.Context, org uuid.UUID, session string) error {
-	return o.session(ctx, org, session, 1, `INSERT INTO sessions (org_id, session_id, version, ended_at) VALUES (?1, ?2, ?3, ?4)
+	return o.writeSession(ctx, org, session, 1, `INSERT INTO sessions (org_id, session_id, version, ended_at) VALUES (?1, ?2, ?3, ?4)
 		ON CONFLICT DO UPDATE SET ended_at = excluded.ended_at WHERE ended_at IS NULL`)
 }
 
-// session changes a session.
-func (o *Outbox) session(ctx context.Context, org uuid.UUID, session string, version int64, query string) error {
+// writeSession changes a session.
+func (o *Outbox) writeSession(ctx context.Context, org uuid.UUID, session string, version int64, query string) error {
 	if err := evidence.CheckSession(org, session, version); err != nil {
 		return err
 	}
-	_, err := o.change(ctx, query, org[:], session, version, backend.Now(o.Now).UnixMilli())
+	_, err := o.execWrite(ctx, query, org[:], session, version, backend.Now(o.Now).UnixMilli())
 	return err
 }

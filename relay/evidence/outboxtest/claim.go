@@ -10,51 +10,51 @@ import (
 
 var claimTests = []subtest{
 	{"the longest waiting come first, each once", func(h *harness) {
-		first := h.events(3)
-		h.put(first...)
-		h.advance(time.Second)
-		second := h.events(2)
-		h.put(second...)
-		rows := h.claim(2)
+		first := h.newEvents(3)
+		h.mustPut(first...)
+		h.advanceClock(time.Second)
+		second := h.newEvents(2)
+		h.mustPut(second...)
+		rows := h.mustClaim(2)
 		wantEvents(h, "two of them", rows, first[:2]...)
 		for _, r := range rows {
 			want(h, "state", r.State, evidence.InFlight)
 			want(h, "attempts", r.Attempts, 1)
 			want(h, "claimed at", r.ClaimedAt, h.Now())
-			want(h, "available at", r.AvailableAt, epoch0)
+			want(h, "available at", r.AvailableAt, startTime)
 		}
-		wantEvents(h, "the others", h.claim(10), append(first[2:], second...)...)
-		want(h, "after them", len(h.claim(10)), 0)
+		wantEvents(h, "the others", h.mustClaim(10), append(first[2:], second...)...)
+		want(h, "after them", len(h.mustClaim(10)), 0)
 	}},
 	{"none comes before its time", func(h *harness) {
-		h.put(h.event())
+		h.mustPut(h.newEvent())
 		want(h, "before it was written", len(must(h.Claim(h.Context(), 10, h.Now().Add(-time.Millisecond)))(h, "claim")), 0)
-		want(h, "when it was", len(h.claim(10)), 1)
+		want(h, "when it was", len(h.mustClaim(10)), 1)
 	}},
 	{"one that was spoiled comes with the others", func(h *harness) {
 		if h.subject.Spoil == nil {
 			h.Skip("nobody could spoil an event here")
 		}
-		events := h.events(3)
-		h.put(events...)
+		events := h.newEvents(3)
+		h.mustPut(events...)
 		must(0, h.subject.Spoil(h.Context(), events[1].ID))(h, "spoil")
-		for i, r := range h.claim(10) {
+		for i, r := range h.mustClaim(10) {
 			want(h, "event", r.Event.ID, events[i].ID)
 			want(h, "projectable", evidence.Projectable(r.Event) == nil, i != 1)
 		}
 	}},
 	{"a claim lasts", func(h *harness) {
-		h.put(h.events(2)...)
-		rows := h.claim(1)
+		h.mustPut(h.newEvents(2)...)
+		rows := h.mustClaim(1)
 		h.reopen()
-		h.advance(24 * time.Hour)
-		want(h, "a day later, after a reopen", len(h.claim(10)), 1)
-		h.finish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
+		h.advanceClock(24 * time.Hour)
+		want(h, "a day later, after a reopen", len(h.mustClaim(10)), 1)
+		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
 	}},
 	{"no two get the same", func(h *harness) {
 		const events, claimers = 200, 6
-		h.put(h.events(events / 2)...)
-		later := h.events(events / 2)
+		h.mustPut(h.newEvents(events / 2)...)
+		later := h.newEvents(events / 2)
 		var mu sync.Mutex
 		var ids []int64
 		var all sync.WaitGroup
@@ -94,9 +94,9 @@ var claimTests = []subtest{
 
 var finishTests = []subtest{
 	{"a delivered or poisoned event stays, a failed one comes back at its time", func(h *harness) {
-		events := h.events(3)
-		h.put(events...)
-		rows := h.claim(3)
+		events := h.newEvents(3)
+		h.mustPut(events...)
+		rows := h.mustClaim(3)
 		back := h.Now().Add(time.Minute)
 		done, err := h.Finish(h.Context(), []evidence.Outcome{
 			{ID: rows[0].ID, Attempts: 1, ClaimedAt: h.Now(), State: evidence.Delivered},
@@ -105,58 +105,58 @@ var finishTests = []subtest{
 		})
 		want(h, "finished", done, 3)
 		wantErr(h, "finish", err, nil)
-		want(h, "counts", h.counted(), map[evidence.State]int64{evidence.Delivered: 1, evidence.Failed: 1, evidence.Poison: 1})
+		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Delivered: 1, evidence.Failed: 1, evidence.Poison: 1})
 		h.reopen()
-		fresh := h.event()
-		h.put(fresh)
-		h.advance(time.Minute - time.Millisecond)
-		wantEvents(h, "before its time", h.claim(10), fresh)
-		h.advance(time.Millisecond)
-		rows = h.claim(10)
+		fresh := h.newEvent()
+		h.mustPut(fresh)
+		h.advanceClock(time.Minute - time.Millisecond)
+		wantEvents(h, "before its time", h.mustClaim(10), fresh)
+		h.advanceClock(time.Millisecond)
+		rows = h.mustClaim(10)
 		wantEvents(h, "at its time", rows, events[1])
 		want(h, "attempts", rows[0].Attempts, 2)
 		want(h, "available at", rows[0].AvailableAt, back)
 		want(h, "reason", rows[0].Reason, "the sink was away")
 	}},
 	{"only a claim ends, once, and by who has it", func(h *harness) {
-		h.put(h.events(2)...)
-		row := h.claim(1)[0]
+		h.mustPut(h.newEvents(2)...)
+		row := h.mustClaim(1)[0]
 		delivered := evidence.Outcome{State: evidence.Delivered}
-		h.finish(0, delivered)
+		h.mustFinish(0, delivered)
 		as := func(id int64, attempts int, at time.Time) evidence.Row {
 			return evidence.Row{ID: id, Attempts: attempts, ClaimedAt: at}
 		}
-		h.finish(0, delivered, as(row.ID+1, 0, h.Now()), as(row.ID+1, 1, h.Now()), as(row.ID+99, 1, h.Now()))
-		h.finish(0, delivered, as(row.ID, 2, h.Now()), as(row.ID, 0, h.Now()), as(row.ID, 1, h.Now().Add(-time.Millisecond)))
-		want(h, "counts", h.counted(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1})
+		h.mustFinish(0, delivered, as(row.ID+1, 0, h.Now()), as(row.ID+1, 1, h.Now()), as(row.ID+99, 1, h.Now()))
+		h.mustFinish(0, delivered, as(row.ID, 2, h.Now()), as(row.ID, 0, h.Now()), as(row.ID, 1, h.Now().Add(-time.Millisecond)))
+		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1})
 		list := []evidence.Outcome{{ID: row.ID + 99, Attempts: 1, ClaimedAt: h.Now(), State: evidence.Poison}, {ID: row.ID, Attempts: 1, ClaimedAt: h.Now(), State: evidence.Delivered}}
 		want(h, "finish one of two", must(h.Finish(h.Context(), list))(h, "finish"), 1)
 		want(h, "what is left of their states", []evidence.State{list[0].State, list[1].State}, []evidence.State{"", evidence.Delivered})
-		h.finish(0, evidence.Outcome{State: evidence.Poison}, row)
-		want(h, "counts after its end", h.counted(), map[evidence.State]int64{evidence.Pending: 1, evidence.Delivered: 1})
+		h.mustFinish(0, evidence.Outcome{State: evidence.Poison}, row)
+		want(h, "counts after its end", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.Delivered: 1})
 	}},
 	{"one that is pending again has not used its attempt", func(h *harness) {
-		e := h.event()
-		h.put(e)
+		e := h.newEvent()
+		h.mustPut(e)
 		for range 3 {
-			rows := h.claim(10)
+			rows := h.mustClaim(10)
 			wantEvents(h, "claimed", rows, e)
 			want(h, "attempts", rows[0].Attempts, 1)
-			h.finish(1, evidence.Outcome{State: evidence.Pending, AvailableAt: h.Now().Add(time.Second), Reason: "the sink was away"}, rows...)
-			want(h, "counts", h.counted(), map[evidence.State]int64{evidence.Pending: 1})
-			want(h, "before its time", len(h.claim(10)), 0)
-			h.advance(time.Second)
+			h.mustFinish(1, evidence.Outcome{State: evidence.Pending, AvailableAt: h.Now().Add(time.Second), Reason: "the sink was away"}, rows...)
+			want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1})
+			want(h, "before its time", len(h.mustClaim(10)), 0)
+			h.advanceClock(time.Second)
 		}
-		want(h, "reason", h.claim(10)[0].Reason, "the sink was away")
+		want(h, "reason", h.mustClaim(10)[0].Reason, "the sink was away")
 	}},
 	{"any reason will do", func(h *harness) {
-		rows := h.poison(1)
+		rows := h.putPoisoned(1)
 		must(0, h.Requeue(h.Context(), rows[0].ID, h.Now()))(h, "requeue")
 		long := make([]byte, 1<<20)
 		for i := range long {
 			long[i] = byte(i)
 		}
-		h.finish(1, evidence.Outcome{State: evidence.Poison, Reason: "it said: " + string(long)}, h.claim(1)...)
+		h.mustFinish(1, evidence.Outcome{State: evidence.Poison, Reason: "it said: " + string(long)}, h.mustClaim(1)...)
 		list := must(h.Poisoned(h.Context(), 0, 1))(h, "poisoned")
 		if got := list[0].Reason; len(got) < 9 || got[:9] != "it said: " || len(got) > 64<<10 {
 			h.Errorf("reason: got %d bytes, %.20q; want the begin of what was said", len(got), got)
@@ -166,59 +166,59 @@ var finishTests = []subtest{
 
 var recoverTests = []subtest{
 	{"a stale claim is anybody's again, and its old owner's no more", func(h *harness) {
-		h.put(h.events(3)...)
-		delivered, failed := evidence.Outcome{State: evidence.Delivered}, evidence.Outcome{State: evidence.Failed, AvailableAt: epoch0}
-		done := h.deliver(1)
-		old := h.claim(1)
-		h.advance(time.Minute)
-		young := h.claim(1)
+		h.mustPut(h.newEvents(3)...)
+		delivered, failed := evidence.Outcome{State: evidence.Delivered}, evidence.Outcome{State: evidence.Failed, AvailableAt: startTime}
+		done := h.putDelivered(1)
+		old := h.mustClaim(1)
+		h.advanceClock(time.Minute)
+		young := h.mustClaim(1)
 		recover := func(before time.Time) int {
 			return must(h.Recover(h.Context(), before, h.Now()))(h, "recover")
 		}
-		want(h, "recovered of those before the first", recover(epoch0), 0)
-		h.advance(time.Second)
-		want(h, "recovered", recover(epoch0.Add(time.Minute)), 1)
-		want(h, "recovered again", recover(epoch0.Add(time.Minute)), 0)
-		want(h, "counts", h.counted(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1})
-		h.finish(0, delivered, old...)
-		again := h.claim(10)
+		want(h, "recovered of those before the first", recover(startTime), 0)
+		h.advanceClock(time.Second)
+		want(h, "recovered", recover(startTime.Add(time.Minute)), 1)
+		want(h, "recovered again", recover(startTime.Add(time.Minute)), 0)
+		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1})
+		h.mustFinish(0, delivered, old...)
+		again := h.mustClaim(10)
 		wantEvents(h, "claimed again", again, old[0].Event)
 		want(h, "attempts", again[0].Attempts, 2)
 		want(h, "available at", again[0].AvailableAt, h.Now())
-		h.finish(0, failed, old...)
-		h.finish(0, failed, done...)
-		h.finish(2, delivered, again[0], young[0])
-		want(h, "counts at the end", h.counted(), map[evidence.State]int64{evidence.Delivered: 3})
+		h.mustFinish(0, failed, old...)
+		h.mustFinish(0, failed, done...)
+		h.mustFinish(2, delivered, again[0], young[0])
+		want(h, "counts at the end", h.nonZeroCounts(), map[evidence.State]int64{evidence.Delivered: 3})
 	}},
 	{"nor is it after a person has requeued the event", func(h *harness) {
-		h.put(h.event())
-		old := h.claim(1)
-		h.advance(time.Minute)
+		h.mustPut(h.newEvent())
+		old := h.mustClaim(1)
+		h.advanceClock(time.Minute)
 		must(h.Recover(h.Context(), h.Now(), h.Now()))(h, "recover")
-		h.finish(1, evidence.Outcome{State: evidence.Poison}, h.claim(1)...)
+		h.mustFinish(1, evidence.Outcome{State: evidence.Poison}, h.mustClaim(1)...)
 		must(0, h.Requeue(h.Context(), old[0].ID, h.Now()))(h, "requeue")
-		again := h.claim(1)
+		again := h.mustClaim(1)
 		want(h, "attempts", again[0].Attempts, old[0].Attempts)
-		h.finish(0, evidence.Outcome{State: evidence.Delivered}, old...)
-		h.finish(1, evidence.Outcome{State: evidence.Delivered}, again...)
+		h.mustFinish(0, evidence.Outcome{State: evidence.Delivered}, old...)
+		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, again...)
 	}},
 	{"a clock that was set back holds up nothing", func(h *harness) {
 		recover := func() int {
 			return must(h.Recover(h.Context(), h.Now().Add(-time.Minute), h.Now()))(h, "recover")
 		}
-		events := h.events(4)
-		h.put(events...)
-		rows := h.claim(3)
-		h.finish(1, evidence.Outcome{State: evidence.Failed, AvailableAt: h.Now()}, rows[0])
-		h.finish(1, evidence.Outcome{State: evidence.Poison}, rows[1])
+		events := h.newEvents(4)
+		h.mustPut(events...)
+		rows := h.mustClaim(3)
+		h.mustFinish(1, evidence.Outcome{State: evidence.Failed, AvailableAt: h.Now()}, rows[0])
+		h.mustFinish(1, evidence.Outcome{State: evidence.Poison}, rows[1])
 		must(0, h.Requeue(h.Context(), rows[1].ID, h.Now()))(h, "requeue")
-		h.advance(-time.Minute)
+		h.advanceClock(-time.Minute)
 		want(h, "recovered of what may be of a clock a little ahead", recover(), 0)
-		want(h, "claimed of that", len(h.claim(10)), 0)
-		h.advance(-30 * 24 * time.Hour)
+		want(h, "claimed of that", len(h.mustClaim(10)), 0)
+		h.advanceClock(-30 * 24 * time.Hour)
 		want(h, "recovered", recover(), 1)
-		h.advance(time.Millisecond)
-		want(h, "claimed", len(h.claim(10)), 4)
-		want(h, "counts", h.counted(), map[evidence.State]int64{evidence.InFlight: 4})
+		h.advanceClock(time.Millisecond)
+		want(h, "claimed", len(h.mustClaim(10)), 4)
+		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.InFlight: 4})
 	}},
 }

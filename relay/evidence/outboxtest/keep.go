@@ -12,8 +12,8 @@ import (
 
 var poisonTests = []subtest{
 	{"the last comes first, page by page", func(h *harness) {
-		rows := h.poison(5)
-		h.put(h.event())
+		rows := h.putPoisoned(5)
+		h.mustPut(h.newEvent())
 		slices.Reverse(rows)
 		events := eventsOf(rows)
 		page := func(before int64, n int) []evidence.Row {
@@ -28,32 +28,32 @@ var poisonTests = []subtest{
 		wantEvents(h, "after it", page(rows[4].ID, 2))
 	}},
 	{"a person requeues one, without its attempts", func(h *harness) {
-		rows := h.poison(2)
-		h.advance(time.Hour)
+		rows := h.putPoisoned(2)
+		h.advanceClock(time.Hour)
 		wantErr(h, "requeue", h.Requeue(h.Context(), rows[0].ID, h.Now()), nil)
 		wantErr(h, "requeue again", h.Requeue(h.Context(), rows[0].ID, h.Now()), evidence.ErrNoEvent)
-		again := h.claim(10)
+		again := h.mustClaim(10)
 		wantEvents(h, "claimed", again, rows[0].Event)
 		want(h, "attempts", again[0].Attempts, 1)
 		want(h, "available at", again[0].AvailableAt, h.Now())
 	}},
 	{"or discards it", func(h *harness) {
-		rows := h.poison(2)
+		rows := h.putPoisoned(2)
 		wantErr(h, "discard", h.Discard(h.Context(), rows[0].ID), nil)
 		wantErr(h, "discard again", h.Discard(h.Context(), rows[0].ID), evidence.ErrNoEvent)
-		want(h, "counts", h.counted(), map[evidence.State]int64{evidence.Poison: 1})
-		h.put(rows[0].Event) // its id is free
+		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Poison: 1})
+		h.mustPut(rows[0].Event) // its id is free
 	}},
 	{"and no other", func(h *harness) {
-		h.put(h.events(4)...)
-		rows := h.claim(3)
-		h.finish(1, evidence.Outcome{State: evidence.Delivered}, rows[0])
-		h.finish(1, evidence.Outcome{State: evidence.Failed, AvailableAt: h.Now().Add(time.Hour)}, rows[1])
+		h.mustPut(h.newEvents(4)...)
+		rows := h.mustClaim(3)
+		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows[0])
+		h.mustFinish(1, evidence.Outcome{State: evidence.Failed, AvailableAt: h.Now().Add(time.Hour)}, rows[1])
 		for _, id := range []int64{rows[0].ID, rows[1].ID, rows[2].ID, rows[2].ID + 1, rows[2].ID + 99, 0, -1} {
 			wantErr(h, "requeue", h.Requeue(h.Context(), id, h.Now()), evidence.ErrNoEvent)
 			wantErr(h, "discard", h.Discard(h.Context(), id), evidence.ErrNoEvent)
 		}
-		want(h, "counts", h.counted(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1, evidence.Failed: 1})
+		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1, evidence.Failed: 1})
 	}},
 }
 
@@ -62,75 +62,75 @@ var keepTests = []subtest{
 		oldest := func() time.Time { return must(h.Counts(h.Context()))(h, "counts").Oldest }
 		want(h, "of none", oldest(), time.Time{})
 		for _, minutes := range []time.Duration{3, 1, 2} {
-			e := h.event()
-			e.At = epoch0.Add(-minutes * time.Minute)
-			h.put(e)
+			e := h.newEvent()
+			e.At = startTime.Add(-minutes * time.Minute)
+			h.mustPut(e)
 		}
-		want(h, "of three", oldest(), epoch0.Add(-3*time.Minute))
-		rows := h.claim(1)
-		want(h, "of two, one being claimed", oldest(), epoch0.Add(-2*time.Minute))
-		h.finish(1, evidence.Outcome{State: evidence.Failed, AvailableAt: h.Now().Add(time.Hour)}, rows...)
-		want(h, "of three, one of them failed", oldest(), epoch0.Add(-3*time.Minute))
-		h.deliver(2)
-		h.advance(time.Hour)
-		h.deliver(1)
+		want(h, "of three", oldest(), startTime.Add(-3*time.Minute))
+		rows := h.mustClaim(1)
+		want(h, "of two, one being claimed", oldest(), startTime.Add(-2*time.Minute))
+		h.mustFinish(1, evidence.Outcome{State: evidence.Failed, AvailableAt: h.Now().Add(time.Hour)}, rows...)
+		want(h, "of three, one of them failed", oldest(), startTime.Add(-3*time.Minute))
+		h.putDelivered(2)
+		h.advanceClock(time.Hour)
+		h.putDelivered(1)
 		want(h, "of none any more", oldest(), time.Time{})
 	}},
 	{"the oldest claim is the first of those in flight", func(h *harness) {
 		oldest := func() time.Time { return must(h.Counts(h.Context()))(h, "counts").Claimed }
-		h.put(h.events(3)...)
+		h.mustPut(h.newEvents(3)...)
 		want(h, "of none", oldest(), time.Time{})
-		rows := h.claim(1)
-		h.advance(time.Minute)
-		h.claim(1)
-		want(h, "of two", oldest(), epoch0)
-		h.finish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
-		want(h, "of one", oldest(), epoch0.Add(time.Minute))
+		rows := h.mustClaim(1)
+		h.advanceClock(time.Minute)
+		h.mustClaim(1)
+		want(h, "of two", oldest(), startTime)
+		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
+		want(h, "of one", oldest(), startTime.Add(time.Minute))
 	}},
 	{"what was delivered long ago goes, so many at a time", func(h *harness) {
-		h.poison(1)
-		h.put(h.events(6)...)
-		old := h.deliver(3)
-		h.advance(time.Hour)
-		h.deliver(1)
-		h.claim(1)
+		h.putPoisoned(1)
+		h.mustPut(h.newEvents(6)...)
+		old := h.putDelivered(3)
+		h.advanceClock(time.Hour)
+		h.putDelivered(1)
+		h.mustClaim(1)
 		prune := func(before time.Time, n int) int { return must(h.Prune(h.Context(), before, n))(h, "prune") }
-		want(h, "before the first", prune(epoch0, 10), 0)
+		want(h, "before the first", prune(startTime, 10), 0)
 		want(h, "two of them", prune(h.Now(), 2), 2)
 		want(h, "the third", prune(h.Now(), 2), 1)
 		want(h, "after them", prune(h.Now(), 2), 0)
-		want(h, "counts", h.counted(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1, evidence.Poison: 1})
-		h.put(eventsOf(old)...) // they are not known any more
+		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1, evidence.Poison: 1})
+		h.mustPut(eventsOf(old)...) // they are not known any more
 	}},
 	{"what was delivered is replayed once, so many at a time", func(h *harness) {
-		o, can := h.Outbox.(evidence.Replayer)
-		if !can {
+		o, ok := h.Outbox.(evidence.Replayer)
+		if !ok {
 			h.Skip("nobody replays this outbox")
 		}
-		h.poison(1)
-		events := h.events(6)
-		h.put(events...)
-		h.deliver(1)
-		h.advance(time.Hour)
+		h.putPoisoned(1)
+		events := h.newEvents(6)
+		h.mustPut(events...)
+		h.putDelivered(1)
+		h.advanceClock(time.Hour)
 		since := h.Now()
-		h.deliver(3)
-		h.claim(1)
-		h.advance(time.Hour)
+		h.putDelivered(3)
+		h.mustClaim(1)
+		h.advanceClock(time.Hour)
 		began := h.Now()
 		replay := func(n int) int { return must(o.Replay(h.Context(), since, began, n))(h, "replay") }
-		want(h, "before any was delivered", must(o.Replay(h.Context(), epoch0, epoch0, 10))(h, "replay"), 0)
+		want(h, "before any was delivered", must(o.Replay(h.Context(), startTime, startTime, 10))(h, "replay"), 0)
 		want(h, "two of them", replay(2), 2)
-		want(h, "counts", h.counted(), map[evidence.State]int64{evidence.Pending: 3, evidence.InFlight: 1, evidence.Delivered: 2, evidence.Poison: 1})
-		h.deliver(3) // the sink has them again before the others are replayed
+		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 3, evidence.InFlight: 1, evidence.Delivered: 2, evidence.Poison: 1})
+		h.putDelivered(3) // the sink has them again before the others are replayed
 		want(h, "the third", replay(2), 1)
 		want(h, "after them", replay(2), 0)
 		h.reopen()
-		rows := h.claim(10)
+		rows := h.mustClaim(10)
 		want(h, "claimed again", len(rows), 1)
 		want(h, "attempts", rows[0].Attempts, 1)
 		want(h, "available at", rows[0].AvailableAt, began)
-		h.finish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
-		want(h, "counts at the end", h.counted(), map[evidence.State]int64{evidence.InFlight: 1, evidence.Delivered: 5, evidence.Poison: 1})
+		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
+		want(h, "counts at the end", h.nonZeroCounts(), map[evidence.State]int64{evidence.InFlight: 1, evidence.Delivered: 5, evidence.Poison: 1})
 	}},
 	{"it is ready", func(h *harness) { wantErr(h, "ready", h.Ready(h.Context()), nil) }},
 }
@@ -140,7 +140,7 @@ var fenceTests = []subtest{
 		org := h.org
 		look := func(what string, f evidence.Fence, expected evidence.Fencing) {
 			h.Helper()
-			e := h.event()
+			e := h.newEvent()
 			e.Fence = f
 			want(h, what, must(h.Fence(h.Context(), e))(h, "fence"), expected)
 		}
@@ -163,31 +163,31 @@ var fenceTests = []subtest{
 		look("none that is known", evidence.Fence{Resource: evidence.Session, ID: "nobody's", Version: 1}, evidence.NotFound)
 	}},
 	{"a session is what was told of it", func(h *harness) {
-		told, ok := h.Producers.(Told)
+		formatted, ok := h.Producers.(Told)
 		if !ok {
 			h.Skip("this outbox knows its sessions")
 		}
 		const long = "s/é 😀"
 		look := func(what string, version int64, expected evidence.Fencing) {
 			h.Helper()
-			e := h.event()
+			e := h.newEvent()
 			e.Fence = evidence.Fence{Resource: evidence.Session, ID: long, Version: version}
 			want(h, what, must(h.Fence(h.Context(), e))(h, "fence"), expected)
 			e.OrgID = uuid.New()
 			want(h, what+", another organization's", must(h.Fence(h.Context(), e))(h, "fence"), evidence.NotFound)
 		}
-		touch := func(version int64) { must(0, told.Touch(h.Context(), h.org, long, version))(h, "touch") }
+		touch := func(version int64) { must(0, formatted.Touch(h.Context(), h.org, long, version))(h, "touch") }
 		touch(3)
 		look("touched", 3, evidence.Alive)
 		touch(2)
 		look("touched with an older version", 3, evidence.Alive)
-		must(0, told.Tombstone(h.Context(), h.org, long))(h, "tombstone")
+		must(0, formatted.Tombstone(h.Context(), h.org, long))(h, "tombstone")
 		touch(4)
 		look("touched when it had ended", 4, evidence.Tombstoned)
-		must(0, told.Tombstone(h.Context(), h.org, long))(h, "tombstone again")
-		must(0, told.Tombstone(h.Context(), h.org, "unknown"))(h, "tombstone one that was not known")
-		must(0, told.Touch(h.Context(), h.org, "unknown", 1))(h, "touch it")
-		e := h.event()
+		must(0, formatted.Tombstone(h.Context(), h.org, long))(h, "tombstone again")
+		must(0, formatted.Tombstone(h.Context(), h.org, "unknown"))(h, "tombstone one that was not known")
+		must(0, formatted.Touch(h.Context(), h.org, "unknown", 1))(h, "touch it")
+		e := h.newEvent()
 		e.Fence.ID = "unknown"
 		want(h, "one that ended before it was known", must(h.Fence(h.Context(), e))(h, "fence"), evidence.Tombstoned)
 		for _, bad := range []struct {
@@ -195,7 +195,7 @@ var fenceTests = []subtest{
 			session string
 			version int64
 		}{{uuid.Nil, "s", 1}, {h.org, "", 1}, {h.org, "a\x1b[31m", 1}, {h.org, strings.Repeat("s", evidence.MaxName+1), 1}, {h.org, "s", 0}} {
-			wantRefused(h, "touch what is none", told.Touch(h.Context(), bad.org, bad.session, bad.version), evidence.CodeBadEvent)
+			wantRefused(h, "touch what is none", formatted.Touch(h.Context(), bad.org, bad.session, bad.version), evidence.CodeBadEvent)
 		}
 	}},
 }

@@ -24,10 +24,10 @@ const SeedVariable = "MBX_OUTBOXTEST_SEED"
 
 // model is an outbox as a list. An event's place in it stands for its id.
 type model struct {
-	rows []*modelled
+	rows []*modelRow
 }
 
-type modelled struct {
+type modelRow struct {
 	evidence.Row
 	deliveredAt time.Time
 }
@@ -42,8 +42,8 @@ func randomCalls(h *harness) {
 	m := &model{}
 	var log []string
 	for i := range 300 {
-		h.advance(time.Duration(rnd.IntN(3000)) * time.Millisecond)
-		call, got, expected := m.step(h, rnd)
+		h.advanceClock(time.Duration(rnd.IntN(3000)) * time.Millisecond)
+		call, got, expected := m.randomCall(h, rnd)
 		log = append(log, call+" -> "+expected)
 		if got != expected {
 			h.Fatalf("call %d, %s: got %s; want %s\n%s", i, call, got, expected, strings.Join(log[max(0, len(log)-40):], "\n"))
@@ -51,11 +51,11 @@ func randomCalls(h *harness) {
 		if i%100 == 57 {
 			h.reopen()
 		}
-		want(h, fmt.Sprintf("counts after call %d", i), h.counted(), m.counts())
+		want(h, fmt.Sprintf("counts after call %d", i), h.nonZeroCounts(), m.countByState())
 	}
 }
 
-func (m *model) counts() map[evidence.State]int64 {
+func (m *model) countByState() map[evidence.State]int64 {
 	counts := map[evidence.State]int64{}
 	for _, r := range m.rows {
 		counts[r.State]++
@@ -63,8 +63,8 @@ func (m *model) counts() map[evidence.State]int64 {
 	return counts
 }
 
-// some picks the rows in a state.
-func (m *model) some(fits func(r *modelled) bool) (list []*modelled) {
+// filterRows picks the rows in a state.
+func (m *model) filterRows(fits func(r *modelRow) bool) (list []*modelRow) {
 	for _, r := range m.rows {
 		if fits(r) {
 			list = append(list, r)
@@ -73,29 +73,29 @@ func (m *model) some(fits func(r *modelled) bool) (list []*modelled) {
 	return list
 }
 
-// step makes one call on both, and answers what they answered.
-func (m *model) step(h *harness, rnd *rand.Rand) (call, got, expected string) {
+// randomCall makes one call on both, and answers what they answered.
+func (m *model) randomCall(h *harness, rnd *rand.Rand) (call, got, expected string) {
 	now, n := h.Now(), 1+rnd.IntN(6)
 	switch rnd.IntN(10) {
 	case 0, 1, 2:
-		events := h.events(n)
+		events := h.newEvents(n)
 		fresh := n
 		if len(m.rows) > 0 && rnd.IntN(3) == 0 { // one that is there already
 			events[0] = m.rows[rnd.IntN(len(m.rows))].Event
 			fresh--
 		}
 		for _, e := range events[n-fresh:] {
-			m.rows = append(m.rows, &modelled{Row: evidence.Row{Event: e, State: evidence.Pending, AvailableAt: now}})
+			m.rows = append(m.rows, &modelRow{Row: evidence.Row{Event: e, State: evidence.Pending, AvailableAt: now}})
 		}
 		written, err := h.Put(h.Context(), events)
 		return fmt.Sprint("put ", n), fmt.Sprint(written, err), fmt.Sprint(fresh, nil)
 	case 3, 4, 5:
 		rows, err := h.Claim(h.Context(), n, now)
-		return fmt.Sprint("claim ", n), fmt.Sprint(m.told(rows), err), fmt.Sprint(m.claim(rows, n, now), nil)
+		return fmt.Sprint("claim ", n), fmt.Sprint(m.formatRows(rows), err), fmt.Sprint(m.expectClaim(rows, n, now), nil)
 	case 6, 7:
 		var outcomes []evidence.Outcome
 		done := 0
-		claimed := m.some(func(r *modelled) bool { return r.ID != 0 })
+		claimed := m.filterRows(func(r *modelRow) bool { return r.ID != 0 })
 		rnd.Shuffle(len(claimed), func(i, j int) { claimed[i], claimed[j] = claimed[j], claimed[i] })
 		for _, r := range claimed[:min(n, len(claimed))] {
 			o := evidence.Outcome{ID: r.ID, Attempts: max(1, r.Attempts-rnd.IntN(5)/4), ClaimedAt: r.ClaimedAt, AvailableAt: now.Add(time.Duration(rnd.IntN(5000)) * time.Millisecond),
@@ -120,55 +120,55 @@ func (m *model) step(h *harness, rnd *rand.Rand) (call, got, expected string) {
 		return fmt.Sprintf("finish %+v", outcomes), fmt.Sprint(finished, err), fmt.Sprint(done, nil)
 	case 8:
 		before := now.Add(-time.Duration(rnd.IntN(20)) * time.Second)
-		stale := m.some(func(r *modelled) bool { return r.State == evidence.InFlight && r.ClaimedAt.Before(before) })
+		stale := m.filterRows(func(r *modelRow) bool { return r.State == evidence.InFlight && r.ClaimedAt.Before(before) })
 		for _, r := range stale {
 			r.State, r.AvailableAt = evidence.Pending, now
 		}
 		recovered, err := h.Recover(h.Context(), before, now)
 		return "recover", fmt.Sprint(recovered, err), fmt.Sprint(len(stale), nil)
 	default:
-		return m.keep(h, rnd, now, n)
+		return m.randomKeeperCall(h, rnd, now, n)
 	}
 }
 
-// claim is what Claim has to answer. rows tell the ids that the outbox gave.
-func (m *model) claim(rows []evidence.Row, n int, now time.Time) (told []string) {
-	due := m.some(func(r *modelled) bool {
+// expectClaim is what Claim has to answer. rows tell the ids that the outbox gave.
+func (m *model) expectClaim(rows []evidence.Row, n int, now time.Time) (formatted []string) {
+	due := m.filterRows(func(r *modelRow) bool {
 		return (r.State == evidence.Pending || r.State == evidence.Failed) && !r.AvailableAt.After(now)
 	})
-	slices.SortStableFunc(due, func(a, b *modelled) int { return a.AvailableAt.Compare(b.AvailableAt) })
+	slices.SortStableFunc(due, func(a, b *modelRow) int { return a.AvailableAt.Compare(b.AvailableAt) })
 	for i, r := range due[:min(n, len(due))] {
 		r.State, r.ClaimedAt = evidence.InFlight, now
 		r.Attempts++
 		if i < len(rows) && r.ID == 0 {
 			r.ID = rows[i].ID
 		}
-		told = append(told, tell(r.Row))
+		formatted = append(formatted, formatRow(r.Row))
 	}
-	return told
+	return formatted
 }
 
-func (m *model) told(rows []evidence.Row) (told []string) {
+func (m *model) formatRows(rows []evidence.Row) (formatted []string) {
 	for _, r := range rows {
-		told = append(told, tell(r))
+		formatted = append(formatted, formatRow(r))
 	}
-	return told
+	return formatted
 }
 
-func tell(r evidence.Row) string {
+func formatRow(r evidence.Row) string {
 	return fmt.Sprintf("%d/%s/%d/%s", r.ID, r.Event.ID, r.Attempts, r.AvailableAt.Format("05.000"))
 }
 
-// keep is what people do: they look at poison, requeue or discard it, prune, and replay.
-func (m *model) keep(h *harness, rnd *rand.Rand, now time.Time, n int) (call, got, expected string) {
-	poison := m.some(func(r *modelled) bool { return r.State == evidence.Poison })
-	slices.SortFunc(poison, func(a, b *modelled) int { return cmp.Compare(b.ID, a.ID) })
+// randomKeeperCall is what people do: they look at poison, requeue or discard it, prune, and replay.
+func (m *model) randomKeeperCall(h *harness, rnd *rand.Rand, now time.Time, n int) (call, got, expected string) {
+	poison := m.filterRows(func(r *modelRow) bool { return r.State == evidence.Poison })
+	slices.SortFunc(poison, func(a, b *modelRow) int { return cmp.Compare(b.ID, a.ID) })
 	gone := map[uuid.UUID]bool{}
-	replayer, can := h.Outbox.(evidence.Replayer)
+	replayer, ok := h.Outbox.(evidence.Replayer)
 	switch what := rnd.IntN(5); {
-	case what == 4 && can:
+	case what == 4 && ok:
 		since := now.Add(-time.Duration(rnd.IntN(60)) * time.Second)
-		delivered := m.some(func(r *modelled) bool {
+		delivered := m.filterRows(func(r *modelRow) bool {
 			return r.State == evidence.Delivered && !r.deliveredAt.Before(since) && r.deliveredAt.Before(now)
 		})
 		for _, r := range delivered {
@@ -177,7 +177,7 @@ func (m *model) keep(h *harness, rnd *rand.Rand, now time.Time, n int) (call, go
 		replayed, err := replayer.Replay(h.Context(), since, now, len(m.rows))
 		return "replay", fmt.Sprint(replayed, err), fmt.Sprint(len(delivered), nil)
 	case what == 0:
-		delivered := m.some(func(r *modelled) bool { return r.State == evidence.Delivered && r.deliveredAt.Before(now) })
+		delivered := m.filterRows(func(r *modelRow) bool { return r.State == evidence.Delivered && r.deliveredAt.Before(now) })
 		for _, r := range delivered {
 			gone[r.Event.ID] = true
 		}
@@ -186,10 +186,10 @@ func (m *model) keep(h *harness, rnd *rand.Rand, now time.Time, n int) (call, go
 	case what == 1 || len(poison) == 0:
 		var list []string
 		for _, r := range poison[:min(n, len(poison))] {
-			list = append(list, tell(r.Row))
+			list = append(list, formatRow(r.Row))
 		}
 		rows, err := h.Poisoned(h.Context(), 0, n)
-		return fmt.Sprint("poisoned ", n), fmt.Sprint(m.told(rows), err), fmt.Sprint(list, nil)
+		return fmt.Sprint("poisoned ", n), fmt.Sprint(m.formatRows(rows), err), fmt.Sprint(list, nil)
 	case what == 2:
 		r := poison[rnd.IntN(len(poison))]
 		r.State, r.Attempts, r.AvailableAt = evidence.Pending, 0, now
@@ -199,6 +199,6 @@ func (m *model) keep(h *harness, rnd *rand.Rand, now time.Time, n int) (call, go
 		gone[r.Event.ID] = true
 		call, got, expected = fmt.Sprint("discard ", r.ID), fmt.Sprint(h.Discard(h.Context(), r.ID)), fmt.Sprint(nil)
 	}
-	m.rows = slices.DeleteFunc(m.rows, func(r *modelled) bool { return gone[r.Event.ID] })
+	m.rows = slices.DeleteFunc(m.rows, func(r *modelRow) bool { return gone[r.Event.ID] })
 	return call, got, expected
 }

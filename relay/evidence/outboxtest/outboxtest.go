@@ -70,8 +70,8 @@ type subtest struct {
 	run  func(h *harness)
 }
 
-// epoch0 is when the suite's clock starts.
-var epoch0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
+// startTime is when the suite's clock starts.
+var startTime = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
 // harness is an open outbox under test and its clock. Each test ends with a look at
 // its counts.
@@ -89,7 +89,7 @@ type harness struct {
 func start(t *testing.T, open Opener) *harness {
 	t.Helper()
 	h := &harness{T: t}
-	h.now.Store(epoch0.UnixMilli())
+	h.now.Store(startTime.UnixMilli())
 	h.subject = open(t, h.Now)
 	if h.org = h.subject.Org; h.org == uuid.Nil {
 		h.org = uuid.MustParse("0c6f7a52-9f0e-4a51-8f2e-6f1d3f0a9b11")
@@ -103,7 +103,7 @@ func start(t *testing.T, open Opener) *harness {
 // Now is the time of the test's clock.
 func (h *harness) Now() time.Time { return time.UnixMilli(h.now.Load()).UTC() }
 
-func (h *harness) advance(d time.Duration) { h.now.Add(d.Milliseconds()) }
+func (h *harness) advanceClock(d time.Duration) { h.now.Add(d.Milliseconds()) }
 
 func (h *harness) mustOpen() {
 	h.Helper()
@@ -149,45 +149,45 @@ func (h *harness) reopen() {
 	h.mustOpen()
 }
 
-// event is one more about the session that is alive, as an outbox stores it.
-func (h *harness) event() evidence.Event {
+// newEvent is one more about the session that is alive, as an outbox stores it.
+func (h *harness) newEvent() evidence.Event {
 	h.Helper()
 	h.seq++
-	return h.checked(evidence.Event{
+	return h.mustCheck(evidence.Event{
 		OrgID: h.org, Aggregate: "run/1", AggregateSeq: h.seq, Type: "run.committed",
 		Payload: fmt.Appendf(nil, `{"run":%d}`, h.seq), Class: evidence.Metadata, Fence: h.fence, At: h.Now(),
 	})
 }
 
-func (h *harness) events(n int) (list []evidence.Event) {
+func (h *harness) newEvents(n int) (list []evidence.Event) {
 	h.Helper()
 	for range n {
-		list = append(list, h.event())
+		list = append(list, h.newEvent())
 	}
 	return list
 }
 
-func (h *harness) checked(e evidence.Event) evidence.Event {
+func (h *harness) mustCheck(e evidence.Event) evidence.Event {
 	h.Helper()
 	return must(evidence.Check(e, h.Now()))(h, "check an event")
 }
 
-// put writes events that are new.
-func (h *harness) put(events ...evidence.Event) {
+// mustPut writes events that are new.
+func (h *harness) mustPut(events ...evidence.Event) {
 	h.Helper()
 	if written, err := h.Put(h.Context(), events); written != len(events) || err != nil {
 		h.Fatalf("put %d events: got %d, %v; want all written", len(events), written, err)
 	}
 }
 
-// claim takes up to n events now.
-func (h *harness) claim(n int) []evidence.Row {
+// mustClaim takes up to n events now.
+func (h *harness) mustClaim(n int) []evidence.Row {
 	h.Helper()
 	return must(h.Claim(h.Context(), n, h.Now()))(h, "claim")
 }
 
-// finish ends attempts all in one way, and wants so many to count.
-func (h *harness) finish(done int, o evidence.Outcome, rows ...evidence.Row) {
+// mustFinish ends attempts all in one way, and wants so many to count.
+func (h *harness) mustFinish(done int, o evidence.Outcome, rows ...evidence.Row) {
 	h.Helper()
 	var list []evidence.Outcome
 	for _, r := range rows {
@@ -197,17 +197,17 @@ func (h *harness) finish(done int, o evidence.Outcome, rows ...evidence.Row) {
 	want(h, fmt.Sprintf("finish %d as %s", len(rows), o.State), must(h.Finish(h.Context(), list))(h, "finish"), done)
 }
 
-// poison puts so many events, and poisons them in their order.
-func (h *harness) poison(n int) []evidence.Row {
+// putPoisoned puts so many events, and poisons them in their order.
+func (h *harness) putPoisoned(n int) []evidence.Row {
 	h.Helper()
-	h.put(h.events(n)...)
-	rows := h.claim(n)
-	h.finish(n, evidence.Outcome{State: evidence.Poison, Reason: "no good"}, rows...)
+	h.mustPut(h.newEvents(n)...)
+	rows := h.mustClaim(n)
+	h.mustFinish(n, evidence.Outcome{State: evidence.Poison, Reason: "no good"}, rows...)
 	return rows
 }
 
-// counted is how many events stand in the states that have any.
-func (h *harness) counted() map[evidence.State]int64 {
+// nonZeroCounts is how many events stand in the states that have any.
+func (h *harness) nonZeroCounts() map[evidence.State]int64 {
 	h.Helper()
 	counts := map[evidence.State]int64{}
 	for s, n := range must(h.Counts(h.Context()))(h, "counts").ByState {
@@ -257,7 +257,7 @@ func wantRefused(h *harness, what string, got error, code string) {
 // payload may have been brought into another form, of the same digest.
 func wantEvents(h *harness, what string, rows []evidence.Row, events ...evidence.Event) {
 	h.Helper()
-	want(h, what, told(h, eventsOf(rows)), told(h, events))
+	want(h, what, formatEvents(h, eventsOf(rows)), formatEvents(h, events))
 }
 
 func eventsOf(rows []evidence.Row) (events []evidence.Event) {
@@ -267,7 +267,7 @@ func eventsOf(rows []evidence.Row) (events []evidence.Event) {
 	return events
 }
 
-func told(h *harness, events []evidence.Event) (list []string) {
+func formatEvents(h *harness, events []evidence.Event) (list []string) {
 	h.Helper()
 	for _, e := range events {
 		payload, err := wire.Canonical(e.Payload)

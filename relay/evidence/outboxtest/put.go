@@ -17,7 +17,7 @@ var putTests = []subtest{
 		at := func(year int) time.Time {
 			return time.Date(year, 12, 31, 23, 59, 59, int(999*time.Millisecond), time.UTC)
 		}
-		plain := h.event()
+		plain := h.newEvent()
 		large, wide, ends := plain, plain, plain
 		large.ID, large.Payload = uuid.New(), fmt.Appendf(nil, `{"text":"%s"}`, strings.Repeat("x", evidence.MaxPayload-len(`{"text":""}`)))
 		wide.ID, wide.Aggregate, wide.AggregateSeq = uuid.New(), strings.Repeat("𝄞", evidence.MaxName), 1<<62
@@ -29,21 +29,21 @@ var putTests = []subtest{
 		events := []evidence.Event{plain, large, wide, ends, last}
 		for i := range events {
 			events[i].Digest = ""
-			events[i] = h.checked(events[i])
+			events[i] = h.mustCheck(events[i])
 		}
-		h.put(events...)
+		h.mustPut(events...)
 		h.reopen()
-		rows := h.claim(10)
+		rows := h.mustClaim(10)
 		wantEvents(h, "claimed", rows, events...)
 		for _, r := range rows[:2] {
 			want(h, "projectable", evidence.Projectable(r.Event), nil)
 		}
 	}},
 	{"what a producer leaves out is filled in", func(h *harness) {
-		e := h.event()
+		e := h.newEvent()
 		e.ID, e.Schema, e.DigestScheme, e.Digest, e.At = uuid.Nil, "", "", "", time.Time{}
-		h.put(e, e) // without an id they are two
-		rows := h.claim(10)
+		h.mustPut(e, e) // without an id they are two
+		rows := h.mustClaim(10)
 		want(h, "events", len(rows), 2)
 		for _, r := range rows {
 			want(h, "projectable", evidence.Projectable(r.Event), nil)
@@ -51,7 +51,7 @@ var putTests = []subtest{
 		}
 	}},
 	{"an event that is there already is left as it is", func(h *harness) {
-		e, other := h.event(), h.event()
+		e, other := h.newEvent(), h.newEvent()
 		again := e
 		again.Payload = bytes.ReplaceAll(e.Payload, []byte(":"), []byte(" : ")) // of the same digest
 		for _, when := range []struct {
@@ -59,27 +59,27 @@ var putTests = []subtest{
 			become func()
 			state  evidence.State
 		}{
-			{"pending", func() { h.put(e) }, evidence.Pending},
-			{"claimed", func() { h.claim(1) }, evidence.InFlight},
+			{"pending", func() { h.mustPut(e) }, evidence.Pending},
+			{"claimed", func() { h.mustClaim(1) }, evidence.InFlight},
 			{"delivered", func() {
 				must(h.Recover(h.Context(), h.Now().Add(time.Millisecond), h.Now()))(h, "recover")
-				h.deliver(1)
+				h.putDelivered(1)
 			}, evidence.Delivered},
 		} {
 			when.become()
 			written, err := h.Put(h.Context(), []evidence.Event{again})
 			want(h, when.name+": written", written, 0)
 			wantErr(h, when.name, err, nil)
-			want(h, when.name+": counts", h.counted(), map[evidence.State]int64{when.state: 1})
+			want(h, when.name+": counts", h.nonZeroCounts(), map[evidence.State]int64{when.state: 1})
 		}
 		written, err := h.Put(h.Context(), []evidence.Event{e, other, other, again})
 		want(h, "beside a new one that is there twice: written", written, 1)
 		wantErr(h, "beside a new one that is there twice", err, nil)
-		wantEvents(h, "claimed", h.claim(10), other)
+		wantEvents(h, "claimed", h.mustClaim(10), other)
 	}},
 	{"an id is one event's", func(h *harness) {
-		e := h.event()
-		h.put(e)
+		e := h.newEvent()
+		h.mustPut(e)
 		var other evidence.Event
 		for what, change := range map[string]func(){
 			"another type":      func() { other.Type = "span.committed" },
@@ -89,37 +89,37 @@ var putTests = []subtest{
 		} {
 			other = e
 			change()
-			_, err := h.Put(h.Context(), []evidence.Event{h.event(), other, h.event()})
+			_, err := h.Put(h.Context(), []evidence.Event{h.newEvent(), other, h.newEvent()})
 			wantRefused(h, what, err, evidence.CodeExists)
 		}
-		wantEvents(h, "claimed", h.claim(10), e)
-		fresh := h.event()
+		wantEvents(h, "claimed", h.mustClaim(10), e)
+		fresh := h.newEvent()
 		other.ID = fresh.ID
 		_, err := h.Put(h.Context(), []evidence.Event{fresh, other})
 		wantRefused(h, "two in one call", err, evidence.CodeExists)
-		want(h, "claimed after that", len(h.claim(10)), 0)
+		want(h, "claimed after that", len(h.mustClaim(10)), 0)
 	}},
 	{"nothing is no event", func(h *harness) {
-		h.put()
-		want(h, "claimed", len(h.claim(10)), 0)
+		h.mustPut()
+		want(h, "claimed", len(h.mustClaim(10)), 0)
 	}},
 	{"a call that was given up changes nothing", func(h *harness) {
-		h.put(h.event())
+		h.mustPut(h.newEvent())
 		ctx, cancel := context.WithCancel(h.Context())
 		cancel()
-		_, err := h.Put(ctx, h.events(2))
+		_, err := h.Put(ctx, h.newEvents(2))
 		wantErr(h, "put", err, context.Canceled)
 		_, err = h.Claim(ctx, 10, h.Now())
 		wantErr(h, "claim", err, context.Canceled)
-		want(h, "counts", h.counted(), map[evidence.State]int64{evidence.Pending: 1})
+		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1})
 	}},
 }
 
-// deliver claims so many events and finishes them.
-func (h *harness) deliver(n int) []evidence.Row {
+// putDelivered claims so many events and finishes them.
+func (h *harness) putDelivered(n int) []evidence.Row {
 	h.Helper()
-	rows := h.claim(n)
-	h.finish(n, evidence.Outcome{State: evidence.Delivered}, rows...)
+	rows := h.mustClaim(n)
+	h.mustFinish(n, evidence.Outcome{State: evidence.Delivered}, rows...)
 	return rows
 }
 
@@ -152,21 +152,21 @@ var refusalTests = []subtest{
 			}},
 			{"a payload with a class", evidence.CodeOwnClass, func(e *evidence.Event) { e.Payload = []byte(`{"redaction_class":"metadata"}`) }},
 			{"a payload with a fence", evidence.CodeOwnFence, func(e *evidence.Event) { e.Payload = []byte(`{"tombstone_fence":{}}`) }},
-			{"another payload's digest", evidence.CodeBadDigest, func(e *evidence.Event) { e.Digest = h.event().Digest }},
+			{"another payload's digest", evidence.CodeBadDigest, func(e *evidence.Event) { e.Digest = h.newEvent().Digest }},
 			{"another scheme of digests", evidence.CodeBadDigest, func(e *evidence.Event) { e.DigestScheme = "sha256" }},
 		} {
-			e := h.event()
+			e := h.newEvent()
 			if tt.code != evidence.CodeBadDigest {
 				e.Digest = ""
 			}
 			tt.change(&e)
-			written, err := h.Put(h.Context(), []evidence.Event{h.event(), e, h.event()})
+			written, err := h.Put(h.Context(), []evidence.Event{h.newEvent(), e, h.newEvent()})
 			wantRefused(h, tt.name, err, tt.code)
 			want(h, tt.name+": written", written, 0)
 			if err != nil && strings.Contains(err.Error(), secret) {
 				h.Errorf("%s: got %q; want nothing of the payload in it", tt.name, err)
 			}
 		}
-		want(h, "counts", h.counted(), map[evidence.State]int64{})
+		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{})
 	}},
 }

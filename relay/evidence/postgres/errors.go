@@ -46,9 +46,9 @@ var advice = map[string]string{
 	"42P06": "the database has a schema named evidence that is not an outbox: rename it, or use another database",
 }
 
-// plain converts a driver error to one that is safe to show. It returns this package's
+// translateError converts a driver error to one that is safe to show. It returns this package's
 // own errors unchanged.
-func plain(err error) error {
+func translateError(err error) error {
 	var pg *pgconn.PgError
 	switch {
 	case err == nil, errors.As(err, new(*Error)), errors.As(err, new(*evidence.RefusedError)):
@@ -87,5 +87,5 @@ func roleError(err error, role string) error {
 			return &Error{What: "the transaction is not running as " + role + ": connect directly, or use a pooler in session or transaction mode"}
 		}
 	}
-	return plain(err)
+	return translateError(err)
 }

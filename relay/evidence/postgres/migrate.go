@@ -21,15 +21,15 @@ import (
 var schemaFiles embed.FS
 
 //go:embed roles.sql
-var roles string
+var rolesSQL string
 
-// lock is the advisory lock that serializes migrations: "MBXE".
-const lock = 0x4d425845
+// migrationLock is the advisory lock that serializes migrations: "MBXE".
+const migrationLock = 0x4d425845
 
 // migrationTx also undoes, until the transaction ends, a role or a setting that another
 // client left on a pooled connection. Unless pg_temp is listed last, that client's
 // temporary tables hide ours.
-var migrationTx = pgx.TxOptions{BeginQuery: begin + `; SET LOCAL role TO DEFAULT; SET LOCAL search_path = pg_catalog, pg_temp;
+var migrationTx = pgx.TxOptions{BeginQuery: beginSQL + `; SET LOCAL role TO DEFAULT; SET LOCAL search_path = pg_catalog, pg_temp;
 	SET LOCAL standard_conforming_strings = on; SELECT ` + localSettings}
 
 // Migrate creates the roles, upgrades the schema and returns its version. Concurrent
@@ -50,12 +50,12 @@ func Migrate(ctx context.Context, dsn string) (version int, err error) {
 	}
 	conn, err := pgx.ConnectConfig(ctx, c.ConnConfig)
 	if err != nil {
-		return 0, plain(err)
+		return 0, translateError(err)
 	}
 	defer conn.Close(context.WithoutCancel(ctx))
 	for done := false; !done && err == nil; {
 		err = pgx.BeginTxFunc(ctx, conn, migrationTx, func(tx pgx.Tx) (err error) {
-			version, done, err = step(ctx, tx, steps)
+			version, done, err = applyNextStep(ctx, tx, steps)
 			return err
 		})
 	}
@@ -63,7 +63,7 @@ func Migrate(ctx context.Context, dsn string) (version int, err error) {
 		err = privilegeError(ctx, conn)
 	}
 	if err != nil {
-		return version, fmt.Errorf("migrate the outbox: %w", plain(err))
+		return version, fmt.Errorf("migrate the outbox: %w", translateError(err))
 	}
 	return version, nil
 }
@@ -109,23 +109,23 @@ func privilegeError(ctx context.Context, conn *pgx.Conn) error {
 	return &Error{what, insufficientPrivilege}
 }
 
-// step applies the next step. After the last one, it registers the event types.
-func step(ctx context.Context, tx pgx.Tx, steps []string) (version int, done bool, err error) {
-	if _, err := tx.Exec(ctx, "SELECT pg_advisory_xact_lock($1)", lock); err != nil {
+// applyNextStep applies the next step. After the last one, it registers the event types.
+func applyNextStep(ctx context.Context, tx pgx.Tx, steps []string) (version int, done bool, err error) {
+	if _, err := tx.Exec(ctx, "SELECT pg_advisory_xact_lock($1)", migrationLock); err != nil {
 		return 0, false, err
 	}
-	ours, encoding := false, ""
+	exists, encoding := false, ""
 	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_tables WHERE schemaname = 'evidence' AND tablename = 'migrations'),
-		current_setting('server_encoding')`).Scan(&ours, &encoding); err != nil {
+		current_setting('server_encoding')`).Scan(&exists, &encoding); err != nil {
 		return 0, false, err
 	}
 	if encoding != "UTF8" {
 		return 0, false, &Error{What: "the database encoding is not UTF8: create a database with ENCODING 'UTF8'"}
 	}
-	if _, err := tx.Exec(ctx, roles); err != nil {
+	if _, err := tx.Exec(ctx, rolesSQL); err != nil {
 		return 0, false, err
 	}
-	if !ours {
+	if !exists {
 		if _, err := tx.Exec(ctx, "CREATE SCHEMA evidence AUTHORIZATION ibex_evidence_owner"); err != nil {
 			return 0, false, err
 		}
@@ -133,7 +133,7 @@ func step(ctx context.Context, tx pgx.Tx, steps []string) (version int, done boo
 	if _, err := tx.Exec(ctx, "SET LOCAL ROLE ibex_evidence_owner; SET LOCAL search_path = evidence, pg_temp"); err != nil {
 		return 0, false, err
 	}
-	if ours {
+	if exists {
 		if err := tx.QueryRow(ctx, "SELECT max(version) FROM migrations").Scan(&version); err != nil {
 			return 0, false, err
 		}

@@ -12,13 +12,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
 )
 
-// unnamed parses and runs a statement in one round trip and leaves no prepared statement
+// unnamedStatement parses and runs a statement in one round trip and leaves no prepared statement
 // on the server connection.
-const unnamed = pgx.QueryExecModeExec
+const unnamedStatement = pgx.QueryExecModeExec
 
-// begin overrides the database's default isolation level. At a stricter level, a claim
+// beginSQL overrides the database's default isolation level. At a stricter level, a claim
 // that loses a race would fail, and a migration that waited for another would repeat its steps.
-const begin = "BEGIN ISOLATION LEVEL READ COMMITTED"
+const beginSQL = "BEGIN ISOLATION LEVEL READ COMMITTED"
 
 // localSettings is a select list that sets, until the transaction ends, what the driver
 // and the schema depend on. The database's defaults, or an earlier client of a pooled
@@ -39,22 +39,22 @@ func connect(ctx context.Context, dsn, role string) (*rolePool, error) {
 	}
 	conns, err := pgxpool.NewWithConfig(ctx, c)
 	if err != nil {
-		return nil, plain(err)
+		return nil, translateError(err)
 	}
 	p := &rolePool{conns, role}
-	if err := p.ready(ctx); err != nil {
+	if err := p.checkReady(ctx); err != nil {
 		conns.Close()
 		return nil, err
 	}
 	return p, nil
 }
 
-// ready checks the role, that producers cannot act as the relay, and the schema version.
+// checkReady checks the role, that producers cannot act as the relay, and the schema version.
 // A newer schema is accepted: migrations keep the functions that older programs call.
-func (p *rolePool) ready(ctx context.Context) error {
+func (p *rolePool) checkReady(ctx context.Context) error {
 	var both bool
 	var version int
-	if err := p.scan(ctx, "SELECT pg_has_role($1, $2, 'MEMBER'), evidence.migrated()", []any{AppRole, RelayRole}, &both, &version); err != nil {
+	if err := p.queryRow(ctx, "SELECT pg_has_role($1, $2, 'MEMBER'), evidence.migrated()", []any{AppRole, RelayRole}, &both, &version); err != nil {
 		return err
 	}
 	if both {
@@ -67,18 +67,18 @@ func (p *rolePool) ready(ctx context.Context) error {
 	return err
 }
 
-// transact runs the statements that queue adds, and their callbacks. The whole
+// runTransaction runs the statements that queue adds, and their callbacks. The whole
 // transaction takes one round trip, so an error from a callback does not undo it.
-func (p *rolePool) transact(ctx context.Context, queue func(*pgx.Batch)) error {
+func (p *rolePool) runTransaction(ctx context.Context, queue func(*pgx.Batch)) error {
 	conn, err := p.conns.Acquire(ctx)
 	if err != nil {
-		return plain(err)
+		return translateError(err)
 	}
 	defer conn.Release()
 
 	var b pgx.Batch
 	var hasRole bool
-	b.Queue(begin)
+	b.Queue(beginSQL)
 	b.Queue("SET LOCAL ROLE " + p.role)
 	// The server asserts the role: under any other, it divides by zero and skips the rest.
 	b.Queue("SELECT 1 / (current_user = $1)::int, "+localSettings, p.role).Exec(func(pgconn.CommandTag) error {
@@ -94,25 +94,25 @@ func (p *rolePool) transact(ctx context.Context, queue func(*pgx.Batch)) error {
 	if !hasRole {
 		return roleError(err, p.role)
 	}
-	return plain(err)
+	return translateError(err)
 }
 
-// scan runs a query that returns one row.
-func (p *rolePool) scan(ctx context.Context, query string, args []any, dest ...any) error {
-	return p.transact(ctx, func(b *pgx.Batch) {
+// queryRow runs a query that returns one row.
+func (p *rolePool) queryRow(ctx context.Context, query string, args []any, dest ...any) error {
+	return p.runTransaction(ctx, func(b *pgx.Batch) {
 		b.Queue(query, args...).QueryRow(func(row pgx.Row) error { return row.Scan(dest...) })
 	})
 }
 
-// one runs a query that returns one value.
-func one[T any](ctx context.Context, p *rolePool, query string, args ...any) (v T, err error) {
-	err = p.scan(ctx, query, args, &v)
+// queryValue runs a query that returns one value.
+func queryValue[T any](ctx context.Context, p *rolePool, query string, args ...any) (v T, err error) {
+	err = p.queryRow(ctx, query, args, &v)
 	return v, err
 }
 
-// collect runs a query and converts each row.
-func collect[T any](ctx context.Context, p *rolePool, convert pgx.RowToFunc[T], query string, args ...any) (list []T, err error) {
-	if err := p.transact(ctx, func(b *pgx.Batch) {
+// queryList runs a query and converts each row.
+func queryList[T any](ctx context.Context, p *rolePool, convert pgx.RowToFunc[T], query string, args ...any) (list []T, err error) {
+	if err := p.runTransaction(ctx, func(b *pgx.Batch) {
 		b.Queue(query, args...).Query(func(rows pgx.Rows) (err error) {
 			list, err = pgx.CollectRows(rows, convert)
 			return err

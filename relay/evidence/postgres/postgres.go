@@ -71,7 +71,7 @@ func CheckDSN(dsn string) error {
 }
 
 // Ready checks the connection, the roles and the schema version.
-func (o *Outbox) Ready(ctx context.Context) error { return o.pool.ready(ctx) }
+func (o *Outbox) Ready(ctx context.Context) error { return o.pool.checkReady(ctx) }
 
 // Close closes the connections.
 func (o *Outbox) Close() error {

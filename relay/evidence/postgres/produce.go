@@ -27,8 +27,8 @@ const (
 // SetOrg sets app.org_id until tx ends. Events and sessions of other organizations are
 // then refused.
 func SetOrg(ctx context.Context, tx pgx.Tx, org uuid.UUID) error {
-	_, err := tx.Exec(ctx, setOrgSQL, unnamed, org.String())
-	return plain(err)
+	_, err := tx.Exec(ctx, setOrgSQL, unnamedStatement, org.String())
+	return translateError(err)
 }
 
 // Write adds events to the caller's transaction, so they are stored only if it commits.
@@ -41,14 +41,14 @@ func SetOrg(ctx context.Context, tx pgx.Tx, org uuid.UUID) error {
 // An event that fails [evidence.Check] returns an [*evidence.RefusedError] and leaves the
 // transaction usable. An error from the database aborts the transaction.
 func Write(ctx context.Context, tx pgx.Tx, events ...evidence.Event) (written int, err error) {
-	chunks, err := split(events, time.Now())
+	chunks, err := splitEvents(events, time.Now())
 	if err != nil {
 		return 0, err
 	}
 	for _, c := range chunks {
 		var n int
-		if err := tx.QueryRow(ctx, putSQL, append([]any{unnamed}, c.args(nil)...)...).Scan(&n); err != nil {
-			return 0, plain(err)
+		if err := tx.QueryRow(ctx, putSQL, append([]any{unnamedStatement}, c.putArgs(nil)...)...).Scan(&n); err != nil {
+			return 0, translateError(err)
 		}
 		written += n
 	}
@@ -58,15 +58,15 @@ func Write(ctx context.Context, tx pgx.Tx, events ...evidence.Event) (written in
 // Touch records, in the caller's transaction, that a session is alive at a version.
 // It has no effect on a deleted session or on one with a newer version.
 func Touch(ctx context.Context, tx pgx.Tx, session string, version int64) error {
-	_, err := tx.Exec(ctx, touchSQL, unnamed, session, version)
-	return plain(err)
+	_, err := tx.Exec(ctx, touchSQL, unnamedStatement, session, version)
+	return translateError(err)
 }
 
 // Tombstone records, in the caller's transaction, that a session was deleted. Its events
 // are no longer delivered.
 func Tombstone(ctx context.Context, tx pgx.Tx, session string) error {
-	_, err := tx.Exec(ctx, tombstoneSQL, unnamed, session)
-	return plain(err)
+	_, err := tx.Exec(ctx, tombstoneSQL, unnamedStatement, session)
+	return translateError(err)
 }
 
 // A chunk is a run of checked events of one organization, written with one statement.
@@ -75,8 +75,8 @@ type chunk []evidence.Event
 // chunkBytes limits the payloads in a chunk, since the server holds them all in memory.
 const chunkBytes = 4 << 20
 
-// split checks events and divides them into chunks, keeping their order.
-func split(events []evidence.Event, now time.Time) ([]chunk, error) {
+// splitEvents checks events and divides them into chunks, keeping their order.
+func splitEvents(events []evidence.Event, now time.Time) ([]chunk, error) {
 	var chunks []chunk
 	var size int
 	for i, e := range events {
@@ -94,8 +94,8 @@ func split(events []evidence.Event, now time.Time) ([]chunk, error) {
 	return chunks, nil
 }
 
-// args returns the arguments of putSQL. A nil due means the database's current time.
-func (c chunk) args(due *time.Time) []any {
+// putArgs returns the arguments of putSQL. A nil due means the database's current time.
+func (c chunk) putArgs(due *time.Time) []any {
 	var ids, types, aggregates, payloads, digests, classes, resources, resourceIDs []string
 	var seqs, versions []int64
 	var times []time.Time
@@ -136,14 +136,14 @@ func (p *Producer) Put(ctx context.Context, events []evidence.Event) (written in
 		now = backend.Millis(p.Now())
 		due = &now
 	}
-	chunks, err := split(events, now)
+	chunks, err := splitEvents(events, now)
 	if err != nil {
 		return 0, err
 	}
-	if err := p.pool.transact(ctx, func(b *pgx.Batch) {
+	if err := p.pool.runTransaction(ctx, func(b *pgx.Batch) {
 		for _, c := range chunks {
 			b.Queue(setOrgSQL, c[0].OrgID.String())
-			b.Queue(putSQL, c.args(due)...).QueryRow(func(row pgx.Row) error {
+			b.Queue(putSQL, c.putArgs(due)...).QueryRow(func(row pgx.Row) error {
 				var n int
 				err := row.Scan(&n)
 				written += n
@@ -158,7 +158,7 @@ func (p *Producer) Put(ctx context.Context, events []evidence.Event) (written in
 
 // Touch implements [evidence.Producer].
 func (p *Producer) Touch(ctx context.Context, org uuid.UUID, session string, version int64) error {
-	return p.pool.transact(ctx, func(b *pgx.Batch) {
+	return p.pool.runTransaction(ctx, func(b *pgx.Batch) {
 		b.Queue(setOrgSQL, org.String())
 		b.Queue(touchSQL, session, version)
 	})
@@ -166,7 +166,7 @@ func (p *Producer) Touch(ctx context.Context, org uuid.UUID, session string, ver
 
 // Tombstone implements [evidence.Producer].
 func (p *Producer) Tombstone(ctx context.Context, org uuid.UUID, session string) error {
-	return p.pool.transact(ctx, func(b *pgx.Batch) {
+	return p.pool.runTransaction(ctx, func(b *pgx.Batch) {
 		b.Queue(setOrgSQL, org.String())
 		b.Queue(tombstoneSQL, session)
 	})

@@ -174,7 +174,7 @@ func TestSQLRefuses(t *testing.T) {
 		}
 		var fresh bool
 		err := conn.QueryRow(t.Context(), "SELECT evidence.put("+strings.Join(args, ", ")+")").Scan(&fresh)
-		if code(plain(err)) != tt.code || fresh != (tt.code == "") {
+		if code(translateError(err)) != tt.code || fresh != (tt.code == "") {
 			t.Errorf("%s => %s: got %v, %v; want %q", tt.name, tt.value, fresh, err, tt.code)
 		}
 	}

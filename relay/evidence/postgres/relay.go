@@ -18,8 +18,8 @@ import (
 const columns = `SELECT id, event_id, org_id, aggregate_id, aggregate_seq, schema, event_type, digest_scheme, payload_sha256, redaction_class,
 	resource_type, resource_id, resource_version, occurred_at, state, attempts, available_at, claimed_at, reason, payload FROM `
 
-func (o *Outbox) rows(ctx context.Context, function string, args ...any) ([]evidence.Row, error) {
-	return collect(ctx, o.pool, func(row pgx.CollectableRow) (r evidence.Row, err error) {
+func (o *Outbox) queryEvents(ctx context.Context, function string, args ...any) ([]evidence.Row, error) {
+	return queryList(ctx, o.pool, func(row pgx.CollectableRow) (r evidence.Row, err error) {
 		e := &r.Event
 		var payload string
 		var claimed sql.NullTime
@@ -33,7 +33,7 @@ func (o *Outbox) rows(ctx context.Context, function string, args ...any) ([]evid
 
 // Claim implements [evidence.Outbox].
 func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) ([]evidence.Row, error) {
-	rows, err := o.rows(ctx, "evidence.claim($1, $2)", n, backend.Millis(now))
+	rows, err := o.queryEvents(ctx, "evidence.claim($1, $2)", n, backend.Millis(now))
 	slices.SortFunc(rows, func(a, b evidence.Row) int {
 		return cmp.Or(a.AvailableAt.Compare(b.AvailableAt), cmp.Compare(a.ID, b.ID))
 	})
@@ -50,7 +50,7 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 		ids, attempts, claimed = append(ids, e.ID), append(attempts, int32(e.Attempts)), append(claimed, backend.Millis(e.ClaimedAt))
 		states, reasons, available = append(states, string(e.State)), append(reasons, backend.Reason(e.Reason)), append(available, backend.Millis(e.AvailableAt))
 	}
-	ended, err := collect(ctx, o.pool, pgx.RowTo[int64], "SELECT evidence.finish($1, $2, $3, $4, $5, $6, $7)", ids, attempts, claimed, states, available, reasons, backend.Now(o.Now))
+	ended, err := queryList(ctx, o.pool, pgx.RowTo[int64], "SELECT evidence.finish($1, $2, $3, $4, $5, $6, $7)", ids, attempts, claimed, states, available, reasons, backend.Now(o.Now))
 	if err != nil {
 		return 0, err
 	}
@@ -64,38 +64,38 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 
 // Recover implements [evidence.Outbox].
 func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error) {
-	return one[int](ctx, o.pool, "SELECT evidence.recover($1, $2)", backend.Millis(claimedBefore), backend.Millis(now))
+	return queryValue[int](ctx, o.pool, "SELECT evidence.recover($1, $2)", backend.Millis(claimedBefore), backend.Millis(now))
 }
 
 // Fence implements [evidence.Outbox].
 func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (evidence.Fencing, error) {
-	return one[evidence.Fencing](ctx, o.pool, "SELECT evidence.fence($1, $2, $3)", e.OrgID.String(), e.Fence.ID, e.Fence.Version)
+	return queryValue[evidence.Fencing](ctx, o.pool, "SELECT evidence.fence($1, $2, $3)", e.OrgID.String(), e.Fence.ID, e.Fence.Version)
 }
 
 // Counts implements [evidence.Keeper].
 func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 	var oldest, claimed sql.NullTime
-	err = o.pool.scan(ctx, "SELECT by_state, oldest, claimed FROM evidence.counts()", nil, &c.ByState, &oldest, &claimed)
+	err = o.pool.queryRow(ctx, "SELECT by_state, oldest, claimed FROM evidence.counts()", nil, &c.ByState, &oldest, &claimed)
 	c.Oldest, c.Claimed = oldest.Time.UTC(), claimed.Time.UTC()
 	return c, err
 }
 
 // Poisoned implements [evidence.Keeper].
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) ([]evidence.Row, error) {
-	return o.rows(ctx, "evidence.poisoned($1, $2)", cmp.Or(before, math.MaxInt64), n)
+	return o.queryEvents(ctx, "evidence.poisoned($1, $2)", cmp.Or(before, math.MaxInt64), n)
 }
 
 // Requeue implements [evidence.Keeper].
 func (o *Outbox) Requeue(ctx context.Context, id int64, now time.Time) error {
-	return there(one[bool](ctx, o.pool, "SELECT evidence.requeue($1, $2)", id, backend.Millis(now)))
+	return requireFound(queryValue[bool](ctx, o.pool, "SELECT evidence.requeue($1, $2)", id, backend.Millis(now)))
 }
 
 // Discard implements [evidence.Keeper].
 func (o *Outbox) Discard(ctx context.Context, id int64) error {
-	return there(one[bool](ctx, o.pool, "SELECT evidence.discard($1)", id))
+	return requireFound(queryValue[bool](ctx, o.pool, "SELECT evidence.discard($1)", id))
 }
 
-func there(found bool, err error) error {
+func requireFound(found bool, err error) error {
 	if err == nil && !found {
 		return evidence.ErrNoEvent
 	}
@@ -104,10 +104,10 @@ func there(found bool, err error) error {
 
 // Replay implements [evidence.Replayer].
 func (o *Outbox) Replay(ctx context.Context, since, now time.Time, n int) (int, error) {
-	return one[int](ctx, o.pool, "SELECT evidence.replay($1, $2, $3)", backend.Millis(since), backend.Millis(now), n)
+	return queryValue[int](ctx, o.pool, "SELECT evidence.replay($1, $2, $3)", backend.Millis(since), backend.Millis(now), n)
 }
 
 // Prune implements [evidence.Keeper].
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (int, error) {
-	return one[int](ctx, o.pool, "SELECT evidence.prune($1, $2)", backend.Millis(before), n)
+	return queryValue[int](ctx, o.pool, "SELECT evidence.prune($1, $2)", backend.Millis(before), n)
 }

@@ -63,7 +63,7 @@ func NewClickHouse(dsn string) (*ClickHouse, error) {
 	if u.Port() == "" {
 		host = strings.TrimSuffix(u.Host, ":") + ":" + port
 	}
-	c := &ClickHouse{address: scheme + "://" + host + "/", user: u.User.Username(), database: strings.Trim(u.Path, "/"), http: newHTTP()}
+	c := &ClickHouse{address: scheme + "://" + host + "/", user: u.User.Username(), database: strings.Trim(u.Path, "/"), http: newHTTPClient()}
 	c.password, _ = u.User.Password()
 	for _, header := range []string{c.user, c.password, c.database} {
 		if strings.ContainsFunc(header, func(r rune) bool { return r < ' ' || r == 0x7f }) {
@@ -77,18 +77,18 @@ func NewClickHouse(dsn string) (*ClickHouse, error) {
 // creates missing tables. Errors about the schema or about locked settings match
 // [evidence.ErrSinkMisconfigured], here and in Write and Bury.
 func (c *ClickHouse) Ready(ctx context.Context) error {
-	settings, err := c.prepare(ctx, eventsTable)
+	settings, err := c.prepareTable(ctx, eventsTable)
 	if err != nil {
 		return err
 	}
 	return c.checkColumns(ctx, settings, tombstonesTable)
 }
 
-// prepare checks the columns of t and returns the settings to send. It sets the server up
+// prepareTable checks the columns of t and returns the settings to send. It sets the server up
 // on first use and after an upgrade, which may add settings and break the view.
-func (c *ClickHouse) prepare(ctx context.Context, t table) (url.Values, error) {
+func (c *ClickHouse) prepareTable(ctx context.Context, t table) (url.Values, error) {
 	if known := c.server.Load(); known != nil {
-		version, err := c.version(ctx, known.settings)
+		version, err := c.queryVersion(ctx, known.settings)
 		if err != nil {
 			return nil, err
 		}
@@ -96,11 +96,11 @@ func (c *ClickHouse) prepare(ctx context.Context, t table) (url.Values, error) {
 			return known.settings, c.checkColumns(ctx, known.settings, t)
 		}
 	}
-	settings, err := c.negotiate(ctx)
+	settings, err := c.negotiateSettings(ctx)
 	if err != nil {
 		return nil, err
 	}
-	version, err := c.version(ctx, settings)
+	version, err := c.queryVersion(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func (c *ClickHouse) prepare(ctx context.Context, t table) (url.Values, error) {
 
 var versionNumber = regexp.MustCompile(`^\d+\.\d+`)
 
-func (c *ClickHouse) version(ctx context.Context, settings url.Values) (string, error) {
+func (c *ClickHouse) queryVersion(ctx context.Context, settings url.Values) (string, error) {
 	version, err := c.query(ctx, settings, "SELECT version() FORMAT TabSeparated", nil)
 	if err == nil && !versionNumber.MatchString(version) {
 		err = errNotClickHouse
@@ -188,7 +188,7 @@ func (c *ClickHouse) Write(ctx context.Context, events []evidence.Event) (failed
 // insertParts inserts rows, which start at index first of a batch. If the server rejects
 // their content, it splits them in half until it finds the rows to add to failed.
 func (c *ClickHouse) insertParts(ctx context.Context, settings url.Values, rows [][]byte, first int, failed map[int]error) error {
-	err := c.insert(ctx, settings, eventsTable, rows)
+	err := c.insertRows(ctx, settings, eventsTable, rows)
 	if e, ok := errors.AsType[*ClickHouseError](err); !ok || !e.rejectsData() {
 		return err
 	}
@@ -213,14 +213,14 @@ func (c *ClickHouse) Bury(ctx context.Context, events []evidence.Event) (err err
 		}
 	}
 	return c.withTable(ctx, tombstonesTable, func(settings url.Values) error {
-		return c.insert(ctx, settings, tombstonesTable, rows)
+		return c.insertRows(ctx, settings, tombstonesTable, rows)
 	})
 }
 
 // withTable calls insert between two checks of the table's columns. If the table changed
 // in between, the result of insert is void: rows may be damaged or wrongly rejected.
 func (c *ClickHouse) withTable(ctx context.Context, t table, insert func(settings url.Values) error) error {
-	settings, err := c.prepare(ctx, t)
+	settings, err := c.prepareTable(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -231,7 +231,7 @@ func (c *ClickHouse) withTable(ctx context.Context, t table, insert func(setting
 	return cmp.Or(c.checkColumns(ctx, settings, t), err)
 }
 
-func (c *ClickHouse) insert(ctx context.Context, settings url.Values, t table, rows [][]byte) error {
+func (c *ClickHouse) insertRows(ctx context.Context, settings url.Values, t table, rows [][]byte) error {
 	if settings.Has(deduplicationToken) {
 		// A new token also defeats deduplication that the user may not turn off.
 		settings = maps.Clone(settings)

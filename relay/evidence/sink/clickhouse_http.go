@@ -24,8 +24,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
-// newHTTP makes a client that follows no redirect: it would take the password along.
-func newHTTP() *http.Client {
+// newHTTPClient makes a client that follows no redirect: it would take the password along.
+func newHTTPClient() *http.Client {
 	return &http.Client{
 		Transport: outbound.Transport(&http.Transport{
 			DialContext:            (&net.Dialer{Timeout: 10 * time.Second}).DialContext,

@@ -14,7 +14,7 @@ func FuzzClickHouseDescription(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, description string) {
-		err := table{name: "t", columns: []column{{"n", "UInt64"}}}.check(description)
+		err := table{name: "t", columns: []column{{"n", "UInt64"}}}.checkDescription(description)
 		if err == nil && (!strings.Contains(description, "n\t") || !strings.Contains(description, "Int")) {
 			t.Errorf("got no error for %q", description)
 		}

@@ -57,8 +57,8 @@ func (t table) insertStatement() string {
 // typeWrappers captures a simple type inside wrappers that do not change its values.
 var typeWrappers = regexp.MustCompile(`^(?:LowCardinality\(|Nullable\()*(\w+(?:\(\d+\))?)\)*$`)
 
-// fits reports whether dataType stores every value of the column unchanged.
-func (c column) fits(dataType string) bool {
+// canUseType reports whether dataType stores every value of the column unchanged.
+func (c column) canUseType(dataType string) bool {
 	dataType = typeWrappers.ReplaceAllString(dataType, "$1")
 	switch {
 	case c.dataType == "UInt64", c.dataType == "Int64": // no event has a negative number
@@ -77,11 +77,11 @@ func (c *ClickHouse) checkColumns(ctx context.Context, settings url.Values, t ta
 	if err != nil {
 		return err
 	}
-	return t.check(description)
+	return t.checkDescription(description)
 }
 
-// check compares the table with the output of DESCRIBE: name, type and kind of default.
-func (t table) check(description string) error {
+// checkDescription compares the table with the output of DESCRIBE: name, type and kind of default.
+func (t table) checkDescription(description string) error {
 	found := map[string][]string{}
 	for line := range strings.Lines(description) {
 		if fields := strings.Split(strings.TrimRight(line, "\r\n"), "\t"); len(fields) >= 2 {
@@ -93,7 +93,7 @@ func (t table) check(description string) error {
 		switch fields := found[c.name]; {
 		case fields == nil:
 			problem = "is missing"
-		case !c.fits(fields[1]):
+		case !c.canUseType(fields[1]):
 			problem = "has a type that cannot store every value"
 		case len(fields) > 2 && fields[2] != "" && fields[2] != "DEFAULT":
 			problem = "does not store inserted values"

@@ -60,9 +60,9 @@ var clickHouseSettings = []struct {
 	{"use_query_cache", "0", false},
 }
 
-// negotiate returns the settings that the server knows and this user may set. It tries
+// negotiateSettings returns the settings that the server knows and this user may set. It tries
 // them instead of reading system.settings, whose result depends on the same settings.
-func (c *ClickHouse) negotiate(ctx context.Context) (url.Values, error) {
+func (c *ClickHouse) negotiateSettings(ctx context.Context) (url.Values, error) {
 	settings := url.Values{}
 	for _, s := range clickHouseSettings {
 		settings.Set(s.name, s.value)

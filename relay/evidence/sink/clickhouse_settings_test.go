@@ -33,15 +33,15 @@ func testWholeEvents(t *testing.T, server *clickhousetest.Server, user string) {
 	t.Helper()
 	server.Query("CREATE DATABASE " + user)
 	c := clickHouse(t, as(user, server.DSN(user)))
-	text, large, extreme, gone := event(t, 1, "s"), event(t, 2, "s"), event(t, math.MaxInt64, "s"), event(t, 3, "gone")
+	text, large, extreme, deleted := event(t, 1, "s"), event(t, 2, "s"), event(t, math.MaxInt64, "s"), event(t, 3, "gone")
 	text.Aggregate, text.Payload = `'; \N "é" 😀`, []byte(`{"null":null,"text":"\u0000\n\n;<>\u2028"}`)
 	large.Payload = fmt.Appendf(nil, `{"text":%q}`, strings.Repeat("<", evidence.MaxPayload-20))
 	extreme.Fence.Version, extreme.At = math.MaxInt64, time.Date(9999, 12, 31, 23, 59, 59, 999e6, time.UTC)
 	events := []evidence.Event{checked(t, text), checked(t, large), checked(t, extreme)}
 	for _, e := range events {
-		write(t, c, e, gone)
+		write(t, c, e, deleted)
 	}
-	must(t, c.Bury(t.Context(), []evidence.Event{gone}))
+	must(t, c.Bury(t.Context(), []evidence.Event{deleted}))
 	must(t, c.Ready(t.Context()))
 	wantView(t, server, user, events...)
 }

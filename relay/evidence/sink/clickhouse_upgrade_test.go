@@ -16,7 +16,7 @@ import (
 func TestClickHouseUpgrade(t *testing.T) {
 	t.Parallel()
 	server, upgrade := clickhousetest.StartUpgradable(t)
-	kept, gone, later := event(t, 1, "kept"), event(t, 2, "gone"), event(t, 3, "kept")
+	kept, deleted, later := event(t, 1, "kept"), event(t, 2, "gone"), event(t, 3, "kept")
 	sinks := map[string]evidence.Sink{}
 	for _, database := range []string{"running", "restarted", "`odd-name`", "fresh"} {
 		statements := releasedSchema
@@ -27,8 +27,8 @@ func TestClickHouseUpgrade(t *testing.T) {
 			server.Query(fmt.Sprintf(statement, database))
 		}
 		c := clickHouse(t, server.DSN(strings.Trim(database, "`")))
-		write(t, c, kept, gone)
-		must(t, c.Bury(t.Context(), []evidence.Event{gone}))
+		write(t, c, kept, deleted)
+		must(t, c.Bury(t.Context(), []evidence.Event{deleted}))
 		wantView(t, server, database, kept)
 		sinks[database] = c
 	}

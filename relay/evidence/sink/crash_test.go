@@ -166,15 +166,15 @@ func testCrash(t *testing.T, dir, name string, shown func() []evidence.Event) {
 		must(t, err)
 	}
 	for round := range rounds {
-		gone := fmt.Sprint("gone-", round)
-		must(t, box.Touch(ctx, org, gone, 1))
+		deleted := fmt.Sprint("gone-", round)
+		must(t, box.Touch(ctx, org, deleted, 1))
 		for i, step := range crashSteps {
 			put("s", 20)
-			put(gone, 3)
+			put(deleted, 3)
 			killedAt(t, dir, name, step, (round+i)%3)
 		}
-		must(t, box.Tombstone(ctx, org, gone))
-		put(gone, 1) // the sink learns of the deletion from this event
+		must(t, box.Tombstone(ctx, org, deleted))
+		put(deleted, 1) // the sink learns of the deletion from this event
 	}
 	to, err := openCrashSink(ctx, dir, name)
 	must(t, err)

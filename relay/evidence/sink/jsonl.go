@@ -23,9 +23,9 @@ const (
 	JSONLSize = 64 << 20
 	// JSONLRemember is of how many events, the last ones, another delivery is noticed.
 	JSONLRemember = 1 << 18
-	// jsonlLearn is from how many of the files that were put aside they are learned at a
+	// rotatedFilesToScan is from how many of the files that were put aside they are learned at a
 	// start, on top of the one at hand.
-	jsonlLearn = 4
+	rotatedFilesToScan = 4
 )
 
 // JSONL is a sink in a file of JSON lines, each an event as evidence.Event has it. When
@@ -47,7 +47,7 @@ type JSONL struct {
 
 	mu   sync.Mutex
 	file lineFile
-	seen recent
+	seen recentIDs
 }
 
 var _ evidence.Sink = (*JSONL)(nil)
@@ -59,28 +59,28 @@ var ErrInUse = errors.New("another process is writing to this file: stop it or c
 // would grow beyond most bytes is put aside, as NAME.000001.jsonl and on. Another
 // program's file is refused. Where path is a link, all of this is about the file that it
 // leads to.
-func OpenJSONL(path string, most int64) (*JSONL, error) {
-	path, err := withoutLinks(path)
+func OpenJSONL(path string, maxSize int64) (*JSONL, error) {
+	path, err := resolveLinks(path)
 	if err != nil {
 		return nil, err
 	}
-	s := &JSONL{lock: flock.New(path+".lock", flock.SetPermissions(0o600)), file: lineFile{path: path, most: most}, seen: newRecent(JSONLRemember)}
-	s.file.read = s.learn
+	s := &JSONL{lock: flock.New(path+".lock", flock.SetPermissions(0o600)), file: lineFile{path: path, maxSize: maxSize}, seen: newRecentIDs(JSONLRemember)}
+	s.file.onLine = s.indexLine
 	switch held, err := s.lock.TryLock(); {
 	case err != nil:
 		return nil, err
 	case !held:
 		return nil, fmt.Errorf("%s: %w", path, ErrInUse)
 	}
-	if err := s.begin(); err != nil {
+	if err := s.loadRecent(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
 }
 
-// withoutLinks is the one path of a file that all who write to it lock, whatever name they
+// resolveLinks is the one path of a file that all who write to it lock, whatever name they
 // know it by. A file that is missing is made: only then a link to it leads somewhere.
-func withoutLinks(path string) (string, error) {
+func resolveLinks(path string) (string, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return "", err
@@ -91,21 +91,21 @@ func withoutLinks(path string) (string, error) {
 	return filepath.EvalSymlinks(path)
 }
 
-// begin learns which events came last. They may have been put aside.
-func (s *JSONL) begin() error {
-	aside, err := s.file.aside()
+// loadRecent learns which events came last. They may have been put aside.
+func (s *JSONL) loadRecent() error {
+	rotated, err := s.file.rotatedFiles()
 	if err != nil {
 		return err
 	}
-	for _, path := range aside[max(0, len(aside)-jsonlLearn):] {
-		if err := readLines(path, func(line []byte, whole bool) { s.learn(line, whole) }); err != nil {
+	for _, path := range rotated[max(0, len(rotated)-rotatedFilesToScan):] {
+		if err := readLines(path, func(line []byte, complete bool) { s.indexLine(line, complete) }); err != nil {
 			return err
 		}
 	}
 	return s.file.open()
 }
 
-func readLines(path string, read func(line []byte, whole bool)) error {
+func readLines(path string, read func(line []byte, complete bool)) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -115,22 +115,22 @@ func readLines(path string, read func(line []byte, whole bool)) error {
 
 // What lines begin with: the first is one of an event, the other of what was buried.
 const (
-	eventBegins  = `{"org_id":"`
-	buriedBegins = `{"buried":{`
+	eventPrefix     = `{"org_id":"`
+	tombstonePrefix = `{"buried":{`
 )
 
-// learn notes the event of a line that is whole, and answers whether a line may be one of
+// indexLine notes the event of a line that is whole, and answers whether a line may be one of
 // ours, of which a crash has left the begin, or nothing but zeros.
-func (s *JSONL) learn(line []byte, whole bool) (ours bool) {
-	begins := func(as string) bool {
+func (s *JSONL) indexLine(line []byte, complete bool) (recognised bool) {
+	hasPrefix := func(as string) bool {
 		n := min(len(line), len(as))
 		return string(line[:n]) == as[:n]
 	}
-	if !begins(eventBegins) {
-		return begins(buriedBegins) || len(bytes.Trim(line, "\x00")) == 0
+	if !hasPrefix(eventPrefix) {
+		return hasPrefix(tombstonePrefix) || len(bytes.Trim(line, "\x00")) == 0
 	}
 	const name = `"event_id":"` // the second member: not searched for in a payload
-	if at := bytes.Index(line[:min(len(line), 100)], []byte(name)); whole && at >= 0 {
+	if at := bytes.Index(line[:min(len(line), 100)], []byte(name)); complete && at >= 0 {
 		if id, err := uuid.ParseBytes(line[at+len(name):][:min(36, len(line)-at-len(name))]); err == nil {
 			s.seen.add(id)
 		}
@@ -150,7 +150,7 @@ func (s *JSONL) Write(_ context.Context, events []evidence.Event) (failed map[in
 			lines = append(lines, e)
 		}
 	}
-	if err := s.append(lines); err != nil {
+	if err := s.appendLines(lines); err != nil {
 		return nil, err
 	}
 	for _, e := range events {
@@ -163,17 +163,17 @@ func (s *JSONL) Write(_ context.Context, events []evidence.Event) (failed map[in
 func (s *JSONL) Bury(_ context.Context, events []evidence.Event) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	type buried struct {
+	type tombstones struct {
 		Buried resourceRow `json:"buried"`
 	}
 	var lines []any
 	for _, r := range resourcesOf(events) {
-		lines = append(lines, buried{r})
+		lines = append(lines, tombstones{r})
 	}
-	return s.append(lines)
+	return s.appendLines(lines)
 }
 
-func (s *JSONL) append(lines []any) error {
+func (s *JSONL) appendLines(lines []any) error {
 	if len(lines) == 0 {
 		return nil
 	}
@@ -185,7 +185,7 @@ func (s *JSONL) append(lines []any) error {
 			return err
 		}
 	}
-	return s.file.append(b.Bytes())
+	return s.file.appendLines(b.Bytes())
 }
 
 // Prune removes files that were put aside and last written to before a time, the first
@@ -198,11 +198,11 @@ func (s *JSONL) Prune(ctx context.Context, before time.Time, limit int) (n int, 
 	if err := s.Ready(ctx); err != nil {
 		return 0, err
 	}
-	aside, err := s.file.aside()
+	rotated, err := s.file.rotatedFiles()
 	if err != nil {
 		return 0, err
 	}
-	for _, path := range aside[:max(0, len(aside)-1)] {
+	for _, path := range rotated[:max(0, len(rotated)-1)] {
 		st, err := os.Stat(path)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return n, err
@@ -210,7 +210,7 @@ func (s *JSONL) Prune(ctx context.Context, before time.Time, limit int) (n int, 
 		if n >= limit || !st.ModTime().Before(before) {
 			break
 		}
-		events, err := s.remove(path)
+		events, err := s.removeRotated(path)
 		n += events
 		if err != nil {
 			return n, err
@@ -219,25 +219,25 @@ func (s *JSONL) Prune(ctx context.Context, before time.Time, limit int) (n int, 
 	return n, nil
 }
 
-// remove removes a file that was put aside, and answers how many events went. A crash in
+// removeRotated removes a file that was put aside, and answers how many events went. A crash in
 // between leaves twice what was buried.
-func (s *JSONL) remove(path string) (events int, err error) {
-	var buried bytes.Buffer
+func (s *JSONL) removeRotated(path string) (events int, err error) {
+	var tombstones bytes.Buffer
 	known := make(map[string]bool)
-	if err := readLines(path, func(line []byte, whole bool) {
+	if err := readLines(path, func(line []byte, complete bool) {
 		switch {
-		case bytes.HasPrefix(line, []byte(eventBegins)):
+		case bytes.HasPrefix(line, []byte(eventPrefix)):
 			events++
-		case whole && bytes.HasPrefix(line, []byte(buriedBegins)) && !known[string(line)]:
+		case complete && bytes.HasPrefix(line, []byte(tombstonePrefix)) && !known[string(line)]:
 			known[string(line)] = true
-			buried.Write(line)
+			tombstones.Write(line)
 		}
 	}); err != nil {
 		return 0, err
 	}
-	if buried.Len() > 0 {
+	if tombstones.Len() > 0 {
 		s.mu.Lock()
-		err = s.file.append(buried.Bytes())
+		err = s.file.appendLines(tombstones.Bytes())
 		s.mu.Unlock()
 		if err != nil {
 			return 0, err
@@ -253,7 +253,7 @@ func (s *JSONL) remove(path string) (events int, err error) {
 func (s *JSONL) Ready(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.file.settle()
+	return s.file.ensureCurrent()
 }
 
 // Close lets the file go.

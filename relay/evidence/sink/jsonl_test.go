@@ -20,9 +20,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 )
 
-func openJSONL(t *testing.T, path string, most int64) *sink.JSONL {
+func openJSONL(t *testing.T, path string, maxSize int64) *sink.JSONL {
 	t.Helper()
-	s, err := sink.OpenJSONL(path, most)
+	s, err := sink.OpenJSONL(path, maxSize)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func readJSONL(t *testing.T, dir string) (events []evidence.Event, again int) {
 		ID      string    `json:"resource_id"`
 		Version int64     `json:"resource_version"`
 	}
-	buried := make(map[resource]int64)
+	tombstones := make(map[resource]int64)
 	known := make(map[uuid.UUID]bool)
 	var all []evidence.Event
 	for _, name := range files {
@@ -71,7 +71,7 @@ func readJSONL(t *testing.T, dir string) (events []evidence.Event, again int) {
 			if r := l.Buried; r != nil {
 				version := r.Version
 				r.Version = 0
-				buried[*r] = max(buried[*r], version)
+				tombstones[*r] = max(tombstones[*r], version)
 				continue
 			}
 			if known[l.ID] {
@@ -83,7 +83,7 @@ func readJSONL(t *testing.T, dir string) (events []evidence.Event, again int) {
 		}
 	}
 	for _, e := range all {
-		if e.Fence.Version > buried[resource{e.OrgID, e.Fence.Resource, e.Fence.ID, 0}] {
+		if e.Fence.Version > tombstones[resource{e.OrgID, e.Fence.Resource, e.Fence.ID, 0}] {
 			events = append(events, e)
 		}
 	}
@@ -138,16 +138,16 @@ func TestJSONLTorn(t *testing.T) {
 	one, two := event(t, 1, "s"), event(t, 2, "s")
 	path := filepath.Join(t.TempDir(), "whole.jsonl")
 	write(t, openJSONL(t, path, sink.JSONLSize), one, two)
-	whole, err := os.ReadFile(path)
+	complete, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := bytes.IndexByte(whole, '\n') + 1
+	first := bytes.IndexByte(complete, '\n') + 1
 	dir := t.TempDir()
 	torn := filepath.Join(dir, "evidence.jsonl")
-	for cut := first - 2; cut <= len(whole); cut += 7 {
+	for cut := first - 2; cut <= len(complete); cut += 7 {
 		for _, tail := range []string{"", "\x00\x00\x00\x00", "\x00\x00\n"} {
-			if err := os.WriteFile(torn, append(slices.Clone(whole[:cut]), tail...), 0o600); err != nil {
+			if err := os.WriteFile(torn, append(slices.Clone(complete[:cut]), tail...), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			s, err := sink.OpenJSONL(torn, sink.JSONLSize)
@@ -158,8 +158,8 @@ func TestJSONLTorn(t *testing.T) {
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
-			if got, _ := os.ReadFile(torn); !bytes.Equal(got, whole) {
-				t.Fatalf("cut at %d, then %q: got\n%s\nwant\n%s", cut, tail, got, whole)
+			if got, _ := os.ReadFile(torn); !bytes.Equal(got, complete) {
+				t.Fatalf("cut at %d, then %q: got\n%s\nwant\n%s", cut, tail, got, complete)
 			}
 		}
 	}
@@ -174,10 +174,10 @@ func TestJSONLTornBetween(t *testing.T) {
 	s := openJSONL(t, path, sink.JSONLSize)
 	write(t, s, events...)
 	must(t, s.Close())
-	whole, err := os.ReadFile(path)
+	complete, err := os.ReadFile(path)
 	must(t, err)
-	for from := 0; from < len(whole); from += 97 {
-		torn := slices.Clone(whole)
+	for from := 0; from < len(complete); from += 97 {
+		torn := slices.Clone(complete)
 		clear(torn[from:min(from+200, len(torn))])
 		must(t, os.WriteFile(path, torn, 0o600))
 		s := openJSONL(t, path, sink.JSONLSize)
@@ -212,16 +212,16 @@ func TestJSONLForeign(t *testing.T) {
 			if _, err := sink.OpenJSONL(path, sink.JSONLSize); err == nil || err.Error() != want {
 				t.Errorf("got %v; want %s", err, want)
 			}
-			ours := filepath.Join(dir, "evidence.jsonl")
-			s := openJSONL(t, ours, sink.JSONLSize)
-			must(t, os.Rename(path, ours))
+			recognised := filepath.Join(dir, "evidence.jsonl")
+			s := openJSONL(t, recognised, sink.JSONLSize)
+			must(t, os.Rename(path, recognised))
 			if _, err := s.Write(t.Context(), []evidence.Event{event(t, 1, "s")}); err == nil {
 				t.Error("it was written to; want an error")
 			}
-			if got, err := os.ReadFile(ours); err != nil || string(got) != text {
+			if got, err := os.ReadFile(recognised); err != nil || string(got) != text {
 				t.Errorf("got %q, %v; want it as it was", got, err)
 			}
-			must(t, os.Remove(ours))
+			must(t, os.Remove(recognised))
 			write(t, s, event(t, 1, "s"))
 			if events, _ := readJSONL(t, dir); len(events) != 1 {
 				t.Errorf("got %d events once it was gone; want 1", len(events))
@@ -364,7 +364,7 @@ func TestJSONLChanged(t *testing.T) {
 			s := openJSONL(t, path, sink.JSONLSize)
 			write(t, s, event(t, 1, "s"), event(t, 2, "s"))
 			tt.change(t, path)
-			look := func(when string) {
+			lookUp := func(when string) {
 				t.Helper()
 				events, again := readJSONL(t, dir) // which wants each line to be one
 				got := ""
@@ -377,23 +377,23 @@ func TestJSONLChanged(t *testing.T) {
 			}
 			write(t, s, event(t, 3, "s"))
 			write(t, s, event(t, 4, "s"))
-			look("at once")
+			lookUp("at once")
 			must(t, s.Close())
 			openJSONL(t, path, sink.JSONLSize)
-			look("after a restart")
+			lookUp("after a restart")
 		})
 	}
 }
 
 // One process writes to a file, whatever it calls it.
 func TestJSONLLinks(t *testing.T) {
-	for _, there := range []bool{true, false} {
-		t.Run(fmt.Sprint("the file is there: ", there), func(t *testing.T) {
+	for _, onDisk := range []bool{true, false} {
+		t.Run(fmt.Sprint("the file is there: ", onDisk), func(t *testing.T) {
 			dir := t.TempDir()
 			volume := filepath.Join(dir, "volume")
 			real := filepath.Join(volume, "real.jsonl")
 			must(t, os.Mkdir(volume, 0o700))
-			if there {
+			if onDisk {
 				openJSONL(t, real, 1000).Close()
 			}
 			link := filepath.Join(dir, "link.jsonl")

@@ -17,10 +17,10 @@ import (
 
 // lineFile is a file of lines of which each is there whole or not at all.
 type lineFile struct {
-	path string
-	most int64 // bytes; a longer one is put aside
-	// read gets each line when the file is opened, and says whether it may be one of ours.
-	read func(line []byte, whole bool) (ours bool)
+	path    string
+	maxSize int64 // bytes; a longer one is put aside
+	// onLine gets each line when the file is opened, and says whether it may be one of ours.
+	onLine func(line []byte, complete bool) (recognised bool)
 
 	f     *os.File
 	size  int64 // of the lines that are whole and on the disk
@@ -36,26 +36,26 @@ func (l *lineFile) open() error {
 		return err
 	}
 	var at, end, sum int64 // end is that of the last whole line, sum the size of all whole ones
-	ours := false
-	err = eachLine(f, func(line []byte, whole bool) {
+	recognised := false
+	err = eachLine(f, func(line []byte, complete bool) {
 		at += int64(len(line))
-		ours = l.read(line, whole) || ours
-		if whole {
+		recognised = l.onLine(line, complete) || recognised
+		if complete {
 			end, sum = at, sum+int64(len(line))
 		}
 	})
 	switch {
 	case err != nil:
 		return errors.Join(err, f.Close())
-	case at > 0 && !ours:
+	case at > 0 && !recognised:
 		err = fmt.Errorf("%s is another program's file: choose another path", l.path)
 	case sum < end: // there are torn lines before the end, too
-		if err = l.rewrite(f); err == nil {
+		if err = l.dropTornLines(f); err == nil {
 			_ = f.Close()
 			return l.open()
 		}
 	default:
-		err = errors.Join(l.writeAgain(f, end), safefile.Sync(filepath.Dir(l.path)))
+		err = errors.Join(l.rewriteInPlace(f, end), safefile.Sync(filepath.Dir(l.path)))
 	}
 	if err != nil { // the old file, if there is one, stays open: the next call comes here again
 		return errors.Join(err, f.Close())
@@ -64,26 +64,26 @@ func (l *lineFile) open() error {
 		_ = l.f.Close() // all that was written to it is on the disk
 	}
 	l.f, l.size, l.dirty = f, end, true
-	return l.mend()
+	return l.truncateUnsynced()
 }
 
-// writeAgain writes the first n bytes of f over themselves and syncs them. After a failed
+// rewriteInPlace writes the first n bytes of f over themselves and syncs them. After a failed
 // sync, lines can be read although they are not on disk, and a later sync skips them.
-func (l *lineFile) writeAgain(f *os.File, n int64) error {
+func (l *lineFile) rewriteInPlace(f *os.File, n int64) error {
 	to, err := os.OpenFile(l.path, os.O_WRONLY, 0) // f only appends
 	if err != nil {
 		return err
 	}
-	mine, err1 := f.Stat()
-	there, err2 := to.Stat()
-	if err = errors.Join(err1, err2); err == nil && os.SameFile(mine, there) {
+	opened, err1 := f.Stat()
+	onDisk, err2 := to.Stat()
+	if err = errors.Join(err1, err2); err == nil && os.SameFile(opened, onDisk) {
 		_, err = io.Copy(to, io.NewSectionReader(f, 0, n))
 	}
 	return errors.Join(err, to.Sync(), to.Close())
 }
 
-// rewrite puts a file with the whole lines of f in its place.
-func (l *lineFile) rewrite(f *os.File) error {
+// dropTornLines puts a file with the whole lines of f in its place.
+func (l *lineFile) dropTornLines(f *os.File) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -93,8 +93,8 @@ func (l *lineFile) rewrite(f *os.File) error {
 		return err
 	}
 	w := bufio.NewWriter(to)
-	err = eachLine(f, func(line []byte, whole bool) {
-		if whole {
+	err = eachLine(f, func(line []byte, complete bool) {
+		if complete {
 			_, _ = w.Write(line) // Flush tells
 		}
 	})
@@ -109,7 +109,7 @@ func (l *lineFile) rewrite(f *os.File) error {
 
 // eachLine reads lines. One is whole when it has its end, and no zeros: those stand where
 // a block never came to the disk.
-func eachLine(r io.Reader, read func(line []byte, whole bool)) error {
+func eachLine(r io.Reader, read func(line []byte, complete bool)) error {
 	lines := bufio.NewReaderSize(r, 1<<20)
 	for {
 		line, err := lines.ReadBytes('\n')
@@ -125,12 +125,12 @@ func eachLine(r io.Reader, read func(line []byte, whole bool)) error {
 	}
 }
 
-// append writes lines and has them on the disk, or leaves the file without them.
-func (l *lineFile) append(lines []byte) error {
-	if err := l.settle(); err != nil {
+// appendLines writes lines and has them on the disk, or leaves the file without them.
+func (l *lineFile) appendLines(lines []byte) error {
+	if err := l.ensureCurrent(); err != nil {
 		return err
 	}
-	if l.size > 0 && l.size+int64(len(lines)) > l.most {
+	if l.size > 0 && l.size+int64(len(lines)) > l.maxSize {
 		if err := l.rotate(); err != nil {
 			return err
 		}
@@ -144,14 +144,14 @@ func (l *lineFile) append(lines []byte) error {
 		err = l.f.Sync()
 	}
 	if err != nil {
-		return errors.Join(err, l.mend())
+		return errors.Join(err, l.truncateUnsynced())
 	}
 	l.size, l.dirty = l.size+int64(len(lines)), false
 	return nil
 }
 
-// mend cuts off what is not known to be whole.
-func (l *lineFile) mend() error {
+// truncateUnsynced cuts off what is not known to be whole.
+func (l *lineFile) truncateUnsynced() error {
 	if !l.dirty {
 		return nil
 	}
@@ -165,35 +165,35 @@ func (l *lineFile) mend() error {
 	return nil
 }
 
-// settle has the file at its place and whole. Somebody may have moved it away, emptied it
+// ensureCurrent has the file at its place and whole. Somebody may have moved it away, emptied it
 // or written to it.
-func (l *lineFile) settle() error {
+func (l *lineFile) ensureCurrent() error {
 	if l.f == nil {
 		return os.ErrClosed
 	}
-	mine, err := l.f.Stat()
+	opened, err := l.f.Stat()
 	if err != nil {
 		return err
 	}
-	there, err := os.Stat(l.path)
+	onDisk, err := os.Stat(l.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err != nil || !os.SameFile(mine, there) || mine.Size() < l.size || mine.Size() > l.size && !l.dirty {
+	if err != nil || !os.SameFile(opened, onDisk) || opened.Size() < l.size || opened.Size() > l.size && !l.dirty {
 		return l.open()
 	}
-	return l.mend()
+	return l.truncateUnsynced()
 }
 
-// aside lists the files that were put aside, the first one first.
-func (l *lineFile) aside() (paths []string, err error) {
+// rotatedFiles lists the files that were put aside, the first one first.
+func (l *lineFile) rotatedFiles() (paths []string, err error) {
 	dir, name := filepath.Split(l.path)
 	entries, err := os.ReadDir(filepath.Clean(dir + "."))
 	ext := filepath.Ext(name)
 	for _, e := range entries {
-		number, ours := strings.CutPrefix(e.Name(), strings.TrimSuffix(name, ext)+".")
-		number, too := strings.CutSuffix(number, ext)
-		if _, err := strconv.ParseUint(number, 10, 32); ours && too && err == nil && len(number) == 6 {
+		number, recognised := strings.CutPrefix(e.Name(), strings.TrimSuffix(name, ext)+".")
+		number, hasExt := strings.CutSuffix(number, ext)
+		if _, err := strconv.ParseUint(number, 10, 32); recognised && hasExt && err == nil && len(number) == 6 {
 			paths = append(paths, dir+e.Name())
 		}
 	}
@@ -203,14 +203,14 @@ func (l *lineFile) aside() (paths []string, err error) {
 // rotate puts the file aside under the next number and begins a new one. A crash in
 // between leaves none, which the next open makes.
 func (l *lineFile) rotate() error {
-	aside, err := l.aside()
+	rotated, err := l.rotatedFiles()
 	if err != nil {
 		return err
 	}
 	ext := filepath.Ext(l.path)
 	stem, next := strings.TrimSuffix(l.path, ext)+".", 1
-	if len(aside) > 0 {
-		last := strings.TrimSuffix(strings.TrimPrefix(aside[len(aside)-1], stem), ext)
+	if len(rotated) > 0 {
+		last := strings.TrimSuffix(strings.TrimPrefix(rotated[len(rotated)-1], stem), ext)
 		if next, err = strconv.Atoi(last); err != nil {
 			return err
 		}
@@ -222,7 +222,7 @@ func (l *lineFile) rotate() error {
 	if err := os.Rename(l.path, fmt.Sprintf("%s%06d%s", stem, next, ext)); err != nil {
 		return err
 	}
-	return l.settle()
+	return l.ensureCurrent()
 }
 
 func (l *lineFile) close() error {

@@ -2,23 +2,23 @@ package sink
 
 import "github.com/google/uuid"
 
-// recent knows the last events that were added, so many of them.
-type recent struct {
+// recentIDs knows the last events that were added, so many of them.
+type recentIDs struct {
 	order []uuid.UUID // a ring
 	next  int         // the place of the oldest, once it is full
 	known map[uuid.UUID]struct{}
 }
 
-func newRecent(n int) recent {
-	return recent{order: make([]uuid.UUID, 0, n), known: make(map[uuid.UUID]struct{})}
+func newRecentIDs(n int) recentIDs {
+	return recentIDs{order: make([]uuid.UUID, 0, n), known: make(map[uuid.UUID]struct{})}
 }
 
-func (r *recent) has(id uuid.UUID) bool {
-	_, is := r.known[id]
-	return is
+func (r *recentIDs) has(id uuid.UUID) bool {
+	_, ok := r.known[id]
+	return ok
 }
 
-func (r *recent) add(id uuid.UUID) {
+func (r *recentIDs) add(id uuid.UUID) {
 	if r.has(id) {
 		return
 	}

@@ -48,14 +48,14 @@ func ReadSQLite(ctx context.Context, path string) (*SQLite, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &SQLite{path: path, db: db, fixed: true}
+	s := &SQLite{path: path, db: db, noReopen: true}
 	tables := 0
 	err = db.QueryRowContext(ctx, "SELECT count(*) FROM sqlite_schema WHERE name = 'projected'").Scan(&tables)
 	if err == nil && tables == 0 {
 		err = fmt.Errorf("%s: %w", path, ErrNoSink)
 	}
 	if err != nil {
-		return nil, errors.Join(s.plain(err), db.Close())
+		return nil, errors.Join(s.translateError(err), db.Close())
 	}
 	return s, nil
 }
@@ -81,17 +81,17 @@ func (s *SQLite) open(ctx context.Context) error {
 	}
 	kind := sqlitefile.Evidence(fmt.Errorf("%s is another program's database: choose another path", s.path))
 	if err := kind.Migrate(ctx, db, func(int) (string, error) { return sqliteTables, nil }); err != nil {
-		return errors.Join(s.plain(err), db.Close())
+		return errors.Join(s.translateError(err), db.Close())
 	}
 	s.db, s.file = db, file
 	return nil
 }
 
-// on runs fn on the database. A file that was moved away or removed is begun anew before:
+// withDB runs fn on the database. A file that was moved away or removed is begun anew before:
 // what is written to one without a name is lost.
-func (s *SQLite) on(ctx context.Context, fn func(db *sqlitefile.DB) error) error {
+func (s *SQLite) withDB(ctx context.Context, fn func(db *sqlitefile.DB) error) error {
 	s.mu.RLock()
-	for s.moved() {
+	for s.wasReplaced() {
 		s.mu.RUnlock()
 		if err := s.reopen(ctx); err != nil {
 			return err
@@ -102,22 +102,22 @@ func (s *SQLite) on(ctx context.Context, fn func(db *sqlitefile.DB) error) error
 	if err := s.db.Guard.Err(); err != nil {
 		return err
 	}
-	return s.plain(fn(s.db))
+	return s.translateError(fn(s.db))
 }
 
-// moved reports whether what stands at the path is not what db has open.
-func (s *SQLite) moved() bool {
-	if s.fixed {
+// wasReplaced reports whether what stands at the path is not what db has open.
+func (s *SQLite) wasReplaced() bool {
+	if s.noReopen {
 		return false
 	}
-	there, _ := os.Stat(s.path) // nil is no file
-	return !os.SameFile(there, s.file)
+	onDisk, _ := os.Stat(s.path) // nil is no file
+	return !os.SameFile(onDisk, s.file)
 }
 
 func (s *SQLite) reopen(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.moved() { // somebody else came first
+	if !s.wasReplaced() { // somebody else came first
 		return nil
 	}
 	if s.shared {
@@ -134,12 +134,12 @@ func (s *SQLite) reopen(ctx context.Context) error {
 func (s *SQLite) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.fixed = true
+	s.noReopen = true
 	return s.db.Close()
 }
 
-// plain names the file, and says what to do about the usual.
-func (s *SQLite) plain(err error) error {
+// translateError names the file, and says what to do about the usual.
+func (s *SQLite) translateError(err error) error {
 	if sqlitefile.Code(err) == sqlite3.SQLITE_NOTADB {
 		return fmt.Errorf("%s is not an SQLite database: choose another path", s.path)
 	}

@@ -22,7 +22,7 @@ func (s *SQLite) Last(ctx context.Context, session string) (evidence.Event, erro
 
 // Received reports whether the file has an event, or a tombstone for its session.
 func (s *SQLite) Received(ctx context.Context, event uuid.UUID, session string) (found bool, err error) {
-	err = s.on(ctx, func(db *sqlitefile.DB) error {
+	err = s.withDB(ctx, func(db *sqlitefile.DB) error {
 		return db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM projected WHERE event_id = ?) OR EXISTS (SELECT 1 FROM buried WHERE resource_id = ?)`,
 			event[:], session).Scan(&found)
 	})
@@ -50,7 +50,7 @@ func scanString(rows *sql.Rows) (s string, err error) {
 // RemoveTombstone lets the file accept a session's events again, in every organisation.
 // The events that the tombstone deleted do not return.
 func (s *SQLite) RemoveTombstone(ctx context.Context, session string) error {
-	return s.write(ctx, func(t *sql.Tx) error {
+	return s.inWriteTx(ctx, func(t *sql.Tx) error {
 		_, err := t.ExecContext(ctx, "DELETE FROM buried WHERE resource_id = ?", session)
 		return err
 	})

@@ -44,7 +44,7 @@ func (s *SQLite) Query(ctx context.Context, f Filter, n int) (list []Projected, 
 		}
 	}
 	and(f.Org != uuid.Nil, "org_id = ?", f.Org[:])
-	and(f.Type != "", "event_type GLOB ?", globbed(f.Type))
+	and(f.Type != "", "event_type GLOB ?", typePattern(f.Type))
 	and(f.Aggregate != "", "aggregate_id = ?", f.Aggregate)
 	and(f.Session != "", "resource_id = ?", f.Session)
 	and(!f.Since.IsZero(), "occurred_at >= ?", f.Since.UnixMilli())
@@ -56,15 +56,15 @@ func (s *SQLite) Query(ctx context.Context, f Filter, n int) (list []Projected, 
 
 // collect runs a query on the sink's file and converts each row with scan.
 func collect[T any](ctx context.Context, s *SQLite, scan func(*sql.Rows) (T, error), query string, args ...any) (list []T, err error) {
-	err = s.on(ctx, func(db *sqlitefile.DB) error {
+	err = s.withDB(ctx, func(db *sqlitefile.DB) error {
 		list, err = backend.Collect(ctx, db, scan, query, args...)
 		return err
 	})
 	return list, err
 }
 
-// globbed is a type as a pattern that finds it, or all of its family.
-func globbed(kind string) string {
+// typePattern is a type as a pattern that finds it, or all of its family.
+func typePattern(kind string) string {
 	kind = strings.NewReplacer("*", "[*]", "?", "[?]", "[", "[[]").Replace(kind)
 	if strings.HasSuffix(kind, ".") {
 		kind += "*"

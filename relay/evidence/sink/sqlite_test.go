@@ -388,9 +388,9 @@ func TestSQLiteLeavesNothing(t *testing.T) {
 			for _, name := range []string{"outbox.db", sinkFile} {
 				b, err := os.ReadFile(filepath.Join(dir, name))
 				must(t, err)
-				for _, gone := range []string{"pruned", "buried", "discarded"} {
-					if n := bytes.Count(b, []byte("about-"+gone)); n > 0 {
-						t.Errorf("%s: got %d words of what was %s; want none", name, n, gone)
+				for _, deleted := range []string{"pruned", "buried", "discarded"} {
+					if n := bytes.Count(b, []byte("about-"+deleted)); n > 0 {
+						t.Errorf("%s: got %d words of what was %s; want none", name, n, deleted)
 					}
 				}
 				if !bytes.Contains(b, []byte("about-kept")) {

@@ -15,34 +15,34 @@ import (
 )
 
 const (
-	// fresh is how long an answer of the outbox or the sink serves all who ask.
-	fresh = time.Second
-	// within is how long they have for it.
-	within = 5 * time.Second
+	// cacheTTL is how long an answer of the outbox or the sink serves all who ask.
+	cacheTTL = time.Second
+	// queryTimeout is how long they have for it.
+	queryTimeout = 5 * time.Second
 )
 
-// asked asks something at most once a second, whoever wants to know, and once at a time.
-type asked[T any] struct {
-	now func() time.Time
-	ask func(ctx context.Context) (T, error)
+// cachedQuery asks something at most once a second, whoever wants to know, and once at a time.
+type cachedQuery[T any] struct {
+	now   func() time.Time
+	query func(ctx context.Context) (T, error)
 
-	mu     sync.Mutex
-	at     time.Time
-	answer T
-	err    error
+	mu    sync.Mutex
+	at    time.Time
+	value T
+	err   error
 }
 
-func (a *asked[T]) get() (T, error) {
+func (a *cachedQuery[T]) get() (T, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if age := a.now().Sub(a.at); a.at.IsZero() || age < 0 || age >= fresh {
+	if age := a.now().Sub(a.at); a.at.IsZero() || age < 0 || age >= cacheTTL {
 		// Not of the request: who goes away is not the only one who waits.
-		ctx, cancel := context.WithTimeout(context.Background(), within)
+		ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 		defer cancel()
-		a.answer, a.err = a.ask(ctx)
+		a.value, a.err = a.query(ctx)
 		a.at = a.now()
 	}
-	return a.answer, a.err
+	return a.value, a.err
 }
 
 // ServeHTTP answers GET and HEAD of /health, /ready and /metrics.
@@ -51,33 +51,33 @@ func (s *Surface) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		w.Header().Set("Allow", "GET, HEAD")
-		answer(w, http.StatusMethodNotAllowed, "use GET or HEAD")
+		writeStatus(w, http.StatusMethodNotAllowed, "use GET or HEAD")
 		return
 	}
 	switch r.URL.Path {
 	case "/health":
-		answer(w, http.StatusOK)
+		writeStatus(w, http.StatusOK)
 	case "/ready":
 		if _, err := s.ready.get(); err != nil {
-			answer(w, http.StatusServiceUnavailable, err.Error())
+			writeStatus(w, http.StatusServiceUnavailable, err.Error())
 			return
 		}
-		if problem := s.failing(); problem != "" {
-			answer(w, http.StatusServiceUnavailable, problem)
+		if problem := s.batchProblem(); problem != "" {
+			writeStatus(w, http.StatusServiceUnavailable, problem)
 			return
 		}
-		answer(w, http.StatusOK)
+		writeStatus(w, http.StatusOK)
 	case "/metrics":
 		promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{
 			ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelError),
 		}).ServeHTTP(w, r)
 	default:
-		answer(w, http.StatusNotFound, "not found: use /health, /ready or /metrics")
+		writeStatus(w, http.StatusNotFound, "not found: use /health, /ready or /metrics")
 	}
 }
 
-// answer says how things are, as a relay's own health does.
-func answer(w http.ResponseWriter, status int, problems ...string) {
+// writeStatus says how things are, as a relay's own health does.
+func writeStatus(w http.ResponseWriter, status int, problems ...string) {
 	body, err := json.Marshal(struct {
 		OK       bool     `json:"ok"`
 		Problems []string `json:"problems"`

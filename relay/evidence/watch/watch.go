@@ -34,12 +34,12 @@ type Options struct {
 type Surface struct {
 	log      *slog.Logger
 	registry *prometheus.Registry
-	ready    asked[struct{}]
-	counts   *asked[evidence.Counts] // nil: none
+	ready    cachedQuery[struct{}]
+	counts   *cachedQuery[evidence.Counts] // nil: none
 
-	mu    sync.Mutex
-	stuck bool            // nothing could be claimed when it was last tried
-	last  evidence.Result // of the last batch that shows how writes go
+	mu          sync.Mutex
+	claimFailed bool            // nothing could be claimed when it was last tried
+	lastResult  evidence.Result // of the last batch that shows how writes go
 
 	batches                                            *prometheus.CounterVec
 	claimed, delivered, retried, deadLetter, recovered prometheus.Counter
@@ -51,18 +51,18 @@ var _ evidence.Watch = (*Surface)(nil)
 
 // Values of the labels. The last is for all others.
 var (
-	results = []string{string(evidence.Success), string(evidence.Idle), string(evidence.DatabaseError), string(evidence.SinkError), other}
-	fences  = []string{string(evidence.Alive), string(evidence.Tombstoned), string(evidence.StaleVersion), string(evidence.NotFound), other}
+	results = []string{string(evidence.Success), string(evidence.Idle), string(evidence.DatabaseError), string(evidence.SinkError), otherLabel}
+	fences  = []string{string(evidence.Alive), string(evidence.Tombstoned), string(evidence.StaleVersion), string(evidence.NotFound), otherLabel}
 )
 
-const other = "error"
+const otherLabel = "error"
 
-// known is a value of a label: what is not on the list is other.
-func known(value string, list []string) string {
+// labelValue is a value of a label: what is not on the list is other.
+func labelValue(value string, list []string) string {
 	if slices.Contains(list, value) {
 		return value
 	}
-	return other
+	return otherLabel
 }
 
 // New makes a surface with a registry of its own.
@@ -79,7 +79,7 @@ func New(o Options) *Surface {
 	}
 	s := &Surface{
 		log: o.Log, registry: prometheus.NewRegistry(),
-		ready:        asked[struct{}]{now: o.Now, ask: func(ctx context.Context) (struct{}, error) { return struct{}{}, o.Ready(ctx) }},
+		ready:        cachedQuery[struct{}]{now: o.Now, query: func(ctx context.Context) (struct{}, error) { return struct{}{}, o.Ready(ctx) }},
 		batches:      prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ibex_relay_batches_total", Help: "Batches by result. A batch without events is idle."}, []string{"result"}),
 		claimed:      counter("claimed", "Events claimed."),
 		delivered:    counter("delivered", "Events that the sink accepted."),
@@ -96,8 +96,8 @@ func New(o Options) *Surface {
 	after.Set(o.RecoverAfter.Seconds())
 	s.registry.MustRegister(up, after, s.batches, s.claimed, s.delivered, s.retried, s.deadLetter, s.recovered, s.batchTime, s.deliveryTime, s.fenceTime)
 	if o.Counts != nil {
-		s.counts = &asked[evidence.Counts]{now: o.Now, ask: o.Counts}
-		s.registry.MustRegister(standing{s})
+		s.counts = &cachedQuery[evidence.Counts]{now: o.Now, query: o.Counts}
+		s.registry.MustRegister(countsCollector{s})
 	}
 	for _, r := range results { // a counter that appears with its first 1 has not grown, as Prometheus sees it
 		s.batches.WithLabelValues(r)
@@ -111,13 +111,13 @@ func New(o Options) *Surface {
 // Batch counts a batch, and keeps for /ready how it went.
 func (s *Surface) Batch(result evidence.Result, took time.Duration, b evidence.Batch) {
 	s.mu.Lock()
-	s.stuck = b.Claimed == 0 && result != evidence.Idle
+	s.claimFailed = b.Claimed == 0 && result != evidence.Idle
 	// Of one whose events all became poison the sink may have seen none.
-	if b.Claimed > 0 && (result != evidence.Success || b.Delivered > 0 || s.last != evidence.SinkError) {
-		s.last = result
+	if b.Claimed > 0 && (result != evidence.Success || b.Delivered > 0 || s.lastResult != evidence.SinkError) {
+		s.lastResult = result
 	}
 	s.mu.Unlock()
-	s.batches.WithLabelValues(known(string(result), results)).Inc()
+	s.batches.WithLabelValues(labelValue(string(result), results)).Inc()
 	s.batchTime.Observe(took.Seconds())
 	s.claimed.Add(float64(b.Claimed))
 	s.delivered.Add(float64(b.Delivered))
@@ -126,17 +126,17 @@ func (s *Surface) Batch(result evidence.Result, took time.Duration, b evidence.B
 	s.recovered.Add(float64(b.Recovered))
 }
 
-// failing says what batches fail with, in words of its own; "" when the last one went well.
-func (s *Surface) failing() string {
+// batchProblem says what batches fail with, in words of its own; "" when the last one went well.
+func (s *Surface) batchProblem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	const why = "; see the relay's log"
 	switch {
-	case s.stuck:
+	case s.claimFailed:
 		return "the outbox: no events can be claimed" + why
-	case s.last == "", s.last == evidence.Success:
+	case s.lastResult == "", s.lastResult == evidence.Success:
 		return ""
-	case s.last == evidence.SinkError:
+	case s.lastResult == evidence.SinkError:
 		return "the sink: the last batch failed" + why
 	}
 	return "the outbox: the last batch failed" + why
@@ -144,7 +144,7 @@ func (s *Surface) failing() string {
 
 // Fenced counts a look at a fence.
 func (s *Surface) Fenced(found evidence.Fencing, took time.Duration) {
-	s.fenceTime.WithLabelValues(known(string(found), fences)).Observe(took.Seconds())
+	s.fenceTime.WithLabelValues(labelValue(string(found), fences)).Observe(took.Seconds())
 }
 
 // Wrote counts a call of the sink.
@@ -156,16 +156,16 @@ var (
 	descClaim   = prometheus.NewDesc("ibex_relay_oldest_claim_timestamp_seconds", "Time of the oldest unfinished claim.", nil, nil)
 )
 
-// standing reads the outbox when somebody asks. What can't be known is left out.
-type standing struct{ s *Surface }
+// countsCollector reads the outbox when somebody asks. What can't be known is left out.
+type countsCollector struct{ s *Surface }
 
-func (c standing) Describe(out chan<- *prometheus.Desc) {
+func (c countsCollector) Describe(out chan<- *prometheus.Desc) {
 	out <- descEvents
 	out <- descWaiting
 	out <- descClaim
 }
 
-func (c standing) Collect(out chan<- prometheus.Metric) {
+func (c countsCollector) Collect(out chan<- prometheus.Metric) {
 	counts, err := c.s.counts.get()
 	if err != nil {
 		c.s.log.Warn("evidence: cannot read the outbox counts for a scrape", "err", err)

@@ -22,12 +22,12 @@ func eventually(t testing.TB, try func(context.Context) error) {
 	}
 }
 
-// await returns when a condition in SQL is true.
-func (s *Server) await(t testing.TB, condition string) {
+// awaitCondition returns when a condition in SQL is true.
+func (s *Server) awaitCondition(t testing.TB, condition string) {
 	t.Helper()
 	eventually(t, func(ctx context.Context) error {
 		var met bool
-		if err := s.query(ctx, "SELECT "+condition, &met); err != nil || met {
+		if err := s.queryValue(ctx, "SELECT "+condition, &met); err != nil || met {
 			return err
 		}
 		return fmt.Errorf("still false: %s", condition)
@@ -40,7 +40,7 @@ func (s *Server) Stop(t testing.TB) {
 	if err := os.WriteFile(filepath.Join(s.process.dir, "stopped"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.process.signal(syscall.SIGINT); err != nil {
+	if err := s.process.sendSignal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, func(context.Context) error {
@@ -57,7 +57,7 @@ func (s *Server) Resume(t testing.TB) {
 	if err := os.Remove(filepath.Join(s.process.dir, "stopped")); err != nil {
 		t.Fatal(err)
 	}
-	s.await(t, "true")
+	s.awaitCondition(t, "true")
 }
 
 // Restart is Stop followed by Resume.
@@ -72,8 +72,8 @@ func (s *Server) Restart(t testing.TB) {
 func (s *Server) Set(t testing.TB, name, value string) {
 	t.Helper()
 	s.Exec(t, s.AdminDSN("postgres")+"&default_transaction_read_only=off", fmt.Sprintf("ALTER SYSTEM SET %s = '%s'", name, value))
-	s.await(t, "pg_reload_conf()")
-	s.await(t, fmt.Sprintf("current_setting('%s') = '%s'", name, value))
+	s.awaitCondition(t, "pg_reload_conf()")
+	s.awaitCondition(t, fmt.Sprintf("current_setting('%s') = '%s'", name, value))
 }
 
 // Standby is a read-only server that streams a primary's commits asynchronously.
@@ -89,7 +89,7 @@ func (s *Server) StartStandby(t testing.TB) *Standby {
 	if err != nil {
 		t.Fatal(err)
 	}
-	backup := p.command(filepath.Join(s.bin, "pg_basebackup"), "--pgdata=data", "--write-recovery-conf", "--checkpoint=fast", "--no-sync", "--dbname="+s.AdminDSN("postgres"))
+	backup := p.newCommand(filepath.Join(s.bin, "pg_basebackup"), "--pgdata=data", "--write-recovery-conf", "--checkpoint=fast", "--no-sync", "--dbname="+s.AdminDSN("postgres"))
 	if out, err := backup.CombinedOutput(); err != nil {
 		t.Fatalf("pg_basebackup: %v\n%s", errors.Join(err, os.RemoveAll(p.dir)), out)
 	}
@@ -107,16 +107,16 @@ func (s *Server) StartStandby(t testing.TB) *Standby {
 func (s *Standby) Lag(t testing.TB) {
 	t.Helper()
 	var flushed string
-	if err := s.primary.query(t.Context(), "SELECT pg_current_wal_flush_lsn()::text", &flushed); err != nil {
+	if err := s.primary.queryValue(t.Context(), "SELECT pg_current_wal_flush_lsn()::text", &flushed); err != nil {
 		t.Fatal(err)
 	}
-	s.await(t, fmt.Sprintf("pg_last_wal_receive_lsn() >= '%s'", flushed))
+	s.awaitCondition(t, fmt.Sprintf("pg_last_wal_receive_lsn() >= '%s'", flushed))
 	s.Set(t, "primary_conninfo", "")
-	s.await(t, "NOT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walreceiver')")
+	s.awaitCondition(t, "NOT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walreceiver')")
 }
 
 // Promote makes the standby a primary on a new timeline. The old primary keeps running.
 func (s *Standby) Promote(t testing.TB) {
 	t.Helper()
-	s.await(t, "CASE WHEN pg_is_in_recovery() THEN pg_promote() ELSE true END")
+	s.awaitCondition(t, "CASE WHEN pg_is_in_recovery() THEN pg_promote() ELSE true END")
 }

@@ -31,7 +31,7 @@ func TestFaults(t *testing.T) {
 	primary.Exec(t, dsn, "CREATE TABLE numbers (n int)")
 
 	network.LoseResponse("INSERT")
-	if run(ctx, dsn, insert) == nil {
+	if execStatements(ctx, dsn, insert) == nil {
 		t.Error("the response was not lost")
 	}
 	wantRows("a lost response", 1)
@@ -46,12 +46,12 @@ func TestFaults(t *testing.T) {
 	network.SetDelay(0)
 
 	primary.Stop(t)
-	if run(ctx, dsn, insert) == nil {
+	if execStatements(ctx, dsn, insert) == nil {
 		t.Error("a stopped server accepted a write")
 	}
 	primary.Resume(t)
 	primary.Set(t, "default_transaction_read_only", "on")
-	if run(ctx, dsn, insert) == nil {
+	if execStatements(ctx, dsn, insert) == nil {
 		t.Error("a read-only server accepted a write")
 	}
 	primary.Set(t, "default_transaction_read_only", "off")

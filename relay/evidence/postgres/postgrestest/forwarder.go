@@ -41,9 +41,11 @@ func (s *Server) Forward(t testing.TB) *Forwarder {
 }
 
 // Socket returns the path of the server's Unix socket.
-func (s *Server) Socket() string { return s.process.socket(s.port) }
+func (s *Server) Socket() string { return s.process.socketPath(s.port) }
 
-func (p *process) socket(port int) string { return filepath.Join(p.dir, fmt.Sprint(".s.PGSQL.", port)) }
+func (p *process) socketPath(port int) string {
+	return filepath.Join(p.dir, fmt.Sprint(".s.PGSQL.", port))
+}
 
 // NewForwarder starts a forwarder to a [Server.Socket].
 func NewForwarder(socket string) (*Forwarder, error) {
@@ -59,7 +61,7 @@ func NewForwarder(socket string) (*Forwarder, error) {
 			if err != nil {
 				return
 			}
-			go f.forward(client)
+			go f.forwardConn(client)
 		}
 	}()
 	return f, nil
@@ -121,7 +123,7 @@ func (f *Forwarder) SetDelay(d time.Duration) { f.delay.Store(int64(d)) }
 // RoundTrips returns how often a server has begun to respond to a client, in total.
 func (f *Forwarder) RoundTrips() int64 { return f.roundTrips.Load() }
 
-func (f *Forwarder) forward(client net.Conn) {
+func (f *Forwarder) forwardConn(client net.Conn) {
 	defer client.Close()
 	f.mu.Lock()
 	ctx, cancel := context.WithCancel(f.open)

@@ -44,13 +44,13 @@ pool_mode = transaction
 		t.Fatal(err)
 	}
 	listening := func(ctx context.Context) error {
-		conn, err := new(net.Dialer).DialContext(ctx, "unix", p.socket(s.port))
+		conn, err := new(net.Dialer).DialContext(ctx, "unix", p.socketPath(s.port))
 		if err != nil {
 			return err
 		}
 		return conn.Close()
 	}
-	if err := p.serve(listening, "TERM", program, "pgbouncer.ini"); err != nil {
+	if err := p.startServer(listening, "TERM", program, "pgbouncer.ini"); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.input.Close() })

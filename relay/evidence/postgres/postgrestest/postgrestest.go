@@ -52,7 +52,7 @@ type Server struct {
 func Shared(t testing.TB) *Server {
 	t.Helper()
 	s, err := shared()
-	usable(t, err)
+	requireServer(t, err)
 	return s
 }
 
@@ -62,7 +62,7 @@ var shared = sync.OnceValues(func() (*Server, error) { return start("", defaultP
 func Start(t testing.TB) *Server {
 	t.Helper()
 	s, err := start("", defaultPort, nil)
-	usable(t, err)
+	requireServer(t, err)
 	t.Cleanup(func() { s.process.input.Close() })
 	return s
 }
@@ -72,7 +72,7 @@ func Start(t testing.TB) *Server {
 func StartTCP(t testing.TB, files map[string]string, settings ...string) (s *Server, address string) {
 	t.Helper()
 	s, address, err := Launch("", files, settings...)
-	usable(t, err)
+	requireServer(t, err)
 	t.Cleanup(func() { s.process.input.Close() })
 	return s, address
 }
@@ -99,7 +99,7 @@ func (s *Server) Close() error {
 // ErrNotInstalled means that no PostgreSQL server was found.
 var ErrNotInstalled = errors.New("PostgreSQL is not installed: install postgresql, so that initdb and postgres are in PATH or in /usr/lib/postgresql/*/bin")
 
-func usable(t testing.TB, err error) {
+func requireServer(t testing.TB, err error) {
 	t.Helper()
 	switch {
 	case err == nil:
@@ -113,8 +113,8 @@ func usable(t testing.TB, err error) {
 	}
 }
 
-// programs returns the folder of the initdb in PATH, or else of the newest Debian package.
-func programs() (string, error) {
+// findBinaries returns the folder of the initdb in PATH, or else of the newest Debian package.
+func findBinaries() (string, error) {
 	if path, err := exec.LookPath("initdb"); err == nil {
 		if path, err = filepath.EvalSymlinks(path); err == nil {
 			return filepath.Dir(path), nil
@@ -132,7 +132,7 @@ func programs() (string, error) {
 }
 
 func start(parent string, port int, files map[string]string, settings ...string) (*Server, error) {
-	bin, err := programs()
+	bin, err := findBinaries()
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func start(parent string, port int, files map[string]string, settings ...string)
 	if err != nil {
 		return nil, err
 	}
-	initdb := p.command(filepath.Join(bin, "initdb"), "--pgdata=data", "--username=postgres", "--auth=scram-sha-256", "--pwfile=password", "--encoding=UTF8", "--locale=C", "--no-sync")
+	initdb := p.newCommand(filepath.Join(bin, "initdb"), "--pgdata=data", "--username=postgres", "--auth=scram-sha-256", "--pwfile=password", "--encoding=UTF8", "--locale=C", "--no-sync")
 	if out, err := initdb.CombinedOutput(); err != nil {
 		return nil, errors.Join(fmt.Errorf("initdb: %w\n%s", err, out), os.RemoveAll(p.dir))
 	}
@@ -156,7 +156,7 @@ func serve(p *process, bin string, port int, settings []string) (*Server, error)
 		argv = append(argv, "-c", setting)
 	}
 	s := &Server{process: p, bin: bin, port: port}
-	if err := p.serve(func(ctx context.Context) (err error) {
+	if err := p.startServer(func(ctx context.Context) (err error) {
 		s.version, err = s.queryVersion(ctx)
 		return err
 	}, "QUIT", argv...); err != nil {
@@ -169,12 +169,12 @@ func serve(p *process, bin string, port int, settings []string) (*Server, error)
 }
 
 func (s *Server) queryVersion(ctx context.Context) (major int, err error) {
-	err = s.query(ctx, "SELECT current_setting('server_version_num')::int / 10000", &major)
+	err = s.queryValue(ctx, "SELECT current_setting('server_version_num')::int / 10000", &major)
 	return major, err
 }
 
-// query scans one value that the superuser selects.
-func (s *Server) query(ctx context.Context, statement string, value any) error {
+// queryValue scans one value that the superuser selects.
+func (s *Server) queryValue(ctx context.Context, statement string, value any) error {
 	conn, err := pgx.Connect(ctx, s.AdminDSN("postgres"))
 	if err != nil {
 		return err
@@ -197,7 +197,7 @@ func (s *Server) Wait(ctx context.Context) error {
 // Kill sends SIGKILL to the server, which then restarts. Use [Server.Wait] to wait for it.
 func (s *Server) Kill(t testing.TB) {
 	t.Helper()
-	if err := s.process.signal(syscall.SIGKILL); err != nil {
+	if err := s.process.sendSignal(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -221,9 +221,9 @@ const OwnerPassword = "owner-of-the-test"
 // superuser. It returns the owner's DSN.
 func (s *Server) OwnedDatabase(ctx context.Context) (name, dsn string, err error) {
 	name = fmt.Sprint("owned_", s.serial.Add(1))
-	err = run(ctx, s.AdminDSN("postgres"), fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '%s'", name, OwnerPassword))
+	err = execStatements(ctx, s.AdminDSN("postgres"), fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '%s'", name, OwnerPassword))
 	if err == nil {
-		err = run(ctx, s.AdminDSN("postgres"), fmt.Sprintf("CREATE DATABASE %s OWNER %[1]s", name))
+		err = execStatements(ctx, s.AdminDSN("postgres"), fmt.Sprintf("CREATE DATABASE %s OWNER %[1]s", name))
 	}
 	return name, s.DSN(name, OwnerPassword, name), err
 }
@@ -247,12 +247,12 @@ func (s *Server) Login(t testing.TB, database, password, attributes string) (nam
 // Exec runs statements in a connection of their own.
 func (s *Server) Exec(t testing.TB, dsn, statements string) {
 	t.Helper()
-	if err := run(context.Background(), dsn, statements); err != nil {
+	if err := execStatements(context.Background(), dsn, statements); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, dsn, statements string) error {
+func execStatements(ctx context.Context, dsn, statements string) error {
 	conn, err := pgx.Connect(ctx, dsn)
 	if err != nil {
 		return err

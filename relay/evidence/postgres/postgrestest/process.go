@@ -29,7 +29,7 @@ type process struct {
 
 // newProcess creates the folder in parent, or in the temporary folder, and writes files into it.
 func newProcess(parent string, files map[string]string) (*process, error) {
-	as, err := unprivileged()
+	as, err := unprivilegedUser()
 	if err != nil {
 		return nil, err
 	}
@@ -38,10 +38,10 @@ func newProcess(parent string, files map[string]string) (*process, error) {
 		return nil, err
 	}
 	p := &process{dir: dir, user: as}
-	err = p.own(dir)
+	err = p.chown(dir)
 	for name, content := range files {
 		path := filepath.Join(dir, name)
-		err = errors.Join(err, os.WriteFile(path, []byte(content), 0o600), p.own(path))
+		err = errors.Join(err, os.WriteFile(path, []byte(content), 0o600), p.chown(path))
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
@@ -49,9 +49,9 @@ func newProcess(parent string, files map[string]string) (*process, error) {
 	return p, nil
 }
 
-// unprivileged returns the user to run servers as when the test runs as root, which
+// unprivilegedUser returns the user to run servers as when the test runs as root, which
 // PostgreSQL and PgBouncer both refuse.
-func unprivileged() (*syscall.Credential, error) {
+func unprivilegedUser() (*syscall.Credential, error) {
 	if os.Getuid() != 0 {
 		return nil, nil
 	}
@@ -70,23 +70,23 @@ func unprivileged() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, err
 }
 
-func (p *process) own(path string) error {
+func (p *process) chown(path string) error {
 	if p.user == nil {
 		return nil
 	}
 	return os.Chown(path, int(p.user.Uid), int(p.user.Gid))
 }
 
-func (p *process) command(name string, args ...string) *exec.Cmd {
+func (p *process) newCommand(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(name, args...)
 	cmd.Dir, cmd.Env = p.dir, []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C", "TZ=UTC"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: p.user, Setpgid: true} // Ctrl-C must reach only the test
 	return cmd
 }
 
-// serve starts a server under serve.sh and retries ready until it succeeds.
-func (p *process) serve(ready func(context.Context) error, stopSignal string, argv ...string) (err error) {
-	cmd := p.command("sh", append([]string{"-c", serveScript, "sh", stopSignal}, argv...)...)
+// startServer starts a server under serve.sh and retries ready until it succeeds.
+func (p *process) startServer(ready func(context.Context) error, stopSignal string, argv ...string) (err error) {
+	cmd := p.newCommand("sh", append([]string{"-c", serveScript, "sh", stopSignal}, argv...)...)
 	cmd.Stderr = os.Stderr // go test waits until this closes, and so for the cleanup
 	if p.input, err = cmd.StdinPipe(); err == nil {
 		err = cmd.Start()
@@ -117,7 +117,7 @@ func (p *process) pid() (int, error) {
 	return strconv.Atoi(strings.TrimSpace(string(b)))
 }
 
-func (p *process) signal(signal syscall.Signal) error {
+func (p *process) sendSignal(signal syscall.Signal) error {
 	pid, err := p.pid()
 	if err != nil {
 		return err

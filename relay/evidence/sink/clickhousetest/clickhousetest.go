@@ -82,7 +82,7 @@ func start(t testing.TB, script string, profiles map[string]string) *Server {
 	s := &Server{t: t, script: script, dir: t.TempDir(), address: l.Addr().String()}
 	l.Close()
 	_, port, _ := net.SplitHostPort(s.address)
-	s.write("config.xml", strings.NewReplacer("PORT", port, "DIR", s.dir).Replace(config))
+	s.writeFile("config.xml", strings.NewReplacer("PORT", port, "DIR", s.dir).Replace(config))
 	xml := users
 	for name, settings := range profiles {
 		xml = strings.NewReplacer(
@@ -90,13 +90,13 @@ func start(t testing.TB, script string, profiles map[string]string) *Server {
 			"</users>", fmt.Sprintf("<%[1]s><password></password><networks><ip>127.0.0.1</ip></networks><profile>%[1]s</profile><quota>default</quota></%[1]s></users>", name),
 		).Replace(xml)
 	}
-	s.write("users.xml", xml)
+	s.writeFile("users.xml", xml)
 	s.Start()
 	t.Cleanup(s.Stop)
 	return s
 }
 
-func (s *Server) write(name, text string) {
+func (s *Server) writeFile(name, text string) {
 	s.t.Helper()
 	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600); err != nil {
 		s.t.Fatal(err)
@@ -126,13 +126,13 @@ func (s *Server) Start() {
 		s.t.Fatal(err)
 	}
 	s.cmd, s.input, s.ended = cmd, in, make(chan struct{})
-	ready, said := make(chan struct{}), new(bytes.Buffer)
+	ready, output := make(chan struct{}), new(bytes.Buffer)
 	go func() {
 		defer close(s.ended)
 		lines := bufio.NewScanner(out)
 		for up := false; lines.Scan(); {
 			if !up {
-				said.Write(append(lines.Bytes(), '\n'))
+				output.Write(append(lines.Bytes(), '\n'))
 			}
 			if !up && strings.Contains(lines.Text(), "Ready for connections") {
 				up = true
@@ -143,10 +143,10 @@ func (s *Server) Start() {
 	select {
 	case <-ready:
 	case <-s.ended:
-		s.t.Fatalf("ClickHouse did not start\n%s", said)
+		s.t.Fatalf("ClickHouse did not start\n%s", output)
 	case <-time.After(time.Minute):
 		s.Stop()
-		s.t.Fatalf("ClickHouse is not ready after a minute\n%s", said)
+		s.t.Fatalf("ClickHouse is not ready after a minute\n%s", output)
 	}
 }
 
@@ -177,9 +177,9 @@ func (s *Server) Query(statement string) string {
 		s.t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
+	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
-		s.t.Fatalf("%s: got %d, %v\n%s", statement, resp.StatusCode, err, answer)
+		s.t.Fatalf("%s: got %d, %v\n%s", statement, resp.StatusCode, err, body)
 	}
-	return strings.TrimSpace(string(answer))
+	return strings.TrimSpace(string(body))
 }
