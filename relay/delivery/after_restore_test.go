@@ -13,9 +13,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// TestCopiedStoreSendsNothingTwice: a copy of the store's file comes back after what
-// waited in it was sent. Once a person has said so, that waits for them; what was not
-// due before they did is sent, and so is what comes after.
+// An old copy of the store is put back after its pending alerts were sent. Once the
+// operator reports the copy, those alerts need review. Alerts that were not yet due, and
+// new ones, are sent.
 func TestCopiedStoreSendsNothingTwice(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: []cue{refused}}
@@ -24,7 +24,7 @@ func TestCopiedStoreSendsNothingTwice(t *testing.T) {
 	o.pass()
 	o.clock.Store(at("2026-10-02 13:00").UnixMilli())
 	o.alert("summary", "", "quiet")
-	o.storm(450, func(i int) string { return fmt.Sprint("host ", i) }) // more than a page, and not taken up yet
+	o.storm(450, func(i int) string { return fmt.Sprint("host ", i) }) // more than one page, not yet routed
 	file := filepath.Join(o.dir, sqlite.FileName)
 	must(t, o.real.Close())
 	copied, err := os.ReadFile(file)
@@ -39,7 +39,7 @@ func TestCopiedStoreSendsNothingTwice(t *testing.T) {
 	o.open()
 	o.update(func(tx store.Tx) error { return delivery.Copied(tx, o.now()) })
 	o.alert("epoch-rotated", "", "new")
-	o.clock.Add(time.Hour.Milliseconds()) // the relay is started later
+	o.clock.Add(time.Hour.Milliseconds()) // the relay starts later
 	o.start()
 	o.sit(3*time.Hour, time.Minute)
 	sameStage(t, "arrived in all", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "453 453")

@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 )
 
-// TestWhatPlatformsSay is the table of each platform's own refusals.
+// Each service's own error responses are classified correctly.
 func TestWhatPlatformsSay(t *testing.T) {
 	t.Parallel()
 	telegram := func(code int, said, more string) string {
@@ -96,8 +96,7 @@ func TestWhatPlatformsSay(t *testing.T) {
 	}
 }
 
-// TestAnswerThatRepeatsASecret: a platform's words are shown, unless they hold a
-// piece of what is secret.
+// A service's error message is hidden if it contains part of a secret.
 func TestAnswerThatRepeatsASecret(t *testing.T) {
 	t.Parallel()
 	for kind, body := range map[string]string{

@@ -20,8 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 )
 
-// marker stands in every URL, token and password of these tests. No error and no
-// list may show it.
+// marker is part of every URL, token and password in these tests. No error or listing may show it.
 const marker = "hunter2hunter2"
 
 var noon = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
@@ -31,8 +30,8 @@ var backupFailed = delivery.Message{
 	Relay: "https://relay.example.org", Alerts: 1, At: noon, Parts: 1,
 }
 
-// httpChannels are the types that post, each with its settings for a server at a URL
-// and the answer that confirms a part.
+// httpChannels lists the HTTP channel types, each with a settings template that takes a
+// server's URL, and a response that confirms a part.
 var httpChannels = []struct{ kind, settings, good string }{
 	{"webhook", `{"type":"webhook","url":"%s/hooks/` + marker + `","secret":"whsec_aHVudGVyMmh1bnRlcjJodW50ZXIyaHVudGVyMg=="}`, `{"queued":1}`},
 	{"slack", `{"type":"slack","url":"%s/services/T0/B0/` + marker + `"}`, "ok"},
@@ -41,7 +40,7 @@ var httpChannels = []struct{ kind, settings, good string }{
 	{"ntfy", `{"type":"ntfy","url":"%s/` + marker + `","token":"tk_` + marker + `"}`, `{"id":"x1","time":1790942400,"event":"message","message":"x"}`},
 }
 
-// open makes the one channel of its settings.
+// open returns the channel that settings describe.
 func open(t testing.TB, settings string, o delivery.ChannelOptions) delivery.Channel {
 	t.Helper()
 	all, err := delivery.NewChannels([]byte(`{"ops":`+settings+`}`), o)
@@ -51,11 +50,11 @@ func open(t testing.TB, settings string, o delivery.ChannelOptions) delivery.Cha
 	return all[0]
 }
 
-// platform is a server that misbehaves on cue and counts what it received.
+// platform is a mock HTTP service that records the requests it receives.
 type platform struct {
 	*httptest.Server
 	mu       sync.Mutex
-	received []*http.Request // with their bodies
+	received []*http.Request // the bodies are in bodies
 	bodies   []string
 }
 
@@ -100,7 +99,7 @@ func (p *platform) roots() *x509.CertPool {
 	return pool
 }
 
-// says answers with a status and a body.
+// says returns a handler that responds with a status, a body and header name-value pairs.
 func says(status int, body string, header ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		for i := 0; i < len(header); i += 2 {
@@ -111,7 +110,7 @@ func says(status int, body string, header ...string) http.HandlerFunc {
 	}
 }
 
-// raw answers with these bytes and closes the connection.
+// raw returns a handler that writes s to the connection and closes it.
 func raw(s string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		c := hijack(w)
@@ -128,7 +127,7 @@ func hijack(w http.ResponseWriter) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// transition is what a send came to, as a test table has it: "sent", or the class.
+// transition returns "sent" for a nil error and the error's class otherwise.
 func transition(err error) string {
 	if err == nil {
 		return "sent"
@@ -136,8 +135,8 @@ func transition(err error) string {
 	return delivery.ClassOf(err).String()
 }
 
-// nextPartLength checks that an error of Send may be stored and shown: one line, no secret, and
-// a class of its own.
+// nextPartLength checks that an error from Send is safe to store and show: it is a
+// *SendError, has one line and contains no secret.
 func nextPartLength(t testing.TB, c delivery.Channel, err error) {
 	t.Helper()
 	var e *delivery.SendError
@@ -154,7 +153,7 @@ func nextPartLength(t testing.TB, c delivery.Channel, err error) {
 	}
 }
 
-// sendUntil sends, and cancels the send once on is closed.
+// sendUntil sends a message and cancels the send when on is closed.
 func sendUntil(t testing.TB, c delivery.Channel, on <-chan struct{}) error {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 )
 
-// TestWhatIsSent shows the request of each channel.
+// Each channel sends exactly the request that its service expects.
 func TestWhatIsSent(t *testing.T) {
 	t.Parallel()
 	m := backupFailed
@@ -48,9 +48,8 @@ func TestWhatIsSent(t *testing.T) {
 	}
 }
 
-// TestLongTexts sends texts that no platform takes as one message, and looks at what
-// arrives: every part within the platform's bound, numbered, and all of the text or
-// its first part with a count of the rest.
+// A text that is too long for one message is sent in numbered parts, each within the
+// service's limit. Text beyond the last part is replaced by a count.
 func TestLongTexts(t *testing.T) {
 	t.Parallel()
 	units := func(s string) int { return len(utf16.Encode([]rune(s))) }
@@ -75,7 +74,7 @@ func TestLongTexts(t *testing.T) {
 		"ntfy":     {4095, func(s string) int { return len(s) }, func(s string) string { return s }},
 	}
 	texts := map[string]string{
-		"emoji":   strings.Repeat("👩‍👩‍👧‍👦🇩🇪", 8_000), // 100,000 characters and more of Unicode
+		"emoji":   strings.Repeat("👩‍👩‍👧‍👦🇩🇪", 8_000), // more than 100,000 code points
 		"letters": strings.Repeat("x", 100_000),
 		"escapes": strings.Repeat("<&>*_@:", 4_000),
 		"lines":   strings.Repeat("the host build-7 was last seen on Friday\n", 150),

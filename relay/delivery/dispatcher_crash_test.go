@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-const crashChild = "MBX_DELIVERY_CHILD" // the folder of the store, the webhook, and where to wait for the kill
+const crashChild = "MBX_DELIVERY_CHILD" // the store's folder, the webhook URL and the point at which to wait for the kill
 
 func TestMain(m *testing.M) {
 	if v := os.Getenv(crashChild); v != "" {
@@ -26,14 +26,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// here tells the test that the child is where it is to be killed, and waits for that.
+// here notifies the parent that the child has reached its kill point, and blocks.
 func here() {
 	fmt.Println("here")
-	time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
+	time.Sleep(time.Hour) // an empty select would end the process with a deadlock
 }
 
-// doomed is a channel that is killed at a part: before it is sent, or once it is
-// confirmed.
+// doomed is a channel that waits to be killed before or after it sends a given part.
 type doomed struct {
 	delivery.Channel
 	at string
@@ -78,15 +77,14 @@ func sendUntilKilled(dir, url, at string) error {
 	return nil
 }
 
-// TestCrashAtEachBoundary kills the process that sends an alert of two parts to a
-// server, at each step of the way. Whatever is sent after the start is what provably
-// was not before it; the rest waits for a person, who knows when it began and which
-// parts were confirmed.
+// The process is killed at each step of sending a two-part alert. After a restart, only a
+// delivery that provably was not sent is sent. Any other unfinished one needs review, and
+// keeps its start time and confirmed parts.
 func TestCrashAtEachBoundary(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		at        string
-		arrived   string // when it is killed, and for a day after the next start, but for what is pending
+		arrived   string // at the kill and, unless the delivery is pending, a day after the restart
 		state     string
 		confirmed uint64
 	}{
@@ -131,7 +129,7 @@ func TestCrashAtEachBoundary(t *testing.T) {
 	}
 }
 
-// killAt runs a child until it is where it is to be killed.
+// killAt runs a child process and kills it when it reaches the point at.
 func killAt(t *testing.T, s *server, dir, at string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -150,8 +148,8 @@ func killAt(t *testing.T, s *server, dir, at string) {
 	select {
 	case line := <-said:
 		sameStage(t, "the child", line, "here")
-	case <-s.silent: // the server has the part and says nothing
+	case <-s.silent: // the server has the part and does not respond
 	}
-	must(t, child.Process.Kill()) // SIGKILL: no defers, no Close
+	must(t, child.Process.Kill()) // SIGKILL, so no deferred call runs
 	_ = child.Wait()
 }

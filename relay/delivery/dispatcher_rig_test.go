@@ -20,10 +20,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The courier's tests run over a real store and move the clock by hand. A pass is
-// called, and nothing sleeps.
+// These tests use a real store and a manual clock. They call Pass directly and do not sleep.
 
-// office is a courier with its store and its clock.
+// office is a Courier with its store and clock.
 type office struct {
 	*delivery.Courier
 	t     testing.TB
@@ -32,10 +31,10 @@ type office struct {
 	set   delivery.Settings
 	log   logged
 	real  *sqlite.Store
-	store store.Store // what the courier has: the real one, or one around it
+	store store.Store // the Courier's store: real, or a wrapper around it
 }
 
-// logged is what was logged.
+// logged is a log buffer that is safe for concurrent use.
 type logged struct {
 	mu sync.Mutex
 	bytes.Buffer
@@ -47,7 +46,7 @@ func (l *logged) Write(b []byte) (int, error) {
 	return l.Buffer.Write(b)
 }
 
-// take is all that was logged since the last call.
+// take returns everything logged since the last call.
 func (l *logged) take() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -72,7 +71,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// smallDevice spares each store the writing of its reserve file.
+// smallDevice reports a small disk, so that the store skips writing its reserve file.
 func smallDevice(string) (free, size int64, err error) { return 1 << 30, 1 << 20, nil }
 
 func (o *office) open() {
@@ -89,7 +88,7 @@ func (o *office) courier() *delivery.Courier {
 	return delivery.New(delivery.Options{Store: o.store, Settings: o.set, Relay: "https://relay.example", Now: o.now, Log: slog.New(slog.NewTextHandler(&o.log, &slog.HandlerOptions{Level: slog.LevelDebug}))})
 }
 
-// start is what a start of the relay does.
+// start creates a new Courier and calls Recover, as a starting relay does.
 func (o *office) start() delivery.Backlog {
 	o.t.Helper()
 	o.Courier = o.courier()
@@ -98,7 +97,7 @@ func (o *office) start() delivery.Backlog {
 	return b
 }
 
-// alert stores an alert, as what causes it does.
+// alert stores an alert.
 func (o *office) alert(kind, subject, text string) {
 	o.t.Helper()
 	o.update(func(tx store.Tx) error {
@@ -118,7 +117,8 @@ func (o *office) pass() string {
 	return detail
 }
 
-// sit has passes run as the scheduler would, looking every step until by is over.
+// sit advances the clock by the duration by. After each step it runs a pass if one is due,
+// as the scheduler would.
 func (o *office) sit(by, step time.Duration) {
 	o.t.Helper()
 	for range by / step {
@@ -131,7 +131,7 @@ func (o *office) sit(by, step time.Duration) {
 	}
 }
 
-// list is every delivery, the oldest first.
+// list returns all deliveries, oldest first.
 func (o *office) list() (all []store.Delivery) {
 	o.t.Helper()
 	must(o.t, o.real.View(context.Background(), func(r store.Reader) error {
@@ -141,7 +141,7 @@ func (o *office) list() (all []store.Delivery) {
 	return all
 }
 
-// one is the only delivery.
+// one returns the only delivery, and fails the test unless there is exactly one.
 func (o *office) one() store.Delivery {
 	o.t.Helper()
 	all := o.list()
@@ -160,21 +160,21 @@ func (o *office) resolve(id string, as delivery.Verdict) (err error) {
 	return err
 }
 
-// chat is a platform and its channel in one. It misbehaves on cue and keeps what
-// arrived. A text has a part for each of its words.
+// chat is a fake channel that returns scripted results and records what arrived. It splits
+// a text into one part per word.
 type chat struct {
 	name string
-	mark string // of the place that it reaches
+	mark string // identifies the destination
 
 	mu      sync.Mutex
-	cues    []cue // for the next parts; after them all is well
+	cues    []cue // results of the next parts; later parts succeed
 	arrived []string
-	times   []time.Time // of what was sent, arrived or not
+	times   []time.Time // when each part was sent, whether or not it arrived
 	now     func() time.Time
-	hook    func(part string) // before anything else
+	hook    func(part string) // called at the start of each Send
 }
 
-// cue is how one part fares.
+// cue is the scripted result of sending one part.
 type cue struct {
 	err     error
 	arrives bool
@@ -212,14 +212,14 @@ func (c *chat) Send(ctx context.Context, m delivery.Message, part int, text stri
 	return q.err
 }
 
-// count says what arrived how often: a×1 b×2.
+// count returns how often each part arrived, in the form "a×1 b×2".
 func (c *chat) count() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return counted(c.arrived)
 }
 
-// bare is the text of an alert without the time that one has which comes late.
+// bare removes the timestamp prefix that a late alert has.
 func bare(text string) string {
 	if _, rest, ok := strings.Cut(text, " UTC: "); ok {
 		return rest
@@ -240,7 +240,7 @@ func counted(all []string) string {
 	return strings.Join(words, " ")
 }
 
-// whole is a chat that has each text as one part.
+// whole is a fake channel that sends each text as one part.
 type whole struct{ *chat }
 
 func (whole) Split(m delivery.Message) []string { return []string{m.Text} }

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// gaps are the times between attempts, in short.
+// gaps formats the intervals between consecutive times.
 func gaps(times []time.Time) string {
 	var all []string
 	for i := 1; i < len(times); i++ {
@@ -29,8 +29,8 @@ func repeated(q cue, n int) (all []cue) {
 	return all
 }
 
-// TestRetries: 5 s, 25 s, 2 min, 10 min and on every 10 min; later where the platform
-// asks for it; given up when it is a day old, and never forgotten.
+// Retries wait 5 s, 25 s, 2 min and then 10 min each, or longer if the service asks. After
+// a day the delivery fails, and it stays in the store.
 func TestRetries(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: repeated(refused, 1000)}
@@ -58,8 +58,8 @@ func TestRetries(t *testing.T) {
 	sameStage(t, "after a resend", o.one().State+" "+c.count(), "delivered word×1")
 }
 
-// TestHeldForADayIsStillTried: an alert that was a day old when it could first be sent,
-// since the relay did not run, is not given up at the first failure.
+// An alert that is already a day old at its first attempt, because the relay was down, is
+// still retried.
 func TestHeldForADayIsStillTried(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: repeated(refused, 6)}
@@ -71,9 +71,8 @@ func TestHeldForADayIsStillTried(t *testing.T) {
 	sameStage(t, "arrived", c.count(), "word×1")
 }
 
-// TestQueueOfADeafChannelIsGivenUp: where a platform asks to wait an hour each time, few
-// of a long queue get an attempt. They are given up when they are a day old, but for
-// the one whose turn it is: that gets its attempts.
+// If a service always asks for an hour's wait, most of a long queue never gets an attempt.
+// Those deliveries fail after a day, while the one being tried gets its remaining attempts.
 func TestQueueOfADeafChannelIsGivenUp(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: repeated(tooMany, 1000)}
@@ -101,14 +100,14 @@ func TestQueueOfADeafChannelIsGivenUp(t *testing.T) {
 	sameStage(t, "half a day later", n, "map[failed: the channel has accepted no alerts for a day:99 failed: too many requests:1]")
 }
 
-// TestQueueIsTriedAfterASleep: what waited while the machine slept is not given up for
-// what its channel did before.
+// Deliveries that waited while the machine was suspended do not fail because of errors from
+// before the suspension.
 func TestQueueIsTriedAfterASleep(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name          string
 		before, sleep time.Duration
-		again         int // failures after it
+		again         int // failures after the suspension
 	}{
 		{"that began after many failures", 20 * time.Hour, 10 * time.Hour, 0},
 		{"that began after one", time.Minute, 48 * time.Hour, 0},
@@ -127,15 +126,15 @@ func TestQueueIsTriedAfterASleep(t *testing.T) {
 	}
 }
 
-// TestHangingChannelDelaysNoOther: while one channel's part is on its way, the other
-// ones get theirs. Of its own queue it makes one doubtful delivery, and then rests.
+// Other channels are served while one hangs. The hanging channel sends one delivery to
+// review and then pauses.
 func TestHangingChannelDelaysNoOther(t *testing.T) {
 	t.Parallel()
 	mail := make(chan string, 3)
 	hanging := &chat{name: "hanging", cues: repeated(timedOut, 1000)}
 	well := &chat{name: "well", hook: func(part string) { mail <- part }}
 	o := newOffice(t, to(hanging, well))
-	hanging.hook = func(string) { // not before the other one has got all
+	hanging.hook = func(string) { // block until the other channel has received everything
 		for range 3 {
 			<-mail
 		}
@@ -165,8 +164,7 @@ func TestHangingChannelDelaysNoOther(t *testing.T) {
 	sameStage(t, "once it is well", counts(), "map[delivered:14 needs-review:9]")
 }
 
-// TestHangingChannelDelaysNoNewAlert: what comes while a channel hangs is sent to the
-// others at once, and one pass does it all.
+// An alert that is raised while one channel hangs reaches the others promptly, in the same pass.
 func TestHangingChannelDelaysNoNewAlert(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hanging, well := &chat{name: "hanging"}, &chat{name: "well", now: time.Now}
@@ -190,8 +188,8 @@ func TestHangingChannelDelaysNoNewAlert(t *testing.T) {
 	})
 }
 
-// TestSlowFailureEndsATurn: a channel that nobody answers at for long is tried once in a
-// pass, one that refuses at once is tried with all that is due.
+// A channel that fails slowly gets one attempt per pass. One that fails at once gets an
+// attempt for every due delivery.
 func TestSlowFailureEndsATurn(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -207,8 +205,8 @@ func TestSlowFailureEndsATurn(t *testing.T) {
 	}
 }
 
-// TestMarkerStandsBeforeEachPart: whoever reads the store while a part is sent finds the
-// delivery on its way, since when, and the parts that were confirmed before.
+// While a part is being sent, the store already shows the sending state, the start time and
+// the parts confirmed so far.
 func TestMarkerStandsBeforeEachPart(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: []cue{fine, refused}}
@@ -227,8 +225,7 @@ p2: sending since 05, attempt 2, 3 parts, 1 confirmed
 p3: sending since 05, attempt 2, 3 parts, 11 confirmed`)
 }
 
-// TestWorstPartDecides: with best effort all parts are tried, and what became of the
-// delivery is the worst that became of one.
+// With BestEffort, every part is tried and the worst result decides the delivery's state.
 func TestWorstPartDecides(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -251,7 +248,7 @@ func TestWorstPartDecides(t *testing.T) {
 	}
 }
 
-// TestTwoPassesSendOnce: a second process that took over passes at the same time.
+// Concurrent passes, even of different Couriers, send each alert once.
 func TestTwoPassesSendOnce(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops"}
@@ -274,7 +271,7 @@ func TestTwoPassesSendOnce(t *testing.T) {
 	sameStage(t, "arrived", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "40 40")
 }
 
-// TestOnePassAtATime: a pass waits for the one that runs, for as long as it is let.
+// A second pass waits for the running one until its context ends.
 func TestOnePassAtATime(t *testing.T) {
 	t.Parallel()
 	timeUp, cancel := context.WithCancel(t.Context())
@@ -291,8 +288,8 @@ func TestOnePassAtATime(t *testing.T) {
 	sameStage(t, "arrived", c.count(), "word×1")
 }
 
-// TestStopLetsAPartArrive: a stop in the middle of a part leaves it the time to end, so
-// that nobody has to find out what became of it. The next part is not begun.
+// At shutdown, the part in flight may finish, so that it does not need review. The next
+// part does not start.
 func TestStopLetsAPartArrive(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())
@@ -307,7 +304,7 @@ func TestStopLetsAPartArrive(t *testing.T) {
 	sameStage(t, "after the next start", c.count()+" "+o.one().State, "p1×1 p2×1 delivered")
 }
 
-// stuck hangs until it is told to stop.
+// stuck is a channel whose Send blocks until its context ends.
 type stuck struct{ whole }
 
 func (stuck) Send(ctx context.Context, _ delivery.Message, _ int, _ string) error {
@@ -315,8 +312,7 @@ func (stuck) Send(ctx context.Context, _ delivery.Message, _ int, _ string) erro
 	return ctx.Err()
 }
 
-// TestStopIsNotHeldUp: a part that hangs holds up a stop for five seconds and a pass for
-// twenty.
+// A hanging part delays shutdown by five seconds, and a pass by twenty.
 func TestStopIsNotHeldUp(t *testing.T) {
 	for _, stops := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -338,7 +334,7 @@ func TestStopIsNotHeldUp(t *testing.T) {
 	}
 }
 
-// TestChannelThatLeftTheSettings: what waits for it fails, with that reason.
+// Pending deliveries of a removed channel fail with that reason.
 func TestChannelThatLeftTheSettings(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: repeated(refused, 1)}
@@ -347,7 +343,7 @@ func TestChannelThatLeftTheSettings(t *testing.T) {
 	o.pass()
 	o.set = delivery.Settings{}
 	o.start()
-	o.alert("backup-failed", "", "word") // nobody is to be told
+	o.alert("backup-failed", "", "word") // there is no channel to route it to
 	o.pass()
 	sameStage(t, "alerts left", o.unrouted(), false)
 	d := o.one()
@@ -362,7 +358,7 @@ func TestChannelThatLeftTheSettings(t *testing.T) {
 	sameStage(t, "once it is back", o.one().State+" "+c.count(), "delivered word×1")
 }
 
-// TestChannelThatBreaks: whatever a channel does ends no relay, and none of it is shown.
+// A faulty channel cannot crash the relay, and its panic or error text is never shown.
 func TestChannelThatBreaks(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -397,8 +393,8 @@ type (
 func (breaking) Split(delivery.Message) []string { panic("https://" + marker) }
 func (partless) Split(delivery.Message) []string { return nil }
 
-// TestPartsCutAnew: a delivery of which a part was confirmed, and which another version
-// of the program cuts into other parts, is not guessed at.
+// A partly confirmed delivery fails if another version splits its text differently, because
+// the missing parts are then unknown.
 func TestPartsCutAnew(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: []cue{fine, refused}}
@@ -412,13 +408,12 @@ func TestPartsCutAnew(t *testing.T) {
 	sameStage(t, "then", c.count()+" "+d.State+": "+d.Error, "p1×1 failed: the text now splits into 1 parts, not 2, so the missing parts are unknown: forward it yourself, then discard the delivery")
 }
 
-// TestWrongClock: a clock that goes back or far ahead has nothing sent twice and nothing
-// forgotten.
+// A clock that jumps in either direction causes no duplicates and loses no alerts.
 func TestWrongClock(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name         string
-		before, then time.Duration // what the clock does after the first attempt, and an hour later
+		before, then time.Duration // clock jumps after the first attempt and an hour later
 	}{
 		{"ten years ahead, and back", 87600 * time.Hour, -87600 * time.Hour},
 		{"ten years back, and ahead", -87600 * time.Hour, 87600 * time.Hour},
@@ -446,13 +441,13 @@ func TestWrongClock(t *testing.T) {
 			for _, d := range o.list() {
 				n[d.State]++
 			}
-			n[store.DeliveryDelivered] = 0 // they may be pruned
+			n[store.DeliveryDelivered] = 0 // these may have been pruned
 			sameStage(t, "what waits", n, "map[delivered:0 failed:1 needs-review:1]")
 		})
 	}
 }
 
-// TestDoneIsForgottenAfterAMonth, and nothing else is.
+// Finished deliveries are pruned after 30 days, but those that need review are kept.
 func TestDoneIsForgottenAfterAMonth(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: []cue{fine, timedOut}}
@@ -467,8 +462,7 @@ func TestDoneIsForgottenAfterAMonth(t *testing.T) {
 	sameStage(t, "after 32 days", o.one().State, store.DeliveryReview)
 }
 
-// TestDue: a pass has something to do when an alert or a delivery waits, and once an
-// hour.
+// A pass is due when an alert or a delivery is waiting, and once an hour.
 func TestDue(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: repeated(refused, 1)}
@@ -496,7 +490,7 @@ func TestDue(t *testing.T) {
 	due("an hour later", true)
 }
 
-// TestTest: a test goes past all rules, and to a channel that there is.
+// A test alert ignores the rules and requires a configured channel.
 func TestTest(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops"}

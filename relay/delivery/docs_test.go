@@ -8,7 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 )
 
-// TestDocumentedKinds: docs/alerts.md lists every kind of alert in the program's words.
+// docs/alerts.md lists every kind of alert with its description from Kinds.
 func TestDocumentedKinds(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile("../../docs/alerts.md")

@@ -11,11 +11,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// flaky is a store some of whose commits fail.
+// flaky is a store that fails a range of its commits.
 type flaky struct {
 	store.Store
 	n        int    // commits so far
-	from, to int    // those that fail, counted from 1
+	from, to int    // the range of commits that fail, counted from 1
 	how      string // see Update
 }
 
@@ -36,9 +36,8 @@ func (f *flaky) Update(ctx context.Context, fn func(tx store.Tx) error) error {
 	panic(f.how)
 }
 
-// TestEachCommitFails: of all the commits between an alert and its delivery each fails
-// once, and then twice in a row. Nothing arrives twice and nothing is forgotten, whether
-// the process lives on or ends there.
+// Each commit between an alert and its delivery fails once, and then twice in a row. No
+// part arrives twice and no alert is lost, whether or not the process restarts.
 func TestEachCommitFails(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"refused", "lost, outcome unknown", "stored, outcome unknown"} {
@@ -46,7 +45,7 @@ func TestEachCommitFails(t *testing.T) {
 			t.Parallel()
 			c := &chat{name: "ops"}
 			o := newOffice(t, to(c))
-			o.pass() // the first look at everything is over
+			o.pass() // get the first cleanup out of the way
 			failed := 0
 			for _, times := range []int{1, 2} {
 				for _, ends := range []bool{false, true} {
@@ -55,7 +54,7 @@ func TestEachCommitFails(t *testing.T) {
 						o.alert("backup-failed", fmt.Sprint(times, ends, n), "p1 p2")
 						f := &flaky{Store: o.real, from: n, to: n + times - 1, how: how}
 						o.store = f
-						o.Courier = o.courier() // no Recover: its commits are not counted
+						o.Courier = o.courier() // skip Recover, so that its commits are not counted
 						_, err := o.Pass(t.Context())
 						if err != nil {
 							failed++
@@ -67,7 +66,7 @@ func TestEachCommitFails(t *testing.T) {
 						}
 						for range 3 {
 							o.clock.Add(11 * time.Minute.Milliseconds())
-							_, _ = o.Pass(t.Context()) // the second failure may be here
+							_, _ = o.Pass(t.Context()) // the second failure may happen here
 						}
 						all := o.list()
 						d, when := all[len(all)-1], fmt.Sprintf("commit %d, %d times, ends there %v", n, times, ends)
@@ -85,13 +84,12 @@ func TestEachCommitFails(t *testing.T) {
 	}
 }
 
-// reviewed reports whether a person is to decide, and nothing arrived twice.
+// reviewed reports whether d needs review and no part arrived twice.
 func reviewed(d store.Delivery, c *chat) bool {
 	return d.State == store.DeliveryReview && (c.count() == "" || c.count() == "p1×1" || c.count() == "p1×1 p2×1") && !d.StartedAt.IsZero()
 }
 
-// TestUnknownMarkerIsNotSent: where nobody can tell whether the marker was stored,
-// nothing is sent until it is known.
+// Nothing is sent while it is unknown whether the sending state was committed.
 func TestUnknownMarkerIsNotSent(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"lost, outcome unknown", "stored, outcome unknown"} {
@@ -99,7 +97,7 @@ func TestUnknownMarkerIsNotSent(t *testing.T) {
 		o := newOffice(t, to(c))
 		o.pass()
 		o.alert("backup-failed", "", "p1")
-		f := &flaky{Store: o.real, from: 3, to: 4, how: how} // after the routing and the look at everything
+		f := &flaky{Store: o.real, from: 3, to: 4, how: how} // after the commits of routing and cleanup
 		o.store = f
 		o.Courier = o.courier()
 		_, err := o.Pass(t.Context())
@@ -114,7 +112,7 @@ func TestUnknownMarkerIsNotSent(t *testing.T) {
 	}
 }
 
-// resolveOrNil wants a delivery that seems to be on its way to be left alone.
+// resolveOrNil returns an error if d is in the sending state and Resolve does not reject it.
 func (o *office) resolveOrNil(d store.Delivery) error {
 	if d.State != store.DeliverySending {
 		return nil

@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The targets of this file read anything as a platform's answer: no panic, a bounded
-// wait, and a yes only where the platform's own words are there.
+// These fuzz targets parse arbitrary responses. A parser must not panic, must return a
+// bounded wait, and may report success only for the service's own confirmation.
 
 func fuzzReply(f *testing.F, read func(int, []byte) serviceReply, yes func([]byte) bool, seeds ...string) {
 	for _, s := range append(seeds, "", "ok", "null", "[]", "{}", "<!doctype html>", `{"id":"1","id":"2"}`, `{"ok":true}`) {
@@ -68,7 +68,7 @@ func FuzzRetryAfter(f *testing.F) {
 	})
 }
 
-// TestSignature is the example of the Standard Webhooks' own libraries.
+// The signature matches the test vector of the Standard Webhooks libraries.
 func TestSignature(t *testing.T) {
 	t.Parallel()
 	key, err := signingKey("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")

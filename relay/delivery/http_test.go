@@ -19,8 +19,7 @@ import (
 
 const page = "<!doctype html><html><title>Bad gateway " + marker + "</title></html>"
 
-// TestEveryChannelAgainstEveryMisbehaviour: what a platform can do to a request, and
-// what that proves. Each server is asked once, whatever it does.
+// Each channel classifies each kind of bad response correctly and sends exactly one request.
 func TestEveryChannelAgainstEveryMisbehaviour(t *testing.T) {
 	t.Parallel()
 	const sent, doubtful, notSent, fatal = "sent", "doubtful", "not sent", "fatal"
@@ -28,7 +27,7 @@ func TestEveryChannelAgainstEveryMisbehaviour(t *testing.T) {
 		name   string
 		answer func(good string) http.HandlerFunc
 		want   string
-		hook   string        // of a webhook, where it has no words of its own to miss
+		hook   string        // the result for a webhook, which expects no particular body, if it differs
 		wait   time.Duration // RetryAfter
 	}{
 		{"its good answer", func(good string) http.HandlerFunc { return says(200, good) }, sent, "", 0},
@@ -106,7 +105,7 @@ func resets(w http.ResponseWriter, _ *http.Request) {
 	c.Close()
 }
 
-// TestServerThatKeepsUsWaiting: the send ends with its context, at any point.
+// Send returns when its context ends, wherever the server stalls.
 func TestServerThatKeepsUsWaiting(t *testing.T) {
 	t.Parallel()
 	for _, h := range httpChannels {
@@ -118,7 +117,7 @@ func TestServerThatKeepsUsWaiting(t *testing.T) {
 					c := hijack(w)
 					defer c.Close()
 					io.WriteString(c, begin)
-					for i := 0; begin != ""; i++ { // a trickle
+					for i := 0; begin != ""; i++ { // send the body slowly
 						if _, err := io.WriteString(c, " "); err != nil {
 							return
 						}
@@ -127,12 +126,12 @@ func TestServerThatKeepsUsWaiting(t *testing.T) {
 						}
 					}
 					close(waiting)
-					io.Copy(io.Discard, c) // until the other end gives up
+					io.Copy(io.Discard, c) // until the client gives up
 				})
 				ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
 				err := sendUntil(t, ch, waiting)
-				// What a server says of its status counts, however slowly the rest comes; but it
-				// may not have reached us when we give up.
+				// A status counts even if the body is slow, but the send may be cancelled
+				// before the status arrives.
 				if got := transition(err); got != "doubtful" && (name != "a refusal" || got != "not sent") {
 					t.Errorf("got %s (%v); want doubtful", got, err)
 				}
@@ -158,7 +157,7 @@ func TestSendEndsByItself(t *testing.T) {
 	sends.Wait()
 }
 
-// TestResetBeforeReading: what was written may have been read, for all we know.
+// A reset after the request was written is doubtful, because the server may have read it.
 func TestResetBeforeReading(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -174,7 +173,7 @@ func TestResetBeforeReading(t *testing.T) {
 			}
 			tcp := c.(*net.TCPConn)
 			rc, _ := tcp.SyscallConn()
-			_ = rc.Read(func(fd uintptr) bool { // until something is there, which stays unread
+			_ = rc.Read(func(fd uintptr) bool { // wait for data without reading it
 				_, _, err := syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK)
 				return !errors.Is(err, syscall.EAGAIN)
 			})
@@ -192,7 +191,7 @@ func TestResetBeforeReading(t *testing.T) {
 	}
 }
 
-// TestNothingWasWritten: where no connection came about, nothing can have arrived.
+// If no connection was established, the part was provably not sent.
 func TestNothingWasWritten(t *testing.T) {
 	t.Parallel()
 	plain := newPlatform(t, false, says(200, "ok"))
@@ -243,7 +242,7 @@ func TestNothingWasWritten(t *testing.T) {
 	}
 }
 
-// TestServerWithoutTLSHandshake accepts, and says nothing.
+// A server that accepts the connection but never completes the handshake has received nothing.
 func TestServerWithoutTLSHandshake(t *testing.T) {
 	t.Parallel()
 	for _, h := range httpChannels {
@@ -267,8 +266,8 @@ func TestServerWithoutTLSHandshake(t *testing.T) {
 	}
 }
 
-// TestNoRequestIsRepeated: over connections that could be kept, to a server that
-// offers HTTP/2 and closes on every other request.
+// The transport never repeats a request, even if the server offers keep-alive and HTTP/2
+// and aborts every second request.
 func TestNoRequestIsRepeated(t *testing.T) {
 	t.Parallel()
 	for _, h := range httpChannels {

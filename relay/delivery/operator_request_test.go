@@ -13,16 +13,16 @@ import (
 
 var tooMany = cue{err: &delivery.SendError{Class: delivery.NotSent, RetryAfter: time.Hour, Err: errors.New("too many requests")}}
 
-// TestWhatAPersonAsksForIsSent at once, whatever the channel did before: they may have
-// mended it.
+// Resends and tests go out at once, whatever the channel's history, because the operator
+// may have fixed it.
 func TestWhatAPersonAsksForIsSent(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name   string
-		cues   []cue // of the alerts before
+		cues   []cue // results of the earlier alerts
 		alerts int
 		then   time.Duration
-		idle   time.Duration // the hourly look is due after it
+		idle   time.Duration // time without passes, after which cleanup is due
 	}{
 		{"to a channel that failed once, days ago", []cue{timedOut}, 1, time.Hour, 48 * time.Hour},
 		{"to one that rests after doubts", repeated(timedOut, 4), 50, 3 * time.Minute, 0},
@@ -34,7 +34,7 @@ func TestWhatAPersonAsksForIsSent(t *testing.T) {
 			t.Parallel()
 			c := &chat{name: "ops", cues: tt.cues}
 			o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{whole{c}}, Rules: []delivery.Rule{{Kinds: []string{"deny-list"}}, {Quiet: night}}})
-			o.update(func(tx store.Tx) error { // never tried
+			o.update(func(tx store.Tx) error { // a delivery that was never tried
 				return tx.PutDelivery(store.Delivery{ID: "A", Channel: "ops", Kind: "backup-failed", Text: "word", Alerts: 1, State: store.DeliveryFailed,
 					CreatedAt: noon.Add(-72 * time.Hour), EndedAt: noon, Error: "the channel was removed from the settings"})
 			})
@@ -54,8 +54,7 @@ func TestWhatAPersonAsksForIsSent(t *testing.T) {
 	}
 }
 
-// TestManyResendsAreNotLostAtOnce: where the channel still hangs, one of them shows it,
-// and the others wait.
+// If the channel still hangs, one resend fails and pauses it, so the others keep waiting.
 func TestManyResendsAreNotLostAtOnce(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: repeated(timedOut, 1000)}
@@ -76,8 +75,8 @@ func TestManyResendsAreNotLostAtOnce(t *testing.T) {
 	sameStage(t, "tried within a minute and a half", len(c.times), 3) // 5 s and 25 s apart
 }
 
-// TestHeldByARuleIsStillTried: an alert that a rule held for longer than a day is sent
-// when its time has come, though its channel took nothing of the others since.
+// An alert that a rule held for more than a day is sent when due, even if its channel has
+// failed all that time.
 func TestHeldByARuleIsStillTried(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: append([]cue{timedOut}, repeated(tooMany, 1000)...)}
@@ -86,7 +85,7 @@ func TestHeldByARuleIsStillTried(t *testing.T) {
 	o.pass()
 	for n := range 47 {
 		o.alert("deny-list", fmt.Sprint("host ", n), "others")
-		o.sit(time.Hour, time.Hour) // the hourly look comes with each pass
+		o.sit(time.Hour, time.Hour) // each pass also runs the hourly cleanup
 		if n == 0 {
 			o.alert("backup-failed", "backup", "second")
 		}

@@ -17,9 +17,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// words has a real channel send a part for each word. It gives up on a server that is
-// silent: the channel's own patience would have to be so short that a busy machine
-// were taken for one.
+// words wraps a real channel and sends one part per word. It cancels a send when the server
+// reports that it will not respond, because a short timeout would be flaky on a busy
+// machine.
 type words struct {
 	delivery.Channel
 	silent <-chan struct{}
@@ -40,13 +40,13 @@ func (w words) Send(ctx context.Context, m delivery.Message, part int, text stri
 	return w.Channel.Send(ctx, m, part, text)
 }
 
-// server takes webhooks, misbehaves when it is to, and counts what it took.
+// server is a webhook receiver that fails as scripted and counts the parts it accepts.
 type server struct {
 	*httptest.Server
 	mu            sync.Mutex
-	to            map[string]string // how the next request with a text fares, see misbehave
+	to            map[string]string // by text, how to handle its next request; see ServeHTTP
 	took          []string
-	silent, stuck chan struct{} // told of a silence; closed at the end
+	silent, stuck chan struct{} // silent signals a withheld response; stuck is closed when the test ends
 }
 
 func newServer(t testing.TB) *server {
@@ -58,7 +58,7 @@ func newServer(t testing.TB) *server {
 	return s
 }
 
-// cue is how the next request with a text fares; it is asked once.
+// cue returns and clears the scripted behaviour for a text.
 func (s *server) cue(text string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -73,7 +73,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(err)
 	}
 	how := s.cue(m.Text)
-	switch how { // what does not take it
+	switch how { // these cases do not accept the part
 	case "400 rejected", "429 later", "404 gone":
 		w.Header().Set("Retry-After", "60")
 		w.WriteHeader(map[string]int{"400 rejected": 400, "429 later": 429, "404 gone": 404}[how])
@@ -104,11 +104,11 @@ func (s *server) count() string {
 	return counted(s.took)
 }
 
-// newChannel is a webhook to the server. Where the cue is "refused" it finds a port that
-// nobody listens on.
+// newChannel returns a webhook channel for the server. A part scripted as "refused" goes to
+// a closed port.
 func (s *server) newChannel(t testing.TB) delivery.Channel {
 	t.Helper()
-	nowhere := &url.URL{Scheme: "http", Host: "127.0.0.1:1"} // a port that no test's server is given
+	nowhere := &url.URL{Scheme: "http", Host: "127.0.0.1:1"} // no test server gets this port
 	all, err := delivery.NewChannels([]byte(`{"ops":{"type":"webhook","url":"`+s.URL+`/`+marker+`"}}`), delivery.ChannelOptions{
 		Proxy: func(r *http.Request) (*url.URL, error) {
 			s.mu.Lock()
@@ -126,19 +126,17 @@ func (s *server) newChannel(t testing.TB) delivery.Channel {
 	return words{all[0], s.silent}
 }
 
-// TestOutcomes: an alert of three parts, the second of which fails. Whether it does so
-// at the first attempt or at one after a restart, and whether a failure stops the next
-// part or not, the same is done: what was provably not sent is sent again, what may
-// have arrived is not, and a part that arrived never is. Then a person has the rest
-// sent again.
+// The second of three parts fails. A part that provably was not sent is retried, and one
+// that arrived or may have arrived is not, until the operator resends it. This holds with
+// and without a restart and BestEffort.
 func TestOutcomes(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		how      string // the server, or the way there, with the second part
+		how      string // what happens to the second part
 		state    string
-		arrived  string // a day later
-		best     string // the same where a failure does not stop the next part
-		resolved string // once a person had it sent again
+		arrived  string // the parts that have arrived a day later
+		best     string // the same with BestEffort
+		resolved string // the same after a resend
 	}{
 		{"refused", store.DeliveryDelivered, "p1×1 p2×1 p3×1", "p1×1 p2×1 p3×1", ""},
 		{"400 rejected", store.DeliveryDelivered, "p1×1 p2×1 p3×1", "p1×1 p2×1 p3×1", ""},

@@ -11,14 +11,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// TestConfirmedPartsAreOfTheirPlace: a channel that reaches another place once a part was
-// confirmed sends all of the alert there, whether by itself or by a person's word. At the
-// place that it was, that part never comes again.
+// If a channel's destination changes after a part was confirmed, a retry or resend sends
+// every part. The same destination never gets a confirmed part again.
 func TestConfirmedPartsAreOfTheirPlace(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
-		how  cue // the second part, at first
+		how  cue // the first result of the second part
 	}{{"not sent", refused}, {"in doubt", timedOut}, {"given up", blocked}} {
 		for _, moved := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, moved %v", tt.name, moved), func(t *testing.T) {
@@ -43,7 +42,7 @@ func TestConfirmedPartsAreOfTheirPlace(t *testing.T) {
 			})
 		}
 	}
-	// Another kind of channel may cut it into other parts.
+	// A different type of channel may split the text differently.
 	before, after := &chat{name: "ops", mark: "a", cues: []cue{fine, timedOut}}, &chat{name: "ops", mark: "b"}
 	o := newOffice(t, to(before))
 	o.alert("backup-failed", "", "p1 p2")
@@ -55,8 +54,7 @@ func TestConfirmedPartsAreOfTheirPlace(t *testing.T) {
 	sameStage(t, "as one part", o.one().State+" "+after.count(), "delivered p1 p2×1")
 }
 
-// TestMark: a channel has another mark when it reaches another place, and the same one
-// however it gets there.
+// A channel's mark changes with its destination, but not with its other settings.
 func TestMark(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ settings, same, other string }{
@@ -75,8 +73,7 @@ func TestMark(t *testing.T) {
 	}
 }
 
-// TestSecondVerdict: somebody has an alert sent again, and another person finds it there,
-// or wants it no more, before it went out. Then it does not.
+// A resend is cancelled if the delivery is marked delivered or discarded before it goes out.
 func TestSecondVerdict(t *testing.T) {
 	t.Parallel()
 	for as, state := range map[delivery.Verdict]string{delivery.AsDelivered: store.DeliveryDelivered, delivery.AsDiscard: store.DeliveryDiscarded} {
@@ -105,8 +102,8 @@ func TestSecondVerdict(t *testing.T) {
 	}
 }
 
-// TestPartThatNotAllGot: it arrived, so it is not sent again, and keeps back neither the
-// next part nor the next alert.
+// A part that reached only some recipients is not sent again, and delays neither the next
+// part nor the next alert.
 func TestPartThatNotAllGot(t *testing.T) {
 	t.Parallel()
 	partly := cue{&delivery.SendError{Class: delivery.Partly, Err: errors.New("bob is gone")}, true}

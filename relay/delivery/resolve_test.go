@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// TestResolve: what a person may say of a delivery in each state, and what is sent for
-// it in the next two days. Of its three parts the second was confirmed.
+// Each verdict is tried in each state, followed by two days of passes. The second of the
+// delivery's three parts is already confirmed.
 func TestResolve(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -74,7 +74,7 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// TestEachStartLogsTheBacklog, also when it found nothing new.
+// Every start logs the backlog, even if it found no interrupted delivery.
 func TestEachStartLogsTheBacklog(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: []cue{blocked, timedOut}}

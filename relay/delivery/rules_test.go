@@ -19,14 +19,13 @@ func at(clock string) time.Time {
 	return t
 }
 
-// Quiet times in UTC.
 var (
 	night  = delivery.Quiet{From: 22 * time.Hour, To: 7 * time.Hour}
 	siesta = delivery.Quiet{From: 13 * time.Hour, To: 15 * time.Hour}
 )
 
-// TestRules: which channels an alert goes to, and when. The first rule that names kind
-// and channel counts.
+// The first rule that matches an alert's kind and a channel decides whether and when the
+// channel gets the alert.
 func TestRules(t *testing.T) {
 	t.Parallel()
 	urgent := delivery.Rule{Kinds: []string{"store-full"}, Channels: []string{"ops"}}
@@ -73,8 +72,8 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// TestRepeatsAreToldTogether: the first alert goes at once, those of the next hour in
-// one delivery at its end.
+// The first alert is sent at once. Those of the following hour are sent together at the end
+// of that hour.
 func TestRepeatsAreToldTogether(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops"}
@@ -100,15 +99,14 @@ func TestRepeatsAreToldTogether(t *testing.T) {
 15:00 4 alerts since 2026-10-02 14:00 UTC: (4 lines)`)
 }
 
-// TestRepeatCountsFromWhatReachedSomebody: after a delivery that nobody got, the next
-// alert is told within ten minutes.
+// After a delivery that reached no recipient, the next alert is sent within ten minutes.
 func TestRepeatCountsFromWhatReachedSomebody(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string
-		cues  []cue // of the first one, which has two parts
+		cues  []cue // results for the first alert, which has two parts
 		after time.Duration
-		want  time.Duration // after the first
+		want  time.Duration // delay after the first alert
 	}{
 		{"all of it arrived", []cue{fine, fine}, time.Minute, 168 * time.Hour},
 		{"a part arrived", []cue{fine, blocked}, time.Minute, 168 * time.Hour},
@@ -131,7 +129,7 @@ func TestRepeatCountsFromWhatReachedSomebody(t *testing.T) {
 	}
 }
 
-// TestLateAlertSaysWhenItWas: at once a text stands for itself.
+// Only an alert that is sent late gets a timestamp.
 func TestLateAlertSaysWhenItWas(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops"}
@@ -151,8 +149,8 @@ func TestLateAlertSaysWhenItWas(t *testing.T) {
 2026-10-02 13:00 UTC: away for long`)
 }
 
-// TestRepeatJoinsOnlyWhatIsUntold: a delivery that was tried keeps its text, since
-// parts of it may have arrived; what comes meanwhile is told later.
+// A delivery that has been tried keeps its text, because parts of it may have arrived. New
+// alerts go into a later delivery.
 func TestRepeatJoinsOnlyWhatIsUntold(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: []cue{fine, refused}}
@@ -166,7 +164,7 @@ func TestRepeatJoinsOnlyWhatIsUntold(t *testing.T) {
 	sameStage(t, "arrived later", c.count(), "p1×1 p2×1 q1×1 q2×1")
 }
 
-// TestRetriesAreQuiet: what failed before a quiet time is tried again after it.
+// A retry that falls in a quiet period waits for its end.
 func TestRetriesAreQuiet(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops", cues: []cue{refused}}
@@ -178,8 +176,7 @@ func TestRetriesAreQuiet(t *testing.T) {
 	sameStage(t, "next", o.one().NextAt.Format("01-02 15:04"), "10-03 07:00")
 }
 
-// TestQuietHoldsNothingThatAPersonAskedFor, however often it is tried and whoever started
-// the relay meanwhile.
+// Quiet periods do not delay tests and resends, even across retries and restarts.
 func TestQuietHoldsNothingThatAPersonAskedFor(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, asked string }{{"in a quiet time", "2026-10-02 23:00"}, {"before one", "2026-10-02 21:59"}} {
@@ -215,13 +212,12 @@ func TestQuietHoldsNothingThatAPersonAskedFor(t *testing.T) {
 	}
 }
 
-// TestWhatNoRuleSendsAnyMore is discarded, whether it waits for its time or for another
-// attempt; what a person asked for is sent.
+// A pending delivery that no longer matches a rule is discarded, unless the operator requested it.
 func TestWhatNoRuleSendsAnyMore(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string
-		cues  []cue // of the first attempt
+		cues  []cue // results of the first attempt
 		at    string
 		asked bool
 		want  string
@@ -258,8 +254,8 @@ func TestWhatNoRuleSendsAnyMore(t *testing.T) {
 	}
 }
 
-// TestQuietHoldsWhatWasDueBefore: a relay that was away in the evening does not wake
-// anybody when it is back.
+// A delivery that came due while the relay was down still waits if the relay returns in a
+// quiet period.
 func TestQuietHoldsWhatWasDueBefore(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops"}

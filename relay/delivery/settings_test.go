@@ -27,8 +27,7 @@ func TestParseSettings(t *testing.T) {
 	}
 }
 
-// TestBadSettings: each error names the place and what belongs there, and never what
-// stands there.
+// Each error names the key and what it requires, but never repeats the value.
 func TestBadSettings(t *testing.T) {
 	t.Parallel()
 	rule := func(r string) string { return `{"channels":{"ops":` + hook + `},"rules":[{},` + r + `]}` }
@@ -64,8 +63,8 @@ func TestBadSettings(t *testing.T) {
 	}
 }
 
-// FuzzParseSettings: settings that are taken can be used, and an error is one line.
-// Seeds are files; they look like those in the documents.
+// Accepted settings are usable, and each error has one line. The seed files resemble the
+// examples in the docs.
 func FuzzParseSettings(f *testing.F) {
 	files, err := filepath.Glob("testdata/alerts/*.json")
 	if err != nil || len(files) == 0 {

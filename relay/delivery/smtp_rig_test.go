@@ -12,20 +12,20 @@ import (
 	"testing"
 )
 
-// mailServer takes mail over SMTP, and at some words of a session does as it is told.
+// mailServer is a mock SMTP server whose replies to chosen commands can be scripted.
 type mailServer struct {
 	port    string
 	config  *tls.Config
-	acts    map[string]string // at this line, or word: an answer, or close, reset or hang
-	hanging chan struct{}     // closed when it hangs
+	acts    map[string]string // by line or command: a reply, "close", "reset" or "hang"
+	hanging chan struct{}     // closed when the server starts to hang
 
 	mu       sync.Mutex
-	mails    []string // whose dot arrived
+	mails    []string // messages whose final dot arrived
 	sessions int
 	said     []string
 }
 
-// newMailServer begins one. secure has it speak TLS from the first byte.
+// newMailServer starts a mailServer. With secure, it uses implicit TLS.
 func newMailServer(t testing.TB, config *tls.Config, secure bool, acts map[string]string) *mailServer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -61,10 +61,10 @@ func (s *mailServer) received() []string {
 	return s.mails
 }
 
-// turn answers a line, and reports whether the session goes on.
+// turn replies to a line and reports whether the session continues.
 func (s *mailServer) turn(wire, c net.Conn, line, reply string) bool {
 	word, _, _ := strings.Cut(line, " ")
-	if word == "HELO" { // asked after a bad answer to EHLO
+	if word == "HELO" { // the client's fallback after EHLO fails
 		word = "EHLO"
 	}
 	switch act := cmp.Or(s.acts[line], s.acts[word]); act {
@@ -86,7 +86,7 @@ func (s *mailServer) turn(wire, c net.Conn, line, reply string) bool {
 	return true
 }
 
-// answers are what it says to each word if it was told nothing else.
+// answers holds the default reply to each command.
 var answers = map[string]string{
 	"EHLO":     "250-mail.example.org\r\n250-SMTPUTF8\r\n250-STARTTLS\r\n250 AUTH LOGIN PLAIN",
 	"STARTTLS": "220 ready", "AUTH": "235 welcome", "DATA": "354 go on", "QUIT": "221 bye",
@@ -124,7 +124,7 @@ func (s *mailServer) serve(wire, c net.Conn) {
 	}
 }
 
-// take reads a mail, and reports whether its dot arrived.
+// take reads a message and reports whether its final dot arrived.
 func (s *mailServer) take(in *bufio.Reader) bool {
 	for mail := ""; ; {
 		line, err := in.ReadString('\n')

@@ -19,11 +19,11 @@ import (
 
 const mailSettings = `{"type":"smtp","host":"127.0.0.1","port":%s,"encryption":%q,"user":"relay","password":"` + marker + `","from":"relay@example.org","to":["ann@example.org","bob@example.org"]}`
 
-// TestMailAtEveryWord breaks a session at each of its words. Until the dot nothing was
-// delivered; from there on only an answer tells.
+// The session fails at each SMTP step. Before the final dot the message was not delivered.
+// After it, the result is doubtful unless the server replies.
 func TestMailAtEveryWord(t *testing.T) {
 	t.Parallel()
-	p := newPlatform(t, true, says(200, "")) // for its certificate
+	p := newPlatform(t, true, says(200, "")) // only its certificate is used
 	for _, at := range []string{"greeting", "EHLO", "STARTTLS", "AUTH", "MAIL", "RCPT", "DATA", "dot"} {
 		for _, c := range []struct{ act, before, after string }{
 			{"451 4.3.0 try later\x1b[2J", "not sent", "not sent"},
@@ -74,8 +74,8 @@ func TestMailThatNeverBegan(t *testing.T) {
 	}
 }
 
-// TestServerThatLeavesBeforeTheDot: a short mail goes out at once with its dot, and a
-// server that was gone by then can't be told from one that had all of it.
+// A short message is written together with its final dot, so a server that left before the
+// dot looks the same as one that received it.
 func TestServerThatLeavesBeforeTheDot(t *testing.T) {
 	t.Parallel()
 	for _, act := range []string{"close", "reset", "hang"} {
@@ -131,7 +131,7 @@ func TestMail(t *testing.T) {
 	}
 }
 
-// TestMailSettingsThatTheServerDoesNotShare: what is asked for is had, or nothing is sent.
+// Nothing is sent unless the server provides the configured encryption and authentication.
 func TestMailSettingsThatTheServerDoesNotShare(t *testing.T) {
 	t.Parallel()
 	p := newPlatform(t, true, says(200, ""))
@@ -170,8 +170,8 @@ func TestMailSettingsThatTheServerDoesNotShare(t *testing.T) {
 	}
 }
 
-// TestOneAddressThatIsGone, for good or for a while, does not keep a mail from the
-// others. They are told of it, and so is whoever looks at the delivery.
+// If the server rejects one recipient, temporarily or permanently, the others still get the
+// message. The message and the delivery both name the rejected address.
 func TestOneAddressThatIsGone(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ answer, dot, said string }{

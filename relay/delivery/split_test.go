@@ -45,8 +45,8 @@ func TestSplit(t *testing.T) {
 	}
 }
 
-// FuzzSplit: every part is within its bound and valid, no part ends inside a
-// character that would have fit, and together they are the text or count what is not.
+// Every part is valid and within the limit, and no character that fits is split. Together
+// the parts equal the text, or end with a count of what was omitted.
 func FuzzSplit(f *testing.F) {
 	for _, s := range []string{"", "a\r\nb", "👩‍👩‍👧‍👦🇩🇪🇩🇪e\u0301", strings.Repeat("word ", 900), strings.Repeat("<🙂\n", 700), "\xff\x00", "e" + strings.Repeat("\u0301", 500)} {
 		f.Add(s, 100)

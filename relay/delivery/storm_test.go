@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// storm stores n alerts, the i-th of which is about a subject.
+// storm stores n alerts, the i-th with the subject subject(i).
 func (o *office) storm(n int, subject func(i int) string) {
 	o.t.Helper()
 	o.update(func(tx store.Tx) error {
@@ -28,7 +28,7 @@ func (o *office) storm(n int, subject func(i int) string) {
 	})
 }
 
-// unrouted reports whether alerts wait for a pass.
+// unrouted reports whether any alert is waiting to be routed.
 func (o *office) unrouted() bool {
 	o.t.Helper()
 	var left []store.Alert
@@ -36,7 +36,7 @@ func (o *office) unrouted() bool {
 	return len(left) > 0
 }
 
-// scaled is a tenth of a number, and all of it for who asks for long tests.
+// scaled returns n in a torture run and n/10 otherwise.
 func scaled(n int) int {
 	if os.Getenv("MBX_TORTURE_ROUNDS") != "" {
 		return n
@@ -44,7 +44,7 @@ func scaled(n int) int {
 	return n / 10
 }
 
-// widest is a store that remembers the transaction that put the most deliveries.
+// widest is a store that records the most deliveries written in one transaction.
 type widest struct {
 	store.Store
 	most int
@@ -65,7 +65,7 @@ func (w *widest) Update(ctx context.Context, fn func(tx store.Tx) error) error {
 	})
 }
 
-// TestStormOfOneSubject: 100,000 alerts alike make two deliveries of a dozen lines.
+// Up to 100,000 alerts of one kind and subject produce only two short deliveries.
 func TestStormOfOneSubject(t *testing.T) {
 	t.Parallel()
 	c := &chat{name: "ops"}
@@ -95,8 +95,8 @@ func TestStormOfOneSubject(t *testing.T) {
 	sameStage(t, "arrived", len(c.arrived), 2)
 }
 
-// TestStormOfManySubjects: each has a delivery of its own until 10,000 wait. From then
-// on one tells of all others of its kind. No transaction takes more than a page.
+// Each subject gets its own delivery until 10,000 are pending. After that, one delivery
+// covers all further alerts of the kind. No transaction handles more than a page.
 func TestStormOfManySubjects(t *testing.T) {
 	if testing.Short() {
 		t.Skip("bulk test: see make test-full")
@@ -120,8 +120,7 @@ func TestStormOfManySubjects(t *testing.T) {
 	sameStage(t, "arrived at a channel that asked for an hour", c.count(), "")
 }
 
-// TestBacklogDrains: what piled up while nothing was sent arrives in the order in which
-// it happened, each alert once, and so many in a pass. Channels go side by side.
+// A backlog arrives in order and without duplicates, at 100 deliveries per channel and pass.
 func TestBacklogDrains(t *testing.T) {
 	t.Parallel()
 	var chats []*chat

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// What may not be written, and the code that its producer is told.
+// Check rejects each invalid event with the right code.
 func TestCheckRefuses(t *testing.T) {
 	payload := func(s string) func(*evidence.Event) {
 		return func(e *evidence.Event) { e.Payload = json.RawMessage(s) }
@@ -75,7 +75,7 @@ func TestCheckRefuses(t *testing.T) {
 	}
 }
 
-// What a producer may leave out is filled in, and the result passes again, unchanged.
+// Check fills in optional fields, and checking its result again changes nothing.
 func TestCheckFillsIn(t *testing.T) {
 	now := time.Date(2026, 12, 1, 9, 30, 0, 123456789, time.FixedZone("", 3600))
 	e := event(1, "alive")
@@ -97,8 +97,8 @@ func TestCheckFillsIn(t *testing.T) {
 	}
 }
 
-// The order in which a row is looked at before it is projected: each row has all the
-// faults of those after it, and the first is told.
+// Each case has its own fault and those of all later cases, so Projectable must report
+// faults in this order.
 func TestProjectableOrder(t *testing.T) {
 	good, err := evidence.Check(event(1, "alive"), time.Now())
 	if err != nil {
@@ -123,7 +123,7 @@ func TestProjectableOrder(t *testing.T) {
 	for i, tt := range faults {
 		t.Run(tt.name, func(t *testing.T) {
 			e := good
-			for _, later := range []int{6, 5, 4, 3, 2, 1, 0} { // the first fault is put in last, where two are of one member
+			for _, later := range []int{6, 5, 4, 3, 2, 1, 0} { // in reverse, so that the earlier fault wins if two change one field
 				if later >= i {
 					faults[later].spoil(&e)
 				}

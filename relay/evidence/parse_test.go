@@ -48,7 +48,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// Whatever line passes is the same event when it was stored, written down and read.
+// An accepted event is unchanged after it is marshalled, parsed and checked again.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(line))
 	f.Add([]byte(strings.Replace(line, `{"tokens":812}`, `{"b":[1e3,-0,"\ud83d\ude00"],"a":{"tombstone_fence":1}}`, 1)))

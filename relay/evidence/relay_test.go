@@ -19,18 +19,17 @@ import (
 
 var errDown = errors.New("it is down")
 
-// Each thing that a fence may be found to be, before the sink has the event and
-// after, and what becomes of it.
+// Each result of the fence lookup, before and after the write, leads to the right state.
 func TestFences(t *testing.T) {
 	const first, again = 1, 2
 	tests := []struct {
 		name   string
-		found  evidence.Fencing // "": the database fails
+		found  evidence.Fencing // "" makes the lookup fail
 		look   int
 		state  evidence.State
 		reason string
 		shown  int
-		buried int64 // in which version and earlier ones; 0: not at all
+		buried int64 // the highest tombstoned version, or 0 for none
 	}{
 		{"alive", evidence.Alive, first, evidence.Delivered, "", 1, 0},
 		{"tombstoned", evidence.Tombstoned, first, evidence.Poison, "its session was deleted (fence tombstoned)", 0, math.MaxInt64},
@@ -76,7 +75,7 @@ func TestFences(t *testing.T) {
 	}
 }
 
-// A sink that looks at fences itself is asked nothing else.
+// The outbox is not asked about fences if the sink checks them itself.
 func TestFencedSink(t *testing.T) {
 	l := newLedger(t, event(1, "alive"), event(2, "gone"), event(3, "older"), event(4, "nobody"), event(5, "alive"))
 	l.before = func(_ context.Context, call string) error {
@@ -95,7 +94,8 @@ func TestFencedSink(t *testing.T) {
 	}
 }
 
-// Rows that no fence and no sink should see, and the many of one session.
+// Invalid rows reach neither the fence lookup nor the sink, and events of one session share
+// a lookup.
 func TestOnce(t *testing.T) {
 	l := newLedger(t, event(1, "alive"), event(2, "alive"), event(3, "alive"), event(4, "alive"))
 	l.rows[0].Event.Class = evidence.Redacted
@@ -139,7 +139,7 @@ func TestOnce(t *testing.T) {
 	}
 }
 
-// watch notes what it is told.
+// watch records the calls that it receives.
 type watch struct {
 	results []evidence.Result
 	fences  []evidence.Fencing
@@ -152,7 +152,7 @@ func (w *watch) Batch(r evidence.Result, _ time.Duration, _ evidence.Batch) {
 func (w *watch) Fenced(f evidence.Fencing, _ time.Duration) { w.fences = append(w.fences, f) }
 func (w *watch) Wrote(time.Duration)                        { w.writes++ }
 
-// An event is tried as often as it may be, with its waits, and then kept.
+// A failing event is retried with backoff, and becomes poison after MaxAttempts.
 func TestAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, event(1, "alive"))
@@ -184,7 +184,7 @@ func TestAttempts(t *testing.T) {
 	})
 }
 
-// An event that ends each relay that has it is not tried for ever.
+// An event that crashes every relay that claims it eventually becomes poison.
 func TestAttemptsThatNeverEnded(t *testing.T) {
 	l, s := newLedger(t, event(1, "alive")), &shelf{}
 	l.rows[0].Attempts = 8
@@ -199,7 +199,7 @@ func TestAttemptsThatNeverEnded(t *testing.T) {
 	}
 }
 
-// What is deleted is poison only once the sink hides it.
+// An event of a deleted session becomes poison only after the sink has tombstoned the session.
 func TestBuryFails(t *testing.T) {
 	l := newLedger(t, event(1, "gone"))
 	l.fence("gone", evidence.Tombstoned)
@@ -213,13 +213,12 @@ func TestBuryFails(t *testing.T) {
 	}
 }
 
-// A session of which there is much to hide keeps nothing else from being projected: all
-// others are recorded before the sink begins with it.
+// A slow tombstone does not delay other events, because their outcomes are recorded first.
 func TestSlowBury(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, event(1, "gone"), event(1, "alive"), event(2, "alive"))
 		l.fence("gone", evidence.Tombstoned)
-		left := 25 * time.Second // of work, which is kept as far as it comes
+		left := 25 * time.Second // the remaining work; progress survives a timeout
 		s := &shelf{bury: func(ctx context.Context) error {
 			if one, two := l.row(2), l.row(3); one.State != evidence.Delivered || two.State != evidence.Delivered {
 				t.Errorf("got %s and %s as the sink begins to hide; want both delivered", one.State, two.State)
@@ -246,8 +245,8 @@ func TestSlowBury(t *testing.T) {
 	})
 }
 
-// Of events with one that the sink can't bear, all others are delivered at once, wherever
-// it stands. It pays with an attempt each time that the sink takes another one after it.
+// One event that makes the sink fail does not hold up the others, wherever it is in the
+// batch. It uses up an attempt whenever the sink accepts a later event.
 func TestOneThatTheSinkCannotBear(t *testing.T) {
 	for _, patient := range []bool{false, true} {
 		for bad := range 3 {
@@ -266,7 +265,7 @@ func TestOneThatTheSinkCannotBear(t *testing.T) {
 				now := time.Now()
 				r := evidence.New(evidence.Options{Outbox: l, Sink: s, Patient: patient, BatchSize: 3, MaxAttempts: 4, Now: func() time.Time { return now }})
 				for pass := range 8 {
-					_, _ = r.Once(t.Context()) // an error is the sink's when it took nothing after that one
+					_, _ = r.Once(t.Context()) // fails if the sink accepts nothing after the bad event
 					now = now.Add(time.Minute)
 					if shown, _ := s.counts(); pass == 0 && shown != 2 {
 						t.Errorf("first batch: got %d projected; want the two others", shown)
@@ -283,8 +282,8 @@ func TestOneThatTheSinkCannotBear(t *testing.T) {
 	}
 }
 
-// A patient relay's events survive any outage; with another one each is tried as often as
-// it may be.
+// With Patient, events survive an outage of any length. Without it, they become poison
+// after MaxAttempts.
 func TestOutage(t *testing.T) {
 	for patient, want := range map[bool]evidence.State{false: evidence.Poison, true: evidence.Delivered} {
 		var events []evidence.Event
@@ -326,8 +325,8 @@ func TestOutage(t *testing.T) {
 	}
 }
 
-// A sink that hangs costs a batch its time, and its events an attempt: that is written
-// down although the batch's time is over.
+// A hanging sink times out and costs each event an attempt. The result is recorded even
+// though the batch has timed out.
 func TestSinkHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, event(1, "alive"), event(2, "alive"))
@@ -350,8 +349,8 @@ func TestSinkHangs(t *testing.T) {
 	})
 }
 
-// A sink that is only just in time has its events delivered: the look at their fences
-// after it is not cut off by the batch's end.
+// Events that a slow sink accepts are delivered, because the second fence check has its own
+// timeout.
 func TestSlowSink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, event(1, "alive"))
@@ -372,8 +371,8 @@ func hang(ctx context.Context, _ []evidence.Event) (map[int]error, error) {
 	return nil, ctx.Err()
 }
 
-// With a window that is shorter than a batch may take, another relay takes over what
-// is still being done: the work is doubled, and nothing else is.
+// If RecoverAfter is shorter than a batch, a second relay repeats the work, but the outcome
+// is recorded only once.
 func TestRecoverWhileItIsDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, s := newLedger(t, event(1, "alive")), &shelf{}

@@ -16,7 +16,7 @@ import (
 
 var org = uuid.MustParse("0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001")
 
-// event is one that passes: the nth about a session.
+// event returns the nth valid event of a session.
 func event(n int, session string) evidence.Event {
 	return evidence.Event{
 		OrgID: org, ID: uuid.NewSHA1(org, fmt.Append(nil, session, n)), Aggregate: "run-7", AggregateSeq: int64(n), Type: "run.committed",
@@ -25,17 +25,17 @@ func event(n int, session string) evidence.Event {
 	}
 }
 
-// ledger is an outbox in memory, as the contract has it, which fails when it is told.
+// ledger is an in-memory outbox with a hook for failures.
 type ledger struct {
 	mu     sync.Mutex
 	rows   []*evidence.Row
 	fences map[string]evidence.Fencing
 
-	// before each call, by its name, outside the lock; may wait and fail.
+	// before runs without the lock at the start of each call. It may block or fail the call.
 	before func(ctx context.Context, call string) error
 }
 
-// newLedger has events as they stand in an outbox.
+// newLedger returns an outbox in which events are pending.
 func newLedger(t *testing.T, events ...evidence.Event) *ledger {
 	t.Helper()
 	l := &ledger{fences: map[string]evidence.Fencing{"alive": evidence.Alive}, before: func(context.Context, string) error { return nil }}
@@ -82,7 +82,7 @@ func (l *ledger) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 	if err := l.before(ctx, "finish"); err != nil {
 		return 0, err
 	}
-	if ctx.Err() != nil { // as a database has it
+	if ctx.Err() != nil { // as a real database would
 		return 0, ctx.Err()
 	}
 	l.mu.Lock()
@@ -120,7 +120,7 @@ func (l *ledger) Recover(ctx context.Context, claimedBefore, _ time.Time) (n int
 func (l *ledger) Ready(context.Context) error { return nil }
 func (l *ledger) Close() error                { return nil }
 
-// row is a row as it stands now.
+// row returns a copy of a row.
 func (l *ledger) row(id int64) evidence.Row {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -133,7 +133,7 @@ func (l *ledger) fence(session string, f evidence.Fencing) {
 	l.fences[session] = f
 }
 
-// shelf is a sink in memory.
+// shelf is an in-memory sink.
 type shelf struct {
 	mu     sync.Mutex
 	shown  []uuid.UUID
@@ -184,7 +184,7 @@ func (s *shelf) counts() (shown, calls int) {
 	return len(s.shown), s.calls
 }
 
-// fencedShelf looks at the fences itself.
+// fencedShelf is an in-memory FencedSink.
 type fencedShelf struct {
 	shelf
 	found map[string]evidence.Fencing

@@ -13,12 +13,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// tries notes when a relay asks for events.
+// tries records when a relay polls for events.
 type tries struct {
 	mu    sync.Mutex
 	began time.Time
 	at    []time.Duration
-	fail  func(n int) error // the nth, from 1
+	fail  func(n int) error // returns the result of the nth poll, counted from 1
 }
 
 func (x *tries) before(_ context.Context, call string) error {
@@ -31,8 +31,7 @@ func (x *tries) before(_ context.Context, call string) error {
 	return x.fail(len(x.at))
 }
 
-// After an error the next try waits, each time twice as long and a minute at most; a
-// batch that goes well ends that.
+// The wait after an error doubles up to a minute, and a successful batch resets it.
 func TestErrorBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t)
@@ -58,7 +57,7 @@ func TestErrorBackoff(t *testing.T) {
 	})
 }
 
-// Full batches follow each other at once; an empty one is followed by a pause.
+// The next batch starts at once after a full one, and after the poll interval otherwise.
 func TestRunPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var events []evidence.Event
@@ -82,13 +81,13 @@ func TestRunPace(t *testing.T) {
 	})
 }
 
-// A stop waits for the batch at hand, for so long; what is claimed after that is left
+// Shutdown waits up to ShutdownTimeout for the current batch. Unfinished claims are left
 // for the next relay to recover.
 func TestStop(t *testing.T) {
 	tests := []struct {
 		name  string
-		takes time.Duration // the sink, of which 3 s have gone by at the stop
-		ends  time.Duration // Run, after the stop
+		takes time.Duration // the duration of the write, which starts 3 s before the shutdown
+		ends  time.Duration // how long Run continues after the shutdown
 		state evidence.State
 	}{
 		{"in time", 10 * time.Second, 7 * time.Second, evidence.Delivered},

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// relayStub is a relay that takes deny lists.
+// relayStub is a mock relay that accepts deny lists.
 type relayStub struct {
 	*httptest.Server
 	tokens []string
@@ -60,7 +60,7 @@ func TestRevokePushes(t *testing.T) {
 	if !got.Pushed || got.Added != 2 || len(got.Hosts) != 1 || got.Hosts[0].ClientID != h.clientID || got.Hosts[0].RevokedAt != t0 || got.Hosts[0].Reason != "lost" {
 		t.Errorf("got %+v", got)
 	}
-	r.json("/revoke-session", open, struct{}{}).is(401, "invalid_token") // its logins are over, too
+	r.json("/revoke-session", open, struct{}{}).is(401, "invalid_token") // the host's sessions end too
 	header, claims := r.verified(stub.tokens[0])
 	if header["typ"] != "mbx-deny+jwt" || header["kid"] == nil {
 		t.Errorf("header: got %v", header)
@@ -69,7 +69,7 @@ func TestRevokePushes(t *testing.T) {
 	if fmt.Sprint(claims) != fmt.Sprint(want) {
 		t.Errorf("got %v; want %v", claims, want)
 	}
-	// Again tells it again, in a list of its own, with the reason of before.
+	// Revoking again pushes a new token with the original reason.
 	r.pass(time.Minute)
 	got, err = r.i.Revoke(t.Context(), h.key.Public().Fingerprint(), "other")
 	if err != nil || !got.Pushed || got.Hosts[0].Reason != "lost" || got.Hosts[0].RevokedAt != t0 || len(stub.tokens) != 2 {
@@ -87,7 +87,7 @@ func TestRevokePushes(t *testing.T) {
 	}
 }
 
-// A relay that can't be told does not undo a revocation.
+// A failed push to the relay does not undo the revocation.
 func TestRevokeThatIsNotPushed(t *testing.T) {
 	for _, tt := range []struct {
 		name, body string
@@ -180,14 +180,14 @@ func TestDenyList(t *testing.T) {
 	if a := get(`"x"`); string(a.body) != string(first.body) {
 		t.Errorf("got another token; want the same one for a while")
 	}
-	// Signed anew before it ends, under the same tag.
+	// The list is signed again before it expires, and keeps its ETag.
 	r.pass(denyTokenLife / 2)
 	later := get("")
 	_, renewed := r.verified(string(later.body))
 	if later.header.Get("ETag") != tag || renewed["jti"] == claims["jti"] || renewed["exp"] != float64(r.clock().Add(denyTokenLife).Unix()) || fmt.Sprint(renewed["deny"]) != fmt.Sprint(claims["deny"]) {
 		t.Errorf("got %s %v; want the same entries, newly signed", later.header.Get("ETag"), renewed)
 	}
-	// A rotation signs it by the new key, so that the old one can be dropped.
+	// After a rotation the new key signs the list, so that the old key can be dropped.
 	_, err = r.i.Rotate(false)
 	noError(t, err)
 	_, err = r.i.Rotate(true)
@@ -205,10 +205,10 @@ func TestDenyList(t *testing.T) {
 	if _, claims := r.verified(string(get("").body)); fmt.Sprint(claims["deny"]) != "[]" {
 		t.Errorf("a day later: got %v; want nobody denied", claims["deny"])
 	}
-	r.form("/token", r.asking(h, relayURL, nil)).is(401, "invalid_client") // for ever
+	r.form("/token", r.asking(h, relayURL, nil)).is(401, "invalid_client") // the revocation outlasts the list entry
 }
 
-// The list stays within what a relay takes.
+// The deny list stays within the size that a relay accepts.
 func TestLongDenyList(t *testing.T) {
 	r := newRig(t, nil)
 	reason := strings.Repeat("\u00e9", maxReason)

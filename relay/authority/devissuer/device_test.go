@@ -54,7 +54,7 @@ func TestLoginRefusals(t *testing.T) {
 func TestPolls(t *testing.T) {
 	type step struct {
 		wait   time.Duration
-		do     string // approve, deny
+		do     string // "approve", "deny" or ""
 		status int
 		code   string
 	}
@@ -122,7 +122,7 @@ func TestApprove(t *testing.T) {
 	if l, err := r.i.Deny(late); !errors.Is(err, ErrNotFound) {
 		t.Errorf("too late: got %+v, %v; want %v", l, err, ErrNotFound)
 	}
-	r.pass(loginLife) // the next login forgets them
+	r.pass(loginLife) // the next login removes the expired ones
 	begin()
 	if len(r.i.logins) != 1 || len(r.i.codes) != 1 {
 		t.Errorf("got %d logins and %d codes; want 1", len(r.i.logins), len(r.i.codes))
@@ -154,7 +154,7 @@ func TestUserCodes(t *testing.T) {
 	}
 }
 
-// What comes in floods is bounded.
+// Request rates and stored state are limited.
 func TestFloods(t *testing.T) {
 	t.Run("calls", func(t *testing.T) {
 		r := newRig(t, nil)
@@ -177,7 +177,7 @@ func TestFloods(t *testing.T) {
 		}
 		r.form("/device/code", h.begin()).is(429, "temporarily_unavailable")
 		r.pass(time.Minute)
-		for n := range maxLogins { // as if of other addresses
+		for n := range maxLogins { // as if from other addresses
 			l := &login{userCode: fmt.Sprint(n), codeHash: fmt.Sprint(n), expires: r.now.Add(loginLife)}
 			r.i.logins[l.userCode], r.i.codes[l.codeHash] = l, l
 		}

@@ -95,14 +95,14 @@ func TestEnrolmentRefusals(t *testing.T) {
 			h := newHost(t, "laptop")
 			bearer := r.login(h, "alice")
 			v := r.enrolment(h, bearer)
-			v["-bearer"] = bearer // an unknown member, for a spoiler that asks again
+			v["-bearer"] = bearer // lets spoil request another challenge
 			tt.spoil(r, h, newHost(t, "studio"), v)
 			delete(v, "-bearer")
 			r.json("/v1/host/enrolments", bearer, v).is(tt.status, tt.code)
 			if n := len(r.i.Hosts()); (n == 1) != (tt.status == 200) {
 				t.Errorf("got %d hosts", n)
 			}
-			if tt.name == "nothing" || tt.name == "no proof" { // the nonce was used
+			if tt.name == "nothing" || tt.name == "no proof" { // the nonce is spent
 				r.json("/v1/host/enrolments", bearer, v).is(400, "invalid_grant")
 			}
 			r.json("/v1/host/enrolments", "", v).is(401, "invalid_token")
@@ -132,16 +132,16 @@ func TestEnrolAgain(t *testing.T) {
 	if moved.clientID == h.clientID || moved.hostID == h.hostID {
 		t.Errorf("another account: got %+v; want other ids", moved)
 	}
-	other := r.enrolled(newHost(t, "laptop"), "alice") // names are the relay's matter
+	other := r.enrolled(newHost(t, "laptop"), "alice") // the issuer allows duplicate names
 	if other.clientID == h.clientID || other.hostID == h.hostID {
 		t.Errorf("another host: got %+v; want other ids", other)
 	}
-	// A cloud key is one host's.
+	// A cloud key belongs to one host.
 	thief := newHost(t, "thief")
 	thief.cloud = h.cloud
 	bearer := r.login(thief, "alice")
 	r.json("/v1/host/enrolments", bearer, r.enrolment(thief, bearer)).is(409, "invalid_request")
-	// What was revoked does not come back, in no account.
+	// A revoked cloud key cannot enrol again in any account.
 	_, err := r.i.Revoke(t.Context(), h.clientID, "")
 	noError(t, err)
 	for _, account := range []string{"alice", "bob"} {

@@ -16,13 +16,13 @@ import (
 	"github.com/lestrrat-go/jwx/v2/jwt"
 )
 
-// From a login to a token, as a host goes.
+// A host logs in, enrols and obtains a token.
 func TestFlow(t *testing.T) {
 	for _, alg := range []string{"EdDSA", "ES256"} {
 		t.Run(alg, func(t *testing.T) {
 			r := newRig(t, func(o *Options) { o.Alg, o.TTL = alg, 7*time.Minute })
 			h := newHost(t, "laptop")
-			a := r.json("/device/code", "", h.begin()) // JSON is as good as a form
+			a := r.json("/device/code", "", h.begin()) // JSON is accepted as well as a form
 			a.is(200, "")
 			if a.v["expires_in"] != 600.0 || a.v["interval"] != 5.0 || a.text("verification_uri") != r.url+"/device" ||
 				a.text("verification_uri_complete") != r.url+"/device?user_code="+a.text("user_code") {
@@ -117,7 +117,7 @@ func TestKeySetIsPublic(t *testing.T) {
 func TestOtherPaths(t *testing.T) {
 	r := newRig(t, nil)
 	r.send("GET", "/healthz", "", "", "").is(200, "")
-	for _, path := range []string{"/", "/approve", "/hosts", "/admin", "/rotate"} { // the commands have a port of their own
+	for _, path := range []string{"/", "/approve", "/hosts", "/admin", "/rotate"} { // admin commands use a separate port
 		if a := r.send("POST", path, "", "", "{}"); a.status != http.StatusNotFound {
 			t.Errorf("%s: got %d; want 404", path, a.status)
 		}
@@ -135,7 +135,7 @@ func TestOtherPaths(t *testing.T) {
 	}
 }
 
-// What is refused when an issuer is made.
+// New rejects invalid options and normalises valid ones.
 func TestOptions(t *testing.T) {
 	for name, change := range map[string]func(*Options){
 		"no folder":         func(o *Options) { o.Dir = "" },

@@ -25,7 +25,7 @@ var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
 const relayURL = "https://relay.example"
 
-// rig is an issuer behind real HTTP, with a clock that tests move.
+// rig is an issuer behind a real HTTP server, with a manual clock.
 type rig struct {
 	t   *testing.T
 	o   Options
@@ -109,7 +109,7 @@ func noError(t testing.TB, err error) {
 	}
 }
 
-// answer is what an endpoint said.
+// answer is an endpoint's response.
 type answer struct {
 	t      *testing.T
 	status int
@@ -127,7 +127,7 @@ func (a answer) text(name string) string {
 	return s
 }
 
-// is checks a status, and the code of a refusal.
+// is checks the status and the error code.
 func (a answer) is(status int, code string) {
 	a.t.Helper()
 	got, _ := a.v["error"].(string)
@@ -155,7 +155,7 @@ func (r *rig) do(q *http.Request) answer {
 	body, err := io.ReadAll(resp.Body)
 	noError(r.t, err)
 	a := answer{t: r.t, status: resp.StatusCode, header: resp.Header, body: body, v: map[string]any{}}
-	_ = json.Unmarshal(body, &a.v) // what is no JSON has no members
+	_ = json.Unmarshal(body, &a.v) // a body that is not JSON leaves v empty
 	return a
 }
 
@@ -169,7 +169,7 @@ func (r *rig) form(path string, v map[string]string) answer {
 	return r.send("POST", path, "application/x-www-form-urlencoded", "", u.Encode())
 }
 
-// json posts a document.
+// json posts v as JSON.
 func (r *rig) json(path, bearer string, v any) answer {
 	r.t.Helper()
 	doc, err := json.Marshal(v)
@@ -177,7 +177,7 @@ func (r *rig) json(path, bearer string, v any) answer {
 	return r.send("POST", path, "application/json", bearer, string(doc))
 }
 
-// host is a host's two keys.
+// host holds a test host's keys and IDs.
 type host struct {
 	name       string
 	key, cloud wire.PrivateKey
@@ -194,7 +194,7 @@ func newHost(t *testing.T, name string) *host {
 	return &host{name: name, key: key, cloud: cloud}
 }
 
-// begin is what begins a host's login.
+// begin returns the form that starts the host's login.
 func (h *host) begin() map[string]string {
 	return map[string]string{"client_id": "agentmbx-cli", "host": h.name, "host_fingerprint": h.key.Public().Fingerprint()}
 }
@@ -213,7 +213,7 @@ func (r *rig) login(h *host, account string) (bearer string) {
 	return r.form("/device/token", poll(a.text("device_code"))).text("access_token")
 }
 
-// enrolment is an enrolment's body with a fresh nonce, for tests to spoil.
+// enrolment requests a nonce and returns a valid enrolment body, which tests may modify.
 func (r *rig) enrolment(h *host, bearer string) map[string]any {
 	r.t.Helper()
 	a := r.json("/v1/host/enrolments/challenge", bearer, map[string]string{"host_name": h.name, "host_pub": h.key.Public().String(), "cloud_pub": h.cloud.Public().String()})
@@ -240,13 +240,13 @@ func (r *rig) enrolled(h *host, account string) *host {
 	return h
 }
 
-// asserted are the claims of a good client assertion.
+// asserted returns the claims of a valid client assertion.
 func (r *rig) asserted(h *host) map[string]any {
 	now := r.clock().Unix()
 	return map[string]any{"iss": h.clientID, "sub": h.clientID, "aud": r.url + "/token", "iat": now, "exp": now + 60, "jti": newSecret()}
 }
 
-// compact signs a token by hand, so that tests can say anything.
+// compact signs a token without the library, so that tests can use any header and claims.
 func compact(key wire.PrivateKey, header, claims any) string {
 	part := func(v any) string {
 		doc, err := json.Marshal(v)
@@ -265,7 +265,7 @@ func compact(key wire.PrivateKey, header, claims any) string {
 
 var edDSA = map[string]any{"alg": "EdDSA", "typ": "JWT"}
 
-// asking is a good form for a token, to be changed.
+// asking returns a valid token request form with change applied.
 func (r *rig) asking(h *host, resource string, change map[string]string) map[string]string {
 	form := map[string]string{
 		"grant_type": "client_credentials", "client_assertion_type": assertionType, "resource": resource,
@@ -275,8 +275,7 @@ func (r *rig) asking(h *host, resource string, change map[string]string) map[str
 	return form
 }
 
-// verified checks a token by the key set as it is published, with the library, and
-// reads it.
+// verified verifies a token against the published key set, using the JWS library, and decodes it.
 func (r *rig) verified(token string) (header, claims map[string]any) {
 	r.t.Helper()
 	set, err := jwk.Parse(r.send("GET", "/.well-known/jwks.json", "", "", "").body)

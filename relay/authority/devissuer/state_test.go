@@ -32,7 +32,7 @@ func TestRestart(t *testing.T) {
 	r.verified(before)
 	r.form("/token", r.asking(h, relayURL, nil)).is(200, "")
 	r.form("/token", r.asking(lost, relayURL, nil)).is(401, "invalid_client")
-	r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer)).is(200, "") // the session goes on
+	r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer)).is(200, "") // the session survives
 	r.form("/device/token", poll(waiting.text("device_code"))).is(400, "invalid_grant")
 
 	files, err := os.ReadDir(r.o.Dir)
@@ -87,7 +87,7 @@ func TestFolder(t *testing.T) {
 	}
 }
 
-// A change that can't be stored has not happened.
+// A change that cannot be stored has no effect.
 func TestFullDisk(t *testing.T) {
 	r := newRig(t, nil)
 	h := r.enrolled(newHost(t, "laptop"), "alice")
@@ -142,7 +142,7 @@ func TestRotate(t *testing.T) {
 	}
 }
 
-// The commands of another process, over the port that the folder tells.
+// Admin commands reach the issuer at the endpoint that its folder records.
 func TestCommands(t *testing.T) {
 	r := newRig(t, nil)
 	if _, err := Dial(r.o.Dir); !errors.Is(err, ErrNotRunning) {
@@ -211,7 +211,7 @@ func TestCommands(t *testing.T) {
 	if _, err := Dial(r.o.Dir); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("after: got %v; want %v", err, ErrNotRunning)
 	}
-	noError(t, os.WriteFile(filepath.Join(r.o.Dir, endpointFile), left, 0o600)) // what one leaves that was killed
+	noError(t, os.WriteFile(filepath.Join(r.o.Dir, endpointFile), left, 0o600)) // as a killed issuer would leave it
 	c, err = Dial(r.o.Dir)
 	noError(t, err)
 	if _, err := c.Hosts(t.Context()); !errors.Is(err, ErrNotRunning) {

@@ -75,7 +75,7 @@ func TestTokenRefusals(t *testing.T) {
 			a.is(tt.status, tt.code)
 		})
 	}
-	r.json("/token", "", r.asking(h, relayURL, nil)).is(400, "unsupported_grant_type") // no form
+	r.json("/token", "", r.asking(h, relayURL, nil)).is(400, "unsupported_grant_type") // the body is not a form
 }
 
 func TestAssertionsServeOnce(t *testing.T) {
@@ -85,11 +85,11 @@ func TestAssertionsServeOnce(t *testing.T) {
 	form := r.asking(h, relayURL, map[string]string{"client_assertion": compact(h.cloud, edDSA, c)})
 	r.form("/token", form).is(200, "")
 	r.form("/token", form).is(401, "invalid_client")
-	r.pass(119 * time.Second) // the last moment in which it would be good
+	r.pass(119 * time.Second) // the last second in which the assertion is valid
 	r.form("/token", form).is(401, "invalid_client")
 	c["exp"] = r.clock().Unix() + 60
 	r.form("/token", r.asking(h, relayURL, map[string]string{"client_assertion": compact(h.cloud, edDSA, c)})).is(401, "invalid_client")
-	mine := r.asserted(other) // ids are each client's own
+	mine := r.asserted(other) // another client may use the same jti
 	mine["jti"] = c["jti"]
 	r.form("/token", r.asking(other, relayURL, map[string]string{"client_assertion": compact(other.cloud, edDSA, mine)})).is(200, "")
 }
@@ -104,7 +104,7 @@ func TestRevokedClient(t *testing.T) {
 	if !strings.Contains(a.text("error_description"), "revoked") {
 		t.Errorf("got %s; want it to say why", a.body)
 	}
-	// Who has not the key does not hear of it.
+	// A caller without the key does not learn of the revocation.
 	a = r.form("/token", r.asking(h, relayURL, map[string]string{"client_assertion": compact(h.key, edDSA, r.asserted(h))}))
 	a.is(401, "invalid_client")
 	if strings.Contains(a.text("error_description"), "revoked") {
@@ -112,7 +112,7 @@ func TestRevokedClient(t *testing.T) {
 	}
 }
 
-// twice is an assertion whose sub stands there twice.
+// twice returns an assertion with a duplicate sub claim.
 func twice(r *rig, h *host) string {
 	doc, err := json.Marshal(r.asserted(h))
 	noError(r.t, err)

@@ -14,9 +14,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// BenchmarkVerify counts enrolments whose proof is checked. The naive one parses
-// the key set for each token and leaves the token to the library; it makes fewer
-// checks, and those of the certificate in the same way.
+// BenchmarkVerify measures how fast enrolment proofs are verified. The naive variant parses
+// the key set for each token and lets the library verify it. It makes fewer checks of the
+// token and the same checks of the certificate.
 func BenchmarkVerify(b *testing.B) {
 	for _, alg := range []string{"EdDSA", "ES256"} {
 		key := jwkstest.NewKey(alg, "key-1")

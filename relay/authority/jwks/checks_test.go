@@ -15,21 +15,21 @@ import (
 
 type obj = jwkstest.JSON
 
-// attempt is an enrolment that would be granted. Each case changes one thing of it.
+// attempt is a valid enrolment, of which each test case changes one thing.
 type attempt struct {
 	key       jwkstest.Key
 	header    obj
 	claims    obj
-	token     string // when it is not made of the above
+	token     string // if set, replaces the token built from the fields above
 	certifier wire.PrivateKey
-	payload   obj // of the certificate, when it is not a good one
+	payload   obj // changes to the certificate's payload
 	certSig   string
 	certAud   string
-	cloud     wire.PrivateKey // who signs the cloud proof
+	cloud     wire.PrivateKey // signs the cloud proof
 	challenge string
 	popAud    string
-	proof     func(obj) // changes the proof as it is sent
-	raw       string    // is the proof
+	proof     func(obj) // modifies the finished proof
+	raw       string    // if set, replaces the proof
 	who       func(*relay.Applicant)
 }
 
@@ -40,7 +40,7 @@ func (r *rig) good() *attempt {
 	}
 }
 
-// applicant is the attempt as an authority sees it.
+// applicant builds the relay.Applicant for the attempt.
 func (a *attempt) applicant(r *rig) relay.Applicant {
 	token := a.token
 	if token == "" {
@@ -101,8 +101,8 @@ func payload(name string, value any) func(*rig, *attempt) {
 	return func(_ *rig, a *attempt) { a.payload = obj{name: value} }
 }
 
-// stringMember makes the token of a header and claims as they are written here, ISS and
-// AUD and the like put in.
+// stringMember returns a change that signs the literal header and claims. CLAIMS in body is
+// replaced with the valid claims.
 func stringMember(head, body string) func(*rig, *attempt) {
 	return func(r *rig, a *attempt) {
 		whole := string(jwkstest.Marshal(a.claims))
@@ -112,7 +112,7 @@ func stringMember(head, body string) func(*rig, *attempt) {
 
 const goodHead = `{"alg":"EdDSA","kid":"ed-1"}`
 
-// at is a date so long after the rig's now, in seconds; fractions allowed.
+// at returns the time d after t0, in fractional Unix seconds.
 func at(d time.Duration) float64 { return float64(t0.Add(d).UnixMilli()) / 1000 }
 
 func dates(iat, exp time.Duration) func(*rig, *attempt) {
@@ -142,8 +142,8 @@ func TestSameTokenTwice(t *testing.T) {
 	}
 }
 
-// TestChecks starts from a proof that is granted and changes one thing: so each
-// check is seen to fail alone, and none of the changes that want "" is minded.
+// Each case changes one thing in a valid proof, so each check is seen to fail on its own.
+// Cases that want "" must still be granted.
 func TestChecks(t *testing.T) {
 	other := jwkstest.NewHost()
 	long := strings.Repeat("k", 201)
@@ -204,7 +204,7 @@ func TestChecks(t *testing.T) {
 		{"no alg", header("alg", nil), "TOKEN_ALG"},
 		{"alg a number", header("alg", 1), "TOKEN_ALG"},
 		{"alg of another case", header("alg", "eddsa"), "TOKEN_ALG"},
-		{"alg Ed25519", header("alg", "Ed25519"), "TOKEN_ALG"}, // RFC 9864; the protocol has EdDSA
+		{"alg Ed25519", header("alg", "Ed25519"), "TOKEN_ALG"}, // RFC 9864's name; the protocol uses EdDSA
 
 		{"no kid", header("kid", nil), "TOKEN_KID"},
 		{"kid empty", header("kid", ""), "TOKEN_KID"},
@@ -214,7 +214,7 @@ func TestChecks(t *testing.T) {
 		{"kid unknown", header("kid", "nobody"), "TOKEN_KEY"},
 		{"kid of another case", header("kid", "ED-1"), "TOKEN_KEY"},
 		{"kid hostile", header("kid", "a\n{\"level\":\"ERROR\"}\x1b[2J\u202e"), "TOKEN_KEY"},
-		{"the other key's kid", header("kid", "es-1"), "TOKEN_KEY"}, // its alg is another
+		{"the other key's kid", header("kid", "es-1"), "TOKEN_KEY"}, // that key has a different algorithm
 
 		{"another key's signature", func(r *rig, a *attempt) { a.key = jwkstest.NewKey("EdDSA", r.ed.Kid) }, "TOKEN_SIGNATURE"},
 
@@ -310,7 +310,7 @@ func TestChecks(t *testing.T) {
 
 func TestLargestToken(t *testing.T) {
 	r := newFreshRig(t)
-	// Base64 skips every fourth length; a pad of the header makes up for it.
+	// Base64 cannot produce every length, so the header is padded too.
 	sized := func(size int) string {
 		claims := r.claims()
 		for pad := range 4 {
@@ -337,8 +337,7 @@ func TestLargestToken(t *testing.T) {
 	}
 }
 
-// TestStolen has a thief who has all that a host ever sent, and a key and a name of
-// its own.
+// An attacker with its own host key cannot enrol with anything that the real host has sent.
 func TestStolen(t *testing.T) {
 	r := newFreshRig(t)
 	stolen := r.good().applicant(r)

@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 )
 
-// forge makes a token with a header of its own, signed by sign over what a JWS signs.
+// forge builds a token from any header and claims, with the signature that sign returns.
 func forge(head obj, claims obj, sign func([]byte) []byte) string {
 	signed := jwkstest.B64(jwkstest.Marshal(head)) + "." + jwkstest.B64(jwkstest.Marshal(claims))
 	return signed + "." + jwkstest.B64(sign([]byte(signed)))
@@ -30,7 +30,7 @@ func hmacOf(secret []byte) func([]byte) []byte {
 	}
 }
 
-// pemOf is the public key as people paste it, what a careless verifier takes for a secret.
+// pemOf returns a public key in PEM form, which a careless verifier might use as an HMAC secret.
 func pemOf(t *testing.T, key any) []byte {
 	der, err := x509.MarshalPKIXPublicKey(key)
 	if err != nil {
@@ -48,7 +48,7 @@ func TestAlgorithmConfusion(t *testing.T) {
 		t.Fatal(err)
 	}
 	none := func([]byte) []byte { return nil }
-	// A key of the attacker's, which the token brings along.
+	// The attacker's own keys, which the token embeds.
 	own := jwkstest.NewKey("EdDSA", "ed-1")
 	ownES := jwkstest.NewKey("ES256", "es-1")
 	for _, c := range []struct {
@@ -78,8 +78,7 @@ func TestAlgorithmConfusion(t *testing.T) {
 	}
 }
 
-// TestForeignKeysAreNotFetched: a header may name addresses; nobody goes there, and
-// a good token with them stays a good one.
+// URLs in a token's header are never fetched, and do not invalidate a good token.
 func TestForeignKeysAreNotFetched(t *testing.T) {
 	r := newFreshRig(t)
 	var asked atomic.Int64
@@ -109,7 +108,7 @@ func TestFormsOfATokenThatAreNone(t *testing.T) {
 	body, sig, _ := strings.Cut(rest, ".")
 	full := jwkstest.Marshal(obj{"payload": body, "signatures": []obj{{"protected": head, "signature": sig}}})
 	flat := jwkstest.Marshal(obj{"payload": body, "protected": head, "signature": sig})
-	// The last letter of a signature of 64 bytes carries two bits that count for nothing.
+	// The last character of a 64-byte signature has unused bits.
 	letters := "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	stray := sig[:len(sig)-1] + string(letters[strings.IndexByte(letters, sig[len(sig)-1])^1])
 	for name, token := range map[string]string{

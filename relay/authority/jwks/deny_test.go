@@ -16,7 +16,7 @@ import (
 
 const someFP = "1f3a-09bc-77d0-e214"
 
-// denyClaims are those of a good deny token.
+// denyClaims returns the claims of a valid deny token.
 func (r *rig) denyClaims() obj {
 	return obj{
 		"iss": r.issuer.URL, "aud": aud, "jti": "list-1", "iat": at(0), "exp": at(10 * time.Minute),
@@ -46,7 +46,7 @@ func TestDenyChecks(t *testing.T) {
 		name   string
 		key    jwkstest.Key
 		head   obj
-		claims obj // other than a good token's; nil takes one away
+		claims obj // changes to the valid claims; nil removes a claim
 		want   string
 		kind   relay.Kind
 	}{
@@ -118,7 +118,7 @@ func TestDenyEntries(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		entry any
-		want  *relay.DenyEntry // nil: refused
+		want  *relay.DenyEntry // nil if the entry is rejected
 	}{
 		{"a host", obj{"host_fp": someFP}, &relay.DenyEntry{HostFP: someFP}},
 		{"a credential of 200", obj{"client_id": strings.Repeat("c", 200)}, &relay.DenyEntry{ClientID: strings.Repeat("c", 200)}},
@@ -186,7 +186,7 @@ func (s *shelf) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write([]byte(s.body))
 }
 
-// pull fails unless a fetch of the deny list hands out this token.
+// pull fails the test unless FetchDenials returns want.
 func (r *rig) pull(what, want string) {
 	r.t.Helper()
 	got, err := r.auth.FetchDenials(context.Background())

@@ -24,7 +24,7 @@ func TestRedirects(t *testing.T) {
 	}))
 	t.Cleanup(elsewhere.Close)
 	good := jwkstest.Text("", jwkstest.Set(r.ed))
-	// hops redirects so often on the same host, by the query.
+	// hops redirects n times on the same host, counting in the query string.
 	hops := func(n int) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 			at := len(q.URL.RawQuery)
@@ -68,8 +68,8 @@ func TestRedirects(t *testing.T) {
 	}
 }
 
-// TestTroubleIsTheSameText: each try has a port of its own, and an address may have
-// a secret in its query.
+// A fetch error has the same text at each attempt, so it omits the local port. It also
+// omits the URL, whose query may contain a secret.
 func TestTroubleIsTheSameText(t *testing.T) {
 	r := newFreshRig(t)
 	removed := httptest.NewServer(http.NotFoundHandler())

@@ -16,20 +16,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 )
 
-// hostileKid is text that would like to be something else in a log: that which is
-// fetched for in each minute, too.
+// hostileKid returns a random key ID with a log injection attempt. The attempt varies by
+// minute, so that each one triggers a logged fetch.
 func hostileKid(rnd *rand.Rand, minute int) string {
 	tails := []string{"", "\n{\"level\":\"ERROR\",\"msg\":\"owned\"}", "\x1b[2J", "\u202e", "\r\nGET / HTTP/1.1", "\"}", "%s%n", "\u2028", "\x00"}
 	return fmt.Sprintf("%x%s", rnd.Uint64(), tails[minute%len(tails)])
 }
 
-// anyToken has the shape of a token of this kid, and no good signature.
+// anyToken returns a proof whose token names kid and has an invalid signature.
 func (r *rig) anyToken(kid string) json.RawMessage {
 	token := forge(obj{"alg": "EdDSA", "kid": kid}, r.claims(), func([]byte) []byte { return make([]byte, 64) })
 	return jwkstest.Marshal(obj{"token": token, "certificate": obj{"payload": obj{}, "sig": ""}, "cloud_sig": ""})
 }
 
-// gate is an issuer that hangs until it is opened, and says who came.
+// gate is a handler that signals each request on came and blocks until open is closed.
 type gate struct {
 	came, open chan struct{}
 	then       http.Handler
@@ -48,9 +48,9 @@ func (g *gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// TestKidFlood sends 10,000 tokens with random key ids within ten minutes, to
-// enrol and as deny lists. The issuer is asked once a minute at most, whether it
-// answers or not, and hosts with good tokens get in between them all.
+// 10,000 enrolments and deny lists with random key IDs arrive in ten minutes. The issuer
+// gets at most one request a minute, even while it fails, and valid tokens are still
+// accepted.
 func TestKidFlood(t *testing.T) {
 	r := newFreshRig(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -93,7 +93,7 @@ func TestKidFlood(t *testing.T) {
 	}
 }
 
-// TestGoodHostsWhileTheIssuerHangs would itself hang if they had to wait.
+// Tokens with a known key do not wait for a fetch. This test would hang if they did.
 func TestGoodHostsWhileTheIssuerHangs(t *testing.T) {
 	r := newFreshRig(t)
 	g := newGate(jwkstest.Status(503))
@@ -119,7 +119,7 @@ func TestGoodHostsWhileTheIssuerHangs(t *testing.T) {
 	r.fetched("the start and one for fifty", 2)
 }
 
-// TestColdStart has a thousand hosts wait for the first key set.
+// A thousand hosts share the first fetch of the key set.
 func TestColdStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, offline)
@@ -134,7 +134,7 @@ func TestColdStart(t *testing.T) {
 				}
 			})
 		}
-		wg.Go(func() { // the job, at the same time
+		wg.Go(func() { // a concurrent scheduled refresh
 			if _, err := r.auth.Refresh(t.Context()); err != nil {
 				t.Error(err)
 			}
@@ -146,7 +146,7 @@ func TestColdStart(t *testing.T) {
 	})
 }
 
-// TestWhoAskedFirstGoesAway: others wait for its fetch.
+// A shared fetch continues after the request that started it is cancelled.
 func TestWhoAskedFirstGoesAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, offline)
@@ -163,7 +163,7 @@ func TestWhoAskedFirstGoesAway(t *testing.T) {
 			}
 		})
 		removed, goNow := context.WithCancel(t.Context())
-		wg.Go(func() { // does not wait to the end
+		wg.Go(func() { // this request is cancelled while it waits
 			if g, err := r.auth.Authorize(removed, applicant); err == nil {
 				t.Errorf("who left: got %+v; want an error", g)
 			}
@@ -180,7 +180,7 @@ func TestWhoAskedFirstGoesAway(t *testing.T) {
 	})
 }
 
-// TestHang: an issuer that does not answer, or not to the end, costs ten seconds.
+// A fetch from a silent or very slow issuer times out after ten seconds.
 func TestHang(t *testing.T) {
 	trickle := transport(func(q *http.Request) (*http.Response, error) {
 		return &http.Response{StatusCode: 200, Header: http.Header{}, Body: io.NopCloser(&drip{ctx: q.Context()}), Request: q}, nil
@@ -212,7 +212,7 @@ func TestHang(t *testing.T) {
 						}
 					},
 				} {
-					began := time.Now() // the bubble's
+					began := time.Now() // synctest's fake clock
 					ask()
 					if took := time.Since(began); took != 10*time.Second {
 						t.Errorf("%s: took %v; want 10 s", what, took)
@@ -228,7 +228,7 @@ type transport func(*http.Request) (*http.Response, error)
 
 func (f transport) RoundTrip(q *http.Request) (*http.Response, error) { return f(q) }
 
-// drip is a body of spaces, one a second.
+// drip is a response body that yields one space a second.
 type drip struct{ ctx context.Context }
 
 func (d *drip) Read(p []byte) (int, error) {
@@ -241,7 +241,7 @@ func (d *drip) Read(p []byte) (int, error) {
 	}
 }
 
-// TestRefreshIsStopped: who stops the relay says nothing about the issuer.
+// A refresh that is cancelled at shutdown does not count as a failure of the issuer.
 func TestRefreshIsStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newFreshRig(t, offline)

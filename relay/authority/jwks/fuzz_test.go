@@ -29,13 +29,13 @@ const (
 
 var fuzzNow = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
-// noStore keeps nothing: these targets are about what is sent.
+// noStore stores nothing, because these fuzz targets test only parsing and verification.
 type noStore struct{ store.Store }
 
 func (noStore) View(context.Context, func(store.Reader) error) error { return store.ErrNotFound }
 func (noStore) Update(context.Context, func(store.Tx) error) error   { return nil }
 
-// withKeys is an authority that has these keys.
+// withKeys returns an Authority that has fetched these keys.
 func withKeys(f testing.TB, keys ...jwkstest.Key) *Authority {
 	f.Helper()
 	issuer := &jwkstest.Issuer{URL: fuzzIss}
@@ -60,8 +60,8 @@ func codesOf(checks []check) (codes []string) {
 	return codes
 }
 
-// sameAsTheLibrary fails when we take a text for a token and the library does not,
-// or reads another algorithm, key id or payload in it.
+// sameAsTheLibrary fails the test if readToken accepts a non-canonical encoding, or if the
+// JWS library reads a different algorithm, key ID or payload.
 func sameAsTheLibrary(t *testing.T, s string) {
 	tok, ok := readToken(s)
 	if !ok {
@@ -71,14 +71,14 @@ func sameAsTheLibrary(t *testing.T, s string) {
 		t.Fatalf("token %q has another spelling", s)
 	}
 	if tok.header.extended || len(tok.sig) == 0 || !tok.header.alg.valid || !tok.header.kid.valid {
-		return // refused after this, whatever the library thinks
+		return // later checks reject this token anyway
 	}
 	if _, taken := verifiers[tok.header.alg.value]; !taken {
 		return
 	}
 	msg, err := jws.ParseString(s)
 	if err != nil {
-		return // it reads more of a header than we do
+		return // the library parses more header fields than readToken
 	}
 	got := msg.Signatures()[0].ProtectedHeaders()
 	if got.Algorithm().String() != tok.header.alg.value || got.KeyID() != tok.header.kid.value {
@@ -91,7 +91,7 @@ func sameAsTheLibrary(t *testing.T, s string) {
 	}
 }
 
-// tokens are good ones and some that nearly are.
+// tokens returns valid and nearly valid tokens.
 func tokens(h jwkstest.Host, keys ...jwkstest.Key) (all []string) {
 	for _, k := range keys {
 		claims := h.Claims(fuzzIss, fuzzAud, fuzzNow)
@@ -102,7 +102,7 @@ func tokens(h jwkstest.Host, keys ...jwkstest.Key) (all []string) {
 	return append(all, "", "..", "a.b.c", `{"payload":"","signatures":[]}`)
 }
 
-// FuzzToken: of all texts only those that the issuer signed get a host in.
+// Only tokens that the issuer signed admit a host.
 func FuzzToken(f *testing.F) {
 	host := jwkstest.NewHost()
 	ed, es := jwkstest.NewKey("EdDSA", "ed-1"), jwkstest.NewKey("ES256", "es-1")
@@ -127,7 +127,7 @@ func FuzzToken(f *testing.F) {
 	})
 }
 
-// FuzzDenyToken signs any claims: what is then taken names somebody in each entry.
+// Whatever claims are signed, every entry of an accepted list names a host or a client.
 func FuzzDenyToken(f *testing.F) {
 	ed := jwkstest.NewKey("EdDSA", "ed-1")
 	a := withKeys(f, ed)
@@ -221,8 +221,8 @@ func FuzzMetadata(f *testing.F) {
 	})
 }
 
-// FuzzProof has a good token in a proof that is anything, and any certificate that
-// the host signs.
+// FuzzProof tries arbitrary proofs, and arbitrary certificates signed by the host, with a
+// valid token.
 func FuzzProof(f *testing.F) {
 	host := jwkstest.NewHost()
 	ed := jwkstest.NewKey("EdDSA", "ed-1")
@@ -265,8 +265,8 @@ func FuzzProof(f *testing.F) {
 	})
 }
 
-// FuzzKeySet: what is read is saved and read again as the same keys, and the
-// library knows each of them.
+// Parsed keys are unchanged after they are saved and parsed again, and the JWS library
+// accepts each of them.
 func FuzzKeySet(f *testing.F) {
 	ed, es := jwkstest.NewKey("EdDSA", "ed-1"), jwkstest.NewKey("ES256", "es-1")
 	f.Add(jwkstest.Set(ed, es))
@@ -313,7 +313,7 @@ func FuzzKeySet(f *testing.F) {
 	})
 }
 
-// TestOwnTransport: the environment has no say in who is asked.
+// The default transport uses the proxy variables and disables compression.
 func TestOwnTransport(t *testing.T) {
 	if tr, ok := newFetcher(nil).client.Transport.(*http.Transport); !ok || tr.Proxy == nil || !tr.DisableCompression {
 		t.Errorf("got transport %+v; want one that uses the proxy variables and no compression", tr)

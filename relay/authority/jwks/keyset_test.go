@@ -28,17 +28,17 @@ const (
 	logFetch   = "fetching the key set for a token"
 )
 
-// answerText makes the issuer answer for its key set with a text.
+// answerText returns a handler that serves body as JSON.
 func answerText(body string) http.Handler {
 	return jwkstest.Text("application/json", []byte(body))
 }
 
-// setOf is a key set of JWKs as they are written.
+// setOf returns a handler that serves the given JWKs as a key set.
 func setOf(keys ...any) http.Handler {
 	return answerText(string(jwkstest.Marshal(obj{"keys": keys})))
 }
 
-// but is a JWK with other members; nil takes one away.
+// but returns the JWK of k with change applied. A nil value removes a member.
 func but(k jwkstest.Key, change obj) obj {
 	j := k.JWK()
 	for name, v := range change {
@@ -50,8 +50,8 @@ func but(k jwkstest.Key, change obj) obj {
 	return j
 }
 
-// TestBadSets: whatever is wrong with an answer, the set from before stays, the
-// operator is told once, and the next good answer ends it.
+// After any invalid response, the previous key set stays in use and the error is logged
+// once. The next valid response clears the error.
 func TestBadSets(t *testing.T) {
 	ed, es := jwkstest.NewKey("EdDSA", "new-ed"), jwkstest.NewKey("ES256", "new-es")
 	good := string(jwkstest.Set(ed, es))
@@ -220,7 +220,7 @@ func TestKidChangesItsKey(t *testing.T) {
 	r.wants("a key of another kind under the kid", other, "")
 }
 
-// row is what the store has of the key set.
+// row returns the saved key set from the store.
 func (r *rig) row() (row []byte) {
 	r.t.Helper()
 	err := r.store.View(context.Background(), func(v store.Reader) (err error) {
@@ -274,7 +274,7 @@ func TestSavedSet(t *testing.T) {
 	r.logs.lines(t)
 }
 
-// readOnly is a store that takes nothing.
+// readOnly is a store whose writes fail.
 type readOnly struct{ store.Store }
 
 func (readOnly) Update(context.Context, func(store.Tx) error) error { return store.ErrFull }
@@ -321,8 +321,7 @@ func TestOptionsRefused(t *testing.T) {
 	}
 }
 
-// TestUnavailable: a token that cannot be judged is an error with the code, not a
-// refusal of the token.
+// Without usable keys, verification returns an Unavailable error instead of rejecting the token.
 func TestUnavailable(t *testing.T) {
 	r := newRig(t)
 	r.issuer.Serve(jwkstest.Status(500))

@@ -8,8 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 )
 
-// TestIssuerDownForAnHour runs the job every ten minutes while the issuer is down,
-// and restarts the relay in the middle of it.
+// Cached keys work for an hour of issuer downtime, including across a restart, and then
+// stop working.
 func TestIssuerDownForAnHour(t *testing.T) {
 	r := newFreshRig(t)
 	r.issuer.Serve(jwkstest.Status(502))
@@ -78,13 +78,13 @@ func TestClockSetBack(t *testing.T) {
 			r.wants("after it", r.ed, c.want)
 			asked := r.issuer.Fetches()
 			r.wants("again", r.ed, c.want)
-			r.fetched("again", asked) // the minute counts from the clock of now
+			r.fetched("again", asked) // the rate limit follows the new clock
 		})
 	}
 }
 
-// TestMinuteIsShared: enrolments and deny lists have one minute between them, and
-// a fetch that failed used it up, too. The job has a pace of its own.
+// Enrolments and deny lists share the limit of one fetch a minute, and failed fetches
+// count. Scheduled refreshes are exempt.
 func TestMinuteIsShared(t *testing.T) {
 	r := newFreshRig(t)
 	next := jwkstest.NewKey("EdDSA", "ed-2")

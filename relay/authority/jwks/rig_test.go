@@ -28,14 +28,14 @@ const (
 
 var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
-// clock is a time that only tests move.
+// clock is a manual clock.
 type clock struct{ ms atomic.Int64 }
 
 func (c *clock) Now() time.Time       { return time.UnixMilli(c.ms.Load()).UTC() }
 func (c *clock) Set(at time.Time)     { c.ms.Store(at.UnixMilli()) }
 func (c *clock) Add(by time.Duration) { c.ms.Add(by.Milliseconds()) }
 
-// logs keeps the log, in JSON.
+// logs collects JSON log lines.
 type logs struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -47,7 +47,7 @@ func (l *logs) Write(p []byte) (int, error) {
 	return l.buf.Write(p)
 }
 
-// lines are the messages so far; each line must be whole JSON.
+// lines returns the messages logged so far. It fails the test if a line is not valid JSON.
 func (l *logs) lines(t testing.TB) (msgs []string) {
 	t.Helper()
 	l.mu.Lock()
@@ -62,7 +62,7 @@ func (l *logs) lines(t testing.TB) (msgs []string) {
 	return msgs
 }
 
-// count is how often a message was logged.
+// count returns how often msg was logged.
 func (l *logs) count(t testing.TB, msg string) (n int) {
 	t.Helper()
 	for _, m := range l.lines(t) {
@@ -73,7 +73,7 @@ func (l *logs) count(t testing.TB, msg string) (n int) {
 	return n
 }
 
-// rig is an authority with its store and clock, and the issuer it believes.
+// rig is an Authority with its store, its clock and a mock issuer.
 type rig struct {
 	t      testing.TB
 	clock  *clock
@@ -86,12 +86,12 @@ type rig struct {
 	logs   *logs
 	auth   *jwks.Authority
 	trip   http.RoundTripper
-	wrap   func(store.Store) store.Store // what the authority sees of the store
+	wrap   func(store.Store) store.Store // wraps the store that the Authority uses
 
 	discover bool
 }
 
-// offline has the issuer answer without a network: for synctest bubbles.
+// offline serves the issuer without a network, for use with synctest.
 func offline(r *rig) {
 	r.issuer = &jwkstest.Issuer{URL: "https://accounts.example.test"}
 	r.issuer.Publish(r.ed, r.es)
@@ -121,7 +121,7 @@ func newRig(t testing.TB, change ...func(*rig)) *rig {
 	return r
 }
 
-// newFreshRig has fetched the keys.
+// newFreshRig returns a rig that has already fetched the keys.
 func newFreshRig(t testing.TB, change ...func(*rig)) *rig {
 	t.Helper()
 	r := newRig(t, change...)
@@ -174,7 +174,7 @@ func (r *rig) refresh() {
 	}
 }
 
-// refreshFails refreshes and answers what State then says of it.
+// refreshFails requires a refresh to fail, and returns the error that State reports.
 func (r *rig) refreshFails() string {
 	r.t.Helper()
 	if detail, err := r.auth.Refresh(context.Background()); err == nil {
@@ -183,10 +183,10 @@ func (r *rig) refreshFails() string {
 	return r.auth.State().Trouble
 }
 
-// claims are those of a good token for the rig's host, now.
+// claims returns the claims of a valid token for the rig's host.
 func (r *rig) claims() jwkstest.JSON { return r.host.Claims(r.issuer.URL, aud, r.clock.Now()) }
 
-// proof is the host's proof with a token.
+// proof returns the host's enrolment proof for a token.
 func (r *rig) proof(token string) json.RawMessage {
 	return r.host.Proof(token, aud, challenge, r.clock.Now())
 }
@@ -195,7 +195,7 @@ func (r *rig) applicant(proof json.RawMessage) relay.Applicant {
 	return relay.Applicant{Name: "alpha", Key: r.host.Key.Public(), Challenge: challenge, Proof: proof}
 }
 
-// code is what an applicant is told: "" when it may enrol.
+// code returns the refusal code for an applicant, or "" if it may enrol.
 func (r *rig) code(applicant relay.Applicant) string {
 	r.t.Helper()
 	g, err := r.auth.Authorize(context.Background(), applicant)
@@ -205,13 +205,13 @@ func (r *rig) code(applicant relay.Applicant) string {
 	return g.Code
 }
 
-// with is what a good host with a token of this key is told.
+// with returns the refusal code for a valid host whose token k signed.
 func (r *rig) with(k jwkstest.Key) string {
 	r.t.Helper()
 	return r.code(r.applicant(r.proof(k.Sign(nil, r.claims()))))
 }
 
-// wants fails unless a host with a token of this key is told so.
+// wants fails the test unless a token signed by k gets the refusal code want.
 func (r *rig) wants(what string, k jwkstest.Key, want string) {
 	r.t.Helper()
 	if got := r.with(k); got != want {
@@ -219,7 +219,7 @@ func (r *rig) wants(what string, k jwkstest.Key, want string) {
 	}
 }
 
-// fetched fails unless the key set was fetched so often.
+// fetched fails the test unless the key set was fetched want times.
 func (r *rig) fetched(what string, want int) {
 	r.t.Helper()
 	if got := r.issuer.Fetches(); got != want {

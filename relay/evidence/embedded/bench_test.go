@@ -12,9 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// BenchmarkPushEvidence pushes items of 3 KiB to a relay without evidence and to one
-// with it. They take turns, so that whatever else the machine does meets both alike,
-// and the ratio is of one run.
+// BenchmarkPushEvidence compares pushes of 3 KiB items with and without evidence. The two
+// relays alternate, so that other load on the machine affects both equally.
 func BenchmarkPushEvidence(b *testing.B) {
 	for _, batch := range []int{1, 100} {
 		b.Run(fmt.Sprintf("%d items", batch), func(b *testing.B) {
@@ -34,7 +33,7 @@ func BenchmarkPushEvidence(b *testing.B) {
 			body, n := strings.Repeat("x", 900), 0
 			for b.Loop() {
 				for i := range sides {
-					s := sides[(i+n)%2] // neither is always the first
+					s := sides[(i+n)%2] // alternate which goes first
 					items := make([]wire.PushItem, batch)
 					for i := range items {
 						items[i] = mail(s.from, s.to, body)

@@ -31,7 +31,7 @@ func TestContract(t *testing.T) {
 				return opened, opened, nil
 			},
 			Count: func(ctx context.Context) (map[evidence.State]int64, error) {
-				if err := opened.store.Check(ctx); err != nil { // it counts them one by one
+				if err := opened.store.Check(ctx); err != nil { // Check verifies the counters against the rows
 					return nil, err
 				}
 				c, err := opened.Counts(ctx)
@@ -50,7 +50,7 @@ func newKey(t testing.TB) wire.PublicKey {
 	return k.Public()
 }
 
-// ownStore is an outbox with a store that is closed with it, and the hosts in it.
+// ownStore is an outbox that closes its store. Its sessions are enrolled hosts.
 type ownStore struct {
 	*embedded.Outbox
 	store *sqlite.Store
@@ -67,7 +67,7 @@ func (o ownStore) Begin(ctx context.Context, _ uuid.UUID) (evidence.Fence, error
 	})
 }
 
-// Renew leaves a host as it is: it has one version for ever.
+// Renew does nothing, because a host's session is always at version 1.
 func (o ownStore) Renew(_ context.Context, _ uuid.UUID, f evidence.Fence) (evidence.Fence, error) {
 	return f, nil
 }

@@ -21,7 +21,7 @@ import (
 
 func withEvidence(o *relay.Options) { o.Observers = []relay.Observer{embedded.Producer{}} }
 
-// taken claims all that was written since the last time.
+// taken claims and returns the events written since the last call.
 func (r *rig) taken() []evidence.Row {
 	r.Helper()
 	rows, err := embedded.New(r.store).Claim(r.Context(), 1000, time.Now())
@@ -39,8 +39,8 @@ func (r *rig) taken() []evidence.Row {
 	return rows
 }
 
-// Each effect is an event about whom it concerns, fenced by the host while that lives,
-// and by the relay where it is about an end.
+// Each effect produces an event. Events about a live host's mail are fenced by that host,
+// and all others by the relay.
 func TestEffects(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
@@ -69,7 +69,7 @@ func TestEffects(t *testing.T) {
 				seqs = append(seqs, it.Seq)
 			}
 			_, err = r.relay.Ack(t.Context(), caller(bob), page.Epoch, float64(seqs[0]))
-			if err == nil { // nothing goes with the second one
+			if err == nil { // a repeated ack removes nothing, so it has no event
 				_, err = r.relay.Ack(t.Context(), caller(bob), page.Epoch, float64(seqs[0]))
 			}
 			return err
@@ -118,7 +118,7 @@ func TestEffects(t *testing.T) {
 	}
 }
 
-// What an effect writes is stored if and only if the effect is.
+// An event is stored if and only if its effect is.
 func TestUndoneWithItsEffect(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withEvidence)
@@ -148,7 +148,7 @@ func TestOrganization(t *testing.T) {
 	}
 }
 
-// Whatever a host calls itself or its items, the payload is canonical and whole.
+// The payload is canonical JSON for any host name and item ID.
 func FuzzPayload(f *testing.F) {
 	for _, s := range []string{"", "plain", `"quoted\"`, "é 😀", "\x00\x1f\x7f\u2028", "a\xffb", "</script>&"} {
 		f.Add(s, s)
@@ -166,7 +166,7 @@ func FuzzPayload(f *testing.F) {
 	})
 }
 
-// onlyEvents is a transaction on a store of no hosts.
+// onlyEvents is a transaction that has no hosts and records the added event.
 type onlyEvents struct {
 	store.Tx
 	added *store.Evidence

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// away is a sink that does not answer while down is set.
+// away is a sink that is not ready while down is set.
 type away struct {
 	evidence.Sink
 	down error
@@ -22,8 +22,7 @@ type away struct {
 
 func (a *away) Ready(ctx context.Context) error { return errors.Join(a.down, a.Sink.Ready(ctx)) }
 
-// What a relay did comes to the sink once its host is still there; a pass is due only
-// while there is something to do.
+// The relay's events reach the sink, and a pass is due only while there is work.
 func TestProject(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
@@ -96,7 +95,7 @@ func TestProject(t *testing.T) {
 	}
 	eve := r.enrol("eve")
 	r.push(ann, mail(ann, eve, "four"))
-	if _, err := outbox.Claim(t.Context(), 10, now); err != nil { // by a relay that then died
+	if _, err := outbox.Claim(t.Context(), 10, now); err != nil { // as if by a relay that then crashed
 		t.Fatal(err)
 	}
 	now = now.Add(2 * time.Minute)

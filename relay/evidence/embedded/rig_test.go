@@ -69,7 +69,7 @@ func (r *rig) enrol(name string) *wiretest.Host {
 	return h
 }
 
-// caller is a host as its verified request has it.
+// caller returns the relay.Caller of an authenticated request from h.
 func caller(h *wiretest.Host) (c relay.Caller) {
 	c.Key, c.Name = h.Pub(), h.Name
 	return c
@@ -80,7 +80,7 @@ func mail(from, to *wiretest.Host, body string) wire.PushItem {
 	return wire.PushItem{ID: id, IDOK: true, Kind: wire.KindEnvelope, TargetsOK: true, Targets: []wire.PushTarget{{Key: to.Pub(), KeyOK: true, Wire: w, WireOK: true}}}
 }
 
-// push pushes items, which are accepted.
+// push pushes items and fails the test unless all are accepted.
 func (r *rig) push(from *wiretest.Host, items ...wire.PushItem) {
 	r.Helper()
 	results, err := r.relay.Push(r.Context(), caller(from), items)

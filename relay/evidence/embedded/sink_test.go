@@ -13,14 +13,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// tray is a sink in memory, which does what it is told to.
+// tray is an in-memory sink with hooks for failures.
 type tray struct {
 	ready func(ctx context.Context) error // may be nil
 	write func(ctx context.Context) error // may be nil
 
 	taken int
-	old   int       // events that it can forget
-	until time.Time // those before that
+	old   int       // the number of events that Prune can remove
+	until time.Time // the cutoff passed to Prune
 }
 
 func (s *tray) Write(ctx context.Context, events []evidence.Event) (map[int]error, error) {
@@ -50,7 +50,7 @@ func (s *tray) Ready(ctx context.Context) error {
 func (s *tray) Bury(context.Context, []evidence.Event) error { return nil }
 func (s *tray) Close() error                                 { return nil }
 
-// cramped is a store whose disk may be nearly full.
+// cramped is a store that reports a nearly full disk while low is set.
 type cramped struct {
 	*sqlite.Store
 	low bool
@@ -62,7 +62,7 @@ func (c *cramped) Size(ctx context.Context) (store.Size, error) {
 	return z, err
 }
 
-// desk is a relay with evidence, its projector into a tray, and a clock for both.
+// desk is a relay that records evidence, with a projector, an in-memory sink and a shared clock.
 type desk struct {
 	*rig
 	*embedded.Projector
@@ -85,7 +85,7 @@ func newDesk(t *testing.T, change ...func(o *embedded.Options)) *desk {
 	return d
 }
 
-// mails has so many items pushed, of each of which there is an event.
+// mails pushes n items, each of which produces an event.
 func (d *desk) mails(n int) {
 	d.Helper()
 	from, to := d.enrol("from"), d.enrol("to")
@@ -94,7 +94,7 @@ func (d *desk) mails(n int) {
 	}
 }
 
-// wantStanding compares where the events stand, and whether a pass is due.
+// wantStanding checks the number of events in each state and whether a pass is due.
 func (d *desk) wantStanding(when string, due bool, want map[string]int64) {
 	d.Helper()
 	if err := d.store.View(d.Context(), func(r store.Reader) error {
@@ -114,8 +114,8 @@ func (d *desk) wantStanding(when string, due bool, want map[string]int64) {
 	}
 }
 
-// A sink that says it is ready and takes nothing, as one on a full disk does, costs no
-// event its attempts.
+// A sink that is ready but fails every write, as on a full disk, does not use up any
+// event's attempts.
 func TestSinkThatTakesNothing(t *testing.T) {
 	t.Parallel()
 	d := newDesk(t)
@@ -135,8 +135,8 @@ func TestSinkThatTakesNothing(t *testing.T) {
 	}
 }
 
-// What was claimed, failed or waits by a clock that was a month ahead is projected once
-// that is set right.
+// Events that were claimed or postponed while the clock was a month ahead are projected
+// once it is corrected.
 func TestProjectAfterTheClockWasSetBack(t *testing.T) {
 	t.Parallel()
 	d := newDesk(t)
@@ -146,7 +146,7 @@ func TestProjectAfterTheClockWasSetBack(t *testing.T) {
 		t.Error("got nil; want the sink's error")
 	}
 	d.now = d.now.Add(time.Minute)
-	if _, err := embedded.New(d.store).Claim(t.Context(), 1, d.now); err != nil { // by a relay that then died
+	if _, err := embedded.New(d.store).Claim(t.Context(), 1, d.now); err != nil { // as if by a relay that then crashed
 		t.Fatal(err)
 	}
 	d.tray.write = nil
@@ -158,7 +158,7 @@ func TestProjectAfterTheClockWasSetBack(t *testing.T) {
 	d.wantStanding("projected", false, map[string]int64{store.EvidenceDelivered: 2})
 }
 
-// The batch at hand ends when the relay is told to.
+// The current batch finishes when the relay shuts down.
 func TestStopLetsTheBatchEnd(t *testing.T) {
 	t.Parallel()
 	d := newDesk(t)
@@ -171,7 +171,8 @@ func TestStopLetsTheBatchEnd(t *testing.T) {
 	d.wantStanding("stopped", false, map[string]int64{store.EvidenceDelivered: 3})
 }
 
-// A sink that says nothing when it is opened, or asked, holds no pass for long.
+// Opening the sink and checking its readiness have a timeout, so a hanging sink cannot
+// block a pass.
 func TestSinkHasToAnswer(t *testing.T) {
 	t.Parallel()
 	for _, asked := range []string{"open", "ready"} {
@@ -199,7 +200,7 @@ func TestSinkHasToAnswer(t *testing.T) {
 	}
 }
 
-// While the store is low on room nothing is written beside it, and old events go.
+// While disk space is low, a sink in the store's folder gets no new events but is still pruned.
 func TestLittleRoom(t *testing.T) {
 	t.Parallel()
 	for _, inside := range []bool{true, false} {
@@ -221,7 +222,7 @@ func TestLittleRoom(t *testing.T) {
 	}
 }
 
-// A sink that can forget does so in each pass.
+// Each pass prunes a sink that supports it, unless Keep is 0.
 func TestForget(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
-// BenchmarkClaim takes 32 events where few and where many wait. Both cost the same.
+// BenchmarkClaim claims 32 events from a small and a large outbox. The cost should be the same.
 func BenchmarkClaim(b *testing.B) {
 	for _, waiting := range []int{1_000, 1_000_000} {
 		b.Run(fmt.Sprintf("%d waiting", waiting), func(b *testing.B) {
@@ -32,7 +32,7 @@ func BenchmarkClaim(b *testing.B) {
 					b.Fatalf("got %d, %v; want 32", len(rows), err)
 				}
 				b.StopTimer()
-				now = now.Add(time.Millisecond) // they go behind the others
+				now = now.Add(time.Millisecond) // requeue them behind the others
 				var back []evidence.Outcome
 				for _, r := range rows {
 					back = append(back, evidence.Outcome{ID: r.ID, Attempts: r.Attempts, ClaimedAt: r.ClaimedAt, State: evidence.Failed, AvailableAt: now})

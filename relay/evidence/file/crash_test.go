@@ -38,8 +38,8 @@ func event(n int) evidence.Event {
 	}
 }
 
-// workForEver puts, claims and finishes until it is killed. It prints a line for each
-// event once that was answered nil, and only then.
+// workForEver puts, claims and finishes events until it is killed. It prints a line for an
+// event only after the call has returned nil.
 func workForEver(path string) error {
 	ctx := context.Background()
 	o, err := Open(ctx, path)
@@ -89,9 +89,8 @@ func workForEver(path string) error {
 	return <-failed
 }
 
-// TestCrashKill kills one of two processes that work on one file, again and again:
-// nothing that either was told is lost, and the other goes on. MBX_TORTURE_ROUNDS
-// says how often.
+// Two processes share one file and are killed repeatedly. No change that either reported as
+// successful may be lost. MBX_TORTURE_ROUNDS sets the number of rounds.
 func TestCrashKill(t *testing.T) {
 	t.Parallel()
 	rounds := 3
@@ -99,7 +98,7 @@ func TestCrashKill(t *testing.T) {
 		rounds = n
 	}
 	path := filepath.Join(t.TempDir(), "evidence.db")
-	told := map[string]string{} // the last word about an event, by its id
+	told := map[string]string{} // the furthest step reported, by event ID
 	for round := range rounds {
 		var mu sync.Mutex
 		var both sync.WaitGroup
@@ -111,7 +110,7 @@ func TestCrashKill(t *testing.T) {
 				defer mu.Unlock()
 				for _, line := range lines {
 					f := strings.Fields(line)
-					if len(f) != 3 { // cut off by the kill: not said
+					if len(f) != 3 { // the kill truncated this line
 						continue
 					}
 					if rank[f[0]] > rank[told[f[1]]] {
@@ -129,10 +128,10 @@ func TestCrashKill(t *testing.T) {
 	t.Logf("%d rounds, %d events", rounds, len(told))
 }
 
-// rank orders what can be told of an event: two processes say it side by side.
+// rank orders an event's steps, which the two processes may report out of order.
 var rank = map[string]int{"put": 1, "claim": 2, "deliver": 3}
 
-// killedAfter is all that a child said, which is killed once it has said n lines.
+// killedAfter runs a child, kills it after n lines and returns all of its output.
 func killedAfter(t *testing.T, path string, n int) (lines []string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -148,9 +147,9 @@ func killedAfter(t *testing.T, path string, n int) (lines []string) {
 		t.Error(err)
 		return nil
 	}
-	for sc := bufio.NewScanner(out); sc.Scan(); { // to its end: what was said before the kill counts
+	for sc := bufio.NewScanner(out); sc.Scan(); { // read to the end, because every line printed before the kill counts
 		if lines = append(lines, sc.Text()); len(lines) == n {
-			if err := child.Process.Kill(); err != nil { // SIGKILL: no defers, no Close
+			if err := child.Process.Kill(); err != nil { // SIGKILL, so no deferred call runs
 				t.Error(err)
 			}
 		}
@@ -162,8 +161,8 @@ func killedAfter(t *testing.T, path string, n int) (lines []string) {
 	return lines
 }
 
-// verifyCrashed opens what killed processes left: what they were told stands there,
-// or what came after it, and the file agrees with itself.
+// verifyCrashed checks that each event has reached at least its reported step, and that the
+// file is consistent.
 func verifyCrashed(t *testing.T, path string, told map[string]string) {
 	t.Helper()
 	ctx := t.Context()

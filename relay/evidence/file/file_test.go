@@ -40,7 +40,7 @@ func TestContract(t *testing.T) {
 	})
 }
 
-// countAll counts every event.
+// countAll counts the events in each state by scanning the table.
 func countAll(ctx context.Context, o *Outbox) (map[evidence.State]int64, error) {
 	rows, err := o.db.QueryContext(ctx, "SELECT state, count(*) FROM outbox GROUP BY state")
 	if err != nil {
@@ -73,7 +73,7 @@ func open(t testing.TB, path string) *Outbox {
 	return o
 }
 
-// Of many that open a file at once one makes it, and all write to it.
+// Concurrent calls of Open on a new file all succeed, and all can write.
 func TestManyOpenANewFile(t *testing.T) {
 	t.Parallel()
 	for range 5 {
@@ -167,7 +167,7 @@ func TestOpenLooksWhoseFileItIs(t *testing.T) {
 	}
 }
 
-// What a relay does again and again is one step along an index, and sorts nothing.
+// Every frequent query uses an index and needs no sort.
 func TestQueriesScanNothing(t *testing.T) {
 	t.Parallel()
 	o := open(t, filepath.Join(t.TempDir(), "evidence.db"))

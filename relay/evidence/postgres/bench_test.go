@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// BenchmarkClaim takes 32 events where few and where many wait. Both cost the same.
+// BenchmarkClaim claims 32 events from a small and a large outbox. The cost should be the same.
 func BenchmarkClaim(b *testing.B) {
 	for _, waiting := range []int{1_000, 1_000_000} {
 		b.Run(fmt.Sprintf("%d waiting", waiting), func(b *testing.B) {
@@ -28,7 +28,7 @@ func BenchmarkClaim(b *testing.B) {
 					b.Fatalf("got %d, %v; want 32", len(rows), err)
 				}
 				b.StopTimer()
-				now = now.Add(time.Millisecond) // they go behind the others
+				now = now.Add(time.Millisecond) // requeue them behind the others
 				var back []evidence.Outcome
 				for _, r := range rows {
 					back = append(back, evidence.Outcome{ID: r.ID, Attempts: r.Attempts, ClaimedAt: r.ClaimedAt, State: evidence.Failed, AvailableAt: now})
@@ -42,7 +42,7 @@ func BenchmarkClaim(b *testing.B) {
 	}
 }
 
-// BenchmarkWrite is what an event adds to a transaction that has something else to do.
+// BenchmarkWrite measures the cost of adding events to an application's transaction.
 func BenchmarkWrite(b *testing.B) {
 	d := migrated(b)
 	d.server.Exec(b, d.admin, "CREATE TABLE IF NOT EXISTS runs (id int); GRANT ALL ON runs TO ibex_app")

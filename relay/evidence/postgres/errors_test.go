@@ -13,12 +13,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
 )
 
-// Whatever is wrong with a DSN, no error repeats a part of it.
+// No error about a bad DSN repeats any part of it.
 func TestErrorsKeepTheDSN(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
 	good := d.login(t, RelayRole)
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and says nothing
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never responds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestErrorsKeepTheDSN(t *testing.T) {
 	}
 }
 
-// Nor does an error repeat what is in an event.
+// No error repeats an event's content.
 func TestErrorsKeepTheEvent(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
 )
 
-// An application commits a run, and with it the event that says so.
+// An application commits a run and its event in one transaction.
 func ExampleWrite() {
 	type run struct {
 		ID, Session string

@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
 )
 
-// On a server that knows none of the roles yet, several migrate two databases at once, as
-// an admin who is no superuser.
+// Concurrent migrations of two databases succeed on a server that has none of the roles
+// yet, without a superuser.
 func TestMigrateAtOnce(t *testing.T) {
 	t.Parallel()
 	s := postgrestest.Start(t)
@@ -66,7 +66,7 @@ func TestMigrateAtOnce(t *testing.T) {
 		t.Errorf("migrate as %s: got %v; want who may", nobody, err)
 	}
 
-	// Who could act as both would be no producer any more.
+	// Open refuses a database in which producers can act as the relay.
 	s.Exec(t, databases[0].admin, fmt.Sprintf("GRANT %s TO %s", RelayRole, AppRole))
 	if _, err := Open(t.Context(), databases[0].login(t, RelayRole)); err == nil || !strings.Contains(err.Error(), "REVOKE "+RelayRole) {
 		t.Errorf("open where producers may act as relays: got %v; want what to revoke", err)
@@ -123,8 +123,8 @@ func TestMigrateKeepsAnotherSchemaNamedEvidence(t *testing.T) {
 	}
 }
 
-// Whatever isolation a database has by default, several migrate it at once, and relays and
-// producers see what others have just committed.
+// Under any default isolation level, concurrent migrations succeed, and relays and
+// producers use read committed.
 func TestIsolationOfTheDatabase(t *testing.T) {
 	t.Parallel()
 	s := postgrestest.Shared(t)
@@ -150,7 +150,7 @@ func TestIsolationOfTheDatabase(t *testing.T) {
 
 func TestOpenWantsTheSchema(t *testing.T) {
 	t.Parallel()
-	d := migrated(t) // so that there are roles
+	d := migrated(t) // creates the roles
 	name, dsn := d.server.Database(t)
 	none := database{d.server, name, dsn}
 	wants := func(what string) {
@@ -167,7 +167,7 @@ func TestOpenWantsTheSchema(t *testing.T) {
 	wants("an older outbox")
 }
 
-// The types that SQL may write are those of the program that migrated.
+// Migrate registers the event types that SQL producers may write.
 func TestMigrateTellsTheTypes(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)

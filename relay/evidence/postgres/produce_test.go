@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// An event is there if and only if what it is about is.
+// An event is stored if and only if the caller's transaction commits.
 func TestWriteIsTheCallersTransaction(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
@@ -36,7 +36,7 @@ func TestWriteIsTheCallersTransaction(t *testing.T) {
 		undo    bool
 		written int
 		code    string
-		stored  int64 // events and runs at the end
+		stored  int64 // the number of events, and of runs, afterwards
 	}{
 		{"rolled back", org, []evidence.Event{e}, true, 1, "", 0},
 		{"no organization", uuid.Nil, []evidence.Event{e}, false, 0, evidence.CodeBadEvent, 0},
@@ -106,7 +106,7 @@ func TestPutSplitsLargeBatches(t *testing.T) {
 	}
 }
 
-// What Go refuses before it asks the database, the database refuses from everybody.
+// The SQL functions reject the same events as evidence.Check.
 func TestSQLRefuses(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
@@ -127,7 +127,7 @@ func TestSQLRefuses(t *testing.T) {
 		"resource_id": "'s'", "resource_version": "1"}
 	for _, tt := range []struct{ name, value, code string }{
 		{"event_id", "gen_random_uuid()", ""},
-		{"payload_sha256", "'015abd7f5cc57a2dd94b7590f04ad8084273905ee33ec5cebeae62276a97f862'", ""}, // of {"a":1}
+		{"payload_sha256", "'015abd7f5cc57a2dd94b7590f04ad8084273905ee33ec5cebeae62276a97f862'", ""}, // the digest of {"a":1}
 		{"payload_sha256", "repeat('0', 64)", evidence.CodeBadDigest},
 		{"event_id", "NULL", evidence.CodeBadEvent},
 		{"event_id", "'00000000-0000-0000-0000-000000000000'", evidence.CodeBadEvent},
@@ -189,7 +189,7 @@ func TestSQLRefuses(t *testing.T) {
 	}
 }
 
-// The canonical form that SQL makes is that of RFC 8785, as Go makes it.
+// SQL and Go produce the same RFC 8785 canonical form.
 func TestCanonicalForm(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
@@ -249,7 +249,7 @@ func TestCanonicalForm(t *testing.T) {
 	}
 }
 
-// What JSON can say and jsonb cannot is refused as a payload.
+// A payload that is valid JSON but that jsonb cannot store is rejected as a bad payload.
 func TestPayloadThatCannotBeStored(t *testing.T) {
 	t.Parallel()
 	e := event(0)

@@ -15,12 +15,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 )
 
-// counting is a sink that counts how often it is given each event.
+// counting is a sink that counts how often it receives each event.
 type counting struct {
 	mu   sync.Mutex
 	seen map[uuid.UUID]int
-	all  int           // how many there are to come
-	done chan struct{} // closed when each was there
+	all  int           // the number of distinct events expected
+	done chan struct{} // closed when all have arrived
 }
 
 func newCounting(all int) *counting {
@@ -44,7 +44,7 @@ func (s *counting) Bury(context.Context, []evidence.Event) error {
 func (s *counting) Ready(context.Context) error { return nil }
 func (s *counting) Close() error                { return nil }
 
-// relays runs some on connections of their own until stop is called.
+// relays runs n relays, each with its own connections, until stop is called.
 func relays(t *testing.T, d database, n int, sink evidence.Sink) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
@@ -71,7 +71,7 @@ func wait(t *testing.T, sink *counting) {
 	}
 }
 
-// Three relays share the work: none waits for another, and no event is anybody's twice.
+// Three concurrent relays deliver every event exactly once.
 func TestThreeRelaysShareTheWork(t *testing.T) {
 	t.Parallel()
 	const n = 2000
@@ -99,8 +99,8 @@ func TestThreeRelaysShareTheWork(t *testing.T) {
 	}
 }
 
-// The server is killed twice while producers and relays are at work. What a producer was
-// told is written reaches the sink; what was claimed at that moment is recovered.
+// The server is killed twice under load. Every acknowledged event reaches the sink, and
+// interrupted claims are recovered.
 func TestCrashOfTheServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")
@@ -123,7 +123,7 @@ func TestCrashOfTheServer(t *testing.T) {
 		if i == n/3 || i == 2*n/3 {
 			s.Kill(t)
 		}
-		for { // an outcome that is not known is asked for again: the id makes it one event
+		for { // retry after an unknown outcome; the event ID prevents duplicates
 			if _, err := p.Put(t.Context(), []evidence.Event{e}); err == nil {
 				break
 			}
@@ -132,7 +132,7 @@ func TestCrashOfTheServer(t *testing.T) {
 			}
 		}
 	}
-	// Claims that were cut off wait for somebody to find them stale.
+	// Recover the claims that the kills interrupted.
 	o := d.outbox(t)
 	for found := false; !found; {
 		if _, err := o.Recover(t.Context(), time.Now().Add(-time.Second), time.Now()); err != nil {
@@ -152,8 +152,7 @@ func TestCrashOfTheServer(t *testing.T) {
 	}
 }
 
-// What a relay and its people call finds its rows along an index, also in a table that
-// the planner knows nothing of yet.
+// Every relay and operator function uses an index, even before the table has statistics.
 func TestCallsScanNothing(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)

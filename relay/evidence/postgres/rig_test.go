@@ -16,24 +16,24 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 )
 
-// secret is in every DSN of a login role, and may be in no error.
+// secret is the password of every login role. No error may contain it.
 const secret = "s3cret-of-the-dsn"
 
-// database is an outbox with nothing in it.
+// database is an empty outbox.
 type database struct {
 	server *postgrestest.Server
 	name   string
-	admin  string // the superuser's address
+	admin  string // the superuser's DSN
 }
 
-// free are databases whose test is over.
+// free holds the databases of finished tests, for reuse.
 var free struct {
 	sync.Mutex
 	list []database
 }
 
-// migrated is an outbox for one test: one that another test has left, emptied, or a new
-// one. Making a database takes longer than most tests.
+// migrated returns an empty outbox for one test. It reuses a database if it can, because
+// creating one takes longer than most tests.
 func migrated(t testing.TB) database {
 	t.Helper()
 	s := postgrestest.Shared(t)
@@ -59,7 +59,7 @@ func migrated(t testing.TB) database {
 	return d
 }
 
-// login is the address for a new login role that may act as others.
+// login creates a login role that is a member of roles, and returns its DSN.
 func (d database) login(t testing.TB, roles string) string {
 	t.Helper()
 	attributes := "NOINHERIT"
@@ -108,7 +108,7 @@ func (d database) producer(t testing.TB) *Producer {
 	return p
 }
 
-// connect is a connection of its own.
+// connect opens a connection for the rest of the test.
 func (d database) connect(t testing.TB, dsn string) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), dsn)
@@ -160,7 +160,7 @@ func TestContract(t *testing.T) {
 	})
 }
 
-// countAll counts every event.
+// countAll counts the events in each state by scanning the table.
 func (d database) countAll(ctx context.Context) (map[evidence.State]int64, error) {
 	conn, err := pgx.Connect(ctx, d.admin)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// state is the SQLSTATE of a driver's error, or "".
+// state returns the SQLSTATE of a driver error, or "".
 func state(err error) string {
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) {
@@ -22,7 +22,7 @@ func state(err error) string {
 	return ""
 }
 
-// Each role may call what it is for, and reach nothing else.
+// Each role can call its own functions and access nothing else.
 func TestRolesAreDenied(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
@@ -48,7 +48,7 @@ func TestRolesAreDenied(t *testing.T) {
 		{"anybody", "", "", nil, [][]string{tables, relay, app, {"SET ROLE ibex_evidence_relay", "SET ROLE ibex_app"}}},
 	} {
 		conn := d.connect(t, d.login(t, tt.granted))
-		try := func(statement string) error { // nothing stays of it
+		try := func(statement string) error { // always rolls back
 			return pgx.BeginFunc(t.Context(), conn, func(tx pgx.Tx) error {
 				if _, err := tx.Exec(t.Context(), "SELECT set_config('app.org_id', $1, true)", org.String()); err != nil {
 					t.Fatal(err)
@@ -81,7 +81,7 @@ func TestRolesAreDenied(t *testing.T) {
 
 var errUndo = errors.New("undo")
 
-// A login role that was not granted the role is told what is missing.
+// If the login role lacks the required role, the error names the missing grant.
 func TestOpenWantsTheRole(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
@@ -95,7 +95,7 @@ func TestOpenWantsTheRole(t *testing.T) {
 	}
 }
 
-// The functions of producers see one organization, since the tables show them no other.
+// Row-level security limits the producer functions to one organisation.
 func TestOrganizationsAreApart(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
@@ -115,7 +115,7 @@ func TestOrganizationsAreApart(t *testing.T) {
 		_, err := conn.Exec(t.Context(), statement, args...)
 		return err
 	}
-	if err := exec("SET ROLE ibex_evidence_writer"); err != nil { // what those functions run as
+	if err := exec("SET ROLE ibex_evidence_writer"); err != nil { // the role that those functions run as
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
@@ -140,14 +140,14 @@ func TestOrganizationsAreApart(t *testing.T) {
 		}
 	}
 
-	// An id that is another organization's is refused, and nothing is told of it.
+	// An event ID that another organisation has used is rejected like any other conflict.
 	theirs.OrgID = org
 	if _, err := p.Put(t.Context(), []evidence.Event{theirs}); code(err) != evidence.CodeExists {
 		t.Errorf("another organization's id: got %v; want %s", err, evidence.CodeExists)
 	}
 }
 
-// code is that of a refusal, or "".
+// code returns the code of a RefusedError, or "".
 func code(err error) string {
 	var refused *evidence.RefusedError
 	if errors.As(err, &refused) {

@@ -36,14 +36,14 @@ func as(user, dsn string) string {
 	return "http://" + user + "@" + strings.SplitAfter(dsn, "@")[1]
 }
 
-// 10,000 events that are redelivered twice, with a restart of the server in between,
-// are there once each.
+// 10,000 events are stored once each, although they are written three times and the server
+// restarts in between.
 func TestClickHouse(t *testing.T) {
 	t.Parallel()
 	server := clickhousetest.Start(t)
 	ctx := t.Context()
 	c := clickHouse(t, server.DSN("default"))
-	for range 2 { // the second finds the tables
+	for range 2 { // the second call finds the tables in place
 		if err := c.Ready(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -73,7 +73,7 @@ func TestClickHouse(t *testing.T) {
 		}
 	}
 
-	// All that an event says is there, whatever characters it is made of.
+	// Every field is stored intact, including unusual characters.
 	e := event(t, 7, "s-7")
 	e.Aggregate, e.Payload = "run \"é\" \\ 😀 \u2028", []byte(`{"text":"a\u0000b\nc","n":1e-7}`)
 	e = checked(t, e)
@@ -88,8 +88,8 @@ func TestClickHouse(t *testing.T) {
 	}
 }
 
-// What was deleted is gone from the view, and stays away when it is delivered late. A
-// later version of the same resource is another thing.
+// The view hides the events of a deleted resource, including late ones. A later version of
+// the resource is unaffected.
 func TestClickHouseBuries(t *testing.T) {
 	t.Parallel()
 	server := clickhousetest.Start(t)
@@ -109,7 +109,7 @@ func TestClickHouseBuries(t *testing.T) {
 	})
 }
 
-// What a real server says to what it does not take, and that none of it is repeated.
+// Errors from a real server are explained without repeating its message.
 func TestClickHouseRefusals(t *testing.T) {
 	t.Parallel()
 	server := clickhousetest.Start(t)
@@ -202,8 +202,8 @@ func TestClickHouseRefusesEvents(t *testing.T) {
 	}
 }
 
-// What is too large together comes in parts. What is wrong with the server is wrong with any
-// part, and is asked for once.
+// A batch that is too large is split. An error that is not about the data fails the batch
+// after one request.
 func TestClickHouseParts(t *testing.T) {
 	events := make([]evidence.Event, 32)
 	for i := range events {
@@ -217,11 +217,11 @@ func TestClickHouseParts(t *testing.T) {
 	const tooLarge = "ClickHouse returned HTTP 413: the request is too large; raise the limit of the server or its proxy"
 	tests := []struct {
 		name    string
-		limit   int64 // of a proxy
+		limit   int64 // a proxy's limit on the request size
 		status  int
 		body    string
-		refused string // the event that is too large
-		want    string // what all fail with
+		refused string // the error for the oversized event
+		want    string // the error for the whole batch
 		parts   bool
 	}{
 		{"a large limit", 10 << 20, 200, "", "", "", false},
@@ -238,7 +238,7 @@ func TestClickHouseParts(t *testing.T) {
 			server := clickhousetest.Mock(t, func(w http.ResponseWriter, r *http.Request) {
 				inserts++
 				if r.ContentLength > tt.limit {
-					w.WriteHeader(http.StatusRequestEntityTooLarge) // nothing of it is read
+					w.WriteHeader(http.StatusRequestEntityTooLarge) // without reading the body
 					return
 				}
 				body, err := io.ReadAll(r.Body)
@@ -274,8 +274,8 @@ func TestClickHouseParts(t *testing.T) {
 	}
 }
 
-// An error may come behind a 200, in the body or a header, and in the words of newer
-// versions.
+// An error is recognised in the old and the new format, and after status 200 in the body or
+// a header.
 func TestClickHouseAnswers(t *testing.T) {
 	tests := []struct {
 		name   string

@@ -18,7 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/sink/clickhousetest"
 )
 
-const crashChild = "MBX_CRASH_CHILD" // folder|sink|step to stop at|batches before
+const crashChild = "MBX_CRASH_CHILD" // folder|sink|step to stop at|number of batches before it
 
 func TestMain(m *testing.M) {
 	if v := os.Getenv(crashChild); v != "" {
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// crashSinks are the sinks on this machine.
+// crashSinks opens each local sink.
 var crashSinks = map[string]func(ctx context.Context, dir string) (evidence.Sink, error){
 	"fenced": func(ctx context.Context, dir string) (evidence.Sink, error) {
 		s, err := sink.OpenSQLite(ctx, filepath.Join(dir, "outbox.db"))
@@ -62,24 +62,24 @@ func openCrashSink(ctx context.Context, dir, name string) (evidence.Sink, error)
 
 // Steps of a batch at which a relay is killed.
 const (
-	claimed = "claimed" // and nothing more
-	written = "written" // the sink has it, nobody knows
-	marked  = "marked"  // the outbox knows, the relay was not told
+	claimed = "claimed" // the events are claimed but not written
+	written = "written" // the sink has the events, but the outbox has not recorded that
+	marked  = "marked"  // the outbox has recorded the delivery, but Finish has not returned
 )
 
 var crashSteps = []string{claimed, written, marked}
 
-// stopped is an outbox that says when a step was done, and then waits to be killed.
+// stopped is an outbox that announces a chosen step and then waits to be killed.
 type stopped struct {
 	*file.Outbox
 	at    string
-	after int // batches that go well before
+	after int // the number of batches to complete first
 }
 
 func (s *stopped) reached(step string) {
 	if step == s.at && s.after <= 0 {
 		fmt.Println(step)
-		time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
+		time.Sleep(time.Hour) // an empty select would end the process with a deadlock
 	}
 }
 
@@ -99,8 +99,7 @@ func (s *stopped) Finish(ctx context.Context, outcomes []evidence.Outcome) (int,
 	return done, err
 }
 
-// projectUntil is the child: a relay that works until it comes to a step, and waits
-// there.
+// projectUntil is the child process. It runs a relay until that reaches the chosen step.
 func projectUntil(args []string) error {
 	ctx := context.Background()
 	dir, at := args[0], args[2]
@@ -116,7 +115,7 @@ func projectUntil(args []string) error {
 	if err != nil {
 		return err
 	}
-	// The claims of the one before are recovered at once: it was killed.
+	// Recover the killed predecessor's claims at once.
 	r := evidence.New(evidence.Options{Outbox: &stopped{box, at, after}, Sink: to, BatchSize: 7, RecoverAfter: time.Nanosecond, MaxAttempts: 100})
 	for {
 		if b, err := r.Once(ctx); err != nil || b.Claimed == 0 {
@@ -125,9 +124,9 @@ func projectUntil(args []string) error {
 	}
 }
 
-// A relay is killed between claim, sink and mark, again and again: no event is lost, and
-// the sink shows each once, but for those of a session that was deleted meanwhile.
-// MBX_TORTURE_ROUNDS says how often.
+// A relay is killed repeatedly between claiming, writing and recording. The sink ends up
+// with each event once, except those of a deleted session. MBX_TORTURE_ROUNDS sets the
+// number of rounds.
 func TestCrashProjection(t *testing.T) {
 	for name := range crashSinks {
 		t.Run(name, func(t *testing.T) {
@@ -203,7 +202,7 @@ func testCrash(t *testing.T, dir, name string, shown func() []evidence.Event) {
 	}
 }
 
-// killedAt runs a relay until it says that it has come to a step, and kills it there.
+// killedAt runs a relay in a child process and kills it when it reaches step.
 func killedAt(t *testing.T, dir, name, step string, after int) {
 	t.Helper()
 	child := exec.Command(os.Args[0])
@@ -214,13 +213,14 @@ func killedAt(t *testing.T, dir, name, step string, after int) {
 	must(t, child.Start())
 	line, err := bufio.NewReader(out).ReadString('\n')
 	_ = child.Process.Kill()
-	_ = child.Wait() // killed
+	_ = child.Wait() // reports the kill
 	if err != nil || line != step+"\n" {
 		t.Fatalf("got %q, %v; want the relay to come to %s", line, err, step)
 	}
 }
 
-// everything is what a reader sees in a sink. No line of a file repeats an event.
+// everything returns the events that a reader sees in a sink. It fails the test if a JSONL
+// file repeats an event.
 func everything(t *testing.T, dir, name string) (events []evidence.Event) {
 	t.Helper()
 	if name == "jsonl" {

@@ -37,8 +37,8 @@ func write(t testing.TB, s evidence.Sink, events ...evidence.Event) {
 	}
 }
 
-// readJSONL reads files as docs/evidence.md tells readers to. again counts the lines that
-// repeat an event.
+// readJSONL reads the files in dir as docs/evidence.md describes. again counts the lines
+// that repeat an event.
 func readJSONL(t *testing.T, dir string) (events []evidence.Event, again int) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.jsonl"))
@@ -90,13 +90,12 @@ func readJSONL(t *testing.T, dir string) (events []evidence.Event, again int) {
 	return events, again
 }
 
-// Events that come again, at once, later and after restarts, are there once; what a
-// line says is the event.
+// Repeated events are written once, even across restarts, and each line matches its event.
 func TestJSONL(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "evidence.jsonl")
 	var want []evidence.Event
-	s := openJSONL(t, path, 4000) // some six lines
+	s := openJSONL(t, path, 4000) // about six lines
 	for n := range 30 {
 		e := event(t, n+1, "s")
 		want = append(want, e)
@@ -132,8 +131,8 @@ func TestJSONL(t *testing.T) {
 	}
 }
 
-// Wherever a crash has cut a file, and whatever stands there instead: what is whole
-// stays, and what is delivered anew is there once.
+// Wherever a crash truncates the file, with or without trailing zeros, complete lines
+// survive and rewritten events appear once.
 func TestJSONLTorn(t *testing.T) {
 	one, two := event(t, 1, "s"), event(t, 2, "s")
 	path := filepath.Join(t.TempDir(), "whole.jsonl")
@@ -165,8 +164,8 @@ func TestJSONLTorn(t *testing.T) {
 	}
 }
 
-// Of several lines that were on their way a crash may keep a later one and lose an earlier:
-// the torn one is dropped, the others stay, and what is delivered anew is there once.
+// A crash may damage an earlier line and keep a later one. Only the damaged line is
+// dropped, and rewritten events appear once.
 func TestJSONLTornBetween(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "evidence.jsonl")
@@ -181,7 +180,7 @@ func TestJSONLTornBetween(t *testing.T) {
 		clear(torn[from:min(from+200, len(torn))])
 		must(t, os.WriteFile(path, torn, 0o600))
 		s := openJSONL(t, path, sink.JSONLSize)
-		kept, _ := readJSONL(t, dir) // which wants each line to be one
+		kept, _ := readJSONL(t, dir) // fails on a malformed line
 		if len(kept) < 2 {
 			t.Errorf("200 zeros at %d: got %d events; want those that are whole", from, len(kept))
 		}
@@ -193,8 +192,8 @@ func TestJSONLTornBetween(t *testing.T) {
 	}
 }
 
-// A file of another program is refused and left as it was, at the start and when it comes to
-// stand in the place of ours.
+// Another program's file is rejected and left unchanged, both at start-up and when it
+// replaces the sink's file.
 func TestJSONLForeign(t *testing.T) {
 	for name, text := range map[string]string{
 		"text":                "2026 something of somebody else\nmore of it\n",
@@ -230,7 +229,7 @@ func TestJSONLForeign(t *testing.T) {
 	}
 }
 
-// What keeps a new file from being begun once does not keep the sink from it for good.
+// The sink recovers after it has once failed to create a new file.
 func TestJSONLGoesOn(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "evidence.jsonl")
@@ -238,7 +237,7 @@ func TestJSONLGoesOn(t *testing.T) {
 	write(t, s, event(t, 1, "s"))
 	var usual syscall.Rlimit
 	must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &usual))
-	for more := range 3 { // files that can be opened: the new one, its folder
+	for more := range 3 { // spare descriptors; the sink needs two, for the file and its folder
 		must(t, os.Rename(path, filepath.Join(dir, fmt.Sprint("moved-", more, ".jsonl"))))
 		next, err := os.Open(os.DevNull)
 		must(t, err)
@@ -257,12 +256,12 @@ func TestJSONLGoesOn(t *testing.T) {
 	}
 }
 
-// Old files go as a whole, but for the last one; what was buried in them stays so, and no
-// name is given twice.
+// Prune removes whole rotated files except the newest. It preserves their tombstones, and
+// no file number is reused.
 func TestJSONLPrune(t *testing.T) {
 	ctx := t.Context()
 	dir := t.TempDir()
-	s := openJSONL(t, filepath.Join(dir, "evidence.jsonl"), 2000) // some three lines
+	s := openJSONL(t, filepath.Join(dir, "evidence.jsonl"), 2000) // about three lines
 	must(t, s.Bury(ctx, []evidence.Event{event(t, 1, "gone")}))
 	for n := range 20 {
 		write(t, s, event(t, n+1, "s"))
@@ -278,7 +277,7 @@ func TestJSONLPrune(t *testing.T) {
 	}
 	all := files()
 	now := time.Now()
-	for i, name := range all { // one a day, the last one today
+	for i, name := range all { // one file a day, ending today
 		at := now.AddDate(0, 0, i-len(all)+1)
 		must(t, os.Chtimes(filepath.Join(dir, name), at, at))
 	}
@@ -317,7 +316,7 @@ func TestJSONLBuries(t *testing.T) {
 	})
 }
 
-// shown lists events as testBury wants them.
+// shown formats events as testBury expects.
 func shown(events []evidence.Event) string {
 	var lines []string
 	for _, e := range events {
@@ -327,8 +326,8 @@ func shown(events []evidence.Event) string {
 	return strings.Join(lines, "\n")
 }
 
-// Whatever others do to the file while it is written to, no event is lost: not behind zeros
-// in one that was emptied, and not over what somebody wrote there.
+// If another program truncates or appends to the file, the sink neither writes after a gap
+// of zeros nor overwrites the new lines.
 func TestJSONLChanged(t *testing.T) {
 	cut := func(left func(size int64) int64) func(t *testing.T, path string) {
 		return func(t *testing.T, path string) {
@@ -349,7 +348,7 @@ func TestJSONLChanged(t *testing.T) {
 	must(t, err)
 	for name, tt := range map[string]struct {
 		change func(t *testing.T, path string)
-		want   string // events in the file, after two that come behind the change
+		want   string // the events in the file after two more are written
 	}{
 		"emptied":                   {cut(func(int64) int64 { return 0 }), "34"},
 		"cut in a line":             {cut(func(size int64) int64 { return size - 10 }), "134"},
@@ -366,7 +365,7 @@ func TestJSONLChanged(t *testing.T) {
 			tt.change(t, path)
 			lookUp := func(when string) {
 				t.Helper()
-				events, again := readJSONL(t, dir) // which wants each line to be one
+				events, again := readJSONL(t, dir) // fails on a malformed line
 				got := ""
 				for _, e := range events {
 					got += fmt.Sprint(e.AggregateSeq)
@@ -385,7 +384,7 @@ func TestJSONLChanged(t *testing.T) {
 	}
 }
 
-// One process writes to a file, whatever it calls it.
+// The lock covers the file under every path that leads to it.
 func TestJSONLLinks(t *testing.T) {
 	for _, onDisk := range []bool{true, false} {
 		t.Run(fmt.Sprint("the file is there: ", onDisk), func(t *testing.T) {
@@ -401,7 +400,7 @@ func TestJSONLLinks(t *testing.T) {
 			must(t, os.Symlink("volume", filepath.Join(dir, "folder")))
 			names := []string{link, real, filepath.Join(dir, "folder", "real.jsonl")}
 			for i, name := range names {
-				s := openJSONL(t, name, 1000) // some two lines
+				s := openJSONL(t, name, 1000) // about two lines
 				for _, other := range names {
 					if _, err := sink.OpenJSONL(other, 1000); !errors.Is(err, sink.ErrInUse) {
 						t.Errorf("%s while %s is written to: got %v; want %v", other, name, err, sink.ErrInUse)
@@ -422,7 +421,7 @@ func TestJSONLLinks(t *testing.T) {
 	}
 }
 
-// One process writes to a file; one that was moved away or removed is begun anew.
+// Only one sink can open a file, and a file that was moved or removed is recreated.
 func TestJSONLFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "evidence.jsonl")

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 )
 
-// counting notes how often a sink is given each event.
+// counting counts how often the sink receives each event.
 type counting struct {
 	*sink.SQLite
 	mu    sync.Mutex
@@ -30,7 +30,7 @@ func (c *counting) Write(ctx context.Context, events []evidence.Event) (map[int]
 	return c.SQLite.Write(ctx, events)
 }
 
-// Three relays on one outbox share its events: none does what another one has done.
+// Three relays on one outbox deliver every event exactly once.
 func TestThreeRelays(t *testing.T) {
 	const n = 600
 	dir := t.TempDir()

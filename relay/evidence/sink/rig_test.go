@@ -15,7 +15,7 @@ import (
 
 var org = uuid.MustParse("0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001")
 
-// event is the nth event about a session, as an outbox hands it over.
+// event returns the nth event of a session, after evidence.Check.
 func event(t testing.TB, n int, session string) evidence.Event {
 	t.Helper()
 	return checked(t, evidence.Event{
@@ -35,8 +35,8 @@ func checked(t testing.TB, e evidence.Event) evidence.Event {
 	return e
 }
 
-// testBury is what burying means in any sink. shown lists resource, version and
-// sequence of what a reader sees, in order.
+// testBury checks the contract of Bury for any sink. shown returns the resource, version
+// and sequence number of each visible event, sorted.
 func testBury(t *testing.T, s evidence.Sink, shown func() string) {
 	t.Helper()
 	ctx := t.Context()
@@ -70,7 +70,7 @@ func testBury(t *testing.T, s evidence.Sink, shown func() string) {
 	if err := s.Bury(ctx, []evidence.Event{anew}); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Bury(ctx, []evidence.Event{deleted}); err != nil { // the older one takes nothing back
+	if err := s.Bury(ctx, []evidence.Event{deleted}); err != nil { // an older tombstone does not lower the version
 		t.Fatal(err)
 	}
 	write(anew)

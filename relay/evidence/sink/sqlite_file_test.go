@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 )
 
-// execute runs statements on a database, past whoever has it open.
+// execute runs statements on a separate connection to the database.
 func execute(t testing.TB, path string, statements ...string) {
 	t.Helper()
 	db, err := sql.Open("sqlite", path)
@@ -30,8 +30,8 @@ func execute(t testing.TB, path string, statements ...string) {
 
 const lockChild = "MBX_LOCK_CHILD" // the path of a database
 
-// lookAtLock is the child: it prints whether another process has a database open, as
-// SQLite sees it, by the lock on the bytes from 0x40000002 on.
+// lookAtLock is the child process. It prints whether another process holds SQLite's shared
+// lock, which starts at byte 0x40000002.
 func lookAtLock(path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -46,8 +46,8 @@ func lookAtLock(path string) error {
 	return err
 }
 
-// Opening the sink leaves those their locks who have its file open in the same process:
-// without them another process may remove the journal, with what they wrote.
+// Opening the sink must not release the locks of other connections in the same process.
+// Without them, another process could remove the WAL and lose their writes.
 func TestSQLiteLeavesLocks(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, path string){
 		"an outbox": func(t *testing.T, path string) {
@@ -77,12 +77,12 @@ func TestSQLiteLeavesLocks(t *testing.T) {
 	}
 }
 
-// A file that is not for the sink is refused, with what to do, and left as it was.
+// An unsuitable file is rejected with advice and left unchanged.
 func TestSQLiteForeign(t *testing.T) {
 	tests := []struct {
 		name string
 		make func(t *testing.T, path string)
-		want string // "" when it is taken
+		want string // "" if the file is accepted
 	}{
 		{"text", func(t *testing.T, path string) {
 			must(t, os.WriteFile(path, []byte("this is no database, however long it may be"), 0o600))
@@ -111,7 +111,7 @@ func TestSQLiteForeign(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "some.db")
 			must(t, os.WriteFile(path, nil, 0o600))
 			tt.make(t, path)
-			before, _ := os.ReadFile(path) // nil of a folder
+			before, _ := os.ReadFile(path) // nil for a folder
 			s, err := sink.OpenSQLite(t.Context(), path)
 			if tt.want == "" {
 				must(t, err)
@@ -133,8 +133,8 @@ func TestSQLiteForeign(t *testing.T) {
 	}
 }
 
-// A file that was removed, moved away or replaced is begun anew with the next call: what is
-// answered as written is there for whoever looks.
+// The next call reopens a file that was removed, moved or replaced, so that acknowledged
+// events are always at the configured path.
 func TestSQLiteMoved(t *testing.T) {
 	remove := func(t *testing.T, path string) {
 		for _, end := range []string{"", "-wal", "-shm"} {
@@ -200,7 +200,7 @@ func TestSQLiteMoved(t *testing.T) {
 			t.Error("a sink that was closed took an event")
 		}
 	})
-	// With the file the outbox is gone: to begin anew would hide it.
+	// Recreating this file would hide the loss of the outbox.
 	t.Run("the outbox's own", func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "evidence.db")
 		box, err := file.Open(t.Context(), path)

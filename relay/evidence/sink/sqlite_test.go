@@ -31,7 +31,7 @@ func openSQLite(t testing.TB, path string) *sink.SQLite {
 	return s
 }
 
-// Of many that open a new file at once none is turned away.
+// Concurrent calls of OpenSQLite on a new file all succeed.
 func TestManyOpenANewSQLite(t *testing.T) {
 	for range 5 {
 		path := filepath.Join(t.TempDir(), "evidence.db")
@@ -81,8 +81,8 @@ func shownSQLite(t *testing.T, s *sink.SQLite) string {
 	return shown(events)
 }
 
-// What is asked for is found, the last first, page by page, by another process too; and
-// it is what was written.
+// Query returns the matching events unchanged, newest first and in pages, also through a
+// read-only connection.
 func TestSQLiteQuery(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "evidence.db")
 	if _, err := sink.ReadSQLite(t.Context(), path); !errors.Is(err, sink.ErrNoSink) {
@@ -103,7 +103,7 @@ func TestSQLiteQuery(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	noon := all[0].At.Add(90 * time.Minute) // after the second
+	noon := all[0].At.Add(90 * time.Minute) // between the second and the third event
 	tests := []struct {
 		name   string
 		filter sink.Filter
@@ -141,8 +141,8 @@ func TestSQLiteQuery(t *testing.T) {
 	}
 }
 
-// In the outbox's own file a fence is looked at in the transaction of the projection:
-// what is deleted takes its events along, and none comes back.
+// A sink in the outbox's file checks fences in the transaction that writes the events. A
+// tombstone removes a session's events permanently.
 func TestFencedSQLite(t *testing.T) {
 	ctx := t.Context()
 	path := filepath.Join(t.TempDir(), "evidence.db")
@@ -187,7 +187,7 @@ func TestFencedSQLite(t *testing.T) {
 			if got, want := shownSQLite(t, s), "alive\t1\t1\ngone\t1\t1\ngone\t2\t3"; got != want {
 				t.Errorf("got\n%s\nwant\n%s", got, want)
 			}
-			must(t, box.Tombstone(ctx, org, "gone")) // in every version
+			must(t, box.Tombstone(ctx, org, "gone")) // covers every version
 			put(event(t, 2, "gone"), event(t, 2, "alive"))
 			if _, err := r.Once(ctx); err != nil {
 				t.Fatal(err)
@@ -199,9 +199,8 @@ func TestFencedSQLite(t *testing.T) {
 	}
 }
 
-// What a deleted session has left is deleted a piece at a time. One that fails or that there
-// is no time for undoes nothing of those before, shows nothing again and holds up no other
-// event; the next call goes on.
+// A tombstoned session's events are deleted in batches. A failed batch leaves the events
+// hidden, keeps earlier progress and delays no other event, and the next call continues.
 func TestSQLiteBuriesInPieces(t *testing.T) {
 	const n = 3500
 	for _, fenced := range []bool{false, true} {
@@ -263,8 +262,7 @@ func TestSQLiteBuriesInPieces(t *testing.T) {
 	}
 }
 
-// Of a batch that fails nothing is stored, also when SQLite has ended the transaction by
-// itself.
+// A failed batch stores nothing, even if SQLite has rolled the transaction back itself.
 func TestFencedSQLiteFails(t *testing.T) {
 	ctx := t.Context()
 	path := filepath.Join(t.TempDir(), "evidence.db")
@@ -286,8 +284,7 @@ func TestFencedSQLiteFails(t *testing.T) {
 	}
 }
 
-// What was projected long ago goes, as many events at once as are asked for, and leaves its
-// room to others; what was buried stays so.
+// Prune removes old events up to the limit, their space is reused, and tombstones remain.
 func TestSQLitePrune(t *testing.T) {
 	ctx := t.Context()
 	path := filepath.Join(t.TempDir(), "evidence.db")
@@ -314,7 +311,7 @@ func TestSQLitePrune(t *testing.T) {
 			full = size()
 		}
 		for _, want := range []int{200, 100, 0} {
-			if d < 3 { // nothing is that old
+			if d < 3 { // no event is old enough yet
 				want = 0
 			}
 			if got, err := s.Prune(ctx, now.Add(-2*day), 200); err != nil || got != want {
@@ -343,7 +340,7 @@ func TestSQLitePrune(t *testing.T) {
 	}
 }
 
-// What was deleted, in whichever way, leaves nothing to be read in the files.
+// Pruned, tombstoned and discarded events leave no readable trace in the files.
 func TestSQLiteLeavesNothing(t *testing.T) {
 	for name, sinkFile := range map[string]string{"one file": "outbox.db", "two files": "sink.db"} {
 		t.Run(name, func(t *testing.T) {
@@ -360,7 +357,7 @@ func TestSQLiteLeavesNothing(t *testing.T) {
 				events := make([]evidence.Event, 50)
 				for i := range events {
 					e := event(t, i+1, session)
-					e.Payload, e.Class = fmt.Appendf(nil, `{"text":%q}`, strings.Repeat("about-"+session+" ", 1+i*i)), class // up to some pages
+					e.Payload, e.Class = fmt.Appendf(nil, `{"text":%q}`, strings.Repeat("about-"+session+" ", 1+i*i)), class // up to several pages
 					events[i] = checked(t, e)
 				}
 				_, err := box.Put(ctx, events)
@@ -384,7 +381,7 @@ func TestSQLiteLeavesNothing(t *testing.T) {
 				must(t, box.Discard(ctx, row.ID))
 			}
 			project("kept", evidence.Metadata)
-			must(t, errors.Join(s.Close(), box.Close())) // which folds the logs
+			must(t, errors.Join(s.Close(), box.Close())) // closing checkpoints the WAL
 			for _, name := range []string{"outbox.db", sinkFile} {
 				b, err := os.ReadFile(filepath.Join(dir, name))
 				must(t, err)
@@ -408,8 +405,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// A projection of 100,000 events from the file outbox to each local sink, batches as
-// large as they may be.
+// BenchmarkProjection projects 100,000 events from the file outbox to each local sink, at
+// the largest batch size.
 func BenchmarkProjection(b *testing.B) {
 	const n = 100_000
 	ctx := context.Background()

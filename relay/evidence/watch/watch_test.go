@@ -28,7 +28,7 @@ func get(t *testing.T, s *Surface, path string) (status int, body string) {
 
 func never(context.Context) error { return nil }
 
-// What a relay tells is counted; what is not on a list is an error.
+// The relay's activity is counted, and an unknown label value becomes "error".
 func TestMetrics(t *testing.T) {
 	claim := time.Date(2026, 12, 1, 9, 30, 0, 500e6, time.UTC)
 	s := New(Options{Ready: never, RecoverAfter: time.Minute, Counts: func(context.Context) (evidence.Counts, error) {
@@ -65,7 +65,7 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// An outbox that fails takes nothing from a scrape but what it would say.
+// If the outbox fails, a scrape omits only the outbox's own metrics.
 func TestMetricsWithoutCounts(t *testing.T) {
 	s := New(Options{Ready: never, Counts: func(context.Context) (evidence.Counts, error) { return evidence.Counts{}, errors.New("down") }})
 	if status, page := get(t, s, "/metrics"); status != http.StatusOK || !strings.Contains(page, "ibex_process_up 1") || strings.Contains(page, "ibex_relay_events") {
@@ -104,7 +104,8 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// Where all can be read and batches fail, it is not ready until one goes well.
+// After a failed batch, the relay is not ready until a batch succeeds, even if the
+// readiness checks pass.
 func TestReadyAfterBatches(t *testing.T) {
 	const ready, claim = "", "the outbox: no events can be claimed"
 	const outbox, sink = "the outbox: the last batch failed", "the sink: the last batch failed"
@@ -116,10 +117,10 @@ func TestReadyAfterBatches(t *testing.T) {
 	}{
 		{evidence.Idle, 0, 0, ready},
 		{evidence.SinkError, 3, 1, sink},
-		{evidence.Idle, 0, 0, sink}, // they wait for their next attempt
+		{evidence.Idle, 0, 0, sink}, // the events are waiting for a retry
 		{evidence.DatabaseError, 0, 0, claim},
 		{evidence.Idle, 0, 0, sink},
-		{evidence.Success, 2, 0, sink}, // both were poison before it was asked
+		{evidence.Success, 2, 0, sink}, // both became poison without reaching the sink
 		{evidence.Success, 3, 3, ready},
 		{evidence.DatabaseError, 0, 0, claim},
 		{evidence.Idle, 0, 0, ready},
@@ -161,7 +162,7 @@ func TestServe(t *testing.T) {
 	}
 }
 
-// Alerts and the page are about metrics that a relay has; the page has them all.
+// The alerting rules and the docs name only existing metrics, and the docs list all of them.
 func TestDocs(t *testing.T) {
 	s := New(Options{Ready: never, Counts: func(context.Context) (evidence.Counts, error) {
 		return evidence.Counts{Oldest: time.Now(), Claimed: time.Now()}, nil
