@@ -16,23 +16,23 @@ import (
 // An old copy of the store is put back after its pending alerts were sent. Once the
 // operator reports the copy, those alerts need review. Alerts that were not yet due, and
 // new ones, are sent.
-func TestCopiedStoreSendsNothingTwice(t *testing.T) {
+func TestRestoredCopySendsNothingTwice(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: []cue{refused}}
-	o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{whole{c}}, Rules: []delivery.Rule{{Kinds: []string{"summary"}, Quiet: siesta}, {}}})
+	c := &fakeChannel{name: "ops", cues: []sendResult{refused}}
+	o := newRig(t, delivery.Settings{Channels: []delivery.Channel{singlePart{c}}, Rules: []delivery.Rule{{Kinds: []string{"summary"}, Quiet: siesta}, {}}})
 	o.alert("backup-failed", "", "refused")
 	o.pass()
 	o.clock.Store(at("2026-10-02 13:00").UnixMilli())
 	o.alert("summary", "", "quiet")
-	o.storm(450, func(i int) string { return fmt.Sprint("host ", i) }) // more than one page, not yet routed
+	o.addAlerts(450, func(i int) string { return fmt.Sprint("host ", i) }) // more than one page, not yet routed
 	file := filepath.Join(o.dir, sqlite.FileName)
 	must(t, o.real.Close())
 	copied, err := os.ReadFile(file)
 	must(t, err)
 	o.open()
 	o.start()
-	o.sit(time.Minute, 5*time.Second)
-	sameStage(t, "arrived before", len(c.arrived), 451)
+	o.runFor(time.Minute, 5*time.Second)
+	wantEqual(t, "arrived before", len(c.arrived), 451)
 
 	must(t, o.real.Close())
 	must(t, os.WriteFile(file, copied, 0o600))
@@ -41,8 +41,8 @@ func TestCopiedStoreSendsNothingTwice(t *testing.T) {
 	o.alert("epoch-rotated", "", "new")
 	o.clock.Add(time.Hour.Milliseconds()) // the relay starts later
 	o.start()
-	o.sit(3*time.Hour, time.Minute)
-	sameStage(t, "arrived in all", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "453 453")
+	o.runFor(3*time.Hour, time.Minute)
+	wantEqual(t, "arrived in all", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "453 453")
 	n := map[string]int{}
 	for _, d := range o.list() {
 		n[d.State]++
@@ -50,7 +50,7 @@ func TestCopiedStoreSendsNothingTwice(t *testing.T) {
 			t.Errorf("got %+v; want when it was due, and why", d)
 		}
 	}
-	sameStage(t, "what became of them", n, "map[delivered:2 needs-review:451]")
+	wantEqual(t, "what became of them", n, "map[delivered:2 needs-review:451]")
 	if log := o.log.take(); !strings.Contains(log, "the store is an older copy; its pending alerts may already have been sent") {
 		t.Errorf("log: got %s; want a word of it", log)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // Each service's own error responses are classified correctly.
-func TestWhatPlatformsSay(t *testing.T) {
+func TestServiceErrorResponses(t *testing.T) {
 	t.Parallel()
 	telegram := func(code int, said, more string) string {
 		return fmt.Sprintf(`{"ok":false,"error_code":%d,"description":%q%s}`, code, said, more)
@@ -82,22 +82,22 @@ func TestWhatPlatformsSay(t *testing.T) {
 			if h.kind != c.kind {
 				continue
 			}
-			p := newPlatform(t, false, says(c.status, c.body))
+			p := newMockService(t, false, respondWith(c.status, c.body))
 			ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
 			err := ch.Send(t.Context(), backupFailed, 0, "x")
-			if got := transition(err); got != c.want || err != nil && !strings.Contains(err.Error(), c.said) {
+			if got := resultOf(err); got != c.want || err != nil && !strings.Contains(err.Error(), c.said) {
 				t.Errorf("%s %d %s: got %s (%v); want %s: %s", c.kind, c.status, c.body, got, err, c.want, c.said)
 			}
 			if e, ok := err.(*delivery.SendError); ok && e.RetryAfter != c.wait {
 				t.Errorf("%s %s: got a wait of %v; want %v", c.kind, c.body, e.RetryAfter, c.wait)
 			}
-			nextPartLength(t, ch, err)
+			checkSafeError(t, ch, err)
 		}
 	}
 }
 
 // A service's error message is hidden if it contains part of a secret.
-func TestAnswerThatRepeatsASecret(t *testing.T) {
+func TestResponseWithSecretIsHidden(t *testing.T) {
 	t.Parallel()
 	for kind, body := range map[string]string{
 		"discord":  `{"message":"no webhook ` + marker + ` \u001b[2J","code":10015}`,
@@ -108,13 +108,13 @@ func TestAnswerThatRepeatsASecret(t *testing.T) {
 			if h.kind != kind {
 				continue
 			}
-			p := newPlatform(t, false, says(404, body))
+			p := newMockService(t, false, respondWith(404, body))
 			ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
 			err := ch.Send(t.Context(), backupFailed, 0, "x")
 			if !strings.HasSuffix(fmt.Sprint(err), "(response hidden: it contains a secret)") {
 				t.Errorf("%s: got %v; want its words withheld", kind, err)
 			}
-			nextPartLength(t, ch, err)
+			checkSafeError(t, ch, err)
 		}
 	}
 }

@@ -50,8 +50,8 @@ func open(t testing.TB, settings string, o delivery.ChannelOptions) delivery.Cha
 	return all[0]
 }
 
-// platform is a mock HTTP service that records the requests it receives.
-type platform struct {
+// mockService is a mock HTTP service that records the requests it receives.
+type mockService struct {
 	*httptest.Server
 	mu       sync.Mutex
 	received []*http.Request // the bodies are in bodies
@@ -62,9 +62,9 @@ type platform struct {
 // given up, and that a platform may get next.
 var strayRequest = regexp.MustCompile(`^/(v[12]/relay/|readyz|healthz|metrics)`)
 
-func newPlatform(t testing.TB, secure bool, reply http.HandlerFunc) *platform {
+func newMockService(t testing.TB, secure bool, reply http.HandlerFunc) *mockService {
 	t.Helper()
-	p := new(platform)
+	p := new(mockService)
 	p.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strayRequest.MatchString(r.URL.Path) {
 			http.NotFound(w, r)
@@ -87,20 +87,20 @@ func newPlatform(t testing.TB, secure bool, reply http.HandlerFunc) *platform {
 	return p
 }
 
-func (p *platform) count() int {
+func (p *mockService) count() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.received)
 }
 
-func (p *platform) roots() *x509.CertPool {
+func (p *mockService) roots() *x509.CertPool {
 	pool := x509.NewCertPool()
 	pool.AddCert(p.Certificate())
 	return pool
 }
 
-// says returns a handler that responds with a status, a body and header name-value pairs.
-func says(status int, body string, header ...string) http.HandlerFunc {
+// respondWith returns a handler that responds with a status, a body and header name-value pairs.
+func respondWith(status int, body string, header ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		for i := 0; i < len(header); i += 2 {
 			w.Header().Set(header[i], header[i+1])
@@ -110,8 +110,8 @@ func says(status int, body string, header ...string) http.HandlerFunc {
 	}
 }
 
-// raw returns a handler that writes s to the connection and closes it.
-func raw(s string) http.HandlerFunc {
+// respondRaw returns a handler that writes s to the connection and closes it.
+func respondRaw(s string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		c := hijack(w)
 		defer c.Close()
@@ -127,17 +127,17 @@ func hijack(w http.ResponseWriter) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// transition returns "sent" for a nil error and the error's class otherwise.
-func transition(err error) string {
+// resultOf returns "sent" for a nil error and the error's class otherwise.
+func resultOf(err error) string {
 	if err == nil {
 		return "sent"
 	}
 	return delivery.ClassOf(err).String()
 }
 
-// nextPartLength checks that an error from Send is safe to store and show: it is a
+// checkSafeError checks that an error from Send is safe to store and show: it is a
 // *SendError, has one line and contains no secret.
-func nextPartLength(t testing.TB, c delivery.Channel, err error) {
+func checkSafeError(t testing.TB, c delivery.Channel, err error) {
 	t.Helper()
 	var e *delivery.SendError
 	if err != nil && !errors.As(err, &e) {

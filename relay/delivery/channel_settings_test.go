@@ -90,7 +90,7 @@ func TestChannelSettings(t *testing.T) {
 			t.Errorf("%s: got %q; want %q", c.settings, got, want)
 		}
 		for _, ch := range all {
-			nextPartLength(t, ch, nil)
+			checkSafeError(t, ch, nil)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Each channel sends exactly the request that its service expects.
-func TestWhatIsSent(t *testing.T) {
+func TestRequestFormat(t *testing.T) {
 	t.Parallel()
 	m := backupFailed
 	m.Text = "a <b> & *c* @everyone https://x.example/a_b"
@@ -32,7 +32,7 @@ func TestWhatIsSent(t *testing.T) {
 			if h.kind != kind {
 				continue
 			}
-			p := newPlatform(t, false, says(200, h.good))
+			p := newMockService(t, false, respondWith(200, h.good))
 			ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
 			if err := ch.Send(t.Context(), m, 0, ch.Split(m)[0]); err != nil {
 				t.Errorf("%s: %v", kind, err)
@@ -84,7 +84,7 @@ func TestLongTexts(t *testing.T) {
 			t.Run(h.kind+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				b := bounds[h.kind]
-				p := newPlatform(t, false, says(200, h.good))
+				p := newMockService(t, false, respondWith(200, h.good))
 				ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
 				m := backupFailed
 				m.Text, m.Subject = text, strings.Repeat("<&>_é", 100)

@@ -26,32 +26,32 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// here notifies the parent that the child has reached its kill point, and blocks.
-func here() {
+// awaitKill notifies the parent that the child has reached its kill point, and blocks.
+func awaitKill() {
 	fmt.Println("here")
 	time.Sleep(time.Hour) // an empty select would end the process with a deadlock
 }
 
-// doomed is a channel that waits to be killed before or after it sends a given part.
-type doomed struct {
+// killableChannel is a channel that waits to be killed before or after it sends a given part.
+type killableChannel struct {
 	delivery.Channel
 	at string
 }
 
-func (c doomed) Split(m delivery.Message) []string {
+func (c killableChannel) Split(m delivery.Message) []string {
 	if c.at == "before the marker" {
-		here()
+		awaitKill()
 	}
 	return c.Channel.Split(m)
 }
 
-func (c doomed) Send(ctx context.Context, m delivery.Message, part int, text string) error {
+func (c killableChannel) Send(ctx context.Context, m delivery.Message, part int, text string) error {
 	if c.at == "before "+text {
-		here()
+		awaitKill()
 	}
 	err := c.Channel.Send(ctx, m, part, text)
 	if c.at == "after "+text {
-		here()
+		awaitKill()
 	}
 	return err
 }
@@ -66,14 +66,14 @@ func sendUntilKilled(dir, url, at string) error {
 	if err != nil {
 		return err
 	}
-	c := delivery.New(delivery.Options{Store: st, Settings: to(doomed{words{all[0], nil}, at}), Now: func() time.Time { return noon }})
+	c := delivery.New(delivery.Options{Store: st, Settings: to(killableChannel{wordChannel{all[0], nil}, at}), Now: func() time.Time { return noon }})
 	if _, err := c.Recover(ctx); err != nil {
 		return err
 	}
 	if _, err := c.Pass(ctx); err != nil {
 		return err
 	}
-	here()
+	awaitKill()
 	return nil
 }
 
@@ -100,30 +100,30 @@ func TestCrashAtEachBoundary(t *testing.T) {
 		t.Run(tt.at, func(t *testing.T) {
 			t.Parallel()
 			s := newServer(t)
-			o := newOffice(t, to(s.newChannel(t)))
+			o := newRig(t, to(s.newChannel(t)))
 			o.alert("backup-failed", "backup", "p1 p2")
 			must(t, o.real.Close())
 			if part, ok := strings.CutPrefix(tt.at, "in "); ok {
 				s.to[part] = "taken, then silence"
 			}
 			killAt(t, s, o.dir, tt.at)
-			sameStage(t, "arrived when it was killed", s.count(), tt.arrived)
+			wantEqual(t, "arrived when it was killed", s.count(), tt.arrived)
 
 			o.open()
 			o.clock.Add(time.Minute.Milliseconds())
 			found := o.start()
-			d := o.one()
-			sameStage(t, "found", fmt.Sprintf("%s %b", d.State, d.Confirmed), fmt.Sprintf("%s %b", tt.state, tt.confirmed))
-			o.sit(25*time.Hour, time.Hour)
+			d := o.onlyDelivery()
+			wantEqual(t, "found", fmt.Sprintf("%s %b", d.State, d.Confirmed), fmt.Sprintf("%s %b", tt.state, tt.confirmed))
+			o.runFor(25*time.Hour, time.Hour)
 			switch tt.state {
 			case store.DeliveryPending:
-				sameStage(t, "arrived a day later", s.count(), "p1×1 p2×1")
+				wantEqual(t, "arrived a day later", s.count(), "p1×1 p2×1")
 			case store.DeliveryReview:
-				sameStage(t, "arrived a day later", s.count(), tt.arrived)
-				sameStage(t, "backlog", fmt.Sprint(found.Found, found.Review, found.Failed, found.Since.Equal(noon.Add(time.Minute))), "1 1 0 true")
-				sameStage(t, "since when it was on its way", d.StartedAt, noon)
+				wantEqual(t, "arrived a day later", s.count(), tt.arrived)
+				wantEqual(t, "backlog", fmt.Sprint(found.Found, found.Review, found.Failed, found.Since.Equal(noon.Add(time.Minute))), "1 1 0 true")
+				wantEqual(t, "since when it was on its way", d.StartedAt, noon)
 			default:
-				sameStage(t, "arrived a day later", s.count(), tt.arrived)
+				wantEqual(t, "arrived a day later", s.count(), tt.arrived)
 			}
 		})
 	}
@@ -147,7 +147,7 @@ func killAt(t *testing.T, s *server, dir, at string) {
 	}()
 	select {
 	case line := <-said:
-		sameStage(t, "the child", line, "here")
+		wantEqual(t, "the child", line, "here")
 	case <-s.silent: // the server has the part and does not respond
 	}
 	must(t, child.Process.Kill()) // SIGKILL, so no deferred call runs

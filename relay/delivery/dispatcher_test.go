@@ -22,7 +22,7 @@ func gaps(times []time.Time) string {
 	return strings.Join(all, " ")
 }
 
-func repeated(q cue, n int) (all []cue) {
+func repeated(q sendResult, n int) (all []sendResult) {
 	for range n {
 		all = append(all, q)
 	}
@@ -33,71 +33,71 @@ func repeated(q cue, n int) (all []cue) {
 // a day the delivery fails, and it stays in the store.
 func TestRetries(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: repeated(refused, 1000)}
+	c := &fakeChannel{name: "ops", cues: repeated(refused, 1000)}
 	c.cues[5].err = &delivery.SendError{Class: delivery.NotSent, RetryAfter: 40 * time.Minute, Err: errors.New("too many requests")}
-	o := newOffice(t, to(c))
+	o := newRig(t, to(c))
 	c.now = o.now
 	o.alert("backup-failed", "", "word")
 	o.pass()
-	o.sit(5*time.Minute, 5*time.Second)
-	o.sit(115*time.Minute, 30*time.Second)
-	sameStage(t, "waits", gaps(c.times), "5s 25s 2m0s 10m0s 10m0s 40m0s 10m0s 10m0s 10m0s 10m0s 10m0s")
-	o.sit(21*time.Hour+50*time.Minute, 5*time.Minute)
-	sameStage(t, "state before it is a day old", o.one().State, store.DeliveryPending)
-	o.sit(30*time.Minute, time.Minute)
-	d := o.one()
-	sameStage(t, "state after a day", d.State+": "+d.Error, "failed: connection refused")
+	o.runFor(5*time.Minute, 5*time.Second)
+	o.runFor(115*time.Minute, 30*time.Second)
+	wantEqual(t, "waits", gaps(c.times), "5s 25s 2m0s 10m0s 10m0s 40m0s 10m0s 10m0s 10m0s 10m0s 10m0s")
+	o.runFor(21*time.Hour+50*time.Minute, 5*time.Minute)
+	wantEqual(t, "state before it is a day old", o.onlyDelivery().State, store.DeliveryPending)
+	o.runFor(30*time.Minute, time.Minute)
+	d := o.onlyDelivery()
+	wantEqual(t, "state after a day", d.State+": "+d.Error, "failed: connection refused")
 	if old := d.EndedAt.Sub(d.CreatedAt); old < 24*time.Hour || old > 24*time.Hour+10*time.Minute {
 		t.Errorf("given up: got it %s old; want a day", old)
 	}
-	o.sit(60*24*time.Hour, 6*time.Hour)
-	sameStage(t, "state after two months", o.one().State, store.DeliveryFailed)
+	o.runFor(60*24*time.Hour, 6*time.Hour)
+	wantEqual(t, "state after two months", o.onlyDelivery().State, store.DeliveryFailed)
 	c.cues = nil
 	must(t, o.resolve(d.ID, delivery.AsResend))
 	o.pass()
-	sameStage(t, "after a resend", o.one().State+" "+c.count(), "delivered word×1")
+	wantEqual(t, "after a resend", o.onlyDelivery().State+" "+c.count(), "delivered word×1")
 }
 
 // An alert that is already a day old at its first attempt, because the relay was down, is
 // still retried.
 func TestHeldForADayIsStillTried(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: repeated(refused, 6)}
-	o := newOffice(t, to(c))
+	c := &fakeChannel{name: "ops", cues: repeated(refused, 6)}
+	o := newRig(t, to(c))
 	o.alert("backup-failed", "", "word")
 	o.clock.Add((48 * time.Hour).Milliseconds())
 	o.pass()
-	o.sit(time.Hour, 5*time.Second)
-	sameStage(t, "arrived", c.count(), "word×1")
+	o.runFor(time.Hour, 5*time.Second)
+	wantEqual(t, "arrived", c.count(), "word×1")
 }
 
 // If a service always asks for an hour's wait, most of a long queue never gets an attempt.
 // Those deliveries fail after a day, while the one being tried gets its remaining attempts.
-func TestQueueOfADeafChannelIsGivenUp(t *testing.T) {
+func TestQueueFailsAfterADayOfErrors(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: repeated(tooMany, 1000)}
-	o := newOffice(t, to(whole{c}))
+	c := &fakeChannel{name: "ops", cues: repeated(tooMany, 1000)}
+	o := newRig(t, to(singlePart{c}))
 	c.now = o.now
-	o.storm(100, func(i int) string { return fmt.Sprint("host ", i) })
+	o.addAlerts(100, func(i int) string { return fmt.Sprint("host ", i) })
 	o.pass()
-	o.sit(23*time.Hour, 10*time.Minute)
+	o.runFor(23*time.Hour, 10*time.Minute)
 	n := map[string]int{}
 	for _, d := range o.list() {
 		n[d.State]++
 	}
-	sameStage(t, "before they are a day old", n, "map[pending:100]")
-	o.sit(3*time.Hour, 10*time.Minute)
+	wantEqual(t, "before they are a day old", n, "map[pending:100]")
+	o.runFor(3*time.Hour, 10*time.Minute)
 	clear(n)
 	for _, d := range o.list() {
 		n[d.State+": "+d.Error]++
 	}
-	sameStage(t, "after a day", n, "map[failed: the channel has accepted no alerts for a day:99 pending: too many requests:1]")
-	o.sit(10*time.Hour, 10*time.Minute)
+	wantEqual(t, "after a day", n, "map[failed: the channel has accepted no alerts for a day:99 pending: too many requests:1]")
+	o.runFor(10*time.Hour, 10*time.Minute)
 	clear(n)
 	for _, d := range o.list() {
 		n[d.State+": "+d.Error]++
 	}
-	sameStage(t, "half a day later", n, "map[failed: the channel has accepted no alerts for a day:99 failed: too many requests:1]")
+	wantEqual(t, "half a day later", n, "map[failed: the channel has accepted no alerts for a day:99 failed: too many requests:1]")
 }
 
 // Deliveries that waited while the machine was suspended do not fail because of errors from
@@ -113,16 +113,16 @@ func TestQueueIsTriedAfterASleep(t *testing.T) {
 		{"that began after one", time.Minute, 48 * time.Hour, 0},
 		{"after which the channel fails again", time.Minute, 48 * time.Hour, 3},
 	} {
-		c := &chat{name: "ops", cues: repeated(tooMany, 1000)}
-		o := newOffice(t, to(whole{c}))
-		o.storm(5, func(i int) string { return fmt.Sprint("host ", i) })
+		c := &fakeChannel{name: "ops", cues: repeated(tooMany, 1000)}
+		o := newRig(t, to(singlePart{c}))
+		o.addAlerts(5, func(i int) string { return fmt.Sprint("host ", i) })
 		o.pass()
-		o.sit(tt.before, 10*time.Minute)
+		o.runFor(tt.before, 10*time.Minute)
 		o.clock.Add(tt.sleep.Milliseconds())
 		c.cues = c.cues[:tt.again]
 		o.pass()
-		o.sit(5*time.Hour, 10*time.Minute)
-		sameStage(t, tt.name, len(c.arrived), 5)
+		o.runFor(5*time.Hour, 10*time.Minute)
+		wantEqual(t, tt.name, len(c.arrived), 5)
 	}
 }
 
@@ -131,9 +131,9 @@ func TestQueueIsTriedAfterASleep(t *testing.T) {
 func TestHangingChannelDelaysNoOther(t *testing.T) {
 	t.Parallel()
 	mail := make(chan string, 3)
-	hanging := &chat{name: "hanging", cues: repeated(timedOut, 1000)}
-	well := &chat{name: "well", hook: func(part string) { mail <- part }}
-	o := newOffice(t, to(hanging, well))
+	hanging := &fakeChannel{name: "hanging", cues: repeated(timedOut, 1000)}
+	well := &fakeChannel{name: "well", hook: func(part string) { mail <- part }}
+	o := newRig(t, to(hanging, well))
 	hanging.hook = func(string) { // block until the other channel has received everything
 		for range 3 {
 			<-mail
@@ -144,7 +144,7 @@ func TestHangingChannelDelaysNoOther(t *testing.T) {
 		o.alert("deny-list", fmt.Sprint(i), fmt.Sprint("p", i))
 	}
 	o.pass()
-	sameStage(t, "arrived at the other one", well.count(), "p0×1 p1×1 p2×1")
+	wantEqual(t, "arrived at the other one", well.count(), "p0×1 p1×1 p2×1")
 	counts := func() string {
 		n := map[string]int{}
 		for _, d := range o.list() {
@@ -154,22 +154,22 @@ func TestHangingChannelDelaysNoOther(t *testing.T) {
 		}
 		return fmt.Sprint(n)
 	}
-	sameStage(t, "at the hanging one", counts(), "map[needs-review:1 pending:2]")
+	wantEqual(t, "at the hanging one", counts(), "map[needs-review:1 pending:2]")
 	well.hook = nil
-	o.storm(20, func(i int) string { return fmt.Sprint("host ", i) })
-	o.sit(time.Hour, 5*time.Second)
-	sameStage(t, "at the hanging one an hour later", counts(), "map[needs-review:9 pending:14]")
+	o.addAlerts(20, func(i int) string { return fmt.Sprint("host ", i) })
+	o.runFor(time.Hour, 5*time.Second)
+	wantEqual(t, "at the hanging one an hour later", counts(), "map[needs-review:9 pending:14]")
 	hanging.cues = nil
-	o.sit(time.Hour, 5*time.Second)
-	sameStage(t, "once it is well", counts(), "map[delivered:14 needs-review:9]")
+	o.runFor(time.Hour, 5*time.Second)
+	wantEqual(t, "once it is well", counts(), "map[delivered:14 needs-review:9]")
 }
 
 // An alert that is raised while one channel hangs reaches the others promptly, in the same pass.
 func TestHangingChannelDelaysNoNewAlert(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hanging, well := &chat{name: "hanging"}, &chat{name: "well", now: time.Now}
+		hanging, well := &fakeChannel{name: "hanging"}, &fakeChannel{name: "well", now: time.Now}
 		hanging.hook = func(string) { time.Sleep(15 * time.Second) }
-		o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{whole{hanging}, whole{well}},
+		o := newRig(t, delivery.Settings{Channels: []delivery.Channel{singlePart{hanging}, singlePart{well}},
 			Rules: []delivery.Rule{{Kinds: []string{"summary"}, Channels: []string{"hanging"}}, {Kinds: []string{"store-full"}, Channels: []string{"well"}}}})
 		o.alert("summary", "", "word")
 		begun := time.Now()
@@ -177,49 +177,49 @@ func TestHangingChannelDelaysNoNewAlert(t *testing.T) {
 			time.AfterFunc(after, func() { o.alert("store-full", after.String(), "urgent") })
 		}
 		o.pass()
-		sameStage(t, "the pass took", time.Since(begun).Round(time.Second), 15*time.Second)
-		sameStage(t, "arrived at the hanging one", hanging.count(), "word×1")
+		wantEqual(t, "the pass took", time.Since(begun).Round(time.Second), 15*time.Second)
+		wantEqual(t, "arrived at the hanging one", hanging.count(), "word×1")
 		for i, at := range well.times {
 			if late := at.Sub(begun) - []time.Duration{time.Second, 7 * time.Second}[i]; late > 2*time.Second {
 				t.Errorf("an urgent alert came %s late; want 2s at most", late)
 			}
 		}
-		sameStage(t, "arrived at the other one", well.count(), "urgent×2")
+		wantEqual(t, "arrived at the other one", well.count(), "urgent×2")
 	})
 }
 
 // A channel that fails slowly gets one attempt per pass. One that fails at once gets an
 // attempt for every due delivery.
-func TestSlowFailureEndsATurn(t *testing.T) {
+func TestSlowFailureSkipsChannelForThePass(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		took time.Duration
 		want int
 	}{{0, 5}, {15 * time.Second, 1}} {
-		c := &chat{name: "ops", cues: repeated(refused, 5)}
-		o := newOffice(t, to(whole{c}))
+		c := &fakeChannel{name: "ops", cues: repeated(refused, 5)}
+		o := newRig(t, to(singlePart{c}))
 		c.now, c.hook = o.now, func(string) { o.clock.Add(tt.took.Milliseconds()) }
-		o.storm(5, func(i int) string { return fmt.Sprint("host ", i) })
+		o.addAlerts(5, func(i int) string { return fmt.Sprint("host ", i) })
 		o.pass()
-		sameStage(t, fmt.Sprint("attempts of ", tt.took), len(c.times), tt.want)
+		wantEqual(t, fmt.Sprint("attempts of ", tt.took), len(c.times), tt.want)
 	}
 }
 
 // While a part is being sent, the store already shows the sending state, the start time and
 // the parts confirmed so far.
-func TestMarkerStandsBeforeEachPart(t *testing.T) {
+func TestSendingStateIsStoredBeforeEachPart(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: []cue{fine, refused}}
-	o := newOffice(t, to(c))
+	c := &fakeChannel{name: "ops", cues: []sendResult{fine, refused}}
+	o := newRig(t, to(c))
 	var seen []string
 	c.hook = func(part string) {
-		d := o.one()
+		d := o.onlyDelivery()
 		seen = append(seen, fmt.Sprintf("%s: %s since %s, attempt %d, %d parts, %b confirmed", part, d.State, d.StartedAt.Format("05"), d.Attempts, d.Parts, d.Confirmed))
 	}
 	o.alert("backup-failed", "", "p1 p2 p3")
 	o.pass()
-	o.sit(5*time.Second, 5*time.Second)
-	sameStage(t, "seen", strings.Join(seen, "\n"), `p1: sending since 00, attempt 1, 3 parts, 0 confirmed
+	o.runFor(5*time.Second, 5*time.Second)
+	wantEqual(t, "seen", strings.Join(seen, "\n"), `p1: sending since 00, attempt 1, 3 parts, 0 confirmed
 p2: sending since 00, attempt 1, 3 parts, 1 confirmed
 p2: sending since 05, attempt 2, 3 parts, 1 confirmed
 p3: sending since 05, attempt 2, 3 parts, 11 confirmed`)
@@ -229,30 +229,30 @@ p3: sending since 05, attempt 2, 3 parts, 11 confirmed`)
 func TestWorstPartDecides(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		parts []cue
+		parts []sendResult
 		want  string
 	}{
-		{[]cue{fine, fine, fine}, "delivered 111"},
-		{[]cue{refused, fine, fine}, "pending 110"},
-		{[]cue{refused, blocked, fine}, "failed 100"},
-		{[]cue{blocked, refused, fine}, "failed 100"},
-		{[]cue{timedOut, blocked, refused}, "needs-review 0"},
-		{[]cue{refused, blocked, timedOut}, "needs-review 0"},
+		{[]sendResult{fine, fine, fine}, "delivered 111"},
+		{[]sendResult{refused, fine, fine}, "pending 110"},
+		{[]sendResult{refused, blocked, fine}, "failed 100"},
+		{[]sendResult{blocked, refused, fine}, "failed 100"},
+		{[]sendResult{timedOut, blocked, refused}, "needs-review 0"},
+		{[]sendResult{refused, blocked, timedOut}, "needs-review 0"},
 	} {
-		s := to(&chat{name: "ops", cues: tt.parts})
+		s := to(&fakeChannel{name: "ops", cues: tt.parts})
 		s.BestEffort = true
-		o := newOffice(t, s)
+		o := newRig(t, s)
 		o.alert("backup-failed", "", "p1 p2 p3")
 		o.pass()
-		sameStage(t, fmt.Sprint(tt.parts), fmt.Sprintf("%s %b", o.one().State, o.one().Confirmed), tt.want)
+		wantEqual(t, fmt.Sprint(tt.parts), fmt.Sprintf("%s %b", o.onlyDelivery().State, o.onlyDelivery().Confirmed), tt.want)
 	}
 }
 
 // Concurrent passes, even of different Couriers, send each alert once.
 func TestTwoPassesSendOnce(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops"}
-	o := newOffice(t, to(c))
+	c := &fakeChannel{name: "ops"}
+	o := newRig(t, to(c))
 	for i := range 40 {
 		o.alert("deny-list", fmt.Sprint(i), fmt.Sprint("p", i))
 	}
@@ -268,24 +268,24 @@ func TestTwoPassesSendOnce(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	sameStage(t, "arrived", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "40 40")
+	wantEqual(t, "arrived", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "40 40")
 }
 
 // A second pass waits for the running one until its context ends.
 func TestOnePassAtATime(t *testing.T) {
 	t.Parallel()
-	timeUp, cancel := context.WithCancel(t.Context())
+	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	c := &chat{name: "ops"}
-	o := newOffice(t, to(whole{c}))
+	c := &fakeChannel{name: "ops"}
+	o := newRig(t, to(singlePart{c}))
 	c.hook = func(string) {
-		if _, err := o.Pass(timeUp); !errors.Is(err, context.Canceled) {
+		if _, err := o.Pass(cancelled); !errors.Is(err, context.Canceled) {
 			t.Errorf("a second pass: got %v; want it to wait", err)
 		}
 	}
 	o.alert("backup-failed", "", "word")
 	o.pass()
-	sameStage(t, "arrived", c.count(), "word×1")
+	wantEqual(t, "arrived", c.count(), "word×1")
 }
 
 // At shutdown, the part in flight may finish, so that it does not need review. The next
@@ -293,30 +293,30 @@ func TestOnePassAtATime(t *testing.T) {
 func TestStopLetsAPartArrive(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())
-	c := &chat{name: "ops", hook: func(string) { stop() }}
-	o := newOffice(t, to(c))
+	c := &fakeChannel{name: "ops", hook: func(string) { stop() }}
+	o := newRig(t, to(c))
 	o.alert("backup-failed", "", "p1 p2")
 	_, _ = o.Pass(ctx)
-	d := o.one()
-	sameStage(t, "after the stop", fmt.Sprintf("%s %s %b", c.count(), d.State, d.Confirmed), "p1×1 pending 1")
+	d := o.onlyDelivery()
+	wantEqual(t, "after the stop", fmt.Sprintf("%s %s %b", c.count(), d.State, d.Confirmed), "p1×1 pending 1")
 	o.start()
-	o.sit(time.Minute, 5*time.Second)
-	sameStage(t, "after the next start", c.count()+" "+o.one().State, "p1×1 p2×1 delivered")
+	o.runFor(time.Minute, 5*time.Second)
+	wantEqual(t, "after the next start", c.count()+" "+o.onlyDelivery().State, "p1×1 p2×1 delivered")
 }
 
-// stuck is a channel whose Send blocks until its context ends.
-type stuck struct{ whole }
+// stuckChannel is a channel whose Send blocks until its context ends.
+type stuckChannel struct{ singlePart }
 
-func (stuck) Send(ctx context.Context, _ delivery.Message, _ int, _ string) error {
+func (stuckChannel) Send(ctx context.Context, _ delivery.Message, _ int, _ string) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
 // A hanging part delays shutdown by five seconds, and a pass by twenty.
-func TestStopIsNotHeldUp(t *testing.T) {
+func TestHangingSendTimesOut(t *testing.T) {
 	for _, stops := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			o := newOffice(t, to(stuck{whole{&chat{name: "ops"}}}))
+			o := newRig(t, to(stuckChannel{singlePart{&fakeChannel{name: "ops"}}}))
 			o.alert("backup-failed", "", "word")
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
@@ -327,57 +327,57 @@ func TestStopIsNotHeldUp(t *testing.T) {
 			}
 			begun := time.Now()
 			_, _ = o.Pass(ctx)
-			sameStage(t, fmt.Sprint("took, stopped ", stops), time.Since(begun).Round(time.Second), want)
-			d := o.one()
-			sameStage(t, "then", d.State+": "+d.Error, "needs-review: the channel did not report whether the alert arrived")
+			wantEqual(t, fmt.Sprint("took, stopped ", stops), time.Since(begun).Round(time.Second), want)
+			d := o.onlyDelivery()
+			wantEqual(t, "then", d.State+": "+d.Error, "needs-review: the channel did not report whether the alert arrived")
 		})
 	}
 }
 
 // Pending deliveries of a removed channel fail with that reason.
-func TestChannelThatLeftTheSettings(t *testing.T) {
+func TestRemovedChannel(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: repeated(refused, 1)}
-	o := newOffice(t, to(c))
+	c := &fakeChannel{name: "ops", cues: repeated(refused, 1)}
+	o := newRig(t, to(c))
 	o.alert("backup-failed", "", "word")
 	o.pass()
 	o.set = delivery.Settings{}
 	o.start()
 	o.alert("backup-failed", "", "word") // there is no channel to route it to
 	o.pass()
-	sameStage(t, "alerts left", o.unrouted(), false)
-	d := o.one()
-	sameStage(t, "then", d.State+": "+d.Error, "failed: the channel was removed from the settings")
+	wantEqual(t, "alerts left", o.unrouted(), false)
+	d := o.onlyDelivery()
+	wantEqual(t, "then", d.State+": "+d.Error, "failed: the channel was removed from the settings")
 	must(t, o.resolve(d.ID, delivery.AsResend))
-	o.sit(2*time.Hour, time.Minute)
-	sameStage(t, "after a resend", o.one().State, store.DeliveryFailed)
+	o.runFor(2*time.Hour, time.Minute)
+	wantEqual(t, "after a resend", o.onlyDelivery().State, store.DeliveryFailed)
 	o.set = to(c)
 	o.start()
 	must(t, o.resolve(d.ID, delivery.AsResend))
 	o.pass()
-	sameStage(t, "once it is back", o.one().State+" "+c.count(), "delivered word×1")
+	wantEqual(t, "once it is back", o.onlyDelivery().State+" "+c.count(), "delivered word×1")
 }
 
 // A faulty channel cannot crash the relay, and its panic or error text is never shown.
-func TestChannelThatBreaks(t *testing.T) {
+func TestFaultyChannel(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		c    delivery.Channel
 		want string
 	}{
-		{"panics while it sends", whole{&chat{name: "ops", hook: func(string) { panic("https://" + marker) }}}, "needs-review: internal error: see the relay's log"},
-		{"panics while it splits", breaking{whole{&chat{name: "ops"}}}, "failed: internal error: see the relay's log"},
-		{"has an error of its own", whole{&chat{name: "ops", cues: []cue{{err: errors.New("Post https://" + marker)}}}}, "needs-review: the channel did not report whether the alert arrived"},
-		{"makes no parts", partless{whole{&chat{name: "ops"}}}, "failed: the channel cannot split the text into parts"},
+		{"panics while it sends", singlePart{&fakeChannel{name: "ops", hook: func(string) { panic("https://" + marker) }}}, "needs-review: internal error: see the relay's log"},
+		{"panics while it splits", breaking{singlePart{&fakeChannel{name: "ops"}}}, "failed: internal error: see the relay's log"},
+		{"has an error of its own", singlePart{&fakeChannel{name: "ops", cues: []sendResult{{err: errors.New("Post https://" + marker)}}}}, "needs-review: the channel did not report whether the alert arrived"},
+		{"makes no parts", partless{singlePart{&fakeChannel{name: "ops"}}}, "failed: the channel cannot split the text into parts"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			o := newOffice(t, to(tt.c))
+			o := newRig(t, to(tt.c))
 			o.alert("backup-failed", "", "word")
 			o.pass()
-			d := o.one()
-			sameStage(t, "then", d.State+": "+d.Error, tt.want)
+			d := o.onlyDelivery()
+			wantEqual(t, "then", d.State+": "+d.Error, tt.want)
 			if log := o.log.take(); strings.Contains(log, marker) || !strings.Contains(log, d.ID) {
 				t.Errorf("log: got %s; want the delivery, and nothing of the secret", log)
 			}
@@ -386,8 +386,8 @@ func TestChannelThatBreaks(t *testing.T) {
 }
 
 type (
-	breaking struct{ whole }
-	partless struct{ whole }
+	breaking struct{ singlePart }
+	partless struct{ singlePart }
 )
 
 func (breaking) Split(delivery.Message) []string { panic("https://" + marker) }
@@ -395,17 +395,17 @@ func (partless) Split(delivery.Message) []string { return nil }
 
 // A partly confirmed delivery fails if another version splits its text differently, because
 // the missing parts are then unknown.
-func TestPartsCutAnew(t *testing.T) {
+func TestChangedSplitFailsDelivery(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: []cue{fine, refused}}
-	o := newOffice(t, to(c))
+	c := &fakeChannel{name: "ops", cues: []sendResult{fine, refused}}
+	o := newRig(t, to(c))
 	o.alert("backup-failed", "", "p1 p2")
 	o.pass()
-	o.set = to(whole{c})
+	o.set = to(singlePart{c})
 	o.start()
-	o.sit(time.Minute, 5*time.Second)
-	d := o.one()
-	sameStage(t, "then", c.count()+" "+d.State+": "+d.Error, "p1×1 failed: the text now splits into 1 parts, not 2, so the missing parts are unknown: forward it yourself, then discard the delivery")
+	o.runFor(time.Minute, 5*time.Second)
+	d := o.onlyDelivery()
+	wantEqual(t, "then", c.count()+" "+d.State+": "+d.Error, "p1×1 failed: the text now splits into 1 parts, not 2, so the missing parts are unknown: forward it yourself, then discard the delivery")
 }
 
 // A clock that jumps in either direction causes no duplicates and loses no alerts.
@@ -422,56 +422,56 @@ func TestWrongClock(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			c := &chat{name: "ops", cues: []cue{refused, arrived, blocked, fine}}
-			o := newOffice(t, to(whole{c}))
+			c := &fakeChannel{name: "ops", cues: []sendResult{refused, arrived, blocked, fine}}
+			o := newRig(t, to(singlePart{c}))
 			for _, text := range []string{"refused", "in doubt", "blocked", "fine"} {
 				o.alert("deny-list", text, text)
 			}
-			o.sit(10*time.Second, 5*time.Second)
+			o.runFor(10*time.Second, 5*time.Second)
 			o.alert("deny-list", "fine", "again")
 			o.pass()
 			o.clock.Add(tt.before.Milliseconds())
 			o.alert("deny-list", "new", "new")
-			o.sit(time.Hour, time.Minute)
+			o.runFor(time.Hour, time.Minute)
 			o.clock.Add(tt.then.Milliseconds())
 			o.alert("deny-list", "newer", "newer")
-			o.sit(3*time.Hour, time.Minute)
-			sameStage(t, "arrived", c.count(), "again×1 fine×1 in doubt×1 newer×1 new×1 refused×1")
+			o.runFor(3*time.Hour, time.Minute)
+			wantEqual(t, "arrived", c.count(), "again×1 fine×1 in doubt×1 newer×1 new×1 refused×1")
 			n := map[string]int{}
 			for _, d := range o.list() {
 				n[d.State]++
 			}
 			n[store.DeliveryDelivered] = 0 // these may have been pruned
-			sameStage(t, "what waits", n, "map[delivered:0 failed:1 needs-review:1]")
+			wantEqual(t, "what waits", n, "map[delivered:0 failed:1 needs-review:1]")
 		})
 	}
 }
 
 // Finished deliveries are pruned after 30 days, but those that need review are kept.
-func TestDoneIsForgottenAfterAMonth(t *testing.T) {
+func TestFinishedDeliveriesArePruned(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: []cue{fine, timedOut}}
-	o := newOffice(t, to(c))
+	c := &fakeChannel{name: "ops", cues: []sendResult{fine, timedOut}}
+	o := newRig(t, to(c))
 	o.alert("backup-failed", "1", "word")
 	o.pass()
 	o.alert("backup-failed", "2", "word")
 	o.pass()
-	o.sit(29*24*time.Hour, 24*time.Hour)
-	sameStage(t, "after 29 days", len(o.list()), 2)
-	o.sit(3*24*time.Hour, 24*time.Hour)
-	sameStage(t, "after 32 days", o.one().State, store.DeliveryReview)
+	o.runFor(29*24*time.Hour, 24*time.Hour)
+	wantEqual(t, "after 29 days", len(o.list()), 2)
+	o.runFor(3*24*time.Hour, 24*time.Hour)
+	wantEqual(t, "after 32 days", o.onlyDelivery().State, store.DeliveryReview)
 }
 
 // A pass is due when an alert or a delivery is waiting, and once an hour.
 func TestDue(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: repeated(refused, 1)}
-	o := newOffice(t, to(c))
+	c := &fakeChannel{name: "ops", cues: repeated(refused, 1)}
+	o := newRig(t, to(c))
 	due := func(what string, want bool) {
 		t.Helper()
 		must(t, o.real.View(t.Context(), func(r store.Reader) error {
 			got, err := o.Due(r, o.now())
-			sameStage(t, "due "+what, got, want)
+			wantEqual(t, "due "+what, got, want)
 			return err
 		}))
 	}
@@ -493,14 +493,14 @@ func TestDue(t *testing.T) {
 // A test alert ignores the rules and requires a configured channel.
 func TestTest(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops"}
-	o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{whole{c}}, Rules: []delivery.Rule{{Kinds: []string{"summary"}, Quiet: night}}})
+	c := &fakeChannel{name: "ops"}
+	o := newRig(t, delivery.Settings{Channels: []delivery.Channel{singlePart{c}}, Rules: []delivery.Rule{{Kinds: []string{"summary"}, Quiet: night}}})
 	o.clock.Store(at("2026-10-02 23:00").UnixMilli())
 	d, err := o.Test(t.Context(), "ops", "ann")
 	must(t, err)
 	o.pass()
-	sameStage(t, "arrived", c.count(), "Test alert requested by ann. This channel is working.×1")
-	sameStage(t, "the delivery", o.one().ID+o.one().State, d.ID+store.DeliveryDelivered)
+	wantEqual(t, "arrived", c.count(), "Test alert requested by ann. This channel is working.×1")
+	wantEqual(t, "the delivery", o.onlyDelivery().ID+o.onlyDelivery().State, d.ID+store.DeliveryDelivered)
 	if _, err := o.Test(t.Context(), "pager", "ann"); !errors.Is(err, delivery.ErrNoChannel) {
 		t.Errorf("test of another channel: got %v; want ErrNoChannel", err)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// flaky is a store that fails a range of its commits.
-type flaky struct {
+// flakyStore is a store that fails a range of its commits.
+type flakyStore struct {
 	store.Store
 	n        int    // commits so far
 	from, to int    // the range of commits that fail, counted from 1
@@ -21,7 +21,7 @@ type flaky struct {
 
 var errDisk = errors.New("the disk does not answer")
 
-func (f *flaky) Update(ctx context.Context, fn func(tx store.Tx) error) error {
+func (f *flakyStore) Update(ctx context.Context, fn func(tx store.Tx) error) error {
 	if f.n++; f.n < f.from || f.n > f.to {
 		return f.Store.Update(ctx, fn)
 	}
@@ -43,8 +43,8 @@ func TestEachCommitFails(t *testing.T) {
 	for _, how := range []string{"refused", "lost, outcome unknown", "stored, outcome unknown"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			c := &chat{name: "ops"}
-			o := newOffice(t, to(c))
+			c := &fakeChannel{name: "ops"}
+			o := newRig(t, to(c))
 			o.pass() // get the first cleanup out of the way
 			failed := 0
 			for _, times := range []int{1, 2} {
@@ -52,7 +52,7 @@ func TestEachCommitFails(t *testing.T) {
 					for n, more := 1, true; more; n++ {
 						c.arrived = nil
 						o.alert("backup-failed", fmt.Sprint(times, ends, n), "p1 p2")
-						f := &flaky{Store: o.real, from: n, to: n + times - 1, how: how}
+						f := &flakyStore{Store: o.real, from: n, to: n + times - 1, how: how}
 						o.store = f
 						o.Courier = o.courier() // skip Recover, so that its commits are not counted
 						_, err := o.Pass(t.Context())
@@ -85,35 +85,35 @@ func TestEachCommitFails(t *testing.T) {
 }
 
 // reviewed reports whether d needs review and no part arrived twice.
-func reviewed(d store.Delivery, c *chat) bool {
+func reviewed(d store.Delivery, c *fakeChannel) bool {
 	return d.State == store.DeliveryReview && (c.count() == "" || c.count() == "p1×1" || c.count() == "p1×1 p2×1") && !d.StartedAt.IsZero()
 }
 
 // Nothing is sent while it is unknown whether the sending state was committed.
-func TestUnknownMarkerIsNotSent(t *testing.T) {
+func TestNothingIsSentAfterUnknownCommit(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"lost, outcome unknown", "stored, outcome unknown"} {
-		c := &chat{name: "ops"}
-		o := newOffice(t, to(c))
+		c := &fakeChannel{name: "ops"}
+		o := newRig(t, to(c))
 		o.pass()
 		o.alert("backup-failed", "", "p1")
-		f := &flaky{Store: o.real, from: 3, to: 4, how: how} // after the commits of routing and cleanup
+		f := &flakyStore{Store: o.real, from: 3, to: 4, how: how} // after the commits of routing and cleanup
 		o.store = f
 		o.Courier = o.courier()
 		_, err := o.Pass(t.Context())
 		if !errors.Is(err, store.ErrUnknownOutcome) {
 			t.Errorf("%s: got %v after %d commits; want ErrUnknownOutcome of the marker", how, err, f.n)
 		}
-		sameStage(t, how+": sent", c.count(), "")
-		must(t, o.resolveOrNil(o.one()))
+		wantEqual(t, how+": sent", c.count(), "")
+		must(t, o.checkSendingIsLocked(o.onlyDelivery()))
 		o.pass()
-		d := o.one()
-		sameStage(t, how+": after the next pass", fmt.Sprint(c.count(), " ", d.State, " ", d.Attempts), "p1×1 delivered 1")
+		d := o.onlyDelivery()
+		wantEqual(t, how+": after the next pass", fmt.Sprint(c.count(), " ", d.State, " ", d.Attempts), "p1×1 delivered 1")
 	}
 }
 
-// resolveOrNil returns an error if d is in the sending state and Resolve does not reject it.
-func (o *office) resolveOrNil(d store.Delivery) error {
+// checkSendingIsLocked returns an error if d is in the sending state and Resolve does not reject it.
+func (o *rig) checkSendingIsLocked(d store.Delivery) error {
 	if d.State != store.DeliverySending {
 		return nil
 	}

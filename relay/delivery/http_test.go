@@ -30,56 +30,56 @@ func TestEveryChannelAgainstEveryMisbehaviour(t *testing.T) {
 		hook   string        // the result for a webhook, which expects no particular body, if it differs
 		wait   time.Duration // RetryAfter
 	}{
-		{"its good answer", func(good string) http.HandlerFunc { return says(200, good) }, sent, "", 0},
+		{"its good answer", func(good string) http.HandlerFunc { return respondWith(200, good) }, sent, "", 0},
 		{"resets", always(resets), doubtful, "", 0},
-		{"closes", always(raw("")), doubtful, "", 0},
-		{"half a header", always(raw("HTTP/1.1 200 OK\r\nContent-")), doubtful, "", 0},
+		{"closes", always(respondRaw("")), doubtful, "", 0},
+		{"half a header", always(respondRaw("HTTP/1.1 200 OK\r\nContent-")), doubtful, "", 0},
 		{"half an answer", func(good string) http.HandlerFunc {
-			return raw(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(good)+1, good))
+			return respondRaw(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(good)+1, good))
 		}, doubtful, "", 0},
 		{"chunks that break off", func(good string) http.HandlerFunc {
-			return raw(fmt.Sprintf("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n", len(good), good))
+			return respondRaw(fmt.Sprintf("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n", len(good), good))
 		}, doubtful, "", 0},
-		{"no http", always(raw("220 mail.example.org " + marker + "\r\n")), doubtful, "", 0},
-		{"a header without end", always(raw("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 1<<20))), doubtful, "", 0},
-		{"another protocol", always(raw("HTTP/1.1 101 X\r\nUpgrade: x\r\nConnection: upgrade\r\n\r\n")), doubtful, "", 0},
-		{"10 MB", always(says(200, strings.Repeat("ok ", 10<<20/3))), doubtful, "", 0},
-		{"a page", always(says(200, page)), doubtful, "", 0},
-		{"nothing", always(says(200, "")), doubtful, sent, 0},
-		{"no content", always(says(204, "")), doubtful, sent, 0},
-		{"somebody else's yes", always(says(200, `{"status":"fine"}`)), doubtful, sent, 0},
-		{"500", always(says(500, "")), doubtful, "", 0},
-		{"502 with a page", always(says(502, page)), doubtful, "", 0},
-		{"503 for a while", always(says(503, "", "Retry-After", "5")), doubtful, "", 0},
-		{"408", always(says(408, "")), doubtful, "", 0},
-		{"409", always(says(409, "")), doubtful, "", 0},
-		{"429 with seconds", always(says(429, "", "Retry-After", "7")), notSent, "", 7 * time.Second},
-		{"429 with a date", always(says(429, "", "Retry-After", "Fri, 02 Oct 2026 12:02:00 GMT", "Date", "Fri, 02 Oct 2026 12:00:30 GMT")), notSent, "", 90 * time.Second},
-		{"429 with a date gone by", always(says(429, "", "Retry-After", "Fri, 02 Oct 2020 12:02:00 GMT")), notSent, "", 0},
-		{"429 for a year", always(says(429, "", "Retry-After", "31536000")), notSent, "", time.Hour},
-		{"429 for ever", always(says(429, "", "Retry-After", "99999999999999999999999")), notSent, "", time.Hour},
-		{"429 with nonsense", always(says(429, page, "Retry-After", "-3 soon")), notSent, "", 0},
-		{"301", always(says(301, "", "Location", "/elsewhere")), notSent, "", 0},
-		{"302", always(says(302, "", "Location", "/thanks")), doubtful, "", 0},
-		{"303", always(says(303, "", "Location", "/thanks")), doubtful, "", 0},
-		{"307", always(says(307, "", "Location", "/elsewhere")), notSent, "", 0},
-		{"308 to nowhere", always(says(308, "", "Location", "http://%zz")), notSent, "", 0},
-		{"400", always(says(400, "")), notSent, "", 0},
-		{"413 that breaks off", always(raw("HTTP/1.1 413 X\r\nContent-Length: 9\r\n\r\n<")), notSent, "", 0},
-		{"a proxy's 403", always(says(403, page)), notSent, fatal, 0},
-		{"a proxy's 404", always(says(404, "404 page not found")), notSent, fatal, 0},
+		{"no http", always(respondRaw("220 mail.example.org " + marker + "\r\n")), doubtful, "", 0},
+		{"a header without end", always(respondRaw("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 1<<20))), doubtful, "", 0},
+		{"another protocol", always(respondRaw("HTTP/1.1 101 X\r\nUpgrade: x\r\nConnection: upgrade\r\n\r\n")), doubtful, "", 0},
+		{"10 MB", always(respondWith(200, strings.Repeat("ok ", 10<<20/3))), doubtful, "", 0},
+		{"a page", always(respondWith(200, page)), doubtful, "", 0},
+		{"nothing", always(respondWith(200, "")), doubtful, sent, 0},
+		{"no content", always(respondWith(204, "")), doubtful, sent, 0},
+		{"somebody else's yes", always(respondWith(200, `{"status":"fine"}`)), doubtful, sent, 0},
+		{"500", always(respondWith(500, "")), doubtful, "", 0},
+		{"502 with a page", always(respondWith(502, page)), doubtful, "", 0},
+		{"503 for a while", always(respondWith(503, "", "Retry-After", "5")), doubtful, "", 0},
+		{"408", always(respondWith(408, "")), doubtful, "", 0},
+		{"409", always(respondWith(409, "")), doubtful, "", 0},
+		{"429 with seconds", always(respondWith(429, "", "Retry-After", "7")), notSent, "", 7 * time.Second},
+		{"429 with a date", always(respondWith(429, "", "Retry-After", "Fri, 02 Oct 2026 12:02:00 GMT", "Date", "Fri, 02 Oct 2026 12:00:30 GMT")), notSent, "", 90 * time.Second},
+		{"429 with a date gone by", always(respondWith(429, "", "Retry-After", "Fri, 02 Oct 2020 12:02:00 GMT")), notSent, "", 0},
+		{"429 for a year", always(respondWith(429, "", "Retry-After", "31536000")), notSent, "", time.Hour},
+		{"429 for ever", always(respondWith(429, "", "Retry-After", "99999999999999999999999")), notSent, "", time.Hour},
+		{"429 with nonsense", always(respondWith(429, page, "Retry-After", "-3 soon")), notSent, "", 0},
+		{"301", always(respondWith(301, "", "Location", "/elsewhere")), notSent, "", 0},
+		{"302", always(respondWith(302, "", "Location", "/thanks")), doubtful, "", 0},
+		{"303", always(respondWith(303, "", "Location", "/thanks")), doubtful, "", 0},
+		{"307", always(respondWith(307, "", "Location", "/elsewhere")), notSent, "", 0},
+		{"308 to nowhere", always(respondWith(308, "", "Location", "http://%zz")), notSent, "", 0},
+		{"400", always(respondWith(400, "")), notSent, "", 0},
+		{"413 that breaks off", always(respondRaw("HTTP/1.1 413 X\r\nContent-Length: 9\r\n\r\n<")), notSent, "", 0},
+		{"a proxy's 403", always(respondWith(403, page)), notSent, fatal, 0},
+		{"a proxy's 404", always(respondWith(404, "404 page not found")), notSent, fatal, 0},
 	} {
 		for _, h := range httpChannels {
 			t.Run(c.name+"/"+h.kind, func(t *testing.T) {
 				t.Parallel()
-				p := newPlatform(t, false, c.answer(h.good))
+				p := newMockService(t, false, c.answer(h.good))
 				ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
 				want := c.want
 				if h.kind == "webhook" && c.hook != "" {
 					want = c.hook
 				}
 				err := ch.Send(t.Context(), backupFailed, 0, backupFailed.Text)
-				if got := transition(err); got != want {
+				if got := resultOf(err); got != want {
 					t.Errorf("got %s (%v); want %s", got, err, want)
 				}
 				var e *delivery.SendError
@@ -89,7 +89,7 @@ func TestEveryChannelAgainstEveryMisbehaviour(t *testing.T) {
 				if n := p.count(); n != 1 {
 					t.Errorf("got %d requests; want 1", n)
 				}
-				nextPartLength(t, ch, err)
+				checkSafeError(t, ch, err)
 			})
 		}
 	}
@@ -106,14 +106,14 @@ func resets(w http.ResponseWriter, _ *http.Request) {
 }
 
 // Send returns when its context ends, wherever the server stalls.
-func TestServerThatKeepsUsWaiting(t *testing.T) {
+func TestStalledServer(t *testing.T) {
 	t.Parallel()
 	for _, h := range httpChannels {
 		for name, begin := range map[string]string{"": "", "an answer": "HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n", "a refusal": "HTTP/1.1 429 X\r\nContent-Length: 100000\r\n\r\n"} {
 			t.Run(h.kind+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				waiting := make(chan struct{})
-				p := newPlatform(t, false, func(w http.ResponseWriter, r *http.Request) {
+				p := newMockService(t, false, func(w http.ResponseWriter, r *http.Request) {
 					c := hijack(w)
 					defer c.Close()
 					io.WriteString(c, begin)
@@ -132,24 +132,24 @@ func TestServerThatKeepsUsWaiting(t *testing.T) {
 				err := sendUntil(t, ch, waiting)
 				// A status counts even if the body is slow, but the send may be cancelled
 				// before the status arrives.
-				if got := transition(err); got != "doubtful" && (name != "a refusal" || got != "not sent") {
+				if got := resultOf(err); got != "doubtful" && (name != "a refusal" || got != "not sent") {
 					t.Errorf("got %s (%v); want doubtful", got, err)
 				}
-				nextPartLength(t, ch, err)
+				checkSafeError(t, ch, err)
 			})
 		}
 	}
 }
 
-func TestSendEndsByItself(t *testing.T) {
+func TestSendTimesOut(t *testing.T) {
 	t.Parallel()
-	p := newPlatform(t, false, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	p := newMockService(t, false, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	var sends sync.WaitGroup
 	for _, h := range httpChannels {
 		ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{Timeout: time.Second})
 		sends.Go(func() {
 			err := ch.Send(t.Context(), backupFailed, 0, "x")
-			if got := fmt.Sprint(transition(err), ": ", err); got != "doubtful: no response: timed out" {
+			if got := fmt.Sprint(resultOf(err), ": ", err); got != "doubtful: no response: timed out" {
 				t.Errorf("%s: got %q; want it doubtful after its time", h.kind, got)
 			}
 		})
@@ -184,27 +184,27 @@ func TestResetBeforeReading(t *testing.T) {
 	for _, h := range httpChannels {
 		ch := open(t, fmt.Sprintf(h.settings, "http://"+l.Addr().String()), delivery.ChannelOptions{})
 		err := ch.Send(t.Context(), backupFailed, 0, "x")
-		if got := transition(err); got != "doubtful" {
+		if got := resultOf(err); got != "doubtful" {
 			t.Errorf("%s: got %s (%v); want doubtful", h.kind, got, err)
 		}
-		nextPartLength(t, ch, err)
+		checkSafeError(t, ch, err)
 	}
 }
 
 // If no connection was established, the part was provably not sent.
-func TestNothingWasWritten(t *testing.T) {
+func TestConnectFailureIsNotSent(t *testing.T) {
 	t.Parallel()
-	plain := newPlatform(t, false, says(200, "ok"))
-	secure := newPlatform(t, true, says(200, "ok"))
+	plain := newMockService(t, false, respondWith(200, "ok"))
+	secure := newMockService(t, true, respondWith(200, "ok"))
 	gone, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	gone.Close()
-	timeUp, cancel := context.WithCancel(t.Context())
+	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	proxy := func(status int) func(*http.Request) (*url.URL, error) {
-		u, _ := url.Parse(newPlatform(t, false, says(status, page)).URL)
+		u, _ := url.Parse(newMockService(t, false, respondWith(status, page)).URL)
 		u.User = url.UserPassword("ann", marker)
 		return func(*http.Request) (*url.URL, error) { return u, nil }
 	}
@@ -218,7 +218,7 @@ func TestNothingWasWritten(t *testing.T) {
 		{"a certificate of nobody", secure.URL, "cannot connect: the server's certificate failed verification", t.Context(), delivery.ChannelOptions{}},
 		{"a certificate of another", strings.Replace(secure.URL, "127.0.0.1", "localhost", 1), "cannot connect: the server's certificate failed verification", t.Context(), delivery.ChannelOptions{Roots: secure.roots()}},
 		{"plain HTTP behind https", strings.Replace(plain.URL, "http:", "https:", 1), "cannot connect: the server did not respond with TLS", t.Context(), delivery.ChannelOptions{}},
-		{"over before it began", plain.URL, "cannot connect: interrupted", timeUp, delivery.ChannelOptions{}},
+		{"over before it began", plain.URL, "cannot connect: interrupted", cancelled, delivery.ChannelOptions{}},
 		{"a proxy that requires a password", secure.URL, "the proxy returned 407 Proxy Authentication Required: check the user name and password in the proxy variable", t.Context(), delivery.ChannelOptions{Proxy: proxy(407)}},
 		{"a proxy that finds nobody", secure.URL, "the proxy returned 502 Bad Gateway: check that it allows and can reach this host and port, or add the host to NO_PROXY", t.Context(), delivery.ChannelOptions{Proxy: proxy(502)}},
 		{"a proxy that is gone", secure.URL, "cannot connect to the proxy: check that it is running, or add the host to NO_PROXY", t.Context(), delivery.ChannelOptions{
@@ -231,10 +231,10 @@ func TestNothingWasWritten(t *testing.T) {
 		for _, h := range httpChannels {
 			ch := open(t, fmt.Sprintf(h.settings, c.url), c.o)
 			err := ch.Send(c.ctx, backupFailed, 0, "x")
-			if got := fmt.Sprint(transition(err), ": ", err); got != "not sent: "+c.want {
+			if got := fmt.Sprint(resultOf(err), ": ", err); got != "not sent: "+c.want {
 				t.Errorf("%s, %s: got %q; want it not sent: %s", c.name, h.kind, got, c.want)
 			}
-			nextPartLength(t, ch, err)
+			checkSafeError(t, ch, err)
 		}
 	}
 	if n := plain.count() + secure.count(); n != 0 {
@@ -260,7 +260,7 @@ func TestServerWithoutTLSHandshake(t *testing.T) {
 			}
 		}()
 		ch := open(t, fmt.Sprintf(h.settings, "https://"+l.Addr().String()), delivery.ChannelOptions{})
-		if got := fmt.Sprint(transition(sendUntil(t, ch, accepted))); got != "not sent" {
+		if got := fmt.Sprint(resultOf(sendUntil(t, ch, accepted))); got != "not sent" {
 			t.Errorf("%s: got %s; want not sent", h.kind, got)
 		}
 	}
@@ -275,18 +275,18 @@ func TestNoRequestIsRepeated(t *testing.T) {
 			t.Parallel()
 			var mu sync.Mutex
 			n := 0
-			p := newPlatform(t, true, func(w http.ResponseWriter, r *http.Request) {
+			p := newMockService(t, true, func(w http.ResponseWriter, r *http.Request) {
 				mu.Lock()
 				defer mu.Unlock()
 				if n++; n%2 == 0 {
 					panic(http.ErrAbortHandler)
 				}
-				says(200, h.good)(w, r)
+				respondWith(200, h.good)(w, r)
 			})
 			ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{Roots: p.roots()})
 			for i := range 6 {
 				want := []string{"sent", "doubtful"}[i%2]
-				if err := ch.Send(t.Context(), backupFailed, 0, "x"); transition(err) != want {
+				if err := ch.Send(t.Context(), backupFailed, 0, "x"); resultOf(err) != want {
 					t.Errorf("send %d: got %v; want %s", i, err, want)
 				}
 			}

@@ -65,11 +65,11 @@ func TestIntegrationNtfyText(t *testing.T) {
 				"accents": strings.Repeat("é", 4096), "emoji": strings.Repeat("🙂", 2048), "mixed": numbered("é語🙂", 50_000),
 				"literal": `a\nb {{.x}} *c*`,
 			} {
-				o := newOffice(t, to(s.newChannel(topic, `,"priority":4`)))
+				o := newRig(t, to(s.newChannel(topic, `,"priority":4`)))
 				subject := "tägliche Sicherung 語 a_b? " + strings.Repeat("🙂", 20)
 				o.alert("backup-failed", subject, text)
 				o.pass()
-				d := o.one()
+				d := o.onlyDelivery()
 				all, got := s.messages(topic)
 				if d.State != store.DeliveryDelivered || got != text {
 					t.Errorf("%s: got %s (%s) with %d of %d bytes; want all delivered", topic, d.State, d.Error, len(got), len(text))
@@ -79,27 +79,27 @@ func TestIntegrationNtfyText(t *testing.T) {
 					if d.Parts > 1 {
 						title += fmt.Sprintf(" (%d/%d)", i+1, d.Parts)
 					}
-					sameStage(t, topic+": title", m.Title, title)
-					sameStage(t, topic+": priority", m.Priority, 4)
+					wantEqual(t, topic+": title", m.Title, title)
+					wantEqual(t, topic+": priority", m.Priority, 4)
 				}
 			}
 
 			// More text than fits: the last part ends with a count.
-			o := newOffice(t, to(s.newChannel("cut", "")))
+			o := newRig(t, to(s.newChannel("cut", "")))
 			o.alert("backup-failed", "", strings.Repeat("é", 100_000))
 			o.pass()
 			if all, got := s.messages("cut"); len(all) != delivery.MaxParts || !strings.HasSuffix(got, " more characters") {
-				t.Errorf("got %d parts (%s); want %d, ending in a count", len(all), o.one().Error, delivery.MaxParts)
+				t.Errorf("got %d parts (%s); want %d, ending in a count", len(all), o.onlyDelivery().Error, delivery.MaxParts)
 			}
 
 			// A delivery that the release left half-sent.
 			ch := s.newChannel("upgrade", "")
-			o = newOffice(t, to(ch))
+			o = newRig(t, to(ch))
 			parts := []string{numbered("a", 4096), numbered("é", 4096), "end"}
 			o.storeHalfSent(ch, parts, 0b1)
 			o.pass()
 			if _, got := s.messages("upgrade"); got != parts[1]+parts[2] {
-				t.Errorf("got %d bytes (%s); want the two unconfirmed parts", len(got), o.one().Error)
+				t.Errorf("got %d bytes (%s); want the two unconfirmed parts", len(got), o.onlyDelivery().Error)
 			}
 		})
 	}
@@ -122,25 +122,25 @@ func TestIntegrationNtfyAuthentication(t *testing.T) {
 	} {
 		ch := s.newChannel(tt.topic, tt.settings)
 		err := ch.Send(t.Context(), backupFailed, 0, tt.name+";")
-		if transition(err) != tt.want {
-			t.Errorf("%s: got %s (%v); want %s", tt.name, transition(err), err, tt.want)
+		if resultOf(err) != tt.want {
+			t.Errorf("%s: got %s (%v); want %s", tt.name, resultOf(err), err, tt.want)
 		}
-		nextPartLength(t, ch, err)
+		checkSafeError(t, ch, err)
 	}
 	_, got := s.messages("alerts")
-	sameStage(t, "published", got, "token;password;")
+	wantEqual(t, "published", got, "token;password;")
 }
 
 // TestIntegrationNtfyRateLimit hits the limit in the middle of a message.
 func TestIntegrationNtfyRateLimit(t *testing.T) {
 	t.Parallel()
 	s := startNtfy(t, "--visitor-request-limit-burst", "2", "--visitor-request-limit-replenish", "1h")
-	o := newOffice(t, to(s.newChannel("alerts", "")))
+	o := newRig(t, to(s.newChannel("alerts", "")))
 	o.alert("backup-failed", "", numbered("a", 10_000))
 	o.pass()
-	d := o.one()
+	d := o.onlyDelivery()
 	if d.State != store.DeliveryPending || d.Confirmed != 0b11 || !strings.Contains(d.Error, "429 Too Many Requests: limit reached") {
 		t.Errorf("got %s with parts %b confirmed: %s; want pending with two confirmed, and ntfy's reason", d.State, d.Confirmed, d.Error)
 	}
-	sameStage(t, "next attempt", d.NextAt.Sub(o.now()), 5*time.Second)
+	wantEqual(t, "next attempt", d.NextAt.Sub(o.now()), 5*time.Second)
 }

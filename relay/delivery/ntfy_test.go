@@ -25,7 +25,7 @@ func numbered(label string, n int) string {
 }
 
 // storeHalfSent stores a delivery as the release did, which split text at 4,096 bytes.
-func (o *office) storeHalfSent(ch delivery.Channel, parts []string, confirmed uint64) {
+func (o *rig) storeHalfSent(ch delivery.Channel, parts []string, confirmed uint64) {
 	o.t.Helper()
 	o.update(func(tx store.Tx) error {
 		return tx.PutDelivery(store.Delivery{
@@ -58,21 +58,21 @@ func TestNtfyResumesHalfSentDeliveries(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			var p *platform
-			p = newPlatform(t, false, func(w http.ResponseWriter, _ *http.Request) {
+			var p *mockService
+			p = newMockService(t, false, func(w http.ResponseWriter, _ *http.Request) {
 				if p.count()%2 == 0 {
 					w.WriteHeader(http.StatusTooManyRequests)
 				}
 				io.WriteString(w, `{"id":"x1","event":"message"}`)
 			})
 			ch := open(t, `{"type":"ntfy","url":"`+p.URL+`/topic"}`, delivery.ChannelOptions{})
-			o := newOffice(t, to(ch))
+			o := newRig(t, to(ch))
 			o.storeHalfSent(ch, tt.parts, tt.confirmed)
-			for o.one().State == store.DeliveryPending {
+			for o.onlyDelivery().State == store.DeliveryPending {
 				o.start()
-				o.sit(10*time.Minute, 10*time.Minute)
+				o.runFor(10*time.Minute, 10*time.Minute)
 			}
-			sameStage(t, "state", o.one().State, store.DeliveryDelivered)
+			wantEqual(t, "state", o.onlyDelivery().State, store.DeliveryDelivered)
 			var got, want string
 			for i, body := range p.bodies {
 				if len(body) > 4095 || !utf8.ValidString(body) {
@@ -96,7 +96,7 @@ func TestNtfyResumesHalfSentDeliveries(t *testing.T) {
 
 func TestNtfySendsAllTextToANewTopic(t *testing.T) {
 	t.Parallel()
-	p := newPlatform(t, false, says(200, `{"id":"x1","event":"message"}`))
+	p := newMockService(t, false, respondWith(200, `{"id":"x1","event":"message"}`))
 	topic := func(name string) delivery.Channel {
 		return open(t, `{"type":"ntfy","url":"`+p.URL+`/`+name+`"}`, delivery.ChannelOptions{})
 	}
@@ -104,8 +104,8 @@ func TestNtfySendsAllTextToANewTopic(t *testing.T) {
 	for topic(next).Mark() == topic("old").Mark() { // marks are short, and the port is random
 		next += "er"
 	}
-	o := newOffice(t, to(topic(next)))
+	o := newRig(t, to(topic(next)))
 	o.storeHalfSent(topic("old"), []string{numbered("a", 4096), "end"}, 0b1)
 	o.pass()
-	sameStage(t, "text", strings.Join(p.bodies, ""), o.one().Text)
+	wantEqual(t, "text", strings.Join(p.bodies, ""), o.onlyDelivery().Text)
 }

@@ -11,42 +11,42 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-var tooMany = cue{err: &delivery.SendError{Class: delivery.NotSent, RetryAfter: time.Hour, Err: errors.New("too many requests")}}
+var tooMany = sendResult{err: &delivery.SendError{Class: delivery.NotSent, RetryAfter: time.Hour, Err: errors.New("too many requests")}}
 
 // Resends and tests go out at once, whatever the channel's history, because the operator
 // may have fixed it.
-func TestWhatAPersonAsksForIsSent(t *testing.T) {
+func TestOperatorRequestsAreSentAtOnce(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name   string
-		cues   []cue // results of the earlier alerts
+		cues   []sendResult // results of the earlier alerts
 		alerts int
 		then   time.Duration
 		idle   time.Duration // time without passes, after which cleanup is due
 	}{
-		{"to a channel that failed once, days ago", []cue{timedOut}, 1, time.Hour, 48 * time.Hour},
+		{"to a channel that failed once, days ago", []sendResult{timedOut}, 1, time.Hour, 48 * time.Hour},
 		{"to one that rests after doubts", repeated(timedOut, 4), 50, 3 * time.Minute, 0},
-		{"to one whose platform asks for an hour", []cue{tooMany}, 50, 20 * time.Minute, 0},
+		{"to one whose platform asks for an hour", []sendResult{tooMany}, 50, 20 * time.Minute, 0},
 		{"to one that has taken nothing for a day", repeated(tooMany, 1000), 50, 24*time.Hour + 30*time.Minute, 40 * time.Minute},
 		{"in a quiet time", nil, 0, 11 * time.Hour, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			c := &chat{name: "ops", cues: tt.cues}
-			o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{whole{c}}, Rules: []delivery.Rule{{Kinds: []string{"deny-list"}}, {Quiet: night}}})
+			c := &fakeChannel{name: "ops", cues: tt.cues}
+			o := newRig(t, delivery.Settings{Channels: []delivery.Channel{singlePart{c}}, Rules: []delivery.Rule{{Kinds: []string{"deny-list"}}, {Quiet: night}}})
 			o.update(func(tx store.Tx) error { // a delivery that was never tried
 				return tx.PutDelivery(store.Delivery{ID: "A", Channel: "ops", Kind: "backup-failed", Text: "word", Alerts: 1, State: store.DeliveryFailed,
 					CreatedAt: noon.Add(-72 * time.Hour), EndedAt: noon, Error: "the channel was removed from the settings"})
 			})
-			o.storm(tt.alerts, func(i int) string { return fmt.Sprint("host ", i) })
+			o.addAlerts(tt.alerts, func(i int) string { return fmt.Sprint("host ", i) })
 			o.pass()
-			o.sit(tt.then, 5*time.Second)
+			o.runFor(tt.then, 5*time.Second)
 			o.clock.Add(tt.idle.Milliseconds())
 			c.cues, c.arrived = nil, nil
 			must(t, o.resolve("A", delivery.AsResend))
 			test, err := o.Test(t.Context(), "ops", "ann")
 			must(t, err)
-			o.sit(10*time.Second, 5*time.Second)
+			o.runFor(10*time.Second, 5*time.Second)
 			if len(c.arrived) < 2 || counted(c.arrived[:2]) != counted([]string{"word", test.Text}) {
 				t.Errorf("arrived: got %q; want what was asked for, first of all", c.arrived)
 			}
@@ -57,8 +57,8 @@ func TestWhatAPersonAsksForIsSent(t *testing.T) {
 // If the channel still hangs, one resend fails and pauses it, so the others keep waiting.
 func TestManyResendsAreNotLostAtOnce(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: repeated(timedOut, 1000)}
-	o := newOffice(t, to(whole{c}))
+	c := &fakeChannel{name: "ops", cues: repeated(timedOut, 1000)}
+	o := newRig(t, to(singlePart{c}))
 	c.now, c.hook = o.now, func(string) { o.clock.Add(15_000) }
 	o.update(func(tx store.Tx) error {
 		var errs []error
@@ -71,27 +71,27 @@ func TestManyResendsAreNotLostAtOnce(t *testing.T) {
 	for i := range 20 {
 		must(t, o.resolve(fmt.Sprint(i), delivery.AsResend))
 	}
-	o.sit(time.Minute, 2*time.Second)
-	sameStage(t, "tried within a minute and a half", len(c.times), 3) // 5 s and 25 s apart
+	o.runFor(time.Minute, 2*time.Second)
+	wantEqual(t, "tried within a minute and a half", len(c.times), 3) // 5 s and 25 s apart
 }
 
 // An alert that a rule held for more than a day is sent when due, even if its channel has
 // failed all that time.
 func TestHeldByARuleIsStillTried(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: append([]cue{timedOut}, repeated(tooMany, 1000)...)}
-	o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{whole{c}}, Rules: []delivery.Rule{{Repeat: 48 * time.Hour}}})
+	c := &fakeChannel{name: "ops", cues: append([]sendResult{timedOut}, repeated(tooMany, 1000)...)}
+	o := newRig(t, delivery.Settings{Channels: []delivery.Channel{singlePart{c}}, Rules: []delivery.Rule{{Repeat: 48 * time.Hour}}})
 	o.alert("backup-failed", "backup", "first")
 	o.pass()
 	for n := range 47 {
 		o.alert("deny-list", fmt.Sprint("host ", n), "others")
-		o.sit(time.Hour, time.Hour) // each pass also runs the hourly cleanup
+		o.runFor(time.Hour, time.Hour) // each pass also runs the hourly cleanup
 		if n == 0 {
 			o.alert("backup-failed", "backup", "second")
 		}
 	}
 	c.cues = nil
-	o.sit(time.Hour, time.Hour)
+	o.runFor(time.Hour, time.Hour)
 	if !strings.Contains(c.count(), "second×1") {
 		t.Errorf("arrived: got %s; want the second", c.count())
 	}

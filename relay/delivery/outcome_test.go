@@ -17,17 +17,17 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// words wraps a real channel and sends one part per word. It cancels a send when the server
+// wordChannel wraps a real channel and sends one part per word. It cancels a send when the server
 // reports that it will not respond, because a short timeout would be flaky on a busy
 // machine.
-type words struct {
+type wordChannel struct {
 	delivery.Channel
 	silent <-chan struct{}
 }
 
-func (words) Split(m delivery.Message) []string { return strings.Fields(m.Text) }
+func (wordChannel) Split(m delivery.Message) []string { return strings.Fields(m.Text) }
 
-func (w words) Send(ctx context.Context, m delivery.Message, part int, text string) error {
+func (w wordChannel) Send(ctx context.Context, m delivery.Message, part int, text string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -58,8 +58,8 @@ func newServer(t testing.TB) *server {
 	return s
 }
 
-// cue returns and clears the scripted behaviour for a text.
-func (s *server) cue(text string) string {
+// takeScript returns and clears the scripted behaviour for a text.
+func (s *server) takeScript(text string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	how := s.to[text]
@@ -72,7 +72,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err := json.NewDecoder(r.Body).Decode(&m); err != nil {
 		panic(err)
 	}
-	how := s.cue(m.Text)
+	how := s.takeScript(m.Text)
 	switch how { // these cases do not accept the part
 	case "400 rejected", "429 later", "404 gone":
 		w.Header().Set("Retry-After", "60")
@@ -123,7 +123,7 @@ func (s *server) newChannel(t testing.TB) delivery.Channel {
 		},
 	})
 	must(t, err)
-	return words{all[0], s.silent}
+	return wordChannel{all[0], s.silent}
 }
 
 // The second of three parts fails. A part that provably was not sent is retried, and one
@@ -153,27 +153,27 @@ func TestOutcomes(t *testing.T) {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
 					s := newServer(t)
-					o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{s.newChannel(t)}, BestEffort: best})
+					o := newRig(t, delivery.Settings{Channels: []delivery.Channel{s.newChannel(t)}, BestEffort: best})
 					o.alert("backup-failed", "backup", "p1 p2 p3")
 					if restarted {
 						s.to = map[string]string{"p1": "refused", "p2": "refused", "p3": "refused"}
 						o.pass()
-						sameStage(t, "state before the restart", o.one().State, store.DeliveryPending)
-						sameStage(t, "arrived before the restart", s.count(), "")
+						wantEqual(t, "state before the restart", o.onlyDelivery().State, store.DeliveryPending)
+						wantEqual(t, "arrived before the restart", s.count(), "")
 						s.to = map[string]string{}
 						o.clock.Add(time.Minute.Milliseconds())
 						o.start()
 					}
 					s.to["p2"] = tt.how
 					o.pass()
-					o.sit(25*time.Hour, time.Hour)
+					o.runFor(25*time.Hour, time.Hour)
 					want := tt.arrived
 					if best {
 						want = tt.best
 					}
-					d := o.one()
-					sameStage(t, "state", d.State, tt.state)
-					sameStage(t, "arrived", s.count(), want)
+					d := o.onlyDelivery()
+					wantEqual(t, "state", d.State, tt.state)
+					wantEqual(t, "arrived", s.count(), want)
 					if text := d.Error + o.log.take(); strings.Contains(text, marker) {
 						t.Errorf("error and log: got %s; want no secret in them", text)
 					}
@@ -181,12 +181,12 @@ func TestOutcomes(t *testing.T) {
 						return
 					}
 					o.start()
-					o.sit(25*time.Hour, time.Hour)
-					sameStage(t, "arrived after another restart and a day", s.count(), want)
+					o.runFor(25*time.Hour, time.Hour)
+					wantEqual(t, "arrived after another restart and a day", s.count(), want)
 					must(t, o.resolve(d.ID, delivery.AsResend))
-					o.sit(25*time.Hour, time.Hour)
-					sameStage(t, "state after a resend", o.one().State, store.DeliveryDelivered)
-					sameStage(t, "arrived after a resend", s.count(), tt.resolved)
+					o.runFor(25*time.Hour, time.Hour)
+					wantEqual(t, "state after a resend", o.onlyDelivery().State, store.DeliveryDelivered)
+					wantEqual(t, "arrived after a resend", s.count(), tt.resolved)
 				})
 			}
 		}

@@ -27,7 +27,7 @@ func TestSharedStoreSends(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			ctx, ch := t.Context(), &chat{name: "ops"}
+			ctx, ch := t.Context(), &fakeChannel{name: "ops"}
 			st := pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: wire.PublicKey{1}})
 			elect := func(term int64) context.Context {
 				must(t, st.Update(ctx, func(tx store.Tx) error {
@@ -54,10 +54,10 @@ func TestSharedStoreSends(t *testing.T) {
 			must(t, err)
 			must(t, st.View(ctx, func(r store.Reader) error {
 				counts, err := r.DeliveryCounts()
-				sameStage(t, tt.state+" deliveries", counts[tt.state], 1)
+				wantEqual(t, tt.state+" deliveries", counts[tt.state], 1)
 				return err
 			}))
-			sameStage(t, "arrived", ch.count(), tt.arrived)
+			wantEqual(t, "arrived", ch.count(), tt.arrived)
 		})
 	}
 }

@@ -13,45 +13,45 @@ import (
 
 // If a channel's destination changes after a part was confirmed, a retry or resend sends
 // every part. The same destination never gets a confirmed part again.
-func TestConfirmedPartsAreOfTheirPlace(t *testing.T) {
+func TestNewDestinationGetsAllParts(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
-		how  cue // the first result of the second part
+		how  sendResult // the first result of the second part
 	}{{"not sent", refused}, {"in doubt", timedOut}, {"given up", blocked}} {
 		for _, moved := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, moved %v", tt.name, moved), func(t *testing.T) {
 				t.Parallel()
-				before, after := &chat{name: "ops", mark: "a", cues: []cue{fine, tt.how}}, &chat{name: "ops", mark: "a"}
+				before, after := &fakeChannel{name: "ops", mark: "a", cues: []sendResult{fine, tt.how}}, &fakeChannel{name: "ops", mark: "a"}
 				want := "p2×1 p3×1"
 				if moved {
 					after.mark, want = "b", "p1×1 p2×1 p3×1"
 				}
-				o := newOffice(t, to(before))
+				o := newRig(t, to(before))
 				o.alert("backup-failed", "", "p1 p2 p3")
 				o.pass()
-				sameStage(t, "at first", before.count(), "p1×1")
+				wantEqual(t, "at first", before.count(), "p1×1")
 				o.set = to(after)
 				o.start()
 				if tt.how != refused {
-					must(t, o.resolve(o.one().ID, delivery.AsResend))
+					must(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
 				}
-				o.sit(time.Minute, 5*time.Second)
-				d := o.one()
-				sameStage(t, "then", fmt.Sprintf("%s %b %s", d.State, d.Confirmed, after.count()), "delivered 111 "+want)
+				o.runFor(time.Minute, 5*time.Second)
+				d := o.onlyDelivery()
+				wantEqual(t, "then", fmt.Sprintf("%s %b %s", d.State, d.Confirmed, after.count()), "delivered 111 "+want)
 			})
 		}
 	}
 	// A different type of channel may split the text differently.
-	before, after := &chat{name: "ops", mark: "a", cues: []cue{fine, timedOut}}, &chat{name: "ops", mark: "b"}
-	o := newOffice(t, to(before))
+	before, after := &fakeChannel{name: "ops", mark: "a", cues: []sendResult{fine, timedOut}}, &fakeChannel{name: "ops", mark: "b"}
+	o := newRig(t, to(before))
 	o.alert("backup-failed", "", "p1 p2")
 	o.pass()
-	o.set = to(whole{after})
+	o.set = to(singlePart{after})
 	o.start()
-	must(t, o.resolve(o.one().ID, delivery.AsResend))
+	must(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
 	o.pass()
-	sameStage(t, "as one part", o.one().State+" "+after.count(), "delivered p1 p2×1")
+	wantEqual(t, "as one part", o.onlyDelivery().State+" "+after.count(), "delivered p1 p2×1")
 }
 
 // A channel's mark changes with its destination, but not with its other settings.
@@ -78,47 +78,47 @@ func TestSecondVerdict(t *testing.T) {
 	t.Parallel()
 	for as, state := range map[delivery.Verdict]string{delivery.AsDelivered: store.DeliveryDelivered, delivery.AsDiscard: store.DeliveryDiscarded} {
 		for _, tried := range []bool{false, true} {
-			c := &chat{name: "ops", cues: []cue{arrived, refused}}
-			o := newOffice(t, to(c))
+			c := &fakeChannel{name: "ops", cues: []sendResult{arrived, refused}}
+			o := newRig(t, to(c))
 			o.alert("backup-failed", "", "word")
 			o.pass()
 			o.clock.Add(time.Minute.Milliseconds())
-			must(t, o.resolve(o.one().ID, delivery.AsResend))
+			must(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
 			if tried {
 				o.pass()
 			}
-			sameStage(t, "sent again", o.one().State, store.DeliveryPending)
-			must(t, o.resolve(o.one().ID, as))
-			o.sit(time.Hour, time.Minute)
-			sameStage(t, fmt.Sprintf("%s, tried %v", as, tried), o.one().State+" "+c.count(), state+" word×1")
+			wantEqual(t, "sent again", o.onlyDelivery().State, store.DeliveryPending)
+			must(t, o.resolve(o.onlyDelivery().ID, as))
+			o.runFor(time.Hour, time.Minute)
+			wantEqual(t, fmt.Sprintf("%s, tried %v", as, tried), o.onlyDelivery().State+" "+c.count(), state+" word×1")
 		}
 	}
 
-	o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{&chat{name: "ops"}}, Rules: []delivery.Rule{{Quiet: delivery.Quiet{From: 11 * time.Hour, To: 13 * time.Hour}}}})
+	o := newRig(t, delivery.Settings{Channels: []delivery.Channel{&fakeChannel{name: "ops"}}, Rules: []delivery.Rule{{Quiet: delivery.Quiet{From: 11 * time.Hour, To: 13 * time.Hour}}}})
 	o.alert("backup-failed", "", "word")
 	o.pass()
-	if err := o.resolve(o.one().ID, delivery.AsDelivered); !errors.Is(err, delivery.ErrVerdict) {
+	if err := o.resolve(o.onlyDelivery().ID, delivery.AsDelivered); !errors.Is(err, delivery.ErrVerdict) {
 		t.Errorf("one that was never sent: got %v; want it refused as delivered", err)
 	}
 }
 
 // A part that reached only some recipients is not sent again, and delays neither the next
 // part nor the next alert.
-func TestPartThatNotAllGot(t *testing.T) {
+func TestPartlyDeliveredPart(t *testing.T) {
 	t.Parallel()
-	partly := cue{&delivery.SendError{Class: delivery.Partly, Err: errors.New("bob is gone")}, true}
+	partly := sendResult{&delivery.SendError{Class: delivery.Partly, Err: errors.New("bob is gone")}, true}
 	for _, tt := range []struct {
 		name string
-		cues []cue
+		cues []sendResult
 		want string
 	}{
-		{"the first", []cue{partly, fine}, "delivered: bob is gone, delivered: "},
-		{"the last", []cue{fine, partly}, "delivered: bob is gone, delivered: "},
-		{"then one in doubt", []cue{partly, arrived}, "needs-review: no answer, pending: "},
-		{"then one that is refused", []cue{partly, refused}, "pending: connection refused, delivered: "},
+		{"the first", []sendResult{partly, fine}, "delivered: bob is gone, delivered: "},
+		{"the last", []sendResult{fine, partly}, "delivered: bob is gone, delivered: "},
+		{"then one in doubt", []sendResult{partly, arrived}, "needs-review: no answer, pending: "},
+		{"then one that is refused", []sendResult{partly, refused}, "pending: connection refused, delivered: "},
 	} {
-		c := &chat{name: "ops", cues: tt.cues}
-		o := newOffice(t, to(c))
+		c := &fakeChannel{name: "ops", cues: tt.cues}
+		o := newRig(t, to(c))
 		o.alert("backup-failed", "1", "p1 p2")
 		o.alert("backup-failed", "2", "p3")
 		o.pass()
@@ -126,8 +126,8 @@ func TestPartThatNotAllGot(t *testing.T) {
 		for _, d := range o.list() {
 			got = append(got, d.State+": "+d.Error)
 		}
-		sameStage(t, tt.name, strings.Join(got, ", "), tt.want)
-		o.sit(time.Hour, 5*time.Second)
-		sameStage(t, tt.name+", an hour later", c.count(), "p1×1 p2×1 p3×1")
+		wantEqual(t, tt.name, strings.Join(got, ", "), tt.want)
+		o.runFor(time.Hour, 5*time.Second)
+		wantEqual(t, tt.name+", an hour later", c.count(), "p1×1 p2×1 p3×1")
 	}
 }

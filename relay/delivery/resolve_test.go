@@ -38,8 +38,8 @@ func TestResolve(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%s as %q", tt.state, tt.as), func(t *testing.T) {
 			t.Parallel()
-			c := &chat{name: "ops"}
-			o := newOffice(t, to(c))
+			c := &fakeChannel{name: "ops"}
+			o := newRig(t, to(c))
 			d := store.Delivery{
 				ID: "A", Channel: "ops", Kind: "backup-failed", Text: "p1 p2 p3", Alerts: 1, State: tt.state, CreatedAt: noon.Add(-72 * time.Hour),
 				StartedAt: noon.Add(-time.Hour), EndedAt: noon, Attempts: 149, Parts: 3, Confirmed: 2, Error: "no answer",
@@ -55,12 +55,12 @@ func TestResolve(t *testing.T) {
 				t.Errorf("got %v; want %v", err, tt.err)
 			}
 			if tt.err == nil && tt.as == delivery.AsResend {
-				d := o.one()
-				sameStage(t, "resent", fmt.Sprintf("%s %d %q %v %v %b", d.State, d.Attempts, d.Error, d.StartedAt.IsZero(), d.NextAt.Equal(noon), d.Confirmed), `pending 0 "" true true 10`)
+				d := o.onlyDelivery()
+				wantEqual(t, "resent", fmt.Sprintf("%s %d %q %v %v %b", d.State, d.Attempts, d.Error, d.StartedAt.IsZero(), d.NextAt.Equal(noon), d.Confirmed), `pending 0 "" true true 10`)
 			}
 			o.pass()
-			o.sit(48*time.Hour, time.Hour)
-			sameStage(t, "two days later", strings.TrimSpace(o.one().State+" "+c.count()), tt.then)
+			o.runFor(48*time.Hour, time.Hour)
+			wantEqual(t, "two days later", strings.TrimSpace(o.onlyDelivery().State+" "+c.count()), tt.then)
 			if tt.as == delivery.AsResend && tt.err == nil {
 				if err := o.resolve("A", delivery.AsResend); !errors.Is(err, delivery.ErrResolved) {
 					t.Errorf("a second resend: got %v; want ErrResolved", err)
@@ -68,7 +68,7 @@ func TestResolve(t *testing.T) {
 			}
 		})
 	}
-	o := newOffice(t, delivery.Settings{})
+	o := newRig(t, delivery.Settings{})
 	if err := o.resolve("B", delivery.AsResend); !errors.Is(err, store.ErrNotFound) {
 		t.Errorf("one that is not there: got %v; want ErrNotFound", err)
 	}
@@ -77,8 +77,8 @@ func TestResolve(t *testing.T) {
 // Every start logs the backlog, even if it found no interrupted delivery.
 func TestEachStartLogsTheBacklog(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: []cue{blocked, timedOut}}
-	o := newOffice(t, to(c))
+	c := &fakeChannel{name: "ops", cues: []sendResult{blocked, timedOut}}
+	o := newRig(t, to(c))
 	want := func(what, text string) {
 		t.Helper()
 		if log := o.log.take(); !strings.Contains(log, text) {
@@ -94,7 +94,7 @@ func TestEachStartLogsTheBacklog(t *testing.T) {
 	o.log.take()
 	for range 2 {
 		o.clock.Add(time.Hour.Milliseconds())
-		sameStage(t, "backlog", fmt.Sprint(o.start()), fmt.Sprint(delivery.Backlog{Review: 1, Failed: 1, Since: noon}))
+		wantEqual(t, "backlog", fmt.Sprint(o.start()), fmt.Sprint(delivery.Backlog{Review: 1, Failed: 1, Since: noon}))
 		want("a start", "needs_review=1 failed=1 since=2026-10-02T12:00:00Z found_now=0")
 	}
 	o.update(func(tx store.Tx) error {
@@ -105,7 +105,7 @@ func TestEachStartLogsTheBacklog(t *testing.T) {
 	want("a start after a crash", "needs_review=2 failed=1 since=2026-10-02T12:00:00Z found_now=1")
 	for _, d := range o.list() {
 		if d.ID == "A" {
-			sameStage(t, "what was on its way", fmt.Sprintf("%s since %s, %b: %s", d.State, d.StartedAt.Format("15:04:05"), d.Confirmed, d.Error), "needs-review since 12:00:01, 1: the relay stopped while sending this alert")
+			wantEqual(t, "what was on its way", fmt.Sprintf("%s since %s, %b: %s", d.State, d.StartedAt.Format("15:04:05"), d.Confirmed, d.Error), "needs-review since 12:00:01, 1: the relay stopped while sending this alert")
 		}
 	}
 }

@@ -52,8 +52,8 @@ func TestRules(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			mail, ops := &chat{name: "mail"}, &chat{name: "ops"}
-			o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{mail, ops}, Rules: tt.rules})
+			mail, ops := &fakeChannel{name: "mail"}, &fakeChannel{name: "ops"}
+			o := newRig(t, delivery.Settings{Channels: []delivery.Channel{mail, ops}, Rules: tt.rules})
 			mail.now, ops.now = o.now, o.now
 			o.clock.Store(at(tt.at).UnixMilli())
 			o.alert(tt.kind, "", "word")
@@ -67,32 +67,32 @@ func TestRules(t *testing.T) {
 				got = append(got, d.Channel+" "+d.StartedAt.Format("01-02 15:04"))
 			}
 			slices.Sort(got)
-			sameStage(t, "sent", strings.Join(got, ", "), tt.want)
+			wantEqual(t, "sent", strings.Join(got, ", "), tt.want)
 		})
 	}
 }
 
 // The first alert is sent at once. Those of the following hour are sent together at the end
 // of that hour.
-func TestRepeatsAreToldTogether(t *testing.T) {
+func TestRepeatsAreGrouped(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops"}
-	o := newOffice(t, to(whole{c}))
+	c := &fakeChannel{name: "ops"}
+	o := newRig(t, to(singlePart{c}))
 	c.now = o.now
 	o.alert("backup-failed", "backup", "no room")
 	o.alert("backup-failed", "drill", "another subject")
 	o.pass()
 	for range 15 { // one every ten minutes
-		o.sit(10*time.Minute, time.Minute)
+		o.runFor(10*time.Minute, time.Minute)
 		o.alert("backup-failed", "backup", "no room still")
 	}
-	o.sit(2*time.Hour, time.Minute)
+	o.runFor(2*time.Hour, time.Minute)
 	var got []string
 	for i, text := range c.arrived {
 		first, rest, _ := strings.Cut(text, "\n")
 		got = append(got, fmt.Sprintf("%s %s (%d lines)", c.times[i].UTC().Format("15:04"), first, strings.Count(rest, "\n")+min(len(rest), 1)))
 	}
-	sameStage(t, "told", strings.Join(got, "\n"), `12:00 no room (0 lines)
+	wantEqual(t, "told", strings.Join(got, "\n"), `12:00 no room (0 lines)
 12:00 another subject (0 lines)
 13:00 5 alerts since 2026-10-02 12:10 UTC: (5 lines)
 14:00 6 alerts since 2026-10-02 13:00 UTC: (6 lines)
@@ -100,40 +100,40 @@ func TestRepeatsAreToldTogether(t *testing.T) {
 }
 
 // After a delivery that reached no recipient, the next alert is sent within ten minutes.
-func TestRepeatCountsFromWhatReachedSomebody(t *testing.T) {
+func TestFailedDeliveryShortensRepeat(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string
-		cues  []cue // results for the first alert, which has two parts
+		cues  []sendResult // results for the first alert, which has two parts
 		after time.Duration
 		want  time.Duration // delay after the first alert
 	}{
-		{"all of it arrived", []cue{fine, fine}, time.Minute, 168 * time.Hour},
-		{"a part arrived", []cue{fine, blocked}, time.Minute, 168 * time.Hour},
-		{"it may have arrived", []cue{timedOut}, time.Minute, 168 * time.Hour},
-		{"it failed", []cue{blocked}, time.Minute, 10 * time.Minute},
-		{"it failed an hour ago", []cue{blocked}, time.Hour, time.Hour},
+		{"all of it arrived", []sendResult{fine, fine}, time.Minute, 168 * time.Hour},
+		{"a part arrived", []sendResult{fine, blocked}, time.Minute, 168 * time.Hour},
+		{"it may have arrived", []sendResult{timedOut}, time.Minute, 168 * time.Hour},
+		{"it failed", []sendResult{blocked}, time.Minute, 10 * time.Minute},
+		{"it failed an hour ago", []sendResult{blocked}, time.Hour, time.Hour},
 	} {
-		c := &chat{name: "ops", cues: tt.cues}
-		o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{c}, Rules: []delivery.Rule{{Repeat: 168 * time.Hour}}})
+		c := &fakeChannel{name: "ops", cues: tt.cues}
+		o := newRig(t, delivery.Settings{Channels: []delivery.Channel{c}, Rules: []delivery.Rule{{Repeat: 168 * time.Hour}}})
 		o.alert("backup-failed", "backup", "p1 p2")
 		o.pass()
-		o.sit(tt.after, time.Minute)
+		o.runFor(tt.after, time.Minute)
 		o.alert("backup-failed", "backup", "q1 q2")
 		o.pass()
 		d := o.list()[1]
 		if d.State == store.DeliveryDelivered {
 			d.NextAt = d.StartedAt
 		}
-		sameStage(t, tt.name, d.NextAt.Sub(noon), tt.want)
+		wantEqual(t, tt.name, d.NextAt.Sub(noon), tt.want)
 	}
 }
 
 // Only an alert that is sent late gets a timestamp.
-func TestLateAlertSaysWhenItWas(t *testing.T) {
+func TestLateAlertHasTimestamp(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops"}
-	o := newOffice(t, to(whole{c}))
+	c := &fakeChannel{name: "ops"}
+	o := newRig(t, to(singlePart{c}))
 	for range 3 {
 		o.alert("disk-low", "", "no room")
 		o.pass()
@@ -142,7 +142,7 @@ func TestLateAlertSaysWhenItWas(t *testing.T) {
 	o.alert("summary", "", "away for long")
 	o.clock.Add((24 * time.Hour).Milliseconds())
 	o.pass()
-	sameStage(t, "told", strings.Join(c.arrived, "\n"), `no room
+	wantEqual(t, "told", strings.Join(c.arrived, "\n"), `no room
 2 alerts since 2026-10-02 12:20 UTC:
 2026-10-02 12:20 no room
 2026-10-02 12:40 no room
@@ -151,40 +151,40 @@ func TestLateAlertSaysWhenItWas(t *testing.T) {
 
 // A delivery that has been tried keeps its text, because parts of it may have arrived. New
 // alerts go into a later delivery.
-func TestRepeatJoinsOnlyWhatIsUntold(t *testing.T) {
+func TestRepeatJoinsOnlyUntriedDelivery(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: []cue{fine, refused}}
-	o := newOffice(t, to(c))
+	c := &fakeChannel{name: "ops", cues: []sendResult{fine, refused}}
+	o := newRig(t, to(c))
 	o.alert("disk-low", "", "p1 p2")
 	o.pass()
 	o.alert("disk-low", "", "q1 q2")
-	o.sit(10*time.Second, 5*time.Second)
-	sameStage(t, "arrived", c.count(), "p1×1 p2×1")
-	o.sit(2*time.Hour, time.Minute)
-	sameStage(t, "arrived later", c.count(), "p1×1 p2×1 q1×1 q2×1")
+	o.runFor(10*time.Second, 5*time.Second)
+	wantEqual(t, "arrived", c.count(), "p1×1 p2×1")
+	o.runFor(2*time.Hour, time.Minute)
+	wantEqual(t, "arrived later", c.count(), "p1×1 p2×1 q1×1 q2×1")
 }
 
 // A retry that falls in a quiet period waits for its end.
 func TestRetriesAreQuiet(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops", cues: []cue{refused}}
-	o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{whole{c}}, Rules: []delivery.Rule{{Quiet: night}}})
+	c := &fakeChannel{name: "ops", cues: []sendResult{refused}}
+	o := newRig(t, delivery.Settings{Channels: []delivery.Channel{singlePart{c}}, Rules: []delivery.Rule{{Quiet: night}}})
 	c.now = o.now
 	o.clock.Store(at("2026-10-02 21:59").UnixMilli() + 59_000)
 	o.alert("summary", "", "word")
 	o.pass()
-	sameStage(t, "next", o.one().NextAt.Format("01-02 15:04"), "10-03 07:00")
+	wantEqual(t, "next", o.onlyDelivery().NextAt.Format("01-02 15:04"), "10-03 07:00")
 }
 
 // Quiet periods do not delay tests and resends, even across retries and restarts.
-func TestQuietHoldsNothingThatAPersonAskedFor(t *testing.T) {
+func TestOperatorRequestsIgnoreQuiet(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, asked string }{{"in a quiet time", "2026-10-02 23:00"}, {"before one", "2026-10-02 21:59"}} {
 		for _, test := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, a test %v", tt.name, test), func(t *testing.T) {
 				t.Parallel()
-				c := &chat{name: "ops", mark: "a", cues: []cue{fine, refused, refused, refused, refused}}
-				o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{c}, Rules: []delivery.Rule{{Quiet: night}}})
+				c := &fakeChannel{name: "ops", mark: "a", cues: []sendResult{fine, refused, refused, refused, refused}}
+				o := newRig(t, delivery.Settings{Channels: []delivery.Channel{c}, Rules: []delivery.Rule{{Quiet: night}}})
 				c.now = o.now
 				asked := at(tt.asked)
 				o.clock.Store(asked.UnixMilli())
@@ -199,13 +199,13 @@ func TestQuietHoldsNothingThatAPersonAskedFor(t *testing.T) {
 					must(t, o.resolve("A", delivery.AsResend))
 				}
 				o.pass()
-				o.sit(time.Minute, time.Second)
+				o.runFor(time.Minute, time.Second)
 				o.start()
-				o.sit(15*time.Minute, time.Second)
-				d := o.one()
-				sameStage(t, "a quarter of an hour later", fmt.Sprintf("%s after %d attempts in %v", d.State, d.Attempts, d.StartedAt.Sub(asked)), "delivered after 5 attempts in 12m30s")
+				o.runFor(15*time.Minute, time.Second)
+				d := o.onlyDelivery()
+				wantEqual(t, "a quarter of an hour later", fmt.Sprintf("%s after %d attempts in %v", d.State, d.Attempts, d.StartedAt.Sub(asked)), "delivered after 5 attempts in 12m30s")
 				if !test {
-					sameStage(t, "arrived", c.count(), "p1×1 p2×1")
+					wantEqual(t, "arrived", c.count(), "p1×1 p2×1")
 				}
 			})
 		}
@@ -213,24 +213,24 @@ func TestQuietHoldsNothingThatAPersonAskedFor(t *testing.T) {
 }
 
 // A pending delivery that no longer matches a rule is discarded, unless the operator requested it.
-func TestWhatNoRuleSendsAnyMore(t *testing.T) {
+func TestDeliveryWithoutRuleIsDiscarded(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string
-		cues  []cue // results of the first attempt
+		cues  []sendResult // results of the first attempt
 		at    string
 		asked bool
 		want  string
 	}{
 		{"held by a quiet time", nil, "2026-10-02 23:00", false, "discarded: no rule sends this kind to the channel any more"},
-		{"refused before one", []cue{refused}, "2026-10-02 21:59", false, "discarded: no rule sends this kind to the channel any more"},
+		{"refused before one", []sendResult{refused}, "2026-10-02 21:59", false, "discarded: no rule sends this kind to the channel any more"},
 		{"asked for", nil, "2026-10-02 23:00", true, "delivered:  word×1"},
-		{"asked for and refused", []cue{refused}, "2026-10-02 23:00", true, "delivered:  word×1"},
+		{"asked for and refused", []sendResult{refused}, "2026-10-02 23:00", true, "delivered:  word×1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			stays, gone := &chat{name: "stays"}, &chat{name: "gone", cues: tt.cues}
-			o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{stays, gone}, Rules: []delivery.Rule{{Quiet: night}}})
+			stays, gone := &fakeChannel{name: "stays"}, &fakeChannel{name: "gone", cues: tt.cues}
+			o := newRig(t, delivery.Settings{Channels: []delivery.Channel{stays, gone}, Rules: []delivery.Rule{{Quiet: night}}})
 			o.clock.Store(at(tt.at).UnixMilli())
 			o.alert("summary", "", "word")
 			o.pass()
@@ -246,28 +246,28 @@ func TestWhatNoRuleSendsAnyMore(t *testing.T) {
 			}
 			o.set.Rules = []delivery.Rule{{Channels: []string{"stays"}, Quiet: night}}
 			o.start()
-			o.sit(10*time.Hour, 5*time.Second)
+			o.runFor(10*time.Hour, 5*time.Second)
 			d := to("gone")
-			sameStage(t, "to the channel", strings.TrimSpace(d.State+": "+d.Error+" "+gone.count()), tt.want)
-			sameStage(t, "to the one that the rule names", to("stays").State+" "+stays.count(), "delivered word×1")
+			wantEqual(t, "to the channel", strings.TrimSpace(d.State+": "+d.Error+" "+gone.count()), tt.want)
+			wantEqual(t, "to the one that the rule names", to("stays").State+" "+stays.count(), "delivered word×1")
 		})
 	}
 }
 
 // A delivery that came due while the relay was down still waits if the relay returns in a
 // quiet period.
-func TestQuietHoldsWhatWasDueBefore(t *testing.T) {
+func TestQuietHoldsOverdueDelivery(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops"}
-	o := newOffice(t, delivery.Settings{Channels: []delivery.Channel{c}, Rules: []delivery.Rule{{Quiet: night}}})
+	c := &fakeChannel{name: "ops"}
+	o := newRig(t, delivery.Settings{Channels: []delivery.Channel{c}, Rules: []delivery.Rule{{Quiet: night}}})
 	o.update(func(tx store.Tx) error {
 		return tx.PutDelivery(store.Delivery{ID: "A", Channel: "ops", Kind: "summary", Text: "word", Alerts: 1, State: store.DeliveryPending, CreatedAt: noon, NextAt: noon})
 	})
 	o.clock.Store(at("2026-10-03 02:00").UnixMilli())
 	o.pass()
-	sameStage(t, "arrived", c.count(), "")
-	sameStage(t, "due", o.one().NextAt.Format("01-02 15:04"), "10-03 07:00")
+	wantEqual(t, "arrived", c.count(), "")
+	wantEqual(t, "due", o.onlyDelivery().NextAt.Format("01-02 15:04"), "10-03 07:00")
 	o.clock.Store(at("2026-10-03 07:00").UnixMilli())
 	o.pass()
-	sameStage(t, "arrived in the morning", c.count(), "word×1")
+	wantEqual(t, "arrived in the morning", c.count(), "word×1")
 }

@@ -63,7 +63,7 @@ func (s service) certificate() *x509.CertPool {
 // start runs a program and waits until it listens on all ports.
 func (s service) start(ports []string, program string, args ...string) {
 	s.t.Helper()
-	var output logged
+	var output logBuffer
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = s.dir, []string{"TMPDIR=" + s.dir}, &output, &output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -35,7 +35,7 @@ func (s mailpit) send(encryption, password string, m delivery.Message) error {
 	ch := open(s.t, fmt.Sprintf(`{"type":"smtp","host":%q,"port":%s,"encryption":%q,"user":"relay","password":%q,"from":"relay@example.org","to":["ann@example.org","bob@example.org"]}`,
 		s.host, s.port, encryption, password), s.options)
 	err := ch.Send(s.t.Context(), m, 0, m.Text)
-	nextPartLength(s.t, ch, err)
+	checkSafeError(s.t, ch, err)
 	return err
 }
 
@@ -59,23 +59,23 @@ func TestIntegrationMailpit(t *testing.T) {
 			m := backupFailed
 			m.Subject = "tägliche Sicherung 語 a_b? " + strings.Repeat("🙂", 30)
 			m.Text = "première ligne\n.\n..two dots = 🙂\n" + strings.Repeat("語", 2000)
-			if err := s.send(tt.encryption, "wrong", m); transition(err) != "fatal" || !strings.HasPrefix(err.Error(), "AUTH: 535") {
-				t.Errorf("wrong password: got %s (%v); want a fatal 535", transition(err), err)
+			if err := s.send(tt.encryption, "wrong", m); resultOf(err) != "fatal" || !strings.HasPrefix(err.Error(), "AUTH: 535") {
+				t.Errorf("wrong password: got %s (%v); want a fatal 535", resultOf(err), err)
 			}
 			must(t, s.send(tt.encryption, marker, m))
 			var list struct{ Total int }
 			s.api("messages", &list)
-			sameStage(t, "messages", list.Total, 1)
+			wantEqual(t, "messages", list.Total, 1)
 			var got struct {
 				Subject, Text, MessageID, Username string
 				To                                 []struct{ Address string }
 			}
 			s.api("message/latest", &got)
-			sameStage(t, "subject", got.Subject, "relay.example.org: backup-failed "+m.Subject)
-			sameStage(t, "text", strings.ReplaceAll(got.Text, "\r\n", "\n"), m.Text+"\n")
-			sameStage(t, "Message-ID", got.MessageID, m.ID+".1@example.org")
-			sameStage(t, "user", got.Username, "relay")
-			sameStage(t, "recipients", got.To, "[{ann@example.org} {bob@example.org}]")
+			wantEqual(t, "subject", got.Subject, "relay.example.org: backup-failed "+m.Subject)
+			wantEqual(t, "text", strings.ReplaceAll(got.Text, "\r\n", "\n"), m.Text+"\n")
+			wantEqual(t, "Message-ID", got.MessageID, m.ID+".1@example.org")
+			wantEqual(t, "user", got.Username, "relay")
+			wantEqual(t, "recipients", got.To, "[{ann@example.org} {bob@example.org}]")
 		})
 	}
 }
@@ -106,8 +106,8 @@ func TestIntegrationMailpitWrongEncryption(t *testing.T) {
 func TestIntegrationMailpitRejectsOneRecipient(t *testing.T) {
 	t.Parallel()
 	s := startMailpit(t, "2587", "--smtp-allowed-recipients", "^bob@")
-	if err := s.send("", marker, backupFailed); transition(err) != "partly" || !strings.Contains(err.Error(), "ann@example.org: 550") {
-		t.Errorf("got %s (%v); want it delivered to all but ann", transition(err), err)
+	if err := s.send("", marker, backupFailed); resultOf(err) != "partly" || !strings.Contains(err.Error(), "ann@example.org: 550") {
+		t.Errorf("got %s (%v); want it delivered to all but ann", resultOf(err), err)
 	}
 	var got struct{ Text string }
 	s.api("message/latest", &got)

@@ -61,8 +61,8 @@ func (s *mailServer) received() []string {
 	return s.mails
 }
 
-// turn replies to a line and reports whether the session continues.
-func (s *mailServer) turn(wire, c net.Conn, line, reply string) bool {
+// replyTo replies to a line and reports whether the session continues.
+func (s *mailServer) replyTo(wire, c net.Conn, line, reply string) bool {
 	word, _, _ := strings.Cut(line, " ")
 	if word == "HELO" { // the client's fallback after EHLO fails
 		word = "EHLO"
@@ -86,8 +86,8 @@ func (s *mailServer) turn(wire, c net.Conn, line, reply string) bool {
 	return true
 }
 
-// answers holds the default reply to each command.
-var answers = map[string]string{
+// defaultReplies holds the default reply to each command.
+var defaultReplies = map[string]string{
 	"EHLO":     "250-mail.example.org\r\n250-SMTPUTF8\r\n250-STARTTLS\r\n250 AUTH LOGIN PLAIN",
 	"STARTTLS": "220 ready", "AUTH": "235 welcome", "DATA": "354 go on", "QUIT": "221 bye",
 }
@@ -96,7 +96,7 @@ func (s *mailServer) serve(wire, c net.Conn) {
 	s.mu.Lock()
 	s.sessions++
 	s.mu.Unlock()
-	if !s.turn(wire, c, "greeting", "220 mail.example.org") {
+	if !s.replyTo(wire, c, "greeting", "220 mail.example.org") {
 		return
 	}
 	for in := bufio.NewReader(c); ; {
@@ -109,7 +109,7 @@ func (s *mailServer) serve(wire, c net.Conn) {
 		s.said = append(s.said, line)
 		s.mu.Unlock()
 		word, _, _ := strings.Cut(line, " ")
-		if !s.turn(wire, c, line, cmp.Or(answers[word], "250 ok")) {
+		if !s.replyTo(wire, c, line, cmp.Or(defaultReplies[word], "250 ok")) {
 			return
 		}
 		switch {
@@ -117,15 +117,15 @@ func (s *mailServer) serve(wire, c net.Conn) {
 			c = tls.Server(c, s.config)
 			in = bufio.NewReader(c)
 		case word == "DATA" && s.acts[word] == "":
-			if !s.turn(wire, c, "text", "") || !s.take(in) || !s.turn(wire, c, "dot", "250 queued") {
+			if !s.replyTo(wire, c, "text", "") || !s.readMessage(in) || !s.replyTo(wire, c, "dot", "250 queued") {
 				return
 			}
 		}
 	}
 }
 
-// take reads a message and reports whether its final dot arrived.
-func (s *mailServer) take(in *bufio.Reader) bool {
+// readMessage reads a message and reports whether its final dot arrived.
+func (s *mailServer) readMessage(in *bufio.Reader) bool {
 	for mail := ""; ; {
 		line, err := in.ReadString('\n')
 		if err != nil {

@@ -21,9 +21,9 @@ const mailSettings = `{"type":"smtp","host":"127.0.0.1","port":%s,"encryption":%
 
 // The session fails at each SMTP step. Before the final dot the message was not delivered.
 // After it, the result is doubtful unless the server replies.
-func TestMailAtEveryWord(t *testing.T) {
+func TestMailFailsAtEachStep(t *testing.T) {
 	t.Parallel()
-	p := newPlatform(t, true, says(200, "")) // only its certificate is used
+	p := newMockService(t, true, respondWith(200, "")) // only its certificate is used
 	for _, at := range []string{"greeting", "EHLO", "STARTTLS", "AUTH", "MAIL", "RCPT", "DATA", "dot"} {
 		for _, c := range []struct{ act, before, after string }{
 			{"451 4.3.0 try later\x1b[2J", "not sent", "not sent"},
@@ -43,16 +43,16 @@ func TestMailAtEveryWord(t *testing.T) {
 				if at == "dot" {
 					want, arrived = c.after, 1
 				}
-				if got := transition(err); got != want || len(s.received()) != arrived || s.sessions != 1 {
+				if got := resultOf(err); got != want || len(s.received()) != arrived || s.sessions != 1 {
 					t.Errorf("got %s (%v), %d mails in %d sessions; want %s and %d in one", got, err, len(s.received()), s.sessions, want, arrived)
 				}
-				nextPartLength(t, ch, err)
+				checkSafeError(t, ch, err)
 			})
 		}
 	}
 }
 
-func TestMailThatNeverBegan(t *testing.T) {
+func TestMailConnectFailure(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -60,15 +60,15 @@ func TestMailThatNeverBegan(t *testing.T) {
 	}
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	l.Close()
-	timeUp, cancel := context.WithCancel(t.Context())
+	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	late, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	ch := open(t, fmt.Sprintf(mailSettings, port, "none"), delivery.ChannelOptions{})
-	for want, ctx := range map[string]context.Context{"connection refused": t.Context(), "interrupted": timeUp,
+	for want, ctx := range map[string]context.Context{"connection refused": t.Context(), "interrupted": cancelled,
 		"timed out; check that your hosting provider allows outbound SMTP": late} {
 		err := ch.Send(ctx, backupFailed, 0, "x")
-		if got := fmt.Sprint(transition(err), ": ", err); got != "not sent: cannot connect: "+want {
+		if got := fmt.Sprint(resultOf(err), ": ", err); got != "not sent: cannot connect: "+want {
 			t.Errorf("got %q; want it not sent: %s", got, want)
 		}
 	}
@@ -82,16 +82,16 @@ func TestServerThatLeavesBeforeTheDot(t *testing.T) {
 		s := newMailServer(t, nil, false, map[string]string{"text": act})
 		ch := open(t, fmt.Sprintf(mailSettings, s.port, "none"), delivery.ChannelOptions{})
 		err := sendUntil(t, ch, s.hanging)
-		if got := transition(err); got != "doubtful" && got != "not sent" {
+		if got := resultOf(err); got != "doubtful" && got != "not sent" {
 			t.Errorf("%s: got %s (%v); want no claim that it failed for good", act, got, err)
 		}
-		nextPartLength(t, ch, err)
+		checkSafeError(t, ch, err)
 	}
 }
 
 func TestMail(t *testing.T) {
 	t.Parallel()
-	p := newPlatform(t, true, says(200, ""))
+	p := newMockService(t, true, respondWith(200, ""))
 	for _, encryption := range []string{"starttls", "tls", "none"} {
 		s := newMailServer(t, p.TLS, encryption == "tls", nil)
 		ch := open(t, fmt.Sprintf(mailSettings, s.port, encryption), delivery.ChannelOptions{Roots: p.roots(), Now: func() time.Time { return noon }})
@@ -132,9 +132,9 @@ func TestMail(t *testing.T) {
 }
 
 // Nothing is sent unless the server provides the configured encryption and authentication.
-func TestMailSettingsThatTheServerDoesNotShare(t *testing.T) {
+func TestMailServerMismatch(t *testing.T) {
 	t.Parallel()
-	p := newPlatform(t, true, says(200, ""))
+	p := newMockService(t, true, respondWith(200, ""))
 	encode := base64.StdEncoding.EncodeToString
 	for _, c := range []struct {
 		name, encryption string
@@ -163,16 +163,16 @@ func TestMailSettingsThatTheServerDoesNotShare(t *testing.T) {
 		}
 		ch := open(t, fmt.Sprintf(mailSettings, s.port, c.encryption), o)
 		err := ch.Send(t.Context(), backupFailed, 0, "x")
-		if got := fmt.Sprint(transition(err), ": ", err); got != strings.ReplaceAll(c.want, "PORT", s.port) {
+		if got := fmt.Sprint(resultOf(err), ": ", err); got != strings.ReplaceAll(c.want, "PORT", s.port) {
 			t.Errorf("%s: got %q; want %q", c.name, got, c.want)
 		}
-		nextPartLength(t, ch, err)
+		checkSafeError(t, ch, err)
 	}
 }
 
 // If the server rejects one recipient, temporarily or permanently, the others still get the
 // message. The message and the delivery both name the rejected address.
-func TestOneAddressThatIsGone(t *testing.T) {
+func TestOneRejectedRecipient(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ answer, dot, said string }{
 		{"550 no such user", "", "550 no such user"},
@@ -182,17 +182,17 @@ func TestOneAddressThatIsGone(t *testing.T) {
 	} {
 		s := newMailServer(t, nil, false, map[string]string{"RCPT TO:<ann@example.org>": tt.answer, "dot": tt.dot})
 		ch := open(t, fmt.Sprintf(mailSettings, s.port, "none"), delivery.ChannelOptions{})
-		o := newOffice(t, to(ch))
+		o := newRig(t, to(ch))
 		o.alert("backup-failed", "", "x")
-		sameStage(t, "a pass", o.pass(), "1 alerts routed, 1 delivered")
+		wantEqual(t, "a pass", o.pass(), "1 alerts routed, 1 delivered")
 		told := "the mail server rejected ann@example.org: " + tt.said
-		d := o.one()
-		sameStage(t, "the delivery", fmt.Sprintf("%s %b: %s", d.State, d.Confirmed, d.Error), "delivered 1: "+told)
+		d := o.onlyDelivery()
+		wantEqual(t, "the delivery", fmt.Sprintf("%s %b: %s", d.State, d.Confirmed, d.Error), "delivered 1: "+told)
 		if log := o.log.take(); !strings.Contains(log, "alert delivered to only some recipients") || !strings.Contains(log, told) || strings.Contains(log, marker) {
 			t.Errorf("log: got %s; want the address that was refused", log)
 		}
 		_, body, _ := strings.Cut(s.received()[0], "\r\n\r\n")
 		got, _ := io.ReadAll(quotedprintable.NewReader(strings.NewReader(body)))
-		sameStage(t, "the mail", string(got), "x\r\n\r\nT"+told[1:]+"\r\n")
+		wantEqual(t, "the mail", string(got), "x\r\n\r\nT"+told[1:]+"\r\n")
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// storm stores n alerts, the i-th with the subject subject(i).
-func (o *office) storm(n int, subject func(i int) string) {
+// addAlerts stores n alerts, the i-th with the subject subject(i).
+func (o *rig) addAlerts(n int, subject func(i int) string) {
 	o.t.Helper()
 	o.update(func(tx store.Tx) error {
 		for i := range n {
@@ -29,7 +29,7 @@ func (o *office) storm(n int, subject func(i int) string) {
 }
 
 // unrouted reports whether any alert is waiting to be routed.
-func (o *office) unrouted() bool {
+func (o *rig) unrouted() bool {
 	o.t.Helper()
 	var left []store.Alert
 	must(o.t, o.real.View(context.Background(), func(r store.Reader) (err error) { left, err = r.Alerts(1); return err }))
@@ -44,8 +44,8 @@ func scaled(n int) int {
 	return n / 10
 }
 
-// widest is a store that records the most deliveries written in one transaction.
-type widest struct {
+// txSizeStore is a store that records the most deliveries written in one transaction.
+type txSizeStore struct {
 	store.Store
 	most int
 }
@@ -57,7 +57,7 @@ type countingTx struct {
 
 func (tx *countingTx) PutDelivery(d store.Delivery) error { tx.puts++; return tx.Tx.PutDelivery(d) }
 
-func (w *widest) Update(ctx context.Context, fn func(tx store.Tx) error) error {
+func (w *txSizeStore) Update(ctx context.Context, fn func(tx store.Tx) error) error {
 	return w.Store.Update(ctx, func(tx store.Tx) error {
 		c := &countingTx{Tx: tx}
 		defer func() { w.most = max(w.most, c.puts) }()
@@ -68,20 +68,20 @@ func (w *widest) Update(ctx context.Context, fn func(tx store.Tx) error) error {
 // Up to 100,000 alerts of one kind and subject produce only two short deliveries.
 func TestStormOfOneSubject(t *testing.T) {
 	t.Parallel()
-	c := &chat{name: "ops"}
-	o := newOffice(t, to(whole{c}))
+	c := &fakeChannel{name: "ops"}
+	o := newRig(t, to(singlePart{c}))
 	n := scaled(100_000)
 	o.alert("deny-list", "", "host x is denied")
 	o.pass()
-	o.storm(n, func(int) string { return "" })
+	o.addAlerts(n, func(int) string { return "" })
 	for o.unrouted() {
 		o.pass()
 	}
-	o.sit(time.Hour, 10*time.Minute)
+	o.runFor(time.Hour, 10*time.Minute)
 	all := o.list()
-	sameStage(t, "deliveries", len(all), 2)
-	sameStage(t, "alerts in the second", all[1].Alerts, n)
-	sameStage(t, "its text", all[1].Text, fmt.Sprintf(`%d alerts since 2026-10-02 12:00 UTC, the first 9 and the last:
+	wantEqual(t, "deliveries", len(all), 2)
+	wantEqual(t, "alerts in the second", all[1].Alerts, n)
+	wantEqual(t, "its text", all[1].Text, fmt.Sprintf(`%d alerts since 2026-10-02 12:00 UTC, the first 9 and the last:
 2026-10-02 12:00 host 0 is denied
 2026-10-02 12:00 host 1 is denied
 2026-10-02 12:00 host 2 is denied
@@ -92,7 +92,7 @@ func TestStormOfOneSubject(t *testing.T) {
 2026-10-02 12:00 host 7 is denied
 2026-10-02 12:00 host 8 is denied
 2026-10-02 12:00 host %d is denied`, n, n-1))
-	sameStage(t, "arrived", len(c.arrived), 2)
+	wantEqual(t, "arrived", len(c.arrived), 2)
 }
 
 // Each subject gets its own delivery until 10,000 are pending. After that, one delivery
@@ -103,42 +103,42 @@ func TestStormOfManySubjects(t *testing.T) {
 	}
 	t.Parallel()
 	later := &delivery.SendError{Class: delivery.NotSent, RetryAfter: time.Hour, Err: errors.New("too many requests")}
-	c := &chat{name: "ops", cues: []cue{{err: later}}}
-	o := newOffice(t, to(whole{c}))
-	w := &widest{Store: o.real}
+	c := &fakeChannel{name: "ops", cues: []sendResult{{err: later}}}
+	o := newRig(t, to(singlePart{c}))
+	w := &txSizeStore{Store: o.real}
 	o.store = w
 	o.Courier = o.courier()
-	o.storm(11_000, func(i int) string { return fmt.Sprint("host ", i) })
+	o.addAlerts(11_000, func(i int) string { return fmt.Sprint("host ", i) })
 	for o.unrouted() {
 		o.pass()
 	}
 	all := o.list()
-	sameStage(t, "deliveries", len(all), 10_001)
+	wantEqual(t, "deliveries", len(all), 10_001)
 	most := slices.MaxFunc(all, func(a, b store.Delivery) int { return cmp.Compare(a.Alerts, b.Alerts) })
-	sameStage(t, "the largest one", fmt.Sprintf("%q %d", most.Subject, most.Alerts), `"" 1000`)
-	sameStage(t, "most deliveries in one transaction", w.most, 200)
-	sameStage(t, "arrived at a channel that asked for an hour", c.count(), "")
+	wantEqual(t, "the largest one", fmt.Sprintf("%q %d", most.Subject, most.Alerts), `"" 1000`)
+	wantEqual(t, "most deliveries in one transaction", w.most, 200)
+	wantEqual(t, "arrived at a channel that asked for an hour", c.count(), "")
 }
 
 // A backlog arrives in order and without duplicates, at 100 deliveries per channel and pass.
 func TestBacklogDrains(t *testing.T) {
 	t.Parallel()
-	var chats []*chat
+	var chats []*fakeChannel
 	var all []delivery.Channel
 	for i := range 5 {
-		chats = append(chats, &chat{name: fmt.Sprint("ops", i)})
-		all = append(all, whole{chats[i]})
+		chats = append(chats, &fakeChannel{name: fmt.Sprint("ops", i)})
+		all = append(all, singlePart{chats[i]})
 	}
-	o := newOffice(t, to(all...))
+	o := newRig(t, to(all...))
 	n := scaled(1200)
 	var want []string
 	for i := range n {
 		want = append(want, fmt.Sprintf("host %d is denied", i))
 	}
-	o.storm(n, func(i int) string { return fmt.Sprint("host ", i) })
+	o.addAlerts(n, func(i int) string { return fmt.Sprint("host ", i) })
 	for i := range (n + 99) / 100 {
 		o.pass()
-		sameStage(t, fmt.Sprint("arrived after pass ", i+1), len(chats[0].arrived), min(100*(i+1), n))
+		wantEqual(t, fmt.Sprint("arrived after pass ", i+1), len(chats[0].arrived), min(100*(i+1), n))
 		o.clock.Add(5000)
 	}
 	for _, c := range chats {
@@ -154,9 +154,9 @@ func BenchmarkDrain(b *testing.B) {
 	var most uint64
 	for b.Loop() {
 		b.StopTimer()
-		c := &chat{name: "ops"}
-		o := newOffice(b, to(whole{c}))
-		o.storm(n, func(i int) string { return fmt.Sprint("host ", i) })
+		c := &fakeChannel{name: "ops"}
+		o := newRig(b, to(singlePart{c}))
+		o.addAlerts(n, func(i int) string { return fmt.Sprint("host ", i) })
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&m)

@@ -43,13 +43,13 @@ func TestFences(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			l, s := newLedger(t, event(1, "alive")), &shelf{}
-			looks := 0
+			l, s := newMemOutbox(t, event(1, "alive")), &memSink{}
+			lookups := 0
 			l.before = func(_ context.Context, call string) error {
 				if call != "fence" {
 					return nil
 				}
-				if looks++; looks == tt.look {
+				if lookups++; lookups == tt.look {
 					if tt.found == "" {
 						return errDown
 					}
@@ -77,14 +77,14 @@ func TestFences(t *testing.T) {
 
 // The outbox is not asked about fences if the sink checks them itself.
 func TestFencedSink(t *testing.T) {
-	l := newLedger(t, event(1, "alive"), event(2, "gone"), event(3, "older"), event(4, "nobody"), event(5, "alive"))
+	l := newMemOutbox(t, event(1, "alive"), event(2, "gone"), event(3, "older"), event(4, "nobody"), event(5, "alive"))
 	l.before = func(_ context.Context, call string) error {
 		if call == "fence" {
 			return errDown
 		}
 		return nil
 	}
-	s := &fencedShelf{found: map[string]evidence.Fencing{"alive": evidence.Alive, "gone": evidence.Tombstoned, "older": evidence.StaleVersion, "nobody": evidence.NotFound}}
+	s := &fencedMemSink{found: map[string]evidence.Fencing{"alive": evidence.Alive, "gone": evidence.Tombstoned, "older": evidence.StaleVersion, "nobody": evidence.NotFound}}
 	b, err := evidence.New(evidence.Options{Outbox: l, Sink: s}).Once(t.Context())
 	if want := (evidence.Batch{Claimed: 5, Delivered: 2, Poisoned: 3}); err != nil || b != want {
 		t.Errorf("got %+v, %v; want %+v", b, err, want)
@@ -97,17 +97,17 @@ func TestFencedSink(t *testing.T) {
 // Invalid rows reach neither the fence lookup nor the sink, and events of one session share
 // a lookup.
 func TestOnce(t *testing.T) {
-	l := newLedger(t, event(1, "alive"), event(2, "alive"), event(3, "alive"), event(4, "alive"))
+	l := newMemOutbox(t, event(1, "alive"), event(2, "alive"), event(3, "alive"), event(4, "alive"))
 	l.rows[0].Event.Class = evidence.Redacted
 	l.rows[1].Event.Payload = json.RawMessage(`{"n":3}`)
-	looks := 0
+	lookups := 0
 	l.before = func(_ context.Context, call string) error {
 		if call == "fence" {
-			looks++
+			lookups++
 		}
 		return nil
 	}
-	s := &shelf{write: func(_ context.Context, events []evidence.Event) (map[int]error, error) {
+	s := &memSink{write: func(_ context.Context, events []evidence.Event) (map[int]error, error) {
 		if len(events) != 2 {
 			t.Errorf("got %d events at the sink; want 2", len(events))
 		}
@@ -128,8 +128,8 @@ func TestOnce(t *testing.T) {
 	if !slices.Equal(states, want) {
 		t.Errorf("got %q; want %q", states, want)
 	}
-	if looks != 2 {
-		t.Errorf("got %d looks at one session; want one before the sink and one after", looks)
+	if lookups != 2 {
+		t.Errorf("got %d looks at one session; want one before the sink and one after", lookups)
 	}
 	if n := strings.Count(log.String(), "is poison"); n != 3 {
 		t.Errorf("got %d lines about poison; want 3\n%s", n, &log)
@@ -155,8 +155,8 @@ func (w *watch) Wrote(time.Duration)                        { w.writes++ }
 // A failing event is retried with backoff, and becomes poison after MaxAttempts.
 func TestAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLedger(t, event(1, "alive"))
-		s := &shelf{write: func(context.Context, []evidence.Event) (map[int]error, error) { return nil, errDown }}
+		l := newMemOutbox(t, event(1, "alive"))
+		s := &memSink{write: func(context.Context, []evidence.Event) (map[int]error, error) { return nil, errDown }}
 		r := evidence.New(evidence.Options{Outbox: l, Sink: s, MaxAttempts: 3})
 		for try := 1; try <= 3; try++ {
 			if b, err := r.Once(t.Context()); b.Claimed != 1 || !errors.Is(err, errDown) {
@@ -185,8 +185,8 @@ func TestAttempts(t *testing.T) {
 }
 
 // An event that crashes every relay that claims it eventually becomes poison.
-func TestAttemptsThatNeverEnded(t *testing.T) {
-	l, s := newLedger(t, event(1, "alive")), &shelf{}
+func TestCrashingEventBecomesPoison(t *testing.T) {
+	l, s := newMemOutbox(t, event(1, "alive")), &memSink{}
 	l.rows[0].Attempts = 8
 	if _, err := evidence.New(evidence.Options{Outbox: l, Sink: s}).Once(t.Context()); err != nil {
 		t.Fatal(err)
@@ -201,9 +201,9 @@ func TestAttemptsThatNeverEnded(t *testing.T) {
 
 // An event of a deleted session becomes poison only after the sink has tombstoned the session.
 func TestBuryFails(t *testing.T) {
-	l := newLedger(t, event(1, "gone"))
+	l := newMemOutbox(t, event(1, "gone"))
 	l.fence("gone", evidence.Tombstoned)
-	s := &shelf{bury: func(context.Context) error { return errDown }}
+	s := &memSink{bury: func(context.Context) error { return errDown }}
 	r := evidence.New(evidence.Options{Outbox: l, Sink: s})
 	if _, err := r.Once(t.Context()); !errors.Is(err, errDown) {
 		t.Errorf("got %v; want the sink's error", err)
@@ -216,10 +216,10 @@ func TestBuryFails(t *testing.T) {
 // A slow tombstone does not delay other events, because their outcomes are recorded first.
 func TestSlowBury(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLedger(t, event(1, "gone"), event(1, "alive"), event(2, "alive"))
+		l := newMemOutbox(t, event(1, "gone"), event(1, "alive"), event(2, "alive"))
 		l.fence("gone", evidence.Tombstoned)
 		left := 25 * time.Second // the remaining work; progress survives a timeout
-		s := &shelf{bury: func(ctx context.Context) error {
+		s := &memSink{bury: func(ctx context.Context) error {
 			if one, two := l.row(2), l.row(3); one.State != evidence.Delivered || two.State != evidence.Delivered {
 				t.Errorf("got %s and %s as the sink begins to hide; want both delivered", one.State, two.State)
 			}
@@ -247,7 +247,7 @@ func TestSlowBury(t *testing.T) {
 
 // One event that makes the sink fail does not hold up the others, wherever it is in the
 // batch. It uses up an attempt whenever the sink accepts a later event.
-func TestOneThatTheSinkCannotBear(t *testing.T) {
+func TestBadEventDoesNotBlockBatch(t *testing.T) {
 	for _, patient := range []bool{false, true} {
 		for bad := range 3 {
 			t.Run(fmt.Sprintf("patient %v, place %d", patient, bad), func(t *testing.T) {
@@ -255,8 +255,8 @@ func TestOneThatTheSinkCannotBear(t *testing.T) {
 				for n := range 20 {
 					events = append(events, event(n+1, "alive"))
 				}
-				l := newLedger(t, events...)
-				s := &shelf{write: func(_ context.Context, events []evidence.Event) (map[int]error, error) {
+				l := newMemOutbox(t, events...)
+				s := &memSink{write: func(_ context.Context, events []evidence.Event) (map[int]error, error) {
 					if slices.ContainsFunc(events, func(e evidence.Event) bool { return e.AggregateSeq == int64(bad)+1 }) {
 						return nil, errDown
 					}
@@ -291,10 +291,10 @@ func TestOutage(t *testing.T) {
 			events = append(events, event(n+1, "alive"))
 		}
 		events = append(events, event(1, "gone"))
-		l := newLedger(t, events...)
+		l := newMemOutbox(t, events...)
 		l.fence("gone", evidence.Tombstoned)
 		down, calls := errDown, 0
-		s := &shelf{
+		s := &memSink{
 			write: func(context.Context, []evidence.Event) (map[int]error, error) { calls++; return nil, down },
 			bury:  func(context.Context) error { return down },
 		}
@@ -329,8 +329,8 @@ func TestOutage(t *testing.T) {
 // though the batch has timed out.
 func TestSinkHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLedger(t, event(1, "alive"), event(2, "alive"))
-		s := &shelf{write: hang}
+		l := newMemOutbox(t, event(1, "alive"), event(2, "alive"))
+		s := &memSink{write: hang}
 		began := time.Now()
 		w := &watch{}
 		b, err := evidence.New(evidence.Options{Outbox: l, Sink: s, OperationTimeout: 7 * time.Second, Watch: w}).Once(t.Context())
@@ -353,9 +353,9 @@ func TestSinkHangs(t *testing.T) {
 // timeout.
 func TestSlowSink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLedger(t, event(1, "alive"))
+		l := newMemOutbox(t, event(1, "alive"))
 		l.before = func(ctx context.Context, _ string) error { return ctx.Err() }
-		s := &shelf{write: func(context.Context, []evidence.Event) (map[int]error, error) {
+		s := &memSink{write: func(context.Context, []evidence.Event) (map[int]error, error) {
 			time.Sleep(8 * time.Second)
 			return nil, nil
 		}}
@@ -373,10 +373,10 @@ func hang(ctx context.Context, _ []evidence.Event) (map[int]error, error) {
 
 // If RecoverAfter is shorter than a batch, a second relay repeats the work, but the outcome
 // is recorded only once.
-func TestRecoverWhileItIsDone(t *testing.T) {
+func TestRecoverDuringBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, s := newLedger(t, event(1, "alive")), &shelf{}
-		slow, quick := make(chan struct{}), &shelf{}
+		l, s := newMemOutbox(t, event(1, "alive")), &memSink{}
+		slow, quick := make(chan struct{}), &memSink{}
 		s.write = func(context.Context, []evidence.Event) (map[int]error, error) { <-slow; return nil, nil }
 		var log bytes.Buffer
 		one := evidence.New(evidence.Options{Outbox: l, Sink: s, RecoverAfter: time.Second, Log: slog.New(slog.NewTextHandler(&log, nil))})

@@ -25,8 +25,8 @@ func event(n int, session string) evidence.Event {
 	}
 }
 
-// ledger is an in-memory outbox with a hook for failures.
-type ledger struct {
+// memOutbox is an in-memory outbox with a hook for failures.
+type memOutbox struct {
 	mu     sync.Mutex
 	rows   []*evidence.Row
 	fences map[string]evidence.Fencing
@@ -35,10 +35,10 @@ type ledger struct {
 	before func(ctx context.Context, call string) error
 }
 
-// newLedger returns an outbox in which events are pending.
-func newLedger(t *testing.T, events ...evidence.Event) *ledger {
+// newMemOutbox returns an outbox in which events are pending.
+func newMemOutbox(t *testing.T, events ...evidence.Event) *memOutbox {
 	t.Helper()
-	l := &ledger{fences: map[string]evidence.Fencing{"alive": evidence.Alive}, before: func(context.Context, string) error { return nil }}
+	l := &memOutbox{fences: map[string]evidence.Fencing{"alive": evidence.Alive}, before: func(context.Context, string) error { return nil }}
 	for i, e := range events {
 		e, err := evidence.Check(e, time.Now())
 		if err != nil {
@@ -49,7 +49,7 @@ func newLedger(t *testing.T, events ...evidence.Event) *ledger {
 	return l
 }
 
-func (l *ledger) Claim(ctx context.Context, n int, now time.Time) (claimed []evidence.Row, err error) {
+func (l *memOutbox) Claim(ctx context.Context, n int, now time.Time) (claimed []evidence.Row, err error) {
 	if err := l.before(ctx, "claim"); err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (l *ledger) Claim(ctx context.Context, n int, now time.Time) (claimed []evi
 	return claimed, nil
 }
 
-func (l *ledger) Fence(ctx context.Context, e evidence.Event) (evidence.Fencing, error) {
+func (l *memOutbox) Fence(ctx context.Context, e evidence.Event) (evidence.Fencing, error) {
 	if err := l.before(ctx, "fence"); err != nil {
 		return "", err
 	}
@@ -78,7 +78,7 @@ func (l *ledger) Fence(ctx context.Context, e evidence.Event) (evidence.Fencing,
 	return evidence.NotFound, nil
 }
 
-func (l *ledger) Finish(ctx context.Context, outcomes []evidence.Outcome) (done int, err error) {
+func (l *memOutbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done int, err error) {
 	if err := l.before(ctx, "finish"); err != nil {
 		return 0, err
 	}
@@ -102,7 +102,7 @@ func (l *ledger) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 	return done, nil
 }
 
-func (l *ledger) Recover(ctx context.Context, claimedBefore, _ time.Time) (n int, err error) {
+func (l *memOutbox) Recover(ctx context.Context, claimedBefore, _ time.Time) (n int, err error) {
 	if err := l.before(ctx, "recover"); err != nil {
 		return 0, err
 	}
@@ -117,24 +117,24 @@ func (l *ledger) Recover(ctx context.Context, claimedBefore, _ time.Time) (n int
 	return n, nil
 }
 
-func (l *ledger) Ready(context.Context) error { return nil }
-func (l *ledger) Close() error                { return nil }
+func (l *memOutbox) Ready(context.Context) error { return nil }
+func (l *memOutbox) Close() error                { return nil }
 
 // row returns a copy of a row.
-func (l *ledger) row(id int64) evidence.Row {
+func (l *memOutbox) row(id int64) evidence.Row {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return *l.rows[id-1]
 }
 
-func (l *ledger) fence(session string, f evidence.Fencing) {
+func (l *memOutbox) fence(session string, f evidence.Fencing) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.fences[session] = f
 }
 
-// shelf is an in-memory sink.
-type shelf struct {
+// memSink is an in-memory sink.
+type memSink struct {
 	mu     sync.Mutex
 	shown  []uuid.UUID
 	buried []evidence.Fence
@@ -144,7 +144,7 @@ type shelf struct {
 	bury  func(ctx context.Context) error                                           // may be nil
 }
 
-func (s *shelf) Write(ctx context.Context, events []evidence.Event) (failed map[int]error, err error) {
+func (s *memSink) Write(ctx context.Context, events []evidence.Event) (failed map[int]error, err error) {
 	if s.write != nil {
 		if failed, err = s.write(ctx, events); err != nil {
 			return nil, err
@@ -161,7 +161,7 @@ func (s *shelf) Write(ctx context.Context, events []evidence.Event) (failed map[
 	return failed, nil
 }
 
-func (s *shelf) Bury(ctx context.Context, events []evidence.Event) error {
+func (s *memSink) Bury(ctx context.Context, events []evidence.Event) error {
 	if s.bury != nil {
 		if err := s.bury(ctx); err != nil {
 			return err
@@ -175,22 +175,22 @@ func (s *shelf) Bury(ctx context.Context, events []evidence.Event) error {
 	return nil
 }
 
-func (s *shelf) Ready(context.Context) error { return nil }
-func (s *shelf) Close() error                { return nil }
+func (s *memSink) Ready(context.Context) error { return nil }
+func (s *memSink) Close() error                { return nil }
 
-func (s *shelf) counts() (shown, calls int) {
+func (s *memSink) counts() (shown, calls int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.shown), s.calls
 }
 
-// fencedShelf is an in-memory FencedSink.
-type fencedShelf struct {
-	shelf
+// fencedMemSink is an in-memory FencedSink.
+type fencedMemSink struct {
+	memSink
 	found map[string]evidence.Fencing
 }
 
-func (s *fencedShelf) WriteFenced(ctx context.Context, events []evidence.Event) (found map[int]evidence.Fencing, failed map[int]error, err error) {
+func (s *fencedMemSink) WriteFenced(ctx context.Context, events []evidence.Event) (found map[int]evidence.Fencing, failed map[int]error, err error) {
 	found = make(map[int]evidence.Fencing)
 	var alive []evidence.Event
 	for i, e := range events {

@@ -13,15 +13,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// tries records when a relay polls for events.
-type tries struct {
+// pollRecorder records when a relay polls for events.
+type pollRecorder struct {
 	mu    sync.Mutex
 	began time.Time
 	at    []time.Duration
 	fail  func(n int) error // returns the result of the nth poll, counted from 1
 }
 
-func (x *tries) before(_ context.Context, call string) error {
+func (x *pollRecorder) before(_ context.Context, call string) error {
 	if call != "claim" {
 		return nil
 	}
@@ -34,8 +34,8 @@ func (x *tries) before(_ context.Context, call string) error {
 // The wait after an error doubles up to a minute, and a successful batch resets it.
 func TestErrorBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLedger(t)
-		x := &tries{began: time.Now(), fail: func(n int) error {
+		l := newMemOutbox(t)
+		x := &pollRecorder{began: time.Now(), fail: func(n int) error {
 			if n == 7 {
 				return nil
 			}
@@ -44,7 +44,7 @@ func TestErrorBackoff(t *testing.T) {
 		l.before = x.before
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 		defer cancel()
-		if err := evidence.New(evidence.Options{Outbox: l, Sink: &shelf{}}).Run(ctx); err != nil {
+		if err := evidence.New(evidence.Options{Outbox: l, Sink: &memSink{}}).Run(ctx); err != nil {
 			t.Fatal(err)
 		}
 		want := []time.Duration{0, 5, 15, 35, 75, 135, 195, 197, 202, 212, 232}
@@ -64,8 +64,8 @@ func TestRunPace(t *testing.T) {
 		for n := range 70 {
 			events = append(events, event(n+1, "alive"))
 		}
-		l, s := newLedger(t, events...), &shelf{}
-		x := &tries{began: time.Now(), fail: func(int) error { return nil }}
+		l, s := newMemOutbox(t, events...), &memSink{}
+		x := &pollRecorder{began: time.Now(), fail: func(int) error { return nil }}
 		l.before = x.before
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
@@ -96,8 +96,8 @@ func TestStop(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLedger(t, event(1, "alive"), event(2, "alive"))
-				s := &shelf{write: func(ctx context.Context, _ []evidence.Event) (map[int]error, error) {
+				l := newMemOutbox(t, event(1, "alive"), event(2, "alive"))
+				s := &memSink{write: func(ctx context.Context, _ []evidence.Event) (map[int]error, error) {
 					select {
 					case <-time.After(tt.takes):
 						return nil, nil
@@ -122,7 +122,7 @@ func TestStop(t *testing.T) {
 				if said := strings.Contains(log.String(), "the next relay will retry"); said != (tt.state == evidence.InFlight) {
 					t.Errorf("the log says\n%s", &log)
 				}
-				later := evidence.New(evidence.Options{Outbox: l, Sink: &shelf{}})
+				later := evidence.New(evidence.Options{Outbox: l, Sink: &memSink{}})
 				time.Sleep(time.Minute)
 				if _, err := later.Once(t.Context()); err != nil {
 					t.Fatal(err)

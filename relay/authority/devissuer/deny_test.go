@@ -60,8 +60,8 @@ func TestRevokePushes(t *testing.T) {
 	if !got.Pushed || got.Added != 2 || len(got.Hosts) != 1 || got.Hosts[0].ClientID != h.clientID || got.Hosts[0].RevokedAt != t0 || got.Hosts[0].Reason != "lost" {
 		t.Errorf("got %+v", got)
 	}
-	r.json("/revoke-session", open, struct{}{}).is(401, "invalid_token") // the host's sessions end too
-	header, claims := r.verified(stub.tokens[0])
+	r.json("/revoke-session", open, struct{}{}).wantStatus(401, "invalid_token") // the host's sessions end too
+	header, claims := r.verifyToken(stub.tokens[0])
 	if header["typ"] != "mbx-deny+jwt" || header["kid"] == nil {
 		t.Errorf("header: got %v", header)
 	}
@@ -70,19 +70,19 @@ func TestRevokePushes(t *testing.T) {
 		t.Errorf("got %v; want %v", claims, want)
 	}
 	// Revoking again pushes a new token with the original reason.
-	r.pass(time.Minute)
+	r.advanceClock(time.Minute)
 	got, err = r.i.Revoke(t.Context(), h.key.Public().Fingerprint(), "other")
 	if err != nil || !got.Pushed || got.Hosts[0].Reason != "lost" || got.Hosts[0].RevokedAt != t0 || len(stub.tokens) != 2 {
 		t.Errorf("again: got %+v, %v", got, err)
 	}
-	_, second := r.verified(stub.tokens[1])
+	_, second := r.verifyToken(stub.tokens[1])
 	if second["jti"] == claims["jti"] || fmt.Sprint(second["deny"]) != fmt.Sprint(claims["deny"]) || len(r.i.state.Denials) != 2 {
 		t.Errorf("got %v of %v", second, r.i.state.Denials)
 	}
-	r.pass(denyLife - denyRenewWithin)
+	r.advanceClock(denyLife - denyRenewWithin)
 	_, err = r.i.Revoke(t.Context(), h.hostID, "")
 	noError(t, err)
-	if _, third := r.verified(stub.tokens[2]); fmt.Sprint(third["deny"]) != fmt.Sprint(denied(h, "lost", r.clock())) {
+	if _, third := r.verifyToken(stub.tokens[2]); fmt.Sprint(third["deny"]) != fmt.Sprint(denied(h, "lost", r.clock())) {
 		t.Errorf("a day later: got %v; want it denied for another day", third)
 	}
 }
@@ -112,7 +112,7 @@ func TestRevokeThatIsNotPushed(t *testing.T) {
 			if strings.Contains(r.log.String(), stub.tokens[0]) {
 				t.Error("the token stands in the log")
 			}
-			r.form("/token", r.asking(h, stub.URL, nil)).is(401, "invalid_client")
+			r.form("/token", r.tokenForm(h, stub.URL, nil)).wantStatus(401, "invalid_client")
 		})
 	}
 }
@@ -148,7 +148,7 @@ func TestRevokeRefusals(t *testing.T) {
 func TestDenyList(t *testing.T) {
 	r := newRig(t, nil)
 	h := r.enrolled(newHost(t, "laptop"), "alice")
-	get := func(tag string) answer {
+	get := func(tag string) response {
 		t.Helper()
 		q, err := http.NewRequest("GET", r.url+"/deny.jwt", nil)
 		noError(t, err)
@@ -158,17 +158,17 @@ func TestDenyList(t *testing.T) {
 		return r.do(q)
 	}
 	empty := get("")
-	empty.is(200, "")
-	header, claims := r.verified(string(empty.body))
+	empty.wantStatus(200, "")
+	header, claims := r.verifyToken(string(empty.body))
 	if header["typ"] != "mbx-deny+jwt" || fmt.Sprint(claims["deny"]) != "[]" || claims["aud"] != relayURL {
 		t.Errorf("got %v %v", header, claims)
 	}
 	_, err := r.i.Revoke(t.Context(), "laptop", "lost")
 	noError(t, err)
 	first := get(empty.header.Get("ETag"))
-	first.is(200, "")
+	first.wantStatus(200, "")
 	tag := first.header.Get("ETag")
-	_, claims = r.verified(string(first.body))
+	_, claims = r.verifyToken(string(first.body))
 	if tag == empty.header.Get("ETag") || fmt.Sprint(claims["deny"]) != fmt.Sprint(denied(h, "lost", t0)) {
 		t.Errorf("got %s, %v", tag, claims)
 	}
@@ -181,9 +181,9 @@ func TestDenyList(t *testing.T) {
 		t.Errorf("got another token; want the same one for a while")
 	}
 	// The list is signed again before it expires, and keeps its ETag.
-	r.pass(denyTokenLife / 2)
+	r.advanceClock(denyTokenLife / 2)
 	later := get("")
-	_, renewed := r.verified(string(later.body))
+	_, renewed := r.verifyToken(string(later.body))
 	if later.header.Get("ETag") != tag || renewed["jti"] == claims["jti"] || renewed["exp"] != float64(r.clock().Add(denyTokenLife).Unix()) || fmt.Sprint(renewed["deny"]) != fmt.Sprint(claims["deny"]) {
 		t.Errorf("got %s %v; want the same entries, newly signed", later.header.Get("ETag"), renewed)
 	}
@@ -195,17 +195,17 @@ func TestDenyList(t *testing.T) {
 	if rotated := get(""); rotated.header.Get("ETag") != tag {
 		t.Errorf("got another tag; want the one of the same entries")
 	} else {
-		r.verified(string(rotated.body))
+		r.verifyToken(string(rotated.body))
 	}
 	r.restart()
 	if a := get(tag); a.status != 304 {
 		t.Errorf("after a restart: got %d; want 304", a.status)
 	}
-	r.pass(denyLife)
-	if _, claims := r.verified(string(get("").body)); fmt.Sprint(claims["deny"]) != "[]" {
+	r.advanceClock(denyLife)
+	if _, claims := r.verifyToken(string(get("").body)); fmt.Sprint(claims["deny"]) != "[]" {
 		t.Errorf("a day later: got %v; want nobody denied", claims["deny"])
 	}
-	r.form("/token", r.asking(h, relayURL, nil)).is(401, "invalid_client") // the revocation outlasts the list entry
+	r.form("/token", r.tokenForm(h, relayURL, nil)).wantStatus(401, "invalid_client") // the revocation outlasts the list entry
 }
 
 // The deny list stays within the size that a relay accepts.
@@ -235,7 +235,7 @@ func TestLongDenyList(t *testing.T) {
 	if len(a.body) > 64<<10-len(`{"token":""}`) {
 		t.Errorf("got a list of %d bytes", len(a.body))
 	}
-	r.pass(LongestTTL + 2*clockLeeway)
+	r.advanceClock(LongestTTL + 2*clockLeeway)
 	if err := revoke(n); err != nil {
 		t.Errorf("later: got %v; want it done", err)
 	}

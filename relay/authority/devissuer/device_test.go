@@ -12,7 +12,7 @@ func TestLoginRefusals(t *testing.T) {
 	r := newRig(t, nil)
 	h := newHost(t, "laptop")
 	begin := func(name, value string) map[string]string {
-		v := h.begin()
+		v := h.loginForm()
 		v[name] = value
 		return v
 	}
@@ -20,7 +20,7 @@ func TestLoginRefusals(t *testing.T) {
 	fp := h.key.Public().Fingerprint()
 	for _, tt := range []struct {
 		name   string
-		got    answer
+		got    response
 		status int
 		code   string
 	}{
@@ -40,7 +40,7 @@ func TestLoginRefusals(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.got.t = t
-			tt.got.is(tt.status, tt.code)
+			tt.got.wantStatus(tt.status, tt.code)
 			if tt.got.text("error_description") == "" || tt.got.header.Get("Content-Type") != "application/json" {
 				t.Errorf("got %s", tt.got.body)
 			}
@@ -74,9 +74,9 @@ func TestPolls(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t, nil)
-			a := r.form("/device/code", newHost(t, "laptop").begin())
+			a := r.form("/device/code", newHost(t, "laptop").loginForm())
 			for n, s := range tt.steps {
-				r.pass(s.wait)
+				r.advanceClock(s.wait)
 				var err error
 				switch s.do {
 				case "approve":
@@ -87,7 +87,7 @@ func TestPolls(t *testing.T) {
 				noError(t, err)
 				got := r.form("/device/token", poll(a.text("device_code")))
 				t.Log("step", n)
-				got.is(s.status, s.code)
+				got.wantStatus(s.status, s.code)
 			}
 		})
 	}
@@ -95,7 +95,7 @@ func TestPolls(t *testing.T) {
 
 func TestApprove(t *testing.T) {
 	r := newRig(t, nil)
-	begin := func() string { return r.form("/device/code", newHost(t, "laptop").begin()).text("user_code") }
+	begin := func() string { return r.form("/device/code", newHost(t, "laptop").loginForm()).text("user_code") }
 	decided, late := begin(), begin()
 	_, err := r.i.Approve(decided, "", "")
 	noError(t, err)
@@ -118,11 +118,11 @@ func TestApprove(t *testing.T) {
 	if err != nil || l.Account != "dev" || l.Org != "dev" {
 		t.Errorf("got %+v, %v; want account dev", l, err)
 	}
-	r.pass(loginLife)
+	r.advanceClock(loginLife)
 	if l, err := r.i.Deny(late); !errors.Is(err, ErrNotFound) {
 		t.Errorf("too late: got %+v, %v; want %v", l, err, ErrNotFound)
 	}
-	r.pass(loginLife) // the next login removes the expired ones
+	r.advanceClock(loginLife) // the next login removes the expired ones
 	begin()
 	if len(r.i.logins) != 1 || len(r.i.codes) != 1 {
 		t.Errorf("got %d logins and %d codes; want 1", len(r.i.logins), len(r.i.codes))
@@ -131,11 +131,11 @@ func TestApprove(t *testing.T) {
 
 func TestAutoApprove(t *testing.T) {
 	r := newRig(t, func(o *Options) { o.Auto = true })
-	a := r.form("/device/code", newHost(t, "laptop").begin())
+	a := r.form("/device/code", newHost(t, "laptop").loginForm())
 	if a.v["interval"] != 1.0 {
 		t.Errorf("got %s; want an interval of 1 s", a.body)
 	}
-	r.form("/device/token", poll(a.text("device_code"))).is(200, "")
+	r.form("/device/token", poll(a.text("device_code"))).wantStatus(200, "")
 }
 
 func TestUserCodes(t *testing.T) {
@@ -162,40 +162,40 @@ func TestFloods(t *testing.T) {
 			r.send("GET", "/healthz", "", "", "")
 		}
 		a := r.send("GET", "/healthz", "", "", "")
-		a.is(429, "temporarily_unavailable")
+		a.wantStatus(429, "temporarily_unavailable")
 		if a.header.Get("Retry-After") == "" {
 			t.Error("no Retry-After")
 		}
-		r.pass(time.Minute)
-		r.send("GET", "/healthz", "", "", "").is(200, "")
+		r.advanceClock(time.Minute)
+		r.send("GET", "/healthz", "", "", "").wantStatus(200, "")
 	})
 	t.Run("logins", func(t *testing.T) {
 		r := newRig(t, nil)
 		h := newHost(t, "laptop")
 		for range loginsPerMinute {
-			r.form("/device/code", h.begin()).is(200, "")
+			r.form("/device/code", h.loginForm()).wantStatus(200, "")
 		}
-		r.form("/device/code", h.begin()).is(429, "temporarily_unavailable")
-		r.pass(time.Minute)
+		r.form("/device/code", h.loginForm()).wantStatus(429, "temporarily_unavailable")
+		r.advanceClock(time.Minute)
 		for n := range maxLogins { // as if from other addresses
 			l := &login{userCode: fmt.Sprint(n), codeHash: fmt.Sprint(n), expires: r.now.Add(loginLife)}
 			r.i.logins[l.userCode], r.i.codes[l.codeHash] = l, l
 		}
-		r.form("/device/code", h.begin()).is(503, "temporarily_unavailable")
-		r.pass(2 * loginLife)
-		r.form("/device/code", h.begin()).is(200, "")
+		r.form("/device/code", h.loginForm()).wantStatus(503, "temporarily_unavailable")
+		r.advanceClock(2 * loginLife)
+		r.form("/device/code", h.loginForm()).wantStatus(200, "")
 	})
 	t.Run("sessions", func(t *testing.T) {
 		r := newRig(t, nil)
 		for n := range maxSessions {
 			r.i.state.Sessions = append(r.i.state.Sessions, session{Hash: fmt.Sprint(n), Ends: t0.Add(time.Minute)})
 		}
-		a := r.form("/device/code", newHost(t, "laptop").begin())
+		a := r.form("/device/code", newHost(t, "laptop").loginForm())
 		_, err := r.i.Approve(a.text("user_code"), "", "")
 		noError(t, err)
-		r.form("/device/token", poll(a.text("device_code"))).is(503, "temporarily_unavailable")
-		r.pass(time.Minute)
-		r.form("/device/token", poll(a.text("device_code"))).is(200, "")
+		r.form("/device/token", poll(a.text("device_code"))).wantStatus(503, "temporarily_unavailable")
+		r.advanceClock(time.Minute)
+		r.form("/device/token", poll(a.text("device_code"))).wantStatus(200, "")
 	})
 	t.Run("hosts", func(t *testing.T) {
 		r := newRig(t, nil)
@@ -204,7 +204,7 @@ func TestFloods(t *testing.T) {
 		}
 		h := newHost(t, "laptop")
 		bearer := r.login(h, "")
-		r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer)).is(503, "temporarily_unavailable")
+		r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer)).wantStatus(503, "temporarily_unavailable")
 	})
 	t.Run("ids of assertions", func(t *testing.T) {
 		r := newRig(t, nil)
@@ -212,9 +212,9 @@ func TestFloods(t *testing.T) {
 		for n := range maxJTIs {
 			r.i.usedJTIs[fmt.Sprint(n)] = t0.Add(time.Minute)
 		}
-		r.form("/token", r.asking(h, relayURL, nil)).is(503, "temporarily_unavailable")
-		r.pass(time.Minute)
-		r.form("/token", r.asking(h, relayURL, nil)).is(200, "")
+		r.form("/token", r.tokenForm(h, relayURL, nil)).wantStatus(503, "temporarily_unavailable")
+		r.advanceClock(time.Minute)
+		r.form("/token", r.tokenForm(h, relayURL, nil)).wantStatus(200, "")
 		if len(r.i.usedJTIs) != 1 {
 			t.Errorf("got %d ids; want 1", len(r.i.usedJTIs))
 		}

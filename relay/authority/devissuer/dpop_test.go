@@ -25,10 +25,10 @@ func publicJWK(key wire.PublicKey) map[string]string {
 }
 
 // tokenWith requests a token with the given DPoP headers.
-func (r *rig) tokenWith(h *host, proofs ...string) answer {
+func (r *rig) tokenWith(h *host, proofs ...string) response {
 	r.t.Helper()
 	form := url.Values{}
-	for name, value := range r.asking(h, relayURL, nil) {
+	for name, value := range r.tokenForm(h, relayURL, nil) {
 		form.Set(name, value)
 	}
 	q, err := http.NewRequest("POST", r.url+"/token", strings.NewReader(form.Encode()))
@@ -62,7 +62,7 @@ func TestDPoP(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a := r.tokenWith(h, proofs...)
 			a.t = t
-			a.is(400, "invalid_dpop_proof")
+			a.wantStatus(400, "invalid_dpop_proof")
 		})
 	}
 }
@@ -70,15 +70,15 @@ func TestDPoP(t *testing.T) {
 func TestStrict(t *testing.T) {
 	r := newRig(t, func(o *Options) { o.Strict = true })
 	h := r.enrolled(newHost(t, "laptop"), "alice")
-	r.tokenWith(h).is(400, "invalid_dpop_proof")
-	r.tokenWith(h, r.proof(h.cloud, nil, nil)).is(200, "")
+	r.tokenWith(h).wantStatus(400, "invalid_dpop_proof")
+	r.tokenWith(h, r.proof(h.cloud, nil, nil)).wantStatus(200, "")
 
 	alice, bob := r.login(h, "alice"), r.login(h, "bob")
-	r.json("/revoke-session", alice, struct{}{}).is(400, "invalid_request")
+	r.json("/revoke-session", alice, struct{}{}).wantStatus(400, "invalid_request")
 	body := map[string]string{"token": alice}
-	r.json("/revoke-session", bob, body).is(200, "") // no effect on another account's session
-	r.json("/revoke-session", alice, body).is(200, "")
-	r.json("/revoke-session", alice, body).is(401, "invalid_token")
+	r.json("/revoke-session", bob, body).wantStatus(200, "") // no effect on another account's session
+	r.json("/revoke-session", alice, body).wantStatus(200, "")
+	r.json("/revoke-session", alice, body).wantStatus(401, "invalid_token")
 }
 
 func FuzzCheckProof(f *testing.F) {

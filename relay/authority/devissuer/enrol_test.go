@@ -21,7 +21,7 @@ func TestChallengeRefusals(t *testing.T) {
 	const path = "/v1/host/enrolments/challenge"
 	for _, tt := range []struct {
 		name   string
-		got    answer
+		got    response
 		status int
 		code   string
 	}{
@@ -36,14 +36,14 @@ func TestChallengeRefusals(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.got.t = t
-			tt.got.is(tt.status, tt.code)
+			tt.got.wantStatus(tt.status, tt.code)
 			if tt.status == 401 && !strings.HasPrefix(tt.got.header.Get("WWW-Authenticate"), "Bearer ") {
 				t.Errorf("got %v; want WWW-Authenticate", tt.got.header)
 			}
 		})
 	}
-	r.pass(sessionLife)
-	r.json(path, bearer, ask("", "")).is(401, "invalid_token")
+	r.advanceClock(sessionLife)
+	r.json(path, bearer, ask("", "")).wantStatus(401, "invalid_token")
 }
 
 func TestEnrolmentRefusals(t *testing.T) {
@@ -58,7 +58,7 @@ func TestEnrolmentRefusals(t *testing.T) {
 		{"another nonce", func(r *rig, h, o *host, v map[string]any) { v["nonce"] = newSecret() }, 400, "invalid_grant"},
 		{"no nonce", func(r *rig, h, o *host, v map[string]any) { delete(v, "nonce") }, 400, "invalid_grant"},
 		{"an older nonce", func(r *rig, h, o *host, v map[string]any) { r.enrolment(h, bearerOf(v)) }, 400, "invalid_grant"},
-		{"a late nonce", func(r *rig, h, o *host, v map[string]any) { r.pass(nonceLife) }, 400, "invalid_grant"},
+		{"a late nonce", func(r *rig, h, o *host, v map[string]any) { r.advanceClock(nonceLife) }, 400, "invalid_grant"},
 		{"no certificate", func(r *rig, h, o *host, v map[string]any) { delete(v, "certificate") }, 400, "invalid_request"},
 		{"certificate that is a text", func(r *rig, h, o *host, v map[string]any) { v["certificate"] = "x" }, 400, "invalid_request"},
 		{"certificate for a relay", func(r *rig, h, o *host, v map[string]any) {
@@ -98,14 +98,14 @@ func TestEnrolmentRefusals(t *testing.T) {
 			v["-bearer"] = bearer // lets spoil request another challenge
 			tt.spoil(r, h, newHost(t, "studio"), v)
 			delete(v, "-bearer")
-			r.json("/v1/host/enrolments", bearer, v).is(tt.status, tt.code)
+			r.json("/v1/host/enrolments", bearer, v).wantStatus(tt.status, tt.code)
 			if n := len(r.i.Hosts()); (n == 1) != (tt.status == 200) {
 				t.Errorf("got %d hosts", n)
 			}
 			if tt.name == "nothing" || tt.name == "no proof" { // the nonce is spent
-				r.json("/v1/host/enrolments", bearer, v).is(400, "invalid_grant")
+				r.json("/v1/host/enrolments", bearer, v).wantStatus(400, "invalid_grant")
 			}
-			r.json("/v1/host/enrolments", "", v).is(401, "invalid_token")
+			r.json("/v1/host/enrolments", "", v).wantStatus(401, "invalid_token")
 		})
 	}
 }
@@ -140,13 +140,13 @@ func TestEnrolAgain(t *testing.T) {
 	thief := newHost(t, "thief")
 	thief.cloud = h.cloud
 	bearer := r.login(thief, "alice")
-	r.json("/v1/host/enrolments", bearer, r.enrolment(thief, bearer)).is(409, "invalid_request")
+	r.json("/v1/host/enrolments", bearer, r.enrolment(thief, bearer)).wantStatus(409, "invalid_request")
 	// A revoked cloud key cannot enrol again in any account.
 	_, err := r.i.Revoke(t.Context(), h.clientID, "")
 	noError(t, err)
 	for _, account := range []string{"alice", "bob"} {
 		bearer = r.login(h, account)
-		r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer)).is(403, "access_denied")
+		r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer)).wantStatus(403, "access_denied")
 	}
 	if n := len(r.i.Hosts()); n != 4 {
 		t.Errorf("got %d credentials; want 4", n)

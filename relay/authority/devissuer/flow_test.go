@@ -22,44 +22,44 @@ func TestFlow(t *testing.T) {
 		t.Run(alg, func(t *testing.T) {
 			r := newRig(t, func(o *Options) { o.Alg, o.TTL = alg, 7*time.Minute })
 			h := newHost(t, "laptop")
-			a := r.json("/device/code", "", h.begin()) // JSON is accepted as well as a form
-			a.is(200, "")
+			a := r.json("/device/code", "", h.loginForm()) // JSON is accepted as well as a form
+			a.wantStatus(200, "")
 			if a.v["expires_in"] != 600.0 || a.v["interval"] != 5.0 || a.text("verification_uri") != r.url+"/device" ||
 				a.text("verification_uri_complete") != r.url+"/device?user_code="+a.text("user_code") {
 				t.Errorf("got %s", a.body)
 			}
-			r.form("/device/token", poll(a.text("device_code"))).is(400, "authorization_pending")
+			r.form("/device/token", poll(a.text("device_code"))).wantStatus(400, "authorization_pending")
 			l, err := r.i.Approve(strings.ToLower(strings.ReplaceAll(a.text("user_code"), "-", " ")), "alice", "acme")
 			noError(t, err)
 			if want := (Login{Host: "laptop", HostFP: h.key.Public().Fingerprint(), Account: "alice", Org: "acme"}); l != want {
 				t.Errorf("got %+v; want %+v", l, want)
 			}
-			r.pass(5 * time.Second)
+			r.advanceClock(5 * time.Second)
 			b := r.form("/device/token", poll(a.text("device_code")))
-			b.is(200, "")
+			b.wantStatus(200, "")
 			if b.text("token_type") != "Bearer" || b.v["expires_in"] != 600.0 || b.header.Get("Cache-Control") != "no-store" {
 				t.Errorf("got %s with %v", b.body, b.header)
 			}
 			bearer := b.text("access_token")
 			e := r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer))
-			e.is(200, "")
+			e.wantStatus(200, "")
 			h.clientID, h.hostID = e.text("client_id"), e.text("host_id")
 			if e.text("token_endpoint") != r.url+"/token" || e.text("jwks_uri") != r.url+"/.well-known/jwks.json" ||
 				fmt.Sprint(e.v["resources"]) != fmt.Sprint(map[string]any{"api": r.url + "/api", "relay": relayURL}) {
 				t.Errorf("got %s", e.body)
 			}
-			r.json("/revoke-session", bearer, struct{}{}).is(200, "")
-			r.json("/revoke-session", bearer, struct{}{}).is(401, "invalid_token")
+			r.json("/revoke-session", bearer, struct{}{}).wantStatus(200, "")
+			r.json("/revoke-session", bearer, struct{}{}).wantStatus(401, "invalid_token")
 
 			seen := map[any]bool{}
 			for _, resource := range []string{relayURL, r.url + "/api"} {
-				got := r.form("/token", r.asking(h, resource, map[string]string{"client_id": h.clientID}))
-				got.is(200, "")
+				got := r.form("/token", r.tokenForm(h, resource, map[string]string{"client_id": h.clientID}))
+				got.wantStatus(200, "")
 				token := got.text("access_token")
 				if got.text("token_type") != "Bearer" || got.v["expires_in"] != 420.0 {
 					t.Errorf("got %s", got.body)
 				}
-				header, claims := r.verified(token)
+				header, claims := r.verifyToken(token)
 				if header["alg"] != alg || header["typ"] != "at+jwt" || header["kid"] != r.i.publicKeys()[0].ID || len(header) != 3 {
 					t.Errorf("header: got %v", header)
 				}
@@ -95,7 +95,7 @@ func TestKeySetIsPublic(t *testing.T) {
 	_, err := r.i.Rotate(false)
 	noError(t, err)
 	a := r.send("GET", "/.well-known/jwks.json", "", "", "")
-	a.is(200, "")
+	a.wantStatus(200, "")
 	set, err := jwk.Parse(a.body)
 	noError(t, err)
 	if set.Len() != 2 {
@@ -116,7 +116,7 @@ func TestKeySetIsPublic(t *testing.T) {
 
 func TestOtherPaths(t *testing.T) {
 	r := newRig(t, nil)
-	r.send("GET", "/healthz", "", "", "").is(200, "")
+	r.send("GET", "/healthz", "", "", "").wantStatus(200, "")
 	for _, path := range []string{"/", "/approve", "/hosts", "/admin", "/rotate"} { // admin commands use a separate port
 		if a := r.send("POST", path, "", "", "{}"); a.status != http.StatusNotFound {
 			t.Errorf("%s: got %d; want 404", path, a.status)

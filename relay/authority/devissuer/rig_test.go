@@ -96,7 +96,7 @@ func (r *rig) clock() time.Time {
 	return r.now
 }
 
-func (r *rig) pass(d time.Duration) {
+func (r *rig) advanceClock(d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.now = r.now.Add(d)
@@ -109,8 +109,8 @@ func noError(t testing.TB, err error) {
 	}
 }
 
-// answer is an endpoint's response.
-type answer struct {
+// response is an endpoint's response.
+type response struct {
 	t      *testing.T
 	status int
 	header http.Header
@@ -118,7 +118,7 @@ type answer struct {
 	v      map[string]any
 }
 
-func (a answer) text(name string) string {
+func (a response) text(name string) string {
 	a.t.Helper()
 	s, ok := a.v[name].(string)
 	if !ok {
@@ -127,8 +127,8 @@ func (a answer) text(name string) string {
 	return s
 }
 
-// is checks the status and the error code.
-func (a answer) is(status int, code string) {
+// wantStatus checks the status and the error code.
+func (a response) wantStatus(status int, code string) {
 	a.t.Helper()
 	got, _ := a.v["error"].(string)
 	if a.status != status || got != code {
@@ -136,7 +136,7 @@ func (a answer) is(status int, code string) {
 	}
 }
 
-func (r *rig) send(method, path, kind, bearer, body string) answer {
+func (r *rig) send(method, path, kind, bearer, body string) response {
 	r.t.Helper()
 	q, err := http.NewRequest(method, r.url+path, strings.NewReader(body))
 	noError(r.t, err)
@@ -147,20 +147,20 @@ func (r *rig) send(method, path, kind, bearer, body string) answer {
 	return r.do(q)
 }
 
-func (r *rig) do(q *http.Request) answer {
+func (r *rig) do(q *http.Request) response {
 	r.t.Helper()
 	resp, err := http.DefaultClient.Do(q)
 	noError(r.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	noError(r.t, err)
-	a := answer{t: r.t, status: resp.StatusCode, header: resp.Header, body: body, v: map[string]any{}}
+	a := response{t: r.t, status: resp.StatusCode, header: resp.Header, body: body, v: map[string]any{}}
 	_ = json.Unmarshal(body, &a.v) // a body that is not JSON leaves v empty
 	return a
 }
 
 // form posts form values.
-func (r *rig) form(path string, v map[string]string) answer {
+func (r *rig) form(path string, v map[string]string) response {
 	r.t.Helper()
 	u := url.Values{}
 	for name, s := range v {
@@ -170,7 +170,7 @@ func (r *rig) form(path string, v map[string]string) answer {
 }
 
 // json posts v as JSON.
-func (r *rig) json(path, bearer string, v any) answer {
+func (r *rig) json(path, bearer string, v any) response {
 	r.t.Helper()
 	doc, err := json.Marshal(v)
 	noError(r.t, err)
@@ -194,8 +194,8 @@ func newHost(t *testing.T, name string) *host {
 	return &host{name: name, key: key, cloud: cloud}
 }
 
-// begin returns the form that starts the host's login.
-func (h *host) begin() map[string]string {
+// loginForm returns the form that starts the host's login.
+func (h *host) loginForm() map[string]string {
 	return map[string]string{"client_id": "agentmbx-cli", "host": h.name, "host_fingerprint": h.key.Public().Fingerprint()}
 }
 
@@ -206,8 +206,8 @@ func poll(device string) map[string]string {
 // login signs a host in for an account.
 func (r *rig) login(h *host, account string) (bearer string) {
 	r.t.Helper()
-	a := r.form("/device/code", h.begin())
-	a.is(200, "")
+	a := r.form("/device/code", h.loginForm())
+	a.wantStatus(200, "")
 	_, err := r.i.Approve(a.text("user_code"), account, "")
 	noError(r.t, err)
 	return r.form("/device/token", poll(a.text("device_code"))).text("access_token")
@@ -217,7 +217,7 @@ func (r *rig) login(h *host, account string) (bearer string) {
 func (r *rig) enrolment(h *host, bearer string) map[string]any {
 	r.t.Helper()
 	a := r.json("/v1/host/enrolments/challenge", bearer, map[string]string{"host_name": h.name, "host_pub": h.key.Public().String(), "cloud_pub": h.cloud.Public().String()})
-	a.is(200, "")
+	a.wantStatus(200, "")
 	nonce := a.text("nonce")
 	return map[string]any{
 		"host_name": h.name, "host_pub": h.key.Public().String(), "nonce": nonce,
@@ -235,13 +235,13 @@ func (r *rig) enrolled(h *host, account string) *host {
 	r.t.Helper()
 	bearer := r.login(h, account)
 	a := r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer))
-	a.is(200, "")
+	a.wantStatus(200, "")
 	h.clientID, h.hostID = a.text("client_id"), a.text("host_id")
 	return h
 }
 
-// asserted returns the claims of a valid client assertion.
-func (r *rig) asserted(h *host) map[string]any {
+// assertionClaims returns the claims of a valid client assertion.
+func (r *rig) assertionClaims(h *host) map[string]any {
 	now := r.clock().Unix()
 	return map[string]any{"iss": h.clientID, "sub": h.clientID, "aud": r.url + "/token", "iat": now, "exp": now + 60, "jti": newSecret()}
 }
@@ -265,18 +265,18 @@ func compact(key wire.PrivateKey, header, claims any) string {
 
 var edDSA = map[string]any{"alg": "EdDSA", "typ": "JWT"}
 
-// asking returns a valid token request form with change applied.
-func (r *rig) asking(h *host, resource string, change map[string]string) map[string]string {
+// tokenForm returns a valid token request form with change applied.
+func (r *rig) tokenForm(h *host, resource string, change map[string]string) map[string]string {
 	form := map[string]string{
 		"grant_type": "client_credentials", "client_assertion_type": assertionType, "resource": resource,
-		"client_assertion": compact(h.cloud, edDSA, r.asserted(h)),
+		"client_assertion": compact(h.cloud, edDSA, r.assertionClaims(h)),
 	}
 	maps.Copy(form, change)
 	return form
 }
 
-// verified verifies a token against the published key set, using the JWS library, and decodes it.
-func (r *rig) verified(token string) (header, claims map[string]any) {
+// verifyToken verifies a token against the published key set, using the JWS library, and decodes it.
+func (r *rig) verifyToken(token string) (header, claims map[string]any) {
 	r.t.Helper()
 	set, err := jwk.Parse(r.send("GET", "/.well-known/jwks.json", "", "", "").body)
 	noError(r.t, err)

@@ -18,22 +18,22 @@ func TestRestart(t *testing.T) {
 	lost := r.enrolled(newHost(t, "lost"), "alice")
 	_, err := r.i.Revoke(t.Context(), "lost", "")
 	noError(t, err)
-	before := r.form("/token", r.asking(h, relayURL, nil)).text("access_token")
+	before := r.form("/token", r.tokenForm(h, relayURL, nil)).text("access_token")
 	_, err = r.i.Rotate(false)
 	noError(t, err)
 	bearer := r.login(h, "alice")
-	waiting := r.form("/device/code", h.begin())
+	waiting := r.form("/device/code", h.loginForm())
 	hosts, keys := r.i.Hosts(), r.i.publicKeys()
 
 	r.restart()
 	if !reflect.DeepEqual(r.i.Hosts(), hosts) || !reflect.DeepEqual(r.i.publicKeys(), keys) || len(r.i.state.Denials) != 2 {
 		t.Errorf("got %+v, %+v; want %+v, %+v", r.i.Hosts(), r.i.publicKeys(), hosts, keys)
 	}
-	r.verified(before)
-	r.form("/token", r.asking(h, relayURL, nil)).is(200, "")
-	r.form("/token", r.asking(lost, relayURL, nil)).is(401, "invalid_client")
-	r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer)).is(200, "") // the session survives
-	r.form("/device/token", poll(waiting.text("device_code"))).is(400, "invalid_grant")
+	r.verifyToken(before)
+	r.form("/token", r.tokenForm(h, relayURL, nil)).wantStatus(200, "")
+	r.form("/token", r.tokenForm(lost, relayURL, nil)).wantStatus(401, "invalid_client")
+	r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer)).wantStatus(200, "") // the session survives
+	r.form("/device/token", poll(waiting.text("device_code"))).wantStatus(400, "invalid_grant")
 
 	files, err := os.ReadDir(r.o.Dir)
 	noError(t, err)
@@ -104,26 +104,26 @@ func TestFullDisk(t *testing.T) {
 		}
 	}
 	a := r.json("/revoke-session", bearer, struct{}{})
-	a.is(500, "server_error")
+	a.wantStatus(500, "server_error")
 	if strings.Contains(string(a.body), "/") {
 		t.Errorf("got %s; want no paths", a.body)
 	}
 	noError(t, os.Rename(away, r.o.Dir))
-	r.form("/token", r.asking(h, relayURL, nil)).is(200, "")
-	r.json("/revoke-session", bearer, struct{}{}).is(200, "")
+	r.form("/token", r.tokenForm(h, relayURL, nil)).wantStatus(200, "")
+	r.json("/revoke-session", bearer, struct{}{}).wantStatus(200, "")
 }
 
 func TestRotate(t *testing.T) {
 	r := newRig(t, nil)
 	h := r.enrolled(newHost(t, "laptop"), "alice")
-	old := r.form("/token", r.asking(h, relayURL, nil)).text("access_token")
+	old := r.form("/token", r.tokenForm(h, relayURL, nil)).text("access_token")
 	first := r.i.publicKeys()[0].ID
 	got, err := r.i.Rotate(false)
 	if err != nil || len(got.Keys) != 2 || got.Dropped != 0 || got.Keys[0].ID == first || got.Keys[1].ID != first {
 		t.Fatalf("got %+v, %v", got, err)
 	}
-	r.verified(old)
-	if header, _ := r.verified(r.form("/token", r.asking(h, relayURL, nil)).text("access_token")); header["kid"] != got.Keys[0].ID {
+	r.verifyToken(old)
+	if header, _ := r.verifyToken(r.form("/token", r.tokenForm(h, relayURL, nil)).text("access_token")); header["kid"] != got.Keys[0].ID {
 		t.Errorf("got %v; want the new key to sign", header)
 	}
 	dropped, err := r.i.Rotate(true)
@@ -165,7 +165,7 @@ func TestCommands(t *testing.T) {
 	noError(t, resp.Body.Close())
 
 	h := newHost(t, "laptop")
-	a, b := r.form("/device/code", h.begin()), r.form("/device/code", h.begin())
+	a, b := r.form("/device/code", h.loginForm()), r.form("/device/code", h.loginForm())
 	if l, err := c.Approve(t.Context(), a.text("user_code"), "alice", ""); err != nil || l.Account != "alice" || l.Host != "laptop" {
 		t.Errorf("approve: got %+v, %v", l, err)
 	}

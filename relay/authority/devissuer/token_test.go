@@ -15,7 +15,7 @@ func TestTokenRefusals(t *testing.T) {
 	_, err := r.i.Revoke(t.Context(), r.enrolled(newHost(t, "lost"), "alice").clientID, "")
 	noError(t, err)
 	claims := func(name string, value any) map[string]string {
-		c := r.asserted(h)
+		c := r.assertionClaims(h)
 		c[name] = value
 		if value == nil {
 			delete(c, name)
@@ -23,7 +23,7 @@ func TestTokenRefusals(t *testing.T) {
 		return map[string]string{"client_assertion": compact(h.cloud, edDSA, c)}
 	}
 	signed := func(key wire.PrivateKey, header map[string]any) map[string]string {
-		return map[string]string{"client_assertion": compact(key, header, r.asserted(h))}
+		return map[string]string{"client_assertion": compact(key, header, r.assertionClaims(h))}
 	}
 	now := t0.Unix()
 	const client = "invalid_client"
@@ -46,7 +46,7 @@ func TestTokenRefusals(t *testing.T) {
 		{"algorithm of a secret", signed(h.cloud, map[string]any{"alg": "HS256"}), 401, client},
 		{"unknown extension", signed(h.cloud, map[string]any{"alg": "EdDSA", "crit": []string{"b64x"}, "b64x": true}), 401, client},
 		{"no algorithm", signed(h.cloud, map[string]any{}), 401, client},
-		{"claims twice", map[string]string{"client_assertion": twice(r, h)}, 401, client},
+		{"claims twice", map[string]string{"client_assertion": duplicateSubAssertion(r, h)}, 401, client},
 		{"unknown client", claims("sub", "client_x"), 401, client},
 		{"iss is another", claims("iss", other.clientID), 401, client},
 		{"no aud", claims("aud", nil), 401, client},
@@ -70,28 +70,28 @@ func TestTokenRefusals(t *testing.T) {
 		{"resource with a slash", map[string]string{"resource": relayURL + "/"}, 400, "invalid_target"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			a := r.form("/token", r.asking(h, relayURL, tt.change))
+			a := r.form("/token", r.tokenForm(h, relayURL, tt.change))
 			a.t = t
-			a.is(tt.status, tt.code)
+			a.wantStatus(tt.status, tt.code)
 		})
 	}
-	r.json("/token", "", r.asking(h, relayURL, nil)).is(400, "unsupported_grant_type") // the body is not a form
+	r.json("/token", "", r.tokenForm(h, relayURL, nil)).wantStatus(400, "unsupported_grant_type") // the body is not a form
 }
 
-func TestAssertionsServeOnce(t *testing.T) {
+func TestAssertionsAreSingleUse(t *testing.T) {
 	r := newRig(t, nil)
 	h, other := r.enrolled(newHost(t, "laptop"), "alice"), r.enrolled(newHost(t, "studio"), "alice")
-	c := r.asserted(h)
-	form := r.asking(h, relayURL, map[string]string{"client_assertion": compact(h.cloud, edDSA, c)})
-	r.form("/token", form).is(200, "")
-	r.form("/token", form).is(401, "invalid_client")
-	r.pass(119 * time.Second) // the last second in which the assertion is valid
-	r.form("/token", form).is(401, "invalid_client")
+	c := r.assertionClaims(h)
+	form := r.tokenForm(h, relayURL, map[string]string{"client_assertion": compact(h.cloud, edDSA, c)})
+	r.form("/token", form).wantStatus(200, "")
+	r.form("/token", form).wantStatus(401, "invalid_client")
+	r.advanceClock(119 * time.Second) // the last second in which the assertion is valid
+	r.form("/token", form).wantStatus(401, "invalid_client")
 	c["exp"] = r.clock().Unix() + 60
-	r.form("/token", r.asking(h, relayURL, map[string]string{"client_assertion": compact(h.cloud, edDSA, c)})).is(401, "invalid_client")
-	mine := r.asserted(other) // another client may use the same jti
+	r.form("/token", r.tokenForm(h, relayURL, map[string]string{"client_assertion": compact(h.cloud, edDSA, c)})).wantStatus(401, "invalid_client")
+	mine := r.assertionClaims(other) // another client may use the same jti
 	mine["jti"] = c["jti"]
-	r.form("/token", r.asking(other, relayURL, map[string]string{"client_assertion": compact(other.cloud, edDSA, mine)})).is(200, "")
+	r.form("/token", r.tokenForm(other, relayURL, map[string]string{"client_assertion": compact(other.cloud, edDSA, mine)})).wantStatus(200, "")
 }
 
 func TestRevokedClient(t *testing.T) {
@@ -99,22 +99,22 @@ func TestRevokedClient(t *testing.T) {
 	h := r.enrolled(newHost(t, "laptop"), "alice")
 	_, err := r.i.Revoke(t.Context(), "laptop", "lost")
 	noError(t, err)
-	a := r.form("/token", r.asking(h, relayURL, nil))
-	a.is(401, "invalid_client")
+	a := r.form("/token", r.tokenForm(h, relayURL, nil))
+	a.wantStatus(401, "invalid_client")
 	if !strings.Contains(a.text("error_description"), "revoked") {
 		t.Errorf("got %s; want it to say why", a.body)
 	}
 	// A caller without the key does not learn of the revocation.
-	a = r.form("/token", r.asking(h, relayURL, map[string]string{"client_assertion": compact(h.key, edDSA, r.asserted(h))}))
-	a.is(401, "invalid_client")
+	a = r.form("/token", r.tokenForm(h, relayURL, map[string]string{"client_assertion": compact(h.key, edDSA, r.assertionClaims(h))}))
+	a.wantStatus(401, "invalid_client")
 	if strings.Contains(a.text("error_description"), "revoked") {
 		t.Errorf("got %s", a.body)
 	}
 }
 
-// twice returns an assertion with a duplicate sub claim.
-func twice(r *rig, h *host) string {
-	doc, err := json.Marshal(r.asserted(h))
+// duplicateSubAssertion returns an assertion with a duplicate sub claim.
+func duplicateSubAssertion(r *rig, h *host) string {
+	doc, err := json.Marshal(r.assertionClaims(h))
 	noError(r.t, err)
 	return compact(h.cloud, edDSA, json.RawMessage(`{"sub":"other",`+string(doc[1:])))
 }

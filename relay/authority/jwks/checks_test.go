@@ -101,9 +101,9 @@ func payload(name string, value any) func(*rig, *attempt) {
 	return func(_ *rig, a *attempt) { a.payload = obj{name: value} }
 }
 
-// stringMember returns a change that signs the literal header and claims. CLAIMS in body is
+// literalToken returns a change that signs the literal header and claims. CLAIMS in body is
 // replaced with the valid claims.
-func stringMember(head, body string) func(*rig, *attempt) {
+func literalToken(head, body string) func(*rig, *attempt) {
 	return func(r *rig, a *attempt) {
 		whole := string(jwkstest.Marshal(a.claims))
 		a.token = a.key.SignText([]byte(head), []byte(strings.ReplaceAll(body, "CLAIMS", whole[1:len(whole)-1])))
@@ -184,22 +184,22 @@ func TestChecks(t *testing.T) {
 		{"typ of an id token", header("typ", "id_token"), "TOKEN_FORM"},
 		{"typ a number", header("typ", 1), "TOKEN_FORM"},
 		{"typ empty", header("typ", ""), "TOKEN_FORM"},
-		{"a member of the header twice", stringMember(`{"alg":"EdDSA","kid":"ed-1","kid":"ed-1"}`, `{CLAIMS}`), "TOKEN_FORM"},
-		{"a claim twice", stringMember(goodHead, `{CLAIMS,"iat":1}`), "TOKEN_FORM"},
-		{"a claim twice, escaped", stringMember(goodHead, `{CLAIMS,"i\u0061t":1}`), "TOKEN_FORM"},
-		{"a lone surrogate", stringMember(goodHead, `{CLAIMS,"note":"\ud800"}`), "TOKEN_FORM"},
-		{"no UTF-8", stringMember(goodHead, "{CLAIMS,\"note\":\"\xff\"}"), "TOKEN_FORM"},
-		{"data after the claims", stringMember(goodHead, `{CLAIMS} {}`), "TOKEN_FORM"},
-		{"claims null", stringMember(goodHead, `null`), "TOKEN_FORM"},
-		{"claims a list", stringMember(goodHead, `[{CLAIMS}]`), "TOKEN_FORM"},
-		{"a header that is null", stringMember(`null`, `{CLAIMS}`), "TOKEN_FORM"},
-		{"white space in the claims", stringMember(goodHead, " {CLAIMS}\n"), ""},
-		{"names of another case", stringMember(goodHead, `{CLAIMS,"ISS":"x","Exp":1,"AUD":2}`), ""},
+		{"a member of the header twice", literalToken(`{"alg":"EdDSA","kid":"ed-1","kid":"ed-1"}`, `{CLAIMS}`), "TOKEN_FORM"},
+		{"a claim twice", literalToken(goodHead, `{CLAIMS,"iat":1}`), "TOKEN_FORM"},
+		{"a claim twice, escaped", literalToken(goodHead, `{CLAIMS,"i\u0061t":1}`), "TOKEN_FORM"},
+		{"a lone surrogate", literalToken(goodHead, `{CLAIMS,"note":"\ud800"}`), "TOKEN_FORM"},
+		{"no UTF-8", literalToken(goodHead, "{CLAIMS,\"note\":\"\xff\"}"), "TOKEN_FORM"},
+		{"data after the claims", literalToken(goodHead, `{CLAIMS} {}`), "TOKEN_FORM"},
+		{"claims null", literalToken(goodHead, `null`), "TOKEN_FORM"},
+		{"claims a list", literalToken(goodHead, `[{CLAIMS}]`), "TOKEN_FORM"},
+		{"a header that is null", literalToken(`null`, `{CLAIMS}`), "TOKEN_FORM"},
+		{"white space in the claims", literalToken(goodHead, " {CLAIMS}\n"), ""},
+		{"names of another case", literalToken(goodHead, `{CLAIMS,"ISS":"x","Exp":1,"AUD":2}`), ""},
 
 		{"crit", header("crit", []string{"exp"}), "TOKEN_CRIT"},
 		{"an unknown crit", header("crit", []string{"urn:example:x"}), "TOKEN_CRIT"},
 		{"an empty crit", header("crit", []string{}), "TOKEN_CRIT"},
-		{"crit null", stringMember(`{"alg":"EdDSA","kid":"ed-1","crit":null}`, `{CLAIMS}`), "TOKEN_CRIT"},
+		{"crit null", literalToken(`{"alg":"EdDSA","kid":"ed-1","crit":null}`, `{CLAIMS}`), "TOKEN_CRIT"},
 
 		{"no alg", header("alg", nil), "TOKEN_ALG"},
 		{"alg a number", header("alg", 1), "TOKEN_ALG"},
@@ -251,8 +251,8 @@ func TestChecks(t *testing.T) {
 		{"iat a text", claim("iat", wire.FormatTime(t0)), "TOKEN_CLAIMS"},
 		{"iat negative", claim("iat", -1), "TOKEN_CLAIMS"},
 		{"nbf a text", claim("nbf", "now"), "TOKEN_CLAIMS"},
-		{"nbf null", stringMember(goodHead, `{CLAIMS,"nbf":null}`), "TOKEN_CLAIMS"},
-		{"nbf beyond all", stringMember(goodHead, `{CLAIMS,"nbf":1e300}`), "TOKEN_CLAIMS"},
+		{"nbf null", literalToken(goodHead, `{CLAIMS,"nbf":null}`), "TOKEN_CLAIMS"},
+		{"nbf beyond all", literalToken(goodHead, `{CLAIMS,"nbf":1e300}`), "TOKEN_CLAIMS"},
 
 		{"no cnf", claim("cnf", nil), "TOKEN_BINDING"},
 		{"cnf a text", claim("cnf", "jkt"), "TOKEN_BINDING"},

@@ -101,7 +101,7 @@ func TestForeignKeysAreNotFetched(t *testing.T) {
 	}
 }
 
-func TestFormsOfATokenThatAreNone(t *testing.T) {
+func TestMalformedTokens(t *testing.T) {
 	r := newFreshRig(t)
 	good := r.ed.Sign(nil, r.claims())
 	head, rest, _ := strings.Cut(good, ".")

@@ -168,13 +168,13 @@ func TestDenyEntries(t *testing.T) {
 	}
 }
 
-// shelf serves a deny list with an ETag, as a file server does.
-type shelf struct {
+// denyListServer serves a deny list with an ETag, as a file server does.
+type denyListServer struct {
 	body, etag string
 	asked      string // the If-None-Match of the last request
 }
 
-func (s *shelf) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *denyListServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.asked = r.Header.Get("If-None-Match")
 	if s.etag != "" {
 		w.Header()["Etag"] = []string{s.etag}
@@ -197,7 +197,7 @@ func (r *rig) pull(what, want string) {
 
 func TestFetchDenials(t *testing.T) {
 	r := newRig(t)
-	s := &shelf{body: "list-1\n", etag: `"one"`}
+	s := &denyListServer{body: "list-1\n", etag: `"one"`}
 	r.issuer.ServeDenials(s)
 	r.pull("the first", "list-1")
 	r.pull("the first, not taken", "list-1")
@@ -231,7 +231,7 @@ func TestFetchDenials(t *testing.T) {
 
 func TestFetchDenialsFails(t *testing.T) {
 	r := newRig(t)
-	s := &shelf{body: "list-1", etag: `"one"`}
+	s := &denyListServer{body: "list-1", etag: `"one"`}
 	for name, c := range map[string]struct {
 		answer http.Handler
 		want   string

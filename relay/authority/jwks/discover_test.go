@@ -43,7 +43,7 @@ func (s *sites) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 func metadata(issuer string, keysURL any) http.Handler {
-	return answerText(string(jwkstest.Marshal(obj{"issuer": issuer, "jwks_uri": keysURL, "token_endpoint": origin + "/token"})))
+	return serveJSON(string(jwkstest.Marshal(obj{"issuer": issuer, "jwks_uri": keysURL, "token_endpoint": origin + "/token"})))
 }
 
 // discoveryRig returns a rig whose issuer publishes r.ed at certs, and nothing else yet.
@@ -67,7 +67,7 @@ func TestDiscoveryLocations(t *testing.T) {
 	} {
 		r, s := discoveryRig(t, c.issuer)
 		s.pages[origin+c.document] = metadata(c.issuer, certs)
-		r.wants(c.document, r.ed, "")
+		r.wantCode(c.document, r.ed, "")
 		if got := r.auth.State().URL; got != certs {
 			t.Errorf("%s: got URL %s; want %s", c.document, got, certs)
 		}
@@ -83,8 +83,8 @@ func TestWhenDiscoveryStarts(t *testing.T) {
 		discover bool
 	}{
 		{"a key set", setOf(r.es.JWK()), false},
-		{"a key set without a usable key", setOf(but(r.es, obj{"use": "enc"})), false},
-		{"a key set with a private key", setOf(but(r.es, obj{"d": "AA"})), false},
+		{"a key set without a usable key", setOf(jwkWith(r.es, obj{"use": "enc"})), false},
+		{"a key set with a private key", setOf(jwkWith(r.es, obj{"d": "AA"})), false},
 		{"408", jwkstest.Status(408), false},
 		{"429", jwkstest.Status(429), false},
 		{"500", jwkstest.Status(500), false},
@@ -92,9 +92,9 @@ func TestWhenDiscoveryStarts(t *testing.T) {
 		{"410", jwkstest.Status(410), true},
 		{"401", jwkstest.Status(401), true},
 		{"403", jwkstest.Status(403), true},
-		{"a home page", answerText("<!doctype html>"), true},
-		{"a large home page", answerText(strings.Repeat("<p>", 100<<10)), true},
-		{"an error in JSON", answerText(`{"error":"not found"}`), true},
+		{"a home page", serveJSON("<!doctype html>"), true},
+		{"a large home page", serveJSON(strings.Repeat("<p>", 100<<10)), true},
+		{"an error in JSON", serveJSON(`{"error":"not found"}`), true},
 		{"a redirect to a login page", http.RedirectHandler("https://login.example.test/", http.StatusFound), true},
 	} {
 		s.pages[defaultKeys], s.requested = c.response, nil
@@ -120,10 +120,10 @@ func TestInvalidDiscoveryDocuments(t *testing.T) {
 		want     string
 	}{
 		{"missing", jwkstest.Status(404), "HTTP 404), and the issuer has no discovery document"},
-		{"HTML", answerText("<!doctype html>"), "no discovery document"},
-		{"a repeated member", answerText(`{"issuer":"x","issuer":"` + realm + `","jwks_uri":"` + certs + `"}`), "no discovery document"},
+		{"HTML", serveJSON("<!doctype html>"), "no discovery document"},
+		{"a repeated member", serveJSON(`{"issuer":"x","issuer":"` + realm + `","jwks_uri":"` + certs + `"}`), "no discovery document"},
 		{"a redirect to another host", http.RedirectHandler("https://other.example.test/", http.StatusFound), "no discovery document"},
-		{"too large", answerText(strings.Repeat(" ", 256<<10+1)), "256 KiB"},
+		{"too large", serveJSON(strings.Repeat(" ", 256<<10+1)), "256 KiB"},
 		{"another issuer", metadata(origin+"/realms/other", certs), "different issuer"},
 		{"the issuer with a slash", metadata(realm+"/", certs), "only in a trailing slash"},
 		{"no jwks_uri", metadata(realm, nil), "no jwks_uri"},
@@ -146,7 +146,7 @@ func TestInvalidDiscoveryDocuments(t *testing.T) {
 				t.Errorf("%s: got a request for %s", c.name, url)
 			}
 		}
-		r.wants(c.name+": the cached key", r.ed, "")
+		r.wantCode(c.name+": the cached key", r.ed, "")
 	}
 }
 
@@ -159,11 +159,11 @@ func TestDiscoveryFollowsAMovedKeySet(t *testing.T) {
 	if got := r.refreshFails(); !strings.HasPrefix(got, "discovered jwks_uri: ") {
 		t.Errorf("nothing at the new URL: got %q; want the step that failed", got)
 	}
-	r.wants("the cached key", r.ed, "")
+	r.wantCode("the cached key", r.ed, "")
 
 	s.pages[moved] = setOf(r.es.JWK())
-	r.wants("a key at the new URL", r.es, "")
-	r.wants("a key that is only at the old URL", r.ed, "TOKEN_KEY")
+	r.wantCode("a key at the new URL", r.es, "")
+	r.wantCode("a key that is only at the old URL", r.ed, "TOKEN_KEY")
 	if got := r.auth.State().URL; got != moved {
 		t.Errorf("got URL %s; want %s", got, moved)
 	}
@@ -176,16 +176,16 @@ func TestDiscoveryDuringAnOutage(t *testing.T) {
 		r.refresh()
 		s.pages[down], s.pages[certs] = jwkstest.Status(503), setOf(r.es.JWK())
 		r.restart()
-		r.wants("the saved key", r.ed, "")
+		r.wantCode("the saved key", r.ed, "")
 		r.refresh()
-		r.wants("a new key at the saved URL", r.es, "")
+		r.wantCode("a new key at the saved URL", r.es, "")
 
 		s.pages[certs] = jwkstest.Status(503)
 		r.clock.Add(time.Hour - time.Second)
 		r.refreshFails()
-		r.wants("within the hour", r.es, "")
+		r.wantCode("within the hour", r.es, "")
 		r.clock.Add(time.Second)
-		r.wants("after the hour", r.es, "KEYS_UNAVAILABLE")
+		r.wantCode("after the hour", r.es, "KEYS_UNAVAILABLE")
 	}
 }
 
@@ -200,7 +200,7 @@ func TestDiscoveryTimesOut(t *testing.T) {
 		s.pages[openID] = metadata(realm, certs)
 		r.refresh()
 		s.pages[openID], s.pages[certs] = hang, setOf(r.es.JWK())
-		r.wants("a new key at the known URL", r.es, "")
+		r.wantCode("a new key at the known URL", r.es, "")
 	})
 }
 
@@ -210,7 +210,7 @@ func TestExplicitURLTurnsDiscoveryOff(t *testing.T) {
 	r.refresh()
 	r.discover, s.requested = false, nil
 	r.restart()
-	r.wants("a key that discovery found earlier", r.ed, "KEYS_UNAVAILABLE")
+	r.wantCode("a key that discovery found earlier", r.ed, "KEYS_UNAVAILABLE")
 	if !slices.Equal(s.requested, []string{defaultKeys}) {
 		t.Errorf("got requests %q; want only %s", s.requested, defaultKeys)
 	}
@@ -220,8 +220,8 @@ func TestExplicitURLTurnsDiscoveryOff(t *testing.T) {
 func TestSavedSetOfAnEarlierVersion(t *testing.T) {
 	r, _ := discoveryRig(t, realm)
 	r.setRow(jwkstest.Marshal(obj{
-		"issuer": realm, "jwks_url": defaultKeys, "fetched_at": t0, "keys": []obj{but(r.ed, obj{"alg": nil, "use": nil})},
+		"issuer": realm, "jwks_url": defaultKeys, "fetched_at": t0, "keys": []obj{jwkWith(r.ed, obj{"alg": nil, "use": nil})},
 	}))
 	r.restart()
-	r.wants("the saved key", r.ed, "")
+	r.wantCode("the saved key", r.ed, "")
 }

@@ -70,15 +70,15 @@ func TestRedirects(t *testing.T) {
 
 // A fetch error has the same text at each attempt, so it omits the local port. It also
 // omits the URL, whose query may contain a secret.
-func TestTroubleIsTheSameText(t *testing.T) {
+func TestFetchErrorTextIsStable(t *testing.T) {
 	r := newFreshRig(t)
-	removed := httptest.NewServer(http.NotFoundHandler())
-	removed.Close()
+	closed := httptest.NewServer(http.NotFoundHandler())
+	closed.Close()
 	secure := httptest.NewTLSServer(http.NotFoundHandler())
 	t.Cleanup(secure.Close)
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
 	for url, want := range map[string]string{
-		removed.URL:                   "cannot connect to the server: connection refused",
+		closed.URL:                    "cannot connect to the server: connection refused",
 		secure.URL:                    "the server's TLS certificate is not trusted",
 		"http://" + secure.URL[8:]:    "the server returned HTTP 400",
 		"https://" + r.issuer.URL[7:]: "cannot connect to the server",
@@ -86,14 +86,14 @@ func TestTroubleIsTheSameText(t *testing.T) {
 		o := r.options()
 		o.URL = url + "/?secret=hunter2"
 		r.auth = r.authority(o)
-		before := r.logs.count(t, logTrouble)
+		before := r.logs.count(t, logFetchFailed)
 		for range 3 {
 			_, err := r.auth.Refresh(t.Context())
 			if got := fmt.Sprint(err); got != "fetch the key set: "+want {
 				t.Errorf("%s: got %q; want %q", url, got, want)
 			}
 		}
-		if got := r.logs.count(t, logTrouble) - before; got != 1 {
+		if got := r.logs.count(t, logFetchFailed) - before; got != 1 {
 			t.Errorf("%s: got %d lines in the log; want 1", url, got)
 		}
 	}

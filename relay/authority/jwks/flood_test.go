@@ -76,7 +76,7 @@ func TestKidFlood(t *testing.T) {
 			}
 		}
 	}
-	r.fetched("the start and once a minute", 1+minutes)
+	r.wantFetches("the start and once a minute", 1+minutes)
 	if lines := r.logs.lines(t); len(lines) > 1+minutes+2 {
 		t.Errorf("got %d lines in the log; want one a fetch, and the trouble:\n%q", len(lines), lines)
 	}
@@ -88,7 +88,7 @@ func TestKidFlood(t *testing.T) {
 	if n := r.logs.count(t, logFetch); n != minutes {
 		t.Errorf("got %d lines about fetches; want %d", n, minutes)
 	}
-	if n := r.logs.count(t, logTrouble); n != 1 {
+	if n := r.logs.count(t, logFetchFailed); n != 1 {
 		t.Errorf("got %d lines about the trouble; want 1", n)
 	}
 }
@@ -108,15 +108,15 @@ func TestGoodHostsWhileTheIssuerHangs(t *testing.T) {
 	}
 	<-g.came
 	for range 100 {
-		r.wants("a good host", r.ed, "")
-		r.wants("a good host", r.es, "")
+		r.wantCode("a good host", r.ed, "")
+		r.wantCode("a good host", r.es, "")
 	}
 	if s := r.auth.State(); !s.Usable || s.Trouble != "" {
 		t.Errorf("got %+v; want it usable, and the fetch not yet over", s)
 	}
 	close(g.open)
 	wg.Wait()
-	r.fetched("the start and one for fifty", 2)
+	r.wantFetches("the start and one for fifty", 2)
 }
 
 // A thousand hosts share the first fetch of the key set.
@@ -142,12 +142,12 @@ func TestColdStart(t *testing.T) {
 		synctest.Wait()
 		close(g.open)
 		wg.Wait()
-		r.fetched("a thousand and the job", 1)
+		r.wantFetches("a thousand and the job", 1)
 	})
 }
 
 // A shared fetch continues after the request that started it is cancelled.
-func TestWhoAskedFirstGoesAway(t *testing.T) {
+func TestFetchOutlivesFirstCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, offline)
 		g := newGate(jwkstest.Text("", jwkstest.Set(r.ed)))
@@ -162,21 +162,21 @@ func TestWhoAskedFirstGoesAway(t *testing.T) {
 				t.Errorf("who waits: got %q; want a grant", got)
 			}
 		})
-		removed, goNow := context.WithCancel(t.Context())
+		waiterCtx, goNow := context.WithCancel(t.Context())
 		wg.Go(func() { // this request is cancelled while it waits
-			if g, err := r.auth.Authorize(removed, applicant); err == nil {
+			if g, err := r.auth.Authorize(waiterCtx, applicant); err == nil {
 				t.Errorf("who left: got %+v; want an error", g)
 			}
 			goNow()
 		})
 		synctest.Wait()
 		goNow()
-		<-removed.Done()
+		<-waiterCtx.Done()
 		leave()
 		synctest.Wait()
 		close(g.open)
 		wg.Wait()
-		r.fetched("three hosts", 1)
+		r.wantFetches("three hosts", 1)
 	})
 }
 
@@ -218,7 +218,7 @@ func TestHang(t *testing.T) {
 						t.Errorf("%s: took %v; want 10 s", what, took)
 					}
 				}
-				r.wants("a good host", r.ed, "")
+				r.wantCode("a good host", r.ed, "")
 			})
 		})
 	}
@@ -259,7 +259,7 @@ func TestRefreshIsStopped(t *testing.T) {
 		if s := r.auth.State(); s.Trouble != "" || !s.TroubleAt.IsZero() || !s.Usable {
 			t.Errorf("got %+v; want no trouble", s)
 		}
-		if n := r.logs.count(t, logTrouble); n != 0 {
+		if n := r.logs.count(t, logFetchFailed); n != 0 {
 			t.Errorf("got %d lines about trouble; want none", n)
 		}
 	})

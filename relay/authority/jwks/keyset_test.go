@@ -23,23 +23,23 @@ import (
 const noUsableKey = "the key set has no usable signing key: publish an Ed25519, P-256 or RSA key (2048 to 8192 bits) with a kid"
 
 const (
-	logTrouble = "cannot fetch the issuer's key set; enrolments and renewals fail unless the cached keys are under an hour old"
-	logGood    = "the issuer's key set is available again"
-	logFetch   = "fetching the key set for a token"
+	logFetchFailed = "cannot fetch the issuer's key set; enrolments and renewals fail unless the cached keys are under an hour old"
+	logGood        = "the issuer's key set is available again"
+	logFetch       = "fetching the key set for a token"
 )
 
-// answerText returns a handler that serves body as JSON.
-func answerText(body string) http.Handler {
+// serveJSON returns a handler that serves body as JSON.
+func serveJSON(body string) http.Handler {
 	return jwkstest.Text("application/json", []byte(body))
 }
 
 // setOf returns a handler that serves the given JWKs as a key set.
 func setOf(keys ...any) http.Handler {
-	return answerText(string(jwkstest.Marshal(obj{"keys": keys})))
+	return serveJSON(string(jwkstest.Marshal(obj{"keys": keys})))
 }
 
-// but returns the JWK of k with change applied. A nil value removes a member.
-func but(k jwkstest.Key, change obj) obj {
+// jwkWith returns the JWK of k with change applied. A nil value removes a member.
+func jwkWith(k jwkstest.Key, change obj) obj {
 	j := k.JWK()
 	for name, v := range change {
 		j[name] = v
@@ -60,7 +60,7 @@ func TestBadSets(t *testing.T) {
 	off := jwkstest.B64(new(big.Int).Sub(p256.P, big.NewInt(2)).Bytes())
 	hundred := func(n int) (keys []any) {
 		for i := range n {
-			keys = append(keys, but(ed, obj{"kid": fmt.Sprint(i)}))
+			keys = append(keys, jwkWith(ed, obj{"kid": fmt.Sprint(i)}))
 		}
 		return keys
 	}
@@ -69,45 +69,45 @@ func TestBadSets(t *testing.T) {
 		answer http.Handler
 		want   string
 	}{
-		{"nothing", answerText(""), "the response is not valid JSON"},
+		{"nothing", serveJSON(""), "the response is not valid JSON"},
 		{"HTML", jwkstest.Text("text/html", []byte("<!doctype html><title>Maintenance</title>")), "the response is not valid JSON"},
-		{"half a set", answerText(good[:len(good)/2]), "the response is not valid JSON"},
-		{"two sets", answerText(good + good), "the response is not valid JSON"},
-		{"a member twice", answerText(`{"keys":[],` + good[1:]), "the response is not valid JSON"},
-		{"a member of a key twice", answerText(strings.Replace(good, `"kid":`, `"kid":"x","kid":`, 1)), "the response is not valid JSON"},
-		{"a lone surrogate", answerText(strings.Replace(good, "new-ed", `\udc00`, 1)), "the response is not valid JSON"},
-		{"null", answerText("null"), "the response is not a JSON Web Key Set"},
-		{"a list", answerText("[" + good + "]"), "the response is not a JSON Web Key Set"},
-		{"a key alone", answerText(string(jwkstest.Marshal(ed.JWK()))), "the response is not a JSON Web Key Set"},
-		{"keys an object", answerText(`{"keys":{}}`), "the response is not a JSON Web Key Set"},
-		{"keys null", answerText(`{"keys":null}`), "the response is not a JSON Web Key Set"},
+		{"half a set", serveJSON(good[:len(good)/2]), "the response is not valid JSON"},
+		{"two sets", serveJSON(good + good), "the response is not valid JSON"},
+		{"a member twice", serveJSON(`{"keys":[],` + good[1:]), "the response is not valid JSON"},
+		{"a member of a key twice", serveJSON(strings.Replace(good, `"kid":`, `"kid":"x","kid":`, 1)), "the response is not valid JSON"},
+		{"a lone surrogate", serveJSON(strings.Replace(good, "new-ed", `\udc00`, 1)), "the response is not valid JSON"},
+		{"null", serveJSON("null"), "the response is not a JSON Web Key Set"},
+		{"a list", serveJSON("[" + good + "]"), "the response is not a JSON Web Key Set"},
+		{"a key alone", serveJSON(string(jwkstest.Marshal(ed.JWK()))), "the response is not a JSON Web Key Set"},
+		{"keys an object", serveJSON(`{"keys":{}}`), "the response is not a JSON Web Key Set"},
+		{"keys null", serveJSON(`{"keys":null}`), "the response is not a JSON Web Key Set"},
 		{"a key a text", setOf(ed.JWK(), "key"), "the response is not a JSON Web Key Set"},
 		{"empty", setOf(), "the response is not a JSON Web Key Set"},
 		{"only a weak RSA key", setOf(rsa), noUsableKey},
-		{"only for encryption", setOf(but(ed, obj{"use": "enc"})), noUsableKey},
-		{"use null", setOf(but(ed, obj{"use": jsonNull})), noUsableKey},
-		{"only X25519", setOf(but(ed, obj{"crv": "X25519"})), noUsableKey},
-		{"only P-384", setOf(but(es, obj{"crv": "P-384"})), noUsableKey},
-		{"alg of another", setOf(but(ed, obj{"alg": "ES256"}), but(es, obj{"alg": "HS256"})), noUsableKey},
-		{"only to sign", setOf(but(ed, obj{"key_ops": []string{"sign"}})), noUsableKey},
-		{"no kid", setOf(but(ed, obj{"kid": nil}), but(es, obj{"kid": ""})), noUsableKey},
-		{"kid of 129", setOf(but(ed, obj{"kid": strings.Repeat("k", 129)})), noUsableKey},
-		{"31 bytes", setOf(but(ed, obj{"x": jwkstest.B64(make([]byte, 31))})), noUsableKey},
-		{"33 bytes", setOf(but(ed, obj{"x": jwkstest.B64(make([]byte, 33))})), noUsableKey},
-		{"x padded", setOf(but(ed, obj{"x": ed.JWK()["x"].(string) + "="})), noUsableKey},
-		{"x missing", setOf(but(ed, obj{"x": nil}), but(es, obj{"x": nil})), noUsableKey},
-		{"y padded", setOf(but(es, obj{"y": es.JWK()["y"].(string) + "="})), noUsableKey},
-		{"y missing", setOf(but(es, obj{"y": nil})), noUsableKey},
-		{"not on the curve", setOf(but(es, obj{"x": off})), noUsableKey},
-		{"the point of nothing", setOf(but(es, obj{"x": jwkstest.B64(make([]byte, 32)), "y": jwkstest.B64(make([]byte, 32))})), noUsableKey},
-		{"a kid twice", setOf(ed.JWK(), but(es, obj{"kid": "new-ed"})), "two keys in the key set have the same kid"},
+		{"only for encryption", setOf(jwkWith(ed, obj{"use": "enc"})), noUsableKey},
+		{"use null", setOf(jwkWith(ed, obj{"use": jsonNull})), noUsableKey},
+		{"only X25519", setOf(jwkWith(ed, obj{"crv": "X25519"})), noUsableKey},
+		{"only P-384", setOf(jwkWith(es, obj{"crv": "P-384"})), noUsableKey},
+		{"alg of another", setOf(jwkWith(ed, obj{"alg": "ES256"}), jwkWith(es, obj{"alg": "HS256"})), noUsableKey},
+		{"only to sign", setOf(jwkWith(ed, obj{"key_ops": []string{"sign"}})), noUsableKey},
+		{"no kid", setOf(jwkWith(ed, obj{"kid": nil}), jwkWith(es, obj{"kid": ""})), noUsableKey},
+		{"kid of 129", setOf(jwkWith(ed, obj{"kid": strings.Repeat("k", 129)})), noUsableKey},
+		{"31 bytes", setOf(jwkWith(ed, obj{"x": jwkstest.B64(make([]byte, 31))})), noUsableKey},
+		{"33 bytes", setOf(jwkWith(ed, obj{"x": jwkstest.B64(make([]byte, 33))})), noUsableKey},
+		{"x padded", setOf(jwkWith(ed, obj{"x": ed.JWK()["x"].(string) + "="})), noUsableKey},
+		{"x missing", setOf(jwkWith(ed, obj{"x": nil}), jwkWith(es, obj{"x": nil})), noUsableKey},
+		{"y padded", setOf(jwkWith(es, obj{"y": es.JWK()["y"].(string) + "="})), noUsableKey},
+		{"y missing", setOf(jwkWith(es, obj{"y": nil})), noUsableKey},
+		{"not on the curve", setOf(jwkWith(es, obj{"x": off})), noUsableKey},
+		{"the point of nothing", setOf(jwkWith(es, obj{"x": jwkstest.B64(make([]byte, 32)), "y": jwkstest.B64(make([]byte, 32))})), noUsableKey},
+		{"a kid twice", setOf(ed.JWK(), jwkWith(es, obj{"kid": "new-ed"})), "two keys in the key set have the same kid"},
 		{"the same key twice", setOf(ed.JWK(), ed.JWK()), "two keys in the key set have the same kid"},
-		{"a kid twice, once of RSA", setOf(ed.JWK(), but(ed, obj{"kty": "RSA", "n": "AQAB", "e": "AQAB"})), "two keys in the key set have the same kid"},
+		{"a kid twice, once of RSA", setOf(ed.JWK(), jwkWith(ed, obj{"kty": "RSA", "n": "AQAB", "e": "AQAB"})), "two keys in the key set have the same kid"},
 		{"a shared key under a used kid", setOf(obj{"kty": "oct", "kid": "new-ed", "k": "c2VjcmV0"}, ed.JWK()), "two keys in the key set have the same kid"},
-		{"a private key", setOf(es.JWK(), but(ed, obj{"d": jwkstest.B64(make([]byte, 32))})), "the key set contains a private key: replace that key at the issuer"},
+		{"a private key", setOf(es.JWK(), jwkWith(ed, obj{"d": jwkstest.B64(make([]byte, 32))})), "the key set contains a private key: replace that key at the issuer"},
 		{"101 keys", setOf(hundred(101)...), "the key set has more than 100 keys"},
-		{"256 KiB and a byte", answerText(good + strings.Repeat(" ", 256<<10+1-len(good))), "the response is larger than 256 KiB"},
-		{"5 MB", answerText(good + strings.Repeat(" ", 5<<20)), "the response is larger than 256 KiB"},
+		{"256 KiB and a byte", serveJSON(good + strings.Repeat(" ", 256<<10+1-len(good))), "the response is larger than 256 KiB"},
+		{"5 MB", serveJSON(good + strings.Repeat(" ", 5<<20)), "the response is larger than 256 KiB"},
 		{"5 MB of zip", jwkstest.Text("application/gzip", bytes.Repeat([]byte{0x1f, 0x8b}, 5<<19)), "the response is larger than 256 KiB"},
 		{"404", jwkstest.Status(404), "the server returned HTTP 404"},
 		{"503", jwkstest.Status(503), "the server returned HTTP 503"},
@@ -129,13 +129,13 @@ func TestBadSets(t *testing.T) {
 			}
 		}
 		troubles++
-		if got := r.logs.count(t, logTrouble); got != troubles {
+		if got := r.logs.count(t, logFetchFailed); got != troubles {
 			t.Errorf("%s, three times: got %d lines in the log; want %d", c.name, got, troubles)
 		}
 		if s := r.auth.State(); !slices.Equal(s.Keys, []string{"ed-1", "es-1"}) || !s.Usable || s.TroubleAt != r.clock.Now() {
 			t.Errorf("%s: got %+v; want the two keys of before, and since when", c.name, s)
 		}
-		r.wants(c.name+", a host with a key of before", r.ed, "")
+		r.wantCode(c.name+", a host with a key of before", r.ed, "")
 		r.clock.Add(time.Second)
 
 		r.issuer.Publish(r.ed, r.es)
@@ -162,13 +162,13 @@ func TestGoodSets(t *testing.T) {
 	}
 	for name, answer := range map[string]http.Handler{
 		"as it is":                setOf(ed, es),
-		"bare":                    setOf(but(r.ed, obj{"use": nil, "alg": nil}), but(r.es, obj{"use": nil, "alg": nil})),
-		"to verify":               setOf(but(r.ed, obj{"key_ops": []string{"verify"}}), es),
-		"with what is not known":  setOf(but(r.ed, obj{"x5c": []string{"no certificate"}, "x5u": "http://127.0.0.1:1/", "exp": 1}), es),
+		"bare":                    setOf(jwkWith(r.ed, obj{"use": nil, "alg": nil}), jwkWith(r.es, obj{"use": nil, "alg": nil})),
+		"to verify":               setOf(jwkWith(r.ed, obj{"key_ops": []string{"verify"}}), es),
+		"with what is not known":  setOf(jwkWith(r.ed, obj{"x5c": []string{"no certificate"}, "x5u": "http://127.0.0.1:1/", "exp": 1}), es),
 		"beside keys for others":  setOf(obj{"kty": "RSA", "kid": "r", "n": "AQAB", "e": "AQAB"}, ed, obj{"kty": "oct", "kid": "o", "k": "AA"}, es, obj{}),
-		"beside one that is none": setOf(ed, es, but(r.ed, obj{"kid": "short", "x": "AAAA"})),
+		"beside one that is none": setOf(ed, es, jwkWith(r.ed, obj{"kid": "short", "x": "AAAA"})),
 		"100 keys":                setOf(hundred...),
-		"256 KiB":                 answerText(good + strings.Repeat(" ", 256<<10-len(good))),
+		"256 KiB":                 serveJSON(good + strings.Repeat(" ", 256<<10-len(good))),
 		"called HTML":             jwkstest.Text("text/html", []byte(good)),
 	} {
 		r.issuer.Serve(answer)
@@ -176,8 +176,8 @@ func TestGoodSets(t *testing.T) {
 		if got := r.auth.State().Keys; !slices.Equal(got, []string{"ed-1", "es-1"}) {
 			t.Errorf("%s: got keys %q; want ed-1 and es-1", name, got)
 		}
-		r.wants(name, r.ed, "")
-		r.wants(name, r.es, "")
+		r.wantCode(name, r.ed, "")
+		r.wantCode(name, r.es, "")
 	}
 }
 
@@ -185,22 +185,22 @@ func TestRotation(t *testing.T) {
 	r := newFreshRig(t)
 	next := jwkstest.NewKey("EdDSA", "ed-2")
 	r.issuer.Publish(r.ed, r.es, next)
-	r.wants("a token with the next key, which nobody told of", next, "")
-	r.fetched("the start and the next key", 2)
-	r.wants("the key of before", r.ed, "")
+	r.wantCode("a token with the next key, which nobody told of", next, "")
+	r.wantFetches("the start and the next key", 2)
+	r.wantCode("the key of before", r.ed, "")
 
 	r.issuer.Publish(next)
-	r.wants("a key that was removed, before the next fetch", r.ed, "")
+	r.wantCode("a key that was removed, before the next fetch", r.ed, "")
 	r.refresh()
-	r.wants("a key that was removed", r.ed, "TOKEN_KEY")
-	r.wants("another", r.es, "TOKEN_KEY")
-	r.wants("the one that stays", next, "")
+	r.wantCode("a key that was removed", r.ed, "TOKEN_KEY")
+	r.wantCode("another", r.es, "TOKEN_KEY")
+	r.wantCode("the one that stays", next, "")
 	if detail, err := r.auth.Refresh(context.Background()); err != nil || detail != "1 key" {
 		t.Errorf("refresh: got %q, %v; want 1 key", detail, err)
 	}
 	r.restart()
-	r.wants("a key that was removed, after a restart", r.ed, "TOKEN_KEY")
-	r.wants("the one that stays, after a restart", next, "")
+	r.wantCode("a key that was removed, after a restart", r.ed, "TOKEN_KEY")
+	r.wantCode("the one that stays, after a restart", next, "")
 }
 
 func TestKidChangesItsKey(t *testing.T) {
@@ -210,14 +210,14 @@ func TestKidChangesItsKey(t *testing.T) {
 	if detail, err := r.auth.Refresh(context.Background()); err != nil || detail != "2 keys: 0 new, 1 changed, 0 removed" {
 		t.Errorf("refresh: got %q, %v", detail, err)
 	}
-	r.wants("the key of before", r.ed, "TOKEN_SIGNATURE")
-	r.wants("the key of now", again, "")
+	r.wantCode("the key of before", r.ed, "TOKEN_SIGNATURE")
+	r.wantCode("the key of now", again, "")
 
 	other := jwkstest.NewKey("ES256", "ed-1")
 	r.issuer.Publish(other, r.es)
 	r.refresh()
-	r.wants("a key of another kind under the kid, the one of before", again, "TOKEN_KEY")
-	r.wants("a key of another kind under the kid", other, "")
+	r.wantCode("a key of another kind under the kid, the one of before", again, "TOKEN_KEY")
+	r.wantCode("a key of another kind under the kid", other, "")
 }
 
 // row returns the saved key set from the store.
@@ -251,7 +251,7 @@ func TestSavedSet(t *testing.T) {
 	}
 	r.issuer.Serve(jwkstest.Status(500))
 	r.restart()
-	r.wants("after a restart", r.ed, "")
+	r.wantCode("after a restart", r.ed, "")
 	if got := r.auth.State(); !got.Usable || got.FetchedAt != t0 || len(got.Keys) != 2 {
 		t.Errorf("got %+v; want the saved set", got)
 	}
@@ -269,7 +269,7 @@ func TestSavedSet(t *testing.T) {
 		}
 		r.setRow([]byte(changed))
 		r.restart()
-		r.wants(name, r.ed, "KEYS_UNAVAILABLE")
+		r.wantCode(name, r.ed, "KEYS_UNAVAILABLE")
 	}
 	r.logs.lines(t)
 }
@@ -282,7 +282,7 @@ func (readOnly) Update(context.Context, func(store.Tx) error) error { return sto
 func TestSaveFails(t *testing.T) {
 	r := newRig(t, func(r *rig) { r.wrap = func(s store.Store) store.Store { return readOnly{s} } })
 	r.refresh()
-	r.wants("a set that could not be saved", r.ed, "")
+	r.wantCode("a set that could not be saved", r.ed, "")
 	if n := r.logs.count(t, "cannot save the key set; it must be fetched again after a restart"); n != 1 {
 		t.Errorf("got %d lines in the log; want 1", n)
 	}

@@ -23,36 +23,36 @@ func TestIssuerDownForAnHour(t *testing.T) {
 		if minute == 30 {
 			r.restart()
 		}
-		r.wants("during the hour", r.ed, "")
-		r.wants("during the hour", r.es, "")
+		r.wantCode("during the hour", r.ed, "")
+		r.wantCode("during the hour", r.es, "")
 	}
 	if s := r.auth.State(); s.TroubleAt != t0.Add(40*time.Minute) {
 		t.Errorf("got trouble since %v; want the first try after the restart", s.TroubleAt)
 	}
 	r.clock.Set(t0.Add(time.Hour - time.Millisecond))
-	r.wants("in the last millisecond", r.ed, "")
+	r.wantCode("in the last millisecond", r.ed, "")
 	asked := r.issuer.Fetches()
 
 	r.clock.Set(t0.Add(time.Hour))
-	r.wants("after an hour", r.ed, "KEYS_UNAVAILABLE")
-	r.wants("after an hour", jwkstest.NewKey("EdDSA", "unknown"), "KEYS_UNAVAILABLE")
+	r.wantCode("after an hour", r.ed, "KEYS_UNAVAILABLE")
+	r.wantCode("after an hour", jwkstest.NewKey("EdDSA", "unknown"), "KEYS_UNAVAILABLE")
 	if s := r.auth.State(); s.Usable || len(s.Keys) != 2 || s.FetchedAt != t0 {
 		t.Errorf("got %+v; want the set of before, not usable", s)
 	}
 	r.restart()
-	r.wants("after an hour and a restart", r.ed, "KEYS_UNAVAILABLE")
-	r.fetched("one more by each process", asked+2)
+	r.wantCode("after an hour and a restart", r.ed, "KEYS_UNAVAILABLE")
+	r.wantFetches("one more by each process", asked+2)
 
 	r.issuer.Publish(r.ed, r.es)
 	r.clock.Add(time.Minute - time.Millisecond)
-	r.wants("the issuer is back, within the minute", r.ed, "KEYS_UNAVAILABLE")
+	r.wantCode("the issuer is back, within the minute", r.ed, "KEYS_UNAVAILABLE")
 	r.clock.Add(time.Millisecond)
-	r.wants("the issuer is back", r.ed, "")
-	r.fetched("the one that helped", asked+3)
+	r.wantCode("the issuer is back", r.ed, "")
+	r.wantFetches("the one that helped", asked+3)
 	if s := r.auth.State(); !s.Usable || s.Trouble != "" {
 		t.Errorf("got %+v; want it usable", s)
 	}
-	if got := r.logs.count(t, logTrouble); got != 3 {
+	if got := r.logs.count(t, logFetchFailed); got != 3 {
 		t.Errorf("got %d lines about the trouble; want one a process", got)
 	}
 }
@@ -70,22 +70,22 @@ func TestClockSetBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFreshRig(t)
-			r.wants("an unknown key, which fetches", jwkstest.NewKey("EdDSA", "unknown"), "TOKEN_KEY")
+			r.wantCode("an unknown key, which fetches", jwkstest.NewKey("EdDSA", "unknown"), "TOKEN_KEY")
 			if !c.up {
 				r.issuer.Serve(jwkstest.Status(500))
 			}
 			r.clock.Set(t0.Add(-c.by))
-			r.wants("after it", r.ed, c.want)
+			r.wantCode("after it", r.ed, c.want)
 			asked := r.issuer.Fetches()
-			r.wants("again", r.ed, c.want)
-			r.fetched("again", asked) // the rate limit follows the new clock
+			r.wantCode("again", r.ed, c.want)
+			r.wantFetches("again", asked) // the rate limit follows the new clock
 		})
 	}
 }
 
 // Enrolments and deny lists share the limit of one fetch a minute, and failed fetches
 // count. Scheduled refreshes are exempt.
-func TestMinuteIsShared(t *testing.T) {
+func TestFetchRateLimitIsShared(t *testing.T) {
 	r := newFreshRig(t)
 	next := jwkstest.NewKey("EdDSA", "ed-2")
 	deny := func() error {
@@ -96,18 +96,18 @@ func TestMinuteIsShared(t *testing.T) {
 	if err := deny(); err == nil {
 		t.Error("deny list of an unknown key: got no error")
 	}
-	r.fetched("the start and the list", 2)
+	r.wantFetches("the start and the list", 2)
 	r.issuer.Publish(r.ed, next)
 	r.clock.Add(time.Minute - time.Millisecond)
-	r.wants("an enrolment within the minute", next, "TOKEN_KEY")
-	r.fetched("within the minute", 2)
+	r.wantCode("an enrolment within the minute", next, "TOKEN_KEY")
+	r.wantFetches("within the minute", 2)
 	r.clock.Add(time.Millisecond)
-	r.wants("an enrolment after the minute", next, "")
-	r.fetched("after the minute", 3)
+	r.wantCode("an enrolment after the minute", next, "")
+	r.wantFetches("after the minute", 3)
 	if err := deny(); err != nil {
 		t.Errorf("deny list of a known key: %v", err)
 	}
 	r.refresh()
-	r.wants("an unknown key", jwkstest.NewKey("EdDSA", "ed-3"), "TOKEN_KEY")
-	r.fetched("the job", 4)
+	r.wantCode("an unknown key", jwkstest.NewKey("EdDSA", "ed-3"), "TOKEN_KEY")
+	r.wantFetches("the job", 4)
 }

@@ -205,22 +205,22 @@ func (r *rig) code(applicant relay.Applicant) string {
 	return g.Code
 }
 
-// with returns the refusal code for a valid host whose token k signed.
-func (r *rig) with(k jwkstest.Key) string {
+// codeForKey returns the refusal code for a valid host whose token k signed.
+func (r *rig) codeForKey(k jwkstest.Key) string {
 	r.t.Helper()
 	return r.code(r.applicant(r.proof(k.Sign(nil, r.claims()))))
 }
 
-// wants fails the test unless a token signed by k gets the refusal code want.
-func (r *rig) wants(what string, k jwkstest.Key, want string) {
+// wantCode fails the test unless a token signed by k gets the refusal code want.
+func (r *rig) wantCode(what string, k jwkstest.Key, want string) {
 	r.t.Helper()
-	if got := r.with(k); got != want {
+	if got := r.codeForKey(k); got != want {
 		r.t.Fatalf("%s: got %q; want %q", what, got, want)
 	}
 }
 
-// fetched fails the test unless the key set was fetched want times.
-func (r *rig) fetched(what string, want int) {
+// wantFetches fails the test unless the key set was fetched want times.
+func (r *rig) wantFetches(what string, want int) {
 	r.t.Helper()
 	if got := r.issuer.Fetches(); got != want {
 		r.t.Fatalf("%s: got %d fetches; want %d", what, got, want)

@@ -32,16 +32,16 @@ func TestRSAKeyIsBoundToItsAlgorithm(t *testing.T) {
 	either := rs
 	either.Kid = "no-alg"
 	r := newRig(t)
-	r.issuer.Serve(setOf(r.ed.JWK(), rs.JWK(), ps.JWK(), but(either, obj{"alg": nil})))
+	r.issuer.Serve(setOf(r.ed.JWK(), rs.JWK(), ps.JWK(), jwkWith(either, obj{"alg": nil})))
 	r.refresh()
 	r.issuer.Serve(jwkstest.Status(503))
 	for _, when := range []string{"fetched", "saved"} {
-		r.wants(when+": RS256", rs, "")
-		r.wants(when+": PS256", ps, "")
-		r.wants(when+": PS256 with an RS256 key", withAlg(rs, "PS256"), "TOKEN_KEY")
-		r.wants(when+": RS256 with a PS256 key", withAlg(ps, "RS256"), "TOKEN_KEY")
-		r.wants(when+": RS256 with a key without alg", either, "")
-		r.wants(when+": PS256 with a key without alg", withAlg(either, "PS256"), "")
+		r.wantCode(when+": RS256", rs, "")
+		r.wantCode(when+": PS256", ps, "")
+		r.wantCode(when+": PS256 with an RS256 key", withAlg(rs, "PS256"), "TOKEN_KEY")
+		r.wantCode(when+": RS256 with a PS256 key", withAlg(ps, "RS256"), "TOKEN_KEY")
+		r.wantCode(when+": RS256 with a key without alg", either, "")
+		r.wantCode(when+": PS256 with a key without alg", withAlg(either, "PS256"), "")
 		for _, k := range []jwkstest.Key{rs, ps} {
 			if _, code, _ := r.deny(k.DenyToken(r.issuer.URL, aud, "list-1", t0)); code != "" {
 				t.Errorf("%s: deny token signed with %s: got %s; want it accepted", when, k.Alg, code)
@@ -54,7 +54,7 @@ func TestRSAKeyIsBoundToItsAlgorithm(t *testing.T) {
 func TestRSAAlgorithmConfusion(t *testing.T) {
 	rs, ps := rsaKeys()
 	r := newRig(t)
-	r.issuer.Serve(setOf(r.ed.JWK(), r.es.JWK(), but(rs, obj{"alg": nil})))
+	r.issuer.Serve(setOf(r.ed.JWK(), r.es.JWK(), jwkWith(rs, obj{"alg": nil})))
 	r.refresh()
 	n := rs.Public().(*rsa.PublicKey).N.Bytes()
 	altered := func(change func(sig []byte) []byte) func([]byte) []byte {
@@ -94,7 +94,7 @@ func TestRSAAlgorithmConfusion(t *testing.T) {
 func TestRSAKeysInASet(t *testing.T) {
 	rs, ps := rsaKeys()
 	n := rs.Public().(*rsa.PublicKey).N
-	one := func(change obj) []any { return []any{but(rs, change)} }
+	one := func(change obj) []any { return []any{jwkWith(rs, change)} }
 	r := newRig(t)
 	for _, c := range []struct {
 		name   string
@@ -104,7 +104,7 @@ func TestRSAKeysInASet(t *testing.T) {
 		{"with a certificate", one(obj{"x5c": []string{"MIIC+w=="}, "x5t": "a", "x5t#S256": "b"}), true},
 		{"a leading zero byte", one(obj{"n": jwkstest.B64(append([]byte{0}, n.Bytes()...))}), true},
 		{"8192 bits", one(obj{"n": modulus(8192)}), true},
-		{"an encryption key with the same ID", []any{but(ps, obj{"kid": rs.Kid, "use": "enc", "alg": "RSA-OAEP"}), rs.JWK()}, true},
+		{"an encryption key with the same ID", []any{jwkWith(ps, obj{"kid": rs.Kid, "use": "enc", "alg": "RSA-OAEP"}), rs.JWK()}, true},
 		{"2047 bits", one(obj{"n": modulus(2047)}), false},
 		{"1024 bits padded to 2048", one(obj{"n": jwkstest.B64(append(make([]byte, 128), slices.Repeat([]byte{255}, 128)...))}), false},
 		{"8193 bits", one(obj{"n": modulus(8193)}), false},
@@ -122,17 +122,17 @@ func TestRSAKeysInASet(t *testing.T) {
 		{"for key wrapping", one(obj{"key_ops": []string{"wrapKey"}}), false},
 		{"with the private exponent", one(obj{"d": "AQAB"}), false},
 		{"with a prime", one(obj{"p": "AQAB"}), false},
-		{"two signing keys with one ID", []any{rs.JWK(), but(ps, obj{"kid": rs.Kid})}, false},
+		{"two signing keys with one ID", []any{rs.JWK(), jwkWith(ps, obj{"kid": rs.Kid})}, false},
 	} {
 		r.issuer.Serve(setOf(append(c.keys, r.ed.JWK())...))
 		r.refresh()
-		r.wants(c.name+": the Ed25519 key", r.ed, "")
+		r.wantCode(c.name+": the Ed25519 key", r.ed, "")
 		if got := slices.Contains(r.auth.State().Keys, rs.Kid); got != c.usable {
 			t.Errorf("%s: got usable %v; want %v", c.name, got, c.usable)
 		}
 	}
 
-	r.issuer.Serve(setOf(but(rs, obj{"d": "AQAB"})))
+	r.issuer.Serve(setOf(jwkWith(rs, obj{"d": "AQAB"})))
 	if got := r.refreshFails(); !strings.Contains(got, "private key") {
 		t.Errorf("only a private key: got %q; want that as the reason", got)
 	}
@@ -148,6 +148,6 @@ func TestRSAKeyChangesUnderItsID(t *testing.T) {
 	if detail, err := r.auth.Refresh(t.Context()); err != nil || !strings.Contains(detail, "1 changed") {
 		t.Errorf("got %q, %v; want 1 changed", detail, err)
 	}
-	r.wants("the old key", rs, "TOKEN_SIGNATURE")
-	r.wants("the new key", ps, "")
+	r.wantCode("the old key", rs, "TOKEN_SIGNATURE")
+	r.wantCode("the new key", ps, "")
 }

@@ -18,7 +18,7 @@ import (
 func TestContract(t *testing.T) {
 	t.Parallel()
 	outboxtest.Run(t, func(t *testing.T, now func() time.Time) outboxtest.Subject {
-		o := sqlite.Options{Dir: t.TempDir(), Key: newKey(t), Now: now, SeqNow: func() int64 { return 0 }, Free: plenty}
+		o := sqlite.Options{Dir: t.TempDir(), Key: newKey(t), Now: now, SeqNow: func() int64 { return 0 }, Free: ampleDisk}
 		var opened ownStore
 		return outboxtest.Subject{
 			Open: func() (outboxtest.Outbox, outboxtest.Producers, error) {

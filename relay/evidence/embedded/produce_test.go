@@ -21,8 +21,8 @@ import (
 
 func withEvidence(o *relay.Options) { o.Observers = []relay.Observer{embedded.Producer{}} }
 
-// taken claims and returns the events written since the last call.
-func (r *rig) taken() []evidence.Row {
+// claimAll claims and returns the events written since the last call.
+func (r *rig) claimAll() []evidence.Row {
 	r.Helper()
 	rows, err := embedded.New(r.store).Claim(r.Context(), 1000, time.Now())
 	if err != nil {
@@ -90,7 +90,7 @@ func TestEffects(t *testing.T) {
 		if err := tt.do(); err != nil {
 			t.Fatalf("%s: %v", tt.name, err)
 		}
-		rows := r.taken()
+		rows := r.claimAll()
 		var got []string
 		names := strings.NewReplacer(ann.Pub().String(), "ANN", bob.Pub().String(), "BOB", eve.Pub().String(), "EVE", next.Pub().String(), "NEXT", self, "SELF")
 		for _, row := range rows {
@@ -119,14 +119,14 @@ func TestEffects(t *testing.T) {
 }
 
 // An event is stored if and only if its effect is.
-func TestUndoneWithItsEffect(t *testing.T) {
+func TestDryRunWritesNoEvent(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withEvidence)
 	h := r.enrol("ann")
 	if _, err := r.relay.RevokeHost(t.Context(), h.Pub(), relay.Deed{Actor: "operator", Reason: "a try", Dry: true}); err != nil {
 		t.Fatal(err)
 	}
-	if rows := r.taken(); len(rows) != 0 {
+	if rows := r.claimAll(); len(rows) != 0 {
 		t.Errorf("got %+v; want nothing of a dry run", rows)
 	}
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// away is a sink that is not ready while down is set.
-type away struct {
+// unreadySink is a sink that is not ready while down is set.
+type unreadySink struct {
 	evidence.Sink
 	down error
 }
 
-func (a *away) Ready(ctx context.Context) error { return errors.Join(a.down, a.Sink.Ready(ctx)) }
+func (a *unreadySink) Ready(ctx context.Context) error { return errors.Join(a.down, a.Sink.Ready(ctx)) }
 
 // The relay's events reach the sink, and a pass is due only while there is work.
 func TestProject(t *testing.T) {
@@ -29,7 +29,7 @@ func TestProject(t *testing.T) {
 	clock := func() time.Time { return now }
 	r := newRig(t, withEvidence, func(o *relay.Options) { o.Now = clock })
 	path := filepath.Join(t.TempDir(), "projected.db")
-	s := &away{}
+	s := &unreadySink{}
 	opened := 0
 	p := embedded.NewProjector(embedded.Options{Store: r.store, Now: clock, Open: func(ctx context.Context) (_ evidence.Sink, err error) {
 		if opened++; opened == 1 {
@@ -49,9 +49,9 @@ func TestProject(t *testing.T) {
 		if err := r.store.View(t.Context(), func(v store.Reader) (err error) { got, err = p.Due(v, now); return err }); err != nil || got != due {
 			t.Errorf("%s: due: got %v, %v; want %v", name, got, err, due)
 		}
-		said, err := p.Pass(t.Context())
-		if said != detail || (err == nil) != (failure == "") || err != nil && err.Error() != failure {
-			t.Errorf("%s: got %q, %v; want %q, %q", name, said, err, detail, failure)
+		summary, err := p.Pass(t.Context())
+		if summary != detail || (err == nil) != (failure == "") || err != nil && err.Error() != failure {
+			t.Errorf("%s: got %q, %v; want %q, %q", name, summary, err, detail, failure)
 		}
 		var c store.EvidenceCounts
 		if err := r.store.View(t.Context(), func(v store.Reader) (err error) { c, err = v.EvidenceCounts(); return err }); err != nil {

@@ -21,7 +21,7 @@ type rig struct {
 	relay *relay.Relay
 }
 
-func plenty(string) (free, size int64, err error) { return 1 << 40, 1 << 20, nil }
+func ampleDisk(string) (free, size int64, err error) { return 1 << 40, 1 << 20, nil }
 
 func newRig(t testing.TB, change ...func(o *relay.Options)) *rig {
 	t.Helper()
@@ -38,7 +38,7 @@ func newRig(t testing.TB, change ...func(o *relay.Options)) *rig {
 	if now == nil {
 		now = time.Now
 	}
-	if r.store, err = testdb.Open(t.Context(), sqlite.Options{Dir: t.TempDir(), Key: key.Public(), Now: now, Free: plenty}); err != nil {
+	if r.store, err = testdb.Open(t.Context(), sqlite.Options{Dir: t.TempDir(), Key: key.Public(), Now: now, Free: ampleDisk}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

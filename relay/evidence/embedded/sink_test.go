@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// tray is an in-memory sink with hooks for failures.
-type tray struct {
+// memSink is an in-memory sink with hooks for failures.
+type memSink struct {
 	ready func(ctx context.Context) error // may be nil
 	write func(ctx context.Context) error // may be nil
 
@@ -23,7 +23,7 @@ type tray struct {
 	until time.Time // the cutoff passed to Prune
 }
 
-func (s *tray) Write(ctx context.Context, events []evidence.Event) (map[int]error, error) {
+func (s *memSink) Write(ctx context.Context, events []evidence.Event) (map[int]error, error) {
 	if s.write != nil {
 		if err := s.write(ctx); err != nil {
 			return nil, err
@@ -33,51 +33,51 @@ func (s *tray) Write(ctx context.Context, events []evidence.Event) (map[int]erro
 	return nil, ctx.Err()
 }
 
-func (s *tray) Prune(_ context.Context, before time.Time, limit int) (int, error) {
+func (s *memSink) Prune(_ context.Context, before time.Time, limit int) (int, error) {
 	n := min(s.old, limit)
 	s.old -= n
 	s.until = before
 	return n, nil
 }
 
-func (s *tray) Ready(ctx context.Context) error {
+func (s *memSink) Ready(ctx context.Context) error {
 	if s.ready != nil {
 		return s.ready(ctx)
 	}
 	return nil
 }
 
-func (s *tray) Bury(context.Context, []evidence.Event) error { return nil }
-func (s *tray) Close() error                                 { return nil }
+func (s *memSink) Bury(context.Context, []evidence.Event) error { return nil }
+func (s *memSink) Close() error                                 { return nil }
 
-// cramped is a store that reports a nearly full disk while low is set.
-type cramped struct {
+// lowDiskStore is a store that reports a nearly full disk while low is set.
+type lowDiskStore struct {
 	*sqlite.Store
 	low bool
 }
 
-func (c *cramped) Size(ctx context.Context) (store.Size, error) {
+func (c *lowDiskStore) Size(ctx context.Context) (store.Size, error) {
 	z, err := c.Store.Size(ctx)
 	z.Low = c.low
 	return z, err
 }
 
-// desk is a relay that records evidence, with a projector, an in-memory sink and a shared clock.
-type desk struct {
+// projectorRig is a relay that records evidence, with a projector, an in-memory sink and a shared clock.
+type projectorRig struct {
 	*rig
 	*embedded.Projector
-	tray  *tray
-	store *cramped
+	sink  *memSink
+	store *lowDiskStore
 	now   time.Time
 }
 
-func newDesk(t *testing.T, change ...func(o *embedded.Options)) *desk {
+func newProjectorRig(t *testing.T, change ...func(o *embedded.Options)) *projectorRig {
 	t.Helper()
-	d := &desk{tray: &tray{}, now: time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)}
+	d := &projectorRig{sink: &memSink{}, now: time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)}
 	clock := func() time.Time { return d.now }
 	d.rig = newRig(t, withEvidence, func(o *relay.Options) { o.Now = clock })
-	d.store = &cramped{Store: d.rig.store}
-	o := embedded.Options{Store: d.store, Now: clock, Open: func(context.Context) (evidence.Sink, error) { return d.tray, nil }}
+	d.store = &lowDiskStore{Store: d.rig.store}
+	o := embedded.Options{Store: d.store, Now: clock, Open: func(context.Context) (evidence.Sink, error) { return d.sink, nil }}
 	for _, f := range change {
 		f(&o)
 	}
@@ -85,8 +85,8 @@ func newDesk(t *testing.T, change ...func(o *embedded.Options)) *desk {
 	return d
 }
 
-// mails pushes n items, each of which produces an event.
-func (d *desk) mails(n int) {
+// pushMails pushes n items, each of which produces an event.
+func (d *projectorRig) pushMails(n int) {
 	d.Helper()
 	from, to := d.enrol("from"), d.enrol("to")
 	for range n {
@@ -94,8 +94,8 @@ func (d *desk) mails(n int) {
 	}
 }
 
-// wantStanding checks the number of events in each state and whether a pass is due.
-func (d *desk) wantStanding(when string, due bool, want map[string]int64) {
+// wantCounts checks the number of events in each state and whether a pass is due.
+func (d *projectorRig) wantCounts(when string, due bool, want map[string]int64) {
 	d.Helper()
 	if err := d.store.View(d.Context(), func(r store.Reader) error {
 		c, err := r.EvidenceCounts()
@@ -116,22 +116,22 @@ func (d *desk) wantStanding(when string, due bool, want map[string]int64) {
 
 // A sink that is ready but fails every write, as on a full disk, does not use up any
 // event's attempts.
-func TestSinkThatTakesNothing(t *testing.T) {
+func TestSinkOutageCostsNoAttempts(t *testing.T) {
 	t.Parallel()
-	d := newDesk(t)
-	d.mails(3)
+	d := newProjectorRig(t)
+	d.pushMails(3)
 	full := errors.New("the disk is full")
-	d.tray.write = func(context.Context) error { return full }
+	d.sink.write = func(context.Context) error { return full }
 	for range 2 * evidence.MaxAttempts.Default {
 		if _, err := d.Pass(t.Context()); !errors.Is(err, full) {
 			t.Errorf("got %v; want the sink's error", err)
 		}
 		d.now = d.now.Add(time.Minute)
 	}
-	d.wantStanding("after a long time", true, map[string]int64{store.EvidencePending: 3})
-	d.tray.write = nil
-	if said, err := d.Pass(t.Context()); said != "3 delivered" || err != nil {
-		t.Errorf("got %q, %v; want 3 delivered", said, err)
+	d.wantCounts("after a long time", true, map[string]int64{store.EvidencePending: 3})
+	d.sink.write = nil
+	if summary, err := d.Pass(t.Context()); summary != "3 delivered" || err != nil {
+		t.Errorf("got %q, %v; want 3 delivered", summary, err)
 	}
 }
 
@@ -139,9 +139,9 @@ func TestSinkThatTakesNothing(t *testing.T) {
 // once it is corrected.
 func TestProjectAfterTheClockWasSetBack(t *testing.T) {
 	t.Parallel()
-	d := newDesk(t)
-	d.mails(2)
-	d.tray.write = func(context.Context) error { return errors.New("away") }
+	d := newProjectorRig(t)
+	d.pushMails(2)
+	d.sink.write = func(context.Context) error { return errors.New("away") }
 	if _, err := d.Pass(t.Context()); err == nil {
 		t.Error("got nil; want the sink's error")
 	}
@@ -149,31 +149,31 @@ func TestProjectAfterTheClockWasSetBack(t *testing.T) {
 	if _, err := embedded.New(d.store).Claim(t.Context(), 1, d.now); err != nil { // as if by a relay that then crashed
 		t.Fatal(err)
 	}
-	d.tray.write = nil
+	d.sink.write = nil
 	d.now = d.now.AddDate(0, -1, 0)
-	d.wantStanding("set back", true, map[string]int64{store.EvidencePending: 1, store.EvidenceInFlight: 1})
+	d.wantCounts("set back", true, map[string]int64{store.EvidencePending: 1, store.EvidenceInFlight: 1})
 	if _, err := d.Pass(t.Context()); err != nil {
 		t.Error(err)
 	}
-	d.wantStanding("projected", false, map[string]int64{store.EvidenceDelivered: 2})
+	d.wantCounts("projected", false, map[string]int64{store.EvidenceDelivered: 2})
 }
 
 // The current batch finishes when the relay shuts down.
 func TestStopLetsTheBatchEnd(t *testing.T) {
 	t.Parallel()
-	d := newDesk(t)
-	d.mails(3)
+	d := newProjectorRig(t)
+	d.pushMails(3)
 	ctx, stop := context.WithCancel(t.Context())
-	d.tray.write = func(context.Context) error { stop(); return nil }
-	if said, err := d.Pass(ctx); said != "3 delivered" || err != nil {
-		t.Errorf("got %q, %v; want 3 delivered", said, err)
+	d.sink.write = func(context.Context) error { stop(); return nil }
+	if summary, err := d.Pass(ctx); summary != "3 delivered" || err != nil {
+		t.Errorf("got %q, %v; want 3 delivered", summary, err)
 	}
-	d.wantStanding("stopped", false, map[string]int64{store.EvidenceDelivered: 3})
+	d.wantCounts("stopped", false, map[string]int64{store.EvidenceDelivered: 3})
 }
 
 // Opening the sink and checking its readiness have a timeout, so a hanging sink cannot
 // block a pass.
-func TestSinkHasToAnswer(t *testing.T) {
+func TestSinkCallsHaveTimeout(t *testing.T) {
 	t.Parallel()
 	for _, asked := range []string{"open", "ready"} {
 		hangs := func(ctx context.Context) error {
@@ -182,7 +182,7 @@ func TestSinkHasToAnswer(t *testing.T) {
 			}
 			return context.DeadlineExceeded
 		}
-		d := newDesk(t, func(o *embedded.Options) {
+		d := newProjectorRig(t, func(o *embedded.Options) {
 			open := o.Open
 			if asked == "open" {
 				o.Open = func(ctx context.Context) (evidence.Sink, error) {
@@ -191,60 +191,60 @@ func TestSinkHasToAnswer(t *testing.T) {
 				}
 			}
 		})
-		d.tray.ready = hangs
-		d.mails(1)
+		d.sink.ready = hangs
+		d.pushMails(1)
 		if _, err := d.Pass(t.Context()); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s: got %v; want the deadline", asked, err)
 		}
-		d.wantStanding(asked, true, map[string]int64{store.EvidencePending: 1})
+		d.wantCounts(asked, true, map[string]int64{store.EvidencePending: 1})
 	}
 }
 
 // While disk space is low, a sink in the store's folder gets no new events but is still pruned.
-func TestLittleRoom(t *testing.T) {
+func TestLowDiskSpace(t *testing.T) {
 	t.Parallel()
 	for _, inside := range []bool{true, false} {
-		d := newDesk(t, func(o *embedded.Options) { o.Inside, o.Keep = inside, time.Hour })
-		d.mails(1)
-		d.store.low, d.tray.old = true, 5
-		said, err := d.Pass(t.Context())
+		d := newProjectorRig(t, func(o *embedded.Options) { o.Inside, o.Keep = inside, time.Hour })
+		d.pushMails(1)
+		d.store.low, d.sink.old = true, 5
+		summary, err := d.Pass(t.Context())
 		if inside {
-			if said != "5 expired from the sink" || err == nil || err.Error() != "the disk is nearly full: events wait in the store until you free disk space" {
-				t.Errorf("inside: got %q, %v; want why nothing is projected", said, err)
+			if summary != "5 expired from the sink" || err == nil || err.Error() != "the disk is nearly full: events wait in the store until you free disk space" {
+				t.Errorf("inside: got %q, %v; want why nothing is projected", summary, err)
 			}
-			d.wantStanding("low", true, map[string]int64{store.EvidencePending: 1})
+			d.wantCounts("low", true, map[string]int64{store.EvidencePending: 1})
 			d.store.low = false
-			said, err = d.Pass(t.Context())
+			summary, err = d.Pass(t.Context())
 		}
-		if err != nil || d.tray.taken != 1 {
-			t.Errorf("inside %v: got %q, %v; want it projected", inside, said, err)
+		if err != nil || d.sink.taken != 1 {
+			t.Errorf("inside %v: got %q, %v; want it projected", inside, summary, err)
 		}
 	}
 }
 
 // Each pass prunes a sink that supports it, unless Keep is 0.
-func TestForget(t *testing.T) {
+func TestSinkIsPruned(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		keep   time.Duration
 		detail string
 		left   int
 	}{{90 * 24 * time.Hour, "1 delivered, 2500 expired from the sink", 0}, {0, "1 delivered", 2500}} {
-		d := newDesk(t, func(o *embedded.Options) { o.Keep = tt.keep })
-		d.mails(1)
-		d.tray.old = 2500
-		if said, err := d.Pass(t.Context()); said != tt.detail || err != nil || d.tray.old != tt.left {
-			t.Errorf("kept for %s: got %q, %v, %d left; want %q, %d", tt.keep, said, err, d.tray.old, tt.detail, tt.left)
+		d := newProjectorRig(t, func(o *embedded.Options) { o.Keep = tt.keep })
+		d.pushMails(1)
+		d.sink.old = 2500
+		if summary, err := d.Pass(t.Context()); summary != tt.detail || err != nil || d.sink.old != tt.left {
+			t.Errorf("kept for %s: got %q, %v, %d left; want %q, %d", tt.keep, summary, err, d.sink.old, tt.detail, tt.left)
 		}
-		if tt.keep > 0 && !d.tray.until.Equal(d.now.Add(-tt.keep)) {
-			t.Errorf("got what is older than %s removed; want %s before now", d.tray.until, tt.keep)
+		if tt.keep > 0 && !d.sink.until.Equal(d.now.Add(-tt.keep)) {
+			t.Errorf("got what is older than %s removed; want %s before now", d.sink.until, tt.keep)
 		}
 	}
 }
 
 func TestClockJumpKeepsOldEvents(t *testing.T) {
 	t.Parallel()
-	d := newDesk(t, func(o *embedded.Options) { o.Keep = time.Hour })
+	d := newProjectorRig(t, func(o *embedded.Options) { o.Keep = time.Hour })
 	pass := func(jump []byte, want string) {
 		t.Helper()
 		if err := d.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState(store.StateClockJump, jump) }); err != nil {
@@ -254,9 +254,9 @@ func TestClockJumpKeepsOldEvents(t *testing.T) {
 			t.Errorf("clock-jump state %q: got %q, %v; want %q", jump, got, err, want)
 		}
 	}
-	d.mails(1)
+	d.pushMails(1)
 	pass(nil, "1 delivered")
-	d.now, d.tray.old = d.now.AddDate(1, 0, 0), 5
+	d.now, d.sink.old = d.now.AddDate(1, 0, 0), 5
 	pass([]byte("{}"), "")
 	pass(nil, "1 pruned, 5 expired from the sink")
 }

@@ -47,7 +47,7 @@ func workForEver(path string) error {
 		return err
 	}
 	var mu sync.Mutex
-	say := func(word string, id uuid.UUID) {
+	report := func(word string, id uuid.UUID) {
 		mu.Lock()
 		defer mu.Unlock()
 		fmt.Println(word, id, ".")
@@ -61,7 +61,7 @@ func workForEver(path string) error {
 				return
 			}
 			for _, e := range events {
-				say("put", e.ID)
+				report("put", e.ID)
 			}
 		}
 	}()
@@ -74,7 +74,7 @@ func workForEver(path string) error {
 			}
 			var outcomes []evidence.Outcome
 			for _, r := range rows {
-				say("claim", r.Event.ID)
+				report("claim", r.Event.ID)
 				outcomes = append(outcomes, evidence.Outcome{ID: r.ID, Attempts: r.Attempts, ClaimedAt: r.ClaimedAt, State: evidence.Delivered})
 			}
 			if done, err := o.Finish(ctx, outcomes); err != nil || done != len(rows) {
@@ -82,7 +82,7 @@ func workForEver(path string) error {
 				return
 			}
 			for _, r := range rows {
-				say("deliver", r.Event.ID)
+				report("deliver", r.Event.ID)
 			}
 		}
 	}()
@@ -98,7 +98,7 @@ func TestCrashKill(t *testing.T) {
 		rounds = n
 	}
 	path := filepath.Join(t.TempDir(), "evidence.db")
-	told := map[string]string{} // the furthest step reported, by event ID
+	reported := map[string]string{} // the furthest step reported, by event ID
 	for round := range rounds {
 		var mu sync.Mutex
 		var both sync.WaitGroup
@@ -113,19 +113,19 @@ func TestCrashKill(t *testing.T) {
 					if len(f) != 3 { // the kill truncated this line
 						continue
 					}
-					if rank[f[0]] > rank[told[f[1]]] {
-						told[f[1]] = f[0]
+					if rank[f[0]] > rank[reported[f[1]]] {
+						reported[f[1]] = f[0]
 					}
 				}
 			})
 		}
 		both.Wait()
-		verifyCrashed(t, path, told)
+		verifyCrashed(t, path, reported)
 		if t.Failed() {
 			t.Fatalf("round %d of %d", round+1, rounds)
 		}
 	}
-	t.Logf("%d rounds, %d events", rounds, len(told))
+	t.Logf("%d rounds, %d events", rounds, len(reported))
 }
 
 // rank orders an event's steps, which the two processes may report out of order.
@@ -163,7 +163,7 @@ func killedAfter(t *testing.T, path string, n int) (lines []string) {
 
 // verifyCrashed checks that each event has reached at least its reported step, and that the
 // file is consistent.
-func verifyCrashed(t *testing.T, path string, told map[string]string) {
+func verifyCrashed(t *testing.T, path string, reported map[string]string) {
 	t.Helper()
 	ctx := t.Context()
 	o, err := Open(ctx, path)
@@ -172,7 +172,7 @@ func verifyCrashed(t *testing.T, path string, told map[string]string) {
 	}
 	defer o.Close()
 	states := map[string]string{"pending": "put", "in_flight": "claim", "delivered": "deliver"}
-	for id, word := range told {
+	for id, word := range reported {
 		event := uuid.MustParse(id)
 		var state string
 		if err := o.db.QueryRowContext(ctx, "SELECT state FROM outbox JOIN payloads USING (id) WHERE event_id = ?", event[:]).Scan(&state); err != nil || rank[states[state]] < rank[word] {

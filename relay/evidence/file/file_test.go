@@ -121,7 +121,7 @@ func TestFileIsPrivate(t *testing.T) {
 	}
 }
 
-func TestOpenLooksWhoseFileItIs(t *testing.T) {
+func TestOpenRejectsForeignFile(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name, sql string

@@ -14,7 +14,7 @@ import (
 )
 
 // No error about a bad DSN repeats any part of it.
-func TestErrorsKeepTheDSN(t *testing.T) {
+func TestErrorsOmitTheDSN(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
 	good := d.login(t, RelayRole)
@@ -67,7 +67,7 @@ func TestErrorsKeepTheDSN(t *testing.T) {
 }
 
 // No error repeats an event's content.
-func TestErrorsKeepTheEvent(t *testing.T) {
+func TestErrorsOmitTheEvent(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
 	p := d.producer(t)

@@ -148,7 +148,7 @@ func TestIsolationOfTheDatabase(t *testing.T) {
 	}
 }
 
-func TestOpenWantsTheSchema(t *testing.T) {
+func TestOpenRequiresTheSchema(t *testing.T) {
 	t.Parallel()
 	d := migrated(t) // creates the roles
 	name, dsn := d.server.Database(t)
@@ -168,7 +168,7 @@ func TestOpenWantsTheSchema(t *testing.T) {
 }
 
 // Migrate registers the event types that SQL producers may write.
-func TestMigrateTellsTheTypes(t *testing.T) {
+func TestMigrateRegistersEventTypes(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
 	conn := d.connect(t, d.admin)
@@ -178,7 +178,7 @@ func TestMigrateTellsTheTypes(t *testing.T) {
 	}
 }
 
-func TestMigrateWantsUTF8(t *testing.T) {
+func TestMigrateRequiresUTF8(t *testing.T) {
 	t.Parallel()
 	s := postgrestest.Shared(t)
 	name, dsn := s.Database(t)

@@ -82,7 +82,7 @@ func TestRolesAreDenied(t *testing.T) {
 var errUndo = errors.New("undo")
 
 // If the login role lacks the required role, the error names the missing grant.
-func TestOpenWantsTheRole(t *testing.T) {
+func TestOpenRequiresTheRole(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
 	for _, granted := range []string{"", AppRole} {
@@ -96,7 +96,7 @@ func TestOpenWantsTheRole(t *testing.T) {
 }
 
 // Row-level security limits the producer functions to one organisation.
-func TestOrganizationsAreApart(t *testing.T) {
+func TestOrganizationsAreIsolated(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
 	p, other := d.producer(t), uuid.New()

@@ -90,7 +90,7 @@ func TestClickHouse(t *testing.T) {
 
 // The view hides the events of a deleted resource, including late ones. A later version of
 // the resource is unaffected.
-func TestClickHouseBuries(t *testing.T) {
+func TestClickHouseTombstones(t *testing.T) {
 	t.Parallel()
 	server := clickhousetest.Start(t)
 	c := clickHouse(t, server.DSN(""))
@@ -276,7 +276,7 @@ func TestClickHouseParts(t *testing.T) {
 
 // An error is recognised in the old and the new format, and after status 200 in the body or
 // a header.
-func TestClickHouseAnswers(t *testing.T) {
+func TestClickHouseResponses(t *testing.T) {
 	tests := []struct {
 		name   string
 		status int

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	if path := os.Getenv(lockChild); path != "" {
-		if err := lookAtLock(path); err != nil {
+		if err := printLockState(path); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -132,7 +132,7 @@ func TestCrashProjection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			testCrash(t, dir, name, func() []evidence.Event { return everything(t, dir, name) })
+			testCrash(t, dir, name, func() []evidence.Event { return readAllEvents(t, dir, name) })
 		})
 	}
 }
@@ -219,9 +219,9 @@ func killedAt(t *testing.T, dir, name, step string, after int) {
 	}
 }
 
-// everything returns the events that a reader sees in a sink. It fails the test if a JSONL
+// readAllEvents returns the events that a reader sees in a sink. It fails the test if a JSONL
 // file repeats an event.
-func everything(t *testing.T, dir, name string) (events []evidence.Event) {
+func readAllEvents(t *testing.T, dir, name string) (events []evidence.Event) {
 	t.Helper()
 	if name == "jsonl" {
 		events, again := readJSONL(t, dir)

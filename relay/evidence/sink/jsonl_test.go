@@ -211,16 +211,16 @@ func TestJSONLForeign(t *testing.T) {
 			if _, err := sink.OpenJSONL(path, sink.JSONLSize); err == nil || err.Error() != want {
 				t.Errorf("got %v; want %s", err, want)
 			}
-			recognised := filepath.Join(dir, "evidence.jsonl")
-			s := openJSONL(t, recognised, sink.JSONLSize)
-			must(t, os.Rename(path, recognised))
+			sinkPath := filepath.Join(dir, "evidence.jsonl")
+			s := openJSONL(t, sinkPath, sink.JSONLSize)
+			must(t, os.Rename(path, sinkPath))
 			if _, err := s.Write(t.Context(), []evidence.Event{event(t, 1, "s")}); err == nil {
 				t.Error("it was written to; want an error")
 			}
-			if got, err := os.ReadFile(recognised); err != nil || string(got) != text {
+			if got, err := os.ReadFile(sinkPath); err != nil || string(got) != text {
 				t.Errorf("got %q, %v; want it as it was", got, err)
 			}
-			must(t, os.Remove(recognised))
+			must(t, os.Remove(sinkPath))
 			write(t, s, event(t, 1, "s"))
 			if events, _ := readJSONL(t, dir); len(events) != 1 {
 				t.Errorf("got %d events once it was gone; want 1", len(events))
@@ -230,7 +230,7 @@ func TestJSONLForeign(t *testing.T) {
 }
 
 // The sink recovers after it has once failed to create a new file.
-func TestJSONLGoesOn(t *testing.T) {
+func TestJSONLRecoversFromFailedOpen(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "evidence.jsonl")
 	s := openJSONL(t, path, sink.JSONLSize)
@@ -308,7 +308,7 @@ func TestJSONLPrune(t *testing.T) {
 	}
 }
 
-func TestJSONLBuries(t *testing.T) {
+func TestJSONLTombstones(t *testing.T) {
 	dir := t.TempDir()
 	testBury(t, openJSONL(t, filepath.Join(dir, "evidence.jsonl"), 1000), func() string {
 		events, _ := readJSONL(t, dir)
@@ -363,7 +363,7 @@ func TestJSONLChanged(t *testing.T) {
 			s := openJSONL(t, path, sink.JSONLSize)
 			write(t, s, event(t, 1, "s"), event(t, 2, "s"))
 			tt.change(t, path)
-			lookUp := func(when string) {
+			check := func(when string) {
 				t.Helper()
 				events, again := readJSONL(t, dir) // fails on a malformed line
 				got := ""
@@ -376,10 +376,10 @@ func TestJSONLChanged(t *testing.T) {
 			}
 			write(t, s, event(t, 3, "s"))
 			write(t, s, event(t, 4, "s"))
-			lookUp("at once")
+			check("at once")
 			must(t, s.Close())
 			openJSONL(t, path, sink.JSONLSize)
-			lookUp("after a restart")
+			check("after a restart")
 		})
 	}
 }

@@ -41,8 +41,8 @@ func testBury(t *testing.T, s evidence.Sink, shown func() string) {
 	t.Helper()
 	ctx := t.Context()
 	deleted, late, kept := event(t, 1, "gone"), event(t, 2, "gone"), event(t, 1, "kept")
-	anew := event(t, 3, "gone")
-	anew.Fence.Version = 2
+	renewed := event(t, 3, "gone")
+	renewed.Fence.Version = 2
 	other := event(t, 4, "gone")
 	other.OrgID, other.ID = uuid.New(), uuid.New()
 	write := func(events ...evidence.Event) {
@@ -51,30 +51,30 @@ func testBury(t *testing.T, s evidence.Sink, shown func() string) {
 			t.Fatalf("got %v, %v; want them written", failed, err)
 		}
 	}
-	lookUp := func(when string, want ...string) {
+	check := func(when string, want ...string) {
 		t.Helper()
 		if got := shown(); got != strings.Join(want, "\n") {
 			t.Errorf("%s: got\n%s\nwant\n%s", when, got, strings.Join(want, "\n"))
 		}
 	}
 	write(deleted, kept)
-	lookUp("at first", "gone\t1\t1", "kept\t1\t1")
+	check("at first", "gone\t1\t1", "kept\t1\t1")
 	for range 2 {
 		if err := s.Bury(ctx, []evidence.Event{deleted, late}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	lookUp("after the deletion", "kept\t1\t1")
-	write(deleted, late, anew, other)
-	lookUp("after what came late", "gone\t1\t4", "gone\t2\t3", "kept\t1\t1")
-	if err := s.Bury(ctx, []evidence.Event{anew}); err != nil {
+	check("after the deletion", "kept\t1\t1")
+	write(deleted, late, renewed, other)
+	check("after what came late", "gone\t1\t4", "gone\t2\t3", "kept\t1\t1")
+	if err := s.Bury(ctx, []evidence.Event{renewed}); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Bury(ctx, []evidence.Event{deleted}); err != nil { // an older tombstone does not lower the version
 		t.Fatal(err)
 	}
-	write(anew)
-	lookUp("after the deletion of the next version", "gone\t1\t4", "kept\t1\t1")
+	write(renewed)
+	check("after the deletion of the next version", "gone\t1\t4", "kept\t1\t1")
 
 	version := func(n int, v int64) evidence.Event {
 		e := event(t, n, "gone")
@@ -82,10 +82,10 @@ func testBury(t *testing.T, s evidence.Sink, shown func() string) {
 		return e
 	}
 	write(version(5, 3))
-	lookUp("with a third version", "gone\t1\t4", "gone\t3\t5", "kept\t1\t1")
+	check("with a third version", "gone\t1\t4", "gone\t3\t5", "kept\t1\t1")
 	if err := s.Bury(ctx, []evidence.Event{version(6, math.MaxInt64)}); err != nil {
 		t.Fatal(err)
 	}
 	write(version(5, 3), version(7, 4), version(8, math.MaxInt64-1), version(9, math.MaxInt64))
-	lookUp("after the deletion of all versions", "gone\t1\t4", "kept\t1\t1")
+	check("after the deletion of all versions", "gone\t1\t4", "kept\t1\t1")
 }

@@ -30,9 +30,9 @@ func execute(t testing.TB, path string, statements ...string) {
 
 const lockChild = "MBX_LOCK_CHILD" // the path of a database
 
-// lookAtLock is the child process. It prints whether another process holds SQLite's shared
+// printLockState is the child process. It prints whether another process holds SQLite's shared
 // lock, which starts at byte 0x40000002.
-func lookAtLock(path string) error {
+func printLockState(path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -48,7 +48,7 @@ func lookAtLock(path string) error {
 
 // Opening the sink must not release the locks of other connections in the same process.
 // Without them, another process could remove the WAL and lose their writes.
-func TestSQLiteLeavesLocks(t *testing.T) {
+func TestSQLiteKeepsOtherLocks(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, path string){
 		"an outbox": func(t *testing.T, path string) {
 			box, err := file.Open(t.Context(), path)

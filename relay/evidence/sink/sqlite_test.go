@@ -67,7 +67,7 @@ func query(t *testing.T, s *sink.SQLite, f sink.Filter, n int) []sink.Projected 
 	return list
 }
 
-func TestSQLiteBuries(t *testing.T) {
+func TestSQLiteTombstones(t *testing.T) {
 	s := openSQLite(t, filepath.Join(t.TempDir(), "evidence.db"))
 	testBury(t, s, func() string { return shownSQLite(t, s) })
 }
@@ -201,7 +201,7 @@ func TestFencedSQLite(t *testing.T) {
 
 // A tombstoned session's events are deleted in batches. A failed batch leaves the events
 // hidden, keeps earlier progress and delays no other event, and the next call continues.
-func TestSQLiteBuriesInPieces(t *testing.T) {
+func TestSQLiteDeletesTombstonedInBatches(t *testing.T) {
 	const n = 3500
 	for _, fenced := range []bool{false, true} {
 		t.Run(fmt.Sprint("fenced ", fenced), func(t *testing.T) {
@@ -341,7 +341,7 @@ func TestSQLitePrune(t *testing.T) {
 }
 
 // Pruned, tombstoned and discarded events leave no readable trace in the files.
-func TestSQLiteLeavesNothing(t *testing.T) {
+func TestSQLiteErasesDeletedEvents(t *testing.T) {
 	for name, sinkFile := range map[string]string{"one file": "outbox.db", "two files": "sink.db"} {
 		t.Run(name, func(t *testing.T) {
 			ctx, dir := t.Context(), t.TempDir()

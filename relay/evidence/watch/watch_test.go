@@ -73,7 +73,7 @@ func TestMetricsWithoutCounts(t *testing.T) {
 	}
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	asks, down, now := 0, errors.New("the sink: it is down"), time.Now()
 	s := New(Options{Ready: func(context.Context) error { asks++; return down }, Now: func() time.Time { return now }})
 	tests := []struct {
