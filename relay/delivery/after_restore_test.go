@@ -24,7 +24,7 @@ func TestRestoredCopySendsNothingTwice(t *testing.T) {
 	o.pass()
 	o.clock.Store(at("2026-10-02 13:00").UnixMilli())
 	o.alert("summary", "", "quiet")
-	o.addAlerts(450, func(i int) string { return fmt.Sprint("host ", i) }) // more than one page, not yet routed
+	o.addAlerts(450, hostSubject) // more than one page, not yet routed
 	file := filepath.Join(o.dir, sqlite.FileName)
 	must(t, o.real.Close())
 	copied, err := os.ReadFile(file)

@@ -78,21 +78,17 @@ func TestServiceErrorResponses(t *testing.T) {
 		{"ntfy", 429, `{"code":42901,"http":429,"error":"limit reached: too many requests"}`, "not sent", "limit reached", 0},
 		{"ntfy", 507, `{"code":50701,"http":507,"error":"no room"}`, "doubtful", "no room", 0},
 	} {
-		for _, h := range httpChannels {
-			if h.kind != c.kind {
-				continue
-			}
-			p := newMockService(t, false, respondWith(c.status, c.body))
-			ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
-			err := ch.Send(t.Context(), backupFailed, 0, "x")
-			if got := resultOf(err); got != c.want || err != nil && !strings.Contains(err.Error(), c.said) {
-				t.Errorf("%s %d %s: got %s (%v); want %s: %s", c.kind, c.status, c.body, got, err, c.want, c.said)
-			}
-			if e, ok := err.(*delivery.SendError); ok && e.RetryAfter != c.wait {
-				t.Errorf("%s %s: got a wait of %v; want %v", c.kind, c.body, e.RetryAfter, c.wait)
-			}
-			checkSafeError(t, ch, err)
+		h := httpChannelOf(t, c.kind)
+		p := newMockService(t, false, respondWith(c.status, c.body))
+		ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
+		err := ch.Send(t.Context(), backupFailed, 0, "x")
+		if got := resultOf(err); got != c.want || err != nil && !strings.Contains(err.Error(), c.said) {
+			t.Errorf("%s %d %s: got %s (%v); want %s: %s", c.kind, c.status, c.body, got, err, c.want, c.said)
 		}
+		if e, ok := err.(*delivery.SendError); ok && e.RetryAfter != c.wait {
+			t.Errorf("%s %s: got a wait of %v; want %v", c.kind, c.body, e.RetryAfter, c.wait)
+		}
+		checkSafeError(t, ch, err)
 	}
 }
 
@@ -104,17 +100,13 @@ func TestResponseWithSecretIsHidden(t *testing.T) {
 		"telegram": `{"ok":false,"error_code":404,"description":"no bot 123:` + marker[:8] + `"}`,
 		"ntfy":     `{"code":40301,"error":"topic ` + marker + ` is reserved` + strings.Repeat("!", 500) + `"}`,
 	} {
-		for _, h := range httpChannels {
-			if h.kind != kind {
-				continue
-			}
-			p := newMockService(t, false, respondWith(404, body))
-			ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
-			err := ch.Send(t.Context(), backupFailed, 0, "x")
-			if !strings.HasSuffix(fmt.Sprint(err), "(response hidden: it contains a secret)") {
-				t.Errorf("%s: got %v; want its words withheld", kind, err)
-			}
-			checkSafeError(t, ch, err)
+		h := httpChannelOf(t, kind)
+		p := newMockService(t, false, respondWith(404, body))
+		ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
+		err := ch.Send(t.Context(), backupFailed, 0, "x")
+		if !strings.HasSuffix(fmt.Sprint(err), "(response hidden: it contains a secret)") {
+			t.Errorf("%s: got %v; want its words withheld", kind, err)
 		}
+		checkSafeError(t, ch, err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -32,12 +33,23 @@ var backupFailed = delivery.Message{
 
 // httpChannels lists the HTTP channel types, each with a settings template that takes a
 // server's URL, and a response that confirms a part.
-var httpChannels = []struct{ kind, settings, good string }{
+var httpChannels = []httpChannelType{
 	{"webhook", `{"type":"webhook","url":"%s/hooks/` + marker + `","secret":"whsec_aHVudGVyMmh1bnRlcjJodW50ZXIyaHVudGVyMg=="}`, `{"queued":1}`},
 	{"slack", `{"type":"slack","url":"%s/services/T0/B0/` + marker + `"}`, "ok"},
 	{"discord", `{"type":"discord","url":"%s/api/webhooks/1/` + marker + `"}`, `{"id":"1290000000000000000","type":0,"content":"x"}`},
 	{"telegram", `{"type":"telegram","url":"%s","token":"123:` + marker + `","chat_id":-1001}`, `{"ok":true,"result":{"message_id":7,"text":"x"}}`},
 	{"ntfy", `{"type":"ntfy","url":"%s/` + marker + `","token":"tk_` + marker + `"}`, `{"id":"x1","time":1790942400,"event":"message","message":"x"}`},
+}
+
+type httpChannelType struct{ kind, settings, good string }
+
+func httpChannelOf(t testing.TB, kind string) httpChannelType {
+	t.Helper()
+	i := slices.IndexFunc(httpChannels, func(h httpChannelType) bool { return h.kind == kind })
+	if i < 0 {
+		t.Fatalf("unknown channel type %q", kind)
+	}
+	return httpChannels[i]
 }
 
 // open returns the channel that settings describe.

@@ -28,22 +28,18 @@ func TestRequestFormat(t *testing.T) {
 			`{"chat_id":"-1001","text":"` + line + `\na <b> & *c* @everyone https://x.example/a_b","link_preview_options":{"is_disabled":true}}`},
 		"ntfy": {"/" + marker, m.Text},
 	} {
-		for _, h := range httpChannels {
-			if h.kind != kind {
-				continue
-			}
-			p := newMockService(t, false, respondWith(200, h.good))
-			ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
-			if err := ch.Send(t.Context(), m, 0, ch.Split(m)[0]); err != nil {
-				t.Errorf("%s: %v", kind, err)
-			}
-			r := p.received[0]
-			if got := r.Method + " " + r.RequestURI; got != "POST "+want.target || p.bodies[0] != want.body {
-				t.Errorf("%s: got %s\n%s; want POST %s\n%s", kind, got, p.bodies[0], want.target, want.body)
-			}
-			if kind == "ntfy" && (r.Header.Get("Title") != line || r.Header.Get("Authorization") != "Bearer tk_"+marker) {
-				t.Errorf("ntfy: got %v; want its title and token", r.Header)
-			}
+		h := httpChannelOf(t, kind)
+		p := newMockService(t, false, respondWith(200, h.good))
+		ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{})
+		if err := ch.Send(t.Context(), m, 0, ch.Split(m)[0]); err != nil {
+			t.Errorf("%s: %v", kind, err)
+		}
+		r := p.received[0]
+		if got := r.Method + " " + r.RequestURI; got != "POST "+want.target || p.bodies[0] != want.body {
+			t.Errorf("%s: got %s\n%s; want POST %s\n%s", kind, got, p.bodies[0], want.target, want.body)
+		}
+		if kind == "ntfy" && (r.Header.Get("Title") != line || r.Header.Get("Authorization") != "Bearer tk_"+marker) {
+			t.Errorf("ntfy: got %v; want its title and token", r.Header)
 		}
 	}
 }

@@ -141,6 +141,19 @@ func (o *rig) list() (all []store.Delivery) {
 	return all
 }
 
+// countBy counts the deliveries by the result of key.
+func (o *rig) countBy(key func(store.Delivery) string) map[string]int {
+	o.t.Helper()
+	n := map[string]int{}
+	for _, d := range o.list() {
+		n[key(d)]++
+	}
+	return n
+}
+
+func byState(d store.Delivery) string         { return d.State }
+func byStateAndError(d store.Delivery) string { return d.State + ": " + d.Error }
+
 // onlyDelivery returns the only delivery, and fails the test unless there is exactly one.
 func (o *rig) onlyDelivery() store.Delivery {
 	o.t.Helper()

@@ -78,25 +78,16 @@ func TestQueueFailsAfterADayOfErrors(t *testing.T) {
 	c := &fakeChannel{name: "ops", cues: repeated(tooMany, 1000)}
 	o := newRig(t, to(singlePart{c}))
 	c.now = o.now
-	o.addAlerts(100, func(i int) string { return fmt.Sprint("host ", i) })
+	o.addAlerts(100, hostSubject)
 	o.pass()
 	o.runFor(23*time.Hour, 10*time.Minute)
-	n := map[string]int{}
-	for _, d := range o.list() {
-		n[d.State]++
-	}
+	n := o.countBy(byState)
 	wantEqual(t, "before they are a day old", n, "map[pending:100]")
 	o.runFor(3*time.Hour, 10*time.Minute)
-	clear(n)
-	for _, d := range o.list() {
-		n[d.State+": "+d.Error]++
-	}
+	n = o.countBy(byStateAndError)
 	wantEqual(t, "after a day", n, "map[failed: the channel has accepted no alerts for a day:99 pending: too many requests:1]")
 	o.runFor(10*time.Hour, 10*time.Minute)
-	clear(n)
-	for _, d := range o.list() {
-		n[d.State+": "+d.Error]++
-	}
+	n = o.countBy(byStateAndError)
 	wantEqual(t, "half a day later", n, "map[failed: the channel has accepted no alerts for a day:99 failed: too many requests:1]")
 }
 
@@ -115,7 +106,7 @@ func TestQueueIsTriedAfterASleep(t *testing.T) {
 	} {
 		c := &fakeChannel{name: "ops", cues: repeated(tooMany, 1000)}
 		o := newRig(t, to(singlePart{c}))
-		o.addAlerts(5, func(i int) string { return fmt.Sprint("host ", i) })
+		o.addAlerts(5, hostSubject)
 		o.pass()
 		o.runFor(tt.before, 10*time.Minute)
 		o.clock.Add(tt.sleep.Milliseconds())
@@ -156,7 +147,7 @@ func TestHangingChannelDelaysNoOther(t *testing.T) {
 	}
 	wantEqual(t, "at the hanging one", counts(), "map[needs-review:1 pending:2]")
 	well.hook = nil
-	o.addAlerts(20, func(i int) string { return fmt.Sprint("host ", i) })
+	o.addAlerts(20, hostSubject)
 	o.runFor(time.Hour, 5*time.Second)
 	wantEqual(t, "at the hanging one an hour later", counts(), "map[needs-review:9 pending:14]")
 	hanging.cues = nil
@@ -199,7 +190,7 @@ func TestSlowFailureSkipsChannelForThePass(t *testing.T) {
 		c := &fakeChannel{name: "ops", cues: repeated(refused, 5)}
 		o := newRig(t, to(singlePart{c}))
 		c.now, c.hook = o.now, func(string) { o.clock.Add(tt.took.Milliseconds()) }
-		o.addAlerts(5, func(i int) string { return fmt.Sprint("host ", i) })
+		o.addAlerts(5, hostSubject)
 		o.pass()
 		wantEqual(t, fmt.Sprint("attempts of ", tt.took), len(c.times), tt.want)
 	}
@@ -437,10 +428,7 @@ func TestWrongClock(t *testing.T) {
 			o.alert("deny-list", "newer", "newer")
 			o.runFor(3*time.Hour, time.Minute)
 			wantEqual(t, "arrived", c.count(), "again×1 fine×1 in doubt×1 newer×1 new×1 refused×1")
-			n := map[string]int{}
-			for _, d := range o.list() {
-				n[d.State]++
-			}
+			n := o.countBy(byState)
 			n[store.DeliveryDelivered] = 0 // these may have been pruned
 			wantEqual(t, "what waits", n, "map[delivered:0 failed:1 needs-review:1]")
 		})

@@ -38,7 +38,7 @@ func TestOperatorRequestsAreSentAtOnce(t *testing.T) {
 				return tx.PutDelivery(store.Delivery{ID: "A", Channel: "ops", Kind: "backup-failed", Text: "word", Alerts: 1, State: store.DeliveryFailed,
 					CreatedAt: noon.Add(-72 * time.Hour), EndedAt: noon, Error: "the channel was removed from the settings"})
 			})
-			o.addAlerts(tt.alerts, func(i int) string { return fmt.Sprint("host ", i) })
+			o.addAlerts(tt.alerts, hostSubject)
 			o.pass()
 			o.runFor(tt.then, 5*time.Second)
 			o.clock.Add(tt.idle.Milliseconds())

@@ -13,8 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func inBytes(s string) int { return len(s) }
-
 func TestSplit(t *testing.T) {
 	t.Parallel()
 	family, flag := "👩‍👩‍👧‍👦", "🇩🇪" // 11 and 4 UTF-16 units
@@ -56,7 +54,7 @@ func FuzzSplit(f *testing.F) {
 			limit = 100
 		}
 		for name, size := range map[string]func(string) int{
-			"bytes": inBytes, "units": wire.UTF16Len[string],
+			"bytes": byteLen, "units": wire.UTF16Len[string],
 			"slack": func(s string) int { return wire.UTF16Len(slackEscape.Replace(s)) },
 		} {
 			parts := splitText(text, limit, size)

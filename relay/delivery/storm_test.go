@@ -28,6 +28,9 @@ func (o *rig) addAlerts(n int, subject func(i int) string) {
 	})
 }
 
+// hostSubject gives each alert of addAlerts its own subject.
+func hostSubject(i int) string { return fmt.Sprint("host ", i) }
+
 // unrouted reports whether any alert is waiting to be routed.
 func (o *rig) unrouted() bool {
 	o.t.Helper()
@@ -108,7 +111,7 @@ func TestStormOfManySubjects(t *testing.T) {
 	w := &txSizeStore{Store: o.real}
 	o.store = w
 	o.Courier = o.courier()
-	o.addAlerts(11_000, func(i int) string { return fmt.Sprint("host ", i) })
+	o.addAlerts(11_000, hostSubject)
 	for o.unrouted() {
 		o.pass()
 	}
@@ -135,7 +138,7 @@ func TestBacklogDrains(t *testing.T) {
 	for i := range n {
 		want = append(want, fmt.Sprintf("host %d is denied", i))
 	}
-	o.addAlerts(n, func(i int) string { return fmt.Sprint("host ", i) })
+	o.addAlerts(n, hostSubject)
 	for i := range (n + 99) / 100 {
 		o.pass()
 		wantEqual(t, fmt.Sprint("arrived after pass ", i+1), len(chats[0].arrived), min(100*(i+1), n))
@@ -156,7 +159,7 @@ func BenchmarkDrain(b *testing.B) {
 		b.StopTimer()
 		c := &fakeChannel{name: "ops"}
 		o := newRig(b, to(singlePart{c}))
-		o.addAlerts(n, func(i int) string { return fmt.Sprint("host ", i) })
+		o.addAlerts(n, hostSubject)
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&m)

@@ -3,7 +3,6 @@ package jwks_test
 import (
 	"context"
 	"encoding/json"
-	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -52,9 +51,7 @@ func (a *attempt) applicant(r *rig) relay.Applicant {
 		if err := json.Unmarshal(payload, &m); err != nil {
 			r.t.Fatal(err)
 		}
-		maps.Copy(m, a.payload)
-		maps.DeleteFunc(m, func(_ string, v any) bool { return v == nil })
-		b, err := wire.Canonical(jwkstest.Marshal(m))
+		b, err := wire.Canonical(jwkstest.Marshal(withChanges(m, a.payload)))
 		if err != nil {
 			r.t.Fatal(err)
 		}

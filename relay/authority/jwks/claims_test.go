@@ -11,14 +11,7 @@ import (
 
 // claimsWith returns valid claims with some changed. nil removes a claim.
 func (r *rig) claimsWith(change obj) obj {
-	claims := r.claims()
-	for name, v := range change {
-		claims[name] = v
-		if v == nil {
-			delete(claims, name)
-		}
-	}
-	return claims
+	return withChanges(r.claims(), change)
 }
 
 func TestClientID(t *testing.T) {

@@ -3,7 +3,6 @@ package jwks_test
 import (
 	"context"
 	"errors"
-	"maps"
 	"net/http"
 	"reflect"
 	"strings"
@@ -79,9 +78,7 @@ func TestDenyChecks(t *testing.T) {
 		{"deny an object", r.ed, typ, obj{"deny": obj{"host_fp": someFP}}, "DENY_ENTRIES", bad},
 		{"one good entry, one bad", r.ed, typ, obj{"deny": []any{obj{"host_fp": someFP}, obj{}}}, "DENY_ENTRIES", bad},
 	} {
-		claims := r.denyClaims()
-		maps.Copy(claims, c.claims)
-		maps.DeleteFunc(claims, func(_ string, v any) bool { return v == nil })
+		claims := withChanges(r.denyClaims(), c.claims)
 		if _, got, kind := r.deny(c.key.Sign(c.head, claims)); got != c.want || kind != c.kind {
 			t.Errorf("%s: got %q of kind %d; want %q of kind %d", c.name, got, kind, c.want, c.kind)
 		}

@@ -40,14 +40,7 @@ func setOf(keys ...any) http.Handler {
 
 // jwkWith returns the JWK of k with change applied. A nil value removes a member.
 func jwkWith(k jwkstest.Key, change obj) obj {
-	j := k.JWK()
-	for name, v := range change {
-		j[name] = v
-		if v == nil {
-			delete(j, name)
-		}
-	}
-	return j
+	return withChanges(k.JWK(), change)
 }
 
 // After any invalid response, the previous key set stays in use and the error is logged

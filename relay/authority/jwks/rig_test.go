@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"maps"
 	"net/http"
 	"strings"
 	"sync"
@@ -225,4 +226,11 @@ func (r *rig) wantFetches(what string, want int) {
 	if got := r.issuer.Fetches(); got != want {
 		r.t.Fatalf("%s: got %d fetches; want %d", what, got, want)
 	}
+}
+
+// withChanges applies change to m and returns m. A nil value removes a member.
+func withChanges(m, change obj) obj {
+	maps.Copy(m, change)
+	maps.DeleteFunc(m, func(_ string, v any) bool { return v == nil })
+	return m
 }
