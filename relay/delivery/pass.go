@@ -42,7 +42,7 @@ func (c *Courier) Pass(ctx context.Context) (detail string, err error) {
 
 	// First of all what is known and not stored, and what may have been sent: nothing is
 	// sent until both are settled.
-	if err := c.saveUnsaved(ctx); err != nil {
+	if err := c.retryStoreWrites(ctx); err != nil {
 		return "", err
 	}
 	if err := c.recoverPeers(ctx); err != nil {
@@ -116,8 +116,8 @@ func summarisePass(alerts int, states map[string]int) string {
 	return strings.Join(details, ", ")
 }
 
-// saveUnsaved finishes what earlier passes and Recover could not for want of the store.
-func (c *Courier) saveUnsaved(ctx context.Context) error {
+// retryStoreWrites finishes what earlier passes and Recover could not for want of the store.
+func (c *Courier) retryStoreWrites(ctx context.Context) error {
 	c.mu.Lock()
 	unsaved, needsRecovery := c.unsaved, c.needsRecovery
 	c.mu.Unlock()

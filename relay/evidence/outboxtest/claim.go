@@ -168,7 +168,7 @@ var recoverTests = []subtest{
 	{"a stale claim is anybody's again, and its old owner's no more", func(h *harness) {
 		h.mustPut(h.newEvents(3)...)
 		delivered, failed := evidence.Outcome{State: evidence.Delivered}, evidence.Outcome{State: evidence.Failed, AvailableAt: startTime}
-		done := h.putDelivered(1)
+		done := h.claimAndDeliver(1)
 		old := h.mustClaim(1)
 		h.advanceClock(time.Minute)
 		young := h.mustClaim(1)

@@ -71,9 +71,9 @@ var keepTests = []subtest{
 		want(h, "of two, one being claimed", oldest(), startTime.Add(-2*time.Minute))
 		h.mustFinish(1, evidence.Outcome{State: evidence.Failed, AvailableAt: h.Now().Add(time.Hour)}, rows...)
 		want(h, "of three, one of them failed", oldest(), startTime.Add(-3*time.Minute))
-		h.putDelivered(2)
+		h.claimAndDeliver(2)
 		h.advanceClock(time.Hour)
-		h.putDelivered(1)
+		h.claimAndDeliver(1)
 		want(h, "of none any more", oldest(), time.Time{})
 	}},
 	{"the oldest claim is the first of those in flight", func(h *harness) {
@@ -90,9 +90,9 @@ var keepTests = []subtest{
 	{"what was delivered long ago goes, so many at a time", func(h *harness) {
 		h.putPoisoned(1)
 		h.mustPut(h.newEvents(6)...)
-		old := h.putDelivered(3)
+		old := h.claimAndDeliver(3)
 		h.advanceClock(time.Hour)
-		h.putDelivered(1)
+		h.claimAndDeliver(1)
 		h.mustClaim(1)
 		prune := func(before time.Time, n int) int { return must(h.Prune(h.Context(), before, n))(h, "prune") }
 		want(h, "before the first", prune(startTime, 10), 0)
@@ -110,10 +110,10 @@ var keepTests = []subtest{
 		h.putPoisoned(1)
 		events := h.newEvents(6)
 		h.mustPut(events...)
-		h.putDelivered(1)
+		h.claimAndDeliver(1)
 		h.advanceClock(time.Hour)
 		since := h.Now()
-		h.putDelivered(3)
+		h.claimAndDeliver(3)
 		h.mustClaim(1)
 		h.advanceClock(time.Hour)
 		began := h.Now()
@@ -121,7 +121,7 @@ var keepTests = []subtest{
 		want(h, "before any was delivered", must(o.Replay(h.Context(), startTime, startTime, 10))(h, "replay"), 0)
 		want(h, "two of them", replay(2), 2)
 		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 3, evidence.InFlight: 1, evidence.Delivered: 2, evidence.Poison: 1})
-		h.putDelivered(3) // the sink has them again before the others are replayed
+		h.claimAndDeliver(3) // the sink has them again before the others are replayed
 		want(h, "the third", replay(2), 1)
 		want(h, "after them", replay(2), 0)
 		h.reopen()
@@ -163,7 +163,7 @@ var fenceTests = []subtest{
 		look("none that is known", evidence.Fence{Resource: evidence.Session, ID: "nobody's", Version: 1}, evidence.NotFound)
 	}},
 	{"a session is what was told of it", func(h *harness) {
-		formatted, ok := h.Producers.(Told)
+		producer, ok := h.Producers.(Told)
 		if !ok {
 			h.Skip("this outbox knows its sessions")
 		}
@@ -176,17 +176,17 @@ var fenceTests = []subtest{
 			e.OrgID = uuid.New()
 			want(h, what+", another organization's", must(h.Fence(h.Context(), e))(h, "fence"), evidence.NotFound)
 		}
-		touch := func(version int64) { must(0, formatted.Touch(h.Context(), h.org, long, version))(h, "touch") }
+		touch := func(version int64) { must(0, producer.Touch(h.Context(), h.org, long, version))(h, "touch") }
 		touch(3)
 		look("touched", 3, evidence.Alive)
 		touch(2)
 		look("touched with an older version", 3, evidence.Alive)
-		must(0, formatted.Tombstone(h.Context(), h.org, long))(h, "tombstone")
+		must(0, producer.Tombstone(h.Context(), h.org, long))(h, "tombstone")
 		touch(4)
 		look("touched when it had ended", 4, evidence.Tombstoned)
-		must(0, formatted.Tombstone(h.Context(), h.org, long))(h, "tombstone again")
-		must(0, formatted.Tombstone(h.Context(), h.org, "unknown"))(h, "tombstone one that was not known")
-		must(0, formatted.Touch(h.Context(), h.org, "unknown", 1))(h, "touch it")
+		must(0, producer.Tombstone(h.Context(), h.org, long))(h, "tombstone again")
+		must(0, producer.Tombstone(h.Context(), h.org, "unknown"))(h, "tombstone one that was not known")
+		must(0, producer.Touch(h.Context(), h.org, "unknown", 1))(h, "touch it")
 		e := h.newEvent()
 		e.Fence.ID = "unknown"
 		want(h, "one that ended before it was known", must(h.Fence(h.Context(), e))(h, "fence"), evidence.Tombstoned)
@@ -195,7 +195,7 @@ var fenceTests = []subtest{
 			session string
 			version int64
 		}{{uuid.Nil, "s", 1}, {h.org, "", 1}, {h.org, "a\x1b[31m", 1}, {h.org, strings.Repeat("s", evidence.MaxName+1), 1}, {h.org, "s", 0}} {
-			wantRefused(h, "touch what is none", formatted.Touch(h.Context(), bad.org, bad.session, bad.version), evidence.CodeBadEvent)
+			wantRefused(h, "touch what is none", producer.Touch(h.Context(), bad.org, bad.session, bad.version), evidence.CodeBadEvent)
 		}
 	}},
 }

@@ -63,7 +63,7 @@ var putTests = []subtest{
 			{"claimed", func() { h.mustClaim(1) }, evidence.InFlight},
 			{"delivered", func() {
 				must(h.Recover(h.Context(), h.Now().Add(time.Millisecond), h.Now()))(h, "recover")
-				h.putDelivered(1)
+				h.claimAndDeliver(1)
 			}, evidence.Delivered},
 		} {
 			when.become()
@@ -115,8 +115,8 @@ var putTests = []subtest{
 	}},
 }
 
-// putDelivered claims so many events and finishes them.
-func (h *harness) putDelivered(n int) []evidence.Row {
+// claimAndDeliver claims so many events and finishes them.
+func (h *harness) claimAndDeliver(n int) []evidence.Row {
 	h.Helper()
 	rows := h.mustClaim(n)
 	h.mustFinish(n, evidence.Outcome{State: evidence.Delivered}, rows...)
