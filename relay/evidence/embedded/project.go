@@ -63,7 +63,9 @@ func NewProjector(o Options) *Projector {
 		o.Now = time.Now
 	}
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	return &Projector{options: o, outbox: &Outbox{Now: o.Now, store: o.Store}}
+	outbox := New(o.Store)
+	outbox.Now = o.Now
+	return &Projector{options: o, outbox: outbox}
 }
 
 // Due reports whether a pass has something to do at a time.
