@@ -100,7 +100,8 @@ type HostsResult struct {
 // Add appends and counts outcomes.
 func (r *HostsResult) Add(outcomes ...relay.HostOutcome) {
 	for _, o := range outcomes {
-		if r.Outcomes = append(r.Outcomes, o); o.Done {
+		r.Outcomes = append(r.Outcomes, o)
+		if o.Done {
 			r.Done++
 		} else {
 			r.Failed++

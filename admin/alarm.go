@@ -124,12 +124,13 @@ func (a alarm) news(now time.Time, list []trouble) (alerts []store.Alert, next a
 	for _, t := range list {
 		key := toldKey(t.kind, t.subject)
 		last, told := next.Told[key]
+		// A time in the future does not count, because the clock was set back since.
+		recent := told && !last.After(now) && !t.again(last, now)
 		switch {
 		case t.text == "" && told:
 			delete(next.Told, key)
 			changed = true
-		case t.text == "", told && !last.After(now) && !t.again(last, now): // a time to come is none that was
-		default:
+		case t.text != "" && !recent:
 			if next.Told == nil {
 				next.Told = map[string]time.Time{}
 			}

@@ -286,7 +286,8 @@ func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 	})
 	for n := range 150 { // a day and a bit, ten minutes each
 		r.later(10 * time.Minute)
-		if restart(); n == 0 {
+		restart()
+		if n == 0 {
 			r.heard(t, "the same day")
 		}
 	}

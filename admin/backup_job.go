@@ -120,8 +120,20 @@ func (l *Local) backup(ctx context.Context, t *jobs.Task) (string, error) {
 	if list, err := folder.List(ctx); err == nil {
 		r.Warning = l.shortfallProblem(l.measure(list))
 	}
-	if t.Result = r; r.Warning != "" {
+	t.Result = r
+	if r.Warning != "" {
 		detail += "; " + r.Warning
 	}
 	return detail, nil
+}
+
+// checkBackupArgs rejects arguments that do not suit the bucket's configuration.
+func (l *Local) checkBackupArgs(a BackupArgs) error {
+	if l.o.Offsite == nil && a.TakeOver {
+		return fmt.Errorf("%w: this relay writes to no bucket, so there is nothing to take over: check MBX_BACKUP_URL and MBX_BACKUP_READ_ONLY", ErrBadRequest)
+	}
+	if l.o.Offsite != nil && a.Plain {
+		return l.checkUpload(false)
+	}
+	return nil
 }

@@ -41,7 +41,8 @@ func TestDeliveriesAreFoundAndFiltered(t *testing.T) {
 		for n, state := range store.DeliveryStates {
 			d := inReview(fmt.Sprint("id-", n), r.clock().Add(time.Duration(n)*time.Minute))
 			d.Channel = []string{"ops", "mail"}[n%2]
-			switch d.State = state; state {
+			d.State = state
+			switch state {
 			case store.DeliveryPending:
 				d.NextAt, d.EndedAt = r.clock(), time.Time{}
 			case store.DeliverySending:

@@ -145,15 +145,12 @@ func (l *Local) toDrill(ctx context.Context, file string, ids []age.Identity, t 
 	if err != nil {
 		return "", "", nil, err
 	}
-	for _, e := range list {
-		switch {
-		case !e.Verified:
-		case e.Receipt.Encrypted && len(ids) == 0:
+	if e := newest(list); e != nil {
+		if e.Receipt.Encrypted && len(ids) == 0 {
 			path, done, err := l.freshCopy(ctx, t)
 			return path, drill.FromFresh, done, err
-		default:
-			return e.Path, drill.FromBackup, none, nil
 		}
+		return e.Path, drill.FromBackup, none, nil
 	}
 	if t.AskedBy == jobs.BySchedule || l.shared { // the first backup is pending, or another replica has it
 		path, done, err := l.freshCopy(ctx, t)

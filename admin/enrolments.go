@@ -121,7 +121,8 @@ func (v *look) blocked(p *pager[Enrolment], f EnrolmentFilter, at *cursor) error
 			return err
 		}
 		for i, d := range denials {
-			if p.page.Looked++; p.over() {
+			p.page.Looked++
+			if p.over() {
 				p.page.Next = cursor{List: listBlocked, Key: lastKey, N: d.ID + 1}.String() // it is yet to be looked at
 				return nil
 			}

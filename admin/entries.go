@@ -58,7 +58,8 @@ func (l *Local) recordBackup(ctx context.Context, r backup.Receipt) error {
 // newestBackup returns the newest verified backup of any replica, given this one's folder.
 // own reports whether that folder should contain it.
 func (l *Local) newestBackup(r store.Reader, folder []backup.Entry) (e *backup.Entry, own bool, err error) {
-	if e = newest(folder); !l.shared {
+	e = newest(folder)
+	if !l.shared {
 		return e, true, nil
 	}
 	last, err := readEntry[backupRecord](r, entryBackup, backupKey)

@@ -264,12 +264,13 @@ func (l *Local) logFolder(problem string) {
 	before := l.monitor.logged
 	l.monitor.logged = problem
 	l.monitor.mu.Unlock()
-	switch log := l.o.Backups.Log; {
-	case problem == before:
-	case problem == "":
-		log.Info("the backup folder is usable again", "dir", l.o.Backups.Dir)
-	default:
-		log.Error("the backup folder cannot be used; mail is not affected", "err", problem)
+	if problem == before {
+		return
+	}
+	if problem == "" {
+		l.o.Backups.Log.Info("the backup folder is usable again", "dir", l.o.Backups.Dir)
+	} else {
+		l.o.Backups.Log.Error("the backup folder cannot be used; mail is not affected", "err", problem)
 	}
 }
 

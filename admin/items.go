@@ -114,7 +114,8 @@ func (v *look) itemsOfIn(p *pager[Item], f ItemFilter, after store.ItemMark, mor
 	if err != nil {
 		return err
 	}
-	if p.page.Looked++; p.over() {
+	p.page.Looked++
+	if p.over() {
 		p.page.Next = cursor{List: listItems, Key: after.Target, N: after.Seq}.String()
 		return p.ctx.Err()
 	}

@@ -101,10 +101,12 @@ func (l *Local) renew(ctx context.Context) error {
 		return l.removeDeadReplicas(tx, shared)
 	})
 	l.noteRenewal(began, err)
+	if err != nil {
+		return err
+	}
 	// The term ends here before the lease expires in the database.
 	left := l.o.LeaseTime*9/10 - time.Since(began)
 	switch {
-	case err != nil:
 	case had != 0 && has == had:
 		m.term.expiry.Reset(left)
 	case had != 0:
@@ -116,7 +118,7 @@ func (l *Local) renew(ctx context.Context) error {
 		m.term = t
 		m.elected <- t
 	}
-	return err
+	return nil
 }
 
 func (l *Local) noteRenewal(began time.Time, err error) {
@@ -127,7 +129,8 @@ func (l *Local) noteRenewal(began time.Time, err error) {
 	if err != nil || now.Sub(m.until) > l.o.LeaseTime/2 {
 		m.since = now
 	}
-	if m.until = began; err != nil {
+	m.until = began
+	if err != nil {
 		m.until = time.Time{}
 	}
 }

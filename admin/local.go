@@ -174,12 +174,8 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 	}
 	// A run would make a refused request count as a failed backup.
 	var a BackupArgs
-	switch {
-	case q.Job != JobBackup || json.Unmarshal(q.Args, &a) != nil:
-	case l.o.Offsite == nil && a.TakeOver:
-		return jobs.Run{}, fmt.Errorf("%w: this relay writes to no bucket, so there is nothing to take over: check MBX_BACKUP_URL and MBX_BACKUP_READ_ONLY", ErrBadRequest)
-	case l.o.Offsite != nil && a.Plain:
-		if err := l.checkUpload(false); err != nil {
+	if q.Job == JobBackup && json.Unmarshal(q.Args, &a) == nil {
+		if err := l.checkBackupArgs(a); err != nil {
 			return jobs.Run{}, err
 		}
 	}

@@ -302,7 +302,8 @@ func TestJobNames(t *testing.T) {
 	t.Parallel()
 	for _, hosted := range []bool{false, true} {
 		r := newRig(t, watched, func(o *admin.Options) {
-			if o.Projector = (passing{}); hosted {
+			o.Projector = passing{}
+			if hosted {
 				o.Issuer = new(fakeIssuer)
 			}
 		})

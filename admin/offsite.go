@@ -234,7 +234,8 @@ func (l *Local) noteSync(ctx context.Context, err error) (failures int) {
 	s.mu.Lock()
 	recovered := err == nil && s.failures > 0
 	retryUpload := recovered && s.unsent != nil
-	if s.err, s.failures = err, s.failures+1; err == nil {
+	s.err, s.failures = err, s.failures+1
+	if err == nil {
 		s.failures = 0
 	}
 	failures = s.failures

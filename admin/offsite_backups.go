@@ -46,7 +46,8 @@ func (l *Local) backupAndUpload(ctx context.Context, t *jobs.Task) (detail strin
 		j, err := l.backupJob(ctx)
 		retry = err == nil && (j.LastOK == nil || j.LastOK.StartedAt.Before(r.At))
 	}
-	if detail = filepath.Base(r.File); !retry {
+	detail = filepath.Base(r.File)
+	if !retry {
 		if detail, err = l.inFolder(l.backup)(ctx, t); err != nil {
 			return "", err
 		}
@@ -55,7 +56,8 @@ func (l *Local) backupAndUpload(ctx context.Context, t *jobs.Task) (detail strin
 	t.Result = nil
 	uploaded, err := l.onFile(func(ctx context.Context, t *jobs.Task) (string, error) { return l.upload(ctx, r, t) })(ctx, t)
 	l.offsite.mu.Lock()
-	if l.offsite.unsent = &r; err == nil || errors.Is(err, os.ErrNotExist) {
+	l.offsite.unsent = &r
+	if err == nil || errors.Is(err, os.ErrNotExist) {
 		l.offsite.unsent = nil
 	}
 	l.offsite.mu.Unlock()

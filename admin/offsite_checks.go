@@ -22,7 +22,8 @@ func (l *Local) findOffsite(ctx context.Context, source string) (offsite.Backup,
 			return offsite.Backup{}, fmt.Errorf("%w: %w", ErrBadRequest, err)
 		}
 		folder, name, err := own.Client().Resolve(ctx, at, l.o.Backups.Key)
-		if source = name; err != nil || folder.URL() != own.URL() {
+		source = name
+		if err != nil || folder.URL() != own.URL() {
 			return offsite.Backup{}, fmt.Errorf("%w: %s is not in this relay's folder, %s", ErrBadRequest, at, own.URL())
 		}
 	}

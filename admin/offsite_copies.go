@@ -116,11 +116,9 @@ func (l *Local) logConflict(v offsiteView) {
 	s := &l.offsite
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case v.conflict == s.conflict:
-	case v.conflict == "":
+	if v.conflict == "" && s.conflict != "" {
 		l.o.Backups.Log.Info("no other relay uses the bucket any more")
-	default:
+	} else if v.conflict != s.conflict {
 		l.o.Backups.Log.Error("two relays use the bucket", "problem", v.conflict, "other_machine", v.rival.Host)
 	}
 	s.conflict, s.rivalRunning = v.conflict, l.now().Before(v.rival.Until)

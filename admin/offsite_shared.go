@@ -39,12 +39,15 @@ type bucketSync struct {
 
 func summarize(list []offsite.Backup, storeCreated time.Time) (c bucketContents) {
 	for _, b := range list {
+		if b.Foreign {
+			continue
+		}
 		switch {
-		case b.Foreign:
 		case b.Ours && !b.StoreCreated.Equal(storeCreated):
 			c.Others = true
 		case b.Verified:
-			if c.Backups++; c.Newest == nil {
+			c.Backups++
+			if c.Newest == nil {
 				b.Age = 0
 				c.Newest = &b.Entry
 			}

@@ -49,7 +49,8 @@ func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- r.RunJobs(ctx) }()
 		run := r.run(admin.JobBackup, nil)
-		if stop(); <-ended != nil {
+		stop()
+		if <-ended != nil {
 			t.Error("the jobs ended with an error")
 		}
 		r.Local = command

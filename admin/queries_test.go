@@ -399,7 +399,8 @@ func TestQuarantineFilters(t *testing.T) {
 						got = append(got, "by "+q.Refusal.Name)
 					}
 				}
-				if tt.f.After = p.Next; p.Next == "" {
+				tt.f.After = p.Next
+				if p.Next == "" {
 					break
 				}
 			}

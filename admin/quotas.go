@@ -68,7 +68,8 @@ func (l *Local) Quotas(ctx context.Context, s relay.QuotaSubject) (Quotas, error
 			return err
 		}
 		u, err := l.o.Relay.QuotaUsage(r, s)
-		if q.Items = append(q.Items, u); err == nil && u.Kind == relay.QuotaOfHost && u.Account != "" {
+		q.Items = append(q.Items, u)
+		if err == nil && u.Kind == relay.QuotaOfHost && u.Account != "" {
 			u, err = l.o.Relay.QuotaUsage(r, relay.QuotaSubject{Account: u.Account})
 			q.Items = append(q.Items, u)
 		}

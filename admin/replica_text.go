@@ -28,7 +28,8 @@ func (r Replica) Role() string {
 
 // ReplicaSummary describes the live replicas of a relay on PostgreSQL in a few words.
 func (s Status) ReplicaSummary() string {
-	switch count := display.Plural(s.Replicas, "replica"); {
+	count := display.Plural(s.Replicas, "replica")
+	switch {
 	case s.Replicas == 0:
 		return "no replica is running"
 	case s.Leader == nil:

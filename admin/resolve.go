@@ -90,7 +90,8 @@ func (v *look) pastByName(name string) (past []store.Enrolment, err error) {
 	name = wire.FoldName(name)
 	looked := 0
 	err = v.Enrolments(&store.Enrolment{Name: name}, func(e store.Enrolment) bool {
-		if looked++; wire.FoldName(e.Name) != name {
+		looked++
+		if wire.FoldName(e.Name) != name {
 			return false
 		}
 		if !e.Live() {

@@ -75,7 +75,8 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 		return s, err
 	}
 	s.Problems = append(s.Problems, optionalProblem(l.o.EnrolmentProblem)...)
-	if s.Backend = BackendSQLite; l.shared {
+	s.Backend = BackendSQLite
+	if l.shared {
 		s.Backend = BackendPostgreSQL
 	}
 	if s.Jobs, err = l.jobs.States(ctx); err != nil {

@@ -195,7 +195,8 @@ func (v *look) tracedItem(id string, sender, target wire.PublicKey) (it TracedIt
 		return it, err
 	}
 	host, err := v.shown(*e)
-	switch it.TargetLastSeen = host.LastSeen; {
+	it.TargetLastSeen = host.LastSeen
+	switch {
 	case !e.Live():
 		it.TargetState = StateRevoked
 	case host.Denial != nil, host.AccountBlocked:

@@ -69,7 +69,8 @@ func (t Trace) diagnose(now time.Time) string {
 	var latest []TracedItem
 	senders := map[Host]bool{}
 	for i, it := range t.Targets {
-		if senders[it.Sender] = true; i+1 == len(t.Targets) || t.Targets[i+1].Route != it.Route {
+		senders[it.Sender] = true
+		if i+1 == len(t.Targets) || t.Targets[i+1].Route != it.Route {
 			latest = append(latest, it)
 		}
 	}

@@ -27,13 +27,13 @@ func (h *handler) download(w http.ResponseWriter, r *http.Request) {
 	prefixActor(&a, h.from(r))
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // it would cancel a long download
 	out := &download{w: w, timeout: h.times.answer}
-	switch err := d.DownloadBackup(r.Context(), a, out); {
-	case err == nil:
-	case !out.began:
-		h.reply(w, nil, err)
-	default:
+	err := d.DownloadBackup(r.Context(), a, out)
+	if err != nil && out.began {
 		h.log.Warn("backup download failed; the client must download it again", "err", err)
-		panic(http.ErrAbortHandler) // so that the client does not take the part for the whole
+		panic(http.ErrAbortHandler) // so that the client does not accept a partial file
+	}
+	if err != nil {
+		h.reply(w, nil, err)
 	}
 }
 

@@ -52,14 +52,13 @@ func decodeQuery(raw string, to any) error {
 	eachParam(reflect.ValueOf(to).Elem(), func(name string, f reflect.Value) {
 		given := values[name]
 		delete(values, name)
-		switch {
-		case len(given) == 0 || failed != nil:
-		case len(given) > 1:
+		if len(given) == 0 || failed != nil {
+			return
+		}
+		if len(given) > 1 {
 			failed = badParam(name, "given more than once")
-		default:
-			if err := setParam(f, given[0]); err != nil {
-				failed = badParam(name, err.Error())
-			}
+		} else if err := setParam(f, given[0]); err != nil {
+			failed = badParam(name, err.Error())
 		}
 	})
 	for name := range values {

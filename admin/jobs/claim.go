@@ -127,7 +127,8 @@ func (r *Runner) holdClaim(l *live) (stop func()) {
 			if progress == published && time.Since(renewed) < r.o.LeaseTime/4 {
 				continue
 			}
-			if began := time.Now(); r.renew(ctx, l) == nil { // the next tick retries
+			began := time.Now()
+			if r.renew(ctx, l) == nil { // the next tick retries
 				published, renewed = progress, began
 			}
 		}

@@ -134,7 +134,8 @@ func (j *job) learn(rows []store.Run, holder string, wall time.Time, mono time.D
 		}
 		if fails++; fails == 1 {
 			// When a crash was noticed says nothing of when it was.
-			if last = row.FinishedAt; row.Outcome != store.OutcomeFailed {
+			last = row.FinishedAt
+			if row.Outcome != store.OutcomeFailed {
 				last = row.StartedAt
 			}
 		}

@@ -56,7 +56,8 @@ func (r *Runner) take(j *job, q Request, wall time.Time, lead *leadership) (*liv
 	l.task = &Task{ID: l.local, AskedBy: q.By, Args: q.Args, Secret: q.Secret, Confirm: q.Confirm, Started: wall,
 		progress: func(p Progress) { r.moved(l, p) }}
 	parent := r.base
-	if l.lead = lead; lead != nil {
+	l.lead = lead
+	if lead != nil {
 		parent = lead.ctx
 		lead.runs.Add(1)
 	}

@@ -77,7 +77,8 @@ func (r *Runner) Runs(ctx context.Context, job string, before int64, limit int) 
 		rows, err := rd.Runs(job, before, max(0, limit))
 		runs = make([]Run, len(rows))
 		for i, row := range rows {
-			if runs[i] = r.shown(row); row.Outcome == "" && err == nil {
+			runs[i] = r.shown(row)
+			if row.Outcome == "" && err == nil {
 				runs[i], err = r.withClaim(rd, row)
 			}
 		}
@@ -202,7 +203,8 @@ func (r *Runner) state(j *job, found rows, wall time.Time, mono time.Duration) S
 	if r.shared && j.EachReplica && r.armed {
 		s.Last, s.LastOK = j.last, j.lastOK
 	}
-	if s.Running = found.running; j.running != nil {
+	s.Running = found.running
+	if j.running != nil {
 		run := j.running.show()
 		s.Running = &run
 	}

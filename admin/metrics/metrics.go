@@ -191,12 +191,11 @@ func (c *codes) label(code string) string {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch {
-	case slices.Contains(c.seen, code):
-	case len(c.seen) < maxCodes:
+	if !slices.Contains(c.seen, code) {
+		if len(c.seen) >= maxCodes {
+			return server.OtherRoute
+		}
 		c.seen = append(c.seen, code)
-	default:
-		return server.OtherRoute
 	}
 	return code
 }
