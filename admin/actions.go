@@ -214,7 +214,7 @@ func (l *Local) hostResult(ctx context.Context, a HostAction, changed bool) (r H
 		return err
 	})
 	if err != nil && !a.DryRun {
-		l.o.Backups.Log.Warn("the action succeeded, but the host's details cannot be read", "host", a.Key.Fingerprint(), "err", err)
+		l.log.Warn("the action succeeded, but the host's details cannot be read", "host", a.Key.Fingerprint(), "err", err)
 		r.Enrolment, err = Enrolment{Host: hostOf(a.Key, nil)}, nil
 	}
 	return r, err

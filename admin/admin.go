@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
@@ -159,10 +160,10 @@ type LogEntry struct {
 // Kinds of error that callers can test for with [errors.Is], on a local or a remote
 // [Service]. Any other error is an unexpected failure.
 var (
-	ErrBadRequest = errors.New("bad request") // the arguments are invalid
-	ErrRefused    = errors.New("refused")     // a safety check or the caller's access forbids the call
-	ErrNotFound   = errors.New("not found")   // the host, item or other subject does not exist
-	ErrUnhealthy  = errors.New("unhealthy")   // a check ran and found a problem
+	ErrBadRequest = errkind.ErrBadRequest // the arguments are invalid
+	ErrRefused    = errkind.ErrRefused    // a safety check or the caller's access forbids the call
+	ErrNotFound   = errkind.ErrNotFound   // the host, item or other subject does not exist
+	ErrUnhealthy  = errkind.ErrUnhealthy  // a check ran and found a problem
 )
 
 // Kind returns the code that represents err in the admin API: BAD_REQUEST, REFUSED,

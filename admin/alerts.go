@@ -2,12 +2,15 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/alerting"
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -26,21 +29,61 @@ type Courier interface {
 	Knows(channel string) error
 }
 
-// alertsDue reports whether there is something to send, or to tell of.
-func (l *Local) alertsDue(r store.Reader, at time.Time) (bool, error) {
-	if due, err := l.o.Courier.Due(r, at); due || err != nil {
-		return due, err
-	}
-	_, _, changed, err := l.watch(r, at)
-	return changed, err
-}
+// Kinds of alert that are written here.
+const (
+	alertBackupFailed  = "backup-failed"
+	alertBackupOverdue = "backup-overdue"
+	alertDrillFailed   = "drill-failed"
+	alertDrillOverdue  = "drill-overdue"
+	alertSweepStopped  = "sweep-stopped"
+	alertDiskLow       = "disk-low"
+	alertStoreFull     = "store-full"
+	alertMaintenance   = "maintenance"
+	alertCertificate   = "certificate"
+	alertQueueFull     = "queue-full"
+	alertStoreDamaged  = "store-damaged"
+	alertItemDamaged   = "item-damaged"
+	alertOtherKey      = "key-mismatch"
+	alertEpoch         = "epoch-rotated"
+	alertDenyList      = "deny-list"
+	alertQuarantine    = "quarantine-growing"
+	alertCrashed       = "crashed"
+	alertPending       = "enrolment-pending"
+	alertSummary       = "summary"
+)
 
-// alerts writes what a look finds new, then sends.
-func (l *Local) alerts(ctx context.Context, _ *jobs.Task) (string, error) {
-	now := l.now()
-	found := l.remember(ctx, func(r store.Reader) ([]store.Alert, alarm, bool, error) { return l.watch(r, now) })
-	detail, err := l.o.Courier.Pass(ctx)
-	return detail, errors.Join(found, err)
+// Alarm is a [relay.Observer] that stores an alert when the epoch is rotated, an item
+// is found damaged or a deny list is applied.
+type Alarm struct{}
+
+var _ relay.Observer = Alarm{}
+
+// Observe implements [relay.Observer].
+func (Alarm) Observe(tx store.Tx, e relay.Effect) error {
+	switch e.Kind {
+	case relay.EpochRotated:
+		if e.Actor != relay.ActorStart { // that can't tell a copy from a relay that was off for a while
+			if err := delivery.Copied(tx, e.At); err != nil {
+				return err
+			}
+		}
+		why := ""
+		if e.Reason != "" {
+			why = ": " + e.Reason
+		}
+		return tx.AddAlert(store.Alert{At: e.At, Kind: alertEpoch,
+			Text: fmt.Sprintf("the store has a new epoch, %s, set by %s%s; hosts will resend unconfirmed mail", e.Epoch, e.Actor, why)})
+	case relay.Damaged:
+		return tx.AddAlert(damagedItemAlert(e))
+	case relay.DenyListed:
+		how := "pushed"
+		if e.Actor == relay.SourceIssuerList {
+			how = "pulled"
+		}
+		return tx.AddAlert(store.Alert{At: e.At, Kind: alertDenyList, Subject: e.Actor,
+			Text: fmt.Sprintf("the accounts issuer's deny list was applied (%s): %d entries are new; see: agentmbx relay admin deny", how, e.Count)})
+	}
+	return nil
 }
 
 // servingState is the name of the row that stands while a relay serves the store.
@@ -56,17 +99,16 @@ type serving struct {
 // not stop cleanly. In a shared store it registers this replica until Stopped or Close, and
 // the leader raises that alert.
 func (l *Local) Started(ctx context.Context) error {
-	l.serves.Store(true) // a request may arrive before RunJobs begins
-	l.recordEncryption(ctx)
-	if l.shared {
-		return l.register(ctx)
+	l.serving.Store(true) // a request may arrive before RunJobs begins
+	l.backups.RecordEncryption(ctx)
+	if l.store.Shared != nil {
+		if l.o.Offsite == nil && l.o.BackupSchedule != "" {
+			l.log.Warn("each backup stays in the folder of the replica that takes it; set MBX_BACKUP_URL to keep backups in a bucket")
+		}
+		return l.replicas.elector.Join(ctx)
 	}
-	now := l.now()
-	mark, err := json.Marshal(serving{Since: now, Version: l.o.Version})
-	if err != nil {
-		return err
-	}
-	return l.o.Store.Update(ctx, func(tx store.Tx) error {
+	now := l.storeTime()
+	return l.store.Update(ctx, func(tx store.Tx) error {
 		text, err := crashText(tx)
 		if err != nil {
 			return err
@@ -76,43 +118,36 @@ func (l *Local) Started(ctx context.Context) error {
 				return err
 			}
 		}
-		return tx.SetState(servingState, mark)
+		return storeio.SetStateJSON(tx, servingState, serving{Since: now, Version: l.o.Version})
 	})
 }
 
 // Stopped records a clean shutdown and the rejections and stats since the last heartbeat.
 func (l *Local) Stopped(ctx context.Context) error {
-	if l.shared { // last, since the store may be replaced once it has no replicas
-		return errors.Join(l.o.Relay.Beat(ctx), l.o.Relay.RecordStats(ctx), l.unregister(ctx))
+	if l.store.Shared != nil { // last, since the store may be replaced once it has no replicas
+		return errors.Join(l.o.Relay.Beat(ctx), l.o.Relay.RecordStats(ctx), l.replicas.elector.Leave(ctx))
 	}
-	err := l.o.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(servingState, nil) })
+	err := l.store.Update(ctx, func(tx store.Tx) error { return tx.SetState(servingState, nil) })
 	return errors.Join(err, l.o.Relay.Beat(ctx), l.o.Relay.RecordStats(ctx))
 }
 
 // TellOtherKey stores an alert that a start was refused because of a wrong key. It is sent
 // when a relay next serves the store.
 func TellOtherKey(ctx context.Context, st jobs.Store, given, own wire.PublicKey, now time.Time) error {
-	now = now.UTC().Truncate(time.Millisecond)
+	now = storeio.Time(now)
 	return st.Update(ctx, func(tx store.Tx) error {
-		return report(tx, now, trouble{kind: alertOtherKey, subject: given.Fingerprint(),
-			text: fmt.Sprintf("a start at %s was refused: it used the relay key %s, but the store belongs to %s; the relay is now running with the correct key",
-				wire.FormatTime(now), given.Fingerprint(), own.Fingerprint())})
+		return alerting.RaiseIn(tx, now, alerting.Known(alerting.Condition{Kind: alertOtherKey, Subject: given.Fingerprint(),
+			Text: fmt.Sprintf("a start at %s was refused: it used the relay key %s, but the store belongs to %s; the relay is now running with the correct key",
+				wire.FormatTime(now), given.Fingerprint(), own.Fingerprint())}))
 	})
 }
 
 // crashText says of the relay before this one that it did not end as it should, "" when
 // it did.
 func crashText(r store.Reader) (string, error) {
-	b, err := r.State(servingState)
-	if errors.Is(err, store.ErrNotFound) {
-		return "", nil
-	}
-	if err != nil {
+	was, err := storeio.StateJSON[*serving](r, servingState)
+	if was == nil {
 		return "", err
-	}
-	var was serving
-	if json.Unmarshal(b, &was) != nil {
-		return "", nil
 	}
 	// A backup is taken while a relay serves: in a restored store the row says nothing.
 	if last, err := r.Log("restore", 0, 1); err != nil || len(last) > 0 && last[0].At.After(was.Since) {
@@ -126,4 +161,11 @@ func crashText(r store.Reader) (string, error) {
 		return "", err
 	}
 	return text + "; the relay is running again; check its log for the cause", nil
+}
+
+// damagedItemAlert reports an item that was quarantined as damaged.
+func damagedItemAlert(e relay.Effect) store.Alert {
+	return store.Alert{At: e.At, Kind: alertItemDamaged, Text: fmt.Sprintf(
+		"item %d for host %s is damaged on disk and was quarantined; check the disk, and see agentmbx relay admin quarantine",
+		e.Seq, e.Host.Fingerprint())}
 }

@@ -54,8 +54,6 @@ type ApprovalResult struct {
 	DryRun bool             `json:"dry_run,omitempty"`
 }
 
-const alertPending = "enrolment-pending"
-
 // JoinRequests implements ApprovalReader.
 func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay.JoinRequest], err error) {
 	if f.State == "" {
@@ -76,7 +74,7 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 		after = &relay.JoinRequest{Key: at.Key, Since: time.UnixMilli(at.At)}
 	}
 	p, text := newPager[relay.JoinRequest](ctx, f.Paging), newNeedle(f.Text)
-	err = l.o.Store.View(ctx, func(v store.Reader) error {
+	err = l.store.View(ctx, func(v store.Reader) error {
 		return fill(p, after, rows[relay.JoinRequest, relay.JoinRequest]{
 			read: func(after *relay.JoinRequest, each func(relay.JoinRequest) bool) error {
 				if f.State == relay.StatePending {
@@ -131,7 +129,7 @@ func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction,
 		return ApprovalResult{}, fmt.Errorf("%w: specify 1 to %d hosts, not %d", ErrBadRequest, relay.MaxItems, len(a.Hosts))
 	}
 	var keys []wire.PublicKey
-	err := l.o.Store.View(ctx, func(v store.Reader) error {
+	err := l.store.View(ctx, func(v store.Reader) error {
 		pending, err := l.o.Relay.Pending(v)
 		if err != nil {
 			return err
@@ -224,14 +222,4 @@ func (f *applicantFinder) decidedKeys(fp string) (keys []wire.PublicKey, err err
 		})
 	}
 	return f.decided[fp], err
-}
-
-// pendingTrouble lasts while any host waits, so strangers can cause one alert a day.
-func (l *Local) pendingTrouble(v store.Reader) (trouble, error) {
-	t := trouble{kind: alertPending}
-	waiting, err := l.o.Relay.AnyPending(v)
-	if waiting {
-		t.text = "a host is waiting for approval: " + seePending
-	}
-	return t, err
 }

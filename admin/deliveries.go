@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -63,7 +64,7 @@ func listed(d store.Delivery) Delivery {
 // Delivery implements [Service].
 func (l *Local) Delivery(ctx context.Context, id string) (Delivery, error) {
 	var d store.Delivery
-	err := l.o.Store.View(ctx, func(r store.Reader) (err error) { d, err = r.Delivery(id); return err })
+	err := l.store.View(ctx, func(r store.Reader) (err error) { d, err = r.Delivery(id); return err })
 	if errors.Is(err, store.ErrNotFound) {
 		return Delivery{}, noDelivery(id)
 	}
@@ -107,9 +108,9 @@ type deliveryLine struct {
 
 // settle does something about a delivery, in one transaction with its line in the log.
 func (l *Local) settle(ctx context.Context, op string, a Action, dry bool, do func(tx store.Tx, now time.Time, line *deliveryLine) (store.Delivery, error)) (DeliveryResult, error) {
-	now := l.now()
+	now := l.storeTime()
 	var d store.Delivery
-	err := l.o.Store.Update(ctx, func(tx store.Tx) (err error) {
+	err := l.store.Update(ctx, func(tx store.Tx) (err error) {
 		line := deliveryLine{V: 1, Type: "relay-" + op, At: wire.FormatTime(now), Actor: a.Actor, Reason: a.Reason}
 		if d, err = do(tx, now, &line); err != nil {
 			return err
@@ -163,7 +164,7 @@ func (l *Local) TestChannel(ctx context.Context, a ChannelAction) (DeliveryResul
 		return DeliveryResult{}, fmt.Errorf("test a channel: %w", relay.ErrDetached)
 	}
 	return l.settle(ctx, "test-channel", a.Action, a.DryRun, func(tx store.Tx, _ time.Time, _ *deliveryLine) (store.Delivery, error) {
-		return l.o.Courier.AddTest(tx, a.Channel, a.Actor)
+		return l.o.Courier.AddTest(capability.BackendTx(tx), a.Channel, a.Actor)
 	})
 }
 

@@ -4,11 +4,9 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -62,22 +60,9 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 	if err != nil {
 		return err
 	}
-	if err := l.log(ctx, "backup-download", downloadLine{1, "relay-backup-download", wire.FormatTime(l.now()), a.Action, e.Path}); err != nil {
+	if err := l.appendLog(ctx, "backup-download", downloadLine{1, "relay-backup-download", wire.FormatTime(l.storeTime()), a.Action, e.Path}); err != nil {
 		// A full or damaged store is a reason to download a backup.
-		l.o.Backups.Log.Error("cannot record the download in the relay log; downloading anyway", "actor", a.Actor, "file", e.Path, "err", err)
+		l.log.Error("cannot record the download in the relay log; downloading anyway", "actor", a.Actor, "file", e.Path, "err", err)
 	}
-	if offsite.IsURL(e.Path) {
-		b, err := l.findOffsite(ctx, e.Path)
-		if err != nil {
-			return err
-		}
-		return l.o.Offsite.Folder.Download(ctx, b, w, nil)
-	}
-	file, err := os.Open(e.Path)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	_, err = io.Copy(w, file)
-	return err
+	return l.backups.Download(ctx, e.Path, w)
 }

@@ -32,35 +32,6 @@ func (l *Local) project(ctx context.Context, _ *jobs.Task) (string, error) {
 	return l.o.Projector.Pass(ctx)
 }
 
-// happened writes what a line of the relay log is about as an event, in the transaction
-// of that line. Of most of them the relay itself writes one.
-func (l *Local) happened(tx store.Tx, at time.Time, line any) error {
-	if !l.o.Evidence {
-		return nil
-	}
-	var kind string
-	var facts map[string]any
-	switch r := line.(type) {
-	case backupLine:
-		kind = evidence.RelayBackup
-		facts = map[string]any{"sha256": r.SHA256, "bytes": r.Bytes, "items": r.Items, "enrolments": r.Enrolments, "epoch": r.Epoch, "encrypted": r.Encrypted, "asked_by": r.AskedBy}
-	case drillLine:
-		kind = evidence.RelayDrill
-		facts = map[string]any{"passed": r.Passed, "checks": len(r.Checks), "source": r.Source, "asked_by": r.AskedBy}
-	default:
-		return nil
-	}
-	in, err := tx.Info()
-	if err != nil {
-		return err
-	}
-	e, err := embedded.About(in.RelayKey, kind, at.Truncate(time.Millisecond), facts)
-	if err != nil {
-		return err
-	}
-	return tx.AddEvidence(e)
-}
-
 const listEvidence = "evidence-poison"
 
 // Evidence implements [Service].
@@ -151,9 +122,9 @@ func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (Evidence
 	if a.As != EvidenceRequeue && a.As != EvidenceDiscard {
 		return EvidenceResult{}, fmt.Errorf("%w: \"as\" must be %s or %s", ErrBadRequest, EvidenceRequeue, EvidenceDiscard)
 	}
-	now := l.now()
+	now := l.storeTime()
 	var was store.Evidence
-	err := l.o.Store.Update(ctx, func(tx store.Tx) (err error) {
+	err := l.store.Update(ctx, func(tx store.Tx) (err error) {
 		if a.As == EvidenceRequeue {
 			was, err = embedded.Requeue(tx, a.ID, now)
 		} else {

@@ -48,7 +48,7 @@ func (l *Local) RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildRe
 	if !l.o.Evidence {
 		return RebuildResult{}, fmt.Errorf("%w: evidence is off: start the relay with MBX_EVIDENCE=on first", ErrRefused)
 	}
-	now := l.now()
+	now := l.storeTime()
 	n, err := embedded.Rebuild(ctx, l.o.Store, now, a.DryRun, func(tx store.Tx, replayed int64) error {
 		line, err := json.Marshal(rebuildLine{1, "relay-rebuild-evidence", wire.FormatTime(now), a.Actor, a.Reason, replayed})
 		if err == nil && l.o.Projector != nil { // also without events: a pass starts to watch the file again

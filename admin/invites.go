@@ -50,7 +50,7 @@ func (l *Local) Invites(ctx context.Context, paging Paging) (page Page[relay.Inv
 		after = &relay.Invite{ID: at.Name, CreatedAt: time.UnixMilli(at.At)}
 	}
 	var list []relay.Invite
-	if err := l.o.Store.View(ctx, func(v store.Reader) (err error) { list, err = l.o.Relay.Invites(v); return err }); err != nil {
+	if err := l.store.View(ctx, func(v store.Reader) (err error) { list, err = l.o.Relay.Invites(v); return err }); err != nil {
 		return page, err
 	}
 	newestFirst := func(a, b relay.Invite) int { return cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(a.ID, b.ID)) }

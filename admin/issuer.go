@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/leader"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -31,20 +33,26 @@ type Issuer interface {
 // reported as a problem.
 const denyAge = 10 * time.Minute
 
-// appliedList is the last deny list that this process applied to a shared store, which the
-// Issuer does not return again. Only the deny job uses it.
-type appliedList struct{ token, epoch string }
-
-// refreshKeys fetches the keys of the accounts issuer.
-func (l *Local) refreshKeys(ctx context.Context, _ *jobs.Task) (string, error) {
-	return l.o.Issuer.Refresh(ctx)
+// issuerSync fetches the keys and the deny list of the accounts issuer, and reports on them.
+type issuerSync struct {
+	o       Options
+	store   *capability.Store
+	started time.Time
+	// The last deny list that this process applied to a shared store, which the Issuer does
+	// not return again. Only the deny job uses them.
+	appliedToken, appliedEpoch string
 }
 
-// deny pulls the issuer's deny list, where there is one to pull, and removes denials
+// refreshKeys fetches the keys of the accounts issuer.
+func (i *issuerSync) refreshKeys(ctx context.Context, _ *jobs.Task) (string, error) {
+	return i.o.Issuer.Refresh(ctx)
+}
+
+// updateDenials pulls the issuer's deny list, where there is one to pull, and removes denials
 // that are over. A list that can't be had keeps nobody from the second.
-func (l *Local) deny(ctx context.Context, _ *jobs.Task) (string, error) {
-	detail, failed := l.pullDenials(ctx)
-	pruned, err := l.o.Relay.PruneDenials(ctx)
+func (i *issuerSync) updateDenials(ctx context.Context, _ *jobs.Task) (string, error) {
+	detail, failed := i.pullDenials(ctx)
+	pruned, err := i.o.Relay.PruneDenials(ctx)
 	if err = errors.Join(failed, err); err != nil {
 		return "", err
 	}
@@ -54,28 +62,28 @@ func (l *Local) deny(ctx context.Context, _ *jobs.Task) (string, error) {
 	return detail, nil
 }
 
-func (l *Local) pullDenials(ctx context.Context) (string, error) {
-	if l.o.Issuer == nil {
+func (i *issuerSync) pullDenials(ctx context.Context) (string, error) {
+	if i.o.Issuer == nil {
 		return "", nil
 	}
-	epoch, err := l.sharedEpoch(ctx)
+	epoch, err := leader.Epoch(ctx, i.store)
 	if err != nil {
 		return "", err
 	}
-	token, err := l.o.Issuer.FetchDenials(ctx)
-	if token == "" && epoch != l.denials.epoch { // the store may have lost it
-		token = l.denials.token
+	token, err := i.o.Issuer.FetchDenials(ctx)
+	if token == "" && epoch != i.appliedEpoch { // the store may have lost it
+		token = i.appliedToken
 	}
 	if err != nil || token == "" {
 		return "", err
 	}
-	r, err := l.o.Relay.Deny(ctx, relay.SourceIssuerList, token)
+	r, err := i.o.Relay.Deny(ctx, relay.SourceIssuerList, token)
 	if err != nil {
 		return "", fmt.Errorf("apply the deny list: %w", err)
 	}
-	l.o.Issuer.Taken(token)
-	if l.shared {
-		l.denials = appliedList{token, epoch}
+	i.o.Issuer.Taken(token)
+	if i.store.Shared != nil {
+		i.appliedToken, i.appliedEpoch = token, epoch
 	}
 	if r.Known {
 		return "deny list unchanged", nil
@@ -83,26 +91,26 @@ func (l *Local) pullDenials(ctx context.Context) (string, error) {
 	return fmt.Sprintf("deny list applied: %d added", r.Added), nil
 }
 
-// issuerState is how the issuer's keys stand, nil without an issuer.
-func (l *Local) issuerState() *relay.IssuerState {
-	if l.o.Issuer == nil {
+// keyState is how the issuer's keys stand, nil without an issuer.
+func (i *issuerSync) keyState() *relay.IssuerState {
+	if i.o.Issuer == nil {
 		return nil
 	}
-	st := l.o.Issuer.State()
+	st := i.o.Issuer.State()
 	if st.Keys == nil {
 		st.Keys = []string{}
 	}
 	return &st
 }
 
-// issuerProblems says what is wrong with the accounts issuer: whole for the
+// listProblems says what is wrong with the accounts issuer: whole for the
 // operator, short for anyone.
-func (l *Local) issuerProblems(s Status) (whole, short []string) {
+func (i *issuerSync) listProblems(s Status) (whole, short []string) {
 	st := s.Issuer
 	if st == nil {
 		return nil, nil
 	}
-	now := l.o.Now()
+	now := i.o.Now()
 	bad := ""
 	if st.Trouble != "" {
 		bad = "the last fetch failed: " + st.Trouble
@@ -125,7 +133,7 @@ func (l *Local) issuerProblems(s Status) (whole, short []string) {
 		whole = append(whole, fmt.Sprintf("cannot fetch the keys of the accounts issuer since %s: %s", wire.FormatTime(st.TroubleAt), st.Trouble))
 		short = append(short, "the last fetch of the accounts issuer's keys failed")
 	}
-	if age, why := l.denyListAge(s); age > denyAge {
+	if age, why := i.denyListAge(s); age > denyAge {
 		text := fmt.Sprintf("the deny list has not been fetched for %s", age.Round(time.Minute))
 		if why != "" {
 			text += ": " + why
@@ -137,17 +145,17 @@ func (l *Local) issuerProblems(s Status) (whole, short []string) {
 
 // denyListAge is how long ago the deny list was looked at with success, counted from
 // the start of this process at the earliest, and why the last look failed.
-func (l *Local) denyListAge(s Status) (age time.Duration, why string) {
+func (i *issuerSync) denyListAge(s Status) (age time.Duration, why string) {
 	j := s.Job(JobDeny)
 	if j == nil {
 		return 0, ""
 	}
-	since := l.started
+	since := i.started
 	if j.LastOK != nil && j.LastOK.StartedAt.After(since) {
 		since = j.LastOK.StartedAt
 	}
 	if j.Last != nil && (j.LastOK == nil || j.Last.ID != j.LastOK.ID) {
 		why = j.Last.Detail
 	}
-	return l.o.Now().Sub(since), why
+	return i.o.Now().Sub(since), why
 }

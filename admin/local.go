@@ -1,18 +1,23 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"log/slog"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"filippo.io/age"
 
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -81,55 +86,105 @@ type Options struct {
 	// EnrolmentProblem describes what is wrong with who may enrol, or returns "". Public
 	// health checks never show it. It is nil unless this process serves the relay.
 	EnrolmentProblem func() string
-	Now              func() time.Time // nil means time.Now
-	Since            func() time.Duration
+	// Log receives the log of the admin service and its jobs. Nil means Backups.Log.
+	Log   *slog.Logger
+	Now   func() time.Time // nil means time.Now
+	Since func() time.Duration
 }
 
-// Local implements [Service] in the process that has the store open.
+// Local implements [Service] in the process that has the store open. It validates
+// requests and hands them to the relay or to one of its components.
 type Local struct {
-	o       Options
-	id      string // identifies this process
-	shared  bool   // the store is a store.Shared
-	member  membership
-	started time.Time
-	jobs    *jobs.Runner
-	policy  atomic.Pointer[backupPolicy]
-	serves  atomic.Bool   // a relay has this desk, and not a command beside a stopped one
-	folder  chan struct{} // holds a token while somebody adds to the folder of the backups or takes from it
-	monitor folderMonitor
-	offsite offsiteState
-	denials appliedList
-	config  atomic.Pointer[[]byte] // after a reload, it replaces Backups.Config
+	o        Options
+	log      *slog.Logger
+	store    *capability.Store // o.Store, for transactions
+	started  time.Time
+	serving  atomic.Bool // false in a command that has opened a stopped relay's store
+	jobs     *jobs.Runner
+	backups  *backupjobs.Manager
+	replicas *replicaSet
+	alerts   *alertChecker
+	issuer   *issuerSync
 }
+
+// NewLocal returns a [Local] for a store that this process has open. Scheduled jobs do
+// not run until [Local.RunJobs] is called.
+func NewLocal(o Options) (l *Local, err error) {
+	o.setDefaults()
+	l = &Local{o: o, log: o.Log, store: capability.Open(o.Store), started: o.Now()}
+	l.replicas = newReplicaSet(o, l.store, l.started)
+	bucket := cmp.Or(o.Offsite, &Offsite{})
+	l.backups = backupjobs.New(backupjobs.Options{
+		Relay: o.Relay, Key: o.Key, IdentityFile: o.IdentityFile, Identities: o.Identities, AllowUnencrypted: o.AllowUnencrypted,
+		Evidence: o.Evidence, FolderTimeout: o.FolderTimeout, BackupSchedule: o.BackupSchedule, DrillSchedule: o.DrillSchedule,
+		Version: o.Version, Log: o.Log, Now: o.Now, Store: l.store, Source: o.Store, Folder: o.Backups,
+		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity,
+		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving,
+		BackupState: func(ctx context.Context) (*jobs.State, error) {
+			states, err := l.jobs.States(ctx)
+			return Status{Jobs: states}.Job(JobBackup), err
+		},
+	})
+	l.alerts = &alertChecker{o: o, store: l.store, policy: l.backups.Policy}
+	l.issuer = &issuerSync{o: o, store: l.store, started: l.started}
+	l.jobs, err = jobs.New(jobs.Options{
+		Store: o.Store, Code: Kind, Asked: logAsked, Recorded: l.alerts.alertOnFailedRun, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
+		Jumped: func(ctx context.Context, by time.Duration) {
+			// SuspectClock logs its own failure, and the next jump or start detects the gap again.
+			_ = o.Relay.SuspectClock(ctx, fmt.Sprintf("the clock jumped by %s while the relay was running", by.Round(time.Second)))
+		},
+		Jobs: l.work(),
+	})
+	return l, err
+}
+
+func (o *Options) setDefaults() {
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	if o.ReplicaName == "" {
+		o.ReplicaName, _ = os.Hostname() // the ID identifies a replica without a name
+	}
+	o.Log = cmp.Or(o.Log, o.Backups.Log, slog.New(slog.DiscardHandler))
+	o.FolderTimeout = cmp.Or(o.FolderTimeout, time.Second)
+	o.LeaseTime = cmp.Or(o.LeaseTime, jobs.DefaultLeaseTime)
+}
+
+func (l *Local) storeTime() time.Time { return storeio.Time(l.o.Now()) }
 
 var _ Service = (*Local)(nil)
 
 // RunJobs runs the scheduled jobs and the other background work until ctx is done. In a
 // shared store, most of it runs only while this replica is the leader.
 func (l *Local) RunJobs(ctx context.Context) error {
-	l.serves.Store(true)
+	l.serving.Store(true)
 	ctx, stop := context.WithCancel(ctx)
-	var guard sync.WaitGroup
-	guard.Go(func() { l.startWatching(ctx) })
-	if l.shared {
-		guard.Go(func() { l.runReplica(ctx) })
-		guard.Go(func() { l.keepWatching(ctx) })
-	} else {
-		guard.Go(func() { l.guardSpace(ctx) })
-		if l.o.Offsite != nil {
-			guard.Go(func() { l.runOffsite(ctx) })
-		}
+	var group sync.WaitGroup
+	group.Go(func() { l.backups.Run(ctx) })
+	if elector := l.replicas.elector; elector != nil {
+		group.Go(func() { elector.Run(ctx, l.runAsLeader) })
 	}
-	defer guard.Wait()
+	defer group.Wait()
 	defer stop()
 	return l.jobs.Run(ctx)
+}
+
+// runAsLeader does the work that only one replica may do, until ctx ends.
+func (l *Local) runAsLeader(ctx context.Context) {
+	var group sync.WaitGroup
+	l.backups.BeginTerm()
+	group.Go(func() { l.backups.SyncBucket(ctx) })
+	l.jobs.Lead(ctx, l.replicas.elector.Steady)
+	group.Wait()
 }
 
 // Close stops any unfinished runs.
 func (l *Local) Close() error {
 	err := l.jobs.Close()
-	l.stopRenewing()
-	l.awaitBegin(context.Background(), l.o.FolderTimeout)
+	if l.replicas.elector != nil {
+		l.replicas.elector.Stop()
+	}
+	l.backups.Close()
 	return err
 }
 
@@ -151,11 +206,6 @@ func (l *Local) RotateEpoch(ctx context.Context, a Action) (string, error) {
 // Jobs implements [Service].
 func (l *Local) Jobs(ctx context.Context) ([]jobs.State, error) { return l.jobs.States(ctx) }
 
-func (l *Local) backupJob(ctx context.Context) (*jobs.State, error) {
-	states, err := l.jobs.States(ctx)
-	return Status{Jobs: states}.Job(JobBackup), err
-}
-
 // Runs implements [Service].
 func (l *Local) Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error) {
 	if err := checkLimit(f.Limit); err != nil {
@@ -173,9 +223,9 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 		return jobs.Run{}, fmt.Errorf("%w: the actor name %q is reserved", ErrBadRequest, q.By)
 	}
 	// A run would make a refused request count as a failed backup.
-	var a BackupArgs
+	var a backupjobs.BackupArgs
 	if q.Job == JobBackup && json.Unmarshal(q.Args, &a) == nil {
-		if err := l.checkBackupArgs(a); err != nil {
+		if err := l.backups.CheckArgs(a); err != nil {
 			return jobs.Run{}, err
 		}
 	}
@@ -184,90 +234,6 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 
 // Run implements [Service].
 func (l *Local) Run(ctx context.Context, id int64) (jobs.Run, error) { return l.jobs.Find(ctx, id) }
-
-// Backups implements [Service]. It lists no other replica's folder. If a bucket is
-// configured, a location that cannot be listed appears as an entry with a Problem and no
-// manifest.
-func (l *Local) Backups(ctx context.Context) ([]backup.Entry, error) {
-	v := l.viewFolder(ctx, listTimeouts*l.o.FolderTimeout)
-	switch {
-	case v.err != nil && l.o.Offsite == nil:
-		return nil, v.err
-	case v.err != nil:
-		v.list = []backup.Entry{{Path: l.o.Backups.Dir, Ours: true, Problem: v.err.Error()}}
-	case l.o.Offsite == nil:
-		return v.list, nil
-	}
-	return append(v.list, l.offsiteEntries(ctx)...), nil
-}
-
-// PruneBackups implements [Service].
-func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
-	done, err := l.pruneFolder(ctx, dryRun, a)
-	if err != nil || l.o.Offsite == nil {
-		return done, err
-	}
-	more, err := l.pruneOffsite(ctx, dryRun, a)
-	return append(done, more...), err
-}
-
-func (l *Local) pruneFolder(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
-	if err := a.check(); err != nil && !dryRun {
-		return nil, err
-	}
-	if err := l.folderReady(ctx); err != nil {
-		return nil, err
-	}
-	return abandonable(ctx, l, true, func(ctx context.Context) ([]backup.Decision, error) {
-		if dryRun {
-			return l.backupFolder().Plan(ctx)
-		}
-		if !l.tryEnter() {
-			return nil, fmt.Errorf("%w: a backup or a drill is running: try again when it has finished", ErrRefused)
-		}
-		defer l.leave()
-		done, err := l.backupFolder().Prune(ctx)
-		return done, errors.Join(err, l.logPrune(ctx, done, a))
-	})
-}
-
-// enter waits for the folder of the backups, which may lie on a device that hangs.
-func (l *Local) enter(ctx context.Context) error {
-	select {
-	case l.folder <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("wait for another backup or drill: %w", ctx.Err())
-	}
-}
-
-func (l *Local) tryEnter() bool {
-	select {
-	case l.folder <- struct{}{}:
-		return true
-	default:
-		return false
-	}
-}
-
-func (l *Local) leave() { <-l.folder }
-
-// logPrune writes to the log what a prune removed; one that removed nothing is
-// no news.
-func (l *Local) logPrune(ctx context.Context, done []backup.Decision, a Action) error {
-	removed := []string{}
-	for _, d := range done {
-		if d.Remove {
-			removed = append(removed, d.Path)
-		}
-	}
-	if len(removed) == 0 {
-		return nil
-	}
-	return l.log(ctx, "backup-prune", map[string]any{
-		"v": 1, "type": "relay-backup-prune", "actor": a.Actor, "reason": a.Reason, "removed": removed, "kept": len(done) - len(removed),
-	})
-}
 
 // askedLine is what the relay log says of a run that a person asked for.
 type askedLine struct {
@@ -290,17 +256,8 @@ func logAsked(tx store.Tx, r jobs.Run, q jobs.Request) error {
 	return tx.AppendLog(r.StartedAt.UTC(), "run-job", b)
 }
 
-// log writes a receipt to the relay log.
-func (l *Local) log(ctx context.Context, op string, receipt any) error {
-	b, err := json.Marshal(receipt)
-	if err != nil {
-		return err
-	}
-	// What was done was done, whoever has stopped to wait for it.
-	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-	defer stop()
+// appendLog writes an entry to the relay log for something that has already happened.
+func (l *Local) appendLog(ctx context.Context, op string, entry any) error {
 	at := l.o.Now().UTC()
-	return l.o.Store.Update(ctx, func(tx store.Tx) error {
-		return errors.Join(tx.AppendLog(at, op, b), l.happened(tx, at, receipt))
-	})
+	return storeio.Record(ctx, l.store, func(tx store.Tx) error { return storeio.AppendLog(tx, at, op, entry) })
 }

@@ -23,7 +23,7 @@ func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
 	}
 	entries := []LogEntry{}
 	text := []byte(strings.ToLower(f.Text))
-	err := l.o.Store.View(ctx, func(r store.Reader) error {
+	err := l.store.View(ctx, func(r store.Reader) error {
 		size := 0
 		for looked := 0; looked < MaxLook; {
 			n := min(logAhead, MaxLook-looked)

@@ -22,7 +22,7 @@ type look struct {
 
 // look runs fn over one snapshot. It is short: nothing but the store is waited for.
 func (l *Local) look(ctx context.Context, fn func(v *look) error) error {
-	return l.o.Store.View(ctx, func(r store.Reader) error {
+	return l.store.View(ctx, func(r store.Reader) error {
 		return fn(&look{Reader: r, relay: l.o.Relay, now: l.o.Now().UTC(), hosted: l.o.Hosted, hosts: map[wire.PublicKey]*store.Enrolment{}})
 	})
 }

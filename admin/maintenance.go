@@ -2,10 +2,8 @@ package admin
 
 import (
 	"context"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // MaintenanceSetter is implemented by a Service that has a maintenance mode.
@@ -43,14 +41,4 @@ func (l *Local) SetMaintenance(ctx context.Context, a MaintenanceAction) (Mainte
 		return MaintenanceResult{}, actionError(err)
 	}
 	return MaintenanceResult{m, changed, a.DryRun}, nil
-}
-
-// maintenanceTrouble reports maintenance mode that may have been left on by mistake.
-func maintenanceTrouble(v store.Reader, now time.Time) (trouble, error) {
-	t := trouble{kind: alertMaintenance}
-	m, err := relay.ReadMaintenance(v)
-	if m != nil && now.Sub(m.Since) >= time.Hour {
-		t.text = "maintenance mode has refused new mail for over an hour; to end it, run: agentmbx relay admin maintenance off"
-	}
-	return t, err
 }

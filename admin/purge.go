@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
@@ -58,7 +59,7 @@ func (l *Local) PurgeAccount(ctx context.Context, a AccountAction) (r AccountRes
 		}
 	}
 	if a.DryRun && (r.Changed || r.Account.Progress != nil) {
-		r.Account.Remains = l.remains(ctx, l.now())
+		r.Account.Remains = l.remains(ctx, l.storeTime())
 		return r, nil
 	}
 	if !a.DryRun {
@@ -94,7 +95,7 @@ func (l *Local) startPurge(ctx context.Context, a AccountAction, r *AccountResul
 
 // planPurge returns ErrNotFound if the store has nothing of the account.
 func (l *Local) planPurge(ctx context.Context, a Account) (plan relay.PurgeCounts, err error) {
-	err = l.o.Store.View(ctx, func(v store.Reader) (err error) { plan, err = relay.PlanPurge(v, a.Name); return err })
+	err = l.store.View(ctx, func(v store.Reader) (err error) { plan, err = relay.PlanPurge(v, a.Name); return err })
 	if err == nil && plan.Keys == 0 && !a.known() {
 		err = fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", ErrNotFound, a.Name)
 	}
@@ -123,7 +124,7 @@ func (l *Local) purge(ctx context.Context, t *jobs.Task) (string, error) {
 	for purged := 0; ; {
 		var account string
 		var progress *relay.PurgeProgress
-		if err := l.o.Store.View(ctx, func(v store.Reader) (err error) {
+		if err := l.store.View(ctx, func(v store.Reader) (err error) {
 			var due bool
 			if account, due, err = relay.NextPurge(v); due {
 				progress, err = relay.ReadPurgeProgress(v, account)
@@ -157,46 +158,26 @@ func (l *Local) remains(ctx context.Context, finished time.Time) *Remains {
 	if l.o.Evidence {
 		r.Other = append(r.Other, "evidence about other hosts that names a sender, and delivered events for 7 days")
 	}
-	local := l.viewFolder(ctx, listTimeouts*l.o.FolderTimeout)
-	l.addRemaining(r, local.list, local.err, finished)
-	copies, err := l.o.Backups.UpgradeCopies()
-	l.addRemaining(r, copies, err, finished)
-	if l.o.Offsite != nil {
-		list, err := l.bucketBackups(ctx)
-		l.addRemaining(r, list, err, finished)
-	}
+	l.backups.EachLocation(ctx, func(list []backup.Entry, err error) {
+		if err != nil {
+			r.Unlisted = append(r.Unlisted, err.Error())
+		} else {
+			r.addBackups(list, finished, l.backups.Policy(), l.storeTime())
+		}
+	})
 	return r
 }
 
-// bucketBackups lists the bucket. Only the backups of this store are Ours, since
-// retention never removes those of an earlier one.
-func (l *Local) bucketBackups(ctx context.Context) (entries []backup.Entry, err error) {
-	ctx, cancel := context.WithTimeout(ctx, listingTimeout)
-	defer cancel()
-	created, err := l.storeCreated(ctx)
-	if err != nil {
-		return nil, err
-	}
-	list, err := l.listOffsite(ctx, listingAge)
-	for _, b := range list {
-		b.Ours = b.Ours && b.StoreCreated.Equal(created)
-		entries = append(entries, b.Entry)
-	}
-	return entries, err
-}
-
-// addRemaining adds the listing of one location, which is ordered newest first.
-func (l *Local) addRemaining(r *Remains, list []backup.Entry, err error, finished time.Time) {
-	if err != nil {
-		r.Unlisted = append(r.Unlisted, err.Error())
-		return
-	}
-	policy, newer := l.policy.Load(), 0
+// addBackups adds the backups of one location, which are ordered newest first.
+func (r *Remains) addBackups(list []backup.Entry, finished time.Time, policy backupjobs.Policy, now time.Time) {
+	newer := 0
 	for _, e := range list {
 		b := RemainingBackup{Path: e.Path, TakenAt: e.Receipt.At}
 		if e.Ours && e.Receipt.N > 0 && (e.Verified || !e.FailedAt.IsZero()) {
-			b.PrunedAfter = max(policy.keep-newer, 1)
-			b.Until = l.afterBackups(policy.backup.spec, b.PrunedAfter)
+			b.PrunedAfter, b.Until = max(policy.Keep-newer, 1), now
+			for n := 0; n < b.PrunedAfter && !b.Until.IsZero(); n++ { // zero without a schedule
+				b.Until = jobs.NextAfter(policy.Backup.Spec, b.Until)
+			}
 			if e.Verified {
 				newer++
 			}
@@ -205,13 +186,4 @@ func (l *Local) addRemaining(r *Remains, list []backup.Entry, err error, finishe
 			r.Backups = append(r.Backups, b)
 		}
 	}
-}
-
-// afterBackups returns the time of the nth next scheduled backup, or zero.
-func (l *Local) afterBackups(spec string, n int) time.Time {
-	at := l.now()
-	for ; n > 0 && !at.IsZero(); n-- {
-		at = jobs.NextAfter(spec, at)
-	}
-	return at
 }

@@ -3,9 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 
@@ -59,7 +57,7 @@ type QuotaResult struct {
 // Quotas implements QuotaLister.
 func (l *Local) Quotas(ctx context.Context, s relay.QuotaSubject) (Quotas, error) {
 	q := Quotas{Defaults: l.o.Relay.QuotaDefaults()}
-	err := l.o.Store.View(ctx, func(r store.Reader) (err error) {
+	err := l.store.View(ctx, func(r store.Reader) (err error) {
 		if s == (relay.QuotaSubject{}) {
 			q.Items, err = l.o.Relay.Quotas(r)
 			return err
@@ -175,34 +173,4 @@ func (l *Local) quotaProblems(r store.Reader) ([]string, error) {
 		return []string{text}, err
 	}
 	return nil, err
-}
-
-// maxAlertedQueues is how many queues are remembered as alerted. While that many are
-// nearly full, further ones wait for the daily reminder.
-const maxAlertedQueues = 10
-
-// watchQuotas returns the trouble of nearly full queues, and the queues to remember as
-// alerted. All queues share one alert subject, so the dispatcher groups their alerts.
-// The alert repeats early only when another queue fills; a queue counts as new again
-// once it has drained so far that FullQueues omits it.
-func (l *Local) watchQuotas(r store.Reader, alerted []string, now time.Time) (t trouble, next []string, known bool, err error) {
-	list, err := l.o.Relay.FullQueues(r)
-	if err != nil {
-		return t, nil, false, err
-	}
-	var fresh, old []relay.QuotaUsage
-	for _, u := range list {
-		if slices.Contains(alerted, u.Name()) {
-			old, next = append(old, u), append(next, u.Name())
-		} else if u.NearlyFull() {
-			fresh = append(fresh, u)
-		}
-	}
-	t = trouble{kind: alertQueueFull, text: fullQueuesText(slices.Concat(fresh, old))}
-	for _, u := range fresh[:min(len(fresh), max(0, maxAlertedQueues-len(old)))] {
-		next, t.after = append(next, u.Name()), now.Add(time.Millisecond)
-	}
-	slices.Sort(next)
-	// An alerted queue just below the threshold neither repeats the alert nor ends it.
-	return t, next, t.text != "" || len(old) == 0, nil
 }

@@ -3,10 +3,9 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
-	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -47,13 +46,13 @@ func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
 	if l.o.Reload == nil {
 		return ReloadResult{}, relay.ErrDetached
 	}
-	log := l.o.Backups.Log.With("actor", a.Actor)
+	log := l.log.With("actor", a.Actor)
 	applied, needRestart, err := l.o.Reload()
 	res := ReloadResult{Applied: append([]string{}, applied...), NeedRestart: append([]string{}, needRestart...)}
 
 	// The entry is written last, so that a full disk cannot prevent revoking a token.
-	line := reloadLine{V: 1, Type: "relay-config-reload", At: wire.FormatTime(l.now()), Action: a, OK: err == nil, Applied: applied, NeedRestart: needRestart}
-	if err := l.log(ctx, "config-reload", line); err != nil {
+	line := reloadLine{V: 1, Type: "relay-config-reload", At: wire.FormatTime(l.storeTime()), Action: a, OK: err == nil, Applied: applied, NeedRestart: needRestart}
+	if err := l.appendLog(ctx, "config-reload", line); err != nil {
 		log.Error("cannot record the reload in the relay log", "err", err)
 		res.Warning = fmt.Sprintf("the reload was not recorded in the relay log: %v", err)
 	}
@@ -68,49 +67,11 @@ func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
 	return res, nil
 }
 
-// backupPolicy holds the backup options that can change while the relay runs. It is
-// replaced, never modified.
-type backupPolicy struct {
-	backup, drill schedule
-	keep          int
-}
-
-// schedule is a job's schedule, "" for none, and the time it took effect.
-type schedule struct {
-	spec  string
-	since time.Time
-}
-
-func (s schedule) changedTo(spec string, now time.Time) schedule {
-	if spec == s.spec {
-		return s
+// reloadWarning returns a warning if a reload has left other replicas unchanged.
+func (l *Local) reloadWarning(ctx context.Context) string {
+	list, _ := l.Replicas(ctx) // the reload itself has succeeded
+	if !slices.ContainsFunc(list, func(p Replica) bool { return p.Live && !p.Self }) {
+		return ""
 	}
-	return schedule{spec, now}
-}
-
-// SetBackupPolicy replaces both schedules ("" for none) and the number of backups that
-// the next prune keeps. On error it changes nothing. Calls must not overlap.
-func (l *Local) SetBackupPolicy(backupSchedule, drillSchedule string, keep int) error {
-	if err := l.jobs.SetSchedules(map[string]string{JobBackup: backupSchedule, JobDrill: drillSchedule}); err != nil {
-		return err
-	}
-	old, now := l.policy.Load(), l.o.Now()
-	l.policy.Store(&backupPolicy{old.backup.changedTo(backupSchedule, now), old.drill.changedTo(drillSchedule, now), keep})
-	return nil
-}
-
-// SetConfigFile replaces the configuration file that is kept with encrypted backups.
-func (l *Local) SetConfigFile(file []byte) {
-	l.config.Store(&file)
-	l.offsite.requestAudit()
-}
-
-// backupFolder returns a copy of Options.Backups with the current policy.
-func (l *Local) backupFolder() *backup.Folder {
-	f := *l.o.Backups
-	f.Keep = l.policy.Load().keep
-	if file := l.config.Load(); file != nil {
-		f.Config = *file
-	}
-	return &f
+	return fmt.Sprintf("only the replica %s was reloaded: reload or restart each of the others", l.o.ReplicaName)
 }

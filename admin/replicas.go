@@ -7,7 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
+
+	"github.com/agentmbx/agentmbx/admin/internal/leader"
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -46,37 +51,58 @@ type Replica struct {
 const maxReplicas = 1000
 
 // Replicas implements ReplicaLister.
-func (l *Local) Replicas(ctx context.Context) (list []Replica, err error) {
-	switch {
-	case l.shared:
-		err = l.o.Store.View(ctx, func(r store.Reader) (err error) { list, err = l.readReplicas(r.(store.SharedReader)); return err })
-		return list, err
-	case !l.serves.Load():
+func (l *Local) Replicas(ctx context.Context) ([]Replica, error) {
+	if l.store.Shared != nil {
+		return storeio.Read(ctx, l.store, func(r store.Reader) ([]Replica, error) {
+			shared, err := capability.Require[store.SharedReader](r)
+			if err != nil {
+				return nil, err
+			}
+			return l.replicas.readReplicas(shared)
+		})
+	}
+	if !l.serving.Load() {
 		return []Replica{}, nil
 	}
-	self := l.self(l.now())
+	self := l.replicas.describeSelf(l.storeTime())
 	self.Live, self.Leader, self.Self = true, true, true
 	return []Replica{self}, nil
 }
 
-func (l *Local) self(now time.Time) Replica {
-	return Replica{ID: l.id, Name: l.o.ReplicaName, Version: l.o.Version, StartedAt: l.started.UTC().Truncate(time.Millisecond),
-		LastSeen: now.UTC(), LongPolls: l.o.Relay.LongPolls()}
+// replicaSet reads and writes the store's list of replicas.
+type replicaSet struct {
+	o       Options
+	id      string // identifies this process
+	started time.Time
+	elector *leader.Elector // nil unless the store is shared
 }
 
-func (l *Local) putReplica(tx store.SharedTx) error {
+func newReplicaSet(o Options, st *capability.Store, started time.Time) *replicaSet {
+	rs := &replicaSet{o: o, id: uuid.NewString(), started: started}
+	if st.Shared != nil {
+		rs.elector = leader.New(leader.Options{Store: st, ID: rs.id, LeaseTime: o.LeaseTime, Log: o.Log, Register: rs.putReplica, RemoveDead: rs.removeDeadReplicas})
+	}
+	return rs
+}
+
+func (rs *replicaSet) describeSelf(now time.Time) Replica {
+	return Replica{ID: rs.id, Name: rs.o.ReplicaName, Version: rs.o.Version, StartedAt: storeio.Time(rs.started),
+		LastSeen: now.UTC(), LongPolls: rs.o.Relay.LongPolls()}
+}
+
+func (rs *replicaSet) putReplica(tx store.SharedTx) error {
 	now, err := tx.Now()
 	if err != nil {
 		return err
 	}
-	value, err := json.Marshal(l.self(now))
+	value, err := json.Marshal(rs.describeSelf(now))
 	if err != nil {
 		return err
 	}
-	return tx.PutEntry(store.Entry{Kind: store.EntryReplica, Key: l.id, Value: value, Expires: now.Add(l.o.LeaseTime)})
+	return tx.PutEntry(store.Entry{Kind: store.EntryReplica, Key: rs.id, Value: value, Expires: now.Add(rs.o.LeaseTime)})
 }
 
-func (l *Local) readReplicas(r store.SharedReader) ([]Replica, error) {
+func (rs *replicaSet) readReplicas(r store.SharedReader) ([]Replica, error) {
 	now, err := r.Now()
 	if err != nil {
 		return nil, err
@@ -90,16 +116,16 @@ func (l *Local) readReplicas(r store.SharedReader) ([]Replica, error) {
 	for i, e := range entries {
 		p := &list[i]
 		_ = json.Unmarshal(e.Value, p) // a malformed entry still has its ID and expiry
-		p.ID, p.Self, p.Live = e.Key, e.Key == l.id, jobs.Unexpired(e.Expires, now)
-		p.Leader = lease.Holder == e.Key && leased(lease, now)
+		p.ID, p.Self, p.Live = e.Key, e.Key == rs.id, jobs.Unexpired(e.Expires, now)
+		p.Leader = lease.Holder == e.Key && leader.Held(lease, now)
 	}
 	slices.SortStableFunc(list, func(a, b Replica) int { return a.StartedAt.Compare(b.StartedAt) })
 	return list, err
 }
 
 // removeDeadReplicas removes the expired entries, with one alert for each.
-func (l *Local) removeDeadReplicas(tx store.Tx, shared store.SharedTx) error {
-	list, err := l.readReplicas(shared)
+func (rs *replicaSet) removeDeadReplicas(tx store.Tx, shared store.SharedTx) error {
+	list, err := rs.readReplicas(shared)
 	if err != nil {
 		return err
 	}
@@ -109,7 +135,7 @@ func (l *Local) removeDeadReplicas(tx store.Tx, shared store.SharedTx) error {
 		}
 		text := fmt.Sprintf("the replica %s that started at %s (%s) did not stop cleanly: it crashed, hung, was killed or lost the database at %s or soon after; see: agentmbx relay admin replicas",
 			p.Name, wire.FormatTime(p.StartedAt), p.Version, wire.FormatTime(p.LastSeen))
-		if err := tx.AddAlert(store.Alert{At: l.now(), Kind: alertCrashed, Text: text}); err != nil {
+		if err := tx.AddAlert(store.Alert{At: storeio.Time(rs.o.Now()), Kind: alertCrashed, Text: text}); err != nil {
 			return err
 		}
 		if err := shared.RemoveEntry(store.EntryReplica, p.ID); err != nil {
@@ -119,34 +145,17 @@ func (l *Local) removeDeadReplicas(tx store.Tx, shared store.SharedTx) error {
 	return nil
 }
 
-// register lists this process as a replica until unregister or Close. If that fails, it
-// is retried in the background.
-func (l *Local) register(ctx context.Context) error {
-	defer l.startRenewing()
-	if l.o.Offsite == nil && l.o.BackupSchedule != "" {
-		l.o.Backups.Log.Warn("each backup stays in the folder of the replica that takes it; set MBX_BACKUP_URL to keep backups in a bucket")
-	}
-	return l.renew(ctx)
-}
-
-func (l *Local) unregister(ctx context.Context) error {
-	l.stopRenewing()
-	return l.updateShared(ctx, func(_ store.Tx, tx store.SharedTx) error {
-		if err := l.releaseLease(tx); err != nil {
-			return err
-		}
-		return tx.RemoveEntry(store.EntryReplica, l.id)
-	})
-}
-
-// replicaStatus sets the replica count and leader of s, and returns the problem
+// addToStatus sets the replica count and leader of s, and returns the problem
 // of a lasting lack of a leader.
-func (l *Local) replicaStatus(r store.Reader, s *Status) (problems []string, err error) {
-	if !l.shared {
+func (rs *replicaSet) addToStatus(r store.Reader, s *Status) (problems []string, err error) {
+	if rs.elector == nil {
 		return nil, nil
 	}
-	shared := r.(store.SharedReader)
-	list, err := l.readReplicas(shared)
+	shared, err := capability.Require[store.SharedReader](r)
+	if err != nil {
+		return nil, err
+	}
+	list, err := rs.readReplicas(shared)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +163,7 @@ func (l *Local) replicaStatus(r store.Reader, s *Status) (problems []string, err
 	for _, p := range list {
 		if p.Live {
 			s.Replicas++
-			settled = settled || l.now().Sub(p.StartedAt) > l.o.LeaseTime
+			settled = settled || storeio.Time(rs.o.Now()).Sub(p.StartedAt) > rs.o.LeaseTime
 		}
 		if p.Leader {
 			s.Leader = &p
@@ -168,28 +177,8 @@ func (l *Local) replicaStatus(r store.Reader, s *Status) (problems []string, err
 		return nil, err
 	}
 	lease, err := shared.Lease()
-	if err != nil || now.Sub(lease.Expires) <= l.o.LeaseTime {
+	if err != nil || now.Sub(lease.Expires) <= rs.o.LeaseTime {
 		return nil, err
 	}
 	return []string{"no replica is the leader, so backups, sweeps and alerts are not running"}, nil
-}
-
-// sharedEpoch returns the epoch of a shared store, or "" for any other. Only a shared store
-// can lose commits while this process runs, and it then has a new epoch.
-func (l *Local) sharedEpoch(ctx context.Context) (string, error) {
-	if !l.shared {
-		return "", nil
-	}
-	var in store.Info
-	err := l.o.Store.View(ctx, func(r store.Reader) (err error) { in, err = r.Info(); return err })
-	return in.Epoch, err
-}
-
-// reloadWarning returns a warning if a reload has left other replicas unchanged.
-func (l *Local) reloadWarning(ctx context.Context) string {
-	list, _ := l.Replicas(ctx) // the reload itself has succeeded
-	if !slices.ContainsFunc(list, func(p Replica) bool { return p.Live && !p.Self }) {
-		return ""
-	}
-	return fmt.Sprintf("only the replica %s was reloaded: reload or restart each of the others", l.o.ReplicaName)
 }

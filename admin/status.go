@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
@@ -76,25 +77,25 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	}
 	s.Problems = append(s.Problems, optionalProblem(l.o.EnrolmentProblem)...)
 	s.Backend = BackendSQLite
-	if l.shared {
+	if l.store.Shared != nil {
 		s.Backend = BackendPostgreSQL
 	}
 	if s.Jobs, err = l.jobs.States(ctx); err != nil {
 		return s, err
 	}
-	folder := l.viewFolder(ctx, l.o.FolderTimeout)
-	s.Backup, s.Problems = newest(folder.list), append(s.Problems, l.folderProblems(folder)...)
+	folder := l.backups.FolderStatus(ctx)
+	s.Backup, s.Problems = backupjobs.NewestVerified(folder.Backups), append(s.Problems, folder.Problems...)
 	var ownBackup bool
-	err = l.o.Store.View(ctx, func(r store.Reader) error {
+	err = l.store.View(ctx, func(r store.Reader) error {
 		in, err := r.Info()
 		if err != nil {
 			return err
 		}
 		s.CreatedAt = in.CreatedAt
-		if s.Backup, ownBackup, err = l.newestBackup(r, folder.list); err != nil {
+		if s.Backup, ownBackup, err = l.backups.NewestBackup(r, folder.Backups); err != nil {
 			return err
 		}
-		leaderless, err := l.replicaStatus(r, &s)
+		leaderless, err := l.replicas.addToStatus(r, &s)
 		if err != nil {
 			return err
 		}
@@ -134,26 +135,16 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 		return s, err
 	}
 	s.Ready = l.o.Relay.Fresh()
-	s.Issuer = l.issuerState()
-	accounts, _ := l.issuerProblems(s)
+	s.Issuer = l.issuer.keyState()
+	accounts, _ := l.issuer.listProblems(s)
 	s.ReadOnlyBucket = l.o.ReadOnlyBucket
-	var bucket []string
-	s.Offsite, bucket, _ = l.offsiteStatus(ctx, s.Job(JobBackup))
-	if err := l.checkEncryption(ctx); err != nil && l.serves.Load() && l.policy.Load().backup.spec != "" {
+	bucketStatus, bucket, _ := l.backups.BucketStatus(ctx, s.Job(JobBackup))
+	s.Offsite = (*OffsiteStatus)(bucketStatus)
+	if err := l.backups.CheckEncryption(ctx); err != nil && l.serving.Load() && l.backups.Policy().Backup.Spec != "" {
 		s.Problems = append(s.Problems, "backups are "+err.Error())
 	}
-	s.Problems = slices.Concat(s.Problems, l.evidenceProblems(ctx, s), l.certificateProblems(), bucket, accounts, l.jobProblems(s, folder.listed && ownBackup))
+	s.Problems = slices.Concat(s.Problems, l.evidenceProblems(ctx, s), optionalProblem(l.o.CertificateProblem), bucket, accounts, l.jobProblems(s, folder.Listed && ownBackup))
 	return s, nil
-}
-
-// newest finds the newest verified backup, nil when there is none.
-func newest(list []backup.Entry) *backup.Entry {
-	for _, e := range list {
-		if e.Verified {
-			return &e
-		}
-	}
-	return nil
 }
 
 // jobProblems lists the problems of the scheduled jobs. listed reports whether the folder
@@ -164,7 +155,7 @@ func (l *Local) jobProblems(s Status, listed bool) (list []string) {
 			list = append(list, fmt.Sprintf("the last %s failed: %s", j.Name, j.Last.Detail))
 		}
 	}
-	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && strings.Contains(b.LastOK.Detail, troubled) {
+	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && strings.Contains(b.LastOK.Detail, backupjobs.WarningMarker) {
 		list = append(list, "the last backup: "+b.LastOK.Detail)
 	}
 	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && s.Backup == nil && listed && !l.restoredDuring(*b) {
@@ -172,34 +163,29 @@ func (l *Local) jobProblems(s Status, listed bool) (list []string) {
 	}
 	for _, name := range []string{JobBackup, JobDrill} {
 		if j := s.Job(name); j != nil {
-			if age, over := l.overdue(*j, s.CreatedAt); over {
-				list = append(list, fmt.Sprintf("%s; run: agentmbx relay %s", lastSuccessText(*j, age), name))
+			if text := overdueText(*j, s.CreatedAt, l.o.Now()); text != "" {
+				list = append(list, fmt.Sprintf("%s; run: agentmbx relay %s", text, name))
 			}
 		}
 	}
 	return list
 }
 
-// lastSuccessText describes an overdue job, given the age that overdue returned.
-func lastSuccessText(j jobs.State, age time.Duration) string {
-	if j.LastOK == nil {
-		return fmt.Sprintf("no %s has succeeded yet, and the store is %s old", j.Name, age.Round(time.Hour))
-	}
-	return fmt.Sprintf("the last successful %s was %s ago", j.Name, age.Round(time.Hour))
-}
-
-// overdue reports whether a job's last success, or the store's beginning where
-// there is none, is older than its schedule allows.
-func (l *Local) overdue(j jobs.State, created time.Time) (age time.Duration, over bool) {
-	if j.Schedule == "" {
-		return 0, false
-	}
-	now, since := l.o.Now(), created
+// overdueText describes a job whose last success is older than its schedule allows, or
+// returns "". Without a success, the age counts from when the store was created.
+func overdueText(j jobs.State, created, now time.Time) string {
+	since := created
 	if j.LastOK != nil {
 		since = j.LastOK.StartedAt
 	}
-	age = now.Sub(since)
-	return age, age > overdueAge && now.After(jobs.NextAfter(j.Schedule, since).Add(overdueAfter))
+	age := now.Sub(since)
+	switch {
+	case j.Schedule == "", age <= overdueAge, !now.After(jobs.NextAfter(j.Schedule, since).Add(overdueAfter)):
+		return ""
+	case j.LastOK == nil:
+		return fmt.Sprintf("no %s has succeeded yet, and the store is %s old", j.Name, age.Round(time.Hour))
+	}
+	return fmt.Sprintf("the last successful %s was %s ago", j.Name, age.Round(time.Hour))
 }
 
 // problemsTimeout is how long Problems waits for a shared store.
@@ -208,7 +194,7 @@ const problemsTimeout = 2 * time.Second
 // Problems returns the problems of the background work for public health checks. They
 // contain no paths or commands.
 func (l *Local) Problems(ctx context.Context) (list []string) {
-	if l.shared { // the database may hang
+	if l.store.Shared != nil { // the database may hang
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, problemsTimeout)
 		defer cancel()
@@ -224,32 +210,28 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 		}
 	}
 	for _, name := range []string{JobBackup, JobDrill} {
-		if j := s.Job(name); j != nil && j.LastOK != nil {
-			if _, over := l.overdue(*j, time.Time{}); over {
-				list = append(list, fmt.Sprintf("the scheduled %s is overdue", name))
-			}
+		if j := s.Job(name); j != nil && j.LastOK != nil && overdueText(*j, time.Time{}, l.o.Now()) != "" {
+			list = append(list, fmt.Sprintf("the scheduled %s is overdue", name))
 		}
 	}
-	if v := l.monitor.latest(); v.err != nil || v.unwritable != nil {
+	if !l.backups.FolderUsable() {
 		list = append(list, "the backup folder cannot be used")
 	}
 	var leaderless []string
-	err = l.o.Store.View(ctx, func(r store.Reader) (err error) {
+	err = l.store.View(ctx, func(r store.Reader) (err error) {
 		if s.Deliveries, err = r.DeliveryCounts(); err == nil {
-			leaderless, err = l.replicaStatus(r, &s)
+			leaderless, err = l.replicas.addToStatus(r, &s)
 		}
 		return err
 	})
 	if err == nil && s.Deliveries[store.DeliveryReview]+s.Deliveries[store.DeliveryFailed] > 0 {
 		list = append(list, "some alert deliveries are unresolved")
 	}
-	s.Issuer = l.issuerState()
-	_, accounts := l.issuerProblems(s)
-	_, _, bucket := l.offsiteStatus(ctx, s.Job(JobBackup))
-	return slices.Concat(list, leaderless, l.certificateProblems(), bucket, accounts)
+	s.Issuer = l.issuer.keyState()
+	_, accounts := l.issuer.listProblems(s)
+	_, _, bucket := l.backups.BucketStatus(ctx, s.Job(JobBackup))
+	return slices.Concat(list, leaderless, optionalProblem(l.o.CertificateProblem), bucket, accounts)
 }
-
-func (l *Local) certificateProblems() []string { return optionalProblem(l.o.CertificateProblem) }
 
 // optionalProblem returns the problem that describe reports, if any. describe may be nil.
 func optionalProblem(describe func() string) []string {
@@ -275,4 +257,17 @@ func failed(j jobs.State) bool {
 // a full disk are told by the relay's status; a heartbeat by its age.
 func watched(job string) bool {
 	return job == JobBackup || job == JobDrill || job == JobCheckpoint
+}
+
+// statusDespiteDamage turns the error of a status that hit damage into a problem, so
+// that the operator sees the cause and the next step. The status is then incomplete.
+func (l *Local) statusDespiteDamage(s *Status, err *error) {
+	if *err == nil || !l.o.Relay.Damaged() {
+		return
+	}
+	if !slices.Contains(s.Problems, relay.DamageProblem) {
+		s.Problems = append(s.Problems, relay.DamageProblem)
+	}
+	s.Problems = append(s.Problems, "this status is incomplete: "+(*err).Error())
+	*err = nil
 }

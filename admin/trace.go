@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -115,9 +116,9 @@ func recipientOf(id, msg string) string {
 }
 
 func (v *look) trace(t *Trace, rejections []relay.Rejection) error {
-	reader, ok := v.Reader.(store.TraceReader)
-	if !ok {
-		return errUnsupported
+	reader, err := capability.Optional[store.TraceReader](v.Reader)
+	if reader == nil {
+		return cmp.Or(err, errUnsupported)
 	}
 	copies, err1 := reader.Copies(t.ID, maxTraced+1)
 	receipts, err2 := reader.CopiesWithPrefix("receipt:"+t.ID+":", maxTraced+1)
@@ -137,7 +138,6 @@ func (v *look) trace(t *Trace, rejections []relay.Rejection) error {
 		items = append(items, it)
 	}
 	for _, x := range rejections[:min(len(rejections), maxTraced)] {
-		var err error
 		if items, err = v.addRejection(items, x); err != nil {
 			return err
 		}
@@ -158,7 +158,6 @@ func (v *look) trace(t *Trace, rejections []relay.Rejection) error {
 			t.Receipts = append(t.Receipts, it)
 		}
 	}
-	var err error
 	if len(t.Targets) > 0 {
 		t.Diagnosis = t.diagnose(v.now)
 	} else {
@@ -172,10 +171,12 @@ func (v *look) currentHost(key wire.PublicKey) (_ Host, err error) {
 	if key.IsZero() {
 		return Host{}, nil
 	}
-	if lineages, ok := v.Reader.(store.LineageReader); ok {
-		if key, err = lineages.CurrentKey(key); err != nil {
-			return Host{}, err
-		}
+	lineages, err := capability.Optional[store.LineageReader](v.Reader)
+	if lineages != nil {
+		key, err = lineages.CurrentKey(key)
+	}
+	if err != nil {
+		return Host{}, err
 	}
 	return v.host(key)
 }

@@ -9,43 +9,68 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/alerting"
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// What is wrong without anybody having done anything is found by looking: beside the
-// end of a run, with each look at the disk, and at every look of the scheduler.
+// alertChecker raises alerts for problems that no admin action causes. It checks at the end
+// of each run, in the disk job, and each time the scheduler polls for work.
+type alertChecker struct {
+	o      Options
+	store  *capability.Store
+	policy func() backupjobs.Policy
+}
 
-// recorded tells of the runs whose failure the operator is to hear of, in the
+// hasWork reports whether there is an alert to send or to raise.
+func (c *alertChecker) hasWork(r store.Reader, now time.Time) (bool, error) {
+	if due, err := c.o.Courier.Due(r, now); due || err != nil {
+		return due, err
+	}
+	return alerting.Due(r, now, c.ongoingProblems(now))
+}
+
+// checkAndSend is the alerts job. It raises new alerts, then sends those that are due.
+func (c *alertChecker) checkAndSend(ctx context.Context, _ *jobs.Task) (string, error) {
+	now := storeio.Time(c.o.Now())
+	raiseErr := alerting.Raise(ctx, c.store, now, c.ongoingProblems(now))
+	detail, err := c.o.Courier.Pass(ctx)
+	return detail, errors.Join(raiseErr, err)
+}
+
+// alertOnFailedRun tells of the runs whose failure the operator is to hear of, in the
 // transaction that records it. What the relay's own stop ended is tried again.
-func (l *Local) recorded(tx store.Tx, r jobs.Run, err error) error {
-	t := trouble{subject: r.Job}
+func (c *alertChecker) alertOnFailedRun(tx store.Tx, r jobs.Run, err error) error {
+	t := alerting.Condition{Subject: r.Job}
 	switch r.Job {
 	case JobBackup:
-		t.kind = alertBackupFailed
+		t.Kind = alertBackupFailed
 	case JobDrill:
-		t.kind = alertDrillFailed
+		t.Kind = alertDrillFailed
 	case JobSweep:
-		t.kind = alertSweepStopped
+		t.Kind = alertSweepStopped
 	default:
 		return nil
 	}
-	if l.interrupted(r, err) || errors.Is(err, ErrBadRequest) || r.AskedBy != jobs.BySchedule && notBegun(err) {
+	if c.interrupted(r, err) || errors.Is(err, ErrBadRequest) || r.AskedBy != jobs.BySchedule && notBegun(err) {
 		return nil
 	}
 	if r.Outcome != store.OutcomeOK {
-		t.text = failureText(r, err)
+		t.Text = failureText(r, err)
 	}
-	return report(tx, r.FinishedAt, t)
+	return alerting.RaiseIn(tx, r.FinishedAt, alerting.Known(t))
 }
 
 // interrupted reports whether a run ended for a reason that says nothing about its job.
-func (l *Local) interrupted(r jobs.Run, err error) bool {
+func (c *alertChecker) interrupted(r jobs.Run, err error) bool {
 	refusal, _ := errors.AsType[*relay.Error](err)
-	outage := l.shared && (errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) || refusal != nil && refusal.Code == "UNKNOWN_OUTCOME")
+	outage := c.store.Shared != nil && (errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) || refusal != nil && refusal.Code == "UNKNOWN_OUTCOME")
 	return errors.Is(err, jobs.ErrStopped) || errors.Is(err, store.ErrNotLeader) || r.Job == JobSweep && outage
 }
 
@@ -85,198 +110,107 @@ var consequences = map[string]string{
 	JobSweep:  "expired mail is not being removed",
 }
 
-// The disk is low below a tenth of it, and below twice the room that new mail is
-// refused at, which is more on a small one.
-const refusedAt = 32 << 20 // or a tenth of the device; see space.go of the store
+// diskLow reports whether less than a tenth of the disk is free, or less than twice the
+// space at which the store refuses new mail.
+func diskLow(z store.Size) bool { return z.Free < max(z.Disk/10, 2*store.LeastFree(z.Disk)) }
 
-func diskLow(z store.Size) bool { return z.Free < max(z.Disk/10, 2*min(refusedAt, z.Disk/10)) }
-
-// watchDisk tells when new mail is refused for want of room, and before that.
-func (l *Local) watchDisk(ctx context.Context, z store.Size) error {
-	now := l.now()
-	return l.remember(ctx, func(r store.Reader) (alerts []store.Alert, next alarm, changed bool, err error) {
-		a, err := readAlarm(r)
-		if err != nil {
-			return nil, a, false, err
-		}
-		alerts, next, changed = a.news(now, diskTroubles(z, a.knows(alertDiskLow, "")))
-		return alerts, next, changed, nil
+// checkDisk alerts when the disk is nearly full, and when new mail is refused.
+func (c *alertChecker) checkDisk(ctx context.Context, z store.Size) error {
+	return alerting.Raise(ctx, c.store, storeio.Time(c.o.Now()), func(_ store.Reader, s *alerting.State) ([]alerting.Condition, error) {
+		return diskTroubles(z, s.Active(alerting.Condition{Kind: alertDiskLow})), nil
 	})
 }
 
 // diskTroubles are what is wrong with the room on a disk. One that was told to be low
 // is so until there is a quarter more: room that comes and goes is told once.
-func diskTroubles(z store.Size, toldLow bool) []trouble {
+func diskTroubles(z store.Size, toldLow bool) []alerting.Condition {
 	left := fmt.Sprintf("%d of %d MiB are free", z.Free>>20, z.Disk>>20)
-	full, low := trouble{kind: alertStoreFull}, trouble{kind: alertDiskLow}
+	full, low := alerting.Condition{Kind: alertStoreFull}, alerting.Condition{Kind: alertDiskLow}
 	if z.Low { // that says it all
-		full.text = "the disk is full: new mail and new hosts are refused until you free disk space; " + left
-		return []trouble{full}
+		full.Text = "the disk is full: new mail and new hosts are refused until you free disk space; " + left
+		return []alerting.Condition{full}
 	}
 	z.Free += z.Reusable
 	if toldLow {
 		z.Free -= z.Free / 5
 	}
 	if z.Disk > 0 && diskLow(z) { // 0 means unknown
-		low.text = "the disk is nearly full: free some space or enlarge the disk before new mail is refused; " + left
+		low.Text = "the disk is nearly full: free some space or enlarge the disk before new mail is refused; " + left
 	}
-	return []trouble{full, low}
+	return []alerting.Condition{full, low}
 }
-
-// remember writes what find finds new. It costs no commit when that is nothing.
-func (l *Local) remember(ctx context.Context, find func(store.Reader) (alerts []store.Alert, next alarm, changed bool, err error)) error {
-	var changed bool
-	err := l.o.Store.View(ctx, func(r store.Reader) (err error) { _, _, changed, err = find(r); return err })
-	if err != nil || !changed {
-		return err
-	}
-	return l.o.Store.Update(ctx, func(tx store.Tx) error {
-		alerts, next, changed, err := find(tx)
-		if err != nil || !changed {
-			return err
-		}
-		return next.put(tx, alerts)
-	})
-}
-
-// alertOn raises an alert for each of troubles that has begun or ended.
-func (l *Local) alertOn(ctx context.Context, troubles []trouble) error {
-	now := l.now()
-	return l.remember(ctx, func(r store.Reader) (alerts []store.Alert, next alarm, changed bool, err error) {
-		a, err := readAlarm(r)
-		alerts, next, changed = a.news(now, troubles)
-		return alerts, next, changed, err
-	})
-}
-
-// now is the time as the store keeps it.
-func (l *Local) now() time.Time { return l.o.Now().UTC().Truncate(time.Millisecond) }
 
 // settling is how long a schedule is in force before an overdue job raises an alert. A
 // run that was missed before the start or reload has begun by then.
 const settling = 30 * time.Minute
 
-// settled reports whether it is known if a job is overdue. It is at once where the last
-// run did not go well: a relay that starts again and again would never tell.
-func (l *Local) settled(r store.Reader, job string, s schedule, now time.Time) (bool, error) {
-	if s.spec == "" || now.Sub(s.since) >= settling {
-		return true, nil
+// ongoingProblems checks for damage, overdue jobs, a growing quarantine, alerts that need a
+// review, and nearly full queues. It reads counters and a bounded number of rows.
+func (c *alertChecker) ongoingProblems(now time.Time) alerting.Check {
+	return func(r store.Reader, s *alerting.State) ([]alerting.Condition, error) {
+		// Damage is reported on its own, because it may make the reads below fail.
+		damage := alerting.Condition{Kind: alertStoreDamaged}
+		if c.o.Relay.Damaged() {
+			damage.Text = relay.DamageProblem
+		}
+		if s.Changes(damage, now) {
+			return []alerting.Condition{damage}, nil
+		}
+		counts, err := r.DeliveryCounts()
+		if err != nil {
+			return nil, err
+		}
+		policy := c.policy()
+		backups, backupsErr := c.checkOverdue(r, alertBackupOverdue, JobBackup, policy.Backup, now)
+		drills, drillsErr := c.checkOverdue(r, alertDrillOverdue, JobDrill, policy.Drill, now)
+		backlog, backlogErr := checkBacklog(r, s, counts[store.DeliveryReview], now)
+		pending, pendingErr := c.pendingTrouble(r)
+		paused, pausedErr := maintenanceTrouble(r, now)
+		reminder, reminderErr := summary(r, counts, now)
+		certificate := alerting.Condition{Kind: alertCertificate, Text: strings.Join(optionalProblem(c.o.CertificateProblem), "")}
+		queues, queuesErr := c.checkQuotas(r, s, now)
+		return slices.Concat(backups, drills, []alerting.Condition{backlog, pending, paused, reminder, certificate}, queues),
+			cmp.Or(backupsErr, drillsErr, backlogErr, pendingErr, pausedErr, reminderErr, queuesErr)
 	}
-	runs, err := r.Runs(job, 0, 1)
-	return len(runs) > 0 && runs[0].Outcome != "" && runs[0].Outcome != store.OutcomeOK, err
 }
 
-// watch checks for ongoing problems: overdue jobs, a growing quarantine, alerts that
-// need a review, and nearly full queues. It reads counters and a bounded number of rows.
-func (l *Local) watch(r store.Reader, now time.Time) (alerts []store.Alert, next alarm, changed bool, err error) {
-	a, err := readAlarm(r)
-	if err != nil {
-		return nil, a, false, err
-	}
-	// Damage is reported on its own: it may make the reads below fail.
-	if alerts, next, changed = a.news(now, []trouble{l.damageTrouble()}); changed {
-		return alerts, next, true, nil
-	}
-	in, err := r.Info()
-	if err != nil {
-		return nil, a, false, err
-	}
-	var list []trouble
-	policy := l.policy.Load()
-	for _, j := range []struct {
-		kind, job string
-		schedule  schedule
-	}{
-		{alertBackupOverdue, JobBackup, policy.backup}, {alertDrillOverdue, JobDrill, policy.drill},
-	} {
-		if known, err := l.settled(r, j.job, j.schedule, now); err != nil {
-			return nil, a, false, err
-		} else if !known { // what was told of it stays told
-			continue
-		}
-		t := trouble{kind: j.kind, subject: j.job}
-		if t.text, err = l.overdueText(r, j.job, j.schedule.spec, in.CreatedAt, now); err != nil {
-			return nil, a, false, err
-		}
-		list = append(list, t)
-	}
-	counts, err := r.DeliveryCounts()
-	if err != nil {
-		return nil, a, false, err
-	}
+// checkBacklog checks whether the held items and the alerts to review are piling up.
+func checkBacklog(r store.Reader, s *alerting.State, toReview int64, now time.Time) (alerting.Condition, error) {
+	t := alerting.Condition{Kind: alertQuarantine}
 	totals, err := r.Totals()
 	if err != nil {
-		return nil, a, false, err
+		return t, err
 	}
-	held, doubtful := totals.Held, counts[store.DeliveryReview]
-	crowd, grows := a.Crowd.now(held+doubtful, now)
-	t := trouble{kind: alertQuarantine}
-	if grows {
-		t.text = fmt.Sprintf("%d entries need review: %d held items, %d alerts that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin deliveries", held+doubtful, held, doubtful)
+	var growing bool
+	s.Backlog, growing = s.Backlog.Observe(totals.Held+toReview, now)
+	if growing {
+		t.Text = fmt.Sprintf("%d entries need review: %d held items, %d alerts that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin deliveries", totals.Held+toReview, totals.Held, toReview)
 	}
-	list = append(list, t)
-	pending, pendingErr := l.pendingTrouble(r)
-	paused, pausedErr := maintenanceTrouble(r, now)
-	reminder, reminderErr := summary(r, counts, now)
-	if err := cmp.Or(pendingErr, pausedErr, reminderErr); err != nil {
-		return nil, a, false, err
-	}
-	list = append(list, pending, paused, reminder, trouble{kind: alertCertificate, text: strings.Join(l.certificateProblems(), "")})
-	t, full, known, err := l.watchQuotas(r, a.Full, now)
-	if err != nil {
-		return nil, a, false, err
-	}
-	if known {
-		list = append(list, t)
-	}
-	alerts, next, changed = a.news(now, list)
-	if next.Crowd != crowd || !slices.Equal(next.Full, full) {
-		next.Crowd, next.Full, changed = crowd, full, true
-	}
-	return alerts, next, changed, nil
+	return t, nil
 }
 
-// overdueText returns the alert for an overdue job, or "" if it is not overdue.
-func (l *Local) overdueText(r store.Reader, job, schedule string, created, now time.Time) (string, error) {
-	s := jobs.State{Name: job, Schedule: schedule}
+// checkOverdue returns the condition that a job is overdue. It returns none while the
+// schedule is new, unless the last run failed: a relay that keeps restarting must still alert.
+func (c *alertChecker) checkOverdue(r store.Reader, kind, job string, schedule backupjobs.Schedule, now time.Time) ([]alerting.Condition, error) {
+	if schedule.Spec != "" && now.Sub(schedule.Since) < settling {
+		runs, err := r.Runs(job, 0, 1)
+		if err != nil || len(runs) == 0 || runs[0].Outcome == "" || runs[0].Outcome == store.OutcomeOK {
+			return nil, err
+		}
+	}
+	s := jobs.State{Name: job, Schedule: schedule.Spec}
 	last, err := r.LastRun(job, store.OutcomeOK)
 	if err == nil {
 		s.LastOK = &jobs.Run{StartedAt: last.StartedAt}
 	} else if !errors.Is(err, store.ErrNotFound) {
-		return "", err
+		return nil, err
 	}
-	age, over := l.overdue(s, created)
-	if !over {
-		return "", nil
+	in, err := r.Info()
+	t := alerting.Condition{Kind: kind, Subject: job}
+	if text := overdueText(s, in.CreatedAt, c.o.Now()); text != "" {
+		t.Text = fmt.Sprintf("%s; %s; run: agentmbx relay %s", text, consequences[job], job)
 	}
-	return fmt.Sprintf("%s; %s; run: agentmbx relay %s", lastSuccessText(s, age), consequences[job], job), nil
-}
-
-// A quarantine grows when manyWait wait for a person, or fewWait that are twice as
-// many as a day before.
-const (
-	manyWait = 100
-	fewWait  = 20
-)
-
-// crowd is how many waited for a person: N, until Since when the number has changed.
-type crowd struct {
-	N     int64     `json:"n"`
-	Since time.Time `json:"since,omitzero"`
-}
-
-// now compares with how many wait at a time. A day after the number has changed it is
-// the new one that counts.
-func (c crowd) now(n int64, at time.Time) (next crowd, grows bool) {
-	over := c.Since.After(at) || at.Sub(c.Since) >= 24*time.Hour // zero is long ago
-	grows = n >= manyWait || n >= fewWait && n >= 2*c.N && (!over || c.Since.IsZero())
-	switch {
-	case n != c.N && c.Since.IsZero():
-		c.Since = at
-	case !c.Since.IsZero() && over:
-		c = crowd{N: n}
-	}
-	return c, grows
+	return []alerting.Condition{t}, err
 }
 
 // summaryAt is when the daily summary goes out, in UTC.
@@ -284,15 +218,69 @@ const summaryAt = 8 * time.Hour
 
 // summary reminds of alerts that wait for a person. It comes once a day, and not for
 // what came up since its time.
-func summary(r store.Reader, counts map[string]int64, now time.Time) (trouble, error) {
-	t := trouble{kind: alertSummary, after: now.Truncate(24 * time.Hour).Add(summaryAt)}
-	if t.after.After(now) {
-		t.after = t.after.Add(-24 * time.Hour)
+func summary(r store.Reader, counts map[string]int64, now time.Time) (alerting.Condition, error) {
+	t := alerting.Condition{Kind: alertSummary, RepeatAt: now.Truncate(24 * time.Hour).Add(summaryAt)}
+	if t.RepeatAt.After(now) {
+		t.RepeatAt = t.RepeatAt.Add(-24 * time.Hour)
 	}
 	oldest, err := longestWaiting(r)
-	if err != nil || oldest == nil || !oldest.EndedAt.Before(t.after) {
+	if err != nil || oldest == nil || !oldest.EndedAt.Before(t.RepeatAt) {
 		return t, err
 	}
-	t.text = waitingText(counts, oldest.EndedAt)
+	t.Text = waitingText(counts, oldest.EndedAt)
 	return t, nil
+}
+
+// pendingTrouble lasts while any host waits, so strangers can cause one alert a day.
+func (c *alertChecker) pendingTrouble(v store.Reader) (alerting.Condition, error) {
+	t := alerting.Condition{Kind: alertPending}
+	waiting, err := c.o.Relay.AnyPending(v)
+	if waiting {
+		t.Text = "a host is waiting for approval: " + seePending
+	}
+	return t, err
+}
+
+// maintenanceTrouble reports maintenance mode that may have been left on by mistake.
+func maintenanceTrouble(v store.Reader, now time.Time) (alerting.Condition, error) {
+	t := alerting.Condition{Kind: alertMaintenance}
+	m, err := relay.ReadMaintenance(v)
+	if m != nil && now.Sub(m.Since) >= time.Hour {
+		t.Text = "maintenance mode has refused new mail for over an hour; to end it, run: agentmbx relay admin maintenance off"
+	}
+	return t, err
+}
+
+// maxAlertedQueues is how many queues are remembered as alerted. While that many are
+// nearly full, further ones wait for the daily reminder.
+const maxAlertedQueues = 10
+
+// checkQuotas returns the condition of nearly full queues, and records in s which of them
+// have alerted. All queues share one alert subject, so the dispatcher groups their alerts.
+// The alert repeats early only when another queue fills; a queue counts as new again
+// once it has drained so far that FullQueues omits it.
+func (c *alertChecker) checkQuotas(r store.Reader, s *alerting.State, now time.Time) ([]alerting.Condition, error) {
+	list, err := c.o.Relay.FullQueues(r)
+	if err != nil {
+		return nil, err
+	}
+	var next []string
+	var fresh, old []relay.QuotaUsage
+	for _, u := range list {
+		if slices.Contains(s.FullQueues, u.Name()) {
+			old, next = append(old, u), append(next, u.Name())
+		} else if u.NearlyFull() {
+			fresh = append(fresh, u)
+		}
+	}
+	t := alerting.Condition{Kind: alertQueueFull, Text: fullQueuesText(slices.Concat(fresh, old))}
+	for _, u := range fresh[:min(len(fresh), max(0, maxAlertedQueues-len(old)))] {
+		next, t.RepeatAt = append(next, u.Name()), now.Add(time.Millisecond)
+	}
+	s.FullQueues = slices.Sorted(slices.Values(next))
+	// An alerted queue just below the threshold neither repeats the alert nor ends it.
+	if t.Text == "" && len(old) > 0 {
+		return nil, nil
+	}
+	return []alerting.Condition{t}, nil
 }

@@ -1,10 +1,8 @@
 package admin
 
 import (
-	"fmt"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -57,76 +55,4 @@ func freeSpaceAtRefusal(t *testing.T, size int64) int64 {
 	}
 	t.Fatalf("a disk of %d MiB: the store never refused new mail", size>>20)
 	return 0
-}
-
-// A quarantine grows while it holds many, or twice what it did a day ago.
-func TestCrowd(t *testing.T) {
-	t.Parallel()
-	at := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
-	var c crowd
-	for _, step := range []struct {
-		after time.Duration
-		n     int64
-		grows bool
-		next  string
-	}{
-		{0, 0, false, "0"},
-		{time.Hour, 19, false, "0 since 13:00"},
-		{time.Hour, 20, true, "0 since 13:00"},
-		{22 * time.Hour, 20, true, "0 since 13:00"},
-		{time.Hour, 20, false, "20"}, // a day after the change it is what there is
-		{100 * time.Hour, 39, false, "20 since 17:00"},
-		{time.Hour, 40, true, "20 since 17:00"},
-		{time.Hour, 39, false, "20 since 17:00"},
-		{23 * time.Hour, 39, false, "39"},
-		{time.Hour, 39, false, "39"},
-		{time.Hour, 78, true, "39 since 20:00"},
-		{100 * time.Hour, 99, false, "99"},
-		{time.Hour, 100, true, "99 since 01:00"},
-		{time.Hour, 0, false, "99 since 01:00"},
-		{-48 * time.Hour, 5, false, "5"}, // the clock was set back
-	} {
-		at = at.Add(step.after)
-		var grows bool
-		c, grows = c.now(step.n, at)
-		next := fmt.Sprint(c.N)
-		if !c.Since.IsZero() {
-			next += " since " + c.Since.Format("15:04")
-		}
-		if grows != step.grows || next != step.next {
-			t.Errorf("%d at %s: got %v, %q; want %v, %q", step.n, at.Format("02T15:04"), grows, next, step.grows, step.next)
-		}
-	}
-}
-
-// A trouble is told when it begins and once a day; a memory from the future, or one
-// that can't be read, keeps nothing from being told.
-func TestNews(t *testing.T) {
-	t.Parallel()
-	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
-	bad, good := trouble{kind: "disk-low", text: "it is"}, trouble{kind: "disk-low"}
-	told := func(ago time.Duration) alarm {
-		return alarm{Told: map[string]time.Time{"disk-low ": now.Add(-ago), "other ": now.Add(-30 * time.Hour)}}
-	}
-	for _, tt := range []struct {
-		name    string
-		a       alarm
-		t       trouble
-		alerts  int
-		changed bool
-		left    int
-	}{
-		{"new", alarm{}, bad, 1, true, 1},
-		{"told an hour ago", told(time.Hour), bad, 0, false, 2},
-		{"told a day ago", told(24 * time.Hour), bad, 1, true, 1},
-		{"told tomorrow", told(-24 * time.Hour), bad, 1, true, 1},
-		{"over", told(time.Hour), good, 0, true, 0},
-		{"never was", alarm{}, good, 0, false, 0},
-	} {
-		before := len(tt.a.Told)
-		alerts, next, changed := tt.a.news(now, []trouble{tt.t})
-		if len(alerts) != tt.alerts || changed != tt.changed || len(next.Told) != tt.left || len(tt.a.Told) != before {
-			t.Errorf("%s: got %d alerts, changed %v, %d remembered; want %d, %v, %d", tt.name, len(alerts), changed, len(next.Told), tt.alerts, tt.changed, tt.left)
-		}
-	}
 }

@@ -1,32 +1,27 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
-	"github.com/google/uuid"
-
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // Names of the jobs.
 const (
 	JobHeartbeat = "heartbeat"
 	JobSweep     = "sweep"
-	JobBackup    = "backup"
+	JobBackup    = backupjobs.JobBackup
 	JobDrill     = "drill"
 	// Work on a file that the operator names runs under separate job names, so that it
 	// does not count as a success or failure of the regular backups and drills.
-	JobBackupFile = "backup-file"
-	JobDrillFile  = "drill-file"
+	JobBackupFile = backupjobs.JobBackupFile
+	JobDrillFile  = backupjobs.JobDrillFile
 	JobVerify     = "verify"
 	JobCheckpoint = "checkpoint"
 	JobDisk       = "disk"
@@ -35,59 +30,26 @@ const (
 	JobAlerts     = "alerts" // only in a running relay
 )
 
-// NewLocal returns a [Local] for a store that this process has open. Scheduled jobs do
-// not run until [Local.RunJobs] is called.
-func NewLocal(o Options) (*Local, error) {
-	if o.Now == nil {
-		o.Now = time.Now
-	}
-	o.FolderTimeout = cmp.Or(o.FolderTimeout, time.Second)
-	if o.ReplicaName == "" {
-		o.ReplicaName, _ = os.Hostname() // the ID identifies a replica without a name
-	}
-	o.LeaseTime = cmp.Or(o.LeaseTime, jobs.DefaultLeaseTime)
-	if o.Offsite != nil {
-		bucket := *o.Offsite
-		bucket.Folder = bucket.Folder.As(bucketMember{o.Store, o.Backups.StoreDir}, o.Key)
-		o.Offsite = &bucket
-	}
-	l := &Local{o: o, id: uuid.NewString(), started: o.Now(), folder: make(chan struct{}, 1)}
-	_, l.shared = o.Store.(store.Shared)
-	l.member.elected, l.member.wake = make(chan *term, 1), make(chan struct{}, 1)
-	l.offsite.writing, l.offsite.wake = make(chan struct{}, 1), make(chan struct{}, 1)
-	l.policy.Store(&backupPolicy{schedule{o.BackupSchedule, l.started}, schedule{o.DrillSchedule, l.started}, o.Backups.Keep})
-	var err error
-	l.jobs, err = jobs.New(jobs.Options{
-		Store: o.Store, Code: Kind, Asked: logAsked, Recorded: l.recorded, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Backups.Log, LeaseTime: o.LeaseTime,
-		Jumped: func(ctx context.Context, by time.Duration) {
-			// What it cannot write it has logged; the next jump, or start, says it again.
-			_ = o.Relay.SuspectClock(ctx, fmt.Sprintf("the clock jumped by %s while the relay was running", by.Round(time.Second)))
-		},
-		Jobs: l.work(),
-	})
-	return l, err
-}
-
 // work lists the jobs of a store.
 func (l *Local) work() []jobs.Job {
 	list := []jobs.Job{
 		{Name: JobHeartbeat, Every: relay.BeatEvery, EachReplica: true, Timeout: time.Minute, Do: l.heartbeat},
 		{Name: JobSweep, Every: relay.SweepEvery, AtStart: true, Do: l.sweep},
-		{Name: JobBackup, Cron: l.o.BackupSchedule, Timeout: 6 * time.Hour, Do: l.backupAndUpload},
-		{Name: JobDrill, Cron: l.o.DrillSchedule, Timeout: 6 * time.Hour, Do: l.drill},
-		{Name: JobBackupFile, Timeout: 6 * time.Hour, Do: l.onFile(l.backupFile)},
-		{Name: JobDrillFile, Timeout: 6 * time.Hour, Do: l.onFile(l.drillFile)},
-		{Name: JobVerify, Timeout: 6 * time.Hour, Do: l.onFile(l.verify)},
+		{Name: JobBackup, Cron: l.o.BackupSchedule, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.Backup)},
+		{Name: JobDrill, Cron: l.o.DrillSchedule, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.Drill)},
+		{Name: JobBackupFile, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.BackupFile)},
+		{Name: JobDrillFile, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.DrillFile)},
+		{Name: JobVerify, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.Verify)},
 		{Name: JobCheckpoint, Every: 5 * time.Minute, EachReplica: true, Timeout: 10 * time.Minute, Do: l.checkpoint},
 		{Name: JobDisk, Every: time.Minute, Timeout: time.Minute, Do: l.disk},
-		{Name: JobDeny, Every: time.Minute, Timeout: time.Minute, Do: l.deny},
+		{Name: JobDeny, Every: time.Minute, Timeout: time.Minute, Do: l.issuer.updateDenials},
 		{Name: JobPurge, Due: purgeDue, Timeout: 6 * time.Hour, Do: l.purge},
 	}
 	if l.o.Issuer != nil {
-		list = append(list, jobs.Job{Name: JobJWKS, Every: 10 * time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: l.refreshKeys})
+		list = append(list, jobs.Job{Name: JobJWKS, Every: 10 * time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: l.issuer.refreshKeys})
 	}
 	if l.o.Courier != nil {
-		list = append(list, jobs.Job{Name: JobAlerts, Due: l.alertsDue, Timeout: 10 * time.Minute, Do: l.alerts})
+		list = append(list, jobs.Job{Name: JobAlerts, Due: l.alerts.hasWork, Timeout: 10 * time.Minute, Do: l.alerts.checkAndSend})
 	}
 	if l.o.Projector != nil {
 		list = append(list, jobs.Job{Name: JobEvidence, Due: l.o.Projector.Due, Timeout: 10 * time.Minute, Do: l.project})
@@ -133,19 +95,6 @@ func (l *Local) sweep(ctx context.Context, t *jobs.Task) (string, error) {
 	return fmt.Sprintf("%d expired, %d notices, %d dedup rows pruned", r.Expired.Envelopes+r.Expired.Receipts+r.Expired.Notices, r.Notices, r.Pruned), nil
 }
 
-// args reads what a request asks for.
-func args(t *jobs.Task, to any) error {
-	if len(t.Args) == 0 {
-		return nil
-	}
-	d := json.NewDecoder(bytes.NewReader(t.Args))
-	d.DisallowUnknownFields()
-	if err := d.Decode(to); err != nil {
-		return fmt.Errorf("%w: %w", ErrBadRequest, err)
-	}
-	return nil
-}
-
 func (l *Local) checkpoint(ctx context.Context, _ *jobs.Task) (string, error) {
 	return "", l.o.Store.Maintain(ctx)
 }
@@ -157,7 +106,7 @@ func (l *Local) disk(ctx context.Context, _ *jobs.Task) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	untold := errors.Join(l.watchDisk(ctx, z), l.watchFolder(ctx))
+	untold := errors.Join(l.alerts.checkDisk(ctx, z), l.backups.CheckFolder(ctx))
 	detail := fmt.Sprintf("%d bytes free, %d of data, %d of write-ahead log", z.Free, z.Data, z.Log)
 	if z.Disk == 0 {
 		detail = fmt.Sprintf("%d bytes of data; free space is unknown", z.Data)

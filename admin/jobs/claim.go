@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -30,7 +31,10 @@ type claim struct {
 func claimKey(id int64) string { return strconv.FormatInt(id, 10) }
 
 func readClaim(rd store.Reader, id int64) (c claim, err error) {
-	shared := rd.(store.SharedReader)
+	shared, err := capability.Require[store.SharedReader](rd)
+	if err != nil {
+		return c, err
+	}
 	e, err := shared.Entry(entryClaim, claimKey(id))
 	if errors.Is(err, store.ErrNotFound) {
 		return c, nil
@@ -53,7 +57,10 @@ func Unexpired(expires, now time.Time) bool {
 }
 
 func (r *Runner) putClaim(tx store.Tx, run Run) error {
-	shared := tx.(store.SharedTx)
+	shared, err := capability.Require[store.SharedTx](tx)
+	if err != nil {
+		return err
+	}
 	now, err := shared.Now()
 	if err != nil {
 		return err
@@ -67,7 +74,10 @@ func (r *Runner) putClaim(tx store.Tx, run Run) error {
 
 // endClaim publishes the result of a run, unless nobody can be waiting for it.
 func (r *Runner) endClaim(tx store.Tx, j *job, run Run) error {
-	shared := tx.(store.SharedTx)
+	shared, err := capability.Require[store.SharedTx](tx)
+	if err != nil {
+		return err
+	}
 	if j.short() && run.AskedBy == BySchedule {
 		return shared.RemoveEntry(entryClaim, claimKey(run.ID))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/robfig/cron/v3"
 
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -89,7 +90,7 @@ func New(o Options) (*Runner, error) {
 		return nil, fmt.Errorf("the lease time is %s; it must be between 1ms and %s", o.LeaseTime, MaxLeaseTime)
 	}
 	r := &Runner{o: o, log: o.Log, clocks: newClocks(o.Now, o.Since), holder: uuid.NewString(), wake: make(chan struct{}, 1)}
-	_, r.shared = o.Store.(store.Shared)
+	r.shared = capability.Open(o.Store).Shared != nil
 	if r.log == nil {
 		r.log = slog.New(slog.DiscardHandler)
 	}

@@ -1,4 +1,4 @@
-package admin
+package backupjobs
 
 import (
 	"bytes"
@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -65,102 +67,89 @@ func (c bucketContents) equal(other bucketContents) bool {
 	return errA == nil && errB == nil && bytes.Equal(a, b)
 }
 
-func (s *offsiteState) lastSync() bucketSync {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	sync := bucketSync{RecordAt: s.record.At, Missing: s.record.Missing}
-	if s.err != nil {
-		sync.Error = s.err.Error()
+func (b *bucket) lastSync() bucketSync {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	sync := bucketSync{RecordAt: b.record.At, Missing: b.record.Missing}
+	if b.err != nil {
+		sync.Error = b.err.Error()
 	}
 	return sync
 }
 
-// forgetFailures prepares for a new term: other leaders may have fixed them since.
-func (s *offsiteState) forgetFailures() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.err, s.failures, s.unsent, s.record, s.checkedIn = nil, 0, nil, offsite.Stored{}, false
-}
-
 // readBucket returns the last known state of the bucket.
-func (l *Local) readBucket(r store.Reader, storeCreated time.Time) (listing bucketListing, sync bucketSync, err error) {
-	if l.shared {
-		url := l.o.Offsite.Folder.URL()
+func (b *bucket) readBucket(r store.Reader, storeCreated time.Time) (listing bucketListing, sync bucketSync, err error) {
+	if b.Leader != nil {
+		url := b.Bucket.URL()
 		if listing, err = readEntry[bucketListing](r, entryListing, url); err == nil {
 			sync, err = readEntry[bucketSync](r, entrySync, url)
 		}
 		return listing, sync, err
 	}
-	s := &l.offsite
-	sync = s.lastSync()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return bucketListing{Contents: summarize(s.list, storeCreated), At: s.listedAt}, sync, nil
+	sync = b.lastSync()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return bucketListing{Contents: summarize(b.list, storeCreated), At: b.listedAt}, sync, nil
 }
 
 // publishListing stores a listing of the bucket. Only the leader stores an unchanged one.
-func (l *Local) publishListing(ctx context.Context, list []offsite.Backup) error {
-	if !l.shared {
+func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup) error {
+	if b.Leader == nil {
 		return nil
 	}
-	created, err := l.storeCreated(ctx)
+	created, err := b.storeCreated(ctx)
 	if err != nil {
 		return err
 	}
-	listing := bucketListing{summarize(list, created), l.now(), l.id}
-	if !l.leads(ctx) {
-		if old, err := l.storedListing(ctx); err != nil || old.By != "" && old.Contents.equal(listing.Contents) {
+	listing := bucketListing{summarize(list, created), b.storeTime(), b.Leader.ID}
+	if !b.isLeader(ctx) {
+		if old, err := loadEntry[bucketListing](ctx, b, entryListing); err != nil || old.By != "" && old.Contents.equal(listing.Contents) {
 			return err
 		}
 	}
-	return writeEntry(ctx, l, entryListing, l.o.Offsite.Folder.URL(), listing)
+	return b.writeEntry(ctx, entryListing, b.Bucket.URL(), listing)
 }
 
-func (l *Local) storedListing(ctx context.Context) (listing bucketListing, err error) {
-	err = l.o.Store.View(ctx, func(r store.Reader) (err error) {
-		listing, err = readEntry[bucketListing](r, entryListing, l.o.Offsite.Folder.URL())
-		return err
-	})
-	return listing, err
+// loadEntry reads one of the bucket's entries in its own snapshot.
+func loadEntry[T any](ctx context.Context, b *bucket, kind string) (T, error) {
+	return storeio.Read(ctx, b.Store, func(r store.Reader) (T, error) { return readEntry[T](r, kind, b.Bucket.URL()) })
 }
 
 // changedByPeer reports whether another process has seen a change in the bucket since the
 // leader last listed it.
-func (l *Local) changedByPeer(ctx context.Context) bool {
-	if !l.shared {
+func (b *bucket) changedByPeer(ctx context.Context) bool {
+	if b.Leader == nil {
 		return false
 	}
-	listing, err := l.storedListing(ctx)
-	return err == nil && listing.By != l.id
+	listing, err := loadEntry[bucketListing](ctx, b, entryListing)
+	return err == nil && listing.By != b.Leader.ID
 }
 
 // publishSync stores the result of the leader's last sync.
-func (l *Local) publishSync(ctx context.Context) error {
-	if !l.shared {
+func (b *bucket) publishSync(ctx context.Context) error {
+	if b.Leader == nil {
 		return nil
 	}
-	url, sync := l.o.Offsite.Folder.URL(), l.offsite.lastSync()
+	url, sync := b.Bucket.URL(), b.lastSync()
 	if sync.RecordAt.IsZero() { // no sync has succeeded in this term
-		if err := l.o.Store.View(ctx, func(r store.Reader) error {
-			old, err := readEntry[bucketSync](r, entrySync, url)
-			sync.RecordAt, sync.Missing = old.RecordAt, old.Missing
-			return err
-		}); err != nil {
+		old, err := loadEntry[bucketSync](ctx, b, entrySync)
+		if err != nil {
 			return err
 		}
+		sync.RecordAt, sync.Missing = old.RecordAt, old.Missing
 	}
-	return writeEntry(ctx, l, entrySync, url, sync)
+	return b.writeEntry(ctx, entrySync, url, sync)
 }
 
 // checkNoUpload refuses to prune while another process may be uploading, since pruning
 // removes unfinished uploads.
-func (l *Local) checkNoUpload(ctx context.Context) error {
-	if !l.shared {
+func (b *bucket) checkNoUpload(ctx context.Context) error {
+	if b.Leader == nil {
 		return nil
 	}
-	j, err := l.backupJob(ctx)
+	j, err := b.BackupState(ctx)
 	if err == nil && j.Running != nil {
-		err = fmt.Errorf("%w: a backup is running: try again when it has finished", ErrRefused)
+		err = fmt.Errorf("%w: a backup is running: try again when it has finished", errkind.ErrRefused)
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package admin
+package backupjobs
 
 import (
 	"sync"
@@ -6,24 +6,24 @@ import (
 )
 
 const (
-	paceSlice = 2 * time.Millisecond // work between two pauses
+	workSlice = 2 * time.Millisecond // work between two pauses
 	maxPause  = 5 * time.Millisecond // so that waiting for a slow link is not doubled
 )
 
-// paced wraps a progress function so that, while mail arrives, the work that calls it
+// throttleProgress wraps a progress function so that, while mail arrives, the work that calls it
 // pauses about half of the time. On two cores it would otherwise double push latency.
-func (l *Local) paced(progress func(stage string, done, total int64)) func(stage string, done, total int64) {
+func (e *env) throttleProgress(progress func(stage string, done, total int64)) func(stage string, done, total int64) {
 	var mu sync.Mutex
-	resumed, accepted := time.Now(), l.o.Relay.Counts().Accepted
+	resumed, accepted := time.Now(), e.Relay.Counts().Accepted
 	return func(stage string, done, total int64) {
 		progress(stage, done, total)
 		mu.Lock()
 		defer mu.Unlock()
 		worked := time.Since(resumed)
-		if worked < paceSlice {
+		if worked < workSlice {
 			return
 		}
-		if n := l.o.Relay.Counts().Accepted; n != accepted {
+		if n := e.Relay.Counts().Accepted; n != accepted {
 			accepted = n
 			time.Sleep(min(worked, maxPause))
 		}

@@ -1,34 +1,36 @@
-package admin
+package backupjobs
 
 import (
 	"context"
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/alerting"
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// offsiteView is an OffsiteStatus and what may be wrong with it.
-type offsiteView struct {
-	OffsiteStatus
+// bucketView is a BucketStatus and what may be wrong with it.
+type bucketView struct {
+	BucketStatus
 	late         bool // this process has known of a change for over maxLag
 	missing      int  // revocations that the bucket has and the store lacks
 	earlierStore bool // the bucket has backups only of another store with this key
-	wrongID      bool // see Offsite.WrongIdentity
+	wrongID      bool // see Options.WrongIdentity
 	damaged      bool // this store's newest backup is not good
 	rival        offsite.Conflict
 	conflict     string // describes rival, or is empty
 }
 
-// viewOffsite makes no request, so that a failing bucket cannot delay status.
-func (l *Local) viewOffsite(ctx context.Context) (v offsiteView, err error) {
+// readView makes no request, so that a failing bucket cannot delay status.
+func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 	var change relay.AccessChange
 	var listing bucketListing
 	var sync bucketSync
-	if err := l.o.Store.View(ctx, func(r store.Reader) error {
+	if err := b.Store.View(ctx, func(r store.Reader) error {
 		in, err := r.Info()
 		if err != nil {
 			return err
@@ -36,43 +38,43 @@ func (l *Local) viewOffsite(ctx context.Context) (v offsiteView, err error) {
 		if change, err = relay.PendingAccessChange(r); err != nil {
 			return err
 		}
-		state, err := readMembership(r)
+		state, err := storeio.State(r, offsite.StateName)
 		if err != nil {
 			return err
 		}
 		v.rival = offsite.ConflictIn(state)
-		listing, sync, err = l.readBucket(r, in.CreatedAt)
+		listing, sync, err = b.readBucket(r, in.CreatedAt)
 		return err
 	}); err != nil {
 		return v, err
 	}
-	now, contents := l.now(), listing.Contents
-	v.URL, v.CheckedAt, v.Backups, v.Backup, v.damaged = l.o.Offsite.Folder.URL(), listing.At, contents.Backups, contents.Newest, contents.Damaged
+	now, contents := b.storeTime(), listing.Contents
+	v.URL, v.CheckedAt, v.Backups, v.Backup, v.damaged = b.Bucket.URL(), listing.At, contents.Backups, contents.Newest, contents.Damaged
 	v.RevocationsAt, v.Error, v.missing = sync.RecordAt, sync.Error, sync.Missing
 	if change.Count > 0 {
 		v.Lag = max(now.Sub(change.Since), time.Millisecond).Seconds()
-		v.late = min(now.Sub(change.Since), now.Sub(l.started)) > maxLag
+		v.late = min(now.Sub(change.Since), now.Sub(b.Started)) > maxLag
 	}
 	if v.Backup != nil {
 		v.Backup.Age = now.Sub(v.Backup.Receipt.At)
 	}
-	v.wrongID, v.conflict = l.o.Offsite.WrongIdentity, conflictText(v.rival, now)
-	v.earlierStore = contents.Others && v.Backup == nil && !l.o.Offsite.Init
+	v.wrongID, v.conflict = b.WrongIdentity, conflictText(v.rival, now)
+	v.earlierStore = contents.Others && v.Backup == nil && !b.NewStore
 	return v, nil
 }
 
 const earlierStoreText = "this store started empty, but the bucket has backups of an earlier one: restore the newest, or run agentmbx relay backup to keep this store"
 
-// troubles returns one entry for each kind of problem, with an empty text if it is
+// conditions returns one entry for each kind of problem, with an empty text if it is
 // absent. The texts contain no addresses, so they are fit for alerts and /readyz.
-func (v offsiteView) troubles() []trouble {
-	when := func(present bool, subject, text string) trouble {
+func (v bucketView) conditions() []alerting.Condition {
+	when := func(present bool, subject, text string) alerting.Condition {
 		if !present {
 			text = ""
 		}
-		return trouble{kind: alertOffsite, subject: subject, text: text}
+		return alerting.Condition{Kind: alertOffsite, Subject: subject, Text: text}
 	}
-	return []trouble{
+	return []alerting.Condition{
 		when(v.Error != "", "bucket", "the bucket cannot be updated, so new revocations and backups would be lost with the volume"),
 		when(v.late && v.Error == "", "lag", "a revocation has waited over 10 seconds for its upload to the bucket"),
 		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing)),
@@ -83,43 +85,43 @@ func (v offsiteView) troubles() []trouble {
 	}
 }
 
-// alerts is troubles, with a next step added to the problems whose cause is in the status.
-func (v offsiteView) alerts() []trouble {
-	list := v.troubles()
+// alerts is conditions, with a next step added to the problems whose cause is in the status.
+func (v bucketView) alerts() []alerting.Condition {
+	list := v.conditions()
 	for i, t := range list {
-		if t.text != "" && (t.subject == "bucket" || t.subject == "lag") {
-			list[i].text += "; see: agentmbx relay status"
+		if t.Text != "" && (t.Subject == "bucket" || t.Subject == "lag") {
+			list[i].Text += "; see: agentmbx relay status"
 		}
 	}
 	return list
 }
 
-// offsiteStatus returns nil if there is no bucket. Public problems omit the details.
-func (l *Local) offsiteStatus(ctx context.Context, backupJob *jobs.State) (status *OffsiteStatus, problems, public []string) {
-	if l.o.Offsite == nil {
+// BucketStatus returns nil if there is no bucket. Public problems omit the details.
+func (m *Manager) BucketStatus(ctx context.Context, backupJob *jobs.State) (status *BucketStatus, problems, public []string) {
+	if m.bucket == nil {
 		return nil, nil, nil
 	}
-	v, err := l.viewOffsite(ctx)
+	v, err := m.bucket.readView(ctx)
 	if err != nil {
 		return nil, []string{"cannot read the state of the bucket: " + err.Error()}, nil
 	}
-	for _, t := range v.troubles() {
-		if t.text == "" {
+	for _, t := range v.conditions() {
+		if t.Text == "" {
 			continue
 		}
-		public = append(public, t.text)
-		if t.subject == "bucket" {
-			t.text += ": " + v.Error
+		public = append(public, t.Text)
+		if t.Subject == "bucket" {
+			t.Text += ": " + v.Error
 		}
-		if t.subject == "two relays" && v.rival.Host != "" {
-			t.text += fmt.Sprintf(" (the other was last seen on the machine %q)", v.rival.Host)
+		if t.Subject == "two relays" && v.rival.Host != "" {
+			t.Text += fmt.Sprintf(" (the other was last seen on the machine %q)", v.rival.Host)
 		}
-		problems = append(problems, t.text)
+		problems = append(problems, t.Text)
 	}
 	idle := backupJob != nil && backupJob.LastOK != nil && backupJob.Running == nil && backupJob.Wanted == ""
 	if idle && len(problems) == 0 && v.Backup == nil && !v.CheckedAt.IsZero() {
 		const text = "the bucket has no backup: take one with agentmbx relay backup"
 		problems, public = append(problems, text), append(public, text)
 	}
-	return &v.OffsiteStatus, problems, public
+	return &v.BucketStatus, problems, public
 }

@@ -1,4 +1,4 @@
-package admin
+package backupjobs
 
 import (
 	"bytes"
@@ -11,34 +11,32 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // bucketMember keeps in the store which writer of the bucket it is.
 type bucketMember struct {
-	store Store
+	store *capability.Store
 	dir   string
-}
-
-func readMembership(r store.Reader) ([]byte, error) {
-	state, err := r.State(offsite.StateName)
-	if errors.Is(err, store.ErrNotFound) {
-		return nil, nil
-	}
-	return state, err
 }
 
 // Load implements [offsite.Member].
 func (m bucketMember) Load(ctx context.Context) (state []byte, place string, err error) {
 	err = m.store.View(ctx, func(r store.Reader) (err error) {
-		if database, ok := r.(interface{ Place() (string, error) }); ok {
+		database, err := capability.Optional[interface{ Place() (string, error) }](r)
+		if err != nil {
+			return err
+		}
+		if database != nil {
 			place, err = database.Place()
 		} else {
 			place, err = placeOfFolder(m.dir)
 		}
 		if err == nil {
-			state, err = readMembership(r)
+			state, err = storeio.State(r, offsite.StateName)
 		}
 		return err
 	})
@@ -60,7 +58,7 @@ func placeOfFolder(dir string) (string, error) {
 // Swap implements [offsite.Member].
 func (m bucketMember) Swap(ctx context.Context, old, next []byte) (swapped bool, err error) {
 	err = m.store.Update(ctx, func(tx store.Tx) error {
-		state, err := readMembership(tx)
+		state, err := storeio.State(tx, offsite.StateName)
 		if swapped = err == nil && bytes.Equal(state, old); !swapped {
 			return err
 		}
@@ -69,10 +67,13 @@ func (m bucketMember) Swap(ctx context.Context, old, next []byte) (swapped bool,
 	return swapped, err
 }
 
+// recentBackups is how many log entries RecentBackups reads.
+const recentBackups = 50
+
 // RecentBackups implements [offsite.Member].
 func (m bucketMember) RecentBackups(ctx context.Context) (sums []string, err error) {
 	err = m.store.View(ctx, func(r store.Reader) error {
-		entries, err := r.Log("backup", 0, logAhead)
+		entries, err := r.Log("backup", 0, recentBackups)
 		for _, e := range entries {
 			var line backupLine
 			if json.Unmarshal(e.Receipt, &line) == nil { // an imported entry may have another form
@@ -100,26 +101,25 @@ func conflictText(c offsite.Conflict, now time.Time) string {
 	return "another relay, a copy of this one, uses the same key and bucket: " + stopTheCopy
 }
 
-// watchBucket lists the bucket, so that another relay's writes are noticed. It reports
+// pollForRivals lists the bucket, so that another relay's writes are noticed. It reports
 // whether an audit is due: to report a failure, or to keep a conflict's state current.
-func (l *Local) watchBucket(ctx context.Context) (audit bool) {
+func (b *bucket) pollForRivals(ctx context.Context) (audit bool) {
 	ctx, cancel := context.WithTimeout(ctx, maxLag)
 	defer cancel()
-	_, err := l.listOffsite(ctx, 0)
-	l.offsite.mu.Lock()
-	defer l.offsite.mu.Unlock()
-	return err != nil || l.offsite.rivalRunning
+	_, err := b.listBackups(ctx, 0)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return err != nil || b.rivalRunning
 }
 
 // logConflict logs a conflict when it begins, changes or ends.
-func (l *Local) logConflict(v offsiteView) {
-	s := &l.offsite
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if v.conflict == "" && s.conflict != "" {
-		l.o.Backups.Log.Info("no other relay uses the bucket any more")
-	} else if v.conflict != s.conflict {
-		l.o.Backups.Log.Error("two relays use the bucket", "problem", v.conflict, "other_machine", v.rival.Host)
+func (b *bucket) logConflict(v bucketView) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if v.conflict == "" && b.conflict != "" {
+		b.Log.Info("no other relay uses the bucket any more")
+	} else if v.conflict != b.conflict {
+		b.Log.Error("two relays use the bucket", "problem", v.conflict, "other_machine", v.rival.Host)
 	}
-	s.conflict, s.rivalRunning = v.conflict, l.now().Before(v.rival.Until)
+	b.conflict, b.rivalRunning = v.conflict, b.storeTime().Before(v.rival.Until)
 }

@@ -1,4 +1,4 @@
-package admin
+package backupjobs
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -18,19 +19,23 @@ const (
 
 // readEntry returns the zero value if the entry is missing or malformed.
 func readEntry[T any](r store.Reader, kind, key string) (value T, err error) {
-	e, err := r.(store.SharedReader).Entry(kind, key)
+	shared, err := capability.Require[store.SharedReader](r)
+	if err != nil {
+		return value, err
+	}
+	e, err := shared.Entry(kind, key)
 	if errors.Is(err, store.ErrNotFound) || err == nil && json.Unmarshal(e.Value, &value) != nil {
 		return *new(T), nil
 	}
 	return value, err
 }
 
-func writeEntry[T any](ctx context.Context, l *Local, kind, key string, value T) error {
+func (e *env) writeEntry(ctx context.Context, kind, key string, value any) error {
 	b, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	return l.updateShared(ctx, func(_ store.Tx, tx store.SharedTx) error {
+	return e.Leader.Update(ctx, func(_ store.Tx, tx store.SharedTx) error {
 		now, err := tx.Now()
 		if err != nil {
 			return err
@@ -48,26 +53,26 @@ type backupRecord struct {
 
 const backupKey = "backup"
 
-func (l *Local) recordBackup(ctx context.Context, r backup.Receipt) error {
-	if !l.shared {
+func (m *Manager) publishBackup(ctx context.Context, r backup.Receipt) error {
+	if m.Leader == nil {
 		return nil
 	}
-	return writeEntry(ctx, l, entryBackup, backupKey, backupRecord{r, l.id})
+	return m.writeEntry(ctx, entryBackup, backupKey, backupRecord{r, m.Leader.ID})
 }
 
-// newestBackup returns the newest verified backup of any replica, given this one's folder.
+// NewestBackup returns the newest verified backup of any replica, given this one's folder.
 // own reports whether that folder should contain it.
-func (l *Local) newestBackup(r store.Reader, folder []backup.Entry) (e *backup.Entry, own bool, err error) {
-	e = newest(folder)
-	if !l.shared {
+func (m *Manager) NewestBackup(r store.Reader, folder []backup.Entry) (e *backup.Entry, own bool, err error) {
+	e = NewestVerified(folder)
+	if m.Leader == nil {
 		return e, true, nil
 	}
 	last, err := readEntry[backupRecord](r, entryBackup, backupKey)
 	if err != nil || last.By == "" {
 		return e, false, err
 	}
-	if last.By == l.id {
-		return e, l.o.Offsite == nil, nil
+	if last.By == m.Leader.ID {
+		return e, m.Bucket == nil, nil
 	}
 	for _, local := range folder {
 		if local.Receipt.SHA256 == last.Receipt.SHA256 && local.Receipt.At.Equal(last.Receipt.At) { // it may have failed a check since
@@ -75,7 +80,7 @@ func (l *Local) newestBackup(r store.Reader, folder []backup.Entry) (e *backup.E
 		}
 	}
 	if e == nil || last.Receipt.At.After(e.Receipt.At) {
-		e = &backup.Entry{Receipt: last.Receipt, Path: last.Receipt.File, Age: l.now().Sub(last.Receipt.At), Verified: true, Ours: true}
+		e = &backup.Entry{Receipt: last.Receipt, Path: last.Receipt.File, Age: m.storeTime().Sub(last.Receipt.At), Verified: true, Ours: true}
 	}
 	return e, false, nil
 }

@@ -1,0 +1,80 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+)
+
+// Offsite configures backups in a bucket.
+type Offsite struct {
+	Folder *offsite.Folder
+	// Init is set if the operator asked for a new store, whatever the bucket holds.
+	Init bool
+	// WrongIdentity is set if the configured identity cannot decrypt new backups.
+	WrongIdentity bool
+}
+
+// OffsiteStatus is the state of the bucket at the last contact: its newest verified
+// backup, the lag of its revocation record, and the last error.
+type OffsiteStatus backupjobs.BucketStatus
+
+// AccessStore is a Store that can export its revocations. A bucket requires one.
+type AccessStore interface {
+	Access(ctx context.Context) (offsite.Access, error)
+}
+
+// BackupArgs are the arguments of [JobBackup] and [JobBackupFile]. File is an absolute
+// path for JobBackupFile, and empty for JobBackup. Redact omits alerts and alert
+// deliveries from the backup. Plain turns encryption off. TakeOver, only for
+// JobBackup, makes this relay the one that a recovery restores if two have used the bucket.
+type BackupArgs backupjobs.BackupArgs
+
+// DrillArgs are the arguments of [JobDrill] and [JobDrillFile]. File is an absolute
+// path or an s3:// URL for JobDrillFile. It is empty for JobDrill, which uses the
+// newest verified backup, off-site if there is a bucket. Identity is the path of an age
+// identity file, whose content may be sent in [jobs.Request.Secret] instead of being read.
+type DrillArgs backupjobs.DrillArgs
+
+// VerifyArgs are the arguments of [JobVerify]. File is the name of a backup in the
+// backup folder, an absolute path or an s3:// URL. Identity is the path of an age
+// identity file.
+type VerifyArgs backupjobs.VerifyArgs
+
+// Begin removes the files left by interrupted backups and drills, and tests the backup
+// folder. The caller must hold the store's lock. If the folder is slow or hangs, the
+// work continues in the background.
+func (l *Local) Begin() { l.backups.Begin() }
+
+// Backups implements [Service]. It lists no other replica's folder. If a bucket is
+// configured, a location that cannot be listed appears as an entry with a Problem and no
+// manifest.
+func (l *Local) Backups(ctx context.Context) ([]backup.Entry, error) { return l.backups.List(ctx) }
+
+// PruneBackups implements [Service].
+func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
+	if err := a.check(); err != nil && !dryRun {
+		return nil, err
+	}
+	return l.backups.Prune(ctx, dryRun, a.Actor, a.Reason)
+}
+
+// FlushRevocations uploads the revocations, denials and rotations that are not in the
+// bucket yet. It is for a command, or a relay that has stopped its jobs. If a shared store
+// has a leader, the upload is left to it.
+func (l *Local) FlushRevocations(ctx context.Context) error { return l.backups.FlushRevocations(ctx) }
+
+// SetBackupPolicy replaces both schedules ("" for none) and the number of backups that
+// the next prune keeps. On error it changes nothing. Calls must not overlap.
+func (l *Local) SetBackupPolicy(backupSchedule, drillSchedule string, keep int) error {
+	if err := l.jobs.SetSchedules(map[string]string{JobBackup: backupSchedule, JobDrill: drillSchedule}); err != nil {
+		return err
+	}
+	l.backups.SetPolicy(backupSchedule, drillSchedule, keep)
+	return nil
+}
+
+// SetConfigFile replaces the configuration file that is kept with encrypted backups.
+func (l *Local) SetConfigFile(file []byte) { l.backups.SetConfigFile(file) }

@@ -1,0 +1,79 @@
+package alerting
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// A quarantine grows while it holds many, or twice what it did a day ago.
+func TestBacklogGrowth(t *testing.T) {
+	t.Parallel()
+	at := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
+	var c Backlog
+	for _, step := range []struct {
+		after time.Duration
+		n     int64
+		grows bool
+		next  string
+	}{
+		{0, 0, false, "0"},
+		{time.Hour, 19, false, "0 since 13:00"},
+		{time.Hour, 20, true, "0 since 13:00"},
+		{22 * time.Hour, 20, true, "0 since 13:00"},
+		{time.Hour, 20, false, "20"}, // a day after the change it is what there is
+		{100 * time.Hour, 39, false, "20 since 17:00"},
+		{time.Hour, 40, true, "20 since 17:00"},
+		{time.Hour, 39, false, "20 since 17:00"},
+		{23 * time.Hour, 39, false, "39"},
+		{time.Hour, 39, false, "39"},
+		{time.Hour, 78, true, "39 since 20:00"},
+		{100 * time.Hour, 99, false, "99"},
+		{time.Hour, 100, true, "99 since 01:00"},
+		{time.Hour, 0, false, "99 since 01:00"},
+		{-48 * time.Hour, 5, false, "5"}, // the clock was set back
+	} {
+		at = at.Add(step.after)
+		var grows bool
+		c, grows = c.Observe(step.n, at)
+		next := fmt.Sprint(c.N)
+		if !c.Since.IsZero() {
+			next += " since " + c.Since.Format("15:04")
+		}
+		if grows != step.grows || next != step.next {
+			t.Errorf("%d at %s: got %v, %q; want %v, %q", step.n, at.Format("02T15:04"), grows, next, step.grows, step.next)
+		}
+	}
+}
+
+// A trouble is alerted when it begins and once a day; a memory from the future, or one
+// that can't be read, keeps nothing from being alerted.
+func TestConditionsAlertOnceADay(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
+	bad, good := Condition{Kind: "disk-low", Text: "it is"}, Condition{Kind: "disk-low"}
+	alerted := func(ago time.Duration) State {
+		return State{Alerted: map[string]time.Time{"disk-low ": now.Add(-ago), "other ": now.Add(-30 * time.Hour)}}
+	}
+	for _, tt := range []struct {
+		name    string
+		a       State
+		t       Condition
+		alerts  int
+		changed bool
+		left    int
+	}{
+		{"new", State{}, bad, 1, true, 1},
+		{"alerted an hour ago", alerted(time.Hour), bad, 0, false, 2},
+		{"alerted a day ago", alerted(24 * time.Hour), bad, 1, true, 1},
+		{"alerted tomorrow", alerted(-24 * time.Hour), bad, 1, true, 1},
+		{"over", alerted(time.Hour), good, 0, true, 0},
+		{"never was", State{}, good, 0, false, 0},
+	} {
+		before := len(tt.a.Alerted)
+		alerts, next, changed := tt.a.applyConditions(now, []Condition{tt.t})
+		if len(alerts) != tt.alerts || changed != tt.changed || len(next.Alerted) != tt.left || len(tt.a.Alerted) != before {
+			t.Errorf("%s: got %d alerts, changed %v, %d remembered; want %d, %v, %d", tt.name, len(alerts), changed, len(next.Alerted), tt.alerts, tt.changed, tt.left)
+		}
+	}
+}

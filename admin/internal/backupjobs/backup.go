@@ -1,0 +1,156 @@
+package backupjobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// BackupArgs are the arguments of a backup. Package admin documents them.
+type BackupArgs struct {
+	File   string `json:"file,omitempty"`
+	Plain  bool   `json:"plain,omitempty"` // do not encrypt, even if the settings or the store require it
+	Redact bool   `json:"redact,omitempty"`
+	// TakeOver makes this relay the one that a recovery restores, if two have used the
+	// bucket. It applies only to JobBackup.
+	TakeOver bool `json:"take_over,omitempty"`
+}
+
+// CheckArgs rejects arguments of JobBackup that do not suit the bucket's configuration.
+func (m *Manager) CheckArgs(a BackupArgs) error {
+	if m.bucket == nil && a.TakeOver {
+		return fmt.Errorf("%w: this relay writes to no bucket, so there is nothing to take over: check MBX_BACKUP_URL and MBX_BACKUP_READ_ONLY", errkind.ErrBadRequest)
+	}
+	if m.bucket != nil && a.Plain {
+		return m.bucket.checkUpload(false)
+	}
+	return nil
+}
+
+// Backup takes a regular backup, and uploads it if there is a bucket. The upload does not
+// hold the backup folder, so old backups can still be removed for mail while a bucket is slow.
+func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (Outcome, error) {
+	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a) }
+	if m.bucket == nil {
+		return m.folder.runExclusive(ctx, take)
+	}
+	if err := m.bucket.prepareUpload(ctx, t, a); err != nil {
+		return Outcome{}, err
+	}
+	r, retry := m.bucket.unsentBackup(ctx, t)
+	local := Outcome{detail: filepath.Base(r.File)}
+	if !retry {
+		var err error
+		if local, err = m.folder.runExclusive(ctx, take); err != nil {
+			return local, err
+		}
+		r = local.result.(backup.Receipt)
+	}
+	o, err := m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.bucket.uploadBackup(ctx, t, r, local) })
+	m.bucket.noteUpload(r, err)
+	if err == nil {
+		return o, nil
+	}
+	if t.AskedBy != jobs.BySchedule && m.Serving.Load() { // the scheduler retries only its own runs
+		err = errors.Join(err, m.bucket.requestBackup(context.WithoutCancel(ctx), "an upload failed"))
+	}
+	return o, fmt.Errorf("the backup is in %s, but not off-site: %w", r.File, err)
+}
+
+// backupToFolder takes a backup in the backup folder, which the caller holds, and then
+// prunes the older ones. A confirmed run accepts a folder that has replaced the known one.
+func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs) (o Outcome, err error) {
+	if a.File != "" {
+		return o, fmt.Errorf("%w: to back up to a file, use the job %s", errkind.ErrBadRequest, JobBackupFile)
+	}
+	target, err := m.folderFor(ctx, a.Plain)
+	if err != nil {
+		return o, err
+	}
+	if t.Confirm && errors.Is(target.Check(), backup.ErrFolderGone) {
+		if err := target.Forget(); err != nil {
+			return o, fmt.Errorf("accept the new backup folder: %w", err)
+		}
+		m.Log.Warn("a new backup folder was accepted; backups in the previous one are no longer listed", "dir", target.Dir, "asked_by", t.AskedBy)
+	}
+	r, o, err := m.createBackup(ctx, t, a, target)
+	if err != nil {
+		return o, err
+	}
+	m.folder.markInUse()
+	o.detail = filepath.Base(r.File) + ": " + o.detail
+	o.addWarning("other replicas cannot list this backup", m.publishBackup(ctx, r))
+	done, err := m.currentFolder().PruneAfter(ctx, r)
+	o.addWarning("older backups could not be removed", errors.Join(err, m.logPrune(ctx, done, t.AskedBy, "after a backup")))
+	if list, err := target.List(ctx); err == nil {
+		r.Warning = m.folder.shortfallProblem(m.folder.measureShortfall(list))
+	}
+	o.result = r
+	if r.Warning != "" {
+		o.detail += "; " + r.Warning
+	}
+	return o, nil
+}
+
+// BackupFile takes a backup to a file that the operator has chosen.
+func (m *Manager) BackupFile(ctx context.Context, t *jobs.Task, a BackupArgs) (Outcome, error) {
+	return m.folder.runOnFile(ctx, func(ctx context.Context) (o Outcome, err error) {
+		if !filepath.IsAbs(a.File) {
+			return o, fmt.Errorf("%w: file must be an absolute path", errkind.ErrBadRequest)
+		}
+		target, err := m.folderFor(ctx, a.Plain)
+		if err != nil {
+			return o, err
+		}
+		if m.folder.checkReady(ctx) != nil { // perhaps the reason for this backup
+			target = target.InStore()
+		} else if err := m.folder.acquire(ctx); err != nil {
+			return o, err
+		} else {
+			defer m.folder.inUse.release()
+		}
+		r, o, err := m.createBackup(ctx, t, a, target)
+		o.detail = r.File + ": " + o.detail
+		return o, err
+	})
+}
+
+// createBackup takes a backup and logs its manifest. Later failures are only warnings,
+// because the scheduler would otherwise repeat a good backup again and again.
+func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, target *backup.Folder) (r backup.Receipt, o Outcome, err error) {
+	target.Redact = a.Redact
+	m.quarantineDamaged(ctx)
+	if r, err = target.Create(ctx, m.Source, a.File, m.throttleProgress(t.Progress)); err != nil {
+		m.checkAfterBadCopy(ctx, err)
+		return r, o, err
+	}
+	if err := t.Check(ctx); err != nil {
+		return r, o, fmt.Errorf("the backup is in %s, but was not recorded: %w", r.File, err)
+	}
+	o = Outcome{result: r, detail: fmt.Sprintf("%d items, %d hosts, %d bytes", r.Items, r.Enrolments, r.Bytes)}
+	o.addWarning("not recorded in the relay log", m.appendLog(ctx, "backup", backupLine{r, t.AskedBy}))
+	return r, o, nil
+}
+
+// quarantineDamaged runs before the store is copied: one damaged item would make the
+// copy fail verification. An error is only logged, since verification decides whether
+// the copy is good.
+func (m *Manager) quarantineDamaged(ctx context.Context) {
+	if err := m.Relay.QuarantineDamaged(ctx); err != nil && ctx.Err() == nil {
+		m.Log.Error("cannot check stored mail before copying the store; the copy may fail verification", "err", err)
+	}
+}
+
+// checkAfterBadCopy checks the store itself if err says that a copy of it failed
+// verification. That finds damage in pages that no request has read yet.
+func (m *Manager) checkAfterBadCopy(ctx context.Context, err error) {
+	if st, ok := m.Source.(store.Store); ok && errors.Is(err, backup.ErrBad) && !m.Relay.Damaged() {
+		_ = st.Check(ctx) // the store records and logs what it finds
+	}
+}

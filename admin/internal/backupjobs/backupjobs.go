@@ -1,0 +1,136 @@
+// Package backupjobs runs a relay's backups, drills and verifications, and looks after the
+// two places that hold backups.
+//
+// [Manager] has the jobs. It uses a folder, which guards against a backup folder that
+// hangs, and a bucket, which keeps the off-site copies and the revocation record current.
+package backupjobs
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/internal/leader"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Names of the jobs that this package refers to.
+const (
+	JobBackup     = "backup"
+	JobBackupFile = "backup-file"
+	JobDrillFile  = "drill-file"
+)
+
+// Options configures a [Manager]. Fields without a comment are those of admin.Options.
+type Options struct {
+	Relay                         *relay.Relay
+	Key                           wire.PrivateKey
+	IdentityFile                  string
+	Identities                    []age.Identity
+	AllowUnencrypted, Evidence    bool
+	FolderTimeout                 time.Duration
+	BackupSchedule, DrillSchedule string
+	Version                       string
+	Log                           *slog.Logger
+	Now                           func() time.Time
+
+	Store                   *capability.Store // runs transactions
+	Source                  backup.Source     // the same store, for copying it
+	Folder                  *backup.Folder
+	Bucket                  *offsite.Folder // nil if backups are only local
+	NewStore, WrongIdentity bool            // see admin.Offsite
+	Leader                  *leader.Elector // nil unless the store is shared
+	Started                 time.Time       // when this process started
+	Serving                 *atomic.Bool    // false in a command that has opened a stopped relay's store
+	// BackupState returns the state of JobBackup.
+	BackupState func(context.Context) (*jobs.State, error)
+}
+
+// Manager runs the backup jobs of one store. It is safe for concurrent use.
+type Manager struct {
+	*env
+	folder *folder
+	bucket *bucket // nil if backups are only local
+}
+
+// New returns a Manager. It performs no I/O.
+func New(o Options) *Manager {
+	e := &env{Options: o}
+	e.policy.Store(&Policy{Schedule{o.BackupSchedule, o.Started}, Schedule{o.DrillSchedule, o.Started}, o.Folder.Keep})
+	m := &Manager{env: e, folder: &folder{env: e, inUse: make(semaphore, 1)}}
+	if o.Bucket != nil {
+		e.Bucket = o.Bucket.As(bucketMember{o.Store, o.Folder.StoreDir}, o.Key)
+		m.bucket = &bucket{env: e, writing: make(semaphore, 1), wake: make(chan struct{}, 1)}
+	}
+	return m
+}
+
+// Run does the background work until ctx ends. With a shared store, the leader must also
+// call [Manager.SyncBucket].
+func (m *Manager) Run(ctx context.Context) {
+	var group sync.WaitGroup
+	group.Go(func() { m.folder.checkAtStart(ctx) })
+	if m.Leader != nil {
+		group.Go(func() { m.folder.keepChecking(ctx) })
+	} else {
+		group.Go(func() { m.folder.guardSpace(ctx) })
+		group.Go(func() { m.SyncBucket(ctx) })
+	}
+	group.Wait()
+}
+
+// Begin removes temporary files and tests the backup folder; see admin.Local.Begin.
+func (m *Manager) Begin() { m.folder.beginCleanup() }
+
+// Close waits briefly for the work that Begin started.
+func (m *Manager) Close() { m.folder.awaitCleanup(m.FolderTimeout) }
+
+// CheckFolder logs and alerts if the backup folder is unusable or short of space.
+func (m *Manager) CheckFolder(ctx context.Context) error { return m.folder.checkHealth(ctx) }
+
+// Outcome is the result of a job. Jobs return it instead of writing to their task,
+// because a job that hangs is abandoned and may finish later.
+type Outcome struct {
+	result any
+	detail string
+}
+
+// addWarning notes that a step after a good backup has failed, unless err is nil.
+func (o *Outcome) addWarning(what string, err error) {
+	if err != nil {
+		o.detail += WarningMarker + what + ": " + err.Error()
+	}
+}
+
+// WarningMarker separates a good backup's detail from the errors of the steps after it.
+const WarningMarker = "; WARNING: "
+
+// Job adapts a method of [Manager] to jobs.Job.Do. It decodes the arguments strictly.
+func Job[A any](run func(context.Context, *jobs.Task, A) (Outcome, error)) func(context.Context, *jobs.Task) (string, error) {
+	return func(ctx context.Context, t *jobs.Task) (string, error) {
+		var args A
+		if len(t.Args) > 0 {
+			d := json.NewDecoder(bytes.NewReader(t.Args))
+			d.DisallowUnknownFields()
+			if err := d.Decode(&args); err != nil {
+				return "", fmt.Errorf("%w: %w", errkind.ErrBadRequest, err)
+			}
+		}
+		o, err := run(ctx, t, args)
+		t.Result = o.result
+		return o.detail, err
+	}
+}

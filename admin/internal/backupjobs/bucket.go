@@ -1,0 +1,282 @@
+package backupjobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/internal/leader"
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// BucketStatus is the state of the bucket at the last contact.
+type BucketStatus struct {
+	URL       string        `json:"url"`
+	CheckedAt time.Time     `json:"checked_at,omitzero"` // the last successful listing
+	Backups   int           `json:"backups"`             // verified ones of this store
+	Backup    *backup.Entry `json:"backup"`              // the newest of them, or nil
+	// RevocationsAt is when the current revocation record was uploaded.
+	RevocationsAt time.Time `json:"revocations_at,omitzero"`
+	// Lag is the age, in seconds, of the oldest revocation, denial or key rotation
+	// that is not in the bucket, or 0 if all are.
+	Lag   float64 `json:"revocation_lag_seconds"`
+	Error string  `json:"error,omitempty"`
+}
+
+const (
+	alertOffsite = "offsite-failed"
+
+	offsitePoll  = time.Second
+	offsiteAudit = time.Hour
+	maxLag       = 10 * time.Second
+	checkInPause = 5 * time.Second // keeps two relays from responding to each other without end
+)
+
+// bucket keeps the off-site backups and the revocation record current.
+type bucket struct {
+	*env
+	writing semaphore     // held during an upload, a prune or a change of a manifest
+	wake    chan struct{} // asks for an audit
+
+	mu       sync.Mutex
+	list     []offsite.Backup
+	listedAt time.Time
+	record   offsite.Stored
+	err      error           // of the last sync
+	failures int             // of syncs in a row
+	unsent   *backup.Receipt // the local backup whose upload failed
+
+	checkedIn    bool   // in this term; only for keepInSync
+	conflict     string // as last logged
+	rivalRunning bool
+}
+
+// requestAudit makes the relay compare the bucket with the store soon.
+func (b *bucket) requestAudit() {
+	select {
+	case b.wake <- struct{}{}:
+	default:
+	}
+}
+
+// SyncBucket keeps the revocation record in the bucket current until ctx ends. It returns
+// at once if there is no bucket.
+func (m *Manager) SyncBucket(ctx context.Context) {
+	if m.bucket != nil {
+		m.bucket.keepInSync(ctx)
+	}
+}
+
+// BeginTerm forgets the bucket's failures, because other leaders may have fixed them.
+func (m *Manager) BeginTerm() {
+	if b := m.bucket; b != nil {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.err, b.failures, b.unsent, b.record, b.checkedIn = nil, 0, nil, offsite.Stored{}, false
+	}
+}
+
+// keepInSync keeps the revocation record current until ctx ends. It is not a job,
+// because the scheduler is too slow to start one and to retry it.
+func (b *bucket) keepInSync(ctx context.Context) {
+	tick := time.NewTicker(offsitePoll)
+	defer tick.Stop()
+	var auditAt, retryAt, watchAt, checkedAt time.Time // by the monotonic clock
+	var epoch string
+	for failures := 0; ctx.Err() == nil; {
+		if current, err := leader.Epoch(ctx, b.Store); err == nil && current != epoch { // the store may have lost revocations
+			epoch, auditAt = current, time.Time{}
+		}
+		change, _ := storeio.Read(ctx, b.Store, relay.PendingAccessChange) // status reports an unreadable store
+		now := time.Now()
+		if failures == 0 && now.Before(auditAt) {
+			due := false
+			if !now.Before(watchAt) {
+				watchAt, due = now.Add(offsite.PollEvery), b.pollForRivals(ctx)
+			}
+			if due || b.Bucket.Changed() && now.Sub(checkedAt) >= checkInPause {
+				auditAt = now
+			}
+		}
+		if audit := !now.Before(auditAt) || failures == 0 && b.changedByPeer(ctx); audit || change.Count > 0 && !now.Before(retryAt) {
+			attempt, cancel := context.WithTimeout(ctx, backoff.Double(maxLag, 5*time.Minute, failures))
+			audit = audit || failures > 0
+			err := b.syncRecord(attempt, audit)
+			cancel()
+			if ctx.Err() != nil || errors.Is(err, store.ErrNotLeader) {
+				return
+			}
+			if errors.Is(err, store.ErrUnavailable) { // not the bucket's failure; the next tick retries
+				auditAt = time.Time{}
+			} else if failures = b.noteSync(ctx, err); failures > 0 {
+				retryAt = time.Now().Add(backoff.Double(time.Second, 4*time.Second, failures-1))
+				auditAt = time.Now().Add(backoff.Double(time.Second, 15*time.Second, failures-1))
+			} else if audit {
+				auditAt, watchAt, checkedAt = now.Add(offsiteAudit), now.Add(offsite.PollEvery), now
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+		case <-b.wake:
+			auditAt = time.Time{}
+		}
+	}
+}
+
+// FlushRevocations uploads pending revocations; see admin.Local.FlushRevocations.
+func (m *Manager) FlushRevocations(ctx context.Context) error {
+	if m.bucket == nil {
+		return nil
+	}
+	if change, err := storeio.Read(ctx, m.Store, relay.PendingAccessChange); err != nil || change.Count == 0 {
+		return err
+	}
+	flush := func(ctx context.Context) error { return m.bucket.syncRecord(ctx, false) }
+	if m.Leader != nil {
+		return m.Leader.IfLeaderless(ctx, flush)
+	}
+	return flush(ctx)
+}
+
+// checkUpload refuses an upload that cannot be signed or would not be encrypted.
+func (b *bucket) checkUpload(encrypted bool) error {
+	switch {
+	case b.Key.IsZero():
+		return fmt.Errorf("%w: uploads require the relay's key: put relay.key back or set MBX_RELAY_KEY", errkind.ErrRefused)
+	case !encrypted && !b.AllowUnencrypted:
+		return fmt.Errorf("%w: %s requires encryption: set MBX_BACKUP_AGE_RECIPIENT, or name a FILE for an unencrypted backup", errkind.ErrRefused, b.Bucket.URL())
+	}
+	return b.Bucket.Client().Err()
+}
+
+// syncRecord uploads the revocation record if it changed. An audit also checks
+// for other relays and lists the backups.
+func (b *bucket) syncRecord(ctx context.Context, audit bool) error {
+	folder := b.currentFolder()
+	if err := b.checkUpload(len(folder.Recipients) > 0); err != nil {
+		return err
+	}
+	now := b.storeTime()
+	change, err := storeio.Read(ctx, b.Store, relay.PendingAccessChange) // before the record, which then includes it
+	if err != nil {
+		return err
+	}
+	access, err := b.exportAccess(ctx)
+	if err != nil {
+		return err
+	}
+	if err := leader.CheckTerm(ctx, b.Store); err != nil {
+		return err
+	}
+	stored, err := b.Bucket.PutRecord(ctx, offsite.Record{Access: access, Config: folder.Config},
+		offsite.PutOptions{Key: b.Key, Recipients: folder.Recipients, Now: now, NewStore: b.NewStore})
+	if err != nil {
+		return err
+	}
+	b.mu.Lock()
+	b.record = stored
+	b.mu.Unlock()
+	if change.Count > 0 {
+		if err := b.Relay.AccessCopied(ctx, change, now); err != nil {
+			return err
+		}
+	}
+	if !audit {
+		return nil
+	}
+	if err := b.Bucket.CheckIn(ctx, b.storeTime(), !b.checkedIn); err != nil {
+		return err
+	}
+	b.checkedIn = true
+	if _, err := b.listBackups(ctx, 0); err != nil {
+		return err
+	}
+	return b.requestFirstBackup(ctx)
+}
+
+// requestFirstBackup asks for a backup when a store that is in use has none in the bucket.
+func (b *bucket) requestFirstBackup(ctx context.Context) error {
+	status, err := b.Relay.Status(ctx)
+	if err != nil || status.Totals.Enrolments == 0 || b.Policy().Backup.Spec == "" {
+		return err
+	}
+	v, err := b.readView(ctx)
+	if err != nil || v.Backup != nil || v.earlierStore {
+		return err
+	}
+	if j, err := b.BackupState(ctx); err != nil || j.Running != nil || j.Wanted != "" {
+		return err
+	}
+	return b.requestBackup(ctx, "the bucket has no backup")
+}
+
+func (b *bucket) requestBackup(ctx context.Context, why string) error {
+	return b.Store.Update(ctx, func(tx store.Tx) error { return jobs.Want(tx, JobBackup, why) })
+}
+
+// noteSync records the result of a sync, raises or clears the alert, and returns the
+// number of failures in a row.
+func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
+	b.mu.Lock()
+	recovered := err == nil && b.failures > 0
+	retryUpload := recovered && b.unsent != nil
+	b.err, b.failures = err, b.failures+1
+	if err == nil {
+		b.failures = 0
+	}
+	failures = b.failures
+	b.mu.Unlock()
+	switch {
+	case failures == 1:
+		b.Log.Error("cannot update the bucket; retrying", "err", err)
+	case recovered:
+		b.Log.Info("the bucket is up to date again")
+	}
+	noteErr := b.publishSync(ctx)
+	v, viewErr := b.readView(ctx)
+	if viewErr == nil {
+		b.logConflict(v)
+	}
+	noteErr = errors.Join(noteErr, viewErr)
+	if retryUpload {
+		noteErr = errors.Join(noteErr, b.requestBackup(ctx, "the bucket is available again"))
+	}
+	if noteErr == nil && failures != 1 { // one failure is not worth an alert
+		noteErr = b.raiseAlerts(ctx, v.alerts())
+	}
+	if noteErr != nil && ctx.Err() == nil {
+		b.Log.Error("cannot record the state of the bucket; status and alerts may be out of date", "err", noteErr)
+	}
+	return failures
+}
+
+// listBackups lists the bucket, unless the last listing is younger than maxAge.
+func (b *bucket) listBackups(ctx context.Context, maxAge time.Duration) ([]offsite.Backup, error) {
+	b.mu.Lock()
+	list, age, failing := b.list, b.storeTime().Sub(b.listedAt), b.err != nil
+	b.mu.Unlock()
+	if 0 <= age && age < maxAge && !failing {
+		return list, nil
+	}
+	list, err := b.Bucket.ListAll(ctx)
+	if err != nil {
+		return nil, err
+	}
+	b.mu.Lock()
+	b.list, b.listedAt = list, b.storeTime()
+	b.mu.Unlock()
+	if err := b.publishListing(ctx, list); err != nil && b.isLeader(ctx) { // the leader's audit repeats a follower's listing
+		return nil, err
+	}
+	return list, nil
+}

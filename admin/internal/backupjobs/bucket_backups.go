@@ -1,0 +1,157 @@
+package backupjobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+const (
+	listingAge     = 3 * time.Second // a TUI asks more often than this
+	listingTimeout = 5 * time.Second
+)
+
+// prepareUpload checks that the next backup may be uploaded, and joins the bucket. It
+// precedes the backup, so that the store in the backup names the writer that uploads it.
+func (b *bucket) prepareUpload(ctx context.Context, t *jobs.Task, a BackupArgs) error {
+	if err := b.checkUpload(len(b.Folder.Recipients) > 0 && !a.Plain); err != nil {
+		return err
+	}
+	if t.AskedBy == jobs.BySchedule {
+		if err := b.checkNotReplaced(ctx); err != nil {
+			return err
+		}
+	}
+	if !a.TakeOver {
+		ctx, cancel := context.WithTimeout(ctx, listingTimeout)
+		defer cancel()
+		_ = b.Bucket.Join(ctx) // the upload reports a failure
+		return nil
+	}
+	if err := b.Bucket.TakeOver(ctx); err != nil {
+		return fmt.Errorf("take over the bucket: %w", err)
+	}
+	b.Log.Warn("this relay took over the bucket; a recovery now restores it", "asked_by", t.AskedBy)
+	return nil
+}
+
+// checkNotReplaced refuses to let a store that started empty by accident become the
+// newest in the bucket. Only the operator's own backup does that.
+func (b *bucket) checkNotReplaced(ctx context.Context) error {
+	_, _ = b.listRecent(ctx) // the upload reports a failure
+	v, err := b.readView(ctx)
+	if err == nil && v.earlierStore {
+		return fmt.Errorf("%w: %s", errkind.ErrRefused, earlierStoreText)
+	}
+	return err
+}
+
+// unsentBackup returns the backup that a scheduled retry should upload. Taking another
+// for every retry would push the older ones out of the folder during an outage.
+func (b *bucket) unsentBackup(ctx context.Context, t *jobs.Task) (backup.Receipt, bool) {
+	b.mu.Lock()
+	r := b.unsent
+	b.mu.Unlock()
+	if r == nil || t.AskedBy != jobs.BySchedule {
+		return backup.Receipt{}, false
+	}
+	next := jobs.NextAfter(b.Policy().Backup.Spec, r.At)
+	retry := next.IsZero() || next.After(b.storeTime())
+	if retry && b.Leader != nil { // another replica may have uploaded a newer one
+		j, err := b.BackupState(ctx)
+		retry = err == nil && (j.LastOK == nil || j.LastOK.StartedAt.Before(r.At))
+	}
+	return *r, retry
+}
+
+// noteUpload remembers a backup whose upload failed, for a retry, unless its file is gone.
+func (b *bucket) noteUpload(r backup.Receipt, err error) {
+	b.mu.Lock()
+	b.unsent = &r
+	if err == nil || errors.Is(err, os.ErrNotExist) {
+		b.unsent = nil
+	}
+	b.mu.Unlock()
+	b.requestAudit()
+}
+
+// uploadBackup sends a backup to the bucket and prunes the older ones there. On success it
+// returns o, the outcome of taking the backup, with that of the upload added.
+func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, r backup.Receipt, o Outcome) (Outcome, error) {
+	file, err := os.Open(r.File)
+	if err != nil {
+		return Outcome{}, err
+	}
+	defer file.Close()
+	created, err := b.storeCreated(ctx)
+	if err != nil {
+		return Outcome{}, err
+	}
+	if err := b.acquire(ctx); err != nil {
+		return Outcome{}, err
+	}
+	defer b.writing.release()
+	if err := t.Check(ctx); err != nil {
+		return Outcome{}, err
+	}
+	sent, err := b.Bucket.Upload(ctx, b.Key, offsite.Local{File: file, Manifest: r, StoreDir: b.Folder.StoreDir, StoreCreated: created}, b.throttleProgress(t.Progress))
+	if err != nil {
+		return Outcome{}, err
+	}
+	r.Offsite = sent.Path
+	o.result, o.detail = r, o.detail+"; uploaded and checked"
+	o.addWarning("the upload was not recorded in the relay log", b.appendLog(ctx, "backup-upload", backupLine{sent.Receipt, t.AskedBy}))
+	var done []backup.Decision
+	if err = t.Check(ctx); err == nil {
+		done, err = b.Bucket.Prune(ctx, offsite.Retention{Keep: b.Policy().Keep, StoreCreated: created, Checked: sent.Name})
+	}
+	o.addWarning("older off-site backups could not be removed", errors.Join(err, b.logPrune(ctx, done, t.AskedBy, "after an upload")))
+	_, _ = b.listBackups(ctx, 0) // the audit that follows reports a failure
+	return o, nil
+}
+
+func (b *bucket) acquire(ctx context.Context) error { return b.writing.acquire(ctx, "an upload") }
+
+func (b *bucket) storeCreated(ctx context.Context) (time.Time, error) {
+	in, err := storeio.Read(ctx, b.Store, store.Reader.Info)
+	return in.CreatedAt, err
+}
+
+func (b *bucket) pruneBackups(ctx context.Context, dryRun bool, actor, reason string) ([]backup.Decision, error) {
+	created, err := b.storeCreated(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer b.writing.release()
+	if !dryRun {
+		if err := cmp.Or(b.checkUpload(true), b.checkNoUpload(ctx)); err != nil {
+			return nil, err
+		}
+	}
+	done, err := b.Bucket.Prune(ctx, offsite.Retention{Keep: b.Policy().Keep, StoreCreated: created, DryRun: dryRun})
+	if dryRun {
+		return done, err
+	}
+	_, _ = b.listBackups(ctx, 0) // it only refreshes status
+	return done, errors.Join(err, b.logPrune(ctx, done, actor, reason))
+}
+
+// listRecent is listBackups for a caller that accepts a recent listing and cannot wait long.
+func (b *bucket) listRecent(ctx context.Context) ([]offsite.Backup, error) {
+	ctx, cancel := context.WithTimeout(ctx, listingTimeout)
+	defer cancel()
+	return b.listBackups(ctx, listingAge)
+}

@@ -1,0 +1,85 @@
+package backupjobs
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+)
+
+// findOffsite returns a backup in the relay's own folder by its URL or name, or the
+// newest verified one for "". The relay does not use its credentials for other URLs.
+func (m *Manager) findOffsite(ctx context.Context, source string) (offsite.Backup, error) {
+	if m.Bucket == nil {
+		return offsite.Backup{}, fmt.Errorf("%w: this relay has no bucket: set MBX_BACKUP_URL", errkind.ErrBadRequest)
+	}
+	own := m.Bucket
+	if offsite.IsURL(source) {
+		at, err := offsite.ParseURL(source)
+		if err != nil {
+			return offsite.Backup{}, fmt.Errorf("%w: %w", errkind.ErrBadRequest, err)
+		}
+		folder, name, err := own.Client().Resolve(ctx, at, m.Folder.Key)
+		source = name
+		if err != nil || folder.URL() != own.URL() {
+			return offsite.Backup{}, fmt.Errorf("%w: %s is not in this relay's folder, %s", errkind.ErrBadRequest, at, own.URL())
+		}
+	}
+	return own.Find(ctx, source)
+}
+
+func (m *Manager) verifyOffsite(ctx context.Context, source string, w backup.Want) (backup.Report, error) {
+	b, err := m.findOffsite(ctx, source)
+	if err != nil {
+		return backup.Report{}, err
+	}
+	w.Scratch = m.Folder.Scratch(2 * b.Receipt.Bytes)
+	report, err := m.Bucket.Verify(ctx, b, w)
+	m.markOffsite(ctx, b, report, err)
+	report.MarkCleared = report.Good && m.Bucket.Cleared(ctx, b)
+	return report, err
+}
+
+// drillOffsite drills the backup at source, or the newest verified one for "".
+func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Options) (drill.Receipt, error) {
+	b, err := m.findOffsite(ctx, source)
+	if err != nil {
+		return drill.Receipt{}, err
+	}
+	if b.Foreign {
+		return drill.Receipt{}, fmt.Errorf("%w: another relay with this key wrote %s: drill it on that relay", errkind.ErrBadRequest, b.Path)
+	}
+	for _, e := range m.folder.scanNow(ctx, m.FolderTimeout).list {
+		if e.Verified && e.Receipt.SHA256 == b.Receipt.SHA256 {
+			o.File = e.Path
+		}
+	}
+	o.Scratch = m.Folder.Scratch(2 * b.Receipt.Bytes)
+	o.Record = func(r backup.Report, err error) error {
+		if r.File == o.File { // the local twin
+			return m.Folder.Record(r, err)
+		}
+		m.markOffsite(ctx, b, r, err)
+		return nil
+	}
+	return m.Bucket.Drill(ctx, b, o)
+}
+
+// markOffsite records the result of a verification in the bucket.
+func (m *Manager) markOffsite(ctx context.Context, b offsite.Backup, r backup.Report, verifyErr error) {
+	err := m.bucket.acquire(ctx)
+	if err == nil {
+		defer m.bucket.writing.release()
+		err = m.Bucket.Mark(ctx, m.Key, b, r, verifyErr)
+	}
+	if err == nil {
+		_, err = m.bucket.listBackups(ctx, 0)
+	}
+	if err != nil && ctx.Err() == nil {
+		m.Log.Warn("cannot record the result of the verification; the list of backups will not show it", "backup", b.Path, "err", err)
+	}
+	m.bucket.requestAudit()
+}

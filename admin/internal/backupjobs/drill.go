@@ -1,0 +1,146 @@
+package backupjobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// DrillArgs are the arguments of a drill. Package admin documents them.
+type DrillArgs struct {
+	File     string `json:"file"`
+	Identity string `json:"identity"`
+}
+
+// Drill rehearses a restore of the newest verified backup, from the bucket if there is one.
+func (m *Manager) Drill(ctx context.Context, t *jobs.Task, a DrillArgs) (Outcome, error) {
+	if a.File != "" {
+		return Outcome{}, fmt.Errorf("%w: to drill a file, use the job %s", errkind.ErrBadRequest, JobDrillFile)
+	}
+	run := func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a) }
+	o, err := m.folder.runExclusive(ctx, func(ctx context.Context) (Outcome, error) {
+		if err := m.Folder.Check(); err != nil {
+			return Outcome{}, err
+		}
+		done, err := m.currentFolder().FreeForDrill(ctx, a.Identity != "" || m.IdentityFile != "" || len(m.Identities) > 0 || m.bucket != nil)
+		m.folder.logEviction(ctx, done, err, t.AskedBy, "before a drill")
+		if m.bucket != nil {
+			return Outcome{}, nil
+		}
+		return run(ctx)
+	})
+	if m.bucket == nil {
+		return o, err
+	}
+	// A drill from the bucket works without the folder, and a slow bucket must not hold it.
+	return m.folder.runOnFile(ctx, run)
+}
+
+// DrillFile rehearses a restore of a file that the operator has chosen.
+func (m *Manager) DrillFile(ctx context.Context, t *jobs.Task, a DrillArgs) (Outcome, error) {
+	if a.File == "" {
+		return Outcome{}, fmt.Errorf("%w: file must be an absolute path", errkind.ErrBadRequest)
+	}
+	return m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a) })
+}
+
+// runDrill rehearses a restore and logs the result.
+func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Outcome, err error) {
+	if a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File) || a.Identity != "" && !filepath.IsAbs(a.Identity) {
+		return o, fmt.Errorf("%w: file and identity must be absolute paths", errkind.ErrBadRequest)
+	}
+	if (m.Key == wire.PrivateKey{}) {
+		return o, fmt.Errorf("%w: a drill requires the relay's key: put relay.key back or set MBX_RELAY_KEY", errkind.ErrRefused)
+	}
+	ids, err := m.readIdentities(t, a.Identity)
+	if err != nil {
+		return o, err
+	}
+	opts := drill.Options{Key: m.Key, Limits: m.Relay.Limits(), Identities: ids, Version: m.Version, Log: m.Log, Now: m.Now, Progress: t.Progress}
+	var r drill.Receipt
+	remote := offsite.IsURL(a.File) || a.File == "" && m.bucket != nil
+	if remote {
+		r, err = m.drillOffsite(ctx, a.File, opts)
+	}
+	if !remote || errors.Is(err, fs.ErrNotExist) && t.AskedBy == jobs.BySchedule { // the first upload is still to come
+		r, err = m.drillLocal(ctx, t, a.File, opts)
+	}
+	if err != nil {
+		return o, err
+	}
+	o.result = r
+	if err := m.appendLog(ctx, "drill", drillLine{r, t.AskedBy}); err != nil {
+		return o, err
+	}
+	if !r.Passed {
+		return o, fmt.Errorf("%w: the drill of %s failed: %s", errkind.ErrUnhealthy, filepath.Base(r.File), r.FirstFault())
+	}
+	o.detail = fmt.Sprintf("%s: %d checks passed, restored in %.1f s", filepath.Base(r.File), len(r.Checks), r.RTO)
+	if r.Source == drill.FromOffsiteHash {
+		o.detail = filepath.Base(r.File) + ": " + r.Verdict()
+	}
+	return o, nil
+}
+
+// drillLocal drills file, or the choice of chooseDrillFile if file is "".
+func (m *Manager) drillLocal(ctx context.Context, t *jobs.Task, file string, o drill.Options) (r drill.Receipt, err error) {
+	o.File, o.Source = file, drill.FromFile
+	if file == "" {
+		if o.File, o.Source, err = m.chooseDrillFile(ctx, t, len(o.Identities) > 0); err != nil {
+			return r, err
+		}
+	}
+	removeCopy := func() error { return nil }
+	if o.File == "" {
+		m.quarantineDamaged(ctx)
+		if o.File, removeCopy, err = m.Folder.Fresh(ctx, m.Source, t.Progress); err != nil {
+			return r, err
+		}
+		o.TakenAt = t.Started
+	}
+	o.Scratch, o.Record = m.scratchDir(o.File), m.Folder.Record
+	r, err = drill.Run(ctx, o)
+	return r, errors.Join(err, removeCopy())
+}
+
+// chooseDrillFile returns the newest verified backup. An empty path means that a fresh copy
+// of the store must be drilled instead, because that backup cannot be decrypted or is missing.
+func (m *Manager) chooseDrillFile(ctx context.Context, t *jobs.Task, canDecrypt bool) (path, source string, err error) {
+	list, err := m.Folder.List(ctx)
+	if err != nil {
+		return "", "", err
+	}
+	switch e := NewestVerified(list); {
+	case e != nil && e.Receipt.Encrypted && !canDecrypt:
+		return "", drill.FromFresh, nil
+	case e != nil:
+		return e.Path, drill.FromBackup, nil
+	case t.AskedBy == jobs.BySchedule || m.Leader != nil: // the first backup is pending, or another replica has it
+		return "", drill.FromNone, nil
+	}
+	return "", "", fmt.Errorf("%w: there is no verified backup to drill in %s: take one first with agentmbx relay backup", errkind.ErrNotFound, m.Folder.Dir)
+}
+
+// readIdentities returns the identities that decrypt a backup: those sent with the request,
+// those in file, or the configured ones. They are read only now, so mail never depends on them.
+func (m *Manager) readIdentities(t *jobs.Task, file string) ([]age.Identity, error) {
+	if len(t.Secret) > 0 {
+		return backup.ParseIdentities(file, t.Secret)
+	}
+	if file = cmp.Or(file, m.IdentityFile); file == "" {
+		return m.Identities, nil
+	}
+	return backup.ReadIdentities(file)
+}

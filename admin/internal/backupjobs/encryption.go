@@ -1,0 +1,70 @@
+package backupjobs
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// RecordEncryption updates store.StateBackupsEncrypted for the relay that serves the
+// store. Only AllowUnencrypted clears it.
+func (m *Manager) RecordEncryption(ctx context.Context) {
+	encrypts := len(m.Folder.Recipients) > 0
+	was, err := m.requiresEncryption(ctx)
+	if err == nil && was != encrypts && (encrypts || m.AllowUnencrypted) {
+		err = m.setEncrypted(ctx, encrypts)
+		if err == nil && was {
+			m.Log.Warn("backups of this store are no longer encrypted, because MBX_BACKUP_ALLOW_UNENCRYPTED is set")
+		}
+	}
+	if err != nil && ctx.Err() == nil { // the next backup tries again
+		m.Log.Warn("cannot record whether backups are encrypted; will retry at the next backup", "err", err)
+	}
+}
+
+func (m *Manager) requiresEncryption(ctx context.Context) (bool, error) {
+	value, err := storeio.Read(ctx, m.Store, func(r store.Reader) ([]byte, error) { return storeio.State(r, store.StateBackupsEncrypted) })
+	return value != nil, err
+}
+
+func (m *Manager) setEncrypted(ctx context.Context, is bool) error {
+	var value []byte
+	if is {
+		value = []byte("true")
+	}
+	ctx, stop := context.WithTimeout(ctx, time.Minute)
+	defer stop()
+	return m.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(store.StateBackupsEncrypted, value) })
+}
+
+// CheckEncryption returns ErrRefused if the store's backups were encrypted, and the next
+// one would not be.
+func (m *Manager) CheckEncryption(ctx context.Context) error {
+	if len(m.Folder.Recipients) > 0 || m.AllowUnencrypted {
+		return nil
+	}
+	if is, err := m.requiresEncryption(ctx); err != nil || !is {
+		return err
+	}
+	return fmt.Errorf("%w: this store requires encrypted backups: set MBX_BACKUP_AGE_RECIPIENT, or backup.age_recipient in %s; to stop encrypting, set MBX_BACKUP_ALLOW_UNENCRYPTED=true, or use agentmbx relay backup --plain once",
+		errkind.ErrRefused, filepath.Join(m.Folder.StoreDir, backup.ConfigFile))
+}
+
+// folderFor returns the folder for one backup, without recipients if plain is set.
+func (m *Manager) folderFor(ctx context.Context, plain bool) (*backup.Folder, error) {
+	f := m.currentFolder()
+	if plain {
+		f.Recipients = nil
+		return f, nil
+	}
+	if m.Serving.Load() {
+		m.RecordEncryption(ctx)
+	}
+	return f, m.CheckEncryption(ctx)
+}

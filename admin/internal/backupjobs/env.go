@@ -1,0 +1,111 @@
+package backupjobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/alerting"
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// env is the configuration that the manager, the folder and the bucket share.
+type env struct {
+	Options
+	policy atomic.Pointer[Policy]
+	config atomic.Pointer[[]byte] // replaces Folder.Config after a reload
+}
+
+// Policy holds the options that can change while the relay runs.
+type Policy struct {
+	Backup, Drill Schedule
+	Keep          int
+}
+
+// Schedule is a job's schedule, "" for none, and the time it took effect.
+type Schedule struct {
+	Spec  string
+	Since time.Time
+}
+
+func (s Schedule) changedTo(spec string, now time.Time) Schedule {
+	if spec == s.Spec {
+		return s
+	}
+	return Schedule{spec, now}
+}
+
+// Policy returns the current policy.
+func (e *env) Policy() Policy { return *e.policy.Load() }
+
+// SetPolicy replaces the policy. Calls must not overlap.
+func (m *Manager) SetPolicy(backupSchedule, drillSchedule string, keep int) {
+	old, now := m.Policy(), m.Now()
+	m.policy.Store(&Policy{old.Backup.changedTo(backupSchedule, now), old.Drill.changedTo(drillSchedule, now), keep})
+}
+
+// SetConfigFile replaces the configuration file that is kept with encrypted backups.
+func (m *Manager) SetConfigFile(file []byte) {
+	m.config.Store(&file)
+	if m.bucket != nil {
+		m.bucket.requestAudit()
+	}
+}
+
+// currentFolder returns a copy of Options.Folder with the current policy and configuration.
+func (e *env) currentFolder() *backup.Folder {
+	f := *e.Folder
+	f.Keep = e.Policy().Keep
+	if file := e.config.Load(); file != nil {
+		f.Config = *file
+	}
+	return &f
+}
+
+func (e *env) storeTime() time.Time { return storeio.Time(e.Now()) }
+
+// isLeader reports whether ctx belongs to the one process that does the store's background work.
+func (e *env) isLeader(ctx context.Context) bool { return e.Leader == nil || store.Term(ctx) != 0 }
+
+func (e *env) raiseAlerts(ctx context.Context, list []alerting.Condition) error {
+	return alerting.Raise(ctx, e.Store, e.storeTime(), alerting.Known(list...))
+}
+
+func (e *env) exportAccess(ctx context.Context) (offsite.Access, error) {
+	s, ok := e.Source.(interface {
+		Access(context.Context) (offsite.Access, error)
+	})
+	if !ok {
+		return offsite.Access{}, errors.New("this store cannot export its revocations")
+	}
+	return s.Access(ctx)
+}
+
+// semaphore is a lock whose waiters can be cancelled. It must have a capacity of one.
+type semaphore chan struct{}
+
+// acquire waits for the lock. holder describes its other users, for the error.
+func (s semaphore) acquire(ctx context.Context, holder string) error {
+	select {
+	case s <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for %s: %w", holder, ctx.Err())
+	}
+}
+
+func (s semaphore) tryAcquire() bool {
+	select {
+	case s <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (s semaphore) release() { <-s }

@@ -1,0 +1,57 @@
+package backupjobs
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// failedProblems reports the backups that have failed a verification or a drill since
+// the newest good one was taken.
+func failedProblems(list []backup.Entry) (problems []string) {
+	good := NewestVerified(list)
+	for _, e := range list {
+		if !e.FailedAt.IsZero() && (good == nil || !good.Receipt.At.After(e.FailedAt)) {
+			problems = append(problems, fmt.Sprintf("the backup %s failed a verification or drill; check it again with agentmbx relay verify, or run: agentmbx relay backup", filepath.Base(e.Path)))
+		}
+	}
+	return problems
+}
+
+// legacyFailuresState is the row in which earlier versions kept failed backups, by file name.
+const legacyFailuresState = "bad-backups"
+
+// legacyFailure is one entry of that row, in its released format.
+type legacyFailure struct {
+	SHA256 string    `json:"sha256"`
+	At     time.Time `json:"at"`
+	Fault  string    `json:"fault"`
+}
+
+// migrateFailures moves the failures of the backups in list from that row to the folder.
+func (f *folder) migrateFailures(ctx context.Context, list []backup.Entry) error {
+	failures, err := storeio.Read(ctx, f.Store, func(r store.Reader) (map[string]legacyFailure, error) {
+		return storeio.StateJSON[map[string]legacyFailure](r, legacyFailuresState)
+	})
+	if err != nil {
+		return err
+	}
+	moved := false
+	for _, e := range list {
+		if old, ok := failures[filepath.Base(e.Path)]; ok && old.SHA256 == e.Receipt.SHA256 {
+			if err := f.Folder.RecordFailure(e.Path, backup.Failure(old)); err != nil {
+				return err
+			}
+			moved = true
+		}
+	}
+	if !moved { // this may be a command with another folder
+		return nil
+	}
+	return f.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(legacyFailuresState, nil) })
+}

@@ -1,0 +1,291 @@
+package backupjobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/alerting"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+)
+
+// The backup folder may be on a share that hangs, and a blocked system call cannot be
+// cancelled. So the folder is only read in a goroutine that its caller can stop waiting
+// for, and only one such scan runs at a time.
+
+const (
+	alertBackupFolder = "backup-folder"
+	alertBackupSpace  = "backup-space"
+)
+
+// Multiples of Options.FolderTimeout.
+const (
+	listTimeouts = 3  // a list of backups waits this long for a first response
+	jobTimeouts  = 10 // so does a job before it begins; it is also the limit for a whole scan
+	hungTimeouts = 60 // a running job is given up
+)
+
+// folderView is the result of a scan of the backup folder.
+type folderView struct {
+	list       []backup.Entry // the last known one while the folder does not respond
+	listed     bool           // the last scan has read the folder
+	shortfall  backup.Shortfall
+	err        error // why the folder cannot be read
+	unwritable error // why it failed its write test
+}
+
+// folderScan is a scan in progress.
+type folderScan struct {
+	began     time.Time
+	responded chan struct{} // closed after the folder's first response
+	done      chan struct{}
+}
+
+// folder monitors the backup folder and serialises the work in it.
+type folder struct {
+	*env
+	inUse semaphore // held while backups are added or removed
+
+	mu      sync.Mutex
+	scan    *folderScan // nil while none runs
+	cleanup *folderScan // the scan that beginCleanup started
+	view    folderView
+	logged  string // the last problem written to the log
+}
+
+func (f *folder) acquire(ctx context.Context) error {
+	return f.inUse.acquire(ctx, "another backup or drill")
+}
+
+func (f *folder) lastView() folderView {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	v := f.view
+	v.list = slices.Clone(v.list)
+	return v
+}
+
+func (f *folder) updateView(change func(v *folderView)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change(&f.view)
+}
+
+// startScan starts a scan that runs first after the folder's first response. If one is
+// running already, it returns that one and false.
+func (f *folder) startScan(first func()) (s *folderScan, started bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.scan != nil {
+		return f.scan, false
+	}
+	s = &folderScan{time.Now(), make(chan struct{}), make(chan struct{})}
+	f.scan = s
+	go func() {
+		err := f.Folder.Check()
+		close(s.responded)
+		first()
+		var list []backup.Entry
+		if err == nil {
+			list, err = f.Folder.List(context.Background())
+		}
+		if len(f.inUse) == 0 { // else a job's temporary files would count
+			f.measureShortfall(list)
+		}
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.view.list, f.view.listed, f.view.err, f.scan = list, err == nil, err, nil
+		close(s.done)
+	}()
+	return s, true
+}
+
+// scanNow scans the folder. It returns within about timeout, or at once if the folder
+// has not responded for that long. A folder that is only slow yields the previous list,
+// unless timeout is longer than Status waits.
+func (f *folder) scanNow(ctx context.Context, timeout time.Duration) folderView {
+	limit := max(timeout, jobTimeouts*f.FolderTimeout)
+	s, started := f.startScan(f.retestWrite)
+	if !started && s.wait(ctx, s.done, timeout) { // it may predate a change that the caller made
+		s, _ = f.startScan(f.retestWrite)
+	}
+	responded := s.wait(ctx, s.responded, timeout)
+	if responded && timeout > f.FolderTimeout {
+		timeout = limit
+	}
+	if done := s.wait(ctx, s.done, timeout); !done && ctx.Err() == nil && (!responded || time.Since(s.began) >= limit) {
+		f.mu.Lock()
+		if f.scan == s {
+			f.view.err = fmt.Errorf("the backup folder %s %w: check its disk or share; backups resume automatically", f.Folder.Dir, safefile.ErrNotResponding)
+		}
+		f.mu.Unlock()
+	}
+	v := f.lastView()
+	v.err = cmp.Or(ctx.Err(), v.err)
+	if i := slices.IndexFunc(v.list, func(e backup.Entry) bool { return e.Verified }); i >= 0 {
+		v.list[i].Receipt.Warning = f.shortfallProblem(v.shortfall)
+	}
+	return v
+}
+
+// wait reports whether c is closed by the time the scan is timeout old.
+func (s *folderScan) wait(ctx context.Context, c <-chan struct{}, timeout time.Duration) bool {
+	timer := time.NewTimer(timeout - time.Since(s.began))
+	defer timer.Stop()
+	select {
+	case <-c:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// beginCleanup removes temporary files and tests the folder, in the background if it is slow.
+func (f *folder) beginCleanup() {
+	f.removePartials(f.Folder.InStore())
+	if !f.inUse.tryAcquire() {
+		return
+	}
+	s, started := f.startScan(func() {
+		defer f.inUse.release()
+		f.cleanUp()
+	})
+	if !started {
+		f.inUse.release()
+		return
+	}
+	f.mu.Lock()
+	f.cleanup = s
+	f.mu.Unlock()
+	f.awaitCleanup(f.FolderTimeout / 5)
+}
+
+func (f *folder) awaitCleanup(timeout time.Duration) {
+	f.mu.Lock()
+	s := f.cleanup
+	f.mu.Unlock()
+	if s != nil {
+		s.wait(context.Background(), s.done, timeout)
+	}
+}
+
+// cleanUp is the work of beginCleanup. Its failures are only logged.
+func (f *folder) cleanUp() {
+	ctx := context.Background()
+	f.removePartials(f.Folder)
+	f.testWrite()
+	list, _ := f.Folder.List(ctx) // the scan reports the error
+	if slices.ContainsFunc(list, func(e backup.Entry) bool { return e.Ours && e.Receipt.N > 0 }) {
+		f.markInUse()
+	}
+	if err := f.migrateFailures(ctx, list); err != nil {
+		f.Log.Warn("cannot migrate earlier verification results; failed backups may be listed as verified", "err", err)
+	}
+}
+
+func (f *folder) removePartials(dir *backup.Folder) {
+	if err := dir.SweepPartials(); err != nil {
+		f.Log.Warn("cannot remove the temporary files of an earlier backup or drill; they still use disk space", "err", err)
+	}
+}
+
+// testWrite runs the write test. The caller holds inUse.
+func (f *folder) testWrite() {
+	shared, err := f.Folder.Probe()
+	if shared {
+		f.Log.Warn("the backup folder's file system lets other users read backups: restrict its mount options", "dir", f.Folder.Dir)
+	}
+	f.updateView(func(v *folderView) { v.unwritable = err })
+}
+
+// retestWrite repeats a failed write test, so that the problem clears once it is fixed.
+func (f *folder) retestWrite() {
+	if f.lastView().unwritable != nil && f.inUse.tryAcquire() {
+		defer f.inUse.release()
+		f.testWrite()
+	}
+}
+
+// markInUse records that the folder holds backups. The caller holds inUse.
+func (f *folder) markInUse() {
+	if err := f.Folder.Remember(); err != nil {
+		f.Log.Warn("cannot mark the backup folder; an unmounted disk will not be detected", "err", err)
+	}
+}
+
+// checkReady returns an error unless the folder can be read and has passed its write test.
+func (f *folder) checkReady(ctx context.Context) error {
+	v := f.scanNow(ctx, jobTimeouts*f.FolderTimeout)
+	return cmp.Or(v.err, v.unwritable)
+}
+
+// checkHealth logs and alerts when the folder becomes unusable or short of space.
+func (f *folder) checkHealth(ctx context.Context) error {
+	v := f.scanNow(ctx, jobTimeouts*f.FolderTimeout)
+	if ctx.Err() != nil {
+		return nil
+	}
+	conditions := []alerting.Condition{{Kind: alertBackupFolder}}
+	problem := ""
+	if err := cmp.Or(v.err, v.unwritable); err != nil {
+		why := "cannot be used" // alerts contain no paths
+		for _, known := range []error{safefile.ErrNotResponding, backup.ErrFolderGone} {
+			if errors.Is(err, known) {
+				why = known.Error()
+			}
+		}
+		problem, conditions[0].Text = err.Error(), "the backup folder "+why+", so backups will fail; see: agentmbx relay status"
+	} else {
+		conditions = append(conditions, alerting.Condition{Kind: alertBackupSpace, Text: f.shortfallProblem(v.shortfall)})
+	}
+	f.logProblem(problem)
+	if !f.isLeader(ctx) { // each replica has its own folder, and would clear the others' alerts
+		return nil
+	}
+	return f.raiseAlerts(ctx, conditions)
+}
+
+// logProblem logs when the folder's problem changes; "" means none.
+func (f *folder) logProblem(problem string) {
+	f.mu.Lock()
+	before := f.logged
+	f.logged = problem
+	f.mu.Unlock()
+	if problem == before {
+		return
+	}
+	if problem == "" {
+		f.Log.Info("the backup folder is usable again", "dir", f.Folder.Dir)
+	} else {
+		f.Log.Error("the backup folder cannot be used; mail is not affected", "err", problem)
+	}
+}
+
+// keepChecking scans a replica's folder until ctx ends. The disk job does that only on the leader.
+func (f *folder) keepChecking(ctx context.Context) {
+	for backoff.Sleep(ctx, time.Minute) == nil {
+		_ = f.checkHealth(ctx) // without a term it writes nothing
+	}
+}
+
+// checkAtStart reports the state of the folder when the relay starts.
+func (f *folder) checkAtStart(ctx context.Context) {
+	if v := f.scanNow(ctx, f.FolderTimeout); v.err != nil && ctx.Err() == nil {
+		f.logProblem(v.err.Error())
+	}
+	if err := f.Folder.ForgetOthers(); err != nil { // the setting has changed
+		f.Log.Warn("cannot remove the record of a previous backup folder; will retry at the next start", "err", err)
+	}
+	_ = f.checkHealth(ctx) // the disk job repeats it, and reports errors
+}

@@ -1,0 +1,121 @@
+package backupjobs
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+)
+
+// FolderStatus is the state of the backup folder.
+type FolderStatus struct {
+	Backups  []backup.Entry // the last known ones while the folder does not respond
+	Listed   bool           // whether the last scan has read the folder
+	Problems []string
+}
+
+// FolderStatus scans the backup folder. It returns within about FolderTimeout.
+func (m *Manager) FolderStatus(ctx context.Context) FolderStatus {
+	v := m.folder.scanNow(ctx, m.FolderTimeout)
+	s := FolderStatus{v.list, v.listed, failedProblems(v.list)}
+	if err := cmp.Or(v.err, v.unwritable); err != nil {
+		s.Problems = slices.Insert(s.Problems, 0, err.Error())
+	} else if p := m.folder.shortfallProblem(v.shortfall); p != "" {
+		s.Problems = append(s.Problems, p)
+	}
+	return s
+}
+
+// FolderUsable reports whether the backup folder passed its last scan and write test.
+func (m *Manager) FolderUsable() bool {
+	v := m.folder.lastView()
+	return v.err == nil && v.unwritable == nil
+}
+
+// NewestVerified returns the first verified backup in list, or nil.
+func NewestVerified(list []backup.Entry) *backup.Entry {
+	for _, e := range list {
+		if e.Verified {
+			return &e
+		}
+	}
+	return nil
+}
+
+// List returns the backups in the folder, then those in the bucket; see admin.Local.Backups.
+func (m *Manager) List(ctx context.Context) ([]backup.Entry, error) {
+	v := m.folder.scanNow(ctx, listTimeouts*m.FolderTimeout)
+	switch {
+	case v.err != nil && m.bucket == nil:
+		return nil, v.err
+	case v.err != nil:
+		v.list = []backup.Entry{{Path: m.Folder.Dir, Ours: true, Problem: v.err.Error()}}
+	case m.bucket == nil:
+		return v.list, nil
+	}
+	list, err := m.bucket.listRecent(ctx)
+	if err != nil {
+		m.bucket.requestAudit()
+		return append(v.list, backup.Entry{Path: m.Bucket.URL(), Ours: true, Problem: err.Error()}), nil
+	}
+	return append(v.list, offsite.Entries(list, m.storeTime())...), nil
+}
+
+// EachLocation calls visit with the listing, newest first, of each place that holds copies
+// of the store. In the bucket, only the backups of this store are Ours, since retention
+// never removes those of an earlier one.
+func (m *Manager) EachLocation(ctx context.Context, visit func([]backup.Entry, error)) {
+	local := m.folder.scanNow(ctx, listTimeouts*m.FolderTimeout)
+	visit(local.list, local.err)
+	visit(m.Folder.UpgradeCopies())
+	if m.bucket != nil {
+		visit(m.bucket.listEntries(ctx))
+	}
+}
+
+func (b *bucket) listEntries(ctx context.Context) (entries []backup.Entry, err error) {
+	ctx, cancel := context.WithTimeout(ctx, listingTimeout)
+	defer cancel()
+	created, err := b.storeCreated(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list, err := b.listBackups(ctx, listingAge)
+	for _, e := range list {
+		e.Ours = e.Ours && e.StoreCreated.Equal(created)
+		entries = append(entries, e.Entry)
+	}
+	return entries, err
+}
+
+// Prune removes the backups that retention does not keep, in the folder and in the bucket.
+func (m *Manager) Prune(ctx context.Context, dryRun bool, actor, reason string) ([]backup.Decision, error) {
+	done, err := m.folder.pruneBackups(ctx, dryRun, actor, reason)
+	if err != nil || m.bucket == nil {
+		return done, err
+	}
+	more, err := m.bucket.pruneBackups(ctx, dryRun, actor, reason)
+	return append(done, more...), err
+}
+
+// Download writes the backup at a path or URL from [Manager.List] to w.
+func (m *Manager) Download(ctx context.Context, path string, w io.Writer) error {
+	if offsite.IsURL(path) {
+		b, err := m.findOffsite(ctx, path)
+		if err != nil {
+			return err
+		}
+		return m.Bucket.Download(ctx, b, w, nil)
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	_, err = io.Copy(w, file)
+	return err
+}

@@ -1,0 +1,78 @@
+package backupjobs
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// The relay log entries of a backup and of a drill.
+type (
+	backupLine struct {
+		backup.Receipt
+		AskedBy string `json:"asked_by"`
+	}
+	drillLine struct {
+		drill.Receipt
+		AskedBy string `json:"asked_by"`
+	}
+)
+
+// appendLog writes an entry to the relay log, together with its evidence event.
+func (e *env) appendLog(ctx context.Context, op string, line any) error {
+	at := e.Now().UTC()
+	return storeio.Record(ctx, e.Store, func(tx store.Tx) error {
+		return errors.Join(storeio.AppendLog(tx, at, op, line), e.addEvidence(tx, at, line))
+	})
+}
+
+// addEvidence stores the event for the log entry of a backup or a drill, if evidence is on.
+func (e *env) addEvidence(tx store.Tx, at time.Time, line any) error {
+	if !e.Evidence {
+		return nil
+	}
+	var kind string
+	var facts map[string]any
+	switch r := line.(type) {
+	case backupLine:
+		kind = evidence.RelayBackup
+		facts = map[string]any{"sha256": r.SHA256, "bytes": r.Bytes, "items": r.Items, "enrolments": r.Enrolments, "epoch": r.Epoch, "encrypted": r.Encrypted, "asked_by": r.AskedBy}
+	case drillLine:
+		kind = evidence.RelayDrill
+		facts = map[string]any{"passed": r.Passed, "checks": len(r.Checks), "source": r.Source, "asked_by": r.AskedBy}
+	default:
+		return nil
+	}
+	in, err := tx.Info()
+	if err != nil {
+		return err
+	}
+	event, err := embedded.About(in.RelayKey, kind, at.Truncate(time.Millisecond), facts)
+	if err != nil {
+		return err
+	}
+	return tx.AddEvidence(event)
+}
+
+// logPrune records the backups that a prune has removed, if there are any.
+func (e *env) logPrune(ctx context.Context, done []backup.Decision, actor, reason string) error {
+	var removed []string
+	for _, d := range done {
+		if d.Remove {
+			removed = append(removed, d.Path)
+		}
+	}
+	if len(removed) == 0 {
+		return nil
+	}
+	return e.appendLog(ctx, "backup-prune", map[string]any{
+		"v": 1, "type": "relay-backup-prune", "actor": actor, "reason": reason, "removed": removed, "kept": len(done) - len(removed),
+	})
+}

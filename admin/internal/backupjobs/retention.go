@@ -1,0 +1,101 @@
+package backupjobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+)
+
+// shortfallProblem describes a retention shortfall and the next step, or returns "".
+// The backup's result, the list of backups, Status and the alert all use it.
+func (f *folder) shortfallProblem(s backup.Shortfall) string {
+	switch {
+	case s.Missing > 0:
+		return fmt.Sprintf("drilling or restoring the newest backup needs %d MiB more disk space: free some space, or enlarge the volume", (s.Missing+1<<20-1)>>20)
+	case s.Fit < s.Keep && f.Bucket == nil: // a bucket keeps them all
+		return fmt.Sprintf("there is disk space for only %d of %d backups: enlarge the volume, set MBX_BACKUP_DIR to a larger disk, or set MBX_BACKUP_KEEP=%d", s.Fit, s.Keep, s.Fit)
+	}
+	return ""
+}
+
+// measureShortfall computes the shortfall of the backups in list, and stores it for Status.
+func (f *folder) measureShortfall(list []backup.Entry) backup.Shortfall {
+	s := f.currentFolder().Shortfall(list)
+	f.updateView(func(v *folderView) { v.shortfall = s })
+	return s
+}
+
+// logEviction records the result of removing old backups to free disk space.
+func (f *folder) logEviction(ctx context.Context, done []backup.Decision, err error, actor, reason string) {
+	if err = errors.Join(err, f.logPrune(ctx, done, actor, reason)); err != nil && ctx.Err() == nil {
+		f.Log.Warn("cannot remove old backups to free disk space; the disk may fill up", "err", err)
+	}
+}
+
+// fastestMail is an upper estimate, in bytes a second, of how fast mail fills a disk.
+const fastestMail = 100 << 20
+
+// guardSpace removes old backups from the store's device before mail would be refused.
+// It checks more often as free space shrinks, and returns when ctx ends.
+func (f *folder) guardSpace(ctx context.Context) {
+	for {
+		pause := 5 * time.Second
+		z, err := f.Source.Size(ctx)
+		if spare := z.Free + z.Reusable - backup.MailSpace(z.Disk); err == nil && spare >= 0 {
+			pause = min(pause, time.Second/10+time.Duration(spare/(fastestMail/1000))*time.Millisecond)
+		} else if err == nil {
+			if f.freeForMail(ctx, z.Reusable) {
+				continue
+			}
+			pause = time.Second
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+// freeForMail reports whether it removed a backup. It leaves the space to a running
+// backup or drill, whose temporary files are about to go.
+func (f *folder) freeForMail(ctx context.Context, reusable int64) bool {
+	if v := f.scanNow(ctx, f.FolderTimeout); v.err != nil || len(v.list) < 2 {
+		return false
+	}
+	removed, _ := runAbandonable(ctx, f, true, func(ctx context.Context) (bool, error) {
+		if !f.inUse.tryAcquire() {
+			return false, nil
+		}
+		defer f.inUse.release()
+		done, err := f.currentFolder().FreeForMail(ctx, reusable)
+		f.logEviction(ctx, done, err, jobs.BySchedule, "to keep disk space for mail")
+		return len(done) > 0, nil
+	})
+	if removed {
+		_ = f.checkHealth(ctx) // the disk job repeats it, and reports errors
+	}
+	return removed
+}
+
+func (f *folder) pruneBackups(ctx context.Context, dryRun bool, actor, reason string) ([]backup.Decision, error) {
+	if err := f.checkReady(ctx); err != nil {
+		return nil, err
+	}
+	return runAbandonable(ctx, f, true, func(ctx context.Context) ([]backup.Decision, error) {
+		if dryRun {
+			return f.currentFolder().Plan(ctx)
+		}
+		if !f.inUse.tryAcquire() {
+			return nil, fmt.Errorf("%w: a backup or a drill is running: try again when it has finished", errkind.ErrRefused)
+		}
+		defer f.inUse.release()
+		done, err := f.currentFolder().Prune(ctx)
+		return done, errors.Join(err, f.logPrune(ctx, done, actor, reason))
+	})
+}

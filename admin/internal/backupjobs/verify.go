@@ -1,0 +1,80 @@
+package backupjobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+)
+
+// VerifyArgs are the arguments of a verification. Package admin documents them.
+type VerifyArgs struct {
+	File     string `json:"file"`
+	Identity string `json:"identity"`
+}
+
+// Verify checks a backup in full. A bad backup fails the job, with the report as its result.
+func (m *Manager) Verify(ctx context.Context, t *jobs.Task, a VerifyArgs) (Outcome, error) {
+	return m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.verifyBackup(ctx, t, a) })
+}
+
+func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) (o Outcome, err error) {
+	path := a.File
+	if !filepath.IsAbs(path) && !offsite.IsURL(path) {
+		if filepath.Base(path) != path || path == "." || path == ".." {
+			return o, fmt.Errorf("%w: file must be the name of a backup in %s, or an absolute path", errkind.ErrBadRequest, m.Folder.Dir)
+		}
+		path = filepath.Join(m.Folder.Dir, path)
+	}
+	if a.Identity != "" && !filepath.IsAbs(a.Identity) {
+		return o, fmt.Errorf("%w: identity must be an absolute path", errkind.ErrBadRequest)
+	}
+	ids, err := m.readIdentities(t, a.Identity)
+	if err != nil {
+		return o, err
+	}
+	verify := m.verifyFile
+	if offsite.IsURL(path) {
+		verify = m.verifyOffsite
+	}
+	access, _ := m.exportAccess(ctx) // without it, only the current key is accepted
+	report, err := verify(ctx, path, backup.Want{Key: m.Folder.Key, FormerKeys: access.FormerKeys, Identities: ids, Progress: t.Progress, Now: m.Now})
+	if len(report.Checks) > 0 && !errors.Is(err, backup.ErrUnchecked) {
+		o.result = report
+	}
+	if err == nil || errors.Is(err, backup.ErrEncrypted) && report.Fault() != "" { // bad, whatever it holds
+		err = report.Err()
+	}
+	if err != nil {
+		return o, err
+	}
+	o.detail = fmt.Sprintf("%s: %s: %d checks passed", filepath.Base(path), report.Verdict(), len(report.Checks))
+	if report.MarkCleared {
+		o.detail += "; its failure mark was cleared"
+	}
+	return o, nil
+}
+
+func (m *Manager) verifyFile(ctx context.Context, path string, w backup.Want) (backup.Report, error) {
+	w.Scratch = m.scratchDir(path)
+	report, err := backup.Verify(ctx, path, w)
+	if err := m.Folder.RecordVerification(&report, err); err != nil {
+		m.Log.Warn("cannot record the result of the verification; the list of backups will not show it", "err", err)
+	}
+	return report, err
+}
+
+// scratchDir returns the folder in which to decrypt or drill the backup at path.
+func (m *Manager) scratchDir(path string) string {
+	var size int64
+	if st, err := os.Stat(path); err == nil {
+		size = st.Size()
+	}
+	return m.Folder.Scratch(size)
+}
