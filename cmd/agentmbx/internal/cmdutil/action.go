@@ -34,10 +34,22 @@ func BindAction(cmd *cobra.Command, wantsReason bool) *ActionFlags {
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	if wantsReason {
 		cmd.Flags().Lookup("reason").Usage += " (required)"
-		_ = cmd.MarkFlagRequired("reason") // fails only for a flag that is not there
+		Require(cmd, "reason")
 	}
-	cmd.PreRunE = func(*cobra.Command, []string) error { return CheckAction(f.Action()) }
+	Check(cmd, func([]string) error { return CheckAction(f.Action()) })
 	return f
+}
+
+// BindReason adds only --reason to a command. The caller passes the returned action to
+// the admin service.
+func BindReason(cmd *cobra.Command, usage string) *admin.Action {
+	a := &admin.Action{}
+	cmd.Flags().StringVar(&a.Reason, "reason", "", usage)
+	Check(cmd, func([]string) error {
+		a.Actor = Actor()
+		return CheckAction(*a)
+	})
+	return a
 }
 
 // CheckAction rejects invalid UTF-8, which JSON encoding would silently replace.
@@ -59,6 +71,12 @@ func (f *ActionFlags) Because() string {
 		return ""
 	}
 	return ", because: " + Printable(f.Reason)
+}
+
+// Confirm prints plan with the reason, and then asks like [ActionFlags.Agreed].
+func (f *ActionFlags) Confirm(e Streams, plan string, words ...string) error {
+	fmt.Fprintln(e.Err, Printable(plan)+f.Because())
+	return f.Agreed(e, words...)
 }
 
 // Agreed returns nil when what a plan said is to be done: with --yes, and with

@@ -5,31 +5,45 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 )
 
-// ParseID reads the number of a row that an argument names.
-func ParseID(text, of string) (int64, error) {
-	id, err := RowID(text, "it")
-	if err != nil || id == 0 {
-		return 0, Usage(fmt.Errorf("%s is not the number of %s", QuoteValue(text), of))
+// IDArgs makes a command's arguments the numbers of rows. The returned list has them, without
+// repeats, when the command runs. The command's Args must be set first.
+func IDArgs(cmd *cobra.Command, of string) *[]int64 {
+	ids, count := new([]int64), cmd.Args
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if err := count(cmd, args); err != nil {
+			return err
+		}
+		for _, arg := range args {
+			id, err := RowID(arg, "it")
+			if err != nil || id == 0 {
+				return Usage(fmt.Errorf("%s is not the number of %s", QuoteValue(arg), of))
+			}
+			if !slices.Contains(*ids, id) {
+				*ids = append(*ids, id)
+			}
+		}
+		return nil
 	}
-	return id, nil
+	return ids
 }
 
-// ParseIDs applies ParseID to each argument and drops repeats.
-func ParseIDs(args []string, of string) (ids []int64, err error) {
-	for _, a := range args {
-		id, err := ParseID(a, of)
-		if err != nil {
-			return nil, err
+// IDsOrAll is like [IDArgs], for a command that takes either IDs or --all. The list is empty
+// with --all. what names the IDs in an error.
+func IDsOrAll(cmd *cobra.Command, of, what, allUsage string) *[]int64 {
+	cmd.Args = cobra.ArbitraryArgs
+	all := cmd.Flags().Bool("all", false, allUsage)
+	Check(cmd, func(args []string) error {
+		if *all == (len(args) > 0) {
+			return Usage(fmt.Errorf("pass either %s or --all", what))
 		}
-		if !slices.Contains(ids, id) {
-			ids = append(ids, id)
-		}
-	}
-	return ids, nil
+		return nil
+	})
+	return IDArgs(cmd, of)
 }
 
 // RowID parses the number of a row; "" is 0. Unlike input.Int it rejects "101,102",
@@ -45,12 +59,34 @@ func RowID(text, what string) (int64, error) {
 	return id, nil
 }
 
-// LimitFlag checks a --limit.
-func LimitFlag(n int) error {
-	if n < 1 || n > maxLimit {
-		return Usage(fmt.Errorf("--limit is %d: must be from 1 to %d", n, maxLimit))
+// LimitFlag adds --limit to a command, and checks its range.
+func LimitFlag(cmd *cobra.Command, def int, usage string) *int {
+	n := cmd.Flags().Int("limit", def, usage)
+	Check(cmd, func([]string) error {
+		if *n < 1 || *n > maxLimit {
+			return Usage(fmt.Errorf("--limit is %d: must be from 1 to %d", *n, maxLimit))
+		}
+		return nil
+	})
+	return n
+}
+
+// AgeFlag adds the required flag --older-than to a command.
+func AgeFlag(cmd *cobra.Command, usage string) *time.Duration {
+	text, age := cmd.Flags().String("older-than", "", usage), new(time.Duration)
+	Require(cmd, "older-than")
+	Check(cmd, func([]string) (err error) {
+		*age, err = Duration("--older-than", *text, true)
+		return err
+	})
+	return age
+}
+
+// Require marks flags of a command as required.
+func Require(cmd *cobra.Command, flags ...string) {
+	for _, name := range flags {
+		_ = cmd.MarkFlagRequired(name) // fails only for a flag that does not exist
 	}
-	return nil
 }
 
 const maxLimit = 1000
@@ -133,8 +169,5 @@ func suggestions(cmd *cobra.Command, word string) []string {
 // NoArgs is cobra.NoArgs in better words: cobra calls an argument too many an
 // unknown command.
 func NoArgs(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return fmt.Errorf("unexpected argument %q: see %s -h", args[0], cmd.CommandPath())
-	}
-	return nil
+	return NArgs(0, 0, "")(cmd, args)
 }

@@ -36,10 +36,11 @@ func BindListing(cmd *cobra.Command, cursor string) *Listing {
 	cmd.Flags().BoolVar(&f.JSONLines, "json-lines", false, "print one JSON object per line")
 	cmd.MarkFlagsMutuallyExclusive("json", "json-lines")
 	cmd.MarkFlagsMutuallyExclusive("limit", "all")
+	Check(cmd, func([]string) error { return f.checkLimit() })
 	return f
 }
 
-func (f *Listing) Check() error {
+func (f *Listing) checkLimit() error {
 	if f.Limit < 1 || f.Limit > admin.MaxPage {
 		return Usage(fmt.Errorf("--limit is %d: must be from 1 to %d, or use --all", f.Limit, admin.MaxPage))
 	}
@@ -53,6 +54,13 @@ type List[T any] struct {
 	Cells     func(T) []string
 	Page      func(p admin.Paging) (admin.Page[T], error)
 }
+
+// Pager is a [List] of any type of row.
+type Pager interface {
+	printPages(Streams, *Listing) error
+}
+
+func (l List[T]) printPages(e Streams, f *Listing) error { return PrintList(e, f, l) }
 
 // PrintList prints rows as they come, a page of the Service at a time, until there
 // are as many as were asked for. A page may have few rows, or none, and go on.
@@ -146,14 +154,11 @@ func (r *Rows[T]) addTable(items []T) {
 	if len(items) == 0 {
 		return
 	}
-	w := NewTable(&r.buf)
-	if r.n == 0 {
-		fmt.Fprintln(w, r.Heading)
+	heading := r.Heading
+	if r.n > 0 {
+		heading = ""
 	}
-	for _, it := range items {
-		fmt.Fprintln(w, Tabbed(r.Cells(it)...))
-	}
-	_ = w.Flush() // into memory
+	_ = PrintTable(&r.buf, heading, items, r.Cells) // writing to a buffer cannot fail
 	r.n += len(items)
 }
 
@@ -248,9 +253,5 @@ func Backwards[T any](p admin.Paging, id func(T) int64, fetch func(before int64,
 
 // Facts prints names and values, a line each.
 func Facts(out io.Writer, lines ...[2]string) error {
-	w := NewTable(out)
-	for _, l := range lines {
-		fmt.Fprintf(w, "%s\t%s\n", l[0], Printable(l[1]))
-	}
-	return w.Flush()
+	return PrintTable(out, "", lines, func(l [2]string) []string { return l[:] })
 }

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -90,15 +91,15 @@ func (r *Reader) Read() (Settings, error) {
 	return s, joinFaults(faults)
 }
 
-// Run makes the command read the settings and then call run.
-func (r *Reader) Run(run func(s Settings, args []string) error) {
-	r.cmd.RunE = func(_ *cobra.Command, args []string) error {
+// Builder returns the builder of a command that works on the settings.
+func (r *Reader) Builder(e cmdutil.Streams) cmdutil.Builder[Settings] {
+	return cmdutil.Builder[Settings]{Streams: e, Cmd: r.cmd, Open: func(_ context.Context, fn func(Settings) error) error {
 		s, err := r.Read()
 		if err != nil {
 			return err
 		}
-		return run(s, args)
-	}
+		return fn(s)
+	}}
 }
 
 // ReadAll is like Read, but returns the errors separately. Invalid settings have

@@ -135,22 +135,22 @@ func schedule(s string) string {
 }
 
 // WithService runs fn with the Service of the store in the settings. That is the relay
-// on the admin socket, for which running is true, or else the store itself. Replicas
-// elsewhere may be serving a database meanwhile.
-func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(svc admin.Service, running bool) error) error {
+// on the admin socket, or else the store itself. Replicas elsewhere may
+// be serving a database meanwhile.
+func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(admin.Service) error) error {
 	c, err := dialSocket(ctx, s.StoreDir)
 	switch {
 	case s.DatabaseURL != "": // needs no socket
 	case err != nil:
 		return err
 	case c != nil:
-		return fn(c, true)
+		return fn(c)
 	}
 	return WithStore(ctx, e, s, func(local *admin.Local) error {
 		if c != nil && sameDatabase(ctx, c, local) {
-			return fn(c, true)
+			return fn(c)
 		}
-		err := fn(local, false)
+		err := fn(local)
 		if s.DatabaseURL != "" && errors.Is(err, relay.ErrDetached) {
 			return fmt.Errorf("%w; if replicas are running, run this command on a replica's machine, or pass its --url", err)
 		}

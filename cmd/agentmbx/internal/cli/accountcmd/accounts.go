@@ -27,21 +27,17 @@ name that you choose when you approve a login.`,
 	}, newAccountsDev(e), newAccountsApprove(e), newAccountsHosts(e), newAccountsRotate(e), newAccountsRevoke(e))
 }
 
-// issuerDir gives a command --dir, and calls the issuer that runs there.
-type issuerDir struct{ dir *string }
-
-func bindIssuer(cmd *cobra.Command) issuerDir {
-	d := issuerDir{cmd.Flags().String("dir", "", "`folder` of the running issuer, as given to accounts dev")}
-	_ = cmd.MarkFlagRequired("dir") // fails only for a flag that is not there
-	return d
-}
-
-func (d issuerDir) with(fn func(*devissuer.Client) error) error {
-	c, err := devissuer.Dial(*d.dir)
-	if err == nil {
-		err = fn(c)
-	}
-	return issuerError(err)
+// onIssuer returns the builder of a command that calls the issuer running in --dir.
+func onIssuer(e cmdutil.Streams, cmd *cobra.Command) cmdutil.Builder[*devissuer.Client] {
+	dir := cmd.Flags().String("dir", "", "`folder` of the running issuer, as given to accounts dev")
+	cmdutil.Require(cmd, "dir")
+	return cmdutil.Builder[*devissuer.Client]{Streams: e, Cmd: cmd, Open: func(_ context.Context, fn func(*devissuer.Client) error) error {
+		c, err := devissuer.Dial(*dir)
+		if err == nil {
+			err = fn(c)
+		}
+		return issuerError(err)
+	}}
 }
 
 // issuerError gives an error of an issuer its exit code.
@@ -66,35 +62,23 @@ Check that the fingerprint this command prints matches the host's.`,
 		Example: `  agentmbx accounts approve WDJB-MJHT --dir ./issuer --account alice`,
 		Args:    cmdutil.NArgs(1, 1, "the login code"),
 	}
-	at := bindIssuer(cmd)
 	account := cmd.Flags().String("account", "dev", "`name` of the account to add the host to")
 	org := cmd.Flags().String("org", "", "`name` of the account's organisation (default: the account name)")
 	deny := cmd.Flags().Bool("deny", false, "deny the login")
 	cmd.MarkFlagsMutuallyExclusive("deny", "account")
 	cmd.MarkFlagsMutuallyExclusive("deny", "org")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.with(func(c *devissuer.Client) (err error) {
-			var l devissuer.Login
-			if *deny {
-				l, err = c.Deny(cmd.Context(), args[0])
-			} else {
-				l, err = c.Approve(cmd.Context(), args[0], *account, *org)
-			}
-			switch {
-			case err != nil:
-				return err
-			case *asJSON:
-				return cmdutil.PrintJSON(e.Out, l)
-			case l.Denied:
-				_, err = fmt.Fprintf(e.Out, "denied %s (%s)\n", cmdutil.Printable(l.Host), l.HostFP)
-			default:
-				_, err = fmt.Fprintf(e.Out, "approved %s (%s) for account %s\n", cmdutil.Printable(l.Host), l.HostFP, l.Account)
-			}
-			return err
-		})
-	}
-	return cmd
+	return onIssuer(e, cmd).Report(func(ctx context.Context, c *devissuer.Client, args []string) (_ *cmdutil.Result, err error) {
+		var l devissuer.Login
+		if *deny {
+			l, err = c.Deny(ctx, args[0])
+		} else {
+			l, err = c.Approve(ctx, args[0], *account, *org)
+		}
+		if l.Denied {
+			return cmdutil.Lines(l, fmt.Sprintf("denied %s (%s)", l.Host, l.HostFP)), err
+		}
+		return cmdutil.Lines(l, fmt.Sprintf("approved %s (%s) for account %s", l.Host, l.HostFP, l.Account)), err
+	})
 }
 
 func newAccountsHosts(e cmdutil.Streams) *cobra.Command {
@@ -103,27 +87,21 @@ func newAccountsHosts(e cmdutil.Streams) *cobra.Command {
 		Short:   "List the hosts that have signed in, and their credentials",
 		Example: `  agentmbx accounts hosts --dir ./issuer --json`,
 	}
-	at := bindIssuer(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.with(func(c *devissuer.Client) error {
-			hosts, err := c.Hosts(cmd.Context())
-			if err != nil {
-				return err
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, map[string][]devissuer.Host{"hosts": append([]devissuer.Host{}, hosts...)})
-			}
-			w := cmdutil.NewTable(e.Out)
-			fmt.Fprintln(w, "HOST\tFINGERPRINT\tACCOUNT\tCLIENT\tENROLLED\tREVOKED\tREASON")
-			for _, h := range hosts {
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", cmdutil.Printable(h.Name), h.HostFP, h.Account, h.ClientID,
-					cmdutil.TimeOr(h.EnrolledAt), cmdutil.TimeOr(h.RevokedAt), cmdutil.Printable(cmp.Or(h.Reason, "-")))
-			}
-			return w.Flush()
-		})
-	}
-	return cmd
+	return onIssuer(e, cmd).Report(func(ctx context.Context, c *devissuer.Client, _ []string) (*cmdutil.Result, error) {
+		hosts, err := c.Hosts(ctx)
+		return cmdutil.Render(hostList{append([]devissuer.Host{}, hosts...)}, printHosts), err
+	})
+}
+
+// hostList is the output of "accounts hosts --json".
+type hostList struct {
+	Hosts []devissuer.Host `json:"hosts"`
+}
+
+func printHosts(e cmdutil.Streams, l hostList) error {
+	return cmdutil.PrintTable(e.Out, "HOST\tFINGERPRINT\tACCOUNT\tCLIENT\tENROLLED\tREVOKED\tREASON", l.Hosts, func(h devissuer.Host) []string {
+		return []string{h.Name, h.HostFP, h.Account, h.ClientID, cmdutil.TimeOr(h.EnrolledAt), cmdutil.TimeOr(h.RevokedAt), cmp.Or(h.Reason, "-")}
+	})
 }
 
 func newAccountsRotate(e cmdutil.Streams) *cobra.Command {
@@ -136,34 +114,24 @@ A relay rejects their tokens after it next fetches the key set.`,
 		Example: `  agentmbx accounts rotate --dir ./issuer
   agentmbx accounts rotate --dir ./issuer --drop`,
 	}
-	at := bindIssuer(cmd)
 	drop := cmd.Flags().Bool("drop", false, "remove the old keys from the key set")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.with(func(c *devissuer.Client) error {
-			r, err := c.Rotate(cmd.Context(), *drop)
-			if err != nil {
+	return onIssuer(e, cmd).Report(func(ctx context.Context, c *devissuer.Client, _ []string) (*cmdutil.Result, error) {
+		r, err := c.Rotate(ctx, *drop)
+		var lines []string
+		for _, k := range r.Keys {
+			role := "in the set"
+			if k.Signs {
+				role = "signs"
+			}
+			lines = append(lines, k.ID+"  "+k.Alg+"  "+role)
+		}
+		return cmdutil.Render(r, func(e cmdutil.Streams, _ devissuer.Rotated) error {
+			if err := cmdutil.PrintLines(e.Out, lines...); err != nil || !*drop {
 				return err
 			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, r)
-			}
-			for _, k := range r.Keys {
-				does := "in the set"
-				if k.Signs {
-					does = "signs"
-				}
-				if _, err := fmt.Fprintf(e.Out, "%s  %s  %s\n", k.ID, k.Alg, does); err != nil {
-					return err
-				}
-			}
-			if *drop {
-				_, err = fmt.Fprintf(e.Err, "dropped %s\n", display.Plural(r.Dropped, "key"))
-			}
-			return err
-		})
-	}
-	return cmd
+			return cmdutil.PrintLines(e.Err, "dropped "+display.Plural(r.Dropped, "key"))
+		}), err
+	})
 }
 
 func newAccountsRevoke(e cmdutil.Streams) *cobra.Command {
@@ -177,38 +145,27 @@ it when it next fetches the deny list, or when you run this command again.`,
 		Example: `  agentmbx accounts revoke laptop --dir ./issuer --reason "lost on a train"`,
 		Args:    cmdutil.NArgs(1, 1, "a host or a client ID"),
 	}
-	at := bindIssuer(cmd)
 	reason := cmd.Flags().String("reason", "", "`text` shown to the host's owner, at most 200 characters")
 	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.with(func(c *devissuer.Client) error { return runRevoke(cmd.Context(), e, c, args[0], *reason, *asJSON) })
-	}
-	return cmd
-}
-
-func runRevoke(ctx context.Context, e cmdutil.Streams, c *devissuer.Client, who, reason string, asJSON bool) error {
-	r, err := c.Revoke(ctx, who, reason)
-	if err != nil {
-		return err
-	}
-	if asJSON {
-		err = cmdutil.PrintJSON(e.Out, r)
-	}
-	for _, h := range r.Hosts {
-		if asJSON || err != nil {
-			break
+	return onIssuer(e, cmd).Run(func(ctx context.Context, c *devissuer.Client, args []string) error {
+		r, err := c.Revoke(ctx, args[0], *reason)
+		if err != nil {
+			return err
 		}
-		_, err = fmt.Fprintf(e.Out, "revoked %s (%s) of account %s: %s\n", cmdutil.Printable(h.Name), h.HostFP, h.Account, h.ClientID)
-	}
-	switch {
-	case err != nil:
-		return err
-	case r.Trouble != "":
-		return cmdutil.Unhealthy(fmt.Errorf("revoked, but the relay could not be notified: %s: run this command again, or wait for the relay to fetch the deny list", r.Trouble))
-	case r.Pushed:
-		fmt.Fprintf(e.Err, "the relay was notified (deny list entries added: %d)\n", r.Added)
-	default:
-		fmt.Fprintln(e.Err, "the relay applies the revocation when it next fetches the deny list")
-	}
-	return nil
+		var lines []string
+		for _, h := range r.Hosts {
+			lines = append(lines, fmt.Sprintf("revoked %s (%s) of account %s: %s", h.Name, h.HostFP, h.Account, h.ClientID))
+		}
+		switch err := cmdutil.Lines(r, lines...).Write(e, *asJSON); {
+		case err != nil:
+			return err
+		case r.Trouble != "":
+			return cmdutil.Unhealthy(fmt.Errorf("revoked, but the relay could not be notified: %s: run this command again, or wait for the relay to fetch the deny list", r.Trouble))
+		case r.Pushed:
+			fmt.Fprintf(e.Err, "the relay was notified (deny list entries added: %d)\n", r.Added)
+		default:
+			fmt.Fprintln(e.Err, "the relay applies the revocation when it next fetches the deny list")
+		}
+		return nil
+	})
 }

@@ -55,9 +55,7 @@ URL, and MBX_RELAY_PUBLIC_URL set to the same URL as --relay.`,
 	flags.BoolVar(&f.remote, "allow-remote", false, "allow a --listen address other than loopback")
 	flags.BoolVar(&f.push, "push-deny", true, "notify the relay of each revocation immediately")
 	flags.BoolVar(&f.noPush, "no-push-deny", false, "do not notify the relay of revocations; it must fetch the deny list")
-	for _, name := range []string{"dir", "relay"} {
-		_ = cmd.MarkFlagRequired(name) // fails only for a flag that is not there
-	}
+	cmdutil.Require(cmd, "dir", "relay")
 	cmd.MarkFlagsMutuallyExclusive("push-deny", "no-push-deny")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		f.options.NoPush = f.noPush || !f.push

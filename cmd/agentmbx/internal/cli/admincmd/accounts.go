@@ -3,41 +3,35 @@ package admincmd
 import (
 	"context"
 	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminAccounts(e cmdutil.Streams) *cobra.Command {
-	list := &cobra.Command{
+	list := listAccounts(e, &cobra.Command{
 		Use:     "list",
 		Short:   "List accounts with their hosts and mail",
 		Example: `  agentmbx relay admin accounts list --text acme --json`,
-	}
-	cmd := cmdutil.NewGroup(&cobra.Command{
+	})
+	return listAccounts(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   "accounts",
 		Short: "List, block and purge the accounts of a hosted relay",
 		Long: `List the accounts of a hosted relay. ACCOUNT is the "account" claim of its hosts'
 tokens, and is case-sensitive.`,
 		Example: `  agentmbx relay admin accounts
   agentmbx relay admin accounts block acme --reason "unpaid" --yes`,
-	}, list, newAccountShow(e), newAccountBlock(e), newAccountUnblock(e), newAccountPurge(e))
-	listAccounts(e, cmd)
-	listAccounts(e, list)
-	return cmd
+	}, list, newAccountShow(e), newAccountBlock(e), newAccountUnblock(e), newAccountPurge(e)))
 }
 
-func listAccounts(e cmdutil.Streams, cmd *cobra.Command) {
+func listAccounts(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.AccountFilter
 	cmd.Flags().StringVar(&f.Text, "text", "", "only accounts whose name contains this `text`")
-	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Account], error) {
-		reader, err := admin.Reading[admin.AccountReader](svc)
+	return onInterface(e, cmd, admin.Reading[admin.AccountReader]).List("after", func(ctx context.Context, reader admin.AccountReader, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.Account]{
 			One: "account", Many: "accounts",
 			Heading: "ACCOUNT\tSTATE\tHOSTS\tITEMS\tBYTES\tLAST SEEN",
@@ -48,7 +42,7 @@ func listAccounts(e cmdutil.Streams, cmd *cobra.Command) {
 				f.Paging = p
 				return reader.Accounts(ctx, f)
 			},
-		}, cmdutil.AdminError(err)
+		}, nil
 	})
 }
 
@@ -69,37 +63,17 @@ To list its hosts, run "agentmbx relay admin enrolments --account ACCOUNT".`,
 		Example: `  agentmbx relay admin accounts show acme`,
 		Args:    accountArg,
 	}
-	at := connect.Bind(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			reader, err := admin.Reading[admin.AccountReader](svc)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			a, err := reader.Account(cmd.Context(), args[0])
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, a)
-			}
-			if err := cmdutil.Facts(e.Out, a.Facts(cmdutil.TimeOr)...); err != nil {
-				return err
-			}
-			return printLines(e.Out, a.Remains.Lines()...)
-		})
-	}
-	return cmd
+	return onInterface(e, cmd, admin.Reading[admin.AccountReader]).Report(func(ctx context.Context, reader admin.AccountReader, args []string) (*cmdutil.Result, error) {
+		a, err := reader.Account(ctx, args[0])
+		return cmdutil.Render(a, printAccount), err
+	})
 }
 
-func printLines(w io.Writer, lines ...string) error {
-	for _, line := range lines {
-		if _, err := fmt.Fprintln(w, cmdutil.Printable(line)); err != nil {
-			return err
-		}
+func printAccount(e cmdutil.Streams, a admin.Account) error {
+	if err := cmdutil.Facts(e.Out, a.Facts(cmdutil.TimeOr)...); err != nil {
+		return err
 	}
-	return nil
+	return cmdutil.PrintLines(e.Out, a.Remains.Lines()...)
 }
 
 // accountCommand completes a command that changes an account. run returns the result
@@ -108,25 +82,11 @@ func accountCommand(e cmdutil.Streams, cmd *cobra.Command, needsReason bool,
 	run func(context.Context, admin.AccountWriter, *cmdutil.ActionFlags, admin.AccountAction) (admin.AccountResult, []string, error),
 ) *cobra.Command {
 	cmd.Args = accountArg
-	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, needsReason)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			w, err := admin.Writing[admin.AccountWriter](svc)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			r, text, err := run(cmd.Context(), w, f, admin.AccountAction{Action: f.Action(), Account: args[0], DryRun: f.DryRun})
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if f.JSON {
-				return cmdutil.PrintJSON(e.Out, r)
-			}
-			return printLines(e.Out, text...)
-		})
-	}
-	return cmd
+	return onInterface(e, cmd, admin.Writing[admin.AccountWriter]).Action(f, func(ctx context.Context, w admin.AccountWriter, args []string) (*cmdutil.Result, error) {
+		r, text, err := run(ctx, w, f, admin.AccountAction{Action: f.Action(), Account: args[0], DryRun: f.DryRun})
+		return cmdutil.Lines(r, text...), err
+	})
 }
 
 func newAccountBlock(e cmdutil.Streams) *cobra.Command {
@@ -138,8 +98,7 @@ new keys for the account. Mail for its hosts is still accepted and queued. The h
 receive the reason. An account can be blocked before it has a host.`,
 		Example: `  agentmbx relay admin accounts block acme --reason "unpaid" --yes`,
 	}, true, func(ctx context.Context, w admin.AccountWriter, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
-		fmt.Fprintf(e.Err, "block account %s%s\n", a.Account, f.Because())
-		if err := f.Agreed(e); err != nil {
+		if err := f.Confirm(e, "block account "+a.Account); err != nil {
 			return r, nil, err
 		}
 		r, err = w.BlockAccount(ctx, a)
@@ -161,8 +120,7 @@ func newAccountUnblock(e cmdutil.Streams) *cobra.Command {
 keys; its old keys stay revoked. The exit code is 4 if the account is not blocked.`,
 		Example: `  agentmbx relay admin accounts unblock acme --yes`,
 	}, false, func(ctx context.Context, w admin.AccountWriter, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
-		fmt.Fprintf(e.Err, "unblock account %s%s\n", a.Account, f.Because())
-		if err := f.Agreed(e); err != nil {
+		if err := f.Confirm(e, "unblock account "+a.Account); err != nil {
 			return r, nil, err
 		}
 		if r, err = w.UnblockAccount(ctx, a); err == nil && !r.Changed {
@@ -198,8 +156,7 @@ it after a restore. To confirm, type the account's name or pass --yes.`,
 		if a.DryRun {
 			return r, append([]string{"would " + plan}, r.Account.Remains.Lines()...), nil
 		}
-		fmt.Fprintf(e.Err, "%s%s\n", plan, f.Because())
-		if err := f.Agreed(e, a.Account); err != nil {
+		if err := f.Confirm(e, plan, a.Account); err != nil {
 			return r, nil, err
 		}
 		if r, err = followPurge(ctx, e, w, a); err != nil {

@@ -26,26 +26,38 @@ func adminCommands(e cmdutil.Streams) []*cobra.Command {
 	}
 }
 
-// listCommand makes cmd print a list from the admin API. check, if not nil, validates the
-// flags before the command connects.
-func listCommand[T any](e cmdutil.Streams, cmd *cobra.Command, cursor string, check func() error, of func(ctx context.Context, svc admin.Service) (cmdutil.List[T], error)) {
-	at := connect.Bind(cmd)
-	f := cmdutil.BindListing(cmd, cursor)
-	cmd.PreRunE = func(*cobra.Command, []string) error {
-		if err := f.Check(); err != nil || check == nil {
-			return err
-		}
-		return check()
-	}
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			l, err := of(cmd.Context(), svc)
+// onRelay returns the builder of a command that works on the admin service. settings
+// names further settings that get flags.
+func onRelay(e cmdutil.Streams, cmd *cobra.Command, settings ...string) cmdutil.Builder[admin.Service] {
+	return connect.Bind(cmd, settings...).Builder(e)
+}
+
+// onInterface is like onRelay, for a command that works on the optional interface that get
+// obtains, usually with admin.Reading or admin.Writing.
+func onInterface[S any](e cmdutil.Streams, cmd *cobra.Command, get func(admin.Service) (S, error)) cmdutil.Builder[S] {
+	service := onRelay(e, cmd)
+	return cmdutil.Builder[S]{Streams: e, Cmd: cmd, Open: func(ctx context.Context, fn func(S) error) error {
+		return service.Open(ctx, func(svc admin.Service) error {
+			on, err := get(svc)
 			if err != nil {
 				return err
 			}
-			return cmdutil.PrintList(e, f, l)
+			return fn(on)
 		})
+	}}
+}
+
+// applyEach applies a change to each item, and stops at the first error.
+func applyEach[T, R any](items []T, apply func(T) (R, error)) ([]R, error) {
+	done := []R{}
+	for _, item := range items {
+		r, err := apply(item)
+		if err != nil {
+			return done, err
+		}
+		done = append(done, r)
 	}
+	return done, nil
 }
 
 func New(e cmdutil.Streams) *cobra.Command {

@@ -33,7 +33,7 @@ enrolled yet.`,
 	var f admin.JoinFilter
 	cmd.Flags().StringVar(&f.State, "state", relay.StatePending, "only hosts in this `state`: pending, approved or rejected")
 	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint or address contains this `text`")
-	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[relay.JoinRequest], error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		reader, err := admin.Reading[admin.ApprovalReader](svc)
 		list := cmdutil.List[relay.JoinRequest]{
 			One: f.State + " host", Many: f.State + " hosts",
@@ -50,9 +50,8 @@ enrolled yet.`,
 			list.Heading, list.Cells = "HOST\tFINGERPRINT\tADDRESS\tWAITING\tLAST SEEN\tNOTE", pendingCells
 			warnUnlessApproval(ctx, e, svc)
 		}
-		return list, cmdutil.AdminError(err)
+		return list, err
 	})
-	return cmd
 }
 
 func pendingCells(j relay.JoinRequest) []string {
@@ -102,53 +101,43 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 	decide func(admin.ApprovalWriter, context.Context, admin.ApprovalAction) (admin.ApprovalResult, error),
 ) *cobra.Command {
 	cmd.Args = cmdutil.NArgs(1, -1, "the fingerprint, name or key of a host")
-	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, state == relay.StateRejected)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx := cmd.Context()
-		a := admin.ApprovalAction{Action: f.Action(), DryRun: true}
-		if len(args) == 1 && args[0] == "-" {
-			var err error
-			if args, err = readHosts(e); err != nil {
-				return err
-			}
+	piped := bindPipedHosts(e, cmd)
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		w, err := approvalWriter(ctx, e, svc)
+		if err != nil {
+			return nil, err
 		}
+		if *piped != nil {
+			args = *piped
+		}
+		a := admin.ApprovalAction{Action: f.Action(), DryRun: true}
 		for _, arg := range args {
 			a.Hosts = append(a.Hosts, input.Trim(arg))
 		}
-		return withApproval(ctx, e, at, func(w admin.ApprovalWriter) error {
-			r, err := decide(w, ctx, a)
-			if err == nil && !f.DryRun {
-				// Act on the keys that were shown: the pending list may change meanwhile.
-				a.Hosts, a.DryRun = nil, false
-				for _, h := range r.Hosts {
-					a.Hosts = append(a.Hosts, h.Key.String())
-					fmt.Fprintf(e.Err, "%s %s%s\n", verb, applicantName(h), f.Because())
-				}
-				if err := f.Agreed(e); err != nil {
-					return err
-				}
-				r, err = decide(w, ctx, a)
-			}
-			if err != nil {
-				return err
-			}
-			if f.JSON {
-				return cmdutil.PrintJSON(e.Out, r)
-			}
+		r, err := decide(w, ctx, a)
+		if err == nil && !f.DryRun {
+			// Act on the keys that were shown: the pending list may change meanwhile.
+			a.Hosts, a.DryRun = nil, false
 			for _, h := range r.Hosts {
-				text := f.Would(state, verb) + " " + applicantName(h)
-				if !h.Changed {
-					text = applicantName(h) + " is already " + cmdutil.Printable(h.State)
-				}
-				if _, err := fmt.Fprintln(e.Out, text); err != nil {
-					return err
-				}
+				a.Hosts = append(a.Hosts, h.Key.String())
+				fmt.Fprintf(e.Err, "%s %s%s\n", verb, applicantName(h), f.Because())
 			}
-			return nil
-		})
-	}
-	return cmd
+			if err := f.Agreed(e); err != nil {
+				return nil, err
+			}
+			r, err = decide(w, ctx, a)
+		}
+		var lines []string
+		for _, h := range r.Hosts {
+			text := f.Would(state, verb) + " " + applicantName(h)
+			if !h.Changed {
+				text = applicantName(h) + " is already " + h.State
+			}
+			lines = append(lines, text)
+		}
+		return cmdutil.Lines(r, lines...), err
+	})
 }
 
 // explainPending replaces the error for a host that was not found if that host is pending.
@@ -170,22 +159,19 @@ func applicantName(h relay.Decision) string {
 	return cmdutil.Printable(named(admin.Host{Name: h.Name, Fingerprint: h.Fingerprint}))
 }
 
-// withApproval runs fn against the relay and gives its error an exit code.
-func withApproval(ctx context.Context, e cmdutil.Streams, at *connect.Target, fn func(admin.ApprovalWriter) error) error {
-	return at.With(ctx, e, func(svc admin.Service, _ bool) error {
-		w, err := admin.Writing[admin.ApprovalWriter](svc)
-		if err == nil {
-			warnUnlessApproval(ctx, e, svc)
-			err = fn(w)
-		}
-		return cmdutil.AdminError(err)
-	})
+// approvalWriter returns svc's admin.ApprovalWriter, and warns if approval is not required.
+func approvalWriter(ctx context.Context, e cmdutil.Streams, svc admin.Service) (admin.ApprovalWriter, error) {
+	w, err := admin.Writing[admin.ApprovalWriter](svc)
+	if err == nil {
+		warnUnlessApproval(ctx, e, svc)
+	}
+	return w, err
 }
 
 // warnUnlessApproval warns if a running relay does not require approval. The authority
 // of a stopped relay is unknown. If the status fails, the command's own call reports why.
 func warnUnlessApproval(ctx context.Context, e cmdutil.Streams, svc admin.Service) {
-	if _, stopped := svc.(*admin.Local); stopped {
+	if !connect.Running(svc) {
 		return
 	}
 	if st, err := svc.Status(ctx); err == nil && st.Enrolment != relay.EnrolByApproval {

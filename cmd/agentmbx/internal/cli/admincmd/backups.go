@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"context"
 	"errors"
 
 	"github.com/spf13/cobra"
@@ -21,14 +22,10 @@ To restore one, stop the relay: see agentmbx relay restore -h.`,
   agentmbx relay admin backups run`,
 	}, newAdminBackupsRun(e), newAdminBackupsVerify(e), newAdminBackupsDownload(e))
 	at := connect.Bind(cmd, "backup-dir")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, running bool) error {
-			backupcmd.OwnSettings(e, running, at.Settings.Given("backup.dir"))
-			return backupcmd.ShowBackups(cmd.Context(), e, svc, *asJSON)
-		})
-	}
-	return cmd
+	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		backupcmd.OwnSettings(e, svc, at.Settings.Given("backup.dir"))
+		return backupcmd.ShowBackups(ctx, svc)
+	})
 }
 
 func newAdminBackupsRun(e cmdutil.Streams) *cobra.Command {
@@ -40,14 +37,10 @@ does.`,
 		Example: `  agentmbx relay admin backups run --store-dir ./data --json`,
 	}
 	at := connect.Bind(cmd, "backup-dir")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, running bool) error {
-			backupcmd.OwnSettings(e, running, at.Settings.Given("backup.dir", "backup.age_recipient"))
-			return backupcmd.BackupNow(cmd.Context(), e, svc, *asJSON)
-		})
-	}
-	return cmd
+	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		backupcmd.OwnSettings(e, svc, at.Settings.Given("backup.dir", "backup.age_recipient"))
+		return backupcmd.BackupNow(ctx, e, svc)
+	})
 }
 
 func newAdminBackupsVerify(e cmdutil.Streams) *cobra.Command {
@@ -72,7 +65,7 @@ encrypted and no age identity is given.`,
 		if args[0] == "" {
 			return cmdutil.Usage(errors.New("FILE is empty: give the name or path of a backup"))
 		}
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+		return at.With(cmd.Context(), e, func(svc admin.Service) error {
 			return backupcmd.VerifyFile(cmd.Context(), e, at.Settings.Read, svc, admin.VerifyArgs{File: args[0], Identity: identity}, *asJSON)
 		})
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -162,36 +161,36 @@ func oneByOne(call func(wire.PublicKey) (admin.HostResult, error)) func([]admin.
 }
 
 // run finds all hosts before it changes any.
-func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, texts []string) error {
+func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, texts []string) (*cmdutil.Result, error) {
 	result := admin.HostsResult{DryRun: f.DryRun}
 	hosts, err := a.resolve(ctx, e, svc, texts, &result)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	total := len(hosts) + result.Failed
 	if len(hosts) > 0 {
 		if err := a.confirm(e, f, hosts); err != nil {
-			return err
+			return nil, err
 		}
 		if err = a.applyAll(e, hosts, &result); err != nil && result.Done == 0 {
-			return cmdutil.AdminError(err)
+			return nil, err
 		}
 	}
-	if err := a.print(e, f, result, total); err != nil {
-		return err
-	}
+	out := cmdutil.Render(result, func(e cmdutil.Streams, r admin.HostsResult) error { return a.print(e, f, r, total) })
 	refused := slices.IndexFunc(result.Outcomes, func(o relay.HostOutcome) bool { return !o.Done && o.Problem != relay.ProblemNotEnrolled })
 	switch {
 	case err != nil:
-		return fmt.Errorf("stopped after %d of %d hosts: %w; repeat the command for the rest", len(result.Outcomes), total, err)
+		err = cmdutil.WithCode(cmdutil.CodeFailed, fmt.Errorf("stopped after %d of %d hosts: %w; repeat the command for the rest", len(result.Outcomes), total, err))
 	case result.Failed == 0:
-		return nil
+		return out, nil
 	case result.Done > 0:
-		return fmt.Errorf("%d of %d hosts were not %s", result.Failed, total, a.past)
+		err = fmt.Errorf("%d of %d hosts were not %s", result.Failed, total, a.past)
 	case refused < 0:
-		return cmdutil.NotFound(errors.New("no such host is enrolled: see agentmbx relay admin enrolments"))
+		err = cmdutil.NotFound(errors.New("no such host is enrolled: see agentmbx relay admin enrolments"))
+	default:
+		err = cmdutil.Refused(fmt.Errorf("no host was %s: %s", a.past, result.Outcomes[refused].Problem))
 	}
-	return cmdutil.Refused(fmt.Errorf("no host was %s: %s", a.past, result.Outcomes[refused].Problem))
+	return out.FailWith(err), nil
 }
 
 // resolve returns each host once and adds the unknown ones to result.
@@ -245,9 +244,6 @@ func (a hostsAction) applyAll(e cmdutil.Streams, hosts []admin.Host, result *adm
 }
 
 func (a hostsAction) print(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.HostsResult, total int) error {
-	if f.JSON {
-		return cmdutil.PrintJSON(e.Out, r)
-	}
 	w := cmdutil.NewTable(e.Out)
 	for _, o := range r.Outcomes {
 		fp, text := "-", f.Would(a.past, a.verb)
@@ -268,29 +264,33 @@ func (a hostsAction) print(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.Ho
 	return err
 }
 
-// withHosts runs a command for the hosts on stdin if its argument is "-", and otherwise
-// with a nil list.
-func withHosts(ctx context.Context, e cmdutil.Streams, at *connect.Target, arg string, fn func(svc admin.Service, list []string) error) (err error) {
-	var list []string
-	if arg == "-" {
-		if list, err = readHosts(e); err != nil {
-			return err
+// bindPipedHosts makes a command read hosts from stdin if its only argument is "-".
+// Otherwise the returned list stays nil. Call it after adding the command's other checks.
+func bindPipedHosts(e cmdutil.Streams, cmd *cobra.Command) *[]string {
+	hosts := new([]string)
+	cmdutil.Check(cmd, func(args []string) (err error) {
+		if len(args) == 1 && args[0] == "-" {
+			*hosts, err = readHosts(e)
 		}
-	}
-	return at.With(ctx, e, func(svc admin.Service, _ bool) error { return fn(svc, list) })
+		return err
+	})
+	return hosts
 }
 
-// notSeenSince converts the value of --not-seen to a time, which is zero without the flag.
-func notSeenSince(value string) (time.Time, error) {
-	if value == "" {
-		return time.Time{}, nil
-	}
-	d, err := cmdutil.Duration("--not-seen", value, false)
-	return time.Now().Add(-d).UTC(), err
+// bindNotSeen adds --not-seen, which sets since to that long ago.
+func bindNotSeen(cmd *cobra.Command, since *time.Time, usage string) {
+	value := cmd.Flags().String("not-seen", "", usage)
+	cmdutil.Check(cmd, func([]string) error {
+		if *value == "" {
+			return nil
+		}
+		d, err := cmdutil.Duration("--not-seen", *value, false)
+		*since = time.Now().Add(-d).UTC()
+		return err
+	})
 }
 
 func newAdminForget(e cmdutil.Streams) *cobra.Command {
-	var notSeen string
 	cmd := &cobra.Command{
 		Use:   "forget {HOST | -}",
 		Short: "Remove an idle enrolment without banning its key",
@@ -303,34 +303,27 @@ host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
     agentmbx relay admin enrolments forget - --not-seen 90d --reason "idle" --yes`,
 		Args: hostsArg,
 	}
-	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, true)
-	cmd.Flags().StringVar(&notSeen, "not-seen", "", "skip hosts that were seen within this `duration`, such as 90d")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx := cmd.Context()
-		since, err := notSeenSince(notSeen)
+	var since time.Time
+	bindNotSeen(cmd, &since, "skip hosts that were seen within this `duration`, such as 90d")
+	piped := bindPipedHosts(e, cmd)
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		forgetter, err := admin.Writing[admin.Forgetter](svc)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		return withHosts(ctx, e, at, args[0], func(svc admin.Service, list []string) error {
-			forgetter, err := admin.Writing[admin.Forgetter](svc)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if list == nil {
-				list = args
-			}
-			return hostsAction{verb: "forget", past: "forgotten", batch: relay.MaxForget, find: findHost,
-				apply: func(hosts []admin.Host) ([]relay.HostOutcome, error) {
-					a := admin.ForgetAction{Action: f.Action(), NotSeenSince: since, DryRun: f.DryRun}
-					for _, h := range hosts {
-						a.Keys = append(a.Keys, h.Key)
-					}
-					r, err := forgetter.Forget(ctx, a)
-					return r.Outcomes, err
-				},
-			}.run(ctx, e, svc, f, list)
-		})
-	}
-	return cmd
+		if *piped != nil {
+			args = *piped
+		}
+		return hostsAction{verb: "forget", past: "forgotten", batch: relay.MaxForget, find: findHost,
+			apply: func(hosts []admin.Host) ([]relay.HostOutcome, error) {
+				a := admin.ForgetAction{Action: f.Action(), NotSeenSince: since, DryRun: f.DryRun}
+				for _, h := range hosts {
+					a.Keys = append(a.Keys, h.Key)
+				}
+				r, err := forgetter.Forget(ctx, a)
+				return r.Outcomes, err
+			},
+		}.run(ctx, e, svc, f, args)
+	})
 }

@@ -3,7 +3,6 @@ package admincmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,7 +22,13 @@ import (
 var Verdicts = []string{string(delivery.AsDelivered), string(delivery.AsResend), string(delivery.AsDiscard)}
 
 func newAdminDeliveries(e cmdutil.Streams) *cobra.Command {
-	cmd := cmdutil.NewGroup(&cobra.Command{
+	list := listDeliveries(e, &cobra.Command{
+		Use:   "list",
+		Short: "List alert deliveries, newest first",
+		Example: `  agentmbx relay admin deliveries list --state failed --json
+  agentmbx relay admin deliveries list --channel ops --all --json-lines`,
+	})
+	return listDeliveries(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   "deliveries",
 		Short: "List and resolve alert deliveries, or test a channel",
 		Long: `List alert deliveries, newest first. An alert that is known not to have been sent is
@@ -33,28 +38,14 @@ sent again until you check the channel and run "resolve".`,
   agentmbx relay admin deliveries --state needs-review
   agentmbx relay admin deliveries resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --yes
   agentmbx relay admin deliveries test ops`,
-	}, newAdminDeliveriesList(e), newAdminDeliveriesShow(e), newAdminDeliveriesResolve(e), newAdminDeliveriesTest(e))
-	listDeliveries(e, cmd)
-	return cmd
+	}, list, newAdminDeliveriesShow(e), newAdminDeliveriesResolve(e), newAdminDeliveriesTest(e)))
 }
 
-func newAdminDeliveriesList(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List alert deliveries, newest first",
-		Example: `  agentmbx relay admin deliveries list --state failed --json
-  agentmbx relay admin deliveries list --channel ops --all --json-lines`,
-	}
-	listDeliveries(e, cmd)
-	return cmd
-}
-
-// listDeliveries makes cmd list them.
-func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) {
+func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.DeliveryFilter
 	cmd.Flags().StringVar(&f.State, "state", "", "list only deliveries in this `state`: "+strings.Join(store.DeliveryStates, ", "))
 	cmd.Flags().StringVar(&f.Channel, "channel", "", "list only deliveries to the channel with this exact `name`")
-	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Delivery], error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.Delivery]{
 			One: "delivery", Many: "deliveries",
 			Heading: "ID\tSTATE\tCHANNEL\tKIND\tPARTS\tTRIED\tTO\tERROR\tTEXT",
@@ -87,21 +78,10 @@ check whether the recipient received it at about the time of the last attempt.`,
   agentmbx relay admin deliveries show 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --json`,
 		Args: cmdutil.NArgs(1, 1, "the ID of a delivery"),
 	}
-	at := connect.Bind(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			d, err := svc.Delivery(cmd.Context(), args[0])
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, d)
-			}
-			return printDelivery(e, d)
-		})
-	}
-	return cmd
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		d, err := svc.Delivery(ctx, args[0])
+		return cmdutil.Render(d, printDelivery), err
+	})
 }
 
 func printDelivery(e cmdutil.Streams, d admin.Delivery) error {
@@ -157,46 +137,31 @@ keeps the changes made before it.`,
   agentmbx relay admin deliveries resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as resend --dry-run`,
 		Args: cmdutil.NArgs(1, -1, "the ID of a delivery"),
 	}
-	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, false)
 	cmd.Flags().StringVar(&as, "as", "", "the `resolution`, one of: "+strings.Join(Verdicts, ", "))
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	cmdutil.Check(cmd, func([]string) error {
 		if !slices.Contains(Verdicts, as) {
 			return cmdutil.Usage(fmt.Errorf("--as is %s: use delivered, resend or discard", cmdutil.QuoteValue(as)))
 		}
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			return resolveDeliveries(cmd.Context(), e, svc, f, args, as)
+		return nil
+	})
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, ids []string) (*cmdutil.Result, error) {
+		if err := f.Confirm(e, fmt.Sprintf("resolve %s as %s", display.PluralOf(len(ids), "delivery", "deliveries"), as)); err != nil {
+			return nil, err
+		}
+		done, err := applyEach(ids, func(id string) (admin.Delivery, error) {
+			r, err := svc.ResolveDelivery(ctx, admin.DeliveryAction{Action: f.Action(), ID: id, As: as, DryRun: f.DryRun})
+			return r.Delivery, err
 		})
-	}
-	return cmd
-}
-
-func resolveDeliveries(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, ids []string, as string) error {
-	fmt.Fprintf(e.Err, "resolve %s as %s%s\n", display.PluralOf(len(ids), "delivery", "deliveries"), as, f.Because())
-	if err := f.Agreed(e); err != nil {
-		return err
-	}
-	done := resolved{Deliveries: []admin.Delivery{}, DryRun: f.DryRun}
-	var failed error
-	for _, id := range ids {
-		r, err := svc.ResolveDelivery(ctx, admin.DeliveryAction{Action: f.Action(), ID: id, As: as, DryRun: f.DryRun})
-		if failed = cmdutil.AdminError(err); failed != nil {
-			break
+		if err != nil && len(done) == 0 {
+			return nil, err
 		}
-		done.Deliveries = append(done.Deliveries, r.Delivery)
-	}
-	if failed != nil && len(done.Deliveries) == 0 {
-		return failed
-	}
-	if f.JSON {
-		return errors.Join(failed, cmdutil.PrintJSON(e.Out, done))
-	}
-	for _, d := range done.Deliveries {
-		if _, err := fmt.Fprintf(e.Out, "%s %s, %s\n", f.Would("resolved", "resolve"), cmdutil.Printable(d.ID), d.State); err != nil {
-			return err
+		var lines []string
+		for _, d := range done {
+			lines = append(lines, fmt.Sprintf("%s %s, %s", f.Would("resolved", "resolve"), d.ID, d.State))
 		}
-	}
-	return failed
+		return cmdutil.Lines(resolved{done, f.DryRun}, lines...).StoppedBy(err), nil
+	})
 }
 
 // testWait is how long a test waits for what becomes of it: a look of the scheduler,
@@ -204,7 +169,6 @@ func resolveDeliveries(ctx context.Context, e cmdutil.Streams, svc admin.Service
 const testWait = 30 * time.Second
 
 func newAdminDeliveriesTest(e cmdutil.Streams) *cobra.Command {
-	var f cmdutil.ActionFlags
 	cmd := &cobra.Command{
 		Use:   "test CHANNEL",
 		Short: "Send a test alert to a channel",
@@ -216,26 +180,15 @@ The exit code is 5 unless the channel accepted the test for every recipient.`,
   agentmbx relay admin deliveries test mail --json`,
 		Args: cmdutil.NArgs(1, 1, "the name of a channel"),
 	}
-	at := connect.Bind(cmd)
-	cmd.Flags().StringVar(&f.Reason, "reason", "", "`reason` to record in the relay log")
-	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "check that the channel exists without sending")
-	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
-	cmd.PreRunE = func(*cobra.Command, []string) error { return cmdutil.CheckAction(f.Action()) }
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			r, err := svc.TestChannel(cmd.Context(), admin.ChannelAction{Action: f.Action(), Channel: args[0], DryRun: f.DryRun})
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if !f.DryRun {
-				if r.Delivery, err = followDelivery(cmd.Context(), svc, r.Delivery); err != nil {
-					return err
-				}
-			}
-			return tellTest(e, r, f.JSON)
-		})
-	}
-	return cmd
+	action := cmdutil.BindReason(cmd, "`reason` to record in the relay log")
+	dryRun := cmd.Flags().Bool("dry-run", false, "check that the channel exists without sending")
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		r, err := svc.TestChannel(ctx, admin.ChannelAction{Action: *action, Channel: args[0], DryRun: *dryRun})
+		if err == nil && !*dryRun {
+			r.Delivery, err = followDelivery(ctx, svc, r.Delivery)
+		}
+		return channelTestResult(r), err
+	})
 }
 
 // followDelivery waits until a delivery was tried.
@@ -261,20 +214,13 @@ func followDelivery(ctx context.Context, svc admin.Service, d admin.Delivery) (a
 	return d, nil
 }
 
-func tellTest(e cmdutil.Streams, r admin.DeliveryResult, asJSON bool) error {
+func channelTestResult(r admin.DeliveryResult) *cmdutil.Result {
 	d := r.Delivery
-	whole := d.State == store.DeliveryDelivered && d.Error == "" // else not all have it
-	var err error
 	switch {
-	case asJSON:
-		err = cmdutil.PrintJSON(e.Out, r)
 	case r.DryRun:
-		_, err = fmt.Fprintf(e.Out, "would send a test to %s, %s\n", cmdutil.Printable(d.Channel), cmdutil.Printable(d.To))
-	case whole:
-		_, err = fmt.Fprintf(e.Out, "%s accepted the test for %s\n", cmdutil.Printable(d.Channel), cmdutil.Printable(d.To))
-	}
-	if err != nil || r.DryRun || whole {
-		return err
+		return cmdutil.Lines(r, "would send a test to "+d.Channel+", "+d.To)
+	case d.State == store.DeliveryDelivered && d.Error == "": // an error means that some recipients were missed
+		return cmdutil.Lines(r, d.Channel+" accepted the test for "+d.To)
 	}
 	result := "is still pending"
 	switch d.State {
@@ -287,5 +233,5 @@ func tellTest(e cmdutil.Streams, r admin.DeliveryResult, asJSON bool) error {
 	case store.DeliveryDiscarded:
 		result = "was discarded"
 	}
-	return cmdutil.Unhealthy(fmt.Errorf("the test %s: %s; see: agentmbx relay admin deliveries show %s", result, cmp.Or(cmdutil.Printable(d.Error), "no result yet"), d.ID))
+	return cmdutil.Lines(r).FailWith(cmdutil.Unhealthy(fmt.Errorf("the test %s: %s; see: agentmbx relay admin deliveries show %s", result, cmp.Or(cmdutil.Printable(d.Error), "no result yet"), d.ID)))
 }

@@ -34,7 +34,7 @@ func TestWhatIsSaidOfADelivery(t *testing.T) {
 			t.Errorf("%s: show says %q, %v; want %q", tt.name, errw.String(), err, tt.show)
 		}
 		out.Reset()
-		err := tellTest(e, admin.DeliveryResult{Delivery: tt.d}, false)
+		err := channelTestResult(admin.DeliveryResult{Delivery: tt.d}).Write(e, false)
 		said := out.String()
 		if err != nil {
 			said += fmt.Sprint(err)

@@ -1,8 +1,8 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -13,7 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
@@ -36,32 +35,18 @@ Over TCP this requires the full token. The download is recorded in the relay log
 			return nil
 		},
 	}
-	at := connect.Bind(cmd, "backup-dir")
-	var reason string
-	cmd.Flags().StringVar(&reason, "reason", "", "`reason` to record in the relay log")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		a := admin.DownloadAction{Action: admin.Action{Actor: cmdutil.Actor(), Reason: reason}, Name: args[0]}
-		if err := errors.Join(cmdutil.CheckAction(a.Action), cmdutil.CheckOutputFile(args[1], "name a file for the backup")); err != nil {
-			return err
+	action := cmdutil.BindReason(cmd, "`reason` to record in the relay log")
+	var file string
+	cmdutil.Check(cmd, func(args []string) (err error) {
+		if file, err = config.ParsePath(args[1]); err != nil {
+			err = cmdutil.BadValue("FILE", args[1], err)
 		}
-		file, err := config.ParsePath(args[1])
-		if err != nil {
-			return cmdutil.BadValue("FILE", args[1], err)
-		}
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			m, err := downloadBackup(cmd.Context(), e, svc, a, file)
-			switch {
-			case err != nil:
-				return cmdutil.AdminError(err)
-			case *asJSON:
-				return cmdutil.PrintJSON(e.Out, m)
-			}
-			_, err = fmt.Fprintf(e.Out, "downloaded %s: %d bytes, SHA-256 checked\n", cmdutil.Printable(m.File), m.Bytes)
-			return err
-		})
-	}
-	return cmd
+		return cmp.Or(cmdutil.CheckOutputFile(args[1], "name a file for the backup"), err)
+	})
+	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		m, err := downloadBackup(ctx, e, svc, admin.DownloadAction{Action: *action, Name: args[0]}, file)
+		return cmdutil.Textf(m, "downloaded %s: %d bytes, SHA-256 checked\n", cmdutil.Printable(m.File), m.Bytes), err
+	})
 }
 
 // downloadBackup returns the manifest that it wrote beside the file.

@@ -18,26 +18,19 @@ import (
 )
 
 func newAdminDrills(e cmdutil.Streams) *cobra.Command {
-	cmd := cmdutil.NewGroup(&cobra.Command{
+	list := listDrills(e, &cobra.Command{
+		Use:     "list",
+		Short:   "List drills, newest first",
+		Example: `  agentmbx relay admin drills list --limit 1 --json`,
+	})
+	return listDrills(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   "drills",
 		Short: "List or run drills (trial restores)",
 		Long: `List drills (trial restores), newest first: the backup that was tested, the result, the
 backup's age (RPO) and the time the restore took (RTO). --json includes every check.`,
 		Example: `  agentmbx relay admin drills --store-dir ./data
   agentmbx relay admin drills run`,
-	}, newAdminDrillsList(e), newAdminDrillsRun(e))
-	listDrills(e, cmd)
-	return cmd
-}
-
-func newAdminDrillsList(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List drills, newest first",
-		Example: `  agentmbx relay admin drills list --limit 1 --json`,
-	}
-	listDrills(e, cmd)
-	return cmd
+	}, list, newAdminDrillsRun(e)))
 }
 
 // drilled is a drill in the relay log.
@@ -47,9 +40,8 @@ type drilled struct {
 	Receipt drill.Receipt `json:"receipt"`
 }
 
-// listDrills makes cmd list them.
-func listDrills(e cmdutil.Streams, cmd *cobra.Command) {
-	listCommand(e, cmd, "before", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[drilled], error) {
+func listDrills(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[drilled]{
 			One: "drill", Many: "drills",
 			Heading: "ID\tAT\tRESULT\tRPO\tRTO\tBACKUP\tFAULT",
@@ -117,7 +109,7 @@ check fails.`,
 				return err
 			}
 		}
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
+		return at.With(cmd.Context(), e, func(svc admin.Service) error {
 			return backupcmd.DrillFile(cmd.Context(), e, at.Settings.Read, svc, a, *asJSON)
 		})
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -18,7 +17,13 @@ import (
 )
 
 func newAdminEnrolments(e cmdutil.Streams) *cobra.Command {
-	cmd := cmdutil.NewGroup(&cobra.Command{
+	list := listEnrolments(e, &cobra.Command{
+		Use:   "list",
+		Short: "List enrolled and revoked hosts",
+		Example: `  agentmbx relay admin enrolments list --state revoked --all --json-lines
+  agentmbx relay admin enrolments list --not-seen 90d`,
+	})
+	return listEnrolments(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   "enrolments",
 		Short: "List, approve, block, revoke and forget hosts",
 		Long: `List enrolled and revoked hosts by name, with each host's account, the time it was
@@ -26,35 +31,17 @@ last seen and its queued mail. In the subcommands, HOST is a name, fingerprint o
 		Example: `  agentmbx relay admin enrolments --text lap
   agentmbx relay admin enrolments --state blocked --json
   agentmbx relay admin enrolments block laptop --for 24h --reason "flooding"`,
-	}, newAdminEnrolmentsList(e), newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e), newAdminForget(e),
-		newEnrolmentsPending(e), newEnrolmentsApprove(e), newEnrolmentsReject(e))
-	listEnrolments(e, cmd)
-	return cmd
+	}, list, newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e), newAdminForget(e),
+		newEnrolmentsPending(e), newEnrolmentsApprove(e), newEnrolmentsReject(e)))
 }
 
-func newAdminEnrolmentsList(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List enrolled and revoked hosts",
-		Example: `  agentmbx relay admin enrolments list --state revoked --all --json-lines
-  agentmbx relay admin enrolments list --not-seen 90d`,
-	}
-	listEnrolments(e, cmd)
-	return cmd
-}
-
-// listEnrolments makes cmd list them.
-func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) {
+func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.EnrolmentFilter
 	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint, account, organisation or client ID contains this `text`")
 	cmd.Flags().StringVar(&f.Account, "account", "", "only hosts of this `account`")
 	cmd.Flags().StringVar(&f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
-	notSeen := cmd.Flags().String("not-seen", "", "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d")
-	check := func() (err error) {
-		f.NotSeenSince, err = notSeenSince(*notSeen)
-		return err
-	}
-	listCommand(e, cmd, "after", check, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.Enrolment], error) {
+	bindNotSeen(cmd, &f.NotSeenSince, "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d")
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.Enrolment]{
 			One: "host", Many: "hosts",
 			Heading: "HOST\tFINGERPRINT\tSTATE\tACCOUNT\tENROLLED\tLAST SEEN\tSENDERS\tITEMS\tBYTES",
@@ -86,21 +73,10 @@ func newAdminEnrolmentsShow(e cmdutil.Streams) *cobra.Command {
   agentmbx relay admin enrolments show 1f3a-09bc-77d0-e214 --json`,
 		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
-	at := connect.Bind(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			h, err := findHost(cmd.Context(), svc, args[0])
-			if err != nil {
-				return explainPending(cmd.Context(), svc, args[0], err)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, h)
-			}
-			return printEnrolment(e, h)
-		})
-	}
-	return cmd
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		h, err := findHost(ctx, svc, args[0])
+		return cmdutil.Render(h, printEnrolment), explainPending(ctx, svc, args[0], err)
+	})
 }
 
 func printEnrolment(e cmdutil.Streams, h admin.Enrolment) error {
@@ -136,15 +112,11 @@ func sessionText(h admin.Enrolment, now time.Time) string {
 
 // denialText is a denial in a line.
 func denialText(d admin.Denial) string {
-	until := "until it is removed"
-	if !d.Until.IsZero() {
-		until = "until " + cmdutil.TimeOr(d.Until)
-	}
 	whom := ""
 	if d.ClientID != "" {
 		whom = " of client " + d.ClientID
 	}
-	return fmt.Sprintf("%s, by %s: %s (denial %d%s)", until, d.Source, cmp.Or(d.Reason, "-"), d.ID, whom)
+	return fmt.Sprintf("%s, by %s: %s (denial %d%s)", untilText(d.Until, "removed"), d.Source, cmp.Or(d.Reason, "-"), d.ID, whom)
 }
 
 func newAdminRevoke(e cmdutil.Streams) *cobra.Command {
@@ -160,40 +132,29 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
   agentmbx relay admin enrolments revoke - --reason "stolen" --yes < hosts.txt`,
 		Args: hostsArg,
 	}
-	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, true)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx := cmd.Context()
-		return withHosts(ctx, e, at, args[0], func(svc admin.Service, list []string) error {
-			revoke := func(key wire.PublicKey) (admin.HostResult, error) {
-				return svc.Revoke(ctx, admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun})
-			}
-			if list != nil {
-				return hostsAction{verb: "revoke", past: "revoked", batch: 1, find: findHost, apply: oneByOne(revoke)}.run(ctx, e, svc, f, list)
-			}
-			h, err := findHost(ctx, svc, args[0])
-			if err != nil {
-				return explainPending(ctx, svc, args[0], err)
-			}
-			fmt.Fprintf(e.Err, "revoke %s permanently, with %s in its queue%s\n", cmdutil.Printable(named(h.Host)), display.Plural(h.Items, "item"), f.Because())
-			if err := f.Agreed(e, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
-				return err
-			}
-			r, err := revoke(h.Key)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			return printHostResult(e, f, r, "revoked", "revoke")
-		})
-	}
-	return cmd
+	piped := bindPipedHosts(e, cmd)
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		revoke := func(key wire.PublicKey) (admin.HostResult, error) {
+			return svc.Revoke(ctx, admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun})
+		}
+		if *piped != nil {
+			return hostsAction{verb: "revoke", past: "revoked", batch: 1, find: findHost, apply: oneByOne(revoke)}.run(ctx, e, svc, f, *piped)
+		}
+		h, err := findHost(ctx, svc, args[0])
+		if err != nil {
+			return nil, explainPending(ctx, svc, args[0], err)
+		}
+		plan := fmt.Sprintf("revoke %s permanently, with %s in its queue", named(h.Host), display.Plural(h.Items, "item"))
+		if err := f.Confirm(e, plan, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
+			return nil, err
+		}
+		r, err := revoke(h.Key)
+		return hostResult(f, r, "revoked", "revoke"), err
+	})
 }
 
-// printHostResult says what became of a host.
-func printHostResult(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.HostResult, past, verb string) error {
-	if f.JSON {
-		return cmdutil.PrintJSON(e.Out, r)
-	}
+func hostResult(f *cmdutil.ActionFlags, r admin.HostResult, past, verb string) *cmdutil.Result {
 	text := fmt.Sprintf("%s %s", f.Would(past, verb), named(r.Enrolment.Host))
 	switch d := r.Enrolment.Denial; {
 	case !r.Changed:
@@ -201,12 +162,10 @@ func printHostResult(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.HostResu
 	case verb == "block" && d != nil:
 		text += ", " + denialText(*d)
 	}
-	_, err := fmt.Fprintln(e.Out, cmdutil.Printable(text))
-	return err
+	return cmdutil.Lines(r, text)
 }
 
 func newAdminBlock(e cmdutil.Streams) *cobra.Command {
-	var forSpan, until string
 	cmd := &cobra.Command{
 		Use:   "block {HOST | -}",
 		Short: "Block a host temporarily",
@@ -218,45 +177,27 @@ enrolled yet, give its key.` + bulkHostsHelp,
   agentmbx relay admin enrolments block laptop --until 2027-01-01T00:00:00Z --reason "on leave" --yes`,
 		Args: hostsArg,
 	}
-	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, true)
 	cmd.Flags().Lookup("reason").Usage = "`reason` to record in the relay log and send to the host (required)"
-	cmd.Flags().StringVar(&forSpan, "for", "", "end the block after this `duration`, such as 90m, 24h or 7d")
-	cmd.Flags().StringVar(&until, "until", "", "end the block at this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
-	cmd.MarkFlagsMutuallyExclusive("for", "until")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx := cmd.Context()
-		end, err := blockEnd(forSpan, until, time.Now())
-		if err != nil {
-			return err
+	end := bindEndTime(cmd, "block")
+	piped := bindPipedHosts(e, cmd)
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		block := func(key wire.PublicKey) (admin.HostResult, error) {
+			return svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun}, Until: *end})
 		}
-		return withHosts(ctx, e, at, args[0], func(svc admin.Service, list []string) error {
-			block := func(key wire.PublicKey) (admin.HostResult, error) {
-				return svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun}, Until: end})
-			}
-			if list != nil {
-				return hostsAction{verb: "block", past: "blocked", batch: 1, find: hostToBlock, apply: oneByOne(block)}.run(ctx, e, svc, f, list)
-			}
-			h, err := hostToBlock(ctx, svc, args[0])
-			if err != nil {
-				return explainPending(ctx, svc, args[0], err)
-			}
-			when := "until it is unblocked"
-			if !end.IsZero() {
-				when = "until " + cmdutil.TimeOr(end)
-			}
-			fmt.Fprintf(e.Err, "block %s %s%s\n", cmdutil.Printable(named(h.Host)), when, f.Because())
-			if err := f.Agreed(e); err != nil {
-				return err
-			}
-			r, err := block(h.Key)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			return printHostResult(e, f, r, "blocked", "block")
-		})
-	}
-	return cmd
+		if *piped != nil {
+			return hostsAction{verb: "block", past: "blocked", batch: 1, find: hostToBlock, apply: oneByOne(block)}.run(ctx, e, svc, f, *piped)
+		}
+		h, err := hostToBlock(ctx, svc, args[0])
+		if err != nil {
+			return nil, explainPending(ctx, svc, args[0], err)
+		}
+		if err := f.Confirm(e, "block "+named(h.Host)+" "+untilText(*end, "unblocked")); err != nil {
+			return nil, err
+		}
+		r, err := block(h.Key)
+		return hostResult(f, r, "blocked", "block"), err
+	})
 }
 
 // hostToBlock finds a host, or takes a key as it is: one may be blocked before it
@@ -269,22 +210,41 @@ func hostToBlock(ctx context.Context, svc admin.Service, text string) (admin.Enr
 	return h, err
 }
 
-// blockEnd reads when a block ends; zero is until it is unblocked.
-func blockEnd(forSpan, until string, now time.Time) (end time.Time, err error) {
-	switch {
-	case forSpan != "":
-		d, err := cmdutil.Duration("--for", forSpan, false)
-		return now.Add(d).UTC(), err
-	case until != "":
-		if end, err = input.Time(until); err != nil {
-			return end, cmdutil.BadValue("--until", until, err)
+// bindEndTime adds --for and --until, which set when a block or denial ends. Without them
+// the returned time stays zero.
+func bindEndTime(cmd *cobra.Command, noun string) *time.Time {
+	length := cmd.Flags().String("for", "", "end the "+noun+" after this `duration`, such as 90m, 24h or 7d")
+	until := cmd.Flags().String("until", "", "end the "+noun+" at this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
+	cmd.MarkFlagsMutuallyExclusive("for", "until")
+	end := new(time.Time)
+	cmdutil.Check(cmd, func([]string) error {
+		switch {
+		case *length != "":
+			d, err := cmdutil.Duration("--for", *length, false)
+			*end = time.Now().Add(d).UTC()
+			return err
+		case *until != "":
+			t, err := input.Time(*until)
+			if err != nil {
+				return cmdutil.BadValue("--until", *until, err)
+			}
+			if !t.After(time.Now()) {
+				return cmdutil.BadValue("--until", *until, errors.New("must be in the future"))
+			}
+			*end = t.UTC()
 		}
-		if !end.After(now) {
-			return end, cmdutil.BadValue("--until", until, errors.New("must be in the future"))
-		}
-		return end.UTC(), nil
+		return nil
+	})
+	return end
+}
+
+// untilText describes when a block or denial ends. Without an end, it lasts until it is
+// lifted, and lifted is the word for that.
+func untilText(end time.Time, lifted string) string {
+	if end.IsZero() {
+		return "until it is " + lifted
 	}
-	return end, nil
+	return "until " + cmdutil.TimeOr(end)
 }
 
 // unblocked is what `relay admin enrolments unblock --json` and `deny remove
@@ -306,42 +266,47 @@ but not removed. Remove it with "agentmbx relay admin deny remove".`,
 		Example: `  agentmbx relay admin enrolments unblock laptop --yes`,
 		Args:    cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
-	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, false)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx := cmd.Context()
-		return at.With(ctx, e, func(svc admin.Service, _ bool) error {
-			h, err := findRefused(ctx, svc, args[0])
-			if err != nil {
-				return err
-			}
-			page, err := svc.Denials(ctx, admin.DenialFilter{Paging: admin.Paging{Limit: admin.MaxPage}, HostFP: h.Fingerprint})
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if len(page.Items) == 0 {
-				if d, err := clientDenial(ctx, svc, h); err != nil {
-					return err
-				} else if d != nil {
-					return cmdutil.NotFound(fmt.Errorf("%s is denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d", named(h), cmdutil.QuoteValue(d.ClientID), d.ID))
-				}
-				if host, err := svc.Enrolment(ctx, h.Key); err == nil && host.AccountBlocked {
-					return cmdutil.NotFound(fmt.Errorf("%s is blocked with its account %s: see agentmbx relay admin accounts unblock -h", named(h), cmdutil.QuoteValue(host.Account)))
-				}
-				return cmdutil.NotFound(fmt.Errorf("%s is not blocked", named(h)))
-			}
-			fmt.Fprintf(e.Err, "unblock %s%s\n", cmdutil.Printable(named(h)), f.Because())
-			if err := removeDenials(ctx, e, svc, f, page.Items); err != nil || f.DryRun {
-				return err
-			}
-			d, err := clientDenial(ctx, svc, h)
-			if err == nil && d != nil {
-				_, err = fmt.Fprintf(e.Err, "%s is still denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d\n", cmdutil.Printable(named(h)), cmdutil.Printable(d.ClientID), d.ID)
-			}
+	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) error {
+		h, err := findRefused(ctx, svc, args[0])
+		if err != nil {
 			return err
-		})
+		}
+		page, err := svc.Denials(ctx, admin.DenialFilter{Paging: admin.Paging{Limit: admin.MaxPage}, HostFP: h.Fingerprint})
+		if err != nil {
+			return err
+		}
+		if len(page.Items) == 0 {
+			return notBlockedError(ctx, svc, h)
+		}
+		if err := f.Confirm(e, "unblock "+named(h)); err != nil {
+			return err
+		}
+		r, err := removeDenials(ctx, svc, f, page.Items)
+		if err = cmp.Or(err, r.Write(e, f.JSON)); err != nil || f.DryRun {
+			return err
+		}
+		d, err := clientDenial(ctx, svc, h)
+		if err == nil && d != nil {
+			_, err = fmt.Fprintf(e.Err, "%s is still denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d\n", cmdutil.Printable(named(h)), cmdutil.Printable(d.ClientID), d.ID)
+		}
+		return err
+	})
+}
+
+// notBlockedError explains what else keeps out a host that has no denial of its own.
+func notBlockedError(ctx context.Context, svc admin.Service, h admin.Host) error {
+	d, err := clientDenial(ctx, svc, h)
+	if err != nil {
+		return err
 	}
-	return cmd
+	if d != nil {
+		return cmdutil.NotFound(fmt.Errorf("%s is denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d", named(h), cmdutil.QuoteValue(d.ClientID), d.ID))
+	}
+	if host, err := svc.Enrolment(ctx, h.Key); err == nil && host.AccountBlocked {
+		return cmdutil.NotFound(fmt.Errorf("%s is blocked with its account %s: see agentmbx relay admin accounts unblock -h", named(h), cmdutil.QuoteValue(host.Account)))
+	}
+	return cmdutil.NotFound(fmt.Errorf("%s is not blocked", named(h)))
 }
 
 // clientDenial is the denial of a host's credential alone that refuses it, nil when

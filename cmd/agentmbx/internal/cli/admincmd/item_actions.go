@@ -1,15 +1,16 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -83,32 +84,27 @@ result in a real run.
   agentmbx relay admin ` + source + ` --json-lines | ` + line[2:] + ` - --reason "mail loop" --yes`,
 		Args: refArgs,
 	}
-	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, d.reason)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var refs []relay.ItemRef
-		fromStdin := args[0] == "-"
-		if fromStdin {
-			if cmdutil.Interactive(e.In) {
-				return cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in the output of items list --json-lines"))
-			}
-			var err error
-			if refs, err = readRefs(e.In); err != nil {
+	var refs []relay.ItemRef
+	cmdutil.Check(cmd, func(args []string) (err error) {
+		if args[0] != "-" {
+			return nil
+		}
+		if cmdutil.Interactive(e.In) {
+			return cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in the output of items list --json-lines"))
+		}
+		refs, err = readRefs(e.In)
+		return err
+	})
+	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) (err error) {
+		var gone []relay.Outcome
+		if args[0] != "-" {
+			if refs, gone, err = refsOf(ctx, svc, args); err != nil {
 				return err
 			}
 		}
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			var gone []relay.Outcome
-			if !fromStdin {
-				var err error
-				if refs, gone, err = refsOf(cmd.Context(), svc, args); err != nil {
-					return err
-				}
-			}
-			return runItemDeed(cmd.Context(), e, svc, d, f, refs, gone)
-		})
-	}
-	return cmd
+		return runItemDeed(ctx, e, svc, d, f, refs, gone)
+	})
 }
 
 // itemsDone is what the commands on items print with --json.
@@ -125,11 +121,7 @@ func runItemDeed(ctx context.Context, e cmdutil.Streams, svc admin.Service, d it
 	var failed error
 	if len(refs) > 0 {
 		planItems(e, d, f, refs)
-		var words []string
-		if d.word != "" {
-			words = []string{d.word}
-		}
-		if err := f.Agreed(e, words...); err != nil {
+		if err := f.Agreed(e, strings.Fields(d.word)...); err != nil {
 			return err
 		}
 		failed = doItems(ctx, e, svc, d, f, refs, &result)
@@ -142,13 +134,7 @@ func runItemDeed(ctx context.Context, e cmdutil.Streams, svc admin.Service, d it
 	if failed != nil && len(result.Outcomes) == 0 {
 		return failed
 	}
-	if err := printItemResult(e, d, f, result, total); err != nil {
-		return err
-	}
-	if failed != nil {
-		return failed
-	}
-	return judge(result.ItemResult, d.past)
+	return cmp.Or(printItemResult(e, d, f, result, total), failed, judge(result.ItemResult, d.past))
 }
 
 // planItems says what is about to be done: how many items, and the first of them.
@@ -159,11 +145,9 @@ func planItems(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, refs []rel
 		targets[r.Target] = true
 	}
 	fmt.Fprintf(e.Err, "%s %s in %s%s\n", d.verb, display.Plural(len(refs), "item"), display.Plural(len(targets), "queue"), f.Because())
-	w := cmdutil.NewTable(e.Err)
-	for _, r := range refs[:min(len(refs), shown)] {
-		fmt.Fprintln(w, "  "+cmdutil.Tabbed(r.Target.Fingerprint(), fmt.Sprint(r.Seq), r.ID))
-	}
-	_ = w.Flush() // talk
+	_ = cmdutil.PrintTable(e.Err, "", refs[:min(len(refs), shown)], func(r relay.ItemRef) []string { // like all messages on stderr, it may fail
+		return []string{"  " + r.Target.Fingerprint(), fmt.Sprint(r.Seq), r.ID}
+	})
 	if more := len(refs) - shown; more > 0 {
 		fmt.Fprintf(e.Err, "  and %d more\n", more)
 	}

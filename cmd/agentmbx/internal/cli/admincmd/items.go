@@ -9,27 +9,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 )
 
 func newAdminItems(e cmdutil.Streams) *cobra.Command {
 	const parent = "items"
-	cmd := cmdutil.NewGroup(&cobra.Command{
-		Use:   parent,
-		Short: "List, hold, release and discard items",
-		Long: `List queued items with their target, sender, kind, size and time of acceptance. Bodies
-are encrypted and are not shown. The subcommands identify an item by its TARGET and SEQ.`,
-		Example: `  agentmbx relay admin items --target laptop
-  agentmbx relay admin items list --sender desktop --json-lines | agentmbx relay admin items hold - --reason "mail loop" --yes`,
-	}, newAdminItemsList(e), newAdminItemsShow(e), newItemDeed(e, parent, deedHold), newItemDeed(e, parent, deedRelease), newItemDeed(e, parent, deedDiscard))
-	listItems(e, cmd)
-	return cmd
-}
-
-func newAdminItemsList(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
+	list := listItems(e, &cobra.Command{
 		Use:   "list",
 		Short: "List queued items by queue, in delivery order",
 		Long: `List queued items by queue, in delivery order. To list held items, run
@@ -38,34 +24,45 @@ func newAdminItemsList(e cmdutil.Streams) *cobra.Command {
 You can pipe the output of --json-lines into "items hold -".`,
 		Example: `  agentmbx relay admin items list --target laptop --older-than 7d
   agentmbx relay admin items list --kind receipt --all --json-lines`,
-	}
-	listItems(e, cmd)
-	return cmd
+	})
+	return listItems(e, cmdutil.NewGroup(&cobra.Command{
+		Use:   parent,
+		Short: "List, hold, release and discard items",
+		Long: `List queued items with their target, sender, kind, size and time of acceptance. Bodies
+are encrypted and are not shown. The subcommands identify an item by its TARGET and SEQ.`,
+		Example: `  agentmbx relay admin items --target laptop
+  agentmbx relay admin items list --sender desktop --json-lines | agentmbx relay admin items hold - --reason "mail loop" --yes`,
+	}, list, newAdminItemsShow(e), newItemDeed(e, parent, deedHold), newItemDeed(e, parent, deedRelease), newItemDeed(e, parent, deedDiscard)))
 }
 
-// itemFlags select items.
-type itemFlags struct{ target, sender, kind, id, olderThan string }
-
-// listItems makes cmd list them.
-func listItems(e cmdutil.Streams, cmd *cobra.Command) {
-	var f itemFlags
+func listItems(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	var target, sender, olderThan string
 	var filter admin.ItemFilter
 	var found bool
-	cmd.Flags().StringVar(&f.target, "target", "", "only items for this `host`")
-	cmd.Flags().StringVar(&f.sender, "sender", "", "only items from this `host`")
-	cmd.Flags().StringVar(&f.kind, "kind", "", "only items of this `kind`: envelope, receipt or expired")
-	cmd.Flags().StringVar(&f.id, "id", "", "only items with this `ID`")
-	cmd.Flags().StringVar(&f.olderThan, "older-than", "", "only items older than this `duration`, such as 24h or 7d")
-	check := func() (err error) {
-		filter, err = f.filter(time.Now())
-		return err
-	}
-	listCommand(e, cmd, "after", check, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Item], err error) {
-		if filter.Target, err = findKey(ctx, svc, f.target); err != nil {
-			return l, err
+	cmd.Flags().StringVar(&target, "target", "", "only items for this `host`")
+	cmd.Flags().StringVar(&sender, "sender", "", "only items from this `host`")
+	cmd.Flags().StringVar(&filter.Kind, "kind", "", "only items of this `kind`: envelope, receipt or expired")
+	cmd.Flags().StringVar(&filter.ID, "id", "", "only items with this `ID`")
+	cmd.Flags().StringVar(&olderThan, "older-than", "", "only items older than this `duration`, such as 24h or 7d")
+	cmdutil.Check(cmd, func([]string) error {
+		if olderThan == "" {
+			return nil
 		}
-		if filter.Sender, err = findKey(ctx, svc, f.sender); err != nil {
-			return l, err
+		d, err := cmdutil.Duration("--older-than", olderThan, false)
+		filter.OlderThan = time.Now().Add(-d)
+		return err
+	})
+	cmd.PostRun = func(*cobra.Command, []string) {
+		if filter.ID != "" && !found {
+			fmt.Fprintln(e.Err, "only queued items are listed; for any other state, run agentmbx relay admin trace ID")
+		}
+	}
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
+		if filter.Target, err = findKey(ctx, svc, target); err != nil {
+			return nil, err
+		}
+		if filter.Sender, err = findKey(ctx, svc, sender); err != nil {
+			return nil, err
 		}
 		return cmdutil.List[admin.Item]{
 			One: "item", Many: "items",
@@ -82,24 +79,6 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) {
 			},
 		}, nil
 	})
-	cmd.PostRun = func(*cobra.Command, []string) {
-		if f.id != "" && !found {
-			fmt.Fprintln(e.Err, "only queued items are listed; for any other state, run agentmbx relay admin trace ID")
-		}
-	}
-}
-
-// filter is what of the flags needs no desk.
-func (f itemFlags) filter(now time.Time) (admin.ItemFilter, error) {
-	filter := admin.ItemFilter{Kind: f.kind, ID: f.id}
-	if f.olderThan != "" {
-		d, err := cmdutil.Duration("--older-than", f.olderThan, false)
-		if err != nil {
-			return filter, err
-		}
-		filter.OlderThan = now.Add(-d)
-	}
-	return filter, nil
 }
 
 // itemSender names who pushed an item, as it is called now, or was then.
@@ -117,29 +96,15 @@ The exit code is 4 if the item does not exist.`,
   agentmbx relay admin items show 1f3a-09bc-77d0-e214 17 --json`,
 		Args: refPair,
 	}
-	at := connect.Bind(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			key, err := findKey(cmd.Context(), svc, args[0])
-			if err != nil {
-				return err
-			}
-			seq, err := seqArg(args[1])
-			if err != nil {
-				return err
-			}
-			it, err := svc.Item(cmd.Context(), relay.ItemRef{Target: key, Seq: seq})
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, it)
-			}
-			return printItem(e, it)
-		})
-	}
-	return cmd
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		key, keyErr := findKey(ctx, svc, args[0])
+		seq, err := seqArg(args[1])
+		if err := cmp.Or(keyErr, err); err != nil {
+			return nil, err
+		}
+		it, err := svc.Item(ctx, relay.ItemRef{Target: key, Seq: seq})
+		return cmdutil.Render(it, printItem), err
+	})
 }
 
 // refPair takes one TARGET and its SEQ.

@@ -27,47 +27,31 @@ run on their schedule only while the relay is running.`,
   agentmbx relay admin jobs runs backup
   agentmbx relay admin jobs run backup`,
 	}, newAdminJobsRun(e), newAdminJobsRuns(e))
-	at := connect.Bind(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, running bool) error {
-			list, err := svc.Jobs(cmd.Context())
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, list)
-			}
-			if !running { // replicas may run elsewhere
-				replicas, err := admin.ListReplicas(cmd.Context(), svc)
-				if err != nil {
-					return cmdutil.AdminError(err)
-				}
-				running = slices.ContainsFunc(replicas, func(r admin.Replica) bool { return r.Live })
-			}
-			return printJobs(e.Out, list, running)
-		})
-	}
-	return cmd
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		list, err := svc.Jobs(ctx)
+		return cmdutil.Render(list, func(e cmdutil.Streams, list []jobs.State) error { return printJobs(ctx, e.Out, svc, list) }), err
+	})
 }
 
-func printJobs(out io.Writer, list []jobs.State, running bool) error {
-	w := cmdutil.NewTable(out)
-	fmt.Fprintln(w, "JOB\tSCHEDULE\tNEXT\tLAST\tENDED\tDETAIL")
-	for _, j := range list {
+func printJobs(ctx context.Context, out io.Writer, svc admin.Service, list []jobs.State) error {
+	running := connect.Running(svc)
+	if !running { // replicas may run elsewhere
+		replicas, err := admin.ListReplicas(ctx, svc)
+		if err != nil {
+			return err
+		}
+		running = slices.ContainsFunc(replicas, func(r admin.Replica) bool { return r.Live })
+	}
+	return cmdutil.PrintTable(out, "JOB\tSCHEDULE\tNEXT\tLAST\tENDED\tDETAIL", list, func(j jobs.State) []string {
 		last, ended, detail := "-", "-", ""
 		if r := j.Last; r != nil {
-			last, detail = r.Outcome, r.Detail
-			if !r.FinishedAt.IsZero() {
-				ended = wire.FormatTime(r.FinishedAt)
-			}
+			last, ended, detail = r.Outcome, cmdutil.TimeOr(r.FinishedAt), r.Detail
 		}
 		if j.Wanted != "" {
 			detail = fmt.Sprintf("requested after %s; %s", j.Wanted, detail)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", j.Name, cmp.Or(j.Schedule, "on request"), nextRun(j, running), last, ended, cmdutil.Printable(detail))
-	}
-	return w.Flush()
+		return []string{j.Name, cmp.Or(j.Schedule, "on request"), nextRun(j, running), last, ended, detail}
+	})
 }
 
 // nextRun says when a job runs next, as far as it will by itself.
@@ -86,7 +70,6 @@ func nextRun(j jobs.State, running bool) string {
 }
 
 func newAdminJobsRun(e cmdutil.Streams) *cobra.Command {
-	var confirm bool
 	cmd := &cobra.Command{
 		Use:   "run NAME",
 		Short: "Run a job now and wait for it to finish",
@@ -99,15 +82,18 @@ the clock first: a sweep deletes expired items permanently. For the backup job,
   agentmbx relay admin jobs run sweep --confirm`,
 		Args: cmdutil.NArgs(1, 1, "the name of a job"),
 	}
-	at := connect.Bind(cmd, "backup-dir")
-	cmd.Flags().BoolVar(&confirm, "confirm", false, "run the job even if a safety check is holding it")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			return runJob(cmd.Context(), e, svc, jobs.Request{Job: args[0], Confirm: confirm}, *asJSON)
-		})
-	}
-	return cmd
+	confirm := cmd.Flags().Bool("confirm", false, "run the job even if a safety check is holding it")
+	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		run, err := connect.FollowJob(ctx, e, svc, jobs.Request{Job: args[0], Confirm: *confirm})
+		switch {
+		case run.ID == 0: // it never began
+			return nil, err
+		case err != nil:
+			return cmdutil.Lines(run).FailWith(err), nil
+		}
+		took := run.FinishedAt.Sub(run.StartedAt).Round(time.Millisecond)
+		return cmdutil.Lines(run, fmt.Sprintf("%s: run %d %s in %s: %s", run.Job, run.ID, run.Outcome, took, cmp.Or(run.Detail, "done"))), nil
+	})
 }
 
 func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
@@ -118,8 +104,11 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
   agentmbx relay admin jobs runs --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
-	var job string
-	listCommand(e, cmd, "before", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[jobs.Run], error) {
+	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.Service, args []string) (cmdutil.Pager, error) {
+		var job string
+		if len(args) > 0 {
+			job = args[0]
+		}
 		return cmdutil.List[jobs.Run]{
 			One: "run", Many: "runs",
 			Heading: "ID\tJOB\tSTARTED\tENDED\tOUTCOME\tASKED BY\tDETAIL",
@@ -134,31 +123,4 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 			},
 		}, nil
 	})
-	run := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			job = args[0]
-		}
-		return run(cmd, args)
-	}
-	return cmd
-}
-
-func runJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs.Request, asJSON bool) error {
-	run, failed := connect.FollowJob(ctx, e, svc, q)
-	if run.ID == 0 { // it never began
-		return failed
-	}
-	if asJSON {
-		if err := cmdutil.PrintJSON(e.Out, run); err != nil {
-			return err
-		}
-		return failed
-	}
-	if failed != nil {
-		return failed
-	}
-	took := run.FinishedAt.Sub(run.StartedAt).Round(time.Millisecond)
-	_, err := fmt.Fprintf(e.Out, "%s: run %d %s in %s: %s\n", run.Job, run.ID, run.Outcome, took, cmdutil.Printable(cmp.Or(run.Detail, "done")))
-	return err
 }

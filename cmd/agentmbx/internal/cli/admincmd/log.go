@@ -1,7 +1,6 @@
 package admincmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -34,7 +33,7 @@ across restarts of the relay. With --json it prints one object per line.`,
 	cmd.MarkFlagsMutuallyExclusive("follow", "before")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
-		if err := cmp.Or(listing.Check(), f.Parse(time.Now())); err != nil {
+		if err := f.Parse(time.Now()); err != nil {
 			return err
 		}
 		if f.Follow {
@@ -43,7 +42,7 @@ across restarts of the relay. With --json it prints one object per line.`,
 			}
 			return at.FollowLog(ctx, e, f.LogFilter, listing.JSON || listing.JSONLines)
 		}
-		return at.With(ctx, e, func(svc admin.Service, _ bool) (err error) {
+		return at.With(ctx, e, func(svc admin.Service) (err error) {
 			if f.Op, err = connect.LogOp(ctx, svc, f.Op); err != nil {
 				return err
 			}

@@ -1,12 +1,11 @@
 package admincmd
 
 import (
-	"fmt"
+	"context"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -39,55 +38,31 @@ with 5. The mode stays on across restarts and restores until you turn it off.`,
 		Short:   "Accept new mail again",
 		Example: `  agentmbx relay admin maintenance off --yes`,
 	}))
-	at := connect.Bind(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			s, err := svc.Status(cmd.Context())
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			f := maintenanceFacts{s.Maintenance, s.Totals.Items - s.Totals.Held}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, f)
-			}
-			state := "off"
-			if f.Maintenance != nil {
-				state = f.Maintenance.String()
-			}
-			return cmdutil.Facts(e.Out, [2]string{"maintenance", state}, [2]string{"queued", display.Plural(f.Queued, "item")})
-		})
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		s, err := svc.Status(ctx)
+		return cmdutil.Render(maintenanceFacts{s.Maintenance, s.Totals.Items - s.Totals.Held}, printMaintenance), err
+	})
+}
+
+func printMaintenance(e cmdutil.Streams, f maintenanceFacts) error {
+	state := "off"
+	if f.Maintenance != nil {
+		state = f.Maintenance.String()
 	}
-	return cmd
+	return cmdutil.Facts(e.Out, [2]string{"maintenance", state}, [2]string{"queued", display.Plural(f.Queued, "item")})
 }
 
 // newSetMaintenance completes cmd, which is named "on" or "off".
 func newSetMaintenance(e cmdutil.Streams, on bool, cmd *cobra.Command) *cobra.Command {
-	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, on)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			setter, err := admin.Writing[admin.MaintenanceSetter](svc)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			fmt.Fprintf(e.Err, "turn maintenance mode %s%s\n", cmd.Name(), f.Because())
-			if err := f.Agreed(e); err != nil {
-				return err
-			}
-			r, err := setter.SetMaintenance(cmd.Context(), admin.MaintenanceAction{Action: f.Action(), On: on, DryRun: f.DryRun})
-			switch {
-			case err != nil:
-				return cmdutil.AdminError(err)
-			case f.JSON:
-				return cmdutil.PrintJSON(e.Out, r)
-			case r.Changed:
-				_, err = fmt.Fprintf(e.Out, "%s maintenance mode %s\n", f.Would("turned", "turn"), cmd.Name())
-			default:
-				_, err = fmt.Fprintf(e.Out, "maintenance mode is already %s\n", cmd.Name())
-			}
-			return err
-		})
-	}
-	return cmd
+	return onInterface(e, cmd, admin.Writing[admin.MaintenanceSetter]).Action(f, func(ctx context.Context, setter admin.MaintenanceSetter, _ []string) (*cmdutil.Result, error) {
+		if err := f.Confirm(e, "turn maintenance mode "+cmd.Name()); err != nil {
+			return nil, err
+		}
+		r, err := setter.SetMaintenance(ctx, admin.MaintenanceAction{Action: f.Action(), On: on, DryRun: f.DryRun})
+		if !r.Changed {
+			return cmdutil.Lines(r, "maintenance mode is already "+cmd.Name()), err
+		}
+		return cmdutil.Lines(r, f.Would("turned", "turn")+" maintenance mode "+cmd.Name()), err
+	})
 }

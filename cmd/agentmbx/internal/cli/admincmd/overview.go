@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"time"
 
@@ -25,21 +26,10 @@ check, use "agentmbx relay status".`,
 		Example: `  agentmbx relay admin overview --store-dir ./data
   agentmbx relay admin overview --json`,
 	}
-	at := connect.Bind(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, running bool) error {
-			v, err := svc.Overview(cmd.Context())
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, v)
-			}
-			return printOverview(e, v, running)
-		})
-	}
-	return cmd
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		v, err := svc.Overview(ctx)
+		return cmdutil.Render(v, func(e cmdutil.Streams, v admin.Overview) error { return printOverview(e, v, connect.Running(svc)) }), err
+	})
 }
 
 func printOverview(e cmdutil.Streams, v admin.Overview, running bool) error {

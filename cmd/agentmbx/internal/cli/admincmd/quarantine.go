@@ -5,19 +5,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminQuarantine(e cmdutil.Streams) *cobra.Command {
 	const parent = "quarantine"
-	cmd := cmdutil.NewGroup(&cobra.Command{
+	list := listAdminQuarantine(e, &cobra.Command{
+		Use:     "list",
+		Short:   "List held items, most recently held first, then refused pushes",
+		Example: `  agentmbx relay admin quarantine list --kind held --target laptop --json-lines`,
+	})
+	return listAdminQuarantine(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   parent,
 		Short: "List and resolve held items and refused pushes",
 		Long: `List held items and refused pushes.
@@ -30,34 +33,21 @@ different item. "dismiss" removes them from the list.`,
 		Example: `  agentmbx relay admin quarantine --store-dir ./data
   agentmbx relay admin quarantine --kind refused --sender laptop
   agentmbx relay admin quarantine list --kind held --json-lines | agentmbx relay admin quarantine release - --reason "resolved" --yes`,
-	}, newAdminQuarantineList(e), newItemDeed(e, parent, deedRelease), newItemDeed(e, parent, deedDiscard), newAdminDismiss(e))
-	listAdminQuarantine(e, cmd)
-	return cmd
+	}, list, newItemDeed(e, parent, deedRelease), newItemDeed(e, parent, deedDiscard), newAdminDismiss(e)))
 }
 
-func newAdminQuarantineList(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List held items, most recently held first, then refused pushes",
-		Example: `  agentmbx relay admin quarantine list --kind held --target laptop --json-lines`,
-	}
-	listAdminQuarantine(e, cmd)
-	return cmd
-}
-
-// listAdminQuarantine makes cmd list it.
-func listAdminQuarantine(e cmdutil.Streams, cmd *cobra.Command) {
+func listAdminQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.QuarantineFilter
 	var target, sender string
 	cmd.Flags().StringVar(&f.Kind, "kind", "", "only entries of this `kind`: held or refused")
 	cmd.Flags().StringVar(&target, "target", "", "only held items for this `host`")
 	cmd.Flags().StringVar(&sender, "sender", "", "only entries from this `host`")
-	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Quarantined], err error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
 		if f.Target, err = findKey(ctx, svc, target); err != nil {
-			return l, err
+			return nil, err
 		}
 		if f.Sender, err = findKey(ctx, svc, sender); err != nil {
-			return l, err
+			return nil, err
 		}
 		return cmdutil.List[admin.Quarantined]{
 			One: "entry in quarantine", Many: "entries in quarantine",
@@ -97,7 +87,6 @@ type dismissed struct {
 }
 
 func newAdminDismiss(e cmdutil.Streams) *cobra.Command {
-	var all bool
 	cmd := &cobra.Command{
 		Use:   "dismiss {ID... | --all}",
 		Short: "Remove refused pushes from the list",
@@ -107,68 +96,26 @@ func newAdminDismiss(e cmdutil.Streams) *cobra.Command {
 ` + bulkExitHelp,
 		Example: `  agentmbx relay admin quarantine dismiss 3 4 --yes
   agentmbx relay admin quarantine dismiss --all --reason "the host was fixed" --yes`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			for _, a := range args {
-				if _, err := cmdutil.ParseID(a, "a refused push: see agentmbx relay admin quarantine"); err != nil {
-					return err
-				}
-			}
-			return nil
-		},
 	}
-	at := connect.Bind(cmd)
 	f := cmdutil.BindAction(cmd, false)
-	cmd.Flags().BoolVar(&all, "all", false, "dismiss every refused push")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if all == (len(args) > 0) {
-			return cmdutil.Usage(errors.New("pass either the IDs of refused pushes or --all"))
+	ids := cmdutil.IDsOrAll(cmd, "a refused push: see agentmbx relay admin quarantine", "the IDs of refused pushes", "dismiss every refused push")
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		asked := len(*ids)
+		what, of := "all refused pushes", ""
+		if asked > 0 {
+			what, of = display.PluralOf(asked, "refused push", "refused pushes"), fmt.Sprintf(" of %d", asked)
 		}
-		var ids []int64
-		for _, a := range args {
-			id, err := cmdutil.RowID(a, "ID")
-			if err != nil {
-				return err
-			}
-			if !slices.Contains(ids, id) {
-				ids = append(ids, id)
-			}
+		if err := f.Confirm(e, "dismiss "+what); err != nil {
+			return nil, err
 		}
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			return runDismiss(cmd.Context(), e, svc, f, ids)
-		})
-	}
-	return cmd
-}
-
-func runDismiss(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, ids []int64) error {
-	what := "all refused pushes"
-	if len(ids) > 0 {
-		what = display.PluralOf(len(ids), "refused push", "refused pushes")
-	}
-	fmt.Fprintf(e.Err, "dismiss %s%s\n", what, f.Because())
-	if err := f.Agreed(e); err != nil {
-		return err
-	}
-	r, err := svc.Dismiss(ctx, admin.DismissAction{Action: f.Action(), IDs: ids, DryRun: f.DryRun})
-	if err != nil {
-		return cmdutil.AdminError(err)
-	}
-	if f.JSON {
-		err = cmdutil.PrintJSON(e.Out, dismissed{r, len(ids)})
-	} else {
-		text := fmt.Sprintf("%s %d", f.Would("dismissed", "dismiss"), r.Dismissed)
-		if len(ids) > 0 {
-			text += fmt.Sprintf(" of %d", len(ids))
+		r, err := svc.Dismiss(ctx, admin.DismissAction{Action: f.Action(), IDs: *ids, DryRun: f.DryRun})
+		out := cmdutil.Textf(dismissed{r, asked}, "%s %d%s\n", f.Would("dismissed", "dismiss"), r.Dismissed, of)
+		switch gone := asked - r.Dismissed; {
+		case gone > 0 && r.Dismissed == 0:
+			out.FailWith(cmdutil.NotFound(errors.New("no such refused push: see agentmbx relay admin quarantine")))
+		case gone > 0:
+			out.FailWith(fmt.Errorf("%d of %d refused pushes were not found", gone, asked))
 		}
-		_, err = fmt.Fprintln(e.Out, text)
-	}
-	switch gone := len(ids) - r.Dismissed; {
-	case err != nil:
-		return err
-	case gone > 0 && r.Dismissed == 0:
-		return cmdutil.NotFound(fmt.Errorf("no such refused push: see agentmbx relay admin quarantine"))
-	case gone > 0:
-		return fmt.Errorf("%d of %d refused pushes were not found", gone, len(ids))
-	}
-	return nil
+		return out, err
+	})
 }

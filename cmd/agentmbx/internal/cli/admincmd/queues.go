@@ -8,13 +8,17 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 func newAdminQueues(e cmdutil.Streams) *cobra.Command {
-	cmd := cmdutil.NewGroup(&cobra.Command{
+	list := listQueues(e, &cobra.Command{
+		Use:     "list",
+		Short:   "List non-empty queues, fullest first",
+		Example: `  agentmbx relay admin queues list --sender desktop --json`,
+	})
+	return listQueues(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   "queues",
 		Short: "List non-empty queues, fullest first",
 		Long: `List non-empty queues with their items, bytes and held items. OLDEST is when the relay
@@ -23,32 +27,19 @@ queue, so it may be older than that.`,
 		Example: `  agentmbx relay admin queues --store-dir ./data
   agentmbx relay admin queues --sort oldest --limit 10
   agentmbx relay admin queues show laptop`,
-	}, newAdminQueuesList(e), newAdminQueuesShow(e))
-	listQueues(e, cmd)
-	return cmd
+	}, list, newAdminQueuesShow(e)))
 }
 
-func newAdminQueuesList(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List non-empty queues, fullest first",
-		Example: `  agentmbx relay admin queues list --sender desktop --json`,
-	}
-	listQueues(e, cmd)
-	return cmd
-}
-
-// listQueues makes cmd list them.
-func listQueues(e cmdutil.Streams, cmd *cobra.Command) {
+func listQueues(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.QueueFilter
 	var sender string
 	cmd.Flags().StringVar((*string)(&f.Sort), "sort", string(store.ByDepth), "sort `order`: depth (most items), oldest, or bytes (most MiB; omits queues below 1 MiB)")
 	cmd.Flags().StringVar(&f.Text, "text", "", "only queues whose host name, fingerprint or account contains this `text`")
 	cmd.Flags().StringVar(&sender, "sender", "", "only queues with mail from this `host`, sorted by key")
 	cmd.MarkFlagsMutuallyExclusive("sort", "sender")
-	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Queue], err error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
 		if f.Sender, err = findKey(ctx, svc, sender); err != nil {
-			return l, err
+			return nil, err
 		}
 		return cmdutil.List[admin.Queue]{
 			One: "queue", Many: "queues",
@@ -80,7 +71,6 @@ type queueFacts struct {
 }
 
 func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
-	var limit int
 	cmd := &cobra.Command{
 		Use:   "show HOST",
 		Short: "Show one queue and its senders",
@@ -88,36 +78,25 @@ func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
   agentmbx relay admin queues show 1f3a-09bc-77d0-e214 --json`,
 		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
-	at := connect.Bind(cmd)
-	cmd.Flags().IntVar(&limit, "limit", 50, "maximum `number` of senders to list")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := cmdutil.LimitFlag(limit); err != nil {
-			return err
+	limit := cmdutil.LimitFlag(cmd, 50, "maximum `number` of senders to list")
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		q, err := oneQueue(ctx, svc, args[0])
+		if err != nil {
+			return nil, err
 		}
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			q, err := oneQueue(cmd.Context(), svc, args[0])
+		f := queueFacts{Queue: q, Senders: []admin.Share{}}
+		for len(f.Senders) < *limit {
+			page, err := svc.Shares(ctx, admin.ShareFilter{Paging: admin.Paging{After: f.Next, Limit: *limit - len(f.Senders)}, Target: q.Target.Key})
 			if err != nil {
-				return err
+				return nil, err
 			}
-			f := queueFacts{Queue: q, Senders: []admin.Share{}}
-			for len(f.Senders) < limit {
-				page, err := svc.Shares(cmd.Context(), admin.ShareFilter{Paging: admin.Paging{After: f.Next, Limit: limit - len(f.Senders)}, Target: q.Target.Key})
-				if err != nil {
-					return cmdutil.AdminError(err)
-				}
-				f.Senders, f.Next = append(f.Senders, page.Items...), page.Next
-				if f.Next == "" {
-					break
-				}
+			f.Senders, f.Next = append(f.Senders, page.Items...), page.Next
+			if f.Next == "" {
+				break
 			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, f)
-			}
-			return printQueue(e, f)
-		})
-	}
-	return cmd
+		}
+		return cmdutil.Render(f, printQueue), nil
+	})
 }
 
 // oneQueue finds the queue of a host; one that holds nothing is no error.
@@ -128,16 +107,13 @@ func oneQueue(ctx context.Context, svc admin.Service, text string) (q admin.Queu
 	}
 	page, err := svc.Queues(ctx, admin.QueueFilter{Paging: admin.Paging{Limit: 1}, Target: key})
 	if err != nil {
-		return q, cmdutil.AdminError(err)
+		return q, err
 	}
 	if len(page.Items) > 0 {
 		return page.Items[0], nil
 	}
 	h, err := svc.Enrolment(ctx, key)
-	if err != nil {
-		return q, cmdutil.AdminError(err)
-	}
-	return admin.Queue{Target: h.Host, Live: h.RevokedAt.IsZero(), Account: h.Account}, nil
+	return admin.Queue{Target: h.Host, Live: h.RevokedAt.IsZero(), Account: h.Account}, err
 }
 
 func queueQuota(q admin.Queue) string {
@@ -156,12 +132,10 @@ func printQueue(e cmdutil.Streams, f queueFacts) error {
 	if err != nil || len(f.Senders) == 0 {
 		return err
 	}
-	w := cmdutil.NewTable(e.Out)
-	fmt.Fprintln(w, "\nSENDER\tFINGERPRINT\tITEMS\tBYTES")
-	for _, s := range f.Senders {
-		fmt.Fprintln(w, cmdutil.Tabbed(cmp.Or(s.Sender.Name, "-"), s.Sender.Fingerprint, fmt.Sprint(s.Items), fmt.Sprint(s.Bytes)))
-	}
-	if err := w.Flush(); err != nil || f.Next == "" {
+	err = cmdutil.PrintTable(e.Out, "\nSENDER\tFINGERPRINT\tITEMS\tBYTES", f.Senders, func(s admin.Share) []string {
+		return []string{cmp.Or(s.Sender.Name, "-"), s.Sender.Fingerprint, fmt.Sprint(s.Items), fmt.Sprint(s.Bytes)}
+	})
+	if err != nil || f.Next == "" {
 		return err
 	}
 	_, err = fmt.Fprintf(e.Err, "showing the first %d senders; raise --limit for more\n", len(f.Senders))

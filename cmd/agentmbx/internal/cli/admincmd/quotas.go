@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -52,44 +51,31 @@ func quotaSubject(ctx context.Context, svc admin.Service, args []string, account
 }
 
 // bindQuotaSubject adds --account, and checks that it is not combined with HOST.
-func bindQuotaSubject(cmd *cobra.Command) (account *string, check func(args []string, required bool) error) {
+func bindQuotaSubject(cmd *cobra.Command, required bool) (account *string) {
 	account = cmd.Flags().String("account", "", "select this `account` instead of a host")
-	return account, func(args []string, required bool) error {
+	cmdutil.Check(cmd, func(args []string) error {
 		if len(args) > 0 && *account != "" || required && len(args) == 0 && *account == "" {
 			return cmdutil.Usage(fmt.Errorf("give either a HOST or --account: see %s -h", cmd.CommandPath()))
 		}
 		return nil
-	}
+	})
+	return account
 }
 
 func listQuotas(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
-	at := connect.Bind(cmd)
-	account, check := bindQuotaSubject(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := check(args, false); err != nil {
-			return err
+	account := bindQuotaSubject(cmd, false)
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		lister, err := admin.Reading[admin.QuotaLister](svc)
+		if err != nil {
+			return nil, err
 		}
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			lister, err := admin.Reading[admin.QuotaLister](svc)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			subject, _, err := quotaSubject(cmd.Context(), svc, args, *account)
-			if err != nil {
-				return err
-			}
-			q, err := lister.Quotas(cmd.Context(), subject)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, q)
-			}
-			return printQuotas(e, q)
-		})
-	}
-	return cmd
+		subject, _, err := quotaSubject(ctx, svc, args, *account)
+		if err != nil {
+			return nil, err
+		}
+		q, err := lister.Quotas(ctx, subject)
+		return cmdutil.Render(q, printQuotas), err
+	})
 }
 
 func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
@@ -194,45 +180,36 @@ func newQuotasUnset(e cmdutil.Streams) *cobra.Command {
 // changeQuota completes the command "set" or "unset".
 func changeQuota(e cmdutil.Streams, cmd *cobra.Command, set bool, parseLimits func() (relay.Quota, error)) *cobra.Command {
 	cmd.Args = cmdutil.NArgs(0, 1, "the name, fingerprint or key of a host")
-	at := connect.Bind(cmd)
-	account, check := bindQuotaSubject(cmd)
 	f := cmdutil.BindAction(cmd, set)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx := cmd.Context()
-		limits, err := parseLimits()
-		if err := cmp.Or(check(args, true), err); err != nil {
-			return err
+	account := bindQuotaSubject(cmd, true)
+	var limits relay.Quota
+	cmdutil.Check(cmd, func([]string) (err error) {
+		limits, err = parseLimits()
+		return err
+	})
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		setter, err := admin.Writing[admin.QuotaSetter](svc)
+		if err != nil {
+			return nil, err
 		}
-		return at.With(ctx, e, func(svc admin.Service, _ bool) error {
-			setter, err := admin.Writing[admin.QuotaSetter](svc)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			subject, name, err := quotaSubject(ctx, svc, args, *account)
-			if err != nil {
-				return err
-			}
-			fmt.Fprintf(e.Err, "%s the quota of %s%s%s\n", cmd.Name(), name, limitsText(limits), f.Because())
-			if err := f.Agreed(e); err != nil {
-				return err
-			}
-			a := admin.QuotaAction{Action: f.Action(), QuotaSubject: subject, DryRun: f.DryRun}
-			var r admin.QuotaResult
-			if set {
-				r, err = setter.SetQuota(ctx, admin.SetQuotaAction{QuotaAction: a, Quota: limits})
-			} else {
-				r, err = setter.UnsetQuota(ctx, a)
-			}
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if f.JSON {
-				return cmdutil.PrintJSON(e.Out, r)
-			}
+		subject, name, err := quotaSubject(ctx, svc, args, *account)
+		if err != nil {
+			return nil, err
+		}
+		if err := f.Confirm(e, cmd.Name()+" the quota of "+name+limitsText(limits)); err != nil {
+			return nil, err
+		}
+		a := admin.QuotaAction{Action: f.Action(), QuotaSubject: subject, DryRun: f.DryRun}
+		var r admin.QuotaResult
+		if set {
+			r, err = setter.SetQuota(ctx, admin.SetQuotaAction{QuotaAction: a, Quota: limits})
+		} else {
+			r, err = setter.UnsetQuota(ctx, a)
+		}
+		return cmdutil.Render(r, func(e cmdutil.Streams, r admin.QuotaResult) error {
 			return printQuotaResult(e, f.Would(cmd.Name(), cmd.Name()), r)
-		})
-	}
-	return cmd
+		}), err
+	})
 }
 
 // limitsText describes the limits that were given, for the confirmation.

@@ -1,12 +1,12 @@
 package admincmd
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
@@ -20,26 +20,17 @@ list. A relay on SQLite is a single process.`,
 		Example: `  agentmbx relay admin replicas
   agentmbx relay admin replicas --url https://relay.example:7375 --token-file admin.token --json`,
 	}
-	at, asJSON := connect.Bind(cmd), cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			list, err := admin.ListReplicas(cmd.Context(), svc)
-			switch {
-			case err != nil:
-				return cmdutil.AdminError(err)
-			case *asJSON:
-				return cmdutil.PrintJSON(e.Out, list)
-			case len(list) == 0:
-				_, err := fmt.Fprintln(e.Out, "no replica is running")
-				return err
-			}
-			w := cmdutil.NewTable(e.Out)
-			fmt.Fprintln(w, "NAME\tROLE\tVERSION\tSTARTED\tLAST SEEN\tLONG POLLS")
-			for _, r := range list {
-				fmt.Fprintln(w, cmdutil.Tabbed(r.Name, r.Role(), r.Version, cmdutil.TimeOr(r.StartedAt), cmdutil.TimeOr(r.LastSeen), fmt.Sprint(r.LongPolls)))
-			}
-			return w.Flush()
-		})
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		list, err := admin.ListReplicas(ctx, svc)
+		return cmdutil.Render(list, printReplicas), err
+	})
+}
+
+func printReplicas(e cmdutil.Streams, list []admin.Replica) error {
+	if len(list) == 0 {
+		return cmdutil.PrintLines(e.Out, "no replica is running")
 	}
-	return cmd
+	return cmdutil.PrintTable(e.Out, "NAME\tROLE\tVERSION\tSTARTED\tLAST SEEN\tLONG POLLS", list, func(r admin.Replica) []string {
+		return []string{r.Name, r.Role(), r.Version, cmdutil.TimeOr(r.StartedAt), cmdutil.TimeOr(r.LastSeen), fmt.Sprint(r.LongPolls)}
+	})
 }

@@ -8,36 +8,27 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
 func newAdminSenders(e cmdutil.Streams) *cobra.Command {
-	cmd := cmdutil.NewGroup(&cobra.Command{
+	list := listSenders(e, &cobra.Command{
+		Use:     "list",
+		Short:   "List the published sender lists",
+		Example: `  agentmbx relay admin senders list --all --json-lines`,
+	})
+	return listSenders(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   "senders",
 		Short: "List the senders that hosts accept mail from",
 		Long: `List the sender lists that hosts have published. If a host has a sender list, the
 relay accepts mail for it only from the senders on that list.`,
 		Example: `  agentmbx relay admin senders --store-dir ./data
   agentmbx relay admin senders show laptop`,
-	}, newAdminSendersList(e), newAdminSendersShow(e))
-	listSenders(e, cmd)
-	return cmd
+	}, list, newAdminSendersShow(e)))
 }
 
-func newAdminSendersList(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List the published sender lists",
-		Example: `  agentmbx relay admin senders list --all --json-lines`,
-	}
-	listSenders(e, cmd)
-	return cmd
-}
-
-// listSenders makes cmd list them.
-func listSenders(e cmdutil.Streams, cmd *cobra.Command) {
-	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (cmdutil.List[admin.SenderList], error) {
+func listSenders(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.SenderList]{
 			One: "sender list", Many: "sender lists",
 			Heading: "HOST\tFINGERPRINT\tSENDERS\tISSUED",
@@ -58,38 +49,22 @@ published a sender list.`,
 		Example: `  agentmbx relay admin senders show laptop --json`,
 		Args:    cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
-	at := connect.Bind(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			key, err := findKey(cmd.Context(), svc, args[0])
-			if err != nil {
-				return err
-			}
-			s, err := svc.SenderList(cmd.Context(), key)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, s)
-			}
-			return printSenders(e, s)
-		})
-	}
-	return cmd
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		key, err := findKey(ctx, svc, args[0])
+		if err != nil {
+			return nil, err
+		}
+		s, err := svc.SenderList(ctx, key)
+		return cmdutil.Render(s, printSenders), err
+	})
 }
 
 func printSenders(e cmdutil.Streams, s admin.SenderList) error {
-	if err := cmdutil.Facts(e.Out, [2]string{"host", named(s.Target)}, [2]string{"issued", cmdutil.TimeOr(s.IAT)}, [2]string{"senders", fmt.Sprint(s.Count)}); err != nil {
+	err := cmdutil.Facts(e.Out, [2]string{"host", named(s.Target)}, [2]string{"issued", cmdutil.TimeOr(s.IAT)}, [2]string{"senders", fmt.Sprint(s.Count)})
+	if err != nil || len(s.Senders) == 0 {
 		return err
 	}
-	if len(s.Senders) == 0 {
-		return nil
-	}
-	w := cmdutil.NewTable(e.Out)
-	fmt.Fprintln(w, "\nSENDER\tFINGERPRINT")
-	for _, h := range s.Senders {
-		fmt.Fprintln(w, cmdutil.Tabbed(cmp.Or(h.Name, "-"), h.Fingerprint))
-	}
-	return w.Flush()
+	return cmdutil.PrintTable(e.Out, "\nSENDER\tFINGERPRINT", s.Senders, func(h admin.Host) []string {
+		return []string{cmp.Or(h.Name, "-"), h.Fingerprint}
+	})
 }

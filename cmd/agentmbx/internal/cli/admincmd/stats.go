@@ -1,15 +1,14 @@
 package admincmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -31,31 +30,17 @@ The store keeps 49 hours by the minute and 90 days by the hour.`,
   agentmbx relay admin stats --since 12h --step 10m`,
 		Args: cmdutil.NoArgs,
 	}
-	at := connect.Bind(cmd)
 	cmd.Flags().StringVar(&since, "since", "24h", "start `time`: an age such as 24h or 30d, a date, or an RFC 3339 timestamp")
 	cmd.Flags().StringVar(&step, "step", "", "the `duration` of a row, such as 5m, 1h or 1d (default: depends on --since)")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		f, err := statsFilter(since, step, time.Now())
-		if err != nil {
-			return err
-		}
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			reader, err := admin.Reading[admin.StatsReader](svc)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			report, err := reader.Stats(cmd.Context(), f)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, report)
-			}
-			return printStats(e.Out, report)
-		})
-	}
-	return cmd
+	var f admin.StatsFilter
+	cmdutil.Check(cmd, func([]string) (err error) {
+		f, err = statsFilter(since, step, time.Now())
+		return err
+	})
+	return onInterface(e, cmd, admin.Reading[admin.StatsReader]).Report(func(ctx context.Context, reader admin.StatsReader, _ []string) (*cmdutil.Result, error) {
+		report, err := reader.Stats(ctx, f)
+		return cmdutil.Render(report, printStats), err
+	})
 }
 
 func statsFilter(since, step string, now time.Time) (f admin.StatsFilter, err error) {
@@ -71,11 +56,11 @@ func statsFilter(since, step string, now time.Time) (f admin.StatsFilter, err er
 }
 
 // printStats prints a row for each bucket, one for each run of empty buckets, and the total.
-func printStats(out io.Writer, report relay.StatsReport) error {
+func printStats(e cmdutil.Streams, report relay.StatsReport) error {
 	const layout = "2006-01-02 15:04"
 	// The columns have fixed widths, so that the text of a gap can span them.
 	row := func(cells ...any) error {
-		_, err := fmt.Fprintf(out, "%-16s %9v %9v %9v %8v %8v %9v %5v\n", cells...)
+		_, err := fmt.Fprintf(e.Out, "%-16s %9v %9v %9v %8v %8v %9v %5v\n", cells...)
 		return err
 	}
 	bucket := func(label string, b relay.StatsBucket) error {
@@ -99,7 +84,7 @@ func printStats(out io.Writer, report relay.StatsReport) error {
 		if len(rest) > 0 {
 			until = rest[0].At.Format(layout)
 		}
-		_, err = fmt.Fprintf(out, "%s  no data until %s\n", b.At.Format(layout), until)
+		_, err = fmt.Fprintf(e.Out, "%s  no data until %s\n", b.At.Format(layout), until)
 	}
 	if err != nil {
 		return err

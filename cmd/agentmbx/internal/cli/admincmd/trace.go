@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 )
@@ -37,35 +35,19 @@ The relay remembers a message for the retention plus 7 days, and about the last
   agentmbx relay admin trace 01JB8Z5K3M9Q2W7X4T6V0N1R8C --json`,
 		Args: cmdutil.NArgs(1, 1, "ID"),
 	}
-	at := connect.Bind(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.With(cmd.Context(), e, func(svc admin.Service, _ bool) error {
-			tracer, err := admin.Reading[admin.Tracer](svc)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			t, err := tracer.Trace(cmd.Context(), admin.TraceQuery{ID: args[0]})
-			switch {
-			case err != nil:
-				return cmdutil.AdminError(err)
-			case *asJSON:
-				err = cmdutil.PrintJSON(e.Out, t)
-			default:
-				err = printTrace(e.Out, t)
-			}
-			if err == nil && !t.Found() {
-				return cmdutil.NotFound(errors.New("message not found"))
-			}
-			return err
-		})
-	}
-	return cmd
+	return onInterface(e, cmd, admin.Reading[admin.Tracer]).Report(func(ctx context.Context, tracer admin.Tracer, args []string) (*cmdutil.Result, error) {
+		t, err := tracer.Trace(ctx, admin.TraceQuery{ID: args[0]})
+		r := cmdutil.Render(t, printTrace)
+		if !t.Found() {
+			r.FailWith(cmdutil.NotFound(errors.New("message not found")))
+		}
+		return r, err
+	})
 }
 
 // printTrace prints a block for each copy and receipt: a table would not fit 80 columns.
-func printTrace(out io.Writer, t admin.Trace) error {
-	w := cmdutil.NewTable(out)
+func printTrace(e cmdutil.Streams, t admin.Trace) error {
+	w := cmdutil.NewTable(e.Out)
 	line := func(label, text string) { fmt.Fprintln(w, cmdutil.Tabbed(label, text)) }
 	for _, it := range append(t.Targets, t.Receipts...) {
 		if it.Recipient != "" {
@@ -98,12 +80,12 @@ func targetOf(r admin.Route) string {
 }
 
 func newAdminRejections(e cmdutil.Streams) *cobra.Command {
-	list := &cobra.Command{
+	list := listRejections(e, &cobra.Command{
 		Use:     "list",
 		Short:   "List rejected pushes, last rejected first",
 		Example: `  agentmbx relay admin rejections list --target laptop --json-lines`,
-	}
-	cmd := cmdutil.NewGroup(&cobra.Command{
+	})
+	return listRejections(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   "rejections",
 		Short: "List rejected pushes by sender, target and reason",
 		Long: `List rejected pushes by sender, target and reason, last rejected first. COUNT
@@ -114,29 +96,25 @@ too many, the senders with the most entries lose their oldest. Counts are saved 
 30 seconds and when the relay stops.`,
 		Example: `  agentmbx relay admin rejections
   agentmbx relay admin rejections --kind quota --target laptop --json`,
-	}, list)
-	listRejections(e, cmd)
-	listRejections(e, list)
-	return cmd
+	}, list))
 }
 
-// listRejections makes cmd list rejections.
-func listRejections(e cmdutil.Streams, cmd *cobra.Command) {
+func listRejections(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.RejectionFilter
 	var sender, target string
 	cmd.Flags().StringVar(&sender, "sender", "", "only pushes from this `host`")
 	cmd.Flags().StringVar(&target, "target", "", "only pushes to this `host`")
 	cmd.Flags().StringVar(&f.Kind, "kind", "", "only this `kind` of reason: "+strings.Join(relay.RefusedReasons, ", "))
-	listCommand(e, cmd, "after", nil, func(ctx context.Context, svc admin.Service) (l cmdutil.List[admin.Rejection], err error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
 		lister, err := admin.Reading[admin.RejectionLister](svc)
 		if err != nil {
-			return l, cmdutil.AdminError(err)
+			return nil, err
 		}
 		if f.Sender, err = findKey(ctx, svc, sender); err != nil {
-			return l, err
+			return nil, err
 		}
 		if f.Target, err = findKey(ctx, svc, target); err != nil {
-			return l, err
+			return nil, err
 		}
 		return cmdutil.List[admin.Rejection]{
 			One: "rejection", Many: "rejections",

@@ -40,7 +40,7 @@ func (o tuiOptions) snapshot(ctx context.Context, e cmdutil.Streams, at *connect
 	if err != nil {
 		return err
 	}
-	return at.With(ctx, e, func(svc admin.Service, _ bool) error {
+	return at.With(ctx, e, func(svc admin.Service) error {
 		t := o.options(svc)
 		t.Where = where
 		_, t.ASCII = tui.Terminal(os.Getenv)

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,7 +23,7 @@ import (
 )
 
 func NewBackup(e cmdutil.Streams) *cobra.Command {
-	var asJSON, newFolder bool
+	var newFolder bool
 	cmd := &cobra.Command{
 		Use:   "backup [FILE]",
 		Short: "Take a backup now and verify it",
@@ -57,12 +56,12 @@ backup that you share.`,
 	}
 	r := config.Bind(cmd, "store-dir", "backup-dir")
 	var a admin.BackupArgs
+	asJSON := cmd.Flags().Bool("json", false, "print the manifest as JSON")
 	cmd.Flags().BoolVar(&a.Redact, "redact", false, "omit all alerts and alert deliveries")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the manifest as JSON")
 	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt this backup, even if encryption is configured")
 	cmd.Flags().BoolVar(&newFolder, "new-folder", false, "accept a backup folder that is missing or was replaced")
 	cmd.Flags().BoolVar(&a.TakeOver, "take-over", false, "make this the relay that a recovery restores from the bucket")
-	r.Run(func(s config.Settings, args []string) (err error) {
+	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
 		if len(args) == 1 && a.TakeOver {
 			return cmdutil.Usage(errors.New("--take-over applies to the bucket: omit FILE"))
 		}
@@ -74,9 +73,20 @@ backup that you share.`,
 				return err
 			}
 		}
-		return runBackup(cmd.Context(), e, s, r.Given("backup.dir", "backup.age_recipient"), a, newFolder, asJSON)
+		return daemon.WithService(ctx, e, s, func(svc admin.Service) (err error) {
+			OwnSettings(e, svc, r.Given("backup.dir", "backup.age_recipient"))
+			var m backup.Receipt
+			if c, ok := connect.Socket(svc); ok && a.File != "" {
+				m, err = backupToFile(ctx, e, s, c, a)
+			} else {
+				m, err = takeBackup(ctx, e, svc, a, newFolder)
+			}
+			if err != nil {
+				return cmdutil.AdminError(err)
+			}
+			return cmdutil.Render(m, printReceipt).Write(e, *asJSON)
+		})
 	})
-	return cmd
 }
 
 // destination returns FILE as an absolute path, which ends in a slash for a directory.
@@ -94,30 +104,10 @@ func destination(file string) (string, error) {
 	return path, err
 }
 
-func runBackup(ctx context.Context, e cmdutil.Streams, s config.Settings, given []string, a admin.BackupArgs, newFolder, asJSON bool) error {
-	return daemon.WithService(ctx, e, s, func(svc admin.Service, running bool) error {
-		OwnSettings(e, running, given)
-		var r backup.Receipt
-		var err error
-		if c, ok := connect.Socket(svc); ok && a.File != "" {
-			r, err = backupToFile(ctx, e, s, c, a)
-		} else {
-			r, err = takeBackup(ctx, e, svc, a, newFolder)
-		}
-		if err != nil {
-			return cmdutil.AdminError(err)
-		}
-		return printReceipt(e.Out, r, asJSON)
-	})
-}
-
-// BackupNow has a backup taken into the backup folder and prints its manifest.
-func BackupNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, asJSON bool) error {
-	r, err := takeBackup(ctx, e, svc, admin.BackupArgs{}, false)
-	if err != nil {
-		return err
-	}
-	return printReceipt(e.Out, r, asJSON)
+// BackupNow takes a backup into the backup folder and returns its manifest.
+func BackupNow(ctx context.Context, e cmdutil.Streams, svc admin.Service) (*cmdutil.Result, error) {
+	m, err := takeBackup(ctx, e, svc, admin.BackupArgs{}, false)
+	return cmdutil.Render(m, printReceipt), err
 }
 
 // takeBackup runs a backup job. a.File is a path as svc sees it.
@@ -138,11 +128,8 @@ func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a adm
 	return r, err
 }
 
-func printReceipt(out io.Writer, r backup.Receipt, asJSON bool) error {
-	if asJSON {
-		return cmdutil.PrintJSON(out, r)
-	}
-	w := cmdutil.NewTable(out)
+func printReceipt(e cmdutil.Streams, r backup.Receipt) error {
+	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintf(w, "backup\t%s\n", cmdutil.Printable(r.File))
 	if r.Offsite != "" {
 		fmt.Fprintf(w, "off-site\t%s\n", cmdutil.Printable(r.Offsite))

@@ -3,13 +3,14 @@ package backupcmd
 import (
 	"context"
 	"fmt"
-	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
@@ -30,59 +31,56 @@ or the relay key is lost.`,
   agentmbx relay backups prune --dry-run`,
 	}
 	r := config.Bind(cmd, "store-dir", "backup-dir")
+	cmd.AddCommand(newPruneBackups(e))
 	asJSON := cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, _ []string) error {
-		if exists, err := storage.Available(cmd.Context(), s); err == nil && !exists {
-			if list, err := listWithoutStore(cmd.Context(), s); err != nil {
+	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, _ []string) error {
+		if exists, err := storage.Available(ctx, s); err == nil && !exists {
+			list, err := listWithoutStore(ctx, s)
+			if err != nil {
 				return cmdutil.AdminError(err)
-			} else if len(list) > 0 || s.BackupURL != "" {
-				return showEntries(e, list, *asJSON)
+			}
+			if len(list) > 0 || s.BackupURL != "" {
+				return backupListResult(list).Write(e, *asJSON)
 			}
 		}
-		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, running bool) error {
-			OwnSettings(e, running, r.Given("backup.dir"))
-			return ShowBackups(cmd.Context(), e, svc, *asJSON)
+		return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
+			OwnSettings(e, svc, r.Given("backup.dir"))
+			result, err := ShowBackups(ctx, svc)
+			if err != nil {
+				return err
+			}
+			return result.Write(e, *asJSON)
 		})
 	})
-	cmd.AddCommand(newPruneBackups(e))
-	return cmd
 }
 
-func ShowBackups(ctx context.Context, e cmdutil.Streams, svc admin.Service, asJSON bool) error {
+// ShowBackups returns the list of svc's backups.
+func ShowBackups(ctx context.Context, svc admin.Service) (*cmdutil.Result, error) {
 	list, err := svc.Backups(ctx)
-	if err != nil {
-		return cmdutil.AdminError(err)
-	}
-	return showEntries(e, list, asJSON)
+	return backupListResult(list), cmdutil.AdminError(err)
 }
 
-// showEntries prints list, and fails if the folder or the bucket could not be listed.
-func showEntries(e cmdutil.Streams, list []backup.Entry, asJSON bool) (err error) {
-	switch {
-	case asJSON:
-		err = cmdutil.PrintJSON(e.Out, append([]backup.Entry{}, list...))
-	case len(list) == 0:
-		_, err = fmt.Fprintln(e.Out, "no backups yet; take one with: agentmbx relay backup")
-	default:
-		err = printBackups(e.Out, list)
+// backupListResult prints list, and then fails if the folder or the bucket could not be listed.
+func backupListResult(list []backup.Entry) *cmdutil.Result {
+	if len(list) == 0 {
+		return cmdutil.Lines([]backup.Entry{}, "no backups yet; take one with: agentmbx relay backup")
 	}
-	for _, b := range list {
-		if b.Receipt.File == "" && err == nil {
-			err = fmt.Errorf("the list is incomplete: %s", b.Problem)
-		}
+	r := cmdutil.Render(list, printBackups)
+	if i := slices.IndexFunc(list, func(b backup.Entry) bool { return b.Receipt.File == "" }); i >= 0 {
+		r.FailWith(fmt.Errorf("the list is incomplete: %s", list[i].Problem))
 	}
-	return err
+	return r
 }
 
 // OwnSettings notes that the given settings do not apply, if a running relay does the work.
-func OwnSettings(e cmdutil.Streams, running bool, given []string) {
-	if running && len(given) > 0 {
+func OwnSettings(e cmdutil.Streams, svc admin.Service, given []string) {
+	if connect.Running(svc) && len(given) > 0 {
 		fmt.Fprintf(e.Err, "note: the running relay uses its own settings, not this command's %s\n", strings.Join(given, " and "))
 	}
 }
 
-func printBackups(out io.Writer, list []backup.Entry) error {
-	w := cmdutil.NewTable(out)
+func printBackups(e cmdutil.Streams, list []backup.Entry) error {
+	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintln(w, "N\tTAKEN\tAGE\tBYTES\tITEMS\tVERIFIED\tENCRYPTED\tFILE\tPROBLEM")
 	for _, b := range list {
 		n, taken, age := "-", "-", "-"
@@ -129,8 +127,6 @@ type pruned struct {
 }
 
 func newPruneBackups(e cmdutil.Streams) *cobra.Command {
-	var asJSON, dryRun bool
-	var reason string
 	cmd := &cobra.Command{
 		Use:   "prune",
 		Short: "Remove old backups",
@@ -141,27 +137,13 @@ this relay's backups are removed, and never the newest verified one.`,
 		Example: `  agentmbx relay backups prune --dry-run
   agentmbx relay backups prune --store-dir ./data --json`,
 	}
-	r := config.Bind(cmd, "store-dir", "backup-dir")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be removed without removing it")
-	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the relay log")
-	cmd.PreRunE = func(*cobra.Command, []string) error {
-		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: reason})
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	r.Run(func(s config.Settings, _ []string) error {
-		return runPruneBackups(cmd.Context(), e, s, r.Given("backup.dir", "backup.keep"), pruned{DryRun: dryRun}, reason, asJSON)
-	})
-	return cmd
-}
-
-func runPruneBackups(ctx context.Context, e cmdutil.Streams, s config.Settings, given []string, p pruned, reason string, asJSON bool) error {
-	return daemon.WithService(ctx, e, s, func(svc admin.Service, running bool) error {
-		OwnSettings(e, running, given)
-		list, err := svc.PruneBackups(ctx, p.DryRun, admin.Action{Actor: cmdutil.Actor(), Reason: reason})
-		if err != nil {
-			return cmdutil.AdminError(err)
-		}
-		p.Decisions = append([]backup.Decision{}, list...)
+	at := connect.BindLocal(cmd, "backup-dir")
+	dryRun := cmd.Flags().Bool("dry-run", false, "show what would be removed without removing it")
+	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
+	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		OwnSettings(e, svc, at.Settings.Given("backup.dir", "backup.keep"))
+		list, err := svc.PruneBackups(ctx, *dryRun, *action)
+		p := pruned{DryRun: *dryRun, Decisions: append([]backup.Decision{}, list...)}
 		for _, d := range list {
 			if d.Remove {
 				p.Removed++
@@ -169,19 +151,16 @@ func runPruneBackups(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 				p.Kept++
 			}
 		}
-		if asJSON {
-			return cmdutil.PrintJSON(e.Out, p)
-		}
-		return printPruned(e.Out, p)
+		return cmdutil.Render(p, printPruned), err
 	})
 }
 
-func printPruned(out io.Writer, p pruned) error {
+func printPruned(e cmdutil.Streams, p pruned) error {
 	verb, sum := "removed", "%d removed, %d kept\n"
 	if p.DryRun {
 		verb, sum = "remove", "%d would be removed, %d kept\n"
 	}
-	w := cmdutil.NewTable(out)
+	w := cmdutil.NewTable(e.Out)
 	for _, d := range p.Decisions {
 		what := "keep"
 		if d.Remove {

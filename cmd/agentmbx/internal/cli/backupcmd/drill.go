@@ -3,10 +3,8 @@ package backupcmd
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -14,11 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
@@ -55,7 +51,7 @@ fails.`,
 	r := config.Bind(cmd, "store-dir", "backup-dir")
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, args []string) (err error) {
+	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
 		a := admin.DrillArgs{Identity: identity}
 		if len(args) > 0 && args[0] != "" { // absolute, because the relay runs in another directory
 			a.File, err = locate(args[0])
@@ -78,9 +74,8 @@ fails.`,
 				return cmdutil.Usage(err)
 			}
 		}
-		return runDrill(cmd.Context(), e, s, a, *asJSON)
+		return runDrill(ctx, e, s, a, *asJSON)
 	})
-	return cmd
 }
 
 func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
@@ -94,32 +89,18 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 	if _, owned := owningRelay(ctx, s, a.File); !exists && a.File != "" || offsite.IsURL(a.File) && !owned {
 		return drillAlone(ctx, e, s, a, asJSON)
 	}
-	return daemon.WithService(ctx, e, s, func(svc admin.Service, _ bool) error {
+	return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
 		return DrillFile(ctx, e, func() (config.Settings, error) { return s, nil }, svc, a, asJSON)
 	})
 }
 
 // drillNow has a backup drilled and prints how it went.
-func drillNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DrillArgs, asJSON bool) (err error) {
-	q := jobs.Request{Job: admin.JobDrill}
+func drillNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DrillArgs, asJSON bool) error {
+	job := admin.JobDrill
 	if a.File != "" {
-		q.Job = admin.JobDrillFile
+		job = admin.JobDrillFile
 	}
-	if q.Args, err = json.Marshal(a); err != nil {
-		return err
-	}
-	run, failed := connect.FollowJob(ctx, e, svc, q)
-	if len(run.Result) == 0 {
-		return failed
-	}
-	var receipt drill.Receipt
-	if err := json.Unmarshal(run.Result, &receipt); err != nil {
-		return errors.Join(failed, fmt.Errorf("parse the relay's drill report: %w", err))
-	}
-	if err := printDrill(e.Out, receipt, asJSON); err != nil {
-		return err
-	}
-	return failed
+	return runReportingJob(ctx, e, svc, job, a, "drill", printDrill, asJSON)
 }
 
 // drillAlone drills a backup without the store. It requires only the relay's key.
@@ -151,7 +132,7 @@ func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a adm
 	if err != nil {
 		return cmdutil.AdminError(err)
 	}
-	if err := printDrill(e.Out, receipt, asJSON); err != nil {
+	if err := cmdutil.Render(receipt, printDrill).Write(e, asJSON); err != nil {
 		return err
 	}
 	fmt.Fprintf(e.Err, "agentmbx: this drill is not in the relay log, because it ran without the store in %s\n", s.StoreDir)
@@ -162,28 +143,17 @@ func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a adm
 }
 
 // printDrill prints a drill's checks, and its verdict last.
-func printDrill(out io.Writer, r drill.Receipt, asJSON bool) error {
-	if asJSON {
-		return cmdutil.PrintJSON(out, r)
-	}
-	fmt.Fprintf(out, "%s (%s)\n", cmdutil.Printable(r.File), cmdutil.Printable(r.Source))
-	w := cmdutil.NewTable(out)
-	for _, c := range r.Checks {
-		mark := "ok"
-		if !c.OK {
-			mark = "FAIL"
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", mark, c.Name, cmdutil.Printable(c.Text))
-	}
-	if err := w.Flush(); err != nil {
+func printDrill(e cmdutil.Streams, r drill.Receipt) error {
+	fmt.Fprintf(e.Out, "%s (%s)\n", cmdutil.Printable(r.File), cmdutil.Printable(r.Source))
+	if err := cmdutil.PrintTable(e.Out, "", r.Checks, checkCells); err != nil {
 		return err
 	}
 	if !r.TakenAt.IsZero() {
-		fmt.Fprintf(out, "RPO %s: the age of the backup; senders would have to resend newer mail\n", drill.Span(r.RPO))
+		fmt.Fprintf(e.Out, "RPO %s: the age of the backup; senders would have to resend newer mail\n", drill.Span(r.RPO))
 	}
 	if r.RTO > 0 {
-		fmt.Fprintf(out, "RTO %s: the time until the restored relay responded\n", drill.Span(r.RTO))
+		fmt.Fprintf(e.Out, "RTO %s: the time until the restored relay responded\n", drill.Span(r.RTO))
 	}
-	_, err := fmt.Fprintf(out, "drill %s\n", r.Verdict())
+	_, err := fmt.Fprintf(e.Out, "drill %s\n", r.Verdict())
 	return err
 }

@@ -1,6 +1,8 @@
 package backupcmd
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"time"
 
@@ -61,19 +63,18 @@ of the replaced store.`,
 	cmd.Flags().BoolVar(&o.KeyLost, "key-lost", false, "restore without the relay key; run agentmbx relay rekey afterwards")
 	cmd.Flags().StringVar(&o.Identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, args []string) error {
+	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		file, err := locate(args[0])
 		if err != nil {
 			return err
 		}
-		return storage.Restore(cmd.Context(), e, s, file, o, func(receipt backup.RestoreReceipt) error {
+		return storage.Restore(ctx, e, s, file, o, func(receipt backup.RestoreReceipt) error {
 			if *asJSON {
 				return cmdutil.PrintJSON(e.Out, receipt)
 			}
 			return printRestore(e, s, receipt, o)
 		})
 	})
-	return cmd
 }
 
 func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt, o storage.RestoreOptions) error {
@@ -85,15 +86,11 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 	}
 	fmt.Fprintf(w, "%s\t%s\n", heading, cmdutil.Printable(r.Source))
 	fmt.Fprintf(w, "taken\t%s, %s\n", wire.FormatTime(r.TakenAt), display.Ago(time.Duration(r.AgeSeconds)*time.Second))
-	from := r.From
-	if from == "" {
-		from = "none"
-	}
 	to := r.To
 	if dry {
 		to = "a new one"
 	}
-	fmt.Fprintf(w, "epoch\t%s -> %s (the backup's: %s)\n", from, to, r.BackupEpoch)
+	fmt.Fprintf(w, "epoch\t%s -> %s (the backup's: %s)\n", cmp.Or(r.From, "none"), to, r.BackupEpoch)
 	if r.Before != nil {
 		fmt.Fprintf(w, "before\t%d hosts, %d items, %d bytes\n", r.Before.Enrolments, r.Before.Items, r.Before.Bytes)
 	} else {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -57,7 +56,7 @@ without its identity, and 1 if an error kept it from being checked.`,
 	r := config.Bind(cmd, "store-dir", "backup-dir")
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, args []string) error {
+	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		path, err := locate(args[0])
 		if err == nil && identity != "" {
 			identity, err = filepath.Abs(identity)
@@ -65,37 +64,37 @@ without its identity, and 1 if an error kept it from being checked.`,
 		if err != nil {
 			return err
 		}
-		if c, ok := owningRelay(cmd.Context(), s, path); ok {
+		if c, ok := owningRelay(ctx, s, path); ok {
 			if _, err := os.Stat(s.AgeIdentityFile); err == nil { // otherwise the relay uses its own setting
 				identity = cmp.Or(identity, s.AgeIdentityFile)
 			}
-			return VerifyNow(cmd.Context(), e, c, admin.VerifyArgs{File: path, Identity: identity}, *asJSON)
+			return VerifyNow(ctx, e, c, admin.VerifyArgs{File: path, Identity: identity}, *asJSON)
 		}
-		return runVerify(cmd.Context(), e, s, path, identity, *asJSON)
+		return runVerify(ctx, e, s, path, identity, *asJSON)
 	})
-	return cmd
 }
 
 // VerifyNow has a backup verified and prints what was found.
 func VerifyNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.VerifyArgs, asJSON bool) error {
-	asked, err := json.Marshal(a)
+	return runReportingJob(ctx, e, svc, admin.JobVerify, a, "verification", PrintReport, asJSON)
+}
+
+// runReportingJob runs a job with args, and prints its report even if the job failed. noun
+// names the report in an error.
+func runReportingJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.Service, job string, args any, noun string, print func(cmdutil.Streams, R) error, asJSON bool) error {
+	encoded, err := json.Marshal(args)
 	if err != nil {
 		return err
 	}
-	run, failed := connect.FollowJob(ctx, e, svc, jobs.Request{Job: admin.JobVerify, Args: asked})
+	run, failed := connect.FollowJob(ctx, e, svc, jobs.Request{Job: job, Args: encoded})
 	if len(run.Result) == 0 {
 		return failed
 	}
-	var report backup.Report
+	var report R
 	if err := json.Unmarshal(run.Result, &report); err != nil {
-		return errors.Join(failed, fmt.Errorf("parse the relay's verification report: %w", err))
+		return errors.Join(failed, fmt.Errorf("parse the relay's %s report: %w", noun, err))
 	}
-	if asJSON {
-		err = cmdutil.PrintJSON(e.Out, report)
-	} else {
-		err = PrintReport(e.Out, report)
-	}
-	return cmp.Or(err, failed)
+	return cmdutil.Render(report, print).FailWith(failed).Write(e, asJSON)
 }
 
 func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, identity string, asJSON bool) (err error) {
@@ -130,11 +129,8 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 		return cmdutil.NotFound(err)
 	case err != nil && !errors.Is(err, backup.ErrEncrypted):
 		return err
-	case asJSON:
-		err = errors.Join(err, cmdutil.PrintJSON(e.Out, report))
-	default:
-		err = errors.Join(err, PrintReport(e.Out, report))
 	}
+	err = errors.Join(err, cmdutil.Render(report, PrintReport).Write(e, asJSON))
 	switch {
 	case err == nil:
 		return cmdutil.Unhealthy(report.Err())
@@ -226,21 +222,20 @@ func keyOfStore(ctx context.Context, dir string) (pub wire.PublicKey, err error)
 	return in.RelayKey, errors.Join(err, lock.Undo())
 }
 
-func PrintReport(out io.Writer, r backup.Report) error {
-	w := cmdutil.NewTable(out)
-	for _, c := range r.Checks {
-		word := "ok"
-		if !c.OK {
-			word = "FAIL"
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", word, c.Name, cmdutil.Printable(c.Text))
-	}
-	if err := w.Flush(); err != nil {
+func PrintReport(e cmdutil.Streams, r backup.Report) error {
+	if err := cmdutil.PrintTable(e.Out, "", r.Checks, checkCells); err != nil {
 		return err
 	}
 	if r.MarkCleared {
-		fmt.Fprintln(out, "its failure mark was cleared; if a drill had failed, run agentmbx relay drill again")
+		fmt.Fprintln(e.Out, "its failure mark was cleared; if a drill had failed, run agentmbx relay drill again")
 	}
-	_, err := fmt.Fprintf(out, "%s: %s\n", cmdutil.Printable(r.File), r.Verdict())
+	_, err := fmt.Fprintf(e.Out, "%s: %s\n", cmdutil.Printable(r.File), r.Verdict())
 	return err
+}
+
+func checkCells(c backup.Check) []string {
+	if c.OK {
+		return []string{"ok", c.Name, c.Text}
+	}
+	return []string{"FAIL", c.Name, c.Text}
 }

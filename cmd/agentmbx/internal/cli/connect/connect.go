@@ -33,31 +33,55 @@ type Target struct {
 	url, tokenFile string
 }
 
+// BindLocal is like [Bind], but the target is always a store on this machine.
+func BindLocal(cmd *cobra.Command, names ...string) *Target {
+	return &Target{cmd: cmd, Settings: config.Bind(cmd, append([]string{"store-dir"}, names...)...)}
+}
+
 // Bind gives a command --store-dir and --config, further settings as flags,
 // and --url with --token-file for a relay elsewhere.
 func Bind(cmd *cobra.Command, names ...string) *Target {
-	names = append([]string{"store-dir"}, names...)
-	d := &Target{cmd: cmd, Settings: config.Bind(cmd, names...), local: append(names, "config")}
+	d := BindLocal(cmd, names...)
+	d.local = slices.Concat([]string{"store-dir"}, names, []string{"config"})
 	cmd.Flags().StringVar(&d.url, "url", "", "admin API `URL` of a remote relay, instead of a local store (or set "+config.EnvAdminURL+")")
 	cmd.Flags().StringVar(&d.tokenFile, "token-file", "", "`file` with the admin token for --url (or set "+config.EnvAdminTokenFile+")")
 	return d
 }
 
-// With runs fn with the desk: that of the relay that runs, else one of our own
-// under the store's lock. A desk elsewhere is always that of a running relay.
-func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(svc admin.Service, running bool) error) error {
+// With runs fn with the admin service of the running relay or, if none is running, with
+// one that holds the store's lock.
+func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.Service) error) error {
 	c, err := d.remote()
 	if err != nil {
 		return err
 	}
 	if c != nil {
-		return fn(c, true)
+		return fn(c)
 	}
 	s, err := d.Settings.Read()
 	if err != nil {
 		return err
 	}
 	return daemon.WithService(ctx, e, s, fn)
+}
+
+// Builder returns the builder of a command that works on the target's admin service.
+func (d *Target) Builder(e cmdutil.Streams) cmdutil.Builder[admin.Service] {
+	return cmdutil.Builder[admin.Service]{Streams: e, Cmd: d.cmd, Open: func(ctx context.Context, fn func(admin.Service) error) error {
+		return d.With(ctx, e, func(svc admin.Service) error {
+			err := fn(svc)
+			if errors.As(err, new(*cmdutil.ExitError)) {
+				return err
+			}
+			return cmdutil.AdminError(err)
+		})
+	}}
+}
+
+// Running reports whether svc is a running relay, and not a store that this process opened.
+func Running(svc admin.Service) bool {
+	_, ok := svc.(*api.Client)
+	return ok
 }
 
 // Relay is a connection that outlasts restarts of the relay. While none responds, calls
@@ -85,7 +109,7 @@ func (d *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) 
 	if s.DatabaseURL == "" {
 		return fn(Relay{api.At(s.StoreDir), s.StoreDir, s.StoreDir})
 	}
-	return daemon.WithService(ctx, e, s, func(svc admin.Service, _ bool) error { return fn(Relay{svc, s.StoreName(), s.StoreDir}) })
+	return daemon.WithService(ctx, e, s, func(svc admin.Service) error { return fn(Relay{svc, s.StoreName(), s.StoreDir}) })
 }
 
 // Where names the relay's URL or its store.
@@ -113,6 +137,9 @@ func (d *Target) Client() (*api.Client, error) {
 // flag that names a store wins over an environment that names a URL.
 func (d *Target) remote() (*api.Client, error) {
 	flags := d.cmd.Flags()
+	if flags.Lookup("url") == nil {
+		return nil, nil
+	}
 	url, tokenFile, from := d.url, d.tokenFile, "--url"
 	here := slices.ContainsFunc(d.local, flags.Changed)
 	switch {

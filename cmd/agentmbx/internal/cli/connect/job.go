@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
@@ -38,7 +37,7 @@ func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs
 		}
 		select {
 		case <-ctx.Done():
-			if _, far := svc.(*api.Client); far {
+			if Running(svc) {
 				return run, fmt.Errorf("interrupted: the %s job is still running in the relay; see: agentmbx relay admin jobs", q.Job)
 			}
 			return run, fmt.Errorf("interrupted: the %s job was cancelled and leaves nothing behind", q.Job)

@@ -39,7 +39,7 @@ func TestJobRequiresRunningRelay(t *testing.T) {
 			if err := st.Close(); err != nil {
 				t.Fatal(err)
 			}
-			err = daemon.WithService(t.Context(), e, s, func(svc admin.Service, _ bool) error {
+			err = daemon.WithService(t.Context(), e, s, func(svc admin.Service) error {
 				_, err := FollowJob(t.Context(), e, svc, jobs.Request{Job: admin.JobSweep})
 				return err
 			})

@@ -89,6 +89,14 @@ func (at *outboxAt) withOutbox(ctx context.Context, fn func(config.EvidenceSetti
 	return outboxError(errors.Join(fn(s, o), o.Close()))
 }
 
+// onOutbox returns the builder of a command that works on an existing outbox.
+func onOutbox(e cmdutil.Streams, cmd *cobra.Command) cmdutil.Builder[outbox] {
+	at := bindOutbox(cmd)
+	return cmdutil.Builder[outbox]{Streams: e, Cmd: cmd, Open: func(ctx context.Context, fn func(outbox) error) error {
+		return at.withOutbox(ctx, func(_ config.EvidenceSettings, o outbox) error { return fn(o) })
+	}}
+}
+
 // withProducer calls fn with the outbox, as producers have it.
 func (at *outboxAt) withProducer(ctx context.Context, fn func(evidence.Producer) error) error {
 	s, err := at.settings()

@@ -2,7 +2,6 @@ package evidencecmd
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -36,11 +35,7 @@ application's. See docs/evidence-postgres.md.`,
 		if err != nil {
 			return err
 		}
-		if *asJSON {
-			return cmdutil.PrintJSON(e.Out, map[string]int{"schema": version})
-		}
-		_, err = fmt.Fprintf(e.Out, "the outbox has schema %d\n", version)
-		return err
+		return cmdutil.Textf(map[string]int{"schema": version}, "the outbox has schema %d\n", version).Write(e, *asJSON)
 	}
 	return cmd
 }

@@ -11,13 +11,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
 func newEvidencePoison(e cmdutil.Streams) *cobra.Command {
-	cmd := cmdutil.NewGroup(&cobra.Command{
+	return cmdutil.NewGroup(&cobra.Command{
 		Use:   "poison",
 		Short: "List, requeue or discard poison events",
 		Long: `An event is poison if it can never be projected or has used all its attempts. It stays
@@ -26,7 +25,6 @@ in the outbox until you requeue or discard it.`,
   agentmbx evidence poison requeue 17 18 --yes
   agentmbx evidence poison discard --all --yes`,
 	}, newPoisonList(e), newPoisonAction(e, poisonRequeue), newPoisonAction(e, poisonDiscard))
-	return cmd
 }
 
 // poisoned is an event as `evidence poison list` shows it: without its payload, which may
@@ -51,31 +49,23 @@ func newPoisonList(e cmdutil.Streams) *cobra.Command {
 		Example: `  agentmbx evidence poison list --file evidence.db
   agentmbx evidence poison list --all --json-lines`,
 	}
-	at := bindOutbox(cmd)
-	l := cmdutil.BindListing(cmd, "before")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := l.Check(); err != nil {
-			return err
-		}
-		return at.withOutbox(cmd.Context(), func(_ config.EvidenceSettings, o outbox) error {
-			return cmdutil.PrintList(e, l, cmdutil.List[poisoned]{
-				One: "event", Many: "events", Heading: "ID\tHAPPENED\tTYPE\tAGGREGATE\tSESSION\tATTEMPTS\tREASON",
-				Cells: func(p poisoned) []string {
-					return []string{fmt.Sprint(p.ID), cmdutil.TimeOr(p.At), p.Type, p.About, p.Fence.ID, fmt.Sprint(p.Attempts), p.Reason}
-				},
-				Page: func(p admin.Paging) (admin.Page[poisoned], error) {
-					return cmdutil.Backwards(p, func(p poisoned) int64 { return p.ID }, func(before int64, limit int) (found []poisoned, more bool, err error) {
-						rows, err := o.Poisoned(cmd.Context(), before, limit)
-						for _, r := range rows {
-							found = append(found, poisoned{r.ID, r.Event.ID, r.Event.OrgID, r.Event.Type, r.Event.At, r.Event.Aggregate, r.Event.Class, r.Event.Fence, r.Attempts, r.Reason})
-						}
-						return found, len(rows) == limit, err
-					})
-				},
-			})
-		})
-	}
-	return cmd
+	return onOutbox(e, cmd).List("before", func(ctx context.Context, o outbox, _ []string) (cmdutil.Pager, error) {
+		return cmdutil.List[poisoned]{
+			One: "event", Many: "events", Heading: "ID\tHAPPENED\tTYPE\tAGGREGATE\tSESSION\tATTEMPTS\tREASON",
+			Cells: func(p poisoned) []string {
+				return []string{fmt.Sprint(p.ID), cmdutil.TimeOr(p.At), p.Type, p.About, p.Fence.ID, fmt.Sprint(p.Attempts), p.Reason}
+			},
+			Page: func(p admin.Paging) (admin.Page[poisoned], error) {
+				return cmdutil.Backwards(p, func(p poisoned) int64 { return p.ID }, func(before int64, limit int) (found []poisoned, more bool, err error) {
+					rows, err := o.Poisoned(ctx, before, limit)
+					for _, r := range rows {
+						found = append(found, poisoned{r.ID, r.Event.ID, r.Event.OrgID, r.Event.Type, r.Event.At, r.Event.Aggregate, r.Event.Class, r.Event.Fence, r.Attempts, r.Reason})
+					}
+					return found, len(rows) == limit, err
+				})
+			},
+		}, nil
+	})
 }
 
 // poisonAction is a command that changes poison events.
@@ -99,63 +89,38 @@ func newPoisonAction(e cmdutil.Streams, d poisonAction) *cobra.Command {
 		Long:  d.long,
 		Example: fmt.Sprintf(`  agentmbx evidence poison %[1]s 17 18 --yes
   agentmbx evidence poison %[1]s --all --file evidence.db`, d.verb),
-		Args: func(_ *cobra.Command, args []string) error {
-			_, err := cmdutil.ParseIDs(args, "an event: see agentmbx evidence poison list")
-			return err
-		},
 	}
-	at := bindOutbox(cmd)
 	f := &cmdutil.ActionFlags{}
-	all := cmd.Flags().Bool("all", false, "select every poison event")
+	ids := cmdutil.IDsOrAll(cmd, "an event: see agentmbx evidence poison list", "event IDs", "select every poison event")
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "count the events without changing them")
-	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if *all == (len(args) > 0) {
-			return cmdutil.Usage(errors.New("pass either event IDs or --all"))
+	return onOutbox(e, cmd).Report(func(ctx context.Context, o outbox, args []string) (*cmdutil.Result, error) {
+		found, err := thosePoisoned(ctx, o, *ids)
+		if err != nil {
+			return nil, err
 		}
-		return at.withOutbox(cmd.Context(), func(_ config.EvidenceSettings, o outbox) error {
-			return runPoisonAction(cmd.Context(), e, o, d, f, args)
-		})
-	}
-	return cmd
-}
-
-func runPoisonAction(ctx context.Context, e cmdutil.Streams, o outbox, d poisonAction, f *cmdutil.ActionFlags, args []string) error {
-	ids, err := cmdutil.ParseIDs(args, "an event: see agentmbx evidence poison list")
-	if err == nil {
-		ids, err = thosePoisoned(ctx, o, ids)
-	}
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(e.Err, "%s %s\n", d.verb, display.Plural(len(ids), "event"))
-	if err := f.Agreed(e); err != nil {
-		return err
-	}
-	n := 0
-	for _, id := range ids {
-		var err error
-		if !f.DryRun {
-			err = d.do(ctx, o, id)
+		if err := f.Confirm(e, d.verb+" "+display.Plural(len(found), "event")); err != nil {
+			return nil, err
 		}
-		switch {
-		case err == nil:
-			n++
-		case !errors.Is(err, evidence.ErrNoEvent): // else somebody was faster
-			return errors.Join(err, fmt.Errorf("%d of %d were %s before this error", n, len(ids), d.past))
+		n := 0
+		for _, id := range found {
+			if !f.DryRun {
+				err = d.do(ctx, o, id)
+			}
+			switch {
+			case err == nil:
+				n++
+			case !errors.Is(err, evidence.ErrNoEvent): // otherwise another process changed it first
+				return nil, errors.Join(err, fmt.Errorf("%d of %d were %s before this error", n, len(found), d.past))
+			}
 		}
-	}
-	if f.JSON {
-		err = cmdutil.PrintJSON(e.Out, map[string]any{d.past: n, "dry_run": f.DryRun})
-	} else {
-		_, err = fmt.Fprintf(e.Out, "%s %s\n", f.Would(d.past, d.verb), display.Plural(n, "event"))
-	}
-	if gone := len(args) - n; err == nil && gone > 0 {
-		err = cmdutil.NotFound(fmt.Errorf("%d of %d are not poison: see agentmbx evidence poison list", gone, len(args)))
-	}
-	return err
+		r := cmdutil.Lines(map[string]any{d.past: n, "dry_run": f.DryRun}, f.Would(d.past, d.verb)+" "+display.Plural(n, "event"))
+		if gone := len(args) - n; gone > 0 {
+			r.FailWith(cmdutil.NotFound(fmt.Errorf("%d of %d are not poison: see agentmbx evidence poison list", gone, len(args))))
+		}
+		return r, nil
+	})
 }
 
 // thosePoisoned are those of ids that are poison; without any, all that are.

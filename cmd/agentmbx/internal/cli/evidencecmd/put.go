@@ -162,19 +162,15 @@ func (p *putting) sofar() error {
 }
 
 func (p *putting) report(e cmdutil.Streams, asJSON bool) error {
-	var err error
-	switch {
-	case asJSON:
-		err = cmdutil.PrintJSON(e.Out, p)
-	case p.DryRun:
-		_, err = fmt.Fprintf(e.Out, "would write %s\n", display.Plural(p.Lines-p.Refused, "event"))
-	default:
-		_, err = fmt.Fprintf(e.Out, "wrote %s; skipped %d already stored\n", display.Plural(p.Written, "event"), p.Known)
+	text := fmt.Sprintf("wrote %s; skipped %d already stored", display.Plural(p.Written, "event"), p.Known)
+	if p.DryRun {
+		text = "would write " + display.Plural(p.Lines-p.Refused, "event")
 	}
-	if err == nil && p.Refused > 0 {
-		err = fmt.Errorf("%d of %s refused", p.Refused, display.PluralOf(p.Lines, "line was", "lines were"))
+	r := cmdutil.Lines(p, text)
+	if p.Refused > 0 {
+		r.FailWith(fmt.Errorf("%d of %s refused", p.Refused, display.PluralOf(p.Lines, "line was", "lines were")))
 	}
-	return err
+	return r.Write(e, asJSON)
 }
 
 func newEvidenceSession(e cmdutil.Streams) *cobra.Command {
@@ -197,18 +193,11 @@ newer version or was deleted.`,
 		Example: `  agentmbx evidence session touch s-1 --org 0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001 --version 2`,
 		Args:    cmdutil.NArgs(1, 1, "the session ID"),
 	}
-	at, org := bindOutbox(cmd), bindOrg(cmd)
+	org := bindOrg(cmd)
 	version := cmd.Flags().Int64("version", 1, "the session's version `number`, starting at 1")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		id, err := org()
-		if err != nil {
-			return err
-		}
-		return at.withProducer(cmd.Context(), func(p evidence.Producer) error {
-			return p.Touch(cmd.Context(), id, args[0], *version)
-		})
-	}
-	return cmd
+	return onProducer(cmd).Run(func(ctx context.Context, p evidence.Producer, args []string) error {
+		return p.Touch(ctx, *org, args[0], *version)
+	})
 }
 
 func newEvidenceTombstone(e cmdutil.Streams) *cobra.Command {
@@ -220,30 +209,32 @@ relay next processes an event of this session, the sink also hides the ones it a
 		Example: `  agentmbx evidence session delete s-1 --org 0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001 --yes`,
 		Args:    cmdutil.NArgs(1, 1, "the session ID"),
 	}
-	at, org := bindOutbox(cmd), bindOrg(cmd)
+	org := bindOrg(cmd)
 	f := &cmdutil.ActionFlags{Untried: true}
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		id, err := org()
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(e.Err, "delete the session %s of %s\n", cmdutil.Printable(args[0]), id)
-		if err := f.Agreed(e, args[0]); err != nil {
-			return err
-		}
-		return at.withProducer(cmd.Context(), func(p evidence.Producer) error {
-			return p.Tombstone(cmd.Context(), id, args[0])
-		})
-	}
-	return cmd
+	cmdutil.Check(cmd, func(args []string) error {
+		return f.Confirm(e, fmt.Sprintf("delete the session %s of %s", args[0], *org), args[0])
+	})
+	return onProducer(cmd).Run(func(ctx context.Context, p evidence.Producer, args []string) error {
+		return p.Tombstone(ctx, *org, args[0])
+	})
+}
+
+// onProducer returns the builder of a command that writes to the outbox and prints nothing.
+func onProducer(cmd *cobra.Command) cmdutil.Builder[evidence.Producer] {
+	return cmdutil.Builder[evidence.Producer]{Cmd: cmd, Open: bindOutbox(cmd).withProducer}
 }
 
 // bindOrg gives a command --org, which is required.
-func bindOrg(cmd *cobra.Command) func() (uuid.UUID, error) {
+func bindOrg(cmd *cobra.Command) *uuid.UUID {
 	text := cmd.Flags().String("org", "", "`UUID` of the organisation")
-	_ = cmd.MarkFlagRequired("org") // fails only for a flag that is not there
-	return func() (uuid.UUID, error) { return parseOrg(*text) }
+	cmdutil.Require(cmd, "org")
+	id := new(uuid.UUID)
+	cmdutil.Check(cmd, func([]string) (err error) {
+		*id, err = parseOrg(*text)
+		return err
+	})
+	return id
 }
 
 func parseOrg(text string) (uuid.UUID, error) {

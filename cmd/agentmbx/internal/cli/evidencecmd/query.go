@@ -35,9 +35,6 @@ IBEX_RELAY_SQLITE_PATH. Only the JSON output includes payloads.`,
 	cmd.Flags().StringVar(&until, "until", "", "only events before this `time` or age")
 	l := cmdutil.BindListing(cmd, "before")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		if err := l.Check(); err != nil {
-			return err
-		}
 		if org != "" {
 			if f.Org, err = parseOrg(org); err != nil {
 				return err

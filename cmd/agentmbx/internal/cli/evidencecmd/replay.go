@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
@@ -24,47 +23,38 @@ or has a new version.`,
 		Example: `  agentmbx evidence replay --file evidence.db
   agentmbx evidence replay --since 2026-12-01T09:30:00Z --yes`,
 	}
-	at := bindOutbox(cmd)
 	f := &cmdutil.ActionFlags{Untried: true}
 	since := cmd.Flags().String("since", "", "only events delivered since this `time` (UTC unless it has an offset) or age, such as 7d")
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		from, err := cmdutil.PastTime("--since", *since, time.Now())
-		if err != nil {
-			return err
-		}
-		return at.withOutbox(cmd.Context(), func(_ config.EvidenceSettings, o outbox) error {
-			return runEvidenceReplay(cmd.Context(), e, o, f, from)
-		})
-	}
-	return cmd
+	var from time.Time
+	cmdutil.Check(cmd, func([]string) (err error) {
+		from, err = cmdutil.PastTime("--since", *since, time.Now())
+		return err
+	})
+	return onOutbox(e, cmd).Report(func(ctx context.Context, o outbox, _ []string) (*cmdutil.Result, error) {
+		return runEvidenceReplay(ctx, e, o, f, from)
+	})
 }
 
-func runEvidenceReplay(ctx context.Context, e cmdutil.Streams, o outbox, f *cmdutil.ActionFlags, since time.Time) error {
+func runEvidenceReplay(ctx context.Context, e cmdutil.Streams, o outbox, f *cmdutil.ActionFlags, since time.Time) (*cmdutil.Result, error) {
 	c, err := o.Counts(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	which := display.Plural(c.ByState[evidence.Delivered], "delivered event")
 	if !since.IsZero() {
 		which = fmt.Sprintf("up to %s: those delivered since %s", which, cmdutil.TimeOr(since))
 	}
-	fmt.Fprintf(e.Err, "replay %s\n", which)
-	if err := f.Agreed(e); err != nil {
-		return err
+	if err := f.Confirm(e, "replay "+which); err != nil {
+		return nil, err
 	}
 	const atOnce = 1000            // a transaction that others wait for
 	now, replayed := time.Now(), 0 // one time for all: what a relay delivers meanwhile stays
 	for n := atOnce; n == atOnce; {
 		if n, err = o.Replay(ctx, since, now, atOnce); err != nil {
-			return fmt.Errorf("replay failed after %s: %w", display.Plural(replayed, "event"), err)
+			return nil, fmt.Errorf("replay failed after %s: %w", display.Plural(replayed, "event"), err)
 		}
 		replayed += n
 	}
-	if f.JSON {
-		return cmdutil.PrintJSON(e.Out, map[string]int{"replayed": replayed})
-	}
-	_, err = fmt.Fprintf(e.Out, "replayed %s\n", display.Plural(replayed, "event"))
-	return err
+	return cmdutil.Lines(map[string]int{"replayed": replayed}, "replayed "+display.Plural(replayed, "event")), nil
 }

@@ -90,15 +90,11 @@ func runEvidenceStatus(ctx context.Context, e cmdutil.Streams, s config.Evidence
 		problem("a claim from %s was never recovered: start agentmbx evidence relay on this outbox", cmdutil.TimeOr(c))
 	}
 	st.OK = len(st.Problems) == 0
-	if asJSON {
-		err = cmdutil.PrintJSON(e.Out, st)
-	} else {
-		err = printEvidenceStatus(e, st)
+	r := cmdutil.Render(st, printEvidenceStatus)
+	if !st.OK {
+		r.FailWith(cmdutil.Unhealthy(errors.New(strings.Join(st.Problems, "; "))))
 	}
-	if err == nil && !st.OK {
-		err = cmdutil.Unhealthy(errors.New(strings.Join(st.Problems, "; ")))
-	}
-	return err
+	return r.Write(e, asJSON)
 }
 
 func printEvidenceStatus(e cmdutil.Streams, st evidenceStatus) error {
@@ -145,34 +141,13 @@ func newEvidencePrune(e cmdutil.Streams) *cobra.Command {
 "evidence replay" can no longer send them to a sink.`,
 		Example: `  agentmbx evidence prune --older-than 7d`,
 	}
-	at := bindOutbox(cmd)
-	older := cmd.Flags().String("older-than", "", "minimum `age` since delivery, such as 30d or 12h")
-	asJSON := cmdutil.JSONFlag(cmd)
-	_ = cmd.MarkFlagRequired("older-than") // fails only for a flag that is not there
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		age, err := cmdutil.Duration("--older-than", *older, true)
-		if err != nil {
-			return err
+	age := cmdutil.AgeFlag(cmd, "minimum `age` since delivery, such as 30d or 12h")
+	return onOutbox(e, cmd).Report(func(ctx context.Context, o outbox, _ []string) (_ *cmdutil.Result, err error) {
+		const atOnce = 1000 // small, because other writers wait for the transaction
+		before, removed := time.Now().Add(-*age), 0
+		for n := atOnce; n >= atOnce && err == nil; removed += n {
+			n, err = o.Prune(ctx, before, atOnce)
 		}
-		return at.withOutbox(cmd.Context(), func(_ config.EvidenceSettings, o outbox) error {
-			const atOnce = 1000 // a transaction that others wait for
-			before, removed := time.Now().Add(-age), 0
-			for {
-				n, err := o.Prune(cmd.Context(), before, atOnce)
-				removed += n
-				if err != nil {
-					return err
-				}
-				if n < atOnce {
-					break
-				}
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, map[string]int{"removed": removed})
-			}
-			_, err := fmt.Fprintf(e.Out, "removed %s\n", display.Plural(removed, "event"))
-			return err
-		})
-	}
-	return cmd
+		return cmdutil.Lines(map[string]int{"removed": removed}, "removed "+display.Plural(removed, "event")), err
+	})
 }

@@ -1,10 +1,10 @@
 package hostcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strconv"
 
@@ -44,11 +44,11 @@ The exit code is 0 even if the relay or a peer is unreachable, so check the outp
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		n, err := config.ParsePort(port)
 		if err != nil {
-			return cmdutil.Usage(fmt.Errorf("--lan-port is %s: %w", cmdutil.QuoteValue(port), err))
+			return cmdutil.BadValue("--lan-port", port, err)
 		}
 		addr, err := config.ParseHost(bind)
 		if err != nil {
-			return cmdutil.Usage(fmt.Errorf("--lan-bind is %s: %w", cmdutil.QuoteValue(bind), err))
+			return cmdutil.BadValue("--lan-bind", bind, err)
 		}
 		if *asJSON && !once {
 			return cmdutil.Usage(fmt.Errorf("--json requires --once: see %s -h", cmd.CommandPath()))
@@ -77,14 +77,7 @@ The exit code is 0 even if the relay or a peer is unreachable, so check the outp
 					log.Info("ready", "host", here.Name(), "home", dir, "lan", served, "relay", here.RelayURL(), "version", cmdutil.Version)
 					return
 				}
-				if served == "" {
-					served = "off"
-				}
-				relay := here.RelayURL()
-				if relay == "" {
-					relay = "none"
-				}
-				fmt.Fprintf(e.Err, "ready: %s %s, LAN %s, relay %s\n", here.Name(), dir, served, relay)
+				fmt.Fprintf(e.Err, "ready: %s %s, LAN %s, relay %s\n", here.Name(), dir, cmp.Or(served, "off"), cmp.Or(here.RelayURL(), "none"))
 			}})
 		})
 	}
@@ -106,11 +99,7 @@ func runOnce(ctx context.Context, e cmdutil.Streams, here *host.Host, asJSON boo
 	if err != nil {
 		return err
 	}
-	f := onceFacts{Host: here.Name(), RelayURL: orNull(here.RelayURL()), Report: report}
-	if asJSON {
-		return cmdutil.PrintJSON(e.Out, f)
-	}
-	return printOnce(e.Out, f)
+	return cmdutil.Render(onceFacts{Host: here.Name(), RelayURL: orNull(here.RelayURL()), Report: report}, printOnce).Write(e, asJSON)
 }
 
 // orNull is nil for "": null in JSON.
@@ -121,8 +110,8 @@ func orNull(s string) *string {
 	return &s
 }
 
-func printOnce(out io.Writer, f onceFacts) error {
-	w := cmdutil.NewTable(out)
+func printOnce(e cmdutil.Streams, f onceFacts) error {
+	w := cmdutil.NewTable(e.Out)
 	if f.RelayURL == nil {
 		fmt.Fprintln(w, "relay\tnone")
 	} else {

@@ -2,7 +2,6 @@ package hostcmd
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -31,15 +30,11 @@ cause on this host or its relay. A peer that is only offline is not a failure.`,
 			return err
 		}
 		d := host.Doctor(cmd.Context(), o)
-		if *asJSON {
-			err = cmdutil.PrintJSON(e.Out, d)
-		} else {
-			_, err = fmt.Fprint(e.Out, display.Lines(d.String()))
+		r := cmdutil.Textf(d, "%s", display.Lines(d.String()))
+		if !d.Healthy {
+			r.FailWith(cmdutil.Unhealthy(errors.New("this host is unhealthy: see the checks marked fail")))
 		}
-		if err != nil || d.Healthy {
-			return err
-		}
-		return cmdutil.Unhealthy(errors.New("this host is unhealthy: see the checks marked fail"))
+		return r.Write(e, *asJSON)
 	}
 	return cmd
 }

@@ -70,9 +70,17 @@ func (h *home) options() (host.Options, error) {
 	return o, nil
 }
 
-// with runs fn with the open host.
-func (h *home) with(ctx context.Context, fn func(*host.Host) error) error {
-	return h.withLog(ctx, nil, func(here *host.Host, _ string) error { return fn(here) })
+// onHost returns the builder of a command that works on the host in --home.
+func onHost(e cmdutil.Streams, cmd *cobra.Command) cmdutil.Builder[*host.Host] {
+	return onLoggingHost(e, cmd, nil)
+}
+
+// onLoggingHost is like onHost, but the host logs to log.
+func onLoggingHost(e cmdutil.Streams, cmd *cobra.Command, log *slog.Logger) cmdutil.Builder[*host.Host] {
+	h := bindHome(cmd)
+	return cmdutil.Builder[*host.Host]{Streams: e, Cmd: cmd, Open: func(ctx context.Context, fn func(*host.Host) error) error {
+		return h.withLog(ctx, log, func(here *host.Host, _ string) error { return fn(here) })
+	}}
 }
 
 // withLog runs fn with the open host, which logs to log, and the name of its folder.

@@ -55,13 +55,9 @@ must pair with every host again.`,
 		if err != nil {
 			return hostError(err)
 		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
+		return at.withLog(cmd.Context(), nil, func(here *host.Host, _ string) error {
 			f := hostFacts{Host: here.Name(), Fingerprint: here.Key().Fingerprint(), Key: here.Key(), Home: o.Home}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, f)
-			}
-			_, err := fmt.Fprintf(e.Out, "host         %s\nfingerprint  %s\nhome         %s\n", f.Host, f.Fingerprint, f.Home)
-			return err
+			return cmdutil.Textf(f, "host         %s\nfingerprint  %s\nhome         %s\n", f.Host, f.Fingerprint, f.Home).Write(e, *asJSON)
 		})
 	}
 	return cmd

@@ -1,6 +1,7 @@
 package hostcmd
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -18,28 +19,21 @@ hosts learn the new key from the relay or over the LAN; older versions learn it
 only over the LAN. Back up keys.json afterwards: earlier copies stop working.`,
 		Example: `  agentmbx rotate-key`,
 	}
-	at := bindHome(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			r, err := here.RotateKey(cmd.Context())
-			if err != nil {
-				return err
-			}
-			if r.Warning != "" {
-				fmt.Fprintln(e.Err, "warning:", r.Warning)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, r)
-			}
-			if r.Resumed {
-				fmt.Fprintln(e.Err, "finished a rotation that was interrupted earlier")
-			}
-			_, err = fmt.Fprintf(e.Out, "fingerprint  %s\npeers        %d to notify\n", r.Fingerprint, r.Peers)
-			return err
-		})
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		r, err := here.RotateKey(ctx)
+		if err == nil && r.Warning != "" {
+			fmt.Fprintln(e.Err, "warning:", r.Warning)
+		}
+		return cmdutil.Render(r, printRotation), err
+	})
+}
+
+func printRotation(e cmdutil.Streams, r host.Rotated) error {
+	if r.Resumed {
+		fmt.Fprintln(e.Err, "finished a rotation that was interrupted earlier")
 	}
-	return cmd
+	_, err := fmt.Fprintf(e.Out, "fingerprint  %s\npeers        %d to notify\n", r.Fingerprint, r.Peers)
+	return err
 }
 
 func NewPrune(e cmdutil.Streams) *cobra.Command {
@@ -51,26 +45,9 @@ space. Mail that is queued or waiting for confirmation is kept. The first run
 rewrites host.db and requires free space of up to twice the remaining mail.`,
 		Example: `  agentmbx prune --older-than 30d`,
 	}
-	at := bindHome(cmd)
-	older := cmd.Flags().String("older-than", "", "remove mail older than this `age`, such as 30d or 12h")
-	asJSON := cmdutil.JSONFlag(cmd)
-	_ = cmd.MarkFlagRequired("older-than") // fails only for a flag that is not there
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		age, err := cmdutil.Duration("--older-than", *older, true)
-		if err != nil {
-			return err
-		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			p, err := here.Prune(cmd.Context(), age)
-			if err != nil {
-				return err
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, p)
-			}
-			_, err = fmt.Fprintf(e.Out, "removed %d; kept %d in transit, %d not acked\n", p.Removed, p.Kept.Outbox, p.Kept.Open)
-			return err
-		})
-	}
-	return cmd
+	age := cmdutil.AgeFlag(cmd, "remove mail older than this `age`, such as 30d or 12h")
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		p, err := here.Prune(ctx, *age)
+		return cmdutil.Textf(p, "removed %d; kept %d in transit, %d not acked\n", p.Removed, p.Kept.Outbox, p.Kept.Open), err
+	})
 }

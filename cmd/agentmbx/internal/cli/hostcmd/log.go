@@ -1,7 +1,7 @@
 package hostcmd
 
 import (
-	"fmt"
+	"context"
 
 	"github.com/spf13/cobra"
 
@@ -36,39 +36,27 @@ The newest 10,000 entries are kept.`,
 		Example: `  agentmbx log
   agentmbx log --event relay.push_rejected --json`,
 	}
-	at := bindHome(cmd)
 	event := cmd.Flags().String("event", "", "show only entries of this `kind`")
-	limit := cmd.Flags().Int("limit", 20, "maximum number of entries to show")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := cmdutil.LimitFlag(*limit); err != nil {
-			return err
-		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			kind, err := cmdutil.Filter("--event", *event, logEvents, func() (bool, error) {
-				found, err := here.Audit(cmd.Context(), *event, 1)
-				return len(found) > 0, err
-			})
-			if err != nil {
-				return err
-			}
-			events, err := here.Audit(cmd.Context(), kind, *limit+1)
-			if err != nil {
-				return err
-			}
-			events, more := events[:min(len(events), *limit)], len(events) > *limit
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, eventList{events, more})
-			}
-			w := cmdutil.NewTable(e.Out)
-			for _, ev := range events {
-				fmt.Fprintf(w, "%s\t%s\t%s\n", wire.FormatTime(ev.At), ev.Event, cmdutil.Printable(ev.Detail))
-			}
-			if err := w.Flush(); err != nil || !more {
-				return err
-			}
-			return cmdutil.NoteOlder(e, "entries")
+	limit := cmdutil.LimitFlag(cmd, 20, "maximum number of entries to show")
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		kind, err := cmdutil.Filter("--event", *event, logEvents, func() (bool, error) {
+			found, err := here.Audit(ctx, *event, 1)
+			return len(found) > 0, err
 		})
+		if err != nil {
+			return nil, err
+		}
+		events, err := here.Audit(ctx, kind, *limit+1)
+		return cmdutil.Render(eventList{events[:min(len(events), *limit)], len(events) > *limit}, printEvents), err
+	})
+}
+
+func printEvents(e cmdutil.Streams, l eventList) error {
+	err := cmdutil.PrintTable(e.Out, "", l.Events, func(ev host.Event) []string {
+		return []string{wire.FormatTime(ev.At), ev.Event, ev.Detail}
+	})
+	if err != nil || !l.More {
+		return err
 	}
-	return cmd
+	return cmdutil.NoteOlder(e, "entries")
 }

@@ -46,41 +46,36 @@ the issuer, and warns if it cannot.`,
   agentmbx login --base-url https://example.com/api/auth
   agentmbx relay set`,
 	}
-	at := bindHome(cmd)
 	base := cmd.Flags().String("base-url", "", "`URL` of the issuer, including any base path")
 	asJSON := cmdutil.JSONFlag(cmd)
-	_ = cmd.MarkFlagRequired("base-url")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		url, err := account.ParseBase(*base)
-		if err != nil {
+	cmdutil.Require(cmd, "base-url")
+	cmdutil.Check(cmd, func([]string) (err error) {
+		if *base, err = account.ParseBase(*base); err != nil {
 			return cmdutil.Usage(fmt.Errorf("--base-url is %w", err)) // the value may hold a password
 		}
-		log := slog.New(slog.NewTextHandler(e.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
-		return at.withLog(cmd.Context(), log, func(here *host.Host, _ string) error {
-			r, err := here.Login(cmd.Context(), url, func(p account.Prompt) error { return showPrompt(e, p, *asJSON) })
-			switch {
-			case errors.Is(err, context.Canceled):
-				return errors.New("the sign-in was interrupted: run agentmbx login again")
-			case err != nil:
-				return err
-			}
-			used := here.RelayURL()
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, loginFacts{r.Base, r.HostID, r.ClientID, orNull(r.Resources.Relay), orNull(used)})
-			}
-			fmt.Fprintf(e.Out, "signed in  %s\nclient     %s\n", cmdutil.Printable(r.Base), cmdutil.Printable(r.ClientID))
-			switch relay := cmdutil.Printable(r.Resources.Relay); {
-			case relay == "":
-				_, err = fmt.Fprintln(e.Out, "relay      not provided by the issuer")
-			case used == r.Resources.Relay:
-				_, err = fmt.Fprintf(e.Out, "relay      %s, in use\n", relay)
-			default:
-				_, err = fmt.Fprintf(e.Out, "relay      %s\nnext       agentmbx relay set %s\n", relay, relay)
-			}
+		return nil
+	})
+	log := slog.New(slog.NewTextHandler(e.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	return onLoggingHost(e, cmd, log).Run(func(ctx context.Context, here *host.Host, _ []string) error {
+		r, err := here.Login(ctx, *base, func(p account.Prompt) error { return showPrompt(e, p, *asJSON) })
+		switch {
+		case errors.Is(err, context.Canceled):
+			return errors.New("the sign-in was interrupted: run agentmbx login again")
+		case err != nil:
 			return err
-		})
-	}
-	return cmd
+		}
+		used, relay := here.RelayURL(), r.Resources.Relay
+		lines := []string{"signed in  " + r.Base, "client     " + r.ClientID}
+		switch relay {
+		case "":
+			lines = append(lines, "relay      not provided by the issuer")
+		case used:
+			lines = append(lines, "relay      "+relay+", in use")
+		default:
+			lines = append(lines, "relay      "+relay, "next       agentmbx relay set "+relay)
+		}
+		return cmdutil.Lines(loginFacts{r.Base, r.HostID, r.ClientID, orNull(relay), orNull(used)}, lines...).Write(e, *asJSON)
+	})
 }
 
 // showPrompt says what to do. With --json it is a document of its own.
@@ -105,22 +100,11 @@ current relay session lasts until the token expires. cloud.key is kept, so the i
 recognises the host at the next login.`,
 		Example: `  agentmbx logout`,
 	}
-	at := bindHome(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			if err := here.Logout(cmd.Context()); err != nil {
-				return err
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, struct {
-					Removed string `json:"removed"`
-					Kept    string `json:"kept"`
-				}{account.File, account.KeyFile})
-			}
-			_, err := fmt.Fprintf(e.Out, "removed  %s\nkept     %s\n", account.File, account.KeyFile)
-			return err
-		})
-	}
-	return cmd
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		files := struct {
+			Removed string `json:"removed"`
+			Kept    string `json:"kept"`
+		}{account.File, account.KeyFile}
+		return cmdutil.Lines(files, "removed  "+files.Removed, "kept     "+files.Kept), here.Logout(ctx)
+	})
 }

@@ -3,7 +3,6 @@ package hostcmd
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -24,7 +23,6 @@ type inboxPage struct {
 func NewInbox(e cmdutil.Streams) *cobra.Command {
 	var after string
 	var all, notify bool
-	var limit int
 	cmd := &cobra.Command{
 		Use:   "inbox [MAILBOX]",
 		Short: "List a mailbox's messages that are not acked yet",
@@ -34,52 +32,36 @@ without bodies. --notify marks them as notified, which their senders can see.`,
   agentmbx inbox reviewer --notify --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
-	at := bindHome(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&all, "all", false, "include acked messages")
 	f.StringVar(&after, "after", "", "start after the message with this `id`")
-	f.IntVar(&limit, "limit", 50, "maximum number of messages to list")
+	limit := cmdutil.LimitFlag(cmd, 50, "maximum number of messages to list")
 	f.BoolVar(&notify, "notify", false, "mark the listed messages as notified")
 	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := cmdutil.LimitFlag(limit); err != nil {
-			return err
-		}
+	return onHost(e, cmd).Run(func(ctx context.Context, here *host.Host, args []string) error {
 		page := inboxPage{Mailbox: "owner"}
 		if len(args) == 1 {
 			page.Mailbox = args[0]
 		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			if (page.Mailbox == "list" || page.Mailbox == "ls") && cmdutil.ExitCode(mustHaveMailbox(cmd.Context(), here, page.Mailbox)) == cmdutil.CodeNotFound {
-				page.Mailbox = "owner" // "inbox list", unless a mailbox has that name
-			}
-			msgs, err := here.Inbox(cmd.Context(), page.Mailbox, after, all, limit+1)
-			if err != nil {
-				return err
-			}
-			if len(msgs) == 0 {
-				if err := mustHaveMailbox(cmd.Context(), here, page.Mailbox); err != nil {
-					return err
-				}
-			}
-			page.Messages, page.More = msgs[:min(len(msgs), limit)], len(msgs) > limit
-			if *asJSON {
-				err = cmdutil.PrintJSON(e.Out, page)
-			} else {
-				err = printInbox(e, page)
-			}
-			for _, m := range page.Messages {
-				if err != nil {
-					return err
-				}
-				if notify && m.State == host.StateDelivered { // it has been shown now
-					err = here.Notify(cmd.Context(), page.Mailbox, m.ID)
-				}
-			}
+		if (page.Mailbox == "list" || page.Mailbox == "ls") && cmdutil.ExitCode(mustHaveMailbox(ctx, here, page.Mailbox)) == cmdutil.CodeNotFound {
+			page.Mailbox = "owner" // "inbox list", unless a mailbox has that name
+		}
+		msgs, err := here.Inbox(ctx, page.Mailbox, after, all, *limit+1)
+		if err == nil && len(msgs) == 0 {
+			err = mustHaveMailbox(ctx, here, page.Mailbox)
+		}
+		if err != nil {
 			return err
-		})
-	}
-	return cmd
+		}
+		page.Messages, page.More = msgs[:min(len(msgs), *limit)], len(msgs) > *limit
+		err = cmdutil.Render(page, printInbox).Write(e, *asJSON)
+		for _, m := range page.Messages {
+			if err == nil && notify && m.State == host.StateDelivered { // it has been shown now
+				err = here.Notify(ctx, page.Mailbox, m.ID)
+			}
+		}
+		return err
+	})
 }
 
 // mustHaveMailbox is an error when this host has no such mailbox.
@@ -96,23 +78,18 @@ func mustHaveMailbox(ctx context.Context, here *host.Host, name string) error {
 
 func printInbox(e cmdutil.Streams, page inboxPage) error {
 	if len(page.Messages) == 0 {
-		_, err := fmt.Fprintf(e.Err, "no messages for %s\n", page.Mailbox)
-		return err
+		return cmdutil.PrintLines(e.Err, "no messages for "+page.Mailbox)
 	}
-	w := cmdutil.NewTable(e.Out)
-	fmt.Fprintln(w, "ID\tSTATE\tKIND\tFROM\tSUBJECT")
-	for _, m := range page.Messages {
-		kind := m.Kind
+	err := cmdutil.PrintTable(e.Out, "ID\tSTATE\tKIND\tFROM\tSUBJECT", page.Messages, func(m host.Message) []string {
 		if m.NeedsReply {
-			kind += " (reply)"
+			m.Kind += " (reply)"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", m.ID, m.State, kind, cmdutil.Printable(m.From), cmdutil.Printable(m.Subject))
-	}
-	if err := w.Flush(); err != nil || !page.More {
+		return []string{m.ID, m.State, m.Kind, m.From, m.Subject}
+	})
+	if err != nil || !page.More {
 		return err
 	}
-	_, err := fmt.Fprintf(e.Err, "more messages: continue with --after %s\n", page.Messages[len(page.Messages)-1].ID)
-	return err
+	return cmdutil.PrintLines(e.Err, "more messages: continue with --after "+page.Messages[len(page.Messages)-1].ID)
 }
 
 func NewRead(e cmdutil.Streams) *cobra.Command {
@@ -123,26 +100,15 @@ func NewRead(e cmdutil.Streams) *cobra.Command {
   agentmbx read 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --mailbox reviewer --json`,
 		Args: cmdutil.NArgs(1, 1, "the ID of a message"),
 	}
-	at := bindHome(cmd)
 	mailbox := mailboxFlag(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			box, err := whoseMail(cmd.Context(), here, args[0], *mailbox)
-			if err != nil {
-				return err
-			}
-			m, err := here.Read(cmd.Context(), box, args[0])
-			if err != nil {
-				return err
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, m)
-			}
-			return printMessage(e.Out, m)
-		})
-	}
-	return cmd
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
+		box, err := whoseMail(ctx, here, args[0], *mailbox)
+		if err != nil {
+			return nil, err
+		}
+		m, err := here.Read(ctx, box, args[0])
+		return cmdutil.Render(m, printMessage), err
+	})
 }
 
 // ackFacts is what `ack --json` prints.
@@ -164,32 +130,20 @@ A message can be acked only once: a second ack changes nothing.`,
   agentmbx ack 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --did merged --note "thanks"`,
 		Args: cmdutil.NArgs(1, 1, "the ID of a message"),
 	}
-	at := bindHome(cmd)
 	mailbox := mailboxFlag(cmd)
 	note := cmd.Flags().String("note", "", "a note for the sender, up to 500 characters")
 	did := cmd.Flags().String("did", "", "summary of what you did, up to 200 characters")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			box, err := whoseMail(cmd.Context(), here, args[0], *mailbox)
-			if err != nil {
-				return err
-			}
-			m, err := here.Ack(cmd.Context(), box, args[0], *note, *did)
-			if err != nil {
-				return err
-			}
-			if m.Note != *note || m.Did != *did {
-				fmt.Fprintln(e.Err, "the message was already acked: nothing was changed")
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, ackFacts{m.ID, m.Mailbox, m.State, m.Note, m.Did})
-			}
-			_, err = fmt.Fprintf(e.Out, "%s  %s by %s\n", m.ID, m.State, m.Mailbox)
-			return err
-		})
-	}
-	return cmd
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
+		box, err := whoseMail(ctx, here, args[0], *mailbox)
+		if err != nil {
+			return nil, err
+		}
+		m, err := here.Ack(ctx, box, args[0], *note, *did)
+		if err == nil && (m.Note != *note || m.Did != *did) {
+			fmt.Fprintln(e.Err, "the message was already acked: nothing was changed")
+		}
+		return cmdutil.Textf(ackFacts{m.ID, m.Mailbox, m.State, m.Note, m.Did}, "%s  %s by %s\n", m.ID, m.State, m.Mailbox), err
+	})
 }
 
 func mailboxFlag(cmd *cobra.Command) *string {
@@ -215,8 +169,8 @@ func whoseMail(ctx context.Context, here *host.Host, id, mailbox string) (string
 	return boxes[0], nil
 }
 
-func printMessage(out io.Writer, m host.Message) error {
-	w := cmdutil.NewTable(out)
+func printMessage(e cmdutil.Streams, m host.Message) error {
+	w := cmdutil.NewTable(e.Out)
 	line := func(what, text string) {
 		if text != "" {
 			fmt.Fprintf(w, "%s\t%s\n", what, cmdutil.Printable(text))
@@ -241,6 +195,6 @@ func printMessage(out io.Writer, m host.Message) error {
 	if err := w.Flush(); err != nil || m.Body == "" {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "\n%s\n", strings.TrimRight(display.Lines(m.Body), "\n"))
+	_, err := fmt.Fprintf(e.Out, "\n%s\n", strings.TrimRight(display.Lines(m.Body), "\n"))
 	return err
 }

@@ -1,7 +1,9 @@
 package hostcmd
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,26 +24,16 @@ func NewMailbox(e cmdutil.Streams) *cobra.Command {
 		Example: `  agentmbx mailbox
   agentmbx mailbox add reviewer --role review`,
 	}, newMailboxAdd(e))
-	at := bindHome(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			boxes, err := here.Mailboxes(cmd.Context())
-			if err != nil {
-				return err
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, mailboxList{boxes})
-			}
-			w := cmdutil.NewTable(e.Out)
-			fmt.Fprintln(w, "NAME\tOPEN\tROLES")
-			for _, b := range boxes {
-				fmt.Fprintf(w, "%s\t%d\t%s\n", b.Name, b.Open, strings.Join(b.Roles, ", "))
-			}
-			return w.Flush()
-		})
-	}
-	return cmd
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		boxes, err := here.Mailboxes(ctx)
+		return cmdutil.Render(mailboxList{boxes}, printMailboxes), err
+	})
+}
+
+func printMailboxes(e cmdutil.Streams, l mailboxList) error {
+	return cmdutil.PrintTable(e.Out, "NAME\tOPEN\tROLES", l.Mailboxes, func(b host.Mailbox) []string {
+		return []string{b.Name, fmt.Sprint(b.Open), strings.Join(b.Roles, ", ")}
+	})
 }
 
 func newMailboxAdd(e cmdutil.Streams) *cobra.Command {
@@ -57,34 +49,20 @@ remove the last role.`,
 		Example: `  agentmbx mailbox add reviewer --role review --role triage`,
 		Args:    cmdutil.NArgs(1, 1, "the name of a mailbox"),
 	}
-	at := bindHome(cmd)
 	roles := cmd.Flags().StringArray("role", nil, "role to give the mailbox; may be repeated")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			if err := here.AddMailbox(cmd.Context(), args[0], *roles); err != nil {
-				return err
-			}
-			boxes, err := here.Mailboxes(cmd.Context())
-			if err != nil {
-				return err
-			}
-			for _, b := range boxes {
-				if b.Name != args[0] {
-					continue
-				}
-				if *asJSON {
-					return cmdutil.PrintJSON(e.Out, b)
-				}
-				line := "mailbox " + b.Name
-				if len(b.Roles) > 0 {
-					line += ", roles " + strings.Join(b.Roles, ", ")
-				}
-				_, err := fmt.Fprintln(e.Out, line)
-				return err
-			}
-			return nil
-		})
-	}
-	return cmd
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
+		if err := here.AddMailbox(ctx, args[0], *roles); err != nil {
+			return nil, err
+		}
+		boxes, err := here.Mailboxes(ctx)
+		i := slices.IndexFunc(boxes, func(b host.Mailbox) bool { return b.Name == args[0] })
+		if err != nil || i < 0 {
+			return nil, err
+		}
+		line := "mailbox " + args[0]
+		if roles := boxes[i].Roles; len(roles) > 0 {
+			line += ", roles " + strings.Join(roles, ", ")
+		}
+		return cmdutil.Lines(boxes[i], line), nil
+	})
 }

@@ -2,6 +2,7 @@ package hostcmd
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -40,41 +41,33 @@ other machine connects to it.`,
 		Example: `  agentmbx pair
   agentmbx pair --ttl 1h --json`,
 	}
-	at := bindHome(cmd)
 	ttl := cmd.Flags().Duration("ttl", host.TokenLife, "how long the token is valid, from 1s to 1h")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			runs, served, err := here.DaemonRuns(cmd.Context())
-			if err != nil {
-				return err
-			}
-			token, err := here.NewPairToken(cmd.Context(), *ttl)
-			if err != nil {
-				return err
-			}
-			f := pairFacts{Token: token, Expires: time.Now().Add(*ttl).UTC().Truncate(time.Second), Addrs: ownAddrs(served), Daemon: runs}
-			f.Command = "agentmbx join ADDRESS-OF-THIS-MACHINE"
-			if len(f.Addrs) > 0 {
-				f.Command = "agentmbx join " + f.Addrs[0]
-			}
-			switch {
-			case !runs:
-				fmt.Fprintln(e.Err, "the daemon is not running: start agentmbx daemon so that the other machine can join")
-			case served == "":
-				fmt.Fprintln(e.Err, "the daemon is running with --no-lan: restart it without that flag so that the other machine can join")
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, f)
-			}
-			_, err = fmt.Fprintf(e.Out, "token  %s (single use, until %s)\nthere  %s\n", f.Token, f.Expires.Local().Format("15:04:05"), f.Command)
-			if err == nil && len(f.Addrs) > 1 {
-				_, err = fmt.Fprintf(e.Out, "or at  %s\n", strings.Join(f.Addrs[1:], ", "))
-			}
-			return err
-		})
-	}
-	return cmd
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		runs, served, err := here.DaemonRuns(ctx)
+		if err != nil {
+			return nil, err
+		}
+		token, err := here.NewPairToken(ctx, *ttl)
+		if err != nil {
+			return nil, err
+		}
+		f := pairFacts{Token: token, Expires: time.Now().Add(*ttl).UTC().Truncate(time.Second), Addrs: ownAddrs(served), Daemon: runs}
+		f.Command = "agentmbx join ADDRESS-OF-THIS-MACHINE"
+		if len(f.Addrs) > 0 {
+			f.Command = "agentmbx join " + f.Addrs[0]
+		}
+		switch {
+		case !runs:
+			fmt.Fprintln(e.Err, "the daemon is not running: start agentmbx daemon so that the other machine can join")
+		case served == "":
+			fmt.Fprintln(e.Err, "the daemon is running with --no-lan: restart it without that flag so that the other machine can join")
+		}
+		lines := []string{fmt.Sprintf("token  %s (single use, until %s)", f.Token, f.Expires.Local().Format("15:04:05")), "there  " + f.Command}
+		if len(f.Addrs) > 1 {
+			lines = append(lines, "or at  "+strings.Join(f.Addrs[1:], ", "))
+		}
+		return cmdutil.Lines(f, lines...), nil
+	})
 }
 
 // ownAddrs are the addresses at which other machines may reach what this one
@@ -133,49 +126,36 @@ this daemon's port. Use --addr to give it a different address.`,
   agentmbx join studio.local:7373 ABCD-EFGH-JKMN --addr 192.168.1.9:7373`,
 		Args: cmdutil.NArgs(1, 2, "the address of the other host"),
 	}
-	at := bindHome(cmd)
 	own := cmd.Flags().String("addr", "", "`address` at which the other host can reach this one")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	cmdutil.Check(cmd, func(args []string) error {
 		if _, err := lan.NormalizeAddr(args[0]); err != nil {
-			return cmdutil.Usage(fmt.Errorf("ADDR is %s: %w", cmdutil.QuoteValue(args[0]), err))
+			return cmdutil.BadValue("ADDR", args[0], err)
 		}
 		if _, err := lan.NormalizeAddr(*own); err != nil && cmd.Flags().Changed("addr") {
-			return cmdutil.Usage(fmt.Errorf("--addr is %s: %w", cmdutil.QuoteValue(*own), err))
+			return cmdutil.BadValue("--addr", *own, err)
 		}
-		token := ""
-		if len(args) == 2 {
-			token = args[1]
+		return nil
+	})
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (_ *cmdutil.Result, err error) {
+		token := args[len(args)-1]
+		if len(args) == 1 || token == "" || token == "-" {
+			if token, err = readToken(e); err != nil {
+				return nil, err
+			}
 		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			var err error
-			if token == "" || token == "-" {
-				if token, err = readToken(e); err != nil {
-					return err
-				}
+		name, err := here.JoinPeer(ctx, args[0], token, *own)
+		if err != nil {
+			return nil, joinError(args[0], err)
+		}
+		peers, err := here.Peers(ctx)
+		f := joinFacts{Host: name}
+		for _, p := range peers {
+			if p.Name == name {
+				f.Fingerprint, f.Addr = p.Fingerprint, p.Addr
 			}
-			name, err := here.JoinPeer(cmd.Context(), args[0], token, *own)
-			if err != nil {
-				return joinError(args[0], err)
-			}
-			peers, err := here.Peers(cmd.Context())
-			if err != nil {
-				return err
-			}
-			f := joinFacts{Host: name}
-			for _, p := range peers {
-				if p.Name == name {
-					f.Fingerprint, f.Addr = p.Fingerprint, p.Addr
-				}
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, f)
-			}
-			_, err = fmt.Fprintf(e.Out, "paired with %s (%s) at %s\n", cmdutil.Printable(f.Host), f.Fingerprint, cmdutil.Printable(f.Addr))
-			return err
-		})
-	}
-	return cmd
+		}
+		return cmdutil.Lines(f, fmt.Sprintf("paired with %s (%s) at %s", f.Host, f.Fingerprint, f.Addr)), err
+	})
 }
 
 // joinError adds the next step to the error for an unreachable host.
@@ -219,37 +199,26 @@ func NewPeers(e cmdutil.Streams) *cobra.Command {
 		Example: `  agentmbx peers
   agentmbx peers remove studio`,
 	}, newPeersRemove(e))
-	at := bindHome(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			peers, err := here.Peers(cmd.Context())
-			if err != nil {
-				return err
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, peerList{peers})
-			}
-			if len(peers) == 0 {
-				_, err := fmt.Fprintln(e.Err, "no host is paired: see agentmbx pair -h")
-				return err
-			}
-			w := cmdutil.NewTable(e.Out)
-			fmt.Fprintln(w, "NAME\tFINGERPRINT\tADDRESS\tLAN\tSEEN")
-			for _, p := range peers {
-				up, seen := "up", "never"
-				if !p.Reachable {
-					up = "down"
-				}
-				if p.SeenAt != nil {
-					seen = wire.FormatTime(*p.SeenAt)
-				}
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", cmdutil.Printable(p.Name), p.Fingerprint, cmdutil.Printable(p.Addr), up, seen)
-			}
-			return w.Flush()
-		})
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		peers, err := here.Peers(ctx)
+		return cmdutil.Render(peerList{peers}, printPeers), err
+	})
+}
+
+func printPeers(e cmdutil.Streams, l peerList) error {
+	if len(l.Peers) == 0 {
+		return cmdutil.PrintLines(e.Err, "no host is paired: see agentmbx pair -h")
 	}
-	return cmd
+	return cmdutil.PrintTable(e.Out, "NAME\tFINGERPRINT\tADDRESS\tLAN\tSEEN", l.Peers, func(p host.Peer) []string {
+		up, seen := "up", "never"
+		if !p.Reachable {
+			up = "down"
+		}
+		if p.SeenAt != nil {
+			seen = wire.FormatTime(*p.SeenAt)
+		}
+		return []string{p.Name, p.Fingerprint, p.Addr, up, seen}
+	})
 }
 
 // removedFacts is what `peers remove --json` prints.
@@ -267,21 +236,9 @@ undelivered, and the sending mailboxes get an alert.`,
 		Example: `  agentmbx peers remove studio`,
 		Args:    cmdutil.NArgs(1, 1, "the name of a host"),
 	}
-	at := bindHome(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		log := cmdutil.NewLog("text", e.Err, e.Err) // hears of a host that could not be told
-		return at.withLog(cmd.Context(), log, func(here *host.Host, _ string) error {
-			n, err := here.RemovePeer(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, removedFacts{args[0], n})
-			}
-			_, err = fmt.Fprintf(e.Out, "removed %s; undelivered mail: %d\n", args[0], n)
-			return err
-		})
-	}
-	return cmd
+	log := cmdutil.NewLog("text", e.Err, e.Err) // reports a host that could not be notified
+	return onLoggingHost(e, cmd, log).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
+		n, err := here.RemovePeer(ctx, args[0])
+		return cmdutil.Textf(removedFacts{args[0], n}, "removed %s; undelivered mail: %d\n", args[0], n), err
+	})
 }

@@ -1,9 +1,9 @@
 package hostcmd
 
 import (
+	"context"
 	"encoding/base64"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,7 +16,12 @@ import (
 const quarantinedItem = "an item in quarantine: see agentmbx relay quarantine"
 
 func NewQuarantine(e cmdutil.Streams) *cobra.Command {
-	cmd := cmdutil.NewGroup(&cobra.Command{
+	list := listQuarantine(e, &cobra.Command{
+		Use:     "list",
+		Short:   "List quarantined items, oldest first",
+		Example: `  agentmbx relay quarantine list --after 20 --json`,
+	})
+	return listQuarantine(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   "quarantine",
 		Short: "Manage items from the relay that this host could not accept",
 		Long: `List, retry or discard items from the relay that this host could not accept. They are
@@ -25,19 +30,7 @@ automatically once you pair with it.`,
 		Example: `  agentmbx relay quarantine
   agentmbx relay quarantine show 3
   agentmbx relay quarantine retry 3`,
-	}, newQuarantineList(e), newQuarantineShow(e), newQuarantineRetry(e), newQuarantineDiscard(e))
-	listQuarantine(e, cmd)
-	return cmd
-}
-
-func newQuarantineList(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List quarantined items, oldest first",
-		Example: `  agentmbx relay quarantine list --after 20 --json`,
-	}
-	listQuarantine(e, cmd)
-	return cmd
+	}, list, newQuarantineShow(e), newQuarantineRetry(e), newQuarantineDiscard(e)))
 }
 
 // quarantinePage is what `relay quarantine --json` prints.
@@ -46,44 +39,26 @@ type quarantinePage struct {
 	More  bool               `json:"more"` // ask again with --after the last id
 }
 
-// listQuarantine makes cmd list it.
-func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) {
-	at := bindHome(cmd)
+func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	after := cmd.Flags().Int64("after", 0, "start after the item with this `number`")
-	limit := cmd.Flags().Int("limit", 50, "maximum number of items to list")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := cmdutil.LimitFlag(*limit); err != nil {
-			return err
-		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			items, err := here.Quarantine(cmd.Context(), *after, *limit+1)
-			if err != nil {
-				return err
-			}
-			page := quarantinePage{items[:min(len(items), *limit)], len(items) > *limit}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, page)
-			}
-			return printQuarantine(e, page)
-		})
-	}
+	limit := cmdutil.LimitFlag(cmd, 50, "maximum number of items to list")
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		items, err := here.Quarantine(ctx, *after, *limit+1)
+		return cmdutil.Render(quarantinePage{items[:min(len(items), *limit)], len(items) > *limit}, printQuarantine), err
+	})
 }
 
 func printQuarantine(e cmdutil.Streams, page quarantinePage) error {
 	if len(page.Items) == 0 {
-		_, err := fmt.Fprintln(e.Err, "nothing is in quarantine")
+		return cmdutil.PrintLines(e.Err, "nothing is in quarantine")
+	}
+	err := cmdutil.PrintTable(e.Out, "NUMBER\tSINCE\tKIND\tCLAIMS TO BE FROM\tREASON", page.Items, func(q host.Quarantined) []string {
+		return []string{fmt.Sprint(q.ID), wire.FormatTime(q.At), q.Kind, q.Claims, q.Reason}
+	})
+	if err != nil || !page.More {
 		return err
 	}
-	w := cmdutil.NewTable(e.Out)
-	fmt.Fprintln(w, "NUMBER\tSINCE\tKIND\tCLAIMS TO BE FROM\tREASON")
-	for _, q := range page.Items {
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", q.ID, wire.FormatTime(q.At), cmdutil.Printable(q.Kind), cmdutil.Printable(q.Claims), cmdutil.Printable(q.Reason))
-	}
-	if err := w.Flush(); err != nil || !page.More {
-		return err
-	}
-	_, err := fmt.Fprintf(e.Err, "more items: continue with --after %d\n", page.Items[len(page.Items)-1].ID)
+	_, err = fmt.Fprintf(e.Err, "more items: continue with --after %d\n", page.Items[len(page.Items)-1].ID)
 	return err
 }
 
@@ -95,40 +70,26 @@ func newQuarantineShow(e cmdutil.Streams) *cobra.Command {
   agentmbx relay quarantine show 3 --raw > item.json`,
 		Args: cmdutil.NArgs(1, 1, "the number of an item"),
 	}
-	at := bindHome(cmd)
 	raw := cmd.Flags().Bool("raw", false, "write only the item's bytes, exactly as received")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.MarkFlagsMutuallyExclusive("raw", "json")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ids, err := cmdutil.ParseIDs(args, quarantinedItem)
-		if err != nil {
-			return err
+	ids := cmdutil.IDArgs(cmd, quarantinedItem)
+	onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		q, err := here.Quarantined(ctx, (*ids)[0])
+		if *raw {
+			return cmdutil.Textf(q, "%s", q.Wire), err
 		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			q, err := here.Quarantined(cmd.Context(), ids[0])
-			if err != nil {
-				return err
-			}
-			if *raw {
-				_, err := e.Out.Write(q.Wire)
-				return err
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, q)
-			}
-			w := cmdutil.NewTable(e.Out)
-			for _, line := range [][2]string{
-				{"number", strconv.FormatInt(q.ID, 10)}, {"since", wire.FormatTime(q.At)}, {"reason", q.Reason},
-				{"kind", q.Kind}, {"item", q.ItemID}, {"claims from", q.Claims}, {"pushed by", q.Sender},
-				{"relay", q.Relay}, {"epoch", q.Epoch}, {"seq", strconv.FormatInt(q.Seq, 10)},
-				{"wire", base64.StdEncoding.EncodeToString(q.Wire)},
-			} {
-				fmt.Fprintf(w, "%s\t%s\n", line[0], cmdutil.Printable(line[1]))
-			}
-			return w.Flush()
-		})
-	}
+		return cmdutil.Render(q, printQuarantined), err
+	})
+	cmd.MarkFlagsMutuallyExclusive("raw", "json")
 	return cmd
+}
+
+func printQuarantined(e cmdutil.Streams, q host.Quarantined) error {
+	return cmdutil.Facts(e.Out, [][2]string{
+		{"number", fmt.Sprint(q.ID)}, {"since", wire.FormatTime(q.At)}, {"reason", q.Reason},
+		{"kind", q.Kind}, {"item", q.ItemID}, {"claims from", q.Claims}, {"pushed by", q.Sender},
+		{"relay", q.Relay}, {"epoch", q.Epoch}, {"seq", fmt.Sprint(q.Seq)},
+		{"wire", base64.StdEncoding.EncodeToString(q.Wire)},
+	}...)
 }
 
 // retryFacts is what `relay quarantine retry --json` prints.
@@ -147,31 +108,16 @@ Otherwise it stays, its reason is updated, and the exit code is 1.`,
 		Example: `  agentmbx relay quarantine retry 3`,
 		Args:    cmdutil.NArgs(1, 1, "the number of an item"),
 	}
-	at := bindHome(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ids, err := cmdutil.ParseIDs(args, quarantinedItem)
-		if err != nil {
-			return err
+	ids := cmdutil.IDArgs(cmd, quarantinedItem)
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		id := (*ids)[0]
+		result, err := here.RetryQuarantined(ctx, id)
+		f := retryFacts{id, result, !strings.HasPrefix(result, "rejected:")} // a result code, not a message
+		if !f.Gone {
+			return cmdutil.Lines(f).FailWith(fmt.Errorf("item %d stays in quarantine: %s", id, result)), err
 		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			result, err := here.RetryQuarantined(cmd.Context(), ids[0])
-			if err != nil {
-				return err
-			}
-			f := retryFacts{ids[0], result, !strings.HasPrefix(result, "rejected:")}
-			if *asJSON {
-				err = cmdutil.PrintJSON(e.Out, f)
-			} else if f.Gone {
-				_, err = fmt.Fprintf(e.Out, "%d  %s\n", f.ID, result)
-			}
-			if err == nil && !f.Gone {
-				err = fmt.Errorf("item %d stays in quarantine: %s", f.ID, result)
-			}
-			return err
-		})
-	}
-	return cmd
+		return cmdutil.Textf(f, "%d  %s\n", id, result), err
+	})
 }
 
 // discardedFacts is what `relay quarantine discard --json` prints.
@@ -186,30 +132,18 @@ func newQuarantineDiscard(e cmdutil.Streams) *cobra.Command {
 		Example: `  agentmbx relay quarantine discard 3 4`,
 		Args:    cmdutil.NArgs(1, -1, "the number of an item"),
 	}
-	at := bindHome(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ids, err := cmdutil.ParseIDs(args, quarantinedItem)
-		if err != nil {
-			return err
+	ids := cmdutil.IDArgs(cmd, quarantinedItem)
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
+		for _, id := range *ids { // all of them, or none
+			if _, err := here.Quarantined(ctx, id); err != nil {
+				return nil, err
+			}
 		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			for _, id := range ids { // all of them, or none
-				if _, err := here.Quarantined(cmd.Context(), id); err != nil {
-					return err
-				}
+		for _, id := range *ids {
+			if err := here.DiscardQuarantined(ctx, id); err != nil {
+				return nil, err
 			}
-			for _, id := range ids {
-				if err := here.DiscardQuarantined(cmd.Context(), id); err != nil {
-					return err
-				}
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, discardedFacts{ids})
-			}
-			_, err := fmt.Fprintf(e.Out, "discarded %s\n", strings.Join(args, ", "))
-			return err
-		})
-	}
-	return cmd
+		}
+		return cmdutil.Lines(discardedFacts{*ids}, "discarded "+strings.Join(args, ", ")), nil
+	})
 }

@@ -2,6 +2,8 @@ package hostcmd
 
 import (
 	"bufio"
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -45,14 +47,12 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 			return cmdutil.NArgs(0, 1, "")(cmd, args)
 		},
 	}
-	at := bindHome(cmd)
 	key := cmd.Flags().String("key", "", "`fingerprint` of the relay's key, or the key itself")
 	token := cmd.Flags().String("invite", "", "invite `token` to enrol with, or - to read it from standard input")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		url := ""
+	var url string
+	var invite wire.Invite
+	cmdutil.Check(cmd, func(args []string) (err error) {
 		if len(args) > 0 {
-			var err error
 			if url, err = host.ParseRelayURL(args[0]); err != nil {
 				return cmdutil.Usage(err)
 			}
@@ -60,54 +60,44 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 		if *key == "" && cmd.Flags().Changed("key") {
 			return cmdutil.Usage(fmt.Errorf("--key is empty: %w", host.ErrBadRelayKey))
 		}
-		var invite wire.Invite
-		invited := cmd.Flags().Changed("invite")
-		if invited {
-			var err error
-			if invite, err = readInvite(e, *token); err != nil {
-				return err
+		if cmd.Flags().Changed("invite") {
+			invite, err = readInvite(e, *token)
+		}
+		return err
+	})
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (_ *cmdutil.Result, err error) {
+		if len(args) == 0 {
+			url, err = here.AccountRelay()
+			if errors.Is(err, account.ErrNoRecord) {
+				return nil, cmdutil.Usage(errors.New("missing the relay's URL: run agentmbx relay set URL, or sign in first with agentmbx login"))
+			}
+			if err != nil {
+				return nil, err
 			}
 		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			if len(args) == 0 {
-				named, err := here.AccountRelay()
-				if errors.Is(err, account.ErrNoRecord) {
-					return cmdutil.Usage(errors.New("missing the relay's URL: run agentmbx relay set URL, or sign in first with agentmbx login"))
-				}
-				if err != nil {
-					return err
-				}
-				url = named
+		s, err := here.SetRelay(ctx, url, *key)
+		if err != nil {
+			return nil, err
+		}
+		if used := here.RelayURL(); used != s.URL {
+			fmt.Fprintf(e.Err, "MBX_RELAY_URL overrides this setting: the relay in use is %s\n", used)
+		}
+		if s.Fix != "" {
+			fmt.Fprintln(e.Err, "warning: "+s.Fix)
+		}
+		text := fmt.Sprintf("relay  %s\nkey    %s\n", s.URL, pinned(s))
+		if cmd.Flags().Changed("invite") {
+			if s.Enrolled, err = here.UseInvite(ctx, s.URL, invite); err != nil {
+				return nil, fmt.Errorf("the relay is set, but %w", err)
 			}
-			s, err := here.SetRelay(cmd.Context(), url, *key)
-			if err != nil {
-				return err
+			if s.Enrolled {
+				text += fmt.Sprintf("host   enrolled as %s (%s)\n", here.Name(), here.Key().Fingerprint())
+			} else {
+				text += "host   not enrolled yet: the invite is saved, and agentmbx daemon will use it\n"
 			}
-			if used := here.RelayURL(); used != s.URL {
-				fmt.Fprintf(e.Err, "MBX_RELAY_URL overrides this setting: the relay in use is %s\n", used)
-			}
-			if s.Fix != "" {
-				fmt.Fprintln(e.Err, "warning: "+s.Fix)
-			}
-			text := fmt.Sprintf("relay  %s\nkey    %s\n", s.URL, pinned(s))
-			if invited {
-				if s.Enrolled, err = here.UseInvite(cmd.Context(), s.URL, invite); err != nil {
-					return fmt.Errorf("the relay is set, but %w", err)
-				}
-				if s.Enrolled {
-					text += fmt.Sprintf("host   enrolled as %s (%s)\n", here.Name(), here.Key().Fingerprint())
-				} else {
-					text += "host   not enrolled yet: the invite is saved, and agentmbx daemon will use it\n"
-				}
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, s)
-			}
-			_, err = fmt.Fprint(e.Out, text)
-			return err
-		})
-	}
-	return cmd
+		}
+		return cmdutil.Textf(s, "%s", text), nil
+	})
 }
 
 // readInvite parses the value of --invite. For "-" it reads standard input.
@@ -170,26 +160,14 @@ func NewRelayUnset(e cmdutil.Streams) *cobra.Command {
 key, so a different key is still refused if you set the same relay again.`,
 		Example: `  agentmbx relay unset`,
 	}
-	at := bindHome(cmd)
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			if err := here.UnsetRelay(); err != nil {
-				return err
-			}
-			used := here.RelayURL()
-			if used != "" {
-				fmt.Fprintf(e.Err, "MBX_RELAY_URL overrides this setting: the relay in use is %s\n", used)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, relayURLFacts{orNull(used)})
-			}
-			if used == "" {
-				used = "none"
-			}
-			_, err := fmt.Fprintf(e.Out, "relay  %s\n", used)
-			return err
-		})
-	}
-	return cmd
+	return onHost(e, cmd).Report(func(_ context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+		if err := here.UnsetRelay(); err != nil {
+			return nil, err
+		}
+		used := here.RelayURL()
+		if used != "" {
+			fmt.Fprintf(e.Err, "MBX_RELAY_URL overrides this setting: the relay in use is %s\n", used)
+		}
+		return cmdutil.Lines(relayURLFacts{orNull(used)}, "relay  "+cmp.Or(used, "none")), nil
+	})
 }

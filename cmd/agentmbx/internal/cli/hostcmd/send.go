@@ -2,6 +2,7 @@ package hostcmd
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -20,7 +21,7 @@ import (
 
 func NewSend(e cmdutil.Streams) *cobra.Command {
 	var d host.Draft
-	var body, bodyFile string
+	var bodyFile string
 	cmd := &cobra.Command{
 		Use:   "send TO... --subject TEXT",
 		Short: "Send mail to mailboxes here and at paired hosts",
@@ -35,11 +36,10 @@ has the name, the sending mailbox gets an alert.`,
   git diff | agentmbx send role:reviewer --subject "Please review" --kind request --needs-reply`,
 		Args: cmdutil.NArgs(1, -1, "a recipient"),
 	}
-	at := bindHome(cmd)
 	f := cmd.Flags()
 	f.StringVar(&d.Subject, "subject", "", "subject, up to 200 characters")
 	f.StringVar(&d.From, "from", "owner", "`mailbox` on this host to send from")
-	f.StringVar(&body, "body", "", "message body")
+	f.StringVar(&d.Body, "body", "", "message body")
 	f.StringVar(&bodyFile, "body-file", "", "`file` with the body, - for standard input")
 	f.StringVar(&d.Kind, "kind", "message", "one of "+strings.Join(MailKinds, ", "))
 	f.StringVar(&d.Thread, "thread", "", "`id` of the thread (default that of --reply-to, else a new one)")
@@ -47,45 +47,34 @@ has the name, the sending mailbox gets an alert.`,
 	f.BoolVar(&d.NeedsReply, "needs-reply", false, "ask for a reply")
 	f.StringArrayVar(&d.Refs, "ref", nil, "reference to related material, such as a URL; may be repeated")
 	f.StringArrayVar(&d.Tags, "tag", nil, "tag to add to the message; may be repeated")
-	asJSON := cmdutil.JSONFlag(cmd)
-	_ = cmd.MarkFlagRequired("subject") // fails only for a flag that is not there
+	cmdutil.Require(cmd, "subject")
 	cmd.MarkFlagsMutuallyExclusive("body", "body-file")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (_ *cmdutil.Result, err error) {
 		d.To = args
-		return at.with(cmd.Context(), func(here *host.Host) (err error) {
-			if d.Body = body; !f.Changed("body") {
-				if d.Body, err = readBody(e, bodyFile); err != nil {
-					return err
-				}
+		if !f.Changed("body") {
+			if d.Body, err = readBody(e, bodyFile); err != nil {
+				return nil, err
 			}
-			if !utf8.ValidString(d.Subject) || !utf8.ValidString(d.Body) {
-				return cmdutil.Usage(errors.New("subject and body must be UTF-8 text: share other data another way, and mention it with --ref"))
-			}
-			s, err := here.Send(cmd.Context(), d)
-			if err != nil {
-				return sendError(d, err)
-			}
-			for _, w := range s.Warnings {
-				fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(w))
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, s)
-			}
-			_, err = fmt.Fprintf(e.Out, "%s  %s\n", s.ID, whereTo(s))
-			return err
-		})
-	}
-	return cmd
+		}
+		if !utf8.ValidString(d.Subject) || !utf8.ValidString(d.Body) {
+			return nil, cmdutil.Usage(errors.New("subject and body must be UTF-8 text: share other data another way, and mention it with --ref"))
+		}
+		s, err := here.Send(ctx, d)
+		if err != nil {
+			return nil, sendError(d, err)
+		}
+		for _, w := range s.Warnings {
+			fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(w))
+		}
+		return cmdutil.Lines(s, s.ID+"  "+whereTo(s)), nil
+	})
 }
 
 var MailKinds = []string{"message", "request", "reply", "status", "decision", "alert", "task"}
 
 // sendError names --subject if that is why the host rejected the message.
 func sendError(d host.Draft, err error) error {
-	switch {
-	case !errors.Is(err, host.ErrBadMail):
-		return err
-	case wire.UTF16Len(d.Subject) > maxSubject || strings.ContainsFunc(d.Subject, unicode.IsControl):
+	if errors.Is(err, host.ErrBadMail) && (wire.UTF16Len(d.Subject) > maxSubject || strings.ContainsFunc(d.Subject, unicode.IsControl)) {
 		return cmdutil.Usage(fmt.Errorf("--subject is over %d characters or has a control character: put the rest in the body", maxSubject))
 	}
 	return err

@@ -1,8 +1,8 @@
 package hostcmd
 
 import (
+	"context"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -33,49 +33,22 @@ no receipt arrived in time.`,
   agentmbx sent 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
-	at := bindHome(cmd)
-	limit := cmd.Flags().Int("limit", 20, "maximum number of messages to list, newest first")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := cmdutil.LimitFlag(*limit); err != nil {
-			return err
+	limit := cmdutil.LimitFlag(cmd, 20, "maximum number of messages to list, newest first")
+	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
+		if len(args) == 1 {
+			m, err := here.SentMail(ctx, args[0])
+			return cmdutil.Render(m, printSentMail), err
 		}
-		return at.with(cmd.Context(), func(here *host.Host) error {
-			if len(args) == 1 {
-				m, err := here.SentMail(cmd.Context(), args[0])
-				if err != nil {
-					return err
-				}
-				if *asJSON {
-					return cmdutil.PrintJSON(e.Out, m)
-				}
-				return printSentMail(e.Out, m)
-			}
-			ms, err := here.SentMails(cmd.Context(), *limit+1)
-			if err != nil {
-				return err
-			}
-			ms, more := ms[:min(len(ms), *limit)], len(ms) > *limit
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, sentList{ms, more})
-			}
-			if err := printSentList(e, ms); err != nil || !more {
-				return err
-			}
-			return cmdutil.NoteOlder(e, "messages")
-		})
-	}
-	return cmd
+		ms, err := here.SentMails(ctx, *limit+1)
+		return cmdutil.Render(sentList{ms[:min(len(ms), *limit)], len(ms) > *limit}, printSentList), err
+	})
 }
 
-func printSentList(e cmdutil.Streams, ms []host.SentMessage) error {
-	if len(ms) == 0 {
-		_, err := fmt.Fprintln(e.Err, "nothing was sent to other hosts")
-		return err
+func printSentList(e cmdutil.Streams, l sentList) error {
+	if len(l.Messages) == 0 {
+		return cmdutil.PrintLines(e.Err, "nothing was sent to other hosts")
 	}
-	w := cmdutil.NewTable(e.Out)
-	fmt.Fprintln(w, "ID\tWHERE\tSUBJECT")
-	for _, m := range ms {
+	err := cmdutil.PrintTable(e.Out, "ID\tWHERE\tSUBJECT", l.Messages, func(m host.SentMessage) []string {
 		var where []string
 		cause := ""
 		for _, r := range m.Routes {
@@ -84,9 +57,12 @@ func printSentList(e cmdutil.Streams, ms []host.SentMessage) error {
 				cause += " (" + r.Host + ": " + r.Error + ")"
 			}
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", m.ID, cmdutil.Printable(strings.Join(where, ", ")), cmdutil.Printable(m.Subject+cause))
+		return []string{m.ID, strings.Join(where, ", "), m.Subject + cause}
+	})
+	if err != nil || !l.More {
+		return err
 	}
-	return w.Flush()
+	return cmdutil.NoteOlder(e, "messages")
 }
 
 // whereNow says what its recipients at one host did with a message, or else
@@ -103,14 +79,14 @@ func whereNow(r host.Route, cs []host.Confirmation) (where []string) {
 	return where
 }
 
-func printSentMail(out io.Writer, m host.SentMessage) error {
-	if err := printMessage(out, m.Message); err != nil {
+func printSentMail(e cmdutil.Streams, m host.SentMessage) error {
+	if err := printMessage(e, m.Message); err != nil {
 		return err
 	}
-	if _, err := fmt.Fprintln(out); err != nil {
+	if _, err := fmt.Fprintln(e.Out); err != nil {
 		return err
 	}
-	w := cmdutil.NewTable(out)
+	w := cmdutil.NewTable(e.Out)
 	for _, r := range m.Routes {
 		more := ""
 		if r.Attempts > 0 {

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"net"
@@ -74,16 +73,11 @@ func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	facts := gatherFacts(ctx, e, s, now)
 	facts.Settings.Faults = refusals(s, faults)
 	report := railway.NewReport(hex.EncodeToString(id[:]), now, railway.Check(facts))
-	var err error
-	if asJSON {
-		err = cmdutil.PrintJSON(e.Out, report)
-	} else {
-		_, err = fmt.Fprint(e.Out, display.Lines(report.String()))
+	r := cmdutil.Textf(report, "%s", display.Lines(report.String()))
+	if !report.Healthy {
+		r.FailWith(cmdutil.Unhealthy(errors.New("the service has configuration problems: apply the fix under each line marked fail")))
 	}
-	if err != nil || report.Healthy {
-		return err
-	}
-	return cmdutil.Unhealthy(errors.New("the service has configuration problems: apply the fix under each line marked fail"))
+	return r.Write(e, asJSON)
 }
 
 // refusals are what a start says of its settings before it ends. What only together
@@ -210,7 +204,7 @@ func keyFacts(s config.Settings, secret string) (k railway.KeyFacts) {
 
 // readDatabase takes the facts from this replica or, if it is not serving, from the database.
 func readDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, f *railway.Facts) {
-	err := daemon.WithService(ctx, e, s, func(svc admin.Service, _ bool) error {
+	err := daemon.WithService(ctx, e, s, func(svc admin.Service) error {
 		askRelay(ctx, svc, f)
 		return nil
 	})

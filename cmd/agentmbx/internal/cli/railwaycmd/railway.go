@@ -125,19 +125,11 @@ func runCompare(ctx context.Context, e cmdutil.Streams, before railway.Snapshot,
 	if err != nil {
 		return errors.New("interrupted before the restore was confirmed: run the command again")
 	}
-	if asJSON {
-		if err := cmdutil.PrintJSON(e.Out, c); err != nil {
-			return err
-		}
-	}
+	r := cmdutil.Lines(c, c.Text())
 	if c.Verdict != railway.Restored {
-		return cmdutil.Unhealthy(errors.New(c.Text()))
+		r = cmdutil.Lines(c).FailWith(cmdutil.Unhealthy(errors.New(c.Text())))
 	}
-	if asJSON {
-		return nil
-	}
-	_, err = fmt.Fprintln(e.Out, cmdutil.Printable(c.Text()))
-	return err
+	return r.Write(e, asJSON)
 }
 
 func newRailwayVars(e cmdutil.Streams) *cobra.Command {
@@ -187,7 +179,7 @@ requires an age identity from agentmbx relay keygen --age.
 		if o.PublicURL != "" {
 			url, err := config.ParseURL(o.PublicURL)
 			if err != nil {
-				return cmdutil.Usage(fmt.Errorf("--public-url is %s: %w", cmdutil.QuoteValue(o.PublicURL), err))
+				return cmdutil.BadValue("--public-url", o.PublicURL, err)
 			}
 			o.PublicURL = url
 		}

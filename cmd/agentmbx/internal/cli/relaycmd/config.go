@@ -35,19 +35,15 @@ and the settings file. A running relay may have been started with others.`,
   agentmbx relay config show --store-dir ./data --json`,
 	}
 	r, asJSON := bindServeFlags(cmd), cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, _ []string) error {
-		defer noteRunningRelay(cmd.Context(), e, s) // last, where the long table does not hide it
+	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, _ []string) error {
+		defer noteRunningRelay(ctx, e, s) // last, where the long table does not hide it
 		if *asJSON {
 			return cmdutil.PrintJSON(e.Out, r.Describe(s))
 		}
-		w := cmdutil.NewTable(e.Out)
-		fmt.Fprintln(w, "SETTING\tVALUE\tSOURCE")
-		for _, v := range r.Describe(s) {
-			fmt.Fprintf(w, "%s\t%s\t%s\n", v.Key, display.Line(cmp.Or(v.Value, "-")), display.Line(strings.TrimSpace(v.Source+" "+v.Origin)))
-		}
-		return w.Flush()
+		return cmdutil.PrintTable(e.Out, "SETTING\tVALUE\tSOURCE", r.Describe(s), func(v config.Effective) []string {
+			return []string{v.Key, cmp.Or(v.Value, "-"), strings.TrimSpace(v.Source + " " + v.Origin)}
+		})
 	})
-	return cmd
 }
 
 // noteRunningRelay says that a running relay may have other settings. It does not look
@@ -96,11 +92,7 @@ it can run beside the relay.`,
 		for _, warning := range result.Warnings {
 			fmt.Fprintln(e.Err, "warning:", display.Line(warning))
 		}
-		if *asJSON {
-			return errors.Join(err, cmdutil.PrintJSON(e.Out, result))
-		}
-		_, printErr := fmt.Fprintln(e.Out, display.Lines(text))
-		return errors.Join(err, printErr)
+		return cmdutil.Textf(result, "%s\n", display.Lines(text)).StoppedBy(err).Write(e, *asJSON)
 	}
 	return cmd
 }

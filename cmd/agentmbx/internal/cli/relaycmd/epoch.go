@@ -1,18 +1,16 @@
 package relaycmd
 
 import (
-	"fmt"
+	"context"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 )
 
 func NewRotateEpoch(e cmdutil.Streams) *cobra.Command {
-	var reason string
 	cmd := &cobra.Command{
 		Use:   "rotate-epoch",
 		Short: "Start a new epoch after restoring the store without agentmbx",
@@ -27,24 +25,9 @@ The command uses the running relay if there is one, and otherwise opens the stor
 On PostgreSQL the new epoch applies to every replica.`,
 		Example: `  agentmbx relay rotate-epoch --store-dir ./data --reason "restored the volume of 3 March"`,
 	}
-	r := config.Bind(cmd, "store-dir")
-	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the relay log")
-	cmd.PreRunE = func(*cobra.Command, []string) error {
-		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: reason})
-	}
-	asJSON := cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, _ []string) (err error) {
-		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, _ bool) error {
-			epoch, err := svc.RotateEpoch(cmd.Context(), admin.Action{Actor: cmdutil.Actor(), Reason: reason})
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, map[string]string{"epoch": epoch})
-			}
-			_, err = fmt.Fprintf(e.Out, "epoch %s\n", epoch)
-			return err
-		})
+	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
+	return connect.BindLocal(cmd).Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		epoch, err := svc.RotateEpoch(ctx, *action)
+		return cmdutil.Lines(map[string]string{"epoch": epoch}, "epoch "+epoch), err
 	})
-	return cmd
 }

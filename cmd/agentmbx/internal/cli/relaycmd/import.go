@@ -1,6 +1,7 @@
 package relaycmd
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 
@@ -32,25 +33,16 @@ the error names its table and row, and nothing is left behind.`,
   agentmbx relay import /data/relay.db --key /data/relay.key --store-dir ./data`,
 		Args: cmdutil.NArgs(1, 1, "the relay.db to import"),
 	}
-	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with the old relay's private key")
 	cmd.Flags().BoolVar(&o.Force, "force", false, "import even if the old relay was active in the last 90 seconds")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be imported without changing anything")
-	asJSON := cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, args []string) (err error) {
+	return config.Bind(cmd, "store-dir").Builder(e).Report(func(ctx context.Context, s config.Settings, args []string) (_ *cmdutil.Result, err error) {
 		if o.File, err = filepath.Abs(args[0]); err != nil {
-			return err
+			return nil, err
 		}
-		f, err := storage.Import(cmd.Context(), e, s, o)
-		if err != nil {
-			return err
-		}
-		if *asJSON {
-			return cmdutil.PrintJSON(e.Out, f)
-		}
-		return printImport(e, f)
+		r, err := storage.Import(ctx, e, s, o)
+		return cmdutil.Render(r, printImport), err
 	})
-	return cmd
 }
 
 func printImport(e cmdutil.Streams, f storage.ImportResult) error {

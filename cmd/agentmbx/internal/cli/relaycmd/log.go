@@ -27,7 +27,7 @@ func NewLog(e cmdutil.Streams) *cobra.Command {
 	f := connect.BindLog(cmd)
 	cmd.Flags().IntVar(&f.Limit, "limit", 50, "maximum number of entries, newest first")
 	asJSON := cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, _ []string) (err error) {
+	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, _ []string) (err error) {
 		if f.Limit < 1 || f.Limit > admin.MaxLog {
 			return cmdutil.Usage(fmt.Errorf("--limit is %d: must be from 1 to %d", f.Limit, admin.MaxLog))
 		}
@@ -35,16 +35,15 @@ func NewLog(e cmdutil.Streams) *cobra.Command {
 			return err
 		}
 		if f.Follow {
-			return connect.FollowLocalLog(cmd.Context(), e, s, f.LogFilter, *asJSON)
+			return connect.FollowLocalLog(ctx, e, s, f.LogFilter, *asJSON)
 		}
-		return daemon.WithService(cmd.Context(), e, s, func(svc admin.Service, _ bool) error {
-			if f.Op, err = connect.LogOp(cmd.Context(), svc, f.Op); err != nil {
+		return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
+			if f.Op, err = connect.LogOp(ctx, svc, f.Op); err != nil {
 				return err
 			}
-			return printLog(cmd.Context(), e, svc, f.LogFilter, *asJSON)
+			return printLog(ctx, e, svc, f.LogFilter, *asJSON)
 		})
 	})
-	return cmd
 }
 
 // printLog prints a page at a time, because the whole log may be large.

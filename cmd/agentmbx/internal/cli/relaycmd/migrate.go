@@ -1,9 +1,9 @@
 package relaycmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -37,31 +37,22 @@ minutes of its end. Otherwise the epoch changes, and hosts resend unconfirmed ma
   agentmbx relay migrate --to postgres --store-dir ./data
   agentmbx relay migrate --to sqlite --store-dir ./data`,
 	}
-	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().StringVar(&o.To, "to", "", "the `backend` to move to: postgres or sqlite")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "copy and compare the store, then discard the copy")
-	asJSON := cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, _ []string) error {
+	return config.Bind(cmd, "store-dir").Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
 		switch o.To {
 		case "":
-			return cmdutil.Usage(errors.New("--to is required: use postgres or sqlite"))
+			return nil, cmdutil.Usage(errors.New("--to is required: use postgres or sqlite"))
 		case "postgresql":
 			o.To = storage.ToPostgres
 		}
-		result, err := storage.Migrate(cmd.Context(), e, s, o)
-		if err != nil {
-			return err
-		}
-		if *asJSON {
-			return cmdutil.PrintJSON(e.Out, result)
-		}
-		return printMigration(e.Out, result)
+		r, err := storage.Migrate(ctx, e, s, o)
+		return cmdutil.Render(r, printMigration), err
 	})
-	return cmd
 }
 
-func printMigration(out io.Writer, r storage.MigrateResult) error {
-	w := cmdutil.NewTable(out)
+func printMigration(e cmdutil.Streams, r storage.MigrateResult) error {
+	w := cmdutil.NewTable(e.Out)
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(w, "%s\t%s\n", name, cmdutil.Printable(fmt.Sprintf(format, args...)))
 	}

@@ -2,13 +2,13 @@ package relaycmd
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
@@ -41,23 +41,18 @@ The next start takes a new backup.`,
 		Example: `  agentmbx relay rekey --store-dir ./data
   agentmbx relay rekey --store-dir ./data --confirm 1f3a-09bc-77d0-e214 --reason "relay.key was lost"`,
 	}
-	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with the new key")
 	confirm := cmd.Flags().String("confirm", "", "the store's current `fingerprint`; skips the confirmation prompt")
-	cmd.Flags().StringVar(&o.Reason, "reason", "", "reason to record in the relay log")
-	cmd.PreRunE = func(*cobra.Command, []string) error {
-		return cmdutil.CheckAction(admin.Action{Actor: cmdutil.Actor(), Reason: o.Reason})
-	}
+	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
 	o.Confirm = func(present string) error { return confirmRekey(e, *confirm, present) }
-	asJSON := cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, _ []string) error {
-		f, err := storage.Rekey(cmd.Context(), e, s, o)
-		if f.Confirm == "" {
-			return err
+	return config.Bind(cmd, "store-dir").Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+		o.Reason = action.Reason
+		r, err := storage.Rekey(ctx, e, s, o)
+		if r.Confirm == "" {
+			return nil, err
 		}
-		return errors.Join(err, printRekey(e, s, f, *asJSON))
+		return cmdutil.Render(r, func(e cmdutil.Streams, r storage.RekeyResult) error { return printRekey(e, s, r) }).StoppedBy(err), nil
 	})
-	return cmd
 }
 
 // confirmRekey has the operator name the key that goes.
@@ -92,10 +87,7 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-func printRekey(e cmdutil.Streams, s config.Settings, f storage.RekeyResult, asJSON bool) error {
-	if asJSON {
-		return cmdutil.PrintJSON(e.Out, f)
-	}
+func printRekey(e cmdutil.Streams, s config.Settings, f storage.RekeyResult) error {
 	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintf(w, "relay key\t%s (from %s), was %s\n", f.To, f.KeySource, f.From)
 	if f.OldKey != "" {

@@ -34,12 +34,13 @@ command reports on all replicas, wherever they run.`,
 		Example: `  agentmbx relay status --store-dir ./data
   agentmbx relay status --json`,
 	}
-	r := config.Bind(cmd, "store-dir")
-	asJSON := cmdutil.JSONFlag(cmd)
-	r.Run(func(s config.Settings, _ []string) error {
-		return runStatus(cmd.Context(), e, s, *asJSON)
+	return config.Bind(cmd, "store-dir").Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+		f, err := readStatus(ctx, e, s)
+		if err != nil {
+			return nil, err
+		}
+		return cmdutil.Render(f, printStatus).FailWith(cmdutil.Unhealthy(statusProblem(s, f))), nil
 	})
-	return cmd
 }
 
 // StatusFacts is what `relay status --json` prints.
@@ -74,7 +75,7 @@ func (f *StatusFacts) read(ctx context.Context, svc admin.Service) error {
 func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f StatusFacts, err error) {
 	f.Dir = s.StoreDir
 	if s.DatabaseURL != "" {
-		err = daemon.WithService(ctx, e, s, func(svc admin.Service, _ bool) error { return f.read(ctx, svc) })
+		err = daemon.WithService(ctx, e, s, func(svc admin.Service) error { return f.read(ctx, svc) })
 	} else if c, dialErr := api.Dial(ctx, s.StoreDir); dialErr == nil {
 		err = f.read(ctx, c)
 	} else if !errors.Is(dialErr, api.ErrNotRunning) {
@@ -90,41 +91,34 @@ func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f St
 	return f, err
 }
 
-func runStatus(ctx context.Context, e cmdutil.Streams, s config.Settings, asJSON bool) error {
-	f, err := readStatus(ctx, e, s)
-	if err != nil {
-		return err
-	}
-	if asJSON {
-		err = cmdutil.PrintJSON(e.Out, f)
-	} else if f.Running {
-		err = printStatus(e.Out, f)
-	}
+// statusProblem returns why the relay is not healthy, or nil.
+func statusProblem(s config.Settings, f StatusFacts) error {
 	switch {
-	case err != nil:
-		return err
 	case f.noStore && s.DatabaseURL != "":
-		return cmdutil.Unhealthy(errors.New("no replica is running on this database, and it has no store: check " + config.EnvDatabaseURL +
-			"; if the store was lost, stop all replicas and restore a backup; for a new relay, run agentmbx relay serve"))
+		return errors.New("no replica is running on this database, and it has no store: check " + config.EnvDatabaseURL +
+			"; if the store was lost, stop all replicas and restore a backup; for a new relay, run agentmbx relay serve")
 	case !f.Running && s.DatabaseURL != "":
-		return cmdutil.Unhealthy(errors.New("no replica is running on this database; start one with: agentmbx relay serve"))
+		return errors.New("no replica is running on this database; start one with: agentmbx relay serve")
 	case !f.Running:
 		if h, held, err := sqlite.ReadHolder(s.StoreDir); err == nil && held {
-			return cmdutil.Unhealthy(fmt.Errorf("the store is locked by a process that does not respond on the admin socket: %s; wait if it is starting, or restart it if admin.sock was removed", h))
+			return fmt.Errorf("the store is locked by a process that does not respond on the admin socket: %s; wait if it is starting, or restart it if admin.sock was removed", h)
 		}
 		if exists, err := sqlite.Exists(s.StoreDir); err == nil && !exists {
-			return cmdutil.Unhealthy(fmt.Errorf("%w: %s has no store; if it was lost, see agentmbx relay restore -h; otherwise start one with: agentmbx relay serve --store-dir %[2]s", api.ErrNotRunning, s.StoreDir))
+			return fmt.Errorf("%w: %s has no store; if it was lost, see agentmbx relay restore -h; otherwise start one with: agentmbx relay serve --store-dir %[2]s", api.ErrNotRunning, s.StoreDir)
 		}
-		return cmdutil.Unhealthy(fmt.Errorf("%w: %s; start one with: agentmbx relay serve --store-dir %s", api.ErrNotRunning, s.StoreDir, s.StoreDir))
+		return fmt.Errorf("%w: %s; start one with: agentmbx relay serve --store-dir %s", api.ErrNotRunning, s.StoreDir, s.StoreDir)
 	case !f.Healthy:
-		return cmdutil.Unhealthy(errors.New(f.Relay.Problems[0]))
+		return errors.New(f.Relay.Problems[0])
 	}
 	return nil
 }
 
-func printStatus(out io.Writer, f StatusFacts) error {
+func printStatus(e cmdutil.Streams, f StatusFacts) error {
+	if !f.Running {
+		return nil
+	}
 	st := f.Relay
-	w := cmdutil.NewTable(out)
+	w := cmdutil.NewTable(e.Out)
 	up, where, polls := "up "+time.Since(st.StartedAt).Round(time.Second).String(), f.Dir, st.LongPolls
 	if st.Backend == admin.BackendPostgreSQL {
 		up, where, polls = st.ReplicaSummary(), "PostgreSQL", 0
