@@ -105,12 +105,11 @@ func readOption(f *pflag.Flag) option {
 	if f.Shorthand != "" {
 		o.names = "-" + f.Shorthand + ", " + o.names
 	}
-	switch {
-	case f.NoOptDefVal == "" || f.Value.Type() == "bool":
-	case name == "string": // a word without a name: mostly the flag stands alone
-		o.value = ""
-	default:
+	if f.NoOptDefVal != "" && f.Value.Type() != "bool" { // the value is optional
 		o.value, o.join = "[="+o.value+"]", ""
+		if name == "string" { // the usage does not name the value, so show only the flag
+			o.value, o.join = "", " "
+		}
 	}
 	if m := ownDefault.FindStringSubmatch(o.usage); m != nil {
 		o.usage, o.def = strings.TrimSuffix(o.usage, m[0]), m[1]

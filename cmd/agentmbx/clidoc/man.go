@@ -36,8 +36,10 @@ func man(cmd *cobra.Command, about About) []byte {
 	}
 	b.WriteString(".SH DESCRIPTION\n")
 	for i, p := range describe(cmd) {
+		if p.text == about.Exit { // has a section of its own
+			continue
+		}
 		switch {
-		case p.text == about.Exit: // has a section of its own
 		case p.verbatim:
 			b.WriteString(".PP\n.RS 4\n.nf\n" + roff(p.text) + "\n.fi\n.RE\n")
 		case i > 0:

@@ -63,8 +63,11 @@ func rejectDetachedBool(root *cobra.Command, line []string) {
 	for i := 0; i+1 < len(line) && line[i] != "--"; i++ {
 		name, isFlag := strings.CutPrefix(line[i], "--")
 		word := strings.ToLower(input.Trim(line[i+1]))
-		switch f := cmd.Flags().Lookup(name); {
-		case !isFlag || f == nil:
+		f := cmd.Flags().Lookup(name)
+		if !isFlag || f == nil {
+			continue
+		}
+		switch {
 		case f.NoOptDefVal == "":
 			i++ // the flag's value
 		case f.Value.Type() == "bool" && slices.Contains(words, word):

@@ -85,7 +85,8 @@ func normalizeArgs(cmd *cobra.Command, args []string) error {
 		placeholder := strings.Trim(placeholders[min(i, len(placeholders)-1)], "[]{}.")
 		clean, err := normalize(placeholder, value)
 		if url := input.Trim(value); placeholder == "FILE" && offsite.IsURL(url) {
-			if clean, err = url, nil; cmd.Annotations[cmdutil.AcceptsBucket] == "" {
+			clean, err = url, nil
+			if cmd.Annotations[cmdutil.AcceptsBucket] == "" {
 				err = errors.New("must be a local path: to back up to a bucket, set MBX_BACKUP_URL")
 			}
 		}

@@ -127,7 +127,8 @@ func TestAccountSettingsTogether(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err = s.CheckAccounts(); tt.want != "" {
+			err = s.CheckAccounts()
+			if tt.want != "" {
 				wantUsage(t, err, tt.want)
 			} else if err != nil {
 				t.Errorf("got %v; want nil", err)

@@ -104,12 +104,14 @@ type OwnEvidence struct {
 func (s Settings) Reload(next Settings) (merged Settings, applied, needRestart []string) {
 	theirs := next.Table()
 	for i, st := range s.Table() {
-		switch other := theirs[i].value; {
-		case st.value.equal(other):
-		case st.reloadable:
+		other := theirs[i].value
+		if st.value.equal(other) {
+			continue
+		}
+		if st.reloadable {
 			st.value.assign(other)
 			applied = append(applied, st.name())
-		default:
+		} else {
 			needRestart = append(needRestart, st.name())
 		}
 	}

@@ -129,11 +129,9 @@ func (d *adminServer) place() string {
 	if d.door.CertFile != "" {
 		scheme = "https"
 	}
-	switch (api.TokenHash{}) {
-	case d.door.Token:
+	if none := (api.TokenHash{}); d.door.Token == none {
 		tokens = "read-only token only"
-	case d.door.ReadOnlyToken:
-	default:
+	} else if d.door.ReadOnlyToken != none {
 		tokens = "full and read-only tokens"
 	}
 	return fmt.Sprintf("%s://%s (%s)", scheme, d.l.Addr(), tokens)

@@ -139,12 +139,13 @@ func schedule(s string) string {
 // be serving a database meanwhile.
 func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(admin.Service) error) error {
 	c, err := dialSocket(ctx, s.StoreDir)
-	switch {
-	case s.DatabaseURL != "": // needs no socket
-	case err != nil:
-		return err
-	case c != nil:
-		return fn(c)
+	if s.DatabaseURL == "" { // a database needs no socket
+		if err != nil {
+			return err
+		}
+		if c != nil {
+			return fn(c)
+		}
 	}
 	return WithStore(ctx, e, s, func(local *admin.Local) error {
 		if c != nil && sameDatabase(ctx, c, local) {

@@ -80,11 +80,13 @@ func TestDemoProgress(t *testing.T) {
 	for term, want := range map[string]bool{"xterm": true, "dumb": false} {
 		t.Setenv("TERM", term)
 		d := &demo{Streams: cmdutil.Streams{Out: f, Err: f}}
-		if d.show("word"); d.showing != want {
+		d.show("word")
+		if d.showing != want {
 			t.Errorf("TERM=%s: got shown %v; want %v", term, d.showing, want)
 		}
 		d = &demo{Streams: cmdutil.Streams{Out: &both, Err: f}}
-		if d.show("word"); d.showing {
+		d.show("word")
+		if d.showing {
 			t.Errorf("TERM=%s: shown beside a story that goes elsewhere", term)
 		}
 	}

@@ -38,7 +38,8 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 		if err != nil {
 			return err
 		}
-		if f.KeySource = source; s.Key == "" {
+		f.KeySource = source
+		if s.Key == "" {
 			f.KeySource = o.KeyFile
 		}
 		if err := o.Confirm(in.RelayKey.Fingerprint()); err != nil {

@@ -54,7 +54,8 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	r.o.Progress = show
 	var receipt backup.RestoreReceipt
 	restore := func(db *database) (err error) {
-		if r.db = db; !o.Force {
+		r.db = db
+		if !o.Force {
 			if err := checkOtherBackend(ctx, s, db); cmdutil.ExitCode(err) == cmdutil.CodeRefused {
 				return fmt.Errorf("%w; --force restores here without that store's revocations", err)
 			} else if err != nil {

@@ -269,7 +269,8 @@ func (r *restorer) access(ctx context.Context, in store.Info) (list []sqlite.Acc
 		}
 		r.warnings = append(r.warnings, warnings...)
 		for _, record := range records {
-			if list = append(list, record.Access); r.noBackup || record.Access.StoreCreated.Equal(in.CreatedAt) {
+			list = append(list, record.Access)
+			if r.noBackup || record.Access.StoreCreated.Equal(in.CreatedAt) {
 				r.newest = &record
 			}
 		}

@@ -99,7 +99,8 @@ func (u startup) restore(ctx context.Context, setting string, do func(*restorer,
 	u.say("a backup is being restored")
 	r, identityErr := newRestorer(u.s, u.key, "", setting, u.log)
 	show, finish := cmdutil.ProgressBar(u.e, "restore")
-	if r.db, r.o.Progress = u.db, show; u.db == nil {
+	r.db, r.o.Progress = u.db, show
+	if u.db == nil {
 		r.o.Lock, r.o.HadLock = u.lock, !u.lock.Made() || u.ownStore
 	}
 	receipt, restored, err := do(r, ctx)

@@ -153,7 +153,8 @@ func oneByOne(call func(wire.PublicKey) (admin.HostResult, error)) func([]admin.
 	return func(hosts []admin.Host) ([]relay.HostOutcome, error) {
 		o := relay.HostOutcome{Key: hosts[0].Key, Name: hosts[0].Name}
 		_, err := call(o.Key)
-		if o.Done = err == nil; errors.Is(err, admin.ErrNotFound) {
+		o.Done = err == nil
+		if errors.Is(err, admin.ErrNotFound) {
 			o.Problem, err = relay.ProblemNotEnrolled, nil
 		}
 		return []relay.HostOutcome{o}, err

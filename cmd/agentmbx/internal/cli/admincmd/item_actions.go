@@ -169,7 +169,8 @@ func doItems(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemDe
 			}
 		}
 		if err != nil {
-			if result.NotTried = len(refs); admin.Kind(err) == "" {
+			result.NotTried = len(refs)
+			if admin.Kind(err) == "" {
 				result.Unknown, result.NotTried = len(part), len(refs)-len(part)
 			}
 			err = cmdutil.AdminError(err)

@@ -37,7 +37,8 @@ across restarts of the relay. With --json it prints one object per line.`,
 			return err
 		}
 		if f.Follow {
-			if f.Limit = listing.Limit; listing.All {
+			f.Limit = listing.Limit
+			if listing.All {
 				f.Limit = admin.MaxLog
 			}
 			return at.FollowLog(ctx, e, f.LogFilter, listing.JSON || listing.JSONLines)

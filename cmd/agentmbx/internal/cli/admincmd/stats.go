@@ -73,7 +73,8 @@ func printStats(e cmdutil.Streams, report relay.StatsReport) error {
 	err := row("FROM (UTC)", "ACCEPTED", "ACKED", "REJECTED", "EXPIRED", "DEPTH", "DISK", "UP")
 	for rest := report.Buckets; err == nil && len(rest) > 0; {
 		b := rest[0]
-		if rest = rest[1:]; b.Values != nil {
+		rest = rest[1:]
+		if b.Values != nil {
 			err = bucket(b.At.Format(layout), b)
 			continue
 		}

@@ -62,7 +62,8 @@ func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBac
 		return b, storage.BadSecret(s.Key, err)
 	}
 	folder, name, err := storage.Resolve(ctx, s, url, b.key.Public())
-	if b.folder = folder; err == nil {
+	b.folder = folder
+	if err == nil {
 		b.Backup, err = folder.Find(ctx, name)
 	}
 	return b, cmdutil.AdminError(err)

@@ -118,7 +118,8 @@ func (t *logTail) next(ctx context.Context) (entries []admin.LogEntry, err error
 		if page, more, err = admin.LogPage(ctx, t.svc, f); err != nil {
 			return nil, err
 		}
-		if entries = append(entries, page...); more {
+		entries = append(entries, page...)
+		if more {
 			f.Before = page[len(page)-1].ID
 		}
 		if !t.started {

@@ -22,7 +22,8 @@ func TestLogOpsHasEveryAdminAction(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range action.FindAllSubmatch(source, -1) {
-			if found++; !slices.Contains(LogOps, string(m[1])) {
+			found++
+			if !slices.Contains(LogOps, string(m[1])) {
 				t.Errorf("%s logs %q; want it in LogOps", filepath.Base(file), m[1])
 			}
 		}

@@ -117,7 +117,8 @@ func readInvite(e cmdutil.Streams, token string) (wire.Invite, error) {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return wire.Invite{}, fmt.Errorf("read the invite from standard input: %w", err)
 		}
-		if token = string(data); input.Value(data) == "" {
+		token = string(data)
+		if input.Value(data) == "" {
 			return wire.Invite{}, cmdutil.Usage(errors.New("standard input is empty: expected an invite token"))
 		}
 	}

@@ -20,7 +20,8 @@ func TestIssuerLine(t *testing.T) {
 		{&relay.IssuerState{Issuer: "https://a", Usable: true, Trouble: "500\x1b[2J\n"}, "issuer\thttps://a, no keys yet; the last fetch failed: 500?[2J?\n"},
 	} {
 		var out bytes.Buffer
-		if PrintIssuer(&out, tt.st); out.String() != tt.want {
+		PrintIssuer(&out, tt.st)
+		if out.String() != tt.want {
 			t.Errorf("got %q; want %q", out.String(), tt.want)
 		}
 	}
