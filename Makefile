@@ -9,16 +9,22 @@ PROMTOOL   ?= promtool
 TEST       = GO=$(GO) .ci/test
 CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go))) relay/bench/nats
 KILL_RUNS  = Crash|Torture
-TEST_TIMEOUT    ?= 10m
+SIZE            ?= short
+TEST_TIMEOUT    ?= $(if $(SHORT),10m,30m)
 TEST_SKIP       ?=
 FULL_TIMEOUT    ?= 20m
-RACE_TIMEOUT    ?= 15m
+RACE_TIMEOUT    ?= $(if $(SHORT),15m,45m)
 TORTURE_TIMEOUT ?= 30m
+
+ifeq ($(filter short full,$(SIZE)),)
+$(error SIZE must be short or full)
+endif
+SHORT = $(if $(filter short,$(SIZE)),-short)
 
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race fuzz bench bench-relay bench-replicas bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
+.PHONY: help run build test test-full test-minio integration compat race race-build fuzz bench bench-relay bench-replicas bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -38,8 +44,8 @@ PARALLEL = -p $$(($(CPUS) + 1)) -parallel $$(($(CPUS) + 2))
 
 # Compilers and short-lived commands cost less on one thread; -cpu gives the tests all
 # processors.
-test: ## run the tests, with smaller inputs and without the long crash tests; needs only Go
-	GOMAXPROCS=1 $(TEST) -short -cpu $(CPUS) $(PARALLEL) -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) $(PACKAGES)
+test: ## run the quick tests, or with SIZE=full every test at full size; needs only Go
+	GOMAXPROCS=1 $(TEST) --in-memory $(SHORT) -cpu $(CPUS) $(PARALLEL) -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) $(PACKAGES)
 
 test-full: ## run the tests at full size and on disk; make torture runs the crash tests
 	$(TEST) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)
@@ -68,12 +74,18 @@ compat: ## check that the API, commands, protocol and stored data of the release
 # `go tool nm` before adding it. libc has one, but the linker keeps the copy from os.
 RACE_UNWATCHED = modernc.org/sqlite/lib modernc.org/libc modernc.org/memory golang.org/x/crypto/scrypt
 
-# Crash tests inspect the files of a killed process, so torture runs them without the
+RACE_FLAGS = -race $(RACE_UNWATCHED:%=-gcflags='%=-race=false -dwarf=false')
+
+# Crash tests inspect the files of a killed process, so they run only without the
 # detector. The scripts start hundreds of processes, so each waits 0.1 s for race reports
 # at exit instead of the default 1 s.
 race: export GORACE ?= atexit_sleep_ms=100
-race: ## run the tests under the race detector, except the crash tests (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race $(RACE_UNWATCHED:%=-gcflags=%=-race=false) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) ./...
+race: ## run the quick tests under the race detector, or with SIZE=full all but the crash tests (needs a C compiler)
+	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(PACKAGES)
+
+# race-build only fills the build cache for race.
+race-build:
+	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' ./... >/dev/null
 
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s)
 	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz
