@@ -130,7 +130,8 @@ func (m app) take(msg tea.Msg) (app, tea.Cmd) {
 		return m.searched(msg)
 	case statusMsg:
 		m.asking, m.statusErr = false, msg.err
-		if m = m.heard(msg, msg.at); msg.err == nil {
+		m = m.heard(msg, msg.at)
+		if msg.err == nil {
 			return m.know(msg.s)
 		}
 	}
@@ -246,7 +247,8 @@ func (m app) loadedTab(msg loadMsg) (app, tea.Cmd) {
 		return m, nil
 	}
 	m = m.set(i, func(t *tab) {
-		if t.flying, t.err = false, err; err == nil {
+		t.flying, t.err = false, err
+		if err == nil {
 			t.loaded = msg.at
 		}
 	})
@@ -330,12 +332,12 @@ func followed(msg tea.Msg) bool {
 // anything was done.
 func (m app) say(text string, err error) app {
 	m.said, m.saidErr, m.offline = clean(text), err != nil, m.isGone(err)
-	switch {
-	case err == nil:
-	case m.o.Unsent(err):
-		m.said = "nothing was changed" // that no relay is there is said before it
-	default:
-		m.said = clean(err.Error())
+	if err == nil {
+		return m
+	}
+	m.said = clean(err.Error())
+	if m.o.Unsent(err) {
+		m.said = "nothing was changed" // the status line already says that the relay is unreachable
 	}
 	return m
 }
@@ -343,8 +345,10 @@ func (m app) say(text string, err error) app {
 // heard learns from an answer whether the relay is there.
 func (m app) heard(msg tea.Msg, at time.Time) app {
 	f, asks := msg.(failing)
+	if !asks {
+		return m
+	}
 	switch {
-	case !asks:
 	case m.isGone(f.failed()):
 		if m.gone.IsZero() {
 			m.gone = at
@@ -460,7 +464,8 @@ func (m app) pressed(msg tea.KeyMsg) (app, tea.Cmd) {
 
 // globalKey handles the keys that work on every screen and passes on the others.
 func (m app) globalKey(msg tea.KeyMsg) (app, tea.Cmd) {
-	switch n := len(tabNames); {
+	n := len(tabNames)
+	switch {
 	case key.Matches(msg, keys.Quit):
 		m, cmd, was := m.back()
 		if !was {
@@ -505,13 +510,13 @@ func (m app) resultKey(msg tea.KeyMsg) (app, tea.Cmd) {
 func (m app) back() (app, tea.Cmd, bool) {
 	next, was := m.tabs[m.shown].back()
 	m = m.set(m.shown, func(t *tab) { t.screen = next })
-	switch {
-	case was:
-	case !m.stacked():
+	if !was && !m.stacked() {
 		return m, nil, false
-	default:
+	}
+	if !was {
 		m.tabs = m.tabs[:m.shown]
-		if m.shown--; !m.stacked() {
+		m.shown--
+		if !m.stacked() {
 			m.shown = m.base
 		}
 	}

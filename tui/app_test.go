@@ -121,7 +121,8 @@ func TestRelayGoneAndBack(t *testing.T) {
 	if s.app.due() {
 		t.Error("paused while the relay is there: want nothing asked")
 	}
-	if s.press("p"); !s.app.due() {
+	s.press("p")
+	if !s.app.due() {
 		t.Error("not paused any more: want it asked")
 	}
 }

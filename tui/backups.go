@@ -267,9 +267,9 @@ func (m backups) drillDialog(e backup.Entry, ok bool) dialog {
 	}
 }
 
-func (m backups) back() (screen, bool) {
-	p, was := m.leave()
-	if m.pane = p; !was {
+func (m backups) back() (_ screen, was bool) {
+	m.pane, was = m.leave()
+	if !was {
 		m.filter, was = m.filter.back()
 	}
 	return m.filtered(), was

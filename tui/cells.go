@@ -30,7 +30,8 @@ func upTo(s string, w int) string {
 	var b strings.Builder
 	for s != "" {
 		c, n := first(s)
-		if s = s[len(c):]; n > w {
+		s = s[len(c):]
+		if n > w {
 			w = -1 // nothing that takes room comes after
 		}
 		if w -= n; w >= 0 || c[0] == '\x1b' {

@@ -114,11 +114,13 @@ func (d dialog) key(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
 		*text, d.after = in.text, in.after
 		return d, nil, false
 	}
-	switch { // nothing that is pasted is a yes
-	case msg.Paste:
-	case msg.String() == "y":
+	if msg.Paste { // pasted text never confirms or cancels
+		return d, nil, false
+	}
+	switch msg.String() {
+	case "y":
 		return d.yes()
-	case msg.String() == "n", msg.String() == "q":
+	case "n", "q":
 		return d, nil, true
 	}
 	return d, nil, false

@@ -113,7 +113,8 @@ func TestDecideAboutEvents(t *testing.T) {
 		if s.offers(keys.Resend) || s.offers(keys.Discard) {
 			t.Errorf("read-only after %q: got keys that change something", open)
 		}
-		if s.press("s", "x"); s.screen().typing() {
+		s.press("s", "x")
+		if s.screen().typing() {
 			t.Errorf("read-only after %q: got a dialog", open)
 		}
 		s.did()

@@ -376,7 +376,11 @@ func (f *fakeService) each(what string, a admin.ItemAction, do func(ref relay.It
 		if f.most > 0 && r.Done == f.most {
 			o.Problem = relay.ProblemLater
 			r.Later++
-		} else if do(ref, &o); o.Problem != "" {
+			r.Outcomes = append(r.Outcomes, o)
+			continue
+		}
+		do(ref, &o)
+		if o.Problem != "" {
 			r.Failed++
 		} else {
 			o.Done = true
@@ -397,7 +401,8 @@ func (f *fakeService) Hold(_ context.Context, a admin.ItemAction) (admin.ItemRes
 			o.Problem = "gone"
 			return
 		}
-		if v := f.items[i]; !a.DryRun {
+		v := f.items[i]
+		if !a.DryRun {
 			v.Held = &admin.Hold{At: clock, Actor: a.Actor, Reason: a.Reason}
 			f.items = slices.Delete(slices.Clone(f.items), i, i+1)
 			f.quarantine = append([]admin.Quarantined{{Kind: admin.QuarantineHeld, Item: &v}}, f.quarantine...)
@@ -413,7 +418,8 @@ func (f *fakeService) Release(_ context.Context, a admin.ItemAction) (admin.Item
 			return
 		}
 		o.NewSeq = 9000 + ref.Seq
-		if v := *f.quarantine[i].Item; !a.DryRun {
+		v := *f.quarantine[i].Item
+		if !a.DryRun {
 			v.Held, v.Seq = nil, o.NewSeq
 			f.quarantine = slices.Delete(slices.Clone(f.quarantine), i, i+1)
 			f.items = append(slices.Clone(f.items), v)
@@ -464,7 +470,8 @@ func (f *fakeService) host(what string, a admin.HostAction, do func(e *admin.Enr
 	}
 	e := f.enrolments[i]
 	r.Changed, r.DryRun = do(&e), a.DryRun
-	if r.Enrolment = e; !a.DryRun {
+	r.Enrolment = e
+	if !a.DryRun {
 		f.enrolments = slices.Clone(f.enrolments)
 		f.enrolments[i] = e
 		f.note(what+" "+e.Name, 1, a.Action)
@@ -524,7 +531,8 @@ func (f *fakeService) Unblock(_ context.Context, a admin.UnblockAction) (d admin
 	if i < 0 {
 		return d, fmt.Errorf("%w: denial %d", admin.ErrNotFound, a.ID)
 	}
-	if d = f.denials[i]; !a.DryRun {
+	d = f.denials[i]
+	if !a.DryRun {
 		f.denials = slices.Delete(slices.Clone(f.denials), i, i+1)
 		f.note("unblock", 1, a.Action)
 	}

@@ -30,7 +30,8 @@ func (a rowAction[T]) targets(selected, marked []T) (rows []T, ok bool) {
 	if a.noRow {
 		return nil, true
 	}
-	if rows = selected; a.many && len(marked) > 0 {
+	rows = selected
+	if a.many && len(marked) > 0 {
 		rows = marked
 	}
 	rows = slices.DeleteFunc(slices.Clone(rows), func(v T) bool { return a.applies != nil && !a.applies(v) })

@@ -52,7 +52,8 @@ func (w *widgets) list(p pane, arg string) screen {
 		fetch: func(_ context.Context, p admin.Paging) (page admin.Page[string], err error) {
 			from, _ := strconv.Atoi(p.After)
 			to := min(len(w.names), from+p.Limit)
-			if page.Items = slices.Clone(w.names[from:to]); to < len(w.names) {
+			page.Items = slices.Clone(w.names[from:to])
+			if to < len(w.names) {
 				page.Next = strconv.Itoa(to)
 			}
 			return page, nil

@@ -87,7 +87,8 @@ func TestReadOnlyKeysAreOff(t *testing.T) {
 	} {
 		s := newStage(t, full(), readOnly).show(tt.at).press(tt.open...).sees("read-only")
 		for _, k := range tt.keys {
-			if s.press(k); s.screen().typing() {
+			s.press(k)
+			if s.screen().typing() {
 				t.Errorf("screen %d after %q: %s opened a dialog", tt.at, tt.open, k)
 			}
 		}

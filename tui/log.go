@@ -61,11 +61,9 @@ func newLog(p pane) screen {
 // lines do not change, and receipts are long.
 func (m logList) load() tea.Cmd {
 	f, newest := admin.LogFilter{Op: m.op, Limit: logPage}, int64(0)
-	switch n := len(m.entries); {
-	case n == 0:
-	case m.older:
+	if n := len(m.entries); n > 0 && m.older {
 		f.Before = m.entries[n-1].ID
-	default:
+	} else if n > 0 {
 		newest = m.entries[0].ID
 	}
 	return ask(func(ctx context.Context) (p logMsg, err error) {
@@ -259,7 +257,8 @@ func (m logList) view(w, h int) string {
 	top, end, _ := t.seen(h - len(lines))
 	for i := top; i < end; i++ {
 		e := m.entries[m.shown[i]]
-		if t.rows[i] = m.row(e); w < wideLog {
+		t.rows[i] = m.row(e)
+		if w < wideLog {
 			t.rows[i].cells[1] = e.At.UTC().Format(shortStamp)
 		}
 	}

@@ -75,13 +75,13 @@ const alarmLines = 4
 // alarms are what is wrong, whole as far as n lines hold them: they tell commands
 // to run.
 func (m overview) alarms(w, n int) (lines []string) {
-	switch {
-	case len(m.v.Problems) > 0:
-	case m.stale != "":
-		return []string{m.look.warn(cut("? alarm status unknown: "+m.stale, w))}
-	case m.v.Rejected.Count > 0 && m.now.Sub(m.v.Rejected.LastAt) < 10*time.Minute:
-		return []string{m.look.warn(cut("! pushes are being rejected: see :rejections", w))}
-	default:
+	if len(m.v.Problems) == 0 {
+		switch {
+		case m.stale != "":
+			return []string{m.look.warn(cut("? alarm status unknown: "+m.stale, w))}
+		case m.v.Rejected.Count > 0 && m.now.Sub(m.v.Rejected.LastAt) < 10*time.Minute:
+			return []string{m.look.warn(cut("! pushes are being rejected: see :rejections", w))}
+		}
 		return []string{m.look.good(cut("✓ no alarms", w))}
 	}
 	for i, p := range m.v.Problems {

@@ -137,7 +137,8 @@ func TestPagesAndRefresh(t *testing.T) {
 		}
 	}
 	for want := pageSize; want <= maxRows; want += pageSize {
-		if turn(); len(l.rows) != want {
+		turn()
+		if len(l.rows) != want {
 			t.Fatalf("got %d rows; want %d", len(l.rows), want)
 		}
 		l, _ = l.more()
@@ -146,7 +147,8 @@ func TestPagesAndRefresh(t *testing.T) {
 		t.Errorf("got more than %d rows", maxRows)
 	}
 	s.calls = 0
-	if turn(); len(l.rows) != maxRows || s.calls != 1 || l.next != strconv.Itoa(maxRows) {
+	turn()
+	if len(l.rows) != maxRows || s.calls != 1 || l.next != strconv.Itoa(maxRows) {
 		t.Errorf("refreshed: got %d rows by %d calls, next %s; want all of them by one", len(l.rows), s.calls, l.next)
 	}
 }

@@ -34,7 +34,8 @@ func (p pane) hear(msg tea.Msg) pane {
 	case evidenceMsg:
 		p.evidence = bool(msg)
 	case goneMsg:
-		if p.gone = bool(msg); p.dialog != nil {
+		p.gone = bool(msg)
+		if p.dialog != nil {
 			d := *p.dialog
 			d.note = ""
 			p.dialog = &d
@@ -119,7 +120,8 @@ func (p pane) answer(msg tea.KeyMsg) (next pane, cmd tea.Cmd, done bool) {
 	asked := *p.dialog
 	asked.gone, asked.now, asked.w, asked.h = p.gone, p.now, p.w, p.h
 	d, cmd, closed := asked.update(msg)
-	if p.dialog = &d; closed {
+	p.dialog = &d
+	if closed {
 		p.dialog = nil
 	}
 	return p, cmd, closed && cmd != nil

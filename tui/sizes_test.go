@@ -83,7 +83,8 @@ func TestEveryScreenFits(t *testing.T) {
 	id := r.send1(r.enrol("sender"), r.enrol("target"))
 	lines := append([]string{}, tabNames...)
 	for _, spec := range registeredScreens() {
-		if lines = append(lines, spec.name); spec.arg != "" {
+		lines = append(lines, spec.name)
+		if spec.arg != "" {
 			lines = append(lines, spec.name+" "+id, spec.name+" "+strings.Repeat("全x", 40))
 		}
 	}
@@ -163,7 +164,8 @@ func TestLongFormFollowsTheFocus(t *testing.T) {
 	}
 	for _, f := range d.extra {
 		view := d.view(minWidth, minHeight-frameLines)
-		if holds(t, "dialog", view, minWidth, minHeight-frameLines); !strings.Contains(view, f.label+": ▏") {
+		holds(t, "dialog", view, minWidth, minHeight-frameLines)
+		if !strings.Contains(view, f.label+": ▏") {
 			t.Fatalf("got\n%s\nwant the cursor in %s", view, f.label)
 		}
 		d, _, _ = d.update(keyNamed("tab"))

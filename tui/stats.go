@@ -112,7 +112,8 @@ func statsLines(m detailScreen[statsView], w, h int) []string {
 	for _, series := range statsSeries {
 		values := make([]int64, len(columns))
 		for i, b := range columns {
-			if values[i] = -1; b.Values != nil {
+			values[i] = -1
+			if b.Values != nil {
 				values[i] = series.value(*b.Values)
 			}
 		}

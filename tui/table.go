@@ -236,7 +236,8 @@ func (t table) layout(w int) (columns, widths []int) {
 		}
 	}
 	for _, c := range columns {
-		if widths = append(widths, want[c]); t.columns[c].width == 0 {
+		widths = append(widths, want[c])
+		if t.columns[c].width == 0 {
 			widths[len(widths)-1] = max(1, want[c]+spare())
 		}
 	}

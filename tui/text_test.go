@@ -99,11 +99,11 @@ func TestWidth(t *testing.T) {
 // wcwidth is how many cells a text takes on a terminal that adds up its characters.
 func wcwidth(s string) (n int) {
 	for _, r := range undrawn(s) {
-		switch {
-		case unicode.In(r, unicode.Mn, unicode.Me):
-		case ansi.StringWidth(string(r)) == 2:
-			n += 2
-		default:
+		if unicode.In(r, unicode.Mn, unicode.Me) {
+			continue
+		}
+		n++
+		if ansi.StringWidth(string(r)) == 2 {
 			n++
 		}
 	}

@@ -149,7 +149,8 @@ func loadOnce(ctx context.Context, s screen) (screen, error) {
 			return s, err
 		}
 		next, cmd := s.update(msg)
-		if s = next; cmd == nil {
+		s = next
+		if cmd == nil {
 			return s, nil
 		}
 		if _, more := cmd().(reloadMsg); !more {
