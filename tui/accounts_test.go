@@ -40,7 +40,7 @@ func TestViewsOfAccounts(t *testing.T) {
 		{"deny list, remove", func(*fakeService) {}, atEnrolments, []string{"d", "u"}},
 	} {
 		looks(t, tt.name, func() *fakeService {
-			f := hosted()
+			f := newHostedService()
 			tt.change(f)
 			return f
 		}, tt.at, tt.press...)
@@ -63,9 +63,9 @@ func TestDeny(t *testing.T) {
 		{strings.ToUpper(strings.ReplaceAll(h.Fingerprint, "-", ":")), "c-1", "7d", h.Fingerprint, 7 * 24 * time.Hour, h.Fingerprint + " as c-1"},
 		{"", " laptop 7 ", "until unblocked", "", 0, "client laptop 7"},
 	} {
-		f := hosted()
-		s := newStage(t, f).show(atEnrolments).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types("stolen")
-		s.later(time.Minute).press("enter", "y").did("deny " + tt.did + " 1 by cli:test: stolen").sees("stolen")
+		f := newHostedService()
+		s := newDriver(t, f).showTab(atEnrolments).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types("stolen")
+		s.advance(time.Minute).press("enter", "y").assertCalls("deny " + tt.did + " 1 by cli:test: stolen").sees("stolen")
 		want := time.Time{}
 		if tt.want > 0 {
 			want = s.now.Add(tt.want)
@@ -77,7 +77,7 @@ func TestDeny(t *testing.T) {
 }
 
 // What cannot be a denial is refused in the dialog, which stays.
-func TestDenyIsChecked(t *testing.T) {
+func TestDenyValidatesInput(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ host, client, life, why, want string }{
 		{"", "", "1h", "x", "enter a fingerprint, a client ID"},
@@ -88,25 +88,25 @@ func TestDenyIsChecked(t *testing.T) {
 		{"", "c", "", "x", "duration is required"},
 		{"", "c", "1h", " ", "enter a reason"},
 	} {
-		s := newStage(t, hosted()).show(atEnrolments).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types(tt.why)
-		s.press("enter", "y").did().sees(tt.want)
-		if !s.screen().typing() {
+		s := newDriver(t, newHostedService()).showTab(atEnrolments).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types(tt.why)
+		s.press("enter", "y").assertCalls().sees(tt.want)
+		if !s.screen().isTyping() {
 			t.Errorf("%+v: got the dialog closed", tt)
 		}
 	}
 }
 
 // That a denial stands already, or is refused by the relay, is said.
-func TestDenyAnswers(t *testing.T) {
+func TestDenyReportsDuplicatesAndErrors(t *testing.T) {
 	t.Parallel()
-	add := func(s *stage) *stage {
-		return s.show(atEnrolments).press("d", "a", "enter").types("c-1").press("enter", "ctrl+u").types(unblocked).press("enter").types("stolen").press("enter", "y")
+	add := func(s *driver) *driver {
+		return s.showTab(atEnrolments).press("d", "a", "enter").types("c-1").press("enter", "ctrl+u").types(untilUnblocked).press("enter").types("stolen").press("enter", "y")
 	}
-	s := newStage(t, hosted())
+	s := newDriver(t, newHostedService())
 	add(s).sees("client c-1 denied until unblocked")
-	add(s.press("esc")).sees("client c-1 was already denied").did("deny client c-1 1 by cli:test: stolen")
-	f := hosted()
-	s = newStage(t, f).show(atEnrolments).press("d", "a", "enter").types("c-1").press("enter", "enter").types("stolen").press("enter")
+	add(s.press("esc")).sees("client c-1 was already denied").assertCalls("deny client c-1 1 by cli:test: stolen")
+	f := newHostedService()
+	s = newDriver(t, f).showTab(atEnrolments).press("d", "a", "enter").types("c-1").press("enter", "enter").types("stolen").press("enter")
 	f.fail(errors.New("the disk does not answer"))
 	s.press("y").sees("✗ the disk does not answer")
 	if d := f.denials[0]; d.ClientID == "c-1" {
@@ -115,12 +115,12 @@ func TestDenyAnswers(t *testing.T) {
 }
 
 // A denial of a credential is found as its row has it, and removed.
-func TestDenialOfACredential(t *testing.T) {
+func TestFindAndRemoveClientDenial(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, hosted()).show(atEnrolments).press("d", "/").types("client client-6").press("enter").sees("client client-6").lacks("floods archive")
-	s.press("u").sees("Every host with this client ID").press("y").did("unblock 1 by cli:test: ").sees("unblocked client client-6")
+	s := newDriver(t, newHostedService()).showTab(atEnrolments).press("d", "/").types("client client-6").press("enter").sees("client client-6").lacks("floods archive")
+	s.press("u").sees("Every host with this client ID").press("y").assertCalls("unblock 1 by cli:test: ").sees("unblocked client client-6")
 	got := ""
-	newStage(t, hosted(), func(o *Options) { o.copy = func(s string) { got = s } }).show(atEnrolments).press("d", "y")
+	newDriver(t, newHostedService(), func(o *Options) { o.copyToClipboard = func(s string) { got = s } }).showTab(atEnrolments).press("d", "y")
 	if got != "client-6" {
 		t.Errorf("copied %q; want the client id", got)
 	}
@@ -130,16 +130,16 @@ func TestDenialOfACredential(t *testing.T) {
 func TestHostileAccounts(t *testing.T) {
 	t.Parallel()
 	for _, text := range hostile {
-		f := hosted()
+		f := newHostedService()
 		f.enrolments[0].ClientID = text
 		f.enrolments[0].Denial = &admin.Denial{ID: 3, ClientID: text, Reason: text, Source: "issuer", AddedAt: clock, InForce: true}
 		f.denials = append([]admin.Denial{*f.enrolments[0].Denial, {ID: 4, HostFP: f.enrolments[0].Fingerprint, ClientID: text, Reason: text, Source: text, AddedAt: clock, InForce: true}}, f.denials...)
 		f.overview.Issuer = &relay.IssuerState{Issuer: text, URL: text, Keys: []string{text}, FetchedAt: clock, Usable: true, Trouble: text}
 		for _, size := range [][2]int{{80, 24}, {140, 45}} {
-			s := newStage(t, f)
+			s := newDriver(t, f)
 			s.resize(size[0], size[1])
 			for _, keys := range [][]string{nil, {"3"}, {"enter"}, {"esc", "d"}, {"u"}} {
-				holds(t, "window", s.press(keys...).view(), size[0], size[1])
+				assertFits(t, "window", s.press(keys...).view(), size[0], size[1])
 			}
 		}
 	}
@@ -149,7 +149,7 @@ func TestHostileAccounts(t *testing.T) {
 // shown so, until the denial is removed.
 func TestJourneyDenyACredential(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	h := r.enrol("stolen-laptop")
 	err := r.store.Update(t.Context(), func(tx store.Tx) error {
 		e, err := tx.Enrolment(h.Pub())
@@ -159,17 +159,17 @@ func TestJourneyDenyACredential(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.show(atEnrolments).press("d").sees("no active denials").press("a", "enter").types("laptop-7").press("enter", "enter").types("it was stolen").press("enter", "y")
+	r.showTab(atEnrolments).press("d").sees("no active denials").press("a", "enter").types("laptop-7").press("enter", "enter").types("it was stolen").press("enter", "y")
 	r.sees("client laptop-7", "it was stolen", "1d00h")
-	if _, err := r.hop(h); err == nil {
+	if _, err := r.authenticate(h); err == nil {
 		t.Error("got a hop of a denied host verified")
 	}
 	r.press("esc").sees("blocked").press("enter").sees("blocked as client laptop-7 until 2026-03-05 15:06:07Z", "client ID       laptop-7")
 	r.press("u").sees("client laptop-7").press("y").sees("live")
-	if _, err := r.hop(h); err != nil {
+	if _, err := r.authenticate(h); err != nil {
 		t.Errorf("got %v; want the host let in again", err)
 	}
-	if log := r.logged("deny"); !strings.Contains(log, "it was stolen") || !strings.Contains(log, "laptop-7") {
+	if log := r.lastLogEntry("deny"); !strings.Contains(log, "it was stolen") || !strings.Contains(log, "laptop-7") {
 		t.Errorf("got %s; want whom and why", log)
 	}
 }

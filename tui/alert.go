@@ -24,11 +24,11 @@ func newAlert(p pane, d admin.Delivery) screen {
 			if m.removed {
 				return m.pane, nil
 			}
-			return m.decide(msg, m.value)
+			return m.handleAlertKey(msg, m.value)
 		},
 		footer: func(m detailScreen[admin.Delivery]) (list []key.Binding) {
 			if !m.removed {
-				list = m.offAll(decisions(m.value)...)
+				list = m.disableAllIfReadOnly(alertActionKeys(m.value)...)
 			}
 			return append(append(list, keys.Copy, keys.Back), moving()...)
 		},
@@ -37,55 +37,55 @@ func newAlert(p pane, d admin.Delivery) screen {
 
 func alertID(d admin.Delivery) string { return d.ID }
 
-// errorRows is as much as the longest error takes in the narrowest window.
-const errorRows = 9
+// maxErrorLines is as much as the longest error takes in the narrowest window.
+const maxErrorLines = 9
 
 func alertLines(m detailScreen[admin.Delivery], w, _ int) []string {
 	d := m.value
-	raised := when(m.now, d.CreatedAt)
+	raised := formatTimeAndAge(m.now, d.CreatedAt)
 	if d.Alerts > 1 {
 		raised += ", the first of " + display.Count(d.Alerts) + " grouped alerts"
 	}
-	list := []fact{alertState(m)}
+	list := []detailRow{alertStateRow(m)}
 	if !d.EndedAt.IsZero() {
-		list = append(list, fact{label: "since", text: when(m.now, d.EndedAt)})
+		list = append(list, detailRow{label: "since", text: formatTimeAndAge(m.now, d.EndedAt)})
 	}
 	list = append(list,
-		fact{label: "error", text: orNone(d.Error), rows: errorRows},
-		fact{label: "channel", text: d.Channel},
-		fact{label: "to", text: orNone(d.To)},
-		fact{label: "send started", text: when(m.now, d.StartedAt)},
-		fact{label: "attempts", text: display.Count(d.Attempts)},
-		fact{label: "parts", text: partsText(d)},
-		fact{label: "kind", text: joinNonEmpty(", ", d.Kind, d.Subject)},
-		fact{label: "raised", text: raised},
-		fact{label: "id", text: d.ID},
+		detailRow{label: "error", text: orNone(d.Error), maxLines: maxErrorLines},
+		detailRow{label: "channel", text: d.Channel},
+		detailRow{label: "to", text: orNone(d.To)},
+		detailRow{label: "send started", text: formatTimeAndAge(m.now, d.StartedAt)},
+		detailRow{label: "attempts", text: display.Count(d.Attempts)},
+		detailRow{label: "parts", text: partsText(d)},
+		detailRow{label: "kind", text: joinNonEmpty(", ", d.Kind, d.Subject)},
+		detailRow{label: "raised", text: raised},
+		detailRow{label: "id", text: d.ID},
 	)
-	lines := append(facts(m.look, list, w), "", m.look.heading(cut("Text", w)))
+	lines := append(drawDetailRows(m.theme, list, w), "", m.theme.heading(cut("Text", w)))
 	lines = append(lines, wrapLines(strings.Split(d.Text, "\n"), w)...)
 	if !m.loaded && !m.removed {
-		lines = append(lines, m.look.faint(cut("loading the rest …", w)))
+		lines = append(lines, m.theme.faint(cut("loading the rest …", w)))
 	}
 	return lines
 }
 
-// alertState describes the alert's state and what the operator can do about it.
-func alertState(m detailScreen[admin.Delivery]) fact {
+// alertStateRow describes the alert's state and what the operator can do about it.
+func alertStateRow(m detailScreen[admin.Delivery]) detailRow {
 	if m.removed {
-		return fact{label: "state", text: "REMOVED: it was delivered or discarded, and its record has expired", alarm: true}
+		return detailRow{label: "state", text: "REMOVED: it was delivered or discarded, and its record has expired", alarm: true}
 	}
 	switch d := m.value; d.State {
 	case store.DeliveryReview:
-		return fact{label: "state", text: d.State + ": it may have arrived. Check the channel around the time the send started, then mark it delivered (a) or resend it (s).", alarm: true}
+		return detailRow{label: "state", text: d.State + ": it may have arrived. Check the channel around the time the send started, then mark it delivered (a) or resend it (s).", alarm: true}
 	case store.DeliveryFailed:
-		return fact{label: "state", text: d.State + ": retries have stopped. Fix the cause and resend it (s), or discard it (x).", alarm: true}
+		return detailRow{label: "state", text: d.State + ": retries have stopped. Fix the cause and resend it (s), or discard it (x).", alarm: true}
 	case store.DeliveryPending:
 		if d.NextAt.After(m.now) {
-			return fact{label: "state", text: d.State + ": next attempt " + ago(m.now, d.NextAt)}
+			return detailRow{label: "state", text: d.State + ": next attempt " + formatAgo(m.now, d.NextAt)}
 		}
-		return fact{label: "state", text: d.State + ": it will be sent as soon as the channel is free"}
+		return detailRow{label: "state", text: d.State + ": it will be sent as soon as the channel is free"}
 	}
-	return fact{label: "state", text: m.value.State}
+	return detailRow{label: "state", text: m.value.State}
 }
 
 // partsText is how many parts of an alert arrived, and which.

@@ -36,7 +36,7 @@ func alertsSpec(p pane, state string) listSpec[admin.Delivery] {
 		},
 		row: func(now time.Time, d admin.Delivery) tableRow {
 			return tableRow{alarm: d.State == store.DeliveryReview || d.State == store.DeliveryFailed,
-				cells: []string{age(now, d.CreatedAt), d.State, d.Channel, d.Kind, display.Count(d.Attempts), d.Text, d.Error, d.ID}}
+				cells: []string{formatAge(now, d.CreatedAt), d.State, d.Channel, d.Kind, display.Count(d.Attempts), d.Text, d.Error, d.ID}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Delivery], error) {
 			return p.svc.Deliveries(ctx, admin.DeliveryFilter{Paging: paging, State: state})
@@ -46,17 +46,17 @@ func alertsSpec(p pane, state string) listSpec[admin.Delivery] {
 			return alertsSpec(p, nextAfter(state, alertStates...))
 		}}},
 		onKey: func(m listScreen[admin.Delivery], msg tea.KeyMsg) (pane, tea.Cmd) {
-			switch d, ok := m.list.current(); {
+			switch d, ok := m.list.selectedRow(); {
 			case key.Matches(msg, keys.Test):
-				return m.ask(m.testDialog(d.Channel))
+				return m.openDialog(m.testChannelDialog(d.Channel))
 			case ok:
-				return m.decide(msg, d)
+				return m.handleAlertKey(msg, d)
 			}
 			return m.pane, nil
 		},
 		footer: func(m listScreen[admin.Delivery]) []key.Binding {
-			d, _ := m.list.current()
-			return slices.Concat([]key.Binding{keys.Open}, m.offAll(decisions(d)...), []key.Binding{m.off(keys.Test), keys.State, keys.Filter, keys.Copy, keys.Back})
+			d, _ := m.list.selectedRow()
+			return slices.Concat([]key.Binding{keys.Open}, m.disableAllIfReadOnly(alertActionKeys(d)...), []key.Binding{m.disableIfReadOnly(keys.Test), keys.State, keys.Filter, keys.Copy, keys.Back})
 		},
 	}
 }

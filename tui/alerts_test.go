@@ -42,7 +42,7 @@ func TestViewsOfAlerts(t *testing.T) {
 		{"test", asIs, atQuarantine, []string{"e", "t"}},
 	} {
 		looks(t, tt.name, func() *fakeService {
-			f := full()
+			f := newFullService()
 			tt.change(f)
 			return f
 		}, tt.at, tt.press...)
@@ -51,16 +51,16 @@ func TestViewsOfAlerts(t *testing.T) {
 
 // What needs a person comes first: alerts in doubt, failed ones, held items, refused
 // pushes; each is found by its kind, and none is lost where one list ends.
-func TestWhatWaitsIsOneList(t *testing.T) {
+func TestQuarantineListsEveryKindInOrder(t *testing.T) {
 	t.Parallel()
-	f := full()
+	f := newFullService()
 	for i := range 2*pageSize - 2 {
 		d := f.deliveries[2]
 		d.ID = fmt.Sprint("older-", i)
 		f.deliveries = append(f.deliveries, d)
 	}
-	s := newStage(t, f).show(atQuarantine).press("G", "G", "G")
-	rows := s.screen().(listScreen[waiting]).list.rows
+	s := newDriver(t, f).showTab(atQuarantine).press("G", "G", "G")
+	rows := s.screen().(listScreen[quarantineEntry]).list.rows
 	got := ""
 	for i, q := range rows {
 		kind := q.Kind
@@ -74,22 +74,22 @@ func TestWhatWaitsIsOneList(t *testing.T) {
 	if want := " needs-review failed held refused"; got != want || len(rows) != 2*pageSize+7 {
 		t.Errorf("got %d rows of%s; want %d of%s", len(rows), got, 2*pageSize+7, want)
 	}
-	s.later(3*time.Second).sees("refused", "207 of 207")
+	s.advance(3*time.Second).sees("refused", "207 of 207")
 	s.press("/").types("alert").press("enter").sees("of 100+").press("G", "G", "G").sees("of 201").lacks("refused  ")
 	s.press("/", "ctrl+u").types("from:" + hostNamed(2, "").Fingerprint).press("enter").lacks("needs-review")
 }
 
 // What a person says of an alert is done to that alert, with who and why.
-func TestDecideAboutAlerts(t *testing.T) {
+func TestResolveAlerts(t *testing.T) {
 	t.Parallel()
-	newStage(t, full()).show(atQuarantine).press("e", "j", "a").sees("Mark 1 alert as delivered?", alertIDs+"8999") // it was tried: somebody may have seen it
-	f := full()
+	newDriver(t, newFullService()).showTab(atQuarantine).press("e", "j", "a").sees("Mark 1 alert as delivered?", alertIDs+"8999") // it was tried: somebody may have seen it
+	f := newFullService()
 	f.deliveries[1].Parts = 0 // never tried
-	s := newStage(t, f).show(atQuarantine).press("l").sees("keys for an alert: mark delivered (a), resend (s), discard (x)").did()
+	s := newDriver(t, f).showTab(atQuarantine).press("l").sees("keys for an alert: mark delivered (a), resend (s), discard (x)").assertCalls()
 	s.press("a").sees(alertIDs + "8998  quarantine-growing to ops").press("y").sees("confirmed 1 alert").lacks("quarantine-grow…")
 	s.press("s").sees("Send 1 alert again?", alertIDs+"8996").press("y").sees("queued again 1 alert")
 	s.press("x").types("no such chat").press("enter").types("discard").press("enter").sees("discarded 1 alert").lacks("alert   ")
-	s.did("delivered "+alertIDs+"8998 1 by cli:test: ", "resend "+alertIDs+"8996 1 by cli:test: ", "discard "+alertIDs+"8995 1 by cli:test: no such chat")
+	s.assertCalls("delivered "+alertIDs+"8998 1 by cli:test: ", "resend "+alertIDs+"8996 1 by cli:test: ", "discard "+alertIDs+"8995 1 by cli:test: no such chat")
 
 	s.press("e").sees("sending").press("x").sees("it is being sent")
 	s.press("j", "a").sees("it will be sent automatically").press("s").sees("Send 1 alert again?", alertIDs+"8999").press("esc")
@@ -101,105 +101,105 @@ func TestDecideAboutAlerts(t *testing.T) {
 
 // Many alerts are decided about at once. One that was settled meanwhile keeps none of
 // the others back, and what stays is said with its reason.
-func TestDecideAboutMany(t *testing.T) {
+func TestResolveMarkedAlerts(t *testing.T) {
 	t.Parallel()
-	f := full()
-	s := newStage(t, f).show(atQuarantine).press(" ", " ", " ", " ", "s").sees("Send 3 alerts again?", "Skipped: 1 marked row")
+	f := newFullService()
+	s := newDriver(t, f).showTab(atQuarantine).press(" ", " ", " ", " ", "s").sees("Send 3 alerts again?", "Skipped: 1 marked row")
 	f.mu.Lock()
 	f.deliveries = append(f.deliveries[:2:2], f.deliveries[3:]...)
 	f.mu.Unlock()
 	s.press("y").sees("✗ not found: delivery " + alertIDs + "8998: queued again 2 alerts of").lacks("marked")
-	s.did("resend "+alertIDs+"8996 1 by cli:test: ", "resend "+alertIDs+"8995 1 by cli:test: ")
+	s.assertCalls("resend "+alertIDs+"8996 1 by cli:test: ", "resend "+alertIDs+"8995 1 by cli:test: ")
 
-	s = newStage(t, full(), func(o *Options) { o.Unsent = gone }).show(atQuarantine).press(" ", " ", "a")
-	s.app.svc.(*fakeService).fail(errGone)
-	s.press("y").sees("disconnected since").did()
+	s = newDriver(t, newFullService(), func(o *Options) { o.Unsent = isDisconnected }).showTab(atQuarantine).press(" ", " ", "a")
+	s.app.svc.(*fakeService).fail(errDisconnected)
+	s.press("y").sees("disconnected since").assertCalls()
 }
 
 // The dialog stays with its alert while others come before it.
 func TestAlertsMoveUnderDialog(t *testing.T) {
 	t.Parallel()
-	f := full()
-	s := newStage(t, f).show(atQuarantine).press("s")
+	f := newFullService()
+	s := newDriver(t, f).showTab(atQuarantine).press("s")
 	f.mu.Lock()
 	d := f.deliveries[2]
 	d.ID = "another"
 	f.deliveries = append([]admin.Delivery{d}, f.deliveries...)
 	f.mu.Unlock()
-	s.later(3 * time.Second).sees(alertIDs + "8998  quarantine").press("y").did("resend " + alertIDs + "8998 1 by cli:test: ")
+	s.advance(3 * time.Second).sees(alertIDs + "8998  quarantine").press("y").assertCalls("resend " + alertIDs + "8998 1 by cli:test: ")
 }
 
 // An alert is shown whole: every part of a long text can be reached, and what it says
 // is text, whatever it is.
-func TestWholeAlert(t *testing.T) {
+func TestAlertDetailShowsFullText(t *testing.T) {
 	t.Parallel()
-	f := full()
+	f := newFullService()
 	d := &f.deliveries[2]
 	d.Text = "first\x1b[2J\n" + strings.Repeat("全 wide ", 12_000) + "\nthe last line"
 	d.Error = strings.Repeat("because ", 62) + "end"
-	s := newStage(t, f).show(atQuarantine).press("enter").sees("because", " end", "1 of 3 confirmed: 1", "(1h31m ago)", "#build-box")
+	s := newDriver(t, f).showTab(atQuarantine).press("enter").sees("because", " end", "1 of 3 confirmed: 1", "(1h31m ago)", "#build-box")
 	s.press("pgdown").sees(`first\x1b[2J`, "全 wide 全 wide").press("G").sees("the last line", "全 wide")
-	holds(t, "window", s.view(), 80, 24)
+	assertFits(t, "window", s.view(), 80, 24)
 
 	f.mu.Lock()
 	f.deliveries = nil
 	f.mu.Unlock()
-	s.later(3*time.Second).press("g").sees("REMOVED").press("s", "y").did()
+	s.advance(3*time.Second).press("g").sees("REMOVED").press("s", "y").assertCalls()
 	if s.offers(keys.Resend) {
 		t.Error("got an alert that is gone to be sent again")
 	}
 
-	f = full()
-	s = newStage(t, f).show(atQuarantine)
+	f = newFullService()
+	s = newDriver(t, f).showTab(atQuarantine)
 	f.fail(errors.New("the disk does not answer"))
 	s.press("enter").sees("the disk does not answer", "loading the rest")
 }
 
 // A test of a channel breaks off on its way: nobody knows whether it arrived. The
 // operator sees that, has it sent again, and it arrives once more and not again.
-func TestJourneyAlertInDoubt(t *testing.T) {
+func TestJourneyUnconfirmedAlert(t *testing.T) {
 	t.Parallel()
-	var asked atomic.Int64
+	var current atomic.Int64
 	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		if asked.Add(1) == 1 {
+		if current.Add(1) == 1 {
 			panic(http.ErrAbortHandler)
 		}
 	}))
 	t.Cleanup(hook.Close)
-	var courier *delivery.Courier
-	r := newReal(t, func(o *admin.Options) {
+	var dispatcher *delivery.Courier
+	r := newRealRelay(t, func(o *admin.Options) {
 		set, err := delivery.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), delivery.ChannelOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		courier = delivery.New(delivery.Options{Store: o.Store.(store.Store), Settings: set, Now: o.Now})
-		o.Courier = courier
+		dispatcher = delivery.New(delivery.Options{Store: o.Store.(store.Store), Settings: set, Now: o.Now})
+		o.Courier = dispatcher
 	})
 	pass := func() {
 		t.Helper()
-		if _, err := courier.Pass(t.Context()); err != nil {
+		if _, err := dispatcher.Pass(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		r.later(time.Second)
+		r.advance(time.Second)
 	}
 
-	r.show(atQuarantine).press("e").sees("no alerts yet").press("t").types("opps").press("enter", "y").sees("no such channel")
+	r.showTab(atQuarantine).press("e").sees("no alerts yet").press("t").types("opps").press("enter", "y").sees("no such channel")
 	r.press("t").types("ops").press("enter", "y").sees("test queued for ops", "pending")
 	pass()
-	r.sees("needs-review").show(atOverview).sees("1 ALARM", "! 1 unconfirmed, waiting 1s: see Quarantine (4)")
-	r.show(atQuarantine).press("esc").sees("alert", "needs-review").press("enter").sees("0 of 1 confirmed", "requested by cli:test")
+	r.sees("needs-review").showTab(atOverview).sees("1 ALARM", "! 1 unconfirmed, waiting 1s: see Quarantine (4)")
+	r.showTab(atQuarantine).press("esc").sees("alert", "needs-review").press("enter").sees("0 of 1 confirmed", "requested by cli:test")
 	pass()
-	if n := asked.Load(); n != 1 {
+	if n := current.Load(); n != 1 {
 		t.Fatalf("got %d requests; want none without a person's word", n)
 	}
-	r.press("s", "y").sees("queued again 1 alert", "pending").later(time.Minute) // the channel rests after a doubt
+	r.press("s", "y").sees("queued again 1 alert", "pending").advance(time.Minute) // the channel rests after a doubt
 	pass()
 	r.sees("delivered", "1 of 1 confirmed").press("esc").sees("nothing needs attention")
 	pass()
-	if n := asked.Load(); n != 2 {
+	if n := current.Load(); n != 2 {
 		t.Errorf("got %d requests; want it sent again once", n)
 	}
-	if log := r.logged("resolve-delivery"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "resend") {
+	if log := r.lastLogEntry("resolve-delivery"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "resend") {
 		t.Errorf("got %s; want who had it sent again", log)
 	}
 }

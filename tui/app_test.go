@@ -15,30 +15,30 @@ import (
 
 // tab and digits switch, esc goes back and never leaves, q leaves at the top only,
 // ctrl+c always.
-func TestKeysOfTheFrame(t *testing.T) {
+func TestGlobalKeys(t *testing.T) {
 	t.Parallel()
-	quits := func(s *stage, k tea.KeyMsg) bool {
-		next, cmd := s.app.take(k)
+	quits := func(s *driver, k tea.KeyMsg) bool {
+		next, cmd := s.app.handleMsg(k)
 		s.app = next
 		if cmd == nil {
 			return false
 		}
-		_, is := cmd().(tea.QuitMsg)
-		return is
+		_, ok := cmd().(tea.QuitMsg)
+		return ok
 	}
-	s := newStage(t, full())
+	s := newDriver(t, newFullService())
 	for i := range s.app.tabs {
-		if s.app.shown != i {
-			t.Errorf("after %d tabs: got screen %d", i, s.app.shown)
+		if s.app.current != i {
+			t.Errorf("after %d tabs: got screen %d", i, s.app.current)
 		}
 		s.press("tab")
 	}
-	if s.app.shown != 0 {
-		t.Errorf("tab at the last screen: got %d; want the first", s.app.shown)
+	if s.app.current != 0 {
+		t.Errorf("tab at the last screen: got %d; want the first", s.app.current)
 	}
 	s.send(tea.KeyMsg{Type: tea.KeyShiftTab})
-	if s.app.shown != 6 {
-		t.Errorf("shift+tab at the first screen: got %d; want the last", s.app.shown)
+	if s.app.current != 6 {
+		t.Errorf("shift+tab at the first screen: got %d; want the last", s.app.current)
 	}
 	s.press("6", "enter").sees("[6 Jobs]", "Jobs › heartbeat")
 	if quits(s, keyNamed("q")) {
@@ -56,7 +56,7 @@ func TestKeysOfTheFrame(t *testing.T) {
 	}
 	s.lacks("Everywhere")
 	s.press("x")
-	if quits(s, keyNamed("q")) || s.screen().typing() {
+	if quits(s, keyNamed("q")) || s.screen().isTyping() {
 		t.Error("q in a dialog: want it closed, and no more")
 	}
 	s.press("7", "/")
@@ -77,17 +77,17 @@ func TestKeysOfTheFrame(t *testing.T) {
 	}
 	s.press("x", "y")
 	s.resize(80, 24)
-	if got := s.app.svc.(*fakeService).did(); len(got) != 0 {
+	if got := s.app.svc.(*fakeService).recordedCalls(); len(got) != 0 {
 		t.Errorf("keys in a window too small to see anything: got %q done; want nothing", got)
 	}
 }
 
 // Keys that come in one go are taken one by one, and nothing that is pasted is a
 // command or a yes.
-func TestKeysInOneGoAndPasted(t *testing.T) {
+func TestKeyBurstsAndPastes(t *testing.T) {
 	t.Parallel()
-	f := full()
-	s := newStage(t, f)
+	f := newFullService()
+	s := newDriver(t, f)
 	s.press("6").press("jjx")
 	s.sees("Run backup now?")
 	s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("y"), Paste: true})
@@ -95,34 +95,34 @@ func TestKeysInOneGoAndPasted(t *testing.T) {
 	s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("1"), Alt: true}) // esc and 1 in one go
 	s.lacks("Run backup now?")
 	s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("6xy"), Paste: true})
-	if got := f.did(); len(got) != 0 || s.app.shown != atOverview {
-		t.Errorf("got %q done on screen %d; want nothing, on the first", got, s.app.shown)
+	if got := f.recordedCalls(); len(got) != 0 || s.app.current != atOverview {
+		t.Errorf("got %q done on screen %d; want nothing, on the first", got, s.app.current)
 	}
 }
 
 // A relay that goes away leaves the last data in sight and says since when; what
 // it answers when it is back clears that by itself, paused or not.
-func TestRelayGoneAndBack(t *testing.T) {
+func TestDisconnectAndReconnect(t *testing.T) {
 	t.Parallel()
-	f := full()
-	s := newStage(t, f)
-	s.show(atOverview).sees("0.6.0")
-	f.fail(errGone)
-	s.later(3*time.Second).sees("disconnected since 15:06:10Z, retrying", "DISCONNECTED", "DEEPEST QUEUES", "updated 3s ago")
-	s.later(10*time.Second).sees("disconnected since 15:06:10Z, retrying", "updated 13s ago")
-	s.press("p").show(atJobs).sees("Waiting for a relay", "agentmbx relay serve --store-dir /data")
+	f := newFullService()
+	s := newDriver(t, f)
+	s.showTab(atOverview).sees("0.6.0")
+	f.fail(errDisconnected)
+	s.advance(3*time.Second).sees("disconnected since 15:06:10Z, retrying", "DISCONNECTED", "DEEPEST QUEUES", "updated 3s ago")
+	s.advance(10*time.Second).sees("disconnected since 15:06:10Z, retrying", "updated 13s ago")
+	s.press("p").showTab(atJobs).sees("Waiting for a relay", "agentmbx relay serve --store-dir /data")
 	f.fail(nil)
 	s.app.now = s.now.Add(time.Minute)
-	if !s.app.due() {
+	if !s.app.refreshDue() {
 		t.Error("paused while the relay is gone: want it asked for all the same")
 	}
-	s.later(time.Minute).lacks("relay gone").sees("PAUSED", "heartbeat")
+	s.advance(time.Minute).lacks("relay gone").sees("PAUSED", "heartbeat")
 	s.app.now = s.now.Add(time.Minute)
-	if s.app.due() {
+	if s.app.refreshDue() {
 		t.Error("paused while the relay is there: want nothing asked")
 	}
 	s.press("p")
-	if !s.app.due() {
+	if !s.app.refreshDue() {
 		t.Error("not paused any more: want it asked")
 	}
 }
@@ -131,16 +131,16 @@ func TestRelayGoneAndBack(t *testing.T) {
 // goes when a refresh goes well.
 func TestErrorAndRecovery(t *testing.T) {
 	t.Parallel()
-	f := full()
-	s := newStage(t, f)
+	f := newFullService()
+	s := newDriver(t, f)
 	f.fail(errors.New("bad \x1b[31mnews"))
-	s.show(atLog).sees("Cannot load this screen:", `bad \x1b[31mnews`)
+	s.showTab(atLog).sees("Cannot load this screen:", `bad \x1b[31mnews`)
 	f.fail(nil)
 	s.press("r").sees("newest first").lacks("Cannot load")
 	f.fail(errors.New("bad news"))
-	s.later(4*time.Second).sees("cannot refresh (last updated 4s ago): bad news", "newest first")
+	s.advance(4*time.Second).sees("cannot refresh (last updated 4s ago): bad news", "newest first")
 	f.fail(nil)
-	s.later(time.Second).lacks("cannot refresh")
+	s.advance(time.Second).lacks("cannot refresh")
 }
 
 // slowService answers the log when it is let.
@@ -161,60 +161,60 @@ func (d *slowService) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, e
 // meanwhile is one more, after it.
 func TestLoadsDoNotPileUp(t *testing.T) {
 	t.Parallel()
-	d := &slowService{fakeService: full()}
-	s := newStage(t, d)
-	s.app.shown = atLog
-	m, first := s.app.load(atLog)
+	d := &slowService{fakeService: newFullService()}
+	s := newDriver(t, d)
+	s.app.current = atLog
+	m, first := s.app.loadTab(atLog)
 	for i := range 50 {
 		m.now = clock.Add(time.Duration(i) * time.Minute)
 		var cmd tea.Cmd
-		m, cmd = m.load(atLog)
+		m, cmd = m.loadTab(atLog)
 		if cmd != nil {
 			t.Fatalf("load %d while one is in flight: got a command", i)
 		}
 	}
 	s.app = m
-	s.play(first)
+	s.runCmd(first)
 	if d.logs != 2 {
 		t.Errorf("got %d loads; want the first, and one for all that came while it was in flight", d.logs)
 	}
-	if s.app.tabs[atLog].flying || s.app.asking {
+	if s.app.tabs[atLog].loading || s.app.statusInFlight {
 		t.Error("got a load in flight; want none")
 	}
 }
 
 // What a screen asked for comes back to it, even when another one is shown by then.
-func TestAnswersFindTheirScreen(t *testing.T) {
+func TestResponseReachesHiddenTab(t *testing.T) {
 	t.Parallel()
-	f := full()
-	s := newStage(t, f)
-	s.show(atJobs).press("j", "j", "x")
-	next, cmd := s.app.take(keyNamed("y"))
+	f := newFullService()
+	s := newDriver(t, f)
+	s.showTab(atJobs).press("j", "j", "x")
+	next, cmd := s.app.handleMsg(keyNamed("y"))
 	s.app = next
 	s.press("1")
-	s.play(cmd)
+	s.runCmd(cmd)
 	s.press("6").sees("backup: run 9001", "copying")
-	f.finish(9001, "ok", "41 MiB, verified", nil)
-	s.look().sees("✓ backup: run 9001 ok: 41 MiB, verified")
-	if got := f.did(); len(got) != 1 || !strings.HasPrefix(got[0], "start backup by cli:test confirm=false") {
+	f.finishRun(9001, "ok", "41 MiB, verified", nil)
+	s.pollRuns().sees("✓ backup: run 9001 ok: 41 MiB, verified")
+	if got := f.recordedCalls(); len(got) != 1 || !strings.HasPrefix(got[0], "start backup by cli:test confirm=false") {
 		t.Errorf("got %q; want one backup", got)
 	}
 }
 
 // A held sweep runs only when its name is typed, and is confirmed then.
-func TestHeldSweepWantsItsName(t *testing.T) {
+func TestSuspendedSweepRequiresTypedName(t *testing.T) {
 	t.Parallel()
-	f := full()
+	f := newFullService()
 	f.overview.Clock = heldClock()
-	s := newStage(t, f)
-	s.show(atJobs).press("j", "x").sees("The sweep is suspended", "1,200", "To confirm, type sweep")
+	s := newDriver(t, f)
+	s.showTab(atJobs).press("j", "x").sees("The sweep is suspended", "1,200", "To confirm, type sweep")
 	s.press("y", "enter").sees("type sweep to confirm")
 	s.press("ctrl+u").types("sweep")
 	f.mu.Lock() // rows move below the dialog
 	f.overview.Jobs, f.jobs = f.jobs[2:], f.jobs[2:]
 	f.mu.Unlock()
-	s.later(2 * time.Second).press("enter")
-	if got := f.did(); len(got) != 1 || !strings.HasPrefix(got[0], "start sweep by cli:test confirm=true") {
+	s.advance(2 * time.Second).press("enter")
+	if got := f.recordedCalls(); len(got) != 1 || !strings.HasPrefix(got[0], "start sweep by cli:test confirm=true") {
 		t.Errorf("got %q; want the sweep confirmed", got)
 	}
 }
@@ -222,39 +222,39 @@ func TestHeldSweepWantsItsName(t *testing.T) {
 // A service that only reads offers no run, and x does nothing.
 func TestReadOnlyRunsNothing(t *testing.T) {
 	t.Parallel()
-	f := full()
-	s := newStage(t, f, readOnly)
-	s.show(atJobs).press("x", "y", "enter").sees("read-only")
-	if got := f.did(); len(got) != 0 || s.offers(keys.RunNow) {
+	f := newFullService()
+	s := newDriver(t, f, readOnly)
+	s.showTab(atJobs).press("x", "y", "enter").sees("read-only")
+	if got := f.recordedCalls(); len(got) != 0 || s.offers(keys.RunNow) {
 		t.Errorf("got %q, offered %v; want nothing", got, s.offers(keys.RunNow))
 	}
 }
 
 // The log is read back page by page at its end, without a gap or a line twice, and
 // goes on growing at its head.
-func TestLogReadsBack(t *testing.T) {
+func TestLogLoadsOlderEntries(t *testing.T) {
 	t.Parallel()
-	f := full()
+	f := newFullService()
 	f.entries = nil
 	for i := range 950 {
 		f.entries = append(f.entries, admin.LogEntry{ID: int64(950 - i), At: clock.Add(-time.Duration(i) * time.Minute), Op: []string{"sweep", "hold"}[i%2], Receipt: []byte(`{"v":1}`)})
 	}
-	s := newStage(t, f)
-	s.show(atLog).sees("200 loaded")
+	s := newDriver(t, f)
+	s.showTab(atLog).sees("200 loaded")
 	grow := func(id int64) {
 		f.mu.Lock()
 		f.entries = append([]admin.LogEntry{{ID: id, At: clock, Op: "backup", Receipt: []byte(`{}`)}}, f.entries...)
 		f.mu.Unlock()
-		s.later(time.Second)
+		s.advance(time.Second)
 	}
 	s.press("G").sees("400 loaded")
 	grow(951)
 	s.press("G").sees("601 loaded")
 	s.press("G", "G", "G", "G")
 	grow(952)
-	got := s.screen().(logList)
-	if len(got.entries) != 952 || !got.end {
-		t.Fatalf("got %d lines, at the end %v; want all 952", len(got.entries), got.end)
+	got := s.screen().(logScreen)
+	if len(got.entries) != 952 || !got.reachedOldest {
+		t.Fatalf("got %d lines, at the end %v; want all 952", len(got.entries), got.reachedOldest)
 	}
 	for i, e := range got.entries {
 		if e.ID != int64(952-i) {
@@ -269,24 +269,24 @@ func TestLogReadsBack(t *testing.T) {
 
 // The newest line alone is asked for while nothing is new, and receipts that are long
 // are held only up to a bound; a short answer is not taken for the end of the log.
-func TestLogOfLongReceipts(t *testing.T) {
+func TestLogLimitsLargeEntries(t *testing.T) {
 	t.Parallel()
-	f := full()
+	f := newFullService()
 	f.entries = nil
 	long := []byte(`{"v":1,"x":"` + strings.Repeat("x", 111_000) + `"}`)
 	for i := range 660 {
 		f.entries = append(f.entries, admin.LogEntry{ID: int64(660 - i), At: clock.Add(-time.Duration(i) * time.Minute), Op: "hold", Receipt: long})
 	}
-	s := newStage(t, f)
-	s.show(atLog).sees("19 loaded")
+	s := newDriver(t, f)
+	s.showTab(atLog).sees("19 loaded")
 	served := func() (bytes int) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		return f.logged
+		return f.logBytesServed
 	}
 	before := served()
 	for range 10 {
-		s.later(2 * time.Second)
+		s.advance(2 * time.Second)
 	}
 	if n := served() - before; n > 10*len(long) {
 		t.Errorf("got %d bytes of receipts while nothing was new; want a line each time", n)
@@ -295,15 +295,15 @@ func TestLogOfLongReceipts(t *testing.T) {
 		s.press("G")
 	}
 	s.sees("agentmbx relay log")
-	got, size := s.screen().(logList), 0
+	got, size := s.screen().(logScreen), 0
 	for i, e := range got.entries {
 		size += len(e.Receipt)
 		if e.ID != int64(660-i) {
 			t.Fatalf("line %d: got id %d; want %d", i, e.ID, 660-i)
 		}
 	}
-	if got.end || size < logBytes || size > logBytes+len(long) {
-		t.Errorf("got %d bytes, at the end %v; want about %d, and not", size, got.end, logBytes)
+	if got.reachedOldest || size < maxLogBytes || size > maxLogBytes+len(long) {
+		t.Errorf("got %d bytes, at the end %v; want about %d, and not", size, got.reachedOldest, maxLogBytes)
 	}
 	before = served()
 	s.press("G")
@@ -316,10 +316,10 @@ func TestLogOfLongReceipts(t *testing.T) {
 func TestCopy(t *testing.T) {
 	t.Parallel()
 	var got []string
-	s := newStage(t, full(), func(o *Options) { o.copy = func(s string) { got = append(got, s) } })
-	s.show(atOverview).press("y").sees("copied 19 bytes")
-	s.show(atJobs).press("y")
-	s.show(atLog).press("y", "enter", "y")
+	s := newDriver(t, newFullService(), func(o *Options) { o.copyToClipboard = func(s string) { got = append(got, s) } })
+	s.showTab(atOverview).press("y").sees("copied 19 bytes")
+	s.showTab(atJobs).press("y")
+	s.showTab(atLog).press("y", "enter", "y")
 	if len(got) != 4 || got[0] != hostNamed(999, "").Fingerprint || got[1] != "heartbeat" || got[2] != got[3] || !strings.Contains(got[2], `"dedup_pruned": 12`) {
 		t.Errorf("got %q copied", got)
 	}
@@ -329,7 +329,7 @@ func TestCopy(t *testing.T) {
 // that can't be loaded.
 func TestOnce(t *testing.T) {
 	t.Parallel()
-	o := Options{Service: full(hostile...), Actor: "cli:test", Colour: true, Now: func() time.Time { return clock }}
+	o := Options{Service: newFullService(hostile...), Actor: "cli:test", Colour: true, Now: func() time.Time { return clock }}
 	text, err := Once(t.Context(), o, 120)
 	if err != nil {
 		t.Fatal(err)
@@ -353,15 +353,15 @@ func TestOnce(t *testing.T) {
 	if err != nil || !strings.HasPrefix(text, "agentmbx relay . /data . 2026-03-04 15:06:07Z\n") || strings.ContainsFunc(text, func(r rune) bool { return r > '~' }) || strings.Contains(text, "\n>") {
 		t.Errorf("in ASCII: got\n%s, %v; want where and when at its head, and nothing selected", text, err)
 	}
-	o.Service = &fakeService{err: errGone}
-	if _, err := Once(t.Context(), o, 120); !errors.Is(err, errGone) {
-		t.Errorf("without a relay: got %v; want %v", err, errGone)
+	o.Service = &fakeService{err: errDisconnected}
+	if _, err := Once(t.Context(), o, 120); !errors.Is(err, errDisconnected) {
+		t.Errorf("without a relay: got %v; want %v", err, errDisconnected)
 	}
 }
 
 func TestRunNowKeys(t *testing.T) {
 	t.Parallel()
 	for _, k := range []string{"n", "x"} {
-		newStage(t, full()).show(atJobs).sees("n run now").press(k).sees("runs once now")
+		newDriver(t, newFullService()).showTab(atJobs).sees("n run now").press(k).sees("runs once now")
 	}
 }

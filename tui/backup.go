@@ -34,38 +34,38 @@ func (d env) restoreCommand(e backup.Entry) string {
 
 func backupLines(m detailScreen[backup.Entry], w, _ int) []string {
 	e, r := m.value, m.value.Receipt
-	list := []fact{
+	list := []detailRow{
 		{label: "file", text: e.Path},
-		{label: "status", text: checkedText(e), alarm: !e.Verified},
-		{label: "taken", text: when(m.now, r.At)},
-		{label: "contents", text: counted(r.Items, "item") + " (" + size(r.ItemBytes) + "), " + counted(r.Enrolments, "live host")},
-		{label: "size", text: size(r.Bytes)},
+		{label: "status", text: backupStatusText(e), alarm: !e.Verified},
+		{label: "taken", text: formatTimeAndAge(m.now, r.At)},
+		{label: "contents", text: countOf(r.Items, "item") + " (" + formatSize(r.ItemBytes) + "), " + countOf(r.Enrolments, "live host")},
+		{label: "size", text: formatSize(r.Bytes)},
 		{label: "sha256", text: r.SHA256},
 		{label: "relay key", text: r.Fingerprint + "  (required for a restore)"},
 		{label: "epoch", text: r.Epoch},
 		{label: "created by", text: "agentmbx " + r.Version},
 	}
 	if r.Encrypted {
-		list = append(list, fact{label: "encrypted", text: "with age: a restore needs its age identity (--identity)"})
+		list = append(list, detailRow{label: "encrypted", text: "with age: a restore needs its age identity (--identity)"})
 	}
-	lines := append(facts(m.look, list, w), "")
+	lines := append(drawDetailRows(m.theme, list, w), "")
 	if !restorable(e) {
-		return append(lines, m.look.alarm(cut("Do not restore this file. Use a verified backup.", w)))
+		return append(lines, m.theme.alarm(cut("Do not restore this file. Use a verified backup.", w)))
 	}
-	lines = append(lines, m.look.heading(cut("To restore, stop the relay and run this as the relay's user:", w)))
+	lines = append(lines, m.theme.heading(cut("To restore, stop the relay and run this as the relay's user:", w)))
 	for _, l := range wrap(m.restoreCommand(e), max(1, w-4), 20) {
-		lines = append(lines, "    "+m.look.strong(l))
+		lines = append(lines, "    "+m.theme.strong(l))
 	}
 	if m.storeDir == "" {
 		lines = append(lines, cut("Run it on the relay's machine.", w))
 	}
 	for _, l := range wrap("Add --dry-run to preview it. Then start the relay. Senders resend mail that is newer than the backup, and revocations are preserved.", w, 4) {
-		lines = append(lines, m.look.faint(l))
+		lines = append(lines, m.theme.faint(l))
 	}
 	return lines
 }
 
-func checkedText(e backup.Entry) string {
+func backupStatusText(e backup.Entry) string {
 	switch {
 	case !e.Ours:
 		return "belongs to another relay, so it is never counted or pruned"

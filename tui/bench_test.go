@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// fullest is a service on which every list fills a window of 200×60.
-func fullest() *fakeService {
-	return full("studio", "全角文字の名前", "reviewer-with-a-long-name.example", "e\u0301tude")
+// newWideNameService is a service on which every list fills a window of 200×60.
+func newWideNameService() *fakeService {
+	return newFullService("studio", "全角文字の名前", "reviewer-with-a-long-name.example", "e\u0301tude")
 }
 
 // viewLimit is what a view of 200×60 may take.
@@ -17,9 +17,9 @@ const viewLimit = 5 * time.Millisecond
 func BenchmarkView(b *testing.B) {
 	for at, name := range []string{"Overview", "Queues", "Enrolments", "Quarantine", "Backups", "Jobs", "Log"} {
 		b.Run(name, func(b *testing.B) {
-			s := newStage(b, fullest(), func(o *Options) { o.Colour = true })
+			s := newDriver(b, newWideNameService(), func(o *Options) { o.Colour = true })
 			s.resize(200, 60)
-			s.show(at)
+			s.showTab(at)
 			for b.Loop() {
 				if !strings.Contains(s.view(), "agentmbx") {
 					b.Fatal("got no view")

@@ -24,42 +24,42 @@ var aliases = map[string]string{"hosts": "enrolments", "enrollments": "enrolment
 // commandLine is the line that ":" opens.
 type commandLine struct {
 	lineInput
-	open bool
-	stem string // the prefix that tab is completing
-	tabs int    // how often tab was pressed for that prefix
+	open       bool
+	prefix     string // the prefix that tab is completing
+	tabPresses int    // how often tab was pressed for that prefix
 }
 
-// names lists what the command line completes. Screens without a tab come first
+// commandNames lists what the command line completes. Screens without a tab come first
 // because they are not visible elsewhere.
-func (m app) names() (names []string) {
-	for _, s := range m.o.screens {
+func (m app) commandNames() (names []string) {
+	for _, s := range m.options.screens {
 		names = append(names, s.name)
 	}
 	return slices.Concat(names, tabNames, []string{"help", "quit"})
 }
 
-func (m app) completions(prefix string) []string {
+func (m app) completionsOf(prefix string) []string {
 	prefix = strings.ToLower(strings.TrimLeft(prefix, " "))
-	return slices.DeleteFunc(m.names(), func(name string) bool { return !strings.HasPrefix(name, prefix) })
+	return slices.DeleteFunc(m.commandNames(), func(name string) bool { return !strings.HasPrefix(name, prefix) })
 }
 
-// commandKey handles a key while the command line is open.
-func (m app) commandKey(msg tea.KeyMsg) (app, tea.Cmd) {
+// handleCommandKey handles a key while the command line is open.
+func (m app) handleCommandKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	c := m.command
 	switch msg.Type {
 	case tea.KeyEsc:
 		c = commandLine{}
 	case tea.KeyEnter:
 		m.command = commandLine{}
-		return m.execute(input.Trim(c.text))
+		return m.runCommandLine(input.Trim(c.text))
 	case tea.KeyTab:
-		if list := m.completions(c.stem); len(list) > 0 {
-			c.lineInput = lineInput{text: list[c.tabs%len(list)]}
-			c.tabs++
+		if list := m.completionsOf(c.prefix); len(list) > 0 {
+			c.lineInput = lineInput{text: list[c.tabPresses%len(list)]}
+			c.tabPresses++
 		}
 	default:
-		c.lineInput = c.edit(msg, maxTyped)
-		c.stem, c.tabs = c.text, 0
+		c.lineInput = c.edit(msg, maxFieldBytes)
+		c.prefix, c.tabPresses = c.text, 0
 	}
 	m.command = c
 	return m, nil
@@ -67,11 +67,11 @@ func (m app) commandKey(msg tea.KeyMsg) (app, tea.Cmd) {
 
 // commandHint is displayed above the command line.
 func (m app) commandHint() string {
-	if list := m.completions(m.command.stem); len(list) > 0 {
+	if list := m.completionsOf(m.command.prefix); len(list) > 0 {
 		return "tab: " + strings.Join(list, " ")
 	}
 	name, _, _ := strings.Cut(strings.TrimSpace(m.command.text), " ")
-	if s, ok := m.registered(name); ok {
+	if s, ok := m.findScreen(name); ok {
 		return s.usage() + "  " + s.about
 	}
 	return "enter: find this host, key, fingerprint or message ID"
@@ -79,8 +79,8 @@ func (m app) commandHint() string {
 
 func (s screenSpec) usage() string { return strings.TrimSpace(":" + s.name + " " + s.arg) }
 
-func (m app) registered(name string) (screenSpec, bool) {
-	for _, s := range m.o.screens {
+func (m app) findScreen(name string) (screenSpec, bool) {
+	for _, s := range m.options.screens {
 		if strings.EqualFold(s.name, name) {
 			return s, true
 		}
@@ -88,20 +88,20 @@ func (m app) registered(name string) (screenSpec, bool) {
 	return screenSpec{}, false
 }
 
-// execute runs a command line: a screen name with an optional argument, or a search.
-func (m app) execute(text string) (app, tea.Cmd) {
+// runCommandLine runs a command line: a screen name with an optional argument, or a search.
+func (m app) runCommandLine(text string) (app, tea.Cmd) {
 	if text == "" {
 		return m, nil
 	}
 	name, arg, _ := strings.Cut(text, " ")
-	if next, cmd, ok := m.goTo(name, input.Trim(arg)); ok {
+	if next, cmd, ok := m.openByName(name, input.Trim(arg)); ok {
 		return next, cmd
 	}
-	m.searching = text
-	svc, now := m.svc, m.o.Now
-	return m.say("searching for "+text, nil), ask(
+	m.pendingSearch = text
+	svc, now := m.svc, m.options.Now
+	return m.setStatus("searching for "+text, nil), request(
 		func(ctx context.Context) (found searchMsg, err error) {
-			if found.hosts, err = findHosts(ctx, svc, text); err == nil && !namesOneOf(text, found.hosts) {
+			if found.hosts, err = findHosts(ctx, svc, text); err == nil && !hasHostNamed(text, found.hosts) {
 				found.pending = findPending(ctx, svc, text, len(found.hosts) == 0)
 			}
 			return found, err
@@ -112,19 +112,19 @@ func (m app) execute(text string) (app, tea.Cmd) {
 		})
 }
 
-// goTo opens the screen with this name. For a tab, arg becomes its filter.
-func (m app) goTo(name, arg string) (next app, cmd tea.Cmd, ok bool) {
+// openByName opens the screen with this name. For a tab, arg becomes its filter.
+func (m app) openByName(name, arg string) (next app, cmd tea.Cmd, ok bool) {
 	name = strings.ToLower(name)
 	if full, ok := aliases[name]; ok {
 		name = full
 	}
-	if s, ok := m.registered(name); ok {
+	if s, ok := m.findScreen(name); ok {
 		if s.check != nil {
 			if err := s.check(arg); err != nil {
-				return m.say("", err), nil, true
+				return m.setStatus("", err), nil, true
 			}
 		}
-		m, cmd = m.push(s.open(m.newPane(), arg))
+		m, cmd = m.pushScreen(s.open(m.newPane(), arg))
 		return m, cmd, true
 	}
 	switch at := slices.Index(tabNames, name); {
@@ -133,7 +133,7 @@ func (m app) goTo(name, arg string) (next app, cmd tea.Cmd, ok bool) {
 	case name == "quit" && arg == "":
 		cmd = tea.Quit
 	case name == "help" && arg == "":
-		m.help, m.top = true, 0
+		m.showingHelp, m.top = true, 0
 	default:
 		return m, nil, false
 	}
@@ -144,33 +144,33 @@ func (m app) goTo(name, arg string) (next app, cmd tea.Cmd, ok bool) {
 func (m app) showFiltered(at int, text string) (app, tea.Cmd) {
 	s := m.tabs[at].screen
 	for was := true; was; {
-		s, was = s.back()
+		s, was = s.goBack()
 	}
 	var cmd tea.Cmd
-	if text != "" && slices.ContainsFunc(s.bindings(), func(b key.Binding) bool { return b.Help() == keys.Filter.Help() }) {
+	if text != "" && slices.ContainsFunc(s.keyBindings(), func(b key.Binding) bool { return b.Help() == keys.Filter.Help() }) {
 		for _, k := range []tea.KeyMsg{{Type: tea.KeyRunes, Runes: []rune("/")}, {Type: tea.KeyRunes, Runes: []rune(text), Paste: true}, {Type: tea.KeyEnter}} {
 			s, cmd = s.update(k)
 		}
 	}
-	m, load := m.set(at, func(t *tab) { t.screen = s }).show(at)
-	return m, tea.Batch(load, m.wrap(at, cmd))
+	m, load := m.withTab(at, func(t *tab) { t.screen = s }).showTab(at)
+	return m, tea.Batch(load, m.routeToTab(at, cmd))
 }
 
 // findHosts returns the hosts that text names exactly or, failing that, up to two that
 // it matches in part.
 func findHosts(ctx context.Context, svc admin.Service, text string) ([]admin.Enrolment, error) {
-	if len(text) > maxFilter { // too long for a host, but it may be a message ID
+	if len(text) > maxFilterBytes { // too long for a host, but it may be a message ID
 		return nil, nil
 	}
 	hosts, err := svc.Resolve(ctx, text)
 	if err != nil || len(hosts) > 0 || isMessageID(text) {
 		return hosts, err
 	}
-	page, err := readOn(ctx, enrolmentsMatching(svc, admin.StateAll, text, time.Time{}), "", 2, searchCalls)
+	page, err := fetchRows(ctx, enrolmentsMatching(svc, admin.StateAll, text, time.Time{}), "", 2, searchCalls)
 	return page.Items, err
 }
 
-func namesOneOf(text string, hosts []admin.Enrolment) bool {
+func hasHostNamed(text string, hosts []admin.Enrolment) bool {
 	return slices.ContainsFunc(hosts, func(e admin.Enrolment) bool { return strings.EqualFold(e.Name, text) })
 }
 
@@ -192,20 +192,20 @@ type searchMsg struct {
 	err     error
 }
 
-func (m searchMsg) failed() error { return m.err }
+func (m searchMsg) responseErr() error { return m.err }
 
-// searched opens what a search found, unless the operator has moved on.
-func (m app) searched(msg searchMsg) (app, tea.Cmd) {
-	if m = m.heard(msg, msg.at); msg.text != m.searching {
+// handleSearchResult opens what a search found, unless the operator has moved on.
+func (m app) handleSearchResult(msg searchMsg) (app, tea.Cmd) {
+	if m = m.trackConnection(msg, msg.at); msg.text != m.pendingSearch {
 		return m, nil
 	}
-	m.searching = ""
-	m = m.say("", nil)
-	exact := namesOneOf(msg.text, msg.hosts)
+	m.pendingSearch = ""
+	m = m.setStatus("", nil)
+	exact := hasHostNamed(msg.text, msg.hosts)
 	name, arg := "", ""
-	switch screens := m.completions(msg.text); {
+	switch screens := m.completionsOf(msg.text); {
 	case msg.err != nil:
-		return m.say("", fmt.Errorf("search for %s: %w", msg.text, msg.err)), nil
+		return m.setStatus("", fmt.Errorf("search for %s: %w", msg.text, msg.err)), nil
 	case isMessageID(msg.text): // before hosts: a host chooses its own name
 		name, arg = "trace", msg.text
 		if upper := strings.ToUpper(arg); wire.ValidID(upper) {
@@ -216,12 +216,12 @@ func (m app) searched(msg searchMsg) (app, tea.Cmd) {
 	case msg.pending != "":
 		name, arg = "pending", msg.pending
 	case len(msg.hosts) == 1:
-		return m.push(newHost(m.newPane(), msg.hosts[0]))
+		return m.pushScreen(newHost(m.newPane(), msg.hosts[0]))
 	case len(msg.hosts) > 1:
 		name, arg = "enrolments", msg.text
 	}
-	if next, cmd, ok := m.goTo(name, arg); ok {
+	if next, cmd, ok := m.openByName(name, arg); ok {
 		return next, cmd
 	}
-	return m.say("", fmt.Errorf("no screen, host or message ID matches %q; ? lists the screens", cut(msg.text, 40))), nil
+	return m.setStatus("", fmt.Errorf("no screen, host or message ID matches %q; ? lists the screens", cut(msg.text, 40))), nil
 }

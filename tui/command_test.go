@@ -9,9 +9,9 @@ import (
 
 func TestCommandLineJumps(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	studio := r.enrol("studio")
-	id := r.send1(studio, r.enrol("build-01"))
+	id := r.sendMessage(studio, r.enrol("build-01"))
 	r.enrol("build-02")
 	r.enrol("jobs")
 	fp := studio.Pub().Fingerprint()
@@ -29,19 +29,19 @@ func TestCommandLineJumps(t *testing.T) {
 		strings.ToLower(id):    {"trace of " + id},
 		"receipt:" + id + ":1": {"trace of receipt:" + id},
 		"trace  any id ":       {"trace of any id"},
-		"help":                 {"Everywhere", ":trace ID", ":widgets"},
+		"help":                 {"Everywhere", ":trace ID", ":gadgets"},
 		"nobody":               {`no screen, host or message ID matches "nobody"`},
 		"":                     {"[1 Overview]"},
 	} {
-		newStage(t, r.local, newWidgets(0).register).command(line).sees(want...)
+		newDriver(t, r.local, newGadgets(0).register).command(line).sees(want...)
 	}
-	s := newStage(t, r.local).show(atEnrolments).press("enter").command("enrolments studio").sees("filter: studio").lacks("build-01")
+	s := newDriver(t, r.local).showTab(atEnrolments).press("enter").command("enrolments studio").sees("filter: studio").lacks("build-01")
 	s.command("studio").press("b", "enter").types("why").press("enter", "y").sees("blocked until").press("esc").sees("[3 Enrolments]")
 }
 
 func TestCommandLineCompletes(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, full(), newWidgets(0).register).press(":").sees("tab: widgets trace overview")
+	s := newDriver(t, newFullService(), newGadgets(0).register).press(":").sees("tab: gadgets trace overview")
 	s.types("qu").sees("tab: queues quarantine quit").press("tab").sees(":queues▏").press("tab").sees(":quarantine▏")
 	s.press("enter").sees("[4 Quarantine]")
 	s.press(":", "t", "tab", " ").sees(":trace ID  follow a message").press("esc").sees("[4 Quarantine]", "q quit")
@@ -49,18 +49,18 @@ func TestCommandLineCompletes(t *testing.T) {
 
 func TestCommandLineQuits(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, full()).show(atQueues).press("enter", ":", "q")
-	if _, cmd := s.app.take(keyNamed("enter")); cmd == nil || cmd() != (tea.QuitMsg{}) {
+	s := newDriver(t, newFullService()).showTab(atQueues).press("enter", ":", "q")
+	if _, cmd := s.app.handleMsg(keyNamed("enter")); cmd == nil || cmd() != (tea.QuitMsg{}) {
 		t.Error(":q did not quit")
 	}
 }
 
 func TestLateSearchResultIsDropped(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, full()).press(":").types("studio")
+	s := newDriver(t, newFullService()).press(":").types("studio")
 	var late tea.Cmd
-	s.app, late = s.app.take(keyNamed("enter"))
-	s.show(atJobs).play(late)
+	s.app, late = s.app.handleMsg(keyNamed("enter"))
+	s.showTab(atJobs).runCmd(late)
 	s.sees("[6 Jobs]")
 }
 
@@ -71,7 +71,7 @@ func FuzzCommandLine(f *testing.F) {
 		f.Add("trace " + s)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
-		s := newStage(t, full(), newWidgets(1).register).press(":")
+		s := newDriver(t, newFullService(), newGadgets(1).register).press(":")
 		s.send(paste(line))
 		s.fits().press("enter").fits()
 	})

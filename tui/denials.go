@@ -31,11 +31,11 @@ func denialsSpec(all bool) listSpec[admin.Denial] {
 		row: func(now time.Time, n admin.Denial) tableRow {
 			ends := "expired"
 			if n.InForce {
-				ends = due(now, n.Until)
+				ends = formatTimeLeft(now, n.Until)
 			}
-			return tableRow{faint: !n.InForce, cells: []string{whoIs(n), n.Source, ago(now, n.AddedAt), ends, n.Reason}}
+			return tableRow{faint: !n.InForce, cells: []string{denialSubject(n), n.Source, formatAgo(now, n.AddedAt), ends, n.Reason}}
 		},
-		search: func(m listScreen[admin.Denial]) fetch[admin.Denial] { return searchDenials(m, all) },
+		search: func(m listScreen[admin.Denial]) fetchFunc[admin.Denial] { return searchDenials(m, all) },
 		actions: []rowAction[admin.Denial]{
 			{key: keys.Deny, noRow: true, dialog: func(p pane, _ []admin.Denial) dialog { return p.denyDialog() }},
 			{key: keys.Unblock, dialog: func(p pane, rows []admin.Denial) dialog { return p.unblockDialog(rows[0], "") }},
@@ -43,13 +43,13 @@ func denialsSpec(all bool) listSpec[admin.Denial] {
 		},
 		views: []listView[admin.Denial]{{key: keys.State, spec: func(pane) listSpec[admin.Denial] { return denialsSpec(!all) }}},
 		footer: func(m listScreen[admin.Denial]) []key.Binding {
-			return append(m.offAll(keys.Deny, keys.Unblock), keys.Filter, keys.State, keys.Copy, keys.Back)
+			return append(m.disableAllIfReadOnly(keys.Deny, keys.Unblock), keys.Filter, keys.State, keys.Copy, keys.Back)
 		},
 	}
 }
 
 // searchDenials filters by any displayed text, or by the name or key of an enrolled host.
-func searchDenials(m listScreen[admin.Denial], all bool) fetch[admin.Denial] {
+func searchDenials(m listScreen[admin.Denial], all bool) fetchFunc[admin.Denial] {
 	text := m.filterText()
 	return func(ctx context.Context, p admin.Paging) (page admin.Page[admin.Denial], err error) {
 		var named []admin.Enrolment
@@ -61,11 +61,11 @@ func searchDenials(m listScreen[admin.Denial], all bool) fetch[admin.Denial] {
 		denials := func(ctx context.Context, p admin.Paging) (admin.Page[admin.Denial], error) {
 			return m.svc.Denials(ctx, admin.DenialFilter{Paging: p, All: all})
 		}
-		return matching(denials, text, func(n admin.Denial) []string {
+		return filterByText(denials, text, func(n admin.Denial) []string {
 			if slices.ContainsFunc(named, func(e admin.Enrolment) bool { return e.Fingerprint == n.HostFP }) {
 				return []string{text}
 			}
-			return append(m.row(n).cells, "client "+n.ClientID)
+			return append(m.tableRow(n).cells, "client "+n.ClientID)
 		})(ctx, p)
 	}
 }

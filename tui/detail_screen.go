@@ -49,13 +49,13 @@ type detailScreen[T any] struct {
 
 // detailMsg is the response to the load of a detailScreen.
 type detailMsg[T any] struct {
-	request [3]string
-	value   T
-	removed bool
-	err     error
+	requestID [3]string
+	value     T
+	removed   bool
+	err       error
 }
 
-func (m detailMsg[T]) failed() error { return m.err }
+func (m detailMsg[T]) responseErr() error { return m.err }
 
 func newDetailScreen[T any](p pane, spec detailSpec[T]) detailScreen[T] {
 	m := detailScreen[T]{pane: p, spec: &spec, mode: cmp.Or(spec.modes...)}
@@ -65,31 +65,31 @@ func newDetailScreen[T any](p pane, spec detailSpec[T]) detailScreen[T] {
 	return m
 }
 
-// request identifies what the screen displays.
-func (m detailScreen[T]) request() [3]string { return [3]string{m.spec.title, m.spec.id, m.mode} }
+// requestID identifies what the screen displays.
+func (m detailScreen[T]) requestID() [3]string { return [3]string{m.spec.title, m.spec.id, m.mode} }
 
 func (m detailScreen[T]) hasValue() bool { return m.loaded || m.spec.initial != nil }
 
 func (m detailScreen[T]) load() tea.Cmd {
 	switch {
-	case m.open != nil:
-		return m.open.load()
+	case m.child != nil:
+		return m.child.load()
 	case m.spec.fetch == nil:
 		return nil
 	}
-	return ask(func(ctx context.Context) (T, error) { return m.spec.fetch(ctx, m.mode) }, func(v T, err error) tea.Msg {
+	return request(func(ctx context.Context) (T, error) { return m.spec.fetch(ctx, m.mode) }, func(v T, err error) tea.Msg {
 		if m.spec.removable && errors.Is(err, admin.ErrNotFound) {
-			return detailMsg[T]{request: m.request(), removed: true}
+			return detailMsg[T]{requestID: m.requestID(), removed: true}
 		}
-		return detailMsg[T]{request: m.request(), value: v, err: err}
+		return detailMsg[T]{requestID: m.requestID(), value: v, err: err}
 	})
 }
 
 func (m detailScreen[T]) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
-	m.pane = m.hear(msg)
+	m.pane = m.applyCommonMsg(msg)
 	switch msg := msg.(type) {
 	case detailMsg[T]:
-		if msg.request != m.request() {
+		if msg.requestID != m.requestID() {
 			return m, nil
 		}
 		m.err = msg.err
@@ -105,23 +105,23 @@ func (m detailScreen[T]) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
 		}
 		m.writing = false
 	case tea.KeyMsg:
-		if m.open == nil {
-			return m.key(msg)
+		if m.child == nil {
+			return m.handleKey(msg)
 		}
 	}
-	m.pane, cmd = m.pass(msg)
+	m.pane, cmd = m.updateChild(msg)
 	return m, cmd
 }
 
-func (m detailScreen[T]) key(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
+func (m detailScreen[T]) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 	if m.dialog != nil {
 		var confirmed bool
-		m.pane, cmd, confirmed = m.answer(msg)
+		m.pane, cmd, confirmed = m.updateDialog(msg)
 		m.writing = m.writing || confirmed
 		return m, cmd
 	}
 	var handled bool
-	if m.top, handled = scroll(m.top, msg, len(m.lines(m.w, m.h)), m.h); handled {
+	if m.top, handled = scroll(m.top, msg, len(m.textLines(m.w, m.h)), m.h); handled {
 		return m, nil
 	}
 	if key.Matches(msg, m.modeKeys()...) {
@@ -152,7 +152,7 @@ func (m detailScreen[T]) modeKeys() []key.Binding {
 	return []key.Binding{bind(nextAfter(m.mode, m.spec.modes...), keys.State.Keys()...)}
 }
 
-func (m detailScreen[T]) lines(w, h int) []string {
+func (m detailScreen[T]) textLines(w, h int) []string {
 	switch {
 	case m.hasValue():
 		return m.spec.lines(m, w, h)
@@ -163,10 +163,10 @@ func (m detailScreen[T]) lines(w, h int) []string {
 }
 
 func (m detailScreen[T]) view(w, h int) string {
-	if m.open != nil {
-		return m.open.view(w, h)
+	if m.child != nil {
+		return m.child.view(w, h)
 	}
-	return m.draw(scrolled(m.look, m.lines(w, h), m.top, w, h), w, h)
+	return m.overlayDialog(scrolled(m.theme, m.textLines(w, h), m.top, w, h), w, h)
 }
 
 func (m detailScreen[T]) title() string {
@@ -177,13 +177,13 @@ func (m detailScreen[T]) title() string {
 	return clean(title)
 }
 
-func (m detailScreen[T]) back() (_ screen, closed bool) {
-	m.pane, closed = m.leave()
+func (m detailScreen[T]) goBack() (_ screen, closed bool) {
+	m.pane, closed = m.closeChildOrDialog()
 	return m, closed
 }
 
-func (m detailScreen[T]) bindings() []key.Binding {
-	switch modal := m.keysNow(); {
+func (m detailScreen[T]) keyBindings() []key.Binding {
+	switch modal := m.modalKeys(); {
 	case modal != nil:
 		return modal
 	case m.spec.footer != nil:

@@ -14,36 +14,36 @@ import (
 // rows may move below it. The default is no. Nothing that cannot be undone is done
 // by a single key: word is what must be typed for it.
 type dialog struct {
-	look   *look
-	title  string
-	lines  []string             // what will be done, to how many, with ids; cleaned by the dialog
-	word   string               // to be typed in full, "" when y is enough
-	reason bool                 // a reason is asked for, and must be given
-	reads  string               // who reads the reason besides the relay log
-	extra  []field              // further things to fill in
-	check  func(d dialog) error // refuses what was filled in, or nil
-	do     func(d dialog) tea.Cmd
+	theme       *look
+	title       string
+	lines       []string             // what will be done, to how many, with ids; cleaned by the dialog
+	confirmWord string               // to be typed in full, "" when y is enough
+	needsReason bool                 // a reason is asked for, and must be given
+	reasonHint  string               // who reads the reason besides the relay log
+	fields      []formField          // further things to fill in
+	validate    func(d dialog) error // refuses what was filled in, or nil
+	onConfirm   func(d dialog) tea.Cmd
 	// what the operator typed
-	typed, why string
-	gone       bool // the relay is: a yes would do nothing
-	at         int  // the line that takes the keys: the extra ones, the reason, the last question
-	after      int  // runes after the cursor in that line
-	note       string
-	top        int // first visible line of the text
+	typedWord, reasonText string
+	disconnected          bool // the relay is: a yes would do nothing
+	focus                 int  // the line that takes the keys: the extra ones, the reason, the last question
+	runesAfterCursor      int  // runes after the cursor in that line
+	warning               string
+	top                   int // first visible line of the text
 	// The pane sets the window size and the time before each key.
 	w, h int
 	now  time.Time
 }
 
-// field is one line to fill in. One that must be is refused while empty.
-type field struct {
+// formField is one line to fill in. One that must be is refused while empty.
+type formField struct {
 	label, value, hint string
-	must               bool
+	required           bool
 }
 
-// value is what was filled in for a label.
-func (d dialog) value(label string) string {
-	for _, f := range d.extra {
+// fieldValue is what was filled in for a label.
+func (d dialog) fieldValue(label string) string {
+	for _, f := range d.fields {
 		if f.label == label {
 			return strings.TrimSpace(f.value)
 		}
@@ -51,24 +51,24 @@ func (d dialog) value(label string) string {
 	return ""
 }
 
-// asks is how many lines are asked: the last one is the question itself.
-func (d dialog) asks() int {
-	n := len(d.extra) + 1
-	if d.reason {
+// promptCount is how many lines are asked: the last one is the question itself.
+func (d dialog) promptCount() int {
+	n := len(d.fields) + 1
+	if d.needsReason {
 		n++
 	}
 	return n
 }
 
-// text is the line that takes the keys, nil when it is the question y or n.
-func (d *dialog) text() *string {
+// focusedText is the line that takes the keys, nil when it is the question y or n.
+func (d *dialog) focusedText() *string {
 	switch {
-	case d.at < len(d.extra):
-		return &d.extra[d.at].value
-	case d.reason && d.at == len(d.extra):
-		return &d.why
-	case d.word != "":
-		return &d.typed
+	case d.focus < len(d.fields):
+		return &d.fields[d.focus].value
+	case d.needsReason && d.focus == len(d.fields):
+		return &d.reasonText
+	case d.confirmWord != "":
+		return &d.typedWord
 	}
 	return nil
 }
@@ -76,16 +76,16 @@ func (d *dialog) text() *string {
 // update takes a key. closed is true when the dialog is over, by yes or by no;
 // cmd is what a yes does.
 func (d dialog) update(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
-	if next, cmd, closed = d.key(msg); next.at != d.at {
-		next.after = 0
+	if next, cmd, closed = d.handleKey(msg); next.focus != d.focus {
+		next.runesAfterCursor = 0
 	}
 	return next, cmd, closed
 }
 
-func (d dialog) key(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
-	d.note = ""
-	d.extra = slices.Clone(d.extra)
-	last := d.at == d.asks()-1
+func (d dialog) handleKey(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
+	d.warning = ""
+	d.fields = slices.Clone(d.fields)
+	last := d.focus == d.promptCount()-1
 	switch msg.Type {
 	case tea.KeyEsc:
 		return d, nil, true
@@ -94,24 +94,24 @@ func (d dialog) key(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
 		d.top, _ = scroll(d.top, msg, len(text), height)
 		return d, nil, false
 	case tea.KeyTab, tea.KeyDown:
-		d.at = (d.at + 1) % d.asks()
+		d.focus = (d.focus + 1) % d.promptCount()
 		return d, nil, false
 	case tea.KeyShiftTab, tea.KeyUp:
-		d.at = (d.at + d.asks() - 1) % d.asks()
+		d.focus = (d.focus + d.promptCount() - 1) % d.promptCount()
 		return d, nil, false
 	case tea.KeyEnter:
 		if !last {
-			d.at++
+			d.focus++
 			return d, nil, false
 		}
-		if d.word == "" { // the default is no
+		if d.confirmWord == "" { // the default is no
 			return d, nil, true
 		}
-		return d.yes()
+		return d.confirm()
 	}
-	if text := d.text(); text != nil {
-		in := lineInput{*text, d.after}.edit(msg, maxTyped)
-		*text, d.after = in.text, in.after
+	if text := d.focusedText(); text != nil {
+		in := lineInput{*text, d.runesAfterCursor}.edit(msg, maxFieldBytes)
+		*text, d.runesAfterCursor = in.text, in.after
 		return d, nil, false
 	}
 	if msg.Paste { // pasted text never confirms or cancels
@@ -119,43 +119,43 @@ func (d dialog) key(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
 	}
 	switch msg.String() {
 	case "y":
-		return d.yes()
+		return d.confirm()
 	case "n", "q":
 		return d, nil, true
 	}
 	return d, nil, false
 }
 
-// yes does it, when all is filled in and there is a relay to do it.
-func (d dialog) yes() (dialog, tea.Cmd, bool) {
-	if d.gone {
-		d.note = "not connected, so nothing was changed; wait, or press esc"
+// confirm does it, when all is filled in and there is a relay to do it.
+func (d dialog) confirm() (dialog, tea.Cmd, bool) {
+	if d.disconnected {
+		d.warning = "not connected, so nothing was changed; wait, or press esc"
 		return d, nil, false
 	}
-	for i, f := range d.extra {
-		if f.must && strings.TrimSpace(f.value) == "" {
-			d.at, d.note = i, f.label+" is required"
+	for i, f := range d.fields {
+		if f.required && strings.TrimSpace(f.value) == "" {
+			d.focus, d.warning = i, f.label+" is required"
 			return d, nil, false
 		}
 	}
-	if d.reason && strings.TrimSpace(d.why) == "" {
-		d.at, d.note = len(d.extra), "enter a reason; it is recorded in the relay log"
+	if d.needsReason && strings.TrimSpace(d.reasonText) == "" {
+		d.focus, d.warning = len(d.fields), "enter a reason; it is recorded in the relay log"
 		return d, nil, false
 	}
-	if d.typed != d.word {
-		d.at, d.note = d.asks()-1, fmt.Sprintf("type %s to confirm, or press esc", d.word)
+	if d.typedWord != d.confirmWord {
+		d.focus, d.warning = d.promptCount()-1, fmt.Sprintf("type %s to confirm, or press esc", d.confirmWord)
 		return d, nil, false
 	}
-	if d.check != nil {
-		if err := d.check(d); err != nil {
-			d.at, d.note = 0, err.Error()
+	if d.validate != nil {
+		if err := d.validate(d); err != nil {
+			d.focus, d.warning = 0, err.Error()
 			return d, nil, false
 		}
 	}
-	if d.do == nil {
+	if d.onConfirm == nil {
 		return d, nil, true
 	}
-	return d, d.do(d), true
+	return d, d.onConfirm(d), true
 }
 
 // dialogWidth is how wide a dialog is where there is room.
@@ -171,10 +171,10 @@ func (d dialog) view(w, h int) string {
 	if len(text) > height && height > 0 {
 		v := newViewport(text, d.top, 0, height)
 		text = text[v.YOffset:][:v.Height:v.Height]
-		text = append(text, d.look.warn(cut("… pgup/pgdown scrolls this text", w-4)))
+		text = append(text, d.theme.warn(cut("… pgup/pgdown scrolls this text", w-4)))
 	}
 	title := cut(d.title, w-6)
-	out := []string{"┌─ " + d.look.strong(title) + " " + strings.Repeat("─", max(0, w-5-width(title))) + "┐"}
+	out := []string{"┌─ " + d.theme.strong(title) + " " + strings.Repeat("─", max(0, w-5-width(title))) + "┐"}
 	for _, l := range slices.Concat(text[:min(len(text), height)], form) {
 		out = append(out, "│ "+l+strings.Repeat(" ", max(0, w-4-width(l)))+" │")
 	}
@@ -190,10 +190,10 @@ const minDialogText = 2
 func (d dialog) layout(w, h int) (text, form []string, height int) {
 	w, h = min(w, dialogWidth)-4, h-2
 	text = wrapLines(d.lines, w)
-	form, focus := d.form(w)
+	form, focus := d.formLines(w)
 	var note []string
-	for _, l := range wrap(d.note, w, min(3, h-1)) {
-		note = append(note, d.look.warn(l))
+	for _, l := range wrap(d.warning, w, min(3, h-1)) {
+		note = append(note, d.theme.warn(l))
 	}
 	if len(text)+1+len(form)+len(note) <= h {
 		text = append(text, "")
@@ -205,49 +205,49 @@ func (d dialog) layout(w, h int) (text, form []string, height int) {
 	return text, form, max(0, h-len(form))
 }
 
-// form returns the input lines and the confirmation, and the index of the focused line.
-func (d dialog) form(w int) (lines []string, focus int) {
+// formLines returns the input lines and the confirmation, and the index of the focused line.
+func (d dialog) formLines(w int) (lines []string, focus int) {
 	ask := func(i int, label, value, hint string) {
 		in := lineInput{text: value}
-		if d.at == i {
-			in.after, focus = d.after, len(lines)
+		if d.focus == i {
+			in.after, focus = d.runesAfterCursor, len(lines)
 		}
-		s := in.view(label, w, d.at == i)
+		s := in.view(label, w, d.focus == i)
 		if value == "" && hint != "" {
-			s = cutDrawn(s+" "+d.look.faint(cut("("+hint+")", max(0, w-width(s)-1))), w)
+			s = cutDrawn(s+" "+d.theme.faint(cut("("+hint+")", max(0, w-width(s)-1))), w)
 		}
-		if d.at == i {
-			s = d.look.strong(s)
+		if d.focus == i {
+			s = d.theme.strong(s)
 		}
 		lines = append(lines, s)
 	}
-	for i, f := range d.extra {
+	for i, f := range d.fields {
 		ask(i, f.label+": ", f.value, f.hint)
 	}
-	n := len(d.extra)
-	if d.reason {
-		ask(n, "reason: ", d.why, "for the relay log"+d.reads)
+	n := len(d.fields)
+	if d.needsReason {
+		ask(n, "reason: ", d.reasonText, "for the relay log"+d.reasonHint)
 		n++
 	}
-	if d.word == "" {
+	if d.confirmWord == "" {
 		s := "Continue? y/N"
-		if d.at == n {
-			s, focus = d.look.strong("▸ "+s), len(lines)
+		if d.focus == n {
+			s, focus = d.theme.strong("▸ "+s), len(lines)
 		}
 		return append(lines, cutDrawn(s, w)), focus
 	}
-	for _, l := range wrap("This cannot be undone. To confirm, type "+d.word, w, 4) {
-		lines = append(lines, d.look.alarm(l))
+	for _, l := range wrap("This cannot be undone. To confirm, type "+d.confirmWord, w, 4) {
+		lines = append(lines, d.theme.alarm(l))
 	}
-	ask(n, "confirm: ", d.typed, "")
+	ask(n, "confirm: ", d.typedWord, "")
 	return lines, focus
 }
 
-// bindings returns the dialog's keys for the footer.
-func (d dialog) bindings() []key.Binding {
+// keyBindings returns the dialog's keys for the footer.
+func (d dialog) keyBindings() []key.Binding {
 	next := bind("next field", "enter")
-	switch last := d.at == d.asks()-1; {
-	case last && d.word == "":
+	switch last := d.focus == d.promptCount()-1; {
+	case last && d.confirmWord == "":
 		next = bind("confirm", "y")
 	case last:
 		next = bind("confirm", "enter")

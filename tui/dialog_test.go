@@ -16,10 +16,10 @@ func TestDialog(t *testing.T) {
 		}
 		return msgs
 	}
-	word := func(d *dialog) { d.word = "studio" }
-	reason := func(d *dialog) { d.reason = true }
-	both := func(d *dialog) { d.reason, d.word = true, "studio" }
-	must := func(d *dialog) { d.extra = []field{{label: "until", must: true}} }
+	word := func(d *dialog) { d.confirmWord = "studio" }
+	reason := func(d *dialog) { d.needsReason = true }
+	both := func(d *dialog) { d.needsReason, d.confirmWord = true, "studio" }
+	must := func(d *dialog) { d.fields = []formField{{label: "until", required: true}} }
 	for _, tt := range []struct {
 		name         string
 		make         func(d *dialog)
@@ -46,7 +46,7 @@ func TestDialog(t *testing.T) {
 		{"a line that must be filled in", must, press("enter", "y"), false, false},
 		{"a line that was", must, press("1", "h", "enter", "y"), true, true},
 	} {
-		d := dialog{title: "Do it?", do: func(dialog) tea.Cmd { return reload }}
+		d := dialog{title: "Do it?", onConfirm: func(dialog) tea.Cmd { return reload }}
 		if tt.make != nil {
 			tt.make(&d)
 		}

@@ -60,31 +60,31 @@ agentmbx relay admin --once                         print the seven tabs as text
 // docsViews are the pictures.
 var docsViews = []struct {
 	title, text string
-	play        func(s *stage)
+	play        func(s *driver)
 }{
-	{"1 Overview", "Alarms, the relay's state, and the largest queues.", func(s *stage) { s.show(atOverview) }},
-	{"2 Queues", "Queued mail by target. Open a queue for its items, and an item for its metadata.\nBodies are never shown.", func(s *stage) { s.show(atQueues) }},
-	{"Items of a queue", "", func(s *stage) { s.show(atQueues).press("enter") }},
-	{"One item", "", func(s *stage) { s.show(atQueues).press("enter", "enter") }},
-	{"A dialog", "A dialog applies only to the items that it names, even if the list changes.", func(s *stage) { s.show(atQueues).press("enter", "h") }},
-	{"3 Enrolments", "Enrolled hosts. Actions apply to the marked rows, or else the selected one. A block\ncan be lifted; a revocation is permanent.", func(s *stage) { s.show(atEnrolments) }},
-	{"The deny list", "Blocks by host, client ID, or both.", func(s *stage) { s.show(atEnrolments).press("d", "a") }},
-	{"4 Quarantine", "Unconfirmed and failed alerts, held items, and refused pushes.", func(s *stage) { s.show(atQuarantine) }},
-	{"One alert", "An unconfirmed alert is never resent automatically. Check whether it arrived, then\nmark it delivered or resend it.", func(s *stage) { s.show(atQuarantine).press("enter") }},
-	{"One event", "With `MBX_EVIDENCE`, Quarantine also lists events that cannot be projected.", func(s *stage) {
-		poisoned(s.app.svc.(*fakeService))
-		s.show(atQuarantine).press("o", "o", "enter")
+	{"1 Overview", "Alarms, the relay's state, and the largest queues.", func(s *driver) { s.showTab(atOverview) }},
+	{"2 Queues", "Queued mail by target. Open a queue for its items, and an item for its metadata.\nBodies are never shown.", func(s *driver) { s.showTab(atQueues) }},
+	{"Items of a queue", "", func(s *driver) { s.showTab(atQueues).press("enter") }},
+	{"One item", "", func(s *driver) { s.showTab(atQueues).press("enter", "enter") }},
+	{"A dialog", "A dialog applies only to the items that it names, even if the list changes.", func(s *driver) { s.showTab(atQueues).press("enter", "h") }},
+	{"3 Enrolments", "Enrolled hosts. Actions apply to the marked rows, or else the selected one. A block\ncan be lifted; a revocation is permanent.", func(s *driver) { s.showTab(atEnrolments) }},
+	{"The deny list", "Blocks by host, client ID, or both.", func(s *driver) { s.showTab(atEnrolments).press("d", "a") }},
+	{"4 Quarantine", "Unconfirmed and failed alerts, held items, and refused pushes.", func(s *driver) { s.showTab(atQuarantine) }},
+	{"One alert", "An unconfirmed alert is never resent automatically. Check whether it arrived, then\nmark it delivered or resend it.", func(s *driver) { s.showTab(atQuarantine).press("enter") }},
+	{"One event", "With `MBX_EVIDENCE`, Quarantine also lists events that cannot be projected.", func(s *driver) {
+		withPoisonEvents(s.app.svc.(*fakeService))
+		s.showTab(atQuarantine).press("o", "o", "enter")
 	}},
-	{"All alerts", "Every alert delivery, with its channel and state.", func(s *stage) { s.show(atQuarantine).press("e") }},
-	{"5 Backups & drills", "", func(s *stage) { s.show(atBackups) }},
-	{"6 Jobs", "", func(s *stage) { s.show(atJobs) }},
-	{"7 Log", "The relay log. Open a row for the full entry. The filter accepts `since:12h` and\n`until:2027-01-05T06:00`.", func(s *stage) { s.show(atLog) }},
-	{"Disconnected", "", func(s *stage) {
-		s.show(atJobs)
-		s.app.svc.(*fakeService).fail(errGone)
-		s.later(9 * time.Second)
+	{"All alerts", "Every alert delivery, with its channel and state.", func(s *driver) { s.showTab(atQuarantine).press("e") }},
+	{"5 Backups & drills", "", func(s *driver) { s.showTab(atBackups) }},
+	{"6 Jobs", "", func(s *driver) { s.showTab(atJobs) }},
+	{"7 Log", "The relay log. Open a row for the full entry. The filter accepts `since:12h` and\n`until:2027-01-05T06:00`.", func(s *driver) { s.showTab(atLog) }},
+	{"Disconnected", "", func(s *driver) {
+		s.showTab(atJobs)
+		s.app.svc.(*fakeService).fail(errDisconnected)
+		s.advance(9 * time.Second)
 	}},
-	{"Help", "", func(s *stage) { s.show(atOverview).press("?") }},
+	{"Help", "", func(s *driver) { s.showTab(atOverview).press("?") }},
 }
 
 // docs is the whole document.
@@ -94,24 +94,24 @@ func docs(t *testing.T) string {
 	for _, s := range registeredScreens() {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(s.usage(), "|", `\|`), s.about)
 	}
-	b.WriteString("\n## Keys\n\nEverywhere:\n\n" + keyLines(everywhere()))
+	b.WriteString("\n## Keys\n\nEverywhere:\n\n" + keyLines(globalKeys()))
 	b.WriteString("\nIn lists and texts:\n\n" + keyLines(append(moving(), keys.Open, keys.Filter, keys.Sort, keys.Copy, keys.Mark)))
 	b.WriteString("\nIn a dialog, `enter` moves to the next field, `y` or the typed name confirms, and `esc`\ncancels. Text fields accept the arrow keys, `home`, `end`, `ctrl+w`, `ctrl+u` and `ctrl+k`.\n\n## Screens\n")
 	for _, v := range docsViews {
-		s := newStage(t, full())
+		s := newDriver(t, newFullService())
 		v.play(s)
 		fmt.Fprintf(&b, "\n### %s\n\n", v.title)
 		if v.text != "" {
 			b.WriteString(v.text + "\n\n")
 		}
 		var own []key.Binding
-		for _, k := range s.app.tabs[s.app.shown].bindings() {
+		for _, k := range s.app.tabs[s.app.current].keyBindings() {
 			if !slices.ContainsFunc(moving(), func(m key.Binding) bool { return m.Help() == k.Help() }) {
 				own = append(own, k)
 			}
 		}
 		b.WriteString("```\n" + screenshot(s) + "```\n")
-		if len(own) > 0 && !s.app.help {
+		if len(own) > 0 && !s.app.showingHelp {
 			b.WriteString("\n" + keyLines(own))
 		}
 	}
@@ -119,7 +119,7 @@ func docs(t *testing.T) string {
 }
 
 // screenshot returns the current view without trailing spaces.
-func screenshot(s *stage) string {
+func screenshot(s *driver) string {
 	var b strings.Builder
 	for line := range strings.SplitSeq(s.view(), "\n") {
 		b.WriteString(strings.TrimRight(line, " ") + "\n")
@@ -136,9 +136,9 @@ func readme(t *testing.T) string {
 	if !found {
 		t.Fatalf("%s has no block for the screenshot (%v)", readmeFile, err)
 	}
-	s := newStage(t, full())
+	s := newDriver(t, newFullService())
 	s.resize(80, 16)
-	return before + opening + screenshot(s.show(atQueues)) + "```\n" + after
+	return before + opening + screenshot(s.showTab(atQueues)) + "```\n" + after
 }
 
 func keyLines(list []key.Binding) string {

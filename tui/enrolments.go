@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// enrolments is the operator's choice of which enrolled hosts to list, and in what order.
-type enrolments struct {
+// enrolmentsView is the operator's choice of which enrolled hosts to list, and in what order.
+type enrolmentsView struct {
 	state    string
 	order    int // index in enrolmentOrders
 	reversed bool
@@ -56,19 +56,21 @@ func byHostName(a, b admin.Enrolment) int {
 func hostID(e admin.Enrolment) string { return e.Key.String() }
 
 // newEnrolments lists the enrolled hosts. Enter opens one, and d opens the deny list.
-func newEnrolments(p pane) screen { return newListScreen(p, enrolments{state: admin.StateAll}.spec(p)) }
+func newEnrolments(p pane) screen {
+	return newListScreen(p, enrolmentsView{state: admin.StateAll}.listSpec(p))
+}
 
-func (v enrolments) spec(pane) listSpec[admin.Enrolment] {
+func (v enrolmentsView) listSpec(pane) listSpec[admin.Enrolment] {
 	nextState, nextOrder, reversed, nextIdle := v, v, v, v
 	nextState.state = nextAfter(v.state, admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked)
 	nextOrder.order, nextOrder.reversed = (v.order+1)%len(enrolmentOrders), false
 	reversed.reversed = !v.reversed
 	nextIdle.idleDays = nextAfter(v.idleDays, 0, 7, 30, 90, 365)
-	caption, empty := v.captions()
+	caption, empty := v.captionTexts()
 	return listSpec[admin.Enrolment]{
-		title: "Enrolments", caption: caption, empty: empty, columns: v.columns(), order: v.compareFunc(),
-		id: hostID, row: enrolmentRow, open: newHost, footer: v.footer,
-		search: func(m listScreen[admin.Enrolment]) fetch[admin.Enrolment] {
+		title: "Enrolments", caption: caption, empty: empty, columns: v.tableColumns(), order: v.compareFunc(),
+		id: hostID, row: enrolmentRow, open: newHost, footer: v.footerKeys,
+		search: func(m listScreen[admin.Enrolment]) fetchFunc[admin.Enrolment] {
 			return enrolmentsMatching(m.svc, v.state, m.filterText(), v.idleSince(m.now))
 		},
 		actions: []rowAction[admin.Enrolment]{
@@ -76,31 +78,31 @@ func (v enrolments) spec(pane) listSpec[admin.Enrolment] {
 			copyAction(hostID),
 		},
 		views: []listView[admin.Enrolment]{
-			{key: keys.State, spec: nextState.spec},
-			{key: keys.Sort, spec: nextOrder.spec},
-			{key: keys.Reverse, spec: reversed.spec},
-			{key: keys.NotSeen, spec: nextIdle.spec, clearMarks: true},
+			{key: keys.State, spec: nextState.listSpec},
+			{key: keys.Sort, spec: nextOrder.listSpec},
+			{key: keys.Reverse, spec: reversed.listSpec},
+			{key: keys.NotSeen, spec: nextIdle.listSpec, clearMarks: true},
 		},
 		onKey: func(m listScreen[admin.Enrolment], msg tea.KeyMsg) (pane, tea.Cmd) {
-			switch hosts := m.list.chosen(); {
+			switch hosts := m.list.chosenRows(); {
 			case key.Matches(msg, keys.Denials):
 				return m.openChild(newListScreen(m.pane, denialsSpec(false)))
 			case len(hosts) > 0:
-				return m.hostKey(msg, hosts...)
+				return m.handleHostKey(msg, hosts...)
 			}
 			return m.pane, nil
 		},
 	}
 }
 
-func (v enrolments) idleSince(now time.Time) time.Time {
+func (v enrolmentsView) idleSince(now time.Time) time.Time {
 	if v.idleDays == 0 {
 		return time.Time{}
 	}
 	return now.UTC().AddDate(0, 0, -v.idleDays)
 }
 
-func (v enrolments) captions() (caption, empty string) {
+func (v enrolmentsView) captionTexts() (caption, empty string) {
 	caption = v.state + " hosts by " + enrolmentOrders[v.order].caption
 	if v.reversed {
 		caption += " (reversed)"
@@ -116,7 +118,7 @@ func (v enrolments) captions() (caption, empty string) {
 
 // compareFunc returns the sort order, or nil if the admin API already lists the hosts in
 // it. The API lists hosts by name, but blocked hosts by the time of the block.
-func (v enrolments) compareFunc() func(a, b admin.Enrolment) int {
+func (v enrolmentsView) compareFunc() func(a, b admin.Enrolment) int {
 	if v.order == 0 && !v.reversed && v.state != admin.StateBlocked {
 		return nil
 	}
@@ -128,8 +130,8 @@ func (v enrolments) compareFunc() func(a, b admin.Enrolment) int {
 	}
 }
 
-// columns keeps the sort column visible in a narrow window, at the cost of LAST SEEN.
-func (v enrolments) columns() []column {
+// tableColumns keeps the sort column visible in a narrow window, at the cost of LAST SEEN.
+func (v enrolmentsView) tableColumns() []column {
 	columns := slices.Clone(enrolmentColumns)
 	titled := func(title string) *column {
 		return &columns[slices.IndexFunc(columns, func(c column) bool { return c.title == title })]
@@ -140,43 +142,43 @@ func (v enrolments) columns() []column {
 	return columns
 }
 
-func (v enrolments) footer(m listScreen[admin.Enrolment]) []key.Binding {
-	actions := append(m.offAll(keys.Block, keys.Unblock, keys.Revoke), keys.Sort, keys.Filter)
-	cleanup := []key.Binding{keys.NotSeen, m.off(keys.Forget)}
+func (v enrolmentsView) footerKeys(m listScreen[admin.Enrolment]) []key.Binding {
+	actions := append(m.disableAllIfReadOnly(keys.Block, keys.Unblock, keys.Revoke), keys.Sort, keys.Filter)
+	cleanup := []key.Binding{keys.NotSeen, m.disableIfReadOnly(keys.Forget)}
 	if v.idleDays != 0 { // the footer shows only the first keys
 		actions, cleanup = cleanup, actions
 	}
-	return slices.Concat([]key.Binding{keys.Open, m.off(keys.Mark)}, actions, cleanup, []key.Binding{keys.Reverse, keys.Denials, keys.State, keys.Copy})
+	return slices.Concat([]key.Binding{keys.Open, m.disableIfReadOnly(keys.Mark)}, actions, cleanup, []key.Binding{keys.Reverse, keys.Denials, keys.State, keys.Copy})
 }
 
 // enrolmentsMatching lists the enrolments in a state that match a filter text.
-func enrolmentsMatching(svc admin.Service, state, text string, notSeenSince time.Time) fetch[admin.Enrolment] {
-	return searching(text, func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Enrolment], error) {
+func enrolmentsMatching(svc admin.Service, state, text string, notSeenSince time.Time) fetchFunc[admin.Enrolment] {
+	return searchHosts(text, func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Enrolment], error) {
 		return svc.Enrolments(ctx, admin.EnrolmentFilter{Paging: p, Text: text, State: state, NotSeenSince: notSeenSince})
 	}, func(e admin.Enrolment) []string { return []string{e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID} })
 }
 
-// hostKey handles the keys that change one or more hosts. Hosts to which the action
+// handleHostKey handles the keys that change one or more hosts. Hosts to which the action
 // does not apply are left out.
-func (p pane) hostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea.Cmd) {
+func (p pane) handleHostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea.Cmd) {
 	confirm := func(d func([]admin.Enrolment) dialog, skip func(admin.Enrolment) bool, skipped string) (pane, tea.Cmd) {
 		list := slices.DeleteFunc(slices.Clone(hosts), skip)
 		if len(list) == 0 {
-			return p, tell(theirs(hosts, hostName(hosts[0].Host)+" is ", "the marked hosts are ")+skipped, nil)
+			return p, statusCmd(oneOrMany(hosts, hostName(hosts[0].Host)+" is ", "the marked hosts are ")+skipped, nil)
 		}
 		g := d(list)
 		if n := len(hosts) - len(list); n > 0 {
-			g.lines = append(g.lines, "Skipped: "+counted(n, "marked host")+" ("+skipped+").")
+			g.lines = append(g.lines, "Skipped: "+countOf(n, "marked host")+" ("+skipped+").")
 		}
-		return p.ask(g)
+		return p.openDialog(g)
 	}
 	switch {
 	case key.Matches(msg, keys.Revoke):
 		return confirm(p.revokeDialog, func(e admin.Enrolment) bool { return !e.RevokedAt.IsZero() }, "already revoked")
 	case key.Matches(msg, keys.Block):
-		return p.ask(p.blockDialog(hosts))
+		return p.openDialog(p.blockDialog(hosts))
 	case key.Matches(msg, keys.Unblock) && hosts[0].AccountBlocked && hosts[0].Denial == nil && len(hosts) == 1:
-		return p, tell("the host's account is blocked: unblock it in :accounts", nil)
+		return p, statusCmd("the host's account is blocked: unblock it in :accounts", nil)
 	case key.Matches(msg, keys.Unblock):
 		return confirm(p.unblockHostsDialog, func(e admin.Enrolment) bool { return e.Denial == nil }, "not blocked")
 	}
@@ -189,7 +191,7 @@ func enrolmentRow(now time.Time, e admin.Enrolment) tableRow {
 		senders = display.Count(*e.Senders)
 	}
 	return tableRow{faint: !e.RevokedAt.IsZero(), alarm: hostState(e) == "blocked", cells: []string{hostName(e.Host), e.Fingerprint, e.Account, e.Org, hostState(e),
-		display.Count(e.Items), size(e.Bytes), senders, ago(now, e.LastSeen), ago(now, e.EnrolledAt)}}
+		display.Count(e.Items), formatSize(e.Bytes), senders, formatAgo(now, e.LastSeen), formatAgo(now, e.EnrolledAt)}}
 }
 
 // hostState is a host's state in one word.

@@ -11,9 +11,9 @@ import (
 )
 
 // inOrder fails the test unless the screen shows the texts in this order.
-func (s *stage) inOrder(texts ...string) *stage {
+func (s *driver) inOrder(texts ...string) *driver {
 	s.t.Helper()
-	if !pattern(texts).in(s.view()) {
+	if !pattern(texts).occursIn(s.view()) {
 		s.t.Fatalf("got\n%s\nwant %q in this order", s.view(), texts)
 	}
 	return s
@@ -21,39 +21,39 @@ func (s *stage) inOrder(texts ...string) *stage {
 
 func TestEnrolmentsSort(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	bravo := r.enrol("bravo")
-	r.later(time.Hour)
+	r.advance(time.Hour)
 	charlie := r.enrol("charlie")
-	r.later(time.Hour)
+	r.advance(time.Hour)
 	alpha := r.enrol("alpha")
-	r.send1(alpha, charlie)
-	r.send1(alpha, charlie)
-	r.send1(alpha, bravo)
+	r.sendMessage(alpha, charlie)
+	r.sendMessage(alpha, charlie)
+	r.sendMessage(alpha, bravo)
 	r.resize(minWidth, minHeight)
-	r.show(atEnrolments).inOrder("alpha", "bravo", "charlie").press("S").inOrder("reversed", "charlie", "bravo", "alpha")
+	r.showTab(atEnrolments).inOrder("alpha", "bravo", "charlie").press("S").inOrder("reversed", "charlie", "bravo", "alpha")
 	r.press("s").inOrder("last seen", "bravo", "charlie", "alpha")
 	r.press("s").sees("QUEUED").inOrder("charlie", "bravo", "alpha")
 	r.press("s").sees("ENROLLED").inOrder("alpha", "charlie", "bravo")
 	r.enrol("delta")
-	r.later(time.Second).inOrder("alpha", "delta", "charlie")
+	r.advance(time.Second).inOrder("alpha", "delta", "charlie")
 }
 
 // The sort covers every page, not only the rows that are loaded.
 func TestEnrolmentsSortAcrossPages(t *testing.T) {
 	t.Parallel()
-	f := bare()
+	f := newEmptyService()
 	for i := range maxRows + 500 {
 		e := admin.Enrolment{Host: admin.Host{Name: fmt.Sprintf("host-%04d", i)}, Items: int64(i)}
 		copy(e.Key[:], e.Name)
 		f.enrolments = append(f.enrolments, e)
 	}
-	newStage(t, f).show(atEnrolments).press("s", "s").sees("▸  host-2499", "more rows exist", "of 2000+")
+	newDriver(t, f).showTab(atEnrolments).press("s", "s").sees("▸  host-2499", "more rows exist", "of 2000+")
 }
 
 func TestEnrolmentsBulkActions(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	for _, name := range []string{"alpha", "bravo", "charlie"} {
 		r.enrol(name)
 	}
@@ -68,7 +68,7 @@ func TestEnrolmentsBulkActions(t *testing.T) {
 			t.Fatalf("got %v, %v; want %s", got, err, want)
 		}
 	}
-	r.show(atEnrolments).press(" ", " ").sees("2 marked").press("u").sees("the marked hosts are not blocked")
+	r.showTab(atEnrolments).press(" ", " ").sees("2 marked").press("u").sees("the marked hosts are not blocked")
 	r.press("b").sees("Block 2 hosts?").fits().press("enter").types("noisy").press("enter", "y").sees("blocked 2 hosts").lacks("marked")
 	states("blocked blocked live")
 	r.press("g", " ", " ", " ", "u").sees("Unblock 2 hosts?", "Skipped: 1 marked host").press("y").sees("unblocked 2 hosts")
@@ -77,7 +77,7 @@ func TestEnrolmentsBulkActions(t *testing.T) {
 	states("live live live")
 	r.press("ctrl+u").types("revoke 2").press("enter").sees("revoked 2 hosts")
 	states("live revoked revoked")
-	if entry := r.logged("revoke"); !strings.Contains(entry, `"reason":"retired"`) {
+	if entry := r.lastLogEntry("revoke"); !strings.Contains(entry, `"reason":"retired"`) {
 		t.Errorf("got %s; want the reason", entry)
 	}
 }
@@ -91,7 +91,7 @@ func TestShortenedNamesStayDistinct(t *testing.T) {
 		"cluster-node-pool-a-with-a-long-middle-1-of-the-same-domain", "cluster-node-pool-a-with-a-long-middle-2-of-the-same-domain",
 		"cluster-node-pool-b-with-a-long-middle-1-of-the-same-domain", "cluster-node-pool-b-with-a-long-middle-2-of-the-same-domain",
 	}
-	r := newReal(t)
+	r := newRealRelay(t)
 	for _, name := range names {
 		r.enrol(name)
 	}
@@ -99,7 +99,7 @@ func TestShortenedNamesStayDistinct(t *testing.T) {
 	for _, size := range [][2]int{{minWidth, minHeight}, {80, 23}} {
 		r.resize(size[0], size[1])
 		var shown []string
-		for _, line := range strings.Split(r.show(atEnrolments).view(), "\n")[4:][:len(names)] {
+		for _, line := range strings.Split(r.showTab(atEnrolments).view(), "\n")[4:][:len(names)] {
 			shown = append(shown, strings.Fields(strings.TrimPrefix(line, "▸"))[0])
 		}
 		for i, short := range shown {
@@ -120,6 +120,6 @@ func FuzzShorten(f *testing.F) {
 		f.Add(s, s+"x", uint8(12))
 	}
 	f.Fuzz(func(t *testing.T, name, other string, w uint8) {
-		holds(t, "name", shorten(name, []string{name, other}, int(w)), int(w), 1)
+		assertFits(t, "name", shorten(name, []string{name, other}, int(w)), int(w), 1)
 	})
 }

@@ -26,21 +26,21 @@ func newEvent(p pane, e evidence.Row) screen {
 // eventID is what commands call an event.
 func eventID(e evidence.Row) string { return strconv.FormatInt(e.ID, 10) }
 
-// reasonRows is as much as the longest reason takes in the narrowest window.
-const reasonRows = 20
+// maxReasonLines is as much as the longest reason takes in the narrowest window.
+const maxReasonLines = 20
 
 func eventLines(m detailScreen[evidence.Row], w, _ int) []string {
 	e := m.value.Event
-	state := fact{label: "state", text: "poison: it cannot be projected (copied to the sink). Fix the cause and resend it (s), or discard it (x).", alarm: true}
+	state := detailRow{label: "state", text: "poison: it cannot be projected (copied to the sink). Fix the cause and resend it (s), or discard it (x).", alarm: true}
 	if m.removed {
-		state = fact{label: "state", text: "resolved and removed from the list"}
+		state = detailRow{label: "state", text: "resolved and removed from the list"}
 	}
-	lines := facts(m.look, []fact{
+	lines := drawDetailRows(m.theme, []detailRow{
 		state,
-		{label: "reason", text: orNone(m.value.Reason), rows: reasonRows},
+		{label: "reason", text: orNone(m.value.Reason), maxLines: maxReasonLines},
 		{label: "attempts", text: display.Count(m.value.Attempts)},
-		{label: "last attempt", text: when(m.now, m.value.ClaimedAt)},
-		{label: "occurred", text: when(m.now, e.At)},
+		{label: "last attempt", text: formatTimeAndAge(m.now, m.value.ClaimedAt)},
+		{label: "occurred", text: formatTimeAndAge(m.now, e.At)},
 		{label: "type", text: e.Type},
 		{label: "about", text: fmt.Sprintf("%s, sequence %d", e.Aggregate, e.AggregateSeq)},
 		{label: "deleted with", text: fenceText(e.Fence)},
@@ -52,7 +52,7 @@ func eventLines(m detailScreen[evidence.Row], w, _ int) []string {
 	if len(e.Payload) == 0 || string(e.Payload) == "null" { // the admin API omits it
 		return lines
 	}
-	lines = append(lines, "", m.look.heading(cut("Payload", w)))
+	lines = append(lines, "", m.theme.heading(cut("Payload", w)))
 	return append(lines, wrapLines(prettyJSON(e.Payload), w)...)
 }
 
@@ -67,17 +67,17 @@ func fenceText(f evidence.Fence) string {
 
 func (d env) resendEventsDialog(list []evidence.Row) dialog {
 	return dialog{
-		title: "Send " + counted(len(list), "event") + " again?",
-		lines: dialogText(list, eventLine, theirs(list, "It is retried now, with its attempt count reset.", "They are retried now, with their attempt counts reset.")),
-		do:    d.resolveEvents(list, admin.EvidenceRequeue, "queued again"),
+		title:     "Send " + countOf(len(list), "event") + " again?",
+		lines:     dialogText(list, eventLine, oneOrMany(list, "It is retried now, with its attempt count reset.", "They are retried now, with their attempt counts reset.")),
+		onConfirm: d.resolveEvents(list, admin.EvidenceRequeue, "queued again"),
 	}
 }
 
 func (d env) discardEventsDialog(list []evidence.Row) dialog {
 	return dialog{
-		title: "Discard " + counted(len(list), "event") + "?", word: "discard", reason: true,
-		lines: dialogText(list, eventLine, theirs(list, "The event is deleted and never reaches the evidence sink.", "The events are deleted and never reach the evidence sink.")),
-		do:    d.resolveEvents(list, admin.EvidenceDiscard, "discarded"),
+		title: "Discard " + countOf(len(list), "event") + "?", confirmWord: "discard", needsReason: true,
+		lines:     dialogText(list, eventLine, oneOrMany(list, "The event is deleted and never reaches the evidence sink.", "The events are deleted and never reach the evidence sink.")),
+		onConfirm: d.resolveEvents(list, admin.EvidenceDiscard, "discarded"),
 	}
 }
 
@@ -85,9 +85,9 @@ func eventLine(e evidence.Row) string {
 	return fmt.Sprintf("%s  %s of %s", eventID(e), e.Event.Type, e.Event.Aggregate)
 }
 
-func (d env) resolveEvents(list []evidence.Row, as, did string) func(dialog) tea.Cmd {
-	return d.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-		return oneByOne(list, did, "event", func(e evidence.Row) error {
+func (d env) resolveEvents(list []evidence.Row, as, verb string) func(dialog) tea.Cmd {
+	return d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+		return applyToEach(list, verb, "event", func(e evidence.Row) error {
 			_, err := d.svc.ResolveEvidence(ctx, admin.EvidenceAction{Action: a, ID: e.ID, As: as})
 			return err
 		})

@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// poisoned gives a service evidence, three events of which can't be projected.
-func poisoned(f *fakeService, names ...string) *fakeService {
+// withPoisonEvents gives a service evidence, three events of which can't be projected.
+func withPoisonEvents(f *fakeService, names ...string) *fakeService {
 	for i, v := range []evidence.Row{
 		{Event: evidence.Event{Type: evidence.RelayAccepted, Class: evidence.Metadata, Payload: json.RawMessage(`{"bytes":300,"kind":"envelope"}`)}, Attempts: 8, Reason: "the sink failed: 503 Service Unavailable"},
 		{Event: evidence.Event{Type: evidence.RelayAcked, Class: evidence.Metadata, Payload: json.RawMessage(`{"items":3}`)}, Attempts: 1, Reason: "its session is gone: tombstoned"},
@@ -53,25 +53,25 @@ func TestViewsOfEvents(t *testing.T) {
 		{"resend", atQuarantine, []string{"o", "o", " ", " ", "s"}},
 		{"discard", atQuarantine, []string{"o", "o", "x"}},
 	} {
-		looks(t, tt.name, func() *fakeService { return poisoned(full()) }, tt.at, tt.press...)
+		looks(t, tt.name, func() *fakeService { return withPoisonEvents(newFullService()) }, tt.at, tt.press...)
 	}
 }
 
 // Events stand between alerts and held items, and are found by their kind. Where the
 // relay has no evidence nothing is said or asked of them.
-func TestEventsAmongWhatWaits(t *testing.T) {
+func TestQuarantineListsEvents(t *testing.T) {
 	t.Parallel()
-	kinds := func(s *stage) string {
+	kinds := func(s *driver) string {
 		var list []string
-		for _, q := range s.screen().(listScreen[waiting]).list.rows {
+		for _, q := range s.screen().(listScreen[quarantineEntry]).list.rows {
 			if n := len(list); n == 0 || list[n-1] != q.Kind {
 				list = append(list, q.Kind)
 			}
 		}
 		return strings.Join(list, " ")
 	}
-	f := poisoned(full())
-	s := newStage(t, f).show(atQuarantine)
+	f := withPoisonEvents(newFullService())
+	s := newDriver(t, f).showTab(atQuarantine)
 	if got, want := kinds(s), "alert event held refused"; got != want {
 		t.Errorf("got %s; want %s", got, want)
 	}
@@ -81,13 +81,13 @@ func TestEventsAmongWhatWaits(t *testing.T) {
 	f.mu.Lock()
 	f.overview.Evidence = nil
 	f.mu.Unlock()
-	s.press("esc").later(3 * time.Second)
+	s.press("esc").advance(3 * time.Second)
 	if got, want := kinds(s), "alert held refused"; got != want {
 		t.Errorf("off: got %s; want %s", got, want)
 	}
 	s.lacks("event").press("o", "o").sees("held items, newest first")
 
-	text, err := Once(t.Context(), Options{Service: poisoned(full()), Gone: gone, Now: func() time.Time { return clock }}, 100)
+	text, err := Once(t.Context(), Options{Service: withPoisonEvents(newFullService()), Gone: isDisconnected, Now: func() time.Time { return clock }}, 100)
 	if err != nil || !strings.Contains(text, "the sink") {
 		t.Errorf("once: got %v and\n%s\nwant the events", err, text)
 	}
@@ -95,29 +95,29 @@ func TestEventsAmongWhatWaits(t *testing.T) {
 
 // An action applies to the selected event and records the actor and reason. A read-only
 // connection offers none.
-func TestDecideAboutEvents(t *testing.T) {
+func TestResolveEvents(t *testing.T) {
 	t.Parallel()
-	f := poisoned(full())
-	s := newStage(t, f).show(atQuarantine).press("o", "o").press("l").sees("keys for an event: resend (s), discard (x)").did()
-	s.press("enter", "s").sees("Send 1 event again?", "1772636000900").press("y").sees("queued again 1 event", "resolved").press("s", "x").did("requeue event 1772636000900 1 by cli:test: ")
+	f := withPoisonEvents(newFullService())
+	s := newDriver(t, f).showTab(atQuarantine).press("o", "o").press("l").sees("keys for an event: resend (s), discard (x)").assertCalls()
+	s.press("enter", "s").sees("Send 1 event again?", "1772636000900").press("y").sees("queued again 1 event", "resolved").press("s", "x").assertCalls("requeue event 1772636000900 1 by cli:test: ")
 	s.press("esc").lacks("the sink").press("x").types("the host is gone").press("enter").types("discard").press("enter").sees("discarded 1 event")
 	s.press("enter", "s")
 	f.mu.Lock()
 	f.poison = nil
 	f.mu.Unlock()
 	s.press("y").sees("✗ not found: event 1772636000898", "resolved").press("esc").sees("no events need attention")
-	s.did("requeue event 1772636000900 1 by cli:test: ", "discard event 1772636000899 1 by cli:test: the host is gone")
+	s.assertCalls("requeue event 1772636000900 1 by cli:test: ", "discard event 1772636000899 1 by cli:test: the host is gone")
 
 	for _, open := range [][]string{{"o", "o"}, {"o", "o", "enter"}} {
-		s := newStage(t, poisoned(full()), readOnly).show(atQuarantine).press(open...)
+		s := newDriver(t, withPoisonEvents(newFullService()), readOnly).showTab(atQuarantine).press(open...)
 		if s.offers(keys.Resend) || s.offers(keys.Discard) {
 			t.Errorf("read-only after %q: got keys that change something", open)
 		}
 		s.press("s", "x")
-		if s.screen().typing() {
+		if s.screen().isTyping() {
 			t.Errorf("read-only after %q: got a dialog", open)
 		}
-		s.did()
+		s.assertCalls()
 	}
 }
 
@@ -126,7 +126,7 @@ func TestHostileEvents(t *testing.T) {
 	t.Parallel()
 	for i := range hostile {
 		for _, keys := range [][]string{nil, {"enter"}, {"enter", "G"}, {"s"}, {"enter", "x"}} {
-			s := newStage(t, poisoned(full(), hostile[i])).show(atQuarantine).press("o", "o").press(keys...)
+			s := newDriver(t, withPoisonEvents(newFullService(), hostile[i])).showTab(atQuarantine).press("o", "o").press(keys...)
 			for _, size := range [][2]int{{80, 24}, {5, 5}, {200, 60}} {
 				s.resize(size[0], size[1])
 				checkDrawn(t, fmt.Sprintf("%q after %q", hostile[i], keys), s.view(), size[0], size[1])
@@ -139,7 +139,7 @@ func TestHostileEvents(t *testing.T) {
 // waits for the projector.
 func TestJourneyPoisonedEvent(t *testing.T) {
 	t.Parallel()
-	r := newReal(t, func(o *admin.Options) { o.Evidence = true })
+	r := newRealRelay(t, func(o *admin.Options) { o.Evidence = true })
 	box := embedded.New(r.store)
 	if err := r.store.Update(t.Context(), func(tx store.Tx) error {
 		in, err := tx.Info()
@@ -161,10 +161,10 @@ func TestJourneyPoisonedEvent(t *testing.T) {
 	if _, err := box.Finish(t.Context(), []evidence.Outcome{{ID: rows[0].ID, Attempts: rows[0].Attempts, ClaimedAt: rows[0].ClaimedAt, State: evidence.Poison, Reason: "no such sink"}}); err != nil {
 		t.Fatal(err)
 	}
-	r.show(atOverview).sees("! 1 event cannot be projected: see Quarantine (4)")
-	r.show(atQuarantine).sees("event", "no such sink").press("enter").sees(`"bytes": 7`).press("s", "y").sees("queued again 1 event").press("esc").sees("nothing needs attention")
-	r.show(atOverview).sees("1 to be projected")
-	if log := r.logged("resolve-evidence"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "requeue") {
+	r.showTab(atOverview).sees("! 1 event cannot be projected: see Quarantine (4)")
+	r.showTab(atQuarantine).sees("event", "no such sink").press("enter").sees(`"bytes": 7`).press("s", "y").sees("queued again 1 event").press("esc").sees("nothing needs attention")
+	r.showTab(atOverview).sees("1 to be projected")
+	if log := r.lastLogEntry("resolve-evidence"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "requeue") {
 		t.Errorf("got %s; want who had it sent again", log)
 	}
 }

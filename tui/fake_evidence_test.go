@@ -10,7 +10,7 @@ import (
 )
 
 func (f *fakeService) Evidence(_ context.Context, q admin.Paging) (p admin.Page[evidence.Row], err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return p, err
@@ -19,7 +19,7 @@ func (f *fakeService) Evidence(_ context.Context, q admin.Paging) (p admin.Page[
 }
 
 func (f *fakeService) ResolveEvidence(_ context.Context, a admin.EvidenceAction) (r admin.EvidenceResult, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return r, err
@@ -31,7 +31,7 @@ func (f *fakeService) ResolveEvidence(_ context.Context, a admin.EvidenceAction)
 	r = admin.EvidenceResult{Event: f.poison[i], DryRun: a.DryRun}
 	if !a.DryRun {
 		f.poison = slices.Delete(slices.Clone(f.poison), i, i+1)
-		f.note(fmt.Sprint(a.As, " event ", a.ID), 1, a.Action)
+		f.recordCall(fmt.Sprint(a.As, " event ", a.ID), 1, a.Action)
 	}
 	return r, nil
 }

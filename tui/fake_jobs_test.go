@@ -14,15 +14,15 @@ import (
 )
 
 func (f *fakeService) Jobs(context.Context) ([]jobs.State, error) {
-	err := f.enter()
+	err := f.beginCall()
 	defer f.mu.Unlock()
 	return slices.Clone(f.jobs), err
 }
 
 func (f *fakeService) Runs(_ context.Context, q admin.RunFilter) ([]jobs.Run, error) {
-	err := f.enter()
+	err := f.beginCall()
 	defer f.mu.Unlock()
-	list := picked(f.runs, func(r jobs.Run) bool {
+	list := filterSlice(f.runs, func(r jobs.Run) bool {
 		return (q.Job == "" || r.Job == q.Job) && (q.Before == 0 || r.ID < q.Before)
 	})
 	return slices.Clone(list[:min(q.Limit, len(list))]), err
@@ -30,7 +30,7 @@ func (f *fakeService) Runs(_ context.Context, q admin.RunFilter) ([]jobs.Run, er
 
 // StartJob begins a run that stays unfinished until finish.
 func (f *fakeService) StartJob(_ context.Context, q jobs.Request) (r jobs.Run, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err = errors.Join(err, f.startJobErr); err != nil {
 		return r, err
@@ -42,8 +42,8 @@ func (f *fakeService) StartJob(_ context.Context, q jobs.Request) (r jobs.Run, e
 	return r, nil
 }
 
-// finish ends a run.
-func (f *fakeService) finish(id int64, outcome, detail string, result any) {
+// finishRun ends a run.
+func (f *fakeService) finishRun(id int64, outcome, detail string, result any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.runs = slices.Clone(f.runs)
@@ -56,7 +56,7 @@ func (f *fakeService) finish(id int64, outcome, detail string, result any) {
 }
 
 func (f *fakeService) Run(_ context.Context, id int64) (r jobs.Run, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return r, err
@@ -70,14 +70,14 @@ func (f *fakeService) Run(_ context.Context, id int64) (r jobs.Run, err error) {
 }
 
 func (f *fakeService) Backups(context.Context) ([]backup.Entry, error) {
-	err := f.enter()
+	err := f.beginCall()
 	defer f.mu.Unlock()
 	return slices.Clone(f.backups), err
 }
 
 func (f *fakeService) PruneBackups(_ context.Context, dryRun bool, a admin.Action) ([]backup.Decision, error) {
-	err := f.enter()
+	err := f.beginCall()
 	defer f.mu.Unlock()
-	f.note("prune", 0, a)
+	f.recordCall("prune", 0, a)
 	return nil, err
 }

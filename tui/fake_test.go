@@ -22,46 +22,46 @@ import (
 // clock is when all tests of screens play.
 var clock = time.Date(2026, 3, 4, 15, 6, 7, 0, time.UTC)
 
-// errGone is what a fake relay that went away answers.
-var errGone = errors.New("no relay is running on this store")
+// errDisconnected is what a fake relay that went away answers.
+var errDisconnected = errors.New("no relay is running on this store")
 
-func gone(err error) bool { return errors.Is(err, errGone) }
+func isDisconnected(err error) bool { return errors.Is(err, errDisconnected) }
 
 // fakeService is a Service without a relay behind it: what it is given it lists, and
 // what is done to it it remembers. Safe for concurrent use through its methods;
 // tests that reach into its fields while a program runs take mu.
 type fakeService struct {
-	mu     sync.Mutex
-	err    error    // every call answers it
-	calls  []string // actionKeys, as "hold 2 by cli:test: why"
-	asked  int      // calls of any kind
-	nextID int64
+	mu        sync.Mutex
+	err       error    // every call answers it
+	calls     []string // actionKeys, as "hold 2 by cli:test: why"
+	callCount int      // calls of any kind
+	nextID    int64
 
-	overview    admin.Overview
-	queues      []admin.Queue
-	shares      map[wire.PublicKey][]admin.Share
-	items       []admin.Item
-	enrolments  []admin.Enrolment
-	lists       []admin.SenderList
-	denials     []admin.Denial
-	quarantine  []admin.Quarantined
-	deliveries  []admin.Delivery // newest first
-	poison      []evidence.Row   // newest first
-	jobs        []jobs.State
-	runs        []jobs.Run // newest first
-	backups     []backup.Entry
-	entries     []admin.LogEntry // newest first
-	logged      int              // bytes of receipts that were asked for
-	most        int              // items that one hold or release does; 0: all
-	startJobErr error
+	overview       admin.Overview
+	queues         []admin.Queue
+	shares         map[wire.PublicKey][]admin.Share
+	items          []admin.Item
+	enrolments     []admin.Enrolment
+	lists          []admin.SenderList
+	denials        []admin.Denial
+	quarantine     []admin.Quarantined
+	deliveries     []admin.Delivery // newest first
+	poison         []evidence.Row   // newest first
+	jobs           []jobs.State
+	runs           []jobs.Run // newest first
+	backups        []backup.Entry
+	entries        []admin.LogEntry // newest first
+	logBytesServed int              // bytes of receipts that were asked for
+	batchLimit     int              // items that one hold or release does; 0: all
+	startJobErr    error
 }
 
 var _ admin.Service = (*fakeService)(nil)
 
-// enter begins a call; the caller unlocks.
-func (f *fakeService) enter() error {
+// beginCall begins a call; the caller unlocks.
+func (f *fakeService) beginCall() error {
 	f.mu.Lock()
-	f.asked++
+	f.callCount++
 	return f.err
 }
 
@@ -72,13 +72,13 @@ func (f *fakeService) fail(err error) {
 	f.err = err
 }
 
-func (f *fakeService) did() []string {
+func (f *fakeService) recordedCalls() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.calls)
 }
 
-func (f *fakeService) note(what string, n int, a admin.Action) {
+func (f *fakeService) recordCall(what string, n int, a admin.Action) {
 	f.calls = append(f.calls, fmt.Sprintf("%s %d by %s: %s", what, n, a.Actor, a.Reason))
 }
 
@@ -100,7 +100,7 @@ func pageOf[T any](list []T, p admin.Paging) (admin.Page[T], error) {
 	return page, nil
 }
 
-func picked[T any](list []T, keep func(T) bool) (out []T) {
+func filterSlice[T any](list []T, keep func(T) bool) (out []T) {
 	for _, v := range list {
 		if keep(v) {
 			out = append(out, v)
@@ -109,7 +109,7 @@ func picked[T any](list []T, keep func(T) bool) (out []T) {
 	return out
 }
 
-func has(text string, in ...string) bool {
+func containsFold(text string, in ...string) bool {
 	for _, s := range in {
 		if strings.Contains(strings.ToLower(s), strings.ToLower(text)) {
 			return true
@@ -119,13 +119,13 @@ func has(text string, in ...string) bool {
 }
 
 func (f *fakeService) Status(context.Context) (admin.Status, error) {
-	err := f.enter()
+	err := f.beginCall()
 	defer f.mu.Unlock()
 	return f.overview.Status, err
 }
 
 func (f *fakeService) Overview(context.Context) (admin.Overview, error) {
-	err := f.enter()
+	err := f.beginCall()
 	defer f.mu.Unlock()
 	v := f.overview
 	v.Jobs = f.jobs
@@ -133,9 +133,9 @@ func (f *fakeService) Overview(context.Context) (admin.Overview, error) {
 }
 
 func (f *fakeService) Log(_ context.Context, q admin.LogFilter) ([]admin.LogEntry, error) {
-	err := f.enter()
+	err := f.beginCall()
 	defer f.mu.Unlock()
-	list := picked(f.entries, func(l admin.LogEntry) bool {
+	list := filterSlice(f.entries, func(l admin.LogEntry) bool {
 		return (q.Op == "" || l.Op == q.Op) && (q.Before == 0 || l.ID < q.Before)
 	})
 	n, size := 0, 0
@@ -143,25 +143,25 @@ func (f *fakeService) Log(_ context.Context, q admin.LogFilter) ([]admin.LogEntr
 		size += len(list[n].Receipt)
 		n++
 	}
-	f.logged += size
+	f.logBytesServed += size
 	return slices.Clone(list[:n]), err
 }
 
 func (f *fakeService) RotateEpoch(_ context.Context, a admin.Action) (string, error) {
-	err := f.enter()
+	err := f.beginCall()
 	defer f.mu.Unlock()
-	f.note("rotate-epoch", 1, a)
+	f.recordCall("rotate-epoch", 1, a)
 	return "epoch", err
 }
 
 func (f *fakeService) Queues(_ context.Context, q admin.QueueFilter) (p admin.Page[admin.Queue], err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return p, err
 	}
-	list := picked(f.queues, func(v admin.Queue) bool {
-		return has(q.Text, v.Target.Name, v.Target.Fingerprint, v.Account) && (q.Target.IsZero() || q.Target == v.Target.Key) &&
+	list := filterSlice(f.queues, func(v admin.Queue) bool {
+		return containsFold(q.Text, v.Target.Name, v.Target.Fingerprint, v.Account) && (q.Target.IsZero() || q.Target == v.Target.Key) &&
 			(q.Sort != store.ByBytes || v.Bytes >= 1<<20)
 	})
 	slices.SortStableFunc(list, func(a, b admin.Queue) int {
@@ -177,7 +177,7 @@ func (f *fakeService) Queues(_ context.Context, q admin.QueueFilter) (p admin.Pa
 }
 
 func (f *fakeService) Shares(_ context.Context, q admin.ShareFilter) (p admin.Page[admin.Share], err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return p, err
@@ -186,81 +186,81 @@ func (f *fakeService) Shares(_ context.Context, q admin.ShareFilter) (p admin.Pa
 }
 
 func (f *fakeService) Items(_ context.Context, q admin.ItemFilter) (p admin.Page[admin.Item], err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return p, err
 	}
-	return pageOf(picked(f.items, func(v admin.Item) bool {
+	return pageOf(filterSlice(f.items, func(v admin.Item) bool {
 		return (q.Target.IsZero() || q.Target == v.Target) && (q.Sender.IsZero() || q.Sender == v.Sender.Key) &&
 			(q.Kind == "" || q.Kind == v.Kind) && (q.ID == "" || q.ID == v.ID)
 	}), q.Paging)
 }
 
 func (f *fakeService) Item(_ context.Context, ref relay.ItemRef) (v admin.Item, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return v, err
 	}
-	if i := f.item(ref); i >= 0 {
+	if i := f.itemIndex(ref); i >= 0 {
 		return f.items[i], nil
 	}
-	if i := f.held(ref); i >= 0 {
+	if i := f.heldIndex(ref); i >= 0 {
 		return *f.quarantine[i].Item, nil
 	}
 	return v, fmt.Errorf("%w: item %s", admin.ErrNotFound, ref.ID)
 }
 
-func same(a, b relay.ItemRef) bool {
+func sameItem(a, b relay.ItemRef) bool {
 	return a.Target == b.Target && a.Seq == b.Seq && (a.ID == b.ID || a.ID == "" || b.ID == "")
 }
 
-func (f *fakeService) item(ref relay.ItemRef) int {
-	return slices.IndexFunc(f.items, func(v admin.Item) bool { return same(v.ItemRef, ref) })
+func (f *fakeService) itemIndex(ref relay.ItemRef) int {
+	return slices.IndexFunc(f.items, func(v admin.Item) bool { return sameItem(v.ItemRef, ref) })
 }
 
-func (f *fakeService) held(ref relay.ItemRef) int {
-	return slices.IndexFunc(f.quarantine, func(v admin.Quarantined) bool { return v.Item != nil && same(v.Item.ItemRef, ref) })
+func (f *fakeService) heldIndex(ref relay.ItemRef) int {
+	return slices.IndexFunc(f.quarantine, func(v admin.Quarantined) bool { return v.Item != nil && sameItem(v.Item.ItemRef, ref) })
 }
 
 func (f *fakeService) Enrolments(_ context.Context, q admin.EnrolmentFilter) (p admin.Page[admin.Enrolment], err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return p, err
 	}
-	return pageOf(picked(f.enrolments, func(e admin.Enrolment) bool {
+	return pageOf(filterSlice(f.enrolments, func(e admin.Enrolment) bool {
 		state := q.State == "" || q.State == admin.StateAll || q.State == admin.StateLive && e.RevokedAt.IsZero() ||
 			q.State == admin.StateRevoked && !e.RevokedAt.IsZero() || q.State == admin.StateBlocked && e.Denial != nil
-		return state && has(q.Text, e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID) && (q.Account == "" || q.Account == e.Account)
+		return state && containsFold(q.Text, e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID) && (q.Account == "" || q.Account == e.Account)
 	}), q.Paging)
 }
 
-func (f *fakeService) enrolment(key wire.PublicKey) int {
+func (f *fakeService) enrolmentIndex(key wire.PublicKey) int {
 	return slices.IndexFunc(f.enrolments, func(e admin.Enrolment) bool { return e.Key == key })
 }
 
 func (f *fakeService) Enrolment(_ context.Context, key wire.PublicKey) (e admin.Enrolment, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return e, err
 	}
-	if i := f.enrolment(key); i >= 0 {
+	if i := f.enrolmentIndex(key); i >= 0 {
 		return f.enrolments[i], nil
 	}
 	return e, fmt.Errorf("%w: host", admin.ErrNotFound)
 }
 
 func (f *fakeService) Resolve(_ context.Context, text string) ([]admin.Enrolment, error) {
-	err := f.enter()
+	err := f.beginCall()
 	defer f.mu.Unlock()
-	return picked(f.enrolments, func(e admin.Enrolment) bool { return e.Name == text || e.Fingerprint == text }), err
+	return filterSlice(f.enrolments, func(e admin.Enrolment) bool { return e.Name == text || e.Fingerprint == text }), err
 }
 
 func (f *fakeService) SenderLists(_ context.Context, p admin.Paging) (page admin.Page[admin.SenderList], err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return page, err
@@ -269,7 +269,7 @@ func (f *fakeService) SenderLists(_ context.Context, p admin.Paging) (page admin
 }
 
 func (f *fakeService) SenderList(_ context.Context, key wire.PublicKey) (l admin.SenderList, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return l, err
@@ -283,59 +283,59 @@ func (f *fakeService) SenderList(_ context.Context, key wire.PublicKey) (l admin
 }
 
 func (f *fakeService) Denials(_ context.Context, q admin.DenialFilter) (p admin.Page[admin.Denial], err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return p, err
 	}
-	return pageOf(picked(f.denials, func(d admin.Denial) bool {
+	return pageOf(filterSlice(f.denials, func(d admin.Denial) bool {
 		return (q.All || d.InForce) && (q.HostFP == "" || q.HostFP == d.HostFP) && (q.ClientID == "" || q.ClientID == d.ClientID)
 	}), q.Paging)
 }
 
 func (f *fakeService) Quarantine(_ context.Context, q admin.QuarantineFilter) (p admin.Page[admin.Quarantined], err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return p, err
 	}
-	return pageOf(picked(f.quarantine, func(v admin.Quarantined) bool { return q.Kind == "" || q.Kind == v.Kind }), q.Paging)
+	return pageOf(filterSlice(f.quarantine, func(v admin.Quarantined) bool { return q.Kind == "" || q.Kind == v.Kind }), q.Paging)
 }
 
 func (f *fakeService) Deliveries(_ context.Context, q admin.DeliveryFilter) (p admin.Page[admin.Delivery], err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return p, err
 	}
-	return pageOf(picked(f.deliveries, func(d admin.Delivery) bool {
+	return pageOf(filterSlice(f.deliveries, func(d admin.Delivery) bool {
 		return (q.State == "" || q.State == d.State) && (q.Channel == "" || q.Channel == d.Channel)
 	}), q.Paging)
 }
 
-func (f *fakeService) delivery(id string) int {
+func (f *fakeService) deliveryIndex(id string) int {
 	return slices.IndexFunc(f.deliveries, func(d admin.Delivery) bool { return d.ID == id })
 }
 
 func (f *fakeService) Delivery(_ context.Context, id string) (d admin.Delivery, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return d, err
 	}
-	if i := f.delivery(id); i >= 0 {
+	if i := f.deliveryIndex(id); i >= 0 {
 		return f.deliveries[i], nil
 	}
 	return d, fmt.Errorf("%w: delivery %s", admin.ErrNotFound, id)
 }
 
 func (f *fakeService) ResolveDelivery(_ context.Context, a admin.DeliveryAction) (r admin.DeliveryResult, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return r, err
 	}
-	i := f.delivery(a.ID)
+	i := f.deliveryIndex(a.ID)
 	if i < 0 {
 		return r, fmt.Errorf("%w: delivery %s", admin.ErrNotFound, a.ID)
 	}
@@ -344,13 +344,13 @@ func (f *fakeService) ResolveDelivery(_ context.Context, a admin.DeliveryAction)
 	if !a.DryRun {
 		f.deliveries = slices.Clone(f.deliveries)
 		f.deliveries[i] = d
-		f.note(a.As+" "+a.ID, 1, a.Action)
+		f.recordCall(a.As+" "+a.ID, 1, a.Action)
 	}
 	return admin.DeliveryResult{Delivery: d, DryRun: a.DryRun}, nil
 }
 
 func (f *fakeService) TestChannel(_ context.Context, a admin.ChannelAction) (r admin.DeliveryResult, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return r, err
@@ -359,13 +359,13 @@ func (f *fakeService) TestChannel(_ context.Context, a admin.ChannelAction) (r a
 	d := admin.Delivery{ID: fmt.Sprint("test-", f.nextID), Channel: a.Channel, Kind: "test", State: store.DeliveryPending, Alerts: 1, CreatedAt: clock, NextAt: clock}
 	if !a.DryRun {
 		f.deliveries = append([]admin.Delivery{d}, f.deliveries...)
-		f.note("test "+a.Channel, 1, a.Action)
+		f.recordCall("test "+a.Channel, 1, a.Action)
 	}
 	return admin.DeliveryResult{Delivery: d, DryRun: a.DryRun}, nil
 }
 
-func (f *fakeService) each(what string, a admin.ItemAction, do func(ref relay.ItemRef, o *relay.Outcome)) (r admin.ItemResult, err error) {
-	err = f.enter()
+func (f *fakeService) applyToItems(what string, a admin.ItemAction, do func(ref relay.ItemRef, o *relay.Outcome)) (r admin.ItemResult, err error) {
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return r, err
@@ -373,7 +373,7 @@ func (f *fakeService) each(what string, a admin.ItemAction, do func(ref relay.It
 	r.DryRun = a.DryRun
 	for _, ref := range a.Items {
 		o := relay.Outcome{ItemRef: ref}
-		if f.most > 0 && r.Done == f.most {
+		if f.batchLimit > 0 && r.Done == f.batchLimit {
 			o.Problem = relay.ProblemLater
 			r.Later++
 			r.Outcomes = append(r.Outcomes, o)
@@ -389,14 +389,14 @@ func (f *fakeService) each(what string, a admin.ItemAction, do func(ref relay.It
 		r.Outcomes = append(r.Outcomes, o)
 	}
 	if !a.DryRun {
-		f.note(what, r.Done, a.Action)
+		f.recordCall(what, r.Done, a.Action)
 	}
 	return r, nil
 }
 
 func (f *fakeService) Hold(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return f.each("hold", a, func(ref relay.ItemRef, o *relay.Outcome) {
-		i := f.item(ref)
+	return f.applyToItems("hold", a, func(ref relay.ItemRef, o *relay.Outcome) {
+		i := f.itemIndex(ref)
 		if i < 0 {
 			o.Problem = "gone"
 			return
@@ -411,8 +411,8 @@ func (f *fakeService) Hold(_ context.Context, a admin.ItemAction) (admin.ItemRes
 }
 
 func (f *fakeService) Release(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return f.each("release", a, func(ref relay.ItemRef, o *relay.Outcome) {
-		i := f.held(ref)
+	return f.applyToItems("release", a, func(ref relay.ItemRef, o *relay.Outcome) {
+		i := f.heldIndex(ref)
 		if i < 0 {
 			o.Problem = "gone"
 			return
@@ -428,8 +428,8 @@ func (f *fakeService) Release(_ context.Context, a admin.ItemAction) (admin.Item
 }
 
 func (f *fakeService) Discard(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return f.each("discard", a, func(ref relay.ItemRef, o *relay.Outcome) {
-		i := f.held(ref)
+	return f.applyToItems("discard", a, func(ref relay.ItemRef, o *relay.Outcome) {
+		i := f.heldIndex(ref)
 		if i < 0 {
 			o.Problem = "gone"
 			return
@@ -442,29 +442,29 @@ func (f *fakeService) Discard(_ context.Context, a admin.ItemAction) (admin.Item
 }
 
 func (f *fakeService) Dismiss(_ context.Context, a admin.DismissAction) (r admin.DismissResult, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return r, err
 	}
-	rest := picked(f.quarantine, func(v admin.Quarantined) bool {
+	rest := filterSlice(f.quarantine, func(v admin.Quarantined) bool {
 		return v.Refusal == nil || len(a.IDs) > 0 && !slices.Contains(a.IDs, v.Refusal.ID)
 	})
 	r = admin.DismissResult{Dismissed: len(f.quarantine) - len(rest), DryRun: a.DryRun}
 	if !a.DryRun {
 		f.quarantine = rest
-		f.note("dismiss", r.Dismissed, a.Action)
+		f.recordCall("dismiss", r.Dismissed, a.Action)
 	}
 	return r, nil
 }
 
-func (f *fakeService) host(what string, a admin.HostAction, do func(e *admin.Enrolment) bool) (r admin.HostResult, err error) {
-	err = f.enter()
+func (f *fakeService) applyToHost(what string, a admin.HostAction, do func(e *admin.Enrolment) bool) (r admin.HostResult, err error) {
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return r, err
 	}
-	i := f.enrolment(a.Key)
+	i := f.enrolmentIndex(a.Key)
 	if i < 0 {
 		return r, fmt.Errorf("%w: host", admin.ErrNotFound)
 	}
@@ -474,13 +474,13 @@ func (f *fakeService) host(what string, a admin.HostAction, do func(e *admin.Enr
 	if !a.DryRun {
 		f.enrolments = slices.Clone(f.enrolments)
 		f.enrolments[i] = e
-		f.note(what+" "+e.Name, 1, a.Action)
+		f.recordCall(what+" "+e.Name, 1, a.Action)
 	}
 	return r, nil
 }
 
 func (f *fakeService) Revoke(_ context.Context, a admin.HostAction) (admin.HostResult, error) {
-	return f.host("revoke", a, func(e *admin.Enrolment) bool {
+	return f.applyToHost("revoke", a, func(e *admin.Enrolment) bool {
 		was := e.RevokedAt.IsZero()
 		if was {
 			e.RevokedAt = clock
@@ -490,7 +490,7 @@ func (f *fakeService) Revoke(_ context.Context, a admin.HostAction) (admin.HostR
 }
 
 func (f *fakeService) Block(_ context.Context, a admin.BlockAction) (admin.HostResult, error) {
-	return f.host("block", a.HostAction, func(e *admin.Enrolment) bool {
+	return f.applyToHost("block", a.HostAction, func(e *admin.Enrolment) bool {
 		f.nextID++
 		e.Denial = &admin.Denial{ID: 700 + f.nextID, HostFP: e.Fingerprint, Reason: a.Reason, Source: "operator", AddedAt: clock, Until: a.Until, InForce: true}
 		if !a.DryRun {
@@ -501,7 +501,7 @@ func (f *fakeService) Block(_ context.Context, a admin.BlockAction) (admin.HostR
 }
 
 func (f *fakeService) Deny(_ context.Context, a admin.DenyAction) (r admin.DenyResult, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return r, err
@@ -516,13 +516,13 @@ func (f *fakeService) Deny(_ context.Context, a admin.DenyAction) (r admin.DenyR
 	r = admin.DenyResult{Denial: admin.Denial{ID: 700 + f.nextID, HostFP: a.HostFP, ClientID: a.ClientID, Reason: a.Reason, Source: "operator", AddedAt: clock, Until: a.Until, InForce: true}, Changed: true, DryRun: a.DryRun}
 	if !a.DryRun {
 		f.denials = append([]admin.Denial{r.Denial}, f.denials...)
-		f.note("deny "+whoIs(r.Denial), 1, a.Action)
+		f.recordCall("deny "+denialSubject(r.Denial), 1, a.Action)
 	}
 	return r, nil
 }
 
 func (f *fakeService) Unblock(_ context.Context, a admin.UnblockAction) (d admin.Denial, err error) {
-	err = f.enter()
+	err = f.beginCall()
 	defer f.mu.Unlock()
 	if err != nil {
 		return d, err
@@ -534,7 +534,7 @@ func (f *fakeService) Unblock(_ context.Context, a admin.UnblockAction) (d admin
 	d = f.denials[i]
 	if !a.DryRun {
 		f.denials = slices.Delete(slices.Clone(f.denials), i, i+1)
-		f.note("unblock", 1, a.Action)
+		f.recordCall("unblock", 1, a.Action)
 	}
 	return d, nil
 }

@@ -37,8 +37,8 @@ const (
 	alertIDs = "01KJ8ZQ6Y4KX3M9T2B7WD5"
 )
 
-// full makes a service with something in every list; names are those of hosts.
-func full(names ...string) *fakeService {
+// newFullService makes a service with something in every list; names are those of hosts.
+func newFullService(names ...string) *fakeService {
 	if len(names) == 0 {
 		names = []string{"studio", "reviewer", "build-box", "laptop-of-ann", "archive", "ci-7"}
 	}
@@ -92,15 +92,15 @@ func full(names ...string) *fakeService {
 	f.backups = fullBackups()
 	for i := range 80 {
 		at := clock.Add(-time.Duration(i) * 17 * time.Minute)
-		op, receipt := aLine(f, i, at, names[i%len(names)])
+		op, receipt := logEntryFixture(f, i, at, names[i%len(names)])
 		f.entries = append(f.entries, admin.LogEntry{ID: int64(400 - i), At: at, Op: op, Receipt: mustJSON(receipt)})
 	}
 	f.overview = fullOverview(f)
 	return f
 }
 
-// aLine is a line of the log as a relay writes it.
-func aLine(f *fakeService, i int, at time.Time, why string) (op string, receipt any) {
+// logEntryFixture is a line of the log as a relay writes it.
+func logEntryFixture(f *fakeService, i int, at time.Time, why string) (op string, receipt any) {
 	when := wire.FormatTime(at)
 	confirm := func(op string, more map[string]any) (string, any) {
 		more["v"], more["type"], more["at"], more["actor"], more["reason"] = 1, "relay-"+op, when, "cli:ann", why
@@ -116,7 +116,7 @@ func aLine(f *fakeService, i int, at time.Time, why string) (op string, receipt 
 		it := f.items[i%len(f.items)]
 		return confirm("hold", map[string]any{"items": []any{map[string]any{"target": it.Target, "seq": it.Seq, "id": it.ID, "kind": it.Kind, "sender": it.Sender.Key, "bytes": it.Bytes}}})
 	case 3:
-		return "drill", aDrill(i != 3)
+		return "drill", drillFixture(i != 3)
 	case 4:
 		return "rotate-epoch", map[string]string{"from": "3f0c7f2e-0000-4000-8000-000000000001", "to": "77aa7f2e-0000-4000-8000-000000000002", "actor": "cli:ann", "reason": why}
 	case 5:
@@ -143,7 +143,7 @@ func fullDeliveries(names []string) (list []admin.Delivery) {
 		v.CreatedAt = clock.Add(-time.Duration(i*i) * 23 * time.Minute)
 		v.Text += name
 		if v.Alerts = max(1, v.Alerts); v.Alerts > 1 {
-			v.Text = fmt.Sprintf("3 alerts since %s:\n12:10 20 items are held, most recently from %s\n12:40 40 items are held\n13:34 80 items are held", stamp(v.CreatedAt), name)
+			v.Text = fmt.Sprintf("3 alerts since %s:\n12:10 20 items are held, most recently from %s\n12:40 40 items are held\n13:34 80 items are held", formatTime(v.CreatedAt), name)
 		}
 		v.StartedAt = v.CreatedAt.Add(2 * time.Second)
 		switch v.State {
@@ -222,11 +222,11 @@ func fullOverview(f *fakeService) admin.Overview {
 	return v
 }
 
-// hosted is full of a relay that accounts let hosts in: the first host's session goes
+// newHostedService is full of a relay that accounts let hosts in: the first host's session goes
 // on, the second's is over, the third never had one, the fourth is revoked, the fifth
 // blocked, the sixth denied by its credential.
-func hosted() *fakeService {
-	f := full()
+func newHostedService() *fakeService {
+	f := newFullService()
 	for i := range f.enrolments {
 		e := &f.enrolments[i]
 		e.AuthorizedBy, e.ClientID, e.SessionEnds = "account-token", fmt.Sprintf("client-%d", i+1), clock.Add(9*time.Minute+30*time.Second)
@@ -243,8 +243,8 @@ func hosted() *fakeService {
 	return f
 }
 
-// bare makes a service of a new store: every list is empty.
-func bare() *fakeService {
+// newEmptyService makes a service of a new store: every list is empty.
+func newEmptyService() *fakeService {
 	f := &fakeService{}
 	f.overview.Status.Status = relay.Status{Version: "0.6.0", StartedAt: clock.Add(-time.Minute), Epoch: "3f0c7f2e-0000-4000-8000-000000000001", Fingerprint: hostNamed(999, "").Fingerprint,
 		Heartbeat: clock.Add(-18 * time.Second), Store: store.Size{Data: 300_000, Free: 18_000_000_000}, Schema: 3, Problems: []string{}}

@@ -25,8 +25,8 @@ type rowAction[T any] struct {
 	run func(row T) tea.Cmd
 }
 
-// targets returns the rows that the action applies to, and whether it can run.
-func (a rowAction[T]) targets(selected, marked []T) (rows []T, ok bool) {
+// targetRows returns the rows that the action applies to, and whether it can run.
+func (a rowAction[T]) targetRows(selected, marked []T) (rows []T, ok bool) {
 	if a.noRow {
 		return nil, true
 	}
@@ -41,7 +41,7 @@ func (a rowAction[T]) targets(selected, marked []T) (rows []T, ok bool) {
 // actionBindings returns the keys of the actions that can run now.
 func actionBindings[T any](p pane, actions []rowAction[T], selected, marked []T) (list []key.Binding) {
 	for _, a := range actions {
-		if _, ok := a.targets(selected, marked); ok && (a.dialog == nil || !p.readOnly) {
+		if _, ok := a.targetRows(selected, marked); ok && (a.dialog == nil || !p.readOnly) {
 			list = append(list, a.key)
 		}
 	}
@@ -52,13 +52,13 @@ func actionBindings[T any](p pane, actions []rowAction[T], selected, marked []T)
 // reports whether there was one.
 func runAction[T any](p pane, msg tea.KeyMsg, actions []rowAction[T], selected, marked []T) (_ pane, cmd tea.Cmd, handled bool) {
 	for _, a := range actions {
-		rows, ok := a.targets(selected, marked)
+		rows, ok := a.targetRows(selected, marked)
 		if !ok || !key.Matches(msg, a.key) {
 			continue
 		}
 		switch {
 		case a.dialog != nil:
-			p, cmd = p.ask(a.dialog(p, rows))
+			p, cmd = p.openDialog(a.dialog(p, rows))
 		case a.noRow:
 			cmd = a.run(*new(T))
 		default:
@@ -76,29 +76,29 @@ func copyAction[T any](text func(T) string) rowAction[T] {
 
 // traceAction opens the trace of a row's message.
 func traceAction[T any](id func(T) string) rowAction[T] {
-	return rowAction[T]{key: keys.Trace, run: func(v T) tea.Cmd { return jump("trace", id(v)) }}
+	return rowAction[T]{key: keys.Trace, run: func(v T) tea.Cmd { return jumpTo("trace", id(v)) }}
 }
 
 // result is the outcome of a write.
 type result struct {
 	text string // one line for the status bar
 	// With lines or a value, the result fills the window until the operator closes it.
-	lines []string
-	value string   // displayed unbroken where it fits, and copied with "y": an invite token
-	left  []string // IDs of the rows that the write did not get to; the list marks them
+	lines     []string
+	value     string   // displayed unbroken where it fits, and copied with "y": an invite token
+	remaining []string // IDs of the rows that the write did not get to; the list marks them
 }
 
 // writeTimeout limits a write. Writes that work in batches take longer than reads.
 const writeTimeout = time.Minute
 
-// submit returns a dialog's do function. write runs in the background with the operator
+// submitWrite returns a dialog's do function. write runs in the background with the operator
 // and the reason in a; the screen is reloaded afterwards.
-func (d env) submit(write func(ctx context.Context, a admin.Action, g dialog) (result, error)) func(dialog) tea.Cmd {
+func (d env) submitWrite(write func(ctx context.Context, a admin.Action, g dialog) (result, error)) func(dialog) tea.Cmd {
 	return func(g dialog) tea.Cmd {
 		return func() tea.Msg {
 			ctx, stop := context.WithTimeout(context.Background(), writeTimeout)
 			defer stop()
-			r, err := write(ctx, admin.Action{Actor: d.actor, Reason: strings.TrimSpace(g.why)}, g)
+			r, err := write(ctx, admin.Action{Actor: d.actor, Reason: strings.TrimSpace(g.reasonText)}, g)
 			if errors.Is(err, context.DeadlineExceeded) {
 				err = errors.New("the request timed out and may have been applied; check before you retry")
 			}

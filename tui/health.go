@@ -13,18 +13,18 @@ import (
 // slowResponse is how long a request may take before the last status counts as stale.
 const slowResponse = 3 * time.Second
 
-// staleness says why the last status may no longer be true, or returns "" if it is
+// staleReason says why the last status may no longer be true, or returns "" if it is
 // current. Nothing may report the relay as healthy unless it returns "".
-func (m app) staleness() string {
+func (m app) staleReason() string {
 	slow := func(since time.Time) bool { return m.now.Sub(since) >= slowResponse }
-	switch err := m.tabs[m.shown].err; {
-	case !m.gone.IsZero():
+	switch err := m.tabs[m.current].err; {
+	case !m.disconnectedAt.IsZero():
 		return "disconnected"
-	case m.statusErr != nil, err != nil && !refusesFilter(err):
+	case m.statusRequestErr != nil, err != nil && !isFilterError(err):
 		return "request failed"
-	case m.asking && slow(m.askedAt), slices.ContainsFunc(m.tabs, func(t tab) bool { return t.flying && slow(t.asked) }):
+	case m.statusInFlight && slow(m.statusRequestedAt), slices.ContainsFunc(m.tabs, func(t tab) bool { return t.loading && slow(t.requestedAt) }):
 		return "no response"
-	case !m.knows:
+	case !m.hasStatus:
 		return "connecting"
 	case m.paused:
 		return "paused"
@@ -32,40 +32,40 @@ func (m app) staleness() string {
 	return ""
 }
 
-// badges returns the relay's state for the header, most important first.
-func (m app) badges() (list []string) {
-	switch why := m.staleness(); {
+// statusBadges returns the relay's state for the header, most important first.
+func (m app) statusBadges() (list []string) {
+	switch why := m.staleReason(); {
 	case why == "connecting":
-		list = append(list, m.look.faint(why))
+		list = append(list, m.theme.faint(why))
 	case why != "" && why != "paused":
-		list = append(list, m.look.alarm(strings.ToUpper(why)))
+		list = append(list, m.theme.alarm(strings.ToUpper(why)))
 	case len(m.status.Problems) > 0:
-		list = append(list, m.look.alarm(strings.ToUpper(counted(len(m.status.Problems), "alarm"))))
+		list = append(list, m.theme.alarm(strings.ToUpper(countOf(len(m.status.Problems), "alarm"))))
 	case why == "":
-		list = append(list, m.look.good("healthy"))
+		list = append(list, m.theme.good("healthy"))
 	}
 	if m.status.Maintenance != nil {
-		list = append(list, m.look.warn("MAINTENANCE"))
+		list = append(list, m.theme.warn("MAINTENANCE"))
 	}
 	if m.readOnly {
-		list = append(list, m.look.warn("read-only"))
+		list = append(list, m.theme.warn("read-only"))
 	}
 	if m.paused {
-		list = append(list, m.look.warn("PAUSED"))
+		list = append(list, m.theme.warn("PAUSED"))
 	}
 	return list
 }
 
-// know records the relay's status and notifies the screens of changes that affect them.
-func (m app) know(s admin.Status) (app, tea.Cmd) {
+// recordStatus records the relay's status and notifies the screens of changes that affect them.
+func (m app) recordStatus(s admin.Status) (app, tea.Cmd) {
 	had, has := m.status.Evidence != nil, s.Evidence != nil
-	m.status, m.knows, m.statusErr = s, true, nil
-	if readOnly := m.o.ReadOnly || s.ReadOnly; readOnly != m.readOnly {
+	m.status, m.hasStatus, m.statusRequestErr = s, true, nil
+	if readOnly := m.options.ReadOnly || s.ReadOnly; readOnly != m.readOnly {
 		m.readOnly = readOnly
-		m, _ = m.all(readOnlyMsg(readOnly))
+		m, _ = m.broadcast(readOnlyMsg(readOnly))
 	}
 	if had == has {
 		return m, nil
 	}
-	return m.all(evidenceMsg(has))
+	return m.broadcast(evidenceMsg(has))
 }

@@ -16,14 +16,14 @@ import (
 
 func enrolmentLine(e admin.Enrolment) string { return hostText(e.Host) }
 
-// eachHost applies a change to the hosts one by one. For a single host it returns do's
+// applyToHosts applies a change to the hosts one by one. For a single host it returns do's
 // own description of the outcome.
-func eachHost(hosts []admin.Enrolment, did string, do func(admin.Enrolment) (string, error)) (result, error) {
+func applyToHosts(hosts []admin.Enrolment, verb string, do func(admin.Enrolment) (string, error)) (result, error) {
 	if len(hosts) == 1 {
 		text, err := do(hosts[0])
 		return result{text: text}, err
 	}
-	return oneByOne(hosts, did, "host", func(e admin.Enrolment) error {
+	return applyToEach(hosts, verb, "host", func(e admin.Enrolment) error {
 		_, err := do(e)
 		return err
 	})
@@ -35,101 +35,101 @@ func (d env) revokeDialog(hosts []admin.Enrolment) dialog {
 		queued += e.Items
 	}
 	return dialog{
-		title:  "Revoke " + counted(len(hosts), "host") + " permanently?",
-		lines:  dialogText(hosts, enrolmentLine, "A revoked key can never enrol again. Its queued mail ("+counted(queued, "item")+") stays until it expires. For a temporary ban, use block (b)."),
-		word:   theirs(hosts, typable(hosts[0].Host), fmt.Sprintf("revoke %d", len(hosts))),
-		reason: true,
-		do: d.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-			return eachHost(hosts, "revoked", func(e admin.Enrolment) (string, error) {
+		title:       "Revoke " + countOf(len(hosts), "host") + " permanently?",
+		lines:       dialogText(hosts, enrolmentLine, "A revoked key can never enrol again. Its queued mail ("+countOf(queued, "item")+") stays until it expires. For a temporary ban, use block (b)."),
+		confirmWord: oneOrMany(hosts, confirmWordFor(hosts[0].Host), fmt.Sprintf("revoke %d", len(hosts))),
+		needsReason: true,
+		onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+			return applyToHosts(hosts, "revoked", func(e admin.Enrolment) (string, error) {
 				r, err := d.svc.Revoke(ctx, admin.HostAction{Action: a, Key: e.Key})
-				return hostDone(r, "revoked", "was already revoked"), err
+				return hostOutcomeText(r, "revoked", "was already revoked"), err
 			})
 		}),
 	}
 }
 
-// typable is what is typed to name a host: its name, where any keyboard has it and
+// confirmWordFor is what is typed to name a host: its name, where any keyboard has it and
 // it reads as what it is, or else its fingerprint.
-func typable(h admin.Host) string {
+func confirmWordFor(h admin.Host) string {
 	if h.Name == "" || len(h.Name) > 50 || !plain(h.Name) || strings.TrimSpace(h.Name) != h.Name {
 		return h.Fingerprint
 	}
 	return h.Name
 }
 
-const unblocked = "until unblocked"
+const untilUnblocked = "until unblocked"
 
 // durationField asks how long a block or denial lasts.
-var durationField = field{label: "duration", value: "24h", hint: "1h, 24h, 7d or " + unblocked, must: true}
+var durationField = formField{label: "duration", value: "24h", hint: "1h, 24h, 7d or " + untilUnblocked, required: true}
 
 func (d env) blockDialog(hosts []admin.Enrolment) dialog {
 	return dialog{
-		title:  "Block " + counted(len(hosts), "host") + "?",
-		lines:  dialogText(hosts, enrolmentLine, "A blocked host is disconnected and refused until the block ends or you unblock it (u). Its mail stays queued."),
-		extra:  []field{durationField},
-		check:  func(g dialog) error { _, err := readBlock(g); return err },
-		reason: true,
-		reads:  " and the host",
-		do: d.submit(func(ctx context.Context, a admin.Action, g dialog) (result, error) {
-			until, err := readBlock(g)
+		title:       "Block " + countOf(len(hosts), "host") + "?",
+		lines:       dialogText(hosts, enrolmentLine, "A blocked host is disconnected and refused until the block ends or you unblock it (u). Its mail stays queued."),
+		fields:      []formField{durationField},
+		validate:    func(g dialog) error { _, err := parseBlockEnd(g); return err },
+		needsReason: true,
+		reasonHint:  " and the host",
+		onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, g dialog) (result, error) {
+			until, err := parseBlockEnd(g)
 			if err != nil {
 				return result{}, err
 			}
-			return eachHost(hosts, "blocked", func(e admin.Enrolment) (string, error) {
+			return applyToHosts(hosts, "blocked", func(e admin.Enrolment) (string, error) {
 				r, err := d.svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: a, Key: e.Key}, Until: until})
-				return hostDone(r, "blocked "+endOf(until), "was already blocked"), err
+				return hostOutcomeText(r, "blocked "+denialEndText(until), "was already blocked"), err
 			})
 		}),
 	}
 }
 
-// readBlock returns the end of the duration in durationField, counted from the moment
+// parseBlockEnd returns the end of the duration in durationField, counted from the moment
 // of confirmation. It returns the zero time for a block with no end.
-func readBlock(g dialog) (time.Time, error) {
-	text := g.value(durationField.label)
-	if strings.EqualFold(input.Trim(text), unblocked) {
+func parseBlockEnd(g dialog) (time.Time, error) {
+	text := g.fieldValue(durationField.label)
+	if strings.EqualFold(input.Trim(text), untilUnblocked) {
 		return time.Time{}, nil
 	}
 	d, err := input.Duration(text, 0)
 	if err != nil || d <= 0 {
-		return time.Time{}, fmt.Errorf("invalid duration: use 1h, 24h, 7d or %s", unblocked)
+		return time.Time{}, fmt.Errorf("invalid duration: use 1h, 24h, 7d or %s", untilUnblocked)
 	}
 	return g.now.Add(d).Truncate(time.Millisecond), nil
 }
 
 const (
-	denyHost   = "fingerprint"
-	denyClient = "client ID"
+	fingerprintLabel = "fingerprint"
+	clientIDLabel    = "client ID"
 )
 
 // denyDialog asks who is to be refused: nobody need be there yet.
 func (d env) denyDialog() dialog {
 	return dialog{
-		title:  "Add to the deny list?",
-		lines:  []string{"Hosts that match every field are disconnected and denied. Their mail stays queued. To undo this, use unblock (u)."},
-		extra:  []field{{label: denyHost, hint: "or a key; optional"}, {label: denyClient, hint: "exact match; optional"}, durationField},
-		check:  func(g dialog) error { _, err := readDenial(g); return err },
-		reason: true,
-		reads:  " and the host",
-		do: d.submit(func(ctx context.Context, action admin.Action, g dialog) (result, error) {
-			a, err := readDenial(g)
+		title:       "Add to the deny list?",
+		lines:       []string{"Hosts that match every field are disconnected and denied. Their mail stays queued. To undo this, use unblock (u)."},
+		fields:      []formField{{label: fingerprintLabel, hint: "or a key; optional"}, {label: clientIDLabel, hint: "exact match; optional"}, durationField},
+		validate:    func(g dialog) error { _, err := parseDenial(g); return err },
+		needsReason: true,
+		reasonHint:  " and the host",
+		onConfirm: d.submitWrite(func(ctx context.Context, action admin.Action, g dialog) (result, error) {
+			a, err := parseDenial(g)
 			if err != nil {
 				return result{}, err
 			}
 			a.Action = action
 			r, err := d.svc.Deny(ctx, a)
 			if !r.Changed {
-				return result{text: whoIs(r.Denial) + " was already denied"}, err
+				return result{text: denialSubject(r.Denial) + " was already denied"}, err
 			}
-			return result{text: whoIs(r.Denial) + " denied " + endOf(a.Until)}, err
+			return result{text: denialSubject(r.Denial) + " denied " + denialEndText(a.Until)}, err
 		}),
 	}
 }
 
-// readDenial parses the fields of denyDialog.
-func readDenial(g dialog) (a admin.DenyAction, err error) {
-	a.ClientID = g.value(denyClient)
-	if text := g.value(denyHost); text != "" {
+// parseDenial parses the fields of denyDialog.
+func parseDenial(g dialog) (a admin.DenyAction, err error) {
+	a.ClientID = g.fieldValue(clientIDLabel)
+	if text := g.fieldValue(fingerprintLabel); text != "" {
 		a.HostFP, err = wire.ParseFingerprint(text)
 		if key, bad := wire.ParsePublicKey(text); bad == nil {
 			a.HostFP, err = key.Fingerprint(), nil
@@ -144,12 +144,12 @@ func readDenial(g dialog) (a admin.DenyAction, err error) {
 	case a.ClientID != "" && !relay.ValidClientID(a.ClientID):
 		return a, fmt.Errorf("a client ID must be at most %d printable characters", relay.MaxClientID)
 	}
-	a.Until, err = readBlock(g)
+	a.Until, err = parseBlockEnd(g)
 	return a, err
 }
 
-// whoIs names who a denial refuses.
-func whoIs(n admin.Denial) string {
+// denialSubject names who a denial refuses.
+func denialSubject(n admin.Denial) string {
 	switch {
 	case n.HostFP == "":
 		return "client " + n.ClientID
@@ -159,26 +159,26 @@ func whoIs(n admin.Denial) string {
 	return n.HostFP
 }
 
-// hostDone says what became of a host.
-func hostDone(r admin.HostResult, did, was string) string {
+// hostOutcomeText says what became of a host.
+func hostOutcomeText(r admin.HostResult, verb, was string) string {
 	if !r.Changed {
-		did = was
+		verb = was
 	}
-	return hostName(r.Enrolment.Host) + " " + r.Enrolment.Fingerprint + " " + did
+	return hostName(r.Enrolment.Host) + " " + r.Enrolment.Fingerprint + " " + verb
 }
 
 // unblockDialog asks whether a denial is to be removed; who it names may be "".
-func (d env) unblockDialog(n admin.Denial, who string) dialog {
+func (d env) unblockDialog(n admin.Denial, subject string) dialog {
 	effect := "The host can connect again, unless another block applies."
 	if n.HostFP == "" {
 		effect = "Every host with this client ID can connect again, unless another block applies."
 	}
 	return dialog{
 		title: "Remove this block?",
-		lines: append(nonEmpty(who, whoIs(n)), "denied "+endOf(n.Until)+" by "+n.Source+": "+n.Reason, "", effect),
-		do: d.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+		lines: append(nonEmpty(subject, denialSubject(n)), "denied "+denialEndText(n.Until)+" by "+n.Source+": "+n.Reason, "", effect),
+		onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 			n, err := d.svc.Unblock(ctx, unblockAction(a, n))
-			return result{text: "unblocked " + joinNonEmpty(" ", who, whoIs(n))}, err
+			return result{text: "unblocked " + joinNonEmpty(" ", subject, denialSubject(n))}, err
 		}),
 	}
 }
@@ -195,9 +195,9 @@ func (d env) unblockHostsDialog(hosts []admin.Enrolment) dialog {
 	if slices.ContainsFunc(hosts, func(e admin.Enrolment) bool { return e.Denial.HostFP == "" }) {
 		lines = append(lines, "Unblocking a client ID unblocks every host that uses it.")
 	}
-	return dialog{title: "Unblock " + counted(len(hosts), "host") + "?", lines: lines, do: d.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+	return dialog{title: "Unblock " + countOf(len(hosts), "host") + "?", lines: lines, onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 		removed := map[int64]bool{} // hosts can share a denial
-		return eachHost(hosts, "unblocked", func(e admin.Enrolment) (_ string, err error) {
+		return applyToHosts(hosts, "unblocked", func(e admin.Enrolment) (_ string, err error) {
 			if n := e.Denial; !removed[n.ID] {
 				_, err = d.svc.Unblock(ctx, unblockAction(a, *n))
 				removed[n.ID] = err == nil
@@ -207,21 +207,21 @@ func (d env) unblockHostsDialog(hosts []admin.Enrolment) dialog {
 	})}
 }
 
-// endOf describes when a denial ends.
-func endOf(until time.Time) string {
+// denialEndText describes when a denial ends.
+func denialEndText(until time.Time) string {
 	if until.IsZero() {
-		return unblocked
+		return untilUnblocked
 	}
-	return "until " + stamp(until)
+	return "until " + formatTime(until)
 }
 
 // forgetDialog skips the hosts that were seen since idleSince, unless that is zero.
 func (p pane) forgetDialog(hosts []admin.Enrolment, idleSince time.Time) dialog {
 	return dialog{
-		title:  "Forget " + counted(len(hosts), "host") + "?",
-		lines:  dialogText(hosts, enrolmentLine, "This removes a host's enrolment, approval and quota. It can enrol again. Revoked hosts and hosts with mail are skipped."),
-		reason: true,
-		do: p.submit(func(ctx context.Context, action admin.Action, _ dialog) (result, error) {
+		title:       "Forget " + countOf(len(hosts), "host") + "?",
+		lines:       dialogText(hosts, enrolmentLine, "This removes a host's enrolment, approval and quota. It can enrol again. Revoked hosts and hosts with mail are skipped."),
+		needsReason: true,
+		onConfirm: p.submitWrite(func(ctx context.Context, action admin.Action, _ dialog) (result, error) {
 			forgetter, err := admin.Writing[admin.Forgetter](p.svc)
 			if err != nil {
 				return result{}, err
@@ -238,7 +238,7 @@ func (p pane) forgetDialog(hosts []admin.Enrolment, idleSince time.Time) dialog 
 				}
 				all.Add(r.Outcomes...)
 			}
-			r := result{text: fmt.Sprintf("%d of %s forgotten", all.Done, counted(len(hosts), "host"))}
+			r := result{text: fmt.Sprintf("%d of %s forgotten", all.Done, countOf(len(hosts), "host"))}
 			for i, o := range all.Outcomes {
 				if !o.Done {
 					r.lines = append(r.lines, "skipped "+hostName(hosts[i].Host)+": "+o.Problem)

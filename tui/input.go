@@ -9,8 +9,8 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 )
 
-// maxTyped is the size limit of a dialog field, in bytes.
-const maxTyped = 500
+// maxFieldBytes is the size limit of a dialog field, in bytes.
+const maxFieldBytes = 500
 
 // lineInput is one line of editable text. Editing is done by bubbles' textinput, which
 // changes its buffer in place; screens are values, so only its state is kept here.
@@ -69,64 +69,64 @@ func (in lineInput) view(label string, w int, focused bool) string {
 	return cutDrawn(label+before+bar+cut(after, free-width(before)), w)
 }
 
-// maxFilter is the longest filter that the admin API accepts, in bytes.
-const maxFilter = 200
+// maxFilterBytes is the longest filter that the admin API accepts, in bytes.
+const maxFilterBytes = 200
 
 // filter is the text that a list is filtered by. It is displayed while it applies.
 type filter struct {
 	lineInput
-	open bool   // it has the keyboard
-	was  string // the text before it was opened
+	open     bool   // it has the keyboard
+	previous string // the text before it was opened
 }
 
-// inForce returns the text that applies now. Edits apply only after enter.
-func (f filter) inForce() string {
+// appliedText returns the text that applies now. Edits apply only after enter.
+func (f filter) appliedText() string {
 	if f.open {
-		return f.was
+		return f.previous
 	}
 	return f.text
 }
 
 func newFilter(text string) filter { return filter{lineInput: lineInput{text: text}} }
 
-// undone returns the filter as it was before the last edit.
-func (f filter) undone() filter { return newFilter(f.was) }
+// undoEdit returns the filter as it was before the last edit.
+func (f filter) undoEdit() filter { return newFilter(f.previous) }
 
-// nothing returns the text for an empty list. That is none once the list has loaded,
+// emptyText returns the text for an empty list. That is none once the list has loaded,
 // unless a filter applies.
-func (f filter) nothing(loaded bool, none string) string {
+func (f filter) emptyText(loaded bool, emptyText string) string {
 	switch {
 	case !loaded:
 		return "loading …"
-	case f.inForce() != "":
-		return "nothing found for " + f.inForce()
+	case f.appliedText() != "":
+		return "nothing found for " + f.appliedText()
 	}
-	return none
+	return emptyText
 }
 
-func (f filter) start() filter {
-	f.open, f.was, f.after = true, f.text, 0
+func (f filter) startEditing() filter {
+	f.open, f.previous, f.after = true, f.text, 0
 	return f
 }
 
-// key handles a key while the filter is open: enter applies the edit and esc discards
+// handleKey handles a key while the filter is open: enter applies the edit and esc discards
 // it. changed reports whether the list must be reloaded.
-func (f filter) key(msg tea.KeyMsg) (next filter, changed bool) {
+func (f filter) handleKey(msg tea.KeyMsg) (next filter, changed bool) {
 	switch msg.Type {
 	case tea.KeyEnter:
 		f.open, f.text = false, strings.TrimSpace(f.text)
-		return f, f.text != f.was
+		return f, f.text != f.previous
 	case tea.KeyEsc:
-		return f.undone(), false
+		return f.undoEdit(), false
 	}
-	f.lineInput = f.edit(msg, maxFilter)
+	f.lineInput = f.edit(msg, maxFilterBytes)
 	return f, false
 }
 
-// back closes an open filter or clears an applied one. It reports whether there was either.
-func (f filter) back() (next filter, was bool) {
+// goBack closes an open filter or clears an applied one. It reports whether there was either.
+func (f filter) goBack() (next filter, was bool) {
 	if f.open {
-		return f.undone(), true
+		return f.undoEdit(), true
 	}
 	return filter{}, f.text != ""
 }

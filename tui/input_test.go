@@ -29,9 +29,9 @@ func TestLineInput(t *testing.T) {
 		{"long text shows its end", strings.Repeat("x", 40) + "end", nil, "…" + strings.Repeat("x", 15) + "end▏"},
 		{"long text follows the cursor", "start" + strings.Repeat("x", 40), []string{"home"}, "▏start" + strings.Repeat("x", 13) + "…"},
 	} {
-		in := lineInput{}.edit(paste(tt.pasted), maxTyped)
+		in := lineInput{}.edit(paste(tt.pasted), maxFieldBytes)
 		for _, k := range tt.keys {
-			in = in.edit(keyNamed(k), maxTyped)
+			in = in.edit(keyNamed(k), maxFieldBytes)
 		}
 		if got := in.view("", 20, true); got != tt.want {
 			t.Errorf("%s: got %q; want %q", tt.name, got, tt.want)
@@ -56,7 +56,7 @@ func FuzzLineInput(f *testing.F) {
 			if len(in.text) > limit || in.after < 0 || in.after > utf8.RuneCountInString(in.text) {
 				t.Fatalf("got %+v; want at most %d bytes and the cursor inside them", in, limit)
 			}
-			holds(t, "input", in.view("/ ", 20, true), 20, 1)
+			assertFits(t, "input", in.view("/ ", 20, true), 20, 1)
 		}
 	})
 }

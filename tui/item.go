@@ -29,41 +29,41 @@ func messageID(it admin.Item) string { return it.ID }
 
 func itemLines(m detailScreen[admin.Item], w, _ int) []string {
 	it := m.value
-	list := []fact{
+	list := []detailRow{
 		{label: "item", text: it.ID},
 		{label: "kind", text: it.Kind},
-		itemState(m),
+		itemStateRow(m),
 		{label: "to", text: hostText(it.TargetHost)},
 		{label: "from", text: hostText(it.Sender)},
 	}
 	if it.SenderHost != "" && it.SenderHost != it.Sender.Name {
-		list = append(list, fact{label: "", text: "named " + it.SenderHost + " when it was pushed"})
+		list = append(list, detailRow{label: "", text: "named " + it.SenderHost + " when it was pushed"})
 	}
 	list = append(list,
-		fact{label: "sequence", text: fmt.Sprint(it.Seq)},
-		fact{label: "size", text: size(it.Bytes) + "  (" + counted(it.Bytes, "byte") + ")"},
-		fact{label: "sha256", text: it.Hash},
-		fact{label: "accepted", text: when(m.now, it.AcceptedAt)},
-		fact{label: "expires", text: when(m.now, it.ExpiresAt)},
+		detailRow{label: "sequence", text: fmt.Sprint(it.Seq)},
+		detailRow{label: "size", text: formatSize(it.Bytes) + "  (" + countOf(it.Bytes, "byte") + ")"},
+		detailRow{label: "sha256", text: it.Hash},
+		detailRow{label: "accepted", text: formatTimeAndAge(m.now, it.AcceptedAt)},
+		detailRow{label: "expires", text: formatTimeAndAge(m.now, it.ExpiresAt)},
 	)
 	if it.Held != nil {
 		list = append(list,
-			fact{label: "held", text: when(m.now, it.Held.At)},
-			fact{label: "by", text: it.Held.Actor},
-			fact{label: "reason", text: it.Held.Reason})
+			detailRow{label: "held", text: formatTimeAndAge(m.now, it.Held.At)},
+			detailRow{label: "by", text: it.Held.Actor},
+			detailRow{label: "reason", text: it.Held.Reason})
 	}
-	list = append(list, fact{}, fact{label: "body", text: "never shown"})
-	return facts(m.look, list, w)
+	list = append(list, detailRow{}, detailRow{label: "body", text: "never shown"})
+	return drawDetailRows(m.theme, list, w)
 }
 
-func itemState(m detailScreen[admin.Item]) fact {
+func itemStateRow(m detailScreen[admin.Item]) detailRow {
 	switch {
 	case m.removed:
-		return fact{label: "state", text: "REMOVED: acknowledged, expired, discarded, or released with a new sequence number; press t to trace it", alarm: true}
+		return detailRow{label: "state", text: "REMOVED: acknowledged, expired, discarded, or released with a new sequence number; press t to trace it", alarm: true}
 	case m.value.Held != nil:
-		return fact{label: "state", text: "held: not delivered until it is released"}
+		return detailRow{label: "state", text: "held: not delivered until it is released"}
 	}
-	return fact{label: "state", text: "queued"}
+	return detailRow{label: "state", text: "queued"}
 }
 
 // hostText is a host by name and fingerprint.

@@ -12,37 +12,37 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// shownIDs is how many of those that an action is for are named in its dialog.
-const shownIDs = 6
+// maxListedRows is how many of those that an action is for are named in its dialog.
+const maxListedRows = 6
 
 func (d env) holdDialog(list []admin.Item) dialog {
 	return dialog{
-		title:  "Hold " + counted(len(list), "item") + "?",
-		lines:  dialogText(list, itemLine, "Held items are not delivered. They still count against the quota and still expire. To undo this, release them in Quarantine (4)."),
-		reason: true,
-		do:     d.itemAction("held", list, d.svc.Hold),
+		title:       "Hold " + countOf(len(list), "item") + "?",
+		lines:       dialogText(list, itemLine, "Held items are not delivered. They still count against the quota and still expire. To undo this, release them in Quarantine (4)."),
+		needsReason: true,
+		onConfirm:   d.submitItemAction("held", list, d.svc.Hold),
 	}
 }
 
 func (d env) releaseDialog(list []admin.Item) dialog {
 	return dialog{
-		title: "Release " + counted(len(list), "item") + "?",
-		lines: dialogText(list, itemLine, theirs(list, "The item can be delivered again. It moves to the end of its queue with a new sequence number.", "The items can be delivered again. They move to the end of their queues with new sequence numbers.")),
-		do:    d.itemAction("released", list, d.svc.Release),
+		title:     "Release " + countOf(len(list), "item") + "?",
+		lines:     dialogText(list, itemLine, oneOrMany(list, "The item can be delivered again. It moves to the end of its queue with a new sequence number.", "The items can be delivered again. They move to the end of their queues with new sequence numbers.")),
+		onConfirm: d.submitItemAction("released", list, d.svc.Release),
 	}
 }
 
 func (d env) discardDialog(list []admin.Item) dialog {
 	return dialog{
-		title:  "Discard " + counted(len(list), "item") + "?",
-		lines:  dialogText(list, itemLine, theirs(list, "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed expiry notice."),
-		word:   "discard",
-		reason: true,
-		do:     d.itemAction("discarded", list, d.svc.Discard),
+		title:       "Discard " + countOf(len(list), "item") + "?",
+		lines:       dialogText(list, itemLine, oneOrMany(list, "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed expiry notice."),
+		confirmWord: "discard",
+		needsReason: true,
+		onConfirm:   d.submitItemAction("discarded", list, d.svc.Discard),
 	}
 }
 
-func theirs[T any](list []T, one, many string) string {
+func oneOrMany[T any](list []T, one, many string) string {
 	if len(list) == 1 {
 		return one
 	}
@@ -55,47 +55,47 @@ func itemLine(it admin.Item) string {
 
 // dialogText lists the first rows of an action, counts the rest, and ends with the action's effect.
 func dialogText[T any](list []T, line func(T) string, effect string) (lines []string) {
-	for _, v := range list[:min(len(list), shownIDs)] {
+	for _, v := range list[:min(len(list), maxListedRows)] {
 		lines = append(lines, line(v))
 	}
-	if n := len(list) - shownIDs; n > 0 {
+	if n := len(list) - maxListedRows; n > 0 {
 		lines = append(lines, "… and "+display.Count(n)+" more")
 	}
 	return append(lines, "", effect)
 }
 
-// itemAction does something to items that are pinned by where they stand.
-func (d env) itemAction(did string, list []admin.Item, call func(context.Context, admin.ItemAction) (admin.ItemResult, error)) func(dialog) tea.Cmd {
+// submitItemAction does something to items that are pinned by where they stand.
+func (d env) submitItemAction(verb string, list []admin.Item, call func(context.Context, admin.ItemAction) (admin.ItemResult, error)) func(dialog) tea.Cmd {
 	refs := make([]relay.ItemRef, len(list))
 	names := map[relay.ItemRef]string{}
 	for i, it := range list {
 		refs[i] = it.ItemRef
 		names[it.ItemRef] = fmt.Sprintf("%s to %s, seq %d", it.ID, hostName(it.TargetHost), it.Seq)
 	}
-	return d.submit(func(ctx context.Context, a admin.Action, _ dialog) (done result, err error) {
+	return d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (done result, err error) {
 		r, err := call(ctx, admin.ItemAction{Action: a, Items: refs})
 		if err != nil {
 			return done, err
 		}
 		for _, o := range r.Outcomes {
 			if o.Problem == relay.ProblemLater {
-				done.left = append(done.left, refID(o.ItemRef))
+				done.remaining = append(done.remaining, refID(o.ItemRef))
 			}
 		}
-		done.text, err = outcome(did, r, names)
+		done.text, err = describeItemResult(verb, r, names)
 		return done, err
 	})
 }
 
-// outcome says what became of items in one line; that not all of them were done is
+// describeItemResult says what became of items in one line; that not all of them were done is
 // an error, with the reason first: the line may be cut.
-func outcome(did string, r admin.ItemResult, names map[relay.ItemRef]string) (string, error) {
-	text := did + " " + counted(r.Done, "item")
-	told, notices := 0, map[string]int{}
+func describeItemResult(verb string, r admin.ItemResult, names map[relay.ItemRef]string) (string, error) {
+	text := verb + " " + countOf(r.Done, "item")
+	notified, notices := 0, map[string]int{}
 	for _, o := range r.Outcomes {
 		if o.Done && o.Notice != "" {
 			notices[o.Notice]++
-			told++
+			notified++
 		}
 	}
 	for _, n := range []struct{ notice, one, many string }{
@@ -105,7 +105,7 @@ func outcome(did string, r admin.ItemResult, names map[relay.ItemRef]string) (st
 		{relay.NoticeNotEnrolled, "its sender is no longer enrolled", "the senders of %d are no longer enrolled"},
 	} {
 		switch c := notices[n.notice]; {
-		case c == 1 && told == 1:
+		case c == 1 && notified == 1:
 			text += "; " + n.one
 		case c > 0:
 			text += "; " + fmt.Sprintf(n.many, c)

@@ -13,17 +13,17 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// did fails the test unless exactly these actionKeys were done.
-func (s *stage) did(want ...string) *stage {
+// assertCalls fails the test unless exactly these actionKeys were done.
+func (s *driver) assertCalls(want ...string) *driver {
 	s.t.Helper()
-	if got := s.app.svc.(*fakeService).did(); !slices.Equal(got, want) {
+	if got := s.app.svc.(*fakeService).recordedCalls(); !slices.Equal(got, want) {
 		s.t.Errorf("got %q; want %q", got, want)
 	}
 	return s
 }
 
 // Nothing is done by a single key, and no is the default of every dialog.
-func TestNothingIsDoneByOneKey(t *testing.T) {
+func TestEveryWriteNeedsConfirmation(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
@@ -32,8 +32,8 @@ func TestNothingIsDoneByOneKey(t *testing.T) {
 	}{
 		{"hold", atQueues, []string{"enter", "h"}},
 		{"hold one", atQueues, []string{"enter", "enter", "h"}},
-		{"release", atQuarantine, append(heldAlone, "l")},
-		{"discard", atQuarantine, append(heldAlone, "x")},
+		{"release", atQuarantine, append(showHeldKeys, "l")},
+		{"discard", atQuarantine, append(showHeldKeys, "x")},
 		{"dismiss", atQuarantine, []string{"G", "d"}},
 		{"settle an alert", atQuarantine, []string{"a"}},
 		{"send an alert again", atQuarantine, []string{"enter", "s"}},
@@ -48,15 +48,15 @@ func TestNothingIsDoneByOneKey(t *testing.T) {
 		{"drill", atBackups, []string{"d"}},
 	} {
 		for _, no := range [][]string{{"esc"}, {"enter", "enter", "enter", "enter"}, {"n", "esc"}} {
-			s := newStage(t, full()).show(tt.at).press(tt.open...)
-			if !s.screen().typing() {
+			s := newDriver(t, newFullService()).showTab(tt.at).press(tt.open...)
+			if !s.screen().isTyping() {
 				t.Fatalf("%s: got no dialog\n%s", tt.name, s.view())
 			}
-			s.press(no...).press("esc").did()
+			s.press(no...).press("esc").assertCalls()
 		}
 		// q and digits are no commands while it is open.
-		s := newStage(t, full()).show(tt.at).press(tt.open...).press("1", "7")
-		if s.app.shown != tt.at || !s.screen().typing() {
+		s := newDriver(t, newFullService()).showTab(tt.at).press(tt.open...).press("1", "7")
+		if s.app.current != tt.at || !s.screen().isTyping() {
 			t.Errorf("%s: got another screen out of a dialog", tt.name)
 		}
 	}
@@ -78,66 +78,66 @@ func TestReadOnlyKeysAreOff(t *testing.T) {
 		{atQuarantine, nil, []string{"a", "s", "x"}},
 		{atQuarantine, []string{"enter"}, []string{"a", "s", "x"}},
 		{atQuarantine, []string{"e", "j", "j"}, []string{"a", "s", "x", "t"}},
-		{atQuarantine, heldAlone, []string{"l", "x"}},
+		{atQuarantine, showHeldKeys, []string{"l", "x"}},
 		{atQuarantine, []string{"G"}, []string{"d"}},
-		{atQuarantine, append(heldAlone, "enter"), []string{"l", "x"}},
+		{atQuarantine, append(showHeldKeys, "enter"), []string{"l", "x"}},
 		{atQuarantine, []string{"G", "enter"}, []string{"d"}},
 		{atBackups, nil, []string{"b", "v", "d"}},
 		{atBackups, []string{"enter"}, []string{"v"}},
 	} {
-		s := newStage(t, full(), readOnly).show(tt.at).press(tt.open...).sees("read-only")
+		s := newDriver(t, newFullService(), readOnly).showTab(tt.at).press(tt.open...).sees("read-only")
 		for _, k := range tt.keys {
 			s.press(k)
-			if s.screen().typing() {
+			if s.screen().isTyping() {
 				t.Errorf("screen %d after %q: %s opened a dialog", tt.at, tt.open, k)
 			}
 		}
-		for _, b := range s.screen().bindings() {
+		for _, b := range s.screen().keyBindings() {
 			if h := b.Help(); b.Enabled() && slices.Contains(tt.keys, h.Key) && h.Key != "l" && h.Key != "d" {
 				t.Errorf("screen %d after %q: got %s %s offered", tt.at, tt.open, h.Key, h.Desc)
 			}
 		}
-		s.did()
+		s.assertCalls()
 	}
 }
 
 // Marked items are held at once; the dialog says how many and which first.
 func TestHoldMany(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, full()).show(atQueues).press("enter", " ", " ", " ", "h").sees("Hold 3 items?", itemIDs+"0000", itemIDs+"0002")
+	s := newDriver(t, newFullService()).showTab(atQueues).press("enter", " ", " ", " ", "h").sees("Hold 3 items?", itemIDs+"0000", itemIDs+"0002")
 	s.press("enter", "y").sees("enter a reason").types("loops").press("enter", "y")
-	s.did("hold 3 by cli:test: loops").sees("held 3 items").lacks("marked")
+	s.assertCalls("hold 3 by cli:test: loops").sees("held 3 items").lacks("marked")
 	if n := len(s.app.svc.(*fakeService).quarantine); n != 9 {
 		t.Errorf("got %d in quarantine; want the three and the six before", n)
 	}
 }
 
 // What one call leaves for another stays marked, and is done by the same key again.
-func TestWhatIsLeftStaysMarked(t *testing.T) {
+func TestRemainingItemsStayMarked(t *testing.T) {
 	t.Parallel()
-	f := full()
-	f.most = 2
-	s := newStage(t, f).show(atQueues).press("enter", " ", " ", " ", "h").types("loops").press("enter", "y")
-	s.did("hold 2 by cli:test: loops").sees("held 2 items, 1 left: repeat the action for the rest", "1 marked")
+	f := newFullService()
+	f.batchLimit = 2
+	s := newDriver(t, f).showTab(atQueues).press("enter", " ", " ", " ", "h").types("loops").press("enter", "y")
+	s.assertCalls("hold 2 by cli:test: loops").sees("held 2 items, 1 left: repeat the action for the rest", "1 marked")
 	s.press("h").sees("Hold 1 item?", itemIDs+"0002").types("loops").press("enter", "y")
-	s.did("hold 2 by cli:test: loops", "hold 1 by cli:test: loops").sees("held 1 item").lacks("marked").lacks("left:")
-	f.most = 1
-	s.show(atQuarantine).press(heldAlone...).press(" ", " ", "l").sees("Release 2 items?").press("y")
-	s.did("hold 2 by cli:test: loops", "hold 1 by cli:test: loops", "release 1 by cli:test: ").sees("1 left: repeat the action for the rest", "1 marked")
+	s.assertCalls("hold 2 by cli:test: loops", "hold 1 by cli:test: loops").sees("held 1 item").lacks("marked").lacks("left:")
+	f.batchLimit = 1
+	s.showTab(atQuarantine).press(showHeldKeys...).press(" ", " ", "l").sees("Release 2 items?").press("y")
+	s.assertCalls("hold 2 by cli:test: loops", "hold 1 by cli:test: loops", "release 1 by cli:test: ").sees("1 left: repeat the action for the rest", "1 marked")
 }
 
 // Marks are bounded by what one action takes, and esc takes them away first.
 func TestMarksAreBounded(t *testing.T) {
 	t.Parallel()
-	f := full()
+	f := newFullService()
 	f.items = nil
 	for i := range relay.MaxItems + 20 {
 		f.items = append(f.items, admin.Item{ItemRef: relay.ItemRef{Target: f.queues[0].Target.Key, Seq: int64(i + 1), ID: "item"}, TargetHost: f.queues[0].Target, AcceptedAt: clock})
 	}
-	s := newStage(t, f).show(atQueues).press("enter")
+	s := newDriver(t, f).showTab(atQueues).press("enter")
 	for range relay.MaxItems + 10 {
 		s.press(" ")
-		if s.app.tabs[atQueues].screen.(listScreen[admin.Queue]).open.(items).list.table.wantsMore(keyNamed("down")) {
+		if s.app.tabs[atQueues].screen.(listScreen[admin.Queue]).child.(itemsScreen).list.table.wantsMore(keyNamed("down")) {
 			s.press("down") // the next page
 		}
 	}
@@ -149,52 +149,52 @@ func TestMarksAreBounded(t *testing.T) {
 // for, or said to be gone.
 func TestRowsMoveUnderDialog(t *testing.T) {
 	t.Parallel()
-	f := full()
-	s := newStage(t, f).show(atQueues).press("enter", "h").types("why").sees(itemIDs + "0000  to studio, seq 1772636000001")
+	f := newFullService()
+	s := newDriver(t, f).showTab(atQueues).press("enter", "h").types("why").sees(itemIDs + "0000  to studio, seq 1772636000001")
 	f.mu.Lock()
 	f.items = slices.Clone(f.items[1:]) // it was pulled and acknowledged
 	f.mu.Unlock()
-	s.later(3*time.Second).sees(itemIDs+"0000  to studio, seq 1772636000001", "why").press("enter", "y")
-	s.did("hold 0 by cli:test: why").sees("✗ gone: held 0 items of 1 · not done: " + itemIDs + "0000")
+	s.advance(3*time.Second).sees(itemIDs+"0000  to studio, seq 1772636000001", "why").press("enter", "y")
+	s.assertCalls("hold 0 by cli:test: why").sees("✗ gone: held 0 items of 1 · not done: " + itemIDs + "0000")
 
 	// The selection stays on its row when others come before it.
-	f = full()
-	s = newStage(t, f).show(atEnrolments).press("j", "x").sees("To confirm, type reviewer")
+	f = newFullService()
+	s = newDriver(t, f).showTab(atEnrolments).press("j", "x").sees("To confirm, type reviewer")
 	f.mu.Lock()
 	f.enrolments = append([]admin.Enrolment{{Host: hostNamed(900, "aaa"), EnrolledAt: clock}}, f.enrolments...)
 	f.mu.Unlock()
-	s.later(3 * time.Second).types("left the company").press("enter").types("reviewer").press("enter")
-	s.did("revoke reviewer 1 by cli:test: left the company").sees("▸  reviewer", "revoked")
+	s.advance(3 * time.Second).types("left the company").press("enter").types("reviewer").press("enter")
+	s.assertCalls("revoke reviewer 1 by cli:test: left the company").sees("▸  reviewer", "revoked")
 }
 
 // A revocation wants the host's name in full; a name that cannot be typed as it
 // reads is replaced by the fingerprint.
-func TestRevokeWantsTheName(t *testing.T) {
+func TestRevokeRequiresTypedName(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, full()).show(atEnrolments).press("x").types("gone").press("enter").types("studi").press("enter")
-	s.did().sees("type studio to confirm").types("o").press("enter").did("revoke studio 1 by cli:test: gone")
+	s := newDriver(t, newFullService()).showTab(atEnrolments).press("x").types("gone").press("enter").types("studi").press("enter")
+	s.assertCalls().sees("type studio to confirm").types("o").press("enter").assertCalls("revoke studio 1 by cli:test: gone")
 	for _, name := range hostile {
 		h := hostNamed(3, name)
-		if got := typable(h); got != h.Fingerprint && !plain(got) {
+		if got := confirmWordFor(h); got != h.Fingerprint && !plain(got) {
 			t.Errorf("for %q: got %q to type; want its fingerprint", name, got)
 		}
 	}
-	if h := hostNamed(3, "ann’s"); typable(h) != h.Fingerprint {
+	if h := hostNamed(3, "ann’s"); confirmWordFor(h) != h.Fingerprint {
 		t.Error("got a name to type that not every keyboard has")
 	}
 }
 
 // A block counts its time from the yes; a text that is no time is refused in the
 // dialog.
-func TestBlockForATime(t *testing.T) {
+func TestBlockDuration(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		text string
 		want time.Duration
 	}{{"1h", time.Hour}, {"24h", 24 * time.Hour}, {"7d", 7 * 24 * time.Hour}, {"90m", 90 * time.Minute}, {"until unblocked", 0}} {
-		f := full()
-		s := newStage(t, f).show(atEnrolments).press("enter", "b", "ctrl+u").types(tt.text).press("enter").types("floods")
-		s.later(time.Minute).press("enter", "y").did("block studio 1 by cli:test: floods").sees("studio", "blocked")
+		f := newFullService()
+		s := newDriver(t, f).showTab(atEnrolments).press("enter", "b", "ctrl+u").types(tt.text).press("enter").types("floods")
+		s.advance(time.Minute).press("enter", "y").assertCalls("block studio 1 by cli:test: floods").sees("studio", "blocked")
 		want := time.Time{}
 		if tt.want > 0 {
 			want = s.now.Add(tt.want)
@@ -204,8 +204,8 @@ func TestBlockForATime(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "x", "-1h", "0d", "1e9d", "99999999999999999999h", "NaNd", "1M"} {
-		s := newStage(t, full()).show(atEnrolments).press("b", "ctrl+u").types(text).press("enter").types("why").press("enter", "y").did()
-		if !s.screen().typing() {
+		s := newDriver(t, newFullService()).showTab(atEnrolments).press("b", "ctrl+u").types(text).press("enter").types("why").press("enter", "y").assertCalls()
+		if !s.screen().isTyping() {
 			t.Errorf("%q: got the dialog closed; want it to say what is wrong", text)
 		}
 	}
@@ -214,14 +214,14 @@ func TestBlockForATime(t *testing.T) {
 // The quarantine tells held items and refused pushes apart.
 func TestQuarantineActions(t *testing.T) {
 	t.Parallel()
-	f := full()
+	f := newFullService()
 	f.deliveries = nil
-	s := newStage(t, f).show(atQuarantine).press("d").sees("keys for a held item: release (l), discard (x)").did()
-	s.press("G", "l").sees("can only be dismissed").did()
+	s := newDriver(t, f).showTab(atQuarantine).press("d").sees("keys for a held item: release (l), discard (x)").assertCalls()
+	s.press("G", "l").sees("can only be dismissed").assertCalls()
 	s.press("g", " ", " ", "G", " ", "l").sees("Release 2 items?", "Skipped: 1 marked row of another kind.").press("y")
-	s.did("release 2 by cli:test: ").sees("released 2 items")
+	s.assertCalls("release 2 by cli:test: ").sees("released 2 items")
 	s.press("g", "x").types("poison").press("enter").types("discard").press("enter")
-	s.did("release 2 by cli:test: ", "discard 1 by cli:test: poison").sees("discarded 1 item; its sender will be notified")
+	s.assertCalls("release 2 by cli:test: ", "discard 1 by cli:test: poison").sees("discarded 1 item; its sender will be notified")
 	s.press("g", " ", " ", "d").sees("Dismiss 2 refused pushes?").press("y").sees("dismissed 2 of 2")
 	s.press("/").types("held").press("enter").sees("nothing found for held", "filter: held")
 	s.press("/").types(" nonsense").press("enter").sees("nothing found for held nonsense", "filter: held")
@@ -229,31 +229,31 @@ func TestQuarantineActions(t *testing.T) {
 
 // An item that goes away while it is looked at is said to be gone, and nothing can
 // be done to it.
-func TestItemGoes(t *testing.T) {
+func TestRemovedItemOffersNoActions(t *testing.T) {
 	t.Parallel()
-	f := full()
-	s := newStage(t, f).show(atQueues).press("enter", "enter").sees("state           queued")
+	f := newFullService()
+	s := newDriver(t, f).showTab(atQueues).press("enter", "enter").sees("state           queued")
 	if !s.offers(keys.Hold) {
 		t.Error("got no way to hold it")
 	}
 	f.mu.Lock()
 	f.items = nil
 	f.mu.Unlock()
-	s.later(3 * time.Second).sees("REMOVED").press("h").did()
-	if s.offers(keys.Hold) || s.screen().typing() {
+	s.advance(3 * time.Second).sees("REMOVED").press("h").assertCalls()
+	if s.offers(keys.Hold) || s.screen().isTyping() {
 		t.Error("got a gone item to hold")
 	}
 }
 
 // The body of an item is nowhere, and what is shown comes from its metadata.
-func TestOneItem(t *testing.T) {
+func TestItemDetail(t *testing.T) {
 	t.Parallel()
-	newStage(t, full()).show(atQueues).press("enter", "enter").
+	newDriver(t, newFullService()).showTab(atQueues).press("enter", "enter").
 		sees(itemIDs+"0000", "ab12ab12", "2026-03-04 13:36:07Z  (1h30m ago)", "(in 14d00h)", "reviewer", "300 bytes", "never shown")
 }
 
 // y copies the id, the key, the path or the command.
-func TestCopies(t *testing.T) {
+func TestCopyOnListsAndDetails(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
@@ -265,7 +265,7 @@ func TestCopies(t *testing.T) {
 		{"an item in a list", atQueues, []string{"enter"}, itemIDs + "0000"},
 		{"an item", atQueues, []string{"enter", "enter"}, itemIDs + "0000"},
 		{"a host", atEnrolments, []string{"enter"}, hostNamed(1, "").Key.String()},
-		{"a held item", atQuarantine, heldAlone, itemIDs + "0009"},
+		{"a held item", atQuarantine, showHeldKeys, itemIDs + "0009"},
 		{"an alert in doubt", atQuarantine, nil, alertIDs + "8998"},
 		{"an alert", atQuarantine, []string{"enter"}, alertIDs + "8998"},
 		{"one of all alerts", atQuarantine, []string{"e"}, alertIDs + "9000"},
@@ -274,7 +274,7 @@ func TestCopies(t *testing.T) {
 		{"a bad one", atBackups, []string{"G", "k", "t"}, "/data/backups/" + backupNamed(65)},
 	} {
 		got := ""
-		newStage(t, full(), func(o *Options) { o.copy = func(s string) { got = s } }).show(tt.at).press(tt.keys...).press("y")
+		newDriver(t, newFullService(), func(o *Options) { o.copyToClipboard = func(s string) { got = s } }).showTab(tt.at).press(tt.keys...).press("y")
 		if got != tt.want {
 			t.Errorf("%s: got %q; want %q", tt.name, got, tt.want)
 		}
@@ -291,8 +291,8 @@ func TestRestoreCommand(t *testing.T) {
 	if got, want := here.restoreCommand(e), `agentmbx relay restore '/data/it'\''s here/b.db' --store-dir /data`; got != want {
 		t.Errorf("got %s; want %s", got, want)
 	}
-	there := env{}
-	if got := there.restoreCommand(e); got != e.Receipt.Restore {
+	seen := env{}
+	if got := seen.restoreCommand(e); got != e.Receipt.Restore {
 		t.Errorf("elsewhere: got %s; want %s", got, e.Receipt.Restore)
 	}
 	foreign := e
@@ -307,28 +307,28 @@ func TestRestoreCommand(t *testing.T) {
 // Another run of a job is refused, and said.
 func TestRunIsRefused(t *testing.T) {
 	t.Parallel()
-	f := full()
+	f := newFullService()
 	f.startJobErr = errors.New("the job is running: backup")
-	newStage(t, f).show(atBackups).press("b", "y").sees("✗ the job is running: backup")
+	newDriver(t, f).showTab(atBackups).press("b", "y").sees("✗ the job is running: backup")
 }
 
 // What somebody else started is shown at work, too.
-func TestRunOfAnotherIsShown(t *testing.T) {
+func TestBackupsTracksRunStartedElsewhere(t *testing.T) {
 	t.Parallel()
-	m := newBackups(pane{env: env{svc: full()}})
+	m := newBackups(pane{env: env{svc: newFullService()}})
 	run := jobs.Run{ID: 7, Job: admin.JobBackup, StartedAt: clock.Add(-time.Minute), Progress: &jobs.Progress{Stage: "copy", Done: 1, Total: 2}}
 	m, _ = m.update(tickMsg(clock))
 	m, cmd := m.update(backupsMsg{running: &run})
 	if cmd == nil || !strings.Contains(m.view(80, 20), "backup: run 7 for 1m00s") || !strings.Contains(m.view(80, 20), "50% copy") {
 		t.Errorf("got\n%s\nwant the run at work", m.view(80, 20))
 	}
-	run.Outcome, run.Job, run.Result = "failed", admin.JobDrill, mustJSON(aDrill(false))
+	run.Outcome, run.Job, run.Result = "failed", admin.JobDrill, mustJSON(drillFixture(false))
 	m, _ = m.update(runMsg{run: run, id: 7})
 	if got := m.view(80, 40); !strings.Contains(got, "FAIL  same items") || !strings.Contains(got, "ok    restore") {
 		t.Errorf("got\n%s\nwant the checklist", got)
 	}
 	v := backup.Report{File: "/data/b.db", Good: true, Checks: []backup.Check{{Name: "sha256", OK: true, Text: "as the receipt says"}}}
-	if got := verifyList(pane{}, v).view(80, 20); !strings.Contains(got, "✓ a good backup: 1 checks") || !strings.Contains(got, "ok    sha256") {
+	if got := newVerifyChecklist(pane{}, v).view(80, 20); !strings.Contains(got, "✓ a good backup: 1 checks") || !strings.Contains(got, "ok    sha256") {
 		t.Errorf("got\n%s\nwant the verification", got)
 	}
 }

@@ -16,14 +16,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// items lists the items of one queue below a summary of the queue. "o" switches to a
+// itemsScreen lists the items of one queue below a summary of the queue. "o" switches to a
 // list of the senders, and choosing one limits the items to that sender.
-type items struct {
+type itemsScreen struct {
 	listScreen[admin.Item]
 	queue    admin.Queue
 	senders  listScreen[admin.Share] // displayed instead of the items if bySender is set
 	bySender bool
-	from     *admin.Host // the chosen sender
+	sender   *admin.Host // the chosen sender
 }
 
 // itemsMsg is the response to a load: a page of the displayed list, and the queue.
@@ -33,20 +33,20 @@ type itemsMsg struct {
 	err   error        // of either request
 }
 
-func (m itemsMsg) failed() error { return m.err }
+func (m itemsMsg) responseErr() error { return m.err }
 
 func newItems(p pane, q admin.Queue) screen {
-	return items{queue: q, listScreen: newListScreen(p, itemsSpec(q.Target.Key, wire.PublicKey{})), senders: newListScreen(p, listSpec[admin.Share]{
+	return itemsScreen{queue: q, listScreen: newListScreen(p, itemsSpec(q.Target.Key, wire.PublicKey{})), senders: newListScreen(p, listSpec[admin.Share]{
 		caption: "items by sender; enter filters by the selected sender", empty: "the queue is empty",
 		columns: []column{{title: "SENDER", name: true}, {title: "FINGERPRINT", width: 19}, {title: "ITEMS", width: 9, right: true}, {title: "SIZE", width: 10, right: true}},
 		id:      func(s admin.Share) string { return s.Sender.Key.String() },
 		row: func(_ time.Time, s admin.Share) tableRow {
-			return tableRow{cells: []string{hostName(s.Sender), s.Sender.Fingerprint, display.Count(s.Items), size(s.Bytes)}}
+			return tableRow{cells: []string{hostName(s.Sender), s.Sender.Fingerprint, display.Count(s.Items), formatSize(s.Bytes)}}
 		},
-		search: func(m listScreen[admin.Share]) fetch[admin.Share] {
-			return matching(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Share], error) {
+		search: func(m listScreen[admin.Share]) fetchFunc[admin.Share] {
+			return filterByText(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Share], error) {
 				return m.svc.Shares(ctx, admin.ShareFilter{Paging: p, Target: q.Target.Key})
-			}, m.filterText(), func(s admin.Share) []string { return m.row(s).cells })
+			}, m.filterText(), func(s admin.Share) []string { return m.tableRow(s).cells })
 		},
 		footer: func(listScreen[admin.Share]) []key.Binding {
 			return []key.Binding{keys.Open, keys.Filter, keys.Senders, keys.Back}
@@ -57,8 +57,8 @@ func newItems(p pane, q admin.Queue) screen {
 // itemsSpec lists the items for target. A zero sender means any sender.
 func itemsSpec(target, sender wire.PublicKey) listSpec[admin.Item] {
 	return listSpec[admin.Item]{
-		filterWords: []string{"kind", "from", "older", "id"}, open: newItem, alwaysMark: true,
-		flex: 12, // keeps SEQ and KIND in 80 columns
+		filterNames: []string{"kind", "from", "older", "id"}, open: newItem, alwaysMark: true,
+		minFlexWidth: 12, // keeps SEQ and KIND in 80 columns
 		columns: []column{
 			{title: "SEQ", width: 17, right: true, drop: 1},
 			{title: "KIND", width: 8, drop: 2},
@@ -70,61 +70,61 @@ func itemsSpec(target, sender wire.PublicKey) listSpec[admin.Item] {
 		},
 		id: func(it admin.Item) string { return refID(it.ItemRef) },
 		row: func(now time.Time, it admin.Item) tableRow {
-			return tableRow{cells: []string{fmt.Sprint(it.Seq), it.Kind, hostName(it.Sender), size(it.Bytes), age(now, it.AcceptedAt), due(now, it.ExpiresAt), it.ID}}
+			return tableRow{cells: []string{fmt.Sprint(it.Seq), it.Kind, hostName(it.Sender), formatSize(it.Bytes), formatAge(now, it.AcceptedAt), formatTimeLeft(now, it.ExpiresAt), it.ID}}
 		},
-		search: func(m listScreen[admin.Item]) fetch[admin.Item] {
-			return withTerms(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Item], error) {
-				typed, err := theHost(ctx, m.svc, m.words.from)
+		search: func(m listScreen[admin.Item]) fetchFunc[admin.Item] {
+			return filterByTerms(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Item], error) {
+				typed, err := resolveOneHost(ctx, m.svc, m.query.from)
 				if err != nil {
 					return admin.Page[admin.Item]{}, err
 				}
-				return m.svc.Items(ctx, admin.ItemFilter{Paging: p, Target: target, Sender: cmp.Or(typed, sender), Kind: m.words.kind, OlderThan: m.words.before})
-			}, m.words, itemTexts)
+				return m.svc.Items(ctx, admin.ItemFilter{Paging: p, Target: target, Sender: cmp.Or(typed, sender), Kind: m.query.kind, OlderThan: m.query.before})
+			}, m.query, itemTexts)
 		},
 		actions: []rowAction[admin.Item]{traceAction(messageID), copyAction(messageID)},
 		onKey: func(m listScreen[admin.Item], msg tea.KeyMsg) (pane, tea.Cmd) {
-			if _, ok := m.list.current(); ok && key.Matches(msg, keys.Hold) {
-				return m.ask(m.holdDialog(m.list.chosen()))
+			if _, ok := m.list.selectedRow(); ok && key.Matches(msg, keys.Hold) {
+				return m.openDialog(m.holdDialog(m.list.chosenRows()))
 			}
 			return m.pane, nil
 		},
 		footer: func(m listScreen[admin.Item]) []key.Binding {
-			return []key.Binding{keys.Open, m.off(keys.Hold), m.off(keys.Mark), keys.Filter, keys.Trace, keys.Senders, keys.Copy, keys.Back}
+			return []key.Binding{keys.Open, m.disableIfReadOnly(keys.Hold), m.disableIfReadOnly(keys.Mark), keys.Filter, keys.Trace, keys.Senders, keys.Copy, keys.Back}
 		},
 	}
 }
 
 // activeList returns the list that is displayed.
-func (m items) activeList() screen {
+func (m itemsScreen) activeList() screen {
 	if m.bySender {
 		return m.senders
 	}
 	return m.listScreen
 }
 
-func (m items) typing() bool            { return m.activeList().typing() }
-func (m items) bindings() []key.Binding { return m.activeList().bindings() }
-func (m items) title() string           { return m.titled(clean(hostName(m.queue.Target))) }
+func (m itemsScreen) isTyping() bool             { return m.activeList().isTyping() }
+func (m itemsScreen) keyBindings() []key.Binding { return m.activeList().keyBindings() }
+func (m itemsScreen) title() string              { return m.titleWithChild(clean(hostName(m.queue.Target))) }
 
-func (m items) load() tea.Cmd {
+func (m itemsScreen) load() tea.Cmd {
 	loadPage := m.activeList().load()
-	if m.open != nil {
+	if m.child != nil {
 		return loadPage
 	}
 	return func() tea.Msg {
 		page := loadPage()
-		if err := failure(page); err != nil {
+		if err := errorOf(page); err != nil {
 			return itemsMsg{page: page, err: err}
 		}
-		return ask(func(ctx context.Context) (*admin.Queue, error) { return fetchQueue(ctx, m.svc, m.queue.Target.Key) },
+		return request(func(ctx context.Context) (*admin.Queue, error) { return fetchQueue(ctx, m.svc, m.queue.Target.Key) },
 			func(q *admin.Queue, err error) tea.Msg { return itemsMsg{page, q, err} })()
 	}
 }
 
-func (m items) update(msg tea.Msg) (screen, tea.Cmd) {
+func (m itemsScreen) update(msg tea.Msg) (screen, tea.Cmd) {
 	switch msg := msg.(type) {
 	case tea.KeyMsg:
-		return m.key(msg)
+		return m.handleKey(msg)
 	case itemsMsg:
 		if msg.err == nil && msg.queue != nil {
 			m.queue = *msg.queue
@@ -139,13 +139,13 @@ func (m items) update(msg tea.Msg) (screen, tea.Cmd) {
 	return m, tea.Batch(forItems, forSenders)
 }
 
-func (m items) key(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
-	share, selected := m.senders.list.current()
-	switch browsing := m.open == nil && !m.typing(); {
+func (m itemsScreen) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
+	share, selected := m.senders.list.selectedRow()
+	switch browsing := m.child == nil && !m.isTyping(); {
 	case browsing && key.Matches(msg, keys.Senders):
 		m.bySender, cmd = !m.bySender, reload
 	case browsing && m.bySender && selected && key.Matches(msg, keys.Open):
-		m.from, m.bySender = &share.Sender, false
+		m.sender, m.bySender = &share.Sender, false
 		m.listScreen, cmd = m.withSpec(itemsSpec(m.queue.Target.Key, share.Sender.Key))
 	case m.bySender:
 		m.senders, cmd = m.senders.updateList(msg)
@@ -155,28 +155,28 @@ func (m items) key(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 	return m, cmd
 }
 
-func (m items) back() (_ screen, closed bool) {
+func (m itemsScreen) goBack() (_ screen, closed bool) {
 	if m.bySender {
 		m.senders, m.bySender = m.senders.closeInnermost() // the list itself closes last
 		return m, true
 	}
-	if m.listScreen, closed = m.closeInnermost(); closed || m.from == nil {
+	if m.listScreen, closed = m.closeInnermost(); closed || m.sender == nil {
 		return m, closed
 	}
-	m.from = nil
+	m.sender = nil
 	m.listScreen, _ = m.withSpec(itemsSpec(m.queue.Target.Key, wire.PublicKey{})) // the root reloads after back
 	return m, true
 }
 
-func (m items) view(w, h int) string {
-	if m.open != nil {
-		return m.open.view(w, h)
+func (m itemsScreen) view(w, h int) string {
+	if m.child != nil {
+		return m.child.view(w, h)
 	}
-	head := m.head(w)
+	head := m.headerLines(w)
 	rest := max(0, h-len(head))
 	caption, empty := "", "nothing is queued"
-	if m.from != nil {
-		caption, empty = "only from "+clean(hostName(*m.from))+" (esc: all)", "nothing is queued from "+hostName(*m.from)
+	if m.sender != nil {
+		caption, empty = "only from "+clean(hostName(*m.sender))+" (esc: all)", "nothing is queued from "+hostName(*m.sender)
 	} else if m.queue.HeldItems > 0 {
 		empty += "; held items are in Quarantine (4)"
 	}
@@ -187,9 +187,9 @@ func (m items) view(w, h int) string {
 	if m.bySender {
 		list = m.senders.view(w, rest)
 	} else {
-		list = m.list.view(w, rest, cmp.Or(caption, "queued items in delivery order"), empty, m.row)
+		list = m.list.view(w, rest, cmp.Or(caption, "queued items in delivery order"), empty, m.tableRow)
 	}
-	return m.draw(block(append(head, strings.Split(list, "\n")...), w, h), w, h)
+	return m.overlayDialog(block(append(head, strings.Split(list, "\n")...), w, h), w, h)
 }
 
 // itemTexts returns the texts of an item that a filter searches.
@@ -199,8 +199,8 @@ func itemTexts(it admin.Item) []string {
 
 func refID(r relay.ItemRef) string { return fmt.Sprintf("%s/%d/%s", r.Target, r.Seq, r.ID) }
 
-// head is what there is to know of the queue, in two lines.
-func (m items) head(w int) []string {
+// headerLines is what there is to know of the queue, in two lines.
+func (m itemsScreen) headerLines(w int) []string {
 	q := m.queue
 	a := hostText(q.Target)
 	if q.Account != "" {
@@ -213,11 +213,11 @@ func (m items) head(w int) []string {
 	if head := fmt.Sprintf(" · head #%d", q.Head); width(b+head) <= w { // omit it rather than cut the number
 		b += head
 	}
-	return []string{m.look.strong(cut(a, w)), cut(b, w)}
+	return []string{m.theme.strong(cut(a, w)), cut(b, w)}
 }
 
-// due is how long there is until a time.
-func due(now, at time.Time) string {
+// formatTimeLeft is how long there is until a time.
+func formatTimeLeft(now, at time.Time) string {
 	switch {
 	case at.IsZero():
 		return "never"
@@ -226,5 +226,5 @@ func due(now, at time.Time) string {
 	case !at.After(now):
 		return "now"
 	}
-	return span(at.Sub(now))
+	return formatDuration(at.Sub(now))
 }

@@ -18,38 +18,38 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// jobList lists the jobs; one opens to its last runs, and a run to all that is
+// jobsScreen lists the jobs; one opens to its last runs, and a run to all that is
 // known of it.
-type jobList struct {
+type jobsScreen struct {
 	pane
-	states []jobs.State
-	clock  *relay.ClockStatus
-	loaded bool
-	table  table
-	watch  watch
+	states  []jobs.State
+	clock   *relay.ClockStatus
+	loaded  bool
+	table   table
+	tracker runTracker
 
-	job     string // whose runs are open, "" for none
-	runs    []jobs.Run
-	runsFor string // the job whose runs these are
-	runTab  table
-	run     int64    // the run that is open, 0 for none
-	text    []string // of the open run
-	top     int      // its first visible line
-	filter  filter   // of the jobs or, if one is open, of its runs
+	openJob  string // whose runs are open, "" for none
+	runs     []jobs.Run
+	runsFor  string // the job whose runs these are
+	runTable table
+	openRun  int64    // the run that is open, 0 for none
+	runLines []string // of the open run
+	top      int      // its first visible line
+	filter   filter   // of the jobs or, if one is open, of its runs
 }
 
 // jobsMsg is the answer to a load: the jobs and, where one is open, its runs.
 type jobsMsg struct {
-	s    admin.Status
-	job  string
-	runs []jobs.Run
-	err  error
+	status admin.Status
+	job    string
+	runs   []jobs.Run
+	err    error
 }
 
-func (m jobsMsg) failed() error { return m.err }
+func (m jobsMsg) responseErr() error { return m.err }
 
 func newJobs(p pane) screen {
-	return jobList{pane: p, table: table{look: p.look, columns: jobColumns}, runTab: table{look: p.look, columns: []column{
+	return jobsScreen{pane: p, table: table{look: p.theme, columns: jobColumns}, runTable: table{look: p.theme, columns: []column{
 		{title: "RUN", width: 7, right: true},
 		{title: "STARTED", width: 20},
 		{title: "TOOK", width: 7, right: true, drop: 1},
@@ -76,13 +76,13 @@ func jobRow(p pane, j jobs.State) tableRow {
 	case j.Running != nil:
 		next = "running"
 	case !j.Next.IsZero():
-		next = ago(p.now, j.Next)
+		next = formatAgo(p.now, j.Next)
 		if !p.now.IsZero() && !j.Next.After(p.now) {
 			next = "now"
 		}
 	}
 	if l := j.Last; l != nil {
-		last, ended, detail = outcomeText(l.Outcome), ago(p.now, l.FinishedAt), l.Detail
+		last, ended, detail = outcomeText(l.Outcome), formatAgo(p.now, l.FinishedAt), l.Detail
 		if l.FinishedAt.IsZero() {
 			ended = "-"
 		}
@@ -97,17 +97,17 @@ func jobRow(p pane, j jobs.State) tableRow {
 	return r
 }
 
-// runsShown is how many runs of a job are asked for: as many as are kept.
-const runsShown = 200
+// maxRuns is how many runs of a job are asked for: as many as are kept.
+const maxRuns = 200
 
-func (m jobList) load() tea.Cmd {
-	job := m.job
-	return ask(func(ctx context.Context) (v jobsMsg, err error) {
+func (m jobsScreen) load() tea.Cmd {
+	job := m.openJob
+	return request(func(ctx context.Context) (v jobsMsg, err error) {
 		v.job = job
-		if v.s, err = m.svc.Status(ctx); err != nil || job == "" {
+		if v.status, err = m.svc.Status(ctx); err != nil || job == "" {
 			return v, err
 		}
-		v.runs, err = m.svc.Runs(ctx, admin.RunFilter{Job: job, Limit: runsShown})
+		v.runs, err = m.svc.Runs(ctx, admin.RunFilter{Job: job, Limit: maxRuns})
 		return v, err
 	}, func(v jobsMsg, err error) tea.Msg {
 		v.err = err
@@ -115,97 +115,97 @@ func (m jobList) load() tea.Cmd {
 	})
 }
 
-func (m jobList) update(msg tea.Msg) (screen, tea.Cmd) {
-	m.pane = m.hear(msg)
+func (m jobsScreen) update(msg tea.Msg) (screen, tea.Cmd) {
+	m.pane = m.applyCommonMsg(msg)
 	switch msg := msg.(type) {
 	case jobsMsg:
 		if msg.err == nil {
-			m.states, m.clock, m.loaded = msg.s.Jobs, msg.s.Clock, true
+			m.states, m.clock, m.loaded = msg.status.Jobs, msg.status.Clock, true
 		}
-		if msg.err == nil && msg.job == m.job && msg.job != "" {
+		if msg.err == nil && msg.job == m.openJob && msg.job != "" {
 			m.runs, m.runsFor = msg.runs, msg.job
 		}
 	case runMsg:
 		var cmd tea.Cmd
-		m.watch, cmd = m.watch.take(m.env, msg)
+		m.tracker, cmd = m.tracker.applyUpdate(m.env, msg)
 		return m, cmd
 	case tea.KeyMsg:
-		return m.key(msg)
+		return m.handleKey(msg)
 	}
-	return m.rows(), nil
+	return m.rebuildTable(), nil
 }
 
-// rows makes the rows anew from what is known and the time.
-func (m jobList) rows() jobList {
+// rebuildTable makes the rows anew from what is known and the time.
+func (m jobsScreen) rebuildTable() jobsScreen {
 	var rows []tableRow
 	for _, j := range m.states {
 		rows = append(rows, jobRow(m.pane, j))
 	}
-	if m.job == "" {
-		m.table = m.table.setRows(matchingRows(rows, m.filter.inForce()))
+	if m.openJob == "" {
+		m.table = m.table.setRows(matchingRows(rows, m.filter.appliedText()))
 		return m
 	}
 	rows = nil
 	for _, r := range m.runs {
 		took, outcome := "-", outcomeText(r.Outcome)
 		if !r.FinishedAt.IsZero() {
-			took = span(r.FinishedAt.Sub(r.StartedAt))
+			took = formatDuration(r.FinishedAt.Sub(r.StartedAt))
 		}
 		detail := r.Detail
 		if r.Outcome == "" {
 			outcome, detail = "running", progressText(r.Progress)
 		}
 		rows = append(rows, tableRow{id: runID(r), alarm: outcome != r.Outcome && r.Outcome != "",
-			cells: []string{runID(r), stamp(r.StartedAt), took, outcome, r.AskedBy, detail}})
+			cells: []string{runID(r), formatTime(r.StartedAt), took, outcome, r.AskedBy, detail}})
 	}
-	m.runTab = m.runTab.setRows(matchingRows(rows, m.filter.inForce()))
-	m.runTab.more = len(m.runs) == runsShown
+	m.runTable = m.runTable.setRows(matchingRows(rows, m.filter.appliedText()))
+	m.runTable.more = len(m.runs) == maxRuns
 	return m
 }
 
-func (m jobList) key(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
+func (m jobsScreen) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 	if m.dialog != nil {
-		m.pane, cmd, _ = m.answer(msg)
+		m.pane, cmd, _ = m.updateDialog(msg)
 		return m, cmd
 	}
 	if m.filter.open {
-		m.filter, _ = m.filter.key(msg)
-		return m.rows(), nil
+		m.filter, _ = m.filter.handleKey(msg)
+		return m.rebuildTable(), nil
 	}
 	switch {
-	case m.run != 0:
-		m.top, _ = scroll(m.top, msg, len(wrapLines(m.text, m.w)), m.h-1)
-	case m.job != "":
-		m.runTab, _ = m.runTab.move(msg, tableRows(m.h-1))
+	case m.openRun != 0:
+		m.top, _ = scroll(m.top, msg, len(wrapLines(m.runLines, m.w)), m.h-1)
+	case m.openJob != "":
+		m.runTable, _ = m.runTable.move(msg, tableRows(m.h-1))
 	default:
-		m.table, _ = m.table.move(msg, m.page())
+		m.table, _ = m.table.move(msg, m.pageRows())
 	}
 	switch {
-	case key.Matches(msg, keys.Filter) && m.run == 0:
-		m.filter = m.filter.start()
+	case key.Matches(msg, keys.Filter) && m.openRun == 0:
+		m.filter = m.filter.startEditing()
 	case key.Matches(msg, keys.Open):
-		return m.opened()
-	case key.Matches(msg, m.off(keys.RunNow)) && m.chosen() != "":
-		m.pane, cmd = m.ask(m.runDialog())
+		return m.openSelected()
+	case key.Matches(msg, m.disableIfReadOnly(keys.RunNow)) && m.chosenJob() != "":
+		m.pane, cmd = m.openDialog(m.runDialog())
 	case key.Matches(msg, keys.Copy):
-		cmd = m.copied()
+		cmd = m.copySelected()
 	}
 	return m, cmd
 }
 
-// chosen returns the open job, or else the selected one.
-func (m jobList) chosen() string { return cmp.Or(m.job, m.table.selected) }
+// chosenJob returns the open job, or else the selected one.
+func (m jobsScreen) chosenJob() string { return cmp.Or(m.openJob, m.table.selected) }
 
-func (m jobList) opened() (screen, tea.Cmd) {
+func (m jobsScreen) openSelected() (screen, tea.Cmd) {
 	switch {
-	case m.job == "" && m.table.selected != "":
-		m.job, m.runs, m.runsFor, m.filter = m.table.selected, nil, "", filter{}
-		m.runTab = m.runTab.setRows(nil)
-		m.runTab.top = 0
+	case m.openJob == "" && m.table.selected != "":
+		m.openJob, m.runs, m.runsFor, m.filter = m.table.selected, nil, "", filter{}
+		m.runTable = m.runTable.setRows(nil)
+		m.runTable.top = 0
 		return m, reload
-	case m.job != "" && m.run == 0:
-		if r, ok := findByID(m.runs, m.runTab.selected, runID); ok {
-			m.run, m.text, m.top = r.ID, runFacts(r), 0
+	case m.openJob != "" && m.openRun == 0:
+		if r, ok := findByID(m.runs, m.runTable.selected, runID); ok {
+			m.openRun, m.runLines, m.top = r.ID, runDetailLines(r), 0
 		}
 	}
 	return m, nil
@@ -213,8 +213,8 @@ func (m jobList) opened() (screen, tea.Cmd) {
 
 func runID(r jobs.Run) string { return strconv.FormatInt(r.ID, 10) }
 
-// runFacts is all that is known of a run.
-func runFacts(r jobs.Run) []string {
+// runDetailLines is all that is known of a run.
+func runDetailLines(r jobs.Run) []string {
 	outcome := r.Outcome
 	if outcome == "" {
 		outcome = "running: " + progressText(r.Progress)
@@ -223,8 +223,8 @@ func runFacts(r jobs.Run) []string {
 		"job       " + r.Job,
 		"run       " + runID(r),
 		"actor     " + r.AskedBy,
-		"started   " + stamp(r.StartedAt),
-		"finished  " + stamp(r.FinishedAt),
+		"started   " + formatTime(r.StartedAt),
+		"finished  " + formatTime(r.FinishedAt),
 		"outcome   " + outcomeText(outcome),
 		"detail    " + r.Detail,
 	}
@@ -234,110 +234,110 @@ func runFacts(r jobs.Run) []string {
 	return lines
 }
 
-func (m jobList) copied() tea.Cmd {
-	r, ok := findByID(m.runs, m.runTab.selected, runID)
-	if m.job == "" || !ok {
-		return copyText(m.chosen())
+func (m jobsScreen) copySelected() tea.Cmd {
+	r, ok := findByID(m.runs, m.runTable.selected, runID)
+	if m.openJob == "" || !ok {
+		return copyText(m.chosenJob())
 	}
 	b, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
-		return tell("", err)
+		return statusCmd("", err)
 	}
 	return copyText(string(b))
 }
 
 // runDialog confirms running the chosen job now. While the sweep is suspended after a
 // clock jump, the operator must type its name, because expired mail cannot be recovered.
-func (m jobList) runDialog() dialog {
-	job := m.chosen()
+func (m jobsScreen) runDialog() dialog {
+	job := m.chosenJob()
 	d := dialog{title: "Run " + job + " now?", lines: []string{"The " + job + " job runs once now. The request is recorded in the relay log."}}
 	held := job == admin.JobSweep && m.clock != nil && !m.clock.HeldUntil.IsZero()
 	if held {
-		d.word = job
+		d.confirmWord = job
 		d.lines = []string{
-			fmt.Sprintf("The sweep is suspended: %s. Running it would expire %s of %s.", m.clock.Why, display.Count(m.clock.Expire), counted(m.clock.Of, "item")),
+			fmt.Sprintf("The sweep is suspended: %s. Running it would expire %s of %s.", m.clock.Why, display.Count(m.clock.Expire), countOf(m.clock.Of, "item")),
 			"Check the relay's clock first: expired mail cannot be recovered.",
 		}
 	}
-	d.do = func(dialog) tea.Cmd { return m.startJob(job, "", held) }
+	d.onConfirm = func(dialog) tea.Cmd { return m.startJob(job, "", held) }
 	return d
 }
 
-func (m jobList) title() string {
+func (m jobsScreen) title() string {
 	switch {
-	case m.run != 0:
-		return fmt.Sprintf("Jobs › %s › run %d", m.job, m.run)
-	case m.job != "":
-		return "Jobs › " + m.job
+	case m.openRun != 0:
+		return fmt.Sprintf("Jobs › %s › run %d", m.openJob, m.openRun)
+	case m.openJob != "":
+		return "Jobs › " + m.openJob
 	}
 	return "Jobs"
 }
 
-func (m jobList) typing() bool { return m.dialog != nil || m.filter.open }
+func (m jobsScreen) isTyping() bool { return m.dialog != nil || m.filter.open }
 
-func (m jobList) back() (screen, bool) {
+func (m jobsScreen) goBack() (screen, bool) {
 	switch {
 	case m.dialog != nil:
 		m.dialog = nil
-	case m.run != 0:
-		m.run = 0
+	case m.openRun != 0:
+		m.openRun = 0
 	case m.filter.open, m.filter.text != "":
-		m.filter, _ = m.filter.back()
-	case m.job != "":
-		m.job = ""
+		m.filter, _ = m.filter.goBack()
+	case m.openJob != "":
+		m.openJob = ""
 	default:
 		return m, false
 	}
-	return m.rows(), true
+	return m.rebuildTable(), true
 }
 
-func (m jobList) bindings() []key.Binding {
+func (m jobsScreen) keyBindings() []key.Binding {
 	if m.dialog != nil {
-		return m.dialog.bindings()
+		return m.dialog.keyBindings()
 	}
 	if m.filter.open {
-		return filtering()
+		return filterKeys()
 	}
-	list := []key.Binding{keys.Open, m.off(keys.RunNow), keys.Filter, keys.Copy}
-	if m.run != 0 {
-		list = []key.Binding{m.off(keys.RunNow), keys.Copy}
+	list := []key.Binding{keys.Open, m.disableIfReadOnly(keys.RunNow), keys.Filter, keys.Copy}
+	if m.openRun != 0 {
+		list = []key.Binding{m.disableIfReadOnly(keys.RunNow), keys.Copy}
 	}
 	return append(list, moving()...)
 }
 
-func (m jobList) view(w, h int) string {
+func (m jobsScreen) view(w, h int) string {
 	if h < 2 {
 		return block(nil, w, h)
 	}
-	head := cmp.Or(m.watch.view(m.look, m.now, w), m.look.faint(cut(m.says(), w)))
-	if f := m.filter.view(m.look, w); f != "" && m.run == 0 {
+	head := cmp.Or(m.tracker.view(m.theme, m.now, w), m.theme.faint(cut(m.captionText(), w)))
+	if f := m.filter.view(m.theme, w); f != "" && m.openRun == 0 {
 		head = f
 	}
 	base := ""
 	switch {
-	case m.run != 0:
-		base = scrolled(m.look, wrapLines(m.text, w), m.top, w, h-1)
-	case m.job != "":
-		base = m.runTab.view(w, h-1, m.filter.nothing(m.runsFor == m.job, "no runs yet"))
+	case m.openRun != 0:
+		base = scrolled(m.theme, wrapLines(m.runLines, w), m.top, w, h-1)
+	case m.openJob != "":
+		base = m.runTable.view(w, h-1, m.filter.emptyText(m.runsFor == m.openJob, "no runs yet"))
 	default:
-		base = m.table.view(w, h-1, m.filter.nothing(m.loaded, "no jobs"))
+		base = m.table.view(w, h-1, m.filter.emptyText(m.loaded, "no jobs"))
 	}
-	return m.draw(head+"\n"+base, w, h)
+	return m.overlayDialog(head+"\n"+base, w, h)
 }
 
-// says is the line above the list.
-func (m jobList) says() string {
+// captionText is the line above the list.
+func (m jobsScreen) captionText() string {
 	switch {
-	case m.run != 0:
+	case m.openRun != 0:
 		return "run details"
-	case m.job != "":
-		return "recent runs of " + m.job + ", newest first"
+	case m.openJob != "":
+		return "recent runs of " + m.openJob + ", newest first"
 	case m.clock != nil && !m.clock.HeldUntil.IsZero():
 		return "the sweep is suspended after a clock jump: " + m.clock.Why
 	case !m.loaded:
 		return ""
 	}
-	text := counted(len(m.states), "job") + "; schedules are in UTC"
+	text := countOf(len(m.states), "job") + "; schedules are in UTC"
 	if slices.ContainsFunc(m.states, func(j jobs.State) bool { return strings.Contains(j.Schedule, "=") }) {
 		text += " unless they name a zone"
 	}

@@ -103,20 +103,20 @@ func moving() []key.Binding {
 	return []key.Binding{keys.Up, keys.Down, keys.PageUp, keys.PageDown, keys.Top, keys.Bottom}
 }
 
-// everywhere are the keys of the frame.
-func everywhere() []key.Binding {
+// globalKeys are the keys of the frame.
+func globalKeys() []key.Binding {
 	return []key.Binding{keys.Command, keys.Screen, keys.Next, keys.Prev, keys.Refresh, keys.Pause, keys.Help, keys.Back, keys.Quit, keys.ForceQuit}
 }
 
-// off disables a key that writes when the connection is read-only.
-func (d env) off(b key.Binding) key.Binding {
+// disableIfReadOnly disables a key that writes when the connection is read-only.
+func (d env) disableIfReadOnly(b key.Binding) key.Binding {
 	b.SetEnabled(!d.readOnly)
 	return b
 }
 
-func (d env) offAll(list ...key.Binding) []key.Binding {
+func (d env) disableAllIfReadOnly(list ...key.Binding) []key.Binding {
 	for i, b := range list {
-		list[i] = d.off(b)
+		list[i] = d.disableIfReadOnly(b)
 	}
 	return list
 }

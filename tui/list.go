@@ -15,22 +15,22 @@ import (
 // list is a list of the Service's on a screen: its rows, the selection, the filter
 // and what is marked for one action on many.
 type list[T any] struct {
-	pages[T]
+	pager[T]
 	table  table
 	filter filter
 	marks  []T // in the order in which they were marked
 }
 
-// take takes what load brought; cmd asks on. A filter that is refused is undone,
+// applyPage takes what load brought; cmd asks on. A filter that is refused is undone,
 // and why is said.
-func (l list[T]) take(m pageMsg[T]) (list[T], tea.Cmd) {
-	if m.gen == l.gen && !l.loaded && l.filter.text != "" && refusesFilter(m.err) {
-		l.filter = l.filter.undone()
-		l, _ = l.start()
-		return l, tell("", m.err)
+func (l list[T]) applyPage(m pageMsg[T]) (list[T], tea.Cmd) {
+	if m.generation == l.generation && !l.loaded && l.filter.text != "" && isFilterError(m.err) {
+		l.filter = l.filter.undoEdit()
+		l, _ = l.restart()
+		return l, statusCmd("", m.err)
 	}
 	var again bool
-	l.pages, again = l.pages.take(m)
+	l.pager, again = l.pager.applyPage(m)
 	rows := make([]tableRow, len(l.rows))
 	for i, r := range l.rows {
 		rows[i].id = l.id(r)
@@ -50,75 +50,75 @@ func (l list[T]) take(m pageMsg[T]) (list[T], tea.Cmd) {
 	return l, nil
 }
 
-// refusesFilter reports whether a list can't be filtered as was asked.
-func refusesFilter(err error) bool {
+// isFilterError reports whether a list can't be filtered as was asked.
+func isFilterError(err error) bool {
 	return errors.Is(err, admin.ErrBadRequest) || errors.Is(err, admin.ErrNotFound)
 }
 
-// start asks another question.
-func (l list[T]) start() (list[T], tea.Cmd) {
-	l.pages = l.pages.start()
+// restart asks another question.
+func (l list[T]) restart() (list[T], tea.Cmd) {
+	l.pager = l.pager.restart()
 	l.table = l.table.setRows(nil)
 	l.table.top, l.table.more = 0, false
 	return l, reload
 }
 
-// key takes the keys of every list; page is how many rows are shown.
-func (l list[T]) key(msg tea.KeyMsg, page int) (next list[T], cmd tea.Cmd, handled bool) {
+// handleKey takes the keys of every list; page is how many rows are shown.
+func (l list[T]) handleKey(msg tea.KeyMsg, page int) (next list[T], cmd tea.Cmd, handled bool) {
 	if l.filter.open {
 		var changed bool
-		if l.filter, changed = l.filter.key(msg); changed {
-			l, cmd = l.start()
+		if l.filter, changed = l.filter.handleKey(msg); changed {
+			l, cmd = l.restart()
 		}
 		return l, cmd, true
 	}
 	if key.Matches(msg, keys.Filter) {
-		l.filter = l.filter.start()
+		l.filter = l.filter.startEditing()
 		return l, nil, true
 	}
 	if l.table, handled = l.table.move(msg, page); handled && l.table.wantsMore(msg) {
 		var wanted bool
-		if l.pages, wanted = l.pages.more(); wanted {
+		if l.pager, wanted = l.pager.requestMore(); wanted {
 			cmd = reload
 		}
 	}
 	return l, cmd, handled
 }
 
-// back does the first of these that applies: close the filter, stop a search, clear the
+// goBack does the first of these that applies: close the filter, stop a search, clear the
 // marks, clear the filter. It reports whether any did.
-func (l list[T]) back() (next list[T], was bool) {
+func (l list[T]) goBack() (next list[T], was bool) {
 	if l.filter.open {
-		l.filter, _ = l.filter.back()
+		l.filter, _ = l.filter.goBack()
 		return l, true
 	}
-	if stopped, did := l.stop(); did {
-		l.pages = stopped
+	if stopped, verb := l.stopSearch(); verb {
+		l.pager = stopped
 		return l, true
 	}
 	if len(l.marks) > 0 {
 		l.marks = nil
 		return l, true
 	}
-	if l.filter, was = l.filter.back(); was {
-		l, _ = l.start()
+	if l.filter, was = l.filter.goBack(); was {
+		l, _ = l.restart()
 	}
 	return l, was
 }
 
-// current is the selected row.
-func (l list[T]) current() (T, bool) { return findByID(l.rows, l.table.selected, l.id) }
+// selectedRow is the selected row.
+func (l list[T]) selectedRow() (T, bool) { return findByID(l.rows, l.table.selected, l.id) }
 
 // toggleMark marks or unmarks the selected row and selects the next one.
 func (l list[T]) toggleMark() (list[T], tea.Cmd) {
-	row, ok := l.current()
+	row, ok := l.selectedRow()
 	if !ok {
 		return l, nil
 	}
 	if at := slices.IndexFunc(l.marks, func(r T) bool { return l.id(r) == l.table.selected }); at >= 0 {
 		l.marks = slices.Delete(slices.Clone(l.marks), at, at+1)
 	} else if len(l.marks) >= relay.MaxItems {
-		return l, tell("", fmt.Errorf("at most %d rows can be marked at once", relay.MaxItems))
+		return l, statusCmd("", fmt.Errorf("at most %d rows can be marked at once", relay.MaxItems))
 	} else {
 		l.marks = append(slices.Clip(l.marks), row)
 	}
@@ -128,8 +128,8 @@ func (l list[T]) toggleMark() (list[T], tea.Cmd) {
 	return l, nil
 }
 
-// markLeft marks the rows with these IDs.
-func (l list[T]) markLeft(ids []string) list[T] {
+// markRows marks the rows with these IDs.
+func (l list[T]) markRows(ids []string) list[T] {
 	for _, r := range l.rows {
 		if slices.Contains(ids, l.id(r)) {
 			l.marks = append(slices.Clip(l.marks), r)
@@ -138,12 +138,12 @@ func (l list[T]) markLeft(ids []string) list[T] {
 	return l
 }
 
-// chosen is what an action is for: what is marked, or else the selected row.
-func (l list[T]) chosen() []T {
+// chosenRows is what an action is for: what is marked, or else the selected row.
+func (l list[T]) chosenRows() []T {
 	if len(l.marks) > 0 {
 		return l.marks
 	}
-	if row, ok := l.current(); ok {
+	if row, ok := l.selectedRow(); ok {
 		return []T{row}
 	}
 	return nil
@@ -151,12 +151,12 @@ func (l list[T]) chosen() []T {
 
 // view draws the list below a line that says what is shown. Only the rows that
 // are seen are made.
-func (l list[T]) view(w, h int, says, none string, row func(T) tableRow) string {
+func (l list[T]) view(w, h int, caption, emptyText string, row func(T) tableRow) string {
 	if h < 1 || w < 1 {
 		return block(nil, w, h)
 	}
-	says = joinNonEmpty(" · ", some(int64(len(l.marks)), "marked"), l.search(), says) // the caption is cut first
-	head := l.table.look.faint(cut(says, w))
+	caption = joinNonEmpty(" · ", countIfAny(int64(len(l.marks)), "marked"), l.progressText(), caption) // the caption is cut first
+	head := l.table.look.faint(cut(caption, w))
 	if f := l.filter.view(l.table.look, w); f != "" {
 		head += "\n" + f
 		h--
@@ -176,8 +176,8 @@ func (l list[T]) view(w, h int, says, none string, row func(T) tableRow) string 
 	if h < 2 {
 		return block([]string{head}, w, h)
 	}
-	return head + "\n" + t.view(w, h-1, l.empty(l.filter.nothing(true, none)))
+	return head + "\n" + t.view(w, h-1, l.emptyText(l.filter.emptyText(true, emptyText)))
 }
 
-// filtering returns the keys that work while a filter is being typed.
-func filtering() []key.Binding { return []key.Binding{bind("apply", "enter"), bind("cancel", "esc")} }
+// filterKeys returns the keys that work while a filter is being typed.
+func filterKeys() []key.Binding { return []key.Binding{bind("apply", "enter"), bind("cancel", "esc")} }

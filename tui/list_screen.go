@@ -11,26 +11,26 @@ import (
 
 // listSpec describes a listScreen. All text is sanitised when it is drawn.
 type listSpec[T any] struct {
-	title   string   // "Invites"
-	caption string   // the line above the table
-	empty   string   // displayed when there are no rows
-	columns []column // mark host names with name, and optional columns with drop
-	flex    int      // overrides the minimum width of the column that has no fixed width
-	id      func(T) string
-	row     func(now time.Time, v T) tableRow
-	order   func(a, b T) int // nil keeps the order of the admin API
+	title        string   // "Invites"
+	caption      string   // the line above the table
+	empty        string   // displayed when there are no rows
+	columns      []column // mark host names with name, and optional columns with drop
+	minFlexWidth int      // overrides the minimum width of the column that has no fixed width
+	id           func(T) string
+	row          func(now time.Time, v T) tableRow
+	order        func(a, b T) int // nil keeps the order of the admin API
 
 	// Set either fetch or search. With fetch, the screen applies the filter to each row's
 	// ID and cells. A search applies the screen's filter itself.
-	fetch       fetch[T]
-	search      func(m listScreen[T]) fetch[T]
+	fetch       fetchFunc[T]
+	search      func(m listScreen[T]) fetchFunc[T]
 	filter      string   // the initial filter, usually the screen's argument
 	filterHint  string   // replaces the caption while the filter is being typed
-	filterWords []string // if set, the filter is parsed and accepts NAME:VALUE for these names
+	filterNames []string // if set, the filter is parsed and accepts NAME:VALUE for these names
 
 	// Enter shows the selected row's detail, or else the screen that open returns. Both
 	// are optional.
-	detail func(now time.Time, v T) []fact
+	detail func(now time.Time, v T) []detailRow
 	open   func(p pane, v T) screen
 
 	actions    []rowAction[T]
@@ -56,13 +56,13 @@ type listScreen[T any] struct {
 	pane
 	spec     *listSpec[T]
 	list     list[T]
-	words    words  // the parsed filter, if the spec has filterWords
-	detailID string // the row whose detail is displayed
-	top      int    // first visible line of the detail
+	query    filterQuery // the parsed filter, if the spec has filterNames
+	detailID string      // the row whose detail is displayed
+	top      int         // first visible line of the detail
 }
 
 func newListScreen[T any](p pane, spec listSpec[T]) listScreen[T] {
-	l := list[T]{pages: newPages(spec.id), table: table{look: p.look, flex: spec.flex}, filter: newFilter(spec.filter)}
+	l := list[T]{pager: newPager(spec.id), table: table{look: p.theme, flex: spec.minFlexWidth}, filter: newFilter(spec.filter)}
 	m, _ := listScreen[T]{pane: p, list: l}.withSpec(spec) // the root loads a new screen
 	return m
 }
@@ -70,40 +70,40 @@ func newListScreen[T any](p pane, spec listSpec[T]) listScreen[T] {
 // withSpec switches to spec and reloads the list. The filter and the marks stay.
 func (m listScreen[T]) withSpec(spec listSpec[T]) (_ listScreen[T], cmd tea.Cmd) {
 	m.spec, m.list.table.columns, m.list.order = &spec, spec.columns, spec.order
-	m.list, cmd = m.list.start()
+	m.list, cmd = m.list.restart()
 	return m, cmd
 }
 
 func (m listScreen[T]) load() tea.Cmd {
 	switch {
-	case m.open != nil:
-		return m.open.load()
+	case m.child != nil:
+		return m.child.load()
 	case m.spec.search != nil:
 		return m.list.load(m.spec.search(m))
 	}
-	return m.list.load(matching(m.spec.fetch, m.filterText(), func(v T) []string { return append(m.row(v).cells, m.spec.id(v)) }))
+	return m.list.load(filterByText(m.spec.fetch, m.filterText(), func(v T) []string { return append(m.tableRow(v).cells, m.spec.id(v)) }))
 }
 
-func (m listScreen[T]) filterText() string { return m.list.filter.inForce() }
-func (m listScreen[T]) row(v T) tableRow   { return m.spec.row(m.now, v) }
+func (m listScreen[T]) filterText() string    { return m.list.filter.appliedText() }
+func (m listScreen[T]) tableRow(v T) tableRow { return m.spec.row(m.now, v) }
 
 func (m listScreen[T]) update(msg tea.Msg) (screen, tea.Cmd) { return m.updateList(msg) }
 
 // updateList is update with a concrete result, for screens that embed a listScreen.
 func (m listScreen[T]) updateList(msg tea.Msg) (_ listScreen[T], cmd tea.Cmd) {
-	m.pane = m.hear(msg)
+	m.pane = m.applyCommonMsg(msg)
 	if _, ok := msg.(evidenceMsg); ok && m.spec.onEvidence != nil {
 		return m.withSpec(m.spec.onEvidence(m.pane))
 	}
 	if done, ok := msg.(doneMsg); ok {
-		m.list = m.list.markLeft(done.left)
+		m.list = m.list.markRows(done.remaining)
 	}
 	if page, ok := msg.(pageMsg[T]); ok {
-		m.list, cmd = m.list.take(page)
-	} else if k, ok := msg.(tea.KeyMsg); ok && m.open == nil {
-		m, cmd = m.key(k)
+		m.list, cmd = m.list.applyPage(page)
+	} else if k, ok := msg.(tea.KeyMsg); ok && m.child == nil {
+		m, cmd = m.handleKey(k)
 	} else {
-		m.pane, cmd = m.pass(msg)
+		m.pane, cmd = m.updateChild(msg)
 	}
 	if _, ok := findByID(m.list.rows, m.detailID, m.spec.id); !ok {
 		m.detailID = ""
@@ -114,21 +114,21 @@ func (m listScreen[T]) updateList(msg tea.Msg) (_ listScreen[T], cmd tea.Cmd) {
 
 // parseFilter parses the filter if it has changed. An invalid filter is undone and reported.
 func (m listScreen[T]) parseFilter() (listScreen[T], tea.Cmd) {
-	if m.spec.filterWords == nil || m.filterText() == m.words.text {
+	if m.spec.filterNames == nil || m.filterText() == m.query.text {
 		return m, nil
 	}
-	parsed, err := readWords(m.filterText(), m.now, m.spec.filterWords...)
+	parsed, err := parseFilterQuery(m.filterText(), m.now, m.spec.filterNames...)
 	if err != nil {
-		m.list.filter = m.list.filter.undone()
-		return m, tell("", err)
+		m.list.filter = m.list.filter.undoEdit()
+		return m, statusCmd("", err)
 	}
-	m.words = parsed
+	m.query = parsed
 	return m, nil
 }
 
-// chosen returns the selected row, if any, and the marked rows.
-func (m listScreen[T]) chosen() (selected, marked []T) {
-	if v, ok := m.list.current(); ok {
+// selectedAndMarked returns the selected row, if any, and the marked rows.
+func (m listScreen[T]) selectedAndMarked() (selected, marked []T) {
+	if v, ok := m.list.selectedRow(); ok {
 		selected = []T{v}
 	}
 	if m.detailID != "" {
@@ -137,14 +137,14 @@ func (m listScreen[T]) chosen() (selected, marked []T) {
 	return selected, m.list.marks
 }
 
-func (m listScreen[T]) markable() bool {
+func (m listScreen[T]) canMark() bool {
 	return m.spec.alwaysMark || !m.readOnly && slices.ContainsFunc(m.spec.actions, func(a rowAction[T]) bool { return a.many })
 }
 
-func (m listScreen[T]) key(msg tea.KeyMsg) (_ listScreen[T], cmd tea.Cmd) {
+func (m listScreen[T]) handleKey(msg tea.KeyMsg) (_ listScreen[T], cmd tea.Cmd) {
 	if m.dialog != nil {
 		var confirmed bool
-		if m.pane, cmd, confirmed = m.answer(msg); confirmed {
+		if m.pane, cmd, confirmed = m.updateDialog(msg); confirmed {
 			m.list.marks = nil
 		}
 		return m, cmd
@@ -158,7 +158,7 @@ func (m listScreen[T]) key(msg tea.KeyMsg) (_ listScreen[T], cmd tea.Cmd) {
 	if handled {
 		return m, cmd
 	}
-	selected, marked := m.chosen()
+	selected, marked := m.selectedAndMarked()
 	if m.pane, cmd, handled = runAction(m.pane, msg, m.spec.actions, selected, marked); !handled && m.spec.onKey != nil {
 		m.pane, cmd = m.spec.onKey(m, msg)
 	}
@@ -167,17 +167,17 @@ func (m listScreen[T]) key(msg tea.KeyMsg) (_ listScreen[T], cmd tea.Cmd) {
 
 // handleTableKey handles the keys that filter, move, switch views, mark and open.
 func (m listScreen[T]) handleTableKey(msg tea.KeyMsg) (_ listScreen[T], cmd tea.Cmd, handled bool) {
-	if m.list, cmd, handled = m.list.key(msg, m.page()); handled {
+	if m.list, cmd, handled = m.list.handleKey(msg, m.pageRows()); handled {
 		return m, cmd, true
 	}
-	row, ok := m.list.current()
+	row, ok := m.list.selectedRow()
 	switch at := slices.IndexFunc(m.spec.views, func(v listView[T]) bool { return key.Matches(msg, v.key) }); {
 	case at >= 0:
 		if m.spec.views[at].clearMarks {
 			m.list.marks = nil
 		}
 		m, cmd = m.withSpec(m.spec.views[at].spec(m.pane))
-	case key.Matches(msg, keys.Mark) && m.markable():
+	case key.Matches(msg, keys.Mark) && m.canMark():
 		m.list, cmd = m.list.toggleMark()
 	case key.Matches(msg, keys.Open) && ok && m.spec.detail != nil:
 		m.detailID, m.top = m.spec.id(row), 0
@@ -189,41 +189,41 @@ func (m listScreen[T]) handleTableKey(msg tea.KeyMsg) (_ listScreen[T], cmd tea.
 	return m, cmd, true
 }
 
-func (m listScreen[T]) back() (screen, bool) { return m.closeInnermost() }
+func (m listScreen[T]) goBack() (screen, bool) { return m.closeInnermost() }
 
 // closeInnermost is back with a concrete result, for screens that embed a listScreen.
 func (m listScreen[T]) closeInnermost() (_ listScreen[T], closed bool) {
-	if m.pane, closed = m.leave(); closed {
+	if m.pane, closed = m.closeChildOrDialog(); closed {
 		return m, true
 	}
 	if m.detailID != "" {
 		m.detailID = ""
 		return m, true
 	}
-	m.list, closed = m.list.back()
+	m.list, closed = m.list.goBack()
 	m, _ = m.parseFilter() // the filter is unchanged or empty, so it is valid
 	return m, closed
 }
 
-func (m listScreen[T]) typing() bool { return m.pane.typing() || m.list.filter.open }
+func (m listScreen[T]) isTyping() bool { return m.pane.isTyping() || m.list.filter.open }
 
 func (m listScreen[T]) title() string {
 	if m.detailID != "" {
 		return m.spec.title + " › details"
 	}
-	return m.titled(m.spec.title)
+	return m.titleWithChild(m.spec.title)
 }
 
-func (m listScreen[T]) bindings() (list []key.Binding) {
-	switch modal := m.keysNow(); {
+func (m listScreen[T]) keyBindings() (list []key.Binding) {
+	switch modal := m.modalKeys(); {
 	case modal != nil:
 		return modal
 	case m.list.filter.open:
-		return filtering()
+		return filterKeys()
 	case m.spec.footer != nil:
 		return append(m.spec.footer(m), moving()...)
 	}
-	selected, marked := m.chosen()
+	selected, marked := m.selectedAndMarked()
 	actions := actionBindings(m.pane, m.spec.actions, selected, marked)
 	if m.detailID != "" {
 		return append(actions, keys.Back, keys.Up, keys.Down)
@@ -232,7 +232,7 @@ func (m listScreen[T]) bindings() (list []key.Binding) {
 		list = append(list, keys.Open)
 	}
 	list = append(list, actions...)
-	if m.markable() {
+	if m.canMark() {
 		list = append(list, keys.Mark)
 	}
 	for _, v := range m.spec.views {
@@ -243,20 +243,20 @@ func (m listScreen[T]) bindings() (list []key.Binding) {
 
 func (m listScreen[T]) detailLines(w int) []string {
 	v, _ := findByID(m.list.rows, m.detailID, m.spec.id)
-	return facts(m.look, m.spec.detail(m.now, v), w)
+	return drawDetailRows(m.theme, m.spec.detail(m.now, v), w)
 }
 
 func (m listScreen[T]) view(w, h int) string {
 	caption := m.spec.caption
 	switch {
-	case m.open != nil:
-		return m.open.view(w, h)
+	case m.child != nil:
+		return m.child.view(w, h)
 	case m.detailID != "":
-		return m.draw(scrolled(m.look, m.detailLines(w), m.top, w, h), w, h)
+		return m.overlayDialog(scrolled(m.theme, m.detailLines(w), m.top, w, h), w, h)
 	case m.list.filter.open:
 		caption = cmp.Or(m.spec.filterHint, caption)
 	}
-	return m.draw(m.list.view(w, h, caption, m.spec.empty, m.row), w, h)
+	return m.overlayDialog(m.list.view(w, h, caption, m.spec.empty, m.tableRow), w, h)
 }
 
 // nextAfter returns the value that follows v in a cycle.

@@ -8,9 +8,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// crowded makes a service whose lists are as long as a screen shows them.
-func crowded() *fakeService {
-	f := full()
+// newLongListService makes a service whose lists are as long as a screen shows them.
+func newLongListService() *fakeService {
+	f := newFullService()
 	q, it, e := f.queues[1], f.items[0], f.enrolments[0]
 	for i := range maxRows {
 		h := hostNamed(i+100, fmt.Sprintf("host-%05d", i))
@@ -41,9 +41,9 @@ func BenchmarkViewOfLists(b *testing.B) {
 		{"dialog", atEnrolments, []string{"x"}},
 	} {
 		b.Run(bb.name, func(b *testing.B) {
-			s := newStage(b, crowded())
+			s := newDriver(b, newLongListService())
 			s.resize(200, 60)
-			s.show(bb.at).press(bb.open...)
+			s.showTab(bb.at).press(bb.open...)
 			for range maxRows / pageSize { // to the last row
 				s.press("G")
 			}

@@ -37,6 +37,6 @@ func parseLogQuery(filter string, now time.Time) (q logQuery) {
 	return q
 }
 
-func (q logQuery) includes(at time.Time) bool {
+func (q logQuery) includesTime(at time.Time) bool {
 	return !at.Before(q.since) && (q.until.IsZero() || at.Before(q.until))
 }

@@ -10,12 +10,12 @@ import (
 
 func TestLogFiltersByTime(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	for i, reason := range []string{"evening", "midnight", "morning"} {
 		if _, err := r.local.SetMaintenance(t.Context(), admin.MaintenanceAction{Action: admin.Action{Actor: "ann", Reason: reason}, On: i != 1}); err != nil {
 			t.Fatal(err)
 		}
-		r.later(6 * time.Hour)
+		r.advance(6 * time.Hour)
 	}
 	r.command("log since:13h").sees("midnight", "morning").lacks("evening")
 	r.command("log since:13h until:7h").sees("midnight").lacks("evening").lacks("morning")

@@ -20,15 +20,15 @@ func newPattern(text string) pattern {
 	return strings.FieldsFunc(ellipses.Replace(strings.ToLower(text)), func(r rune) bool { return r == '…' })
 }
 
-// matches reports whether any of the texts matches, ignoring case, either as it is
+// matchesAny reports whether any of the texts matches, ignoring case, either as it is
 // stored, as it is displayed, or without the dashes of a fingerprint.
-func (p pattern) matches(texts ...string) bool {
+func (p pattern) matchesAny(texts ...string) bool {
 	return len(p) == 0 || slices.ContainsFunc(texts, func(s string) bool {
-		return p.in(s) || p.in(clean(s)) || p.in(strings.ReplaceAll(s, "-", ""))
+		return p.occursIn(s) || p.occursIn(clean(s)) || p.occursIn(strings.ReplaceAll(s, "-", ""))
 	})
 }
 
-func (p pattern) in(s string) (found bool) {
+func (p pattern) occursIn(s string) (found bool) {
 	s = strings.ToLower(s)
 	for _, part := range p {
 		if _, s, found = strings.Cut(s, part); !found {
@@ -38,9 +38,9 @@ func (p pattern) in(s string) (found bool) {
 	return true
 }
 
-// matching filters the pages of f to the rows for which one of texts matches. Pages
+// filterByText filters the pages of f to the rows for which one of texts matches. Pages
 // may come back short or empty; the list then continues the search.
-func matching[T any](f fetch[T], text string, texts func(T) []string) fetch[T] {
+func filterByText[T any](f fetchFunc[T], text string, texts func(T) []string) fetchFunc[T] {
 	want := newPattern(text)
 	if len(want) == 0 {
 		return f
@@ -49,15 +49,15 @@ func matching[T any](f fetch[T], text string, texts func(T) []string) fetch[T] {
 		p.Limit = admin.MaxPage
 		page, err := f(ctx, p)
 		page.Looked = max(page.Looked, int64(len(page.Items)))
-		page.Items = slices.DeleteFunc(slices.Clone(page.Items), func(v T) bool { return !want.matches(texts(v)...) })
+		page.Items = slices.DeleteFunc(slices.Clone(page.Items), func(v T) bool { return !want.matchesAny(texts(v)...) })
 		return page, err
 	}
 }
 
-// searching filters a list of hosts with the admin API's substring search. A key is
+// searchHosts filters a list of hosts with the admin API's substring search. A key is
 // searched for as its fingerprint. For a shortened text, the API searches for the longest
 // fragment and matching does the rest.
-func searching[T any](text string, search func(ctx context.Context, text string, p admin.Paging) (admin.Page[T], error), texts func(T) []string) fetch[T] {
+func searchHosts[T any](text string, search func(ctx context.Context, text string, p admin.Paging) (admin.Page[T], error), texts func(T) []string) fetchFunc[T] {
 	if key, err := wire.ParsePublicKey(text); err == nil {
 		text = key.Fingerprint()
 	}
@@ -67,7 +67,7 @@ func searching[T any](text string, search func(ctx context.Context, text string,
 	}
 	f := func(ctx context.Context, p admin.Paging) (admin.Page[T], error) { return search(ctx, longest, p) }
 	if len(parts) > 1 {
-		return matching(f, text, texts)
+		return filterByText(f, text, texts)
 	}
 	return f
 }
@@ -75,5 +75,5 @@ func searching[T any](text string, search func(ctx context.Context, text string,
 // matchingRows returns the rows of a table that match a filter text.
 func matchingRows(rows []tableRow, text string) []tableRow {
 	want := newPattern(text)
-	return slices.DeleteFunc(rows, func(r tableRow) bool { return !want.matches(r.cells...) && !want.matches(r.id) })
+	return slices.DeleteFunc(rows, func(r tableRow) bool { return !want.matchesAny(r.cells...) && !want.matchesAny(r.id) })
 }

@@ -16,7 +16,7 @@ func TestFilterByVisibleText(t *testing.T) {
 	identifying := []string{"ID", "SEQ", "RUN", "JOB", "FILE", "FINGERPRINT", "HOST", "TARGET", "SENDER", "FROM", "TO", "ACCOUNT", "CHANNEL"}
 	for _, keys := range [][]string{{"2"}, {"2", "enter"}, {"2", "enter", "o"}, {"3"}, {"3", "d"}, {"4"}, {"4", "o", "o"}, {"4", "o", "o", "o"}, {"4", "e"}, {"5"}, {"6"}, {"6", "enter"}, {"7"}} {
 		for _, w := range []int{minWidth, 200} {
-			s := newStage(t, full("build-runner-production-eu-west-01", "build-runner-production-eu-west-02", "studio"))
+			s := newDriver(t, newFullService("build-runner-production-eu-west-01", "build-runner-production-eu-west-02", "studio"))
 			s.resize(w, 23)
 			lines := strings.Split(s.press(keys...).view(), "\n")
 			at := 0
@@ -59,9 +59,9 @@ func wordBelow(heading, row, title string) string {
 
 func TestQuarantineFilterOnARealRelay(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	sender, target := r.enrol("sender"), r.enrol("target")
-	ids := []string{r.send1(sender, target), r.send1(r.enrol("other"), target)}
+	ids := []string{r.sendMessage(sender, target), r.sendMessage(r.enrol("other"), target)}
 	page, err := r.local.Items(t.Context(), admin.ItemFilter{Paging: admin.Paging{Limit: 10}})
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func TestQuarantineFilterOnARealRelay(t *testing.T) {
 func TestTraceKey(t *testing.T) {
 	t.Parallel()
 	for _, keys := range [][]string{{"2", "enter"}, {"2", "enter", "enter"}, {"4", "o", "o"}, {"4", "G", "enter"}} {
-		s := newStage(t, full(), newWidgets(0).register).press(keys...)
+		s := newDriver(t, newFullService(), newGadgets(0).register).press(keys...)
 		before := s.view()
 		if got := s.press("t").sees("short trace of ").press("esc").view(); got != before {
 			t.Errorf("%v: got\n%s\nwant to return to\n%s", keys, got, before)

@@ -21,7 +21,7 @@ import (
 // overview draws the first tab: the alarms, the relay's state and the largest queues.
 type overview struct {
 	pane
-	v admin.Overview
+	data admin.Overview
 }
 
 func newOverview(p pane) screen {
@@ -34,181 +34,181 @@ func newOverview(p pane) screen {
 			if !m.loaded {
 				return []string{"", "  loading …"}
 			}
-			return overview{m.pane, m.value}.lines(w, h)
+			return overview{m.pane, m.value}.drawLines(w, h)
 		},
 		footer: func(detailScreen[admin.Overview]) []key.Binding { return []key.Binding{keys.Copy, keys.Up, keys.Down} },
 	})
 }
 
-// lines fills a window of w×h cells. In a low window the lines scroll.
-func (m overview) lines(w, h int) []string {
+// drawLines fills a window of w×h cells. In a low window the lines scroll.
+func (m overview) drawLines(w, h int) []string {
 	var known []string
-	for _, f := range m.facts(w) {
-		for _, l := range wrapDrawn(f.text, w-overviewLabel, overviewRows) {
-			known, f.label = append(known, m.look.faint(fit(f.label, overviewLabel))+l), ""
+	for _, f := range m.statusRows(w) {
+		for _, l := range wrapDrawn(f.text, w-overviewLabelWidth, maxOverviewLines) {
+			known, f.label = append(known, m.theme.faint(fit(f.label, overviewLabelWidth))+l), ""
 		}
 	}
-	lines := append(m.alarms(w, max(alarmLines+1, h-3-len(known))), known...)
+	lines := append(m.drawAlarms(w, max(maxAlarmLines+1, h-3-len(known))), known...)
 	lines = append(lines, "")
 	rest := h - len(lines)
-	n := max(1, len(m.v.Deepest), len(m.v.Longest))
+	n := max(1, len(m.data.Deepest), len(m.data.Longest))
 	if rest >= 2 {
 		n = min(n, rest-1)
 	}
 	lines = append(lines, m.queueTables(w, n+1)...)
 	if rest = h - len(lines) - 1; rest >= 4 {
 		lines = append(lines, "")
-		lines = append(lines, strings.Split(m.jobTable(w, min(rest, len(m.v.Jobs)+1)), "\n")...)
+		lines = append(lines, strings.Split(m.jobTable(w, min(rest, len(m.data.Jobs)+1)), "\n")...)
 	}
 	return lines
 }
 
 // The width of a label, and the most lines that its text takes.
 const (
-	overviewLabel = 10
-	overviewRows  = 2
+	overviewLabelWidth = 10
+	maxOverviewLines   = 2
 )
 
-// alarmLines is how many lines one alarm takes at most.
-const alarmLines = 4
+// maxAlarmLines is how many lines one alarm takes at most.
+const maxAlarmLines = 4
 
-// alarms are what is wrong, whole as far as n lines hold them: they tell commands
+// drawAlarms are what is wrong, whole as far as n lines hold them: they tell commands
 // to run.
-func (m overview) alarms(w, n int) (lines []string) {
-	if len(m.v.Problems) == 0 {
+func (m overview) drawAlarms(w, n int) (lines []string) {
+	if len(m.data.Problems) == 0 {
 		switch {
-		case m.stale != "":
-			return []string{m.look.warn(cut("? alarm status unknown: "+m.stale, w))}
-		case m.v.Rejected.Count > 0 && m.now.Sub(m.v.Rejected.LastAt) < 10*time.Minute:
-			return []string{m.look.warn(cut("! pushes are being rejected: see :rejections", w))}
+		case m.staleReason != "":
+			return []string{m.theme.warn(cut("? alarm status unknown: "+m.staleReason, w))}
+		case m.data.Rejected.Count > 0 && m.now.Sub(m.data.Rejected.LastAt) < 10*time.Minute:
+			return []string{m.theme.warn(cut("! pushes are being rejected: see :rejections", w))}
 		}
-		return []string{m.look.good(cut("✓ no alarms", w))}
+		return []string{m.theme.good(cut("✓ no alarms", w))}
 	}
-	for i, p := range m.v.Problems {
-		left, free := len(m.v.Problems)-i, n-len(lines)
+	for i, p := range m.data.Problems {
+		left, free := len(m.data.Problems)-i, n-len(lines)
 		if left > 1 {
 			free-- // a line for the rest
 		}
 		if free < 1 {
-			return append(lines, m.look.alarm(cut(fmt.Sprintf("! %d more: run agentmbx relay status", left), w)))
+			return append(lines, m.theme.alarm(cut(fmt.Sprintf("! %d more: run agentmbx relay status", left), w)))
 		}
-		for j, r := range wrap(p, w-2, min(alarmLines, free)) {
-			lines = append(lines, m.look.alarm(cut([]string{"! ", "  "}[min(j, 1)]+r, w)))
+		for j, r := range wrap(p, w-2, min(maxAlarmLines, free)) {
+			lines = append(lines, m.theme.alarm(cut([]string{"! ", "  "}[min(j, 1)]+r, w)))
 		}
 	}
 	return lines
 }
 
-func (m overview) facts(w int) []fact {
-	v, free := m.v, overviewRows*(w-overviewLabel)
-	line := func(label, text string) fact { return fact{label: label, text: cut(text, free)} }
-	refused := ", " + counted(v.Refused, "refused push")
+func (m overview) statusRows(w int) []detailRow {
+	v, free := m.data, maxOverviewLines*(w-overviewLabelWidth)
+	line := func(label, text string) detailRow { return detailRow{label: label, text: cut(text, free)} }
+	refused := ", " + countOf(v.Refused, "refused push")
 	if v.Refused == 0 && v.Rejected.Count > 0 { // it counts only malformed pushes, and would mislead
 		refused = ""
 	}
-	process := fmt.Sprintf("%s, up %s", v.Version, age(m.now, v.StartedAt))
-	polls := ", " + counted(v.LongPolls, "long poll")
-	traffic := []fact{
-		{label: "accepted", text: m.activity(v.Activity.Accepted, v.Activity.TotalAccepted, w-overviewLabel)},
-		{label: "pulled", text: m.activity(v.Activity.Pulled, v.Activity.TotalPulled, w-overviewLabel)},
+	process := fmt.Sprintf("%s, up %s", v.Version, formatAge(m.now, v.StartedAt))
+	polls := ", " + countOf(v.LongPolls, "long poll")
+	traffic := []detailRow{
+		{label: "accepted", text: m.activityText(v.Activity.Accepted, v.Activity.TotalAccepted, w-overviewLabelWidth)},
+		{label: "pulled", text: m.activityText(v.Activity.Pulled, v.Activity.TotalPulled, w-overviewLabelWidth)},
 	}
 	if v.Backend == admin.BackendPostgreSQL { // the values above describe only the process that responded
 		process, polls = v.Version+" on PostgreSQL", ""
-		traffic = []fact{line("replicas", v.ReplicaSummary()+": see :replicas"), line("traffic", "see :stats")}
+		traffic = []detailRow{line("replicas", v.ReplicaSummary()+": see :replicas"), line("traffic", "see :stats")}
 	}
-	list := slices.Concat([]fact{
-		line("relay", process+", heartbeat "+ago(m.now, v.Heartbeat)),
+	list := slices.Concat([]detailRow{
+		line("relay", process+", heartbeat "+formatAgo(m.now, v.Heartbeat)),
 		line("epoch", v.Epoch),
 		line("key", v.Fingerprint),
-		line("hosts", waitingHosts(v.Pending)+display.Count(v.Totals.Enrolments)+" enrolled"+polls),
-		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held%s", counted(v.Totals.Items, "item"), size(v.Totals.Bytes), display.Count(v.Totals.Held), refused)),
-	}, traffic, []fact{
-		{label: "backup", text: m.backup(free)},
-		{label: "drill", text: m.drill(free)},
-		{label: "disk", text: m.disk(free)},
+		line("hosts", pendingHostsText(v.Pending)+display.Count(v.Totals.Enrolments)+" enrolled"+polls),
+		line("mail", fmt.Sprintf("%s, %s; quarantine: %s held%s", countOf(v.Totals.Items, "item"), formatSize(v.Totals.Bytes), display.Count(v.Totals.Held), refused)),
+	}, traffic, []detailRow{
+		{label: "backup", text: m.backupText(free)},
+		{label: "drill", text: m.drillText(free)},
+		{label: "disk", text: m.diskText(free)},
 	})
 	if r := v.Rejected; r.Count > 0 {
-		list = append(list, line("rejected", fmt.Sprintf("%s, the last %s: see :rejections", counted(r.Count, "item"), ago(m.now, r.LastAt))))
+		list = append(list, line("rejected", fmt.Sprintf("%s, the last %s: see :rejections", countOf(r.Count, "item"), formatAgo(m.now, r.LastAt))))
 	}
 	if v.Issuer != nil {
-		list = append(list, fact{label: "issuer", text: m.issuer(free)})
+		list = append(list, detailRow{label: "issuer", text: m.issuerText(free)})
 	}
-	if text := m.alerts(free); text != "" {
-		list = append(list, fact{label: "alerts", text: text})
+	if text := m.alertsText(free); text != "" {
+		list = append(list, detailRow{label: "alerts", text: text})
 	}
-	if text := m.evidence(free); text != "" {
-		list = append(list, fact{label: "evidence", text: text})
+	if text := m.evidenceText(free); text != "" {
+		list = append(list, detailRow{label: "evidence", text: text})
 	}
 	return append(list, line("jobs", m.jobLine()))
 }
 
-// issuer says how the keys of the accounts issuer stand.
-func (m overview) issuer(w int) string {
-	st := m.v.Issuer
+// issuerText says how the keys of the accounts issuer stand.
+func (m overview) issuerText(w int) string {
+	st := m.data.Issuer
 	keys := "no keys yet"
 	if !st.FetchedAt.IsZero() {
-		keys = fmt.Sprintf("%s, fetched %s", counted(len(st.Keys), "key"), ago(m.now, st.FetchedAt))
+		keys = fmt.Sprintf("%s, fetched %s", countOf(len(st.Keys), "key"), formatAgo(m.now, st.FetchedAt))
 	}
 	switch {
 	case !st.Usable:
-		return m.look.alarm(cut(fmt.Sprintf("! new hosts are refused: %s, from %s", keys, st.Issuer), w))
+		return m.theme.alarm(cut(fmt.Sprintf("! new hosts are refused: %s, from %s", keys, st.Issuer), w))
 	case st.Trouble != "":
-		return m.look.warn(cut(fmt.Sprintf("%s, last fetch failed, from %s", keys, st.Issuer), w))
+		return m.theme.warn(cut(fmt.Sprintf("%s, last fetch failed, from %s", keys, st.Issuer), w))
 	}
 	return cut(fmt.Sprintf("%s, from %s", keys, st.Issuer), w)
 }
 
-// alerts says how many of them need a person, and since when, and how many are on
+// alertsText says how many of them need a person, and since when, and how many are on
 // their way; "" when none is either.
-func (m overview) alerts(w int) string {
-	n := m.v.Deliveries
-	sent := some(n[store.DeliveryPending]+n[store.DeliverySending], "to be sent")
-	if m.v.Waiting == nil {
+func (m overview) alertsText(w int) string {
+	n := m.data.Deliveries
+	sent := countIfAny(n[store.DeliveryPending]+n[store.DeliverySending], "to be sent")
+	if m.data.Waiting == nil {
 		return cut(sent, w)
 	}
-	wait := joinNonEmpty(", ", some(n[store.DeliveryReview], "unconfirmed"), some(n[store.DeliveryFailed], "failed"))
-	wait = fmt.Sprintf("! %s, waiting %s: see Quarantine (4)", wait, age(m.now, m.v.Waiting.EndedAt))
-	return m.look.alarm(cut(joinNonEmpty("; ", wait, sent), w))
+	wait := joinNonEmpty(", ", countIfAny(n[store.DeliveryReview], "unconfirmed"), countIfAny(n[store.DeliveryFailed], "failed"))
+	wait = fmt.Sprintf("! %s, waiting %s: see Quarantine (4)", wait, formatAge(m.now, m.data.Waiting.EndedAt))
+	return m.theme.alarm(cut(joinNonEmpty("; ", wait, sent), w))
 }
 
-// evidence says how many events need a person, and how many are on their way; "" when
+// evidenceText says how many events need a person, and how many are on their way; "" when
 // none is either.
-func (m overview) evidence(w int) string {
-	if m.v.Evidence == nil {
+func (m overview) evidenceText(w int) string {
+	if m.data.Evidence == nil {
 		return ""
 	}
-	n := m.v.Evidence.ByState
-	due := some(n[evidence.Pending]+n[evidence.InFlight]+n[evidence.Failed], "to be projected")
+	n := m.data.Evidence.ByState
+	due := countIfAny(n[evidence.Pending]+n[evidence.InFlight]+n[evidence.Failed], "to be projected")
 	if n[evidence.Poison] == 0 {
 		return cut(due, w)
 	}
-	wait := fmt.Sprintf("! %s cannot be projected: see Quarantine (4)", counted(n[evidence.Poison], "event"))
-	return m.look.alarm(cut(joinNonEmpty("; ", wait, due), w))
+	wait := fmt.Sprintf("! %s cannot be projected: see Quarantine (4)", countOf(n[evidence.Poison], "event"))
+	return m.theme.alarm(cut(joinNonEmpty("; ", wait, due), w))
 }
 
-// some is how many there are of something, "" for none.
-func some(n int64, what string) string {
+// countIfAny is how many there are of something, "" for none.
+func countIfAny(n int64, what string) string {
 	if n == 0 {
 		return ""
 	}
 	return display.Count(n) + " " + what
 }
 
-// activity draws a sparkline and what it adds up to.
-func (m overview) activity(slots []int64, total int64, w int) string {
-	lately := int64(0)
+// activityText draws a sparkline and what it adds up to.
+func (m overview) activityText(slots []int64, total int64, w int) string {
+	recent := int64(0)
 	for _, n := range slots {
-		lately += n
+		recent += n
 	}
 	const cells = relay.ActivitySlots / 2 // two slots a column
 	const minutes = relay.ActivitySlots * relay.ActivitySlot / time.Minute
-	said := fmt.Sprintf("  %s in %dm, %s since start", display.Count(lately), minutes, display.Count(total))
-	n := max(0, min(cells, w-width(said))) // a narrow window shows only the latest slots
-	return m.look.spark(spark(paired(slots), n)) + cut(said, w-n)
+	label := fmt.Sprintf("  %s in %dm, %s since start", display.Count(recent), minutes, display.Count(total))
+	n := max(0, min(cells, w-width(label))) // a narrow window shows only the latest slots
+	return m.theme.spark(spark(sumPairs(slots), n)) + cut(label, w-n)
 }
 
-// paired adds up values two by two, from the last one on.
-func paired(values []int64) (sums []int64) {
+// sumPairs adds up values two by two, from the last one on.
+func sumPairs(values []int64) (sums []int64) {
 	if len(values)%2 == 1 {
 		values = append([]int64{0}, values...)
 	}
@@ -218,36 +218,36 @@ func paired(values []int64) (sums []int64) {
 	return sums
 }
 
-func (m overview) backup(w int) string {
-	b := m.v.Backup
+func (m overview) backupText(w int) string {
+	b := m.data.Backup
 	if b == nil {
-		return m.look.warn(cut("none verified yet"+m.next(admin.JobBackup), w))
+		return m.theme.warn(cut("none verified yet"+m.nextRunText(admin.JobBackup), w))
 	}
 	where := "verified"
-	if o := m.v.Offsite; o != nil && o.Backup != nil && o.Backup.Receipt.SHA256 == b.Receipt.SHA256 {
+	if o := m.data.Offsite; o != nil && o.Backup != nil && o.Backup.Receipt.SHA256 == b.Receipt.SHA256 {
 		where = "off-site"
 	} else if o != nil {
 		where = "local only"
 	}
-	return cut(fmt.Sprintf("%s, %s, %s%s", where, ago(m.now, b.Receipt.At), size(b.Receipt.Bytes), m.next(admin.JobBackup)), w)
+	return cut(fmt.Sprintf("%s, %s, %s%s", where, formatAgo(m.now, b.Receipt.At), formatSize(b.Receipt.Bytes), m.nextRunText(admin.JobBackup)), w)
 }
 
-func (m overview) drill(w int) string {
-	d := m.v.Drill
+func (m overview) drillText(w int) string {
+	d := m.data.Drill
 	switch {
 	case d == nil:
-		return m.look.warn(cut("never run"+m.next(admin.JobDrill), w))
+		return m.theme.warn(cut("never run"+m.nextRunText(admin.JobDrill), w))
 	case !d.Passed:
-		return m.look.alarm(cut(fmt.Sprintf("! %s: %s%s", ago(m.now, d.At), d.Verdict(), m.next(admin.JobDrill)), w))
+		return m.theme.alarm(cut(fmt.Sprintf("! %s: %s%s", formatAgo(m.now, d.At), d.Verdict(), m.nextRunText(admin.JobDrill)), w))
 	case d.Source == drill.FromOffsiteHash:
-		return m.look.warn(cut(fmt.Sprintf("only the hash was checked, %s%s", ago(m.now, d.At), m.next(admin.JobDrill)), w))
+		return m.theme.warn(cut(fmt.Sprintf("only the hash was checked, %s%s", formatAgo(m.now, d.At), m.nextRunText(admin.JobDrill)), w))
 	}
-	return cut(fmt.Sprintf("passed, %s, restored in %s%s", ago(m.now, d.At), drill.Span(d.RTO), m.next(admin.JobDrill)), w)
+	return cut(fmt.Sprintf("passed, %s, restored in %s%s", formatAgo(m.now, d.At), drill.Span(d.RTO), m.nextRunText(admin.JobDrill)), w)
 }
 
-// next says when a job runs next.
-func (m overview) next(job string) string {
-	j := m.v.Job(job)
+// nextRunText says when a job runs next.
+func (m overview) nextRunText(job string) string {
+	j := m.data.Job(job)
 	switch {
 	case j == nil:
 		return ""
@@ -256,17 +256,17 @@ func (m overview) next(job string) string {
 	case j.Next.IsZero():
 		return ""
 	}
-	return "; next " + ago(m.now, j.Next)
+	return "; next " + formatAgo(m.now, j.Next)
 }
 
-func (m overview) disk(w int) string {
-	s := m.v.Store
-	text := fmt.Sprintf("%s free; %s of data, %s of write-ahead log", size(s.Free), size(s.Data), size(s.Log))
-	if m.v.Backend == admin.BackendPostgreSQL {
-		text = size(s.Data) + " of data; free space is unknown"
+func (m overview) diskText(w int) string {
+	s := m.data.Store
+	text := fmt.Sprintf("%s free; %s of data, %s of write-ahead log", formatSize(s.Free), formatSize(s.Data), formatSize(s.Log))
+	if m.data.Backend == admin.BackendPostgreSQL {
+		text = formatSize(s.Data) + " of data; free space is unknown"
 	}
 	if s.Low {
-		return m.look.alarm(cut("! nearly full: "+text, w))
+		return m.theme.alarm(cut("! nearly full: "+text, w))
 	}
 	return cut(text, w)
 }
@@ -275,8 +275,8 @@ func (m overview) disk(w int) string {
 func (m overview) jobLine() string {
 	var next, last *jobs.State
 	var on []string
-	for i := range m.v.Jobs {
-		j := &m.v.Jobs[i]
+	for i := range m.data.Jobs {
+		j := &m.data.Jobs[i]
 		if j.Running != nil {
 			on = append(on, j.Name)
 		}
@@ -289,10 +289,10 @@ func (m overview) jobLine() string {
 	}
 	var parts []string
 	if next != nil {
-		parts = append(parts, fmt.Sprintf("next %s %s", next.Name, ago(m.now, next.Next)))
+		parts = append(parts, fmt.Sprintf("next %s %s", next.Name, formatAgo(m.now, next.Next)))
 	}
 	if last != nil {
-		parts = append(parts, fmt.Sprintf("last %s %s, %s", last.Name, last.Last.Outcome, ago(m.now, last.Last.FinishedAt)))
+		parts = append(parts, fmt.Sprintf("last %s %s, %s", last.Name, last.Last.Outcome, formatAgo(m.now, last.Last.FinishedAt)))
 	}
 	if len(on) > 0 {
 		parts = append(parts, "running "+strings.Join(on, ", "))
@@ -305,8 +305,8 @@ func (m overview) jobLine() string {
 func (m overview) queueTables(w, h int) []string {
 	left := (w - 2) / 2
 	right := w - 2 - left
-	deep := m.queueTable("DEEPEST QUEUES", m.v.Deepest, 2)
-	long := m.queueTable("LONGEST WAITING", m.v.Longest, 1)
+	deep := m.queueTable("DEEPEST QUEUES", m.data.Deepest, 2)
+	long := m.queueTable("LONGEST WAITING", m.data.Longest, 1)
 	a := strings.Split(deep.view(left, h, "nothing is queued"), "\n")
 	b := strings.Split(long.view(right, h, "nothing is queued"), "\n")
 	lines := make([]string, h)
@@ -318,21 +318,21 @@ func (m overview) queueTables(w, h int) []string {
 
 // queueTable lists queues. A narrow window omits the column with the index optional.
 func (m overview) queueTable(title string, list []admin.Queue, optional int) table {
-	t := table{look: m.look, plain: true, flex: len(title), columns: []column{
+	t := table{look: m.theme, plain: true, flex: len(title), columns: []column{
 		{title: title, name: true}, {title: "ITEMS", width: 7, right: true}, {title: "OLDEST", width: 7, right: true}}}
 	t.columns[optional].drop = 1
 	var rows []tableRow
 	for _, q := range list {
-		rows = append(rows, tableRow{id: q.Target.Key.String(), cells: []string{hostName(q.Target), display.Count(q.Items), age(m.now, q.Oldest)}, alarm: !q.Live})
+		rows = append(rows, tableRow{id: q.Target.Key.String(), cells: []string{hostName(q.Target), display.Count(q.Items), formatAge(m.now, q.Oldest)}, alarm: !q.Live})
 	}
 	return t.setRows(rows)
 }
 
 // jobTable lists the jobs if the window is high enough.
 func (m overview) jobTable(w, h int) string {
-	t := table{look: m.look, plain: true, columns: jobColumns}
+	t := table{look: m.theme, plain: true, columns: jobColumns}
 	var rows []tableRow
-	for _, j := range m.v.Jobs {
+	for _, j := range m.data.Jobs {
 		rows = append(rows, jobRow(m.pane, j))
 	}
 	return t.setRows(rows).view(w, h, "no jobs")

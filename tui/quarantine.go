@@ -19,30 +19,30 @@ func newQuarantine(p pane) screen { return newListScreen(p, quarantineSpec(p, ""
 // quarantineTexts holds the caption and the text for an empty list, by kind.
 var quarantineTexts = map[string]struct{ caption, empty string }{
 	"":                      {"undelivered alerts, held items, refused pushes", "nothing needs attention"},
-	waitingAlert:            {"unconfirmed alerts, then failed alerts", "no alerts need attention"},
-	waitingEvent:            {"evidence events that cannot be projected, newest first", "no events need attention"},
+	kindAlert:               {"unconfirmed alerts, then failed alerts", "no alerts need attention"},
+	kindEvent:               {"evidence events that cannot be projected, newest first", "no events need attention"},
 	admin.QuarantineHeld:    {"held items, newest first", "no held items"},
 	admin.QuarantineRefused: {"refused pushes, newest first", "no refused pushes"},
 }
 
 // quarantineSpec lists one kind of entry, or all kinds if kind is empty. It mentions
 // events only if the relay records evidence.
-func quarantineSpec(p pane, kind string) listSpec[waiting] {
+func quarantineSpec(p pane, kind string) listSpec[quarantineEntry] {
 	texts, hint := quarantineTexts[kind], "any text, alert, held, refused, from:HOST, to:HOST"
-	if p.evidence {
+	if p.hasEvidence {
 		hint = "any text, alert, event, held, refused, from:HOST, to:HOST"
 		if kind == "" {
 			texts.caption = "undelivered alerts, events, held items, refused pushes"
 		}
 	}
-	nextKind := nextAfter(kind, "", waitingAlert, waitingEvent, admin.QuarantineHeld, admin.QuarantineRefused)
-	if nextKind == waitingEvent && !p.evidence {
+	nextKind := nextAfter(kind, "", kindAlert, kindEvent, admin.QuarantineHeld, admin.QuarantineRefused)
+	if nextKind == kindEvent && !p.hasEvidence {
 		nextKind = admin.QuarantineHeld
 	}
-	trace := traceAction(waiting.copied)
-	trace.applies = waiting.isMessage
-	return listSpec[waiting]{
-		title: "Quarantine", caption: texts.caption, empty: texts.empty, filterHint: hint, filterWords: []string{"state", "from", "to", "id"},
+	trace := traceAction(quarantineEntry.displayID)
+	trace.applies = quarantineEntry.isMessage
+	return listSpec[quarantineEntry]{
+		title: "Quarantine", caption: texts.caption, empty: texts.empty, filterHint: hint, filterNames: []string{"state", "from", "to", "id"},
 		columns: []column{
 			{title: "KIND", width: 7},
 			{title: "FROM", width: 16, name: true},
@@ -54,17 +54,17 @@ func quarantineSpec(p pane, kind string) listSpec[waiting] {
 			{title: "REASON"},
 			{title: "ID", width: 26, drop: 6},
 		},
-		id: waiting.id, row: quarantineRow, open: openQuarantined, onKey: handleQuarantineKey, footer: quarantineFooter, alwaysMark: true,
-		search: func(m listScreen[waiting]) fetch[waiting] {
-			return withTerms(fetchQuarantine(m, cmp.Or(m.words.kind, kind)), m.words, func(q waiting) []string { return q.searchable(m.now) })
+		id: quarantineEntry.rowID, row: quarantineRow, open: openQuarantined, onKey: handleQuarantineKey, footer: quarantineFooter, alwaysMark: true,
+		search: func(m listScreen[quarantineEntry]) fetchFunc[quarantineEntry] {
+			return filterByTerms(fetchQuarantine(m, cmp.Or(m.query.kind, kind)), m.query, func(q quarantineEntry) []string { return q.searchTexts(m.now) })
 		},
-		actions:    []rowAction[waiting]{copyAction(waiting.copied), trace},
-		views:      []listView[waiting]{{key: keys.State, spec: func(p pane) listSpec[waiting] { return quarantineSpec(p, nextKind) }}},
-		onEvidence: func(p pane) listSpec[waiting] { return quarantineSpec(p, kind) },
+		actions:    []rowAction[quarantineEntry]{copyAction(quarantineEntry.displayID), trace},
+		views:      []listView[quarantineEntry]{{key: keys.State, spec: func(p pane) listSpec[quarantineEntry] { return quarantineSpec(p, nextKind) }}},
+		onEvidence: func(p pane) listSpec[quarantineEntry] { return quarantineSpec(p, kind) },
 	}
 }
 
-func openQuarantined(p pane, q waiting) screen {
+func openQuarantined(p pane, q quarantineEntry) screen {
 	switch {
 	case q.alert != nil:
 		return newAlert(p, *q.alert)
@@ -78,27 +78,27 @@ func openQuarantined(p pane, q waiting) screen {
 	return nil
 }
 
-func handleQuarantineKey(m listScreen[waiting], msg tea.KeyMsg) (pane, tea.Cmd) {
+func handleQuarantineKey(m listScreen[quarantineEntry], msg tea.KeyMsg) (pane, tea.Cmd) {
 	if key.Matches(msg, keys.Alerts) {
 		return m.openChild(newListScreen(m.pane, alertsSpec(m.pane, "")))
 	}
-	if _, ok := m.list.current(); !ok || !key.Matches(msg, keys.Delivered, keys.Resend, keys.Release, keys.Discard, keys.Dismiss) {
+	if _, ok := m.list.selectedRow(); !ok || !key.Matches(msg, keys.Delivered, keys.Resend, keys.Release, keys.Discard, keys.Dismiss) {
 		return m.pane, nil
 	}
-	chosen := m.list.chosen()
+	chosen := m.list.chosenRows()
 	d, n := m.quarantineDialog(msg, chosen)
 	if n == 0 {
-		return m.pane, tell(chosen[0].hint(), nil)
+		return m.pane, statusCmd(chosen[0].keysHint(), nil)
 	}
 	if n < len(chosen) {
-		d.lines = append(d.lines, "Skipped: "+counted(len(chosen)-n, "marked row")+" of another kind.")
+		d.lines = append(d.lines, "Skipped: "+countOf(len(chosen)-n, "marked row")+" of another kind.")
 	}
-	return m.ask(d)
+	return m.openDialog(d)
 }
 
 // quarantineDialog returns the dialog for the first kind of row that the key applies
 // to, and the number of rows that it covers.
-func (d env) quarantineDialog(msg tea.KeyMsg, rows []waiting) (dialog, int) {
+func (d env) quarantineDialog(msg tea.KeyMsg, rows []quarantineEntry) (dialog, int) {
 	var alerts []admin.Delivery
 	var events []evidence.Row
 	var held []admin.Item
@@ -120,7 +120,7 @@ func (d env) quarantineDialog(msg tea.KeyMsg, rows []waiting) (dialog, int) {
 	}
 	switch discard := key.Matches(msg, keys.Discard); {
 	case len(alerts) > 0:
-		return d.decisionDialog(msg, alerts), len(alerts)
+		return d.resolveAlertsDialog(msg, alerts), len(alerts)
 	case len(events) > 0 && discard:
 		return d.discardEventsDialog(events), len(events)
 	case len(events) > 0:
@@ -134,14 +134,14 @@ func (d env) quarantineDialog(msg tea.KeyMsg, rows []waiting) (dialog, int) {
 }
 
 // quarantineFooter lists the keys for the selected row first, and those for other kinds last.
-func quarantineFooter(m listScreen[waiting]) []key.Binding {
-	q, _ := m.list.current()
-	list := append([]key.Binding{keys.Open}, m.offAll(q.actionKeys()...)...)
-	list = append(list, m.off(keys.Mark), keys.Alerts, keys.Filter, keys.State, keys.Copy)
+func quarantineFooter(m listScreen[quarantineEntry]) []key.Binding {
+	q, _ := m.list.selectedRow()
+	list := append([]key.Binding{keys.Open}, m.disableAllIfReadOnly(q.actionKeys()...)...)
+	list = append(list, m.disableIfReadOnly(keys.Mark), keys.Alerts, keys.Filter, keys.State, keys.Copy)
 	if q.isMessage() {
 		list = append(list, keys.Trace)
 	}
-	for _, other := range m.offAll(keys.Delivered, keys.Resend, keys.Release, keys.Discard, keys.Dismiss) {
+	for _, other := range m.disableAllIfReadOnly(keys.Delivered, keys.Resend, keys.Release, keys.Discard, keys.Dismiss) {
 		if !slices.ContainsFunc(q.actionKeys(), func(k key.Binding) bool { return k.Help() == other.Help() }) {
 			list = append(list, other)
 		}

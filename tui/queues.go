@@ -24,7 +24,7 @@ func queuesSpec(order store.QueueOrder) listSpec[admin.Queue] {
 	}
 	return listSpec[admin.Queue]{
 		title: "Queues", caption: queueOrders[order], empty: empty, id: queueID, row: queueRow, open: newItems,
-		flex: 10, // keeps every count in 80 columns
+		minFlexWidth: 10, // keeps every count in 80 columns
 		columns: []column{
 			{title: "TARGET", name: true},
 			{title: "FINGERPRINT", width: 19, drop: 1},
@@ -37,8 +37,8 @@ func queuesSpec(order store.QueueOrder) listSpec[admin.Queue] {
 			{title: "HEAD", width: 17, right: true, drop: 5},
 			{title: "ACKED", width: 17, right: true, drop: 4},
 		},
-		search: func(m listScreen[admin.Queue]) fetch[admin.Queue] {
-			return searching(m.filterText(), func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Queue], error) {
+		search: func(m listScreen[admin.Queue]) fetchFunc[admin.Queue] {
+			return searchHosts(m.filterText(), func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Queue], error) {
 				return m.svc.Queues(ctx, admin.QueueFilter{Paging: p, Text: text, Sort: order})
 			}, func(q admin.Queue) []string { return []string{q.Target.Name, q.Target.Fingerprint, q.Account} })
 		},
@@ -68,8 +68,8 @@ func queueRow(now time.Time, q admin.Queue) tableRow {
 	if q.HeldItems > 0 {
 		held = display.Count(q.HeldItems)
 	}
-	return tableRow{alarm: !q.Live, cells: []string{name, q.Target.Fingerprint, state, q.Account, display.Count(q.Items), held, size(q.Bytes),
-		age(now, q.Oldest), display.Count(q.Head), display.Count(q.Acked)}}
+	return tableRow{alarm: !q.Live, cells: []string{name, q.Target.Fingerprint, state, q.Account, display.Count(q.Items), held, formatSize(q.Bytes),
+		formatAge(now, q.Oldest), display.Count(q.Head), display.Count(q.Acked)}}
 }
 
 func hostName(h admin.Host) string { return cmp.Or(h.Name, "(no name)") }
@@ -85,7 +85,7 @@ func fetchQueue(ctx context.Context, svc admin.Service, target wire.PublicKey) (
 
 // queueSummary describes the contents of a queue in one line.
 func queueSummary(now time.Time, q admin.Queue, withQuota bool) string {
-	text := counted(q.Items, "item") + ", " + size(q.Bytes)
+	text := countOf(q.Items, "item") + ", " + formatSize(q.Bytes)
 	if withQuota {
 		text += fmt.Sprintf(", %d%% of its quota", q.Percent)
 	}
@@ -93,7 +93,7 @@ func queueSummary(now time.Time, q admin.Queue, withQuota bool) string {
 		text += ", " + display.Count(q.HeldItems) + " held"
 	}
 	if !q.Oldest.IsZero() {
-		text += ", oldest " + age(now, q.Oldest)
+		text += ", oldest " + formatAge(now, q.Oldest)
 	}
 	return text
 }

@@ -23,12 +23,12 @@ func newRefusal(p pane, r relay.Refusal) screen {
 
 func refusalLines(m detailScreen[relay.Refusal], w, _ int) []string {
 	r := m.value
-	var list []fact
+	var list []detailRow
 	if m.removed {
-		list = append(list, fact{label: "state", text: "dismissed and removed from the list"})
+		list = append(list, detailRow{label: "state", text: "dismissed and removed from the list"})
 	}
-	return facts(m.look, append(list, []fact{
-		{label: "refused", text: when(m.now, r.At)},
+	return drawDetailRows(m.theme, append(list, []detailRow{
+		{label: "refused", text: formatTimeAndAge(m.now, r.At)},
 		{label: "reason", text: r.Reason},
 		{label: "count", text: display.Count(r.Count) + " from this sender for this reason; the last one is shown"},
 		{label: "item", text: r.ItemID},
@@ -47,9 +47,9 @@ func (d env) dismissDialog(list []relay.Refusal) dialog {
 	}
 	line := func(r relay.Refusal) string { return fmt.Sprintf("%s from %s: %s", r.ItemID, orNone(r.Name), r.Reason) }
 	return dialog{
-		title: "Dismiss " + counted(len(list), "refused push") + "?",
+		title: "Dismiss " + countOf(len(list), "refused push") + "?",
 		lines: dialogText(list, line, "This deletes only the record of the refusal. No mail is affected, and new refusals still appear."),
-		do: d.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+		onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 			r, err := d.svc.Dismiss(ctx, admin.DismissAction{Action: a, IDs: ids})
 			text := fmt.Sprintf("dismissed %d of %d", r.Dismissed, len(ids))
 			if r.Dismissed < len(ids) {

@@ -18,8 +18,8 @@ func registeredScreens() []screenSpec {
 	return []screenSpec{
 		{name: "trace", arg: "ID", about: "what happened to a message", open: newTrace},
 		{name: "rejections", arg: "TEXT", about: "rejected pushes by sender and target", open: newRejections},
-		{name: "pending", about: "approve or reject new hosts", open: pendingScreen},
-		{name: "invites", about: "create and revoke invites", open: invitesScreen},
+		{name: "pending", about: "approve or reject new hosts", open: newPending},
+		{name: "invites", about: "create and revoke invites", open: newInvites},
 		{name: "quotas", arg: "[HOST]", about: "limits of hosts and accounts", open: newQuotas},
 		{name: "stats", arg: "[1h|24h|30d]", about: "charts of traffic, depth and disk", open: newStats, check: checkStatsPeriod},
 		{name: "accounts", about: "block and purge accounts", open: newAccounts},
@@ -31,5 +31,5 @@ func registeredScreens() []screenSpec {
 // jumpMsg asks the root to run ":name arg".
 type jumpMsg struct{ name, arg string }
 
-// jump opens a screen by name. From a registered screen, esc returns to the caller.
-func jump(name, arg string) tea.Cmd { return func() tea.Msg { return jumpMsg{name, arg} } }
+// jumpTo opens a screen by name. From a registered screen, esc returns to the caller.
+func jumpTo(name, arg string) tea.Cmd { return func() tea.Msg { return jumpMsg{name, arg} } }

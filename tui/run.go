@@ -36,12 +36,12 @@ func IsTerminal(v any) bool {
 const (
 	// fps is how often a second the screen is drawn at most.
 	fps = 30
-	// patience is how long the end may take: a terminal that takes no more bytes
+	// shutdownTimeout is how long the end may take: a terminal that takes no more bytes
 	// must not keep the process.
-	patience = time.Second
+	shutdownTimeout = time.Second
 	// A line that a terminal takes for longer than it was counted must not go on in
 	// the next one, and scroll the screen away.
-	noWrap, wrapAgain = "\x1b[?7l", "\x1b[?7h"
+	noWrap, restoreWrap = "\x1b[?7l", "\x1b[?7h"
 )
 
 // Run shows the screens until the operator leaves or ctx ends, and answers nil
@@ -62,10 +62,10 @@ func Run(ctx context.Context, o Options) error {
 		}
 	}()
 
-	w := &line{lost: lost, leave: func() { end(nil) }}
-	in, out := w.input(o.In), w.output(o.Out)
+	w := &terminalConn{onLost: lost, onInterrupt: func() { end(nil) }}
+	in, out := w.wrapInput(o.In), w.wrapOutput(o.Out)
 	w.in = in
-	o.copy = func(s string) {
+	o.copyToClipboard = func(s string) {
 		_, _ = out.Write([]byte("\x1b]52;c;" + base64.StdEncoding.EncodeToString([]byte(s)) + "\a")) // a loss is seen by whoever watches
 	}
 	p := tea.NewProgram(newApp(o), tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out),
@@ -74,7 +74,7 @@ func Run(ctx context.Context, o Options) error {
 	go func() {
 		_, _ = out.Write([]byte(noWrap)) // a loss is seen by whoever watches
 		_, err := p.Run()
-		_, _ = out.Write([]byte(wrapAgain))
+		_, _ = out.Write([]byte(restoreWrap))
 		done <- err
 	}()
 	var err error
@@ -83,7 +83,7 @@ func Run(ctx context.Context, o Options) error {
 	case <-ctx.Done():
 		select {
 		case err = <-done:
-		case <-time.After(patience):
+		case <-time.After(shutdownTimeout):
 		}
 	}
 	switch {

@@ -17,8 +17,8 @@ import (
 // come in, and the relay goes and comes back.
 func TestProgram(t *testing.T) {
 	t.Parallel()
-	f := full(hostile...)
-	tm := teatest.NewTestModel(t, newApp(Options{Service: f, Actor: "cli:test", Where: "/data", Gone: gone, Refresh: MinRefresh, Colour: true}), teatest.WithInitialTermSize(120, 40))
+	f := newFullService(hostile...)
+	tm := teatest.NewTestModel(t, newApp(Options{Service: f, Actor: "cli:test", Where: "/data", Gone: isDisconnected, Refresh: MinRefresh, Colour: true}), teatest.WithInitialTermSize(120, 40))
 	shows := func(text string) {
 		t.Helper()
 		teatest.WaitFor(t, tm.Output(), func(b []byte) bool { return bytes.Contains(b, []byte(text)) }, teatest.WithDuration(10*time.Second))
@@ -34,7 +34,7 @@ func TestProgram(t *testing.T) {
 	for i := range 150 {
 		tm.Send(keyNamed([]string{"tab", "j", "enter", "esc", "?", "?", "r"}[i%7]))
 		if i%50 == 10 {
-			f.fail(errGone)
+			f.fail(errDisconnected)
 		} else if i%50 == 30 {
 			f.fail(nil)
 		}
@@ -57,19 +57,19 @@ func TestProgram(t *testing.T) {
 	}
 	tm.Send(keyNamed("esc"))
 	tm.Send(keyNamed("1"))
-	f.fail(errGone)
+	f.fail(errDisconnected)
 	drawsWhole("disconnected since")
 	f.fail(nil)
 	drawsWhole("[1")
 	tm.Send(tea.KeyMsg{Type: tea.KeyCtrlC})
 	final := tm.FinalModel(t, teatest.WithFinalTimeout(10*time.Second)).(app)
-	holds(t, "at the end", final.View(), 100, 30)
+	assertFits(t, "at the end", final.View(), 100, 30)
 }
 
 // An input that ends is a terminal that is gone; an end that was asked for is none.
 func TestRunEnds(t *testing.T) {
 	t.Parallel()
-	o := Options{Service: bare(), Actor: "cli:test", Out: io.Discard}
+	o := Options{Service: newEmptyService(), Actor: "cli:test", Out: io.Discard}
 	o.In = strings.NewReader("")
 	if err := Run(t.Context(), o); !errors.Is(err, ErrLost) {
 		t.Errorf("the input ended: got %v; want %v", err, ErrLost)
@@ -106,7 +106,7 @@ func TestRunTurnsWrapOff(t *testing.T) {
 	r, w := io.Pipe()
 	defer w.Close()
 	go func() { _, _ = w.Write([]byte("\x03")) }()
-	if err := Run(t.Context(), Options{Service: bare(), Actor: "cli:test", In: r, Out: &out}); err != nil {
+	if err := Run(t.Context(), Options{Service: newEmptyService(), Actor: "cli:test", In: r, Out: &out}); err != nil {
 		t.Fatal(err)
 	}
 	if got := out.String(); !strings.HasPrefix(got, "\x1b[?7l") || !strings.HasSuffix(got, "\x1b[?7h") {
@@ -116,7 +116,7 @@ func TestRunTurnsWrapOff(t *testing.T) {
 
 // A terminal that is there and takes no bytes keeps nobody: ctrl+c ends the
 // screens, whatever was typed before it.
-func TestRunOnATerminalThatTakesNothing(t *testing.T) {
+func TestRunExitsOnStalledTerminal(t *testing.T) {
 	t.Parallel()
 	for _, typed := range []string{"\x03", "jjjjjjjjjj"} {
 		r, w := io.Pipe()
@@ -128,22 +128,22 @@ func TestRunOnATerminalThatTakesNothing(t *testing.T) {
 			}
 			_, _ = w.Write([]byte("\x03"))
 		}()
-		stuck := &stuckWriter{until: make(chan struct{})}
+		stuck := &blockedWriter{until: make(chan struct{})}
 		defer close(stuck.until)
 		began := time.Now()
-		if err := Run(t.Context(), Options{Service: bare(), Actor: "cli:test", In: r, Out: stuck}); err != nil {
+		if err := Run(t.Context(), Options{Service: newEmptyService(), Actor: "cli:test", In: r, Out: stuck}); err != nil {
 			t.Errorf("%q: got %v; want nil", typed, err)
 		}
-		if took := time.Since(began); took > 2*stuckAfter+patience+time.Second {
+		if took := time.Since(began); took > 2*stallTimeout+shutdownTimeout+time.Second {
 			t.Errorf("%q: it took %s", typed, took)
 		}
 	}
 }
 
-// stuckWriter takes no bytes.
-type stuckWriter struct{ until chan struct{} }
+// blockedWriter takes no bytes.
+type blockedWriter struct{ until chan struct{} }
 
-func (w *stuckWriter) Write([]byte) (int, error) {
+func (w *blockedWriter) Write([]byte) (int, error) {
 	<-w.until
 	return 0, io.ErrClosedPipe
 }

@@ -26,14 +26,14 @@ type screen interface {
 	// each refresh and after reload, never twice at once.
 	load() tea.Cmd
 	title() string
-	// bindings are the keys that do something here and now, for footer and help.
-	bindings() []key.Binding
-	// typing reports whether keys are text for a field of the screen's: then q,
+	// keyBindings are the keys that do something here and now, for footer and help.
+	keyBindings() []key.Binding
+	// isTyping reports whether keys are text for a field of the screen's: then q,
 	// digits and tab are no commands.
-	typing() bool
-	// back leaves what is open in the screen (a dialog, an item, a filter); false
+	isTyping() bool
+	// goBack leaves what is open in the screen (a dialog, an item, a filter); false
 	// when nothing was.
-	back() (screen, bool)
+	goBack() (screen, bool)
 }
 
 // env holds the dependencies that every screen shares.
@@ -42,9 +42,9 @@ type env struct {
 	actor    string
 	storeDir string
 	readOnly bool
-	look     *look // nil draws without colour
-	// after makes a message a while later; nil means tea.Tick.
-	after func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
+	theme    *look // nil draws without colour
+	// schedule makes a message a while later; nil means tea.Tick.
+	schedule func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
 }
 
 // tickMsg tells the time. Every screen gets it, each second.
@@ -53,9 +53,9 @@ type tickMsg time.Time
 // callTimeout bounds what a screen asks.
 const callTimeout = 10 * time.Second
 
-// ask makes a command of a call to the Service; then makes a message of its
+// request makes a command of a call to the Service; then makes a message of its
 // answer, which is failing when it may hold an error.
-func ask[T any](call func(ctx context.Context) (T, error), then func(T, error) tea.Msg) tea.Cmd {
+func request[T any](call func(ctx context.Context) (T, error), then func(T, error) tea.Msg) tea.Cmd {
 	return func() tea.Msg {
 		ctx, stop := context.WithTimeout(context.Background(), callTimeout)
 		defer stop()
@@ -64,19 +64,19 @@ func ask[T any](call func(ctx context.Context) (T, error), then func(T, error) t
 	}
 }
 
-// failing is an answer that may be an error: nil when it is none. The root draws
+// fallibleMsg is an answer that may be an error: nil when it is none. The root draws
 // the error into the frame, so that a screen need not: it goes on to show what it
 // had. When the relay is gone the frame says that, and the screen gets no answer
 // of a load at all, and that of anything else as it is.
-type failing interface{ failed() error }
+type fallibleMsg interface{ responseErr() error }
 
-// failMsg is an answer that is an error and no more.
-type failMsg struct{ err error }
+// errorMsg is an answer that is an error and no more.
+type errorMsg struct{ err error }
 
-func (m failMsg) failed() error { return m.err }
+func (m errorMsg) responseErr() error { return m.err }
 
-// goneMsg tells every screen that the relay is gone, or that it is back.
-type goneMsg bool
+// disconnectedMsg tells every screen that the relay is gone, or that it is back.
+type disconnectedMsg bool
 
 // readOnlyMsg notifies every screen whether the connection is read-only.
 type readOnlyMsg bool

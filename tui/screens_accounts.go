@@ -24,7 +24,7 @@ func newAccounts(p pane, filter string) screen {
 		id: func(a admin.Account) string { return a.Name },
 		row: func(now time.Time, a admin.Account) tableRow {
 			return tableRow{faint: a.State == admin.AccountPurged, alarm: a.State == admin.AccountBlocked || a.State == admin.AccountPurging,
-				cells: []string{a.Name, a.State, display.Count(a.Hosts), display.Count(a.Items), size(a.Bytes), ago(now, a.LastSeen)}}
+				cells: []string{a.Name, a.State, display.Count(a.Hosts), display.Count(a.Items), formatSize(a.Bytes), formatAgo(now, a.LastSeen)}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Account], error) {
 			return callReader(ctx, p.svc, admin.AccountReader.Accounts, admin.AccountFilter{Paging: paging})
@@ -41,11 +41,11 @@ func newAccount(p pane, a admin.Account) screen {
 			return callReader(ctx, p.svc, admin.AccountReader.Account, a.Name)
 		},
 		lines: func(m detailScreen[admin.Account], w, h int) []string {
-			var list []fact
-			for _, f := range m.value.Facts(func(t time.Time) string { return ago(m.now, t) }) {
-				list = append(list, fact{label: f[0], text: f[1]})
+			var list []detailRow
+			for _, f := range m.value.Facts(func(t time.Time) string { return formatAgo(m.now, t) }) {
+				list = append(list, detailRow{label: f[0], text: f[1]})
 			}
-			lines := append(facts(m.look, list, w), "")
+			lines := append(drawDetailRows(m.theme, list, w), "")
 			for _, line := range m.value.Remains.Lines() {
 				lines = append(lines, wrap(line, w, h)...)
 			}
@@ -60,7 +60,7 @@ func accountActions() []rowAction[admin.Account] {
 		{key: keys.Block, dialog: blockAccountDialog, applies: func(a admin.Account) bool { return a.Block == nil }},
 		{key: keys.Unblock, dialog: unblockAccountDialog, applies: func(a admin.Account) bool { return a.Block != nil && a.Progress == nil }},
 		{key: bind("purge", "x"), dialog: purgeAccountDialog, applies: func(a admin.Account) bool { return a.State != admin.AccountPurged && a.Progress == nil }},
-		{key: bind("hosts", "e"), run: func(a admin.Account) tea.Cmd { return jump("enrolments", a.Name) }},
+		{key: bind("hosts", "e"), run: func(a admin.Account) tea.Cmd { return jumpTo("enrolments", a.Name) }},
 	}
 }
 
@@ -68,41 +68,41 @@ func accountActions() []rowAction[admin.Account] {
 func accountDialog(p pane, a admin.Account, d dialog,
 	change func(admin.AccountWriter, context.Context, admin.AccountAction) (admin.AccountResult, error), report func(admin.Account) result,
 ) dialog {
-	d.reason = true
-	d.lines = append([]string{a.Name, counted(a.Hosts, "host") + ", " + counted(a.Items, "item") + " queued", ""}, d.lines...)
-	d.do = p.submit(func(ctx context.Context, action admin.Action, _ dialog) (result, error) {
+	d.needsReason = true
+	d.lines = append([]string{a.Name, countOf(a.Hosts, "host") + ", " + countOf(a.Items, "item") + " queued", ""}, d.lines...)
+	d.onConfirm = p.submitWrite(func(ctx context.Context, action admin.Action, _ dialog) (result, error) {
 		r, err := callWriter(ctx, p.svc, change, admin.AccountAction{Action: action, Account: a.Name})
 		return report(r.Account), err
 	})
 	return d
 }
 
-func accountIs(state string) func(admin.Account) result {
+func accountResult(state string) func(admin.Account) result {
 	return func(a admin.Account) result { return result{text: "account " + a.Name + " is " + state} }
 }
 
 func blockAccountDialog(p pane, rows []admin.Account) dialog {
-	return accountDialog(p, rows[0], dialog{title: "Block this account?", reads: "; sent to its hosts",
-		lines: []string{"Its hosts are refused and new ones cannot enrol until you unblock it. Its mail stays queued."}}, admin.AccountWriter.BlockAccount, accountIs("blocked"))
+	return accountDialog(p, rows[0], dialog{title: "Block this account?", reasonHint: "; sent to its hosts",
+		lines: []string{"Its hosts are refused and new ones cannot enrol until you unblock it. Its mail stays queued."}}, admin.AccountWriter.BlockAccount, accountResult("blocked"))
 }
 
 func unblockAccountDialog(p pane, rows []admin.Account) dialog {
 	return accountDialog(p, rows[0], dialog{title: "Unblock this account?",
-		lines: []string{"Its hosts can connect again. Revoked keys stay revoked."}}, admin.AccountWriter.UnblockAccount, accountIs("unblocked"))
+		lines: []string{"Its hosts can connect again. Revoked keys stay revoked."}}, admin.AccountWriter.UnblockAccount, accountResult("unblocked"))
 }
 
 func purgeAccountDialog(p pane, rows []admin.Account) dialog {
 	word := rows[0].Name
-	if len(word) > 40 || word != typable(admin.Host{Name: word}) {
+	if len(word) > 40 || word != confirmWordFor(admin.Host{Name: word}) {
 		word = "purge"
 	}
-	return accountDialog(p, rows[0], dialog{title: "Purge this account permanently?", word: word,
+	return accountDialog(p, rows[0], dialog{title: "Purge this account permanently?", confirmWord: word,
 		lines: []string{"This revokes its keys and removes its mail and metadata."}}, admin.AccountWriter.PurgeAccount,
 		func(a admin.Account) result {
 			if a.Progress != nil || a.Purge == nil {
-				return accountIs("being purged; press enter to see the progress")(a)
+				return accountResult("being purged; press enter to see the progress")(a)
 			}
-			r := accountIs("purged")(a)
+			r := accountResult("purged")(a)
 			r.lines = append([]string{"removed " + admin.PurgeSummary(a.Purge.PurgeCounts), ""}, a.Remains.Lines()...)
 			return r
 		})

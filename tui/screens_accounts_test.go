@@ -18,9 +18,9 @@ func (accountPerHost) Authorize(_ context.Context, a relay.Applicant) (relay.Gra
 
 func TestAccountsScreen(t *testing.T) {
 	t.Parallel()
-	r := newRealWith(t, func(o *relay.Options) { o.Authority = accountPerHost{} })
+	r := newRealRelayWith(t, func(o *relay.Options) { o.Authority = accountPerHost{} })
 	ann, bob := r.enrol("ann"), r.enrol("bob")
-	r.send1(bob, ann)
+	r.sendMessage(bob, ann)
 	r.command("accounts").sees("ann-inc", "bob-inc", "active", "b block").lacks("u unblock").fits()
 	r.press("b").sees("Block this account?", "1 host, 1 item queued").types("unpaid").press("enter", "y").sees("account ann-inc is blocked", "u unblock")
 	r.press("1").command("enrolments ann").sees("blocked").command("accounts")
@@ -30,19 +30,19 @@ func TestAccountsScreen(t *testing.T) {
 	r.press("backspace").types("ann-inc").press("enter").sees("account ann-inc is purged", "1 expiry notice sent", "no listed backup").fits()
 	r.press("esc").sees("purged").lacks("x purge").press("enter").sees("closed", "a purge also keeps")
 
-	newStage(t, admin.ReadOnly(r.local), readOnly).command("accounts bob").sees("bob-inc").lacks("b block").lacks("x purge")
+	newDriver(t, admin.ReadOnly(r.local), readOnly).command("accounts bob").sees("bob-inc").lacks("b block").lacks("x purge")
 }
 
 func TestForgetIdleHosts(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	ann, bob, _ := r.enrol("ann"), r.enrol("bob"), r.enrol("cay")
-	r.later(10 * 24 * time.Hour)
-	r.send1(ann, bob)
+	r.advance(10 * 24 * time.Hour)
+	r.sendMessage(ann, bob)
 	r.command("enrolments").press("n").sees("not seen for 7d", "f forget", "bob", "cay").lacks("ann")
 	r.press(" ", " ", "f").sees("Forget 2 hosts?").fits().types("idle").press("enter", "y")
 	r.sees("1 of 2 hosts forgotten", "skipped bob: its queue has mail").fits().press("esc").lacks("cay")
 	r.press("n").sees("idle for 30 days")
 
-	newStage(t, admin.ReadOnly(r.local), readOnly).command("enrolments").press("f").lacks("Forget").sees("read-only")
+	newDriver(t, admin.ReadOnly(r.local), readOnly).command("enrolments").press("f").lacks("Forget").sees("read-only")
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func pendingScreen(p pane, filter string) screen {
+func newPending(p pane, filter string) screen {
 	return newListScreen(p, pendingSpec(p, relay.StatePending, filter))
 }
 
@@ -40,17 +40,17 @@ func pendingSpec(p pane, state, filter string) listSpec[relay.JoinRequest] {
 				note = "name in use"
 			}
 			return tableRow{id: j.Key.String(), alarm: j.NameInUse,
-				cells: []string{cmp.Or(j.Name, "-"), j.Fingerprint, cmp.Or(j.Address, "-"), age(now, j.Since), note}}
+				cells: []string{cmp.Or(j.Name, "-"), j.Fingerprint, cmp.Or(j.Address, "-"), formatAge(now, j.Since), note}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[relay.JoinRequest], error) {
 			return callReader(ctx, p.svc, admin.ApprovalReader.JoinRequests, admin.JoinFilter{Paging: paging, State: state})
 		},
-		detail: joinRequestFacts,
+		detail: joinRequestDetails,
 		actions: []rowAction[relay.JoinRequest]{
-			decideJoin("Approve", "a", relay.StateApproved, admin.ApprovalWriter.Approve),
-			decideJoin("Reject", "x", relay.StateRejected, admin.ApprovalWriter.Reject),
+			joinAction("Approve", "a", relay.StateApproved, admin.ApprovalWriter.Approve),
+			joinAction("Reject", "x", relay.StateRejected, admin.ApprovalWriter.Reject),
 			{key: bind("approve a key", "n"), noRow: true, dialog: approveKeyDialog},
-			{key: bind("invites", "i"), noRow: true, run: func(relay.JoinRequest) tea.Cmd { return jump("invites", "") }},
+			{key: bind("invites", "i"), noRow: true, run: func(relay.JoinRequest) tea.Cmd { return jumpTo("invites", "") }},
 		},
 	}
 }
@@ -58,7 +58,7 @@ func pendingSpec(p pane, state, filter string) listSpec[relay.JoinRequest] {
 // findPending returns a filter for the pending hosts that text names, or "". With inPart,
 // part of a name or fingerprint is enough. A relay that cannot list them has none.
 func findPending(ctx context.Context, svc admin.Service, text string, inPart bool) string {
-	if len(text) > maxFilter || isMessageID(text) {
+	if len(text) > maxFilterBytes || isMessageID(text) {
 		return ""
 	}
 	if key, err := wire.ParsePublicKey(text); err == nil {
@@ -73,32 +73,32 @@ func findPending(ctx context.Context, svc admin.Service, text string, inPart boo
 	return text
 }
 
-func joinRequestFacts(now time.Time, j relay.JoinRequest) []fact {
-	list := []fact{
+func joinRequestDetails(now time.Time, j relay.JoinRequest) []detailRow {
+	list := []detailRow{
 		{label: "host", text: cmp.Or(j.Name, "-")},
 		{label: "fingerprint", text: j.Fingerprint},
 		{label: "key", text: j.Key.String()},
-		{label: j.State + " since", text: when(now, j.Since)},
+		{label: j.State + " since", text: formatTimeAndAge(now, j.Since)},
 	}
 	if j.State != relay.StatePending {
-		return append(list, fact{label: "by", text: j.Actor}, fact{label: "reason", text: cmp.Or(j.Reason, "-")})
+		return append(list, detailRow{label: "by", text: j.Actor}, detailRow{label: "reason", text: cmp.Or(j.Reason, "-")})
 	}
-	list = append(list, fact{label: "last request", text: when(now, j.LastSeen)}, fact{label: "address", text: cmp.Or(j.Address, "-")})
+	list = append(list, detailRow{label: "last request", text: formatTimeAndAge(now, j.LastSeen)}, detailRow{label: "address", text: cmp.Or(j.Address, "-")})
 	if j.NameInUse {
-		list = append(list, fact{label: "name in use", text: "another host has this name: check the fingerprint", alarm: true})
+		list = append(list, detailRow{label: "name in use", text: "another host has this name: check the fingerprint", alarm: true})
 	}
 	return list
 }
 
 type decideFunc func(admin.ApprovalWriter, context.Context, admin.ApprovalAction) (admin.ApprovalResult, error)
 
-// decideJoin is the action that puts the selected hosts into a state.
-func decideJoin(verb, on, state string, decide decideFunc) rowAction[relay.JoinRequest] {
+// joinAction is the action that puts the selected hosts into a state.
+func joinAction(verb, on, state string, decide decideFunc) rowAction[relay.JoinRequest] {
 	return rowAction[relay.JoinRequest]{
 		key: bind(strings.ToLower(verb), on), many: true,
 		applies: func(j relay.JoinRequest) bool { return j.State != state },
 		dialog: func(p pane, rows []relay.JoinRequest) dialog {
-			d := dialog{title: fmt.Sprintf("%s %s?", verb, counted(len(rows), "host")), reason: true}
+			d := dialog{title: fmt.Sprintf("%s %s?", verb, countOf(len(rows), "host")), needsReason: true}
 			var hosts []string
 			for _, j := range rows {
 				hosts, d.lines = append(hosts, j.Key.String()), append(d.lines, j.Fingerprint+"  "+j.Name)
@@ -108,22 +108,22 @@ func decideJoin(verb, on, state string, decide decideFunc) rowAction[relay.JoinR
 				effect = "An approved host can enrol. First check that agentmbx doctor on the host shows the same fingerprint."
 			}
 			d.lines = append(d.lines, "", effect)
-			d.do = submitDecision(p, decide, func(dialog) []string { return hosts })
+			d.onConfirm = submitDecision(p, decide, func(dialog) []string { return hosts })
 			return d
 		},
 	}
 }
 
 func approveKeyDialog(p pane, _ []relay.JoinRequest) dialog {
-	return dialog{title: "Approve a key in advance?", reason: true,
-		lines: []string{"The host with this key can then enrol. To get the key, run agentmbx doctor --json on the host and copy host_pubkey."},
-		extra: []field{{label: "key", must: true}},
-		do:    submitDecision(p, admin.ApprovalWriter.Approve, func(d dialog) []string { return []string{d.value("key")} }),
+	return dialog{title: "Approve a key in advance?", needsReason: true,
+		lines:     []string{"The host with this key can then enrol. To get the key, run agentmbx doctor --json on the host and copy host_pubkey."},
+		fields:    []formField{{label: "key", required: true}},
+		onConfirm: submitDecision(p, admin.ApprovalWriter.Approve, func(d dialog) []string { return []string{d.fieldValue("key")} }),
 	}
 }
 
 func submitDecision(p pane, decide decideFunc, hosts func(dialog) []string) func(dialog) tea.Cmd {
-	return p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
+	return p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
 		r, err := callWriter(ctx, p.svc, decide, admin.ApprovalAction{Action: a, Hosts: hosts(d)})
 		if err != nil || len(r.Hosts) == 0 {
 			return result{}, err
@@ -131,11 +131,11 @@ func submitDecision(p pane, decide decideFunc, hosts func(dialog) []string) func
 		if len(r.Hosts) == 1 {
 			return result{text: r.Hosts[0].Fingerprint + " is " + r.Hosts[0].State}, nil
 		}
-		return result{text: r.Hosts[0].State + " " + counted(len(r.Hosts), "host")}, nil
+		return result{text: r.Hosts[0].State + " " + countOf(len(r.Hosts), "host")}, nil
 	})
 }
 
-func invitesScreen(p pane, filter string) screen {
+func newInvites(p pane, filter string) screen {
 	uses := func(i relay.Invite) string { return fmt.Sprintf("%d/%d", i.Uses, i.MaxUses) }
 	return newListScreen(p, listSpec[relay.Invite]{
 		title: "Invites", caption: "newest first", empty: "no invites", filter: filter,
@@ -144,16 +144,16 @@ func invitesScreen(p pane, filter string) screen {
 		row: func(now time.Time, i relay.Invite) tableRow {
 			expires := "-"
 			if i.State == store.InviteOpen {
-				expires = "in " + span(max(i.ExpiresAt.Sub(now), 0))
+				expires = "in " + formatDuration(max(i.ExpiresAt.Sub(now), 0))
 			}
 			return tableRow{id: i.ID, faint: i.State != store.InviteOpen, cells: []string{i.ID, i.State, uses(i), expires, i.Reason}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[relay.Invite], error) {
 			return callReader(ctx, p.svc, admin.ApprovalReader.Invites, paging)
 		},
-		detail: func(now time.Time, i relay.Invite) []fact {
-			return []fact{{label: "invite", text: i.ID}, {label: "state", text: i.State}, {label: "uses", text: uses(i)},
-				{label: "created", text: when(now, i.CreatedAt)}, {label: "expires", text: stamp(i.ExpiresAt)},
+		detail: func(now time.Time, i relay.Invite) []detailRow {
+			return []detailRow{{label: "invite", text: i.ID}, {label: "state", text: i.State}, {label: "uses", text: uses(i)},
+				{label: "created", text: formatTimeAndAge(now, i.CreatedAt)}, {label: "expires", text: formatTime(i.ExpiresAt)},
 				{label: "by", text: i.Actor}, {label: "reason", text: cmp.Or(i.Reason, "-")}}
 		},
 		actions: []rowAction[relay.Invite]{
@@ -164,12 +164,12 @@ func invitesScreen(p pane, filter string) screen {
 }
 
 func createInviteDialog(p pane, _ []relay.Invite) dialog {
-	return dialog{title: "Create an invite?", reason: true,
-		lines: []string{"Anyone with its token can enrol a host until it is used up, expires or is revoked."},
-		extra: []field{{label: "uses", hint: "default 1"}, {label: "expires", hint: "default 24h"}},
-		check: func(d dialog) error { _, err := typedInvite(d); return err },
-		do: p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
-			create, _ := typedInvite(d) // check has accepted it
+	return dialog{title: "Create an invite?", needsReason: true,
+		lines:    []string{"Anyone with its token can enrol a host until it is used up, expires or is revoked."},
+		fields:   []formField{{label: "uses", hint: "default 1"}, {label: "expires", hint: "default 24h"}},
+		validate: func(d dialog) error { _, err := parseInviteForm(d); return err },
+		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
+			create, _ := parseInviteForm(d) // check has accepted it
 			create.Action = a
 			r, err := callWriter(ctx, p.svc, admin.ApprovalWriter.CreateInvite, create)
 			if err != nil {
@@ -181,13 +181,13 @@ func createInviteDialog(p pane, _ []relay.Invite) dialog {
 	}
 }
 
-// typedInvite parses the fields of createInviteDialog.
-func typedInvite(d dialog) (a admin.CreateInviteAction, err error) {
-	uses, err := input.Int(cmp.Or(d.value("uses"), "1"))
+// parseInviteForm parses the fields of createInviteDialog.
+func parseInviteForm(d dialog) (a admin.CreateInviteAction, err error) {
+	uses, err := input.Int(cmp.Or(d.fieldValue("uses"), "1"))
 	if err != nil || uses < 1 || uses > relay.MaxInviteUses {
 		return a, fmt.Errorf("uses must be 1 to %d", relay.MaxInviteUses)
 	}
-	life, err := input.Duration(cmp.Or(d.value("expires"), "24h"), 0)
+	life, err := input.Duration(cmp.Or(d.fieldValue("expires"), "24h"), 0)
 	if err != nil || life < time.Second || life > relay.MaxInviteLife {
 		return a, errors.New("expires must be 1s to 365d")
 	}
@@ -196,17 +196,17 @@ func typedInvite(d dialog) (a admin.CreateInviteAction, err error) {
 
 func revokeInviteDialog(p pane, rows []relay.Invite) dialog {
 	id := rows[0].ID
-	return dialog{title: "Revoke invite " + id + "?", reason: true,
+	return dialog{title: "Revoke invite " + id + "?", needsReason: true,
 		lines: []string{"Its token stops working permanently. Hosts that enrolled with it stay enrolled."},
-		do: p.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 			_, err := callWriter(ctx, p.svc, admin.ApprovalWriter.RevokeInvite, admin.RevokeInviteAction{Action: a, ID: id})
 			return result{text: "revoked invite " + id}, err
 		}),
 	}
 }
 
-// waitingHosts is the overview's note on pending hosts, or "".
-func waitingHosts(pending int) string {
+// pendingHostsText is the overview's note on pending hosts, or "".
+func pendingHostsText(pending int) string {
 	if pending == 0 {
 		return ""
 	}

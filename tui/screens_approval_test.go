@@ -10,13 +10,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-func newApprovalRelay(t *testing.T) *real {
+func newApprovalRelay(t *testing.T) *realRelay {
 	t.Parallel()
-	return newRealWith(t, func(o *relay.Options) { o.RequireApproval = true })
+	return newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval = true })
 }
 
-// enrols reports whether the relay lets h enrol.
-func (r *real) enrols(h *wiretest.Host) bool {
+// tryEnrol reports whether the relay lets h enrol.
+func (r *realRelay) tryEnrol(h *wiretest.Host) bool {
 	challenge, err := r.relay.Challenge(h.Name, h.Pub().String())
 	if err != nil {
 		r.t.Fatal(err)
@@ -28,17 +28,17 @@ func (r *real) enrols(h *wiretest.Host) bool {
 func TestPendingScreen(t *testing.T) {
 	r := newApprovalRelay(t)
 	a, b, ahead := wiretest.NewHost("laptop"), wiretest.NewHost("laptop"), wiretest.NewHost("server")
-	if r.enrols(a) || r.enrols(b) {
+	if r.tryEnrol(a) || r.tryEnrol(b) {
 		t.Fatal("an unknown host enrolled")
 	}
-	r.show(0).sees("2 waiting (:pending)")
+	r.showTab(0).sees("2 waiting (:pending)")
 	r.resize(60, 16)
 	r.command("pending").sees(a.Pub().Fingerprint(), b.Pub().Fingerprint(), "name in use").fits()
 	r.press("enter").sees("192.0.2.1", "another host has this name").fits().press("esc")
 	r.press(" ", " ", "x").sees("Reject 2 hosts?", a.Pub().Fingerprint()).fits().types("not ours").press("enter", "y").sees("rejected 2 hosts", "no hosts")
 	r.press("o").sees("not ours").press("/").types(a.Pub().Fingerprint()).press("enter", "a").types("ours after all").press("enter", "y")
 	r.press("n").types(ahead.Pub().String()).press("enter").types("new").press("enter", "y")
-	if !r.enrols(a) || r.enrols(b) || !r.enrols(ahead) {
+	if !r.tryEnrol(a) || r.tryEnrol(b) || !r.tryEnrol(ahead) {
 		t.Error("the relay does not follow the decisions")
 	}
 }
@@ -60,8 +60,8 @@ func TestInvitesScreen(t *testing.T) {
 
 func TestApprovalScreensWhenReadOnly(t *testing.T) {
 	r := newApprovalRelay(t)
-	r.enrols(wiretest.NewHost("laptop"))
-	s := newStage(t, admin.ReadOnly(r.local), readOnly)
+	r.tryEnrol(wiretest.NewHost("laptop"))
+	s := newDriver(t, admin.ReadOnly(r.local), readOnly)
 	s.command("pending").sees("laptop").lacks("a approve").lacks("x reject").press("a").lacks("Approve 1 host?")
 	s.command("invites").sees("no invites").lacks("n create")
 }
@@ -69,7 +69,7 @@ func TestApprovalScreensWhenReadOnly(t *testing.T) {
 func TestCommandLineFindsPendingHosts(t *testing.T) {
 	r := newApprovalRelay(t)
 	waits, enrolled := wiretest.NewHost("ci1"), wiretest.NewHost("ci10")
-	if _, err := r.relay.Approve(t.Context(), []wire.PublicKey{enrolled.Pub()}, relay.Deed{Actor: "ann"}); err != nil || !r.enrols(enrolled) || r.enrols(waits) {
+	if _, err := r.relay.Approve(t.Context(), []wire.PublicKey{enrolled.Pub()}, relay.Deed{Actor: "ann"}); err != nil || !r.tryEnrol(enrolled) || r.tryEnrol(waits) {
 		t.Fatalf("expected one enrolled and one pending host: %v", err)
 	}
 	fp := waits.Pub().Fingerprint()

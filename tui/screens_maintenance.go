@@ -15,17 +15,17 @@ func newMaintenance(p pane, _ string) screen {
 			if s.Maintenance != nil {
 				state, effect = s.Maintenance.String(), "pushes get a 503 and are retried; pulls and acks continue"
 			}
-			return facts(m.look, []fact{
+			return drawDetailRows(m.theme, []detailRow{
 				{label: "maintenance", text: state},
 				{label: "effect", text: effect},
-				{label: "queued", text: counted(s.Totals.Items-s.Totals.Held, "item")},
+				{label: "queued", text: countOf(s.Totals.Items-s.Totals.Held, "item")},
 			}, w)
 		},
-		actions: []rowAction[admin.Status]{switchMaintenance(true, "on"), switchMaintenance(false, "off")},
+		actions: []rowAction[admin.Status]{maintenanceAction(true, "on"), maintenanceAction(false, "off")},
 	})
 }
 
-func switchMaintenance(on bool, word string) rowAction[admin.Status] {
+func maintenanceAction(on bool, word string) rowAction[admin.Status] {
 	return rowAction[admin.Status]{
 		key:     bind("turn "+word, "m"),
 		applies: func(s admin.Status) bool { return on == (s.Maintenance == nil) },
@@ -34,8 +34,8 @@ func switchMaintenance(on bool, word string) rowAction[admin.Status] {
 			if on {
 				effect = "The relay refuses new mail until you turn this off, even after a restart. Senders retry later, and queued mail is still delivered."
 			}
-			return dialog{title: "Turn maintenance mode " + word + "?", lines: []string{effect}, reason: true,
-				do: p.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+			return dialog{title: "Turn maintenance mode " + word + "?", lines: []string{effect}, needsReason: true,
+				onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 					_, err := callWriter(ctx, p.svc, admin.MaintenanceSetter.SetMaintenance, admin.MaintenanceAction{Action: a, On: on})
 					return result{text: "maintenance mode is " + word}, err
 				})}

@@ -25,15 +25,15 @@ func newQuotas(p pane, arg string) screen {
 			{title: "ITEMS", width: 7, right: true, drop: 1}, {title: "MAX ITEMS", width: 11, right: true},
 			{title: "SIZE", width: 9, right: true, drop: 2}, {title: "MAX SIZE", width: 10, right: true}, {title: "USED", width: 5, right: true},
 		},
-		id: quotaID, row: quotaRow, detail: quotaFacts,
+		id: quotaID, row: quotaRow, detail: quotaDetails,
 		fetch: func(ctx context.Context, _ admin.Paging) (admin.Page[relay.QuotaUsage], error) {
 			rows, err := fetchQuotas(ctx, p.svc, arg)
 			return admin.Page[relay.QuotaUsage]{Items: rows}, err
 		},
 		actions: []rowAction[relay.QuotaUsage]{
-			{key: bind("add", "a"), noRow: true, dialog: addQuota},
-			{key: bind("set", "s"), applies: func(u relay.QuotaUsage) bool { return u.Kind != defaultQuota }, dialog: editQuota},
-			{key: bind("unset", "u"), applies: func(u relay.QuotaUsage) bool { return u.Custom != relay.Quota{} }, dialog: unsetQuota},
+			{key: bind("add", "a"), noRow: true, dialog: addQuotaDialog},
+			{key: bind("set", "s"), applies: func(u relay.QuotaUsage) bool { return u.Kind != defaultQuota }, dialog: editQuotaDialog},
+			{key: bind("unset", "u"), applies: func(u relay.QuotaUsage) bool { return u.Custom != relay.Quota{} }, dialog: unsetQuotaDialog},
 		},
 	})
 }
@@ -77,7 +77,7 @@ func fetchQuotas(ctx context.Context, svc admin.Service, host string) ([]relay.Q
 
 // liveHostsNamed returns the enrolled hosts with a name, fingerprint or key.
 func liveHostsNamed(ctx context.Context, svc admin.Service, text string) ([]admin.Enrolment, error) {
-	if text == "" || len(text) > maxFilter {
+	if text == "" || len(text) > maxFilterBytes {
 		return nil, nil
 	}
 	hosts, err := svc.Resolve(ctx, text)
@@ -91,7 +91,7 @@ func quotaRow(_ time.Time, u relay.QuotaUsage) tableRow {
 		}
 		return " "
 	}
-	maxItems, maxSize := display.Count(u.Limit.Items)+mark(u.Custom.Items), size(u.Limit.Bytes)+mark(u.Custom.Bytes)
+	maxItems, maxSize := display.Count(u.Limit.Items)+mark(u.Custom.Items), formatSize(u.Limit.Bytes)+mark(u.Custom.Bytes)
 	name, used := cmp.Or(u.Host.Name, "(no name)"), fmt.Sprintf("%d%%", u.Percent)
 	switch u.Kind {
 	case defaultQuota:
@@ -104,12 +104,12 @@ func quotaRow(_ time.Time, u relay.QuotaUsage) tableRow {
 	if u.Full {
 		used = "FULL"
 	}
-	return tableRow{alarm: u.NearlyFull(), cells: []string{u.Kind, name, u.Host.Fingerprint, display.Count(u.Items), maxItems, size(u.Bytes), maxSize, used}}
+	return tableRow{alarm: u.NearlyFull(), cells: []string{u.Kind, name, u.Host.Fingerprint, display.Count(u.Items), maxItems, formatSize(u.Bytes), maxSize, used}}
 }
 
-func quotaFacts(_ time.Time, u relay.QuotaUsage) []fact {
+func quotaDetails(_ time.Time, u relay.QuotaUsage) []detailRow {
 	if u.Kind == defaultQuota {
-		return []fact{
+		return []detailRow{
 			{label: "default", text: admin.QuotaText(u.Limit) + " " + u.Account},
 			{label: "to change it", text: "edit the relay's limits.* settings, then run agentmbx relay config reload"},
 		}
@@ -124,24 +124,24 @@ func quotaFacts(_ time.Time, u relay.QuotaUsage) []fact {
 	if u.Full {
 		used += ": new mail is rejected"
 	}
-	list := []fact{
+	list := []detailRow{
 		{label: "quota of", text: u.Name()},
 		{label: "items", text: limit(display.Count(u.Items), display.Count(u.Limit.Items), u.Custom.Items)},
-		{label: "size", text: limit(size(u.Bytes), size(u.Limit.Bytes), u.Custom.Bytes)},
+		{label: "size", text: limit(formatSize(u.Bytes), formatSize(u.Limit.Bytes), u.Custom.Bytes)},
 		{label: "used", text: used, alarm: u.NearlyFull()},
 	}
 	switch u.Kind {
 	case relay.QuotaOfHost:
-		list = append(list, fact{label: "per sender", text: admin.QuotaText(u.SenderLimit)}, fact{label: "account", text: orNone(u.Account)})
+		list = append(list, detailRow{label: "per sender", text: admin.QuotaText(u.SenderLimit)}, detailRow{label: "account", text: orNone(u.Account)})
 	case relay.QuotaOfSender:
-		list = append(list, fact{label: "to raise it", text: "raise the host's quota: each sender's share grows in proportion"})
+		list = append(list, detailRow{label: "to raise it", text: "raise the host's quota: each sender's share grows in proportion"})
 	}
 	return list
 }
 
-// typedQuota parses the limits in a dialog. An empty field is 0.
-func typedQuota(d dialog) (q relay.Quota, err error) {
-	items, bytes := d.value("items"), d.value("size")
+// parseQuotaForm parses the limits in a dialog. An empty field is 0.
+func parseQuotaForm(d dialog) (q relay.Quota, err error) {
+	items, bytes := d.fieldValue("items"), d.fieldValue("size")
 	if items == "" && bytes == "" {
 		return q, errors.New("fill in items, size or both")
 	}
@@ -160,21 +160,21 @@ func typedQuota(d dialog) (q relay.Quota, err error) {
 
 // setQuotaDialog completes d, which identifies the subject.
 func setQuotaDialog(p pane, d dialog, subject func(context.Context, dialog) (relay.QuotaSubject, error)) dialog {
-	d.extra = append(d.extra, field{label: "items", hint: "such as 5000; empty keeps the limit"}, field{label: "size", hint: "such as 200MB; empty keeps the limit"})
-	checkSubject := d.check
-	d.reason, d.check = true, func(d dialog) error {
-		_, err := typedQuota(d)
+	d.fields = append(d.fields, formField{label: "items", hint: "such as 5000; empty keeps the limit"}, formField{label: "size", hint: "such as 200MB; empty keeps the limit"})
+	checkSubject := d.validate
+	d.needsReason, d.validate = true, func(d dialog) error {
+		_, err := parseQuotaForm(d)
 		if checkSubject != nil {
 			return cmp.Or(checkSubject(d), err)
 		}
 		return err
 	}
-	d.do = p.submit(func(ctx context.Context, action admin.Action, d dialog) (_ result, err error) {
+	d.onConfirm = p.submitWrite(func(ctx context.Context, action admin.Action, d dialog) (_ result, err error) {
 		a := admin.QuotaAction{Action: action}
 		if a.QuotaSubject, err = subject(ctx, d); err != nil {
 			return result{}, err
 		}
-		q, _ := typedQuota(d) // checked by the dialog
+		q, _ := parseQuotaForm(d) // checked by the dialog
 		return describeQuotaChange(callWriter(ctx, p.svc, admin.QuotaSetter.SetQuota, admin.SetQuotaAction{QuotaAction: a, Quota: q}))
 	})
 	return d
@@ -184,33 +184,33 @@ func describeQuotaChange(r admin.QuotaResult, err error) (result, error) {
 	return result{text: "the limit is " + admin.QuotaText(r.Quota.Limit) + " for " + r.Quota.Name(), lines: r.Warnings}, err
 }
 
-func addQuota(p pane, _ []relay.QuotaUsage) dialog {
+func addQuotaDialog(p pane, _ []relay.QuotaUsage) dialog {
 	return setQuotaDialog(p, dialog{
-		title: "Set a quota?",
-		lines: []string{"It replaces the default limits until you unset it (u)."},
-		extra: []field{{label: "host", hint: "name, fingerprint or key"}, {label: "account", hint: "instead of a host"}},
-		check: func(d dialog) error {
-			if (d.value("host") == "") == (d.value("account") == "") {
+		title:  "Set a quota?",
+		lines:  []string{"It replaces the default limits until you unset it (u)."},
+		fields: []formField{{label: "host", hint: "name, fingerprint or key"}, {label: "account", hint: "instead of a host"}},
+		validate: func(d dialog) error {
+			if (d.fieldValue("host") == "") == (d.fieldValue("account") == "") {
 				return errors.New("fill in either a host or an account")
 			}
 			return nil
 		},
 	}, func(ctx context.Context, d dialog) (s relay.QuotaSubject, err error) {
-		if s.Account = d.value("account"); s.Account != "" {
+		if s.Account = d.fieldValue("account"); s.Account != "" {
 			return s, nil
 		}
-		hosts, err := liveHostsNamed(ctx, p.svc, d.value("host"))
+		hosts, err := liveHostsNamed(ctx, p.svc, d.fieldValue("host"))
 		if err != nil {
 			return s, err
 		}
 		if len(hosts) != 1 {
-			return s, fmt.Errorf("%d enrolled hosts match %q: use a fingerprint from :enrolments", len(hosts), d.value("host"))
+			return s, fmt.Errorf("%d enrolled hosts match %q: use a fingerprint from :enrolments", len(hosts), d.fieldValue("host"))
 		}
 		return relay.QuotaSubject{Host: hosts[0].Key}, nil
 	})
 }
 
-func editQuota(p pane, rows []relay.QuotaUsage) dialog {
+func editQuotaDialog(p pane, rows []relay.QuotaUsage) dialog {
 	u := rows[0]
 	lines := []string{u.Name() + " is limited to " + admin.QuotaText(u.Limit) + "."}
 	if u.Kind == relay.QuotaOfSender {
@@ -220,10 +220,10 @@ func editQuota(p pane, rows []relay.QuotaUsage) dialog {
 		func(context.Context, dialog) (relay.QuotaSubject, error) { return u.Subject(), nil })
 }
 
-func unsetQuota(p pane, rows []relay.QuotaUsage) dialog {
+func unsetQuotaDialog(p pane, rows []relay.QuotaUsage) dialog {
 	return dialog{
-		title: "Unset the quota?", lines: []string{rows[0].Name() + " returns to the default limits."}, reason: true,
-		do: p.submit(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+		title: "Unset the quota?", lines: []string{rows[0].Name() + " returns to the default limits."}, needsReason: true,
+		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 			return describeQuotaChange(callWriter(ctx, p.svc, admin.QuotaSetter.UnsetQuota, admin.QuotaAction{Action: a, QuotaSubject: rows[0].Subject()}))
 		}),
 	}

@@ -14,9 +14,9 @@ import (
 
 func TestQuotasScreen(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.send1(alpha, beta)
+	r.sendMessage(alpha, beta)
 	r.command("quotas").sees("per host", "10,000", "50.0 MiB", "a add").lacks("beta").lacks("u unset").fits()
 
 	r.press("a").fits().press("enter", "enter", "enter", "enter").types("abuse").press("enter", "y").sees("either a host or an account")
@@ -26,10 +26,10 @@ func TestQuotasScreen(t *testing.T) {
 	r.press("enter").sees("1 of 1", "new mail is rejected", "50.0 MiB (default)").fits()
 
 	r.press("esc", "s").types("4").press("enter").types("1MiB").press("enter").types("better").press("enter", "y").sees("4*", "1.0 MiB*", "25%")
-	if got := r.logged("set-quota"); !strings.Contains(got, "better") {
+	if got := r.lastLogEntry("set-quota"); !strings.Contains(got, "better") {
 		t.Errorf("got the log entry %s; want the reason in it", got)
 	}
-	reader := newStage(t, admin.ReadOnly(r.local), readOnly)
+	reader := newDriver(t, admin.ReadOnly(r.local), readOnly)
 	reader.command("quotas").sees("beta", "25%").lacks("a add").lacks("s set").press("u").lacks("Unset")
 
 	r.press("u").types("done").press("enter", "y").sees("the limit is 10,000 items").lacks("25%")
@@ -39,19 +39,19 @@ func TestQuotasScreen(t *testing.T) {
 
 func TestStatsScreen(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.send1(alpha, beta)
+	r.sendMessage(alpha, beta)
 	if err := r.relay.RecordStats(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r.later(2 * time.Hour)
-	r.send1(alpha, beta)
+	r.advance(2 * time.Hour)
+	r.sendMessage(alpha, beta)
 	r.command("stats").sees("last 24h · 30m per bar", "accepted         2", "max depth        2", "× relay down").fits()
 	r.press("o").sees("last 30d · 12h per bar", "accepted         2").fits()
 	r.press("o").sees("last 1h · 1m per bar", "accepted         1").fits()
 	r.command("stats 7d").sees("must be 1h, 24h or 30d").command("stats 60m").sees("last 1h")
-	newStage(t, admin.ReadOnly(r.local), readOnly).command("stats 30d").sees("last 30d", "accepted         2")
+	newDriver(t, admin.ReadOnly(r.local), readOnly).command("stats 30d").sees("last 30d", "accepted         2")
 }
 
 // A night with a burst of rejections and three hours of downtime.
@@ -73,7 +73,7 @@ func TestStatsCharts(t *testing.T) {
 	for _, size := range [][2]int{{80, 23}, {60, 16}} {
 		w, h := size[0], size[1]-frameLines
 		view := strings.Join(statsLines(detailScreen[statsView]{value: v}, w, h), "\n")
-		holds(t, "charts", view, w, h)
+		assertFits(t, "charts", view, w, h)
 		drawn = append(drawn, view, ascii(view))
 	}
 	golden.RequireEqual(t, []byte(strings.Join(drawn, "\n\n")+"\n"))

@@ -22,16 +22,16 @@ func newReplicas(p pane, filter string) screen {
 		id: func(r admin.Replica) string { return r.ID },
 		row: func(now time.Time, r admin.Replica) tableRow {
 			return tableRow{alarm: !r.Live,
-				cells: []string{r.Name, r.Role(), r.Version, age(now, r.StartedAt), ago(now, r.LastSeen), display.Count(r.LongPolls)}}
+				cells: []string{r.Name, r.Role(), r.Version, formatAge(now, r.StartedAt), formatAgo(now, r.LastSeen), display.Count(r.LongPolls)}}
 		},
-		detail: func(now time.Time, r admin.Replica) []fact {
-			return []fact{
+		detail: func(now time.Time, r admin.Replica) []detailRow {
+			return []detailRow{
 				{label: "name", text: r.Name},
 				{label: "id", text: r.ID},
 				{label: "role", text: r.Role(), alarm: !r.Live},
 				{label: "version", text: r.Version},
-				{label: "started", text: when(now, r.StartedAt)},
-				{label: "last seen", text: when(now, r.LastSeen)},
+				{label: "started", text: formatTimeAndAge(now, r.StartedAt)},
+				{label: "last seen", text: formatTimeAndAge(now, r.LastSeen)},
 				{label: "long polls", text: display.Count(r.LongPolls)},
 			}
 		},

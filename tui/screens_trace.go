@@ -35,16 +35,16 @@ func traceLines(m detailScreen[admin.Trace], w, h int) []string {
 	t := m.value
 	lines := wrap(t.Diagnosis, w, h)
 	for _, it := range append(t.Targets[:len(t.Targets):len(t.Targets)], t.Receipts...) {
-		list := []fact{{label: "target", text: targetText(it.Route)}, {label: "sender", text: hostText(it.Sender)}}
+		list := []detailRow{{label: "target", text: targetText(it.Route)}, {label: "sender", text: hostText(it.Sender)}}
 		if it.Recipient != "" {
-			list = []fact{{label: "receipt", text: fmt.Sprintf("for %s, from %s to %s", it.Recipient, it.From(), it.To())}}
+			list = []detailRow{{label: "receipt", text: fmt.Sprintf("for %s, from %s to %s", it.Recipient, it.From(), it.To())}}
 		}
 		if !it.AcceptedAt.IsZero() {
-			list = append(list, fact{label: "accepted", text: when(m.now, it.AcceptedAt)})
+			list = append(list, detailRow{label: "accepted", text: formatTimeAndAge(m.now, it.AcceptedAt)})
 		}
-		list = append(list, fact{label: "state", text: strings.TrimSuffix(it.State+": "+it.Detail, ": "), rows: 8,
+		list = append(list, detailRow{label: "state", text: strings.TrimSuffix(it.State+": "+it.Detail, ": "), maxLines: 8,
 			alarm: it.Dropped || it.State == admin.StateRejected || it.State == store.CopyHeld})
-		lines = append(append(lines, ""), facts(m.look, list, w)...)
+		lines = append(append(lines, ""), drawDetailRows(m.theme, list, w)...)
 	}
 	if t.Truncated {
 		lines = append(lines, "", cut("Some copies or receipts are not shown.", w))
@@ -70,23 +70,23 @@ func newRejections(p pane, filter string) screen {
 			return fmt.Sprint(r.Sender.Fingerprint, " ", cmp.Or(r.Target.Fingerprint, r.TargetName), " ", r.Kind, " ", r.Reason)
 		},
 		row: func(now time.Time, r admin.Rejection) tableRow {
-			return tableRow{cells: []string{r.From(), r.To(), display.Count(r.Count), age(now, r.LastAt), r.Reason}}
+			return tableRow{cells: []string{r.From(), r.To(), display.Count(r.Count), formatAge(now, r.LastAt), r.Reason}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Rejection], error) {
 			return callReader(ctx, p.svc, admin.RejectionLister.Rejections, admin.RejectionFilter{Paging: paging})
 		},
-		detail: func(now time.Time, r admin.Rejection) []fact {
-			return []fact{
+		detail: func(now time.Time, r admin.Rejection) []detailRow {
+			return []detailRow{
 				{label: "sender", text: hostText(r.Sender)}, {label: "target", text: targetText(r.Route)},
 				{label: "reason", text: r.Reason}, {label: "count", text: display.Count(r.Count)},
-				{label: "first", text: when(now, r.FirstAt)}, {label: "last", text: when(now, r.LastAt)},
+				{label: "first", text: formatTimeAndAge(now, r.FirstAt)}, {label: "last", text: formatTimeAndAge(now, r.LastAt)},
 				{label: "last ID", text: cmp.Or(r.LastID, "-")},
 			}
 		},
 		actions: []rowAction[admin.Rejection]{{
 			key:     bind("trace last item", "t"),
 			applies: func(r admin.Rejection) bool { return r.LastID != "" },
-			run:     func(r admin.Rejection) tea.Cmd { return jump("trace", r.LastID) },
+			run:     func(r admin.Rejection) tea.Cmd { return jumpTo("trace", r.LastID) },
 		}},
 	})
 }

@@ -10,12 +10,12 @@ import (
 
 func TestTraceScreen(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	id := r.send1(alpha, beta)
+	id := r.sendMessage(alpha, beta)
 	r.command(strings.ToLower(id)).sees("The message is queued at position 1 for beta", "queued: position 1", alpha.Pub().Fingerprint()).fits()
-	_, last := r.pulls(beta, 0)
-	r.acks(beta, last)
+	_, last := r.pull(beta, 0)
+	r.ack(beta, last)
 	r.press("r").sees("The message was acked by beta").lacks("queued:")
 	r.command("trace").sees("Press : and enter a message ID").fits()
 	r.command("trace nonsense").sees("no record of this ID").fits()
@@ -23,10 +23,10 @@ func TestTraceScreen(t *testing.T) {
 
 func TestRejectionsScreen(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	alpha := r.enrol("alpha")
 	r.command("rejections").sees("no rejections").fits()
-	from, err := r.hop(alpha)
+	from, err := r.authenticate(alpha)
 	if err == nil {
 		it := wire.PushItem{ID: "odd\x1b[2Jid", IDOK: true, Kind: wire.KindEnvelope, TargetsOK: true, Targets: []wire.PushTarget{{Key: wire.PublicKey{1}, KeyOK: true}}}
 		_, err = r.relay.Push(t.Context(), from, []wire.PushItem{it, it})
@@ -40,5 +40,5 @@ func TestRejectionsScreen(t *testing.T) {
 	r.command("rejections quota").lacks("target not enrolled")
 
 	r.command("overview").sees("pushes are being rejected", "2 items, the last").lacks("no alarms").lacks("0 refused").fits()
-	r.later(time.Hour).sees("2 items, the last").lacks("being rejected")
+	r.advance(time.Hour).sees("2 items, the last").lacks("being rejected")
 }

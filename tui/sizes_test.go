@@ -9,9 +9,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// holds fails the test when a view is larger than its room or carries a code that
+// assertFits fails the test when a view is larger than its room or carries a code that
 // is none of our colours.
-func holds(t testing.TB, what, view string, w, h int) {
+func assertFits(t testing.TB, what, view string, w, h int) {
 	t.Helper()
 	lines := strings.Split(view, "\n")
 	if len(lines) > max(h, 1) {
@@ -27,28 +27,28 @@ func holds(t testing.TB, what, view string, w, h int) {
 	}
 }
 
-// ways lead to what can be open in a screen.
-var ways = [][]string{
+// keySequences lead to what can be open in a screen.
+var keySequences = [][]string{
 	{}, {"enter"}, {"enter", "enter"}, {"x"}, {"b"}, {"h"}, {"d"}, {"t"}, {"v"}, {"enter", "h"}, {"enter", "x"}, {"G", "enter"}, {"/", "a"}, {"?"}, {"enter", "o"}, {"o", "l"}, {"d", "a"}, {"e"}, {"e", "t"}, {"e", "enter", "G"}, {"a"}, {"j", "enter", "enter", "G"},
 }
 
 // Every screen, whatever is open in it, keeps to every size, with names that try
 // to break out of it.
-func TestScreensKeepToTheirSize(t *testing.T) {
+func TestScreensFitAnySize(t *testing.T) {
 	t.Parallel()
 	sizes := [][2]int{{1, 1}, {2, 2}, {3, 40}, {40, 1}, {5, 5}, {20, 4}, {59, 24}, {80, 15}, {81, 25}, {200, 60}, {400, 100}}
 	for at := range 7 {
-		for _, way := range ways {
+		for _, way := range keySequences {
 			t.Run(fmt.Sprintf("%d %s", at+1, strings.Join(way, " ")), func(t *testing.T) {
 				storetest.SampleIfShort(t)
 				t.Parallel()
-				s := newStage(t, full(hostile...), func(o *Options) { o.Colour, o.Where = true, hostile[0] })
-				s.show(at).press(way...).fits()
+				s := newDriver(t, newFullService(hostile...), func(o *Options) { o.Colour, o.Where = true, hostile[0] })
+				s.showTab(at).press(way...).fits()
 				for _, sz := range sizes {
 					w, h := sz[0], sz[1]
-					holds(t, "screen", s.screen().view(w, h), w, h)
+					assertFits(t, "screen", s.screen().view(w, h), w, h)
 					s.resize(w, h)
-					holds(t, "window", s.view(), w, h)
+					assertFits(t, "window", s.view(), w, h)
 				}
 			})
 		}
@@ -60,14 +60,14 @@ var supportedSizes = [][2]int{{minWidth, minHeight}, {70, 20}, {80, 23}, {140, 4
 
 // fits checks the current view at each supported size: it stays inside the window, and
 // the frame does not have to clip it. Call it in a screen's tests with data loaded.
-func (s *stage) fits() *stage {
+func (s *driver) fits() *driver {
 	s.t.Helper()
 	defer s.resize(s.app.w, s.app.h)
 	for _, size := range supportedSizes {
 		w, h := size[0], size[1]
 		s.resize(w, h)
-		holds(s.t, "screen", s.screen().view(w, h-frameLines), w, h-frameLines)
-		holds(s.t, "window", s.view(), w, h)
+		assertFits(s.t, "screen", s.screen().view(w, h-frameLines), w, h-frameLines)
+		assertFits(s.t, "window", s.view(), w, h)
 		s.lacks("this window is")
 		if box := strings.Count(s.view(), "┌") + strings.Count(s.view(), "┘"); box == 1 || box == 2 && !strings.ContainsAny(s.view(), "▏▸") {
 			s.t.Fatalf("got\n%s\nwant the whole dialog, with its focused line", s.view())
@@ -79,8 +79,8 @@ func (s *stage) fits() *stage {
 // Every screen, and whatever each of its keys opens, fits every supported size.
 func TestEveryScreenFits(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
-	id := r.send1(r.enrol("sender"), r.enrol("target"))
+	r := newRealRelay(t)
+	id := r.sendMessage(r.enrol("sender"), r.enrol("target"))
 	lines := append([]string{}, tabNames...)
 	for _, spec := range registeredScreens() {
 		lines = append(lines, spec.name)
@@ -89,37 +89,37 @@ func TestEveryScreenFits(t *testing.T) {
 		}
 	}
 	for _, line := range lines {
-		open := func() *stage { return newStage(t, r.local).command(line) }
+		open := func() *driver { return newDriver(t, r.local).command(line) }
 		s := open().fits()
-		for _, b := range append(s.screen().bindings(), keys.Help) {
+		for _, b := range append(s.screen().keyBindings(), keys.Help) {
 			open().press(b.Keys()[0]).fits()
 		}
 	}
 }
 
 // Keys, sizes and losses of the relay in any order never break the screens.
-func TestAnythingInAnyOrder(t *testing.T) {
+func TestRandomInput(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 7))
-			f := full(hostile...)
-			s := newStage(t, f, func(o *Options) { o.Colour, o.ASCII = seed%2 == 0, seed%3 == 0 })
+			f := newFullService(hostile...)
+			s := newDriver(t, f, func(o *Options) { o.Colour, o.ASCII = seed%2 == 0, seed%3 == 0 })
 			pressed := []string{"1", "2", "3", "4", "5", "6", "7", "tab", "j", "k", "g", "G", "pgdown", "enter", "enter", "esc", "/", "a", "s", "o", "x", "b", "e", "h", "d", "u", "l", "v", "t", "y", "n", " ", "?", "p", "r", "backspace", ":", "S", "left", "pgdown"}
 			for range 250 {
 				switch r.IntN(12) {
 				case 0:
 					s.resize(1+r.IntN(160), 1+r.IntN(60))
 				case 1:
-					f.fail([]error{nil, nil, errGone}[r.IntN(3)])
-					s.later(2e9)
+					f.fail([]error{nil, nil, errDisconnected}[r.IntN(3)])
+					s.advance(2e9)
 				case 2:
-					s.look()
+					s.pollRuns()
 				default:
 					s.press(pressed[r.IntN(len(pressed))])
 				}
-				holds(t, "window", s.view(), s.app.w, s.app.h)
+				assertFits(t, "window", s.view(), s.app.w, s.app.h)
 			}
 		})
 	}
@@ -131,10 +131,10 @@ func FuzzResize(f *testing.F) {
 		f.Add(uint8(i), uint16(80+i), uint16(24), s)
 	}
 	f.Fuzz(func(t *testing.T, at uint8, w, h uint16, name string) {
-		s := newStage(t, full(name, "studio"))
-		s.show(int(at) % 7)
+		s := newDriver(t, newFullService(name, "studio"))
+		s.showTab(int(at) % 7)
 		s.resize(1+int(w)%400, 1+int(h)%100)
-		holds(t, "window", s.view(), s.app.w, s.app.h)
+		assertFits(t, "window", s.view(), s.app.w, s.app.h)
 	})
 }
 
@@ -149,7 +149,7 @@ func TestSmallWindowScrolls(t *testing.T) {
 		":queues TEXT":      {"3", "?", "G"},
 		"still expire":      {"2", "enter", " ", " ", " ", " ", " ", " ", " ", " ", "h", "pgdown", "pgdown"},
 	} {
-		s := newStage(t, full())
+		s := newDriver(t, newFullService())
 		s.resize(minWidth, minHeight)
 		s.press(keys[:len(keys)-2]...).lacks(want).press(keys[len(keys)-2:]...).sees(want)
 	}
@@ -158,13 +158,13 @@ func TestSmallWindowScrolls(t *testing.T) {
 // A form that is higher than the window follows the focus.
 func TestLongFormFollowsTheFocus(t *testing.T) {
 	t.Parallel()
-	d := dialog{title: "Set?", lines: []string{"about"}, reason: true}
+	d := dialog{title: "Set?", lines: []string{"about"}, needsReason: true}
 	for i := range 12 {
-		d.extra = append(d.extra, field{label: fmt.Sprint("field ", i)})
+		d.fields = append(d.fields, formField{label: fmt.Sprint("field ", i)})
 	}
-	for _, f := range d.extra {
+	for _, f := range d.fields {
 		view := d.view(minWidth, minHeight-frameLines)
-		holds(t, "dialog", view, minWidth, minHeight-frameLines)
+		assertFits(t, "dialog", view, minWidth, minHeight-frameLines)
 		if !strings.Contains(view, f.label+": ▏") {
 			t.Fatalf("got\n%s\nwant the cursor in %s", view, f.label)
 		}

@@ -14,14 +14,14 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// stage plays the whole program by hand: keys go into the root, and what its
+// driver plays the whole program by hand: keys go into the root, and what its
 // commands answer comes back at once, without a terminal and without a timer.
-type stage struct {
+type driver struct {
 	t   testing.TB
 	app app
 	now time.Time
 	// what is to be looked at a while later, by look
-	waiting []tea.Cmd
+	scheduled []tea.Cmd
 }
 
 // Places of the screens.
@@ -32,15 +32,15 @@ const (
 	atBackups
 )
 
-// heldAlone are the keys that leave only held items in the quarantine's list.
-var heldAlone = []string{"o", "o"}
+// showHeldKeys are the keys that leave only held items in the quarantine's list.
+var showHeldKeys = []string{"o", "o"}
 
-func newStage(t testing.TB, svc admin.Service, change ...func(*Options)) *stage {
-	s := &stage{t: t, now: clock}
-	o := Options{Service: svc, Actor: "cli:test", Where: "/data", StoreDir: "/data", Gone: gone, Now: func() time.Time { return s.now }}
-	o.after = func(_ time.Duration, then func(time.Time) tea.Msg) tea.Cmd {
+func newDriver(t testing.TB, svc admin.Service, change ...func(*Options)) *driver {
+	s := &driver{t: t, now: clock}
+	o := Options{Service: svc, Actor: "cli:test", Where: "/data", StoreDir: "/data", Gone: isDisconnected, Now: func() time.Time { return s.now }}
+	o.schedule = func(_ time.Duration, then func(time.Time) tea.Msg) tea.Cmd {
 		return func() tea.Msg {
-			s.waiting = append(s.waiting, func() tea.Msg { return then(s.now) })
+			s.scheduled = append(s.scheduled, func() tea.Msg { return then(s.now) })
 			return nil
 		}
 	}
@@ -55,14 +55,14 @@ func newStage(t testing.TB, svc admin.Service, change ...func(*Options)) *stage 
 func readOnly(o *Options) { o.ReadOnly = true }
 
 // send gives the root a message and plays what follows.
-func (s *stage) send(msg tea.Msg) {
+func (s *driver) send(msg tea.Msg) {
 	s.t.Helper()
-	next, cmd := s.app.take(msg)
+	next, cmd := s.app.handleMsg(msg)
 	s.app = next
-	s.play(cmd)
+	s.runCmd(cmd)
 }
 
-func (s *stage) play(cmd tea.Cmd) {
+func (s *driver) runCmd(cmd tea.Cmd) {
 	if cmd == nil {
 		return
 	}
@@ -70,34 +70,34 @@ func (s *stage) play(cmd tea.Cmd) {
 	case nil:
 	case tea.BatchMsg:
 		for _, c := range msg {
-			s.play(c)
+			s.runCmd(c)
 		}
 	default:
 		s.send(msg)
 	}
 }
 
-// look looks once more at the runs that are followed.
-func (s *stage) look() *stage {
+// pollRuns looks once more at the runs that are followed.
+func (s *driver) pollRuns() *driver {
 	s.t.Helper()
-	waiting := s.waiting
-	s.waiting = nil
+	waiting := s.scheduled
+	s.scheduled = nil
 	for _, cmd := range waiting { // of the screen that is shown
-		s.play(s.app.wrap(s.app.shown, cmd))
+		s.runCmd(s.app.routeToTab(s.app.current, cmd))
 	}
 	return s
 }
 
-func (s *stage) resize(w, h int) { s.send(tea.WindowSizeMsg{Width: w, Height: h}) }
+func (s *driver) resize(w, h int) { s.send(tea.WindowSizeMsg{Width: w, Height: h}) }
 
-// show goes to a screen, which loads.
-func (s *stage) show(at int) *stage {
+// showTab goes to a screen, which loads.
+func (s *driver) showTab(at int) *driver {
 	s.press(string(rune('1' + at)))
 	return s
 }
 
 // press presses keys by their names.
-func (s *stage) press(names ...string) *stage {
+func (s *driver) press(names ...string) *driver {
 	s.t.Helper()
 	for _, n := range names {
 		s.send(keyNamed(n))
@@ -120,7 +120,7 @@ func keyNamed(n string) tea.KeyMsg {
 }
 
 // types types a text, character by character.
-func (s *stage) types(text string) *stage {
+func (s *driver) types(text string) *driver {
 	s.t.Helper()
 	for _, r := range text {
 		s.press(string(r))
@@ -129,25 +129,25 @@ func (s *stage) types(text string) *stage {
 }
 
 // command runs a line on the ":" command line.
-func (s *stage) command(line string) *stage {
+func (s *driver) command(line string) *driver {
 	s.t.Helper()
 	return s.press(":").types(line).press("enter")
 }
 
-// later lets time pass, and refreshes.
-func (s *stage) later(d time.Duration) *stage {
+// advance lets time pass, and refreshes.
+func (s *driver) advance(d time.Duration) *driver {
 	s.now = s.now.Add(d)
-	next, _ := s.app.all(tickMsg(s.now))
+	next, _ := s.app.broadcast(tickMsg(s.now))
 	next.now = s.now
 	s.app = next
 	s.send(reloadMsg{})
 	return s
 }
 
-func (s *stage) view() string { return s.app.View() }
+func (s *driver) view() string { return s.app.View() }
 
 // sees fails the test when the screen does not show all of the texts.
-func (s *stage) sees(texts ...string) *stage {
+func (s *driver) sees(texts ...string) *driver {
 	s.t.Helper()
 	for _, text := range texts {
 		if !strings.Contains(s.view(), text) {
@@ -157,7 +157,7 @@ func (s *stage) sees(texts ...string) *stage {
 	return s
 }
 
-func (s *stage) lacks(text string) *stage {
+func (s *driver) lacks(text string) *driver {
 	s.t.Helper()
 	if strings.Contains(s.view(), text) {
 		s.t.Fatalf("got\n%s\nwant it not to show %q", s.view(), text)
@@ -166,8 +166,8 @@ func (s *stage) lacks(text string) *stage {
 }
 
 // offers reports whether the screen offers a key.
-func (s *stage) offers(b key.Binding) bool {
-	for _, o := range s.app.tabs[s.app.shown].bindings() {
+func (s *driver) offers(b key.Binding) bool {
+	for _, o := range s.app.tabs[s.app.current].keyBindings() {
 		if o.Help() == b.Help() && o.Enabled() {
 			return true
 		}
@@ -175,7 +175,7 @@ func (s *stage) offers(b key.Binding) bool {
 	return false
 }
 
-func (s *stage) screen() screen { return s.app.tabs[s.app.shown].screen }
+func (s *driver) screen() screen { return s.app.tabs[s.app.current].screen }
 
 func mustJSON(v any) []byte {
 	b, err := json.Marshal(v)
@@ -190,9 +190,9 @@ func looks(t *testing.T, name string, service func() *fakeService, at int, press
 	for _, size := range [][2]int{{80, 24}, {140, 45}} {
 		t.Run(fmt.Sprintf("%s/%dx%d", name, size[0], size[1]), func(t *testing.T) {
 			t.Parallel()
-			s := newStage(t, service())
+			s := newDriver(t, service())
 			s.resize(size[0], size[1])
-			golden.RequireEqual(t, s.show(at).press(press...).view())
+			golden.RequireEqual(t, s.showTab(at).press(press...).view())
 		})
 	}
 }

@@ -74,7 +74,7 @@ var statsSeries = []struct {
 	{"rejected", func(s store.Stats) int64 { return s.Rejected }, shortCount, false},
 	{"expired", func(s store.Stats) int64 { return s.Expired }, shortCount, false},
 	{"max depth", func(s store.Stats) int64 { return s.Depth }, shortCount, true},
-	{"max disk", func(s store.Stats) int64 { return s.DiskUsed }, size, true},
+	{"max disk", func(s store.Stats) int64 { return s.DiskUsed }, formatSize, true},
 }
 
 // statsLabelWidth is the width of the names and figures to the left of the charts.
@@ -108,7 +108,7 @@ func statsLines(m detailScreen[statsView], w, h int) []string {
 	if total := v.report.Total; total.UpMinutes < total.Minutes {
 		caption += " · × relay down, ~ partly down"
 	}
-	lines := []string{m.look.faint(cut(caption, w))}
+	lines := []string{m.theme.faint(cut(caption, w))}
 	for _, series := range statsSeries {
 		values := make([]int64, len(columns))
 		for i, b := range columns {
@@ -121,20 +121,20 @@ func statsLines(m detailScreen[statsView], w, h int) []string {
 		if total := v.report.Total.Values; total != nil {
 			figure = series.format(series.value(*total))
 		}
-		labels := []string{m.look.strong(statsLabel(series.name, figure))}
+		labels := []string{m.theme.strong(statsLabel(series.name, figure))}
 		if peak := slices.Max(values); peak > 0 && !series.gauge {
-			labels = append(labels, m.look.faint(statsLabel("  peak", series.format(peak))))
+			labels = append(labels, m.theme.faint(statsLabel("  peak", series.format(peak))))
 		}
 		for i, bars := range barChart(values, height, repeat) {
 			label := strings.Repeat(" ", statsLabelWidth)
 			if i < len(labels) {
 				label = labels[i]
 			}
-			lines = append(lines, cutDrawn(label+m.look.spark(bars), w))
+			lines = append(lines, cutDrawn(label+m.theme.spark(bars), w))
 		}
 	}
 	for _, line := range timeAxis(columns, repeat, v.period.layout) {
-		lines = append(lines, m.look.faint(cut(strings.Repeat(" ", statsLabelWidth)+line, w)))
+		lines = append(lines, m.theme.faint(cut(strings.Repeat(" ", statsLabelWidth)+line, w)))
 	}
 	return lines
 }

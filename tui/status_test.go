@@ -13,15 +13,15 @@ import (
 
 // Why something was not done is in sight at 80×24, before ids and numbers, and
 // stays there while the operator looks around.
-func TestWhyItWasNotDone(t *testing.T) {
+func TestErrorStaysInStatusLine(t *testing.T) {
 	t.Parallel()
-	f := full()
-	s := newStage(t, f).show(atQueues).press("enter", "h").types("why")
+	f := newFullService()
+	s := newDriver(t, f).showTab(atQueues).press("enter", "h").types("why")
 	f.mu.Lock()
 	f.items = f.items[1:]
 	f.mu.Unlock()
 	s.press("enter", "y").sees("── ✗ gone: held 0 items of 1", itemIDs+"0000", "seq 1772636000001")
-	holds(t, "two lines", s.view(), 80, 24)
+	assertFits(t, "two lines", s.view(), 80, 24)
 	s.press("j", "k", "G").sees("✗ gone")
 	s.press("esc").lacks("✗ gone")
 	s.press("enter", "h").types("more").press("enter", "y").lacks("✗").sees("held 1 item")
@@ -44,14 +44,14 @@ func TestDialogWaitsForTheRelay(t *testing.T) {
 		{"revoke", atEnrolments, []string{"x"}, "lost", []string{"enter", "s", "t", "u", "d", "i", "o", "enter"}, "revoke studio 1 by cli:test: lost"},
 		{"a job", atJobs, []string{"j", "j", "x"}, "", []string{"y"}, "start backup by cli:test confirm=false args="},
 	} {
-		f := full()
-		s := newStage(t, f).show(tt.at).press(tt.open...).types(tt.typed)
-		f.fail(errGone)
-		s.later(3*time.Second).sees("disconnected since").press(tt.confirms...).sees("not connected, so nothing was changed", tt.typed)
+		f := newFullService()
+		s := newDriver(t, f).showTab(tt.at).press(tt.open...).types(tt.typed)
+		f.fail(errDisconnected)
+		s.advance(3*time.Second).sees("disconnected since").press(tt.confirms...).sees("not connected, so nothing was changed", tt.typed)
 		f.fail(nil)
-		s.later(time.Second).lacks("not connected").lacks("disconnected").sees(tt.typed)
+		s.advance(time.Second).lacks("not connected").lacks("disconnected").sees(tt.typed)
 		s.press(tt.confirms[len(tt.confirms)-1])
-		if got := strings.Join(f.did(), "\n"); got != tt.did {
+		if got := strings.Join(f.recordedCalls(), "\n"); got != tt.did {
 			t.Errorf("%s: got %q done; want %q", tt.name, got, tt.did)
 		}
 	}
@@ -59,15 +59,15 @@ func TestDialogWaitsForTheRelay(t *testing.T) {
 
 // What failed because the relay went away is said to be not done where that is
 // known, and is not said any more when the relay is back.
-func TestGoneMeanwhile(t *testing.T) {
+func TestDisconnectDuringWrite(t *testing.T) {
 	t.Parallel()
 	for _, way := range [][]string{{"2", "enter", "h", "o", "enter", "y"}, {"6", "j", "j", "x", "y"}} {
-		f := full()
-		s := newStage(t, f, func(o *Options) { o.Unsent = gone }).press(way[:len(way)-1]...)
-		f.fail(errGone)
+		f := newFullService()
+		s := newDriver(t, f, func(o *Options) { o.Unsent = isDisconnected }).press(way[:len(way)-1]...)
+		f.fail(errDisconnected)
 		s.press(way[len(way)-1]).sees("disconnected since", "retrying · nothing was changed")
 		f.fail(nil)
-		s.later(time.Second).lacks("nothing was changed").lacks("relay gone")
+		s.advance(time.Second).lacks("nothing was changed").lacks("relay gone")
 	}
 }
 
@@ -93,7 +93,7 @@ func TestFilters(t *testing.T) {
 		{"alerts", atQuarantine, []string{"e"}, "ops", "no-such", "", ""},
 		{"log", atLog, nil, "rotate", "no-such", "", ""},
 	} {
-		s := newStage(t, full()).show(tt.at).press(tt.open...)
+		s := newDriver(t, newFullService()).showTab(tt.at).press(tt.open...)
 		before := strings.Split(s.view(), "\n")
 		s.press("/").types(tt.good)
 		for i, l := range strings.Split(s.view(), "\n")[6:20] { // a line below the filter's
@@ -112,8 +112,8 @@ func TestFilters(t *testing.T) {
 		s.press("/", "ctrl+u")
 		s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune(strings.Repeat("x", 500)), Paste: true})
 		s.sees("x▏")
-		if f := filterOf(s.screen()); len(f) != maxFilter {
-			t.Errorf("%s: got a filter of %d bytes; want at most %d", tt.name, len(f), maxFilter)
+		if f := filterOf(s.screen()); len(f) != maxFilterBytes {
+			t.Errorf("%s: got a filter of %d bytes; want at most %d", tt.name, len(f), maxFilterBytes)
 		}
 	}
 }
@@ -121,29 +121,29 @@ func TestFilters(t *testing.T) {
 // filterOf returns the filter text of the innermost open list.
 func filterOf(s screen) string {
 	switch m := s.(type) {
-	case items:
+	case itemsScreen:
 		return m.list.filter.text
-	case logList:
+	case logScreen:
 		return m.filter.text
 	}
 	return s.(interface{ innermostFilter() string }).innermostFilter()
 }
 
 func (m listScreen[T]) innermostFilter() string {
-	if m.open != nil {
-		return filterOf(m.open)
+	if m.child != nil {
+		return filterOf(m.child)
 	}
 	return m.list.filter.text
 }
 
 // A name is a name, whatever it says of its host.
-func TestNameThatSaysState(t *testing.T) {
+func TestHostNameDoesNotAffectState(t *testing.T) {
 	t.Parallel()
-	f := full("(gone) alpha", "beta")
+	f := newFullService("(gone) alpha", "beta")
 	for i := range f.queues {
 		f.queues[i].Live = i != 1
 	}
-	s := newStage(t, f).show(atQueues)
+	s := newDriver(t, f).showTab(atQueues)
 	lines := strings.Split(s.view(), "\n")
 	if got, revoked := lines[4], lines[5]; strings.Contains(got, "REVOKED") || !strings.Contains(revoked, "beta") || !strings.Contains(revoked, "REVOKED") {
 		t.Errorf("got\n%s\n%s\nwant the second alone to be revoked", got, revoked)
@@ -151,11 +151,11 @@ func TestNameThatSaysState(t *testing.T) {
 }
 
 // Alarms are told whole, with the commands in them.
-func TestAlarmsAreWhole(t *testing.T) {
+func TestAlarmsAreNotTruncated(t *testing.T) {
 	t.Parallel()
-	f := full()
+	f := newFullService()
 	f.overview.Problems = []string{"no verified backup stands in " + strings.Repeat("/long", 20) + " any more; run: agentmbx relay backup", "the last successful drill was 240h0m0s ago; run: agentmbx relay drill"}
-	s := newStage(t, f).show(atOverview)
+	s := newDriver(t, f).showTab(atOverview)
 	text := strings.Join(strings.Fields(s.view()), " ")
 	for _, want := range []string{"run: agentmbx relay backup", "run: agentmbx relay drill"} {
 		if !strings.Contains(text, want) {
@@ -167,29 +167,29 @@ func TestAlarmsAreWhole(t *testing.T) {
 // A refusal that was dismissed is said to be.
 func TestDismissedRefusal(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, full()).show(atQuarantine).press("G", "enter").sees("refused push").lacks("state")
+	s := newDriver(t, newFullService()).showTab(atQuarantine).press("G", "enter").sees("refused push").lacks("state")
 	s.press("d", "y").sees("dismissed and removed from the list", "dismissed 1 of 1")
-	if s.offers(keys.Dismiss) || s.press("d").screen().typing() {
+	if s.offers(keys.Dismiss) || s.press("d").screen().isTyping() {
 		t.Error("got it offered again; want it over")
 	}
 }
 
 // A backup that was found bad shows it in the list, and no way to restore it.
-func TestBadBackupShows(t *testing.T) {
+func TestInvalidBackupIsFlagged(t *testing.T) {
 	t.Parallel()
-	f := full()
+	f := newFullService()
 	f.backups[0].Verified, f.backups[0].Problem = false, "failed a check at 2026-03-04T15:06:07Z: sha256: another"
-	s := newStage(t, f).show(atBackups).sees("INVALID", backupNamed(70), "! failed a check at 2026-03-04T15:06:07Z: sha256")
+	s := newDriver(t, f).showTab(atBackups).sees("INVALID", backupNamed(70), "! failed a check at 2026-03-04T15:06:07Z: sha256")
 	s.press("t").sees("INVALID: failed a check").lacks("agentmbx relay restore")
 }
 
 // Lists say what is empty about them.
 func TestEmptyStates(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, bare())
-	s.show(atEnrolments).sees("no hosts are enrolled yet").press("o", "o").sees("no host is revoked").press("o").sees("no host is blocked").press("d").sees("no active denials")
-	s.show(atQuarantine).sees("nothing needs attention").press("o").sees("no alerts need attention").press("o").sees("no held items").press("o").sees("no refused pushes")
-	if refusesFilter(errors.New("x")) || !refusesFilter(admin.ErrNotFound) {
+	s := newDriver(t, newEmptyService())
+	s.showTab(atEnrolments).sees("no hosts are enrolled yet").press("o", "o").sees("no host is revoked").press("o").sees("no host is blocked").press("d").sees("no active denials")
+	s.showTab(atQuarantine).sees("nothing needs attention").press("o").sees("no alerts need attention").press("o").sees("no held items").press("o").sees("no refused pushes")
+	if isFilterError(errors.New("x")) || !isFilterError(admin.ErrNotFound) {
 		t.Error("want only what the Service refuses to undo a filter")
 	}
 }

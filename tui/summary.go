@@ -22,9 +22,9 @@ const (
 	summaryBytes = 256 << 10
 )
 
-// summary describes a log entry in one line of text and returns its actor. Entries of
+// summariseEntry describes a log entry in one line of text and returns its actor. Entries of
 // unknown kinds are listed field by field, the reason first.
-func summary(raw json.RawMessage) (by, text string) {
+func summariseEntry(raw json.RawMessage) (by, text string) {
 	fields, ok := jsonFields(raw[:min(len(raw), summaryBytes)])
 	if !ok {
 		return "", "no summary: press enter to read the entry"
@@ -33,11 +33,11 @@ func summary(raw json.RawMessage) (by, text string) {
 	fields = slices.DeleteFunc(fields, func(f jsonField) bool {
 		switch f.name {
 		case "actor", "asked_by":
-			by = f.text()
+			by = f.stringValue()
 		case "reason":
-			reason = f.text()
+			reason = f.stringValue()
 		case "type":
-			kind = f.text()
+			kind = f.stringValue()
 		case "v", "at":
 		default:
 			return false
@@ -56,13 +56,13 @@ func summary(raw json.RawMessage) (by, text string) {
 func knownSummary(kind string, raw json.RawMessage) []string {
 	switch kind {
 	case "relay-drill":
-		if d := readDrill(raw); d != nil {
+		if d := parseDrill(raw); d != nil {
 			return []string{d.Verdict(), path.Base(d.File)}
 		}
 	case "relay-backup":
 		var b backup.Receipt
 		if json.Unmarshal(raw, &b) == nil && b.File != "" {
-			return []string{size(b.Bytes) + ", " + counted(b.Items, "item"), path.Base(b.File)}
+			return []string{formatSize(b.Bytes) + ", " + countOf(b.Items, "item"), path.Base(b.File)}
 		}
 	}
 	return nil
@@ -74,8 +74,8 @@ type jsonField struct {
 	value json.RawMessage
 }
 
-// text returns the value if it is a string, and "" otherwise.
-func (f jsonField) text() (s string) {
+// stringValue returns the value if it is a string, and "" otherwise.
+func (f jsonField) stringValue() (s string) {
 	_ = json.Unmarshal(f.value, &s)
 	return s
 }
@@ -116,7 +116,7 @@ func describeField(f jsonField, depth int) []string {
 	case f.value[0] == '{':
 		return describeObject(f, depth)
 	case f.name == "file":
-		return nonEmpty(strings.TrimPrefix(path.Base(f.text()), "."))
+		return nonEmpty(strings.TrimPrefix(path.Base(f.stringValue()), "."))
 	}
 	if v := scalarText(f.value); v != "" {
 		return []string{f.name + "=" + v}
@@ -131,7 +131,7 @@ func scalarText(v json.RawMessage) string {
 	case '[', '{', 'n':
 		return ""
 	case '"':
-		s := jsonField{value: v}.text()
+		s := jsonField{value: v}.stringValue()
 		if key, err := wire.ParsePublicKey(s); err == nil {
 			return key.Fingerprint()
 		}
@@ -166,8 +166,8 @@ func describeObject(f jsonField, depth int) []string {
 	if f.name == "change" {
 		return describeFields(fields, depth+1)
 	}
-	if who := subjectOf(f.value); who != "" {
-		return []string{who}
+	if subject := subjectOf(f.value); subject != "" {
+		return []string{subject}
 	}
 	if sum, ok := sumOf(fields); ok && depth == 0 {
 		if sum == 0 {
@@ -195,13 +195,13 @@ func sumOf(fields []jsonField) (sum int64, ok bool) {
 
 // subjectOf returns the host, client or file that an object names, or "".
 func subjectOf(v json.RawMessage) string {
-	var who struct {
+	var subject struct {
 		Name        string `json:"name"`
 		Fingerprint string `json:"fingerprint"`
 		HostFP      string `json:"host_fp"`
 		ClientID    string `json:"client_id"`
 		File        string `json:"file"`
 	}
-	_ = json.Unmarshal(v, &who) // other values name nothing
-	return joinNonEmpty(" ", who.Name, who.Fingerprint, who.HostFP, who.ClientID, strings.TrimPrefix(path.Base(who.File), "."))
+	_ = json.Unmarshal(v, &subject) // other values name nothing
+	return joinNonEmpty(" ", subject.Name, subject.Fingerprint, subject.HostFP, subject.ClientID, strings.TrimPrefix(path.Base(subject.File), "."))
 }

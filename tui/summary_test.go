@@ -12,7 +12,7 @@ func TestSummary(t *testing.T) {
 	t.Parallel()
 	longDrill := drill.Receipt{Type: "relay-drill", File: "/backups/a.db", Passed: true, RPO: 60, RTO: 2,
 		Checks: []backup.Check{{Name: "hash", OK: true, Text: strings.Repeat("long ", 2000)}}}
-	const none = "no summary: press enter to read the entry"
+	const emptyText = "no summary: press enter to read the entry"
 	for _, tt := range []struct{ in, by, text string }{
 		{string(mustJSON(longDrill)), "", "passed: 1 checks; the backup is 1m0s old and took 2s to restore · a.db"},
 		{`{"type":"relay-drill","file":"a.db","checks":[{"name":"hash"}]}`, "", "failed: 1 of 1 checks: hash · a.db"},
@@ -25,9 +25,9 @@ func TestSummary(t *testing.T) {
 		{`{"type":"relay-future","actor":"a","reason":"why","change":{"name":"x","on":true,"limits":{"items":5,"bytes":9},"tags":["a","b"],"hosts":[{"name":"h"}]}}`,
 			"a", "why · name=x · on=true · limits: items=5, bytes=9 · tags: a, b · hosts: h"},
 		{`{"actor":"a","items":9,"groups":"` + strings.Repeat("x", summaryBytes) + `"}`, "a", "items=9"},
-		{`{}`, "", ""}, {`[1]`, "", none}, {`{"a":`, "", none}, {`{"host":null,"x":{"name":[]}}`, "", ""},
+		{`{}`, "", ""}, {`[1]`, "", emptyText}, {`{"a":`, "", emptyText}, {`{"host":null,"x":{"name":[]}}`, "", ""},
 	} {
-		if by, text := summary([]byte(tt.in)); by != tt.by || text != tt.text {
+		if by, text := summariseEntry([]byte(tt.in)); by != tt.by || text != tt.text {
 			t.Errorf("%.200s:\ngot  %.200q by %q\nwant %q by %q", tt.in, text, by, tt.text, tt.by)
 		}
 	}
@@ -38,7 +38,7 @@ func FuzzSummary(f *testing.F) {
 	f.Add(`{"change":{"a":[{"b":1}],"c":{"d":{"e":{"f":{"g":null}}}}}}`)
 	f.Add(`{"type":"relay-drill","checks":[{}],"":[[],[1]]}`)
 	f.Fuzz(func(t *testing.T, raw string) {
-		_, text := summary([]byte(raw))
+		_, text := summariseEntry([]byte(raw))
 		if !strings.Contains(raw, `\`) && strings.Contains(text, `{"`) {
 			t.Errorf("got raw JSON: %s", text)
 		}

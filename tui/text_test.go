@@ -132,11 +132,11 @@ func TestSparkAndUnits(t *testing.T) {
 		{"the lowest above nothing shows", spark([]int64{0, 1, 1000}, 3), "▁▂█"},
 		{"the last ones", spark([]int64{9, 9, 0, 5}, 2), "▁█"},
 		{"few", spark([]int64{1}, 3), "  █"},
-		{"bytes", size(1023), "1023 B"}, {"KiB", size(1024), "1.0 KiB"}, {"near MiB", size(1<<20 - 1), "1.0 MiB"}, {"most", size(1<<63 - 1), "8.0 EiB"}, {"less than none", size(-5000), "-4.9 KiB"},
+		{"bytes", formatSize(1023), "1023 B"}, {"KiB", formatSize(1024), "1.0 KiB"}, {"near MiB", formatSize(1<<20 - 1), "1.0 MiB"}, {"most", formatSize(1<<63 - 1), "8.0 EiB"}, {"less than none", formatSize(-5000), "-4.9 KiB"},
 		{"thousands", display.Count(1234567), "1,234,567"}, {"hundreds", display.Count(999), "999"}, {"below zero", display.Count(-1234), "-1,234"},
-		{"one", counted(1, "item"), "1 item"}, {"pushes", counted(2, "push"), "2 pushes"},
-		{"seconds", span(59e9), "59s"}, {"minutes", span(61e9), "1m01s"}, {"hours", span(3700e9), "1h01m"}, {"days", span(90000e9), "1d01h"},
-		{"ahead", ago(clock, clock.Add(90e9)), "in 1m30s"}, {"before", ago(clock, clock.Add(-90e9)), "1m30s ago"},
+		{"one", countOf(1, "item"), "1 item"}, {"pushes", countOf(2, "push"), "2 pushes"},
+		{"seconds", formatDuration(59e9), "59s"}, {"minutes", formatDuration(61e9), "1m01s"}, {"hours", formatDuration(3700e9), "1h01m"}, {"days", formatDuration(90000e9), "1d01h"},
+		{"ahead", formatAgo(clock, clock.Add(90e9)), "in 1m30s"}, {"before", formatAgo(clock, clock.Add(-90e9)), "1m30s ago"},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("%s: got %q; want %q", tt.name, tt.got, tt.want)

@@ -15,26 +15,30 @@
 // size tests then include it. Build the screen with newListScreen (a table) or
 // newDetailScreen (one value as text):
 //
-//	screenSpec{name: "widgets", about: "list and delete widgets", open: func(p pane, arg string) screen {
-//		return newListScreen(p, listSpec[Widget]{
-//			title: "Widgets", empty: "no widgets", filter: arg,
+//	screenSpec{name: "gadgets", about: "list and delete gadgets", open: func(p pane, arg string) screen {
+//		return newListScreen(p, listSpec[Gadget]{
+//			title: "Gadgets", empty: "no gadgets", filter: arg,
 //			columns: []column{{title: "NAME", name: true}, {title: "AGE", width: 7, right: true}},
-//			id:      func(w Widget) string { return w.ID },
-//			row:     func(now time.Time, w Widget) tableRow { return tableRow{cells: []string{w.Name, age(now, w.At)}} },
-//			fetch:   fetchWidgets, // uses callReader(ctx, p.svc, WidgetReader.Widgets, paging)
-//			actions: []rowAction[Widget]{{key: bind("delete", "x"), dialog: func(p pane, rows []Widget) dialog {
-//				return dialog{title: "Delete " + rows[0].Name + "?", reason: true,
-//					do: p.submit(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
-//						return result{text: "deleted"}, deleteWidget(ctx, p.svc, a, rows[0].ID)
+//			id:      func(g Gadget) string { return g.ID },
+//			row:     func(now time.Time, g Gadget) tableRow { return tableRow{cells: []string{g.Name, formatAge(now, g.At)}} },
+//			fetch:   fetchGadgets, // uses callReader(ctx, p.svc, GadgetReader.Gadgets, paging)
+//			actions: []rowAction[Gadget]{{key: bind("delete", "x"), dialog: func(p pane, rows []Gadget) dialog {
+//				return dialog{title: "Delete " + rows[0].Name + "?", needsReason: true,
+//					onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
+//						return result{text: "deleted"}, deleteGadget(ctx, p.svc, a, rows[0].ID)
 //					})}
 //			}}},
 //		})
 //	}}
 //
-// A dialog can have further fields (extra, read with value) and a check. A result with
-// lines or a value stays on screen until it is closed. jump opens another screen.
-// generic_test.go has a complete example. In tests, newReal runs the whole program on a
-// real store: r.command("widgets").press("x").types("why").press("enter", "y").sees("deleted").
+// A dialog can have further fields, read with fieldValue, and a validate function. A result
+// with lines or a value stays on screen until it is closed. jumpTo opens another screen.
+// example_screens_test.go has a complete example.
+//
+// In tests, newRealRelay runs the whole program on a real store:
+//
+//	r.command("gadgets").press("x").types("why").press("enter", "y").sees("deleted")
+//
 // Add .fits() to check a view at every supported window size.
 package tui
 
@@ -67,9 +71,9 @@ type Options struct {
 	Out      io.Writer
 	Now      func() time.Time // nil means time.Now
 
-	screens []screenSpec   // nil means registeredScreens()
-	copy    func(s string) // puts a text on the terminal's clipboard
-	after   func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
+	screens         []screenSpec   // nil means registeredScreens()
+	copyToClipboard func(s string) // puts a text on the terminal's clipboard
+	schedule        func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
 }
 
 // How often the screens ask anew.
@@ -79,8 +83,8 @@ const (
 	MaxRefresh     = time.Hour
 )
 
-// whole fills in what was left out.
-func (o Options) whole() Options {
+// withDefaults fills in what was left out.
+func (o Options) withDefaults() Options {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -109,20 +113,20 @@ func Once(ctx context.Context, o Options, w int) (string, error) {
 	o.Colour = false
 	m := newApp(o)
 	m.w, m.h = max(w, minWidth), onceLines+frameLines
-	m, _ = m.take(tea.WindowSizeMsg{Width: m.w, Height: m.h})
+	m, _ = m.handleMsg(tea.WindowSizeMsg{Width: m.w, Height: m.h})
 	var b strings.Builder
-	fmt.Fprintf(&b, "agentmbx relay · %s · %s\n\n", clean(o.Where), stamp(m.now))
+	fmt.Fprintf(&b, "agentmbx relay · %s · %s\n\n", clean(o.Where), formatTime(m.now))
 	for i := range m.tabs {
 		t := m.tabs[i]
 		s, err := loadOnce(ctx, t.screen)
 		if err != nil {
 			return b.String(), fmt.Errorf("%s: %w", t.title(), err)
 		}
-		if first, is := s.(detailScreen[admin.Overview]); is { // the screens after it learn from it
-			m, _ = m.know(first.value.Status)
+		if first, ok := s.(detailScreen[admin.Overview]); ok { // the screens after it learn from it
+			m, _ = m.recordStatus(first.value.Status)
 		}
 		fmt.Fprintf(&b, "== %d %s ==\n", i+1, t.title())
-		lines := strings.Split(exactly(s.view(m.w, onceLines), m.w, onceLines), "\n")
+		lines := strings.Split(clipView(s.view(m.w, onceLines), m.w, onceLines), "\n")
 		for j := range lines {
 			if rest, chosen := strings.CutPrefix(lines[j], "▸"); chosen { // nobody chooses here
 				lines[j] = " " + rest
@@ -131,7 +135,7 @@ func Once(ctx context.Context, o Options, w int) (string, error) {
 		}
 		b.WriteString(strings.TrimRight(strings.Join(lines, "\n"), "\n") + "\n\n")
 	}
-	return m.last(strings.TrimRight(b.String(), "\n") + "\n"), nil
+	return m.encodeForTerminal(strings.TrimRight(b.String(), "\n") + "\n"), nil
 }
 
 // loadOnce has a screen load until it asks for no more.
@@ -145,7 +149,7 @@ func loadOnce(ctx context.Context, s screen) (screen, error) {
 			return s, nil
 		}
 		msg := load()
-		if err := failure(msg); err != nil {
+		if err := errorOf(msg); err != nil {
 			return s, err
 		}
 		next, cmd := s.update(msg)

@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// size is a number of bytes for people.
-func size(n int64) string {
+// formatSize is a number of bytes for people.
+func formatSize(n int64) string {
 	if n > -1024 && n < 1024 {
 		return fmt.Sprintf("%d B", n)
 	}
@@ -21,8 +21,8 @@ func size(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", f, "KMGTPE"[unit])
 }
 
-// counted is a number of things: "1 item", "2 items", "2 pushes".
-func counted[N int | int64](n N, one string) string {
+// countOf is a number of things: "1 item", "2 items", "2 pushes".
+func countOf[N int | int64](n N, one string) string {
 	switch {
 	case n == 1:
 		return "1 " + one
@@ -32,10 +32,10 @@ func counted[N int | int64](n N, one string) string {
 	return display.Count(n) + " " + one + "s"
 }
 
-// span is a duration for people, of two units at most.
-func span(d time.Duration) string {
+// formatDuration is a duration for people, of two units at most.
+func formatDuration(d time.Duration) string {
 	if d < 0 {
-		return "-" + span(-d)
+		return "-" + formatDuration(-d)
 	}
 	switch {
 	case d < time.Minute:
@@ -48,30 +48,30 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%dd%02dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
 }
 
-// ago is how long before now something was, or how long after: "never" for a zero
+// formatAgo is how long before now something was, or how long after: "never" for a zero
 // time, "-" before the first tick.
-func ago(now, at time.Time) string {
+func formatAgo(now, at time.Time) string {
 	switch {
 	case at.IsZero():
 		return "never"
 	case now.IsZero():
 		return "-"
 	case at.After(now.Add(time.Second)):
-		return "in " + span(at.Sub(now))
+		return "in " + formatDuration(at.Sub(now))
 	}
-	return span(max(0, now.Sub(at))) + " ago"
+	return formatDuration(max(0, now.Sub(at))) + " ago"
 }
 
-// age is how old something is, "-" for what is not.
-func age(now, at time.Time) string {
+// formatAge is how old something is, "-" for what is not.
+func formatAge(now, at time.Time) string {
 	if at.IsZero() || now.IsZero() {
 		return "-"
 	}
-	return span(max(0, now.Sub(at)))
+	return formatDuration(max(0, now.Sub(at)))
 }
 
-// stamp is a time in UTC to the second, "-" for none.
-func stamp(at time.Time) string {
+// formatTime is a time in UTC to the second, "-" for none.
+func formatTime(at time.Time) string {
 	if at.IsZero() {
 		return "-"
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// waiting is one thing that needs a person: an alert that may have arrived or could
+// quarantineEntry is one thing that needs a person: an alert that may have arrived or could
 // not be delivered, an event of evidence that can't be projected, a held item, or a
 // refused push.
-type waiting struct {
+type quarantineEntry struct {
 	admin.Quarantined
 	alert *admin.Delivery
 	event *evidence.Row
@@ -26,11 +26,11 @@ type waiting struct {
 
 // Kinds of what waits outside of the relay's quarantine.
 const (
-	waitingAlert = "alert"
-	waitingEvent = "event"
+	kindAlert = "alert"
+	kindEvent = "event"
 )
 
-func (q waiting) id() string {
+func (q quarantineEntry) rowID() string {
 	switch {
 	case q.alert != nil:
 		return "alert " + q.alert.ID
@@ -44,8 +44,8 @@ func (q waiting) id() string {
 	return q.Kind
 }
 
-// copied is what names it elsewhere.
-func (q waiting) copied() string {
+// displayID is what names it elsewhere.
+func (q quarantineEntry) displayID() string {
 	switch {
 	case q.alert != nil:
 		return q.alert.ID
@@ -60,10 +60,10 @@ func (q waiting) copied() string {
 }
 
 // actionKeys are the keys that do something to it.
-func (q waiting) actionKeys() []key.Binding {
+func (q quarantineEntry) actionKeys() []key.Binding {
 	switch {
 	case q.alert != nil:
-		return decisions(*q.alert)
+		return alertActionKeys(*q.alert)
 	case q.event != nil:
 		return []key.Binding{keys.Resend, keys.Discard}
 	case q.Item != nil:
@@ -74,8 +74,8 @@ func (q waiting) actionKeys() []key.Binding {
 	return nil
 }
 
-// hint says which keys do something to it.
-func (q waiting) hint() string {
+// keysHint says which keys do something to it.
+func (q quarantineEntry) keysHint() string {
 	switch {
 	case q.alert != nil:
 		return "keys for an alert: mark delivered (a), resend (s), discard (x)"
@@ -89,42 +89,46 @@ func (q waiting) hint() string {
 
 // fetchQuarantine reads unconfirmed alerts, failed alerts, poison events and the relay's
 // quarantine, in that order. Only the last can match a filter by host.
-func fetchQuarantine(m listScreen[waiting], kind string) fetch[waiting] {
-	includes := func(k string) bool { return (kind == "" || kind == k) && m.words.from == "" && m.words.to == "" }
-	var parts []fetch[waiting]
-	if includes(waitingAlert) {
+func fetchQuarantine(m listScreen[quarantineEntry], kind string) fetchFunc[quarantineEntry] {
+	includes := func(k string) bool { return (kind == "" || kind == k) && m.query.from == "" && m.query.to == "" }
+	var parts []fetchFunc[quarantineEntry]
+	if includes(kindAlert) {
 		for _, state := range []string{store.DeliveryReview, store.DeliveryFailed} {
-			parts = append(parts, func(ctx context.Context, p admin.Paging) (admin.Page[waiting], error) {
+			parts = append(parts, func(ctx context.Context, p admin.Paging) (admin.Page[quarantineEntry], error) {
 				page, err := m.svc.Deliveries(ctx, admin.DeliveryFilter{Paging: p, State: state})
-				return pageAs(page, func(d admin.Delivery) waiting { return waiting{admin.Quarantined{Kind: waitingAlert}, &d, nil} }), err
+				return mapPage(page, func(d admin.Delivery) quarantineEntry {
+					return quarantineEntry{admin.Quarantined{Kind: kindAlert}, &d, nil}
+				}), err
 			})
 		}
 	}
-	if includes(waitingEvent) && m.evidence {
-		parts = append(parts, func(ctx context.Context, p admin.Paging) (admin.Page[waiting], error) {
+	if includes(kindEvent) && m.hasEvidence {
+		parts = append(parts, func(ctx context.Context, p admin.Paging) (admin.Page[quarantineEntry], error) {
 			page, err := m.svc.Evidence(ctx, p)
-			return pageAs(page, func(e evidence.Row) waiting { return waiting{admin.Quarantined{Kind: waitingEvent}, nil, &e} }), err
+			return mapPage(page, func(e evidence.Row) quarantineEntry {
+				return quarantineEntry{admin.Quarantined{Kind: kindEvent}, nil, &e}
+			}), err
 		})
 	}
-	if kind == waitingAlert || kind == waitingEvent {
-		return inTurn(parts)
+	if kind == kindAlert || kind == kindEvent {
+		return concatFetches(parts)
 	}
-	return inTurn(append(parts, func(ctx context.Context, p admin.Paging) (none admin.Page[waiting], err error) {
+	return concatFetches(append(parts, func(ctx context.Context, p admin.Paging) (emptyText admin.Page[quarantineEntry], err error) {
 		f := admin.QuarantineFilter{Paging: p, Kind: kind}
-		if f.Sender, err = theHost(ctx, m.svc, m.words.from); err != nil {
-			return none, err
+		if f.Sender, err = resolveOneHost(ctx, m.svc, m.query.from); err != nil {
+			return emptyText, err
 		}
-		if f.Target, err = theHost(ctx, m.svc, m.words.to); err != nil {
-			return none, err
+		if f.Target, err = resolveOneHost(ctx, m.svc, m.query.to); err != nil {
+			return emptyText, err
 		}
 		page, err := m.svc.Quarantine(ctx, f)
-		return pageAs(page, func(q admin.Quarantined) waiting { return waiting{Quarantined: q} }), err
+		return mapPage(page, func(q admin.Quarantined) quarantineEntry { return quarantineEntry{Quarantined: q} }), err
 	}))
 }
 
-// inTurn reads lists one after the other, as one. Where its next page begins is the
+// concatFetches reads lists one after the other, as one. Where its next page begins is the
 // number of a list and the place in it.
-func inTurn[T any](lists []fetch[T]) fetch[T] {
+func concatFetches[T any](lists []fetchFunc[T]) fetchFunc[T] {
 	return func(ctx context.Context, p admin.Paging) (all admin.Page[T], err error) {
 		number, after, _ := strings.Cut(p.After, " ")
 		at, _ := strconv.Atoi(number) // "" is the first one
@@ -147,8 +151,8 @@ func inTurn[T any](lists []fetch[T]) fetch[T] {
 	}
 }
 
-// pageAs is a page of the same things as something else.
-func pageAs[A, B any](p admin.Page[A], as func(A) B) admin.Page[B] {
+// mapPage is a page of the same things as something else.
+func mapPage[A, B any](p admin.Page[A], as func(A) B) admin.Page[B] {
 	q := admin.Page[B]{Next: p.Next, Looked: p.Looked}
 	for _, v := range p.Items {
 		q.Items = append(q.Items, as(v))
@@ -157,11 +161,11 @@ func pageAs[A, B any](p admin.Page[A], as func(A) B) admin.Page[B] {
 }
 
 // isMessage reports whether q is a message that can be traced.
-func (q waiting) isMessage() bool { return q.Item != nil || q.Refusal != nil }
+func (q quarantineEntry) isMessage() bool { return q.Item != nil || q.Refusal != nil }
 
-// searchable returns the texts that the filter searches: the cells, and the IDs in the
+// searchTexts returns the texts that the filter searches: the cells, and the IDs in the
 // detail view.
-func (q waiting) searchable(now time.Time) []string {
+func (q quarantineEntry) searchTexts(now time.Time) []string {
 	texts := quarantineRow(now, q).cells
 	switch {
 	case q.event != nil:
@@ -174,24 +178,24 @@ func (q waiting) searchable(now time.Time) []string {
 	return texts
 }
 
-func quarantineRow(now time.Time, q waiting) tableRow {
+func quarantineRow(now time.Time, q quarantineEntry) tableRow {
 	r := tableRow{cells: []string{q.Kind}}
 	switch {
 	case q.alert != nil:
 		d := q.alert
-		r.cells = []string{q.Kind, d.Kind, d.Channel, age(now, d.EndedAt), "", display.Count(d.Attempts), "", d.State + ": " + d.Error, d.ID}
+		r.cells = []string{q.Kind, d.Kind, d.Channel, formatAge(now, d.EndedAt), "", display.Count(d.Attempts), "", d.State + ": " + d.Error, d.ID}
 	case q.event != nil:
 		e, since := q.event, q.event.ClaimedAt
 		if since.IsZero() { // no attempt has started
 			since = e.Event.At
 		}
-		r.cells = []string{q.Kind, e.Event.Type, e.Event.Aggregate, age(now, since), "", display.Count(e.Attempts), "", e.Reason, eventID(*e)}
+		r.cells = []string{q.Kind, e.Event.Type, e.Event.Aggregate, formatAge(now, since), "", display.Count(e.Attempts), "", e.Reason, eventID(*e)}
 	case q.Item != nil && q.Item.Held != nil:
 		it, held := q.Item, q.Item.Held
-		r.cells = []string{q.Kind, hostName(it.Sender), hostName(it.TargetHost), age(now, held.At), due(now, it.ExpiresAt), "", held.Actor, held.Reason, it.ID}
+		r.cells = []string{q.Kind, hostName(it.Sender), hostName(it.TargetHost), formatAge(now, held.At), formatTimeLeft(now, it.ExpiresAt), "", held.Actor, held.Reason, it.ID}
 	case q.Refusal != nil:
 		f := q.Refusal
-		r.cells = []string{q.Kind, orNone(f.Name), "", age(now, f.At), "", display.Count(f.Count), "", f.Reason, f.ItemID}
+		r.cells = []string{q.Kind, orNone(f.Name), "", formatAge(now, f.At), "", display.Count(f.Count), "", f.Reason, f.ItemID}
 	}
 	return r
 }

@@ -16,12 +16,12 @@ import (
 // Screens that are left open under write load keep no reader that pins the
 // write-ahead log: over 500 refreshes it is folded back each time, and does not
 // grow.
-func TestOpenScreensPinNothing(t *testing.T) {
+func TestOpenScreensDoNotPinWAL(t *testing.T) {
 	t.Parallel()
-	r := newReal(t)
+	r := newRealRelay(t)
 	sender, target := r.enrol("sender"), r.enrol("target")
 	for range 3 {
-		r.send1(sender, target)
+		r.sendMessage(sender, target)
 	}
 	d := pane{env: env{svc: r.local, actor: "cli:test", storeDir: r.dir}}
 	screens := []screen{newOverview(d), newQueues(d), newEnrolments(d), newQuarantine(d), newBackups(d), newJobs(d), newLog(d)}
@@ -54,7 +54,7 @@ func TestOpenScreensPinNothing(t *testing.T) {
 	for n := 0; n < refreshes || written.Load() < enough; n++ {
 		i := n % len(screens)
 		msg := screens[i].load()()
-		if err := failure(msg); err != nil {
+		if err := errorOf(msg); err != nil {
 			t.Fatal(err)
 		}
 		screens[i], _ = screens[i].update(tickMsg(clock.Add(time.Duration(n) * time.Second)))

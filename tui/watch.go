@@ -15,30 +15,30 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// watch follows a run that was started from a screen until it has ended.
-type watch struct {
+// runTracker follows a run that was started from a screen until it has ended.
+type runTracker struct {
 	run jobs.Run // ID 0: none
 }
 
 // runMsg is how a run that a screen follows stands.
 type runMsg struct {
-	run   jobs.Run
-	id    int64 // of the run that was asked for, 0 when it was to be started
-	err   error
-	fresh bool // it was started just now
+	run     jobs.Run
+	id      int64 // of the run that was asked for, 0 when it was to be started
+	err     error
+	started bool // it was started just now
 }
 
-func (m runMsg) failed() error { return m.err }
+func (m runMsg) responseErr() error { return m.err }
 
 // kindNotFound is admin.Kind of what is not there, near and far.
 var kindNotFound = admin.Kind(admin.ErrNotFound)
 
-// watchEvery is how often a run is looked at.
-const watchEvery = 400 * time.Millisecond
+// runPollInterval is how often a run is looked at.
+const runPollInterval = 400 * time.Millisecond
 
 // startJob starts a run, on a backup file unless file is empty. It responds with a runMsg.
 func (d env) startJob(job, file string, confirm bool) tea.Cmd {
-	return ask(func(ctx context.Context) (r jobs.Run, err error) {
+	return request(func(ctx context.Context) (r jobs.Run, err error) {
 		q := jobs.Request{Job: job, By: d.actor, Confirm: confirm}
 		if file != "" {
 			if q.Args, err = json.Marshal(map[string]string{"file": file}); err != nil {
@@ -46,52 +46,52 @@ func (d env) startJob(job, file string, confirm bool) tea.Cmd {
 			}
 		}
 		return d.svc.StartJob(ctx, q)
-	}, func(r jobs.Run, err error) tea.Msg { return runMsg{run: r, err: err, fresh: err == nil} })
+	}, func(r jobs.Run, err error) tea.Msg { return runMsg{run: r, err: err, started: err == nil} })
 }
 
-// lookAt asks how a run stands, a moment later.
-func (d env) lookAt(id int64) tea.Cmd {
-	after := d.after
+// pollRun asks how a run stands, a moment later.
+func (d env) pollRun(id int64) tea.Cmd {
+	after := d.schedule
 	if after == nil {
 		after = tea.Tick
 	}
-	return after(watchEvery, func(time.Time) tea.Msg {
-		return ask(func(ctx context.Context) (jobs.Run, error) { return d.svc.Run(ctx, id) },
+	return after(runPollInterval, func(time.Time) tea.Msg {
+		return request(func(ctx context.Context) (jobs.Run, error) { return d.svc.Run(ctx, id) },
 			func(r jobs.Run, err error) tea.Msg { return runMsg{run: r, id: id, err: err} })()
 	})
 }
 
-// take takes an answer: cmd looks again, or says how the run ended and has the
+// applyUpdate takes an answer: cmd looks again, or says how the run ended and has the
 // screen load anew.
-func (w watch) take(d env, m runMsg) (watch, tea.Cmd) {
+func (w runTracker) applyUpdate(d env, m runMsg) (runTracker, tea.Cmd) {
 	switch {
-	case m.fresh:
-		w = watch{run: m.run}
+	case m.started:
+		w = runTracker{run: m.run}
 	case m.id == 0 || m.id != w.run.ID: // it did not start, or another is followed now
 		return w, nil
 	case m.err != nil && admin.Kind(m.err) != kindNotFound: // the relay may come back
-		return w, d.lookAt(w.run.ID)
+		return w, d.pollRun(w.run.ID)
 	case m.err != nil:
 		w.run.Outcome, w.run.Detail = store.OutcomeCrashed, "the relay has no record of this run; see the job's recent runs"
 	default:
-		w = watch{run: m.run}
+		w = runTracker{run: m.run}
 	}
 	if w.run.Outcome == "" {
-		return w, d.lookAt(w.run.ID)
+		return w, d.pollRun(w.run.ID)
 	}
-	return w, tell(runText(w.run), runError(w.run))
+	return w, statusCmd(runText(w.run), runError(w.run))
 }
 
-// on reports whether a run is followed that has not ended.
-func (w watch) on() bool { return w.run.ID != 0 && w.run.Outcome == "" }
+// isRunning reports whether a run is followed that has not ended.
+func (w runTracker) isRunning() bool { return w.run.ID != 0 && w.run.Outcome == "" }
 
 // view is the run in one line, "" when there is none.
-func (w watch) view(l *look, now time.Time, width int) string {
+func (w runTracker) view(l *look, now time.Time, width int) string {
 	switch {
 	case w.run.ID == 0:
 		return ""
 	case w.run.Outcome == "":
-		return l.strong(cut(fmt.Sprintf("%s: run %d for %s · %s", w.run.Job, w.run.ID, age(now, w.run.StartedAt), progressText(w.run.Progress)), width))
+		return l.strong(cut(fmt.Sprintf("%s: run %d for %s · %s", w.run.Job, w.run.ID, formatAge(now, w.run.StartedAt), progressText(w.run.Progress)), width))
 	case runError(w.run) != nil:
 		return l.alarm(cut("✗ "+runText(w.run)+": "+w.run.Detail, width))
 	}

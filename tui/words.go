@@ -13,18 +13,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// words is a parsed filter of the items and quarantine screens.
-type words struct {
+// filterQuery is a parsed filter of the items and quarantine screens.
+type filterQuery struct {
 	text           string
 	kind, from, to string
 	before         time.Time
 	terms          []string // each must match an ID, name or other text of a row
 }
 
-// withTerms filters f by the terms of w.
-func withTerms[T any](f fetch[T], w words, texts func(T) []string) fetch[T] {
+// filterByTerms filters f by the terms of w.
+func filterByTerms[T any](f fetchFunc[T], w filterQuery, texts func(T) []string) fetchFunc[T] {
 	for _, term := range w.terms {
-		f = matching(f, term, texts)
+		f = filterByText(f, term, texts)
 	}
 	return f
 }
@@ -32,25 +32,25 @@ func withTerms[T any](f fetch[T], w words, texts func(T) []string) fetch[T] {
 // filterChoices lists the values of the filters that accept a fixed set.
 var filterChoices = map[string][]string{
 	"kind":  {store.KindEnvelope, store.KindReceipt, store.KindExpired},
-	"state": {waitingAlert, waitingEvent, admin.QuarantineHeld, admin.QuarantineRefused},
+	"state": {kindAlert, kindEvent, admin.QuarantineHeld, admin.QuarantineRefused},
 }
 
-// readWords parses a filter. A word is NAME:VALUE for one of the names in may, a kind
+// parseFilterQuery parses a filter. A word is NAME:VALUE for one of the names in may, a kind
 // by itself, or else a search term. IDs can contain colons, so other names are no error.
-func readWords(text string, now time.Time, may ...string) (w words, err error) {
+func parseFilterQuery(text string, now time.Time, names ...string) (w filterQuery, err error) {
 	w.text = text
-	knows := func(name string) bool { return slices.Contains(may, name) }
+	accepts := func(name string) bool { return slices.Contains(names, name) }
 	for _, f := range strings.Fields(text) {
 		f = input.Trim(f)
 		name, value, named := strings.Cut(f, ":")
 		name, value = strings.ToLower(name), input.Trim(value)
 		switch {
-		case !named && knows("kind") && slices.Contains(filterChoices["kind"], name),
-			!named && knows("state") && slices.Contains(filterChoices["state"], name):
+		case !named && accepts("kind") && slices.Contains(filterChoices["kind"], name),
+			!named && accepts("state") && slices.Contains(filterChoices["state"], name):
 			w.kind = name
-		case named && value != "" && knows(name):
-			if err := w.set(name, value, now); err != nil {
-				return words{}, err
+		case named && value != "" && accepts(name):
+			if err := w.setField(name, value, now); err != nil {
+				return filterQuery{}, err
 			}
 		default:
 			w.terms = append(w.terms, f)
@@ -59,7 +59,7 @@ func readWords(text string, now time.Time, may ...string) (w words, err error) {
 	return w, nil
 }
 
-func (w *words) set(name, value string, now time.Time) error {
+func (w *filterQuery) setField(name, value string, now time.Time) error {
 	switch name {
 	case "from":
 		w.from = value
@@ -83,8 +83,8 @@ func (w *words) set(name, value string, now time.Time) error {
 	return nil
 }
 
-// theHost returns the key of the one host that text matches, or the zero key if text is empty.
-func theHost(ctx context.Context, svc admin.Service, text string) (wire.PublicKey, error) {
+// resolveOneHost returns the key of the one host that text matches, or the zero key if text is empty.
+func resolveOneHost(ctx context.Context, svc admin.Service, text string) (wire.PublicKey, error) {
 	if text == "" {
 		return wire.PublicKey{}, nil
 	}
