@@ -1,175 +1,48 @@
 package tui
 
 import (
-	"errors"
-	"strings"
+	"context"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// What a hosted relay shows besides.
-func TestViewsOfAccounts(t *testing.T) {
-	t.Parallel()
-	down := func(f *fakeService) {
-		st := *f.overview.Issuer
-		st.FetchedAt, st.Usable, st.Trouble, st.TroubleAt = clock.Add(-95*time.Minute), false, "503 Service Unavailable", clock.Add(-85*time.Minute)
-		f.overview.Issuer = &st
-		f.overview.Problems = append([]string{"new hosts are refused: the keys of the accounts issuer were fetched 1h35m0s ago, and hold for an hour; its last answer was bad: 503 Service Unavailable; see that " + st.URL + " answers",
-			"the deny list has not been fetched for 25m0s: 503 Service Unavailable"}, f.overview.Problems...)
-	}
-	for _, tt := range []struct {
-		name   string
-		change func(f *fakeService)
-		at     int
-		press  []string
-	}{
-		{"overview", func(*fakeService) {}, atOverview, nil},
-		{"overview, issuer away", func(f *fakeService) { f.overview.Issuer.Trouble = "timeout" }, atOverview, nil},
-		{"overview, keys too old", down, atOverview, nil},
-		{"overview, no keys yet", func(f *fakeService) { f.overview.Issuer = &relay.IssuerState{Issuer: "https://accounts.example"} }, atOverview, nil},
-		{"host", func(*fakeService) {}, atEnrolments, []string{"enter"}},
-		{"host, session over", func(*fakeService) {}, atEnrolments, []string{"j", "enter"}},
-		{"host, no session", func(*fakeService) {}, atEnrolments, []string{"j", "j", "enter"}},
-		{"host, denied by credential", func(*fakeService) {}, atEnrolments, []string{"j", "j", "j", "j", "j", "enter"}},
-		{"deny list", func(*fakeService) {}, atEnrolments, []string{"d"}},
-		{"deny list, add", func(*fakeService) {}, atEnrolments, []string{"d", "a"}},
-		{"deny list, remove", func(*fakeService) {}, atEnrolments, []string{"d", "u"}},
-	} {
-		looks(t, tt.name, func() *fakeService {
-			f := newHostedService()
-			tt.change(f)
-			return f
-		}, tt.at, tt.press...)
-	}
+// accountPerHost is an authority that names each account after its host.
+type accountPerHost struct{}
+
+func (accountPerHost) Authorize(_ context.Context, a relay.Applicant) (relay.Grant, error) {
+	return relay.Grant{OK: true, By: "test", Account: a.Name + "-inc"}, nil
 }
 
-// A denial is added by a host's fingerprint or key, by a client id or by both; its
-// time counts from the yes.
-func TestDeny(t *testing.T) {
+func TestAccountsScreen(t *testing.T) {
 	t.Parallel()
-	h := hostNamed(500, "")
-	for _, tt := range []struct {
-		host, client, life string
-		fp                 string
-		want               time.Duration
-		did                string
-	}{
-		{h.Fingerprint, "", "1h", h.Fingerprint, time.Hour, h.Fingerprint},
-		{h.Key.String(), "", "24h", h.Fingerprint, 24 * time.Hour, h.Fingerprint},
-		{strings.ToUpper(strings.ReplaceAll(h.Fingerprint, "-", ":")), "c-1", "7d", h.Fingerprint, 7 * 24 * time.Hour, h.Fingerprint + " as c-1"},
-		{"", " laptop 7 ", "until unblocked", "", 0, "client laptop 7"},
-	} {
-		f := newHostedService()
-		s := newDriver(t, f).showTab(atEnrolments).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types("stolen")
-		s.advance(time.Minute).press("enter", "y").assertCalls("deny " + tt.did + " 1 by cli:test: stolen").sees("stolen")
-		want := time.Time{}
-		if tt.want > 0 {
-			want = s.now.Add(tt.want)
-		}
-		if d := f.denials[0]; d.HostFP != tt.fp || d.ClientID != strings.TrimSpace(tt.client) || !d.Until.Equal(want) {
-			t.Errorf("%+v: got %+v; want it until %v", tt, d, want)
-		}
-	}
+	r := newRealRelayWith(t, func(o *relay.Options) { o.Authority = accountPerHost{} })
+	ann, bob := r.enrol("ann"), r.enrol("bob")
+	r.sendMessage(bob, ann)
+	r.command("accounts").sees("ann-inc", "bob-inc", "active", "b block").lacks("u unblock").fits()
+	r.press("b").sees("Block this account?", "1 host, 1 item queued").types("unpaid").press("enter", "y").sees("account ann-inc is blocked", "u unblock")
+	r.press("1").command("enrolments ann").sees("blocked").command("accounts")
+	r.press("enter").sees("unpaid", "1 live").fits().press("u").types("paid").press("enter", "y").sees("active").press("esc")
+
+	r.press("x").types("closed").press("enter", "y", "enter").sees("Purge this account permanently?").fits()
+	r.press("backspace").types("ann-inc").press("enter").sees("account ann-inc is purged", "1 expiry notice sent", "no listed backup").fits()
+	r.press("esc").sees("purged").lacks("x purge").press("enter").sees("closed", "a purge also keeps")
+
+	newDriver(t, admin.ReadOnly(r.local), readOnly).command("accounts bob").sees("bob-inc").lacks("b block").lacks("x purge")
 }
 
-// What cannot be a denial is refused in the dialog, which stays.
-func TestDenyValidatesInput(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct{ host, client, life, why, want string }{
-		{"", "", "1h", "x", "enter a fingerprint, a client ID"},
-		{"studio", "", "1h", "x", "enter a fingerprint such"},
-		{"1f3a-09bc", "", "1h", "x", "enter a fingerprint such"},
-		{"", strings.Repeat("x", 201), "1h", "x", "at most 200"},
-		{"", "c", "soon", "x", "use 1h, 24h"},
-		{"", "c", "", "x", "duration is required"},
-		{"", "c", "1h", " ", "enter a reason"},
-	} {
-		s := newDriver(t, newHostedService()).showTab(atEnrolments).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types(tt.why)
-		s.press("enter", "y").assertCalls().sees(tt.want)
-		if !s.screen().isTyping() {
-			t.Errorf("%+v: got the dialog closed", tt)
-		}
-	}
-}
-
-// That a denial stands already, or is refused by the relay, is said.
-func TestDenyReportsDuplicatesAndErrors(t *testing.T) {
-	t.Parallel()
-	add := func(s *driver) *driver {
-		return s.showTab(atEnrolments).press("d", "a", "enter").types("c-1").press("enter", "ctrl+u").types(untilUnblocked).press("enter").types("stolen").press("enter", "y")
-	}
-	s := newDriver(t, newHostedService())
-	add(s).sees("client c-1 denied until unblocked")
-	add(s.press("esc")).sees("client c-1 was already denied").assertCalls("deny client c-1 1 by cli:test: stolen")
-	f := newHostedService()
-	s = newDriver(t, f).showTab(atEnrolments).press("d", "a", "enter").types("c-1").press("enter", "enter").types("stolen").press("enter")
-	f.fail(errors.New("the disk does not answer"))
-	s.press("y").sees("✗ the disk does not answer")
-	if d := f.denials[0]; d.ClientID == "c-1" {
-		t.Errorf("got %+v; want nothing added", d)
-	}
-}
-
-// A denial of a credential is found as its row has it, and removed.
-func TestFindAndRemoveClientDenial(t *testing.T) {
-	t.Parallel()
-	s := newDriver(t, newHostedService()).showTab(atEnrolments).press("d", "/").types("client client-6").press("enter").sees("client client-6").lacks("floods archive")
-	s.press("u").sees("Every host with this client ID").press("y").assertCalls("unblock 1 by cli:test: ").sees("unblocked client client-6")
-	got := ""
-	newDriver(t, newHostedService(), func(o *Options) { o.copyToClipboard = func(s string) { got = s } }).showTab(atEnrolments).press("d", "y")
-	if got != "client-6" {
-		t.Errorf("copied %q; want the client id", got)
-	}
-}
-
-// Text of the issuer and of accounts is shown, never obeyed.
-func TestHostileAccounts(t *testing.T) {
-	t.Parallel()
-	for _, text := range hostile {
-		f := newHostedService()
-		f.enrolments[0].ClientID = text
-		f.enrolments[0].Denial = &admin.Denial{ID: 3, ClientID: text, Reason: text, Source: "issuer", AddedAt: clock, InForce: true}
-		f.denials = append([]admin.Denial{*f.enrolments[0].Denial, {ID: 4, HostFP: f.enrolments[0].Fingerprint, ClientID: text, Reason: text, Source: text, AddedAt: clock, InForce: true}}, f.denials...)
-		f.overview.Issuer = &relay.IssuerState{Issuer: text, URL: text, Keys: []string{text}, FetchedAt: clock, Usable: true, Trouble: text}
-		for _, size := range [][2]int{{80, 24}, {140, 45}} {
-			s := newDriver(t, f)
-			s.resize(size[0], size[1])
-			for _, keys := range [][]string{nil, {"3"}, {"enter"}, {"esc", "d"}, {"u"}} {
-				assertFits(t, "window", s.press(keys...).view(), size[0], size[1])
-			}
-		}
-	}
-}
-
-// A credential is denied from the deny list: its host is refused at the next hop and
-// shown so, until the denial is removed.
-func TestJourneyDenyACredential(t *testing.T) {
+func TestForgetIdleHosts(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
-	h := r.enrol("stolen-laptop")
-	err := r.store.Update(t.Context(), func(tx store.Tx) error {
-		e, err := tx.Enrolment(h.Pub())
-		e.ClientID = "laptop-7"
-		return errors.Join(err, tx.PutEnrolment(e))
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.showTab(atEnrolments).press("d").sees("no active denials").press("a", "enter").types("laptop-7").press("enter", "enter").types("it was stolen").press("enter", "y")
-	r.sees("client laptop-7", "it was stolen", "1d00h")
-	if _, err := r.authenticate(h); err == nil {
-		t.Error("got a hop of a denied host verified")
-	}
-	r.press("esc").sees("blocked").press("enter").sees("blocked as client laptop-7 until 2026-03-05 15:06:07Z", "client ID       laptop-7")
-	r.press("u").sees("client laptop-7").press("y").sees("live")
-	if _, err := r.authenticate(h); err != nil {
-		t.Errorf("got %v; want the host let in again", err)
-	}
-	if log := r.lastLogEntry("deny"); !strings.Contains(log, "it was stolen") || !strings.Contains(log, "laptop-7") {
-		t.Errorf("got %s; want whom and why", log)
-	}
+	ann, bob, _ := r.enrol("ann"), r.enrol("bob"), r.enrol("cay")
+	r.advance(10 * 24 * time.Hour)
+	r.sendMessage(ann, bob)
+	r.command("enrolments").press("n").sees("not seen for 7d", "f forget", "bob", "cay").lacks("ann")
+	r.press(" ", " ", "f").sees("Forget 2 hosts?").fits().types("idle").press("enter", "y")
+	r.sees("1 of 2 hosts forgotten", "skipped bob: its queue has mail").fits().press("esc").lacks("cay")
+	r.press("n").sees("idle for 30 days")
+
+	newDriver(t, admin.ReadOnly(r.local), readOnly).command("enrolments").press("f").lacks("Forget").sees("read-only")
 }
