@@ -8,23 +8,24 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 func newAccounts(p pane, filter string) screen {
 	return newListScreen(p, listSpec[admin.Account]{
 		title: "Accounts", caption: "by name", empty: "no accounts: only a hosted relay has them", filter: filter,
-		columns: []column{
-			{title: "ACCOUNT"},
-			{title: "STATE", width: 7},
-			{title: "HOSTS", width: 6, right: true},
-			{title: "QUEUED", width: 8, right: true},
-			{title: "SIZE", width: 10, right: true, drop: 2},
-			{title: "LAST SEEN", width: 11, right: true, drop: 1},
+		columns: []widget.Column{
+			{Title: "ACCOUNT"},
+			{Title: "STATE", Width: 7},
+			{Title: "HOSTS", Width: 6, AlignRight: true},
+			{Title: "QUEUED", Width: 8, AlignRight: true},
+			{Title: "SIZE", Width: 10, AlignRight: true, Drop: 2},
+			{Title: "LAST SEEN", Width: 11, AlignRight: true, Drop: 1},
 		},
 		id: func(a admin.Account) string { return a.Name },
-		row: func(now time.Time, a admin.Account) tableRow {
-			return tableRow{faint: a.State == admin.AccountPurged, alarm: a.State == admin.AccountBlocked || a.State == admin.AccountPurging,
-				cells: []string{a.Name, a.State, display.Count(a.Hosts), display.Count(a.Items), formatSize(a.Bytes), formatAgo(now, a.LastSeen)}}
+		row: func(now time.Time, a admin.Account) widget.Row {
+			return widget.Row{Faint: a.State == admin.AccountPurged, Alarm: a.State == admin.AccountBlocked || a.State == admin.AccountPurging,
+				Cells: []string{a.Name, a.State, display.Count(a.Hosts), display.Count(a.Items), formatSize(a.Bytes), formatAgo(now, a.LastSeen)}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Account], error) {
 			return callReader(ctx, p.svc, admin.AccountReader.Accounts, admin.AccountFilter{Paging: paging})
@@ -47,7 +48,7 @@ func newAccount(p pane, a admin.Account) screen {
 			}
 			lines := append(drawDetailRows(m.theme, list, w), "")
 			for _, line := range m.value.Remains.Lines() {
-				lines = append(lines, wrap(line, w, h)...)
+				lines = append(lines, widget.Wrap(line, w, h)...)
 			}
 			return lines
 		},
@@ -59,8 +60,8 @@ func accountActions() []rowAction[admin.Account] {
 	return []rowAction[admin.Account]{
 		{key: keys.Block, dialog: blockAccountDialog, applies: func(a admin.Account) bool { return a.Block == nil }},
 		{key: keys.Unblock, dialog: unblockAccountDialog, applies: func(a admin.Account) bool { return a.Block != nil && a.Progress == nil }},
-		{key: bind("purge", "x"), dialog: purgeAccountDialog, applies: func(a admin.Account) bool { return a.State != admin.AccountPurged && a.Progress == nil }},
-		{key: bind("hosts", "e"), run: func(a admin.Account) tea.Cmd { return jumpTo("enrolments", a.Name) }},
+		{key: widget.Bind("purge", "x"), dialog: purgeAccountDialog, applies: func(a admin.Account) bool { return a.State != admin.AccountPurged && a.Progress == nil }},
+		{key: widget.Bind("hosts", "e"), run: func(a admin.Account) tea.Cmd { return jumpTo("enrolments", a.Name) }},
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // newAlert shows one alert delivery. Lists carry only the start of its text, so the
@@ -30,7 +31,7 @@ func newAlert(p pane, d admin.Delivery) screen {
 			if !m.removed {
 				list = m.disableAllIfReadOnly(alertActionKeys(m.value)...)
 			}
-			return append(append(list, keys.Copy, keys.Back), moving()...)
+			return append(append(list, keys.Copy, keys.Back), widget.MovementKeys()...)
 		},
 	})
 }
@@ -61,10 +62,10 @@ func alertLines(m detailScreen[admin.Delivery], w, _ int) []string {
 		detailRow{label: "raised", text: raised},
 		detailRow{label: "id", text: d.ID},
 	)
-	lines := append(drawDetailRows(m.theme, list, w), "", m.theme.heading(cut("Text", w)))
-	lines = append(lines, wrapLines(strings.Split(d.Text, "\n"), w)...)
+	lines := append(drawDetailRows(m.theme, list, w), "", m.theme.Heading(widget.Truncate("Text", w)))
+	lines = append(lines, widget.WrapLines(strings.Split(d.Text, "\n"), w)...)
 	if !m.loaded && !m.removed {
-		lines = append(lines, m.theme.faint(cut("loading the rest …", w)))
+		lines = append(lines, m.theme.Faint(widget.Truncate("loading the rest …", w)))
 	}
 	return lines
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // alertStates are the filters that "o" cycles through. States that need the operator come first.
@@ -24,19 +25,19 @@ func alertsSpec(p pane, state string) listSpec[admin.Delivery] {
 	}
 	return listSpec[admin.Delivery]{
 		title: "all alerts", caption: caption, empty: empty, id: alertID, open: newAlert,
-		columns: []column{
-			{title: "AGE", width: 7, right: true},
-			{title: "STATE", width: 12},
-			{title: "CHANNEL", width: 12},
-			{title: "KIND", width: 15, drop: 1},
-			{title: "TRIES", width: 5, right: true, drop: 3},
-			{title: "TEXT"},
-			{title: "ERROR", width: 30, drop: 2},
-			{title: "ID", width: 26, drop: 4},
+		columns: []widget.Column{
+			{Title: "AGE", Width: 7, AlignRight: true},
+			{Title: "STATE", Width: 12},
+			{Title: "CHANNEL", Width: 12},
+			{Title: "KIND", Width: 15, Drop: 1},
+			{Title: "TRIES", Width: 5, AlignRight: true, Drop: 3},
+			{Title: "TEXT"},
+			{Title: "ERROR", Width: 30, Drop: 2},
+			{Title: "ID", Width: 26, Drop: 4},
 		},
-		row: func(now time.Time, d admin.Delivery) tableRow {
-			return tableRow{alarm: d.State == store.DeliveryReview || d.State == store.DeliveryFailed,
-				cells: []string{formatAge(now, d.CreatedAt), d.State, d.Channel, d.Kind, display.Count(d.Attempts), d.Text, d.Error, d.ID}}
+		row: func(now time.Time, d admin.Delivery) widget.Row {
+			return widget.Row{Alarm: d.State == store.DeliveryReview || d.State == store.DeliveryFailed,
+				Cells: []string{formatAge(now, d.CreatedAt), d.State, d.Channel, d.Kind, display.Count(d.Attempts), d.Text, d.Error, d.ID}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Delivery], error) {
 			return p.svc.Deliveries(ctx, admin.DeliveryFilter{Paging: paging, State: state})

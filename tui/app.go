@@ -10,6 +10,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // app is the root: it routes messages to the screens, has them load, and draws the
@@ -83,7 +84,7 @@ func newApp(o Options) app {
 	o = o.withDefaults()
 	d := env{svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, readOnly: o.ReadOnly, schedule: o.schedule}
 	if o.Colour {
-		d.theme = &look{}
+		d.theme = &widget.Theme{}
 	}
 	m := app{env: d, options: o, now: o.Now()}
 	for id, open := range []func(pane) screen{newOverview, newQueues, newEnrolments, newQuarantine, newBackups, newJobs, newLog} {
@@ -333,11 +334,11 @@ func isRunPoll(msg tea.Msg) bool {
 // setStatus puts something into the status line: a text, or an error and whether
 // anything was done.
 func (m app) setStatus(text string, err error) app {
-	m.statusText, m.statusIsError, m.statusIsOffline = clean(text), err != nil, m.isDisconnected(err)
+	m.statusText, m.statusIsError, m.statusIsOffline = widget.Sanitise(text), err != nil, m.isDisconnected(err)
 	if err == nil {
 		return m
 	}
-	m.statusText = clean(err.Error())
+	m.statusText = widget.Sanitise(err.Error())
 	if m.options.Unsent(err) {
 		m.statusText = "nothing was changed" // the status line already says that the relay is unreachable
 	}
@@ -451,7 +452,7 @@ func (m app) routeKey(msg tea.KeyMsg) (app, tea.Cmd) {
 		return m.handleCommandKey(msg)
 	case m.showingHelp && !key.Matches(msg, keys.Next, keys.Prev, keys.Screen, keys.Command):
 		m.showingHelp = !key.Matches(msg, keys.Help, keys.Back, keys.Quit, keys.Open)
-		m.top, _ = scroll(m.top, msg, len(m.helpLines(m.w)), m.h-frameLines)
+		m.top, _ = widget.Scroll(m.top, msg, len(m.helpLines(m.w)), m.h-frameLines)
 		return m, nil
 	case key.Matches(msg, keys.Back):
 		m, cmd, _ := m.goBack()
@@ -503,7 +504,7 @@ func (m app) handleResultKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	case key.Matches(msg, keys.Copy) && r.value != "":
 		return m.copyToClipboard(r.value)
 	default:
-		m.top, _ = scroll(m.top, msg, len(m.resultLines(m.w)), m.h-frameLines)
+		m.top, _ = widget.Scroll(m.top, msg, len(m.resultLines(m.w)), m.h-frameLines)
 	}
 	return m, nil
 }

@@ -11,6 +11,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // tab and digits switch, esc goes back and never leaves, q leaves at the top only,
@@ -344,7 +345,7 @@ func TestOnce(t *testing.T) {
 		t.Errorf("got %d lines; want a bounded number", len(lines))
 	}
 	for _, l := range lines {
-		if width(l) > 120 || strings.ContainsAny(l, "\x1b\u009b\t\r") {
+		if widget.Width(l) > 120 || strings.ContainsAny(l, "\x1b\u009b\t\r") {
 			t.Errorf("got %q; want at most 120 cells and no codes", l)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 func newPending(p pane, filter string) screen {
@@ -27,20 +28,20 @@ func pendingSpec(p pane, state, filter string) listSpec[relay.JoinRequest] {
 	next := nextAfter(state, relay.StatePending, relay.StateRejected, relay.StateApproved)
 	return listSpec[relay.JoinRequest]{
 		title: "Pending", caption: state + " · hosts that are not enrolled", empty: "no hosts", filter: filter,
-		views: []listView[relay.JoinRequest]{{key: bind(next, keys.State.Keys()...), clearMarks: true,
+		views: []listView[relay.JoinRequest]{{key: widget.Bind(next, keys.State.Keys()...), clearMarks: true,
 			spec: func(p pane) listSpec[relay.JoinRequest] { return pendingSpec(p, next, filter) }}},
-		columns: []column{
-			{title: "HOST"}, {title: "FINGERPRINT", width: 19}, {title: "ADDRESS", width: 15, drop: 1},
-			{title: "AGE", width: 6, right: true}, {title: "NOTE", width: 11},
+		columns: []widget.Column{
+			{Title: "HOST"}, {Title: "FINGERPRINT", Width: 19}, {Title: "ADDRESS", Width: 15, Drop: 1},
+			{Title: "AGE", Width: 6, AlignRight: true}, {Title: "NOTE", Width: 11},
 		},
 		id: func(j relay.JoinRequest) string { return j.Key.String() },
-		row: func(now time.Time, j relay.JoinRequest) tableRow {
+		row: func(now time.Time, j relay.JoinRequest) widget.Row {
 			note := j.Reason
 			if j.NameInUse {
 				note = "name in use"
 			}
-			return tableRow{id: j.Key.String(), alarm: j.NameInUse,
-				cells: []string{cmp.Or(j.Name, "-"), j.Fingerprint, cmp.Or(j.Address, "-"), formatAge(now, j.Since), note}}
+			return widget.Row{ID: j.Key.String(), Alarm: j.NameInUse,
+				Cells: []string{cmp.Or(j.Name, "-"), j.Fingerprint, cmp.Or(j.Address, "-"), formatAge(now, j.Since), note}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[relay.JoinRequest], error) {
 			return callReader(ctx, p.svc, admin.ApprovalReader.JoinRequests, admin.JoinFilter{Paging: paging, State: state})
@@ -49,8 +50,8 @@ func pendingSpec(p pane, state, filter string) listSpec[relay.JoinRequest] {
 		actions: []rowAction[relay.JoinRequest]{
 			joinAction("Approve", "a", relay.StateApproved, admin.ApprovalWriter.Approve),
 			joinAction("Reject", "x", relay.StateRejected, admin.ApprovalWriter.Reject),
-			{key: bind("approve a key", "n"), noRow: true, dialog: approveKeyDialog},
-			{key: bind("invites", "i"), noRow: true, run: func(relay.JoinRequest) tea.Cmd { return jumpTo("invites", "") }},
+			{key: widget.Bind("approve a key", "n"), noRow: true, dialog: approveKeyDialog},
+			{key: widget.Bind("invites", "i"), noRow: true, run: func(relay.JoinRequest) tea.Cmd { return jumpTo("invites", "") }},
 		},
 	}
 }
@@ -95,7 +96,7 @@ type decideFunc func(admin.ApprovalWriter, context.Context, admin.ApprovalAction
 // joinAction is the action that puts the selected hosts into a state.
 func joinAction(verb, on, state string, decide decideFunc) rowAction[relay.JoinRequest] {
 	return rowAction[relay.JoinRequest]{
-		key: bind(strings.ToLower(verb), on), many: true,
+		key: widget.Bind(strings.ToLower(verb), on), many: true,
 		applies: func(j relay.JoinRequest) bool { return j.State != state },
 		dialog: func(p pane, rows []relay.JoinRequest) dialog {
 			d := dialog{title: fmt.Sprintf("%s %s?", verb, countOf(len(rows), "host")), needsReason: true}
@@ -139,14 +140,14 @@ func newInvites(p pane, filter string) screen {
 	uses := func(i relay.Invite) string { return fmt.Sprintf("%d/%d", i.Uses, i.MaxUses) }
 	return newListScreen(p, listSpec[relay.Invite]{
 		title: "Invites", caption: "newest first", empty: "no invites", filter: filter,
-		columns: []column{{title: "ID", width: 12}, {title: "STATE", width: 7}, {title: "USES", width: 11}, {title: "EXPIRES", width: 10}, {title: "REASON"}},
+		columns: []widget.Column{{Title: "ID", Width: 12}, {Title: "STATE", Width: 7}, {Title: "USES", Width: 11}, {Title: "EXPIRES", Width: 10}, {Title: "REASON"}},
 		id:      func(i relay.Invite) string { return i.ID },
-		row: func(now time.Time, i relay.Invite) tableRow {
+		row: func(now time.Time, i relay.Invite) widget.Row {
 			expires := "-"
 			if i.State == store.InviteOpen {
 				expires = "in " + formatDuration(max(i.ExpiresAt.Sub(now), 0))
 			}
-			return tableRow{id: i.ID, faint: i.State != store.InviteOpen, cells: []string{i.ID, i.State, uses(i), expires, i.Reason}}
+			return widget.Row{ID: i.ID, Faint: i.State != store.InviteOpen, Cells: []string{i.ID, i.State, uses(i), expires, i.Reason}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[relay.Invite], error) {
 			return callReader(ctx, p.svc, admin.ApprovalReader.Invites, paging)
@@ -157,8 +158,8 @@ func newInvites(p pane, filter string) screen {
 				{label: "by", text: i.Actor}, {label: "reason", text: cmp.Or(i.Reason, "-")}}
 		},
 		actions: []rowAction[relay.Invite]{
-			{key: bind("create", "n"), noRow: true, dialog: createInviteDialog},
-			{key: bind("revoke", "x"), applies: func(i relay.Invite) bool { return i.State == store.InviteOpen }, dialog: revokeInviteDialog},
+			{key: widget.Bind("create", "n"), noRow: true, dialog: createInviteDialog},
+			{key: widget.Bind("revoke", "x"), applies: func(i relay.Invite) bool { return i.State == store.InviteOpen }, dialog: revokeInviteDialog},
 		},
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // newBackup shows a backup's manifest and the command that restores it.
@@ -50,17 +51,17 @@ func backupLines(m detailScreen[backup.Entry], w, _ int) []string {
 	}
 	lines := append(drawDetailRows(m.theme, list, w), "")
 	if !restorable(e) {
-		return append(lines, m.theme.alarm(cut("Do not restore this file. Use a verified backup.", w)))
+		return append(lines, m.theme.Alarm(widget.Truncate("Do not restore this file. Use a verified backup.", w)))
 	}
-	lines = append(lines, m.theme.heading(cut("To restore, stop the relay and run this as the relay's user:", w)))
-	for _, l := range wrap(m.restoreCommand(e), max(1, w-4), 20) {
-		lines = append(lines, "    "+m.theme.strong(l))
+	lines = append(lines, m.theme.Heading(widget.Truncate("To restore, stop the relay and run this as the relay's user:", w)))
+	for _, l := range widget.Wrap(m.restoreCommand(e), max(1, w-4), 20) {
+		lines = append(lines, "    "+m.theme.Strong(l))
 	}
 	if m.storeDir == "" {
-		lines = append(lines, cut("Run it on the relay's machine.", w))
+		lines = append(lines, widget.Truncate("Run it on the relay's machine.", w))
 	}
-	for _, l := range wrap("Add --dry-run to preview it. Then start the relay. Senders resend mail that is newer than the backup, and revocations are preserved.", w, 4) {
-		lines = append(lines, m.theme.faint(l))
+	for _, l := range widget.Wrap("Add --dry-run to preview it. Then start the relay. Senders resend mail that is newer than the backup, and revocations are preserved.", w, 4) {
+		lines = append(lines, m.theme.Faint(l))
 	}
 	return lines
 }

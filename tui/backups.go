@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // backupsScreen lists the backups in the folder and how they were verified, takes new
@@ -27,7 +28,7 @@ type backupsScreen struct {
 	pane
 	rows      []backup.Entry
 	loaded    bool
-	table     table
+	table     widget.Table
 	lastDrill *drill.Receipt // of the last one in the log
 	tracker   runTracker
 	filter    filter
@@ -44,14 +45,14 @@ type backupsMsg struct {
 func (m backupsMsg) responseErr() error { return m.err }
 
 func newBackups(p pane) screen {
-	return backupsScreen{pane: p, table: table{look: p.theme, flex: backupNameWidth, columns: []column{
-		{title: "TAKEN", width: 11, right: true},
-		{title: "STATUS", width: 8},
-		{title: "SIZE", width: 9, right: true},
-		{title: "ITEMS", width: 9, right: true, drop: 1},
-		{title: "HOSTS", width: 8, right: true, drop: 2},
-		{title: "EPOCH", width: 36, drop: 4},
-		{title: "FILE", tail: true},
+	return backupsScreen{pane: p, table: widget.Table{Theme: p.theme, MinFlexWidth: backupNameWidth, Columns: []widget.Column{
+		{Title: "TAKEN", Width: 11, AlignRight: true},
+		{Title: "STATUS", Width: 8},
+		{Title: "SIZE", Width: 9, AlignRight: true},
+		{Title: "ITEMS", Width: 9, AlignRight: true, Drop: 1},
+		{Title: "HOSTS", Width: 8, AlignRight: true, Drop: 2},
+		{Title: "EPOCH", Width: 36, Drop: 4},
+		{Title: "FILE", KeepEnd: true},
 	}}}
 }
 
@@ -140,11 +141,11 @@ func (m backupsScreen) applyLoad(msg backupsMsg) (screen, tea.Cmd) {
 
 // rebuildTable rebuilds the table from the backups that match the filter.
 func (m backupsScreen) rebuildTable() backupsScreen {
-	rows := make([]tableRow, len(m.rows))
+	rows := make([]widget.Row, len(m.rows))
 	for i, e := range m.rows {
 		rows[i] = m.tableRow(e)
 	}
-	m.table = m.table.setRows(matchingRows(rows, m.filter.appliedText()))
+	m.table = m.table.WithRows(matchingRows(rows, m.filter.appliedText()))
 	return m
 }
 
@@ -197,11 +198,11 @@ func (m backupsScreen) handleKey(msg tea.KeyMsg) (screen, tea.Cmd) {
 		m.filter, _ = m.filter.handleKey(msg)
 		return m.rebuildTable(), nil
 	}
-	if t, handled := m.table.move(msg, m.pageRows()-2); handled {
+	if t, handled := m.table.Move(msg, m.pageRows()-2); handled {
 		m.table = t
 		return m, nil
 	}
-	e, ok := findByID(m.rows, m.table.selected, backupID)
+	e, ok := findByID(m.rows, m.table.Selected, backupID)
 	switch {
 	case key.Matches(msg, keys.Filter):
 		m.filter = m.filter.startEditing()
@@ -287,23 +288,23 @@ func (m backupsScreen) keyBindings() []key.Binding {
 		return filterKeys()
 	}
 	b := []key.Binding{keys.Open, m.disableIfReadOnly(keys.Backup), m.disableIfReadOnly(keys.Verify), m.disableIfReadOnly(keys.Drill), keys.Restore, keys.Receipt, keys.Filter, keys.Copy}
-	return append(b, moving()...)
+	return append(b, widget.MovementKeys()...)
 }
 
 func (m backupsScreen) view(w, h int) string {
 	foot := []string{m.tracker.view(m.theme, m.now, w)}
-	if e, ok := findByID(m.rows, m.table.selected, backupID); ok && m.child == nil && e.Problem != "" && !m.tracker.isRunning() { // there is no room for it in its row
-		foot[0] = m.theme.alarm(cut("! "+e.Problem, w))
+	if e, ok := findByID(m.rows, m.table.Selected, backupID); ok && m.child == nil && e.Problem != "" && !m.tracker.isRunning() { // there is no room for it in its row
+		foot[0] = m.theme.Alarm(widget.Truncate("! "+e.Problem, w))
 	}
 	rest := max(0, h-len(foot))
 	if m.child != nil {
-		return block(append(strings.Split(m.child.view(w, rest), "\n"), foot...), w, h)
+		return widget.Block(append(strings.Split(m.child.view(w, rest), "\n"), foot...), w, h)
 	}
 	empty := m.filter.emptyText(m.loaded, "no backups yet")
 	t := m.rebuildTable().table // with current ages
-	lines := append([]string{cutDrawn(m.drillLine(w), w)}, nonEmpty(m.filter.view(m.theme, w))...)
-	lines = append(lines, strings.Split(t.view(w, max(1, rest-len(lines)), empty), "\n")...)
-	return m.overlayDialog(block(append(lines[:min(len(lines), rest)], foot...), w, h), w, h)
+	lines := append([]string{widget.TruncateStyled(m.drillLine(w), w)}, nonEmpty(m.filter.view(m.theme, w))...)
+	lines = append(lines, strings.Split(t.View(w, max(1, rest-len(lines)), empty), "\n")...)
+	return m.overlayDialog(widget.Block(append(lines[:min(len(lines), rest)], foot...), w, h), w, h)
 }
 
 // drillLine is how the last drill went.
@@ -312,18 +313,18 @@ func (m backupsScreen) drillLine(w int) string {
 	case !m.loaded:
 		return ""
 	case m.lastDrill == nil:
-		return m.theme.warn(cut("no drill yet: restores are untested", w))
+		return m.theme.Warn(widget.Truncate("no drill yet: restores are untested", w))
 	case m.lastDrill.Passed && m.lastDrill.Source == drill.FromOffsiteHash:
-		return m.theme.warn(cut("last drill "+formatAgo(m.now, m.lastDrill.At)+" checked only the off-site hash: no age identity is set", w))
+		return m.theme.Warn(widget.Truncate("last drill "+formatAgo(m.now, m.lastDrill.At)+" checked only the off-site hash: no age identity is set", w))
 	case m.lastDrill.Passed:
-		return m.theme.good(cut(fmt.Sprintf("last drill passed %s: %s, restored in %s", formatAgo(m.now, m.lastDrill.At), countOf(len(m.lastDrill.Checks), "check"), drill.Span(m.lastDrill.RTO)), w))
+		return m.theme.Good(widget.Truncate(fmt.Sprintf("last drill passed %s: %s, restored in %s", formatAgo(m.now, m.lastDrill.At), countOf(len(m.lastDrill.Checks), "check"), drill.Span(m.lastDrill.RTO)), w))
 	}
-	return m.theme.alarm(cut("LAST DRILL "+formatAgo(m.now, m.lastDrill.At)+" "+m.lastDrill.Verdict(), w))
+	return m.theme.Alarm(widget.Truncate("LAST DRILL "+formatAgo(m.now, m.lastDrill.At)+" "+m.lastDrill.Verdict(), w))
 }
 
-func (m backupsScreen) tableRow(e backup.Entry) tableRow {
+func (m backupsScreen) tableRow(e backup.Entry) widget.Row {
 	r := e.Receipt
-	return tableRow{id: e.Path, alarm: !e.Verified && e.Ours, faint: !e.Ours, cells: []string{formatAgo(m.now, r.At), backupStatusWord(e), formatSize(r.Bytes), display.Count(r.Items), display.Count(r.Enrolments), r.Epoch, filepath.Base(e.Path)}}
+	return widget.Row{ID: e.Path, Alarm: !e.Verified && e.Ours, Faint: !e.Ours, Cells: []string{formatAgo(m.now, r.At), backupStatusWord(e), formatSize(r.Bytes), display.Count(r.Items), display.Count(r.Enrolments), r.Epoch, filepath.Base(e.Path)}}
 }
 
 func backupStatusWord(e backup.Entry) string {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // checklist is the result of a drill or a verification.
@@ -22,7 +23,7 @@ type checklist struct {
 func newChecklist(p pane, title string, c checklist) screen {
 	return newDetailScreen(p, detailSpec[checklist]{title: title, initial: &c, lines: checklistLines,
 		footer: func(detailScreen[checklist]) []key.Binding {
-			return []key.Binding{keys.Back, keys.Up, keys.Down, keys.PageUp, keys.PageDown}
+			return []key.Binding{keys.Back, widget.KeyUp, widget.KeyDown, widget.KeyPageUp, widget.KeyPageDown}
 		},
 	})
 }
@@ -62,22 +63,22 @@ func newVerifyChecklist(p pane, r backup.Report) screen {
 const maxCheckNameWidth = 24
 
 func checklistLines(m detailScreen[checklist], w, _ int) []string {
-	verdict := m.theme.alarm(cut("✗ "+m.value.verdict, w))
+	verdict := m.theme.Alarm(widget.Truncate("✗ "+m.value.verdict, w))
 	if m.value.good {
-		verdict = m.theme.good(cut("✓ "+m.value.verdict, w))
+		verdict = m.theme.Good(widget.Truncate("✓ "+m.value.verdict, w))
 	}
 	lines := append([]string{verdict, ""}, drawDetailRows(m.theme, m.value.details(m.now), w)...)
 	lines = append(lines, "")
 	name := 0
 	for _, c := range m.value.checks {
-		name = min(maxCheckNameWidth, max(name, width(clean(c.Name))))
+		name = min(maxCheckNameWidth, max(name, widget.Width(widget.Sanitise(c.Name))))
 	}
 	for _, c := range m.value.checks {
-		word := m.theme.good("ok  ")
+		word := m.theme.Good("ok  ")
 		if !c.OK {
-			word = m.theme.alarm("FAIL")
+			word = m.theme.Alarm("FAIL")
 		}
-		lines = append(lines, hangingIndent("  "+word+"  "+fit(c.Name, name)+"  ", wrap(c.Text, max(1, w-name-10), 3))...)
+		lines = append(lines, widget.HangingIndent("  "+word+"  "+widget.Fit(c.Name, name)+"  ", widget.Wrap(c.Text, max(1, w-name-10), 3))...)
 	}
 	return lines
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // tabNames are the names of the numbered tabs on the command line, in tab order.
@@ -23,7 +24,7 @@ var aliases = map[string]string{"hosts": "enrolments", "enrollments": "enrolment
 
 // commandLine is the line that ":" opens.
 type commandLine struct {
-	lineInput
+	widget.LineInput
 	open       bool
 	prefix     string // the prefix that tab is completing
 	tabPresses int    // how often tab was pressed for that prefix
@@ -51,15 +52,15 @@ func (m app) handleCommandKey(msg tea.KeyMsg) (app, tea.Cmd) {
 		c = commandLine{}
 	case tea.KeyEnter:
 		m.command = commandLine{}
-		return m.runCommandLine(input.Trim(c.text))
+		return m.runCommandLine(input.Trim(c.Text))
 	case tea.KeyTab:
 		if list := m.completionsOf(c.prefix); len(list) > 0 {
-			c.lineInput = lineInput{text: list[c.tabPresses%len(list)]}
+			c.LineInput = widget.LineInput{Text: list[c.tabPresses%len(list)]}
 			c.tabPresses++
 		}
 	default:
-		c.lineInput = c.edit(msg, maxFieldBytes)
-		c.prefix, c.tabPresses = c.text, 0
+		c.LineInput = c.Edit(msg, maxFieldBytes)
+		c.prefix, c.tabPresses = c.Text, 0
 	}
 	m.command = c
 	return m, nil
@@ -70,7 +71,7 @@ func (m app) commandHint() string {
 	if list := m.completionsOf(m.command.prefix); len(list) > 0 {
 		return "tab: " + strings.Join(list, " ")
 	}
-	name, _, _ := strings.Cut(strings.TrimSpace(m.command.text), " ")
+	name, _, _ := strings.Cut(strings.TrimSpace(m.command.Text), " ")
 	if s, ok := m.findScreen(name); ok {
 		return s.usage() + "  " + s.about
 	}
@@ -223,5 +224,5 @@ func (m app) handleSearchResult(msg searchMsg) (app, tea.Cmd) {
 	if next, cmd, ok := m.openByName(name, arg); ok {
 		return next, cmd
 	}
-	return m.setStatus("", fmt.Errorf("no screen, host or message ID matches %q; ? lists the screens", cut(msg.text, 40))), nil
+	return m.setStatus("", fmt.Errorf("no screen, host or message ID matches %q; ? lists the screens", widget.Truncate(msg.text, 40))), nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/charmbracelet/bubbles/key"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // denialsSpec lists the active denials or, with all, the expired ones too.
@@ -20,20 +21,20 @@ func denialsSpec(all bool) listSpec[admin.Denial] {
 	}
 	return listSpec[admin.Denial]{
 		title: "deny list", caption: caption, empty: empty,
-		columns: []column{
-			{title: "HOST OR CLIENT", width: 24, name: true},
-			{title: "BY", width: 11, drop: 1},
-			{title: "ADDED", width: 11, right: true, drop: 2},
-			{title: "ENDS", width: 9, right: true},
-			{title: "REASON"},
+		columns: []widget.Column{
+			{Title: "HOST OR CLIENT", Width: 24, IsName: true},
+			{Title: "BY", Width: 11, Drop: 1},
+			{Title: "ADDED", Width: 11, AlignRight: true, Drop: 2},
+			{Title: "ENDS", Width: 9, AlignRight: true},
+			{Title: "REASON"},
 		},
 		id: func(n admin.Denial) string { return fmt.Sprint(n.ID) },
-		row: func(now time.Time, n admin.Denial) tableRow {
+		row: func(now time.Time, n admin.Denial) widget.Row {
 			ends := "expired"
 			if n.InForce {
 				ends = formatTimeLeft(now, n.Until)
 			}
-			return tableRow{faint: !n.InForce, cells: []string{denialSubject(n), n.Source, formatAgo(now, n.AddedAt), ends, n.Reason}}
+			return widget.Row{Faint: !n.InForce, Cells: []string{denialSubject(n), n.Source, formatAgo(now, n.AddedAt), ends, n.Reason}}
 		},
 		search: func(m listScreen[admin.Denial]) fetchFunc[admin.Denial] { return searchDenials(m, all) },
 		actions: []rowAction[admin.Denial]{
@@ -65,7 +66,7 @@ func searchDenials(m listScreen[admin.Denial], all bool) fetchFunc[admin.Denial]
 			if slices.ContainsFunc(named, func(e admin.Enrolment) bool { return e.Fingerprint == n.HostFP }) {
 				return []string{text}
 			}
-			return append(m.tableRow(n).cells, "client "+n.ClientID)
+			return append(m.tableRow(n).Cells, "client "+n.ClientID)
 		})(ctx, p)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // detailSpec describes a detailScreen.
@@ -121,7 +122,7 @@ func (m detailScreen[T]) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 		return m, cmd
 	}
 	var handled bool
-	if m.top, handled = scroll(m.top, msg, len(m.textLines(m.w, m.h)), m.h); handled {
+	if m.top, handled = widget.Scroll(m.top, msg, len(m.textLines(m.w, m.h)), m.h); handled {
 		return m, nil
 	}
 	if key.Matches(msg, m.modeKeys()...) {
@@ -149,7 +150,7 @@ func (m detailScreen[T]) modeKeys() []key.Binding {
 	if len(m.spec.modes) < 2 {
 		return nil
 	}
-	return []key.Binding{bind(nextAfter(m.mode, m.spec.modes...), keys.State.Keys()...)}
+	return []key.Binding{widget.Bind(nextAfter(m.mode, m.spec.modes...), keys.State.Keys()...)}
 }
 
 func (m detailScreen[T]) textLines(w, h int) []string {
@@ -157,7 +158,7 @@ func (m detailScreen[T]) textLines(w, h int) []string {
 	case m.hasValue():
 		return m.spec.lines(m, w, h)
 	case m.err != nil:
-		return wrap("Cannot load: "+m.err.Error(), w, h)
+		return widget.Wrap("Cannot load: "+m.err.Error(), w, h)
 	}
 	return []string{"loading …"}
 }
@@ -166,7 +167,7 @@ func (m detailScreen[T]) view(w, h int) string {
 	if m.child != nil {
 		return m.child.view(w, h)
 	}
-	return m.overlayDialog(scrolled(m.theme, m.textLines(w, h), m.top, w, h), w, h)
+	return m.overlayDialog(widget.ScrolledView(m.theme, m.textLines(w, h), m.top, w, h), w, h)
 }
 
 func (m detailScreen[T]) title() string {
@@ -174,7 +175,7 @@ func (m detailScreen[T]) title() string {
 	if m.spec.titleOf != nil {
 		title = m.spec.titleOf(m)
 	}
-	return clean(title)
+	return widget.Sanitise(title)
 }
 
 func (m detailScreen[T]) goBack() (_ screen, closed bool) {
@@ -189,5 +190,5 @@ func (m detailScreen[T]) keyBindings() []key.Binding {
 	case m.spec.footer != nil:
 		return m.spec.footer(m)
 	}
-	return m.actionKeys(append(m.modeKeys(), keys.Back, keys.Up, keys.Down)...)
+	return m.actionKeys(append(m.modeKeys(), keys.Back, widget.KeyUp, widget.KeyDown)...)
 }

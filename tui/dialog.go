@@ -8,13 +8,15 @@ import (
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // dialog asks before something is done. It is pinned to what it was opened for:
 // rows may move below it. The default is no. Nothing that cannot be undone is done
 // by a single key: word is what must be typed for it.
 type dialog struct {
-	theme       *look
+	theme       *widget.Theme
 	title       string
 	lines       []string             // what will be done, to how many, with ids; cleaned by the dialog
 	confirmWord string               // to be typed in full, "" when y is enough
@@ -91,7 +93,7 @@ func (d dialog) handleKey(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool
 		return d, nil, true
 	case tea.KeyPgUp, tea.KeyPgDown:
 		text, _, height := d.layout(d.w, d.h)
-		d.top, _ = scroll(d.top, msg, len(text), height)
+		d.top, _ = widget.Scroll(d.top, msg, len(text), height)
 		return d, nil, false
 	case tea.KeyTab, tea.KeyDown:
 		d.focus = (d.focus + 1) % d.promptCount()
@@ -110,8 +112,8 @@ func (d dialog) handleKey(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool
 		return d.confirm()
 	}
 	if text := d.focusedText(); text != nil {
-		in := lineInput{*text, d.runesAfterCursor}.edit(msg, maxFieldBytes)
-		*text, d.runesAfterCursor = in.text, in.after
+		in := widget.LineInput{Text: *text, RunesAfterCursor: d.runesAfterCursor}.Edit(msg, maxFieldBytes)
+		*text, d.runesAfterCursor = in.Text, in.RunesAfterCursor
 		return d, nil, false
 	}
 	if msg.Paste { // pasted text never confirms or cancels
@@ -165,21 +167,21 @@ const dialogWidth = 72
 func (d dialog) view(w, h int) string {
 	w = min(w, dialogWidth)
 	if w < 5 || h < 3 { // too small for a box
-		return block([]string{cut(d.title, w)}, w, h)
+		return widget.Block([]string{widget.Truncate(d.title, w)}, w, h)
 	}
 	text, form, height := d.layout(w, h)
 	if len(text) > height && height > 0 {
-		v := newViewport(text, d.top, 0, height)
+		v := widget.NewViewport(text, d.top, 0, height)
 		text = text[v.YOffset:][:v.Height:v.Height]
-		text = append(text, d.theme.warn(cut("… pgup/pgdown scrolls this text", w-4)))
+		text = append(text, d.theme.Warn(widget.Truncate("… pgup/pgdown scrolls this text", w-4)))
 	}
-	title := cut(d.title, w-6)
-	out := []string{"┌─ " + d.theme.strong(title) + " " + strings.Repeat("─", max(0, w-5-width(title))) + "┐"}
+	title := widget.Truncate(d.title, w-6)
+	out := []string{"┌─ " + d.theme.Strong(title) + " " + strings.Repeat("─", max(0, w-5-widget.Width(title))) + "┐"}
 	for _, l := range slices.Concat(text[:min(len(text), height)], form) {
-		out = append(out, "│ "+l+strings.Repeat(" ", max(0, w-4-width(l)))+" │")
+		out = append(out, "│ "+l+strings.Repeat(" ", max(0, w-4-widget.Width(l)))+" │")
 	}
 	out = append(out, "└"+strings.Repeat("─", w-2)+"┘")
-	return block(out, w, len(out))
+	return widget.Block(out, w, len(out))
 }
 
 // minDialogText is how many lines a long form leaves for the text above it.
@@ -189,11 +191,11 @@ const minDialogText = 2
 // is left for the text. Blank lines go first if the window is low.
 func (d dialog) layout(w, h int) (text, form []string, height int) {
 	w, h = min(w, dialogWidth)-4, h-2
-	text = wrapLines(d.lines, w)
+	text = widget.WrapLines(d.lines, w)
 	form, focus := d.formLines(w)
 	var note []string
-	for _, l := range wrap(d.warning, w, min(3, h-1)) {
-		note = append(note, d.theme.warn(l))
+	for _, l := range widget.Wrap(d.warning, w, min(3, h-1)) {
+		note = append(note, d.theme.Warn(l))
 	}
 	if len(text)+1+len(form)+len(note) <= h {
 		text = append(text, "")
@@ -201,23 +203,23 @@ func (d dialog) layout(w, h int) (text, form []string, height int) {
 		text = nonEmpty(text...)
 	}
 	n := min(len(form), max(1, h-len(note)-min(len(text), minDialogText)))
-	form = slices.Concat(form[window(0, focus, len(form), n):][:n], note)
+	form = slices.Concat(form[widget.KeepVisible(0, focus, len(form), n):][:n], note)
 	return text, form, max(0, h-len(form))
 }
 
 // formLines returns the input lines and the confirmation, and the index of the focused line.
 func (d dialog) formLines(w int) (lines []string, focus int) {
 	ask := func(i int, label, value, hint string) {
-		in := lineInput{text: value}
+		in := widget.LineInput{Text: value}
 		if d.focus == i {
-			in.after, focus = d.runesAfterCursor, len(lines)
+			in.RunesAfterCursor, focus = d.runesAfterCursor, len(lines)
 		}
-		s := in.view(label, w, d.focus == i)
+		s := in.View(label, w, d.focus == i)
 		if value == "" && hint != "" {
-			s = cutDrawn(s+" "+d.theme.faint(cut("("+hint+")", max(0, w-width(s)-1))), w)
+			s = widget.TruncateStyled(s+" "+d.theme.Faint(widget.Truncate("("+hint+")", max(0, w-widget.Width(s)-1))), w)
 		}
 		if d.focus == i {
-			s = d.theme.strong(s)
+			s = d.theme.Strong(s)
 		}
 		lines = append(lines, s)
 	}
@@ -232,12 +234,12 @@ func (d dialog) formLines(w int) (lines []string, focus int) {
 	if d.confirmWord == "" {
 		s := "Continue? y/N"
 		if d.focus == n {
-			s, focus = d.theme.strong("▸ "+s), len(lines)
+			s, focus = d.theme.Strong("▸ "+s), len(lines)
 		}
-		return append(lines, cutDrawn(s, w)), focus
+		return append(lines, widget.TruncateStyled(s, w)), focus
 	}
-	for _, l := range wrap("This cannot be undone. To confirm, type "+d.confirmWord, w, 4) {
-		lines = append(lines, d.theme.alarm(l))
+	for _, l := range widget.Wrap("This cannot be undone. To confirm, type "+d.confirmWord, w, 4) {
+		lines = append(lines, d.theme.Alarm(l))
 	}
 	ask(n, "confirm: ", d.typedWord, "")
 	return lines, focus
@@ -245,12 +247,15 @@ func (d dialog) formLines(w int) (lines []string, focus int) {
 
 // keyBindings returns the dialog's keys for the footer.
 func (d dialog) keyBindings() []key.Binding {
-	next := bind("next field", "enter")
+	next := widget.Bind("next field", "enter")
 	switch last := d.focus == d.promptCount()-1; {
 	case last && d.confirmWord == "":
-		next = bind("confirm", "y")
+		next = widget.Bind("confirm", "y")
 	case last:
-		next = bind("confirm", "enter")
+		next = widget.Bind("confirm", "enter")
 	}
-	return []key.Binding{next, bind("cancel", "esc")}
+	return []key.Binding{next, widget.Bind("cancel", "esc")}
 }
+
+// maxFieldBytes is the size limit of a dialog field, in bytes.
+const maxFieldBytes = 500

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/charmbracelet/bubbles/key"
+
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // docsFile is made by `make docs-tui`: the screens as they are drawn, and the keys
@@ -95,7 +97,7 @@ func docs(t *testing.T) string {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(s.usage(), "|", `\|`), s.about)
 	}
 	b.WriteString("\n## Keys\n\nEverywhere:\n\n" + keyLines(globalKeys()))
-	b.WriteString("\nIn lists and texts:\n\n" + keyLines(append(moving(), keys.Open, keys.Filter, keys.Sort, keys.Copy, keys.Mark)))
+	b.WriteString("\nIn lists and texts:\n\n" + keyLines(append(widget.MovementKeys(), keys.Open, keys.Filter, keys.Sort, keys.Copy, keys.Mark)))
 	b.WriteString("\nIn a dialog, `enter` moves to the next field, `y` or the typed name confirms, and `esc`\ncancels. Text fields accept the arrow keys, `home`, `end`, `ctrl+w`, `ctrl+u` and `ctrl+k`.\n\n## Screens\n")
 	for _, v := range docsViews {
 		s := newDriver(t, newFullService())
@@ -106,7 +108,7 @@ func docs(t *testing.T) string {
 		}
 		var own []key.Binding
 		for _, k := range s.app.tabs[s.app.current].keyBindings() {
-			if !slices.ContainsFunc(moving(), func(m key.Binding) bool { return m.Help() == k.Help() }) {
+			if !slices.ContainsFunc(widget.MovementKeys(), func(m key.Binding) bool { return m.Help() == k.Help() }) {
 				own = append(own, k)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // enrolmentsView is the operator's choice of which enrolled hosts to list, and in what order.
@@ -23,17 +24,17 @@ type enrolmentsView struct {
 	idleDays int // lists only hosts that have not been seen for this long; 0 is no filter
 }
 
-var enrolmentColumns = []column{
-	{title: "HOST", name: true},
-	{title: "FINGERPRINT", width: 19},
-	{title: "ACCOUNT", width: 16, drop: 4, name: true},
-	{title: "ORG", width: 14, drop: 6, name: true},
-	{title: "STATE", width: 7},
-	{title: "QUEUED", width: 7, right: true, drop: 2},
-	{title: "SIZE", width: 10, right: true, drop: 5},
-	{title: "SENDERS", width: 7, right: true, drop: 3},
-	{title: "LAST SEEN", width: 11, right: true},
-	{title: "ENROLLED", width: 11, right: true, drop: 7},
+var enrolmentColumns = []widget.Column{
+	{Title: "HOST", IsName: true},
+	{Title: "FINGERPRINT", Width: 19},
+	{Title: "ACCOUNT", Width: 16, Drop: 4, IsName: true},
+	{Title: "ORG", Width: 14, Drop: 6, IsName: true},
+	{Title: "STATE", Width: 7},
+	{Title: "QUEUED", Width: 7, AlignRight: true, Drop: 2},
+	{Title: "SIZE", Width: 10, AlignRight: true, Drop: 5},
+	{Title: "SENDERS", Width: 7, AlignRight: true, Drop: 3},
+	{Title: "LAST SEEN", Width: 11, AlignRight: true},
+	{Title: "ENROLLED", Width: 11, AlignRight: true, Drop: 7},
 }
 
 // enrolmentOrders are the sort orders that s cycles through. The first is the admin API's.
@@ -131,13 +132,13 @@ func (v enrolmentsView) compareFunc() func(a, b admin.Enrolment) int {
 }
 
 // tableColumns keeps the sort column visible in a narrow window, at the cost of LAST SEEN.
-func (v enrolmentsView) tableColumns() []column {
+func (v enrolmentsView) tableColumns() []widget.Column {
 	columns := slices.Clone(enrolmentColumns)
-	titled := func(title string) *column {
-		return &columns[slices.IndexFunc(columns, func(c column) bool { return c.title == title })]
+	titled := func(title string) *widget.Column {
+		return &columns[slices.IndexFunc(columns, func(c widget.Column) bool { return c.Title == title })]
 	}
-	if c := titled(enrolmentOrders[v.order].column); c.drop > 0 {
-		c.drop, titled("LAST SEEN").drop = 0, 1
+	if c := titled(enrolmentOrders[v.order].column); c.Drop > 0 {
+		c.Drop, titled("LAST SEEN").Drop = 0, 1
 	}
 	return columns
 }
@@ -185,12 +186,12 @@ func (p pane) handleHostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea
 	return p, nil
 }
 
-func enrolmentRow(now time.Time, e admin.Enrolment) tableRow {
+func enrolmentRow(now time.Time, e admin.Enrolment) widget.Row {
 	senders := "any"
 	if e.Senders != nil {
 		senders = display.Count(*e.Senders)
 	}
-	return tableRow{faint: !e.RevokedAt.IsZero(), alarm: hostState(e) == "blocked", cells: []string{hostName(e.Host), e.Fingerprint, e.Account, e.Org, hostState(e),
+	return widget.Row{Faint: !e.RevokedAt.IsZero(), Alarm: hostState(e) == "blocked", Cells: []string{hostName(e.Host), e.Fingerprint, e.Account, e.Org, hostState(e),
 		display.Count(e.Items), formatSize(e.Bytes), senders, formatAgo(now, e.LastSeen), formatAgo(now, e.EnrolledAt)}}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // inOrder fails the test unless the screen shows the texts in this order.
@@ -120,6 +121,6 @@ func FuzzShorten(f *testing.F) {
 		f.Add(s, s+"x", uint8(12))
 	}
 	f.Fuzz(func(t *testing.T, name, other string, w uint8) {
-		assertFits(t, "name", shorten(name, []string{name, other}, int(w)), int(w), 1)
+		assertFits(t, "name", widget.Shorten(name, []string{name, other}, int(w)), int(w), 1)
 	})
 }

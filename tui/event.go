@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // newEvent shows an evidence event that cannot be projected. It needs no refresh,
@@ -19,7 +20,9 @@ func newEvent(p pane, e evidence.Row) screen {
 	return newDetailScreen(p, detailSpec[evidence.Row]{
 		title: "event " + eventID(e), initial: &e, removable: true, lines: eventLines,
 		actions: []rowAction[evidence.Row]{{key: keys.Resend, dialog: pane.resendEventsDialog}, {key: keys.Discard, dialog: pane.discardEventsDialog}, copyAction(eventID)},
-		footer:  func(m detailScreen[evidence.Row]) []key.Binding { return append(m.actionKeys(keys.Back), moving()...) },
+		footer: func(m detailScreen[evidence.Row]) []key.Binding {
+			return append(m.actionKeys(keys.Back), widget.MovementKeys()...)
+		},
 	})
 }
 
@@ -52,8 +55,8 @@ func eventLines(m detailScreen[evidence.Row], w, _ int) []string {
 	if len(e.Payload) == 0 || string(e.Payload) == "null" { // the admin API omits it
 		return lines
 	}
-	lines = append(lines, "", m.theme.heading(cut("Payload", w)))
-	return append(lines, wrapLines(prettyJSON(e.Payload), w)...)
+	lines = append(lines, "", m.theme.Heading(widget.Truncate("Payload", w)))
+	return append(lines, widget.WrapLines(prettyJSON(e.Payload), w)...)
 }
 
 // fenceText is what an event is deleted with.

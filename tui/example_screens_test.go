@@ -12,6 +12,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // gadgets is the data behind two example screens, ":gadgets" and ":trace ID".
@@ -46,9 +47,9 @@ func (w *gadgets) register(o *Options) {
 func (w *gadgets) list(p pane, arg string) screen {
 	return newListScreen(p, listSpec[string]{
 		title: "Gadgets", caption: "by name", empty: "no gadgets", filter: arg,
-		columns: []column{{title: "NAME"}},
+		columns: []widget.Column{{Title: "NAME"}},
 		id:      func(name string) string { return name },
-		row:     func(_ time.Time, name string) tableRow { return tableRow{cells: []string{name}} },
+		row:     func(_ time.Time, name string) widget.Row { return widget.Row{Cells: []string{name}} },
 		fetch: func(_ context.Context, p admin.Paging) (page admin.Page[string], err error) {
 			from, _ := strconv.Atoi(p.After)
 			to := min(len(w.names), from+p.Limit)
@@ -60,15 +61,15 @@ func (w *gadgets) list(p pane, arg string) screen {
 		},
 		detail: func(_ time.Time, name string) []detailRow { return []detailRow{{label: "full name", text: name}} },
 		actions: []rowAction[string]{
-			{key: bind("trace", "t"), run: func(name string) tea.Cmd { return jumpTo("trace", name) }},
-			{key: bind("delete", "x"), many: true, dialog: func(p pane, rows []string) dialog {
+			{key: widget.Bind("trace", "t"), run: func(name string) tea.Cmd { return jumpTo("trace", name) }},
+			{key: widget.Bind("delete", "x"), many: true, dialog: func(p pane, rows []string) dialog {
 				return dialog{title: "Delete " + countOf(len(rows), "gadget") + "?", needsReason: true,
 					onConfirm: p.submitWrite(func(_ context.Context, a admin.Action, _ dialog) (result, error) {
 						w.names, w.last = slices.DeleteFunc(w.names, func(n string) bool { return slices.Contains(rows, n) }), a
 						return result{text: "deleted " + strings.Join(rows, ", ")}, nil
 					})}
 			}},
-			{key: bind("create", "a"), noRow: true, dialog: func(p pane, _ []string) dialog {
+			{key: widget.Bind("create", "a"), noRow: true, dialog: func(p pane, _ []string) dialog {
 				return dialog{title: "Create a gadget?", fields: []formField{{label: "name", required: true}}, needsReason: true,
 					onConfirm: p.submitWrite(func(_ context.Context, _ admin.Action, d dialog) (result, error) {
 						w.names = append(w.names, d.fieldValue("name"))

@@ -8,6 +8,7 @@ import (
 	"github.com/charmbracelet/bubbles/key"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // View draws the frame and the screen in it.
@@ -16,7 +17,7 @@ func (m app) View() string {
 		return ""
 	}
 	if m.isTooSmall() {
-		return m.encodeForTerminal(block([]string{m.tooSmallText()}, m.w, m.h))
+		return m.encodeForTerminal(widget.Block([]string{m.tooSmallText()}, m.w, m.h))
 	}
 	status := m.statusLines()
 	body := m.drawBody(m.w, m.h-frameLines+1-len(status))
@@ -31,17 +32,17 @@ func (m app) tooSmallText() string {
 		fmt.Sprintf("needs %s; this is %d×%d", need, m.w, m.h),
 		"needs " + need,
 	} {
-		if width(s) <= m.w {
+		if widget.Width(s) <= m.w {
 			return s
 		}
 	}
-	return cut(need, m.w)
+	return widget.Truncate(need, m.w)
 }
 
 // encodeForTerminal is what the terminal gets.
 func (m app) encodeForTerminal(view string) string {
 	if m.options.ASCII {
-		return ascii(view)
+		return widget.ToASCII(view)
 	}
 	return view
 }
@@ -56,16 +57,16 @@ func (m app) headerLine() string {
 		right = append(right, "updated "+formatAgo(m.now, at))
 	}
 	end := strings.Join(right, " · ")
-	free := m.w - width(end) - 2
-	name := "agentmbx relay" + clean(version) + " · "
-	where := fit(name+m.options.Where, free)
+	free := m.w - widget.Width(end) - 2
+	name := "agentmbx relay" + widget.Sanitise(version) + " · "
+	where := widget.Fit(name+m.options.Where, free)
 	if len(where) > len(name) && strings.HasPrefix(where, name) {
-		where = m.theme.strong(name[:len(name)-len(" · ")]) + where[len(name)-len(" · "):]
+		where = m.theme.Strong(name[:len(name)-len(" · ")]) + where[len(name)-len(" · "):]
 	}
 	if free <= 0 {
-		return cutDrawn(end, m.w)
+		return widget.TruncateStyled(end, m.w)
 	}
-	return cutDrawn(where+"  "+end, m.w)
+	return widget.TruncateStyled(where+"  "+end, m.w)
 }
 
 // shortTabTitles replace the titles of the tabs in a line that is too narrow for them.
@@ -79,11 +80,11 @@ func (m app) tabLine() (line string) {
 		full[i] = tabName(m.tabs[i].title())
 	}
 	for _, titles := range [][]string{full, shortTabTitles, make([]string, len(full))} {
-		if line = m.drawTabs(titles); width(line) <= m.w {
+		if line = m.drawTabs(titles); widget.Width(line) <= m.w {
 			break
 		}
 	}
-	return cutDrawn(line, m.w)
+	return widget.TruncateStyled(line, m.w)
 }
 
 const maxTabName = 24
@@ -92,7 +93,7 @@ func (m app) drawTabs(titles []string) string {
 	var b strings.Builder
 	before := " "
 	for i, t := range m.tabs {
-		name := cut(tabName(t.title()), maxTabName)
+		name := widget.Truncate(tabName(t.title()), maxTabName)
 		if i < len(tabNames) {
 			if i != m.current {
 				name = titles[i]
@@ -101,7 +102,7 @@ func (m app) drawTabs(titles []string) string {
 		}
 		switch {
 		case i == m.current:
-			b.WriteString("[" + m.theme.selected(name) + "]")
+			b.WriteString("[" + m.theme.Selected(name) + "]")
 			before = ""
 		case i < len(tabNames):
 			b.WriteString(before + name)
@@ -122,21 +123,21 @@ func (m app) drawBody(w, h int) string {
 	t := m.tabs[m.current]
 	switch {
 	case len(m.results) > 0:
-		return scrolled(m.theme, m.resultLines(w), m.top, w, h)
+		return widget.ScrolledView(m.theme, m.resultLines(w), m.top, w, h)
 	case m.showingHelp:
-		return scrolled(m.theme, m.helpLines(w), m.top, w, h)
+		return widget.ScrolledView(m.theme, m.helpLines(w), m.top, w, h)
 	case t.loadedAt.IsZero() && !m.disconnectedAt.IsZero():
 		lines := []string{"", "  Waiting for a relay to respond at", "  " + m.options.Where}
 		if m.storeDir != "" {
 			lines = append(lines, "", "  Start one with:", "  agentmbx relay serve --store-dir "+m.storeDir)
 		}
-		return block(wrapLines(lines, w), w, h)
+		return widget.Block(widget.WrapLines(lines, w), w, h)
 	case t.loadedAt.IsZero() && t.err != nil:
-		lines := []string{"", m.theme.alarm("  Cannot load this screen:")}
-		for _, l := range wrap(t.err.Error(), w-4, h-4) {
+		lines := []string{"", m.theme.Alarm("  Cannot load this screen:")}
+		for _, l := range widget.Wrap(t.err.Error(), w-4, h-4) {
 			lines = append(lines, "  "+l)
 		}
-		return block(append(lines, "", "  Retrying automatically. Press r to retry now."), w, h)
+		return widget.Block(append(lines, "", "  Retrying automatically. Press r to retry now."), w, h)
 	}
 	if o, ok := t.screen.(detailScreen[admin.Overview]); ok {
 		o.staleReason = m.staleReason()
@@ -144,35 +145,35 @@ func (m app) drawBody(w, h int) string {
 	}
 	view := clipView(t.view(w, h), w, h)
 	if !m.disconnectedAt.IsZero() {
-		return m.theme.grey(view)
+		return m.theme.GreyOut(view)
 	}
 	return view
 }
 
 // clipView holds a view to its room, whatever a screen does.
-func clipView(view string, w, h int) string { return block(strings.Split(view, "\n"), w, h) }
+func clipView(view string, w, h int) string { return widget.Block(strings.Split(view, "\n"), w, h) }
 
 // maxStatusLines is how many lines what is said takes at most.
 const maxStatusLines = 2
 
 // statusLines say what happened last, on a rule.
 func (m app) statusLines() []string {
-	t, text, paint := m.tabs[m.current], "", m.theme.strong
+	t, text, paint := m.tabs[m.current], "", m.theme.Strong
 	switch {
 	case m.command.open:
 		text = m.commandHint()
 	case !m.disconnectedAt.IsZero():
-		text, paint = fmt.Sprintf("disconnected since %s, retrying", m.disconnectedAt.UTC().Format("15:04:05Z")), m.theme.alarm
+		text, paint = fmt.Sprintf("disconnected since %s, retrying", m.disconnectedAt.UTC().Format("15:04:05Z")), m.theme.Alarm
 		if m.statusText != "" {
 			text += " · " + m.statusText
 		}
 	case m.statusText != "":
 		text = m.statusText
 		if m.statusIsError {
-			text, paint = "✗ "+text, m.theme.alarm
+			text, paint = "✗ "+text, m.theme.Alarm
 		}
 	case t.err != nil && !t.loadedAt.IsZero():
-		text, paint = fmt.Sprintf("✗ cannot refresh (last updated %s): %v", formatAgo(m.now, t.loadedAt), t.err), m.theme.alarm
+		text, paint = fmt.Sprintf("✗ cannot refresh (last updated %s): %v", formatAgo(m.now, t.loadedAt), t.err), m.theme.Alarm
 	case strings.Contains(t.title(), " › "):
 		text = t.title()
 	}
@@ -181,11 +182,11 @@ func (m app) statusLines() []string {
 		if m.isTyping() || len(m.results) > 0 {
 			hint = ""
 		}
-		return []string{m.theme.faint(strings.Repeat("─", m.w-width(hint)) + hint)}
+		return []string{m.theme.Faint(strings.Repeat("─", m.w-widget.Width(hint)) + hint)}
 	}
-	lines := wrap(text, m.w-6, maxStatusLines)
+	lines := widget.Wrap(text, m.w-6, maxStatusLines)
 	for i, l := range lines {
-		lines[i] = m.theme.faint("── ") + paint(l) + m.theme.faint(" "+strings.Repeat("─", max(0, m.w-4-width(l))))
+		lines[i] = m.theme.Faint("── ") + paint(l) + m.theme.Faint(" "+strings.Repeat("─", max(0, m.w-4-widget.Width(l))))
 	}
 	return lines
 }
@@ -197,11 +198,11 @@ func (m app) footerLine() string {
 	case len(m.results) > 0:
 		copies := keys.Copy
 		copies.SetEnabled(m.results[0].value != "")
-		return m.keyLine([]key.Binding{copies, bind("close", "esc")}, nil)
+		return m.keyLine([]key.Binding{copies, widget.Bind("close", "esc")}, nil)
 	case m.command.open:
-		return m.theme.key(m.command.view(":", m.w, true))
+		return m.theme.Key(m.command.View(":", m.w, true))
 	case m.showingHelp:
-		return m.keyLine([]key.Binding{keys.Back, keys.Up, keys.Down, keys.Command}, nil)
+		return m.keyLine([]key.Binding{keys.Back, widget.KeyUp, widget.KeyDown, keys.Command}, nil)
 	}
 	end := []key.Binding{keys.Help, keys.Quit}
 	if m.tabs[m.current].isTyping() {
@@ -215,7 +216,7 @@ func (m app) keyLine(list, end []key.Binding) string {
 	for _, b := range end {
 		tail += "  " + m.keyHint(b)
 	}
-	free := m.w - width(tail)
+	free := m.w - widget.Width(tail)
 	var b strings.Builder
 	for _, k := range list {
 		if !k.Enabled() {
@@ -225,13 +226,13 @@ func (m app) keyLine(list, end []key.Binding) string {
 		if used > 0 {
 			s = "  " + s
 		}
-		if used+width(s) > free {
+		if used+widget.Width(s) > free {
 			break
 		}
-		used += width(s)
+		used += widget.Width(s)
 		b.WriteString(s)
 	}
-	return cutDrawn(b.String()+strings.TrimPrefix(tail, strings.Repeat(" ", max(0, 2-2*used))), m.w)
+	return widget.TruncateStyled(b.String()+strings.TrimPrefix(tail, strings.Repeat(" ", max(0, 2-2*used))), m.w)
 }
 
 func (m app) keyHint(b key.Binding) string {
@@ -239,24 +240,24 @@ func (m app) keyHint(b key.Binding) string {
 	if b.Help().Key == keys.Quit.Help().Key {
 		does = "quit"
 	}
-	return m.theme.key(b.Help().Key) + " " + does
+	return m.theme.Key(b.Help().Key) + " " + does
 }
 
 // helpLines lists the current screen's keys, the global keys, and the screens without a tab.
 func (m app) helpLines(w int) []string {
 	screen := m.tabs[m.current]
-	lines := []string{m.theme.strong("Keys for " + clean(screen.title()))}
+	lines := []string{m.theme.Strong("Keys for " + widget.Sanitise(screen.title()))}
 	lines = append(lines, m.keyTable(screen.keyBindings(), w)...)
-	lines = append(lines, m.theme.strong("Everywhere"))
+	lines = append(lines, m.theme.Strong("Everywhere"))
 	lines = append(lines, m.keyTable(globalKeys(), w)...)
-	lines = append(lines, m.theme.strong("Commands (tab completes a name)"))
+	lines = append(lines, m.theme.Strong("Commands (tab completes a name)"))
 	for _, s := range slices.Concat(m.options.screens, []screenSpec{
 		{name: "HOST", about: "find by name, key or fingerprint"},
 		{name: "MESSAGE-ID", about: "trace a message"},
 		{name: "queues", arg: "TEXT", about: "open any tab, with a filter"},
 		{name: "q", about: "quit"},
 	}) {
-		lines = append(lines, " "+m.theme.key(fit(s.usage(), 21))+" "+cut(s.about, w-23))
+		lines = append(lines, " "+m.theme.Key(widget.Fit(s.usage(), 21))+" "+widget.Truncate(s.about, w-23))
 	}
 	return lines
 }
@@ -264,11 +265,11 @@ func (m app) helpLines(w int) []string {
 // resultLines draws the first result. It has no border, so that the value can be selected.
 func (m app) resultLines(w int) []string {
 	r := m.results[0]
-	lines := []string{m.theme.strong(cut(r.text, w)), ""}
+	lines := []string{m.theme.Strong(widget.Truncate(r.text, w)), ""}
 	if r.value != "" {
-		lines = append(append(lines, wrap(r.value, w, maxWrapped)...), "")
+		lines = append(append(lines, widget.Wrap(r.value, w, widget.MaxWrapped)...), "")
 	}
-	return append(lines, wrapLines(r.lines, w)...)
+	return append(lines, widget.WrapLines(r.lines, w)...)
 }
 
 // keyTable lays keys out in columns.
@@ -287,7 +288,7 @@ func (m app) keyTable(list []key.Binding, w int) (lines []string) {
 			lines = append(lines, " ")
 		}
 		n++
-		lines[len(lines)-1] += m.theme.key(fit(h.Key, 13)) + " " + fit(h.Desc, cell-15) + " "
+		lines[len(lines)-1] += m.theme.Key(widget.Fit(h.Key, 13)) + " " + widget.Fit(h.Desc, cell-15) + " "
 	}
 	return lines
 }

@@ -36,22 +36,22 @@ func (m app) staleReason() string {
 func (m app) statusBadges() (list []string) {
 	switch why := m.staleReason(); {
 	case why == "connecting":
-		list = append(list, m.theme.faint(why))
+		list = append(list, m.theme.Faint(why))
 	case why != "" && why != "paused":
-		list = append(list, m.theme.alarm(strings.ToUpper(why)))
+		list = append(list, m.theme.Alarm(strings.ToUpper(why)))
 	case len(m.status.Problems) > 0:
-		list = append(list, m.theme.alarm(strings.ToUpper(countOf(len(m.status.Problems), "alarm"))))
+		list = append(list, m.theme.Alarm(strings.ToUpper(countOf(len(m.status.Problems), "alarm"))))
 	case why == "":
-		list = append(list, m.theme.good("healthy"))
+		list = append(list, m.theme.Good("healthy"))
 	}
 	if m.status.Maintenance != nil {
-		list = append(list, m.theme.warn("MAINTENANCE"))
+		list = append(list, m.theme.Warn("MAINTENANCE"))
 	}
 	if m.readOnly {
-		list = append(list, m.theme.warn("read-only"))
+		list = append(list, m.theme.Warn("read-only"))
 	}
 	if m.paused {
-		list = append(list, m.theme.warn("PAUSED"))
+		list = append(list, m.theme.Warn("PAUSED"))
 	}
 	return list
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // newHost shows one host and its sender list. Enter opens its queue.
@@ -43,7 +44,7 @@ func newHost(p pane, e admin.Enrolment) screen {
 			if m.value.enrolment.RevokedAt.IsZero() {
 				list = append(list, m.disableIfReadOnly(keys.Revoke))
 			}
-			return append(list, keys.Copy, keys.Back, keys.Up, keys.Down)
+			return append(list, keys.Copy, keys.Back, widget.KeyUp, widget.KeyDown)
 		},
 	})
 }
@@ -97,13 +98,13 @@ func hostDetailLines(m detailScreen[hostDetails], w, _ int) []string {
 	lines := append(drawDetailRows(m.theme, list, w), "")
 	switch l := m.value.senders; {
 	case !m.loaded:
-		return append(lines, m.theme.faint(cut("loading …", w)))
+		return append(lines, m.theme.Faint(widget.Truncate("loading …", w)))
 	case l == nil:
-		return append(lines, m.theme.heading(cut("Accepts mail from any host (no sender list)", w)))
+		return append(lines, m.theme.Heading(widget.Truncate("Accepts mail from any host (no sender list)", w)))
 	default:
-		lines = append(lines, m.theme.heading(cut(fmt.Sprintf("Accepts mail from %s (list published %s)", countOf(l.Count, "host"), formatAgo(m.now, l.IAT)), w)))
+		lines = append(lines, m.theme.Heading(widget.Truncate(fmt.Sprintf("Accepts mail from %s (list published %s)", countOf(l.Count, "host"), formatAgo(m.now, l.IAT)), w)))
 		for _, s := range l.Senders {
-			lines = append(lines, cut("  "+hostText(s), w))
+			lines = append(lines, widget.Truncate("  "+hostText(s), w))
 		}
 		return lines
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 func enrolmentLine(e admin.Enrolment) string { return hostText(e.Host) }
@@ -51,7 +52,7 @@ func (d env) revokeDialog(hosts []admin.Enrolment) dialog {
 // confirmWordFor is what is typed to name a host: its name, where any keyboard has it and
 // it reads as what it is, or else its fingerprint.
 func confirmWordFor(h admin.Host) string {
-	if h.Name == "" || len(h.Name) > 50 || !plain(h.Name) || strings.TrimSpace(h.Name) != h.Name {
+	if h.Name == "" || len(h.Name) > 50 || !widget.IsPlainASCII(h.Name) || strings.TrimSpace(h.Name) != h.Name {
 		return h.Fingerprint
 	}
 	return h.Name

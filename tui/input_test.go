@@ -6,6 +6,8 @@ import (
 	"unicode/utf8"
 
 	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 func paste(text string) tea.KeyMsg {
@@ -29,11 +31,11 @@ func TestLineInput(t *testing.T) {
 		{"long text shows its end", strings.Repeat("x", 40) + "end", nil, "…" + strings.Repeat("x", 15) + "end▏"},
 		{"long text follows the cursor", "start" + strings.Repeat("x", 40), []string{"home"}, "▏start" + strings.Repeat("x", 13) + "…"},
 	} {
-		in := lineInput{}.edit(paste(tt.pasted), maxFieldBytes)
+		in := widget.LineInput{}.Edit(paste(tt.pasted), maxFieldBytes)
 		for _, k := range tt.keys {
-			in = in.edit(keyNamed(k), maxFieldBytes)
+			in = in.Edit(keyNamed(k), maxFieldBytes)
 		}
-		if got := in.view("", 20, true); got != tt.want {
+		if got := in.View("", 20, true); got != tt.want {
 			t.Errorf("%s: got %q; want %q", tt.name, got, tt.want)
 		}
 	}
@@ -50,13 +52,13 @@ func FuzzLineInput(f *testing.F) {
 		{Type: tea.KeyDown}, {Type: tea.KeyDelete, Alt: true}}
 	f.Fuzz(func(t *testing.T, text string, keys []byte) {
 		const limit = 50
-		in, all := lineInput{}.edit(paste(text), limit), append([]tea.KeyMsg{paste(text)}, pressed...)
+		in, all := widget.LineInput{}.Edit(paste(text), limit), append([]tea.KeyMsg{paste(text)}, pressed...)
 		for _, k := range keys {
-			in = in.edit(all[(int(k)+1)%len(all)], limit)
-			if len(in.text) > limit || in.after < 0 || in.after > utf8.RuneCountInString(in.text) {
+			in = in.Edit(all[(int(k)+1)%len(all)], limit)
+			if len(in.Text) > limit || in.RunesAfterCursor < 0 || in.RunesAfterCursor > utf8.RuneCountInString(in.Text) {
 				t.Fatalf("got %+v; want at most %d bytes and the cursor inside them", in, limit)
 			}
-			assertFits(t, "input", in.view("/ ", 20, true), 20, 1)
+			assertFits(t, "input", in.View("/ ", 20, true), 20, 1)
 		}
 	})
 }

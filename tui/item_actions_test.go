@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // assertCalls fails the test unless exactly these actionKeys were done.
@@ -137,7 +138,7 @@ func TestMarksAreBounded(t *testing.T) {
 	s := newDriver(t, f).showTab(atQueues).press("enter")
 	for range relay.MaxItems + 10 {
 		s.press(" ")
-		if s.app.tabs[atQueues].screen.(listScreen[admin.Queue]).child.(itemsScreen).list.table.wantsMore(keyNamed("down")) {
+		if s.app.tabs[atQueues].screen.(listScreen[admin.Queue]).child.(itemsScreen).list.table.WantsMore(keyNamed("down")) {
 			s.press("down") // the next page
 		}
 	}
@@ -175,7 +176,7 @@ func TestRevokeRequiresTypedName(t *testing.T) {
 	s.assertCalls().sees("type studio to confirm").types("o").press("enter").assertCalls("revoke studio 1 by cli:test: gone")
 	for _, name := range hostile {
 		h := hostNamed(3, name)
-		if got := confirmWordFor(h); got != h.Fingerprint && !plain(got) {
+		if got := confirmWordFor(h); got != h.Fingerprint && !widget.IsPlainASCII(got) {
 			t.Errorf("for %q: got %q to type; want its fingerprint", name, got)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // itemsScreen lists the items of one queue below a summary of the queue. "o" switches to a
@@ -38,15 +39,15 @@ func (m itemsMsg) responseErr() error { return m.err }
 func newItems(p pane, q admin.Queue) screen {
 	return itemsScreen{queue: q, listScreen: newListScreen(p, itemsSpec(q.Target.Key, wire.PublicKey{})), senders: newListScreen(p, listSpec[admin.Share]{
 		caption: "items by sender; enter filters by the selected sender", empty: "the queue is empty",
-		columns: []column{{title: "SENDER", name: true}, {title: "FINGERPRINT", width: 19}, {title: "ITEMS", width: 9, right: true}, {title: "SIZE", width: 10, right: true}},
+		columns: []widget.Column{{Title: "SENDER", IsName: true}, {Title: "FINGERPRINT", Width: 19}, {Title: "ITEMS", Width: 9, AlignRight: true}, {Title: "SIZE", Width: 10, AlignRight: true}},
 		id:      func(s admin.Share) string { return s.Sender.Key.String() },
-		row: func(_ time.Time, s admin.Share) tableRow {
-			return tableRow{cells: []string{hostName(s.Sender), s.Sender.Fingerprint, display.Count(s.Items), formatSize(s.Bytes)}}
+		row: func(_ time.Time, s admin.Share) widget.Row {
+			return widget.Row{Cells: []string{hostName(s.Sender), s.Sender.Fingerprint, display.Count(s.Items), formatSize(s.Bytes)}}
 		},
 		search: func(m listScreen[admin.Share]) fetchFunc[admin.Share] {
 			return filterByText(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Share], error) {
 				return m.svc.Shares(ctx, admin.ShareFilter{Paging: p, Target: q.Target.Key})
-			}, m.filterText(), func(s admin.Share) []string { return m.tableRow(s).cells })
+			}, m.filterText(), func(s admin.Share) []string { return m.tableRow(s).Cells })
 		},
 		footer: func(listScreen[admin.Share]) []key.Binding {
 			return []key.Binding{keys.Open, keys.Filter, keys.Senders, keys.Back}
@@ -59,18 +60,18 @@ func itemsSpec(target, sender wire.PublicKey) listSpec[admin.Item] {
 	return listSpec[admin.Item]{
 		filterNames: []string{"kind", "from", "older", "id"}, open: newItem, alwaysMark: true,
 		minFlexWidth: 12, // keeps SEQ and KIND in 80 columns
-		columns: []column{
-			{title: "SEQ", width: 17, right: true, drop: 1},
-			{title: "KIND", width: 8, drop: 2},
-			{title: "FROM", name: true},
-			{title: "SIZE", width: 9, right: true, drop: 4},
-			{title: "AGE", width: 6, right: true},
-			{title: "EXPIRES", width: 9, right: true, drop: 3},
-			{title: "ID", width: 26, name: true},
+		columns: []widget.Column{
+			{Title: "SEQ", Width: 17, AlignRight: true, Drop: 1},
+			{Title: "KIND", Width: 8, Drop: 2},
+			{Title: "FROM", IsName: true},
+			{Title: "SIZE", Width: 9, AlignRight: true, Drop: 4},
+			{Title: "AGE", Width: 6, AlignRight: true},
+			{Title: "EXPIRES", Width: 9, AlignRight: true, Drop: 3},
+			{Title: "ID", Width: 26, IsName: true},
 		},
 		id: func(it admin.Item) string { return refID(it.ItemRef) },
-		row: func(now time.Time, it admin.Item) tableRow {
-			return tableRow{cells: []string{fmt.Sprint(it.Seq), it.Kind, hostName(it.Sender), formatSize(it.Bytes), formatAge(now, it.AcceptedAt), formatTimeLeft(now, it.ExpiresAt), it.ID}}
+		row: func(now time.Time, it admin.Item) widget.Row {
+			return widget.Row{Cells: []string{fmt.Sprint(it.Seq), it.Kind, hostName(it.Sender), formatSize(it.Bytes), formatAge(now, it.AcceptedAt), formatTimeLeft(now, it.ExpiresAt), it.ID}}
 		},
 		search: func(m listScreen[admin.Item]) fetchFunc[admin.Item] {
 			return filterByTerms(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Item], error) {
@@ -104,7 +105,9 @@ func (m itemsScreen) activeList() screen {
 
 func (m itemsScreen) isTyping() bool             { return m.activeList().isTyping() }
 func (m itemsScreen) keyBindings() []key.Binding { return m.activeList().keyBindings() }
-func (m itemsScreen) title() string              { return m.titleWithChild(clean(hostName(m.queue.Target))) }
+func (m itemsScreen) title() string {
+	return m.titleWithChild(widget.Sanitise(hostName(m.queue.Target)))
+}
 
 func (m itemsScreen) load() tea.Cmd {
 	loadPage := m.activeList().load()
@@ -176,7 +179,7 @@ func (m itemsScreen) view(w, h int) string {
 	rest := max(0, h-len(head))
 	caption, empty := "", "nothing is queued"
 	if m.sender != nil {
-		caption, empty = "only from "+clean(hostName(*m.sender))+" (esc: all)", "nothing is queued from "+hostName(*m.sender)
+		caption, empty = "only from "+widget.Sanitise(hostName(*m.sender))+" (esc: all)", "nothing is queued from "+hostName(*m.sender)
 	} else if m.queue.HeldItems > 0 {
 		empty += "; held items are in Quarantine (4)"
 	}
@@ -189,7 +192,7 @@ func (m itemsScreen) view(w, h int) string {
 	} else {
 		list = m.list.view(w, rest, cmp.Or(caption, "queued items in delivery order"), empty, m.tableRow)
 	}
-	return m.overlayDialog(block(append(head, strings.Split(list, "\n")...), w, h), w, h)
+	return m.overlayDialog(widget.Block(append(head, strings.Split(list, "\n")...), w, h), w, h)
 }
 
 // itemTexts returns the texts of an item that a filter searches.
@@ -210,10 +213,10 @@ func (m itemsScreen) headerLines(w int) []string {
 		a += "  NOT ENROLLED"
 	}
 	b := fmt.Sprintf("acked #%d · %s", q.Acked, queueSummary(m.now, q, false))
-	if head := fmt.Sprintf(" · head #%d", q.Head); width(b+head) <= w { // omit it rather than cut the number
+	if head := fmt.Sprintf(" · head #%d", q.Head); widget.Width(b+head) <= w { // omit it rather than cut the number
 		b += head
 	}
-	return []string{m.theme.strong(cut(a, w)), cut(b, w)}
+	return []string{m.theme.Strong(widget.Truncate(a, w)), widget.Truncate(b, w)}
 }
 
 // formatTimeLeft is how long there is until a time.

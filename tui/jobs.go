@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // jobsScreen lists the jobs; one opens to its last runs, and a run to all that is
@@ -25,13 +26,13 @@ type jobsScreen struct {
 	states  []jobs.State
 	clock   *relay.ClockStatus
 	loaded  bool
-	table   table
+	table   widget.Table
 	tracker runTracker
 
 	openJob  string // whose runs are open, "" for none
 	runs     []jobs.Run
 	runsFor  string // the job whose runs these are
-	runTable table
+	runTable widget.Table
 	openRun  int64    // the run that is open, 0 for none
 	runLines []string // of the open run
 	top      int      // its first visible line
@@ -49,28 +50,28 @@ type jobsMsg struct {
 func (m jobsMsg) responseErr() error { return m.err }
 
 func newJobs(p pane) screen {
-	return jobsScreen{pane: p, table: table{look: p.theme, columns: jobColumns}, runTable: table{look: p.theme, columns: []column{
-		{title: "RUN", width: 7, right: true},
-		{title: "STARTED", width: 20},
-		{title: "TOOK", width: 7, right: true, drop: 1},
-		{title: "OUTCOME", width: 8},
-		{title: "BY", width: 14, drop: 2},
-		{title: "DETAIL"},
+	return jobsScreen{pane: p, table: widget.Table{Theme: p.theme, Columns: jobColumns}, runTable: widget.Table{Theme: p.theme, Columns: []widget.Column{
+		{Title: "RUN", Width: 7, AlignRight: true},
+		{Title: "STARTED", Width: 20},
+		{Title: "TOOK", Width: 7, AlignRight: true, Drop: 1},
+		{Title: "OUTCOME", Width: 8},
+		{Title: "BY", Width: 14, Drop: 2},
+		{Title: "DETAIL"},
 	}}}
 }
 
-var jobColumns = []column{
-	{title: "JOB", width: 11},
-	{title: "SCHEDULE", width: 11, drop: 1},
-	{title: "NEXT RUN", width: 10},
-	{title: "OUTCOME", width: 8},
-	{title: "LAST RUN", width: 11},
-	{title: "DETAIL"},
+var jobColumns = []widget.Column{
+	{Title: "JOB", Width: 11},
+	{Title: "SCHEDULE", Width: 11, Drop: 1},
+	{Title: "NEXT RUN", Width: 10},
+	{Title: "OUTCOME", Width: 8},
+	{Title: "LAST RUN", Width: 11},
+	{Title: "DETAIL"},
 }
 
 // jobRow says how a job stands.
-func jobRow(p pane, j jobs.State) tableRow {
-	r := tableRow{id: j.Name}
+func jobRow(p pane, j jobs.State) widget.Row {
+	r := widget.Row{ID: j.Name}
 	schedule, next, last, ended, detail := cmp.Or(j.Schedule, "on request"), "-", "-", "-", ""
 	switch {
 	case j.Running != nil:
@@ -86,14 +87,14 @@ func jobRow(p pane, j jobs.State) tableRow {
 		if l.FinishedAt.IsZero() {
 			ended = "-"
 		}
-		r.alarm = last != l.Outcome
+		r.Alarm = last != l.Outcome
 	}
 	if j.Running != nil {
 		detail = progressText(j.Running.Progress)
 	} else if j.Wanted != "" {
 		detail = "requested after " + j.Wanted
 	}
-	r.cells = []string{j.Name, schedule, next, last, ended, detail}
+	r.Cells = []string{j.Name, schedule, next, last, ended, detail}
 	return r
 }
 
@@ -137,12 +138,12 @@ func (m jobsScreen) update(msg tea.Msg) (screen, tea.Cmd) {
 
 // rebuildTable makes the rows anew from what is known and the time.
 func (m jobsScreen) rebuildTable() jobsScreen {
-	var rows []tableRow
+	var rows []widget.Row
 	for _, j := range m.states {
 		rows = append(rows, jobRow(m.pane, j))
 	}
 	if m.openJob == "" {
-		m.table = m.table.setRows(matchingRows(rows, m.filter.appliedText()))
+		m.table = m.table.WithRows(matchingRows(rows, m.filter.appliedText()))
 		return m
 	}
 	rows = nil
@@ -155,11 +156,11 @@ func (m jobsScreen) rebuildTable() jobsScreen {
 		if r.Outcome == "" {
 			outcome, detail = "running", progressText(r.Progress)
 		}
-		rows = append(rows, tableRow{id: runID(r), alarm: outcome != r.Outcome && r.Outcome != "",
-			cells: []string{runID(r), formatTime(r.StartedAt), took, outcome, r.AskedBy, detail}})
+		rows = append(rows, widget.Row{ID: runID(r), Alarm: outcome != r.Outcome && r.Outcome != "",
+			Cells: []string{runID(r), formatTime(r.StartedAt), took, outcome, r.AskedBy, detail}})
 	}
-	m.runTable = m.runTable.setRows(matchingRows(rows, m.filter.appliedText()))
-	m.runTable.more = len(m.runs) == maxRuns
+	m.runTable = m.runTable.WithRows(matchingRows(rows, m.filter.appliedText()))
+	m.runTable.HasMore = len(m.runs) == maxRuns
 	return m
 }
 
@@ -174,11 +175,11 @@ func (m jobsScreen) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 	}
 	switch {
 	case m.openRun != 0:
-		m.top, _ = scroll(m.top, msg, len(wrapLines(m.runLines, m.w)), m.h-1)
+		m.top, _ = widget.Scroll(m.top, msg, len(widget.WrapLines(m.runLines, m.w)), m.h-1)
 	case m.openJob != "":
-		m.runTable, _ = m.runTable.move(msg, tableRows(m.h-1))
+		m.runTable, _ = m.runTable.Move(msg, widget.PageRows(m.h-1))
 	default:
-		m.table, _ = m.table.move(msg, m.pageRows())
+		m.table, _ = m.table.Move(msg, m.pageRows())
 	}
 	switch {
 	case key.Matches(msg, keys.Filter) && m.openRun == 0:
@@ -194,17 +195,17 @@ func (m jobsScreen) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 }
 
 // chosenJob returns the open job, or else the selected one.
-func (m jobsScreen) chosenJob() string { return cmp.Or(m.openJob, m.table.selected) }
+func (m jobsScreen) chosenJob() string { return cmp.Or(m.openJob, m.table.Selected) }
 
 func (m jobsScreen) openSelected() (screen, tea.Cmd) {
 	switch {
-	case m.openJob == "" && m.table.selected != "":
-		m.openJob, m.runs, m.runsFor, m.filter = m.table.selected, nil, "", filter{}
-		m.runTable = m.runTable.setRows(nil)
-		m.runTable.top = 0
+	case m.openJob == "" && m.table.Selected != "":
+		m.openJob, m.runs, m.runsFor, m.filter = m.table.Selected, nil, "", filter{}
+		m.runTable = m.runTable.WithRows(nil)
+		m.runTable.Top = 0
 		return m, reload
 	case m.openJob != "" && m.openRun == 0:
-		if r, ok := findByID(m.runs, m.runTable.selected, runID); ok {
+		if r, ok := findByID(m.runs, m.runTable.Selected, runID); ok {
 			m.openRun, m.runLines, m.top = r.ID, runDetailLines(r), 0
 		}
 	}
@@ -235,7 +236,7 @@ func runDetailLines(r jobs.Run) []string {
 }
 
 func (m jobsScreen) copySelected() tea.Cmd {
-	r, ok := findByID(m.runs, m.runTable.selected, runID)
+	r, ok := findByID(m.runs, m.runTable.Selected, runID)
 	if m.openJob == "" || !ok {
 		return copyText(m.chosenJob())
 	}
@@ -281,7 +282,7 @@ func (m jobsScreen) goBack() (screen, bool) {
 		m.dialog = nil
 	case m.openRun != 0:
 		m.openRun = 0
-	case m.filter.open, m.filter.text != "":
+	case m.filter.open, m.filter.Text != "":
 		m.filter, _ = m.filter.goBack()
 	case m.openJob != "":
 		m.openJob = ""
@@ -302,25 +303,25 @@ func (m jobsScreen) keyBindings() []key.Binding {
 	if m.openRun != 0 {
 		list = []key.Binding{m.disableIfReadOnly(keys.RunNow), keys.Copy}
 	}
-	return append(list, moving()...)
+	return append(list, widget.MovementKeys()...)
 }
 
 func (m jobsScreen) view(w, h int) string {
 	if h < 2 {
-		return block(nil, w, h)
+		return widget.Block(nil, w, h)
 	}
-	head := cmp.Or(m.tracker.view(m.theme, m.now, w), m.theme.faint(cut(m.captionText(), w)))
+	head := cmp.Or(m.tracker.view(m.theme, m.now, w), m.theme.Faint(widget.Truncate(m.captionText(), w)))
 	if f := m.filter.view(m.theme, w); f != "" && m.openRun == 0 {
 		head = f
 	}
 	base := ""
 	switch {
 	case m.openRun != 0:
-		base = scrolled(m.theme, wrapLines(m.runLines, w), m.top, w, h-1)
+		base = widget.ScrolledView(m.theme, widget.WrapLines(m.runLines, w), m.top, w, h-1)
 	case m.openJob != "":
-		base = m.runTable.view(w, h-1, m.filter.emptyText(m.runsFor == m.openJob, "no runs yet"))
+		base = m.runTable.View(w, h-1, m.filter.emptyText(m.runsFor == m.openJob, "no runs yet"))
 	default:
-		base = m.table.view(w, h-1, m.filter.emptyText(m.loaded, "no jobs"))
+		base = m.table.View(w, h-1, m.filter.emptyText(m.loaded, "no jobs"))
 	}
 	return m.overlayDialog(head+"\n"+base, w, h)
 }

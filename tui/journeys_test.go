@@ -21,6 +21,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // realRelay is a real relay on a real store, its service, and the screens over it. One
@@ -318,10 +319,10 @@ func checkDrawn(t *testing.T, what, view string, w, h int) {
 		t.Fatalf("%s: got %d lines; want %d", what, len(lines), h)
 	}
 	for _, l := range lines {
-		if width(l) > w {
-			t.Fatalf("%s: got %q of %d cells; want %d at most", what, l, width(l), w)
+		if widget.Width(l) > w {
+			t.Fatalf("%s: got %q of %d cells; want %d at most", what, l, widget.Width(l), w)
 		}
-		if c := clean(l); c != l {
+		if c := widget.Sanitise(l); c != l {
 			t.Fatalf("%s: got %q; want %q", what, l, c)
 		}
 	}

@@ -10,13 +10,14 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // list is a list of the Service's on a screen: its rows, the selection, the filter
 // and what is marked for one action on many.
 type list[T any] struct {
 	pager[T]
-	table  table
+	table  widget.Table
 	filter filter
 	marks  []T // in the order in which they were marked
 }
@@ -24,23 +25,23 @@ type list[T any] struct {
 // applyPage takes what load brought; cmd asks on. A filter that is refused is undone,
 // and why is said.
 func (l list[T]) applyPage(m pageMsg[T]) (list[T], tea.Cmd) {
-	if m.generation == l.generation && !l.loaded && l.filter.text != "" && isFilterError(m.err) {
+	if m.generation == l.generation && !l.loaded && l.filter.Text != "" && isFilterError(m.err) {
 		l.filter = l.filter.undoEdit()
 		l, _ = l.restart()
 		return l, statusCmd("", m.err)
 	}
 	var again bool
 	l.pager, again = l.pager.applyPage(m)
-	rows := make([]tableRow, len(l.rows))
+	rows := make([]widget.Row, len(l.rows))
 	for i, r := range l.rows {
-		rows[i].id = l.id(r)
+		rows[i].ID = l.id(r)
 	}
-	l.table = l.table.setRows(rows)
-	l.table.more = l.next != "" || l.capped
+	l.table = l.table.WithRows(rows)
+	l.table.HasMore = l.next != "" || l.capped
 	l.marks = slices.Clone(l.marks)
 	for i, marked := range l.marks { // actions depend on a row's current state
 		id := l.id(marked)
-		if at := slices.IndexFunc(rows, func(r tableRow) bool { return r.id == id }); at >= 0 {
+		if at := slices.IndexFunc(rows, func(r widget.Row) bool { return r.ID == id }); at >= 0 {
 			l.marks[i] = l.rows[at]
 		}
 	}
@@ -58,8 +59,8 @@ func isFilterError(err error) bool {
 // restart asks another question.
 func (l list[T]) restart() (list[T], tea.Cmd) {
 	l.pager = l.pager.restart()
-	l.table = l.table.setRows(nil)
-	l.table.top, l.table.more = 0, false
+	l.table = l.table.WithRows(nil)
+	l.table.Top, l.table.HasMore = 0, false
 	return l, reload
 }
 
@@ -76,7 +77,7 @@ func (l list[T]) handleKey(msg tea.KeyMsg, page int) (next list[T], cmd tea.Cmd,
 		l.filter = l.filter.startEditing()
 		return l, nil, true
 	}
-	if l.table, handled = l.table.move(msg, page); handled && l.table.wantsMore(msg) {
+	if l.table, handled = l.table.Move(msg, page); handled && l.table.WantsMore(msg) {
 		var wanted bool
 		if l.pager, wanted = l.pager.requestMore(); wanted {
 			cmd = reload
@@ -107,7 +108,7 @@ func (l list[T]) goBack() (next list[T], was bool) {
 }
 
 // selectedRow is the selected row.
-func (l list[T]) selectedRow() (T, bool) { return findByID(l.rows, l.table.selected, l.id) }
+func (l list[T]) selectedRow() (T, bool) { return findByID(l.rows, l.table.Selected, l.id) }
 
 // toggleMark marks or unmarks the selected row and selects the next one.
 func (l list[T]) toggleMark() (list[T], tea.Cmd) {
@@ -115,15 +116,15 @@ func (l list[T]) toggleMark() (list[T], tea.Cmd) {
 	if !ok {
 		return l, nil
 	}
-	if at := slices.IndexFunc(l.marks, func(r T) bool { return l.id(r) == l.table.selected }); at >= 0 {
+	if at := slices.IndexFunc(l.marks, func(r T) bool { return l.id(r) == l.table.Selected }); at >= 0 {
 		l.marks = slices.Delete(slices.Clone(l.marks), at, at+1)
 	} else if len(l.marks) >= relay.MaxItems {
 		return l, statusCmd("", fmt.Errorf("at most %d rows can be marked at once", relay.MaxItems))
 	} else {
 		l.marks = append(slices.Clip(l.marks), row)
 	}
-	if at := l.table.index(); at < len(l.table.rows)-1 {
-		l.table.selected = l.table.rows[at+1].id
+	if at := l.table.SelectedIndex(); at < len(l.table.Rows)-1 {
+		l.table.Selected = l.table.Rows[at+1].ID
 	}
 	return l, nil
 }
@@ -151,13 +152,13 @@ func (l list[T]) chosenRows() []T {
 
 // view draws the list below a line that says what is shown. Only the rows that
 // are seen are made.
-func (l list[T]) view(w, h int, caption, emptyText string, row func(T) tableRow) string {
+func (l list[T]) view(w, h int, caption, emptyText string, row func(T) widget.Row) string {
 	if h < 1 || w < 1 {
-		return block(nil, w, h)
+		return widget.Block(nil, w, h)
 	}
 	caption = joinNonEmpty(" · ", countIfAny(int64(len(l.marks)), "marked"), l.progressText(), caption) // the caption is cut first
-	head := l.table.look.faint(cut(caption, w))
-	if f := l.filter.view(l.table.look, w); f != "" {
+	head := l.table.Theme.Faint(widget.Truncate(caption, w))
+	if f := l.filter.view(l.table.Theme, w); f != "" {
 		head += "\n" + f
 		h--
 	}
@@ -166,18 +167,20 @@ func (l list[T]) view(w, h int, caption, emptyText string, row func(T) tableRow)
 		marked[l.id(m)] = true
 	}
 	t := l.table
-	t.rows = slices.Clone(t.rows)
-	at := max(0, t.index())
-	for i := max(0, at-h); i < min(len(t.rows), at+h); i++ {
-		id := t.rows[i].id
-		t.rows[i] = row(l.rows[i])
-		t.rows[i].id, t.rows[i].marked = id, marked[id]
+	t.Rows = slices.Clone(t.Rows)
+	at := max(0, t.SelectedIndex())
+	for i := max(0, at-h); i < min(len(t.Rows), at+h); i++ {
+		id := t.Rows[i].ID
+		t.Rows[i] = row(l.rows[i])
+		t.Rows[i].ID, t.Rows[i].Marked = id, marked[id]
 	}
 	if h < 2 {
-		return block([]string{head}, w, h)
+		return widget.Block([]string{head}, w, h)
 	}
-	return head + "\n" + t.view(w, h-1, l.emptyText(l.filter.emptyText(true, emptyText)))
+	return head + "\n" + t.View(w, h-1, l.emptyText(l.filter.emptyText(true, emptyText)))
 }
 
 // filterKeys returns the keys that work while a filter is being typed.
-func filterKeys() []key.Binding { return []key.Binding{bind("apply", "enter"), bind("cancel", "esc")} }
+func filterKeys() []key.Binding {
+	return []key.Binding{widget.Bind("apply", "enter"), widget.Bind("cancel", "esc")}
+}

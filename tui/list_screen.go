@@ -7,17 +7,19 @@ import (
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // listSpec describes a listScreen. All text is sanitised when it is drawn.
 type listSpec[T any] struct {
-	title        string   // "Invites"
-	caption      string   // the line above the table
-	empty        string   // displayed when there are no rows
-	columns      []column // mark host names with name, and optional columns with drop
-	minFlexWidth int      // overrides the minimum width of the column that has no fixed width
+	title        string          // "Invites"
+	caption      string          // the line above the table
+	empty        string          // displayed when there are no rows
+	columns      []widget.Column // mark host names with name, and optional columns with drop
+	minFlexWidth int             // overrides the minimum width of the column that has no fixed width
 	id           func(T) string
-	row          func(now time.Time, v T) tableRow
+	row          func(now time.Time, v T) widget.Row
 	order        func(a, b T) int // nil keeps the order of the admin API
 
 	// Set either fetch or search. With fetch, the screen applies the filter to each row's
@@ -62,14 +64,14 @@ type listScreen[T any] struct {
 }
 
 func newListScreen[T any](p pane, spec listSpec[T]) listScreen[T] {
-	l := list[T]{pager: newPager(spec.id), table: table{look: p.theme, flex: spec.minFlexWidth}, filter: newFilter(spec.filter)}
+	l := list[T]{pager: newPager(spec.id), table: widget.Table{Theme: p.theme, MinFlexWidth: spec.minFlexWidth}, filter: newFilter(spec.filter)}
 	m, _ := listScreen[T]{pane: p, list: l}.withSpec(spec) // the root loads a new screen
 	return m
 }
 
 // withSpec switches to spec and reloads the list. The filter and the marks stay.
 func (m listScreen[T]) withSpec(spec listSpec[T]) (_ listScreen[T], cmd tea.Cmd) {
-	m.spec, m.list.table.columns, m.list.order = &spec, spec.columns, spec.order
+	m.spec, m.list.table.Columns, m.list.order = &spec, spec.columns, spec.order
 	m.list, cmd = m.list.restart()
 	return m, cmd
 }
@@ -81,11 +83,11 @@ func (m listScreen[T]) load() tea.Cmd {
 	case m.spec.search != nil:
 		return m.list.load(m.spec.search(m))
 	}
-	return m.list.load(filterByText(m.spec.fetch, m.filterText(), func(v T) []string { return append(m.tableRow(v).cells, m.spec.id(v)) }))
+	return m.list.load(filterByText(m.spec.fetch, m.filterText(), func(v T) []string { return append(m.tableRow(v).Cells, m.spec.id(v)) }))
 }
 
-func (m listScreen[T]) filterText() string    { return m.list.filter.appliedText() }
-func (m listScreen[T]) tableRow(v T) tableRow { return m.spec.row(m.now, v) }
+func (m listScreen[T]) filterText() string      { return m.list.filter.appliedText() }
+func (m listScreen[T]) tableRow(v T) widget.Row { return m.spec.row(m.now, v) }
 
 func (m listScreen[T]) update(msg tea.Msg) (screen, tea.Cmd) { return m.updateList(msg) }
 
@@ -151,7 +153,7 @@ func (m listScreen[T]) handleKey(msg tea.KeyMsg) (_ listScreen[T], cmd tea.Cmd) 
 	}
 	var handled bool
 	if m.detailID != "" {
-		m.top, handled = scroll(m.top, msg, len(m.detailLines(m.w)), m.h)
+		m.top, handled = widget.Scroll(m.top, msg, len(m.detailLines(m.w)), m.h)
 	} else {
 		m, cmd, handled = m.handleTableKey(msg)
 	}
@@ -221,12 +223,12 @@ func (m listScreen[T]) keyBindings() (list []key.Binding) {
 	case m.list.filter.open:
 		return filterKeys()
 	case m.spec.footer != nil:
-		return append(m.spec.footer(m), moving()...)
+		return append(m.spec.footer(m), widget.MovementKeys()...)
 	}
 	selected, marked := m.selectedAndMarked()
 	actions := actionBindings(m.pane, m.spec.actions, selected, marked)
 	if m.detailID != "" {
-		return append(actions, keys.Back, keys.Up, keys.Down)
+		return append(actions, keys.Back, widget.KeyUp, widget.KeyDown)
 	}
 	if m.spec.detail != nil || m.spec.open != nil {
 		list = append(list, keys.Open)
@@ -238,7 +240,7 @@ func (m listScreen[T]) keyBindings() (list []key.Binding) {
 	for _, v := range m.spec.views {
 		list = append(list, v.key)
 	}
-	return append(append(list, keys.Filter, keys.Back), moving()...)
+	return append(append(list, keys.Filter, keys.Back), widget.MovementKeys()...)
 }
 
 func (m listScreen[T]) detailLines(w int) []string {
@@ -252,7 +254,7 @@ func (m listScreen[T]) view(w, h int) string {
 	case m.child != nil:
 		return m.child.view(w, h)
 	case m.detailID != "":
-		return m.overlayDialog(scrolled(m.theme, m.detailLines(w), m.top, w, h), w, h)
+		return m.overlayDialog(widget.ScrolledView(m.theme, m.detailLines(w), m.top, w, h), w, h)
 	case m.list.filter.open:
 		caption = cmp.Or(m.spec.filterHint, caption)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // logPageSize is how many lines of the log are asked for at once, maxLogEntries how many
@@ -37,7 +38,7 @@ type logScreen struct {
 	reachedOldest bool // there are no older ones
 	atLimit       bool // no older ones are held
 	wantOlder     bool // older ones are to be loaded next
-	table         table
+	table         widget.Table
 	filter        filter
 }
 
@@ -54,7 +55,7 @@ type logMsg struct {
 func (m logMsg) responseErr() error { return m.err }
 
 func newLog(p pane) screen {
-	return logScreen{pane: p, table: table{look: p.theme, flex: 24}}
+	return logScreen{pane: p, table: widget.Table{Theme: p.theme, MinFlexWidth: 24}}
 }
 
 // load asks for the newest line alone, and for more only when it is a new one:
@@ -147,17 +148,17 @@ func (m logScreen) trimToLimit() logScreen {
 // rebuildTable finds what the filter lets through. The cells are made when they are drawn.
 func (m logScreen) rebuildTable() logScreen {
 	m.matching = nil
-	var rows []tableRow
+	var rows []widget.Row
 	q := parseLogQuery(m.filter.appliedText(), m.now)
 	want := newPattern(q.text)
 	for i, e := range m.entries {
-		if q.includesTime(e.At) && (len(want) == 0 || want.matchesAny(m.tableRow(e).cells...) || want.occursIn(string(e.Receipt))) {
+		if q.includesTime(e.At) && (len(want) == 0 || want.matchesAny(m.tableRow(e).Cells...) || want.occursIn(string(e.Receipt))) {
 			m.matching = append(m.matching, i)
-			rows = append(rows, tableRow{id: strconv.FormatInt(e.ID, 10)})
+			rows = append(rows, widget.Row{ID: strconv.FormatInt(e.ID, 10)})
 		}
 	}
-	m.table = m.table.setRows(rows)
-	m.table.more = !m.reachedOldest
+	m.table = m.table.WithRows(rows)
+	m.table.HasMore = !m.reachedOldest
 	return m
 }
 
@@ -169,9 +170,9 @@ func (m logScreen) handleKey(msg tea.KeyMsg) (screen, tea.Cmd) {
 		}
 		return m, nil
 	}
-	m.table, _ = m.table.move(msg, m.pageRows())
+	m.table, _ = m.table.Move(msg, m.pageRows())
 	switch e, ok := m.selectedEntry(); {
-	case m.table.wantsMore(msg) && !m.reachedOldest && !m.atLimit:
+	case m.table.WantsMore(msg) && !m.reachedOldest && !m.atLimit:
 		m.wantOlder = true
 		return m, reload
 	case key.Matches(msg, keys.Filter):
@@ -193,7 +194,7 @@ func (m logScreen) withOp(op string) logScreen {
 }
 
 func (m logScreen) selectedEntry() (admin.LogEntry, bool) {
-	if i := m.table.index(); i >= 0 && i < len(m.matching) {
+	if i := m.table.SelectedIndex(); i >= 0 && i < len(m.matching) {
 		return m.entries[m.matching[i]], true
 	}
 	return admin.LogEntry{}, false
@@ -204,11 +205,11 @@ func entryJSON(e admin.LogEntry) string { return strings.Join(prettyJSON(e.Recei
 // newLogEntry shows one log entry in full.
 func newLogEntry(p pane, e admin.LogEntry) screen {
 	_, about := summariseEntry(e.Receipt)
-	text := append([]string{fmt.Sprintf("%s  %s  entry %d", formatTime(e.At), e.Op, e.ID), cut(about, maxFieldBytes), ""}, prettyJSON(e.Receipt)...)
+	text := append([]string{fmt.Sprintf("%s  %s  entry %d", formatTime(e.At), e.Op, e.ID), widget.Truncate(about, maxFieldBytes), ""}, prettyJSON(e.Receipt)...)
 	return newDetailScreen(p, detailSpec[admin.LogEntry]{
 		title: fmt.Sprint("entry ", e.ID), initial: &e, actions: []rowAction[admin.LogEntry]{copyAction(entryJSON)},
-		lines:  func(_ detailScreen[admin.LogEntry], w, _ int) []string { return wrapLines(text, w) },
-		footer: func(m detailScreen[admin.LogEntry]) []key.Binding { return m.actionKeys(moving()...) },
+		lines:  func(_ detailScreen[admin.LogEntry], w, _ int) []string { return widget.WrapLines(text, w) },
+		footer: func(m detailScreen[admin.LogEntry]) []key.Binding { return m.actionKeys(widget.MovementKeys()...) },
 	})
 }
 
@@ -233,17 +234,17 @@ func (m logScreen) keyBindings() []key.Binding {
 	if m.child != nil {
 		return m.child.keyBindings()
 	}
-	return append([]key.Binding{keys.Open, keys.Filter, keys.Op, keys.Copy}, moving()...)
+	return append([]key.Binding{keys.Open, keys.Filter, keys.Op, keys.Copy}, widget.MovementKeys()...)
 }
 
 func (m logScreen) view(w, h int) string {
 	if h < 3 {
-		return block(nil, w, h)
+		return widget.Block(nil, w, h)
 	}
 	if m.child != nil {
 		return m.child.view(w, h)
 	}
-	lines := append([]string{m.theme.faint(cut(m.captionText(), w))}, nonEmpty(m.filter.view(m.theme, w))...)
+	lines := append([]string{m.theme.Faint(widget.Truncate(m.captionText(), w))}, nonEmpty(m.filter.view(m.theme, w))...)
 	emptyText := m.filter.emptyText(m.loaded, "the log is empty")
 	switch {
 	case m.loaded && m.filter.appliedText() != "" && !m.reachedOldest:
@@ -252,17 +253,17 @@ func (m logScreen) view(w, h int) string {
 		emptyText = m.filter.emptyText(m.loaded, "no entries of kind "+m.op)
 	}
 	t := m.table
-	t.columns = m.tableColumns(w)
-	t.rows = slices.Clone(t.rows)
-	top, end, _ := t.seen(h - len(lines))
+	t.Columns = m.tableColumns(w)
+	t.Rows = slices.Clone(t.Rows)
+	top, end, _ := t.VisibleRange(h - len(lines))
 	for i := top; i < end; i++ {
 		e := m.entries[m.matching[i]]
-		t.rows[i] = m.tableRow(e)
+		t.Rows[i] = m.tableRow(e)
 		if w < wideLogWidth {
-			t.rows[i].cells[1] = e.At.UTC().Format(shortTimeLayout)
+			t.Rows[i].Cells[1] = e.At.UTC().Format(shortTimeLayout)
 		}
 	}
-	return strings.Join(lines, "\n") + "\n" + t.view(w, h-len(lines), emptyText)
+	return strings.Join(lines, "\n") + "\n" + t.View(w, h-len(lines), emptyText)
 }
 
 // Below wideLogWidth columns, times have no year, which leaves more for the summary.
@@ -271,7 +272,7 @@ const (
 	shortTimeLayout = "01-02 15:04:05"
 )
 
-func (m logScreen) tableColumns(w int) []column {
+func (m logScreen) tableColumns(w int) []widget.Column {
 	at, kind := len("2006-01-02 15:04:05Z"), len("KIND")
 	if w < wideLogWidth {
 		at = len(shortTimeLayout)
@@ -279,12 +280,12 @@ func (m logScreen) tableColumns(w int) []column {
 	for _, op := range m.ops {
 		kind = min(18, max(kind, len(op)))
 	}
-	return []column{
-		{title: "ID", width: 8, right: true, drop: 2},
-		{title: "TIME (UTC)", width: at},
-		{title: "KIND", width: kind},
-		{title: "BY", width: 12, drop: 1, name: true},
-		{title: "SUMMARY"},
+	return []widget.Column{
+		{Title: "ID", Width: 8, AlignRight: true, Drop: 2},
+		{Title: "TIME (UTC)", Width: at},
+		{Title: "KIND", Width: kind},
+		{Title: "BY", Width: 12, Drop: 1, IsName: true},
+		{Title: "SUMMARY"},
 	}
 }
 
@@ -309,9 +310,9 @@ func (m logScreen) captionText() string {
 	return s
 }
 
-func (m logScreen) tableRow(e admin.LogEntry) tableRow {
+func (m logScreen) tableRow(e admin.LogEntry) widget.Row {
 	by, text := summariseEntry(e.Receipt)
-	return tableRow{id: strconv.FormatInt(e.ID, 10), cells: []string{strconv.FormatInt(e.ID, 10), formatTime(e.At), e.Op, by, text}}
+	return widget.Row{ID: strconv.FormatInt(e.ID, 10), Cells: []string{strconv.FormatInt(e.ID, 10), formatTime(e.At), e.Op, by, text}}
 }
 
 // prettyJSON is a document in lines, its numbers and order as they came.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 func newMaintenance(p pane, _ string) screen {
@@ -27,7 +28,7 @@ func newMaintenance(p pane, _ string) screen {
 
 func maintenanceAction(on bool, word string) rowAction[admin.Status] {
 	return rowAction[admin.Status]{
-		key:     bind("turn "+word, "m"),
+		key:     widget.Bind("turn "+word, "m"),
 		applies: func(s admin.Status) bool { return on == (s.Maintenance == nil) },
 		dialog: func(p pane, _ []admin.Status) dialog {
 			effect := "The relay accepts new mail again."

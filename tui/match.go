@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // pattern is a filter text, split into the fragments that must occur in order. An
@@ -24,7 +25,7 @@ func newPattern(text string) pattern {
 // stored, as it is displayed, or without the dashes of a fingerprint.
 func (p pattern) matchesAny(texts ...string) bool {
 	return len(p) == 0 || slices.ContainsFunc(texts, func(s string) bool {
-		return p.occursIn(s) || p.occursIn(clean(s)) || p.occursIn(strings.ReplaceAll(s, "-", ""))
+		return p.occursIn(s) || p.occursIn(widget.Sanitise(s)) || p.occursIn(strings.ReplaceAll(s, "-", ""))
 	})
 }
 
@@ -73,7 +74,7 @@ func searchHosts[T any](text string, search func(ctx context.Context, text strin
 }
 
 // matchingRows returns the rows of a table that match a filter text.
-func matchingRows(rows []tableRow, text string) []tableRow {
+func matchingRows(rows []widget.Row, text string) []widget.Row {
 	want := newPattern(text)
-	return slices.DeleteFunc(rows, func(r tableRow) bool { return !want.matchesAny(r.cells...) && !want.matchesAny(r.id) })
+	return slices.DeleteFunc(rows, func(r widget.Row) bool { return !want.matchesAny(r.Cells...) && !want.matchesAny(r.ID) })
 }

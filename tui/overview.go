@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // overview draws the first tab: the alarms, the relay's state and the largest queues.
@@ -36,7 +37,9 @@ func newOverview(p pane) screen {
 			}
 			return overview{m.pane, m.value}.drawLines(w, h)
 		},
-		footer: func(detailScreen[admin.Overview]) []key.Binding { return []key.Binding{keys.Copy, keys.Up, keys.Down} },
+		footer: func(detailScreen[admin.Overview]) []key.Binding {
+			return []key.Binding{keys.Copy, widget.KeyUp, widget.KeyDown}
+		},
 	})
 }
 
@@ -44,8 +47,8 @@ func newOverview(p pane) screen {
 func (m overview) drawLines(w, h int) []string {
 	var known []string
 	for _, f := range m.statusRows(w) {
-		for _, l := range wrapDrawn(f.text, w-overviewLabelWidth, maxOverviewLines) {
-			known, f.label = append(known, m.theme.faint(fit(f.label, overviewLabelWidth))+l), ""
+		for _, l := range widget.WrapStyled(f.text, w-overviewLabelWidth, maxOverviewLines) {
+			known, f.label = append(known, m.theme.Faint(widget.Fit(f.label, overviewLabelWidth))+l), ""
 		}
 	}
 	lines := append(m.drawAlarms(w, max(maxAlarmLines+1, h-3-len(known))), known...)
@@ -78,11 +81,11 @@ func (m overview) drawAlarms(w, n int) (lines []string) {
 	if len(m.data.Problems) == 0 {
 		switch {
 		case m.staleReason != "":
-			return []string{m.theme.warn(cut("? alarm status unknown: "+m.staleReason, w))}
+			return []string{m.theme.Warn(widget.Truncate("? alarm status unknown: "+m.staleReason, w))}
 		case m.data.Rejected.Count > 0 && m.now.Sub(m.data.Rejected.LastAt) < 10*time.Minute:
-			return []string{m.theme.warn(cut("! pushes are being rejected: see :rejections", w))}
+			return []string{m.theme.Warn(widget.Truncate("! pushes are being rejected: see :rejections", w))}
 		}
-		return []string{m.theme.good(cut("✓ no alarms", w))}
+		return []string{m.theme.Good(widget.Truncate("✓ no alarms", w))}
 	}
 	for i, p := range m.data.Problems {
 		left, free := len(m.data.Problems)-i, n-len(lines)
@@ -90,10 +93,10 @@ func (m overview) drawAlarms(w, n int) (lines []string) {
 			free-- // a line for the rest
 		}
 		if free < 1 {
-			return append(lines, m.theme.alarm(cut(fmt.Sprintf("! %d more: run agentmbx relay status", left), w)))
+			return append(lines, m.theme.Alarm(widget.Truncate(fmt.Sprintf("! %d more: run agentmbx relay status", left), w)))
 		}
-		for j, r := range wrap(p, w-2, min(maxAlarmLines, free)) {
-			lines = append(lines, m.theme.alarm(cut([]string{"! ", "  "}[min(j, 1)]+r, w)))
+		for j, r := range widget.Wrap(p, w-2, min(maxAlarmLines, free)) {
+			lines = append(lines, m.theme.Alarm(widget.Truncate([]string{"! ", "  "}[min(j, 1)]+r, w)))
 		}
 	}
 	return lines
@@ -101,7 +104,7 @@ func (m overview) drawAlarms(w, n int) (lines []string) {
 
 func (m overview) statusRows(w int) []detailRow {
 	v, free := m.data, maxOverviewLines*(w-overviewLabelWidth)
-	line := func(label, text string) detailRow { return detailRow{label: label, text: cut(text, free)} }
+	line := func(label, text string) detailRow { return detailRow{label: label, text: widget.Truncate(text, free)} }
 	refused := ", " + countOf(v.Refused, "refused push")
 	if v.Refused == 0 && v.Rejected.Count > 0 { // it counts only malformed pushes, and would mislead
 		refused = ""
@@ -151,11 +154,11 @@ func (m overview) issuerText(w int) string {
 	}
 	switch {
 	case !st.Usable:
-		return m.theme.alarm(cut(fmt.Sprintf("! new hosts are refused: %s, from %s", keys, st.Issuer), w))
+		return m.theme.Alarm(widget.Truncate(fmt.Sprintf("! new hosts are refused: %s, from %s", keys, st.Issuer), w))
 	case st.Trouble != "":
-		return m.theme.warn(cut(fmt.Sprintf("%s, last fetch failed, from %s", keys, st.Issuer), w))
+		return m.theme.Warn(widget.Truncate(fmt.Sprintf("%s, last fetch failed, from %s", keys, st.Issuer), w))
 	}
-	return cut(fmt.Sprintf("%s, from %s", keys, st.Issuer), w)
+	return widget.Truncate(fmt.Sprintf("%s, from %s", keys, st.Issuer), w)
 }
 
 // alertsText says how many of them need a person, and since when, and how many are on
@@ -164,11 +167,11 @@ func (m overview) alertsText(w int) string {
 	n := m.data.Deliveries
 	sent := countIfAny(n[store.DeliveryPending]+n[store.DeliverySending], "to be sent")
 	if m.data.Waiting == nil {
-		return cut(sent, w)
+		return widget.Truncate(sent, w)
 	}
 	wait := joinNonEmpty(", ", countIfAny(n[store.DeliveryReview], "unconfirmed"), countIfAny(n[store.DeliveryFailed], "failed"))
 	wait = fmt.Sprintf("! %s, waiting %s: see Quarantine (4)", wait, formatAge(m.now, m.data.Waiting.EndedAt))
-	return m.theme.alarm(cut(joinNonEmpty("; ", wait, sent), w))
+	return m.theme.Alarm(widget.Truncate(joinNonEmpty("; ", wait, sent), w))
 }
 
 // evidenceText says how many events need a person, and how many are on their way; "" when
@@ -180,10 +183,10 @@ func (m overview) evidenceText(w int) string {
 	n := m.data.Evidence.ByState
 	due := countIfAny(n[evidence.Pending]+n[evidence.InFlight]+n[evidence.Failed], "to be projected")
 	if n[evidence.Poison] == 0 {
-		return cut(due, w)
+		return widget.Truncate(due, w)
 	}
 	wait := fmt.Sprintf("! %s cannot be projected: see Quarantine (4)", countOf(n[evidence.Poison], "event"))
-	return m.theme.alarm(cut(joinNonEmpty("; ", wait, due), w))
+	return m.theme.Alarm(widget.Truncate(joinNonEmpty("; ", wait, due), w))
 }
 
 // countIfAny is how many there are of something, "" for none.
@@ -203,8 +206,8 @@ func (m overview) activityText(slots []int64, total int64, w int) string {
 	const cells = relay.ActivitySlots / 2 // two slots a column
 	const minutes = relay.ActivitySlots * relay.ActivitySlot / time.Minute
 	label := fmt.Sprintf("  %s in %dm, %s since start", display.Count(recent), minutes, display.Count(total))
-	n := max(0, min(cells, w-width(label))) // a narrow window shows only the latest slots
-	return m.theme.spark(spark(sumPairs(slots), n)) + cut(label, w-n)
+	n := max(0, min(cells, w-widget.Width(label))) // a narrow window shows only the latest slots
+	return m.theme.Chart(widget.Sparkline(sumPairs(slots), n)) + widget.Truncate(label, w-n)
 }
 
 // sumPairs adds up values two by two, from the last one on.
@@ -221,7 +224,7 @@ func sumPairs(values []int64) (sums []int64) {
 func (m overview) backupText(w int) string {
 	b := m.data.Backup
 	if b == nil {
-		return m.theme.warn(cut("none verified yet"+m.nextRunText(admin.JobBackup), w))
+		return m.theme.Warn(widget.Truncate("none verified yet"+m.nextRunText(admin.JobBackup), w))
 	}
 	where := "verified"
 	if o := m.data.Offsite; o != nil && o.Backup != nil && o.Backup.Receipt.SHA256 == b.Receipt.SHA256 {
@@ -229,20 +232,20 @@ func (m overview) backupText(w int) string {
 	} else if o != nil {
 		where = "local only"
 	}
-	return cut(fmt.Sprintf("%s, %s, %s%s", where, formatAgo(m.now, b.Receipt.At), formatSize(b.Receipt.Bytes), m.nextRunText(admin.JobBackup)), w)
+	return widget.Truncate(fmt.Sprintf("%s, %s, %s%s", where, formatAgo(m.now, b.Receipt.At), formatSize(b.Receipt.Bytes), m.nextRunText(admin.JobBackup)), w)
 }
 
 func (m overview) drillText(w int) string {
 	d := m.data.Drill
 	switch {
 	case d == nil:
-		return m.theme.warn(cut("never run"+m.nextRunText(admin.JobDrill), w))
+		return m.theme.Warn(widget.Truncate("never run"+m.nextRunText(admin.JobDrill), w))
 	case !d.Passed:
-		return m.theme.alarm(cut(fmt.Sprintf("! %s: %s%s", formatAgo(m.now, d.At), d.Verdict(), m.nextRunText(admin.JobDrill)), w))
+		return m.theme.Alarm(widget.Truncate(fmt.Sprintf("! %s: %s%s", formatAgo(m.now, d.At), d.Verdict(), m.nextRunText(admin.JobDrill)), w))
 	case d.Source == drill.FromOffsiteHash:
-		return m.theme.warn(cut(fmt.Sprintf("only the hash was checked, %s%s", formatAgo(m.now, d.At), m.nextRunText(admin.JobDrill)), w))
+		return m.theme.Warn(widget.Truncate(fmt.Sprintf("only the hash was checked, %s%s", formatAgo(m.now, d.At), m.nextRunText(admin.JobDrill)), w))
 	}
-	return cut(fmt.Sprintf("passed, %s, restored in %s%s", formatAgo(m.now, d.At), drill.Span(d.RTO), m.nextRunText(admin.JobDrill)), w)
+	return widget.Truncate(fmt.Sprintf("passed, %s, restored in %s%s", formatAgo(m.now, d.At), drill.Span(d.RTO), m.nextRunText(admin.JobDrill)), w)
 }
 
 // nextRunText says when a job runs next.
@@ -266,9 +269,9 @@ func (m overview) diskText(w int) string {
 		text = formatSize(s.Data) + " of data; free space is unknown"
 	}
 	if s.Low {
-		return m.theme.alarm(cut("! nearly full: "+text, w))
+		return m.theme.Alarm(widget.Truncate("! nearly full: "+text, w))
 	}
-	return cut(text, w)
+	return widget.Truncate(text, w)
 }
 
 // jobLine says which job runs next and which ran last, and what runs now.
@@ -307,35 +310,35 @@ func (m overview) queueTables(w, h int) []string {
 	right := w - 2 - left
 	deep := m.queueTable("DEEPEST QUEUES", m.data.Deepest, 2)
 	long := m.queueTable("LONGEST WAITING", m.data.Longest, 1)
-	a := strings.Split(deep.view(left, h, "nothing is queued"), "\n")
-	b := strings.Split(long.view(right, h, "nothing is queued"), "\n")
+	a := strings.Split(deep.View(left, h, "nothing is queued"), "\n")
+	b := strings.Split(long.View(right, h, "nothing is queued"), "\n")
 	lines := make([]string, h)
 	for i := range lines {
-		lines[i] = a[i] + strings.Repeat(" ", max(0, left-width(a[i]))) + "  " + b[i]
+		lines[i] = a[i] + strings.Repeat(" ", max(0, left-widget.Width(a[i]))) + "  " + b[i]
 	}
 	return lines
 }
 
 // queueTable lists queues. A narrow window omits the column with the index optional.
-func (m overview) queueTable(title string, list []admin.Queue, optional int) table {
-	t := table{look: m.theme, plain: true, flex: len(title), columns: []column{
-		{title: title, name: true}, {title: "ITEMS", width: 7, right: true}, {title: "OLDEST", width: 7, right: true}}}
-	t.columns[optional].drop = 1
-	var rows []tableRow
+func (m overview) queueTable(title string, list []admin.Queue, optional int) widget.Table {
+	t := widget.Table{Theme: m.theme, NoSelection: true, MinFlexWidth: len(title), Columns: []widget.Column{
+		{Title: title, IsName: true}, {Title: "ITEMS", Width: 7, AlignRight: true}, {Title: "OLDEST", Width: 7, AlignRight: true}}}
+	t.Columns[optional].Drop = 1
+	var rows []widget.Row
 	for _, q := range list {
-		rows = append(rows, tableRow{id: q.Target.Key.String(), cells: []string{hostName(q.Target), display.Count(q.Items), formatAge(m.now, q.Oldest)}, alarm: !q.Live})
+		rows = append(rows, widget.Row{ID: q.Target.Key.String(), Cells: []string{hostName(q.Target), display.Count(q.Items), formatAge(m.now, q.Oldest)}, Alarm: !q.Live})
 	}
-	return t.setRows(rows)
+	return t.WithRows(rows)
 }
 
 // jobTable lists the jobs if the window is high enough.
 func (m overview) jobTable(w, h int) string {
-	t := table{look: m.theme, plain: true, columns: jobColumns}
-	var rows []tableRow
+	t := widget.Table{Theme: m.theme, NoSelection: true, Columns: jobColumns}
+	var rows []widget.Row
 	for _, j := range m.data.Jobs {
 		rows = append(rows, jobRow(m.pane, j))
 	}
-	return t.setRows(rows).view(w, h, "no jobs")
+	return t.WithRows(rows).View(w, h, "no jobs")
 }
 
 func outcomeText(o string) string {

@@ -2,11 +2,12 @@ package tui
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // pane is the state that all screens share: dependencies, time, size, and the open
@@ -103,7 +104,7 @@ func (p pane) titleWithChild(name string) string {
 }
 
 // pageRows is how many rows of a list with a line above it are surely shown.
-func (p pane) pageRows() int { return tableRows(p.h - 2) }
+func (p pane) pageRows() int { return widget.PageRows(p.h - 2) }
 
 // openDialog opens a confirmation dialog unless the connection is read-only.
 func (p pane) openDialog(d dialog) (pane, tea.Cmd) {
@@ -132,7 +133,7 @@ func (p pane) overlayDialog(base string, w, h int) string {
 	if p.dialog == nil {
 		return base
 	}
-	return over(base, p.dialog.view(w, h), w, h)
+	return widget.Overlay(base, p.dialog.view(w, h), w, h)
 }
 
 // statusCmd says something in the status line.
@@ -153,24 +154,13 @@ const (
 )
 
 // drawDetailRows draws labelled values in w columns, wrapping long ones.
-func drawDetailRows(l *look, list []detailRow, w int) (lines []string) {
+func drawDetailRows(l *widget.Theme, list []detailRow, w int) (lines []string) {
 	for _, f := range list {
-		rows := wrap(f.text, max(1, w-detailLabelWidth), cmp.Or(f.maxLines, maxDetailLines))
+		rows := widget.Wrap(f.text, max(1, w-detailLabelWidth), cmp.Or(f.maxLines, maxDetailLines))
 		for i := 0; f.alarm && i < len(rows); i++ {
-			rows[i] = l.alarm(rows[i])
+			rows[i] = l.Alarm(rows[i])
 		}
-		lines = append(lines, hangingIndent(l.faint(fit(f.label, detailLabelWidth)), rows)...)
-	}
-	return lines
-}
-
-// hangingIndent puts label before the first row and aligns the other rows with it.
-func hangingIndent(label string, rows []string) (lines []string) {
-	if len(rows) == 0 {
-		return []string{label}
-	}
-	for _, r := range rows {
-		lines, label = append(lines, label+r), strings.Repeat(" ", width(label))
+		lines = append(lines, widget.HangingIndent(l.Faint(widget.Fit(f.label, detailLabelWidth)), rows)...)
 	}
 	return lines
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // newQuarantine lists everything that needs the operator: alerts that may not have
@@ -43,16 +44,16 @@ func quarantineSpec(p pane, kind string) listSpec[quarantineEntry] {
 	trace.applies = quarantineEntry.isMessage
 	return listSpec[quarantineEntry]{
 		title: "Quarantine", caption: texts.caption, empty: texts.empty, filterHint: hint, filterNames: []string{"state", "from", "to", "id"},
-		columns: []column{
-			{title: "KIND", width: 7},
-			{title: "FROM", width: 16, name: true},
-			{title: "TO", width: 16, drop: 2, name: true},
-			{title: "AGE", width: 7, right: true},
-			{title: "EXPIRES", width: 7, right: true, drop: 3},
-			{title: "COUNT", width: 7, right: true, drop: 4},
-			{title: "BY", width: 14, drop: 5},
-			{title: "REASON"},
-			{title: "ID", width: 26, drop: 6},
+		columns: []widget.Column{
+			{Title: "KIND", Width: 7},
+			{Title: "FROM", Width: 16, IsName: true},
+			{Title: "TO", Width: 16, Drop: 2, IsName: true},
+			{Title: "AGE", Width: 7, AlignRight: true},
+			{Title: "EXPIRES", Width: 7, AlignRight: true, Drop: 3},
+			{Title: "COUNT", Width: 7, AlignRight: true, Drop: 4},
+			{Title: "BY", Width: 14, Drop: 5},
+			{Title: "REASON"},
+			{Title: "ID", Width: 26, Drop: 6},
 		},
 		id: quarantineEntry.rowID, row: quarantineRow, open: openQuarantined, onKey: handleQuarantineKey, footer: quarantineFooter, alwaysMark: true,
 		search: func(m listScreen[quarantineEntry]) fetchFunc[quarantineEntry] {

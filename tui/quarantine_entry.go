@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // quarantineEntry is one thing that needs a person: an alert that may have arrived or could
@@ -166,7 +167,7 @@ func (q quarantineEntry) isMessage() bool { return q.Item != nil || q.Refusal !=
 // searchTexts returns the texts that the filter searches: the cells, and the IDs in the
 // detail view.
 func (q quarantineEntry) searchTexts(now time.Time) []string {
-	texts := quarantineRow(now, q).cells
+	texts := quarantineRow(now, q).Cells
 	switch {
 	case q.event != nil:
 		return append(texts, q.event.Event.ID.String())
@@ -178,24 +179,24 @@ func (q quarantineEntry) searchTexts(now time.Time) []string {
 	return texts
 }
 
-func quarantineRow(now time.Time, q quarantineEntry) tableRow {
-	r := tableRow{cells: []string{q.Kind}}
+func quarantineRow(now time.Time, q quarantineEntry) widget.Row {
+	r := widget.Row{Cells: []string{q.Kind}}
 	switch {
 	case q.alert != nil:
 		d := q.alert
-		r.cells = []string{q.Kind, d.Kind, d.Channel, formatAge(now, d.EndedAt), "", display.Count(d.Attempts), "", d.State + ": " + d.Error, d.ID}
+		r.Cells = []string{q.Kind, d.Kind, d.Channel, formatAge(now, d.EndedAt), "", display.Count(d.Attempts), "", d.State + ": " + d.Error, d.ID}
 	case q.event != nil:
 		e, since := q.event, q.event.ClaimedAt
 		if since.IsZero() { // no attempt has started
 			since = e.Event.At
 		}
-		r.cells = []string{q.Kind, e.Event.Type, e.Event.Aggregate, formatAge(now, since), "", display.Count(e.Attempts), "", e.Reason, eventID(*e)}
+		r.Cells = []string{q.Kind, e.Event.Type, e.Event.Aggregate, formatAge(now, since), "", display.Count(e.Attempts), "", e.Reason, eventID(*e)}
 	case q.Item != nil && q.Item.Held != nil:
 		it, held := q.Item, q.Item.Held
-		r.cells = []string{q.Kind, hostName(it.Sender), hostName(it.TargetHost), formatAge(now, held.At), formatTimeLeft(now, it.ExpiresAt), "", held.Actor, held.Reason, it.ID}
+		r.Cells = []string{q.Kind, hostName(it.Sender), hostName(it.TargetHost), formatAge(now, held.At), formatTimeLeft(now, it.ExpiresAt), "", held.Actor, held.Reason, it.ID}
 	case q.Refusal != nil:
 		f := q.Refusal
-		r.cells = []string{q.Kind, orNone(f.Name), "", formatAge(now, f.At), "", display.Count(f.Count), "", f.Reason, f.ItemID}
+		r.Cells = []string{q.Kind, orNone(f.Name), "", formatAge(now, f.At), "", display.Count(f.Count), "", f.Reason, f.ItemID}
 	}
 	return r
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // newQueues lists the queues that are not empty. Enter opens a queue's items.
@@ -25,17 +26,17 @@ func queuesSpec(order store.QueueOrder) listSpec[admin.Queue] {
 	return listSpec[admin.Queue]{
 		title: "Queues", caption: queueOrders[order], empty: empty, id: queueID, row: queueRow, open: newItems,
 		minFlexWidth: 10, // keeps every count in 80 columns
-		columns: []column{
-			{title: "TARGET", name: true},
-			{title: "FINGERPRINT", width: 19, drop: 1},
-			{title: "STATE", width: 7},
-			{title: "ACCOUNT", width: 16, drop: 3, name: true},
-			{title: "ITEMS", width: 7, right: true},
-			{title: "HELD", width: 6, right: true, drop: 2},
-			{title: "SIZE", width: 9, right: true},
-			{title: "OLDEST", width: 7, right: true},
-			{title: "HEAD", width: 17, right: true, drop: 5},
-			{title: "ACKED", width: 17, right: true, drop: 4},
+		columns: []widget.Column{
+			{Title: "TARGET", IsName: true},
+			{Title: "FINGERPRINT", Width: 19, Drop: 1},
+			{Title: "STATE", Width: 7},
+			{Title: "ACCOUNT", Width: 16, Drop: 3, IsName: true},
+			{Title: "ITEMS", Width: 7, AlignRight: true},
+			{Title: "HELD", Width: 6, AlignRight: true, Drop: 2},
+			{Title: "SIZE", Width: 9, AlignRight: true},
+			{Title: "OLDEST", Width: 7, AlignRight: true},
+			{Title: "HEAD", Width: 17, AlignRight: true, Drop: 5},
+			{Title: "ACKED", Width: 17, AlignRight: true, Drop: 4},
 		},
 		search: func(m listScreen[admin.Queue]) fetchFunc[admin.Queue] {
 			return searchHosts(m.filterText(), func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Queue], error) {
@@ -60,7 +61,7 @@ var queueOrders = map[store.QueueOrder]string{
 	store.ByOldest: "queues by oldest item",
 }
 
-func queueRow(now time.Time, q admin.Queue) tableRow {
+func queueRow(now time.Time, q admin.Queue) widget.Row {
 	name, state, held := hostName(q.Target), "live", ""
 	if !q.Live {
 		state = "REVOKED"
@@ -68,7 +69,7 @@ func queueRow(now time.Time, q admin.Queue) tableRow {
 	if q.HeldItems > 0 {
 		held = display.Count(q.HeldItems)
 	}
-	return tableRow{alarm: !q.Live, cells: []string{name, q.Target.Fingerprint, state, q.Account, display.Count(q.Items), held, formatSize(q.Bytes),
+	return widget.Row{Alarm: !q.Live, Cells: []string{name, q.Target.Fingerprint, state, q.Account, display.Count(q.Items), held, formatSize(q.Bytes),
 		formatAge(now, q.Oldest), display.Count(q.Head), display.Count(q.Acked)}}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // defaultQuota is the kind of the rows that show the default limits. Their name is in Account.
@@ -20,10 +21,10 @@ const defaultQuota = "default"
 func newQuotas(p pane, arg string) screen {
 	return newListScreen(p, listSpec[relay.QuotaUsage]{
 		title: "Quotas", caption: "custom quotas (*), nearly full queues and defaults", filter: arg,
-		columns: []column{
-			{title: "KIND", width: 7}, {title: "NAME"}, {title: "FINGERPRINT", width: 19, drop: 3},
-			{title: "ITEMS", width: 7, right: true, drop: 1}, {title: "MAX ITEMS", width: 11, right: true},
-			{title: "SIZE", width: 9, right: true, drop: 2}, {title: "MAX SIZE", width: 10, right: true}, {title: "USED", width: 5, right: true},
+		columns: []widget.Column{
+			{Title: "KIND", Width: 7}, {Title: "NAME"}, {Title: "FINGERPRINT", Width: 19, Drop: 3},
+			{Title: "ITEMS", Width: 7, AlignRight: true, Drop: 1}, {Title: "MAX ITEMS", Width: 11, AlignRight: true},
+			{Title: "SIZE", Width: 9, AlignRight: true, Drop: 2}, {Title: "MAX SIZE", Width: 10, AlignRight: true}, {Title: "USED", Width: 5, AlignRight: true},
 		},
 		id: quotaID, row: quotaRow, detail: quotaDetails,
 		fetch: func(ctx context.Context, _ admin.Paging) (admin.Page[relay.QuotaUsage], error) {
@@ -31,9 +32,9 @@ func newQuotas(p pane, arg string) screen {
 			return admin.Page[relay.QuotaUsage]{Items: rows}, err
 		},
 		actions: []rowAction[relay.QuotaUsage]{
-			{key: bind("add", "a"), noRow: true, dialog: addQuotaDialog},
-			{key: bind("set", "s"), applies: func(u relay.QuotaUsage) bool { return u.Kind != defaultQuota }, dialog: editQuotaDialog},
-			{key: bind("unset", "u"), applies: func(u relay.QuotaUsage) bool { return u.Custom != relay.Quota{} }, dialog: unsetQuotaDialog},
+			{key: widget.Bind("add", "a"), noRow: true, dialog: addQuotaDialog},
+			{key: widget.Bind("set", "s"), applies: func(u relay.QuotaUsage) bool { return u.Kind != defaultQuota }, dialog: editQuotaDialog},
+			{key: widget.Bind("unset", "u"), applies: func(u relay.QuotaUsage) bool { return u.Custom != relay.Quota{} }, dialog: unsetQuotaDialog},
 		},
 	})
 }
@@ -84,7 +85,7 @@ func liveHostsNamed(ctx context.Context, svc admin.Service, text string) ([]admi
 	return slices.DeleteFunc(hosts, func(e admin.Enrolment) bool { return !e.RevokedAt.IsZero() }), err
 }
 
-func quotaRow(_ time.Time, u relay.QuotaUsage) tableRow {
+func quotaRow(_ time.Time, u relay.QuotaUsage) widget.Row {
 	mark := func(custom int64) string {
 		if custom != 0 {
 			return "*"
@@ -95,7 +96,7 @@ func quotaRow(_ time.Time, u relay.QuotaUsage) tableRow {
 	name, used := cmp.Or(u.Host.Name, "(no name)"), fmt.Sprintf("%d%%", u.Percent)
 	switch u.Kind {
 	case defaultQuota:
-		return tableRow{faint: true, cells: []string{u.Kind, u.Account, "", "", maxItems, "", maxSize, ""}}
+		return widget.Row{Faint: true, Cells: []string{u.Kind, u.Account, "", "", maxItems, "", maxSize, ""}}
 	case relay.QuotaOfAccount:
 		name = u.Account
 	case relay.QuotaOfSender:
@@ -104,7 +105,7 @@ func quotaRow(_ time.Time, u relay.QuotaUsage) tableRow {
 	if u.Full {
 		used = "FULL"
 	}
-	return tableRow{alarm: u.NearlyFull(), cells: []string{u.Kind, name, u.Host.Fingerprint, display.Count(u.Items), maxItems, formatSize(u.Bytes), maxSize, used}}
+	return widget.Row{Alarm: u.NearlyFull(), Cells: []string{u.Kind, name, u.Host.Fingerprint, display.Count(u.Items), maxItems, formatSize(u.Bytes), maxSize, used}}
 }
 
 func quotaDetails(_ time.Time, u relay.QuotaUsage) []detailRow {

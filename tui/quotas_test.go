@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 func TestQuotasScreen(t *testing.T) {
@@ -74,7 +75,7 @@ func TestStatsCharts(t *testing.T) {
 		w, h := size[0], size[1]-frameLines
 		view := strings.Join(statsLines(detailScreen[statsView]{value: v}, w, h), "\n")
 		assertFits(t, "charts", view, w, h)
-		drawn = append(drawn, view, ascii(view))
+		drawn = append(drawn, view, widget.ToASCII(view))
 	}
 	golden.RequireEqual(t, []byte(strings.Join(drawn, "\n\n")+"\n"))
 }

@@ -6,23 +6,24 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 func newReplicas(p pane, filter string) screen {
 	return newListScreen(p, listSpec[admin.Replica]{
 		title: "Replicas", caption: "oldest first", empty: "no replica is running", filter: filter,
-		columns: []column{
-			{title: "NAME"},
-			{title: "ROLE", width: 8},
-			{title: "VERSION", width: 12, drop: 1},
-			{title: "UP", width: 7, right: true},
-			{title: "LAST SEEN", width: 11, right: true, drop: 2},
-			{title: "POLLS", width: 7, right: true},
+		columns: []widget.Column{
+			{Title: "NAME"},
+			{Title: "ROLE", Width: 8},
+			{Title: "VERSION", Width: 12, Drop: 1},
+			{Title: "UP", Width: 7, AlignRight: true},
+			{Title: "LAST SEEN", Width: 11, AlignRight: true, Drop: 2},
+			{Title: "POLLS", Width: 7, AlignRight: true},
 		},
 		id: func(r admin.Replica) string { return r.ID },
-		row: func(now time.Time, r admin.Replica) tableRow {
-			return tableRow{alarm: !r.Live,
-				cells: []string{r.Name, r.Role(), r.Version, formatAge(now, r.StartedAt), formatAgo(now, r.LastSeen), display.Count(r.LongPolls)}}
+		row: func(now time.Time, r admin.Replica) widget.Row {
+			return widget.Row{Alarm: !r.Live,
+				Cells: []string{r.Name, r.Role(), r.Version, formatAge(now, r.StartedAt), formatAgo(now, r.LastSeen), display.Count(r.LongPolls)}}
 		},
 		detail: func(now time.Time, r admin.Replica) []detailRow {
 			return []detailRow{

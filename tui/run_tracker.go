@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // runTracker follows a run that was started from a screen until it has ended.
@@ -86,16 +87,16 @@ func (w runTracker) applyUpdate(d env, m runMsg) (runTracker, tea.Cmd) {
 func (w runTracker) isRunning() bool { return w.run.ID != 0 && w.run.Outcome == "" }
 
 // view is the run in one line, "" when there is none.
-func (w runTracker) view(l *look, now time.Time, width int) string {
+func (w runTracker) view(l *widget.Theme, now time.Time, width int) string {
 	switch {
 	case w.run.ID == 0:
 		return ""
 	case w.run.Outcome == "":
-		return l.strong(cut(fmt.Sprintf("%s: run %d for %s · %s", w.run.Job, w.run.ID, formatAge(now, w.run.StartedAt), progressText(w.run.Progress)), width))
+		return l.Strong(widget.Truncate(fmt.Sprintf("%s: run %d for %s · %s", w.run.Job, w.run.ID, formatAge(now, w.run.StartedAt), progressText(w.run.Progress)), width))
 	case runError(w.run) != nil:
-		return l.alarm(cut("✗ "+runText(w.run)+": "+w.run.Detail, width))
+		return l.Alarm(widget.Truncate("✗ "+runText(w.run)+": "+w.run.Detail, width))
 	}
-	return l.good(cut("✓ "+runText(w.run), width))
+	return l.Good(widget.Truncate("✓ "+runText(w.run), width))
 }
 
 // runText says how a run ended.

@@ -8,6 +8,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // screen is a tab or a registered screen. Values, not pointers: update answers the screen
@@ -42,7 +43,7 @@ type env struct {
 	actor    string
 	storeDir string
 	readOnly bool
-	theme    *look // nil draws without colour
+	theme    *widget.Theme // nil draws without colour
 	// schedule makes a message a while later; nil means tea.Tick.
 	schedule func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // assertFits fails the test when a view is larger than its room or carries a code that
@@ -18,10 +19,10 @@ func assertFits(t testing.TB, what, view string, w, h int) {
 		t.Fatalf("%s at %d×%d: got %d lines", what, w, h, len(lines))
 	}
 	for _, l := range lines {
-		if n := max(width(l), wcwidth(l)); n > w {
+		if n := max(widget.Width(l), wcwidth(l)); n > w {
 			t.Fatalf("%s at %d×%d: got %d cells in %q", what, w, h, n, l)
 		}
-		if bare := undrawn(l); strings.ContainsFunc(bare, func(r rune) bool { return r < ' ' || 0x7f <= r && r <= 0x9f }) {
+		if bare := widget.StripStyles(l); strings.ContainsFunc(bare, func(r rune) bool { return r < ' ' || 0x7f <= r && r <= 0x9f }) {
 			t.Fatalf("%s at %d×%d: got codes in %q", what, w, h, l)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // statsPeriod is a period that the stats screen can show.
@@ -92,7 +93,7 @@ func shortCount(n int64) string {
 }
 
 func statsLabel(name, figure string) string {
-	return name + fitRight(figure, statsLabelWidth-1-len(name)) + " "
+	return name + widget.FitRight(figure, statsLabelWidth-1-len(name)) + " "
 }
 
 // statsLines draws a caption, the six charts and their common time axis.
@@ -108,7 +109,7 @@ func statsLines(m detailScreen[statsView], w, h int) []string {
 	if total := v.report.Total; total.UpMinutes < total.Minutes {
 		caption += " · × relay down, ~ partly down"
 	}
-	lines := []string{m.theme.faint(cut(caption, w))}
+	lines := []string{m.theme.Faint(widget.Truncate(caption, w))}
 	for _, series := range statsSeries {
 		values := make([]int64, len(columns))
 		for i, b := range columns {
@@ -121,20 +122,20 @@ func statsLines(m detailScreen[statsView], w, h int) []string {
 		if total := v.report.Total.Values; total != nil {
 			figure = series.format(series.value(*total))
 		}
-		labels := []string{m.theme.strong(statsLabel(series.name, figure))}
+		labels := []string{m.theme.Strong(statsLabel(series.name, figure))}
 		if peak := slices.Max(values); peak > 0 && !series.gauge {
-			labels = append(labels, m.theme.faint(statsLabel("  peak", series.format(peak))))
+			labels = append(labels, m.theme.Faint(statsLabel("  peak", series.format(peak))))
 		}
 		for i, bars := range barChart(values, height, repeat) {
 			label := strings.Repeat(" ", statsLabelWidth)
 			if i < len(labels) {
 				label = labels[i]
 			}
-			lines = append(lines, cutDrawn(label+m.theme.spark(bars), w))
+			lines = append(lines, widget.TruncateStyled(label+m.theme.Chart(bars), w))
 		}
 	}
 	for _, line := range timeAxis(columns, repeat, v.period.layout) {
-		lines = append(lines, m.theme.faint(cut(strings.Repeat(" ", statsLabelWidth)+line, w)))
+		lines = append(lines, m.theme.Faint(widget.Truncate(strings.Repeat(" ", statsLabelWidth)+line, w)))
 	}
 	return lines
 }
@@ -160,7 +161,7 @@ func chartColumns(buckets []relay.StatsBucket, bucketStep time.Duration, n int) 
 // barChart draws values as bars that are repeat cells wide, top line first. Zero is a
 // baseline, any larger value is higher than that, and a negative one is left blank.
 func barChart(values []int64, height, repeat int) []string {
-	glyphs := []rune(" " + sparks)
+	glyphs := []rune(" " + widget.Bars)
 	perLine, peak := len(glyphs)-1, slices.Max(values)
 	lines := make([]string, height)
 	for _, v := range values {
@@ -189,8 +190,8 @@ func timeAxis(columns []relay.StatsBucket, repeat int, layout string) []string {
 		}
 		axis += strings.Repeat(mark, repeat)
 		label := "│" + b.At.Format(layout)
-		if at := i * repeat; at >= width(times) && at+width(label) <= len(columns)*repeat {
-			times = fit(times, at) + fit(label, labelCells)
+		if at := i * repeat; at >= widget.Width(times) && at+widget.Width(label) <= len(columns)*repeat {
+			times = widget.Fit(times, at) + widget.Fit(label, labelCells)
 		}
 	}
 	return []string{axis, strings.TrimRight(times, " ")}

@@ -122,9 +122,9 @@ func TestFilters(t *testing.T) {
 func filterOf(s screen) string {
 	switch m := s.(type) {
 	case itemsScreen:
-		return m.list.filter.text
+		return m.list.filter.Text
 	case logScreen:
-		return m.filter.text
+		return m.filter.Text
 	}
 	return s.(interface{ innermostFilter() string }).innermostFilter()
 }
@@ -133,7 +133,7 @@ func (m listScreen[T]) innermostFilter() string {
 	if m.child != nil {
 		return filterOf(m.child)
 	}
-	return m.list.filter.text
+	return m.list.filter.Text
 }
 
 // A name is a name, whatever it says of its host.

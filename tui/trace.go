@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 func newTrace(p pane, id string) screen {
@@ -33,7 +34,7 @@ func newTrace(p pane, id string) screen {
 // traceLines puts the diagnosis first, so that it is visible in a small window.
 func traceLines(m detailScreen[admin.Trace], w, h int) []string {
 	t := m.value
-	lines := wrap(t.Diagnosis, w, h)
+	lines := widget.Wrap(t.Diagnosis, w, h)
 	for _, it := range append(t.Targets[:len(t.Targets):len(t.Targets)], t.Receipts...) {
 		list := []detailRow{{label: "target", text: targetText(it.Route)}, {label: "sender", text: hostText(it.Sender)}}
 		if it.Recipient != "" {
@@ -47,7 +48,7 @@ func traceLines(m detailScreen[admin.Trace], w, h int) []string {
 		lines = append(append(lines, ""), drawDetailRows(m.theme, list, w)...)
 	}
 	if t.Truncated {
-		lines = append(lines, "", cut("Some copies or receipts are not shown.", w))
+		lines = append(lines, "", widget.Truncate("Some copies or receipts are not shown.", w))
 	}
 	return lines
 }
@@ -62,15 +63,15 @@ func targetText(r admin.Route) string {
 func newRejections(p pane, filter string) screen {
 	return newListScreen(p, listSpec[admin.Rejection]{
 		title: "Rejections", caption: "rejected items, most recent first; counts include retries", empty: "no rejections", filter: filter,
-		columns: []column{
-			{title: "SENDER", width: 12}, {title: "TARGET", width: 12}, {title: "COUNT", width: 6, right: true},
-			{title: "LAST", width: 6, right: true, drop: 1}, {title: "REASON"},
+		columns: []widget.Column{
+			{Title: "SENDER", Width: 12}, {Title: "TARGET", Width: 12}, {Title: "COUNT", Width: 6, AlignRight: true},
+			{Title: "LAST", Width: 6, AlignRight: true, Drop: 1}, {Title: "REASON"},
 		},
 		id: func(r admin.Rejection) string {
 			return fmt.Sprint(r.Sender.Fingerprint, " ", cmp.Or(r.Target.Fingerprint, r.TargetName), " ", r.Kind, " ", r.Reason)
 		},
-		row: func(now time.Time, r admin.Rejection) tableRow {
-			return tableRow{cells: []string{r.From(), r.To(), display.Count(r.Count), formatAge(now, r.LastAt), r.Reason}}
+		row: func(now time.Time, r admin.Rejection) widget.Row {
+			return widget.Row{Cells: []string{r.From(), r.To(), display.Count(r.Count), formatAge(now, r.LastAt), r.Reason}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Rejection], error) {
 			return callReader(ctx, p.svc, admin.RejectionLister.Rejections, admin.RejectionFilter{Paging: paging})
@@ -84,7 +85,7 @@ func newRejections(p pane, filter string) screen {
 			}
 		},
 		actions: []rowAction[admin.Rejection]{{
-			key:     bind("trace last item", "t"),
+			key:     widget.Bind("trace last item", "t"),
 			applies: func(r admin.Rejection) bool { return r.LastID != "" },
 			run:     func(r admin.Rejection) tea.Cmd { return jumpTo("trace", r.LastID) },
 		}},

@@ -18,11 +18,11 @@
 //	screenSpec{name: "gadgets", about: "list and delete gadgets", open: func(p pane, arg string) screen {
 //		return newListScreen(p, listSpec[Gadget]{
 //			title: "Gadgets", empty: "no gadgets", filter: arg,
-//			columns: []column{{title: "NAME", name: true}, {title: "AGE", width: 7, right: true}},
+//			columns: []widget.Column{{Title: "NAME", IsName: true}, {Title: "AGE", Width: 7, AlignRight: true}},
 //			id:      func(g Gadget) string { return g.ID },
-//			row:     func(now time.Time, g Gadget) tableRow { return tableRow{cells: []string{g.Name, formatAge(now, g.At)}} },
+//			row:     func(now time.Time, g Gadget) widget.Row { return widget.Row{Cells: []string{g.Name, formatAge(now, g.At)}} },
 //			fetch:   fetchGadgets, // uses callReader(ctx, p.svc, GadgetReader.Gadgets, paging)
-//			actions: []rowAction[Gadget]{{key: bind("delete", "x"), dialog: func(p pane, rows []Gadget) dialog {
+//			actions: []rowAction[Gadget]{{key: widget.Bind("delete", "x"), dialog: func(p pane, rows []Gadget) dialog {
 //				return dialog{title: "Delete " + rows[0].Name + "?", needsReason: true,
 //					onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
 //						return result{text: "deleted"}, deleteGadget(ctx, p.svc, a, rows[0].ID)
@@ -53,6 +53,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // Options are what a terminal is made of.
@@ -115,7 +116,7 @@ func Once(ctx context.Context, o Options, w int) (string, error) {
 	m.w, m.h = max(w, minWidth), onceLines+frameLines
 	m, _ = m.handleMsg(tea.WindowSizeMsg{Width: m.w, Height: m.h})
 	var b strings.Builder
-	fmt.Fprintf(&b, "agentmbx relay · %s · %s\n\n", clean(o.Where), formatTime(m.now))
+	fmt.Fprintf(&b, "agentmbx relay · %s · %s\n\n", widget.Sanitise(o.Where), formatTime(m.now))
 	for i := range m.tabs {
 		t := m.tabs[i]
 		s, err := loadOnce(ctx, t.screen)

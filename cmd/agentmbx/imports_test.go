@@ -84,8 +84,9 @@ var mayImport = map[string][]string{
 	"relay/internal/pgdriver":              {},
 	"relay/wire":                           {},
 	"relay/wire/wiretest":                  {"relay/wire"},
-	"tui":                                  {"admin", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/evidence", "relay/store", "relay/wire", "tui/noquery"},
+	"tui":                                  {"admin", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/evidence", "relay/store", "relay/wire", "tui/internal/widget", "tui/noquery"},
 	"docs":                                 {}, // tests only
+	"tui/internal/widget":                  {},
 	"tui/noquery":                          {},
 	"relay/bench":                          {"relay/bench/internal/harness"},
 	"relay/bench/internal/harness":         {"relay", "relay/authority", "relay/evidence/postgres/postgrestest", "relay/host/relayclient", "relay/internal/driver", "relay/load", "relay/server", "relay/store", "relay/store/sqlite", "relay/wire"},

@@ -1,4 +1,8 @@
-package tui
+// Package widget draws text, tables and inputs for the TUI. It knows nothing about the relay.
+//
+// Widths are counted in terminal cells. Functions that take plain text sanitise it.
+// Functions that take styled text expect sanitised text with the styles of a Theme.
+package widget
 
 import (
 	"fmt"
@@ -7,11 +11,11 @@ import (
 	"unicode/utf8"
 )
 
-// clean makes text from outside safe to show on one line: escape codes, control
+// Sanitise makes text from outside safe to show on one line: escape codes, control
 // characters, marks of direction and bytes that are no text are shown as what
 // they are, not obeyed.
-func clean(s string) string {
-	if plain(s) {
+func Sanitise(s string) string {
+	if IsPlainASCII(s) {
 		return s
 	}
 	var b strings.Builder
@@ -23,8 +27,8 @@ func clean(s string) string {
 		case r == utf8.RuneError && n <= 1:
 			n = 1
 			fmt.Fprintf(&b, `\x%02x`, s[i])
-		case unicode.Is(unicode.M, r) && (i == 0 || marks >= maxMarks || invisible(r)), !unicode.IsPrint(r), invisible(r):
-			b.WriteString(escape(r))
+		case unicode.Is(unicode.M, r) && (i == 0 || marks >= maxMarks || isInvisible(r)), !unicode.IsPrint(r), isInvisible(r):
+			b.WriteString(escapeRune(r))
 		default:
 			b.WriteRune(r)
 		}
@@ -41,8 +45,8 @@ func clean(s string) string {
 // writing, and reach into the lines above and below.
 const maxMarks = 3
 
-// plain reports whether a text is printable ASCII, as most are.
-func plain(s string) bool {
+// IsPlainASCII reports whether a text is printable ASCII, as most are.
+func IsPlainASCII(s string) bool {
 	for i := range len(s) {
 		if s[i] < ' ' || s[i] > '~' {
 			return false
@@ -51,9 +55,9 @@ func plain(s string) bool {
 	return true
 }
 
-// invisible finds what counts as a letter or a mark and shows nothing, or joins
+// isInvisible finds what counts as a letter or a mark and shows nothing, or joins
 // characters to one whose width terminals do not agree on.
-func invisible(r rune) bool {
+func isInvisible(r rune) bool {
 	switch r {
 	case 0x034f, 0x115f, 0x1160, 0x17b4, 0x17b5, 0x2800, 0x3164, 0xffa0, 0xfffd:
 		return true
@@ -66,7 +70,7 @@ func invisible(r rune) bool {
 		0x1f3fb <= r && r <= 0x1f3ff || 0x1f1e6 <= r && r <= 0x1f1ff // tones of skin, halves of flags
 }
 
-func escape(r rune) string {
+func escapeRune(r rune) string {
 	switch {
 	case r < 0x80:
 		return fmt.Sprintf(`\x%02x`, r)
@@ -76,69 +80,69 @@ func escape(r rune) string {
 	return fmt.Sprintf(`\U%08x`, r)
 }
 
-// fit cleans, cuts (with …) or pads s to w cells, wide characters counted as two.
-func fit(s string, w int) string {
-	s = cut(s, w)
-	return s + strings.Repeat(" ", max(0, w-width(s)))
+// Fit cleans, cuts (with …) or pads s to w cells, wide characters counted as two.
+func Fit(s string, w int) string {
+	s = Truncate(s, w)
+	return s + strings.Repeat(" ", max(0, w-Width(s)))
 }
 
-// fitRight is fit for what is aligned to the right.
-func fitRight(s string, w int) string {
-	s = cut(s, w)
-	return strings.Repeat(" ", max(0, w-width(s))) + s
+// FitRight is fit for what is aligned to the right.
+func FitRight(s string, w int) string {
+	s = Truncate(s, w)
+	return strings.Repeat(" ", max(0, w-Width(s))) + s
 }
 
-// cut cleans and cuts s (with …) to at most w cells.
-func cut(s string, w int) string {
+// Truncate cleans and cuts s (with …) to at most w cells.
+func Truncate(s string, w int) string {
 	if w <= 0 {
 		return ""
 	}
 	if len(s) > 8*w+64 { // no more than can be shown is looked at; a cut in the middle of a character shows as …
 		s = s[:8*w+64]
 	}
-	if plain(s) {
+	if IsPlainASCII(s) {
 		if len(s) <= w {
 			return s
 		}
 		return s[:w-1] + "…"
 	}
-	s = clean(s)
-	if width(s) <= w {
+	s = Sanitise(s)
+	if Width(s) <= w {
 		return s
 	}
-	return upTo(s, w-1) + "…"
+	return truncateCells(s, w-1) + "…"
 }
 
-// tail cleans and cuts s at its beginning (with …) to at most w cells.
-func tail(s string, w int) string {
-	s = clean(s)
-	if width(s) <= w {
+// truncateLeft cleans and cuts s at its beginning (with …) to at most w cells.
+func truncateLeft(s string, w int) string {
+	s = Sanitise(s)
+	if Width(s) <= w {
 		return s
 	}
-	for s != "" && width(s) >= w {
-		c, _ := first(s)
+	for s != "" && Width(s) >= w {
+		c, _ := firstCluster(s)
 		s = s[len(c):]
 	}
-	return cut("…"+s, w)
+	return Truncate("…"+s, w)
 }
 
-// cutDrawn cuts a line that was drawn, with its colours, to w cells.
-func cutDrawn(s string, w int) string {
-	if width(s) <= w {
+// TruncateStyled cuts a line that was drawn, with its colours, to w cells.
+func TruncateStyled(s string, w int) string {
+	if Width(s) <= w {
 		return s
 	}
-	return upTo(s, max(0, w))
+	return truncateCells(s, max(0, w))
 }
 
-// wrap cleans s and breaks it into lines of at most w cells, at most h of them.
-func wrap(s string, w, h int) []string {
+// Wrap cleans s and breaks it into lines of at most w cells, at most h of them.
+func Wrap(s string, w, h int) []string {
 	if w <= 0 || h <= 0 {
 		return nil
 	}
-	s = clean(s)
+	s = Sanitise(s)
 	var lines []string
 	for s != "" && len(lines) < h {
-		line := upTo(s, w)
+		line := truncateCells(s, w)
 		if line == "" { // a wide character in one column
 			return append(lines, "…")
 		}
@@ -149,18 +153,18 @@ func wrap(s string, w, h int) []string {
 		lines = append(lines, line)
 	}
 	if s != "" && len(lines) > 0 {
-		lines[len(lines)-1] = cut(lines[len(lines)-1]+" "+s, w)
+		lines[len(lines)-1] = Truncate(lines[len(lines)-1]+" "+s, w)
 	}
 	return lines
 }
 
-// wrapDrawn is wrap for a sanitised text that has one style or none.
-func wrapDrawn(s string, w, h int) []string {
-	if width(s) <= w || s == "" {
+// WrapStyled is wrap for a sanitised text that has one style or none.
+func WrapStyled(s string, w, h int) []string {
+	if Width(s) <= w || s == "" {
 		return []string{s}
 	}
-	lines := wrap(undrawn(s), w, h)
-	if style, _ := first(s); style[0] == '\x1b' {
+	lines := Wrap(StripStyles(s), w, h)
+	if style, _ := firstCluster(s); style[0] == '\x1b' {
 		for i, l := range lines {
 			lines[i] = style + l + "\x1b[0m"
 		}
@@ -168,22 +172,22 @@ func wrapDrawn(s string, w, h int) []string {
 	return lines
 }
 
-// block makes lines exactly h lines of at most w cells.
-func block(lines []string, w, h int) string {
+// Block makes lines exactly h lines of at most w cells.
+func Block(lines []string, w, h int) string {
 	if h <= 0 {
 		return ""
 	}
 	out := make([]string, h)
 	for i := range out {
 		if i < len(lines) {
-			out[i] = cutDrawn(lines[i], w)
+			out[i] = TruncateStyled(lines[i], w)
 		}
 	}
 	return strings.Join(out, "\n")
 }
 
-// over draws a box over the middle of what was drawn into w columns and h lines.
-func over(base, box string, w, h int) string {
+// Overlay draws a box over the middle of what was drawn into w columns and h lines.
+func Overlay(base, box string, w, h int) string {
 	lines := strings.Split(base, "\n")
 	for len(lines) < h {
 		lines = append(lines, "")
@@ -192,20 +196,20 @@ func over(base, box string, w, h int) string {
 	top := max(0, (h-len(drawn))/2)
 	for i, l := range drawn {
 		if top+i < h {
-			lines[top+i] = strings.Repeat(" ", max(0, (w-width(l))/2)) + cutDrawn(l, w)
+			lines[top+i] = strings.Repeat(" ", max(0, (w-Width(l))/2)) + TruncateStyled(l, w)
 		}
 	}
 	return strings.Join(lines[:h], "\n")
 }
 
-// ascii replaces what a terminal without UTF-8 cannot show, cell by cell.
-func ascii(s string) string {
+// ToASCII replaces what a terminal without UTF-8 cannot show, cell by cell.
+func ToASCII(s string) string {
 	if !strings.ContainsFunc(s, func(r rune) bool { return r > '~' }) {
 		return s
 	}
 	var b strings.Builder
 	for len(s) > 0 {
-		c, w := first(s)
+		c, w := firstCluster(s)
 		s = s[len(c):]
 		r, n := utf8.DecodeRuneInString(c)
 		to, known := asciiFor[r]
@@ -225,4 +229,15 @@ var asciiFor = map[rune]byte{
 	'…': '~', '×': 'x', '›': '>', '·': '.', '─': '-', '│': '|', '┌': '+', '┐': '+', '└': '+', '┘': '+', '├': '+', '┤': '+',
 	'▸': '>', '•': '*', '↑': '^', '↓': 'v', '←': '<', '→': '>', '✓': '+', '✗': 'x', '–': '-', '▏': '_', '⏎': '#',
 	'▁': '_', '▂': '.', '▃': '-', '▄': '=', '▅': '+', '▆': '*', '▇': '#', '█': '@', '░': '.',
+}
+
+// HangingIndent puts label before the first row and aligns the other rows with it.
+func HangingIndent(label string, rows []string) (lines []string) {
+	if len(rows) == 0 {
+		return []string{label}
+	}
+	for _, r := range rows {
+		lines, label = append(lines, label+r), strings.Repeat(" ", Width(label))
+	}
+	return lines
 }

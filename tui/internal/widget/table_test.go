@@ -1,4 +1,4 @@
-package tui
+package widget
 
 import (
 	"fmt"
@@ -9,14 +9,14 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 )
 
-func tableOf(ids ...string) (t table) {
-	t.columns = []column{{title: "ID"}}
-	return t.setRows(namedRows(ids...))
+func tableOf(ids ...string) (t Table) {
+	t.Columns = []Column{{Title: "ID"}}
+	return t.WithRows(namedRows(ids...))
 }
 
-func namedRows(ids ...string) (rows []tableRow) {
+func namedRows(ids ...string) (rows []Row) {
 	for _, id := range ids {
-		rows = append(rows, tableRow{id: id, cells: []string{"row " + id}})
+		rows = append(rows, Row{ID: id, Cells: []string{"row " + id}})
 	}
 	return rows
 }
@@ -26,7 +26,7 @@ func namedRows(ids ...string) (rows []tableRow) {
 func TestSelectionFollowsItsRow(t *testing.T) {
 	t.Parallel()
 	tab := tableOf("a", "b", "c")
-	tab, _ = tab.move(keyNamed("j"), 10)
+	tab, _ = tab.Move(keyNamed("j"), 10)
 	for _, step := range []struct {
 		rows string
 		want string
@@ -35,8 +35,8 @@ func TestSelectionFollowsItsRow(t *testing.T) {
 		if step.rows != "" {
 			rows = strings.Split(step.rows, "")
 		}
-		if tab = tab.setRows(namedRows(rows...)); tab.selected != step.want {
-			t.Errorf("rows %s: got %q selected; want %q", step.rows, tab.selected, step.want)
+		if tab = tab.WithRows(namedRows(rows...)); tab.Selected != step.want {
+			t.Errorf("rows %s: got %q selected; want %q", step.rows, tab.Selected, step.want)
 		}
 	}
 }
@@ -52,20 +52,20 @@ func TestTableKeys(t *testing.T) {
 		{"k", "00"}, {"j", "01"}, {"down", "02"}, {"pgdown", "12"}, {"G", "99"}, {"j", "99"}, {"end", "99"}, {"up", "98"}, {"home", "00"}, {"pgdown", "10"}, {"g", "00"},
 	} {
 		var handled bool
-		if tab, handled = tab.move(keyNamed(step.key), 10); !handled || tab.selected != step.want {
-			t.Errorf("%s: got %q, handled %v; want %q", step.key, tab.selected, handled, step.want)
+		if tab, handled = tab.Move(keyNamed(step.key), 10); !handled || tab.Selected != step.want {
+			t.Errorf("%s: got %q, handled %v; want %q", step.key, tab.Selected, handled, step.want)
 		}
-		if view := tab.view(20, 12, ""); !strings.Contains(view, "▸  row "+step.want) {
+		if view := tab.View(20, 12, ""); !strings.Contains(view, "▸  row "+step.want) {
 			t.Errorf("%s: got\n%s\nwant the selection in sight", step.key, view)
 		}
 	}
-	if _, handled := tab.move(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("z")}, 10); handled {
+	if _, handled := tab.Move(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("z")}, 10); handled {
 		t.Error("z: got it handled")
 	}
 	// Moving up goes up in the window before the window moves.
-	tab, _ = tab.move(keyNamed("G"), 10)
-	tab, _ = tab.move(keyNamed("k"), 10)
-	if view := tab.view(20, 12, ""); !strings.Contains(view, "row 99") {
+	tab, _ = tab.Move(keyNamed("G"), 10)
+	tab, _ = tab.Move(keyNamed("k"), 10)
+	if view := tab.View(20, 12, ""); !strings.Contains(view, "row 99") {
 		t.Errorf("up from the last: got\n%s\nwant it still in sight", view)
 	}
 }
@@ -74,7 +74,7 @@ func TestTableKeys(t *testing.T) {
 // takes what is left, and those without a drop, stay.
 func TestColumnsDrop(t *testing.T) {
 	t.Parallel()
-	tab := table{columns: []column{{title: "A", width: 10}, {title: "B"}, {title: "C", width: 10, drop: 1}, {title: "D", width: 10, drop: 2}}}
+	tab := Table{Columns: []Column{{Title: "A", Width: 10}, {Title: "B"}, {Title: "C", Width: 10, Drop: 1}, {Title: "D", Width: 10, Drop: 2}}}
 	for _, tt := range []struct {
 		w    int
 		want []int
@@ -84,3 +84,6 @@ func TestColumnsDrop(t *testing.T) {
 		}
 	}
 }
+
+// keyNamed returns a message that matches the bindings for the named key.
+func keyNamed(name string) tea.KeyMsg { return tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune(name)} }

@@ -1,4 +1,4 @@
-package tui
+package widget
 
 import (
 	"slices"
@@ -9,14 +9,14 @@ import (
 // names are shorter.
 const maxShortened = 256
 
-// shorten sanitises name and fits it into w cells so that it still differs from the
+// Shorten sanitises name and fits it into w cells so that it still differs from the
 // other names. It keeps the beginning and the end, and any part between them that is
 // needed to tell the name apart. An ellipsis replaces each omitted part.
-func shorten(name string, others []string, w int) string {
+func Shorten(name string, others []string, w int) string {
 	if len(name) > maxShortened || w < minFlex {
-		return cut(name, w)
+		return Truncate(name, w)
 	}
-	if name = clean(name); width(name) <= w {
+	if name = Sanitise(name); Width(name) <= w {
 		return name
 	}
 	runes := []rune(name)
@@ -25,7 +25,7 @@ func shorten(name string, others []string, w int) string {
 	head, tail, _ := strings.Cut(short, "…")
 	var forks []int // where the name first differs from each name that would look the same
 	for _, other := range others {
-		if other = clean(other); other != name && strings.HasPrefix(other, head) && strings.HasSuffix(other, tail) {
+		if other = Sanitise(other); other != name && strings.HasPrefix(other, head) && strings.HasSuffix(other, tail) {
 			forks = append(forks, min(commonPrefix(runes, []rune(other)), len(runes)-1))
 		}
 	}
@@ -55,7 +55,7 @@ func excerpt(runes []rune, anchors []int, w int) (text string) {
 				}
 				keep[i] = true
 				longer := elide(runes, keep)
-				if width(longer) > w {
+				if Width(longer) > w {
 					return text
 				}
 				text = longer

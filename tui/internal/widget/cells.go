@@ -1,4 +1,4 @@
-package tui
+package widget
 
 import (
 	"strings"
@@ -12,24 +12,24 @@ import (
 // belong together as one, others add up what each of them takes alone. The larger
 // of both is counted, so that no line is longer than there is room for on either.
 
-// width is how many cells a cleaned or drawn text takes at most.
-func width(s string) int {
-	if plain(s) { // nearly all that is drawn, and many times faster
+// Width is how many cells a cleaned or drawn text takes at most.
+func Width(s string) int {
+	if IsPlainASCII(s) { // nearly all that is drawn, and many times faster
 		return len(s)
 	}
 	n := 0
 	for s != "" {
-		c, w := first(s)
+		c, w := firstCluster(s)
 		s, n = s[len(c):], n+w
 	}
 	return n
 }
 
-// upTo is as much of a text as w cells hold, with all of its colours.
-func upTo(s string, w int) string {
+// truncateCells is as much of a text as w cells hold, with all of its colours.
+func truncateCells(s string, w int) string {
 	var b strings.Builder
 	for s != "" {
-		c, n := first(s)
+		c, n := firstCluster(s)
 		s = s[len(c):]
 		if n > w {
 			w = -1 // nothing that takes room comes after
@@ -44,9 +44,9 @@ func upTo(s string, w int) string {
 	return b.String()
 }
 
-// first is what a cleaned or drawn text begins with, a colour or what belongs
+// firstCluster is what a cleaned or drawn text begins with, a colour or what belongs
 // together, and how many cells that takes at most.
-func first(s string) (string, int) {
+func firstCluster(s string) (string, int) {
 	if s[0] == '\x1b' { // a colour: there are no other codes
 		if at := strings.IndexByte(s, 'm'); at > 0 {
 			return s[:at+1], 0
@@ -57,12 +57,12 @@ func first(s string) (string, int) {
 		return s[:1], 1
 	}
 	c, w := ansi.FirstGraphemeCluster(s, ansi.GraphemeWidth)
-	return c, max(w, alone(c))
+	return c, max(w, sumRuneWidths(c))
 }
 
-// alone is how many cells the characters of a text take when each is drawn by
+// sumRuneWidths is how many cells the characters of a text take when each is drawn by
 // itself. Only marks that stand over or under others take none.
-func alone(s string) (n int) {
+func sumRuneWidths(s string) (n int) {
 	for _, r := range s {
 		if !unicode.In(r, unicode.Mn, unicode.Me) {
 			n += max(1, ansi.StringWidth(string(r)))

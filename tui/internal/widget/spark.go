@@ -1,12 +1,12 @@
-package tui
+package widget
 
 import "strings"
 
-const sparks = "▁▂▃▄▅▆▇█"
+const Bars = "▁▂▃▄▅▆▇█"
 
-// spark draws the last w of values as columns, the highest as high as it goes. A
+// Sparkline draws the last w of values as columns, the highest as high as it goes. A
 // value above zero always shows.
-func spark(values []int64, w int) string {
+func Sparkline(values []int64, w int) string {
 	if w <= 0 {
 		return ""
 	}
@@ -17,7 +17,7 @@ func spark(values []int64, w int) string {
 	for _, v := range values {
 		top = max(top, v)
 	}
-	steps := []rune(sparks)
+	steps := []rune(Bars)
 	var b strings.Builder
 	b.WriteString(strings.Repeat(" ", w-len(values)))
 	for _, v := range values {

@@ -1,0 +1,275 @@
+package widget
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/charmbracelet/bubbles/key"
+	tea "github.com/charmbracelet/bubbletea"
+)
+
+// Column is one column of a table.
+type Column struct {
+	Title      string
+	Width      int  // in cells; 0 takes what is left, of one column only
+	AlignRight bool // aligned to the right
+	IsName     bool // holds names: long ones are shortened so that they stay distinct
+	KeepEnd    bool // cut at its beginning: its end tells it from others
+	Drop       int  // in a narrow window the highest drop goes first; 0 is narrowed instead
+}
+
+// Row is one row. Its id, never its place, is what a selection means.
+type Row struct {
+	ID     string
+	Cells  []string // cleaned by the table
+	Alarm  bool     // drawn as an alarm, with a ! before it; the cells say why, too
+	Faint  bool
+	Marked bool // with a * before it
+}
+
+// Table is a list with a selection that follows its row when rows move. When the
+// selected row is gone the one that took its place is selected.
+type Table struct {
+	Theme        *Theme
+	Columns      []Column
+	Rows         []Row
+	Selected     string // id
+	Top          int    // first row shown
+	HasMore      bool   // there are more rows than these: the last line says so
+	MinFlexWidth int    // the least cells of the column that takes what is left; 0 means minFlex
+	NoSelection  bool   // nothing is selected: it is only looked at
+}
+
+const (
+	tableGap  = 2  // cells between columns
+	tableMark = 3  // cells before the first: what is selected, marked, alarming
+	minName   = 18 // the same for a column of names
+	minFlex   = 8  // cells of the column that takes what is left, before others go
+)
+
+// WithRows replaces the rows and keeps the selection on its id.
+func (t Table) WithRows(rows []Row) Table {
+	at := t.SelectedIndex()
+	t.Rows = rows
+	if t.SelectedIndex() < 0 {
+		t.Selected = ""
+		if len(rows) > 0 {
+			t.Selected = rows[max(0, min(at, len(rows)-1))].ID
+		}
+	}
+	return t
+}
+
+// SelectedIndex returns the position of the selected row, or -1.
+func (t Table) SelectedIndex() int {
+	return slices.IndexFunc(t.Rows, func(r Row) bool { return r.ID == t.Selected })
+}
+
+// PageRows is how many rows a table of h lines surely shows: the page of move.
+func PageRows(h int) int { return max(1, h-2) }
+
+// Move handles the keys that move the selection. page is the number of visible rows.
+func (t Table) Move(msg tea.KeyMsg, page int) (moved Table, handled bool) {
+	at, last, page := max(0, t.SelectedIndex()), len(t.Rows)-1, max(1, page)
+	switch {
+	case key.Matches(msg, KeyUp):
+		at--
+	case key.Matches(msg, KeyDown):
+		at++
+	case key.Matches(msg, KeyPageUp):
+		at -= page
+	case key.Matches(msg, KeyPageDown):
+		at += page
+	case key.Matches(msg, keyTop):
+		at = 0
+	case key.Matches(msg, keyBottom):
+		at = last
+	default:
+		return t, false
+	}
+	if last >= 0 {
+		at = max(0, min(at, last))
+		t.Selected, t.Top = t.Rows[at].ID, KeepVisible(t.Top, at, len(t.Rows), page)
+	}
+	return t, true
+}
+
+// WantsMore reports whether msg moves down while the last row is selected or there are
+// no rows. The screen should then load the next page.
+func (t Table) WantsMore(msg tea.KeyMsg) bool {
+	return key.Matches(msg, KeyDown, KeyPageDown, keyBottom) && t.SelectedIndex() == len(t.Rows)-1
+}
+
+// KeepVisible is the first of n rows that are shown, page of them, so that at is among
+// them: as near to top as may be.
+func KeepVisible(top, at, n, page int) int {
+	top = min(top, at, n-page)
+	return max(0, top, at-page+1)
+}
+
+// View draws heading and rows into w columns and h lines; empty is said where
+// there is no row.
+func (t Table) View(w, h int, empty string) string {
+	columns, widths := t.layout(w)
+	cells := make([]string, len(t.Columns))
+	for i, c := range t.Columns {
+		cells[i] = c.Title
+	}
+	lines := []string{t.Theme.Heading(TruncateStyled(strings.Repeat(" ", tableMark)+t.drawCells(columns, widths, cells), w))}
+	if len(t.Rows) == 0 {
+		return Block(append(lines, t.Theme.Faint(Truncate("   "+empty, w))), w, h)
+	}
+	top, end, foot := t.VisibleRange(h)
+	for _, r := range t.Rows[top:end] {
+		lines = append(lines, t.drawRow(r, columns, widths, w))
+	}
+	for foot && len(lines) < h-1 {
+		lines = append(lines, "")
+	}
+	if foot {
+		plus := ""
+		if t.HasMore {
+			plus = "+"
+		}
+		lines = append(lines, t.Theme.Faint(Truncate(fmt.Sprintf("   %d-%d of %d%s", top+1, end, len(t.Rows), plus), w)))
+	}
+	return Block(lines, w, h)
+}
+
+// VisibleRange is which rows a view of h lines shows, and whether a last line says so.
+func (t Table) VisibleRange(h int) (top, end int, foot bool) {
+	page := max(1, h-1)
+	if foot = (t.HasMore || len(t.Rows) > page) && !t.NoSelection; foot {
+		page = max(1, h-2)
+	}
+	top = KeepVisible(t.Top, max(0, t.SelectedIndex()), len(t.Rows), page)
+	return top, min(len(t.Rows), top+page), foot
+}
+
+func (t Table) drawRow(r Row, columns, widths []int, w int) string {
+	mark := []byte("   ")
+	if r.Marked {
+		mark[1] = '*'
+	}
+	if r.Alarm {
+		mark[2] = '!'
+	}
+	at := " "
+	chosen := r.ID == t.Selected && !t.NoSelection
+	if chosen {
+		at = "▸"
+	}
+	s := TruncateStyled(at+string(mark[1:])+t.drawCells(columns, widths, r.Cells), w)
+	switch {
+	case chosen:
+		return t.Theme.Selected(s)
+	case r.Alarm:
+		return t.Theme.Alarm(s)
+	case r.Faint:
+		return t.Theme.Faint(s)
+	}
+	return s
+}
+
+func (t Table) drawCells(columns, widths []int, cells []string) string {
+	var b strings.Builder
+	for i, c := range columns {
+		if i > 0 {
+			b.WriteString(strings.Repeat(" ", tableGap))
+		}
+		text := ""
+		if c < len(cells) {
+			text = cells[c]
+		}
+		switch {
+		case t.Columns[c].AlignRight:
+			b.WriteString(FitRight(text, widths[i]))
+		case t.Columns[c].IsName && Width(Sanitise(text)) > widths[i]:
+			b.WriteString(Fit(Shorten(text, t.cellsOf(c), widths[i]), widths[i]))
+		case t.Columns[c].KeepEnd:
+			b.WriteString(Fit(truncateLeft(text, widths[i]), widths[i]))
+		default:
+			b.WriteString(Fit(text, widths[i]))
+		}
+	}
+	return b.String()
+}
+
+// cellsOf returns the texts in a column.
+func (t Table) cellsOf(c int) (texts []string) {
+	for _, r := range t.Rows {
+		if c < len(r.Cells) {
+			texts = append(texts, r.Cells[c])
+		}
+	}
+	return texts
+}
+
+// layout returns the columns that fit into w cells, and their widths. It first drops
+// optional columns, then narrows the text columns, and last drops columns from the right.
+func (t Table) layout(w int) (columns, widths []int) {
+	want := make([]int, len(t.Columns))
+	for i, c := range t.Columns {
+		columns, want[i] = append(columns, i), c.Width
+		if c.Width == 0 && c.IsName {
+			want[i] = cmp.Or(t.MinFlexWidth, minName)
+		} else if c.Width == 0 {
+			want[i] = cmp.Or(t.MinFlexWidth, minFlex)
+		}
+	}
+	spare := func() int {
+		rest := w - tableMark + tableGap
+		for _, c := range columns {
+			rest -= want[c] + tableGap
+		}
+		return rest
+	}
+	for spare() < 0 && len(columns) > 1 {
+		if fewer, ok := t.dropColumn(columns); ok {
+			columns = fewer
+		} else if c := t.toNarrow(columns, want); c >= 0 {
+			want[c]--
+		} else {
+			columns = columns[:len(columns)-1]
+		}
+	}
+	for _, c := range columns {
+		widths = append(widths, want[c])
+		if t.Columns[c].Width == 0 {
+			widths[len(widths)-1] = max(1, want[c]+spare())
+		}
+	}
+	return columns, widths
+}
+
+// minNarrowed is the width down to which a text column is narrowed.
+const minNarrowed = 10
+
+// toNarrow returns the widest text column that can lose a cell, or -1. Names come last.
+func (t Table) toNarrow(columns, widths []int) int {
+	for _, names := range []bool{false, true} {
+		list := slices.DeleteFunc(slices.Clone(columns), func(c int) bool {
+			return t.Columns[c].AlignRight || t.Columns[c].IsName != names || widths[c] <= max(minNarrowed, len(t.Columns[c].Title))
+		})
+		if len(list) > 0 {
+			return slices.MaxFunc(list, func(a, b int) int { return widths[a] - widths[b] })
+		}
+	}
+	return -1
+}
+
+// dropColumn leaves the column out that goes first.
+func (t Table) dropColumn(columns []int) (rest []int, ok bool) {
+	first := -1
+	for i, c := range columns {
+		if d := t.Columns[c].Drop; d > 0 && (first < 0 || d >= t.Columns[columns[first]].Drop) {
+			first = i
+		}
+	}
+	if first < 0 {
+		return columns, false
+	}
+	return slices.Delete(slices.Clone(columns), first, first+1), true
+}

@@ -1,0 +1,45 @@
+package widget
+
+import "strings"
+
+// Theme says how things are drawn. A nil one draws plain text: what is drawn says
+// without colour all that it says with it. The colours are the terminal's own
+// sixteen, and nothing asks it for its background.
+type Theme struct{}
+
+func (l *Theme) applyStyle(code, s string) string {
+	if l == nil || s == "" {
+		return s
+	}
+	return "\x1b[" + code + "m" + s + "\x1b[0m"
+}
+
+func (l *Theme) Strong(s string) string   { return l.applyStyle("1", s) }
+func (l *Theme) Faint(s string) string    { return l.applyStyle("2", s) }
+func (l *Theme) Alarm(s string) string    { return l.applyStyle("1;31", s) }
+func (l *Theme) Warn(s string) string     { return l.applyStyle("33", s) }
+func (l *Theme) Good(s string) string     { return l.applyStyle("32", s) }
+func (l *Theme) Key(s string) string      { return l.applyStyle("1;36", s) }
+func (l *Theme) Heading(s string) string  { return l.applyStyle("1;4", s) }
+func (l *Theme) Selected(s string) string { return l.applyStyle("7", s) }
+func (l *Theme) Chart(s string) string    { return l.applyStyle("36", s) }
+
+// GreyOut draws all of a view anew as something old.
+func (l *Theme) GreyOut(view string) string {
+	lines := strings.Split(view, "\n")
+	for i, s := range lines {
+		lines[i] = l.Faint(StripStyles(s))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// StripStyles removes the colour codes from s, which must contain no other escape codes.
+func StripStyles(s string) string {
+	var b strings.Builder
+	for s != "" {
+		text, rest, _ := strings.Cut(s, "\x1b")
+		b.WriteString(text)
+		_, s, _ = strings.Cut(rest, "m")
+	}
+	return b.String()
+}
