@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestCILimits: each step of .ci/run has a limit that timeout(1) can read, and
-// whatever they add up to, the last one ends inside 85 minutes.
+// Each step of .ci/run must have a limit that timeout(1) accepts, and the whole run must
+// end within 85 minutes.
 func TestCILimits(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile("../../.ci/run")
@@ -40,7 +40,7 @@ func TestCILimits(t *testing.T) {
 		t.Errorf("got %d steps; want at least 11", steps)
 	}
 
-	// The total holds, whatever a step's own limit says.
+	// The total limit applies even if a step's own limit is longer.
 	step := regexp.MustCompile(`(?ms)^step\(\) \{.*?^\}`).FindString(text)
 	for left, want := range map[int]string{1: "exit status 124", 0: "exit status 1"} {
 		if _, err := exec.LookPath("timeout"); err != nil {

@@ -10,8 +10,8 @@ import (
 
 const module = "github.com/agentmbx/agentmbx/"
 
-// mayImport is the map of docs/architecture.md: what of ours each package may
-// import, tests not counted. A package that is not here may not exist.
+// mayImport lists the packages of this module that each package may import outside its
+// tests, as described in docs/architecture.md. An unlisted package fails the test.
 var mayImport = map[string][]string{
 	"cmd/agentmbx":                         {"cmd/agentmbx/internal/cli"},
 	"cmd/agentmbx/clidoc":                  {},

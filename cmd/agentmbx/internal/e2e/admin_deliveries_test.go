@@ -8,8 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// A relay dies with an alert on its way. Whoever looks before the next start finds it in
-// doubt, and can decide.
+// An alert that was being sent when the relay died needs review. The operator can resolve
+// it without restarting the relay.
 func TestResolveDeliveryLeftByKilledRelay(t *testing.T) {
 	t.Parallel()
 	dir, _ := keyedStore(t)

@@ -13,13 +13,13 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 )
 
-// runOnStore runs a command on a store and answers what it printed and its exit code.
+// runOnStore runs a command on the store in dir and returns its output and exit code.
 func runOnStore(t *testing.T, dir string, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
 	var out, errw bytes.Buffer
 	cmd := exec.Command(binary(t), append(args, "--store-dir", dir)...)
 	cmd.Stdout, cmd.Stderr = &out, &errw
-	_ = cmd.Run() // its exit code says more
+	_ = cmd.Run() // the exit code is returned instead
 	return out.String(), errw.String(), cmd.ProcessState.ExitCode()
 }
 
@@ -39,8 +39,7 @@ func awaitSweep(t *testing.T, dir string, since time.Time) {
 	})
 }
 
-// Jobs are listed and run over the socket of the relay that runs, and under the
-// store's lock when none does.
+// Job commands use the admin socket while the relay runs, and take the store's lock otherwise.
 func TestAdminJobs(t *testing.T) {
 	dir := t.TempDir()
 	p := serve(t, dir)
@@ -96,7 +95,7 @@ func TestAdminJobs(t *testing.T) {
 	if code != 0 || !strings.HasPrefix(out, "checkpoint: run ") {
 		t.Errorf("run checkpoint without a relay: got code %d, %q, %q; want 0", code, out, errw)
 	}
-	for _, job := range []string{"sweep", "heartbeat"} { // the work of a relay that runs
+	for _, job := range []string{"sweep", "heartbeat"} { // these need a running relay
 		_, errw, code = runOnStore(t, dir, "relay", "admin", "jobs", "run", job)
 		if code != 3 || !strings.Contains(errw, "agentmbx relay serve") || strings.Count(errw, "\n") != 1 {
 			t.Errorf("run %s without a relay: got code %d, %q; want 3 and one line that says what to do", job, code, errw)

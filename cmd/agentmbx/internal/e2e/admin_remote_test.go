@@ -18,13 +18,13 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// newToken makes a token as an operator does.
+// newToken runs `relay admin token` and returns the token's file and hash.
 func newToken(t *testing.T) (file, hash string) {
 	t.Helper()
 	file = filepath.Join(t.TempDir(), "token")
 	code, out, errw := command(t, nil, "relay", "admin", "token", file)
 	hash = strings.TrimSpace(out)
-	for _, st := range new(config.Settings).Table() { // every setting that takes such a hash is named
+	for _, st := range new(config.Settings).Table() { // the output must name each hash setting
 		if strings.HasSuffix(st.Key, "token_sha256") && !strings.Contains(errw, st.Env[0]+"="+hash) {
 			t.Errorf("got %q; want %s in it", errw, st.Env[0])
 		}
@@ -70,8 +70,7 @@ func newCertificate(t *testing.T) (certFile, keyFile string) {
 
 var adminAddressLine = regexp.MustCompile(`desk +(https?://\S+) \((.*)\)`)
 
-// A relay's desk is used from elsewhere, over TLS, by who has a token, and the
-// relay log says that it came from there.
+// A remote client with a token can use the admin API over TLS, and job runs record its address.
 func TestRemoteAdminAPI(t *testing.T) {
 	t.Parallel()
 	full, fullHash := newToken(t)
@@ -145,8 +144,8 @@ func TestRemoteAdminAPI(t *testing.T) {
 	}
 }
 
-// A token in the place of its hash is refused, under each of its names, and never
-// shown; so is the hash of nothing.
+// The relay rejects a token that is given where its hash belongs, without printing it. It
+// also rejects the hash of the empty string.
 func TestTokenInPlaceOfItsHash(t *testing.T) {
 	t.Parallel()
 	file, _ := newToken(t)
@@ -180,8 +179,8 @@ func TestTokenInPlaceOfItsHash(t *testing.T) {
 	}
 }
 
-// What is set for a desk that is off has no effect, and the start says so in one
-// line; a desk that is on, or of which nothing is set, is no news.
+// The relay logs one warning if admin API settings are set while the TCP listener is off,
+// and none otherwise.
 func TestAdminSettingsWithoutAdminAddress(t *testing.T) {
 	t.Parallel()
 	hash := strings.Repeat("0a", 32)
@@ -218,8 +217,8 @@ func TestAdminSettingsWithoutAdminAddress(t *testing.T) {
 	}
 }
 
-// An address that the desk cannot have stops the start before a store is made, and
-// the line says what is wrong with it.
+// An unusable admin address stops the relay before it creates a store, with a one-line
+// explanation.
 func TestUnusableAdminAddressStopsStart(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -263,8 +262,8 @@ func TestUnusableAdminAddressStopsStart(t *testing.T) {
 			}
 		})
 	}
-	// On a store that is there, the port may be that of the relay whose end is waited
-	// for: it is asked for when the store is ours.
+	// With an existing store, the previous relay may still hold the port, so the relay binds
+	// it only after locking the store.
 	dir := t.TempDir()
 	serve(t, dir).kill()
 	code, _, errw := command(t, []string{"MBX_ADMIN_LISTEN=127.0.0.1:" + taken, "MBX_ADMIN_TOKEN_SHA256=" + strings.Repeat("0a", 32)},
@@ -278,8 +277,7 @@ func TestUnusableAdminAddressStopsStart(t *testing.T) {
 	}
 }
 
-// A desk that would be open to anybody, or to nobody, keeps the relay from
-// starting, before the store is touched.
+// The relay rejects insecure or incomplete admin listener settings before it creates a store.
 func TestUnsafeAdminListenerIsRefused(t *testing.T) {
 	t.Parallel()
 	hash, other := "MBX_ADMIN_TOKEN_SHA256="+strings.Repeat("0a", 32), "MBX_ADMIN_READONLY_TOKEN_SHA256="+strings.Repeat("0a", 32)

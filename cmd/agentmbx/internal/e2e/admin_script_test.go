@@ -12,17 +12,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// What scripts may say to fill a relay, over its wire, with hosts of their own. A
-// host is enrolled when it is first named; its fingerprint is $NAME_fp.
+// Script commands that act as hosts over the relay's HTTP API. A host is enrolled on
+// first use, and $NAME_fp is set to its fingerprint.
 //
-//	mail URL FROM TO N      pushes N messages
-//	malformed URL FROM TO   pushes a message that is refused as malformed
-//	accept URL HOST FROM... publishes whom HOST takes mail from
-//	fetch URL HOST          pulls all that waits for HOST and acks it; stdout has a
-//	                        line an item (its seq, kind, id and the sender's
-//	                        fingerprint), and how many there were
+//	mail URL FROM TO N       pushes N messages
+//	malformed URL FROM TO    pushes a message that the relay rejects as malformed
+//	accept URL HOST FROM...  publishes HOST's sender list
+//	fetch URL HOST           pulls and acks HOST's queue; prints each item's seq, kind,
+//	                         ID and sender fingerprint, then the number of items
 
-// scriptHosts are the hosts by script and name.
+// scriptHosts holds the hosts, keyed by script and name.
 var scriptHosts sync.Map
 
 func scriptHost(ts *testscript.TestScript, base, name string) *client {
@@ -67,7 +66,7 @@ func malformedScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// pushStatuses pushes items and answers what became of each.
+// pushStatuses pushes items and returns the status of each.
 func pushStatuses(ts *testscript.TestScript, base string, from *client, items []pushItem) (status []string) {
 	var out struct{ Results []pushResult }
 	code, err := from.call(base, "POST", "/v2/relay/items", map[string]any{"items": items}, &out)

@@ -7,7 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// Every screen as text, from a relay that runs and from a store without one.
+// With --once, every screen is printed as plain text, whether or not the relay is running.
 func TestAdminOnce(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -13,25 +13,24 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// What scripts may say to hear alerts.
+// Script commands that receive alerts.
 //
-//	hook NAME         takes webhooks until the script ends; the file NAME.url has its
-//	                  URL, whose path is a secret
-//	hook-status NAME CODE  has it answer a status from now on, at first 200
-//	hook-received NAME        prints what it was told, a line each, and forgets it
+//	hook NAME              starts a webhook and writes its secret URL to NAME.url
+//	hook-status NAME CODE  sets the status of its responses, which is initially 200
+//	hook-received NAME     prints the bodies received since the last call, one per line
 
-// webhook is a webhook of a script.
+// webhook records the alerts that it receives and responds with status.
 type webhook struct {
 	mu     sync.Mutex
 	status int
 	bodies bytes.Buffer
 }
 
-// hooks holds them by script and name.
+// hooks holds the webhooks, keyed by script and name.
 var hooks sync.Map
 
 func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, _ := io.ReadAll(r.Body) // what did not come whole is told as far as it came
+	body, _ := io.ReadAll(r.Body) // record a truncated body too
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	fmt.Fprintf(&h.bodies, "%s\n", bytes.TrimSpace(body))

@@ -8,9 +8,9 @@ import (
 	"filippo.io/age"
 )
 
-// The runbook's way with a stopped relay: what only its service was told no command
-// knows, and none writes a plain backup for that. What stands in the store's own
-// settings file both know.
+// With the relay stopped, `relay backup` does not see a recipient that was set only in the
+// service's environment. It must refuse rather than write an unencrypted backup. A
+// recipient in the store's configuration file works for both.
 func TestBackupBesideAnEncryptingRelay(t *testing.T) {
 	t.Parallel()
 	id, err := age.GenerateX25519Identity()
@@ -23,7 +23,7 @@ func TestBackupBesideAnEncryptingRelay(t *testing.T) {
 		runProgram(t, nil, append([]string{"relay", "backup", "--store-dir", dir}, more...)...).want(t, code, says)
 	}
 	p := serve(t, dir, "MBX_BACKUP_AGE_RECIPIENT="+id.Recipient().String())
-	take(0, "encrypted     yes") // the relay's work
+	take(0, "encrypted     yes") // taken by the running relay
 	p.stop(t)
 	take(3, filepath.Join(dir, "agentmbx.yaml"))
 	take(3, "--plain", filepath.Join(t.TempDir(), "mine.db"))

@@ -14,19 +14,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// mail is one item of the crash test and all that was ever answered about it.
+// mail is an item of the crash test, with what the relay has reported about it.
 type mail struct {
 	item   pushItem
 	target *client
-	round  int   // in which it was pushed
-	seq    int64 // of an accept, 0: never answered
-	pulled int64 // the seq it was pulled under, 0: never
+	round  int   // the round in which it was pushed
+	seq    int64 // from the accept; 0 if there was no response
+	pulled int64 // the seq under which it was pulled, or 0
 }
 
-// TestCrashDuringPushes kills the relay while eight hosts push to four, which
-// pull and ack, and looks after each restart that what was answered accepted is
-// there exactly once, that what was not answered is there once after its retry,
-// that sequence numbers only grow, and that the epoch stays (scenario F1).
+// TestCrashDuringPushes kills the relay while eight hosts push to four others, which pull
+// and ack. After each restart, every accepted or retried item must exist exactly once,
+// sequence numbers must only grow, and the epoch must be unchanged.
 func TestCrashDuringPushes(t *testing.T) {
 	rounds := envInt(t, "MBX_TORTURE_ROUNDS", 3)
 	seed := uint64(envInt(t, "MBX_TORTURE_SEED", int(time.Now().UnixNano()&0x7fffffff)))
@@ -86,8 +85,8 @@ type crashTest struct {
 	round            int
 	mu               sync.Mutex
 	byID             map[string]*mail
-	open             []openMail        // pushed and not answered
-	acked            map[*client]int64 // by answered acks
+	open             []openMail        // pushes that got no response
+	acked            map[*client]int64 // the highest ack that the relay confirmed
 }
 
 type openMail struct {
@@ -95,8 +94,7 @@ type openMail struct {
 	m    *mail
 }
 
-// generateLoad lets all hosts work until so many items were accepted, then kills the
-// relay in the middle of it.
+// generateLoad runs all hosts and kills the relay once it has accepted the given number of items.
 func (c *crashTest) generateLoad(p *process, accepts int, rnd *rand.Rand) {
 	var accepted atomic.Int64
 	var once sync.Once
@@ -121,8 +119,8 @@ func (c *crashTest) generateLoad(p *process, accepts int, rnd *rand.Rand) {
 	p.kill()
 }
 
-// pushSome pushes a batch of new items and notes the answer; it is false once
-// the relay is gone.
+// pushSome pushes a batch of new items and records the results. It returns false once the
+// relay is down.
 func (c *crashTest) pushSome(p *process, s *client, r *rand.Rand, accepted *atomic.Int64) bool {
 	var items []pushItem
 	var mails []*mail
@@ -156,7 +154,7 @@ func (c *crashTest) pushSome(p *process, s *client, r *rand.Rand, accepted *atom
 	return true
 }
 
-// pullSome pulls from what the target last acked, then acks.
+// pullSome pulls the items after the target's last ack, then acks them.
 func (c *crashTest) pullSome(p *process, target *client) error {
 	c.mu.Lock()
 	after := c.acked[target]
@@ -178,8 +176,8 @@ func (c *crashTest) pullSome(p *process, target *client) error {
 	return nil
 }
 
-// recordPull records what a pull brought: each item always under the same seq, in
-// order, and never again once it was acked.
+// recordPull records a pulled page. It checks that items arrive in order, keep their seq
+// and do not reappear after an ack.
 func (c *crashTest) recordPull(target *client, pg page, after int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,7 +199,7 @@ func (c *crashTest) recordPull(target *client, pg page, after int64) {
 	}
 }
 
-// retryOpenPushes pushes again, byte for byte, what the crash left unanswered.
+// retryOpenPushes repeats, byte for byte, the pushes that got no response before the crash.
 func (c *crashTest) retryOpenPushes(p *process) {
 	for _, o := range c.open {
 		results, err := o.from.push(p.url, c.key, o.m.item)

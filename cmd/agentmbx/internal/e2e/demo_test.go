@@ -20,7 +20,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/demo"
 )
 
-// demoRun is a running demo whose user has a host and a relay of their own.
+// demoRun is a running demo. Its environment names the user's own host and relay, which the
+// demo must ignore.
 type demoRun struct {
 	cmd          *exec.Cmd
 	out          io.Reader
@@ -30,7 +31,8 @@ type demoRun struct {
 
 func startDemo(t *testing.T, args ...string) *demoRun {
 	t.Helper()
-	// This length moves the relay's socket out of its store, where it is easily left behind.
+	// A path this long forces the relay's socket out of the store's folder, so that clean-up
+	// could miss it.
 	tmp, err := os.MkdirTemp("", strings.Repeat("d", max(1, 58-len(os.TempDir()))))
 	if err != nil {
 		t.Fatal(err)
@@ -87,13 +89,13 @@ func TestDemo(t *testing.T) {
 	clitest.WantEmptyDir(t, d.userDir)
 }
 
-// The relay of a demo that ends at any moment ends with it.
+// When a signal ends the demo, its relay must exit too.
 func TestDemoEndsItsChildren(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name   string
 		signal syscall.Signal
-		clean  bool // the folder, too
+		clean  bool // the temporary folder must be removed
 	}{
 		{"interrupt", syscall.SIGINT, true},
 		{"SIGTERM", syscall.SIGTERM, true},
@@ -113,7 +115,7 @@ func TestDemoEndsItsChildren(t *testing.T) {
 				if m := output.FindStringSubmatch(sc.Text()); m != nil {
 					relay = m[1]
 				}
-				if strings.HasPrefix(sc.Text(), "4. ") { // both daemons run
+				if strings.HasPrefix(sc.Text(), "4. ") { // both daemons are running by step 4
 					if err := d.cmd.Process.Signal(tt.signal); err != nil {
 						t.Fatal(err)
 					}
@@ -140,8 +142,8 @@ func TestDemoEndsItsChildren(t *testing.T) {
 	}
 }
 
-// With the fewest messages, too, all that is killed is killed with mail on its
-// way; and what is no terminal gets lines, and nothing written over.
+// Even with the minimum number of messages, every kill happens with mail in flight. Output
+// to a pipe has no carriage returns.
 func TestDemoKillsInFlight(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make test-full")
@@ -169,7 +171,7 @@ func TestDemoKillsInFlight(t *testing.T) {
 	}
 }
 
-// A reader that goes away ends the demo in order: it leaves nothing behind.
+// If its stdout is closed, the demo exits with an error and removes its files.
 func TestDemoWithoutAReader(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t)

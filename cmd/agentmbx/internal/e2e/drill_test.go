@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/backup/drill"
 )
 
-// `relay drill` on a real backup prints its checks and exits 0, on a tampered one
-// 5; with a relay running and without, it leaves its receipt in the log.
+// `relay drill` exits 0 for a good backup and 5 for a tampered one. It records the result
+// in the relay log, whether or not the relay is running.
 func TestDrillCommand(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -76,8 +76,8 @@ func TestDrillCommand(t *testing.T) {
 	}
 }
 
-// A backup that is kept elsewhere is drilled where there is no store, with the
-// relay's key; a relay without a backup has nothing to drill.
+// A backup file can be drilled without a store if the relay key is given. The drill fails
+// if there is no backup.
 func TestDrillWithoutAStore(t *testing.T) {
 	dir, empty := t.TempDir(), filepath.Join(t.TempDir(), "none")
 	if out, errw, code := runOnStore(t, empty, "relay", "drill"); code != 4 || out != "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// evidenceRun runs a command line with these variables, and none else of its own.
+// evidenceRun runs an evidence command with env, and with all other evidence settings cleared.
 func evidenceRun(t *testing.T, env map[string]string, args ...string) (code int, out, errw string) {
 	t.Helper()
 	for _, st := range new(config.EvidenceSettings).Table() {
@@ -25,8 +25,8 @@ func evidenceRun(t *testing.T, env map[string]string, args ...string) (code int,
 	return code, outw.String(), errs.String()
 }
 
-// Each variable at its bounds and beyond them. A relay that is disabled checks them all
-// and connects to nothing: what it is told here is nowhere.
+// Each variable is tested at and beyond its bounds. A disabled relay validates them all
+// without connecting, so the addresses need not exist.
 func TestEvidenceSettings(t *testing.T) {
 	const postgres, clickhouse = "postgres://secret:secret@127.0.0.1:1/secret", "http://secret:secret@127.0.0.1:1/secret"
 	tests := []struct {
@@ -80,8 +80,8 @@ func TestEvidenceSettings(t *testing.T) {
 	}
 }
 
-// How a relay ends that can't begin, and that no secret is told on the way or left in
-// the environment.
+// An evidence relay that cannot start exits with the right code and message. No secret may
+// be printed or left in the environment.
 func TestEvidenceRelayStarts(t *testing.T) {
 	dir := t.TempDir()
 	db := filepath.Join(dir, "evidence.db")

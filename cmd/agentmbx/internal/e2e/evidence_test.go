@@ -29,7 +29,7 @@ import (
 
 var evidenceOrg = uuid.MustParse("0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001")
 
-// evidenceEvents are events about a session, from a number on.
+// evidenceEvents returns n events about a session, numbered consecutively starting at from.
 func evidenceEvents(session string, from, n int) []evidence.Event {
 	events := make([]evidence.Event, n)
 	for i := range events {
@@ -68,7 +68,7 @@ func startEvidenceRelay(t *testing.T, env ...string) *evidenceRelay {
 	return r
 }
 
-// stop tells it to end, and wants it to have ended well.
+// stop sends SIGTERM and requires exit code 0.
 func (r *evidenceRelay) stop() {
 	r.t.Helper()
 	if err := r.cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -79,9 +79,8 @@ func (r *evidenceRelay) stop() {
 	}
 }
 
-// The relay's own program is killed while it works, again and again: every event is
-// delivered in the end, and shown once. Then one is told to stop while it works, and
-// leaves no claim behind.
+// Although the evidence relay is killed repeatedly, every event must appear in the sink
+// exactly once. A graceful stop must leave no event claimed.
 func TestCrashEvidenceRelay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")
@@ -105,7 +104,7 @@ func TestCrashEvidenceRelay(t *testing.T) {
 		return c.ByState
 	}
 	n := 0
-	// work has a relay on new events, until it has delivered some of them.
+	// work adds events and waits until the relay has delivered some of them.
 	work := func() {
 		t.Helper()
 		before := counts()[evidence.Delivered]
@@ -120,7 +119,7 @@ func TestCrashEvidenceRelay(t *testing.T) {
 		r := startEvidenceRelay(t, env...)
 		work()
 		_ = r.cmd.Process.Kill()
-		_ = r.cmd.Wait() // killed
+		_ = r.cmd.Wait()
 	}
 	r := startEvidenceRelay(t, env...)
 	await(t, "it has done what the others left", func() bool { return counts()[evidence.Delivered] == int64(n) })
@@ -143,8 +142,8 @@ func TestCrashEvidenceRelay(t *testing.T) {
 	}
 }
 
-// The relay as it is unless told otherwise: from PostgreSQL, in which each party has its
-// own role, to ClickHouse, with the commands alone.
+// The default pipeline, from PostgreSQL to ClickHouse, can be set up and run with the
+// commands alone. The application and the relay use separate roles.
 func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 	t.Parallel()
 	binary(t)
@@ -157,7 +156,7 @@ func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 		for name, value := range env {
 			cmd.Env = append(cmd.Env, name+"="+value)
 		}
-		out, _ := cmd.CombinedOutput() // its code is looked at
+		out, _ := cmd.CombinedOutput() // the exit code is checked below
 		if got := cmd.ProcessState.ExitCode(); got != want {
 			t.Fatalf("%v: got code %d; want %d\n%s", args, got, want, out)
 		}
@@ -179,7 +178,7 @@ func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 		run(0, app, "", "session", "touch", session, "--org", evidenceOrg.String())
 	}
 	run(0, app, "", "session", "delete", "gone", "--org", evidenceOrg.String(), "--yes")
-	// encoding/json writes the zero time, which is none of ours
+	// Remove the zero times that encoding/json writes for an unset field.
 	events := strings.ReplaceAll(lines.String(), `,"occurred_at":"0001-01-01T00:00:00Z"`, "")
 	if got := run(0, app, events, "put"); got != "wrote 1003 events; skipped 0 already stored\n" {
 		t.Errorf("got %s", got)
@@ -219,7 +218,7 @@ func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 	}
 }
 
-// While a sink answers and takes nothing, the relay is not ready, and status says so.
+// While a reachable sink rejects every batch, /ready and `evidence status` report the problem.
 func TestEvidenceRelayWithAFailingSink(t *testing.T) {
 	var takes atomic.Bool
 	ch := clickhousetest.Mock(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -261,7 +260,7 @@ func TestEvidenceRelayWithAFailingSink(t *testing.T) {
 	}
 }
 
-// scrape is what a URL answers, whatever its status.
+// scrape returns the response body of a GET, regardless of its status.
 func scrape(t *testing.T, url string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

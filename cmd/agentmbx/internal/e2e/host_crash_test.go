@@ -18,14 +18,13 @@ import (
 	"testing"
 	"time"
 
-	_ "modernc.org/sqlite" // to look into host.db from outside
+	_ "modernc.org/sqlite" // to read host.db directly
 )
 
-// TestCrashOfHostsAndRelay lets the daemons of two hosts send, receive and
-// acknowledge over a relay while one of the three processes at a time is killed
-// at a random moment and started again. In the end every message that was
-// confirmed to its sender is in the other mailbox exactly once and settled, and
-// nothing is left on the way.
+// TestCrashOfHostsAndRelay has two hosts exchange and acknowledge mail through a relay
+// while the three processes are killed and restarted at random, one at a time. In the end,
+// every message that send accepted must be in the other mailbox exactly once, with no work
+// pending.
 func TestCrashOfHostsAndRelay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")
@@ -57,7 +56,7 @@ func TestCrashOfHostsAndRelay(t *testing.T) {
 		for until := sent.Load() + 2 + rnd.Int64N(12); sent.Load() < until && !t.Failed(); {
 			<-time.After(time.Millisecond)
 		}
-		<-time.After(time.Duration(rnd.IntN(300)) * time.Millisecond) // then it is somewhere on its way
+		<-time.After(time.Duration(rnd.IntN(300)) * time.Millisecond) // vary the moment of the kill
 		victim := rnd.IntN(3)
 		t.Logf("round %d: kill the %s", round, []string{"relay", "daemon of home", "daemon of work"}[victim])
 		switch victim {
@@ -87,20 +86,19 @@ func TestCrashOfHostsAndRelay(t *testing.T) {
 	}
 }
 
-// homeDir is a host: its home, and its daemon when one was started.
+// homeDir is a host's home folder and, once started, its daemon.
 type homeDir struct {
 	t      *testing.T
 	name   string
 	dir    string
-	netns  string // network namespace its processes run in, "" for the test's own
+	netns  string // network namespace of its processes; "" for the test's own
 	daemon *process
 	db     *sql.DB
 
-	sent  []string        // ids that send confirmed
-	acked map[string]bool // ids of the other host's mail that was acked here
+	sent  []string        // IDs that send returned
+	acked map[string]bool // IDs of received messages that this host acked
 }
 
-// newHome makes a host.
 func newHome(t *testing.T, name string) *homeDir {
 	t.Helper()
 	h := &homeDir{t: t, name: name, dir: filepath.Join(t.TempDir(), name), acked: map[string]bool{}}
@@ -114,7 +112,7 @@ func newHome(t *testing.T, name string) *homeDir {
 	return h
 }
 
-// command is the program on this home, in its network.
+// command returns an agentmbx command that uses this home and its network namespace.
 func (h *homeDir) command(args ...string) *exec.Cmd {
 	h.t.Helper()
 	return program(h.t, h.netns, append(args, "--home", h.dir)...)
@@ -147,7 +145,7 @@ var (
 	pairToken   = regexp.MustCompile(`\b[0-9A-Z]{4}-[0-9A-Z]{4}-[0-9A-Z]{4}\b`)
 )
 
-// start runs the host's daemon and returns what it says once it is ready.
+// start starts the host's daemon, waits until it is ready and returns its start-up output.
 func (h *homeDir) start(args ...string) string {
 	h.t.Helper()
 	p, ready := spawn(h.t, h.command(append([]string{"daemon"}, args...)...), daemonReady)
@@ -155,7 +153,7 @@ func (h *homeDir) start(args ...string) string {
 	return ready[0]
 }
 
-// stopDaemon asks the daemon to end, which it does by itself.
+// stopDaemon sends SIGTERM to the daemon and requires exit code 0.
 func (h *homeDir) stopDaemon() {
 	h.t.Helper()
 	if err := h.daemon.cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -166,7 +164,7 @@ func (h *homeDir) stopDaemon() {
 	}
 }
 
-// send sends to the owner of another host and returns the id.
+// send sends a message to another host's owner mailbox and returns its ID.
 func (h *homeDir) send(to *homeDir, subject string) (string, error) {
 	h.t.Helper()
 	out, err := h.try("send", "owner@"+to.name, "--subject", subject, "--body", "the body of "+subject, "--json")
@@ -181,7 +179,8 @@ func (h *homeDir) send(to *homeDir, subject string) (string, error) {
 	return sent.ID, nil
 }
 
-// exchange sends to the other host, counting, and acks what has come from it, until stop.
+// exchange sends messages to other and acks some received ones until stop is closed. It
+// counts each message in sent.
 func (h *homeDir) exchange(other *homeDir, r *rand.Rand, sent *atomic.Int64, stop <-chan struct{}) {
 	for n := 0; ; n++ {
 		select {
@@ -207,7 +206,7 @@ func (h *homeDir) exchange(other *homeDir, r *rand.Rand, sent *atomic.Int64, sto
 	}
 }
 
-// column reads the first column of host.db's rows, as another process sees them.
+// column runs a single-column query on h's database and returns the values.
 func column[T any](h *homeDir, query string, args ...any) (all []T) {
 	h.t.Helper()
 	rows, err := h.db.Query(query, args...)
@@ -228,8 +227,8 @@ func column[T any](h *homeDir, query string, args ...any) (all []T) {
 	return all
 }
 
-// pendingWork says what a host still has to do: "" when all that it sent is
-// settled and all that it owes was sent.
+// pendingWork describes something that the host has yet to send or have confirmed, or
+// returns "" if there is nothing.
 func (h *homeDir) pendingWork() string {
 	h.t.Helper()
 	for _, q := range []struct{ what, query string }{
@@ -247,8 +246,8 @@ func (h *homeDir) pendingWork() string {
 	return ""
 }
 
-// converge waits until nothing is on its way between two hosts, then checks
-// that each has what the other sent, once, and knows what became of its own.
+// converge waits until neither host has pending work. It then checks that each received the
+// other's messages exactly once and has receipts for its own.
 func converge(t *testing.T, limit time.Duration, a, b *homeDir) {
 	t.Helper()
 	deadline := time.Now().Add(limit)
@@ -301,7 +300,7 @@ func converge(t *testing.T, limit time.Duration, a, b *homeDir) {
 	}
 }
 
-// pairHomes pairs two hosts over loopback with a token, as a person does.
+// pairHomes pairs two hosts over loopback with the pair and join commands.
 func pairHomes(t *testing.T, printed, joins *homeDir) {
 	t.Helper()
 	ready := printed.start("--lan-bind", "127.0.0.1", "--lan-port", quietPort(t))
@@ -313,8 +312,8 @@ func pairHomes(t *testing.T, printed, joins *homeDir) {
 	printed.stopDaemon()
 }
 
-// joinHomes joins one host to another whose daemon listens at addr; own is
-// where the joining one says it listens.
+// joinHomes pairs joins with printed, whose daemon listens at addr. The joining host
+// advertises own as its address.
 func joinHomes(t *testing.T, printed, joins *homeDir, addr, own string) {
 	t.Helper()
 	token := pairToken.FindString(printed.run("pair"))
@@ -328,7 +327,7 @@ func joinHomes(t *testing.T, printed, joins *homeDir, addr, own string) {
 	}
 }
 
-// program is the real one, in a network namespace when there is one.
+// program returns a command that runs the agentmbx binary, in netns if that is not empty.
 func program(t testing.TB, netns string, args ...string) *exec.Cmd {
 	t.Helper()
 	argv := append([]string{binary(t)}, args...)
@@ -340,8 +339,8 @@ func program(t testing.TB, netns string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// spawn starts a process that is killed at the end of the test and waits until
-// it says that it is ready; it returns what matched.
+// spawn starts cmd, waits until its output matches ready and returns the submatches. The
+// process is killed when the test ends.
 func spawn(t testing.TB, cmd *exec.Cmd, ready *regexp.Regexp) (*process, []string) {
 	t.Helper()
 	p := &process{t: t, cmd: cmd, stderr: &lockedBuffer{}, done: make(chan struct{})}
@@ -369,7 +368,7 @@ func spawn(t testing.TB, cmd *exec.Cmd, ready *regexp.Regexp) (*process, []strin
 	}
 }
 
-// serveAt serves a relay at an address that stays the same over its crashes.
+// serveAt starts a relay at a fixed address, so that hosts find it again after a restart.
 func serveAt(t *testing.T, dir, addr string) *process {
 	t.Helper()
 	return serveIn(t, "", dir, addr)
@@ -386,11 +385,11 @@ func serveIn(t *testing.T, netns, dir, addr string) *process {
 	return p
 }
 
-// quietPorts has the ports that tests were given, which may not be listening yet.
+// quietPorts holds the ports given to tests, which may not be listening on them yet.
 var quietPorts sync.Map
 
-// quietPort is a free port below those that the system gives to outgoing
-// connections, so that it is still free when a process comes back to it.
+// quietPort returns a free port below the ephemeral range, so that no outgoing connection
+// takes it while a process restarts.
 func quietPort(t *testing.T) string {
 	t.Helper()
 	for range 100 {

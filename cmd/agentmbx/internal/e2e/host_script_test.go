@@ -13,25 +13,23 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// What scripts may say beside testscript's own commands.
+// Script commands that manage processes and their output.
 //
-//	start NAME ARG...       runs agentmbx ARG... in the background until the script
-//	                        ends, waits until it serves, and sets $NAME to where:
-//	                        a relay's URL, a daemon's LAN address. $NAME_admin is the URL
-//	                        of a relay's admin API, if it has one
-//	end NAME                tells it to stop; it must exit 0. Its output is then
-//	                        that of the last command
-//	until REGEXP COMMAND... repeats a command until its stdout matches
-//	capture VAR REGEXP      sets $VAR to the first group found in the last stdout
+//	start NAME ARG...        runs agentmbx ARG... in the background and waits until it
+//	                         serves; sets $NAME to a relay's URL or a daemon's LAN address,
+//	                         and $NAME_admin to the URL of a relay's admin API, if any
+//	end NAME                 stops the process, requires exit code 0 and prints its output
+//	until REGEXP COMMAND...  repeats a command until its stdout matches
+//	capture VAR REGEXP       sets $VAR to the first group matched in the last stdout
 
-// scriptProcess is a process of a script.
+// scriptProcess is a background process started by a script.
 type scriptProcess struct {
 	cmd  *exec.Cmd
 	out  *lockedBuffer
 	done chan struct{} // closed when it has ended
 }
 
-// running holds them by script and name.
+// running holds the background processes, keyed by script and name.
 var running sync.Map
 
 type runningKey struct {
@@ -130,7 +128,7 @@ func captureScript(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv(args[0], m[1])
 }
 
-// poll waits until ok, for a while.
+// poll waits until ok returns true, and fails the script after 30 seconds.
 func poll(ts *testscript.TestScript, every time.Duration, what string, ok func() bool) {
 	deadline := time.Now().Add(30 * time.Second)
 	tick := time.NewTicker(every)

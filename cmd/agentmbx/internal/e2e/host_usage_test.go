@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// What is wrong with a host's command line or input is one line that says so,
-// nothing on stdout, and nothing done. Where no code stands it is 2.
+// A host command with invalid arguments or input prints one line to stderr, nothing to
+// stdout, and changes nothing.
 func TestHostUsage(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -34,8 +34,8 @@ func TestHostUsage(t *testing.T) {
 	}
 	const id, token = "01JAZ0Q8B3N4T5V6W7X8Y9Z0AB", "0000-0000-0000"
 	for _, tt := range []struct {
-		args string // with | between the words
-		want string // part of the line
+		args string // separated by |
+		want string // substring of the error
 		in   string
 		code int
 	}{
@@ -159,7 +159,7 @@ func TestHostUsage(t *testing.T) {
 	}
 }
 
-// The host's variables are named when they are wrong; so is one that was mistyped.
+// The error for an invalid or misspelt variable names that variable.
 func TestHostVariables(t *testing.T) {
 	home := filepath.Join(t.TempDir(), "home")
 	for name, tt := range map[string]struct{ value, want string }{

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// hosted is a relay that takes hosts with an account's token only, beside its
-// issuer: two processes at addresses that stay the same.
+// hosted is a relay that requires account tokens, and its issuer. Both keep their addresses
+// across restarts.
 type hosted struct {
 	t                   *testing.T
 	dir, accounts       string
@@ -23,8 +23,8 @@ type hosted struct {
 	relayPort, basePort string
 }
 
-// sessionLife is how long a token lives here, and so a session: long enough for a
-// slow machine to enrol in, short enough for several in a test.
+// sessionLife is the lifetime of a token, and therefore of a session. It is long enough for
+// a slow machine to enrol, and short enough for several sessions in one test.
 const sessionLife = 10 * time.Second
 
 func newHosted(t *testing.T) *hosted {
@@ -53,7 +53,7 @@ func (h *hosted) serve(more ...string) *exec.Cmd {
 	return cmd
 }
 
-// join signs a home in and sets the relay that its account names.
+// join signs a host in and configures the relay that its account names.
 func (h *hosted) join(home *homeDir) {
 	h.t.Helper()
 	home.run("login", "--base-url", h.base)
@@ -78,7 +78,7 @@ func (h *hosted) admin(args ...string) string {
 	return out
 }
 
-// openPolls is how many long polls are open.
+// openPolls returns the number of open long polls, or -1 if the status is unavailable.
 func (h *hosted) openPolls() int {
 	h.t.Helper()
 	_, out, _ := command(h.t, nil, "relay", "status", "--json", "--store-dir", h.dir)
@@ -93,7 +93,7 @@ func (h *hosted) openPolls() int {
 	return s.Relay.LongPolls
 }
 
-// sessionExpiry tells when the session of a host ends, as the relay has it.
+// sessionExpiry returns the end of a host's session according to the relay.
 func (h *hosted) sessionExpiry(name string) (at time.Time) {
 	h.t.Helper()
 	var list struct {
@@ -113,10 +113,9 @@ func (h *hosted) sessionExpiry(name string) (at time.Time) {
 	return at
 }
 
-// TestHostedRelay is the whole flow of accounts on one machine: sign-in, enrolment,
-// mail over several sessions, an issuer that is away for longer than a session, and
-// in the end revocation: the host's long poll ends and it is refused from then on,
-// also after a restore from before.
+// TestHostedRelay covers sign-in, enrolment, mail across several sessions, an issuer outage
+// and a revocation. The revocation must end the host's long poll and survive the restore of
+// an older backup.
 func TestHostedRelay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for real timers: see make test-full")
@@ -148,7 +147,7 @@ func TestHostedRelay(t *testing.T) {
 	await(t, "home has enrolled again", func() bool { return h.sessionExpiry("home").After(first) })
 	both()
 
-	// The issuer is away for longer than a session lasts: mail waits, none is lost.
+	// The issuer is down for longer than a session. Mail is delayed but not lost.
 	h.issuer.kill()
 	await(t, "the session is over and nothing renews it", func() bool { return time.Now().After(h.sessionExpiry("home").Add(time.Second)) })
 	both()
@@ -165,7 +164,7 @@ func TestHostedRelay(t *testing.T) {
 		t.Fatalf("backup: %s", errw)
 	}
 
-	// One host is revoked by the issuer, while its daemon waits in a long poll.
+	// The issuer revokes one host while its daemon waits in a long poll.
 	await(t, "both wait in long polls", func() bool { return h.openPolls() == 2 })
 	began := time.Now()
 	h.account("revoke", "work", "--reason", "it was stolen")
@@ -180,7 +179,7 @@ func TestHostedRelay(t *testing.T) {
 	}
 	refused()
 
-	// A restore from before the revocation brings back mail, but no authority.
+	// Restoring a backup from before the revocation must not readmit the host.
 	if err := h.relay.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}

@@ -16,15 +16,15 @@ import (
 
 const tsFixture = "../../../../relay/store/sqlite/testdata/typescript-relay"
 
-// The keys of the fixture's hosts.
+// tsSeeds holds the key seeds of the fixture's hosts.
 var tsSeeds = map[string]string{
 	"home": "0+UbI4uoau8C5Ra8NcahvzizjjBGFQJVfYjo1uE6vew=",
 	"work": "UjpPZDOte0JjAvcffacm66IfgOl+aNuYFpe7gD4LRfU=",
 	"gone": "g4ntWMwb7dYBcMwHFgeYKWNdOHBMEjIerABwxFu5C14=",
 }
 
-// tsRelay is the folder of a TypeScript relay that was stopped a moment ago: the
-// fixture, as if its mail had come today, so that none of it expires.
+// tsRelay returns the folder of a recently stopped TypeScript relay. It copies the fixture,
+// updates its timestamps so that no mail has expired, and runs statements on it.
 func tsRelay(t *testing.T, statements ...string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -80,10 +80,9 @@ type tsExpected struct {
 	}
 }
 
-// TestImportServed moves a TypeScript relay over with its hosts' own keys: nobody
-// notices. They pull the numbers and bytes of expected.json in the epoch they
-// know; the revoked key stays revoked; a retry of what is queued, and of what was
-// acked, is a duplicate.
+// Hosts must not notice the import of a TypeScript relay. They pull the items of
+// expected.json in the same epoch, the revoked key stays revoked, and retries of queued or
+// acked items are duplicates.
 func TestImportServed(t *testing.T) {
 	t.Parallel()
 	from, dir := tsRelay(t), filepath.Join(t.TempDir(), "data")
@@ -159,7 +158,8 @@ func TestImportServed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// What home had acked before is remembered, too: other bytes under its id are a conflict.
+	// Items acked before the import are remembered too, so reusing an ID for different bytes
+	// is a conflict.
 	draft := work.Draft(home.Host, "subject", "other bytes")
 	draft.ID = "01JB2Q3R4S5T6V7W8X9YZAB001"
 	_, other := work.Seal(draft, home.Host)
@@ -172,14 +172,13 @@ func TestImportServed(t *testing.T) {
 		t.Errorf("new mail: got %+v, %v; want a seq above %d", results, err, want.Home)
 	}
 	p.kill()
-	// It can be backed up, and a backup of it can be restored.
+	// The imported store can be backed up, and the backup passes a drill.
 	runProgram(t, nil, "relay", "backup", "--store-dir", dir).want(t, 0, "")
 	runProgram(t, nil, "relay", "drill", "--store-dir", dir).want(t, 0, "")
 	runProgram(t, nil, "relay", "log", "--store-dir", dir, "--op", "import").want(t, 0, `"type":"relay-import"`)
 }
 
-// TestImportRefusals have the exit code of their kind, name what is wrong, and
-// leave nothing.
+// A refused import explains the problem, exits with the matching code and leaves no files.
 func TestImportRefusals(t *testing.T) {
 	t.Parallel()
 	other, err := wire.GenerateKey()

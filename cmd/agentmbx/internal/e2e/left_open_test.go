@@ -13,7 +13,7 @@ func TestPostgresReplicaWithoutAuthority(t *testing.T) {
 	d.serve(t.TempDir(), "MBX_RELAY_AUTHORITY=approval")
 	d.run(away, "relay", "admin", "invites", "create").want(t, 0, "mbxi_")
 
-	// The command's environment has no authority, which says nothing about the replica's.
+	// This command has no MBX_RELAY_AUTHORITY, but must not conclude that the replica has none.
 	status := d.run(away, "relay", "status")
 	status.want(t, 0, "unknown: only a replica can report who may enrol")
 	if strings.Contains(status.out, "any host") {

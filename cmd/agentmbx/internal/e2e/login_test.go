@@ -16,8 +16,9 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// smallIssuer approves every sign-in at the second look, and names a relay.
-// relay/host/account checks what is sent to one.
+// smallIssuer starts a fake issuer that approves each sign-in at the second poll and names
+// relay as the account's relay. It does not check requests, which the tests of
+// relay/host/account do.
 func smallIssuer(t *testing.T, relay string) (url string, revoked *atomic.Int64) {
 	revoked = new(atomic.Int64)
 	looks := 0
@@ -51,7 +52,7 @@ func smallIssuer(t *testing.T, relay string) (url string, revoked *atomic.Int64)
 
 func TestLogin(t *testing.T) {
 	t.Parallel()
-	const relay = "http://127.0.0.1:1" // nobody's
+	const relay = "http://127.0.0.1:1" // nothing listens here
 	url, revoked := smallIssuer(t, relay)
 	home := filepath.Join(t.TempDir(), "home")
 	run := func(want int, args ...string) (stdout, stderr string) {
@@ -99,8 +100,8 @@ func TestLogin(t *testing.T) {
 	run(cmdutil.CodeNotFound, "logout")
 }
 
-// A mistyped variable of the tokens is an error, and so is one in a command that
-// needs none of them: the daemon would be without a token.
+// A misspelt token variable would leave the daemon without a token, so even commands that
+// need no token reject it.
 func TestTokenVariables(t *testing.T) {
 	t.Setenv("MBX_ACCOUNT_TOKEN_COMMAND", "secret-command")
 	var out, errw bytes.Buffer

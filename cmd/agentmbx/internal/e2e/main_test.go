@@ -32,11 +32,9 @@ func (s suite) Run() int {
 	return code
 }
 
-// TestScripts runs the real Main in a process of its own, under the scripts of
-// testdata/script. They may say `exits CODE COMMAND...` and what
-// host_script_test.go, admin_script_test.go and alerts_script_test.go add, and ask whether [race] the race
-// detector is at work. Scripts that prove a situation of the scenarios
-// begin with its letter and number.
+// TestScripts runs the scripts in testdata/script against the real Main, in separate
+// processes. Scripts can use `exits CODE COMMAND...`, the commands defined in
+// *_script_test.go, and the condition [race], which is true under the race detector.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
@@ -47,7 +45,7 @@ func TestScripts(t *testing.T) {
 			}
 			return raceDetector, nil
 		},
-		// Scripts get an environment of their own, without the Go runtime's settings.
+		// Pass on the Go runtime's settings, which a script's environment would otherwise lack.
 		Setup: func(env *testscript.Env) error {
 			for _, name := range []string{"GORACE", "GOGC", "GOMAXPROCS"} {
 				env.Setenv(name, os.Getenv(name))

@@ -8,8 +8,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// scrapeScript asks a URL, with a token if one is given, and prints the status and
-// the answer.
+// scrapeScript fetches a URL, with an optional bearer token, and prints the response's
+// status and body.
 func scrapeScript(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 || len(args) > 2 {
 		ts.Fatalf("usage: scrape URL [TOKEN]")

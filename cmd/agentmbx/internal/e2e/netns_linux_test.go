@@ -18,23 +18,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The hosts home and work are in networks of their own, each with one wire, to
-// the relay's. There is no way from one to the other. Addresses exist in these
-// namespaces only.
+// The hosts home and work each have their own network, linked only to the relay's, so they
+// cannot reach each other. These addresses exist only in those namespaces.
 const (
-	relayAddr = "10.77.0.1" // reached over either wire
+	relayAddr = "10.77.0.1" // reachable over both links
 	homeAddr  = "10.77.1.2"
 	workAddr  = "10.77.2.2"
 	lanPort   = "7373"
 	relayPort = "7374"
 )
 
-// TestTwoNetworks is the proof of mail from home to work: two hosts that can't
-// reach each other pair, part, and exchange mail over a relay that is killed in
-// the middle of it. Every message arrives once and every receipt comes back.
+// TestTwoNetworks pairs two hosts, moves them to separate networks and has them exchange
+// mail through a relay that is killed midway. Every message must arrive once and every
+// receipt must come back.
 //
-// It needs root and network namespaces, and is skipped without; with
-// MBX_TEST_NETNS=required it fails instead.
+// The test needs root and network namespaces. Without them it is skipped, or fails if
+// MBX_TEST_NETNS=required.
 func TestTwoNetworks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for real timers: see make test-full")
@@ -43,7 +42,7 @@ func TestTwoNetworks(t *testing.T) {
 	n := newNetworks(t)
 	home, work := newHome(t, "home"), newHome(t, "work")
 
-	// On one network first, under the addresses that they will have: there they pair.
+	// The hosts first pair on one network, using the addresses that they will have later.
 	home.netns, work.netns = n.relay, n.relay
 	n.ip("-n", n.relay, "address", "add", homeAddr+"/32", "dev", "lo")
 	home.start("--lan-bind", homeAddr, "--lan-port", lanPort)
@@ -61,7 +60,7 @@ func TestTwoNetworks(t *testing.T) {
 		h.start("--lan-bind", "0.0.0.0", "--lan-port", lanPort)
 	}
 
-	// Each daemon listens, and the other host can't get there.
+	// Each daemon is listening, but the other host cannot reach it.
 	for _, c := range []struct {
 		netns, addr string
 		want        error
@@ -104,7 +103,7 @@ func TestTwoNetworks(t *testing.T) {
 			side[0].name, side[1].name, median(whole).Round(time.Millisecond), median(stored), len(whole), slices.Max(whole).Round(time.Millisecond))
 	}
 
-	// Both send at once; the relay is killed while mail is on its way.
+	// Both hosts send at once, and the relay is killed with mail in flight.
 	const each = 20
 	var wg sync.WaitGroup
 	half := make(chan struct{}, 2)
@@ -123,7 +122,7 @@ func TestTwoNetworks(t *testing.T) {
 	<-half
 	relay.kill()
 	<-half
-	wg.Wait() // sent while there was no relay
+	wg.Wait() // the rest is sent while the relay is down
 	waiting := column[int64](home, "SELECT count(*) FROM outbox")[0] + column[int64](work, "SELECT count(*) FROM outbox")[0]
 	if waiting == 0 {
 		t.Error("got nothing on its way when the relay was killed; want mail in the outboxes")
@@ -140,8 +139,9 @@ func TestTwoNetworks(t *testing.T) {
 	converge(t, 3*time.Minute, home, work)
 	t.Logf("%d messages from home and %d from work, each once; %d were waiting when the relay came back", len(home.sent), len(work.sent), waiting)
 
-	// Only the relay knows all that it carried. If it was killed between a commit and its
-	// response, the sender may get the receipt before it pushes again.
+	// Check the relay's database, because a sender may have no accept for a relayed message.
+	// If the relay was killed between a commit and its response, the receipt can arrive
+	// before the sender retries.
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "relay.db")+"?mode=ro&_pragma=busy_timeout(5000)")
 	if err != nil {
 		t.Fatal(err)
@@ -178,7 +178,7 @@ func median(d []time.Duration) time.Duration {
 	return d[len(d)/2]
 }
 
-// networks are three network namespaces, named for this run.
+// networks holds the names of three network namespaces that are unique to this run.
 type networks struct {
 	t                 *testing.T
 	relay, home, work string
@@ -192,14 +192,14 @@ func newNetworks(t *testing.T) *networks {
 	for _, ns := range []string{n.relay, n.home, n.work} {
 		out, err := exec.Command("ip", "netns", "add", ns).CombinedOutput()
 		if err == nil {
-			t.Cleanup(func() { // after the processes in it, which are newer, have ended
+			t.Cleanup(func() { // runs after the clean-ups that kill its processes
 				if out, err := exec.Command("ip", "netns", "del", ns).CombinedOutput(); err != nil {
 					t.Errorf("ip netns del %s: %v: %s", ns, err, out)
 				}
 			})
 			out, err = exec.Command("ip", "-n", ns, "link", "set", "lo", "up").CombinedOutput()
 		}
-		if err == nil { // processes can be started there, too
+		if err == nil { // check that a process can start in it
 			out, err = exec.Command("ip", "netns", "exec", ns, "true").CombinedOutput()
 		}
 		if err != nil {
@@ -212,7 +212,6 @@ func newNetworks(t *testing.T) *networks {
 	return n
 }
 
-// ip runs the command ip.
 func (n *networks) ip(args ...string) {
 	n.t.Helper()
 	if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
@@ -220,7 +219,7 @@ func (n *networks) ip(args ...string) {
 	}
 }
 
-// connect lays a wire from each host's namespace to the relay's.
+// connect links each host's namespace to the relay's with a veth pair.
 func (n *networks) connect() {
 	n.t.Helper()
 	n.ip("-n", n.relay, "address", "add", relayAddr+"/32", "dev", "lo")
@@ -237,11 +236,11 @@ func (n *networks) connect() {
 	}
 }
 
-// dialFrom connects from a namespace to where a daemon would listen.
+// dialFrom connects from a namespace to the LAN port at addr.
 func dialFrom(netns, addr string) error {
 	done := make(chan error)
 	go func() {
-		// The thread changes its network and ends with this goroutine.
+		// The thread changes namespace, so it stays locked and exits with this goroutine.
 		runtime.LockOSThread()
 		done <- func() error {
 			ns, err := unix.Open("/run/netns/"+netns, unix.O_RDONLY|unix.O_CLOEXEC, 0)

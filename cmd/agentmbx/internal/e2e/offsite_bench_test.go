@@ -23,8 +23,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// BenchmarkOffsite has a relay process back up a store of MBX_BENCH_MIB to a bucket while
-// hosts push, and then restore itself onto an empty volume.
+// BenchmarkOffsite measures a relay that backs up a store of MBX_BENCH_MIB MiB to a bucket
+// while hosts push, and then restores it to an empty volume.
 func BenchmarkOffsite(b *testing.B) {
 	mib, err := strconv.Atoi(os.Getenv("MBX_BENCH_MIB"))
 	if err != nil {
@@ -71,7 +71,7 @@ func BenchmarkOffsite(b *testing.B) {
 		}
 		began := time.Now()
 		p, _ = spawn(b, relay("serve"), regexp.MustCompile(""))
-		for !startupLines.MatchString(p.stderr.String()) { // longer than spawn waits
+		for !startupLines.MatchString(p.stderr.String()) { // may exceed spawn's timeout
 			select {
 			case <-p.done:
 				b.Fatalf("the relay ended:\n%s", p.stderr)
@@ -95,7 +95,7 @@ func fillStore(b *testing.B, dir string, key wire.PublicKey, mib int) {
 	defer s.Close()
 	for batch := range mib {
 		if err := s.Update(b.Context(), func(tx store.Tx) error {
-			for i := range 256 { // two to a page
+			for i := range 256 { // two items fill a database page
 				body := make([]byte, 3700)
 				_, _ = rand.Read(body)
 				if _, err := tx.Insert(store.Item{Target: wire.PublicKey{1, byte(i)}, Kind: store.KindEnvelope, ID: fmt.Sprint(batch, "-", i), Sender: wire.PublicKey{2},
@@ -110,7 +110,8 @@ func fillStore(b *testing.B, dir string, key wire.PublicKey, mib int) {
 	}
 }
 
-// timePushes has eight hosts push one item after another until during returns.
+// timePushes has eight hosts push continuously until during returns. It returns the latency
+// of each push.
 func timePushes(b *testing.B, url string, key wire.PublicKey, during func()) (took []time.Duration) {
 	ctx, stop := context.WithCancel(b.Context())
 	var mu sync.Mutex
@@ -125,7 +126,7 @@ func timePushes(b *testing.B, url string, key wire.PublicKey, during func()) (to
 				item, began := from.item(to), time.Now()
 				got, err := from.push(url, key, item)
 				d := time.Since(began)
-				if err == nil && n%100 == 0 { // the queue stays below its quota
+				if err == nil && n%100 == 0 { // keep the queue below its quota
 					page, _, _ := to.pull(url, 0, "&limit=1")
 					err = to.ack(url, page.Epoch, page.Head)
 				}
@@ -156,6 +157,6 @@ func peakMiB(b *testing.B, p *process) float64 {
 	if m == nil {
 		b.Skip("the peak memory of a process is read from /proc")
 	}
-	kib, _ := strconv.Atoi(string(m[1])) // digits, by the pattern
+	kib, _ := strconv.Atoi(string(m[1])) // the pattern matches only digits
 	return float64(kib) / 1024
 }

@@ -55,7 +55,7 @@ func (r *bucketRelay) wantObjects(keys ...string) {
 	}
 }
 
-// Production stays idle, and has to notice the copy by itself.
+// The production relay must detect a staging copy that uses its bucket, even while it is idle.
 func TestStagingCopyBesideProduction(t *testing.T) {
 	hook := &webhook{status: http.StatusOK}
 	alerts := httptest.NewServer(hook)

@@ -17,7 +17,7 @@ import (
 
 const largeQueues = "MBX_RELAY_LIMIT_MAX_SENDER_BYTES=50MiB"
 
-// fill queues more mail for beta than one part of an upload holds.
+// fill queues enough mail for beta that a backup needs a multipart upload.
 func (r *bucketRelay) fill() (items int64) {
 	for items = 0; items < 64; items++ {
 		id, sealed := r.alpha.Envelope(r.beta.Host, "large", strings.Repeat(rand.Text(), 9000))
@@ -29,8 +29,9 @@ func (r *bucketRelay) fill() (items int64) {
 	return items
 }
 
-// stallAt lets the server apply the nth request, sends half of the response, and then
-// closes the channel. That request and all later ones hang.
+// stallAt stalls the bucket at the nth request that counts selects. The server applies that
+// request, sends half of the response and closes the returned channel. That request and all
+// later ones then hang.
 func (r *bucketRelay) stallAt(n int64, counts func(*http.Request) bool) <-chan struct{} {
 	var seen atomic.Int64
 	reached := make(chan struct{})
@@ -135,7 +136,7 @@ func TestCrashDuringDownload(t *testing.T) {
 		}
 		r.wantNoStore()
 	}
-	r.bucket.SetFault(s3test.Down) // the restore is done, and is not repeated
+	r.bucket.SetFault(s3test.Down) // the restore must not be repeated
 	r.serve()
 	r.wantKeptOut(r.alpha)
 	status := r.status()

@@ -7,7 +7,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// The backup is from before evidence was turned on, so only the bucket's record has the setting.
+// The backup predates MBX_EVIDENCE=on, so the setting must come from the revocation record in
+// the bucket.
 func TestLostVolumeKeepsEvidenceSetting(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serveHosts()

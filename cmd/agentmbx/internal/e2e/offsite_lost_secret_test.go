@@ -25,7 +25,7 @@ func (r *bucketRelay) useNewKey() (old string) {
 	return old
 }
 
-// install makes a backup in the bucket the store, without a restore.
+// install decrypts a backup from the bucket straight to relay.db, bypassing the restore.
 func (r *bucketRelay) install(object string) {
 	r.t.Helper()
 	plain, err := age.Decrypt(bytes.NewReader(r.bucket.Get(object)), r.identity)
@@ -42,7 +42,8 @@ func (r *bucketRelay) install(object string) {
 	writeFile(r.t, filepath.Join(r.dir, "relay.db"), string(db))
 }
 
-// onBothBackends runs test with a relay on each. lose deletes its folder and its store.
+// onBothBackends runs test with an SQLite relay and a PostgreSQL relay. Calling lose
+// discards the relay's folder and store.
 func onBothBackends(t *testing.T, test func(t *testing.T, r *bucketRelay, lose func())) {
 	t.Parallel()
 	t.Run("sqlite", func(t *testing.T) {
@@ -107,7 +108,7 @@ func TestRekeyWarnsOfMissingRevocations(t *testing.T) {
 		lose()
 		if strings.HasSuffix(t.Name(), "sqlite") {
 			r.install(object)
-		} else { // a restore that does not know of the bucket
+		} else { // restore with no bucket configured
 			file := filepath.Join(t.TempDir(), filepath.Base(m.File))
 			writeFile(t, file, string(r.bucket.Get(object)))
 			r.runWith([]string{"MBX_BACKUP_URL="}, "restore", file).want(t, 0, "")
@@ -162,7 +163,7 @@ func TestStartWithoutASecretNamesAWayOut(t *testing.T) {
 	r.loseVolume()
 	id := newIdentity(t)
 	lost := []string{"MBX_BACKUP_AGE_IDENTITY=" + id.String(), "MBX_BACKUP_AGE_RECIPIENT=" + id.Recipient().String(), "MBX_RELAY_INIT=true"}
-	r.runWith(lost, "serve").want(t, 1, wayOut) // the bucket has only a record
+	r.runWith(lost, "serve").want(t, 1, wayOut) // the bucket has a revocation record but no backup
 	r.serve()
 	r.awaitBackup()
 	m, _ := r.backup()
@@ -182,7 +183,7 @@ func TestStartWithoutASecretNamesAWayOut(t *testing.T) {
 		r.wantNoStore()
 	}
 
-	// The new store can be recovered in its turn.
+	// The new store can itself be recovered from the bucket.
 	original := r.env
 	r.env = append(r.env, lost...)
 	r.serveHosts("MBX_RELAY_RESTORE_IF_EMPTY=")

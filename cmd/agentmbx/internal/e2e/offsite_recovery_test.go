@@ -17,8 +17,8 @@ import (
 
 var servesOrHolds = regexp.MustCompile(`\nrelay key |cannot start`)
 
-// Real hosts send mail before and after a backup, while its receiver is away. The relay
-// then loses its folder and starts from its variables alone.
+// Real hosts send mail before and after a backup, while the recipient is offline. The relay
+// then loses its folder and must recover with only its environment variables.
 func TestLostVolumeEndToEnd(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serve()
@@ -170,7 +170,7 @@ func TestRelayNeverStartsEmptyBesideItsBucket(t *testing.T) {
 	}
 
 	r.bucket.SetFault(s3test.Down)
-	r.launch("MBX_RELAY_INIT=true") // which does not override a restore
+	r.launch("MBX_RELAY_INIT=true") // this must not skip the restore
 	if status, problems := readiness(t, r.awaitHold()); status != http.StatusServiceUnavailable {
 		t.Errorf("during an outage: got /readyz %d, %q; want 503", status, problems)
 	}
@@ -180,8 +180,9 @@ func TestRelayNeverStartsEmptyBesideItsBucket(t *testing.T) {
 	wantPull(t, r.beta, r.process, 1)
 }
 
-// Without MBX_RELAY_RESTORE_IF_EMPTY, a failing bucket does not hold up a first start.
-// What the bucket turns out to hold is reported and kept.
+// Without MBX_RELAY_RESTORE_IF_EMPTY, a failing bucket does not delay a first start. If the
+// bucket later turns out to hold an earlier store's backups, the relay reports and keeps
+// them.
 func TestNewStoreKeepsTheBackupsOfAnEarlierOne(t *testing.T) {
 	r := newBucketRelay(t, "MBX_RELAY_RESTORE_IF_EMPTY=false", "MBX_BACKUP_KEEP=1")
 	r.serveHosts()
@@ -192,7 +193,7 @@ func TestNewStoreKeepsTheBackupsOfAnEarlierOne(t *testing.T) {
 	r.loseVolume()
 	r.bucket.SetFault(reject)
 	r.serve()
-	r.run("backup").want(t, 1, "but not off-site") // which the scheduler retries
+	r.run("backup").want(t, 1, "but not off-site") // the scheduler retries it
 	r.stop(t)
 	r.bucket.SetFault(nil)
 	r.serve()
@@ -234,7 +235,7 @@ func TestLeftoverRestoreFromDoesNotHideNewerBackups(t *testing.T) {
 	r.loseVolume()
 	r.env = append(r.env, "MBX_RELAY_RESTORE_FROM="+old.Offsite)
 	r.serve()
-	wantPull(t, r.beta, r.process, 0) // it is new, so it applies
+	wantPull(t, r.beta, r.process, 0) // restored from the old backup this first time
 	r.awaitBackup()
 	r.push()
 	r.push()
@@ -256,7 +257,7 @@ func TestLostVolumeRightAfterARekey(t *testing.T) {
 	}
 	r.env = append(r.env, "MBX_RELAY_KEY="+key.Seed())
 	r.run("rekey", "--confirm", r.key.Fingerprint()).want(t, 0, "")
-	r.revoke("alpha") // uploads a record under the new key, but no backup
+	r.revoke("alpha") // uploads a revocation record under the new key, but no backup
 	r.loseVolume()
 	r.serve()
 	wantPull(t, r.beta, r.process, 1)
@@ -313,7 +314,7 @@ func TestRestoreOfAFileMergesTheBucketsRevocations(t *testing.T) {
 	r.revoke("alpha")
 	r.stop(t)
 	r.bucket.SetFault(reject)
-	r.run("restore", file).want(t, 0, "were not merged") // the replaced store has them
+	r.run("restore", file).want(t, 0, "were not merged") // allowed, because the replaced store has the revocations
 	r.loseVolume()
 	r.run("restore", file).want(t, 1, "--force")
 	r.run("restore", file, "--force", "--dry-run").want(t, 0, "were not merged")
@@ -323,7 +324,8 @@ func TestRestoreOfAFileMergesTheBucketsRevocations(t *testing.T) {
 	r.wantKeptOut(r.alpha)
 }
 
-// A volume snapshot is put back, which agentmbx does not take part in.
+// If a volume snapshot is restored outside agentmbx, status reports the revocations that
+// the store has lost.
 func TestRolledBackStoreIsReported(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serveHosts()

@@ -32,10 +32,10 @@ type bucketRelay struct {
 	alpha, beta *client
 }
 
-// newBucketRelay prepares the variables and the bucket. It starts nothing.
+// newBucketRelay prepares the variables and the bucket, but does not start the relay.
 func newBucketRelay(t *testing.T, env ...string) *bucketRelay {
 	t.Parallel()
-	binary(t) // skips before a server is started
+	binary(t) // if the test is skipped, start no server
 	key, err := wire.GenerateKey()
 	if err != nil {
 		t.Fatal(err)
@@ -131,14 +131,14 @@ func (r *bucketRelay) push() {
 	}
 }
 
-// backup takes a backup and returns the key of its object.
+// backup takes a backup and returns its manifest and its key in the bucket.
 func (r *bucketRelay) backup() (m backup.Receipt, key string) {
 	r.t.Helper()
 	m = decode[backup.Receipt](r.t, r.run("backup", "--json"))
 	return m, strings.TrimPrefix(m.Offsite, "s3://"+s3test.Bucket+"/")
 }
 
-// awaitBackup waits for the backup that a restore or a failed upload asks for.
+// awaitBackup waits for the backup that the relay schedules after a restore or a failed upload.
 func (r *bucketRelay) awaitBackup() {
 	r.t.Helper()
 	await(r.t, "the backup has finished", func() bool {
@@ -180,7 +180,7 @@ func (r *bucketRelay) flipBit(key string) {
 	r.bucket.Put(key, data)
 }
 
-// reject is a fault that is not retried, which keeps tests quick.
+// reject is a bucket fault that the S3 client does not retry, which keeps tests quick.
 func reject(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 	s3test.Fail(w, http.StatusForbidden, "AccessDenied")
 }

@@ -206,7 +206,7 @@ func TestDownloadBackup(t *testing.T) {
 	}
 }
 
-// The volume has space to restore a backup, but not for its download as well.
+// The volume has enough space to restore a backup, but not to hold a downloaded copy as well.
 func TestBucketOnATightVolume(t *testing.T) {
 	r := newBucketRelay(t, largeQueues)
 	r.dir = clitest.SmallVolume(t, 152) // about four times the store
@@ -215,7 +215,7 @@ func TestBucketOnATightVolume(t *testing.T) {
 	items := r.fill()
 	r.backup()
 	r.backup()
-	r.run("status").want(t, 0, "2 backups") // the bucket keeps what the volume cannot
+	r.run("status").want(t, 0, "2 backups") // the bucket keeps both, though the volume cannot
 	if d := decode[drill.Receipt](t, r.run("drill", "--json")); !d.Passed || d.Source != drill.FromOffsiteTwin || d.Items != items {
 		t.Errorf("got drill %+v; want the identical local backup restored", d)
 	}

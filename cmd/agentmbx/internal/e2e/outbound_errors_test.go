@@ -56,7 +56,7 @@ func TestPlainHTTPErrorsNameTheProxy(t *testing.T) {
 	cmd := program(t, "", "relay", "serve", "--port", "0")
 	cmd.Env = append(cmd.Env, env...)
 	spawn(t, cmd, startupLines)
-	wantOutput(t, env, "relay-", "relay", "backup") // a backup is an event
+	wantOutput(t, env, "relay-", "relay", "backup") // produces an evidence event
 	wantOutput(t, env, want, "relay", "admin", "deliveries", "test", "ops")
 	await(t, "a ClickHouse error that names the proxy", func() bool {
 		_, out, _ := command(t, env, "relay", "status")

@@ -23,7 +23,7 @@ import (
 // proxy can reach it.
 type outside struct {
 	cert certtest.Files
-	port string // of the HTTPS server
+	port string // the HTTPS server's port
 	seen sync.Map
 }
 
@@ -51,7 +51,8 @@ func newOutside(t *testing.T) *outside {
 
 func (o *outside) url(name string) string { return "https://" + name + ".mbx.invalid:" + o.port }
 
-// tcp returns a port that records a connection under name and closes it.
+// tcp starts a listener that records each connection under name and closes it. It returns
+// the port.
 func (o *outside) tcp(t *testing.T, name string) (port string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -97,7 +98,7 @@ func callOutside(t *testing.T, o *outside, proxyURL string, check func(t *testin
 		{name: "postgres", args: []string{"evidence", "migrate"},
 			env: []string{"IBEX_ADMIN_POSTGRES_DSN=postgres://owner@postgres.mbx.invalid:" + o.tcp(t, "postgres") + "/app"}},
 		{name: "issuer", serve: true, env: []string{"MBX_RELAY_AUTHORITY=jwks", "MBX_RELAY_PUBLIC_URL=https://relay.invalid", "MBX_RELAY_ISSUER=" + o.url("issuer")}},
-		{name: "clickhouse", serve: true, args: []string{"relay", "backup"}, // a backup is an event
+		{name: "clickhouse", serve: true, args: []string{"relay", "backup"}, // produces an evidence event
 			env: []string{"MBX_EVIDENCE=on", "MBX_EVIDENCE_SINK=clickhouse", "MBX_EVIDENCE_CLICKHOUSE_DSN=" + o.url("clickhouse") + "/db"}},
 		{name: "webhook", serve: true, args: testChannel, env: channel(`"type":"slack","url":"` + o.url("webhook") + `/hook"`)},
 		{name: "smtp", serve: true, args: testChannel,
@@ -160,10 +161,10 @@ func TestOutboundCallsReportProxyRefusal(t *testing.T) {
 	wantRefusalsNameProxy(t, proxytest.Start(t).URL("http", "mistyped"), "mistyped")
 }
 
-// TestTransportsUseOutbound finds a new HTTP transport that would ignore the proxy variables.
+// TestTransportsUseOutbound fails if a new HTTP transport would ignore the proxy variables.
 func TestTransportsUseOutbound(t *testing.T) {
 	t.Parallel()
-	direct := []string{ // to this machine or the LAN
+	direct := []string{ // these reach only this machine or the LAN
 		"admin/api/client.go",
 		"cmd/agentmbx/internal/cli/evidencecmd/status.go",
 		"cmd/agentmbx/internal/cli/railwaycmd/check.go",

@@ -27,8 +27,9 @@ var build struct {
 	err  error
 }
 
-// binary is the real program, built once for all tests of a run. The race detector
-// does not see into it, and makes its tests slow: they run without.
+// binary returns the path of the agentmbx binary, which is built once per run. It skips the
+// test under the race detector, which would slow the test down without checking the child
+// process.
 func binary(t testing.TB) string {
 	t.Helper()
 	if raceDetector {
@@ -62,13 +63,13 @@ type process struct {
 	cmd    *exec.Cmd
 	url    string
 	epoch  string
-	stdout string // at its start
+	stdout string // start-up output
 	stderr *lockedBuffer
 	done   chan struct{} // closed when it has ended
-	err    error         // of the end
+	err    error         // the result of cmd.Wait
 }
 
-// lockedBuffer takes what a process says while a test reads it.
+// lockedBuffer is a buffer that a test can read while a process writes to it.
 type lockedBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -88,13 +89,13 @@ func (l *lockedBuffer) String() string {
 
 var highRateLimits = []string{"MBX_RELAY_LIMIT_PUSHES_PER_MINUTE=1000000", "MBX_RELAY_LIMIT_ENROL_PER_MINUTE=1000000"}
 
-// start runs the program on a store. It does not wait for it to serve.
+// start starts a relay on the store in dir, without waiting for it to serve.
 func start(t *testing.T, dir string, env ...string) (*process, io.Reader) {
 	t.Helper()
 	return startAs(t, nil, dir, env...)
 }
 
-// startAs is start as somebody else; nil is who runs the test.
+// startAs is like start, but runs the relay as the given user. Nil means the current user.
 func startAs(t *testing.T, who *syscall.Credential, dir string, env ...string) (*process, io.Reader) {
 	t.Helper()
 	p := &process{t: t, stderr: &lockedBuffer{}, done: make(chan struct{})}
@@ -113,7 +114,7 @@ func startAs(t *testing.T, who *syscall.Credential, dir string, env ...string) (
 	return p, stdout
 }
 
-// serve runs the program on a store and waits until it says where it listens.
+// serve starts a relay on the store in dir and waits until it prints its address.
 func serve(t *testing.T, dir string, env ...string) *process {
 	t.Helper()
 	p, stdout := start(t, dir, env...)
@@ -149,14 +150,14 @@ func (p *process) awaitServing(stdout io.Reader) {
 	}
 }
 
-// drain reads what is left of stdout and notes the end of the process.
+// drain discards the rest of stdout, waits for the process to exit and closes p.done.
 func (p *process) drain(stdout io.Reader) {
 	_, _ = io.Copy(io.Discard, stdout)
 	p.err = p.cmd.Wait()
 	close(p.done)
 }
 
-// kill ends the process as a crash does.
+// kill simulates a crash with SIGKILL.
 func (p *process) kill() {
 	_ = p.cmd.Process.Kill()
 	select {
@@ -165,7 +166,7 @@ func (p *process) kill() {
 	}
 }
 
-// wait waits for the process to end by itself and answers its exit code.
+// wait waits for the process to exit and returns its exit code.
 func (p *process) wait() int {
 	p.t.Helper()
 	select {
@@ -177,7 +178,7 @@ func (p *process) wait() int {
 	}
 }
 
-// client speaks to a relay as a host does.
+// client is a minimal host that sends signed requests to a relay.
 type client struct {
 	*wiretest.Host
 	http *http.Client
@@ -187,7 +188,8 @@ func newClient(name string) *client {
 	return &client{wiretest.NewHost(name), &http.Client{Timeout: 40 * time.Second, Transport: &http.Transport{}}}
 }
 
-// call sends a signed request. An error means that there was no whole answer.
+// call sends a signed request and returns the HTTP status. An error means that no complete
+// response arrived.
 func (c *client) call(base, method, path string, in, out any) (int, error) {
 	var body []byte
 	if in != nil {
@@ -268,7 +270,7 @@ type pushResult struct {
 	Sig    string          `json:"sig"`
 }
 
-// push answers the results, each accept verified against the relay's key.
+// push pushes items and returns the results. It verifies each accept against the relay's key.
 func (c *client) push(base string, relay wire.PublicKey, items ...pushItem) ([]pushResult, error) {
 	var out struct{ Results []pushResult }
 	code, err := c.call(base, "POST", "/v2/relay/items", map[string]any{"items": items}, &out)

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// onVolume are the variables of a service whose volume is dir; port is for checks, and
-// what a start listens on.
+// onVolume returns the environment of a Railway service whose volume is dir and whose PORT
+// is port.
 func onVolume(dir, port string, more ...string) []string {
 	return append([]string{"RAILWAY_ENVIRONMENT_NAME=production", "RAILWAY_SERVICE_NAME=relay", "RAILWAY_VOLUME_NAME=data",
 		"RAILWAY_VOLUME_MOUNT_PATH=" + dir, "RAILWAY_PUBLIC_DOMAIN=relay.up.railway.app", "MBX_LOG_FORMAT=text", "PORT=" + port}, more...)
@@ -19,8 +19,8 @@ func onVolume(dir, port string, more ...string) []string {
 
 var startPortPattern = regexp.MustCompile(`:(\d+)$`)
 
-// No store that a relay cannot open is healthy to railway check: not while a start
-// waits for somebody to mend it, and not when nothing runs.
+// `railway check` fails for a store that the relay cannot open, both when no relay is
+// running and while one waits for a repair.
 func TestCheckOfAStoreThatCannotStart(t *testing.T) {
 	t.Parallel()
 	at := func(offset int64, b []byte) func(*testing.T, string) {
@@ -57,7 +57,7 @@ func TestCheckOfAStoreThatCannotStart(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			p := serve(t, dir)
-			if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil { // a store without a log
+			if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil { // a clean stop leaves no WAL
 				t.Fatal(err)
 			}
 			p.wait()
@@ -77,7 +77,8 @@ func TestCheckOfAStoreThatCannotStart(t *testing.T) {
 	}
 }
 
-// What a start is refused for among its settings is a finding like any other.
+// `railway check` reports settings that would stop the relay as a failed check, and still
+// runs the other checks.
 func TestCheckOfSettings(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -96,8 +97,8 @@ func TestCheckOfSettings(t *testing.T) {
 	runProgram(t, onVolume(dir, "8080"), "railway", "check", "--store-dir", "").want(t, 2, "--store-dir is empty")
 }
 
-// As the relay's user, before a volume that only root reads: what is wrong is its
-// owner, and nothing is said of a store that nobody could look at.
+// If only root can read the volume, `railway check` run as the relay's user reports the
+// ownership. It makes no claims about a store that it could not read.
 func TestCheckOfAVolumeOfRoot(t *testing.T) {
 	dir := relayUserFolder(t)
 	if err := os.Chown(dir, 0, 0); err != nil {

@@ -25,7 +25,8 @@ type railwayResource struct {
 	VolumeAttachments map[string]struct{ Volume, MountPath string }
 }
 
-// declared returns the variables that an apply sets, in Railway's ${{name.KEY}} syntax.
+// declared returns the variables that applying the configuration sets, with references in
+// Railway's ${{name.KEY}} syntax.
 func (r railwayResource) declared() map[string]string {
 	vars := map[string]string{}
 	for name, v := range r.Variables {
@@ -94,7 +95,7 @@ func evaluateRailwayTS(t *testing.T, database string) []railwayResource {
 	return project.Resources
 }
 
-// serviceOnVolume returns the relay's service as the unchanged file declares it.
+// serviceOnVolume returns the relay's service as the unmodified railway.ts declares it.
 func serviceOnVolume(t *testing.T) railwayResource {
 	resources := evaluateRailwayTS(t, "")
 	var addresses []string
@@ -108,7 +109,7 @@ func serviceOnVolume(t *testing.T) railwayResource {
 	if got := service.VolumeAttachments["relay-volume"]; got.Volume != volume.Address || got.MountPath != "/data" {
 		t.Errorf("got volumes %v; want %s at /data", service.VolumeAttachments, volume.Address)
 	}
-	// railway.toml counts replicas without naming a region.
+	// Flatten the single region, because railway.toml counts replicas without naming one.
 	var regions map[string]map[string]json.RawMessage
 	if err := json.Unmarshal(service.Deploy["multiRegionConfig"], &regions); err != nil || len(regions) != 1 || regions[volume.Config.Region] == nil {
 		t.Fatalf("got regions %s, %v; want only the volume's, %s", service.Deploy["multiRegionConfig"], err, volume.Config.Region)

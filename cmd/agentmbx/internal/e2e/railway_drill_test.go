@@ -21,8 +21,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// railwayService plays the platform for one service: its volume, its variables, its
-// deployments. Containers have an address each, as behind the edge.
+// railwayService simulates a Railway service with a volume, variables and deployments. Each
+// container has its own address, as it does behind Railway's proxy.
 type railwayService struct {
 	t      *testing.T
 	volume string
@@ -52,7 +52,7 @@ type deployment struct {
 	env []string
 }
 
-// container is the start command with what Railway sets in a deployment.
+// container returns the start command, environment and URL of a new deployment.
 func (s *railwayService) container(id string, vars ...string) (*exec.Cmd, []string, string) {
 	port := quietPort(s.t)
 	env := append(append([]string{"PORT=" + port, "RAILWAY_DEPLOYMENT_ID=" + id}, s.vars...), vars...)
@@ -70,8 +70,8 @@ func (s *railwayService) deploy(id, line string, vars ...string) *deployment {
 	return &deployment{p, env}
 }
 
-// remove ends a deployment as Railway does without draining: it is told to stop, and
-// killed at once.
+// remove ends a deployment as Railway does with no draining time, by SIGTERM and an
+// immediate SIGKILL.
 func (d *deployment) remove() {
 	_ = d.cmd.Process.Signal(syscall.SIGTERM)
 	d.kill()
@@ -101,16 +101,15 @@ func ready(t *testing.T, url string) (int, string) {
 	return resp.StatusCode, string(b)
 }
 
-// The hosted restore drill of the runbook, on a platform that is played: the first
-// start, mail, snapshot, backup, the end of a container without mercy, the next one
-// that restores, and the comparison. An old container that still has the volume is
-// waited for.
+// TestHostedRestoreDrill follows the runbook's restore drill on a simulated Railway: first
+// start, mail, snapshot, backup, a killed container, a restoring deployment and the
+// comparison. The new deployment must wait while the old one holds the volume.
 func TestHostedRestoreDrill(t *testing.T) {
 	t.Parallel()
 	s := newRailwayService(t)
 	const serving = `"message":"serving"`
 
-	// An empty volume is not begun on by itself, and nothing is left on it.
+	// Without MBX_RELAY_INIT, the relay refuses an empty volume and writes nothing to it.
 	cmd, env, _ := s.container("dep-0")
 	out, _ := cmd.CombinedOutput()
 	if code := cmd.ProcessState.ExitCode(); code != cmdutil.CodeRefused || !strings.Contains(string(out), "MBX_RELAY_INIT=1") || !strings.Contains(string(out), s.volume) {
@@ -153,14 +152,14 @@ func TestHostedRestoreDrill(t *testing.T) {
 	if err := json.Unmarshal([]byte(first.ssh(0, "relay", "backup", "--json")), &receipt); err != nil {
 		t.Fatal(err)
 	}
-	if got := push(first.url, late); got != "accepted " { // in no backup: its sender has it
+	if got := push(first.url, late); got != "accepted " { // not in the backup, so it must be resent
 		t.Fatalf("got %q; want the mail accepted", got)
 	}
 	if output := first.ssh(0, "railway", "check"); !strings.Contains(output, "railway check: healthy") || !regexp.MustCompile(`backup +last succeeded less than a minute ago`).MatchString(output) {
 		t.Errorf("check beside the relay: got %s; want a healthy service with a backup", output)
 	}
 
-	// The next deployment comes while the old container still has the volume.
+	// The next deployment starts while the old container still holds the volume.
 	restoring := []string{"MBX_RELAY_INIT=1", "MBX_RELAY_RESTORE_FROM=" + receipt.File}
 	second := s.deploy("dep-2", `another process has the store`, restoring...)
 	if output := second.stderr.String(); !strings.Contains(output, `"deployment":"dep-1"`) {
@@ -178,7 +177,7 @@ func TestHostedRestoreDrill(t *testing.T) {
 		t.Fatalf("compare: got code %d, %s%s; want 0", code, output, errw)
 	}
 
-	// What the backup has is there, what it has not is pushed again, nothing is twice.
+	// When both items are resent, the one in the backup is a duplicate and the other is accepted.
 	if got := push(second.url, early, late); got != "duplicate accepted " {
 		t.Errorf("pushed again: got %q; want the one known and the other taken", got)
 	}
@@ -190,7 +189,7 @@ func TestHostedRestoreDrill(t *testing.T) {
 		t.Error(err)
 	}
 
-	// Variables stay set, a redeploy restores nothing a second time.
+	// A redeploy with the same variables must not restore again.
 	code, snapshot, errw = command(t, nil, "railway", "snapshot", second.url)
 	if code != 0 {
 		t.Fatalf("snapshot: got code %d, %s", code, errw)
@@ -208,8 +207,8 @@ func TestHostedRestoreDrill(t *testing.T) {
 	compareOtherKey(t, third.url, snapshot)
 }
 
-// checkStoppedStore: the check of a store that a killed relay left reads it, and leaves no file
-// behind.
+// checkStoppedStore checks that `railway check` reads the store of a killed relay and
+// leaves no new files.
 func checkStoppedStore(t *testing.T, s *railwayService, d *deployment) {
 	t.Helper()
 	files := func() (list []string) {
@@ -218,7 +217,7 @@ func checkStoppedStore(t *testing.T, s *railwayService, d *deployment) {
 			t.Fatal(err)
 		}
 		for _, f := range left {
-			if !strings.HasPrefix(f.Name(), "relay.db-") { // who opens a store folds its log
+			if !strings.HasPrefix(f.Name(), "relay.db-") { // opening the store checkpoints its WAL
 				list = append(list, f.Name())
 			}
 		}
@@ -236,7 +235,8 @@ func checkStoppedStore(t *testing.T, s *railwayService, d *deployment) {
 	}
 }
 
-// compareOtherKey: a snapshot of another relay ends the wait at once.
+// compareOtherKey checks that `railway compare` fails without waiting if the snapshot has
+// another relay's key.
 func compareOtherKey(t *testing.T, url, snapshot string) {
 	t.Helper()
 	key, err := wire.GenerateKey()

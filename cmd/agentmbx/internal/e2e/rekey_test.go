@@ -29,7 +29,7 @@ type commandResult struct {
 	code      int
 }
 
-// runProgram runs the real program to its end.
+// runProgram runs agentmbx and waits for it to exit.
 func runProgram(t *testing.T, env []string, args ...string) commandResult {
 	t.Helper()
 	cmd := program(t, "", args...)
@@ -51,9 +51,8 @@ func (r commandResult) want(t *testing.T, code int, says string) {
 	}
 }
 
-// TestRekeyEndToEnd loses a relay's key with mail on its way. The store gets a
-// new key; hosts stop until their owners confirm it; then everything arrives,
-// once.
+// TestRekeyEndToEnd loses the relay's key while mail is queued. After a rekey, hosts stop
+// until their owners confirm the new key, and then every message arrives once.
 func TestRekeyEndToEnd(t *testing.T) {
 	t.Parallel()
 	dir, at := t.TempDir(), net.JoinHostPort("127.0.0.1", quietPort(t))
@@ -62,12 +61,12 @@ func TestRekeyEndToEnd(t *testing.T) {
 	pairHomes(t, home, work)
 	for _, h := range []*homeDir{home, work} {
 		h.run("relay", "set", p.url)
-		h.run("daemon", "--once", "--no-lan") // enrols, publishes its key and list
+		h.run("daemon", "--once", "--no-lan") // enrols, and publishes its encryption key and sender list
 	}
 	if _, err := home.send(work, "before"); err != nil {
 		t.Fatal(err)
 	}
-	home.run("daemon", "--once", "--no-lan") // the relay has it
+	home.run("daemon", "--once", "--no-lan") // pushes the message
 	old := relayKey(t, p.url).Fingerprint()
 
 	rekey := []string{"relay", "rekey", "--store-dir", dir, "--json", "--reason", "lost"}
@@ -111,7 +110,7 @@ func TestRekeyEndToEnd(t *testing.T) {
 	}
 }
 
-// keyedStore makes a store that is bound to a key in a file, and stopped.
+// keyedStore creates a store and its key file, without starting a relay.
 func keyedStore(t *testing.T) (dir string, key wire.PublicKey) {
 	t.Helper()
 	dir = t.TempDir()
@@ -129,8 +128,8 @@ func keyedStore(t *testing.T) (dir string, key wire.PublicKey) {
 	return dir, k.Public()
 }
 
-// wantKeyMatchesStore fails unless the store in dir, and the key that a start would take, are
-// of one another, and nothing of a change is left.
+// wantKeyMatchesStore checks that the store in dir is bound to the key in relay.key and
+// that no staged key remains. It returns the store's key.
 func wantKeyMatchesStore(t *testing.T, dir string) wire.PublicKey {
 	t.Helper()
 	st, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir})
@@ -164,7 +163,7 @@ func oldKeys(t *testing.T, dir string) (list []string) {
 	return list
 }
 
-// TestRekeyKeys has every way to give the next key.
+// TestRekeyKeys covers every way to supply the new key.
 func TestRekeyKeys(t *testing.T) {
 	binary(t)
 	t.Parallel()
@@ -244,9 +243,10 @@ func TestRekeyKeys(t *testing.T) {
 	})
 }
 
-const rekeyChild = "MBX_REKEY_CHILD" // folder|step to be killed at
+const rekeyChild = "MBX_REKEY_CHILD" // holds "folder|step"
 
-// TestRekeyChild is no test: it rekeys a store and waits at a step to be killed.
+// TestRekeyChild is the helper process of TestCrashRekey. It rekeys a store and waits at
+// the given step to be killed.
 func TestRekeyChild(t *testing.T) {
 	f := strings.Split(os.Getenv(rekeyChild), "|")
 	if len(f) != 2 {
@@ -256,14 +256,14 @@ func TestRekeyChild(t *testing.T) {
 	_, err := storage.Rekey(context.Background(), e, config.Settings{StoreDir: f[0]}, storage.RekeyOptions{Confirm: func(string) error { return nil }, Step: func(name string) {
 		if name == f[1] {
 			fmt.Println("at the step")
-			time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
+			time.Sleep(time.Hour) // select {} would abort as a deadlock
 		}
 	}})
 	fmt.Println("ended:", err)
 }
 
-// TestCrashRekey kills a rekey at each of its steps. What comes next, a start or
-// another rekey, finds a store and a key that belong together, and the old key.
+// TestCrashRekey kills a rekey at each of its steps. The next start or rekey must find a
+// matching store and key, and the old key must be kept.
 func TestCrashRekey(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")
@@ -291,7 +291,7 @@ func TestCrashRekey(t *testing.T) {
 				}
 				if next == "serve" {
 					serve(t, dir).kill()
-				} else { // the confirmation is refused: what stands in the store by now may be the new key
+				} else { // use a wrong fingerprint, since the store may have either key by now
 					runProgram(t, nil, "relay", "rekey", "--store-dir", dir, "--confirm", "0000-0000-0000-0000").want(t, 3, "nothing was changed")
 				}
 				bound := wantKeyMatchesStore(t, dir)

@@ -163,12 +163,13 @@ func TestReloadTokens(t *testing.T) {
 	}
 	c.write("agentmbx.yaml", settings(next))
 	c.command(3, "config", "reload", "--url", url, "--token-file", c.write("token", old+"read"))
-	wantStatus(old, 200) // leaves connections open
+	wantStatus(old, 200) // keeps connections open across the reload
 	c.command(0, "config", "reload", "--url", url, "--token-file", c.write("token", old+"full"))
 	wantStatus(old, 401)
 	wantStatus(next, 200)
 
-	// Both listeners stay until a restart, and must not be left open.
+	// Both listeners keep running until a restart, so removing their tokens must lock them
+	// rather than open them.
 	c.reload("metrics: {serve: 'off'}", keys, "admin.listen metrics.serve")
 	wantStatus(next, 401)
 	c.reload("", "", "admin.listen")
@@ -194,7 +195,7 @@ func TestReloadAlertChannels(t *testing.T) {
 		if _, err := svc.TestChannel(t.Context(), test); err != nil {
 			t.Fatal(err)
 		}
-		_, _ = svc.StartJob(t.Context(), jobs.Request{Job: admin.JobAlerts, By: "test"}) // only saves waiting for the scheduler
+		_, _ = svc.StartJob(t.Context(), jobs.Request{Job: admin.JobAlerts, By: "test"}) // avoids waiting for the scheduler
 		c.awaitLogged("alert delivered", i+1)
 	}
 	c.reload("", "alerts", "")

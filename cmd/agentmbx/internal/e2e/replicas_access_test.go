@@ -65,7 +65,8 @@ type pollResult struct {
 	ended time.Time
 }
 
-// longPoll returns once the replica holds the poll, which must be its only one.
+// longPoll starts a long poll and returns once it is waiting at the replica. The replica
+// must have no other open poll.
 func (c *testCluster) longPoll(n *clusterNode, host *client, after int64) <-chan pollResult {
 	c.t.Helper()
 	result := make(chan pollResult, 1)

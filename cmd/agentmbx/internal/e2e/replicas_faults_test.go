@@ -171,7 +171,8 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	send(work, home, "replicated")
 	converge(t, clusterTimeout, home, work)
 
-	// The standby keeps mail whose ack it misses, and misses mail that is never delivered.
+	// The lagging standby misses an ack, so it keeps delivered mail. It also misses pushes,
+	// including mail not yet delivered.
 	work.stopDaemon()
 	send(home, work, "ack lost")
 	awaitAccepted()

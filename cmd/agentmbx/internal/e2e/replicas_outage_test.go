@@ -119,7 +119,7 @@ func TestClusterStartsConcurrently(t *testing.T) {
 	}
 }
 
-// readyzText returns "" if there is no response.
+// readyzText returns the body of /readyz, or "" if there is no response.
 func readyzText(base string) string {
 	res, err := http.Get(base + "/readyz")
 	if err != nil {

@@ -33,8 +33,8 @@ type testCluster struct {
 	db       *postgrestest.Server
 	network  *postgrestest.Forwarder
 	database string
-	ownerDSN string // over db's Unix socket
-	dsn      string // through network
+	ownerDSN string // connects over db's Unix socket
+	dsn      string // connects through the forwarder
 	key      wire.PrivateKey
 	env      []string
 	webhook  *webhook
@@ -124,7 +124,7 @@ func (c *testCluster) awaitReady(nodes ...*clusterNode) {
 	}
 }
 
-// statusOf returns 0 if there is no response.
+// statusOf returns the HTTP status of a GET, or 0 if there is no response.
 func statusOf(url string) int {
 	res, err := (&http.Client{Timeout: 20 * time.Second}).Get(url)
 	if err != nil {
@@ -154,7 +154,8 @@ func (n *clusterNode) signal(s syscall.Signal) {
 	}
 }
 
-// admin runs an admin command through a replica's socket. It cannot reach the database itself.
+// admin runs an admin command through a replica's socket. The command is not given the
+// database URL.
 func (c *testCluster) admin(n *clusterNode, args ...string) commandResult {
 	c.t.Helper()
 	got := runProgram(c.t, nil, append(append([]string{"relay", "admin"}, args...), "--store-dir", n.dir)...)
@@ -193,7 +194,7 @@ func (c *testCluster) awaitLeader(nodes ...*clusterNode) (leader *clusterNode, f
 	return leader, followers
 }
 
-// count selects one number from the relay's tables.
+// count runs a query on the relay's tables that returns one number.
 func (c *testCluster) count(query string) (n int) {
 	c.t.Helper()
 	ctx := c.t.Context()
@@ -208,7 +209,8 @@ func (c *testCluster) count(query string) (n int) {
 	return n
 }
 
-// heldDelivery matches alerts that wait for an hour because one of their kind was just sent.
+// heldDelivery is an SQL condition for alerts that are delayed by an hour because one of
+// the same kind was just sent.
 const heldDelivery = "(state = 'pending' AND attempts = 0 AND next_at > created_at + 30 * 60000)"
 
 // settledAlerts waits until no alert is left to send, except for held ones. It returns the
@@ -254,7 +256,7 @@ func (c *testCluster) balancer() string {
 	}
 	dir, address, owner := t.TempDir(), "127.0.0.1:"+quietPort(t), ""
 	if g, err := user.LookupGroupId("0"); err == nil && os.Getuid() == 0 {
-		owner = "user root " + g.Name + ";" // otherwise nginx gives its temporary directories to nobody
+		owner = "user root " + g.Name + ";" // otherwise the user "nobody" owns nginx's temporary folders
 	}
 	config := regexp.MustCompile(`listen .*`).ReplaceAllString(string(block[1]), "listen "+address+";")
 	next := 0
@@ -304,7 +306,7 @@ func (c *testCluster) bench(base string, rate int) (finish func() load.Report) {
 		_ = cmd.Process.Signal(os.Interrupt) // if it has stopped early, the verdict gives the reason
 		_ = cmd.Wait()
 		r := decode[load.Report](t, commandResult{out: out.String(), errw: errw.String()})
-		// Any other problem takes precedence over this verdict.
+		// The bench reports "interrupted" only if it found no other problem.
 		if r.Verdict != load.VerdictInterrupted || r.Totals.Acked != r.Totals.Pushed || !r.Left.Empty {
 			t.Errorf("%s: got %+v; want every item delivered once", r.Headline, r.Totals)
 		}

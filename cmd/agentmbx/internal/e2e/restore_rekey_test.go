@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 )
 
-// A backup from before two rekeys verifies and restores in place, by the command
-// and at a start, and the restore can be undone.
+// A backup taken two rekeys ago can be verified and restored, by the command or at
+// start-up, and the restore can be undone.
 func TestRestoreAcrossRekeys(t *testing.T) {
 	t.Parallel()
 	dir, first := keyedStore(t)

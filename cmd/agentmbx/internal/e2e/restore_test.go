@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// serveWithBackup is a relay that runs, with a backup that holds one of the two messages
-// in beta's queue.
+// serveWithBackup starts a relay with two messages in beta's queue, and takes a backup that
+// holds only the first.
 func serveWithBackup(t *testing.T) (p *process, dir, file string, beta *client) {
 	t.Helper()
 	dir, file = t.TempDir(), filepath.Join(t.TempDir(), "it's a backup.db")
@@ -126,7 +126,7 @@ func TestRestoreCommand(t *testing.T) {
 	wantPull(t, beta, p, 1)
 	p.stop(t)
 
-	// The command that goes back is one that a shell takes.
+	// The printed undo command must be quoted correctly for a shell.
 	undo := exec.Command("sh", "-c", strings.Replace(r.Undo, "agentmbx", binary(t), 1))
 	if out, err := undo.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("takes a backup immediately")) {
 		t.Fatalf("%s: %v\n%s", r.Undo, err, out)
@@ -135,7 +135,7 @@ func TestRestoreCommand(t *testing.T) {
 	wantPull(t, beta, p, 2)
 }
 
-// A box that has nothing but the backup and the relay's key.
+// The backup and the relay key are enough to restore on a new machine.
 func TestRestoreOnANewMachine(t *testing.T) {
 	p, dir, file, beta := serveWithBackup(t)
 	p.kill()
@@ -170,8 +170,9 @@ func relayFingerprint(t *testing.T, file string) string {
 	return r.Fingerprint
 }
 
-// A heartbeat of just now in a folder that never had a lock file may be that of a
-// relay which knows no lock. A refusal does not make the file it missed.
+// A recent heartbeat in a folder without a lock file may come from a running relay that
+// does not use the lock. The restore refuses, and must not create the lock file, or a
+// second attempt would succeed.
 func TestRestoreOverAFreshHeartbeat(t *testing.T) {
 	p, dir, file, _ := serveWithBackup(t)
 	p.stop(t)
@@ -197,7 +198,7 @@ func TestRestoreOverAFreshHeartbeat(t *testing.T) {
 // starts.
 func TestRestoreFromIsConsumed(t *testing.T) {
 	p, dir, file, beta := serveWithBackup(t)
-	p.kill() // its log stays beside the store
+	p.kill() // leaves the WAL behind
 	bad, stdout := start(t, dir, "MBX_RELAY_RESTORE_FROM="+file+".none")
 	bad.drain(stdout)
 	if code := bad.wait(); code != cmdutil.CodeNotFound || !strings.Contains(bad.stderr.String(), "MBX_RELAY_RESTORE_FROM: no backup at") {
@@ -209,20 +210,20 @@ func TestRestoreFromIsConsumed(t *testing.T) {
 	}
 	wantPull(t, beta, first, 1)
 	first.kill()
-	if err := os.Remove(file); err != nil { // it is not even looked for
+	if err := os.Remove(file); err != nil { // the next start must not need the file
 		t.Fatal(err)
 	}
 	second := serve(t, dir, "MBX_RELAY_RESTORE_FROM="+file)
 	if second.epoch != first.epoch {
 		t.Errorf("got epoch %s; want %s: the path is consumed", second.epoch, first.epoch)
 	}
-	second.stop(t) // all that it said is here
+	second.stop(t) // so that stderr is complete
 	if !strings.Contains(second.stderr.String(), "was already restored") {
 		t.Errorf("got %q; want it said", second.stderr)
 	}
 }
 
-// What stands in the way of a restore's own work is refused.
+// If restore.partial is a file or a link, restore and serve both refuse to run.
 func TestRestoreBesideUnrelatedFiles(t *testing.T) {
 	p, dir, file, _ := serveWithBackup(t)
 	p.stop(t)
@@ -248,8 +249,8 @@ func TestRestoreBesideUnrelatedFiles(t *testing.T) {
 	}
 }
 
-// A restore that is done says so and how to go back, though nobody takes its
-// output.
+// If a restore succeeds but cannot write to stdout, it reports the success and the undo
+// command on stderr.
 func TestRestoreWhoseOutputFails(t *testing.T) {
 	p, dir, file, _ := serveWithBackup(t)
 	p.stop(t)
@@ -263,7 +264,7 @@ func TestRestoreWhoseOutputFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	if err := r.Close(); err != nil { // a reader that went away
+	if err := r.Close(); err != nil { // break the pipe
 		t.Fatal(err)
 	}
 	for name, out := range map[string]*os.File{"full": full, "a broken pipe": w} {
@@ -282,7 +283,7 @@ func TestRestoreWhoseOutputFails(t *testing.T) {
 	}
 }
 
-// MBX_RELAY_RESTORE_FROM tells what is missing in words of its own settings.
+// When MBX_RELAY_RESTORE_FROM fails, the error names the variables that the operator must change.
 func TestRestoreFromReportsWhatIsMissing(t *testing.T) {
 	p, dir, file, _ := serveWithBackup(t)
 	p.kill()

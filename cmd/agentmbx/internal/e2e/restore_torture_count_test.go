@@ -16,8 +16,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// rotate gives a host new keys. Its record reaches the others, now or after what
-// comes next, as it would over the LAN.
+// rotate rotates a random host's keys. The other hosts receive the rotation record either
+// now or after the next scenario, as they might over the LAN.
 func (x *torture) rotate() {
 	x.t.Helper()
 	x.announceRotation()
@@ -50,7 +50,7 @@ func (x *torture) announceRotation() {
 	}
 }
 
-// awaitIdle waits until nothing is on its way.
+// awaitIdle waits until the hosts have no pending work and their queues are empty.
 func (x *torture) awaitIdle(limit time.Duration) {
 	x.t.Helper()
 	x.announceRotation()
@@ -94,8 +94,8 @@ func (x *torture) awaitIdle(limit time.Duration) {
 	x.t.Logf("settled in %s", time.Since(began).Round(time.Millisecond))
 }
 
-// queued counts what the relay has for the hosts' keys. A store that was lost
-// with a rotation may have more, for a key that nobody has any more: it expires.
+// queued counts the items queued for the hosts' current keys. If a rotation was lost with a
+// store, items may remain for a retired key. Those are left to expire.
 func (x *torture) queued() (n int) {
 	x.t.Helper()
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(x.dir, sqlite.FileName)+"?mode=ro&_pragma=busy_timeout(10000)")
@@ -113,9 +113,9 @@ func (x *torture) queued() (n int) {
 	return n
 }
 
-// pendingWork is what a host still has to do. It keeps waiting for the receipt of a
-// message that was delivered and acked before a backup: when the receipt is in
-// none, it is lost, and the relay knows the message to be done (scenario E1, h).
+// pendingWork describes something that a host has yet to do, or returns "". It ignores
+// unconfirmed mail from before the last restore. If a backup has a message's ack but not
+// its receipt, the receipt is lost and the sender keeps waiting.
 func (x *torture) pendingWork(h *tortureHost) string {
 	x.t.Helper()
 	for _, q := range []struct{ what, query string }{
@@ -137,7 +137,7 @@ func (x *torture) pendingWork(h *tortureHost) string {
 	return ""
 }
 
-// describePendingWork says what a host knows of what it still has to do.
+// describePendingWork lists a sample of a host's pending rows, for debugging.
 func (x *torture) describePendingWork(h *tortureHost) string {
 	var all []string
 	for _, q := range []string{
@@ -197,7 +197,8 @@ func (x *torture) wantEachMessageOnce() {
 	x.t.Logf("%d messages, each once; the receipts of %d went with a store", total, waits)
 }
 
-// wantOnlyGoodBackups ends everything and looks at what is left.
+// wantOnlyGoodBackups stops all processes, then checks that every backup verifies and that
+// no temporary files remain.
 func (x *torture) wantOnlyGoodBackups() {
 	x.t.Helper()
 	for _, h := range x.hosts {

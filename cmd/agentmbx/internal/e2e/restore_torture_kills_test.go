@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// backup takes one from the relay that serves, after the one that is on its way
-// if there is any: a restored store takes one by itself.
+// backup takes a backup through the running relay. It retries while another backup runs,
+// such as the automatic one after a restore.
 func (x *torture) backup(file string) {
 	x.t.Helper()
 	args := []string{"relay", "backup", "--store-dir", x.dir}
@@ -33,11 +33,11 @@ func (x *torture) backup(file string) {
 	x.counts["backup"]++
 }
 
-// killedBackup kills the command of a backup, which goes on in the relay, or the
-// relay in the middle of it.
+// killedBackup starts a backup and kills either the relay or the command. If only the
+// command is killed, the relay finishes the backup.
 func (x *torture) killedBackup() {
 	x.t.Helper()
-	x.backup("") // what a restored store takes by itself is done then
+	x.backup("") // waits out the automatic backup after a restore
 	cmd := program(x.t, "", "relay", "backup", "--store-dir", x.dir)
 	begun := func() bool {
 		partial, _ := filepath.Glob(filepath.Join(x.dir, "backups", "*.partial"))
@@ -51,9 +51,8 @@ func (x *torture) killedBackup() {
 	x.serve()
 }
 
-// killMidway runs a command and kills at a random moment: from its start on, or from
-// the moment on when it is in the middle of its work. It reports whether the
-// command did all of it before.
+// killMidway runs cmd and calls kill after a random delay, counted either from its start or
+// from when begun returns true. It reports whether cmd succeeded first.
 func (x *torture) killMidway(cmd *exec.Cmd, begun func() bool, kill func()) (done bool) {
 	x.t.Helper()
 	var out lockedBuffer
@@ -68,7 +67,7 @@ func (x *torture) killMidway(cmd *exec.Cmd, begun func() bool, kill func()) (don
 		within = 60 * time.Millisecond
 		look := time.NewTicker(time.Millisecond)
 		defer look.Stop()
-		for !begun() && !startupLines.MatchString(out.String()) { // a relay serves before it is seen at work, or instead
+		for !begun() && !startupLines.MatchString(out.String()) { // a relay may start serving without begun ever being true
 			select {
 			case err := <-ended:
 				kill()
@@ -92,7 +91,7 @@ func (x *torture) killMidway(cmd *exec.Cmd, begun func() bool, kill func()) (don
 	return err == nil
 }
 
-// loseStore deletes the store, and sometimes leaves what stands beside it.
+// loseStore deletes the store, sometimes leaving its -wal and -shm files.
 func (x *torture) loseStore() {
 	x.t.Helper()
 	names := []string{"relay.db", "relay.db-wal", "relay.db-shm"}
@@ -110,7 +109,7 @@ func (x *torture) loseStore() {
 	}
 }
 
-// restore restores a file and holds the receipt against what must be.
+// restore restores a backup and checks the epochs that the command reports.
 func (x *torture) restore(file string) (r backup.RestoreReceipt) {
 	x.t.Helper()
 	x.run(&r, "restore", file)
@@ -124,7 +123,7 @@ func (x *torture) restore(file string) (r backup.RestoreReceipt) {
 	return r
 }
 
-// killedRestore restores and is killed: nobody knows whether it took place.
+// killedRestore starts a restore and kills it, so the store may or may not have been replaced.
 func (x *torture) killedRestore(file string) {
 	x.t.Helper()
 	cmd := program(x.t, "", "relay", "restore", "--store-dir", x.dir, file)
@@ -137,13 +136,13 @@ func (x *torture) killedRestore(file string) {
 	if exists, err := sqlite.Exists(x.dir); err != nil || done && !exists {
 		x.t.Fatalf("the store: %v, %v", exists, err)
 	} else if !exists {
-		x.interruptedRestore = "" // it did not
+		x.interruptedRestore = "" // the restore did not take effect
 	}
 }
 
-// serveAfterCut serves what a killed restore left where no store was. Begun and
-// not in place it is no store to serve: the start says so, and begins an empty
-// one only when the operator does away with it.
+// serveAfterCut starts the relay after a killed restore of a lost store. If the restore
+// left restore.partial but no store, the relay must refuse to start until the operator
+// restores again or removes that folder.
 func (x *torture) serveAfterCut() {
 	x.t.Helper()
 	work := filepath.Join(x.dir, "restore.partial")
@@ -172,8 +171,7 @@ func (x *torture) serveAfterCut() {
 	x.serve()
 }
 
-// undoRestore restores, serves for a while perhaps, and then restores what the first
-// one replaced.
+// undoRestore restores a backup, sometimes runs the relay, and then restores the rollback copy.
 func (x *torture) undoRestore() {
 	x.t.Helper()
 	first := x.restore(x.pick())
@@ -191,8 +189,8 @@ func (x *torture) undoRestore() {
 	x.serve()
 }
 
-// restoreFrom starts the relay with MBX_RELAY_RESTORE_FROM, twice: the second
-// start must not restore again. With killed the first one is killed on its way.
+// restoreFrom starts the relay twice with MBX_RELAY_RESTORE_FROM. The second start must not
+// restore again. If killed is set, an extra start before these is killed midway.
 func (x *torture) restoreFrom(killed bool) {
 	x.t.Helper()
 	file := x.pick()
@@ -216,5 +214,5 @@ func (x *torture) restoreFrom(killed bool) {
 	}
 	x.used[file] = "done"
 	x.stop()
-	x.serve(env) // x.found sees that it is the same store
+	x.serve(env) // recordEpoch checks that the epoch is unchanged
 }

@@ -22,17 +22,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// TestTortureRestores lets three hosts, whose only way is one relay, send to each
-// other while backups are taken, the relay is killed, its store is replaced by
-// backups old and new, by rollback copies, or lost altogether, and restores and
-// backups are killed in the middle; meanwhile hosts change their keys.
-//
-// In the end every message stands once in the mailbox it is for, and its sender
-// has the receipt or still waits for one that went with a replaced store; every
-// restore has made an epoch that never was before, and
-// nothing else has, but a store that began anew; a host that was revoked has
-// stayed so, unless the store was lost and what replaced it did not know; every
-// backup that is left verifies, and nothing half done is left.
+// TestTortureRestores has three hosts exchange mail through one relay and rotate their
+// keys. Meanwhile the relay, backups and restores are killed, and the store is lost or
+// replaced by backups and rollback copies. It checks that:
+//   - Every message arrives exactly once. Its sender gets the receipt, unless that was
+//     lost with a replaced store.
+//   - Every restore or new store has a new epoch, and nothing else changes the epoch.
+//   - A revoked host stays revoked, unless the store was lost and its replacement
+//     lacked the revocation.
+//   - Every remaining backup verifies, and no temporary files remain.
 func TestTortureRestores(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")
@@ -54,7 +52,7 @@ func TestTortureRestores(t *testing.T) {
 	defer stopSenders()
 	var deck []func()
 	for round := range rounds {
-		if len(deck) == 0 { // each of them once before any of them twice
+		if len(deck) == 0 { // run every scenario before repeating any
 			deck = x.recoveryScenarios()
 			x.rnd.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 		}
@@ -75,40 +73,40 @@ func TestTortureRestores(t *testing.T) {
 	t.Logf("did %v", x.counts)
 }
 
-// torture is a relay with its hosts, and what must be true of them.
+// torture holds a relay, its hosts and the state that the test expects them to have.
 type torture struct {
 	t           *testing.T
 	rnd         *rand.Rand
 	round       int
 	hosts       []*tortureHost
-	revokedHost *client // a host that was revoked
+	revokedHost *client
 
 	dir, at     string
-	unprunedDir string // a folder for backups to a file, which are never pruned
-	oldest      string // a backup that does not know that gone is revoked
+	unprunedDir string // holds backups to named files, which are never pruned
+	oldest      string // a backup from before revokedHost was revoked
 	relay       *process
 
-	epoch               string            // of the store; "" when there is none
-	since               time.Time         // when it was found
-	epochs              map[string]bool   // all that ever were
-	revoked             bool              // the store knows that gone is revoked
-	interruptedRestore  string            // the file of a restore that was killed and may have taken place
-	used                map[string]string // paths given to MBX_RELAY_RESTORE_FROM: done, or in doubt since the store was lost
-	pendingAnnouncement func()            // tells the hosts of a rotation that not all know of
+	epoch               string            // the store's epoch; "" if there is no store
+	since               time.Time         // when that epoch was first seen
+	epochs              map[string]bool   // every epoch seen so far
+	revoked             bool              // the store has revokedHost's revocation
+	interruptedRestore  string            // the backup of a killed restore that may have taken effect
+	used                map[string]string // MBX_RELAY_RESTORE_FROM paths: "done", or "in doubt" after a lost store
+	pendingAnnouncement func()            // delivers the last rotation to the other hosts
 	counts              map[string]int
 }
 
-// tortureHost is a host: its daemon is a process of its own.
+// tortureHost is a host whose daemon runs as a separate process.
 type tortureHost struct {
 	*homeDir
-	host *host.Host // beside the daemon, as any command is
+	host *host.Host // opened alongside the daemon, as a command would
 	rw   *sql.DB
 	sent map[string]sentMessage
 }
 
-// sentMessage is a message that a host took to be sent.
+// sentMessage is a message that Host.Send accepted.
 type sentMessage struct {
-	to string // a host
+	to string // the recipient host's name
 	at time.Time
 }
 
@@ -125,7 +123,7 @@ func newTorture(t *testing.T, rnd *rand.Rand) *torture {
 		}
 		printed.stopDaemon()
 	}
-	x.serve() // where gone enrols
+	x.serve() // also enrols revokedHost
 	for _, h := range x.hosts {
 		if _, err := h.host.SetRelay(t.Context(), x.relay.url, ""); err != nil {
 			t.Fatal(err)
@@ -153,7 +151,7 @@ func newTortureHost(t *testing.T, name string) *tortureHost {
 	return h
 }
 
-// sendAll sends to the others, steadily, until stop.
+// sendAll sends a message to a random other host every 100 ms until stop is closed.
 func (h *tortureHost) sendAll(others []*tortureHost, r *rand.Rand, stop <-chan struct{}) {
 	pace := time.NewTicker(100 * time.Millisecond)
 	defer pace.Stop()
@@ -174,8 +172,8 @@ func (h *tortureHost) sendAll(others []*tortureHost, r *rand.Rand, stop <-chan s
 	}
 }
 
-// skipBackoff lets pass the time that a host waits after an attempt that failed: it
-// doubles, and a relay that is gone half of the time would have it wait for hours.
+// skipBackoff makes the host's retries due now. The backoff doubles after each failure, so
+// with the relay down half of the time it would grow to hours.
 func (h *tortureHost) skipBackoff() {
 	h.t.Helper()
 	for _, table := range []string{"outbox", "receipts_out"} {
@@ -185,8 +183,7 @@ func (h *tortureHost) skipBackoff() {
 	}
 }
 
-// recoveryScenarios are the ways to go on from a relay that was stopped. Each ends with a
-// relay that serves.
+// recoveryScenarios returns the ways to bring back a stopped relay. Each leaves the relay serving.
 func (x *torture) recoveryScenarios() []func() {
 	named := func(name string, do func()) func() {
 		return func() {
@@ -214,8 +211,7 @@ func (x *torture) recoveryScenarios() []func() {
 	}
 }
 
-// backUpAndRotate takes backups, to their end or not, and now and then changes a
-// host's key.
+// backUpAndRotate takes backups, interrupts some of them, and sometimes rotates a host's keys.
 func (x *torture) backUpAndRotate() {
 	x.t.Helper()
 	for _, h := range x.hosts {
@@ -234,7 +230,8 @@ func (x *torture) backUpAndRotate() {
 	}
 }
 
-// stop ends the relay, by a kill mostly, and has gone revoked where it is not.
+// stop kills the relay, or sometimes stops it cleanly. It then revokes revokedHost if the
+// store lacks that revocation.
 func (x *torture) stop() {
 	x.t.Helper()
 	if x.rnd.IntN(4) > 0 {
@@ -247,7 +244,7 @@ func (x *torture) stop() {
 	}
 }
 
-// revoke does what no command does yet.
+// revoke revokes revokedHost directly in the stopped store.
 func (x *torture) revoke() {
 	x.t.Helper()
 	s, err := sqlite.Open(x.t.Context(), sqlite.Options{Dir: x.dir, LockWait: 10 * time.Second})
@@ -264,8 +261,7 @@ func (x *torture) revoke() {
 	x.revoked = true
 }
 
-// serve starts the relay and holds its epoch, and what it thinks of gone,
-// against what must be.
+// serve starts the relay, then checks its epoch and whether it refuses revokedHost.
 func (x *torture) serve(env ...string) {
 	x.t.Helper()
 	ip, port, _ := net.SplitHostPort(x.at)
@@ -292,7 +288,7 @@ func (x *torture) serve(env ...string) {
 	}
 }
 
-// enrolRevokedHost lets the host that was revoked try to enrol.
+// enrolRevokedHost tries to enrol revokedHost and returns the HTTP status.
 func (x *torture) enrolRevokedHost() int {
 	x.t.Helper()
 	g := x.revokedHost
@@ -308,8 +304,8 @@ func (x *torture) enrolRevokedHost() int {
 	return code
 }
 
-// recordEpoch takes in the epoch that the store turns out to have: its own, or a new
-// one where a restore was killed or no store stood.
+// recordEpoch checks and records the store's epoch. It may change only after a restore or
+// the loss of the store, and never to an earlier value.
 func (x *torture) recordEpoch(epoch string) {
 	x.t.Helper()
 	if epoch == x.epoch && epoch != "" {
@@ -333,7 +329,7 @@ func (x *torture) recordEpoch(epoch string) {
 	x.epochs[epoch] = true
 }
 
-// backupHasRevocation reports whether the backup itself has gone revoked.
+// backupHasRevocation reports whether revokedHost is revoked in the backup.
 func (x *torture) backupHasRevocation(file string) bool {
 	x.t.Helper()
 	f, err := sqlite.OpenFile(file)
@@ -349,7 +345,7 @@ func (x *torture) backupHasRevocation(file string) bool {
 	return !e.Live()
 }
 
-// backups are all that can be restored now, rollback copies too.
+// backups returns every restorable file, including rollback copies.
 func (x *torture) backups() (files []string) {
 	x.t.Helper()
 	for _, dir := range []string{filepath.Join(x.dir, "backups"), filepath.Join(x.dir, "rollback"), x.unprunedDir} {
@@ -373,7 +369,7 @@ func (x *torture) pick() string {
 	return files[x.rnd.IntN(len(files))]
 }
 
-// run runs a command of the relay on its store; it must succeed.
+// run runs a relay command that must succeed, and decodes its JSON output into facts.
 func (x *torture) run(facts any, args ...string) {
 	x.t.Helper()
 	code, stdout, stderr := command(x.t, nil, append([]string{"relay"}, append(args, "--store-dir", x.dir, "--json")...)...)

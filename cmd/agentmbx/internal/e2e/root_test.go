@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// relayUser is a relay's user who is not root.
+// relayUser is an unprivileged user to run the relay as.
 var relayUser = &syscall.Credential{Uid: 10001, Gid: 10001}
 
-// relayUserFolder is an empty folder that belongs to relayUser, who can run the program.
+// relayUserFolder returns an empty folder owned by relayUser, and lets that user run the binary.
 func relayUserFolder(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -31,8 +31,8 @@ func relayUserFolder(t *testing.T) string {
 	return dir
 }
 
-// What root's commands leave in the store of a relay that is not root's belongs to
-// the relay's user, who goes on with it.
+// Files that root's commands create in an unprivileged relay's store must belong to the
+// relay's user, so that the relay can still use them.
 func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
 	dir := relayUserFolder(t)
 	serveUser := func() *process {
@@ -64,17 +64,17 @@ func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
 		return r
 	}
 
-	// A store that root makes, by an import.
+	// Root creates the store with an import.
 	root("import", filepath.Join(tsRelay(t), "relay.db"))
 	p := serveUser()
-	root("rotate-epoch") // the relay's own work
+	root("rotate-epoch") // done by the running relay
 	key := relayKey(t, p.url).Fingerprint()
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	p.wait()
 
-	// And whatever root does while no relay runs.
+	// With the relay stopped, root's commands create the files themselves.
 	if err := os.RemoveAll(filepath.Join(dir, "backups")); err != nil {
 		t.Fatal(err)
 	}
@@ -99,8 +99,8 @@ func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
 	after("a start")
 }
 
-// A file of the store that is another's is told with whose it is and what to do,
-// whichever it is and wherever the relay runs.
+// If another user owns a store file, the error names the file and its owner and suggests
+// chown, on Railway and elsewhere.
 func TestStoreFileOfAnotherUser(t *testing.T) {
 	dir := relayUserFolder(t)
 	p, stdout := startAs(t, relayUser, dir)

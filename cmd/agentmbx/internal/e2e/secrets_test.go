@@ -11,9 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// What a relay keeps and says holds no key, no token and no body: not its store,
-// not a backup or its receipt, not its log. A subject does stand in the store: that
-// the search finds it shows that it would find the others.
+// No key, token or message body may appear in the store, a backup, its manifest or the log.
+// Subjects are stored unencrypted, so finding one shows that the search works.
 func TestSecretsAreNowhereElse(t *testing.T) {
 	const subject, body = "a subject that anyone may read", "a body that only its reader may read"
 	key, err := wire.GenerateKey()

@@ -16,15 +16,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// awaitAlerts has everything that a webhook was told.
+// awaitAlerts returns everything that the webhook has received so far, without waiting.
 func (h *webhook) awaitAlerts() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.bodies.String()
 }
 
-// The operator hears of a relay that was killed, and of a start with another key, once
-// a relay serves again; of a stop nothing. Where alerts go is told to nobody.
+// A crash and a start with the wrong key each raise an alert once the relay serves again. A
+// clean stop raises none. The webhook's URL must stay secret.
 func TestAlertsOfStarts(t *testing.T) {
 	t.Parallel()
 	h := &webhook{status: http.StatusOK}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A relay serves though nobody can read what it says: mail does not depend on it.
+// The relay keeps serving even if it cannot write its output.
 func TestServeWithClosedOutput(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]func() (*os.File, error){

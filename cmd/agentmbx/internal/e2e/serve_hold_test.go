@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// readiness is what the health checks of a relay say.
+// readiness returns the status of /readyz and the problems that it lists.
 func readiness(t *testing.T, base string) (status int, problems []string) {
 	t.Helper()
 	resp, err := http.Get(base + "/readyz")
@@ -31,17 +31,17 @@ func readiness(t *testing.T, base string) (status int, problems []string) {
 
 var heldStartLine = regexp.MustCompile(`cannot start.*address=(\S+)`)
 
-// awaitHold waits until a process says that it cannot start yet, and answers where
-// it answers.
+// awaitHold waits until the relay logs that it cannot start yet, and returns the URL at
+// which it serves health checks.
 func (p *process) awaitHold() (base string) {
 	p.t.Helper()
 	await(p.t, "it says that it cannot start", func() bool { return heldStartLine.MatchString(p.stderr.String()) })
 	return "http://" + heldStartLine.FindStringSubmatch(p.stderr.String())[1]
 }
 
-// A relay on a small volume that is full: while it runs it says so, refuses mail,
-// hands out what it has; one that starts there answers health checks with the
-// reason; and both go on by themselves when there is room.
+// On a full volume, a running relay reports the problem and refuses new mail, but still
+// serves pulls and acks. A starting relay gives the reason in /readyz. Both recover once
+// space is freed.
 func TestFullVolume(t *testing.T) {
 	dir := clitest.SmallVolume(t, 16)
 	stuffing := filepath.Join(dir, "stuffing")
@@ -81,7 +81,7 @@ func TestFullVolume(t *testing.T) {
 		t.Errorf("ack: got %v", err)
 	}
 
-	// A store that was closed whole, and no room to open it in.
+	// Stop cleanly, then start with too little space to open the store.
 	if err := os.Remove(stuffing); err != nil {
 		t.Fatal(err)
 	}
@@ -118,9 +118,9 @@ func TestFullVolume(t *testing.T) {
 	}
 }
 
-// On a platform a key that is none, or another's, is told to whoever looks at the
-// service's health; nothing is made, the lock stays free for a person's commands,
-// and a stop is a clean one.
+// On Railway, a relay with an invalid or wrong key stays up and reports that in /readyz. It
+// creates nothing, leaves the store unlocked for the operator's commands, and can be
+// stopped cleanly.
 func TestBadKeyOnPlatform(t *testing.T) {
 	dir := t.TempDir()
 	p := serve(t, dir)
@@ -160,8 +160,9 @@ func TestBadKeyOnPlatform(t *testing.T) {
 	}
 }
 
-// A restore that was asked for and cannot be does not use up the platform's tries: the
-// process stays, says why to whoever looks, and goes on once the backup is right.
+// On Railway, a failed MBX_RELAY_RESTORE_FROM must not use up the platform's restart
+// attempts. The process stays up, reports the reason in /readyz, and continues once the
+// backup is fixed.
 func TestBadRestoreOnPlatform(t *testing.T) {
 	t.Parallel()
 	p, dir, file, _ := serveWithBackup(t)

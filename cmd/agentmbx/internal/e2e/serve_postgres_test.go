@@ -101,7 +101,7 @@ func TestPostgresReplicasShareAFolder(t *testing.T) {
 	d.run(dir, "relay", "config", "reload").want(t, 0, "only the replica one was reloaded")
 	runProgram(t, nil, "relay", "status", "--store-dir", dir).want(t, 0, "2 replicas") // needs no URL
 
-	// The socket in the folder does not serve the commands of another database.
+	// A command for another database must not use the first database's socket in this folder.
 	other := newDatabaseRelay(t, pgtest.URL(t))
 	other.serve(dir, "RAILWAY_REPLICA_ID=other")
 	other.run(dir, "relay", "status").want(t, 0, "1 replica")
@@ -320,7 +320,7 @@ func TestPostgresOnRailway(t *testing.T) {
 	r := runProgram(t, d.env(append(railway, "PORT="+strings.TrimPrefix(p.url, "http://127.0.0.1:"))...), "railway", "check")
 	d.wantNoURL(r.out)
 	for _, want := range []string{"none is needed", "MBX_RELAY_KEY matches the store", "1 live replica", "there is no bucket", "/readyz returns 200"} {
-		r.want(t, 5, want) // it fails only for the loopback address
+		r.want(t, 5, want) // only the loopback address fails the check
 	}
 	stopReplica(t, p)
 	if left, _ := os.ReadDir(temp); len(left) > 0 {

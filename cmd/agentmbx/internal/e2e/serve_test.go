@@ -23,7 +23,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// command runs the program and answers its exit code.
+// command runs agentmbx and returns its exit code and output.
 func command(t testing.TB, env []string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errw bytes.Buffer
@@ -36,7 +36,7 @@ func command(t testing.TB, env []string, args ...string) (code int, stdout, stde
 	return cmd.ProcessState.ExitCode(), out.String(), errw.String()
 }
 
-// await polls until ok or the time is over.
+// await polls until ok returns true, and fails the test after 20 seconds.
 func await(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
@@ -50,8 +50,8 @@ func await(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// The second relay on a store waits, says who has it, and takes over soon
-// after the first was killed, with the epoch and the mail of the first.
+// A second relay on the same store waits and logs which process holds the lock. When the
+// first is killed, it takes over with the same epoch.
 func TestSecondServeTakesOver(t *testing.T) {
 	dir := t.TempDir()
 	first := serve(t, dir, "RAILWAY_DEPLOYMENT_ID=dep-1")
@@ -110,7 +110,7 @@ func TestStopsCleanly(t *testing.T) {
 	}
 }
 
-// What the store needs is there with tight modes, whatever the umask.
+// The store's folder and files are private to their owner, regardless of the umask.
 func TestStoreFileModes(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	p := serve(t, dir)
@@ -127,8 +127,8 @@ func TestStoreFileModes(t *testing.T) {
 	}
 }
 
-// The key given in the environment is the relay's, is written nowhere, and
-// cannot be read from the process afterwards.
+// The relay uses the key in MBX_RELAY_KEY, never writes it to disk, and erases it from its
+// environment.
 func TestKeyFromEnvironment(t *testing.T) {
 	key, err := wire.GenerateKey()
 	if err != nil {
@@ -177,8 +177,8 @@ func TestKeyFromEnvironment(t *testing.T) {
 	}
 }
 
-// The operator's commands speak to the relay that runs, and do the work
-// themselves under the lock when none does.
+// Operator commands go through the running relay. If none is running, they lock the store
+// and use it directly.
 func TestOperatorCommands(t *testing.T) {
 	dir := t.TempDir()
 	if code, _, errw := command(t, nil, "relay", "status", "--store-dir", dir); code != 5 || !strings.Contains(errw, "no relay is running") {
@@ -237,7 +237,8 @@ func infoEpoch(t *testing.T, base string) string {
 	return in.Epoch
 }
 
-// A store whose folder's path is too long for a socket is served all the same.
+// If the store's path is too long for a socket, the relay puts the socket in a private
+// temporary folder.
 func TestLongStorePath(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), strings.Repeat("long-", 25))
 	p := serve(t, dir)
@@ -261,7 +262,7 @@ func TestLongStorePath(t *testing.T) {
 	}
 }
 
-// An end that nobody asked for is no exit 0, and a port that is taken is said.
+// If its port is in use, the relay exits 1 and names the port.
 func TestPortTaken(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -275,8 +276,8 @@ func TestPortTaken(t *testing.T) {
 	}
 }
 
-// As JSON, all that the relay says is a record a line on stdout, with the
-// members that platforms look for.
+// With JSON logging, each line of stdout is an object with the "message" and "level" fields
+// that hosting platforms expect.
 func TestJSONLogs(t *testing.T) {
 	dir := t.TempDir()
 	cmd := exec.Command(binary(t), "relay", "serve", "--store-dir", dir, "--port", "0")
@@ -299,7 +300,7 @@ func TestJSONLogs(t *testing.T) {
 	}
 }
 
-// A stop that is asked for while the store is another's is a clean one.
+// A relay that is waiting for the store's lock exits 0 on SIGTERM.
 func TestStopWhileWaiting(t *testing.T) {
 	dir := t.TempDir()
 	first := serve(t, dir)
@@ -317,7 +318,7 @@ func TestStopWhileWaiting(t *testing.T) {
 	}
 }
 
-// Without its lock file a relay still has its store: its socket answers.
+// Even if the lock file is deleted, a second relay detects the first through its socket.
 func TestLockFileRemoved(t *testing.T) {
 	dir := t.TempDir()
 	first := serve(t, dir)
@@ -336,7 +337,7 @@ func TestLockFileRemoved(t *testing.T) {
 	}
 }
 
-// A relay whose socket was removed is no relay that is not there.
+// If the socket is deleted, status still reports the running relay's process.
 func TestStatusWithoutSocket(t *testing.T) {
 	dir := t.TempDir()
 	p := serve(t, dir)
@@ -349,9 +350,8 @@ func TestStatusWithoutSocket(t *testing.T) {
 	}
 }
 
-// What a relay cannot keep it does not accept: not into a store that was
-// deleted or replaced under it. It says so to whoever looks, at once, and goes on when
-// the same store is back.
+// If its store is deleted or replaced, the relay refuses mail and reports the problem at
+// once. It resumes when the same store is back.
 func TestStoreRemovedWhileServing(t *testing.T) {
 	for name, take := range map[string]func(dir string) error{
 		"deleted":          os.RemoveAll,
@@ -400,8 +400,8 @@ func TestStoreRemovedWhileServing(t *testing.T) {
 	}
 }
 
-// A key that others may read is made private, and what a crash left of one is
-// swept.
+// The relay makes a world-readable key file private, and removes a partial key file left by
+// a crash.
 func TestKeyFileIsMadePrivate(t *testing.T) {
 	dir := t.TempDir()
 	key, err := wire.GenerateKey()
@@ -433,8 +433,8 @@ func TestKeyFileIsMadePrivate(t *testing.T) {
 	}
 }
 
-// The hop of a body of control characters takes six times its size to verify;
-// many at once must not take many times that.
+// Verifying the signature of a body of control characters takes six times its size in
+// memory. Concurrent requests must not multiply that.
 func TestSignatureCheckOfHostileBodiesIsBounded(t *testing.T) {
 	p := serve(t, t.TempDir(), "GOGC=", "GOMAXPROCS=") // measure with the runtime's defaults
 	host := newClient("host")
@@ -480,13 +480,13 @@ func TestSignatureCheckOfHostileBodiesIsBounded(t *testing.T) {
 	}
 }
 
-// A second signal does not wait for what the first is waiting for.
+// A second signal ends the relay without waiting for open requests.
 func TestSecondSignalEndsAtOnce(t *testing.T) {
 	p := serve(t, t.TempDir())
 	host := newClient("host")
 	host.enrol(t, p.url)
 	addr := strings.TrimPrefix(p.url, "http://")
-	c, err := net.Dial("tcp", addr) // a body that does not come holds the stop
+	c, err := net.Dial("tcp", addr) // an unfinished request delays the shutdown
 	if err != nil {
 		t.Fatal(err)
 	}

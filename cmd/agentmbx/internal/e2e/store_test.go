@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// Where something that makes a store was cut off, a start makes neither a key nor
-// an empty store: under the same address that would silence every host.
+// After an interrupted import or restore, the relay must not create a key or an empty
+// store. Every host that uses its address would stop exchanging mail.
 func TestTruncatedStoreIsNotRecreated(t *testing.T) {
 	for _, tt := range []struct{ name, left, again string }{
 		{"an import", "relay.db.import.partial", "relay import again"},

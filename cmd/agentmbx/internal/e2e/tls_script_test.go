@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
 )
 
-// Further commands for scripts.
+// Script commands for TLS tests.
 //
 //	certificate SERIAL AGE  writes cert.pem and key.pem, valid for an hour around now-AGE
 //	get URL                 prints the status and body of the response

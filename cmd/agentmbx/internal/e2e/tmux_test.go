@@ -16,8 +16,8 @@ type tmux struct {
 	socket string
 }
 
-// newTmux runs a command on a terminal of its own. Where tmux is missing the test
-// is skipped, unless MBX_TEST_TMUX says that it is required.
+// newTmux runs a command in a new terminal. If tmux is missing, the test is skipped, or
+// fails if MBX_TEST_TMUX=required.
 func newTmux(t *testing.T, w, h int, env []string, args ...string) *tmux {
 	t.Helper()
 	if _, err := exec.LookPath("tmux"); err != nil {
@@ -31,7 +31,7 @@ func newTmux(t *testing.T, w, h int, env []string, args ...string) *tmux {
 	for _, a := range append(append([]string{"env"}, env...), args...) {
 		words = append(words, "'"+strings.ReplaceAll(a, "'", `'\''`)+"'")
 	}
-	// The shell stays, to say how the command ended.
+	// Keep the terminal open to show the exit code.
 	line := strings.Join(words, " ") + `; echo "ended with $?"; exec cat`
 	m.run("-f", "/dev/null", "new-session", "-d", "-x", strconv.Itoa(w), "-y", strconv.Itoa(h), line)
 	t.Cleanup(func() { _ = exec.Command("tmux", "-S", m.socket, "kill-server").Run() })
@@ -47,7 +47,7 @@ func (m *tmux) run(args ...string) string {
 	return string(out)
 }
 
-// keys presses keys, by tmux's names.
+// keys presses keys, named as for tmux send-keys.
 func (m *tmux) keys(names ...string) { m.t.Helper(); m.run(append([]string{"send-keys"}, names...)...) }
 
 func (m *tmux) resize(w, h int) {
@@ -55,7 +55,7 @@ func (m *tmux) resize(w, h int) {
 	m.run("resize-window", "-x", strconv.Itoa(w), "-y", strconv.Itoa(h))
 }
 
-// screen is what the terminal shows, codes for colours with it when asked.
+// screen returns the terminal's contents, with colour escape sequences if codes is set.
 func (m *tmux) screen(codes bool) string {
 	m.t.Helper()
 	args := []string{"capture-pane", "-p"}
@@ -89,8 +89,8 @@ func (m *tmux) await(what string, ok func(screen string) bool) {
 	await(m.t, what, func() bool { last = m.screen(false); return ok(last) })
 }
 
-// The screens of the real program, before a real relay: each one, small windows
-// and large ones, a relay that is killed and one that comes back, and the end.
+// TestScreensInATerminal drives the TUI against a real relay. It visits every screen,
+// resizes the window, kills and restarts the relay, and quits.
 func TestScreensInATerminal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -168,7 +168,6 @@ func TestKeyboardIn80x23(t *testing.T) {
 	m.awaitText("ended with 0")
 }
 
-// Without colour, and where the terminal shows no UTF-8.
 func TestScreensWithoutColourOrUTF8(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

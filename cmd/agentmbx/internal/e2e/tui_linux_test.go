@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// openTerminal makes a terminal: what is at its other end, and the terminal.
+// openTerminal opens a pseudo-terminal and returns its master and slave ends.
 func openTerminal(t *testing.T, w, h uint16) (other, terminal *os.File) {
 	t.Helper()
 	other, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
@@ -38,7 +38,7 @@ func openTerminal(t *testing.T, w, h uint16) (other, terminal *os.File) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = terminal.Close() })
-	// A descriptor that was asked for is a blocking one, which Close does not wake.
+	// Fd made the file blocking, so Close would not interrupt a read.
 	if err := syscall.SetNonblock(int(other.Fd()), true); err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,8 @@ func dup(t *testing.T, f *os.File) int {
 	return fd
 }
 
-// onTerminal runs the program on a terminal. read gives what it has written so far.
+// onTerminal starts agentmbx on a pseudo-terminal. It returns the master end as other, and
+// collects the output in out.
 func onTerminal(t *testing.T, attr *syscall.SysProcAttr, args ...string) (cmd *exec.Cmd, other *os.File, out *lockedBuffer, done chan error) {
 	t.Helper()
 	other, terminal := openTerminal(t, 80, 24)
@@ -65,7 +66,7 @@ func onTerminal(t *testing.T, attr *syscall.SysProcAttr, args ...string) (cmd *e
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	_ = terminal.Close() // the program's is the last one
+	_ = terminal.Close() // only the child keeps it open
 	out, done = &lockedBuffer{}, make(chan error, 1)
 	go func() {
 		buf := make([]byte, 4096)
@@ -85,8 +86,8 @@ func onTerminal(t *testing.T, attr *syscall.SysProcAttr, args ...string) (cmd *e
 	return cmd, other, out, done
 }
 
-// A terminal that goes away takes the program with it within two seconds: by
-// SIGHUP where it is the program's own, else because nothing can be read any more.
+// The TUI exits within two seconds of its terminal closing. It gets SIGHUP from a
+// controlling terminal, and otherwise notices that reads fail.
 func TestClosedTerminalEndsTheScreens(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -120,7 +121,7 @@ func TestClosedTerminalEndsTheScreens(t *testing.T) {
 	}
 }
 
-// A signal to end ends the screens in order: the terminal is as it was.
+// On SIGTERM or SIGHUP, the TUI restores the terminal before it exits.
 func TestSignalEndsTheScreens(t *testing.T) {
 	t.Parallel()
 	for _, sig := range []os.Signal{syscall.SIGTERM, syscall.SIGHUP} {
@@ -140,8 +141,8 @@ func TestSignalEndsTheScreens(t *testing.T) {
 	}
 }
 
-// No command asks the terminal for its colours: an answer would be taken for keys.
-// The mouse stays off, and the colours are the sixteen.
+// No command may query the terminal's colours, because the reply would be read as key
+// presses. The TUI leaves the mouse off and uses only the 16 basic colours.
 func TestTerminalIsNotQueried(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -170,7 +171,7 @@ func TestTerminalIsNotQueried(t *testing.T) {
 	}
 }
 
-// Where there are no screens, one line says which commands do the same.
+// Without a usable terminal, `relay admin` prints one line that names the equivalent commands.
 func TestNoTerminalForTheScreens(t *testing.T) {
 	t.Parallel()
 	refused := func(what string, out []byte, cmd *exec.Cmd) {
@@ -180,7 +181,7 @@ func TestNoTerminalForTheScreens(t *testing.T) {
 		}
 	}
 	cmd := exec.Command(binary(t), "relay", "admin", "--store-dir", t.TempDir())
-	out, _ := cmd.CombinedOutput() // its exit code says more
+	out, _ := cmd.CombinedOutput() // refused checks the exit code
 	refused("no terminal", out, cmd)
 
 	_, terminal := openTerminal(t, 80, 24)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A mark that a later verification refutes is cleared, whether or not the relay runs.
+// A successful verification clears a backup's failed mark, whether or not the relay is running.
 func TestVerifyClearsAWrongMark(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serveHosts()

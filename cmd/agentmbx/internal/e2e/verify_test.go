@@ -9,8 +9,8 @@ import (
 	"filippo.io/age"
 )
 
-// An encrypted backup is opened with its identity; with another one it is not
-// called bad, which nobody can know.
+// An encrypted backup verifies with its identity. With the wrong identity, verify must not
+// call it bad, because it could not be checked.
 func TestVerifyEncrypted(t *testing.T) {
 	dir, keys := t.TempDir(), t.TempDir()
 	p := serve(t, dir)
