@@ -12,9 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// replaced is all that runs in another way here than a reader's machine would run
-// it. Each program is a script in testdata/bin; whatever is not in this list is the
-// real thing.
+// replaced lists every program that these tests imitate with a script in testdata/bin. All
+// other programs are real.
 var replaced = []struct{ what, by, why string }{
 	{"go", "the binary that the test built; a run of all tests is left out", "`make test` runs this test"},
 	{"agentmbx", "the binary that the test built; `demo` with 14 messages, a daemon's LAN on a free port of loopback", "half a minute; tests run beside each other"},
@@ -28,8 +27,8 @@ var replaced = []struct{ what, by, why string }{
 var run = []string{"README.md", "docs/access.md", "docs/admin.md", "docs/backups.md", "docs/offsite.md", "docs/queues.md",
 	"docs/relay-key.md", "docs/restore.md", "docs/runbook.md", "docs/storage.md", "docs/upgrade.md"}
 
-// languages says what is done with a block of these pages. A block of any other
-// language fails, so that none hides its commands.
+// languages lists the code block languages allowed on those pages, and how each is tested.
+// Any other language fails, so that no command goes untested.
 var languages = map[string]string{
 	"sh":      "run as it stands",
 	"console": "lines that begin with $ are run, what they print is compared",
@@ -83,7 +82,6 @@ func checkData(t *testing.T, name string, b block) {
 	}
 }
 
-// TestReplacedIsListed: nothing is imitated but what the list above says.
 func TestReplacedIsListed(t *testing.T) {
 	t.Parallel()
 	files, err := os.ReadDir("testdata/bin")

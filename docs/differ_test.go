@@ -7,9 +7,8 @@ import (
 	"testing"
 )
 
-// masks are what differs between any two runs. Two lines are the same when they are
-// after these were put in place, from the first to the last, and runs of blanks are
-// one blank.
+// masks replace the values that vary between runs. They are applied in order to both lines
+// before a comparison.
 var masks = []struct {
 	what *regexp.Regexp
 	mask string
@@ -33,11 +32,11 @@ func masked(line string) string {
 	return strings.TrimSpace(line)
 }
 
-// differ compares what a command printed with what a page shows: line by line,
-// masked. In a shown line … stands for anything, as a line of its own for any
-// number of lines. It answers "" when they are the same.
+// differ describes the first difference between a command's output and the lines that a
+// page shows, or returns "". In want, "…" matches any text or, alone on a line, any
+// number of lines. If open is set, extra output is allowed.
 func differ(got, want []string, open bool) string {
-	if len(want) == 0 { // nothing is shown of it
+	if len(want) == 0 { // the page shows no output
 		return ""
 	}
 	g := 0

@@ -16,7 +16,7 @@ var (
 	inlineCode = regexp.MustCompile("`[^`\n]*`")
 )
 
-// links are where a page's links lead, without those out of the project.
+// links returns the targets of a page's links, except external ones.
 func (p page) links() []string {
 	var list []string
 	for _, m := range link.FindAllStringSubmatch(inlineCode.ReplaceAllString(p.prose, ""), -1) {
@@ -27,8 +27,7 @@ func (p page) links() []string {
 	return list
 }
 
-// TestLinks: every link of a document leads to a file of the project, and to a
-// heading where it names one.
+// Every link must point to an existing file and, if it has an anchor, to an existing heading.
 func TestLinks(t *testing.T) {
 	t.Parallel()
 	all := pages(t)
@@ -59,7 +58,7 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestEveryDocumentIsReachable: whoever begins at README.md finds every document.
+// Every document must be reachable by links from README.md.
 func TestEveryDocumentIsReachable(t *testing.T) {
 	t.Parallel()
 	all := pages(t)

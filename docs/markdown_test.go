@@ -10,28 +10,28 @@ import (
 	"testing"
 )
 
-// root is the project's folder, as seen from this package's.
+// root is the repository's root, relative to this package.
 const root = ".."
 
-// A page is a document cut into what the tests look at.
+// A page is a Markdown document, split into prose and code blocks.
 type page struct {
-	name   string // its path from the project's folder, with slashes
+	name   string // slash-separated path from root
 	text   string
 	blocks []block
-	prose  string // the text without its blocks, line for line
+	prose  string // the text with code blocks replaced by blank lines
 }
 
-// A block is a fenced piece of a page.
+// A block is a fenced code block.
 type block struct {
 	lang    string
-	line    int // of its first line, counted from 1
+	line    int // number of its first line, from 1
 	text    string
-	section string // the heading it stands under
+	section string // the nearest heading above it
 }
 
 var fence = regexp.MustCompile("^( *)```(.*)$")
 
-// read cuts a page. A fence that is not closed fails.
+// read parses a page. An unclosed fence fails the test.
 func read(t *testing.T, name string) page {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(name)))
@@ -67,7 +67,7 @@ func read(t *testing.T, name string) page {
 	return p
 }
 
-// pages reads every document of the project: README.md and all below docs.
+// pages reads README.md and every document under docs.
 func pages(t *testing.T) []page {
 	t.Helper()
 	all := []page{read(t, "README.md")}
@@ -96,7 +96,7 @@ func cmpOr(err, or error) error {
 	return or
 }
 
-// heading is the title of a line that is one.
+// heading reports whether line is a heading, and returns its title.
 func heading(line string) (title string, is bool) {
 	marks, title, is := strings.Cut(line, " ")
 	return strings.TrimSpace(title), is && marks != "" && strings.Trim(marks, "#") == ""
@@ -104,8 +104,7 @@ func heading(line string) (title string, is bool) {
 
 var headingPunct = regexp.MustCompile(`[^\p{L}\p{N}\s_-]`)
 
-// anchors are the names that links into a page may use: its headings, as the usual
-// forges spell them.
+// anchors returns the anchors of a page's headings, spelt as on GitHub.
 func (p page) anchors() []string {
 	var list []string
 	for line := range strings.Lines(p.prose) {
@@ -124,8 +123,8 @@ func (p page) anchors() []string {
 	return list
 }
 
-// commandLine is a line that a reader would type. What a relay says first of
-// itself, its name and version, is none.
+// commandLine matches a line that looks like a shell command. selfNaming matches the
+// program's name and version in its output, which is not a command.
 var (
 	commandLine = regexp.MustCompile(`^\s*(\w*\$ )?((bin/)?agentmbx|make|bin/\w+|curl|sudo|railway|systemctl|go (build|install|test|run)|git|docker) +\S`)
 	selfNaming  = regexp.MustCompile(`^\s*agentmbx( \w+)? \d`)

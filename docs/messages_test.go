@@ -14,9 +14,8 @@ var (
 	verb   = regexp.MustCompile(`%[-+#0-9.]*[a-z]`)
 )
 
-// TestQuotedMessages: what the runbook's tables say that one sees is what the program
-// says. A message is looked for in the source, word for word; … stands for what
-// differs, as a verb of fmt does.
+// Every message quoted in the runbook's tables must appear verbatim in the source. In a
+// quotation, "…" matches a fmt verb.
 func TestQuotedMessages(t *testing.T) {
 	t.Parallel()
 	source := programText(t)
@@ -27,7 +26,7 @@ func TestQuotedMessages(t *testing.T) {
 		for _, m := range quoted.FindAllStringSubmatch(cells[0], -1) {
 			message := strings.TrimPrefix(m[1], "503 ")
 			if strings.HasPrefix(message, "/") || strings.HasPrefix(message, "agentmbx ") || !strings.ContainsAny(message, " _") {
-				continue // a path, a command, a name
+				continue // a path, command or name, not a message
 			}
 			found++
 			if !sourceHasMessage(source, message) {
@@ -40,10 +39,9 @@ func TestQuotedMessages(t *testing.T) {
 	}
 }
 
-// sourceHasMessage finds a message, or a tail of it that begins with a word, where the rest is
-// put before it by a verb.
+// sourceHasMessage reports whether source contains message, ignoring any "…" at its ends.
 func sourceHasMessage(source, message string) bool {
-	for _, known := range []string{"backup", "drill"} { // a job's name, which is a verb's
+	for _, known := range []string{"backup", "drill"} { // job names are filled in by a fmt verb
 		if strings.Contains(source, strings.ReplaceAll(message, known, "…")) {
 			return true
 		}

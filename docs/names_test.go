@@ -16,7 +16,7 @@ var (
 	variable   = regexp.MustCompile(`\bMBX_[A-Z0-9_]*[A-Z0-9]\b`)
 )
 
-// TestMakeTargets: every make target that a document names is one.
+// Every make target that a document names must exist.
 func TestMakeTargets(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile(filepath.Join(root, "Makefile"))
@@ -41,11 +41,12 @@ func TestMakeTargets(t *testing.T) {
 	}
 }
 
-// secretFile is a file that a document has the reader make in the folder he is in, and
-// that nobody else may see.
+// secretFile matches a token or key file that a document has the reader create in the
+// current folder.
 var secretFile = regexp.MustCompile(`(?:^|[\s>])([\w-]+\.(?:token|key))\b`)
 
-// TestSecretsAreIgnored: whoever follows the documents in a clone commits no secret.
+// .gitignore must cover the secret files that the documents create, so that a reader cannot
+// commit one.
 func TestSecretsAreIgnored(t *testing.T) {
 	t.Parallel()
 	requireProgram(t, "git")
@@ -76,8 +77,7 @@ func TestSecretsAreIgnored(t *testing.T) {
 	}
 }
 
-// TestVariables: every variable that a document names is read by something of ours:
-// the program, the Makefile or a test.
+// Every variable that a document names must be used by the program, the Makefile or a test.
 func TestVariables(t *testing.T) {
 	t.Parallel()
 	known := make(map[string]bool)
@@ -121,8 +121,7 @@ func TestVariables(t *testing.T) {
 	}
 }
 
-// relayVariable reports whether a variable is of those among which the relay
-// refuses unknown ones.
+// relayVariable reports whether name has a prefix under which the relay rejects unknown variables.
 func relayVariable(name string) bool {
 	if name == "MBX_RELAY_LIMIT" || name == "MBX_RELAY_URL" || name == "MBX_ADMIN_URL" || name == "MBX_ADMIN_TOKEN_FILE" {
 		return false

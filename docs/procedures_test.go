@@ -14,12 +14,13 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 )
 
-// TestMain also is the program that scenes change a store with: TEST FILE STATEMENT.
+// TestMain doubles as an SQL tool for scenes, which run the test binary as
+// `$DOCS_SQL FILE STATEMENT`.
 func TestMain(m *testing.M) {
 	if os.Getenv("DOCS_SQL") != os.Args[0] || len(os.Args) != 3 {
 		code := m.Run()
 		if build.path != "" {
-			_ = os.RemoveAll(filepath.Dir(build.path)) // a temporary folder: what stays is swept by the system
+			_ = os.RemoveAll(filepath.Dir(build.path)) // best effort
 		}
 		os.Exit(code)
 	}
@@ -43,12 +44,13 @@ type procedure struct {
 	scenes   []scene  // in the order of the page's sections
 }
 
-// definitions are the variables and the function that the other pages assume.
+// definitions is the section that defines the shell variables and the function that other
+// pages use.
 var definitions = procedure{page: "docs/admin.md", sections: []string{"On the relay's machine"}}
 
-// recovery runs with plain and with encrypted backups. Its scenes may call configure, which
-// turns encryption on in the encrypted run, and check_kind, which fails unless the given
-// files are of that run's kind.
+// recovery lists the procedures that run with both plain and encrypted backups. Their
+// scenes may call configure, which turns encryption on in the encrypted run, and
+// check_kind, which fails unless the given files are of that run's kind.
 var recovery = []procedure{
 	definitions,
 	{page: "docs/backups.md", sections: []string{"Take a backup", "Encrypt backups", "Verify and drill"}, scenes: []scene{{"Take a backup", "the relay is running", `

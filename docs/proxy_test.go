@@ -93,7 +93,7 @@ func (r proxyRig) configure(program, config, port string) []string {
 	}
 	owner := ""
 	if g, err := user.LookupGroupId("0"); err == nil && os.Getuid() == 0 {
-		owner = "user root " + g.Name + ";" // otherwise nginx gives its temporary directories to nobody
+		owner = "user root " + g.Name + ";" // otherwise the user "nobody" owns nginx's temporary folders
 	}
 	return []string{"-p", r.dir, "-e", "stderr", "-c", r.write("nginx.conf", fmt.Sprintf(nginxMain, owner, port, config))}
 }

@@ -10,8 +10,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// TestGoReleaserNamesWhatIsThere: GoReleaser's own types check the form of its
-// configuration (make release-check); this checks what it names.
+// The files and the version variable that .goreleaser.yaml names must exist. `make
+// release-check` validates its syntax.
 func TestGoReleaserNamesWhatIsThere(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile(filepath.Join(root, ".goreleaser.yaml"))
@@ -43,7 +43,7 @@ func TestGoReleaserNamesWhatIsThere(t *testing.T) {
 		if m == nil {
 			t.Fatalf("ldflags %q set no version", build.Ldflags)
 		}
-		// The linker sets nothing that code fills in: the variable must stand alone.
+		// -X cannot override a computed initial value, so require a plain declaration.
 		if !declares(t, filepath.Join(root, build.Main), "var "+m[1]+" string") {
 			t.Errorf("%s has no `var %s string`, which -X main.%s sets", build.Main, m[1], m[1])
 		}
@@ -69,7 +69,7 @@ func TestGoReleaserNamesWhatIsThere(t *testing.T) {
 	}
 }
 
-// declares says whether a line of a folder's Go files is exactly this.
+// declares reports whether a Go file in dir has exactly this line.
 func declares(t *testing.T, dir, line string) bool {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
@@ -88,7 +88,7 @@ func declares(t *testing.T, dir, line string) bool {
 	return false
 }
 
-// TestOneVersion: the program, the protocol and the changelog name the same one.
+// The program, the protocol reference and the changelog must name the same version.
 func TestOneVersion(t *testing.T) {
 	t.Parallel()
 	get := func(name, form string) string {
@@ -113,8 +113,8 @@ func TestOneVersion(t *testing.T) {
 	}
 }
 
-// TestChangelogForm: versions from the newest down, and changes under the titles of
-// Keep a Changelog.
+// The changelog must use the headings of Keep a Changelog, and only its first version may
+// be unreleased.
 func TestChangelogForm(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile(filepath.Join(root, "docs", "CHANGELOG.md"))

@@ -14,8 +14,8 @@ import (
 
 const unitFile = "docs/install/agentmbx-relay.service"
 
-// unitKeys are the settings that the unit may have; systemd only logs what it does not
-// know, and goes on without the protection that a mistyped one was meant to be.
+// unitKeys lists the settings that the unit may use. systemd only logs an unknown key, so a
+// typo would silently disable a protection.
 var unitKeys = map[string][]string{
 	"Unit": {"After", "Description", "Documentation", "StartLimitBurst", "StartLimitIntervalSec", "Wants"},
 	"Service": {"AmbientCapabilities", "CapabilityBoundingSet", "Environment", "EnvironmentFile", "ExecReload", "ExecStart", "Group", "KillMode",
@@ -27,7 +27,7 @@ var unitKeys = map[string][]string{
 	"Install": {"WantedBy"},
 }
 
-// requiredUnitSettings are the values that matter.
+// requiredUnitSettings are the values that the unit must have.
 var requiredUnitSettings = map[string]string{
 	"Service.ExecStart": "/usr/local/bin/agentmbx relay serve", "Service.Type": "exec", "Service.Restart": "on-failure", "Service.KillMode": "mixed",
 	"Service.User": "agentmbx-relay", "Service.Group": "agentmbx-relay", "Service.UMask": "0077",
@@ -40,12 +40,13 @@ var requiredUnitSettings = map[string]string{
 	"Install.WantedBy":   "multi-user.target",
 }
 
-// unitYes are the protections that are on.
+// unitYes lists the protections that must be set to "yes".
 var unitYes = []string{"LockPersonality", "MemoryDenyWriteExecute", "NoNewPrivileges", "PrivateDevices", "PrivateTmp", "ProtectClock",
 	"ProtectControlGroups", "ProtectHome", "ProtectHostname", "ProtectKernelLogs", "ProtectKernelModules", "ProtectKernelTunables", "RemoveIPC",
 	"RestrictNamespaces", "RestrictRealtime", "RestrictSUIDSGID"}
 
-// unit reads a unit file: section and key to value; values of one key are lines.
+// unit parses the unit file into a map keyed by "Section.Key". The values of a repeated key
+// are joined with newlines.
 func unit(t *testing.T) map[string]string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(root, unitFile))
@@ -95,8 +96,8 @@ func TestSystemdUnit(t *testing.T) {
 			t.Errorf("%s: got %q (there: %v); want %q", name, value, ok, want)
 		}
 	}
-	// The relay takes 5 s for requests and as much for the desk; a kill before that is
-	// harmless, and still no way to stop.
+	// The relay waits up to 5 s for requests and 5 s more for the admin API. An earlier kill
+	// is safe, but is not a clean stop.
 	if stop, err := time.ParseDuration(got["Service.TimeoutStopSec"]); err != nil || stop < 20*time.Second {
 		t.Errorf("TimeoutStopSec: got %v, %v; want 20s or more", stop, err)
 	}
@@ -105,7 +106,7 @@ func TestSystemdUnit(t *testing.T) {
 	}
 }
 
-// TestSystemdTakesTheUnit asks systemd itself, where it is.
+// TestSystemdTakesTheUnit checks the unit with systemd-analyze, if that is installed.
 func TestSystemdTakesTheUnit(t *testing.T) {
 	t.Parallel()
 	analyze, err := exec.LookPath("systemd-analyze")
@@ -115,7 +116,7 @@ func TestSystemdTakesTheUnit(t *testing.T) {
 		}
 		t.Skip("systemd-analyze is not here")
 	}
-	// It wants the program to be there, and looks for the user nowhere.
+	// systemd-analyze requires the program to exist, but not the user.
 	dir := t.TempDir()
 	b, err := os.ReadFile(filepath.Join(root, unitFile))
 	if err != nil {
@@ -131,7 +132,7 @@ func TestSystemdTakesTheUnit(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := exec.Command(analyze, "verify", "--man=no", path).CombinedOutput()
-	if err != nil || strings.Contains(string(out), filepath.Base(unitFile)) { // what it does not know it only mentions
+	if err != nil || strings.Contains(string(out), filepath.Base(unitFile)) { // an unknown key is only a warning
 		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
 	}
 	out, err = exec.Command(analyze, "security", "--offline=true", "--threshold=20", path).CombinedOutput()

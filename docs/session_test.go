@@ -21,8 +21,8 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 )
 
-// requireProgram says whether a program that the commands of a page use is here. A test
-// without it is skipped, but not where MBX_TEST_DOCS says that it is required.
+// requireProgram skips the test if one of programs is missing, or fails it if
+// MBX_TEST_DOCS=required.
 func requireProgram(t *testing.T, programs ...string) {
 	t.Helper()
 	if raceDetector {
@@ -45,7 +45,7 @@ var build struct {
 	err  error
 }
 
-// binary is the program as a reader has it, built once for all tests.
+// binary returns the path of the agentmbx binary, which is built once for all tests.
 func binary(t *testing.T) string {
 	t.Helper()
 	if path := os.Getenv("MBX_TEST_BINARY"); path != "" { // built by make test
@@ -71,29 +71,28 @@ func binary(t *testing.T) string {
 	return build.path
 }
 
-// A session is one shell in which the blocks of a page run in their order, in a
-// folder of its own that stands for the machine: its home, its /var, /etc and /mnt.
+// A session runs the code blocks of a page in order, in one shell. A temporary folder
+// replaces the machine's home, /var, /etc and /mnt.
 type session struct {
 	t       *testing.T
-	dir     string // stands for /
-	out     string // folder of what commands print
+	dir     string // replaces /
+	out     string // folder for captured output
 	env     []string
 	rewrite *strings.Replacer
 	script  bytes.Buffer
 	shown   []shown
-	servers []string // commands of relays that were begun in the foreground
+	servers []string // commands of the relays started so far
 }
 
 // shown is a command of a console block and what the page says it prints.
 type shown struct {
 	where, command string
 	want           []string
-	file           string // what it printed
-	server         bool   // it goes on: lines after the shown ones do not count
+	file           string // holds the actual output
+	server         bool   // keeps running, so extra output is ignored
 }
 
-// machinePaths are the folders of a machine that a page names, and that stand in the
-// session's folder.
+// machinePaths matches the absolute paths in a page that are moved into the session's folder.
 var machinePaths = regexp.MustCompile(`(^|[\s"'=(:])/(var|etc|mnt|old|root)/`)
 
 func newSession(t *testing.T) *session {
@@ -144,8 +143,8 @@ func newSession(t *testing.T) *session {
 	return s
 }
 
-// prelude is what the session's shell knows beyond a reader's. Whoever begins a
-// relay waits until it serves; a reader sees it say so.
+// prelude defines the session's helper functions. __ready waits until the relay serves, as
+// a reader would by watching its output.
 const prelude = `
 __at() { __where=$1; }
 __ready() {
@@ -180,18 +179,18 @@ func freePorts(t *testing.T, n int) (ports []string) {
 	return ports
 }
 
-// local is a line of a page as it runs here: other ports, other folders.
+// local rewrites a line of a page to use the session's ports and folders.
 func (s *session) local(line string) string {
 	return machinePaths.ReplaceAllString(s.rewrite.Replace(line), "${1}"+s.dir+"/$2/")
 }
 
 var server = regexp.MustCompile(`^\s*(\S+ )*?((bin/)?agentmbx relay serve\b|make run\b)`)
 
-// A scene is what happened to the machine before a section of a page is needed.
+// A scene is a script that sets up the situation that a section of a page assumes.
 type scene struct{ before, what, script string }
 
-// add takes a page's blocks over: sh as it is, console by its commands. Each scene
-// is played before the first block of its section.
+// add appends the commands in a page's sh and console blocks to the script. Each scene runs
+// before the first block of its section.
 func (s *session) add(p page, scenes ...scene) {
 	s.t.Helper()
 	next := 0
@@ -223,8 +222,8 @@ func (s *session) addShell(name string, b block) {
 	}
 }
 
-// serve begins a relay. One that the page leaves in the foreground, for a terminal
-// of its own, goes into the background here.
+// serve adds a command that starts a relay, and returns its output file. The relay runs in
+// the background even if the page runs it in the foreground.
 func (s *session) serve(where, line string) (file string) {
 	command := stripCommand(line)
 	file = filepath.Join(s.out, fmt.Sprintf("server-%d", len(s.servers)))
@@ -233,14 +232,14 @@ func (s *session) serve(where, line string) (file string) {
 	return file
 }
 
-// stripCommand is a command without its comment and its &.
+// stripCommand removes a trailing comment and & from a command.
 func stripCommand(line string) string {
 	command, _, _ := strings.Cut(strings.TrimSpace(line), " #")
 	return strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(command), "&"))
 }
 
-// addConsole runs the lines that begin with "$ ", with those that go on below them,
-// and keeps what stands under each for the comparison.
+// addConsole adds each command that starts with "$ ", including its continuation lines. The
+// lines below a command are its expected output.
 func (s *session) addConsole(name string, b block) {
 	lines := strings.Split(strings.TrimSuffix(b.text, "\n"), "\n")
 	for i := 0; i < len(lines); {
@@ -270,14 +269,14 @@ func continuesOnNextLine(command string) bool {
 func (s *session) show(sh shown) {
 	if server.MatchString(sh.command) && !showsError(sh.want) {
 		sh.server = true
-		if i := slices.Index(s.servers, stripCommand(sh.command)); i >= 0 { // it runs: what it said is shown
+		if i := slices.Index(s.servers, stripCommand(sh.command)); i >= 0 { // already started, so compare its earlier output
 			sh.file = filepath.Join(s.out, fmt.Sprintf("server-%d", i))
 		} else {
 			sh.file = s.serve(sh.where, sh.command)
 		}
 	} else {
 		sh.file = filepath.Join(s.out, fmt.Sprintf("command-%d", len(s.shown)))
-		// A command may fail when the page shows what it says then.
+		// A command may fail if the page shows its output.
 		tail := ""
 		if len(sh.want) > 0 {
 			tail = " || echo \"exit code $?\" >'" + sh.file + ".code'"
@@ -290,7 +289,7 @@ func (s *session) show(sh shown) {
 // showsError reports whether a page shows that a command ends with an error.
 func showsError(want []string) bool { return len(want) > 0 && strings.HasPrefix(want[0], "agentmbx: ") }
 
-// run runs all that was added, and compares what the page shows.
+// run runs the script and compares each command's output with the page.
 func (s *session) run() {
 	s.t.Helper()
 	path := filepath.Join(s.dir, "session.sh")
@@ -310,7 +309,7 @@ func (s *session) run() {
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	err = cmd.Run()
-	// The relays that it began are of its group, and end with it.
+	// Kill the shell's process group, which includes the relays that it started.
 	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	if err != nil {
 		s.t.Fatalf("%v\n%s\n%s", err, tail(log.Name(), 60), s.recentOutput())
@@ -320,7 +319,7 @@ func (s *session) run() {
 	}
 }
 
-// recentOutput is the end of what relays and shown commands printed, for a failure.
+// recentOutput returns the last lines of the last few output files, for a failure message.
 func (s *session) recentOutput() string {
 	var b strings.Builder
 	files, _ := filepath.Glob(filepath.Join(s.out, "*-*"))
@@ -340,7 +339,7 @@ func tail(file string, n int) string {
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
-// compare holds what a command printed against what the page shows.
+// compare checks a command's output against the page.
 func (s *session) compare(sh shown) {
 	s.t.Helper()
 	b, err := os.ReadFile(sh.file)

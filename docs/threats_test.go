@@ -18,7 +18,7 @@ var (
 func TestThreatsAreTested(t *testing.T) {
 	t.Parallel()
 	p := read(t, "docs/threat-model.md")
-	sources := make(map[string]string) // of a package's tests
+	sources := make(map[string]string) // test source, by package folder
 	threats := 0
 	for _, row := range tableRow.FindAllString(p.prose, -1) {
 		cells := strings.Split(strings.Trim(row, "|"), "|")
@@ -51,7 +51,7 @@ func TestThreatsAreTested(t *testing.T) {
 	}
 }
 
-// testSource is what the test files of a package say.
+// testSource returns the concatenated test files in dir.
 func testSource(t *testing.T, dir string) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))

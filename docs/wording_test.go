@@ -28,8 +28,8 @@ var releasedText = []string{
 // releasedNames matches exported Go names, which doc comments have to mention.
 var releasedNames = regexp.MustCompile(`\b(Deed|Courier|Door)\b`)
 
-// documentedPackages are the packages whose exported doc comments are checked. Every
-// package's own doc comment is.
+// documentedPackages are the packages whose exported doc comments are checked. Package
+// comments are checked everywhere.
 var documentedPackages = []string{"relay", "relay/store", "admin", "backup"}
 
 func TestDocsHaveNoJargon(t *testing.T) {

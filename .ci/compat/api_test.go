@@ -12,7 +12,7 @@ import (
 
 const module = "github.com/agentmbx/agentmbx"
 
-// loaded caches load. Tests that use it do not run in parallel.
+// loaded caches the results of load. Tests that use it must not run in parallel.
 var loaded = map[build][]*packages.Package{}
 
 // load type-checks every package of a build, without its tests.

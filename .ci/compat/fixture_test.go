@@ -177,7 +177,8 @@ func TestStoredBackups(t *testing.T) {
 	}
 }
 
-// TestStoredHosts runs no daemon, which would act on the age of the mail in the outbox.
+// TestStoredHosts runs no daemon, because a daemon's behaviour would depend on the age of
+// the mail in the outbox.
 func TestStoredHosts(t *testing.T) {
 	f := newFixture(t, current)
 	for home, mailboxes := range map[string][]string{"laptop": {"owner"}, "studio": {"owner", "reviewer"}} {

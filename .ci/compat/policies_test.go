@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// The functions in this file observe a store of the 0.7.0 fixture. Its expected.json has
-// what they returned for that release.
+// The functions in this file observe a store of the 0.7.0 fixture. The fixture's
+// expected.json holds their results for that release.
 
 func (f *fixture) expectObserved(section string, got any) {
 	f.t.Helper()
@@ -132,7 +132,7 @@ func (f *fixture) observeDelivery() (inbox []any, sync func()) {
 			h.run("daemon --once --no-lan")
 		}
 	}
-	// Once the fixture is old, the mail in the outbox takes more rounds.
+	// As the fixture ages, delivering the mail in the outbox takes more rounds.
 	eventually(f.t, func() error {
 		sync()
 		if inbox = listAt(homes[1].json("inbox --all", homes[1].mailbox), "messages"); len(inbox) < len(listAt(f.expected, "studio_after_delivery")) {

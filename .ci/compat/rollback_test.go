@@ -56,7 +56,7 @@ func TestSecondUpgradeSavesAFreshCopy(t *testing.T) {
 	first := f.upgradeCopy("relay/rollback/*.age", "relay log")
 	f.binary = releases[0].binary
 	check(t, tool(f.dir, "sh", "-c", "rm relay/relay.db*"))
-	f.run("relay restore --identity age-identity.txt", first) // and never opened by that release
+	f.run("relay restore --identity age-identity.txt", first) // the old release never serves this store
 	f.rollBack(f.upgradeCopy("relay/rollback/*.age", "relay log"))
 }
 
@@ -84,7 +84,7 @@ func TestRestoreOverAnOldStoreKeepsIt(t *testing.T) {
 	if warnings := textAt(receipt, "warnings"); !strings.Contains(warnings, replaced) {
 		t.Errorf("got the warnings %s; want them to name %s", warnings, replaced)
 	}
-	for range 4 { // three replaced stores are kept
+	for range 4 { // more than the three rollback copies that are kept
 		restore()
 	}
 	f.rollBack(replaced)

@@ -44,7 +44,8 @@ func (f *fixture) loseVolume() {
 	check(f.t, os.Mkdir(filepath.Join(f.dir, "relay"), 0o700))
 }
 
-// backends select a store of the 0.7.0 fixture, by its section of expected.json.
+// backends maps each section of the 0.7.0 fixture's expected.json to a function that
+// selects that store.
 var backends = map[string]func(*fixture){"store": func(*fixture) {}, "postgres": (*fixture).usePostgres}
 
 func TestStoredPolicies(t *testing.T) {
@@ -63,7 +64,8 @@ func TestStoredPolicies(t *testing.T) {
 			f := open(t, current)
 			f.expectObserved(section, f.observeRelay())
 		})
-		// A pending host is listed for only a day, so it first asks the release again.
+		// A pending host is listed for only a day, so it first retries its enrolment at the
+		// released relay.
 		t.Run(section+"/pending host", func(t *testing.T) {
 			f := open(t, latest)
 			relay := f.startRelay()
@@ -84,7 +86,8 @@ func TestStoredPolicies(t *testing.T) {
 	}
 }
 
-// The host named late was revoked after the backup, so only a revocation record has that.
+// The host named "late" was revoked after the backup, so only the bucket's revocation
+// record lists it.
 func TestRestoreFromStoredBucket(t *testing.T) {
 	for name, restore := range map[string]func(*fixture){
 		"at start": func(f *fixture) { f.env = append(f.env, "MBX_RELAY_RESTORE_IF_EMPTY=true") },
@@ -127,7 +130,8 @@ func TestUpgradeWithStoredBucket(t *testing.T) {
 	f.expect("store.pulls.beta", f.pull(relay, "beta"))
 }
 
-// The backup that the release took between two upgrades is the newest.
+// After an upgrade, a rollback and a second upgrade, a restore must pick the backup that
+// the release took in between.
 func TestRecoveryAfterARollbackAndASecondUpgrade(t *testing.T) {
 	t.Parallel()
 	f := unpack(t, current, fixture070)

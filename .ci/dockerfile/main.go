@@ -22,7 +22,7 @@ func main() {
 	os.Exit(run(context.Background(), os.Args[1:], os.Stdout))
 }
 
-// run answers the exit code: 0 for files without a finding.
+// run lints files and returns the exit code, which is 0 if there are no findings.
 func run(ctx context.Context, files []string, out io.Writer) (code int) {
 	if len(files) == 0 {
 		fmt.Fprintln(out, "usage: dockerfile FILE...")
@@ -82,8 +82,7 @@ func lint(ctx context.Context, file string) (found []string, err error) {
 
 var pinned = regexp.MustCompile(`:v?[0-9]+\.[0-9]+[^:@/]*$|@sha256:[0-9a-f]{64}$`)
 
-// emptyImages answers for every image that it is empty, and notes which were asked
-// for.
+// emptyImages resolves every image as empty, and records the references.
 type emptyImages struct{ refs []string }
 
 const emptyImage = `{"architecture":"amd64","os":"linux","config":{"Env":["PATH=/usr/bin:/bin"]},"rootfs":{"type":"layers"}}`

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Each file but the first has one fault; the linter says so.
+// Each invalid file has one fault, which the linter must report.
 func TestRun(t *testing.T) {
 	tests := []struct{ name, file, want string }{
 		{"good", "FROM alpine:3.22\nRUN true\nCMD [\"sh\"]\n", ": ok"},

@@ -25,8 +25,8 @@ func main() {
 	}
 }
 
-// run writes what a proxy serves of a version: list, .info, .mod and .zip. The zip
-// has what a module's zip may have and nothing of the modules below it.
+// run writes the files that a proxy serves for a version: list, .info, .mod and .zip. The
+// zip omits nested modules and other files that a module may not contain.
 func run(tree, version, folder string) error {
 	mod, err := os.ReadFile(filepath.Join(tree, "go.mod"))
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// A disk stores a file's data when that file is synced, and a folder's names when that
-// folder is synced. Modes, owners and times are stored at once.
+// A disk persists a file's data when that file is synced, and a folder's entries when that
+// folder is synced. Modes, owners and times persist immediately.
 type disk struct {
 	sync.Mutex
 	size        int // as statfs reports it; the disk never fills up
@@ -34,7 +34,7 @@ type inode struct {
 	names, storedNames map[string]*inode
 }
 
-// An operation creates, links, renames or removes. It is stored whole or not at all.
+// An operation creates, links, renames or removes a name. It persists atomically.
 type operation struct {
 	verb, name string
 	entries    []entry
@@ -54,7 +54,7 @@ func (e entry) applyTo(names map[string]*inode) {
 	}
 }
 
-// The relay checkpoints less often on a large disk, and only there in the background.
+// On a large disk, the relay checkpoints less often and in the background.
 const smallDisk, largeDisk = 64 << 20, 1 << 30
 
 func newDisk() *disk {
@@ -154,8 +154,8 @@ func keepSome(random *rand.Rand) outcome {
 	}
 }
 
-// reorderings returns the outcomes in which a rename overtakes one earlier removal or
-// rename. They are too rare to leave to chance.
+// reorderings returns the outcomes in which a rename persists but one earlier removal or
+// rename does not. Random outcomes would rarely produce them.
 func (d *disk) reorderings() (list []outcome) {
 	for lost, op := range d.unsynced {
 		overtaken := slices.ContainsFunc(d.unsynced[lost+1:], func(later operation) bool { return later.verb == "rename" })

@@ -70,9 +70,9 @@ func repeatBothOrders(t *testing.T, scenario func(*relay, *ledger), large bool) 
 	}
 }
 
-// A checkpoint that a commit overtakes marks its pages as copied, but does not sync them.
-// If the next sync fails, those pages exist only in the WAL, and no checkpoint copies
-// them again.
+// If a commit happens during a checkpoint, the checkpoint marks its pages as copied but
+// does not sync them. If the next sync fails, those pages exist only in the WAL, and no
+// checkpoint copies them again.
 func TestFailedSyncAfterPartialCheckpoint(t *testing.T) {
 	repeatBothOrders(t, func(r *relay, l *ledger) {
 		m := r.m
@@ -117,8 +117,8 @@ func TestFailedWALSync(t *testing.T) {
 	}, false)
 }
 
-// The killed relay leaves a commit whose frames are only in the page cache. If the next
-// one appends to them, a power cut leaves a gap that hides every later commit.
+// The killed relay leaves a commit whose WAL frames are only in the page cache. If the next
+// relay appends to them, a power cut leaves a gap that hides every later commit.
 func TestFailedWALSyncThenKill(t *testing.T) {
 	t.Parallel()
 	repeat(t, "restart then cut", func(m *machine) {

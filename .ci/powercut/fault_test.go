@@ -23,7 +23,7 @@ type fault struct {
 	mu         sync.Mutex
 	match      *regexp.Regexp
 	matched    []call
-	victim     *process // made the first call that failed
+	victim     *process // the process that made the first failed call
 	removedWAL bool     // the victim then removed the WAL of that call's database
 	disarmed   bool
 }
@@ -115,10 +115,10 @@ func (m *machine) requireExit(f *fault) {
 	}
 	code := f.victim.wait()
 	if f.errno == syscall.ENOSPC && f.victim.find(startRetried) != "" {
-		return // a start that meets a full disk closes the store and starts again by itself
+		return // on a full disk, a starting relay closes the store and retries
 	}
 	if f.victim.find(storeAbandoned) != "" {
-		return // a restore closes the failing store, warns and goes on to replace it
+		return // a restore closes the failing store, warns and replaces it
 	}
 	if code <= 0 || f.victim.find(syncMessage) == "" {
 		m.Errorf("after a failed %s: want an error exit that names the cause; got %s", failed, f.victim)

@@ -30,9 +30,9 @@ type interceptor func(call) syscall.Errno
 // errKilled fails the call of a killed process without any effect on the disk.
 const errKilled = syscall.ESHUTDOWN
 
-// mount serves d at dir. Only other processes may use the mount: a process that waits
-// for its own file system cannot be killed. For the same reason this opens /dev/fuse
-// itself, so that no child inherits it.
+// mount serves d at dir. Only other processes may use the mount, because a process that
+// waits for its own file system cannot be killed. For the same reason, mount opens
+// /dev/fuse itself so that no child inherits it.
 func mount(dir string, d *disk, intercept interceptor) (unmount func() error, err error) {
 	fd, err := syscall.Open("/dev/fuse", syscall.O_RDWR|syscall.O_CLOEXEC, 0)
 	if err != nil {
@@ -42,7 +42,7 @@ func mount(dir string, d *disk, intercept interceptor) (unmount func() error, er
 	if err := syscall.Mount("powercut", dir, "fuse", syscall.MS_NOSUID|syscall.MS_NODEV, options); err != nil {
 		return nil, errors.Join(fmt.Errorf("mount: %w", err), syscall.Close(fd))
 	}
-	cache := time.Hour // every change goes through the kernel
+	cache := time.Hour // safe, as every change goes through the kernel
 	server, err := fs.Mount(fmt.Sprintf("/dev/fd/%d", fd), &node{disk: d, inode: d.root, intercept: intercept}, &fs.Options{
 		EntryTimeout: &cache, AttrTimeout: &cache, RootStableAttr: &fs.StableAttr{Ino: d.root.attr.Ino},
 		MountOptions: fuse.MountOptions{DisableXAttrs: true, DisableSplice: true},

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// A host is a home on the disk.
+// A host is a host's home folder on the simulated disk.
 type host struct {
 	m    *machine
 	name string
@@ -139,8 +139,8 @@ func (p *pair) requireDelivery() {
 	})
 }
 
-// sweep sweeps a command. After a failed attempt, the sender sends more mail before the
-// power cut.
+// sweep runs machine.sweep on a host command. After a failed attempt, the sender sends more
+// mail before the power cut.
 func (p *pair) sweep(prepare func(), run func() string, check func(reported string)) {
 	p.m.sweep(procedure{prepare: prepare, run: run, check: check, resume: func(reported string) func() {
 		p.mustSend(100)
@@ -257,7 +257,7 @@ func TestHostFailedSync(t *testing.T) {
 				p := newPair(m)
 				f := &fault{pattern: "^fsync .*/alpha/" + file + "$", errno: m.diskError()}
 				if file == "host.db-wal" {
-					f.skip = m.random.IntN(3) // the first is of the WAL's header
+					f.skip = m.random.IntN(3) // the first sync covers only the WAL's header
 				}
 				var daemon *process
 				switch victim {

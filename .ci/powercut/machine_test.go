@@ -85,7 +85,7 @@ func (m *machine) path(name string) string { return filepath.Join(m.dir, "disk",
 
 func (m *machine) exists(pattern string) bool { return len(m.disk.glob(pattern)) > 0 }
 
-// killAll may be called from any goroutine.
+// killAll kills every process. It may be called from any goroutine.
 func (m *machine) killAll() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -131,7 +131,7 @@ func (m *machine) bootAfterCut(d *disk, o outcome) {
 
 func (m *machine) cutPower(o outcome) { m.bootAfterCut(m.powerOff(), o) }
 
-// useLargeDisk replaces the empty disk.
+// useLargeDisk replaces the disk, which must be empty, with a large one.
 func (m *machine) useLargeDisk() {
 	d := m.powerOff().afterCut(keepAll)
 	d.size = largeDisk

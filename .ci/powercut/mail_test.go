@@ -32,7 +32,7 @@ type relay struct {
 	info relayclient.Info
 }
 
-// startRelay starts the relay, which must need no help.
+// startRelay starts the relay, which must come up without manual repair.
 func (m *machine) startRelay() *relay {
 	m.Helper()
 	p := m.start(serve)
@@ -87,8 +87,8 @@ func (m *machine) checkStore() *process {
 	return m.run("relay backup --plain --json", dir)
 }
 
-// A ledger records what a relay has promised. Its push and receive methods are safe for
-// concurrent use.
+// A ledger records the pushes, acks and revocations that a relay has confirmed. Its push
+// and receive methods are safe for concurrent use.
 type ledger struct {
 	epoch        string
 	sender       *wiretest.Host
@@ -166,7 +166,7 @@ func (l *ledger) retry(r *relay) {
 
 // receive pulls and acks the reader's mail. The relay may fail at any point.
 func (l *ledger) receive(r *relay) {
-	items, _ := r.queue(callerOf(l.reader)) // what arrived before an error counts
+	items, _ := r.queue(callerOf(l.reader)) // use the items that arrived before any error
 	if len(items) == 0 {
 		return
 	}
@@ -240,7 +240,7 @@ func (l *ledger) checkMail(r *relay) {
 	}
 }
 
-// restart starts the relay after a failure, repeats unanswered pushes and audits it.
+// restart starts the relay after a failure, audits it and repeats unanswered pushes.
 func (l *ledger) restart(m *machine) *relay {
 	m.Helper()
 	r := m.startRelay()

@@ -124,8 +124,8 @@ func (p *process) decode(v any) {
 	p.m.check(json.Unmarshal([]byte(p.stdout.String()), v))
 }
 
-// field returns a text field of the JSON that the process printed, or "" if it printed
-// none. What a command has printed counts as reported, even if it was then killed.
+// field returns a string field of the JSON that the process printed, or "". Printed output
+// counts as reported even if the process was then killed.
 func (p *process) field(name string) string {
 	var fields map[string]any
 	if json.Unmarshal([]byte(p.stdout.String()), &fields) != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// sweepRelay sweeps a command. check returns the relay that it started. Mail that this
-// relay accepts after a failed attempt must survive a power cut.
+// sweepRelay runs sweep on a relay command. check must start a relay and return it. Mail
+// that this relay accepts after a failed attempt must survive a power cut.
 func (m *machine) sweepRelay(run func() string, check func(reported string) *relay) {
 	m.sweep(procedure{
 		rewind: true,
@@ -42,7 +42,7 @@ func (m *machine) report(field, line string, args ...string) string {
 
 var epochLine = regexp.MustCompile(`(?m)^epoch +(\S+)\n`)
 
-// serveAndStop returns the epoch that the relay announced.
+// serveAndStop starts and stops the relay, and returns the epoch that it announced.
 func (m *machine) serveAndStop() string {
 	p := m.start(serve)
 	m.await("the relay to start", func() bool { return !p.running() || p.find(epochLine) != "" })
@@ -67,7 +67,7 @@ func (l *ledger) addHistory(r *relay) {
 	}
 }
 
-// stopOrKill leaves the store with or without a WAL.
+// stopOrKill stops or kills the relay at random, so that the store may be left with a WAL.
 func (r *relay) stopOrKill() {
 	if r.m.random.IntN(2) == 0 {
 		r.stop()
@@ -144,7 +144,8 @@ func TestBackup(t *testing.T) {
 	})
 }
 
-// A restore leaves the old store, or the new one with later revocations and a way back.
+// An interrupted restore leaves either the old store, or the restored one with the later
+// revocations and a rollback copy.
 func TestRestore(t *testing.T) {
 	t.Parallel()
 	repeat(t, "sweep", func(m *machine) {

@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// Any state that a cut can leave between two syncs, a cut just before the second can
-// leave too. So the syncs are the steps of a command.
+// anySync matches the syncs, which the tests treat as the steps of a command. A power cut
+// just before a sync can leave any state that a cut since the previous sync could.
 const anySync = "^fsync"
 
 // A procedure is a command that must be safe to interrupt at any step.
