@@ -24,32 +24,43 @@ type counts struct {
 	refused                        [6]atomic.Int64 // in the order of RefusedReasons
 }
 
-// pushed counts an item that was not accepted: those that were are effects.
-func (c *counts) pushed(o outcome) {
-	if o.status == StatusDuplicate {
-		c.duplicates.Add(1)
-	} else if why, ok := strings.CutPrefix(o.status, rejected); ok {
-		c.refuse(why, 1)
-	}
-}
+// rejectionClass is an index in RefusedReasons.
+type rejectionClass int
 
-func (c *counts) refuse(why string, items int) { c.refused[reasonIndex(why)].Add(int64(items)) }
+const (
+	classRate rejectionClass = iota
+	classQuota
+	classTargetUnknown
+	classSenderNotAccepted
+	classConflict
+	classMalformed
+)
 
-// reasonIndex returns the index in RefusedReasons for the text after "rejected:".
-func reasonIndex(why string) int {
+// The protocol fixes these reasons of a rejected item, so they can classify stored rejections.
+const (
+	reasonRate              = "rate"
+	reasonQuota             = "quota:" // a prefix
+	reasonTargetUnknown     = "target not enrolled"
+	reasonRecipient         = "recipient host " // a prefix, in v1
+	reasonSenderNotAccepted = "sender not accepted by target"
+	reasonConflict          = "conflict"
+)
+
+// parseClass returns the class of a stored rejection, which has only its reason.
+func parseClass(reason string) rejectionClass {
 	switch {
-	case why == "rate":
-		return 0
-	case strings.HasPrefix(why, "quota:"):
-		return 1
-	case why == "target not enrolled", strings.HasPrefix(why, "recipient host "): // as v1 says it
-		return 2
-	case why == "sender not accepted by target":
-		return 3
-	case why == "conflict":
-		return 4
+	case reason == reasonRate:
+		return classRate
+	case strings.HasPrefix(reason, reasonQuota):
+		return classQuota
+	case reason == reasonTargetUnknown, strings.HasPrefix(reason, reasonRecipient):
+		return classTargetUnknown
+	case reason == reasonSenderNotAccepted:
+		return classSenderNotAccepted
+	case reason == reasonConflict:
+		return classConflict
 	}
-	return 5
+	return classMalformed
 }
 
 // LongPolls returns the number of pulls that are waiting for mail.

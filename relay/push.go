@@ -1,12 +1,11 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/internal/capability"
@@ -34,8 +33,7 @@ type PushResult struct {
 // prepared is an item with all that can be said of it without the store.
 type prepared struct {
 	id, kind  string
-	refusal   string // of the item as a whole
-	misfit    bool   // the refusal is one for the sample
+	refusal   *itemError // of the item as a whole
 	targets   []preparedTarget
 	v1        bool // dedup by id alone, no expiry
 	redeliver bool // store a copy again if its target has acked it
@@ -47,13 +45,13 @@ type preparedTarget struct {
 	name    string // of a v1 target whose key is not known
 	wire    []byte
 	hash    [32]byte
-	refusal string // of its wire: looked at only when its turn comes
+	refusal *itemError // of its wire; reported only after the checks of the target
 }
 
 // outcome is what a transaction made of an item.
 type outcome struct {
 	status  string
-	misfit  bool           // it was refused as a conflict or as malformed
+	refusal *itemError     // nil unless the item was rejected
 	cause   wire.PublicKey // the target that it was rejected for; zero if it was none in particular
 	targets []wire.AcceptTarget
 	at      time.Time
@@ -71,7 +69,7 @@ func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([
 	} else if !allowed {
 		unchecked := make([]prepared, len(items))
 		for i, it := range items {
-			results[i] = PushResult{ItemID: it.ID, Status: rejected + "rate"}
+			results[i] = PushResult{ItemID: it.ID, Status: rejected + errItemRate.reason}
 			unchecked[i].id = it.ID
 			for _, t := range it.Targets {
 				unchecked[i].targets = append(unchecked[i].targets, preparedTarget{key: t.Key, keyOK: t.KeyOK})
@@ -91,10 +89,8 @@ func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([
 	if err != nil {
 		return nil, err
 	}
-	r.noteRejections(from, ready, outcomes)
+	r.recordOutcomes(from, ready, outcomes)
 	for i, o := range outcomes {
-		r.activity.counts.pushed(o)
-		r.noteRefusal(from, ready[i].id, o)
 		results[i] = PushResult{ItemID: ready[i].id, Status: o.status, Targets: o.targets}
 		if len(o.targets) > 0 {
 			accept := wire.NewAccept(r.pub, o.epoch, from.Key, ready[i].id, o.targets, o.at)
@@ -110,14 +106,13 @@ func (r *Relay) prepare(ctx context.Context, sender wire.PublicKey, it wire.Push
 	p := prepared{id: it.ID, kind: it.Kind, redeliver: it.Redeliver}
 	switch {
 	case !it.IDOK || !wire.ValidItemID(it.ID):
-		p.refusal = "bad item id"
+		p.refusal = malformed("bad item id")
 	case it.Kind != wire.KindEnvelope && it.Kind != wire.KindReceipt:
-		p.refusal = "bad kind"
+		p.refusal = malformed("bad kind")
 	case !it.TargetsOK:
-		p.refusal = "bad targets"
+		p.refusal = malformed("bad targets")
 	}
-	if p.refusal != "" {
-		p.misfit = true
+	if p.refusal != nil {
 		return p, nil
 	}
 	p.targets = make([]preparedTarget, len(it.Targets))
@@ -125,19 +120,21 @@ func (r *Relay) prepare(ctx context.Context, sender wire.PublicKey, it wire.Push
 		pt := preparedTarget{key: t.Key, keyOK: t.KeyOK, wire: t.Wire}
 		switch {
 		case !t.WireOK:
-			pt.refusal = "bad wire"
+			pt.refusal = malformed("bad wire")
 		case int64(len(t.Wire)) > r.limits.Load().MaxItemBytes:
-			pt.refusal = "item over size limit"
+			pt.refusal = errItemSize
 		default:
-			var receipt *wire.Receipt
-			receipt, pt.refusal = wire.CheckItem(it.Kind, it.ID, t.Wire, sender)
+			receipt, problem := wire.CheckItem(it.Kind, it.ID, t.Wire, sender)
+			if problem != "" {
+				pt.refusal = malformed(problem)
+			}
 			if receipt != nil {
 				signed, err := r.signedBy(ctx, receipt, sender)
 				if err != nil {
 					return p, err
 				}
 				if !signed {
-					pt.refusal = "receipt is not signed by the sending host"
+					pt.refusal = malformed("receipt is not signed by the sending host")
 				}
 			}
 			pt.hash = wire.Hash(t.Wire)
@@ -183,7 +180,7 @@ func (r *Relay) pushAll(ctx context.Context, from Caller, items []prepared, v1 b
 				return fmt.Errorf("push item %d of %d: %w", i+1, len(items), err)
 			}
 			outcomes = append(outcomes, o)
-			if v1 && len(o.targets) == 0 {
+			if v1 && o.refusal != nil {
 				return nil
 			}
 		}
@@ -204,7 +201,7 @@ type batch struct {
 
 type target struct {
 	store.Enrolment
-	refusal     string
+	refusal     *itemError
 	formerShare *store.Usage  // of the sender's former keys; nil until read
 	limits      *targetLimits // nil until read
 }
@@ -239,7 +236,7 @@ func (b *batch) target(key wire.PublicKey) (*target, error) {
 		return nil, err
 	}
 	if err != nil || !e.Live() {
-		t.refusal = "target not enrolled"
+		t.refusal = errTargetUnknown
 		return t, nil
 	}
 	t.Enrolment = e
@@ -248,57 +245,19 @@ func (b *batch) target(key wire.PublicKey) (*target, error) {
 		return nil, err
 	}
 	if listed && !named {
-		t.refusal = "sender not accepted by target"
+		t.refusal = errSenderNotAccepted
 	}
 	return t, nil
-}
-
-func reject(why string) outcome { return outcome{status: rejected + why} }
-
-// misfit rejects what no host should have sent.
-func misfit(why string) outcome { return outcome{status: rejected + why, misfit: true} }
-
-// noteRefusal remembers an item that was refused as a conflict or as malformed.
-func (r *Relay) noteRefusal(from Caller, id string, o outcome) {
-	if o.misfit {
-		r.refusals.note(from, id, o.status[len(rejected):], r.now())
-	}
-}
-
-func (r *Relay) noteRateLimited(from Caller, items []prepared) {
-	r.activity.counts.refuse("rate", len(items))
-	r.noteRejections(from, items, slices.Repeat([]outcome{reject("rate")}, len(items)))
-}
-
-// because names the target that an item was rejected for.
-func (o outcome) because(target wire.PublicKey) outcome {
-	o.cause = target
-	return o
-}
-
-// overQuota returns the target that a quota's rejection names at its end.
-func (b *batch) overQuota(targets []preparedTarget, which string) wire.PublicKey {
-	var key wire.PublicKey
-	for _, pt := range targets {
-		if !strings.HasSuffix(which, " "+b.targets[pt.key].Name) {
-			continue
-		}
-		if !key.IsZero() { // two targets share the name
-			return wire.PublicKey{}
-		}
-		key = pt.key
-	}
-	return key
 }
 
 // push decides about one item and stores it. All is checked before anything is
 // written, so a refusal leaves nothing behind.
 func (b *batch) push(p *prepared) (outcome, error) {
-	if p.refusal != "" {
-		return outcome{status: rejected + p.refusal, misfit: p.misfit}, nil
+	if p.refusal != nil {
+		return reject(p.refusal, wire.PublicKey{}), nil
 	}
 	for i, pt := range p.targets {
-		refusal := "target not enrolled"
+		refusal := errTargetUnknown
 		if pt.keyOK {
 			t, err := b.target(pt.key)
 			if err != nil {
@@ -306,14 +265,11 @@ func (b *batch) push(p *prepared) (outcome, error) {
 			}
 			refusal = t.refusal
 		}
-		if refusal != "" {
-			return reject(refusal).because(pt.key), nil
+		if refusal == nil && repeats(p.targets[:i], pt.key) {
+			refusal = malformed("duplicate target")
 		}
-		if repeats(p.targets[:i], pt.key) {
-			return misfit("duplicate target").because(pt.key), nil
-		}
-		if pt.refusal != "" {
-			return misfit(pt.refusal).because(pt.key), nil
+		if refusal = cmp.Or(refusal, pt.refusal); refusal != nil {
+			return reject(refusal, pt.key), nil
 		}
 	}
 	known := make([]store.Dedup, len(p.targets)) // Seq 0: not known
@@ -329,15 +285,12 @@ func (b *batch) push(p *prepared) (outcome, error) {
 		}
 		if d.Hash != pt.hash && !p.v1 {
 			// A restored sender seals its mail again, so a redelivery may differ.
-			return outcome{status: rejected + "conflict", misfit: !p.redeliver, cause: pt.key}, nil
+			return reject(&itemError{class: classConflict, reason: reasonConflict, invalid: !p.redeliver}, pt.key), nil
 		}
 		known[i] = d
 	}
-	if fresh > 0 {
-		which, err := b.quota(p.targets, known)
-		if err != nil || which != "" {
-			return reject("quota:" + which).because(b.overQuota(p.targets, which)), err
-		}
+	if o, err := b.quota(p.targets, known); err != nil || o.refusal != nil {
+		return o, err
 	}
 	return b.store(p, known, fresh)
 }

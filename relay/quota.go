@@ -105,10 +105,10 @@ func (r *Relay) limitsOf(v store.Reader, e store.Enrolment) (l targetLimits, err
 	return l, err
 }
 
-// quota checks that every new copy of an item fits, and names the first limit that it
-// exceeds. Usage is counted by what the relay can prove: the target's key, the sender's
+// quota checks that every new copy of an item fits, and rejects it for the first limit that
+// it exceeds. Usage is counted by what the relay can prove: the target's key, the sender's
 // share of its queue, and the target's proven account.
-func (b *batch) quota(targets []preparedTarget, known []store.Dedup) (string, error) {
+func (b *batch) quota(targets []preparedTarget, known []store.Dedup) (outcome, error) {
 	pending := map[string]store.Usage{} // by account: copies of this item
 	for i, pt := range targets {
 		if known[i].Seq != 0 {
@@ -117,13 +117,13 @@ func (b *batch) quota(targets []preparedTarget, known []store.Dedup) (string, er
 		t := b.targets[pt.key]
 		which, err := b.exceeded(t, store.Usage{Items: 1, Bytes: int64(len(pt.wire))}, pending)
 		if err != nil {
-			return "", err
+			return outcome{}, err
 		}
 		if which != "" {
-			return which + " exceeded for " + t.Name, nil
+			return reject(&itemError{class: classQuota, reason: reasonQuota + which + " exceeded for " + t.Name}, t.Key), nil
 		}
 	}
-	return "", nil
+	return outcome{}, nil
 }
 
 // exceeded names the first limit of a target that one more copy would exceed.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -43,7 +42,7 @@ type Rejection struct {
 }
 
 // Kind returns the entry of RefusedReasons that covers the reason.
-func (x Rejection) Kind() string { return RefusedReasons[reasonIndex(x.Reason)] }
+func (x Rejection) Kind() string { return RefusedReasons[parseClass(x.Reason)] }
 
 type rejectionKey struct {
 	sender, target             wire.PublicKey
@@ -220,47 +219,6 @@ func (l *rejectionLog) save(ctx context.Context, r *Relay) error {
 		}
 	}
 	return nil
-}
-
-// noteRejections counts the rejected items of a request: once against each target at
-// fault, and by ID for every target.
-func (r *Relay) noteRejections(from Caller, items []prepared, outcomes []outcome) {
-	var list []Rejection
-	budget := maxNotedTargets
-	for i, o := range outcomes {
-		reason, ok := strings.CutPrefix(o.status, rejected)
-		if !ok {
-			continue
-		}
-		now := r.now()
-		x := Rejection{Sender: from.Key, Reason: wire.Cut(reason, maxRefusedText), Count: 1, FirstAt: now, LastAt: now}
-		id, targets := items[i].id, items[i].targets
-		if !wire.ValidItemID(id) {
-			id = ""
-		}
-		if budget -= max(len(targets), 1); budget < 0 || len(targets) == 0 {
-			targets = []preparedTarget{{}}
-		}
-		for n, t := range targets {
-			if n > 0 && t.keyOK && repeats(targets[:n], t.key) {
-				continue
-			}
-			x.Target, x.TargetName = t.key, t.name
-			total, item := x, x
-			total.LastID, item.ItemID = id, id
-			if o.cause.IsZero() || o.cause == t.key || budget < 0 {
-				list = append(list, total)
-			} else {
-				item.Cause = o.cause
-			}
-			if id != "" && budget > -maxNotedTargets {
-				list = append(list, item)
-			}
-		}
-	}
-	if len(list) > 0 {
-		r.rejections.add(list)
-	}
 }
 
 // rejectionLog returns the complete log: the one in memory, or else the stored one with

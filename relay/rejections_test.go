@@ -124,3 +124,24 @@ func TestPurgeRemovesRejections(t *testing.T) {
 		same(t, "refused pushes", r.refusals(), "alpha: bad wire x2")
 	}
 }
+
+// Names are only labels, so the target at fault must be found by its key.
+func TestQuotaRejectionBlamesTheFullOneOfTwoNamesakes(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 1 }))
+	alpha, empty, full := r.enrol("alpha"), r.enrol("beta"), r.enrol("beta")
+	r.pushed(alpha, mail(alpha, full), "accepted")
+	r.pushed(alpha, mail(alpha, empty, full), "rejected:quota:queue depth exceeded for beta")
+
+	totals := must(r.relay.Rejections(t.Context()))
+	if len(totals) != 1 || totals[0].Target != full.Pub() || totals[0].Kind() != "quota" {
+		t.Errorf("totals: got %+v; want one quota rejection for the full queue", totals)
+	}
+	causes := map[wire.PublicKey]wire.PublicKey{}
+	for _, x := range must(r.relay.RejectedItems(t.Context(), func(string) bool { return true })) {
+		causes[x.Target] = x.Cause
+	}
+	same(t, "cause for the empty queue", causes[empty.Pub()], full.Pub())
+	same(t, "cause for the full queue", causes[full.Pub()], wire.PublicKey{})
+	same(t, "count", r.relay.Counts().Refused["quota"], 1)
+}

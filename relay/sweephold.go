@@ -20,8 +20,6 @@ const (
 	holdFor    = time.Hour
 	clockStale = 7 * 24 * time.Hour // a start on an older heartbeat is a jump; see clockJumped
 	clockAhead = 10 * time.Minute   // and so is one on a heartbeat this far ahead
-
-	unreadableJump = "the stored clock-jump state is unreadable"
 )
 
 // Kinds of lines in the relay log.
@@ -63,6 +61,8 @@ type suspicion struct {
 	HeldSince time.Time `json:"held_since,omitzero"`
 	Expire    int64     `json:"would_expire,omitempty"`
 	Of        int64     `json:"of_items,omitempty"`
+
+	unreadable bool // the state row is malformed and must be replaced
 }
 
 func (s *suspicion) held() *HeldSweepError {
@@ -115,7 +115,7 @@ func (r *Relay) suspicion(v store.Reader) (*suspicion, error) {
 	}
 	var s suspicion
 	if err := json.Unmarshal(value, &s); err != nil {
-		return &suspicion{Why: unreadableJump, Since: r.now()}, nil
+		return &suspicion{Why: "the stored clock-jump state is unreadable", Since: r.now(), unreadable: true}, nil
 	}
 	return &s, nil
 }
@@ -179,7 +179,7 @@ func (r *Relay) keepUnsaved(s *suspicion, err error) {
 // store since it was read.
 func (r *Relay) updateSuspicion(ctx context.Context, s *suspicion, fn func(*change) error) error {
 	return r.update(ctx, func(c *change) error {
-		if r.Shared() && s.Why != unreadableJump {
+		if r.Shared() && !s.unreadable {
 			if stored, err := r.suspicion(c); err != nil || stored == nil || !stored.Since.Equal(s.Since) {
 				return err
 			}
@@ -253,7 +253,7 @@ func (r *Relay) mayExpire(ctx context.Context, now time.Time) (sure bool, err er
 	case s.HeldSince.IsZero() || s.HeldSince.After(now): // reset a timestamp that is in the future
 		s.HeldSince, op = now, opSweepHeld
 	}
-	if *s != before || r.watch.kept() != nil || s.Why == unreadableJump {
+	if *s != before || r.watch.kept() != nil || s.unreadable {
 		// The sweep is held even if this fails.
 		r.keepUnsaved(s, r.updateSuspicion(ctx, s, func(c *change) error { return c.putSuspicion(s, now, op, "") }))
 	}

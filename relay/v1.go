@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -42,7 +43,7 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 			return V1Result{}, err
 		}
 		ready = append(ready, p)
-		if p.refusal != "" { // the push ends there
+		if p.refusal != nil { // the push ends there
 			break
 		}
 	}
@@ -50,13 +51,11 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 	if err != nil {
 		return V1Result{}, err
 	}
-	r.noteRejections(from, ready, outcomes)
+	r.recordOutcomes(from, ready, outcomes)
 	var res V1Result
-	for i, o := range outcomes {
-		r.activity.counts.pushed(o)
-		if len(o.targets) == 0 {
-			r.noteRefusal(from, ready[i].id, o)
-			res.Error = o.status[len(rejected):]
+	for _, o := range outcomes {
+		if o.refusal != nil {
+			res.Error = o.refusal.reason
 			break
 		}
 		res.Stored++
@@ -100,28 +99,27 @@ func namedTarget(addr string) preparedTarget {
 // prepareV1 checks an envelope and resolves the hosts it is addressed to: one
 // item per host, all hosts or none.
 func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p prepared, err error) {
-	p = prepared{kind: wire.KindEnvelope, v1: true, misfit: true}
+	p = prepared{kind: wire.KindEnvelope, v1: true}
 	if int64(len(w)) > r.limits.Load().MaxItemBytes {
-		p.refusal = "item over size limit"
+		p.refusal = errItemSize
 		return p, nil
 	}
 	head, err := wire.CheckEnvelope(w)
 	p.id = head.ID
 	switch {
 	case err != nil:
-		p.refusal = err.Error()
+		p.refusal = malformed(err.Error())
 	case !head.Sealed:
-		p.refusal = "envelope body is not sealed"
+		p.refusal = malformed("envelope body is not sealed")
 	}
-	if p.refusal != "" {
+	if p.refusal != nil {
 		return p, nil
 	}
 	hash := wire.Hash(w)
 	err = r.store.View(ctx, func(v store.Reader) error {
 		for _, addr := range head.To {
 			_, host, _ := wire.SplitAddress(addr)
-			e, err := r.byName(v, from, host,
-				refuse(NotFound, "", "recipient host not enrolled"), refuse(Conflict, "", "recipient host ambiguous"))
+			e, err := r.byName(v, from, host, errRecipientUnknown, errRecipientAmbiguous)
 			if err != nil {
 				p.targets = []preparedTarget{namedTarget(addr)}
 				return err
@@ -132,12 +130,12 @@ func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p prepare
 		}
 		return nil
 	})
-	if e, ok := err.(*Error); ok {
-		p.refusal, p.misfit = e.Text, false
+	if e, ok := errors.AsType[*itemError](err); ok {
+		p.refusal = e
 		return p, nil
 	}
 	if len(p.targets) > int(r.limits.Load().MaxTargets) {
-		p.refusal = "too many recipient hosts"
+		p.refusal = malformed("too many recipient hosts")
 	}
 	return p, storeError(err)
 }
