@@ -140,14 +140,13 @@ func (r *Relay) Beat(ctx context.Context) error {
 	if r.detached() {
 		return fmt.Errorf("heartbeat: %w", ErrDetached)
 	}
-	r.refusals.storing.Lock()
-	defer r.refusals.storing.Unlock()
+	r.saving.Lock()
+	defer r.saving.Unlock()
 	if r.Shared() {
 		return r.beatShared(ctx)
 	}
 	now := r.now()
-	refused, version, changed := r.refusals.now()
-	hosts := r.seen.batch()
+	refusals, sightings := r.refusals.Snapshot(), r.lastSeen.Due()
 	var room bool
 	var jump *suspicion
 	err := r.update(ctx, func(c *change) (err error) {
@@ -165,12 +164,10 @@ func (r *Relay) Beat(ctx context.Context) error {
 		if room = c.Room(); !room { // the last free space is reserved for heartbeats and acks
 			return nil
 		}
-		if changed {
-			if err := c.storeRefusals(refused); err != nil {
-				return err
-			}
+		if err := refusals.Save(c); err != nil {
+			return err
 		}
-		return c.saw(hosts)
+		return sightings.Save(c)
 	})
 	if err != nil {
 		return fmt.Errorf("heartbeat: %w", err)
@@ -179,12 +176,12 @@ func (r *Relay) Beat(ctx context.Context) error {
 	if !room {
 		return nil
 	}
-	r.refusals.isStored(version)
-	r.seen.stored(hosts)
+	r.refusals.MarkSaved(refusals)
+	r.lastSeen.MarkSaved(sightings)
 	if jump == nil {
-		r.rejections.find(r.pastHorizon(now), true)
+		r.rejections.Cut(r.pastHorizon(now))
 	}
-	if err := r.rejections.save(ctx, r); err != nil { // the heartbeat itself is stored
+	if err := r.rejections.Save(ctx); err != nil { // the heartbeat itself is stored
 		r.log.Warn("rejections were not saved; the next heartbeat retries", "err", err)
 	}
 	return nil
@@ -200,7 +197,9 @@ func (r *Relay) beatShared(ctx context.Context) error {
 		return err
 	}
 	for _, save := range []func(context.Context) error{
-		r.mergePending, r.mergeRefusals, r.mergeRejections, r.mergeFullQueues, r.mergeSeen, r.publishActivity,
+		r.mergePending, r.refusals.Merge, r.rejections.Merge, r.mergeFullQueues,
+		func(ctx context.Context) error { return r.lastSeen.Merge(ctx, r.env, sharedBatch) },
+		func(ctx context.Context) error { return r.traffic.Publish(ctx, r.env, r.clock()) },
 	} {
 		if err := save(ctx); err != nil {
 			r.log.Warn("cannot save this replica's samples; the next heartbeat retries", "err", err)

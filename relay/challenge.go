@@ -49,8 +49,8 @@ type ending struct {
 	at  time.Time
 }
 
-func newChallenges(most int, life time.Duration) *challenges {
-	return &challenges{most: most, life: life, open: map[wire.PublicKey]challenge{}}
+func newChallenges(life time.Duration) *challenges {
+	return &challenges{life: life, open: map[wire.PublicKey]challenge{}}
 }
 
 func (c *challenges) setLimit(most int) {

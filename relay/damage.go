@@ -138,7 +138,7 @@ func (r *Relay) pageWithin(ctx context.Context, who Caller, q PullQuery, budget 
 			}
 		}
 		if len(damaged) == 0 {
-			r.activity.pulled.add(r.clock(), int64(len(p.Items)))
+			r.traffic.Pulled.Add(r.clock(), int64(len(p.Items)))
 			return p, nil
 		}
 		if err := r.quarantine(ctx, damaged); err != nil {

@@ -86,6 +86,11 @@ func (c *change) did(e Effect) error {
 	return nil
 }
 
+// view runs fn on a snapshot, and converts the store's errors as update does.
+func (r *Relay) view(ctx context.Context, fn func(store.Reader) error) error {
+	return storeError(r.store.View(ctx, fn))
+}
+
 // update runs fn in a transaction; after the commit it wakes whoever waits for
 // what it did. fn may run more than once and starts from nothing each time.
 func (r *Relay) update(ctx context.Context, fn func(c *change) error) error {
@@ -95,7 +100,7 @@ func (r *Relay) update(ctx context.Context, fn func(c *change) error) error {
 		return fn(&c)
 	})
 	if err == nil {
-		r.activity.count(r.clock(), c.effects)
+		r.countEffects(c.effects)
 	}
 	if gone := errors.Is(err, store.ErrGone); gone || err == nil {
 		r.lost.Store(gone)
@@ -112,7 +117,7 @@ func (r *Relay) wake(effects []Effect) {
 		e := &effects[i]
 		e.wake(r.polls)
 		if e.Kind == Forgotten || e.Kind == Purged {
-			r.seen.remove(e.Host)
+			r.lastSeen.Remove(e.Host)
 		}
 	}
 }

@@ -120,7 +120,7 @@ type Status struct {
 
 // Status returns the relay's status. Its cost does not depend on the size of the store.
 func (r *Relay) Status(ctx context.Context) (s Status, err error) {
-	s = Status{Version: r.version, StartedAt: r.started, Key: r.pub.String(), Fingerprint: r.pub.Fingerprint(), LongPolls: r.polls.count(), Edge: r.edge.status()}
+	s = Status{Version: r.version, StartedAt: r.started, Key: r.pub.String(), Fingerprint: r.pub.Fingerprint(), LongPolls: r.polls.count(), Edge: r.proxy.Status()}
 	s.Enrolment = r.enrolmentMode()
 	var doubt *suspicion
 	err = r.store.View(ctx, func(v store.Reader) error {
@@ -148,7 +148,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	if err != nil {
 		return s, storeError(err)
 	}
-	s.Store, err = r.backend.Size(ctx)
+	s.Store, err = r.storeSize(ctx)
 	lost := errors.Is(err, store.ErrGone)
 	if err != nil && !lost {
 		return s, storeError(err)

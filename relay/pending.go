@@ -148,7 +148,7 @@ func storedPending(v store.Reader) (hosts []pendingHost, err error) {
 }
 
 func (r *Relay) loadPending(v store.Reader) error {
-	if !r.ownsSamples() {
+	if !r.env.SoleWriter {
 		return nil
 	}
 	hosts, err := storedPending(v)
@@ -161,7 +161,7 @@ func (r *Relay) loadPending(v store.Reader) error {
 // waitingHosts returns up to limit pending hosts that are still unknown to the store.
 func (r *Relay) waitingHosts(v store.Reader, limit int) (waiting []pendingHost, err error) {
 	hosts := r.pending.snapshot()
-	if !r.ownsSamples() {
+	if !r.env.SoleWriter {
 		if hosts, err = storedPending(v); err != nil {
 			return nil, err
 		}

@@ -17,9 +17,7 @@ type polls struct {
 	closed       bool
 }
 
-func newPolls(perKey, most int) *polls {
-	return &polls{perKey: perKey, most: most, waiting: map[wire.PublicKey][]chan struct{}{}}
-}
+func newPolls() *polls { return &polls{waiting: map[wire.PublicKey][]chan struct{}{}} }
 
 func (p *polls) setLimits(perKey, most int) {
 	p.mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -285,7 +286,7 @@ func (b *batch) push(p *prepared) (outcome, error) {
 		}
 		if d.Hash != pt.hash && !p.v1 {
 			// A restored sender seals its mail again, so a redelivery may differ.
-			return reject(&itemError{class: classConflict, reason: reasonConflict, invalid: !p.redeliver}, pt.key), nil
+			return reject(&itemError{class: telemetry.ClassConflict, reason: telemetry.ReasonConflict, invalid: !p.redeliver}, pt.key), nil
 		}
 		known[i] = d
 	}

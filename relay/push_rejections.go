@@ -3,12 +3,13 @@ package relay
 import (
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // itemError is the reason why one item of a push is rejected.
 type itemError struct {
-	class   rejectionClass
+	class   telemetry.Class
 	reason  string // sent to the host after "rejected:"
 	invalid bool   // no host should have sent the item, so it is listed in Relay.Refusals
 }
@@ -16,16 +17,16 @@ type itemError struct {
 func (e *itemError) Error() string { return e.reason }
 
 var (
-	errItemRate           = &itemError{class: classRate, reason: reasonRate}
-	errTargetUnknown      = &itemError{class: classTargetUnknown, reason: reasonTargetUnknown}
-	errRecipientUnknown   = &itemError{class: classTargetUnknown, reason: reasonRecipient + "not enrolled"}
-	errRecipientAmbiguous = &itemError{class: classTargetUnknown, reason: reasonRecipient + "ambiguous"}
-	errSenderNotAccepted  = &itemError{class: classSenderNotAccepted, reason: reasonSenderNotAccepted}
+	errItemRate           = &itemError{class: telemetry.ClassRate, reason: telemetry.ReasonRate}
+	errTargetUnknown      = &itemError{class: telemetry.ClassTargetUnknown, reason: telemetry.ReasonTargetUnknown}
+	errRecipientUnknown   = &itemError{class: telemetry.ClassTargetUnknown, reason: telemetry.ReasonRecipient + "not enrolled"}
+	errRecipientAmbiguous = &itemError{class: telemetry.ClassTargetUnknown, reason: telemetry.ReasonRecipient + "ambiguous"}
+	errSenderNotAccepted  = &itemError{class: telemetry.ClassSenderNotAccepted, reason: telemetry.ReasonSenderNotAccepted}
 	errItemSize           = malformed("item over size limit")
 )
 
 func malformed(reason string) *itemError {
-	return &itemError{class: classMalformed, reason: reason, invalid: true}
+	return &itemError{class: telemetry.ClassMalformed, reason: reason, invalid: true}
 }
 
 // reject returns the outcome of a rejected item. cause is the target at fault, or zero.
@@ -38,14 +39,14 @@ func reject(e *itemError, cause wire.PublicKey) outcome {
 func (r *Relay) recordOutcomes(from Caller, items []prepared, outcomes []outcome) {
 	for i, o := range outcomes {
 		if o.status == StatusDuplicate {
-			r.activity.counts.duplicates.Add(1)
+			r.traffic.Duplicates.Add(1)
 		}
 		if o.refusal == nil {
 			continue
 		}
-		r.activity.counts.refused[o.refusal.class].Add(1)
+		r.traffic.Rejected[o.refusal.class].Add(1)
 		if o.refusal.invalid {
-			r.refusals.note(from, items[i].id, o.refusal.reason, r.now())
+			r.refusals.Add(from.Enrolment, items[i].id, o.refusal.reason, r.now())
 		}
 	}
 	r.noteRejections(from, items, outcomes)
@@ -54,6 +55,10 @@ func (r *Relay) recordOutcomes(from Caller, items []prepared, outcomes []outcome
 func (r *Relay) noteRateLimited(from Caller, items []prepared) {
 	r.recordOutcomes(from, items, slices.Repeat([]outcome{reject(errItemRate, wire.PublicKey{})}, len(items)))
 }
+
+// maxNotedTargets limits the targets that one request records. Further items count
+// without a target.
+const maxNotedTargets = 512
 
 // noteRejections counts the rejected items of a request: once against each target at
 // fault, and by ID for every target.
@@ -65,7 +70,7 @@ func (r *Relay) noteRejections(from Caller, items []prepared, outcomes []outcome
 			continue
 		}
 		now := r.now()
-		x := Rejection{Sender: from.Key, Reason: wire.Cut(o.refusal.reason, maxRefusedText), Count: 1, FirstAt: now, LastAt: now}
+		x := Rejection{Sender: from.Key, Reason: wire.Cut(o.refusal.reason, telemetry.MaxText), Count: 1, FirstAt: now, LastAt: now}
 		id, targets := items[i].id, items[i].targets
 		if !wire.ValidItemID(id) {
 			id = ""
@@ -91,6 +96,6 @@ func (r *Relay) noteRejections(from Caller, items []prepared, outcomes []outcome
 		}
 	}
 	if len(list) > 0 {
-		r.rejections.add(list)
+		r.rejections.Add(list)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"math/big"
 
 	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -120,7 +121,7 @@ func (b *batch) quota(targets []preparedTarget, known []store.Dedup) (outcome, e
 			return outcome{}, err
 		}
 		if which != "" {
-			return reject(&itemError{class: classQuota, reason: reasonQuota + which + " exceeded for " + t.Name}, t.Key), nil
+			return reject(&itemError{class: telemetry.ClassQuota, reason: telemetry.ReasonQuota + which + " exceeded for " + t.Name}, t.Key), nil
 		}
 	}
 	return outcome{}, nil
@@ -138,11 +139,11 @@ func (b *batch) exceeded(t *target, one store.Usage, pending map[string]store.Us
 	fits := func(id queueID, limit Quota, used, more store.Usage) bool {
 		after := addUsage(used, more)
 		if !limit.allows(after) {
-			b.r.activity.fullQueues.rejected(id, b.now, more)
+			b.r.fullQueues.rejected(id, b.now, more)
 			return false
 		}
 		if limit.percent(after) >= nearlyFullPercent {
-			b.r.activity.fullQueues.watch(id, b.now)
+			b.r.fullQueues.watch(id, b.now)
 		}
 		return true
 	}

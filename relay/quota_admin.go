@@ -139,7 +139,7 @@ func (r *Relay) usageOf(v store.Reader, id queueID) (u QuotaUsage, err error) {
 		used, err = addUsage(current, former), cmp.Or(errCurrent, errFormer)
 	}
 	u.Items, u.Bytes, u.Percent = used.Items, used.Bytes, u.Limit.percent(used)
-	u.Full = u.Percent >= 100 || !u.Limit.allows(addUsage(used, r.activity.fullQueues.lastRejected(id, r.now())))
+	u.Full = u.Percent >= 100 || !u.Limit.allows(addUsage(used, r.fullQueues.lastRejected(id, r.now())))
 	return u, err
 }
 
@@ -251,7 +251,7 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d De
 		return true, err
 	})
 	if changed && !d.Dry {
-		r.activity.fullQueues.rescan()
+		r.fullQueues.rescan()
 	}
 	return u, changed, err
 }

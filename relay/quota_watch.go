@@ -122,7 +122,7 @@ func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 	if err := r.readQueueHints(v); err != nil {
 		return nil, err
 	}
-	f, now, defaults := &r.activity.fullQueues, r.now(), r.QuotaDefaults()
+	f, now, defaults := &r.fullQueues, r.now(), r.QuotaDefaults()
 	f.mu.Lock()
 	ids := slices.Collect(maps.Keys(f.watched))
 	scan := now.Sub(f.scannedAt).Abs() >= scanEvery || f.defaults != defaults

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -37,7 +37,6 @@ type Options struct {
 type Relay struct {
 	store     *capability.Store // runs every transaction
 	backend   store.Store
-	process   string // identifies this relay's own records in the store
 	key       wire.PrivateKey
 	pub       wire.PublicKey
 	runs      bool // it is a running relay, and no Detached one
@@ -57,11 +56,16 @@ type Relay struct {
 	polls      *polls
 	callers    callerCache
 	watch      clockWatch
-	refusals   refusals
-	rejections rejectionLog
-	seen       *seen
-	activity   activity
-	edge       edge
+	fullQueues fullQueues
+
+	env        *telemetry.Env
+	saving     sync.Mutex // held during a heartbeat, and while refusals are removed
+	traffic    telemetry.Traffic
+	proxy      telemetry.ProxyCounter
+	refusals   telemetry.RefusalLog
+	rejections telemetry.RejectionLog
+	lastSeen   telemetry.LastSeen
+	history    *telemetry.History
 
 	started   time.Time
 	heartbeat atomic.Int64 // of the last one stored, Unix milliseconds
@@ -82,20 +86,19 @@ type Relay struct {
 // If o.Store is a [store.Shared], the relay joins it as a replica. New refuses a wrapper
 // that hides the store's policies or replica state; see package store.
 func New(ctx context.Context, o Options) (*Relay, error) {
-	r := Detached(o)
-	r.runs = true
+	r := newRelay(o, true)
 	var in store.Info
 	err := r.store.View(ctx, func(v store.Reader) (err error) {
 		if err := r.checkCapabilities(v); err != nil {
 			return err
 		}
-		if in, err = v.Info(); err != nil || !r.ownsSamples() {
+		if in, err = v.Info(); err != nil || !r.env.SoleWriter {
 			return err
 		}
-		if r.refusals.sample, err = loadRefusals(v); err != nil {
+		if err := r.refusals.Load(v); err != nil {
 			return err
 		}
-		return r.rejections.load(v)
+		return r.rejections.Load(v)
 	})
 	if err != nil {
 		return nil, err
@@ -136,7 +139,9 @@ var ErrDetached = errors.New("this requires a running relay: start one with agen
 // Without o.Key, it supports only operations that sign nothing. It writes no heartbeat,
 // which would make an old copy of a store look current. It does not sweep, because only
 // [New] checks the clock against the last heartbeat.
-func Detached(o Options) *Relay {
+func Detached(o Options) *Relay { return newRelay(o, false) }
+
+func newRelay(o Options, running bool) *Relay {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -152,16 +157,16 @@ func Detached(o Options) *Relay {
 	}
 	issuer, _ := o.Authority.(Issuer)
 	r := &Relay{
-		key: o.Key, pub: pub, store: capability.Open(o.Store), backend: o.Store, process: uuid.NewString(), version: o.Version,
+		key: o.Key, pub: pub, store: capability.Open(o.Store), backend: o.Store, runs: running, version: o.Version,
 		authority: o.Authority, issuer: issuer, observers: o.Observers, log: o.Log, clock: o.Now,
 		approval: o.RequireApproval, pending: newPendingList(),
-		challenges: newChallenges(int(o.Limits.OpenChallenges), o.ChallengeLife),
+		challenges: newChallenges(o.ChallengeLife),
 		pushes:     ratelimit.New(int(o.Limits.PushesPerMinute), int(o.Limits.RateKeys)),
 		enrols:     ratelimit.New(int(o.Limits.EnrolPerMinute), int(o.Limits.RateKeys)),
-		polls:      newPolls(int(o.Limits.PollsPerKey), int(o.Limits.Polls)),
-		seen:       newSeen(int(o.Limits.Enrolments)),
+		polls:      newPolls(),
 		started:    o.Now(),
 	}
+	r.connectTelemetry()
 	r.SetLimits(o.Limits)
 	return r
 }
@@ -191,7 +196,7 @@ func (r *Relay) SetLimits(l Limits) {
 	r.pushes.SetLimits(int(l.PushesPerMinute), int(l.RateKeys))
 	r.enrols.SetLimits(int(l.EnrolPerMinute), int(l.RateKeys))
 	r.polls.setLimits(int(l.PollsPerKey), int(l.Polls))
-	r.seen.setLimit(int(l.Enrolments))
+	r.lastSeen.SetLimit(int(l.Enrolments))
 	r.limits.Store(&l)
 }
 

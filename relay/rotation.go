@@ -49,7 +49,10 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 			return err
 		}
 		if r.Shared() {
-			if err := c.moveStoredSamples(rot.OldPub, rot.NewPub); err != nil {
+			if err := r.rejections.MoveStored(c, rot.OldPub, rot.NewPub); err != nil {
+				return err
+			}
+			if err := r.refusals.MoveStored(c, rot.OldPub, rot.NewPub); err != nil {
 				return err
 			}
 		}
@@ -57,8 +60,8 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 	})
 	if err == nil {
 		r.pushes.Move(string(rot.OldPub[:]), string(rot.NewPub[:]), r.now())
-		r.refusals.move(rot.OldPub, rot.NewPub)
-		r.rejections.move(rot.OldPub, rot.NewPub)
+		r.refusals.Move(rot.OldPub, rot.NewPub)
+		r.rejections.Move(rot.OldPub, rot.NewPub)
 	}
 	return moved, err
 }

@@ -80,10 +80,6 @@ func (r *Relay) batchSize(n int) int {
 	return n
 }
 
-// ownsSamples reports whether this process has the complete refusals, rejections and
-// pending list in memory. Otherwise the store has them, and memory has only additions.
-func (r *Relay) ownsSamples() bool { return r.runs && !r.Shared() }
-
 // sharedReader returns the replica state of a transaction, or nil if the store is not shared.
 func (r *Relay) sharedReader(v store.Reader) (store.SharedReader, error) {
 	if r.Shared() {

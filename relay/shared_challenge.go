@@ -5,15 +5,13 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // entryChallenge is the kind of entry that holds the open challenge of a host key.
 const entryChallenge = "challenge"
-
-// prunedAtOnce is how many expired entries one transaction removes.
-const prunedAtOnce = 100
 
 // issueSharedChallenge stores a challenge that any replica accepts.
 func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (string, error) {
@@ -25,7 +23,7 @@ func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (s
 		if err != nil {
 			return err
 		}
-		if _, err := tx.PruneEntries(entryChallenge, now, prunedAtOnce); err != nil {
+		if _, err := tx.PruneEntries(entryChallenge, now, rows.PruneBatch); err != nil {
 			return err
 		}
 		open := 0

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -54,7 +54,7 @@ func (r *Relay) readQueueHints(v store.Reader) error {
 	if err != nil {
 		return present(err)
 	}
-	f := &r.activity.fullQueues
+	f := &r.fullQueues
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var list []queueHint
@@ -68,7 +68,7 @@ func (r *Relay) readQueueHints(v store.Reader) error {
 
 // mergeFullQueues stores the watched queues, if a push has noted one since the last call.
 func (r *Relay) mergeFullQueues(ctx context.Context) error {
-	f := &r.activity.fullQueues
+	f := &r.fullQueues
 	if !f.noted.Swap(false) {
 		return nil
 	}
@@ -80,68 +80,10 @@ func (r *Relay) mergeFullQueues(ctx context.Context) error {
 		f.mu.Lock()
 		list := slices.DeleteFunc(f.hints(), func(h queueHint) bool { return now.Sub(h.NotedAt) >= rejectionLasts })
 		f.mu.Unlock()
-		return putEntry(sharedTx(c), entryFullQueues, entryFullQueues, list, rejectionLasts)
+		return rows.PutEntry(c, entryFullQueues, entryFullQueues, list, rejectionLasts)
 	})
 	if err != nil {
 		f.noted.Store(true)
 	}
 	return err
-}
-
-// entryActivity is the kind of entry that holds the activityReport of one process.
-const entryActivity = "activity"
-
-// maxActivityReports bounds the processes that TotalActivity reads.
-const maxActivityReports = 1000
-
-// activityReport is a replica's Activity up to and including a slot.
-type activityReport struct {
-	Slot uint32 `json:"slot"`
-	Activity
-}
-
-func (r *Relay) publishActivity(ctx context.Context) error {
-	now := r.clock()
-	report := activityReport{slotOf(now), r.activity.at(now)}
-	if report.TotalAccepted+report.TotalPulled+report.TotalAcked == 0 {
-		return nil
-	}
-	return r.update(ctx, func(c *change) error {
-		return putEntry(sharedTx(c), entryActivity, r.process, report, ActivitySlots*ActivitySlot)
-	})
-}
-
-// TotalActivity is [Relay.Activity] for all replicas of a shared store. It includes the
-// traffic of each other replica up to its last heartbeat, until 10 minutes after that.
-func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
-	now := r.clock()
-	sum := r.activity.at(now)
-	shared, err := r.sharedReader(v)
-	if shared == nil {
-		return sum, err
-	}
-	storeNow, errNow := shared.Now()
-	entries, err := shared.Entries(entryActivity, "", maxActivityReports)
-	for _, e := range entries {
-		var peer activityReport
-		if e.Key == r.process || !e.Expires.After(storeNow) || json.Unmarshal(e.Value, &peer) != nil {
-			continue
-		}
-		age := int(int32(slotOf(now) - peer.Slot))
-		addSlots(sum.Accepted, peer.Accepted, age)
-		addSlots(sum.Pulled, peer.Pulled, age)
-		sum.TotalAccepted += peer.TotalAccepted
-		sum.TotalPulled += peer.TotalPulled
-		sum.TotalAcked += peer.TotalAcked
-	}
-	return sum, errors.Join(errNow, err)
-}
-
-// addSlots adds to sum the slots of a list that ends age slots earlier.
-func addSlots(sum, list []int64, age int) {
-	for i, n := range list {
-		if j := i - age; j >= 0 && j < len(sum) {
-			sum[j] += n
-		}
-	}
 }

@@ -99,7 +99,7 @@ func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepRecei
 		}
 	}
 	if sure && r.Shared() {
-		if err := r.removeStoredRejections(ctx, r.pastHorizon(now)); err != nil {
+		if err := r.rejections.RemoveStored(ctx, r.pastHorizon(now)); err != nil {
 			return total, fmt.Errorf("prune rejections: %w", err)
 		}
 	}

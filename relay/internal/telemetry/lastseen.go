@@ -1,0 +1,171 @@
+package telemetry
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	// SeenEvery is the shortest time between two writes of one host's last-seen time.
+	SeenEvery = time.Hour
+	// seenBatch is the number of hosts that one heartbeat saves.
+	seenBatch = 1000
+)
+
+// LastSeen keeps the time of each host's last authenticated request. Call SetLimit first.
+// Only one goroutine at a time may save sightings.
+type LastSeen struct {
+	mu    sync.Mutex
+	limit int
+	hosts map[wire.PublicKey]seenHost
+	due   []wire.PublicKey // hosts to save, in the order in which they became due
+}
+
+// seenHost has times in Unix milliseconds.
+type seenHost struct {
+	at, stored int64
+	due        bool
+}
+
+// SetLimit sets the number of hosts that are kept in memory.
+func (s *LastSeen) SetLimit(hosts int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.limit = hosts
+	if s.hosts == nil {
+		s.hosts = map[wire.PublicKey]seenHost{}
+	}
+}
+
+// Record notes a host's request.
+func (s *LastSeen) Record(key wire.PublicKey, now time.Time) {
+	ms := now.UnixMilli()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h, known := s.hosts[key]
+	if known && ms <= h.at {
+		return
+	}
+	if !known && len(s.hosts) >= s.limit {
+		// Evict any host. Rotations leave unused keys behind, and the store has the others.
+		for other := range s.hosts {
+			delete(s.hosts, other)
+			break
+		}
+	}
+	h.at = ms
+	if !h.due && ms-h.stored >= SeenEvery.Milliseconds() {
+		h.due = true
+		s.due = append(s.due, key)
+	}
+	s.hosts[key] = h
+}
+
+// Remove drops a host from memory.
+func (s *LastSeen) Remove(key wire.PublicKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.hosts, key)
+}
+
+// Time returns a host's last-seen time in memory, or zero.
+func (s *LastSeen) Time(key wire.PublicKey) time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h, ok := s.hosts[key]; ok {
+		return time.UnixMilli(h.at).UTC()
+	}
+	return time.Time{}
+}
+
+// Sightings is a batch of last-seen times to save.
+type Sightings []*sighting
+
+type sighting struct {
+	key    wire.PublicKey
+	at     time.Time
+	stored time.Time // the time in the store after the save
+}
+
+// Due returns the next batch to save.
+func (s *LastSeen) Due() (batch Sightings) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, key := range s.due[:min(len(s.due), seenBatch)] {
+		batch = append(batch, &sighting{key: key, at: time.UnixMilli(s.hosts[key].at).UTC()})
+	}
+	return batch
+}
+
+// MarkSaved records that the transaction that saved a batch has committed.
+func (s *LastSeen) MarkSaved(batch Sightings) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.due = s.due[len(batch):]
+	for _, x := range batch {
+		if h, ok := s.hosts[x.key]; ok {
+			h.stored, h.due = x.stored.UnixMilli(), false
+			s.hosts[x.key] = h
+		}
+	}
+}
+
+// Save writes the batch.
+func (batch Sightings) Save(tx store.Tx) error {
+	for _, x := range batch {
+		if err := x.save(tx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// save stores a last-seen time, unless the stored one is less than an hour older.
+// That one may be from before a restart, or from another replica.
+func (x *sighting) save(tx store.Tx) error {
+	if x.at.UnixMilli() == 0 { // evicted from memory
+		return nil
+	}
+	e, err := tx.Enrolment(x.key)
+	if err != nil || e.Purged() { // removed since the batch was listed
+		return ignoreNotFound(err)
+	}
+	if x.stored, err = tx.Seen(x.key); err != nil || x.at.Sub(x.stored) < SeenEvery {
+		return err
+	}
+	x.stored = x.at
+	return ignoreNotFound(tx.SetSeen(x.key, x.at))
+}
+
+// Merge saves the next batch in a shared store, perTx hosts at a time. It first reads
+// which times no other replica has stored, to keep its transactions short.
+func (s *LastSeen) Merge(ctx context.Context, env *Env, perTx int) error {
+	for chunk := range slices.Chunk(s.Due(), perTx) {
+		var due Sightings
+		err := env.View(ctx, func(v store.Reader) (err error) {
+			due = nil
+			for _, x := range chunk {
+				if x.stored, err = v.Seen(x.key); err != nil {
+					return err
+				}
+				if x.at.Sub(x.stored) >= SeenEvery {
+					due = append(due, x)
+				}
+			}
+			return nil
+		})
+		if err == nil && len(due) > 0 {
+			err = env.Update(ctx, due.Save)
+		}
+		if err != nil {
+			return err
+		}
+		s.MarkSaved(chunk)
+	}
+	return nil
+}

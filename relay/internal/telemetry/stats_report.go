@@ -1,0 +1,155 @@
+package telemetry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/bits"
+	"time"
+
+	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+const (
+	// maxStatsBuckets bounds a StatsReport.
+	maxStatsBuckets = 3000
+	// minuteHistory is how far back a report uses rollups by the minute.
+	minuteHistory = 49 * time.Hour
+)
+
+// StatsReport is the history of a relay's traffic and size.
+type StatsReport struct {
+	// Since is the requested start, rounded down to the minute, or to the hour if
+	// it is more than 49 hours ago.
+	Since       time.Time     `json:"since"`
+	Until       time.Time     `json:"until"`
+	StepSeconds int64         `json:"step_seconds"`
+	Buckets     []StatsBucket `json:"buckets"` // oldest first; the first and the last may be shorter than a step
+	Total       StatsBucket   `json:"total"`
+}
+
+// StatsBucket is one period of a StatsReport.
+type StatsBucket struct {
+	At        time.Time    `json:"at"`
+	Minutes   int          `json:"minutes"`    // its length
+	UpMinutes int          `json:"up_minutes"` // minutes in which the relay took a sample
+	Values    *store.Stats `json:"values"`     // nil if there was no sample
+}
+
+// Add extends b by the period that follows it.
+func (b *StatsBucket) Add(next StatsBucket) {
+	b.Minutes += next.Minutes
+	b.UpMinutes += next.UpMinutes
+	if next.Values == nil {
+		return
+	}
+	sum := *next.Values
+	if b.Values != nil {
+		sum = b.Values.Add(sum)
+	}
+	b.Values = &sum
+}
+
+// RangeError means that the start or step of a report is invalid.
+type RangeError struct{ error }
+
+// Report returns the history from since until now in buckets of length step. If running is
+// set, it includes the samples that Record has not stored yet.
+func (h *History) Report(ctx context.Context, since time.Time, step time.Duration, running bool) (StatsReport, error) {
+	// Samples are copied before the snapshot, whose cursor then shows which of them it has.
+	var samples []statsSample
+	if running {
+		var err error
+		if samples, err = h.unstoredSamples(ctx, false); err != nil {
+			return StatsReport{}, err
+		}
+	}
+	now := h.Now()
+	since, step, source, err := statsRange(since.UTC(), now, step)
+	if err != nil {
+		return StatsReport{}, RangeError{err}
+	}
+	end := now.Truncate(time.Minute).Add(time.Minute)
+	var rollups []store.Rollup
+	err = h.Store.View(ctx, func(v store.Reader) error {
+		history, err := capability.Require[store.RollupReader](v)
+		if err != nil {
+			return err
+		}
+		cursor, err := h.readCursor(v)
+		if err != nil {
+			return err
+		}
+		rollups, err = history.Rollups(source, since, end)
+		for _, s := range samplesAfter(cursor, samples) {
+			rollups = append(rollups, s.rollup(source))
+		}
+		return err
+	})
+	if err != nil {
+		return StatsReport{}, err
+	}
+	report := StatsReport{Since: since, Until: now, StepSeconds: int64(step / time.Second), Total: StatsBucket{At: since}}
+	report.Buckets = statsBuckets(rollups, since, end, step)
+	for _, b := range report.Buckets {
+		report.Total.Add(b)
+	}
+	return report, nil
+}
+
+// statsRange returns the start and step of a report, and the step of the rollups to read.
+func statsRange(since, now time.Time, step time.Duration) (_ time.Time, _, source time.Duration, err error) {
+	const day = 24 * time.Hour
+	span, source := now.Sub(since), time.Minute
+	if span > minuteHistory {
+		source = time.Hour
+	}
+	if step == 0 {
+		for _, step = range []time.Duration{time.Minute, 5 * time.Minute, 15 * time.Minute, time.Hour, 6 * time.Hour, day} {
+			if span <= 31*step {
+				break
+			}
+		}
+		if span > (maxStatsBuckets-1)*day {
+			span = (maxStatsBuckets - 1) * day
+			since = now.Add(-span)
+		}
+	}
+	switch {
+	case span < -time.Minute: // allow for clocks that differ slightly
+		err = fmt.Errorf("since is in the future: the relay's time is %s", now.Format(time.RFC3339))
+	case step < time.Minute || step > day || day%step != 0 || step%time.Minute != 0:
+		err = errors.New("the step must be whole minutes that divide a day, such as 5m, 1h or 1d")
+	case step%source != 0:
+		err = errors.New("history older than 49 hours is kept by the hour: use a step of whole hours")
+	case span/step >= maxStatsBuckets:
+		err = fmt.Errorf("the report would have more than %d rows: use a longer step or a later start", maxStatsBuckets)
+	case span < 0:
+		since = now
+	}
+	return since.Truncate(source), step, source, err
+}
+
+// statsBuckets sums rollups into the buckets from since to end, which start at
+// multiples of step. Several rollups may have the same time.
+func statsBuckets(rollups []store.Rollup, since, end time.Time, step time.Duration) (buckets []StatsBucket) {
+	first := since.Truncate(step)
+	for at := since; at.Before(end); {
+		next := at.Truncate(step).Add(step)
+		buckets = append(buckets, StatsBucket{At: at, Minutes: int(min(next.Sub(at), end.Sub(at)) / time.Minute)})
+		at = next
+	}
+	seen := map[int64]uint64{} // minutes, by the time of the rollup
+	for _, r := range rollups {
+		if r.At.Before(since) || !r.At.Before(end) {
+			continue
+		}
+		b := &buckets[r.At.Sub(first)/step]
+		// A clock that was set back can leave minutes that have not come yet.
+		up := min(bits.OnesCount64(r.Minutes&^seen[r.At.Unix()]), b.Minutes-b.UpMinutes)
+		seen[r.At.Unix()] |= r.Minutes
+		b.Add(StatsBucket{UpMinutes: up, Values: &r.Stats})
+	}
+	return buckets
+}

@@ -1,0 +1,166 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// These types describe what a relay has observed.
+type (
+	// Counts is the traffic since the process started. Accepted counts one copy per target,
+	// and includes the relay's own notices. Duplicates and Refused count each pushed item once.
+	Counts = telemetry.Counts
+	// Activity is a relay's recent traffic, in slots of [ActivitySlot], oldest first.
+	Activity = telemetry.Activity
+	// EdgeStatus counts the authenticated requests, and those that came through Cloudflare.
+	EdgeStatus = telemetry.EdgeStatus
+	// Refusal records a sender's pushes that were rejected as conflicting or malformed.
+	Refusal = telemetry.Refusal
+	// Rejection counts the rejected pushes of one sender to one target.
+	Rejection = telemetry.Rejection
+	// StatsReport is the history of a relay's traffic and size.
+	StatsReport = telemetry.StatsReport
+	// StatsBucket is one period of a [StatsReport].
+	StatsBucket = telemetry.StatsBucket
+)
+
+// The length and number of the slots in an [Activity].
+const (
+	ActivitySlot  = telemetry.ActivitySlot
+	ActivitySlots = telemetry.ActivitySlots
+)
+
+// RefusedReasons is the fixed list of reasons by which rejected items are counted.
+// "malformed" covers every rejection that has no other entry.
+var RefusedReasons = telemetry.ClassNames[:]
+
+// connectTelemetry gives the telemetry types access to the store.
+func (r *Relay) connectTelemetry() {
+	r.env = &telemetry.Env{
+		View: r.view, CurrentKey: currentKey, Process: uuid.NewString(), Shared: r.Shared(), SoleWriter: r.runs && !r.Shared(),
+		Update: func(ctx context.Context, fn func(store.Tx) error) error {
+			return r.update(ctx, func(c *change) error { return fn(c) })
+		},
+	}
+	r.refusals.Env, r.rejections.Env = r.env, r.env
+	r.history = &telemetry.History{Env: r.env, Store: r.store, Size: r.storeSize, Traffic: &r.traffic, Now: r.now}
+}
+
+func (r *Relay) storeSize(ctx context.Context) (store.Size, error) { return r.backend.Size(ctx) }
+
+// countEffects adds the effects of a committed transaction to the traffic.
+func (r *Relay) countEffects(effects []Effect) {
+	var accepted int64
+	for i := range effects {
+		switch e := &effects[i]; e.Kind {
+		case Accepted:
+			accepted++
+		case Acked:
+			r.traffic.Acked.Add(e.Count)
+		case Expired:
+			r.traffic.Expired.Add(1)
+		case Discarded:
+			r.traffic.Discarded.Add(1)
+		}
+	}
+	if accepted > 0 {
+		r.traffic.Accepted.Add(r.clock(), accepted)
+	}
+}
+
+// Counts returns the traffic counters. It does not read the store.
+func (r *Relay) Counts() Counts { return r.traffic.Counts() }
+
+// Activity returns the recent traffic of this process. It does not read the store.
+func (r *Relay) Activity() Activity { return r.traffic.Activity(r.clock()) }
+
+// TotalActivity is [Relay.Activity] for all replicas of a shared store. It includes the
+// traffic of each other replica up to its last heartbeat, until 10 minutes after that.
+func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
+	shared, err := r.sharedReader(v)
+	if shared == nil {
+		return r.Activity(), err
+	}
+	return r.traffic.TotalActivity(shared, r.env.Process, r.clock())
+}
+
+// LongPolls returns the number of pulls that are waiting for mail.
+func (r *Relay) LongPolls() int { return r.polls.count() }
+
+// Came counts an authenticated request for [EdgeStatus]. cloudflare is true if the
+// request had Cloudflare's client address header.
+func (r *Relay) Came(cloudflare bool) { r.proxy.Add(cloudflare) }
+
+// LastSeen returns the time of a host's last authenticated request, or zero if there
+// was none. The time is saved about once an hour per host, so it may be an hour too
+// early after a restart, or if another replica served the request.
+func (r *Relay) LastSeen(v store.Reader, key wire.PublicKey) (time.Time, error) {
+	stored, err := v.Seen(key)
+	if err != nil {
+		return stored, err
+	}
+	if at := r.lastSeen.Time(key); at.After(stored) {
+		return at, nil
+	}
+	return stored, nil
+}
+
+// IdleSince reports whether a host has neither enrolled nor made a request since the
+// given time. On a shared store it adds a margin of an hour, because another replica
+// may not have saved the host's last-seen time yet.
+func (r *Relay) IdleSince(v store.Reader, e store.Enrolment, since time.Time) (bool, error) {
+	at, err := r.LastSeen(v, e.Key)
+	if r.Shared() && !at.IsZero() {
+		at = at.Add(telemetry.SeenEvery)
+	}
+	return err == nil && at.Before(since) && e.EnrolledAt.Before(since), err
+}
+
+// Rejections returns the totals by sender, target and reason, newest first. They are
+// kept for the dedup horizon after their last rejection. A crash loses those since the
+// last heartbeat. Those of other replicas are included up to their last heartbeat.
+func (r *Relay) Rejections(ctx context.Context) ([]Rejection, error) {
+	return r.rejections.Find(ctx, func(x Rejection) bool { return x.ItemID == "" })
+}
+
+// RejectedItems returns the rejections of the items whose IDs match, newest first. The
+// relay keeps at most about 1,000 for each sender.
+func (r *Relay) RejectedItems(ctx context.Context, match func(itemID string) bool) ([]Rejection, error) {
+	return r.rejections.Find(ctx, func(x Rejection) bool { return x.ItemID != "" && match(x.ItemID) })
+}
+
+// pastHorizon matches the rejections that are too old to keep.
+func (r *Relay) pastHorizon(now time.Time) func(Rejection) bool {
+	horizon := now.Add(-r.DedupHorizon())
+	return func(x Rejection) bool { return x.LastAt.Before(horizon) }
+}
+
+// RecordStats adds the traffic since its last call to the store's rollups. Samples that
+// cannot be stored, because of an error or a full disk, are kept for the next call. It
+// does nothing on a detached relay.
+func (r *Relay) RecordStats(ctx context.Context) error {
+	if r.detached() {
+		return nil
+	}
+	return r.history.Record(ctx)
+}
+
+// Stats returns the history from since until now in buckets of length step, including
+// samples that [Relay.RecordStats] has not stored yet. If step is 0, Stats picks one
+// that gives at most about 30 buckets. It returns [ErrBadDeed] for an invalid range or
+// step.
+func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) (StatsReport, error) {
+	report, err := r.history.Report(ctx, since, step, r.runs)
+	if _, invalid := errors.AsType[telemetry.RangeError](err); invalid {
+		err = fmt.Errorf("%w: %w", ErrBadDeed, err)
+	}
+	return report, storeError(err)
+}
