@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -44,16 +45,8 @@ func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.T
 		if a.Count <= copied.Count {
 			return tx.SetState(accessState, nil)
 		}
-		return AccessChange{a.Count - copied.Count, at}.put(tx)
+		return rows.PutState(tx, accessState, AccessChange{a.Count - copied.Count, at})
 	})
-}
-
-func (a AccessChange) put(tx store.Tx) error {
-	b, err := json.Marshal(a)
-	if err != nil {
-		return err
-	}
-	return tx.SetState(accessState, b)
 }
 
 // accessChanged counts the write that returned err, if it succeeded.
@@ -68,7 +61,7 @@ func (c *change) accessChanged(err error) error {
 	if a.Count++; a.Count == 1 {
 		a.Since = c.r.now()
 	}
-	return a.put(c.Tx)
+	return rows.PutState(c, accessState, a)
 }
 
 // These methods shadow those of store.Tx, so that no rule can bypass the count.

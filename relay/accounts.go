@@ -186,7 +186,7 @@ func (r *Relay) changeAccount(ctx context.Context, op, account string, d Deed, e
 		if changed, err = edit(c, &s, line); err != nil || !changed {
 			return false, err
 		}
-		line.describe(accountLine{Account: account})
+		line.Change = accountLine{Account: account}
 		return true, c.setAccountState(account, s)
 	})
 	return changed && err == nil, err

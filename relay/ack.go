@@ -12,26 +12,56 @@ import (
 // transaction may never fit.
 const lowSpaceBatch = 64
 
-// ackQueue acknowledges the target's items through the seq that check returns. It
+// AckResult is the state of a queue after an ack.
+type AckResult struct {
+	AckedThrough, Deleted, HeadSeq int64
+}
+
+// Ack removes the caller's items up to and including the seq through, which is a JSON
+// number. It returns an [*Error] with the queue's [Position] if epoch is not current,
+// or if through is not an integer from 0 to the queue's head. A seq beyond the head
+// suggests that the store was rolled back.
+func (r *Relay) Ack(ctx context.Context, who Caller, epoch string, through float64) (a AckResult, err error) {
+	return r.ackQueue(r.prefetchAck(ctx, who, through), who, func(c *change) (int64, int64, error) {
+		in, err := c.Info()
+		if err != nil {
+			return 0, 0, err
+		}
+		head, err := c.Head(who.Key)
+		if err != nil {
+			return 0, 0, err
+		}
+		at := &Position{in.Epoch, head}
+		if epoch != in.Epoch {
+			return 0, 0, &Error{Kind: Conflict, Code: "EPOCH", Text: "the epoch has changed", At: at}
+		}
+		if !(through >= 0 && through <= float64(head)) || through != float64(int64(through)) {
+			return 0, 0, &Error{Kind: BadRequest, Code: "BAD_ACK", Text: "through is no sequence number of this queue", At: at}
+		}
+		return int64(through), head, nil
+	})
+}
+
+// ackQueue acknowledges the caller's items through the seq that check returns. It
 // uses one transaction, or several if the disk is too full for that.
-func (r *Relay) ackQueue(ctx context.Context, target wire.PublicKey, check func(*change) (through, head int64, err error)) (AckResult, error) {
+func (r *Relay) ackQueue(ctx context.Context, who Caller, check func(*change) (through, head int64, err error)) (AckResult, error) {
 	var deleted int64
 	for full := false; ; {
 		var a AckResult
 		var partial bool
-		err := r.update(ctx, func(c *change) error {
+		err := r.updateAs(ctx, who, func(c *change) error {
 			through, head, err := check(c)
 			if err != nil {
 				return err
 			}
 			end := through
 			if full || !c.Room() {
-				if end, err = c.batchEnd(target, through); err != nil {
+				if end, err = c.batchEnd(who.Key, through); err != nil {
 					return err
 				}
 			}
 			partial = end < through
-			a, err = c.ack(target, end, head)
+			a, err = c.ack(who.Key, end, head)
 			return err
 		})
 		switch {

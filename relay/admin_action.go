@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -75,28 +75,24 @@ type actionLine struct {
 	Actor  string `json:"actor"`
 	Reason string `json:"reason"`
 
-	Items    int             `json:"items,omitempty"` // how many
-	Groups   []*itemsOf      `json:"groups,omitempty"`
-	Host     *hostLine       `json:"host,omitempty"`
-	Denial   *denialLine     `json:"denial,omitempty"`
-	Added    int64           `json:"added,omitempty"`    // denials of an issuer's list
-	Denials  []*denialLine   `json:"denials,omitempty"`  // the first of them
-	Replaced []int64         `json:"replaced,omitempty"` // ids of denials
-	Refusals []Refusal       `json:"refusals,omitempty"`
-	Change   json.RawMessage `json:"change,omitempty"` // see describe
+	Items    int           `json:"items,omitempty"` // how many
+	Groups   []*itemsOf    `json:"groups,omitempty"`
+	Host     *hostLine     `json:"host,omitempty"`
+	Denial   *denialLine   `json:"denial,omitempty"`
+	Added    int64         `json:"added,omitempty"`    // denials of an issuer's list
+	Denials  []*denialLine `json:"denials,omitempty"`  // the first of them
+	Replaced []int64       `json:"replaced,omitempty"` // ids of denials
+	Refusals []Refusal     `json:"refusals,omitempty"`
+	Change   any           `json:"change,omitempty"` // details that depend on the action
 
 	op     string
 	at     time.Time
 	groups map[itemKind]*itemsOf
-	err    error // of describe
 }
 
 func newActionLine(op, actor, reason string, at time.Time) actionLine {
 	return actionLine{V: 1, Type: "relay-" + op, At: wire.FormatTime(at), Actor: actor, Reason: reason, op: op, at: at}
 }
-
-// describe adds the details of an action to its log entry, as JSON.
-func (l *actionLine) describe(change any) { l.Change, l.err = json.Marshal(change) }
 
 // maxDenialLines is how many denials of a list a line of the log names.
 const maxDenialLines = 50
@@ -163,11 +159,7 @@ func (r *Relay) adminAction(ctx context.Context, op string, d Deed, fn func(c *c
 }
 
 func (c *change) logAction(line actionLine) error {
-	receipt, err := json.Marshal(line)
-	if err := cmp.Or(line.err, err); err != nil {
-		return err
-	}
-	return c.AppendLog(line.at, line.op, receipt)
+	return rows.AppendLog(c, line.at, line.op, line)
 }
 
 // itemAction is something that is done to items. find answers an item as it is, and do

@@ -234,7 +234,7 @@ func (r *Relay) decide(ctx context.Context, op, state string, keys []wire.Public
 				changed.Hosts = append(changed.Hosts, hostLine{key, one.Fingerprint, one.Name})
 			}
 		}
-		line.describe(changed)
+		line.Change = changed
 		return len(changed.Hosts) > 0, c.removePending(keys...)
 	})
 	if err != nil {
@@ -308,7 +308,7 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 					return false, err
 				}
 			}
-			line.describe(approved)
+			line.Change = approved
 			return len(approved.Hosts) > 0, nil
 		})
 		if err != nil {

@@ -3,13 +3,13 @@ package relay
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -153,7 +153,7 @@ func (r *Relay) Beat(ctx context.Context) error {
 		if jump, err = r.suspicion(c); err != nil {
 			return err
 		}
-		if unsaved := r.watch.kept(); unsaved != nil { // the heartbeat would hide it from the next start
+		if unsaved := r.watch.unsaved.Load(); unsaved != nil { // the heartbeat would hide it from the next start
 			if err := c.putSuspicion(unsaved, now, "", ""); err != nil {
 				return err
 			}
@@ -254,11 +254,8 @@ func (c *change) rotateEpoch(now time.Time, actor, reason string) (epoch string,
 	if err := c.SetHeartbeat(now); err != nil {
 		return "", err
 	}
-	receipt, err := json.Marshal(map[string]string{"from": in.Epoch, "to": epoch, "actor": actor, "reason": reason})
-	if err != nil {
-		return "", err
-	}
-	if err := c.AppendLog(now, "rotate-epoch", receipt); err != nil {
+	entry := map[string]string{"from": in.Epoch, "to": epoch, "actor": actor, "reason": reason}
+	if err := rows.AppendLog(c, now, "rotate-epoch", entry); err != nil {
 		return "", err
 	}
 	return epoch, c.did(Effect{Kind: EpochRotated, At: now, Epoch: epoch, Actor: actor, Reason: reason})

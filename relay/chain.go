@@ -118,13 +118,10 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 	if err != nil {
 		return refuse(BadRequest, "BAD_ROTATION", err.Error())
 	}
-	return r.update(ctx, func(c *change) error {
+	return r.updateAs(ctx, from, func(c *change) error {
 		tx, err := capability.Optional[store.RotationTx](c)
 		if tx == nil {
 			return cmp.Or[error](err, errNoChains)
-		}
-		if err := r.stillWelcome(c, from.Key); err != nil {
-			return err
 		}
 		var links []store.Rotation
 		for _, rot := range chain {

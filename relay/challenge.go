@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,7 +28,11 @@ func (r *Relay) useChallenge(ctx context.Context, key wire.PublicKey, signed fun
 	return ch.text, nil
 }
 
-func newChallengeText() string { return base64.RawURLEncoding.EncodeToString(randomBytes(24)) }
+func newChallengeText() string {
+	b := make([]byte, 24)
+	rand.Read(b) // never fails: the runtime ends the process instead
+	return base64.RawURLEncoding.EncodeToString(b)
+}
 
 // challenges holds a bounded number of open enrolment challenges in memory, unless the
 // store is shared. After a restart, hosts ask again.
@@ -73,7 +78,7 @@ func (c *challenges) issue(key wire.PublicKey, now time.Time) (text string, ok b
 	c.open[key] = ch
 	c.ends = append(c.ends, ending{key, ch.ends})
 	if len(c.ends) > 2*c.most+16 { // one key asking again and again
-		c.compact()
+		c.ends = slices.DeleteFunc(c.ends, func(e ending) bool { return !c.open[e.key].ends.Equal(e.at) })
 	}
 	return text, true
 }
@@ -87,16 +92,6 @@ func (c *challenges) expire(now time.Time) {
 			delete(c.open, e.key)
 		}
 	}
-}
-
-func (c *challenges) compact() {
-	kept := make([]ending, 0, len(c.open))
-	for _, e := range c.ends {
-		if ch, has := c.open[e.key]; has && ch.ends.Equal(e.at) {
-			kept = append(kept, e)
-		}
-	}
-	c.ends = kept
 }
 
 // find answers the key's open challenge.
@@ -117,10 +112,4 @@ func (c *challenges) use(key wire.PublicKey, text string) bool {
 	}
 	delete(c.open, key)
 	return true
-}
-
-func randomBytes(n int) []byte {
-	b := make([]byte, n)
-	rand.Read(b) // never fails: the runtime ends the process instead
-	return b
 }

@@ -2,7 +2,6 @@ package relay
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -111,39 +110,4 @@ func (c *change) refuseDamaged(o *Outcome, it store.Item, now time.Time) error {
 	o.Problem = ProblemDamaged
 	o.Notice, err = c.returnToSender(it, now)
 	return err
-}
-
-// maxRereads is how many pages with damaged items one pull quarantines.
-const maxRereads = 8
-
-var errDamagedPages = errors.New("read a page: the queue has more damaged items; the next pull continues")
-
-// page is pageWithin without a memory budget.
-func (r *Relay) page(ctx context.Context, who Caller, q PullQuery) (Page, error) {
-	return r.pageWithin(ctx, who, q, unlimited{})
-}
-
-// pageWithin returns one page of intact items. It quarantines damaged ones before it
-// serves any later item: the ack of that item would drop them without notice.
-func (r *Relay) pageWithin(ctx context.Context, who Caller, q PullQuery, budget PageBudget) (Page, error) {
-	for range maxRereads {
-		p, err := r.readPage(ctx, who, q, budget)
-		if err != nil || len(p.Items) == 0 {
-			return p, err
-		}
-		var damaged []store.Item
-		for _, it := range p.Items {
-			if !it.Intact() {
-				damaged = append(damaged, it)
-			}
-		}
-		if len(damaged) == 0 {
-			r.traffic.Pulled.Add(r.clock(), int64(len(p.Items)))
-			return p, nil
-		}
-		if err := r.quarantine(ctx, damaged); err != nil {
-			return Page{}, err
-		}
-	}
-	return Page{}, errDamagedPages
 }

@@ -99,10 +99,7 @@ func (c *change) takeDenials(source string, list DenyList, entries []DenyEntry, 
 	for _, e := range entries {
 		d := store.Denial{
 			HostFP: e.HostFP, ClientID: e.ClientID, Reason: cmp.Or(wire.Cut(e.Reason, 200), "denied by the accounts issuer"),
-			Source: source, AddedAt: line.at, Until: e.Until.UTC().Truncate(time.Millisecond),
-		}
-		if e.Until.IsZero() {
-			d.Until = time.Time{}
+			Source: source, AddedAt: line.at, Until: storedTime(e.Until),
 		}
 		n, err := c.addIssuerDenial(d, &line)
 		if err != nil {
@@ -126,7 +123,7 @@ func (c *change) takeDenials(source string, list DenyList, entries []DenyEntry, 
 	if most := line.at.Add(listRemembered); expires.After(most) {
 		expires = most
 	}
-	return added, false, c.PutDenyList(store.DenyList{ID: list.ID, Source: source, IAT: list.IAT, Expires: expires.UTC().Truncate(time.Millisecond)})
+	return added, false, c.PutDenyList(store.DenyList{ID: list.ID, Source: source, IAT: list.IAT, Expires: storedTime(expires)})
 }
 
 // mayTake refuses a list that was taken, or that is older than one that was.

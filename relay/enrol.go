@@ -131,7 +131,7 @@ func (g Grant) refusal() *Error {
 // mayEnrol refuses a key that is revoked, rejected, or denied with any credential.
 func (r *Relay) mayEnrol(v store.Reader, key wire.PublicKey) error {
 	e, err := v.Enrolment(key)
-	if err != nil && !errors.Is(err, store.ErrNotFound) {
+	if present(err) != nil {
 		return err
 	}
 	if !e.Live() {
@@ -147,11 +147,8 @@ func (r *Relay) denied(v store.Reader, key wire.PublicKey, clientID string, kind
 
 func deniedAt(v store.Reader, key wire.PublicKey, clientID string, kind Kind, now time.Time) error {
 	d, err := v.Denied(key.Fingerprint(), clientID, now)
-	if errors.Is(err, store.ErrNotFound) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return present(err)
 	}
 	return deny(kind, d.Reason)
 }
@@ -163,7 +160,7 @@ func deny(kind Kind, reason string) *Error {
 func (c *change) enrol(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	was, err := c.Enrolment(key)
 	known := err == nil
-	if err != nil && !errors.Is(err, store.ErrNotFound) {
+	if present(err) != nil {
 		return err
 	}
 	if !was.Live() {
@@ -171,10 +168,7 @@ func (c *change) enrol(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	}
 	e := store.Enrolment{
 		Key: key, Name: q.Host, OwnerFP: q.OwnerFP, Account: g.Account, Org: g.Org, AuthorizedBy: g.By,
-		ClientID: g.ClientID, EnrolledAt: c.r.now(), SessionEnds: g.SessionEnds.Truncate(time.Millisecond).UTC(),
-	}
-	if g.SessionEnds.IsZero() {
-		e.SessionEnds = time.Time{}
+		ClientID: g.ClientID, EnrolledAt: c.r.now(), SessionEnds: storedTime(g.SessionEnds),
 	}
 	if known {
 		e.EnrolledAt = was.EnrolledAt
@@ -186,11 +180,10 @@ func (c *change) enrol(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	if err := c.admitKey(key, e.Account, Forbidden); err != nil {
 		return err
 	}
-	if known {
-		if e == was {
-			return nil
-		}
-	} else {
+	if known && e == was {
+		return nil
+	}
+	if !known {
 		totals, err := c.Totals()
 		if err != nil {
 			return err

@@ -45,9 +45,7 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 	}
 	err = r.adminAction(ctx, "forget", d, func(c *change, line *actionLine) (bool, error) {
 		list = make([]HostOutcome, len(keys))
-		var logged struct {
-			Hosts []hostLine `json:"hosts"`
-		}
+		var logged decisionLine
 		for i, key := range keys {
 			o, err := c.forgetHost(key, idleSince)
 			if err != nil {
@@ -57,7 +55,7 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 				logged.Hosts = append(logged.Hosts, hostLine{key, key.Fingerprint(), o.Name})
 			}
 		}
-		line.describe(logged)
+		line.Change = logged
 		return len(logged.Hosts) > 0, nil
 	})
 	if err != nil {

@@ -103,16 +103,22 @@ func (r *Relay) welcomeAt(v store.Reader, e store.Enrolment, now time.Time) erro
 	return nil
 }
 
+// liveEnrolment returns a key's enrolment, or the error absent if it has none or is revoked.
+func liveEnrolment(v store.Reader, key wire.PublicKey, absent error) (store.Enrolment, error) {
+	e, err := v.Enrolment(key)
+	if errors.Is(err, store.ErrNotFound) || err == nil && !e.Live() {
+		return e, absent
+	}
+	return e, err
+}
+
 func (r *Relay) named(v store.Reader, h Hop) ([]store.Enrolment, error) {
 	if h.Key != "" {
 		key, err := wire.ParsePublicKey(h.Key)
 		if err != nil {
 			return nil, errHop
 		}
-		e, err := v.Enrolment(key)
-		if errors.Is(err, store.ErrNotFound) || err == nil && !e.Live() {
-			return nil, errHop
-		}
+		e, err := liveEnrolment(v, key, errHop)
 		return []store.Enrolment{e}, err
 	}
 	if !wire.ValidHostName(h.Host) {
@@ -138,4 +144,35 @@ func (r *Relay) Verify(candidates []Candidate, h Hop, method, path string, body 
 		}
 	}
 	return Caller{}, errHop
+}
+
+// cachedWelcome reports whether the caller cache shows that stillWelcome would pass.
+// It is false on a shared store, where the version would take a second connection.
+func (r *Relay) cachedWelcome(key wire.PublicKey) bool {
+	if r.Shared() {
+		return false
+	}
+	version, stable := r.hostVersion()
+	h, now := Hop{Key: key.String()}, r.now()
+	return stable && r.stillValid(h, r.callers.get(version, h.callerName(), now), now)
+}
+
+// stillWelcome checks a caller again inside a transaction. It may have been revoked,
+// denied or rotated since its request was verified.
+func (r *Relay) stillWelcome(v store.Reader, key wire.PublicKey, now time.Time) error {
+	e, err := liveEnrolment(v, key, errHop)
+	if err != nil { // a store error must not become a 401, which would make the host enrol again
+		return err
+	}
+	return r.welcomeAt(v, e, now)
+}
+
+// updateAs is update for a request of a host, which it checks again first.
+func (r *Relay) updateAs(ctx context.Context, who Caller, fn func(c *change) error) error {
+	return r.update(ctx, func(c *change) error {
+		if err := r.stillWelcome(c, who.Key, r.now()); err != nil {
+			return err
+		}
+		return fn(c)
+	})
 }

@@ -93,7 +93,7 @@ func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Deed) (added stor
 // is the host's where it is known.
 func (r *Relay) refuseHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, d Deed) (put store.Denial, changed bool, err error) {
 	if !s.Until.IsZero() {
-		s.Until = s.Until.UTC().Truncate(time.Millisecond)
+		s.Until = storedTime(s.Until)
 		if !s.Until.After(r.now()) {
 			return put, false, fmt.Errorf("%w: a block must end in the future", ErrBadDeed)
 		}

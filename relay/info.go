@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -78,25 +79,16 @@ func readFeatures(v store.Reader) (Features, error) {
 }
 
 func adInfo(v store.Reader, e store.Enrolment, now time.Time) (*AdInfo, error) {
-	var a AdInfo
-	v1, err := currentEncKey(v, e)
-	if err != nil {
+	v1, errV1 := currentEncKey(v, e)
+	ad, parsed, errAd := currentAd(v, e, now)
+	if err := cmp.Or(errV1, errAd); err != nil || ad == nil && v1.EncPub == "" {
 		return nil, err
 	}
-	a.V1 = v1.EncPub
-	ad, err := v.EncAd(e.Key)
-	if err != nil && !errors.Is(err, store.ErrNotFound) {
-		return nil, err
+	a := &AdInfo{V1: v1.EncPub}
+	if ad != nil {
+		a.EncPub, a.Exp = parsed.EncPub.String(), parsed.Exp
 	}
-	if err == nil {
-		if p, err := wire.ParseEncAd(ad.Record, ad.Sig, e.Name, e.Key, now); err == nil {
-			a.EncPub, a.Exp = p.EncPub.String(), p.Exp
-		}
-	}
-	if a.EncPub == "" && a.V1 == "" {
-		return nil, nil
-	}
-	return &a, nil
+	return a, nil
 }
 
 // Status is the state of a relay, for its operator.

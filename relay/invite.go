@@ -46,7 +46,7 @@ type inviteLine struct {
 
 // putInvite stores an invite and names it in the log entry.
 func (c *change) putInvite(id string, i store.Invite, line *actionLine) error {
-	line.describe(inviteLine{id, i.Uses, i.MaxUses, i.ExpiresAt})
+	line.Change = inviteLine{id, i.Uses, i.MaxUses, i.ExpiresAt}
 	return c.setPolicy(store.PolicyInvite, id, i)
 }
 

@@ -72,9 +72,9 @@ func (r *Relay) SetMaintenance(ctx context.Context, on bool, d Deed) (m *Mainten
 		if changed = on != (m != nil); !changed {
 			return false, nil
 		}
-		line.describe(struct {
+		line.Change = struct {
 			On bool `json:"on"`
-		}{on})
+		}{on}
 		if !on {
 			m = nil
 			return true, c.removePolicy(policyMaintenance, "")

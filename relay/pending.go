@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -139,12 +140,8 @@ func (r *Relay) savePending(ctx context.Context) {
 }
 
 // storedPending reads the stored list. A malformed one counts as empty.
-func storedPending(v store.Reader) (hosts []pendingHost, err error) {
-	value, err := v.State(pendingStateRow)
-	if err != nil || json.Unmarshal(value, &hosts) != nil {
-		return nil, present(err)
-	}
-	return hosts, nil
+func storedPending(v store.Reader) ([]pendingHost, error) {
+	return rows.ReadState[[]pendingHost](v, pendingStateRow)
 }
 
 func (r *Relay) loadPending(v store.Reader) error {

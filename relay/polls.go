@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -43,17 +44,14 @@ func (p *polls) wait(key wire.PublicKey) (woken <-chan struct{}, done func(), ok
 func (p *polls) leave(key wire.PublicKey, ch chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	list := p.waiting[key]
-	for i, c := range list {
-		if c == ch {
-			p.total--
-			if list = append(list[:i], list[i+1:]...); len(list) == 0 {
-				delete(p.waiting, key)
-			} else {
-				p.waiting[key] = list
-			}
-			return
-		}
+	i := slices.Index(p.waiting[key], ch)
+	if i < 0 { // it was woken
+		return
+	}
+	p.total--
+	p.waiting[key] = slices.Delete(p.waiting[key], i, i+1)
+	if len(p.waiting[key]) == 0 {
+		delete(p.waiting, key)
 	}
 }
 

@@ -22,12 +22,9 @@ func (r *Relay) PutSenders(ctx context.Context, who Caller, list json.RawMessage
 	case err != nil:
 		return refuse(BadRequest, "BAD_LIST", err.Error())
 	}
-	return r.update(ctx, func(c *change) error {
-		if err := r.stillWelcome(c, who.Key); err != nil {
-			return err
-		}
+	return r.updateAs(ctx, who, func(c *change) error {
 		was, err := c.SenderList(who.Key)
-		if err != nil && !errors.Is(err, store.ErrNotFound) {
+		if present(err) != nil {
 			return err
 		}
 		// The store keeps whole milliseconds: a finer iat must not be newer than itself.
@@ -48,10 +45,7 @@ func (r *Relay) PutEncAd(ctx context.Context, who Caller, ad json.RawMessage, si
 	if err != nil {
 		return refuse(BadRequest, "BAD_AD", err.Error())
 	}
-	return r.update(ctx, func(c *change) error {
-		if err := r.stillWelcome(c, who.Key); err != nil {
-			return err
-		}
+	return r.updateAs(ctx, who, func(c *change) error {
 		return c.PutEncAd(who.Key, store.EncAd{Record: a.Canonical, Sig: sig, At: r.now()})
 	})
 }
@@ -69,10 +63,7 @@ func (r *Relay) PutEncKey(ctx context.Context, who Caller, encPub, sig string) e
 	if !who.Key.Verify(wire.EncKeyV1Payload(who.Name, k), sig) {
 		return refuse(Unauthorized, "BAD_SIGNATURE", "the key is not signed by the host it is for")
 	}
-	return r.update(ctx, func(c *change) error {
-		if err := r.stillWelcome(c, who.Key); err != nil {
-			return err
-		}
+	return r.updateAs(ctx, who, func(c *change) error {
 		return c.PutEncKey(who.Key, who.Name, store.EncKey{EncPub: encPub, Sig: sig, At: r.now()})
 	})
 }
@@ -100,8 +91,12 @@ func (r *Relay) EncKey(ctx context.Context, who Caller, key, host string) (a Enc
 		if a.V1, err = currentEncKey(v, e); err != nil {
 			return err
 		}
-		if err := r.currentAd(v, e, &a); err != nil {
+		ad, parsed, err := currentAd(v, e, r.now())
+		if err != nil {
 			return err
+		}
+		if ad != nil {
+			a.Ad, a.AdKey = ad, parsed.EncPub.String()
 		}
 		if a.Ad == nil && a.V1.EncPub == "" {
 			return errNoEncKey
@@ -115,11 +110,8 @@ func (r *Relay) EncKey(ctx context.Context, who Caller, key, host string) (a Enc
 // host, so a pair from before a change of name is none.
 func currentEncKey(v store.Reader, e store.Enrolment) (store.EncKey, error) {
 	k, err := v.EncKey(e.Key)
-	if errors.Is(err, store.ErrNotFound) {
-		return store.EncKey{}, nil
-	}
 	if err != nil {
-		return k, err
+		return store.EncKey{}, present(err)
 	}
 	pub, err := wire.ParseEncPublicKey(k.EncPub)
 	if err != nil || !e.Key.Verify(wire.EncKeyV1Payload(e.Name, pub), k.Sig) {
@@ -128,19 +120,16 @@ func currentEncKey(v store.Reader, e store.Enrolment) (store.EncKey, error) {
 	return k, nil
 }
 
-// currentAd adds the advertisement if it still holds; an expired one is not served.
-func (r *Relay) currentAd(v store.Reader, e store.Enrolment, a *EncKeyAnswer) error {
+// currentAd returns a host's advertisement, or nil if it has none that is still valid.
+func currentAd(v store.Reader, e store.Enrolment, now time.Time) (_ *store.EncAd, parsed wire.EncAd, err error) {
 	ad, err := v.EncAd(e.Key)
-	if errors.Is(err, store.ErrNotFound) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return nil, parsed, present(err)
 	}
-	if parsed, err := wire.ParseEncAd(ad.Record, ad.Sig, e.Name, e.Key, r.now()); err == nil {
-		a.Ad, a.AdKey = &ad, parsed.EncPub.String()
+	if parsed, err = wire.ParseEncAd(ad.Record, ad.Sig, e.Name, e.Key, now); err != nil {
+		return nil, parsed, nil
 	}
-	return nil
+	return &ad, parsed, nil
 }
 
 func (r *Relay) lookup(v store.Reader, who Caller, key, host string) (store.Enrolment, error) {
@@ -151,11 +140,7 @@ func (r *Relay) lookup(v store.Reader, who Caller, key, host string) (store.Enro
 	if err != nil {
 		return store.Enrolment{}, errNoEncKey
 	}
-	e, err := v.Enrolment(k)
-	if errors.Is(err, store.ErrNotFound) || err == nil && !e.Live() {
-		return e, errNoEncKey
-	}
-	return e, err
+	return liveEnrolment(v, k, errNoEncKey)
 }
 
 // byName resolves a name as v1 does: to the only live host that carries it, or

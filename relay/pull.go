@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // PullQuery selects a page of a host's queue.
@@ -107,6 +106,36 @@ func (r *Relay) Waiting(ctx context.Context, who Caller) (bytes int64, err error
 	return bytes, storeError(err)
 }
 
+// maxRereads is how many pages with damaged items one pull quarantines.
+const maxRereads = 8
+
+var errDamagedPages = errors.New("read a page: the queue has more damaged items; the next pull continues")
+
+// pageWithin returns one page of intact items. It quarantines damaged ones before it
+// serves any later item: the ack of that item would drop them without notice.
+func (r *Relay) pageWithin(ctx context.Context, who Caller, q PullQuery, budget PageBudget) (Page, error) {
+	for range maxRereads {
+		p, err := r.readPage(ctx, who, q, budget)
+		if err != nil || len(p.Items) == 0 {
+			return p, err
+		}
+		var damaged []store.Item
+		for _, it := range p.Items {
+			if !it.Intact() {
+				damaged = append(damaged, it)
+			}
+		}
+		if len(damaged) == 0 {
+			r.traffic.Pulled.Add(r.clock(), int64(len(p.Items)))
+			return p, nil
+		}
+		if err := r.quarantine(ctx, damaged); err != nil {
+			return Page{}, err
+		}
+	}
+	return Page{}, errDamagedPages
+}
+
 // readPage reads one page. The caller is looked at again: it may have been revoked,
 // denied or rotated away while it waited.
 func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery, budget PageBudget) (p Page, err error) {
@@ -126,7 +155,7 @@ func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery, budget Pa
 		}
 		// The first read has fixed the snapshot, so a current cache entry also holds for it.
 		if !r.cachedWelcome(who.Key) {
-			if err := r.stillWelcomeAt(v, who.Key, now); err != nil {
+			if err := r.stillWelcome(v, who.Key, now); err != nil {
 				return err
 			}
 		}
@@ -156,65 +185,6 @@ func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery, budget Pa
 		return Page{}, ErrPageBudget
 	}
 	return p, storeError(err)
-}
-
-// cachedWelcome reports whether the caller cache shows that stillWelcome would pass.
-// It is false on a shared store, where the version would take a second connection.
-func (r *Relay) cachedWelcome(key wire.PublicKey) bool {
-	if r.Shared() {
-		return false
-	}
-	version, stable := r.hostVersion()
-	h, now := Hop{Key: key.String()}, r.now()
-	return stable && r.stillValid(h, r.callers.get(version, h.callerName(), now), now)
-}
-
-func (r *Relay) stillWelcome(v store.Reader, key wire.PublicKey) error {
-	return r.stillWelcomeAt(v, key, r.now())
-}
-
-func (r *Relay) stillWelcomeAt(v store.Reader, key wire.PublicKey, now time.Time) error {
-	e, err := v.Enrolment(key)
-	if errors.Is(err, store.ErrNotFound) || err == nil && !e.Live() {
-		return errHop
-	}
-	if err != nil { // the store's trouble: a 401 would make the host enrol again
-		return err
-	}
-	return r.welcomeAt(v, e, now)
-}
-
-// AckResult is the state of a queue after an ack.
-type AckResult struct {
-	AckedThrough, Deleted, HeadSeq int64
-}
-
-// Ack removes the caller's items up to and including the seq through, which is a JSON
-// number. It returns an [*Error] with the queue's [Position] if epoch is not current,
-// or if through is not an integer from 0 to the queue's head. A seq beyond the head
-// suggests that the store was rolled back.
-func (r *Relay) Ack(ctx context.Context, who Caller, epoch string, through float64) (a AckResult, err error) {
-	return r.ackQueue(r.prefetchAck(ctx, who, through), who.Key, func(c *change) (int64, int64, error) {
-		if err := r.stillWelcome(c, who.Key); err != nil {
-			return 0, 0, err
-		}
-		in, err := c.Info()
-		if err != nil {
-			return 0, 0, err
-		}
-		head, err := c.Head(who.Key)
-		if err != nil {
-			return 0, 0, err
-		}
-		at := &Position{in.Epoch, head}
-		if epoch != in.Epoch {
-			return 0, 0, &Error{Kind: Conflict, Code: "EPOCH", Text: "the epoch has changed", At: at}
-		}
-		if !(through >= 0 && through <= float64(head)) || through != float64(int64(through)) {
-			return 0, 0, &Error{Kind: BadRequest, Code: "BAD_ACK", Text: "through is no sequence number of this queue", At: at}
-		}
-		return int64(through), head, nil
-	})
 }
 
 // StopPolls ends all long polls and makes later pulls return immediately. It is the

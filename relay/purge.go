@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -236,11 +237,7 @@ func (p *purger) batch(c *change) (finished bool, err error) {
 	if p.Stage == len(purgeStages) {
 		return true, p.finish()
 	}
-	b, err := json.Marshal(p.purgeCursor)
-	if err != nil {
-		return false, err
-	}
-	return false, c.SetState(purgeState+p.account, b)
+	return false, rows.PutState(c, purgeState+p.account, p.purgeCursor)
 }
 
 // finish records the result. It runs in the transaction that unmarks the last key.
@@ -255,7 +252,7 @@ func (p *purger) finish() error {
 	now := p.r.now()
 	s.Purge.FinishedAt = now
 	line := newActionLine("account-purged", s.Purge.Actor, s.Purge.Reason, now)
-	line.describe(accountLine{p.account, p.Counts})
+	line.Change = accountLine{p.account, p.Counts}
 	if p.unfinished {
 		s.Purge.PurgeCounts = p.Counts
 		err = errors.Join(p.removePolicy(policyPurging, accountPrefix+p.account), p.removePolicy(policyAccountQuota, accountPrefix+p.account))

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/internal/capability"
@@ -156,20 +157,12 @@ func (r *Relay) signedBy(ctx context.Context, receipt *wire.Receipt, sender wire
 	}
 	var older []wire.PublicKey
 	err := r.store.View(ctx, func(v store.Reader) (err error) { older, err = v.RotatedFrom(sender, olderKeys); return err })
-	if err != nil {
-		return false, storeError(err)
-	}
-	for _, k := range older {
-		if receipt.SignedBy(k) {
-			return true, nil
-		}
-	}
-	return false, nil
+	return err == nil && slices.ContainsFunc(older, receipt.SignedBy), storeError(err)
 }
 
 // pushAll runs items in one transaction. In a v1 batch the first refusal ends it.
 func (r *Relay) pushAll(ctx context.Context, from Caller, items []prepared, v1 bool) (outcomes []outcome, err error) {
-	err = r.update(r.prefetchPush(ctx, from, items), func(c *change) error {
+	err = r.updateAs(r.prefetchPush(ctx, from, items), from, func(c *change) error {
 		outcomes = make([]outcome, 0, len(items))
 		b, err := c.newBatch(from)
 		if err != nil {
@@ -212,11 +205,6 @@ func (c *change) newBatch(from Caller) (*batch, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The hop was verified a moment ago, outside. A rotation or revocation in
-	// between leaves the sender no longer welcome.
-	if err := c.r.stillWelcome(c, from.Key); err != nil {
-		return nil, err
-	}
 	if err := acceptsPushes(c); err != nil {
 		c.r.accepting.Store(false) // it was turned on after allowPush
 		return nil, err
@@ -232,13 +220,10 @@ func (b *batch) target(key wire.PublicKey) (*target, error) {
 	}
 	t := &target{}
 	b.targets[key] = t
-	e, err := b.Enrolment(key)
-	if err != nil && !errors.Is(err, store.ErrNotFound) {
-		return nil, err
-	}
-	if err != nil || !e.Live() {
+	e, err := liveEnrolment(b, key, store.ErrNotFound)
+	if err != nil {
 		t.refusal = errTargetUnknown
-		return t, nil
+		return t, present(err)
 	}
 	t.Enrolment = e
 	listed, named, err := b.Accepts(key, b.from.Key)
@@ -332,12 +317,7 @@ func (b *batch) insert(it store.Item, redeliver bool) (seq int64, err error) {
 }
 
 func repeats(before []preparedTarget, key wire.PublicKey) bool {
-	for _, t := range before {
-		if t.keyOK && t.key == key {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(before, func(t preparedTarget) bool { return t.keyOK && t.key == key })
 }
 
 // store writes the copies that are new and puts together what was accepted.

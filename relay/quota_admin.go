@@ -242,12 +242,12 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d De
 			return false, err
 		}
 		u, err = r.QuotaUsage(c, s)
-		line.describe(struct {
+		line.Change = struct {
 			Host    QuotaHost `json:"host,omitzero"`
 			Account string    `json:"account,omitempty"`
 			From    Quota     `json:"from"`
 			To      Quota     `json:"to"`
-		}{u.Host, s.Account, was.Limit, u.Limit})
+		}{u.Host, s.Account, was.Limit, u.Limit}
 		return true, err
 	})
 	if changed && !d.Dry {

@@ -176,8 +176,10 @@ func (r *Relay) detached() bool { return !r.runs }
 // keyless reports whether the relay cannot sign.
 func (r *Relay) keyless() bool { return r.pub == wire.PublicKey{} }
 
-// now is the time as the store keeps it.
-func (r *Relay) now() time.Time { return r.clock().UTC().Truncate(time.Millisecond) }
+func (r *Relay) now() time.Time { return storedTime(r.clock()) }
+
+// storedTime returns t as the store keeps it. The zero time stays zero.
+func storedTime(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 
 func (r *Relay) retention() time.Duration {
 	return time.Duration(r.limits.Load().RetentionDays) * 24 * time.Hour

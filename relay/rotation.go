@@ -73,7 +73,7 @@ func (r *Relay) mayRotate(v store.Reader, old store.Enrolment, rot wire.Rotation
 		return refuse(BadRequest, "BAD_ROTATION", "the old key is enrolled under another name")
 	}
 	next, err := v.Enrolment(rot.NewPub)
-	if err != nil && !errors.Is(err, store.ErrNotFound) {
+	if present(err) != nil {
 		return err
 	}
 	if !next.Live() {

@@ -60,7 +60,7 @@ func (r *Relay) storeTime(v store.Reader) (time.Time, error) {
 		return r.now(), err
 	}
 	now, err := shared.Now()
-	return now.UTC().Truncate(time.Millisecond), err
+	return storedTime(now), err
 }
 
 // skewProblem reports a clock that differed from the database's at the last heartbeat.

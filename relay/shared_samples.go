@@ -2,8 +2,8 @@ package relay
 
 import (
 	"context"
-	"encoding/json"
 
+	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -55,9 +55,5 @@ func (c *change) editPending(edit func(*pendingList)) (err error) {
 	if edit(&stored); !stored.dirty {
 		return nil
 	}
-	value, err := json.Marshal(stored.hosts)
-	if err != nil {
-		return err
-	}
-	return c.SetState(pendingStateRow, value)
+	return rows.PutState(c, pendingStateRow, stored.hosts)
 }

@@ -2,12 +2,13 @@ package relay
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -106,12 +107,8 @@ func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepRecei
 	if total == (SweepReceipt{At: total.At}) {
 		return total, nil
 	}
-	receipt, err := json.Marshal(total)
-	if err != nil {
-		return total, err
-	}
 	return total, r.update(ctx, func(c *change) error {
-		if err := c.AppendLog(now, "sweep", receipt); err != nil {
+		if err := rows.AppendLog(c, now, "sweep", total); err != nil {
 			return err
 		}
 		return c.did(Effect{Kind: Swept, At: now})
@@ -199,8 +196,8 @@ func (c *change) notice(it store.Item, now, end time.Time) (n store.Item, fate s
 	if err != nil {
 		return n, "", err
 	}
-	sender, err := c.Enrolment(key)
-	if errors.Is(err, store.ErrNotFound) || err == nil && !sender.Live() {
+	sender, err := liveEnrolment(c, key, store.ErrNotFound)
+	if errors.Is(err, store.ErrNotFound) {
 		return n, NoticeNotEnrolled, nil
 	}
 	if err != nil {
@@ -254,25 +251,23 @@ func (r *Relay) DedupHorizon() time.Duration { return r.retention() + dedupGrace
 // rows are looked for outside the writer.
 func (r *Relay) prune(ctx context.Context, now time.Time, total *SweepReceipt) error {
 	before := now.Add(-r.DedupHorizon())
-	var rows []store.DedupKey
+	var keys []store.DedupKey
 	err := r.store.View(ctx, func(v store.Reader) (err error) {
-		rows, err = v.Prunable(before, sweepBatch*sweepBatches)
+		keys, err = v.Prunable(before, sweepBatch*sweepBatches)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if len(rows) == sweepBatch*sweepBatches {
+	if len(keys) == sweepBatch*sweepBatches {
 		total.More = true
 	}
-	for len(rows) > 0 {
-		n := min(len(rows), r.batchSize(sweepBatch))
+	for batch := range slices.Chunk(keys, r.batchSize(sweepBatch)) {
 		var pruned int64
-		if err := r.update(ctx, func(c *change) (err error) { pruned, err = c.Forget(rows[:n], before); return err }); err != nil {
+		if err := r.update(ctx, func(c *change) (err error) { pruned, err = c.Forget(batch, before); return err }); err != nil {
 			return err
 		}
 		total.Pruned += pruned
-		rows = rows[n:]
 	}
 	return nil
 }

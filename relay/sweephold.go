@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -77,41 +78,21 @@ func (s *suspicion) status() *ClockStatus {
 	return c
 }
 
-// clockWatch serialises what is decided about the clock, and keeps what the
-// store could not take.
+// clockWatch decides when a clock jump holds the sweep and when it is cleared.
 type clockWatch struct {
+	r        *Relay
 	deciding sync.Mutex
-	mu       sync.Mutex
-	unsaved  *suspicion
-}
-
-func (w *clockWatch) keep(s *suspicion) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.unsaved = s
-}
-
-func (w *clockWatch) kept() *suspicion {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.unsaved == nil {
-		return nil
-	}
-	s := *w.unsaved
-	return &s
+	unsaved  atomic.Pointer[suspicion] // a jump that could not be stored; never modified
 }
 
 // suspicion answers what is remembered of a jump, nil for nothing.
 func (r *Relay) suspicion(v store.Reader) (*suspicion, error) {
-	if s := r.watch.kept(); s != nil {
-		return s, nil
+	if s := r.watch.unsaved.Load(); s != nil {
+		return new(*s), nil
 	}
 	value, err := v.State(store.StateClockJump)
-	if errors.Is(err, store.ErrNotFound) {
-		return nil, nil
-	}
 	if err != nil {
-		return nil, err
+		return nil, present(err)
 	}
 	var s suspicion
 	if err := json.Unmarshal(value, &s); err != nil {
@@ -151,11 +132,7 @@ func (r *Relay) logClockJump(why string) {
 
 // putSuspicion stores a suspicion, with a log entry unless op is "".
 func (c *change) putSuspicion(s *suspicion, now time.Time, op, reason string) error {
-	value, err := json.Marshal(s)
-	if err != nil {
-		return err
-	}
-	if err := c.SetState(store.StateClockJump, value); err != nil || op == "" {
+	if err := rows.PutState(c, store.StateClockJump, s); err != nil || op == "" {
 		return err
 	}
 	return c.logClock(now, op, s, reason)
@@ -166,11 +143,11 @@ func (c *change) putSuspicion(s *suspicion, now time.Time, op, reason string) er
 func (r *Relay) keepUnsaved(s *suspicion, err error) {
 	switch {
 	case err == nil:
-		r.watch.keep(nil)
+		r.watch.unsaved.Store(nil)
 	case r.Shared():
 		r.log.Error("cannot save the clock-jump state; check the clock before the next sweep", "err", err)
 	default:
-		r.watch.keep(s)
+		r.watch.unsaved.Store(new(*s))
 		r.log.Error("cannot save the clock-jump state; it applies only until this process exits", "err", err)
 	}
 }
@@ -191,7 +168,7 @@ func (r *Relay) updateSuspicion(ctx context.Context, s *suspicion, fn func(*chan
 // settle ends a suspicion. A store that does not take that must not keep the
 // sweep from making room in it.
 func (r *Relay) settle(ctx context.Context, s *suspicion, now time.Time, op, reason string) {
-	r.watch.keep(nil)
+	r.watch.unsaved.Store(nil)
 	err := r.updateSuspicion(ctx, s, func(c *change) error {
 		if err := c.SetState(store.StateClockJump, nil); err != nil {
 			return err
@@ -205,15 +182,10 @@ func (r *Relay) settle(ctx context.Context, s *suspicion, now time.Time, op, rea
 }
 
 func (c *change) logClock(now time.Time, op string, s *suspicion, reason string) error {
-	line := struct {
+	return rows.AppendLog(c, now, op, struct {
 		*suspicion
 		Reason string `json:"reason,omitempty"`
-	}{s, reason}
-	receipt, err := json.Marshal(line)
-	if err != nil {
-		return err
-	}
-	return c.AppendLog(now, op, receipt)
+	}{s, reason})
 }
 
 // mayExpire returns a *HeldSweepError while a sweep must not run, and reports whether
@@ -253,7 +225,7 @@ func (r *Relay) mayExpire(ctx context.Context, now time.Time) (sure bool, err er
 	case s.HeldSince.IsZero() || s.HeldSince.After(now): // reset a timestamp that is in the future
 		s.HeldSince, op = now, opSweepHeld
 	}
-	if *s != before || r.watch.kept() != nil || s.unreadable {
+	if *s != before || r.watch.unsaved.Load() != nil || s.unreadable {
 		// The sweep is held even if this fails.
 		r.keepUnsaved(s, r.updateSuspicion(ctx, s, func(c *change) error { return c.putSuspicion(s, now, op, "") }))
 	}

@@ -148,7 +148,7 @@ type V1Page struct {
 
 // PullV1 returns a page of the caller's envelopes after a cursor.
 func (r *Relay) PullV1(ctx context.Context, who Caller, after int64) (V1Page, error) {
-	p, err := r.page(ctx, who, PullQuery{After: after})
+	p, err := r.Pull(ctx, who, PullQuery{After: after})
 	if err != nil {
 		return V1Page{}, err
 	}
@@ -170,10 +170,7 @@ func (r *Relay) AckV1(ctx context.Context, who Caller, cursor float64) error {
 	if !(cursor >= 0) {
 		return refuse(BadRequest, "BAD_ACK", "bad cursor")
 	}
-	_, err := r.ackQueue(r.prefetchAck(ctx, who, cursor), who.Key, func(c *change) (int64, int64, error) {
-		if err := r.stillWelcome(c, who.Key); err != nil {
-			return 0, 0, err
-		}
+	_, err := r.ackQueue(r.prefetchAck(ctx, who, cursor), who, func(c *change) (int64, int64, error) {
 		head, err := c.Head(who.Key)
 		return int64(min(cursor, float64(head))), head, err
 	})

@@ -76,18 +76,14 @@ func (c *call) answerError(status int, code, reason, text string, at *relay.Posi
 	b := append(make([]byte, 0, 160), `{"error":`...)
 	b = wire.AppendString(b, text)
 	if code != "" {
-		b = append(b, `,"code":`...)
-		b = wire.AppendString(b, code)
+		b = wire.AppendString(append(b, `,"code":`...), code)
 	}
 	if reason != "" {
-		b = append(b, `,"reason":`...)
-		b = wire.AppendString(b, reason)
+		b = wire.AppendString(append(b, `,"reason":`...), reason)
 	}
 	if at != nil {
-		b = append(b, `,"epoch":`...)
-		b = wire.AppendString(b, at.Epoch)
-		b = append(b, `,"head_seq":`...)
-		b = strconv.AppendInt(b, at.Head, 10)
+		b = wire.AppendString(append(b, `,"epoch":`...), at.Epoch)
+		b = appendInt(append(b, `,"head_seq":`...), at.Head)
 	}
 	c.answer(status, append(b, '}'))
 }
@@ -118,6 +114,16 @@ func (c *call) header(status, length int) {
 	c.status = status
 	c.w.WriteHeader(status)
 }
+
+// answerOK sends {"ok":true}, unless the request failed with err.
+func (c *call) answerOK(err error) error {
+	if err == nil {
+		c.answer(http.StatusOK, okAnswer)
+	}
+	return err
+}
+
+var okAnswer = []byte(`{"ok":true}`)
 
 // answer sends a whole answer.
 func (c *call) answer(status int, b []byte) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"os"
 	"sync"
 	"time"
@@ -191,14 +192,11 @@ func (c *call) abandonBody() {
 	}
 }
 
-// drain reads on for a while after a refusal that left the body unread, so
-// that a client which is still sending sees the answer and not a reset. The
-// connection is closed after it.
-func (c *call) drain() {
-	c.releaseBody()
-	if c.rc.Flush() != nil {
-		return
+// drainBody sends the response and then discards an unread body for up to timeout, so that
+// a client that is still sending receives the response and not a connection reset.
+func drainBody(rc *http.ResponseController, body io.Reader, timeout time.Duration) {
+	if rc.Flush() == nil {
+		_ = rc.SetReadDeadline(time.Now().Add(timeout))
+		_, _ = io.CopyN(io.Discard, body, drainBytes)
 	}
-	_ = c.rc.SetReadDeadline(time.Now().Add(c.times.Drain))
-	_, _ = io.CopyN(io.Discard, c.r.Body, drainBytes)
 }

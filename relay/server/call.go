@@ -70,7 +70,8 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		c.fail(err)
 	}
 	if c.unread {
-		c.drain()
+		c.releaseBody()
+		drainBody(c.rc, r.Body, s.times.Drain)
 	}
 }
 

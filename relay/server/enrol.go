@@ -7,8 +7,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var okAnswer = []byte(`{"ok":true}`)
-
 // fromAnyone counts a call of a client address, then reads its body, which is
 // small.
 func (c *call) fromAnyone(most int, into any) error {
@@ -57,14 +55,9 @@ func (c *call) enrol() error {
 	if !ok {
 		return errSigType
 	}
-	err := c.relay.Enrol(c.ctx, relay.EnrolRequest{
+	return c.answerOK(c.relay.Enrol(c.ctx, relay.EnrolRequest{
 		Host: textOrEmpty(q.Host), Key: textOrEmpty(q.Pubkey), OwnerFP: owner, Sig: sig, Proof: q.Proof, Addr: clientAddr(c.r, c.trust),
-	})
-	if err != nil {
-		return err
-	}
-	c.answer(http.StatusOK, okAnswer)
-	return nil
+	}))
 }
 
 func (c *call) rotate() error {

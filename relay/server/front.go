@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -80,10 +79,9 @@ func (f *Front) hold(w http.ResponseWriter, r *http.Request) {
 	status, b := http.StatusServiceUnavailable, []byte(`{"error":`)
 	switch r.Method + " " + requestTarget(r, f.prefix) {
 	case "GET /healthz", "HEAD /healthz":
-		status = http.StatusOK
-		b = append(wire.AppendString([]byte(`{"ok":true,"problems":[`), why), `]}`...)
+		status, b = http.StatusOK, healthBody(true, why)
 	case "GET /readyz", "HEAD /readyz":
-		b = append(wire.AppendString([]byte(`{"ok":false,"problems":[`), why), `]}`...)
+		b = healthBody(false, why)
 	default:
 		b = append(wire.AppendString(b, why), `,"code":"STARTING"}`...)
 	}
@@ -98,10 +96,7 @@ func (f *Front) hold(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodHead {
 		_, _ = w.Write(b) // the client has gone: nobody is left to tell
 	}
-	if rc.Flush() == nil { // whoever is still sending is to see the answer and not a reset
-		_ = rc.SetReadDeadline(time.Now().Add(f.times.Drain))
-		_, _ = io.CopyN(io.Discard, r.Body, drainBytes)
-	}
+	drainBody(rc, r.Body, f.times.Drain)
 }
 
 // Serve answers what comes in on l until ctx ends. Then it ends the long polls,

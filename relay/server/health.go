@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,28 +17,26 @@ import (
 
 // healthz reports that the process is up. It does not depend on the database, which a
 // restart of the relay would not repair.
-func (c *call) healthz() error {
-	c.answer(http.StatusOK, []byte(`{"ok":true}`))
-	return nil
-}
+func (c *call) healthz() error { return c.answerOK(nil) }
 
 // readyz reports whether the store accepts writes; see [relay.Relay.Fresh]. A nearly full
 // disk is listed but leaves the relay ready, because pulls and acks free space.
 func (c *call) readyz() error {
 	problems, ready := c.readiness()
-	status, ok := http.StatusOK, "true"
+	status := http.StatusOK
 	if !ready {
-		status, ok = http.StatusServiceUnavailable, "false"
+		status = http.StatusServiceUnavailable
 	}
-	b := append([]byte(nil), `{"ok":`+ok+`,"problems":[`...)
-	for i, p := range problems {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = wire.AppendString(b, p)
-	}
-	c.answer(status, append(b, `]}`...))
+	c.answer(status, healthBody(ready, problems...))
 	return nil
+}
+
+func healthBody(ok bool, problems ...string) []byte {
+	b := append(strconv.AppendBool([]byte(`{"ok":`), ok), `,"problems":[`...)
+	for i, p := range problems {
+		b = wire.AppendString(appendComma(b, i), p)
+	}
+	return append(b, `]}`...)
 }
 
 func (c *call) readiness() (problems []string, ready bool) {

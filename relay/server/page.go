@@ -12,6 +12,14 @@ import (
 
 func appendInt(b []byte, n int64) []byte { return strconv.AppendInt(b, n, 10) }
 
+// appendComma appends the separator that precedes element i of an array.
+func appendComma(b []byte, i int) []byte {
+	if i > 0 {
+		return append(b, ',')
+	}
+	return b
+}
+
 // page is a large answer on its way: it is encoded into one buffer of fixed
 // size, which is sent each time it is full. A page that fits is sent whole,
 // with its length.

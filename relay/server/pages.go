@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -125,10 +125,10 @@ func (h *heldPage) release() {
 	}
 }
 
-// fit gives back what the page did not need, and answers how to give back the
-// rest once it was sent.
-func (h *heldPage) fit(p relay.Page) (done func()) {
-	need := wireBytes(p.Items)
+// fit releases the memory that items do not need. Call done after sending them, to release
+// the rest.
+func (h *heldPage) fit(items []store.Item) (done func()) {
+	need := wireBytes(items)
 	if 0 < need && need < h.bytes {
 		h.share.Release(h.bytes - need)
 		h.bytes = need

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -19,11 +20,7 @@ func (c *call) senders() error {
 	if !ok {
 		return errSigType
 	}
-	if err := c.relay.PutSenders(c.ctx, c.who, q.List, sig); err != nil {
-		return err
-	}
-	c.answer(http.StatusOK, okAnswer)
-	return nil
+	return c.answerOK(c.relay.PutSenders(c.ctx, c.who, q.List, sig))
 }
 
 func (c *call) putEncAd() error {
@@ -34,11 +31,7 @@ func (c *call) putEncAd() error {
 	if err := c.decode(&q); err != nil {
 		return err
 	}
-	if err := c.relay.PutEncAd(c.ctx, c.who, q.Ad, textOrEmpty(q.Sig)); err != nil {
-		return err
-	}
-	c.answer(http.StatusOK, okAnswer)
-	return nil
+	return c.answerOK(c.relay.PutEncAd(c.ctx, c.who, q.Ad, textOrEmpty(q.Sig)))
 }
 
 func (c *call) putEncKey() error {
@@ -53,11 +46,7 @@ func (c *call) putEncKey() error {
 	if !ok {
 		return errSigType
 	}
-	if err := c.relay.PutEncKey(c.ctx, c.who, textOrEmpty(q.EncPub), sig); err != nil {
-		return err
-	}
-	c.answer(http.StatusOK, okAnswer)
-	return nil
+	return c.answerOK(c.relay.PutEncKey(c.ctx, c.who, textOrEmpty(q.EncPub), sig))
 }
 
 // encKey looks up a host's sealing keys by its key, or else by its name.
@@ -75,13 +64,9 @@ func (c *call) encKey() error {
 }
 
 func appendEncKey(b []byte, a relay.EncKeyAnswer) []byte {
-	encPub := a.V1.EncPub
-	if encPub == "" {
-		encPub = a.AdKey
-	}
 	b = wire.AppendString(append(b, `{"host":`...), a.Host)
 	b = wire.AppendString(append(b, `,"host_pubkey":`...), a.HostKey.String())
-	b = wire.AppendString(append(b, `,"enc_pub":`...), encPub)
+	b = wire.AppendString(append(b, `,"enc_pub":`...), cmp.Or(a.V1.EncPub, a.AdKey))
 	if a.V1.EncPub != "" {
 		b = wire.AppendString(append(b, `,"sig":`...), a.V1.Sig)
 	}

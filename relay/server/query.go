@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -19,16 +20,12 @@ func (c *call) parameters(names ...string) (map[string]string, error) {
 		if err != nil {
 			return nil, errQuery
 		}
-		for _, n := range names {
-			if n != name {
-				continue
-			}
-			if _, twice := got[n]; twice {
-				return nil, errQuery
-			}
-			if got[n], err = url.QueryUnescape(rawValue); err != nil {
-				return nil, errQuery
-			}
+		if !slices.Contains(names, name) {
+			continue
+		}
+		_, twice := got[name]
+		if got[name], err = url.QueryUnescape(rawValue); err != nil || twice {
+			return nil, errQuery
 		}
 	}
 	return got, nil

@@ -50,11 +50,7 @@ func (c *call) publishRotations() error {
 	if err != nil {
 		return err
 	}
-	if err := c.relay.PublishRotations(c.ctx, c.who, records); err != nil {
-		return err
-	}
-	c.answer(http.StatusOK, okAnswer)
-	return nil
+	return c.answerOK(c.relay.PublishRotations(c.ctx, c.who, records))
 }
 
 // elements splits an array. It returns errBatch for any other value, and as

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -54,19 +55,17 @@ func (t Times) withDefaults(trust TrustMode) Times {
 	if trust != TrustNone {
 		idle = 75 * time.Second // longer than a proxy keeps a connection it may still use
 	}
-	for _, d := range []struct {
-		v    *time.Duration
-		zero time.Duration
-	}{
-		{&t.Header, 10 * time.Second}, {&t.Body, 30 * time.Second}, {&t.Idle, idle}, {&t.Write, 30 * time.Second},
-		{&t.Answer, 30 * time.Minute}, {&t.Drain, 2 * time.Second}, {&t.Share, 3 * time.Second}, {&t.Stop, 5 * time.Second},
-		{&t.Ready, 3 * time.Second},
-	} {
-		if *d.v == 0 {
-			*d.v = d.zero
-		}
+	return Times{
+		Header: cmp.Or(t.Header, 10*time.Second),
+		Body:   cmp.Or(t.Body, 30*time.Second),
+		Idle:   cmp.Or(t.Idle, idle),
+		Write:  cmp.Or(t.Write, 30*time.Second),
+		Answer: cmp.Or(t.Answer, 30*time.Minute),
+		Drain:  cmp.Or(t.Drain, 2*time.Second),
+		Share:  cmp.Or(t.Share, 3*time.Second),
+		Stop:   cmp.Or(t.Stop, 5*time.Second),
+		Ready:  cmp.Or(t.Ready, 3*time.Second),
 	}
-	return t
 }
 
 // Server answers hosts over HTTP. Safe for concurrent use.

@@ -54,7 +54,7 @@ func (c *call) pullV1() error {
 	if err != nil {
 		return err
 	}
-	held.fit(relay.Page{Items: p.Items})
+	held.fit(p.Items)
 	c.sendPage(p.Items, func(out *page) { out.envelopes(p) })
 	return nil
 }
@@ -63,9 +63,7 @@ func (p *page) envelopes(v1 relay.V1Page) {
 	p.b = append(p.b, `{"items":[`...)
 	for i := range v1.Items {
 		it := &v1.Items[i]
-		if i > 0 {
-			p.b = append(p.b, ',')
-		}
+		p.b = appendComma(p.b, i)
 		p.b = appendInt(append(p.b, `{"seq":`...), it.Seq)
 		p.b = append(p.b, `,"envelope":`...)
 		p.bytes(it.Wire) // the JSON that was pushed
@@ -84,9 +82,5 @@ func (c *call) ackV1() error {
 	if err := c.decode(&q); err != nil {
 		return err
 	}
-	if err := c.relay.AckV1(c.ctx, c.who, number(q.Cursor)); err != nil {
-		return err
-	}
-	c.answer(http.StatusOK, okAnswer)
-	return nil
+	return c.answerOK(c.relay.AckV1(c.ctx, c.who, number(q.Cursor)))
 }

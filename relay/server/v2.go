@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -34,16 +35,12 @@ func appendResults(b []byte, results []relay.PushResult) []byte {
 	b = append(b, `{"results":[`...)
 	for i := range results {
 		res := &results[i]
-		if i > 0 {
-			b = append(b, ',')
-		}
+		b = appendComma(b, i)
 		b = wire.AppendString(append(b, `{"item_id":`...), res.ItemID)
 		b = wire.AppendString(append(b, `,"status":`...), res.Status)
 		b = append(b, `,"targets":[`...)
 		for j, t := range res.Targets {
-			if j > 0 {
-				b = append(b, ',')
-			}
+			b = appendComma(b, j)
 			b = wire.AppendString(append(b, `{"host_pubkey":`...), t.HostPubkey.String())
 			b = append(appendInt(append(b, `,"seq":`...), t.Seq), '}')
 		}
@@ -65,14 +62,13 @@ func (c *call) pull() error {
 	c.releaseBody() // of a GET; a poll must not hold it while it waits
 	p, done, err := c.readPage(q)
 	defer done()
+	if e, ok := errors.AsType[*relay.Error](err); ok && e.Kind == relay.Conflict && e.At != nil {
+		b := wire.AppendString([]byte(`{"error":`), e.Text)
+		b = wire.AppendString(append(b, `,"epoch":`...), e.At.Epoch)
+		c.answer(http.StatusConflict, append(b, '}'))
+		return nil
+	}
 	if err != nil {
-		var e *relay.Error
-		if errors.As(err, &e) && e.Kind == relay.Conflict && e.At != nil {
-			b := wire.AppendString([]byte(`{"error":`), e.Text)
-			b = wire.AppendString(append(b, `,"epoch":`...), e.At.Epoch)
-			c.answer(http.StatusConflict, append(b, '}'))
-			return nil
-		}
 		return err
 	}
 	c.sendPage(p.Items, func(out *page) { out.items(p) })
@@ -108,7 +104,7 @@ func (c *call) readPage(q relay.PullQuery) (p relay.Page, done func(), err error
 		p, err = c.relay.PullWithin(c.ctx, c.who, q, budget)
 		c.waited = budget.waited()
 		if !errors.Is(err, relay.ErrPageBudget) {
-			return p, budget.fit(p), err
+			return p, budget.fit(p.Items), err
 		}
 		budget.release()
 		q.Wait = 0 // there are items
@@ -127,7 +123,7 @@ func (c *call) queueForPage(q relay.PullQuery) (p relay.Page, done func(), err e
 	now.Wait = 0
 	p, err = c.relay.Pull(c.ctx, c.who, now)
 	if err != nil || len(p.Items) > 0 || q.Wait == 0 {
-		return p, held.fit(p), err
+		return p, held.fit(p.Items), err
 	}
 	held.release() // a poll must not hold a share while it waits
 	since := c.now()
@@ -139,7 +135,7 @@ func (c *call) queueForPage(q relay.PullQuery) (p relay.Page, done func(), err e
 	if held, err = c.holdPage(); err != nil {
 		return p, func() {}, err
 	}
-	return p, held.fit(p), nil
+	return p, held.fit(p.Items), nil
 }
 
 func (p *page) items(pg relay.Page) {
@@ -148,9 +144,7 @@ func (p *page) items(pg relay.Page) {
 	p.b = append(p.b, `,"items":[`...)
 	for i := range pg.Items {
 		it := &pg.Items[i]
-		if i > 0 {
-			p.b = append(p.b, ',')
-		}
+		p.b = appendComma(p.b, i)
 		p.b = appendInt(append(p.b, `{"seq":`...), it.Seq)
 		p.b = wire.AppendString(append(p.b, `,"kind":`...), it.Kind)
 		p.b = wire.AppendString(append(p.b, `,"item_id":`...), it.ID)
@@ -161,12 +155,8 @@ func (p *page) items(pg relay.Page) {
 		p.full()
 	}
 	p.b = appendInt(append(p.b, `],"last_seq":`...), pg.LastSeq)
-	p.b = append(p.b, `,"more":`...)
-	if pg.More {
-		p.b = append(p.b, `true}`...)
-	} else {
-		p.b = append(p.b, `false}`...)
-	}
+	p.b = strconv.AppendBool(append(p.b, `,"more":`...), pg.More)
+	p.b = append(p.b, '}')
 }
 
 func (c *call) ack() error {
