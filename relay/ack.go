@@ -22,7 +22,8 @@ type AckResult struct {
 // or if through is not an integer from 0 to the queue's head. A seq beyond the head
 // suggests that the store was rolled back.
 func (r *Relay) Ack(ctx context.Context, who Caller, epoch string, through float64) (a AckResult, err error) {
-	return r.ackQueue(r.prefetchAck(ctx, who, through), who, func(c *change) (int64, int64, error) {
+	ctx = r.withPrefetch(ctx, who, r.now(), func(p prefetcher) { p.readForAck(through) })
+	return r.ackQueue(ctx, who, func(c *change) (int64, int64, error) {
 		in, err := c.Info()
 		if err != nil {
 			return 0, 0, err

@@ -109,7 +109,7 @@ func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.Pu
 	}
 	if refusal, ok := errors.AsType[*Error](err); ok && (refusal.Reason == wire.ReasonPending || refusal.Reason == wire.ReasonBadInvite) {
 		r.pending.note(key, q.Host, q.Addr, r.now())
-		r.savePending(ctx)
+		r.pending.savePending(ctx)
 	} else if err == nil {
 		r.pending.remove(key)
 	}
@@ -218,7 +218,7 @@ func (r *Relay) decide(ctx context.Context, op, state string, keys []wire.Public
 	if len(keys) == 0 || len(keys) > MaxItems || slices.ContainsFunc(keys, wire.PublicKey.IsZero) {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts", ErrBadDeed, MaxItems)
 	}
-	waiting, err := r.pendingNames(ctx)
+	waiting, err := r.pending.pendingNames(ctx)
 	if err != nil {
 		return nil, storeError(err)
 	}
@@ -242,7 +242,7 @@ func (r *Relay) decide(ctx context.Context, op, state string, keys []wire.Public
 	}
 	if !d.Dry {
 		r.pending.remove(keys...)
-		r.savePending(ctx)
+		r.pending.savePending(ctx)
 	}
 	return list, nil
 }
@@ -324,7 +324,7 @@ func (r *Relay) startApproval(ctx context.Context) {
 	if !r.approval {
 		return
 	}
-	if err := r.store.View(ctx, r.loadPending); err != nil {
+	if err := r.store.View(ctx, r.pending.loadPending); err != nil {
 		r.log.Warn("cannot read the pending hosts; each is listed again when it retries", "err", err)
 	}
 	if err := r.approveEnrolled(ctx); err != nil {

@@ -54,14 +54,6 @@ func staleReason(last, now time.Time) string {
 // this last heartbeat.
 func KeepsEpoch(heartbeat, now time.Time) bool { return staleReason(heartbeat, now) == "" }
 
-// clockJumped reports whether the age of a heartbeat suggests that the store's clock is
-// or was wrong. A running relay knows how much time has passed since its own heartbeat.
-// With a short retention period, a jump of less than clockStale can expire all mail.
-func (r *Relay) clockJumped(age time.Duration) bool {
-	own := r.heartbeat.Load()
-	return age > min(clockStale, r.retention()/2) || age < -clockAhead || own != 0 && age > beatStale+r.now().Sub(time.UnixMilli(own)).Abs()
-}
-
 // beat writes a heartbeat. It rotates the epoch if reason is set or the last heartbeat
 // is stale, and records a clock jump that the new heartbeat would hide.
 func (c *change) beat(actor, reason string) (b beatResult, err error) {
@@ -82,29 +74,6 @@ func (c *change) beat(actor, reason string) (b beatResult, err error) {
 	return b, err
 }
 
-// checkClock compares now with the time at which the store was last served. If the clock
-// may have jumped, it records that and returns the reason.
-func (c *change) checkClock(in store.Info, now time.Time) (why string, err error) {
-	last, err := store.LastServed(c, in)
-	if err != nil {
-		return "", err
-	}
-	if !last.Equal(in.Heartbeat) {
-		if err := c.SetState(store.StateLastServed, nil); err != nil {
-			return "", err
-		}
-	}
-	if why = staleReason(last, now); why == "" || last.IsZero() {
-		return "", nil
-	}
-	// Downtime does not count towards a hold, because no alert could reach the operator.
-	suspected, err := store.ClockSuspected(c)
-	if err != nil || !suspected && !c.r.clockJumped(now.Sub(last)) {
-		return "", err
-	}
-	return why, c.putSuspicion(&suspicion{Why: why, Since: now}, now, opClockJump, why)
-}
-
 // checkedBeat runs beat in its own transaction and returns the store's time.
 func (r *Relay) checkedBeat(ctx context.Context, actor string) (time.Time, error) {
 	var b beatResult
@@ -122,7 +91,7 @@ func (r *Relay) checkedBeat(ctx context.Context, actor string) (time.Time, error
 		r.skew.Store(int64(local.Sub(b.at)))
 	}
 	if b.clockJump != "" {
-		r.logClockJump(b.clockJump)
+		r.watch.logClockJump(b.clockJump)
 	}
 	if b.epoch != "" {
 		r.logRotation(b.epoch, actor, b.reason)
@@ -150,7 +119,7 @@ func (r *Relay) Beat(ctx context.Context) error {
 	var room bool
 	var jump *suspicion
 	err := r.update(ctx, func(c *change) (err error) {
-		if jump, err = r.suspicion(c); err != nil {
+		if jump, err = r.watch.suspicion(c); err != nil {
 			return err
 		}
 		if unsaved := r.watch.unsaved.Load(); unsaved != nil { // the heartbeat would hide it from the next start
@@ -197,7 +166,7 @@ func (r *Relay) beatShared(ctx context.Context) error {
 		return err
 	}
 	for _, save := range []func(context.Context) error{
-		r.mergePending, r.refusals.Merge, r.rejections.Merge, r.mergeFullQueues,
+		r.pending.mergePending, r.refusals.Merge, r.rejections.Merge, r.fullQueues.mergeFullQueues,
 		func(ctx context.Context) error { return r.lastSeen.Merge(ctx, r.env, sharedBatch) },
 		func(ctx context.Context) error { return r.traffic.Publish(ctx, r.env, r.clock()) },
 	} {

@@ -257,7 +257,7 @@ func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
 	for {
 		var n int64
 		err := r.update(ctx, func(c *change) (err error) {
-			if jump, err := r.suspicion(c); jump != nil || err != nil {
+			if jump, err := r.watch.suspicion(c); jump != nil || err != nil {
 				return err
 			}
 			if n, err = c.PruneDenials(now.Add(-denialShown), now.Add(-denialLife), denyChunk); err != nil {

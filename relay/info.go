@@ -134,7 +134,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 		if s.Maintenance, err = ReadMaintenance(v); err != nil {
 			return err
 		}
-		doubt, err = r.suspicion(v)
+		doubt, err = r.watch.suspicion(v)
 		return err
 	})
 	if err != nil {

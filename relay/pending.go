@@ -38,7 +38,10 @@ type pendingHost struct {
 // expired is also true for a time far in the future, which a clock error leaves.
 func (h pendingHost) expired(now time.Time) bool { return now.Sub(h.LastSeen).Abs() >= pendingLife }
 
+// pendingList holds the hosts that are waiting for approval. The list in a shared store is
+// edited as a pendingList that has only hosts.
 type pendingList struct {
+	r      *Relay
 	saving sync.Mutex // held while the list is written to the store
 	saves  *ratelimit.Limiter
 
@@ -47,8 +50,6 @@ type pendingList struct {
 	dirty   bool          // the store lacks a change
 	savedAt time.Time
 }
-
-func newPendingList() *pendingList { return &pendingList{saves: ratelimit.New(pendingSaves, 1)} }
 
 // note records a host's request.
 func (p *pendingList) note(key wire.PublicKey, name, address string, now time.Time) {
@@ -108,23 +109,22 @@ func (p *pendingList) takeUnsaved(now time.Time) ([]pendingHost, bool) {
 
 // savePending copies the pending list to the store if it has changed. A failure is
 // only logged, and the next request tries again.
-func (r *Relay) savePending(ctx context.Context) {
-	if r.Shared() {
-		if err := r.mergePending(ctx); err != nil && !errors.Is(err, store.ErrUnavailable) {
-			r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
+func (p *pendingList) savePending(ctx context.Context) {
+	if p.r.Shared() {
+		if err := p.mergePending(ctx); err != nil && !errors.Is(err, store.ErrUnavailable) {
+			p.r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
 		}
 		return
 	}
-	p := r.pending
 	p.saving.Lock()
 	defer p.saving.Unlock()
-	hosts, ok := p.takeUnsaved(r.now())
+	hosts, ok := p.takeUnsaved(p.r.now())
 	if !ok {
 		return
 	}
 	value, err := json.Marshal(hosts)
 	if err == nil {
-		err = r.store.Update(ctx, func(tx store.Tx) error {
+		err = p.r.store.Update(ctx, func(tx store.Tx) error {
 			if !tx.Room() {
 				return store.ErrFull
 			}
@@ -132,7 +132,7 @@ func (r *Relay) savePending(ctx context.Context) {
 		})
 	}
 	if err != nil {
-		r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
+		p.r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
 		p.mu.Lock()
 		p.dirty = true
 		p.mu.Unlock()
@@ -144,26 +144,26 @@ func storedPending(v store.Reader) ([]pendingHost, error) {
 	return rows.ReadState[[]pendingHost](v, pendingStateRow)
 }
 
-func (r *Relay) loadPending(v store.Reader) error {
-	if !r.env.SoleWriter {
+func (p *pendingList) loadPending(v store.Reader) error {
+	if !p.r.env.SoleWriter {
 		return nil
 	}
 	hosts, err := storedPending(v)
-	r.pending.mu.Lock()
-	defer r.pending.mu.Unlock()
-	r.pending.hosts = hosts
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.hosts = hosts
 	return err
 }
 
 // waitingHosts returns up to limit pending hosts that are still unknown to the store.
-func (r *Relay) waitingHosts(v store.Reader, limit int) (waiting []pendingHost, err error) {
-	hosts := r.pending.snapshot()
-	if !r.env.SoleWriter {
+func (p *pendingList) waitingHosts(v store.Reader, limit int) (waiting []pendingHost, err error) {
+	hosts := p.snapshot()
+	if !p.r.env.SoleWriter {
 		if hosts, err = storedPending(v); err != nil {
 			return nil, err
 		}
 	}
-	now, err := r.storeTime(v)
+	now, err := p.r.storeTime(v)
 	if err != nil {
 		return nil, err
 	}
@@ -174,7 +174,7 @@ func (r *Relay) waitingHosts(v store.Reader, limit int) (waiting []pendingHost, 
 		if h.expired(now) {
 			continue
 		}
-		known, err := r.knowsKey(v, h.Key)
+		known, err := p.r.knowsKey(v, h.Key)
 		a, readErr := readAdmission(v, h.Key)
 		if err := errors.Join(err, readErr); err != nil {
 			return nil, err
@@ -186,10 +186,10 @@ func (r *Relay) waitingHosts(v store.Reader, limit int) (waiting []pendingHost, 
 	return waiting, nil
 }
 
-func (r *Relay) pendingNames(ctx context.Context) (map[wire.PublicKey]string, error) {
+func (p *pendingList) pendingNames(ctx context.Context) (map[wire.PublicKey]string, error) {
 	names := map[wire.PublicKey]string{}
-	return names, r.store.View(ctx, func(v store.Reader) error {
-		hosts, err := r.waitingHosts(v, maxPending)
+	return names, p.r.store.View(ctx, func(v store.Reader) error {
+		hosts, err := p.waitingHosts(v, maxPending)
 		for _, h := range hosts {
 			names[h.Key] = h.Name
 		}
@@ -199,13 +199,13 @@ func (r *Relay) pendingNames(ctx context.Context) (map[wire.PublicKey]string, er
 
 // AnyPending reports whether any host is waiting for approval.
 func (r *Relay) AnyPending(v store.Reader) (bool, error) {
-	hosts, err := r.waitingHosts(v, 1)
+	hosts, err := r.pending.waitingHosts(v, 1)
 	return len(hosts) > 0, err
 }
 
 // Pending returns the hosts that are waiting for approval, oldest first.
 func (r *Relay) Pending(v store.Reader) ([]JoinRequest, error) {
-	hosts, err := r.waitingHosts(v, maxPending)
+	hosts, err := r.pending.waitingHosts(v, maxPending)
 	if err != nil {
 		return nil, err
 	}
@@ -229,4 +229,54 @@ func (r *Relay) Pending(v store.Reader) ([]JoinRequest, error) {
 // Compare orders requests by age, oldest first, and then by key.
 func (j JoinRequest) Compare(other JoinRequest) int {
 	return cmp.Or(j.Since.Compare(other.Since), bytes.Compare(j.Key[:], other.Key[:]))
+}
+
+// mergePending adds the requests in memory to the stored pending list.
+func (p *pendingList) mergePending(ctx context.Context) error {
+	p.saving.Lock()
+	defer p.saving.Unlock()
+	hosts := p.snapshot()
+	if len(hosts) == 0 || !p.saves.Allow("", p.r.now()) {
+		return nil
+	}
+	err := p.r.update(ctx, func(c *change) error {
+		now, err := p.r.storeTime(c)
+		if err != nil {
+			return err
+		}
+		return c.editPending(func(stored *pendingList) {
+			for _, h := range hosts {
+				stored.note(h.Key, h.Name, h.Address, now)
+			}
+			stored.dirty = true
+		})
+	})
+	if err == nil {
+		keys := make([]wire.PublicKey, len(hosts))
+		for i, h := range hosts {
+			keys[i] = h.Key
+		}
+		p.remove(keys...)
+	}
+	return err
+}
+
+// removePending removes hosts from the pending list of a shared store.
+func (c *change) removePending(keys ...wire.PublicKey) error {
+	if !c.r.Shared() {
+		return nil
+	}
+	return c.editPending(func(stored *pendingList) { stored.remove(keys...) })
+}
+
+// editPending rewrites the stored pending list if edit leaves it dirty.
+func (c *change) editPending(edit func(*pendingList)) (err error) {
+	var stored pendingList
+	if stored.hosts, err = storedPending(c); err != nil {
+		return err
+	}
+	if edit(&stored); !stored.dirty {
+		return nil
+	}
+	return rows.PutState(c, pendingStateRow, stored.hosts)
 }

@@ -148,7 +148,8 @@ func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery, budget Pa
 		maxBytes = min(maxBytes, q.MaxBytes)
 	}
 	overBudget, now := false, r.now()
-	err = r.store.View(r.prefetchPage(ctx, who, q.After, limit+1, now), func(v store.Reader) error {
+	ctx = r.withPrefetch(ctx, who, now, func(p prefetcher) { p.readForPull(q.After, limit+1) })
+	err = r.store.View(ctx, func(v store.Reader) error {
 		in, err := v.Info()
 		if err != nil {
 			return err

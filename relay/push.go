@@ -162,7 +162,8 @@ func (r *Relay) signedBy(ctx context.Context, receipt *wire.Receipt, sender wire
 
 // pushAll runs items in one transaction. In a v1 batch the first refusal ends it.
 func (r *Relay) pushAll(ctx context.Context, from Caller, items []prepared, v1 bool) (outcomes []outcome, err error) {
-	err = r.updateAs(r.prefetchPush(ctx, from, items), from, func(c *change) error {
+	ctx = r.withPrefetch(ctx, from, r.now(), func(p prefetcher) { p.readForPush(items) })
+	err = r.updateAs(ctx, from, func(c *change) error {
 		outcomes = make([]outcome, 0, len(items))
 		b, err := c.newBatch(from)
 		if err != nil {

@@ -104,7 +104,7 @@ func quotaHost(v store.Reader, key wire.PublicKey) (h QuotaHost, account string,
 
 // QuotaUsage returns the effective limit and the usage of a host or an account in v.
 func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (QuotaUsage, error) {
-	if err := r.readQueueHints(v); err != nil {
+	if err := r.fullQueues.readQueueHints(v); err != nil {
 		return QuotaUsage{}, err
 	}
 	return r.usageOf(v, queueID{QuotaSubject: s})

@@ -42,6 +42,8 @@ type watchedQueue struct {
 // them all. A push has already read the usage of its targets and reports it here.
 // Entries are hints: a check reads their usage from the store.
 type fullQueues struct {
+	r *Relay
+
 	mu        sync.Mutex
 	watched   map[queueID]*watchedQueue
 	scannedAt time.Time
@@ -119,7 +121,7 @@ func (f *fullQueues) rescan() {
 // number of queues. After a restart, an account or a share that is spread over small
 // queues or many senders may be missing until it receives a push.
 func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
-	if err := r.readQueueHints(v); err != nil {
+	if err := r.fullQueues.readQueueHints(v); err != nil {
 		return nil, err
 	}
 	f, now, defaults := &r.fullQueues, r.now(), r.QuotaDefaults()

@@ -159,13 +159,15 @@ func newRelay(o Options, running bool) *Relay {
 	r := &Relay{
 		key: o.Key, pub: pub, store: capability.Open(o.Store), backend: o.Store, runs: running, version: o.Version,
 		authority: o.Authority, issuer: issuer, observers: o.Observers, log: o.Log, clock: o.Now,
-		approval: o.RequireApproval, pending: newPendingList(),
+		approval:   o.RequireApproval,
 		challenges: newChallenges(o.ChallengeLife),
 		pushes:     ratelimit.New(int(o.Limits.PushesPerMinute), int(o.Limits.RateKeys)),
 		enrols:     ratelimit.New(int(o.Limits.EnrolPerMinute), int(o.Limits.RateKeys)),
 		polls:      newPolls(),
 		started:    o.Now(),
 	}
+	r.pending = &pendingList{r: r, saves: ratelimit.New(pendingSaves, 1)}
+	r.watch.r, r.fullQueues.r = r, r
 	r.connectTelemetry()
 	r.SetLimits(o.Limits)
 	return r

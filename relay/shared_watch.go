@@ -45,8 +45,8 @@ func (f *fullQueues) addHints(list []queueHint) {
 }
 
 // readQueueHints adds the other replicas' hints to the watched queues.
-func (r *Relay) readQueueHints(v store.Reader) error {
-	shared, err := r.sharedReader(v)
+func (f *fullQueues) readQueueHints(v store.Reader) error {
+	shared, err := f.r.sharedReader(v)
 	if shared == nil {
 		return err
 	}
@@ -54,7 +54,6 @@ func (r *Relay) readQueueHints(v store.Reader) error {
 	if err != nil {
 		return present(err)
 	}
-	f := &r.fullQueues
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var list []queueHint
@@ -67,16 +66,15 @@ func (r *Relay) readQueueHints(v store.Reader) error {
 }
 
 // mergeFullQueues stores the watched queues, if a push has noted one since the last call.
-func (r *Relay) mergeFullQueues(ctx context.Context) error {
-	f := &r.fullQueues
+func (f *fullQueues) mergeFullQueues(ctx context.Context) error {
 	if !f.noted.Swap(false) {
 		return nil
 	}
-	err := r.update(ctx, func(c *change) error {
-		if err := r.readQueueHints(c); err != nil {
+	err := f.r.update(ctx, func(c *change) error {
+		if err := f.readQueueHints(c); err != nil {
 			return err
 		}
-		now := r.now()
+		now := f.r.now()
 		f.mu.Lock()
 		list := slices.DeleteFunc(f.hints(), func(h queueHint) bool { return now.Sub(h.NotedAt) >= rejectionLasts })
 		f.mu.Unlock()

@@ -55,7 +55,7 @@ func (r *Relay) Sweep(ctx context.Context) (SweepReceipt, error) {
 	now, err := r.sweepTime(ctx)
 	var sure bool
 	if err == nil {
-		sure, err = r.mayExpire(ctx, now)
+		sure, err = r.watch.mayExpire(ctx, now)
 	}
 	if err != nil {
 		return SweepReceipt{At: wire.FormatTime(now)}, err
@@ -120,7 +120,7 @@ func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepRecei
 func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total *SweepReceipt) (found int, err error) {
 	var did SweepReceipt
 	err = r.update(ctx, func(c *change) error {
-		did = SweepReceipt{}
+		did = *total
 		in, err := c.Info()
 		if err != nil {
 			return err
@@ -140,19 +140,8 @@ func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total 
 	if err != nil {
 		return 0, err
 	}
-	total.add(did)
+	*total = did
 	return found, nil
-}
-
-func (t *SweepReceipt) add(d SweepReceipt) {
-	t.Expired.Envelopes += d.Expired.Envelopes
-	t.Expired.Receipts += d.Expired.Receipts
-	t.Expired.Notices += d.Expired.Notices
-	t.Notices += d.Notices
-	t.Skipped.NotEnrolled += d.Skipped.NotEnrolled
-	t.Skipped.OverCap += d.Skipped.OverCap
-	t.Skipped.Duplicate += d.Skipped.Duplicate
-	t.Pruned += d.Pruned
 }
 
 // expire drops one item. Its dedup row stays as a tombstone, so that a late

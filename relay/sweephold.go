@@ -86,8 +86,8 @@ type clockWatch struct {
 }
 
 // suspicion answers what is remembered of a jump, nil for nothing.
-func (r *Relay) suspicion(v store.Reader) (*suspicion, error) {
-	if s := r.watch.unsaved.Load(); s != nil {
+func (w *clockWatch) suspicion(v store.Reader) (*suspicion, error) {
+	if s := w.unsaved.Load(); s != nil {
 		return new(*s), nil
 	}
 	value, err := v.State(store.StateClockJump)
@@ -96,9 +96,40 @@ func (r *Relay) suspicion(v store.Reader) (*suspicion, error) {
 	}
 	var s suspicion
 	if err := json.Unmarshal(value, &s); err != nil {
-		return &suspicion{Why: "the stored clock-jump state is unreadable", Since: r.now(), unreadable: true}, nil
+		return &suspicion{Why: "the stored clock-jump state is unreadable", Since: w.r.now(), unreadable: true}, nil
 	}
 	return &s, nil
+}
+
+// clockJumped reports whether the age of a heartbeat suggests that the store's clock is
+// or was wrong. A running relay knows how much time has passed since its own heartbeat.
+// With a short retention period, a jump of less than clockStale can expire all mail.
+func (w *clockWatch) clockJumped(age time.Duration) bool {
+	own := w.r.heartbeat.Load()
+	return age > min(clockStale, w.r.retention()/2) || age < -clockAhead || own != 0 && age > beatStale+w.r.now().Sub(time.UnixMilli(own)).Abs()
+}
+
+// checkClock compares now with the time at which the store was last served. If the clock
+// may have jumped, it records that and returns the reason.
+func (c *change) checkClock(in store.Info, now time.Time) (why string, err error) {
+	last, err := store.LastServed(c, in)
+	if err != nil {
+		return "", err
+	}
+	if !last.Equal(in.Heartbeat) {
+		if err := c.SetState(store.StateLastServed, nil); err != nil {
+			return "", err
+		}
+	}
+	if why = staleReason(last, now); why == "" || last.IsZero() {
+		return "", nil
+	}
+	// Downtime does not count towards a hold, because no alert could reach the operator.
+	suspected, err := store.ClockSuspected(c)
+	if err != nil || !suspected && !c.r.watch.clockJumped(now.Sub(last)) {
+		return "", err
+	}
+	return why, c.putSuspicion(&suspicion{Why: why, Since: now}, now, opClockJump, why)
 }
 
 // SuspectClock records a clock jump. For an hour, nothing is deleted because of its age.
@@ -112,7 +143,7 @@ func (r *Relay) suspicion(v store.Reader) (*suspicion, error) {
 func (r *Relay) SuspectClock(ctx context.Context, why string) error {
 	r.watch.deciding.Lock()
 	defer r.watch.deciding.Unlock()
-	r.logClockJump(why)
+	r.watch.logClockJump(why)
 	s := &suspicion{Why: why, Since: r.now()}
 	err := r.update(ctx, func(c *change) (err error) {
 		if s.Since, err = r.storeTime(c); err != nil {
@@ -120,14 +151,14 @@ func (r *Relay) SuspectClock(ctx context.Context, why string) error {
 		}
 		return c.putSuspicion(s, s.Since, opClockJump, why)
 	})
-	if r.keepUnsaved(s, err); err != nil {
+	if r.watch.keepUnsaved(s, err); err != nil {
 		return fmt.Errorf("record a clock jump: %w", err)
 	}
 	return nil
 }
 
-func (r *Relay) logClockJump(why string) {
-	r.log.Warn("clock jump detected; expiry is postponed", "why", why)
+func (w *clockWatch) logClockJump(why string) {
+	w.r.log.Warn("clock jump detected; expiry is postponed", "why", why)
 }
 
 // putSuspicion stores a suspicion, with a log entry unless op is "".
@@ -140,24 +171,24 @@ func (c *change) putSuspicion(s *suspicion, now time.Time, op, reason string) er
 
 // keepUnsaved keeps a suspicion in memory if storing it returned an error. A replica
 // does not: no other could clear it, and its own clock expires nothing.
-func (r *Relay) keepUnsaved(s *suspicion, err error) {
+func (w *clockWatch) keepUnsaved(s *suspicion, err error) {
 	switch {
 	case err == nil:
-		r.watch.unsaved.Store(nil)
-	case r.Shared():
-		r.log.Error("cannot save the clock-jump state; check the clock before the next sweep", "err", err)
+		w.unsaved.Store(nil)
+	case w.r.Shared():
+		w.r.log.Error("cannot save the clock-jump state; check the clock before the next sweep", "err", err)
 	default:
-		r.watch.unsaved.Store(new(*s))
-		r.log.Error("cannot save the clock-jump state; it applies only until this process exits", "err", err)
+		w.unsaved.Store(new(*s))
+		w.r.log.Error("cannot save the clock-jump state; it applies only until this process exits", "err", err)
 	}
 }
 
 // updateSuspicion runs fn in a transaction, unless s was cleared or replaced in a shared
 // store since it was read.
-func (r *Relay) updateSuspicion(ctx context.Context, s *suspicion, fn func(*change) error) error {
-	return r.update(ctx, func(c *change) error {
-		if r.Shared() && !s.unreadable {
-			if stored, err := r.suspicion(c); err != nil || stored == nil || !stored.Since.Equal(s.Since) {
+func (w *clockWatch) updateSuspicion(ctx context.Context, s *suspicion, fn func(*change) error) error {
+	return w.r.update(ctx, func(c *change) error {
+		if w.r.Shared() && !s.unreadable {
+			if stored, err := w.suspicion(c); err != nil || stored == nil || !stored.Since.Equal(s.Since) {
 				return err
 			}
 		}
@@ -167,18 +198,18 @@ func (r *Relay) updateSuspicion(ctx context.Context, s *suspicion, fn func(*chan
 
 // settle ends a suspicion. A store that does not take that must not keep the
 // sweep from making room in it.
-func (r *Relay) settle(ctx context.Context, s *suspicion, now time.Time, op, reason string) {
-	r.watch.unsaved.Store(nil)
-	err := r.updateSuspicion(ctx, s, func(c *change) error {
+func (w *clockWatch) settle(ctx context.Context, s *suspicion, now time.Time, op, reason string) {
+	w.unsaved.Store(nil)
+	err := w.updateSuspicion(ctx, s, func(c *change) error {
 		if err := c.SetState(store.StateClockJump, nil); err != nil {
 			return err
 		}
 		return c.logClock(now, op, s, reason)
 	})
 	if err != nil {
-		r.log.Error("cannot clear the stored clock-jump state; a later sweep may be held", "err", err)
+		w.r.log.Error("cannot clear the stored clock-jump state; a later sweep may be held", "err", err)
 	}
-	r.log.Warn("clock jump cleared; sweeps run normally", "why", s.Why, "reason", reason)
+	w.r.log.Warn("clock jump cleared; sweeps run normally", "why", s.Why, "reason", reason)
 }
 
 func (c *change) logClock(now time.Time, op string, s *suspicion, reason string) error {
@@ -190,16 +221,16 @@ func (c *change) logClock(now time.Time, op string, s *suspicion, reason string)
 
 // mayExpire returns a *HeldSweepError while a sweep must not run, and reports whether
 // the clock is trusted. Having nothing to expire does not show that the clock is right.
-func (r *Relay) mayExpire(ctx context.Context, now time.Time) (sure bool, err error) {
-	if r.detached() {
+func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (sure bool, err error) {
+	if w.r.detached() {
 		return true, nil
 	}
-	r.watch.deciding.Lock()
-	defer r.watch.deciding.Unlock()
+	w.deciding.Lock()
+	defer w.deciding.Unlock()
 	var s *suspicion
 	var expire, of int64
-	err = r.store.View(ctx, func(v store.Reader) (err error) {
-		if s, err = r.suspicion(v); s == nil || err != nil {
+	err = w.r.store.View(ctx, func(v store.Reader) (err error) {
+		if s, err = w.suspicion(v); s == nil || err != nil {
 			return err
 		}
 		expire, of, err = wouldExpire(v, now)
@@ -213,7 +244,7 @@ func (r *Relay) mayExpire(ctx context.Context, now time.Time) (sure bool, err er
 	}
 	// Since is in the future in a backup that was taken while the clock was ahead.
 	if now.Sub(cmp.Or(s.HeldSince, s.Since)).Abs() >= holdFor && !s.HeldSince.After(now) {
-		r.settle(ctx, s, now, opClockSettled, fmt.Sprintf("the hold on the sweep ended after %s", holdFor))
+		w.settle(ctx, s, now, opClockSettled, fmt.Sprintf("the hold on the sweep ended after %s", holdFor))
 		return true, nil
 	}
 	before := *s
@@ -225,15 +256,15 @@ func (r *Relay) mayExpire(ctx context.Context, now time.Time) (sure bool, err er
 	case s.HeldSince.IsZero() || s.HeldSince.After(now): // reset a timestamp that is in the future
 		s.HeldSince, op = now, opSweepHeld
 	}
-	if *s != before || r.watch.unsaved.Load() != nil || s.unreadable {
+	if *s != before || w.unsaved.Load() != nil || s.unreadable {
 		// The sweep is held even if this fails.
-		r.keepUnsaved(s, r.updateSuspicion(ctx, s, func(c *change) error { return c.putSuspicion(s, now, op, "") }))
+		w.keepUnsaved(s, w.updateSuspicion(ctx, s, func(c *change) error { return c.putSuspicion(s, now, op, "") }))
 	}
 	if expire == 0 {
 		return false, nil
 	}
 	held := s.held()
-	r.log.Error("the sweep is held", "would_expire", expire, "of", of, "until", held.Until.Format(time.RFC3339), "why", s.Why,
+	w.r.log.Error("the sweep is held", "would_expire", expire, "of", of, "until", held.Until.Format(time.RFC3339), "why", s.Why,
 		"check", "the clock, then run: agentmbx relay admin jobs run sweep --confirm")
 	return false, held
 }
@@ -255,7 +286,7 @@ func wouldExpire(v store.Reader, now time.Time) (expire, of int64, err error) {
 func (r *Relay) SweepConfirmed(ctx context.Context) (SweepReceipt, error) {
 	now, err := r.sweepTime(ctx)
 	if err == nil {
-		err = r.confirm(ctx, now)
+		err = r.watch.confirm(ctx, now)
 	}
 	if err != nil {
 		return SweepReceipt{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", storeError(err))
@@ -263,16 +294,16 @@ func (r *Relay) SweepConfirmed(ctx context.Context) (SweepReceipt, error) {
 	return r.sweep(ctx, now, true)
 }
 
-func (r *Relay) confirm(ctx context.Context, now time.Time) error {
-	if r.detached() {
+func (w *clockWatch) confirm(ctx context.Context, now time.Time) error {
+	if w.r.detached() {
 		return ErrDetached
 	}
-	r.watch.deciding.Lock()
-	defer r.watch.deciding.Unlock()
+	w.deciding.Lock()
+	defer w.deciding.Unlock()
 	var s *suspicion
-	err := r.store.View(ctx, func(v store.Reader) (err error) { s, err = r.suspicion(v); return err })
+	err := w.r.store.View(ctx, func(v store.Reader) (err error) { s, err = w.suspicion(v); return err })
 	if err == nil && s != nil {
-		r.settle(ctx, s, now, opConfirmed, "the operator confirmed the sweep")
+		w.settle(ctx, s, now, opConfirmed, "the operator confirmed the sweep")
 	}
 	return err
 }

@@ -170,7 +170,8 @@ func (r *Relay) AckV1(ctx context.Context, who Caller, cursor float64) error {
 	if !(cursor >= 0) {
 		return refuse(BadRequest, "BAD_ACK", "bad cursor")
 	}
-	_, err := r.ackQueue(r.prefetchAck(ctx, who, cursor), who, func(c *change) (int64, int64, error) {
+	ctx = r.withPrefetch(ctx, who, r.now(), func(p prefetcher) { p.readForAck(cursor) })
+	_, err := r.ackQueue(ctx, who, func(c *change) (int64, int64, error) {
 		head, err := c.Head(who.Key)
 		return int64(min(cursor, float64(head))), head, err
 	})
