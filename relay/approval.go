@@ -230,7 +230,8 @@ func (r *Relay) decide(ctx context.Context, op, state string, keys []wire.Public
 			if err != nil {
 				return false, err
 			}
-			if list = append(list, one); one.Changed {
+			list = append(list, one)
+			if one.Changed {
 				changed.Hosts = append(changed.Hosts, hostLine{key, one.Fingerprint, one.Name})
 			}
 		}
@@ -291,7 +292,8 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 		if err != nil || len(page) == 0 {
 			return err
 		}
-		if after = &page[len(page)-1]; len(missing) == 0 {
+		after = &page[len(page)-1]
+		if len(missing) == 0 {
 			continue
 		}
 		err = r.adminAction(ctx, "approve", d, func(c *change, line *actionLine) (bool, error) {

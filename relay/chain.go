@@ -57,18 +57,18 @@ func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, 
 	for queue := slices.Clone(chains); len(queue) > 0; queue = queue[1:] {
 		c := queue[0]
 		link, err := r.nextLink(v, c.keys[len(c.keys)-1])
-		switch {
-		case errors.Is(err, store.ErrNotFound):
-		case err != nil:
+		if present(err) != nil {
 			return false, err
-		case slices.Contains(c.keys, link.New): // a cycle
-		case found == rotationPage:
-			return true, nil
-		default:
-			c.keys, c.records = append(c.keys, link.New), append(c.records, link.Record)
-			queue = append(queue, c)
-			found++
 		}
+		if err != nil || slices.Contains(c.keys, link.New) { // the end of the chain, or a cycle
+			continue
+		}
+		if found == rotationPage {
+			return true, nil
+		}
+		c.keys, c.records = append(c.keys, link.New), append(c.records, link.Record)
+		queue = append(queue, c)
+		found++
 	}
 	return false, nil
 }

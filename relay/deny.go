@@ -165,7 +165,8 @@ func (c *change) addIssuerDenial(d store.Denial, line *actionLine) (added int64,
 		if err := c.AddDenial(put); err != nil {
 			return added, err
 		}
-		if added++; len(line.Denials) < maxDenialLines {
+		added++
+		if len(line.Denials) < maxDenialLines {
 			line.Denials = append(line.Denials, lineOf(put))
 		}
 		if err := c.tellDenied(put); err != nil {

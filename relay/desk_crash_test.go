@@ -182,7 +182,8 @@ func (d *desk) pullAndAck() error {
 		for _, it := range p.Items {
 			d.say("got %s %d", it.ID, it.Seq)
 		}
-		if after = p.LastSeq; len(p.Items) > 0 {
+		after = p.LastSeq
+		if len(p.Items) > 0 {
 			if _, err := d.Ack(context.Background(), callerOf(d.beta), p.Epoch, float64(after)); err != nil {
 				return err
 			}

@@ -51,7 +51,8 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 			if err != nil {
 				return false, fmt.Errorf("forget %s: %w", key.Fingerprint(), err)
 			}
-			if list[i] = o; o.Done {
+			list[i] = o
+			if o.Done {
 				logged.Hosts = append(logged.Hosts, hostLine{key, key.Fingerprint(), o.Name})
 			}
 		}

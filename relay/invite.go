@@ -123,7 +123,8 @@ func (r *Relay) RevokeInvite(ctx context.Context, id string, d Deed) (revoked In
 			return false, fmt.Errorf("invite %w: see agentmbx relay admin invites", store.ErrNotFound)
 		}
 		changed, i.Ended = i.Ended != store.InviteRevoked, store.InviteRevoked
-		if revoked = describeInvite(id, i, line.at); !changed {
+		revoked = describeInvite(id, i, line.at)
+		if !changed {
 			return false, nil
 		}
 		return true, c.putInvite(id, i, line)

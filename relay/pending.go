@@ -188,13 +188,14 @@ func (p *pendingList) waitingHosts(v store.Reader, limit int) (waiting []pending
 
 func (p *pendingList) pendingNames(ctx context.Context) (map[wire.PublicKey]string, error) {
 	names := map[wire.PublicKey]string{}
-	return names, p.r.store.View(ctx, func(v store.Reader) error {
+	err := p.r.store.View(ctx, func(v store.Reader) error {
 		hosts, err := p.waitingHosts(v, maxPending)
 		for _, h := range hosts {
 			names[h.Key] = h.Name
 		}
 		return err
 	})
+	return names, err
 }
 
 // AnyPending reports whether any host is waiting for approval.
@@ -275,7 +276,8 @@ func (c *change) editPending(edit func(*pendingList)) (err error) {
 	if stored.hosts, err = storedPending(c); err != nil {
 		return err
 	}
-	if edit(&stored); !stored.dirty {
+	edit(&stored)
+	if !stored.dirty {
 		return nil
 	}
 	return rows.PutState(c, pendingStateRow, stored.hosts)

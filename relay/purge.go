@@ -223,7 +223,8 @@ func (p *purger) batch(c *change) (finished bool, err error) {
 	if p.purgeCursor, err = readPurgeCursor(c, p.account); err != nil {
 		return false, err
 	}
-	if p.change = c; !c.Room() {
+	p.change = c
+	if !c.Room() {
 		p.limit = min(p.limit, lowSpaceBatch)
 	}
 	stage := purgeStages[p.Stage]

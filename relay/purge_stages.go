@@ -173,7 +173,8 @@ func (p *purger) removeSent() (bool, error) {
 			return 0, fmt.Errorf("the queue counters of %s are inconsistent: restore a backup", target.Fingerprint())
 		}
 		for _, it := range items {
-			if p.Scan.Seq = it.Seq; it.Sender == sender {
+			p.Scan.Seq = it.Seq
+			if it.Sender == sender {
 				if err := p.removeItem(it); err != nil {
 					return 0, err
 				}

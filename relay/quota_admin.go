@@ -151,10 +151,11 @@ func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
 		}
 		return true
 	})
-	return hosts, accounts, errors.Join(err, listPolicies(v, policyAccountQuota, "", func(subject string, _ Quota) bool {
+	errAccounts := listPolicies(v, policyAccountQuota, "", func(subject string, _ Quota) bool {
 		accounts = append(accounts, QuotaSubject{Account: strings.TrimPrefix(subject, accountPrefix)})
 		return true
-	}))
+	})
+	return hosts, accounts, errors.Join(err, errAccounts)
 }
 
 // Quotas returns the hosts and accounts that have a custom quota, and the nearly full
@@ -233,7 +234,8 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d De
 		if changed = err == nil && q != was.Custom; !changed {
 			return false, err
 		}
-		if kind, subject := s.policy(); q == (Quota{}) {
+		kind, subject := s.policy()
+		if q == (Quota{}) {
 			err = c.removePolicy(kind, subject)
 		} else {
 			err = c.setPolicy(kind, subject, q)

@@ -42,7 +42,8 @@ func (r *rig) fullQueues() string {
 	r.view(func(v store.Reader) error {
 		list, err := r.relay.FullQueues(v)
 		for _, u := range list {
-			if name := u.Host.Name; u.NearlyFull() {
+			name := u.Host.Name
+			if u.NearlyFull() {
 				if u.Kind == relay.QuotaOfAccount {
 					name = u.Account
 				}

@@ -113,7 +113,8 @@ func (r *rig) startPoll(h *wiretest.Host) (result func() (relay.Page, error)) {
 	}
 	return func() (relay.Page, error) {
 		r.t.Helper()
-		if <-done; ctx.Err() == context.DeadlineExceeded {
+		<-done
+		if ctx.Err() == context.DeadlineExceeded {
 			r.t.Fatalf("the poll of %s was not woken", h.Name)
 		}
 		return page, err

@@ -165,7 +165,8 @@ func (accounts) Authorize(ctx context.Context, a relay.Applicant) (relay.Grant, 
 		return authority.HostKey{}.Authorize(ctx, a)
 	}
 	g := relay.Grant{OK: true, By: "accounts"}
-	return g, json.Unmarshal(a.Proof, &g.Account)
+	err := json.Unmarshal(a.Proof, &g.Account)
+	return g, err
 }
 
 func withAccounts(s *setup) { s.Authority = accounts{} }

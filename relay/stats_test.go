@@ -74,7 +74,8 @@ type unreliableStore struct {
 
 func (s *unreliableStore) Update(ctx context.Context, fn func(store.Tx) error) error {
 	fail := s.fail
-	if s.fail = nil; fail != nil && fail != store.ErrUnknownOutcome {
+	s.fail = nil
+	if fail != nil && fail != store.ErrUnknownOutcome {
 		return fail
 	}
 	return errors.Join(s.Store.Update(ctx, fn), fail)

@@ -151,7 +151,8 @@ func (r *Relay) SuspectClock(ctx context.Context, why string) error {
 		}
 		return c.putSuspicion(s, s.Since, opClockJump, why)
 	})
-	if r.watch.keepUnsaved(s, err); err != nil {
+	r.watch.keepUnsaved(s, err)
+	if err != nil {
 		return fmt.Errorf("record a clock jump: %w", err)
 	}
 	return nil

@@ -12,7 +12,8 @@ func TestBudgetFollowsSetLimits(t *testing.T) {
 	s := New(Options{Relay: r})
 	first := s.currentBudget()
 	l.MaxBatch++
-	if r.SetLimits(l); s.currentBudget() != first {
+	r.SetLimits(l)
+	if s.currentBudget() != first {
 		t.Error("an unrelated limit replaced the budget")
 	}
 	l.BodyBytesInFlight = maxBody

@@ -74,7 +74,8 @@ func (s *Server) readHealth(ctx context.Context, report func(health)) {
 	h := health{jobs: []string{"the jobs were not checked because the database is slow to respond"}}
 	h.status, h.err = s.relay.Status(ctx)
 	report(h)
-	if h.jobs = nil; s.problems != nil && !errors.Is(h.err, store.ErrUnavailable) {
+	h.jobs = nil
+	if s.problems != nil && !errors.Is(h.err, store.ErrUnavailable) {
 		h.jobs = s.problems(ctx)
 	}
 	report(h)

@@ -30,7 +30,8 @@ func (stubIssuer) VerifyDenials(_ context.Context, token string) (l relay.DenyLi
 	if k, ok := kinds[token]; ok {
 		return l, &relay.Error{Kind: k, Code: token, Text: "no"}
 	}
-	return l, json.Unmarshal([]byte(token), &l)
+	err = json.Unmarshal([]byte(token), &l)
+	return l, err
 }
 
 func hosted(s *setup) { s.Authority = stubIssuer{} }

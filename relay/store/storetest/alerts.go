@@ -153,7 +153,8 @@ var alertTests = []subtest{
 		waits := func(what, id string) {
 			h.Read(func(r store.Reader) error {
 				d, err := r.WaitingDelivery()
-				if want(h, what, d.ID, id); id == "" {
+				want(h, what, d.ID, id)
+				if id == "" {
 					wantErr(h, what, err, store.ErrNotFound)
 					return nil
 				}

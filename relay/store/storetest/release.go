@@ -24,7 +24,8 @@ var releaseTests = []subtest{
 		it.Seq = 50
 		for _, when := range []string{"released", "reopened"} {
 			page := get(h, func(r store.Reader) (list []store.Item, err error) {
-				return list, r.Page(a, 3, 10, func(it store.Item) bool { list = append(list, it); return true })
+				err = r.Page(a, 3, 10, func(it store.Item) bool { list = append(list, it); return true })
+				return list, err
 			})
 			want(h, when+": queue", page, []store.Item{it})
 			want(h, when+": held", len(h.held()), 0)
