@@ -116,10 +116,20 @@ func TestEpochChangesWhileItPolls(t *testing.T) {
 	(<-done).is(409).says(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
 }
 
-func TestNoWaitIsServed(t *testing.T) {
-	r := newRig(t, limits(func(l *relay.Limits) { l.MaxWaitS = 0 }))
-	beta := r.enrol("beta")
-	r.call(beta, "GET", wait25, nil).is(200)
+// A pull that waited would also get an empty page, so the test checks the time waited.
+func TestPullDoesNotWaitIfMaxWaitIsZero(t *testing.T) {
+	waited := make(chan time.Duration, 1)
+	r := newRig(t, func(s *setup) {
+		s.Limits.MaxWaitS = 0
+		s.Server.Answered = func(a server.Answer) {
+			if a.Route == "/v2/relay/items" {
+				waited <- a.Waited
+			}
+		}
+	})
+	page := r.call(r.enrol("beta"), "GET", "/v2/relay/items?after=0&wait=1", nil).is(200).page()
+	same(t, "items", len(page.Items), 0)
+	same(t, "time waited", <-waited, 0)
 }
 
 // A poll starts while memory is free and wakes with a page that no longer fits.
