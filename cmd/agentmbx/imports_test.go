@@ -30,7 +30,7 @@ var mayImport = map[string][]string{
 	"backup/offsite/s3test":                {}, // for tests
 	"internal/capability":                  {"relay/store"},
 	"railway":                              {"relay/host/relayclient", "relay/store", "relay/wire"},
-	"relay":                                {"relay/ratelimit", "relay/store", "relay/store/owner", "relay/wire"},
+	"relay":                                {"relay/internal/rows", "relay/internal/telemetry", "relay/ratelimit", "relay/store", "relay/store/owner", "relay/wire"},
 	"relay/authority":                      {"relay"},
 	"relay/authority/jwks":                 {"relay", "relay/internal/storetx", "relay/store", "relay/wire"},
 	"relay/authority/jwks/jwkstest":        {"relay/wire"},
@@ -51,6 +51,8 @@ var mayImport = map[string][]string{
 	"relay/host/homefile":                  {},
 	"relay/host/lan":                       {"relay/internal/progress", "relay/ratelimit", "relay/wire"},
 	"relay/host/relayclient":               {"relay/internal/progress", "relay/wire"},
+	"relay/internal/rows":                  {"relay/store"},
+	"relay/internal/telemetry":             {"relay/internal/rows", "relay/store", "relay/wire"},
 	"relay/internal/progress":              {},
 	"relay/store/testdb":                   {"relay/store", "relay/store/sqlite", "relay/wire"}, // for tests
 	"relay/internal/slowlink":              {},                                                  // for tests
