@@ -8,13 +8,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// HostKey lets every host enrol that holds its key, and proves nothing about
-// whose it is: the authority of a relay of one's own (seed 000 §8).
+// HostKey admits every host that proves it has its key. It does not establish who owns the
+// host, so it suits a private relay.
 type HostKey struct{}
 
 var _ relay.EnrolmentAuthority = HostKey{}
 
-// Authorize grants without an account.
+// Authorize admits the applicant without an account.
 func (HostKey) Authorize(context.Context, relay.Applicant) (relay.Grant, error) {
 	return relay.Grant{OK: true, By: "host-key-challenge"}, nil
 }

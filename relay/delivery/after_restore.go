@@ -12,14 +12,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// copiedState is the name of the row that says when a store was found to be a copy.
+// copiedState names the state row that records when the store was reported to be a copy.
 const copiedState = "copied"
 
-// Copied notes that the store is an earlier copy of itself, by a person's word: what
-// waits in it may have been sent since. The next pass has a person decide about it
-// before it sends anything.
+// Copied records the operator's statement that the store was replaced by an older copy. Its
+// pending alerts may already have been sent, so the next pass marks them for review before
+// it sends anything.
 func Copied(tx store.Tx, at time.Time) error {
-	b, err := json.Marshal(at.Truncate(time.Millisecond)) // as the store keeps the times of alerts
+	b, err := json.Marshal(at.Truncate(time.Millisecond)) // alert times have this precision
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func copiedAt(r store.Reader) (at time.Time, err error) {
 	return at, err
 }
 
-// reviewAfterCopy does what Copied asks for, if anything.
+// reviewAfterCopy marks pending deliveries for review if Copied was called.
 func (c *Courier) reviewAfterCopy(ctx context.Context) error {
 	for {
 		at, err := storetx.View(ctx, c.options.Store, copiedAt)
@@ -55,9 +55,10 @@ func (c *Courier) reviewAfterCopy(ctx context.Context) error {
 	}
 }
 
-// reviewCopiedPage takes up the alerts of before a time as a pass would have done then, and
-// answers how many deliveries that were due by then now wait for a person. What is due
-// later was not sent. When nothing is left to do it forgets that the store is a copy.
+// reviewCopiedPage does one transaction's work for reviewAfterCopy. It first routes the
+// alerts from before at. It then marks the deliveries that were due by at for review, and
+// returns their number. Later deliveries cannot have been sent. When none remain, it clears
+// the record that Copied made.
 func (c *Courier) reviewCopiedPage(tx store.Tx, at time.Time) (n int, err error) {
 	alerts, err := tx.Alerts(alertPageSize)
 	if err != nil {

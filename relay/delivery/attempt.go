@@ -12,17 +12,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// An attempt is three steps, each of which a crash may follow:
+// An attempt has three steps, and the process may crash after any of them:
 //
-//  1. The marker is committed: state sending. Before it nothing was sent.
-//  2. Part after part is sent; each confirmed one is committed before the next.
-//  3. The outcome is committed.
+//  1. Commit the sending state. Nothing is sent before this.
+//  2. Send the parts, committing each confirmation before the next part.
+//  3. Commit the outcome.
 //
-// What stands as sending at a start may have arrived, and is not sent again.
+// A delivery that is in the sending state at start-up may have arrived, so it is not sent
+// again.
 
-// attemptDelivery sends one delivery as far as it gets, and answers the state that it is left
-// in and why it did not arrive. The state is "" when it was not sent at all: somebody
-// else has it, or it waits for the end of a quiet time. err is the store's.
+// attemptDelivery makes one attempt and returns the delivery's new state and the reason it
+// did not arrive. The state is "" if no attempt was made, because the delivery changed
+// concurrently or must wait for a quiet period to end. err reports a store failure.
 func (c *Courier) attemptDelivery(ctx context.Context, timeUp func() bool, ch Channel, d store.Delivery) (state string, sendErr, err error) {
 	now := c.now()
 	if at := c.settings.Load().afterQuiet(d, now); at.After(now) {
@@ -44,7 +45,7 @@ func (c *Courier) attemptDelivery(ctx context.Context, timeUp func() bool, ch Ch
 	sent.Attempts, sent.Parts = d.Attempts+1, len(parts)
 	if err := c.commitTransition(ctx, transition{d, sent}); errors.Is(err, errChanged) {
 		return "", nil, nil
-	} else if err != nil { // nothing was sent: should the marker be there all the same, the next pass takes it back
+	} else if err != nil { // nothing was sent; if the commit took effect anyway, the next pass reverts it
 		c.addUnsaved(transition{sent, d})
 		return "", nil, err
 	}
@@ -54,7 +55,7 @@ func (c *Courier) attemptDelivery(ctx context.Context, timeUp func() bool, ch Ch
 	if err == nil {
 		err = ignoreChanged(c.commitTransition(withoutTerm(ctx), o))
 	}
-	if err != nil { // it is known here, and the next pass stores it
+	if err != nil { // the next pass stores the outcome
 		c.addUnsaved(o)
 	}
 	if isConfirmed(sendErr) {
@@ -88,9 +89,9 @@ func setMark(d *store.Delivery, mark string) {
 	}
 }
 
-// sendParts sends the parts that are not confirmed, and notes in sent those that now
-// are. fault is the worst of what went wrong. err is the store's: then the last
-// confirmed part is known here alone, and no other was begun.
+// sendParts sends the unconfirmed parts and records each confirmation in sent. sendErr is
+// the worst send error. err reports a store failure, in which case the last confirmation
+// exists only in sent and no further part was started.
 func (c *Courier) sendParts(ctx context.Context, timeUp func() bool, ch Channel, m Message, parts []string, sent *store.Delivery) (sendErr, err error) {
 	left := len(parts) - confirmedParts(*sent)
 	for i, text := range parts {
@@ -115,7 +116,7 @@ func (c *Courier) sendParts(ctx context.Context, timeUp func() bool, ch Channel,
 		before := *sent
 		sent.Confirmed |= 1 << i
 		if left == 0 {
-			break // the outcome's commit carries it
+			break // stored together with the outcome
 		}
 		if err := c.commitTransition(withoutTerm(ctx), transition{before, *sent}); err != nil {
 			return worseError(sendErr, notSent("sending stopped because a confirmed part could not be recorded in the store")), ignoreChanged(err)
@@ -125,9 +126,9 @@ func (c *Courier) sendParts(ctx context.Context, timeUp func() bool, ch Channel,
 }
 
 const (
-	sendTimeout = 20 * time.Second // more than a channel takes
-	// shutdownGrace is what a stop of the relay leaves to a part on its way: if it was cut
-	// off nobody could say whether it arrived.
+	sendTimeout = 20 * time.Second // longer than a channel's own timeout
+	// shutdownGrace is how long a part in flight may continue at shutdown. An interrupted
+	// part would need review.
 	shutdownGrace = 5 * time.Second
 )
 
@@ -139,8 +140,8 @@ func (c *Courier) sendPart(ctx context.Context, ch Channel, m Message, part int,
 	return ch.Send(sending, m, part, text)
 }
 
-// recoverPanic makes a fault of a panic in a channel: an alert must not end the relay.
-// What the panic said is not repeated, since it may be anything.
+// recoverPanic turns a channel's panic into a send error, so that an alert cannot crash the
+// relay. It omits the panic value, which may contain secrets.
 func (c *Courier) recoverPanic(ch Channel, as Class, sendErr *error) {
 	if recover() != nil {
 		c.log.Error("alert channel panicked", "channel", ch.Name(), "stack", string(debug.Stack()))
@@ -148,11 +149,11 @@ func (c *Courier) recoverPanic(ch Channel, as Class, sendErr *error) {
 	}
 }
 
-// isConfirmed reports whether a part was confirmed, if not for all whom it is for.
+// isConfirmed reports whether a part reached at least some of its recipients.
 func isConfirmed(sendErr error) bool { return sendErr == nil || ClassOf(sendErr) == Partly }
 
-// worseError is the error that says more of what is to be done: doubtful before fatal
-// before not sent before partly, and of two that were not sent the one that waits longer.
+// worseError returns the more severe error, in the order Doubtful, Fatal, NotSent, Partly.
+// Of two NotSent errors, it returns the one with the longer RetryAfter.
 func worseError(a, b error) error {
 	rank := func(err error) int {
 		if err == nil {
@@ -166,9 +167,8 @@ func worseError(a, b error) error {
 	return a
 }
 
-// applyResult is what becomes of a delivery by an attempt that ended like that. It decides
-// for each, whether it is the first one or one after a start, and for what a dead
-// process left.
+// applyResult returns d in the state that follows an attempt that ended with sendErr. First
+// attempts, retries and crash recovery all use it.
 func (c *Courier) applyResult(d store.Delivery, sendErr error, now time.Time) store.Delivery {
 	d.NextAt, d.EndedAt, d.Error = time.Time{}, now, safeErrorText(sendErr)
 	switch class := ClassOf(sendErr); {
@@ -187,17 +187,17 @@ func (c *Courier) applyResult(d store.Delivery, sendErr error, now time.Time) st
 
 const maxBackoff = 10 * time.Minute
 
-// backoffAfter is how long to wait after the nth attempt.
+// backoffAfter returns the wait after the nth attempt.
 func backoffAfter(n int) time.Duration {
 	return backoff.Step(n-1, 5*time.Second, 25*time.Second, 2*time.Minute, maxBackoff)
 }
 
-// shouldGiveUp reports whether a delivery that can't be sent is given up: when it is a day
-// old. One that was held for a day, by a rule, by a relay that did not run or by a
-// person, gets an hour of attempts all the same. And a day of attempts is enough
-// where the clock does not go on.
+// shouldGiveUp reports whether to stop retrying d. A delivery fails when it is a day old
+// and has had about an hour of attempts, so one that a rule, downtime or the operator
+// delayed is still retried. It also fails after a day's worth of attempts, in case the
+// clock has stopped.
 func shouldGiveUp(d store.Delivery, now time.Time) bool {
-	const anHour, aDay = 10, 150 // attempts
+	const anHour, aDay = 10, 150 // numbers of attempts
 	return now.Sub(d.CreatedAt) >= day && d.Attempts >= anHour || d.Attempts >= aDay
 }
 
@@ -208,8 +208,8 @@ func retryAfterOf(sendErr error) time.Duration {
 	return 0
 }
 
-// safeErrorText is what the store and the log have of a fault. Only a SendError is made
-// for people: any other may hold the channel's secrets.
+// safeErrorText returns the text to store and log for a send error. It shows only a
+// SendError's text, because other errors may contain the channel's secrets.
 func safeErrorText(sendErr error) string {
 	if sendErr == nil {
 		return ""
@@ -220,7 +220,6 @@ func safeErrorText(sendErr error) string {
 	return "the channel did not report whether the alert arrived"
 }
 
-// logAttempt logs what became of an attempt.
 func (c *Courier) logAttempt(d store.Delivery, sendErr error) {
 	details := []any{"id", d.ID, "kind", d.Kind, "channel", d.Channel, "to", d.To, "attempts", d.Attempts}
 	if sendErr == nil {

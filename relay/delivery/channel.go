@@ -6,60 +6,58 @@ import (
 	"time"
 )
 
-// Message is what a channel tells people. It is the same at each attempt, so
-// that its parts are.
+// Message is the content of a delivery. It is the same at every attempt, so it always
+// splits into the same parts.
 type Message struct {
-	ID      string    // of the delivery; goes along where a platform has a place for it
+	ID      string    // the delivery's ID, sent to services that have a field for it
 	Kind    string    // see Kinds
-	Subject string    // what it is about, or ""
-	Text    string    // may be of many lines
-	Relay   string    // which relay speaks: its public URL or name, or ""
-	Alerts  int64     // it tells of, 1 or more
-	At      time.Time // when the first of them happened
-	Parts   int       // how many Split made of it; 0 is 1
+	Subject string    // what the alert is about, or ""
+	Text    string    // may have several lines
+	Relay   string    // the relay's public URL or name, or ""
+	Alerts  int64     // the number of alerts that it covers, at least 1
+	At      time.Time // the time of the first alert
+	Parts   int       // the number of parts from Split; 0 means 1
 }
 
-// Channel sends to one place. Safe for concurrent use.
+// Channel sends messages to one destination. It is safe for concurrent use.
 type Channel interface {
-	// Name is the channel's in the settings.
+	// Name returns the channel's name in the settings.
 	Name() string
 
-	// To says whom it reaches, without secrets, for lists and logs.
+	// To describes the recipients for lists and logs. It contains no secrets.
 	To() string
 
-	// Mark is another one when the channel reaches another place, and says nothing
-	// else of it.
+	// Mark returns an opaque value that changes when the destination changes.
 	Mark() string
 
-	// Split returns the text of the message in parts, in order, each within the
-	// platform's bounds: 1 to MaxParts, and the same for the same message.
+	// Split divides the message's text into 1 to MaxParts parts, each within the service's
+	// limit. The same message always gives the same parts.
 	Split(m Message) []string
 
-	// Send sends one part, counted from 0. It returns nil when the platform
-	// confirmed it for all whom it is for, and a *SendError for everything else.
-	// It takes 15 s at most and tries once: nothing under it sends again by itself.
+	// Send sends one part, counted from 0. It returns nil if the service confirmed the part
+	// for all recipients, and a *SendError otherwise. It takes at most 15 seconds and never
+	// retries, not even in the transport.
 	Send(ctx context.Context, m Message, part int, text string) error
 }
 
-// MaxParts is how many parts a message has at most. What does not fit is counted
-// at the end of the last one.
+// MaxParts is the maximum number of parts in a message. Text that does not fit is replaced
+// by a count at the end of the last part.
 const MaxParts = 20
 
-// Class says what is known of a part that was not confirmed for all.
+// Class describes what is known about a part that was not confirmed for all recipients.
 type Class int
 
 const (
-	// Doubtful: it may have arrived. Only a person can tell, so it is never sent
-	// again by itself.
+	// Doubtful means that the part may have arrived. It is not sent again unless the operator asks.
 	Doubtful Class = iota
 
-	// NotSent: it provably did not arrive. Sending again makes no duplicate.
+	// NotSent means that the part did not arrive, so a retry cannot duplicate it.
 	NotSent
 
-	// Fatal: it did not arrive, and the platform says that it never will.
+	// Fatal means that the service rejected the part permanently.
 	Fatal
 
-	// Partly: it was confirmed, but not for everybody whom it is for.
+	// Partly means that the part was confirmed for only some recipients.
 	Partly
 )
 
@@ -75,11 +73,11 @@ func (c Class) String() string {
 	return "doubtful"
 }
 
-// SendError is why a part was not confirmed, or not for all. Its text is for people
-// and lists: one line, and nothing of a channel's secrets.
+// SendError reports why a part was not confirmed for all recipients. Its text is one line
+// without secrets, safe to store and show.
 type SendError struct {
 	Class      Class
-	RetryAfter time.Duration // the platform's wish, 0 to an hour; only with NotSent
+	RetryAfter time.Duration // the wait that the service requested, up to an hour; only for NotSent
 	Err        error
 }
 
@@ -90,7 +88,7 @@ func notSent(text string) *SendError  { return &SendError{Class: NotSent, Err: e
 func doubtful(text string) *SendError { return &SendError{Class: Doubtful, Err: errors.New(text)} }
 func fatal(text string) *SendError    { return &SendError{Class: Fatal, Err: errors.New(text)} }
 
-// ClassOf is the class of an error of Send. Whatever is no *SendError is Doubtful.
+// ClassOf returns the class of an error from Send. An error that is not a *SendError is Doubtful.
 func ClassOf(err error) Class {
 	if e, ok := errors.AsType[*SendError](err); ok {
 		return e.Class

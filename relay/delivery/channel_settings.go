@@ -25,20 +25,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// ChannelOptions are what channels are made with. The zero value is usable.
+// ChannelOptions configures channels. The zero value is usable.
 type ChannelOptions struct {
 	Now     func() time.Time                      // nil means time.Now
-	Timeout time.Duration                         // of one Send; 0 means 15 s
-	Roots   *x509.CertPool                        // who may vouch for a server; nil means whom the system trusts
+	Timeout time.Duration                         // the limit for one Send; 0 means 15 s
+	Roots   *x509.CertPool                        // trusted certificate authorities; nil means the system's
 	Proxy   func(*http.Request) (*url.URL, error) // for HTTP channels; nil means the proxy variables. SMTP uses ALL_PROXY.
 	Version string                                // the program's version, which Discord requires in User-Agent; "" means 0.0.0
 }
 
-// channelSettings are the settings of one channel. Each type of channel has its
-// struct of them.
+// channelSettings is implemented by the settings struct of each channel type.
 type channelSettings interface {
-	// newChannel checks the settings and makes the channel. Its errors name the key
-	// and what it wants.
+	// newChannel validates the settings and creates the channel. Its errors name the invalid
+	// key and what it requires.
 	newChannel(name string, o ChannelOptions) (Channel, error)
 }
 
@@ -60,10 +59,10 @@ func newChannelSettings(kind string) channelSettings {
 	return nil
 }
 
-// NewChannels makes the channels of the settings, sorted by name. settings is a
-// JSON object: for each name the settings of its type, where unknown keys are errors.
-// It reads the files that secrets stand in, and calls nobody. An error names the
-// channel, the key and what that wants, and repeats no value.
+// NewChannels returns the channels that settings describes, sorted by name. settings is a
+// JSON object that maps each name to a channel's settings, in which unknown keys are
+// errors. NewChannels reads secret files but makes no network request. An error names the
+// channel, the key and what it requires, but never a value.
 func NewChannels(settings []byte, o ChannelOptions) ([]Channel, error) {
 	all, _, errs := parseChannels(settings, o)
 	if len(errs) > 0 {
@@ -113,7 +112,8 @@ func newChannel(name string, settings jsontext.Value, o ChannelOptions) (Channel
 	return s.newChannel(name, o)
 }
 
-// explainDecodeError says which key does not fit. The library's own text may quote the value.
+// explainDecodeError returns an error that names the invalid key. The JSON library's own
+// text is not used, because it may quote the value.
 func explainDecodeError(err error) error {
 	var e *json.SemanticError
 	if !errors.As(err, &e) || e.JSONPointer == "" {
@@ -121,7 +121,7 @@ func explainDecodeError(err error) error {
 	}
 	key := ""
 	for key = range e.JSONPointer.Tokens() {
-		break // what is wrong inside a list is wrong with the list
+		break // report an error inside a list under the list's key
 	}
 	if errors.Is(err, json.ErrUnknownName) {
 		return fmt.Errorf("unknown key %.100q", key)
@@ -143,8 +143,7 @@ func explainDecodeError(err error) error {
 	return fmt.Errorf("%s requires %s", key, what)
 }
 
-// destination is what every channel has: a name, whom it reaches, and how much of a text
-// fits into one part.
+// destination holds what every channel has: its name, its recipients and the size limit of a part.
 type destination struct {
 	name, to, mark string
 	maxLength      int
@@ -152,13 +151,13 @@ type destination struct {
 }
 
 func (p destination) Name() string             { return p.name }
-func (p destination) String() string           { return p.name } // a channel in a log line shows no secret
+func (p destination) String() string           { return p.name } // keeps secrets out of log lines
 func (p destination) To() string               { return p.to }
 func (p destination) Mark() string             { return p.mark }
 func (p destination) Split(m Message) []string { return splitText(m.Text, p.maxLength, p.measure) }
 
-// destinationMark tells one address from another. It is short on purpose: so many addresses
-// share one that nobody can find a secret one by it.
+// destinationMark returns a short hash of an address. It has only 16 bits, so that it
+// cannot be used to find a secret address.
 func destinationMark(address ...string) string {
 	sum := sha256.Sum256([]byte(strings.Join(address, "\n")))
 	return hex.EncodeToString(sum[:2])
@@ -169,8 +168,8 @@ var errUserAndPassword = errors.New("set both user and password, or neither")
 // maxSecretFile is the largest file that is read as a secret.
 const maxSecretFile = 4 << 10
 
-// resolveSecret is a secret that stands in the settings under key, or in the file under
-// key_file; "" for neither. No error repeats the name of the file: it may be the secret.
+// resolveSecret returns value, or the content of file, or "" if neither is set. Errors omit
+// the file name, which may be a misplaced secret.
 func resolveSecret(key, value, file string) (string, error) {
 	switch {
 	case file == "":
@@ -207,8 +206,8 @@ func readSecret(file string) (string, error) {
 	return s, nil
 }
 
-// resolveURL is the URL under key, or in the file under key_file, if nobody on the
-// way can read or change what is sent there.
+// resolveURL returns the URL in value or in file. It requires HTTPS, except on loopback or
+// if insecure is set.
 func resolveURL(key, value, file string, insecure bool) (*url.URL, error) {
 	s, err := resolveSecret(key, value, file)
 	if err != nil {

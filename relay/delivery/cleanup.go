@@ -10,13 +10,12 @@ import (
 
 const (
 	cleanupInterval = time.Hour
-	// finishedRetention is how long delivered and discarded ones can be looked up. What waits
-	// for a person never goes by itself.
+	// finishedRetention is how long delivered and discarded deliveries are kept. Those that
+	// need review or have failed are never pruned.
 	finishedRetention = 30 * day
-	// maxOverdue is how long a delivery is due without an attempt before it is given up
-	// with its channel.
+	// maxOverdue is how long a delivery may be overdue on a failing channel before it fails too.
 	maxOverdue = time.Hour
-	// updatePageSize is how many rows one transaction changes.
+	// updatePageSize limits the rows that one transaction changes.
 	updatePageSize = 500
 )
 
@@ -26,10 +25,8 @@ func (c *Courier) cleanupDue() bool {
 	return c.cleanedWith != c.settings.Load() || c.options.Now().Sub(c.cleanedAt).Abs() >= cleanupInterval
 }
 
-// cleanUp looks at everything that waits, at a start or reload and hourly, and removes what
-// has been done for long. Here a channel is missed that left the settings, what no rule
-// sends any more is discarded, the queue of a channel that has been away for a day is
-// given up, and a clock is noticed that was set back.
+// cleanUp runs at start-up, after a reload and hourly. It prunes old finished deliveries
+// and applies revisePending to all pending ones.
 func (c *Courier) cleanUp(ctx context.Context, timeUp func() bool) error {
 	if !c.cleanupDue() {
 		return nil
@@ -37,7 +34,7 @@ func (c *Courier) cleanUp(ctx context.Context, timeUp func() bool) error {
 	now, settings := c.now(), c.settings.Load()
 	for n := int64(updatePageSize); n == updatePageSize; {
 		if timeUp() {
-			return nil // the next pass goes on
+			return nil // the next pass continues
 		}
 		err := c.options.Store.Update(ctx, func(tx store.Tx) (err error) {
 			n, err = tx.PruneDeliveries(now.Add(-finishedRetention), updatePageSize)
@@ -62,7 +59,7 @@ func (c *Courier) cleanUp(ctx context.Context, timeUp func() bool) error {
 	return nil
 }
 
-// revisePendingPage amends up to updatePageSize deliveries and reports how many.
+// revisePendingPage revises up to updatePageSize deliveries and returns their number.
 func (c *Courier) revisePendingPage(ctx context.Context, now time.Time) (int, error) {
 	var changes []transition
 	err := c.options.Store.View(ctx, func(r store.Reader) error {
@@ -102,7 +99,9 @@ func (c *Courier) revisePendingPage(ctx context.Context, now time.Time) (int, er
 	return len(changes), nil
 }
 
-// revisePending is what a waiting delivery has to become, if it can't stay as it is.
+// revisePending returns the new form of a pending delivery, and whether it changed. The
+// delivery fails if its channel was removed or has been down for a day, and is discarded if
+// no rule matches it any more. It is rescheduled if it is due later than any rule allows.
 func (c *Courier) revisePending(d store.Delivery, now time.Time) (store.Delivery, bool) {
 	s := c.settings.Load()
 	rule, wanted := s.ruleFor(d.Kind, d.Channel)
@@ -113,7 +112,7 @@ func (c *Courier) revisePending(d store.Delivery, now time.Time) (store.Delivery
 	case !wanted && !d.Asked:
 		d.State, d.NextAt, d.EndedAt, d.Error = store.DeliveryDiscarded, time.Time{}, now, "no rule sends this kind to the channel any more"
 		return d, true
-	case c.isDownForADay(d.Channel) && now.Sub(d.CreatedAt) >= day && now.Sub(d.NextAt) >= maxOverdue: // of a long queue few get an attempt
+	case c.isDownForADay(d.Channel) && now.Sub(d.CreatedAt) >= day && now.Sub(d.NextAt) >= maxOverdue: // most of a long queue never gets an attempt
 		why = "the channel has accepted no alerts for a day"
 	}
 	if why != "" {

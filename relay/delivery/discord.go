@@ -8,10 +8,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// discordSettings are those of a webhook of Discord.
+// discordSettings configures a Discord webhook.
 type discordSettings urlSettings
 
-// discordMaxLength is the longest content that Discord takes.
+// discordMaxLength is Discord's limit on a message's content.
 const discordMaxLength = 2000
 
 func (s *discordSettings) newChannel(name string, o ChannelOptions) (Channel, error) {
@@ -20,9 +20,9 @@ func (s *discordSettings) newChannel(name string, o ChannelOptions) (Channel, er
 		return nil, err
 	}
 	q := u.Query()
-	q.Set("wait", "true") // else it answers before it has stored the message
+	q.Set("wait", "true") // otherwise Discord responds before it has stored the message
 	u.RawQuery = q.Encode()
-	// What follows a colon decides whether it is escaped: each counts as if it were.
+	// Whether a colon is escaped depends on what follows it, so count each as escaped.
 	size := func(s string) int { return wire.UTF16Len(discordEscape.Replace(s)) + strings.Count(s, ":") }
 	// Discord blocks requests whose User-Agent does not have this form.
 	agent := "DiscordBot (https://github.com/agentmbx/agentmbx, " + cmp.Or(o.Version, "0.0.0") + ")"
@@ -35,12 +35,12 @@ func (s *discordSettings) newChannel(name string, o ChannelOptions) (Channel, er
 	return p, nil
 }
 
-// discordEscape keeps a text from being read as markup, a mention or a link.
+// discordEscape stops Discord from interpreting text as markup, a mention or a link.
 var discordEscape = strings.NewReplacer(
 	`\`, `\\`, "*", `\*`, "_", `\_`, "~", `\~`, "`", "\\`", "|", `\|`, "#", `\#`, ">", `\>`, "<", `\<`, "[", `\[`, "]", `\]`, "@", `\@`, "://", `\://`,
 )
 
-// parseDiscordResponse reads the message that was made, or an error with its number.
+// parseDiscordResponse parses the created message, or an error with its code.
 func parseDiscordResponse(status int, body []byte) serviceReply {
 	var a struct {
 		ID         string  `json:"id"`
@@ -60,9 +60,9 @@ func parseDiscordResponse(status int, body []byte) serviceReply {
 	}
 	r := serviceReply{permanent: isPermanentStatus(status), message: a.Message}
 	switch *a.Code {
-	case 40004, 40006: // sending, or a feature, is off for a while
+	case 40004, 40006: // sending, or a feature, is temporarily disabled
 		r.permanent = false
-	case 10003, 10015, 50027, 50083, 160005, 220001: // no such channel or webhook, a wrong token, a closed thread, a forum without one
+	case 10003, 10015, 50027, 50083, 160005, 220001: // unknown channel or webhook, wrong token, closed thread, or forum without a thread
 		r.permanent = true
 	}
 	return r

@@ -17,41 +17,40 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// ErrNoChannel: the settings have no channel of that name.
+// ErrNoChannel is returned for a channel name that is not in the settings.
 var ErrNoChannel = errors.New("no such channel: see alerts.channels in the settings")
 
-// Options are what a Courier is made with.
+// Options configures a Courier.
 type Options struct {
 	Store    store.Store
 	Settings Settings
-	Relay    string           // which relay speaks: its public URL or name, or ""
-	Log      *slog.Logger     // nil: nowhere
+	Relay    string           // the relay's public URL or name, or ""
+	Log      *slog.Logger     // nil discards the log
 	Now      func() time.Time // nil means time.Now
 }
 
-// Courier makes deliveries of alerts and sends them. Safe for concurrent use.
+// Courier routes alerts to channels and sends them. It is safe for concurrent use.
 //
-// Of a wrong clock it takes no more harm than this. Set back, it has what waits wait
-// for as much longer, at most until the hourly look finds it due later than any rule
-// has it (tidy.go). Far ahead, it sends what waits early, and lets old deliveries be
-// forgotten that were delivered or discarded. Nothing is sent again for it, and
-// nothing is given up that had no hour for its attempts (see tired and amended).
+// A wrong clock has limited effects. If it is set back, pending deliveries wait longer, at
+// most until the hourly cleanup reschedules them. If it jumps ahead, they are sent early,
+// and finished deliveries are pruned early. In neither case is anything sent twice, or
+// given up without an hour's worth of attempts.
 type Courier struct {
 	options  Options
 	log      *slog.Logger
-	settings atomic.Pointer[Settings] // replaces o.Settings
-	shared   bool                     // the store is a store.Shared
-	passLock chan struct{}            // held by the pass that runs
+	settings atomic.Pointer[Settings] // the current settings; options has only the initial ones
+	shared   bool                     // other replicas use the store too
+	passLock chan struct{}            // held by the running pass
 
 	mu            sync.Mutex
-	unsaved       []transition             // what the store did not take yet: one for each channel at most
+	unsaved       []transition             // changes that could not be committed; at most one per channel
 	health        map[string]channelHealth // by channel
-	cleanedAt     time.Time                // when the last look at everything was
-	cleanedWith   *Settings                // the settings at that time
-	needsRecovery bool                     // Recover has not done its work
+	cleanedAt     time.Time                // when the last cleanup finished
+	cleanedWith   *Settings                // the settings that the last cleanup used
+	needsRecovery bool                     // Recover failed and must run again
 }
 
-// New makes a courier. It reads and sends nothing yet.
+// New returns a Courier. It does not read the store or send anything.
 func New(o Options) *Courier {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
@@ -81,14 +80,15 @@ func (c *Courier) SetSettings(s Settings) {
 	}
 }
 
-// now is a time as the store keeps it.
+// now returns the current time at the store's precision.
 func (c *Courier) now() time.Time { return c.options.Now().UTC().Truncate(time.Millisecond) }
 
-// newID makes an id that sorts after those that this process made before: what is due
-// at one time is sent in that order.
+// newID returns an ID that sorts after all earlier IDs of this process. Deliveries that are
+// due at the same time are sent in ID order.
 func newID() string { return ulid.Make().String() }
 
-// Due reports whether a pass has something to do at a time. It waits for nothing.
+// Due reports whether a pass would have work to do at the given time. It does not wait for
+// a running pass.
 func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
 	if c.hasUnsaved() || c.cleanupDue() {
 		return true, nil
@@ -110,13 +110,13 @@ func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
 	return false, nil
 }
 
-// Test queues a test for a channel, past all rules; the next pass sends it. From then
-// on it is a delivery like any other. ErrNoChannel.
+// Test queues a test alert for a channel, ignoring the rules. The next pass sends it like
+// any other delivery. Test returns ErrNoChannel for an unknown channel.
 func (c *Courier) Test(ctx context.Context, channel, actor string) (d store.Delivery, err error) {
 	return storetx.Update(ctx, c.options.Store, func(tx store.Tx) (store.Delivery, error) { return c.AddTest(tx, channel, actor) })
 }
 
-// AddTest does the same in a transaction of the caller's.
+// AddTest is like Test, but uses the caller's transaction.
 func (c *Courier) AddTest(tx store.Tx, channel, actor string) (store.Delivery, error) {
 	ch, err := c.lookUpChannel(channel)
 	if err != nil {
@@ -131,7 +131,7 @@ func (c *Courier) AddTest(tx store.Tx, channel, actor string) (store.Delivery, e
 	return d, tx.PutDelivery(d)
 }
 
-// Knows answers ErrNoChannel for a channel that the settings do not have.
+// Knows returns ErrNoChannel if the channel is not in the settings.
 func (c *Courier) Knows(channel string) error {
 	_, err := c.lookUpChannel(channel)
 	return err

@@ -33,10 +33,10 @@
 // Channels run concurrently, so one that hangs does not delay the others. After a Doubtful
 // failure a channel pauses for up to 10 minutes; otherwise its whole queue would need
 // review. Tests and resends ignore that pause. A delivery fails once it is a day old and
-// has had an hour of attempts. A failed delivery that reached nobody delays the next
-// similar alert by at most 10 minutes. While 10,000 deliveries are pending, alerts of one
-// kind are grouped regardless of subject. At shutdown, a part in flight has 5 seconds to
-// finish.
+// has had an hour of attempts. A failed delivery that reached no recipient delays the
+// next similar alert by at most 10 minutes. While 10,000 deliveries are pending, alerts of
+// one kind are grouped regardless of subject. At shutdown, a part in flight has 5 seconds
+// to finish.
 //
 // Confirmed parts are not sent again unless the channel's address changes. Parts end at a
 // line break or space where possible, and between user-perceived characters. Chat limits

@@ -6,18 +6,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// channelHealth is what is remembered of a channel that does not take what it is sent. Its
-// times are of a clock that nobody sets, where Options.Now is time.Now.
+// channelHealth tracks a failing channel. Its times use the monotonic clock if Options.Now
+// is time.Now.
 type channelHealth struct {
-	doubtfulCount int       // in a row
-	pausedUntil   time.Time // until then it is left alone
-	firstFailure  time.Time // when it began to take nothing
-	lastFailure   time.Time // when it took nothing last
+	doubtfulCount int // Doubtful failures since the last success
+	pausedUntil   time.Time
+	firstFailure  time.Time
+	lastFailure   time.Time
 }
 
-// recordHealth notes how an attempt at a channel ended, and reports whether the channel rests
-// now. It does after a doubt, for longer each time: else the whole queue of one that
-// hangs would end up before a person. And it does where the platform asks for it.
+// recordHealth records the result of an attempt and reports whether the channel is now
+// paused. A Doubtful failure pauses it with growing backoff, because otherwise the whole
+// queue of a hanging channel would need review. A service's Retry-After also pauses it.
 func (c *Courier) recordHealth(channel string, sendErr error) (paused bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -26,7 +26,7 @@ func (c *Courier) recordHealth(channel string, sendErr error) (paused bool) {
 		return false
 	}
 	now, p := c.options.Now(), c.health[channel]
-	if now.Sub(p.lastFailure) >= day { // what was so long ago says nothing of today
+	if now.Sub(p.lastFailure) >= day { // ignore failures that are a day old
 		p = channelHealth{firstFailure: now}
 	}
 	p.lastFailure = now
@@ -42,9 +42,9 @@ func (c *Courier) recordHealth(channel string, sendErr error) (paused bool) {
 	return wait > 0
 }
 
-// nextDelivery is what a channel is to be sent at a time: one delivery, or none. What a person
-// wants sent goes first. A channel that rests gets only what they asked for since it
-// failed: they may have mended it, and its queue must not be lost for that.
+// nextDelivery returns the channel's next due delivery, if any. Tests and resends go first.
+// A paused channel gets only those requested since its last failure, because the operator
+// may have fixed it. The rest of its queue is not put at risk.
 func (c *Courier) nextDelivery(r store.Reader, channel string, at time.Time) ([]store.Delivery, error) {
 	failed, paused := c.isPaused(channel)
 	due, err := r.AskedDeliveries(channel, failed, at, 1)
@@ -54,7 +54,7 @@ func (c *Courier) nextDelivery(r store.Reader, channel string, at time.Time) ([]
 	return r.DueDeliveries(channel, at, 1)
 }
 
-// isPaused reports whether a channel is left alone now, and since which failure.
+// isPaused reports whether a channel is paused, and the time of its last failure if so.
 func (c *Courier) isPaused(channel string) (since time.Time, paused bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -64,8 +64,8 @@ func (c *Courier) isPaused(channel string) (since time.Time, paused bool) {
 	return time.Time{}, false
 }
 
-// isDownForADay reports whether a channel has taken nothing for a day, and is still tried: an
-// attempt may be an hour away, where the platform asks for it.
+// isDownForADay reports whether a channel has failed for a day and was tried recently.
+// Attempts may be an hour apart if the service asks for that.
 func (c *Courier) isDownForADay(channel string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

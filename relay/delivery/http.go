@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
-// httpChannel is a channel that makes one HTTP request of each part.
+// httpChannel sends each part in one HTTP request.
 type httpChannel struct {
 	destination
 	url       string
@@ -25,10 +25,10 @@ type httpChannel struct {
 	options   ChannelOptions
 	transport *http.Transport
 
-	// encodeRequest makes the body of a part, and the headers that it needs.
+	// encodeRequest returns the headers and the body for a part.
 	encodeRequest func(m Message, part int, text string) (http.Header, []byte)
 
-	// parseResponse finds the platform's own words in an answer.
+	// parseResponse interprets a response in the service's own format.
 	parseResponse func(status int, body []byte) serviceReply
 }
 
@@ -39,8 +39,8 @@ type urlSettings struct {
 	URLFile string `json:"url_file"`
 }
 
-// newHTTPChannel returns a channel that posts to u, in parts of at most room as measured by
-// size. The caller sets write and read.
+// newHTTPChannel returns a channel that posts to u, in parts of at most limit as measured
+// by size. The caller sets encodeRequest and parseResponse.
 func newHTTPChannel(name string, u *url.URL, limit int, size func(string) int, o ChannelOptions) *httpChannel {
 	return &httpChannel{
 		destination: destination{name: name, to: u.Host, mark: destinationMark(u.String()), maxLength: limit, measure: size},
@@ -64,7 +64,7 @@ func (p *httpChannel) Send(ctx context.Context, m Message, part int, text string
 // newTransport returns a transport that never repeats a request. net/http retries when a
 // reused connection turns out to be closed, when the request has an idempotency key, or
 // when an HTTP/2 server reports that it did nothing. So each request gets a new HTTP/1
-// connection, and post gives it a body that can be read only once.
+// connection, and postOnce gives it a body that can be read only once.
 func newTransport(o ChannelOptions) *http.Transport {
 	var http1 http.Protocols
 	http1.SetHTTP1(true)
@@ -74,7 +74,7 @@ func newTransport(o ChannelOptions) *http.Transport {
 		TLSHandshakeTimeout:    o.Timeout,
 		Protocols:              &http1,
 		DisableKeepAlives:      true,
-		DisableCompression:     true, // bounds are of what crosses the network
+		DisableCompression:     true, // so that size limits apply to the bytes received
 		MaxResponseHeaderBytes: maxResponseSize,
 	})
 	if o.Proxy != nil {
@@ -89,20 +89,21 @@ func newTransport(o ChannelOptions) *http.Transport {
 	return transport
 }
 
-// maxResponseSize is how much of an answer is read. Every platform says it in less.
+// maxResponseSize limits how much of a response is read. Every service's responses are smaller.
 const maxResponseSize = 64 << 10
 
-// response is what came back.
+// response is an HTTP response whose body has been read.
 type response struct {
 	status   int
 	header   http.Header
 	body     []byte
-	complete bool   // body is all of it
-	hint     string // a next step, if an outbound proxy may have sent it
+	complete bool   // body is not truncated
+	hint     string // advice for the operator, if the response may come from an outbound proxy
 }
 
-// postOnce makes one request. Its error says whether it may have arrived: a request is
-// written only once there is a connection for it, through TLS and any proxy.
+// postOnce makes one request. Its error is NotSent if no connection was established,
+// including TLS and any proxy, because nothing is written before that. Otherwise it is
+// Doubtful.
 func (p *httpChannel) postOnce(ctx context.Context, header http.Header, body []byte) (response, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.options.Timeout)
 	defer cancel()
@@ -110,12 +111,12 @@ func (p *httpChannel) postOnce(ctx context.Context, header http.Header, body []b
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { begun.Store(true) }})
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url, bytes.NewReader(body))
 	if err != nil {
-		return response{}, notSent("the request is invalid: check the URL") // not reached: the settings were checked
+		return response{}, notSent("the request is invalid: check the URL") // unreachable after the settings were validated
 	}
-	r.GetBody = nil // nothing can read it again
+	r.GetBody = nil // prevents a retry
 	r.Header = header
 	r.Header.Set("User-Agent", cmp.Or(header.Get("User-Agent"), "agentmbx"))
-	// Not an http.Client: it would follow redirects and put the URL into its errors.
+	// An http.Client would follow redirects and put the URL into its errors.
 	res, err := p.transport.RoundTrip(r)
 	switch {
 	case err != nil && !begun.Load():
@@ -125,7 +126,7 @@ func (p *httpChannel) postOnce(ctx context.Context, header http.Header, body []b
 	}
 	defer res.Body.Close()
 	a := response{status: res.StatusCode, header: res.Header, hint: outbound.Hint(res)}
-	if a.status < http.StatusOK { // no body, but a connection that never ends
+	if a.status < http.StatusOK { // after a protocol switch, reading the body would never end
 		return a, nil
 	}
 	a.body, err = io.ReadAll(io.LimitReader(res.Body, maxResponseSize+1))
@@ -141,13 +142,13 @@ func cannotConnect(err error) *SendError {
 	return notSent("cannot connect: " + describeNetworkError(err))
 }
 
-// safeError is an error whose text is ours.
+// safeError is an error whose text this package wrote, so it contains no secrets.
 type safeError string
 
 func (r safeError) Error() string { return string(r) }
 
-// describeNetworkError puts an error of the network into words that are the same each time. Its
-// own text is not shown: it may repeat an address with its secrets, or what came back.
+// describeNetworkError returns a fixed description of a network error. The error's own text
+// may contain a secret URL or part of the response.
 func describeNetworkError(err error) string {
 	var (
 		safe      safeError

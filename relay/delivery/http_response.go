@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// serviceReply is what an answer says in the platform's own words. The zero value is an
-// answer of somebody else: a proxy, a sign-in page, a load balancer.
+// serviceReply is the meaning of a response in the service's own format. The zero value
+// means that something else responded, such as a proxy, a sign-in page or a load balancer.
 type serviceReply struct {
-	accepted   bool          // it has the part
-	permanent  bool          // it refused, and always will
+	accepted   bool          // the service confirmed the part
+	permanent  bool          // the service rejected it permanently
 	blocked    bool          // a firewall stopped the request, whatever the status; a retry is safe
-	message    string        // its reason
-	retryAfter time.Duration // before the next try
+	message    string        // the service's explanation
+	retryAfter time.Duration // the wait that the service requested
 }
 
-// classifyResponse is nil for an answer that confirms the part, else what it proves.
+// classifyResponse returns nil if the response confirms the part, and a *SendError otherwise.
 func (p *httpChannel) classifyResponse(a response) error {
 	var r serviceReply
 	if a.complete {
@@ -44,9 +44,9 @@ func (p *httpChannel) classifyResponse(a response) error {
 		return doubtful(text + ", but did not confirm the message")
 	case s == http.StatusMovedPermanently, s == http.StatusTemporaryRedirect, s == http.StatusPermanentRedirect:
 		return notSent(text + ": redirects are not followed, so set url to the new address")
-	case s/100 == 3: // 302 and 303 are also how a page answers that took a form
+	case s/100 == 3: // a server may send 302 or 303 after it has accepted a POST
 		return doubtful(text + ": redirects are not followed, and the message may have been accepted")
-	case s == http.StatusRequestTimeout, s == http.StatusConflict: // 409: it may be there already
+	case s == http.StatusRequestTimeout, s == http.StatusConflict: // 409 may mean that the message already exists
 		return doubtful(text)
 	case s/100 == 4 && r.permanent:
 		return fatal(text)
@@ -56,9 +56,9 @@ func (p *httpChannel) classifyResponse(a response) error {
 	return doubtful(text)
 }
 
-// isPermanentStatus reports whether a status says that the place, or the right to write there,
-// is not there. It counts only from the platform itself: a proxy says 404 while a
-// server starts.
+// isPermanentStatus reports whether a status means that the destination does not exist or
+// may not be written to. Use it only for responses from the service itself, because a proxy
+// may return 404 while the server starts.
 func isPermanentStatus(status int) bool {
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusGone:
@@ -69,10 +69,11 @@ func isPermanentStatus(status int) bool {
 
 func statusText(n int) string { return strings.TrimSpace(fmt.Sprintf("%d %s", n, http.StatusText(n))) }
 
-// maxRetryAfter bounds how long a platform may have us wait.
+// maxRetryAfter limits the wait that a service can request.
 const maxRetryAfter = time.Hour
 
-// parseRetryAfter reads the header of that name: seconds or a date. Anything else is 0.
+// parseRetryAfter returns the wait in a Retry-After header, which has seconds or a date. It
+// returns 0 for anything else.
 func parseRetryAfter(h http.Header, now func() time.Time) time.Duration {
 	s := strings.TrimSpace(h.Get("Retry-After"))
 	if n, err := strconv.ParseUint(s, 10, 64); err == nil || errors.Is(err, strconv.ErrRange) {
@@ -82,22 +83,22 @@ func parseRetryAfter(h http.Header, now func() time.Time) time.Duration {
 	if err != nil {
 		return 0
 	}
-	from, err := http.ParseTime(h.Get("Date")) // by the clock that the date is of
+	from, err := http.ParseTime(h.Get("Date")) // measure from the server's clock
 	if err != nil {
 		from = now()
 	}
 	return min(max(at.Sub(from), 0), maxRetryAfter)
 }
 
-// retryAfterSeconds is a wait as JSON has it, bounded.
+// retryAfterSeconds converts seconds to a duration between 0 and maxRetryAfter.
 func retryAfterSeconds(n float64) time.Duration {
 	return time.Duration(min(max(n, 0), maxRetryAfter.Seconds()) * float64(time.Second)).Round(time.Millisecond)
 }
 
-// secrets are what no error may repeat, not even when an answer does.
+// secrets lists strings that no error may contain, even if a response echoes them.
 type secrets []string
 
-// hideSecrets is s unless it repeats a piece of a secret.
+// hideSecrets returns s, or a placeholder if s contains part of a secret.
 func (all secrets) hideSecrets(s string) string {
 	for _, secret := range all {
 		piece := min(12, len(secret))

@@ -4,10 +4,11 @@ import "slices"
 
 // Kind is a kind of alert.
 type Kind struct {
-	Name  string // stable: settings and stored alerts have it
+	Name  string // stable, because settings and stored alerts use it
 	Tells string // what causes the alert
-	// Urgent: hosts are refused or soon will be, or somebody may pose as the relay. It
-	// changes nothing by itself; such kinds deserve a rule without quiet times.
+	// Urgent means that hosts are or soon will be refused, or that the relay may be
+	// impersonated. It is only informational. Such kinds should have a rule without a quiet
+	// period.
 	Urgent bool
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// ntfySettings are those of a topic of ntfy.sh or of a server of one's own.
+// ntfySettings configures a topic on ntfy.sh or a self-hosted server.
 type ntfySettings struct {
 	urlSettings         // the URL includes the topic
 	Token        string `json:"token"` // a protected topic requires Token, or User and Password
@@ -125,7 +125,7 @@ func (c ntfyChannel) resumeParts(m Message, d *store.Delivery) (parts []string) 
 	return parts
 }
 
-// parseNtfyResponse reads the message that was published, or an error with its number.
+// parseNtfyResponse parses the published message, or an error with its code.
 func parseNtfyResponse(status int, body []byte) serviceReply {
 	var a struct {
 		ID    string `json:"id"`

@@ -12,22 +12,23 @@ import (
 )
 
 const (
-	// passTimeout is when a pass begins nothing new any more. What has begun may take one
-	// attempt longer.
+	// passTimeout is the time after which a pass starts no new work. An attempt in progress
+	// may still finish.
 	passTimeout = 30 * time.Second
-	// maxSends is how many deliveries a channel gets in one pass.
+	// maxSends limits the deliveries per channel in one pass.
 	maxSends = 100
-	// slowAttempt is how long an attempt takes that ends its channel's turn when it fails: the
-	// next one would keep the pass from its end as long.
+	// A failed attempt that takes longer than slowAttempt ends the channel's share of the
+	// pass, because further attempts would probably be as slow.
 	slowAttempt = time.Second
-	// routeInterval is how often a pass looks for new alerts while a channel keeps it.
+	// routeInterval is how often a pass routes new alerts while channels are sending.
 	routeInterval = 2 * time.Second
 )
 
-// Pass makes deliveries of the alerts and sends what is due, all channels side by
-// side: while one hangs, the others get what comes meanwhile. It ends within a minute
-// and leaves the rest to the next one, which may come at once, from another process too.
-// It returns only errors of the store; each delivery records its own outcome. The caller
+// Pass routes alerts and sends the deliveries that are due. Channels run concurrently, so
+// the others still get new alerts while one hangs. Pass returns within a minute and leaves
+// the remaining work to the next pass, which may start at once, even in another process.
+//
+// It returns only store errors, because each delivery records its own outcome. The caller
 // must keep the passes of different processes from overlapping.
 func (c *Courier) Pass(ctx context.Context) (detail string, err error) {
 	select {
@@ -40,8 +41,8 @@ func (c *Courier) Pass(ctx context.Context) (detail string, err error) {
 	defer cancel()
 	timeUp := func() bool { return deadline.Err() != nil }
 
-	// First of all what is known and not stored, and what may have been sent: nothing is
-	// sent until both are settled.
+	// Before sending anything, store the unsaved outcomes and mark the deliveries that may
+	// already have been sent.
 	if err := c.retryStoreWrites(ctx); err != nil {
 		return "", err
 	}
@@ -57,11 +58,11 @@ func (c *Courier) Pass(ctx context.Context) (detail string, err error) {
 	return summarisePass(alerts+more, states), errors.Join(err, err2)
 }
 
-// drainChannels gives each channel its turn, and takes up alerts while one of them hangs: the
-// others get theirs in another turn. It answers how many, and how many deliveries were
-// left in which state.
+// drainChannels sends due deliveries on all channels concurrently. While any channel is
+// busy, it routes new alerts and restarts the idle channels. It returns the number of
+// alerts routed and the number of attempts by resulting state.
 func (c *Courier) drainChannels(ctx context.Context, timeUp func() bool) (alerts int, states map[string]int, err error) {
-	states, left := map[string]int{}, map[string]int{} // left: what a channel may yet get
+	states, left := map[string]int{}, map[string]int{} // left is each channel's remaining allowance
 	ended, running := make(chan drainResult), 0
 	begin := func() {
 		for _, ch := range c.settings.Load().Channels {
@@ -70,7 +71,7 @@ func (c *Courier) drainChannels(ctx context.Context, timeUp func() bool) (alerts
 				n = maxSends
 			}
 			if n > 0 {
-				left[ch.Name()] = 0 // until it has ended
+				left[ch.Name()] = 0 // prevents a second goroutine for this channel
 				running++
 				go func() { ended <- c.drainChannel(ctx, timeUp, ch.Name(), n) }()
 			}
@@ -116,7 +117,7 @@ func summarisePass(alerts int, states map[string]int) string {
 	return strings.Join(details, ", ")
 }
 
-// retryStoreWrites finishes what earlier passes and Recover could not for want of the store.
+// retryStoreWrites repeats the commits that failed in earlier passes and in Recover.
 func (c *Courier) retryStoreWrites(ctx context.Context) error {
 	c.mu.Lock()
 	unsaved, needsRecovery := c.unsaved, c.needsRecovery
@@ -149,16 +150,15 @@ func (c *Courier) addUnsaved(o transition) {
 	c.unsaved = append(c.unsaved, o)
 }
 
-// drainResult is what a channel was sent in one go.
+// drainResult is the result of drainChannel.
 type drainResult struct {
 	channel string
-	states  map[string]int // how many deliveries were left in which state
-	left    int            // how many more it may get in this pass
-	err     error          // the store's
+	states  map[string]int // the number of attempts by resulting state
+	left    int            // the channel's remaining allowance in this pass
+	err     error          // a store failure
 }
 
-// drainChannel sends up to left deliveries that are due at a channel, one after the other.
-// Only one is in memory at a time.
+// drainChannel sends up to left of a channel's due deliveries in order. It loads one at a time.
 func (c *Courier) drainChannel(ctx context.Context, timeUp func() bool, name string, left int) drainResult {
 	t := drainResult{channel: name, states: map[string]int{}, left: left}
 	for ; t.left > 0 && !timeUp(); t.left-- {

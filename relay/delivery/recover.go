@@ -10,12 +10,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Backlog is what waits for a person.
+// Backlog counts the deliveries that the operator has to resolve.
 type Backlog struct {
-	Found  int64     // were on their way when the process before this one ended
-	Review int64     // may have arrived; those found are among them
-	Failed int64     // were given up
-	Since  time.Time // when the first of them began to wait; zero for none
+	Found  int64     // deliveries that the previous process was sending when it ended
+	Review int64     // deliveries that may have arrived, including those in Found
+	Failed int64     // deliveries that were given up
+	Since  time.Time // when the oldest began to wait; zero if there is none
 }
 
 // Recover marks the deliveries that a dead process was sending for review, since they may

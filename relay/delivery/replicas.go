@@ -38,6 +38,7 @@ func (c *Courier) checkOwnership(ctx context.Context, d store.Delivery) error {
 	return c.options.Store.Update(ctx, func(tx store.Tx) error { return transition{d, d}.apply(tx, false) })
 }
 
-// withoutTerm returns a context for recording how an attempt ended. That is correct after
-// the term too, because replace changes only a delivery that is as the attempt left it.
+// withoutTerm returns a context for recording how an attempt ended. That is safe even after
+// the leader's term has ended, because commitTransition changes only a delivery that is as
+// the attempt left it.
 func withoutTerm(ctx context.Context) context.Context { return store.WithTerm(ctx, 0) }

@@ -8,14 +8,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Verdict is what a person says of a delivery.
+// Verdict is the operator's decision about a delivery.
 type Verdict string
 
-// Verdicts.
+// The verdicts that Resolve accepts.
 const (
 	AsDelivered Verdict = "delivered" // it arrived
-	AsResend    Verdict = "resend"    // send it again, now: the parts that were not confirmed
-	AsDiscard   Verdict = "discard"   // nobody needs it any more
+	AsResend    Verdict = "resend"    // send the unconfirmed parts now
+	AsDiscard   Verdict = "discard"   // it is no longer needed
 )
 
 // Errors of Resolve, besides store.ErrNotFound.
@@ -25,9 +25,9 @@ var (
 	ErrVerdict  = errors.New("invalid resolution")
 )
 
-// Resolve does what a person says with a delivery that needs review or has failed. So it
-// does with one that waits to be sent, but one that was never tried nobody can have seen.
-// The caller logs it in the same transaction.
+// Resolve applies the operator's verdict to a delivery that needs review, has failed or is
+// pending. A delivery that was never tried cannot be marked delivered. The caller logs the
+// action in the same transaction.
 func Resolve(tx store.Tx, id string, as Verdict, now time.Time) (store.Delivery, error) {
 	d, err := tx.Delivery(id)
 	if err != nil {
@@ -48,7 +48,7 @@ func Resolve(tx store.Tx, id string, as Verdict, now time.Time) (store.Delivery,
 		d.State = store.DeliveryDelivered
 	case as == AsDiscard:
 		d.State = store.DeliveryDiscarded
-	case as == AsResend: // what was confirmed stays so, and is not sent again
+	case as == AsResend: // confirmed parts are not sent again
 		d.State, d.NextAt, d.EndedAt, d.StartedAt, d.Attempts, d.Error = store.DeliveryPending, now, time.Time{}, time.Time{}, 0, ""
 		d.Asked = true
 	default:

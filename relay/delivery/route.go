@@ -12,21 +12,20 @@ import (
 )
 
 const (
-	// alertPageSize is how many alerts one transaction takes: nobody else can write
-	// meanwhile.
+	// alertPageSize limits the alerts routed in one transaction, which blocks other writers.
 	alertPageSize = 200
-	// maxAlertPages is how many pages one pass takes, so that what is sent need not wait
-	// for the end of a storm.
+	// maxAlertPages limits the pages routed at once, so that a flood of alerts does not
+	// delay sending.
 	maxAlertPages = 50
-	// maxPending is how many deliveries wait before the alerts of one kind are told
-	// together, whatever they are about.
+	// maxPending is the number of pending deliveries from which alerts of one kind are
+	// grouped regardless of subject.
 	maxPending = 10_000
-	// maxLines is how many alerts a delivery of many tells word by word.
+	// maxLines limits the alerts that a grouped delivery quotes.
 	maxLines = 10
 )
 
-// routeAlerts makes deliveries of the alerts, or drops them where no rule wants them. Each
-// page is one transaction: an alert is either there or was made deliveries of.
+// routeAlerts replaces alerts with deliveries, and drops those that match no rule. Each
+// page is one transaction, so a crash neither loses nor duplicates an alert.
 func (c *Courier) routeAlerts(ctx context.Context, timeUp func() bool) (alerts int, err error) {
 	for range maxAlertPages {
 		n, err := storetx.Update(ctx, c.options.Store, c.routePage)
@@ -49,7 +48,7 @@ func (c *Courier) routePage(tx store.Tx) (int, error) {
 	return len(alerts), c.convertAlerts(tx, alerts, c.now())
 }
 
-// convertAlerts makes deliveries of alerts in their place.
+// convertAlerts creates the deliveries for alerts and deletes the alerts.
 func (c *Courier) convertAlerts(tx store.Tx, alerts []store.Alert, now time.Time) error {
 	ids := make([]int64, len(alerts))
 	for i, a := range alerts {
@@ -66,7 +65,7 @@ func (c *Courier) convertAlerts(tx store.Tx, alerts []store.Alert, now time.Time
 	return tx.DropAlerts(ids)
 }
 
-// groupAlerts are alerts by kind and subject, in the order of their first ones.
+// groupAlerts groups alerts by kind and subject, in order of first appearance.
 func groupAlerts(alerts []store.Alert) (groups [][]store.Alert) {
 	type subject struct{ kind, subject string }
 	at := map[subject]int{}
@@ -81,8 +80,8 @@ func groupAlerts(alerts []store.Alert) (groups [][]store.Alert) {
 	return groups
 }
 
-// assignAlerts has a channel told of alerts of one kind and subject, if a rule wants it:
-// with the delivery that waits already, else with a new one.
+// assignAlerts queues alerts of one kind and subject for a channel, if a rule matches. It
+// adds them to a delivery that awaits its first attempt, or else creates one.
 func (s Settings) assignAlerts(tx store.Tx, ch Channel, alerts []store.Alert, now time.Time) error {
 	kind, subject := alerts[0].Kind, alerts[0].Subject
 	rule, ok := s.ruleFor(kind, ch.Name())
@@ -108,7 +107,8 @@ func (s Settings) assignAlerts(tx store.Tx, ch Channel, alerts []store.Alert, no
 	if awaitsFirstAttempt(last) {
 		return tx.PutDelivery(appendAlerts(last, alerts))
 	}
-	// The last one created has to be the last one made, whatever the clock said.
+	// Keep CreatedAt increasing even if the clock was set back, so that LastDelivery finds
+	// this delivery.
 	created := alerts[0].At
 	if !created.After(last.CreatedAt) {
 		created = last.CreatedAt.Add(time.Millisecond)
@@ -119,7 +119,7 @@ func (s Settings) assignAlerts(tx store.Tx, ch Channel, alerts []store.Alert, no
 	}, alerts))
 }
 
-// lastDelivery is the zero Delivery where there was none.
+// lastDelivery returns the channel's newest delivery of a kind and subject, or the zero Delivery.
 func lastDelivery(r store.Reader, ch Channel, kind, subject string) (store.Delivery, error) {
 	d, err := r.LastDelivery(ch.Name(), kind, subject)
 	if errors.Is(err, store.ErrNotFound) {
@@ -128,31 +128,32 @@ func lastDelivery(r store.Reader, ch Channel, kind, subject string) (store.Deliv
 	return d, err
 }
 
-// awaitsFirstAttempt reports whether a delivery waits for its first attempt. What was tried once
-// keeps its text: parts of it may have arrived.
+// awaitsFirstAttempt reports whether d is pending and has never been tried. Only then may
+// its text change, because otherwise parts of it may have arrived.
 func awaitsFirstAttempt(d store.Delivery) bool {
 	return d.State == store.DeliveryPending && d.Parts == 0 && !d.Asked
 }
 
-// nextRepeatTime is when people are told of what comes at a time, after a delivery that was
-// alike. One that reached nobody keeps the next one back no longer than an attempt does.
+// nextRepeatTime returns when a new alert may be sent, given the previous delivery d of its
+// kind and subject. If d failed without reaching any recipient, the wait is at most
+// maxBackoff.
 func nextRepeatTime(d store.Delivery, repeat time.Duration, now time.Time) time.Time {
 	at := d.StartedAt
 	switch {
-	case d.State == store.DeliveryPending && at.IsZero(): // a person has it sent again
+	case d.State == store.DeliveryPending && at.IsZero(): // the operator requested a resend
 		at = now
 	case d.State == store.DeliveryFailed && d.Confirmed == 0:
 		repeat = min(repeat, maxBackoff)
 	}
-	if next := at.Add(repeat); next.After(now) && !at.After(now) { // after now it is when the clock was set back
+	if next := at.Add(repeat); next.After(now) && !at.After(now) { // at is in the future if the clock was set back
 		return next
 	}
 	return now
 }
 
-// appendAlerts is a delivery that tells of more alerts. Of many it names the first ones and
-// the last, so that a storm of them makes no longer text than a dozen. One that comes
-// late says when it was.
+// appendAlerts returns d with alerts added to its text. To keep the text short, it quotes
+// at most maxLines alerts: the first ones and the last. A single alert gets a timestamp
+// only if it is sent late.
 func appendAlerts(d store.Delivery, alerts []store.Alert) store.Delivery {
 	before := d.CreatedAt.Format(minuteLayout) + " UTC: "
 	if d.Alerts == 0 && len(alerts) == 1 {
@@ -168,7 +169,7 @@ func appendAlerts(d store.Delivery, alerts []store.Alert) store.Delivery {
 	case 1:
 		lines = []string{alertLine(d.CreatedAt, strings.TrimPrefix(d.Text, before))}
 	default:
-		lines = strings.Split(d.Text, "\n")[1:] // after the count
+		lines = strings.Split(d.Text, "\n")[1:] // skip the line with the count
 	}
 	for _, a := range alerts {
 		lines = append(lines[:min(len(lines), maxLines-1)], alertLine(a.At, a.Text))

@@ -11,25 +11,24 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Rule says which alerts go to which channels, and when. For each channel the first
-// rule counts that names both the kind and the channel; without one the channel is
-// not told. So what is urgent gets a rule of its own, before the one with the quiet
-// times.
+// Rule selects which alerts go to which channels, and when. For each channel, the first
+// rule that matches both the kind and the channel applies. If none matches, the channel
+// does not get the alert. Put rules for urgent kinds before rules with a quiet period.
 type Rule struct {
-	Kinds    []string      // none: all
-	Channels []string      // by name; none: all
-	Quiet    Quiet         // what is due in it waits for its end
-	Repeat   time.Duration // the first alert of a kind and subject goes at once; those within Repeat after it are told together at its end
+	Kinds    []string      // empty matches every kind
+	Channels []string      // channel names; empty matches every channel
+	Quiet    Quiet         // deliveries wait until this period ends
+	Repeat   time.Duration // after an alert is sent, others of its kind and subject are collected for this long and sent together
 }
 
 // Bounds of Rule.Repeat.
 const (
 	defaultRepeat = time.Hour
 	minRepeat     = time.Minute
-	maxRepeat     = 7 * 24 * time.Hour // delivered ones are remembered for longer
+	maxRepeat     = 7 * 24 * time.Hour // must be less than finishedRetention
 )
 
-// ruleFor is the rule for alerts of a kind to a channel, if any has them sent.
+// ruleFor returns the first rule that matches a kind and a channel.
 func (s Settings) ruleFor(kind, channel string) (Rule, bool) {
 	if len(s.Rules) == 0 {
 		return Rule{Repeat: defaultRepeat}, true
@@ -44,7 +43,7 @@ func (s Settings) ruleFor(kind, channel string) (Rule, bool) {
 	return r, true
 }
 
-// afterQuiet is the first time at or after t when a delivery may be sent.
+// afterQuiet returns the first time at or after t when d may be sent.
 func (s Settings) afterQuiet(d store.Delivery, t time.Time) time.Time {
 	if r, ok := s.ruleFor(d.Kind, d.Channel); ok && !d.Asked {
 		return r.Quiet.nextAllowed(t)
@@ -52,13 +51,13 @@ func (s Settings) afterQuiet(d store.Delivery, t time.Time) time.Time {
 	return t
 }
 
-// Quiet is a time of the day, in UTC, in which nobody wants to be told. Where it ends
-// before it begins it goes over midnight. The zero value is none.
+// Quiet is a daily period, in UTC, during which no alerts are sent. If To is before From,
+// it spans midnight. The zero value means no quiet period.
 type Quiet struct{ From, To time.Duration } // since midnight
 
 const day = 24 * time.Hour
 
-// nextAllowed is when the quiet is over that holds at t; t itself when none does.
+// nextAllowed returns the end of the quiet period that contains t, or t if it is outside one.
 func (q Quiet) nextAllowed(t time.Time) time.Time {
 	midnight := t.UTC().Truncate(day)
 	now := t.Sub(midnight)

@@ -12,11 +12,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
-// Settings are what stands under alerts. With the zero value nobody is told anything.
+// Settings is the alerts section of the configuration. With the zero value, no alerts are sent.
 type Settings struct {
-	Channels []Channel // each name once
-	Rules    []Rule    // none: every kind to every channel
-	// BestEffort: a part that fails does not keep the next ones from being sent.
+	Channels []Channel // names must be unique
+	Rules    []Rule    // if empty, every kind goes to every channel
+	// BestEffort sends the remaining parts of a message even after one fails.
 	BestEffort bool
 }
 
@@ -36,10 +36,10 @@ func (e *EntryError) Error() string {
 
 func (e *EntryError) Unwrap() error { return e.Err }
 
-// ParseSettings reads the settings, a JSON object, and makes the channels; nil is the
-// zero value. It joins one error for each invalid channel and rule, which starts with
-// "channel NAME: " or "rule N: ". Errors name the key but never its value, which may
-// be a misplaced secret.
+// ParseSettings parses the alerts section, a JSON object, and creates its channels. Empty
+// input gives the zero Settings. The error joins one error for each invalid channel and
+// rule, which starts with "channel NAME: " or "rule N: ". Errors name the key but never its
+// value, which may be a misplaced secret.
 func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
 	if isEmptySection(b) {
 		return Settings{}, nil
@@ -48,7 +48,8 @@ func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
 	if err := json.Unmarshal(b, &sections, lenientOptions); err != nil {
 		return Settings{}, explainDecodeError(err)
 	}
-	// Check the other keys separately, so that an error in them hides none below.
+	// Decode the other keys separately, so that an error in them does not hide errors in
+	// channels and rules.
 	var top struct {
 		Channels   jsontext.Value `json:"channels"`
 		Rules      jsontext.Value `json:"rules"`
@@ -119,7 +120,7 @@ func parseRule(value jsontext.Value, channels []string) (Rule, error) {
 	return r, nil
 }
 
-// findChannel is the channel of a name, nil for none.
+// findChannel returns the named channel, or nil.
 func (s Settings) findChannel(name string) Channel {
 	if i := slices.IndexFunc(s.Channels, func(c Channel) bool { return c.Name() == name }); i >= 0 {
 		return s.Channels[i]

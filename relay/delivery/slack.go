@@ -8,11 +8,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// slackSettings are those of an incoming webhook of Slack, or of a server that takes
-// the same.
+// slackSettings configures an incoming webhook of Slack or a compatible server.
 type slackSettings urlSettings
 
-// slackMaxLength is what Slack shows as one message; a longer text it cuts up as it likes.
+// slackMaxLength is the longest text that Slack shows as one message. It splits longer
+// texts unpredictably.
 const slackMaxLength = 4000
 
 func (s *slackSettings) newChannel(name string, o ChannelOptions) (Channel, error) {
@@ -30,17 +30,16 @@ func (s *slackSettings) newChannel(name string, o ChannelOptions) (Channel, erro
 	return p, nil
 }
 
-// slackEscape keeps a text from naming people, channels and links: these stand in
-// angle brackets.
+// slackEscape prevents mentions and links, which Slack writes in angle brackets.
 var slackEscape = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 
-// slackPermanentErrors are Slack's words for a webhook that can't post again as it is.
+// slackPermanentErrors lists Slack's error codes for a webhook that no longer works.
 var slackPermanentErrors = []string{
 	"action_prohibited", "channel_is_archived", "channel_not_found", "invalid_token", "no_active_hooks", "no_service",
 	"no_service_id", "no_team", "posting_to_general_channel_denied", "team_disabled", "user_not_found",
 }
 
-// parseSlackResponse reads ok, or one word in lower case.
+// parseSlackResponse parses "ok" or an error code, which is one lower-case word.
 func parseSlackResponse(status int, body []byte) serviceReply {
 	word := strings.TrimSpace(string(body))
 	switch {

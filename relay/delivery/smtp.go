@@ -21,24 +21,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
-// smtpSettings are those of a mail server and the people who get mail through it.
+// smtpSettings configures a mail server and the recipients.
 type smtpSettings struct {
 	Type         string   `json:"type"`
 	Host         string   `json:"host"`
-	Port         int      `json:"port"`       // 0 for the usual one of the encryption
+	Port         int      `json:"port"`       // 0 means the standard port for Encryption
 	Encryption   string   `json:"encryption"` // starttls, tls, or none on loopback; "" chooses by the port
-	User         string   `json:"user"`       // "" for a server that asks for none
+	User         string   `json:"user"`       // "" disables authentication
 	Password     string   `json:"password"`
 	PasswordFile string   `json:"password_file"`
 	From         string   `json:"from"`
 	To           []string `json:"to"`
 }
 
-// mailMaxLength is how many bytes of text a mail has. Encoded they are three times as many
-// at most, which every mail server takes.
+// mailMaxLength limits a message's text, in bytes. Encoding may triple the size, which
+// every mail server still accepts.
 const mailMaxLength = 60_000
 
-// maxRecipients is how many people one mail is for.
 const maxRecipients = 50
 
 func (s *smtpSettings) newChannel(name string, o ChannelOptions) (Channel, error) {
@@ -83,14 +82,14 @@ func (s *smtpSettings) newChannel(name string, o ChannelOptions) (Channel, error
 // byte. 465 is the standard port (RFC 8314); Amazon SES and Resend also offer 2465.
 func implicitTLSPort(port int) bool { return port == 465 || port == 2465 }
 
-// isPlainAddress reports whether s is an address alone, in ASCII: what needs more is not
-// taken by every server.
+// isPlainAddress reports whether s is an ASCII address without a display name. Not every
+// server accepts other forms.
 func isPlainAddress(s string) bool {
 	a, err := mail.ParseAddress(s)
 	return err == nil && a.Address == s && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' || r == '<' || r == '>' })
 }
 
-// smtpChannel is a channel that sends one mail of each part.
+// smtpChannel sends each part as one email.
 type smtpChannel struct {
 	destination
 	settings smtpSettings
@@ -99,8 +98,9 @@ type smtpChannel struct {
 	options  ChannelOptions
 }
 
-// Send hands one mail to the server. Before the dot that ends a mail no server may
-// deliver it, whatever else happens. From the dot on only its answer tells.
+// Send submits one email. A server cannot deliver it before the final dot, so earlier
+// failures are safe to retry. After the dot, only the server's reply shows whether it was
+// accepted.
 func (c *smtpChannel) Send(ctx context.Context, m Message, part int, text string) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
@@ -126,7 +126,7 @@ func (c *smtpChannel) Send(ctx context.Context, m Message, part int, text string
 			return err
 		}
 	}
-	conn.SetDeadline(time.Now().Add(time.Second)) // a goodbye is not worth more
+	conn.SetDeadline(time.Now().Add(time.Second)) // do not wait long for the reply to QUIT
 	_ = s.Quit()
 	if len(refused) > 0 {
 		return &SendError{Class: Partly, Err: errors.New("the mail server rejected " + strings.Join(refused, "; "))}
@@ -134,8 +134,9 @@ func (c *smtpChannel) Send(ctx context.Context, m Message, part int, text string
 	return nil
 }
 
-// classifyError says what an error proves: an answer speaks for itself, a silence is of the
-// class that its place has.
+// classifyError converts an SMTP failure to a *SendError. A 4xx reply is NotSent and a 5xx
+// reply is Fatal. Any other failure gets noReplyClass, except that a 2xx reply to the final
+// dot gives nil.
 func (c *smtpChannel) classifyError(ctx context.Context, err error, noReplyClass Class) error {
 	at, reply := new(stepError), new(textproto.Error)
 	errors.As(err, &at)
@@ -149,7 +150,7 @@ func (c *smtpChannel) classifyError(ctx context.Context, err error, noReplyClass
 	case 4:
 		return notSent(text)
 	case 2:
-		if noReplyClass == Doubtful { // some other word for yes
+		if noReplyClass == Doubtful { // a success code other than 250
 			return nil
 		}
 	}
@@ -173,12 +174,12 @@ func (c *smtpChannel) encryptionHint(ctx context.Context, at *stepError) string 
 	return fmt.Sprintf("; if port %d requires implicit TLS, set encryption to tls", s.Port)
 }
 
-// serverMessage is what the server answered, as people may see it.
+// serverMessage returns a reply as one line that is safe to show.
 func (c *smtpChannel) serverMessage(reply *textproto.Error) string {
 	return c.secrets.hideSecrets(oneLine(fmt.Sprintf("%d %s", reply.Code, reply.Msg)))
 }
 
-// stepError is an error with what was being said.
+// stepError is an error with the SMTP step at which it happened.
 type stepError struct {
 	step string
 	err  error

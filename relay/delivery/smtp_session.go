@@ -17,10 +17,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// maxSessionBytes is how much a mail server may say in one session, its certificates with it.
+// maxSessionBytes limits what a mail server may send in one session, including its certificates.
 const maxSessionBytes = 256 << 10
 
-// limitedConn is a connection to a server that talks within bounds.
+// limitedConn fails once it has read its allowance of bytes.
 type limitedConn struct {
 	net.Conn
 	left int
@@ -35,7 +35,7 @@ func (t *limitedConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// openSession brings a session to where a mail can begin: encrypted and signed in.
+// openSession greets the server, and sets up encryption and authentication as configured.
 func (c *smtpChannel) openSession(ctx context.Context, conn net.Conn) (*smtp.Client, error) {
 	config := &tls.Config{ServerName: c.settings.Host, RootCAs: c.options.Roots, MinVersion: tls.VersionTLS12}
 	if c.settings.Encryption == "tls" {
@@ -75,7 +75,8 @@ func (c *smtpChannel) openSession(ctx context.Context, conn net.Conn) (*smtp.Cli
 	return nil, &stepError{"AUTH", safeError("the server offers neither PLAIN nor LOGIN authentication: check encryption, or remove user and password")}
 }
 
-// addressLiteral names this machine by its address: that is true, and tells no name.
+// addressLiteral returns the local address in the form for EHLO. Unlike a host name, it is
+// always accurate and reveals nothing new.
 func addressLiteral(a net.Addr) string {
 	tcp, ok := a.(*net.TCPAddr)
 	switch {
@@ -87,7 +88,8 @@ func addressLiteral(a net.Addr) string {
 	return "[" + tcp.IP.String() + "]"
 }
 
-// smtpAuth shows a user and a password. That nobody listens was seen to before.
+// smtpAuth implements the PLAIN and LOGIN mechanisms. It does not check for TLS, because
+// the settings allow plain text only on loopback.
 type smtpAuth struct {
 	mechanism, user, password string
 	challenges                int
@@ -113,11 +115,11 @@ func (a *smtpAuth) Next(_ []byte, more bool) ([]byte, error) {
 	return nil, safeError("the server requires more than a user and password")
 }
 
-// writeMessage gives the server a mail, all but the dot at its end, which closing the
-// writer sends. refused are those whom it did not take it for; see recipients.
+// writeMessage sends everything except the final dot, which closing dot sends. refused
+// lists the recipients that the server rejected.
 func (c *smtpChannel) writeMessage(s *smtp.Client, m Message, part int, text string) (dot io.Closer, refused []string, err error) {
-	// Not s.Mail: it asks for SMTPUTF8 wherever that is offered, and the next server
-	// on the way may have none.
+	// s.Mail would request SMTPUTF8 whenever it is offered, and the next server on the route
+	// may not support it.
 	id, err := s.Text.Cmd("MAIL FROM:<%s>", c.settings.From)
 	if err == nil {
 		s.Text.StartResponse(id)
@@ -149,9 +151,9 @@ func (c *smtpChannel) writeMessage(s *smtp.Client, m Message, part int, text str
 	return w, refused, nil
 }
 
-// addRecipients names those whom the mail is for. One address that is gone must not keep
-// it from the others: they get it, with a line that tells of that one. refused are such
-// addresses, each with what the server said.
+// addRecipients sends RCPT for each recipient and returns the rejected ones with the
+// server's replies. A rejection is an error only if no recipient was accepted, so that one
+// bad address does not block the others.
 func (c *smtpChannel) addRecipients(s *smtp.Client) (refused []string, err error) {
 	accepted := false
 	for _, to := range c.settings.To {
@@ -165,7 +167,7 @@ func (c *smtpChannel) addRecipients(s *smtp.Client) (refused []string, err error
 			return nil, &stepError{"RCPT", e}
 		}
 		refused = append(refused, to+": "+c.serverMessage(reply))
-		if err == nil || reply.Code/100 == 4 { // one who may be taken later is worth another try
+		if err == nil || reply.Code/100 == 4 { // prefer a temporary error, so that the delivery is retried
 			err = &stepError{"RCPT " + to, e}
 		}
 	}
@@ -175,8 +177,8 @@ func (c *smtpChannel) addRecipients(s *smtp.Client) (refused []string, err error
 	return nil, err
 }
 
-// formatHeader makes the head of a mail. All attempts at a part have one Message-ID: where
-// a mail did arrive, a second one is known for what it is.
+// formatHeader returns the email's header. Every attempt at a part has the same Message-ID,
+// so that recipients can recognise a duplicate.
 func (c *smtpChannel) formatHeader(m Message, part int) string {
 	domain := c.settings.From[strings.LastIndexByte(c.settings.From, '@')+1:]
 	subject := mime.QEncoding.Encode("utf-8", partHeading(m, part, wire.UTF16Len[string]))

@@ -11,19 +11,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// headingReserve is what a platform's bound leaves for the line above a part. It does not
-// depend on that line, so that the parts depend on the text alone: a relay that got
-// another name between two attempts goes on with the same ones.
+// headingReserve is the space reserved for a part's heading. It is constant so that the
+// split depends only on the text, even if the relay's name changes between attempts.
 const headingReserve = 200
 
-// overflowReserve is what the last part leaves for the count of what did not fit.
+// overflowReserve is the space that the last part reserves for the count of omitted characters.
 const overflowReserve = 60
 
-// splitText cuts a text into at most MaxParts pieces that are of at most room each. size
-// measures: that of a text is the sum of its characters'. Put together, the pieces
-// are the text, but for a count at the end of the last one when there is more. They
-// end at the end of a line where that leaves them half full, else at a space, and
-// only a character that is longer than room, all its marks counted, is cut.
+// splitText divides text into at most MaxParts parts of at most limit each, as measured by
+// size, which must be additive over characters. If the text does not fit, the last part
+// ends with a count of the rest. A part ends at a line break, or else at a space, if that
+// leaves it more than half full. A grapheme cluster is split only if it exceeds limit by
+// itself.
 func splitText(text string, limit int, size func(string) int) []string {
 	text = sanitiseText(text)
 	var pieces []string
@@ -45,7 +44,8 @@ func splitText(text string, limit int, size func(string) int) []string {
 
 func byteLen(s string) int { return len(s) }
 
-// nextPartLength is how many bytes of a text make the next piece; 0 only for an empty text.
+// nextPartLength returns the length in bytes of the first part of text. It is 0 only if
+// text is empty.
 func nextPartLength(text string, limit int, size func(string) int) int {
 	end, used, line, space := 0, 0, 0, 0
 	for rest, state := text, -1; rest != ""; {
@@ -73,7 +73,8 @@ func nextPartLength(text string, limit int, size func(string) int) int {
 	return end
 }
 
-// cutCharacter is how much of one character fits: a letter may carry marks without end.
+// cutCharacter returns how many bytes of one grapheme cluster fit in limit. A cluster can
+// have any number of combining marks.
 func cutCharacter(char string, limit int, size func(string) int) int {
 	for i, r := range char {
 		if limit -= size(string(r)); limit < 0 && i > 0 {
@@ -83,8 +84,7 @@ func cutCharacter(char string, limit int, size func(string) int) int {
 	return len(char)
 }
 
-// sanitiseText is a text without what no platform shows: invalid UTF-8 and control
-// characters, but for lines and tabs.
+// sanitiseText replaces invalid UTF-8 and control characters other than newlines and tabs.
 func sanitiseText(text string) string {
 	text = strings.ReplaceAll(strings.ToValidUTF8(text, "\uFFFD"), "\r\n", "\n")
 	return strings.Map(func(r rune) rune {
@@ -95,8 +95,8 @@ func sanitiseText(text string) string {
 	}, text)
 }
 
-// partHeading is the line above a part: whose alert it is, what of, and which part. It is
-// of at most headingReserve, as size measures.
+// partHeading returns the line above a part, with the relay, kind, subject and part number.
+// Its size is at most headingReserve.
 func partHeading(m Message, part int, size func(string) int) string {
 	who := cmp.Or(m.Relay, "agentmbx")
 	if _, host, ok := strings.Cut(who, "://"); ok {
@@ -110,7 +110,7 @@ func partHeading(m Message, part int, size func(string) int) string {
 	return line
 }
 
-// maxLineLength is how long a line for people is at most, in UTF-16 units.
+// maxLineLength limits the result of oneLine, in UTF-16 code units.
 const maxLineLength = 200
 
 // oneLine makes s one short, printable line.

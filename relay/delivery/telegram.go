@@ -15,16 +15,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// telegramSettings are those of a bot of Telegram and a chat that it writes to.
+// telegramSettings configures a Telegram bot and the chat that it posts to.
 type telegramSettings struct {
 	Type      string         `json:"type"`
 	Token     string         `json:"token"`
 	TokenFile string         `json:"token_file"`
 	ChatID    jsontext.Value `json:"chat_id"` // a number, or the @name of a channel
-	URL       string         `json:"url"`     // of a Bot API server of one's own
+	URL       string         `json:"url"`     // a self-hosted Bot API server, if any
 }
 
-// telegramMaxLength is the longest text that Telegram takes, in UTF-16 units.
+// telegramMaxLength is Telegram's limit on a message, in UTF-16 code units.
 const telegramMaxLength = 4096
 
 var (
@@ -52,7 +52,7 @@ func (s *telegramSettings) newChannel(name string, o ChannelOptions) (Channel, e
 	p := newHTTPChannel(name, u.JoinPath("bot"+token, "sendMessage"), telegramMaxLength-headingReserve-1, wire.UTF16Len[string], o)
 	p.to, p.mark, p.secrets = "chat "+chat, destinationMark(chat), secrets{token}
 	p.parseResponse = parseTelegramResponse
-	p.encodeRequest = func(m Message, part int, text string) (http.Header, []byte) { // without parse_mode a text is only text
+	p.encodeRequest = func(m Message, part int, text string) (http.Header, []byte) { // without parse_mode, the text needs no escaping
 		b := wire.AppendString([]byte(`{"chat_id":`), chat)
 		b = wire.AppendString(append(b, `,"text":`...), partHeading(m, part, wire.UTF16Len[string])+"\n"+text)
 		return http.Header{"Content-Type": {"application/json"}}, append(b, `,"link_preview_options":{"is_disabled":true}}`...)
@@ -60,13 +60,12 @@ func (s *telegramSettings) newChannel(name string, o ChannelOptions) (Channel, e
 	return p, nil
 }
 
-// telegramPermanentErrors are pieces of what Telegram says with a 400 when a chat can't be
-// written to. It has no codes for them.
+// telegramPermanentErrors lists parts of the descriptions that Telegram sends with status
+// 400 when a chat cannot be written to. The API has no codes for these errors.
 var telegramPermanentErrors = []string{
 	"chat not found", "chat_id is empty", "upgraded to a supergroup", "no rights to send", "not enough rights to send", "chat_write_forbidden",
 }
 
-// parseTelegramResponse reads an answer of the Bot API.
 func parseTelegramResponse(status int, body []byte) serviceReply {
 	var a struct {
 		OK          *bool  `json:"ok"`

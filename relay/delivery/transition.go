@@ -8,11 +8,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// errChanged: the delivery is not any more as it was read. Somebody else has it, a
-// person resolved it, or more is to be told with it.
+// errChanged means that a delivery changed after it was read, because another process took
+// it, the operator resolved it or alerts were added to it.
 var errChanged = errors.New("the delivery has changed")
 
-// ignoreChanged is err, save that a delivery that has changed is no failure.
+// ignoreChanged returns nil for errChanged, and err otherwise.
 func ignoreChanged(err error) error {
 	if errors.Is(err, errChanged) {
 		return nil
@@ -20,11 +20,11 @@ func ignoreChanged(err error) error {
 	return err
 }
 
-// transition is a change of a delivery: from what the store has to what it is to have.
+// transition is a compare-and-swap of one stored delivery.
 type transition struct{ from, to store.Delivery }
 
-// apply makes the change in a transaction, errChanged when the delivery is not there as it
-// was. again: it may have been made already.
+// apply stores o.to if the delivery still matches o.from, and returns errChanged otherwise.
+// With again, a delivery that already matches o.to is accepted too.
 func (o transition) apply(tx store.Tx, again bool) error {
 	got, err := tx.Delivery(o.from.ID)
 	switch {
@@ -38,18 +38,18 @@ func (o transition) apply(tx store.Tx, again bool) error {
 	return errChanged
 }
 
-// sameStage reports whether two are one delivery at one stage of its way. How many parts are
-// confirmed is no stage: only the attempt itself changes that.
+// sameStage reports whether two versions of a delivery are at the same stage. It ignores
+// the confirmed parts, which only the running attempt changes.
 func sameStage(a, b store.Delivery) bool {
 	return a.State == b.State && a.Attempts == b.Attempts && a.Alerts == b.Alerts && a.StartedAt.Equal(b.StartedAt) && a.NextAt.Equal(b.NextAt)
 }
 
-// commitTransition commits a change. Only its nil says that it is stored.
+// commitTransition applies o in a transaction, even if ctx is cancelled. The change is
+// durable only if it returns nil.
 //
-// A commit of unknown outcome is made again. By then either state may stand there, and
-// the new one is written once more, since only a commit that was answered is known to
-// be on the disk. Nobody else can have written it: one process at a time has the
-// store, and one pass at a time runs. A stop does not keep it from being made.
+// If a commit's outcome is unknown, it tries once more. It then writes the new state even
+// if that is already visible, because only an acknowledged commit is known to be on disk.
+// No other writer can have stored that state, because only one pass runs at a time.
 func (c *Courier) commitTransition(ctx context.Context, o transition) (err error) {
 	for _, again := range []bool{false, true} {
 		err = c.options.Store.Update(context.WithoutCancel(ctx), func(tx store.Tx) error { return o.apply(tx, again) })

@@ -18,16 +18,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// webhookSettings are those of a channel that posts JSON to a program.
+// webhookSettings configures a channel that posts JSON to any URL.
 type webhookSettings struct {
 	urlSettings
-	Secret     string `json:"secret"` // signs what is sent; "" for no signature
+	Secret     string `json:"secret"` // the signing secret; "" disables signatures
 	SecretFile string `json:"secret_file"`
 	Insecure   bool   `json:"insecure"` // allows http:// to other machines
 }
 
-// webhookMaxLength is how many bytes a part's text takes in JSON: many programs read 100 kB
-// of a request and no more.
+// webhookMaxLength limits a part's text, in bytes of JSON. Many servers accept only 100 kB
+// per request.
 const webhookMaxLength = 60_000
 
 func (s *webhookSettings) newChannel(name string, o ChannelOptions) (Channel, error) {
@@ -54,7 +54,7 @@ func (s *webhookSettings) newChannel(name string, o ChannelOptions) (Channel, er
 	return p, nil
 }
 
-// signingKey reads a secret as the Standard Webhooks have it. "" is none.
+// signingKey decodes a secret in the Standard Webhooks format. An empty secret gives an empty key.
 func signingKey(secret string) ([]byte, error) {
 	encoded, ok := strings.CutPrefix(secret, "whsec_")
 	key, err := base64.StdEncoding.DecodeString(encoded)
@@ -64,26 +64,27 @@ func signingKey(secret string) ([]byte, error) {
 	return key, nil
 }
 
-// webhookBody is what a program is told.
+// webhookBody is the JSON body of a webhook request.
 type webhookBody struct {
-	ID      string `json:"id"` // of the delivery: the same for all parts and each attempt
+	ID      string `json:"id"` // the delivery's ID, the same for every part and attempt
 	Kind    string `json:"kind"`
 	Subject string `json:"subject"`
 	Text    string `json:"text"`
 	Relay   string `json:"relay"`
 	Alerts  int64  `json:"alerts"`
 	At      string `json:"at"`
-	Part    int    `json:"part"` // from 1
+	Part    int    `json:"part"` // counted from 1
 	Parts   int    `json:"parts"`
 }
 
-// webhookRequest is signed as the Standard Webhooks say: over the id of the message,
-// the time and the body, so that nobody can play it back later.
+// webhookRequest returns the headers and the body for a part. As Standard Webhooks
+// specifies, the signature covers the ID, the time and the body, so that receivers can
+// reject replays.
 func webhookRequest(m Message, part int, text string, key []byte, now time.Time) (http.Header, []byte) {
 	parts := max(m.Parts, 1)
 	body, err := json.Marshal(webhookBody{m.ID, m.Kind, m.Subject, text, m.Relay, m.Alerts, wire.FormatTime(m.At), part + 1, parts})
 	if err != nil {
-		body = nil // not reached: ids and kinds are ours, and a text is valid UTF-8
+		body = nil // unreachable, because all fields are valid UTF-8
 	}
 	id, at := m.ID, strconv.FormatInt(now.Unix(), 10)
 	if parts > 1 {
@@ -105,9 +106,9 @@ func signWebhook(key []byte, id, at string, body []byte) string {
 	return "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// parseWebhookResponse takes any success for a yes, but for a page: that is what a proxy, a
-// sign-in or a parked name answers to everything. Its type is not asked, since many
-// a program says text/html of a plain ok.
+// parseWebhookResponse accepts any body except an HTML page, which a proxy, a sign-in page
+// or a parked domain returns for every request. It ignores Content-Type, because many
+// servers label a plain "ok" as text/html.
 func parseWebhookResponse(status int, body []byte) serviceReply {
 	page := strings.HasPrefix(http.DetectContentType(body), "text/html")
 	return serviceReply{accepted: !page, permanent: isPermanentStatus(status)}

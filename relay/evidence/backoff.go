@@ -12,9 +12,9 @@ const (
 	maxBackoff   = time.Minute
 )
 
-// Backoff is how long an event waits after so many attempts: a random time between
-// half of 1 s, 2 s, 4 s and on, and all of it; never over a minute. The jitter keeps
-// relays that failed together from retrying together.
+// Backoff returns the wait after a number of attempts. The upper bound starts at one second
+// and doubles up to a minute, and the result is random between half of that and all of it.
+// The jitter keeps relays that failed together from retrying together.
 func Backoff(attempts int) time.Duration {
 	limit := backoff.Double(firstBackoff, maxBackoff, max(attempts, 1)-1)
 	return limit/2 + rand.N(limit/2+1)

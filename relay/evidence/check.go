@@ -18,8 +18,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// RefusedError says why an event was not written. Code is stable; the text repeats
-// nothing of the payload.
+// RefusedError reports why an event was not written. Code is stable. The text never quotes
+// the payload.
 type RefusedError struct {
 	Code string // one of the codes below
 	Text string
@@ -27,31 +27,31 @@ type RefusedError struct {
 
 func (e *RefusedError) Error() string { return e.Text }
 
-// Codes of refusals at the time of writing.
+// The values of RefusedError.Code.
 const (
-	CodeBadEvent   = "BAD_EVENT"    // a member is missing or out of its bounds
-	CodeBadPayload = "BAD_PAYLOAD"  // the payload is no strict JSON object, or too large
-	CodeBadDigest  = "BAD_DIGEST"   // the digest given is not the payload's
+	CodeBadEvent   = "BAD_EVENT"    // a field is missing or out of range
+	CodeBadPayload = "BAD_PAYLOAD"  // the payload is not a strict JSON object, or is too large
+	CodeBadDigest  = "BAD_DIGEST"   // the given digest does not match the payload
 	CodeOwnFence   = "OWN_FENCE"    // the payload sets a fence
 	CodeOwnClass   = "OWN_CLASS"    // the payload sets a redaction class
-	CodeProhibited = "PROHIBITED"   // events of the class may not be stored
-	CodeExists     = "EVENT_EXISTS" // another event has its id
+	CodeProhibited = "PROHIBITED"   // the event's class must not be stored
+	CodeExists     = "EVENT_EXISTS" // a different event has the same ID
 )
 
 func refuse(code, format string, args ...any) error {
 	return &RefusedError{code, fmt.Sprintf(format, args...)}
 }
 
-// reservedMembers are members that a payload may not have: the producer owns what they say.
+// reservedMembers lists the names that a payload must not use, because only the producer
+// may set those values.
 var reservedMembers = []struct{ name, code string }{
 	{"redaction_class", CodeOwnClass}, {"redactionClass", CodeOwnClass},
 	{"tombstone_fence", CodeOwnFence}, {"tombstoneFence", CodeOwnFence},
 }
 
-// Check is what an event has to pass before an outbox takes it. It answers the
-// event as it is stored: with an id, its schema and its payload's digest where the
-// producer left them out, and the payload in the form that the digest is of. Its
-// errors are *RefusedError.
+// Check validates an event before an outbox stores it, and returns it in its stored form.
+// It fills in a missing ID, schema, time and digest, and makes the payload canonical. An
+// invalid event gives a *RefusedError.
 func Check(e Event, now time.Time) (Event, error) {
 	if e.ID == uuid.Nil {
 		id, err := uuid.NewV7()
@@ -112,8 +112,7 @@ func checkClass(c Class) error {
 	return refuse(CodeBadEvent, "redaction_class must be %s, %s or %s", Metadata, Redacted, Unclassified)
 }
 
-// checkFence says what a fence lacks; nil for one that can be looked up or at least
-// was meant for something.
+// checkFence returns an error if a field of f is missing or invalid. It accepts any resource type.
 func checkFence(f Fence) error {
 	switch {
 	case !isValidName(f.Resource):
@@ -126,7 +125,7 @@ func checkFence(f Fence) error {
 	return nil
 }
 
-// CheckSession refuses what no event can be fenced by. Its errors are *RefusedError.
+// CheckSession returns a *RefusedError unless its arguments identify a valid session.
 func CheckSession(org uuid.UUID, session string, version int64) error {
 	if org == uuid.Nil || !isValidName(session) || version < 1 {
 		return refuse(CodeBadEvent, "a session requires an organisation, an ID of 1 to %d characters without control characters, and a version of at least 1", MaxName)
@@ -139,16 +138,16 @@ func isValidName(s string) bool {
 	return n >= 1 && n <= MaxName && utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f })
 }
 
-// canonicalisePayload checks a payload, and answers its canonical form and the digest of that.
+// canonicalisePayload validates a payload and returns its canonical form and that form's digest.
 func canonicalisePayload(payload json.RawMessage) (canonical json.RawMessage, digest string, err error) {
 	if len(payload) > MaxPayload {
 		return nil, "", refuse(CodeBadPayload, "payload has %d bytes; the limit is %d", len(payload), MaxPayload)
 	}
 	canonical, err = wire.Canonical(payload)
-	if err != nil || canonical[0] != '{' || wire.HasLoneSurrogate(canonical) { // the digest is of RFC 8785 JSON
+	if err != nil || canonical[0] != '{' || wire.HasLoneSurrogate(canonical) { // RFC 8785 forbids lone surrogates
 		return nil, "", refuse(CodeBadPayload, "payload must be one JSON object in valid UTF-8, without duplicate members")
 	}
-	if len(canonical) > MaxPayload { // 1e20 has 21 digits there
+	if len(canonical) > MaxPayload { // the canonical form can be longer: 1e20 becomes 21 digits
 		return nil, "", refuse(CodeBadPayload, "payload has %d bytes in canonical form; the limit is %d", len(canonical), MaxPayload)
 	}
 	if err := checkMembers(canonical); err != nil {
@@ -158,8 +157,8 @@ func canonicalisePayload(payload json.RawMessage) (canonical json.RawMessage, di
 	return canonical, hex.EncodeToString(sum[:]), nil
 }
 
-// checkMembers refuses a payload with a reserved member. In canonical form its name is
-// written in one way only, so that most payloads need not be parsed for it.
+// checkMembers rejects a payload that has a reserved member. A name has only one canonical
+// spelling, so a substring search spares most payloads from being parsed.
 func checkMembers(canonical []byte) error {
 	for _, r := range reservedMembers {
 		if !bytes.Contains(canonical, []byte(`"`+r.name+`":`)) {
@@ -169,16 +168,15 @@ func checkMembers(canonical []byte) error {
 		if err := json.Unmarshal(canonical, &members); err != nil {
 			return refuse(CodeBadPayload, "payload must be a JSON object")
 		}
-		if _, ok := members[r.name]; ok { // and not deeper down
+		if _, ok := members[r.name]; ok { // only top-level members are reserved
 			return refuse(r.code, "payload must not contain %s: set it on the event instead", r.name)
 		}
 	}
 	return nil
 }
 
-// Projectable says why an event, as it stands in an outbox, can never be projected;
-// nil when it can. It looks at all that was checked when the event was written: an
-// outbox may be reached by others.
+// Projectable returns the reason why a stored event can never be projected, or nil. It
+// validates the event again, because other programs may write to the outbox.
 func Projectable(e Event) error {
 	switch {
 	case e.OrgID == uuid.Nil || e.ID == uuid.Nil || !isValidName(e.Aggregate) || e.AggregateSeq < 1 || e.Schema != Schema || e.Type == "":

@@ -27,23 +27,23 @@ import (
 	"github.com/google/uuid"
 )
 
-// Schema is the one that events have.
+// Schema is the schema name of every event.
 const Schema = "evidence.v1"
 
-// DigestScheme says how Digest is made: SHA-256 over the payload in the canonical
-// form of RFC 8785, in lowercase hexadecimal digits.
+// DigestScheme names how Digest is computed: the SHA-256 of the payload in RFC 8785
+// canonical form, in lower-case hexadecimal.
 const DigestScheme = "sha256-jcs-v1"
 
-// Event is one thing that happened, as its producer says it. Class and Fence are
-// the producer's own and no part of the payload, which may come from elsewhere.
+// Event is one audit record. The producer sets Class and Fence outside the payload, because
+// the payload may come from an untrusted source.
 type Event struct {
 	OrgID        uuid.UUID       `json:"org_id"`
-	ID           uuid.UUID       `json:"event_id"`      // the same event has the same one, however often it is written
-	Aggregate    string          `json:"aggregate_id"`  // what it is about, 1 to MaxName characters
-	AggregateSeq int64           `json:"aggregate_seq"` // its place in what happened to that, from 1
+	ID           uuid.UUID       `json:"event_id"`      // stays the same when the event is written again
+	Aggregate    string          `json:"aggregate_id"`  // the entity that the event is about; 1 to MaxName characters
+	AggregateSeq int64           `json:"aggregate_seq"` // its position among that entity's events, counted from 1
 	Schema       string          `json:"schema"`
 	Type         string          `json:"event_type"` // one of Types
-	Payload      json.RawMessage `json:"payload"`    // an object
+	Payload      json.RawMessage `json:"payload"`    // a JSON object
 	DigestScheme string          `json:"digest_scheme"`
 	Digest       string          `json:"payload_sha256"`
 	Class        Class           `json:"redaction_class"`
@@ -51,17 +51,17 @@ type Event struct {
 	At           time.Time       `json:"occurred_at"`
 }
 
-// Bounds of an event.
+// Limits of an event.
 const (
-	MaxName    = 200       // characters of an aggregate's or a resource's id
+	MaxName    = 200       // characters in an aggregate or resource ID
 	MaxPayload = 256 << 10 // bytes
 )
 
-// Class says what a payload may hold, and so where it may go.
+// Class describes how sensitive a payload is, and so where it may go.
 type Class string
 
-// Classes. Only Metadata is projected; events of the next two can be written, and
-// wait as poison for a person. Prohibited ones cannot.
+// Only Metadata events are projected. Redacted and Unclassified events can be written, but
+// become poison. Prohibited events are rejected.
 const (
 	Metadata     Class = "metadata"
 	Redacted     Class = "redacted"
@@ -69,34 +69,33 @@ const (
 	Prohibited   Class = "prohibited"
 )
 
-// Fence names what an event is about and in which version: once that was deleted,
-// nothing about it is projected any more.
+// Fence identifies the resource and version that an event belongs to. Once the resource is
+// deleted, its events are no longer projected.
 type Fence struct {
-	Resource string `json:"resource_type"` // Session is the only one that can be looked up
+	Resource string `json:"resource_type"` // only Session is supported
 	ID       string `json:"resource_id"`
-	Version  int64  `json:"version"` // from 1
+	Version  int64  `json:"version"` // counted from 1
 }
 
-// Session is the kind of resource that fences are about.
+// Session is the only resource type that an outbox can look up.
 const Session = "session"
 
-// Types lists the known types of event; those that begin with relay. are written
-// by this program's own relay.
+// Types lists the known event types. The mail relay writes those that start with "relay.".
 var Types = []string{
 	"run.committed", "span.committed", "assembly.metrics", "score.candidates", "directive.snapshot", "tool.audit", "session.event",
 	RelayAccepted, RelayAcked, RelayExpired, RelayRevoked, RelayRotated, RelayRestored, RelayDenied, RelayEpoch, RelayBackup, RelayDrill,
 }
 
-// What a relay does.
+// The types of the mail relay's own events.
 const (
 	RelayAccepted = "relay.accepted" // an item was stored for its target
-	RelayAcked    = "relay.acked"    // a host acknowledged items, which went
+	RelayAcked    = "relay.acked"    // a host acknowledged items, which were deleted
 	RelayExpired  = "relay.expired"  // an item was dropped unread
-	RelayRevoked  = "relay.revoked"  // a host was refused for ever
+	RelayRevoked  = "relay.revoked"  // a host was revoked permanently
 	RelayRotated  = "relay.rotated"  // a host changed its key
 	RelayRestored = "relay.restored" // the store was replaced by a backup
-	RelayDenied   = "relay.denied"   // hosts are refused for a time
+	RelayDenied   = "relay.denied"   // hosts were denied temporarily
 	RelayEpoch    = "relay.epoch"    // the store has a new epoch
-	RelayBackup   = "relay.backup"   // one was taken
+	RelayBackup   = "relay.backup"   // a backup was taken
 	RelayDrill    = "relay.drill"    // a restore was rehearsed
 )

@@ -8,139 +8,137 @@ import (
 	"github.com/google/uuid"
 )
 
-// State is where an event stands in its outbox.
+// State is an event's delivery state in its outbox.
 type State string
 
-// States. An event is claimed while it is Pending or Failed and its time has come;
-// Delivered and Poison are ends, of which only a person takes one back.
+// An event can be claimed when it is Pending or Failed and due. Delivered and Poison are
+// final unless the operator replays or requeues the event.
 const (
 	Pending   State = "pending"
-	InFlight  State = "in_flight" // claimed; a claim that is never finished is recovered
-	Delivered State = "delivered" // a sink has it
-	Failed    State = "failed"    // for now: it is tried again
-	Poison    State = "poison"    // it is kept, and looked at by a person
+	InFlight  State = "in_flight" // claimed by a relay; an abandoned claim is recovered
+	Delivered State = "delivered" // the sink has accepted it
+	Failed    State = "failed"    // waiting for a retry
+	Poison    State = "poison"    // kept until the operator requeues or discards it
 )
 
 // Row is an event in its outbox.
 type Row struct {
-	ID          int64     `json:"id"` // the outbox's own
+	ID          int64     `json:"id"` // assigned by the outbox
 	Event       Event     `json:"event"`
 	State       State     `json:"state"`
-	Attempts    int       `json:"attempts"` // the one at hand counts
+	Attempts    int       `json:"attempts"` // includes the current attempt
 	AvailableAt time.Time `json:"available_at"`
 	ClaimedAt   time.Time `json:"claimed_at,omitzero"`
-	Reason      string    `json:"reason,omitempty"` // of the last failure
+	Reason      string    `json:"reason,omitempty"` // the reason for the last failure
 }
 
-// Outcome is how an attempt ended. Attempts and ClaimedAt are as it was claimed: a claim
-// that was recovered meanwhile belongs to somebody else.
+// Outcome is the result of an attempt. Attempts and ClaimedAt identify the claim, so that
+// an outcome is ignored if its claim has since been recovered.
 type Outcome struct {
 	ID          int64
 	Attempts    int
 	ClaimedAt   time.Time
-	State       State     // Delivered, Failed, Poison, or Pending: the attempt does not count
-	AvailableAt time.Time // of one that is tried again
+	State       State     // Delivered, Failed, Poison, or Pending to retry without counting the attempt
+	AvailableAt time.Time // the time of the retry
 	Reason      string
 }
 
-// Ahead is how far in the future no event can be dated: it is the longest Backoff, and
-// clocks of relays agree better than that.
+// Ahead is the furthest in the future that a claim or retry time can be, unless the clock
+// was set back. It equals the longest Backoff, and the clocks of relays are assumed to
+// differ by less.
 const Ahead = maxBackoff
 
-// Fencing is what an outbox knows of a fence's resource.
+// Fencing is the result of looking up a fence's resource.
 type Fencing string
 
-// What a fence may be found to be. Only with Alive an event is projected.
+// An event is projected only if its fence is Alive.
 const (
 	Alive        Fencing = "alive"
-	Tombstoned   Fencing = "tombstoned"    // deleted: never to be seen again
-	StaleVersion Fencing = "stale_version" // there is another version of it
+	Tombstoned   Fencing = "tombstoned"    // deleted permanently
+	StaleVersion Fencing = "stale_version" // the resource has a different version
 	NotFound     Fencing = "not_found"
 )
 
-// Counts says how many events stand where.
+// Counts summarises the events in an outbox.
 type Counts struct {
 	ByState map[State]int64 `json:"by_state"`
-	Oldest  time.Time       `json:"oldest_waiting,omitzero"` // when the first of those that wait happened
-	Claimed time.Time       `json:"oldest_claim,omitzero"`   // when the first of those that are in flight was claimed
+	Oldest  time.Time       `json:"oldest_waiting,omitzero"` // when the oldest waiting event happened
+	Claimed time.Time       `json:"oldest_claim,omitzero"`   // when the oldest unfinished claim was made
 }
 
-// ErrNoEvent: no event of that id stands there in that state.
+// ErrNoEvent is returned when no event has the given ID and the required state.
 var ErrNoEvent = errors.New("no such event")
 
-// Outbox is where producers' events wait, as the relay needs it. Several relays may
-// work on one. Safe for concurrent use.
+// Outbox is a relay's view of the stored events. Several relays may share one outbox. It is
+// safe for concurrent use.
 //
-// An outbox stores events only that pass Check, in the transaction of what they are
-// about; how depends on the outbox.
+// An outbox stores only events that pass Check. Each implementation has its own way to
+// write them together with the change that they record.
 type Outbox interface {
-	// Claim takes up to n events whose time has come, the longest waiting first, and
-	// marks them InFlight with one attempt more. No other Claim gets them until they
-	// are finished or recovered. What no relay could read is answered, too, for it to
-	// be poisoned.
+	// Claim returns up to n due events, longest waiting first, marks them InFlight and
+	// increments their attempts. No other Claim returns them until they are finished or
+	// recovered. It also returns invalid events, so that the relay can mark them poison.
 	Claim(ctx context.Context, n int, now time.Time) ([]Row, error)
-	// Fence looks a resource of type Session up. An error is the database's, and
-	// says nothing about the event.
+	// Fence looks up an event's session. An error is a database failure, not a problem with
+	// the event.
 	Fence(ctx context.Context, e Event) (Fencing, error)
-	// Finish records how attempts ended, all in one transaction. Those whose claim
-	// was taken away are left as they are, are not counted in done, and lose their State
-	// in outcomes.
+	// Finish records outcomes in one transaction. If an outcome's claim is no longer
+	// current, Finish leaves the event unchanged, does not count it in done, and clears its
+	// State in outcomes.
 	Finish(ctx context.Context, outcomes []Outcome) (done int, err error)
-	// Recover returns to Pending what was claimed before a time and never finished. A
-	// clock may have been set back: what was claimed later than Ahead from now is
-	// recovered too, and what would have to wait until then is due at once.
+	// Recover makes events pending again that were claimed before claimedBefore and never
+	// finished. In case the clock was set back, it also recovers claims dated more than
+	// Ahead after now, and makes events that are postponed that far due at once.
 	Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error)
-	// Ready reports whether the outbox can be worked on, with the rights it wants.
+	// Ready checks that the outbox is reachable with the required privileges.
 	Ready(ctx context.Context) error
 	Close() error
 }
 
-// Producer is what those do who write events that they hand over as such.
+// Producer writes events and sessions to an outbox.
 type Producer interface {
-	// Put writes events. One that is there already, by its id, is left as it is; another
-	// one with that id, by its organization, type, aggregate, place there or digest, is
-	// refused with CodeExists. It writes all of them or none.
+	// Put writes all events or none. It skips an event that is already stored. If a stored
+	// event has the same ID but a different organisation, type, aggregate, sequence number
+	// or digest, Put fails with CodeExists.
 	Put(ctx context.Context, events []Event) (written int, err error)
-	// Touch says that a session is alive in a version, so that events may be fenced by
-	// it. One that was deleted stays so, and an older version changes nothing.
+	// Touch records that a session is alive at a version, so that it can fence events. It
+	// has no effect on a deleted session or on one with a newer version.
 	Touch(ctx context.Context, org uuid.UUID, session string, version int64) error
-	// Tombstone says that a session was deleted, for good, whether it was known or not.
+	// Tombstone marks a session as permanently deleted, even if it is unknown.
 	Tombstone(ctx context.Context, org uuid.UUID, session string) error
 }
 
-// Keeper is what people and their tools do with an outbox.
+// Keeper has the operator's actions on an outbox.
 type Keeper interface {
-	// Counts costs the same however many events there are.
+	// Counts summarises the outbox. Its cost does not depend on the number of events.
 	Counts(ctx context.Context) (Counts, error)
-	// Poisoned lists up to n poisoned events, the last first, before an id (0: from
-	// the last).
+	// Poisoned returns up to n poison events with IDs below before, newest first. A before
+	// of 0 starts at the newest.
 	Poisoned(ctx context.Context, before int64, n int) ([]Row, error)
-	// Requeue makes a poisoned event pending again, without its attempts; Discard
-	// removes it. ErrNoEvent.
+	// Requeue makes a poison event pending again and resets its attempts. Discard deletes
+	// one. Both return ErrNoEvent if no poison event has that ID.
 	Requeue(ctx context.Context, id int64, now time.Time) error
 	Discard(ctx context.Context, id int64) error
 	// Prune removes up to n events that were delivered before a time.
 	Prune(ctx context.Context, before time.Time, n int) (pruned int, err error)
 }
 
-// Replayer is an outbox from which a sink can be made anew.
+// Replayer is an outbox from which a sink can be rebuilt.
 type Replayer interface {
-	// Replay makes up to n events pending again, without their attempts, that were
-	// delivered since a time and before now, the first ones first. Called again with the
-	// same now it goes on with the others: what is delivered from then on stays so.
+	// Replay makes up to n events pending again that were delivered from since until before
+	// now, oldest first, and resets their attempts. Call it repeatedly with the same now to
+	// continue, so that events delivered in the meantime are not replayed twice.
 	Replay(ctx context.Context, since, now time.Time, n int) (replayed int, err error)
 }
 
-// Sink is where events are projected to. Writing one again changes nothing: it is
-// known by its id. Safe for concurrent use.
+// Sink is the destination of events. It identifies an event by its ID, so writing one again
+// has no effect. It is safe for concurrent use.
 type Sink interface {
-	// Write projects events. An error means that none of them is known to be there;
-	// each is tried again, also those that are. failed has the events, by their place
-	// in the list, that the sink will never take.
+	// Write stores events. After an error the relay retries all of them, even those that
+	// were stored. failed holds, by index, the events that the sink rejects permanently.
 	Write(ctx context.Context, events []Event) (failed map[int]error, err error)
-	// Bury hides from readers, for good, what the sink has of the resources that these
-	// events are fenced by, in their versions and in earlier ones, and what of that is
-	// written later. Doing it again changes nothing.
+	// Bury tombstones the resources that fence events. It permanently hides their events up
+	// to the given versions, including any that are written later. It is idempotent.
 	Bury(ctx context.Context, events []Event) error
 	Ready(ctx context.Context) error
 	Close() error
@@ -150,19 +148,18 @@ type Sink interface {
 // until the operator repairs the sink: the failure does not count towards MaxAttempts.
 var ErrSinkMisconfigured = errors.New("the sink is misconfigured")
 
-// Pruner is a sink that can forget.
+// Pruner is a sink that can remove old events.
 type Pruner interface {
-	// Prune removes up to limit events that were projected before a time, the first ones
-	// first.
+	// Prune removes up to limit events that were projected before a time, oldest first.
 	Prune(ctx context.Context, before time.Time, limit int) (n int, err error)
 }
 
-// FencedSink is a sink in the outbox's own database: it looks at the fence and
-// projects in one transaction, so that nothing comes between.
+// FencedSink is a sink in the outbox's own database. It checks fences and writes events in
+// one transaction, so no deletion can come between the two.
 type FencedSink interface {
 	Sink
-	// WriteFenced is Write for those events whose fence is found alive. found has
-	// what the others were found to be, by their place in the list; what was tombstoned
-	// is buried in the same transaction.
+	// WriteFenced is like Write, but stores only events whose fence is Alive. found holds
+	// the fence results of the others, by index. It tombstones deleted sessions in the same
+	// transaction.
 	WriteFenced(ctx context.Context, events []Event) (found map[int]Fencing, failed map[int]error, err error)
 }

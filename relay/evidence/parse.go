@@ -8,14 +8,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// MaxLine is how long an event may be as JSON: its payload may be written in more
-// bytes than its canonical form has.
+// MaxLine limits an event's JSON, in bytes. It exceeds MaxPayload because a payload may be
+// longer than its canonical form.
 const MaxLine = 1 << 20
 
-// Parse reads an event as a producer writes it down: one JSON object with the members
-// of Event. One that is unknown is refused, since a mistyped redaction_class must not
-// go unseen. What the members say is for Check. Its errors are *RefusedError, and
-// repeat nothing but the name of a member.
+// Parse decodes an event from one JSON object. It rejects unknown members, so that a
+// misspelt redaction_class cannot go unnoticed. Use Check to validate the values. Errors
+// are *RefusedError and quote nothing but a member's name.
 func Parse(line []byte) (Event, error) {
 	var e Event
 	if len(line) > MaxLine {

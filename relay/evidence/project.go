@@ -13,18 +13,19 @@ import (
 	"github.com/google/uuid"
 )
 
-// projection is a batch on its way into the sink.
+// projection tracks one batch of claimed rows.
 type projection struct {
 	*Relay
 	rows     []Row
-	outcomes []Outcome       // of each row; without a State while it is open
-	written  []int           // places of those that the sink took, until their fences were looked at again
-	deleted  map[int]Fencing // what those are found to be whose resource was deleted, by their places; open until bury
+	outcomes []Outcome       // one per row; State is empty until the row is decided
+	written  []int           // indexes of rows that the sink accepted and whose fences must be checked again
+	deleted  map[int]Fencing // by index, rows whose resource is gone; tombstoneDeleted decides them
 
-	databaseErr, sinkErr error // the first that each failed with
+	databaseErr, sinkErr error // the first failure of each
 }
 
-// projectBatch brings a batch to the sink. What that took is open until recheckFences.
+// projectBatch validates rows and writes them to the sink. Rows in written stay undecided
+// until recheckFences.
 func (r *Relay) projectBatch(ctx context.Context, rows []Row) *projection {
 	p := &projection{Relay: r, rows: rows, outcomes: make([]Outcome, len(rows)), deleted: map[int]Fencing{}}
 	for i, row := range rows {
@@ -42,7 +43,7 @@ func (r *Relay) projectBatch(ctx context.Context, rows []Row) *projection {
 	return p
 }
 
-// undecidedRows lists the places of the rows of which nothing is known yet.
+// undecidedRows returns the indexes of the rows that have no outcome and are not in deleted.
 func (p *projection) undecidedRows() (indexes []int) {
 	for i, o := range p.outcomes {
 		if _, deleted := p.deleted[i]; o.State == "" && !deleted {
@@ -60,13 +61,13 @@ func (p *projection) eventsAt(indexes []int) []Event {
 	return events
 }
 
-// maxConsecutiveFailures is how many events in a row the sink may refuse, each alone, before it is taken
-// to fail whatever it is given.
+// maxConsecutiveFailures is the number of failed single-event writes in a row after which
+// the sink is assumed to be down.
 const maxConsecutiveFailures = 5
 
-// writeBatch gives the open rows to the sink. When it fails with all of them it is given each
-// alone, so that one which it can't bear holds up no other. Such a one is known by this:
-// the sink takes another one after it. All others are the sink's failure.
+// writeBatch writes the undecided rows to the sink. If that fails, it writes them one at a
+// time, so that one bad event does not block the others. A failure is blamed on the event
+// only if the sink accepts a later one. Otherwise it counts as a failure of the sink.
 func (p *projection) writeBatch(ctx context.Context) {
 	indexes := p.undecidedRows()
 	if len(indexes) == 0 {
@@ -102,8 +103,8 @@ func (p *projection) writeBatch(ctx context.Context) {
 	p.options.Log.Warn("evidence: the sink rejected a batch, so its events were sent one at a time", "err", failure)
 }
 
-// checkFences leaves those rows open whose resource is alive. What was deleted is
-// buried at the sink later: events about it may have come there before.
+// checkFences leaves only rows with a live resource undecided. A deleted resource is
+// tombstoned in the sink later, because the sink may hold its earlier events.
 func (p *projection) checkFences(ctx context.Context) {
 	indexes := p.undecidedRows()
 	found := p.lookUpFences(ctx, indexes)
@@ -150,24 +151,24 @@ func (p *projection) writeRows(ctx context.Context, indexes []int) (err error) {
 	return nil
 }
 
-// recheckFences looks at the fences of what was written once more, before any of it
-// counts as delivered: what was deleted while it was on its way is buried. What is
-// deleted later is deleted with the event in its place, where whoever does it finds
-// it. A crash before this look has the rows recovered, and looked at again.
+// recheckFences checks the fences of the written rows again before they count as delivered,
+// so that a resource deleted during the write is tombstoned. A later deletion finds the
+// event already in the sink. After a crash before this check, the rows are recovered and
+// checked again.
 func (p *projection) recheckFences(ctx context.Context) {
 	found := p.lookUpFences(ctx, p.written)
 	for _, i := range p.written {
 		switch f := found[i]; {
 		case f == Tombstoned, f == NotFound:
 			p.deleted[i] = f
-		case f != "": // also a newer version: it was the right one a moment ago
+		case f != "": // including StaleVersion, because the version matched before the write
 			p.outcomes[i].State = Delivered
 		}
 	}
 }
 
-// lookUpFences looks up what rows are fenced by, each resource once, and answers what was
-// found by the rows' places. Those whose look-up failed are tried again.
+// lookUpFences looks up each distinct resource once and returns the results by row index. A
+// row whose lookup fails is scheduled for a retry and left out.
 func (p *projection) lookUpFences(ctx context.Context, indexes []int) map[int]Fencing {
 	type resource struct {
 		org uuid.UUID
@@ -205,14 +206,14 @@ func (p *projection) lookUpFences(ctx context.Context, indexes []int) map[int]Fe
 	return found
 }
 
-// tombstoneDeleted hides at the sink what the dead rows are about, and makes them poison. Until the
-// sink has done it they are tried again. It answers their outcomes.
+// tombstoneDeleted tombstones the deleted resources in the sink, marks their rows poison
+// and returns those rows' outcomes. If the sink fails, the rows are retried instead.
 func (p *projection) tombstoneDeleted(ctx context.Context) (outcomes []Outcome) {
 	indexes := slices.Sorted(maps.Keys(p.deleted))
 	events := p.eventsAt(indexes)
 	for n, i := range indexes {
 		if p.deleted[i] == Tombstoned {
-			events[n].Fence.Version = math.MaxInt64 // it is gone in every version
+			events[n].Fence.Version = math.MaxInt64 // cover every version
 		}
 	}
 	if err := p.options.Sink.Bury(ctx, events); err != nil {
@@ -248,7 +249,7 @@ func (e *FenceError) Error() string {
 
 func sinkFailure(err error) error { return fmt.Errorf("the sink failed: %w", err) }
 
-// recordSinkFailure has rows tried again with which the sink failed as a whole.
+// recordSinkFailure schedules a retry for rows after a failure of the whole sink.
 func (p *projection) recordSinkFailure(indexes []int, err error) {
 	p.sinkErr = cmp.Or(p.sinkErr, fmt.Errorf("write to the sink: %w", err))
 	for _, i := range indexes {
@@ -265,7 +266,7 @@ func (p *projection) markPoison(i int, why error) {
 	p.outcomes[i].State, p.outcomes[i].Reason = Poison, formatReason(why)
 }
 
-// retryOrPoison has a row tried again, unless this was its last attempt.
+// retryOrPoison schedules a retry, or marks the row poison after its last attempt.
 func (p *projection) retryOrPoison(i int, why error) {
 	o := &p.outcomes[i]
 	if o.Attempts >= p.options.MaxAttempts {
@@ -282,7 +283,7 @@ func (p *projection) scheduleRetry(i int, as State, why error) {
 
 const maxReason = 300 // characters
 
-// formatReason is an error as it is stored with a row: one line, not a long one.
+// formatReason returns err as one line of at most maxReason characters.
 func formatReason(err error) string {
 	text := []rune(strings.Join(strings.Fields(strings.ToValidUTF8(err.Error(), "�")), " "))
 	if len(text) > maxReason {

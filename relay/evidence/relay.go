@@ -13,10 +13,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 )
 
-// Bound is what a setting of a relay may be, and what it is when nobody says.
+// Bound holds a setting's default, minimum and maximum.
 type Bound[T any] struct{ Default, Least, Most T }
 
-// What a relay may be told.
+// The defaults and ranges of the fields of Options.
 var (
 	PollIntervals     = Bound[time.Duration]{2 * time.Second, 500 * time.Millisecond, 5 * time.Minute}
 	BatchSizes        = Bound[int]{32, 1, 256}
@@ -27,27 +27,26 @@ var (
 	ShutdownTimeouts  = Bound[time.Duration]{30 * time.Second, time.Second, 10 * time.Minute}
 )
 
-// AfterTimeout is how long what follows a batch may take, on top of the batch's own time:
-// recording how it ended, hiding what was deleted, and recording that.
+// AfterTimeout is the extra time that a batch may take after OperationTimeout. It covers
+// three steps: recording the outcomes, tombstoning deleted sessions and recording that.
 const AfterTimeout = 3 * stepTimeout
 
-const stepTimeout = 10 * time.Second // of each of them
+const stepTimeout = 10 * time.Second // the limit for each of those steps
 
-// Options are what a relay is made of. Zero durations and numbers are the defaults.
+// Options configures a Relay. A zero duration or number selects the default.
 type Options struct {
 	Outbox Outbox
 	Sink   Sink
 
-	PollInterval     time.Duration // between two batches that found nothing
+	PollInterval     time.Duration // the wait after a batch that was not full
 	BatchSize        int
-	MaxAttempts      int           // with that many an event is poison
-	RecoverAfter     time.Duration // a claim older than that is somebody's who died
-	OperationTimeout time.Duration // of one batch
-	ErrorBackoff     time.Duration // after a batch that failed as a whole; doubles, up to a minute
-	ShutdownTimeout  time.Duration // for the batch at hand when the relay is to end
+	MaxAttempts      int           // the number of failed attempts that makes an event poison
+	RecoverAfter     time.Duration // the age at which a claim counts as abandoned
+	OperationTimeout time.Duration // the limit for one batch
+	ErrorBackoff     time.Duration // the wait after a batch fails as a whole; doubles up to a minute
+	ShutdownTimeout  time.Duration // how long the current batch may continue at shutdown
 
-	// Patient says that a sink which fails as a whole costs no event an attempt, however
-	// long it is away.
+	// Patient stops a sink outage from using up attempts, however long it lasts.
 	Patient bool
 
 	Watch Watch // may be nil
@@ -55,25 +54,25 @@ type Options struct {
 	Now   func() time.Time // nil means time.Now
 }
 
-// Watch is told what a relay does, for metrics. It must not wait for anything.
+// Watch receives a relay's activity for metrics. Its methods must not block.
 type Watch interface {
 	Batch(result Result, took time.Duration, b Batch)
-	Fenced(found Fencing, took time.Duration) // "" when the database failed
-	Wrote(took time.Duration)                 // a call of the sink
+	Fenced(found Fencing, took time.Duration) // found is "" if the lookup failed
+	Wrote(took time.Duration)                 // one write to the sink
 }
 
-// Result is how a batch went.
+// Result is the overall result of a batch.
 type Result string
 
-// Results. One that claimed nothing is Idle.
+// A batch that claims no events is Idle.
 const (
 	Success       Result = "success"
 	Idle          Result = "idle"
-	DatabaseError Result = "database_error" // the outbox failed, or what is behind its fences
+	DatabaseError Result = "database_error" // the outbox or a fence lookup failed
 	SinkError     Result = "sink_error"
 )
 
-// Batch counts what became of the events of one batch: what the outbox has recorded.
+// Batch counts the outcomes that the outbox recorded for one batch.
 type Batch struct{ Claimed, Delivered, Retried, Poisoned, Recovered int }
 
 // Relay projects events from an outbox into a sink.
@@ -81,7 +80,7 @@ type Relay struct {
 	options Options
 }
 
-// New makes a relay. Its bounds are checked by whoever reads the settings.
+// New returns a Relay. The caller must check that the options are within their bounds.
 func New(o Options) *Relay {
 	o.PollInterval = cmp.Or(o.PollInterval, PollIntervals.Default)
 	o.BatchSize = cmp.Or(o.BatchSize, BatchSizes.Default)
@@ -97,7 +96,7 @@ func New(o Options) *Relay {
 	return &Relay{o}
 }
 
-// errStopped ends a batch that outlived the time for a stop.
+// errStopped cancels a batch that exceeds ShutdownTimeout.
 var errStopped = errors.New("the relay was stopped")
 
 // Run projects until ctx ends, and then lets the current batch finish as Once does. It
@@ -115,7 +114,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		case err != nil:
 			r.options.Log.Error("evidence: a batch failed; retrying", "err", err, "after", pause.String())
 			wait, pause = pause, backoff.Double(pause, ErrorBackoffs.Most, 1)
-		case b.Claimed == r.options.BatchSize: // there are more
+		case b.Claimed == r.options.BatchSize: // more events may be waiting
 			pause = r.options.ErrorBackoff
 			continue
 		default:
@@ -126,10 +125,10 @@ func (r *Relay) Run(ctx context.Context) error {
 	return nil
 }
 
-// Once recovers what a dead relay had claimed, and projects one batch. An error is
-// one of the outbox or the sink as a whole; what is wrong with an event stands in
-// its row. When ctx ends, the batch has ShutdownTimeout to end; what it holds still is
-// left as it is, for the next relay to recover.
+// Once recovers abandoned claims and projects one batch. It returns only failures of the
+// outbox or of the whole sink. A problem with one event is recorded in its row. When ctx
+// ends, the batch has ShutdownTimeout to finish, and any remaining claims are left for the
+// next relay to recover.
 func (r *Relay) Once(ctx context.Context) (Batch, error) {
 	work, abort := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer abort(nil)
@@ -166,7 +165,7 @@ func (r *Relay) runBatch(ctx context.Context, began time.Time) (b Batch, result 
 		return b, Idle, nil
 	}
 	p := r.projectBatch(batchCtx, rows)
-	// What is left to do has time of its own: a slow sink may have used up the batch's.
+	// Use a new timeout, because a slow sink may have used up the batch's.
 	record, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	p.recheckFences(record)
@@ -187,8 +186,8 @@ func (r *Relay) runBatch(ctx context.Context, began time.Time) (b Batch, result 
 	return b, result, errors.Join(p.databaseErr, p.sinkErr)
 }
 
-// finishDeleted ends those rows whose resource was deleted. They come last, when all others are
-// recorded: there may be much to hide.
+// finishDeleted tombstones deleted resources and records their rows. It runs after all
+// other rows are recorded, because tombstoning may be slow.
 func (r *Relay) finishDeleted(ctx context.Context, b *Batch, p *projection) error {
 	tombstoneCtx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -198,8 +197,7 @@ func (r *Relay) finishDeleted(ctx context.Context, b *Batch, p *projection) erro
 	return r.recordOutcomes(record, b, outcomes)
 }
 
-// recordOutcomes has the outbox store those outcomes that stand. It counts what was stored, and
-// tells of what a person has to look at.
+// recordOutcomes stores the decided outcomes, counts them in b and logs poison events.
 func (r *Relay) recordOutcomes(ctx context.Context, b *Batch, outcomes []Outcome) error {
 	ended := slices.DeleteFunc(slices.Clone(outcomes), func(o Outcome) bool { return o.State == "" })
 	if len(ended) == 0 {

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Kinds of errors of the issuer's own commands.
+// Errors of the issuer's admin commands.
 var (
 	ErrNotFound   = errors.New("not found")
 	ErrRefused    = errors.New("refused")
@@ -22,7 +22,7 @@ var (
 	ErrNotRunning = errors.New("no issuer is running in this folder: start one with agentmbx accounts dev")
 )
 
-// adminError is an error of one of those kinds, in words for people.
+// adminError wraps one of those errors with a message for the operator.
 type adminError struct {
 	kind error
 	text string
@@ -31,10 +31,10 @@ type adminError struct {
 func (r adminError) Error() string { return r.text }
 func (r adminError) Unwrap() error { return r.kind }
 
-// adminErrorKinds are how they travel.
+// adminErrorKinds maps the codes in admin responses to errors.
 var adminErrorKinds = map[string]error{"not_found": ErrNotFound, "refused": ErrRefused, "bad_call": ErrBadCall}
 
-// approval is the body of an approval.
+// approval is the body of a request to approve or deny a login.
 type approval struct {
 	Code    string `json:"code"`
 	Account string `json:"account"`
@@ -42,7 +42,7 @@ type approval struct {
 	Deny    bool   `json:"deny"`
 }
 
-// adminHandler answers the issuer's own commands, to whoever has the token.
+// adminHandler serves the admin commands to clients that present token.
 func (i *Issuer) adminHandler(token string) http.Handler {
 	mux := http.NewServeMux()
 	handleAdmin(mux, "POST /approve", func(_ context.Context, q approval) (any, error) {
@@ -73,7 +73,7 @@ func (i *Issuer) adminHandler(token string) http.Handler {
 	})
 }
 
-// handleAdmin adds a call of JSON.
+// handleAdmin registers an admin command with a JSON request and response.
 func handleAdmin[Q any](mux *http.ServeMux, pattern string, f func(context.Context, Q) (any, error)) {
 	mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		var q Q
@@ -100,21 +100,21 @@ func handleAdmin[Q any](mux *http.ServeMux, pattern string, f func(context.Conte
 	})
 }
 
-// adminEndpoint is where a running issuer's own commands reach it, and with which token.
-// Both are new at each start.
+// adminEndpoint holds the URL and token for a running issuer's admin commands. Both change
+// at each start.
 type adminEndpoint struct {
 	URL   string `json:"url"`
 	Token string `json:"token"`
 }
 
-// Client is for the commands of an issuer that runs in another process.
+// Client sends admin commands to an issuer in another process.
 type Client struct {
 	endpoint adminEndpoint
 	http     http.Client
 }
 
-// Dial finds the issuer that runs on a folder. ErrNotRunning when none does; a
-// call may answer that too.
+// Dial returns a client for the issuer that is running in dir. If there is none, Dial or a
+// later call returns ErrNotRunning.
 func Dial(dir string) (*Client, error) {
 	path := filepath.Join(dir, endpointFile)
 	doc, err := readPrivate(path)
@@ -131,27 +131,27 @@ func Dial(dir string) (*Client, error) {
 	return c, nil
 }
 
-// Approve is Issuer.Approve.
+// Approve calls [Issuer.Approve].
 func (c *Client) Approve(ctx context.Context, code, account, org string) (l Login, err error) {
 	return invoke[Login](ctx, c, "/approve", approval{Code: code, Account: account, Org: org})
 }
 
-// Deny is Issuer.Deny.
+// Deny calls [Issuer.Deny].
 func (c *Client) Deny(ctx context.Context, code string) (l Login, err error) {
 	return invoke[Login](ctx, c, "/approve", approval{Code: code, Deny: true})
 }
 
-// Hosts is Issuer.Hosts.
+// Hosts calls [Issuer.Hosts].
 func (c *Client) Hosts(ctx context.Context) (hosts []Host, err error) {
 	return invoke[[]Host](ctx, c, "/hosts", struct{}{})
 }
 
-// Rotate is Issuer.Rotate.
+// Rotate calls [Issuer.Rotate].
 func (c *Client) Rotate(ctx context.Context, drop bool) (r Rotated, err error) {
 	return invoke[Rotated](ctx, c, "/rotate", map[string]bool{"drop": drop})
 }
 
-// Revoke is Issuer.Revoke.
+// Revoke calls [Issuer.Revoke].
 func (c *Client) Revoke(ctx context.Context, who, reason string) (r Revoked, err error) {
 	return invoke[Revoked](ctx, c, "/revoke", map[string]string{"who": who, "reason": reason})
 }
@@ -173,7 +173,7 @@ func (c *Client) postJSON(ctx context.Context, path string, q, to any) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return ErrNotRunning // what an issuer leaves that was killed
+		return ErrNotRunning // a killed issuer leaves its endpoint file behind
 	}
 	defer resp.Body.Close()
 	doc, err := io.ReadAll(io.LimitReader(resp.Body, maxStateFile))

@@ -20,13 +20,13 @@ import (
 
 const (
 	denyType      = "mbx-deny+jwt"
-	denyTokenLife = 10 * time.Minute // of a deny list; it is signed anew when half of it is over
+	denyTokenLife = 10 * time.Minute // the list is signed again after half of this
 
-	// denyLife is how long a revocation stands in the list. The client gets no token
-	// any more, so the longest token's life would do.
+	// denyLife is how long a revocation stays in the list. It only has to outlast the
+	// client's existing tokens, because the client gets no new ones.
 	denyLife        = 24 * time.Hour
-	denyRenewWithin = time.Hour // who is revoked again with less than this left is denied anew
-	maxDenyList     = 40 << 10  // bytes of entries: a relay takes 64 KiB of token
+	denyRenewWithin = time.Hour // a repeated revocation renews an entry with less than this left
+	maxDenyList     = 40 << 10  // bytes of entries; a relay accepts a token of up to 64 KiB
 	maxReason       = 200
 
 	pushTimeout     = 10 * time.Second
@@ -41,26 +41,26 @@ type denial struct {
 	Until    int64  `json:"until"`
 }
 
-// signedDenials is the deny list as a token.
+// signedDenials is a deny list signed as a token.
 type signedDenials struct {
-	etag  string // of the entries
+	etag  string // a hash of the entries
 	token string
 	at    time.Time
 }
 
-// Revoked says what a revocation did.
+// Revoked is the result of a revocation.
 type Revoked struct {
 	Hosts   []Host `json:"hosts"`
-	Pushed  bool   `json:"pushed"`            // the relay has taken it
-	Added   int64  `json:"added"`             // by the relay
-	Trouble string `json:"trouble,omitempty"` // why it was not pushed
+	Pushed  bool   `json:"pushed"`            // the relay accepted the revocation
+	Added   int64  `json:"added"`             // the number of entries that the relay added
+	Trouble string `json:"trouble,omitempty"` // why the push failed
 }
 
-// Revoke takes the credentials of a host away: of a client id the one, of a host's
-// id, fingerprint or name all that it has. They get no token any more, and the
-// relay is told to refuse them. That stands when it returns nil, whether the relay
-// could be told or not; to revoke again tells it again. ErrNotFound when nothing is
-// called that, ErrBadCall when several hosts are.
+// Revoke revokes the credential with the client ID who, or all credentials of the host with
+// that ID, fingerprint or name. They get no more tokens, and the relay is asked to deny
+// them. If Revoke returns nil the revocation is stored, even if the relay could not be
+// reached. Calling it again repeats the push. It returns ErrNotFound if nothing matches,
+// and ErrBadCall if several hosts do.
 func (i *Issuer) Revoke(ctx context.Context, who, reason string) (Revoked, error) {
 	if !utf8.ValidString(reason) || wire.UTF16Len(reason) > maxReason || strings.ContainsFunc(reason, unicode.IsControl) {
 		return Revoked{}, adminError{ErrBadCall, fmt.Sprintf("the reason must be one line of at most %d characters", maxReason)}
@@ -99,8 +99,9 @@ func (i *Issuer) storeRevocation(who, reason string) (r Revoked, token string, e
 			if until < now.Add(denyRenewWithin).Unix() {
 				until = now.Add(denyLife).Unix()
 			}
-			// The first is what the relay's operator finds for the host. The second is
-			// for whoever certified a stolen cloud key with a host key of their own.
+			// The first entry lets the relay's operator find the denial by host. The second
+			// also stops an attacker who has certified the stolen cloud key with another host
+			// key.
 			entries = append(entries, denial{h.HostFP, h.ClientID, h.Reason, until}, denial{"", h.ClientID, h.Reason, until})
 			s.Denials = slices.DeleteFunc(s.Denials, func(d denial) bool { return d.ClientID == h.ClientID })
 			s.Sessions = slices.DeleteFunc(s.Sessions, func(x session) bool { return x.HostFP == h.HostFP && x.Account == h.Account })
@@ -118,8 +119,8 @@ func (i *Issuer) storeRevocation(who, reason string) (r Revoked, token string, e
 	return r, token, err
 }
 
-// findHosts finds the credentials that a person means: those in force, or all when
-// none is.
+// findHosts returns the indexes of the active credentials that match who, or of the revoked
+// ones if none is active.
 func (s state) findHosts(who string) (found []int, err error) {
 	fp, notFP := wire.ParseFingerprint(who)
 	active := []int{}
@@ -146,8 +147,8 @@ func (s state) findHosts(who string) (found []int, err error) {
 	return found, nil
 }
 
-// boundDenials keeps the list within what a relay takes. What goes early is of
-// clients whose last token has ended.
+// boundDenials keeps the list within the size that a relay accepts. It drops only entries
+// whose clients have no valid token left, and fails if that is not enough.
 func (s *state) boundDenials(now time.Time) error {
 	over := now.Add(denyLife - LongestTTL - 2*clockLeeway).Unix()
 	for {
@@ -155,7 +156,7 @@ func (s *state) boundDenials(now time.Time) error {
 		if err != nil || len(doc) <= maxDenyList {
 			return err
 		}
-		if s.Denials[0].Until > over { // the oldest
+		if s.Denials[0].Until > over { // entry 0 is the oldest
 			return adminError{ErrRefused, "too many recent revocations: try again in 15 minutes"}
 		}
 		s.Denials = s.Denials[1:]
@@ -171,8 +172,8 @@ func (i *Issuer) signDenials(entries []denial, now time.Time) (string, error) {
 	})
 }
 
-// denyList is the whole list as a token. Its ETag stays while its entries do,
-// though the token is signed anew before it expires.
+// denyList returns the whole list as a token. The token is signed again before it expires,
+// but its ETag changes only with the entries.
 func (i *Issuer) denyList() (signedDenials, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -215,7 +216,7 @@ func (i *Issuer) serveDenials(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, d.token)
 }
 
-// pushDenials hands entries to the relay.
+// pushDenials sends a deny token to the relay.
 func (i *Issuer) pushDenials(ctx context.Context, token string) (added int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()

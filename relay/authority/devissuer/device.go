@@ -21,15 +21,15 @@ const (
 	deviceGrant = "urn:ietf:params:oauth:grant-type:device_code"
 
 	loginLife      = 10 * time.Minute
-	pollInterval   = 5 * time.Second // and what a poll that came too fast adds
-	autoInterval   = 1 * time.Second // nobody has to type
-	defaultAccount = "dev"           // account and organization, when none is named
+	pollInterval   = 5 * time.Second // also added to the interval after a poll that is too early
+	autoInterval   = 1 * time.Second // used when logins are approved automatically
+	defaultAccount = "dev"           // the account and organisation if none is given
 )
 
-// login is a sign-in that waits for a person's word.
+// login is a pending device-flow sign-in.
 type login struct {
 	userCode string
-	codeHash string // of the device code
+	codeHash string // the hash of the device code
 	host     string
 	hostFP   string
 	expires  time.Time
@@ -40,7 +40,7 @@ type login struct {
 	org      string
 }
 
-// Login is a sign-in as people see it.
+// Login describes a sign-in to the operator.
 type Login struct {
 	Host    string `json:"host"`
 	HostFP  string `json:"host_fp"`
@@ -49,7 +49,7 @@ type Login struct {
 	Denied  bool   `json:"denied,omitempty"`
 }
 
-// handleDeviceCode begins a login.
+// handleDeviceCode starts a login.
 func (i *Issuer) handleDeviceCode(r *request) (any, error) {
 	v, err := r.parseFormOrJSON()
 	if err != nil {
@@ -87,7 +87,8 @@ func (i *Issuer) handleDeviceCode(r *request) (any, error) {
 	}, nil
 }
 
-// handleDeviceToken is asked until the login is decided.
+// handleDeviceToken serves the host's polls, and returns a session token once the login is
+// approved.
 func (i *Issuer) handleDeviceToken(r *request) (any, error) {
 	v, err := r.parseFormOrJSON()
 	if err != nil {
@@ -131,8 +132,8 @@ func (i *Issuer) handleDeviceToken(r *request) (any, error) {
 
 var ownerName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
 
-// Approve lets the login of a user code in, for an account ("dev" when none is
-// named) of an organization (the same). ErrNotFound when no login has the code.
+// Approve approves the login with a user code. account defaults to "dev", and org to the
+// account. It returns ErrNotFound if no pending login has the code.
 func (i *Issuer) Approve(code, account, org string) (Login, error) {
 	account = cmp.Or(account, defaultAccount)
 	org = cmp.Or(org, account)
@@ -142,7 +143,7 @@ func (i *Issuer) Approve(code, account, org string) (Login, error) {
 	return i.decideLogin(code, func(l *login) { l.account, l.org = account, org })
 }
 
-// Deny refuses the login of a user code.
+// Deny rejects the login with a user code.
 func (i *Issuer) Deny(code string) (Login, error) {
 	return i.decideLogin(code, func(l *login) { l.denied = true })
 }
@@ -162,8 +163,8 @@ func (i *Issuer) decideLogin(code string, apply func(*login)) (Login, error) {
 	return Login{Host: l.host, HostFP: l.hostFP, Account: l.account, Org: l.org, Denied: l.denied}, nil
 }
 
-// dropExpiredLogins drops those that have been over for as long as they lived: until
-// then a poll is told that they expired.
+// dropExpiredLogins removes logins that expired at least loginLife ago. Until then, a poll
+// gets an "expired" error.
 func (i *Issuer) dropExpiredLogins(now time.Time) {
 	for _, l := range i.logins {
 		if now.Sub(l.expires) >= loginLife {
@@ -186,11 +187,10 @@ func (i *Issuer) servePage(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "This is an agentmbx accounts issuer for development.\n\nTo approve the login, run this on the issuer's machine, where DIR is the issuer's folder:\n\n  agentmbx accounts approve %s --dir DIR\n", code)
 }
 
-// userCodeAlphabet of user codes: no vowels, so that they form no words, and none that
-// look alike.
+// userCodeAlphabet has no vowels, so that codes form no words, and no letters that look alike.
 const userCodeAlphabet = "BCDFGHJKLMNPQRSTVWXZ"
 
-// newUserCode makes a code for people, such as WDJB-MJHT.
+// newUserCode returns a random code such as WDJB-MJHT.
 func newUserCode() string {
 	b := make([]byte, 0, 9)
 	for len(b) < 9 {
@@ -199,14 +199,14 @@ func newUserCode() string {
 		}
 		var x [1]byte
 		_, _ = rand.Read(x[:]) // never fails
-		if x[0] < 240 {        // 12 for each letter
+		if x[0] < 240 {        // a multiple of 20, to avoid modulo bias
 			b = append(b, userCodeAlphabet[x[0]%20])
 		}
 	}
 	return string(b)
 }
 
-// normaliseUserCode is a code as newUserCode writes it, however it was typed; "" for none.
+// normaliseUserCode returns a typed code in the form of newUserCode, or "" if it is invalid.
 func normaliseUserCode(s string) string {
 	if len(s) > 32 {
 		return ""
@@ -218,7 +218,7 @@ func normaliseUserCode(s string) string {
 	return s[:4] + "-" + s[4:]
 }
 
-// newSecret is 32 random bytes as text.
+// newSecret returns 32 random bytes in base64url.
 func newSecret() string {
 	b := make([]byte, 32)
 	_, _ = rand.Read(b) // never fails

@@ -23,30 +23,30 @@ import (
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 )
 
-// Options are what an issuer is made of.
+// Options configures an Issuer.
 type Options struct {
 	Dir   string           // where keys, hosts and the deny list are kept
-	Base  string           // its own URL: the iss, and the login base
-	Relay string           // public URL of the relay: the aud of its tokens
-	API   string           // the other resource's URL; "" for Base + "/api"
-	TTL   time.Duration    // life of tokens; zero means 10 minutes, the most is 15
+	Base  string           // the issuer's URL, used as iss and for logins
+	Relay string           // the relay's public URL, used as the aud of its tokens
+	API   string           // the URL of the second resource; "" means Base + "/api"
+	TTL   time.Duration    // token lifetime, at most LongestTTL; zero means 10 minutes
 	Auto  bool             // approve every login
 	Now   func() time.Time // nil means time.Now
 	Log   *slog.Logger
 
-	Alg    string            // of new keys: "EdDSA", the default, or "ES256"
-	NoPush bool              // don't tell the relay of a revocation: it pulls the list
-	Push   http.RoundTripper // for those pushes; nil for one of its own
+	Alg    string            // the algorithm of new keys: "EdDSA" (the default) or "ES256"
+	NoPush bool              // do not push revocations; the relay fetches the list instead
+	Push   http.RoundTripper // the transport for pushes; nil means the default
 
 	// Strict requires a DPoP proof at /token and {"token": …} at /revoke-session, as
 	// Better Auth does. Otherwise they are checked only if sent: older hosts send neither.
 	Strict bool
 }
 
-// LongestTTL is how long a token may live: a relay refuses those that live longer.
+// LongestTTL is the longest token lifetime that a relay accepts.
 const LongestTTL = 15 * time.Minute
 
-// What an issuer holds at most. It is for a few people.
+// Limits of an issuer, which is meant for a few users.
 const (
 	maxHosts    = 10_000
 	maxKeys     = 8
@@ -54,12 +54,12 @@ const (
 	maxLogins   = 1_000
 	maxJTIs     = 20_000
 
-	callsPerMinute  = 1_200 // of one address
-	loginsPerMinute = 120   // begun by one address
+	callsPerMinute  = 1_200 // per client address
+	loginsPerMinute = 120   // per client address
 	rateAddresses   = 10_000
 )
 
-// ErrInUse is returned when another issuer has the folder.
+// ErrInUse is returned when another issuer has locked the folder.
 var ErrInUse = errors.New("another issuer is already using this folder: stop it, or choose another --dir")
 
 // Issuer is a development issuer. Safe for concurrent use.
@@ -67,20 +67,20 @@ type Issuer struct {
 	options      Options
 	lock         *flock.Flock
 	mux          *http.ServeMux
-	requestRates *ratelimit.Limiter // rates, under mu: see rated
+	requestRates *ratelimit.Limiter // guarded by mu
 
 	mu         sync.Mutex
 	state      state
-	keys       []signingKey         // of state.Keys; the first one signs
+	keys       []signingKey         // parsed from state.Keys; the first one signs
 	logins     map[string]*login    // by user code
 	codes      map[string]*login    // by the hash of a device code
 	nonces     map[string]nonce     // by the hash of a session
-	usedJTIs   map[string]time.Time // ids of client assertions, until when they count
-	denyToken  signedDenials        // the deny list as it was signed last
+	usedJTIs   map[string]time.Time // IDs of used assertions and proofs, with their expiry
+	denyToken  signedDenials        // the most recently signed deny list
 	loginRates *ratelimit.Limiter
 }
 
-// New opens an issuer's folder, or makes one. Close gives it back.
+// New opens or creates an issuer's folder, and locks it until Close.
 func New(o Options) (*Issuer, error) {
 	if err := o.applyDefaults(); err != nil {
 		return nil, err
@@ -101,13 +101,13 @@ func New(o Options) (*Issuer, error) {
 	return i, nil
 }
 
-// Close gives the folder back. The issuer must not be used any more.
+// Close unlocks the folder. The issuer must not be used afterwards.
 func (i *Issuer) Close() error { return i.lock.Close() }
 
-// Base is the issuer's own URL, as its tokens name it.
+// Base returns the issuer's URL, which is the iss of its tokens.
 func (i *Issuer) Base() string { return i.options.Base }
 
-// applyDefaults fills in what was left out, and refuses what cannot be.
+// applyDefaults fills in defaults and validates the options.
 func (o *Options) applyDefaults() error {
 	var err error
 	if o.Base, err = normaliseURL(o.Base); err != nil {
@@ -137,8 +137,8 @@ func (o *Options) applyDefaults() error {
 	return nil
 }
 
-// normaliseURL is a URL that can be an issuer or an audience, without a slash at its
-// end. Such URLs are compared as texts.
+// normaliseURL validates an issuer or audience URL and removes trailing slashes, because
+// such URLs are compared as strings.
 func normaliseURL(s string) (string, error) {
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(s, "?#") || len(s) > 500 {
@@ -147,7 +147,7 @@ func normaliseURL(s string) (string, error) {
 	return strings.TrimRight(s, "/"), nil
 }
 
-// Reachable reports whether hosts and relays will take the issuer's URL: they want
+// Reachable reports whether hosts and relays accept base as an issuer's URL. They require
 // https, or http on loopback.
 func Reachable(base string) bool {
 	u, err := url.Parse(base)

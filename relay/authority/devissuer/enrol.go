@@ -12,16 +12,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// session is what a login ends in: a bearer with which one host enrols.
+// session is the result of an approved login. Its bearer token lets one host enrol.
 type session struct {
-	Hash    string    `json:"hash"` // of the bearer, which is not kept
+	Hash    string    `json:"hash"` // the hash of the bearer token, which is not stored itself
 	HostFP  string    `json:"host_fp"`
 	Account string    `json:"account"`
 	Org     string    `json:"org"`
 	Ends    time.Time `json:"ends"`
 }
 
-// nonce is what a session's host must answer next. A new one replaces it.
+// nonce is the challenge that a session's host must sign. A new challenge replaces it.
 type nonce struct {
 	text    string
 	name    string
@@ -35,7 +35,7 @@ const (
 	sessionLife = 10 * time.Minute
 )
 
-// openSession makes a session of a login that was approved. Under mu.
+// openSession stores a session for an approved login. The caller holds mu.
 func (i *Issuer) openSession(l *login, now time.Time) (bearer string, err error) {
 	bearer = newSecret()
 	err = i.updateState(func(s *state) error {
@@ -67,8 +67,8 @@ func (i *Issuer) withSession(f func(*request, session) (any, error)) jsonHandler
 	}
 }
 
-// handleRevokeSession ends the session that the body names, if it is of the caller's account.
-// Like Better Auth, it does not reveal whether that session existed.
+// handleRevokeSession ends the session that the body names, if it belongs to the caller's
+// account. Like Better Auth, it does not reveal whether that session existed.
 func (i *Issuer) handleRevokeSession(r *request, s session) (any, error) {
 	var q struct {
 		Token string `json:"token"`
@@ -79,7 +79,7 @@ func (i *Issuer) handleRevokeSession(r *request, s session) (any, error) {
 	} else if i.options.Strict {
 		return nil, badRequest(`the body must be {"token": "<session token>"}`)
 	}
-	// The session's nonce is useless from now on; challenge removes it when it expires.
+	// The session's nonce is now useless. handleChallenge removes it once it has expired.
 	err := i.updateState(func(st *state) error {
 		st.Sessions = slices.DeleteFunc(st.Sessions, func(x session) bool { return x.Hash == hash && x.Account == s.Account })
 		return nil
@@ -115,7 +115,7 @@ func (i *Issuer) handleChallenge(r *request, s session) (any, error) {
 	return map[string]any{"nonce": n.text, "expires_in": seconds(nonceLife)}, nil
 }
 
-// enrolment is the body of an enrolment.
+// enrolment is the body of an enrolment request.
 type enrolment struct {
 	HostName    string `json:"host_name"`
 	HostPub     string `json:"host_pub"`
@@ -127,7 +127,7 @@ type enrolment struct {
 	Proof string `json:"proof"`
 }
 
-// handleEnrol takes a host's cloud key.
+// handleEnrol registers a host's cloud key.
 func (i *Issuer) handleEnrol(r *request, s session) (any, error) {
 	var q enrolment
 	if err := r.decodeJSON(&q); err != nil {
@@ -136,7 +136,7 @@ func (i *Issuer) handleEnrol(r *request, s session) (any, error) {
 	now := i.options.Now()
 	n, open := i.nonces[s.Hash]
 	if open && q.Nonce == n.text {
-		delete(i.nonces, s.Hash) // it serves once, whatever comes of it
+		delete(i.nonces, s.Hash) // single use, even if the enrolment fails
 	}
 	if !open || q.Nonce != n.text || !n.expires.After(now) {
 		return nil, refuse(http.StatusBadRequest, codeGrant, "the nonce is unknown or expired: request a new challenge")
@@ -184,8 +184,8 @@ func (i *Issuer) verifyEnrolment(q enrolment, n nonce, now time.Time) error {
 	return nil
 }
 
-// enrolHost adds a host's cloud key, or finds it. A cloud key is one host's; in another
-// account it is another credential of that host.
+// enrolHost adds a credential for a cloud key, or updates the existing one. A cloud key
+// belongs to one host, which has a separate credential in each account.
 func (s *state) enrolHost(by session, n nonce, now time.Time) (Host, error) {
 	host, cloud := n.host.String(), n.cloud.String()
 	fresh := Host{
@@ -214,7 +214,7 @@ func (s *state) enrolHost(by session, n nonce, now time.Time) (Host, error) {
 	return fresh, nil
 }
 
-// Hosts are the credentials of all hosts, the oldest first.
+// Hosts returns the credentials of all hosts, oldest first.
 func (i *Issuer) Hosts() []Host {
 	i.mu.Lock()
 	defer i.mu.Unlock()

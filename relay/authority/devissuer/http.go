@@ -17,7 +17,7 @@ import (
 
 const maxBody = 16 << 10
 
-// oauthError is a refusal in the shape of RFC 6749 §5.2.
+// oauthError is an error response in the format of RFC 6749 §5.2.
 type oauthError struct {
 	status int
 	Code   string `json:"error"`
@@ -26,7 +26,7 @@ type oauthError struct {
 
 func (p *oauthError) Error() string { return p.Code + ": " + p.Text }
 
-// The codes of refusals: those of RFC 6749, 6750, 8628, 8707 and 9449.
+// Error codes from RFC 6749, 6750, 8628, 8707 and 9449.
 const (
 	codeRequest     = "invalid_request"
 	codeClient      = "invalid_client"
@@ -53,7 +53,7 @@ func badRequest(format string, a ...any) error {
 	return refuse(http.StatusBadRequest, codeRequest, format, a...)
 }
 
-// jsonHandler answers a request with something that becomes JSON.
+// jsonHandler handles a request and returns the value to send as JSON.
 type jsonHandler func(r *request) (any, error)
 
 // request is a request whose body was read.
@@ -81,7 +81,7 @@ func (i *Issuer) newMux() *http.ServeMux {
 	return mux
 }
 
-// ServeHTTP answers the issuer's endpoints.
+// ServeHTTP serves the issuer's public endpoints.
 func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	i.mu.Lock()
 	allowed := i.requestRates.Allow(clientAddress(r), i.options.Now())
@@ -95,7 +95,7 @@ func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	i.mux.ServeHTTP(w, r)
 }
 
-// clientAddress is what rates are counted by.
+// clientAddress returns the client's IP address, for rate limits.
 func clientAddress(r *http.Request) string {
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil {
@@ -124,7 +124,7 @@ func (i *Issuer) serveJSON(f jsonHandler) http.HandlerFunc {
 	}
 }
 
-// writeResponse writes an answer, or a *problem.
+// writeResponse writes v as JSON, or err if it is an *oauthError.
 func writeResponse(w http.ResponseWriter, v any, err error) {
 	status := http.StatusOK
 	var p *oauthError
@@ -141,10 +141,9 @@ func writeResponse(w http.ResponseWriter, v any, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
-	_, _ = w.Write(append(doc, '\n')) // the caller has gone: nobody is left to tell
+	_, _ = w.Write(append(doc, '\n')) // fails only if the client has disconnected
 }
 
-// decodeJSON reads a body of JSON.
 func (r *request) decodeJSON(to any) error {
 	if err := wire.Decode(r.body, to); err != nil {
 		return badRequest("the body must be one JSON object with fields of the documented types")
@@ -152,8 +151,8 @@ func (r *request) decodeJSON(to any) error {
 	return nil
 }
 
-// parseForm reads a body of form values. One that stands there twice is refused, as RFC
-// 6749 §3.2 has it.
+// parseForm parses a form-encoded body. It rejects repeated parameters, as RFC 6749 §3.2
+// requires.
 func (r *request) parseForm() (map[string]string, error) {
 	v, err := url.ParseQuery(string(r.body))
 	if err != nil {
@@ -169,7 +168,7 @@ func (r *request) parseForm() (map[string]string, error) {
 	return form, nil
 }
 
-// parseFormOrJSON reads a body that is a form, or JSON with texts.
+// parseFormOrJSON parses a form-encoded body or a JSON object of strings.
 func (r *request) parseFormOrJSON() (map[string]string, error) {
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if kind == "application/json" {

@@ -25,13 +25,13 @@ const (
 	algES256 = "ES256"
 )
 
-// keyRow is a key as it is stored.
+// keyRow is the stored form of a signing key.
 type keyRow struct {
 	JWK    json.RawMessage `json:"jwk"` // the private key
 	MadeAt time.Time       `json:"made_at"`
 }
 
-// signingKey is a key in use.
+// signingKey is a parsed keyRow.
 type signingKey struct {
 	id     string
 	alg    jwa.SignatureAlgorithm
@@ -40,7 +40,7 @@ type signingKey struct {
 	madeAt time.Time
 }
 
-// Key is a key as people see it.
+// Key describes a signing key to the operator.
 type Key struct {
 	ID     string    `json:"kid"`
 	Alg    string    `json:"alg"`
@@ -48,7 +48,7 @@ type Key struct {
 	Signs  bool      `json:"signs"`
 }
 
-// makeKey makes a key whose id is its RFC 7638 thumbprint.
+// makeKey generates a key whose ID is its RFC 7638 thumbprint.
 func makeKey(alg string, now time.Time) (signingKey, keyRow, error) {
 	var raw any
 	var err error
@@ -83,7 +83,7 @@ func makeKey(alg string, now time.Time) (signingKey, keyRow, error) {
 	return k, row, err
 }
 
-var errBadKeyRow = errors.New("a signing key is invalid") // the library's text may quote it
+var errBadKeyRow = errors.New("a signing key is invalid") // replaces the library's error, which may quote the key
 
 func readKey(row keyRow) (signingKey, error) {
 	priv, err := jwk.ParseKey(row.JWK)
@@ -109,10 +109,10 @@ func readKeys(rows []keyRow) (keys []signingKey, err error) {
 	return keys, nil
 }
 
-// ed25519Key is a key as the library takes it.
+// ed25519Key converts a key to the type that the JWS library expects.
 func ed25519Key(k wire.PublicKey) ed25519.PublicKey { return k[:] }
 
-// addKey gives a state a new key that signs from now on.
+// addKey generates a key and makes it the signing key, in s and in i.keys.
 func (i *Issuer) addKey(s *state) error {
 	k, row, err := makeKey(i.options.Alg, i.options.Now())
 	if err != nil {
@@ -123,15 +123,14 @@ func (i *Issuer) addKey(s *state) error {
 	return nil
 }
 
-// Rotated says what a rotation left.
+// Rotated is the result of a rotation.
 type Rotated struct {
 	Keys    []Key `json:"keys"`    // the first one signs
-	Dropped int   `json:"dropped"` // old keys that left the set
+	Dropped int   `json:"dropped"` // the number of old keys removed
 }
 
-// Rotate makes a new key that signs from now on; the old ones stay in the set, so
-// that what they signed goes on being good. With drop it makes none, and takes the
-// old ones out of the set.
+// Rotate generates a new signing key. The old keys stay in the set, so that their tokens
+// remain valid. With drop, it removes the old keys instead and generates none.
 func (i *Issuer) Rotate(drop bool) (r Rotated, err error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -151,7 +150,7 @@ func (i *Issuer) Rotate(drop bool) (r Rotated, err error) {
 		i.keys = before
 		return Rotated{}, err
 	}
-	i.denyToken = signedDenials{} // signed anew by the key that signs now
+	i.denyToken = signedDenials{} // sign the list again with the current key
 	r.Keys = i.publicKeys()
 	i.options.Log.Info("keys rotated", "keys", len(r.Keys), "dropped", r.Dropped, "signing", r.Keys[0].ID)
 	return r, nil
@@ -164,7 +163,7 @@ func (i *Issuer) publicKeys() (keys []Key) {
 	return keys
 }
 
-// keySet is the JWKS: public keys and nothing else.
+// keySet returns the public keys as a JSON Web Key Set.
 func (i *Issuer) keySet() ([]byte, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -177,7 +176,7 @@ func (i *Issuer) keySet() ([]byte, error) {
 	return json.Marshal(set)
 }
 
-// signToken makes a compact JWS of claims. Under mu.
+// signToken returns claims as a compact JWS. The caller holds mu.
 func (i *Issuer) signToken(typ string, claims any) (string, error) {
 	payload, err := json.Marshal(claims)
 	if err != nil {
@@ -187,7 +186,7 @@ func (i *Issuer) signToken(typ string, claims any) (string, error) {
 	if err := h.Set(jws.TypeKey, typ); err != nil {
 		return "", err
 	}
-	k := i.keys[0] // its id goes into the header
+	k := i.keys[0] // the library adds its ID to the header
 	token, err := jws.Sign(payload, jws.WithKey(k.alg, k.priv, jws.WithProtectedHeaders(h)))
 	if err != nil {
 		return "", fmt.Errorf("sign a token: %w", err)

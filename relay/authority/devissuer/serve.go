@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// How long a client may take.
+// Timeouts of the HTTP servers.
 const (
 	readHeaderTimeout = 10 * time.Second
 	readTimeout       = 30 * time.Second
@@ -26,9 +26,9 @@ const (
 	shutdownTimeout   = 5 * time.Second
 )
 
-// Serve answers what comes in on l until ctx ends, and the issuer's own commands
-// at a port of loopback that only the folder tells. Once both can be reached it
-// calls ready, which may be nil. It closes l.
+// Serve serves the public endpoints on l until ctx ends, and then closes l. It serves the
+// admin commands on a loopback port, which it records in the issuer's folder. It calls
+// ready, if not nil, once both are listening.
 func (i *Issuer) Serve(ctx context.Context, l net.Listener, ready func() error) error {
 	adminListener, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -40,7 +40,7 @@ func (i *Issuer) Serve(ctx context.Context, l net.Listener, ready func() error) 
 	if err == nil {
 		err = safefile.Write(path, doc, true)
 	}
-	defer os.Remove(path) // a command says the same of one that leads nowhere
+	defer os.Remove(path) // if this fails, clients still report ErrNotRunning
 	if err == nil && ready != nil {
 		err = ready()
 	}

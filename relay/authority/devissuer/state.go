@@ -21,7 +21,7 @@ import (
 const (
 	stateFile    = "issuer.json"
 	lockFile     = "issuer.lock"
-	endpointFile = "admin.json" // where the running issuer's own commands reach it
+	endpointFile = "admin.json" // the running issuer's adminEndpoint
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 	maxStateFile = 32 << 20
 )
 
-// state is what an issuer must not forget.
+// state is the issuer's persistent data.
 type state struct {
 	V        int       `json:"v"`
 	Base     string    `json:"base"`
@@ -42,7 +42,7 @@ type state struct {
 // Host is a host's credential: a cloud key that a host key certified for an
 // account.
 type Host struct {
-	HostID     string    `json:"host_id"` // one for a host key in an account
+	HostID     string    `json:"host_id"` // the same for all credentials of a host key in one account
 	ClientID   string    `json:"client_id"`
 	Name       string    `json:"host_name"`
 	HostPub    string    `json:"host_pub"`
@@ -52,7 +52,7 @@ type Host struct {
 	Org        string    `json:"org"`
 	EnrolledAt time.Time `json:"enrolled_at"`
 	RevokedAt  time.Time `json:"revoked_at,omitzero"`
-	Reason     string    `json:"reason,omitempty"` // of the revocation
+	Reason     string    `json:"reason,omitempty"` // the reason for the revocation
 }
 
 func (h Host) isRevoked() bool { return !h.RevokedAt.IsZero() }
@@ -65,8 +65,8 @@ func (s state) clone() state {
 	return s
 }
 
-// updateState makes a change that is stored when it returns nil, and that has not
-// happened when it returns an error. Under mu.
+// updateState applies f to a copy of the state and stores it. On error, the state is
+// unchanged. The caller holds mu.
 func (i *Issuer) updateState(f func(*state) error) error {
 	next := i.state.clone()
 	if err := f(&next); err != nil {
@@ -86,7 +86,7 @@ func (i *Issuer) updateState(f func(*state) error) error {
 	return nil
 }
 
-// loadState reads the state, or makes the first one.
+// loadState reads the state file, or creates it with a new key.
 func (i *Issuer) loadState() error {
 	path := filepath.Join(i.options.Dir, stateFile)
 	doc, err := readPrivate(path)
@@ -99,8 +99,7 @@ func (i *Issuer) loadState() error {
 	case err != nil:
 		return err
 	}
-	// Other keys than those of before would make every relay refuse every host, so
-	// a damaged file never gets replaced.
+	// Never replace a damaged file, because new keys would make every relay refuse every host.
 	if err := wire.Decode(doc, &i.state); err != nil || i.state.V != stateVersion || len(i.state.Keys) == 0 {
 		return fmt.Errorf("%s is damaged or was written by another version: restore it from a backup", path)
 	}
@@ -114,8 +113,7 @@ func (i *Issuer) loadState() error {
 	return nil
 }
 
-// lockFolder makes the folder and takes its lock, which the operating system
-// holds for this process.
+// lockFolder creates the folder and takes a file lock, which is released if the process dies.
 func lockFolder(dir string) (*flock.Flock, error) {
 	if dir == "" {
 		return nil, errors.New("the issuer's folder is not set: pass --dir")
@@ -127,7 +125,7 @@ func lockFolder(dir string) (*flock.Flock, error) {
 		return nil, err
 	}
 	l := flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(0o600))
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond) // one that is about to end
+	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond) // wait for a previous issuer that is exiting
 	defer cancel()
 	ok, err := l.TryLockContext(ctx, 20*time.Millisecond)
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
@@ -139,7 +137,7 @@ func lockFolder(dir string) (*flock.Flock, error) {
 	return l, nil
 }
 
-// readPrivate reads a file that nobody else may read.
+// readPrivate reads a file, and rejects it if other users can read it.
 func readPrivate(path string) ([]byte, error) {
 	fi, err := os.Lstat(path)
 	if err == nil {

@@ -20,11 +20,11 @@ const (
 	assertionType = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
 
 	maxAssertion  = 8 << 10
-	assertionLife = 5 * time.Minute // the longest
+	assertionLife = 5 * time.Minute // the longest accepted
 	clockLeeway   = time.Minute
 )
 
-// claims of an account token, as protocol §7 has them.
+// claims holds the claims of an account token (see "Account tokens" in docs/protocol.md).
 type claims struct {
 	Iss      string       `json:"iss"`
 	Aud      string       `json:"aud"`
@@ -95,7 +95,7 @@ func badClient(format string, a ...any) error {
 	return refuse(http.StatusUnauthorized, codeClient, format, a...)
 }
 
-// assertion is what a client says of itself.
+// assertion holds the claims of a client assertion.
 type assertion struct {
 	Iss string   `json:"iss"`
 	Sub string   `json:"sub"`
@@ -106,7 +106,7 @@ type assertion struct {
 	JTI string   `json:"jti"`
 }
 
-// audience is one text, or a list with one text.
+// audience is an aud claim: a string, or a list of one string. Any other list decodes as "".
 type audience string
 
 func (a *audience) UnmarshalJSON(doc []byte) error {
@@ -124,7 +124,7 @@ func (a *audience) UnmarshalJSON(doc []byte) error {
 	return nil
 }
 
-// authenticateClient finds the host whose cloud key signed an assertion. Under mu.
+// authenticateClient returns the host whose cloud key signed an assertion. The caller holds mu.
 func (i *Issuer) authenticateClient(token string, now time.Time) (Host, error) {
 	if token == "" || len(token) > maxAssertion {
 		return Host{}, badClient("a client_assertion of at most %d bytes is required", maxAssertion)
@@ -133,7 +133,7 @@ func (i *Issuer) authenticateClient(token string, now time.Time) (Host, error) {
 	if err != nil {
 		return Host{}, badClient("the client_assertion is not a well-formed EdDSA JWT")
 	}
-	var h Host // for an unknown client, it has no valid key
+	var h Host // stays zero for an unknown client, so parsing its key fails
 	if j := slices.IndexFunc(i.state.Hosts, func(h Host) bool { return h.ClientID == claimed.Sub }); j >= 0 {
 		h = i.state.Hosts[j]
 	}
@@ -141,12 +141,11 @@ func (i *Issuer) authenticateClient(token string, now time.Time) (Host, error) {
 	if err != nil || claimed.Iss != claimed.Sub {
 		return Host{}, badClient("the client_assertion's iss and sub are not a known client: sign in again")
 	}
-	// Only this algorithm, and only the key that was enrolled: nothing that the
-	// token says of itself decides.
+	// Use a fixed algorithm and the enrolled key, whatever the token's header says.
 	if _, err := jws.Verify([]byte(token), jws.WithKey(jwa.EdDSA, ed25519Key(cloud))); err != nil {
 		return Host{}, badClient("the client_assertion is not signed by the client's cloud key")
 	}
-	if h.isRevoked() { // told only to who holds the key
+	if h.isRevoked() { // checked after the signature, so that only the key's holder learns of it
 		return Host{}, badClient("this client was revoked: move cloud.key and account.json away and sign in again")
 	}
 	if err := i.validateAssertion(claimed, now); err != nil {
@@ -156,9 +155,8 @@ func (i *Issuer) authenticateClient(token string, now time.Time) (Host, error) {
 		badClient("the client_assertion was already used: sign a new one for each request"))
 }
 
-// parseAssertion reads an assertion that nobody has verified yet. What the library would let
-// pass is refused here: an algorithm that is not the key's, members that stand there
-// twice, an extension that must be understood and is not.
+// parseAssertion decodes an assertion without verifying it. It rejects what the library
+// would accept: another algorithm, duplicate members and critical extensions.
 func parseAssertion(token string) (a assertion, err error) {
 	parts := strings.Split(token, ".")
 	var header struct {
@@ -180,7 +178,7 @@ func readPart(part string, to any) error {
 	return wire.Decode(doc, to)
 }
 
-// validateAssertion checks for whom and when an assertion is.
+// validateAssertion checks an assertion's audience, times and ID.
 func (i *Issuer) validateAssertion(a assertion, now time.Time) error {
 	at := float64(now.Unix())
 	leeway, life := clockLeeway.Seconds(), assertionLife.Seconds()

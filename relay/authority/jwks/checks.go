@@ -10,26 +10,25 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Bounds of a token.
+// Limits of a token.
 const (
 	maxTokenSize = 6 << 10
 	maxKidLength = 128
-	leeway       = 60 * time.Second // between the issuer's clock and ours
+	leeway       = 60 * time.Second // the allowed difference between the issuer's clock and the relay's
 )
 
-// keysUnavailable is the one code that is no fault of whoever asks.
+// keysUnavailable is the only code that is not the client's fault.
 const keysUnavailable = "KEYS_UNAVAILABLE"
 
-// check is one thing that must hold. Its code is stable; its text tells the
-// host's owner what to do and repeats nothing of what was sent.
+// check is one requirement on a token or proof. Its code is stable. Its text tells the
+// host's owner what to do and never quotes the request.
 type check struct {
 	code   string
 	passes func(ctx context.Context, e *tokenCheck) bool
 	text   string
 }
 
-// accountChecks are made in this order; the first that fails decides. Each may
-// lean on those before it.
+// accountChecks run in this order until one fails. Each may rely on the earlier ones.
 var accountChecks = []check{
 	{"PROOF_MISSING", proofSent, "this relay takes hosts with an account: sign in and enrol with an account token"},
 	{"PROOF_BAD", proofRead, "the proof must be {token, certificate: {payload, sig}, cloud_sig}"},
@@ -55,8 +54,7 @@ var accountChecks = []check{
 	{"CLOUD_PROOF", cloudKeyHeld, "the cloud key has not signed this challenge"},
 }
 
-// tokenCheck is one proof or one deny token under examination: what was sent, and what
-// the checks so far have read of it.
+// tokenCheck holds the input of one verification and what the checks have parsed so far.
 type tokenCheck struct {
 	issuer         string
 	audience       string
@@ -66,10 +64,10 @@ type tokenCheck struct {
 
 	applicant relay.Applicant
 	proof     proof
-	rawToken  string // of the token
+	rawToken  string
 	token     token
 	key       publicKey
-	known     bool // key is the one that the token names
+	known     bool // the token's kid was found, and key is that key
 	cert      *certificate
 	deny      []relay.DenyEntry
 }
@@ -78,7 +76,7 @@ func (a *Authority) newTokenCheck() *tokenCheck {
 	return &tokenCheck{issuer: a.issuer, audience: a.audience, extraAudiences: a.extraAudiences, now: a.now(), keys: a.keys}
 }
 
-// firstFailed is the first check that does not hold, or nil.
+// firstFailed returns the first check that fails, or nil.
 func firstFailed(ctx context.Context, checks []check, e *tokenCheck) *check {
 	for i := range checks {
 		if !checks[i].passes(ctx, e) {
@@ -122,14 +120,15 @@ func validKid(kid stringMember) bool {
 	return kid.value != "" && wire.UTF16Len(kid.value) <= maxKidLength
 }
 
-// keysUsable finds the key, and fetches the set for it if that may help.
+// keysUsable looks up the token's key, fetching the key set if necessary, and reports
+// whether the set is current.
 func keysUsable(ctx context.Context, e *tokenCheck) (usable bool) {
 	e.key, e.known, usable = e.keys.findKey(ctx, e.token.header.kid.value)
 	return usable
 }
 
-// keyKnown also holds the algorithm to the key: a token never chooses how its key
-// is used.
+// keyKnown also requires that the key allows the token's algorithm, so that a token cannot
+// choose how its key is used.
 func keyKnown(_ context.Context, e *tokenCheck) bool {
 	return e.known && e.key.allowsAlgorithm(e.token.header.alg.value)
 }
@@ -155,7 +154,7 @@ func (e *tokenCheck) unlistedAudiences() []string {
 	})
 }
 
-// Dates that are missing or no numbers are left to the check of the claims.
+// The next three checks ignore missing or malformed dates, which the claims check rejects.
 
 func notExpired(_ context.Context, e *tokenCheck) bool {
 	exp := e.token.claims.exp
@@ -209,8 +208,8 @@ func (c claims) hasValidDates() bool {
 	return c.exp.valid && c.iat.valid && (c.nbf.valid || !c.nbf.present)
 }
 
-// parsedCertificate reads the certificate once: the token is bound to a key that only
-// it tells.
+// parsedCertificate parses the certificate on first use. Several checks need it, starting
+// with the token's binding to the cloud key.
 func (e *tokenCheck) parsedCertificate() certificate {
 	if e.cert == nil {
 		c := readCertificate(e.proof.payload, e.proof.sig)
@@ -219,7 +218,8 @@ func (e *tokenCheck) parsedCertificate() certificate {
 	return *e.cert
 }
 
-// boundToCloudKey leaves a certificate that cannot be read to the next check.
+// boundToCloudKey checks that cnf.jkt names the certified cloud key. It leaves a malformed
+// certificate to the next check.
 func boundToCloudKey(_ context.Context, e *tokenCheck) bool {
 	jkt, c := e.token.claims.jkt, e.parsedCertificate()
 	return jkt.valid && (!c.wellFormed || jkt.value == c.cloud.Thumbprint())
@@ -237,7 +237,8 @@ func certificateAudience(_ context.Context, e *tokenCheck) bool {
 
 func certificateSigned(_ context.Context, e *tokenCheck) bool { return e.parsedCertificate().signed }
 
-// cloudKeyHeld is what a token and a certificate that were both stolen lack.
+// cloudKeyHeld checks that the cloud key signed the challenge, which a thief of the token
+// and certificate cannot do.
 func cloudKeyHeld(_ context.Context, e *tokenCheck) bool {
 	return wire.VerifyCloudProof(e.parsedCertificate().cloud, e.proof.cloudSig, e.applicant.Challenge, e.applicant.Key, e.audience)
 }

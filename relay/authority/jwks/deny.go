@@ -16,14 +16,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// maxDenyListSize is how large a deny list may be that is pulled; the body of a pushed
-// one is bounded by the server.
+// maxDenyListSize limits a fetched deny list. The server limits the size of a pushed one.
 const maxDenyListSize = 1 << 20
 
 // denyType is the typ header of a deny token.
 const denyType = "mbx-deny+jwt"
 
-// denyChecks are made in this order, as accountChecks are.
+// denyChecks run in this order until one fails.
 var denyChecks = []check{
 	{"TOKEN_SIZE", denySize, "the deny token is empty or over 1 MiB"},
 	{"TOKEN_FORM", denyForm, "the deny token is not a JWS in compact form with the type mbx-deny+jwt"},
@@ -41,7 +40,7 @@ var denyChecks = []check{
 	{"DENY_ENTRIES", denyEntries, "each entry of deny needs a host_fp or a client_id, and its reason and until must be as the protocol says"},
 }
 
-// denyErrorKind is what sort of refusal a check of a deny token is (protocol §7).
+// denyErrorKind returns the kind of error for a failed check of a deny token.
 func denyErrorKind(code string) relay.Kind {
 	switch code {
 	case "TOKEN_ALG", "TOKEN_KID", "TOKEN_KEY", "TOKEN_SIGNATURE", "TOKEN_ISSUER", "TOKEN_AUDIENCE":
@@ -61,8 +60,8 @@ func denyForm(_ context.Context, e *tokenCheck) (ok bool) {
 	return ok && e.token.header.typ.value == denyType
 }
 
-// denyNotExpired has no leeway: from exp on a list may be forgotten, and must not
-// be taken a second time.
+// denyNotExpired allows no leeway, because the relay may forget a list's ID at exp and must
+// not apply the list twice.
 func denyNotExpired(_ context.Context, e *tokenCheck) bool {
 	exp := e.token.claims.exp
 	return !exp.valid || e.now.Before(exp.at)
@@ -89,8 +88,8 @@ func denyEntries(_ context.Context, e *tokenCheck) bool {
 	return true
 }
 
-// readEntry reads an entry. A member that is there must be right: an entry that is
-// half understood would refuse more hosts than it names.
+// readEntry parses a deny entry. It rejects the entry if any member is invalid, because
+// ignoring a member would deny more hosts than intended.
 func readEntry(doc jsontext.Value) (relay.DenyEntry, bool) {
 	var m struct {
 		HostFP   jsontext.Value `json:"host_fp"`
@@ -118,7 +117,8 @@ func isFingerprint(s string) bool {
 	return err == nil && fp == s
 }
 
-// readUntil reads whole seconds or the time form of records; zero where there is none.
+// readUntil parses whole Unix seconds or a wire timestamp. It returns the zero time if the
+// member is absent.
 func readUntil(v jsontext.Value) (time.Time, bool) {
 	switch v.Kind() {
 	case '0':
@@ -131,17 +131,17 @@ func readUntil(v jsontext.Value) (time.Time, bool) {
 	return time.Time{}, v == nil
 }
 
-// denyListFetcher is the deny list that is pulled.
+// denyListFetcher fetches the deny list and tracks which version has been applied.
 type denyListFetcher struct {
 	url     string
 	fetcher *fetcher
 
 	mu      sync.Mutex
-	pending listVersion // out, and not known to be taken
-	applied listVersion // the last one that was
+	pending listVersion // returned by fetchList, but not yet applied
+	applied listVersion // the last version passed to markApplied
 }
 
-// listVersion is a list as it was fetched.
+// listVersion identifies a fetched deny list.
 type listVersion struct {
 	hash [32]byte
 	etag string
@@ -191,7 +191,8 @@ func listError(status int, token string) error {
 	return nil
 }
 
-// sanitiseETag is an ETag that can be sent back. Without one the list is fetched again.
+// sanitiseETag returns etag if it is safe to send in a header. Otherwise it returns "", and
+// the list is downloaded each time.
 func sanitiseETag(etag string) string {
 	if len(etag) > 1<<10 || strings.ContainsFunc(etag, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return ""

@@ -72,8 +72,8 @@ func (w *fetcher) getKeySet(ctx context.Context, address string) (map[string]pub
 }
 
 // isNoKeySet reports whether a server responded with something other than a key set.
-// Servers report an unknown path in many ways: 404, 403, a redirect to a login page,
-// or 200 with their home page. A key set that we reject is not absent.
+// Servers report an unknown path in many ways: 404, 403, a redirect to a login page, or 200
+// with their home page. It is false for a key set that was found but rejected.
 func isNoKeySet(err error) bool {
 	var t fetchError
 	return errors.As(err, &t) && !isOutage(err) && !slices.Contains([]fetchError{errTooManyKeys, errNoUsableKey, errDuplicateKid, errPrivateKey}, t)
@@ -157,7 +157,7 @@ func onLoopback(address string) bool {
 	return err == nil && loopback.Is(u.Hostname())
 }
 
-// inStep prefixes a trouble with the step that caused it. Other errors are unchanged.
+// inStep prefixes a fetchError with the step that caused it. Other errors are unchanged.
 func inStep(step string, err error) error {
 	var t fetchError
 	if errors.As(err, &t) {

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	fetchTimeout = 10 * time.Second // for all of an answer
+	fetchTimeout = 10 * time.Second // includes reading the body
 	maxRedirects = 3
 )
 
@@ -42,8 +42,8 @@ type tooLargeError struct{ fetchError }
 
 func (e tooLargeError) Unwrap() error { return e.fetchError }
 
-// checkURL refuses addresses that anybody on the way could answer for. Its error
-// does not repeat the address, which may hold a password.
+// checkURL requires https, or http on loopback, so that responses cannot be forged in
+// transit. Its error omits the URL, which may contain a password.
 func checkURL(what, address string) error {
 	u, err := url.Parse(address)
 	if err != nil || u.Hostname() == "" || u.Opaque != "" {
@@ -58,8 +58,8 @@ func checkURL(what, address string) error {
 	return nil
 }
 
-// fetcher fetches what the issuer publishes: bounded in size and time, and from the
-// address that was set and no other.
+// fetcher downloads the issuer's documents with limits on size and time. It follows
+// redirects only within the same origin.
 type fetcher struct{ client *http.Client }
 
 func newFetcher(transport http.RoundTripper) *fetcher {
@@ -69,7 +69,7 @@ func newFetcher(transport http.RoundTripper) *fetcher {
 			TLSHandshakeTimeout:    fetchTimeout,
 			TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12},
 			ForceAttemptHTTP2:      true,
-			DisableCompression:     true, // bounds are of what crosses the network
+			DisableCompression:     true, // so that size limits apply to the bytes received
 			MaxIdleConnsPerHost:    2,
 			IdleConnTimeout:        90 * time.Second,
 			MaxResponseHeaderBytes: 64 << 10,
@@ -89,15 +89,13 @@ func sameOrigin(to *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// response is what an address answered.
 type response struct {
 	status int
 	etag   string
-	body   []byte // of a 200
+	body   []byte // read only for status 200
 }
 
-// get fetches an address. Its errors are troubles, or that of a ctx that was
-// cancelled.
+// get fetches a URL. Its error is or wraps a fetchError, unless ctx was cancelled.
 func (w *fetcher) get(ctx context.Context, address, etag string, limit int64) (response, error) {
 	fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
@@ -117,7 +115,8 @@ func (w *fetcher) get(ctx context.Context, address, etag string, limit int64) (r
 	return got, nil
 }
 
-// outageError marks an error that may pass: no complete response, or status 408, 429 or 5xx.
+// outageError marks a failure that may be temporary: no complete response, or status 408,
+// 429 or 5xx.
 type outageError struct{ error }
 
 func (o outageError) Unwrap() error { return o.error }
@@ -159,8 +158,8 @@ func (w *fetcher) doRequest(ctx context.Context, address, etag string, limit int
 	return got, err
 }
 
-// describeNetworkError puts an error of the network into words that are the same each time:
-// its own text has ports in it, and the address.
+// describeNetworkError returns a fixed description of a network error. The error's own text
+// contains the URL and a port that changes with each attempt.
 func describeNetworkError(err error) fetchError {
 	if proxyErr := outbound.Failure(err); proxyErr != nil {
 		return fetchError(proxyErr.Error())

@@ -25,8 +25,8 @@ import (
 type Options struct {
 	Issuer   string // must equal a token's iss
 	Audience string // the relay's public URL; must be in a token's aud
-	URL      string // of the key set; https, or http on loopback
-	DenyURL  string // of the deny list to fetch, or ""; same rules as URL
+	URL      string // the key set's URL; https, or http on loopback
+	DenyURL  string // the deny list's URL, or ""; same rules as URL
 
 	// ExtraAudiences may appear in aud beside Audience. Any other value is refused.
 	ExtraAudiences []string
@@ -36,9 +36,9 @@ type Options struct {
 	Discover bool
 
 	Store     store.Store       // where the last good key set is kept
-	Transport http.RoundTripper // nil for one of its own
+	Transport http.RoundTripper // nil means a default transport
 	Now       func() time.Time  // nil means time.Now
-	Log       *slog.Logger      // nil for none
+	Log       *slog.Logger      // nil discards the log
 }
 
 // Authority verifies the tokens of one issuer. Safe for concurrent use.
@@ -76,7 +76,7 @@ func New(ctx context.Context, o Options) (*Authority, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	// Ages are between wall clocks: a set that was saved has no other.
+	// Strip the monotonic reading, because a saved key set has only a wall-clock time.
 	wall := func() time.Time { return o.Now().Round(0).UTC() }
 	client := newFetcher(o.Transport)
 	a := &Authority{

@@ -16,14 +16,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Bounds of a key set.
+// Limits of a key set.
 const (
 	maxKeySetSize = 256 << 10
 	maxKeys       = 100
 )
 
-// fetchError is what is wrong with an answer. It is the same text for the same
-// trouble, however often one tries, and holds nothing of the answer.
+// fetchError describes a failed fetch or an invalid response. The same problem always has
+// the same text, which never quotes the response.
 type fetchError string
 
 func (t fetchError) Error() string { return string(t) }
@@ -37,7 +37,7 @@ const (
 	errPrivateKey   = fetchError("the key set contains a private key: replace that key at the issuer")
 )
 
-// verifiers are the algorithms that are taken.
+// verifiers holds a verifier for each accepted algorithm.
 var verifiers = map[string]jws.Verifier{
 	"EdDSA": verifierOf(jwa.EdDSA),
 	"ES256": verifierOf(jwa.ES256),
@@ -48,7 +48,7 @@ var verifiers = map[string]jws.Verifier{
 func verifierOf(alg jwa.SignatureAlgorithm) jws.Verifier {
 	v, err := jws.NewVerifier(alg)
 	if err != nil {
-		panic(err) // the library lacks what it was chosen for
+		panic(err) // the library supports all of these algorithms
 	}
 	return v
 }
@@ -80,12 +80,12 @@ func (k publicKey) verifySignature(alg string, signed, sig []byte) bool {
 	return k.allowsAlgorithm(alg) && len(sig) == k.sigSize && verifiers[alg].Verify(signed, sig, k.key) == nil
 }
 
-// readKeySet returns the keys that may sign tokens, by key ID, and skips all others
-// (RFC 7517 §5). Its errors are troubles.
+// readKeySet returns the keys that may sign tokens, by key ID, and skips all others (RFC
+// 7517 §5). Its errors are fetchErrors.
 //
-// An Ed25519 or P-256 key that is ambiguous or shows its private part invalidates the
-// whole set. Such an RSA key is only skipped, because the issuer may publish it for
-// other services and sign our tokens with another type.
+// An Ed25519 or P-256 key that has a duplicate ID or shows its private part invalidates the
+// whole set. Such an RSA key is only skipped, because the issuer may publish it for other
+// services and sign the relay's tokens with another type.
 func readKeySet(doc []byte) (map[string]publicKey, error) {
 	if wire.CheckJSON(doc) != nil || wire.HasLoneSurrogate(doc) {
 		return nil, errNotJSON
@@ -124,7 +124,7 @@ func readKeySet(doc []byte) (map[string]publicKey, error) {
 		}
 	}
 	for kid := range usable {
-		if kidCount[kid] > 1 { // by a key of any type
+		if kidCount[kid] > 1 { // counts keys of every type
 			return nil, errDuplicateKid
 		}
 	}
@@ -190,8 +190,8 @@ func (k jwkMembers) curveKey() (_ publicKey, ok bool) {
 	if p.jwk.Kty == "EC" {
 		p.jwk.Y = readString(k.Y).value
 	}
-	// The library gets these members and no other: no certificates to read, no use
-	// to interpret.
+	// Pass only these members to the library, so that it parses no certificates and
+	// interprets no use.
 	doc, err := json.Marshal(p.jwk)
 	if err != nil {
 		return publicKey{}, false
@@ -213,13 +213,13 @@ func (k jwkMembers) curveKey() (_ publicKey, ok bool) {
 	return p, ok
 }
 
-// isCoordinate reports whether a member is 32 bytes in their one spelling.
+// isCoordinate reports whether s is 32 bytes in canonical base64url.
 func isCoordinate(s string) bool {
 	b, ok := decodeURL(s)
 	return ok && len(b) == 32
 }
 
-// onCurve reports whether a key is a point of its curve; the library does not ask.
+// onCurve reports whether a key is a point on its curve, which the library does not check.
 func onCurve(key *ecdsa.PublicKey) bool {
 	_, err := key.ECDH()
 	return err == nil

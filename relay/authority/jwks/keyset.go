@@ -19,15 +19,14 @@ import (
 )
 
 const (
-	usableFor    = time.Hour   // after the last good fetch
-	missInterval = time.Minute // between fetches for unknown key ids
-	maxClockSkew = time.Minute // a set from further ahead is of unknown age
-	stateName    = "jwks"      // of the row in the store
+	usableFor    = time.Hour   // measured from the last successful fetch
+	missInterval = time.Minute // the minimum time between fetches for unknown key IDs
+	maxClockSkew = time.Minute // a set dated further in the future is not used
+	stateName    = "jwks"      // the name of the state row in the store
 )
 
-// keySet is what the issuer's keys are, and how they are kept fresh. A token with
-// a key that is known never waits; for all others there is at most one fetch at a
-// time, and one a minute.
+// keySet caches the issuer's keys. A token with a known key never waits while the set is
+// current. Other tokens share one fetch at a time, and start at most one a minute.
 type keySet struct {
 	issuer, url string
 	discover    bool // use discovery if there is no key set at url
@@ -37,25 +36,25 @@ type keySet struct {
 	log         *slog.Logger
 
 	mu           sync.Mutex
-	keys         map[string]publicKey // replaced whole, never changed
-	discovered   string               // the URL of keys, if it came from discovery
+	keys         map[string]publicKey // replaced, never modified
+	discovered   string               // the key set's URL, if it came from discovery
 	fetchedAt    time.Time
-	missAt       time.Time      // the last fetch for an unknown key id
-	inFlight     *inFlightFetch // the fetch that is running
-	lastErr      fetchError     // of the last answer
-	failingSince time.Time      // since when there is any
+	missAt       time.Time      // when an unknown key ID last started a fetch
+	inFlight     *inFlightFetch // the running fetch, or nil
+	lastErr      fetchError     // the error of the last fetch, or ""
+	failingSince time.Time      // when the current run of failures began
 }
 
-// inFlightFetch is one fetch, for all who wait for it. The rest is set before done is
-// closed.
+// inFlightFetch is a fetch that several callers may wait for. detail and err are set before
+// done is closed.
 type inFlightFetch struct {
 	done   chan struct{}
 	detail string
 	err    error
 }
 
-// findKey is the key of a kid. When there is none, or the set is too old, it waits
-// for the fetch that runs, or makes one if one is due.
+// findKey returns the key with an ID. If the key is unknown or the set is too old, it waits
+// for the running fetch, or starts one if the rate limit allows.
 func (s *keySet) findKey(ctx context.Context, kid string) (key publicKey, known, usable bool) {
 	s.mu.Lock()
 	key, known = s.keys[kid]
@@ -74,7 +73,7 @@ func (s *keySet) findKey(ctx context.Context, kid string) (key publicKey, known,
 	switch {
 	case leader:
 		s.log.Info("fetching the key set for a token", "kid", quoteForLog(kid), "usable", usable)
-		s.runFetch(context.WithoutCancel(ctx), f) // others wait for it: it must not end with this request
+		s.runFetch(context.WithoutCancel(ctx), f) // other requests share this fetch, so it must outlive this one
 	case f == nil:
 		return key, known, usable
 	default:
@@ -89,19 +88,19 @@ func (s *keySet) findKey(ctx context.Context, kid string) (key publicKey, known,
 	return key, known, s.isUsable(s.now())
 }
 
-// isUsable reports whether the set is young enough. The mutex is held.
+// isUsable reports whether the set has keys and is recent enough. The caller holds mu.
 func (s *keySet) isUsable(now time.Time) bool {
 	age := now.Sub(s.fetchedAt)
 	return len(s.keys) > 0 && -maxClockSkew <= age && age < usableFor
 }
 
-// missDue reports whether a miss may fetch. A clock that was set back must not
-// stop it for that long. The mutex is held.
+// missDue reports whether an unknown key ID may start a fetch. It also allows one if the
+// clock was set back. The caller holds mu.
 func (s *keySet) missDue(now time.Time) bool {
 	return now.Before(s.missAt) || now.Sub(s.missAt) >= missInterval
 }
 
-// refresh fetches the set, whatever is known.
+// refresh fetches the set regardless of the rate limit, or waits for the running fetch.
 func (s *keySet) refresh(ctx context.Context) (string, error) {
 	s.mu.Lock()
 	f := s.inFlight
@@ -122,13 +121,13 @@ func (s *keySet) refresh(ctx context.Context) (string, error) {
 	}
 }
 
-// beginFetch announces a fetch. The mutex is held.
+// beginFetch registers a new fetch. The caller holds mu and must then call runFetch.
 func (s *keySet) beginFetch() *inFlightFetch {
 	s.inFlight = &inFlightFetch{done: make(chan struct{})}
 	return s.inFlight
 }
 
-// runFetch makes the fetch that was announced.
+// runFetch performs a registered fetch and wakes its waiters.
 func (s *keySet) runFetch(ctx context.Context, f *inFlightFetch) {
 	defer func() {
 		s.mu.Lock()
@@ -137,7 +136,7 @@ func (s *keySet) runFetch(ctx context.Context, f *inFlightFetch) {
 		close(f.done)
 	}()
 	f.err = errors.New("the key set fetch was interrupted")
-	at := s.now() // the answer may be as old as the question
+	at := s.now() // date the set from the start of the request
 	keys, discovered, err := s.fetchKeys(ctx)
 	if err != nil {
 		f.err = fmt.Errorf("fetch the key set: %w", err)
@@ -150,12 +149,12 @@ func (s *keySet) runFetch(ctx context.Context, f *inFlightFetch) {
 	}
 }
 
-// recordFailure keeps the set and remembers what was wrong. The log gets a line when that
-// changes, not for each try.
+// recordFailure records a failed fetch and keeps the current keys. It logs only when the
+// error changes.
 func (s *keySet) recordFailure(err error) {
 	var t fetchError
 	if !errors.As(err, &t) {
-		return // stopped by us: nothing is known of the issuer
+		return // a cancellation says nothing about the issuer
 	}
 	s.mu.Lock()
 	changed := t != s.lastErr
@@ -170,7 +169,7 @@ func (s *keySet) recordFailure(err error) {
 	}
 }
 
-// replaceKeys puts a new set in force, at once and whole, and says what changed.
+// replaceKeys installs a new set atomically and returns a summary of the changes.
 func (s *keySet) replaceKeys(keys map[string]publicKey, discovered string, at time.Time) (detail string) {
 	s.mu.Lock()
 	was, lastErr, moved := s.keys, s.lastErr, discovered != s.discovered
@@ -206,7 +205,7 @@ func (s *keySet) replaceKeys(keys map[string]publicKey, discovered string, at ti
 	return fmt.Sprintf("%s: %d new, %d changed, %d removed", detail, len(added), len(changed), len(removed))
 }
 
-// savedKeySet is the row in the store.
+// savedKeySet is the stored form of the key set.
 type savedKeySet struct {
 	Issuer     string      `json:"issuer"`
 	URL        string      `json:"jwks_url"`
@@ -227,8 +226,8 @@ func (s *keySet) saveKeys(ctx context.Context, keys map[string]publicKey, discov
 	return s.store.Update(ctx, func(tx store.Tx) error { return tx.SetState(stateName, b) })
 }
 
-// loadKeys takes the set that was saved. Another issuer's, or one that cannot be read,
-// is as good as none.
+// loadKeys loads the saved set. It ignores one that is unreadable or belongs to another
+// issuer or URL.
 func (s *keySet) loadKeys(ctx context.Context) error {
 	b, err := storetx.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(stateName) })
 	if errors.Is(err, store.ErrNotFound) {
@@ -246,7 +245,7 @@ func (s *keySet) loadKeys(ctx context.Context) error {
 		row.Discovered != "" && (!s.discover || !allowedKeysURL(row.Discovered, s.issuer)) {
 		return nil
 	}
-	keys, err := readKeySet(b) // which reads only its keys
+	keys, err := readKeySet(b) // reads only the keys member
 	if err != nil {
 		s.log.Warn("the saved key set cannot be used; the next fetch replaces it", "err", err)
 		return nil

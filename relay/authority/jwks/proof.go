@@ -9,10 +9,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// proof is what a host shows at enrolment (protocol §7).
+// proof is what a host presents at enrolment (see "Account tokens" in docs/protocol.md).
 type proof struct {
 	token    string
-	payload  jsontext.Value // of the certificate, as received
+	payload  jsontext.Value // the certificate's payload, as received
 	sig      string
 	cloudSig string
 }
@@ -40,17 +40,17 @@ func isAbsent(doc []byte) bool {
 	return len(doc) == 0 || string(doc) == "null"
 }
 
-// certificate is a host's word that a cloud key is its own.
+// certificate is a host key's statement that a cloud key belongs to it.
 type certificate struct {
-	wellFormed bool // it has the shape of one
+	wellFormed bool
 	host       wire.PublicKey
 	cloud      wire.PublicKey
 	aud        string
-	signed     bool // by host
+	signed     bool // the signature matches host
 }
 
-// readCertificate takes the certificate at its word about whose it is, so that
-// each thing that may be wrong with it can be told.
+// readCertificate verifies a certificate against the host key that it names itself. That
+// lets the checks report a wrong host and a bad signature separately.
 func readCertificate(payload jsontext.Value, sig string) certificate {
 	var m struct {
 		HostPub  string `json:"host_pub"`

@@ -22,7 +22,7 @@ func withAlg(k jwkstest.Key, alg string) jwkstest.Key {
 	return k
 }
 
-// modulus returns an odd number of so many bits, as a JWK member.
+// modulus returns an odd number of the given bit length, as a JWK member.
 func modulus(bits int) string {
 	return jwkstest.B64(new(big.Int).SetBit(big.NewInt(1), bits-1, 1).Bytes())
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A token is read here and nowhere else: the library that verifies its signature
-// gets bytes, not a document that it might read in another way.
+// Tokens are parsed only in this file. The JWS library gets just the signed bytes and the
+// signature, so it cannot interpret a token differently.
 
-// token is a JWS in its compact form, read but not verified.
+// token is a compact JWS that is parsed but not verified.
 type token struct {
 	signed []byte // what the signature covers
 	sig    []byte
@@ -24,11 +24,11 @@ type token struct {
 	claims claims
 }
 
-// header has the members that decide anything. jwk, jku, x5u and x5c, which name
-// a key of the sender's choice, are not among them.
+// header holds the members that affect verification. It omits jwk, jku, x5u and x5c, which
+// would let the sender choose the key.
 type header struct {
 	alg, kid, typ stringMember
-	extended      bool // asks for extensions, of which none is known here
+	extended      bool // the header requests an extension; none is supported
 }
 
 type claims struct {
@@ -39,8 +39,8 @@ type claims struct {
 	deny                                       jsontext.Value
 }
 
-// readToken reads a token strictly: three parts of base64url in its one spelling,
-// the first two JSON objects.
+// readToken parses a token strictly. It requires three parts in canonical base64url, of
+// which the first two are JSON objects.
 func readToken(s string) (token, bool) {
 	head, rest, ok := strings.Cut(s, ".")
 	body, sig, ok2 := strings.Cut(rest, ".")
@@ -67,7 +67,7 @@ func readHeader(doc []byte) (header, bool) {
 		Kid  jsontext.Value `json:"kid"`
 		Typ  jsontext.Value `json:"typ"`
 		Crit jsontext.Value `json:"crit"`
-		B64  jsontext.Value `json:"b64"` // RFC 7797; only with crit, but then others read it all the same
+		B64  jsontext.Value `json:"b64"` // RFC 7797 requires crit with it, but some libraries honour it anyway
 	}
 	if !decodeObject(doc, &m) {
 		return header{}, false
@@ -100,7 +100,7 @@ func readClaims(doc []byte) (claims, bool) {
 	var cnf struct {
 		Jkt jsontext.Value `json:"jkt"`
 	}
-	decodeObject(m.Cnf, &cnf) // another kind of cnf has no jkt
+	decodeObject(m.Cnf, &cnf) // any other form of cnf leaves jkt empty
 	if string(m.Nbf) == "0" { // older Keycloak versions write this for "no restriction"
 		m.Nbf = nil
 	}
@@ -113,16 +113,16 @@ func readClaims(doc []byte) (claims, bool) {
 	}, true
 }
 
-// decodeObject decodes a strict JSON object: no duplicate members, no lone
-// surrogates, names compared by case. null is no object.
+// decodeObject decodes a JSON object with case-sensitive names. It rejects duplicate
+// members, lone surrogates and null.
 func decodeObject(doc jsontext.Value, into any) bool {
 	return len(doc) > 0 && !wire.HasLoneSurrogate(doc) && wire.Decode(doc, into) == nil && doc.Kind() == '{'
 }
 
-// decodeURL decodes base64url in its one spelling: no padding, no line breaks, no
-// stray bits.
+// decodeURL decodes canonical base64url. It rejects padding, line breaks and non-zero
+// trailing bits.
 func decodeURL(s string) ([]byte, bool) {
-	if strings.ContainsAny(s, "\r\n") { // the decoder skips them
+	if strings.ContainsAny(s, "\r\n") { // the standard decoder would ignore these
 		return nil, false
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(s)
@@ -132,7 +132,7 @@ func decodeURL(s string) ([]byte, bool) {
 // stringMember is a member that should be a string.
 type stringMember struct {
 	value   string
-	valid   bool // a string
+	valid   bool // the member is a string
 	present bool
 }
 
@@ -171,8 +171,8 @@ func readAudiences(v jsontext.Value) []string {
 // dateMember is a member that should be a time in seconds since 1970, to the millisecond.
 type dateMember struct {
 	at      time.Time
-	valid   bool // a number, and a time of the years 1970 to 9999
-	whole   bool // without a fraction
+	valid   bool // the member is a number for a time in the years 1970 to 9999
+	whole   bool // it has no fraction
 	present bool
 }
 
@@ -191,14 +191,14 @@ func readDate(v jsontext.Value) dateMember {
 	return d
 }
 
-// maxTextLength is how long the texts are that are kept of a token.
+// maxTextLength limits the strings that are kept from a token.
 const maxTextLength = 200
 
-// isStorable reports whether a text may be kept: there, not too long, and nothing in it
-// that a terminal would not print. Whatever is kept can so be named in a denial.
+// isStorable reports whether the member is a non-empty, printable string of at most
+// maxTextLength. Deny entries use the same rule, so a denial can name any stored client.
 func (t stringMember) isStorable() bool {
 	return t.valid && t.value != "" && wire.UTF16Len(t.value) <= maxTextLength && display.Printable(t.value)
 }
 
-// quoteForLog makes a text of anybody's fit for a log: ASCII, escaped, short.
+// quoteForLog shortens untrusted text and quotes it in ASCII.
 func quoteForLog(s string) string { return strconv.QuoteToASCII(wire.Cut(s, 64)) }

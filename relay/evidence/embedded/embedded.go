@@ -23,14 +23,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Store is what the outbox needs of the relay's store.
+// Store is the part of the relay's store that the outbox uses.
 type Store interface {
 	Update(ctx context.Context, fn func(tx store.Tx) error) error
 	View(ctx context.Context, fn func(r store.Reader) error) error
 	Size(ctx context.Context) (store.Size, error)
 }
 
-// Outbox is the one in a store. Safe for concurrent use.
+// Outbox is the evidence outbox in a relay's store. It is safe for concurrent use.
 type Outbox struct {
 	Now func() time.Time // nil means time.Now; set before the first call
 
@@ -43,10 +43,10 @@ var (
 	_ evidence.Keeper = (*Outbox)(nil)
 )
 
-// New is the outbox in a store, which stays its opener's to close.
+// New returns the outbox in s. The caller remains responsible for closing s.
 func New(s Store) *Outbox { return &Outbox{store: capability.Open(s), backend: s} }
 
-// RowOf is an event of the store as others know it.
+// RowOf converts a stored event to an evidence.Row.
 func RowOf(e store.Evidence) evidence.Row {
 	return evidence.Row{
 		ID: e.ID, State: evidence.State(e.State), Attempts: e.Attempts, AvailableAt: e.AvailableAt, ClaimedAt: e.ClaimedAt, Reason: e.Reason,
@@ -66,7 +66,7 @@ func rowsOf(list []store.Evidence) []evidence.Row {
 	return rows
 }
 
-// Claim takes events whose time has come, as evidence.Outbox has it.
+// Claim implements [evidence.Outbox].
 func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (rows []evidence.Row, err error) {
 	now = backend.Millis(now)
 	return storetx.Update(ctx, o.store, func(tx store.Tx) ([]evidence.Row, error) {
@@ -89,9 +89,9 @@ func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (rows []eviden
 // alertPoison is the kind of alert about events that became poison.
 const alertPoison = "evidence-poison"
 
-// Finish records how attempts ended, as evidence.Outbox has it. Poison events raise an
-// alert in the same transaction. Events of a purged host are dropped instead: they count
-// as done, and lose their State in outcomes.
+// Finish implements [evidence.Outbox]. Poison events raise an alert in the same
+// transaction. Those of a purged host are dropped instead: they count as done, and their
+// State in outcomes is cleared.
 func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done int, err error) {
 	now := backend.Now(o.Now)
 	var lost, dropped []int
@@ -161,11 +161,11 @@ func poisonText(list []store.Evidence) string {
 	return fmt.Sprintf("%s cannot be projected (%s, ID %d: %s); to requeue or discard, see: agentmbx relay admin evidence list", what, e.Type, e.ID, e.Reason)
 }
 
-// recoverBatchSize is how many claims are recovered in one transaction; there are never
-// more than a few batches of them.
+// recoverBatchSize limits the claims recovered in one transaction. There are never more
+// than a few batches of claims.
 const recoverBatchSize = 10_000
 
-// Recover returns stale claims to pending, as evidence.Outbox has it.
+// Recover implements [evidence.Outbox].
 func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error) {
 	claimedBefore, now = backend.Millis(claimedBefore), backend.Millis(now)
 	find := func(r store.Reader, limit int) ([]store.Evidence, error) {
@@ -197,11 +197,11 @@ func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (rec
 	})
 }
 
-// Ready reads from the store.
+// Ready checks that the store can be read.
 func (o *Outbox) Ready(ctx context.Context) error {
 	_, err := o.Counts(ctx)
 	return err
 }
 
-// Close does nothing: the store is its opener's.
+// Close does nothing, because the caller of New owns the store.
 func (o *Outbox) Close() error { return nil }

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Fence looks up the host, or the relay, that an event is fenced by.
+// Fence looks up the host or relay key that fences an event.
 func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (found evidence.Fencing, err error) {
 	key, bad := wire.ParsePublicKey(e.Fence.ID)
 	if bad != nil {
@@ -62,7 +62,8 @@ func isFencedByPurged(tx store.Tx, e store.Evidence) (bool, error) {
 	return host.Purged(), err
 }
 
-// lookUpRelayFence knows the relay by its key, and by those that it had before a rekey.
+// lookUpRelayFence returns Alive if key is the relay's current key or one that it had
+// before a rekey.
 func lookUpRelayFence(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) {
 	in, err := r.Info()
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Put writes events as evidence.Producer has it, in a transaction of their own. What
-// the relay itself does is written by a Producer.
+// Put writes events in their own transaction, like [evidence.Producer.Put]. The relay's own
+// events are written by [Producer] instead.
 func (o *Outbox) Put(ctx context.Context, events []evidence.Event) (written int, err error) {
 	now := backend.Now(o.Now)
 	rows := make([]store.Evidence, len(events))
@@ -45,7 +45,7 @@ func (o *Outbox) Put(ctx context.Context, events []evidence.Event) (written int,
 	})
 }
 
-// eventRow is a checked event as the store keeps it.
+// eventRow converts a checked event to its stored form.
 func eventRow(e evidence.Event, now time.Time) (store.Evidence, error) {
 	row := store.Evidence{
 		EventID: e.ID, Org: e.OrgID, Aggregate: e.Aggregate, AggregateSeq: e.AggregateSeq, Type: e.Type, Class: string(e.Class),
@@ -59,13 +59,13 @@ func eventRow(e evidence.Event, now time.Time) (store.Evidence, error) {
 	return row, nil
 }
 
-// Counts says how many events stand where, as evidence.Keeper has it.
+// Counts implements [evidence.Keeper].
 func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 	counts, err := storetx.View(ctx, o.store, store.Reader.EvidenceCounts)
 	return CountsOf(counts), err
 }
 
-// CountsOf are counts of the store as others know them.
+// CountsOf converts the store's counts to evidence.Counts.
 func CountsOf(n store.EvidenceCounts) evidence.Counts {
 	c := evidence.Counts{ByState: make(map[evidence.State]int64, len(n.ByState)), Oldest: n.Oldest, Claimed: n.Claimed}
 	for state, n := range n.ByState {
@@ -74,24 +74,24 @@ func CountsOf(n store.EvidenceCounts) evidence.Counts {
 	return c
 }
 
-// Poisoned lists poisoned events, as evidence.Keeper has it.
+// Poisoned implements [evidence.Keeper].
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) (rows []evidence.Row, err error) {
 	list, err := storetx.View(ctx, o.store, func(r store.Reader) ([]store.Evidence, error) { return r.PoisonEvidence(before, n) })
 	return rowsOf(list), err
 }
 
-// Requeue makes a poisoned event pending again, as evidence.Keeper has it.
+// Requeue implements [evidence.Keeper].
 func (o *Outbox) Requeue(ctx context.Context, id int64, now time.Time) error {
 	return o.store.Update(ctx, func(tx store.Tx) error { _, err := Requeue(tx, id, now); return err })
 }
 
-// Discard removes a poisoned event, as evidence.Keeper has it.
+// Discard implements [evidence.Keeper].
 func (o *Outbox) Discard(ctx context.Context, id int64) error {
 	return o.store.Update(ctx, func(tx store.Tx) error { _, err := Discard(tx, id); return err })
 }
 
-// Requeue makes a poisoned event pending again in a transaction of the caller's, and
-// answers it as it was. evidence.ErrNoEvent.
+// Requeue makes a poison event pending again in tx, and returns the event as it was. It
+// returns evidence.ErrNoEvent if no poison event has that ID.
 func Requeue(tx store.Tx, id int64, now time.Time) (was store.Evidence, err error) {
 	was, err = readPoisoned(tx, id)
 	if err != nil {
@@ -102,8 +102,8 @@ func Requeue(tx store.Tx, id int64, now time.Time) (was store.Evidence, err erro
 	return was, tx.MoveEvidence(e)
 }
 
-// Discard removes a poisoned event in a transaction of the caller's, and answers it as
-// it was. evidence.ErrNoEvent.
+// Discard deletes a poison event in tx and returns it. It returns evidence.ErrNoEvent if no
+// poison event has that ID.
 func Discard(tx store.Tx, id int64) (was store.Evidence, err error) {
 	was, err = readPoisoned(tx, id)
 	if err != nil {
@@ -120,7 +120,7 @@ func readPoisoned(r store.Reader, id int64) (store.Evidence, error) {
 	return e, err
 }
 
-// Prune removes events that were delivered long ago, as evidence.Keeper has it.
+// Prune implements [evidence.Keeper].
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (pruned int, err error) {
 	count, err := storetx.Update(ctx, o.store, func(tx store.Tx) (int64, error) { return tx.PruneEvidence(backend.Millis(before), n) })
 	return int(count), err

@@ -103,7 +103,7 @@ func (p *Projector) updateMarker(ctx context.Context, file fileSink) error {
 	if err != nil || old.Lost {
 		return err
 	}
-	if old == (marker{}) { // after Rebuild, the file may be another one
+	if old == (marker{}) { // Rebuild has reset the marker, and the file may be a new one
 		p.checked.Store(false)
 	}
 	// Read before the check, so that a file that is replaced in between fails the check.
@@ -126,8 +126,8 @@ func (p *Projector) updateMarker(ctx context.Context, file fileSink) error {
 	})
 }
 
-// Rebuild queues every delivered event in the store for projection again, and then ends
-// the report of HistoryLost. The caller's done runs in that last transaction. A dry run
+// Rebuild queues every delivered event in the store for projection again, and then clears
+// the condition that HistoryLost reports. done runs in that last transaction. A dry run
 // only counts the events.
 func Rebuild(ctx context.Context, st Store, now time.Time, dryRun bool, done func(tx store.Tx, replayed int64) error) (replayed int64, err error) {
 	if dryRun {

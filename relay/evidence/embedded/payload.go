@@ -10,9 +10,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// payloadBuilder is a payload being built in its canonical form: whoever adds members adds
-// them in the order of their names. A push has one for each item, and a general
-// encoder would cost it more than the hash does.
+// payloadBuilder builds a canonical JSON object. The caller must add members in order of
+// their names. A push builds one payload per item, and a general encoder would cost more
+// than hashing it.
 type payloadBuilder []byte
 
 func (o payloadBuilder) addName(name string) payloadBuilder {
@@ -34,7 +34,7 @@ func (o payloadBuilder) addString(name, s string) payloadBuilder {
 	o = o.addName(name)
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' {
-			o, _ = jsontext.AppendQuote(o, s) // what is no text in it is replaced
+			o, _ = jsontext.AppendQuote(o, s) // replaces invalid UTF-8
 			return o
 		}
 	}

@@ -16,24 +16,24 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Producer writes what a relay does, each effect in its own transaction. What it writes
-// names keys, hosts, ids, sizes, hashes and counts, and nothing of a mail.
+// Producer records the relay's effects as events, each in the transaction of its effect.
+// Events contain keys, host names, IDs, sizes, hashes and counts, but no mail content.
 type Producer struct{}
 
 var _ relay.Observer = Producer{}
 
-// Observe is relay.Observer's. Members of a payload stand in the order of their names.
+// Observe implements [relay.Observer].
 func (Producer) Observe(tx store.Tx, e relay.Effect) error {
 	var o payloadBuilder
 	switch e.Kind {
 	case relay.Accepted:
 		return addHostEvent(tx, e, evidence.RelayAccepted, o.addItem(e.Item))
 	case relay.Acked:
-		if e.Count == 0 { // it was acknowledged before
+		if e.Count == 0 { // a repeated ack
 			return nil
 		}
 		return addHostEvent(tx, e, evidence.RelayAcked, o.addNumber("items", e.Count).addNumber("seq", e.Seq))
-	case relay.Expired, relay.Discarded: // by a person, before its time
+	case relay.Expired, relay.Discarded: // Discarded means that the operator removed it early
 		return addHostEvent(tx, e, evidence.RelayExpired, o.addItem(e.Item))
 	case relay.Revoked:
 		return addRelayEvent(tx, e, e.Host, evidence.RelayRevoked, o)
@@ -54,14 +54,15 @@ func (Producer) Observe(tx store.Tx, e relay.Effect) error {
 	return nil
 }
 
-// addItem are the facts of an item, without its target: the event is about that.
+// addItem adds an item's metadata. It omits the target, which is the event's aggregate.
 func (o payloadBuilder) addItem(it store.Item) payloadBuilder {
 	return o.addNumber("bytes", it.Size).addString("item_id", it.ID).addString("kind", it.Kind).addString("sender_host", it.SenderHost).
 		addKey("sender_pubkey", it.Sender).addNumber("seq", it.Seq).addHash("wire_hash", it.Hash)
 }
 
-// addHostEvent writes an event that a purge of its host removes. The relay fences it instead if
-// the host is no longer live, because an earlier version may have tombstoned that key.
+// addHostEvent writes an event that is fenced by its host, so that a purge removes it. If
+// the host is no longer live, the relay's key fences it instead, because an earlier version
+// may have tombstoned the host's key.
 func addHostEvent(tx store.Tx, e relay.Effect, kind string, o payloadBuilder) error {
 	host, in, err := readHostAndInfo(tx, e.Host)
 	if err != nil {
@@ -75,7 +76,8 @@ func addHostEvent(tx store.Tx, e relay.Effect, kind string, o payloadBuilder) er
 	return tx.AddEvidence(newEvent(Organization(in.RelayKey, host.Account), key, fence, kind, e.At, o.close()))
 }
 
-// addRelayEvent writes an event that stays: about the relay itself, or the end of a host.
+// addRelayEvent writes an event that is fenced by the relay's key, so that no purge removes
+// it. A zero about means the relay itself.
 func addRelayEvent(tx store.Tx, e relay.Effect, about wire.PublicKey, kind string, o payloadBuilder) error {
 	host, in, err := readHostAndInfo(tx, about)
 	if err != nil {
@@ -95,13 +97,13 @@ func addPurgeEvent(tx store.Tx, e relay.Effect) error {
 	return tx.AddEvidence(newEvent(Organization(in.RelayKey, cmp.Or(host.Account, e.Account)), key, key, evidence.RelayRevoked, e.At, payloadBuilder(nil).close()))
 }
 
-// newEvent puts an event together. The store gives it an id, and its place among those
-// about the same.
+// newEvent builds an event. The store assigns its ID and its sequence number in the aggregate.
 func newEvent(org uuid.UUID, about, fence, kind string, at time.Time, payload []byte) store.Evidence {
 	return store.Evidence{Org: org, Aggregate: about, Type: kind, ResourceID: fence, At: at, Digest: sha256.Sum256(payload), Payload: string(payload)}
 }
 
-// readHostAndInfo is what the store knows of a host, without a key when that is nothing, and of itself.
+// readHostAndInfo returns a host's enrolment, which is zero for an unknown host, and the
+// store's Info.
 func readHostAndInfo(tx store.Tx, key wire.PublicKey) (host store.Enrolment, in store.Info, err error) {
 	if in, err = tx.Info(); err != nil {
 		return host, in, err
@@ -113,9 +115,10 @@ func readHostAndInfo(tx store.Tx, key wire.PublicKey) (host store.Enrolment, in 
 	return host, in, err
 }
 
-// Organization is the org_id of a relay's events about hosts of an account; "" for
-// those of none, and for the relay itself. An account that is a UUID is it. Others are
-// named in the UUIDs of version 5 of URLs: agentmbx:account:NAME, agentmbx:relay:KEY.
+// Organization returns the org_id for events about an account's hosts. Pass "" for hosts
+// without an account and for the relay itself. An account that is a UUID is used as it is.
+// Otherwise the result is the version 5 UUID of agentmbx:account:NAME or agentmbx:relay:KEY
+// in the URL namespace.
 func Organization(relayKey wire.PublicKey, account string) uuid.UUID {
 	if account == "" {
 		return uuid.NewSHA1(uuid.NameSpaceURL, []byte("agentmbx:relay:"+relayKey.String()))
@@ -126,8 +129,8 @@ func Organization(relayKey wire.PublicKey, account string) uuid.UUID {
 	return uuid.NewSHA1(uuid.NameSpaceURL, []byte("agentmbx:account:"+account))
 }
 
-// About is an event about the relay itself whose facts are no effect of it: strings and
-// numbers, by the names that they have in the payload.
+// About builds an event about the relay itself that has no relay.Effect, such as a backup.
+// facts holds the payload's members, which are strings and numbers.
 func About(relayKey wire.PublicKey, kind string, at time.Time, facts map[string]any) (store.Evidence, error) {
 	payload, err := json.Marshal(facts)
 	if err == nil {

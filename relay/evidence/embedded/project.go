@@ -17,36 +17,37 @@ import (
 )
 
 const (
-	// passTimeout is when a pass begins no further batch.
+	// passTimeout is the time after which a pass starts no new batch.
 	passTimeout = 30 * time.Second
 	// keepDelivered is how long delivered events stay in the store.
 	keepDelivered = 7 * 24 * time.Hour
-	// pruneBatchSize is how many go in one transaction, which others wait for.
+	// pruneBatchSize limits the events pruned in one transaction, which blocks other writers.
 	pruneBatchSize = 1000
-	// sinkPruneTimeout is how much of a pass the sink has to forget old events.
+	// sinkPruneTimeout limits the time that a pass spends pruning the sink.
 	sinkPruneTimeout = 5 * time.Second
-	// readyTimeout is how long the sink has to say whether it takes events.
+	// readyTimeout limits opening the sink and checking its readiness.
 	readyTimeout = 30 * time.Second
-	// shutdownTimeout is how long the batch at hand has to end when the relay stops.
+	// shutdownTimeout is how long the current batch may continue at shutdown.
 	shutdownTimeout = 5 * time.Second
 )
 
-// Options are what a projector is made of.
+// Options configures a Projector.
 type Options struct {
 	Store Store
-	// Open opens the sink, when it is first needed: a relay serves without it.
+	// Open opens the sink. It is not called until a pass needs it, so the relay can serve
+	// without the sink.
 	Open func(ctx context.Context) (evidence.Sink, error)
-	// Inside says that the sink stands in the store's folder: while there is little room,
-	// nothing is projected.
+	// Inside means that the sink is in the store's folder. Projection then pauses while disk
+	// space is low.
 	Inside bool
-	// Keep is how long a sink that can forget keeps events; 0 means for ever.
+	// Keep is how long a sink that implements evidence.Pruner keeps events. 0 means for ever.
 	Keep time.Duration
 	Log  *slog.Logger
 	Now  func() time.Time // nil means time.Now
 }
 
-// Projector brings events from the store to a sink, in the process that has the store.
-// Safe for concurrent use.
+// Projector copies events from the store to a sink, in the relay's process. It is safe for
+// concurrent use.
 type Projector struct {
 	options Options
 	outbox  *Outbox
@@ -57,7 +58,7 @@ type Projector struct {
 	checked atomic.Bool // the sink was opened and checked since the start or the last Rebuild
 }
 
-// NewProjector makes one that has not opened its sink.
+// NewProjector returns a Projector. It does not open the sink.
 func NewProjector(o Options) *Projector {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -68,7 +69,7 @@ func NewProjector(o Options) *Projector {
 	return &Projector{options: o, outbox: outbox}
 }
 
-// Due reports whether a pass has something to do at a time.
+// Due reports whether a pass would have work to do at the given time.
 func (p *Projector) Due(r store.Reader, at time.Time) (bool, error) {
 	if p.options.Inside && !p.checked.Load() {
 		return true, nil
@@ -90,9 +91,9 @@ func (p *Projector) Due(r store.Reader, at time.Time) (bool, error) {
 	return over(c.Claimed, evidence.RecoverAfters.Default) || !suspected && over(c.Delivered, keepDelivered), err
 }
 
-// Pass projects what is due and prunes what was delivered long ago, here and at the sink.
-// It ends within a minute or two and leaves the rest to the next one. However long the
-// sink fails, no event loses its attempts to that.
+// Pass projects the events that are due, and prunes old events from the store and the sink.
+// It returns within a minute or two and leaves the rest to the next pass. A sink outage of
+// any length uses up no attempts.
 func (p *Projector) Pass(ctx context.Context) (detail string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -161,7 +162,7 @@ func (p *Projector) pruneOutbox(ctx context.Context, now time.Time, over func() 
 	return pruned, nil
 }
 
-// prepareSink opens the sink where it is not open, and asks it whether it takes events.
+// prepareSink opens the sink if necessary and checks that it is ready.
 func (p *Projector) prepareSink(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
@@ -177,7 +178,7 @@ func (p *Projector) prepareSink(ctx context.Context) (err error) {
 	return nil
 }
 
-// pruneSink has the sink remove what it has kept long enough, as far as there is time.
+// pruneSink removes events older than Keep from the sink, for at most sinkPruneTimeout.
 func (p *Projector) pruneSink(ctx context.Context, now time.Time) (expired int, err error) {
 	from, ok := p.sink.(evidence.Pruner)
 	if !ok || p.options.Keep == 0 {
@@ -215,7 +216,8 @@ func (p *Projector) projectDue(ctx context.Context, over func() bool) (sum evide
 	return sum, nil
 }
 
-// checkDiskSpace leaves what little there is on the store's disk to the store.
+// checkDiskSpace returns an error if the sink shares a nearly full disk with the store,
+// which needs the remaining space.
 func (p *Projector) checkDiskSpace(ctx context.Context) error {
 	if !p.options.Inside {
 		return nil
@@ -243,7 +245,7 @@ func summarisePass(b evidence.Batch, pruned, expired int) string {
 	return strings.Join(facts, ", ")
 }
 
-// Close lets the sink go, after the last pass. Of no projector it does nothing.
+// Close closes the sink. Call it after the last pass. It does nothing on a nil Projector.
 func (p *Projector) Close() error {
 	if p == nil {
 		return nil

@@ -38,7 +38,7 @@ func ReadSetting(r store.Reader) (s Setting, found bool, err error) {
 		return s, false, err
 	}
 	if err == nil && json.Unmarshal(p.Value, &s) != nil {
-		return Setting{On: true}, false, nil // record too much until the next start rewrites it
+		return Setting{On: true}, false, nil // keep recording until the next start rewrites the setting
 	}
 	return s, err == nil, err
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
-// columns are those that scan reads, of o and p.
+// columns is the select list and FROM clause that scanRow expects.
 const columns = `o.id, o.event_id, o.org_id, o.aggregate_id, o.aggregate_seq, o.schema, o.event_type, o.digest_scheme, o.payload_sha256, o.redaction_class,
 	o.resource_type, o.resource_id, o.resource_version, o.occurred_at, o.state, o.attempts, o.available_at, o.claimed_at, o.reason, p.payload
 	FROM outbox o LEFT JOIN payloads p ON p.id = o.id`
 
-// Queries that a relay and its people ask again and again. The schema has an index for
-// each, over those rows only that it is about, so that none costs more as others come.
+// These queries run often. Each has a partial index, so its cost does not depend on the
+// number of events in other states.
 const (
 	queryDue       = "SELECT " + columns + " WHERE o.state IN ('pending', 'failed') AND o.available_at <= ? ORDER BY o.available_at, o.id LIMIT ?"
 	queryPoison    = "SELECT " + columns + " WHERE o.state = 'poison' AND o.id < ? ORDER BY o.id DESC LIMIT ?"
@@ -44,10 +44,9 @@ func scanRow(rows *sql.Rows) (r evidence.Row, err error) {
 	return r, err
 }
 
-// fromMillis is a time of the file.
 func fromMillis(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
-// optionalTime is like when, but returns the zero time for NULL.
+// optionalTime is like fromMillis, but returns the zero time for NULL.
 func optionalTime(ms sql.NullInt64) time.Time {
 	if !ms.Valid {
 		return time.Time{}
@@ -55,7 +54,7 @@ func optionalTime(ms sql.NullInt64) time.Time {
 	return fromMillis(ms.Int64)
 }
 
-// Claim takes events whose time has come, as evidence.Outbox has it.
+// Claim implements [evidence.Outbox].
 func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (claimed []evidence.Row, err error) {
 	return inWriteTx(ctx, o, func(t *sql.Tx) ([]evidence.Row, error) {
 		claimed, err := backend.Collect(ctx, t, scanRow, queryDue, now.UnixMilli(), n)
@@ -77,7 +76,7 @@ func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (claimed []evi
 	})
 }
 
-// Finish records how attempts ended, as evidence.Outbox has it.
+// Finish implements [evidence.Outbox].
 func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done int, err error) {
 	lost, err := inWriteTx(ctx, o, func(t *sql.Tx) (lost []int, err error) {
 		st, err := t.PrepareContext(ctx, `UPDATE outbox SET state = ?1, reason = ?2, attempts = attempts - (?1 = 'pending'),
@@ -107,10 +106,10 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 	return len(outcomes) - len(lost), nil
 }
 
-// Recover returns stale claims to pending, as evidence.Outbox has it.
+// Recover implements [evidence.Outbox].
 func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error) {
 	at, before, ahead := now.UnixMilli(), claimedBefore.UnixMilli(), now.Add(evidence.Ahead).UnixMilli()
-	var stale, postponed bool // most of the time there are none, and nothing is written
+	var stale, postponed bool // usually both are false, which avoids a write transaction
 	if err := o.db.QueryRowContext(ctx, "SELECT EXISTS ("+queryStale+") OR EXISTS ("+queryAhead+"), EXISTS ("+queryPostponed+")", before, ahead, ahead).Scan(&stale, &postponed); err != nil {
 		return 0, o.translateError(err)
 	}
@@ -125,18 +124,18 @@ func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (rec
 	return o.execWrite(ctx, "UPDATE outbox SET state = 'pending', available_at = ? WHERE id IN ("+queryStale+" UNION ALL "+queryAhead+")", at, before, ahead)
 }
 
-// execWrite runs one statement and says how many rows it changed.
+// execWrite runs one statement in a transaction and returns the number of rows that it changed.
 func (o *Outbox) execWrite(ctx context.Context, query string, args ...any) (rows int, err error) {
 	return inWriteTx(ctx, o, func(t *sql.Tx) (int, error) { return backend.Affected(t.ExecContext(ctx, query, args...)) })
 }
 
-// Fence looks a session up, as evidence.Outbox has it.
+// Fence implements [evidence.Outbox].
 func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (evidence.Fencing, error) {
 	found, err := FenceIn(ctx, o.db, e)
 	return found, o.translateError(err)
 }
 
-// FenceIn is Fence inside a transaction of somebody else's on the same file.
+// FenceIn is like [Outbox.Fence], but uses the caller's transaction on the outbox's file.
 func FenceIn(ctx context.Context, q interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }, e evidence.Event) (evidence.Fencing, error) {

@@ -9,14 +9,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
-// Errors about the file, each with what to do.
+// Errors about the outbox's file. Each is returned with the path as its prefix.
 var (
 	ErrForeign = errors.New("is another program's database: choose another path")
 	ErrNewer   = errors.New("was written by a newer agentmbx: use that version")
 	ErrDamaged = errors.New("is damaged: move it away with its -wal and -shm files, and restore a copy")
 )
 
-// translateError puts what SQLite says into plain words, and names the file.
+// translateError adds the file's path and advice to an SQLite error.
 func (o *Outbox) translateError(err error) error {
 	if errors.Is(err, ErrForeign) || errors.Is(err, ErrNewer) {
 		return fmt.Errorf("%s %w", o.path, err)

@@ -17,13 +17,13 @@ var schema string
 
 const schemaVersion = 1
 
-// Outbox is an open file. Safe for concurrent use.
+// Outbox is an open outbox file. It is safe for concurrent use.
 type Outbox struct {
 	Now func() time.Time // nil means time.Now; set before the first call
 
 	path      string
 	db        *sqlitefile.DB
-	writeLock chan struct{} // taken by the call of this process that writes
+	writeLock chan struct{} // held during a write transaction
 }
 
 var (
@@ -33,8 +33,8 @@ var (
 	_ evidence.Producer = (*Outbox)(nil)
 )
 
-// Open opens the outbox at path, and makes the file when there is none; its folder
-// has to be there. It returns ErrForeign or ErrNewer for a file that is not for us.
+// Open opens the outbox at path, creating the file but not its folder. It returns
+// ErrForeign for another program's database and ErrNewer for a newer schema.
 func Open(ctx context.Context, path string) (*Outbox, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -56,8 +56,8 @@ func Open(ctx context.Context, path string) (*Outbox, error) {
 	return o, nil
 }
 
-// migrate looks whose database this is, and fills an empty one. Of several processes
-// that come at once, one does.
+// migrate checks that the file is an outbox, and creates the schema in an empty one. If
+// several processes open it at once, only one creates the schema.
 func (o *Outbox) migrate(ctx context.Context) error {
 	kind := sqlitefile.Evidence(ErrForeign)
 	return o.translateError(kind.Migrate(ctx, o.db, func(version int) (string, error) {
@@ -71,11 +71,11 @@ func (o *Outbox) migrate(ctx context.Context) error {
 	}))
 }
 
-// inWriteTx runs fn in a transaction of its own and returns after its commit. When it
-// returns an error, nothing of fn is stored.
+// inWriteTx runs fn in a transaction and returns its result after the commit. On error,
+// nothing is stored.
 func inWriteTx[T any](ctx context.Context, o *Outbox, fn func(t *sql.Tx) (T, error)) (T, error) {
 	var result, zero T
-	select { // those of one process take turns here: SQLite has them poll
+	select { // queue here, because SQLite would make writers poll
 	case o.writeLock <- struct{}{}:
 		defer func() { <-o.writeLock }()
 	case <-ctx.Done():
@@ -90,11 +90,11 @@ func inWriteTx[T any](ctx context.Context, o *Outbox, fn func(t *sql.Tx) (T, err
 	return result, nil
 }
 
-// Ready reads from the file.
+// Ready checks that the file can be read.
 func (o *Outbox) Ready(ctx context.Context) error {
 	_, err := o.Counts(ctx)
 	return err
 }
 
-// Close lets the file go.
+// Close closes the file.
 func (o *Outbox) Close() error { return o.translateError(o.db.Close()) }

@@ -12,11 +12,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
-// Counts says how many events stand where, as evidence.Keeper has it.
+// Counts implements [evidence.Keeper].
 func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 	var byState string
 	var oldest, claimed sql.NullInt64
-	// One statement reads one snapshot.
+	// Use one statement, so that all values come from the same snapshot.
 	err = o.db.QueryRowContext(ctx, "SELECT (SELECT json_group_object(state, n) FROM counts), ("+queryOldest+"), ("+queryClaimed+")").Scan(&byState, &oldest, &claimed)
 	if err == nil {
 		err = json.Unmarshal([]byte(byState), &c.ByState)
@@ -25,18 +25,18 @@ func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 	return c, o.translateError(err)
 }
 
-// Poisoned lists poisoned events, as evidence.Keeper has it.
+// Poisoned implements [evidence.Keeper].
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) ([]evidence.Row, error) {
 	rows, err := backend.Collect(ctx, o.db, scanRow, queryPoison, cmp.Or(before, math.MaxInt64), n)
 	return rows, o.translateError(err)
 }
 
-// Requeue makes a poisoned event pending again, as evidence.Keeper has it.
+// Requeue implements [evidence.Keeper].
 func (o *Outbox) Requeue(ctx context.Context, id int64, now time.Time) error {
 	return requireChanged(o.execWrite(ctx, "UPDATE outbox SET state = 'pending', attempts = 0, available_at = ? WHERE id = ? AND state = 'poison'", now.UnixMilli(), id))
 }
 
-// Discard removes a poisoned event, as evidence.Keeper has it.
+// Discard implements [evidence.Keeper].
 func (o *Outbox) Discard(ctx context.Context, id int64) error {
 	return requireChanged(o.execWrite(ctx, "DELETE FROM outbox WHERE id = ? AND state = 'poison'", id))
 }
@@ -48,12 +48,12 @@ func requireChanged(changed int, err error) error {
 	return err
 }
 
-// Replay makes delivered events pending again, as evidence.Replayer has it.
+// Replay implements [evidence.Replayer].
 func (o *Outbox) Replay(ctx context.Context, since, now time.Time, n int) (int, error) {
 	return o.execWrite(ctx, "UPDATE outbox SET state = 'pending', attempts = 0, available_at = ?2, delivered_at = NULL WHERE id IN ("+queryReplay+")", since.UnixMilli(), now.UnixMilli(), n)
 }
 
-// Prune removes events that were delivered long ago, as evidence.Keeper has it.
+// Prune implements [evidence.Keeper].
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (int, error) {
 	return o.execWrite(ctx, "DELETE FROM outbox WHERE id IN ("+queryDelivered+")", before.UnixMilli(), n)
 }

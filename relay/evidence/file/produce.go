@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
-// Put writes events, as evidence.Producer has it.
+// Put implements [evidence.Producer].
 func (o *Outbox) Put(ctx context.Context, events []evidence.Event) (written int, err error) {
 	now := backend.Now(o.Now)
 	checked := make([]evidence.Event, len(events))
@@ -66,19 +66,20 @@ func insertEvents(ctx context.Context, t *sql.Tx, events []evidence.Event, now t
 	return written, nil
 }
 
-// Touch says that a session is alive in a version, as evidence.Producer has it.
+// Touch implements [evidence.Producer].
 func (o *Outbox) Touch(ctx context.Context, org uuid.UUID, session string, version int64) error {
 	return o.writeSession(ctx, org, session, version, `INSERT INTO sessions (org_id, session_id, version) VALUES (?1, ?2, ?3)
 		ON CONFLICT DO UPDATE SET version = excluded.version WHERE version < excluded.version AND ended_at IS NULL`)
 }
 
-// Tombstone says that a session was deleted, as evidence.Producer has it.
+// Tombstone implements [evidence.Producer].
 func (o *Outbox) Tombstone(ctx context.Context, org uuid.UUID, session string) error {
 	return o.writeSession(ctx, org, session, 1, `INSERT INTO sessions (org_id, session_id, version, ended_at) VALUES (?1, ?2, ?3, ?4)
 		ON CONFLICT DO UPDATE SET ended_at = excluded.ended_at WHERE ended_at IS NULL`)
 }
 
-// writeSession changes a session.
+// writeSession validates a session and runs query with its organisation, ID, version and
+// the current time.
 func (o *Outbox) writeSession(ctx context.Context, org uuid.UUID, session string, version int64, query string) error {
 	if err := evidence.CheckSession(org, session, version); err != nil {
 		return err

@@ -58,7 +58,7 @@ var claimTests = []subtest{
 		var mu sync.Mutex
 		var ids []int64
 		var all sync.WaitGroup
-		all.Go(func() { // while they are at it, more comes
+		all.Go(func() { // add more events while the claimers run
 			for batch := range slices.Chunk(later, 10) {
 				if _, err := h.Put(h.Context(), batch); err != nil {
 					h.Errorf("put: %v", err)

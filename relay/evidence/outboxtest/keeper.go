@@ -42,7 +42,7 @@ var poisonTests = []subtest{
 		wantErr(h, "discard", h.Discard(h.Context(), rows[0].ID), nil)
 		wantErr(h, "discard again", h.Discard(h.Context(), rows[0].ID), evidence.ErrNoEvent)
 		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Poison: 1})
-		h.mustPut(rows[0].Event) // its id is free
+		h.mustPut(rows[0].Event) // its ID can be used again
 	}},
 	{"and no other", func(h *harness) {
 		h.mustPut(h.newEvents(4)...)
@@ -100,7 +100,7 @@ var keepTests = []subtest{
 		want(h, "the third", prune(h.Now(), 2), 1)
 		want(h, "after them", prune(h.Now(), 2), 0)
 		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1, evidence.Poison: 1})
-		h.mustPut(eventsOf(old)...) // they are not known any more
+		h.mustPut(eventsOf(old)...) // their IDs can be used again
 	}},
 	{"what was delivered is replayed once, so many at a time", func(h *harness) {
 		o, ok := h.Outbox.(evidence.Replayer)
@@ -121,7 +121,7 @@ var keepTests = []subtest{
 		want(h, "before any was delivered", must(o.Replay(h.Context(), startTime, startTime, 10))(h, "replay"), 0)
 		want(h, "two of them", replay(2), 2)
 		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 3, evidence.InFlight: 1, evidence.Delivered: 2, evidence.Poison: 1})
-		h.claimAndDeliver(3) // the sink has them again before the others are replayed
+		h.claimAndDeliver(3) // deliver these again before the others are replayed
 		want(h, "the third", replay(2), 1)
 		want(h, "after them", replay(2), 0)
 		h.reopen()
@@ -147,7 +147,7 @@ var fenceTests = []subtest{
 		first, other := h.fence, must(h.Begin(h.Context(), org))(h, "begin")
 		look("begun", first, evidence.Alive)
 		second := must(h.Renew(h.Context(), org, first))(h, "renew")
-		if second != first { // some have one version for ever
+		if second != first { // some outboxes have only one version
 			look("its old version", first, evidence.StaleVersion)
 		}
 		look("its new one", second, evidence.Alive)

@@ -22,7 +22,7 @@ var modelTests = []subtest{
 // SeedVariable names the environment variable that repeats a random test.
 const SeedVariable = "MBX_OUTBOXTEST_SEED"
 
-// model is an outbox as a list. An event's place in it stands for its id.
+// model is a reference outbox, implemented as a list in insertion order.
 type model struct {
 	rows []*modelRow
 }
@@ -63,7 +63,6 @@ func (m *model) countByState() map[evidence.State]int64 {
 	return counts
 }
 
-// filterRows picks the rows in a state.
 func (m *model) filterRows(fits func(r *modelRow) bool) (list []*modelRow) {
 	for _, r := range m.rows {
 		if fits(r) {
@@ -73,14 +72,14 @@ func (m *model) filterRows(fits func(r *modelRow) bool) (list []*modelRow) {
 	return list
 }
 
-// randomCall makes one call on both, and answers what they answered.
+// randomCall makes one random call on the outbox and the model, and returns both results.
 func (m *model) randomCall(h *harness, rnd *rand.Rand) (call, got, expected string) {
 	now, n := h.Now(), 1+rnd.IntN(6)
 	switch rnd.IntN(10) {
 	case 0, 1, 2:
 		events := h.newEvents(n)
 		fresh := n
-		if len(m.rows) > 0 && rnd.IntN(3) == 0 { // one that is there already
+		if len(m.rows) > 0 && rnd.IntN(3) == 0 { // repeat a stored event
 			events[0] = m.rows[rnd.IntN(len(m.rows))].Event
 			fresh--
 		}
@@ -131,7 +130,8 @@ func (m *model) randomCall(h *harness, rnd *rand.Rand) (call, got, expected stri
 	}
 }
 
-// expectClaim is what Claim has to answer. rows tell the ids that the outbox gave.
+// expectClaim applies Claim to the model and returns the expected result. It learns the
+// outbox's IDs from rows.
 func (m *model) expectClaim(rows []evidence.Row, n int, now time.Time) (formatted []string) {
 	due := m.filterRows(func(r *modelRow) bool {
 		return (r.State == evidence.Pending || r.State == evidence.Failed) && !r.AvailableAt.After(now)
@@ -159,7 +159,8 @@ func formatRow(r evidence.Row) string {
 	return fmt.Sprintf("%d/%s/%d/%s", r.ID, r.Event.ID, r.Attempts, r.AvailableAt.Format("05.000"))
 }
 
-// randomKeeperCall is what people do: they look at poison, requeue or discard it, prune, and replay.
+// randomKeeperCall is like randomCall for the operator's actions: list, requeue, discard,
+// prune and replay.
 func (m *model) randomKeeperCall(h *harness, rnd *rand.Rand, now time.Time, n int) (call, got, expected string) {
 	poison := m.filterRows(func(r *modelRow) bool { return r.State == evidence.Poison })
 	slices.SortFunc(poison, func(a, b *modelRow) int { return cmp.Compare(b.ID, a.ID) })

@@ -16,29 +16,28 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Outbox is what the suite tests: what a relay works on, and what people do with it.
+// Outbox combines the interfaces that the suite tests.
 type Outbox interface {
 	evidence.Outbox
 	evidence.Keeper
 }
 
-// Subject is a fresh outbox.
+// Subject gives the suite access to one new, empty outbox.
 type Subject struct {
-	// Open opens it; again after a Close, to find it as it was left.
+	// Open opens the outbox. After a Close, it reopens the same data.
 	Open func() (Outbox, Producers, error)
-	// Count counts the events in each state, one by one.
+	// Count counts the events in each state by reading all of them.
 	Count func(ctx context.Context) (map[evidence.State]int64, error)
-	// Spoil changes the payload of an event behind the outbox's back; nil where nobody
-	// could.
+	// Spoil corrupts an event's stored payload directly. It is nil if that is impossible.
 	Spoil func(ctx context.Context, event uuid.UUID) error
-	// Org is whose events it takes; zero: anybody's.
+	// Org is the only organisation that the outbox accepts. Zero means any.
 	Org uuid.UUID
 }
 
-// An Opener makes room for one fresh outbox with that clock.
+// An Opener prepares a new outbox that uses the clock now.
 type Opener func(t *testing.T, now func() time.Time) Subject
 
-// Run tests the outboxes that open makes.
+// Run runs the suite, with a new outbox from open for each test.
 func Run(t *testing.T, open Opener) {
 	for _, area := range []struct {
 		name  string
@@ -73,17 +72,16 @@ type subtest struct {
 // startTime is when the suite's clock starts.
 var startTime = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
-// harness is an open outbox under test and its clock. Each test ends with a look at
-// its counts.
+// harness is an open outbox under test and its clock. Its counters are verified after each test.
 type harness struct {
 	*testing.T
 	Outbox
 	Producers
 	subject Subject
 	org     uuid.UUID
-	fence   evidence.Fence // of a session that is alive
-	now     atomic.Int64   // ms
-	seq     int64          // of the events made
+	fence   evidence.Fence // a live session
+	now     atomic.Int64   // Unix milliseconds
+	seq     int64          // the number of events created
 }
 
 func start(t *testing.T, open Opener) *harness {
@@ -100,7 +98,7 @@ func start(t *testing.T, open Opener) *harness {
 	return h
 }
 
-// Now is the time of the test's clock.
+// Now returns the time of the test's clock.
 func (h *harness) Now() time.Time { return time.UnixMilli(h.now.Load()).UTC() }
 
 func (h *harness) advanceClock(d time.Duration) { h.now.Add(d.Milliseconds()) }
@@ -116,7 +114,7 @@ func (h *harness) mustOpen() {
 // checkedClose closes the outbox, and fails the test unless its counts are right.
 func (h *harness) checkedClose() {
 	h.Helper()
-	ctx := context.Background() // the test's is over in a cleanup
+	ctx := context.Background() // the test's context is cancelled before cleanups run
 	h.checkCounts(ctx)
 	if err := h.Close(); err != nil {
 		h.Errorf("close: got %v; want nil", err)
@@ -149,7 +147,7 @@ func (h *harness) reopen() {
 	h.mustOpen()
 }
 
-// newEvent is one more about the session that is alive, as an outbox stores it.
+// newEvent returns the next event of the live session, in its stored form.
 func (h *harness) newEvent() evidence.Event {
 	h.Helper()
 	h.seq++
@@ -172,7 +170,7 @@ func (h *harness) mustCheck(e evidence.Event) evidence.Event {
 	return must(evidence.Check(e, h.Now()))(h, "check an event")
 }
 
-// mustPut writes events that are new.
+// mustPut writes events and fails the test unless all of them are new.
 func (h *harness) mustPut(events ...evidence.Event) {
 	h.Helper()
 	if written, err := h.Put(h.Context(), events); written != len(events) || err != nil {
@@ -180,13 +178,13 @@ func (h *harness) mustPut(events ...evidence.Event) {
 	}
 }
 
-// mustClaim takes up to n events now.
+// mustClaim claims up to n events.
 func (h *harness) mustClaim(n int) []evidence.Row {
 	h.Helper()
 	return must(h.Claim(h.Context(), n, h.Now()))(h, "claim")
 }
 
-// mustFinish ends attempts all in one way, and wants so many to count.
+// mustFinish finishes rows with the outcome o, and expects done of them to be recorded.
 func (h *harness) mustFinish(done int, o evidence.Outcome, rows ...evidence.Row) {
 	h.Helper()
 	var list []evidence.Outcome
@@ -197,7 +195,7 @@ func (h *harness) mustFinish(done int, o evidence.Outcome, rows ...evidence.Row)
 	want(h, fmt.Sprintf("finish %d as %s", len(rows), o.State), must(h.Finish(h.Context(), list))(h, "finish"), done)
 }
 
-// putPoisoned puts so many events, and poisons them in their order.
+// putPoisoned writes n events and marks them poison.
 func (h *harness) putPoisoned(n int) []evidence.Row {
 	h.Helper()
 	h.mustPut(h.newEvents(n)...)
@@ -206,7 +204,7 @@ func (h *harness) putPoisoned(n int) []evidence.Row {
 	return rows
 }
 
-// nonZeroCounts is how many events stand in the states that have any.
+// nonZeroCounts returns the number of events in each state that has any.
 func (h *harness) nonZeroCounts() map[evidence.State]int64 {
 	h.Helper()
 	counts := map[evidence.State]int64{}
@@ -218,7 +216,7 @@ func (h *harness) nonZeroCounts() map[evidence.State]int64 {
 	return counts
 }
 
-// must answers a value that there has to be.
+// must returns a function that returns v, or fails the test if err is not nil.
 func must[T any](v T, err error) func(h *harness, what string) T {
 	return func(h *harness, what string) T {
 		h.Helper()
@@ -229,7 +227,7 @@ func must[T any](v T, err error) func(h *harness, what string) T {
 	}
 }
 
-// want compares two values that print as they are.
+// want compares two values by their formatted text.
 func want[T any](h *harness, what string, got, want T) {
 	h.Helper()
 	if g, w := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); g != w {
@@ -244,7 +242,7 @@ func wantErr(h *harness, what string, got, want error) {
 	}
 }
 
-// wantRefused wants a refusal with a code.
+// wantRefused expects a RefusedError with the given code.
 func wantRefused(h *harness, what string, got error, code string) {
 	h.Helper()
 	var refused *evidence.RefusedError
@@ -253,8 +251,8 @@ func wantRefused(h *harness, what string, got error, code string) {
 	}
 }
 
-// wantEvents wants rows of these events in this order, each as it was written: its
-// payload may have been brought into another form, of the same digest.
+// wantEvents expects rows to hold these events in this order. It compares payloads in
+// canonical form.
 func wantEvents(h *harness, what string, rows []evidence.Row, events ...evidence.Event) {
 	h.Helper()
 	want(h, what, formatEvents(h, eventsOf(rows)), formatEvents(h, events))

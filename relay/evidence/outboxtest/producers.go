@@ -8,18 +8,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// Producers is what the suite does as those who write events.
+// Producers lets the suite write events and manage sessions.
 type Producers interface {
-	// Put writes events as evidence.Producer has it.
+	// Put behaves like [evidence.Producer.Put].
 	Put(ctx context.Context, events []evidence.Event) (written int, err error)
-	// Begin makes a session, which is alive, and answers the fence of its events.
-	// Renew gives it a new version, or answers f where each has one for ever. End deletes it.
+	// Begin creates a live session and returns its fence. Renew moves the session to a new
+	// version, or returns f if sessions have only one. End deletes the session.
 	Begin(ctx context.Context, org uuid.UUID) (evidence.Fence, error)
 	Renew(ctx context.Context, org uuid.UUID, f evidence.Fence) (evidence.Fence, error)
 	End(ctx context.Context, org uuid.UUID, f evidence.Fence) error
 }
 
-// Told is the Producers of an outbox that is told which sessions there are.
+// Told implements Producers for an outbox whose sessions are managed with Touch and Tombstone.
 type Told struct{ evidence.Producer }
 
 // Begin touches a new session.
@@ -34,7 +34,7 @@ func (p Told) Renew(ctx context.Context, org uuid.UUID, f evidence.Fence) (evide
 	return f, p.Touch(ctx, org, f.ID, f.Version)
 }
 
-// End leaves a tombstone.
+// End tombstones the session.
 func (p Told) End(ctx context.Context, org uuid.UUID, f evidence.Fence) error {
 	return p.Tombstone(ctx, org, f.ID)
 }

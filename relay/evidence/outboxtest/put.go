@@ -42,7 +42,7 @@ var putTests = []subtest{
 	{"what a producer leaves out is filled in", func(h *harness) {
 		e := h.newEvent()
 		e.ID, e.Schema, e.DigestScheme, e.Digest, e.At = uuid.Nil, "", "", "", time.Time{}
-		h.mustPut(e, e) // without an id they are two
+		h.mustPut(e, e) // each gets its own ID
 		rows := h.mustClaim(10)
 		want(h, "events", len(rows), 2)
 		for _, r := range rows {
@@ -53,7 +53,7 @@ var putTests = []subtest{
 	{"an event that is there already is left as it is", func(h *harness) {
 		e, other := h.newEvent(), h.newEvent()
 		again := e
-		again.Payload = bytes.ReplaceAll(e.Payload, []byte(":"), []byte(" : ")) // of the same digest
+		again.Payload = bytes.ReplaceAll(e.Payload, []byte(":"), []byte(" : ")) // the digest stays the same
 		for _, when := range []struct {
 			name   string
 			become func()
@@ -115,7 +115,7 @@ var putTests = []subtest{
 	}},
 }
 
-// claimAndDeliver claims so many events and finishes them.
+// claimAndDeliver claims n events and marks them delivered.
 func (h *harness) claimAndDeliver(n int) []evidence.Row {
 	h.Helper()
 	rows := h.mustClaim(n)

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
-// columns are those that rows reads.
+// columns is the start of the query that queryEvents runs.
 const columns = `SELECT id, event_id, org_id, aggregate_id, aggregate_seq, schema, event_type, digest_scheme, payload_sha256, redaction_class,
 	resource_type, resource_id, resource_version, occurred_at, state, attempts, available_at, claimed_at, reason, payload FROM `
 

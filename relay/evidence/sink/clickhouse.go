@@ -121,7 +121,7 @@ func (c *ClickHouse) queryVersion(ctx context.Context, settings url.Values) (str
 	return version, err
 }
 
-// resourceRow is a row of evidence_buried, and the end of one of evidence_events.
+// resourceRow is a row of evidence_buried. A row of evidence_events has the same columns.
 type resourceRow struct {
 	OrgID   uuid.UUID `json:"org_id"`
 	Type    string    `json:"resource_type"`
@@ -233,7 +233,7 @@ func (c *ClickHouse) withTable(ctx context.Context, t table, insert func(setting
 
 func (c *ClickHouse) insertRows(ctx context.Context, settings url.Values, t table, rows [][]byte) error {
 	if settings.Has(deduplicationToken) {
-		// A new token also defeats deduplication that the user may not turn off.
+		// A fresh token prevents deduplication even if the user may not disable it.
 		settings = maps.Clone(settings)
 		settings.Set(deduplicationToken, uuid.NewString())
 	}

@@ -24,7 +24,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
-// newHTTPClient makes a client that follows no redirect: it would take the password along.
+// newHTTPClient returns a client that follows no redirects, which would forward the password.
 func newHTTPClient() *http.Client {
 	return &http.Client{
 		Transport: outbound.Transport(&http.Transport{
@@ -65,7 +65,7 @@ func (c *ClickHouse) query(ctx context.Context, settings url.Values, statement s
 	if err != nil {
 		return "", errClickHouseDSN
 	}
-	req.Header["Idempotency-Key"] = []string{} // not sent: has a connection that the server just closed tried anew
+	req.Header["Idempotency-Key"] = []string{} // not sent, but lets net/http retry on a connection that the server has just closed
 	if c.user != "" {
 		req.Header.Set("X-ClickHouse-User", c.user)
 		req.Header.Set("X-ClickHouse-Key", c.password)

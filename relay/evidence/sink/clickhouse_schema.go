@@ -14,8 +14,8 @@ import (
 // table is a ClickHouse table that the sink writes to.
 type table struct {
 	name    string
-	columns []column // those that an insert fills
-	rest    string   // of its CREATE statement, after these columns
+	columns []column // the columns that an insert fills
+	rest    string   // the end of the CREATE statement, after those columns
 }
 
 type column struct{ name, dataType string }

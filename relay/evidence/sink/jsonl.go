@@ -18,29 +18,27 @@ import (
 )
 
 const (
-	// JSONLSize is how large a file gets before it is put aside, when nobody says
-	// otherwise.
+	// JSONLSize is the default size at which a file is rotated.
 	JSONLSize = 64 << 20
-	// JSONLRemember is of how many events, the last ones, another delivery is noticed.
+	// JSONLRemember is the number of recent event IDs that are kept to detect duplicates.
 	JSONLRemember = 1 << 18
-	// rotatedFilesToScan is from how many of the files that were put aside they are learned at a
-	// start, on top of the one at hand.
+	// rotatedFilesToScan is the number of rotated files that are read for recent IDs at
+	// start-up, besides the current file.
 	rotatedFilesToScan = 4
 )
 
-// JSONL is a sink in a file of JSON lines, each an event as evidence.Event has it. When
-// a write returns nil, its lines are on the disk.
+// JSONL is a sink that appends each evidence.Event to a file as one line of JSON. When a
+// write returns nil, its lines are on disk.
 //
-// An event that comes again is not written again while it is one of the last
-// JSONLRemember; after a restart, of those that stand in the file and in the last four
-// that were put aside. One that comes again later, since it was recovered behind a long
-// queue or a person had it tried again, is written once more: readers take one line of
-// each event_id.
+// It skips a repeated event that is among the last JSONLRemember. After a restart it knows
+// only the events in the current file and the last four rotated files. An older event is
+// written again, for example after a late recovery or a replay, so readers must deduplicate
+// by event_id.
 //
-// A line {"buried": …} names a resource that was deleted: readers drop what is fenced by
-// it in that version or an earlier one, wherever it stands.
+// A line {"buried": …} is a tombstone. Readers must drop the events of that resource up
+// to that version, wherever they are in the files.
 //
-// Safe for concurrent use. The file is for one process at a time.
+// It is safe for concurrent use. Only one process at a time can open the file.
 type JSONL struct {
 	lock    *flock.Flock
 	pruning sync.Mutex // held while old files are removed
@@ -55,10 +53,9 @@ var _ evidence.Sink = (*JSONL)(nil)
 // ErrInUse is returned when another process has the file open as a sink.
 var ErrInUse = errors.New("another process is writing to this file: stop it or choose another path")
 
-// OpenJSONL opens the file at path, or makes it; its folder has to be there. One that
-// would grow beyond most bytes is put aside, as NAME.000001.jsonl and on. Another
-// program's file is refused. Where path is a link, all of this is about the file that it
-// leads to.
+// OpenJSONL opens the file at path, creating the file but not its folder. Before the file
+// would exceed maxSize bytes, it is rotated to NAME.000001.jsonl and so on. Another
+// program's file is rejected. If path is a symbolic link, its target is used.
 func OpenJSONL(path string, maxSize int64) (*JSONL, error) {
 	path, err := resolveLinks(path)
 	if err != nil {
@@ -78,8 +75,8 @@ func OpenJSONL(path string, maxSize int64) (*JSONL, error) {
 	return s, nil
 }
 
-// resolveLinks is the one path of a file that all who write to it lock, whatever name they
-// know it by. A file that is missing is made: only then a link to it leads somewhere.
+// resolveLinks returns the file's real path, so that all writers lock the same name. It
+// creates a missing file first, because a dangling link cannot be resolved.
 func resolveLinks(path string) (string, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -91,7 +88,7 @@ func resolveLinks(path string) (string, error) {
 	return filepath.EvalSymlinks(path)
 }
 
-// loadRecent learns which events came last. They may have been put aside.
+// loadRecent reads the recent event IDs from the last rotated files and opens the current file.
 func (s *JSONL) loadRecent() error {
 	rotated, err := s.file.rotatedFiles()
 	if err != nil {
@@ -113,14 +110,14 @@ func readLines(path string, read func(line []byte, complete bool)) error {
 	return errors.Join(eachLine(f, read), f.Close())
 }
 
-// What lines begin with: the first is one of an event, the other of what was buried.
+// The prefixes of an event line and of a tombstone line.
 const (
 	eventPrefix     = `{"org_id":"`
 	tombstonePrefix = `{"buried":{`
 )
 
-// indexLine notes the event of a line that is whole, and answers whether a line may be one of
-// ours, of which a crash has left the begin, or nothing but zeros.
+// indexLine remembers the event ID of a complete line. It reports whether this sink may
+// have written the line, allowing for one that a crash truncated or filled with zeros.
 func (s *JSONL) indexLine(line []byte, complete bool) (recognised bool) {
 	hasPrefix := func(as string) bool {
 		n := min(len(line), len(as))
@@ -129,7 +126,7 @@ func (s *JSONL) indexLine(line []byte, complete bool) (recognised bool) {
 	if !hasPrefix(eventPrefix) {
 		return hasPrefix(tombstonePrefix) || len(bytes.Trim(line, "\x00")) == 0
 	}
-	const name = `"event_id":"` // the second member: not searched for in a payload
+	const name = `"event_id":"` // the second member, so the payload need not be searched
 	if at := bytes.Index(line[:min(len(line), 100)], []byte(name)); complete && at >= 0 {
 		if id, err := uuid.ParseBytes(line[at+len(name):][:min(36, len(line)-at-len(name))]); err == nil {
 			s.seen.add(id)
@@ -159,7 +156,7 @@ func (s *JSONL) Write(_ context.Context, events []evidence.Event) (failed map[in
 	return nil, nil
 }
 
-// Bury appends a line for each resource.
+// Bury appends a tombstone line for each resource.
 func (s *JSONL) Bury(_ context.Context, events []evidence.Event) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -188,10 +185,10 @@ func (s *JSONL) appendLines(lines []any) error {
 	return s.file.appendLines(b.Bytes())
 }
 
-// Prune removes files that were put aside and last written to before a time, the first
-// one first, until limit events or more went with them; n counts these. What was buried in
-// them is written anew. The file at hand stays, and so does the last one put aside: the
-// next gets the number behind it.
+// Prune removes rotated files that were last written before a time, oldest first, until it
+// has removed at least limit events. It returns their number. Tombstones in those files are
+// copied to the current file. The newest rotated file is always kept, because it determines
+// the next file number.
 func (s *JSONL) Prune(ctx context.Context, before time.Time, limit int) (n int, err error) {
 	s.pruning.Lock()
 	defer s.pruning.Unlock()
@@ -219,8 +216,8 @@ func (s *JSONL) Prune(ctx context.Context, before time.Time, limit int) (n int, 
 	return n, nil
 }
 
-// removeRotated removes a file that was put aside, and answers how many events went. A crash in
-// between leaves twice what was buried.
+// removeRotated copies a rotated file's tombstones to the current file, removes the file
+// and returns its number of events. A crash in between only duplicates tombstones.
 func (s *JSONL) removeRotated(path string) (events int, err error) {
 	var tombstones bytes.Buffer
 	known := make(map[string]bool)
@@ -249,14 +246,14 @@ func (s *JSONL) removeRotated(path string) (events int, err error) {
 	return events, nil
 }
 
-// Ready reports whether the file can be written to.
+// Ready checks that the file can be written.
 func (s *JSONL) Ready(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.file.ensureCurrent()
 }
 
-// Close lets the file go.
+// Close closes the file and releases its lock.
 func (s *JSONL) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,27 +15,27 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// lineFile is a file of lines of which each is there whole or not at all.
+// lineFile is an append-only file in which each line is stored completely or not at all.
 type lineFile struct {
 	path    string
-	maxSize int64 // bytes; a longer one is put aside
-	// onLine gets each line when the file is opened, and says whether it may be one of ours.
+	maxSize int64 // the size in bytes at which the file is rotated
+	// onLine is called for each line when the file is opened. It reports whether this
+	// program may have written the line.
 	onLine func(line []byte, complete bool) (recognised bool)
 
 	f     *os.File
-	size  int64 // of the lines that are whole and on the disk
-	dirty bool  // there may be more than those in the file
+	size  int64 // the length of the complete, synced lines
+	dirty bool  // the file may have bytes beyond size
 }
 
-// open takes the file up where it was left, and makes one that is missing. What a crash
-// left of lines is dropped: nobody was told that they are there. A file that has
-// something in it, but no line of ours, is refused.
+// open opens or creates the file. It drops lines that a crash left incomplete, which were
+// never acknowledged. It rejects a non-empty file in which onLine recognises no line.
 func (l *lineFile) open() error {
 	f, err := os.OpenFile(l.path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
-	var at, end, sum int64 // end is that of the last whole line, sum the size of all whole ones
+	var at, end, sum int64 // end is the offset after the last complete line; sum is the total size of complete lines
 	recognised := false
 	err = eachLine(f, func(line []byte, complete bool) {
 		at += int64(len(line))
@@ -49,7 +49,7 @@ func (l *lineFile) open() error {
 		return errors.Join(err, f.Close())
 	case at > 0 && !recognised:
 		err = fmt.Errorf("%s is another program's file: choose another path", l.path)
-	case sum < end: // there are torn lines before the end, too
+	case sum < end: // an incomplete line precedes a complete one
 		if err = l.dropTornLines(f); err == nil {
 			_ = f.Close()
 			return l.open()
@@ -57,11 +57,11 @@ func (l *lineFile) open() error {
 	default:
 		err = errors.Join(l.rewriteInPlace(f, end), safefile.Sync(filepath.Dir(l.path)))
 	}
-	if err != nil { // the old file, if there is one, stays open: the next call comes here again
+	if err != nil { // keep any old file open, so that the next call tries again
 		return errors.Join(err, f.Close())
 	}
 	if l.f != nil {
-		_ = l.f.Close() // all that was written to it is on the disk
+		_ = l.f.Close() // everything written to it is already synced
 	}
 	l.f, l.size, l.dirty = f, end, true
 	return l.truncateUnsynced()
@@ -82,7 +82,7 @@ func (l *lineFile) rewriteInPlace(f *os.File, n int64) error {
 	return errors.Join(err, to.Sync(), to.Close())
 }
 
-// dropTornLines puts a file with the whole lines of f in its place.
+// dropTornLines replaces the file with one that has only the complete lines of f.
 func (l *lineFile) dropTornLines(f *os.File) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
@@ -95,7 +95,7 @@ func (l *lineFile) dropTornLines(f *os.File) error {
 	w := bufio.NewWriter(to)
 	err = eachLine(f, func(line []byte, complete bool) {
 		if complete {
-			_, _ = w.Write(line) // Flush tells
+			_, _ = w.Write(line) // Flush reports any error
 		}
 	})
 	if err = errors.Join(err, w.Flush(), to.Sync(), to.Close()); err == nil {
@@ -107,8 +107,8 @@ func (l *lineFile) dropTornLines(f *os.File) error {
 	return nil
 }
 
-// eachLine reads lines. One is whole when it has its end, and no zeros: those stand where
-// a block never came to the disk.
+// eachLine calls read for each line. A line is complete if it ends in a newline and has no
+// NUL bytes, which appear where a block never reached the disk.
 func eachLine(r io.Reader, read func(line []byte, complete bool)) error {
 	lines := bufio.NewReaderSize(r, 1<<20)
 	for {
@@ -125,7 +125,7 @@ func eachLine(r io.Reader, read func(line []byte, complete bool)) error {
 	}
 }
 
-// appendLines writes lines and has them on the disk, or leaves the file without them.
+// appendLines writes and syncs lines. On error it removes them from the file again.
 func (l *lineFile) appendLines(lines []byte) error {
 	if err := l.ensureCurrent(); err != nil {
 		return err
@@ -135,9 +135,9 @@ func (l *lineFile) appendLines(lines []byte) error {
 			return err
 		}
 	}
-	// A sync that failed may have dropped bytes, and the next one would say nothing of it:
-	// they are cut off and written anew. The file is open for appending: at the size that is
-	// remembered lines would stand behind zeros when somebody has just emptied it.
+	// A failed sync may have dropped bytes without a later sync reporting it, so the lines
+	// are truncated and written again. The file is in append mode because writing at the
+	// remembered offset would leave a gap of zeros if another program had just emptied it.
 	l.dirty = true
 	_, err := l.f.Write(lines)
 	if err == nil {
@@ -150,7 +150,7 @@ func (l *lineFile) appendLines(lines []byte) error {
 	return nil
 }
 
-// truncateUnsynced cuts off what is not known to be whole.
+// truncateUnsynced removes any bytes that are not known to be synced.
 func (l *lineFile) truncateUnsynced() error {
 	if !l.dirty {
 		return nil
@@ -165,8 +165,8 @@ func (l *lineFile) truncateUnsynced() error {
 	return nil
 }
 
-// ensureCurrent has the file at its place and whole. Somebody may have moved it away, emptied it
-// or written to it.
+// ensureCurrent reopens the file if another program has moved, truncated or appended to it.
+// Otherwise it removes unsynced bytes.
 func (l *lineFile) ensureCurrent() error {
 	if l.f == nil {
 		return os.ErrClosed
@@ -185,7 +185,7 @@ func (l *lineFile) ensureCurrent() error {
 	return l.truncateUnsynced()
 }
 
-// rotatedFiles lists the files that were put aside, the first one first.
+// rotatedFiles returns the paths of the rotated files, oldest first.
 func (l *lineFile) rotatedFiles() (paths []string, err error) {
 	dir, name := filepath.Split(l.path)
 	entries, err := os.ReadDir(filepath.Clean(dir + "."))
@@ -200,8 +200,8 @@ func (l *lineFile) rotatedFiles() (paths []string, err error) {
 	return paths, err
 }
 
-// rotate puts the file aside under the next number and begins a new one. A crash in
-// between leaves none, which the next open makes.
+// rotate renames the file to the next number and starts a new one. After a crash in
+// between, open creates the missing file.
 func (l *lineFile) rotate() error {
 	rotated, err := l.rotatedFiles()
 	if err != nil {

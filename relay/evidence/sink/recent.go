@@ -2,10 +2,10 @@ package sink
 
 import "github.com/google/uuid"
 
-// recentIDs knows the last events that were added, so many of them.
+// recentIDs is a set of the most recently added IDs, with a fixed capacity.
 type recentIDs struct {
-	order []uuid.UUID // a ring
-	next  int         // the place of the oldest, once it is full
+	order []uuid.UUID // a ring buffer
+	next  int         // the index of the oldest ID, once order is full
 	known map[uuid.UUID]struct{}
 }
 

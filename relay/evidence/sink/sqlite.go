@@ -13,24 +13,24 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
-// SQLite is a sink in a SQLite file, to be looked at on this machine. When a write
-// returns nil, its change survives a crash and a power cut. What is buried is deleted.
-// Safe for concurrent use, also by several processes.
+// SQLite is a sink in a local SQLite file. When a write returns nil, its change survives a
+// crash and a power cut. Tombstoned events are deleted. It is safe for concurrent use, also
+// by several processes.
 type SQLite struct {
 	Now func() time.Time // nil means time.Now; set before the first call
 
 	path   string
-	shared bool // an outbox stands in the file, too
+	shared bool // the file also holds an outbox
 
-	mu       sync.RWMutex // held by whoever uses db
+	mu       sync.RWMutex // read-locked to use db, locked to replace it
 	db       *sqlitefile.DB
-	file     fs.FileInfo // what db has open
-	noReopen bool        // it is only read, or closed: db stays as it is
+	file     fs.FileInfo // the file that db has open
+	noReopen bool        // the sink is read-only or closed
 }
 
 var _ evidence.Sink = (*SQLite)(nil)
 
-// Write inserts the events that are not there, but for those that are buried.
+// Write inserts the events that are neither stored already nor tombstoned.
 func (s *SQLite) Write(ctx context.Context, events []evidence.Event) (failed map[int]error, err error) {
 	return nil, s.inWriteTx(ctx, func(t *sql.Tx) error { return s.insertEvents(ctx, t, events) })
 }
@@ -55,13 +55,14 @@ func (s *SQLite) insertEvents(ctx context.Context, t *sql.Tx, events []evidence.
 	return nil
 }
 
-// inWriteTx runs fn in a transaction. When it returns an error, nothing of fn is stored.
+// inWriteTx runs fn in a transaction. On error, nothing is stored.
 func (s *SQLite) inWriteTx(ctx context.Context, fn func(t *sql.Tx) error) error {
 	return s.withDB(ctx, func(db *sqlitefile.DB) error { return sqlitefile.Write(ctx, db, fn) })
 }
 
-// Bury hides resources from Query, remembers them, and deletes what is there of them. When
-// ctx ends in that, they are hidden all the same, and the next call goes on.
+// Bury stores tombstones, which hide the resources from Query, and then deletes their
+// events. If ctx ends during the deletion, the events stay hidden and the next call for
+// those resources continues it.
 func (s *SQLite) Bury(ctx context.Context, events []evidence.Event) error {
 	if err := s.inWriteTx(ctx, func(t *sql.Tx) error { return insertTombstones(ctx, t, events) }); err != nil {
 		return err
@@ -80,7 +81,7 @@ func insertTombstones(ctx context.Context, t *sql.Tx, events []evidence.Event) e
 	return nil
 }
 
-// deleteTombstoned deletes what is there of hidden resources, a piece at a time.
+// deleteTombstoned deletes the events of tombstoned resources in batches.
 func (s *SQLite) deleteTombstoned(ctx context.Context, events []evidence.Event) error {
 	for _, r := range resourcesOf(events) {
 		for after := int64(0); ; {
@@ -97,11 +98,12 @@ func (s *SQLite) deleteTombstoned(ctx context.Context, events []evidence.Event) 
 	return nil
 }
 
-// deleteBatchSize is how many events are looked at in one transaction, which others wait for.
+// deleteBatchSize limits the events examined in one transaction, which blocks other writers.
 const deleteBatchSize = 1000
 
-// deleteBatch deletes what is there of a resource from an id on, and answers how far it
-// came; 0 when there was nothing more. Other organizations' sessions may have its name.
+// deleteBatch deletes one batch of a resource's events with IDs above after. It returns the
+// last ID examined, or 0 if there was none. Sessions of other organisations may have the
+// same ID and are kept.
 func (s *SQLite) deleteBatch(ctx context.Context, r resourceRow, after int64) (last int64, err error) {
 	err = s.withDB(ctx, func(db *sqlitefile.DB) error {
 		err := db.QueryRowContext(ctx, "SELECT ifnull(max(id), 0) FROM (SELECT id FROM projected WHERE resource_id = ? AND id > ? ORDER BY id LIMIT ?)", r.ID, after, deleteBatchSize).Scan(&last)
@@ -115,9 +117,8 @@ func (s *SQLite) deleteBatch(ctx context.Context, r resourceRow, after int64) (l
 	return last, err
 }
 
-// Prune removes up to limit events that were projected before a time, the first ones
-// first, in one transaction. Their room in the file is used again. What was buried stays
-// so.
+// Prune removes up to limit events that were projected before a time, oldest first, in one
+// transaction. Their space in the file is reused. Tombstones are kept.
 func (s *SQLite) Prune(ctx context.Context, before time.Time, limit int) (n int, err error) {
 	err = s.withDB(ctx, func(db *sqlitefile.DB) error {
 		n, err = backend.Affected(db.ExecContext(ctx, "DELETE FROM projected WHERE id IN (SELECT id FROM projected WHERE projected_at < ? ORDER BY projected_at LIMIT ?)", before.UnixMilli(), limit))
@@ -126,7 +127,7 @@ func (s *SQLite) Prune(ctx context.Context, before time.Time, limit int) (n int,
 	return n, err
 }
 
-// Ready reads from the file.
+// Ready checks that the file can be read.
 func (s *SQLite) Ready(ctx context.Context) error {
 	return s.withDB(ctx, func(db *sqlitefile.DB) error {
 		n := 0
@@ -139,8 +140,8 @@ type Looker func(ctx context.Context, q interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }, e evidence.Event) (evidence.Fencing, error)
 
-// FencedSQLite is a SQLite in the file of the outbox itself: nothing can be deleted
-// between the look at an event's fence and its projection.
+// FencedSQLite is an SQLite sink in the outbox's own file, so no session can be deleted
+// between the fence check and the write.
 type FencedSQLite struct {
 	*SQLite
 	lookUp Looker
@@ -148,20 +149,21 @@ type FencedSQLite struct {
 
 var _ evidence.FencedSink = (*FencedSQLite)(nil)
 
-// Fenced is the sink with the look at fences of the outbox in the same file.
+// Fenced returns s as a FencedSink that checks fences with lookUp. The outbox must be in
+// the same file.
 func (s *SQLite) Fenced(lookUp Looker) *FencedSQLite {
 	s.shared = true
 	return &FencedSQLite{s, lookUp}
 }
 
-// WriteFenced is Write as evidence.FencedSink has it. What is tombstoned is hidden in the
-// same transaction, and deleted after it as far as there is time: that costs no other
-// event anything.
+// WriteFenced implements [evidence.FencedSink]. It stores tombstones in the same
+// transaction and deletes their events afterwards, as time allows, so that the deletion
+// cannot fail other events.
 func (s *FencedSQLite) WriteFenced(ctx context.Context, events []evidence.Event) (found map[int]evidence.Fencing, failed map[int]error, err error) {
 	var alive, deleted []evidence.Event
 	err = s.inWriteTx(ctx, func(t *sql.Tx) error {
 		found = make(map[int]evidence.Fencing)
-		known := make(map[resourceRow]evidence.Fencing) // many events are of one session
+		known := make(map[resourceRow]evidence.Fencing) // many events share a session
 		for i, e := range events {
 			f, ok := known[resourceOf(e)]
 			if !ok {
@@ -176,7 +178,7 @@ func (s *FencedSQLite) WriteFenced(ctx context.Context, events []evidence.Event)
 				alive = append(alive, e)
 				continue
 			case evidence.Tombstoned:
-				e.Fence.Version = math.MaxInt64 // no version of it is left
+				e.Fence.Version = math.MaxInt64 // cover every version
 				deleted = append(deleted, e)
 			}
 			found[i] = f
@@ -187,7 +189,7 @@ func (s *FencedSQLite) WriteFenced(ctx context.Context, events []evidence.Event)
 		return s.insertEvents(ctx, t, alive)
 	})
 	if err == nil {
-		_ = s.deleteTombstoned(ctx, deleted) // the rest goes with the next event about it, or when it is old
+		_ = s.deleteTombstoned(ctx, deleted) // any rest is deleted with the session's next event, or pruned
 	}
 	return found, nil, err
 }

@@ -17,9 +17,9 @@ import (
 //go:embed sqlite.sql
 var sqliteTables string
 
-// OpenSQLite opens the sink in the file at path, and makes file and tables where they are
-// missing. An outbox may stand in the same file: it is opened first then. A file that
-// others can read, or that is another program's database, is refused.
+// OpenSQLite opens the sink at path, creating the file and its tables if necessary. If an
+// outbox shares the file, open the outbox first. A file that other users can read, or
+// another program's database, is rejected.
 func OpenSQLite(ctx context.Context, path string) (*SQLite, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -35,7 +35,7 @@ func OpenSQLite(ctx context.Context, path string) (*SQLite, error) {
 // ErrNoSink is returned when a file is missing or has never been used as a sink.
 var ErrNoSink = errors.New("no events have been delivered to this file")
 
-// ReadSQLite opens the sink in the file at path to be read. ErrNoSink.
+// ReadSQLite opens the sink at path read-only. It returns ErrNoSink if there is none.
 func ReadSQLite(ctx context.Context, path string) (*SQLite, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -69,7 +69,7 @@ func connect(path, mode string) (*sqlitefile.DB, error) {
 	return db, nil
 }
 
-// open opens the file to be written to.
+// open opens the file for writing.
 func (s *SQLite) open(ctx context.Context) error {
 	file, err := sqlitefile.Create(s.path)
 	if err != nil {
@@ -87,8 +87,8 @@ func (s *SQLite) open(ctx context.Context) error {
 	return nil
 }
 
-// withDB runs fn on the database. A file that was moved away or removed is begun anew before:
-// what is written to one without a name is lost.
+// withDB runs fn on the database. If the file was moved or removed, it first reopens the
+// path, because writes to an unlinked file would be lost.
 func (s *SQLite) withDB(ctx context.Context, fn func(db *sqlitefile.DB) error) error {
 	s.mu.RLock()
 	for s.wasReplaced() {
@@ -105,32 +105,32 @@ func (s *SQLite) withDB(ctx context.Context, fn func(db *sqlitefile.DB) error) e
 	return s.translateError(fn(s.db))
 }
 
-// wasReplaced reports whether what stands at the path is not what db has open.
+// wasReplaced reports whether the path no longer leads to the open file.
 func (s *SQLite) wasReplaced() bool {
 	if s.noReopen {
 		return false
 	}
-	onDisk, _ := os.Stat(s.path) // nil is no file
+	onDisk, _ := os.Stat(s.path) // nil if the file is missing
 	return !os.SameFile(onDisk, s.file)
 }
 
 func (s *SQLite) reopen(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.wasReplaced() { // somebody else came first
+	if !s.wasReplaced() { // another call has reopened it
 		return nil
 	}
 	if s.shared {
 		return fmt.Errorf("%s was moved or deleted, and it also holds the outbox: put it back, or restart with an empty outbox", s.path)
 	}
-	// First the old one: both would use the files -wal and -shm beside the path. What an
-	// error of its says is of no use to anybody.
+	// Close the old file first, because both would use the same -wal and -shm paths. An
+	// error about the abandoned file does not matter.
 	_ = s.db.Close()
 	s.file = nil
 	return s.open(ctx)
 }
 
-// Close lets the file go.
+// Close closes the file.
 func (s *SQLite) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +138,7 @@ func (s *SQLite) Close() error {
 	return s.db.Close()
 }
 
-// translateError names the file, and says what to do about the usual.
+// translateError adds the file's path and advice to an SQLite error.
 func (s *SQLite) translateError(err error) error {
 	if sqlitefile.Code(err) == sqlite3.SQLITE_NOTADB {
 		return fmt.Errorf("%s is not an SQLite database: choose another path", s.path)

@@ -15,25 +15,25 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
-// Projected is an event as it stands in a SQLite sink.
+// Projected is an event stored in an SQLite sink.
 type Projected struct {
-	ID int64 `json:"id"` // in the order in which they came
+	ID int64 `json:"id"` // increases in order of arrival
 	evidence.Event
 	ProjectedAt time.Time `json:"projected_at"`
 }
 
-// Filter says which events are wanted; what is empty does not matter.
+// Filter selects events. A zero field matches every event.
 type Filter struct {
 	Org       uuid.UUID
-	Type      string // one that ends in . is the begin of several
+	Type      string // a value that ends in "." matches as a prefix
 	Aggregate string
 	Session   string
-	Since     time.Time // when it happened, at the earliest
-	Until     time.Time // and before which time
-	Before    int64     // the place of the last one seen
+	Since     time.Time // the earliest time of the event, inclusive
+	Until     time.Time // the latest time of the event, exclusive
+	Before    int64     // the ID of the last event on the previous page
 }
 
-// Query lists up to n events, the last projected first.
+// Query returns up to n matching events, most recently projected first.
 func (s *SQLite) Query(ctx context.Context, f Filter, n int) (list []Projected, err error) {
 	where := []string{"id < ?", `NOT EXISTS (SELECT 1 FROM buried b WHERE b.org_id = p.org_id AND b.resource_type = p.resource_type
 		AND b.resource_id = p.resource_id AND b.resource_version >= p.resource_version)`}
@@ -63,7 +63,7 @@ func collect[T any](ctx context.Context, s *SQLite, scan func(*sql.Rows) (T, err
 	return list, err
 }
 
-// typePattern is a type as a pattern that finds it, or all of its family.
+// typePattern returns the GLOB pattern for Filter.Type.
 func typePattern(kind string) string {
 	kind = strings.NewReplacer("*", "[*]", "?", "[?]", "[", "[[]").Replace(kind)
 	if strings.HasSuffix(kind, ".") {

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// cacheTTL is how long an answer of the outbox or the sink serves all who ask.
+	// cacheTTL is how long the result of a readiness check or a count is reused.
 	cacheTTL = time.Second
-	// queryTimeout is how long they have for it.
+	// queryTimeout limits each such query.
 	queryTimeout = 5 * time.Second
 )
 
-// cachedQuery asks something at most once a second, whoever wants to know, and once at a time.
+// cachedQuery runs a query at most once per cacheTTL, and never concurrently.
 type cachedQuery[T any] struct {
 	now   func() time.Time
 	query func(ctx context.Context) (T, error)
@@ -36,7 +36,7 @@ func (a *cachedQuery[T]) get() (T, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if age := a.now().Sub(a.at); a.at.IsZero() || age < 0 || age >= cacheTTL {
-		// Not of the request: who goes away is not the only one who waits.
+		// Do not use a request's context, because other requests share the result.
 		ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 		defer cancel()
 		a.value, a.err = a.query(ctx)
@@ -45,7 +45,7 @@ func (a *cachedQuery[T]) get() (T, error) {
 	return a.value, a.err
 }
 
-// ServeHTTP answers GET and HEAD of /health, /ready and /metrics.
+// ServeHTTP serves GET and HEAD requests for /health, /ready and /metrics.
 func (s *Surface) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -76,21 +76,21 @@ func (s *Surface) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// writeStatus says how things are, as a relay's own health does.
+// writeStatus writes a response in the format of the mail relay's health check.
 func writeStatus(w http.ResponseWriter, status int, problems ...string) {
 	body, err := json.Marshal(struct {
 		OK       bool     `json:"ok"`
 		Problems []string `json:"problems"`
 	}{status == http.StatusOK, append([]string{}, problems...)})
-	if err != nil { // not reached: they are texts
+	if err != nil { // unreachable, because the fields are plain values
 		status = http.StatusInternalServerError
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // the client has gone: nobody is left to tell
+	_, _ = w.Write(body) // fails only if the client has disconnected
 }
 
-// Serve answers what comes in on l until ctx ends, and closes it.
+// Serve serves l until ctx ends, and then closes it.
 func (s *Surface) Serve(ctx context.Context, l net.Listener) error {
 	server := &http.Server{
 		Handler: s, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute,

@@ -18,28 +18,29 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// Options are what a Surface is made of.
+// Options configures a Surface.
 type Options struct {
-	// Ready reports whether outbox and sink can be worked with, in words fit for anyone.
+	// Ready checks the outbox and the sink. Its error is shown to unauthenticated clients.
 	Ready func(ctx context.Context) error
-	// Counts says how many events stand where; nil for an outbox that can't.
+	// Counts summarises the outbox. It is nil if the outbox does not support that.
 	Counts func(ctx context.Context) (evidence.Counts, error)
-	// RecoverAfter is when a claim is taken to be of a relay that died.
+	// RecoverAfter is the age at which a claim counts as abandoned.
 	RecoverAfter time.Duration
 	Log          *slog.Logger
 	Now          func() time.Time // nil means time.Now
 }
 
-// Surface counts what a relay does, and answers who asks. Safe for concurrent use.
+// Surface records a relay's metrics and serves them with its health. It is safe for
+// concurrent use.
 type Surface struct {
 	log      *slog.Logger
 	registry *prometheus.Registry
 	ready    cachedQuery[struct{}]
-	counts   *cachedQuery[evidence.Counts] // nil: none
+	counts   *cachedQuery[evidence.Counts] // nil without Options.Counts
 
 	mu          sync.Mutex
-	claimFailed bool            // nothing could be claimed when it was last tried
-	lastResult  evidence.Result // of the last batch that shows how writes go
+	claimFailed bool            // the last batch failed before it claimed any event
+	lastResult  evidence.Result // the result of the last batch that showed whether writes work
 
 	batches                                            *prometheus.CounterVec
 	claimed, delivered, retried, deadLetter, recovered prometheus.Counter
@@ -49,7 +50,7 @@ type Surface struct {
 
 var _ evidence.Watch = (*Surface)(nil)
 
-// Values of the labels. The last is for all others.
+// The allowed values of the result labels.
 var (
 	results = []string{string(evidence.Success), string(evidence.Idle), string(evidence.DatabaseError), string(evidence.SinkError), otherLabel}
 	fences  = []string{string(evidence.Alive), string(evidence.Tombstoned), string(evidence.StaleVersion), string(evidence.NotFound), otherLabel}
@@ -57,7 +58,7 @@ var (
 
 const otherLabel = "error"
 
-// labelValue is a value of a label: what is not on the list is other.
+// labelValue returns value if it is in list, and otherLabel otherwise.
 func labelValue(value string, list []string) string {
 	if slices.Contains(list, value) {
 		return value
@@ -65,7 +66,7 @@ func labelValue(value string, list []string) string {
 	return otherLabel
 }
 
-// New makes a surface with a registry of its own.
+// New returns a Surface with its own Prometheus registry.
 func New(o Options) *Surface {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
@@ -99,7 +100,7 @@ func New(o Options) *Surface {
 		s.counts = &cachedQuery[evidence.Counts]{now: o.Now, query: o.Counts}
 		s.registry.MustRegister(countsCollector{s})
 	}
-	for _, r := range results { // a counter that appears with its first 1 has not grown, as Prometheus sees it
+	for _, r := range results { // start at 0, because Prometheus sees no increase in a series that first appears as 1
 		s.batches.WithLabelValues(r)
 	}
 	for _, f := range fences {
@@ -108,11 +109,12 @@ func New(o Options) *Surface {
 	return s
 }
 
-// Batch counts a batch, and keeps for /ready how it went.
+// Batch counts a batch and remembers its result for /ready.
 func (s *Surface) Batch(result evidence.Result, took time.Duration, b evidence.Batch) {
 	s.mu.Lock()
 	s.claimFailed = b.Claimed == 0 && result != evidence.Idle
-	// Of one whose events all became poison the sink may have seen none.
+	// A batch of only poison events may never have reached the sink, so it does not clear a
+	// sink error.
 	if b.Claimed > 0 && (result != evidence.Success || b.Delivered > 0 || s.lastResult != evidence.SinkError) {
 		s.lastResult = result
 	}
@@ -126,7 +128,7 @@ func (s *Surface) Batch(result evidence.Result, took time.Duration, b evidence.B
 	s.recovered.Add(float64(b.Recovered))
 }
 
-// batchProblem says what batches fail with, in words of its own; "" when the last one went well.
+// batchProblem returns a fixed description of why batches are failing, or "" if they are not.
 func (s *Surface) batchProblem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,12 +144,12 @@ func (s *Surface) batchProblem() string {
 	return "the outbox: the last batch failed" + why
 }
 
-// Fenced counts a look at a fence.
+// Fenced records a fence lookup.
 func (s *Surface) Fenced(found evidence.Fencing, took time.Duration) {
 	s.fenceTime.WithLabelValues(labelValue(string(found), fences)).Observe(took.Seconds())
 }
 
-// Wrote counts a call of the sink.
+// Wrote records a write to the sink.
 func (s *Surface) Wrote(took time.Duration) { s.deliveryTime.Observe(took.Seconds()) }
 
 var (
@@ -156,7 +158,7 @@ var (
 	descClaim   = prometheus.NewDesc("ibex_relay_oldest_claim_timestamp_seconds", "Time of the oldest unfinished claim.", nil, nil)
 )
 
-// countsCollector reads the outbox when somebody asks. What can't be known is left out.
+// countsCollector reads the outbox's counts at each scrape. It omits values that are unavailable.
 type countsCollector struct{ s *Surface }
 
 func (c countsCollector) Describe(out chan<- *prometheus.Desc) {
@@ -175,7 +177,7 @@ func (c countsCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(descEvents, prometheus.GaugeValue, float64(counts.ByState[state]), string(state))
 	}
 	for desc, at := range map[*prometheus.Desc]time.Time{descWaiting: counts.Oldest, descClaim: counts.Claimed} {
-		if !at.IsZero() { // 0 would be a date, too
+		if !at.IsZero() { // 0 would be read as a time in 1970
 			out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(at.UnixMilli())/1000)
 		}
 	}

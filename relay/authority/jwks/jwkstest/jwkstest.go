@@ -22,7 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// JSON is an object.
+// JSON is a JSON object.
 type JSON = map[string]any
 
 // Key is a signing key of an issuer.
@@ -34,7 +34,7 @@ type Key struct {
 	rsa *rsa.PrivateKey
 }
 
-// NewKey makes a key for EdDSA, ES256, RS256 or PS256.
+// NewKey generates a key for EdDSA, ES256, RS256 or PS256.
 func NewKey(alg, kid string) Key {
 	k := Key{Kid: kid, Alg: alg}
 	var err error
@@ -52,7 +52,7 @@ func NewKey(alg, kid string) Key {
 	return k
 }
 
-// JWK is the public key as a key set has it.
+// JWK returns the public key as a JSON Web Key.
 func (k Key) JWK() JSON {
 	j := JSON{"kid": k.Kid, "use": "sig", "alg": k.Alg}
 	if k.rsa != nil {
@@ -67,7 +67,7 @@ func (k Key) JWK() JSON {
 	return j
 }
 
-// Public is the public key as the standard library has it.
+// Public returns the public key as a standard library type.
 func (k Key) Public() any {
 	if k.rsa != nil {
 		return &k.rsa.PublicKey
@@ -78,7 +78,7 @@ func (k Key) Public() any {
 	return k.ed.Public()
 }
 
-// SignBytes is the signature of a JWS over these bytes.
+// SignBytes returns the JWS signature of b.
 func (k Key) SignBytes(b []byte) []byte {
 	if k.ed != nil {
 		return ed25519.Sign(k.ed, b)
@@ -98,8 +98,8 @@ func (k Key) SignBytes(b []byte) []byte {
 	return append(r.FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...)
 }
 
-// Sign makes a token. The header names the algorithm and the key unless it says
-// otherwise itself; a nil member is left out.
+// Sign returns a token. header overrides the default alg, kid and typ, and a nil value
+// removes a member.
 func (k Key) Sign(header, claims JSON) string {
 	h := JSON{"alg": k.Alg, "kid": k.Kid, "typ": "at+jwt"}
 	maps.Copy(h, header)
@@ -107,13 +107,13 @@ func (k Key) Sign(header, claims JSON) string {
 	return k.SignText(Marshal(h), Marshal(claims))
 }
 
-// SignText makes a token of a header and claims that may be anything.
+// SignText returns a token with arbitrary bytes as its header and claims.
 func (k Key) SignText(header, claims []byte) string {
 	signed := B64(header) + "." + B64(claims)
 	return signed + "." + B64(k.SignBytes([]byte(signed)))
 }
 
-// Set is a key set.
+// Set returns keys as a JSON Web Key Set.
 func Set(keys ...Key) []byte {
 	all := []JSON{}
 	for _, k := range keys {
@@ -122,10 +122,10 @@ func Set(keys ...Key) []byte {
 	return Marshal(JSON{"keys": all})
 }
 
-// B64 is base64url without padding.
+// B64 encodes b as base64url without padding.
 func B64(b []byte) string { return base64.RawURLEncoding.EncodeToString(b) }
 
-// Marshal is v in JSON.
+// Marshal returns v as JSON.
 func Marshal(v any) []byte {
 	b, err := json.Marshal(v)
 	check(err)
@@ -138,7 +138,7 @@ type Host struct {
 	Cloud wire.PrivateKey
 }
 
-// NewHost makes a host with fresh keys.
+// NewHost returns a host with new keys.
 func NewHost() Host {
 	key, err := wire.GenerateKey()
 	check(err)
@@ -147,7 +147,7 @@ func NewHost() Host {
 	return Host{key, cloud}
 }
 
-// Claims are those of a good token for this host, of ten minutes from now.
+// Claims returns the claims of a valid token for h that expires ten minutes after now.
 func (h Host) Claims(iss, aud string, now time.Time) JSON {
 	return JSON{
 		"iss": iss, "aud": aud, "sub": "host-1", "account": "acc-1", "org": "org-1",
@@ -157,7 +157,7 @@ func (h Host) Claims(iss, aud string, now time.Time) JSON {
 	}
 }
 
-// Proof is what the host shows with a token at a relay that sent a challenge.
+// Proof returns the host's enrolment proof for a token and a relay's challenge.
 func (h Host) Proof(token, aud, challenge string, now time.Time) json.RawMessage {
 	payload, sig := wire.MakeCloudCertificate(h.Key, h.Cloud.Public(), aud, now)
 	return Marshal(JSON{
@@ -167,7 +167,7 @@ func (h Host) Proof(token, aud, challenge string, now time.Time) json.RawMessage
 	})
 }
 
-// DenyToken is a deny token that this key signs, good for ten minutes.
+// DenyToken returns a deny token that is signed by k and valid for ten minutes.
 func (k Key) DenyToken(iss, aud, jti string, now time.Time, deny ...JSON) string {
 	if deny == nil {
 		deny = []JSON{}
@@ -177,9 +177,9 @@ func (k Key) DenyToken(iss, aud, jti string, now time.Time, deny ...JSON) string
 	})
 }
 
-// Issuer serves a key set at /.well-known/jwks.json and a deny list at /deny, and
-// counts the requests for each. Its URL is its iss. NewIssuer starts one; one that
-// is made without it listens nowhere, and is a handler and a transport.
+// Issuer serves a key set at JWKSPath and a deny list at /deny, and counts the requests for
+// each. URL is its iss. NewIssuer starts one on a port. An Issuer literal does not listen,
+// but works as an http.Handler and an http.RoundTripper.
 type Issuer struct {
 	URL string
 
@@ -190,7 +190,7 @@ type Issuer struct {
 	lists  int
 }
 
-// JWKSPath is where the key set is.
+// JWKSPath is the path of the key set.
 const JWKSPath = "/.well-known/jwks.json"
 
 // NewIssuer starts an issuer that publishes these keys.
@@ -203,31 +203,31 @@ func NewIssuer(t testing.TB, keys ...Key) *Issuer {
 	return i
 }
 
-// Publish makes these the keys of the set.
+// Publish replaces the key set.
 func (i *Issuer) Publish(keys ...Key) { i.Serve(Text("application/jwk-set+json", Set(keys...))) }
 
-// Serve makes h answer for the key set.
+// Serve sets the handler for the key set.
 func (i *Issuer) Serve(h http.Handler) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.answer = h
 }
 
-// ServeDenials makes h answer for the deny list.
+// ServeDenials sets the handler for the deny list.
 func (i *Issuer) ServeDenials(h http.Handler) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.deny = h
 }
 
-// Fetches is how often the key set was asked for.
+// Fetches returns the number of requests for the key set.
 func (i *Issuer) Fetches() int {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.sets
 }
 
-// DenyFetches is how often the deny list was asked for.
+// DenyFetches returns the number of requests for the deny list.
 func (i *Issuer) DenyFetches() int {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -252,8 +252,8 @@ func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.ServeHTTP(w, r)
 }
 
-// RoundTrip answers without a network, for tests whose time does not pass while
-// one is waited for.
+// RoundTrip serves a request without a network, for synctest, whose clock stops during
+// network I/O.
 func (i *Issuer) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	i.ServeHTTP(w, r)
@@ -265,7 +265,7 @@ func (i *Issuer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// Text answers everybody with the same.
+// Text returns a handler that always serves body.
 func Text(contentType string, body []byte) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", contentType)
@@ -273,7 +273,7 @@ func Text(contentType string, body []byte) http.Handler {
 	})
 }
 
-// Status answers everybody with a status and no more.
+// Status returns a handler that always responds with code and no body.
 func Status(code int) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(code) })
 }

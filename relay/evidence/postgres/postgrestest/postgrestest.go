@@ -93,7 +93,7 @@ func Launch(parent string, files map[string]string, settings ...string) (s *Serv
 func (s *Server) Close() error {
 	s.process.input.Close()
 	<-s.process.ended
-	return os.RemoveAll(s.process.dir) // the server's user may not be able to
+	return os.RemoveAll(s.process.dir) // the server's user may lack permission to remove it
 }
 
 // ErrNotInstalled means that no PostgreSQL server was found.

@@ -87,7 +87,7 @@ func (p *process) newCommand(name string, args ...string) *exec.Cmd {
 // startServer starts a server under serve.sh and retries ready until it succeeds.
 func (p *process) startServer(ready func(context.Context) error, stopSignal string, argv ...string) (err error) {
 	cmd := p.newCommand("sh", append([]string{"-c", serveScript, "sh", stopSignal}, argv...)...)
-	cmd.Stderr = os.Stderr // go test waits until this closes, and so for the cleanup
+	cmd.Stderr = os.Stderr // go test waits for this to close, so it also waits for the cleanup
 	if p.input, err = cmd.StdinPipe(); err == nil {
 		err = cmd.Start()
 	}

@@ -21,27 +21,28 @@ import (
 	"time"
 )
 
-// Required names the variable that says, as "required", that a test may not be skipped
-// where there is no ClickHouse.
+// Required is an environment variable. When it is "required", a test fails instead of
+// skipping if ClickHouse is not installed.
 const Required = "MBX_TEST_CLICKHOUSE"
 
 const chdbVariable = "MBX_TEST_CHDB"
 
-// User and Password are who may log in. The password has what a URL has to escape.
+// User and Password are the server's login. The password contains characters that a URL
+// must escape.
 const (
 	User     = "relay"
 	Password = "s/e:c@r%e t"
 )
 
-// Server is a ClickHouse on a port of loopback, with a folder of its own.
+// Server is a ClickHouse server on a loopback port, with its own data folder.
 type Server struct {
 	t       testing.TB
 	script  string // runs chdb; empty for clickhouse-server
 	dir     string
 	address string
 	cmd     *exec.Cmd
-	input   io.Closer     // its end ends the server
-	ended   chan struct{} // closed when it has
+	input   io.Closer     // closing it stops the server
+	ended   chan struct{} // closed when the server has exited
 }
 
 //go:embed config.xml
@@ -75,7 +76,7 @@ func start(t testing.TB, script string, profiles map[string]string) *Server {
 		// make test needs only Go. CI and make integration set Required, so they never skip.
 		t.Skipf("clickhouse-server is not installed: make integration installs it and runs this test, with %s=required", Required)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0") // the server takes no 0
+	l, err := net.Listen("tcp", "127.0.0.1:0") // find a free port, because the server does not accept port 0
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +104,7 @@ func (s *Server) writeFile(name, text string) {
 	}
 }
 
-// Start starts the server again after a Stop, and returns when it answers.
+// Start restarts the server after Stop and waits until it is ready.
 func (s *Server) Start() {
 	s.t.Helper()
 	program := []string{"clickhouse-server"}
@@ -112,7 +113,7 @@ func (s *Server) Start() {
 	}
 	cmd := exec.Command("sh", slices.Concat([]string{"-c", serve, "sh"}, program, []string{"--config-file=" + filepath.Join(s.dir, "config.xml")})...)
 	cmd.Dir, cmd.Env = s.dir, []string{"PATH=" + os.Getenv("PATH"), "TZ=UTC"}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a key pressed in the terminal ends the test, which ends it
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must reach only the test
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		s.t.Fatal(err)
@@ -150,26 +151,26 @@ func (s *Server) Start() {
 	}
 }
 
-// Stop ends the server as a service manager does, and returns when it has ended.
+// Stop shuts the server down cleanly and waits until it has exited.
 func (s *Server) Stop() {
-	_ = s.input.Close() // may be closed
+	_ = s.input.Close() // it may already be closed
 	<-s.ended
 	_ = s.cmd.Wait()
 }
 
-// DSN is its address for User and a database.
+// DSN returns the URL for User and a database.
 func (s *Server) DSN(database string) string {
 	return (&url.URL{Scheme: "http", User: url.UserPassword(User, Password), Host: s.address, Path: "/" + database}).String()
 }
 
-// Query runs a statement and answers what the server prints.
+// Query runs a statement and returns its output.
 func (s *Server) Query(statement string) string {
 	s.t.Helper()
 	req, err := http.NewRequest(http.MethodPost, "http://"+s.address+"/", strings.NewReader(statement))
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	req.Close = true // a stop waits for open connections
+	req.Close = true // an open connection would delay Stop
 	req.Header.Set("X-ClickHouse-User", User)
 	req.Header.Set("X-ClickHouse-Key", Password)
 	resp, err := http.DefaultClient.Do(req)
