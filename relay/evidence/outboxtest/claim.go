@@ -9,7 +9,7 @@ import (
 )
 
 var claimTests = []subtest{
-	{"the longest waiting come first, each once", func(h *harness) {
+	{"events are claimed once, longest waiting first", func(h *harness) {
 		first := h.newEvents(3)
 		h.mustPut(first...)
 		h.advanceClock(time.Second)
@@ -26,12 +26,12 @@ var claimTests = []subtest{
 		wantEvents(h, "the others", h.mustClaim(10), append(first[2:], second...)...)
 		want(h, "after them", len(h.mustClaim(10)), 0)
 	}},
-	{"none comes before its time", func(h *harness) {
+	{"an event is not claimed before it is due", func(h *harness) {
 		h.mustPut(h.newEvent())
 		want(h, "before it was written", len(must(h.Claim(h.Context(), 10, h.Now().Add(-time.Millisecond)))(h, "claim")), 0)
 		want(h, "when it was", len(h.mustClaim(10)), 1)
 	}},
-	{"one that was spoiled comes with the others", func(h *harness) {
+	{"a corrupt event is claimed too", func(h *harness) {
 		if h.subject.Spoil == nil {
 			h.Skip("nobody could spoil an event here")
 		}
@@ -43,7 +43,7 @@ var claimTests = []subtest{
 			want(h, "projectable", evidence.Projectable(r.Event) == nil, i != 1)
 		}
 	}},
-	{"a claim lasts", func(h *harness) {
+	{"a claim survives a reopen", func(h *harness) {
 		h.mustPut(h.newEvents(2)...)
 		rows := h.mustClaim(1)
 		h.reopen()
@@ -51,7 +51,7 @@ var claimTests = []subtest{
 		want(h, "a day later, after a reopen", len(h.mustClaim(10)), 1)
 		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
 	}},
-	{"no two get the same", func(h *harness) {
+	{"concurrent claims do not overlap", func(h *harness) {
 		const events, claimers = 200, 6
 		h.mustPut(h.newEvents(events / 2)...)
 		later := h.newEvents(events / 2)
@@ -93,7 +93,7 @@ var claimTests = []subtest{
 }
 
 var finishTests = []subtest{
-	{"a delivered or poisoned event stays, a failed one comes back at its time", func(h *harness) {
+	{"only a failed event becomes due again", func(h *harness) {
 		events := h.newEvents(3)
 		h.mustPut(events...)
 		rows := h.mustClaim(3)
@@ -118,7 +118,7 @@ var finishTests = []subtest{
 		want(h, "available at", rows[0].AvailableAt, back)
 		want(h, "reason", rows[0].Reason, "the sink was away")
 	}},
-	{"only a claim ends, once, and by who has it", func(h *harness) {
+	{"only the current claim can be finished, once", func(h *harness) {
 		h.mustPut(h.newEvents(2)...)
 		row := h.mustClaim(1)[0]
 		delivered := evidence.Outcome{State: evidence.Delivered}
@@ -135,7 +135,7 @@ var finishTests = []subtest{
 		h.mustFinish(0, evidence.Outcome{State: evidence.Poison}, row)
 		want(h, "counts after its end", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.Delivered: 1})
 	}},
-	{"one that is pending again has not used its attempt", func(h *harness) {
+	{"a pending outcome does not use an attempt", func(h *harness) {
 		e := h.newEvent()
 		h.mustPut(e)
 		for range 3 {
@@ -149,7 +149,7 @@ var finishTests = []subtest{
 		}
 		want(h, "reason", h.mustClaim(10)[0].Reason, "the sink was away")
 	}},
-	{"any reason will do", func(h *harness) {
+	{"any reason is accepted", func(h *harness) {
 		rows := h.putPoisoned(1)
 		must(0, h.Requeue(h.Context(), rows[0].ID, h.Now()))(h, "requeue")
 		long := make([]byte, 1<<20)
@@ -165,7 +165,7 @@ var finishTests = []subtest{
 }
 
 var recoverTests = []subtest{
-	{"a stale claim is anybody's again, and its old owner's no more", func(h *harness) {
+	{"a recovered claim cannot be finished by its old owner", func(h *harness) {
 		h.mustPut(h.newEvents(3)...)
 		delivered, failed := evidence.Outcome{State: evidence.Delivered}, evidence.Outcome{State: evidence.Failed, AvailableAt: startTime}
 		done := h.claimAndDeliver(1)
@@ -190,7 +190,7 @@ var recoverTests = []subtest{
 		h.mustFinish(2, delivered, again[0], young[0])
 		want(h, "counts at the end", h.nonZeroCounts(), map[evidence.State]int64{evidence.Delivered: 3})
 	}},
-	{"nor is it after a person has requeued the event", func(h *harness) {
+	{"an old claim cannot be finished after a requeue", func(h *harness) {
 		h.mustPut(h.newEvent())
 		old := h.mustClaim(1)
 		h.advanceClock(time.Minute)
@@ -202,7 +202,7 @@ var recoverTests = []subtest{
 		h.mustFinish(0, evidence.Outcome{State: evidence.Delivered}, old...)
 		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, again...)
 	}},
-	{"a clock that was set back holds up nothing", func(h *harness) {
+	{"a clock that was set back delays no event", func(h *harness) {
 		recover := func() int {
 			return must(h.Recover(h.Context(), h.Now().Add(-time.Minute), h.Now()))(h, "recover")
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 var poisonTests = []subtest{
-	{"the last comes first, page by page", func(h *harness) {
+	{"poison is listed newest first, in pages", func(h *harness) {
 		rows := h.putPoisoned(5)
 		h.mustPut(h.newEvent())
 		slices.Reverse(rows)
@@ -27,7 +27,7 @@ var poisonTests = []subtest{
 		wantEvents(h, "the last one", page(rows[3].ID, 2), events[4])
 		wantEvents(h, "after it", page(rows[4].ID, 2))
 	}},
-	{"a person requeues one, without its attempts", func(h *harness) {
+	{"requeue resets the attempts", func(h *harness) {
 		rows := h.putPoisoned(2)
 		h.advanceClock(time.Hour)
 		wantErr(h, "requeue", h.Requeue(h.Context(), rows[0].ID, h.Now()), nil)
@@ -37,14 +37,14 @@ var poisonTests = []subtest{
 		want(h, "attempts", again[0].Attempts, 1)
 		want(h, "available at", again[0].AvailableAt, h.Now())
 	}},
-	{"or discards it", func(h *harness) {
+	{"discard deletes the event", func(h *harness) {
 		rows := h.putPoisoned(2)
 		wantErr(h, "discard", h.Discard(h.Context(), rows[0].ID), nil)
 		wantErr(h, "discard again", h.Discard(h.Context(), rows[0].ID), evidence.ErrNoEvent)
 		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Poison: 1})
 		h.mustPut(rows[0].Event) // its ID can be used again
 	}},
-	{"and no other", func(h *harness) {
+	{"only poison can be requeued or discarded", func(h *harness) {
 		h.mustPut(h.newEvents(4)...)
 		rows := h.mustClaim(3)
 		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows[0])
@@ -58,7 +58,7 @@ var poisonTests = []subtest{
 }
 
 var keepTests = []subtest{
-	{"the oldest is the first to have happened of those that wait", func(h *harness) {
+	{"counts report the oldest waiting event", func(h *harness) {
 		oldest := func() time.Time { return must(h.Counts(h.Context()))(h, "counts").Oldest }
 		want(h, "of none", oldest(), time.Time{})
 		for _, minutes := range []time.Duration{3, 1, 2} {
@@ -76,7 +76,7 @@ var keepTests = []subtest{
 		h.claimAndDeliver(1)
 		want(h, "of none any more", oldest(), time.Time{})
 	}},
-	{"the oldest claim is the first of those in flight", func(h *harness) {
+	{"counts report the oldest claim", func(h *harness) {
 		oldest := func() time.Time { return must(h.Counts(h.Context()))(h, "counts").Claimed }
 		h.mustPut(h.newEvents(3)...)
 		want(h, "of none", oldest(), time.Time{})
@@ -87,7 +87,7 @@ var keepTests = []subtest{
 		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
 		want(h, "of one", oldest(), startTime.Add(time.Minute))
 	}},
-	{"what was delivered long ago goes, so many at a time", func(h *harness) {
+	{"old delivered events are pruned in batches", func(h *harness) {
 		h.putPoisoned(1)
 		h.mustPut(h.newEvents(6)...)
 		old := h.claimAndDeliver(3)
@@ -102,7 +102,7 @@ var keepTests = []subtest{
 		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1, evidence.Poison: 1})
 		h.mustPut(eventsOf(old)...) // their IDs can be used again
 	}},
-	{"what was delivered is replayed once, so many at a time", func(h *harness) {
+	{"delivered events are replayed once, in batches", func(h *harness) {
 		o, ok := h.Outbox.(evidence.Replayer)
 		if !ok {
 			h.Skip("nobody replays this outbox")
@@ -162,7 +162,7 @@ var fenceTests = []subtest{
 		look("another session", other, evidence.Alive)
 		look("none that is known", evidence.Fence{Resource: evidence.Session, ID: "nobody's", Version: 1}, evidence.NotFound)
 	}},
-	{"a session is what was told of it", func(h *harness) {
+	{"touch and tombstone set the state of a session", func(h *harness) {
 		producer, ok := h.Producers.(Told)
 		if !ok {
 			h.Skip("this outbox knows its sessions")

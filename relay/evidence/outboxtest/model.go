@@ -16,7 +16,7 @@ import (
 )
 
 var modelTests = []subtest{
-	{"hundreds of random calls answer what a plain list answers", randomCalls},
+	{"random calls match the model", randomCalls},
 }
 
 // SeedVariable names the environment variable that repeats a random test.

@@ -13,7 +13,7 @@ import (
 )
 
 var putTests = []subtest{
-	{"an event is kept whole", func(h *harness) {
+	{"an event is stored intact", func(h *harness) {
 		at := func(year int) time.Time {
 			return time.Date(year, 12, 31, 23, 59, 59, int(999*time.Millisecond), time.UTC)
 		}
@@ -39,7 +39,7 @@ var putTests = []subtest{
 			want(h, "projectable", evidence.Projectable(r.Event), nil)
 		}
 	}},
-	{"what a producer leaves out is filled in", func(h *harness) {
+	{"optional fields are filled in", func(h *harness) {
 		e := h.newEvent()
 		e.ID, e.Schema, e.DigestScheme, e.Digest, e.At = uuid.Nil, "", "", "", time.Time{}
 		h.mustPut(e, e) // each gets its own ID
@@ -50,7 +50,7 @@ var putTests = []subtest{
 			want(h, "occurred at", r.Event.At, h.Now())
 		}
 	}},
-	{"an event that is there already is left as it is", func(h *harness) {
+	{"a repeated event changes nothing", func(h *harness) {
 		e, other := h.newEvent(), h.newEvent()
 		again := e
 		again.Payload = bytes.ReplaceAll(e.Payload, []byte(":"), []byte(" : ")) // the digest stays the same
@@ -77,7 +77,7 @@ var putTests = []subtest{
 		wantErr(h, "beside a new one that is there twice", err, nil)
 		wantEvents(h, "claimed", h.mustClaim(10), other)
 	}},
-	{"an id is one event's", func(h *harness) {
+	{"an ID cannot be reused for another event", func(h *harness) {
 		e := h.newEvent()
 		h.mustPut(e)
 		var other evidence.Event
@@ -99,11 +99,11 @@ var putTests = []subtest{
 		wantRefused(h, "two in one call", err, evidence.CodeExists)
 		want(h, "claimed after that", len(h.mustClaim(10)), 0)
 	}},
-	{"nothing is no event", func(h *harness) {
+	{"an empty put writes nothing", func(h *harness) {
 		h.mustPut()
 		want(h, "claimed", len(h.mustClaim(10)), 0)
 	}},
-	{"a call that was given up changes nothing", func(h *harness) {
+	{"a cancelled call changes nothing", func(h *harness) {
 		h.mustPut(h.newEvent())
 		ctx, cancel := context.WithCancel(h.Context())
 		cancel()
@@ -124,7 +124,7 @@ func (h *harness) claimAndDeliver(n int) []evidence.Row {
 }
 
 var refusalTests = []subtest{
-	{"what may not be stored is refused, and all that comes with it", func(h *harness) {
+	{"an invalid event fails the whole put", func(h *harness) {
 		const secret = "s3cret-of-a-payload"
 		for _, tt := range []struct {
 			name, code string
