@@ -81,7 +81,7 @@ func (k publicKey) verifySignature(alg string, signed, sig []byte) bool {
 }
 
 // readKeySet returns the keys that may sign tokens, by key ID, and skips all others (RFC
-// 7517 §5). Its errors are fetchErrors.
+// 7517 §5). Each error is a fetchError.
 //
 // An Ed25519 or P-256 key that has a duplicate ID or shows its private part invalidates the
 // whole set. Such an RSA key is only skipped, because the issuer may publish it for other

@@ -1,7 +1,6 @@
-# Runs a server until its input ends, with the process that has the other end of it,
-# however that ended.
+# Runs a server until standard input closes, as it does when the test ends or is killed.
 "$@" </dev/null &
-exec >/dev/null 2>&1 # what is left open is the server's
+exec >/dev/null 2>&1 # leave only the server holding the output pipe
 read -r _
 kill $!
 wait $!
