@@ -71,7 +71,7 @@ type mockService struct {
 }
 
 // strayRequest matches what tests of other packages send to a port that their relay has
-// given up, and that a platform may get next.
+// given up, and that a mockService may get next.
 var strayRequest = regexp.MustCompile(`^/(v[12]/relay/|readyz|healthz|metrics)`)
 
 func newMockService(t testing.TB, secure bool, reply http.HandlerFunc) *mockService {
