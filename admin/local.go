@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -128,7 +129,10 @@ func NewLocal(o Options) (l *Local, err error) {
 	l.alerts = &alertChecker{o: o, store: l.store, policy: l.backups.Policy}
 	l.issuer = &issuerSync{o: o, store: l.store, started: l.started}
 	l.jobs, err = jobs.New(jobs.Options{
-		Store: o.Store, Code: Kind, Asked: logAsked, Recorded: l.alerts.alertOnFailedRun, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
+		Store: o.Store, Code: Kind, Asked: logAsked, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
+		Recorded: func(tx store.Tx, run jobs.Run, err error) error {
+			return errors.Join(l.backups.RecordWarnings(tx, run), l.alerts.alertOnFailedRun(tx, run, err))
+		},
 		Jumped: func(ctx context.Context, by time.Duration) {
 			// SuspectClock logs its own failure, and the next jump or start detects the gap again.
 			_ = o.Relay.SuspectClock(ctx, fmt.Sprintf("the clock jumped by %s while the relay was running", by.Round(time.Second)))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
@@ -85,7 +84,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	}
 	folder := l.backups.FolderStatus(ctx)
 	s.Backup, s.Problems = backupjobs.NewestVerified(folder.Backups), append(s.Problems, folder.Problems...)
-	var ownBackup bool
+	var ownBackup, warned bool
 	err = l.store.View(ctx, func(r store.Reader) error {
 		in, err := r.Info()
 		if err != nil {
@@ -94,6 +93,11 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 		s.CreatedAt = in.CreatedAt
 		if s.Backup, ownBackup, err = l.backups.NewestBackup(r, folder.Backups); err != nil {
 			return err
+		}
+		if j := s.Job(JobBackup); j != nil && j.LastOK != nil {
+			if warned, err = backupjobs.HadWarnings(r, *j.LastOK); err != nil {
+				return err
+			}
 		}
 		leaderless, err := l.replicas.addToStatus(r, &s)
 		if err != nil {
@@ -143,20 +147,20 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	if err := l.backups.CheckEncryption(ctx); err != nil && l.serving.Load() && l.backups.Policy().Backup.Spec != "" {
 		s.Problems = append(s.Problems, "backups are "+err.Error())
 	}
-	s.Problems = slices.Concat(s.Problems, l.evidenceProblems(ctx, s), optionalProblem(l.o.CertificateProblem), bucket, accounts, l.jobProblems(s, folder.Listed && ownBackup))
+	s.Problems = slices.Concat(s.Problems, l.evidenceProblems(ctx, s), optionalProblem(l.o.CertificateProblem), bucket, accounts, l.jobProblems(s, folder.Listed && ownBackup, warned))
 	return s, nil
 }
 
 // jobProblems lists the problems of the scheduled jobs. listed reports whether the folder
-// that should contain the last backup was read.
-func (l *Local) jobProblems(s Status, listed bool) (list []string) {
+// that should contain the last backup was read, and warned whether that backup had warnings.
+func (l *Local) jobProblems(s Status, listed, warned bool) (list []string) {
 	for _, j := range s.Jobs {
 		if failed(j) && !l.restoredDuring(j) {
 			list = append(list, fmt.Sprintf("the last %s failed: %s", j.Name, j.Last.Detail))
 		}
 	}
-	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && strings.Contains(b.LastOK.Detail, backupjobs.WarningMarker) {
-		list = append(list, "the last backup: "+b.LastOK.Detail)
+	if warned {
+		list = append(list, "the last backup: "+s.Job(JobBackup).LastOK.Detail)
 	}
 	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && s.Backup == nil && listed && !l.restoredDuring(*b) {
 		list = append(list, fmt.Sprintf("no verified backup is left in %s; run: agentmbx relay backup", l.o.Backups.Dir))

@@ -35,7 +35,8 @@ func (m *Manager) CheckArgs(a BackupArgs) error {
 
 // Backup takes a regular backup, and uploads it if there is a bucket. The upload does not
 // hold the backup folder, so old backups can still be removed for mail while a bucket is slow.
-func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (Outcome, error) {
+func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Outcome, err error) {
+	defer func() { m.warned.Store(o.warned) }()
 	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a) }
 	if m.bucket == nil {
 		return m.folder.runExclusive(ctx, take)
@@ -46,13 +47,12 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (Outco
 	r, retry := m.bucket.unsentBackup(ctx, t)
 	local := Outcome{detail: filepath.Base(r.File)}
 	if !retry {
-		var err error
 		if local, err = m.folder.runExclusive(ctx, take); err != nil {
 			return local, err
 		}
 		r = local.result.(backup.Receipt)
 	}
-	o, err := m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.bucket.uploadBackup(ctx, t, r, local) })
+	o, err = m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.bucket.uploadBackup(ctx, t, r, local) })
 	m.bucket.noteUpload(r, err)
 	if err == nil {
 		return o, nil

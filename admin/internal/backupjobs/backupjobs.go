@@ -63,7 +63,8 @@ type Options struct {
 type Manager struct {
 	*env
 	folder *folder
-	bucket *bucket // nil if backups are only local
+	bucket *bucket     // nil if backups are only local
+	warned atomic.Bool // whether the last run of JobBackup in this process had warnings
 }
 
 // New returns a Manager. It performs no I/O.
@@ -106,17 +107,8 @@ func (m *Manager) CheckFolder(ctx context.Context) error { return m.folder.check
 type Outcome struct {
 	result any
 	detail string
+	warned bool // see addWarning
 }
-
-// addWarning notes that a step after a good backup has failed, unless err is nil.
-func (o *Outcome) addWarning(what string, err error) {
-	if err != nil {
-		o.detail += WarningMarker + what + ": " + err.Error()
-	}
-}
-
-// WarningMarker separates a good backup's detail from the errors of the steps after it.
-const WarningMarker = "; WARNING: "
 
 // Job adapts a method of [Manager] to jobs.Job.Do. It decodes the arguments strictly.
 func Job[A any](run func(context.Context, *jobs.Task, A) (Outcome, error)) func(context.Context, *jobs.Task) (string, error) {

@@ -1,0 +1,110 @@
+package admin_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// failingLog is a store whose relay log rejects the entries of backups while fail is set.
+type failingLog struct {
+	admin.Store
+	fail *atomic.Bool
+}
+
+type failingLogTx struct {
+	store.Tx
+	store.PolicyReader
+	fail bool
+}
+
+func (s failingLog) Update(ctx context.Context, fn func(store.Tx) error) error {
+	return s.Store.Update(ctx, func(tx store.Tx) error { return fn(failingLogTx{tx, tx.(store.PolicyReader), s.fail.Load()}) })
+}
+
+func (tx failingLogTx) AppendLog(at time.Time, op string, entry []byte) error {
+	if tx.fail && op == "backup" {
+		return errors.New("the log is broken")
+	}
+	return tx.Tx.AppendLog(at, op, entry)
+}
+
+// Status reports a backup's warnings from a stored flag, whatever the run's detail says.
+// It reads the detail only of a run that an earlier release stored.
+func TestStatusReportsBackupWarnings(t *testing.T) {
+	t.Parallel()
+	var fail atomic.Bool
+	var options admin.Options
+	r := newRig(t, func(o *admin.Options) {
+		o.Store = failingLog{o.Store, &fail}
+		options = *o
+	})
+	want := func(step string, warned bool) {
+		t.Helper()
+		if got := r.problems(); strings.Contains(got, "the last backup: ") != warned {
+			t.Errorf("%s: got problems %q; want a warning %v", step, got, warned)
+		}
+	}
+	restart := func(detail string) {
+		t.Helper()
+		o := options
+		o.Store = editedRuns{r.store, detail}
+		check(t, r.Close())
+		var err error
+		r.Local, err = admin.NewLocal(o)
+		check(t, err)
+	}
+
+	fail.Store(true)
+	r.mustRun(admin.JobBackup, nil)
+	want("a failed step", true)
+	restart("reworded")
+	want("a failed step in other words", true)
+
+	r.mustRun(admin.JobBackup, nil)
+	want("a clean run", false)
+	restart("a file; WARNING: in its name")
+	want("a clean run that quotes the marker", false)
+
+	restart("")
+	for detail, warned := range map[string]bool{"a.db: 0 items": false, "a.db: 0 items; WARNING: older backups could not be removed: busy": true} {
+		r.write(func(tx store.Tx) (err error) {
+			run := store.Run{Job: admin.JobBackup, AskedBy: "test", Holder: "an earlier release", StartedAt: r.clock()}
+			if run.ID, err = tx.StartRun(run); err != nil {
+				return err
+			}
+			run.FinishedAt, run.Outcome, run.Detail = r.clock(), store.OutcomeOK, detail
+			return tx.FinishRun(run, 10)
+		})
+		want(detail, warned)
+	}
+}
+
+// editedRuns is a store that replaces the detail of the runs that LastRun returns.
+type editedRuns struct {
+	admin.Store
+	detail string // "" keeps the stored one
+}
+
+type editedRunsReader struct {
+	store.Reader
+	store.PolicyReader
+	detail string
+}
+
+func (s editedRuns) View(ctx context.Context, fn func(store.Reader) error) error {
+	return s.Store.View(ctx, func(r store.Reader) error { return fn(editedRunsReader{r, r.(store.PolicyReader), s.detail}) })
+}
+
+func (r editedRunsReader) LastRun(job, outcome string) (store.Run, error) {
+	run, err := r.Reader.LastRun(job, outcome)
+	run.Detail = cmp.Or(r.detail, run.Detail)
+	return run, err
+}
